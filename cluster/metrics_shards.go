@@ -19,7 +19,7 @@ var shardMetrics = []metric{
 
 	{family{"manykv_shard_leader", "1 if this node leads the shard.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.Role == "leader") })},
 	{family{"manykv_shard_has_leader", "1 if the replica knows the leader of the shard.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.Leader != "") })},
-	{family{"manykv_shard_quarantined", "1 if the replica takes no part in its Raft group because its log or state has lost data.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.Reason != "") })},
+	{family{"manykv_shard_quarantined", "1 if the replica does not serve because its log or state is damaged.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.Reason != "") })},
 	{family{"manykv_shard_bytes", "Estimated size of the replica's data on disk.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return s.Bytes })},
 	{family{"manykv_shard_term", "Raft term of the replica.", []string{"shard"}}, gauge, perRunning(func(s *coordinator.ShardStatus) uint64 { return s.Term })},
 	{family{"manykv_shard_commit_index", "Last log entry that the replica knows to be committed.", []string{"shard"}}, gauge, perRunning(func(s *coordinator.ShardStatus) uint64 { return s.Commit })},
@@ -28,19 +28,24 @@ var shardMetrics = []metric{
 	{family{"manykv_shard_lag_entries", "Entries that the replica knows to be committed and has not applied yet.", []string{"shard"}}, gauge, perRunning(func(s *coordinator.ShardStatus) uint64 { return s.Commit - min(s.Commit, s.Applied) })},
 }
 
-// countShards counts shards of the node's map. Without a map there is no sample.
-func countShards(which func(*sharding.Group) bool) func(*metricsSnapshot) []sample {
+// fromMap reads a value from the node's map. Without a map there is no sample.
+func fromMap(of func(*metricsSnapshot, *sharding.Map) int) func(*metricsSnapshot) []sample {
 	return func(g *metricsSnapshot) []sample {
 		m := g.node.peers.Map()
 		if m == nil {
 			return nil
 		}
-		var count uint64
-		for s := range sharding.Shard(len(m.Groups) + 1) {
-			count += flag(which(m.Group(s)))
-		}
-		return []sample{{float64(count), nil}}
+		return []sample{{float64(of(g, m)), nil}}
 	}
+}
+
+func countShards(which func(*sharding.Group) bool) func(*metricsSnapshot) []sample {
+	return fromMap(func(_ *metricsSnapshot, m *sharding.Map) (count int) {
+		for s := range sharding.Shard(len(m.Groups) + 1) {
+			count += int(flag(which(m.Group(s))))
+		}
+		return count
+	})
 }
 
 func perShard(of func(*coordinator.ShardStatus) uint64) func(*metricsSnapshot) []sample {

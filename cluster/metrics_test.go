@@ -103,6 +103,9 @@ func TestMetricsCountWhatCallersDid(t *testing.T) {
 	for _, v := range []value{
 		{"manykv_shard_leader", nil, 7},
 		{"manykv_shard_has_leader", nil, 21},
+		{"manykv_shard_healthy_voter", nil, 21},
+		{"manykv_shard_voters", nil, 21 * 3},
+		{"manykv_map_nodes", nil, 3 * 3},
 		{"manykv_shard_quarantined", nil, 0},
 		{"manykv_map_shards", nil, 3 * 6},
 		{"manykv_map_splitting_shards", nil, 0},

@@ -61,6 +61,7 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 	s.Disk = n.disk.Status()
 	s.BackupAge = int64(n.controller.BackupAge().Seconds())
 	s.Certificate, s.CA = n.trans.Certificate()
+	s.OverQuota = n.controller.OverQuota()
 	s.Carrier = string(n.trans.Carrier())
 	s.Members = n.gossip.Members()
 	for i := range s.Members {

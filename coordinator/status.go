@@ -54,6 +54,9 @@ type NodeStatus struct {
 	Cache       CacheStatus `json:"cache,omitzero"`               // zero from programs that do not report it
 	Disk        DiskStatus  `json:"disk,omitzero"`                // likewise
 
+	// OverQuota is the number of buckets that refuse new data because they have reached their quotas.
+	OverQuota int `json:"buckets_over_quota,omitempty"`
+
 	// BackupAge is the age in seconds of the latest restorable moment that a continuous backup has reported to this
 	// node; 0: none has.
 	BackupAge int64 `json:"backup_age_seconds,omitempty"`
@@ -172,6 +175,11 @@ type ShardStatus struct {
 	// Keys per second that this replica served in the last few seconds. Only leaders count writes.
 	Reads  uint64 `json:"reads_per_second,omitempty"`
 	Writes uint64 `json:"writes_per_second,omitempty"`
+}
+
+// HealthyVoter reports whether the shard can rely on this replica when another one fails.
+func (s *ShardStatus) HealthyVoter() bool {
+	return (s.Role == "leader" || s.Role == "follower") && s.Leader != "" && !s.Voteless && s.Damage == nil
 }
 
 // Damage describes a damaged replica and its repair.

@@ -22,7 +22,7 @@ func TestTheConsoleShowsAKilledNode(t *testing.T) {
 	s.must("", "bucket", "create", "<script>")
 	page := func(node int) string { return fmt.Sprintf("http://%s:%d/", loopback, port+node) }
 	for i := range 3 {
-		shows(t, http.DefaultClient, page(i), "all 3 nodes are serving", "&lt;script&gt;")
+		shows(t, http.DefaultClient, page(i), "1 node may fail; all 3 nodes are serving", "&lt;script&gt;")
 	}
 	if err := kill(s.pid("n3")); err != nil {
 		t.Fatal(err)

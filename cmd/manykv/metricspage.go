@@ -14,7 +14,7 @@ const metricsIntro = `# Metrics
 <!-- Made by ` + "`make docs`" + `: change cluster/metrics_*.go or cmd/manykv/metricspage.go instead. -->
 
 A node serves these metrics at ` + "`/metrics`" + ` of its [` + "`http`" + ` address](observability.md), with the ` + "`go_*` and `process_*`" + ` metrics of
-Prometheus' Go client. [Alerts](observability.md#alerts) has expressions for the most important ones.
+Prometheus' Go client. [Alerts](observability.md#alerts) cover the most important ones.
 
 | metric | type | labels | meaning |
 |---|---|---|---|
@@ -31,6 +31,7 @@ var metricLabels = []struct{ name, help string }{
 	{"bucket, user", "a name, `other` for the sum of the rest, or `:anonymous`: see [metrics by bucket and user](observability.md#metrics-by-bucket-and-user)"},
 	{"carrier", "`tcp`, or `quic` where TCP is blocked"},
 	{"direction", "`in` or `out`, seen from this node; of a connection: who opened it"},
+	{"member, condition, cause", "the name of a node, its health as the cluster has recorded it, and what makes it slow"},
 	{"node, cluster, version", "the node's name, the cluster's ID and the program's version"},
 	{"operation", "`get`, `get-many`, `set-many` and so on; by bucket or user: `read` or `write`"},
 	{"outcome", "the worst outcome of a request's keys: `ok`; `redirected`: another node leads the shard, and the caller retries there; `refused`: invalid or not possible; `busy`: overloaded, or over the memory limit; `unavailable`: no leader or no majority in time; `unknown`: a write that may have been applied"},

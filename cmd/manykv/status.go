@@ -17,13 +17,17 @@ const watchEvery = 2 * time.Second
 
 const statusHelp = `Show the state of every node and every shard.
 
+The first line is the verdict: healthy, warning or critical, and how many more nodes may
+fail before a shard loses its majority. Damaged replicas and those that do not vote yet
+are not counted. Below it is everything that needs attention, with the cause and the next
+command. -o json has the same under "verdict".
+
 Each node has a row with its state, the epoch of its shard map, the number of replicas
 it holds and leads, and the size of its log, data and memory. Each shard has a row with
 its slots, leader, term, the leader's commit index and last snapshot index, and how many
 entries each replica is behind the leader. +n4=7 marks a replica that does not vote: it
 is still catching up, or has moved to another node and is about to be removed. Below the
-tables are replicas being moved, the reasons why replicas are not participating, and
-certificates that expire soon. -o json shows more.
+tables are replicas being moved, and other work in progress. -o json shows more.
 
 With more than 16 nodes or 48 shards, that table is replaced by a summary and up to 12 rows
 that need attention, the most urgent first. --all and -o json show every row.
@@ -38,7 +42,8 @@ or as given by --watch=5s. On a terminal the output is updated in place; elsewhe
 refresh is appended.
 
 Exit codes: 0 every node answers and every shard has a leader and room for data (with
---wait: and the cluster is healthy as described above); 1 otherwise; 2 usage error.`
+--wait: and the cluster has settled as described above); 1 otherwise; 2 usage error.
+Slow or drained nodes and quotas do not affect the exit code.`
 
 func statusCommand(t *cli) *cobra.Command {
 	var all bool
@@ -77,23 +82,23 @@ func statusCommand(t *cli) *cobra.Command {
 			} else {
 				v, err = status.Check(ctx, c)
 			}
-			switch {
-			case v == nil: // no node has answered
-			case t.AsJSON:
+			if v == nil { // no node has answered
+				return err
+			}
+			v.NameBuckets(ctx, c.BucketSizes)
+			if t.AsJSON {
 				return errors.Join(err, t.Out.JSON(v))
-			default:
-				v.FindLargest(ctx, c.BucketSizes)
-				v.Print(t.Out, all)
-				if expiry := status.ClientExpiry(c); expiry != "" {
-					t.Out.Printf("\n%s\n", expiry)
-				}
+			}
+			v.Print(t.Out, all)
+			if expiry := status.ClientExpiry(c); expiry != "" {
+				t.Out.Printf("\n%s\n", expiry)
 			}
 			return err
 		},
 	}
 	cmd.Flags().BoolVar(&t.AsJSON, "json", false, "print the status as JSON")
 	cmd.Flags().BoolVar(&all, "all", false, "show every node and shard, even in a large cluster")
-	cmd.Flags().DurationVar(&wait, "wait", 0, "wait until the cluster is healthy, for at most this long")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "wait until the cluster has settled, for at most this long")
 	cmd.Flags().DurationVar(&watch, "watch", 0, "refresh the output until Ctrl-C, at this `interval`, such as --watch=5s")
 	cmd.Flags().Lookup("watch").NoOptDefVal = watchEvery.String()
 	return t.connects(cmd)

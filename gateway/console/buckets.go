@@ -120,6 +120,21 @@ func Largest(sizes []kv.BucketSize) string {
 	return "largest buckets: " + strings.Join(named, ", ")
 }
 
+// OverQuota returns a sentence that names the first buckets over their quotas, or "" if there are none.
+func OverQuota(sizes []kv.BucketSize) string {
+	const maxNamed = 5
+	var named []string
+	for _, s := range sizes {
+		if s.OverQuota() && len(named) < maxNamed {
+			named = append(named, fmt.Sprintf("%q has %s of %s", s.Name, bytesize.Rough(s.Bytes), bytesize.Rough(s.Quota)))
+		}
+	}
+	if len(named) == 0 {
+		return ""
+	}
+	return strings.Join(named, ", ") + "."
+}
+
 // bucketPage is a page of the buckets that match a search.
 type bucketPage struct {
 	Search  string

@@ -192,7 +192,7 @@ func (h *Handler) fetchPage(ctx context.Context, access httpapi.Access, p *page)
 	})
 	parts.Wait()
 	p.Buckets.fill(buckets)
-	p.nameLargest(buckets)
+	p.nameBuckets(buckets)
 }
 
 var errSlow = errors.New("no response in time")

@@ -18,6 +18,9 @@ import (
 
 // Cluster is the state of the cluster as shown on the page.
 type Cluster struct {
+	Summary string // the first line of `manykv status`
+	Level   string // the level of that verdict: "healthy", "warning" or "critical"
+
 	Alerts []Alert // reasons why data is unavailable
 	Notes  []Alert // less urgent information
 	Nodes  []Node
@@ -31,10 +34,12 @@ type Cluster struct {
 
 // Alert is a message with a suggestion.
 type Alert struct {
-	Text    string
-	Help    string // what to do; may be empty
-	Command string // the command for it; may be empty
-	Disk    bool   // it warns of a low or full disk
+	Text    string `json:"text"`
+	Detail  string `json:"detail,omitempty"`  // further facts, as sentences
+	Help    string `json:"help,omitempty"`    // advice on what to do
+	Command string `json:"command,omitempty"` // the command to run next
+	Disk    bool   `json:"-"`                 // whether the message warns of a low or full disk
+	Quota   bool   `json:"-"`                 // whether the message warns of buckets over their quotas
 }
 
 // Node is a row in the table of nodes.
@@ -81,22 +86,23 @@ func newPage(r *http.Request, access httpapi.Access) *page {
 	return &page{Path: r.URL.Path, At: time.Now().UTC().Format(time.TimeOnly), Admin: access.May(kv.RoleAdmin, kv.AllBuckets)}
 }
 
-// nameLargest adds the largest of the user's buckets to the first warning about a disk.
-func (p *page) nameLargest(buckets []bucketRow) {
-	for _, alerts := range []*[]Alert{&p.Alerts, &p.Notes} {
-		i := slices.IndexFunc(*alerts, func(a Alert) bool { return a.Disk })
-		if i < 0 {
-			continue
+// nameBuckets adds the user's buckets to the first warning about a disk, and to the one about quotas.
+func (p *page) nameBuckets(buckets []bucketRow) {
+	sizes := func() (all []kv.BucketSize) {
+		for i := range buckets {
+			all = append(all, buckets[i].BucketSize)
 		}
-		sizes := make([]kv.BucketSize, len(buckets))
-		for j := range buckets {
-			sizes[j] = buckets[j].BucketSize
+		return all
+	}
+	all := slices.Concat(p.Alerts, p.Notes) // a copy, because all users share the originals
+	p.Alerts, p.Notes = all[:len(p.Alerts)], all[len(p.Alerts):]
+	if i := slices.IndexFunc(all, func(a Alert) bool { return a.Disk }); i >= 0 {
+		if largest := Largest(sizes()); largest != "" {
+			all[i].Text += "; " + largest
 		}
-		if largest := Largest(sizes); largest != "" {
-			*alerts = slices.Clone(*alerts) // all users share the original
-			(*alerts)[i].Text += "; " + largest
-		}
-		return
+	}
+	if i := slices.IndexFunc(all, func(a Alert) bool { return a.Quota }); i >= 0 {
+		all[i].Detail = OverQuota(sizes())
 	}
 }
 
@@ -109,28 +115,6 @@ func (p *page) Title() string {
 		return "⚠ " + p.Alerts[0].Text
 	}
 	return fmt.Sprintf("⚠ %d alerts – manykv", len(p.Alerts))
-}
-
-// Down returns how many nodes are not serving.
-func (p *page) Down() (down int) {
-	for _, n := range p.Nodes {
-		if n.Bad {
-			down++
-		}
-	}
-	return down
-}
-
-// Summary says how many nodes are serving.
-func (p *page) Summary() string {
-	down := p.Down()
-	switch {
-	case down == 0 && len(p.Nodes) == 1:
-		return "the node is serving"
-	case down == 0:
-		return fmt.Sprintf("all %d nodes are serving", len(p.Nodes))
-	}
-	return fmt.Sprintf("%d of %d nodes are serving", len(p.Nodes)-down, len(p.Nodes))
 }
 
 // ManyShards reports whether to show the shards in two columns: the table is long, and the names are short enough.

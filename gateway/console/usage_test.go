@@ -19,7 +19,7 @@ const (
 // usedCluster has a low disk, and three buckets in use.
 func usedCluster(t *testing.T, users bool) console.Config {
 	c := oneNode()
-	c.Notes = []console.Alert{{Text: "a move"}, {Text: "the disk is low", Disk: true}}
+	c.Notes = []console.Alert{{Text: "a move"}, {Text: "the disk is low", Disk: true}, {Text: "over quota", Quota: true}}
 	cfg := newConfig(t, users, c, "hers", "new", "others", "small")
 	cfg.Sizes = func(context.Context) ([]kv.BucketSize, error) {
 		return []kv.BucketSize{
@@ -63,6 +63,8 @@ func TestUsersSeeOnlyTheUseOfTheirBuckets(t *testing.T) {
 			"the disk is low; largest buckets: &#34;others&#34; (about 3 GiB), &#34;hers&#34; (2 KiB), &#34;small&#34; (9 B)<", hostileShown, "node start",
 		}},
 		{everyone, "/", []string{"the disk is low; largest buckets: &#34;others&#34; (about 3 GiB), &#34;hers&#34; (2 KiB), &#34;small&#34; (9 B)<"}}, // only once
+		{everyone, "/", []string{"over quota</p><p>&#34;small&#34; has 9 B of 9 B.</p>"}},
+		{restricted, "/", []string{"over quota</p></div>"}},
 		{everyone, "/top", []string{`key">` + hostileShown, "her-key"}},
 		{everyone, "/activity", []string{hostileShown, "node start"}},
 		{restricted, "/", []string{"the disk is low; largest buckets: &#34;hers&#34; (2 KiB)<", "node start"}},

@@ -193,6 +193,9 @@ func (c *Controller) currentNotice() notice {
 	return notice{}
 }
 
+// OverQuota returns the number of buckets for which CheckQuota refuses new data.
+func (c *Controller) OverQuota() int { return len(c.currentNotice().Full) }
+
 // CheckQuota returns kv.ErrQuota if one of the commands adds data to a bucket that has reached its quota.
 // shrinks reports whether a command that sets values makes them smaller.
 func (c *Controller) CheckQuota(commands [][]byte, shrinks func(command []byte) bool) error {

@@ -12,6 +12,18 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
+// minShards counts the shards of the smallest cluster: the meta group and one for data.
+const minShards = 2
+
+const (
+	waitCommand  = "manykv status --wait 2m"
+	watchCommand = "manykv status --watch"
+)
+
+func (n *Node) replaceCommand() string {
+	return fmt.Sprintf("manykv node replace %s %s", n.Node, n.Addr)
+}
+
 // Problems describes what makes data unavailable: nodes that do not answer, shards
 // without a leader or without disk space.
 func (v *View) Problems() []string { return texts(v.alerts(nil)) }
@@ -30,17 +42,20 @@ func (v *View) alerts(dead map[sharding.NodeID]bool) (out []console.Alert) {
 		if n.State == Unreachable && !dead[n.Node] {
 			a := console.Alert{
 				Text:    fmt.Sprintf("node %s is %s: %s", n.Node, n.State, n.failure),
+				Detail:  v.describeOutage(&n, &down),
 				Help:    "Start it again. If its disk is lost, start it with an empty data directory, then run:",
-				Command: fmt.Sprintf("manykv node replace %s %s", n.Node, n.Addr),
+				Command: n.replaceCommand(),
 			}
 			if v.lacksMajority() { // a replacement needs one
-				a.Help, a.Command = "Start it again with its data directory, then wait:", "manykv status --wait 2m"
+				a.Help, a.Command = "Start it again with its data directory, then wait:", waitCommand
+			} else if n.Health.Down.Lost && v.m != nil && !v.m.HoldsAny(n.Node) {
+				a.Help, a.Command = "Start it again. If it will not return, run:", fmt.Sprintf("manykv node remove %s", n.Node)
 			}
 			down.add(n.Node, a)
 		}
 	}
 	out = append(down.grouped("%d nodes are unreachable (%s)"), v.spaceAlerts()...)
-	if len(v.Shards) < 2 { // the meta group and one shard at least
+	if len(v.Shards) < minShards {
 		out = append(out, console.Alert{Text: "no node reports any shard", Help: "The cluster may still be forming. To see what it is waiting for:", Command: "manykv node list"})
 	}
 	var leaderless []sharding.Shard
@@ -57,30 +72,38 @@ func (v *View) alerts(dead map[sharding.NodeID]bool) (out []console.Alert) {
 		text = fmt.Sprintf("shards %s have no leader", names(leaderless))
 	}
 	return append(out, console.Alert{
-		Text: text, Help: "Their keys are unavailable until a majority of the replicas responds. Start the nodes that are down, then wait:", Command: "manykv status --wait 2m",
+		Text: text, Help: "Their keys are unavailable until a majority of the replicas responds. Start the nodes that are down, then wait:", Command: waitCommand,
 	})
 }
 
-// notes describes everything else that the tables do not show, with instructions where something must be done.
-func (v *View) notes() []console.Alert {
-	notes := v.diskNotes()
-	if v.largest != "" {
-		notes = append(notes, console.Alert{Text: v.largest})
-	}
-	notes = append(notes, v.shardNotes()...)
+// warnings describes what else needs attention, the most urgent first.
+func (v *View) warnings() []console.Alert {
+	var out []console.Alert
 	if v.lacksMajority() {
-		notes = append(notes, console.Alert{Text: "A shard has lost its majority. Start the missing nodes with their data directories. " +
-			"If these are lost for good, 'manykv recover' builds a new cluster from those that are left"})
+		out = plain("A shard has lost its majority. Start the missing nodes with their data directories. " +
+			"If these are lost for good, 'manykv recover' builds a new cluster from those that are left")
 	}
-	var about nodeNotes
-	for _, n := range v.Nodes {
-		about.add(n.Node, n.Reason, n.ending)
+	out = slices.Concat(out, v.replicaWarnings(), v.conditionWarnings(), v.quotaWarnings(), v.diskNotes())
+	if v.largest != "" {
+		out = append(out, plain(v.largest)...)
 	}
-	notes = append(notes, about.grouped()...)
-	for _, line := range v.Remarks() {
-		notes = append(notes, console.Alert{Text: line})
+	return slices.Concat(out, v.stateWarnings(), v.checkWarnings(), plain(v.backupRemarks()...))
+}
+
+// routineNotes describes work in progress, and how the cluster is set up.
+func (v *View) routineNotes() []console.Alert {
+	return slices.Concat(v.shardNotes(), v.checkNotes(), plain(v.setupRemarks()...))
+}
+
+// notes returns all messages except the alerts.
+func (v *View) notes() []console.Alert { return append(v.warnings(), v.routineNotes()...) }
+
+// plain returns messages without instructions.
+func plain(lines ...string) (out []console.Alert) {
+	for _, line := range lines {
+		out = append(out, console.Alert{Text: line})
 	}
-	return notes
+	return out
 }
 
 // lacksMajority reports whether a shard has no leader, and most of its voters do not answer or have no replica.
@@ -100,9 +123,9 @@ func (v *View) lacksMajority() bool {
 	})
 }
 
-// shardNotes describes moves, splits and quarantined replicas.
+// shardNotes describes moves and splits.
 func (v *View) shardNotes() []console.Alert {
-	var moves, transfers, quarantined alike
+	var moves, transfers alike
 	var splits []console.Alert
 	for _, s := range v.Shards {
 		if s.moving() {
@@ -115,17 +138,7 @@ func (v *View) shardNotes() []console.Alert {
 			splits = append(splits, console.Alert{Text: fmt.Sprintf("shard %d is splitting", s.Shard)})
 		}
 	}
-	for n, report := range v.reports() {
-		for _, r := range report.Shards {
-			if r.Reason != "" {
-				quarantined.add(n.Node, console.Alert{
-					Text: fmt.Sprintf("shard %d on %s is %s: %s", r.Shard, n.Node, r.Role, r.Reason),
-					Help: "Start the node with an empty data directory, then run:", Command: fmt.Sprintf("manykv node replace %s %s", n.Node, n.Addr),
-				})
-			}
-		}
-	}
-	return slices.Concat(quarantined.grouped("%d replicas are quarantined (on %s)"), moves.grouped("%d shards are moving (%s)"),
+	return slices.Concat(moves.grouped("%d shards are moving (%s)"),
 		transfers.grouped("%d shards are being copied (%s): 'manykv shard list' shows their progress"), splits)
 }
 
@@ -160,6 +173,9 @@ func (v *View) unhealthy(dead map[sharding.NodeID]bool, before *View) []string {
 		if n.State != serving && n.State != Unreachable && !dead[n.Node] {
 			out = append(out, fmt.Sprintf("node %s is %s", n.Node, n.State))
 		}
+		if n.State == serving && n.Health.IsDown() && !dead[n.Node] {
+			out = append(out, fmt.Sprintf("the cluster counts node %s as down", n.Node))
+		}
 	}
 	away := v.Unreachable() // reported once, not for each shard
 	for _, s := range v.Shards {
@@ -169,8 +185,8 @@ func (v *View) unhealthy(dead map[sharding.NodeID]bool, before *View) []string {
 		for _, r := range s.Replicas {
 			switch {
 			case dead[r.Node] || s.Leader == "" || slices.Contains(away, r.Node):
-			case r.Reason != "":
-				out = append(out, fmt.Sprintf("shard %d: the replica on %s is %s: %s", s.Shard, r.Node, r.Role, r.Reason))
+			case r.damaged():
+				out = append(out, fmt.Sprintf("shard %d: the replica on %s is %s", s.Shard, r.Node, r.describeDamage()))
 			case r.Lag == nil:
 				out = append(out, fmt.Sprintf("shard %d: the replica on %s is %s", s.Shard, r.Node, r.Role))
 			case *r.Lag > 0 && r.Applied < before.committed(&s):
@@ -226,7 +242,10 @@ type alike struct {
 }
 
 func (a *alike) add(about any, alert console.Alert) {
-	a.about, a.alerts = append(a.about, fmt.Sprint(about)), append(a.alerts, alert)
+	a.alerts = append(a.alerts, alert)
+	if name := fmt.Sprint(about); !slices.Contains(a.about, name) {
+		a.about = append(a.about, name)
+	}
 }
 
 func (a *alike) addText(about any, text string) { a.add(about, console.Alert{Text: text}) }
@@ -238,7 +257,7 @@ func (a *alike) grouped(summary string) []console.Alert {
 		return a.alerts
 	}
 	first := a.alerts[0]
-	first.Text = fmt.Sprintf(summary, len(a.alerts), names(slices.Compact(slices.Clone(a.about)))) + "; for example, " + first.Text
+	first.Text = fmt.Sprintf(summary, len(a.alerts), names(a.about)) + "; for example, " + first.Text
 	return []console.Alert{first}
 }
 

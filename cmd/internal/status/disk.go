@@ -1,19 +1,16 @@
 package status
 
 import (
-	"context"
 	"fmt"
-	"time"
 
 	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/console"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
 // diskHelp is the way out of a full disk.
-const diskHelp = "Delete keys or buckets, enlarge the disks, or add nodes. Writes resume by themselves. To see the free space:"
+const diskHelp = "Delete keys or buckets, enlarge the disks, or add nodes. Writes resume by themselves. To see what takes the space:"
 
 // diskWarnings describes the states of a disk that need attention.
 var diskWarnings = map[coordinator.DiskState]string{
@@ -41,26 +38,10 @@ func (v *View) diskNotes() []console.Alert {
 	for _, n := range v.Nodes {
 		if warning := diskWarnings[n.Disk.State]; warning != "" {
 			text := fmt.Sprintf("%s: %s (%s free)", n.Node, warning, diskSize(n.Disk.Free))
-			disks.add(n.Node, console.Alert{Text: text, Help: diskHelp, Command: "manykv status", Disk: true})
+			disks.add(n.Node, console.Alert{Text: text, Help: diskHelp, Command: listBucketsCommand, Disk: true})
 		}
 	}
 	return disks.grouped("%d nodes have little disk space (%s)")
-}
-
-// sizesTime limits the wait for the sizes of the buckets, which only add to a warning.
-const sizesTime = time.Second
-
-// FindLargest makes the warnings about disks name the largest buckets. It asks for the sizes only if there is such a
-// warning, and the meta group can answer. If that fails, the warnings name no buckets.
-func (v *View) FindLargest(ctx context.Context, sizes func(context.Context) ([]kv.BucketSize, error)) {
-	if meta := v.shard(sharding.Meta); meta == nil || meta.Leader == "" || len(v.diskNotes())+len(v.spaceAlerts()) == 0 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, sizesTime)
-	defer cancel()
-	if all, err := sizes(ctx); err == nil {
-		v.largest = console.Largest(all)
-	}
 }
 
 // spaceAlerts describes the shards that refuse new data.
@@ -76,5 +57,5 @@ func (v *View) spaceAlerts() []console.Alert {
 	}
 	text := fmt.Sprintf("disks are full: %s new data (%s); reads and deletes still work",
 		terminal.Count(len(refusing), "shard refuses", "shards refuse"), names(refusing))
-	return []console.Alert{{Text: text, Help: diskHelp, Command: "manykv status", Disk: true}}
+	return []console.Alert{{Text: text, Help: diskHelp, Command: listBucketsCommand, Disk: true}}
 }

@@ -87,13 +87,13 @@ func TestOnlyAWarningAsksForTheLargestBuckets(t *testing.T) {
 	view := func(state coordinator.DiskState) *View {
 		return NewView(statustest.NodesSay(t, withDisk(statustest.WholeN1, state, 0), statustest.WholeN2), nil)
 	}
-	view(coordinator.DiskOK).FindLargest(t.Context(), func(context.Context) ([]kv.BucketSize, error) {
+	view(coordinator.DiskOK).NameBuckets(t.Context(), func(context.Context) ([]kv.BucketSize, error) {
 		t.Error("a healthy cluster was asked for sizes")
 		return nil, nil
 	})
 
 	v := view(coordinator.DiskLow)
-	v.FindLargest(t.Context(), func(context.Context) ([]kv.BucketSize, error) {
+	v.NameBuckets(t.Context(), func(context.Context) ([]kv.BucketSize, error) {
 		return []kv.BucketSize{{Name: "a", Bytes: 1}, {Name: "b\u202e", Bytes: 2048}, {Name: "c", Bytes: 3 << 30, Estimated: true}, {Name: "d", Bytes: 9}}, nil
 	})
 	want := []string{"n1: the disk is getting full (50 MB free)", `largest buckets: "c" (about 3 GiB), "b\u202e" (2 KiB), "d" (9 B)`}
@@ -104,7 +104,7 @@ func TestOnlyAWarningAsksForTheLargestBuckets(t *testing.T) {
 	v = view(coordinator.DiskLow)
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		v.FindLargest(t.Context(), func(ctx context.Context) ([]kv.BucketSize, error) {
+		v.NameBuckets(t.Context(), func(ctx context.Context) ([]kv.BucketSize, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		})

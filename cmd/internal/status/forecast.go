@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -27,7 +28,7 @@ func (v *View) forecast() forecast {
 			zones[n.Node] = n.Zone
 		}
 	}
-	f, away := forecast{m: &m}, v.Unreachable()
+	f, lost := forecast{m: &m}, v.health.In(health.Lost)
 	apply := func(moves []sharding.Move) bool {
 		for _, mv := range moves { // in place: Map.WithMoved is too slow for hundreds of moves
 			g := m.Group(mv.Shard)
@@ -39,7 +40,8 @@ func (v *View) forecast() forecast {
 	}
 	apply(m.Moves())
 	for more := true; more; {
-		more = apply(m.NextMoves(zones, away))
+		moves, _ := v.plannedMoves(&m, zones, lost)
+		more = apply(moves)
 	}
 	return f
 }

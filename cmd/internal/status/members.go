@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -25,7 +26,10 @@ type Member struct {
 	Version     string          `json:"version,omitempty"`    // version of the node's binary
 	HoldsBack   string          `json:"holds_back,omitempty"` // why it holds back the cluster's next format version
 
-	reported string // the state that it reports, if it answers but does not serve
+	Health health.Node `json:"health,omitzero"` // the node's entry in the cluster's view of health
+
+	condition health.Condition // the node's condition, if the table shows it
+	reported  string           // the state that it reports, if it answers but does not serve
 
 	certificates
 }
@@ -47,6 +51,7 @@ func (v *View) Members() []Member {
 			m.Zone = n.Zone
 			m.certificates = n.certificates
 			m.Reason = n.Reason
+			m.Health, m.condition = n.Health, n.condition()
 			if !m.Unreachable && n.State != serving {
 				m.reported = n.State
 			}
@@ -92,6 +97,9 @@ func PrintMembers(w *terminal.Output, members []Member) {
 		}
 		if m.reported != "" {
 			state += ", " + m.reported
+		}
+		if m.condition != "" {
+			state += ", " + string(m.condition)
 		}
 		notes.add(m.Node, m.Reason, m.ending)
 		row := []string{string(m.Node), m.Addr, cmp.Or(m.Storage, "-"), state, strconv.Itoa(m.Replicas), strconv.Itoa(m.Leads), cmp.Or(m.Version, "-"), m.until()}

@@ -33,7 +33,9 @@ type concern[Row any] struct {
 var (
 	nodeConcerns = []concern[Node]{
 		{Unreachable, func(n *Node) bool { return n.State == Unreachable }},
-		{"not serving", func(n *Node) bool { return n.State != Unreachable && n.State != serving }},
+		{"not serving", func(n *Node) bool { return n.State != Unreachable && !n.working() }},
+		{"slow", func(n *Node) bool { return n.Health.IsSlow() }},
+		{"drained", func(n *Node) bool { return n.Health.IsDrained() }},
 		{"with replicas that know no leader", func(n *Node) bool { return n.NoLeader > 0 }},
 		{"with little disk space", func(n *Node) bool { return diskWarnings[n.Disk.State] != "" }},
 		{"leaving", func(n *Node) bool { return n.Leaving }},
@@ -41,7 +43,8 @@ var (
 	shardConcerns = []concern[Shard]{
 		{"without a leader", func(s *Shard) bool { return s.Leader == "" }},
 		{"with a quarantined replica", anyReplica(func(r Replica) bool { return r.Reason != "" })},
-		{"with a lagging replica", anyReplica(func(r Replica) bool { return !r.Nonvoter && r.Lag != nil && *r.Lag >= farBehind })},
+		{"being repaired", anyReplica(func(r Replica) bool { return r.rebuilding() })},
+		{"with a lagging replica", anyReplica(func(r Replica) bool { return r.lagging() })},
 		{"splitting", (*Shard).splitting},
 		{"moving", (*Shard).moving},
 		// Last, because each node that is down has many, and has been reported already.

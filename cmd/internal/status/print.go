@@ -9,12 +9,19 @@ import (
 
 	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/gateway/console"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/sharding"
 )
 
-// Print prints tables of nodes, disks, caches and shards, and notes below them. Unless all is set, a long table is replaced
-// by a summary and the rows that need attention.
+// Print prints the verdict, tables of nodes, disks, caches and shards, and notes below them. Unless
+// all is set, a long table is replaced by a summary and the rows that need attention.
 func (v *View) Print(w *terminal.Output, all bool) {
+	v.Verdict.print(w)
+	w.Printf("\n")
+	v.printTables(w, all)
+}
+
+func (v *View) printTables(w *terminal.Output, all bool) {
 	nodes := v.nodeExcerpt(all)
 	nodes.print(w, nodeTable, "node list")
 	for _, rows := range [][][]string{diskTable(nodes.rows), cacheTable(nodes.rows)} {
@@ -25,7 +32,7 @@ func (v *View) Print(w *terminal.Output, all bool) {
 	}
 	w.Printf("\n")
 	v.shardExcerpt(all).print(w, shardTable, "shard list")
-	for _, note := range v.notes() {
+	for _, note := range v.routineNotes() {
 		w.Printf("\n%s\n", note.Text)
 	}
 }
@@ -74,6 +81,9 @@ func size(bytes uint64) string {
 // describe returns the node's state, short enough for a table of 80 columns.
 func (n *Node) describe() string {
 	state := n.State
+	if c := n.condition(); c != "" {
+		state += ", " + string(c)
+	}
 	if n.Leaving {
 		state += ", leaving"
 	}
@@ -81,6 +91,15 @@ func (n *Node) describe() string {
 		state += fmt.Sprintf(", no leader for %d/%d shards", n.NoLeader, n.Replicas)
 	}
 	return state
+}
+
+// condition returns the node's condition if it adds to the node's state; otherwise "".
+func (n *Node) condition() health.Condition {
+	c := n.Health.Condition()
+	if c == health.Healthy || c == health.Down && n.State == Unreachable {
+		return ""
+	}
+	return c
 }
 
 // slots returns the range of a shard's slots, or "meta".
@@ -113,11 +132,11 @@ func (s *Shard) lags() string {
 
 // Console returns what the console shows.
 func (v *View) Console() console.Cluster {
-	c := console.Cluster{Alerts: v.alerts(nil), Notes: v.notes()}
+	c := console.Cluster{Level: string(v.Verdict.Level), Summary: v.Verdict.Summary, Alerts: v.alerts(nil), Notes: v.notes()}
 	for _, n := range v.Nodes {
 		row := console.Node{
 			Name: string(n.Node), Addr: n.Addr, Zone: n.Zone, State: n.describe(), Version: n.Version, Until: n.until(), Leads: n.Leads,
-			Bad: n.State != serving || n.Disk.State.Full(),
+			Bad: !n.working() || n.Disk.State.Full(),
 		}
 		if n.State != Unreachable {
 			row.Disk, row.Memory = size(n.JournalBytes+n.StoreBytes), size(n.MemoryBytes)
@@ -151,10 +170,10 @@ func (v *View) Console() console.Cluster {
 }
 
 func (r *Replica) console() console.Replica {
-	is := console.Replica{Node: string(r.Node), Bad: r.Reason != "" || r.Role == Unreachable}
+	is := console.Replica{Node: string(r.Node), Bad: r.damaged() || r.Role == Unreachable}
 	switch {
 	case is.Bad || r.Role == absent:
-		is.Is = r.Role
+		is.Is = r.state()
 	case r.Lag != nil && *r.Lag > 0:
 		is.Is = fmt.Sprintf("%d behind", *r.Lag)
 	}

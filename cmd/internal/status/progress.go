@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -35,8 +36,11 @@ func (v *View) DescribeMoves(expected int) string {
 
 // nextMove describes a move that is about to begin; "" if there is none.
 func (v *View) nextMove() string {
-	if next, ok := v.m.NextMoveIn(v.zones, v.Unreachable()); ok {
-		return next.String() + " is next"
+	if v.m.Moving() != nil {
+		return ""
+	}
+	if next, _ := v.plannedMoves(v.m, v.zones, v.health.In(health.Lost)); len(next) > 0 {
+		return next[0].String() + " is next"
 	}
 	return ""
 }

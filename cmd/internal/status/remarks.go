@@ -9,14 +9,16 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// Remarks describes the cluster as a whole: what prevents an upgrade of its formats, what the loss of a zone would
+// Remarks describes the cluster as a whole: how it is set up, and whether its backup is behind.
+func (v *View) Remarks() []string { return append(v.setupRemarks(), v.backupRemarks()...) }
+
+// setupRemarks describes what prevents an upgrade of the formats, what the loss of a zone would
 // affect, and where TCP is blocked.
-func (v *View) Remarks() (lines []string) {
+func (v *View) setupRemarks() (lines []string) {
 	if why := v.heldBack(); why != "" {
 		lines = append(lines, why)
 	}
 	lines = append(lines, v.zoneRemarks()...)
-	lines = append(lines, v.backupRemarks()...)
 	var blocked alike
 	for _, n := range v.Nodes {
 		if len(n.blocked) > 0 {

@@ -67,8 +67,8 @@ func (s *Shard) state(dueToSplit bool) string {
 		is = append(is, "due to split")
 	}
 	for _, r := range s.Replicas {
-		if r.Reason != "" || r.Role == Unreachable {
-			is = append(is, fmt.Sprintf("%s %s", r.Node, r.Role))
+		if r.damaged() || r.Role == Unreachable {
+			is = append(is, fmt.Sprintf("%s %s", r.Node, r.state()))
 		}
 	}
 	return cmp.Or(strings.Join(is, ", "), serving)

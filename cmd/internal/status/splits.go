@@ -135,8 +135,8 @@ func (v *View) ShardObstacle(g *sharding.Group) string {
 		}
 	}
 	if s := v.shard(g.Shard); s != nil {
-		if i := slices.IndexFunc(s.Replicas, func(r Replica) bool { return r.Reason != "" }); i >= 0 {
-			return fmt.Sprintf("its replica on %s is %s", s.Replicas[i].Node, s.Replicas[i].Role)
+		if i := slices.IndexFunc(s.Replicas, func(r Replica) bool { return r.damaged() }); i >= 0 {
+			return fmt.Sprintf("its replica on %s is %s", s.Replicas[i].Node, s.Replicas[i].state())
 		}
 		if s.manySessions && !s.splitting() {
 			return "it has too many recent clients; reuse clients"

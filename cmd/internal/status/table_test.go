@@ -20,7 +20,7 @@ func TestTablesFitTheirTerminal(t *testing.T) {
 		}
 		v := NewView(statuses, nil)
 		var shown strings.Builder
-		v.Print(&terminal.Output{Writer: &shown, Width: 80}, false)
+		v.printTables(&terminal.Output{Writer: &shown, Width: 80}, false)
 		for line := range strings.Lines(shown.String()) {
 			if n := utf8.RuneCountInString(strings.TrimSuffix(line, "\n")); n > 80 {
 				t.Errorf("got a line of %d characters:\n%s", n, line)

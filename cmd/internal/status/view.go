@@ -12,6 +12,8 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/health"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
@@ -25,10 +27,16 @@ type View struct {
 
 	AtRisk []sharding.ZoneRisk `json:"zones_at_risk,omitempty"` // zones whose loss takes a majority
 
-	m     *sharding.Map  // nil: unknown
-	zones sharding.Zones // zones of the nodes, as known to the cluster
+	Verdict Verdict `json:"verdict"`
 
-	largest string // names the largest buckets; see FindLargest
+	health health.View    // the newest view that a node has reported
+	m      *sharding.Map  // nil: unknown
+	zones  sharding.Zones // zones of the nodes, as known to the cluster
+
+	// NameBuckets sets these fields.
+	largest   string          // a sentence that names the largest buckets
+	overQuota []kv.BucketSize // the user's buckets that have reached their quotas
+	sizesErr  error           // the reason why the sizes of the buckets are unknown
 }
 
 // Node is the state of a node.
@@ -53,7 +61,9 @@ type Node struct {
 	MemoryLimit  uint64 `json:"memory_limit_bytes,omitempty"`
 	Cache        *Cache `json:"cache,omitempty"` // nil if the node does not report it
 
-	Disk coordinator.DiskStatus `json:"disk,omitzero"`
+	Disk   coordinator.DiskStatus  `json:"disk,omitzero"`
+	Check  coordinator.CheckStatus `json:"check,omitzero"`
+	Health health.Node             `json:"health,omitzero"` // the node's entry in the cluster's view of health
 
 	Zone      string `json:"zone,omitempty"`       // its failure domain
 	HoldsBack string `json:"holds_back,omitempty"` // why it holds back the cluster's next format version
@@ -89,7 +99,8 @@ type Shard struct {
 	Reads  uint64 `json:"reads_per_second,omitempty"`
 	Writes uint64 `json:"writes_per_second,omitempty"`
 
-	manySessions bool // see coordinator.ShardStatus
+	manySessions bool              // see coordinator.ShardStatus
+	voters       []sharding.NodeID // the voters according to the leader; nil without a leader
 }
 
 // Replica is the state of a replica of a shard.
@@ -102,6 +113,10 @@ type Replica struct {
 	Snapshot uint64          `json:"snapshot"`
 	Reason   string          `json:"reason,omitempty"`         // why it is quarantined
 	Received uint64          `json:"received_bytes,omitempty"` // how much of a snapshot has arrived
+
+	Damage *coordinator.Damage `json:"damage,omitempty"` // the replica's damage, until it is rebuilt
+
+	healthy bool // the result of coordinator.ShardStatus.HealthyVoter
 }
 
 // Unreachable is the state of nodes, and the role of replicas, that do not answer.
@@ -142,6 +157,8 @@ func NewView(answers []client.Status, m *sharding.Map) *View {
 	v.addCarriers()
 	v.addVersions()
 	v.addZones()
+	v.addHealth()
+	v.addVerdict()
 	return v
 }
 
@@ -254,6 +271,7 @@ func newNode(s *client.Status, m *sharding.Map) Node {
 		n.MemoryLimit = is.MemoryLimit
 		n.Cache = newCache(is.Cache)
 		n.Disk = is.Disk
+		n.Check = is.Check
 		n.certificates = newCertificates(is, time.Now())
 	}
 	return n
@@ -269,6 +287,7 @@ func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.Sh
 			s.Term = r.Term
 			s.Commit = nil
 			s.NoSpace = r.NoSpace
+			s.voters = r.Voters
 			if r.Commit > 0 { // 0: raft does not know the commit index yet
 				s.Commit = &r.Commit
 			}
@@ -308,7 +327,10 @@ func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.Sh
 			continue
 		}
 		s.manySessions = s.manySessions || r.ManySessions
-		replica := Replica{Node: node, Role: r.Role, Nonvoter: members[node] || r.Voteless, Applied: r.Applied, Snapshot: r.Snapshot, Reason: r.Reason, Received: r.Received}
+		replica := Replica{
+			Node: node, Role: r.Role, Nonvoter: members[node] || r.Voteless, Applied: r.Applied, Snapshot: r.Snapshot,
+			Reason: r.Reason, Received: r.Received, Damage: r.Damage, healthy: r.HealthyVoter(),
+		}
 		if s.Commit != nil && r.Reason == "" {
 			// The nodes answer at different times: a replica may be ahead of
 			// its leader's earlier answer.
@@ -336,15 +358,19 @@ func (s *Shard) move() string {
 	return "the move of " + sharding.Move{Shard: s.Shard, Adding: s.Adding, Removing: s.Removing}.String()
 }
 
-// transfers describes the snapshots that a shard's replicas are receiving. Sizes on disk are estimates, and differ
-// between replicas.
+// transfers describes the snapshots that a shard's replicas are receiving.
 func (s *Shard) transfers() (lines []string) {
 	for _, r := range s.Replicas {
 		if r.Received > 0 {
-			lines = append(lines, fmt.Sprintf("%s has received %s of about %s", r.Node, size(r.Received), size(max(s.Bytes, r.Received))))
+			lines = append(lines, s.transfer(&r))
 		}
 	}
 	return lines
+}
+
+// transfer says how much of a snapshot has arrived. Sizes on disk are estimates, and differ between replicas.
+func (s *Shard) transfer(r *Replica) string {
+	return fmt.Sprintf("%s has received %s of about %s", r.Node, size(r.Received), size(max(s.Bytes, r.Received)))
 }
 
 // Unreachable returns the nodes that do not answer.

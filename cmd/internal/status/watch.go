@@ -18,12 +18,12 @@ const (
 )
 
 // Watch shows the cluster until ctx ends, even if no node answers for a while. On a terminal it updates the view in
-// place; elsewhere it prints one view after the other. sizes is as for View.FindLargest, and all as for View.Print.
+// place; elsewhere it prints one view after the other. sizes is as for View.NameBuckets, and all as for View.Print.
 func Watch(ctx context.Context, c Cluster, sizes func(context.Context) ([]kv.BucketSize, error), every time.Duration, all bool, t *terminal.Terminal) error {
 	for first := true; ; first = false {
 		v, err := Take(ctx, c)
-		if err == nil && !t.AsJSON {
-			v.FindLargest(ctx, sizes)
+		if err == nil {
+			v.NameBuckets(ctx, sizes)
 		}
 		switch {
 		case ctx.Err() != nil:
@@ -54,9 +54,6 @@ func draw(to *terminal.Output, v *View, failed error, all, first bool) error {
 		out.Printf("%v\n", failed)
 	} else {
 		v.Print(out, all)
-		if problems := v.Problems(); len(problems) > 0 {
-			out.Printf("\n%s\n", strings.Join(problems, "\n"))
-		}
 	}
 	shown := text.String()
 	switch {

@@ -16,7 +16,7 @@ test('the page shows the cluster, and is small and fast', async t => {
 		loaded.set(request.url(), responseHeadersSize + responseBodySize)
 	})
 	await page.goto('/', { waitUntil: 'networkidle' })
-	await page.waitForSelector('#summary:text-is("all 3 nodes are serving")')
+	await page.waitForSelector('#summary:has-text("1 node may fail; all 3 nodes are serving")')
 	const bytes = [...loaded.values()].reduce((sum, size) => sum + size, 0)
 	assert(bytes > 1000 && bytes < 200_000, `${bytes} bytes were loaded, want 200 kB at most`)
 
