@@ -8,7 +8,7 @@ import "slices"
 //
 // A replica stays on a lost node if it could only move to a zone that has as many of the shard's
 // replicas as its own. Otherwise one zone could get a majority, and with it the only copies of a
-// write. So losing one of three zones moves nothing.
+// write. So with three replicas, losing one of three zones moves no data.
 //
 // Stuck shards cannot change their replicas now. While there are any, only the lost replicas of
 // other shards move.

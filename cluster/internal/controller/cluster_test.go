@@ -63,6 +63,7 @@ type testNode struct {
 	autoSplit string
 	version   int
 	disk      coordinator.DiskStatus
+	fills     bool // whether the replicas that the node gains reduce the room on its disk
 }
 
 // startCluster founds a cluster of n nodes with format version 1.
@@ -231,15 +232,31 @@ func (c *testCluster) Call(_ context.Context, id sharding.NodeID, method byte, r
 	case node.silent:
 		return nil, errors.New("no answer")
 	case method == wire.MethodStatus:
+		disk, stored := c.diskOf(node)
 		return json.Marshal(coordinator.NodeStatus{
 			Node: id, Storage: datadir.FormatID(node.Storage), ClusterVersion: c.catalogue.Version(), NewestVersion: kv.NewestVersion, AllowedVersion: node.allowed,
-			AutoSplit: node.autoSplit, Shards: c.replicasOn(id), Disk: node.disk,
+			AutoSplit: node.autoSplit, Shards: c.replicasOn(id), Disk: disk, StoreBytes: stored,
 		})
 	case method == peer.MethodNoteVersion:
 		node.version = int(request[1])
 		return nil, nil
 	}
 	return nil, fmt.Errorf("a call of method %d", method)
+}
+
+// diskOf returns the state of a node's disk, and the size of its data. The caller holds mu.
+func (c *testCluster) diskOf(node *testNode) (disk coordinator.DiskStatus, stored uint64) {
+	disk = node.disk
+	if !node.fills {
+		return disk, 0
+	}
+	for _, r := range c.replicasOn(node.ID) {
+		stored += r.Bytes
+		if !c.first.Group(r.Shard).Holds(node.ID) {
+			disk.Room -= int64(r.Bytes)
+		}
+	}
+	return disk, stored
 }
 
 // replicasOn returns the status of a node's replicas. The caller holds mu.

@@ -202,3 +202,27 @@ func TestAddingANodeSaysWhatWillHappenAndWaitsForIt(t *testing.T) {
 		})
 	}
 }
+
+func TestADrainIsDoneWhenOtherNodesLead(t *testing.T) {
+	m, err := sharding.Found(1, []sharding.Node{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}, 1, 3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.Meta.Replicas = []sharding.NodeID{"n2", "n1", "n3"}
+	m.Groups[0].Replicas = m.Meta.Replicas
+	for _, c := range []struct {
+		node sharding.NodeID
+		edit func([]client.Status)
+		want string
+	}{
+		{"n1", statustest.Healthy, ""},
+		{"n2", statustest.Healthy, "2 shards need another leader"},
+		{"n2", statustest.N2Down, "2 shards need another leader"},
+	} {
+		answers := statustest.AnswersOf(m)
+		c.edit(answers)
+		if got := Draining(c.node).check(status.NewView(answers, m), nil, nil); got != c.want {
+			t.Errorf("%s: got %q, want %q", c.node, got, c.want)
+		}
+	}
+}
