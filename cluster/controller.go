@@ -30,8 +30,12 @@ func (n *Node) newController() *controller.Controller {
 		JoinableNode: func(ctx context.Context, addr string) (sharding.Node, error) { return n.member.JoinableNode(ctx, addr) },
 		Alive:        n.gossip.Alive,
 		Connected:    func(id sharding.NodeID) bool { return n.trans.CarrierTo(string(id)) != "" },
-		Exhausted:    n.disks.Exhausted,
-		AutoSplit:    n.cfg.AutoSplit != coordinator.AutoSplitOff,
+		HasMap: func(id sharding.NodeID) bool {
+			epoch, alive := n.gossip.MapEpoch(id)
+			return alive && epoch > 0
+		},
+		Exhausted: n.disks.Exhausted,
+		AutoSplit: n.cfg.AutoSplit != coordinator.AutoSplitOff,
 
 		HealAfter: max(n.cfg.HealAfter, 0), KeepSlowNodes: n.cfg.KeepSlowNodes,
 

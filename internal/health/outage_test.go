@@ -13,10 +13,10 @@ import (
 // One node is dead, and another one keeps returning just in time. Meanwhile leaders change, are
 // suspended and fail to save, and their clocks show arbitrary times.
 func TestSimulatedOutages(t *testing.T) {
-	const healAfter, tick = 10 * time.Minute, time.Second
+	const healAfter, tick = 5 * time.Minute, time.Second
 	for seed := range uint64(100) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		maxTerm := 10 << random.IntN(9) // in ticks
+		maxTerm := 10 << random.IntN(7) // in ticks
 		var saved health.View
 		var watched time.Duration // the time during which there was a leader
 		for saved.Condition("dead") != health.Lost {

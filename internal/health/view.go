@@ -17,7 +17,7 @@ const (
 	Healthy Condition = "healthy"
 	Slow    Condition = "slow"    // much slower than its peers
 	Drained Condition = "drained" // relieved of its work by an operator
-	Down    Condition = "down"    // unreachable
+	Down    Condition = "down"    // unreachable, or running without its data directory
 	Lost    Condition = "lost"    // down for so long that its replicas are rebuilt elsewhere
 )
 

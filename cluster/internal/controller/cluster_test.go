@@ -109,6 +109,7 @@ func (c *testCluster) config() Config {
 	return Config{
 		Self: "n1", Catalogue: c.catalogue, Replica: c.replica, HearsLeader: func() bool { return true }, Stopping: func() bool { return false },
 		Peers: c, Alive: c.alive, Connected: c.alive, Exhausted: c.exhausted, JoinableNode: c.joinableNode, Dir: c.dir, AllowedVersion: c.allowed, AutoSplit: c.autoSplit,
+		HasMap:    c.hasMap,
 		Upgrading: func(int, int) {}, RequirePeers: func(int) error { return nil }, Logger: slog.New(slog.DiscardHandler),
 	}
 }
@@ -200,6 +201,13 @@ func (c *testCluster) alive(id sharding.NodeID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !c.nodes[id].silent
+}
+
+func (c *testCluster) hasMap(id sharding.NodeID) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	member, _ := c.catalogue.Map().Node(id)
+	return member.Storage == c.nodes[id].Storage
 }
 
 func (c *testCluster) exhausted(id sharding.NodeID) bool {

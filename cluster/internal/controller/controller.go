@@ -34,6 +34,8 @@ type Config struct {
 	Alive func(sharding.NodeID) bool
 	// Connected reports whether this node has a connection to another, which it may have when gossip is cut.
 	Connected func(sharding.NodeID) bool
+	// HasMap reports whether another node is alive and has gossiped that it has a map.
+	HasMap func(sharding.NodeID) bool
 	// Exhausted reports whether a node has stopped taking data because of its disk.
 	Exhausted func(sharding.NodeID) bool
 	// JoinableNode returns the node at an address if it can join this cluster.

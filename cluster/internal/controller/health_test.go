@@ -58,6 +58,16 @@ func TestOnlyObservedDowntimeCounts(t *testing.T) {
 	})
 }
 
+func TestANodeWithAnEmptiedDirectoryIsLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, 4)
+		c.healFor(time.Minute)
+		c.nodes["n3"].Storage++
+		c.healFor(2 * testHealAfter)
+		c.expectNode("n3", health.Lost, false)
+	})
+}
+
 // Three of eight nodes die at once, and the others have room for one more replica each.
 func TestRebuildingLeavesRoomOnDisks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -47,7 +47,7 @@ func (p *placer) checkReceiver(ctx context.Context, m *sharding.Map, mv sharding
 	if mv.Adding == "" {
 		return nil
 	}
-	if !p.c.reachable(mv.Adding) {
+	if !p.c.reachable(mv.Adding) || p.c.observed.Load().Nodes[mv.Adding].IsDown() {
 		return fmt.Errorf("waiting for node %s to be reachable: %s", mv.Adding, mv)
 	}
 	if _, known := p.noRoom[mv.Adding]; !known && mv.Shard != sharding.Meta {
