@@ -41,7 +41,8 @@ type Group struct {
 	pending   map[uint64]*request                    // requests waiting for an answer, by sequence number
 	committed map[raft.ServerAddress]uint64          // highest commit index sent to each server
 	beats     map[raft.ServerAddress]chan heldAnswer // the newest answer of each server to a heartbeat
-	unsynced  uint64                                 // index of the first log entry that is not durable yet; 0: none
+	followers map[raft.ServerAddress]*followerState
+	unsynced  uint64 // index of the first log entry that is not durable yet; 0: none
 	held      []heldAnswer
 	pipelines map[*appendPipeline]bool // those that have not ended
 	changed   *sync.Cond               // signals that unsynced, closed or a pipeline has changed
@@ -82,6 +83,7 @@ func newGroup(n *Net, shard uint32) *Group {
 		pending:     make(map[uint64]*request),
 		committed:   make(map[raft.ServerAddress]uint64),
 		beats:       make(map[raft.ServerAddress]chan heldAnswer),
+		followers:   make(map[raft.ServerAddress]*followerState),
 		pipelines:   make(map[*appendPipeline]bool),
 		promise:     promise{until: time.Now().Add(timescale.Of(PromiseTime))},
 	}
@@ -172,7 +174,7 @@ func (g *Group) AppendEntries(_ raft.ServerID, target raft.ServerAddress, args *
 	g.lazy(target, args) // records the commit index
 	d := dispatch{queue: transport.QueueControl, timeout: appendTimeout}
 	if len(args.Entries) > 0 {
-		d.queue = transport.QueueData
+		d.queue = g.entryQueue()
 	}
 	return do(g, target, args, d, resp)
 }

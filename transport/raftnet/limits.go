@@ -97,7 +97,7 @@ const (
 	// queueMessages limits the number of messages in a queue: thousands of groups, with a few
 	// messages each.
 	queueMessages = 4096
-	// controlBytes limits the control queue, whose messages have ~100 bytes.
+	// controlBytes limits the control queue, whose messages mostly have ~100 bytes.
 	controlBytes = 4 << 20
 	// dataBytes limits the data queue: nearInFlight messages of maxAppendBytes for 16 groups led by
 	// one node.

@@ -58,6 +58,13 @@ type Config struct {
 	// all replicas take them.
 	Refuses func(shard uint32) error
 
+	// Slow reports whether a node is much slower than its peers (slowpeer.go). If nil, none is.
+	Slow func(node string) bool
+
+	// Urgent reports whether a shard's entries travel with the heartbeats, so that they overtake
+	// those of other shards on a saturated link. They must be few. If nil, no shard's entries do.
+	Urgent func(shard uint32) bool
+
 	Logger *slog.Logger // nil: no logging
 }
 
@@ -96,6 +103,12 @@ func (c *Config) validate() error {
 	if c.Refuses == nil {
 		c.Refuses = func(uint32) error { return nil }
 	}
+	if c.Slow == nil {
+		c.Slow = func(string) bool { return false }
+	}
+	if c.Urgent == nil {
+		c.Urgent = func(uint32) bool { return false }
+	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return nil
 }
@@ -110,6 +123,8 @@ type Net struct {
 	senders  sync.WaitGroup
 	sending  chan struct{} // a slot for each snapshot that may be sent at a time
 	taking   chan struct{} // a slot for each snapshot that may be received at a time
+
+	sendingSlow atomic.Bool // set while a snapshot has the one slot for slow nodes
 
 	mu     sync.RWMutex
 	closed bool

@@ -6,14 +6,12 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/manykv/manykv/transport"
 )
 
 // appendPipeline is a raft.AppendPipeline. It sends AppendEntries to one server without waiting for each answer, but with only few of
 // them unanswered at a time: see full.
 //
-// All its messages use the data queue, even those without entries. In another queue one could arrive
+// All its messages use the same queue, even those without entries. In another queue one could arrive
 // before the entries that it follows, and the follower would refuse it, which ends the pipeline.
 //
 // An AppendEntries above maxAppendBytes is sent as several consecutive messages, and answered by
@@ -91,7 +89,7 @@ func (p *appendPipeline) send(part *raft.AppendEntriesRequest, f *future, last b
 	for _, e := range part.Entries {
 		fl.bytes += len(e.Data) + len(e.Extensions)
 	}
-	d := dispatch{queue: transport.QueueData, timeout: appendTimeout, lazy: g.lazy(p.target, part)}
+	d := dispatch{queue: g.entryQueue(), timeout: appendTimeout, lazy: g.lazy(p.target, part)}
 	d.complete = func(_ *request, answer any) {
 		fl.answer = answer
 		p.advance()

@@ -35,6 +35,14 @@ func (f *failure) errorFrom(server raft.ServerAddress) error {
 	return fmt.Errorf("raftnet: %s refused: %q", server, f.text)
 }
 
+// entryQueue returns the queue for the group's entries.
+func (g *Group) entryQueue() transport.Queue {
+	if g.net.cfg.Urgent(g.shard) {
+		return transport.QueueControl
+	}
+	return transport.QueueData
+}
+
 // start registers a request and sends it.
 func (g *Group) start(target raft.ServerAddress, msg any, d dispatch) (*request, error) {
 	g.mu.Lock()
@@ -85,6 +93,9 @@ func (g *Group) deliver(src raft.ServerAddress, k kind, seq uint64, msg any) {
 	}
 	delete(g.pending, seq)
 	defer g.mu.Unlock()
+	if resp, ok := msg.(*raft.AppendEntriesResponse); ok && resp.Success && !c.beat {
+		g.follower(src).acknowledged = c.sent
+	}
 	if resp, ok := msg.(*raft.AppendEntriesResponse); ok && resp.Success && g.hasUnsynced(c.last) {
 		g.held = append(g.held, heldAnswer{c, msg})
 		return

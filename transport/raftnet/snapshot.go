@@ -31,11 +31,16 @@ func (g *Group) InstallSnapshot(_ raft.ServerID, target raft.ServerAddress, args
 		return raft.ErrTransportShutdown
 	}
 	defer g.work.Done()
+	done, err := g.paceSnapshot(target)
+	if err != nil {
+		return err
+	}
 	resumable, resumes := data.(Resumable)
 	if resumes {
 		resumable.SendTo(target)
 	}
 	answer, err := g.sendSnapshot(target, args, data)
+	done(err == nil && answer.Success)
 	if err != nil {
 		select {
 		case <-g.stop:

@@ -20,6 +20,9 @@ import (
 type Confirmer struct {
 	// Exchange lets followers get read indexes in one round trip. It may be nil, and must not change after the first read.
 	Exchange Exchange
+	// Slow reports whether a peer is much slower than the others. It may be nil, must not block, and
+	// must not change after the first read.
+	Slow func(raft.ServerID) bool
 
 	self raft.ServerID
 	// call sends checks to a peer and returns one answer for each.
@@ -61,6 +64,7 @@ type peerQueue struct {
 	following []*Confirmation // requests for the peer's read indexes; guarded by Confirmer.mu
 	signal    signal.Flag     // 1 slot: something is waiting
 	standby   bool            // its last answer was not needed; guarded by Confirmer.mu
+	slow      bool            // whether the peer was slow at its last answer; guarded by Confirmer.mu
 	needed    signal.Flag     // 1 slot: ends the wait of a standby
 	hurried   time.Time       // when it was last asked without a delay; only for its goroutine
 }
@@ -327,8 +331,10 @@ func (c *Confirmer) take(p *peerQueue, m *inquiry) {
 
 // handleAnswers counts the answers of a peer. Missing answers count as Denied.
 func (c *Confirmer) handleAnswers(from *peerQueue, asked []question, answers []TermAnswer) {
+	slow := c.Slow != nil && c.Slow(from.id)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	from.slow = slow
 	from.standby = true
 	for _, q := range asked {
 		k, v := q.Confirmation, Denied

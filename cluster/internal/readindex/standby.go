@@ -4,6 +4,9 @@ import "time"
 
 // A peer whose last answer was not needed is a standby. It is asked about every 2 ms, or as soon as the others
 // cannot form a majority. That saves up to half of the messages. Whom a leader asks does not affect safety.
+//
+// A slow peer is never relied on. A throttled one may be the fastest between its pauses, and each
+// pause would then delay reads.
 
 const (
 	// standbyDelay is how long a peer whose answers are not needed waits before it is asked. By then, a faster peer has
@@ -17,7 +20,7 @@ const (
 func (c *Confirmer) needsStandby(k *Confirmation) bool {
 	need := k.need
 	for _, id := range k.voters {
-		if q := c.peers[id]; q != nil && !q.standby {
+		if q := c.peers[id]; q != nil && !q.standby && !q.slow {
 			need--
 		}
 	}

@@ -116,3 +116,16 @@ func TestPeerThatIsReliedOnBecomesNoStandby(t *testing.T) {
 		}
 	})
 }
+
+func TestASlowPeerThatWasFastestOnceDelaysNoRead(t *testing.T) {
+	confirmerTest(t, func(t *testing.T, c *Confirmer, p post) {
+		c.Slow = func(id raft.ServerID) bool { return id == "b" }
+		withStandby(t, c, p)
+		began := time.Now()
+		k := c.Begin(three(4, 18), kv.Linearizable)
+		p.from(t, "b", "c")["c"].answer <- []TermAnswer{Confirmed} // b hangs
+		if _, err := k.Wait(t.Context()); err != nil || time.Since(began) != 0 {
+			t.Errorf("got %v after %v, want an index at once", err, time.Since(began))
+		}
+	})
+}
