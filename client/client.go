@@ -60,6 +60,7 @@ type Client struct {
 	watchReads watchReads
 
 	lastAnswered atomic.Uint32 // with Through: index in Addrs of the node that answered last; initially, of one that had a map
+	moving       atomic.Bool   // with Through: set during a search for a healthy node, and the pause after it
 	reportsTo    atomic.Uint32 // without Through: index of the node of the meta group that gets reports for the audit trail
 	reachability reachability
 	closed       atomic.Bool
@@ -297,7 +298,8 @@ func (c *Client) callAny(ctx context.Context, method byte, request []byte) (answ
 	first := c.lastAnswered.Load()
 	for i := range nodes {
 		at := (first + i) % nodes
-		answer, _, err = c.trans.CallAddr(ctx, c.cfg.Addrs[at], method, request)
+		var from certs.Identity
+		answer, from, err = c.trans.CallAddr(ctx, c.cfg.Addrs[at], method, request)
 		c.reachability.note(ctx, c.cfg.Addrs[at], err)
 		if errors.Is(err, transport.ErrNotSent) {
 			continue
@@ -306,6 +308,9 @@ func (c *Client) callAny(ctx context.Context, method byte, request []byte) (answ
 			at = (at + 1) % nodes // this node may hang: start the next call with another one
 		}
 		c.lastAnswered.CompareAndSwap(first, at)
+		if err == nil {
+			c.leaveIfExcluded(at, from.Name)
+		}
 		return answer, err
 	}
 	return nil, err

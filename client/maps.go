@@ -199,18 +199,13 @@ func (c *Client) mapAddrs() []string {
 // askHealth sends a request of wire.MethodHealth to a node that the client already uses. The node is
 // random, so that one that is cut off cannot keep the client's view outdated.
 func (c *Client) askHealth(ctx context.Context, request []byte) ([]byte, error) {
-	if c.cfg.Through {
-		answer, _, err := c.trans.CallAddr(ctx, c.cfg.Addrs[c.lastAnswered.Load()], wire.MethodHealth, request)
-		return answer, err
-	}
-	m := c.coord.Map()
-	if m == nil {
-		return nil, nil
-	}
-	for _, i := range rand.Perm(len(m.Nodes)) {
-		if node := string(m.Nodes[i].ID); c.trans.CarrierTo(node) != "" {
-			return c.trans.Call(ctx, node, wire.MethodHealth, request)
+	if m := c.coord.Map(); m != nil && !c.cfg.Through {
+		for _, i := range rand.Perm(len(m.Nodes)) {
+			if node := string(m.Nodes[i].ID); c.trans.CarrierTo(node) != "" {
+				return c.trans.Call(ctx, node, wire.MethodHealth, request)
+			}
 		}
 	}
-	return nil, nil
+	answer, _, err := c.trans.CallAddr(ctx, c.cfg.Addrs[c.lastAnswered.Load()], wire.MethodHealth, request)
+	return answer, err
 }

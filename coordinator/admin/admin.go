@@ -101,7 +101,7 @@ func (c *Admin) anyBuckets(ctx context.Context, r wire.BucketRequest) (wire.Buck
 	var backoff route.Backoff
 	for {
 		var refused, last error // a node may refuse because it does not know the newest buckets yet
-		for _, node := range t.Map.Group(sharding.Meta).Nodes() {
+		for _, node := range c.router.ExcludedLast(t.Map.Meta.Nodes()) {
 			a, err := c.bucketsOf(ctx, node, r)
 			switch {
 			case err == nil:

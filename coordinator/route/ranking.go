@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
@@ -37,7 +38,9 @@ import (
 //
 // Without a candidate, the read goes to the presumed leader (Table.Leader), whatever its health.
 //
-// A bad answer demotes a node for all reads of the router:
+// A node that the cluster calls slow or drained (package health) is not healthy, except to its own
+// router: fetching values from others would add to its work. But the cluster cannot see the path
+// from this caller, nor a brief lag. So a bad answer also demotes a node for all reads of the router:
 //
 //	health       the node                                     it is healthy again
 //	lagging      declined a consistent read, or was slow      after demotionTime
@@ -76,11 +79,12 @@ const (
 	AllReplicas                  // for stale reads, which must work without a leader
 )
 
-// standing is what a node's last answers say about it. Lower is better.
+// standing is what the cluster and a node's last answers say about it. Lower is better.
 type standing uint8
 
 const (
-	healthy standing = iota
+	healthy  standing = iota
+	excluded          // the cluster calls it slow or drained
 	lagging
 	refusing
 	unreachable
@@ -134,8 +138,9 @@ type Ranking struct {
 	scope  Scope
 	tries  Tries
 	zones  sharding.Zones
-	first  int     // index of the node whose turn it is
-	picked nodeSet // the nodes that Pick has returned
+	view   health.View // the cluster's view of its nodes; empty if the scope has no other node
+	first  int         // index of the node whose turn it is
+	picked nodeSet     // the nodes that Pick has returned
 }
 
 // nodeSet is a set of indexes into Map.Nodes. Beyond 256 nodes it has false positives, which at
@@ -157,6 +162,7 @@ func (r *Router) Rank(t *Table, scope Scope, tries Tries) Ranking {
 	}
 	k.first = int(elapsed / uint64(turnTime) % uint64(len(t.Map.Nodes)))
 	k.zones = r.zonesOf(t.Map)
+	k.view = r.Health()
 	return k
 }
 
@@ -204,6 +210,9 @@ func (k *Ranking) rank(s sharding.Shard, node sharding.NodeID) (rank, bool) {
 		return rank{}, false
 	}
 	state, since := k.health(node, record)
+	if state == healthy && k.view.Excluded(node) && node != k.router.Self {
+		state = excluded
+	}
 	var distance, extraRequests int64
 	if node != k.router.Self {
 		distance++

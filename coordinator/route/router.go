@@ -42,6 +42,7 @@ func (r *Router) Current() *Table { return r.current.Load() }
 // Table returns the newest table, fetching a first map if there is none.
 func (r *Router) Table(ctx context.Context) (*Table, error) {
 	if t := r.Current(); t != nil {
+		r.doubtExcluded(t)
 		return t, nil
 	}
 	m, err := r.FetchMap(ctx, 0)

@@ -18,6 +18,8 @@ type Table struct {
 
 	// leaders has an index into each group's nodes, since a node that is joining may already lead.
 	leaders []atomic.Int32
+	// healthVersion is the version of the last health view that doubtExcluded has applied to leaders.
+	healthVersion atomic.Uint64
 
 	records        map[sharding.NodeID]nodeRecord // for rankings; never edited
 	rotationOffset time.Duration                  // random, so that routers prefer different nodes
