@@ -139,12 +139,15 @@ func (n *Node) build() (err error) {
 	})
 	n.confirm = readindex.New(n.self.Server, readindex.AskPeers(n.peers))
 	n.confirm.Exchange = readindex.ExchangeWithPeers(n.peers, n.self.Server, func(id sharding.NodeID) bool { return n.member.AcceptedBy(id) })
+	n.confirm.Slow = func(id raft.ServerID) bool { return n.isSlow(datadir.NodeOf(id)) }
 	n.replicas, err = replica.NewSet(replica.Config{
 		Catalogue: n.catalog, Store: n.store, Logs: n.logs, Votes: n.votes, JournalBytes: n.cfg.JournalBytes, Writes: &n.writes,
 		Free: n.freeDisk, CheckCopies: n.checkCopies,
 		Net: raftnet.Config{
 			Self: raft.ServerAddress(n.self.Server), Sender: network{n}, DialBulk: network{n}.DialBulk, Logger: n.cfg.Logger,
 			Refuses: func(shard uint32) error { return n.paused(sharding.Shard(shard)) },
+			Slow:    func(node string) bool { return n.isSlow(sharding.NodeID(node)) },
+			Urgent:  func(shard uint32) bool { return sharding.Shard(shard) == sharding.Meta }, // it says who is slow
 		},
 		Peers: n.peers, Confirmer: n.confirm, Founded: n.dir.Founded, FormatVersion: n.dir.Version,
 		Supports:    checkFormat,
@@ -165,6 +168,8 @@ func (n *Node) build() (err error) {
 	n.openAudit()
 	return nil
 }
+
+func (n *Node) isSlow(id sharding.NodeID) bool { return n.peers.Health().Nodes[id].IsSlow() }
 
 func (n *Node) newPeers() *peer.Nodes {
 	return peer.New(peer.Config{

@@ -13,8 +13,11 @@ import (
 // ShareRedisAddr tells other nodes where this one serves Redis clients. addr returns "" while clients should avoid it.
 func (n *Node) ShareRedisAddr(addr func() string) { n.redisAddr.Store(&addr) }
 
+// Excluded reports whether the cluster calls this node slow or drained, so that clients should use another one.
+func (n *Node) Excluded() bool { return n.peers.Health().Excluded(n.self.Name) }
+
 // RedisAddrs returns the addresses that the other nodes share, in order and without duplicates. It omits nodes that
-// have not answered when ctx ends.
+// are slow or drained, or have not answered when ctx ends.
 func (n *Node) RedisAddrs(ctx context.Context) []string {
 	m := n.peers.Map()
 	if m == nil {
@@ -22,7 +25,7 @@ func (n *Node) RedisAddrs(ctx context.Context) []string {
 	}
 	addrs := make([]string, len(m.Nodes))
 	wait.Each(slices.All(m.Nodes), func(i int, node sharding.Node) {
-		if node.ID == n.self.Name {
+		if node.ID == n.self.Name || n.peers.Health().Excluded(node.ID) {
 			return
 		}
 		answer, known, err := n.peers.CallNewer(ctx, node.ID, peer.MethodRedisAddr, []byte{peer.WireVersion})

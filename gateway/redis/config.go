@@ -78,6 +78,9 @@ type Config struct {
 	Starting func() bool
 	// Ready returns an error unless the node can serve clients. A Sentinel names itself only then. nil: it always can.
 	Ready func(ctx context.Context) error
+	// Excluded reports whether the node is slow or drained. A Sentinel then names itself only if there are no Others.
+	// nil: it never is.
+	Excluded func() bool
 	// Others returns the addresses of the other healthy nodes, for Sentinel clients; nil: there are none.
 	Others func(ctx context.Context) []string
 	// Advertise is the host:port that Sentinel clients are sent to; default: the one that the client has connected to.

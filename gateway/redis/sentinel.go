@@ -41,6 +41,7 @@ const (
 // sentinel is what a server knows as a Sentinel.
 type sentinel struct {
 	used     atomic.Bool            // a client has used the server as a Sentinel
+	yielded  atomic.Bool            // the node is slow or drained, and has left its clients to others
 	started  atomic.Bool            // the node has been ready at least once
 	unready  atomic.Bool            // it has not been ready for unreadyTime
 	switched atomic.Pointer[string] // the address of the last node that has failed; nil: none has
@@ -157,7 +158,7 @@ func otherSentinels(c *conn) any {
 
 // Healthy reports whether the server names itself as the master.
 func (s *Server) Healthy() bool {
-	return s.sentinel.started.Load() && !s.sentinel.unready.Load() && !s.stopping.Load()
+	return s.sentinel.started.Load() && !s.sentinel.unready.Load() && !s.sentinel.yielded.Load() && !s.stopping.Load()
 }
 
 // watchHealth checks the node's readiness in the background, so that a node that is cut off answers at once.
@@ -179,10 +180,10 @@ func (s *Server) watchHealth() {
 			x.started.Store(true)
 			x.unready.Store(false)
 			pause = period
-		case !s.Healthy() || time.Since(lastReady) < s.cfg.unreadyTime:
+		case !x.started.Load() || x.unready.Load() || s.stopping.Load() || time.Since(lastReady) < s.cfg.unreadyTime:
 		case x.used.Load(): // most libraries ask for the master only when they connect
 			s.cfg.Logger.Warn("closing the connections of Redis clients, so that they ask another Sentinel", "because", err)
-			s.drainUnready()
+			s.sendClientsAway(&x.unready, unreadyHoldTime)
 		default:
 			x.unready.Store(true)
 		}
@@ -220,13 +221,19 @@ func (s *Server) findOthers(ctx context.Context) []string {
 }
 
 // watchOthers announces this node as the new master when another one fails. Jedis needs that: it does not ask again.
+// It also makes a slow or drained node yield while another one can serve its clients.
 func (s *Server) watchOthers() {
 	x := &s.sentinel
 	for range wait.Every(s.ctx, othersEvery) {
-		if !x.used.Load() {
+		excluded := s.cfg.Excluded != nil && s.cfg.Excluded()
+		if !x.used.Load() && !excluded && !x.yielded.Load() {
 			continue
 		}
 		found := s.askOthers(s.ctx, othersWait)
+		s.yield(excluded && len(found) > 0)
+		if !x.used.Load() {
+			continue
+		}
 		if !s.Healthy() {
 			continue // announce the failures later
 		}
@@ -242,6 +249,18 @@ func (s *Server) watchOthers() {
 			c.wake()
 		}
 	}
+}
+
+// yield sets whether the node leaves its Sentinel clients to others. Unlike a node that is not ready,
+// it can finish their writes, so they get as much time as in a shutdown.
+func (s *Server) yield(should bool) {
+	x := &s.sentinel
+	if should && s.Healthy() && x.used.Load() {
+		s.cfg.Logger.Warn("closing the connections of Redis clients, so that they ask another Sentinel",
+			"because", "the node is slow or drained")
+		s.sendClientsAway(&x.yielded, holdTime)
+	}
+	x.yielded.Store(should)
 }
 
 // isSentinelChannel reports whether a channel, or one that matches a pattern, is a Sentinel's.

@@ -45,7 +45,7 @@ type Server struct {
 	sentinel sentinel
 	stopping atomic.Bool  // set by Shutdown
 	hold     sync.RWMutex // locked while clients must not look for another master: see drainAll
-	entrance sync.Mutex   // locked while new connections must wait: see drainUnready; taken before hold and mu
+	entrance sync.Mutex   // locked while new connections must wait: see sendClientsAway; taken before hold and mu
 
 	ctx      context.Context // ends when the server closes
 	stop     context.CancelCauseFunc

@@ -124,12 +124,12 @@ func (s *Server) drainAll(ctx context.Context, reason *atomic.Bool, maxHold time
 	s.awaitConnsFor(s.ctx, releaseTime, unanswered)
 }
 
-// drainUnready drains the connections of a node that is not ready. New ones wait until the subscribers have left:
+// sendClientsAway is drainAll for a node that keeps running. New connections wait until the subscribers have left:
 // node-redis reconnects at once, and would have unanswered commands again when its subscription ends.
-func (s *Server) drainUnready() {
+func (s *Server) sendClientsAway(reason *atomic.Bool, maxHold time.Duration) {
 	s.entrance.Lock()
 	defer s.entrance.Unlock()
-	s.drainAll(s.ctx, &s.sentinel.unready, unreadyHoldTime)
+	s.drainAll(s.ctx, reason, maxHold)
 	s.awaitConnsFor(s.ctx, releaseTime, func(c *conn) bool { return c.monitors.Load() })
 }
 

@@ -45,6 +45,8 @@ type Balancer struct {
 	led       map[sharding.Shard]ledShard
 	unrest    unrest
 	unsettled map[raft.ServerID]time.Time // servers that may not lead yet, and when to ask them again
+	// excludedSince has the time since which this node could have replaced a shard's excluded leader.
+	excludedSince map[sharding.Shard]time.Time
 
 	redirected atomic.Int64 // when this node last redirected a caller to another leader, in Unix nanoseconds
 	stopping   atomic.Bool
@@ -59,13 +61,6 @@ func New(cfg Config) *Balancer {
 }
 
 func (b *Balancer) self() raft.ServerID { return b.cfg.Peers.Self().Server }
-
-// Here reports whether a server is considered alive: its node is, and the map has the same data
-// directory for it.
-func (b *Balancer) Here(m *sharding.Map, server raft.ServerID) bool {
-	node, ok := m.Node(datadir.NodeOf(server))
-	return ok && datadir.ServerOf(node) == server && (server == b.self() || b.cfg.Members.Alive(node.ID))
-}
 
 const (
 	// minLeaderAge is how long a new leader leads before its leadership may be transferred, so that
@@ -90,21 +85,28 @@ type ledShard struct {
 	next  time.Time // earliest time of the next transfer
 }
 
-// TransferLeadership transfers the leadership of one shard to the node that the map lists first, if
-// that node is settled and has caught up, and the cluster is calm. It waits for the transfer, so there
-// is only one at a time. Shards that this node has paused come first, and all at once.
+// TransferLeadership moves leaderships to where they belong, and waits for the transfers. Shards
+// that this node has paused, or that an excluded node leads, come first, and all at once.
 func (b *Balancer) TransferLeadership(ctx context.Context) {
 	m := b.cfg.Peers.Map()
 	if m == nil || b.stopping.Load() {
 		return
 	}
-	if b.handOver(ctx, func(r *replica.Replica) bool { return b.cfg.Paused(r.Shard()) != nil }) {
+	if b.handOver(ctx, func(r *replica.Replica) bool { return b.fitness(m, b.self(), r.Shard()) == paused }) {
 		return
 	}
+	preferred := preferredLeaders(m, b.cfg.Peers.Health())
+	b.evacuate(ctx, m, preferred)
+	b.takeOver(ctx, m)
+	b.balance(ctx, m, preferred)
+}
+
+// balance transfers one shard to its preferred leader, if that server is fit, is settled and has
+// caught up, and the cluster is calm. A shard that has just been split off has none yet.
+func (b *Balancer) balance(ctx context.Context, m *sharding.Map, preferred map[sharding.Shard]raft.ServerID) {
 	now, replicas := time.Now(), b.cfg.Replicas.All()
 	for _, r := range replicas {
-		want, _ := shouldLead(m, r.Shard(), nil)
-		b.unrest.observe(now, r.Shard(), termLeader{r.State().Term, r.Leader()}, datadir.NodeOf(want))
+		b.unrest.observe(now, r.Shard(), termLeader{r.State().Term, r.Leader()}, datadir.NodeOf(preferred[r.Shard()]))
 	}
 	for _, r := range replicas {
 		state, leading := b.led[r.Shard()]
@@ -118,8 +120,9 @@ func (b *Balancer) TransferLeadership(ctx context.Context) {
 		case now.Sub(state.since) < timescale.Of(minLeaderAge) || now.Before(state.next) || !b.unrest.calm(now):
 			continue
 		}
-		want, ok := shouldLead(m, r.Shard(), r.Voters())
-		if !ok || want == b.self() || !b.Here(m, want) || now.Before(b.unsettled[want]) {
+		want := preferred[r.Shard()]
+		if want == b.self() || !slices.Contains(r.Voters(), want) || b.fitness(m, want, r.Shard()) != fit ||
+			now.Before(b.unsettled[want]) {
 			continue
 		}
 		if err := b.mayLead(ctx, m, r, want); err != nil {
@@ -129,38 +132,24 @@ func (b *Balancer) TransferLeadership(ctx context.Context) {
 		}
 		delete(b.unsettled, want)
 		b.led[r.Shard()] = ledShard{since: state.since, next: now.Add(timescale.Of(transferPause))}
-		began := time.Now()
-		if err := b.transfer(ctx, r, want); err != nil {
-			b.cfg.Logger.Info("leadership not transferred", "shard", r.Shard(), "to", want, "error", err)
+		if !b.transfer(ctx, r, want) {
 			b.unrest.note(time.Now())
-			return
 		}
-		b.cfg.Logger.Info("leadership transferred", "shard", r.Shard(), "to", want, "took", time.Since(began).Round(time.Millisecond))
 		return
 	}
 }
 
-// shouldLead returns the server that should lead a shard: the first one in the map that is not
-// being removed. It returns false while that server has no vote, or the map does not have the shard: it
-// has just been split off another one.
-func shouldLead(m *sharding.Map, s sharding.Shard, voters []raft.ServerID) (raft.ServerID, bool) {
-	g := m.Group(s)
-	if g == nil {
-		return "", false
-	}
-	for _, id := range g.Replicas {
-		if node, ok := m.Node(id); ok && id != g.Removing {
-			return datadir.ServerOf(node), slices.Contains(voters, datadir.ServerOf(node))
-		}
-	}
-	return "", false
-}
-
-// transfer moves the leadership of a shard to another server.
-func (b *Balancer) transfer(ctx context.Context, r *replica.Replica, to raft.ServerID) error {
+// transfer moves the leadership of a shard to another server, and reports whether it has succeeded.
+func (b *Balancer) transfer(ctx context.Context, r *replica.Replica, to raft.ServerID) bool {
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
 	defer cancel()
-	return r.HandOver(ctx, to)
+	began := time.Now()
+	if err := r.HandOver(ctx, to); err != nil {
+		b.cfg.Logger.Info("leadership not transferred", "shard", r.Shard(), "to", to, "error", err)
+		return false
+	}
+	b.cfg.Logger.Info("leadership transferred", "shard", r.Shard(), "to", to, "took", time.Since(began).Round(time.Millisecond))
+	return true
 }
 
 // mayLead returns why a server should not lead a shard yet, or nil.

@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -54,6 +55,11 @@ func (f fakeNodes) call(_ context.Context, id sharding.NodeID, method byte, _ []
 // newBalancer returns the balancer of n1, and the map of three nodes at h:1 to h:3.
 func newBalancer(t *testing.T, others fakeNodes) (*Balancer, *sharding.Map) {
 	t.Helper()
+	return newBalancerWith(t, others, health.View{})
+}
+
+func newBalancerWith(t *testing.T, others fakeNodes, view health.View) (*Balancer, *sharding.Map) {
+	t.Helper()
 	m, err := sharding.Found(1, []sharding.Node{{ID: "n1", Storage: 1, Addr: "h:1"}, {ID: "n2", Storage: 2, Addr: "old:2"}, {ID: "n3", Storage: 3, Addr: "h:3"}}, 1, 3)
 	if err != nil {
 		t.Fatal(err)
@@ -62,11 +68,15 @@ func newBalancer(t *testing.T, others fakeNodes) (*Balancer, *sharding.Map) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	router.UseHealth(view)
 	nodes := peer.New(peer.Config{Self: peer.Self{Name: "n1", Server: serverOf(m, "n1"), Storage: 1}, Call: others.call, Hints: others, Coordinator: router})
 	nodes.UseMap(m)
 	m = m.WithAddr("n2", "h:2") // it has just moved
 	nodes.UseMap(m)
-	return New(Config{Peers: nodes, Members: others}), m
+	return New(Config{
+		Peers: nodes, Members: others,
+		Exhausted: func(sharding.NodeID) bool { return false }, Paused: func(sharding.Shard) error { return nil },
+	}), m
 }
 
 func serverOf(m *sharding.Map, id sharding.NodeID) raft.ServerID {
@@ -205,7 +215,7 @@ func TestLeadersOfAShardThatTheMapLacks(t *testing.T) {
 	const shard = 9
 	b, m := newBalancer(t, fakeNodes{"n2": {}, "n3": {dead: true}})
 	voters := []raft.ServerID{serverOf(m, "n1"), serverOf(m, "n2"), serverOf(m, "n3")}
-	if id, ok := shouldLead(m, shard, voters); ok {
+	if id, ok := preferredLeaders(m, health.View{})[shard]; ok {
 		t.Errorf("%s should lead it, want nobody", id)
 	}
 	if got := b.successors(t.Context(), shard, voters, 0, nil); !slices.Equal(got, voters[1:2]) {

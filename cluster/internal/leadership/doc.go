@@ -5,6 +5,7 @@
 //   - Leadership is only transferred to a node whose address the others know, and which can reach
 //     them (settled.go). The exception is a leader that stops when no such node is left
 //     (retire.go).
+//   - A slow or drained node keeps only the shards that no other node can lead (excluded.go).
 //   - Leaders are not balanced while elections keep happening (unrest.go).
 //   - A group changes by one server at a time, and never without a majority that can commit the
 //     change (reconfigure.go).

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -36,7 +37,7 @@ const failoverWait = 250 * time.Millisecond
 
 // leaderLoss is a node's answer about its replica of a shard whose leader may be gone.
 type leaderLoss struct {
-	lost bool // the leader is gone, or there is none
+	lost bool // the leader is gone or may be deposed, or there is none
 	last entryID
 }
 
@@ -65,13 +66,21 @@ func (b *Balancer) ConnectionLost(ctx context.Context, node string) {
 	if len(leaderless) == 0 || !b.cfg.Gone(ctx, node) {
 		return
 	}
+	b.succeed(ctx, leader, leaderless, math.MaxInt)
+}
+
+// succeed makes replicas stand for election in their turn, if a majority has given up their leader,
+// and at most maxPlace voters come before them.
+func (b *Balancer) succeed(ctx context.Context, leader sharding.NodeID, leaderless []*replica.Replica, maxPlace int) {
 	terms := make([]uint64, len(leaderless))
 	for i, r := range leaderless {
 		terms[i] = r.State().Term
 	}
 	others := b.askOtherVoters(ctx, leader, leaderless)
 	for i, r := range leaderless {
-		if place := campaignOrder(b.self(), r.Shard(), r.Voters(), lastEntry(r), others[r.Shard()]); place >= 0 {
+		fitnessOf := func(id raft.ServerID) fitness { return b.fitness(b.cfg.Peers.Map(), id, r.Shard()) }
+		place := campaignOrder(b.self(), r.Shard(), r.Voters(), lastEntry(r), others[r.Shard()], fitnessOf)
+		if place >= 0 && place <= maxPlace {
 			r.CampaignInOrder(terms[i], place)
 		}
 	}
@@ -111,8 +120,11 @@ func (b *Balancer) askOtherVoters(ctx context.Context, leader sharding.NodeID, l
 
 // campaignOrder returns a voter's position among those that may succeed a lost leader: 0 for the
 // first, or -1 if no majority of the voters has lost the leader. others holds the answers by
-// server.
-func campaignOrder(self raft.ServerID, s sharding.Shard, voters []raft.ServerID, mine entryID, others map[raft.ServerID]leaderLoss) int {
+// server. An excluded voter comes first only if it has the newest log.
+func campaignOrder(
+	self raft.ServerID, s sharding.Shard, voters []raft.ServerID, mine entryID, others map[raft.ServerID]leaderLoss,
+	fitnessOf func(raft.ServerID) fitness,
+) int {
 	at := slices.Index(voters, self)
 	// Voters with equal logs take turns by shard. The same node led every len(voters)-th shard, so
 	// the quotient decides whose turn it is.
@@ -124,7 +136,7 @@ func campaignOrder(self raft.ServerID, s sharding.Shard, voters []raft.ServerID,
 			continue
 		}
 		lost++
-		if cmp.Or(other.last.compare(mine), cmp.Compare(turn(at), turn(i))) > 0 {
+		if cmp.Or(other.last.compare(mine), cmp.Compare(fitnessOf(self), fitnessOf(id)), cmp.Compare(turn(at), turn(i))) > 0 {
 			place++
 		}
 	}
@@ -161,11 +173,13 @@ func (b *Balancer) ServeLeaderLost(ctx context.Context, request []byte) ([]byte,
 	if err := d.Finish(); err != nil {
 		return nil, err
 	}
-	gone := server == b.self() && b.cfg.Gone(ctx, string(leader))
+	// A slow leader would answer the probe late, so it is only sent if it matters.
+	gone := sync.OnceValue(func() bool { return b.cfg.Gone(ctx, string(leader)) })
 	answer := []byte{peer.WireVersion}
 	for _, s := range shards {
 		var v leaderLoss
-		if r := b.cfg.Replicas.Get(s); gone && r != nil {
+		r := b.cfg.Replicas.Get(s)
+		if server == b.self() && r != nil && (b.mayDepose(b.cfg.Peers.Map(), r, leader) || gone()) {
 			now := r.Leader()
 			v = leaderLoss{now == leader || now == "", lastEntry(r)}
 		}

@@ -38,7 +38,7 @@ func TestWhoFollowsALostLeader(t *testing.T) {
 		for _, id := range c.voters {
 			voters = append(voters, raft.ServerID(id))
 		}
-		if got := campaignOrder("a", c.shard, voters, c.mine, c.others); got != c.want {
+		if got := campaignOrder("a", c.shard, voters, c.mine, c.others, func(raft.ServerID) fitness { return fit }); got != c.want {
 			t.Errorf("%s: place %d, want %d", name, got, c.want)
 		}
 	}

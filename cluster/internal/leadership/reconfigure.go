@@ -1,6 +1,7 @@
 package leadership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -130,7 +131,10 @@ func (b *Balancer) keepsMajority(ctx context.Context, shard sharding.Shard, comm
 // step.
 func (b *Balancer) transferToStaying(ctx context.Context, m *sharding.Map, r *replica.Replica, have []raft.Server, want []raft.ServerID) (did string, err error) {
 	err = fmt.Errorf("%w for a voter to hand over to", errWaiting)
-	for _, id := range want {
+	fitter := func(x, y raft.ServerID) int {
+		return cmp.Compare(b.fitness(m, x, r.Shard()), b.fitness(m, y, r.Shard()))
+	}
+	for _, id := range slices.SortedStableFunc(slices.Values(want), fitter) {
 		if !slices.ContainsFunc(have, func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Voter }) {
 			continue
 		}

@@ -58,14 +58,20 @@ func (b *Balancer) awaitRedirects(ctx context.Context) {
 	}
 }
 
-// handOver transfers the leaderships of the selected replicas concurrently. It reports whether there were any.
-func (b *Balancer) handOver(ctx context.Context, selected func(*replica.Replica) bool) (some bool) {
+// leading returns the selected replicas that lead other voters.
+func (b *Balancer) leading(selected func(*replica.Replica) bool) []*replica.Replica {
 	var led []*replica.Replica
 	for _, r := range b.cfg.Replicas.All() {
 		if selected(r) && r.Leads() && len(r.Voters()) > 1 {
 			led = append(led, r)
 		}
 	}
+	return led
+}
+
+// handOver transfers the leaderships of the selected replicas concurrently. It reports whether there were any.
+func (b *Balancer) handOver(ctx context.Context, selected func(*replica.Replica) bool) (some bool) {
+	led := b.leading(selected)
 	if len(led) == 0 {
 		return false
 	}
@@ -85,7 +91,7 @@ func (b *Balancer) handOver(ctx context.Context, selected func(*replica.Replica)
 }
 
 // settledSuccessors returns which of the servers that may succeed this one are settled. It asks each of
-// them once.
+// them once, apart from slow ones: they are the last resort whatever they answer.
 func (b *Balancer) settledSuccessors(ctx context.Context, led []*replica.Replica) map[raft.ServerID]bool {
 	settled := make(map[raft.ServerID]bool)
 	m := b.cfg.Peers.Map()
@@ -99,7 +105,9 @@ func (b *Balancer) settledSuccessors(ctx context.Context, led []*replica.Replica
 			covoters[id] = append(covoters[id], voters...)
 		}
 	}
-	delete(covoters, b.self())
+	maps.DeleteFunc(covoters, func(id raft.ServerID, _ []raft.ServerID) bool {
+		return id == b.self() || b.isSlow(datadir.NodeOf(id))
+	})
 	var mu sync.Mutex // guards settled
 	wait.Each(maps.All(covoters), func(id raft.ServerID, others []raft.ServerID) {
 		slices.Sort(others)
@@ -112,8 +120,8 @@ func (b *Balancer) settledSuccessors(ctx context.Context, led []*replica.Replica
 }
 
 // successors returns the servers that may lead a shard after this node: first those that are settled and
-// have caught up, otherwise in the order of the map. If no voter is alive it returns "", which lets
-// Raft choose.
+// have caught up, then the fitter ones, otherwise in the order of the map. If no voter is alive it
+// returns "", which lets Raft choose.
 func (b *Balancer) successors(ctx context.Context, shard sharding.Shard, voters []raft.ServerID, last uint64, settled map[raft.ServerID]bool) []raft.ServerID {
 	m := b.cfg.Peers.Map()
 	if m == nil {
@@ -121,6 +129,7 @@ func (b *Balancer) successors(ctx context.Context, shard sharding.Shard, voters 
 	}
 	type candidate struct {
 		id             raft.ServerID
+		fitness        fitness
 		penalty, place int
 	}
 	var order []sharding.NodeID
@@ -129,13 +138,13 @@ func (b *Balancer) successors(ctx context.Context, shard sharding.Shard, voters 
 	}
 	var candidates []candidate
 	for _, id := range voters {
-		if id != b.self() && b.Here(m, id) {
-			candidates = append(candidates, candidate{id: id, place: slices.Index(order, datadir.NodeOf(id))})
+		if f := b.fitness(m, id, shard); id != b.self() && f != absent {
+			candidates = append(candidates, candidate{id: id, fitness: f, place: slices.Index(order, datadir.NodeOf(id))})
 		}
 	}
 	wait.Each(slices.All(candidates), func(i int, _ candidate) {
 		h := &candidates[i]
-		if b.caughtUp(ctx, h.id, shard, last, transferLag) != nil {
+		if b.isSlow(datadir.NodeOf(h.id)) || b.caughtUp(ctx, h.id, shard, last, transferLag) != nil {
 			h.penalty++
 		}
 		if !settled[h.id] {
@@ -143,7 +152,7 @@ func (b *Balancer) successors(ctx context.Context, shard sharding.Shard, voters 
 		}
 	})
 	slices.SortFunc(candidates, func(x, y candidate) int {
-		return cmp.Or(cmp.Compare(x.penalty, y.penalty), cmp.Compare(x.place, y.place))
+		return cmp.Or(cmp.Compare(x.penalty, y.penalty), cmp.Compare(x.fitness, y.fitness), cmp.Compare(x.place, y.place))
 	})
 	if len(candidates) == 0 {
 		return []raft.ServerID{""}

@@ -26,11 +26,11 @@ import (
 // the new one they would wait at the old one, which may not even refuse connections.
 //
 // A node is settled if it is alive, the map has its address, the other nodes have that map, and it
-// can reach them.
+// can reach them. Slow nodes don't count among the others, since they may not answer in time.
 
 // AddressKnown returns why other nodes may not know the address of a server yet, or nil.
 func (b *Balancer) AddressKnown(ctx context.Context, m *sharding.Map, server raft.ServerID) error {
-	if !b.Here(m, server) {
+	if !b.present(m, server) {
 		return fmt.Errorf("%s is not alive", server)
 	}
 	since := b.cfg.Peers.AddrSince(datadir.NodeOf(server))
@@ -50,7 +50,7 @@ func (b *Balancer) AddressKnown(ctx context.Context, m *sharding.Map, server raf
 // calls. Gossip may be half a minute late, so it only counts if it confirms the epoch.
 func (b *Balancer) hasMap(ctx context.Context, id sharding.NodeID, epoch uint64) bool {
 	has, alive := b.cfg.Members.MapEpoch(id)
-	if !alive || has == 0 || has >= epoch {
+	if !alive || has == 0 || has >= epoch || b.isSlow(id) {
 		return true
 	}
 	newer, err := route.AskMap(epoch-1, func(request []byte) ([]byte, error) { return b.cfg.Peers.Call(ctx, id, wire.MethodMap, request) })
@@ -64,7 +64,7 @@ func (b *Balancer) settled(ctx context.Context, m *sharding.Map, server raft.Ser
 	}
 	var peers []sharding.NodeID
 	for _, other := range others {
-		if other != b.self() && other != server && b.Here(m, other) {
+		if other != b.self() && other != server && b.present(m, other) && !b.isSlow(datadir.NodeOf(other)) {
 			peers = append(peers, datadir.NodeOf(other))
 		}
 	}

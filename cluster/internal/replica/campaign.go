@@ -114,7 +114,7 @@ func (r *Replica) CampaignInOrder(term uint64, place int) {
 			return
 		}
 		if group.State() == raft.Follower && group.CurrentTerm() == term {
-			r.logger.Info("the leader's process exited: standing for election", "term", term+1)
+			r.logger.Info("the leader has exited, or is slow or drained: standing for election", "term", term+1)
 			trans.Campaign()
 		}
 	})

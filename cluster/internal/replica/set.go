@@ -21,6 +21,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/snapshot"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/admission"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/raftlog"
@@ -59,6 +60,7 @@ type Config struct {
 type Peers interface {
 	Self() peer.Self
 	Map() *sharding.Map
+	Health() health.View
 	ConfirmedMap(ctx context.Context) (*sharding.Map, error)
 	Progress(ctx context.Context, server raft.ServerID, s sharding.Shard) (peer.Progress, error)
 	PrepareSplit(ctx context.Context, server raft.ServerID, s sharding.Shard) (peer.Progress, error)

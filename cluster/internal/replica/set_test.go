@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -41,6 +42,8 @@ func (p *fakePeers) ConfirmedMap(context.Context) (*sharding.Map, error) { retur
 func (*fakePeers) Staged(context.Context, raft.ServerID, sharding.Shard) ([]byte, error) {
 	return nil, nil
 }
+
+func (p *fakePeers) Health() health.View { return health.View{} }
 
 func (p *fakePeers) PrepareSplit(ctx context.Context, server raft.ServerID, s sharding.Shard) (peer.Progress, error) {
 	return p.Progress(ctx, server, s)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/wait"
@@ -115,7 +116,10 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 		case s.Suffrage != raft.Voter || progress[i].Newcomer:
 			return nil, fmt.Errorf("%w until %s votes", errSplitWaits, s.ID)
 		case progress[i].Commit+splitLag < commit:
-			return nil, fmt.Errorf("%w for %s, which has %d of %d entries", errSplitWaits, s.ID, progress[i].Commit, commit)
+			failures[i] = fmt.Errorf("%w for %s, which has %d of %d entries", errSplitWaits, s.ID, progress[i].Commit, commit)
+			if !r.cfg.Peers.Health().Nodes[datadir.NodeOf(s.ID)].IsSlow() { // older programs are never called slow
+				return nil, failures[i]
+			}
 		default:
 			prepared++
 		}

@@ -112,7 +112,8 @@ func (r *Replica) Voters() []raft.ServerID {
 // checkTerm answers a leader's TermCheck. It makes the promise first and reads the term after that.
 func (r *Replica) checkTerm(a readindex.TermCheck) readindex.TermAnswer {
 	trans := r.trans.Load()
-	promised := a.Promise && trans != nil && trans.Promise()
+	// An excluded leader gets no promises, which would keep its followers from replacing it.
+	promised := a.Promise && trans != nil && !r.cfg.Peers.Health().Excluded(r.Leader()) && trans.Promise()
 	switch group := r.raft.Load(); {
 	case group == nil || group.CurrentTerm() != a.Term:
 		return readindex.Denied

@@ -78,7 +78,7 @@ func (s *Server) ForgetScripts(ctx context.Context) error {
 }
 
 // askForScripts sends a request to all other nodes concurrently. Nodes that do not support it have
-// no scripts.
+// no scripts. A search skips slow nodes, since the client can resend the script sooner.
 func (s *Server) askForScripts(ctx context.Context, sha string, answered func(source []byte)) error {
 	m := s.cfg.Peers.Map()
 	if m == nil {
@@ -87,7 +87,7 @@ func (s *Server) askForScripts(ctx context.Context, sha string, answered func(so
 	request := kv.AppendString([]byte{peer.WireVersion}, sha)
 	errs := make([]error, len(m.Nodes))
 	wait.Each(slices.All(m.Nodes), func(i int, node sharding.Node) {
-		if node.ID == s.cfg.Name {
+		if node.ID == s.cfg.Name || sha != "" && s.cfg.Peers.Health().Nodes[node.ID].IsSlow() {
 			return
 		}
 		b, known, err := s.cfg.Peers.CallNewer(ctx, node.ID, peer.MethodScripts, request)

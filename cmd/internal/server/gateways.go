@@ -129,7 +129,7 @@ func (s *Server) serveRedis(node *cluster.Node, l net.Listener, answers *memory.
 		FullOrder: c.RedisOrder == "full", TagOrder: c.RedisOrder == "tag", CountWeakOrder: s.bulkDeletions.Inc,
 		Store: redis.Over(node.Coordinator(), c.redisRead), Databases: c.databases, CommandBytes: s.memory.RequestBytes, LoneCommandBytes: s.loneCommandBytes(), Answers: answers,
 		Limits: c.limits(), Version: s.Version, Logger: s.Logger, Anonymous: node.Anonymous(), Peers: node,
-		CountKey: node.CountKey, Audit: node.Audit,
+		CountKey: node.CountKey, Audit: node.Audit, Excluded: node.Excluded,
 		Starting: node.Starting, Ready: node.Ready, Others: node.RedisAddrs, Advertise: c.RedisAdvertise, MasterName: c.RedisMasterName,
 		Authenticate: func(ctx context.Context, user, secret string) (redis.Access, error) {
 			return node.Authenticate(ctx, user, secret)

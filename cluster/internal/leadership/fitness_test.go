@@ -1,0 +1,68 @@
+package leadership
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/internal/health"
+	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/sharding"
+)
+
+func drained(id sharding.NodeID) health.View {
+	return health.View{Version: 1}.With(id, health.Node{Drained: time.Unix(1, 0)})
+}
+
+func TestAnExcludedNodesShardsAreSpreadEvenly(t *testing.T) {
+	for _, count := range []int{3, 5} {
+		var nodes []sharding.Node
+		for i := range count {
+			nodes = append(nodes, sharding.Node{ID: sharding.NodeID(fmt.Sprint("n", i+1)), Storage: 1, Addr: fmt.Sprint("h:", i+1)})
+		}
+		m, err := sharding.Found(1, nodes, 2*count, 3)
+		testkit.Must(t, err)
+		before := preferredLeaders(m, health.View{})
+		for _, node := range nodes {
+			out, load := serverOf(m, node.ID), make(map[raft.ServerID]int)
+			for s, id := range preferredLeaders(m, drained(node.ID)) {
+				if id == out || id != before[s] && before[s] != out {
+					t.Errorf("without %s, shard %d goes from %s to %s", out, s, before[s], id)
+				}
+				if s != sharding.Meta {
+					load[id]++
+				}
+			}
+			if slices.Max(slices.Collect(maps.Values(load))) != 3 {
+				t.Errorf("without %s: %v, want at most 3 shards each", out, load)
+			}
+		}
+	}
+}
+
+func TestAStoppingNodeChoosesAnExcludedOneLast(t *testing.T) {
+	for _, out := range []sharding.NodeID{"n2", "n3"} {
+		b, m := newBalancerWith(t, fakeNodes{"n2": {}, "n3": {}}, drained(out))
+		got := b.successors(t.Context(), 1, stayingServers(m, 1), 0, nil)
+		if len(got) != 2 || got[1] != serverOf(m, out) {
+			t.Errorf("got %v, want %s second", got, out)
+		}
+	}
+}
+
+func TestAnExcludedVoterSucceedsOnlyWithTheNewestLog(t *testing.T) {
+	voters := []raft.ServerID{"a", "b", "c"}
+	others := map[raft.ServerID]leaderLoss{"b": {lost: true, last: entryID{9, 3}}}
+	fitnessOf := func(id raft.ServerID) fitness { return map[raft.ServerID]fitness{"a": excluded}[id] }
+	for s := range sharding.Shard(9) {
+		for index, want := range map[uint64]int{9: 1, 10: 0} {
+			if got := campaignOrder("a", s, voters, entryID{index, 3}, others, fitnessOf); got != want {
+				t.Errorf("shard %d with %d entries: place %d, want %d", s, index, got, want)
+			}
+		}
+	}
+}
