@@ -49,6 +49,7 @@ func (n *Node) run() {
 	}
 	n.background(n.member.Run, n.requests.Run, n.replicas.Sweep, n.buildIndexes, n.sampleBuckets, n.tendCache)
 	n.start(n.access.Run)
+	n.start(func(ctx context.Context) error { return n.replicas.Repair(ctx, n.recovery.onControl) })
 	n.start(func(ctx context.Context) error { return n.controller.Run(ctx, first) })
 	tick := time.NewTicker(timescale.Of(controlTick))
 	defer tick.Stop()
@@ -97,7 +98,7 @@ func (n *Node) start(run func(context.Context) error) {
 // local replica of the meta group that has a leader.
 func (n *Node) receivesMaps() bool {
 	meta := n.replicas.Get(sharding.Meta)
-	return meta != nil && !meta.Newcomer() && meta.Leader() != ""
+	return meta != nil && !meta.Newcomer() && meta.Intact() && meta.Leader() != ""
 }
 
 // openMeta loads the stored map, and opens the meta group's replica if this node has one.
@@ -150,7 +151,7 @@ func (n *Node) maintain() error {
 	}
 	n.leadership.TransferLeadership(n.ctx)
 	n.recovery.runTask()
-	if n.surplus && n.peers.Map() != nil {
+	if (n.surplus || n.store.HasDamage()) && n.peers.Map() != nil { // unreadable rows may be of any shard
 		return n.dropSurplusReplicas()
 	}
 	return nil

@@ -80,7 +80,7 @@ func outcomeOfStep(freed bool, err error) space.Outcome {
 	switch {
 	case fsm.IsNoRoom(err):
 		return space.NoRoom
-	case err != nil:
+	case err != nil && !fsm.IsDamage(err): // damage stops only its replicas
 		return space.Failed
 	case freed:
 		return space.Freed
@@ -187,17 +187,22 @@ func (d *diskRecovery) startOver(ctx context.Context) (dropped bool, err error) 
 			return false, err
 		}
 	}
+	d.onControl(ctx, func() { dropped, err = d.dropFirst(ctx, candidates) })
+	return dropped, err
+}
+
+// onControl has the control goroutine run a task and waits for it, unless ctx ends before it begins.
+func (d *diskRecovery) onControl(ctx context.Context, task func()) {
 	done := make(chan struct{})
-	task := func() {
+	run := func() {
 		defer close(done)
-		dropped, err = d.dropFirst(ctx, candidates)
+		task()
 	}
 	select {
-	case d.tasks <- task:
+	case d.tasks <- run:
 		<-done
 	case <-ctx.Done():
 	}
-	return dropped, err
 }
 
 func (d *diskRecovery) dropFirst(ctx context.Context, candidates []space.Replica) (dropped bool, err error) {

@@ -40,11 +40,6 @@ func (n *Node) Ready(ctx context.Context) error {
 	if n.peers.Map() == nil {
 		return errors.New("the cluster is being founded, or was not found yet")
 	}
-	for _, r := range n.replicas.All() {
-		if err := r.Quarantined(); err != nil {
-			return fmt.Errorf("shard %d: %w", r.Shard(), err)
-		}
-	}
 	m, err := n.peers.ConfirmedMap(ctx)
 	if err != nil {
 		return fmt.Errorf("no majority confirmed a read: %w", err)

@@ -59,6 +59,7 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 	s.Health = n.peers.Health()
 	s.HealAfter, s.KeepSlowNodes = int64(max(n.cfg.HealAfter, 0).Seconds()), n.cfg.KeepSlowNodes
 	s.Disk = n.disk.Status()
+	s.Repairs = n.replicas.Repairs()
 	s.BackupAge = int64(n.controller.BackupAge().Seconds())
 	s.Certificate, s.CA = n.trans.Certificate()
 	s.OverQuota = n.controller.OverQuota()

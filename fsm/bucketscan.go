@@ -54,8 +54,8 @@ func (s *Store) SampleBuckets() (worked bool, err error) {
 	}
 	defer s.release()
 	for _, widen := range []bool{false, true} {
-		for _, d := range s.machinesOfData() { // in random order, so all shards advance
-			if worked, err = d.sampleStep(widen); err != nil {
+		for _, d := range s.intactData() { // in random order, so all shards advance
+			if worked, err = d.sampleStep(widen); unlessDamage(err) != nil {
 				return false, fmt.Errorf("fsm: sampling the buckets of shard %d: %w", d.shard, err)
 			}
 			if worked {

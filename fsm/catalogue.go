@@ -48,6 +48,13 @@ func (c *Catalogue) load() (err error) {
 	return nil
 }
 
+func (c *Catalogue) loadEmpty() {
+	c.rec = record{}
+	c.next = catalogue.State{Version: kv.FirstVersion, Users: new(catalogue.Users)}
+	c.publish()
+	c.publishPosition()
+}
+
 // Apply applies committed entries as Data.Apply does.
 func (c *Catalogue) Apply(entries []Entry) []Result { return c.apply(c, entries) }
 
@@ -118,6 +125,9 @@ func (c *Catalogue) Bucket(name string) (id uint64, ok bool, err error) {
 		return 0, false, err
 	}
 	defer c.store.release()
+	if err := c.Damage(); err != nil {
+		return 0, false, err
+	}
 	return catalogue.BucketID(c.store.db, name)
 }
 
@@ -128,7 +138,7 @@ func (c *Catalogue) Assigned(id uint64) bool {
 
 // HasBuckets reports whether there are at least n buckets. It counts them only if so many were ever created.
 func (c *Catalogue) HasBuckets(n int) (bool, error) {
-	return readStore(c.store, func(from pebble.Reader) (bool, error) {
+	return readStore(c, func(from pebble.Reader) (bool, error) {
 		rec, err := readRecord(from, c.shard)
 		if err != nil || rec.lastBucket < uint64(n) {
 			return false, err
@@ -146,45 +156,47 @@ func (c *Catalogue) Buckets() ([]string, error) {
 
 // BucketIDs returns the ids of all buckets by name.
 func (c *Catalogue) BucketIDs() (map[string]uint64, error) {
-	return readStore(c.store, catalogue.BucketIDs)
+	return readStore(c, catalogue.BucketIDs)
 }
 
 // BucketName returns the name that belongs to an id, or ""; see catalogue.BucketName.
 func (c *Catalogue) BucketName(id uint64) (string, error) {
-	return readStore(c.store, func(from pebble.Reader) (string, error) { return catalogue.BucketName(from, id) })
+	return readStore(c, func(from pebble.Reader) (string, error) { return catalogue.BucketName(from, id) })
 }
 
 // Dropping returns the deleted buckets that some shards have not dropped yet, sorted by id.
 func (c *Catalogue) Dropping() ([]catalogue.Dropping, error) {
-	return readStore(c.store, catalogue.AllDropping)
+	return readStore(c, catalogue.AllDropping)
 }
 
 // DroppingBucket is Dropping for one bucket. It returns the zero value if no shard has yet to drop it.
 func (c *Catalogue) DroppingBucket(id uint64) (catalogue.Dropping, error) {
-	return readStore(c.store, func(from pebble.Reader) (catalogue.Dropping, error) {
+	return readStore(c, func(from pebble.Reader) (catalogue.Dropping, error) {
 		return catalogue.DroppingBucket(from, id)
 	})
 }
 
 // Orders returns the decisions on which of the existing buckets are ordered, sorted by id.
-func (c *Catalogue) Orders() ([]catalogue.Order, error) { return readStore(c.store, catalogue.Orders) }
+func (c *Catalogue) Orders() ([]catalogue.Order, error) { return readStore(c, catalogue.Orders) }
 
 // Order returns the decision on whether a bucket is ordered, or the zero value.
 func (c *Catalogue) Order(bucket uint64) (catalogue.Order, error) {
-	return readStore(c.store, func(from pebble.Reader) (catalogue.Order, error) {
+	return readStore(c, func(from pebble.Reader) (catalogue.Order, error) {
 		return catalogue.BucketOrder(from, bucket)
 	})
 }
 
 // Quotas returns the quotas of the buckets that have one, in bytes by id.
-func (c *Catalogue) Quotas() (map[uint64]int64, error) { return readStore(c.store, catalogue.Quotas) }
+func (c *Catalogue) Quotas() (map[uint64]int64, error) { return readStore(c, catalogue.Quotas) }
 
-// readStore calls read, and keeps the store open meanwhile.
-func readStore[T any](s *Store, read func(pebble.Reader) (T, error)) (T, error) {
-	if err := s.acquire(); err != nil {
-		var zero T
-		return zero, err
+// readStore calls read unless the catalogue is damaged, and keeps the store open meanwhile.
+func readStore[T any](c *Catalogue, read func(pebble.Reader) (T, error)) (none T, err error) {
+	if err := c.store.acquire(); err != nil {
+		return none, err
 	}
-	defer s.release()
-	return read(s.db)
+	defer c.store.release()
+	if err := c.Damage(); err != nil {
+		return none, err
+	}
+	return read(c.store.db)
 }

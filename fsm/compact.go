@@ -125,6 +125,10 @@ func (s *Store) compactSteps(ctx context.Context, r pebble.KeyRange, alwaysCut b
 		if bytes.Compare(start, end) >= 0 {
 			continue
 		}
+		if s.regions.load().overlaps(pebble.KeyRange{Start: start, End: keyAfter(end)}) {
+			start, before = keyAfter(end), gapAfter(end)
+			continue
+		}
 		if err := s.awaitViews(ctx); err != nil {
 			return err
 		}

@@ -40,6 +40,9 @@ type compactionControl struct {
 	gapTables atomic.Int64                   // numbers the tables of rewriteBetween
 	pace      compactionPace
 
+	regions   *regionSet  // the store's damaged regions
+	metDamage atomic.Bool // a compaction has met a corrupt table since the last flush
+
 	failed     timestamp // when a compaction last lacked room
 	overflowed timestamp // when one last got ENOSPC
 	stalled    timestamp // since when Pebble has blocked writes
@@ -79,6 +82,9 @@ func (c *compactionControl) concurrency() (lower, upper int) {
 func (c *compactionControl) began() { c.stepping.Store(c.suspended.Load()) }
 
 func (c *compactionControl) ended(err error) {
+	if IsDamage(err) {
+		c.metDamage.Store(true)
+	}
 	if IsNoRoom(err) {
 		c.failed.set()
 	}
@@ -98,8 +104,13 @@ func (c *compactionControl) update() {
 	c.suspended.Store(true) // before manual is read, so that endManualCompaction cannot miss it
 	suspend := c.manual.Load() > 0 && c.lackRoom()
 	c.suspended.Store(suspend)
-	o.DisableAutomaticCompactions, o.L0StopWritesThreshold = suspend, stopL0
-	if suspend { // a stalled write would block the steps, and nothing else can end the stall
+	// Pebble retries at once if a corrupt table is in L0, or if it cannot load its statistics. So
+	// compactions pause until the next flush, and statistics until the table is gone.
+	damaged := c.regions.current.Load() != nil
+	o.DisableTableStats = damaged
+	o.DisableAutomaticCompactions = suspend || damaged && c.metDamage.Load()
+	o.L0StopWritesThreshold = stopL0
+	if suspend || damaged { // a stalled write would block the steps or the repair that end the stall
 		o.L0StopWritesThreshold = math.MaxInt
 	}
 }

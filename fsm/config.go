@@ -49,7 +49,7 @@ type Config struct {
 	// store panics. The process must stop, because applied entries may never become durable. Fatal
 	// may be called under Pebble's locks and must not call the store. If Fatal returns, the store
 	// refuses all further work; a call in progress may then wait for Pebble forever, and Close for
-	// that call.
+	// that call. A corrupt table is not fatal: see ErrDamaged.
 	Fatal func(error)
 
 	Logger *slog.Logger // nil discards

@@ -22,7 +22,6 @@ import (
 // buckets it has dropped.
 type Data struct {
 	machine
-	area     atomic.Pointer[area]
 	unnamed  bool      // the row that names its space is not written yet; only the apply goroutine
 	sessions *sessions // only the apply goroutine
 	buffer   writeBuffer
@@ -100,16 +99,30 @@ func (d *Data) load() error {
 	}
 	d.rec = rec
 	d.sessions = sessions
-	d.sessions.readRow = d.ownRow
 	d.nextDue = due
 	d.nextOrders = &ordered
+	d.publishLoaded(a, children, dropped)
+	return nil
+}
+
+func (d *Data) loadEmpty() {
+	d.rec = record{}
+	d.sessions = &sessions{shard: d.shard}
+	d.nextDue = NoEnd
+	d.nextOrders = new(orders)
+	d.publishLoaded(&area{space: unused, owned: allSlots}, nil, nil)
+}
+
+// publishLoaded shows readers a state that has just been loaded.
+func (d *Data) publishLoaded(a *area, children []Child, dropped []uint64) {
+	d.sessions.readRow = d.ownRow
 	d.orders.Store(d.nextOrders)
 	d.children.Store(&children)
 	d.area.Store(a)
-	d.due.Store(due)
+	d.due.Store(d.nextDue)
 	d.publishSessions()
-	d.events.Restart(rec.Index, rec.time)
-	d.removals.restart(rec.Index)
+	d.events.Restart(d.rec.Index, d.rec.time)
+	d.removals.restart(d.rec.Index)
 	d.droppedIDs.Store(&dropped)
 	d.replacing.Store(false)
 	d.endBypass(d.cached.Clear)
@@ -118,7 +131,6 @@ func (d *Data) load() error {
 	d.reviewIndexes()
 	d.resetSamples()
 	d.publishPosition()
-	return nil
 }
 
 // Apply applies committed entries in the order of the log, and returns a Result for each. It skips

@@ -28,6 +28,8 @@
 // never a mixture. A stream is verified to its end before it is used, and cannot write outside its
 // shard. Replicas at the same position have the same Hash.
 //
+// A corrupt table stops only the machines with rows in it, until they are dropped (damage.go).
+//
 // No replicated state depends on a clock, the network or randomness; clocks only pace the disk and decide
 // how long events are kept for an idle watcher. A store has no write-ahead log of its own, because
 // the Raft log is one. It does not check who may read, but refuses keys that a shard does not own.
@@ -140,7 +142,7 @@
 // store and is valid only during the visit. Streams and scans belong to their callers, who close
 // them; closing the store ends those that are still open.
 //
-// Locks are taken in this order: lifecycle.gate, view.mu or staging.mu, registry.mu,
+// Locks are taken in this order: lifecycle.gate, Store.relocating, view.mu or staging.mu, registry.mu,
 // bufferLimits.draining, writeBuffer.turn, bufferLimits.largeMove, writeBuffer.mu, the value
 // cache's locks, Data.ingesting, copyBudget.rewriting, copyBudget.mu. Nobody waits for
 // readLimiter.turns with any of them except the gate.
@@ -188,5 +190,6 @@
 //
 // Next to Pebble's files, the directory stage/<shard> has the staging of a shard: its rows in
 // tables 000000.sst, 000001.sst and so on. It survives a restart only up to its checkpoint (resume.go).
-// The format of a stream is in snapshot.go. The file APPLYING is described in applytrace.go.
+// The format of a stream is in snapshot.go. The file APPLYING is described in applytrace.go, and
+// DAMAGED in regions.go.
 package fsm

@@ -174,69 +174,6 @@ func TestApplyErrorIsFatal(t *testing.T) {
 	}
 }
 
-// TestCorruptTableIsFatal flips bits of a table under a read.
-func TestCorruptTableIsFatal(t *testing.T) {
-	var flip atomic.Bool
-	fatals := make(chan error, 1)
-	s, err := Open(Config{Dir: testDir, FS: rottenFS{vfs.NewMem(), &flip}, ValueCacheBytes: 1, Fatal: func(err error) { fatals <- err }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	d := leading(t, s, 1)
-	apply(t, d, set(2, 1, "k", "value"))
-	if err := s.Flush(); err != nil {
-		t.Fatal(err)
-	}
-	flip.Store(true)
-	err = d.Get(1, []string{"k"}, func(int, Pair) error {
-		t.Error("a corrupt value was visited")
-		return nil
-	})
-	if err == nil {
-		t.Error("reading a corrupt table gave no error")
-	}
-	select {
-	case err := <-fatals:
-		if !strings.Contains(err.Error(), "corrupt") {
-			t.Errorf("fatal: %v, want it to speak of corruption", err)
-		}
-	default:
-		t.Error("a corrupt table was not fatal")
-	}
-	if err := s.Close(); err == nil {
-		t.Error("Close of a failed store gave no error")
-	}
-}
-
-// rottenFS is a file system whose tables read back wrong once flip is set.
-type rottenFS struct {
-	vfs.FS
-	flip *atomic.Bool
-}
-
-func (fs rottenFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	f, err := fs.FS.Open(name, opts...)
-	if err != nil || !strings.HasSuffix(name, ".sst") {
-		return f, err
-	}
-	return rottenFile{f, fs.flip}, nil
-}
-
-type rottenFile struct {
-	vfs.File
-	flip *atomic.Bool
-}
-
-func (f rottenFile) ReadAt(b []byte, off int64) (int, error) {
-	n, err := f.File.ReadAt(b, off)
-	if f.flip.Load() {
-		for i := range b[:n] {
-			b[i] ^= 1
-		}
-	}
-	return n, err
-}
-
 // If a shard's space is unknown after a restore, readers must fail, and not report its pairs as missing.
 func TestUnreadableSpaceIsFatal(t *testing.T) {
 	s, err := Open(Config{Dir: testDir, FS: vfs.NewMem(), Fatal: func(error) {}})

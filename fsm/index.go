@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"hash/maphash"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -32,6 +34,12 @@ const indexBytes = shardBytes + bucketBytes
 // indexPrefix returns the common prefix of the rows of an index.
 func indexPrefix(shard sharding.Shard, bucket uint64) []byte {
 	return pebblerow.AppendPrefix(shardPrefix(indexSpace), shard, bucket)
+}
+
+// indexSpan returns the range of all indexes of a shard.
+func indexSpan(shard sharding.Shard) pebble.KeyRange {
+	const n = 2 * shardBytes
+	return pebble.KeyRange{Start: indexPrefix(shard, 0)[:n], End: indexPrefix(shard+1, 0)[:n]}
 }
 
 func markKey(shard sharding.Shard, bucket uint64) []byte {
@@ -116,10 +124,10 @@ func (s *Store) removeIndexes(shard sharding.Shard) error {
 	if err := it.Close(); err != nil || !some {
 		return err
 	}
-	b := s.db.NewBatch()
+	b, rows := s.db.NewBatch(), indexSpan(shard)
 	return errors.Join(
 		b.DeleteRange(marks.LowerBound, marks.UpperBound, nil),
-		b.DeleteRange(indexPrefix(shard, 0), indexPrefix(shard+1, 0), nil),
+		b.DeleteRange(rows.Start, rows.End, nil),
 		s.commitTo(b),
 	)
 }

@@ -45,11 +45,13 @@ func (s *Store) BuildIndexes(onlyRemove bool) (worked bool, err error) {
 	if s.cfg.ReadOnly {
 		return false, nil
 	}
-	for _, d := range s.machinesOfData() { // in random order, so all shards advance
+	for _, d := range s.intactData() { // in random order, so all shards advance
 		if !d.unreviewed.Swap(false) {
 			continue
 		}
-		if worked, err = d.buildStep(onlyRemove); err != nil {
+		if worked, err = d.buildStep(onlyRemove); IsDamage(err) {
+			_ = d.stop(err) // its replica reports it
+		} else if err != nil {
 			err = fmt.Errorf("indexing shard %d: %w", d.shard, err)
 			s.fatal(err)
 			return false, err

@@ -106,6 +106,9 @@ func (d *Data) List(ctx context.Context, l *Listing) (found Page, err error) {
 		if closeErr := it.Close(); err == nil && closeErr != nil { // includes the iterator's own error
 			err = fmt.Errorf("fsm: listing shard %d: %w", d.shard, closeErr)
 		}
+		if damage := d.Damage(); damage != nil { // an iterator forgets its error at the next seek
+			found, err = Page{}, damage
+		}
 	}()
 	if err := d.readable(l.Bucket); err != nil { // not earlier: see drop
 		return Page{}, err

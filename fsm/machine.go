@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -50,7 +51,7 @@ type Entry struct {
 // ErrNotOwner, ErrForgotten, ErrOutOfOrder, kv.ErrInvalid, kv.ErrExists, kv.ErrAccessDenied,
 // kv.ErrNoSuchStore, kv.ErrTooLarge, kv.ErrConflict and kv.ErrBusy are the same on every replica
 // and mean that nothing of the command was applied this time. Any other error means that this store
-// is closed or has failed, and the entry must be applied again.
+// is closed, has failed or is damaged, and the entry must be applied again.
 type Result = logentry.Result
 
 // commitBytes is the size of a batch at which Apply commits it and starts another one, unless a
@@ -68,6 +69,7 @@ type Machine interface {
 	Wait(ctx context.Context, index uint64) error
 	Stream() (*Stream, error)
 	Hash(ctx context.Context) (StateHash, error)
+	Damage() error
 }
 
 // machine is the common part of Data and Catalogue.
@@ -76,6 +78,9 @@ type machine struct {
 	shard sharding.Shard
 	progress
 	time atomic.Uint64 // what Time returns
+
+	area   atomic.Pointer[area]  // where a data shard's pairs are; nil for the catalogue
+	damage atomic.Pointer[error] // what Damage returns; nil while the machine is intact
 
 	rec     record      // only for the apply goroutine: ahead of progress while it fills a batch
 	dropped atomic.Bool // the shard's rows have been removed, and it may have a new machine
@@ -104,6 +109,10 @@ type state interface {
 	// load builds everything that the machine keeps in memory from its rows, when it is opened and
 	// when Restore or Drop has replaced them.
 	load() error
+	// loadEmpty is load for a machine whose rows cannot be read.
+	loadEmpty()
+	Damage() error
+	stop(cause error) error
 }
 
 // decodeNumber returns the number by which a row is named.
@@ -168,8 +177,11 @@ func fillError(results []Result, err error) {
 }
 
 // applyBatch applies the first of entries, as many as fit into a batch, and returns their number.
-// After an error, the store has failed.
+// After an error, the machine is damaged or the store has failed.
 func (m *machine) applyBatch(st state, entries []Entry, results []Result) (n int, err error) {
+	if err := m.Damage(); err != nil {
+		return 0, err
+	}
 	defer m.leaveEntry()
 	err = m.catchPanic(func() error {
 		n, err = m.fillAndCommit(st, entries, results)
@@ -222,15 +234,18 @@ func (m *machine) fillAndCommit(st state, entries []Entry, results []Result) (n 
 	return n, nil
 }
 
-// broken stops the store because the machine cannot continue, and returns the reason.
+// broken stops the machine if it has met damage, and otherwise the store. It returns the reason.
 func (m *machine) broken(err error) error {
+	if m.Damage() != nil || IsDamage(err) {
+		return m.stop(err)
+	}
 	m.store.fatal(fmt.Errorf("applying to shard %d: %w", m.shard, err))
 	return context.Cause(m.store.failed)
 }
 
 // commit finishes the batch, and writes it together with the machine's record.
 func (m *machine) commit(st state, b *rowBatch) error {
-	if err := st.finish(b); err != nil {
+	if err := cmp.Or(st.finish(b), m.Damage()); err != nil {
 		return err
 	}
 	if err := b.Set(pebblerow.Key(m.shard, tagRecord, ""), m.rec.append(nil), nil); err != nil {

@@ -125,13 +125,13 @@ func (s *Store) options() *pebble.Options {
 	return o
 }
 
-// endOfSpace ends tables where the rows of a shard end. Otherwise compacting one shard rewrites parts of its
-// neighbours, which doubles the bytes written.
+// endOfSpace ends tables where the rows or indexes of a shard end. Otherwise compacting one shard rewrites parts of its
+// neighbours, which doubles the bytes written, and a corrupt table damages them all.
 func endOfSpace(start []byte) (_ pebble.SpanPolicy, end []byte, _ error) {
 	if len(start) < shardBytes {
 		return pebble.SpanPolicy{}, nil, nil
 	}
-	return pebble.SpanPolicy{}, pebblerow.Successor(start[:shardBytes]), nil
+	return pebble.SpanPolicy{}, pebblerow.Successor(tablePrefix(start)), nil
 }
 
 func (s *Store) listener() *pebble.EventListener {
@@ -148,6 +148,10 @@ func (s *Store) listener() *pebble.EventListener {
 			} else {
 				s.reads.Flushed()
 			}
+			if IsDamage(info.Err) { // a queued excise must cut a corrupt table, and only a restart discards it
+				s.fatal(fmt.Errorf("flushing: %w", info.Err))
+			}
+			s.compactions.metDamage.Store(false)
 			s.compactions.update()
 		},
 		CompactionBegin: func(pebble.CompactionInfo) {
@@ -158,9 +162,7 @@ func (s *Store) listener() *pebble.EventListener {
 			s.compactions.ended(info.Err)
 			s.due.cache.Raise()
 		},
-		DataCorruption: func(info pebble.DataCorruptionInfo) {
-			s.damaged(fmt.Errorf("%s is corrupt: %w", info.Path, info.Details))
-		},
+		DataCorruption: s.corruptionFound,
 		WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
 			s.compactions.stalled.set()
 			s.cfg.Logger.Warn("applying waits for Pebble", "reason", info.Reason)
@@ -169,7 +171,7 @@ func (s *Store) listener() *pebble.EventListener {
 	}
 }
 
-// backgroundError is fatal, except for work that had no room, or a compaction that Restore or Drop
+// backgroundError is fatal, except for a corrupt table, work that had no room, or a compaction that Restore or Drop
 // cancelled: Pebble reports the error and tries again. But if applying keeps waiting for a
 // compaction without room, not even deletions can help.
 func (s *Store) backgroundError(err error) {
@@ -181,6 +183,12 @@ func (s *Store) backgroundError(err error) {
 		s.room.warnings.Do(func() { s.cfg.Logger.Warn(work + " wait for free disk space") })
 		if !flushWaits && s.compactions.stalled.olderThan(s.cfg.hungDisk) {
 			s.fatal(fmt.Errorf("writes have waited more than %v for a compaction: %w", s.cfg.hungDisk, err))
+		}
+		return
+	}
+	if IsDamage(err) {
+		if pebble.ExtractDataCorruptionInfo(err) == nil && s.ready.Load() && s.regions.searching.CompareAndSwap(false, true) {
+			s.background.Go(s.findCorruptProperties)
 		}
 		return
 	}

@@ -1,9 +1,11 @@
 package fsm
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 )
@@ -34,11 +36,18 @@ func (p *progress) Position() Position { return *p.position.Load() }
 // advance publishes a position and wakes the callers that waited for it.
 func (p *progress) advance(to Position) {
 	p.position.Store(&to)
+	p.wake(to.Index)
+}
+
+// wakeAll wakes the callers that wait for a machine that has stopped.
+func (p *progress) wakeAll() { p.wake(math.MaxUint64) }
+
+func (p *progress) wake(upTo uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for el := p.waiting.Front(); el != nil; {
 		next := el.Next()
-		if w := el.Value.(*waiter); w.index <= to.Index {
+		if w := el.Value.(*waiter); w.index <= upTo {
 			p.waiting.Remove(el)
 			close(w.reached)
 		}
@@ -47,7 +56,7 @@ func (p *progress) advance(to Position) {
 }
 
 // Wait returns when the machine has applied index, or immediately if it already has. It fails if
-// ctx or the store ends first.
+// ctx or the store ends first, or the machine is damaged.
 func (m *machine) Wait(ctx context.Context, index uint64) error {
 	if m.Position().Index >= index {
 		return nil
@@ -61,10 +70,16 @@ func (m *machine) Wait(ctx context.Context, index uint64) error {
 	el := m.waiting.PushBack(w)
 	m.mu.Unlock()
 
+	if m.Damage() != nil { // it may have stopped before w was listed
+		m.wakeAll()
+	}
 	var err error
 	select {
 	case <-w.reached:
-		return nil
+		if m.Position().Index >= index {
+			return nil
+		}
+		err = cmp.Or(m.Damage(), ErrDropped)
 	case <-ctx.Done():
 		err = ctx.Err()
 	case <-m.store.done.Done():

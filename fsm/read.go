@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -276,7 +277,7 @@ func (d *Data) readable(bucket uint64) error {
 		// never existed.
 		err = fmt.Errorf("fsm: reading shard %d: %w", d.shard, ErrDropped)
 	}
-	return err
+	return cmp.Or(d.Damage(), err)
 }
 
 // awaitRows waits as iterate does, for a caller that will then hold locks or turns which others need.
@@ -301,6 +302,9 @@ func (d *Data) iterate(o *pebble.IterOptions) (*pebble.Iterator, *area, error) {
 	defer d.ingesting.RUnlock()
 	if d.store.failed.Err() != nil { // see locate
 		return nil, nil, context.Cause(d.store.failed)
+	}
+	if err := d.Damage(); err != nil {
+		return nil, nil, err
 	}
 	it, err := d.store.db.NewIter(o)
 	if err != nil {

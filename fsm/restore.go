@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,12 @@ func (s *Store) Restore(shard sharding.Shard) error {
 		return err
 	}
 	defer s.release()
+	s.relocating.RLock()
+	defer s.relocating.RUnlock()
 	if err := s.restore(shard); err != nil {
+		if st := s.machineOf(shard); st != nil && IsDamage(err) { // it may be left between both states
+			err = st.stop(err)
+		}
 		return fmt.Errorf("fsm: restoring shard %d: %w", shard, err)
 	}
 	return nil
@@ -50,6 +56,9 @@ func (s *Store) restore(shard sharding.Shard) error {
 	}
 	all, err := s.residents()
 	if err != nil {
+		return err
+	}
+	if err := s.storedDamage(shard); err != nil { // only Drop removes the corrupt table
 		return err
 	}
 	rows := ownRows(shard)
@@ -99,6 +108,13 @@ func (s *Store) replace(shard sharding.Shard, tables []string, rows pebble.KeyRa
 	if err := s.removeIndexes(shard); err != nil {
 		return err
 	}
+	// Pebble reads the tables that it has to cut. If one is corrupt, that must fail this call, and not
+	// the flush behind which the excise would otherwise be queued.
+	if len(rows.End) > shardBytes {
+		if err := s.flushMemTables(); err != nil {
+			return err
+		}
+	}
 	if d != nil {
 		d.ingesting.Lock()
 	}
@@ -131,7 +147,7 @@ func (s *Store) reload(shard sharding.Shard) error {
 	if st == nil {
 		return nil
 	}
-	if err := st.load(); err != nil {
+	if err := s.loadOrStop(st); err != nil {
 		s.fatal(err)
 		return context.Cause(s.failed)
 	}
@@ -139,7 +155,8 @@ func (s *Store) reload(shard sharding.Shard) error {
 }
 
 // Drop durably removes all rows of a shard, and its staging. A crash before it returns leaves
-// either all of the rows or none.
+// either all of the rows or none. A damaged shard stays damaged until those of DamagedWith are
+// dropped, too.
 //
 // The machine of a data shard is closed: from now on it returns ErrDropped, and Data returns a new
 // one. The catalogue becomes empty in place, because others hold references to it. The machine must
@@ -171,8 +188,15 @@ func (s *Store) drop(shard sharding.Shard) error {
 		return err
 	}
 	failpoint.Point("fsm.drop.before")
-	if err := s.remove(shard); err != nil {
+	err := s.remove(shard)
+	if IsDamage(err) {
+		err = s.removeDamaged(shard)
+	}
+	if err != nil {
 		return err
+	}
+	if c, ok := s.machineOf(shard).(*Catalogue); ok {
+		c.damage.Store(nil)
 	}
 	if err := s.reload(shard); err != nil {
 		return err
@@ -187,8 +211,10 @@ func (s *Store) drop(shard sharding.Shard) error {
 
 // remove durably removes all rows of a shard.
 func (s *Store) remove(shard sharding.Shard) error {
+	s.relocating.RLock()
+	defer s.relocating.RUnlock()
 	all, err := s.residents()
-	if err != nil {
+	if err := cmp.Or(err, s.storedDamage(shard)); err != nil {
 		return err
 	}
 	if alone(all, shard) {

@@ -73,8 +73,8 @@ func decodeHead(list *kv.Decoder) (key, head []byte) {
 // finishEntries finishes the entries that were interrupted by a crash. No machine may be open.
 func (s *Store) finishEntries(all []resident) (err error) {
 	for _, r := range all {
-		if len(r.record) > 0 && r.record[0] == unfinishedRecordFormat {
-			err = errors.Join(err, s.finishStoredEntry(r.shard))
+		if len(r.record) > 0 && r.record[0] == unfinishedRecordFormat && s.storedDamage(r.shard) == nil {
+			err = errors.Join(err, unlessDamage(s.finishStoredEntry(r.shard)))
 		}
 	}
 	return err

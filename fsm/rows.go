@@ -36,6 +36,9 @@ type rows struct {
 
 // scan begins a scan. The caller has acquired the store.
 func (m *machine) scan() (*rows, error) {
+	if err := m.Damage(); err != nil {
+		return nil, err
+	}
 	r := &rows{store: m.store, shard: m.shard}
 	if err := r.open(); err != nil {
 		return nil, fmt.Errorf("fsm: reading shard %d: %w", m.shard, err)

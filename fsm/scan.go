@@ -55,6 +55,8 @@ func (s *Scan) From(at Place, visit func(bucket uint64, key []byte, p Pair) bool
 	switch {
 	case s.rows == nil:
 		return "", fs.ErrClosed
+	case s.machine.Damage() != nil: // the scan would keep the corrupt table
+		return "", errors.Join(s.machine.Damage(), s.release())
 	case s.machine.store.viewsPinTooMuch():
 		return "", errors.Join(errPinnedTables, s.release())
 	case at == "":

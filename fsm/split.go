@@ -63,18 +63,19 @@ func loadChildren(from pebble.Reader, shard sharding.Shard) ([]Child, error) {
 // with which the shard has split is never seen before its child is here. The caller must not change them.
 func (d *Data) Children() []Child { return *d.children.Load() }
 
-// Holds reports whether the store has the state of a data shard whose machine is not open.
+// Holds reports whether the store has the state of a data shard whose machine is not open. An
+// unreadable state counts.
 func (s *Store) Holds(shard sharding.Shard) (bool, error) {
 	if err := s.acquire(); err != nil {
 		return false, err
 	}
 	defer s.release()
 	b, err := pebblerow.Get(s.db, pebblerow.Key(shard, tagRecord, ""))
-	return b != nil, err
+	return b != nil || IsDamage(err), s.unlessRepairable(err)
 }
 
 // Child returns what the rows of a parent say about one of its children, or nil if they don't mention it. The
-// parent's machine need not be open.
+// parent's machine need not be open. A damaged row counts as missing.
 func (s *Store) Child(parent, child sharding.Shard) (*Child, error) {
 	if err := s.acquire(); err != nil {
 		return nil, err
@@ -83,7 +84,7 @@ func (s *Store) Child(parent, child sharding.Shard) (*Child, error) {
 	name := childKey(parent, child)
 	b, err := pebblerow.Get(s.db, name) // a split is never buffered
 	if err != nil || b == nil {
-		return nil, err
+		return nil, s.unlessRepairable(err)
 	}
 	c, err := decodeChild(name[rowBytes:], b)
 	if err != nil {

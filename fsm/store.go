@@ -60,6 +60,10 @@ type Store struct {
 	knownKeys func() *knownKeys
 	lastSpace atomic.Uint32 // the newest number that newSpace returned
 
+	// Damage.
+	regions    regionSet
+	relocating sync.RWMutex // held for reading while a shard changes or leaves its space, and for writing by a purge
+
 	// Disk space.
 	room        diskRoom
 	compactions compactionControl
@@ -84,6 +88,8 @@ func newStore(cfg Config) *Store {
 		copies:    copyBudget{credit: minCopyCredit, warnings: rate.Sometimes{Interval: time.Minute}},
 	}
 	s.begin(cfg.Fatal)
+	s.regions.reported = make(map[[2]string]bool)
+	s.compactions.regions = &s.regions
 	s.room = diskRoom{cfg: &s.cfg, done: s.done, warnings: rate.Sometimes{Interval: time.Minute}}
 	s.flushes.shared.AtOnce = 1
 	s.flushes.shared.Run = func(_ context.Context, _ struct{}, callers []struct{}, _ bool) ([]struct{}, error) {
@@ -110,6 +116,9 @@ func Open(cfg Config) (*Store, error) {
 		s.cfg.FS = pebblefs.ReadOnly(s.cfg.FS)
 	}
 	s.fs, s.closeFS = vfs.WithDiskHealthChecks(s.cfg.FS, s.cfg.slowDisk, nil, s.slow)
+	if err := s.loadRegions(); err != nil { // the damage is found again
+		s.cfg.Logger.Warn("ignoring the list of damaged tables", "file", regionsFile, "error", err)
+	}
 	options := s.options()
 	options.EnsureDefaults()
 	db, err := s.openPebble(options)
@@ -127,10 +136,13 @@ func Open(cfg Config) (*Store, error) {
 	if err := s.loadStagings(); err != nil {
 		return nil, errors.Join(fmt.Errorf("fsm: looking for stagings: %w", err), s.Close())
 	}
-	if err := s.finishInterrupted(); err != nil {
+	if err := errors.Join(s.reserveSpaces(), s.finishInterrupted()); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	s.ready.Store(true)
+	if s.HasDamage() {
+		s.updatePebble()
+	}
 	return s, nil
 }
 
@@ -258,7 +270,7 @@ func (s *Store) Data(shard sharding.Shard) (*Data, error) {
 		return d, nil
 	}
 	d := &Data{machine: machine{store: s, shard: shard}, cached: s.values.NewTable()}
-	if err := d.load(); err != nil {
+	if err := s.loadOrStop(d); err != nil {
 		return nil, err
 	}
 	s.data[shard] = d
@@ -282,7 +294,7 @@ func (s *Store) Catalogue() (*Catalogue, error) {
 	defer s.mu.Unlock()
 	if s.catalogue == nil {
 		c := &Catalogue{machine: machine{store: s, shard: sharding.Meta}}
-		if err := c.load(); err != nil {
+		if err := s.loadOrStop(c); err != nil {
 			return nil, err
 		}
 		s.catalogue = c
@@ -302,7 +314,7 @@ func (s *Store) Shards() (shards []sharding.Shard, err error) {
 	}
 	all, err := s.residents()
 	for _, r := range all {
-		if r.record != nil {
+		if r.present() && !slices.Contains(s.regions.load().dropped, r.shard) {
 			shards = append(shards, r.shard)
 		}
 	}

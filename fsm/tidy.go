@@ -50,8 +50,14 @@ func decodeResidence(b []byte) (residence, error) {
 type resident struct {
 	shard sharding.Shard
 	residence
-	record []byte // nil if it was dropped, but has yet to be tidied
+	record     []byte // nil if it was dropped, but has yet to be tidied
+	unreadable bool   // its own rows are damaged, so only its number is known
 }
+
+// present reports whether the store may have a state of the shard.
+func (r resident) present() bool { return r.record != nil || r.unreadable }
+
+func (r resident) spaceUnknown() bool { return r.unreadable && r.shard != sharding.Meta }
 
 // giveUp notes that the shard's space has rows that no shard owns from now on. The next start removes them.
 func (d *Data) giveUp(b *rowBatch) error {
@@ -60,10 +66,35 @@ func (d *Data) giveUp(b *rowBatch) error {
 }
 
 // residents returns the shards with own rows in Pebble, sorted. It costs a seek for each of them.
-func (s *Store) residents() (all []resident, err error) {
-	it, err := s.db.NewIter(nil)
+func (s *Store) residents() ([]resident, error) {
+	if !s.HasDamage() {
+		all, err := residentsIn(s.db.NewIter(nil))
+		if !IsDamage(err) || s.cfg.ReadOnly {
+			return all, err
+		}
+	}
+	state, err := s.db.NewIter(nil)
 	if err != nil {
-		return nil, fmt.Errorf("fsm: looking for shards: %w", err)
+		return nil, err
+	}
+	var all []resident
+	for shard := range sharding.Shard(sharding.ShardLimit + 1) { // bounds keep each seek out of other shards' tables
+		rows := &pebble.IterOptions{LowerBound: shardPrefix(shard), UpperBound: localKey(shard, localMark)}
+		found, err := residentsIn(state.Clone(pebble.CloneOptions{IterOptions: rows}))
+		if IsDamage(err) {
+			found = []resident{{shard: shard, residence: residence{space: shard}, unreadable: true}}
+		} else if err != nil {
+			return nil, errors.Join(err, state.Close())
+		}
+		all = append(all, found...)
+	}
+	return all, state.Close()
+}
+
+// residentsIn reads the residents from a new iterator, and closes it.
+func residentsIn(it *pebble.Iterator, openErr error) (all []resident, err error) {
+	if openErr != nil {
+		return nil, fmt.Errorf("fsm: looking for shards: %w", openErr)
 	}
 	defer func() {
 		if err = errors.Join(err, it.Close()); err != nil { // includes the iterator's own error
@@ -89,7 +120,7 @@ func (s *Store) residents() (all []resident, err error) {
 		if r.record != nil || named {
 			all = append(all, r)
 		}
-		ok = it.SeekGE(shardPrefix(r.shard + 1))
+		ok = it.Error() == nil && it.SeekGE(shardPrefix(r.shard+1)) // a seek would clear the error
 	}
 	return all, nil
 }
@@ -101,7 +132,7 @@ func alone(all []resident, shard sharding.Shard) bool {
 		if r.shard == shard {
 			return r.space != shard
 		}
-		return r.space == shard || r.left == shard
+		return r.space == shard || r.left == shard || r.spaceUnknown() && r.shard > shard
 	})
 }
 
@@ -115,7 +146,7 @@ func (d *Data) findSpace(a *area) error {
 	if err != nil {
 		return err
 	}
-	d.unnamed = !alone(all, d.shard)
+	d.unnamed = !alone(all, d.shard) || !d.store.spaceIsEmpty(d.shard) // see purge.go
 	if d.unnamed {
 		a.space = d.store.newSpace(all)
 	}
@@ -154,7 +185,7 @@ func (s *Store) leave(shard sharding.Shard, r residence, all []resident) error {
 	}
 	failpoint.Point("fsm.tidy.before")
 	if err := s.tidy(r.left, all); err != nil {
-		return fmt.Errorf("fsm: tidying space %d: %w", r.left, err)
+		return unlessDamage(fmt.Errorf("fsm: tidying space %d: %w", r.left, err)) // the purge tidies, too
 	}
 	failpoint.Point("fsm.tidy.after")
 	r.left = 0
@@ -166,6 +197,9 @@ func (s *Store) leave(shard sharding.Shard, r residence, all []resident) error {
 
 // tidy removes the rows of a space that none of the given residents owns.
 func (s *Store) tidy(space sharding.Shard, all []resident) (err error) {
+	if slices.ContainsFunc(all, resident.spaceUnknown) {
+		return damageError("the rows may belong to a shard whose space is unknown")
+	}
 	gaps, err := unowned(all, space)
 	if err != nil {
 		return err

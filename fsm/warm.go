@@ -96,7 +96,7 @@ func (s *Store) warmRound(ctx context.Context, machines []*Data, busy bool) erro
 
 // toWarm returns the machines that have pairs left for the cache.
 func (s *Store) toWarm() []*Data {
-	return slices.DeleteFunc(s.machinesOfData(), func(d *Data) bool {
+	return slices.DeleteFunc(s.intactData(), func(d *Data) bool {
 		if d.cold.Swap(false) {
 			d.warming = warming{next: firstPlace}
 		}
@@ -151,7 +151,7 @@ func (d *Data) warmStep() error {
 	d.buffer.mu.RUnlock()
 	it, a, err := d.iterate(nil)
 	if err != nil {
-		return err
+		return unlessDamage(err)
 	}
 	if d.dropped.Load() {
 		d.warming.next = ""

@@ -101,6 +101,12 @@ func (g *Group) Close() error {
 // end fails all requests and waits for the goroutines. It may be called more than
 // once.
 func (g *Group) end() {
+	g.Abort()
+	g.work.Wait()
+}
+
+// Abort fails all requests, including later ones. It does not wait, and Close must still follow.
+func (g *Group) Abort() {
 	g.mu.Lock()
 	if !g.closed {
 		g.closed = true
@@ -111,7 +117,6 @@ func (g *Group) end() {
 		g.changed.Broadcast()
 	}
 	g.mu.Unlock()
-	g.work.Wait()
 }
 
 // enter registers a task for which end waits. It returns false if the group has ended; otherwise

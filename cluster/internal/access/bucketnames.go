@@ -47,7 +47,7 @@ func (c *Checker) bucketName(ctx context.Context, id uint64) (string, error) {
 		return name, nil
 	}
 	name, err := c.cfg.Catalogue.BucketName(id)
-	if err == nil && name == "" {
+	if err != nil || name == "" { // this node's catalogue may be behind or damaged
 		name, err = c.cfg.Peers.AskLeader(ctx, sharding.Meta, peer.MethodBucketName, peer.AppendLeaderRequest(nil, sharding.Meta, id))
 		if err != nil {
 			err = fmt.Errorf("%w: the name of bucket %d: %w", kv.ErrUnavailable, id, err)

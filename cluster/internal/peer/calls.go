@@ -45,21 +45,29 @@ func DecodeStatus(b []byte, err error) (s coordinator.NodeStatus, _ error) {
 
 // Progress is how far a replica's log has advanced:
 //
-//	version u8 · newcomer flag · commit u64
+//	version u8 · newcomer flag · commit u64 · damaged flag, only if it is set
 type Progress struct {
 	Newcomer bool
 	Commit   uint64
+	// Damaged means that the replica votes, but must not lead. Older programs reject such an
+	// answer, and so take the replica for absent.
+	Damaged bool
 }
 
 // Append encodes the answer to MethodProgress.
 func (p Progress) Append(dst []byte) []byte {
 	dst = kv.AppendBool(append(dst, WireVersion), p.Newcomer)
-	return binary.BigEndian.AppendUint64(dst, p.Commit)
+	dst = binary.BigEndian.AppendUint64(dst, p.Commit)
+	if p.Damaged {
+		dst = kv.AppendBool(dst, true)
+	}
+	return dst
 }
 
 func decodeProgress(b []byte) (Progress, error) {
 	d := NewDecoder(b)
 	p := Progress{Newcomer: d.Bool(), Commit: d.U64()}
+	p.Damaged = d.Left() > 0 && d.Bool()
 	return p, d.Finish()
 }
 

@@ -144,6 +144,13 @@ func (s *Set) skippedSplit(g *sharding.Group) (bool, error) {
 	if ran, err := datadir.HasRun(s.cfg.Votes.Shard(uint32(g.Shard))); ran || err != nil {
 		return false, err
 	}
+	if parent := s.Get(g.Parent); parent != nil && parent.data != nil { // it knows them, even after starting over
+		for _, c := range parent.data.Children() {
+			if c.Shard == g.Shard && s.isAmong(c.Servers) {
+				return true, nil
+			}
+		}
+	}
 	for g != nil && g.Parent != sharding.Meta {
 		votes := s.cfg.Votes.Shard(uint32(g.Parent))
 		ran, err := datadir.HasRun(votes)
@@ -275,8 +282,8 @@ func (s *Set) awaitsParent(m *sharding.Map, g *sharding.Group) bool {
 
 // held returns why the replica must take no snapshot, or nil.
 func (r *Replica) held() error {
-	if r.data == nil {
-		return nil
+	if err := r.Quarantined(); err != nil || r.data == nil {
+		return err
 	}
 	m := r.cfg.Peers.Map()
 	for _, c := range r.data.Children() {

@@ -15,7 +15,7 @@
 //   - A replica that starts without a log takes no part in elections until it has caught up,
 //     unless its group began with it (votingstatus.go).
 //   - Shard time never runs faster than real time, so nothing expires early (shardtime.go).
-//   - A replica whose log or state has lost data takes no part in its group at all.
+//   - A damaged replica serves nothing, and votes only if its log is intact (repair.go).
 //   - Data is dropped only after the leader of the meta group has confirmed that it belongs
 //     elsewhere, or a majority without this replica has committed all of it (startover.go).
 //   - A shard that is split off another one begins with all of the other's voters. Its state

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -71,7 +72,7 @@ func (s *Set) dropSurplus(ctx context.Context, shard sharding.Shard) (done bool,
 		return false, nil
 	}
 	if unconfirmed == nil && !s.mayKeep(m, shard) {
-		err := s.drop(shard)
+		err := errors.Join(s.drop(shard), datadir.Rebuilding.Write(s.cfg.Votes.Shard(uint32(shard)), ""))
 		return err == nil, err
 	}
 	if open {
@@ -126,7 +127,7 @@ func (s *Set) drop(shard sharding.Shard) error {
 		return err
 	}
 	failpoint.Point("cluster.drop.log")
-	if err := snapshot.Forget(votes); err != nil {
+	if err := errors.Join(snapshot.Forget(votes), datadir.LogDamaged.Write(votes, "")); err != nil {
 		return err
 	}
 	if err := datadir.VotingNewcomer.Record(votes); err != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/failpoint"
 )
 
@@ -37,6 +38,9 @@ func (p proposer) Touched(ctx context.Context, commands [][]byte, maxBytes int) 
 		return 0, nil
 	}
 	touched, copied, err := p.r.data.TouchedBytes(ctx, commands, maxBytes)
+	if fsm.IsDamage(err) {
+		return 0, nil // Append takes no commands now, so the caller looks for another leader
+	}
 	if copied > 0 && p.r.cfg.CheckCopies != nil {
 		err = p.r.cfg.CheckCopies(p.r.shard, int64(copied))
 	}
@@ -52,7 +56,7 @@ func (p proposer) Append(commands [][]byte) (n int, await func(deliver func(wire
 	given := 0
 	for start := time.Now(); given < len(entries); given++ {
 		left := enqueueTimeout - time.Since(start)
-		if left <= 0 || p.r.raft.Load() != p.group || p.group.State() != raft.Leader {
+		if left <= 0 || p.r.raft.Load() != p.group || !p.r.Leads() {
 			break
 		}
 		failpoint.Point("cluster.propose.before")

@@ -35,10 +35,10 @@ func (s *Set) ReplaySplits() error {
 			continue // a damaged note is reported when its replica is opened
 		}
 		did, err := s.replaySplit(child, note.Index)
-		if err != nil {
+		if err != nil && !fsm.IsDamage(err) {
 			return fmt.Errorf("restore the first state of shard %d: %w", child, err)
 		}
-		replayed = replayed || did
+		replayed = replayed || did || err != nil
 	}
 	if !replayed {
 		return nil
@@ -90,7 +90,7 @@ func (s *Set) replay(parent, child sharding.Shard, splitIndex uint64) (did bool,
 			entries, bytes = append(entries, e), bytes+len(l.Data)
 		}
 		results := data.Apply(entries)
-		if data.Position().Index < next-1 { // the store has failed
+		if data.Position().Index < next-1 { // the store has failed, or the parent is damaged
 			return false, results[len(results)-1].Err
 		}
 	}

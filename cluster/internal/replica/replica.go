@@ -70,11 +70,11 @@ type Replica struct {
 	snapshots    *snapshot.Store
 	promises     readindex.Promises              // the voters' promises, while this replica leads
 	newcomer     atomic.Bool                     // see votingstatus.go
-	raft         atomic.Pointer[raft.Raft]       // replaced by restart; nil while closed or quarantined
+	raft         atomic.Pointer[raft.Raft]       // replaced by restart; nil while closed, or if the log is damaged
 	queue        atomic.Pointer[admission.Queue] // for that raft; nil while there is none
 	trans        atomic.Pointer[raftnet.Group]   // the connection of the newest raft to its peers
 	clock        atomic.Pointer[shardClock]      // set when this replica last became the leader
-	quarantine   atomic.Pointer[error]           // why the replica is quarantined; nil if it is not
+	quarantine   atomic.Pointer[error]           // why the log cannot be trusted; nil if it can
 	started      time.Time
 	target       atomic.Uint64 // see catchUpTarget; 0: not known yet
 	received     atomic.Int64  // when the newest command or snapshot arrived: nanoseconds after started
@@ -87,6 +87,10 @@ type Replica struct {
 	handovers    atomic.Int32 // calls of HandOver in progress
 	leaderless   atomic.Int64 // when a request first found no leader: nanoseconds after started; 0: there is a leader
 	transferring atomic.Int64 // since when a transfer has blocked proposals: nanoseconds after started; 0: none does
+
+	repairWaits  atomic.Pointer[string] // what the repair waits for; nil before the first attempt
+	rebuilding   atomic.Pointer[string] // the damage after which this newcomer started over; nil if there was none
+	steppingDown atomic.Bool            // set while a damaged leader looks for a successor
 
 	failedHandover atomic.Uint64 // the last term in which a leadership transfer failed; see reachableSuccessor
 
@@ -148,13 +152,13 @@ func (r *Replica) start() error {
 		return fmt.Errorf("shard %d: %w", r.shard, err)
 	}
 	trans := r.attach()
+	r.trans.Store(trans) // before Raft reads the log: see markLogDamaged
 	log := raftlog.NewAsyncLog(r.snapshots.Log(), r.leadsOthers, trans.Unsynced)
 	group, err := r.newRaft(cfg, log, trans)
 	if err != nil {
 		return errors.Join(fmt.Errorf("shard %d: %w", r.shard, err), trans.Close())
 	}
 	r.transferring.Store(0)
-	r.trans.Store(trans)
 	r.asyncLog = log
 	r.raft.Store(group)
 	r.queue.Store(r.scheduler.NewQueue(proposer{r, group}))
@@ -176,7 +180,7 @@ func (r *Replica) start() error {
 
 func (r *Replica) newRaft(cfg *raft.Config, log *raftlog.AsyncLog, trans *raftnet.Group) (*raft.Raft, error) {
 	covered, _ := r.snapshots.Covered()
-	start, err := newStartLog(stampingLog{log, r}, r.logs, covered)
+	start, err := newStartLog(quarantinedLog{stampingLog{log, r}, r}, r.logs, covered)
 	if err != nil {
 		return nil, err
 	}
@@ -194,6 +198,9 @@ func (r *Replica) newRaft(cfg *raft.Config, log *raftlog.AsyncLog, trans *raftne
 // replica that never stands for election. Here the configuration comes first, so a term without a
 // log always means that the log was lost.
 func (r *Replica) prepareLog() error {
+	if err := r.readMarks(); err != nil {
+		return err
+	}
 	if err := r.snapshots.Recover(); err != nil {
 		return err
 	}
@@ -210,7 +217,12 @@ func (r *Replica) prepareLog() error {
 		return err
 	}
 	note := r.snapshots.Note()
-	if err := datadir.CheckLog(first, last, r.machine.Position().Index, term, note, r.founding); err != nil {
+	applied := r.machine.Position().Index
+	if r.machine.Damage() != nil { // its position may be unknown, and only the log matters
+		covered, _ := r.snapshots.Covered()
+		applied = max(applied, covered)
+	}
+	if err := datadir.CheckLog(first, last, applied, term, note, r.founding); err != nil {
 		return err
 	}
 	if last == 0 && note == nil && r.founding {

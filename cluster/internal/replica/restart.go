@@ -24,6 +24,10 @@ func (r *Replica) noteTransfer(err error) {
 // restartReason returns why Raft must be restarted, or "".
 func (r *Replica) restartReason(ctx context.Context) string {
 	switch {
+	case r.quarantine.Load() != nil:
+		if r.raft.Load() != nil {
+			return "its log is damaged"
+		}
 	case r.snapshots.Conflicts():
 		return "its log conflicts with a snapshot and must be truncated"
 	case r.stuck(ctx):

@@ -34,14 +34,18 @@ func (s *Set) serveProgress(request []byte, prepare func(*Replica) error) ([]byt
 		return nil, fmt.Errorf("this is %s, not %s", self.Server, server)
 	}
 	if r := s.Get(shard); r != nil {
-		if group := r.raft.Load(); group != nil {
+		if group := r.raft.Load(); group != nil && r.quarantine.Load() == nil {
 			if err := prepare(r); err != nil {
 				return nil, err
 			}
-			return peer.Progress{Newcomer: r.Newcomer(), Commit: group.CommitIndex()}.Append(nil), nil
+			return r.progress(group).Append(nil), nil
 		}
 	}
 	return nil, fmt.Errorf("node %s has no replica of shard %d running", self.Name, shard)
+}
+
+func (r *Replica) progress(group *raft.Raft) peer.Progress {
+	return peer.Progress{Newcomer: r.Newcomer(), Commit: group.CommitIndex(), Damaged: r.Quarantined() != nil}
 }
 
 // ServeStaged serves peer.Nodes.Staged.

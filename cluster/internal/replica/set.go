@@ -19,6 +19,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/cluster/internal/snapshot"
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/admission"
 	"github.com/manykv/manykv/internal/health"
@@ -66,6 +67,8 @@ type Peers interface {
 	PrepareSplit(ctx context.Context, server raft.ServerID, s sharding.Shard) (peer.Progress, error)
 	Staged(ctx context.Context, server raft.ServerID, s sharding.Shard) ([]byte, error)
 	ReadIndex(ctx context.Context, leader sharding.NodeID, s sharding.Shard) (uint64, error)
+	ReplicaStatus(ctx context.Context, node sharding.NodeID, s sharding.Shard) (coordinator.ShardStatus, error)
+	VerifyReplica(ctx context.Context, node sharding.NodeID, s sharding.Shard) error
 }
 
 // Set holds the replicas of a node. The node's control goroutine opens, restarts and drops them. Those of
@@ -81,6 +84,7 @@ type Set struct {
 	editing sync.Mutex // held while replicas is replaced
 	locks   *shardLocks
 	openers sync.WaitGroup // goroutines that open children
+	repairs atomic.Uint64  // the number of damaged replicas that have started over
 }
 
 // NewSet returns the set without replicas.
@@ -141,6 +145,9 @@ func (s *Set) stage(shard uint32, index, term uint64, data io.Reader) (*raftnet.
 	r := s.Get(sharding.Shard(shard))
 	if r == nil {
 		return nil, fmt.Errorf("no replica of shard %d here", shard)
+	}
+	if err := r.Quarantined(); err != nil {
+		return nil, err
 	}
 	return r.snapshots.Receive(index, term, data)
 }
@@ -204,9 +211,11 @@ func (s *Set) openPlaced(m *sharding.Map, g *sharding.Group) error {
 	return s.open(g)
 }
 
-// RestartAiling restarts the Raft groups of replicas that cannot recover otherwise.
+// RestartAiling restarts the Raft groups of replicas that cannot recover otherwise, and makes
+// damaged leaders step down.
 func (s *Set) RestartAiling(ctx context.Context) error {
 	for _, r := range s.All() {
+		r.stepDownIfDamaged()
 		if why := r.restartReason(ctx); why != "" {
 			s.cfg.Logger.Warn("restarting a replica's Raft group", "shard", r.shard, "reason", why)
 			if err := errors.Join(r.Close(), r.Open()); err != nil {
@@ -267,7 +276,7 @@ func (s *Set) newReplica(g *sharding.Group, m fsm.Machine) *Replica {
 	r.trailing.Store(raft.DefaultConfig().TrailingLogs)
 	r.snapshots = snapshot.New(snapshot.Config{
 		Shard: g.Shard, Machine: m, State: s.cfg.Store, Log: r.logs, Votes: r.votes, Fatal: s.cfg.Fatal, Held: r.held, Free: s.cfg.Free,
-		Staged: r.askStaged, Apply: func(entries []fsm.Entry) []fsm.Result { return s.apply(m, entries) },
+		Staged: r.askStaged, Apply: func(entries []fsm.Entry) []fsm.Result { return s.applyUnlessQuarantined(r, entries) },
 	})
 	return r
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/readindex"
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/memory"
@@ -44,6 +45,14 @@ func (*fakePeers) Staged(context.Context, raft.ServerID, sharding.Shard) ([]byte
 }
 
 func (p *fakePeers) Health() health.View { return health.View{} }
+
+func (*fakePeers) ReplicaStatus(context.Context, sharding.NodeID, sharding.Shard) (coordinator.ShardStatus, error) {
+	return coordinator.ShardStatus{}, errCut
+}
+
+func (*fakePeers) VerifyReplica(context.Context, sharding.NodeID, sharding.Shard) error {
+	return errCut
+}
 
 func (p *fakePeers) PrepareSplit(ctx context.Context, server raft.ServerID, s sharding.Shard) (peer.Progress, error) {
 	return p.Progress(ctx, server, s)

@@ -51,7 +51,7 @@ func (l stampingLog) StoreLogs(entries []*raft.Log) error {
 	if !slices.ContainsFunc(entries, isCommand) {
 		return l.AsyncLog.StoreLogs(entries)
 	}
-	if l.r.Leads() {
+	if l.r.raftLeads() {
 		stamp := l.r.stamp()
 		for _, e := range entries {
 			if isCommand(e) {

@@ -82,6 +82,9 @@ func (r *Replica) prepareSplit() error {
 	if r.data == nil {
 		return fmt.Errorf("shard %d cannot split", r.shard)
 	}
+	if err := r.Quarantined(); err != nil {
+		return err
+	}
 	if refuses := r.cfg.Net.Refuses; refuses != nil {
 		if err := refuses(uint32(r.shard)); err != nil {
 			return err

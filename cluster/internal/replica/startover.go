@@ -4,15 +4,18 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync/atomic"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
 // A replica that starts over drops its state and its log, and returns as a newcomer. Package space
-// decides when that is worthwhile. This file decides whether it is safe, whatever the reason.
+// decides when that is worthwhile for lack of room, and this file whether it is safe. repair.go has
+// the conditions for a damaged replica, which cannot tell what it has.
 
 // SnapshotTooLarge reports whether the last snapshot that this replica received did not fit.
 func (r *Replica) SnapshotTooLarge() bool { return r.snapshots.TooLarge() }
@@ -32,7 +35,7 @@ func (s *Set) Replaceable(ctx context.Context, shard sharding.Shard) bool {
 }
 
 func (s *Set) replaceable(ctx context.Context, m *sharding.Map, r *Replica) bool {
-	return r != nil && m != nil && s.mayStartOver(m, r) && s.othersHaveLog(ctx, m, r)
+	return r != nil && m != nil && r.Quarantined() == nil && s.mayStartOver(m, r) && s.othersHaveLog(ctx, m, r)
 }
 
 // StartOver drops this node's replica of a data shard, and reports whether it has done so. It does
@@ -48,28 +51,59 @@ func (s *Set) StartOver(ctx context.Context, shard sharding.Shard) (done bool, e
 	if !s.replaceable(ctx, m, r) {
 		return false, err
 	}
-	s.locks.lock(shard)
-	err = s.remove(shard)
-	s.locks.unlock(shard)
-	if err != nil {
+	return s.startOver([]*Replica{r}, wasOpen, func() bool { return s.replaceable(ctx, m, r) })
+}
+
+// startOver stops replicas, and drops them if they are still replaceable then. Until they have
+// stopped they can acknowledge more entries, and another replica that starts over can count on them.
+func (s *Set) startOver(group []*Replica, open bool, replaceable func() bool) (done bool, err error) {
+	each := func(do func(*Replica) error) error {
+		for _, r := range group {
+			if err := do(r); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if open && slices.ContainsFunc(group, func(r *Replica) bool { return s.Get(r.shard) != r }) {
+		return false, nil // one has moved away
+	}
+	if err := each((*Replica).Close); err != nil {
 		return false, err
 	}
-	// Until now it could acknowledge more entries, and another replica that starts over could count on it.
-	done = s.replaceable(ctx, m, r)
-	s.locks.lock(shard)
-	defer s.locks.unlock(shard)
-	if s.Get(shard) != nil { // its parent has opened it again
+	if !replaceable() {
+		if open {
+			err = each((*Replica).Open)
+		}
+		return false, err
+	}
+	err = each(func(r *Replica) (err error) {
+		done, err = s.dropStopped(r)
+		return err
+	})
+	if err == nil && open {
+		m := s.cfg.Peers.Map()
+		err = each(func(r *Replica) error { return s.openPlaced(m, m.Group(r.shard)) })
+	}
+	return done, err
+}
+
+// dropStopped drops a replica that starts over, unless its parent has opened another one meanwhile.
+func (s *Set) dropStopped(r *Replica) (done bool, err error) {
+	s.locks.lock(r.shard)
+	defer s.locks.unlock(r.shard)
+	if now := s.Get(r.shard); now != nil && now != r {
 		return false, nil
 	}
-	if done {
-		if err := s.drop(shard); err != nil {
+	if cause := r.Quarantined(); cause != nil {
+		r.logger.Warn("a damaged replica starts over", "cause", cause)
+		s.repairs.Add(1)
+		if err := datadir.Rebuilding.Write(r.votes, cause.Error()); err != nil {
 			return false, err
 		}
 	}
-	if wasOpen {
-		err = s.open(m.Group(shard))
-	}
-	return done, err
+	err = s.drop(r.shard)
+	return err == nil, err
 }
 
 // mayStartOver reports whether a replica's shard is neither moving nor splitting. A child that has never run
@@ -97,16 +131,39 @@ func (s *Set) othersHaveLog(ctx context.Context, m *sharding.Map, r *Replica) bo
 	_, state := r.snapshots.Covered()
 	last = max(last, state, r.machine.Position().Index) // a damaged log may end before the state
 	replicas := m.Group(r.shard).Replicas
-	var have atomic.Int64
-	wait.Each(slices.All(replicas), func(_ int, id sharding.NodeID) {
-		node, known := m.Node(id)
-		if !known || id == s.cfg.Peers.Self().Name {
-			return
+	intact, _ := r.committedBy(ctx, m, replicas, last)
+	return 2*intact > len(replicas)
+}
+
+// committedBy counts the replicas on other nodes that may vote and have committed an entry.
+func (r *Replica) committedBy(
+	ctx context.Context, m *sharding.Map, nodes []sharding.NodeID, index uint64,
+) (intact, damaged int) {
+	var servers []raft.ServerID
+	for _, id := range nodes {
+		if node, known := m.Node(id); known && id != r.cfg.Peers.Self().Name {
+			servers = append(servers, datadir.ServerOf(node))
 		}
-		p, err := s.cfg.Peers.Progress(ctx, datadir.ServerOf(node), r.shard)
-		if err == nil && !p.Newcomer && p.Commit >= last {
-			have.Add(1)
+	}
+	for _, p := range r.progressOf(ctx, servers) {
+		switch {
+		case p == nil || p.Commit < index:
+		case p.Damaged:
+			damaged++
+		default:
+			intact++
+		}
+	}
+	return intact, damaged
+}
+
+// progressOf asks servers for their progress. It is nil for newcomers and for those that don't answer.
+func (r *Replica) progressOf(ctx context.Context, servers []raft.ServerID) []*peer.Progress {
+	all := make([]*peer.Progress, len(servers))
+	wait.Each(slices.All(servers), func(i int, server raft.ServerID) {
+		if p, err := r.cfg.Peers.Progress(ctx, server, r.shard); err == nil && !p.Newcomer {
+			all[i] = &p
 		}
 	})
-	return 2*int(have.Load()) > len(replicas)
+	return all
 }

@@ -13,14 +13,17 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// Leads reports whether this replica believes that it is the leader.
-func (r *Replica) Leads() bool {
+// Leads reports whether this replica believes that it is the leader, and may act as one.
+func (r *Replica) Leads() bool { return r.raftLeads() && r.Quarantined() == nil }
+
+// raftLeads reports whether Raft believes that this replica is the leader, even if it is damaged.
+func (r *Replica) raftLeads() bool {
 	group := r.raft.Load()
 	return group != nil && group.State() == raft.Leader
 }
 
 // leadsOthers reports whether this replica leads and there are other voters.
-func (r *Replica) leadsOthers() bool { return r.Leads() && len(r.Voters()) > 1 }
+func (r *Replica) leadsOthers() bool { return r.raftLeads() && len(r.Voters()) > 1 }
 
 // Shard returns the number of the replica's shard.
 func (r *Replica) Shard() sharding.Shard { return r.shard }
@@ -36,14 +39,6 @@ func (r *Replica) Newcomer() bool { return r.newcomer.Load() }
 
 // Started returns when the replica was created.
 func (r *Replica) Started() time.Time { return r.started }
-
-// Quarantined returns why the replica takes no part in its group, or nil if it does.
-func (r *Replica) Quarantined() error {
-	if bad := r.quarantine.Load(); bad != nil {
-		return *bad
-	}
-	return nil
-}
 
 // atAddr reports whether callers find this node through the map.
 func (r *Replica) atAddr() bool {
@@ -142,27 +137,29 @@ func (r *Replica) Status() coordinator.ShardStatus {
 	s.Reads, s.Writes = r.load.rates()
 	s.Snapshot, _ = r.snapshots.Covered()
 	s.Received = uint64(r.cfg.Store.StagedBytes(r.shard))
-	if err := r.Quarantined(); err != nil {
-		s.Role, s.Reason = "quarantined", err.Error()
+	s.Damage = r.damageStatus()
+	if s.Damage != nil && !s.Damage.Rebuilding {
+		s.Role, s.Reason = "quarantined", s.Damage.Cause
 	}
 	group := r.raft.Load()
 	if group == nil {
 		return s
 	}
-	switch group.State() {
-	case raft.Leader:
+	switch state := group.State(); {
+	case s.Reason != "":
+	case state == raft.Leader:
 		s.Role = "leader"
 		s.ManySessions = r.manySessions()
-	case raft.Follower:
+	case state == raft.Follower:
 		s.Role = "follower"
-	case raft.Candidate:
+	case state == raft.Candidate:
 		s.Role = "candidate"
 	}
 	s.Leader = r.Leader()
 	s.Term = group.CurrentTerm()
 	s.Voters = datadir.NodesOf(r.Voters())
 	s.Nonvoters = datadir.NodesOf(r.serversWith(raft.Nonvoter))
-	s.Voteless = !slices.Contains(r.Voters(), r.self)
+	s.Voteless = r.Newcomer() || !slices.Contains(r.Voters(), r.self)
 	s.Last, s.Commit = group.LastIndex(), group.CommitIndex()
 	return s
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -46,7 +47,8 @@ func (s *Set) trimLog(shard sharding.Shard) error {
 	return r.snapshots.TakeStored()
 }
 
-// unopened returns the replica of a data shard without starting it, or nil if the store has no such shard.
+// unopened returns the replica of a data shard without starting it, or nil if the store has no
+// intact one.
 func (s *Set) unopened(shard sharding.Shard) (*Replica, error) {
 	if here, err := s.cfg.Store.Holds(shard); !here || shard == sharding.Meta {
 		return nil, err
@@ -57,6 +59,9 @@ func (s *Set) unopened(shard sharding.Shard) (*Replica, error) {
 	}
 	r := s.newReplica(&sharding.Group{Shard: shard}, data)
 	r.data = data
+	if lost, err := datadir.LogDamage(r.votes); err != nil || lost != "" || data.Damage() != nil {
+		return nil, err
+	}
 	if err := r.snapshots.Recover(); err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -100,10 +101,11 @@ func (r *Replica) qualify(ctx context.Context, group *raft.Raft, trans *raftnet.
 			return
 		}
 	}
-	if err := datadir.VotingFull.Record(r.votes); err != nil {
+	if err := errors.Join(datadir.Rebuilding.Write(r.votes, ""), datadir.VotingFull.Record(r.votes)); err != nil {
 		return // the node is stopping after a failed write
 	}
 	r.newcomer.Store(false)
+	r.rebuilding.Store(nil)
 	trans.MayVote()
 	if err := r.reload(group); err != nil {
 		r.logger.Error("replica has caught up but cannot stand for election", "error", err)
@@ -118,5 +120,8 @@ func (r *Replica) qualifies(ctx context.Context, group *raft.Raft) bool {
 	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout)
 	defer cancel()
 	due, err := r.catchUpTarget(ctx)
+	if r.rebuilding.Load() != nil && r.Quarantined() == nil && r.machine.Position().Index < due {
+		return false // stale reads would find it nearly empty
+	}
 	return err == nil && group.CommitIndex() >= due
 }

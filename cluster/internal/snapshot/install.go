@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/transport/raftnet"
 )
@@ -201,12 +202,14 @@ func (s *Store) restore() error {
 		err := fmt.Errorf("shard %d: the snapshot at entry %d is outdated: there is one at %d", s.cfg.Shard, note.Index, index)
 		return errors.Join(err, s.cfg.State.DiscardStaged(s.cfg.Shard))
 	}
-	if err := s.install(note); err != nil {
-		// Raft would continue with a machine in an unknown state.
-		s.cfg.Fatal(fmt.Errorf("shard %d: install a snapshot: %w", s.cfg.Shard, err))
-		return err
+	err := s.install(note)
+	if fsm.IsDamage(err) { // the machine has stopped, and the log is unchanged
+		return errors.Join(err, s.cfg.Votes.Set(datadir.KeyInstalling, nil), s.cfg.State.DiscardStaged(s.cfg.Shard))
 	}
-	return nil
+	if err != nil { // Raft would continue with a machine in an unknown state
+		s.cfg.Fatal(fmt.Errorf("shard %d: install a snapshot: %w", s.cfg.Shard, err))
+	}
+	return err
 }
 
 func (s *Store) install(note *datadir.SnapshotNote) error {

@@ -1,0 +1,156 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/sharding"
+)
+
+// This file keeps a damaged replica from doing harm until it starts over; see repair.go.
+
+// Quarantined returns why the replica is damaged, or nil if it is not.
+func (r *Replica) Quarantined() error {
+	if bad := r.quarantine.Load(); bad != nil {
+		return *bad
+	}
+	return r.machine.Damage()
+}
+
+// Intact reports whether the replica is neither damaged nor being rebuilt.
+func (r *Replica) Intact() bool { return r.Quarantined() == nil && r.rebuilding.Load() == nil }
+
+// damageStatus returns nil for an intact replica.
+func (r *Replica) damageStatus() *coordinator.Damage {
+	if err := r.Quarantined(); err != nil {
+		d := &coordinator.Damage{Cause: err.Error()}
+		if waiting := r.repairWaits.Load(); waiting != nil {
+			d.Waiting = *waiting
+		}
+		return d
+	}
+	if cause := r.rebuilding.Load(); cause != nil {
+		return &coordinator.Damage{Cause: *cause, Rebuilding: true}
+	}
+	return nil
+}
+
+// MarkLogDamaged durably quarantines a replica whose log has lost entries. It need not be open. Any
+// goroutine may call it, including Raft's.
+func (s *Set) MarkLogDamaged(shard sharding.Shard, cause error) error {
+	if r := s.Get(shard); r != nil {
+		return r.markLogDamaged(cause)
+	}
+	return datadir.MarkLogDamaged(s.cfg.Votes.Shard(uint32(shard)), cause)
+}
+
+// markLogDamaged cuts Raft off from its peers and its machine. RestartAiling then shuts it down.
+func (r *Replica) markLogDamaged(cause error) error {
+	if trans := r.trans.Load(); trans != nil {
+		trans.Abort() // first: see quarantinedLog
+	}
+	r.quarantine.CompareAndSwap(nil, new(logDamage(cause.Error())))
+	return datadir.MarkLogDamaged(r.votes, cause)
+}
+
+func logDamage(cause string) error { return fmt.Errorf("%w: %s", datadir.ErrQuarantined, cause) }
+
+// readMarks returns ErrQuarantined if the replica's log cannot be trusted, and finds out whether the
+// replica is being rebuilt.
+func (r *Replica) readMarks() error {
+	installing, err := datadir.ReadSnapshotNote(r.votes, datadir.KeyInstalling)
+	if damage := r.machine.Damage(); installing != nil && damage != nil {
+		err = datadir.MarkLogDamaged(r.votes, damage) // only the state could tell whether the log was trimmed
+	}
+	lost, lostErr := datadir.LogDamage(r.votes)
+	cause, causeErr := datadir.Rebuilding.Read(r.votes)
+	if err := errors.Join(err, lostErr, causeErr); err != nil {
+		return err
+	}
+	if lost != "" {
+		return logDamage(lost)
+	}
+	if cause != "" && r.newcomer.Load() {
+		r.rebuilding.Store(&cause)
+	}
+	return nil
+}
+
+// quarantinedLog keeps Raft from panicking when it cannot read a committed entry. Once the log is
+// marked as damaged, Raft gets a placeholder instead. That reaches neither a peer nor the machine,
+// and cannot make Raft truncate the log.
+type quarantinedLog struct {
+	raft.LogStore
+	r *Replica
+}
+
+// GetLog returns the entry at an index, or a placeholder.
+func (l quarantinedLog) GetLog(index uint64, e *raft.Log) error {
+	err := l.LogStore.GetLog(index, e)
+	if err != nil && l.r.quarantine.Load() != nil {
+		*e = raft.Log{Index: index, Type: raft.LogNoop}
+		return nil
+	}
+	return err
+}
+
+// DeleteRange removes entries, unless the log is damaged.
+func (l quarantinedLog) DeleteRange(first, last uint64) error {
+	if bad := l.r.quarantine.Load(); bad != nil {
+		return *bad
+	}
+	return l.LogStore.DeleteRange(first, last)
+}
+
+// applyUnlessQuarantined applies entries. Those that it refuses have an unknown outcome.
+func (s *Set) applyUnlessQuarantined(r *Replica, entries []fsm.Entry) []fsm.Result {
+	err := r.Quarantined()
+	if err == nil {
+		return s.apply(r.machine, entries)
+	}
+	results := make([]fsm.Result, len(entries))
+	for i := range results {
+		results[i].Err = err
+	}
+	return results
+}
+
+// stepDownIfDamaged begins to hand a damaged leader's group to an intact voter.
+func (r *Replica) stepDownIfDamaged() {
+	if r.Quarantined() == nil || !r.raftLeads() {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	running := r.running
+	if r.raft.Load() == nil || !r.steppingDown.CompareAndSwap(false, true) {
+		return
+	}
+	r.wakeWatches()
+	r.leading.Go(func() {
+		defer r.steppingDown.Store(false)
+		if to := r.intactSuccessor(running); to != "" {
+			ctx, cancel := context.WithTimeout(running, stepTimeout)
+			defer cancel()
+			r.noteTransfer(r.HandOver(ctx, to)) // the next call tries again
+		}
+	})
+}
+
+// intactSuccessor returns the intact voter that has committed the most, or "" if there is none.
+func (r *Replica) intactSuccessor(ctx context.Context) (best raft.ServerID) {
+	voters := r.Voters()
+	var commit uint64
+	for i, p := range r.progressOf(ctx, voters) {
+		if p != nil && !p.Damaged && p.Commit >= commit {
+			best, commit = voters[i], p.Commit
+		}
+	}
+	return best
+}

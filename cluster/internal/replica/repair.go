@@ -1,0 +1,182 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/timescale"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/sharding"
+)
+
+// A damaged replica is quarantined: it serves and applies nothing, and keeps all that it has. Its
+// part in Raft depends on what is damaged (quarantine.go):
+//
+//   - With a damaged log it takes none, because its vote could elect a leader that lacks
+//     acknowledged writes.
+//   - With a damaged state (fsm/damage.go) it still stores entries and votes, so one intact replica
+//     keeps the shard available. It may even win an election, since the intact one may lack entries.
+//     It then only sends its log and hands over. It takes no snapshots, so its log keeps growing.
+//
+// It starts over (startover.go) and returns as a newcomer once all of this holds:
+//
+//  1. The shard has a confirmed leader, which has just read its whole state. Damage can lie
+//     unnoticed, and if all replicas have some, each may have the last copy of a pair.
+//  2. A majority of that leader's voters, without this replica and without newcomers, has committed
+//     the leader's log. That covers whatever this replica has acknowledged, even if it no longer
+//     knows. The leader's voters are also right during a move or a split, unlike the map's.
+//  3. The same goes for this node's other replicas with rows in the same table. They start over
+//     together, or two nodes could each drop one and then wait for each other.
+//
+// The second condition is checked again after Raft has stopped. So damaged replicas of one shard
+// take turns, and the shard can elect a leader throughout. With fewer than three replicas, or
+// without an intact one, nothing is ever dropped.
+//
+// After a crash, the replica is still marked as damaged, or its drop is on record and is finished.
+
+const (
+	// repairPause is the shortest pause between two attempts to repair. The pause is random, up to
+	// twice as long, because two replicas that stop at the same moment both have to try again.
+	repairPause = time.Second
+	// commitWait is how long followers get to learn that the leader's log is committed.
+	commitWait = 4 * commitTimeout
+	// verifyTimeout is how long a leader may take to read its state: 100 GiB at 30 MiB/s.
+	verifyTimeout = time.Hour
+)
+
+// Repairs returns how many damaged replicas have started over.
+func (s *Set) Repairs() uint64 { return s.repairs.Load() }
+
+// Repair makes damaged replicas start over until ctx ends. onControl runs a task in the control
+// goroutine and waits for it. An error must stop the node.
+func (s *Set) Repair(ctx context.Context, onControl func(context.Context, func())) error {
+	for wait.For(ctx, timescale.Of(repairPause+rand.N(repairPause))) {
+		for _, shard := range slices.Sorted(maps.Keys(s.All())) {
+			if r := s.Get(shard); r != nil && r.Quarantined() != nil {
+				if err := s.repair(ctx, r, onControl); err != nil {
+					return fmt.Errorf("repair shard %d: %w", shard, err)
+				}
+			}
+		}
+		if s.cfg.Store.HasDamage() {
+			if err := s.cfg.Store.PurgeDamaged(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// repair makes one attempt.
+func (s *Set) repair(ctx context.Context, r *Replica, onControl func(context.Context, func())) error {
+	if r.repairWaits.CompareAndSwap(nil, new("")) {
+		r.logger.Error("a replica is damaged", "cause", r.Quarantined())
+	}
+	shards, err := s.cfg.Store.DamagedWith(r.shard)
+	if err != nil {
+		return err
+	}
+	var group []*Replica
+	for _, shard := range shards {
+		other := s.Get(shard)
+		if other == nil {
+			r.waitFor("this node to open or drop shard %d, which shares the damaged table", shard)
+			return nil
+		}
+		group = append(group, other)
+	}
+	leaders := make([]sharding.NodeID, len(group))
+	replaceable := func() bool {
+		for i, member := range group {
+			var missing string
+			if leaders[i], missing = s.findSource(ctx, member); missing != "" {
+				r.waitFor("%s of shard %d", missing, member.shard)
+				return false
+			}
+		}
+		return true
+	}
+	if !replaceable() {
+		return nil
+	}
+	for i, leader := range leaders {
+		r.waitFor("%s to verify its replica of shard %d", leader, shards[i])
+		if !s.verified(ctx, leader, shards[i]) {
+			return nil
+		}
+	}
+	onControl(ctx, func() {
+		if replaceable() { // verifying takes long, and the shard may need this vote by now
+			_, err = s.startOver(group, true, replaceable)
+		}
+	})
+	return err
+}
+
+// waitFor records what the replica's repair waits for.
+func (r *Replica) waitFor(format string, args ...any) {
+	r.repairWaits.Store(new(fmt.Sprintf(format, args...)))
+}
+
+func (s *Set) verified(ctx context.Context, node sharding.NodeID, shard sharding.Shard) bool {
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
+	defer cancel()
+	return s.cfg.Peers.VerifyReplica(ctx, node, shard) == nil
+}
+
+// findSource returns the leader from which a damaged replica can be rebuilt, or what is missing.
+func (s *Set) findSource(ctx context.Context, r *Replica) (leader sharding.NodeID, missing string) {
+	m := s.cfg.Peers.Map()
+	if m == nil || m.Group(r.shard) == nil {
+		return "", "the map"
+	}
+	status := s.leaderStatus(ctx, m.Group(r.shard))
+	if status.Leader == "" {
+		return "", "an intact leader"
+	}
+	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout+commitWait)
+	defer cancel()
+	// If the leader has lost its term since, this index covers all that could still be committed.
+	confirmed, err := s.cfg.Peers.ReadIndex(ctx, status.Leader, r.shard)
+	if err != nil {
+		return "", "an intact leader"
+	}
+	last := max(status.Last, confirmed, r.machine.Position().Index)
+	// A node's name also stands for a lost data directory while that is being replaced.
+	voters := slices.DeleteFunc(slices.Compact(slices.Clone(status.Voters)), func(id sharding.NodeID) bool {
+		return slices.Contains(status.Nonvoters, id)
+	})
+	for {
+		if intact, damaged := r.committedBy(ctx, m, voters, last); intact > 0 && 2*(intact+damaged) > len(status.Voters) {
+			return status.Leader, ""
+		}
+		if !wait.For(ctx, timescale.Of(qualifyTick)) {
+			return "", "other replicas to form a majority"
+		}
+	}
+}
+
+// leaderStatus returns the status of a group's leader on another node, or the zero value.
+func (s *Set) leaderStatus(ctx context.Context, g *sharding.Group) (leader coordinator.ShardStatus) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	nodes := g.Nodes()
+	statuses := make([]coordinator.ShardStatus, len(nodes))
+	wait.Each(slices.All(nodes), func(i int, id sharding.NodeID) {
+		if id != s.cfg.Peers.Self().Name {
+			statuses[i], _ = s.cfg.Peers.ReplicaStatus(ctx, id, g.Shard) // a silent node is no source
+		}
+	})
+	for i := range statuses {
+		if statuses[i].Role == "leader" && statuses[i].Term > leader.Term {
+			leader = statuses[i]
+		}
+	}
+	return leader
+}

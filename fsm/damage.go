@@ -1,0 +1,151 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/sharding"
+)
+
+// A corrupt table stops only the machines that may read it. Package replica decides when they are
+// dropped (repair.go there has the life of a damaged replica).
+//
+// Pebble reports the table before the read returns, and the store records its range of keys as a
+// damaged region (regions.go). A shard is damaged if a region has its own rows, its space or its
+// indexes. Shards that share a space are damaged together, whatever their slots: a seek opens the
+// next table of each level, even if that has only a neighbour's pairs.
+//
+// A damaged machine applies and reads nothing, and stays so until it is dropped. It can still be
+// opened, if necessary as an empty one, because its replica has to vote.
+//
+// Nothing is removed from a region until all of its shards have been dropped. So the rows remain
+// for a recovery, and a program that lacks the list of regions finds the same corrupt table again,
+// never a gap. Then the region is excised, which deletes its tables unread (purge.go). Meanwhile
+// Pebble must neither spin on the table nor make writes wait for it (compactcontrol.go).
+
+// ErrDamaged means that a shard's state cannot be trusted. It says nothing about the outcome of an
+// entry, which the other replicas apply.
+var ErrDamaged = errors.New("the replica's state is damaged")
+
+// IsDamage reports whether a call has failed because of damaged data. The store remains usable.
+func IsDamage(err error) bool {
+	return err != nil && (errors.Is(err, ErrDamaged) || pebble.IsCorruptionError(err))
+}
+
+// unlessRepairable is unlessDamage, except in a read-only store, which has no other way to report damage.
+func (s *Store) unlessRepairable(err error) error {
+	if s.cfg.ReadOnly {
+		return err
+	}
+	return unlessDamage(err)
+}
+
+// damageError takes only the text of a cause, so that callers cannot mistake it for a refusal.
+func damageError(cause string) error { return fmt.Errorf("%w: %s", ErrDamaged, cause) }
+
+// Damage returns why the machine has stopped, as ErrDamaged, or nil if it has not.
+func (m *machine) Damage() error {
+	if err := m.damage.Load(); err != nil {
+		return *err
+	}
+	known := m.store.regions.current.Load()
+	if known == nil {
+		return nil
+	}
+	space := m.shard
+	if a := m.area.Load(); a != nil {
+		space = a.space
+	}
+	if err := known.damage(m.shard, space); err != nil {
+		return m.stop(err)
+	}
+	return nil
+}
+
+// stop makes the machine damaged, and returns the first cause.
+func (m *machine) stop(cause error) error {
+	if !errors.Is(cause, ErrDamaged) {
+		cause = damageError(cause.Error())
+	}
+	if m.damage.CompareAndSwap(nil, &cause) {
+		m.wakeAll()
+	} else if first := m.damage.Load(); first != nil {
+		return *first
+	}
+	return cause
+}
+
+// loadOrStop loads a machine. If it is too damaged for that, it appears empty.
+func (s *Store) loadOrStop(st state) error {
+	_ = st.Damage() // the machine must stay damaged even if its region is purged while it loads
+	err := st.load()
+	if err == nil || s.cfg.ReadOnly || st.Damage() == nil && !IsDamage(err) {
+		return err
+	}
+	_ = st.stop(err) // Damage returns it
+	st.loadEmpty()
+	return nil
+}
+
+// Damage returns ErrDamaged with the cause if a shard is damaged. Its machine need not be open.
+func (s *Store) Damage(shard sharding.Shard) error {
+	if st := s.machineOf(shard); st != nil {
+		return st.Damage()
+	}
+	if s.acquire() != nil {
+		return nil
+	}
+	defer s.release()
+	return s.storedDamage(shard)
+}
+
+// storedDamage is Damage by the regions alone. The caller holds the gate.
+func (s *Store) storedDamage(shard sharding.Shard) error {
+	if !s.HasDamage() {
+		return nil
+	}
+	space := shard
+	if a, err := readArea(s.db, shard, &record{}); err == nil { // a corrupt row is in a region
+		space = a.space
+	}
+	return s.regions.load().damage(shard, space)
+}
+
+// HasDamage reports whether the store has damaged regions.
+func (s *Store) HasDamage() bool { return s.regions.current.Load() != nil }
+
+// DamagedWith returns the shards that must all be dropped before a damaged one can be rebuilt,
+// including itself.
+func (s *Store) DamagedWith(shard sharding.Shard) ([]sharding.Shard, error) {
+	if err := s.acquire(); err != nil {
+		return nil, err
+	}
+	defer s.release()
+	owners, err := s.owners()
+	if err != nil {
+		return nil, err
+	}
+	known, group := s.regions.load(), []sharding.Shard{shard}
+	for i := 0; i < len(group); i++ {
+		for _, r := range known.regions {
+			if shards := r.shardsAmong(owners); slices.Contains(shards, group[i]) {
+				group = append(group, without(shards, slices.Concat(group, known.dropped))...)
+			}
+		}
+	}
+	slices.Sort(group)
+	return group, nil
+}
+
+// without returns the shards that are not among others.
+func without(shards, others []sharding.Shard) []sharding.Shard {
+	return slices.DeleteFunc(slices.Clone(shards), func(s sharding.Shard) bool { return slices.Contains(others, s) })
+}
+
+// intactData returns the open machines of the data shards that are not damaged.
+func (s *Store) intactData() []*Data {
+	return slices.DeleteFunc(s.machinesOfData(), func(d *Data) bool { return d.Damage() != nil })
+}

@@ -1,0 +1,175 @@
+package fsm
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/sharding"
+)
+
+// This file removes damaged shards without reading their rows; see damage.go. The regions stay on
+// record until the last step, so after a crash each shard is still damaged, or has no own rows.
+//
+// The row that names a shard's space may be unreadable, so its pairs are found as those that nobody
+// owns. Until then they do no harm: see findSpace and reserveSpaces.
+
+// removeDamaged is remove for a damaged shard. Its rows stay while another shard needs their region.
+func (s *Store) removeDamaged(shard sharding.Shard) error {
+	s.editDamage(func(k *knownDamage) {
+		if !slices.Contains(k.dropped, shard) {
+			k.dropped = append(k.dropped, shard)
+		}
+	})
+	if err := s.sharedFlush(); err != nil { // the caller drops a log, on which a new child may depend
+		return err
+	}
+	return s.purgeDamaged()
+}
+
+// PurgeDamaged removes the corrupt tables in which no shard has rows. Drop removes the others.
+func (s *Store) PurgeDamaged() error {
+	if err := s.acquire(); err != nil {
+		return err
+	}
+	defer s.release()
+	return s.purgeDamaged()
+}
+
+func (s *Store) purgeDamaged() error {
+	s.relocating.Lock()
+	defer s.relocating.Unlock()
+	known := s.regions.load() // first, so that a shard that arrives later finds itself damaged
+	owners, err := s.owners()
+	if err != nil {
+		return err
+	}
+	var unneeded []region
+	gone := known.dropped
+	for _, r := range known.regions {
+		if shards := r.shardsAmong(owners); len(without(shards, known.dropped)) == 0 {
+			unneeded = append(unneeded, r)
+		} else {
+			gone = without(gone, shards)
+		}
+	}
+	if len(unneeded)+len(gone) == 0 {
+		return nil
+	}
+	if err := s.erase(gone, unneeded); err != nil {
+		return unlessDamage(err) // the next call knows the new region, too
+	}
+	s.editDamage(func(k *knownDamage) {
+		k.regions = slices.DeleteFunc(k.regions, func(r region) bool { return slices.ContainsFunc(unneeded, r.equal) })
+		k.dropped = without(k.dropped, gone)
+	})
+	return nil
+}
+
+// unlessDamage returns err, or nil for damage, which stops only the shards that it touches.
+func unlessDamage(err error) error {
+	if IsDamage(err) {
+		return nil
+	}
+	return err
+}
+
+// owners returns the residents, completed by what the open machines know.
+func (s *Store) owners() ([]resident, error) {
+	all, err := s.residents()
+	for _, d := range s.machinesOfData() {
+		open := resident{shard: d.shard, residence: residence{space: d.space()}}
+		switch i := slices.IndexFunc(all, func(r resident) bool { return r.shard == d.shard }); {
+		case i < 0:
+			all = append(all, open)
+		case all[i].record == nil && open.space != unused:
+			all[i] = open
+		}
+	}
+	return slices.DeleteFunc(all, func(r resident) bool { return !r.present() && s.opened(r.shard) == nil }), err
+}
+
+// erase durably removes shards and regions.
+func (s *Store) erase(shards []sharding.Shard, regions []region) error {
+	b := s.db.NewBatch()
+	for _, shard := range shards {
+		for _, rows := range []pebble.KeyRange{ownRows(shard), indexSpan(shard)} {
+			if err := b.DeleteRange(rows.Start, rows.End, nil); err != nil {
+				return err
+			}
+		}
+	}
+	if err := errors.Join(s.commitTo(b), s.sharedFlush()); err != nil {
+		return err
+	}
+	for _, r := range regions {
+		s.room.admitManifest()
+		if err := s.db.Excise(context.Background(), r.KeyRange); err != nil {
+			return err
+		}
+	}
+	if err := s.tidyAll(); err != nil {
+		return err
+	}
+	return s.sharedFlush()
+}
+
+// tidyAll removes the pairs that no shard owns from all spaces. The caller holds relocating.
+func (s *Store) tidyAll() error {
+	spaces, err := s.storedSpaces()
+	if err != nil {
+		return err
+	}
+	// A new shard may take an empty space at any moment, so these are excluded before looking for owners.
+	spaces = slices.DeleteFunc(spaces, s.spaceIsEmpty)
+	all, err := s.residents()
+	if err != nil {
+		return err
+	}
+	for _, space := range spaces {
+		if d := s.opened(space); d != nil && !d.dropped.Load() && d.space() == space && len(d.Children()) == 0 {
+			continue // it was never shared
+		}
+		if err := unlessDamage(s.tidy(space, all)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// storedSpaces returns the spaces in which tables begin or end, sorted.
+func (s *Store) storedSpaces() (spaces []sharding.Shard, err error) {
+	levels, err := s.db.SSTables()
+	for _, t := range slices.Concat(levels...) {
+		for _, key := range [][]byte{t.Smallest.UserKey, t.Largest.UserKey} {
+			if len(key) > shardBytes {
+				spaces = append(spaces, sharding.Shard(binary.BigEndian.Uint32(key)))
+			}
+		}
+	}
+	slices.Sort(spaces)
+	return without(slices.Compact(spaces), []sharding.Shard{sharding.Meta, indexSpace}), err
+}
+
+// spaceIsEmpty reports whether a space certainly has no pairs and expiries.
+func (s *Store) spaceIsEmpty(space sharding.Shard) bool {
+	rows := spaceRows(space)
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: rows.Start, UpperBound: rows.End})
+	if err != nil {
+		return false
+	}
+	some := it.First()
+	return it.Close() == nil && !some
+}
+
+// reserveSpaces keeps newSpace from choosing a space that has rows, but no known owner.
+func (s *Store) reserveSpaces() error {
+	spaces, err := s.storedSpaces()
+	if len(spaces) > 0 {
+		s.lastSpace.Store(max(s.lastSpace.Load(), uint32(spaces[len(spaces)-1])))
+	}
+	return err
+}

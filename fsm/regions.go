@@ -1,0 +1,266 @@
+package fsm
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/sharding"
+)
+
+// regionsFile lists the damaged regions as JSON. It exists only while there are any.
+const regionsFile = "DAMAGED"
+
+// region is a range of keys with a corrupt table. It begins and ends where all tables do, so that
+// excising it cuts none.
+type region struct {
+	pebble.KeyRange
+	Cause string
+}
+
+// tablePrefix returns the prefix that a key shares with all others in its table; see endOfSpace.
+func tablePrefix(key []byte) []byte {
+	n := shardBytes
+	if bytes.HasPrefix(key, shardPrefix(indexSpace)) {
+		n += shardBytes
+	}
+	return key[:min(n, len(key))]
+}
+
+// regionAround widens the bounds of a table to whole prefixes.
+func regionAround(first, last []byte, includesLast bool) pebble.KeyRange {
+	end := bytes.Clone(tablePrefix(last))
+	if includesLast || len(end) < len(last) {
+		end = pebblerow.Successor(end)
+	}
+	return pebble.KeyRange{Start: bytes.Clone(tablePrefix(first)), End: end}
+}
+
+func (r region) overlaps(keys pebble.KeyRange) bool { return r.OverlapsKeyRange(bytes.Compare, keys) }
+
+func (r region) equal(other region) bool {
+	return bytes.Equal(r.Start, other.Start) && bytes.Equal(r.End, other.End)
+}
+
+func (r region) touches(shard, space sharding.Shard) bool {
+	return r.overlaps(shardSpan(shard)) || r.overlaps(shardSpan(space)) || r.overlaps(indexSpan(shard))
+}
+
+// shardsAmong returns those of the owners that may have rows in the region. An unknown space is
+// that of an ancestor, which has a lower number, or one that newSpace has chosen.
+func (r region) shardsAmong(owners []resident) (shards []sharding.Shard) {
+	chosen := pebble.KeyRange{Start: shardPrefix(firstSpace), End: shardPrefix(unused)}
+	for _, o := range owners {
+		inherited := pebble.KeyRange{Start: shardPrefix(1), End: shardPrefix(o.shard + 1)}
+		if r.touches(o.shard, o.space) || o.spaceUnknown() && (r.overlaps(inherited) || r.overlaps(chosen)) {
+			shards = append(shards, o.shard)
+		}
+	}
+	return shards
+}
+
+// knownDamage is what a store knows about its damage at one moment.
+type knownDamage struct {
+	regions []region
+	// dropped has the damaged shards that Drop was called for, and whose rows are still there. It is
+	// not stored: after a restart they are damaged, and are dropped again.
+	dropped []sharding.Shard
+}
+
+// damage returns ErrDamaged if a shard with its pairs in a space is damaged.
+func (k knownDamage) damage(shard, space sharding.Shard) error {
+	for _, r := range k.regions {
+		if r.touches(shard, space) {
+			return damageError(r.Cause)
+		}
+	}
+	if slices.Contains(k.dropped, shard) {
+		return damageError("its rows have yet to be removed")
+	}
+	return nil
+}
+
+// overlaps reports whether some of the keys are in a damaged region.
+func (k knownDamage) overlaps(keys pebble.KeyRange) bool {
+	return slices.ContainsFunc(k.regions, func(r region) bool { return r.overlaps(keys) })
+}
+
+// regionSet has the damaged regions of a store.
+type regionSet struct {
+	mu      sync.Mutex                  // held while current and the file change; no lock is taken inside it
+	current atomic.Pointer[knownDamage] // replaced, never edited; nil if there is no damage
+	// reported has the corrupt tables, each as its file's name and its region's start. An old
+	// iterator can still read one after its shards have been rebuilt. mu guards it.
+	reported map[[2]string]bool
+
+	searching atomic.Bool // set while findCorruptProperties runs
+}
+
+func (rs *regionSet) load() knownDamage {
+	if k := rs.current.Load(); k != nil {
+		return *k
+	}
+	return knownDamage{}
+}
+
+// editDamage publishes a change, and stores it if it adds or removes regions. Pebble may hold its
+// locks. A failure to store it is harmless: after a restart, the damage is found or repaired again.
+func (s *Store) editDamage(change func(*knownDamage)) {
+	s.regions.mu.Lock()
+	defer s.regions.mu.Unlock()
+	before := s.regions.load()
+	next := &knownDamage{slices.Clone(before.regions), slices.Clone(before.dropped)}
+	change(next)
+	if len(next.regions)+len(next.dropped) == 0 {
+		s.regions.current.Store(nil)
+	} else {
+		s.regions.current.Store(next)
+	}
+	if len(next.regions) == len(before.regions) {
+		return
+	}
+	if err := s.saveRegions(next.regions); err != nil {
+		s.cfg.Logger.Warn("could not store the list of damaged tables", "error", err)
+	}
+	if s.ready.Load() {
+		s.background.Go(s.updatePebble)
+	}
+}
+
+// updatePebble makes Pebble call compactionControl.update soon.
+func (s *Store) updatePebble() {
+	if s.acquire() == nil {
+		defer s.release()
+		_, _ = s.db.AsyncFlush() // a failure reaches backgroundError
+	}
+}
+
+func (k *knownDamage) add(r region) {
+	if !slices.ContainsFunc(k.regions, r.equal) {
+		k.regions = append(k.regions, r)
+	}
+}
+
+func (s *Store) addRegion(keys pebble.KeyRange, cause string) {
+	if !s.cfg.ReadOnly {
+		s.editDamage(func(k *knownDamage) { k.add(region{keys, cause}) })
+	}
+}
+
+// tableCorrupt records a corrupt table. In a read-only store, only the reads of its bad blocks fail,
+// so that the rest can be inspected and recovered.
+func (s *Store) tableCorrupt(name string, keys pebble.KeyRange, cause error) {
+	s.editDamage(func(k *knownDamage) {
+		table := [2]string{name, string(keys.Start)}
+		if s.regions.reported[table] {
+			return
+		}
+		s.regions.reported[table] = true
+		s.cfg.Logger.Warn("the store is damaged", "table", name, "error", cause.Error())
+		if !s.cfg.ReadOnly {
+			k.add(region{keys, fmt.Sprintf("table %s is corrupt: %v", name, cause)})
+		}
+	})
+}
+
+// corruptionFound is called by Pebble, before the read that has failed returns.
+func (s *Store) corruptionFound(info pebble.DataCorruptionInfo) {
+	end := info.Bounds.End
+	keys := regionAround(info.Bounds.Start, end.Key, end.IsUpperBoundFor(bytes.Compare, end.Key))
+	s.tableCorrupt(s.fs.PathBase(info.Path), keys, info.Details)
+}
+
+// TableDamaged stops the shards with rows in a file that the caller has found corrupt. It does
+// nothing if the store no longer uses the file.
+func (s *Store) TableDamaged(file uint64, cause error) {
+	if s.acquire() != nil {
+		return
+	}
+	defer s.release()
+	levels, _ := s.db.SSTables() // it fails only for missing files, with which Pebble does not open
+	for _, t := range slices.Concat(levels...) {
+		if uint64(t.BackingSSTNum) == file {
+			s.tableCorrupt(t.BackingSSTNum.String()+".sst", regionOf(&t), cause)
+		}
+	}
+}
+
+func regionOf(t *pebble.SSTableInfo) pebble.KeyRange {
+	return regionAround(t.Smallest.UserKey, t.Largest.UserKey, !t.Largest.IsExclusiveSentinel())
+}
+
+// findCorruptProperties looks for the one kind of corrupt block whose table Pebble does not report.
+func (s *Store) findCorruptProperties() {
+	defer s.regions.searching.Store(false)
+	if s.acquire() != nil {
+		return
+	}
+	defer s.release()
+	levels, _ := s.db.SSTables() // see TableDamaged
+	for _, t := range slices.Concat(levels...) {
+		first := t.Smallest.UserKey
+		_, err := s.db.SSTables(pebble.WithProperties(), pebble.WithKeyRangeFilter(first, keyAfter(first)))
+		if IsDamage(err) {
+			s.addRegion(regionOf(&t), fmt.Sprintf("a table is corrupt: %v", err))
+		}
+	}
+}
+
+func (s *Store) saveRegions(regions []region) error {
+	path := s.fs.PathJoin(s.cfg.Dir, regionsFile)
+	if len(regions) == 0 {
+		return errors.Join(s.fs.RemoveAll(path), s.syncStoreDir())
+	}
+	s.room.admitManifest()
+	f, err := s.fs.Create(path+".new", vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(json.NewEncoder(f).Encode(regions), f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return errors.Join(s.fs.Rename(path+".new", path), s.syncStoreDir())
+}
+
+func (s *Store) syncStoreDir() error {
+	dir, err := s.fs.OpenDir(s.cfg.Dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
+
+// loadRegions reads the list before Pebble is opened.
+func (s *Store) loadRegions() error {
+	if s.cfg.ReadOnly {
+		return nil
+	}
+	f, err := s.fs.Open(s.fs.PathJoin(s.cfg.Dir, regionsFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	var regions []region
+	text, err := io.ReadAll(f)
+	if err := errors.Join(err, f.Close(), json.Unmarshal(text, &regions)); err != nil {
+		return err
+	}
+	invalid := func(r region) bool { return !r.Valid() || bytes.Compare(r.Start, r.End) >= 0 }
+	if len(regions) == 0 || slices.ContainsFunc(regions, invalid) {
+		return errors.New("it has no valid ranges of keys")
+	}
+	s.regions.current.Store(&knownDamage{regions: regions})
+	return nil
+}
