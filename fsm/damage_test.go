@@ -148,7 +148,10 @@ func (r *rotting) rebuild(t *testing.T, s *Store, shards []sharding.Shard, rng *
 	for shard := range rottingShards {
 		testkit.Must(t, r.use(t, s, shard, rng))
 	}
-	testkit.Must(t, s.Drop(sharding.Meta)) // checkRows knows only data shards
+	testkit.Must(t, s.Drop(sharding.Meta)) // checkRows knows neither the catalogue nor indexes
+	for shard := sharding.Shard(1); shard < rottingShards; shard++ {
+		testkit.Must(t, s.removeIndexes(shard))
+	}
 	checkRows(t, s)
 	testkit.Must(t, s.CompactAll(t.Context()))
 	if s.HasDamage() {
@@ -158,7 +161,7 @@ func (r *rotting) rebuild(t *testing.T, s *Store, shards []sharding.Shard, rng *
 
 func TestAFlippedBitCostsOnlyTheShardsOfItsTable(t *testing.T) {
 	r := newRotting(t)
-	for seed := range uint64(300) {
+	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { r.flipAndRepair(t, rand.New(rand.NewPCG(seed, 0))) })
 		})

@@ -99,7 +99,7 @@ func (s *Store) options() *pebble.Options {
 		DisableConsistencyCheck:     s.cfg.ReadOnly, // see damaged
 		DisableWAL:                  true,
 		FormatMajorVersion:          storeFormat,
-		FS:                          pebblefs.BeforeTables(fs, s.backOff),
+		FS:                          pebblefs.BeforeTables(pebblefs.Checked(fs), s.backOff),
 		L0CompactionThreshold:       2 * layers, // Pebble compacts at half of it
 		LBaseMaxBytes:               baseBytes,
 		L0StopWritesThreshold:       stopL0,

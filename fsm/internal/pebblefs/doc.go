@@ -4,6 +4,7 @@
 //   - Chunked writes tables in aligned chunks, and asks for disk space before each.
 //   - Timed notices which reads wait for the disk, and lets reads ahead overlap.
 //   - SyncedManifest keeps a power cut from losing a new manifest.
+//   - Checked reports a corrupt large block at once.
 //   - ReadOnly creates no lock file.
 //
 // VerifyManifest finds the damage that Pebble would take for a torn write.

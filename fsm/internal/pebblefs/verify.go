@@ -96,14 +96,18 @@ func verifyChunks(manifest io.Reader) error {
 	}
 }
 
+// checksum returns the masked CRC-32C that Pebble stores in manifests and tables.
+func checksum(b []byte) uint32 {
+	return bits.RotateLeft32(crc32.Checksum(b, castagnoli), -15) + checksumMask
+}
+
 // intactChunk returns the size of the chunk at the start of b, or 0 if it is unreadable.
 func intactChunk(b []byte) int {
 	size := chunkHeaderBytes + int(binary.LittleEndian.Uint16(b[4:]))
 	if size > len(b) {
 		return 0
 	}
-	sum := crc32.Checksum(b[chunkHeaderBytes-1:size], castagnoli)
-	if bits.RotateLeft32(sum, -15)+checksumMask != binary.LittleEndian.Uint32(b) {
+	if checksum(b[chunkHeaderBytes-1:size]) != binary.LittleEndian.Uint32(b) {
 		return 0
 	}
 	return size
