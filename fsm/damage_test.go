@@ -234,28 +234,35 @@ func TestAnEntryThatMeetsDamageHasNoOutcome(t *testing.T) {
 }
 
 func TestACorruptTableStallsNoWrites(t *testing.T) {
-	r := newRotting(t)
-	flipBit(t, r.fs, r.tableOf(1), 8*r.tableOf(1).Size/2)
-	synctest.Test(t, func(t *testing.T) {
-		s := openWith(t, r.fs, Config{ValueCacheBytes: 1})
-		defer closeStore(t, s)
-		for range 3 * stopL0 {
-			for _, d := range []*Data{dataOf(t, s, 1), dataOf(t, s, 3)} {
-				testkit.Must(t, unlessDamage(run1(t, d, set(0, 1, "k", "v").Command).Err))
+	for _, corrupted := range []int{0, 2, 15} { // the round decides which levels have tables
+		synctest.Test(t, func(t *testing.T) {
+			fs := vfs.NewMem()
+			s := openWith(t, fs, Config{ValueCacheBytes: 1})
+			defer closeStore(t, s)
+			machines := []*Data{leading(t, s, 1), leading(t, s, 2)}
+			for round := range 3 * stopL0 {
+				for _, d := range machines {
+					testkit.Must(t, unlessDamage(run1(t, d, set(0, 1, "k", "v").Command).Err))
+				}
+				testkit.Must(t, s.Flush())
+				synctest.Wait() // it would hang if Pebble kept retrying
+				if round == corrupted {
+					levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(shardPrefix(1), shardPrefix(2)))
+					testkit.Must(t, err)
+					flipBit(t, fs, &slices.Concat(levels...)[0], 80)
+				}
 			}
-			testkit.Must(t, s.Flush())
-			synctest.Wait() // it would hang if Pebble kept retrying
-		}
-		t.Logf("%d layers, %d failed compactions", s.Stats().Layers, s.db.Metrics().Compact.FailedCount)
-		if got := damagedShards(s); !slices.Equal(got, []sharding.Shard{1}) {
-			t.Fatalf("damaged: %v, want shard 1, as found by a compaction", got)
-		}
-		testkit.Must(t, s.Drop(1))
-		synctest.Wait()
-		if layers := s.Stats().Layers; layers >= stopL0 {
-			t.Errorf("%d layers after the repair", layers)
-		}
-	})
+			t.Logf("%d layers, %d failed compactions", s.Stats().Layers, s.db.Metrics().Compact.FailedCount)
+			if got := damagedShards(s); !slices.Equal(got, []sharding.Shard{1}) {
+				t.Fatalf("damaged: %v, want shard 1, as found by a compaction", got)
+			}
+			testkit.Must(t, s.Drop(1))
+			synctest.Wait()
+			if layers := s.Stats().Layers; layers >= stopL0 {
+				t.Errorf("%d layers after the repair", layers)
+			}
+		})
+	}
 }
 
 // A table stays until its last shard is dropped. After that, a crash leaves each shard damaged or empty.

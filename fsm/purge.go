@@ -94,6 +94,11 @@ func (s *Store) owners() ([]resident, error) {
 
 // erase durably removes shards and regions.
 func (s *Store) erase(shards []sharding.Shard, regions []region) error {
+	for _, r := range regions {
+		if err := s.ignoreTables(r); err != nil {
+			return err
+		}
+	}
 	b := s.db.NewBatch()
 	for _, shard := range shards {
 		for _, rows := range []pebble.KeyRange{ownRows(shard), indexSpan(shard)} {

@@ -99,8 +99,8 @@ func (k knownDamage) overlaps(keys pebble.KeyRange) bool {
 type regionSet struct {
 	mu      sync.Mutex                  // held while current and the file change; no lock is taken inside it
 	current atomic.Pointer[knownDamage] // replaced, never edited; nil if there is no damage
-	// reported has the corrupt tables, each as its file's name and its region's start. An old
-	// iterator can still read one after its shards have been rebuilt. mu guards it.
+	// reported has the tables that are corrupt or were purged, each as its file's name and its region's
+	// start. An old iterator can still read one after its shards have been rebuilt. mu guards it.
 	reported map[[2]string]bool
 
 	searching atomic.Bool // set while findCorruptProperties runs
@@ -190,10 +190,25 @@ func (s *Store) TableDamaged(file uint64, cause error) {
 	levels, _ := s.db.SSTables() // it fails only for missing files, with which Pebble does not open
 	for _, t := range slices.Concat(levels...) {
 		if uint64(t.BackingSSTNum) == file {
-			s.tableCorrupt(t.BackingSSTNum.String()+".sst", regionOf(&t), cause)
+			s.tableCorrupt(fileOf(&t), regionOf(&t), cause)
 		}
 	}
 }
+
+// ignoreTables ignores later reports about the tables that a region has now.
+func (s *Store) ignoreTables(r region) error {
+	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(r.Start, r.End))
+	s.regions.mu.Lock()
+	defer s.regions.mu.Unlock()
+	for _, t := range slices.Concat(levels...) {
+		if r.equal(region{KeyRange: regionOf(&t)}) {
+			s.regions.reported[[2]string{fileOf(&t), string(r.Start)}] = true
+		}
+	}
+	return err
+}
+
+func fileOf(t *pebble.SSTableInfo) string { return t.BackingSSTNum.String() + ".sst" }
 
 func regionOf(t *pebble.SSTableInfo) pebble.KeyRange {
 	return regionAround(t.Smallest.UserKey, t.Largest.UserKey, !t.Largest.IsExclusiveSentinel())
@@ -206,6 +221,8 @@ func (s *Store) findCorruptProperties() {
 		return
 	}
 	defer s.release()
+	s.relocating.RLock() // so that the table is not purged before it is recorded
+	defer s.relocating.RUnlock()
 	levels, _ := s.db.SSTables() // see TableDamaged
 	for _, t := range slices.Concat(levels...) {
 		first := t.Smallest.UserKey

@@ -113,6 +113,7 @@ func (c *simCluster) noRepairs() {
 }
 
 func TestShardsHealFromOneIntactReplica(t *testing.T) {
+	testkit.Slow(t)
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inSim(t, func(t *testing.T, c *simCluster) {
