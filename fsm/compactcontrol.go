@@ -42,6 +42,7 @@ type compactionControl struct {
 
 	regions   *regionSet  // the store's damaged regions
 	metDamage atomic.Bool // a compaction has met a corrupt table since the last flush
+	bypassing atomic.Bool // set while compactAroundDamage runs
 
 	failed     timestamp // when a compaction last lacked room
 	overflowed timestamp // when one last got ENOSPC
@@ -119,6 +120,28 @@ func (c *compactionControl) update() {
 func (s *Store) endManualCompaction() {
 	if s.compactions.manual.Add(-1) == 0 && s.compactions.suspended.Load() {
 		_, _ = s.db.AsyncFlush() // its end calls update; a failure reaches backgroundError
+	}
+}
+
+// compactAroundDamage keeps L0 from growing without limit. Pebble may include a corrupt table in
+// every compaction of L0 that it chooses. This is a last resort, because it rewrites whole shards.
+func (s *Store) compactAroundDamage() {
+	if s.db.Metrics().Levels[0].Sublevels < stopL0/2 {
+		return
+	}
+	levels, err := s.db.SSTables()
+	if err != nil {
+		return
+	}
+	byRegion := make(map[string][]pebble.SSTableInfo)
+	for _, t := range levels[0] {
+		start := string(regionOf(&t).Start)
+		byRegion[start] = append(byRegion[start], t)
+	}
+	for _, tables := range byRegion {
+		if keys := spanOf(tables); len(tables) >= stopL0/2 && !s.regions.load().overlaps(keys) {
+			_ = s.compactStep(s.done, keys.Start, keys.End) // a failure reaches backgroundError
+		}
 	}
 }
 

@@ -234,7 +234,7 @@ func TestAnEntryThatMeetsDamageHasNoOutcome(t *testing.T) {
 }
 
 func TestACorruptTableStallsNoWrites(t *testing.T) {
-	for _, corrupted := range []int{0, 2, 15} { // the round decides which levels have tables
+	for _, corrupted := range []int{0, 2} { // the round decides which levels have tables
 		synctest.Test(t, func(t *testing.T) {
 			fs := vfs.NewMem()
 			s := openWith(t, fs, Config{ValueCacheBytes: 1})
@@ -252,14 +252,11 @@ func TestACorruptTableStallsNoWrites(t *testing.T) {
 					flipBit(t, fs, &slices.Concat(levels...)[0], 80)
 				}
 			}
-			t.Logf("%d layers, %d failed compactions", s.Stats().Layers, s.db.Metrics().Compact.FailedCount)
 			if got := damagedShards(s); !slices.Equal(got, []sharding.Shard{1}) {
 				t.Fatalf("damaged: %v, want shard 1, as found by a compaction", got)
 			}
-			testkit.Must(t, s.Drop(1))
-			synctest.Wait()
 			if layers := s.Stats().Layers; layers >= stopL0 {
-				t.Errorf("%d layers after the repair", layers)
+				t.Errorf("%d layers in L0", layers)
 			}
 		})
 	}

@@ -48,6 +48,20 @@ func (l *lifecycle) acquire() error {
 
 func (l *lifecycle) release() { l.gate.RUnlock() }
 
+// startOnce runs a task in the background with the gate held, unless it is running already.
+func (l *lifecycle) startOnce(running *atomic.Bool, task func()) {
+	if !l.ready.Load() || !running.CompareAndSwap(false, true) {
+		return
+	}
+	l.background.Go(func() {
+		defer running.Store(false)
+		if l.acquire() == nil {
+			defer l.release()
+			task()
+		}
+	})
+}
+
 // fatal stops the store and reports err. Only the first call has an effect.
 func (l *lifecycle) fatal(err error) {
 	err = fmt.Errorf("fsm: %w", err)

@@ -187,9 +187,10 @@ func (s *Store) backgroundError(err error) {
 		return
 	}
 	if IsDamage(err) {
-		if pebble.ExtractDataCorruptionInfo(err) == nil && s.ready.Load() && s.regions.searching.CompareAndSwap(false, true) {
-			s.background.Go(s.findCorruptProperties)
+		if pebble.ExtractDataCorruptionInfo(err) == nil {
+			s.startOnce(&s.regions.searching, s.findCorruptProperties)
 		}
+		s.startOnce(&s.compactions.bypassing, s.compactAroundDamage)
 		return
 	}
 	if errors.Is(err, pebble.ErrCancelledCompaction) {

@@ -216,11 +216,6 @@ func regionOf(t *pebble.SSTableInfo) pebble.KeyRange {
 
 // findCorruptProperties looks for the one kind of corrupt block whose table Pebble does not report.
 func (s *Store) findCorruptProperties() {
-	defer s.regions.searching.Store(false)
-	if s.acquire() != nil {
-		return
-	}
-	defer s.release()
 	s.relocating.RLock() // so that the table is not purged before it is recorded
 	defer s.relocating.RUnlock()
 	levels, _ := s.db.SSTables() // see TableDamaged
