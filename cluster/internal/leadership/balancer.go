@@ -2,6 +2,7 @@ package leadership
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -160,7 +161,10 @@ func (b *Balancer) mayLead(ctx context.Context, m *sharding.Map, r *replica.Repl
 	return b.caughtUp(ctx, server, r.Shard(), r.Status().Last, transferLag)
 }
 
-// caughtUp returns why a server's replica cannot lead or count towards a majority now, or nil if it
+// errDamaged means that a replica has caught up and votes, but must not lead.
+var errDamaged = errors.New("its replica is damaged")
+
+// caughtUp returns why a server's replica cannot lead now, or nil if it
 // can. The replica may not be running, or be more than lag entries behind the newest one; both can
 // happen while its node is alive.
 func (b *Balancer) caughtUp(ctx context.Context, server raft.ServerID, shard sharding.Shard, newest, lag uint64) error {
@@ -175,6 +179,8 @@ func (b *Balancer) caughtUp(ctx context.Context, server raft.ServerID, shard sha
 		return fmt.Errorf("%s is a newcomer to shard %d", server, shard)
 	case p.Commit+lag < newest:
 		return fmt.Errorf("%s has not caught up", server) // the same text in each step: changes are logged
+	case p.Damaged:
+		return fmt.Errorf("%s: %w", server, errDamaged)
 	}
 	return nil
 }

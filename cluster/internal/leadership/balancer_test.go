@@ -28,6 +28,7 @@ type fakeNode struct {
 	progress error  // its error for MethodProgress
 	commit   uint64
 	newcomer bool
+	damaged  bool
 }
 
 type fakeNodes map[sharding.NodeID]*fakeNode
@@ -45,7 +46,7 @@ func (f fakeNodes) call(_ context.Context, id sharding.NodeID, method byte, _ []
 		addr, _ := f.Addr(id)
 		return kv.AppendString([]byte{peer.WireVersion}, addr), n.reach
 	case peer.MethodProgress:
-		return peer.Progress{Newcomer: n.newcomer, Commit: n.commit}.Append(nil), n.progress
+		return peer.Progress{Newcomer: n.newcomer, Commit: n.commit, Damaged: n.damaged}.Append(nil), n.progress
 	case wire.MethodMap: // the request is for an epoch that the node does not have yet
 		return nil, nil
 	}
@@ -192,6 +193,7 @@ func TestHeirs(t *testing.T) {
 		{"n3 is settled, but behind", fakeNode{commit: last}, fakeNode{}, "n3", "n3 n2"},
 		{"n2 is behind", fakeNode{}, fakeNode{commit: last}, "n2 n3", "n3 n2"},
 		{"n3 is behind", fakeNode{commit: last}, fakeNode{}, "n2 n3", "n2 n3"},
+		{"n2 is damaged", fakeNode{commit: last, damaged: true}, fakeNode{}, "n2", "n3 n2"},
 		{"n2 is dead", fakeNode{dead: true}, fakeNode{}, "", "n3"},
 		{"both are dead", fakeNode{dead: true}, fakeNode{dead: true}, "", ""},
 	} {

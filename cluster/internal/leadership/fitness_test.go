@@ -66,3 +66,11 @@ func TestAnExcludedVoterSucceedsOnlyWithTheNewestLog(t *testing.T) {
 		}
 	}
 }
+
+func TestADamagedReplicaVotesButDoesNotLead(t *testing.T) {
+	b, m := newBalancer(t, fakeNodes{"n2": {damaged: true}})
+	testkit.Must(t, b.mayVote(t.Context(), serverOf(m, "n2"), 1, 0))
+	if b.caughtUp(t.Context(), serverOf(m, "n2"), 1, 0, transferLag) == nil {
+		t.Error("it may lead")
+	}
+}

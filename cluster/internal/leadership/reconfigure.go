@@ -99,10 +99,18 @@ func (b *Balancer) checkServer(ctx context.Context, shard sharding.Shard, commit
 	if c.Op == raft.AddNonvoter {
 		_, err = b.cfg.Peers.Progress(ctx, c.Server, shard)
 	} else {
-		err = b.caughtUp(ctx, c.Server, shard, commit, promoteLag)
+		err = b.mayVote(ctx, c.Server, shard, commit)
 	}
 	if err != nil {
 		return fmt.Errorf("%w before %s: %w", errWaiting, c, err)
+	}
+	return nil
+}
+
+// mayVote returns why a server does not count towards a majority now, or nil.
+func (b *Balancer) mayVote(ctx context.Context, server raft.ServerID, shard sharding.Shard, commit uint64) error {
+	if err := b.caughtUp(ctx, server, shard, commit, promoteLag); !errors.Is(err, errDamaged) {
+		return err
 	}
 	return nil
 }
@@ -112,7 +120,7 @@ func (b *Balancer) checkServer(ctx context.Context, shard sharding.Shard, commit
 func (b *Balancer) keepsMajority(ctx context.Context, shard sharding.Shard, commit uint64, have []raft.Server, c replica.Change) error {
 	voters := c.VotersAfter(have)
 	missing := make([]error, len(voters))
-	wait.Each(slices.All(voters), func(i int, id raft.ServerID) { missing[i] = b.caughtUp(ctx, id, shard, commit, promoteLag) })
+	wait.Each(slices.All(voters), func(i int, id raft.ServerID) { missing[i] = b.mayVote(ctx, id, shard, commit) })
 	ready, why := 0, ""
 	for _, err := range missing {
 		if err == nil {

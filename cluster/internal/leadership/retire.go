@@ -3,6 +3,7 @@ package leadership
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -144,7 +145,11 @@ func (b *Balancer) successors(ctx context.Context, shard sharding.Shard, voters 
 	}
 	wait.Each(slices.All(candidates), func(i int, _ candidate) {
 		h := &candidates[i]
-		if b.isSlow(datadir.NodeOf(h.id)) || b.caughtUp(ctx, h.id, shard, last, transferLag) != nil {
+		if b.isSlow(datadir.NodeOf(h.id)) {
+			h.penalty++
+		} else if err := b.caughtUp(ctx, h.id, shard, last, transferLag); errors.Is(err, errDamaged) {
+			h.penalty += 4
+		} else if err != nil {
 			h.penalty++
 		}
 		if !settled[h.id] {
