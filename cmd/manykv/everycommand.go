@@ -14,7 +14,7 @@ import (
 var aliases = map[string][]string{
 	"keys": {"ls"}, "set": {"put"}, "delete": {"rm", "del"},
 	"bucket list": {"ls"}, "bucket delete": {"rm", "del"},
-	"node list": {"ls"}, "node remove": {"rm", "del"},
+	"node list": {"ls"}, "node remove": {"rm", "del"}, "node undrain": {"uncordon"},
 	"shard list": {"ls"},
 	"user list":  {"ls"}, "user remove": {"rm", "del", "delete"},
 	"context list": {"ls"}, "context remove": {"rm", "del", "delete"},

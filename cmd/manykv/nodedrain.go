@@ -33,9 +33,8 @@ node's shards has no other healthy node. To move the data too, use 'manykv node 
 
 func nodeUndrainCommand(t *cli) *cobra.Command {
 	return t.connects(&cobra.Command{
-		Use:     "undrain NAME",
-		Aliases: []string{"uncordon"},
-		Short:   "Let a drained node lead and serve again",
+		Use:   "undrain NAME",
+		Short: "Let a drained node lead and serve again",
 		Long: `Undo 'manykv node drain'. Leaders and clients return to the node within seconds, unless it
 is slow or down. The command also succeeds if the node is not drained.` + exitsHelp,
 		RunE: t.connected(func(ctx context.Context, c *client.Client, args []string) error {
