@@ -63,6 +63,7 @@ func (n *Node) keepDisk() {
 func (n *Node) committed(bytes int, took time.Duration) {
 	n.meter.commitBytes.Observe(float64(bytes))
 	n.meter.commitSeconds.Observe(took.Seconds())
+	n.vitals.Synced(took)
 }
 
 // diskUse returns what the node's stores need of its disk.

@@ -58,7 +58,7 @@ const (
 )
 
 // statusMetrics is the table of these metrics.
-var statusMetrics = slices.Concat(shardMetrics, healthMetrics, requestMetrics, trafficMetrics, storageMetrics, networkMetrics)
+var statusMetrics = slices.Concat(shardMetrics, healthMetrics, requestMetrics, trafficMetrics, storageMetrics, networkMetrics, vitalsMetrics)
 
 func flag(b bool) uint64 {
 	if b {

@@ -24,6 +24,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/cluster/internal/requests"
 	"github.com/manykv/manykv/cluster/internal/space"
+	"github.com/manykv/manykv/cluster/internal/vitals"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/memory"
@@ -69,6 +70,7 @@ type Node struct {
 	collected  memory.Budget // responses that this node's coordinator collects for other callers
 	recent     recentReads   // counts from which the value cache's hit rate is computed
 	meter      *meter
+	vitals     vitals.Monitor
 	traffic    trafficState
 	audit      *audit.Trail
 	collectors []prometheus.Collector // the meter's metrics

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/readindex"
+	"github.com/manykv/manykv/cluster/internal/vitals"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -187,6 +188,10 @@ func (n *Node) servePeer(ctx context.Context, from sharding.NodeID, method byte,
 		return n.serveRedisAddr(), nil
 	case peer.MethodDisk:
 		return nil, n.disks.ServeReport(from, request)
+	case peer.MethodProbe:
+		return vitals.ServeProbe(request, n.trans.PacketsWith(string(from)))
+	case peer.MethodVitals:
+		return n.answerMeta("", n.controller.ServeReport(from, request))
 	case peer.MethodSizes:
 		return n.serveSizes(request)
 	case peer.MethodNotice:

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -18,7 +19,8 @@ type acceptedConn struct {
 	t            *Transport
 	session      session
 	peer         certs.Identity
-	node         bool // speaks the peer protocol
+	node         bool        // speaks the peer protocol
+	identified   atomic.Bool // set once other goroutines may read peer
 	calls, polls allowance
 
 	mu       sync.Mutex
@@ -111,6 +113,7 @@ func (t *Transport) serveConn(s session) {
 		s.end(codeBadFrame, err.Error()) // its CA was removed since the handshake
 		return
 	}
+	a.identified.Store(true)
 	if a.node {
 		t.recheckConnections(a)
 	}

@@ -42,6 +42,7 @@ type session interface {
 	LocalAddr() net.Addr
 	RemoteAddr() net.Addr
 	carrier() Carrier
+	packets() PacketCounts
 	openStream(ctx context.Context) (stream, error)
 	acceptStream() (stream, error)
 	// end closes the session and tells the other side why. Only the first call's reason counts.

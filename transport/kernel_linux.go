@@ -56,3 +56,15 @@ func withSocket(conn net.Conn, f func(fd int)) {
 		}
 	}
 }
+
+// countSegments counts a TCP connection's segments. A retransmission that the other side reports as
+// a duplicate was due to a late acknowledgement, not to loss.
+func countSegments(conn net.Conn) (c PacketCounts) {
+	withSocket(conn, func(fd int) {
+		if info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+			c.Sent, c.Received = int64(info.Data_segs_out), int64(info.Data_segs_in)
+			c.Lost = int64(info.Total_retrans) - int64(info.Dsack_dups)
+		}
+	})
+	return c
+}

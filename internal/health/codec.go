@@ -13,8 +13,8 @@ import (
 // Append appends the view's encoding, which is the same in the log, on disk and on the wire:
 //
 //	version u64 · count varint · count × node, sorted by id
-//	node: id string · cause string · measured · typical · slow since · relapses varint ·
-//	      drained since · down since · down for · lost flag
+//	node: id string · cause string · measured · typical · slow since · loss varint ·
+//	      typical loss varint · relapses varint · drained since · down since · down for · lost flag
 //
 // Durations are nanoseconds, and times are Unix milliseconds or 0 for none, all as varints.
 func (v View) Append(dst []byte) []byte {
@@ -24,7 +24,8 @@ func (v View) Append(dst []byte) []byte {
 		n := v.Nodes[id]
 		dst = kv.AppendString(kv.AppendString(dst, string(id)), string(n.Slow.Cause))
 		for _, number := range []int64{
-			int64(n.Slow.Measured), int64(n.Slow.Typical), unixMilli(n.Slow.Since), int64(n.Relapses),
+			int64(n.Slow.Measured), int64(n.Slow.Typical), unixMilli(n.Slow.Since),
+			int64(n.Slow.Loss), int64(n.Slow.TypicalLoss), int64(n.Relapses),
 			unixMilli(n.Drained), unixMilli(n.Down.Since), int64(n.Down.For),
 		} {
 			dst = binary.AppendUvarint(dst, uint64(number))
@@ -36,7 +37,7 @@ func (v View) Append(dst []byte) []byte {
 
 // Decode reads what View.Append wrote.
 func Decode(b []byte) (View, error) {
-	const minNodeBytes = 10
+	const minNodeBytes = 12
 	d := kv.NewDecoder(b)
 	v := View{Version: d.U64()}
 	count := d.Count(minNodeBytes)
@@ -49,7 +50,10 @@ func Decode(b []byte) (View, error) {
 	for range count {
 		id := sharding.NodeID(d.String())
 		v.Nodes[id] = Node{
-			Slow:     Slowness{Cause: Cause(d.String()), Measured: duration(), Typical: duration(), Since: readTime(d)},
+			Slow: Slowness{
+				Cause: Cause(d.String()), Measured: duration(), Typical: duration(), Since: readTime(d),
+				Loss: uint16(d.Uvarint()), TypicalLoss: uint16(d.Uvarint()),
+			},
 			Relapses: int(d.Uvarint()),
 			Drained:  readTime(d),
 			Down:     Outage{Since: readTime(d), For: duration(), Lost: d.Bool()},

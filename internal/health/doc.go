@@ -2,7 +2,7 @@
 // that decide a node's condition. It is pure: callers pass in all times and measurements.
 //
 //	gossip, connections ─► Outages ─────┐                          ┌─► placement
-//	the nodes' reports ──► slow policy ─┼─► View in the catalogue ─┼─► leaders, routing, Sentinel
+//	the nodes' reports ──► Detector ────┼─► View in the catalogue ─┼─► leaders, routing, Sentinel
 //	manykv node drain ───► MayDrain ────┘                          └─► status, metrics
 //
 // The controller on the meta group's leader is the only writer. It proposes a whole View together

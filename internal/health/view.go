@@ -37,9 +37,16 @@ type Slowness struct {
 	Measured time.Duration `json:"measured_ns"` // the node's delay when it was found slow
 	Typical  time.Duration `json:"typical_ns"`  // the same kind of delay on the node's peers
 	Since    time.Time     `json:"since"`
+
+	// The shares of lost packets take the place of the delays if the node's link is lossy.
+	Loss        uint16 `json:"loss_per_mille,omitempty"`
+	TypicalLoss uint16 `json:"typical_loss_per_mille,omitempty"`
 }
 
 func (s Slowness) String() string {
+	if s.Loss > 0 {
+		return fmt.Sprintf("%s: %.1f %% packet loss, its peers %.1f %%", s.Cause, float64(s.Loss)/10, float64(s.TypicalLoss)/10)
+	}
 	const precision = 100 * time.Microsecond
 	return fmt.Sprintf("%s: %v, its peers %v", s.Cause, s.Measured.Round(precision), s.Typical.Round(precision))
 }

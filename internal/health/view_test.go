@@ -16,10 +16,10 @@ import (
 func TestTheEncodingOfAViewNeverChanges(t *testing.T) {
 	at := func(milli int64) time.Time { return time.UnixMilli(milli).UTC() }
 	v := health.View{Version: 9}.With("n1", health.Node{
-		Slow:     health.Slowness{Cause: health.Disk, Measured: 1, Typical: 2, Since: at(3)},
+		Slow:     health.Slowness{Cause: health.Disk, Measured: 1, Typical: 2, Loss: 8, TypicalLoss: 9, Since: at(3)},
 		Relapses: 4, Drained: at(5), Down: health.Outage{Since: at(6), For: 7, Lost: true},
 	})
-	const want = "0000000000000009 01 026e31 046469736b 01 02 03 04 05 06 07 01"
+	const want = "0000000000000009 01 026e31 046469736b 01 02 03 08 09 04 05 06 07 01"
 	b := v.Append(nil)
 	if got := hex.EncodeToString(b); got != strings.ReplaceAll(want, " ", "") {
 		t.Errorf("got %s, want %s", got, want)

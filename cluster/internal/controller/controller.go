@@ -96,6 +96,8 @@ type Controller struct {
 	noticing       chan struct{}               // 1 slot, taken by sendNotice
 	quotasMeasured atomic.Pointer[time.Time]   // when all shards last answered for the buckets with quotas
 
+	reports reportInbox // the nodes' measurements, while this node leads
+
 	maxBuckets, maxUndropped int // lower in tests
 }
 

@@ -98,7 +98,7 @@ func (c *Controller) absentNodes(ctx context.Context, m *sharding.Map) []shardin
 
 // watchSlowness decides which nodes are slow.
 func (c *Controller) watchSlowness(ctx context.Context) {
-	w := &slowWatch{c: c}
+	var detector health.Detector
 	c.whileLeading(ctx, healthTick, func(m *sharding.Map, saved health.View) {
 		next := saved
 		switch {
@@ -107,7 +107,7 @@ func (c *Controller) watchSlowness(ctx context.Context) {
 				next = next.With(id, health.Node{Drained: n.Drained, Down: n.Down})
 			}
 		case c.savesHealth():
-			next = w.judge(ctx, m, saved)
+			next = detector.Judge(time.Now(), m, saved, c.reports.current())
 		}
 		if !maps.Equal(next.Nodes, saved.Nodes) {
 			c.trySaveHealth(ctx, m, saved, next)

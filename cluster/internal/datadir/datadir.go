@@ -60,6 +60,7 @@ const (
 	VotesFile    = "votes.db"
 	StoreDir     = "store"
 	ReserveFile  = "reserve" // see package space
+	ProbeFile    = "probe"   // see package vitals
 )
 
 // storeFiles exist after a node's first start.

@@ -68,6 +68,10 @@ const (
 
 	// Older nodes do not support this. MethodConfirm and MethodReadIndex then replace it.
 	MethodExchangeTerms byte = 92 // term checks, and the caller's terms as a follower → answers, and read indexes
+
+	// Since format version 13:
+	MethodProbe  byte = 93 // padding → packet counts, and the padding
+	MethodVitals byte = 94 // the caller's health.Report → Reply: received
 )
 
 // WireVersion is the first byte of every message between nodes.

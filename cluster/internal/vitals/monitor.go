@@ -1,0 +1,144 @@
+package vitals
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/manykv/manykv/internal/health"
+	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
+)
+
+// Config is what a Monitor needs from its node.
+type Config struct {
+	Sync    func() error             // writes a little to the disk, durably
+	Health  func() health.View       // returns the newest view
+	Targets func() []sharding.NodeID // returns the peers to probe
+	Call    func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
+	Packets func(node string) transport.PacketCounts
+	Traffic func() uint64                         // returns the bytes sent and received so far
+	Send    func(context.Context, *health.Report) // takes a report to the leader of the meta group
+}
+
+// Monitor measures a node. The zero value is ready to run.
+type Monitor struct {
+	lateness mean // the timer's delays since the last sample
+	disk     diskProbe
+	report   atomic.Pointer[health.Report]
+}
+
+// Report returns the newest report, or nil during the first seconds.
+func (m *Monitor) Report() *health.Report { return m.report.Load() }
+
+// Synced records how long a write to the journal took.
+func (m *Monitor) Synced(took time.Duration) { m.disk.journal.add(took) }
+
+// Run takes samples until ctx ends. Tests do not scale their interval: a busy machine stalls a
+// process for just as long at any scale.
+func (m *Monitor) Run(ctx context.Context, cfg Config) {
+	var all sync.WaitGroup
+	defer all.Wait()
+	all.Go(func() { m.watchTimer(ctx) })
+	all.Go(func() { m.disk.run(ctx, cfg.Sync) })
+	reported := signal.NewFlag()
+	all.Go(func() { m.sendReports(ctx, reported, cfg.Send) })
+	var (
+		window  health.Window
+		padding health.Padding
+		sample  health.Sample
+	)
+	links, before := prober{cfg: cfg}, readUsage(cfg)
+	for range wait.Every(ctx, health.SampleInterval) {
+		now := readUsage(cfg)
+		lateness, fired := m.lateness.take()
+		if !fired || now.at.Sub(before.at) < health.SampleInterval/4 { // ticks bunch up after a pause
+			continue
+		}
+		bytes := padding.Next(sample, cfg.Health())
+		sample = health.Sample{Processor: lateness, Disk: m.disk.delay(), Work: now.since(before)}
+		sample.Probes = links.probeAll(ctx, bytes)
+		before = now
+		if r := window.Add(sample); r != nil {
+			m.report.Store(r)
+			reported.Raise()
+		}
+	}
+}
+
+// sendReports sends one report at a time, and skips those that a congested link has made outdated.
+func (m *Monitor) sendReports(ctx context.Context, reported signal.Flag, send func(context.Context, *health.Report)) {
+	for {
+		select {
+		case <-reported:
+			send(ctx, m.Report())
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// timerInterval is in the golden ratio to the 100 ms in which Linux throttles containers, so that a
+// few ticks cover all phases of that period evenly.
+const timerInterval = 61800 * time.Microsecond
+
+// watchTimer measures how long the process takes to react to an event. Ticks that it has missed
+// count too, as requests would that arrived at those times.
+func (m *Monitor) watchTimer(ctx context.Context) {
+	for due := time.Now().Add(timerInterval); wait.For(ctx, time.Until(due)); {
+		for now := time.Now(); !due.After(now); due = due.Add(timerInterval) {
+			m.lateness.add(now.Sub(due))
+		}
+	}
+}
+
+// usage is what the process has used up to a moment.
+type usage struct {
+	at        time.Time
+	processor time.Duration
+	diskBytes int64
+	netBytes  uint64
+}
+
+func readUsage(cfg Config) usage {
+	u := usage{at: time.Now(), netBytes: cfg.Traffic()}
+	u.processor, u.diskBytes = processUsage()
+	return u
+}
+
+func (u usage) since(before usage) health.Work {
+	seconds := u.at.Sub(before.at).Seconds()
+	return health.Work{
+		Cores:     (u.processor - before.processor).Seconds() / seconds,
+		MaxCores:  float64(runtime.GOMAXPROCS(0)),
+		DiskBytes: float64(u.diskBytes-before.diskBytes) / seconds,
+		NetBytes:  float64(u.netBytes-before.netBytes) / seconds,
+	}
+}
+
+// mean averages durations. It is safe for concurrent use.
+type mean struct {
+	mu    sync.Mutex
+	sum   time.Duration
+	count int
+}
+
+func (m *mean) add(d time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.sum += d
+	m.count++
+}
+
+// take returns the mean of the durations since the last call, and whether there were any.
+func (m *mean) take() (time.Duration, bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	sum, count := m.sum, m.count
+	m.sum, m.count = 0, 0
+	return sum / time.Duration(max(count, 1)), count > 0
+}

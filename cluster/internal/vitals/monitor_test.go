@@ -1,0 +1,106 @@
+package vitals
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/manykv/manykv/internal/health"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
+)
+
+// measure runs a monitor for ten seconds of virtual time, and returns the last report that it sent.
+func measure(t *testing.T, edit func(context.Context, *Monitor, *Config)) (last *health.Report) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second-time.Millisecond)
+		defer cancel()
+		cfg := Config{
+			Sync:    func() error { return nil },
+			Health:  func() health.View { return health.View{} },
+			Targets: func() []sharding.NodeID { return nil },
+			Traffic: func() uint64 { return 0 },
+			Send:    func(_ context.Context, r *health.Report) { last = r },
+		}
+		var m Monitor
+		edit(ctx, &m, &cfg)
+		m.Run(ctx, cfg)
+	})
+	return last
+}
+
+func TestDisksAreJudgedByTheirFastestSyncs(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		journal, want time.Duration
+		probes        []time.Duration
+	}{
+		"idle and slow":       {probes: []time.Duration{100 * ms}, want: 100 * ms},
+		"behind other writes": {probes: []time.Duration{100 * ms, ms}, want: ms},
+		"large records":       {journal: 90 * ms, probes: []time.Duration{ms}, want: ms},
+		"no probe needed":     {journal: 2 * ms, probes: []time.Duration{ms}, want: 2 * ms},
+		"hanging":             {probes: []time.Duration{time.Hour}, want: 5 * time.Second},
+	} {
+		r := measure(t, func(ctx context.Context, m *Monitor, cfg *Config) {
+			calls := 0
+			cfg.Sync = func() error {
+				wait.For(ctx, c.probes[calls%len(c.probes)])
+				calls++
+				return nil
+			}
+			go func() {
+				for c.journal > 0 && wait.For(ctx, c.journal) {
+					m.Synced(c.journal)
+				}
+			}()
+		})
+		if r.Disk.Low != c.want.Seconds() {
+			t.Errorf("%s: got %v s, want %v", name, r.Disk.Low, c.want)
+		}
+	}
+}
+
+func TestProbesTellLinksApart(t *testing.T) {
+	var received atomic.Int64
+	r := measure(t, func(_ context.Context, _ *Monitor, cfg *Config) {
+		began := time.Now()
+		cfg.Targets = func() []sharding.NodeID { return []sharding.NodeID{"thin", "lossy", "distant", "congested", "cut"} }
+		cfg.Packets = func(node string) (c transport.PacketCounts) {
+			if node == "congested" {
+				c.Received = received.Add(1)
+			}
+			return c
+		}
+		cfg.Call = func(ctx context.Context, node sharding.NodeID, _ byte, request []byte) ([]byte, error) {
+			counts, took := transport.PacketCounts{Sent: time.Since(began).Milliseconds()}, time.Hour
+			switch node {
+			case "thin":
+				took = time.Duration(len(request)) * time.Microsecond
+			case "lossy":
+				counts.Lost, took = counts.Sent/20, 0
+			case "distant":
+				took = 100 * time.Millisecond
+			}
+			if !wait.For(ctx, took) {
+				return nil, ctx.Err()
+			}
+			return ServeProbe(request, counts)
+		}
+	})
+	_, hasCut := r.Links["cut"]
+	if l := r.Links; hasCut || l["thin"].Delay.Low < 0.065 || l["lossy"].Loss.Low != 0.05 ||
+		l["distant"] != (health.Link{Distant: true}) || l["congested"].Delay.Low != probeTimeout.Seconds() {
+		t.Errorf("got %+v", l)
+	}
+}
+
+func TestATruncatedProbeIsRefused(t *testing.T) {
+	if _, err := ServeProbe([]byte{1, 9, 0}, transport.PacketCounts{}); !errors.Is(err, kv.ErrMalformed) {
+		t.Errorf("got %v, want ErrMalformed", err)
+	}
+}

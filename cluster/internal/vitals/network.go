@@ -1,0 +1,124 @@
+package vitals
+
+import (
+	"context"
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/health"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
+)
+
+const (
+	// probeTimeout ends a sample's probes before the next sample is due.
+	probeTimeout = health.SampleInterval * 9 / 10
+	// keptRoundTrips covers ten minutes, in which even a saturated link's queue is short at some point.
+	keptRoundTrips = 600
+)
+
+// prober probes the links to some peers. Its calls use the connections of requests, so they meet
+// the same conditions on either carrier.
+type prober struct {
+	cfg   Config
+	links map[sharding.NodeID]*link
+}
+
+// link is what a prober remembers about a peer.
+type link struct {
+	roundTrips  []time.Duration
+	here, there transport.PacketCounts // the counters of both ends at the last probe
+}
+
+// probeAll probes all targets at once, and omits those that show no sign of life.
+func (p *prober) probeAll(ctx context.Context, padding int) map[sharding.NodeID]health.Probe {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	targets := p.cfg.Targets()
+	links := make(map[sharding.NodeID]*link)
+	for _, id := range targets {
+		links[id] = p.links[id]
+		if links[id] == nil {
+			links[id] = new(link)
+		}
+	}
+	p.links = links
+	results, alive := make([]health.Probe, len(targets)), make([]bool, len(targets))
+	wait.Each(slices.All(targets), func(i int, id sharding.NodeID) { results[i], alive[i] = p.probe(ctx, id, padding) })
+	probes := make(map[sharding.NodeID]health.Probe)
+	for i, id := range targets {
+		if alive[i] {
+			probes[id] = results[i]
+		}
+	}
+	return probes
+}
+
+// probe makes an empty call, and then a padded one. A timeout counts as a measurement if other data
+// arrives from the peer meanwhile: the link is then congested, not cut.
+func (p *prober) probe(ctx context.Context, id sharding.NodeID, padding int) (result health.Probe, alive bool) {
+	l, here := p.links[id], p.cfg.Packets(string(id))
+	result.Out = increase(l.here, here)
+	l.here = here
+	began := time.Now()
+	there, err := p.call(ctx, id, 0)
+	result.RoundTrip = time.Since(began)
+	if err == nil {
+		result.In = increase(l.there, there)
+		l.there = there
+		l.roundTrips = append(l.roundTrips[max(0, len(l.roundTrips)+1-keptRoundTrips):], result.RoundTrip)
+	}
+	if len(l.roundTrips) > 0 {
+		result.Shortest = slices.Min(l.roundTrips)
+	}
+	if err != nil {
+		return result, ctx.Err() != nil && p.cfg.Packets(string(id)).Received > here.Received
+	}
+	if padding > 0 {
+		began = time.Now()
+		_, err = p.call(ctx, id, padding)
+		result.Transfer = time.Since(began)
+	}
+	return result, err == nil || ctx.Err() != nil
+}
+
+// increase returns the packets between two readings, or none if the first is missing or a
+// connection has taken its counts with it.
+func increase(before, after transport.PacketCounts) health.Packets {
+	if before.Sent == 0 || after.Sent < before.Sent {
+		return health.Packets{}
+	}
+	return health.Packets{Sent: after.Sent - before.Sent, Lost: max(0, after.Lost-before.Lost)}
+}
+
+// call returns the peer's counts of the packets that it has sent to this node.
+func (p *prober) call(ctx context.Context, id sharding.NodeID, padding int) (transport.PacketCounts, error) {
+	request := kv.AppendBytes([]byte{peer.WireVersion}, make([]byte, padding))
+	answer, err := p.cfg.Call(ctx, id, peer.MethodProbe, request)
+	if err != nil {
+		return transport.PacketCounts{}, err
+	}
+	d := peer.NewDecoder(answer)
+	counts := transport.PacketCounts{Sent: int64(d.U64()), Lost: int64(d.U64())}
+	d.Bytes()
+	return counts, d.Finish()
+}
+
+// ServeProbe answers peer.MethodProbe, given the counts of the packets exchanged with the caller:
+//
+//	request: version u8 · padding bytes
+//	answer:  version u8 · sent u64 · lost u64 · the same padding
+func ServeProbe(request []byte, counts transport.PacketCounts) ([]byte, error) {
+	d := peer.NewDecoder(request)
+	padding := d.Bytes()
+	if err := d.Finish(); err != nil {
+		return nil, err
+	}
+	answer := binary.BigEndian.AppendUint64([]byte{peer.WireVersion}, uint64(counts.Sent))
+	answer = binary.BigEndian.AppendUint64(answer, uint64(counts.Lost))
+	return kv.AppendBytes(answer, padding), nil
+}

@@ -1,0 +1,36 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/cluster/internal/vitals"
+	"github.com/manykv/manykv/internal/health"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// measureVitals measures this node and its links until ctx ends.
+func (n *Node) measureVitals(ctx context.Context) {
+	n.vitals.Run(ctx, vitals.Config{
+		Sync:    func() error { return vitals.SyncFile(n.dir.Path(datadir.ProbeFile)) },
+		Health:  n.peers.Health,
+		Targets: n.probeTargets,
+		Call:    n.peers.Call,
+		Packets: n.trans.PacketsWith,
+		Send:    n.controller.SendReport,
+		Traffic: func() uint64 {
+			s := n.trans.Stats()
+			return s.BytesIn + s.BytesOut + s.BulkIn + s.BulkOut
+		},
+	})
+}
+
+// probeTargets returns the peers to probe: none until all nodes can answer probes.
+func (n *Node) probeTargets() []sharding.NodeID {
+	m := n.peers.Map()
+	if m == nil || n.controller.Version() < kv.HealthVersion {
+		return nil
+	}
+	return health.ProbeTargets(m, n.peers.Health(), n.self.Name)
+}

@@ -1,0 +1,173 @@
+package health
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/manykv/manykv/sharding"
+)
+
+const (
+	// MinDelay is the smallest delay that can make a node slow. Schedulers and spinning disks cause
+	// shorter ones on healthy machines.
+	MinDelay = 20 * time.Millisecond
+	// minLoss is the smallest share of lost packets that can make a node slow. Healthy long-distance
+	// links lose up to 1 %.
+	minLoss = 0.025
+	// slowFactor is how many times worse than its peers a slow node is.
+	slowFactor = 4
+	// similarFactor is the largest ratio at which two nodes' delays, or their work, count as equal.
+	similarFactor = 1.25
+	// minWitnesses is how many peers it takes to tell which of two nodes is the odd one.
+	minWitnesses = 2
+	// probeWakeups is how often a sync or a call waits for the node's processor.
+	probeWakeups = 3
+
+	// Less work than this overloads no healthy machine, and so explains no delay.
+	minCores     = 0.45
+	minDiskBytes = 16 << 20
+	minNetBytes  = 10 << 20
+	// saturation is the share of its cores at which a process begins to wait for itself.
+	saturation = 0.7
+)
+
+// comparison sets a node's measurement against the same measurement of its peers.
+type comparison struct {
+	own       Range
+	typical   float64 // the high end of the peers' range, which rises first if all nodes slow down
+	floor     float64 // the smallest value that matters
+	explained float64 // the part of the node's measurement that its processor may have caused
+}
+
+func (c comparison) slow() bool {
+	return c.own.Low-c.explained >= max(c.floor, slowFactor*c.typical) && c.typical < c.floor
+}
+
+func (c comparison) normal() bool { return c.own.High < c.floor/2+similarFactor*c.typical }
+
+// finding is the result for one kind of measurement. It is inconclusive if neither flag is set.
+type finding struct {
+	figures      comparison
+	slow, normal bool
+}
+
+func (f finding) delay(cause Cause) Slowness {
+	return Slowness{Cause: cause, Measured: duration(f.figures.own.Low), Typical: duration(f.figures.typical)}
+}
+
+// examine returns why a node is slow, if it is, and whether all its measurements are normal.
+func examine(m *sharding.Map, reports Reports, id sharding.NodeID) (found Slowness, normal bool) {
+	c := candidate{id: id, own: reports[id], peers: make([]*Report, 0, len(reports))}
+	for _, n := range m.Nodes {
+		if r := reports[n.ID]; r != nil && n.ID != id {
+			c.peers = append(c.peers, r)
+		}
+	}
+	waits := probeWakeups * c.own.Processor.High
+	processor := c.compareLocal(0, func(r *Report) Range { return r.Processor })
+	disk := c.compareLocal(waits, func(r *Report) Range { return r.Disk })
+	delay := c.compareLinks(MinDelay.Seconds(), waits, func(l Link) (Range, bool) { return l.Delay, !l.Distant })
+	loss := c.compareLinks(minLoss, 0, func(l Link) (Range, bool) { return l.Loss, true })
+	switch {
+	case processor.figures.typical >= MinDelay.Seconds():
+		// The node and its peers lack processor time, which distorts all their measurements.
+	case processor.slow && !c.busyProcessor():
+		found = processor.delay(Processor)
+	case disk.slow && !c.worksHarder(minDiskBytes, func(r *Report) float64 { return r.Work.DiskBytes }):
+		found = disk.delay(Disk)
+	case loss.slow && !c.busyNetwork():
+		found = Slowness{Cause: Network, Loss: perMille(loss.figures.own.Low), TypicalLoss: perMille(loss.figures.typical)}
+	case delay.slow && !c.busyNetwork():
+		found = delay.delay(Network)
+	}
+	return found, processor.normal && disk.normal && delay.normal && loss.normal
+}
+
+func perMille(ratio float64) uint16 { return uint16(math.Round(1000 * ratio)) }
+
+// candidate is a node under examination, with its own report and those of all other nodes.
+type candidate struct {
+	id    sharding.NodeID
+	own   *Report
+	peers []*Report
+}
+
+// medians returns the lower and the upper median of a value over the peers.
+func (c candidate) medians(of func(*Report) float64) (lower, upper float64) {
+	if len(c.peers) == 0 {
+		return 0, 0
+	}
+	values := make([]float64, len(c.peers))
+	for i, r := range c.peers {
+		values[i] = of(r)
+	}
+	slices.Sort(values)
+	return values[(len(values)-1)/2], values[len(values)/2]
+}
+
+// compareLocal judges a delay that each node measures itself.
+func (c candidate) compareLocal(explained float64, of func(*Report) Range) finding {
+	figures := comparison{own: of(c.own), floor: MinDelay.Seconds(), explained: explained}
+	if figures.normal() { // the usual case needs no sorting
+		return finding{normal: true}
+	}
+	lower, upper := c.medians(func(r *Report) float64 { return of(r).High })
+	figures.typical = lower // so that one struggling peer of two does not make the node look normal
+	normal := figures.normal()
+	figures.typical = upper
+	return finding{figures: figures, slow: len(c.peers) >= minWitnesses && figures.slow(), normal: normal}
+}
+
+// compareLinks judges a measurement that peers take of their links to the node, less a part that has
+// another explanation. Each peer compares that link with its best other one, which cancels out the
+// peer's own troubles. of also reports whether a low value proves that a link is good.
+func (c candidate) compareLinks(floor, explained float64, of func(Link) (Range, bool)) (f finding) {
+	witnesses, slow, normal, good := 0, 0, 0, false
+	for _, r := range c.peers {
+		link, probed := r.Links[c.id]
+		if !probed {
+			continue
+		}
+		witnesses++
+		own, reliable := of(link)
+		good = good || reliable && own.High < floor/2
+		figures := comparison{own: own, floor: floor, explained: explained}
+		others := make([]float64, 0, probedPeers)
+		for id, l := range r.Links {
+			if other, telling := of(l); id != c.id && (telling || !reliable) {
+				others = append(others, other.High)
+			}
+		}
+		if len(others) > 0 {
+			figures.typical = slices.Min(others)
+		}
+		switch {
+		case len(others) > 0 && figures.slow():
+			slow++
+			f.figures = figures
+		case figures.normal():
+			normal++
+		}
+	}
+	f.slow = slow >= minWitnesses && !good
+	f.normal = good && slow == 0 || 2*normal > witnesses || len(c.peers) == 0
+	return f
+}
+
+// worksHarder reports whether the node uses much of a resource, and more than its peers. It takes
+// the lower median, because a snapshot keeps two nodes of three busy.
+func (c candidate) worksHarder(floor float64, of func(*Report) float64) bool {
+	typical, _ := c.medians(of)
+	return of(c.own) >= max(floor, similarFactor*typical)
+}
+
+func (c candidate) busyProcessor() bool {
+	return c.own.Work.Cores > saturation*c.own.Work.MaxCores ||
+		c.worksHarder(minCores, func(r *Report) float64 { return r.Work.Cores })
+}
+
+// busyNetwork includes a busy processor, which leaves packets unread.
+func (c candidate) busyNetwork() bool {
+	return c.busyProcessor() || c.worksHarder(minNetBytes, func(r *Report) float64 { return r.Work.NetBytes })
+}

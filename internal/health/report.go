@@ -1,0 +1,168 @@
+package health
+
+import (
+	"slices"
+	"time"
+
+	"github.com/manykv/manykv/sharding"
+)
+
+const (
+	// SampleInterval is the time between two samples of a node.
+	SampleInterval = time.Second
+	// windowSamples is how many samples a report covers. A fault must show in all but one of them.
+	windowSamples = 5
+	// transferRoundTrips is how many round trips a probe may take on a healthy link. Its padding
+	// needs several in each direction while the congestion window is small.
+	transferRoundTrips = 10
+	// maxDistance is the longest round trip between continents. A longer one is due to a full queue,
+	// however steady it is.
+	maxDistance = 300 * time.Millisecond
+	// maxJitter is how much busy nodes make even a steady round trip vary.
+	maxJitter = 8 * time.Millisecond
+	// minPackets is the smallest denominator of a loss ratio, so that a few packets prove nothing.
+	minPackets = 200
+)
+
+// Work is what a node's process uses of each resource.
+type Work struct {
+	Cores     float64 `json:"cores"`     // processor time per second
+	MaxCores  float64 `json:"max_cores"` // the number of cores that the process may use
+	DiskBytes float64 `json:"disk"`      // bytes read from and written to disk per second
+	NetBytes  float64 `json:"network"`   // bytes sent and received per second
+}
+
+// Packets counts the packets of one direction of a link.
+type Packets struct{ Sent, Lost int64 }
+
+// Probe is one measurement of the link to a peer.
+type Probe struct {
+	RoundTrip time.Duration // the duration of an empty call
+	Transfer  time.Duration // the duration of a padded call; 0 if there was none
+	Shortest  time.Duration // the shortest round trip in recent minutes
+	Out, In   Packets       // all packets to and from the peer since the previous probe
+}
+
+// Sample is what a node has measured in one SampleInterval.
+type Sample struct {
+	Processor time.Duration // the mean lateness of a timer
+	Disk      time.Duration // the duration of a sync
+	Work      Work
+	Probes    map[sharding.NodeID]Probe // the probes of the peers that showed signs of life
+}
+
+// Range is the span of a measurement without its outliers, in seconds or as a ratio.
+type Range struct {
+	Low  float64 `json:"low"`
+	High float64 `json:"high"`
+}
+
+// Link sums up the recent probes of one peer.
+type Link struct {
+	Delay   Range `json:"delay"`             // the duration of probes beyond what the distance explains
+	Loss    Range `json:"loss"`              // the share of lost packets in the worse direction
+	Distant bool  `json:"distant,omitempty"` // whether the distance could hide a delay that matters
+}
+
+// Report sums up a node's recent samples. Nodes exchange it as JSON.
+type Report struct {
+	Processor Range                    `json:"processor"`
+	Disk      Range                    `json:"disk"`
+	Work      Work                     `json:"work"`
+	Links     map[sharding.NodeID]Link `json:"links,omitempty"`
+}
+
+// Window holds a node's recent samples. The zero value is empty.
+type Window struct{ samples []Sample }
+
+// Add adds a sample and returns the resulting report, or nil while there are too few samples.
+func (w *Window) Add(newest Sample) *Report {
+	w.samples = append(w.samples, newest)
+	if len(w.samples) < windowSamples {
+		return nil
+	}
+	r := &Report{Work: Work{MaxCores: newest.Work.MaxCores}, Links: make(map[sharding.NodeID]Link)}
+	var processor, disk []time.Duration
+	probes := make(map[sharding.NodeID][]Probe)
+	for _, s := range w.samples {
+		processor = append(processor, s.Processor)
+		disk = append(disk, s.Disk)
+		r.Work.Cores += s.Work.Cores / windowSamples
+		r.Work.DiskBytes += s.Work.DiskBytes / windowSamples
+		r.Work.NetBytes += s.Work.NetBytes / windowSamples
+		for id, p := range s.Probes {
+			probes[id] = append(probes[id], p)
+		}
+	}
+	r.Processor, r.Disk = rangeOf(processor), rangeOf(disk)
+	for id, all := range probes {
+		if len(all) >= windowSamples-1 {
+			r.Links[id] = linkOf(all)
+		}
+	}
+	w.samples = slices.Delete(w.samples, 0, 1)
+	return r
+}
+
+// rangeOf returns the range of a window's values without the lowest and the highest. One value may
+// be missing, and then counts as the lowest.
+func rangeOf(values []time.Duration) Range {
+	slices.Sort(values)
+	return Range{Low: values[len(values)-(windowSamples-1)].Seconds(), High: values[len(values)-2].Seconds()}
+}
+
+func linkOf(probes []Probe) Link {
+	var roundTrips, durations []time.Duration
+	var out, in []Packets
+	for _, p := range probes {
+		roundTrips = append(roundTrips, p.RoundTrip)
+		durations = append(durations, p.longest())
+		out = append(out, p.Out)
+		in = append(in, p.In)
+	}
+	// A queue makes round trips vary, so steady ones suggest that the route has become longer. That
+	// may be chance, so it only lowers the low end: it prevents a verdict, but proves no link good.
+	known := probes[len(probes)-1].Shortest.Seconds()
+	possible := max(known, steadyRoundTrip(roundTrips).Seconds())
+	took, a, b := rangeOf(durations), lossOf(out), lossOf(in)
+	return Link{
+		Delay:   Range{Low: excess(took.Low, possible), High: excess(took.High, known)},
+		Loss:    Range{Low: max(a.Low, b.Low), High: max(a.High, b.High)},
+		Distant: transferRoundTrips*known > MinDelay.Seconds(),
+	}
+}
+
+// steadyRoundTrip returns the round trip that most of a window's probes have in common, or 0.
+func steadyRoundTrip(all []time.Duration) time.Duration {
+	const span = windowSamples / 2
+	slices.Sort(all)
+	for i, low := range all[:2] { // one probe may date from before a change of the route
+		if low <= maxDistance && all[i+span]-low <= low/10+maxJitter {
+			return low
+		}
+	}
+	return 0
+}
+
+func (p Probe) longest() time.Duration { return max(p.RoundTrip, p.Transfer) }
+
+// excess returns the part of a probe's duration that the link's round trip does not explain.
+func excess(took, roundTrip float64) float64 { return max(0, took-transferRoundTrips*roundTrip) }
+
+// lossOf returns the share of lost packets without and with the worst sample.
+func lossOf(samples []Packets) Range {
+	var all, worst Packets
+	for _, p := range samples {
+		all.Sent += p.Sent
+		all.Lost += p.Lost
+		if p.Lost > worst.Lost {
+			worst = p
+		}
+	}
+	rest := Packets{Sent: all.Sent - worst.Sent, Lost: all.Lost - worst.Lost}
+	return Range{Low: rest.loss(), High: max(rest.loss(), all.loss())}
+}
+
+func (p Packets) loss() float64 { return min(1, float64(p.Lost)/float64(max(p.Sent, minPackets))) }
+
+func duration(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }

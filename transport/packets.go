@@ -1,0 +1,56 @@
+package transport
+
+import (
+	"maps"
+	"slices"
+)
+
+// PacketCounts counts the packets of the open connections with a node, so the numbers fall when a
+// connection ends. On TCP, only packets with data count, and only on Linux.
+type PacketCounts struct {
+	Sent     int64
+	Lost     int64 // the sent packets that did not arrive
+	Received int64
+}
+
+func (c *PacketCounts) add(other PacketCounts) {
+	c.Sent += other.Sent
+	c.Lost += other.Lost
+	c.Received += other.Received
+}
+
+// PacketsWith counts the packets exchanged with a node, whichever side has dialled.
+func (t *Transport) PacketsWith(node string) (sum PacketCounts) {
+	var sessions []session
+	for p := forRequests; p <= forBulk; p++ {
+		if conn := t.connTo(p, node); conn != nil {
+			sessions = append(sessions, conn.session)
+		}
+	}
+	t.mu.Lock()
+	for a := range t.accepted {
+		if a.identified.Load() && a.node && a.peer.Name == node {
+			sessions = append(sessions, a.session)
+		}
+	}
+	t.mu.Unlock()
+	for _, s := range sessions {
+		sum.add(s.packets())
+	}
+	return sum
+}
+
+func (s quicSession) packets() PacketCounts {
+	stats := s.ConnectionStats()
+	return PacketCounts{Sent: int64(stats.PacketsSent), Lost: int64(stats.PacketsLost), Received: int64(stats.PacketsReceived)}
+}
+
+func (s *tcpSession) packets() (sum PacketCounts) {
+	s.mu.Lock()
+	streams := slices.Collect(maps.Keys(s.streams))
+	s.mu.Unlock()
+	for _, stream := range streams {
+		sum.add(countSegments(stream.raw.Conn))
+	}
+	return sum
+}
