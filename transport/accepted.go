@@ -173,11 +173,13 @@ func (a *acceptedConn) serveKind(s stream) error {
 	}
 	switch kind {
 	case streamRequests:
+		acknowledge(s)
 		return a.serveRequests(s)
 	case streamControl, streamData:
 		if _, ok := a.claim(kind, 1, nil); !ok {
 			return badFrame("second stream of kind %d", kind)
 		}
+		acknowledge(s)
 		return a.serveOneWay(s)
 	case streamBulk:
 		a.serveBulk(s)

@@ -197,6 +197,8 @@ func FuzzChunks(f *testing.F) {
 	}
 	f.Add(slices.Concat(chunk(chunkData, "hello"), chunk(chunkData, "you"), chunk(chunkEnd, ""), chunk(chunkLeft, "")))
 	f.Add(slices.Concat(chunk(chunkData, "hello"), chunk(chunkReset, "\x02")))
+	ack := chunk(chunkAck, "")
+	f.Add(slices.Concat(ack, chunk(chunkData, "hello"), ack, chunk(chunkEnd, ""), ack))
 	f.Add(chunk(chunkClose, "\x00closed"))
 	f.Add(chunk(chunkData, ""))
 	f.Add([]byte{1, 0xff, 0xff, 0xff, 1})
@@ -215,7 +217,11 @@ func FuzzChunks(f *testing.F) {
 
 		var want []byte
 		rest := sent
-		for len(rest) >= chunkHeader && rest[0] == byte(chunkData) {
+		for len(rest) >= chunkHeader && (rest[0] == byte(chunkData) || bytes.HasPrefix(rest, ack)) {
+			if bytes.HasPrefix(rest, ack) {
+				rest = rest[chunkHeader:]
+				continue
+			}
 			length := int(binary.BigEndian.Uint32(rest) & 0xffffff)
 			if length == 0 || length > maxChunk {
 				break

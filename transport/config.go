@@ -206,8 +206,15 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
+// quicPacketBytes is the size of QUIC packets: the minimum that every path must carry (RFC 9000,
+// section 14). quic-go can discover a larger size, but never lowers it. If the path's MTU then
+// shrinks, full packets are lost, while small ones keep the connection alive.
+const quicPacketBytes = 1200
+
 func quicConfig() *quic.Config {
 	return &quic.Config{
+		InitialPacketSize:              quicPacketBytes,
+		DisablePathMTUDiscovery:        true,
 		HandshakeIdleTimeout:           dialWait,
 		MaxIdleTimeout:                 idleWait,
 		InitialStreamReceiveWindow:     firstStreamWindow,

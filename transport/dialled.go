@@ -32,6 +32,8 @@ type dialledConn struct {
 	live     atomic.Int32                     // request streams whose readers run
 	leaving  atomic.Bool                      // the other side accepts no new requests, or we have given up the connection
 
+	oneWayStream stream // the stream that carries one-way messages; nil if there is none
+
 	mu   sync.Mutex
 	open int  // number of open bulk streams
 	used bool // a bulk stream was opened or closed since the last retire
@@ -54,7 +56,7 @@ func (a *attempt) connectBy(ctx context.Context, creds *certs.Credentials, w rou
 	d.since = time.Now()
 	d.count(1)
 	t.goroutines.Go(d.watch)
-	if s, ok := d.session.(*tcpSession); ok && l.purpose == forRequests {
+	if s, ok := d.session.(*tcpSession); ok && l.purpose != forBulk {
 		t.goroutines.Go(func() { d.watchTraffic(s) })
 	}
 	if w.carrier != l.carriers()[0] {
@@ -132,7 +134,10 @@ func (d *dialledConn) openStreams(ctx context.Context) error {
 	}
 	// Nothing can fail from here on, and watch ends the goroutines.
 	if len(streams) > requestCount {
-		d.openOneWay(streams[requestCount], dataQueueBytes)
+		data := streams[requestCount]
+		d.openOneWay(data, dataQueueBytes)
+		// Acknowledgements follow the stream's end. An error also ends the session or the next write.
+		d.t.goroutines.Go(func() { _ = awaitEnd(d.session.Context(), data) })
 	}
 	d.addRequestStreams(streams[:requestCount]...)
 	return nil
@@ -140,6 +145,7 @@ func (d *dialledConn) openStreams(ctx context.Context) error {
 
 func (d *dialledConn) openOneWay(s stream, queueBytes int) {
 	d.oneWay = newSendQueue(queueBytes, queueBytes, true, nil, &d.t.stats)
+	d.oneWayStream = s
 	d.write(d.oneWay, s)
 }
 

@@ -19,7 +19,8 @@
 // accept 0-RTT data. One-way messages and gossip packets may be lost. It knows nothing about keys,
 // shards or Raft, and does not interpret the contents of bulk streams.
 //
-// An unresponsive peer need not delay callers that can use another one: see Config.ConnectWait.
+// An unresponsive peer need not delay callers that can use another one: see Config.ConnectWait. A
+// connection that no longer delivers is replaced, even behind a proxy (silence.go).
 //
 // Clients that all reconnect after a fault do not stall a node, or lock out other nodes. Each needs
 // one handshake (requeststreams.go). Handshakes take turns (turns.go), and cannot use up the room for

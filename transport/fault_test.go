@@ -166,10 +166,13 @@ type relay struct {
 	tcp         *net.TCPListener
 	all         sync.WaitGroup
 
-	mu         sync.Mutex
-	caller     *net.UDPAddr
-	discarding bool
-	conns      []net.Conn
+	mu          sync.Mutex
+	caller      *net.UDPAddr
+	discarding  bool
+	conns       []net.Conn
+	forgotten   map[string]bool // the diallers' addresses of the TCP connections that are discarded
+	maxDatagram int             // size above which datagrams are discarded; 0: no limit
+	trickling   bool            // set while TCP connections carry only a few bytes at a time
 }
 
 func newRelay(t *testing.T, to *net.UDPAddr) *relay {
@@ -213,7 +216,7 @@ func (r *relay) pump(from *net.UDPConn, forward func([]byte)) {
 		if from == r.front && err == nil {
 			r.caller = addr
 		}
-		if !r.discarding && err == nil {
+		if !r.discarding && err == nil && (r.maxDatagram == 0 || n <= r.maxDatagram) {
 			forward(buf[:n])
 		}
 		r.mu.Unlock()
@@ -244,17 +247,40 @@ func (r *relay) copy(to, from net.Conn) {
 	for {
 		n, err := from.Read(buf)
 		r.mu.Lock()
-		discarding := r.discarding
+		discarding := r.discarding || r.forgotten[from.RemoteAddr().String()] || r.forgotten[to.RemoteAddr().String()]
 		r.mu.Unlock()
 		var failed error
 		if !discarding {
-			_, failed = to.Write(buf[:n])
+			failed = r.forward(to, buf[:n])
 		}
 		if err != nil || failed != nil {
 			_ = to.Close() // in this test, streams end in both directions at once
 			return
 		}
 	}
+}
+
+func (r *relay) forward(to net.Conn, b []byte) (err error) {
+	for len(b) > 0 && err == nil {
+		n := len(b)
+		r.mu.Lock()
+		trickling := r.trickling
+		r.mu.Unlock()
+		if trickling {
+			n = min(n, 100)
+			time.Sleep(100 * time.Millisecond)
+		}
+		_, err = to.Write(b[:n])
+		b = b[n:]
+	}
+	return err
+}
+
+// change runs a function that sets the relay's fields.
+func (r *relay) change(set func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	set()
 }
 
 func (r *relay) discard() {

@@ -2,10 +2,30 @@ package transport
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/manykv/manykv/internal/wait"
 )
+
+// Silent TCP connections
+//
+// The kernel ends a connection whose other host stops responding. That misses two faults, which
+// QUIC does not have, because there the process itself responds:
+//
+//   - The process is paused or hangs. Its whole session is silent while calls wait, and it fails a
+//     probe, which is a handshake on a new connection.
+//   - A proxy accepts a stream's bytes, but no longer delivers them. The probe succeeds, and so may
+//     the session's other streams. Only the stream itself can show that it works.
+//
+// A ping cannot show that: on a slow link it waits behind megabytes, and one-way streams have no
+// answers. So the accepting side replies to any bytes within ackDelay, with an acknowledgement if
+// it has nothing else to send (ack.go). However slow the link or the handler is, a working stream
+// is never silent for long after a write, and one that is silent ends its session. Pings only
+// provide such writes while a call waits. Bulk and gossip streams have their own deadlines.
+//
+// Older versions don't acknowledge. Their request streams get much longer to answer a ping, and
+// their one-way streams are not watched.
 
 const (
 	// proofWait is how long a connection may stay silent if its peer may have moved: a living peer
@@ -17,6 +37,12 @@ const (
 	// pingAfter is how long it may be silent before it is pinged. An answer saves the probe, which
 	// costs a handshake. No answer proves nothing: a ping may be stuck behind a large request.
 	pingAfter = trafficTick / 4
+	// deadTicks is how many whole trafficTicks a stream may be silent after a write. That exceeds
+	// ackDelay plus the kernel's idleWait, and leaves a call half of its default 10 s for a retry.
+	deadTicks = 4
+	// deadTicksWithoutAcks is that limit for a peer that only answers pings. In this time, a link
+	// of 10 Mbit/s empties the socket buffers of all request streams twice.
+	deadTicksWithoutAcks = 30
 	// ownLag is how late this process may notice a deadline before it counts as overloaded.
 	ownLag = 100 * time.Millisecond
 )
@@ -42,17 +68,18 @@ func (d *dialledConn) prove(within time.Duration, reason string) {
 	}
 }
 
-// watchTraffic widens a TCP connection that is busy. It closes one whose peer process is paused or
-// hangs, while the kernel still responds for it. QUIC does not need this, because there the process
-// itself responds.
+// watchTraffic widens a TCP connection that is busy, and closes one that is silent.
 func (d *dialledConn) watchTraffic(s *tcpSession) {
 	heard := uint64(0)
 	waited := false
-	widened := false
+	widened := d.link.purpose != forRequests
+	streams := make(silences)
 	for range wait.Every(s.ctx, trafficTick) {
 		before, written := heard, s.recordsWritten.Swap(0)
 		heard = s.heard.Load()
 		switch {
+		case d.hasDeadStream(streams):
+			d.end(codeForgotten, "nothing comes back on one of the streams")
 		case waited && heard == before:
 			ctx, cancel := context.WithTimeout(s.ctx, idleWait-trafficTick)
 			if s.staysSilent(ctx, heard) {
@@ -64,18 +91,57 @@ func (d *dialledConn) watchTraffic(s *tcpSession) {
 			d.t.goroutines.Go(d.widen) // safe during Close, which also waits for this goroutine
 		}
 		waited = !d.idle()
-		if waited {
-			d.t.goroutines.Go(func() { d.pingIfSilent(s) })
+		for _, r := range d.requestStreams() {
+			if !r.idle() || r.tcp().raw.wroteLast.Load() {
+				d.t.goroutines.Go(r.pingIfSilent)
+			}
 		}
 	}
 }
 
-// pingIfSilent pings the peer unless it sends something within pingAfter.
-func (d *dialledConn) pingIfSilent(s *tcpSession) {
-	ctx, cancel := context.WithTimeout(s.ctx, idleWait)
+// hasDeadStream counts a tick for each long-lived stream, and reports whether one of them is dead.
+func (d *dialledConn) hasDeadStream(all silences) bool {
+	if s, ok := d.oneWayStream.(*tcpStream); ok && s.acknowledged.Load() && all.tick(s) {
+		return true
+	}
+	return slices.ContainsFunc(d.requestStreams(), func(r *requestStream) bool { return all.tick(r.tcp()) })
+}
+
+// streamSilence is how long a stream has waited for a reply. It is measured in ticks, so that a
+// pause of this process does not count against the peer.
+type streamSilence struct {
+	reads uint64 // the stream's number of reads when the silence began
+	ticks int    // number of consecutive ticks at which the stream was waiting
+}
+
+type silences map[*tcpStream]streamSilence
+
+// tick updates the silence of a stream, and reports whether the stream is dead.
+func (all silences) tick(s *tcpStream) bool {
+	now := streamSilence{reads: s.raw.reads.Load()}
+	if last := all[s]; last.reads == now.reads {
+		now = last
+	}
+	if s.raw.wroteLast.Load() {
+		now.ticks++
+	}
+	all[s] = now
+	if s.acknowledged.Load() {
+		return now.ticks > deadTicks
+	}
+	return now.ticks > deadTicksWithoutAcks
+}
+
+// tcp returns the underlying stream, which must belong to a tcpSession.
+func (s *requestStream) tcp() *tcpStream { return s.stream.(*tcpStream) }
+
+// pingIfSilent pings the peer unless it sends something on this stream within pingAfter.
+func (s *requestStream) pingIfSilent() {
+	ctx, cancel := context.WithTimeout(s.conn.session.Context(), idleWait)
 	defer cancel()
-	if heard := s.heard.Load(); wait.For(ctx, pingAfter) && s.heard.Load() == heard {
-		_, _ = d.nextStream().roundTrip(ctx, methodPing, nil) // any answer changes s.heard
+	reads := &s.tcp().raw.reads
+	if before := reads.Load(); wait.For(ctx, pingAfter) && reads.Load() == before {
+		_, _ = s.roundTrip(ctx, methodPing, nil) // any answer ends the silence
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -134,6 +135,7 @@ func (t *Transport) proveTCP(p *tcpPort, raw *gatherConn) (conn *tls.Conn, id se
 			return io.EOF
 		}
 		spoke = true
+		raw.wantsAcks = slices.Contains(hello.SupportedProtos, protoAcks)
 		return nil
 	}))
 	err = conn.Handshake()

@@ -313,6 +313,8 @@ func handshake(ctx context.Context, raw *gatherConn, config *tls.Config) (_ *tls
 	if needsTurns(config.NextProtos) {
 		err = turns.startTurns(ctx)
 	}
+	config = config.Clone()
+	config.NextProtos = append(slices.Clip(config.NextProtos), protoAcks)
 	conn := tls.Client(turns, config)
 	if err == nil {
 		err = conn.HandshakeContext(ctx)

@@ -25,6 +25,7 @@ const (
 	chunkReset chunkKind = 3 // the stream is reset: a code of 1 byte
 	chunkClose chunkKind = 4 // the session is closed: a code of 1 byte, and the reason as text
 	chunkLeft  chunkKind = 5 // after chunkEnd: the sender no longer reads either
+	chunkAck   chunkKind = 6 // the dialler's bytes arrive (ack.go); it may follow chunkEnd
 )
 
 const (
@@ -63,6 +64,8 @@ type tcpStream struct {
 	writing  sync.Mutex // held during a Write; guards the fields below
 	first    []byte     // the first record of a chunk
 	outEnded error      // why nothing more can be sent
+
+	acknowledged atomic.Bool // set once the other side has sent a chunkAck
 
 	tentative atomic.Bool   // the other side may still refuse the stream, which must not end the session
 	leaving   atomic.Bool   // the connection is being closed
@@ -131,6 +134,10 @@ func (s *tcpStream) nextChunk() error {
 	s.got = 0
 	kind, length := chunkKind(s.head[0]), int(binary.BigEndian.Uint32(s.head[:])&0xffffff)
 	switch {
+	case kind == chunkAck && length == 0:
+		s.acknowledged.Store(true)
+		s.session.heard.Add(1)
+		return nil
 	case s.inEnded.Load() != nil && kind < chunkClose, kind < chunkData || kind > chunkLeft:
 		return badFrame("chunk of kind %d", kind)
 	case kind == chunkData && 0 < length && length <= maxChunk:
@@ -163,17 +170,17 @@ func (s *tcpStream) endInput(why error) {
 	s.half(endIn)
 }
 
-// awaitClose continues to read after the end of the stream, because the reason why the session ends
-// may arrive only here.
+// awaitClose continues to read after the end of the stream, because acknowledgements and the reason
+// why the session ends may arrive only here.
 func (s *tcpStream) awaitClose() {
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	_ = s.raw.SetReadDeadline(time.Time{}) // this fails if the connection has ended, and so does the following read
-	if s.leaving.Load() {
-		return
-	}
-	if err := s.nextChunk(); err != nil {
-		_ = s.failed(err) // failed ends the session, and nobody waits for the error
+	for !s.leaving.Load() {
+		if err := s.nextChunk(); err != nil {
+			_ = s.failed(err) // failed ends the session, and nobody waits for the error
+			return
+		}
 	}
 }
 
@@ -320,6 +327,9 @@ func (s *tcpStream) drain() {
 // separately; gatherConn sends the records of one chunk together.
 type gatherConn struct {
 	net.Conn
+	activity
+	wantsAcks bool // set during the handshake if the dialler has offered protoAcks
+
 	mu   sync.Mutex
 	held *[]byte // the records between gather and flush; otherwise nil
 }
@@ -348,6 +358,7 @@ func (c *gatherConn) Write(b []byte) (int, error) {
 func (c *gatherConn) flush() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.wroteLast.Store(true) // first, because the reply may arrive before the write returns
 	_, err := c.Conn.Write(*c.held)
 	if cap(*c.held) <= 2*writeBytes {
 		*c.held = (*c.held)[:0]
