@@ -67,6 +67,8 @@ type conn struct {
 	// switched is the last +switch-master message that the connection has seen; may be nil.
 	switched *string
 	monitors atomic.Bool // it has subscribed to a channel of the Sentinel
+	// listedMasters is set from SENTINEL MASTERS until the next ECHO: see sentinel_clients.go.
+	listedMasters bool
 
 	draining  atomic.Pointer[time.Time] // when the connection was told to drain (shutdown.go); nil: it was not
 	answered  atomic.Bool               // no write lacks its reply, because it has drained or waits for the others to drain

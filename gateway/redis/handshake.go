@@ -36,6 +36,12 @@ func ping(c *conn, args [][]byte) error {
 }
 
 func echo(c *conn, args [][]byte) error {
+	if c.listedMasters {
+		c.listedMasters = false // later ones are not part of the handshake
+		if err := c.checkReady(); err != nil {
+			return err
+		}
+	}
 	c.out.Bulk(args[1])
 	return nil
 }
@@ -133,6 +139,11 @@ func hello(c *conn, args [][]byte) error {
 	}
 	if !c.known() {
 		return resp.Error("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time")
+	}
+	if c.s.sentinel.lettuce.Load() {
+		if err := c.checkReady(); err != nil {
+			return err
+		}
 	}
 	c.out.V3, c.client.name = v3, name
 	c.out.Value(resp.Map{

@@ -19,8 +19,8 @@ import (
 )
 
 // Every node is a Sentinel that names itself as the master while it is healthy. Otherwise it names none, and clients
-// ask the next Sentinel. It never names another node: go-redis would keep asking this one, return when it is healthy
-// again, and on the way close connections whose commands it then resends.
+// ask the next Sentinel. It does not name another node: go-redis would keep asking this one, return when it is healthy
+// again, and on the way close connections whose commands it then resends. sentinel_clients.go has an exception.
 
 const (
 	// unreadyTime is how long a node stays healthy after it was last ready: longer than an election of the meta group.
@@ -46,6 +46,8 @@ type sentinel struct {
 	unready  atomic.Bool            // it has not been ready for unreadyTime
 	switched atomic.Pointer[string] // the address of the last node that has failed; nil: none has
 
+	lettuce atomic.Bool // set once Lettuce has used the Sentinel (sentinel_clients.go)
+
 	mu     sync.Mutex // guards others
 	others []string   // addresses of the other healthy nodes
 }
@@ -59,6 +61,9 @@ var sentinelChannels = []string{
 }
 
 const errNoMaster = resp.Error("ERR No such master with that name")
+
+// errAskAnother is the only reply after which Predis asks the next Sentinel.
+const errAskAnother = resp.Error("IDONTKNOW this node is not healthy; ask another Sentinel")
 
 var sentinelCommands = []command{
 	{name: "role", arity: 1, run: returning(masterRole), summary: "Returns master: every node accepts writes."},
@@ -78,9 +83,20 @@ func masterRole(*conn) any { return []any{"master", 0, []any{}} }
 func noReplicas(*conn) any { return []any{} }
 
 func masterAddr(c *conn, args [][]byte) error {
-	if !c.isMaster(string(args[2])) {
+	name := string(args[2])
+	if name != c.s.cfg.MasterName {
 		c.out.NullArray()
 		return nil
+	}
+	lettuce := c.isLettuce(args)
+	if lettuce {
+		c.s.sentinel.lettuce.Store(true)
+	}
+	if !c.isMaster(name) {
+		if lettuce {
+			return c.nameOther()
+		}
+		return errAskAnother
 	}
 	host, port := c.ownAddr()
 	c.out.Value([]string{host, port})
@@ -88,6 +104,7 @@ func masterAddr(c *conn, args [][]byte) error {
 }
 
 func masters(c *conn) any {
+	c.listedMasters = true
 	if !c.isMaster(c.s.cfg.MasterName) {
 		return []any{}
 	}
@@ -97,8 +114,12 @@ func masters(c *conn) any {
 // aboutMaster makes a subcommand whose argument is the name of the master.
 func aboutMaster(value func(c *conn) any) func(c *conn, args [][]byte) error {
 	return func(c *conn, args [][]byte) error {
-		if !c.isMaster(string(args[2])) {
+		name := string(args[2])
+		if name != c.s.cfg.MasterName {
 			return errNoMaster
+		}
+		if !c.isMaster(name) {
+			return errAskAnother
 		}
 		c.out.Value(value(c))
 		return nil

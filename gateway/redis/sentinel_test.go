@@ -36,7 +36,7 @@ func TestSentinelNamesItselfWhileItIsHealthy(t *testing.T) {
 	cutOff.Store(true)
 	w.closedCleanly() // so that the client asks again
 	w = dial(t, s.Addr().String())
-	w.expect(ask+"sentinel masters\r\nsentinel master mymaster\r\n", "*-1", "*0", "-ERR No such master with that name")
+	w.expect(ask+"sentinel masters\r\nsentinel master mymaster\r\n", askAnother, "*0", askAnother)
 	cutOff.Store(false)
 	testkit.Eventually(t, func() string {
 		w.send(ask)
@@ -74,7 +74,7 @@ func TestAnUnreadySentinelWaitsForWrites(t *testing.T) {
 		}
 		return ""
 	})
-	dial(t, s.Addr().String()).expect(ask, "*-1") // in the end, although the write never finishes
+	dial(t, s.Addr().String()).expect(ask, askAnother) // in the end, although the write never finishes
 	if took := time.Since(began); took < redis.UnreadyHoldTime {
 		t.Errorf("it named no master after %v, want at least %v", took, redis.UnreadyHoldTime)
 	}

@@ -3,7 +3,6 @@ package interop
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"os/exec"
 	"strings"
@@ -49,9 +48,10 @@ func TestRedisFailover(t *testing.T) {
 	t.Run("a node without a majority names no master", func(t *testing.T) {
 		s := redis.NewSentinelClient(&redis.Options{Addr: c.addr(1)})
 		defer func() { must(t, s.Close()) }()
-		answers := func(want error) func() error {
+		answers := func(names bool) func() error {
 			return func() error {
-				if got, err := s.GetMasterAddrByName(t.Context(), "mymaster").Result(); !errors.Is(err, want) {
+				got, err := s.GetMasterAddrByName(t.Context(), "mymaster").Result()
+				if names && err != nil || !names && !redis.HasErrorPrefix(err, "IDONTKNOW") {
 					return fmt.Errorf("got %v: %w", got, err)
 				}
 				return nil
@@ -59,10 +59,10 @@ func TestRedisFailover(t *testing.T) {
 		}
 		c.kill(2)
 		c.kill(3)
-		c.await("it names none", answers(redis.Nil))
+		c.await("it names none", answers(false))
 		c.run(c.manykv("server", "--config", c.file("n2.toml")))
 		c.restart(3)
-		c.await("it names itself", answers(nil))
+		c.await("it names itself", answers(true))
 	})
 	t.Run("kill -9", func(t *testing.T) {
 		c.do("delete", "redis", "count:python")
