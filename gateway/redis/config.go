@@ -78,7 +78,7 @@ type Config struct {
 	Starting func() bool
 	// Ready returns an error unless the node can serve clients. A Sentinel names itself only then. nil: it always can.
 	Ready func(ctx context.Context) error
-	// Excluded reports whether the node is slow or drained. A Sentinel then names itself only if there are no Others.
+	// Excluded reports whether the node is slow or drained. A Sentinel then leaves its clients to Others.
 	// nil: it never is.
 	Excluded func() bool
 	// Others returns the addresses of the other healthy nodes, for Sentinel clients; nil: there are none.

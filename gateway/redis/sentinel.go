@@ -20,7 +20,8 @@ import (
 
 // Every node is a Sentinel that names itself as the master while it is healthy. Otherwise it names none, and clients
 // ask the next Sentinel. It does not name another node: go-redis would keep asking this one, return when it is healthy
-// again, and on the way close connections whose commands it then resends. sentinel_clients.go has an exception.
+// again, and on the way close connections whose commands it then resends. The exceptions are in
+// sentinel_clients.go and sentinel_yield.go.
 
 const (
 	// unreadyTime is how long a node stays healthy after it was last ready: longer than an election of the meta group.
@@ -40,6 +41,8 @@ const (
 
 // sentinel is what a server knows as a Sentinel.
 type sentinel struct {
+	yielding atomic.Pointer[yielding] // the state of the last yield; never nil while yielded is set
+
 	used     atomic.Bool            // a client has used the server as a Sentinel
 	yielded  atomic.Bool            // the node is slow or drained, and has left its clients to others
 	started  atomic.Bool            // the node has been ready at least once
@@ -98,7 +101,7 @@ func masterAddr(c *conn, args [][]byte) error {
 		}
 		return errAskAnother
 	}
-	host, port := c.ownAddr()
+	host, port := c.namedAddr()
 	c.out.Value([]string{host, port})
 	return nil
 }
@@ -126,7 +129,7 @@ func aboutMaster(value func(c *conn) any) func(c *conn, args [][]byte) error {
 	}
 }
 
-// isMaster reports whether the client should use this node as the master with a name.
+// isMaster reports whether this node gives the client a master with a name.
 func (c *conn) isMaster(name string) bool {
 	s := c.s
 	if name != s.cfg.MasterName {
@@ -138,7 +141,7 @@ func (c *conn) isMaster(name string) bool {
 		}
 	}
 	s.useSentinel()
-	if s.Healthy() {
+	if s.Healthy() || c.getsMasterAnyway() {
 		return true
 	}
 	c.holdBack()
@@ -157,7 +160,7 @@ func (c *conn) ownAddr() (host, port string) {
 
 // describeMaster returns the fields that libraries read. All values are strings, as in Redis.
 func (c *conn) describeMaster() any {
-	host, port := c.ownAddr()
+	host, port := c.namedAddr()
 	c.s.sentinel.mu.Lock()
 	defer c.s.sentinel.mu.Unlock()
 	return resp.Map{
@@ -177,9 +180,12 @@ func otherSentinels(c *conn) any {
 	return all
 }
 
-// Healthy reports whether the server names itself as the master.
-func (s *Server) Healthy() bool {
-	return s.sentinel.started.Load() && !s.sentinel.unready.Load() && !s.sentinel.yielded.Load() && !s.stopping.Load()
+// Healthy reports whether the server names itself as the master to all clients.
+func (s *Server) Healthy() bool { return s.serves() && !s.sentinel.yielded.Load() }
+
+// serves reports whether the node is ready for clients, even if it is slow or drained.
+func (s *Server) serves() bool {
+	return s.sentinel.started.Load() && !s.sentinel.unready.Load() && !s.stopping.Load()
 }
 
 // watchHealth checks the node's readiness in the background, so that a node that is cut off answers at once.
@@ -251,7 +257,11 @@ func (s *Server) watchOthers() {
 			continue
 		}
 		found := s.askOthers(s.ctx, othersWait)
-		s.yield(excluded && len(found) > 0)
+		if excluded {
+			s.yield(found)
+		} else {
+			s.yield(nil)
+		}
 		if !x.used.Load() {
 			continue
 		}
@@ -270,18 +280,6 @@ func (s *Server) watchOthers() {
 			c.wake()
 		}
 	}
-}
-
-// yield sets whether the node leaves its Sentinel clients to others. Unlike a node that is not ready,
-// it can finish their writes, so they get as much time as in a shutdown.
-func (s *Server) yield(should bool) {
-	x := &s.sentinel
-	if should && s.Healthy() && x.used.Load() {
-		s.cfg.Logger.Warn("closing the connections of Redis clients, so that they ask another Sentinel",
-			"because", "the node is slow or drained")
-		s.sendClientsAway(&x.yielded, holdTime)
-	}
-	x.yielded.Store(should)
 }
 
 // isSentinelChannel reports whether a channel, or one that matches a pattern, is a Sentinel's.

@@ -35,7 +35,7 @@ import (
 //	raftnet/slowpeer.go    a slow node gets one snapshot at a time, and repeated ones rarely
 //	coordinator/route      it serves no reads, and is not the first guess for a leader
 //	client/through.go      a client moves to another of its addresses
-//	gateway/redis          its Sentinel names no master while another node does
+//	gateway/redis          its Sentinel sends clients to other nodes
 
 // takeOverDelay is how long followers leave an excluded leader to transfer a shard itself.
 const takeOverDelay = 1500 * time.Millisecond
