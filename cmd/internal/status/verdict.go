@@ -82,6 +82,8 @@ func (v *View) redundancy() (spare, broken int) {
 		own := s.spareVoters(working)
 		if own < 0 {
 			broken++
+		} else {
+			own = max(own-v.outpacedVoters(&s), 0) // they may still form today's majority
 		}
 		spare = min(spare, own)
 	}
@@ -98,6 +100,18 @@ func (s *Shard) spareVoters(nodes map[sharding.NodeID]bool) int {
 		}
 	}
 	return healthy - (len(s.voters)/2 + 1)
+}
+
+// outpacedVoters counts the shard's healthy voters that lag on slow nodes. They may be waiting for a
+// snapshot, so writes would stop if a failure made them necessary.
+func (v *View) outpacedVoters(s *Shard) (count int) {
+	for _, r := range s.Replicas {
+		if r.healthy && r.lagging() && v.health.Nodes[r.Node].IsSlow() &&
+			slices.Contains(s.voters, r.Node) && v.Node(r.Node).working() {
+			count++
+		}
+	}
+	return count
 }
 
 // workingNodes says for each node whether its replicas can count. Slow and drained nodes vote.

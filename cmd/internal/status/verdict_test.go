@@ -95,6 +95,8 @@ func TestVerdict(t *testing.T) {
 			changes: []change{damage(2, nil), func(a []client.Status) { a[1].Status.Shards[1].Voteless = true }}},
 		{name: "lagging", changes: []change{func(a []client.Status) { a[2].Status.Shards[1].Applied = 0 }}, summary: one,
 			text: "shard 1 on n003 is 5000 entries behind", waits: true},
+		{name: "slow and lagging", summary: none, text: "shard 1 on n003 is 5000 entries behind", waits: true,
+			changes: []change{thirdIs(health.Node{Slow: slowDisk}), func(a []client.Status) { a[2].Status.Shards[1].Applied = 0 }}},
 		{name: "being rebuilt", changes: []change{damage(2, &coordinator.Damage{Cause: "bad table", Rebuilding: true})}, summary: none,
 			text: "shard 0 on n003 is being rebuilt: bad table", command: "status --watch", waits: true},
 		{name: "one good copy", changes: []change{damage(1, bad), damage(2, bad)},

@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/status"
 	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -146,8 +147,11 @@ func (ch *Change) check(v *status.View, p *progress, say func(lines ...string)) 
 	if left := ch.left(v, p.moves); left != "" {
 		return left
 	}
-	if next, ok := v.Map().NextMoveIn(v.Zones(), p.down); ok && time.Since(p.changed) < unreachableWait {
-		return next.String() + " needs a node that does not answer"
+	lost := v.Health().In(health.Lost)
+	for _, next := range v.Map().NextRepairs(v.Zones(), p.down, lost) {
+		if !slices.Contains(lost, next.Removing) && time.Since(p.changed) < unreachableWait {
+			return next.String() + " needs a node that does not answer"
+		}
 	}
 	split := v.NextSplit()
 	if split != "" && time.Since(p.changed) > splitWait {

@@ -14,6 +14,8 @@ import (
 	"github.com/manykv/manykv/cmd/internal/status"
 	"github.com/manykv/manykv/cmd/internal/status/statustest"
 	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -224,5 +226,20 @@ func TestADrainIsDoneWhenOtherNodesLead(t *testing.T) {
 		if got := Draining(c.node).check(status.NewView(answers, m), nil, nil); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.node, got, c.want)
 		}
+	}
+}
+
+func TestAChangeDoesNotWaitForLostNodes(t *testing.T) {
+	m := statustest.EvenMap(5, 1)
+	m.Meta.Replicas = m.Active()[:3]
+	m.Groups[0].Replicas = m.Meta.Replicas
+	answers := statustest.AnswersOf(m)
+	statustest.Silence(answers[3:])
+	lost := health.Node{Down: health.Outage{Since: time.Now(), Lost: true}}
+	answers[0].Status.Health = health.View{Version: 1}.With("n004", lost).With("n005", lost)
+	answers[0].Status.AutoSplit = coordinator.AutoSplitOff
+	ch := Change{done: func(*status.View) bool { return true }}
+	if got := ch.check(status.NewView(answers, m), new(progress), nil); got != "" {
+		t.Errorf("it waits: %s", got)
 	}
 }
