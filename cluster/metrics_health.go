@@ -11,6 +11,8 @@ import (
 var healthMetrics = []metric{
 	{family{"manykv_member_condition", "Always 1, for this node and each node that is not healthy. The condition is healthy, slow, drained, down or lost. A slow node has a cause: processor, disk or network.", []string{"member", "condition", "cause"}},
 		gauge, memberConditions},
+	{family{"manykv_health_version", "Version of the node's view of the members' conditions. A node with a lower version than others reports outdated conditions and lost replicas.", nil},
+		gauge, one(func(g *metricsSnapshot) uint64 { return g.status.Health.Version })},
 	{family{"manykv_map_nodes", "Number of nodes in the node's map.", nil},
 		gauge, fromMap(func(_ *metricsSnapshot, m *sharding.Map) int { return len(m.Nodes) })},
 	{family{"manykv_map_lost_replicas", "Replicas on nodes that have been down for heal_after, and that have not been rebuilt elsewhere yet.", nil},

@@ -32,6 +32,7 @@ const (
 	admitted    = `manykv_admission_bytes{what="writes"}`
 	expiry      = `manykv_certificate_expiry_timestamp_seconds{role="node"}`
 	started     = `process_start_time_seconds`
+	viewVersion = `manykv_health_version`
 	down        = `manykv_member_condition{member="kv-2",condition="down"}`
 	lost        = `manykv_member_condition{member="kv-2",condition="lost"}`
 	drained     = `manykv_member_condition{member="kv-2",condition="drained"}`
@@ -46,6 +47,7 @@ var (
 	healthyNode = series{
 		leads: "0", votes: "1", voters: "3", quarantined: "0", rebuilding: "0", applied: rising, shardBytes: "17e9",
 		bucketBytes: "84", fastSyncs: rising, busy: "5", admitted: "80", expiry: "1300000", started: "-3600",
+		viewVersion: "9",
 
 		`manykv_node_info`:                                    "1",
 		`manykv_map_nodes`:                                    "3",
@@ -97,6 +99,9 @@ var scenarios = []scenario{
 	{name: "all nodes are dead", vanished: 3, minute: 5, firing: "ClusterAbsent"},
 	{name: "healed", all: series{lost: "1", "manykv_map_lost_replicas": "5+0x50 0+0x20"}, minute: 60, firing: "NodeDown"},
 	{name: "not healed", all: series{lost: "1", "manykv_map_lost_replicas": "5"}, minute: 60, firing: "NodeDown ReplicasNotRebuilt"},
+	{name: "outdated conditions", first: series{viewVersion: "8", down: "1", slow: "1", drained: "1"}, minute: 60},
+	{name: "a node does not know that it is lost", all: series{lost: "1", "manykv_map_lost_replicas": "5"},
+		first: series{viewVersion: "8", lost: absent, "manykv_map_lost_replicas": "0"}, minute: 60, firing: "NodeDown ReplicasNotRebuilt"},
 	{name: "a single node", vanished: 2, all: series{"manykv_map_nodes": "1", voters: "1"}, minute: 15},
 	{name: "three of five voters", all: series{voters: "5"}, minute: 15, firing: "NoFailureTolerated"},
 	{name: "an older node", first: series{votes: absent, voters: absent}, minute: 15},

@@ -1,5 +1,7 @@
 {{- if .Values.prometheusRule.enabled }}
 {{- $cluster := printf "job=%q, namespace=%q" .Release.Name .Release.Namespace }}
+{{- /* A node that is cut off keeps its last view of the cluster's health, so only the newest view counts. */}}
+{{- $current := printf "unless on (instance) (manykv_health_version{%s} < scalar(max(manykv_health_version{%s})))" $cluster $cluster }}
 {{- $journal := dig "journal_bytes" 536870912 (.Values.settings | default dict) | int64 }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
@@ -37,7 +39,7 @@ spec:
             summary: "No more nodes of {{`{{ $labels.job }}`}} may fail, because {{`{{ $value }}`}} of its shards have no replica to spare: see 'manykv status'"
         - alert: ManykvNodeDown
           # The other nodes report it, so the alert does not depend on the dead pod's target.
-          expr: max by (job, namespace, member) (manykv_member_condition{ {{- $cluster }}, condition=~"down|lost"})
+          expr: max by (job, namespace, member) (manykv_member_condition{ {{- $cluster }}, condition=~"down|lost"} {{ $current }})
           for: 5m
           labels: { severity: warning }
           annotations:
@@ -46,7 +48,7 @@ spec:
           # More nodes are silent than are known to be down. The cluster records that only with a majority, and from format version 13.
           expr: >-
             max by (job, namespace) (manykv_map_nodes{ {{- $cluster -}} }) - count by (job, namespace) (manykv_node_info{ {{- $cluster -}} })
-            > (count by (job, namespace) (group by (job, namespace, member) (manykv_member_condition{ {{- $cluster }}, condition=~"down|lost"}))
+            > (count by (job, namespace) (group by (job, namespace, member) (manykv_member_condition{ {{- $cluster }}, condition=~"down|lost"} {{ $current }}))
             or 0 * max by (job, namespace) (manykv_map_nodes{ {{- $cluster -}} }))
           for: 5m
           labels: { severity: warning }
@@ -61,19 +63,19 @@ spec:
             summary: "No node of {{`{{ $labels.job }}`}} is running, or none is scraped"
         {{- end }}
         - alert: ManykvReplicasNotRebuilt
-          expr: min by (job, namespace) (manykv_map_lost_replicas{ {{- $cluster -}} }) > 0
+          expr: min by (job, namespace) (manykv_map_lost_replicas{ {{- $cluster -}} } {{ $current }}) > 0
           for: 1h
           labels: { severity: warning }
           annotations:
             summary: "{{`{{ $labels.job }}`}} has yet to rebuild {{`{{ $value }}`}} of the replicas of its lost nodes: 'manykv status' shows the progress or the obstacle"
         - alert: ManykvNodeSlow
-          expr: max by (job, namespace, member, cause) (manykv_member_condition{ {{- $cluster }}, condition="slow"})
+          expr: max by (job, namespace, member, cause) (manykv_member_condition{ {{- $cluster }}, condition="slow"} {{ $current }})
           for: 5m
           labels: { severity: warning }
           annotations:
             summary: "Node {{`{{ $labels.member }}`}} of {{`{{ $labels.job }}`}} is much slower than its peers: check its {{`{{ $labels.cause }}`}}"
         - alert: ManykvNodeDrained
-          expr: max by (job, namespace, member) (manykv_member_condition{ {{- $cluster }}, condition="drained"})
+          expr: max by (job, namespace, member) (manykv_member_condition{ {{- $cluster }}, condition="drained"} {{ $current }})
           for: 1h
           labels: { severity: info }
           annotations:
