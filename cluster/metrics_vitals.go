@@ -8,7 +8,7 @@ var vitalsMetrics = []metric{
 		r := g.vitals()
 		return []sample{{r.Processor.Low, []string{string(health.Processor)}}, {r.Disk.Low, []string{string(health.Disk)}}}
 	}},
-	{family{"manykv_probe_network_delay_seconds", "How much longer probes of a peer took than its distance explains, in four of the last five seconds. Each node probes up to three peers.", []string{"peer"}}, gauge, perLink(func(l health.Link) float64 { return l.Delay.Low })},
+	{family{"manykv_probe_network_delay_seconds", "How much longer probes of a peer took than its distance explains, in four of the last five seconds. Each node probes up to three peers, and reports 0 for itself.", []string{"peer"}}, gauge, perLink(func(l health.Link) float64 { return l.Delay.Low })},
 	{family{"manykv_probe_packet_loss_ratio", "Share of the packets to or from a probed peer that were lost in the last five seconds, without the worst second. A node may be called slow from 0.025.", []string{"peer"}}, gauge, perLink(func(l health.Link) float64 { return l.Loss.Low })},
 }
 
@@ -22,7 +22,7 @@ func (g *metricsSnapshot) vitals() health.Report {
 func perLink(of func(health.Link) float64) func(*metricsSnapshot) []sample {
 	return func(g *metricsSnapshot) (all []sample) {
 		links := g.vitals().Links
-		for _, id := range g.node.probeTargets() {
+		for _, id := range append(g.node.probeTargets(), g.node.self.Name) { // so that a single node has the metric too
 			all = append(all, sample{of(links[id]), []string{string(id)}})
 		}
 		return all
