@@ -103,7 +103,8 @@ func (r *rotting) use(t *testing.T, s *Store, shard sharding.Shard, rng *rand.Ra
 		if err == nil && !bytes.Equal(got, r.streams[shard]) {
 			t.Errorf("shard %d: the stream differs", shard)
 		}
-		return errors.Join(err, stream.Close())
+		testkit.Must(t, stream.Close()) // an error would stop the node when the replica closes
+		return err
 	}}
 	if d, ok := m.(*Data); ok {
 		keys := slices.DeleteFunc(keysOf(allSlots, 300), func(k string) bool { return !d.area.Load().owns(1, []byte(k)) })

@@ -55,7 +55,7 @@ func (v *view) release() error {
 	if v.rows == nil {
 		return nil
 	}
-	err := v.rows.close()
+	err := v.machine.store.unlessRepairable(v.rows.close()) // only the reader has to know of damage
 	v.rows = nil
 	if err != nil {
 		return fmt.Errorf("fsm: reading shard %d: %w", v.machine.shard, err)
