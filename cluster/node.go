@@ -23,6 +23,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/cluster/internal/requests"
+	"github.com/manykv/manykv/cluster/internal/scrub"
 	"github.com/manykv/manykv/cluster/internal/space"
 	"github.com/manykv/manykv/cluster/internal/vitals"
 	"github.com/manykv/manykv/coordinator"
@@ -62,6 +63,7 @@ type Node struct {
 	leadership *leadership.Balancer
 	controller *controller.Controller
 	access     *access.Checker
+	checker    *scrub.Checker
 	requests   *requests.Server
 	trans      *transport.Transport
 
@@ -106,6 +108,7 @@ func Open(cfg Config) (*Node, error) {
 	close(n.opened)
 	n.control.Go(n.run)
 	n.keepDisk()
+	n.background(n.checker.Run)
 	n.background(n.replicas.SampleLoad)
 	return n, nil
 }

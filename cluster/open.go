@@ -164,6 +164,7 @@ func (n *Node) build() (err error) {
 	n.requests = n.newRequests()
 	n.closers = append(n.closers, withoutError(n.requests.Close))
 	n.member = n.newMember()
+	n.checker = n.newChecker()
 	n.openTraffic()
 	n.openAudit()
 	return nil

@@ -112,6 +112,8 @@ func (n *Node) serve(ctx context.Context, from certs.Identity, method byte, requ
 		return json.Marshal(n.Status())
 	case wire.MethodHash:
 		return n.serveHash(ctx, request)
+	case wire.MethodCheck:
+		return n.serveCheck(request)
 	case wire.MethodTop:
 		return n.serveTop(ctx, from, request)
 	case wire.MethodAudit:

@@ -61,6 +61,7 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 	s.Disk = n.disk.Status()
 	s.Repairs = n.replicas.Repairs()
 	s.BackupAge = int64(n.controller.BackupAge().Seconds())
+	s.Check = n.checker.Status()
 	s.Certificate, s.CA = n.trans.Certificate()
 	s.OverQuota = n.controller.OverQuota()
 	s.Carrier = string(n.trans.Carrier())

@@ -259,6 +259,7 @@ func TestEveryMethodIsChecked(t *testing.T) {
 		wire.MethodForwardBuckets: wire.BucketRequest{Op: wire.BucketList}.Append(nil),
 		wire.MethodNodes:          wire.NodeRequest{Op: wire.NodeRemove, Node: "n1"}.Append(nil),
 		wire.MethodHash:           wire.AppendShardRequest(nil, sharding.Meta),
+		wire.MethodCheck:          {wire.Version},
 		wire.MethodSplit:          wire.AppendShardRequest(nil, 1),
 		wire.MethodUsers:          wire.UserRequest{Op: wire.UserList}.Append(nil),
 		wire.MethodBackup:         (&wire.BackupRequest{Op: wire.BackupCatalogue}).Append(nil),

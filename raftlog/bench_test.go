@@ -66,3 +66,24 @@ func benchmarkAppend(b *testing.B, cfg Config, shards, size int) {
 	}
 	mustClose(b, l)
 }
+
+func BenchmarkCheck(b *testing.B) {
+	for _, store := range []string{StoreWAL, StoreBolt} {
+		b.Run(store, func(b *testing.B) {
+			l, err := Open(Config{Dir: b.TempDir(), Store: store})
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer mustClose(b, l)
+			for index := range uint64(300) {
+				mustStore(b, l.Shard(1), run(1, 1+index, 1, 26<<10)) // a batch of 100 small pairs
+			}
+			b.SetBytes(l.Stats().Journal)
+			for b.Loop() {
+				if err := l.Check(0, func(_ uint64, _ int64, damage error) error { return damage }); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}

@@ -89,17 +89,21 @@ func (l *Log) place(f pendingFrame) *pendingRecord {
 	if f.entry != nil {
 		size = entryBytes(f.entry)
 	}
-	b := l.room(size)
+	b := l.room(1, size)
 	f.offset, f.size = uint32(b.size), uint32(size)
 	b.frames, b.size = append(b.frames, f), b.size+size
 	return b
 }
 
 // room returns the last record of the queue, or a new one if that has no room
-// for size bytes.
-func (l *Log) room(size int) *pendingRecord {
-	if n := len(l.queue); n > 0 && l.queue[n-1].delete == 0 && l.queue[n-1].size+size <= l.commitBytes {
-		return l.queue[n-1]
+// for so many more frames and bytes. The summary counts towards maxCommitBytes, because checkTail
+// takes any longer remains of a write for damage.
+func (l *Log) room(frames, size int) *pendingRecord {
+	if n := len(l.queue); n > 0 && l.queue[n-1].delete == 0 {
+		b := l.queue[n-1]
+		if b.size+size <= min(l.commitBytes, maxCommitBytes-(len(b.frames)+frames)*maxSummaryBytes) {
+			return b
+		}
 	}
 	return l.push(&pendingRecord{done: make(chan struct{})})
 }
@@ -172,11 +176,12 @@ func (l *Log) commit(b *pendingRecord) {
 		return
 	}
 	seq, record := l.seq+1, b.encode()
-	l.makeRoom(int64(len(record)))
+	summary := summarise(seq, record, len(b.frames))
+	l.makeRoom(int64(len(record) + len(summary)))
 	b.crashPoint(crashWrite)
 	began := time.Now()
 	b.err = l.fail.guard(func() error {
-		if err := l.journal.StoreLog(&raft.Log{Index: seq, Data: record}); err != nil {
+		if err := l.journal.StoreLog(&raft.Log{Index: seq, Data: record, Extensions: summary}); err != nil {
 			return fmt.Errorf("raftlog: write record %d (%d bytes): %w", seq, b.size, err)
 		}
 		return nil
@@ -210,6 +215,8 @@ func (l *Log) account(b *pendingRecord, live int64) {
 			l.stats.Entries++
 		case kindCarry:
 			l.stats.Carried += uint64(f.size)
+		case kindLost:
+			l.tombstone = l.seq
 		case kindDrop:
 			l.nextGeneration(f.shard)
 		}

@@ -158,7 +158,7 @@ func TestLargeCalls(t *testing.T) {
 	const mib = 1 << 20
 	// The frames of the first three below have 1 MiB and entryFixedBytes each; the
 	// third entry has no extensions, the others 8 bytes.
-	rest := maxCommitBytes - 3*(mib+entryFixedBytes) - (entryFixedBytes + 8)
+	rest := maxCommitBytes - 3*(mib+entryFixedBytes) - (entryFixedBytes + 8) - 4*maxSummaryBytes
 	for name, c := range map[string]struct {
 		journal int64
 		sizes   []int

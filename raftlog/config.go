@@ -128,6 +128,7 @@ type Stats struct {
 	Entries   uint64 // raft entries written, except those carried forward
 	Carried   uint64 // bytes carried forward
 	Reclaimed uint64 // bytes in the records deleted
+	Damaged   uint64 // damaged records found
 	Journal   int64  // bytes in all records
 	Live      int64  // bytes of readable entries, the minimum to which Reclaim can shrink the journal
 }

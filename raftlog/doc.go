@@ -12,10 +12,10 @@
 // the entries of its previous generation. After Reclaim, the journal is at most half as large as
 // Config.JournalBytes, or 5/4 of what raft keeps if that is more.
 //
-// The package refuses to open a journal with a damaged frame, a missing record, or records after a
-// damaged one; the error names the record, offset and shard. Before it changes anything, it also
-// verifies the pages of bbolt's files, all votes, the list of segments (verify.go) and the end of
-// the journal (watermark.go).
+// A damaged frame costs only its own entry (damage.go). The package refuses to open a journal if it
+// cannot tell what a damaged or missing record held; the error names the record.
+// Before it changes anything, it also verifies the pages of bbolt's files, all votes, the list of
+// segments (verify.go) and the end of the journal (watermark.go).
 //
 // It refuses to append below the first
 // index of a log and to delete from the middle of a log. After a write or sync has failed or hung,

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -128,7 +129,7 @@ func TestNilFatalPanics(t *testing.T) {
 // unreadableJournal stores what is written and returns errors for all reads.
 type unreadableJournal struct{ memJournal }
 
-func (unreadableJournal) GetLog(uint64, *raft.Log) error { return errDisk }
+func (unreadableJournal) GetLog(uint64, *raft.Log) error { return errors.Join(errDisk, syscall.EIO) }
 
 // An unreadable entry stops the process: raft would silently retry without end.
 // A missing one does not.

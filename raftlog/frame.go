@@ -34,6 +34,7 @@ const (
 	kindCarry byte = 4 // a live entry, copied from a record about to be deleted
 	kindDrop  byte = 5 // the generation ends, with all its entries
 	kindHead  byte = 6 // the records up to number index are no longer needed
+	kindLost  byte = 7 // a tombstone: a carried entry without its term and contents
 )
 
 const (
@@ -89,11 +90,13 @@ func appendEntry(b []byte, r replica, e *raft.Log) []byte {
 	return seal(b, start)
 }
 
-// appendCarry appends the entry in frame again, as a carried one.
+// appendCarry appends the entry in frame again, as a carried one. A tombstone remains one.
 func appendCarry(b, frame []byte) []byte {
 	start := len(b)
 	b = append(b, frame...)
-	b[start+prefixBytes] = kindCarry
+	if frame[prefixBytes] != kindLost {
+		b[start+prefixBytes] = kindCarry
+	}
 	return seal(b, start)
 }
 
@@ -170,11 +173,11 @@ func parseFrame(b []byte) (frame, error) {
 	switch f.kind {
 	case kindCut, kindTrim, kindDrop, kindHead:
 		return parseMark(f)
-	case kindEntry, kindCarry:
+	case kindEntry, kindCarry, kindLost:
 		return parseEntry(f)
 	}
 	return frame{}, fmt.Errorf("frame of shard %d: got kind %d, want %d to %d",
-		f.replica.shard, f.kind, kindEntry, kindHead)
+		f.replica.shard, f.kind, kindEntry, kindLost)
 }
 
 func parseMark(f frame) (frame, error) {
@@ -206,6 +209,11 @@ func parseEntry(f frame) (frame, error) {
 	f.extensions = b[entryFixedBytes:split:split]
 	f.data = b[split:]
 	return f, nil
+}
+
+// isEntry reports whether f has a place in a log.
+func (f *frame) isEntry() bool {
+	return f.kind == kindEntry || f.kind == kindCarry || f.kind == kindLost
 }
 
 // entry returns the raft entry of f, which shares its bytes.

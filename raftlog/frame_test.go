@@ -134,7 +134,7 @@ func TestDamagedFrames(t *testing.T) {
 		"length too small":    {with(cut, func(b []byte) { b[3]-- }), "shard 3: got length 36"},
 		"length enormous":     {with(entry, func(b []byte) { b[0] = 0xff }), "shard 3: got length 4278190137"},
 		"flipped bit":         {append(bytes.Clone(entry[:40]), append([]byte{entry[40] ^ 4}, entry[41:]...)...), "shard 3: got checksum"},
-		"unknown kind":        {with(entry, func(b []byte) { b[8] = 9 }), "got kind 9, want 1 to 6"},
+		"unknown kind":        {with(entry, func(b []byte) { b[8] = 9 }), "got kind 9, want 1 to 7"},
 		"index zero":          {with(cut, func(b []byte) { clear(b[21:29]) }), "got index 0"},
 		"drop with an index":  {with(drop, func(b []byte) { b[28] = 1 }), "got index 1, want 0 in a drop"},
 		"head of a shard":     {with(head, func(b []byte) { b[12] = 3 }), "head: got shard 3"},
@@ -183,6 +183,8 @@ func FuzzRecord(f *testing.F) {
 				again = appendEntry(again, f.replica, &e)
 			case kindCarry:
 				again = appendCarry(again, appendEntry(nil, f.replica, &e))
+			case kindLost:
+				again = appendCarry(again, f.bytes)
 			default:
 				again = appendMark(again, f.kind, f.replica, f.index)
 			}

@@ -113,10 +113,11 @@ func openWAL(dir string, disk walDisk, watermark uint64, segmentBytes int, logge
 		if err := disk.sync(); err != nil {
 			return nil, err
 		}
-		if err := repairTail(dir, disk, state, watermark); err != nil {
+		files, err := repairTail(dir, disk, state, watermark)
+		if err != nil {
 			return nil, err
 		}
-		return wal.Open(dir, wal.WithMetaStore(disk.meta), wal.WithSegmentFiler(segment.NewFiler(dir, segmentFiles{disk.files})),
+		return wal.Open(dir, wal.WithMetaStore(disk.meta), wal.WithSegmentFiler(segment.NewFiler(dir, files)),
 			wal.WithSegmentSize(segmentBytes), wal.WithLogger(errorsOnly(logger)))
 	}()
 	if err != nil {

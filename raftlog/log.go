@@ -6,8 +6,11 @@ import (
 	"io"
 	"log/slog"
 	"math"
+	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -24,6 +27,8 @@ type journal interface {
 
 // Log is the journal of one node, shared by the logs of all its replicas.
 type Log struct {
+	dir         string // the journal's directory
+	logger      *slog.Logger
 	gather      time.Duration
 	makeRoom    func(bytes int64)
 	committed   func(bytes int, took time.Duration)
@@ -34,16 +39,19 @@ type Log struct {
 	fail        *failStop
 	cache       *cache
 
-	mu     sync.Mutex        // guards what follows, up to the next empty line
-	shards map[uint32]*Shard // the current generation of each shard
-	queue  []*pendingRecord  // in the order of commit; the last one still grows
-	closed bool
-	stats  Stats    // Journal and Live are kept up to date
-	first  uint64   // the first record of the journal
-	sizes  []uint32 // bytes of frames in each record from first on
-	kept   int64    // Live when the last Reclaim ended
-	fullAt int64    // the size above which Full sends its next token; 0 after a Reclaim
-	yields int      // maxYields, except in tests
+	mu        sync.Mutex        // guards what follows, up to the next empty line
+	shards    map[uint32]*Shard // the current generation of each shard
+	queue     []*pendingRecord  // in the order of commit; the last one still grows
+	closed    bool
+	stats     Stats           // Journal and Live are kept up to date
+	first     uint64          // the first record of the journal
+	sizes     []uint32        // bytes of frames in each record from first on
+	kept      int64           // Live when the last Reclaim ended
+	fullAt    int64           // the size above which Full sends its next token; 0 after a Reclaim
+	yields    int             // maxYields, except in tests
+	damaged   map[uint64]bool // the records that are known to be damaged
+	tombstone uint64          // the last record with a tombstone, or 0
+	deleting  uint64          // the last record that Reclaim has begun to delete, or 0
 
 	full signal.Flag   // returned by Full
 	wake signal.Flag   // wakes the committer when queue or closed has changed
@@ -71,6 +79,9 @@ func Open(cfg Config) (*Log, error) {
 
 func newLog(cfg Config, j journal) *Log {
 	l := &Log{
+		dir:         filepath.Join(cfg.Dir, journalDir),
+		logger:      cfg.Logger,
+		damaged:     make(map[uint64]bool),
 		gather:      cfg.Gather,
 		committed:   cfg.Committed,
 		makeRoom:    cfg.MakeRoom,
@@ -102,6 +113,7 @@ func start(l *Log, cfg Config) (*Log, error) {
 		slog.Int64("bytes", l.stats.Journal), slog.Int64("live_bytes", l.stats.Live),
 		slog.Int("shards", len(l.shards)), slog.Duration("took", time.Since(began)))
 	l.fail = newFailStop(cfg.Fatal)
+	l.signalPurge()
 	go l.commitLoop()
 	return l, nil
 }
@@ -181,50 +193,55 @@ func (l *Log) LastRecord() uint64 {
 	return l.first + uint64(len(l.sizes)) - 1
 }
 
-// record returns the bytes of a durable record.
+// record returns the bytes of a durable record. With an error, it returns what is left of them.
 func (l *Log) record(seq uint64) ([]byte, error) {
 	if record, ok := l.cache.get(seq); ok {
 		return record, nil
 	}
-	record, err := l.read(seq, func(int, frame) error { return nil })
+	record, _, err := l.read(seq, func(int, frame) error { return nil })
 	if err != nil {
-		return nil, err
+		return record, err
 	}
 	l.cache.put(seq, record)
 	return record, nil
 }
 
-// read reads a record from the journal and calls visit for each verified frame.
-func (l *Log) read(seq uint64, visit func(offset int, f frame) error) ([]byte, error) {
-	record, err := l.bytes(seq)
+// read reads a record from the journal and calls visit for each verified frame. With an error, it
+// returns what is left of the record and its summary.
+func (l *Log) read(seq uint64, visit func(offset int, f frame) error) (record, summary []byte, err error) {
+	record, summary, err = l.bytes(seq)
 	if err == nil {
 		err = walk(record, visit)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("record %d: %w", seq, err)
+		err = fmt.Errorf("record %d: %w", seq, err)
 	}
-	return record, nil
+	return record, summary, err
 }
 
 // bytes returns the bytes of a record as stored in the journal.
-func (l *Log) bytes(seq uint64) (_ []byte, err error) {
+func (l *Log) bytes(seq uint64) (record, summary []byte, err error) {
 	// Both journals decode data before they verify it, and panic on some kinds of damage (raft-wal
-	// on an overlong varint, bbolt on a broken page).
+	// on an overlong varint, bbolt on a broken page). bbolt maps its file, so a bad sector is a fault.
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("the journal cannot decode it: %v", p)
+			if _, fault := p.(interface{ Addr() uintptr }); fault {
+				err = fmt.Errorf("%w: %v", syscall.EIO, p)
+			}
 		}
 	}()
 	var e raft.Log
 	if err := l.journal.GetLog(seq, &e); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if e.Index != seq {
-		return nil, fmt.Errorf("got sequence number %d, want %d", e.Index, seq)
+		return nil, nil, fmt.Errorf("got sequence number %d, want %d", e.Index, seq)
 	}
 	// The limit keeps every offset and size within a position's 32 bits.
 	if len(e.Data) > maxCommitBytes {
-		return nil, fmt.Errorf("got %d bytes, want at most %d", len(e.Data), maxCommitBytes)
+		return nil, nil, fmt.Errorf("got %d bytes, want at most %d", len(e.Data), maxCommitBytes)
 	}
-	return e.Data, nil
+	return e.Data, e.Extensions, nil
 }

@@ -36,7 +36,7 @@ func (memJournal) Close() error { return nil }
 
 // StoreLog keeps a copy: the log writes its next record where this one is.
 func (m memJournal) StoreLog(e *raft.Log) error {
-	return m.InmemStore.StoreLog(&raft.Log{Index: e.Index, Data: bytes.Clone(e.Data)})
+	return m.InmemStore.StoreLog(&raft.Log{Index: e.Index, Data: bytes.Clone(e.Data), Extensions: e.Extensions})
 }
 
 func testLogger() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)) }

@@ -13,6 +13,11 @@ type position struct {
 	size   uint32 // size of the entry's frame
 }
 
+// position returns the position of f, which is at an offset of record seq.
+func (f *frame) position(seq uint64, offset int) position {
+	return position{record: seq, offset: uint32(offset), size: uint32(len(f.bytes))}
+}
+
 // indexRun has the positions of consecutive indexes: at[i] is that of first+i. It is never empty.
 type indexRun struct {
 	first uint64
@@ -62,7 +67,7 @@ func (p *positions) apply(kind byte, index uint64, where position, whole bool) e
 	case kindTrim:
 		p.trim(index)
 		return nil
-	case kindCarry:
+	case kindCarry, kindLost:
 		return p.carry(index, where, whole)
 	}
 	first, last := p.bounds()

@@ -32,7 +32,12 @@ func Read(cfg Config, visit func(shard uint32, generation uint64, e *raft.Log) e
 	if err = l.rebuild(); err != nil {
 		err = fmt.Errorf("raftlog: %w", err)
 	} else {
-		err = l.each(func(s *Shard, e *raft.Log) error { return visit(s.replica.shard, s.replica.generation, e) })
+		err = l.each(func(s *Shard, e *raft.Log, err error) error {
+			if err != nil {
+				return err
+			}
+			return visit(s.replica.shard, s.replica.generation, e)
+		})
 	}
 	return errors.Join(err, l.journal.Close())
 }
@@ -52,16 +57,19 @@ func LastRecordIn(dir string) (uint64, error) {
 }
 
 // each calls visit for the entries of all current replicas, shard by shard and sorted by index.
-func (l *Log) each(visit func(s *Shard, e *raft.Log) error) error {
+// For an entry that cannot be read, visit gets an error.
+func (l *Log) each(visit func(s *Shard, e *raft.Log, err error) error) error {
 	for _, shard := range l.Shards() {
 		s := l.shards[shard]
 		for _, part := range s.positions.runs {
 			for i, where := range part.at {
 				var e raft.Log
-				if err := s.readEntry(part.first+uint64(i), where, &e); err != nil {
-					return err
+				index := part.first + uint64(i)
+				err := s.readEntry(index, where, &e)
+				if err != nil {
+					err = fmt.Errorf("raftlog: shard %d index %d: %w", shard, index, err)
 				}
-				if err := visit(s, &e); err != nil {
+				if err := visit(s, &e, err); err != nil {
 					return err
 				}
 			}

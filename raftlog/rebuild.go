@@ -18,13 +18,12 @@ func (l *Log) rebuild() error {
 	}
 	r := replay{log: l, whole: first == 1}
 	for seq := first; seq <= last; seq++ {
-		record, err := l.read(seq, func(offset int, f frame) error { return r.apply(seq, offset, f) })
+		size, err := r.record(seq)
 		if err != nil {
 			return err
 		}
-		l.cache.put(seq, record)
-		l.sizes = append(l.sizes, uint32(len(record)))
-		l.stats.Journal += int64(len(record))
+		l.sizes = append(l.sizes, size)
+		l.stats.Journal += int64(size)
 	}
 	if r.unneeded+1 < first {
 		return fmt.Errorf("the journal starts at record %d, want at most %d", first, r.unneeded+1)
@@ -46,10 +45,46 @@ type replay struct {
 	unneeded uint64 // according to the heads read so far, records up to this one may be missing
 }
 
-// apply applies the frame at offset of record seq.
-func (r *replay) apply(seq uint64, offset int, f frame) error {
+// record applies a record and returns its size. From the first damaged frame on, it follows the
+// record's summary.
+func (r *replay) record(seq uint64) (size uint32, err error) {
+	var misfit error // set if an intact frame contradicts the logs
+	record, summary, damage := r.log.read(seq, func(offset int, f frame) error {
+		size += uint32(len(f.bytes))
+		misfit = r.apply(f.position(seq, offset), f)
+		return misfit
+	})
+	if misfit != nil {
+		return 0, damage
+	}
+	if damage == nil {
+		r.log.cache.put(seq, record)
+		return size, nil
+	}
+	err = walkSummary(seq, summary, func(where position, f frame) error {
+		if where.offset < size {
+			return nil
+		}
+		size += where.size
+		if err := r.apply(where, f); err != nil || !f.isEntry() {
+			return err
+		}
+		s := r.log.shards[f.replica.shard]
+		if _, err := s.frameAt(f.index, where, record, damage); err != nil {
+			_ = s.lose(f.index, where, err) // Lost returns it
+		}
+		return nil
+	})
+	if err != nil {
+		return 0, fmt.Errorf("the journal is damaged, and it is unknown which shards that affects: %w; %w", damage, err)
+	}
+	return size, r.log.noteDamage(seq, damage)
+}
+
+// apply applies the header of the frame at a position.
+func (r *replay) apply(where position, f frame) error {
 	if f.kind == kindHead {
-		if f.index >= seq {
+		if f.index >= where.record {
 			return fmt.Errorf("got a head up to record %d, want one before its own", f.index)
 		}
 		r.unneeded = max(r.unneeded, f.index)
@@ -64,11 +99,13 @@ func (r *replay) apply(seq uint64, offset int, f frame) error {
 		r.log.shards[f.replica.shard] = s
 	}
 	s.noteType(f.index, f.logType)
-	where := position{record: seq, offset: uint32(offset), size: uint32(len(f.bytes))}
 	if _, err := s.apply(f.kind, f.index, where, r.whole); err != nil {
 		return err
 	}
-	if f.kind == kindDrop {
+	switch f.kind {
+	case kindLost:
+		r.log.tombstone = where.record
+	case kindDrop:
 		r.log.nextGeneration(s)
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 // Full receives a token when a commit makes the journal larger than both Config.JournalBytes and
 // twice the live bytes after the last Reclaim. Until the next Reclaim, it receives another one for
 // each further eighth of JournalBytes. The receiver makes raft free entries and then calls Reclaim.
+// Damage sends a token, too.
 func (l *Log) Full() <-chan struct{} { return l.full }
 
 // SignalIfOverLimit sends Full a token if the journal is larger than Config.JournalBytes. A full disk cannot wait
@@ -43,7 +44,9 @@ func (l *Log) signalFull() {
 // On a full disk, a maxCarried below the live bytes takes precedence over that size: Reclaim then deletes only as
 // many records as it can by carrying so many bytes.
 //
-// An unreadable live entry or a failed deletion stops the log: see failStop.
+// It also deletes all damaged records that are known, if maxCarried allows that.
+//
+// A failure of the disk stops the log: see failStop.
 func (l *Log) Reclaim(maxCarried int64) (freed int64, err error) {
 	l.reclaiming.Lock()
 	defer l.reclaiming.Unlock()
@@ -61,12 +64,16 @@ func (l *Log) Reclaim(maxCarried int64) (freed int64, err error) {
 	case <-l.full: // an outdated token
 	default:
 	}
+	if l.lastToPurge() > t.purge {
+		l.full.Raise()
+	}
 	return freed, err
 }
 
 // tally tells what each record of the journal contains, starting with record first.
 type tally struct {
 	first uint64
+	purge uint64   // the last record to delete because of damage, or 0
 	sizes []uint32 // bytes of frames
 	live  []uint32 // bytes of frames of live entries
 }
@@ -81,7 +88,7 @@ func (l *Log) tally() (tally, error) {
 		return tally{}, ErrClosed
 	}
 	// The committer only appends to sizes, and deletes from it only for Reclaim.
-	t := tally{first: l.first, sizes: l.sizes, live: make([]uint32, len(l.sizes))}
+	t := tally{first: l.first, purge: l.lastToPurge(), sizes: l.sizes, live: make([]uint32, len(l.sizes))}
 	stays := slices.Collect(maps.Values(l.shards))
 	l.mu.Unlock()
 	for _, s := range stays {
@@ -107,7 +114,7 @@ func (t tally) within(liveBytes int64) tally {
 	for i, live := range t.live {
 		liveBytes -= int64(live)
 		if liveBytes < 0 {
-			return tally{first: t.first, sizes: t.sizes[:i], live: t.live[:i]}
+			return tally{first: t.first, purge: t.purge, sizes: t.sizes[:i], live: t.live[:i]}
 		}
 	}
 	return t
@@ -132,6 +139,9 @@ func (t tally) deletable(limit int64) int {
 		if needed || 4*carried <= deleted {
 			n, gain = i+1, deleted-carried
 		}
+	}
+	if t.purge >= t.first && t.purge-t.first < uint64(len(t.sizes)) {
+		return max(n, int(t.purge-t.first)+1)
 	}
 	if gain <= markBytes {
 		return 0 // the head that Reclaim writes would be as large
@@ -205,14 +215,21 @@ func (l *Log) carry(first uint64, live []uint32) (carried int64, err error) {
 
 // collect adds the live entries of a record to load.
 func (l *Log) collect(seq uint64, load map[*Shard][]carriedEntry) (size int, err error) {
-	_, err = l.read(seq, func(offset int, f frame) error {
-		if f.kind != kindEntry && f.kind != kindCarry {
+	record, _, damage := l.read(seq, func(int, frame) error { return nil })
+	if damage != nil {
+		if err := l.tolerate(seq, damage); err != nil {
+			return 0, fmt.Errorf("raftlog: carry forward: %w", err)
+		}
+		return l.collectDamaged(seq, record, damage, load), nil
+	}
+	err = walk(record, func(offset int, f frame) error {
+		if !f.isEntry() {
 			return nil
 		}
 		l.mu.Lock()
 		s := l.shards[f.replica.shard]
 		l.mu.Unlock()
-		m := carriedEntry{index: f.index, from: position{record: seq, offset: uint32(offset), size: uint32(len(f.bytes))}}
+		m := carriedEntry{index: f.index, from: f.position(seq, offset)}
 		if s == nil || !s.has(m) {
 			return nil
 		}
@@ -221,10 +238,7 @@ func (l *Log) collect(seq uint64, load map[*Shard][]carriedEntry) (size int, err
 		size += len(f.bytes)
 		return nil
 	})
-	if err != nil {
-		return 0, fmt.Errorf("raftlog: carry forward: %w", err)
-	}
-	return size, nil
+	return size, err
 }
 
 // has reports whether the entry of m is still at the same position.
@@ -269,7 +283,7 @@ func (s *Shard) enqueueCarry(entries []carriedEntry) (*pendingRecord, int64, err
 	size := int64(0)
 	b, err := s.log.enqueue(func() (b *pendingRecord) {
 		for _, m := range entries {
-			b = s.log.place(pendingFrame{shard: s, kind: kindCarry, index: m.index, encoded: m.frame})
+			b = s.log.place(pendingFrame{shard: s, kind: m.frame[prefixBytes], index: m.index, encoded: m.frame})
 			size += int64(len(m.frame))
 		}
 		return b
@@ -282,6 +296,8 @@ func (s *Shard) enqueueCarry(entries []carriedEntry) (*pendingRecord, int64, err
 func (l *Log) deleteRecords(last uint64) error {
 	l.mu.Lock()
 	first := l.first
+	l.deleting = last
+	maps.DeleteFunc(l.damaged, func(seq uint64, _ bool) bool { return seq <= last })
 	l.mu.Unlock()
 	failpoint.Point(crashDelete)
 	err := l.fail.guard(func() error {

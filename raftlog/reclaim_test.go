@@ -145,10 +145,9 @@ func TestReclaimPoisons(t *testing.T) {
 		journal journal
 		want    string
 	}{
-		"deletion fails":     {brokenDelete{newMemJournal(), errDisk}, "delete records 1 to 2: disk on fire"},
-		"deletion leaves 2":  {brokenDelete{newMemJournal(), nil}, "delete records 1 to 2: first record is 2, want 3"},
-		"entry is damaged":   {unreadableJournal{newMemJournal()}, "carry forward: record 1: disk on fire"},
-		"entry is not there": {forgetfulJournal{newMemJournal()}, "carry forward: record 1: log not found"},
+		"deletion fails":    {brokenDelete{newMemJournal(), errDisk}, "delete records 1 to 2: disk on fire"},
+		"deletion leaves 2": {brokenDelete{newMemJournal(), nil}, "delete records 1 to 2: first record is 2, want 3"},
+		"read fails":        {unreadableJournal{newMemJournal()}, "carry forward: record 1: disk on fire"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fatal := make(chan error, 2)

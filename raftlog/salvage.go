@@ -92,7 +92,7 @@ func checkWAL(dir string) error {
 	if err != nil {
 		return err
 	}
-	_, rest, err := checkTail(f, tail.BaseIndex)
+	_, rest, err := checkTail(f, tail.BaseIndex, 0)
 	if err == nil && slices.ContainsFunc(rest, func(b byte) bool { return b != 0 }) {
 		err = errors.New("the last record is unreadable: it is damaged, or a crash interrupted its write")
 	}
@@ -151,7 +151,11 @@ func (s *salvage) run(visit func(shard uint32, e *raft.Log, detached bool) error
 	if s.unneeded+1 < first {
 		s.note(fmt.Errorf("the journal starts at record %d, want at most %d", first, s.unneeded+1))
 	}
-	return s.log.each(func(of *Shard, e *raft.Log) error {
+	return s.log.each(func(of *Shard, e *raft.Log, err error) error {
+		if err != nil {
+			s.note(err)
+			return nil
+		}
 		return visit(of.replica.shard, e, s.detached[entryID{of.replica, e.Index}])
 	})
 }
@@ -174,5 +178,5 @@ func (s *salvage) apply(seq uint64, offset int, f frame) error {
 			s.newest = e.AppendedAt
 		}
 	}
-	return s.replay.apply(seq, offset, f)
+	return s.replay.apply(f.position(seq, offset), f)
 }

@@ -27,6 +27,8 @@ type Shard struct {
 	dropped   bool
 	// configurations has the indexes at which a configuration was stored. It may have been replaced since.
 	configurations map[uint64]bool
+	// lost has the lost entries by index. They may have been deleted or replaced since.
+	lost map[uint64]lostEntry
 }
 
 var _ raft.LogStore = (*Shard)(nil)
@@ -106,8 +108,8 @@ func (s *Shard) latestRecord() uint64 {
 // modified. If the entry does not exist, GetLog returns raft.ErrLogNotFound, not wrapped, because
 // raft compares with ==.
 //
-// An unreadable entry also stops the log (see failStop): raft would silently retry forever, and its
-// follower would never catch up.
+// For a damaged entry it returns ErrLost, and a failure of the disk stops the log (see failStop).
+// Neither may be left to raft, which would panic or silently retry forever.
 func (s *Shard) GetLog(index uint64, e *raft.Log) error {
 	for {
 		where, err := s.where(index)
@@ -118,35 +120,39 @@ func (s *Shard) GetLog(index uint64, e *raft.Log) error {
 		if readErr == nil {
 			return nil
 		}
-		// Reclaim may have moved the entry and deleted the record meanwhile.
-		again, err := s.where(index)
-		if err != nil {
+		if err := s.readFailed(index, where, readErr); err != nil {
 			return err
-		}
-		if again == where {
-			s.log.fail.poison(readErr)
-			return readErr
 		}
 	}
 }
 
 // readEntry reads the entry of index, which is at where.
 func (s *Shard) readEntry(index uint64, where position, e *raft.Log) error {
-	record, err := s.log.record(where.record)
-	if err != nil {
-		return fmt.Errorf("raftlog: shard %d index %d: %w", s.replica.shard, index, err)
+	record, damage := s.log.record(where.record)
+	f, err := s.frameAt(index, where, record, damage)
+	if err == nil {
+		*e = f.entry()
 	}
-	f, err := parseFrame(record[where.offset:])
-	if err != nil {
-		return fmt.Errorf("raftlog: shard %d index %d: record %d offset %d: %w",
-			s.replica.shard, index, where.record, where.offset, err)
+	return err
+}
+
+// frameAt returns the frame of an entry in a record. damage is nil if the whole record is verified.
+func (s *Shard) frameAt(index uint64, where position, record []byte, damage error) (frame, error) {
+	b := record[min(int(where.offset), len(record)):]
+	if damage != nil && checkFrame(b) != nil {
+		return frame{}, damage
 	}
-	if f.kind != kindEntry && f.kind != kindCarry || f.replica != s.replica || f.index != index {
-		return fmt.Errorf("raftlog: record %d offset %d: got kind %d of %+v index %d, want an entry of %+v index %d",
+	f, err := parseFrame(b)
+	switch {
+	case err != nil:
+		return frame{}, fmt.Errorf("record %d offset %d: %w", where.record, where.offset, err)
+	case !f.isEntry() || f.replica != s.replica || f.index != index:
+		return frame{}, fmt.Errorf("record %d offset %d: got kind %d of %+v index %d, want an entry of %+v index %d",
 			where.record, where.offset, f.kind, f.replica, f.index, s.replica, index)
+	case f.kind == kindLost:
+		return frame{}, errTombstone
 	}
-	*e = f.entry()
-	return nil
+	return f, nil
 }
 
 // StoreLog appends one entry.
@@ -185,7 +191,7 @@ func (s *Shard) StoreLogs(entries []*raft.Log) error {
 		if next := entries[0]; last != 0 && next.Index > last+1 {
 			// There is a gap. A trim records it, because a replay may not know last. It must be in
 			// the entry's record, because the log must never show one without the other.
-			s.log.room(markBytes + entryBytes(next))
+			s.log.room(2, markBytes+entryBytes(next))
 			s.placeMark(kindTrim, next.Index)
 		}
 		for _, e := range entries {
@@ -228,6 +234,9 @@ func (s *Shard) Drop() error {
 }
 
 func (s *Shard) mark(kind byte, index uint64) error {
+	if lost, _ := s.Lost(); lost != 0 {
+		defer s.log.signalPurge()
+	}
 	return s.log.submit(func() *pendingRecord { return s.placeMark(kind, index) })
 }
 
@@ -260,6 +269,9 @@ func (s *Shard) apply(kind byte, index uint64, where position, whole bool) (grow
 		s.latest = 0
 		s.dropped = true
 		return -before, nil
+	}
+	if kind == kindLost {
+		_ = s.lose(index, where, errTombstone) // Lost returns it
 	}
 	err = s.positions.apply(kind, index, where, whole)
 	return s.positions.bytes - before, err

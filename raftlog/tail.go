@@ -36,6 +36,7 @@ type walCommit struct {
 	sum       uint32 // the checksum
 	records   uint64 // records up to here
 	index     int64  // where the index of a sealed segment starts; 0 if it is not sealed
+	damaged   bool   // set by repairSegment if it has corrected sum
 }
 
 // end returns where the next append goes, or 0 if nothing was committed.
@@ -56,10 +57,11 @@ func (c walCommit) end() int64 {
 // or if the log ends below its watermark.
 //
 // The result is synced: an append that a killed process wrote but did not sync looks complete, and
-// readers would consider it durable.
-func repairTail(dir string, disk walDisk, state types.PersistentState, watermark uint64) error {
+// readers would consider it durable. repairTail returns the files through which to open the log.
+func repairTail(dir string, disk walDisk, state types.PersistentState, watermark uint64) (types.VFS, error) {
+	var files types.VFS = segmentFiles{disk.files}
 	if len(state.Segments) == 0 {
-		return checkEnd(0, watermark)
+		return files, checkEnd(0, watermark)
 	}
 	tail := state.Segments[len(state.Segments)-1]
 	name := segment.FileName(tail)
@@ -67,21 +69,24 @@ func repairTail(dir string, disk walDisk, state types.PersistentState, watermark
 	if errors.Is(err, fs.ErrNotExist) {
 		// It may be registered but not yet created: raft-wal then creates it.
 		if err := checkEnd(tail.BaseIndex-1, watermark); err != nil {
-			return fmt.Errorf("segment %s is missing: %w", name, err)
+			return nil, fmt.Errorf("segment %s is missing: %w", name, err)
 		}
-		return nil
+		return files, nil
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	last, err := repairSegment(f, tail.BaseIndex, watermark)
 	if err := errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("segment %s: %w", name, err)
+		return nil, fmt.Errorf("segment %s: %w", name, err)
+	}
+	if last.damaged {
+		files = resealedFiles{VFS: files, name: name, commit: last}
 	}
 	if last.index == 0 {
-		return nil
+		return files, nil
 	}
-	return disk.meta.CommitState(sealed(state, last))
+	return files, disk.meta.CommitState(sealed(state, last))
 }
 
 // sealed returns the state as raft-wal's rotation would leave it. raft-wal's Open then creates the
@@ -108,7 +113,7 @@ func sealed(state types.PersistentState, last walCommit) types.PersistentState {
 // returns that commit. It writes the commit again, because its sync may have failed: see rewrite.
 // Earlier commits were synced before it began.
 func repairSegment(f types.WritableFile, base, watermark uint64) (walCommit, error) {
-	last, rest, err := checkTail(f, base)
+	last, rest, err := checkTail(f, base, watermark)
 	if err != nil {
 		return last, err
 	}
@@ -123,14 +128,17 @@ func repairSegment(f types.WritableFile, base, watermark uint64) (walCommit, err
 	if _, err := f.WriteAt(append(commit, rest...), last.start); err != nil {
 		return last, err
 	}
+	if sum := crc32.Checksum(commit[:last.at-last.start], castagnoli); sum != last.sum {
+		last.sum, last.damaged = sum, true
+	}
 	return last, f.Sync()
 }
 
 // checkTail returns the last commit of a segment that starts with record base, and what an
 // unfinished append may have left after it. Anything else there is a damaged part, which is an
 // error.
-func checkTail(f io.ReaderAt, base uint64) (last walCommit, rest []byte, err error) {
-	if last, err = lastCommit(f); err != nil {
+func checkTail(f io.ReaderAt, base, watermark uint64) (last walCommit, rest []byte, err error) {
+	if last, err = lastCommit(f, base, watermark); err != nil {
 		return last, nil, err
 	}
 	end := last.end()
@@ -156,9 +164,9 @@ func checkTail(f io.ReaderAt, base uint64) (last walCommit, rest []byte, err err
 	return last, rest, nil
 }
 
-// lastCommit finds the last commit that raft-wal would accept: it walks the
-// frames up to the first invalid one, and verifies only the last commit.
-func lastCommit(r io.ReaderAt) (walCommit, error) {
+// lastCommit finds the last commit of a segment that starts with record base. Like raft-wal, it
+// walks the frames up to the first invalid one, and verifies only a commit that may be torn.
+func lastCommit(r io.ReaderAt, base, watermark uint64) (walCommit, error) {
 	var before, last, walked walCommit
 	var head [walFrameBytes]byte
 	for offset := int64(walHeaderBytes); ; offset += walFrameBytes {
@@ -191,6 +199,9 @@ func lastCommit(r io.ReaderAt) (walCommit, error) {
 	}
 	if last.at == 0 || walked.records > last.records {
 		return last, nil // a later append had begun, so this one was acknowledged
+	}
+	if base+last.records-1 <= watermark {
+		return last, nil
 	}
 	sum := crc32.New(castagnoli)
 	if _, err := io.Copy(sum, io.NewSectionReader(r, last.start, last.at-last.start)); err != nil {

@@ -43,7 +43,7 @@ func TestSegmentLayout(t *testing.T) {
 	if got := content[at+walFrameBytes:][:len(payload)]; !bytes.Equal(got, payload) {
 		t.Fatalf("record: got %x, want %x", got, payload)
 	}
-	got, err := lastCommit(bytes.NewReader(content))
+	got, err := lastCommit(bytes.NewReader(content), 1, 0)
 	if err != nil || got.at != at+walFrameBytes+64 || got.records != 2 || got.index != 0 {
 		t.Errorf("last commit: got %+v, %v, want 2 records at %d", got, err, at+walFrameBytes+64)
 	}
@@ -231,7 +231,7 @@ func TestTornAppendWithItsEnd(t *testing.T) {
 	}
 }
 
-// One flipped bit anywhere: the log does not open, or nothing is missing; only
+// One flipped bit anywhere: the log does not open, reports a lost entry, or lacks nothing; only
 // the last record may go, since it cannot be told from a torn one.
 func TestFlippedBit(t *testing.T) {
 	testkit.SkipIfShort(t)
@@ -246,6 +246,12 @@ func TestFlippedBit(t *testing.T) {
 		l, err := openSmall(cfg)
 		if err != nil {
 			refused++
+			continue
+		}
+		if lost, _ := l.Shard(1).Lost(); lost != 0 {
+			refused++
+			wantLost(t, l.Shard(1), s.entries, lost)
+			mustClose(t, l)
 			continue
 		}
 		kept := s.entries
@@ -286,6 +292,11 @@ func TestDamageIsNamed(t *testing.T) {
 				want(t, l.Shard(1), s.entries)
 				mustClose(t, l)
 				return
+			}
+			if name == "data" {
+				testkit.Must(t, err)
+				_, err = l.Shard(1).Lost()
+				mustClose(t, l)
 			}
 			for _, part := range c.want {
 				if err == nil || !strings.Contains(err.Error(), part) {
@@ -391,7 +402,7 @@ func FuzzLaterRecord(f *testing.F) {
 		if found != 0 && (found <= seq || at < 0 || at >= int64(len(rest))) {
 			t.Fatalf("got record %d at %d, want one above %d within %d", found, at, seq, len(rest))
 		}
-		last, err := lastCommit(bytes.NewReader(rest))
+		last, err := lastCommit(bytes.NewReader(rest), 1, 0)
 		if err != nil || last.end() > int64(len(rest)) || last.records > uint64(len(rest)) {
 			t.Fatalf("got %s, %v, want a commit within %d bytes", fmt.Sprintf("%+v", last), err, len(rest))
 		}

@@ -123,7 +123,7 @@ log up to the same index must have the same hash.
 
 --online reads all data of every node once, one shard at a time. While a shard is being
 written to, its replicas are at different indexes and cannot be compared; the command
-retries a few times.
+retries a few times. 'manykv check' includes this comparison, and also verifies the disks.
 
 Exit codes: 0 success; 1 failure, or replicas differ or, with --online, could not be
 compared; 2 usage error.`
@@ -196,7 +196,7 @@ func compareReplicas(ctx context.Context, t *cli, c *client.Client, only *shardi
 		if only != nil && *only != shard {
 			continue
 		}
-		hashes, doubt := compareShard(ctx, c, m.Group(shard), t.conn.timeout)
+		hashes, doubt := compareShard(ctx, c, m.Group(shard), t.conn.timeout, compareTries)
 		if errors.Is(doubt, kv.ErrAccessDenied) {
 			return doubt
 		}
@@ -223,7 +223,8 @@ func replicaRows(all []replicaHash) [][]string {
 
 // compareTries limits the attempts to find the replicas of a shard at the same index,
 // which may never happen under constant writes.
-const compareTries = 5
+// A check makes fewer, because it is meant for busy clusters, and each attempt reads the shard.
+const compareTries, checkTries = 5, 2
 
 // comparePause is long enough for the followers of an idle shard to learn the latest commit
 // index: the leader sends it within 0.5 s, plus up to 0.1 s of latency.
@@ -231,8 +232,8 @@ const comparePause = 700 * time.Millisecond
 
 // compareShard returns the hashes of a shard's replicas, and an error if they differ or
 // cannot be compared.
-func compareShard(ctx context.Context, c hasher, g *sharding.Group, timeout time.Duration) (hashes []replicaHash, doubt error) {
-	for range compareTries {
+func compareShard(ctx context.Context, c hasher, g *sharding.Group, timeout time.Duration, tries int) (hashes []replicaHash, doubt error) {
+	for range tries {
 		hashes = hashesOf(ctx, c, g, timeout)
 		doubt = judge(hashes)
 		if doubt == nil || errors.Is(doubt, errDiffer) || errors.Is(doubt, kv.ErrAccessDenied) {
@@ -265,10 +266,13 @@ func hashesOf(ctx context.Context, c hasher, g *sharding.Group, timeout time.Dur
 	return hashes
 }
 
-var errDiffer = errors.New("the replicas differ")
+var (
+	errDiffer       = errors.New("the replicas differ")
+	errIncomparable = errors.New("they cannot be compared")
+)
 
-// judge compares the states of replicas: it returns errDiffer if they differ, and another
-// error if they cannot be compared.
+// judge compares the states of replicas: it returns errDiffer if they differ, errIncomparable if
+// they are at different entries, and another error if one has not answered.
 func judge(hashes []replicaHash) error {
 	answered := slices.DeleteFunc(slices.Clone(hashes), func(h replicaHash) bool { return h.Error != "" })
 	slices.SortFunc(answered, func(a, b replicaHash) int { return cmp.Compare(a.Index, b.Index) })
@@ -280,11 +284,14 @@ func judge(hashes []replicaHash) error {
 		}
 	}
 	for _, h := range hashes {
-		switch {
-		case h.err != nil:
+		if h.err != nil {
 			return fmt.Errorf("shard %d: no hash from %s: %w", h.Shard, h.Node, h.err)
-		case h.Index != hashes[0].Index:
-			return fmt.Errorf("shard %d: %s is at entry %d, %s at %d: they cannot be compared", h.Shard, h.Node, h.Index, hashes[0].Node, hashes[0].Index)
+		}
+	}
+	for _, h := range hashes {
+		if h.Index != hashes[0].Index {
+			return fmt.Errorf("shard %d: %s is at entry %d, %s at %d: %w",
+				h.Shard, h.Node, h.Index, hashes[0].Node, hashes[0].Index, errIncomparable)
 		}
 	}
 	return nil

@@ -59,7 +59,7 @@ func TestReplicasAreComparedAtOneIndex(t *testing.T) {
 			var err error
 			synctest.Test(t, func(t *testing.T) {
 				g := &sharding.Group{Shard: 1, Replicas: []sharding.NodeID{"n1", "n2"}}
-				hashes, err = compareShard(t.Context(), states{"n1": c.n1, "n2": c.n2}, g, defaultTimeout)
+				hashes, err = compareShard(t.Context(), states{"n1": c.n1, "n2": c.n2}, g, defaultTimeout, compareTries)
 			})
 			if errors.Is(err, errDiffer) != c.differ || (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
 				t.Errorf("got %v, want %q", err, c.says)

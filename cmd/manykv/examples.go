@@ -82,6 +82,9 @@ manykv recover /mnt/n1 /mnt/n4 --out new --node n1=n1.example:7400`,
 	"kubernetes idle":  `manykv kubernetes idle`,
 	"kubernetes certs": `manykv kubernetes certs --cluster kv --ca-secret kv-ca --secret kv-nodes --client-secret kv-client`,
 	"debug log":        `manykv debug log --data-dir /var/lib/manykv --shard 1`,
+	"check": `
+manykv check
+manykv check --status`,
 	"debug hash": `
 manykv debug hash --online
 manykv debug hash --data-dir /var/lib/manykv`,

@@ -82,6 +82,7 @@ func (p *program) commands() map[string][]*cobra.Command {
 			statusCommand(t),
 			topCommand(t),
 			healthCommand(t),
+			checkCommand(t),
 			nodeCommand(t),
 			shardCommand(t),
 			userCommand(t),

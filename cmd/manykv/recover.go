@@ -205,7 +205,7 @@ func printPlan(out *terminal.Output, plan *recovery.Plan) {
 			row[2] = "unreadable"
 		}
 		if s.From != "" {
-			row[2] = fmt.Sprintf("%d of %s", s.Survivors, cmp.Or(strings.TrimPrefix(strconv.Itoa(s.Replicas), "0"), "unknown"))
+			row[2] = fmt.Sprintf("%d of %s", s.Intact, cmp.Or(strings.TrimPrefix(strconv.Itoa(s.Replicas), "0"), "unknown"))
 			row[3], row[4] = strconv.FormatUint(s.Last.Index, 10), written(s.Last)
 			row[7] = s.From
 			if s.Committed.Index > 0 {

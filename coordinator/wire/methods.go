@@ -25,9 +25,10 @@ const (
 	MethodTop            byte = 15 // what clients are doing: see top.go
 	MethodAudit          byte = 16 // a line for the audit trail, or its latest lines: see audit.go
 	MethodHealth         byte = 17 // the nodes' health: version u64 → health.View, empty if there is none newer
+	MethodCheck          byte = 18 // start a check of the node's files: see check.go
 
 	// MethodCount is one more than the last of these methods.
-	MethodCount = MethodHealth + 1
+	MethodCount = MethodCheck + 1
 )
 
 // WholeMap is the last byte of a request for the map itself. Without it, the answer may be a view

@@ -167,7 +167,7 @@ func (c *Checker) permit(ctx context.Context, users *catalogue.Users, user strin
 			return require(a, user, kv.RoleAdmin, kv.AllBuckets)
 		}
 		return require(a, user, kv.RoleWrite, q.Bucket) // users can report only what they could have done
-	default: // nodes, splits, users, hashes, backups
+	default: // nodes, splits, users, hashes, checks, backups
 		return require(a, user, kv.RoleAdmin, kv.AllBuckets)
 	}
 }

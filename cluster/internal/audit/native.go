@@ -27,6 +27,8 @@ func Describe(method byte, request []byte) kv.Action {
 		var shard sharding.Shard
 		shard, err = wire.DecodeShardRequest(request)
 		a = kv.Action{Name: "shard split", Object: fmt.Sprint(shard)}
+	case wire.MethodCheck:
+		a.Name = "check"
 	case wire.MethodBackup:
 		a, err = describeBackup(request)
 	case wire.MethodAudit:
@@ -134,7 +136,7 @@ func Result(method byte, answer []byte, err error) (redirected bool, _ error) {
 		default:
 		}
 	}
-	if err != nil || method == wire.MethodAudit {
+	if err != nil || method == wire.MethodAudit || method == wire.MethodCheck {
 		return false, err
 	}
 	v, err := wire.LeadingVerdict(answer)

@@ -107,6 +107,9 @@ func (s *stores) fill(t *testing.T) {
 	}
 }
 
+// lostEntry is the answer for the one entry that the log has reported as lost since it was opened.
+const lostEntry = "lost"
+
 // answers reads everything that fill has written. Data that is simply absent is not an error.
 func (s *stores) answers() (all []string, err error) {
 	add := func(values ...any) { all = append(all, fmt.Sprintln(values...)) }
@@ -122,12 +125,17 @@ func (s *stores) answers() (all []string, err error) {
 		}
 	}
 	var keys []string
+	lost, _ := s.logs.Shard(1).Lost()
 	for i := uint64(1); i <= imageEntries; i++ {
 		var e raft.Log
-		if err := s.logs.Shard(1).GetLog(i, &e); err != nil && !errors.Is(err, raft.ErrLogNotFound) {
+		switch err := s.logs.Shard(1).GetLog(i, &e); {
+		case i == lost && errors.Is(err, raftlog.ErrLost):
+			all = append(all, lostEntry)
+		case err == nil || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, raftlog.ErrLost):
+			add("entry", e.Index, e.Term, e.Type, crc32.ChecksumIEEE(e.Data))
+		default:
 			return nil, err
 		}
-		add("entry", e.Index, e.Term, e.Type, crc32.ChecksumIEEE(e.Data))
 		keys = append(keys, fmt.Sprint(i))
 	}
 	add("position", s.data.Position())
@@ -185,12 +193,13 @@ func (im image) check(t *testing.T, damage string, files fstest.MapFS) (reported
 	reported = withStores(dir, im.logStore, func(s *stores) error {
 		got, err := s.answers()
 		for i := 0; i < len(got) && err == nil; i++ {
-			if got[i] != im.answers[i] {
+			if got[i] != im.answers[i] && got[i] != lostEntry {
 				t.Errorf("%s, %s: got %q, want %q or an error", im.logStore, damage, got[i], im.answers[i])
 				break
 			}
 		}
-		return err
+		_, lost := s.logs.Shard(1).Lost()
+		return errors.Join(err, lost)
 	})
 	if reported == nil {
 		return nil

@@ -58,6 +58,7 @@ const (
 	processFile  = "processes.json"
 	journalDir   = "journal" // created by package raftlog
 	VotesFile    = "votes.db"
+	CheckFile    = "check.json"
 	StoreDir     = "store"
 	ReserveFile  = "reserve" // see package space
 	ProbeFile    = "probe"   // see package vitals

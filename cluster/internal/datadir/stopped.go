@@ -261,6 +261,13 @@ func (n *StoppedNode) CheckLog(s sharding.Shard, first, last uint64) error {
 	if err != nil && !IsNotFound(err) {
 		return err
 	}
+	cause, err := LogDamage(votes)
+	if err != nil {
+		return err
+	}
+	if cause != "" {
+		return fmt.Errorf("%w: %s", ErrQuarantined, cause)
+	}
 	return CheckLog(first, last, at.Index, term, note, status == VotingFull)
 }
 

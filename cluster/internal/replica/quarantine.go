@@ -10,7 +10,6 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/sharding"
 )
 
 // This file keeps a damaged replica from doing harm until it starts over; see repair.go.
@@ -39,15 +38,6 @@ func (r *Replica) damageStatus() *coordinator.Damage {
 		return &coordinator.Damage{Cause: *cause, Rebuilding: true}
 	}
 	return nil
-}
-
-// MarkLogDamaged durably quarantines a replica whose log has lost entries. It need not be open. Any
-// goroutine may call it, including Raft's.
-func (s *Set) MarkLogDamaged(shard sharding.Shard, cause error) error {
-	if r := s.Get(shard); r != nil {
-		return r.markLogDamaged(cause)
-	}
-	return datadir.MarkLogDamaged(s.cfg.Votes.Shard(uint32(shard)), cause)
 }
 
 // markLogDamaged cuts Raft off from its peers and its machine. RestartAiling then shuts it down.

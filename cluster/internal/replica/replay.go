@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -35,7 +36,7 @@ func (s *Set) ReplaySplits() error {
 			continue // a damaged note is reported when its replica is opened
 		}
 		did, err := s.replaySplit(child, note.Index)
-		if err != nil && !fsm.IsDamage(err) {
+		if err != nil && !fsm.IsDamage(err) && !errors.Is(err, raftlog.ErrLost) {
 			return fmt.Errorf("restore the first state of shard %d: %w", child, err)
 		}
 		replayed = replayed || did || err != nil
@@ -56,7 +57,7 @@ func (s *Set) replaySplit(child sharding.Shard, splitIndex uint64) (did bool, er
 	for _, shard := range s.cfg.Logs.Shards() {
 		var l raft.Log
 		err := s.cfg.Logs.Shard(shard).GetLog(splitIndex, &l)
-		if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
+		if err != nil && !errors.Is(err, raft.ErrLogNotFound) && !errors.Is(err, raftlog.ErrLost) {
 			return false, err
 		}
 		if c, _, ok := splitOf(datadir.EntryOf(&l).Command); ok && c == child {

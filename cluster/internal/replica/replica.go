@@ -71,6 +71,7 @@ type Replica struct {
 	promises     readindex.Promises              // the voters' promises, while this replica leads
 	newcomer     atomic.Bool                     // see votingstatus.go
 	raft         atomic.Pointer[raft.Raft]       // replaced by restart; nil while closed, or if the log is damaged
+	lastRaft     atomic.Pointer[raft.Raft]       // the newest raft, even after Close; nil while one is starting
 	queue        atomic.Pointer[admission.Queue] // for that raft; nil while there is none
 	trans        atomic.Pointer[raftnet.Group]   // the connection of the newest raft to its peers
 	clock        atomic.Pointer[shardClock]      // set when this replica last became the leader
@@ -180,13 +181,15 @@ func (r *Replica) start() error {
 
 func (r *Replica) newRaft(cfg *raft.Config, log *raftlog.AsyncLog, trans *raftnet.Group) (*raft.Raft, error) {
 	covered, _ := r.snapshots.Covered()
-	start, err := newStartLog(quarantinedLog{stampingLog{log, r}, r}, r.logs, covered)
+	r.lastRaft.Store(nil)
+	start, err := newStartLog(quarantinedLog{lostEntryLog{stampingLog{log, r}, r}, r}, r.logs, covered)
 	if err != nil {
 		return nil, err
 	}
 	group, err := raft.NewRaft(cfg, r.snapshots.FSM(r.noteReceived, r.applied), start, r.stableStore(), r.snapshots, trans)
 	if err == nil {
 		start.mustBeScanned()
+		r.lastRaft.Store(group)
 	}
 	return group, err
 }
@@ -223,6 +226,9 @@ func (r *Replica) prepareLog() error {
 		applied = max(applied, covered)
 	}
 	if err := datadir.CheckLog(first, last, applied, term, note, r.founding); err != nil {
+		return err
+	}
+	if err := r.trimLostEntries(); err != nil {
 		return err
 	}
 	if last == 0 && note == nil && r.founding {

@@ -28,6 +28,8 @@ func (r *Replica) restartReason(ctx context.Context) string {
 		if r.raft.Load() != nil {
 			return "its log is damaged"
 		}
+	case r.hasLostEntry():
+		return "an entry of its log is damaged"
 	case r.snapshots.Conflicts():
 		return "its log conflicts with a snapshot and must be truncated"
 	case r.stuck(ctx):

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/raftlog"
 )
 
 // takeTimeout is how long Take waits for Raft, which flushes the store. If a shard takes longer,
@@ -63,7 +64,7 @@ func (s *Store) TakeStored() error {
 // snapshot.
 func (s *Store) noteOfState() (*datadir.SnapshotNote, error) {
 	applied := s.cfg.Machine.Position()
-	covered, _ := s.Covered()
+	covered, installed := s.Covered()
 	first, err := s.cfg.Log.FirstIndex()
 	if err != nil || applied.Index <= covered || first > covered+1 {
 		return nil, err
@@ -72,6 +73,10 @@ func (s *Store) noteOfState() (*datadir.SnapshotNote, error) {
 	switch err := s.cfg.Log.GetLog(applied.Index, &e); {
 	case errors.Is(err, raft.ErrLogNotFound), err == nil && e.Term != applied.Term: // an installed state is ahead of the log
 		return nil, nil
+	case errors.Is(err, raftlog.ErrLost):
+		if applied.Index <= installed { // otherwise the machine has applied this very entry
+			return nil, nil
+		}
 	case err != nil:
 		return nil, err
 	}
@@ -83,7 +88,10 @@ func (s *Store) noteOfState() (*datadir.SnapshotNote, error) {
 		if !s.cfg.Log.MayBeConfiguration(index) {
 			continue
 		}
-		if err := s.cfg.Log.GetLog(index, &e); err != nil {
+		switch err := s.cfg.Log.GetLog(index, &e); {
+		case errors.Is(err, raftlog.ErrLost): // the voters are unknown
+			return nil, nil
+		case err != nil:
 			return nil, err
 		}
 		if e.Type == raft.LogConfiguration {

@@ -39,6 +39,11 @@ func (p *Plan) describe(s sharding.Shard, from *source) Shard {
 	newest := p.newestWitness(s)
 	witnesses := p.witnesses(s, newest)
 	all.Replicas, all.Survivors = len(newest.voters), len(witnesses)
+	for _, r := range witnesses {
+		if r.unreadable == nil {
+			all.Intact++
+		}
+	}
 	if from.doubtful { // even its first state may have values that were never committed
 		return all
 	}

@@ -27,7 +27,6 @@ type replica struct {
 	bytes      int64            // its estimated size
 	slots      int              // the number of slots that it owns
 	children   []sharding.Shard // shards that were split off before applied
-	checked    bool             // all of it has been read
 	unreadable error            // why it cannot be used
 
 	// The log, and what Raft has stored beside it.
@@ -119,8 +118,7 @@ func (d *directory) read() {
 	}
 }
 
-// readState reads where the state on disk ends. Whether all of it is readable is checked later, and
-// only for replicas that are used.
+// readState reads where the state on disk ends. Whether all of it is readable is checked later.
 func (d *directory) readState(s sharding.Shard) *replica {
 	stored, err := d.node.Replica(s)
 	if err != nil {
@@ -181,18 +179,15 @@ func byClient(command []byte) bool {
 	}
 }
 
-// checkState reads all of a shard's state on disk, unless it has done so before. It reports whether the
-// state is readable.
-func (d *directory) checkState(ctx context.Context, s sharding.Shard, checked *Progress) bool {
+// checkState reads all of a shard's state on disk, if there is one, and records whether that failed.
+func (d *directory) checkState(ctx context.Context, s sharding.Shard, checked *Progress) {
 	r := d.replicas[s]
-	if !r.checked {
-		r.checked = true
+	if r.applied.Index > 0 && r.unreadable == nil {
 		r.unreadable = d.streamState(ctx, s, checked, func(from io.Reader) error {
 			_, err := io.Copy(io.Discard, from)
 			return err
 		})
 	}
-	return r.unreadable == nil
 }
 
 // streamState calls read with a stream of a shard's state on disk.

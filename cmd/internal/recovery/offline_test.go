@@ -192,6 +192,18 @@ func damagedFiles(t *testing.T, late, early string, whole *Plan, written [][]kv.
 		}
 	}
 
+	// A replica is checked even if another one is used.
+	if got := examine(t, []string{late, table}).Directories[1].Problem; !strings.Contains(got, "is unreadable") {
+		t.Errorf("got the problem %q, want that a shard is unreadable", got)
+	}
+	notIntact := 0
+	for _, s := range examine(t, []string{table}).Shards {
+		notIntact += s.Survivors - s.Intact
+	}
+	if notIntact != 1 {
+		t.Errorf("got %d survivors that are not intact, want 1", notIntact)
+	}
+
 	// Without the log, the shard with the damaged block is lost.
 	testkit.Must(t, os.RemoveAll(filepath.Join(table, "journal")))
 	p := examine(t, []string{table})

@@ -36,9 +36,11 @@ type Shard struct {
 	// were committed, too.
 	Committed Entry `json:"committed"`
 	// Replicas is the number of replicas that the shard had, or 0 if unknown. Survivors is the
-	// number of those whose logs are in the directories and have lost nothing.
+	// number of those whose logs are in the directories and have lost nothing. Intact is the number
+	// of survivors whose states were also read in full, without an error.
 	Replicas  int `json:"replicas"`
 	Survivors int `json:"survivors"`
+	Intact    int `json:"intact"`
 	// Unreadable is the number of directories whose replica cannot be read.
 	Unreadable int `json:"unreadable,omitempty"`
 	// Complete means that no acknowledged write is missing: a majority survived, the newest
@@ -113,8 +115,8 @@ func (p *Plan) Close() (err error) {
 	return err
 }
 
-// Examine reads the data directories of stopped nodes and makes a plan. It reads all data of the
-// replicas that it chooses, so that Build does not fail because of a damaged block. It returns an
+// Examine reads the data directories of stopped nodes and makes a plan. It reads all data of all
+// replicas, so that Build does not fail because of a damaged block. It returns an
 // error if a directory cannot be opened, is in use by a running node or was written by a newer
 // version, or if the directories belong to different clusters: the user must decide which ones to
 // leave out. Close the plan after use.
@@ -151,7 +153,13 @@ func (p *Plan) examine(ctx context.Context, dirs []string, checked *Progress) er
 		d.replicas = d.replicas[:len(p.first.Groups)+1]
 	}
 	for s := range sharding.Shard(len(p.first.Groups) + 1) {
-		from, err := p.chooseStopped(ctx, s, checked)
+		for _, d := range p.found {
+			d.checkState(ctx, s, checked)
+		}
+		if err := context.Cause(ctx); err != nil {
+			return err
+		}
+		from, err := p.chooseStopped(s)
 		if err != nil {
 			return err
 		}

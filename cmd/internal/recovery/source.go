@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"context"
 	"slices"
 
 	"github.com/manykv/manykv/sharding"
@@ -65,21 +64,12 @@ func (s *source) splitEntries(child sharding.Shard) (found []Entry) {
 }
 
 // choose returns the most recent source of a shard whose state is readable, or nil if there is none.
-func (p *Plan) choose(ctx context.Context, s sharding.Shard, checked *Progress) (*source, error) {
-	for {
-		all := p.sources(s)
-		if len(all) == 0 {
-			return nil, nil
-		}
-		root := all[0]
-		for root.parent != nil {
-			root = root.parent
-		}
-		readable := root.state == nil || root.state.checkState(ctx, root.shard, checked)
-		if readable || ctx.Err() != nil {
-			return all[0], context.Cause(ctx)
-		}
+// The states of the shard and its ancestors must have been checked.
+func (p *Plan) choose(s sharding.Shard) *source {
+	if all := p.sources(s); len(all) > 0 {
+		return all[0]
 	}
+	return nil
 }
 
 // sources returns the sources of a shard, the most recent one first. Among equally recent ones, it prefers

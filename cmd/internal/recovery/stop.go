@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -86,14 +85,14 @@ func (p *Plan) checkStoppedShards() error {
 }
 
 // chooseStopped is choose for a plan that may have stops. The shard's parent must have its source.
-func (p *Plan) chooseStopped(ctx context.Context, s sharding.Shard, checked *Progress) (*source, error) {
+func (p *Plan) chooseStopped(s sharding.Shard) (*source, error) {
 	if p.splitOffAfterStop(s) {
 		p.stops[s] = p.stops[p.parentOf(s)]
-		return p.choose(ctx, s, checked)
+		return p.choose(s), nil
 	}
-	from, err := p.choose(ctx, s, checked)
-	if _, stopped := p.stops[s]; err != nil || !stopped {
-		return from, err
+	from := p.choose(s)
+	if _, stopped := p.stops[s]; !stopped {
+		return from, nil
 	}
 	return from, p.checkStop(s, from)
 }

@@ -1,0 +1,115 @@
+package fsm
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/manykv/manykv/internal/uncached"
+)
+
+// Table is a file with rows of the store. It never changes, and a newer one has a higher number.
+type Table struct {
+	File  uint64 // the number in the file's name
+	Bytes int64  // the size of the parts that are in use
+}
+
+// Tables returns the tables that are in use, the oldest first.
+func (s *Store) Tables() ([]Table, error) {
+	if err := s.acquire(); err != nil {
+		return nil, err
+	}
+	defer s.release()
+	levels, err := s.db.SSTables()
+	sizes := make(map[uint64]int64) // several virtual tables may share a file
+	for _, level := range levels {
+		for i := range level {
+			sizes[uint64(level[i].BackingSSTNum)] += int64(level[i].Size)
+		}
+	}
+	tables := make([]Table, 0, len(sizes))
+	for file, bytes := range sizes {
+		tables = append(tables, Table{File: file, Bytes: bytes})
+	}
+	slices.SortFunc(tables, func(a, b Table) int { return cmp.Compare(a.File, b.File) })
+	return tables, err
+}
+
+// CheckTable verifies all blocks of a table, bypassing the caches. If the table is damaged and
+// still in use, it marks the replicas with rows in it, and returns the damage. err means that the
+// table could not be checked.
+//
+// It calls pace after each block. pace may wait, because nothing is locked, or return an error to
+// end the check.
+func (s *Store) CheckTable(file uint64, pace func(bytes int64) error) (damage, err error) {
+	name := fmt.Sprintf("%06d.sst", file)
+	damage, err = s.verifyTable(name, pace)
+	if damage != nil { // a failure that passes is no damage
+		damage, err = s.verifyTable(name, func(int64) error { return pace(0) })
+	}
+	if damage == nil {
+		return nil, err
+	}
+	tables, err := s.Tables()
+	if !slices.ContainsFunc(tables, func(t Table) bool { return t.File == file }) {
+		return nil, err
+	}
+	s.TableDamaged(file, damage)
+	return fmt.Errorf("table %s: %w", name, damage), nil
+}
+
+func (s *Store) verifyTable(name string, pace func(bytes int64) error) (damage, err error) {
+	f, err := s.cfg.FS.Open(s.cfg.FS.PathJoin(s.cfg.Dir, name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return err, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	paced := &pacedTable{File: f, disk: uncached.NewReader(f), pace: pace}
+	readable, err := sstable.NewSimpleReadable(paced)
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	var options pebble.Options
+	options.EnsureDefaults()
+	options.Filters = map[string]pebble.FilterPolicy{s.tableOptions.FilterPolicy.Name(): s.tableOptions.FilterPolicy}
+	r, damage := sstable.NewReader(context.Background(), readable, options.MakeReaderOptions())
+	if damage == nil {
+		damage = r.ValidateBlockChecksums()
+		err = r.Close()
+	} else {
+		err = f.Close()
+	}
+	if paced.interrupted != nil {
+		return nil, paced.interrupted
+	}
+	return damage, err
+}
+
+// pacedTable is a table that is being checked.
+type pacedTable struct {
+	vfs.File
+	disk        *uncached.Reader
+	pace        func(bytes int64) error
+	interrupted error // an error that says nothing about the table
+}
+
+func (t *pacedTable) ReadAt(p []byte, at int64) (int, error) {
+	n, err := t.disk.ReadAt(p, at)
+	if code, ok := errors.AsType[syscall.Errno](err); ok && code != syscall.EIO { // EIO is a bad sector
+		t.interrupted = err
+	}
+	if t.interrupted == nil {
+		t.interrupted = t.pace(int64(n))
+	}
+	return n, cmp.Or(t.interrupted, err)
+}

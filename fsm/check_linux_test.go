@@ -1,0 +1,87 @@
+package fsm
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
+)
+
+// storeToCheck returns a store on disk whose shards 1 and 2 have so many pairs of 260 bytes.
+func storeToCheck(t testing.TB, pairs int) (*Store, []Table) {
+	s, err := Open(Config{Dir: t.TempDir(), Fatal: func(err error) { t.Error(err) }})
+	testkit.Must(t, err)
+	t.Cleanup(func() { s.Close() })
+	for _, d := range []*Data{leading(t, s, 1), leading(t, s, 2)} {
+		for i := range pairs {
+			value := strings.Repeat(rand.Text()+rand.Text()+rand.Text()+rand.Text()+rand.Text(), 2)
+			apply(t, d, set(uint64(2+i), 1, fmt.Sprint(i), value))
+		}
+	}
+	testkit.Must(t, s.Flush())
+	tables, err := s.Tables()
+	testkit.Must(t, err)
+	return s, tables
+}
+
+func unpaced(int64) error { return nil }
+
+func TestCheckFindsDamageThatCachesHide(t *testing.T) {
+	s, tables := storeToCheck(t, 200)
+	_, err := dataOf(t, s, 1).Hash(t.Context()) // fills the block cache
+	testkit.Must(t, err)
+	file := tables[0].File
+	testkit.Must(t, errors.Join(s.CheckTable(file, unpaced)))
+	testkit.Must(t, errors.Join(s.CheckTable(999, unpaced))) // as if a compaction had replaced it
+	if damage, err := s.CheckTable(file, func(int64) error { return context.Canceled }); damage != nil || err == nil {
+		t.Fatalf("an interrupted check: got the damage %v and the error %v, want only an error", damage, err)
+	}
+	name := fmt.Sprintf("%06d.sst", file)
+	path := filepath.Join(s.cfg.Dir, name)
+	content, err := os.ReadFile(path)
+	testkit.Must(t, err)
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	testkit.Must(t, err)
+	defer f.Close()
+	for back := 100; back < 1500; back += 100 { // properties, index, filter and data
+		at := len(content) - back
+		f.WriteAt([]byte{content[at] ^ 1}, int64(at))
+		if damage, err := s.verifyTable(name, unpaced); damage == nil {
+			t.Errorf("%d bytes before the end: got no damage, and the error %v", back, err)
+		}
+		f.WriteAt(content[at:at+1], int64(at))
+	}
+	f.WriteAt([]byte{content[9000] ^ 1}, 9000)
+	if damage, err := s.CheckTable(file, unpaced); damage == nil || err != nil {
+		t.Fatalf("got the damage %v and the error %v, want only damage", damage, err)
+	}
+	testkit.Await(t, "a mark on shard 1", func() bool { return s.Damage(1) != nil })
+	testkit.Must(t, s.Damage(2))
+}
+
+func BenchmarkCheckTable(b *testing.B) {
+	s, tables := storeToCheck(b, 50000)
+	cpu := func() int64 {
+		var usage syscall.Rusage
+		syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
+		return usage.Utime.Nano() + usage.Stime.Nano()
+	}
+	before, read := cpu(), int64(0)
+	for b.Loop() {
+		for _, table := range tables {
+			testkit.Must(b, errors.Join(s.CheckTable(table.File, func(bytes int64) error {
+				read += bytes
+				return nil
+			})))
+		}
+	}
+	b.SetBytes(read / int64(b.N))
+	b.ReportMetric(float64(cpu()-before)/float64(read), "cpu-ns/B")
+}

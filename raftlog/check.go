@@ -1,0 +1,89 @@
+package raftlog
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	walfs "github.com/hashicorp/raft-wal/fs"
+	"github.com/hashicorp/raft-wal/segment"
+	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/manykv/manykv/internal/uncached"
+)
+
+// Check reads the records after a given one from the disk, up to the journal's current end. It
+// calls visit for each, with its damage or nil, until visit returns an error. Damaged records are
+// handled as damage.go describes. The log must stay open until Check returns.
+func (l *Log) Check(after uint64, visit func(seq uint64, bytes int64, damage error) error) error {
+	last := l.LastRecord()
+	if err := uncached.Evict(l.dir); err != nil { // both stores read only through the page cache
+		return fmt.Errorf("raftlog: %w", err)
+	}
+	for seq := l.firstKept(after + 1); seq <= last; seq = l.firstKept(seq + 1) {
+		bytes, damage := l.checkRecord(seq)
+		if damage != nil { // a failure that passes is no damage
+			bytes, damage = l.checkRecord(seq)
+		}
+		if damage != nil {
+			if l.firstKept(seq) != seq {
+				continue
+			}
+			if err := l.noteDamage(seq, damage); err != nil {
+				l.fail.poison(err)
+				return err
+			}
+		}
+		if err := visit(seq, bytes, damage); err != nil {
+			return err
+		}
+	}
+	return checkOpenSegment(l.dir, last)
+}
+
+// firstKept returns the first record from seq on that Reclaim has not begun to delete.
+func (l *Log) firstKept(seq uint64) uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return max(seq, l.first, l.deleting+1)
+}
+
+func (l *Log) checkRecord(seq uint64) (bytes int64, damage error) {
+	record, summary, damage := l.read(seq, func(int, frame) error { return nil })
+	if damage == nil && len(summary) > 0 {
+		if err := walkSummary(seq, summary, func(position, frame) error { return nil }); err != nil {
+			damage = fmt.Errorf("record %d: %w", seq, err)
+		}
+	}
+	return int64(len(record)), damage
+}
+
+// checkOpenSegment verifies that raft-wal's headers in its last segment lead to a durable record.
+// Only Open depends on them, and only until the segment is sealed with an index.
+func checkOpenSegment(dir string, durable uint64) error {
+	bases, err := segment.NewFiler(dir, walfs.New()).List()
+	if err != nil || len(bases) == 0 {
+		return err
+	}
+	id := slices.Max(slices.Collect(maps.Keys(bases)))
+	name := segment.FileName(types.SegmentInfo{ID: id, BaseIndex: bases[id]})
+	f, err := os.Open(filepath.Join(dir, name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil // it was reclaimed meanwhile
+	}
+	if err != nil {
+		return err
+	}
+	last, err := lastCommit(f, bases[id], durable)
+	if err := errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	if err := checkEnd(bases[id]+last.records-1, durable); err != nil {
+		return fmt.Errorf("the node cannot restart until segment %s is full: %w", name, err)
+	}
+	return nil
+}
