@@ -71,24 +71,28 @@ func TestDamageInAppliedEntriesCostsNothing(t *testing.T) {
 	}
 }
 
-// Only n1 and n2 have a write, and n1 loses it. n1 and n3 must not continue without it.
+// Only n1 and n2 have two writes, and each loses one. n1 and n3 must not continue without n2.
 func TestReplicaWithALostEntryWaitsForTheLastCopy(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards, cfg.JournalBytes = 1, 8<<20 })
 	c.startAll()
 	b := bucket(t, c.Client(c.ClientConfig()), "files")
-	pairs := []kv.Pair{{Key: "k", Value: []byte("the acknowledged value")}}
-	store, unflushed := filepath.Join(c.Configs[0].DataDir, datadir.StoreDir), filepath.Join(t.TempDir(), "store")
-	c.Stop(0)
-	testkit.Must(t, os.CopyFS(unflushed, os.DirFS(store)))
-	c.Start(0)
+	pairs, unflushed := somePairs(2, "a value"), []string{t.TempDir(), t.TempDir()}
+	store := func(i int) string { return filepath.Join(c.Configs[i].DataDir, datadir.StoreDir) }
+	for i := range 2 {
+		c.Stop(i)
+		testkit.Must(t, os.CopyFS(unflushed[i], os.DirFS(store(i))))
+		c.Start(i)
+	}
 	c.Stop(2)
-	testkit.Must(t, b.SetMany(t.Context(), pairs))
-	c.Stop(0)
-	c.Stop(1)
-	testkit.Must(t, errors.Join(os.RemoveAll(store), os.Rename(unflushed, store))) // as after a crash
-	c.damageJournal(0, pairs[0].Value)
+	testkit.Must(t, b.SetMany(t.Context(), pairs[:1]))
+	testkit.Must(t, b.SetMany(t.Context(), pairs[1:]))
+	for i := range 2 {
+		c.Stop(i)
+		testkit.Must(t, errors.Join(os.RemoveAll(store(i)), os.Rename(unflushed[i], store(i)))) // as after a crash
+		c.damageJournal(i, pairs[i].Value)
+	}
 	c.Start(2)
 	for restart := range 2 { // the second start finds only a tombstone
 		if restart > 0 {
@@ -111,6 +115,7 @@ func TestReplicaWithALostEntryWaitsForTheLastCopy(t *testing.T) {
 		r := c.Nodes[0].replica(1)
 		return r != nil && r.Intact()
 	})
+	c.awaitLogged(1, "restored from other nodes")
 	c.Stop(1)
 	expect(t, "after the repair", b, pairs)
 }

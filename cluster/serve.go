@@ -162,6 +162,8 @@ func (n *Node) servePeer(ctx context.Context, from sharding.NodeID, method byte,
 		return encodeReply(n.leadership.ServeReconfigure(ctx, request))
 	case peer.MethodProgress:
 		return n.replicas.ServeProgress(request)
+	case peer.MethodEntry:
+		return n.replicas.ServeEntry(request)
 	case peer.MethodStaged:
 		return n.replicas.ServeStaged(request)
 	case peer.MethodPrepareSplit:

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/internal/uncached"
 )
 
@@ -75,7 +76,7 @@ func (s *Store) verifyTable(name string, pace func(bytes int64) error) (damage, 
 		return nil, err
 	}
 	paced := &pacedTable{File: f, disk: uncached.NewReader(f), pace: pace}
-	readable, err := sstable.NewSimpleReadable(paced)
+	readable, err := sstable.NewSimpleReadable(pebblefs.CheckedFile(paced))
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}

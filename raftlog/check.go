@@ -8,7 +8,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 
+	wal "github.com/hashicorp/raft-wal"
 	walfs "github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
@@ -33,6 +35,9 @@ func (l *Log) Check(after uint64, visit func(seq uint64, bytes int64, damage err
 			if l.firstKept(seq) != seq {
 				continue
 			}
+			if !l.concernsRecord(damage) {
+				return fmt.Errorf("raftlog: %w", damage)
+			}
 			if err := l.noteDamage(seq, damage); err != nil {
 				l.fail.poison(err)
 				return err
@@ -42,7 +47,21 @@ func (l *Log) Check(after uint64, visit func(seq uint64, bytes int64, damage err
 			return err
 		}
 	}
-	return checkOpenSegment(l.dir, last)
+	return checkSegments(l.dir, last)
+}
+
+// concernsRecord reports whether a failed read is damage of its record, rather than a failure of
+// the system. A bad sector leaves the rest of the disk readable.
+func (l *Log) concernsRecord(cause error) bool {
+	code, system := errors.AsType[syscall.Errno](cause)
+	if !system {
+		return true
+	}
+	if code != syscall.EIO || uncached.Evict(l.dir) != nil {
+		return false
+	}
+	_, err := l.checkRecord(l.LastRecord())
+	return err == nil
 }
 
 // firstKept returns the first record from seq on that Reclaim has not begun to delete.
@@ -62,12 +81,26 @@ func (l *Log) checkRecord(seq uint64) (bytes int64, damage error) {
 	return int64(len(record)), damage
 }
 
-// checkOpenSegment verifies that raft-wal's headers in its last segment lead to a durable record.
-// Only Open depends on them, and only until the segment is sealed with an index.
-func checkOpenSegment(dir string, durable uint64) error {
-	bases, err := segment.NewFiler(dir, walfs.New()).List()
+// checkSegments verifies the parts of raft-wal's files that only Open reads: the header of each
+// segment, and that the frame headers in the last one lead to a durable record.
+func checkSegments(dir string, durable uint64) error {
+	filer := segment.NewFiler(dir, walfs.New())
+	bases, err := filer.List()
 	if err != nil || len(bases) == 0 {
 		return err
+	}
+	for id, base := range bases {
+		if base > durable { // it gets its header with its first record
+			continue
+		}
+		info := types.SegmentInfo{ID: id, BaseIndex: base, Codec: wal.CodecBinaryV1}
+		r, err := filer.Open(info)
+		if err == nil {
+			err = r.Close()
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("the node cannot restart while segment %s is unreadable: %w", segment.FileName(info), err)
+		}
 	}
 	id := slices.Max(slices.Collect(maps.Keys(bases)))
 	name := segment.FileName(types.SegmentInfo{ID: id, BaseIndex: bases[id]})

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -18,8 +19,8 @@ import (
 // looks shorter than what its replica has acknowledged, and Raft cannot vote as if it were.
 //
 // The package discards nothing by itself. The replica learns of the loss from Lost or GetLog. It
-// trims the entry if its state includes it, and otherwise drops the log once other nodes can
-// replace it.
+// trims the entry if its state includes it, restores it from another node, or drops the log once
+// other nodes can replace it.
 //
 // Further damage could make the record's owners unknown, so Full asks for a Reclaim, which deletes
 // all records up to the damaged one. It carries a lost entry forward as a tombstone, so that a
@@ -161,7 +162,7 @@ func (l *Log) collectDamaged(seq uint64, record []byte, damage error, load map[*
 			if f, err := s.frameAt(m.index, m.from, record, damage); err == nil {
 				m.frame = appendCarry(nil, f.bytes)
 			} else {
-				m.frame = s.tombstone(m.index)
+				m.frame = s.tombstone(m.index, l.termAt(m.from))
 			}
 			load[s] = append(load[s], m)
 			size += len(m.frame)
@@ -185,12 +186,60 @@ func (s *Shard) entriesIn(seq uint64) (entries []carriedEntry) {
 }
 
 // tombstone returns the frame that stands for a lost entry.
-func (s *Shard) tombstone(index uint64) []byte {
-	e := raft.Log{Index: index}
+func (s *Shard) tombstone(index, term uint64) []byte {
+	e := raft.Log{Index: index, Term: term}
 	if s.MayBeConfiguration(index) {
 		e.Type = raft.LogConfiguration
 	}
 	b := appendEntry(nil, s.replica, &e)
 	b[prefixBytes] = kindLost
 	return seal(b, 0)
+}
+
+// termAt returns the term of the entry at a position according to its record's summary, or 0 if
+// that is unreadable.
+func (l *Log) termAt(where position) (term uint64) {
+	_, summary, _ := l.bytes(where.record)
+	_ = walkSummary(where.record, summary, func(at position, header frame) error {
+		if at == where {
+			term = header.term
+		}
+		return nil
+	})
+	return term
+}
+
+// Copy encodes an entry for Restore on another node.
+func (s *Shard) Copy(index uint64) ([]byte, error) {
+	var e raft.Log
+	if err := s.GetLog(index, &e); err != nil {
+		return nil, err
+	}
+	return appendEntry(nil, s.replica, &e), nil
+}
+
+// Restore durably replaces the highest lost entry with another replica's Copy of it. In Raft, index
+// and term identify an entry, whether it is committed or not. Restore refuses any other.
+func (s *Shard) Restore(copied []byte) error {
+	f, err := parseFrame(copied)
+	if err := cmp.Or(err, checkFrame(copied)); err != nil {
+		return fmt.Errorf("raftlog: restore an entry: %w", err)
+	}
+	s.write.Lock()
+	defer s.write.Unlock()
+	index, _ := s.Lost()
+	where, err := s.where(index)
+	if err != nil {
+		return err
+	}
+	term := s.log.termAt(where)
+	if f.kind != kindEntry || f.replica.shard != s.replica.shard || f.index != index || f.term != term || term == 0 {
+		return fmt.Errorf("raftlog: got entry %d of term %d in shard %d, want %d of term %d in shard %d",
+			f.index, f.term, f.replica.shard, index, term, s.replica.shard)
+	}
+	defer s.log.signalPurge()
+	carried := appendCarry(nil, appendEntry(nil, s.replica, new(f.entry())))
+	return s.log.submit(func() *pendingRecord {
+		return s.log.place(pendingFrame{shard: s, kind: kindCarry, index: index, encoded: carried})
+	})
 }

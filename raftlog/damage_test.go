@@ -180,13 +180,15 @@ func TestCheckBypassesTheCacheWhichRepairsTheRecord(t *testing.T) {
 }
 
 func TestCheckReportsWhatPreventsARestart(t *testing.T) {
-	cfg := Config{Dir: t.TempDir()}
-	l, entries := mustOpenSmall(t, cfg), run(1, 1, 1, 50)
-	defer mustClose(t, l)
-	mustStore(t, l.Shard(1), entries)
-	flipInJournal(t, cfg, appendEntry(nil, replica{1, 1}, entries[0]), -4-walFrameBytes)
-	if l.Check(0, func(uint64, int64, error) error { return nil }) == nil {
-		t.Error("got no error for a damaged header in the open segment")
+	for _, back := range []int{walFrameBytes, walFrameBytes + walHeaderBytes} {
+		cfg := Config{Dir: t.TempDir()}
+		l, entries := mustOpenSmall(t, cfg), run(1, 1, 1, 50)
+		defer mustClose(t, l)
+		mustStore(t, l.Shard(1), entries)
+		flipInJournal(t, cfg, appendEntry(nil, replica{1, 1}, entries[0]), -4-back)
+		if l.Check(0, func(uint64, int64, error) error { return nil }) == nil {
+			t.Error("got no error for a damaged header in the open segment")
+		}
 	}
 }
 
@@ -210,4 +212,37 @@ func TestDamageBeforeATornWriteIsNoticed(t *testing.T) {
 	l := mustOpenSmall(t, s.damaged(t, s.content))
 	defer mustClose(t, l)
 	wantLost(t, l.Shard(1), s.entries[:2], 2)
+}
+
+func TestOnlyTheSameEntryRestoresALostOne(t *testing.T) {
+	s := save(t, 50, 50, 50)
+	s.content[s.recordAt(t)[1]+80] ^= 1
+	cfg := s.damaged(t, s.content)
+	l := mustOpenSmall(t, cfg)
+	purge(t, l)
+	for _, other := range [][]byte{
+		nil,
+		appendEntry(nil, replica{1, 1}, entryOf(1, 2, 2, 50)),
+		appendEntry(nil, replica{1, 1}, s.entries[2]),
+		appendEntry(nil, replica{2, 1}, s.entries[1]),
+	} {
+		if l.Shard(1).Restore(other) == nil {
+			t.Fatalf("%x was accepted", other)
+		}
+	}
+	testkit.Must(t, l.Shard(1).Restore(appendEntry(nil, replica{1, 7}, s.entries[1])))
+	mustClose(t, l)
+	l = mustOpenSmall(t, cfg)
+	defer mustClose(t, l)
+	want(t, l.Shard(1), s.entries)
+}
+
+func TestFailingDiskFailsTheCheckAndCostsNoEntry(t *testing.T) {
+	l := startTest(t, Config{}, unreadableJournal{newMemJournal()})
+	defer mustClose(t, l)
+	l.dir = t.TempDir()
+	mustStore(t, l.Shard(1), run(1, 1, 1, 50))
+	if err := l.Check(0, func(uint64, int64, error) error { return nil }); err == nil || l.Stats().Damaged > 0 {
+		t.Errorf("got %v and %d damaged records, want only an error", err, l.Stats().Damaged)
+	}
 }

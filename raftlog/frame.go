@@ -34,7 +34,7 @@ const (
 	kindCarry byte = 4 // a live entry, copied from a record about to be deleted
 	kindDrop  byte = 5 // the generation ends, with all its entries
 	kindHead  byte = 6 // the records up to number index are no longer needed
-	kindLost  byte = 7 // a tombstone: a carried entry without its term and contents
+	kindLost  byte = 7 // a tombstone: a carried entry without its contents; term 0 is unknown
 )
 
 const (

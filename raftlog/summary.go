@@ -12,13 +12,13 @@ import (
 // A frame with a wrong checksum cannot say whose it is. So each record has a summary, which repeats
 // the headers of its frames under a checksum of its own:
 //
-//	frames × (kind · log type · shard · generation · index · size, all varints) · CRC-32C u32
+//	frames × (kind · log type · shard · generation · index · size · term, all varints) · CRC-32C u32
 //
 // The checksum starts from the record's number. The summary is stored as the record's Extensions,
 // which programs that write none ignore.
 
 // maxSummaryBytes is the most that one frame adds to a summary.
-const maxSummaryBytes = 1 + 2 + 5 + 10 + 10 + 3
+const maxSummaryBytes = 1 + 2 + 5 + 10 + 10 + 3 + 10
 
 // summarise returns the summary of a record that was just encoded.
 func summarise(seq uint64, record []byte, frames int) []byte {
@@ -29,7 +29,8 @@ func summarise(seq uint64, record []byte, frames int) []byte {
 			panic(fmt.Sprintf("raftlog: record %d was encoded wrongly: %v", seq, err))
 		}
 		for _, field := range [...]uint64{
-			uint64(f.kind), uint64(f.logType), uint64(f.replica.shard), f.replica.generation, f.index, uint64(len(f.bytes)),
+			uint64(f.kind), uint64(f.logType), uint64(f.replica.shard), f.replica.generation,
+			f.index, uint64(len(f.bytes)), f.term,
 		} {
 			b = binary.AppendUvarint(b, field)
 		}
@@ -46,7 +47,7 @@ func walkSummary(seq uint64, summary []byte, visit func(where position, header f
 	}
 	where := position{record: seq}
 	for b := summary[:end]; len(b) > 0; where.offset += where.size {
-		var fields [6]uint64
+		var fields [7]uint64
 		for i := range fields {
 			v, n := binary.Uvarint(b)
 			if n <= 0 {
@@ -60,7 +61,7 @@ func walkSummary(seq uint64, summary []byte, visit func(where position, header f
 		where.size = uint32(fields[5])
 		header := frame{
 			kind: byte(fields[0]), logType: raft.LogType(fields[1]),
-			replica: replica{shard: uint32(fields[2]), generation: fields[3]}, index: fields[4],
+			replica: replica{shard: uint32(fields[2]), generation: fields[3]}, index: fields[4], term: fields[6],
 		}
 		if err := visit(where, header); err != nil {
 			return err

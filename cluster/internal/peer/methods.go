@@ -72,6 +72,9 @@ const (
 	// Since format version 13:
 	MethodProbe  byte = 93 // padding → packet counts, and the padding
 	MethodVitals byte = 94 // the caller's health.Report → Reply: received
+
+	// MethodEntry lets a replica restore a damaged entry.
+	MethodEntry byte = 99 // shard, index → a copy of that log entry
 )
 
 // WireVersion is the first byte of every message between nodes.

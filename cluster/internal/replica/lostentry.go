@@ -1,12 +1,16 @@
 package replica
 
 import (
-	"cmp"
+	"context"
 	"errors"
+	"fmt"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/raftlog"
+	"github.com/manykv/manykv/sharding"
 )
 
 // Raft never starts on a log with an entry that was lost to damage (raftlog.ErrLost), and
@@ -15,9 +19,10 @@ import (
 // If the machine has applied the entry, a snapshot replaces it. The replica then lacks nothing and
 // keeps its vote. That needs no other node, so it also works if all replicas have such damage.
 //
-// Otherwise the replica may have acknowledged an entry that it no longer has, and is quarantined
-// until it can start over (repair.go). If that happens to a majority, the shard waits for an
-// operator: no other replica can prove that it has all committed entries. The logs are kept.
+// Otherwise the replica may have acknowledged an entry that it no longer has, and is quarantined. It
+// fetches the entry from any replica that has it, which needs no leader, and then runs again.
+// Failing that, it starts over (repair.go). If a majority can do neither, the shard waits for an
+// operator with all its logs: no other replica can prove that it has all committed entries.
 
 // hasLostEntry reports whether the replica's log is known to have a lost entry.
 func (r *Replica) hasLostEntry() bool {
@@ -36,7 +41,7 @@ func (r *Replica) trimLostEntries() error {
 		case index == 0:
 			return nil
 		case index == tried:
-			return cmp.Or(r.markLogDamaged(cause), r.Quarantined())
+			return logDamage(cause.Error()) // it needs no mark, because every start finds it again
 		}
 		if err := r.snapshots.TrimThrough(index); err != nil {
 			return err
@@ -46,7 +51,8 @@ func (r *Replica) trimLostEntries() error {
 }
 
 // lostEntryLog quarantines a replica as soon as Raft reads a lost entry that it has yet to apply.
-// Raft would panic there, whereas it retries reads of earlier entries.
+// Raft would panic there, whereas it retries reads of earlier entries. Raft then gets a placeholder,
+// so this replica has to start over.
 type lostEntryLog struct {
 	raft.LogStore
 	r *Replica
@@ -65,4 +71,58 @@ func (l lostEntryLog) GetLog(index uint64, e *raft.Log) error {
 func (r *Replica) raftHasApplied(index uint64) bool {
 	group := r.lastRaft.Load()
 	return group != nil && group.AppliedIndex() >= index
+}
+
+// restoreEntries fetches a stopped replica's lost entries, and reports whether that has made its
+// log whole.
+func (s *Set) restoreEntries(ctx context.Context, r *Replica) bool {
+	if r.raft.Load() != nil || !r.hasLostEntry() {
+		return false
+	}
+	for index, _ := r.logs.Lost(); index != 0; index, _ = r.logs.Lost() {
+		restoredFrom := func(node sharding.NodeID) bool {
+			copied, err := s.cfg.Peers.Entry(ctx, node, r.shard, index)
+			return err == nil && r.logs.Restore(copied) == nil
+		}
+		if !slices.ContainsFunc(r.newestGroup().Nodes(), restoredFrom) {
+			return false
+		}
+	}
+	r.logger.Warn("damaged log entries were restored from other nodes")
+	return true
+}
+
+// newestGroup returns the replica's group. There may be no map while the meta group is damaged.
+func (r *Replica) newestGroup() *sharding.Group {
+	if m := r.cfg.Peers.Map(); m != nil && m.Group(r.shard) != nil {
+		return m.Group(r.shard)
+	}
+	return &r.group
+}
+
+// reopen replaces a quarantined replica with a new one that has the same data. Only the control
+// goroutine may call it.
+func (s *Set) reopen(r *Replica) error {
+	s.locks.lock(r.shard)
+	defer s.locks.unlock(r.shard)
+	if s.Get(r.shard) != r {
+		return nil
+	}
+	if err := s.remove(r.shard); err != nil {
+		return err
+	}
+	return s.open(r.newestGroup())
+}
+
+// ServeEntry serves peer.MethodEntry. A quarantined replica serves its intact entries, too.
+func (s *Set) ServeEntry(request []byte) ([]byte, error) {
+	shard, index, err := peer.DecodeEntryRequest(request)
+	if err != nil {
+		return nil, err
+	}
+	r := s.Get(shard)
+	if r == nil {
+		return nil, fmt.Errorf("no replica of shard %d here", shard)
+	}
+	return r.logs.Copy(index)
 }

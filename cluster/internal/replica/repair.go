@@ -78,6 +78,11 @@ func (s *Set) repair(ctx context.Context, r *Replica, onControl func(context.Con
 	if r.repairWaits.CompareAndSwap(nil, new("")) {
 		r.logger.Error("a replica is damaged", "cause", r.Quarantined())
 	}
+	if s.restoreEntries(ctx, r) {
+		var err error
+		onControl(ctx, func() { err = s.reopen(r) })
+		return err
+	}
 	shards, err := s.cfg.Store.DamagedWith(r.shard)
 	if err != nil {
 		return err

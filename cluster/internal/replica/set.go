@@ -65,6 +65,7 @@ type Peers interface {
 	ConfirmedMap(ctx context.Context) (*sharding.Map, error)
 	Progress(ctx context.Context, server raft.ServerID, s sharding.Shard) (peer.Progress, error)
 	PrepareSplit(ctx context.Context, server raft.ServerID, s sharding.Shard) (peer.Progress, error)
+	Entry(ctx context.Context, node sharding.NodeID, s sharding.Shard, index uint64) ([]byte, error)
 	Staged(ctx context.Context, server raft.ServerID, s sharding.Shard) ([]byte, error)
 	ReadIndex(ctx context.Context, leader sharding.NodeID, s sharding.Shard) (uint64, error)
 	ReplicaStatus(ctx context.Context, node sharding.NodeID, s sharding.Shard) (coordinator.ShardStatus, error)

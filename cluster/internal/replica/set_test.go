@@ -139,3 +139,7 @@ func awaitLeads(t *testing.T, r *Replica) {
 		return ""
 	})
 }
+
+func (*fakePeers) Entry(context.Context, sharding.NodeID, sharding.Shard, uint64) ([]byte, error) {
+	return nil, raft.ErrLogNotFound
+}

@@ -33,6 +33,9 @@ func (fs checkedFS) Open(name string, options ...vfs.OpenOption) (vfs.File, erro
 	return checkedFile{f}, nil
 }
 
+// CheckedFile is Checked for a table that is already open.
+func CheckedFile(f vfs.File) vfs.File { return checkedFile{File: f} }
+
 type checkedFile struct{ vfs.File }
 
 func (f checkedFile) ReadAt(b []byte, offset int64) (int, error) {
