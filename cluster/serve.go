@@ -176,6 +176,14 @@ func (n *Node) servePeer(ctx context.Context, from sharding.NodeID, method byte,
 		return n.serveOrder(ctx, request)
 	case peer.MethodIndexed:
 		return n.serveIndexed(request)
+	default:
+		return n.serveClusterWide(ctx, from, method, request)
+	}
+}
+
+// serveClusterWide serves the methods for nodes that concern no particular replica.
+func (n *Node) serveClusterWide(ctx context.Context, from sharding.NodeID, method byte, request []byte) ([]byte, error) {
+	switch method {
 	case peer.MethodConfirmedMap:
 		return n.answerMeta(n.controller.ServeMap(ctx, request))
 	case peer.MethodNoteVersion:
