@@ -51,10 +51,12 @@ const (
 	spareNodes = 2
 	// longRun is the length from which the default faults are certain to hold up some imports.
 	longRun = 5 * time.Minute
+	// fullRun is the default length. Shorter runs have health faults only if they name them.
+	fullRun = 10 * time.Minute
 )
 
 func (c Config) withDefaults() (Config, error) {
-	c.Length = cmp.Or(c.Length, 10*time.Minute)
+	c.Length = cmp.Or(c.Length, fullRun)
 	c.AtOnce = cmp.Or(c.AtOnce, 3)
 	c.Pace = cmp.Or(c.Pace, runPace)
 	if c.Tasks == nil {
@@ -90,8 +92,20 @@ func needsNewest(task string) bool {
 	}, task)
 }
 
-// upgrades reports whether a run begins with released versions and leaves them behind, so that shards can split.
-func (c Config) upgrades() bool { return c.Releases != nil && len(c.layoutFaults()) > 0 }
+// upgrades reports whether a run begins with released versions and leaves them behind, for faults that need newer formats.
+func (c Config) upgrades() bool {
+	return c.Releases != nil && len(c.layoutFaults())+len(c.healthFaults()) > 0
+}
+
+// healthFaults returns the chosen kinds of faults that last until the cluster reacts.
+func (c Config) healthFaults() []string {
+	const minNodes = 3 // fewer can neither exclude a node nor repair two
+	chosen := slices.Clone(c.Faults)
+	if chosen == nil && c.Length >= fullRun && c.Nodes >= minNodes {
+		chosen = fault.Names()
+	}
+	return slices.DeleteFunc(append(chosen, c.First), func(kind string) bool { return !fault.TestsHealth(kind) })
+}
 
 // late reports whether a task must wait for that upgrade.
 func (c Config) late(task string) bool { return c.Releases != nil && needsNewest(task) }

@@ -20,6 +20,10 @@ const (
 
 // heal waits until the cluster has recovered from all faults, and checks that it does.
 func (r *run) heal(ctx context.Context) {
+	if kinds := r.nemesis.HealthKinds(); kinds != nil {
+		summary, err := fault.HealthSummary(kinds, r.faults)
+		r.check("the cluster has healed itself", err, summary)
+	}
 	asking := r.clients[0]
 	whole := func(ctx context.Context) error { return testbed.AwaitWhole(ctx, asking) }
 	type state struct {
@@ -28,7 +32,7 @@ func (r *run) heal(ctx context.Context) {
 		await  func(context.Context) error
 	}
 	states := []state{{"every shard accepts writes", healTime, r.prober.Await}}
-	if len(r.cfg.layoutFaults()) > 0 {
+	if len(r.cfg.layoutFaults()) > 0 || r.cfg.Spares > 0 {
 		states = append(states, state{"splits and moves are complete", layoutTime, r.settle})
 	}
 	states = append(states, []state{

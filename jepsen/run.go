@@ -70,6 +70,9 @@ func Run(ctx context.Context, cfg Config) (_ *report.Run, err error) {
 	if slices.Contains(cfg.layoutFaults(), fault.AddNode) {
 		cfg.Spares = spareNodes
 	}
+	if slices.Contains(cfg.healthFaults(), fault.LastingDeath) {
+		cfg.Spares, cfg.HealAfter = spareNodes, fault.HealAfter
+	}
 	if slices.Contains(cfg.Tasks, limitsTask) {
 		cfg.DiskReserveBytes = fault.DiskReserve
 		cfg.MTU = jumboMTU
@@ -175,6 +178,7 @@ func (r *run) prepare(ctx context.Context) error {
 		Nodes: r.cluster.Nodes, Spares: slices.Clone(r.cluster.Spares), Net: r.cluster.Net, Certificates: r.cluster.Certificates,
 		Admin: asking, Leaders: testbed.LeadersBy(asking), Replace: r.cluster.Replace, Recovered: r.prober.Await, Now: r.history.Now,
 		Releases: r.cfg.Releases, Clock: r.cfg.Clock, Seed: r.cfg.Seed, Kinds: r.cfg.Faults, AtOnce: r.cfg.AtOnce, First: r.cfg.First,
+		Health: r.cfg.healthFaults(),
 	}
 	if limits, ok := r.tasks[limitsTask].(*workload.Sessions); ok {
 		r.nemesis.Burst = limits.Burst

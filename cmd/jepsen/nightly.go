@@ -33,6 +33,13 @@ var runKinds = []runKind{
 		}
 		o.Releases, o.noReleases = nil, true // they would delay splits, and rule out some tasks
 	}},
+	{"health", func(o *options) {
+		o.Faults = []string{
+			fault.SlowProcessor, fault.SlowDisk, fault.SlowLink, fault.Drain, fault.LastingDeath, fault.DamagedTables,
+			fault.DamagedJournals, fault.KillLeader, fault.Isolate, fault.PowerOne, fault.PowerAll,
+		}
+		o.Releases, o.noReleases = nil, true // they would delay these faults
+	}},
 	{"power cuts", func(o *options) { o.Faults = []string{fault.PowerAll} }},
 	{"disks", func(o *options) {
 		o.Faults, o.AtOnce = []string{fault.PowerAll, fault.PowerOne, fault.PowerSlow, fault.WriteError, fault.SyncError, fault.DiskFull, fault.AllFill, fault.SlowSync, fault.HungSync, fault.FlippedBits}, 2
@@ -65,7 +72,7 @@ func nightlyCommand() *cobra.Command {
 		Use:   "nightly",
 		Short: "Make different kinds of runs in turn, for hours",
 		Long: `Make different kinds of runs in turn: mixed faults, logs that are never truncated, five
-nodes, growth, power cuts, disks, calls at the limits, the network, crashes at named places,
+nodes, growth, health, power cuts, disks, calls at the limits, the network, crashes at named places,
 clocks, one leader at a time. Only failed runs keep their histories and data. The last
 line has the totals.`,
 		Args: cobra.NoArgs,

@@ -335,3 +335,18 @@ func TestFlipBits(t *testing.T) {
 		}
 	}
 }
+
+func TestFlipWithin(t *testing.T) {
+	d := openDisk(t, Config{})
+	d.create("f.db", "-x--x")
+	d.create("empty.db", "")
+	d.create("other", "x")
+	flips, err := d.FlipWithin("*.db", []byte("x"))
+	if err != nil || len(flips) != 2 {
+		t.Fatalf("got the flips %v and the error %v, want two flips", flips, err)
+	}
+	want := []byte{'-', 'x' ^ 1<<flips[0].Bit, '-', '-', 'x' ^ 1<<flips[1].Bit}
+	if got := d.read("f.db"); got != string(want) {
+		t.Errorf("the file is %q, want %q", got, want)
+	}
+}

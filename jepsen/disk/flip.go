@@ -3,6 +3,7 @@
 package disk
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -23,6 +24,24 @@ type Flip struct {
 // and readers see the change immediately, even through mappings. If the files have
 // fewer than n bits, it returns an error and flips none.
 func (d *Disk) FlipBits(match string, n int) ([]Flip, error) {
+	return d.flip(match, func() ([]Flip, error) { return d.vol.flip(d.flips, match, n) })
+}
+
+// FlipWithin is like FlipBits, but flips one bit in each occurrence of content, which must not be
+// empty. It reads each file into memory.
+func (d *Disk) FlipWithin(match string, content []byte) ([]Flip, error) {
+	return d.flip(match, func() ([]Flip, error) { return d.vol.flipWithin(d.flips, match, content) })
+}
+
+// Has reports whether any file matches (see [Fault]).
+func (d *Disk) Has(match string) bool {
+	d.life.Lock()
+	defer d.life.Unlock()
+	return len(d.vol.files(match)) > 0
+}
+
+// flip calls change, and drops the changed pages from the kernel's cache.
+func (d *Disk) flip(match string, change func() ([]Flip, error)) ([]Flip, error) {
 	if err := checkPattern(match); err != nil {
 		return nil, err
 	}
@@ -31,7 +50,7 @@ func (d *Disk) FlipBits(match string, n int) ([]Flip, error) {
 	if d.mount == nil {
 		return nil, ErrClosed
 	}
-	flips, err := d.vol.flip(d.flips, match, n)
+	flips, err := change()
 	if err != nil {
 		return flips, fmt.Errorf("disk: flip bits: %w", err)
 	}
@@ -44,9 +63,9 @@ func (d *Disk) FlipBits(match string, n int) ([]Flip, error) {
 }
 
 func (v *volume) flip(r *rand.Rand, match string, n int) ([]Flip, error) {
-	nodes := v.files(match)
 	v.mu.RLock() // keeps the files from being deleted
 	defer v.mu.RUnlock()
+	nodes := v.filesLocked(match)
 	var ends []int64 // where each file ends, as if all were concatenated
 	total := int64(0)
 	for _, node := range nodes {
@@ -70,6 +89,29 @@ func (v *volume) flip(r *rand.Rand, match string, n int) ([]Flip, error) {
 		flips = append(flips, Flip{Path: v.pathLocked(nodes[i].ino), Offset: at/8 - begin, Bit: uint8(at % 8), ino: nodes[i].ino})
 		if err := nodes[i].file.flip(at/8-begin, 1<<(at%8)); err != nil {
 			return flips, fmt.Errorf("%s at %d: %w", flips[len(flips)-1].Path, at/8-begin, err)
+		}
+	}
+	return flips, nil
+}
+
+func (v *volume) flipWithin(r *rand.Rand, match string, content []byte) (flips []Flip, _ error) {
+	v.mu.RLock() // keeps the files from being deleted
+	defer v.mu.RUnlock()
+	for _, node := range v.filesLocked(match) {
+		if node.file.size.Load() == 0 { // the store may have no file for it
+			continue
+		}
+		data, err := os.ReadFile(node.file.livePath)
+		if err != nil {
+			return flips, err
+		}
+		for _, rest, found := bytes.Cut(data, content); found; _, rest, found = bytes.Cut(rest, content) {
+			offset := len(data) - len(rest) - 1 - r.IntN(len(content))
+			flip := Flip{Path: v.pathLocked(node.ino), Offset: int64(offset), Bit: uint8(r.IntN(8)), ino: node.ino}
+			if err := node.file.flip(flip.Offset, 1<<flip.Bit); err != nil {
+				return flips, fmt.Errorf("%s at %d: %w", flip.Path, flip.Offset, err)
+			}
+			flips = append(flips, flip)
 		}
 	}
 	return flips, nil

@@ -319,6 +319,10 @@ func (v *volume) reap(ino uint64) error {
 func (v *volume) files(pattern string) []*node {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
+	return v.filesLocked(pattern)
+}
+
+func (v *volume) filesLocked(pattern string) []*node {
 	paths := map[*node]string{}
 	var found []*node
 	for _, n := range v.nodes {

@@ -204,7 +204,8 @@ func (j *injection) killOnSlowDisks() error {
 	return j.killLeader()
 }
 
-// flippedBits flips bits in the files of a stopped node. When the node runs again, it may
+// flippedBits flips bits in those files of a stopped node that all its replicas share, so it may
+// be unable to repair them (damage.go has the damage that it must repair). When it runs again, it may
 // stop, or not serve a replica, but nobody may read wrong data. Afterwards its directory is
 // emptied and it replaces itself. Only one node at a time: a majority must be intact.
 func (j *injection) flippedBits() error {
@@ -219,7 +220,7 @@ func (j *injection) flippedBits() error {
 	if err := j.holdAndKill(node); err != nil {
 		return err
 	}
-	where := []string{"journal/*", "votes.db", "store/*"}[j.rand.IntN(3)]
+	where := []string{"journal/*", "votes.db", "store/MANIFEST-*"}[j.rand.IntN(3)]
 	flips, err := node.Disk.FlipBits(where, 1+j.rand.IntN(maxFlips))
 	if err != nil {
 		return err

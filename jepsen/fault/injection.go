@@ -34,7 +34,7 @@ const (
 	netResource          = "net"
 	certificatesResource = "certificates"
 	burstResource        = "burst"
-	corruptionResource   = "corrupted" // at most one node has wrong bytes at a time
+	corruptionResource   = "corrupted" // only one fault at a time takes away copies of the data
 )
 
 func processOf(node *testbed.Node) string { return "process " + node.Name }

@@ -2,7 +2,12 @@
 
 package fault
 
-import "time"
+import (
+	"slices"
+	"time"
+
+	"github.com/manykv/manykv/jepsen/testbed"
+)
 
 // The kinds of faults.
 const (
@@ -53,6 +58,14 @@ const (
 	HungSync    = "disk: hung sync"
 	FlippedBits = "disk: flipped bits"
 
+	SlowProcessor   = "health: slow processor"
+	SlowDisk        = "health: slow disk"
+	SlowLink        = "health: slow link"
+	Drain           = "health: drain"
+	LastingDeath    = "health: lasting death"
+	DamagedTables   = "health: damaged tables"
+	DamagedJournals = "health: damaged journals"
+
 	CrashAtLimits   = "limits: a crash during a large change"
 	OneFullAtLimits = "limits: one disk is full"
 	AllFullAtLimits = "limits: all disks are full"
@@ -68,7 +81,7 @@ type Record struct {
 	End    int64    `json:"end"`   // when the fault was undone
 	// Awaited is set if the next round started only when every shard accepted writes.
 	Awaited bool `json:"awaited,omitempty"`
-	// Void is set if the cluster refused the split.
+	// Void is set if the cluster refused the split or the drain.
 	Void bool `json:"void,omitempty"`
 }
 
@@ -77,6 +90,19 @@ func splits(kind string) bool { return kind == Split || kind == SplitCrash }
 
 // ChangesLayout reports whether a kind of fault changes the cluster's shards or nodes.
 func ChangesLayout(kind string) bool { return splits(kind) || kind == AddNode || kind == RemoveNode }
+
+// repairs reports whether a kind of fault lasts until the cluster has rebuilt replicas.
+func repairs(kind string) bool {
+	return kind == LastingDeath || kind == DamagedTables || kind == DamagedJournals
+}
+
+// TestsHealth reports whether a kind of fault lasts until the cluster reacts to it (health.go).
+func TestsHealth(name string) bool {
+	return slices.ContainsFunc(kinds(), func(k kind) bool { return k.name == name && k.needs&needsHealth != 0 })
+}
+
+// opensRound reports whether a kind of fault must be the first of its round, and releases the others.
+func opensRound(kind string) bool { return ChangesLayout(kind) || TestsHealth(kind) }
 
 // kind is a kind of fault. Kinds that need a network or disks that the cluster does not have
 // are ruled out.
@@ -101,6 +127,7 @@ const (
 	needsAdmin             // a client that changes the layout
 	needsProgram           // nodes that run manykv itself, which takes flags
 	needsBurst             // clients that work at the documented limits, and no released versions
+	needsHealth            // a place in Nemesis.Health, and no released versions
 	needsNaming            // a place in Nemesis.Kinds, because it takes minutes or only serves one test
 )
 
@@ -153,6 +180,15 @@ func kinds() []kind {
 		{SlowKill, needsDisks, 3, (*injection).killOnSlowDisks},
 		{HungSync, needsDisks, 2, (*injection).hungSync},
 		{FlippedBits, needsDisks, 2, (*injection).flippedBits},
+
+		// They first occur in this order, which gives a slow node time to recover before the next one.
+		{Drain, needsHealth, 2, (*injection).drain},
+		{SlowProcessor, needsHealth, 1, slowing(testbed.SlowProcessor)},
+		{DamagedTables, needsHealth | needsDisks, 1, (*injection).damagedTables},
+		{DamagedJournals, needsHealth | needsDisks, 1, (*injection).damagedJournals},
+		{SlowDisk, needsHealth | needsDisks, 1, slowing(testbed.SlowDisk)},
+		{LastingDeath, needsHealth, 1, (*injection).lastingDeath},
+		{SlowLink, needsHealth | needsNet, 1, slowing(testbed.NarrowLink, testbed.LossyLink)},
 
 		{AllFullAtLimits, needsBurst | needsDisks | needsAdmin | needsNaming, 1, (*injection).allFullAtLimits},
 		{OneFullAtLimits, needsBurst | needsDisks | needsAdmin | needsNaming, 1, (*injection).oneFullAtLimits},

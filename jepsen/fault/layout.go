@@ -128,12 +128,23 @@ func (j *injection) reserve(suits func(*sharding.Group) bool) (*sharding.Group, 
 	return asked, nil
 }
 
-// addNode starts a spare node and adds it, as docs/operations.md describes. A node that has been a member before
-// returns with its old data directory or with an empty one.
+// addNode adds a node, and lasts until it has its replicas.
 func (j *injection) addNode() error {
+	node, err := j.joinSpare()
+	if err != nil {
+		return err
+	}
+	j.accepted(sharding.Meta)
+	j.follow(func(m *sharding.Map) bool { return holdsData(m, node) && testbed.Settled(m) == nil })
+	return nil
+}
+
+// joinSpare starts a spare node and adds it, as docs/operations.md describes. A node that has been a
+// member before returns with its old data directory or with an empty one.
+func (j *injection) joinSpare() (*testbed.Node, error) {
 	n := j.n
 	if len(n.Spares) == 0 {
-		return errTaken
+		return nil, errTaken
 	}
 	node := n.Spares[0]
 	n.Nodes, n.Spares = append(slices.Clone(n.Nodes), node), n.Spares[1:]
@@ -146,18 +157,14 @@ func (j *injection) addNode() error {
 	default:
 		j.detail("with an emptied data directory")
 		if err := node.Wipe(); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	node.Program = n.own
 	if err := node.Start(); err != nil {
-		return err
+		return nil, err
 	}
-	if err := j.request(func(ctx context.Context) error { return n.Admin.AddNode(ctx, node.Addr) }); err != nil {
-		return err
-	}
-	j.follow(func(m *sharding.Map) bool { return holdsData(m, node) && testbed.Settled(m) == nil })
-	return nil
+	return node, j.repeat(acceptTime, func(ctx context.Context) error { return n.Admin.AddNode(ctx, node.Addr) })
 }
 
 // removeNode removes an added node once it has data, so that it can be added again. The founders stay: the clients
@@ -177,7 +184,7 @@ func (j *injection) removeNode() error {
 	n.leaving[node] = true
 	j.detail("one of %d", len(m.Nodes))
 	j.names(node)
-	err = j.request(func(ctx context.Context) error {
+	err = j.repeat(acceptTime, func(ctx context.Context) error {
 		if m, err := j.layout(); err == nil && !member(m, node) { // after a request whose answer was lost
 			return nil
 		}
@@ -186,23 +193,20 @@ func (j *injection) removeNode() error {
 	if err != nil {
 		return err
 	}
+	j.accepted(sharding.Meta)
 	j.follow(func(m *sharding.Map) bool { return !member(m, node) })
 	return nil
 }
 
-// request repeats a request about a node until the cluster accepts it, even if the run ends meanwhile.
-func (j *injection) request(send func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(j.uncancelled(), acceptTime)
+// repeat sends a request about a node until the cluster accepts it, even if the run ends meanwhile.
+func (j *injection) repeat(within time.Duration, send func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(j.uncancelled(), within)
 	defer cancel()
-	err := testbed.Poll(ctx, func() error {
+	return testbed.Poll(ctx, func() error {
 		attempt, cancel := context.WithTimeout(ctx, testbed.RequestTime)
 		defer cancel()
 		return send(attempt)
 	})
-	if err == nil {
-		j.accepted(sharding.Meta)
-	}
-	return err
 }
 
 // accepted lets the round's other faults begin. They prefer the leaders of the shards that carry out the change.

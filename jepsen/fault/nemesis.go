@@ -30,6 +30,8 @@ type Nemesis struct {
 	Nodes, Spares []*testbed.Node
 	// Admin splits shards, and adds and removes nodes; if nil, the layout stays as it is.
 	Admin *client.Client
+	// Health lists the allowed kinds of health.go. They need Admin, and the setting HealAfter.
+	Health []string
 	// Upgrade, if not nil, ends the time of Releases, which cannot split shards. It restarts the nodes, and returns when
 	// the cluster has the newest format version. It is called once, between two rounds, after UpgradeAfter.
 	Upgrade      func(ctx context.Context, nodes []*testbed.Node) error
@@ -170,11 +172,26 @@ func (n *Nemesis) findPossible() {
 		if !n.can(k.needs) || n.Kinds != nil && !slices.Contains(n.Kinds, k.name) || splits(k.name) && n.Releases != nil {
 			continue
 		}
-		n.possible = append(n.possible, k)
-		if ChangesLayout(k.name) && k.name != RemoveNode || k.needs&needsBurst != 0 {
+		if TestsHealth(k.name) && !slices.Contains(n.Health, k.name) {
+			continue
+		}
+		if !repairs(k.name) || n.Kinds != nil {
+			n.possible = append(n.possible, k)
+		}
+		if opensRound(k.name) && k.name != RemoveNode || k.needs&needsBurst != 0 {
 			n.owed = append(n.owed, k)
 		}
 	}
+}
+
+// HealthKinds returns the health faults that a run must include. Call it after Run.
+func (n *Nemesis) HealthKinds() (names []string) {
+	for _, k := range kinds() {
+		if slices.Contains(n.Health, k.name) && n.can(k.needs) {
+			names = append(names, k.name)
+		}
+	}
+	return names
 }
 
 func (n *Nemesis) can(needs need) bool {
@@ -188,6 +205,7 @@ func (n *Nemesis) can(needs need) bool {
 		(needs&needsAdmin == 0 || n.Admin != nil) &&
 		(needs&needsProgram == 0 || n.Nodes[0].Program.Path != "") &&
 		(needs&needsBurst == 0 || n.Burst != nil && n.Releases == nil) &&
+		(needs&needsHealth == 0 || n.Releases == nil) &&
 		(needs&needsNaming == 0 || n.Kinds != nil) &&
 		(needs&needsFive == 0 || len(n.Nodes) >= five)
 }
@@ -195,13 +213,14 @@ func (n *Nemesis) can(needs need) bool {
 // planned is a fault to be injected.
 type planned struct {
 	kind  kind
-	after time.Duration // delay from the start of the round, or from when its change of the layout was accepted
+	after time.Duration // delay from the start of the round, or from when the first fault has released the others
 	seed  uint64
 	// release lets the round's later faults begin.
 	release func()
 }
 
-// plan chooses the faults of a round. Only the first can change the layout; if it does, at least one other follows.
+// plan chooses the faults of a round. Only the first can change the layout or test health; if it
+// does, at least one other follows.
 func (n *Nemesis) plan(random *rand.Rand, round int) []planned {
 	if round == 0 && n.First != "" {
 		for _, k := range kinds() {
@@ -221,9 +240,9 @@ func (n *Nemesis) plan(random *rand.Rand, round int) []planned {
 	if splits(first.name) {
 		latest = latestInSplit
 	}
-	others := slices.DeleteFunc(slices.Clone(n.possible), func(k kind) bool { return ChangesLayout(k.name) })
+	others := slices.DeleteFunc(slices.Clone(n.possible), func(k kind) bool { return opensRound(k.name) })
 	faults := []planned{{kind: first, seed: random.Uint64()}}
-	for len(faults) < n.AtOnce && len(others) > 0 && (random.IntN(2) == 0 || len(faults) == 1 && ChangesLayout(first.name)) {
+	for len(faults) < n.AtOnce && len(others) > 0 && (random.IntN(2) == 0 || len(faults) == 1 && opensRound(first.name)) {
 		faults = append(faults, planned{kind: draw(random, others), after: between(random, 0, latest), seed: random.Uint64()})
 	}
 	return faults
@@ -267,7 +286,7 @@ func (n *Nemesis) round(ctx context.Context, round int, faults []planned) error 
 			}
 			return n.do(ctx, round, p)
 		})
-		if ChangesLayout(p.kind.name) {
+		if opensRound(p.kind.name) {
 			<-released
 		}
 	}

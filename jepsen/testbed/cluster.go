@@ -70,6 +70,8 @@ type Setup struct {
 	DiskReserveBytes int64
 	// EventBytes is the nodes' setting, unless they run a released version; 0: their default.
 	EventBytes int64
+	// HealAfter is the nodes' setting, unless they run a released version; 0: their default.
+	HealAfter time.Duration
 	// SmallCaches gives each node tiny caches and write buffers for three starts in four, so that reads hit,
 	// miss and evict. Released versions keep their defaults.
 	SmallCaches bool
@@ -244,6 +246,9 @@ func (s Setup) newerSettings(node *Node, i, starts int) (env []string) {
 	}
 	if s.EventBytes != 0 {
 		env = append(env, fmt.Sprintf("MANYKV_EVENT_BYTES=%d", s.EventBytes))
+	}
+	if s.HealAfter != 0 {
+		env = append(env, "MANYKV_HEAL_AFTER="+s.HealAfter.String())
 	}
 	if s.Zones {
 		env = append(env, "MANYKV_ZONE="+ZoneName(i))

@@ -4,6 +4,7 @@ package testbed
 
 import (
 	"context"
+	"fmt"
 	"syscall"
 	"time"
 
@@ -30,6 +31,18 @@ var (
 	NarrowLink    = Slowdown{Link: vnet.Link{BytesPerSecond: 10_000_000 / 8}}
 	LossyLink     = Slowdown{Link: vnet.Link{Loss: 0.05}}
 )
+
+func (s Slowdown) String() string {
+	switch {
+	case s.Pause > 0:
+		return fmt.Sprintf("runs %d of every %d ms", (throttlePeriod - s.Pause).Milliseconds(), throttlePeriod.Milliseconds())
+	case s.SyncDelay > 0:
+		return fmt.Sprintf("syncs of %d ms", s.SyncDelay.Milliseconds())
+	case s.Link.BytesPerSecond > 0:
+		return fmt.Sprintf("link of %g Mbit/s", float64(8*s.Link.BytesPerSecond)/1e6)
+	}
+	return fmt.Sprintf("%.0f %% packet loss", 100*s.Link.Loss)
+}
 
 // throttlePeriod is the default period of Linux's CPU quotas.
 const throttlePeriod = 100 * time.Millisecond

@@ -49,15 +49,15 @@ const (
 var slowCalls = []string{"get-many", "get-many", "set-many"}
 
 type slowFault struct {
-	name, title string
+	name string
 	testbed.Slowdown
 }
 
 var slowFaults = []slowFault{
-	{"processor", "runs 20 of every 100 ms", testbed.SlowProcessor},
-	{"disk", "syncs of 100 ms", testbed.SlowDisk},
-	{"bandwidth", "link of 10 Mbit/s", testbed.NarrowLink},
-	{"loss", "5 % packet loss", testbed.LossyLink},
+	{"processor", testbed.SlowProcessor},
+	{"disk", testbed.SlowDisk},
+	{"bandwidth", testbed.NarrowLink},
+	{"loss", testbed.LossyLink},
 }
 
 func slowFaultNames() (names list) {
@@ -164,7 +164,7 @@ func runSlow(ctx context.Context, o *options, about *report) error {
 			if !o.slow.faults.has(f.name) {
 				continue
 			}
-			progress("%s with %d nodes: %s", store, size, f.title)
+			progress("%s with %d nodes: %s", store, size, f.String())
 			r := slowResult{About: about, Store: store, Nodes: size, Fault: f.name, Rate: o.slow.rate}
 			setup := testbed.Setup{Nodes: size, Disks: f.SyncDelay > 0, Network: f.Link != vnet.Link{}}
 			err := withSlowCluster(ctx, o, setup, func(c *slowCluster) error { return c.measure(ctx, o, f, &r) })

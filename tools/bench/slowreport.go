@@ -123,7 +123,7 @@ func slowTable(results []slowResult) string {
 	var captions []string
 	rows := ""
 	for _, f := range slowFaults {
-		title := "| **" + f.title + "** | | | | | | |\n"
+		title := "| **" + f.String() + "** | | | | | | |\n"
 		for _, r := range results {
 			if r.Fault != f.name {
 				continue
@@ -183,7 +183,7 @@ func slowPlot(results []slowResult) string {
 	for panel, f := range slowFaults {
 		left := plotLeft + float64(panel)*(width+gap)
 		x := func(seconds float64) float64 { return left + (phase+seconds)/(phase+end)*width }
-		label(left+width/2, top-8, "middle", f.title)
+		label(left+width/2, top-8, "middle", f.String())
 		fmt.Fprintf(&b, `<path d="M%.1f %d H%.1f V%d H%.1f" fill="#f6f6f6"/>`+"\n", x(0), top, x(end), plotBottom, x(0))
 		for i := range decades + 1 {
 			fmt.Fprintf(&b, `<path d="M%.1f %.1f h%.1f" stroke="#ddd"/>`+"\n", left, y(math.Pow10(i)), width)

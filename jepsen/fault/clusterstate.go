@@ -1,0 +1,106 @@
+//go:build linux
+
+package fault
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/sharding"
+)
+
+// clusterState is what a cluster reports about itself. Its checks never pass for lack of an answer.
+type clusterState struct {
+	layout *sharding.Map
+	nodes  []client.Status
+}
+
+func (s clusterState) groups() []sharding.Group {
+	return append([]sharding.Group{s.layout.Meta}, s.layout.Groups...)
+}
+
+func (s clusterState) node(id sharding.NodeID) (*coordinator.NodeStatus, error) {
+	at := slices.IndexFunc(s.nodes, func(n client.Status) bool { return n.Node == id })
+	if at < 0 {
+		return nil, fmt.Errorf("node %s is not a member", id)
+	}
+	if err := s.nodes[at].Err; err != nil {
+		return nil, fmt.Errorf("node %s: %w", id, err)
+	}
+	return s.nodes[at].Status, nil
+}
+
+func (s clusterState) replica(id sharding.NodeID, shard sharding.Shard) (*coordinator.ShardStatus, error) {
+	n, err := s.node(id)
+	if err != nil {
+		return nil, err
+	}
+	at := slices.IndexFunc(n.Shards, func(r coordinator.ShardStatus) bool { return r.Shard == shard })
+	if at < 0 {
+		return nil, fmt.Errorf("node %s has no replica of shard %d", id, shard)
+	}
+	return &n.Shards[at], nil
+}
+
+func (s clusterState) leader(shard sharding.Shard) (*coordinator.ShardStatus, error) {
+	name, ok := testbed.Leaders(s.nodes)[uint32(shard)]
+	if !ok {
+		return nil, fmt.Errorf("shard %d has no leader", shard)
+	}
+	return s.replica(sharding.NodeID(name), shard)
+}
+
+// drained checks that a node is drained, and that other nodes lead all shards.
+func (s clusterState) drained(id sharding.NodeID) error {
+	if !testbed.Health(s.nodes).Nodes[id].IsDrained() {
+		return fmt.Errorf("node %s is not drained", id)
+	}
+	leaders := testbed.Leaders(s.nodes)
+	for _, g := range s.groups() {
+		if name := leaders[uint32(g.Shard)]; name == "" || name == string(id) {
+			return fmt.Errorf("shard %d has the leader %q", g.Shard, name)
+		}
+	}
+	return nil
+}
+
+// rebuiltWithout checks that a node is still a member, but that all shards are intact without it.
+func (s clusterState) rebuiltWithout(id sharding.NodeID) error {
+	if _, member := s.layout.Node(id); !member {
+		return fmt.Errorf("node %s is no longer a member", id)
+	}
+	for _, g := range s.groups() {
+		if g.Holds(id) {
+			return fmt.Errorf("shard %d is still on node %s; moves: %v", g.Shard, id, s.layout.Moves())
+		}
+	}
+	return s.intact()
+}
+
+// intact checks that each shard has enough voters, and that all of them run with undamaged data.
+func (s clusterState) intact() error {
+	for _, g := range s.groups() {
+		leader, err := s.leader(g.Shard)
+		if err != nil {
+			return err
+		}
+		if len(leader.Voters) < copies {
+			return fmt.Errorf("shard %d has the voters %v, want %d", g.Shard, leader.Voters, copies)
+		}
+		for _, id := range leader.Voters {
+			r, err := s.replica(id, g.Shard)
+			switch {
+			case err != nil:
+				return err
+			case r.Damage != nil:
+				return fmt.Errorf("shard %d is damaged on node %s: %+v", g.Shard, id, *r.Damage)
+			case r.Applied == 0 || r.Voteless:
+				return fmt.Errorf("shard %d has not caught up on node %s", g.Shard, id)
+			}
+		}
+	}
+	return nil
+}
