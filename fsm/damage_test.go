@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 
@@ -232,6 +233,21 @@ func TestAnEntryThatMeetsDamageHasNoOutcome(t *testing.T) {
 	if err := <-waited; !errors.Is(err, ErrDamaged) {
 		t.Errorf("Wait returned %v", err)
 	}
+}
+
+func TestABadSectorIsDamage(t *testing.T) {
+	r := newRotting(t)
+	s := openWith(t, errorfs.Wrap(r.fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileReadAt && op.Path == tablePath(r.tableOf(1)) && op.Offset == 0 {
+			return syscall.EIO
+		}
+		return nil
+	})), Config{ValueCacheBytes: 1})
+	defer closeStore(t, s)
+	if got := damagedShards(s); !slices.Equal(got, []sharding.Shard{1}) {
+		t.Fatalf("damaged: %v, want shard 1", got)
+	}
+	r.rebuild(t, s, []sharding.Shard{1}, rand.New(rand.NewPCG(1, 0)))
 }
 
 func TestACorruptTableStallsNoWrites(t *testing.T) {

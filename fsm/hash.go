@@ -39,7 +39,7 @@ func (m *machine) Hash(ctx context.Context) (StateHash, error) {
 		return StateHash{}, err
 	}
 	h, err := m.hash(ctx, r)
-	if err := cmp.Or(err, r.close()); err != nil { // includes the scan's own error
+	if err := cmp.Or(err, r.close(), m.Damage()); err != nil { // includes the scan's own error
 		return StateHash{}, fmt.Errorf("fsm: hashing shard %d: %w", m.shard, err)
 	}
 	return h, nil

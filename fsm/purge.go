@@ -47,15 +47,15 @@ func (s *Store) purgeDamaged() error {
 	if err != nil {
 		return err
 	}
-	var unneeded []region
 	gone := known.dropped
 	for _, r := range known.regions {
-		if shards := r.shardsAmong(owners); len(without(shards, known.dropped)) == 0 {
-			unneeded = append(unneeded, r)
-		} else {
+		if shards := r.shardsAmong(owners); len(without(shards, known.dropped)) > 0 {
 			gone = without(gone, shards)
 		}
 	}
+	unneeded := slices.DeleteFunc(slices.Clone(known.regions), func(r region) bool {
+		return len(without(r.shardsAmong(owners), gone)) > 0 // a shard that keeps its record keeps all rows
+	})
 	if len(unneeded)+len(gone) == 0 {
 		return nil
 	}

@@ -282,8 +282,11 @@ func (s *Set) awaitsParent(m *sharding.Map, g *sharding.Group) bool {
 
 // held returns why the replica must take no snapshot, or nil.
 func (r *Replica) held() error {
-	if err := r.Quarantined(); err != nil || r.data == nil {
+	if err := r.Quarantined(); err != nil {
 		return err
+	}
+	if r.data == nil {
+		return nil
 	}
 	m := r.cfg.Peers.Map()
 	for _, c := range r.data.Children() {

@@ -133,6 +133,22 @@ func (r *Replica) stepDownIfDamaged() {
 	})
 }
 
+// neededForRepair reports whether a server is an intact voter while another voter is damaged. It may
+// have the last good copy, because nobody has verified the rest.
+func (r *Replica) neededForRepair(ctx context.Context, server raft.ServerID) bool {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout/4) // a dead server must leave time to remove it
+	defer cancel()
+	voters := r.Voters()
+	var intact, damage bool
+	for i, p := range r.progressOf(ctx, voters) {
+		if p != nil {
+			intact = intact || voters[i] == server && !p.Damaged
+			damage = damage || p.Damaged
+		}
+	}
+	return intact && damage
+}
+
 // intactSuccessor returns the intact voter that has committed the most, or "" if there is none.
 func (r *Replica) intactSuccessor(ctx context.Context) (best raft.ServerID) {
 	voters := r.Voters()

@@ -42,6 +42,9 @@ func (r *Replica) Reconfigure(ctx context.Context, want []raft.ServerID, prepare
 	if did, err := prepare(ctx, have, c); err != nil || did != "" {
 		return did, err
 	}
+	if c.Op == raft.RemoveServer && r.neededForRepair(ctx, c.Server) {
+		return "", fmt.Errorf("waiting before %s until the damaged replicas are repaired", c)
+	}
 	return c.String(), r.change(ctx, group, c)
 }
 

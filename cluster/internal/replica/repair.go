@@ -100,7 +100,8 @@ func (s *Set) repair(ctx context.Context, r *Replica, onControl func(context.Con
 	replaceable := func() bool {
 		for i, member := range group {
 			var missing string
-			if leaders[i], missing = s.findSource(ctx, member); missing != "" {
+			leaders[i], missing = s.findSource(ctx, member)
+			if missing != "" {
 				r.waitFor("%s of shard %d", missing, member.shard)
 				return false
 			}
@@ -116,9 +117,11 @@ func (s *Set) repair(ctx context.Context, r *Replica, onControl func(context.Con
 			return nil
 		}
 	}
+	verified := slices.Clone(leaders)
+	unchanged := func() bool { return replaceable() && slices.Equal(leaders, verified) }
 	onControl(ctx, func() {
-		if replaceable() { // verifying takes long, and the shard may need this vote by now
-			_, err = s.startOver(group, true, replaceable)
+		if unchanged() { // verifying takes long, and the shard may need this vote by now
+			_, err = s.startOver(group, true, unchanged)
 		}
 	})
 	return err

@@ -245,7 +245,15 @@ func TestRepairDuringAMove(t *testing.T) {
 			}
 			return ""
 		})
+		leader := c.leader(parentShard)
+		if successor := c.node(replicas[2]).set.Get(parentShard); leader != successor {
+			testkit.Must(t, leader.HandOver(t.Context(), successor.self))
+		}
 		c.notice(replicas[0])
+		leader = c.leader(parentShard)
+		if todo := meta.step(); len(leader.Voters()) < 4 {
+			t.Fatalf("an intact replica was removed before the repair: %v", todo)
+		}
 		c.repairing(c.repaired)
 		c.underWrites(func() {})
 	})
