@@ -67,8 +67,8 @@ func examine(m *sharding.Map, reports Reports, id sharding.NodeID) (found Slowne
 	waits := probeWakeups * c.own.Processor.High
 	processor := c.compareLocal(0, func(r *Report) Range { return r.Processor })
 	disk := c.compareLocal(waits, func(r *Report) Range { return r.Disk })
-	delay := c.compareLinks(MinDelay.Seconds(), waits, func(l Link) (Range, bool) { return l.Delay, !l.Distant })
-	loss := c.compareLinks(minLoss, 0, func(l Link) (Range, bool) { return l.Loss, true })
+	delay := c.compareLinks(linkDelay, waits)
+	loss := c.compareLinks(linkLoss, 0)
 	switch {
 	case processor.figures.typical >= MinDelay.Seconds():
 		// The node and its peers lack processor time, which distorts all their measurements.
@@ -119,10 +119,32 @@ func (c candidate) compareLocal(explained float64, of func(*Report) Range) findi
 	return finding{figures: figures, slow: len(c.peers) >= minWitnesses && figures.slow(), normal: normal}
 }
 
+// linkMeasure is one of the measurements of a link.
+type linkMeasure struct {
+	floor float64 // the smallest value that matters
+	// of returns a link's value, and whether a low one proves that the link is good.
+	of func(Link) (value Range, reliable bool)
+	// reference returns the value of another link, for comparison with a link.
+	reference func(link, other Link) float64
+}
+
+var linkDelay = linkMeasure{
+	floor: MinDelay.Seconds(),
+	of:    func(l Link) (Range, bool) { return l.Delay, l.Distance < minDistance.Seconds() },
+	// The larger allowance of a more distant link would hide a congestion that both links share.
+	reference: func(link, other Link) float64 { return excess(other.Took, min(link.Distance, other.Distance)) },
+}
+
+var linkLoss = linkMeasure{
+	floor:     minLoss,
+	of:        func(l Link) (Range, bool) { return l.Loss, true },
+	reference: func(_, other Link) float64 { return other.Loss.High },
+}
+
 // compareLinks judges a measurement that peers take of their links to the node, less a part that has
 // another explanation. Each peer compares that link with its best other one, which cancels out the
-// peer's own troubles. of also reports whether a low value proves that a link is good.
-func (c candidate) compareLinks(floor, explained float64, of func(Link) (Range, bool)) (f finding) {
+// peer's own troubles.
+func (c candidate) compareLinks(measure linkMeasure, explained float64) (f finding) {
 	witnesses, slow, normal, good := 0, 0, 0, false
 	for _, r := range c.peers {
 		link, probed := r.Links[c.id]
@@ -130,13 +152,13 @@ func (c candidate) compareLinks(floor, explained float64, of func(Link) (Range, 
 			continue
 		}
 		witnesses++
-		own, reliable := of(link)
-		good = good || reliable && own.High < floor/2
-		figures := comparison{own: own, floor: floor, explained: explained}
+		own, reliable := measure.of(link)
+		good = good || reliable && own.High < measure.floor/2
+		figures := comparison{own: own, floor: measure.floor, explained: explained}
 		others := make([]float64, 0, probedPeers)
 		for id, l := range r.Links {
-			if other, telling := of(l); id != c.id && (telling || !reliable) {
-				others = append(others, other.High)
+			if id != c.id {
+				others = append(others, measure.reference(link, l))
 			}
 		}
 		if len(others) > 0 {

@@ -67,7 +67,7 @@ func inDoubt(s Sample, v View) bool {
 		if v.Nodes[id].Slow.Cause == Network {
 			return true
 		}
-		delays = append(delays, excess(p.longest().Seconds(), p.Shortest.Seconds()))
+		delays = append(delays, excess(p.took().Seconds(), p.Shortest.Seconds()))
 		losses = append(losses, float64(p.Out.Lost+p.In.Lost)/float64(max(1, p.Out.Sent+p.In.Sent)))
 	}
 	uneven := func(values []float64, floor float64) bool {

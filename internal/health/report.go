@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -15,11 +16,13 @@ const (
 	// transferRoundTrips is how many round trips a probe may take on a healthy link. Its padding
 	// needs several in each direction while the congestion window is small.
 	transferRoundTrips = 10
+	// minDistance is the round trip from which that allowance hides a link of 10 Mbit/s.
+	minDistance = 10 * time.Millisecond
 	// maxDistance is the longest round trip between continents. A longer one is due to a full queue,
 	// however steady it is.
 	maxDistance = 300 * time.Millisecond
 	// maxJitter is how much busy nodes make even a steady round trip vary.
-	maxJitter = 8 * time.Millisecond
+	maxJitter = 6 * time.Millisecond
 	// minPackets is the smallest denominator of a loss ratio, so that a few packets prove nothing.
 	minPackets = 200
 )
@@ -59,9 +62,10 @@ type Range struct {
 
 // Link sums up the recent probes of one peer.
 type Link struct {
-	Delay   Range `json:"delay"`             // the duration of probes beyond what the distance explains
-	Loss    Range `json:"loss"`              // the share of lost packets in the worse direction
-	Distant bool  `json:"distant,omitempty"` // whether the distance could hide a delay that matters
+	Delay    Range   `json:"delay"`    // the duration of probes beyond what the distance explains
+	Loss     Range   `json:"loss"`     // the share of lost packets in the worse direction
+	Took     float64 `json:"took"`     // the high end of the whole duration of probes, in seconds
+	Distance float64 `json:"distance"` // the shortest round trip, in seconds
 }
 
 // Report sums up a node's recent samples. Nodes exchange it as JSON.
@@ -73,7 +77,10 @@ type Report struct {
 }
 
 // Window holds a node's recent samples. The zero value is empty.
-type Window struct{ samples []Sample }
+type Window struct {
+	samples []Sample
+	steady  map[sharding.NodeID]time.Duration // the steady round trips at the last report
+}
 
 // Add adds a sample and returns the resulting report, or nil while there are too few samples.
 func (w *Window) Add(newest Sample) *Report {
@@ -95,12 +102,14 @@ func (w *Window) Add(newest Sample) *Report {
 		}
 	}
 	r.Processor, r.Disk = rangeOf(processor), rangeOf(disk)
+	steady := make(map[sharding.NodeID]time.Duration)
 	for id, all := range probes {
 		if len(all) >= windowSamples-1 {
-			r.Links[id] = linkOf(all)
+			steady[id] = steadyRoundTrip(all, w.steady[id])
+			r.Links[id] = linkOf(all, steady[id])
 		}
 	}
-	w.samples = slices.Delete(w.samples, 0, 1)
+	w.samples, w.steady = slices.Delete(w.samples, 0, 1), steady
 	return r
 }
 
@@ -111,40 +120,49 @@ func rangeOf(values []time.Duration) Range {
 	return Range{Low: values[len(values)-(windowSamples-1)].Seconds(), High: values[len(values)-2].Seconds()}
 }
 
-func linkOf(probes []Probe) Link {
-	var roundTrips, durations []time.Duration
+func linkOf(probes []Probe, steady time.Duration) Link {
+	var durations []time.Duration
 	var out, in []Packets
 	for _, p := range probes {
-		roundTrips = append(roundTrips, p.RoundTrip)
-		durations = append(durations, p.longest())
+		durations = append(durations, p.took())
 		out = append(out, p.Out)
 		in = append(in, p.In)
 	}
 	// A queue makes round trips vary, so steady ones suggest that the route has become longer. That
 	// may be chance, so it only lowers the low end: it prevents a verdict, but proves no link good.
 	known := probes[len(probes)-1].Shortest.Seconds()
-	possible := max(known, steadyRoundTrip(roundTrips).Seconds())
+	possible := max(known, steady.Seconds())
 	took, a, b := rangeOf(durations), lossOf(out), lossOf(in)
 	return Link{
-		Delay:   Range{Low: excess(took.Low, possible), High: excess(took.High, known)},
-		Loss:    Range{Low: max(a.Low, b.Low), High: max(a.High, b.High)},
-		Distant: transferRoundTrips*known > MinDelay.Seconds(),
+		Delay:    Range{Low: excess(took.Low, possible), High: excess(took.High, known)},
+		Loss:     Range{Low: max(a.Low, b.Low), High: max(a.High, b.High)},
+		Took:     took.High,
+		Distance: known,
 	}
 }
 
-// steadyRoundTrip returns the round trip that most of a window's probes have in common, or 0.
-func steadyRoundTrip(all []time.Duration) time.Duration {
+// steadyRoundTrip returns the round trip that most of a window's probes have in common, or 0. The
+// previous one holds while it matches the fastest probe, so that it outlasts a brief disturbance.
+func steadyRoundTrip(probes []Probe, previous time.Duration) time.Duration {
 	const span = windowSamples / 2
+	near := func(a, b time.Duration) bool { return (a - b).Abs() <= a/50+maxJitter }
+	all := make([]time.Duration, len(probes))
+	for i, p := range probes {
+		all[i] = p.RoundTrip
+	}
 	slices.Sort(all)
 	for i, low := range all[:2] { // one probe may date from before a change of the route
-		if low <= maxDistance && all[i+span]-low <= low/10+maxJitter {
+		if low <= maxDistance && near(low, all[i+span]) {
 			return low
 		}
+	}
+	if near(previous, all[0]) {
+		return previous
 	}
 	return 0
 }
 
-func (p Probe) longest() time.Duration { return max(p.RoundTrip, p.Transfer) }
+func (p Probe) took() time.Duration { return cmp.Or(p.Transfer, p.RoundTrip) }
 
 // excess returns the part of a probe's duration that the link's round trip does not explain.
 func excess(took, roundTrip float64) float64 { return max(0, took-transferRoundTrips*roundTrip) }

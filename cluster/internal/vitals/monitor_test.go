@@ -77,7 +77,7 @@ func TestProbesTellLinksApart(t *testing.T) {
 			return c
 		}
 		cfg.Call = func(ctx context.Context, node sharding.NodeID, _ byte, request []byte) ([]byte, error) {
-			counts, took := transport.PacketCounts{Sent: time.Since(began).Milliseconds()}, time.Hour
+			counts, took := transport.PacketCounts{Sent: time.Since(began).Truncate(time.Second).Milliseconds()}, time.Hour
 			switch node {
 			case "thin":
 				took = time.Duration(len(request)) * time.Microsecond
@@ -94,7 +94,7 @@ func TestProbesTellLinksApart(t *testing.T) {
 	})
 	_, hasCut := r.Links["cut"]
 	if l := r.Links; hasCut || l["thin"].Delay.Low < 0.065 || l["lossy"].Loss.Low != 0.05 ||
-		l["distant"] != (health.Link{Distant: true}) || l["congested"].Delay.Low != probeTimeout.Seconds() {
+		l["distant"] != (health.Link{Took: 0.1, Distance: 0.1}) || l["congested"].Delay.Low != probeTimeout.Seconds() {
 		t.Errorf("got %+v", l)
 	}
 }

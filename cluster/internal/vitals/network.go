@@ -3,6 +3,7 @@ package vitals
 import (
 	"context"
 	"encoding/binary"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -16,7 +17,7 @@ import (
 
 const (
 	// probeTimeout ends a sample's probes before the next sample is due.
-	probeTimeout = health.SampleInterval * 9 / 10
+	probeTimeout = health.SampleInterval * 85 / 100
 	// keptRoundTrips covers ten minutes, in which even a saturated link's queue is short at some point.
 	keptRoundTrips = 600
 )
@@ -36,6 +37,7 @@ type link struct {
 
 // probeAll probes all targets at once, and omits those that show no sign of life.
 func (p *prober) probeAll(ctx context.Context, padding int) map[sharding.NodeID]health.Probe {
+	wait.For(ctx, rand.N(health.SampleInterval-probeTimeout)) // a periodic load must not make a queue look steady
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	targets := p.cfg.Targets()
@@ -79,11 +81,26 @@ func (p *prober) probe(ctx context.Context, id sharding.NodeID, padding int) (re
 		return result, ctx.Err() != nil && p.cfg.Packets(string(id)).Received > here.Received
 	}
 	if padding > 0 {
-		began = time.Now()
-		_, err = p.call(ctx, id, padding)
-		result.Transfer = time.Since(began)
+		result.Transfer, err = p.transfer(ctx, id, padding, result.Shortest)
 	}
 	return result, err == nil || ctx.Err() != nil
+}
+
+// transfer times a padded call. It repeats a slow one, because a busy node delays some calls, but a
+// thin link delays all. A slow peer that has clearly not recovered is spared that traffic.
+func (p *prober) transfer(ctx context.Context, id sharding.NodeID, padding int, roundTrip time.Duration) (time.Duration, error) {
+	began := time.Now()
+	if _, err := p.call(ctx, id, padding); err != nil {
+		return probeTimeout, err
+	}
+	first := time.Since(began)
+	if first < roundTrip+health.MinDelay/2 || first > 4*health.MinDelay && p.cfg.Health().Nodes[id].IsSlow() {
+		return first, nil
+	}
+	if _, err := p.call(ctx, id, padding); err != nil {
+		return first, err
+	}
+	return min(first, time.Since(began)-first), nil
 }
 
 // increase returns the packets between two readings, or none if the first is missing or a
