@@ -16,6 +16,8 @@ const (
 	// transferRoundTrips is how many round trips a probe may take on a healthy link. Its padding
 	// needs several in each direction while the congestion window is small.
 	transferRoundTrips = 10
+	// steadyRoundTrips is the tighter allowance for a round trip that may be a queue after all.
+	steadyRoundTrips = 5
 	// minDistance is the round trip from which that allowance hides a link of 10 Mbit/s.
 	minDistance = 10 * time.Millisecond
 	// maxDistance is the longest round trip between continents. A longer one is due to a full queue,
@@ -131,10 +133,10 @@ func linkOf(probes []Probe, steady time.Duration) Link {
 	// A queue makes round trips vary, so steady ones suggest that the route has become longer. That
 	// may be chance, so it only lowers the low end: it prevents a verdict, but proves no link good.
 	known := probes[len(probes)-1].Shortest.Seconds()
-	possible := max(known, steady.Seconds())
 	took, a, b := rangeOf(durations), lossOf(out), lossOf(in)
+	low := min(excess(took.Low, known), max(0, took.Low-steadyRoundTrips*steady.Seconds()))
 	return Link{
-		Delay:    Range{Low: excess(took.Low, possible), High: excess(took.High, known)},
+		Delay:    Range{Low: low, High: excess(took.High, known)},
 		Loss:     Range{Low: max(a.Low, b.Low), High: max(a.High, b.High)},
 		Took:     took.High,
 		Distance: known,
@@ -145,7 +147,7 @@ func linkOf(probes []Probe, steady time.Duration) Link {
 // previous one holds while it matches the fastest probe, so that it outlasts a brief disturbance.
 func steadyRoundTrip(probes []Probe, previous time.Duration) time.Duration {
 	const span = windowSamples / 2
-	near := func(a, b time.Duration) bool { return (a - b).Abs() <= a/50+maxJitter }
+	near := func(a, b time.Duration) bool { return (a - b).Abs() <= a/50+min(a/6, maxJitter) }
 	all := make([]time.Duration, len(probes))
 	for i, p := range probes {
 		all[i] = p.RoundTrip

@@ -107,7 +107,8 @@ func (c *simCluster) packets(sent, loss float64) Packets {
 func (c *simCluster) probe(from, to *simNode, padding int) Probe {
 	const thinBytesPerSecond, packetBytes, timeout = 1.25e6, 1400, 0.85
 	load, distance := min(c.loadOf(from), c.loadOf(to)), math.Abs(from.distance-to.distance)
-	queue, transfer := from.queue+to.queue, distance*5*c.rand.Float64()
+	// Slow start needs up to two more round trips in each direction.
+	queue, transfer := from.queue+to.queue, distance*4*c.rand.Float64()
 	if from.thin || to.thin {
 		queue += 0.3 * max(0, load-0.5)
 		transfer += 2 * float64(padding) / thinBytesPerSecond

@@ -20,6 +20,8 @@ const (
 	probeTimeout = health.SampleInterval * 85 / 100
 	// keptRoundTrips covers ten minutes, in which even a saturated link's queue is short at some point.
 	keptRoundTrips = 600
+	// A link gets extraRoundTrips with each probe until it has minRoundTrips.
+	extraRoundTrips, minRoundTrips = 5, 60
 )
 
 // prober probes the links to some peers. Its calls use the connections of requests, so they meet
@@ -83,11 +85,24 @@ func (p *prober) probe(ctx context.Context, id sharding.NodeID, padding int) (re
 	if padding > 0 {
 		result.Transfer, err = p.transfer(ctx, id, padding, result.Shortest)
 	}
+	p.learnDistance(ctx, id)
 	return result, err == nil || ctx.Err() != nil
 }
 
+// learnDistance measures more round trips of a new link. On busy nodes, the shortest of only a few
+// would overstate the distance.
+func (p *prober) learnDistance(ctx context.Context, id sharding.NodeID) {
+	for i, l := 0, p.links[id]; i < extraRoundTrips && len(l.roundTrips) < minRoundTrips; i++ {
+		began := time.Now()
+		if _, err := p.call(ctx, id, 0); err != nil {
+			return
+		}
+		l.roundTrips = append(l.roundTrips, time.Since(began))
+	}
+}
+
 // transfer times a padded call. It repeats a slow one, because a busy node delays some calls, but a
-// thin link delays all. A slow peer that has clearly not recovered is spared that traffic.
+// thin link delays all. A slow peer that has clearly not recovered is spared the repeat.
 func (p *prober) transfer(ctx context.Context, id sharding.NodeID, padding int, roundTrip time.Duration) (time.Duration, error) {
 	began := time.Now()
 	if _, err := p.call(ctx, id, padding); err != nil {
