@@ -61,6 +61,7 @@ func (r *run) checkFinalState(ctx context.Context) {
 func (r *run) judge(ctx context.Context, result *report.Run) {
 	last := r.lastMap(ctx)
 	r.check("nodes stopped cleanly", errors.Join(r.closeClients(0), r.cluster.Stop()), "every node exited with status 0 on SIGTERM, and none unexpectedly")
+	r.check("no unexpected damage", r.cluster.UnexpectedDamage(), "nodes logged damage only after a fault had caused some")
 	operations := r.history.Operations()
 	resolved, note := r.resolve(ctx, last, operations)
 	result.Faults = r.faults

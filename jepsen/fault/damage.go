@@ -103,6 +103,9 @@ func (j *injection) damageTable(node *testbed.Node) (file string, noticed bool, 
 	}); err != nil {
 		return "", false, err
 	}
+	if err := node.ExpectDamage(); err != nil {
+		return "", false, err
+	}
 	flips, err := node.Disk.FlipBits(tableFiles, 1)
 	if err != nil {
 		return "", false, err
@@ -218,6 +221,9 @@ func (j *injection) damageRecord(node *testbed.Node, value []byte, killed bool) 
 		err = node.Stop(testbed.StopTime)
 	}
 	if err != nil {
+		return false, err
+	}
+	if err := node.ExpectDamage(); err != nil {
 		return false, err
 	}
 	flips, err := node.Disk.FlipWithin(journalFiles, value)

@@ -221,6 +221,9 @@ func (j *injection) flippedBits() error {
 		return err
 	}
 	where := []string{"journal/*", "votes.db", "store/MANIFEST-*"}[j.rand.IntN(3)]
+	if err := node.ExpectDamage(); err != nil {
+		return err
+	}
 	flips, err := node.Disk.FlipBits(where, 1+j.rand.IntN(maxFlips))
 	if err != nil {
 		return err

@@ -184,6 +184,7 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 		return err
 	}
 	c.logs = append(c.logs, log)
+	node.log = log
 	if err := os.MkdirAll(node.Dir, 0o700); err != nil {
 		return err
 	}

@@ -184,6 +184,8 @@ type Node struct {
 	// ClockFile is the file that sets how far the wall clock is ahead, for builds that read
 	// it; otherwise "".
 	ClockFile string
+
+	log *os.File // the file with the node's output; nil outside a Cluster
 }
 
 // SetClock sets how far the node's wall clock is ahead.
@@ -202,7 +204,7 @@ func (n *Node) Wipe() error {
 			return err
 		}
 	}
-	return nil
+	return n.markLog(wipedMark)
 }
 
 // KillNodes kills nodes simultaneously and waits until they are gone.
