@@ -24,6 +24,8 @@ import (
 const checkHelp = `Check the data of all nodes for damage. Each node reads its journal and its tables from the
 disk, verifies their checksums, and repairs what it can. Nodes do this slowly by themselves
 every three days; on request, they use up to a third of a core and of the disk's time.
+Checks do not cover the votes, the store's manifest or the journal's list of segments, which
+a node verifies when it starts. They bypass the page cache only on Linux.
 
 The checks continue if you interrupt the command or a node restarts. Run the command again
 to wait for them, or use --status to see their progress and the last results.
@@ -263,7 +265,7 @@ func (n *nodeCheck) result() string {
 	case n.Last.Number == 0:
 		return "not checked yet"
 	}
-	return "no damage"
+	return "no damage found"
 }
 
 func checkProgress(c *coordinator.Check) string {
