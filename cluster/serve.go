@@ -164,6 +164,8 @@ func (n *Node) servePeer(ctx context.Context, from sharding.NodeID, method byte,
 		return n.replicas.ServeProgress(request)
 	case peer.MethodEntry:
 		return n.replicas.ServeEntry(request)
+	case peer.MethodVerify:
+		return nil, n.replicas.ServeVerify(ctx, request)
 	case peer.MethodStaged:
 		return n.replicas.ServeStaged(request)
 	case peer.MethodPrepareSplit:

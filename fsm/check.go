@@ -25,6 +25,11 @@ type Table struct {
 
 // Tables returns the tables that are in use, the oldest first.
 func (s *Store) Tables() ([]Table, error) {
+	return s.tablesIn(func(region) bool { return true })
+}
+
+// tablesIn is like Tables, but returns only those whose region is wanted.
+func (s *Store) tablesIn(wanted func(region) bool) ([]Table, error) {
 	if err := s.acquire(); err != nil {
 		return nil, err
 	}
@@ -33,7 +38,9 @@ func (s *Store) Tables() ([]Table, error) {
 	sizes := make(map[uint64]int64) // several virtual tables may share a file
 	for _, level := range levels {
 		for i := range level {
-			sizes[uint64(level[i].BackingSSTNum)] += int64(level[i].Size)
+			if wanted(region{KeyRange: regionOf(&level[i])}) {
+				sizes[uint64(level[i].BackingSSTNum)] += int64(level[i].Size)
+			}
 		}
 	}
 	tables := make([]Table, 0, len(sizes))
@@ -65,6 +72,25 @@ func (s *Store) CheckTable(file uint64, pace func(bytes int64) error) (damage, e
 	}
 	s.TableDamaged(file, damage)
 	return fmt.Errorf("table %s: %w", name, damage), nil
+}
+
+// Verify returns nil if the machine's whole state is intact on the disk. A scan alone cannot show
+// that, because the caches may have good copies of corrupt blocks. Tables that are written meanwhile
+// are not checked. ctx or Close ends it.
+func (m *machine) Verify(ctx context.Context) error {
+	space := m.currentSpace()
+	tables, err := m.store.tablesIn(func(r region) bool { return r.touches(m.shard, space) })
+	if err != nil {
+		return err
+	}
+	for _, t := range tables {
+		_, err := m.store.CheckTable(t.File, func(int64) error { return m.interrupted(ctx) })
+		if err := cmp.Or(err, m.Damage()); err != nil {
+			return fmt.Errorf("fsm: verifying shard %d: %w", m.shard, err)
+		}
+	}
+	_, err = m.Hash(ctx) // reads the rows as a snapshot would
+	return err
 }
 
 func (s *Store) verifyTable(name string, pace func(bytes int64) error) (damage, err error) {

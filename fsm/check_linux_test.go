@@ -66,6 +66,23 @@ func TestCheckFindsDamageThatCachesHide(t *testing.T) {
 	testkit.Must(t, s.Damage(2))
 }
 
+func TestVerifyBypassesCaches(t *testing.T) {
+	s, tables := storeToCheck(t, 200)
+	d := dataOf(t, s, 1)
+	testkit.Must(t, d.Verify(t.Context())) // its scan fills the block cache
+	f, err := os.OpenFile(filepath.Join(s.cfg.Dir, fmt.Sprintf("%06d.sst", tables[0].File)), os.O_WRONLY, 0)
+	testkit.Must(t, err)
+	_, err = f.WriteAt([]byte("damage"), 9000)
+	testkit.Must(t, errors.Join(err, f.Close()))
+	testkit.Must(t, dataOf(t, s, 2).Verify(t.Context()))
+	if _, err := d.Hash(t.Context()); err != nil {
+		t.Fatalf("got %v, want damage that neither a scan nor another shard's Verify finds", err)
+	}
+	if err := d.Verify(t.Context()); !errors.Is(err, ErrDamaged) {
+		t.Fatalf("got %v, want %v", err, ErrDamaged)
+	}
+}
+
 func BenchmarkCheckTable(b *testing.B) {
 	s, tables := storeToCheck(b, 50000)
 	cpu := func() int64 {

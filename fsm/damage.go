@@ -55,14 +55,18 @@ func (m *machine) Damage() error {
 	if known == nil {
 		return nil
 	}
-	space := m.shard
-	if a := m.area.Load(); a != nil {
-		space = a.space
-	}
-	if err := known.damage(m.shard, space); err != nil {
+	if err := known.damage(m.shard, m.currentSpace()); err != nil {
 		return m.stop(err)
 	}
 	return nil
+}
+
+// currentSpace returns the space with the machine's pairs, or its shard if it has no area.
+func (m *machine) currentSpace() sharding.Shard {
+	if a := m.area.Load(); a != nil {
+		return a.space
+	}
+	return m.shard
 }
 
 // stop makes the machine damaged, and returns the first cause.

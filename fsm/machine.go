@@ -69,6 +69,7 @@ type Machine interface {
 	Wait(ctx context.Context, index uint64) error
 	Stream() (*Stream, error)
 	Hash(ctx context.Context) (StateHash, error)
+	Verify(ctx context.Context) error
 	Damage() error
 }
 

@@ -75,6 +75,9 @@ const (
 
 	// MethodEntry lets a replica restore a damaged entry.
 	MethodEntry byte = 99 // shard, index → a copy of that log entry
+
+	// Older nodes do not support this. wire.MethodHash then replaces it.
+	MethodVerify byte = 100 // shard → empty: the replica's state is intact on the disk
 )
 
 // WireVersion is the first byte of every message between nodes.

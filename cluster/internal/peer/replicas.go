@@ -25,8 +25,13 @@ func (n *Nodes) ReplicaStatus(
 	return coordinator.ShardStatus{}, fmt.Errorf("node %s has no replica of shard %d", node, s)
 }
 
-// VerifyReplica makes a node read the whole state of its replica of a shard.
+// VerifyReplica makes a node read the whole state of its replica of a shard from the disk. An older
+// node can only read it through its caches.
 func (n *Nodes) VerifyReplica(ctx context.Context, node sharding.NodeID, s sharding.Shard) error {
-	_, err := n.Call(ctx, node, wire.MethodHash, wire.AppendShardRequest(nil, s))
+	request := wire.AppendShardRequest(nil, s)
+	_, known, err := n.CallNewer(ctx, node, MethodVerify, request)
+	if !known {
+		_, err = n.Call(ctx, node, wire.MethodHash, request)
+	}
 	return err
 }

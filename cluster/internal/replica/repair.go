@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
@@ -26,8 +27,8 @@ import (
 //
 // It starts over (startover.go) and returns as a newcomer once all of this holds:
 //
-//  1. The shard has a confirmed leader, which has just read its whole state. Damage can lie
-//     unnoticed, and if all replicas have some, each may have the last copy of a pair.
+//  1. The shard has a confirmed leader, which has just read its whole state from the disk. Damage
+//     can lie unnoticed, and if all replicas have some, each may have the last copy of a pair.
 //  2. A majority of that leader's voters, without this replica and without newcomers, has committed
 //     the leader's log. That covers whatever this replica has acknowledged, even if it no longer
 //     knows. The leader's voters are also right during a move or a split, unlike the map's.
@@ -46,8 +47,8 @@ const (
 	repairPause = time.Second
 	// commitWait is how long followers get to learn that the leader's log is committed.
 	commitWait = 4 * commitTimeout
-	// verifyTimeout is how long a leader may take to read its state: 100 GiB at 30 MiB/s.
-	verifyTimeout = time.Hour
+	// verifyTimeout is how long a leader may take to read its state twice: 100 GiB at 30 MiB/s.
+	verifyTimeout = 2 * time.Hour
 )
 
 // Repairs returns how many damaged replicas have started over.
@@ -136,6 +137,19 @@ func (s *Set) verified(ctx context.Context, node sharding.NodeID, shard sharding
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
 	return s.cfg.Peers.VerifyReplica(ctx, node, shard) == nil
+}
+
+// ServeVerify serves peer.MethodVerify.
+func (s *Set) ServeVerify(ctx context.Context, request []byte) error {
+	shard, err := wire.DecodeShardRequest(request)
+	if err != nil {
+		return err
+	}
+	r := s.Get(shard)
+	if r == nil {
+		return fmt.Errorf("no replica of shard %d here", shard)
+	}
+	return r.machine.Verify(ctx)
 }
 
 // findSource returns the leader from which a damaged replica can be rebuilt, or what is missing.

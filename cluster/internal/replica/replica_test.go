@@ -69,6 +69,7 @@ func (m brokenMachine) Apply(entries []fsm.Entry) []fsm.Result {
 
 func (brokenMachine) Position() fsm.Position             { return fsm.Position{} }
 func (brokenMachine) Damage() error                      { return nil }
+func (brokenMachine) Verify(context.Context) error       { return nil }
 func (brokenMachine) Time() uint64                       { return 0 }
 func (brokenMachine) Stream() (*fsm.Stream, error)       { return nil, fsm.ErrClosed }
 func (brokenMachine) Wait(context.Context, uint64) error { return nil }
