@@ -12,6 +12,8 @@ const (
 	// MinDelay is the smallest delay that can make a node slow. Schedulers and spinning disks cause
 	// shorter ones on healthy machines.
 	MinDelay = 20 * time.Millisecond
+	// paddingCost is how long two busy but healthy nodes may take to handle the padding of a probe.
+	paddingCost = 25 * time.Millisecond
 	// minLoss is the smallest share of lost packets that can make a node slow. Healthy long-distance
 	// links lose up to 1 %.
 	minLoss = 0.025
@@ -37,11 +39,12 @@ type comparison struct {
 	own       Range
 	typical   float64 // the high end of the peers' range, which rises first if all nodes slow down
 	floor     float64 // the smallest value that matters
+	slack     float64 // the amount by which healthy peers may exceed the floor
 	explained float64 // the part of the node's measurement that its processor may have caused
 }
 
 func (c comparison) slow() bool {
-	return c.own.Low-c.explained >= max(c.floor, slowFactor*c.typical) && c.typical < c.floor
+	return c.own.Low-c.explained >= max(c.floor, slowFactor*c.typical) && c.typical < c.floor+c.slack
 }
 
 func (c comparison) normal() bool { return c.own.High < c.floor/2+similarFactor*c.typical }
@@ -122,6 +125,7 @@ func (c candidate) compareLocal(explained float64, of func(*Report) Range) findi
 // linkMeasure is one of the measurements of a link.
 type linkMeasure struct {
 	floor float64 // the smallest value that matters
+	slack float64 // the amount by which healthy links may exceed the floor
 	// of returns a link's value, and whether a low one proves that the link is good.
 	of func(Link) (value Range, reliable bool)
 	// reference returns the value of another link, for comparison with a link.
@@ -130,6 +134,7 @@ type linkMeasure struct {
 
 var linkDelay = linkMeasure{
 	floor: MinDelay.Seconds(),
+	slack: paddingCost.Seconds(),
 	of:    func(l Link) (Range, bool) { return l.Delay, l.Distance < minDistance.Seconds() },
 	// The larger allowance of a more distant link would hide a congestion that both links share.
 	reference: func(link, other Link) float64 { return excess(other.Took, min(link.Distance, other.Distance)) },
@@ -154,7 +159,7 @@ func (c candidate) compareLinks(measure linkMeasure, explained float64) (f findi
 		witnesses++
 		own, reliable := measure.of(link)
 		good = good || reliable && own.High < measure.floor/2
-		figures := comparison{own: own, floor: measure.floor, explained: explained}
+		figures := comparison{own: own, floor: measure.floor, slack: measure.slack, explained: explained}
 		others := make([]float64, 0, probedPeers)
 		for id, l := range r.Links {
 			if id != c.id {

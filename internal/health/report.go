@@ -144,7 +144,7 @@ func linkOf(probes []Probe, steady time.Duration) Link {
 }
 
 // steadyRoundTrip returns the round trip that most of a window's probes have in common, or 0. The
-// previous one holds while it matches the fastest probe, so that it outlasts a brief disturbance.
+// previous one holds while it matches the fastest probes, so that it outlasts a brief disturbance.
 func steadyRoundTrip(probes []Probe, previous time.Duration) time.Duration {
 	const span = windowSamples / 2
 	near := func(a, b time.Duration) bool { return (a - b).Abs() <= a/50+min(a/6, maxJitter) }
@@ -158,7 +158,7 @@ func steadyRoundTrip(probes []Probe, previous time.Duration) time.Duration {
 			return low
 		}
 	}
-	if near(previous, all[0]) {
+	if near(previous, all[0]) && all[span] <= previous+previous/4+maxJitter {
 		return previous
 	}
 	return 0
