@@ -3,17 +3,19 @@
 package fault
 
 import (
-	"context"
-	"crypto/rand"
+	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/jepsen/testbed"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -26,7 +28,7 @@ const (
 	// a table or a record without reading it again.
 	damageAttempts = 5
 
-	tableFiles, journalFiles = "store/*.sst", "journal/*"
+	tableFiles, journalFiles = "store/*.sst", "journal/*.wal"
 )
 
 // twoVictims chooses the nodes to damage. It does not hold their processes, so that the round's other
@@ -140,17 +142,7 @@ func (j *injection) damagedJournals() error {
 	}
 	owners := make(map[int]*testbed.Node)
 	for i, node := range nodes {
-		killed := i == 0
-		err := untilNoticed(node, func() (bool, error) {
-			value, err := j.writeMarker(node, owners)
-			if err != nil {
-				return false, err
-			}
-			noticed, err := j.damageRecord(node, value, killed)
-			killed = true // a busy node may delete the record during a clean stop
-			return noticed, err
-		})
-		if err != nil {
+		if err := untilNoticed(node, func() (bool, error) { return j.damageRecord(node, i == 0, owners) }); err != nil {
 			return err
 		}
 	}
@@ -159,62 +151,26 @@ func (j *injection) damagedJournals() error {
 	return j.await("repaired", clusterState.intact)
 }
 
-// writeMarker writes a unique value to a shard of the node, and waits until the node has applied it.
-// owners has the node for which each lane has been used. Unlike shards, lanes never split.
-func (j *injection) writeMarker(node *testbed.Node, owners map[int]*testbed.Node) (value []byte, err error) {
+// damageRecord restarts a node, and meanwhile flips a bit in its journal. owners has the node on which
+// each lane is damaged. Unlike shards, lanes never split.
+func (j *injection) damageRecord(node *testbed.Node, killed bool, owners map[int]*testbed.Node) (bool, error) {
 	id := sharding.NodeID(node.Name)
-	value = []byte(rand.Text())
-	var shard sharding.Shard
-	if err := j.poll(func(s clusterState) error {
+	applied, lanes := make(map[sharding.Shard]uint64), make(map[sharding.Shard]int)
+	err := j.poll(func(s clusterState) error {
 		for _, g := range s.layout.Groups {
 			lane := s.layout.LaneOf(g.Range.First)
-			if owner := owners[lane]; slices.Contains(g.Replicas, id) && (owner == nil || owner == node) {
-				owners[lane], shard = node, g.Shard
-				return j.writeTo(s.layout, shard, value)
+			if r, err := s.replica(id, g.Shard); err == nil && cmp.Or(owners[lane], node) == node {
+				applied[g.Shard], lanes[g.Shard] = r.Applied, lane
 			}
 		}
-		return fmt.Errorf("node %s has no shard that may be damaged", id)
-	}); err != nil {
-		return nil, err
-	}
-	var commit uint64
-	return value, j.poll(func(s clusterState) error {
-		if !s.layout.Group(shard).Holds(id) { // the replica has moved away
-			return nil
-		}
-		leader, noLeader := s.leader(shard)
-		own, err := s.replica(id, shard)
-		if err := errors.Join(noLeader, err); err != nil {
-			return err
-		}
-		if commit == 0 {
-			commit = leader.Commit
-		}
-		if own.Applied < commit {
-			return fmt.Errorf("node %s has applied entry %d of shard %d, want %d", id, own.Applied, shard, commit)
+		if len(applied) == 0 {
+			return fmt.Errorf("node %s reports no replica that may be damaged", id)
 		}
 		return nil
 	})
-}
-
-// writeTo stores a value under some key of a shard.
-func (j *injection) writeTo(m *sharding.Map, shard sharding.Shard, value []byte) error {
-	ctx, cancel := context.WithTimeout(j.uncancelled(), testbed.RequestTime)
-	defer cancel()
-	bucket, err := j.n.Admin.Bucket(ctx, testbed.ProbeBucket)
 	if err != nil {
-		return err
+		return false, err
 	}
-	_, id := bucket.ID()
-	for i := 0; ; i++ {
-		if key := fmt.Sprint("marker-", i); m.ShardOfKey(id, key) == shard {
-			return bucket.SetMany(ctx, []kv.Pair{{Key: key, Value: value}})
-		}
-	}
-}
-
-// damageRecord restarts a node, and meanwhile flips a bit of a value in its journal.
-func (j *injection) damageRecord(node *testbed.Node, value []byte, killed bool) (noticed bool, err error) {
 	if killed {
 		err = testbed.KillNodes(node)
 	} else {
@@ -226,14 +182,50 @@ func (j *injection) damageRecord(node *testbed.Node, value []byte, killed bool) 
 	if err := node.ExpectDamage(); err != nil {
 		return false, err
 	}
-	flips, err := node.Disk.FlipWithin(journalFiles, value)
+	shard, content, err := lastApplied(node.Dir, applied)
+	if content != nil {
+		owners[lanes[shard]] = node
+		_, err = node.Disk.FlipWithin(journalFiles, content)
+	}
 	if err := errors.Join(err, node.Start()); err != nil {
 		return false, err
 	}
+	noticed := false
 	err = j.poll(func(s clusterState) error {
-		now, err := s.node(sharding.NodeID(node.Name))
-		noticed = err == nil && len(flips) > 0 && now.Check.DamagedRecords > 0
+		now, err := s.node(id)
+		noticed = err == nil && now.Check.DamagedRecords > 0
 		return err
 	})
 	return noticed, err
+}
+
+// lastApplied searches a stopped node's journal for the last command within its shard's applied index,
+// and returns bytes that only this entry has; nil if there is none. Writing a known value first would
+// be simpler, but a busy node deletes its records within seconds.
+func lastApplied(dir string, applied map[sharding.Shard]uint64) (sharding.Shard, []byte, error) {
+	// The layout of a frame is described in raftlog/frame.go.
+	const (
+		checksumAt, kindAt, shardAt, indexAt, typeAt, timeAt, fixedBytes = 4, 8, 9, 21, 37, 38, 50
+		kindEntry, kindCarry, typeCommand                                = 1, 4, 0
+	)
+	order, castagnoli := binary.BigEndian, crc32.MakeTable(crc32.Castagnoli)
+	files, err := filepath.Glob(filepath.Join(dir, journalFiles))
+	for _, file := range slices.Backward(files) {
+		data, err := os.ReadFile(file)
+		if err != nil {
+			return 0, nil, err
+		}
+		for at := len(data) - fixedBytes; at >= 0; at-- {
+			f := data[at:]
+			if f[kindAt] != kindEntry && f[kindAt] != kindCarry || f[typeAt] != typeCommand {
+				continue
+			}
+			end, shard := kindAt+int(order.Uint32(f)), sharding.Shard(order.Uint32(f[shardAt:]))
+			if fixedBytes < end && end <= len(f) && order.Uint64(f[indexAt:]) <= applied[shard] &&
+				crc32.Checksum(f[kindAt:end], castagnoli) == order.Uint32(f[checksumAt:]) {
+				return shard, f[timeAt:end], nil
+			}
+		}
+	}
+	return 0, nil, err
 }

@@ -182,13 +182,14 @@ func kinds() []kind {
 		{FlippedBits, needsDisks, 2, (*injection).flippedBits},
 
 		// They first occur in this order, which gives a slow node time to recover before the next one.
+		// The longest comes last, because a repair that has begun is completed even if the run ends.
 		{Drain, needsHealth, 2, (*injection).drain},
 		{SlowProcessor, needsHealth, 1, slowing(testbed.SlowProcessor)},
-		{DamagedTables, needsHealth | needsDisks, 1, (*injection).damagedTables},
 		{DamagedJournals, needsHealth | needsDisks, 1, (*injection).damagedJournals},
 		{SlowDisk, needsHealth | needsDisks, 1, slowing(testbed.SlowDisk)},
-		{LastingDeath, needsHealth, 1, (*injection).lastingDeath},
+		{DamagedTables, needsHealth | needsDisks, 1, (*injection).damagedTables},
 		{SlowLink, needsHealth | needsNet, 1, slowing(testbed.NarrowLink, testbed.LossyLink)},
+		{LastingDeath, needsHealth, 1, (*injection).lastingDeath},
 
 		{AllFullAtLimits, needsBurst | needsDisks | needsAdmin | needsNaming, 1, (*injection).allFullAtLimits},
 		{OneFullAtLimits, needsBurst | needsDisks | needsAdmin | needsNaming, 1, (*injection).oneFullAtLimits},
