@@ -30,6 +30,8 @@ const (
 	minCores     = 0.45
 	minDiskBytes = 16 << 20
 	minNetBytes  = 10 << 20
+	// contendedWait is more than the slack of a timer explains.
+	contendedWait = 2500 * time.Microsecond
 	// saturation is the share of its cores at which a process begins to wait for itself.
 	saturation = 0.7
 )
@@ -189,9 +191,15 @@ func (c candidate) worksHarder(floor float64, of func(*Report) float64) bool {
 	return of(c.own) >= max(floor, similarFactor*typical)
 }
 
+// busyProcessor reports whether the node's own work explains why it waits for a processor. If its
+// peers wait too, processors are scarce, and even a little extra work does.
 func (c candidate) busyProcessor() bool {
+	floor := minCores
+	if _, wait := c.medians(func(r *Report) float64 { return r.Processor.High }); wait >= contendedWait.Seconds() {
+		floor = 0
+	}
 	return c.own.Work.Cores > saturation*c.own.Work.MaxCores ||
-		c.worksHarder(minCores, func(r *Report) float64 { return r.Work.Cores })
+		c.worksHarder(floor, func(r *Report) float64 { return r.Work.Cores })
 }
 
 // busyNetwork includes a busy processor, which leaves packets unread.

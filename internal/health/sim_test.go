@@ -81,6 +81,12 @@ func TestSimHealthDoesNoHarm(t *testing.T) {
 			some(len(c.nodes), machine{stall: 0.05})(c)
 			c.nodes[0].sync = 0.1
 		},
+		"gateway on a shared host": func(c *simCluster) {
+			c.load = 0.1
+			some(len(c.nodes), machine{stall: 0.004})(c)
+			c.run(windowSamples)
+			c.nodes[0].machine = machine{stall: 0.025, work: Work{Cores: 0.06}}
+		},
 		"distant zone": func(c *simCluster) {
 			some(len(c.nodes)/3, machine{distance: 0.002 + 0.2*c.rand.Float64(), loss: 0.003})(c)
 			for _, n := range c.nodes {
