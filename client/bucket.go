@@ -74,11 +74,10 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 func (b *Bucket) Increment(ctx context.Context, key string, delta int64) (int64, error) {
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	sum, err := b.c.write.IncrementFor(ctx, b.id, key, delta, b.ttl)
-	if b.ttl == 0 || kv.CheckTTL(b.ttl) != nil || kv.CodeOf(err) != kv.CodeInvalid {
-		return sum, err
+	if b.ttl == 0 || kv.CheckTTL(b.ttl) != nil || b.c.supports(ctx, kv.IncrementForVersion) {
+		return b.c.write.IncrementFor(ctx, b.id, key, delta, b.ttl)
 	}
-	return b.incrementBySwap(ctx, key, delta) // the cluster may be too old for the command
+	return b.incrementBySwap(ctx, key, delta)
 }
 
 // CompareAndSwap sets the value of key if the key's current version equals version, and returns

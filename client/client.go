@@ -63,6 +63,7 @@ type Client struct {
 	moving       atomic.Bool   // with Through: set during a search for a healthy node, and the pause after it
 	reportsTo    atomic.Uint32 // without Through: index of the node of the meta group that gets reports for the audit trail
 	reachability reachability
+	format       knownFormat
 	closed       atomic.Bool
 
 	counters sync.Map // by counterID, a channel that is closed when its swap ends

@@ -196,16 +196,20 @@ func (c *Client) mapAddrs() []string {
 	return addrs
 }
 
-// askHealth sends a request of wire.MethodHealth to a node that the client already uses. The node is
-// random, so that one that is cut off cannot keep the client's view outdated.
 func (c *Client) askHealth(ctx context.Context, request []byte) ([]byte, error) {
+	return c.askAny(ctx, wire.MethodHealth, request)
+}
+
+// askAny sends a request to a node that the client already uses. The node is
+// random, so that one that is cut off cannot keep the client's view outdated.
+func (c *Client) askAny(ctx context.Context, method byte, request []byte) ([]byte, error) {
 	if m := c.coord.Map(); m != nil && !c.cfg.Through {
 		for _, i := range rand.Perm(len(m.Nodes)) {
 			if node := string(m.Nodes[i].ID); c.trans.CarrierTo(node) != "" {
-				return c.trans.Call(ctx, node, wire.MethodHealth, request)
+				return c.trans.Call(ctx, node, method, request)
 			}
 		}
 	}
-	answer, _, err := c.trans.CallAddr(ctx, c.cfg.Addrs[c.lastAnswered.Load()], wire.MethodHealth, request)
+	answer, _, err := c.trans.CallAddr(ctx, c.cfg.Addrs[c.lastAnswered.Load()], method, request)
 	return answer, err
 }

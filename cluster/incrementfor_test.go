@@ -80,7 +80,10 @@ func TestRetryReturnsTheSumOfAnExpiringIncrement(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		sum, err := b.Increment(ctx, "k", -1)
 		cancel()
-		for errors.Is(err, kv.ErrUnknown) {
+		for retries := 0; errors.Is(err, kv.ErrUnknown); retries++ {
+			if retries == 10 {
+				t.Fatalf("a healthy cluster does not settle the write: %v", err)
+			}
 			sum, err = cl.Retry(t.Context(), err)
 		}
 		if err != nil {
