@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"runtime/debug"
+	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -20,13 +21,15 @@ import (
 // memory, cannot report anything. So after an abrupt end, the next process records in a trace file
 // which entry each shard is applying, for as long as it may be repeating the log. If it is killed
 // too, the third one reports the entry. The file is only a hint: it is never synced, and its errors
-// are ignored.
+// are ignored. It is mapped into memory, because a write for each entry would make all shards queue
+// for the file's lock, just when they have the most to catch up on.
 
 const (
 	// traceFile exists while a process has the store open. It has a slot for each shard: index u64
 	// · kind u8.
 	traceFile      = "APPLYING"
 	traceSlotBytes = 8 + 1
+	traceBytes     = (sharding.ShardLimit + 1) * traceSlotBytes
 	// traceLasts is how long a shard records its entries, from its first one. Repeating a full
 	// journal takes less.
 	traceLasts = time.Minute
@@ -35,6 +38,24 @@ const (
 // applyTrace is a store's trace file.
 type applyTrace struct {
 	file vfs.File // nil unless the previous process ended abruptly
+
+	mu    sync.RWMutex // keeps slots mapped during a write
+	slots []byte       // the contents of the file; nil if it is not mapped
+}
+
+// write replaces the slot of a shard.
+func (t *applyTrace) write(shard sharding.Shard, slot []byte) {
+	offset := int64(shard) * traceSlotBytes
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if t.slots == nil {
+		_, _ = t.file.WriteAt(slot, offset)
+		return
+	}
+	// A full or failing disk shows as a memory fault, which is ignored like the file's other errors.
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() { _ = recover() }()
+	copy(t.slots[offset:], slot)
 }
 
 // enterEntry records that the machine begins to apply an entry.
@@ -61,7 +82,7 @@ func (m *machine) leaveEntry() {
 
 func (m *machine) writeTrace(index uint64, kind kv.Kind) {
 	slot := append(binary.BigEndian.AppendUint64(make([]byte, 0, traceSlotBytes), index), byte(kind))
-	_, _ = m.store.trace.file.WriteAt(slot, int64(m.shard)*traceSlotBytes)
+	m.store.trace.write(m.shard, slot)
 	m.traced = index != 0
 }
 
@@ -96,14 +117,14 @@ func (t *applyTrace) open(cfg *Config) {
 	switch f, err := cfg.FS.Create(path, vfs.WriteCategoryUnspecified); {
 	case err != nil:
 	case abrupt:
-		t.file = f
+		t.file, t.slots = f, mapTrace(f)
 	default:
 		_ = f.Close()
 	}
 }
 
 func reportTrace(cfg *Config, trace io.Reader) {
-	slots, _ := io.ReadAll(io.LimitReader(trace, (sharding.ShardLimit+1)*traceSlotBytes))
+	slots, _ := io.ReadAll(io.LimitReader(trace, traceBytes))
 	for shard := sharding.Shard(0); len(slots) >= traceSlotBytes; shard++ {
 		if index := binary.BigEndian.Uint64(slots); index != 0 {
 			cfg.Logger.Warn("the previous process ended while it was applying an entry",
@@ -115,6 +136,12 @@ func reportTrace(cfg *Config, trace io.Reader) {
 
 // close records that the process has not ended abruptly.
 func (t *applyTrace) close(cfg *Config) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.slots != nil {
+		unmapTrace(t.slots)
+		t.slots = nil
+	}
 	if t.file != nil {
 		_ = t.file.Close()
 	}
