@@ -114,6 +114,7 @@ func (c *simCluster) noRepairs() {
 
 func TestShardsHealFromOneIntactReplica(t *testing.T) {
 	testkit.Slow(t)
+	testkit.SkipIfShort(t)
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inSim(t, func(t *testing.T, c *simCluster) {
@@ -203,6 +204,7 @@ func TestADamagedLogHasNoVote(t *testing.T) {
 
 // A crash can interrupt the drop of two shards that share a table.
 func TestARepairContinuesAfterACrash(t *testing.T) {
+	testkit.SkipIfShort(t)
 	for steps := range 4 {
 		inSim(t, func(t *testing.T, c *simCluster) {
 			c.writeMiB(1)
