@@ -55,7 +55,7 @@ func (c *testCluster) hasShards(n int) {
 // Shards split while clients write, count, read, list and watch, and while each node restarts once.
 // Nothing is lost, counted twice or missing from a list, and the replicas of all shards agree.
 func TestShardsSplitUnderLoad(t *testing.T) {
-	t.Parallel()
+	// Not parallel: its callers never pause, and on a busy machine they would starve other tests' nodes.
 	const founded, splits, counters = 2, 9, 8
 	c := startSplittable(t, 3, founded)
 	b := bucket(t, c.Client(c.ClientConfig()), "files")
