@@ -136,6 +136,9 @@ type Status struct {
 	Addr   string
 	Status *coordinator.NodeStatus // nil if the node did not answer
 	Err    error                   // why the node did not answer
+
+	// Sent and Received are the local times that enclose the request, for comparing clocks.
+	Sent, Received time.Time `json:"-"`
 }
 
 // Status returns the status of every node, sorted by name.
@@ -158,8 +161,9 @@ const statusTimeout = 2 * time.Second
 func (c *Client) nodeStatus(ctx context.Context, n sharding.Node) Status {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	s := Status{Node: n.ID, Addr: n.Addr}
+	s := Status{Node: n.ID, Addr: n.Addr, Sent: time.Now()}
 	b, err := c.callNode(ctx, n.ID, wire.MethodStatus, nil)
+	s.Received = time.Now()
 	if err == nil {
 		s.Status = &coordinator.NodeStatus{}
 		err = json.Unmarshal(b, s.Status)

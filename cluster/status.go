@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/coordinator"
@@ -29,6 +30,7 @@ func (n *Node) Status() coordinator.NodeStatus {
 	s.MemoryBytes, s.MemoryLimit = residentBytes(), uint64(n.cfg.Memory)
 	s.Goroutines = runtime.NumGoroutine()
 	s.OpenFiles = openFiles()
+	s.Time = time.Now().UTC()
 	return s
 }
 

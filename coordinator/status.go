@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/kv"
@@ -63,6 +64,9 @@ type NodeStatus struct {
 
 	// Repairs is the number of damaged replicas that have started over since the process began.
 	Repairs uint64 `json:"repairs,omitempty"`
+
+	// Time is the reading of the node's wall clock. It is zero from programs that do not report it.
+	Time time.Time `json:"time,omitzero"`
 }
 
 // DiskStatus describes the file system of a node's data directory.

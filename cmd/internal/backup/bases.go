@@ -115,7 +115,7 @@ func (f *follower) writeBase(ctx context.Context, b *Base, slots []sharding.Rang
 		if err := expectSize(ctx, f.from, to); err != nil {
 			return err
 		}
-		m, err := f.make(ctx, scanClient{f.from}, to, slots)
+		m, err := f.make(ctx, clockedCluster{f.from, f.clock}, to, slots)
 		if err != nil {
 			return err
 		}

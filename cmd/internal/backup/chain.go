@@ -80,6 +80,8 @@ type Chain struct {
 	CatalogueIn     uint64     `json:"catalogue_in"`    // the newest segment that has a catalogue
 
 	Written int64 `json:"written"` // the work of replaying all segments and partial bases so far, in bytes
+
+	RetentionTime Moment `json:"retention_time,omitempty"` // the moment from which retention counts back; see clock.go
 }
 
 // Gap is a span of moments that cannot be restored. From and To themselves are not part of it.

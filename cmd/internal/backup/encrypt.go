@@ -16,7 +16,7 @@ import (
 
 // An encrypted file is an ordinary age file (age-encryption.org/v1), so `age --decrypt` turns it into a backup. Its
 // header has one more stanza, which age ignores: a frame with the JSON of the manifest's cluster and chain. That is
-// all that retention and a follower need, so they work without the private key.
+// all that retention and a backup process need, so they work without the private key.
 
 const (
 	ageMagic     = "age-encryption.org/v1\n"
@@ -44,6 +44,25 @@ func (p *Place) EncryptTo(publicKeys []string) error {
 	}
 	_, err := age.Encrypt(io.Discard, p.recipients...) // age refuses to mix post-quantum keys with others
 	return err
+}
+
+// ErrNeedsEncryption means that a backup process would add plaintext to an encrypted archive.
+var ErrNeedsEncryption = errors.New("the archive is encrypted, but no public key was given")
+
+// checkEncryption returns an error if the place would continue after an encrypted file in plaintext.
+func (p *Place) checkEncryption(ctx context.Context, previous string) error {
+	if len(p.recipients) > 0 {
+		return nil
+	}
+	s, isEncrypted, err := p.openStored(ctx, previous)
+	if err != nil {
+		return err
+	}
+	s.close()
+	if isEncrypted {
+		return fmt.Errorf("%s: %w", p.text, ErrNeedsEncryption)
+	}
+	return nil
 }
 
 // DecryptWith makes the place decrypt with the private keys in some files.

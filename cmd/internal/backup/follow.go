@@ -55,7 +55,8 @@ type FollowOptions struct {
 type follower struct {
 	Config
 	FollowOptions
-	from    *client.Client
+	from    source
+	clock   *clock
 	to      *Place
 	cluster string
 	started time.Time
@@ -82,7 +83,7 @@ type follower struct {
 func (c Config) Follow(ctx context.Context, from *client.Client, to *Place, o FollowOptions) error {
 	o.Interval = cmp.Or(o.Interval, DefaultInterval)
 	o.minReplayBytes = cmp.Or(o.minReplayBytes, minReplayBytes)
-	f := &follower{Config: c.withDefaults(), FollowOptions: o, from: from, to: to, started: time.Now(), due: signal.NewFlag()}
+	f := &follower{Config: c.withDefaults(), FollowOptions: o, from: scanClient{from}, clock: newClock(nil), to: to, started: time.Now(), due: signal.NewFlag()}
 	f.stored.Store(&Chain{})
 	if o.Metrics != nil {
 		o.Metrics.MustRegister(f.metrics()...)

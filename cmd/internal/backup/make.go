@@ -109,14 +109,14 @@ type sizeHinter interface{ Expect(size int64) }
 
 // Make writes a backup of a cluster. If it returns an error, the output is not a valid backup.
 func (c Config) Make(ctx context.Context, from *client.Client, to io.Writer) (*Manifest, error) {
-	if err := expectSize(ctx, from, to); err != nil {
+	if err := expectSize(ctx, scanClient{from}, to); err != nil {
 		return nil, err
 	}
 	return c.withDefaults().make(ctx, scanClient{from}, to, nil)
 }
 
 // expectSize tells a sizeHinter how large the backup of a cluster may become.
-func expectSize(ctx context.Context, from *client.Client, to io.Writer) error {
+func expectSize(ctx context.Context, from source, to io.Writer) error {
 	hinter, ok := to.(sizeHinter)
 	if !ok {
 		return nil
@@ -129,7 +129,7 @@ func expectSize(ctx context.Context, from *client.Client, to io.Writer) error {
 }
 
 // expectedSize returns maxSize for a cluster.
-func expectedSize(ctx context.Context, from *client.Client) (int64, error) {
+func expectedSize(ctx context.Context, from source) (int64, error) {
 	nodes, err := from.Nodes(ctx)
 	if err != nil {
 		return 0, err

@@ -1,0 +1,303 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/manykv/manykv/internal/wait"
+)
+
+// All moments of a backup process come from one clock. It is set at the start and then advances
+// with the machine's monotonic clock, so a jump of the wall clock does not move it.
+//
+// Any wall clock may be wrong, so this machine and the nodes vote: the time with which the most
+// clocks agree wins. In a tie, the earliest time wins that is not before the end of the archive,
+// because moments that were used too early cannot be used again.
+//
+// The vote is repeated, since a monotonic clock drifts, and stops while its machine is suspended.
+// Drift is corrected gradually. The clock steps only after it has lost every vote for a minute, and
+// the moments of that minute become a gap. So do moments that it shows for a second time.
+//
+// The vote can be wrong too: the nodes may share this machine's clock, or not report theirs. So
+// retention has a time of its own, which is stored in the archive and approaches the clock at a
+// limited speed. A wrong clock then costs only as much history as the time for which it is wrong.
+
+const (
+	// maxSkew is the largest difference at which two clocks agree.
+	maxSkew = time.Second
+	// votePause is the time between two votes. Each asks all nodes for their status.
+	votePause = 10 * time.Second
+	// stepAfter is how many votes in a row the clock must lose before it steps.
+	stepAfter = 7
+	// maxSlew is the largest gradual correction for each vote: ten times the drift of a poor crystal.
+	maxSlew = votePause / 1000
+	// repeatLead is how far ahead moments that will repeat become a gap. It exceeds the time until
+	// the next vote's result is stored. Later moments stay, since the clock may be the wrong one.
+	repeatLead Moment = 120_000
+	// retentionSpeed is how many times as fast as real time retention catches up with the clock.
+	retentionSpeed = 2
+)
+
+// processStart ties the monotonic clock to a date.
+var processStart = time.Now()
+
+// clock is the time of a backup process. It is safe for concurrent use.
+type clock struct {
+	wall func() time.Time // a substitute for this machine's wall clock, or nil
+
+	mu          sync.Mutex    // guards the fields below
+	offset      time.Duration // the sum of all corrections
+	hasPeers    bool          // whether any node has ever reported its time
+	retention   time.Time     // the time for retention; zero until the clock is set
+	retentionAt time.Time     // the monotonic time at which retention was last advanced
+}
+
+// newClock returns a clock that starts at the time of a wall clock; nil selects the machine's.
+func newClock(wall func() time.Time) *clock {
+	k := &clock{wall: wall}
+	k.adjust(k.readWall().ahead)
+	return k
+}
+
+func (k *clock) now() Moment { return k.at(time.Now()) }
+
+// at returns the moment at which time.Now returned t.
+func (k *clock) at(t time.Time) Moment { return MomentOf(k.date(t)) }
+
+// date is like at, but does not round.
+func (k *clock) date(t time.Time) time.Time {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return processStart.Round(0).Add(t.Sub(processStart) + k.offset)
+}
+
+// local converts a time of this clock into one for time.Since. The zero time stays zero.
+func (k *clock) local(t time.Time) time.Time {
+	if t.IsZero() {
+		return t
+	}
+	now := time.Now()
+	return now.Add(t.Sub(k.date(now)))
+}
+
+func (k *clock) adjust(by time.Duration) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.offset += by
+}
+
+// retentionTime returns the moment from which retention counts back. It never jumps ahead.
+func (k *clock) retentionTime() Moment {
+	now := time.Now()
+	limit := k.date(now)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.retention.IsZero() {
+		return 0
+	}
+	k.retention = k.retention.Add(retentionSpeed * now.Sub(k.retentionAt))
+	k.retentionAt = now
+	if k.retention.After(limit) {
+		k.retention = limit
+	}
+	return MomentOf(k.retention)
+}
+
+func (k *clock) startRetention(from Moment) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.retention = from.Time()
+	k.retentionAt = time.Now()
+}
+
+// clockReading compares a wall clock with the process's clock, whose own reading is the zero value.
+type clockReading struct {
+	ahead  time.Duration // the lead of the wall clock; negative if it is behind
+	margin time.Duration // the largest possible error of the measurement
+}
+
+func (r clockReading) agrees(other clockReading) bool {
+	return (r.ahead - other.ahead).Abs() <= maxSkew+r.margin+other.margin
+}
+
+// reading returns the reading of a wall clock that showed a time between two calls of time.Now.
+func (k *clock) reading(shown, before, after time.Time) clockReading {
+	margin := after.Sub(before) / 2
+	return clockReading{ahead: shown.Sub(k.date(before.Add(margin))), margin: margin}
+}
+
+func (k *clock) readWall() clockReading {
+	now := time.Now()
+	if k.wall != nil {
+		return k.reading(k.wall(), now, now)
+	}
+	return k.reading(now, now, now)
+}
+
+// ballot has the readings of one vote. The first is that of this machine.
+type ballot []clockReading
+
+// collect reads all wall clocks. Once nodes have reported their time, a vote is valid only if two
+// clocks agree, so that an outage does not leave the decision to one.
+func (k *clock) collect(ctx context.Context, from source) (_ ballot, valid bool) {
+	ctx, cancel := context.WithTimeout(ctx, votePause)
+	defer cancel()
+	nodes, _ := from.Status(ctx) // a failure only means fewer votes
+	b := ballot{k.readWall()}
+	for _, n := range nodes {
+		if n.Status != nil && !n.Status.Time.IsZero() {
+			b = append(b, k.reading(n.Status.Time, n.Sent, n.Received))
+		}
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.hasPeers = k.hasPeers || len(b) > 1
+	return b, !k.hasPeers || b.votes(b.winner(0)) > 1
+}
+
+func (b ballot) votes(candidate clockReading) (n int) {
+	for _, r := range b {
+		if r.agrees(candidate) {
+			n++
+		}
+	}
+	return n
+}
+
+// winner returns the reading with the most votes, or this machine's if the two agree. In a tie, it
+// prefers the earliest that is not before a floor, and otherwise the latest.
+func (b ballot) winner(floor time.Duration) clockReading {
+	best := slices.MaxFunc(b, func(x, y clockReading) int {
+		order := cmp.Compare(y.ahead, x.ahead)
+		if min(x.ahead+x.margin, y.ahead+y.margin) < floor-maxSkew {
+			order = -order
+		}
+		return cmp.Or(cmp.Compare(b.votes(x), b.votes(y)), order)
+	})
+	if best.agrees(b[0]) {
+		return b[0]
+	}
+	return best
+}
+
+// set sets the clock by a vote. past is a moment that is believed to have passed, or 0.
+func (k *clock) set(ctx context.Context, from source, past Moment, note func(string)) error {
+	b, _ := k.collect(ctx, from)
+	winner := b.winner(past.Time().Sub(k.now().Time()))
+	k.adjust(winner.ahead)
+	if winner != b[0] {
+		note(wrongWallClock(b[0].ahead - winner.ahead))
+	}
+	return context.Cause(ctx)
+}
+
+func wrongWallClock(ahead time.Duration) string {
+	direction := "ahead"
+	if ahead < 0 {
+		direction = "behind"
+	}
+	return fmt.Sprintf("warning: ignoring this machine's clock, which seems to be %v %s; check it and the nodes' clocks",
+		ahead.Abs().Round(time.Second), direction)
+}
+
+// lastPoll returns the latest moment at which the cluster was read.
+func (c *Chain) lastPoll() Moment {
+	last := c.CatalogueUntil
+	for i := range c.Shards {
+		last = max(last, c.Shards[i].Until)
+	}
+	return last
+}
+
+// setClock sets the clock for the archive that the process begins or continues.
+func (f *follower) setClock(ctx context.Context) error {
+	end := f.chain.lastPoll()
+	if f.clock.retentionTime() == 0 { // otherwise the process resumes after a collision
+		if err := f.clock.set(ctx, f.from, end, f.Note); err != nil {
+			return err
+		}
+		f.clock.startRetention(cmp.Or(f.chain.RetentionTime, end, f.clock.now()))
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.excludeRepeats() {
+		f.noteRepeats()
+	}
+	return nil
+}
+
+// watchClock corrects the clock until ctx ends.
+func (f *follower) watchClock(ctx context.Context) error {
+	f.mu.Lock()
+	trusted := max(f.clock.now(), f.chain.lastPoll()) // no vote has cast doubt on moments up to this one
+	f.mu.Unlock()
+	lost, wallWasRight := 0, f.clock.readWall().agrees(clockReading{})
+	for wait.For(ctx, votePause) {
+		b, valid := f.clock.collect(ctx, f.from)
+		winner := b.winner(0)
+		wallIsRight := b[0].agrees(clockReading{})
+		if wallWasRight && !wallIsRight {
+			f.Note(wrongWallClock(b[0].ahead))
+		}
+		wallWasRight = wallIsRight
+
+		f.mu.Lock()
+		switch {
+		case winner.agrees(clockReading{}):
+			f.clock.adjust(min(max(winner.ahead, -maxSlew), maxSlew))
+			lost = 0
+		case !valid || b.votes(clockReading{}) >= b.votes(winner):
+			lost = 0
+		case lost+1 < stepAfter:
+			lost++
+		default:
+			f.stepClock(winner.ahead, trusted)
+			lost = 0
+		}
+		if lost == 0 {
+			trusted = max(f.clock.now(), f.chain.lastPoll())
+		}
+		f.excludeRepeats()
+		f.mu.Unlock()
+	}
+	return nil
+}
+
+// stepClock corrects a clock that may have been wrong since a moment. The caller holds mu.
+func (f *follower) stepClock(by time.Duration, since Moment) {
+	f.clock.adjust(by)
+	f.Note(fmt.Sprintf("correcting the time by %v: the moments just before %s cannot be restored",
+		by.Round(time.Second), f.clock.now()))
+	f.exclude(since+Moment(min(by, 0).Milliseconds()), f.clock.now()+1)
+	if f.excludeRepeats() {
+		f.noteRepeats()
+	}
+}
+
+// excludeRepeats reports whether the clock is behind the archive, and then makes the next moments a
+// gap: they lack the writes that are being made. The caller holds mu.
+func (f *follower) excludeRepeats() bool {
+	now, end := f.clock.now(), f.chain.lastPoll()
+	if end-now < tolerance {
+		return false
+	}
+	f.exclude(now, min(end+1, now+repeatLead))
+	return true
+}
+
+// noteRepeats explains that the clock is behind the archive. The caller holds mu.
+func (f *follower) noteRepeats() {
+	f.Note(fmt.Sprintf("warning: the clock is behind the archive, so new changes cannot be restored until %s; "+
+		"correct the clock or, if it is right, use a new directory", f.chain.lastPoll()))
+}
+
+// exclude makes the moments between two others a gap. The caller holds mu.
+func (f *follower) exclude(from, to Moment) {
+	if from < to {
+		f.chain.Gaps = append(f.chain.Gaps, Gap{From: from, To: to})
+	}
+}
