@@ -281,6 +281,7 @@ func (m *backupRun) attempt(ctx context.Context, shard sharding.Shard, attempt u
 	if err != nil {
 		return s, nil, err
 	}
+	from = keepAlive(ctx, from)
 	defer from.Close()
 	s.Index = from.Index()
 	buckets := make(map[uint64]tally)

@@ -1,8 +1,11 @@
 package backup
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"strings"
 
 	"github.com/manykv/manykv/cmd/internal/backup/s3"
@@ -14,46 +17,44 @@ type objects struct {
 	dir string // "" or ends with a slash
 }
 
+// ReportOutages makes the place call note when it waits for S3, which can take minutes.
+func (p *Place) ReportOutages(note func(text string)) {
+	if o, ok := p.storage.(objects); ok {
+		o.b.ReportOutages(note)
+	}
+}
+
 func (o objects) create(ctx context.Context, name string) (target, error) {
-	if err := o.isFree(ctx, name); err != nil {
-		return nil, err
+	// Backup processes compete for the names of segments, which are small enough to buffer.
+	if _, isSegment := parseArchiveName(name); isSegment {
+		return &bufferedObject{b: o.b, name: o.dir + name}, nil
 	}
 	u, err := o.b.Create(ctx, o.dir+name)
 	if err != nil {
 		return nil, err
 	}
-	return &object{u, func(ctx context.Context) error { return o.isFree(ctx, name) }}, nil
+	return u, nil
 }
 
-// isFree returns an error if an object of this name exists.
-func (o objects) isFree(ctx context.Context, name string) error {
-	_, err := o.b.Stat(ctx, o.dir+name)
-	switch {
-	case err == nil:
-		return fmt.Errorf("object %s already exists: it is not overwritten", o.dir+name)
-	case s3.IsNotFound(err):
-		return nil
-	default:
-		return err
-	}
+// bufferedObject is a target that is uploaded with one request.
+type bufferedObject struct {
+	b      *s3.Bucket
+	name   string
+	chunks [][]byte // the content; a single growing buffer would take twice the memory
 }
 
-// object is a backup that is being uploaded.
-type object struct {
-	*s3.Upload
-	isFree func(ctx context.Context) error
+func (o *bufferedObject) Write(p []byte) (int, error) {
+	o.chunks = append(o.chunks, bytes.Clone(p))
+	return len(p), nil
 }
 
-func (o *object) Commit(ctx context.Context) error {
-	if err := o.isFree(ctx); err != nil { // check again
-		return err
-	}
-	return o.Upload.Commit(ctx)
-}
+func (o *bufferedObject) Commit(ctx context.Context) error { return o.b.Put(ctx, o.name, o.chunks) }
+
+func (*bufferedObject) Abort() {}
 
 func (o objects) open(ctx context.Context, name string) (*stored, error) {
 	found, err := o.b.Stat(ctx, o.dir+name)
-	if s3.IsNotFound(err) {
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: the bucket has no object %s", ErrNone, o.dir+name)
 	}
 	if err != nil {

@@ -10,18 +10,20 @@ import (
 	"encoding/xml"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
 	"github.com/aws/smithy-go/encoding/httpbinding"
-
-	"github.com/manykv/manykv/internal/wait"
 )
 
 // Config describes a bucket. Zero values select the documented defaults.
@@ -40,6 +42,11 @@ type Bucket struct {
 	base   *url.URL
 	http   *http.Client
 	signer *v4.Signer
+
+	note            atomic.Pointer[func(string)] // the function that is notified of outages
+	reporting       atomic.Bool                  // set while a request that has reported an outage is retried
+	worked          atomic.Bool                  // set when the server accepts a request, cleared when one times out
+	lacksConditions atomic.Bool                  // set once the server has said that it has no conditional PUT
 }
 
 // Open returns a bucket. It does not connect to the server.
@@ -57,6 +64,7 @@ func Open(cfg Config) (*Bucket, error) {
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // it would get our signature
 	}}
+	b.ReportOutages(func(string) {})
 	if cfg.Endpoint != "" {
 		at, err := url.Parse(strings.TrimSuffix(cfg.Endpoint, "/"))
 		if err != nil || at.Host == "" || at.Scheme != "http" && at.Scheme != "https" {
@@ -65,13 +73,29 @@ func Open(cfg Config) (*Bucket, error) {
 		b.base = at.JoinPath(cfg.Bucket)
 		return b, nil
 	}
-	host := "s3." + cfg.Region + ".amazonaws.com"
+	host, err := amazonHost(cfg.Region)
+	if err != nil {
+		return nil, err
+	}
 	if strings.Contains(cfg.Bucket, ".") { // no certificate covers such a host name
 		b.base = &url.URL{Scheme: "https", Host: host, Path: "/" + cfg.Bucket}
 	} else {
 		b.base = &url.URL{Scheme: "https", Host: cfg.Bucket + "." + host, Path: "/"}
 	}
 	return b, nil
+}
+
+// amazonHost returns the host of Amazon S3 in a region. China and the sovereign clouds have their
+// own domains. The SDK exposes them only through the endpoints of its clients, of which the one
+// for STS is linked anyway. Resolving an endpoint sends nothing.
+func amazonHost(region string) (string, error) {
+	parameters := sts.EndpointParameters{Region: &region}
+	found, err := sts.NewDefaultEndpointResolverV2().ResolveEndpoint(context.Background(), parameters)
+	domain, ok := strings.CutPrefix(found.URI.Host, "sts.")
+	if err != nil || !ok || found.URI.Path != "" {
+		return "", fmt.Errorf("AWS region %q, want a name such as eu-central-1", region)
+	}
+	return "s3." + domain, nil
 }
 
 // Close closes idle connections.
@@ -82,13 +106,22 @@ type request struct {
 	method, object string
 	query          url.Values
 	header         map[string]string
-	body           []byte
+	body           [][]byte // the chunks of the content
+	ifAbsent       bool     // set if the server must refuse to replace an object
+	result         string   // an XML element without which the response is incomplete
+}
+
+// readerOf returns a reader that leaves chunks intact.
+func readerOf(chunks [][]byte) *net.Buffers { return new(net.Buffers(slices.Clone(chunks))) }
+
+func digest(h hash.Hash, chunks ...[]byte) []byte {
+	for _, chunk := range chunks {
+		h.Write(chunk)
+	}
+	return h.Sum(nil)
 }
 
 const (
-	// attempts and firstPause, which doubles, bound the retries of a request: about 15 seconds.
-	attempts   = 7
-	firstPause = 250 * time.Millisecond
 	// requestTimeout bounds an attempt while data keeps flowing: see conn.
 	requestTimeout = time.Hour
 	// maxAnswer is more than a list of 1,000 objects needs.
@@ -98,47 +131,37 @@ const (
 // do sends a request until it succeeds or fails permanently, and returns the whole response, which
 // must be short.
 func (b *Bucket) do(ctx context.Context, r *request) (answer []byte, header http.Header, err error) {
-	err = retry(ctx, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-		defer cancel()
-		resp, err := b.send(ctx, r)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = resp.Body.Close() }() // it was only read
-		header = resp.Header
-		if answer, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer)); err != nil {
-			return err
-		}
-		// If a request takes long, the server starts with status 200 and white space, and may still
-		// fail.
-		failed := &Error{Status: resp.StatusCode}
-		if xml.Unmarshal(answer, failed) == nil {
-			return failed
-		}
-		return nil
+	err = b.retry(ctx, func() error {
+		answer, header, err = b.doOnce(ctx, r)
+		return err
 	})
 	return answer, header, err
 }
 
-// retry calls send until it succeeds, fails permanently or too often, or ctx ends.
-func retry(ctx context.Context, send func(ctx context.Context) error) error {
-	for n := 1; ; n++ {
-		err := send(ctx)
-		switch {
-		case err == nil || ctx.Err() != nil || !retryable(err):
-			return err
-		case n == attempts:
-			return fmt.Errorf("after %d attempts: %w", n, err)
-		}
-		if !wait.For(ctx, firstPause<<(n-1)) {
-			return err
-		}
+func (b *Bucket) doOnce(ctx context.Context, r *request) (answer []byte, header http.Header, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	resp, err := b.send(ctx, r)
+	if err != nil {
+		return nil, nil, err
 	}
+	defer func() { _ = resp.Body.Close() }() // it was only read
+	if answer, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer)); err != nil {
+		return nil, nil, err
+	}
+	// If a request takes long, the server starts with status 200 and white space, and may still fail.
+	failed := &Error{Status: resp.StatusCode}
+	if xml.Unmarshal(answer, failed) == nil {
+		return nil, nil, failed
+	}
+	if !bytes.Contains(answer, []byte(r.result)) {
+		return nil, nil, fmt.Errorf("the S3 server's response has no %s", r.result)
+	}
+	return answer, resp.Header, nil
 }
 
-// send sends a request once. The caller closes the response body.
-func (b *Bucket) send(ctx context.Context, r *request) (*http.Response, error) {
+// sign returns a request in the form in which it is sent.
+func (b *Bucket) sign(ctx context.Context, r *request) (*http.Request, error) {
 	credentials, err := b.cfg.Credentials.Retrieve(ctx)
 	if err != nil {
 		return nil, credentialsError{cmp.Or(errors.Unwrap(err), err)} // the outermost only says that a cache had none
@@ -148,17 +171,35 @@ func (b *Bucket) send(ctx context.Context, r *request) (*http.Response, error) {
 		at.Path = strings.TrimSuffix(at.Path, "/") + "/" + r.object
 	}
 	at.RawPath, at.RawQuery = httpbinding.EscapePath(at.Path, false), r.query.Encode()
-	req, err := http.NewRequestWithContext(ctx, r.method, at.String(), bytes.NewReader(r.body))
+	req, err := http.NewRequestWithContext(ctx, r.method, at.String(), http.NoBody)
 	if err != nil {
-		return nil, err
+		return nil, permanentError{err}
+	}
+	for _, chunk := range r.body {
+		req.ContentLength += int64(len(chunk))
+	}
+	if req.ContentLength > 0 {
+		req.Body = io.NopCloser(readerOf(r.body))
 	}
 	for name, value := range r.header {
 		req.Header.Set(name, value)
 	}
-	sum := sha256.Sum256(r.body)
-	digest := hex.EncodeToString(sum[:])
-	req.Header.Set("X-Amz-Content-Sha256", digest)
-	if err := b.signer.SignHTTP(ctx, credentials, req, digest, "s3", b.cfg.Region, time.Now()); err != nil {
+	if r.ifAbsent {
+		req.Header.Set("If-None-Match", "*")
+	}
+	sum := hex.EncodeToString(digest(sha256.New(), r.body...))
+	req.Header.Set("X-Amz-Content-Sha256", sum)
+	if r.ifAbsent && r.method == http.MethodPut && isGoogle(credentials) {
+		signForGoogle(req, credentials, time.Now())
+		return req, nil
+	}
+	return req, b.signer.SignHTTP(ctx, credentials, req, sum, "s3", b.cfg.Region, time.Now())
+}
+
+// send sends a request once. The caller closes the response body.
+func (b *Bucket) send(ctx context.Context, r *request) (*http.Response, error) {
+	req, err := b.sign(ctx, r)
+	if err != nil {
 		return nil, err
 	}
 	resp, err := b.http.Do(req)
@@ -166,9 +207,10 @@ func (b *Bucket) send(ctx context.Context, r *request) (*http.Response, error) {
 		if u, ok := errors.AsType[*url.Error](err); ok {
 			err = u.Err // the URL contains the upload's id and is of no use to the user
 		}
-		return nil, fmt.Errorf("the S3 server at %s: %w", at.Host, err)
+		return nil, fmt.Errorf("the S3 server at %s: %w", b.base.Host, err)
 	}
 	if resp.StatusCode < 300 {
+		b.worked.Store(true)
 		return resp, nil
 	}
 	defer func() { _ = resp.Body.Close() }()                 // it was only read

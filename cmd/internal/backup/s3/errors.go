@@ -2,15 +2,10 @@ package s3
 
 import (
 	"cmp"
-	"crypto/tls"
 	"encoding/xml"
-	"errors"
 	"fmt"
-	"net"
+	"io/fs"
 	"net/http"
-	"slices"
-
-	sdk "github.com/aws/aws-sdk-go-v2/aws/retry"
 )
 
 // Error is the server's response to a request that it refused.
@@ -45,33 +40,26 @@ var hints = map[string]string{
 	"EntityTooLarge":               "the server has a lower limit for the parts of an upload",
 }
 
-// IsNotFound reports whether an object does not exist.
-func IsNotFound(err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	return ok && e.Status == http.StatusNotFound && (e.Code == "" || e.Code == "NoSuchKey")
+// Is makes the error for a missing object match fs.ErrNotExist.
+func (e *Error) Is(target error) bool {
+	return target == fs.ErrNotExist && e.Status == http.StatusNotFound && (e.Code == "" || e.Code == "NoSuchKey")
 }
 
-// credentialsError is the reason why there are no credentials for a request.
+func (e *Error) isNotImplemented() bool {
+	return e.Status == http.StatusNotImplemented || e.Code == "NotImplemented"
+}
+
+// mayRejectCondition reports whether a write might succeed without its condition. Servers have no
+// common code for that, and a proxy that drops the header invalidates the signature.
+func (e *Error) mayRejectCondition() bool {
+	return e.isNotImplemented() || e.Code == "SignatureDoesNotMatch" ||
+		e.Status == http.StatusBadRequest && !e.isTooLarge() && e.Code != "ExpiredToken"
+}
+
+func (e *Error) isTooLarge() bool {
+	return e.Status == http.StatusRequestEntityTooLarge || e.Code == "EntityTooLarge"
+}
+
+// credentialsError is the reason why there are no credentials for a request. It does not unwrap,
+// because a missing token file must not pass for a missing object.
 type credentialsError struct{ error }
-
-func (e credentialsError) Unwrap() error { return e.error }
-
-var (
-	// temporary are the codes of errors that may be temporary, whatever the status. Digests differ
-	// when data was damaged in transit.
-	temporary = []string{"InternalError", "ServiceUnavailable", "SlowDown", "RequestTimeout", "BadDigest", "IncompleteBody"}
-	// lookups decides which errors of the AWS SDK may be temporary.
-	lookups = sdk.NewStandard()
-)
-
-// retryable reports whether a request may succeed if it is sent again.
-func retryable(err error) bool {
-	if e, ok := errors.AsType[*Error](err); ok {
-		return e.Status >= 500 && e.Status != http.StatusNotImplemented || e.Status == http.StatusTooManyRequests || slices.Contains(temporary, e.Code)
-	}
-	if errors.As(err, new(credentialsError)) {
-		return lookups.IsErrorRetryable(err)
-	}
-	unknown, ok := errors.AsType[*net.DNSError](err)
-	return !errors.As(err, new(*tls.CertificateVerificationError)) && (!ok || !unknown.IsNotFound)
-}

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 )
 
@@ -20,24 +22,40 @@ type Object struct {
 	Size   int64
 }
 
-// Stat looks up an object. IsNotFound matches the error if it does not exist.
+// Stat looks up an object. The error matches fs.ErrNotExist if it does not exist.
 func (b *Bucket) Stat(ctx context.Context, name string) (*Object, error) {
 	_, header, err := b.do(ctx, &request{method: http.MethodHead, object: name})
-	if refused, ok := errors.AsType[*Error](err); ok && refused.Code == "" {
-		// The response to HEAD has no error code. Listing shows either the error or that only the
-		// object is missing.
-		if _, listing := b.page(ctx, url.Values{"prefix": {name}, "max-keys": {"1"}}); listing != nil {
-			return nil, listing
-		}
-	}
 	if err != nil {
-		return nil, fmt.Errorf("object %s: %w", name, err)
+		return nil, fmt.Errorf("object %s: %w", name, b.explain(ctx, name, err))
 	}
 	size, err := strconv.ParseInt(header.Get("Content-Length"), 10, 64)
 	if err != nil {
 		return nil, fmt.Errorf("object %s: the S3 server did not return its size", name)
 	}
 	return &Object{b: b, name: name, tag: header.Get("ETag"), upload: header.Get(uploadHeader), Size: size}, nil
+}
+
+// explain finds out why the server has refused to read an object. The response to HEAD has no error
+// code, and some servers answer 403 for a missing object if s3:ListBucket is limited to a prefix.
+// Listing the name tells, but costs as much as a write.
+func (b *Bucket) explain(ctx context.Context, name string, err error) error {
+	refused, ok := errors.AsType[*Error](err)
+	if !ok || retryable(refused) || refused.Code != "" && refused.Code != "AccessDenied" {
+		return err
+	}
+	if refused.Status == http.StatusNotFound && b.worked.Load() { // the bucket exists
+		return err
+	}
+	names, listing := b.List(ctx, name)
+	switch {
+	case listing != nil:
+		return listing
+	case refused.Status != http.StatusForbidden:
+		return err
+	case slices.Contains(names, name):
+		return &Error{Status: refused.Status, Code: "AccessDenied", Message: refused.Message}
+	}
+	return fs.ErrNotExist
 }
 
 // From reads an object starting at an offset. The caller closes it.
@@ -47,19 +65,20 @@ func (o *Object) From(ctx context.Context, offset int64) (io.ReadCloser, error) 
 		r.header["If-Match"] = o.tag
 	}
 	var body io.ReadCloser
-	err := retry(ctx, func(ctx context.Context) error {
+	err := o.b.retry(ctx, func() error {
 		resp, err := o.b.send(ctx, r)
 		if err != nil {
 			return err
 		}
 		if resp.StatusCode != http.StatusPartialContent && offset > 0 {
-			return errors.Join(errors.New("the S3 server ignores the range of a request"), resp.Body.Close())
+			_ = resp.Body.Close() // nothing was read
+			return permanentError{errors.New("the S3 server ignores the range of a request")}
 		}
 		body = resp.Body
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("object %s: %w", o.name, err)
+		return nil, fmt.Errorf("object %s: %w", o.name, o.b.explain(ctx, o.name, err))
 	}
 	return body, nil
 }
@@ -76,6 +95,9 @@ func (b *Bucket) page(ctx context.Context, q url.Values) (*page, error) {
 	q.Set("list-type", "2")
 	q.Set("encoding-type", "url") // XML cannot contain some characters
 	answer, _, err := b.do(ctx, &request{method: http.MethodGet, query: q})
+	if errors.Is(err, fs.ErrNotExist) { // it must not pass for a missing object or an empty directory
+		err = &Error{Status: http.StatusNotFound, Code: "NoSuchBucket", Message: "check the endpoint and the bucket's name"}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +136,7 @@ func (b *Bucket) List(ctx context.Context, prefix string) (names []string, err e
 // Remove deletes an object. It returns no error if the object does not exist.
 func (b *Bucket) Remove(ctx context.Context, name string) error {
 	_, _, err := b.do(ctx, &request{method: http.MethodDelete, object: name})
-	if err != nil && !IsNotFound(err) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("delete object %s: %w", name, err)
 	}
 	return nil

@@ -5,12 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func upload(ctx context.Context, b *Bucket, name, text string) error {
@@ -61,7 +66,7 @@ func TestObjects(t *testing.T) {
 	if err := b.Remove(t.Context(), "dir/z"); err != nil {
 		t.Error(err)
 	}
-	if _, err := b.Stat(t.Context(), "dir/z"); !IsNotFound(err) {
+	if _, err := b.Stat(t.Context(), "dir/z"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got %v, want that it is not found", err)
 	}
 }
@@ -238,5 +243,65 @@ func TestListsEnd(t *testing.T) {
 	}
 	if _, err := b.List(t.Context(), ""); err == nil || len(s.seen) != 2 {
 		t.Errorf("got %v after %v", err, s.seen)
+	}
+}
+
+// TestAmazonHosts sends no request.
+func TestAmazonHosts(t *testing.T) {
+	for region, want := range map[string]string{
+		"us-east-1":      "s3.us-east-1.amazonaws.com",
+		"eu-future-9":    "s3.eu-future-9.amazonaws.com",
+		"us-gov-west-1":  "s3.us-gov-west-1.amazonaws.com",
+		"cn-north-1":     "s3.cn-north-1.amazonaws.com.cn",
+		"cn-northwest-1": "s3.cn-northwest-1.amazonaws.com.cn",
+		"eusc-de-east-1": "s3.eusc-de-east-1.amazonaws.eu",
+		"EU (Frankfurt)": "",
+	} {
+		if got, err := amazonHost(region); got != want || (err != nil) != (want == "") {
+			t.Errorf("%s: got %q, %v, want %q", region, got, err, want)
+		}
+	}
+}
+
+// TestForbiddenOrMissing: under a prefix policy, only a listing tells the two apart.
+func TestForbiddenOrMissing(t *testing.T) {
+	s, b := start(t)
+	testkit.Must(t, upload(t.Context(), b, "a", "text"))
+	deleted, err := b.Stat(t.Context(), "a")
+	testkit.Must(t, err)
+	testkit.Must(t, b.Remove(t.Context(), "a"))
+	forbidden := []string{"HEAD", "GET"}
+	s.fault = func(_ int, kind string, w http.ResponseWriter) bool {
+		if !slices.Contains(forbidden, kind) {
+			return false
+		}
+		refuse(w, 403, "AccessDenied")
+		return true
+	}
+	testkit.Must(t, upload(t.Context(), b, "ab", "text"))
+	if _, err := b.Stat(t.Context(), "a"); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("a missing object: got %v", err)
+	}
+	if _, err := deleted.From(t.Context(), 0); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("an object that was deleted while open: got %v", err)
+	}
+	wantDenied := func(name string) {
+		_, err := b.Stat(t.Context(), name)
+		if e, ok := errors.AsType[*Error](err); !ok || e.Code != "AccessDenied" || errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("%s without %q: got %v, want AccessDenied", name, forbidden, err)
+		}
+	}
+	wantDenied("ab")
+	forbidden = append(forbidden, "GET list-type")
+	wantDenied("a")
+}
+
+func TestAMissingTokenFileIsNoMissingObject(t *testing.T) {
+	_, b := start(t)
+	b.cfg.Credentials = aws.CredentialsProviderFunc(func(context.Context) (aws.Credentials, error) {
+		return aws.Credentials{}, fs.ErrNotExist
+	})
+	if _, err := b.Stat(t.Context(), "a"); err == nil || errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("got %v, want an error that does not match fs.ErrNotExist", err)
 	}
 }

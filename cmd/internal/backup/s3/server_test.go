@@ -2,6 +2,7 @@ package s3
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/md5"
 	"encoding/base64"
@@ -29,6 +30,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // all have one size.
 type server struct {
 	listener
+	dialect dialect
 	mu      sync.Mutex // guards the fields below
 	objects map[string]*object
 	uploads map[string]*stored // by id
@@ -38,6 +40,16 @@ type server struct {
 	// from 1.
 	fault func(n int, kind string, w http.ResponseWriter) bool
 }
+
+// dialect is how a server treats a conditional PUT.
+type dialect string
+
+const (
+	amazon            dialect = "Amazon"
+	google            dialect = "Google"
+	ignoresConditions dialect = "conditions are ignored"
+	refusesConditions dialect = "conditions are refused"
+)
 
 type object struct {
 	data   []byte
@@ -80,6 +92,7 @@ func (l listener) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 func start(t *testing.T) (*server, *Bucket) {
 	t.Helper()
 	s := &server{listener: make(listener), objects: make(map[string]*object), uploads: make(map[string]*stored), counts: make(map[string]int)}
+	s.dialect = amazon
 	b, err := Open(Config{Bucket: "b", Endpoint: "http://s3/v1/", PartSize: 10, Credentials: credentials.NewStaticCredentialsProvider("id", "secret", "")})
 	if err != nil {
 		t.Fatal(err)
@@ -127,6 +140,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	sum := md5.Sum(body)
 	upload := s.uploads[q.Get("uploadId")]
 	switch {
 	case q.Has("uploadId") && upload == nil:
@@ -135,11 +149,11 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		id := "u/" + strconv.Itoa(len(s.uploads)+1)
 		s.uploads[id] = &stored{r.Header.Get(uploadHeader), make(map[string][]byte)}
 		fmt.Fprintf(w, "<InitiateMultipartUploadResult><UploadId>%s</UploadId></InitiateMultipartUploadResult>", id)
+	case r.Method == http.MethodPut && r.Header.Get("Content-MD5") != base64.StdEncoding.EncodeToString(sum[:]):
+		refuse(w, 400, "BadDigest")
+	case kind == "PUT":
+		s.put(w, r.Header, name, body)
 	case kind == "PUT partNumber":
-		if sum := md5.Sum(body); r.Header.Get("Content-MD5") != base64.StdEncoding.EncodeToString(sum[:]) {
-			refuse(w, 400, "BadDigest")
-			return
-		}
 		upload.parts[q.Get("partNumber")] = body
 		w.Header().Set("ETag", `"`+q.Get("partNumber")+`"`)
 	case kind == "POST uploadId":
@@ -166,6 +180,21 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("ETag", `"tag"`)
 		w.Header().Set(uploadHeader, s.objects[name].upload)
 		http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(s.objects[name].data))
+	}
+}
+
+func (s *server) put(w http.ResponseWriter, h http.Header, name string, body []byte) {
+	noneMatch := h.Get("If-None-Match") == "*"
+	noGeneration := h.Get("X-Goog-If-Generation-Match") == "0"
+	switch {
+	case noneMatch && s.dialect == refusesConditions:
+		refuse(w, 501, "NotImplemented")
+	case noGeneration && strings.Contains(fmt.Sprint(h), "X-Amz-"):
+		refuse(w, 400, "ExcessHeaderValues")
+	case s.objects[name] != nil && (noneMatch && s.dialect == amazon || noGeneration && s.dialect == google):
+		refuse(w, 412, "PreconditionFailed")
+	default:
+		s.objects[name] = &object{body, cmp.Or(h.Get(uploadHeader), h.Get("X-Goog-Meta-Upload"))}
 	}
 }
 

@@ -1,14 +1,12 @@
 package s3
 
 import (
-	"bytes"
 	"context"
-	"crypto/md5"
 	"crypto/rand"
-	"encoding/base64"
 	"encoding/xml"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -25,9 +23,6 @@ const (
 	// uploads is how many parts are sent concurrently, while another one is being filled.
 	uploads = 2
 )
-
-// uploadHeader is metadata by which an upload recognizes its own object.
-const uploadHeader = "X-Amz-Meta-Upload"
 
 // Upload is an object that is being written. It exists only once Commit has returned.
 type Upload struct {
@@ -50,9 +45,12 @@ type part struct {
 	ETag       string
 }
 
-// Create starts to write an object.
+// Create starts to write an object. The error matches fs.ErrExist if the name is taken.
 func (b *Bucket) Create(ctx context.Context, name string) (*Upload, error) {
 	u := &Upload{b: b, name: name, token: rand.Text(), partSize: b.cfg.PartSize}
+	if err := b.checkWriter(ctx, name, u.token); !errors.Is(err, fs.ErrNotExist) {
+		return nil, u.failure(err)
+	}
 	answer, _, err := b.do(ctx, &request{method: http.MethodPost, object: name, query: url.Values{"uploads": {""}}, header: map[string]string{uploadHeader: u.token}})
 	var begun struct{ UploadId string }
 	if err == nil {
@@ -106,13 +104,9 @@ func (u *Upload) send() error {
 	p, body := &part{PartNumber: len(u.parts) + 1}, u.part
 	u.parts, u.part = append(u.parts, p), nil
 	u.work.Go(func() error {
-		// This is the only checksum that all servers accept. Buckets with Object Lock require one.
-		sum := md5.Sum(body)
-		_, header, err := u.b.do(u.ctx, &request{
-			method: http.MethodPut, object: u.name, body: body,
-			query:  url.Values{"partNumber": {strconv.Itoa(p.PartNumber)}, "uploadId": {u.id}},
-			header: map[string]string{"Content-MD5": base64.StdEncoding.EncodeToString(sum[:])},
-		})
+		r := putRequest(u.name, [][]byte{body})
+		r.query = url.Values{"partNumber": {strconv.Itoa(p.PartNumber)}, "uploadId": {u.id}}
+		_, header, err := u.b.do(u.ctx, r)
 		if err != nil {
 			return fmt.Errorf("part %d: %w", p.PartNumber, err)
 		}
@@ -142,37 +136,14 @@ func (u *Upload) Commit(ctx context.Context) error {
 	if err != nil {
 		return u.failure(err)
 	}
-	r := &request{method: http.MethodPost, object: u.name, query: url.Values{"uploadId": {u.id}}, body: body, header: map[string]string{"If-None-Match": "*"}}
-	err = u.complete(ctx, r)
-	if e, ok := errors.AsType[*Error](err); ok {
-		switch e.Status {
-		case http.StatusPreconditionFailed:
-			err = errors.New("an object of this name was created meanwhile: it is not overwritten")
-		case http.StatusNotImplemented, http.StatusBadRequest: // the server may not support conditional writes
-			r.header = nil
-			err = u.complete(ctx, r)
-		}
+	r := &request{
+		method: http.MethodPost, object: u.name, query: url.Values{"uploadId": {u.id}}, body: [][]byte{body},
+		ifAbsent: true, result: "CompleteMultipartUploadResult",
 	}
-	if err != nil {
+	if err := u.b.publish(ctx, r, u.token); err != nil {
 		return u.failure(err)
 	}
 	return nil
-}
-
-// complete combines the parts into an object. If an earlier attempt succeeded but its response was
-// lost, the server refuses the next one, although the object exists.
-func (u *Upload) complete(ctx context.Context, r *request) error {
-	answer, _, err := u.b.do(ctx, r)
-	if err == nil {
-		if bytes.Contains(answer, []byte("CompleteMultipartUploadResult")) {
-			return nil
-		}
-		err = errors.New("the S3 server does not confirm that the object is complete")
-	}
-	if o, missing := u.b.Stat(ctx, u.name); missing == nil && o.upload == u.token {
-		return nil
-	}
-	return err
 }
 
 // abortTimeout bounds Abort, which is often called because the server does not respond.
