@@ -5,26 +5,42 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"time"
 
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
-// This file decides when a follower writes a base, and writes it.
+// This file decides when the backup process writes a base, and writes it.
 
 const (
 	// minReplayBytes is replayed within seconds, so it is not worth a new base, however small the cluster is.
 	minReplayBytes = 256 << 20
 	// maxBases bounds the bases that one restore reads.
 	maxBases = 32
+	// stalledAfter is how far a shard must be behind the others to count as unavailable. Elections
+	// are shorter.
+	stalledAfter Moment = 30_000
 )
+
+// canStartBase reports whether no base is being written, and each shard has the position that it
+// needs before it is scanned. The caller holds mu.
+func (f *follower) canStartBase() bool {
+	return !f.scanning && f.catalogue != nil && f.chain.completeUntil() > 0
+}
+
+// baseIsUrgent reports whether new moments cannot be restored until a base is written that could
+// start now.
+func (f *follower) baseIsUrgent() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.canStartBase() && (slices.ContainsFunc(f.chain.Gaps, Gap.isOpen) || f.found.Load().needsBase(f.chain))
+}
 
 // startBase starts writing a base if one is due. The open segment must be empty: the base replaces everything in
 // earlier segments, whatever they lack. The caller holds mu.
 func (f *follower) startBase(ctx context.Context) {
 	c := f.chain
-	if f.scanning || f.catalogue == nil || c.Until == 0 { // each shard needs a position before it is scanned
+	if !f.canStartBase() {
 		return
 	}
 	full, missing := f.dueBase()
@@ -41,6 +57,7 @@ func (f *follower) startBase(ctx context.Context) {
 	f.work.Go(func() error {
 		err := f.writeBase(ctx, &b, missing)
 		if err != nil && ctx.Err() == nil {
+			f.noteIfFull(err)
 			f.Note(fmt.Sprintf("cannot write %s, and will try again: %v", f.to.path(b.Name), err))
 			wait.For(ctx, lastPause)
 		}
@@ -48,7 +65,7 @@ func (f *follower) startBase(ctx context.Context) {
 		defer f.mu.Unlock()
 		f.scanning = false
 		if err == nil {
-			b.Ready = max(MomentOf(time.Now()), f.chain.newestChange()) + tolerance // the clock may have gone back
+			b.Ready = max(f.clock.now(), f.chain.newestChange()) + tolerance // the clock may have gone back
 			f.chain.addBase(b)
 		}
 		return nil
@@ -65,7 +82,15 @@ func (f *follower) dueBase() (full bool, missing []sharding.Range) {
 			slots += g.Slots.Slots()
 		}
 	}
-	if len(c.Bases) == 0 || len(c.Bases) >= maxBases || slots > sharding.Slots/2 {
+	if len(c.Bases) == 0 || len(c.Bases) >= maxBases {
+		return true, missing
+	}
+	// A base with an unavailable shard would fail, and so keep the gaps of the other shards open.
+	available := slices.DeleteFunc(slices.Clone(missing), c.isStalled)
+	if len(available) > 0 && c.isStalled(sharding.Range{Last: sharding.Slots - 1}) {
+		return false, available
+	}
+	if slots > sharding.Slots/2 || f.found.Load().needsBase(c) {
 		return true, missing
 	}
 	if len(missing) > 0 { // a partial base closes the gaps sooner
@@ -74,8 +99,15 @@ func (f *follower) dueBase() (full bool, missing []sharding.Range) {
 	last := c.Bases[0]
 	// While a cluster grows, as in an import, a new base would be as large as everything that it replaces.
 	slowReplay := f.replayOutweighsBase() && f.measuredAt > last.Written && last.Bytes+f.measuredAt-last.Written > 2*f.dataBytes
-	outdated := f.KeepFor > 0 && time.Since(last.Ready.Time()) > f.KeepFor // nothing after it can be deleted
+	// Retention can delete nothing after the last full base.
+	outdated := f.KeepFor > 0 && f.clock.now()-last.Ready > Moment(f.KeepFor.Milliseconds())
 	return slowReplay || outdated, nil
+}
+
+// isStalled reports whether a shard with some of the slots is far behind the others.
+func (c *Chain) isStalled(slots sharding.Range) bool {
+	limit := c.newestChange() - stalledAfter
+	return slices.ContainsFunc(c.Shards, func(p Position) bool { return p.Until < limit && overlap(p.Slots, slots) })
 }
 
 // replayOutweighsBase reports whether the changes after the full base are larger than it. The caller holds mu.
@@ -128,6 +160,6 @@ func (f *follower) writeBase(ctx context.Context, b *Base, slots []sharding.Rang
 // groupsWith returns the shards that have some of the slots, or all shards if there are no slots.
 func groupsWith(m *sharding.Map, slots []sharding.Range) []sharding.Group {
 	return slices.DeleteFunc(slices.Clone(m.Groups), func(g sharding.Group) bool {
-		return slots != nil && !slices.ContainsFunc(slots, func(r sharding.Range) bool { return r.First <= g.Range.Last && g.Range.First <= r.Last })
+		return slots != nil && !slices.ContainsFunc(slots, func(r sharding.Range) bool { return overlap(r, g.Range) })
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// An archive is what a follower writes into a directory (decision 0046):
+// An archive is what a backup process writes into a directory (decision 0046):
 //
 //	follow-NUMBER.changes    a segment: the changes of all shards in some seconds
 //	follow-NUMBER-ID.base    a backup of all or some slots, to which the segments from NUMBER on apply
@@ -25,7 +25,7 @@ const archivePrefix = "follow-"
 
 var archivePattern = regexp.MustCompile(`^` + archivePrefix + `(\d{12})(\.changes|-[0-9a-z]{8}\.base)$`)
 
-// segmentName has no random part, so that two followers of one directory collide.
+// segmentName has no random part, so that two backup processes of one directory collide.
 func segmentName(number uint64) string { return fmt.Sprintf("%s%012d.changes", archivePrefix, number) }
 
 func baseName(segment uint64) string {
@@ -42,7 +42,7 @@ func parseArchiveName(name string) (number uint64, isSegment bool) {
 	return number, found[2] == ".changes"
 }
 
-// Moment is a time by the follower's clock, in milliseconds since 1970.
+// Moment is a time by the backup process's clock, in milliseconds since 1970.
 type Moment int64
 
 // MomentOf returns the moment of a time.
@@ -59,8 +59,9 @@ const (
 	// maxUncertainty is the longest span whose middle may stand for any time in it. It leaves a margin for clocks
 	// that drift.
 	maxUncertainty = tolerance * 3 / 2
-	// maxGaps bounds the size of a Chain.
-	maxGaps = 256
+	// maxGaps and maxSuspects bound the size of a Chain.
+	maxGaps     = 256
+	maxSuspects = 256
 )
 
 // Chain is the state of an archive at the end of a segment. It is not encrypted, so it has no names, keys or values.
@@ -69,10 +70,14 @@ type Chain struct {
 	ID       string `json:"id"`       // random
 	Previous string `json:"previous"` // the ID of the previous segment
 
-	Since Moment `json:"since"` // the files for earlier moments may have been deleted
+	Since Moment `json:"since"` // the files for earlier moments may have been deleted, and their gaps dropped
 	Until Moment `json:"until"` // all changes up to this moment are in this segment, in earlier ones or in gaps
 	Gaps  []Gap  `json:"gaps"`
 	Bases []Base `json:"bases"` // the newest full base, and the partial ones after it
+
+	KeptFrom Moment   `json:"kept_from,omitempty"` // the earliest moment that has not expired; 0: Since
+	Checked  uint64   `json:"checked,omitempty"`   // the segment up to which an audit has read all links
+	Suspects []string `json:"suspects,omitempty"`  // the files that were unreadable, or followed a hole or fork
 
 	Shards          []Position `json:"shards"`
 	CatalogueDigest []byte     `json:"catalogue_digest"`
@@ -136,6 +141,16 @@ func (c *Chain) clone() *Chain {
 	return &copied
 }
 
+// keptFrom returns the earliest moment that has not expired. The gap before the first base begins
+// at 0.
+func (c *Chain) keptFrom() Moment { return cmp.Or(c.KeptFrom, c.Since, 1) }
+
+// hasValidBases reports whether a walk from the bases to earlier segments makes progress.
+func (c *Chain) hasValidBases() bool {
+	inFuture := func(b Base) bool { return b.Segment > c.Number }
+	return len(c.Bases) == 0 || c.Bases[0].Slots == nil && len(c.Shards) > 0 && !slices.ContainsFunc(c.Bases, inFuture)
+}
+
 // openGap records that changes of some slots after a moment were missed.
 func (c *Chain) openGap(slots sharding.Range, from Moment) {
 	for i := range c.Gaps {
@@ -159,6 +174,15 @@ func (c *Chain) momentIn(earliest, latest Moment) Moment {
 		}
 	}
 	return (earliest+latest)/2 + 1 // after earliest, which may be restorable already
+}
+
+// completeUntil returns the moment up to which all shards and the catalogue have been read.
+func (c *Chain) completeUntil() Moment {
+	until := c.CatalogueUntil
+	for i := range c.Shards {
+		until = min(until, c.Shards[i].Until)
+	}
+	return until
 }
 
 // newestChange returns a moment that no change in the archive is later than.
@@ -193,8 +217,15 @@ func (b *Base) covers(slots sharding.Range) bool {
 	return b.Slots == nil || covered == slots.Slots()
 }
 
-// tidyGaps sorts the gaps, joins closed ones that overlap, and forgets those before Since. Beyond maxGaps it joins
-// the oldest, too. That only affects lists: a restore uses the gaps in the segment of its own moment.
+// distinctBases sorts bases from old to new, and removes duplicates.
+func distinctBases(bases []Base) []Base {
+	slices.SortFunc(bases, func(a, b Base) int { return cmp.Compare(a.Segment, b.Segment) })
+	return slices.CompactFunc(bases, func(a, b Base) bool { return a.Name == b.Name })
+}
+
+// tidyGaps sorts the gaps, joins closed ones that overlap, and forgets those before Since. Beyond
+// maxGaps it joins the oldest, too. That costs no moments, because the inventory then reads earlier
+// segments.
 func (c *Chain) tidyGaps() {
 	slices.SortFunc(c.Gaps, func(a, b Gap) int { return cmp.Compare(a.From, b.From) })
 	var open, closed []Gap
@@ -216,20 +247,36 @@ func (c *Chain) tidyGaps() {
 	c.Gaps = slices.Concat(closed, open)
 }
 
+// gapsKnownFrom returns the moment before which tidyGaps may have dropped or joined gaps.
+func (c *Chain) gapsKnownFrom() Moment {
+	if len(c.Gaps) >= maxGaps {
+		return max(c.Since, c.Gaps[0].To)
+	}
+	return c.Since
+}
+
 // Period is a span of moments that can be restored, including both ends.
 type Period struct {
 	From time.Time `json:"from"`
 	To   time.Time `json:"to"`
 }
 
-// periods returns the moments that can be restored, from old to new.
-func (c *Chain) periods() (all []Period) {
+// periods returns the moments that the chain has recorded. Only the inventory knows whether their
+// files exist.
+func (c *Chain) periods() []Period {
 	if len(c.Bases) == 0 {
 		return nil
 	}
-	from := max(c.Since, 1) // the gap before the first base begins at 0
-	for _, g := range slices.SortedFunc(slices.Values(c.Gaps), func(a, b Gap) int { return cmp.Compare(a.From, b.From) }) {
-		if to := min(g.From, c.Until); from <= to {
+	return periodsBetween(max(c.Since, c.keptFrom()), c.Until, c.Gaps)
+}
+
+// periodsBetween returns the moments from one to another that are in no gap, from old to new.
+func periodsBetween(from, until Moment, gaps []Gap) (all []Period) {
+	for _, g := range slices.SortedFunc(slices.Values(gaps), func(a, b Gap) int { return cmp.Compare(a.From, b.From) }) {
+		if !g.contains(g.From + 1) {
+			continue
+		}
+		if to := min(g.From, until); from <= to {
 			all = append(all, Period{From: from.Time(), To: to.Time()})
 		}
 		if g.isOpen() {
@@ -237,24 +284,22 @@ func (c *Chain) periods() (all []Period) {
 		}
 		from = max(from, g.To)
 	}
-	if from <= c.Until {
-		all = append(all, Period{From: from.Time(), To: c.Until.Time()})
+	if from <= until {
+		all = append(all, Period{From: from.Time(), To: until.Time()})
 	}
 	return all
 }
 
-// latest returns the latest moment that can be restored, or the zero time.
-func (c *Chain) latest() time.Time {
-	if all := c.periods(); len(all) > 0 {
-		return all[len(all)-1].To
+// latestOf returns the last moment of some periods, or 0.
+func latestOf(periods []Period) Moment {
+	if len(periods) == 0 {
+		return 0
 	}
-	return time.Time{}
+	return MomentOf(periods[len(periods)-1].To)
 }
 
-// earliest returns the earliest moment that can be restored, or the zero time.
-func (c *Chain) earliest() time.Time {
-	if all := c.periods(); len(all) > 0 {
-		return all[0].From
-	}
-	return time.Time{}
+func hasMoment(periods []Period, at Moment) bool {
+	return slices.ContainsFunc(periods, func(p Period) bool { return MomentOf(p.From) <= at && at <= MomentOf(p.To) })
 }
+
+func overlap(a, b sharding.Range) bool { return a.First <= b.Last && b.First <= a.Last }

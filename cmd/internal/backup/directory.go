@@ -205,7 +205,7 @@ func (c Config) SelectLatest(ctx context.Context, p *Place, cluster uint64, o Re
 	if err != nil {
 		return nil, nil, err
 	}
-	newest, err := a.newest(ctx)
+	inv, err := a.inventory(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -215,16 +215,18 @@ func (c Config) SelectLatest(ctx context.Context, p *Place, cluster uint64, o Re
 	}
 	// A new cluster may have backed itself up before the restore.
 	all = slices.DeleteFunc(all, func(l listed) bool { return l.err == nil && l.cluster == formatCluster(cluster) && l.pairs == 0 })
-	latest := newest.Chain.latest()
+	// Lost files must not silently select an older single backup, so they fail the restore from the
+	// archive.
+	newest, latest := inv.newest, latestOf(inv.promised())
 	other := slices.IndexFunc(all, func(l listed) bool { return l.cluster != newest.Cluster && (l.wanted > 0 || l.err != nil) })
 	routine := o.Bucket != "" && !o.Existing // in a cluster that once replaced another, and it overwrites nothing
 	switch {
 	case other >= 0 && newest.Cluster == formatCluster(cluster) && !routine:
 		return nil, nil, fmt.Errorf("%w: the continuous backup is this cluster's own, but %s may have the data of another", ErrAmbiguous, p.path(all[other].name))
-	case len(all) == 0 || all[0].name <= latest.Format(nameLayout):
+	case len(all) == 0 || inv.endIsLost() || all[0].name <= latest.Time().Format(nameLayout):
 		return a, nil, nil
-	case all[0].cluster != newest.Cluster && !latest.IsZero():
-		return nil, nil, fmt.Errorf("%w: %s is newer than the archive, which ends at %s, but may be of another cluster", ErrAmbiguous, p.path(all[0].name), MomentOf(latest))
+	case all[0].cluster != newest.Cluster && latest > 0:
+		return nil, nil, fmt.Errorf("%w: %s is newer than the archive, which ends at %s, but may be of another cluster", ErrAmbiguous, p.path(all[0].name), latest)
 	}
 	file, err := c.Select(ctx, p, cluster, o)
 	return nil, file, err

@@ -8,11 +8,13 @@
 // It does not promise a snapshot across shards: the order of writes to different shards may be
 // lost.
 //
-// A follower writes an archive, from which any moment can be restored: backups, and the changes after
-// them. It records the moments that it cannot vouch for as gaps, and a restore refuses those.
+// The backup process writes an archive, from which any moment can be restored: backups, and the
+// changes after them. It records the moments that it cannot vouch for as gaps, and a restore
+// refuses those.
 //
 // A Writer owns the order of the frames; the goroutines that read shards build blocks concurrently.
 // format.go describes the format, place.go where backups are stored, and directory.go which of them
-// are removed or restored. chain.go describes archives, follow.go writes them, archive.go finds the
-// files for a moment, and replay.go restores it. encrypt.go encrypts any of these files.
+// are removed or restored. chain.go describes archives, follow.go writes them, inventory.go decides
+// what they can restore, plan.go finds the files for a moment, and replay.go restores it.
+// encrypt.go encrypts any of these files.
 package backup

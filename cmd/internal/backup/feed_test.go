@@ -15,7 +15,7 @@ var allSlots = sharding.Range{Last: sharding.Slots - 1}
 // followerAt returns a follower that was complete at the moment 100,000, when its shard's time was 1,000 in term 2.
 func followerAt() *follower {
 	p := Position{Shard: 1, Slots: allSlots, Index: 10, Time: 900, Until: 100_000, Term: 2, MinOffset: 99_000, MaxOffset: 99_010}
-	return &follower{Config: Config{}.withDefaults(), chain: &Chain{Number: 5, Shards: []Position{p}}, open: &segment{}, due: signal.NewFlag()}
+	return &follower{Config: Config{}.withDefaults(), clock: &clock{}, chain: &Chain{Number: 5, Shards: []Position{p}}, open: &segment{}, due: signal.NewFlag()}
 }
 
 func TestMomentsOfChanges(t *testing.T) {
@@ -131,7 +131,7 @@ func TestABaseClosesOnlyTheGapsBeforeIt(t *testing.T) {
 	c.Number = 6 // the base begins
 	c.openGap(high, 300)
 	c.addBase(Base{Slots: []sharding.Range{low, high}, Segment: 6, Ready: 400})
-	if got := MomentOf(c.latest()); got != 100 {
+	if got := latestOf(c.periods()); got != 100 {
 		t.Errorf("the latest moment is %d, want 100", got)
 	}
 	c.addBase(Base{Slots: []sharding.Range{{First: 100, Last: 149}}, Segment: 7, Ready: 500})

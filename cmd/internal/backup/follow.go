@@ -6,13 +6,13 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
@@ -21,25 +21,32 @@ import (
 )
 
 const (
-	// DefaultInterval is how often a follower writes a segment.
+	// DefaultInterval is how often a backup process writes a segment.
 	DefaultInterval = 5 * time.Second
 
 	// fullSegmentBytes is the size at which a segment is written early.
 	fullSegmentBytes = 32 << 20
-	// maxSegmentBytes is the size at which the follower stops reading, because the previous segment is still being written.
+	// maxSegmentBytes is the size at which the backup process stops reading, because the previous
+	// segment is still being written.
 	maxSegmentBytes = 64 << 20
 	// segmentCost is the work of opening a segment, in bytes that could be restored meanwhile.
 	segmentCost = 64 << 10
-	// A follower that has written establishedSegments in a row continues after up to collisionRetries collisions. A
-	// second follower, which was probably started by mistake, exits at its first.
+	// A backup process that has written establishedSegments in a row continues after up to
+	// collisionRetries collisions. A second backup process, which was probably started by mistake,
+	// exits at its first.
 	establishedSegments = 5
 	collisionRetries    = 5
-	// lastSegmentTimeout is how long a follower that stops tries to write what it has read.
+	// A base begins with a segment, so one that is urgent ends the open segment within
+	// urgencyPause. After maxEarlySegments in a row, that happens once in an interval, in case the
+	// gaps never stop.
+	urgencyPause     = 250 * time.Millisecond
+	maxEarlySegments = 3
+	// lastSegmentTimeout is how long a backup process that stops tries to write what it has read.
 	lastSegmentTimeout = 10 * time.Second
 )
 
 // ErrTwoFollowers means that another process writes to the same archive.
-var ErrTwoFollowers = errors.New("another follower is writing to the directory")
+var ErrTwoFollowers = errors.New("another backup process is writing to the directory")
 
 // FollowOptions are the options of a continuous backup.
 type FollowOptions struct {
@@ -47,11 +54,12 @@ type FollowOptions struct {
 	KeepFor  time.Duration         // for how long moments stay restorable; 0: forever
 	Metrics  prometheus.Registerer // may be nil
 
-	minReplayBytes int64 // lower in tests
+	minReplayBytes int64            // lower in tests
+	wall           func() time.Time // the machine's wall clock in tests
 }
 
-// follower is a continuous backup in progress. Pollers (feed.go) fill the open segment, write stores it, and bases
-// are written (bases.go) and old files deleted (retention.go) beside them.
+// follower is a continuous backup in progress. Pollers (feed.go) fill the open segment, write
+// stores it, and bases are written (bases.go) and the files audited (audit.go) beside them.
 type follower struct {
 	Config
 	FollowOptions
@@ -65,6 +73,10 @@ type follower struct {
 	due    signal.Flag           // the open segment should be written now
 	stored atomic.Pointer[Chain] // that of the newest segment in the archive
 	gaps   atomic.Int64          // how often changes of a shard were missed
+
+	found      atomic.Pointer[findings] // the result of the last audit, or nil
+	targetFull atomic.Bool              // whether a write has lacked space since the last audit
+	announced  Moment                   // the latest restorable moment that noteStored has seen
 
 	mu               sync.Mutex // guards the fields below
 	chain            *Chain     // that of the open segment
@@ -81,15 +93,27 @@ type follower struct {
 // Follow writes a cluster's changes to a directory until ctx ends, and continues the archive that it finds there.
 // It survives failures of the cluster and of the directory.
 func (c Config) Follow(ctx context.Context, from *client.Client, to *Place, o FollowOptions) error {
+	return c.follow(ctx, scanClient{from}, to, o)
+}
+
+func (c Config) follow(ctx context.Context, from source, to *Place, o FollowOptions) error {
 	o.Interval = cmp.Or(o.Interval, DefaultInterval)
 	o.minReplayBytes = cmp.Or(o.minReplayBytes, minReplayBytes)
-	f := &follower{Config: c.withDefaults(), FollowOptions: o, from: scanClient{from}, clock: newClock(nil), to: to, started: time.Now(), due: signal.NewFlag()}
+	f := &follower{Config: c.withDefaults(), FollowOptions: o, from: from, to: to, started: time.Now()}
+	f.due = signal.NewFlag()
+	f.clock = newClock(o.wall)
 	f.stored.Store(&Chain{})
+	if o.KeepFor > 0 {
+		f.Note(fmt.Sprintf("moments expire after %v, and their files are deleted %v later", o.KeepFor, o.deletionDelay()))
+	}
 	if o.Metrics != nil {
 		o.Metrics.MustRegister(f.metrics()...)
 	}
 	for retries := 0; ; retries-- {
 		if err := f.resume(ctx); err != nil {
+			return err
+		}
+		if err := f.setClock(ctx); err != nil {
 			return err
 		}
 		first := f.chain.Number
@@ -100,7 +124,7 @@ func (c Config) Follow(ctx context.Context, from *client.Client, to *Place, o Fo
 		if !errors.Is(err, ErrTwoFollowers) || retries == 0 || ctx.Err() != nil {
 			return err
 		}
-		f.Note(fmt.Sprintf("%v; continuing after it, so that the newer follower exits", err))
+		f.Note(fmt.Sprintf("%v; continuing after it, so that the newer backup process exits", err))
 		f.due.Raise() // before the other one writes again
 	}
 }
@@ -116,9 +140,8 @@ func (f *follower) run(ctx context.Context) error {
 	}
 	f.mu.Unlock()
 	f.work.Go(func() error { return f.followCatalogue(ctx) })
-	if f.KeepFor > 0 {
-		f.work.Go(func() error { return f.retain(ctx) })
-	}
+	f.work.Go(func() error { return f.watchClock(ctx) })
+	f.work.Go(func() error { return f.auditRegularly(ctx) })
 	unwritten, err := f.write(ctx)
 	stop()
 	if err = cmp.Or(err, f.work.Wait()); err != nil {
@@ -140,6 +163,7 @@ func (f *follower) resume(ctx context.Context) error {
 	}
 	a, err := f.to.Archive(ctx)
 	if errors.Is(err, ErrNone) {
+		f.stored.Store(&Chain{})
 		f.chain = &Chain{Number: 1, Gaps: []Gap{}}
 		for _, g := range nodes.Groups {
 			f.chain.Shards = append(f.chain.Shards, Position{Shard: g.Shard, Slots: g.Range, Parent: g.Parent, SplitIndex: g.Born, Index: wire.FromNow})
@@ -150,14 +174,18 @@ func (f *follower) resume(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	newest, err := a.newest(ctx)
+	newest, err := a.peek(ctx, a.lastSegment())
 	if err != nil {
 		return err
 	}
 	if err := f.checkCluster(newest.Cluster); err != nil {
 		return err
 	}
+	if err := f.to.checkEncryption(ctx, segmentName(newest.Chain.Number)); err != nil {
+		return err
+	}
 	f.stored.Store(newest.Chain)
+	f.announced = latestOf(newest.Chain.periods())
 	f.chain = newest.Chain.clone()
 	f.chain.Number++
 	f.Note(fmt.Sprintf("continuing the archive in %s after %s", f.to.text, newest.Chain.Until))
@@ -175,10 +203,15 @@ func (f *follower) checkCluster(id string) error {
 func (f *follower) write(ctx context.Context) (unwritten *segment, err error) {
 	timer := time.NewTimer(min(f.Interval, time.Second))
 	defer timer.Stop()
+	early := rate.NewLimiter(rate.Every(f.Interval), maxEarlySegments)
 	for {
 		select {
 		case <-timer.C:
 		case <-f.due:
+		case <-time.After(urgencyPause):
+			if !f.baseIsUrgent() || !early.Allow() {
+				continue
+			}
 		case <-ctx.Done():
 			return nil, nil
 		}
@@ -198,7 +231,7 @@ func (f *follower) write(ctx context.Context) (unwritten *segment, err error) {
 	}
 }
 
-// finish stores what was read before the follower was stopped.
+// finish stores what was read before the backup process was stopped.
 func (f *follower) finish(ctx context.Context, unwritten *segment) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastSegmentTimeout)
 	defer cancel()
@@ -218,15 +251,9 @@ func (f *follower) cut() *segment {
 	c, s := f.chain, f.open
 	c.Previous, c.ID = c.ID, rand.Text()
 	c.Written += int64(s.bytes) + segmentCost
-	c.Until = c.CatalogueUntil
-	for i := range c.Shards {
-		c.Until = min(c.Until, c.Shards[i].Until)
-	}
-	if latest := c.latest(); f.KeepFor > 0 && !latest.IsZero() { // the latest moment stays, however old it is
-		// A clock that jumps ahead must not delete everything.
-		now := min(MomentOf(time.Now()), MomentOf(f.started.Add(time.Since(f.started))))
-		c.Since = max(c.Since, min(now-Moment(f.KeepFor.Milliseconds()), MomentOf(latest)))
-	}
+	c.Until = c.completeUntil()
+	c.RetentionTime = f.clock.retentionTime()
+	f.withdrawExpired()
 	c.tidyGaps()
 	s.manifest.Cluster, s.manifest.Program = f.cluster, f.Program
 	s.manifest.Chain = c.clone()
@@ -257,6 +284,7 @@ func (f *follower) store(ctx context.Context, s *segment) error {
 	for attempt, pause := 1, firstPause; ; attempt, pause = attempt+1, min(2*pause, DefaultInterval) {
 		err := f.to.write(ctx, name, &s.manifest, s.writeTo)
 		if err != nil {
+			f.noteIfFull(err)
 			err = f.whoWrote(ctx, name, c.ID, err)
 		}
 		switch {
@@ -287,24 +315,30 @@ func (f *follower) whoWrote(ctx context.Context, name, id string, failure error)
 }
 
 func (f *follower) noteStored(c *Chain, attempts int) {
-	before := f.stored.Swap(c)
+	f.stored.Store(c)
 	if attempts > 1 {
 		f.Note("writing to " + f.to.text + " again")
 	}
-	if now := c.periods(); len(now) > 0 && !slices.ContainsFunc(before.periods(), func(p Period) bool { return !p.To.Before(now[len(now)-1].From) }) {
-		f.Note(fmt.Sprintf("every moment from %s on can be restored", MomentOf(now[len(now)-1].From)))
+	periods, found := c.periods(), f.found.Load()
+	if len(periods) == 0 || found.latestIn(c) != latestOf(periods) || found.needsBase(c) {
+		return
 	}
+	from := MomentOf(periods[len(periods)-1].From)
+	if found.lost > 0 {
+		from = max(from, c.Bases[0].Ready)
+	}
+	if f.announced < from && from <= latestOf(periods) {
+		f.Note(fmt.Sprintf("every moment from %s on can be restored", from))
+	}
+	f.announced = latestOf(periods)
 }
-
-// latest returns the latest moment that the archive can restore, or the zero time.
-func (f *follower) latest() time.Time { return f.stored.Load().latest() }
 
 func (f *follower) metrics() []prometheus.Collector {
 	return []prometheus.Collector{
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "manykv_backup_age_seconds",
 			Help: "Age of the latest moment that can be restored, or the time since the start if there is none yet.",
-		}, func() float64 { return time.Since(cmp.Or(f.latest(), f.started)).Abs().Seconds() }), // it is in the future if the clock went back
+		}, func() float64 { return time.Since(cmp.Or(f.clock.local(f.latest()), f.started)).Abs().Seconds() }), // it is in the future if the clock went back
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "manykv_backup_gaps_total",
 			Help: "Times that changes of a shard were missed, so that it had to be read again.",

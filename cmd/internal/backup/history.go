@@ -51,18 +51,18 @@ type historyRun struct {
 // History calls emit with the changes of a key since a time, in order. If key is nil, it counts the bucket's changes
 // by the second instead. It also tells when the bucket was created or deleted, and where the archive has gaps.
 func (a *Archive) History(ctx context.Context, bucket string, key *string, since time.Time, emit func(Event) error) error {
-	newest, err := a.newest(ctx)
+	inv, err := a.inventory(ctx)
 	if err != nil {
 		return err
 	}
-	h := &historyRun{bucket: bucket, key: key, since: max(MomentOf(since), newest.Chain.Since, 1), ids: make(map[uint64]bool)}
+	if inv.endIsLost() {
+		return inv.lastLoss().err
+	}
+	newest := inv.newest
+	h := &historyRun{bucket: bucket, key: key, since: max(MomentOf(since), newest.Chain.keptFrom()), ids: make(map[uint64]bool)}
 	first := a.segments[0]
-	bases, err := a.basesAt(ctx, h.since)
-	if err != nil {
-		return err
-	}
-	if len(bases) > 0 {
-		first = bases[0].Segment // it has a catalogue
+	if s := inv.spanFrom(h.since); s != nil {
+		first = s.bases[0].Segment // it has a catalogue
 	}
 	h.addGaps(newest.Chain)
 	// A new bucket may have changes before the segment that names it, so the catalogues come first.
@@ -72,7 +72,10 @@ func (a *Archive) History(ctx context.Context, bucket string, key *string, since
 		}
 	}
 	if len(h.ids) == 0 {
-		return fmt.Errorf("%w %q since %s", ErrNoBucket, bucket, max(h.since, MomentOf(newest.Chain.earliest())))
+		if len(inv.periods) > 0 {
+			h.since = max(h.since, MomentOf(inv.periods[0].From))
+		}
+		return fmt.Errorf("%w %q since %s", ErrNoBucket, bucket, h.since)
 	}
 	for r, err := range a.read(ctx, first, newest.Chain.Number) {
 		if err != nil {

@@ -15,7 +15,6 @@ import (
 	"github.com/manykv/manykv/internal/cut"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/sharding"
 )
 
 const (
@@ -28,17 +27,15 @@ const (
 // RestoreAt writes the state at a moment into a cluster. The zero time selects the latest moment.
 func (c Config) RestoreAt(ctx context.Context, a *Archive, at time.Time, to *client.Client, o RestoreOptions) (*Restored, error) {
 	began := time.Now()
-	if at.IsZero() {
-		newest, err := a.newest(ctx)
-		if err != nil {
-			return nil, err
-		}
-		at = newest.Chain.latest()
+	planned := a.planLatest
+	if !at.IsZero() {
+		planned = func(ctx context.Context) (*plan, error) { return a.plan(ctx, MomentOf(at)) }
 	}
-	p, err := a.plan(ctx, MomentOf(at))
+	p, release, err := c.planAndHold(ctx, a, planned)
 	if err != nil {
 		return nil, err
 	}
+	defer release()
 	catalogue, err := a.catalogueAt(ctx, p)
 	if err != nil {
 		return nil, err
@@ -65,19 +62,6 @@ func (c Config) RestoreAt(ctx context.Context, a *Archive, at time.Time, to *cli
 		return nil, err
 	}
 	return done, s.finish(ctx, done, catalogue.Users, o, began)
-}
-
-// baseOf returns the newest base that has a key's slot.
-func (p *plan) baseOf(bucket uint64, key []byte) *Base {
-	if len(p.bases) > 1 {
-		slot := sharding.SlotOf(sharding.Hash(bucket, key))
-		for i := len(p.bases) - 1; i > 0; i-- {
-			if slices.ContainsFunc(p.bases[i].Slots, func(r sharding.Range) bool { return r.Contains(slot) }) {
-				return &p.bases[i]
-			}
-		}
-	}
-	return &p.bases[0]
 }
 
 // writeBases writes each slot from its newest base.
@@ -121,7 +105,7 @@ func (s *restoreRun) replay(ctx context.Context, a *Archive, p *plan) (int64, er
 		}
 		err = a.eachChange(ctx, r, func(c *Change) error {
 			bytes += len(c.Key) + len(c.Value) + changeOverhead // even a change that is skipped stays in memory with its block
-			if c.At <= p.at && s.buckets[c.Bucket] != nil && r.Manifest.Chain.Number >= p.baseOf(c.Bucket, c.Key).Segment {
+			if s.buckets[c.Bucket] != nil && p.includes(r.Manifest.Chain.Number, c) {
 				if merged[c.Bucket] == nil {
 					merged[c.Bucket] = make(map[string]*Change)
 				}
@@ -192,7 +176,7 @@ func (a *Archive) read(ctx context.Context, first, last uint64) iter.Seq2[*Reade
 			for i, r := range readers {
 				err := errs[i]
 				if err == nil && previous != nil && (r.Manifest.Chain.Previous != previous.Chain.ID || r.Manifest.Cluster != previous.Cluster) {
-					err = damaged("%s does not continue the file before it, as if two followers had written them", a.place.path(segmentName(r.Manifest.Chain.Number)))
+					err = a.forkError(r.Manifest.Chain.Number)
 				}
 				more = more && yield(r, err) && err == nil
 				if r != nil {

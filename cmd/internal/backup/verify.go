@@ -97,50 +97,69 @@ func (c Config) Verify(ctx context.Context, r *Reader) error {
 // modified, and otherwise the number of files.
 func (c Config) VerifyArchive(ctx context.Context, a *Archive) (files int, err error) {
 	c = c.withDefaults()
-	newest, err := a.newest(ctx)
+	inv, err := a.inventory(ctx)
 	if err != nil {
 		return 0, err
 	}
-	periods := newest.Chain.periods()
-	if len(periods) == 0 {
-		return 0, refusal(0, nil)
+	if len(inv.periods) == 0 {
+		return 0, inv.refusal(0)
 	}
-	oldest, err := a.plan(ctx, MomentOf(periods[0].From))
-	if err != nil {
-		return 0, err
+	for _, r := range inv.runs {
+		n, err := c.verifyRun(ctx, a, r, inv.basesInUse(r))
+		if err != nil {
+			return 0, err
+		}
+		files += n
 	}
-	first, last := oldest.bases[0].Segment, newest.Chain.Number
+	if lost := inv.lastLoss().err; lost != nil {
+		return files, fmt.Errorf("%w; the moments that --list shows are intact", lost)
+	}
+	return files, nil
+}
+
+// basesInUse returns the bases of a run that its moments need or will need, from old to new.
+func (inv *inventory) basesInUse(r *run) (bases []Base) {
+	for _, s := range inv.spans {
+		if s.run == r && s.to >= MomentOf(inv.periods[0].From) {
+			bases = append(bases, s.bases...)
+		}
+	}
+	if r.end == inv.newest && len(inv.losses) == 0 {
+		bases = append(bases, r.end.Chain.Bases...)
+	}
+	return distinctBases(bases)
+}
+
+// verifyRun reads some bases, and the segments of a run from the first of them on.
+func (c Config) verifyRun(ctx context.Context, a *Archive, r *run, bases []Base) (files int, err error) {
+	if len(bases) == 0 {
+		return 0, nil
+	}
+	first, last := bases[0].Segment, r.end.Chain.Number
+	err = c.verifySegments(ctx, a, first, last)
+	for i := 0; i < len(bases) && err == nil; i++ {
+		err = c.verifyBase(ctx, a, bases[i], r.end.Cluster)
+	}
+	return int(last-first+1) + len(bases), err
+}
+
+func (c Config) verifySegments(ctx context.Context, a *Archive, first, last uint64) error {
 	var done atomic.Int64
-	stop := c.Watch(func() transfer.Progress {
+	defer c.Watch(func() transfer.Progress {
 		p := transfer.Progress{Done: done.Load(), Total: int64(last - first + 1)}
 		p.Text = fmt.Sprintf("verify: %d of %d files with changes", p.Done, p.Total)
 		return p
-	})
-	bases, err := verifySegments(ctx, a, first, last, &done)
-	stop()
-	for i := 0; i < len(bases) && err == nil; i++ {
-		err = c.verifyBase(ctx, a, bases[i], newest.Cluster)
-	}
-	return int(done.Load()) + len(bases), err
-}
-
-// verifySegments reads segments, and returns the bases that they name, except those before the first segment.
-func verifySegments(ctx context.Context, a *Archive, first, last uint64, done *atomic.Int64) (bases []Base, err error) {
+	})()
 	for r, err := range a.read(ctx, first, last) {
 		if err == nil {
 			err = a.eachChange(ctx, r, func(*Change) error { return nil })
 		}
 		if err != nil {
-			return nil, err
-		}
-		for _, b := range r.Manifest.Chain.Bases {
-			if b.Segment >= first && (len(bases) == 0 || b.Segment > bases[len(bases)-1].Segment) {
-				bases = append(bases, b)
-			}
+			return err
 		}
 		done.Add(1)
 	}
-	return bases, nil
+	return nil
 }
 
 func (c Config) verifyBase(ctx context.Context, a *Archive, b Base, cluster string) error {

@@ -1,0 +1,109 @@
+package backup
+
+import (
+	"context"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
+)
+
+// withTwoBases runs a test at minute 6 of an archive that keeps 3 minutes. The first base's moments
+// have expired at minute 8, so its files are due for deletion at minute 11.
+func withTwoBases(t *testing.T, test func(s *script, first, second string)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScript(t)
+		s.KeepFor = 3 * time.Minute
+		first, second := s.baseAt(2), s.baseAt(5)
+		s.auditTo(6)
+		test(s, first, second)
+	})
+}
+
+func TestRetentionWithdrawsMomentsLongBeforeItDeletes(t *testing.T) {
+	withTwoBases(t, func(s *script, first, _ string) {
+		s.auditTo(10)
+		testkit.Must(s.t, s.wantPeriods(7, 10))
+		s.wantFile(first, true)
+		s.auditTo(11)
+		s.wantFile(first, false)
+		s.wantNote("deleted the files from shelf/" + first + " to " + segmentName(4) + " (4 in all)")
+		s.KeepFor = time.Hour
+		s.auditTo(12)
+		testkit.Must(s.t, s.wantPeriods(5, 12))
+	})
+}
+
+func TestRetentionKeepsTheLastGoodBase(t *testing.T) {
+	for _, damage := range []func(*shelf, string){
+		func(s *shelf, name string) { delete(s.files, name) },
+		func(s *shelf, name string) { s.files[name] = s.files[name][:40] },
+	} {
+		withTwoBases(t, func(s *script, first, second string) {
+			damage(s.shelf, second)
+			s.auditTo(13)
+			s.wantNote("a new full backup is needed")
+			if p, err := s.archive().planLatest(s.t.Context()); err != nil || p.bases[0].Name != first {
+				s.t.Errorf("got %+v, %v, want a plan from the first base", p, err)
+			}
+			s.baseAt(14)
+			s.auditTo(19)
+			s.wantFile(first, true)
+			s.auditTo(20)
+			s.wantFile(first, false)
+			testkit.Must(s.t, s.wantPeriods(17, 20))
+		})
+	}
+}
+
+func TestRetentionFreesAFullTarget(t *testing.T) {
+	withTwoBases(t, func(s *script, first, second string) {
+		time.Sleep(time.Hour) // in which no segment can be stored
+		s.noteIfFull(syscall.ENOSPC)
+		testkit.Must(s.t, s.audit(s.t.Context()))
+		s.wantFile(first, false)
+		s.wantFile(second, true)
+	})
+}
+
+func (s *script) holdMinute(minute int) (release func()) {
+	a := s.archive()
+	_, release, err := s.planAndHold(s.t.Context(), a, func(ctx context.Context) (*plan, error) {
+		return a.plan(ctx, s.minute(minute))
+	})
+	testkit.Must(s.t, err)
+	return release
+}
+
+func TestRetentionWaitsForARestore(t *testing.T) {
+	withTwoBases(t, func(s *script, first, _ string) {
+		release := s.holdMinute(4)
+		s.auditTo(30) // longer than one hold lasts
+		s.wantFile(first, true)
+		release()
+		s.auditTo(31)
+		s.wantFile(first, false)
+	})
+}
+
+func TestTheHoldOfAKilledRestoreExpires(t *testing.T) {
+	withTwoBases(t, func(s *script, first, _ string) {
+		_, err := s.to.writeHold(s.t.Context(), 2)
+		testkit.Must(s.t, err)
+		s.auditTo(20)
+		s.wantFile(first, true)
+		s.auditTo(30)
+		s.wantFile(first, false)
+	})
+}
+
+func TestARestoreWithReadOnlyAccessWarns(t *testing.T) {
+	withTwoBases(t, func(s *script, _, _ string) {
+		s.runTo(7)
+		s.shelf.readOnly = true
+		s.holdMinute(4)()
+		s.wantNote("cannot mark the files as in use")
+	})
+}
