@@ -2,12 +2,16 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -15,27 +19,147 @@ import (
 // This file has the calls for `manykv backup --follow`. They need kv.RoleAdmin for kv.AllBuckets. Applications use
 // Bucket.Watch instead.
 
-// firstPollTimeout is how long a leader may take before another node is asked. It is short, because a new leader
-// keeps few changes until it is asked. It doubles with each attempt, so that large pages pass slow networks.
-const firstPollTimeout = 1500 * time.Millisecond
+const (
+	// firstPollTimeout is how long a leader may take before another node is asked. It is short, because
+	// changes pile up meanwhile. It doubles with each attempt, so that large pages pass slow networks.
+	firstPollTimeout = 1500 * time.Millisecond
+	// replicaTimeout is how long replicas may take to supply the changes that a restarted leader lacks.
+	replicaTimeout = 10 * time.Second
+	// keepTimeout is how long a node may take to answer KeepChanges. A slower reading of its clocks would
+	// be useless.
+	keepTimeout = 2 * time.Second
+)
 
 // ShardChanges returns about maxBytes of a shard's changes after a log index, without waiting for any. With
 // wire.FromNow, it only returns the current index.
 func (c *Client) ShardChanges(ctx context.Context, shard sharding.Shard, after uint64, maxBytes int) (*wire.ChangePage, error) {
-	if c.coord.Map().Group(shard) == nil { // the parent's changes have named a new shard, and no other call updates the map
+	return c.leaderChanges(ctx, wire.BackupRequest{Op: wire.BackupChanges, Shard: shard, Scan: after, Most: maxBytes})
+}
+
+// ReadChanges is like ShardChanges, but divides large entries among pages, and gets the changes that
+// the leader lacks from other replicas. It also reads the meta group, unless its leader is too old:
+// then the error is errors.ErrUnsupported.
+func (c *Client) ReadChanges(ctx context.Context, q wire.ChangeRequest) (*wire.ChangePage, error) {
+	leaders, err := c.leaderChanges(ctx, q.Request())
+	if q.Shard == sharding.Meta && errors.Is(err, errNoContinuousBackup) {
+		return nil, errors.ErrUnsupported
+	}
+	if err != nil || !leaders.Gone || leaders.Next <= q.After {
+		return leaders, err
+	}
+	page, restarted := c.replicaChanges(ctx, q, leaders)
+	if page != nil {
+		page.Term, page.Now = leaders.Term, leaders.Now
+		page.Sent, page.Received = leaders.Sent, leaders.Received
+		page.Complete = leaders.Complete && page.Next == leaders.Next
+		return page, nil
+	}
+	// By now, the changes after the first answer's position may be gone too.
+	if page, err = c.leaderChanges(ctx, q.Request()); err == nil {
+		page.Restarted = page.Restarted && restarted
+	}
+	return page, err
+}
+
+func (c *Client) leaderChanges(ctx context.Context, r wire.BackupRequest) (*wire.ChangePage, error) {
+	if c.coord.Map().Group(r.Shard) == nil { // the parent's changes have named a new shard
 		c.coord.Refresh(ctx)
 	}
-	a, sent, err := c.poll(ctx, wire.BackupRequest{Op: wire.BackupChanges, Shard: shard, Scan: after, Most: maxBytes})
+	a, sent, err := c.poll(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	page, err := wire.DecodeChangePage(a.Pairs)
+	page, err := wire.ChangePageOf(a)
 	if err != nil {
-		return nil, fmt.Errorf("%w: the changes of shard %d: %w", kv.ErrUnavailable, shard, err)
+		return nil, fmt.Errorf("%w: the changes of shard %d: %w", kv.ErrUnavailable, r.Shard, err)
 	}
 	page.Sent, page.Received = sent, time.Now()
 	return page, nil
 }
+
+// replicaChanges asks all replicas for the changes that their leader's page lacks. If none has them,
+// it reports whether all that answered have restarted.
+func (c *Client) replicaChanges(
+	ctx context.Context, q wire.ChangeRequest, leaders *wire.ChangePage,
+) (found *wire.ChangePage, restarted bool) {
+	timeout := firstPollTimeout // the others have probably dropped the changes too
+	if leaders.Restarted {
+		timeout = replicaTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	q.Last, restarted = leaders.Next, true
+	var mu sync.Mutex // guards the results
+	wait.Each(slices.All(c.coord.Map().Group(q.Shard).Nodes()), func(_ int, node sharding.NodeID) {
+		page := c.changesOn(ctx, node, q)
+		mu.Lock()
+		defer mu.Unlock()
+		switch {
+		case page == nil:
+		case page.Gone:
+			restarted = restarted && page.Restarted
+		case page.Next <= q.Last: // an older node that has just become the leader ignores Last
+			found = page
+			cancel()
+		}
+	})
+	return found, restarted
+}
+
+// changesOn asks a node until it returns a page. It returns nil if ctx ends first.
+func (c *Client) changesOn(ctx context.Context, node sharding.NodeID, q wire.ChangeRequest) *wire.ChangePage {
+	r := q.Request()
+	r.Node = node
+	for {
+		if a := c.tryBackup(ctx, r); a != nil {
+			if page, err := wire.ChangePageOf(a); err == nil {
+				return page
+			}
+		}
+		if !wait.For(ctx, retryPause) {
+			return nil
+		}
+	}
+}
+
+// tryBackup sends a request once. It returns nil unless the request was served.
+func (c *Client) tryBackup(ctx context.Context, r wire.BackupRequest) *wire.BackupAnswer {
+	b, err := c.callBackup(ctx, &r)
+	if err != nil {
+		return nil
+	}
+	a, err := wire.DecodeBackupAnswer(b)
+	if err != nil || a.Status != wire.StatusServed {
+		return nil
+	}
+	return a
+}
+
+// KeepChanges asks all nodes to keep the changes that an archive lacks, for two minutes. It calls
+// visit concurrently with the clocks of each node that answers, and ignores the others.
+func (c *Client) KeepChanges(ctx context.Context, q wire.KeepRequest, visit func(*wire.TermClocks)) {
+	ctx, cancel := context.WithTimeout(ctx, keepTimeout)
+	defer cancel()
+	var refresh sync.Once
+	wait.Each(slices.All(c.coord.Map().Nodes), func(_ int, node sharding.Node) {
+		sent := time.Now()
+		a := c.tryBackup(ctx, q.Request(node.ID))
+		if a == nil {
+			return
+		}
+		if clocks, err := wire.DecodeTermClocks(a.Pairs); err == nil {
+			clocks.Sent, clocks.Received = sent, time.Now()
+			visit(clocks)
+		}
+		if a.Index > c.coord.Map().Epoch { // there may be new nodes and replicas
+			refresh.Do(func() { c.coord.Refresh(ctx) })
+		}
+	})
+}
+
+// Index returns an entry of the meta group's log up to which the catalogue has all changes. It may
+// also have some later ones.
+func (c *Catalogue) Index() uint64 { return c.index }
 
 // PollCatalogue is Catalogue for repeated calls. It returns known itself if that is still current, and when the
 // request that found this was sent. Unless restorable is zero, the cluster's status reports it as the latest moment

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/manykv/manykv/cluster/internal/requests"
+	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -31,6 +32,7 @@ func (n *Node) newRequests() *requests.Server {
 			return nil
 		},
 		Peers: n.peers, Confirmer: n.confirm, Coordinator: n.coord, Supports: n.controller.Supports, CheckRoom: n.checkWrite,
+		Store: n.store, Clocks: func() []wire.TermClock { return n.replicas.Clocks() },
 		Redirected: func() { n.leadership.Redirected() },
 	})
 }

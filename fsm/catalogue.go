@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/fsm/internal/events"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/kv"
@@ -20,7 +21,11 @@ type Catalogue struct {
 	machine
 	published atomic.Pointer[catalogue.State] // what readers see; replaced, never edited
 	next      catalogue.State                 // only for the apply goroutine: ahead of published while it fills a batch
+	events    events.Log                      // the undo records of recent changes, for a backup process
 }
+
+// undoBytes is the memory for the catalogue's undo records: enough for about 8,000 changes.
+const undoBytes = 1 << 20
 
 // Programs reach these types through cluster.StoppedNode, and name them by this package.
 type (
@@ -43,6 +48,7 @@ func (c *Catalogue) load() (err error) {
 		return err
 	}
 	c.next.LastBucket, c.next.LastClient = c.rec.lastBucket, c.rec.lastClient
+	c.events.Restart(c.rec.Index, c.rec.time)
 	c.publish()
 	c.publishPosition()
 	return nil
@@ -51,6 +57,7 @@ func (c *Catalogue) load() (err error) {
 func (c *Catalogue) loadEmpty() {
 	c.rec = record{}
 	c.next = catalogue.State{Version: kv.FirstVersion, Users: new(catalogue.Users)}
+	c.events.Restart(0, 0)
 	c.publish()
 	c.publishPosition()
 }
@@ -71,7 +78,22 @@ func (c *Catalogue) command(b *rowBatch, e *Entry) (Result, error) {
 	if kind == kv.KindLead {
 		return Result{Err: c.lead(body, e.Term)}, nil
 	}
-	return c.next.Apply(b.Batch, e.Index, kind, body)
+	result, err := c.next.Apply(b.Batch, e.Index, kind, body)
+	if undo := c.next.TakeUndo(); err == nil && len(undo) > 0 {
+		c.addEvents(e, undo)
+	}
+	return result, err
+}
+
+// addEvents keeps the undo records of an entry. It runs before the rows are written, so whoever has
+// read a change also finds its record.
+func (c *Catalogue) addEvents(e *Entry, undo [][]byte) {
+	batch := c.events.Begin(e.Index)
+	defer batch.Commit(undoBytes)
+	batch.Mark(e.mark(c.rec.time))
+	for _, record := range undo {
+		batch.Add(&events.Event{Index: e.Index, Row: record})
+	}
 }
 
 // lead starts a leader's term. The slots in the command have no meaning for the catalogue.
@@ -93,6 +115,7 @@ func (c *Catalogue) finish(*rowBatch) error {
 func (c *Catalogue) put(b *rowBatch) error { return c.store.commitTo(b.Batch) }
 
 func (c *Catalogue) publish() {
+	c.events.Begin(c.rec.Index).Commit(undoBytes) // advances over the entries without records
 	snapshot := c.next
 	c.published.Store(&snapshot)
 }
@@ -111,10 +134,7 @@ func (c *Catalogue) Users() *catalogue.Users { return c.published.Load().Users }
 
 // Revision returns a number that grows with each new bucket and each change of users. So it also reveals a bucket
 // or a user that existed only between two reads.
-func (c *Catalogue) Revision() uint64 {
-	s := c.published.Load()
-	return s.LastBucket + s.Users.Version
-}
+func (c *Catalogue) Revision() uint64 { return c.published.Load().Revision() }
 
 // Version returns the cluster's format version, which is at least kv.FirstVersion.
 func (c *Catalogue) Version() int { return c.published.Load().Version }

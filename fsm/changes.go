@@ -1,72 +1,56 @@
 package fsm
 
 import (
+	"errors"
 	"iter"
-	"sync"
-	"time"
 
 	"github.com/manykv/manykv/fsm/internal/events"
-	"github.com/manykv/manykv/sharding"
-)
-
-// A continuous backup reads the same events as watchers, but those of all buckets, and it can neither miss one nor
-// use a newer value instead of a large one. So a replica keeps more events, and larger values, while it is being read.
-
-const (
-	// backupTimes is the memory for the events of all shards that a backup reads, as a multiple of Config.EventBytes.
-	backupTimes = 4
-	// backupAbsence is how long a shard keeps more events after the last read: long enough for a backup to restart.
-	backupAbsence = 2 * time.Minute
+	"github.com/manykv/manykv/kv"
 )
 
 // Mark says when a leader appended an entry.
 type Mark = events.Mark
 
-// backupReads has the time at which a backup last read each shard.
-type backupReads struct {
-	mu   sync.Mutex // guards last
-	last map[sharding.Shard]time.Time
+// Changes are a replica's events of all buckets after an index, for a continuous backup.
+type Changes struct {
+	// Entries yields the events of each entry, in a slice that is valid until the next one. It is nil
+	// if some events are no longer kept, or if the index is in the future.
+	Entries   iter.Seq[[]Event]
+	To        uint64  // the index up to which the events are complete
+	Restarted bool    // whether the replica has started or installed a snapshot after the index
+	Children  []Child // the shards that were split off, including all up to To
+
+	marks events.Marks
+	data  *Data // the machine that has the large values; nil for the catalogue
 }
 
-// note records a read of a shard, and returns how many shards are being read.
-func (b *backupReads) note(shard sharding.Shard) int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.last == nil {
-		b.last = make(map[sharding.Shard]time.Time)
-	}
-	now := time.Now()
-	b.last[shard] = now
-	for other, at := range b.last {
-		if now.Sub(at) > backupAbsence {
-			delete(b.last, other)
-		}
-	}
-	return len(b.last)
+// Changes returns the events after an index. The store then keeps more of them: see backlog.go.
+func (d *Data) Changes(after uint64) *Changes {
+	d.store.backlog.extend()
+	c := changesIn(&d.events, after, func(from events.Event) Event {
+		e, _ := eventOf(from) // addEvents took the row from a batch that this process has just built
+		return e
+	})
+	c.data, c.Children = d, d.Children()
+	return c
 }
 
-// eventLimits returns the memory for the shard's events, and the size above which they omit a value.
-func (d *Data) eventLimits() (maxBytes, maxValueBytes int) {
-	share := max(d.store.cfg.EventBytes/max(1, d.store.machines.Load()), 2*events.ChunkBytes)
-	until := d.backupUntil.Load()
-	if until == nil || time.Now().After(*until) {
-		return int(share), int(share / largeEvents)
-	}
-	share = max(share, d.backupShare.Load())
-	return int(share), int(share / 2)
+// Changes returns the changes of buckets and users after an index. Each value is an undo record:
+// see catalogue.State.TakeUndo.
+func (c *Catalogue) Changes(after uint64) *Changes {
+	return changesIn(&c.events, after, func(from events.Event) Event {
+		return Event{Index: from.Index, Pair: Pair{Value: from.Row, Version: from.Index}}
+	})
 }
 
-// Changes returns the events of all buckets after an index, entry by entry, up to the index to. An entry's slice is
-// valid until the next one. The entries are nil if some events are no longer kept, or if the index is in the future.
-// markAt returns the mark of to and, unless entries is nil, that of any index from after on.
-func (d *Data) Changes(after uint64) (entries iter.Seq[[]Event], markAt func(index uint64) Mark, to uint64) {
-	d.backupShare.Store(backupTimes * d.store.cfg.EventBytes / int64(d.store.backupReads.note(d.shard)))
-	d.backupUntil.Store(new(time.Now().Add(backupAbsence)))
-	all, marks, to := d.events.Since(after)
+func changesIn(log *events.Log, after uint64, convert func(events.Event) Event) *Changes {
+	all, marks, to := log.Since(after)
+	c := &Changes{To: to, marks: marks}
 	if all == nil {
-		return nil, marks.At, to
+		c.Restarted = after < log.Start()
+		return c
 	}
-	return func(yield func([]Event) bool) {
+	c.Entries = func(yield func([]Event) bool) {
 		var entry []Event
 		for from := range all {
 			if len(entry) > 0 && entry[0].Index != from.Index {
@@ -75,11 +59,39 @@ func (d *Data) Changes(after uint64) (entries iter.Seq[[]Event], markAt func(ind
 				}
 				entry = entry[:0]
 			}
-			e, _ := eventOf(from) // addEvents took the row from a batch that this process has just built
-			entry = append(entry, e)
+			entry = append(entry, convert(from))
 		}
 		if len(entry) > 0 {
 			yield(entry)
 		}
-	}, marks.At, to
+	}
+	return c
+}
+
+// MarkAt returns the mark of To or, unless Entries is nil, of any index from the requested one on.
+func (c *Changes) MarkAt(index uint64) Mark { return c.marks.At(index) }
+
+// Value calls visit with exactly the value that an event wrote, which visit must not keep. It skips
+// a large value that its own entry replaced, and returns ErrEventsGone for one that is lost.
+func (c *Changes) Value(e *Event, visit func(value []byte) error) error {
+	if !e.Large {
+		return visit(e.Value)
+	}
+	if e.replaced {
+		return nil
+	}
+	visitExact := func(_ int, p Pair) error {
+		if p.Version != e.Version {
+			return ErrEventsGone
+		}
+		return visit(p.Value)
+	}
+	err := c.data.readPinned(e, func(p Pair) error { return visitExact(0, p) })
+	if errors.Is(err, ErrEventsGone) {
+		err = c.data.Get(e.Bucket, []string{string(e.Key)}, visitExact)
+	}
+	if errors.Is(err, kv.ErrNoSuchStore) || errors.Is(err, ErrNotOwner) {
+		return ErrEventsGone
+	}
+	return err
 }

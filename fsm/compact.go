@@ -178,8 +178,11 @@ func (s *Store) stepEnds(r pebble.KeyRange) (ends [][]byte, err error) {
 }
 
 // awaitViews waits while scans or streams are open on a low disk. They keep the old tables, so a step would only
-// use space.
+// use space. For the same reason, it gives up the values that are pinned for a backup process.
 func (s *Store) awaitViews(ctx context.Context) error {
+	if s.cfg.DiskLow() {
+		s.backlog.unpinAll()
+	}
 	for waited := time.Duration(0); s.cfg.DiskLow() && s.views.any(); waited += roomPoll {
 		if waited >= viewWait {
 			return fmt.Errorf("%w while a backup or a snapshot reads the store", ErrNoRoom)

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -36,10 +35,8 @@ type Data struct {
 	replacing    atomic.Bool              // set while the rows may be ahead of droppedIDs
 	ingesting    sync.RWMutex             // held while Pebble's rows are not a state of the shard: see iterate
 
-	events      events.Log
-	backupShare atomic.Int64              // the memory for events while a backup reads them; see changes.go
-	backupUntil atomic.Pointer[time.Time] // when that ends; nil if no backup has read them
-	removals    removals
+	events   events.Log
+	removals removals
 
 	orders     atomic.Pointer[orders]
 	nextOrders *orders           // like orders, but only for the apply goroutine: ahead while it fills a batch

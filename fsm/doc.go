@@ -112,6 +112,7 @@
 //	└ fromPebble          readdisk.go  reads them, in parallel once it waits for the disk (readahead.go)
 //
 // Listings start in list.go, watches in watch.go, snapshots in snapshot.go, stage.go and restore.go.
+// changes.go and backlog.go serve a backup process.
 //
 // # Mechanisms
 //

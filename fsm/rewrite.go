@@ -40,6 +40,7 @@ func rewritePair(b *rowBatch, at []byte, stamp, expiry uint64, value []byte) err
 	if b.heads == nil {
 		b.heads = make(map[string][]byte)
 	}
+	b.deferred += len(value)
 	head := make([]byte, versionBytes+expiryBytes) // the length that events expect
 	putPairHead(head, stamp, expiry)
 	b.heads[string(at)] = head[:pairRowBytes(expiry)]

@@ -26,6 +26,7 @@ type rowBatch struct {
 
 	copied    int               // size of the stored values that it writes again; see rewrite.go
 	maxCopied int               // the limit of copied
+	deferred  int               // size of the stored values that are rewritten after the batch
 	heads     map[string][]byte // new heads, by disk key, of pairs that are rewritten after the batch; usually nil
 	stored    storedRows        // the rows that commands have looked up
 
@@ -52,11 +53,15 @@ func (b *rowBatch) begin(e *Entry, shardTime uint64) {
 	if len(b.stored.byKey) > maxBatchRows { // entries that write nothing never fill the batch
 		b.stored = storedRows{}
 	}
+	b.entries = append(b.entries, batchEntry{e.mark(shardTime), len(b.rows)})
+}
+
+func (e *Entry) mark(shardTime uint64) Mark {
 	mark := Mark{Index: e.Index, Time: shardTime}
 	if e.Time != 0 {
 		mark.Term = e.Term
 	}
-	b.entries = append(b.entries, batchEntry{mark, len(b.rows)})
+	return mark
 }
 
 // Set writes a row.

@@ -43,15 +43,15 @@ type Store struct {
 	closeFS io.Closer
 
 	// Reading.
-	values      *valuecache.Cache
-	blocks      *blockcache.Cache // buffers.largeMove guards its spare room
-	filters     filterUse
-	readLimit   readLimiter
-	readStats   readStats
-	reads       openreads.Tracker
-	views       viewSet
-	backupReads backupReads
-	hashing     chan struct{} // holds one token while a scan for Hash runs
+	values    *valuecache.Cache
+	blocks    *blockcache.Cache // buffers.largeMove guards its spare room
+	filters   filterUse
+	readLimit readLimiter
+	readStats readStats
+	reads     openreads.Tracker
+	views     viewSet
+	backlog   backlog
+	hashing   chan struct{} // holds one token while a scan for Hash runs
 
 	// Writing.
 	buffers   bufferLimits
@@ -202,6 +202,7 @@ func (s *Store) free() error {
 // endOpen ends the streams and stagings that are open. Close holds the gate, so nobody is using
 // them.
 func (s *Store) endOpen() error {
+	s.backlog.unpinAll()
 	err := s.views.endAll() // before Pebble closes, because they have its iterators
 	s.mu.Lock()
 	stagings := slices.Collect(maps.Values(s.stagings))

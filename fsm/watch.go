@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/fsm/internal/events"
+	"github.com/manykv/manykv/fsm/internal/rowtable"
 )
 
 // DefaultEventBytes is the default size of a node's recent events.
@@ -28,6 +29,8 @@ type Event struct {
 	Pair         // the new pair; Found is false if the pair was deleted or has expired
 	Large   bool // the value is omitted
 	Expired bool // the pair was deleted because it had expired
+
+	replaced bool // the value is omitted, and the same entry changes the pair again
 }
 
 // Watch selects events of a bucket.
@@ -39,12 +42,55 @@ type Watch struct {
 	KeysOnly bool   // the watcher uses neither values nor versions, so values do not count at all
 }
 
+// eventShare returns the memory for one shard's events, without a backlog.
+func (s *Store) eventShare() int {
+	return int(max(s.cfg.EventBytes/max(1, s.machines.Load()), 2*events.ChunkBytes))
+}
+
 // addEvents records the changes of a batch. It runs after the rows are written, so whoever has received an
 // event reads that change or a later one.
 func (d *Data) addEvents(b *rowBatch) {
-	maxBytes, maxValueBytes := d.eventLimits()
-	batch, entries := d.events.Begin(d.rec.Index), b.entries
-	defer batch.Commit(maxBytes)
+	share := d.store.eventShare()
+	if !d.store.backlog.active() {
+		batch := d.events.Begin(d.rec.Index)
+		defer batch.Commit(share)
+		b.addTo(batch, func(r *rowtable.Write) bool { return len(r.Value) > share/largeEvents })
+		return
+	}
+	// Only values that are in Pebble after the batch can be pinned.
+	maxValueBytes := max(d.store.backlogBytes()/backlogValues, rowtable.MaxRowBytes)
+	omit := func(r *rowtable.Write) bool {
+		return len(r.Value) > maxValueBytes && len(b.dropped) == 0 && !b.split && b.isFinal(r)
+	}
+	omitted := b.deferred
+	for i := range b.rows {
+		if r := &b.rows[i]; omit(r) {
+			omitted += len(r.Value)
+		}
+	}
+	if omitted > 0 {
+		d.pinValues(omitted)
+	}
+	before, _ := d.events.Usage()
+	func() {
+		batch := d.events.Begin(d.rec.Index)
+		defer batch.CommitAll(share)
+		b.addTo(batch, omit)
+	}()
+	if size, _ := d.events.Usage(); size/events.ChunkBytes != before/events.ChunkBytes {
+		d.store.trimBacklog()
+	}
+}
+
+// isFinal reports whether a row that sets a value is the batch's last one with its key.
+func (b *rowBatch) isFinal(r *rowtable.Write) bool {
+	last, _ := b.find(rowtable.Hash(r.Key), r.Key)
+	return len(last) > 0 && &last[0] == &r.Value[0]
+}
+
+// addTo adds an event for each pair that the batch changes. omit selects the values to leave out.
+func (b *rowBatch) addTo(batch events.Batch, omit func(*rowtable.Write) bool) {
+	entries := b.entries
 	for i := range entries {
 		batch.Mark(entries[i].Mark)
 	}
@@ -66,7 +112,9 @@ func (d *Data) addEvents(b *rowBatch) {
 			e.Kind = events.Expired
 		case r.Value == nil:
 			e.Kind = events.Deleted
-		case len(r.Value) > maxValueBytes || r.HeadOnly:
+		case r.HeadOnly && !b.isFinal(r): // an entry with such rows is the last of its batch
+			e.Kind = events.Replaced
+		case r.HeadOnly || omit(r):
 			e.Kind, e.Row = events.SetLarge, r.Value[:versionBytes+expiryBytes] // may include some of the value, which does no harm
 		}
 		batch.Add(&e)
@@ -127,7 +175,9 @@ func (w *Watcher) add(from events.Event) (more bool) {
 
 // eventOf decodes the row of an event.
 func eventOf(from events.Event) (e Event, err error) {
-	e = Event{Index: from.Index, Bucket: from.Bucket, Key: from.Key, Large: from.Kind == events.SetLarge, Expired: from.Kind == events.Expired}
+	e = Event{Index: from.Index, Bucket: from.Bucket, Key: from.Key, Expired: from.Kind == events.Expired}
+	e.replaced = from.Kind == events.Replaced
+	e.Large = from.Kind == events.SetLarge || e.replaced
 	if from.Kind == events.Set || e.Large {
 		e.Pair, err = splitPair(from.Row)
 	}

@@ -18,7 +18,9 @@ const (
 	BackupEnd       BackupOp = 3 // end a scan
 	BackupCatalogue BackupOp = 4 // read buckets and users, from the leader of the meta group
 	RestoreUsers    BackupOp = 5 // add users, through the leader of the meta group
-	BackupChanges   BackupOp = 6 // read the recent changes of all buckets, on the shard's leader
+	BackupChanges   BackupOp = 6 // read the recent changes of all buckets: see ChangeRequest
+	BackupUndo      BackupOp = 7 // like BackupChanges, for the meta group
+	BackupKeep      BackupOp = 8 // keep changes for a backup process, on any node: see KeepRequest
 )
 
 // A BackupRequest is
@@ -83,7 +85,7 @@ func DecodeBackupRequest(b []byte) (*BackupRequest, error) {
 	default:
 		r.Most = number
 	}
-	if r.Op < BackupBegin || r.Op > BackupChanges {
+	if r.Op < BackupBegin || r.Op > BackupKeep {
 		d.Fail("backup operation %d", r.Op)
 	}
 	r.Users = decodeStoredUsers(d)

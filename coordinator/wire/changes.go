@@ -24,7 +24,11 @@ type ChangePage struct {
 	Gone      bool   // changes before Next are missing, and the page has none
 	Complete  bool   // Next includes every write that was acknowledged before the request
 	Children  []Child
-	Changes   []byte // whole log entries; see ShardChanges
+	Changes   []byte // whole log entries, apart from Partial and ChangeRequest.Skip; see ShardChanges
+
+	// Older callers would reject a longer page, so these two travel in BackupAnswer.Scan and Gone.
+	Partial   uint32 // the number of events sent so far of an entry after Next that exceeds a page
+	Restarted bool   // set with Gone if the replica has started or installed a snapshot since the changes
 
 	// Sent and Received enclose the request that was served, by the caller's clock. They are not transmitted.
 	Sent, Received time.Time
@@ -74,6 +78,18 @@ func (p *ChangePage) Append(dst []byte) []byte {
 		dst = binary.BigEndian.AppendUint64(dst, c.Born)
 	}
 	return append(dst, p.Changes...)
+}
+
+// Answer returns the answer with the page, which it encodes into a buffer.
+func (p *ChangePage) Answer(buffer []byte) *BackupAnswer {
+	return &BackupAnswer{Pairs: p.Append(buffer), Scan: uint64(p.Partial), Gone: p.Restarted}
+}
+
+// ChangePageOf is the inverse of ChangePage.Answer.
+func ChangePageOf(a *BackupAnswer) (*ChangePage, error) {
+	p, err := DecodeChangePage(a.Pairs)
+	p.Partial, p.Restarted = uint32(a.Scan), a.Gone
+	return p, err
 }
 
 // DecodeChangePage reads a page. It shares the memory of b.

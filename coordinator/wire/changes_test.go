@@ -40,3 +40,30 @@ func FuzzChangePage(f *testing.F) {
 		}
 	})
 }
+
+func TestMessagesOfABackupProcessGolden(t *testing.T) {
+	change := ChangeRequest{Shard: 1, After: 2, Skip: 3, MaxBytes: 4, Last: 5}
+	r := change.Request()
+	if got, err := ChangeRequestOf(&r); err != nil || got != change || r.From != string(golden(t, "00000003 0000000000000005")) {
+		t.Errorf("got %+v, %v from %x", got, err, r.From)
+	}
+	keep := KeepRequest{Archive: 1, Stored: map[sharding.Shard]uint64{2: 3}}
+	r = keep.Request("n1")
+	if got, err := KeepRequestOf(&r); err != nil || !reflect.DeepEqual(got, keep) || r.From != string(golden(t, "00000002 0000000000000003")) {
+		t.Errorf("got %+v, %v from %x", got, err, r.From)
+	}
+	for _, from := range []string{"00", "ffffffff 0000000000000003"} {
+		if _, err := KeepRequestOf(&BackupRequest{From: string(golden(t, from))}); err == nil {
+			t.Errorf("the positions %s were accepted", from)
+		}
+	}
+	clocks, text := &TermClocks{Clocks: []TermClock{{1, 2, 3}}}, golden(t, "00000001 0000000000000002 0000000000000003")
+	if got, err := DecodeTermClocks(text); err != nil || !reflect.DeepEqual(got, clocks) || string(clocks.Append(nil)) != string(text) {
+		t.Errorf("got %+v, %v and %x", got, err, clocks.Append(nil))
+	}
+	undo := Undo{Index: 1, Revision: 2, Existed: true, Bucket: &StoredBucket{Name: "b", ID: 3, Ordered: true, Quota: 4}}
+	text = golden(t, "0000000000000001 0000000000000002 00 01 62 01 0000000000000003 01 0000000000000004")
+	if got, err := DecodeUndo(text); err != nil || !reflect.DeepEqual(got, undo) {
+		t.Errorf("got %+v, %v, want %+v", got, err, undo)
+	}
+}

@@ -141,6 +141,9 @@ func (s *State) createBucket(b *pebble.Batch, kind kv.Kind, body *kv.Decoder) (R
 	if ok {
 		return Result{Err: fmt.Errorf("%w: bucket %q has id %d", kv.ErrExists, name, id)}, nil
 	}
+	if err := s.noteBucket(b, name, 0); err != nil {
+		return Result{}, err
+	}
 	s.LastBucket++
 	id = s.LastBucket
 	if tagged {
@@ -188,6 +191,9 @@ func (s *State) deleteBucket(b *pebble.Batch, body *kv.Decoder) (Result, error) 
 	}
 	if !ok || want != 0 && want != id {
 		return Result{Err: fmt.Errorf("%w: %q with id %d", kv.ErrNoSuchStore, name, want)}, nil
+	}
+	if err := s.noteBucket(b, name, id); err != nil {
+		return Result{}, err
 	}
 	if err := errors.Join(b.Delete(metaKey(tagBucket, name), nil), b.Delete(orderKey(id), nil), b.Delete(quotaKey(id), nil)); err != nil {
 		return Result{}, err

@@ -78,6 +78,9 @@ func (s *State) orderBucket(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 	if !ok {
 		return Result{Err: fmt.Errorf("%w: %q", kv.ErrNoSuchStore, name)}, nil
 	}
+	if err := s.noteBucket(b, name, id); err != nil {
+		return Result{}, err
+	}
 	return Result{Value: id}, Order{Bucket: id, Since: s.index, Ordered: ordered}.put(b)
 }
 

@@ -35,7 +35,7 @@ func AppendSetQuota(dst []byte, name string, bytes int64) []byte {
 	return binary.BigEndian.AppendUint64(kv.AppendString(kv.AppendHeader(dst, kv.KindSetQuota), name), uint64(bytes))
 }
 
-func setQuota(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+func (s *State) setQuota(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 	name, bytes := body.String(), int64(body.U64())
 	if err := checkName(body, name); err != nil {
 		return Result{Err: err}, nil
@@ -48,7 +48,11 @@ func setQuota(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 		return Result{Err: fmt.Errorf("%w: %q", kv.ErrNoSuchStore, name)}, nil
 	case bytes < 0:
 		return Result{Err: fmt.Errorf("%w: a quota of %d bytes, want a positive number, or 0 for none", kv.ErrInvalid, bytes)}, nil
-	case bytes == 0:
+	}
+	if err := s.noteBucket(b, name, id); err != nil {
+		return Result{}, err
+	}
+	if bytes == 0 {
 		return Result{Value: id}, b.Delete(quotaKey(id), nil)
 	}
 	return Result{Value: id}, b.Set(quotaKey(id), binary.BigEndian.AppendUint64(nil, uint64(bytes)), nil)

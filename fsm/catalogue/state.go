@@ -57,7 +57,8 @@ type State struct {
 	LastBucket uint64 // without the bit for hash tags
 	LastClient uint64
 
-	index uint64 // the index of the entry that is being applied
+	index uint64   // the index of the entry that is being applied
+	undo  [][]byte // the records for TakeUndo
 }
 
 // Result is the outcome of a command.
@@ -104,7 +105,7 @@ func (s *State) Apply(b *pebble.Batch, index uint64, kind kv.Kind, body *kv.Deco
 	case kv.KindOrderBucket:
 		return s.orderBucket(b, body)
 	case kv.KindSetQuota:
-		return setQuota(b, body)
+		return s.setQuota(b, body)
 	case kv.KindOnce:
 		return s.once(b, body)
 	case kv.KindDeleteBucket:

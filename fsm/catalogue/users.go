@@ -250,6 +250,9 @@ func (u *Users) check() error {
 
 // setUsers stores the accounts that have changed in the given table, and the table's version.
 func (s *State) setUsers(b *pebble.Batch, users *Users, changed ...string) error {
+	for _, name := range changed {
+		s.noteUser(name)
+	}
 	users.Version = s.index
 	s.Users = users
 	version := binary.BigEndian.AppendUint64(nil, users.Version)

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/raftlog"
 )
@@ -24,9 +25,10 @@ import (
 
 // shardClock is the starting point of a leader's shard time.
 type shardClock struct {
-	term uint64    // in which this replica leads
-	base uint64    // shard time in milliseconds
-	at   time.Time // when shard time was base; only the monotonic part is used
+	term  uint64    // in which this replica leads
+	base  uint64    // shard time in milliseconds
+	at    time.Time // when shard time was base; only the monotonic part is used
+	final bool      // whether setClock has run, after which the clock does not jump
 }
 
 // stampingLog is a replica's log as Raft sees it. Stamping commands here, and not when they are
@@ -107,7 +109,7 @@ func (r *Replica) setClock() {
 	r.stamping.Lock()
 	defer r.stamping.Unlock()
 	if c := r.termClock(); c != nil {
-		r.clock.CompareAndSwap(c, &shardClock{term: c.term, base: r.Now(), at: time.Now()})
+		r.clock.CompareAndSwap(c, &shardClock{term: c.term, base: r.Now(), at: time.Now(), final: true})
 	}
 }
 
@@ -119,6 +121,18 @@ func (r *Replica) Now() uint64 {
 		now = max(now, c.base+uint64(passed.Milliseconds()))
 	}
 	return now
+}
+
+// Clocks reads the clock of the last term that each replica has led. A backup process dates that
+// term's entries with it, even if the term has ended.
+func (s *Set) Clocks() (all []wire.TermClock) {
+	for shard, r := range s.All() {
+		if c := r.clock.Load(); c != nil && c.final {
+			now := c.base + uint64(time.Since(c.at).Milliseconds())
+			all = append(all, wire.TermClock{Shard: shard, Term: c.term, Now: now})
+		}
+	}
+	return all
 }
 
 // stamp returns the shard time for a command that is appended now.

@@ -28,6 +28,11 @@ func (s *Server) ServeBackup(ctx context.Context, request []byte, catalogue func
 		return nil, err
 	}
 	if q.Node != s.cfg.Name && q.Node != "" {
+		if q.Op == wire.BackupKeep { // it goes to dead nodes too, and the caller must not blame this one
+			var done context.CancelFunc
+			ctx, done = peer.WithReplyMargin(ctx)
+			defer done()
+		}
 		return s.cfg.Peers.Call(ctx, q.Node, wire.MethodBackup, request)
 	}
 	var a *wire.BackupAnswer
@@ -36,11 +41,13 @@ func (s *Server) ServeBackup(ctx context.Context, request []byte, catalogue func
 		a, err = s.readRange(ctx, q)
 	case q.Op == wire.BackupEnd:
 		a, err = &wire.BackupAnswer{}, s.scans.end(q.Scan)
+	case q.Op == wire.BackupKeep:
+		a, err = s.keepChanges(q)
 	case m != nil && m.Group(q.Shard) == nil && s.cfg.Replica(q.Shard) == nil: // a new shard's replica may be ahead of the map
 		err = fmt.Errorf("%w: the cluster has no shard %d", kv.ErrInvalid, q.Shard)
 	case q.Op == wire.BackupBegin:
 		a, err = s.beginScan(ctx, q)
-	case q.Op == wire.BackupChanges:
+	case q.Op == wire.BackupChanges, q.Op == wire.BackupUndo:
 		a, err = s.readChanges(ctx, q)
 	default:
 		a, err = catalogue(q)
@@ -94,7 +101,7 @@ func (s *Server) beginScan(ctx context.Context, q *wire.BackupRequest) (*wire.Ba
 	if r == nil || r.Data() == nil || !r.Leads() {
 		return nil, peer.ErrNotLeader
 	}
-	index, err := s.awaitAcknowledged(ctx, r)
+	index, err := s.awaitAcknowledged(ctx, r, r.Data())
 	if err != nil {
 		return nil, err
 	}

@@ -14,8 +14,8 @@ import (
 // A scan keeps files on disk that would otherwise be deleted, so a reader that has gone away or is
 // too slow loses its scan.
 const (
-	// scanIdle is how long a scan may wait for its next read: longer than a client retries the
-	// upload of a part.
+	// scanIdle is how long a scan may wait for its next read. A backup that waits for its target
+	// reads a pair now and then.
 	scanIdle = 2 * time.Minute
 	// scanGrace is how long any scan may take. One that takes longer must have been read at
 	// scanRate bytes a second on average, so a scan of a 100 GB shard is kept for a day at most.

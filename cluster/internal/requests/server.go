@@ -32,6 +32,8 @@ type Config struct {
 	Meter    Meter
 
 	Replica     func(sharding.Shard) Replica // returns nil if this node has none
+	Store       *fsm.Store
+	Clocks      func() []wire.TermClock // returns the clocks of the terms that this node has led last
 	Peers       *peer.Nodes
 	Confirmer   *readindex.Confirmer
 	Coordinator *coordinator.Coordinator

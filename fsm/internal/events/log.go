@@ -16,7 +16,8 @@ const (
 	Set      Kind = iota
 	SetLarge      // the event has only the start of the row
 	Deleted
-	Expired // deleted because it had expired
+	Expired  // deleted because it had expired
+	Replaced // like SetLarge, but its own entry changes the pair again
 )
 
 // Event is a change of a pair. It is encoded as
@@ -54,6 +55,7 @@ type Log struct {
 	chunks   []chunk
 	bytes    int    // capacity of all chunks
 	from, to uint64 // the log has all events after the index from, up to the index to
+	start    uint64 // the index of the last Restart
 	marks    Marks
 	shared   sharedIndex
 	// changed has, by bucket modulo bucketSlots, an index after which the bucket has had no events.
@@ -105,6 +107,7 @@ func (l *Log) Restart(at, time uint64) {
 	l.shared.endAll(l.to)
 	l.chunks = nil
 	l.bytes = 0
+	l.start = at
 	l.from = at
 	l.to = at
 	for i := range l.changed {
@@ -153,16 +156,29 @@ func (b Batch) DropBucket(bucket uint64) { b.log.shared.endBucket(bucket, b.log.
 // Commit ends the batch, and drops the oldest events until at most maxBytes are left.
 func (b Batch) Commit(maxBytes int) {
 	l := b.log
+	for l.bytes > maxBytes {
+		l.dropChunk()
+	}
+	l.marks = l.marks[max(0, len(l.marks)-maxBytes/bytesPerMark-1):]
+	b.CommitAll(maxBytes)
+}
+
+// CommitAll is Commit for a caller that bounds the log with DropOldest. maxBytes only limits the
+// lists of subscribers.
+func (b Batch) CommitAll(maxBytes int) {
+	l := b.log
 	defer l.mu.Unlock()
 	l.shared.tidy()
 	if l.shared.bytes > sharedTimes*maxBytes {
 		l.shared.endAll(l.to) // the subscribers search all events again
 	}
-	for l.bytes > maxBytes {
-		l.from = l.chunks[0].last
-		l.bytes -= cap(l.chunks[0].data)
-		l.chunks[0].drop()
-		l.chunks = l.chunks[1:]
-	}
-	l.trimMarks(maxBytes)
+}
+
+// dropChunk drops the oldest chunk and its marks. The caller holds mu.
+func (l *Log) dropChunk() {
+	l.from = l.chunks[0].last
+	l.bytes -= cap(l.chunks[0].data)
+	l.chunks[0].drop()
+	l.chunks = l.chunks[1:]
+	l.marks = l.marks[max(0, l.marks.find(l.from)):]
 }

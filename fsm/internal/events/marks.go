@@ -10,6 +10,13 @@ import (
 // without events have them, too.
 const bytesPerMark = 128
 
+const (
+	// markBytes is the memory of a mark, including its share of the list's spare capacity.
+	markBytes = 32
+	// chunkMarks is how many marks DropOldest drops at once.
+	chunkMarks = ChunkBytes / markBytes
+)
+
 // Mark says when a leader appended an entry. It also holds for the entries up to the next mark.
 type Mark struct {
 	Index uint64
@@ -35,9 +42,41 @@ func (b Batch) Mark(m Mark) {
 	}
 }
 
-// trimMarks drops the marks of dropped events, and the oldest ones if there are too many. The caller holds mu.
-func (l *Log) trimMarks(maxBytes int) {
-	l.marks = l.marks[max(0, l.marks.find(l.from), len(l.marks)-maxBytes/bytesPerMark-1):]
+// Usage returns the memory of events and marks, and the last index that DropOldest would drop.
+func (l *Log) Usage() (bytes int, oldest uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case l.marksAreOldest():
+		oldest = l.marks[chunkMarks].Index
+	case len(l.chunks) > 0:
+		oldest = l.chunks[0].last
+	}
+	return l.bytes + markBytes*len(l.marks), oldest
+}
+
+// DropOldest drops a chunk of events or of marks. It frees memory if the log uses over ChunkBytes.
+func (l *Log) DropOldest() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case l.marksAreOldest():
+		l.marks = l.marks[chunkMarks:]
+	case len(l.chunks) > 0:
+		l.dropChunk()
+	}
+}
+
+// marksAreOldest reports whether chunkMarks marks end before the first chunk. The caller holds mu.
+func (l *Log) marksAreOldest() bool {
+	return len(l.marks) > chunkMarks && (len(l.chunks) == 0 || l.marks[chunkMarks].Index < l.chunks[0].last)
+}
+
+// Start returns the index up to which the log has never had events.
+func (l *Log) Start() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.start
 }
 
 // Since returns the events of all buckets after an index, up to the index to, and their marks. The events are nil
