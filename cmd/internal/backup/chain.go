@@ -83,6 +83,7 @@ type Chain struct {
 	CatalogueDigest []byte     `json:"catalogue_digest"`
 	CatalogueUntil  Moment     `json:"catalogue_until"` // the catalogue had that digest at this moment
 	CatalogueIn     uint64     `json:"catalogue_in"`    // the newest segment that has a catalogue
+	Meta            Position   `json:"meta,omitzero"`   // the position in the meta group's log
 
 	Written int64 `json:"written"` // the work of replaying all segments and partial bases so far, in bytes
 
@@ -93,6 +94,8 @@ type Chain struct {
 type Gap struct {
 	From Moment `json:"from"`
 	To   Moment `json:"to,omitempty"` // 0: the gap is open, until a base has its slots
+
+	Cause Cause `json:"cause,omitempty"` // the reason why the gap began
 
 	// Slots and Segment are those of an open gap: whose changes were missed, and when that was last noticed.
 	Slots   sharding.Range `json:"slots,omitzero"`
@@ -126,6 +129,8 @@ type Position struct {
 	Time  uint64 `json:"time"`  // the shard time at Index; 0: unknown
 	Until Moment `json:"until"` // Index includes all writes that were acknowledged before this moment
 	Last  Moment `json:"last"`  // of the newest change
+
+	Skip uint32 `json:"skip,omitempty"` // the number of changes read of an entry after Index that exceeds a page
 
 	// In this term, a moment is the shard time plus an offset within these bounds.
 	Term      uint64 `json:"term"`
@@ -162,20 +167,6 @@ func (c *Chain) openGap(slots sharding.Range, from Moment) {
 	c.Gaps = append(c.Gaps, Gap{From: from, Slots: slots, Segment: c.Number})
 }
 
-// momentIn returns the moment of a change that happened at some time in a span. If the span is too long for any
-// moment to be right, it becomes a gap.
-func (c *Chain) momentIn(earliest, latest Moment) Moment {
-	latest = max(latest, earliest)
-	if latest-earliest > maxUncertainty {
-		if n := len(c.Gaps); n > 0 && c.Gaps[n-1].From <= earliest && earliest < c.Gaps[n-1].To {
-			c.Gaps[n-1].To = max(c.Gaps[n-1].To, latest)
-		} else {
-			c.Gaps = append(c.Gaps, Gap{From: earliest, To: latest})
-		}
-	}
-	return (earliest+latest)/2 + 1 // after earliest, which may be restorable already
-}
-
 // completeUntil returns the moment up to which all shards and the catalogue have been read.
 func (c *Chain) completeUntil() Moment {
 	until := c.CatalogueUntil
@@ -204,7 +195,7 @@ func (c *Chain) addBase(b Base) {
 	c.Bases = append(c.Bases, b)
 	for i, g := range c.Gaps {
 		if g.isOpen() && g.Segment < b.Segment && b.covers(g.Slots) {
-			c.Gaps[i] = Gap{From: g.From, To: b.Ready}
+			c.Gaps[i] = Gap{From: g.From, To: b.Ready, Cause: g.Cause}
 		}
 	}
 }

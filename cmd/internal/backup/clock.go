@@ -298,6 +298,6 @@ func (f *follower) noteRepeats() {
 // exclude makes the moments between two others a gap. The caller holds mu.
 func (f *follower) exclude(from, to Moment) {
 	if from < to {
-		f.chain.Gaps = append(f.chain.Gaps, Gap{From: from, To: to})
+		f.chain.Gaps = append(f.chain.Gaps, Gap{From: from, To: to, Cause: CauseClock})
 	}
 }

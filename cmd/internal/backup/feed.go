@@ -1,29 +1,41 @@
 package backup
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
-	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
-// This file reads the cluster for a follower: one goroutine polls each shard, and one the catalogue.
+// The backup process reads the cluster with one goroutine for each shard, one for the catalogue
+// (feedcatalogue.go), and one that calls all nodes (feedtime.go). A moment can be restored if it has
+// every change, and knows on which side of the moment each belongs.
+//
+// Every change. The calls make all replicas, not only leaders, keep the changes that the archive lacks
+// (fsm/backlog.go). A shard's leader says how far its log goes. If it lacks changes up to there, for
+// example because it has restarted, any other replica supplies them (client.ReadChanges). An entry
+// that exceeds a page continues in the next one.
+//
+// Its moment. Each entry, also of the meta group, has the shard time at which it was appended: after
+// its call began, and before it was acknowledged. Within a term, shard time differs from the
+// process's clock by a constant offset. Polls measure it for the current term, and the calls for
+// terms that were too short for a poll. A change gets the earliest moment that the measurement allows,
+// so that a moment has what was acknowledged before it. But it never precedes an earlier change of
+// its shard, or the creation of its bucket.
+//
+// Where either fails, the archive records a gap with its Cause.
 
 const (
-	// busyPause is the time between two polls of a shard that changes. A new leader has only a fraction of a second
-	// of changes under full load, so the follower must not be further behind.
+	// busyPause is the time between two polls of a shard that changes. Under full load, nodes can keep
+	// only about a second of changes.
 	busyPause = 100 * time.Millisecond
-	// idlePause is the time between other polls. It also bounds the error in the moment of a catalogue.
+	// idlePause is the time between other polls.
 	idlePause = 400 * time.Millisecond
 	// failurePause follows a failed poll, which has been retried already.
 	failurePause = 250 * time.Millisecond
@@ -40,8 +52,31 @@ const (
 // ErrOtherCluster means that an archive belongs to another cluster.
 var ErrOtherCluster = errors.New("the directory has the archive of another cluster")
 
-// repeat calls poll until ctx ends or the failure is permanent. It reports each outage once.
-func (f *follower) repeat(ctx context.Context, what string, poll func(context.Context) (pause time.Duration, err error)) error {
+// startFeed starts reading the cluster.
+func (f *follower) startFeed(ctx context.Context) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.dating = newDating()
+	f.work.Go(func() error { return f.callNodes(ctx) })
+	f.work.Go(func() error { return f.followCatalogue(ctx) })
+	for i := range f.chain.Shards {
+		f.followShard(ctx, i)
+	}
+}
+
+func nameOfShard(shard sharding.Shard) string {
+	if shard == sharding.Meta {
+		return "the buckets and users"
+	}
+	return fmt.Sprintf("shard %d", shard)
+}
+
+// repeat calls poll until ctx ends or the failure is permanent. It reports each outage once. due,
+// which may be nil, ends a pause.
+func (f *follower) repeat(
+	ctx context.Context, shard sharding.Shard, due signal.Flag, poll func(context.Context) (time.Duration, error),
+) error {
+	what := nameOfShard(shard)
 	succeeded, reported := time.Now(), false
 	for f.awaitRoom(ctx) {
 		limited, cancel := context.WithTimeout(ctx, pollTimeout)
@@ -63,7 +98,11 @@ func (f *follower) repeat(ctx context.Context, what string, poll func(context.Co
 		} else {
 			pause = failurePause
 		}
-		wait.For(ctx, pause)
+		select {
+		case <-time.After(pause):
+		case <-due:
+		case <-ctx.Done():
+		}
 	}
 	return nil
 }
@@ -74,10 +113,11 @@ func (f *follower) followShard(ctx context.Context, i int) {
 	var changes []wire.ShardChange
 	poll := func(limited context.Context) (time.Duration, error) {
 		f.mu.Lock()
-		after := f.chain.Shards[i].Index
+		p := f.chain.Shards[i]
 		maxBytes := max(allPagesBytes/len(f.chain.Shards), minPageBytes)
 		f.mu.Unlock()
-		page, err := f.from.ShardChanges(limited, shard, after, maxBytes)
+		q := wire.ChangeRequest{Shard: shard, After: p.Index, Skip: p.Skip, MaxBytes: maxBytes}
+		page, err := f.from.ReadChanges(limited, q)
 		if err != nil {
 			return 0, err
 		}
@@ -88,6 +128,7 @@ func (f *follower) followShard(ctx context.Context, i int) {
 		if changes, err = wire.ShardChanges(changes[:0], page.Changes); err != nil {
 			return 0, err
 		}
+		f.awaitDating(ctx, p, page, changes)
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		if err := f.checkChildren(shard, page); err != nil {
@@ -100,7 +141,7 @@ func (f *follower) followShard(ctx context.Context, i int) {
 		}
 		return pauseAfter(page), nil
 	}
-	f.work.Go(func() error { return f.repeat(ctx, fmt.Sprintf("shard %d", shard), poll) })
+	f.work.Go(func() error { return f.repeat(ctx, shard, nil, poll) })
 }
 
 // checkChildren returns an error if a shard lacks a split that the archive has. The caller holds mu.
@@ -127,34 +168,22 @@ func pauseAfter(page *wire.ChangePage) time.Duration {
 // addPage adds the changes of a page to the open segment, and advances the shard's position. The caller holds mu.
 func (f *follower) addPage(i int, page *wire.ChangePage, changes []wire.ShardChange) {
 	p := &f.chain.Shards[i]
-	minOffset, maxOffset := p.offsets(page)
-	// A cluster whose volumes were restored has the same ID, and may reach the same index with other entries.
-	rolledBack := page.Term < p.Term || p.Time != 0 && page.AfterTime != p.Time
-	missed := page.Gone || rolledBack
-	if missed {
-		changes = nil
-		f.noteGap(p)
+	cause := p.missed(page)
+	if cause == "" {
+		f.addChanges(p, page, changes)
+	} else {
+		f.noteGap(p, cause)
 	}
-	var at, ttlFrom Moment
-	for j := range changes {
-		c := &changes[j]
-		if j == 0 || c.Time != changes[j-1].Time || c.Term != changes[j-1].Term {
-			earliest, latest := p.span(c, page, minOffset, maxOffset)
-			at = max(f.chain.momentIn(earliest, latest), p.Last)
-			p.Last = at
-			ttlFrom = max(at, latest) // so that no pair expires early, even if its moment is the middle of a gap
-		}
-		f.open.add(&Change{At: at, Bucket: c.Bucket, Deleted: c.Deleted, Pair: Pair{Key: c.Key, Value: c.Value, Type: c.Type, Expires: expiry(ttlFrom, c.Left)}})
-	}
-	// The old bounds stay while entries are left that they may apply to.
-	if missed || page.Complete || page.Term != p.Term && len(changes) > 0 && changes[len(changes)-1].Term == page.Term {
-		p.Term = page.Term
-		p.MinOffset, p.MaxOffset = minOffset, maxOffset
+	// The old offset stays while entries are left that it may apply to.
+	reachedTerm := page.Term != p.Term && len(changes) > 0 && changes[len(changes)-1].Term == page.Term
+	if cause != "" || page.Complete || reachedTerm {
+		f.adoptTerm(p, page)
 	}
 	p.Index, p.Time = page.Next, page.NextTime
+	p.Skip = page.Partial
 	parent := *p
 	if page.Complete {
-		p.Until = max(p.Until, MomentOf(page.Sent))
+		p.Until = max(p.Until, f.clock.at(page.Sent))
 	}
 	f.addChildren(i, &parent, page.Children)
 	if f.open.bytes >= fullSegmentBytes {
@@ -162,13 +191,55 @@ func (f *follower) addPage(i int, page *wire.ChangePage, changes []wire.ShardCha
 	}
 }
 
-// noteGap records that changes after a shard's position were missed. The caller holds mu.
-func (f *follower) noteGap(p *Position) {
-	if p.Index != wire.FromNow { // otherwise the archive has just begun
-		f.gaps.Add(1)
-		f.Note(fmt.Sprintf("missed changes of shard %d after %s: later moments cannot be restored until the shard has been read again", p.Shard, p.Until))
+// missed returns why a page does not continue at a position, or "" if it does.
+func (p *Position) missed(page *wire.ChangePage) Cause {
+	switch {
+	case page.Term < p.Term, page.Gone && page.Next < p.Index:
+		return CauseRollback
+	case page.Gone && page.Restarted:
+		return CauseRestart
+	case page.Gone:
+		return CauseOverflow
+	case p.Time != 0 && page.AfterTime != p.Time: // restored volumes may reach the same index with other entries
+		return CauseRollback
 	}
+	return ""
+}
+
+// addChanges adds changes to the open segment. Those of one entry get one moment. The caller holds mu.
+func (f *follower) addChanges(p *Position, page *wire.ChangePage, changes []wire.ShardChange) {
+	var ttlFrom Moment
+	end := 0 // of the changes that have the current shard time
+	for j := range changes {
+		c := &changes[j]
+		if j == end {
+			s, at := f.boundsOf(c, p, page), p.Last
+			for ; end < len(changes) && changes[end].Time == c.Time && changes[end].Term == c.Term; end++ {
+				at = max(at, f.dating.created[changes[end].Bucket])
+			}
+			if j > 0 || p.Skip == 0 { // otherwise the previous page has dated the entry
+				p.Last = max(at, f.date(p.Shard, s))
+			}
+			ttlFrom = max(p.Last, s.latest) // so that no pair expires early
+		}
+		pair := Pair{Key: c.Key, Value: c.Value, Type: c.Type, Expires: expiry(ttlFrom, c.Left)}
+		f.open.add(&Change{At: p.Last, Bucket: c.Bucket, Deleted: c.Deleted, Pair: pair})
+	}
+}
+
+// noteGap records that changes after a shard's position were missed. The caller holds mu.
+func (f *follower) noteGap(p *Position, cause Cause) {
+	if p.Index == wire.FromNow { // the archive has just begun
+		f.chain.openGap(p.Slots, p.Until)
+		return
+	}
+	f.gaps.Add(1)
+	f.reportGap(p.Until, cause, fmt.Sprintf("missed changes of shard %d, and will read it again", p.Shard))
+	gaps := len(f.chain.Gaps)
 	f.chain.openGap(p.Slots, p.Until)
+	if len(f.chain.Gaps) > gaps {
+		f.chain.Gaps[gaps].Cause = cause
+	}
 }
 
 // addChildren adds the shards that were split off a parent. They begin at the parent's Until before this page,
@@ -182,85 +253,4 @@ func (f *follower) addChildren(i int, parent *Position, children []wire.Child) {
 		slots.Last = min(slots.Last, c.Slots.First-1)
 		f.chain.Shards = append(f.chain.Shards, Position{Shard: c.Shard, Slots: c.Slots, Parent: parent.Shard, SplitIndex: c.Born, Index: c.Born, Until: parent.Until, Last: parent.Last})
 	}
-}
-
-// offsets returns the bounds of the difference between moments and shard time in a page's term. Each request bounds
-// it, and the bounds of earlier requests make up for a slow one.
-func (p *Position) offsets(page *wire.ChangePage) (minOffset, maxOffset Moment) {
-	minOffset = MomentOf(page.Sent) - Moment(page.Now) - 1 // both clocks round down
-	maxOffset = MomentOf(page.Received) - Moment(page.Now) + 1
-	switch {
-	case page.Term != p.Term:
-		return minOffset, maxOffset
-	case minOffset <= p.MaxOffset && p.MinOffset <= maxOffset:
-		return max(minOffset, p.MinOffset), min(maxOffset, p.MaxOffset)
-	}
-	// A clock has drifted or jumped since the last complete page, so a change may have any offset between the two.
-	return min(minOffset, p.MinOffset), max(maxOffset, p.MaxOffset)
-}
-
-// span returns the earliest moment at which a change may have been acknowledged, and the latest at which its call
-// may have begun. Shard time stands still between two leaders, so the offset grows from term to term.
-func (p *Position) span(c *wire.ShardChange, page *wire.ChangePage, minOffset, maxOffset Moment) (earliest, latest Moment) {
-	appended := Moment(c.Time)
-	switch {
-	case c.Term == 0:
-		return p.Until, MomentOf(page.Received)
-	case c.Term == page.Term:
-		earliest, latest = appended+minOffset, appended+maxOffset
-	case c.Term == p.Term:
-		earliest, latest = appended+p.MinOffset, appended+p.MaxOffset
-	case p.Term != 0: // a term in which no leader was asked
-		earliest, latest = appended+p.MinOffset, appended+maxOffset
-	default:
-		latest = appended + maxOffset
-	}
-	return max(earliest, p.Until), latest
-}
-
-// followCatalogue polls the buckets and users.
-func (f *follower) followCatalogue(ctx context.Context) error {
-	var known *client.Catalogue
-	var digest []byte
-	var size int
-	var clockBehind bool
-	return f.repeat(ctx, "the buckets and users", func(ctx context.Context) (time.Duration, error) {
-		current, sent, err := f.from.PollCatalogue(ctx, known, f.latest())
-		if err != nil {
-			return 0, err
-		}
-		received := time.Now()
-		if current != known {
-			text, err := json.Marshal(current)
-			if err != nil {
-				return 0, err
-			}
-			sum := sha256.Sum256(text)
-			known = current
-			digest, size = sum[:], len(text)
-		}
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.catalogue, f.catalogueBytes = current, size
-		wasBehind := clockBehind
-		clockBehind = MomentOf(sent) < f.chain.CatalogueUntil-tolerance
-		if clockBehind && !wasBehind {
-			f.Note(fmt.Sprintf("this machine's clock is behind the archive: new changes cannot be restored until it reaches %s", f.chain.CatalogueUntil))
-		}
-		if c := f.chain; !bytes.Equal(digest, c.CatalogueDigest) {
-			c.CatalogueDigest = digest
-			f.catalogueChanged = c.momentIn(c.CatalogueUntil, MomentOf(received))
-			f.addCatalogue(f.catalogueChanged)
-		}
-		f.chain.CatalogueUntil = max(f.chain.CatalogueUntil, MomentOf(sent))
-		return idlePause, nil
-	})
-}
-
-// addCatalogue adds the current catalogue to the open segment. The caller holds mu.
-func (f *follower) addCatalogue(at Moment) {
-	buckets, users := fromCatalogue(f.catalogue)
-	f.open.manifest.Catalogues = append(f.open.manifest.Catalogues, Catalogue{At: at, Buckets: buckets, Users: users})
-	f.open.bytes += f.catalogueBytes
-	f.chain.CatalogueIn = f.chain.Number
 }

@@ -15,7 +15,10 @@ var allSlots = sharding.Range{Last: sharding.Slots - 1}
 // followerAt returns a follower that was complete at the moment 100,000, when its shard's time was 1,000 in term 2.
 func followerAt() *follower {
 	p := Position{Shard: 1, Slots: allSlots, Index: 10, Time: 900, Until: 100_000, Term: 2, MinOffset: 99_000, MaxOffset: 99_010}
-	return &follower{Config: Config{}.withDefaults(), clock: &clock{}, chain: &Chain{Number: 5, Shards: []Position{p}}, open: &segment{}, due: signal.NewFlag()}
+	return &follower{
+		Config: Config{}.withDefaults(), chain: &Chain{Number: 5, Shards: []Position{p}}, open: &segment{},
+		due: signal.NewFlag(), clock: &clock{}, dating: newDating(),
+	}
 }
 
 func TestMomentsOfChanges(t *testing.T) {
@@ -23,8 +26,9 @@ func TestMomentsOfChanges(t *testing.T) {
 		term, now      uint64
 		sent, received Moment
 		changes        []wire.ShardChange
-		moments        []Moment // to 10 ms
+		moments        []Moment
 		gaps           []Gap
+		clocks         []wire.TermClock // read together with the page
 	}{
 		"an hour later in the same term": {
 			term: 2, now: 3_601_000, sent: 3_700_000, received: 3_700_010,
@@ -40,7 +44,15 @@ func TestMomentsOfChanges(t *testing.T) {
 		},
 		"a term that the follower has not seen": {
 			term: 4, now: 2000, sent: 106_000, received: 106_010,
-			changes: []wire.ShardChange{{Term: 3, Time: 1500}}, moments: []Moment{103_000}, gaps: []Gap{{From: 100_500, To: 105_511}},
+			changes: []wire.ShardChange{{Term: 3, Time: 1500}}, moments: []Moment{103_005}, gaps: []Gap{{From: 100_500, To: 105_511, Cause: CauseUndated}},
+		},
+		"a term whose former leader reports its clock": {
+			term: 4, now: 2000, sent: 106_000, received: 106_010, clocks: []wire.TermClock{{Shard: 1, Term: 3, Now: 4000}},
+			changes: []wire.ShardChange{{Term: 3, Time: 1500}}, moments: []Moment{103_500},
+		},
+		"a slow first answer in a term": {
+			term: 3, now: 2000, sent: 106_000, received: 106_600,
+			changes: []wire.ShardChange{{Term: 3, Time: 1900}}, moments: []Moment{105_900},
 		},
 		"an entry that was committed after the last poll": {
 			term: 2, now: 1100, sent: 100_100, received: 100_110,
@@ -48,18 +60,19 @@ func TestMomentsOfChanges(t *testing.T) {
 		},
 		"an entry without a time": {
 			term: 2, now: 11_000, sent: 110_000, received: 110_010,
-			changes: []wire.ShardChange{{Time: 900}}, moments: []Moment{105_000}, gaps: []Gap{{From: 100_000, To: 110_010}},
+			changes: []wire.ShardChange{{Time: 900}}, moments: []Moment{105_005}, gaps: []Gap{{From: 100_000, To: 110_010, Cause: CauseUndated}},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := followerAt()
 			page := &wire.ChangePage{Term: c.term, Now: c.now, AfterTime: 900, Next: 20, Complete: true, Sent: c.sent.Time(), Received: c.received.Time()}
+			f.addClocks(&wire.TermClocks{Clocks: c.clocks, Sent: page.Sent, Received: page.Received})
 			f.addPage(0, page, c.changes)
 			changes, err := decodeChanges(f.open.blocks[0].data, f.open.blocks[0].Pairs)
 			testkit.Must(t, err)
 			for i, want := range c.moments {
-				if got := changes[i].At; got <= want || got > want+10 {
-					t.Errorf("change %d has the moment %d, want just after %d", i, got, want)
+				if got := changes[i].At; got < want || got > want+1 || got <= 100_000 {
+					t.Errorf("change %d has the moment %d, want %d or the next", i, got, want)
 				}
 			}
 			if !slices.Equal(f.chain.Gaps, c.gaps) || f.chain.Shards[0].Until != c.sent {
@@ -76,7 +89,7 @@ func TestDriftWhileTheFollowerIsAwayIsAGap(t *testing.T) {
 	f.addPage(0, page, []wire.ShardChange{{Term: 2, Time: 11_000}})
 	page.Complete = true
 	f.addPage(0, page, []wire.ShardChange{{Term: 2, Time: 31_000}})
-	if want := []Gap{{From: 106_999, To: 110_010}, {From: 126_999, To: 130_010}}; !slices.Equal(f.chain.Gaps, want) {
+	if want := []Gap{{From: 106_999, To: 110_010, Cause: CauseUndated}, {From: 126_999, To: 130_010, Cause: CauseUndated}}; !slices.Equal(f.chain.Gaps, want) {
 		t.Errorf("got the gaps %#v, want %#v", f.chain.Gaps, want)
 	}
 	f.addPage(0, page, nil)
@@ -99,10 +112,16 @@ func TestAPairWithAnUncertainMomentDoesNotExpireEarly(t *testing.T) {
 }
 
 func TestAnotherHistoryIsAGap(t *testing.T) {
-	for _, page := range []wire.ChangePage{{Term: 2, AfterTime: 899}, {Term: 1, AfterTime: 900}, {Term: 2, Gone: true}} {
+	for page, cause := range map[*wire.ChangePage]Cause{
+		{Term: 2, AfterTime: 899}:                        CauseRollback,
+		{Term: 1, AfterTime: 900}:                        CauseRollback,
+		{Term: 2, Gone: true, Next: 9}:                   CauseRollback,
+		{Term: 2, Gone: true, Next: 20}:                  CauseOverflow,
+		{Term: 3, Gone: true, Next: 20, Restarted: true}: CauseRestart,
+	} {
 		f := followerAt()
-		f.addPage(0, &page, []wire.ShardChange{{Term: page.Term, Time: 1000}})
-		if want := []Gap{{From: 100_000, Slots: allSlots, Segment: 5}}; !slices.Equal(f.chain.Gaps, want) || f.open.bytes > 0 {
+		f.addPage(0, page, []wire.ShardChange{{Term: page.Term, Time: 1000}})
+		if want := []Gap{{From: 100_000, Slots: allSlots, Segment: 5, Cause: cause}}; !slices.Equal(f.chain.Gaps, want) || f.open.bytes > 0 {
 			t.Errorf("%+v: got the gaps %#v and %d bytes, want %#v and no changes", page, f.chain.Gaps, f.open.bytes, want)
 		}
 	}

@@ -86,6 +86,7 @@ type follower struct {
 	catalogueBytes   int               // its size as JSON
 	dataBytes        int64             // the estimated size of one copy of the cluster's data
 	measuredAt       int64             // Chain.Written when that was asked for
+	dating           dating
 	measuring        bool
 	scanning         bool // a base is being written
 }
@@ -134,12 +135,7 @@ func (f *follower) run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	f.work, ctx = errgroup.WithContext(ctx)
-	f.mu.Lock()
-	for i := range f.chain.Shards {
-		f.followShard(ctx, i)
-	}
-	f.mu.Unlock()
-	f.work.Go(func() error { return f.followCatalogue(ctx) })
+	f.startFeed(ctx)
 	f.work.Go(func() error { return f.watchClock(ctx) })
 	f.work.Go(func() error { return f.auditRegularly(ctx) })
 	unwritten, err := f.write(ctx)

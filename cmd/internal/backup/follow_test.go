@@ -150,21 +150,6 @@ func TestMissedChangesBecomeAGap(t *testing.T) {
 	}
 }
 
-func TestAnOverwrittenLargeValueIsAGap(t *testing.T) {
-	testkit.Slow(t)
-	t.Parallel()
-	s := newSite(t)
-	s.follow()()
-	s.set("large", strings.Repeat("1", 3<<20))
-	between := s.moment()
-	s.set("large", strings.Repeat("2", 3<<20))
-	s.follow()
-	_, err := s.restore(place(t, s.dir), between)
-	wantError(t, err, ErrNoMoment, "has a gap")
-	s.await(time.Now().Add(time.Second))
-	s.expect(time.Time{}, contentOf(t, s.client, "b"))
-}
-
 func TestChangesKeepTheirTimesWhileTheFollowerOrItsTargetIsAway(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

@@ -13,7 +13,8 @@ import (
 type source interface {
 	cluster
 	Status(ctx context.Context) ([]client.Status, error)
-	ShardChanges(ctx context.Context, shard sharding.Shard, after uint64, maxBytes int) (*wire.ChangePage, error)
+	ReadChanges(ctx context.Context, q wire.ChangeRequest) (*wire.ChangePage, error)
+	KeepChanges(ctx context.Context, q wire.KeepRequest, visit func(*wire.TermClocks))
 	PollCatalogue(ctx context.Context, known *client.Catalogue, restorable time.Time) (*client.Catalogue, time.Time, error)
 }
 

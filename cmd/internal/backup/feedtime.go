@@ -1,0 +1,211 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/sharding"
+)
+
+// This file gives changes their moments, as feed.go describes.
+
+const (
+	// keepPause is the time between two calls to all nodes. A leader that dies sooner after its election
+	// may leave changes that cannot be dated.
+	keepPause = 250 * time.Millisecond
+	// datingWait is how long a page may wait for a clock or a bucket that it needs.
+	datingWait = time.Second
+	// maxTerms bounds the clocks that are kept for a shard that cannot be read.
+	maxTerms = 64
+)
+
+// dating is what the pollers share to date changes. follower.mu guards it.
+type dating struct {
+	clocks       map[sharding.Shard]map[uint64]bounds // the offsets of terms, read since each shard's last complete page
+	awaitedTerm  map[sharding.Shard]uint64            // the newest term whose clock has not arrived in time
+	created      map[uint64]Moment                    // the creation of each recent bucket, by ID
+	newestBucket uint64                               // the highest bucketNumber that needs no wait for the catalogue
+	catalogueDue signal.Flag                          // a request to poll the catalogue now
+}
+
+func newDating() dating {
+	return dating{
+		clocks: make(map[sharding.Shard]map[uint64]bounds), awaitedTerm: make(map[sharding.Shard]uint64),
+		created: make(map[uint64]Moment), catalogueDue: signal.NewFlag(),
+	}
+}
+
+// bucketNumber returns the part of an ID that grows with each new bucket.
+func bucketNumber(id uint64) uint64 { return id &^ sharding.HashTags }
+
+// bounds enclose a moment, or an offset: the difference between moments and shard time.
+type bounds struct{ earliest, latest Moment }
+
+func (s bounds) overlaps(other bounds) bool {
+	return s.earliest <= other.latest && other.earliest <= s.latest
+}
+
+// combine joins two readings of an offset, so that a quick one makes up for a slow one. If they
+// disagree, a clock has drifted or jumped, and a change may have any offset between them.
+func (s bounds) combine(other bounds) bounds {
+	if s.overlaps(other) {
+		return bounds{max(s.earliest, other.earliest), min(s.latest, other.latest)}
+	}
+	return bounds{min(s.earliest, other.earliest), max(s.latest, other.latest)}
+}
+
+// offsetOf returns the offset of a shard time that was read during a request. Both clocks round down.
+func (f *follower) offsetOf(now uint64, sent, received time.Time) bounds {
+	return bounds{f.clock.at(sent) - Moment(now) - 1, f.clock.at(received) - Moment(now) + 1}
+}
+
+// callNodes tells all nodes what the archive has, and reads their clocks, until ctx ends. The rounds
+// overlap, so that a dead node does not delay the calls to the others.
+func (f *follower) callNodes(ctx context.Context) error {
+	var rounds sync.WaitGroup
+	defer rounds.Wait()
+	archive := uint64(crc32.ChecksumIEEE([]byte(f.to.text)))
+	for more := true; more; more = wait.For(ctx, keepPause) {
+		q := wire.KeepRequest{Archive: archive, Stored: make(map[sharding.Shard]uint64)}
+		for _, p := range f.stored.Load().Shards {
+			if p.Index != wire.FromNow {
+				q.Stored[p.Shard] = p.Index
+			}
+		}
+		rounds.Go(func() { f.from.KeepChanges(ctx, q, f.addClocks) })
+	}
+	return nil
+}
+
+// addClocks records a node's clocks. Of two readings that disagree, it keeps the first, which is
+// closer to the unread changes.
+func (f *follower) addClocks(read *wire.TermClocks) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, c := range read.Clocks {
+		if f.dating.clocks[c.Shard] == nil {
+			f.dating.clocks[c.Shard] = make(map[uint64]bounds)
+		}
+		terms, offset := f.dating.clocks[c.Shard], f.offsetOf(c.Now, read.Sent, read.Received)
+		switch first, known := terms[c.Term]; {
+		case known && first.overlaps(offset):
+			terms[c.Term] = first.combine(offset)
+		case !known && len(terms) < maxTerms:
+			terms[c.Term] = offset
+		}
+	}
+}
+
+// awaitDating waits briefly for the clocks and the new buckets that date some changes, but only once
+// for each.
+func (f *follower) awaitDating(ctx context.Context, p Position, page *wire.ChangePage, changes []wire.ShardChange) {
+	var bucket uint64
+	unseen := make(map[uint64]bool)
+	for i := range changes {
+		bucket = max(bucket, bucketNumber(changes[i].Bucket))
+		if term := changes[i].Term; term != page.Term && term != p.Term {
+			unseen[term] = true
+		}
+	}
+	d, began := &f.dating, time.Now()
+	ready := func() bool {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		late := time.Since(began) >= datingWait
+		if late || f.chain.CatalogueUntil > f.clock.at(began) {
+			d.newestBucket = max(d.newestBucket, bucket)
+		}
+		if bucket > d.newestBucket {
+			d.catalogueDue.Raise()
+			return false
+		}
+		for term := range unseen {
+			if _, known := d.clocks[p.Shard][term]; known || term <= d.awaitedTerm[p.Shard] {
+				continue
+			}
+			if !late {
+				return false
+			}
+			d.awaitedTerm[p.Shard] = term
+		}
+		return true
+	}
+	for !ready() && ctx.Err() == nil {
+		wait.For(ctx, 10*time.Millisecond)
+	}
+}
+
+// pageOffset returns the offset in a page's term. The caller holds mu.
+func (f *follower) pageOffset(p *Position, page *wire.ChangePage) bounds {
+	offset := f.offsetOf(page.Now, page.Sent, page.Received)
+	if page.Term == p.Term {
+		return offset.combine(bounds{p.MinOffset, p.MaxOffset})
+	}
+	if read, known := f.dating.clocks[p.Shard][page.Term]; known {
+		return offset.combine(read)
+	}
+	return offset
+}
+
+// adoptTerm moves a position to a page's term. No changes of earlier terms may be left. The caller
+// holds mu.
+func (f *follower) adoptTerm(p *Position, page *wire.ChangePage) {
+	offset := f.pageOffset(p, page)
+	p.Term = page.Term
+	p.MinOffset, p.MaxOffset = offset.earliest, offset.latest
+	maps.DeleteFunc(f.dating.clocks[p.Shard], func(term uint64, _ bounds) bool { return term <= page.Term })
+}
+
+// boundsOf returns the earliest moment at which a change may have been acknowledged, and the latest at
+// which its call may have begun. The caller holds mu.
+func (f *follower) boundsOf(c *wire.ShardChange, p *Position, page *wire.ChangePage) bounds {
+	if c.Term == 0 {
+		return bounds{p.Until, f.clock.at(page.Received)}
+	}
+	offset, previous := f.pageOffset(p, page), bounds{p.MinOffset, p.MaxOffset}
+	switch read, known := f.dating.clocks[p.Shard][c.Term]; {
+	case c.Term == page.Term:
+	case c.Term == p.Term && known:
+		offset = previous.combine(read)
+	case c.Term == p.Term:
+		offset = previous
+	case known:
+		offset = read
+	default: // shard time stands still between two leaders, so the offset grows from term to term
+		offset.earliest = previous.earliest
+	}
+	return bounds{max(Moment(c.Time)+offset.earliest, p.Until), Moment(c.Time) + offset.latest}
+}
+
+// date returns the moment of a change of a shard, and reports a gap that it causes. The caller holds mu.
+func (f *follower) date(shard sharding.Shard, s bounds) Moment {
+	gaps := len(f.chain.Gaps)
+	at := f.chain.momentIn(s.earliest, s.latest)
+	if len(f.chain.Gaps) > gaps && s.earliest > 0 { // otherwise the archive has just begun
+		f.chain.Gaps[gaps].Cause = CauseUndated
+		f.reportGap(s.earliest, CauseUndated, fmt.Sprintf("%s changed before %s", nameOfShard(shard), s.latest))
+	}
+	return at
+}
+
+// momentIn returns the moment of a change that happened at some time in a span. That is the first
+// one after earliest, which may be restorable already, unless the tolerance demands a later one. If
+// the span is too long for any moment to be right, it becomes a gap.
+func (c *Chain) momentIn(earliest, latest Moment) Moment {
+	if latest-earliest <= maxUncertainty {
+		return max(earliest, latest-maxUncertainty/2) + 1
+	}
+	if n := len(c.Gaps); n > 0 && c.Gaps[n-1].From <= earliest && earliest < c.Gaps[n-1].To {
+		c.Gaps[n-1].To = max(c.Gaps[n-1].To, latest)
+	} else {
+		c.Gaps = append(c.Gaps, Gap{From: earliest, To: latest})
+	}
+	return (earliest+latest)/2 + 1
+}
