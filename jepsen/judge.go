@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/jepsen/check"
+	"github.com/manykv/manykv/jepsen/fault"
 	"github.com/manykv/manykv/jepsen/report"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
@@ -24,13 +25,37 @@ func (r *run) checkRestores(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, restoresTime)
 	defer cancel()
 	if task, ok := r.tasks[backupTask].(*workload.Backup); ok {
-		figures, err := task.CheckArchive(ctx, r.clients[0])
+		figures, err := task.CheckArchive(ctx, r.clients[0], r.disturbances())
 		name := backupTask + ": restores"
 		if errors.Is(err, check.ErrLowCoverage) {
 			name = backupTask + ": coverage"
 		}
 		r.check(name, err, figures)
 	}
+}
+
+// disturbances returns the faults that can contribute to a gap in a continuous backup.
+func (r *run) disturbances() (all []check.Disturbance) {
+	began := time.Now().Add(-time.Duration(r.history.Now()))
+	for _, f := range r.faults {
+		d := check.Disturbance{Name: f.Kind}
+		d.From, d.To = began.Add(time.Duration(f.Begin)), began.Add(time.Duration(f.End))
+		switch f.Kind {
+		case fault.Drain, fault.AddNode, fault.RemoveNode, fault.Split, fault.Renewal, fault.ChangeCA, fault.ClockJump:
+			continue
+		case fault.KillNode, fault.KillLeader, fault.Rolling, fault.Exchange, fault.CrashPoint, fault.SplitCrash,
+			fault.CopiedDir, fault.PowerOne, fault.WriteError, fault.SyncError, fault.FlippedBits, fault.LastingDeath,
+			fault.Pause:
+			d.Effect = check.Failover
+		case fault.KillMajority, fault.KillAll, fault.PowerAll, fault.PowerSlow, fault.AllJournals, fault.CrashAtLimits,
+			fault.DamagedJournals, fault.DamagedTables:
+			d.Effect = check.Outage
+		default:
+			d.Effect = check.Obstruction
+		}
+		all = append(all, d)
+	}
+	return all
 }
 
 // checkFinalState makes each task check all of its data again, through each route, and checks the nodes

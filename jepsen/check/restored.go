@@ -110,7 +110,7 @@ type Period struct {
 }
 
 const (
-	// minRestorableShare keeps an archive from passing because it refuses nearly all moments.
+	// minRestorableShare keeps an archive from passing whose gaps are justified, but hardly ever end.
 	minRestorableShare = 0.2
 	// shortRun is the length below which half that share suffices: such a run can be one series of power cuts.
 	shortRun = 3 * time.Minute

@@ -90,6 +90,12 @@ func (f *Follower) Note(format string, args ...any) {
 	fmt.Fprintf(f.log, "%s TEST: %s\n", time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), fmt.Sprintf(format, args...))
 }
 
+// Log returns the messages of all backup processes so far, and the notes.
+func (f *Follower) Log() (string, error) {
+	text, err := os.ReadFile(f.log.Name())
+	return string(text), err
+}
+
 // Start starts the follower, which must be stopped.
 func (f *Follower) Start(interval time.Duration) error {
 	f.Note("starting with --interval %v", interval)

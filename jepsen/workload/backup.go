@@ -9,7 +9,6 @@ import (
 	"hash/crc32"
 	"math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/client"
@@ -29,8 +28,6 @@ type Backup struct {
 	// clocks, so these must not be fast.
 	LongAbsences bool
 
-	stillUntil atomic.Int64 // no bucket changes before this Unix time, because that would make a long absence a gap
-
 	began, ended            time.Time // of Run
 	killed, stopped, floods int       // only the goroutine that restarts the follower changes these
 
@@ -42,9 +39,9 @@ type Backup struct {
 const (
 	// BackupEventBytes is the nodes' setting event_bytes, as with 1 GiB of memory. With more, a flood would take long.
 	BackupEventBytes = 16 << 20
-	// floodValues of floodValueBytes are more than a shard keeps for a follower: four times BackupEventBytes,
-	// divided by at least six shards.
-	floodValues, floodValueBytes = 12, 1 << 20
+	// floodValues of floodValueBytes are more than a node keeps for a backup process: five times
+	// BackupEventBytes. It would keep larger values on disk.
+	floodValues, floodValueBytes = 30, 3 << 20
 	// longestFlood ends a flood that faults have slowed down.
 	longestFlood = 8 * time.Second
 	// Of every absenceCycle absences of the follower, one has a flood, and one may last longAbsence.
@@ -135,10 +132,8 @@ func (b *Backup) restartFollower(ctx, running context.Context, c *caller) error 
 	return context.Cause(ctx)
 }
 
-// stayAway stops the follower for longAbsence, while no bucket changes.
+// stayAway stops the follower for longAbsence.
 func (b *Backup) stayAway(running context.Context) error {
-	b.stillUntil.Store(time.Now().Add(longAbsence + 2*usualAbsence).Unix())
-	wait.For(running, time.Second) // for it to see the last change
 	b.stopped++
 	err := b.follower.Stop(false)
 	wait.For(running, longAbsence)
@@ -152,8 +147,11 @@ func (b *Backup) flood(ctx, running context.Context, c *caller) error {
 	running, cancel := context.WithTimeout(running, longestFlood)
 	defer cancel()
 	key := fmt.Sprintf("flood/{%d}", c.rand.IntN(backupTags))
+	change := kv.Change{Key: key, Do: kv.ChangeSet, Value: padded(fmt.Sprint("flood", b.floods), floodValueBytes)}
 	for n := 0; n < floodValues && running.Err() == nil; n++ {
-		change := kv.Change{Key: key, Do: kv.ChangeSet, Value: padded(fmt.Sprintf("flood%d-%d", b.floods, n), floodValueBytes)}
+		if n > 0 { // a small command whose event has the whole value
+			change.Do, change.TTL = kv.ChangeTTL, time.Duration(n)*time.Hour
+		}
 		w, err := settle(ctx, c.client, c.route.Bucket, change)
 		if Explained(err) { // waiting for full disks would keep the follower away from that fault
 			return nil

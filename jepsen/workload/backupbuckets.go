@@ -17,8 +17,7 @@ import (
 
 // This file has the caller of the task Backup that creates and deletes buckets.
 
-// shortestBucket and longestBucket bound how long a bucket exists, and how long it does not. More frequent changes
-// would turn nearly every outage into a gap.
+// shortestBucket and longestBucket bound how long a bucket exists, and how long it does not.
 const shortestBucket, longestBucket = time.Second, 12 * time.Second
 
 // bucketItself is the key that stands for a bucket in its history.
@@ -60,12 +59,7 @@ func (b *Backup) changeBuckets(ctx, running context.Context, c *caller) error {
 
 // awaitBucketChange waits until the next change of a bucket is due. It returns false if running ends first.
 func (b *Backup) awaitBucketChange(running context.Context, random *rand.Rand) bool {
-	for wait.For(running, between(random, shortestBucket, longestBucket)) {
-		if time.Now().Unix() > b.stillUntil.Load() {
-			return true
-		}
-	}
-	return false
+	return wait.For(running, between(random, shortestBucket, longestBucket))
 }
 
 // recordBucket records a creation or deletion. It logs it, too, because it explains a gap during an outage.

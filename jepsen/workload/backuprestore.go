@@ -30,8 +30,8 @@ const (
 )
 
 // CheckArchive stops the follower when it has caught up, and restores moments of its archive into the cluster, which
-// must have recovered. It returns figures as text.
-func (b *Backup) CheckArchive(ctx context.Context, asking *client.Client) (string, error) {
+// must have recovered. It returns figures as text, and the causes of all gaps, which the faults must justify.
+func (b *Backup) CheckArchive(ctx context.Context, asking *client.Client, faults []check.Disturbance) (string, error) {
 	if b.began.IsZero() {
 		return "", errors.New("the task has not begun")
 	}
@@ -71,10 +71,15 @@ func (b *Backup) CheckArchive(ctx context.Context, asking *client.Client) (strin
 	}
 	figures := fmt.Sprintf("%.0f %% of the run can be restored, with %d gaps; %d restored moments match the history, and %d others were refused; checked in %v",
 		100*share, len(periods)-1, restored, len(refused), time.Since(began).Round(time.Second))
-	if tooLittle != nil {
-		return "", fmt.Errorf("%w (%s)", tooLittle, figures)
+	log, err := b.follower.Log()
+	if err != nil {
+		return "", err
 	}
-	return figures, nil
+	gaps, unjustified := check.Gaps(periods, log, faults)
+	if err := errors.Join(tooLittle, unjustified); err != nil {
+		return "", fmt.Errorf("%w (%s)%s", err, figures, gaps)
+	}
+	return figures + gaps, nil
 }
 
 // catchUp waits until the archive has a moment that must include all writes.
