@@ -62,24 +62,42 @@ func TestWrongUseOfContinuousBackups(t *testing.T) {
 func TestMomentsAsUsersWriteThem(t *testing.T) {
 	moment := time.Date(2026, 12, 28, 9, 41, 0, 0, time.UTC)
 	for text, want := range map[string]time.Time{
-		"2026-12-28T09:41:00Z":      moment,
-		"2026-12-28 09:41:00z":      moment,
-		"2026-12-28T10:41:00+01:00": moment,
-		"2026-12-28T09:41:00.251Z":  moment.Add(251 * time.Millisecond),
-		"latest":                    {},
+		"2026-12-28T09:41:00Z":          moment,
+		"2026-12-28 09:41:00z":          moment,
+		"2026-12-28T10:41:00+01:00":     moment,
+		"2026-12-28T09:41:00.251Z":      moment.Add(251 * time.Millisecond),
+		"2026-12-28T09:41Z":             moment,
+		"2026-12-28 09:41 UTC":          moment,
+		"2026-12-28 09:41:00,000+00":    moment,
+		"2026-12-28T10:41:00+0100":      moment,
+		"2026-12-28 04:11:00 -05:30":    moment,
+		"2026-12-28 10:41:00 +0100 CET": moment,
+		"20261228T094100Z":              moment,
+		"Mon Dec 28 09:41:00 UTC 2026":  moment,
+		"Mon, 28 Dec 2026 09:41:00 GMT": moment,
+		"28/Dec/2026:10:41:00 +0100":    moment,
+		"@1798450860":                   moment,
+		"@1798450860.251":               moment.Add(251 * time.Millisecond),
+		"latest":                        {},
 	} {
 		if got, err := parseMoment(text); err != nil || !got.Equal(want) {
 			t.Errorf("%q: got %v, %v, want %v", text, got, err, want)
 		}
 	}
-	for text, ago := range map[string]time.Duration{"10m ago": 10 * time.Minute, "1h 30m ago": 90 * time.Minute, "2d ago": 48 * time.Hour} {
+	for text, ago := range map[string]time.Duration{
+		"10m ago": 10 * time.Minute, "1h 30m ago": 90 * time.Minute, "2d ago": 48 * time.Hour,
+		"10 Minutes ago": 10 * time.Minute, "1 day, 1.5 hours ago": 1530 * time.Minute, "1s500ms ago": 1500 * time.Millisecond,
+	} {
 		before := time.Now()
 		if got, err := parseMoment(text); err != nil || got.Before(before.Add(-ago)) || got.After(time.Now().Add(-ago)) {
 			t.Errorf("%q: got %v, %v, want %v before now", text, got, err, ago)
 		}
 	}
 	// The zero time would select the latest moment.
-	for _, text := range []string{"", "ago", "-5m ago", "10m", "2026-12-28", "2026-12-28T09:41:00", "0001-01-01T00:00:00Z"} {
+	for _, text := range []string{
+		"", "ago", "-5m ago", "10m", "2026-12-28", "2026-12-28T09:41:00", "0001-01-01T00:00:00Z",
+		"10 ago", "1M ago", "1h 30 ago", "1 month ago", "2026-12-28 09:41:00 CST", "2026-12-28 09:41 UTC+1", "@1798450860000",
+	} {
 		if got, err := parseMoment(text); err == nil {
 			t.Errorf("%q: got %v, want an error", text, got)
 		}

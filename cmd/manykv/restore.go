@@ -13,7 +13,6 @@ import (
 	"github.com/manykv/manykv/cmd/internal/backup"
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/terminal"
-	"github.com/manykv/manykv/internal/config"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -87,23 +86,6 @@ func restoreCommand(t *cli) *cobra.Command {
 	f.BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")
 	t.waitsForSpace(cmd)
 	return t.connects(cmd)
-}
-
-// parseMoment reads a moment as a user writes it. It returns the zero time for "latest".
-func parseMoment(text string) (time.Time, error) {
-	text = strings.ToUpper(strings.TrimSpace(text))
-	if text == "LATEST" {
-		return time.Time{}, nil
-	}
-	if span, relative := strings.CutSuffix(text, "AGO"); relative {
-		if d, err := config.Duration(strings.ToLower(strings.ReplaceAll(span, " ", ""))); err == nil && d >= 0 {
-			return time.Now().Add(-d), nil
-		}
-	}
-	if t, err := time.Parse(time.RFC3339, strings.Replace(text, " ", "T", 1)); err == nil && t.Unix() > 0 {
-		return t, nil
-	}
-	return time.Time{}, errors.New("want a time with its zone, such as 2026-12-28T09:41:00Z or 2026-12-28T10:41:00+01:00, a span such as '10m ago', or 'latest'")
 }
 
 // restore restores a backup, or the latest moment in a directory.
