@@ -1,4 +1,4 @@
-{{/* The pod of the CronJob and of the follower. Takes the chart, more arguments, and the port of the metrics or 0. */}}
+{{/* The pod of the CronJob and of the backup process. Takes the chart, more arguments, and the port of the metrics or 0. */}}
 {{- define "manykv.backupPod" -}}
 {{- $chart := index . 0 }}
 {{- $args := index . 1 }}

@@ -14,7 +14,7 @@ metadata:
     app.kubernetes.io/component: follower
 spec:
   replicas: 1
-  strategy: { type: Recreate } # of two followers of one directory, one fails
+  strategy: { type: Recreate } # only one backup process can write to a directory
   selector:
     matchLabels:
       {{- include "manykv.selector" $ | nindent 6 }}
@@ -25,7 +25,7 @@ spec:
         {{- include "manykv.selector" $ | nindent 8 }}
         app.kubernetes.io/component: follower
     spec:
-      # No liveness probe: a follower that is behind waits for the cluster or the target, and a restart would lose what it has read.
+      # No liveness probe: a backup process that is behind waits for the cluster or the target, and a restart would lose what it has read.
       {{- include "manykv.backupPod" (list $ (concat $args (.extraArgs | default list)) 9400) | nindent 6 }}
 ---
 # For Prometheus.
@@ -47,7 +47,7 @@ spec:
       targetPort: http
 {{- if $.Values.serviceMonitor.enabled }}
 ---
-# The job is named after the Service, so that queries about the nodes don't count the follower.
+# The job is named after the Service, so that queries about the nodes don't count the backup process.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:

@@ -208,7 +208,7 @@ spec:
           annotations:
             summary: "{{`{{ $labels.job }}`}} is not running, or is not scraped, so new writes may not be backed up"
         - alert: ManykvBackupGap
-          # A follower counts the gap of its own restart before the first scrape, where increase() does not see it.
+          # The backup process counts the gap of its own restart before the first scrape, where increase() does not see it.
           expr: >-
             increase(manykv_backup_gaps_total{ {{- $follower -}} }[1h]) > 0
             or manykv_backup_gaps_total{ {{- $follower -}} } > 0 and time() - process_start_time_seconds{ {{- $follower -}} } < 3600
