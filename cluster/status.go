@@ -60,6 +60,7 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 	}
 	s.Health = n.peers.Health()
 	s.HealAfter, s.KeepSlowNodes = int64(max(n.cfg.HealAfter, 0).Seconds()), n.cfg.KeepSlowNodes
+	s.MaxKeyBytes, s.MaxValueBytes = n.cfg.Limits.KeyBytes, n.cfg.Limits.ValueBytes
 	s.Disk = n.disk.Status()
 	s.Repairs = n.replicas.Repairs()
 	s.BackupAge = int64(n.controller.BackupAge().Seconds())

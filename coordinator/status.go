@@ -45,6 +45,9 @@ type NodeStatus struct {
 
 	AutoSplit string `json:"auto_split,omitempty"` // the node's setting
 
+	MaxKeyBytes   int `json:"max_key_bytes,omitempty"`   // the node's limit for keys; 0 from older programs
+	MaxValueBytes int `json:"max_value_bytes,omitempty"` // the node's limit for values; 0 from older programs
+
 	Check CheckStatus `json:"check,omitzero"` // zero from programs that do not check their data
 
 	Health        health.View `json:"health,omitzero"`              // the health of all nodes, as far as this one knows

@@ -15,6 +15,9 @@ const (
 	// in pieces, and become visible as a whole when the last piece is applied.
 	MaxCommandBytes = 256 << 10
 
+	// MaxKeyBytes is the most that Limits.KeyBytes can allow.
+	MaxKeyBytes = 64 << 10
+
 	// MaxValueBytes is the maximum size of a value: the store writes each value as a whole.
 	MaxValueBytes = 8 << 20
 
@@ -60,7 +63,7 @@ func (l Limits) Validate() error {
 		name     string
 		got, max int
 	}{
-		{"key bytes", l.KeyBytes, 64 << 10},
+		{"key bytes", l.KeyBytes, MaxKeyBytes},
 		{"value bytes", l.ValueBytes, MaxValueBytes},
 		{"batch keys", l.BatchKeys, 1 << 20},
 		{"batch bytes", l.BatchBytes, 64 << 20},

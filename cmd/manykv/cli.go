@@ -33,6 +33,7 @@ type cli struct {
 	client  atomic.Pointer[client.Client] // the connection; nil until a node has answered
 
 	spaceWait time.Duration // how long bulk writes wait if disks are full
+	limits    kv.Limits     // the limits of the cluster to which bulk writes go
 }
 
 // connects adds the flags of commands that connect to a cluster.

@@ -146,6 +146,7 @@ func (c *connection) load(lookupEnv func(string) (string, bool)) (*configuration
 	}
 	cfg.Through = cfg.Through || c.through
 	cfg.Timeout = c.timeout
+	cfg.Limits.KeyBytes = kv.MaxKeyBytes // the nodes apply the cluster's limit
 	level, from := c.level, "--read"
 	if level == "" {
 		from = "MANYKV_READ"

@@ -25,9 +25,9 @@ Directory: each file becomes a pair. The key is the file's path relative to SOUR
 '/' as separator, and the value is its content. Links to files inside SOURCE are followed.
 Other links, devices and pipes are skipped and reported; --follow follows all links. For
 a mounted Kubernetes ConfigMap or Secret, the keys are the names of its entries. Files are
-reported and skipped if they cannot be read, are larger than %[1]d bytes, or have a name
-that is not valid UTF-8 or is longer than %[2]d bytes. The exit code is then 1, as it is if
-everything was skipped.
+reported and skipped if they cannot be read, have a name that is not valid UTF-8, or exceed
+the cluster's limits: by default %[1]d bytes, and %[2]d for the name. The exit code is
+then 1, as it is if everything was skipped.
 
 Directory of Parquet files: with --key-column, --value-column or --format parquet, it is one
 table, as Spark, Hive and DuckDB write it. Directories like year=2026 add columns. Names that

@@ -18,7 +18,7 @@ import (
 )
 
 func importDir(ctx context.Context, t *cli, bucket, dir string, o *importOptions) error {
-	err := o.run(ctx, t, bucket, "import",
+	err := o.run(ctx, t, bucket, "import", nil,
 		func(cfg transfer.Config, to *client.Bucket) (transfer.Figures, error) {
 			return cfg.ImportDir(ctx, dir, o.lasts.of(to), o.state(to))
 		},
@@ -43,13 +43,12 @@ func importFile(ctx context.Context, t *cli, bucket, name string, o *importOptio
 		return err
 	}
 	defer in.Close()
-	if t.create && !o.verifyOnly {
-		if err := in.CheckFirst(); err != nil {
-			return err
-		}
+	checkInput := func() error {
+		err := in.CheckFirst(t.limits)
 		t.created.HashTags = in.IsRedisDump() // as with --from
+		return err
 	}
-	return o.run(ctx, t, bucket, "lines",
+	return o.run(ctx, t, bucket, "lines", checkInput,
 		func(cfg transfer.Config, to *client.Bucket) (transfer.Figures, error) {
 			return cfg.ImportFile(ctx, in, o.lasts.forAll(to), o.state(to))
 		},
@@ -59,9 +58,10 @@ func importFile(ctx context.Context, t *cli, bucket, name string, o *importOptio
 }
 
 // run imports, compares, or both. field is the name of the import's figures in the JSON summary.
-func (o *importOptions) run(ctx context.Context, t *cli, bucket, field string, load, compare func(transfer.Config, *client.Bucket) (transfer.Figures, error)) error {
+func (o *importOptions) run(ctx context.Context, t *cli, bucket, field string, checkInput func() error,
+	load, compare func(transfer.Config, *client.Bucket) (transfer.Figures, error)) error {
 	t.create = t.create && !o.verifyOnly
-	return t.bucket(ctx, bucket, func(b *client.Bucket) (err error) {
+	return t.target(ctx, bucket, checkInput, func(b *client.Bucket) (err error) {
 		summary := make(map[string]transfer.Figures)
 		var failed error
 		if !o.verifyOnly {
@@ -211,7 +211,7 @@ func importRedis(cmd *cobra.Command, t *cli, bucket string, o *importOptions) er
 	}
 	defer from.Close()
 	t.created = kv.BucketOptions{HashTags: true}
-	return t.bucket(ctx, bucket, func(b *client.Bucket) error {
+	return t.target(ctx, bucket, nil, func(b *client.Bucket) error {
 		warnUntagged(t, b)
 		sum, err := o.config(t, t.client.Load()).ImportRedis(ctx, from, redis.StoredKey, o.lasts.forAll(b), o.state(b))
 		if err != nil {

@@ -3,8 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
-	"iter"
 	"slices"
 	"strings"
 
@@ -48,16 +46,27 @@ func setManyCommand(t *cli) *cobra.Command {
 		Long:  setManyHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			input.IgnoreExpiry = lasts != 0
-			pairs, err := pairArgs(args[1:], t.In, &input, t.create)
+			given, err := pairArgs(args[1:], &input)
 			if err != nil {
 				return err
 			}
-			if !fromInput(args[1:]) && !cmd.Flags().Changed("space-wait") { // a few pairs are easy to send again
+			if given != nil && !cmd.Flags().Changed("space-wait") { // a few pairs are easy to send again
 				t.spaceWait = 0
 			}
-			return t.bucket(cmd.Context(), args[0], func(b *client.Bucket) error {
+			in := t.In
+			checkInput := func() (err error) {
+				if given == nil {
+					in, err = t.transferConfig().CheckFirst(in, input.Options)
+				}
+				return err
+			}
+			return t.target(cmd.Context(), args[0], checkInput, func(b *client.Bucket) error {
 				cfg := t.transferConfig()
 				cfg.Resend = t.client.Load()
+				pairs := transfer.Each(given)
+				if given == nil {
+					pairs = cfg.ReadPairs(in, input.Options)
+				}
 				tally, err := cfg.SetAll(cmd.Context(), lasts.forAll(b), pairs)
 				return reportTally(t.Terminal, &tally, err, setKeys)
 			})
@@ -74,25 +83,15 @@ func setManyCommand(t *cli) *cobra.Command {
 // fromInput reports whether the arguments say that the pairs are on standard input.
 func fromInput(args []string) bool { return len(args) == 0 || slices.Equal(args, []string{"-"}) }
 
-// pairArgs yields the pairs given as arguments or, without any, on standard input. If create
-// is set it checks the first one, so that no bucket is created for invalid input.
-func pairArgs(args []string, in io.Reader, input *pairsFlags, create bool) (_ iter.Seq2[records.Record, error], err error) {
-	if !fromInput(args) {
-		if input.given() {
-			return nil, exitcode.Usagef("%s are for standard input, not for KEY=VALUE arguments", pairsFlagNames)
-		}
-		given, err := parsePairs(args)
-		return transfer.Each(given), err
+// pairArgs returns the pairs given as arguments, or none if they are on standard input.
+func pairArgs(args []string, input *pairsFlags) ([]records.Record, error) {
+	switch {
+	case fromInput(args):
+		return nil, input.check()
+	case input.given():
+		return nil, exitcode.Usagef("%s are for standard input, not for KEY=VALUE arguments", pairsFlagNames)
 	}
-	if err := input.check(); err != nil {
-		return nil, err
-	}
-	if create {
-		if in, err = transfer.CheckFirst(in, input.Options); err != nil {
-			return nil, err
-		}
-	}
-	return transfer.ReadPairs(in, input.Options), nil
+	return parsePairs(args)
 }
 
 // parsePairs parses KEY=VALUE arguments. A key that contains '=' needs JSON.

@@ -3,12 +3,14 @@ package main
 // What import, export, copy and backup share.
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/cmd/internal/transfer"
@@ -34,7 +36,28 @@ func (t *cli) waitsForSpace(cmd *cobra.Command) {
 
 // transferConfig returns the options for transfers.
 func (t *cli) transferConfig() transfer.Config {
-	return transfer.Config{Timeout: t.conn.timeout, SpaceWait: t.spaceWait, Watch: t.watch, Measure: t.Attended, Note: t.note}
+	return transfer.Config{
+		Limits: t.limits, Timeout: t.conn.timeout, SpaceWait: t.spaceWait,
+		Watch: t.watch, Measure: t.Attended, Note: t.note,
+	}
+}
+
+// target is bucket for bulk writes, and sets limits. With --create, it first calls checkInput,
+// which may be nil, so that no bucket is created for invalid input.
+func (t *cli) target(ctx context.Context, name string, checkInput func() error, use func(*client.Bucket) error) error {
+	return t.connect(ctx, func(c *client.Client) error {
+		t.limits = transfer.LimitsOf(ctx, c)
+		if t.create && checkInput != nil {
+			if err := checkInput(); err != nil {
+				return err
+			}
+		}
+		b, err := openBucket(ctx, c, name, t.create, t.created)
+		if err != nil {
+			return err
+		}
+		return use(b)
+	})
 }
 
 // note prints a message of a transfer or a backup.

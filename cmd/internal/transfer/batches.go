@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"fmt"
 	"iter"
 	"math"
 
@@ -70,14 +69,3 @@ func keySize(key string) int64          { return int64(len(key)) }
 func pairSize(p kv.Pair) int64          { return int64(len(p.Key) + len(p.Value)) }
 func recordSize(r records.Record) int64 { return pairSize(r.Pair) }
 func recordKey(r records.Record) string { return r.Key }
-
-// checkPair returns an error if a key or the size of its value exceeds the limits.
-func checkPair(limits kv.Limits, key string, size int64) error {
-	if err := limits.CheckKey(key); err != nil {
-		return err
-	}
-	if size > int64(limits.ValueBytes) {
-		return fmt.Errorf("%w: %d bytes, at most %d are allowed", kv.ErrTooLarge, size, limits.ValueBytes)
-	}
-	return nil
-}

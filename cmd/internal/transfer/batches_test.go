@@ -98,7 +98,7 @@ func TestABatchThatWasRefusedIsNotApplied(t *testing.T) {
 func TestInputIsSentUntilItsFirstError(t *testing.T) {
 	m := transfertest.New()
 	input := `{"key":"a","value":"1"}` + "\n" + `{"key":"a","value":"2"}` + "\nnonsense\n"
-	got, err := (Config{}).SetAll(t.Context(), m, ReadPairs(strings.NewReader(input), records.Options{}))
+	got, err := (Config{}).SetAll(t.Context(), m, defaults.ReadPairs(strings.NewReader(input), records.Options{}))
 	if err == nil || !strings.Contains(err.Error(), "line 3") || got.Applied != 2 || string(m.Values["a"]) != "2" {
 		t.Errorf("got %+v, %v and %q, want 2 applied, an error of line 3, and the last value", got, err, m.Values)
 	}

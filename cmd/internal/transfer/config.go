@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/records"
+	"github.com/manykv/manykv/kv"
 )
 
 // Config has the options that all transfers share. Zero values select the defaults.
@@ -17,6 +18,10 @@ type Config struct {
 	Parallel int           // the most batches in flight; default 32 for writes, 4 for reads
 	Follow   bool          // also follow links to directories and to files outside the source directory
 	Prefix   string        // selects the keys to export; default: all keys
+
+	// Limits are the target's limits, from LimitsOf. If they are unknown, imports that skip
+	// oversized pairs assume the defaults, and other transfers leave the check to the nodes.
+	Limits kv.Limits
 
 	// SpaceWait is how long a batch waits for room if the cluster's disks are full. By default it fails at once.
 	SpaceWait time.Duration

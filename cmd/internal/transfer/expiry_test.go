@@ -49,7 +49,7 @@ func TestWhatHasExpiredIsLeftOut(t *testing.T) {
 		t.Errorf("import: got %v, %v and the keys %v, want one, and 2 that had expired", sum, err, m.Values)
 	}
 	m = transfertest.New()
-	tally, err := (Config{}).SetAll(t.Context(), m, ReadPairs(strings.NewReader(text), records.Options{}))
+	tally, err := (Config{}).SetAll(t.Context(), m, defaults.ReadPairs(strings.NewReader(text), records.Options{}))
 	if err != nil || tally.Applied != 1 || tally.Expired != 2 || !about(m.TTL["left"], time.Hour) {
 		t.Errorf("SetAll: got %+v, %v and the ends %v, want one, and 2 that had expired", tally, err, m.TTL)
 	}
@@ -131,7 +131,7 @@ func TestMetadataThatIsLeftOutIsCounted(t *testing.T) {
 	if err != nil || string(m.Values["page"]) != "<p>" || !about(m.TTL["page"], time.Hour) || !strings.HasSuffix(sum.String(), "; the metadata of 1 pair was left out") {
 		t.Errorf("import: got %v, %v, %q until %v", sum, err, m.Values["page"], m.TTL["page"])
 	}
-	tally, err := (Config{}).SetAll(t.Context(), m, ReadPairs(strings.NewReader(text), records.Options{}))
+	tally, err := (Config{}).SetAll(t.Context(), m, defaults.ReadPairs(strings.NewReader(text), records.Options{}))
 	if err != nil || tally.Applied != 2 || tally.Metadata != 1 {
 		t.Errorf("SetAll: got %+v, %v, want 2 pairs, one without its metadata", tally, err)
 	}

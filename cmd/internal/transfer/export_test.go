@@ -26,7 +26,7 @@ import (
 func pairsIn(t *testing.T, text string) map[string]string {
 	t.Helper()
 	got := make(map[string]string)
-	for pair, err := range ReadPairs(strings.NewReader(text), records.Options{}) {
+	for pair, err := range defaults.ReadPairs(strings.NewReader(text), records.Options{}) {
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -36,7 +36,7 @@ func TestExportsAndCopiesKeepHashes(t *testing.T) {
 		if _, _, err := (Config{}).Export(t.Context(), from, &file, 0); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := (Config{}).SetAll(t.Context(), imported, ReadPairs(&file, records.Options{})); err != nil {
+		if _, err := (Config{}).SetAll(t.Context(), imported, defaults.ReadPairs(&file, records.Options{})); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := (Config{}).Copy(t.Context(), from, copied); err != nil {

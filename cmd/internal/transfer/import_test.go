@@ -30,7 +30,7 @@ func writeFile(t *testing.T, dir, name string, content []byte) {
 
 func open(t *testing.T, dir string) *tree {
 	t.Helper()
-	tr, err := openTree(dir, false)
+	tr, err := Config{}.openTree(dir)
 	if err != nil {
 		t.Fatal(err)
 	}

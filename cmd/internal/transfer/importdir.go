@@ -16,7 +16,7 @@ import (
 // links.
 func (c Config) ImportDir(ctx context.Context, dir string, to setter, state StateFile) (*FileFigures, error) {
 	c = c.withDefaults()
-	t, err := openTree(dir, c.Follow)
+	t, err := c.openTree(dir)
 	if err != nil {
 		return nil, fmt.Errorf("directory to import: %w", err)
 	}

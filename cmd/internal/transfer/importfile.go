@@ -83,7 +83,7 @@ func (i *fileImport) afterMark(ctx context.Context, in *PairsFile, note func(str
 	before := i.mark.state // a copy, because the state changes while pairs are read
 	return func(yield func(records.Record, error) bool) {
 		n := int64(0)
-		for record, err := range in.pairs() {
+		for record, err := range in.pairs(i.sender.cfg.Limits) {
 			if err == nil {
 				i.repeated.add(record.Key)
 			}

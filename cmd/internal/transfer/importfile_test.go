@@ -16,6 +16,9 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
+// defaults is the configuration for a cluster with the default limits.
+var defaults = Config{Limits: kv.Limits{}.WithDefaults()}
+
 // importFrom opens a file and imports it.
 func importFrom(ctx context.Context, c Config, name string, to setter, state StateFile) (*PairFigures, error) {
 	in, err := c.OpenPairs(name)
@@ -132,7 +135,7 @@ func TestAnImportDoesNotGoOnWithOtherColumns(t *testing.T) {
 
 func TestTheFirstPairIsReadAgain(t *testing.T) {
 	text := pairLines(0, 3) + "nonsense"
-	in, err := CheckFirst(iotest.OneByteReader(strings.NewReader(text)), records.Options{})
+	in, err := defaults.CheckFirst(iotest.OneByteReader(strings.NewReader(text)), records.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -140,7 +143,7 @@ func TestTheFirstPairIsReadAgain(t *testing.T) {
 		t.Errorf("got %q, %v, want all of it", all, err)
 	}
 	for text, says := range map[string]string{"": "", "nonsense": "line 1: ", pairLines(0, 1)[:9]: "line 1: ", `{"key":"` + strings.Repeat("k", 5<<10) + `","value":""}`: "line 1: "} {
-		if _, err := CheckFirst(strings.NewReader(text), records.Options{}); (err == nil) != (says == "") || err != nil && !strings.HasPrefix(err.Error(), says) {
+		if _, err := defaults.CheckFirst(strings.NewReader(text), records.Options{}); (err == nil) != (says == "") || err != nil && !strings.HasPrefix(err.Error(), says) {
 			t.Errorf("%.20q: got %v, want %q", text, err, says)
 		}
 	}
@@ -181,8 +184,8 @@ func TestErrorsNameTheLine(t *testing.T) {
 	long := strings.Repeat("x", 5000)
 	writeFile(t, dir, "source", []byte(pairLines(0, 2)+"\n{\"key\":\""+long+"\",\"value\":\"\"}\n"+pairLines(2, 4)))
 	m, source := transfertest.New(), filepath.Join(dir, "source")
-	_, err := importFile(t, m, source, "", "1-1")
-	want := source + ": line 4: too large: a key of 5000 bytes, at most 4096 are allowed"
+	_, err := importFrom(t.Context(), defaults, source, m, StateFile{})
+	want := source + ": line 4: too large: a key of 5000 bytes, at most 4096 are allowed by the setting max_key_bytes"
 	if err == nil || err.Error() != want || len(m.Values) != 2 {
 		t.Errorf("got %v and %d keys, want %s and 2", err, len(m.Values), want)
 	}

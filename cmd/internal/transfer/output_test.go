@@ -82,9 +82,9 @@ func TestParquetIsReadFromRedirectedInput(t *testing.T) {
 	defer func() { _ = file.Close() }()
 	stdin := wait.Interruptible(t.Context(), file)
 	defer func() { _ = stdin.Close() }()
-	in, err := CheckFirst(stdin, records.Options{})
+	in, err := defaults.CheckFirst(stdin, records.Options{})
 	if err == nil {
-		_, err = (Config{}).SetAll(t.Context(), to, ReadPairs(in, records.Options{}))
+		_, err = (Config{}).SetAll(t.Context(), to, defaults.ReadPairs(in, records.Options{}))
 	}
 	if err != nil || !maps.EqualFunc(to.Values, from.Values, bytes.Equal) {
 		t.Errorf("got %q, %v, want %q", to.Values, err, from.Values)

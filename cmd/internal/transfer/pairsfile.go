@@ -101,7 +101,7 @@ func (f *PairsFile) progress(what string, done *counter) Progress {
 
 // CheckFirst returns an error if the first pair is invalid, so that no bucket is created for such a
 // file. It consumes no input.
-func (f *PairsFile) CheckFirst() (err error) {
+func (f *PairsFile) CheckFirst(limits kv.Limits) (err error) {
 	if f.table == nil {
 		f.from = records.Sticky(f.from) // reading ahead may meet an error after the first pair
 	}
@@ -109,7 +109,7 @@ func (f *PairsFile) CheckFirst() (err error) {
 	ahead := &PairsFile{name: f.name, from: io.TeeReader(f.from, &read), input: f.input, table: f.table}
 	ahead.input.Warn = nil // the second reading warns
 	var first records.Record
-	for first, err = range ahead.pairs() {
+	for first, err = range ahead.pairs(limits) {
 		break
 	}
 	if f.table == nil {
@@ -133,8 +133,8 @@ func (f *PairsFile) Close() {
 }
 
 // pairs yields the file's pairs up to the first that exceeds the limits. Errors name the file and the line.
-func (f *PairsFile) pairs() iter.Seq2[records.Record, error] {
-	limits, pairs := kv.Limits{}.WithDefaults(), records.Pairs(f, f.input)
+func (f *PairsFile) pairs(limits kv.Limits) iter.Seq2[records.Record, error] {
+	pairs := records.Pairs(f, f.input)
 	if f.table != nil {
 		pairs = f.table(f.input)
 	}
@@ -159,20 +159,20 @@ func (f *PairsFile) pairs() iter.Seq2[records.Record, error] {
 
 // ReadPairs yields the pairs of an input up to the first that exceeds the limits. Errors
 // name the line.
-func ReadPairs(r io.Reader, o records.Options) iter.Seq2[records.Record, error] {
+func (c Config) ReadPairs(r io.Reader, o records.Options) iter.Seq2[records.Record, error] {
 	f := &PairsFile{from: r, input: o}
 	if err := f.openParquet(); err != nil {
 		return func(yield func(records.Record, error) bool) { yield(records.Record{}, err) }
 	}
-	return f.pairs()
+	return f.pairs(c.Limits)
 }
 
 // CheckFirst checks the first pair of an input, if any, and returns a reader for the whole input.
-func CheckFirst(r io.Reader, o records.Options) (io.Reader, error) {
+func (c Config) CheckFirst(r io.Reader, o records.Options) (io.Reader, error) {
 	f := &PairsFile{from: r, input: o}
 	err := f.openParquet()
 	if err == nil {
-		err = f.CheckFirst()
+		err = f.CheckFirst(c.Limits)
 	}
 	return f.from, err
 }

@@ -18,10 +18,10 @@ func TestCheckingTheFirstPairKeepsAReadError(t *testing.T) {
 		o := records.Options{Format: format}
 		for fault := range testkit.Faults(len(text)) {
 			got := ""
-			in, err := CheckFirst(fault.Reader([]byte(text)), o)
+			in, err := defaults.CheckFirst(fault.Reader([]byte(text)), o)
 			if err == nil {
 				var r records.Record
-				for r, err = range ReadPairs(in, o) {
+				for r, err = range defaults.ReadPairs(in, o) {
 					if err == nil {
 						got += fmt.Sprintf("%s=%s|", r.Key, r.Value)
 					}

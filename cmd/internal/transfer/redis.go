@@ -30,7 +30,7 @@ type Redis struct {
 // OpenRedis connects to a Redis server. The caller closes the connection.
 func (c Config) OpenRedis(ctx context.Context, server resp.Server) (*Redis, error) {
 	server.Timeout = c.withDefaults().Timeout
-	conn, err := resp.Dial(ctx, server, int64(kv.Limits{}.WithDefaults().ValueBytes))
+	conn, err := resp.Dial(ctx, server, kv.MaxValueBytes)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", &server, err)
 	}
@@ -77,7 +77,7 @@ func (c Config) ImportRedis(ctx context.Context, from *Redis, name func(key []by
 	}
 	i := &redisImport{
 		pairImport: c.newPairImport(ctx, mark, to), from: from, name: name,
-		limits: kv.Limits{}.WithDefaults(), ignoreExpiry: c.Input.IgnoreExpiry, skipped: mark.state.Skipped,
+		limits: c.Limits.WithDefaults(), ignoreExpiry: c.Input.IgnoreExpiry, skipped: mark.state.Skipped,
 	}
 	if i.earlier > 0 {
 		c.Note(fmt.Sprintf("resuming: %s imported before", count(i.earlier, "key was", "keys were")))

@@ -35,7 +35,7 @@ func (f *PairsFile) openTable(follow bool) (err error) {
 	if f.input.Format != "" && f.input.Format != records.Parquet {
 		return ErrNoTable
 	}
-	f.parts, err = openTree(f.source, follow)
+	f.parts, err = Config{Follow: follow}.openTree(f.source)
 	if err != nil {
 		return err
 	}

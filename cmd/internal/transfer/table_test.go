@@ -49,7 +49,7 @@ func readTable(dir, key string) (pairs, says []string) {
 	if err == nil {
 		defer in.Close()
 		var r records.Record
-		for r, err = range in.pairs() {
+		for r, err = range in.pairs(Config{}.Limits) {
 			if err == nil {
 				pairs = append(pairs, r.Key+"="+string(r.Value))
 			}

@@ -40,7 +40,7 @@ type tree struct {
 }
 
 // openTree opens dir, which may be a symbolic link itself.
-func openTree(dir string, follow bool) (*tree, error) {
+func (c Config) openTree(dir string) (*tree, error) {
 	dir, err := filepath.Abs(dir)
 	if err == nil {
 		dir, err = filepath.EvalSymlinks(dir)
@@ -52,7 +52,7 @@ func openTree(dir string, follow bool) (*tree, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &tree{dir: dir, root: root, follow: follow, limits: kv.Limits{}.WithDefaults(), done: newCounter()}, nil
+	return &tree{dir: dir, root: root, follow: c.Follow, limits: c.Limits.WithDefaults(), done: newCounter()}, nil
 }
 
 // again returns the same tree without progress.

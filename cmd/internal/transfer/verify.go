@@ -24,7 +24,7 @@ type Comparison struct {
 // the same files as ImportDir.
 func (c Config) VerifyDir(ctx context.Context, dir string, from Getter) (*Comparison, error) {
 	c = c.withDefaults()
-	t, err := openTree(dir, c.Follow)
+	t, err := c.openTree(dir)
 	if err != nil {
 		return nil, fmt.Errorf("directory to compare: %w", err)
 	}
@@ -119,7 +119,7 @@ func (c Config) VerifyFile(ctx context.Context, name string, from Getter) (*Pair
 		why   string
 	}
 	differing := make(map[string]finding)
-	for batch, err := range batches(in.pairs(), recordSize) {
+	for batch, err := range batches(in.pairs(c.Limits), recordSize) {
 		if err != nil {
 			return nil, err
 		}

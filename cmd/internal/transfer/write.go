@@ -70,9 +70,13 @@ func (c Config) newWrite(ctx context.Context, to setter, changes []kv.Change) re
 	began := time.Now()
 	w := resend.Write{Op: "set-many", Size: len(changes)}
 	w.Send = func(positions []int) error {
+		picked := resend.Pick(changes, positions)
+		if err := CheckChanges(c.Limits, picked); err != nil {
+			return err
+		}
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
-		return set(ctx, to, aged(resend.Pick(changes, positions), time.Since(began)))
+		return set(ctx, to, aged(picked, time.Since(began)))
 	}
 	if c.Resend != nil {
 		w.Settle = func(failed error) error {
