@@ -27,6 +27,9 @@ PLACE is one of:
   s3://BUCKET/NAME         an object in S3 or an S3-compatible server
   s3://BUCKET/DIR/         the same, named by its time in UTC
 
+The final slash of an S3 directory is optional if it has backups, or the command needs a
+directory.
+
 For S3, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION, or use the files in
 ~/.aws, as the AWS tools do, or the role of a pod in EKS. For an S3-compatible server, set
 AWS_ENDPOINT_URL to its address.`
@@ -116,7 +119,7 @@ func backupCommand(t *cli) *cobra.Command {
 			if !cmd.Flags().Changed("rate") {
 				o.rate = backup.DefaultRate
 			}
-			at, err := openPlace(ctx, args[0], o.keyFiles)
+			at, err := openPlace(ctx, args[0], o.follow || o.list || o.keep > 0, o.keyFiles)
 			if err != nil {
 				return err
 			}
@@ -152,7 +155,7 @@ func identityFlag(f *pflag.FlagSet, keyFiles *[]string) {
 }
 
 // openPlace returns the place that the user has named, with the private keys in some files.
-func openPlace(ctx context.Context, text string, keyFiles []string) (*backup.Place, error) {
+func openPlace(ctx context.Context, text string, needsDir bool, keyFiles []string) (*backup.Place, error) {
 	at, err := backup.OpenPlace(ctx, text)
 	if err != nil {
 		return nil, exitcode.Usage(err)
@@ -160,7 +163,10 @@ func openPlace(ctx context.Context, text string, keyFiles []string) (*backup.Pla
 	if err := at.DecryptWith(keyFiles); err != nil {
 		return nil, exitcode.Usagef("--identity: %v", err)
 	}
-	return at, nil
+	if needsDir {
+		return at.AsDir(), nil
+	}
+	return at.Resolve(ctx), nil
 }
 
 // keyHint says how to read an encrypted backup.

@@ -46,6 +46,7 @@ func TestWrongUseOfContinuousBackups(t *testing.T) {
 		{"backup d/ --encrypt-to " + key.String(), exitcode.Misused, "this is a private key"},
 		{"restore d/ --identity public.txt", exitcode.Misused, "begins with AGE-SECRET-KEY-"},
 		{"restore d/ --at yesterday", exitcode.Misused, "want a time with its zone"},
+		{"restore d/ --latest-per-shard --at @1798450860", exitcode.Misused, "cannot be used with a time"},
 		{"history d/ b --since 10m", exitcode.Misused, "such as '10m ago'"},
 		{"history d/", exitcode.Misused, "BUCKET is missing"},
 		{"history empty/ b", exitcode.Failed, "there is no backup made with --follow"},
@@ -126,6 +127,7 @@ func TestABucketComesBackFromAnEncryptedArchive(t *testing.T) {
 	follower.says("can be restored")
 	_, text := fetch(t, "http://"+metrics+"/metrics")
 	knownFollowerMetrics(t, text)
+	s.must("", "set", "other", "k", "v", "--create")
 	for _, value := range []string{"paid", "wrong"} {
 		s.must("", "set", "orders", "a", value)
 		awaitArchived(t, s)
@@ -168,6 +170,10 @@ func TestABucketComesBackFromAnEncryptedArchive(t *testing.T) {
 	s.must("", "restore", "backups/", "--at", paid, "--bucket", "orders", withKey)
 	s.expect(0, "paid", "get", "orders", "a")
 	s.expect(0, "new", "get", "orders", "b")
+	out := s.must("", "restore", "backups/", "--latest-per-shard", "--bucket", "other", "--as", "latest", withKey)
+	if !strings.HasPrefix(out, "restored 1 bucket, 1 pair and") || !strings.Contains(out, "shard 1: complete up to ") {
+		t.Errorf("got\n%swant one pair, and how far each shard goes", out)
+	}
 }
 
 // awaitArchived waits until the present moment can be restored.

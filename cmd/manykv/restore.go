@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 const restoreHelp = `Restore a backup into a cluster of any size that has no buckets, or a single bucket into a
@@ -30,8 +31,11 @@ the moment before a mistake.
 
   manykv restore backups/ --at '10m ago' --bucket orders --as orders-before
 
+If some shards failed before others, the latest moment is that of the first failure.
+--latest-per-shard restores each shard as far as the backup goes, and prints how far that is.
+
 Without --bucket, everything is restored: all buckets, then the users with their secrets.
-Existing users stay unchanged.
+Existing users stay unchanged, and users that the same cluster has removed stay removed.
 
 With --bucket, only this bucket is restored. --as gives it another name, for example to
 compare yesterday's state with today's:
@@ -59,13 +63,17 @@ func restoreCommand(t *cli) *cobra.Command {
 			if o.As != "" && o.Bucket == "" {
 				return exitcode.Usagef("--as needs --bucket: it is the new name of that bucket")
 			}
-			at, err := openPlace(ctx, args[0], keyFiles)
+			if o.LatestPerShard && !moment.IsZero() {
+				return exitcode.Usagef("--latest-per-shard cannot be used with a time in --at")
+			}
+			continuous := cmd.Flags().Changed("at") || o.LatestPerShard
+			at, err := openPlace(ctx, args[0], continuous, keyFiles)
 			if err != nil {
 				return err
 			}
 			defer at.Close()
 			return keyHint(t.connect(ctx, func(c *client.Client) error {
-				if !cmd.Flags().Changed("at") {
+				if !continuous {
 					return restore(ctx, t, c, at, o)
 				}
 				a, err := at.Archive(ctx)
@@ -78,6 +86,8 @@ func restoreCommand(t *cli) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.Var(&parsed{kind: "time", set: parseTo(&moment, parseMoment)}, "at", "restore this moment of a continuous backup, such as 2026-12-28T09:41:00Z, '10m ago' or latest")
+	f.BoolVar(&o.LatestPerShard, "latest-per-shard", false,
+		"restore the latest state of each shard in a continuous backup, instead of one moment")
 	f.StringVar(&o.Bucket, "bucket", "", "restore only this `bucket`")
 	f.StringVar(&o.As, "as", "", "restore the bucket under another `name`")
 	f.BoolVar(&o.Existing, "existing", false, "also write into existing buckets, and overwrite pairs with the same keys")
@@ -117,7 +127,9 @@ func restore(ctx context.Context, t *cli, c *client.Client, at *backup.Place, o 
 		// The user must name the file, because the directory may get a backup of the half-restored cluster meanwhile.
 		return restoreHint(err, path+" as PLACE", o)
 	}
-	return printRestored(t.Terminal, sum, fmt.Sprintf("%s of %s", path, r.Manifest.Began.Format("2006-01-02 15:04 MST")), c.User())
+	text := fmt.Sprintf("restored %s in %.1f s from %s of %s\n", contents(sum.Buckets, sum.Pairs, sum.Bytes, sum.Users),
+		sum.Seconds, path, r.Manifest.Began.Format("2006-01-02 15:04 MST"))
+	return printRestored(t.Terminal, sum, text, c.User())
 }
 
 // restoreMoment restores a moment of an archive; the zero time selects the latest.
@@ -133,22 +145,51 @@ func restoreMoment(ctx context.Context, t *cli, c *client.Client, a *backup.Arch
 		return exitcode.Hint(err, "'manykv history' shows when a bucket was deleted; restore an earlier moment with --at")
 	case errors.Is(err, backup.ErrDamaged):
 		return exitcode.Hint(err, "choose a moment before that file was written, or after a later full backup; first delete any buckets that this restore has created")
+	case err != nil && o.LatestPerShard:
+		return restoreHint(err, "--latest-per-shard", o)
 	case err != nil && sum != nil:
 		return restoreHint(err, "--at "+backup.MomentOf(sum.At).String(), o)
 	case err != nil:
 		return restoreHint(err, "the same moment", o)
 	}
-	from := fmt.Sprintf("a full backup, and %s up to %s", terminal.Count(sum.Changes, "change", "changes"), backup.MomentOf(sum.At))
-	return printRestored(t.Terminal, sum, from, c.User())
+	return printRestored(t.Terminal, sum, describeMoment(sum, o), c.User())
 }
 
-// printRestored prints what was restored. It warns if the restored users may lock out the current user.
-func printRestored(t *terminal.Terminal, sum *backup.Restored, from, user string) error {
-	text := fmt.Sprintf("restored %s in %.1f s from %s\n", contents(sum.Buckets, sum.Pairs, sum.Bytes, sum.Users), sum.Seconds, from)
+// describeMoment returns the first lines of the summary of a restore from an archive.
+func describeMoment(sum *backup.Restored, o backup.RestoreOptions) string {
+	pairs := terminal.Count(sum.Pairs, "pair", "pairs")
+	if sum.Uncounted {
+		pairs = "all pairs"
+	}
+	text := fmt.Sprintf("restored %s, %s and %s in %.1f s from a full backup, and %s up to %s\n",
+		terminal.Count(sum.Buckets, "bucket", "buckets"), pairs, terminal.Count(sum.Users, "user", "users"),
+		sum.Seconds, terminal.Count(sum.Changes, "change", "changes"), backup.MomentOf(sum.At))
+	if o.Existing && !sum.Uncounted {
+		text += "the number of pairs includes those that existing buckets have kept\n"
+	}
+	for _, r := range sum.Shards {
+		part := fmt.Sprintf("shard %d", r.Shard)
+		if r.Shard == sharding.Meta {
+			part = "buckets and users"
+		}
+		text += fmt.Sprintf("  %s: complete up to %s\n", part, backup.MomentOf(r.Until))
+	}
+	return text
+}
+
+// printRestored prints a summary that begins with text. It warns if the restored users may lock out
+// the current user.
+func printRestored(t *terminal.Terminal, sum *backup.Restored, text, user string) error {
 	if len(sum.UsersKept) > 0 {
 		text += fmt.Sprintf("existing users keep their secrets and roles: %s\n", strings.Join(sum.UsersKept, ", "))
 	}
-	if sum.Expired > 0 {
+	if len(sum.UsersOmitted) > 0 {
+		text += fmt.Sprintf("users that were removed stay removed: %s\n", strings.Join(sum.UsersOmitted, ", "))
+	}
+	if sum.MoreExpired {
+		text += "at least "
+	}
+	if sum.Expired > 0 || sum.MoreExpired {
 		text += fmt.Sprintf("%s since the backup was made\n", terminal.Count(sum.Expired, "pair has expired", "pairs have expired"))
 	}
 	err := t.Result(sum, "%s", text)
@@ -166,7 +207,10 @@ func restoreHint(err error, source string, o backup.RestoreOptions) error {
 	resume := "run the command again with --existing and " + source + " to continue"
 	switch {
 	case errors.Is(err, kv.ErrTooLarge):
-		return exitcode.Hint(err, "restart the nodes with higher limits, such as max_value_bytes, then "+resume)
+		if !errors.Is(err, backup.ErrHalfRestored) {
+			resume = "run the command again"
+		}
+		return exitcode.Hint(err, "restart the nodes with a higher max_key_bytes or max_value_bytes, then "+resume)
 	case errors.Is(err, backup.ErrHalfRestored):
 		return exitcode.Hint(err, resume)
 	case !errors.Is(err, backup.ErrBucketsExist):

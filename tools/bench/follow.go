@@ -175,7 +175,10 @@ func (b *followBench) replay(ctx context.Context, c cluster) error {
 	if err != nil {
 		return err
 	}
-	var done struct{ Pairs, Changes, Seconds float64 }
+	var done struct {
+		Pairs            float64 `json:"full_backup_pairs"`
+		Changes, Seconds float64
+	}
 	if err := json.Unmarshal([]byte(out), &done); err != nil {
 		return err
 	}

@@ -79,6 +79,8 @@ type Chain struct {
 	Checked  uint64   `json:"checked,omitempty"`   // the segment up to which an audit has read all links
 	Suspects []string `json:"suspects,omitempty"`  // the files that were unreadable, or followed a hole or fork
 
+	LongestKey int `json:"longest_key,omitempty"` // the size of the longest key in all segments so far
+
 	Shards          []Position `json:"shards"`
 	CatalogueDigest []byte     `json:"catalogue_digest"`
 	CatalogueUntil  Moment     `json:"catalogue_until"` // the catalogue had that digest at this moment

@@ -246,6 +246,7 @@ func (f *follower) finish(ctx context.Context, unwritten *segment) error {
 func (f *follower) cut() *segment {
 	c, s := f.chain, f.open
 	c.Previous, c.ID = c.ID, rand.Text()
+	c.LongestKey = max(c.LongestKey, s.manifest.LongestKey)
 	c.Written += int64(s.bytes) + segmentCost
 	c.Until = c.completeUntil()
 	c.RetentionTime = f.clock.retentionTime()

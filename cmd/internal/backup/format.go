@@ -79,6 +79,8 @@ type Manifest struct {
 	Users   []User    `json:"users,omitempty"`
 	Shards  []Shard   `json:"shards"` // by number
 
+	LongestKey int `json:"longest_key,omitempty"` // the size of the longest key; 0 from older programs
+
 	// Only the files of an archive have these.
 	Slots      []sharding.Range `json:"slots,omitempty"`      // of a base that lacks the other slots
 	Chain      *Chain           `json:"chain,omitempty"`      // of a segment

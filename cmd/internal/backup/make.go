@@ -101,7 +101,10 @@ type backupRun struct {
 }
 
 // tally counts the pairs of a bucket.
-type tally struct{ pairs, bytes, hashes int64 }
+type tally struct {
+	pairs, bytes, hashes int64
+	longestKey           int
+}
 
 // sizeHinter is a destination that must know in advance how large a backup may become: S3 limits the
 // number of parts.
@@ -221,6 +224,7 @@ func (m *backupRun) manifest(c *client.Catalogue) *Manifest {
 		b.Pairs = t.pairs
 		b.Bytes = t.bytes
 		b.Hashes = t.hashes
+		manifest.LongestKey = max(manifest.LongestKey, t.longestKey)
 	}
 	return manifest
 }
@@ -270,7 +274,7 @@ func (m *backupRun) count(buckets map[uint64]tally) {
 	defer m.mu.Unlock()
 	for id, t := range buckets {
 		all := m.buckets[id]
-		m.buckets[id] = tally{all.pairs + t.pairs, all.bytes + t.bytes, all.hashes + t.hashes}
+		m.buckets[id] = tally{all.pairs + t.pairs, all.bytes + t.bytes, all.hashes + t.hashes, max(all.longestKey, t.longestKey)}
 	}
 }
 
@@ -305,6 +309,7 @@ func (m *backupRun) attempt(ctx context.Context, shard sharding.Shard, attempt u
 				size := len(p.Key) + len(p.Value)
 				bytes += size
 				t.pairs++
+				t.longestKey = max(t.longestKey, len(p.Key))
 				t.bytes += int64(size)
 				b.Pairs++
 				page = page[1:]

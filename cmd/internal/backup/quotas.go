@@ -15,11 +15,17 @@ import (
 
 // A bucket may hold more than its quota, so a restore sets quotas only after it has written the pairs.
 
-// liftWait is how long nodes may still refuse writes after a quota was removed.
-const liftWait = 30 * time.Second
+const (
+	// liftWait is how long nodes may still refuse writes after a quota was lifted.
+	liftWait = 30 * time.Second
+	// liftedQuota replaces a quota while a restore writes. If the restore is killed, the next one can
+	// tell this from a quota that somebody has removed.
+	liftedQuota = 1 << 60
+)
 
-// liftQuotas chooses the quotas to restore. An existing bucket keeps a quota that differs from the backup's. If it has
-// the same one, perhaps from an interrupted restore, that is removed until the pairs are written.
+// liftQuotas chooses the quotas to restore. An existing bucket keeps a quota that differs from the
+// backup's; restoreusers.go explains what happens if it has none. An equal one is lifted until the
+// pairs are written.
 func (s *restoreRun) liftQuotas(ctx context.Context, chosen []Bucket, o RestoreOptions) error {
 	s.quotas = slices.DeleteFunc(slices.Clone(chosen), func(b Bucket) bool { return b.Quota == 0 })
 	if len(s.quotas) == 0 || !o.Existing {
@@ -36,15 +42,28 @@ func (s *restoreRun) liftQuotas(ctx context.Context, chosen []Bucket, o RestoreO
 	for _, b := range there.Buckets {
 		current[b.Name] = b.Quota
 	}
-	s.quotas = slices.DeleteFunc(s.quotas, func(b Bucket) bool { return current[b.Name] != 0 && current[b.Name] != b.Quota })
-	var none []Bucket
+	var restored, kept, imposed, unlimited []Bucket
 	for _, b := range s.quotas {
-		if current[b.Name] != 0 {
+		switch quota, to := current[b.Name], s.buckets[b.ID]; {
+		case quota == b.Quota, quota == liftedQuota:
 			s.lifted = append(s.lifted, b)
-			none = append(none, Bucket{Name: b.Name})
+			unlimited = append(unlimited, Bucket{Name: b.Name, Quota: liftedQuota})
+		case quota != 0, to.original:
+			kept = append(kept, b)
+			continue
+		case to.existed:
+			imposed = append(imposed, b)
 		}
+		restored = append(restored, b)
 	}
-	return s.setQuotas(ctx, none)
+	s.quotas = restored
+	if len(kept) > 0 {
+		s.Note("not restoring the quotas of these buckets, which were changed or removed: " + abbreviate(namesOf(kept)))
+	}
+	if len(imposed) > 0 {
+		s.Note("warning: these buckets have no quota, and get the one in the backup: " + abbreviate(namesOf(imposed)))
+	}
+	return s.setQuotas(ctx, unlimited)
 }
 
 // restoreQuotas sets the quotas after the pairs were written. If that has failed, it only puts back those that were lifted.

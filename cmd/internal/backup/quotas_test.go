@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"io"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -36,15 +35,7 @@ func TestQuotasAreRestored(t *testing.T) {
 	testkit.Must(t, err)
 	wantQuota(t, s.client, "copy", 5)
 
-	file := place(t, filepath.Join(t.TempDir(), "a.backup"))
-	_, err = file.Write(ctx, 0, func(w io.Writer) error {
-		_, err := Config{}.Make(ctx, s.client, w)
-		return err
-	})
-	testkit.Must(t, err)
-	r, _, done, err := file.Open(ctx)
-	testkit.Must(t, err)
-	defer done()
+	r := backUp(t, s.client)
 	testkit.Await(t, "the quota refuses writes", func() bool { return s.bucket.Set(ctx, "k", []byte("not in the backup")) != nil })
 	testkit.Must(t, s.client.SetQuota(ctx, "copy", 1<<30))
 	_, err = Config{}.Restore(ctx, r, s.client, RestoreOptions{Existing: true})

@@ -27,11 +27,7 @@ const (
 // RestoreAt writes the state at a moment into a cluster. The zero time selects the latest moment.
 func (c Config) RestoreAt(ctx context.Context, a *Archive, at time.Time, to *client.Client, o RestoreOptions) (*Restored, error) {
 	began := time.Now()
-	planned := a.planLatest
-	if !at.IsZero() {
-		planned = func(ctx context.Context) (*plan, error) { return a.plan(ctx, MomentOf(at)) }
-	}
-	p, release, err := c.planAndHold(ctx, a, planned)
+	p, release, err := c.planAndHold(ctx, a, func(ctx context.Context) (*plan, error) { return planFor(ctx, a, at, o) })
 	if err != nil {
 		return nil, err
 	}
@@ -47,21 +43,64 @@ func (c Config) RestoreAt(ctx context.Context, a *Archive, at time.Time, to *cli
 	if err != nil {
 		return nil, fmt.Errorf("at %s, %w", p.at, err)
 	}
-	s := &restoreRun{Config: c.withDefaults(), to: to, buckets: make(map[uint64]*client.Bucket)}
-	done := &Restored{Buckets: len(chosen), At: p.at.Time()}
-	err = s.fill(ctx, chosen, o, done.At, func() (err error) {
-		if err = s.writeBases(ctx, a, p); err == nil {
-			done.Changes, err = s.replay(ctx, a, p)
-		}
-		return err
-	})
-	switch {
+	s, err := c.newRestore(ctx, to, p.last.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	done := &Restored{Buckets: len(chosen), At: p.at.Time(), Shards: p.reach}
+	if p.omitted != 0 {
+		done.Omitted = p.omitted.Time()
+		s.Note(fmt.Sprintf("warning: %s is the latest moment that all shards have. This restore omits the writes "+
+			"that some have up to %s; --latest-per-shard includes them", p.at, p.omitted))
+	}
+	switch err := s.writePlan(ctx, a, p, chosen, o, done); {
 	case errors.Is(err, ErrHalfRestored):
 		return done, err
 	case err != nil:
 		return nil, err
 	}
 	return done, s.finish(ctx, done, catalogue.Users, o, began)
+}
+
+func planFor(ctx context.Context, a *Archive, at time.Time, o RestoreOptions) (*plan, error) {
+	switch {
+	case o.LatestPerShard:
+		return a.planEachShard(ctx)
+	case at.IsZero():
+		return a.planLatest(ctx)
+	}
+	return a.plan(ctx, MomentOf(at))
+}
+
+// writePlan restores the chosen buckets, and counts the result in done.
+func (s *restoreRun) writePlan(ctx context.Context, a *Archive, p *plan, chosen []Bucket, o RestoreOptions,
+	done *Restored) error {
+	write := func(s *restoreRun) (err error) {
+		if err = s.writeBases(ctx, a, p); err == nil {
+			done.Changes, err = s.replay(ctx, a, p)
+		}
+		return err
+	}
+	n, err := needsOf(ctx, a, p, chosen)
+	if err != nil {
+		return err
+	}
+	if err := s.check(ctx, n, chosen, write); err != nil {
+		return err
+	}
+	s.expiredKeys = &expiredKeys{hashes: make(map[uint64]struct{})}
+	if err := s.fill(ctx, chosen, o, done.At, write); err != nil {
+		return err
+	}
+	done.BasePairs = s.pairs.Load()
+	done.Expired = int64(len(s.expiredKeys.hashes))
+	done.MoreExpired = s.expiredKeys.overflowed
+	done.Pairs, err = s.countPairs(ctx)
+	if err != nil { // no reason to repeat a restore
+		done.Uncounted = true
+		s.Note(fmt.Sprintf("warning: all pairs are restored, but could not be counted: %v", err))
+	}
+	return nil
 }
 
 // writeBases writes each slot from its newest base.
@@ -73,12 +112,7 @@ func (s *restoreRun) writeBases(ctx context.Context, a *Archive, p *plan) error 
 		}
 		s.skips = func(bucket uint64, key []byte) bool { return p.baseOf(bucket, key) != &p.bases[i] }
 		chosen := slices.DeleteFunc(slices.Clone(r.Manifest.Buckets), func(b Bucket) bool { return s.buckets[b.ID] == nil })
-		if haveHashes(chosen) {
-			err = s.checkHashes(ctx)
-		}
-		if err == nil {
-			err = s.write(ctx, r, chosen, false)
-		}
+		err = s.write(ctx, r, chosen, false)
 		r.Close()
 		if err != nil {
 			return fmt.Errorf("%s: %w", a.place.path(p.bases[i].Name), err)
@@ -130,6 +164,7 @@ func (s *restoreRun) replay(ctx context.Context, a *Archive, p *plan) (int64, er
 func (s *restoreRun) sendMerged(merged map[uint64]map[string]*Change) error {
 	defer clear(merged)
 	for bucket, byKey := range merged {
+		s.buckets[bucket].changed = true
 		all := slices.Collect(maps.Keys(byKey))
 		size := func(i int) (keys, bytes int) { return 1, len(all[i]) + len(byKey[all[i]].Value) }
 		for from, to := range cut.Slice(len(all), batchKeys, pageBytes, size) {
@@ -148,19 +183,17 @@ func (s *restoreRun) sendMerged(merged map[uint64]map[string]*Change) error {
 	return nil
 }
 
-func (s *restoreRun) writeChanges(ctx context.Context, keys []string, changes []*Change, to *client.Bucket) error {
+func (s *restoreRun) writeChanges(ctx context.Context, keys []string, changes []*Change, to *destination) error {
 	batch := make([]kv.Change, len(changes))
 	for i, c := range changes {
 		var alive bool
 		batch[i], alive = c.set(keys[i])
+		s.expiredKeys.record(c.Bucket, c.Key, !alive && !c.Deleted)
 		if c.Deleted || !alive { // a pair that has expired since must not leave its previous value
 			batch[i] = kv.Change{Key: keys[i], Do: kv.ChangeDelete}
 		}
 	}
-	if err := s.sender.Set(ctx, to, batch); err != nil {
-		return fmt.Errorf("bucket %q: %w", to.Name(), err)
-	}
-	return nil
+	return s.apply(ctx, to, batch)
 }
 
 // read yields the segments with some numbers in order, and checks that each continues the previous one. It ends

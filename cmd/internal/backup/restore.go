@@ -15,7 +15,6 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/transfer"
-	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -37,23 +36,34 @@ type RestoreOptions struct {
 	Existing bool
 	// SkipDamaged skips the parts of a damaged backup that cannot be read: see Restored.Missing.
 	SkipDamaged bool
+	// LatestPerShard restores the latest state of each shard of an archive, instead of one moment.
+	LatestPerShard bool
 }
 
 // Restored tells what a restore did.
 type Restored struct {
 	Buckets int   `json:"buckets"`
 	Pairs   int64 `json:"pairs"`
-	Bytes   int64 `json:"bytes"` // total size of keys and values
+	Bytes   int64 `json:"bytes"` // total size of the keys and values that were written
 	Expired int64 `json:"expired,omitempty"`
 	Users   int   `json:"users"`
 	Missing int64 `json:"missing,omitempty"` // pairs that were damaged
 	// UsersKept are users that already existed. They keep their secrets and roles.
 	UsersKept []string `json:"users_kept,omitempty"`
-	Seconds   float64  `json:"seconds"`
+	// UsersAdded are the names of the restored users.
+	UsersAdded []string `json:"users_added,omitempty"`
+	// UsersOmitted are users that this cluster has removed since the backup. They stay removed.
+	UsersOmitted []string `json:"users_omitted,omitempty"`
+	Seconds      float64  `json:"seconds"`
 
-	// From an archive, Pairs are those of its backups, before the changes.
-	At      time.Time `json:"at,omitzero"`
-	Changes int64     `json:"changes,omitempty"`
+	// The remaining fields are for archives, where Pairs is what the buckets have afterwards.
+	At          time.Time `json:"at,omitzero"`
+	BasePairs   int64     `json:"full_backup_pairs,omitempty"` // pairs written before the changes
+	Changes     int64     `json:"changes,omitempty"`
+	Uncounted   bool      `json:"uncounted,omitempty"`    // whether Pairs is unknown
+	MoreExpired bool      `json:"more_expired,omitempty"` // whether Expired is only a lower bound
+	Omitted     time.Time `json:"omitted_until,omitzero"` // the time of the last write that only LatestPerShard restores
+	Shards      []Reach   `json:"shards,omitempty"`       // how far each shard goes, with LatestPerShard
 }
 
 // ErrHalfRestored means that pairs may be missing in the buckets that were created. Restore again
@@ -67,16 +77,41 @@ var ErrBucketsExist = errors.New("nothing was restored")
 // restoreRun is a restore in progress.
 type restoreRun struct {
 	Config
-	to      *client.Client
-	buckets map[uint64]*client.Bucket            // by their ids in the backup
-	skips   func(bucket uint64, key []byte) bool // whether another file has the key; may be nil
-	quotas  []Bucket                             // the buckets that get their quotas at the end
-	lifted  []Bucket                             // those of them that had it before
+	to        *client.Client
+	limits    kv.Limits                            // the limits of the cluster
+	ownBackup bool                                 // whether the backup was made from this cluster
+	buckets   map[uint64]*destination              // by their ids in the backup
+	skips     func(bucket uint64, key []byte) bool // whether another file has the key; may be nil
+	quotas    []Bucket                             // the buckets that get their quotas at the end
+	lifted    []Bucket                             // those of them that had it before
 
 	sender                *transfer.Sender
 	pairs, bytes, expired atomic.Int64
 	skipped               atomic.Int64
 	opened                atomic.Int64 // len(buckets), for the progress
+	expiredKeys           *expiredKeys // the expired keys of an archive; nil for a single backup
+}
+
+// destination is a bucket that a restore writes to.
+type destination struct {
+	name     string
+	bucket   *client.Bucket // the open bucket; nil in a dry run
+	existed  bool           // whether the bucket was there before the restore
+	original bool           // whether the backup was made from this very bucket
+	changed  bool           // whether changes from an archive were written
+	pairs    atomic.Int64   // pairs written from full backups
+}
+
+// newRestore prepares the restore of a backup that was made from the cluster with the ID source.
+func (c Config) newRestore(ctx context.Context, to *client.Client, source string) (*restoreRun, error) {
+	nodes, err := to.Nodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &restoreRun{
+		Config: c.withDefaults(), to: to, limits: transfer.LimitsOf(ctx, to),
+		ownBackup: formatCluster(nodes.Cluster) == source, buckets: make(map[uint64]*destination),
+	}, nil
 }
 
 // Restore writes a backup into a cluster.
@@ -85,24 +120,30 @@ func (c Config) Restore(ctx context.Context, r *Reader, to *client.Client, o Res
 	if r.Manifest.isPart() {
 		return nil, errors.New("this file is only a part of an archive: name its directory")
 	}
-	s := &restoreRun{Config: c.withDefaults(), to: to, buckets: make(map[uint64]*client.Bucket)}
 	chosen, err := choose(r.Manifest.Buckets, o)
-	if err == nil && haveHashes(chosen) {
-		err = s.checkHashes(ctx)
-	}
-	if err == nil {
-		err = s.fill(ctx, chosen, o, r.Manifest.Began, func() error { return s.write(ctx, r, chosen, o.SkipDamaged) })
-	}
 	if err != nil {
 		return nil, err
 	}
-	done := &Restored{Buckets: len(chosen), Missing: pairsOf(chosen) - s.seen()}
+	s, err := c.newRestore(ctx, to, r.Manifest.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	write := func(s *restoreRun) error { return s.write(ctx, r, chosen, o.SkipDamaged) }
+	if err := s.check(ctx, needs{haveHashes(chosen), r.Manifest.LongestKey}, chosen, write); err != nil {
+		return nil, err
+	}
+	if err := s.fill(ctx, chosen, o, r.Manifest.Began, write); err != nil {
+		return nil, err
+	}
+	done := &Restored{
+		Buckets: len(chosen), Pairs: s.pairs.Load(), Expired: s.expired.Load(), Missing: pairsOf(chosen) - s.seen(),
+	}
 	return done, s.finish(ctx, done, r.Manifest.Users, o, began)
 }
 
 // fill creates the buckets, has write fill them, and sets their quotas. It reports this to the audit trail before any
 // users are restored, who may lock this client out. at is the moment of the data.
-func (s *restoreRun) fill(ctx context.Context, chosen []Bucket, o RestoreOptions, at time.Time, write func() error) (err error) {
+func (s *restoreRun) fill(ctx context.Context, chosen []Bucket, o RestoreOptions, at time.Time, write func(*restoreRun) error) (err error) {
 	detail := fmt.Sprintf("at=%s buckets=%d existing=%t", MomentOf(at), len(chosen), o.Existing)
 	if o.As != "" {
 		detail += " from=" + o.Bucket
@@ -119,7 +160,7 @@ func (s *restoreRun) fill(ctx context.Context, chosen []Bucket, o RestoreOptions
 		return err
 	}
 	if err = s.liftQuotas(ctx, chosen, o); err == nil {
-		err = write()
+		err = write(s)
 	}
 	if err := s.restoreQuotas(ctx, err); err != nil {
 		return fmt.Errorf("%w: %w", ErrHalfRestored, err)
@@ -150,9 +191,7 @@ func (s *restoreRun) seen() int64 { return s.pairs.Load() + s.expired.Load() + s
 
 // finish restores the users, and completes the result.
 func (s *restoreRun) finish(ctx context.Context, done *Restored, users []User, o RestoreOptions, began time.Time) error {
-	done.Pairs = s.pairs.Load()
 	done.Bytes = s.bytes.Load()
-	done.Expired = s.expired.Load()
 	if o.Bucket == "" {
 		// Users come last: once they exist, this client may lack permission for everything else.
 		if err := s.users(ctx, users, done); err != nil {
@@ -197,19 +236,6 @@ func abbreviate(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// checkHashes returns an error if a node keeps the cluster from storing hashes. If that node does not answer,
-// the write of the first hash fails instead.
-func (s *restoreRun) checkHashes(ctx context.Context) error {
-	nodes, err := s.to.Status(ctx)
-	for _, n := range nodes {
-		if is := n.Status; is != nil && max(is.ClusterVersion, is.AllowedVersion) < kv.HashesVersion {
-			return fmt.Errorf("%w: nothing was restored: the backup has hashes, which need format version %d, and node %s keeps the cluster below that: update it, or remove its setting cluster_version",
-				kv.ErrInvalid, kv.HashesVersion, n.Node)
-		}
-	}
-	return err
-}
-
 // create creates the buckets after checking that it may.
 func (s *restoreRun) create(ctx context.Context, chosen []Bucket, o RestoreOptions) error {
 	there, err := s.to.ListBuckets(ctx)
@@ -240,6 +266,7 @@ func (s *restoreRun) create(ctx context.Context, chosen []Bucket, o RestoreOptio
 	if err := s.openAll(ctx, existing, true); err != nil { // first: if options differ, nothing has changed yet
 		return err
 	}
+	s.noteAccess(ctx, missing)
 	if err = s.openAll(ctx, missing, false); err != nil && len(s.buckets) > len(existing) {
 		return fmt.Errorf("%w: %w", ErrHalfRestored, err)
 	}
@@ -268,7 +295,7 @@ func (s *restoreRun) openAll(ctx context.Context, buckets []Bucket, exist bool) 
 }
 
 // bucket returns a bucket of the cluster, and creates it unless it exists.
-func (s *restoreRun) bucket(ctx context.Context, b *Bucket, exists bool) (*client.Bucket, error) {
+func (s *restoreRun) bucket(ctx context.Context, b *Bucket, exists bool) (*destination, error) {
 	if !exists {
 		lost := false // the response to an earlier attempt, which may have created the bucket
 		err := transfer.Retry(ctx, s.Timeout, func(ctx context.Context) error {
@@ -283,36 +310,17 @@ func (s *restoreRun) bucket(ctx context.Context, b *Bucket, exists bool) (*clien
 			return nil, err
 		}
 	}
-	to, err := s.to.Bucket(ctx, b.Name)
+	opened, err := s.to.Bucket(ctx, b.Name)
 	if err != nil {
 		return nil, err
 	}
-	if _, id := to.ID(); id&sharding.HashTags != 0 != b.HashTags {
+	_, id := opened.ID()
+	if id&sharding.HashTags != 0 != b.HashTags {
 		return nil, fmt.Errorf("%w: the existing bucket and the one in the backup differ in whether keys have hash tags", ErrBucketsExist)
 	}
-	if exists && b.Ordered {
+	to := &destination{name: b.Name, bucket: opened, existed: exists, original: exists && s.ownBackup && id == b.ID}
+	if exists && b.Ordered && !to.original {
 		return to, s.to.SetOrdered(ctx, b.Name, true)
 	}
 	return to, nil
-}
-
-// users adds the users that do not exist yet.
-func (s *restoreRun) users(ctx context.Context, all []User, done *Restored) error {
-	if len(all) == 0 {
-		return nil
-	}
-	there, err := s.to.Catalogue(ctx)
-	if err != nil {
-		return err
-	}
-	var missing []coordinator.StoredUser
-	for i := range all {
-		if slices.ContainsFunc(there.Users, func(u coordinator.StoredUser) bool { return u.Name == all[i].Name }) {
-			done.UsersKept = append(done.UsersKept, all[i].Name)
-		} else {
-			missing = append(missing, coordinator.StoredUser(all[i]))
-		}
-	}
-	done.Users = len(missing)
-	return s.to.RestoreUsers(ctx, missing)
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/kv"
 )
@@ -33,7 +32,7 @@ func (s *restoreRun) write(ctx context.Context, r *Reader, chosen []Bucket, skip
 			counts, err = check.counts(b)
 		}
 		if counts && s.buckets[b.Bucket] != nil {
-			err = s.block(r, b, s.buckets[b.Bucket])
+			err = s.block(r, b)
 		}
 		if err != nil {
 			return s.sender.Wait(err)
@@ -52,7 +51,7 @@ func (s *restoreRun) newSender(ctx context.Context) *transfer.Sender {
 }
 
 // block starts the batches of a block.
-func (s *restoreRun) block(r *Reader, b *Block, to *client.Bucket) error {
+func (s *restoreRun) block(r *Reader, b *Block) error {
 	pairs, err := r.Pairs(b)
 	if err != nil {
 		return err
@@ -62,7 +61,7 @@ func (s *restoreRun) block(r *Reader, b *Block, to *client.Bucket) error {
 		s.skipped.Add(int64(b.Pairs) - int64(len(pairs)))
 	}
 	for some := range slices.Chunk(pairs, batchKeys) {
-		batch := transfer.Batch{Write: func(ctx context.Context) error { return s.batch(ctx, some, to) }}
+		batch := transfer.Batch{Write: func(ctx context.Context) error { return s.batch(ctx, b.Bucket, some) }}
 		for i := range some {
 			batch.Bytes += int64(len(some[i].Key) + len(some[i].Value))
 		}
@@ -74,27 +73,46 @@ func (s *restoreRun) block(r *Reader, b *Block, to *client.Bucket) error {
 }
 
 // batch writes pairs, except expired ones.
-func (s *restoreRun) batch(ctx context.Context, some []Pair, to *client.Bucket) error {
+func (s *restoreRun) batch(ctx context.Context, bucket uint64, some []Pair) error {
 	changes := make([]kv.Change, 0, len(some))
-	bytes := int64(0)
 	for i := range some {
 		p := &some[i]
 		c, alive := p.set(string(p.Key))
 		if !alive {
 			s.expired.Add(1)
+			s.expiredKeys.record(bucket, p.Key, true)
 			continue
 		}
 		changes = append(changes, c)
-		bytes += int64(len(p.Key) + len(p.Value))
 	}
 	if len(changes) == 0 {
 		return nil
 	}
-	if err := s.sender.Set(ctx, to, changes); err != nil {
-		return fmt.Errorf("bucket %q: %w", to.Name(), err)
+	to := s.buckets[bucket]
+	if err := s.apply(ctx, to, changes); err != nil {
+		return err
 	}
 	s.pairs.Add(int64(len(changes)))
-	s.bytes.Add(bytes)
+	to.pairs.Add(int64(len(changes)))
+	return nil
+}
+
+// apply writes changes to a bucket. In a dry run, it only checks them.
+func (s *restoreRun) apply(ctx context.Context, to *destination, changes []kv.Change) error {
+	err := transfer.CheckChanges(s.limits, changes)
+	if err == nil && to.bucket != nil {
+		err = s.sender.Set(ctx, to.bucket, changes)
+	}
+	if err != nil {
+		return fmt.Errorf("bucket %q: %w", to.name, err)
+	}
+	bytes := 0
+	for i := range changes {
+		if c := &changes[i]; c.Do == kv.ChangeSet {
+			bytes += len(c.Key) + len(c.Value)
+		}
+	}
+	s.bytes.Add(int64(bytes))
 	return nil
 }
 

@@ -53,6 +53,7 @@ func (s *segment) add(c *Change) {
 	b.Pairs++
 	s.last = c.At
 	s.bytes += size
+	s.manifest.LongestKey = max(s.manifest.LongestKey, len(c.Key))
 }
 
 // zigzag moves the sign into the lowest bit, so that small differences of either sign are short varints.

@@ -100,6 +100,9 @@ func DeleteAll(ctx context.Context, from deleter, keys iter.Seq2[string, error])
 	found := new(int)
 	t, err := writeAll(ctx, keys, keySize, func(key string) string { return key }, func(ctx context.Context, batch []string) error {
 		there, err := from.ExistsMany(ctx, batch)
+		if errors.Is(err, kv.ErrTooLarge) { // only some shards would refuse the deletion
+			return err
+		}
 		if err != nil {
 			found = nil // the deletion may still succeed
 		}
