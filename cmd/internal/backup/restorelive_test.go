@@ -117,6 +117,7 @@ func TestOnlyAKeysLastPairCountsAsExpired(t *testing.T) {
 }
 
 func TestLowerLimitsRefuseARestoreBeforeItWrites(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	ctx := t.Context()
 	start := func(limits kv.Limits) *client.Client {
