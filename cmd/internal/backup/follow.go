@@ -104,6 +104,7 @@ func (c Config) follow(ctx context.Context, from source, to *Place, o FollowOpti
 	f.due = signal.NewFlag()
 	f.clock = newClock(o.wall)
 	f.stored.Store(&Chain{})
+	to.ReportOutages(f.Note)
 	if o.KeepFor > 0 {
 		f.Note(fmt.Sprintf("moments expire after %v, and their files are deleted %v later", o.KeepFor, o.deletionDelay()))
 	}
