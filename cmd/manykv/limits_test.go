@@ -12,7 +12,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// TestCommandsFollowTheClustersLimits moves the largest possible pair through all transfers, and
+// TestCommandsFollowTheClustersLimits moves the longest possible key through all transfers, and
 // then into a cluster with the default limits.
 func TestCommandsFollowTheClustersLimits(t *testing.T) {
 	testkit.Slow(t)
@@ -27,7 +27,7 @@ func TestCommandsFollowTheClustersLimits(t *testing.T) {
 		s.awaitFormat()
 	}
 	key := strings.Repeat("k", kv.MaxKeyBytes)
-	line := fmt.Sprintf(`{"key":%q,"value":%q}`+"\n", key, strings.Repeat("v", kv.MaxValueBytes))
+	line := fmt.Sprintf(`{"key":%q,"value":%q}`+"\n", key, strings.Repeat("v", kv.MaxCommandBytes)) // in pieces
 	exported, saved := filepath.Join(s.dir, "a.ndjson"), filepath.Join(s.dir, "a.backup")
 	s.must(line, "set-many", "a", "--create", "--ttl", "1h")
 	s.must("", "export", "a", exported)
