@@ -19,7 +19,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// checkRestores checks the archive of the task backup, and stops its follower.
+// checkRestores checks the archive of the task backup, and stops its backup process.
 func (r *run) checkRestores(ctx context.Context) {
 	const restoresTime = 10 * time.Minute // an archive can have some GiB
 	ctx, cancel := context.WithTimeout(ctx, restoresTime)

@@ -32,7 +32,7 @@ type Follower struct {
 	server  *Process // the S3 server, or nil
 }
 
-// NewFollower prepares a follower. Its archive is a directory, unless s3Server is the path of versitygw.
+// NewFollower prepares a backup process. Its archive is a directory, unless s3Server is the path of versitygw.
 func (c *Cluster) NewFollower(ctx context.Context, s3Server string) (_ *Follower, err error) {
 	s := c.setup
 	f := &Follower{program: s.Program.Path, config: filepath.Join(s.Dir, "follower.toml"), place: filepath.Join(s.Dir, "archive") + "/"}
@@ -85,7 +85,7 @@ func (f *Follower) startServer(ctx context.Context, program string) error {
 	})
 }
 
-// Note adds a line to the follower's log.
+// Note adds a line to the backup process's log.
 func (f *Follower) Note(format string, args ...any) {
 	fmt.Fprintf(f.log, "%s TEST: %s\n", time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), fmt.Sprintf(format, args...))
 }
@@ -96,7 +96,7 @@ func (f *Follower) Log() (string, error) {
 	return string(text), err
 }
 
-// Start starts the follower, which must be stopped.
+// Start starts the backup process, which must be stopped.
 func (f *Follower) Start(interval time.Duration) error {
 	f.Note("starting with --interval %v", interval)
 	info, err := f.log.Stat()
@@ -114,10 +114,10 @@ func (f *Follower) Start(interval time.Duration) error {
 	return nil
 }
 
-// Running reports whether the follower has been started, and has not exited.
+// Running reports whether the backup process has been started, and has not exited.
 func (f *Follower) Running() bool { return f.process != nil && !f.process.Gone(0) }
 
-// Stop ends the follower with SIGKILL or SIGTERM. It returns an error if the follower has exited by itself or fails
+// Stop ends the backup process with SIGKILL or SIGTERM. It returns an error if the backup process has exited by itself or fails
 // to stop, unless it was still connecting: like any command, it gives up if the cluster is unavailable then.
 func (f *Follower) Stop(kill bool) (err error) {
 	if f.process == nil {

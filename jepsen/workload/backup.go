@@ -24,12 +24,12 @@ import (
 type Backup struct {
 	Access
 	follower *testbed.Follower
-	// LongAbsences also keeps the follower away for long without a flood. It then dates changes by the nodes' monotonic
+	// LongAbsences also keeps the backup process away for long without a flood. It then dates changes by the nodes' monotonic
 	// clocks, so these must not be fast.
 	LongAbsences bool
 
 	began, ended            time.Time // of Run
-	killed, stopped, floods int       // only the goroutine that restarts the follower changes these
+	killed, stopped, floods int       // only the goroutine that restarts the backup process changes these
 
 	mu      sync.Mutex               // guards the fields below while Run runs
 	writes  map[string][]check.Write // by writer, whose name begins its keys
@@ -44,7 +44,7 @@ const (
 	floodValues, floodValueBytes = 30, 3 << 20
 	// longestFlood ends a flood that faults have slowed down.
 	longestFlood = 8 * time.Second
-	// Of every absenceCycle absences of the follower, one has a flood, and one may last longAbsence.
+	// Of every absenceCycle absences of the backup process, one has a flood, and one may last longAbsence.
 	absenceCycle = 4
 	longAbsence  = 20 * time.Second
 
@@ -55,7 +55,7 @@ const (
 	// deletingTTL is over before any restore, so such a write counts as a deletion.
 	deletingTTL = 300 * time.Millisecond
 
-	// shortestFollowing and longestFollowing bound the time between two restarts of the follower.
+	// shortestFollowing and longestFollowing bound the time between two restarts of the backup process.
 	shortestFollowing, longestFollowing = 5 * time.Second, 25 * time.Second
 	// usualAbsence bounds the time before it is started again, not counting a flood.
 	usualAbsence = 3 * time.Second
@@ -64,12 +64,12 @@ const (
 // followIntervals are the values of --interval; the last is the default.
 var followIntervals = []time.Duration{300 * time.Millisecond, time.Second, 5 * time.Second}
 
-// NewBackup returns the task for a follower that is not running yet.
+// NewBackup returns the task for a backup process that is not running yet.
 func NewBackup(a Access, f *testbed.Follower) *Backup {
 	return &Backup{Access: a, follower: f, writes: make(map[string][]check.Write), buckets: make(map[string][]check.Write)}
 }
 
-// Run writes until running ends. It leaves the follower running, for CheckArchive.
+// Run writes until running ends. It leaves the backup process running, for CheckArchive.
 func (b *Backup) Run(ctx, running context.Context) error {
 	b.began = time.Now()
 	defer func() { b.ended = time.Now() }()
@@ -95,7 +95,7 @@ func between(random *rand.Rand, shortest, longest time.Duration) time.Duration {
 	return shortest + time.Duration(random.Int64N(int64(longest-shortest)))
 }
 
-// restartFollower starts the follower, and stops and restarts it until running ends.
+// restartFollower starts the backup process, and stops and restarts it until running ends.
 func (b *Backup) restartFollower(ctx, running context.Context, c *caller) error {
 	for n := 0; ctx.Err() == nil; n++ {
 		if err := b.follower.Start(followIntervals[c.rand.IntN(len(followIntervals))]); err != nil {
@@ -132,7 +132,7 @@ func (b *Backup) restartFollower(ctx, running context.Context, c *caller) error 
 	return context.Cause(ctx)
 }
 
-// stayAway stops the follower for longAbsence.
+// stayAway stops the backup process for longAbsence.
 func (b *Backup) stayAway(running context.Context) error {
 	b.stopped++
 	err := b.follower.Stop(false)
@@ -140,7 +140,7 @@ func (b *Backup) stayAway(running context.Context) error {
 	return err
 }
 
-// flood writes so much to one shard that the absent follower misses changes.
+// flood writes so much to one shard that the absent backup process misses changes.
 func (b *Backup) flood(ctx, running context.Context, c *caller) error {
 	b.floods++
 	b.follower.Note("flooding a shard")
@@ -291,6 +291,6 @@ func (b *Backup) Done() (n int) {
 }
 
 func (b *Backup) String() string {
-	return fmt.Sprintf("backup: %d writes; the follower was killed %d times and stopped %d times, with %d floods while it was away",
+	return fmt.Sprintf("backup: %d writes; the backup process was killed %d times and stopped %d times, with %d floods while it was away",
 		b.Done(), b.killed, b.stopped, b.floods)
 }

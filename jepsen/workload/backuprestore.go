@@ -29,7 +29,7 @@ const (
 	maxMoments = 100
 )
 
-// CheckArchive stops the follower when it has caught up, and restores moments of its archive into the cluster, which
+// CheckArchive stops the backup process when it has caught up, and restores moments of its archive into the cluster, which
 // must have recovered. It returns figures as text, and the causes of all gaps, which the faults must justify.
 func (b *Backup) CheckArchive(ctx context.Context, asking *client.Client, faults []check.Disturbance) (string, error) {
 	if b.began.IsZero() {
@@ -98,7 +98,7 @@ func (b *Backup) catchUp(ctx context.Context) error {
 		}
 		periods, err := b.periods(ctx)
 		if err == nil && (len(periods) == 0 || periods[len(periods)-1].To.Before(want)) {
-			return fmt.Errorf("the follower has not caught up with %v: the periods are %v", want.UTC(), periods)
+			return fmt.Errorf("the backup process has not caught up with %v: the periods are %v", want.UTC(), periods)
 		}
 		return err
 	})

@@ -42,7 +42,7 @@ func TestMomentsOfChanges(t *testing.T) {
 			term: 3, now: 2000, sent: 106_000, received: 106_010,
 			changes: []wire.ShardChange{{Term: 2, Time: 1100}, {Term: 3, Time: 1900}}, moments: []Moment{100_100, 105_900},
 		},
-		"a term that the follower has not seen": {
+		"a term that the backup process has not seen": {
 			term: 4, now: 2000, sent: 106_000, received: 106_010,
 			changes: []wire.ShardChange{{Term: 3, Time: 1500}}, moments: []Moment{103_005}, gaps: []Gap{{From: 100_500, To: 105_511, Cause: CauseUndated}},
 		},
@@ -82,7 +82,7 @@ func TestMomentsOfChanges(t *testing.T) {
 	}
 }
 
-// The shard's clock has gained 3 s in the minute for which the follower was away. Its changes come in two pages.
+// The shard's clock has gained 3 s in the minute for which the backup process was away. Its changes come in two pages.
 func TestDriftWhileTheFollowerIsAwayIsAGap(t *testing.T) {
 	f := followerAt()
 	page := &wire.ChangePage{Term: 2, Now: 64_000, AfterTime: 900, NextTime: 900, Sent: Moment(160_000).Time(), Received: Moment(160_010).Time()}
