@@ -70,6 +70,8 @@ type backupOptions struct {
 	follow bool
 	backup.FollowOptions
 	http string
+
+	keepForWarning string // the warning about a --keep-for without a unit, if any
 }
 
 // backupConflicts has the flags that cannot be used with each mode of backup.

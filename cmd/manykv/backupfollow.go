@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -27,11 +28,32 @@ import (
 
 func followFlags(f *pflag.FlagSet, o *backupOptions) {
 	f.BoolVar(&o.follow, "follow", false, "keep running, and write all changes into the directory")
-	f.Var(&parsed{kind: "duration", set: parseTo(&o.KeepFor, durationWithin(time.Second, kv.MaxTTL))}, "keep-for",
-		"with --follow, keep the moments of this long restorable, such as 7d, and delete older files (default: keep all)")
+	f.Var(&parsed{kind: "duration", set: o.setKeepFor}, "keep-for",
+		"with --follow, keep moments restorable for this long, such as 7d, and delete older files (default: keep all)")
 	f.Var(&parsed{kind: "duration", usual: backup.DefaultInterval.String(), set: parseTo(&o.Interval, durationWithin(100*time.Millisecond, time.Minute))}, "interval",
 		"with --follow, write the changes this often")
 	f.StringVar(&o.http, "http", "", "with --follow, serve /metrics at this `host:port`")
+}
+
+// minBareKeepFor is the shortest retention period that counts without a unit. Whoever writes
+// --keep-for 7, like --keep 7, hardly means seconds.
+const minBareKeepFor = time.Hour
+
+func (o *backupOptions) setKeepFor(text string) error {
+	period, err := durationWithin(time.Second, kv.MaxTTL)(text)
+	if err != nil {
+		return err
+	}
+	o.KeepFor, o.keepForWarning = period, ""
+	if _, err := strconv.ParseFloat(text, 64); err != nil { // it has a unit
+		return nil
+	}
+	o.keepForWarning = fmt.Sprintf("warning: --keep-for %s has no unit, so it means %v", text, period)
+	if period < minBareKeepFor {
+		o.KeepFor = 0
+		o.keepForWarning += fmt.Sprintf("; nothing is deleted until you add one, as in %[1]sd or %[1]ss", text)
+	}
+	return nil
 }
 
 func durationWithin(shortest, longest time.Duration) func(string) (time.Duration, error) {
@@ -50,6 +72,9 @@ func followCluster(ctx context.Context, t *cli, at *backup.Place, o *backupOptio
 	cfg.Rate = int(o.rate)
 	cfg.Watch = nil // the output is a log
 	cfg.Note = func(text string) { t.Err.Printf("%s %s\n", time.Now().UTC().Format(time.RFC3339), text) }
+	if o.keepForWarning != "" {
+		cfg.Note(o.keepForWarning)
+	}
 	if o.http != "" {
 		registry := prometheus.NewRegistry()
 		registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -65,7 +90,9 @@ func followCluster(ctx context.Context, t *cli, at *backup.Place, o *backupOptio
 	case errors.Is(err, backup.ErrOtherCluster):
 		return exitcode.Hint(err, "give each cluster its own directory; a cluster that was created again or recovered is another cluster")
 	case errors.Is(err, backup.ErrTwoFollowers):
-		return exitcode.Hint(err, "run one follower for each directory; the other one continues the archive")
+		return exitcode.Hint(err, "run one backup process for each directory; the other one continues the archive")
+	case errors.Is(err, backup.ErrNeedsEncryption):
+		return exitcode.Hint(err, "add --encrypt-to; to stop encrypting, use a new directory")
 	case errors.Is(err, backup.ErrDamaged):
 		return exitcode.Hint(err, "move that file out of the directory to continue after the one before it, or follow into a new directory")
 	}

@@ -176,6 +176,27 @@ func TestABucketComesBackFromAnEncryptedArchive(t *testing.T) {
 	}
 }
 
+func TestAShortRetentionPeriodNeedsAUnit(t *testing.T) {
+	for _, c := range []struct {
+		text    string
+		period  time.Duration
+		warning string
+	}{
+		{"7", 0, "means 7s; nothing is deleted until you add one, as in 7d or 7s"},
+		{"3599.5", 0, "nothing is deleted"},
+		{"3600", time.Hour, "means 1h0m0s"},
+		{"7s", 7 * time.Second, ""},
+		{"7d", 7 * 24 * time.Hour, ""},
+	} {
+		var o backupOptions
+		testkit.Must(t, o.setKeepFor(c.text))
+		warned := o.keepForWarning != ""
+		if o.KeepFor != c.period || warned != (c.warning != "") || !strings.Contains(o.keepForWarning, c.warning) {
+			t.Errorf("%s: got %v and %q, want %v and %q", c.text, o.KeepFor, o.keepForWarning, c.period, c.warning)
+		}
+	}
+}
+
 // awaitArchived waits until the present moment can be restored.
 func awaitArchived(t *testing.T, s *site) {
 	t.Helper()

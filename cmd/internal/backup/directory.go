@@ -111,8 +111,8 @@ func (p *Place) Contents(ctx context.Context) (*Contents, error) {
 
 // Prune removes all but the newest keep backups of a cluster from a directory, and returns their
 // paths. It neither counts nor removes backups of other clusters, or those whose cluster it cannot
-// read. It never removes the one that was just made, which looks old if this machine's clock is
-// behind.
+// read. The same goes for those dated after the one that was just made: a clock that was once ahead
+// must not make them displace newer ones.
 func (c Config) Prune(ctx context.Context, p *Place, cluster string, keep int, made string) (removed []string, err error) {
 	c = c.withDefaults()
 	all, err := p.list(ctx, "")
@@ -125,6 +125,9 @@ func (c Config) Prune(ctx context.Context, p *Place, cluster string, keep int, m
 		switch {
 		case l.err != nil && l.cluster == "":
 			c.Note(fmt.Sprintf("not deleting %s, because its cluster is unknown: %v", p.path(l.name), l.err))
+		case l.cluster == cluster && made != "" && p.path(l.name) > made:
+			c.Note(fmt.Sprintf("warning: %s is dated after this backup, so a restore would prefer it; "+
+				"check this machine's clock, and delete that file if its date is wrong", p.path(l.name)))
 		case l.cluster == cluster:
 			own = append(own, l.name)
 		default:
@@ -135,9 +138,6 @@ func (c Config) Prune(ctx context.Context, p *Place, cluster string, keep int, m
 		c.Note(fmt.Sprintf("not deleting the backups of other clusters (%d in %s): delete them when you no longer need them", others, p.text))
 	}
 	for _, name := range slices.Backward(own[min(keep, len(own)):]) {
-		if p.path(name) == made {
-			continue
-		}
 		if err := p.storage.remove(ctx, name); err != nil {
 			return removed, err
 		}

@@ -87,7 +87,8 @@ func TestAClusterPrunesOnlyItsOwnBackups(t *testing.T) {
 		note          string
 	}{
 		{"one cluster", "a, a, a, a", 3, []int{2, 3}, ""},
-		{"a wrong clock", "a, a, a", 0, []int{0, 1, 2}, ""},
+		{"a wrong clock", "a, a, a", 0, []int{0, 1, 2}, "is dated after this backup"},
+		{"a clock that was ahead", "a, a, a, a, a", 2, []int{1, 2, 3, 4}, day(4) + " is dated after this backup"},
 		{"a new cluster", "b files=9, b files=9, a, a, a", 4, []int{0, 1, 3, 4}, "other clusters (2 in"},
 		{"others do not count", "a, b, a, b, b, a", 5, []int{1, 2, 3, 4, 5}, "other clusters (3 in"},
 		{"nor do unreadable ones", "damaged, a, a, damaged, a", 4, []int{0, 2, 3, 4}, day(3) + ", because its cluster is unknown"},

@@ -147,6 +147,8 @@ func TestRefusedValues(t *testing.T) {
 		{"backup: {follow: {enabled: true}}", "backup.target is missing"},
 		{"backup: {target: /backups/, follow: {enabled: true}}", "backup.persistentVolumeClaim is missing"},
 		{"backup: {follow: {keepFor: 7 days}}", "keepFor"},
+		{"backup: {follow: {keepFor: 7}}", "keepFor"},
+		{"backup: {follow: {keepFor: '7'}}", "keepFor"},
 		{"backup: {encryptTo: [AGE-SECRET-KEY-1ABC]}", "encryptTo"},
 		{"api: {enabled: true, hosts: ['https://kv.example.com']}", "hosts"},
 		{"networkPolicy: {enabled: true, clients: [{matchLabels: {a: b}}]}", "matchLabels"},
