@@ -57,7 +57,7 @@ jepsen-growth: ## fault runs in which shards split and nodes join and leave (an 
 jepsen-mutants: ## check that the fault tests detect defects added on purpose (half an hour)
 	go run -tags crashpoints ./cmd/jepsen mutants
 
-.PHONY: sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-recovery sim-bit-flips sim-splits sim-failovers sim-full-disks sim-disk sim-scale sim-health
+.PHONY: sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-recovery sim-bit-flips sim-splits sim-failovers sim-full-disks sim-disk sim-scale sim-health sim-backup
 sim-reads:
 	go test ./cluster/internal/readindex -run '^TestSimReads$$' -count=1 -args -sim.seeds $(SEEDS)
 sim-crash:
@@ -84,6 +84,8 @@ sim-scale:
 	go test ./cluster/internal/controller ./cluster/internal/gossip -p 1 -run '^TestSimScale$$' -count=1 -v -args -scale
 sim-health:
 	go test ./internal/health -run '^TestSim' -count=1 -timeout 3h -args -sim.seeds $(SEEDS)
+sim-backup:
+	GOGC=400 go test ./cmd/internal/backup -run '^TestSimBackup$$' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 20))
 sim-disk:
 	go test ./jepsen/disk -run Model -count=1 -v
 

@@ -62,6 +62,9 @@ func TestReleases(t *testing.T) {
 			t.Run("Restart", p.restart)
 			t.Run("SplitShards", p.splitShards)
 			t.Run("Packages", p.packages)
+			if formats[release] >= formats[archivesSince] {
+				t.Run("Archives", p.archives)
+			}
 			if newest { // which has all that those before it have
 				t.Run("API", p.api)
 				t.Run("CommandLine", p.commandLine)

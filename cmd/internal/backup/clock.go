@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/internal/wait"
@@ -31,6 +32,9 @@ const (
 	maxSkew = time.Second
 	// votePause is the time between two votes. Each asks all nodes for their status.
 	votePause = 10 * time.Second
+	// firstVoteAttempts is how often the first vote is tried while most nodes are silent. It is low,
+	// because they never answer a process that reaches them only with --through.
+	firstVoteAttempts = 3
 	// stepAfter is how many votes in a row the clock must lose before it steps.
 	stepAfter = 7
 	// maxSlew is the largest gradual correction for each vote: ten times the drift of a poor crystal.
@@ -47,11 +51,11 @@ var processStart = time.Now()
 
 // clock is the time of a backup process. It is safe for concurrent use.
 type clock struct {
-	wall func() time.Time // a substitute for this machine's wall clock, or nil
+	wall     func() time.Time // a substitute for this machine's wall clock, or nil
+	hasPeers atomic.Bool      // whether any node has ever reported its time
 
 	mu          sync.Mutex    // guards the fields below
 	offset      time.Duration // the sum of all corrections
-	hasPeers    bool          // whether any node has ever reported its time
 	retention   time.Time     // the time for retention; zero until the clock is set
 	retentionAt time.Time     // the monotonic time at which retention was last advanced
 }
@@ -141,22 +145,32 @@ func (k *clock) readWall() clockReading {
 // ballot has the readings of one vote. The first is that of this machine.
 type ballot []clockReading
 
-// collect reads all wall clocks. Once nodes have reported their time, a vote is valid only if two
-// clocks agree, so that an outage does not leave the decision to one.
-func (k *clock) collect(ctx context.Context, from source) (_ ballot, valid bool) {
+// collect reads all wall clocks, and reports whether most nodes have answered.
+func (k *clock) collect(ctx context.Context, from source) (_ ballot, quorum bool) {
 	ctx, cancel := context.WithTimeout(ctx, votePause)
 	defer cancel()
 	nodes, _ := from.Status(ctx) // a failure only means fewer votes
-	b := ballot{k.readWall()}
+	b, answers := ballot{k.readWall()}, 0
 	for _, n := range nodes {
-		if n.Status != nil && !n.Status.Time.IsZero() {
+		if n.Status == nil {
+			continue
+		}
+		answers++
+		if !n.Status.Time.IsZero() {
 			b = append(b, k.reading(n.Status.Time, n.Sent, n.Received))
 		}
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.hasPeers = k.hasPeers || len(b) > 1
-	return b, !k.hasPeers || b.votes(b.winner(0)) > 1
+	if len(b) > 1 {
+		k.hasPeers.Store(true)
+	}
+	return b, answers > len(nodes)/2
+}
+
+// isOutvoted reports whether the winner of a vote overrules the clock. Once nodes have voted, that
+// takes two clocks, so that an outage does not leave the decision to one.
+func (k *clock) isOutvoted(b ballot, winner clockReading) bool {
+	votes := b.votes(winner)
+	return votes > b.votes(clockReading{}) && (votes > 1 || !k.hasPeers.Load())
 }
 
 func (b ballot) votes(candidate clockReading) (n int) {
@@ -186,7 +200,10 @@ func (b ballot) winner(floor time.Duration) clockReading {
 
 // set sets the clock by a vote. past is a moment that is believed to have passed, or 0.
 func (k *clock) set(ctx context.Context, from source, past Moment, note func(string)) error {
-	b, _ := k.collect(ctx, from)
+	b, quorum := k.collect(ctx, from)
+	for attempt := 1; attempt < firstVoteAttempts && !quorum && b.votes(b[0]) == 1; attempt++ {
+		b, quorum = k.collect(ctx, from)
+	}
 	winner := b.winner(past.Time().Sub(k.now().Time()))
 	k.adjust(winner.ahead)
 	if winner != b[0] {
@@ -237,7 +254,7 @@ func (f *follower) watchClock(ctx context.Context) error {
 	f.mu.Unlock()
 	lost, wallWasRight := 0, f.clock.readWall().agrees(clockReading{})
 	for wait.For(ctx, votePause) {
-		b, valid := f.clock.collect(ctx, f.from)
+		b, _ := f.clock.collect(ctx, f.from)
 		winner := b.winner(0)
 		wallIsRight := b[0].agrees(clockReading{})
 		if wallWasRight && !wallIsRight {
@@ -250,7 +267,7 @@ func (f *follower) watchClock(ctx context.Context) error {
 		case winner.agrees(clockReading{}):
 			f.clock.adjust(min(max(winner.ahead, -maxSlew), maxSlew))
 			lost = 0
-		case !valid || b.votes(clockReading{}) >= b.votes(winner):
+		case !f.clock.isOutvoted(b, winner):
 			lost = 0
 		case lost+1 < stepAfter:
 			lost++

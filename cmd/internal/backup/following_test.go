@@ -48,7 +48,7 @@ func newSite(t *testing.T) *site {
 	s.bucket = s.create("b")
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("the follower said:\n%s", s.said())
+			t.Logf("the backup process said:\n%s", s.said())
 		}
 	})
 	return s
@@ -80,7 +80,7 @@ func (s *site) run(ctx context.Context) error {
 	return Config{Rate: 1 << 30, Note: note}.Follow(ctx, s.client, to, s.options)
 }
 
-// follow starts a follower, and waits until the present can be restored.
+// follow starts a backup process, and waits until the present can be restored.
 func (s *site) follow() (stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	ended := make(chan error, 1)
@@ -88,7 +88,7 @@ func (s *site) follow() (stop func()) {
 	stop = sync.OnceFunc(func() {
 		cancel()
 		if err := <-ended; err != nil {
-			s.t.Errorf("the follower has failed: %v", err)
+			s.t.Errorf("the backup process has failed: %v", err)
 		}
 	})
 	s.t.Cleanup(stop)

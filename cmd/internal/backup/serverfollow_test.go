@@ -77,7 +77,7 @@ func TestServerKeepsAnArchiveThroughFailures(t *testing.T) {
 	})
 	s.await(s.change(states))
 	if !strings.Contains(s.said(), "will keep trying") {
-		t.Error("the follower has not reported the outage")
+		t.Error("the backup process has not reported the outage")
 	}
 	stop()
 	s.change(states)
@@ -92,7 +92,7 @@ func TestServerKeepsAnArchiveThroughFailures(t *testing.T) {
 	case err := <-ended:
 		wantError(t, err, ErrTwoFollowers, "it has written")
 	case <-time.After(testkit.Limit):
-		t.Fatal("two followers have not collided")
+		t.Fatal("two backup processes have not collided")
 	}
 	periods := s.await(s.change(states))
 	cancel()
