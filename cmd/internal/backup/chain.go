@@ -90,6 +90,7 @@ type Chain struct {
 	Written int64 `json:"written"` // the work of replaying all segments and partial bases so far, in bytes
 
 	RetentionTime Moment `json:"retention_time,omitempty"` // the moment from which retention counts back; see clock.go
+	ClockBehind   bool   `json:"clock_behind,omitempty"`   // whether the clock was behind the archive
 }
 
 // Gap is a span of moments that cannot be restored. From and To themselves are not part of it.

@@ -20,8 +20,8 @@ import (
 // because moments that were used too early cannot be used again.
 //
 // The vote is repeated, since a monotonic clock drifts, and stops while its machine is suspended.
-// Drift is corrected gradually. The clock steps only after it has lost every vote for a minute, and
-// the moments of that minute become a gap. So do moments that it shows for a second time.
+// Drift is corrected gradually. The clock steps only after it has lost every vote for a minute. A gap
+// then lasts from the first of those votes to a new base. Moments that repeat become a gap too.
 //
 // The vote can be wrong too: the nodes may share this machine's clock, or not report theirs. So
 // retention has a time of its own, which is stored in the archive and approaches the clock at a
@@ -241,8 +241,11 @@ func (f *follower) setClock(ctx context.Context) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	wasBehind := f.chain.ClockBehind
 	if f.excludeRepeats() {
 		f.noteRepeats()
+	} else if wasBehind {
+		f.distrust(f.chain.completeUntil(), "it was behind the archive")
 	}
 	return nil
 }
@@ -250,7 +253,7 @@ func (f *follower) setClock(ctx context.Context) error {
 // watchClock corrects the clock until ctx ends.
 func (f *follower) watchClock(ctx context.Context) error {
 	f.mu.Lock()
-	trusted := max(f.clock.now(), f.chain.lastPoll()) // no vote has cast doubt on moments up to this one
+	trusted := max(f.clock.now(), f.chain.completeUntil()) // no vote has cast doubt on moments up to this one
 	f.mu.Unlock()
 	lost, wallWasRight := 0, f.clock.readWall().agrees(clockReading{})
 	for wait.For(ctx, votePause) {
@@ -276,7 +279,7 @@ func (f *follower) watchClock(ctx context.Context) error {
 			lost = 0
 		}
 		if lost == 0 {
-			trusted = max(f.clock.now(), f.chain.lastPoll())
+			trusted = max(f.clock.now(), f.chain.completeUntil())
 		}
 		f.excludeRepeats()
 		f.mu.Unlock()
@@ -286,12 +289,37 @@ func (f *follower) watchClock(ctx context.Context) error {
 
 // stepClock corrects a clock that may have been wrong since a moment. The caller holds mu.
 func (f *follower) stepClock(by time.Duration, since Moment) {
+	c, step := f.chain, Moment(by.Milliseconds())
 	f.clock.adjust(by)
-	f.Note(fmt.Sprintf("correcting the time by %v: the moments just before %s cannot be restored",
-		by.Round(time.Second), f.clock.now()))
-	f.exclude(since+Moment(min(by, 0).Milliseconds()), f.clock.now()+1)
+	clear(f.dating.clocks)
+	c.Meta.shiftOffsets(step)
+	for i := range c.Shards {
+		c.Shards[i].shiftOffsets(step)
+	}
+	f.distrust(since, fmt.Sprintf("correcting the time by %v", by.Round(time.Second)))
+	if step < 0 { // the same period by the corrected clock
+		f.exclude(since+step, f.clock.now()+1)
+	}
 	if f.excludeRepeats() {
 		f.noteRepeats()
+	}
+}
+
+// distrust opens a gap after a moment. All shards must be read again, because a wrong clock also
+// spoils expiry times. The caller holds mu.
+func (f *follower) distrust(since Moment, detail string) {
+	c := f.chain
+	for i := range c.Shards {
+		c.Gaps = append(c.Gaps, Gap{From: since, Slots: c.Shards[i].Slots, Segment: c.Number, Cause: CauseClock})
+	}
+	f.gaps.Add(1)
+	f.reportGap(since, CauseClock, detail)
+}
+
+func (p *Position) shiftOffsets(by Moment) {
+	if p.Term != 0 {
+		p.MinOffset += by
+		p.MaxOffset += by
 	}
 }
 
@@ -299,11 +327,11 @@ func (f *follower) stepClock(by time.Duration, since Moment) {
 // gap: they lack the writes that are being made. The caller holds mu.
 func (f *follower) excludeRepeats() bool {
 	now, end := f.clock.now(), f.chain.lastPoll()
-	if end-now < tolerance {
-		return false
+	f.chain.ClockBehind = end-now >= tolerance
+	if f.chain.ClockBehind {
+		f.exclude(now, min(end+1, now+repeatLead))
 	}
-	f.exclude(now, min(end+1, now+repeatLead))
-	return true
+	return f.chain.ClockBehind
 }
 
 // noteRepeats explains that the clock is behind the archive. The caller holds mu.

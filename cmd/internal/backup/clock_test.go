@@ -79,6 +79,15 @@ func TestWrongClocks(t *testing.T) {
 			time.Sleep(time.Minute)
 			s.settle()
 		}},
+		{"all are behind until a restart", "it was behind the archive", func(s *simulation) {
+			s.excused = []Gap{{From: s.archivedUntil()}}
+			for _, by := range []time.Duration{-time.Hour, 0} {
+				s.skew(by, 0, 1, 2, 3)
+				s.start()
+				time.Sleep(30 * time.Second)
+			}
+			s.settle()
+		}},
 		{"all are ahead at the start", "correcting the time by -30s", func(s *simulation) {
 			s.excused = []Gap{{From: s.archivedUntil()}}
 			s.skew(30*time.Second, 0, 1, 2, 3)

@@ -220,7 +220,8 @@ func (f *follower) addChanges(p *Position, page *wire.ChangePage, changes []wire
 			if j > 0 || p.Skip == 0 { // otherwise the previous page has dated the entry
 				p.Last = max(at, f.date(p.Shard, s))
 			}
-			ttlFrom = max(p.Last, s.latest) // so that no pair expires early
+			// No pair may expire early. Last is in the future while the clock is behind the archive.
+			ttlFrom = max(min(p.Last, f.clock.at(page.Received)), s.latest)
 		}
 		pair := Pair{Key: c.Key, Value: c.Value, Type: c.Type, Expires: expiry(ttlFrom, c.Left)}
 		f.open.add(&Change{At: p.Last, Bucket: c.Bucket, Deleted: c.Deleted, Pair: pair})
