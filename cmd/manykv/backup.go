@@ -121,7 +121,7 @@ func backupCommand(t *cli) *cobra.Command {
 			if !cmd.Flags().Changed("rate") {
 				o.rate = backup.DefaultRate
 			}
-			at, err := openPlace(ctx, args[0], o.follow || o.list || o.keep > 0, o.keyFiles)
+			at, err := t.openPlace(ctx, args[0], o.follow || o.list || o.keep > 0, o.keyFiles)
 			if err != nil {
 				return err
 			}
@@ -157,11 +157,12 @@ func identityFlag(f *pflag.FlagSet, keyFiles *[]string) {
 }
 
 // openPlace returns the place that the user has named, with the private keys in some files.
-func openPlace(ctx context.Context, text string, needsDir bool, keyFiles []string) (*backup.Place, error) {
+func (t *cli) openPlace(ctx context.Context, text string, needsDir bool, keyFiles []string) (*backup.Place, error) {
 	at, err := backup.OpenPlace(ctx, text)
 	if err != nil {
 		return nil, exitcode.Usage(err)
 	}
+	at.ReportOutages(t.note)
 	if err := at.DecryptWith(keyFiles); err != nil {
 		return nil, exitcode.Usagef("--identity: %v", err)
 	}

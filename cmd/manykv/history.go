@@ -33,7 +33,7 @@ func historyCommand(t *cli) *cobra.Command {
 		Short: "Print when a key or a bucket changed, from a continuous backup",
 		Long:  historyHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			at, err := openPlace(cmd.Context(), args[0], true, keyFiles)
+			at, err := t.openPlace(cmd.Context(), args[0], true, keyFiles)
 			if err != nil {
 				return err
 			}

@@ -67,7 +67,7 @@ func restoreCommand(t *cli) *cobra.Command {
 				return exitcode.Usagef("--latest-per-shard cannot be used with a time in --at")
 			}
 			continuous := cmd.Flags().Changed("at") || o.LatestPerShard
-			at, err := openPlace(ctx, args[0], continuous, keyFiles)
+			at, err := t.openPlace(ctx, args[0], continuous, keyFiles)
 			if err != nil {
 				return err
 			}
