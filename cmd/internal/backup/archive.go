@@ -21,6 +21,8 @@ type Archive struct {
 
 	outlines   map[uint64]*outline // the segments that have been read, by number
 	probed     map[string]bool     // the bases whose manifests have been looked for
+	suspected  []string            // the files in the newest segment's Chain.Suspects
+	verified   map[string]error    // the result for each base that has been read whole
 	unreadable map[string]error    // the ErrDamaged of each file that could not be read
 	taken      *inventory          // the inventory, or nil if it has to be taken
 }
@@ -44,6 +46,7 @@ func (p *Place) listArchive(ctx context.Context) (*Archive, error) {
 	}
 	slices.Sort(names)
 	a := &Archive{place: p, outlines: map[uint64]*outline{}, probed: map[string]bool{}, unreadable: map[string]error{}}
+	a.verified = make(map[string]error)
 	for _, name := range slices.Compact(names) {
 		switch number, isSegment := parseArchiveName(name); {
 		case number == 0:

@@ -65,6 +65,7 @@ type auditor struct {
 	*follower
 	files    int                  // the number of files in the last listing
 	outlines map[uint64]*outline  // the checked segments before bases, which need not be read again
+	verified map[string]error     // the result for each base that has been read whole
 	expiries []withdrawal         // the withdrawals within the deletion delay, and the last one before it
 	deleted  uint64               // the highest number of a file that retention has deleted
 	holds    map[string]time.Time // the time at which each hold was first seen
@@ -99,6 +100,7 @@ func (u *auditor) audit(ctx context.Context) error {
 		a.segments = slices.Insert(a.segments, i, stored.Number)
 	}
 	maps.Copy(a.outlines, u.outlines)
+	maps.Copy(a.verified, u.verified)
 	inv, err := a.inventory(ctx)
 	if errors.Is(err, ErrDamaged) {
 		u.publish(&findings{lost: stored.Number}, err)
@@ -138,6 +140,8 @@ func (u *auditor) publish(found *findings, loss error) {
 func (u *auditor) remember(a *Archive, inv *inventory) {
 	checked := max(inv.newest.Chain.Number, recheckedSegments) - recheckedSegments
 	suspects := a.suspects(inv)
+	u.verified = a.verified
+	maps.DeleteFunc(u.verified, func(name string, _ error) bool { return !a.lists(name) })
 	u.outlines = make(map[uint64]*outline)
 	for _, number := range a.beforeBases() {
 		if o := a.outlines[number]; o != nil && number < checked {

@@ -143,7 +143,7 @@ func (f *follower) writeBase(ctx context.Context, b *Base, slots []sharding.Rang
 		what = "the shards whose changes were missed"
 	}
 	f.Note(fmt.Sprintf("writing %s to %s", what, f.to.path(b.Name)))
-	return f.to.write(ctx, b.Name, &Manifest{Cluster: f.cluster}, func(to io.Writer) error {
+	return f.to.storeBase(ctx, b, f.cluster, func(to io.Writer) error {
 		if err := expectSize(ctx, f.from, to); err != nil {
 			return err
 		}

@@ -117,6 +117,8 @@ type Base struct {
 	Ready   Moment           `json:"ready"`           // it has no change of a later moment
 	Bytes   int64            `json:"bytes"`           // of keys and values
 	Written int64            `json:"written"`         // Chain.Written when it began
+
+	Encrypted Fingerprint `json:"encrypted,omitzero"` // the file's fingerprint; zero if plain or from older programs
 }
 
 // Position is how far a shard has been followed.

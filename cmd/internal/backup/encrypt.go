@@ -133,7 +133,8 @@ func (p *publicPart) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 // encrypted is a target whose content is encrypted.
 type encrypted struct {
 	target
-	plain io.WriteCloser
+	plain   io.WriteCloser
+	written *Fingerprint // the fingerprint of what the target has received
 }
 
 func (p *Place) encrypt(to target, m *Manifest) (target, error) {
@@ -142,8 +143,9 @@ func (p *Place) encrypt(to target, m *Manifest) (target, error) {
 		return nil, err
 	}
 	public := &publicPart{beside: p.recipients[0], frame: endFrame(append(beginFrame(nil), text...))}
-	plain, err := age.Encrypt(to, append([]age.Recipient{public}, p.recipients[1:]...)...)
-	return encrypted{target: to, plain: plain}, err
+	written := &Fingerprint{}
+	plain, err := age.Encrypt(io.MultiWriter(to, written), append([]age.Recipient{public}, p.recipients[1:]...)...)
+	return encrypted{target: to, plain: plain, written: written}, err
 }
 
 func (e encrypted) Write(b []byte) (int, error) { return e.plain.Write(b) }

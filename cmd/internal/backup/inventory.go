@@ -23,7 +23,7 @@ import (
 // those only the unencrypted part. A listing shows neither a fork nor a truncated file. The
 // inventory therefore reads the segments after Chain.Checked, which the backup process advances,
 // and the files in Chain.Suspects, where that process notes what it has found. Only VerifyArchive
-// finds damage in the middle of a file.
+// and retention (basecheck.go) look for new damage in the middle of a file.
 
 // inventory is what can be restored from an archive.
 type inventory struct {

@@ -97,6 +97,35 @@ func TestTheSummaryCountsTheResult(t *testing.T) {
 	}
 }
 
+func TestARestoreWarnsOfWritesThatItOmits(t *testing.T) {
+	testkit.Slow(t)
+	t.Parallel()
+	s, ctx := newSite(t), t.Context()
+	a := s.archived(s.follow())
+	last, err := a.peek(ctx, a.lastSegment())
+	testkit.Must(t, err)
+
+	// In one more segment, all shards but one are dead.
+	c := last.Chain
+	c.Number++
+	c.Previous, c.ID = c.ID, "next"
+	written := c.newestChange() + 60_000
+	c.Shards[0].Until, c.Shards[0].Last = written, written
+	next := &segment{manifest: Manifest{Cluster: last.Cluster, Chain: c}}
+	testkit.Must(t, a.place.write(ctx, segmentName(c.Number), &next.manifest, next.writeTo))
+	a, err = a.place.Archive(ctx)
+	testkit.Must(t, err)
+
+	var notes string
+	cfg := Config{Note: func(text string) { notes += text }}
+	done, err := cfg.RestoreAt(ctx, a, time.Time{}, s.client, RestoreOptions{Bucket: "b", As: "restored"})
+	testkit.Must(t, err)
+	want := written.String() + "; --latest-per-shard"
+	if MomentOf(done.Omitted) != written || !strings.Contains(notes, want) {
+		t.Errorf("got %+v and the notes %q, want a warning with %q", done, notes, want)
+	}
+}
+
 func TestOnlyAKeysLastPairCountsAsExpired(t *testing.T) {
 	to := &destination{}
 	s := &restoreRun{buckets: map[uint64]*destination{1: to}, expiredKeys: &expiredKeys{hashes: map[uint64]struct{}{}}}

@@ -92,6 +92,9 @@ func (u *auditor) retain(ctx context.Context, a *Archive, inv *inventory, withdr
 	if readable, err := a.probeBases(ctx, kept.bases); !readable {
 		return err
 	}
+	if err := a.verifyOnce(ctx, kept.bases[0]); err != nil {
+		return a.noteDamage(kept.bases[0].Name, err)
+	}
 	deleted, err := u.deleteUnlessHeld(ctx, a.names[:n])
 	if deleted > 0 {
 		u.deleted, _ = parseArchiveName(a.names[deleted-1])
@@ -135,17 +138,16 @@ func (f *follower) noteIfFull(err error) {
 	}
 }
 
-// fullStatuses are those with which S3 servers refuse a write that exceeds a quota. Their error
-// codes have nothing in common, and mistaking another refusal for a full target only costs the
-// delay.
-var fullStatuses = []int{http.StatusBadRequest, http.StatusForbidden, http.StatusInsufficientStorage}
+// quotaCodes are the error codes with which Ceph, MinIO and NooBaa refuse a write that exceeds a
+// quota. Their statuses, 400 and 403, also stand for expired credentials and much else.
+var quotaCodes = []string{"QuotaExceeded", "XMinioAdminBucketQuotaExceeded", "ObjectQuotaExceeded"}
 
 // windowsDiskFull is ERROR_DISK_FULL, which does not match ENOSPC.
 const windowsDiskFull = syscall.Errno(112)
 
 func isFull(err error) bool {
 	if refused, ok := errors.AsType[*s3.Error](err); ok {
-		return slices.Contains(fullStatuses, refused.Status)
+		return refused.Status == http.StatusInsufficientStorage || slices.Contains(quotaCodes, refused.Code)
 	}
 	if runtime.GOOS == "windows" && errors.Is(err, windowsDiskFull) {
 		return true

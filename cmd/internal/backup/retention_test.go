@@ -2,11 +2,17 @@ package backup
 
 import (
 	"context"
+	"encoding/binary"
+	"net/http"
+	"slices"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"filippo.io/age"
+
+	"github.com/manykv/manykv/cmd/internal/backup/s3"
 	"github.com/manykv/manykv/internal/testkit"
 )
 
@@ -58,10 +64,57 @@ func TestRetentionKeepsTheLastGoodBase(t *testing.T) {
 	}
 }
 
+func TestRetentionReadsABaseBeforeItReliesOnIt(t *testing.T) {
+	key, err := age.GenerateX25519Identity()
+	testkit.Must(t, err)
+	keys := []age.Recipient{key.Recipient()}
+	for name, c := range map[string]struct {
+		keys   []age.Recipient
+		damage func([]byte) []byte
+	}{
+		"encrypted and truncated": {keys, func(b []byte) []byte { return b[:len(b)-1] }},
+		"encrypted and modified":  {keys, func(b []byte) []byte { return append(b[:len(b)-1], ^b[len(b)-1]) }},
+		"plain with a bad block": {nil, func(b []byte) []byte {
+			end := len(b) - endBytes
+			manifest := int64(binary.BigEndian.Uint64(b[end:]))
+			return appendEnd(slices.Insert(b[:end], len(magic), make([]byte, 8)...), manifest+8)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newScript(t)
+				s.KeepFor = 3 * time.Minute
+				s.to.recipients = c.keys
+				first, second := s.baseAt(2), s.baseAt(5)
+				s.shelf.files[second] = c.damage(s.shelf.files[second])
+				s.auditTo(13)
+				s.wantNote("a new full backup is needed")
+				if p, err := s.archive().planLatest(t.Context()); err != nil || p.bases[0].Name != first {
+					t.Errorf("got %+v, %v, want a plan from the first base", p, err)
+				}
+				s.baseAt(14)
+				s.auditTo(20)
+				s.wantFile(first, false)
+				testkit.Must(t, s.wantPeriods(17, 20))
+			})
+		})
+	}
+}
+
 func TestRetentionFreesAFullTarget(t *testing.T) {
+	testFullTarget(t, syscall.ENOSPC)
+	testFullTarget(t, &s3.Error{Status: http.StatusInsufficientStorage})
+	testFullTarget(t, &s3.Error{Status: http.StatusBadRequest, Code: "XMinioAdminBucketQuotaExceeded"})
+}
+
+func testFullTarget(t *testing.T, full error) {
 	withTwoBases(t, func(s *script, first, second string) {
 		time.Sleep(time.Hour) // in which no segment can be stored
-		s.noteIfFull(syscall.ENOSPC)
+		s.noteIfFull(&s3.Error{Status: http.StatusBadRequest, Code: "ExpiredToken"})
+		s.noteIfFull(&s3.Error{Status: http.StatusForbidden, Code: "AccessDenied"})
+		testkit.Must(s.t, s.audit(s.t.Context()))
+		s.wantFile(first, true)
+		s.noteIfFull(full)
 		testkit.Must(s.t, s.audit(s.t.Context()))
 		s.wantFile(first, false)
 		s.wantFile(second, true)

@@ -114,22 +114,17 @@ func (a *Archive) lastReadable(ctx context.Context, numbers []uint64) (*Manifest
 	return nil, nil
 }
 
-// inspect reads the unchecked segments, the suspect files, and the segment before each base.
+// inspect reads the unchecked segments, the suspect ones, and the segment before each base.
 func (a *Archive) inspect(ctx context.Context, newest *Chain) error {
 	numbers := a.beforeBases()
 	for n := newest.Number; n >= max(newest.Checked, 1) && newest.Number-n < maxUnchecked; n-- {
 		numbers = append(numbers, n)
 	}
-	var bases []Base
+	a.suspected = newest.Suspects
 	for _, name := range newest.Suspects {
 		if number, isSegment := parseArchiveName(name); isSegment {
 			numbers = append(numbers, number-1, number)
-		} else if a.lists(name) {
-			bases = append(bases, Base{Name: name})
 		}
-	}
-	if _, err := a.probeBases(ctx, bases); err != nil {
-		return err
 	}
 	return a.readOutlines(ctx, numbers)
 }
@@ -164,12 +159,15 @@ func (a *Archive) readOutlines(ctx context.Context, numbers []uint64) error {
 	return nil
 }
 
-// probeBases reads the manifests of some bases, and reports whether all are readable.
+// probeBases reports whether some bases are all readable. It reads only suspects whole.
 func (a *Archive) probeBases(ctx context.Context, bases []Base) (readable bool, err error) {
 	readable = true
 	for _, b := range bases {
 		if !a.probed[b.Name] {
-			_, err := a.place.peek(ctx, b.Name)
+			err := a.place.checkBase(ctx, b, false)
+			if err == nil && slices.Contains(a.suspected, b.Name) {
+				err = a.verifyOnce(ctx, b)
+			}
 			if err := a.noteDamage(b.Name, a.ifMissing(b.Name, err)); err != nil {
 				return false, err
 			}
@@ -178,6 +176,18 @@ func (a *Archive) probeBases(ctx context.Context, bases []Base) (readable bool, 
 		readable = readable && a.unreadable[b.Name] == nil
 	}
 	return readable, nil
+}
+
+// verifyOnce reads a whole base, unless the result is known.
+func (a *Archive) verifyOnce(ctx context.Context, b Base) error {
+	if err, known := a.verified[b.Name]; known {
+		return err
+	}
+	err := a.place.checkBase(ctx, b, true)
+	if err == nil || errors.Is(err, ErrDamaged) {
+		a.verified[b.Name] = err
+	}
+	return err
 }
 
 // noteDamage remembers an ErrDamaged from reading a file, which outdates the inventory. It returns
@@ -252,7 +262,7 @@ func (a *Archive) basesOf(ctx context.Context, r *run) (all []recordedBase, err 
 				break
 			}
 			all = append(all, recordedBase{Base: b, closesGap: b.Slots != nil || len(before.openGaps) > 0})
-			if a.lists(b.Name) {
+			if a.lists(b.Name) && !slices.Contains(a.suspected, b.Name) {
 				continue
 			}
 			if _, err := a.probeBases(ctx, []Base{b}); err != nil { // it may have been completed during the listing

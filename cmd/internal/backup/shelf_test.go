@@ -133,7 +133,7 @@ func (s *script) baseAt(minute int, slots ...sharding.Range) string {
 	s.runTo(minute - 1)
 	b := Base{Name: baseName(s.chain.Number), Slots: slots, Segment: s.chain.Number, Ready: s.minute(minute)}
 	empty := &segment{manifest: Manifest{Slots: slots}}
-	testkit.Must(s.t, s.to.write(s.t.Context(), b.Name, &empty.manifest, empty.writeTo))
+	testkit.Must(s.t, s.to.storeBase(s.t.Context(), &b, "", empty.writeTo))
 	s.chain.addBase(b)
 	s.runTo(minute)
 	return b.Name
