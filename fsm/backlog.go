@@ -163,6 +163,12 @@ func (l *backlog) unpin(selected func(*pin) bool) {
 	})
 }
 
+func (l *backlog) hasPins() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.pins) > 0
+}
+
 func (l *backlog) unpinAll() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

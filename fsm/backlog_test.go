@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/internal/events"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -99,4 +100,22 @@ func TestLargeValuesStayUntilAllArchivesHaveThem(t *testing.T) {
 	want(4)
 	diskLow.Store(false)
 	apply(t, d, set(7, 1, "k", large("d")))
+}
+
+func TestReclaimWaitsUntilPinnedValuesAreArchived(t *testing.T) {
+	s := openWith(t, vfs.NewMem(), Config{EventBytes: 128 << 10})
+	defer closeStore(t, s)
+	w := &shardWriter{t: t, d: leading(t, s, 1)}
+	s.KeepChanges(1, nil)
+	w.fill(2, "d", 1, 1<<20, 0)
+	testkit.Must(t, s.Flush())
+	w.apply(kv.AppendDrop(nil, 2))
+	if freed, err := s.Reclaim(t.Context()); freed != 0 || err != nil {
+		t.Errorf("while the value is pinned, Reclaim returned %d, %v, want 0", freed, err)
+	}
+	s.KeepChanges(1, map[sharding.Shard]uint64{1: w.d.Position().Index})
+	testkit.Await(t, "the value's space is free", func() bool {
+		_, err := s.Reclaim(t.Context())
+		return err == nil && tableBytesOf(s) < 1<<19
+	})
 }

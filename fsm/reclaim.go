@@ -37,6 +37,10 @@ func (s *Store) Reclaim(ctx context.Context) (freed int64, err error) {
 		share = eagerGarbageShare
 	}
 	notes := s.garbage.notes()
+	// A compaction would move pinned pairs to the last level, where no later one may reach them.
+	if s.backlog.hasPins() && !s.cfg.DiskLow() {
+		return 0, nil
+	}
 	places := s.worthCompacting(notes, share)
 	if len(places) == 0 {
 		return s.reclaimTombstones(ctx, share)
