@@ -180,7 +180,9 @@ func (f *follower) addPage(i int, page *wire.ChangePage, changes []wire.ShardCha
 		f.adoptTerm(p, page)
 	}
 	p.Index, p.Time = page.Next, page.NextTime
-	p.Skip = page.Partial
+	if cause != "" || page.Complete || len(changes) > 0 { // a lagging replica may end before the divided entry
+		p.Skip = page.Partial
+	}
 	parent := *p
 	if page.Complete {
 		p.Until = max(p.Until, f.clock.at(page.Sent))

@@ -111,6 +111,22 @@ func TestAPairWithAnUncertainMomentDoesNotExpireEarly(t *testing.T) {
 	}
 }
 
+func TestADividedEntryContinuesAfterAPageFromALaggingReplica(t *testing.T) {
+	f := followerAt()
+	p, part := &f.chain.Shards[0], []wire.ShardChange{{Term: 2, Time: 1500}}
+	page := &wire.ChangePage{Term: 2, Now: 2000, AfterTime: 900, Next: 10, NextTime: 900, Partial: 1}
+	page.Sent, page.Received = Moment(101_000).Time(), Moment(101_010).Time()
+	f.addPage(0, page, part)
+	first := p.Last
+	page.Next, page.Partial = 11, 0
+	f.addPage(0, page, nil)
+	page.Next, page.Sent = 12, Moment(101_008).Time()
+	f.addPage(0, page, part)
+	if p.Last != first || p.Skip != 0 {
+		t.Errorf("the rest has the moment %d and leaves Skip at %d, want %d and 0", p.Last, p.Skip, first)
+	}
+}
+
 func TestAnotherHistoryIsAGap(t *testing.T) {
 	for page, cause := range map[*wire.ChangePage]Cause{
 		{Term: 2, AfterTime: 899}:                        CauseRollback,

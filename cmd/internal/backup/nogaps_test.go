@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"reflect"
@@ -200,6 +201,9 @@ func TestAnotherReplicaSuppliesWhatARestartedLeaderLacks(t *testing.T) {
 	var page *wire.ChangePage
 	eventually(t, func() (err error) {
 		page, err = s.client.ReadChanges(ctx, wire.ChangeRequest{Shard: shard, After: start.Next, MaxBytes: pageBytes})
+		if err == nil && page.Gone {
+			return errors.New("no replica has supplied the write in time")
+		}
 		return err
 	})
 	changes, err := wire.ShardChanges(nil, page.Changes)
