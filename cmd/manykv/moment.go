@@ -81,7 +81,7 @@ var spanUnits = map[string]string{
 func parseSpan(text string, before time.Time) (time.Time, error) {
 	for {
 		part := spanPart.FindStringSubmatch(text)
-		if part == nil || part[2] == "M" { // some tools mean months by it
+		if len(part) == 0 || part[2] == "M" { // some tools mean months by it
 			return time.Time{}, errSpan
 		}
 		unit := strings.ToLower(part[2])
