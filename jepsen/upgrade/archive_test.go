@@ -46,7 +46,7 @@ func (p *pair) continueArchive(t *testing.T, nodeVersion testbed.Program, writeF
 	states := make(map[time.Time]map[string]string)
 	restores := 0
 	for turn, version := range []testbed.Program{p.release, p.today, p.release} {
-		stop := startBackup(t, version, command("backup", writeFlags, "--follow", "--interval", "500ms", "--keep-for", "7d"))
+		stop := startBackup(t, version, command("backup", writeFlags, "--follow", "--interval=500ms", "--keep-for=7d"))
 		awaitMoment(t, p.today, dir, time.Now())
 		run(t, p.today, "set-many", "b", fmt.Sprint("turn=", turn), fmt.Sprintf("k%d=added", turn+1), "--config", config)
 		run(t, p.today, "delete", "b", fmt.Sprint("k", turn), "--config", config)
@@ -59,7 +59,8 @@ func (p *pair) continueArchive(t *testing.T, nodeVersion testbed.Program, writeF
 		for at, want := range states {
 			restores++
 			name := fmt.Sprint("restored-", restores)
-			run(t, p.today, command("restore", readFlags, "--at", at.Format(time.RFC3339Nano), "--bucket", "b", "--as", name)...)
+			args := command("restore", readFlags, "--at", at.Format(time.RFC3339Nano), "--bucket", "b", "--as", name)
+			run(t, p.today, args...)
 			if got := pairsIn(t, reader, name); !maps.Equal(got, want) {
 				t.Errorf("after turn %d, at %v: got %v, want %v", turn, at, got, want)
 			}

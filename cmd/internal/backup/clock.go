@@ -20,8 +20,8 @@ import (
 // because moments that were used too early cannot be used again.
 //
 // The vote is repeated, since a monotonic clock drifts, and stops while its machine is suspended.
-// Drift is corrected gradually. The clock steps only after it has lost every vote for a minute. A gap
-// then lasts from the first of those votes to a new base. Moments that repeat become a gap too.
+// Drift is corrected gradually. The clock steps only after it has lost every vote for a minute. A
+// gap then lasts from the first of those votes to a new base. Moments that repeat are a gap too.
 //
 // The vote can be wrong too: the nodes may share this machine's clock, or not report theirs. So
 // retention has a time of its own, which is stored in the archive and approaches the clock at a

@@ -42,7 +42,8 @@ func TestSimBackup(t *testing.T) {
 	node := startCluster(t)
 	for seed := range *simSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Logf("to repeat: go test ./cmd/internal/backup -run 'TestSimBackup/^%d$' -args -sim.seeds %d", seed, seed+1)
+			t.Logf("to repeat: go test ./cmd/internal/backup -run 'TestSimBackup/^%d$' -args -sim.seeds %d",
+				seed, seed+1)
 			simulate(t, node, seed, func(s *simulation) {
 				if seed%8 == 7 { // it is slow
 					s.encrypt()

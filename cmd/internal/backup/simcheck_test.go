@@ -43,7 +43,7 @@ func (s *simulation) archivedUntil() Moment {
 	return m.Chain.Until
 }
 
-// check takes a snapshot, which must offer all moments that are owed up to one, and returns its periods.
+// check takes a snapshot, which must offer all owed moments up to one, and returns its periods.
 func (s *simulation) check(until Moment) []Period {
 	s.expire()
 	a := s.archive()
@@ -54,13 +54,15 @@ func (s *simulation) check(until Moment) []Period {
 	}
 	for at := until; at >= s.owedFrom; at -= 100 {
 		if !hasMoment(periods, at) && !slices.ContainsFunc(s.excused, func(g Gap) bool { return g.contains(at) }) {
-			s.t.Fatalf("%s was lost without cause: got %v, want all from %s on except %v", at, periods, s.owedFrom, s.excused)
+			s.t.Fatalf("%s was lost without cause: got %v, want all from %s on except %v",
+				at, periods, s.owedFrom, s.excused)
 		}
 	}
 	if len(periods) == 0 && !s.damaged {
 		s.t.Fatal("the latest moment was lost without cause")
 	}
-	s.snapshots = append(s.snapshots, simSnapshot{taken: s.cluster.now(), archive: a, periods: periods, intact: err == nil})
+	snapshot := simSnapshot{taken: s.cluster.now(), archive: a, periods: periods, intact: err == nil}
+	s.snapshots = append(s.snapshots, snapshot)
 	return periods
 }
 
@@ -178,7 +180,7 @@ func newSimItem(item *kv.Item, restoreBegan time.Time) simItem {
 	return simItem{string(item.Value), MomentOf(restoreBegan.Add(item.TTL)), MomentOf(time.Now().Add(item.TTL))}
 }
 
-// matches returns an error unless the shard had exactly these items at some time between two moments.
+// matches returns an error unless the shard had these items at some time between two moments.
 func (s *simShard) matches(items map[string]simItem, from, to Moment) error {
 	first := sort.Search(len(s.log), func(i int) bool { return s.log[i].at >= from })
 	last := sort.Search(len(s.log), func(i int) bool { return s.log[i].at > to })
@@ -202,5 +204,5 @@ func (s *simShard) matches(items map[string]simItem, from, to Moment) error {
 	for key, item := range items {
 		values[key] = item.value
 	}
-	return fmt.Errorf("got %v, want a shard's state after %d to %d writes, whose values count from 0", values, first, last)
+	return fmt.Errorf("got %v, want a shard's state after %d to %d writes", values, first, last)
 }
