@@ -291,7 +291,7 @@ func (f *follower) watchClock(ctx context.Context) error {
 func (f *follower) stepClock(by time.Duration, since Moment) {
 	c, step := f.chain, Moment(by.Milliseconds())
 	f.clock.adjust(by)
-	clear(f.dating.clocks)
+	clear(f.timing.clocks)
 	c.Meta.shiftOffsets(step)
 	for i := range c.Shards {
 		c.Shards[i].shiftOffsets(step)

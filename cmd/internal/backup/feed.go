@@ -56,7 +56,7 @@ var ErrOtherCluster = errors.New("the directory has the archive of another clust
 func (f *follower) startFeed(ctx context.Context) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.dating = newDating()
+	f.timing = newTiming()
 	f.work.Go(func() error { return f.callNodes(ctx) })
 	f.work.Go(func() error { return f.followCatalogue(ctx) })
 	for i := range f.chain.Shards {
@@ -217,7 +217,7 @@ func (f *follower) addChanges(p *Position, page *wire.ChangePage, changes []wire
 		if j == end {
 			s, at := f.boundsOf(c, p, page), p.Last
 			for ; end < len(changes) && changes[end].Time == c.Time && changes[end].Term == c.Term; end++ {
-				at = max(at, f.dating.created[changes[end].Bucket])
+				at = max(at, f.timing.created[changes[end].Bucket])
 			}
 			if j > 0 || p.Skip == 0 { // otherwise the previous page has dated the entry
 				p.Last = max(at, f.date(p.Shard, s))

@@ -17,7 +17,7 @@ func followerAt() *follower {
 	p := Position{Shard: 1, Slots: allSlots, Index: 10, Time: 900, Until: 100_000, Term: 2, MinOffset: 99_000, MaxOffset: 99_010}
 	return &follower{
 		Config: Config{}.withDefaults(), chain: &Chain{Number: 5, Shards: []Position{p}}, open: &segment{},
-		due: signal.NewFlag(), clock: &clock{}, dating: newDating(),
+		due: signal.NewFlag(), clock: &clock{}, timing: newTiming(),
 	}
 }
 

@@ -58,7 +58,7 @@ type cataloguePoll struct {
 // followCatalogue polls the buckets and users.
 func (f *follower) followCatalogue(ctx context.Context) error {
 	var known catalogueState
-	return f.repeat(ctx, sharding.Meta, f.dating.catalogueDue, func(ctx context.Context) (time.Duration, error) {
+	return f.repeat(ctx, sharding.Meta, f.timing.catalogueDue, func(ctx context.Context) (time.Duration, error) {
 		current, sent, err := f.from.PollCatalogue(ctx, known.Catalogue, f.clock.local(f.latest()))
 		if err != nil {
 			return 0, err
@@ -124,7 +124,7 @@ func (f *follower) addPoll(poll *cataloguePoll) {
 	c := f.chain
 	c.Meta.Until = c.CatalogueUntil
 	f.catalogueBytes = poll.state.bytes
-	maps.DeleteFunc(f.dating.created, func(_ uint64, at Moment) bool { return at <= c.Until })
+	maps.DeleteFunc(f.timing.created, func(_ uint64, at Moment) bool { return at <= c.Until })
 	switch {
 	case len(poll.steps) > 0 && bytes.Equal(poll.before.digest, c.CatalogueDigest):
 		f.catalogue = poll.before.Catalogue
@@ -184,10 +184,10 @@ func (f *follower) addState(next *client.Catalogue, changed bounds) {
 	known := newestBucket(cmp.Or(f.catalogue, next))
 	for _, b := range next.Buckets {
 		if bucketNumber(b.ID) > known {
-			f.dating.created[b.ID] = f.catalogueChanged
+			f.timing.created[b.ID] = f.catalogueChanged
 		}
 	}
-	f.dating.newestBucket = max(f.dating.newestBucket, newestBucket(next))
+	f.timing.newestBucket = max(f.timing.newestBucket, newestBucket(next))
 	f.catalogue = next
 	f.addCatalogue(f.catalogueChanged)
 }

@@ -26,8 +26,8 @@ const (
 	maxTerms = 64
 )
 
-// dating is what the pollers share to date changes. follower.mu guards it.
-type dating struct {
+// timing is what the pollers share to date changes. follower.mu guards it.
+type timing struct {
 	clocks       map[sharding.Shard]map[uint64]bounds // the offsets of terms, read since each shard's last complete page
 	awaitedTerm  map[sharding.Shard]uint64            // the newest term whose clock has not arrived in time
 	created      map[uint64]Moment                    // the creation of each recent bucket, by ID
@@ -35,8 +35,8 @@ type dating struct {
 	catalogueDue signal.Flag                          // a request to poll the catalogue now
 }
 
-func newDating() dating {
-	return dating{
+func newTiming() timing {
+	return timing{
 		clocks: make(map[sharding.Shard]map[uint64]bounds), awaitedTerm: make(map[sharding.Shard]uint64),
 		created: make(map[uint64]Moment), catalogueDue: signal.NewFlag(),
 	}
@@ -90,10 +90,10 @@ func (f *follower) addClocks(read *wire.TermClocks) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range read.Clocks {
-		if f.dating.clocks[c.Shard] == nil {
-			f.dating.clocks[c.Shard] = make(map[uint64]bounds)
+		if f.timing.clocks[c.Shard] == nil {
+			f.timing.clocks[c.Shard] = make(map[uint64]bounds)
 		}
-		terms, offset := f.dating.clocks[c.Shard], f.offsetOf(c.Now, read.Sent, read.Received)
+		terms, offset := f.timing.clocks[c.Shard], f.offsetOf(c.Now, read.Sent, read.Received)
 		switch first, known := terms[c.Term]; {
 		case known && first.overlaps(offset):
 			terms[c.Term] = first.combine(offset)
@@ -114,7 +114,7 @@ func (f *follower) awaitDating(ctx context.Context, p Position, page *wire.Chang
 			unseen[term] = true
 		}
 	}
-	d, began := &f.dating, time.Now()
+	d, began := &f.timing, time.Now()
 	ready := func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -148,7 +148,7 @@ func (f *follower) pageOffset(p *Position, page *wire.ChangePage) bounds {
 	if page.Term == p.Term {
 		return offset.combine(bounds{p.MinOffset, p.MaxOffset})
 	}
-	if read, known := f.dating.clocks[p.Shard][page.Term]; known {
+	if read, known := f.timing.clocks[p.Shard][page.Term]; known {
 		return offset.combine(read)
 	}
 	return offset
@@ -160,7 +160,7 @@ func (f *follower) adoptTerm(p *Position, page *wire.ChangePage) {
 	offset := f.pageOffset(p, page)
 	p.Term = page.Term
 	p.MinOffset, p.MaxOffset = offset.earliest, offset.latest
-	maps.DeleteFunc(f.dating.clocks[p.Shard], func(term uint64, _ bounds) bool { return term <= page.Term })
+	maps.DeleteFunc(f.timing.clocks[p.Shard], func(term uint64, _ bounds) bool { return term <= page.Term })
 }
 
 // boundsOf returns the earliest moment at which a change may have been acknowledged, and the latest at
@@ -170,7 +170,7 @@ func (f *follower) boundsOf(c *wire.ShardChange, p *Position, page *wire.ChangeP
 		return bounds{p.Until, f.clock.at(page.Received)}
 	}
 	offset, previous := f.pageOffset(p, page), bounds{p.MinOffset, p.MaxOffset}
-	switch read, known := f.dating.clocks[p.Shard][c.Term]; {
+	switch read, known := f.timing.clocks[p.Shard][c.Term]; {
 	case c.Term == page.Term:
 	case c.Term == p.Term && known:
 		offset = previous.combine(read)

@@ -86,7 +86,7 @@ type follower struct {
 	catalogueBytes   int               // its size as JSON
 	dataBytes        int64             // the estimated size of one copy of the cluster's data
 	measuredAt       int64             // Chain.Written when that was asked for
-	dating           dating
+	timing           timing
 	measuring        bool
 	scanning         bool // a base is being written
 }
