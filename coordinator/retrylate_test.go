@@ -117,3 +117,21 @@ func TestALostRetryThroughANodeStartsNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestRetrySettlesADeletionWhoseCountIsLost(t *testing.T) {
+	within(t, func(t *testing.T, ctx context.Context) {
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
+		f.data["k"] = "old"
+		// The first call gets a client ID. After the refusals, the client only settles the write.
+		fates := append([]fate{served, lostAfter}, slices.Repeat([]fate{refusedCall}, busyRetries+1)...)
+		u := f.through(kv.Limits{}, fates, f.node("n1", kv.Limits{}))
+		_, failed := u.Change(ctx, testBucket, []kv.Change{{Key: "k", Do: kv.ChangeDelete}})
+		if !errors.Is(failed, errNoCount) {
+			t.Fatalf("got %v, want %v", failed, errNoCount)
+		}
+		_, err := u.Retry(ctx, failed)
+		if err != nil || len(f.data) != 0 || len(f.applied) != 1 {
+			t.Errorf("got %v, the data %v and the writes %v, want nil and one deletion", err, f.data, f.applied)
+		}
+	})
+}

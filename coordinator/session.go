@@ -140,6 +140,9 @@ func (w *writes) CompareAndSwap(ctx context.Context, bucket, version uint64, pai
 // known, it began more than 5 minutes ago, or too many other calls are kept (256, or 64 MiB).
 func (s *Session) Retry(ctx context.Context, failed error) (value int64, err error) {
 	err = resend.Retry(failed, func(failed error) error {
+		if errors.Is(failed, errNoCount) { // all keys are applied, and Retry reports no count
+			return nil
+		}
 		w, err := s.resume(failed)
 		if err != nil {
 			return resend.Refused(failed, err)
