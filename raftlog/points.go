@@ -38,9 +38,9 @@ func (b *pendingRecord) crashPoint(step int) {
 	}
 	passed := make(map[byte]bool)
 	for _, f := range b.frames {
-		if !passed[f.kind] {
+		if points, has := crashCommit[f.kind]; has && !passed[f.kind] {
 			passed[f.kind] = true
-			failpoint.Point(crashCommit[f.kind][step])
+			failpoint.Point(points[step])
 		}
 	}
 }

@@ -36,7 +36,7 @@ func parse(value string) (name string, n int64) {
 
 // Point kills the process if this point is armed and was passed often enough.
 func Point(name string) {
-	if name != armed || passed.Add(1) != nth {
+	if armed == "" || name != armed || passed.Add(1) != nth {
 		return
 	}
 	if err := syscall.Kill(os.Getpid(), syscall.SIGKILL); err != nil {
