@@ -224,7 +224,7 @@ func TestHelpAndVersionExitWith0(t *testing.T) {
 		{"set --help", "1 failure, including an invalid bucket name, key or value"},
 		{"status --help", "0 every node answers and every shard has a leader"},
 		{"bench --help", "Use a disposable cluster"},
-		{"import --help", "larger than 8388608 bytes"},
+		{"import --help", "by default 8388608 bytes"},
 		{"server --help", "the largest allowed, 8MiB"},
 		{"help bucket create", "Create a bucket, a namespace"},
 		{"keys --help", "18446744073709551615"},
