@@ -221,7 +221,7 @@ func (p *placer) readHealth(m *sharding.Map) (changed bool) {
 	var abandoned, lost []sharding.NodeID
 	for _, node := range m.Nodes {
 		n := observed.Nodes[node.ID]
-		if n.IsDown() && (node.Leaving || n.Down.Lost || n.Down.For > abandonAfter) {
+		if n.IsDown() && (node.Leaving || n.Down.Lost || n.Down.For >= abandonAfter) {
 			abandoned = append(abandoned, node.ID)
 		}
 		if n.Condition() == health.Lost && !node.Leaving && p.c.savesHealth() {

@@ -88,6 +88,7 @@ func TestMovesAreCancelled(t *testing.T) {
 			t.Helper()
 			c.set(func() { fourth.silent = silent })
 			time.Sleep(after)
+			synctest.Wait() // other timers may fire at the same instant
 			if g := c.catalogue.Map().Moving(); (g != nil) != want {
 				t.Errorf("%v after n4 was silent: %v, moving: %+v, want %v", after, silent, g, want)
 			}
