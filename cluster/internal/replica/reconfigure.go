@@ -39,6 +39,13 @@ func (r *Replica) Reconfigure(ctx context.Context, want []raft.ServerID, prepare
 	if !ok {
 		return "", r.confirmServers(ctx, group, have)
 	}
+	// Raft sends a promotion before it counts the new voter, and so ignores a very quick answer. If
+	// the majority needs that voter, only another entry commits the promotion.
+	if r.promotionInDoubt {
+		if err := r.confirmServers(ctx, group, have); err != nil {
+			return "", err
+		}
+	}
 	if did, err := prepare(ctx, have, c); err != nil || did != "" {
 		return did, err
 	}
@@ -148,6 +155,7 @@ func (r *Replica) confirmServers(ctx context.Context, group *raft.Raft, have []r
 		return peer.ErrNotLeader
 	}
 	r.committedServers = &committedConfiguration{term: term, servers: have}
+	r.promotionInDoubt = false
 	return nil
 }
 
@@ -189,6 +197,7 @@ func (r *Replica) change(ctx context.Context, group *raft.Raft, c Change) error 
 		return err
 	})
 	if err != nil {
+		r.promotionInDoubt = c.Op == raft.AddVoter
 		return fmt.Errorf("%s: %w", c, err)
 	}
 	return nil

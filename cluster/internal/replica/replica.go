@@ -103,8 +103,9 @@ type Replica struct {
 
 	stamping sync.Mutex // held by stamp and setClock: a stamp by the old clock must be older than the new clock
 
-	changing         sync.Mutex              // held during a configuration change; guards committedServers
+	changing         sync.Mutex              // held during a configuration change; guards the next two fields
 	committedServers *committedConfiguration // nil: no configuration is known to be committed
+	promotionInDoubt bool                    // whether the last promotion of a server may be uncommitted
 
 	reloading sync.Mutex    // held while Raft's reloadable configuration is replaced as a whole
 	trailing  atomic.Uint64 // entries to keep behind a snapshot; takes effect with the next reload
