@@ -52,7 +52,7 @@ var processStart = time.Now()
 // clock is the time of a backup process. It is safe for concurrent use.
 type clock struct {
 	wall     func() time.Time // a substitute for this machine's wall clock, or nil
-	hasPeers atomic.Bool      // whether any node has ever reported its time
+	hasPeers atomic.Bool      // true once a node has reported its time
 
 	mu          sync.Mutex    // guards the fields below
 	offset      time.Duration // the sum of all corrections

@@ -211,7 +211,7 @@ func (p *Position) missed(page *wire.ChangePage) Cause {
 // addChanges adds changes to the open segment. Those of one entry get one moment. The caller holds mu.
 func (f *follower) addChanges(p *Position, page *wire.ChangePage, changes []wire.ShardChange) {
 	var ttlFrom Moment
-	end := 0 // of the changes that have the current shard time
+	end := 0 // the index after the last change with the current shard time
 	for j := range changes {
 		c := &changes[j]
 		if j == end {

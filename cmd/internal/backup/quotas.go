@@ -19,7 +19,7 @@ const (
 	// liftWait is how long nodes may still refuse writes after a quota was lifted.
 	liftWait = 30 * time.Second
 	// liftedQuota replaces a quota while a restore writes. If the restore is killed, the next one can
-	// tell this from a quota that somebody has removed.
+	// distinguish a lifted quota from a removed one.
 	liftedQuota = 1 << 60
 )
 
