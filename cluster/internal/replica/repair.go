@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -27,7 +28,7 @@ import (
 //
 // It starts over (startover.go) and returns as a newcomer once all of this holds:
 //
-//  1. The shard has a confirmed leader, which has just read its whole state from the disk. Damage
+//  1. The shard has a confirmed leader, which has recently read its whole state from the disk. Damage
 //     can lie unnoticed, and if all replicas have some, each may have the last copy of a pair.
 //  2. A majority of that leader's voters, without this replica and without newcomers, has committed
 //     the leader's log. That covers whatever this replica has acknowledged, even if it no longer
@@ -49,6 +50,9 @@ const (
 	commitWait = 4 * commitTimeout
 	// verifyTimeout is how long a leader may take to read its state twice: 100 GiB at 30 MiB/s.
 	verifyTimeout = 2 * time.Hour
+	// verifiedFor is how long a verification counts in later attempts. Without it, a change of one
+	// leader, or waiting for another replica's turn, would make all leaders read their states again.
+	verifiedFor = 10 * time.Minute
 )
 
 // Repairs returns how many damaged replicas have started over.
@@ -76,9 +80,7 @@ func (s *Set) Repair(ctx context.Context, onControl func(context.Context, func()
 
 // repair makes one attempt.
 func (s *Set) repair(ctx context.Context, r *Replica, onControl func(context.Context, func())) error {
-	if r.repairWaits.CompareAndSwap(nil, new("")) {
-		r.logger.Error("a replica is damaged", "cause", r.Quarantined())
-	}
+	r.reportDamage()
 	if s.restoreEntries(ctx, r) {
 		var err error
 		onControl(ctx, func() { err = s.reopen(r) })
@@ -95,6 +97,7 @@ func (s *Set) repair(ctx context.Context, r *Replica, onControl func(context.Con
 			r.waitFor("this node to open or drop shard %d, which shares the damaged table", shard)
 			return nil
 		}
+		other.reportDamage()
 		group = append(group, other)
 	}
 	leaders := make([]sharding.NodeID, len(group))
@@ -109,14 +112,8 @@ func (s *Set) repair(ctx context.Context, r *Replica, onControl func(context.Con
 		}
 		return true
 	}
-	if !replaceable() {
+	if !replaceable() || !s.verifySources(ctx, group, leaders) {
 		return nil
-	}
-	for i, leader := range leaders {
-		r.waitFor("%s to verify its replica of shard %d", leader, shards[i])
-		if !s.verified(ctx, leader, shards[i]) {
-			return nil
-		}
 	}
 	verified := slices.Clone(leaders)
 	unchanged := func() bool { return replaceable() && slices.Equal(leaders, verified) }
@@ -128,15 +125,43 @@ func (s *Set) repair(ctx context.Context, r *Replica, onControl func(context.Con
 	return err
 }
 
-// waitFor records what the replica's repair waits for.
-func (r *Replica) waitFor(format string, args ...any) {
-	r.repairWaits.Store(new(fmt.Sprintf(format, args...)))
+// reportDamage logs the replica's damage, once.
+func (r *Replica) reportDamage() {
+	if r.repairWaits.CompareAndSwap(nil, new("")) {
+		r.logger.Error("a replica is damaged", "cause", r.Quarantined())
+	}
 }
 
-func (s *Set) verified(ctx context.Context, node sharding.NodeID, shard sharding.Shard) bool {
+// waitFor records what the replica's repair waits for.
+func (r *Replica) waitFor(format string, args ...any) {
+	what := fmt.Sprintf(format, args...)
+	if before := r.repairWaits.Swap(&what); before == nil || *before != what {
+		r.logger.Info("a repair is waiting", "for", what)
+	}
+}
+
+// verifySources reports whether the leaders of a group's replicas are all intact. They read their
+// states concurrently, because leaders may change meanwhile.
+func (s *Set) verifySources(ctx context.Context, group []*Replica, leaders []sharding.NodeID) bool {
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
-	return s.cfg.Peers.VerifyReplica(ctx, node, shard) == nil
+	errs := make([]error, len(group))
+	wait.Each(slices.All(group), func(i int, r *Replica) {
+		leader := leaders[i]
+		if time.Since(r.repairSources[leader]) < verifiedFor {
+			return
+		}
+		r.waitFor("%s to verify its replica of shard %d", leader, r.shard)
+		errs[i] = s.cfg.Peers.VerifyReplica(ctx, leader, r.shard)
+		if errs[i] != nil {
+			return
+		}
+		if r.repairSources == nil {
+			r.repairSources = make(map[sharding.NodeID]time.Time)
+		}
+		r.repairSources[leader] = time.Now()
+	})
+	return errors.Join(errs...) == nil
 }
 
 // ServeVerify serves peer.MethodVerify.

@@ -162,6 +162,33 @@ func TestDamagedReplicasPassOnTheEntriesThatOnlyTheyHave(t *testing.T) {
 	})
 }
 
+func TestAPostponedRepairVerifiesItsSourceOnce(t *testing.T) {
+	inSim(t, func(t *testing.T, c *simCluster) {
+		c.writeMiB(1)
+		c.rot("n1")
+		c.notice("n1")
+		verified := make(map[sharding.NodeID]int)
+		c.verifying = func(leader sharding.NodeID, shard sharding.Shard) {
+			if shard != parentShard {
+				return
+			}
+			if len(verified) == 0 { // the shard needs the damaged replica's vote for a while
+				third := c.node("n2")
+				if leader == "n2" {
+					third = c.node("n3")
+				}
+				c.connect(third, false)
+				time.AfterFunc(5*time.Second, func() { c.connect(third, true) })
+			}
+			verified[leader]++
+		}
+		c.repairing(c.repaired)
+		if max(verified["n2"], verified["n3"]) != 1 {
+			t.Errorf("got the verifications %v, want one for each leader", verified)
+		}
+	})
+}
+
 func TestNothingIsDroppedIfAllReplicasAreDamaged(t *testing.T) {
 	inSim(t, func(t *testing.T, c *simCluster) {
 		c.writeMiB(1)

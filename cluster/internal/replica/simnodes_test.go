@@ -44,6 +44,8 @@ type simCluster struct {
 	workBytes int64        // work memory of stores opened from now on; it limits the size of their tables
 	bulkBytes atomic.Int64 // how much of a snapshot a connection carries before it breaks; 0: all
 
+	verifying func(sharding.NodeID, sharding.Shard) // if set, called before a node verifies a replica
+
 	mu    sync.Mutex // guards the fields below
 	nodes map[sharding.NodeID]*simNode
 	cut   map[sharding.NodeID]bool // nodes without a network
