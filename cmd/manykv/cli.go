@@ -14,6 +14,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/kv"
 )
@@ -60,9 +61,27 @@ func (t *cli) dial(ctx context.Context) (*client.Client, error) {
 			return fmt.Sprintf("waiting for a node to respond: %.0f s", time.Since(start).Seconds())
 		})()
 	}
-	cl, err := t.openChecked(ctx, cfg.Config, t.open)
+	cl, err := t.openWithLimits(ctx, cfg.Config, t.open)
 	t.client.Store(cl)
 	return cl, err
+}
+
+// openWithLimits returns a client with the cluster's limit for keys. A lower limit would hide stored
+// keys. With a higher one, only the shard of an oversized key would refuse its part of a batch.
+func (t *cli) openWithLimits(ctx context.Context, cfg client.Config, open opener) (*client.Client, error) {
+	c, err := t.openChecked(ctx, cfg, open)
+	if err != nil {
+		return nil, err
+	}
+	keyBytes := transfer.LimitsOf(ctx, c).KeyBytes
+	if keyBytes == 0 || keyBytes == cfg.Limits.WithDefaults().KeyBytes {
+		return c, nil
+	}
+	if err := c.Close(); err != nil {
+		return nil, err
+	}
+	cfg.Limits.KeyBytes = keyBytes
+	return t.openChecked(ctx, cfg, open)
 }
 
 // open connects to the cluster. In interactive use without --timeout, it gives up early if no node answers. Scripts

@@ -48,10 +48,6 @@ type connection struct {
 	key        string
 	timeout    time.Duration
 	timeoutSet bool // --timeout was set: wait for a cluster that is starting
-
-	// forGuest keeps the client's own limit of keys, because guests rely on a batch with an
-	// oversized key being refused as a whole.
-	forGuest bool
 }
 
 // exitsHelp ends the help of data commands.
@@ -150,9 +146,6 @@ func (c *connection) load(lookupEnv func(string) (string, bool)) (*configuration
 	}
 	cfg.Through = cfg.Through || c.through
 	cfg.Timeout = c.timeout
-	if !c.forGuest {
-		cfg.Limits.KeyBytes = kv.MaxKeyBytes // the nodes apply the cluster's limit
-	}
 	level, from := c.level, "--read"
 	if level == "" {
 		from = "MANYKV_READ"

@@ -79,5 +79,5 @@ func (t *cli) dialOther(ctx context.Context, config string) (*client.Client, err
 	if err != nil {
 		return nil, err
 	}
-	return t.openChecked(ctx, cfg.Config, client.Open)
+	return t.openWithLimits(ctx, cfg.Config, client.Open)
 }

@@ -130,7 +130,7 @@ func (o *importOptions) compare(ctx context.Context, t *cli, bucket string, comp
 		}
 	}()
 	cfg.Addrs, cfg.Through = []string{through}, true
-	via, err := t.openChecked(ctx, cfg.Config, client.Open)
+	via, err := t.openWithLimits(ctx, cfg.Config, client.Open)
 	if err != nil {
 		return nil, through, err
 	}

@@ -45,5 +45,7 @@ func TestCommandsFollowTheClustersLimits(t *testing.T) {
 	lower.expect(0, "", "bucket", "list")
 	config := filepath.Join(lower.dir, defaultDir, clientFile)
 	s.run("", "copy", "a", "a", "--create", "--to-config", config).mustFail(t, exitcode.Failed, refusal)
-	lower.run("a\nb\nc\n"+key, "delete-many", "a", "-").mustFail(t, exitcode.Failed, "0 applied, 4 not applied")
+	refused := lower.run("a\nb\nc\nd\ne\nf\n"+key, "delete-many", "a", "-")
+	refused.mustFail(t, exitcode.Failed, "key 7 of 7")
+	refused.mustFail(t, exitcode.Failed, "0 applied, 7 not applied")
 }

@@ -215,7 +215,6 @@ func (g *guest) start(ctx, compiling context.Context, t *cli, file string, stats
 	if len(names) == 0 {
 		return granted(wasi.Nothing)
 	}
-	t.conn.forGuest = true
 	return t.connect(ctx, func(c *client.Client) error {
 		for id, name := range names {
 			if _, err := openBucket(ctx, c, name, g.create, kv.BucketOptions{}); err != nil {

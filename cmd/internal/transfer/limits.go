@@ -10,11 +10,10 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// Commands have no limits of their own: their clients allow whatever a cluster can allow, and the
-// nodes decide. A transfer also asks for the nodes' limits, so that it can refuse or skip a pair
-// before it sends anything, and name the setting.
+// Commands take their limits from the cluster. A transfer checks them itself, so that it can refuse
+// or skip a pair before it sends anything, and name the setting.
 
-// limitsTimeout bounds the delay that a hanging node adds to a transfer.
+// limitsTimeout bounds the delay that a hanging node adds to a command.
 const limitsTimeout = 5 * time.Second
 
 // LimitsOf returns a cluster's limits of keys and values, or zeros if they are unknown.
