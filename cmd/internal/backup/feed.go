@@ -128,7 +128,7 @@ func (f *follower) followShard(ctx context.Context, i int) {
 		if changes, err = wire.ShardChanges(changes[:0], page.Changes); err != nil {
 			return 0, err
 		}
-		f.awaitDating(ctx, p, page, changes)
+		f.awaitTiming(ctx, p, page, changes)
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		if err := f.checkChildren(shard, page); err != nil {

@@ -115,7 +115,7 @@ func (f *follower) readUndo(ctx context.Context, poll *cataloguePoll) error {
 	if len(poll.steps) > 0 {
 		poll.before = stateOf(undone(poll.state.Catalogue, poll.steps))
 	}
-	f.awaitDating(ctx, p, poll.page, changes)
+	f.awaitTiming(ctx, p, poll.page, changes)
 	return nil
 }
 

@@ -20,8 +20,8 @@ const (
 	// keepPause is the time between two calls to all nodes. A leader that dies sooner after its election
 	// may leave changes that cannot be dated.
 	keepPause = 250 * time.Millisecond
-	// datingWait is how long a page may wait for a clock or a bucket that it needs.
-	datingWait = time.Second
+	// timingWait is how long a page may wait for a clock or a bucket that it needs.
+	timingWait = time.Second
 	// maxTerms bounds the clocks that are kept for a shard that cannot be read.
 	maxTerms = 64
 )
@@ -103,9 +103,9 @@ func (f *follower) addClocks(read *wire.TermClocks) {
 	}
 }
 
-// awaitDating waits briefly for the clocks and the new buckets that date some changes, but only once
+// awaitTiming waits briefly for the clocks and the new buckets that date some changes, but only once
 // for each.
-func (f *follower) awaitDating(ctx context.Context, p Position, page *wire.ChangePage, changes []wire.ShardChange) {
+func (f *follower) awaitTiming(ctx context.Context, p Position, page *wire.ChangePage, changes []wire.ShardChange) {
 	var bucket uint64
 	unseen := make(map[uint64]bool)
 	for i := range changes {
@@ -118,7 +118,7 @@ func (f *follower) awaitDating(ctx context.Context, p Position, page *wire.Chang
 	ready := func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		late := time.Since(began) >= datingWait
+		late := time.Since(began) >= timingWait
 		if late || f.chain.CatalogueUntil > f.clock.at(began) {
 			d.newestBucket = max(d.newestBucket, bucket)
 		}
