@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -61,6 +62,9 @@ type meter struct {
 
 func openMeter(t *testing.T) *meter {
 	testkit.SkipIfShort(t)
+	usualRate := runtime.MemProfileRate
+	runtime.MemProfileRate = 64 << 10 // the default misjudges 20 MiB of small objects by several MiB
+	t.Cleanup(func() { runtime.MemProfileRate = usualRate })
 	m := new(meter)
 	s, err := Open(Config{Dir: t.TempDir(), FS: unsyncedFS{vfs.Default}, Fatal: func(err error) { t.Error(err) }, measure: func(string) (diskspace.Usage, error) {
 		m.sample() // each step of an entry gets here
@@ -89,17 +93,31 @@ func heapOfApply() (inUse, allocated int) {
 	records := make([]runtime.MemProfileRecord, n+100)
 	n, _ = runtime.MemProfile(records, true)
 	for _, r := range records[:n] {
-		var stack strings.Builder
-		for _, pc := range r.Stack() {
-			stack.WriteString(runtime.FuncForPC(pc - 1).Name())
-		}
-		if r.AllocObjects > 0 && strings.Contains(stack.String(), "fsm.(*machine).") && !strings.Contains(stack.String(), "internal/manual") {
+		if r.AllocObjects > 0 && allocatedByApply(&r) {
 			sampled := 1 - math.Exp(-float64(r.AllocBytes)/float64(r.AllocObjects)/float64(runtime.MemProfileRate))
 			inUse += int(float64(r.InUseBytes()) / sampled)
 			allocated += int(float64(r.AllocBytes) / sampled)
 		}
 	}
 	return inUse, allocated
+}
+
+// stacksOfApply caches the results of allocatedByApply.
+var stacksOfApply = make(map[[32]uintptr]bool)
+
+// allocatedByApply leaves out Pebble's caches and memtables, and the meter's own samples.
+func allocatedByApply(r *runtime.MemProfileRecord) bool {
+	applies, known := stacksOfApply[r.Stack0]
+	if !known {
+		var stack strings.Builder
+		for _, pc := range r.Stack() {
+			stack.WriteString(runtime.FuncForPC(pc - 1).Name())
+		}
+		has := func(name string) bool { return strings.Contains(stack.String(), name) }
+		applies = has("fsm.(*machine).") && !has("internal/manual") && !has("fsm.heapOfApply")
+		stacksOfApply[r.Stack0] = applies
+	}
+	return applies
 }
 
 // sampled is a state machine that is sampled when its batch is complete.
@@ -128,6 +146,7 @@ func (m *meter) measure(t tb, shard sharding.Shard, now uint64, command []byte) 
 		Position() Position
 	})
 	written := flushed()
+	m.compactLayers(t)
 	inUse, allocated := heapOfApply()
 	m.applying = true
 	m.peak = inUse
@@ -143,6 +162,18 @@ func (m *meter) measure(t tb, shard sharding.Shard, now uint64, command []byte) 
 	}
 	_, after := heapOfApply()
 	return work{memory: m.peak - inUse, written: flushed() - written, allocated: after - allocated}
+}
+
+// compactLayers removes the layers that the meter's own flushes pile up on a busy machine. With more
+// than ten, Pebble allocates about 10 KiB for each lookup, however little it reads.
+func (m *meter) compactLayers(t tb) {
+	const maxLayers = 4 // an entry adds memtables and layers of its own
+	if m.db.Metrics().ReadAmp() <= maxLayers {
+		return
+	}
+	if err := m.db.Compact(context.Background(), nil, []byte{0xff}, false); err != nil {
+		t.Fatalf("compact: %v", err)
+	}
 }
 
 func (w work) within(t tb, limit work) {

@@ -117,7 +117,9 @@ func (s *Store) finishEntry(shard, space sharding.Shard, rec *record) error {
 func (s *Store) rewriteNext(shard, space sharding.Shard, rec *record) error {
 	s.copies.rewriting.Lock()
 	defer s.copies.rewriting.Unlock()
-	b, list := s.db.NewBatch(), kv.NewDecoder([]byte(rec.unfinished))
+	// A batch that grows by doubling would allocate four times what it holds.
+	b := s.db.NewBatchWithSize(s.cfg.maxCopiedBytes + s.cfg.maxCopiedBytes/4 + len(rec.unfinished))
+	list := kv.NewDecoder([]byte(rec.unfinished))
 	for more := true; more; more = list.Left() > 0 && b.Len() < s.cfg.maxCopiedBytes {
 		key, head := decodeHead(list) // decodeRecord has checked the list, unless this process made it
 		if err := s.replaceHead(b, append(shardPrefix(space), key...), head); err != nil {
