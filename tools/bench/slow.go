@@ -37,7 +37,7 @@ const (
 	// reactionTime is how long a cluster may take to work around a slow node.
 	reactionTime = 15 * time.Second
 	// slowWarmUp lets clients connect, and nodes finish the work that full speed has left.
-	slowWarmUp = 2 * time.Second
+	slowWarmUp = 6 * time.Second
 	// slowTimeout bounds the backlog of a cluster that cannot keep up.
 	slowTimeout = 5 * time.Second
 	// verdictInterval is the time between two requests for the nodes' status.
