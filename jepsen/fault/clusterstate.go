@@ -68,38 +68,58 @@ func (s clusterState) drained(id sharding.NodeID) error {
 }
 
 // rebuiltWithout checks that a node is still a member, but that all shards are intact without it.
+// It may stay in the meta group only if every other node is in that group too.
 func (s clusterState) rebuiltWithout(id sharding.NodeID) error {
 	if _, member := s.layout.Node(id); !member {
 		return fmt.Errorf("node %s is no longer a member", id)
 	}
+	metaCanMove := slices.ContainsFunc(s.layout.Nodes, func(n sharding.Node) bool {
+		return !n.Leaving && !slices.Contains(s.layout.Meta.Replicas, n.ID)
+	})
 	for _, g := range s.groups() {
-		if g.Holds(id) {
+		var absent sharding.NodeID
+		if g.Shard == sharding.Meta && !metaCanMove {
+			absent = id
+		} else if g.Holds(id) {
 			return fmt.Errorf("shard %d is still on node %s; moves: %v", g.Shard, id, s.layout.Moves())
 		}
-	}
-	return s.intact()
-}
-
-// intact checks that each shard has enough voters, and that all of them run with undamaged data.
-func (s clusterState) intact() error {
-	for _, g := range s.groups() {
-		leader, err := s.leader(g.Shard)
-		if err != nil {
+		if err := s.shardIntact(g.Shard, absent); err != nil {
 			return err
 		}
-		if len(leader.Voters) < copies {
-			return fmt.Errorf("shard %d has the voters %v, want %d", g.Shard, leader.Voters, copies)
+	}
+	return nil
+}
+
+// intact checks that all shards are intact.
+func (s clusterState) intact() error {
+	for _, g := range s.groups() {
+		if err := s.shardIntact(g.Shard, ""); err != nil {
+			return err
 		}
-		for _, id := range leader.Voters {
-			r, err := s.replica(id, g.Shard)
-			switch {
-			case err != nil:
-				return err
-			case r.Damage != nil:
-				return fmt.Errorf("shard %d is damaged on node %s: %+v", g.Shard, id, *r.Damage)
-			case r.Applied == 0 || r.Voteless:
-				return fmt.Errorf("shard %d has not caught up on node %s", g.Shard, id)
-			}
+	}
+	return nil
+}
+
+// shardIntact checks that a shard has enough voters besides an absent one, and that all of them run
+// with undamaged data.
+func (s clusterState) shardIntact(shard sharding.Shard, absent sharding.NodeID) error {
+	leader, err := s.leader(shard)
+	if err != nil {
+		return err
+	}
+	voters := slices.DeleteFunc(slices.Clone(leader.Voters), func(id sharding.NodeID) bool { return id == absent })
+	if len(voters) < copies {
+		return fmt.Errorf("shard %d has the voters %v, want %d", shard, voters, copies)
+	}
+	for _, id := range voters {
+		r, err := s.replica(id, shard)
+		switch {
+		case err != nil:
+			return err
+		case r.Damage != nil:
+			return fmt.Errorf("shard %d is damaged on node %s: %+v", shard, id, *r.Damage)
+		case r.Applied == 0 || r.Voteless:
+			return fmt.Errorf("shard %d has not caught up on node %s", shard, id)
 		}
 	}
 	return nil

@@ -65,3 +65,31 @@ func TestTheMapAloneProvesNoRepair(t *testing.T) {
 		}
 	}
 }
+
+func TestADeadNodeStaysInTheMetaGroupOnlyIfNoneCanReplaceIt(t *testing.T) {
+	voters := []sharding.NodeID{"n1", "n2", "n3", "n4", "n5"}
+	for name, spoil := range map[string]func(clusterState){
+		"":                    func(clusterState) {},
+		"a sixth node":        func(s clusterState) { s.layout.Nodes = append(s.layout.Nodes, sharding.Node{ID: "n6"}) },
+		"another silent node": func(s clusterState) { s.nodes[2].Err = context.DeadlineExceeded },
+		"data on the node":    func(s clusterState) { s.layout.Groups[0].Replicas = voters[2:] },
+	} {
+		s := clusterState{layout: &sharding.Map{
+			Meta:   sharding.Group{Replicas: voters},
+			Groups: []sharding.Group{{Shard: 1, Replicas: voters[:3]}},
+		}}
+		for _, id := range voters {
+			shards := []coordinator.ShardStatus{{Applied: 1, Voters: voters}, {Shard: 1, Applied: 1, Voters: voters[:3]}}
+			s.layout.Nodes = append(s.layout.Nodes, sharding.Node{ID: id})
+			s.nodes = append(s.nodes, client.Status{Node: id, Status: &coordinator.NodeStatus{Shards: shards}})
+		}
+		for i := range s.nodes[0].Status.Shards {
+			s.nodes[0].Status.Shards[i].Role = "leader"
+		}
+		s.nodes[4].Err = context.DeadlineExceeded
+		spoil(s)
+		if err := s.rebuiltWithout("n5"); (err == nil) != (name == "") {
+			t.Errorf("with %q, got the error %v", name, err)
+		}
+	}
+}
