@@ -52,8 +52,15 @@ const (
 	verifyTimeout = 2 * time.Hour
 	// verifiedFor is how long a verification counts in later attempts. Without it, a change of one
 	// leader, or waiting for another replica's turn, would make all leaders read their states again.
+	// The last intact replica of a shard is verified in every attempt.
 	verifiedFor = 10 * time.Minute
 )
+
+// repairSource is the replica from which a damaged one can be rebuilt.
+type repairSource struct {
+	leader     sharding.NodeID
+	lastIntact bool // whether no other replica is known to be intact and up to date
+}
 
 // Repairs returns how many damaged replicas have started over.
 func (s *Set) Repairs() uint64 { return s.repairs.Load() }
@@ -100,11 +107,11 @@ func (s *Set) repair(ctx context.Context, r *Replica, onControl func(context.Con
 		other.reportDamage()
 		group = append(group, other)
 	}
-	leaders := make([]sharding.NodeID, len(group))
+	sources := make([]repairSource, len(group))
 	replaceable := func() bool {
 		for i, member := range group {
 			var missing string
-			leaders[i], missing = s.findSource(ctx, member)
+			sources[i], missing = s.findSource(ctx, member)
 			if missing != "" {
 				r.waitFor("%s of shard %d", missing, member.shard)
 				return false
@@ -112,11 +119,11 @@ func (s *Set) repair(ctx context.Context, r *Replica, onControl func(context.Con
 		}
 		return true
 	}
-	if !replaceable() || !s.verifySources(ctx, group, leaders) {
+	if !replaceable() || !s.verifySources(ctx, group, sources) {
 		return nil
 	}
-	verified := slices.Clone(leaders)
-	unchanged := func() bool { return replaceable() && slices.Equal(leaders, verified) }
+	verified := slices.Clone(sources)
+	unchanged := func() bool { return replaceable() && slices.Equal(sources, verified) }
 	onControl(ctx, func() {
 		if unchanged() { // verifying takes long, and the shard may need this vote by now
 			_, err = s.startOver(group, true, unchanged)
@@ -142,13 +149,14 @@ func (r *Replica) waitFor(format string, args ...any) {
 
 // verifySources reports whether the leaders of a group's replicas are all intact. They read their
 // states concurrently, because leaders may change meanwhile.
-func (s *Set) verifySources(ctx context.Context, group []*Replica, leaders []sharding.NodeID) bool {
-	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
+func (s *Set) verifySources(ctx context.Context, group []*Replica, sources []repairSource) bool {
+	// One node may lead them all, and then they share its disk.
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(len(group))*verifyTimeout)
 	defer cancel()
 	errs := make([]error, len(group))
 	wait.Each(slices.All(group), func(i int, r *Replica) {
-		leader := leaders[i]
-		if time.Since(r.repairSources[leader]) < verifiedFor {
+		leader := sources[i].leader
+		if !sources[i].lastIntact && time.Since(r.verifiedAt[leader]) < verifiedFor {
 			return
 		}
 		r.waitFor("%s to verify its replica of shard %d", leader, r.shard)
@@ -156,10 +164,10 @@ func (s *Set) verifySources(ctx context.Context, group []*Replica, leaders []sha
 		if errs[i] != nil {
 			return
 		}
-		if r.repairSources == nil {
-			r.repairSources = make(map[sharding.NodeID]time.Time)
+		if r.verifiedAt == nil {
+			r.verifiedAt = make(map[sharding.NodeID]time.Time)
 		}
-		r.repairSources[leader] = time.Now()
+		r.verifiedAt[leader] = time.Now()
 	})
 	return errors.Join(errs...) == nil
 }
@@ -178,21 +186,21 @@ func (s *Set) ServeVerify(ctx context.Context, request []byte) error {
 }
 
 // findSource returns the leader from which a damaged replica can be rebuilt, or what is missing.
-func (s *Set) findSource(ctx context.Context, r *Replica) (leader sharding.NodeID, missing string) {
+func (s *Set) findSource(ctx context.Context, r *Replica) (source repairSource, missing string) {
 	m := s.cfg.Peers.Map()
 	if m == nil || m.Group(r.shard) == nil {
-		return "", "the map"
+		return repairSource{}, "the map"
 	}
 	status := s.leaderStatus(ctx, m.Group(r.shard))
 	if status.Leader == "" {
-		return "", "an intact leader"
+		return repairSource{}, "an intact leader"
 	}
 	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout+commitWait)
 	defer cancel()
 	// If the leader has lost its term since, this index covers all that could still be committed.
 	confirmed, err := s.cfg.Peers.ReadIndex(ctx, status.Leader, r.shard)
 	if err != nil {
-		return "", "an intact leader"
+		return repairSource{}, "an intact leader"
 	}
 	last := max(status.Last, confirmed, r.machine.Position().Index)
 	// A node's name also stands for a lost data directory while that is being replaced.
@@ -201,10 +209,10 @@ func (s *Set) findSource(ctx context.Context, r *Replica) (leader sharding.NodeI
 	})
 	for {
 		if intact, damaged := r.committedBy(ctx, m, voters, last); intact > 0 && 2*(intact+damaged) > len(status.Voters) {
-			return status.Leader, ""
+			return repairSource{leader: status.Leader, lastIntact: intact == 1}, ""
 		}
 		if !wait.For(ctx, timescale.Of(qualifyTick)) {
-			return "", "other replicas to form a majority"
+			return repairSource{}, "other replicas to form a majority"
 		}
 	}
 }

@@ -189,6 +189,22 @@ func TestAPostponedRepairVerifiesItsSourceOnce(t *testing.T) {
 	})
 }
 
+func TestTheLastIntactReplicaIsVerifiedAgain(t *testing.T) {
+	inSim(t, func(t *testing.T, c *simCluster) {
+		c.writeMiB(1)
+		for _, id := range []sharding.NodeID{"n1", "n2"} {
+			c.rot(id)
+			c.notice(id)
+		}
+		for _, r := range c.node("n1").set.All() { // an earlier attempt found n3 intact
+			r.verifiedAt = map[sharding.NodeID]time.Time{"n3": time.Now()}
+		}
+		c.rot("n3")
+		c.verifying = func(sharding.NodeID, sharding.Shard) { time.Sleep(10 * time.Second) } // n2 finds out late
+		c.noRepairs()
+	})
+}
+
 func TestNothingIsDroppedIfAllReplicasAreDamaged(t *testing.T) {
 	inSim(t, func(t *testing.T, c *simCluster) {
 		c.writeMiB(1)

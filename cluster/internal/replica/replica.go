@@ -93,8 +93,8 @@ type Replica struct {
 	rebuilding   atomic.Pointer[string] // the damage after which this newcomer started over; nil if there was none
 	steppingDown atomic.Bool            // set while a damaged leader looks for a successor
 
-	// repairSources has the times at which leaders verified their states. Only Set.Repair uses it.
-	repairSources map[sharding.NodeID]time.Time
+	// verifiedAt has the times at which leaders verified their states. Only Set.Repair uses it.
+	verifiedAt map[sharding.NodeID]time.Time
 
 	failedHandover atomic.Uint64 // the last term in which a leadership transfer failed; see reachableSuccessor
 
