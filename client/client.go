@@ -87,7 +87,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	}
 	c := &Client{cfg: cfg, reachability: reachability{log: cfg.Logger}}
 	c.trans, err = transport.Open(transport.Config{
-		CAFile: cfg.CAFile, CertFile: cfg.CertFile, KeyFile: cfg.KeyFile,
+		CAFile: cfg.CAFile, CertFile: cfg.CertFile, KeyFile: cfg.KeyFile, Certificates: cfg.Certificates, Dial: cfg.Dial,
 		Resolve: c.resolve, ConnectWait: connectWait, Carrier: transport.Carrier(cfg.Carrier),
 		Lost: func(string) { c.coord.RefreshSoon() }, Logger: cfg.Logger,
 	})
@@ -149,9 +149,9 @@ type closedError string
 func (what closedError) Error() string { return string(what) + " is closed" }
 func (closedError) Unwrap() []error    { return []error{kv.ErrUnavailable, ErrClosed} }
 
-// RenewCertificates loads changed certificate files immediately, instead of within a minute, and
-// uses them for new connections. If they are invalid, it returns an error and keeps the previous
-// ones.
+// RenewCertificates loads changed certificates from their files or Config.Certificates immediately,
+// instead of within a minute, and uses them for new connections. If they are invalid, it returns an
+// error and keeps the previous ones.
 func (c *Client) RenewCertificates() error { return c.trans.Renew() }
 
 // Certificate returns the validity of the client's certificate and of the CA that signed it.

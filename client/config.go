@@ -2,10 +2,12 @@ package client
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"time"
@@ -26,7 +28,8 @@ type Config struct {
 	// port needs brackets. Required.
 	Addrs []string `toml:"addrs"`
 	// CAFile, CertFile and KeyFile are PEM files with the cluster's CA, the client's certificate
-	// and its key. Required. Changed files are used for new connections within a minute.
+	// and its key. Required unless Certificates is set. Changed files are used for new connections
+	// within a minute.
 	CAFile   string `toml:"ca_file"`
 	CertFile string `toml:"cert_file"`
 	KeyFile  string `toml:"key_file"`
@@ -53,6 +56,18 @@ type Config struct {
 	// Logger receives a warning when a node becomes unreachable and before certificates expire. By
 	// default nothing is logged.
 	Logger *slog.Logger `toml:"-"`
+	// Certificates returns the cluster's CA, the client's certificate and its key as PEM, in place of
+	// CAFile, CertFile and KeyFile. The client calls it in Open, and then from other goroutines at
+	// least once a minute, so it should return quickly. Changed results are used for new connections.
+	// After an error or an invalid result, the previous ones stay in use.
+	Certificates func() (ca, cert, key []byte, err error) `toml:"-"`
+	// Dial opens all of the client's connections, for example through a proxy; the client adds TLS.
+	// The network is "tcp", so Carrier must not be "quic". The address is one of Addrs or one that a
+	// node advertises, with its host name unresolved.
+	//
+	// Like net.Dialer.DialContext, it must be safe for concurrent use and return when ctx ends. The
+	// connection must outlive ctx and support deadlines.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error) `toml:"-"`
 }
 
 // defaultTimeout leaves time for an election (a second or two) and the retries after it.
@@ -138,8 +153,11 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	c.Addrs = addrs
 	for _, f := range []struct{ name, file string }{{"CA", c.CAFile}, {"certificate", c.CertFile}, {"key", c.KeyFile}} {
-		if f.file == "" {
+		switch {
+		case f.file == "" && c.Certificates == nil:
 			return c, fmt.Errorf("%w configuration: no %s file; `manykv cert client` creates one", kv.ErrInvalid, f.name)
+		case f.file != "" && c.Certificates != nil:
+			return c, fmt.Errorf("%w configuration: both Certificates and a %s file, want only one", kv.ErrInvalid, f.name)
 		}
 	}
 	c.Timeout = cmp.Or(c.Timeout, defaultTimeout)

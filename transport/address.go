@@ -63,6 +63,19 @@ func Wildcard(addr string) bool {
 	return err == nil && (host == "" || noIP == nil && ip.Unmap().IsUnspecified())
 }
 
+// dialTarget returns the address to dial for "host:port". Config.Dial gets host names as they are,
+// because they may resolve only behind a proxy.
+func (t *Transport) dialTarget(ctx context.Context, addr string, attempt int) (string, error) {
+	if t.cfg.Dial != nil {
+		return addr, nil
+	}
+	at, err := t.lookup(ctx, addr, attempt)
+	if err != nil {
+		return "", err
+	}
+	return at.String(), nil
+}
+
 // lookup resolves "host:port" to an address that our socket can reach. If there are several,
 // attempt selects one, so that a retry uses the next.
 func (t *Transport) lookup(ctx context.Context, addr string, attempt int) (*net.UDPAddr, error) {

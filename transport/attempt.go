@@ -69,7 +69,7 @@ func (a *attempt) watch(ctx context.Context) {
 // ours. Starting again would then waste the work that both sides have done.
 func (a *attempt) onlySlow(step context.Context) bool {
 	if a.reached.Load() == 0 {
-		return noticedLate(step)
+		return noticedLate(step) || a.link.t.cfg.Dial != nil // a tunnel may take many round trips to open
 	}
 	a.link.noteFailure(errSlowPeer)
 	return true

@@ -25,16 +25,20 @@ var ErrExpired = certs.ErrExpired
 // certificate, because nobody would notice that it waits for one.
 func (t *Transport) loadCertificates() (*certs.Store, error) {
 	cfg := &t.cfg
-	store, err := certs.Load(cfg.CAFile, cfg.CertFile, cfg.KeyFile, cfg.Logger, t.dropUntrusted)
+	source := certs.Files(cfg.CAFile, cfg.CertFile, cfg.KeyFile)
+	if cfg.Certificates != nil {
+		source = certs.Memory(cfg.Certificates)
+	}
+	store, err := certs.Load(source, cfg.Logger, t.dropUntrusted)
 	if err != nil {
 		return nil, err
 	}
 	creds := store.Current()
 	if cfg.Accept && creds.Self().Role != certs.RoleNode {
-		return nil, fmt.Errorf("certificate %s is for %s, want a node: only nodes accept connections", cfg.CertFile, creds.Self())
+		return nil, fmt.Errorf("certificate %s is for %s, want a node: only nodes accept connections", source.Cert, creds.Self())
 	}
 	if err := creds.Usable(time.Now()); err != nil && !cfg.Accept {
-		return nil, fmt.Errorf("%w; replace %s and %s by a new certificate and key", err, cfg.CertFile, cfg.KeyFile)
+		return nil, fmt.Errorf("%w; replace %s and %s by a new certificate and key", err, source.Cert, source.Key)
 	}
 	return store, nil
 }

@@ -103,10 +103,16 @@ type Config struct {
 	// Carrier is the protocol of connections to others; "" is CarrierAuto.
 	Carrier Carrier
 
+	// Dial, if set, opens all connections to others, and resolves their host names. It implies
+	// CarrierTCP. Gossip packets don't use it.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+
 	// PEM files. The certificate determines our identity: cluster, role and name. Changed files are
 	// used for new connections within a minute. An expired certificate is an error unless Accept is
 	// set; see Usable.
 	CAFile, CertFile, KeyFile string
+	// Certificates, if set, is called instead of reading these files.
+	Certificates func() (ca, cert, key []byte, err error)
 
 	// Accept allows incoming connections. It requires a node's certificate. If false, the transport
 	// only dials.
@@ -183,6 +189,12 @@ func (c Config) withDefaults() (Config, error) {
 	if err != nil {
 		return c, err
 	}
+	if c.Dial != nil {
+		if carrier == CarrierQUIC {
+			return c, fmt.Errorf("carrier %s cannot use Dial, want %s or %s", carrier, CarrierAuto, CarrierTCP)
+		}
+		carrier = CarrierTCP // a fallback to QUIC would bypass Dial
+	}
 	c.Carrier = carrier
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.MaxMessageBytes < 0 || int64(c.MaxMessageBytes) > maxMessageLimit {
@@ -197,7 +209,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.GossipKey != nil && len(c.GossipKey) != gossipKeyBytes {
 		return c, fmt.Errorf("GossipKey has %d bytes, want %d", len(c.GossipKey), gossipKeyBytes)
 	}
-	if c.CAFile == "" || c.CertFile == "" || c.KeyFile == "" {
+	if c.Certificates == nil && (c.CAFile == "" || c.CertFile == "" || c.KeyFile == "") {
 		return c, errors.New("CAFile, CertFile and KeyFile are required")
 	}
 	if c.ResetKey == ([32]byte{}) {

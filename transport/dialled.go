@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -42,7 +41,7 @@ type dialledConn struct {
 // connectBy connects to the peer by one route.
 func (a *attempt) connectBy(ctx context.Context, creds *certs.Credentials, w route) (*dialledConn, error) {
 	t, l := a.link.t, a.link
-	addr, err := t.lookup(ctx, w.addr, a.number)
+	addr, err := t.dialTarget(ctx, w.addr, a.number)
 	if err != nil {
 		if ctx.Err() != nil {
 			err = fmt.Errorf("look up %s: %w", w.addr, explain(ctx, err))
@@ -66,7 +65,7 @@ func (a *attempt) connectBy(ctx context.Context, creds *certs.Credentials, w rou
 }
 
 // establish opens the session and the streams of d.
-func (a *attempt) establish(ctx context.Context, d *dialledConn, carrier Carrier, addr *net.UDPAddr) (err error) {
+func (a *attempt) establish(ctx context.Context, d *dialledConn, carrier Carrier, addr string) (err error) {
 	protocols := []string{protoClient}
 	if d.t.cfg.Accept {
 		protocols = d.t.offeredProtocols()
@@ -74,7 +73,7 @@ func (a *attempt) establish(ctx context.Context, d *dialledConn, carrier Carrier
 	config := d.creds.ClientTLS(protocols, d.link.name)
 	var raw *gatherConn
 	if carrier == CarrierTCP {
-		raw, err = d.t.connectTCP(ctx, addr.AddrPort())
+		raw, err = d.t.connectTCP(ctx, addr)
 	} else {
 		d.session, err = d.t.dialQUIC(ctx, addr, config)
 	}

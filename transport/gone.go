@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"errors"
-	"net"
 	"syscall"
 	"time"
 
@@ -37,11 +36,11 @@ func (t *Transport) Gone(ctx context.Context, node string) bool {
 
 // refuses reports whether the host at an address refuses connections there.
 func (t *Transport) refuses(ctx context.Context, addr string) bool {
-	at, err := t.lookup(ctx, addr, 0)
+	at, err := t.dialTarget(ctx, addr, 0)
 	if err != nil {
 		return false
 	}
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", at.String())
+	conn, err := t.connectTCP(ctx, at)
 	if err == nil {
 		_ = conn.Close() // nothing was sent on it
 	}

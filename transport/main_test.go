@@ -250,7 +250,7 @@ func (t *Transport) Forget(node string) {
 func (w *testCluster) credentials(name string, role certs.Role) *certs.Credentials {
 	w.t.Helper()
 	cfg := w.config(name, role)
-	store, err := certs.Load(cfg.CAFile, cfg.CertFile, cfg.KeyFile, nil, nil)
+	store, err := certs.Load(certs.Files(cfg.CAFile, cfg.CertFile, cfg.KeyFile), nil, nil)
 	testkit.Must(w.t, err)
 	return store.Current()
 }

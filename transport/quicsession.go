@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"net"
 	"sync"
 
 	"github.com/quic-go/quic-go"
@@ -13,7 +12,11 @@ import (
 // quicSession is a QUIC connection.
 type quicSession struct{ *quic.Conn }
 
-func (t *Transport) dialQUIC(ctx context.Context, addr *net.UDPAddr, config *tls.Config) (session, error) {
+func (t *Transport) dialQUIC(ctx context.Context, target string, config *tls.Config) (session, error) {
+	addr, err := t.lookup(ctx, target, 0)
+	if err != nil {
+		return nil, err
+	}
 	if err := awaitQUICTurn(ctx, config.NextProtos); err != nil {
 		return nil, err
 	}

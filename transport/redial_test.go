@@ -73,7 +73,7 @@ func TestSlowPeerIsReachedAtTheFirstAttempt(t *testing.T) {
 func TestAnAttemptOutlastsDialWaitOnlyIfTheHostResponds(t *testing.T) {
 	for reached, want := range []time.Duration{dialWait, maxDialWait} {
 		synctest.Test(t, func(t *testing.T) {
-			a := &attempt{link: new(link)}
+			a := &attempt{link: &link{t: new(Transport)}}
 			a.reached.Store(int32(reached))
 			ctx, cancel := context.WithTimeout(t.Context(), maxDialWait)
 			defer cancel()

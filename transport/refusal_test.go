@@ -143,7 +143,7 @@ func dialRaw(t *testing.T, to *Transport, config *tls.Config) (session, error) {
 	}
 	from := &Transport{}
 	t.Cleanup(from.closers.wait)
-	raw, err := from.connectTCP(testContext(t), to.Addr().AddrPort())
+	raw, err := from.connectTCP(testContext(t), to.Addr().String())
 	testkit.Must(t, err)
 	s, err := from.openTCPSession(testContext(t), raw, config, "")
 	if err != nil {

@@ -30,7 +30,7 @@ const maxAddrs = 2
 // routes returns the routes to a link's peer, best first.
 func (l *link) routes(ctx context.Context, attempt int) (all []route) {
 	addrs := l.t.candidateAddrs(l)
-	if l.name == "" {
+	if l.name == "" && l.t.cfg.Dial == nil {
 		addrs = l.t.spread(ctx, addrs[0], attempt)
 	}
 	for _, carrier := range l.carriers() {

@@ -68,6 +68,7 @@ type tcpSession struct {
 	remote netip.AddrPort // the address at which the other side accepts connections, if it does
 
 	name     string          // the node that we dialled; "": any node
+	target   string          // the address that we dialled
 	incoming chan *tcpStream // nil if we dialled
 	onEnd    func()          // may be nil
 
@@ -82,17 +83,18 @@ type tcpSession struct {
 	unused  *tcpStream // the first connection, until a stream is opened on it
 }
 
-func (t *Transport) newTCPSession(id sessionID, state tls.ConnectionState, conn net.Conn) (*tcpSession, error) {
+func (t *Transport) newTCPSession(id sessionID, state tls.ConnectionState, conn *gatherConn) (*tcpSession, error) {
 	peer, err := certs.Identify(state.PeerCertificates)
 	if err != nil {
 		return nil, err
 	}
-	remote, err := netip.ParseAddrPort(conn.RemoteAddr().String())
-	if err != nil {
-		return nil, err
+	addr := conn.target // a connection from Config.Dial may report the address of a proxy
+	if addr == "" {
+		addr = conn.RemoteAddr().String()
 	}
+	remote, _ := netip.ParseAddrPort(addr) // unknown if Config.Dial has resolved a host name
 	s := &tcpSession{
-		t: t, id: id, state: state, peer: peer, local: conn.LocalAddr(), remote: remote,
+		t: t, id: id, state: state, peer: peer, local: conn.LocalAddr(), remote: remote, target: conn.target,
 		streams: make(map[*tcpStream]struct{}),
 	}
 	if t.cfg.Accept {
@@ -255,7 +257,7 @@ func (s *tcpSession) openStream(ctx context.Context) (stream, error) {
 func (s *tcpSession) connect(ctx context.Context) (*gatherConn, *tls.Conn, error) {
 	creds := s.t.certs.Current().ForPeer(s.state.PeerCertificates)
 	for {
-		raw, conn, err := s.t.connectTLS(ctx, s.remote, creds.ClientTLS(s.protocols(), s.name))
+		raw, conn, err := s.t.connectTLS(ctx, s.target, creds.ClientTLS(s.protocols(), s.name))
 		if err == nil || identityError(err, creds) == nil || ctx.Err() != nil {
 			return raw, conn, err
 		}
@@ -274,7 +276,7 @@ func (s *tcpSession) protocols() []string { return []string{s.state.NegotiatedPr
 func (s *tcpSession) responds(ctx context.Context) bool {
 	config := s.t.certs.Current().ForPeer(s.state.PeerCertificates).ClientTLS(append(s.protocols(), protoProbe), s.name)
 	config.VerifyConnection = nil
-	raw, conn, err := s.t.connectTLS(ctx, s.remote, config)
+	raw, conn, err := s.t.connectTLS(ctx, s.target, config)
 	if err != nil {
 		return false
 	}
@@ -284,7 +286,7 @@ func (s *tcpSession) responds(ctx context.Context) bool {
 }
 
 // connectTLS opens a connection and does the TLS handshake.
-func (t *Transport) connectTLS(ctx context.Context, addr netip.AddrPort, config *tls.Config) (*gatherConn, *tls.Conn, error) {
+func (t *Transport) connectTLS(ctx context.Context, addr string, config *tls.Config) (*gatherConn, *tls.Conn, error) {
 	raw, err := t.connectTCP(ctx, addr)
 	if err != nil {
 		return nil, nil, err
@@ -293,17 +295,22 @@ func (t *Transport) connectTLS(ctx context.Context, addr netip.AddrPort, config 
 	return raw, conn, err
 }
 
-func (t *Transport) connectTCP(ctx context.Context, addr netip.AddrPort) (*gatherConn, error) {
+// connectTCP opens every outgoing TCP connection.
+func (t *Transport) connectTCP(ctx context.Context, addr string) (*gatherConn, error) {
 	dialler := net.Dialer{KeepAliveConfig: dialledKeepAlive}
 	if t.cfg.Accept && !t.Addr().IP.IsUnspecified() {
 		dialler.LocalAddr = &net.TCPAddr{IP: t.Addr().IP} // the address that others know
 	}
-	dialled, err := dialler.DialContext(ctx, "tcp", addr.String())
+	dial := dialler.DialContext
+	if t.cfg.Dial != nil {
+		dial = t.cfg.Dial
+	}
+	dialled, err := dial(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
 	limitSilence(dialled, idleWait)
-	return &gatherConn{Conn: dialled}, nil
+	return &gatherConn{Conn: dialled, target: addr}, nil
 }
 
 // handshake does the dialler's side of the TLS handshake. If that fails, it closes raw.

@@ -328,7 +328,8 @@ func (s *tcpStream) drain() {
 type gatherConn struct {
 	net.Conn
 	activity
-	wantsAcks bool // set during the handshake if the dialler has offered protoAcks
+	target    string // the address that we dialled; "" if we accepted the connection
+	wantsAcks bool   // set during the handshake if the dialler has offered protoAcks
 
 	mu   sync.Mutex
 	held *[]byte // the records between gather and flush; otherwise nil
@@ -369,7 +370,7 @@ func (c *gatherConn) flush() error {
 }
 
 func (c *gatherConn) CloseWrite() error {
-	tcp, ok := c.Conn.(*net.TCPConn)
+	tcp, ok := c.Conn.(interface{ CloseWrite() error })
 	if !ok {
 		return fmt.Errorf("%T is not TCP", c.Conn)
 	}

@@ -33,22 +33,22 @@ type Credentials struct {
 func (s *Store) parseCredentials(files certFiles) (*Credentials, error) {
 	creds := &Credentials{files: files, cas: parseCAs(files.ca)}
 	if len(creds.cas) == 0 {
-		return nil, fmt.Errorf("CA certificate: %s contains no PEM certificate", s.caFile)
+		return nil, fmt.Errorf("CA certificate: %s contains no PEM certificate", s.source.CA)
 	}
 	creds.ca = poolOf(creds.cas)
 	var err error
 	if creds.Cert, err = tls.X509KeyPair([]byte(files.cert), []byte(files.key)); err != nil {
-		return nil, fmt.Errorf("certificate %s: %w", s.certFile, err)
+		return nil, fmt.Errorf("certificate %s: %w", s.source.Cert, err)
 	}
 	chain := make([]*x509.Certificate, len(creds.Cert.Certificate))
 	creds.chain = chain
 	for i, der := range creds.Cert.Certificate {
 		if chain[i], err = x509.ParseCertificate(der); err != nil {
-			return nil, fmt.Errorf("certificate %s: %w", s.certFile, err)
+			return nil, fmt.Errorf("certificate %s: %w", s.source.Cert, err)
 		}
 	}
 	if creds.self, err = Identify(chain); err != nil {
-		return nil, fmt.Errorf("certificate %s: %w", s.certFile, err)
+		return nil, fmt.Errorf("certificate %s: %w", s.source.Cert, err)
 	}
 	// Nodes accept and make calls, clients only make them.
 	usages := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
@@ -59,7 +59,7 @@ func (s *Store) parseCredentials(files certFiles) (*Credentials, error) {
 	for _, usage := range usages {
 		paths, err := creds.everValid(chain, usage)
 		if err != nil {
-			return nil, fmt.Errorf("certificate %s of %s does not stand under %s: %w", s.certFile, creds.self, s.caFile, err)
+			return nil, fmt.Errorf("certificate %s of %s does not stand under %s: %w", s.source.Cert, creds.self, s.source.CA, err)
 		}
 		creds.issuer = longestValidity(paths)
 	}

@@ -22,6 +22,36 @@ const (
 	settleTries = 20
 )
 
+// Source is where a Store reads the CA, our certificate and its key, as PEM.
+type Source struct {
+	CA, Cert, Key string // their names in messages
+
+	read func() (ca, cert, key []byte, err error)
+}
+
+// Files returns a Source that reads three files.
+func Files(caFile, certFile, keyFile string) Source {
+	return Source{CA: caFile, Cert: certFile, Key: keyFile, read: func() (ca, cert, key []byte, err error) {
+		ca, caErr := readFile("CA certificate", caFile)
+		cert, certErr := readFile("certificate", certFile)
+		key, keyErr := readFile("key", keyFile)
+		return ca, cert, key, errors.Join(caErr, certErr, keyErr)
+	}}
+}
+
+func readFile(what, name string) ([]byte, error) {
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", what, err)
+	}
+	return text, nil
+}
+
+// Memory returns a Source that calls read. A Store treats the results like the contents of files.
+func Memory(read func() (ca, cert, key []byte, err error)) Source {
+	return Source{CA: "<ca in memory>", Cert: "<cert in memory>", Key: "<key in memory>", read: read}
+}
+
 // certFiles holds the contents of the files with our certificate, its key and the CA, as PEM.
 type certFiles struct{ ca, cert, key string }
 
@@ -29,21 +59,9 @@ type certFiles struct{ ca, cert, key string }
 // and the process must still be able to exit.
 func (s *Store) readCertFiles(ctx context.Context) (certFiles, error) {
 	var read certFiles
-	err := wait.Until(ctx, func() (err error) {
-		for _, f := range []struct {
-			what, name string
-			into       *string
-		}{
-			{"CA certificate", s.caFile, &read.ca},
-			{"certificate", s.certFile, &read.cert},
-			{"key", s.keyFile, &read.key},
-		} {
-			text, failed := os.ReadFile(f.name)
-			if failed != nil {
-				err = errors.Join(err, fmt.Errorf("%s: %w", f.what, failed))
-			}
-			*f.into = string(text)
-		}
+	err := wait.Until(ctx, func() error {
+		ca, cert, key, err := s.source.read()
+		read = certFiles{string(ca), string(cert), string(key)}
 		return err
 	})
 	if ctx.Err() != nil { // the goroutine may still write to read

@@ -30,7 +30,7 @@ func newCA(t *testing.T, name string) *certtest.CA {
 func load(t *testing.T, files *certtest.Files, log io.Writer) *Store {
 	t.Helper()
 	caFile, certFile, keyFile := files.Paths()
-	store, err := Load(caFile, certFile, keyFile, slog.New(slog.NewTextHandler(log, nil)), func(*Credentials) {})
+	store, err := Load(Files(caFile, certFile, keyFile), slog.New(slog.NewTextHandler(log, nil)), func(*Credentials) {})
 	testkit.Must(t, err)
 	return store
 }

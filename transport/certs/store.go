@@ -28,8 +28,7 @@ const (
 
 // Store holds the current credentials of a process, and replaces them when their files change.
 type Store struct {
-	caFile, certFile, keyFile string
-
+	source     Source
 	log        *slog.Logger
 	onDistrust func(*Credentials)
 
@@ -45,14 +44,13 @@ type Store struct {
 	warnings     [2]warning // the last one about our certificate, and the last one about that of its CA
 }
 
-// Load reads the first credentials from PEM files. It accepts a certificate that has expired: see Credentials.Usable.
+// Load reads the first credentials. It accepts a certificate that has expired: see Credentials.Usable.
 //
 // Whenever a CA has been removed, the store calls onDistrust with the credentials that are in use from then on.
 // onDistrust must not call Renew.
-func Load(caFile, certFile, keyFile string, log *slog.Logger, onDistrust func(*Credentials)) (*Store, error) {
+func Load(source Source, log *slog.Logger, onDistrust func(*Credentials)) (*Store, error) {
 	s := &Store{
-		caFile: caFile, certFile: certFile, keyFile: keyFile,
-		log: log, onDistrust: onDistrust,
+		source: source, log: log, onDistrust: onDistrust,
 		checkNow: signal.NewFlag(), replaced: signal.NewFlag(),
 	}
 	files, err := s.readCertFiles(context.Background())
@@ -158,7 +156,7 @@ func (s *Store) Renew(ctx context.Context) error {
 func (s *Store) successor(old *Credentials, files certFiles, now time.Time) (*Credentials, error) {
 	next, err := s.parseCredentials(files)
 	if err == nil && next.self != old.self {
-		err = fmt.Errorf("certificate %s is for %s, want %s", s.certFile, next.self, old.self)
+		err = fmt.Errorf("certificate %s is for %s, want %s", s.source.Cert, next.self, old.self)
 	}
 	if err == nil {
 		err = next.Usable(now)

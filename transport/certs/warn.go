@@ -25,9 +25,9 @@ func (s *Store) warn(now time.Time) {
 			continue
 		}
 		s.warnings[i] = warning{until: v.Until, before: before, at: now}
-		what, file := "certificate", s.certFile
+		what, file := "certificate", s.source.Cert
 		if i == 1 {
-			what, file = "CA certificate", s.caFile
+			what, file = "CA certificate", s.source.CA
 		}
 		if before == 0 {
 			s.log.Error(what+" expired: new connections fail until it is replaced", "file", file, "identity", creds.self.String(), "until", v.Until)
