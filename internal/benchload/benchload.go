@@ -44,6 +44,7 @@ type Load struct {
 	Duration  time.Duration // how long each operation is measured
 	MinKeys   int64         // a measurement outlasts Duration until it has handled this many keys or a call fails
 	Timeout   time.Duration // time limit for one call; 0: none
+	Zipf      *Zipf         // distribution of the keys that are read and written; nil: uniform
 	// DeleteOnce ends a measurement of delete-many early when no keys are left.
 	DeleteOnce bool
 	// Try makes a call of Fill, Restore or Clean and may retry it; nil: no retries.
@@ -111,6 +112,16 @@ type Seen struct {
 func (l *Load) Fill(ctx context.Context, seen *Seen) error {
 	l.deleted.Store(0)
 	return l.sweep(ctx, seen, newOrder(l.Keys, fillStep), l.Keys, l.write)
+}
+
+// Grow extends the key space to a number of keys, and writes the new ones as Fill does.
+func (l *Load) Grow(ctx context.Context, keys int) error {
+	if keys <= l.Keys {
+		return nil
+	}
+	added := newOrder(keys-l.Keys, fillStep)
+	added.first, l.Keys = int64(l.Keys), keys
+	return l.sweep(ctx, new(Seen), added, int(added.size), l.write)
 }
 
 // Restore writes the keys that delete-many has deleted, so that the key space is complete again.
@@ -190,6 +201,9 @@ func (l *Load) draw(op string, random *rand.Rand) []string {
 			size = int(max(0, min(int64(size), int64(l.Keys)-first)))
 		}
 		return l.keys(size, func(i int) int { return l.deletions.at(first + int64(i)) })
+	}
+	if l.Zipf != nil {
+		return l.keys(size, func(int) int { return l.Zipf.draw(random) })
 	}
 	return l.keys(size, func(int) int { return random.IntN(l.Keys) })
 }

@@ -117,3 +117,16 @@ func TestDeletionsTakeExistingKeysAndRestoreWritesThem(t *testing.T) {
 		}
 	})
 }
+
+func TestGrowWritesOnlyNewKeys(t *testing.T) {
+	store := new(recorder)
+	l := &Load{Store: store, Keys: 4, Batch: 2, Callers: 1}
+	for range 2 {
+		if err := l.Grow(t.Context(), 7); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want := []string{Key(4), Key(5), Key(6)}; !slices.Equal(sorted(store.written), want) || l.Keys != 7 {
+		t.Errorf("wrote %v and has %d keys, want %v and 7", store.written, l.Keys, want)
+	}
+}

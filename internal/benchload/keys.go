@@ -54,14 +54,15 @@ func (l *Load) pairs(keys []string) []kv.Pair {
 }
 
 // Fractions of the key space between consecutive keys of an order. Irrational steps spread keys
-// evenly. They differ so that keys are not deleted in the order in which they were written.
+// evenly. They differ so that keys are not deleted or ranked in the order in which they were written.
 const (
 	fillStep   = math.Phi - 1
 	deleteStep = math.Sqrt2 - 1
+	zipfStep   = math.E - 2
 )
 
-// order visits each of size numbers once, scattered, and then repeats. It takes no memory for each key.
-type order struct{ size, start, step int64 }
+// order visits each of size numbers from first on once, scattered, and then repeats. It takes no memory for each key.
+type order struct{ first, size, start, step int64 }
 
 func newOrder(size int, fraction float64) order {
 	o := order{size: int64(size), start: rand.Int64N(int64(size)), step: int64(fraction * float64(size))}
@@ -72,7 +73,7 @@ func newOrder(size int, fraction float64) order {
 }
 
 // at returns the i-th number.
-func (o order) at(i int64) int { return int((o.start + i%o.size*o.step) % o.size) }
+func (o order) at(i int64) int { return int(o.first + (o.start+i%o.size*o.step)%o.size) }
 
 func gcd(a, b int64) int64 {
 	for b != 0 {
