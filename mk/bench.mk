@@ -13,6 +13,17 @@ bench-large: build ## load 50 million pairs into one node with 1 GiB of memory, 
 	cd tools/bench && go build -o ../../bin/bench .
 	bin/bench --large $(BENCHFLAGS)
 
+.PHONY: bench-memory
+bench-memory: build ## compare get-many with Kvrocks as data grows from 0.1 to 10 times a node's memory, and update docs/performance.md (15 minutes, 40 GB of disk)
+	cd tools/bench && go build -o ../../bin/bench .
+	bin/bench --grow --into docs/performance.md $(BENCHFLAGS)
+
+.PHONY: bench-baseline
+bench-baseline: build ## compare three nodes with Valkey in reads, and with the manykv program BASELINE in sustained writes (10 minutes, 16 GiB of memory)
+	@test -n "$(BASELINE)" || { echo "set BASELINE to the path of a manykv program" >&2; exit 2; }
+	cd tools/bench && go build -o ../../bin/bench .
+	bin/bench --baseline $(BASELINE) $(BENCHFLAGS)
+
 .PHONY: bench-redis
 bench-redis: build ## compare the Redis port with Redis, and update docs/benchmarks.md (6 minutes)
 	cd tools/bench && go build -o ../../bin/bench .

@@ -102,6 +102,23 @@ func (o *options) checkCompare() error {
 	return errors.Join(errs...)
 }
 
+// checkMode does the same for a mode that writes one table, needs some programs and has no use for some flags.
+func (o *options) checkMode(marker string, programs []string, unused ...string) (err error) {
+	if o.into != "" {
+		_, _, err = cutAtMarkers(o.into, marker)
+	}
+	for _, program := range programs {
+		_, missing := exec.LookPath(program)
+		err = errors.Join(err, missing)
+	}
+	for _, name := range unused {
+		if given(name) {
+			err = errors.Join(err, fmt.Errorf("--%s cannot be used with bench-%s", name, marker))
+		}
+	}
+	return err
+}
+
 // callerCounts returns the numbers in --callers.
 func (o *options) callerCounts() (counts []int, err error) {
 	for _, word := range o.callers {

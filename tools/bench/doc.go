@@ -16,6 +16,9 @@
 //
 // manykv uses TLS with certificates on both ends; the others use plain TCP.
 //
+// --grow compares one node with Kvrocks while the data outgrows memory (memory.go). --baseline compares
+// three nodes with Valkey and with another version of manykv, in alternating rounds (baseline.go).
+//
 // Other modes measure manykv alone: --large with more data than memory (large.go),
 // --each-shards with several numbers of shards, --door
 // its port for Redis clients (redisport.go), --pipelines Redis pipelines (pipelines.go), --watchers the cost of watches (watch.go),

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -44,10 +45,17 @@ type options struct {
 	writeDuration time.Duration
 	warmUp        time.Duration
 	recovery      time.Duration
+	settle        time.Duration
 	large         bool
+	grow          bool
+	steps         list
+	ampleStep     float64
+	zipfStep      float64
+	baseline      string
 	memory        string
 	keep          string
 	kvrocks       string
+	kvrocksCache  int // MiB of block cache; 0: the default
 	valkey        string
 	rounds        int
 	etcd          string
@@ -110,7 +118,8 @@ type report struct {
 func main() {
 	o := options{
 		parts: list{"three", "one"}, stores: list{"manykv", "kvrocks", "etcd", "valkey"}, callers: list{"16"},
-		rows: slices.DeleteFunc(slices.Clone(allRows), func(row string) bool { return row == "mixed" }),
+		steps: list{"0.1", "0.33", "1", "2.5", "10"},
+		rows:  slices.DeleteFunc(slices.Clone(allRows), func(row string) bool { return row == "mixed" }),
 	}
 	flag.StringVar(&o.manykv, "manykv", "bin/manykv", "path of the `program` manykv")
 	flag.Var(&o.parts, "parts", "parts of the comparison: three (nodes), one (node), large-values (one node with values of 6 KiB)")
@@ -120,6 +129,12 @@ func main() {
 	flag.StringVar(&o.memory, "memory", "", "the setting memory of each manykv node, a `size` or \""+defaultMemory+"\" (default: "+threeNodesMemory+" with three nodes, "+largeMemory+" with --large)")
 	flag.StringVar(&o.keep, "keep", "", "`directory` in which to keep the stores' data, so that the next run need not load it")
 	flag.BoolVar(&o.large, "large", false, "instead, load one manykv node with more data than it has memory")
+	flag.BoolVar(&o.grow, "grow", false, "instead, compare one node with 1 GiB of memory with Kvrocks while their data grows")
+	flag.Var(&o.steps, "steps", "sizes of the data at which --grow measures, in GiB, separated by commas")
+	flag.Float64Var(&o.ampleStep, "ample-step", 0.33, "the step at which --grow also measures a node with 4 GiB")
+	flag.Float64Var(&o.zipfStep, "zipf-step", 2.5, "the step at which --grow also measures Zipf-distributed keys")
+	flag.StringVar(&o.baseline, "baseline", "", "instead, compare three nodes with Valkey in get-many and with this manykv `program` in set-many; by default with 3 million keys and --write-duration 1m")
+	flag.DurationVar(&o.settle, "settle", 3*time.Minute, "how long to wait at most for a store to finish its background work")
 	flag.IntVar(&o.batch, "batch", 100, "keys per batch")
 	flag.IntVar(&o.value, "value-size", 256, "size of a value in bytes")
 	flag.IntVar(&o.keys, "keys", 0, "number of keys in the key space (default: 5 million in the comparison and with --follow, 50 million with --large, otherwise 100,000)")
@@ -133,9 +148,9 @@ func main() {
 	flag.BoolVar(&o.overload, "overload", false, "instead, measure manykv alone: more writes than it can take")
 	flag.IntVar(&o.pairs, "import", 0, "instead, measure manykv alone: import and restore of this number of pairs")
 	flag.DurationVar(&o.idle, "idle", 15*time.Second, "how long --each-shards measures idle nodes")
-	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: 2s in the comparison, 20s with --large or --follow, 8s to 10m with --slow, otherwise 5s)")
+	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: 2s in the comparison and with --grow, 3s with --baseline, 20s with --large or --follow, 8s to 10m with --slow, otherwise 5s)")
 	flag.DurationVar(&o.writeDuration, "write-duration", 30*time.Second, "how long the comparison measures writes; half as long with large values or three nodes, where set-many also lasts for twice as many overwrites as there are keys")
-	flag.DurationVar(&o.warmUp, "warm-up", 5*time.Second, "how long the comparison and --large read before they measure reads")
+	flag.DurationVar(&o.warmUp, "warm-up", 5*time.Second, "how long to read before measuring reads; with --baseline, also how long to write before each round")
 	flag.DurationVar(&o.recovery, "recovery", 30*time.Second, "how long the comparison reads after a restart or a change of leader; it measures the last third")
 	flag.IntVar(&o.rounds, "rounds", 3, "number of rounds; the tables have medians")
 	flag.StringVar(&o.etcd, "etcd", "etcd", "path of the `program` etcd")
@@ -197,6 +212,13 @@ func (o *options) mode() (measure func(context.Context, *options, *report) error
 		measure, target = runImport, fmt.Sprintf("bench-import PAIRS=%d", o.pairs)
 	case len(o.each) > 0:
 		measure, target = runShards, "bench-shards"
+	case o.grow:
+		measure, target, duration = runMemory, "bench-memory", 2*time.Second
+	case o.baseline != "":
+		measure, target, keys, duration = runBaseline, "bench-baseline BASELINE="+filepath.Base(o.baseline), 3_000_000, 3*time.Second
+		if !given("write-duration") {
+			o.writeDuration = time.Minute // a journal fills in about half of that
+		}
 	case o.large:
 		measure, target, keys, duration = runLarge, "bench-large", 50_000_000, 20*time.Second
 	default:
@@ -211,8 +233,8 @@ func run(ctx context.Context, o *options) error {
 	if o.rounds < 1 {
 		return fmt.Errorf("--rounds %d, want 1 or more", o.rounds)
 	}
-	if min(o.duration, o.writeDuration, o.warmUp, o.recovery) <= 0 {
-		return errors.New("--duration, --write-duration, --warm-up and --recovery must be more than 0")
+	if min(o.duration, o.writeDuration, o.warmUp, o.recovery, o.settle) <= 0 {
+		return errors.New("--duration, --write-duration, --warm-up, --recovery and --settle must be more than 0")
 	}
 	if o.keep != "" {
 		if err := os.MkdirAll(o.keep, 0o755); err != nil {
@@ -282,7 +304,7 @@ func measureSeen(ctx context.Context, l *benchload.Load, op string, seen *benchl
 func command(target string) string {
 	var flags []string
 	flag.Visit(func(f *flag.Flag) {
-		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "large", "dir", "into", "door", "pipelines", "watchers", "backups", "follow", "import", "overload", "slow"}, f.Name) {
+		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "large", "grow", "baseline", "dir", "into", "door", "pipelines", "watchers", "backups", "follow", "import", "overload", "slow"}, f.Name) {
 			flags = append(flags, "--"+f.Name+" "+f.Value.String())
 		}
 	})

@@ -35,8 +35,7 @@ func plot(r *report) string {
 	var b strings.Builder
 	beginPlot(&b, fmt.Sprintf("Sustained set-many: keys/s in the preceding %d s", windowSeconds), names)
 	for _, rate := range rates {
-		fmt.Fprintf(&b, `<path d="M%d %.1f H%d" stroke="#ddd"/><text x="%d" y="%.1f" text-anchor="end">%s</text>`+"\n",
-			plotLeft, y(rate), plotRight, plotLeft-8, y(rate)+4, thousands(rate))
+		rateLine(&b, rate, y(rate))
 	}
 	for _, seconds := range times {
 		fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="middle">%g s</text>`+"\n", x(seconds), plotBottom+20, seconds)
@@ -73,4 +72,58 @@ func ticks(highest float64) (values []float64) {
 		values = append(values, v)
 	}
 	return values
+}
+
+// memoryPlot draws each store's rate of reads at each step, on logarithmic axes.
+func memoryPlot(steps []float64, curves map[string][]float64) string {
+	const margin = 1.25 // the factor between the outer steps and the edges
+	names := []string{"manykv", "kvrocks"}
+	rates := logTicks(slices.Concat(curves["manykv"], curves["kvrocks"]))
+	x := logScale(slices.Min(steps)/margin, slices.Max(steps)*margin, plotLeft, plotRight)
+	y := logScale(slices.Min(rates), slices.Max(rates), plotBottom, plotTop)
+
+	var b strings.Builder
+	beginPlot(&b, "get-many of uniformly random keys on one node, keys/s", names)
+	for _, rate := range rates {
+		rateLine(&b, rate, y(rate))
+	}
+	for _, step := range steps {
+		fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="middle">%g</text>`+"\n", x(step), plotBottom+18, step)
+	}
+	fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="middle">data ÷ memory (1 GiB)</text>`+"\n", (plotLeft+plotRight)/2, plotBottom+37)
+	for i, name := range names {
+		points := ""
+		for at, rate := range curves[name] {
+			fmt.Fprintf(&b, `<circle cx="%.1f" cy="%.1f" r="4" fill="%s"/>`+"\n", x(steps[at]), y(rate), colours[i])
+			points += fmt.Sprintf("%.1f,%.1f ", x(steps[at]), y(rate))
+		}
+		fmt.Fprintf(&b, `<polyline fill="none" stroke="%s" stroke-width="2" points="%s"/>`+"\n", colours[i], points)
+	}
+	return b.String() + "</svg>\n"
+}
+
+// rateLine writes a horizontal grid line and its label.
+func rateLine(b *strings.Builder, rate, y float64) {
+	fmt.Fprintf(b, `<path d="M%d %.1f H%d" stroke="#ddd"/><text x="%d" y="%.1f" text-anchor="end">%s</text>`+"\n",
+		plotLeft, y, plotRight, plotLeft-8, y+4, thousands(rate))
+}
+
+// logScale maps the values from low to high to pixels.
+func logScale(low, high, from, to float64) func(float64) float64 {
+	return func(v float64) float64 { return from + math.Log(v/low)/math.Log(high/low)*(to-from) }
+}
+
+// logTicks returns the part of 1, 2, 5, 10 … that encloses the values.
+func logTicks(values []float64) (all []float64) {
+	for decade := 1.0; ; decade *= 10 {
+		for _, tick := range []float64{decade, 2 * decade, 5 * decade} {
+			if tick <= slices.Min(values) {
+				all = nil
+			}
+			all = append(all, tick)
+			if tick > slices.Max(values) {
+				return all
+			}
+		}
+	}
 }

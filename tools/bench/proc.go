@@ -85,30 +85,35 @@ func (p *processes) bytes(file, name string) (sum float64, err error) {
 	return sum, nil
 }
 
-// A store has settled when, in quietTime, it uses less than quietCPU for each node and writes less than
+// A store is quiet when, in quietTime, it uses less than quietCPU for each node and writes less than
 // quietBytes. Idle nodes use a few percent of a core; a compaction that waits for the disk still writes.
 const (
 	quietTime  = time.Second
 	quietCPU   = quietTime / 10
 	quietBytes = 1 << 20
-	// maxSettle bounds the wait for a store that stays busy.
-	maxSettle = time.Minute
+	// quietAfterWrites outlasts the 3 s after which an idle manykv node starts to compact.
+	quietAfterWrites = 5 * quietTime
 )
 
-// settle waits until the processes and their children have finished their background work.
-func (p *processes) settle(ctx context.Context) error {
-	var lastCPU time.Duration
+// settle waits until the store's processes and their children have finished their background work.
+func (s *subject) settle(ctx context.Context) error { return s.awaitQuiet(ctx, quietAfterWrites) }
+
+// awaitQuiet waits until the store has been quiet for d, or until --settle has passed.
+func (s *subject) awaitQuiet(ctx context.Context, d time.Duration) error {
+	var lastCPU, busyFor time.Duration
 	var lastWritten float64
-	for start, first := time.Now(), true; time.Since(start) < maxSettle; first = false {
-		cpu, _, err := cpuTime(statGroup, p.pids()...)
+	for start, first := time.Now(), true; busyFor < s.o.settle; first = false {
+		cpu, _, err := cpuTime(statGroup, s.pids()...)
 		if err != nil {
 			return err
 		}
-		written, err := p.bytes("io", "write_bytes")
+		written, err := s.bytes("io", "write_bytes")
 		if err != nil {
 			return err
 		}
-		if !first && (cpu-lastCPU).Abs() < quietCPU*time.Duration(len(p.all)) && written-lastWritten < quietBytes {
+		if first || (cpu-lastCPU).Abs() >= quietCPU*time.Duration(len(s.all)) || written-lastWritten >= quietBytes {
+			busyFor = time.Since(start)
+		} else if time.Since(start)-busyFor >= d {
 			return nil
 		}
 		lastCPU, lastWritten = cpu, written
@@ -116,7 +121,7 @@ func (p *processes) settle(ctx context.Context) error {
 			return err
 		}
 	}
-	progress("the store in %s is still busy after %v and may disturb the next measurement", p.dir, maxSettle)
+	progress("%-7s is still busy after %v and may disturb the next measurement: raise --settle", s.name, s.o.settle)
 	return nil
 }
 

@@ -55,14 +55,18 @@ func (p *processes) run(name string, args ...string) error {
 	return nil
 }
 
-// stop stops all processes, in the order in which they were started.
-func (p *processes) stop() error {
+// signal sends a signal to all processes.
+func (p *processes) signal(sig syscall.Signal) error {
 	var errs []error
 	for _, cmd := range p.all {
-		if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
-			errs = append(errs, err)
-		}
+		errs = append(errs, cmd.Process.Signal(sig))
 	}
+	return errors.Join(errs...)
+}
+
+// stop stops all processes, in the order in which they were started.
+func (p *processes) stop() error {
+	errs := []error{p.signal(syscall.SIGTERM)}
 	for _, cmd := range p.all {
 		kill := time.AfterFunc(stopTime, func() { _ = cmd.Process.Kill() }) // Wait says how it ended
 		err := cmd.Wait()

@@ -183,7 +183,7 @@ func startRedis(ctx context.Context, p *processes, program string, count int) (*
 }
 
 // startKvrocks starts a Kvrocks server that syncs every write.
-func startKvrocks(ctx context.Context, p *processes, program string, smallCaches bool) (*running, error) {
+func startKvrocks(ctx context.Context, p *processes, o *options, smallCaches bool) (*running, error) {
 	port, err := freeport.Row(1)
 	if err != nil {
 		return nil, err
@@ -191,11 +191,13 @@ func startKvrocks(ctx context.Context, p *processes, program string, smallCaches
 	args := []string{"--port", fmt.Sprint(port), "--bind", "127.0.0.1", "--dir", filepath.Join(p.dir, "kvrocks"), "--log-dir", "stdout", "--rocksdb.write_options.sync", "yes"}
 	if smallCaches {
 		args = append(args, "--rocksdb.block_cache_size", "128") // MiB
+	} else if o.kvrocksCache > 0 {
+		args = append(args, "--rocksdb.block_cache_size", fmt.Sprint(o.kvrocksCache))
 	}
-	if err := p.run(program, args...); err != nil {
+	if err := p.run(o.kvrocks, args...); err != nil {
 		return nil, err
 	}
-	return connectRedis(ctx, p, program, port, 0)
+	return connectRedis(ctx, p, o.kvrocks, port, 0)
 }
 
 // connectRedis connects to a server of the Redis protocol, and waits until a write reaches all its replicas.

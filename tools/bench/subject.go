@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/manykv/manykv/internal/benchload"
@@ -18,6 +19,8 @@ const (
 	keySize = 14
 	// fillCallers is the number of callers that fill a store. Many callers share syncs, which saves time.
 	fillCallers = 64
+	// growBytes is the size of the batches with which a store grows.
+	growBytes = 512 << 10
 	// filledFile exists in a store's directory while the store holds the complete data set.
 	filledFile = "filled"
 )
@@ -28,9 +31,9 @@ type subject struct {
 	*running // nil while the store is stopped
 
 	o           *options
-	name        string
-	count       int  // number of nodes
-	smallCaches bool // set to start the store with 128 MiB of cache
+	name        string // the store, with a suffix such as "-baseline" if there are several of it
+	count       int    // number of nodes
+	smallCaches bool   // set to start the store with 128 MiB of cache
 	load        *benchload.Load
 }
 
@@ -55,13 +58,22 @@ func openSubject(ctx context.Context, o *options, name string, count int) (s *su
 	return s, nil
 }
 
+// openEmpty starts a store that gets its keys from grow.
+func openEmpty(ctx context.Context, o *options, name string, count int) (*subject, error) {
+	s, err := openSubject(ctx, o, name, count)
+	if err == nil {
+		s.load.Keys = 0
+	}
+	return s, err
+}
+
 // start starts the store and waits until it serves requests.
 func (s *subject) start(ctx context.Context) (err error) {
-	switch s.name {
+	switch store, _, _ := strings.Cut(s.name, "-"); store {
 	case "manykv":
 		s.running, err = startServers(ctx, s.processes, s.o, s.count, s.smallCaches)
 	case "kvrocks":
-		s.running, err = startKvrocks(ctx, s.processes, s.o.kvrocks, s.smallCaches)
+		s.running, err = startKvrocks(ctx, s.processes, s.o, s.smallCaches)
 	case "etcd":
 		s.running, err = startEtcd(ctx, s.processes, s.o)
 	default:
@@ -108,7 +120,7 @@ func (s *subject) failed(what string, err error) error {
 }
 
 // dataBytes returns the size of all keys and values.
-func (s *subject) dataBytes() float64 { return float64(s.o.keys) * float64(keySize+s.o.value) }
+func (s *subject) dataBytes() float64 { return float64(s.load.Keys) * float64(keySize+s.o.value) }
 
 // onDisk reports whether the store reads its data from files, and not only from memory.
 func (s *subject) onDisk() bool { return s.name != "valkey" && s.name != "redis" }
@@ -129,6 +141,36 @@ func (s *subject) fill(ctx context.Context, callers int, seen *benchload.Seen) (
 	return true, errors.Join(os.WriteFile(marker, nil, 0o644), s.settle(ctx))
 }
 
+// grow loads new keys in large batches until the store has this many, and lets it settle.
+func (s *subject) grow(ctx context.Context, keys int) error {
+	s.load.Callers = oneNodeCallers
+	s.load.Batch = min(1+growBytes/(keySize+s.o.value), kv.Limits{}.WithDefaults().BatchKeys)
+	start, added := time.Now(), float64(keys-s.load.Keys)
+	if err := s.load.Grow(ctx, keys); err != nil {
+		return s.failed("load", err)
+	}
+	s.load.Batch = s.o.batch
+	loaded := time.Now()
+	if err := s.settle(ctx); err != nil {
+		return err
+	}
+	progress("%-7s loaded %s pairs in %.1f s, then had %.0f s of background work",
+		s.name, thousands(added), loaded.Sub(start).Seconds(), max(0, time.Since(loaded)-quietAfterWrites).Seconds())
+	return nil
+}
+
+// metricSum returns the sum of a metric over manykv's nodes; 0 for other stores.
+func (s *subject) metricSum(ctx context.Context, name string) (sum float64, err error) {
+	for _, url := range s.urls {
+		value, err := metric(ctx, url, name)
+		if err != nil {
+			return 0, err
+		}
+		sum += value
+	}
+	return sum, nil
+}
+
 // measure measures one operation. Any failed call is an error.
 func (s *subject) measure(ctx context.Context, op string, callers int, d time.Duration) (benchload.Result, error) {
 	s.load.Callers, s.load.Duration = callers, d
@@ -141,7 +183,10 @@ func (s *subject) measure(ctx context.Context, op string, callers int, d time.Du
 
 // warmUp reads the store's tables into the page cache, reads keys to fill its own caches, and lets it settle.
 func (s *subject) warmUp(ctx context.Context, callers int) error {
-	d := s.o.warmUp
+	return s.warmUpFor(ctx, callers, s.o.warmUp)
+}
+
+func (s *subject) warmUpFor(ctx context.Context, callers int, d time.Duration) error {
 	if !s.onDisk() {
 		d = min(d, time.Second) // only to open connections
 	}
@@ -151,7 +196,7 @@ func (s *subject) warmUp(ctx context.Context, callers int) error {
 	if _, err := s.measure(ctx, "get-many", callers, d); err != nil {
 		return err
 	}
-	return s.settle(ctx)
+	return s.awaitQuiet(ctx, quietTime)
 }
 
 // measureWrites measures an operation that writes, and lets the store settle. After delete-many,

@@ -49,7 +49,7 @@ func summary(r benchload.Result) string {
 
 // title returns the name of a store as its makers write it.
 func title(store string) string {
-	if store == "manykv" || store == "etcd" {
+	if strings.HasPrefix(store, "manykv") || store == "etcd" {
 		return store
 	}
 	return strings.ToUpper(store[:1]) + store[1:]
@@ -185,7 +185,10 @@ func (r *report) heading() string {
 		strings.Join(r.Versions, ", "), r.Machine, r.Disk, r.Command)
 }
 
-func median(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
+func median(all []float64) float64 {
+	sorted := slices.Sorted(slices.Values(all))
+	return (sorted[(len(all)-1)/2] + sorted[len(all)/2]) / 2
+}
 
 // ratioOf returns the median of the rounds' ratios.
 func ratioOf(mine, theirs []float64) string {
@@ -202,6 +205,11 @@ func quotient(mine, theirs float64) string {
 		return "-"
 	}
 	return "**" + rounded(mine/theirs, ratioDigits) + "**"
+}
+
+// ratioRow returns a row of a table that compares manykv's result with a peer's.
+func ratioRow(label string, mine float64, peer string, theirs float64) string {
+	return fmt.Sprintf("| %s | %s | %s | %s | %s |\n", label, number(mine), peer, number(theirs), quotient(mine, theirs))
 }
 
 // Significant digits in tables. More would only show the noise between runs.

@@ -26,3 +26,9 @@ func TestTheWorstWindowMayBeginAtAnySecond(t *testing.T) {
 		t.Errorf("worst window of a shorter run: %v keys/s, want 0", got)
 	}
 }
+
+func TestMedian(t *testing.T) {
+	if odd, even := median([]float64{9, 1, 2}), median([]float64{4, 2}); odd != 2 || even != 3 {
+		t.Errorf("got medians %v and %v, want 2 and 3", odd, even)
+	}
+}
