@@ -12,10 +12,10 @@ import (
 //
 // All methods return errors of package kv. Reads are linearizable per key unless Config.Read or
 // Reading selects another level. Keys are UTF-8 of at most 4 KiB and may be empty; Config.Limits
-// bounds values and batches.
+// bounds values and batches. GetBulk, SetBulk and DeleteBulk take any number of keys.
 //
-// Only Items and Watch tell a hash from a string, and only Change and ChangeMany write one (see
-// kv.Type). Other reads return a hash's encoded value, and other writes replace it with a string.
+// Only Items and Watch tell a hash from a string, and only Change and ChangeMany create one (see
+// kv.Type). Other reads return a hash's encoded value, and other writes but Update replace it with a string.
 type Bucket struct {
 	c     *Client
 	name  string

@@ -66,7 +66,7 @@ type Client struct {
 	format       knownFormat
 	closed       atomic.Bool
 
-	counters sync.Map // by counterID, a channel that is closed when its swap ends
+	updates sync.Map // by keyID, a channel that is closed when the key's update ends
 }
 
 // connectWait is how long a request waits for the first connection to a node before it tries
@@ -203,6 +203,22 @@ func (c *Client) Bucket(ctx context.Context, name string) (*Bucket, error) {
 	return (&Bucket{c: c, name: name, id: id}).Reading(c.cfg.Read), nil
 }
 
+// EnsureBucket opens a bucket, and creates it with the given options if it is missing. An existing
+// bucket keeps its own options, and opening it needs no right to create buckets. Any number of
+// processes may call EnsureBucket at once, and it is safe to repeat after any error.
+func (c *Client) EnsureBucket(ctx context.Context, name string, o kv.BucketOptions) (*Bucket, error) {
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
+	b, err := c.Bucket(ctx, name)
+	if !errors.Is(err, kv.ErrNoSuchStore) {
+		return b, err
+	}
+	if err := c.CreateBucketWith(ctx, name, o); err != nil && !errors.Is(err, kv.ErrExists) {
+		return nil, err
+	}
+	return c.Bucket(ctx, name)
+}
+
 // majorityWait is how long a client with stale reads waits for a majority to look up a bucket.
 // After that, any node may answer from its own state.
 const majorityWait = time.Second
@@ -226,7 +242,7 @@ func (c *Client) openBucket(ctx context.Context, name string) (uint64, error) {
 // cancels the keys that it has not applied.
 //
 // If the error is nil, every key has been applied, and value is the sum of an Increment or the new
-// version of a CompareAndSwap. Otherwise the error is a *kv.BatchError with the outcomes known now.
+// version of a CompareAndSwap or Update. Otherwise the error is a *kv.BatchError with the outcomes known now.
 //
 // A client keeps writes of unknown outcome for 5 minutes after they began: the newest 256, up to 64
 // MiB. If a write cannot be sent again, its outcomes stay as reported, so the error still matches

@@ -12,8 +12,9 @@
 //
 // The methods of a [Bucket]:
 //
-//	one key          Get, Set, Delete, Exists, Increment, CompareAndSwap
+//	one key          Get, Set, Delete, Exists, Increment, CompareAndSwap, Update
 //	many keys        GetMany, SetMany, DeleteMany, ExistsMany; NewWriter batches single writes
+//	beyond one batch GetBulk, SetBulk, DeleteBulk
 //	all, or a prefix Keys, Pairs, SortedKeys, SortedPairs, Count, DeletePrefix
 //	a range of keys  RangeKeys, RangePairs, CountRange, in ordered buckets
 //	pages            ListKeys, Pages

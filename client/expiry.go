@@ -12,10 +12,10 @@ import (
 // without a leader (during an election, or while a majority is lost) does not count. A TTL of 0
 // means that pairs never expire.
 //
-// Increment uses the TTL for a key that it creates. Change and ChangeMany use it for each
+// Increment and Update use the TTL for a key that they create. Change and ChangeMany use it for each
 // kv.ChangeSet that has none of its own; a kv.ChangeTTL keeps its meaning.
 //
-// In the original bucket, writing a pair removes its expiry; Increment keeps it.
+// In the original bucket, writing a pair removes its expiry; Increment and Update keep it.
 func (b *Bucket) Expiring(ttl time.Duration) *Bucket {
 	at := *b
 	at.ttl = ttl

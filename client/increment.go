@@ -4,76 +4,26 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strconv"
-	"time"
 
-	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
-
-// maxConflictPause caps the exponential backoff of callers that compete for a counter.
-const maxConflictPause = 250 * time.Millisecond
 
 // incrementBySwap is Increment with a TTL for clusters before kv.IncrementForVersion. It uses
 // compare-and-swap even for an existing key: that may expire just before a plain increment, which
 // would create it again without a TTL.
 func (b *Bucket) incrementBySwap(ctx context.Context, key string, delta int64) (int64, error) {
-	notApplied := func(err error) error {
-		return &kv.BatchError{Op: "increment", Key: key, Outcomes: []kv.Outcome{kv.OutcomeNotApplied}, Err: err}
-	}
-	unlock, err := b.lockCounter(ctx, key)
-	if err != nil {
-		return 0, notApplied(err)
-	}
-	defer unlock()
-	current := b.Reading(kv.Linearizable) // an outdated replica would make every swap conflict
-	for pause := time.Millisecond; ; pause = min(2*pause, maxConflictPause) {
-		items, err := current.Items(ctx, []string{key})
-		if err != nil {
-			return 0, notApplied(err)
+	var sum int64
+	err := b.update(ctx, "increment", key, func(value []byte, found bool) (_ []byte, err error) {
+		if !found {
+			value = []byte("0")
 		}
-		sum, change := delta, kv.Change{Key: key, Check: true, Do: kv.ChangeSet, TTL: b.ttl}
-		if old := items[0]; old != nil {
-			change.Version, change.TTL = old.Version, kv.KeepTTL
-			if sum, err = addDecimal(old.Value, delta); err != nil {
-				return 0, notApplied(err)
-			}
+		if sum, err = addDecimal(value, delta); err != nil {
+			return nil, notApplied("increment", key, err)
 		}
-		change.Value = strconv.AppendInt(nil, sum, 10)
-		_, err = b.c.write.Change(ctx, b.id, []kv.Change{change})
-		if kv.CodeOf(err) != kv.CodeConflict {
-			return swapResult(sum, err)
-		}
-		if !wait.For(ctx, rand.N(pause)) {
-			return 0, notApplied(fmt.Errorf("%w: others kept changing the key: %w", kv.ErrUnavailable, ctx.Err()))
-		}
-	}
-}
-
-// counterID identifies a counter in Client.counters.
-type counterID struct {
-	bucket uint64
-	key    string
-}
-
-// lockCounter makes the callers of one client take turns, so that their swaps do not conflict.
-func (b *Bucket) lockCounter(ctx context.Context, key string) (unlock func(), err error) {
-	id, done := counterID{b.id, key}, make(chan struct{})
-	for {
-		other, held := b.c.counters.LoadOrStore(id, done)
-		if !held {
-			return func() {
-				b.c.counters.Delete(id)
-				close(done)
-			}, nil
-		}
-		select {
-		case <-other.(chan struct{}):
-		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: waiting for other increments of the key: %w", kv.ErrUnavailable, ctx.Err())
-		}
-	}
+		return strconv.AppendInt(nil, sum, 10), nil
+	})
+	return swapResult(sum, err)
 }
 
 // addDecimal adds to a stored number by the same rules as a shard.

@@ -26,7 +26,7 @@ import (
 	"github.com/manykv/manykv/transport/pki"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(withRealNode{m}) }
 
 // long is far more than anything here takes: reaching it is a failure.
 const long = testkit.Limit

@@ -1,9 +1,11 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"iter"
+	"strings"
 
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/kv"
@@ -24,10 +26,18 @@ type WatchOptions struct {
 	KeysOnly bool
 }
 
-// Event is a change of a pair, or a notice about the watch itself (see kv.EventKind).
+// Event is a change of a pair, or a notice about the watch itself (see kv.EventKind). Its key and
+// value share no memory with other events.
 type Event struct {
 	kv.Event
 	token string
+}
+
+// newEvent copies an event out of its response. Callers keep some values for long, and each would
+// otherwise keep a whole response alive. The gateways only forward events, so package watch doesn't copy.
+func newEvent(e kv.Event, token string) Event {
+	e.Key, e.Value = strings.Clone(e.Key), bytes.Clone(e.Value)
+	return Event{Event: e, token: token}
 }
 
 // Token returns a token for WatchOptions.From. A watch that resumes there may repeat some earlier
@@ -79,7 +89,7 @@ func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, e
 	reset := func() error {
 		return w.Reset(ctx, existing, func(events []kv.Event) error {
 			for _, e := range events {
-				told := Event{Event: e}
+				told := newEvent(e, "")
 				if e.Kind == kv.EventReady {
 					told.token = w.Token()
 				}
@@ -107,7 +117,7 @@ func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, e
 			if i == len(events)-1 {
 				token = w.Token()
 			}
-			if !yield(Event{Event: e, token: token}, nil) {
+			if !yield(newEvent(e, token), nil) {
 				return nil
 			}
 		}

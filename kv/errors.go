@@ -144,6 +144,7 @@ func Detail(base error, text string) string {
 //
 // If outcomes are unknown, pass the error to client.Client.Retry, which sends the same write again
 // and returns nil or a new BatchError. Then make a new call with the keys that were not applied.
+// [NotApplied] and [Unknown] select the keys or pairs with those outcomes.
 type BatchError struct {
 	Op       string    // "set-many", "delete-many", "increment", "compare-and-swap"
 	Key      string    // set only for calls with one key

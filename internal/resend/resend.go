@@ -12,6 +12,7 @@ package resend
 
 import (
 	"errors"
+	"iter"
 	"slices"
 
 	"github.com/manykv/manykv/kv"
@@ -22,6 +23,8 @@ type Write struct {
 	Op   string // names the write in a *kv.BatchError
 	Size int    // the number of items
 
+	// Batches yields the bounds of the calls, like cut.Slice. By default, one call has all items.
+	Batches iter.Seq2[int, int]
 	// Send writes the items at some positions as a new call. Its error is a *kv.BatchError, unless
 	// nothing was sent.
 	Send func(positions []int) error
@@ -36,12 +39,8 @@ type Write struct {
 
 // Run writes all items and returns nil, or stops at the first call that fails for good.
 func (w Write) Run() *Failure {
-	all := make([]int, w.Size)
-	for i := range all {
-		all[i] = i
-	}
 	f := &Failure{op: w.Op, outcomes: slices.Repeat([]kv.Outcome{kv.OutcomeNotApplied}, w.Size)}
-	for queue := [][]int{all}; len(queue) > 0; {
+	for queue := w.firstCalls(); len(queue) > 0; {
 		f.Positions, queue = queue[0], queue[1:]
 		f.record(w.Send(f.Positions))
 		wasUnknown := errors.Is(f.Last, kv.ErrUnknown)
@@ -65,6 +64,21 @@ func (w Write) Run() *Failure {
 	return nil
 }
 
+// firstCalls returns the positions of each call, as long as none fails.
+func (w Write) firstCalls() (calls [][]int) {
+	all := make([]int, w.Size)
+	for i := range all {
+		all[i] = i
+	}
+	if w.Batches == nil {
+		return [][]int{all}
+	}
+	for from, to := range w.Batches {
+		calls = append(calls, all[from:to])
+	}
+	return calls
+}
+
 // settle repeats the last call while an outcome is unknown. It returns false if one stays so.
 func (w Write) settle(f *Failure) bool {
 	for errors.Is(f.Last, kv.ErrUnknown) {
@@ -74,7 +88,7 @@ func (w Write) settle(f *Failure) bool {
 		}
 		f.record(w.Settle(f.Last))
 	}
-	return !slices.Contains(f.outcomes, kv.OutcomeUnknown)
+	return !slices.ContainsFunc(f.Positions, func(i int) bool { return f.outcomes[i] == kv.OutcomeUnknown })
 }
 
 func (w Write) wait(f *Failure) bool {

@@ -1,0 +1,85 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"math"
+
+	"github.com/manykv/manykv/internal/cut"
+	"github.com/manykv/manykv/internal/resend"
+	"github.com/manykv/manykv/kv"
+)
+
+// bulkBatchBytes keeps a batch small enough to cross a slow link within the default timeout, and to
+// be held for Retry beside many others.
+const bulkBatchBytes = 4 << 20
+
+// GetBulk is GetMany for any number of keys and any total size. It reads one batch after another,
+// and returns all pairs or an error. If ctx has no deadline, Config.Timeout applies to each batch.
+//
+// The whole result must fit in memory. Pairs iterates over a bucket that doesn't.
+func (b *Bucket) GetBulk(ctx context.Context, keys []string) ([]*kv.Pair, error) {
+	if err := cmp.Or(b.c.checkOpen(), b.c.bulkLimits().CheckKeys(keys)); err != nil {
+		return nil, err
+	}
+	all := make([]*kv.Pair, 0, len(keys))
+	for from, to := range b.c.batches(len(keys), func(i int) int { return len(keys[i]) }) {
+		err := inHalves(keys[from:to], func(keys []string) error {
+			pairs, err := b.GetMany(ctx, keys)
+			if err == nil {
+				all = append(all, pairs...)
+			}
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// SetBulk is SetMany for any number of pairs and any total size. It checks all pairs, and then writes
+// one batch after another, so the last value of a repeated key wins. If ctx has no deadline,
+// Config.Timeout applies to each batch.
+//
+// It stops at the first batch that fails. The *kv.BatchError has an outcome for each of pairs; those
+// of later batches are not applied. Settle unknown outcomes with Client.Retry first, and then call
+// SetBulk with the result of kv.NotApplied.
+func (b *Bucket) SetBulk(ctx context.Context, pairs []kv.Pair) error {
+	if err := cmp.Or(b.c.checkOpen(), kv.CheckTTL(b.ttl), b.c.bulkLimits().CheckPairs(pairs)); err != nil {
+		return err
+	}
+	return resend.Write{
+		Op:      "set-many",
+		Size:    len(pairs),
+		Batches: b.c.batches(len(pairs), func(i int) int { return len(pairs[i].Key) + len(pairs[i].Value) }),
+		Send:    func(positions []int) error { return b.SetMany(ctx, resend.Pick(pairs, positions)) },
+	}.Run().Err()
+}
+
+// DeleteBulk is DeleteMany for any number of keys. Batches and errors are as for SetBulk.
+func (b *Bucket) DeleteBulk(ctx context.Context, keys []string) error {
+	if err := cmp.Or(b.c.checkOpen(), b.c.bulkLimits().CheckKeys(keys)); err != nil {
+		return err
+	}
+	return resend.Write{
+		Op:      "delete-many",
+		Size:    len(keys),
+		Batches: b.c.batches(len(keys), func(i int) int { return len(keys[i]) }),
+		Send:    func(positions []int) error { return b.DeleteMany(ctx, resend.Pick(keys, positions)) },
+	}.Run().Err()
+}
+
+// bulkLimits returns the client's limits without those of a batch.
+func (c *Client) bulkLimits() kv.Limits {
+	limits := c.cfg.Limits
+	limits.BatchKeys, limits.BatchBytes = math.MaxInt, math.MaxInt
+	return limits
+}
+
+// batches yields the bounds of the batches for n items of the given sizes.
+func (c *Client) batches(n int, bytes func(i int) int) iter.Seq2[int, int] {
+	limits := c.cfg.Limits
+	return cut.Slice(n, limits.BatchKeys, min(limits.BatchBytes, bulkBatchBytes), func(i int) (int, int) { return 1, bytes(i) })
+}

@@ -1,0 +1,98 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/kv"
+)
+
+// maxConflictPause caps the exponential backoff of callers that compete for a key.
+const maxConflictPause = 250 * time.Millisecond
+
+// Update atomically replaces the value of key with the result of modify. If another write comes
+// between its read and its compare-and-swap, it backs off and starts over, until ctx or
+// Config.Timeout ends. So modify may run several times, but only its last result can be stored. It
+// may edit value in place, and must not write to the store.
+//
+// For a missing key, modify gets nil and false, and the new key gets the TTL of Expiring. An existing
+// key keeps its expiry and its kv.Type. A nil result stores an empty value. To change nothing, return
+// an error: Update returns it as it is.
+//
+// Other errors are as for Set. After kv.ErrUnknown, calling Update again might apply modify twice:
+// call Client.Retry instead. If that returns kv.ErrConflict, nothing was stored, and Update is safe
+// to call again.
+func (b *Bucket) Update(ctx context.Context, key string, modify func(value []byte, found bool) ([]byte, error)) error {
+	if err := cmp.Or(b.c.cfg.Limits.CheckKey(key), kv.CheckTTL(b.ttl)); err != nil {
+		return err
+	}
+	ctx, cancel := b.c.deadline(ctx)
+	defer cancel()
+	return b.update(ctx, "update", key, modify)
+}
+
+// update is the loop of Update. op names the call in errors.
+func (b *Bucket) update(ctx context.Context, op, key string, modify func([]byte, bool) ([]byte, error)) error {
+	unlock, err := b.lockKey(ctx, key)
+	if err != nil {
+		return notApplied(op, key, err)
+	}
+	defer unlock()
+	current := b.Reading(kv.Linearizable) // an outdated replica would make every swap conflict
+	for pause := time.Millisecond; ; pause = min(2*pause, maxConflictPause) {
+		items, err := current.Items(ctx, []string{key})
+		if err != nil {
+			return notApplied(op, key, err)
+		}
+		change := kv.Change{Key: key, Check: true, Do: kv.ChangeSet, TTL: b.ttl}
+		old := items[0]
+		if old != nil {
+			change.Version, change.TTL = old.Version, kv.KeepTTL
+			change.Value, change.Type = old.Value, old.Type
+		}
+		if change.Value, err = modify(change.Value, old != nil); err != nil {
+			return err
+		}
+		_, err = b.c.write.Change(ctx, b.id, []kv.Change{change})
+		if kv.CodeOf(err) != kv.CodeConflict { // unlike errors.Is, CodeOf ranks an unknown outcome first
+			return err
+		}
+		if !wait.For(ctx, rand.N(pause)) {
+			return notApplied(op, key, fmt.Errorf("%w: others kept changing the key: %w", kv.ErrUnavailable, ctx.Err()))
+		}
+	}
+}
+
+// notApplied returns the error of a write of one key that changed nothing.
+func notApplied(op, key string, cause error) error {
+	return &kv.BatchError{Op: op, Key: key, Outcomes: []kv.Outcome{kv.OutcomeNotApplied}, Err: cause}
+}
+
+// keyID identifies a key in Client.updates.
+type keyID struct {
+	bucket uint64
+	key    string
+}
+
+// lockKey makes the callers of one client take turns, so that their swaps do not conflict.
+func (b *Bucket) lockKey(ctx context.Context, key string) (unlock func(), err error) {
+	id, done := keyID{b.id, key}, make(chan struct{})
+	for {
+		other, held := b.c.updates.LoadOrStore(id, done)
+		if !held {
+			return func() {
+				b.c.updates.Delete(id)
+				close(done)
+			}, nil
+		}
+		select {
+		case <-other.(chan struct{}):
+		case <-ctx.Done():
+			return nil, fmt.Errorf("%w: waiting for other updates of the key: %w", kv.ErrUnavailable, ctx.Err())
+		}
+	}
+}
