@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/fault"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -136,6 +137,8 @@ type Config struct {
 	Logger *slog.Logger
 	// Version is the program's version, shown in the node's status.
 	Version string
+	// Faults is for package kvtest and `manykv up --faults`. Leave it nil.
+	Faults *fault.Injector `json:"-"`
 }
 
 // Defaults and minimums.

@@ -167,6 +167,7 @@ func (n *Node) build() (err error) {
 	n.checker = n.newChecker()
 	n.openTraffic()
 	n.openAudit()
+	n.shareClock()
 	return nil
 }
 
@@ -204,7 +205,7 @@ func (n *Node) connect() error {
 	if err != nil {
 		return err
 	}
-	n.trans, err = transport.Open(transport.Config{
+	n.trans, err = transport.Open(n.withFaults(transport.Config{
 		Listen: n.cfg.Listen, Carrier: transport.Carrier(n.cfg.Carrier),
 		CAFile: n.cfg.CAFile, CertFile: n.cfg.CertFile, KeyFile: n.cfg.KeyFile,
 		Accept: true, Fatal: n.fail, Handle: n.handle, Quick: n.answersAtOnce, LongPoll: isLongPoll, Release: n.requests.Release,
@@ -212,7 +213,7 @@ func (n *Node) connect() error {
 		Resolve:     func(node string) (string, bool) { return n.peers.Addr(sharding.NodeID(node)) },
 		OtherAddrs:  func(node string) []string { return n.gossip.Addrs(sharding.NodeID(node)) },
 		ConnectWait: connectWait, InflightBytes: n.cfg.RequestBytes, Answers: &n.answers, GossipKey: keys[0], ResetKey: n.dir.Identity().ResetKey, Logger: n.cfg.Logger,
-	})
+	}))
 	if err != nil {
 		return err
 	}

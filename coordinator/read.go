@@ -73,6 +73,7 @@ type readBatch struct {
 
 	pending  []int         // positions that have no answer yet
 	rest     int           // how many of them the last round left for the next page
+	timedOut int           // how many of them the last round refused with wire.CodeTimeUp
 	progress int           // how many positions the last round answered
 	pages    int           // answers so far that had some of the keys
 	answered int           // bytes of values so far
@@ -129,6 +130,9 @@ var errOneRound = errors.New("the first attempt has failed")
 
 func (b *readBatch) timeUp(ctx context.Context) error {
 	e := &timeUpError{class: kv.ErrUnavailable, cause: cmp.Or(cause.Of(ctx), errOneRound), last: b.lastErr}
+	if b.timedOut == len(b.pending) {
+		e.cause = wire.ErrTimeUp
+	}
 	if len(b.pending) < b.size {
 		e.left = fmt.Sprintf("%d of %d keys: ", len(b.pending), b.size)
 	}
@@ -138,7 +142,7 @@ func (b *readBatch) timeUp(ctx context.Context) error {
 func (b *readBatch) next() step {
 	paged := b.rest == len(b.pending) // all that is left did not fit into the last answers
 	switch {
-	case len(b.pending) == 0, paged && b.reader.onePage:
+	case len(b.pending) == b.timedOut, paged && b.reader.onePage:
 		return stop
 	case paged:
 		return nextPage
@@ -271,6 +275,7 @@ func (c *Coordinator) askAt(ctx context.Context, node sharding.NodeID, request [
 func (b *readBatch) merge(t *route.Table, exchanges []*exchange) {
 	b.pending = b.pending[:0]
 	b.rest = 0
+	b.timedOut = 0
 	b.progress = 0
 	for _, x := range exchanges {
 		if x.err != nil {
@@ -319,6 +324,9 @@ func (b *readBatch) takeAnswer(t *route.Table, x *exchange) {
 	for n, p := range x.parts {
 		switch a := b.noteAnswer(t, x, n); {
 		case a == nil:
+			b.retry(x, p)
+		case a.TimeUp():
+			b.timedOut += len(p.positions)
 			b.retry(x, p)
 		case a.Status == wire.StatusStaleMap && x.answer.Map != nil: // the node may serve it with the newer map
 			b.pending = append(b.pending, p.positions...)

@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/internal/resend"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -170,7 +171,7 @@ func (t *Through) execute(ctx context.Context, w *writeCall) error {
 			return err
 		}
 		switch {
-		case errors.Is(err, kv.ErrAccessDenied), errors.Is(err, transport.ErrClosed):
+		case errors.Is(err, kv.ErrAccessDenied), errors.Is(err, transport.ErrClosed), errors.Is(err, wire.ErrTimeUp):
 			return err
 		case errors.Is(err, kv.ErrBusy):
 			busy++
@@ -188,7 +189,7 @@ func (t *Through) execute(ctx context.Context, w *writeCall) error {
 			if refused != nil && !errors.Is(refused, resend.ErrNotBegun) {
 				err = refused
 			}
-			return w.timeUp(ctx, err)
+			return w.timeUp(cause.Of(ctx), err)
 		}
 	}
 }

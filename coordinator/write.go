@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/admission"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/internal/resend"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -97,6 +98,7 @@ type writeBatch struct {
 	batch
 	call *writeCall
 
+	timedOut    error                         // the last error of a shard in the state shardTimedOut
 	settleCause error                         // why no more commands are started
 	shards      map[sharding.Shard]shardState // nil until a shard refuses its part
 	alone       bool                          // the write no longer shares requests with others (write_share.go)
@@ -139,8 +141,12 @@ func (c *Coordinator) execute(ctx context.Context, w *writeCall) error {
 		return b.fatal
 	case w.phase == callSettling && w.refusal != nil:
 		return w.refusal
-	case b.left() && (!b.settling() || errors.Is(b.settleCause, resend.ErrNotBegun)):
-		return w.timeUp(ctx, b.lastErr)
+	case b.settling() && !errors.Is(b.settleCause, resend.ErrNotBegun):
+		return b.settleCause
+	case b.left():
+		return w.timeUp(cause.Of(ctx), b.lastErr)
+	case b.timedOut != nil:
+		return w.timeUp(wire.ErrTimeUp, b.timedOut)
 	default:
 		return b.settleCause
 	}
@@ -209,7 +215,7 @@ func (b *writeBatch) split(t *route.Table) []*exchange {
 
 // toSend returns the commands of a part for the next round.
 func (b *writeBatch) toSend(p *part) []*command {
-	if b.shards[p.shard] == shardRefused {
+	if state := b.shards[p.shard]; state == shardRefused || state == shardTimedOut {
 		return nil
 	}
 	return p.toSend(b.settling())
@@ -306,6 +312,9 @@ func (b *writeBatch) takeResults(p *part, a *wire.PartAnswer, refusedTogether bo
 		}
 	}
 	switch {
+	case a.TimeUp():
+		b.timedOut = b.lastErr
+		b.setState(p.shard, shardTimedOut)
 	case a.Status != wire.StatusRefused || len(a.Results) == len(p.sent) || b.retryable(a.Code, a.Detail) || refusedTogether:
 		// Nothing is final: the next round sends what remains.
 	case b.shards[p.shard] == shardCancelling: // for example, because the cluster's format version is too old

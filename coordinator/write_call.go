@@ -1,14 +1,12 @@
 package coordinator
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -181,12 +179,12 @@ func (w *writeCall) neverSent() bool {
 }
 
 // timeUp returns the error of a write that ran out of time.
-func (w *writeCall) timeUp(ctx context.Context, last error) error {
+func (w *writeCall) timeUp(cause, last error) error {
 	class := kv.ErrUnavailable
 	if slices.Contains(w.known, wire.InDoubt) {
 		class = kv.ErrUnknown
 	}
-	return &timeUpError{class: class, cause: cause.Of(ctx), last: last}
+	return &timeUpError{class: class, cause: cause, last: last}
 }
 
 // restoreStates sets the states of newly made commands from the states of their keys, which are known
@@ -290,6 +288,9 @@ func (w *writeCall) takeAnswer(b []byte) error {
 		if w.known[i] == wire.Refused && w.refusal == nil {
 			w.refusal = err
 		}
+	}
+	if code == wire.CodeTimeUp {
+		return w.timeUp(wire.ErrTimeUp, errors.New(detail))
 	}
 	return err
 }

@@ -11,13 +11,14 @@ import (
 // also refuses the later commands of the call, so that what it has applied is still a prefix.
 
 // shardState says what one execution of a write still sends to a shard. It only moves forward,
-// and leaves shardWriting only while the execution is settling.
+// and reaches shardCancelling and shardRefused only while the execution is settling.
 type shardState uint8
 
 const (
 	shardWriting    shardState = iota // the shard gets its commands
 	shardCancelling                   // it lacks room, and gets cancellations of the commands in doubt
 	shardRefused                      // it has refused its part for good, and gets nothing
+	shardTimedOut                     // it has answered with wire.CodeTimeUp, and gets nothing
 )
 
 func (b *writeBatch) setState(s sharding.Shard, state shardState) {

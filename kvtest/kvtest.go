@@ -1,7 +1,3 @@
-// Package kvtest starts a real manykv node within a test, for programs that use package client. It
-// links the whole server, so import it only in tests.
-//
-// This package is part of manykv's public API, and stays compatible across releases.
 package kvtest
 
 import (

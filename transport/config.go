@@ -106,6 +106,8 @@ type Config struct {
 	// Dial, if set, opens all connections to others, and resolves their host names. It implies
 	// CarrierTCP. Gossip packets don't use it.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// DropsPacket, if set, reports whether a gossip packet to an address is to be lost. It injects faults.
+	DropsPacket func(address string) bool
 
 	// PEM files. The certificate determines our identity: cluster, role and name. Changed files are
 	// used for new connections within a minute. An expired certificate is an error unless Accept is

@@ -64,6 +64,9 @@ func (t *Transport) WritePacket(b []byte, addr string) error {
 	if err != nil {
 		return fmt.Errorf("transport: packet to %s: %w", addr, err)
 	}
+	if t.cfg.DropsPacket != nil && t.cfg.DropsPacket(to.String()) {
+		return nil
+	}
 	if _, err := t.socket.Load().quic.WriteTo(sealPacket((*t.gossipKeys.Load())[0], b), to); err != nil {
 		return fmt.Errorf("transport: packet to %s: %w", addr, err)
 	}

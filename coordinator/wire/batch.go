@@ -231,7 +231,11 @@ func BatchOutcome(request, answer []byte) (op Op, code kv.Code, ok bool) {
 
 // AppendFailure appends the beginning of a batch answer: code and detail.
 func AppendFailure(dst []byte, err error) []byte {
-	dst = append(dst, Version, byte(kv.CodeOf(err)))
+	code := kv.CodeOf(err)
+	if errors.Is(err, ErrTimeUp) {
+		code = CodeTimeUp
+	}
+	dst = append(dst, Version, byte(code))
 	detail := ""
 	if batch, ok := errors.AsType[*kv.BatchError](err); ok {
 		detail = batch.Err.Error() // without the counts, which the receiver adds itself

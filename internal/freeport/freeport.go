@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"runtime"
+	"slices"
 	"sync"
 	"syscall"
 )
@@ -20,7 +21,7 @@ const (
 	tries = 1000
 )
 
-// reserved holds the sockets that reserve ports. They stay open until the process ends.
+// reserved holds the sockets that reserve ports. They stay open until Release, or until the process ends.
 var reserved struct {
 	mu      sync.Mutex
 	sockets []net.PacketConn
@@ -47,6 +48,15 @@ func Addrs(n int) (addrs []string, err error) {
 		addrs = append(addrs, addr(port))
 	}
 	return addrs, nil
+}
+
+// Release lets others reserve the ports of addresses from Addrs.
+func Release(addrs ...string) {
+	reserved.mu.Lock()
+	defer reserved.mu.Unlock()
+	reserved.sockets = slices.DeleteFunc(reserved.sockets, func(s net.PacketConn) bool {
+		return slices.Contains(addrs, addr(s.LocalAddr().(*net.UDPAddr).Port-guard)) && s.Close() == nil
+	})
 }
 
 func addr(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }

@@ -132,6 +132,11 @@ func refusal(code kv.Code, why error) wire.PartAnswer {
 	return wire.PartAnswer{Verdict: wire.Verdict{Status: wire.StatusRefused, Code: code, Detail: why.Error()}}
 }
 
+// failedShard returns the answer for a part whose shard has an injected fault.
+func failedShard() wire.PartAnswer {
+	return wire.PartAnswer{Verdict: wire.Verdict{Status: wire.StatusNotLeader, Code: wire.CodeTimeUp}}
+}
+
 // notLeader returns the answer for a part whose shard this node cannot serve.
 func (s *Server) notLeader(r Replica) wire.PartAnswer {
 	s.cfg.Redirected()

@@ -62,6 +62,8 @@ func (s *Server) beginReads(q *wire.Request, keys int) []readPart {
 		switch err := s.cfg.Limits.CheckKeys(rd.part.Keys); {
 		case err != nil:
 			rd.refuse(refusal(kv.CodeOf(err), err))
+		case s.cfg.Faults != nil && s.cfg.Faults.ShardFailed(q, rd.part.Shard):
+			rd.refuse(failedShard())
 		case rd.r == nil || rd.r.Data() == nil:
 			rd.refuse(s.notLeader(nil))
 		case q.Op == wire.OpList && q.Level == kv.Stale && s.beforeSplit(rd.r, rd.part.Shard):

@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/fault"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/kv"
@@ -30,6 +31,7 @@ type Config struct {
 	Tracer   trace.Tracer   // nil: no tracing
 	Logger   *slog.Logger
 	Meter    Meter
+	Faults   *fault.Injector // nil in production
 
 	Replica     func(sharding.Shard) Replica // returns nil if this node has none
 	Store       *fsm.Store

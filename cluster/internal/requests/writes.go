@@ -7,6 +7,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/fault"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -29,11 +30,13 @@ func (s *Server) serveWrites(ctx context.Context, q *wire.Request, t *timing) []
 		switch {
 		case err != nil:
 			answers[i] = refusal(kv.CodeOf(err), err)
+		case s.cfg.Faults != nil && s.cfg.Faults.ShardFailed(q, p.Shard):
+			answers[i] = failedShard()
 		case r == nil || r.Data() == nil || !r.Leads():
 			answers[i] = s.notLeader(r)
 		default:
 			answers[i].Leader, own.r = s.cfg.Name, r
-			own.wait, err = s.propose(ctx, r, p.Commands)
+			own.wait, err = s.propose(ctx, r, q.Bucket, p)
 			if err != nil {
 				answers[i] = refusal(kv.CodeOf(err), err)
 			}
@@ -67,11 +70,14 @@ func (s *Server) serveWrites(ctx context.Context, q *wire.Request, t *timing) []
 }
 
 // propose proposes the commands of a part, if there is disk space for them.
-func (s *Server) propose(ctx context.Context, r Replica, commands [][]byte) (wait func(context.Context) []wire.Result, err error) {
-	if err := s.cfg.CheckRoom(r.Shard(), commands); err != nil {
+func (s *Server) propose(ctx context.Context, r Replica, bucket uint64, p *wire.Part) (wait func(context.Context) []wire.Result, err error) {
+	if err := s.cfg.CheckRoom(r.Shard(), p.Commands); err != nil {
 		return nil, err
 	}
-	return r.Propose(ctx, commands)
+	if faults := s.cfg.Faults; faults != nil {
+		return faults.Propose(ctx, bucket, p, func() (fault.Wait, error) { return r.Propose(ctx, p.Commands) })
+	}
+	return r.Propose(ctx, p.Commands)
 }
 
 // noteWrite names the leader to try instead if this node could not take every command.

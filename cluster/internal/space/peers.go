@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/fault"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -27,11 +28,12 @@ const (
 
 // Peers knows which nodes have a full disk.
 type Peers struct {
-	Self  sharding.NodeID
-	Disk  *Disk
-	Nodes func() []sharding.NodeID   // returns the members of the cluster
-	Alive func(sharding.NodeID) bool // reports whether another node is reachable
-	Tell  func(ctx context.Context, node sharding.NodeID, report []byte)
+	Self   sharding.NodeID
+	Disk   *Disk
+	Nodes  func() []sharding.NodeID   // returns the members of the cluster
+	Alive  func(sharding.NodeID) bool // reports whether another node is reachable
+	Tell   func(ctx context.Context, node sharding.NodeID, report []byte)
+	Faults *fault.Injector // nil in production
 
 	mu      sync.Mutex                                 // held while reports is replaced
 	reports atomic.Pointer[map[sharding.NodeID]report] // reports from full nodes; nil if there are none
@@ -165,6 +167,9 @@ func (p *Peers) ShouldPause(voters []sharding.NodeID, g *sharding.Group) bool {
 // CheckRoom returns kv.ErrNoSpace if full disks keep a shard from storing more data on a majority of its voters.
 // It calls voters only if some node is full.
 func (p *Peers) CheckRoom(voters func() []sharding.NodeID) error {
+	if p.Faults != nil && p.Faults.DisksFull() {
+		return noRoom([]string{describeFree(p.Self, 0)})
+	}
 	if p.reports.Load() == nil && !p.Disk.Status().State.Full() {
 		return nil
 	}
@@ -172,11 +177,19 @@ func (p *Peers) CheckRoom(voters func() []sharding.NodeID) error {
 	var full []string
 	for _, node := range all {
 		if r := p.of(node); r.state.Full() {
-			full = append(full, fmt.Sprintf("node %s has %d MB free", node, r.free/1e6))
+			full = append(full, describeFree(node, r.free))
 		}
 	}
 	if len(full) == 0 || p.hasMajority(all, func(node sharding.NodeID) bool { return !p.of(node).state.Full() }) {
 		return nil
 	}
+	return noRoom(full)
+}
+
+func describeFree(node sharding.NodeID, bytes int64) string {
+	return fmt.Sprintf("node %s has %d MB free", node, bytes/1e6)
+}
+
+func noRoom(full []string) error {
 	return fmt.Errorf("%w: disks are nearly full (%s); reads and deletes still work", kv.ErrNoSpace, strings.Join(full, ", "))
 }

@@ -18,16 +18,17 @@ import (
 	"github.com/manykv/manykv/gateway/admission"
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/gateways"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/resp"
 )
 
-// gateways are the listeners for Redis and HTTP clients; nil if not configured.
-type gateways struct{ redis, api net.Listener }
+// gatewayPorts are the listeners for Redis and HTTP clients; nil if not configured.
+type gatewayPorts struct{ redis, api net.Listener }
 
 // listenGateways opens the ports early, so that the node fails to start if one is in use. The API may share the port of
 // the metrics.
-func (c *Config) listenGateways(ctx context.Context) (g gateways, err error) {
+func (c *Config) listenGateways(ctx context.Context) (g gatewayPorts, err error) {
 	if g.redis, err = listen(ctx, "redis", c.Redis); err != nil || c.sharesHTTP() {
 		return g, err
 	}
@@ -48,7 +49,7 @@ func listen(ctx context.Context, setting, addr string) (net.Listener, error) {
 }
 
 // serveGateways serves clients until stop is called, which lets their requests finish until its context ends.
-func (s *Server) serveGateways(node *cluster.Node, m *monitor, g gateways) (stop func(context.Context) error, err error) {
+func (s *Server) serveGateways(node *cluster.Node, m *monitor, g gatewayPorts) (stop func(context.Context) error, err error) {
 	maxBytes := max(s.memory.RequestBytes, int64(s.Config.limits().WithDefaults().AnswerBytes))
 	answers := &memory.Budget{MaxBytes: maxBytes}
 	stopRedis, err := s.serveRedis(node, g.redis, answers)
@@ -74,14 +75,9 @@ func (s *Server) serveAPI(node *cluster.Node, m *monitor, l net.Listener, answer
 		return noop, nil
 	}
 	c := s.Config
-	api, err := httpapi.New(httpapi.Config{
-		Store: httpapi.Over(node.Coordinator()), Anonymous: node.Anonymous(), Open: c.APIOpen, Hosts: c.APIHosts,
+	api, err := gateways.NewAPI(node, httpapi.Config{
+		Open: c.APIOpen, Hosts: c.APIHosts,
 		OpenSetting: c.chartValue("api_open"), HostsSetting: c.chartValue("api_hosts"),
-		Top: node.Top, CountKey: node.CountKey, Audit: node.Audit,
-		Authenticate: func(ctx context.Context, secret string) (httpapi.Access, error) {
-			return node.AuthenticateSecret(ctx, secret)
-		},
-		Certified:    func(state *tls.ConnectionState) (httpapi.Access, error) { return node.Certified(state) },
 		RequestBytes: s.memory.RequestBytes, Answers: answers, Limits: c.limits(), Version: s.Version, Logger: s.Logger,
 	})
 	if err != nil {
@@ -127,13 +123,8 @@ func (s *Server) serveRedis(node *cluster.Node, l net.Listener, answers *memory.
 	cfg := redis.Config{
 		Multi: multiModes[c.RedisMulti], CountRefusal: s.refusedTransactions.Inc,
 		FullOrder: c.RedisOrder == "full", TagOrder: c.RedisOrder == "tag", CountWeakOrder: s.bulkDeletions.Inc,
-		Store: redis.Over(node.Coordinator(), c.redisRead), Databases: c.databases, CommandBytes: s.memory.RequestBytes, LoneCommandBytes: s.loneCommandBytes(), Answers: answers,
-		Limits: c.limits(), Version: s.Version, Logger: s.Logger, Anonymous: node.Anonymous(), Peers: node,
-		CountKey: node.CountKey, Audit: node.Audit, Excluded: node.Excluded,
-		Starting: node.Starting, Ready: node.Ready, Others: node.RedisAddrs, Advertise: c.RedisAdvertise, MasterName: c.RedisMasterName,
-		Authenticate: func(ctx context.Context, user, secret string) (redis.Access, error) {
-			return node.Authenticate(ctx, user, secret)
-		},
+		Databases: c.databases, CommandBytes: s.memory.RequestBytes, LoneCommandBytes: s.loneCommandBytes(), Answers: answers,
+		Limits: c.limits(), Version: s.Version, Logger: s.Logger, Advertise: c.RedisAdvertise, MasterName: c.RedisMasterName,
 	}
 	if c.RedisTLS {
 		cfg.TLS = node.GatewayTLS()
@@ -143,18 +134,11 @@ func (s *Server) serveRedis(node *cluster.Node, l net.Listener, answers *memory.
 		starting := func() bool { return node.Starting() || node.Coordinator().Map() == nil }
 		l = &protectedListener{Listener: l, users: node.HasUsers, starting: starting, tls: c.RedisTLS, logger: s.Logger, open: cmp.Or(c.chartValue("redis_open"), "redis_open")}
 	}
-	gateway, err := redis.Open(cfg, l)
-	if err != nil {
-		return nil, errors.Join(err, l.Close())
-	}
-	node.ShareScripts(gateway)
 	addr := cmp.Or(c.RedisAdvertise, reachableAt(l.Addr().String(), node.Addr()))
-	node.ShareRedisAddr(func() string {
-		if !gateway.Healthy() {
-			return ""
-		}
-		return addr
-	})
+	gateway, err := gateways.OpenRedis(node, cfg, c.redisRead, l, addr)
+	if err != nil {
+		return nil, err
+	}
 	s.Logger.Info("serving Redis clients", "redis", gateway.Addr().String(), "tls", c.RedisTLS)
 	return gateway.Shutdown, nil
 }

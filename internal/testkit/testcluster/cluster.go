@@ -110,6 +110,14 @@ func (c *Cluster[C, N]) Stop(i int) {
 	c.close(ctx, i, "the test stops the node")
 }
 
+// Halt closes a node, if it runs. The node hands nothing over, so its peers see a crash.
+func (c *Cluster[C, N]) Halt(i int) {
+	c.t.Helper()
+	ended, cancel := context.WithCancel(context.Background())
+	cancel()
+	c.close(ended, i, "the test halts the node")
+}
+
 // StopAll stops one node after the other.
 func (c *Cluster[C, N]) StopAll() {
 	c.t.Helper()

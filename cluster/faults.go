@@ -1,0 +1,27 @@
+package cluster
+
+import (
+	"context"
+	"net"
+
+	"github.com/manykv/manykv/transport"
+)
+
+// withFaults puts the traffic to other nodes under the control of Config.Faults, if that is set.
+func (n *Node) withFaults(cfg transport.Config) transport.Config {
+	faults, self := n.cfg.Faults, n.cfg.Listen
+	if faults == nil {
+		return cfg
+	}
+	cfg.Carrier = transport.CarrierTCP // QUIC would get around a partition
+	cfg.Dial = func(ctx context.Context, _, addr string) (net.Conn, error) { return faults.Dial(ctx, self, addr) }
+	cfg.DropsPacket = func(addr string) bool { return faults.Separates(self, addr) }
+	return cfg
+}
+
+// shareClock lets Config.Faults advance the time of the shards that this node leads.
+func (n *Node) shareClock() {
+	if faults := n.cfg.Faults; faults != nil {
+		n.closers = append(n.closers, withoutError(faults.ShareClock(n.cfg.Listen, n.replicas)))
+	}
+}

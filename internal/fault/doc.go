@@ -1,0 +1,23 @@
+// Package fault injects faults into real nodes, without root, for package kvtest and for
+// `manykv up --faults`. Callers get only outcomes that production can also give them.
+//
+// A State lists the faults in force, and an Injector applies it to the nodes of one process. kvtest
+// sets the state directly. `up` writes it to the standard input of its child processes (Follow).
+// Nothing here accepts commands from a network. Stopping or pausing a node is up to whoever started it.
+//
+// A node consults its Injector in five places:
+//
+//	connections and gossip to other nodes   Dial, Separates   cluster/faults.go
+//	before it serves a part of a batch      ShardFailed       cluster/internal/requests
+//	when it proposes a write                Propose           cluster/internal/requests
+//	when it checks the disks for room       DisksFull         cluster/internal/space
+//	when shard time is to jump              ShareClock        cluster/faults.go
+//
+// In production the Injector is nil, which costs a request a few comparisons.
+//
+// A failed shard and a lost message stand for outages that outlast the caller's deadline. Waiting for
+// that deadline would make outcomes depend on timing. So the node answers with wire.CodeTimeUp, and
+// the caller gives up on that shard at once. Decision 0053 has the reasons.
+//
+// An Injector is safe for concurrent use. Its mutex is taken before that of a link.
+package fault

@@ -1,0 +1,151 @@
+package fault
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/manykv/manykv/internal/netfault"
+	"github.com/manykv/manykv/sharding"
+)
+
+// State lists the faults in force. It names nodes by the addresses on which they listen. The zero
+// value is a healthy cluster.
+type State struct {
+	Isolated     []string                 // these nodes reach no other node
+	Delays       map[string]time.Duration // added to the messages between a node and the others
+	FailedShards []sharding.Shard         // these serve only stale reads
+	Lose         Message                  // all writes lose this message; 0: none do
+	DisksFull    bool
+}
+
+func (s *State) condition(p path) netfault.Condition {
+	if p.from == p.to {
+		return netfault.Condition{}
+	}
+	return netfault.Condition{
+		Cut:   slices.Contains(s.Isolated, p.from) || slices.Contains(s.Isolated, p.to),
+		Delay: s.Delays[p.from] + s.Delays[p.to],
+	}
+}
+
+// Send writes the state for Follow.
+func (s *State) Send(w io.Writer) error { return json.NewEncoder(w).Encode(s) }
+
+// path has the addresses of a node that dials and of the node that it dials.
+type path struct{ from, to string }
+
+// Injector applies faults to the nodes of a process.
+type Injector struct {
+	mu     sync.Mutex
+	state  State
+	loss   *loss // from LoseNext; may be nil
+	links  map[path]*netfault.Link
+	clocks map[string]Clock // by the node's address
+}
+
+// NewInjector returns an injector without faults.
+func NewInjector() *Injector {
+	return &Injector{links: make(map[path]*netfault.Link), clocks: make(map[string]Clock)}
+}
+
+// Close ends all connections. Close the nodes first.
+func (in *Injector) Close() {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for _, l := range in.links {
+		l.Close()
+	}
+}
+
+// Change edits the state. It is in force when Change returns.
+func (in *Injector) Change(edit func(*State)) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	edit(&in.state)
+	for p, l := range in.links {
+		l.Set(in.state.condition(p))
+	}
+}
+
+// Heal ends all faults, including that of LoseNext.
+func (in *Injector) Heal() {
+	in.Change(func(s *State) { *s, in.loss = State{}, nil })
+}
+
+// Follow applies each state that is sent to r. When r ends, so do the faults.
+func (in *Injector) Follow(r io.Reader) error {
+	defer in.Heal()
+	for states := json.NewDecoder(r); ; {
+		var next State
+		err := states.Decode(&next)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		in.Change(func(s *State) { *s = next })
+	}
+}
+
+// Dial opens a TCP connection from one node to another.
+func (in *Injector) Dial(ctx context.Context, from, to string) (net.Conn, error) {
+	return in.link(path{from, to}).Dial(ctx, to)
+}
+
+func (in *Injector) link(p path) *netfault.Link {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.links[p] == nil {
+		in.links[p] = netfault.NewLink()
+		in.links[p].Set(in.state.condition(p))
+	}
+	return in.links[p]
+}
+
+// Separates reports whether a partition lies between two nodes.
+func (in *Injector) Separates(from, to string) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.state.condition(path{from, to}).Cut
+}
+
+// DisksFull reports whether all disks count as full.
+func (in *Injector) DisksFull() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.state.DisksFull
+}
+
+// Clock is a node's access to shard time, in milliseconds. Its methods fail unless the node leads
+// the shard.
+type Clock interface {
+	ShardTime(ctx context.Context, s sharding.Shard) (uint64, error)
+	// AdvanceTime commits a time, unless the shard is past it. So it can safely be repeated on a new leader.
+	AdvanceTime(ctx context.Context, s sharding.Shard, to uint64) error
+}
+
+// ShareClock makes a node's clock available, until withdraw is called.
+func (in *Injector) ShareClock(node string, c Clock) (withdraw func()) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.clocks[node] = c
+	return func() {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		delete(in.clocks, node)
+	}
+}
+
+// Clock returns a node's clock, or nil if the node does not run.
+func (in *Injector) Clock(node string) Clock {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.clocks[node]
+}
