@@ -8,10 +8,10 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/netfault"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport/certs"
 )
@@ -159,134 +159,15 @@ func TestConnectWaitDoesNotBoundTheAnswer(t *testing.T) {
 	testkit.Must(t, err)
 }
 
-// relay forwards traffic between one dialler and a node until it is told to discard it. The kernel
-// continues to acknowledge packets, as for a paused process.
-type relay struct {
-	front, back *net.UDPConn
-	tcp         *net.TCPListener
-	all         sync.WaitGroup
-
-	mu          sync.Mutex
-	caller      *net.UDPAddr
-	discarding  bool
-	conns       []net.Conn
-	forgotten   map[string]bool // the diallers' addresses of the TCP connections that are discarded
-	maxDatagram int             // size above which datagrams are discarded; 0: no limit
-	trickling   bool            // set while TCP connections carry only a few bytes at a time
-}
-
-func newRelay(t *testing.T, to *net.UDPAddr) *relay {
-	t.Helper()
-	r := new(relay)
-	testkit.Await(t, "a port is free for both", func() (ok bool) {
-		var err error
-		r.front, err = net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-		testkit.Must(t, err)
-		if r.tcp, err = listenTCP(r.front.LocalAddr().(*net.UDPAddr)); err != nil {
-			testkit.Must(t, r.front.Close())
-		}
-		return err == nil
-	})
-	var err error
-	r.back, err = net.DialUDP("udp", nil, to)
-	testkit.Must(t, err)
-	r.all.Go(func() { r.pump(r.front, func(b []byte) { _, _ = r.back.Write(b) }) })
-	r.all.Go(func() { r.pump(r.back, func(b []byte) { _, _ = r.front.WriteToUDP(b, r.caller) }) })
-	r.all.Go(func() { r.accept(to) })
-	t.Cleanup(func() {
-		testkit.Must(t, errors.Join(r.front.Close(), r.back.Close(), r.tcp.Close()))
-		r.mu.Lock()
-		for _, c := range r.conns {
-			_ = c.Close() // the other side may have closed it
-		}
-		r.mu.Unlock()
-		r.all.Wait()
-	})
-	return r
-}
-
-func (r *relay) pump(from *net.UDPConn, forward func([]byte)) {
-	buf := make([]byte, 64<<10)
-	for {
-		n, addr, err := from.ReadFromUDP(buf)
-		if errors.Is(err, net.ErrClosed) {
-			return
-		}
-		r.mu.Lock()
-		if from == r.front && err == nil {
-			r.caller = addr
-		}
-		if !r.discarding && err == nil && (r.maxDatagram == 0 || n <= r.maxDatagram) {
-			forward(buf[:n])
-		}
-		r.mu.Unlock()
-	}
-}
-
-func (r *relay) accept(to *net.UDPAddr) {
-	for {
-		in, err := r.tcp.Accept()
-		if err != nil {
-			return
-		}
-		out, err := net.Dial("tcp", to.String())
-		if err != nil {
-			_ = in.Close() // the node does not accept TCP
-			continue
-		}
-		r.mu.Lock()
-		r.conns = append(r.conns, in, out)
-		r.mu.Unlock()
-		r.all.Go(func() { r.copy(in, out) })
-		r.all.Go(func() { r.copy(out, in) })
-	}
-}
-
-func (r *relay) copy(to, from net.Conn) {
-	buf := make([]byte, 64<<10)
-	for {
-		n, err := from.Read(buf)
-		r.mu.Lock()
-		discarding := r.discarding || r.forgotten[from.RemoteAddr().String()] || r.forgotten[to.RemoteAddr().String()]
-		r.mu.Unlock()
-		var failed error
-		if !discarding {
-			failed = r.forward(to, buf[:n])
-		}
-		if err != nil || failed != nil {
-			_ = to.Close() // in this test, streams end in both directions at once
-			return
-		}
-	}
-}
-
-func (r *relay) forward(to net.Conn, b []byte) (err error) {
-	for len(b) > 0 && err == nil {
-		n := len(b)
-		r.mu.Lock()
-		trickling := r.trickling
-		r.mu.Unlock()
-		if trickling {
-			n = min(n, 100)
-			time.Sleep(100 * time.Millisecond)
-		}
-		_, err = to.Write(b[:n])
-		b = b[n:]
-	}
-	return err
-}
-
-// change runs a function that sets the relay's fields.
-func (r *relay) change(set func()) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	set()
-}
-
-func (r *relay) discard() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.discarding = true
+// proxy makes all others reach a node over a link that can fail.
+func (w *testCluster) proxy(n *Transport) *netfault.Link {
+	w.t.Helper()
+	l := netfault.NewLink()
+	w.t.Cleanup(l.Close)
+	addr, err := l.Proxy(n.Addr())
+	testkit.Must(w.t, err)
+	w.setAddr(n.Self().Name, addr)
+	return l
 }
 
 func TestSilentNodeIsNoticedInThreeSeconds(t *testing.T) {
@@ -298,8 +179,7 @@ func silentNodeIsNoticed(t *testing.T) time.Duration {
 	w := newCluster(t, "a")
 	h := newBlockingHandler()
 	n1 := w.node("n1", func(c *Config) { c.Handle = h.handle })
-	r := newRelay(t, n1.Addr())
-	w.setAddr("n1", r.front.LocalAddr().String())
+	proxy := w.proxy(n1)
 	n2 := w.node("n2")
 	done := make(chan error, 1)
 	go func() {
@@ -307,7 +187,7 @@ func silentNodeIsNoticed(t *testing.T) time.Duration {
 		done <- err
 	}()
 	receive(t, "handler begins", h.began)
-	r.discard()
+	proxy.Set(netfault.Condition{Cut: true})
 	began := time.Now()
 	if err := receive(t, "call ends", done); !errors.Is(err, ErrLost) {
 		t.Fatalf("got %v, want ErrLost", err)

@@ -3,53 +3,15 @@ package transport
 import (
 	"context"
 	"errors"
-	"io"
 	"log/slog"
-	"net"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/internal/netfault"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport/certs"
 )
-
-// delayed forwards TCP connections to an address, and the first bytes of each only after a delay, as a process does that rarely
-// gets to run.
-func delayed(t *testing.T, to net.Addr, delay time.Duration) (addr string) {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	testkit.Must(t, err)
-	var all sync.WaitGroup
-	all.Go(func() {
-		for {
-			in, err := l.Accept()
-			if err != nil {
-				return
-			}
-			all.Go(func() {
-				defer in.Close()
-				time.Sleep(delay)
-				out, err := net.Dial("tcp", to.String())
-				if err != nil {
-					return
-				}
-				defer out.Close()
-				all.Go(func() {
-					_, _ = io.Copy(out, in)
-					_ = out.Close()
-				})
-				_, _ = io.Copy(in, out)
-			})
-		}
-	})
-	t.Cleanup(func() {
-		testkit.Must(t, l.Close())
-		all.Wait()
-	})
-	return l.Addr().String()
-}
 
 // A peer on a busy machine needs more than dialWait for a connection. The attempt waits for it.
 func TestSlowPeerIsReachedAtTheFirstAttempt(t *testing.T) {
@@ -58,7 +20,7 @@ func TestSlowPeerIsReachedAtTheFirstAttempt(t *testing.T) {
 	quickly(t, maxDialWait, func(t *testing.T) time.Duration {
 		w := newCluster(t, "a")
 		n1 := w.node("n1")
-		w.setAddr("n1", delayed(t, n1.Addr(), dialWait*3/5)) // for the first connection, then for the others
+		w.proxy(n1).Set(netfault.Condition{Delay: dialWait * 3 / 10}) // an attempt takes two round trips
 		c := w.client("c1", func(c *Config) { c.Carrier = CarrierTCP })
 		began := time.Now()
 		_, err := c.Call(testContext(t), "n1", anyMethod, nil)

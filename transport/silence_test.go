@@ -10,17 +10,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/netfault"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport/certs"
 )
 
-// behindProxy starts a node that reaches the node n1 through a relay.
-func behindProxy(t *testing.T, carrier Carrier, n1 ...func(*Config)) (*Transport, *relay) {
+// behindProxy starts a node that reaches the node n1 through a proxy.
+func behindProxy(t *testing.T, carrier Carrier, n1 ...func(*Config)) (*Transport, *netfault.Link) {
 	w := newCluster(t, "a")
 	w.carrier = carrier
-	r := newRelay(t, w.node("n1", n1...).Addr())
-	w.setAddr("n1", r.front.LocalAddr().String())
-	return w.node("n2"), r
+	proxy := w.proxy(w.node("n1", n1...))
+	return w.node("n2"), proxy
 }
 
 func connFor(t *testing.T, from *Transport, p purpose) *dialledConn {
@@ -31,23 +31,23 @@ func connFor(t *testing.T, from *Transport, p purpose) *dialledConn {
 	return conn
 }
 
-// forget discards the bytes of some streams, like a firewall that has lost their state.
-func (r *relay) forget(streams ...stream) {
-	addrs := make(map[string]bool)
+// forget cuts some streams, like a firewall that has lost their state.
+func forget(proxy *netfault.Link, streams ...stream) {
+	var addrs []string
 	for _, s := range streams {
-		addrs[s.(*tcpStream).raw.LocalAddr().String()] = true
+		addrs = append(addrs, s.(*tcpStream).raw.LocalAddr().String())
 	}
-	r.change(func() { r.forgotten = addrs })
+	proxy.Set(netfault.Condition{CutConns: addrs})
 }
 
 func TestADeadRequestStreamBehindAProxyIsReplaced(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()
-	n2, r := behindProxy(t, CarrierTCP)
+	n2, proxy := behindProxy(t, CarrierTCP)
 	conn := connFor(t, n2, forRequests)
 	conn.widen()
 	dead, alive := conn.requestStreams()[0], conn.requestStreams()[1]
-	r.forget(dead.stream)
+	forget(proxy, dead.stream)
 	ctx := testContext(t)
 	go func() {
 		for conn.alive() {
@@ -65,12 +65,12 @@ func TestDeadOneWayStreamsBehindAProxyAreReplaced(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()
 	var arrived [queueCount]atomic.Bool
-	n2, r := behindProxy(t, CarrierTCP, func(c *Config) {
+	n2, proxy := behindProxy(t, CarrierTCP, func(c *Config) {
 		c.Receive = func(_ certs.Identity, msg []byte) { arrived[msg[0]].Store(true) }
 	})
 	data := connFor(t, n2, forRequests).oneWayStream
 	testkit.Await(t, "the stream is accepted", data.(*tcpStream).acknowledged.Load)
-	r.forget(data, connFor(t, n2, forControl).oneWayStream)
+	forget(proxy, data, connFor(t, n2, forControl).oneWayStream)
 	testkit.Await(t, "messages of both queues arrive", func() bool {
 		for queue := range queueCount {
 			_ = n2.Send("n1", queue, []byte{byte(queue)}) // this fails while the node reconnects
@@ -86,11 +86,11 @@ func TestASlowLinkOrReceiverIsNotDead(t *testing.T) {
 	t.Parallel()
 	slow, recovered := context.WithCancel(t.Context())
 	defer recovered()
-	n2, r := behindProxy(t, CarrierTCP, func(c *Config) {
+	n2, proxy := behindProxy(t, CarrierTCP, func(c *Config) {
 		c.Receive = func(certs.Identity, []byte) { <-slow.Done() }
 	})
 	conns := []*dialledConn{connFor(t, n2, forRequests), connFor(t, n2, forControl)}
-	r.change(func() { r.trickling = true })
+	proxy.Set(netfault.Condition{BytesPerSecond: 1000})
 	done := make(chan error, 1)
 	go func() {
 		_, err := n2.Call(t.Context(), "n1", anyMethod, fill(maxRecord))
@@ -102,7 +102,7 @@ func TestASlowLinkOrReceiverIsNotDead(t *testing.T) {
 		testkit.Must(t, n2.Send("n1", QueueData, fill(1)))
 		time.Sleep(trafficTick)
 	}
-	r.change(func() { r.trickling = false })
+	proxy.Set(netfault.Condition{})
 	testkit.Must(t, receive(t, "the call ends", done))
 	for _, conn := range conns {
 		testkit.Must(t, context.Cause(conn.session.Context()))
@@ -166,9 +166,9 @@ func TestOnlyADiallerThatAsksGetsAcknowledgements(t *testing.T) {
 
 func TestQUICSurvivesAShrinkingMTU(t *testing.T) {
 	t.Parallel()
-	n2, r := behindProxy(t, CarrierQUIC)
+	n2, proxy := behindProxy(t, CarrierQUIC)
 	for _, size := range []int{0, 1232} { // the payload at IPv6's minimum MTU
-		r.change(func() { r.maxDatagram = size })
+		proxy.Set(netfault.Condition{MaxDatagram: size})
 		_, err := n2.Call(testContext(t), "n1", anyMethod, fill(256<<10))
 		testkit.Must(t, err)
 	}

@@ -2,13 +2,13 @@ package raftnet
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
 
+	"github.com/manykv/manykv/internal/fault"
 	"github.com/manykv/manykv/transport"
 	"github.com/manykv/manykv/transport/certs"
 	"github.com/manykv/manykv/transport/pki"
@@ -17,32 +17,26 @@ import (
 // realTransport is a node on the real transport that can be cut off.
 type realTransport struct {
 	*transport.Transport
-	away atomic.Bool
-	net  atomic.Pointer[Net]
+	faults *fault.Injector // shared by all nodes
+	net    atomic.Pointer[Net]
 }
 
-func (s *realTransport) Send(to string, queue transport.Queue, msg []byte) error {
-	if s.away.Load() {
-		return fmt.Errorf("to %s: %w", to, transport.ErrNotSent)
-	}
-	return s.Transport.Send(to, queue, msg)
+func (s *realTransport) isolate() {
+	s.faults.Change(func(state *fault.State) { state.Isolated = []string{s.Addr().String()} })
 }
 
-func (s *realTransport) DialBulk(ctx context.Context, to string) (net.Conn, error) {
-	if s.away.Load() {
-		return nil, fmt.Errorf("to %s: %w", to, transport.ErrNotSent)
-	}
-	return s.Transport.DialBulk(ctx, to)
+func (s *realTransport) dial(ctx context.Context, _, addr string) (net.Conn, error) {
+	return s.faults.Dial(ctx, s.Addr().String(), addr)
 }
 
 func (s *realTransport) receiveBulk(from certs.Identity, conn net.Conn) {
-	if n := s.net.Load(); n != nil && !s.away.Load() {
+	if n := s.net.Load(); n != nil {
 		n.ReceiveBulk(from, conn)
 	}
 }
 
 func (s *realTransport) receive(from certs.Identity, msg []byte) {
-	if n := s.net.Load(); n != nil && !s.away.Load() {
+	if n := s.net.Load(); n != nil {
 		n.Receive(from, msg)
 	}
 }
@@ -54,19 +48,22 @@ func openTransports(t *testing.T, c *cluster) map[string]*realTransport {
 	if err := pki.NewCA(dir, "test"); err != nil {
 		t.Fatal(err)
 	}
+	faults := fault.NewInjector()
+	t.Cleanup(faults.Close)
 	var addresses sync.Map
 	transports := make(map[string]*realTransport)
 	for _, node := range c.nodes {
 		if err := pki.IssueNode(dir, node, nil); err != nil {
 			t.Fatal(err)
 		}
-		s := &realTransport{}
+		s := &realTransport{faults: faults}
 		var err error
 		s.Transport, err = transport.Open(transport.Config{
 			Listen:   "127.0.0.1:0",
 			CAFile:   filepath.Join(dir, "ca.crt"),
 			CertFile: filepath.Join(dir, node+".crt"),
 			KeyFile:  filepath.Join(dir, node+".key"),
+			Dial:     s.dial,
 			Accept:   true,
 			Receive:  s.receive,
 			Bulk:     s.receiveBulk,
@@ -98,9 +95,9 @@ func openTransports(t *testing.T, c *cluster) map[string]*realTransport {
 	return transports
 }
 
-// The same cluster over QUIC on loopback: it elects, applies 800 commands,
+// The same cluster over TCP on loopback: it elects, applies 800 commands,
 // takes messages of 1 MiB, and a node that was away catches up.
-func TestClusterOverQUIC(t *testing.T) {
+func TestClusterOverTCP(t *testing.T) {
 	t.Parallel()
 	c := &cluster{network: newNetwork(), t: t, nodes: []string{"n1", "n2", "n3"}, shards: 4, replicas: make(map[string][]*replica)}
 	transports := openTransports(t, c)
@@ -114,7 +111,7 @@ func TestClusterOverQUIC(t *testing.T) {
 		t.Logf("%d MiB were committed in %v", large*burstSize>>20, c.applyBurst(large))
 		c.await("the burst is everywhere", func() bool { return c.settled(0, 200+large) })
 
-		transports["n3"].away.Store(true)
+		transports["n3"].isolate()
 		c.await("n3 leads nothing, the others lead", func() bool {
 			for shard := range c.shards {
 				if l := c.leader(shard); l == nil || l == c.replicas["n3"][shard].raft {
@@ -124,7 +121,7 @@ func TestClusterOverQUIC(t *testing.T) {
 			return true
 		})
 		c.apply(50)
-		transports["n3"].away.Store(false)
+		transports["n3"].faults.Heal()
 		took := c.await("n3 has all commands", func() bool {
 			for shard := uint32(1); shard < c.shards; shard++ {
 				if !c.settled(shard, 250) {
@@ -149,7 +146,7 @@ func TestClusterOverQUIC(t *testing.T) {
 
 // A follower of two shards was away until its leaders had truncated their logs. It gets 8 MiB of
 // state by snapshot and continues from there.
-func TestSnapshotOverQUIC(t *testing.T) {
+func TestSnapshotOverTCP(t *testing.T) {
 	t.Parallel()
 	c := &cluster{network: newNetwork(), t: t, nodes: []string{"n1", "n2", "n3"}, shards: 2, replicas: make(map[string][]*replica)}
 	transports := openTransports(t, c)
@@ -159,7 +156,7 @@ func TestSnapshotOverQUIC(t *testing.T) {
 	c.run(c.nodes, func(t *testing.T, c *cluster) {
 		c.apply(10)
 		c.await("all commands are everywhere", func() bool { return c.allSettled(10) })
-		transports["n3"].away.Store(true)
+		transports["n3"].isolate()
 		c.await("n3 leads nothing, the others lead", func() bool {
 			for shard := range c.shards {
 				if l := c.leader(shard); l == nil || l == c.replicas["n3"][shard].raft {
@@ -181,7 +178,7 @@ func TestSnapshotOverQUIC(t *testing.T) {
 			return true
 		})
 		c.truncate("n1", "n2")
-		transports["n3"].away.Store(false)
+		transports["n3"].faults.Heal()
 		took := c.await("n3 has all commands", func() bool { return c.settled(0, want+large) && c.settled(1, want) })
 		t.Logf("n3 had all commands %v after it was back", took)
 		c.apply(10)
