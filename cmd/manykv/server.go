@@ -57,6 +57,8 @@ func serverCommand(t *cli, until *service, account string) *cobra.Command {
 		Long:  serverHelp,
 	}
 	flags := server.AddFlags(cmd.Flags())
+	faults := cmd.Flags().Bool(server.FaultsFlag, false, "for 'manykv up --faults' only")
+	cmd.Flag(server.FaultsFlag).Hidden = true
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, err := flags.Load(t.lookupEnv)
 		if err != nil {
@@ -67,6 +69,11 @@ func serverCommand(t *cli, until *service, account string) *cobra.Command {
 			Config: cfg, Version: version(), Host: host, SetGoLimit: t.setMemoryLimit,
 			Logger: slog.New(slog.NewTextHandler(t.Err, &slog.HandlerOptions{Level: cfg.Level})),
 			Kube:   func() (*kube.Client, error) { return kube.InPod(t.lookupEnv, account) },
+		}
+		if *faults {
+			if err := s.FollowFaults(t.In); err != nil {
+				return err
+			}
 		}
 		until.serves(s.Logger, s.RenewCertificates)
 		return s.Run(cmd.Context())

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -37,11 +38,27 @@ restarts one. Besides its copies of the data, each keeps a journal of about 512 
 reserve file of up to 256 MiB, which it frees when the disk is full.
 
 Settings in the environment, such as MANYKV_LOG_LEVEL=debug, apply to all nodes for this
-run. Those that differ between nodes or have a flag here are ignored with a warning.`
+run. Those that differ between nodes or have a flag here are ignored with a warning.
+
+--faults tests how your program handles failures. Once the cluster is ready, it causes one
+fault after another, with 1 to 3 s between them, and prints each. The kinds take turns:
+
+  kill          a node is killed, and restarted after 1 to 5 s
+  pause         a node's process is frozen for 2 to 15 s
+  partition     a node is cut off from the others for 2 to 15 s; clients still reach it
+  slow          a node's messages to and from the others take 100 ms, for 2 to 5 s
+  lost-answer   writes are applied, but their outcome is unknown
+  lost-request  writes are not applied, and their outcome is unknown
+  shard         a shard is unavailable, so batches are applied in part
+  full-disks    writes are refused for lack of space
+
+The last four last 1 to 2 s, and calls fail at once instead of at their deadline. The same
+seed, kinds and cluster size give the same schedule. No fault loses an acknowledged write.`
 
 func upCommand(t *cli) *cobra.Command {
 	var dir string
 	var o local.Options
+	var faults faultFlags
 	port, err := strconv.Atoi(cluster.DefaultPort)
 	if err != nil {
 		panic(err) // a constant
@@ -52,6 +69,9 @@ func upCommand(t *cli) *cobra.Command {
 		Long:  upHelp,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if err := checkUp(&o); err != nil {
+				return exitcode.Usage(err)
+			}
+			if o.Faults, err = faults.options(cmd.Flags().Changed); err != nil {
 				return exitcode.Usage(err)
 			}
 			c, err := local.Open(dir, &o, cmd.Flags().Changed)
@@ -71,7 +91,30 @@ func upCommand(t *cli) *cobra.Command {
 	f.IntVar(&o.Redis, "redis", 0, "TCP port for Redis clients on the first node, such as 6379; the other nodes use the next ports; 0 means not served")
 	f.Var(&config.Flag{Setting: "memory", To: &o.Memory}, "memory", "memory of all nodes together, such as 6GiB; 0 means the container's limit, or else a quarter of the machine")
 	f.StringVar(&o.RedisMulti, "redis-multi", "", "which Redis transactions (MULTI) may have keys in several slots: batch (default) those that only read, or only set, delete and expire keys; each all without WATCH; atomic none")
+	f.BoolVar(&faults.on, "faults", false, "cause faults on a schedule, to test your program")
+	f.StringSliceVar(&faults.Kinds, "fault-kinds", nil, "the `kinds` of faults, such as kill,lost-answer; default: all")
+	f.Uint64Var(&faults.Seed, "fault-seed", 0, "the `number` that determines the schedule of faults; default: random")
 	return cmd
+}
+
+// faultFlags are --faults and its options.
+type faultFlags struct {
+	on bool
+	local.Faults
+}
+
+// options checks the flags. It returns nil without --faults.
+func (f *faultFlags) options(given func(flag string) bool) (*local.Faults, error) {
+	if !f.on {
+		if given("fault-kinds") || given("fault-seed") {
+			return nil, errors.New("--fault-kinds and --fault-seed need --faults")
+		}
+		return nil, nil
+	}
+	if !given("fault-seed") {
+		f.Seed = rand.Uint64N(1_000_000) // short enough to type
+	}
+	return &f.Faults, f.Check()
 }
 
 // checkUp returns an error about the first invalid option.

@@ -20,6 +20,9 @@ type Cluster struct {
 	nodes []*node
 	ended chan *node // receives each node that exits; buffered for all
 
+	launch launch       // set by Run
+	faults *faultRunner // nil without --faults
+
 	plan *plan
 	lock *os.File
 }
@@ -45,6 +48,16 @@ func Open(dir string, o *Options, given func(option string) bool) (c *Cluster, e
 func (c *Cluster) prepare(o *Options, given func(option string) bool) (err error) {
 	if c.plan, err = loadPlan(c.dir); err != nil {
 		return err
+	}
+	if o.Faults != nil { // first, so that a mistake leaves no new cluster behind
+		nodes := o.Nodes
+		if c.plan != nil {
+			nodes = c.plan.Nodes
+		}
+		c.faults = &faultRunner{c: c, seed: o.Faults.Seed}
+		if c.faults.schedule, err = newSchedule(*o.Faults, nodes); err != nil {
+			return err
+		}
 	}
 	if c.plan == nil {
 		c.fresh = true
@@ -90,12 +103,12 @@ func lockDir(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// start starts all nodes with the program binary and an environment. On Linux they die with the calling
+// start starts all nodes. On Linux they die with the calling
 // thread, so that must outlive them. After an error, some of them may be running.
-func (c *Cluster) start(binary string, environ []string) error {
+func (c *Cluster) start() error {
 	for i := range c.plan.Nodes {
 		n := newNode(c.dir, c.plan, i)
-		if err := n.start(binary, environ, c.ended); err != nil {
+		if err := n.start(c.launch, c.ended); err != nil {
 			return err
 		}
 		c.nodes = append(c.nodes, n)

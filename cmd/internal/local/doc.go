@@ -5,5 +5,6 @@
 // from running the same directory. On Linux the nodes always end with the process that
 // started them; elsewhere they outlive it if it is killed.
 //
-// It does not restart nodes, but reports which one exited and why.
+// It does not restart nodes, but reports which one exited and why. The exception is a node that
+// it has killed itself, as part of a schedule of Faults.
 package local

@@ -34,6 +34,8 @@ type node struct {
 	pidFile string
 
 	cmd      *exec.Cmd
+	faults   io.Writer     // the process's standard input; nil without --faults
+	killed   bool          // set if a fault has killed the process
 	logStart int64         // offset in log at which this process's output begins
 	exited   chan struct{} // closed once the process is gone
 	err      error         // exit error; valid after exited is closed
@@ -48,9 +50,16 @@ func newNode(dir string, pl *plan, i int) *node {
 	}
 }
 
+// launch says how nodes are started.
+type launch struct {
+	binary  string
+	environ []string
+	faults  bool // the nodes read faults from their standard input
+}
+
 // start starts the node, and sends it on ended when its process exits. On Linux the node dies with
 // the calling thread, which must outlive it.
-func (n *node) start(binary string, environ []string, ended chan<- *node) error {
+func (n *node) start(l launch, ended chan<- *node) error {
 	log, err := os.OpenFile(n.log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
 	if err != nil {
 		return err
@@ -59,10 +68,16 @@ func (n *node) start(binary string, environ []string, ended chan<- *node) error 
 	if n.logStart, err = log.Seek(0, io.SeekEnd); err != nil {
 		return err
 	}
-	n.cmd = exec.Command(binary, "server", "--config", n.config, "--pid-file", n.pidFile) // older configurations lack it
+	n.cmd = exec.Command(l.binary, "server", "--config", n.config, "--pid-file", n.pidFile) // older configurations lack it
 	n.cmd.Stdout, n.cmd.Stderr = log, log
-	n.cmd.Env = append([]string{}, environ...) // nil would pass on the withheld variables
+	n.cmd.Env = append([]string{}, l.environ...) // nil would pass on the withheld variables
 	n.cmd.SysProcAttr = childAttr()
+	if l.faults {
+		n.cmd.Args = append(n.cmd.Args, "--"+server.FaultsFlag)
+		if n.faults, err = n.cmd.StdinPipe(); err != nil {
+			return err
+		}
+	}
 	if err := n.cmd.Start(); err != nil {
 		return fmt.Errorf("start node %s: %w", n.name, err)
 	}

@@ -46,6 +46,8 @@ type Options struct {
 	RedisMulti string
 	// Memory is the memory of all nodes together; 0 divides the default of a single node among them.
 	Memory int64
+	// Faults applies only to this run; nil: none.
+	Faults *Faults
 }
 
 // plan has the options with which a cluster was created, for later starts.

@@ -51,7 +51,8 @@ func (c *Cluster) Run(ctx context.Context, t *terminal.Terminal) error {
 	for _, note := range notes {
 		t.Err.Printf("%s\n", note)
 	}
-	if err := c.start(binary, environ); err != nil {
+	c.launch = launch{binary: binary, environ: environ, faults: c.faults != nil}
+	if err := c.start(); err != nil {
 		_, stopErr := stop(c.nodes, server.StopTimeout)
 		return errors.Join(err, stopErr)
 	}
@@ -62,6 +63,9 @@ func (c *Cluster) Run(ctx context.Context, t *terminal.Terminal) error {
 	err = c.attend(ctx, t, ready)
 	cancel()
 	waits.Wait()
+	if c.faults != nil {
+		err = errors.Join(err, c.faults.lift()) // a paused node could not stop
+	}
 	return errors.Join(err, c.stop(t))
 }
 
@@ -198,12 +202,13 @@ The cluster is ready. Press Ctrl-C to stop it. From another shell in this direct
 	}
 }
 
-// attend announces the cluster when it is ready, reports nodes that exit and renews certificates, until ctx ends or no
-// node is running. It fails if a node exits while a new cluster is forming, which needs all nodes. ready is nil if the
-// cluster has been announced.
+// attend announces the cluster when it is ready, injects faults, reports nodes that exit and renews certificates,
+// until ctx ends or no node is running. It fails if a node exits while a new cluster is forming, which needs all nodes.
+// ready is nil if the cluster has been announced.
 func (c *Cluster) attend(ctx context.Context, t *terminal.Terminal, ready <-chan *status.View) error {
 	renew := time.NewTicker(renewEvery)
 	defer renew.Stop()
+	var faultDue <-chan time.Time // when the next fault begins, or the current one ends
 	for {
 		select {
 		case <-ctx.Done():
@@ -214,9 +219,21 @@ func (c *Cluster) attend(ctx context.Context, t *terminal.Terminal, ready <-chan
 		case v := <-ready:
 			c.announce(v, t)
 			ready = nil
+			if c.faults != nil {
+				faultDue = time.After(c.faults.begin(v, t))
+			}
+		case <-faultDue:
+			pause, err := c.faults.step(t)
+			if err != nil {
+				return err
+			}
+			faultDue = time.After(pause)
 		case <-renew.C:
 			c.renewCertificates(t)
 		case n := <-c.ended:
+			if n.killed {
+				continue
+			}
 			if err := c.reportDead(n, t); err != nil {
 				return err
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/fault"
 	"github.com/manykv/manykv/internal/kube"
 )
 
@@ -35,6 +36,8 @@ type Server struct {
 	Host    Host                         // from ReadHost
 	// SetGoLimit is debug.SetMemoryLimit, or nil if the node shares its process.
 	SetGoLimit func(bytes int64) int64
+	// faults is nil, unless `manykv up --faults` has started the node: see FollowFaults.
+	faults *fault.Injector
 
 	memory memoryChoice                 // set by Run before it opens the node
 	node   atomic.Pointer[cluster.Node] // nil until it is open
@@ -82,6 +85,7 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	settled.Logger = s.Logger
 	settled.Version = s.Version
 	settled.Tracer = tracer
+	settled.Faults = s.faults
 	settled.Discover = pod.peers(cmp.Or(c.Advertise, c.Listen))
 	settled.SharesDisk = s.Host.nodes > 0
 	node, err := c.open(ctx, settled)

@@ -1,0 +1,29 @@
+package server
+
+import (
+	"io"
+	"net/netip"
+
+	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/fault"
+)
+
+// FaultsFlag is the hidden flag with which `manykv up --faults` starts its nodes. It is not a setting, so
+// that no file or environment variable can turn it on.
+const FaultsFlag = "faults-from-stdin"
+
+// FollowFaults makes the node suffer the faults that its parent process sends. Call it before Run.
+// Its goroutine ends with the parent's pipe, because a read of standard input cannot be interrupted.
+func (s *Server) FollowFaults(parent io.Reader) error {
+	if addr, err := netip.ParseAddrPort(s.Config.Listen); err != nil || !addr.Addr().IsLoopback() {
+		return exitcode.Usagef("listen %q, want a loopback address: faults are only for local clusters", s.Config.Listen)
+	}
+	s.Logger.Warn("this node suffers the faults of 'manykv up --faults'")
+	s.faults = fault.NewInjector()
+	go func() {
+		if err := s.faults.Follow(parent); err != nil {
+			s.Logger.Error("no more faults are injected", "error", err)
+		}
+	}()
+	return nil
+}
