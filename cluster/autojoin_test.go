@@ -156,7 +156,7 @@ func TestANodeEntersWhatOthersFound(t *testing.T) {
 	c.Start(3)
 	c.Start(0)
 	testkit.Eventually(t, func() string {
-		if got := c.Nodes[0].Status().Reason; got != "no other node is here, foundingNodes is 3" {
+		if got := c.Nodes[0].Status().Reason; got != "no other node is here, foundingNodes is 3: start the others, or check the addresses to join and their ports" {
 			return "n1 says: " + got
 		}
 		return ""

@@ -68,7 +68,7 @@ func (n *Member) formOnce(ctx context.Context, around *search) (missing *Outside
 		if known, ok := h.Founded.Node(self.Name); ok && known.Storage == self.Storage {
 			return nil, n.found(h.Founded) // safe, since the founding needed this node's promise
 		}
-		if reason, err = n.join(ctx, h, met); reason == "" || err != nil {
+		if reason, err = n.join(ctx, around, h, met); reason == "" || err != nil {
 			return nil, err
 		}
 	}
@@ -81,7 +81,7 @@ func (n *Member) formOnce(ctx context.Context, around *search) (missing *Outside
 	if refused != nil {
 		return &Outside{Reason: refused.Error()}, nil
 	}
-	nodes, reason := n.founders(met)
+	nodes, reason := n.founders(around, met)
 	if reason == "" {
 		reason, err = n.propose(ctx, nodes)
 	}
@@ -93,9 +93,12 @@ func (n *Member) formOnce(ctx context.Context, around *search) (missing *Outside
 
 // founders returns the nodes that can found a cluster now if this node proposes it, or what is
 // missing.
-func (n *Member) founders(met []discoveredNode) (nodes []sharding.Node, missing string) {
+func (n *Member) founders(around *search, met []discoveredNode) (nodes []sharding.Node, missing string) {
 	if n.cfg.Expect == 0 {
 		return nil, "no cluster found at the addresses to join, and " + n.cfg.ExpectSetting + " is 0"
+	}
+	if why := around.sharedName(); why != "" {
+		return nil, why
 	}
 	nodes = []sharding.Node{n.self().Node()}
 	for _, h := range met {
@@ -103,7 +106,8 @@ func (n *Member) founders(met []discoveredNode) (nodes []sharding.Node, missing 
 			continue // not a founder; it joins later
 		}
 		if h.Expect != n.cfg.Expect {
-			return nil, fmt.Sprintf("node %s expects %d nodes, this one %d", h.Node.ID, h.Expect, n.cfg.Expect)
+			return nil, fmt.Sprintf("node %s expects %d nodes, this one %d: give both the same %s",
+				h.Node.ID, h.Expect, n.cfg.Expect, n.cfg.ExpectSetting)
 		}
 		nodes = append(nodes, h.Node)
 	}
@@ -115,11 +119,17 @@ func (n *Member) founders(met []discoveredNode) (nodes []sharding.Node, missing 
 		}
 		at[node.Addr] = node.ID
 	}
+	const findOthers = "start the others, or check the addresses to join and their ports"
 	switch {
 	case len(nodes) == 1 && n.cfg.Expect > 1:
-		return nil, fmt.Sprintf("no other node is here, %s is %d", n.cfg.ExpectSetting, n.cfg.Expect)
-	case len(nodes) != n.cfg.Expect:
-		return nil, fmt.Sprintf("%d nodes are here, %s is %d", len(nodes), n.cfg.ExpectSetting, n.cfg.Expect)
+		return nil, fmt.Sprintf("no other node is here, %s is %d: %s", n.cfg.ExpectSetting, n.cfg.Expect, findOthers)
+	case len(nodes) < n.cfg.Expect:
+		return nil, fmt.Sprintf("%d nodes are here, %s is %d: %s", len(nodes), n.cfg.ExpectSetting, n.cfg.Expect, findOthers)
+	case len(nodes) > n.cfg.Expect:
+		// Choosing some of them is unsafe: nodes that see others could choose differently, and found
+		// a second cluster.
+		return nil, fmt.Sprintf("too many founders: %[1]d nodes are here, %[2]s is %[3]d. "+
+			"Restart all with %[2]s %[1]d, or all but %[3]d without it", len(nodes), n.cfg.ExpectSetting, n.cfg.Expect)
 	case nodes[0].ID != n.self().Name:
 		return nil, fmt.Sprintf("waiting for %s to found the cluster", nodes[0].ID)
 	}

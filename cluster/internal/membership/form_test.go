@@ -54,7 +54,9 @@ func TestWhatIsMissing(t *testing.T) {
 		want   string
 	}{
 		{"it is alone", 0, nil, "", "no other node is here, bootstrap_expect is 3"},
-		{"one is away", 1, nil, "", "2 nodes are here, bootstrap_expect is 3"},
+		{"one is away", 1, nil, "", "2 nodes are here, bootstrap_expect is 3: start the others"},
+		{"too many are here", 4, joinAll, "", "too many founders: 5 nodes are here, bootstrap_expect is 3. " +
+			"Restart all with bootstrap_expect 5, or all but 3 without it"},
 		{"others expect more", 1, func(cfg *Config) { cfg.Expect = 2 }, "", "node n2 expects 3 nodes, this one 2"},
 		{"it founds none", 2, func(cfg *Config) { cfg.Expect = 0 }, "", "bootstrap_expect is 0"},
 		{"two have one address", 1, func(cfg *Config) { cfg.Peers.Advertise(at(5)) }, at(5), "both advertise " + at(5)},
@@ -71,6 +73,9 @@ func TestWhatIsMissing(t *testing.T) {
 			missing, err := n.formOnce(t.Context(), newSearch(n.Member))
 			if err != nil || missing == nil || missing.Waiting || !strings.Contains(missing.Reason, c.want) {
 				t.Errorf("got %v, %v, want %q", missing, err, c.want)
+			}
+			if f := n.cfg.Dir.Identity().Promise; f != nil {
+				t.Errorf("it has proposed %v", f)
 			}
 		})
 	}

@@ -30,7 +30,7 @@ const nodeChangeTimeout = 3 * time.Second
 
 // join joins the cluster of another node if its map contains this one, and returns what is missing. met
 // has all other nodes that answer.
-func (n *Member) join(ctx context.Context, h discoveredNode, met []discoveredNode) (missing string, err error) {
+func (n *Member) join(ctx context.Context, around *search, h discoveredNode, met []discoveredNode) (missing string, err error) {
 	m, err := n.mapFrom(ctx, h)
 	if err != nil {
 		return fmt.Sprintf("no map from node %s: %v", h.Node.ID, err), nil
@@ -43,6 +43,10 @@ func (n *Member) join(ctx context.Context, h discoveredNode, met []discoveredNod
 		missing, _ = n.requestJoin(ctx, m)
 		return missing, nil
 	case known.Storage != n.self().Storage:
+		if around.answers(ctx, known) {
+			n.silentSince = time.Time{}
+			return nameTaken(known), nil
+		}
 		return n.requestReplace(ctx, m, known, met), nil
 	}
 	// The version comes first, so that an older program refuses the data that will be written here.

@@ -30,6 +30,7 @@ const (
 type search struct {
 	n      *Member
 	places map[string]*place // by address, or by name if that does not resolve
+	hellos map[string]Hello  // the answers since the last ask began, by address; zero if there was none
 }
 
 // place is an address to try.
@@ -52,7 +53,8 @@ func newSearch(n *Member) *search { return &search{n: n, places: make(map[string
 // whose certificate this node rejected: waiting does not fix that.
 func (s *search) ask(ctx context.Context, addrs []string) (met []discoveredNode, refused error) {
 	s.lookUp(ctx, addrs)
-	var mu sync.Mutex // guards places and the variables below
+	s.hellos = make(map[string]Hello)
+	var mu sync.Mutex // guards places, hellos and the variables below
 	byName := make(map[sharding.NodeID]discoveredNode)
 	refusals := make(map[string]error)
 	wait.Each(maps.All(s.places), func(addr string, at *place) {
@@ -64,10 +66,12 @@ func (s *search) ask(ctx context.Context, addrs []string) (met []discoveredNode,
 		defer mu.Unlock()
 		at.heard = err == nil
 		if err == nil {
+			s.hellos[addr] = h
 			byName[h.Node.ID] = discoveredNode{h, addr}
 			at.found = string(h.Node.ID)
 			return
 		}
+		s.hellos[addr] = Hello{}
 		at.found = transport.Shortly(err)
 		if errors.Is(err, transport.ErrIdentity) {
 			refusals[addr] = err
