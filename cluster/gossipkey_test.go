@@ -13,7 +13,7 @@ import (
 )
 
 // A node with another gossip key founds the cluster with the others and serves requests, but gossip
-// considers it dead. The log must say so.
+// considers it dead. The log and the status must say so, until the key is corrected.
 func TestANodeWithAnotherGossipKeySaysSo(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2, func(i int, cfg *Config) {
@@ -26,6 +26,21 @@ func TestANodeWithAnotherGossipKeySaysSo(t *testing.T) {
 	c.Start(0)
 	c.Start(1)
 	c.awaitLogged(1, "gossip key mismatch", c.Configs[1].GossipKeyFile)
+	awaitMismatches := func(want string) {
+		testkit.Eventually(t, func() string {
+			if got := fmt.Sprint(c.Nodes[0].Status().GossipKeyMismatches, c.Nodes[1].Status().GossipKeyMismatches); got != want {
+				return fmt.Sprintf("the nodes report other keys on %s, want %s", got, want)
+			}
+			return ""
+		})
+	}
+	awaitMismatches("[n2] [n1]")
+
+	key, err := os.ReadFile(c.Configs[0].GossipKeyFile)
+	testkit.Must(t, err)
+	certtest.Replace(t, map[string]string{c.Configs[1].GossipKeyFile: string(key)})
+	testkit.Must(t, c.Nodes[1].RenewCertificates())
+	awaitMismatches("[] []")
 }
 
 // TestGossipKeyIsChanged changes the key in steps. In each, the nodes reload their files one after

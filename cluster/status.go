@@ -45,6 +45,7 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 	}
 	if m := n.peers.Map(); m != nil {
 		s.State, s.Epoch = "serving", m.Epoch
+		s.GossipKeyMismatches = n.gossip.KeyMismatches(m)
 	}
 	if out := n.member.Outside(); out != nil {
 		s.Reason = out.Reason

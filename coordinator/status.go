@@ -65,6 +65,9 @@ type NodeStatus struct {
 	// node; 0: none has.
 	BackupAge int64 `json:"backup_age_seconds,omitempty"`
 
+	// GossipKeyMismatches are the members that use a gossip key that this node lacks.
+	GossipKeyMismatches []sharding.NodeID `json:"gossip_key_mismatches,omitempty"`
+
 	// Repairs is the number of damaged replicas that have started over since the process began.
 	Repairs uint64 `json:"repairs,omitempty"`
 

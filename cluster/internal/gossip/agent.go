@@ -7,6 +7,7 @@ import (
 	"log"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -53,6 +54,8 @@ type Agent struct {
 	moved   signal.Flag // the map may have new addresses
 	changed signal.Flag // NodeMeta has changed
 	joining sync.Map    // addresses that are being tried
+
+	otherKey sync.Map // addresses whose last answer to a join could not be decrypted
 
 	renewing sync.Mutex // guards cfg.Keys
 
@@ -214,11 +217,18 @@ func (a *Agent) join(list *memberlist.Memberlist, addr string) {
 	}
 	a.all.Go(func() {
 		defer a.joining.Delete(addr)
+		var otherKey atomic.Bool
 		wait.Each(slices.All(a.net.lookUp(addr, rejoinEvery)), func(_ int, at string) {
 			if _, err := list.Join([]string{at}); err != nil {
 				a.cfg.Logger.Debug("gossip: join", "error", err)
+				otherKey.CompareAndSwap(false, strings.Contains(err.Error(), wrongKeyMessage))
 			}
 		})
+		if otherKey.Load() {
+			a.otherKey.Store(addr, true)
+		} else {
+			a.otherKey.Delete(addr)
+		}
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/logging"
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
 )
 
@@ -68,8 +69,19 @@ func (a *Agent) readKeys() ([][]byte, error) {
 	return found, nil
 }
 
-// logger is memberlist's logger. It also detects a wrong gossip key, which memberlist reports only
-// in its log.
+// KeyMismatches returns the nodes of the map m that use a gossip key that this node lacks. The
+// result is seconds old at most, because rejoin keeps trying every node that is not alive.
+func (a *Agent) KeyMismatches(m *sharding.Map) (nodes []sharding.NodeID) {
+	for _, node := range m.Nodes {
+		if _, other := a.otherKey.Load(node.Addr); other && !a.Alive(node.ID) {
+			nodes = append(nodes, node.ID)
+		}
+	}
+	return nodes
+}
+
+// logger is memberlist's logger. It also detects a wrong gossip key in incoming streams, which
+// memberlist reports only in its log.
 type logger struct {
 	logging.Lines
 	keyWarning *logging.Reminder // needs no lock: log.Logger writes one line at a time

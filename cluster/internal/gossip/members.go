@@ -102,6 +102,7 @@ func (a *Agent) note(n *memberlist.Node, alive bool) {
 	m := member{addr: addr, alive: alive, epoch: epoch, node: *n, addrs: before.addrs}
 	if alive {
 		m.useAddrs(addr, n.Address())
+		a.otherKey.Delete(addr)
 	}
 	a.members[id] = m
 	a.mu.Unlock()

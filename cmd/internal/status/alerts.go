@@ -83,7 +83,7 @@ func (v *View) warnings() []console.Alert {
 		out = plain("A shard has lost its majority. Start the missing nodes with their data directories. " +
 			"If these are lost for good, 'manykv recover' builds a new cluster from those that are left")
 	}
-	out = slices.Concat(out, v.replicaWarnings(), v.conditionWarnings(), v.quotaWarnings(), v.diskNotes())
+	out = slices.Concat(out, v.replicaWarnings(), v.gossipWarnings(), v.conditionWarnings(), v.quotaWarnings(), v.diskNotes())
 	if v.largest != "" {
 		out = append(out, plain(v.largest)...)
 	}
