@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/gateway/redis"
@@ -32,6 +33,7 @@ type cli struct {
 	created kv.BucketOptions              // options of the created bucket
 	logger  *slog.Logger                  // the connection's logger; nil: no logging
 	client  atomic.Pointer[client.Client] // the connection; nil until a node has answered
+	dialed  atomic.Pointer[client.Config] // the connection's configuration; nil until a node has answered
 
 	spaceWait time.Duration // how long bulk writes wait if disks are full
 	limits    kv.Limits     // the limits of the cluster to which bulk writes go
@@ -63,6 +65,9 @@ func (t *cli) dial(ctx context.Context) (*client.Client, error) {
 	}
 	cl, err := t.openWithLimits(ctx, cfg.Config, t.open)
 	t.client.Store(cl)
+	if err == nil {
+		t.dialed.Store(&cfg.Config)
+	}
 	return cl, err
 }
 
@@ -70,6 +75,9 @@ func (t *cli) dial(ctx context.Context) (*client.Client, error) {
 // keys. With a higher one, only the shard of an oversized key would refuse its part of a batch.
 func (t *cli) openWithLimits(ctx context.Context, cfg client.Config, open opener) (*client.Client, error) {
 	c, err := t.openChecked(ctx, cfg, open)
+	if errors.Is(err, kv.ErrUnavailable) && !errors.Is(err, client.ErrNoAnswer) {
+		return nil, exitcode.Hint(err, notServingHint)
+	}
 	if err != nil {
 		return nil, err
 	}

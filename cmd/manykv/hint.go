@@ -35,6 +35,9 @@ func (t *cli) hint(cmd *cobra.Command, err error) string {
 		return bucketHint(cmd)
 	case errors.Is(err, kv.ErrNoSpace):
 		return makeRoom(err)
+	case errors.Is(err, kv.ErrExists) && strings.HasSuffix(cmd.CommandPath(), " node add"):
+		return "the node has the certificate of a member. Replace that member only if its disk is lost; " +
+			"a new node needs its own certificate ('manykv cert node NAME') and an empty data directory"
 	case reached && t.conn.timeout < defaultTimeout && errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("--timeout %v may be too short; the default is %v", t.conn.timeout, defaultTimeout)
 	case route.CannotRead(err):
@@ -62,7 +65,10 @@ func (t *cli) silenceHint() string {
 	return hint
 }
 
-// unheardHint is for clients that reach no node, and nodes that reach no others.
+// notServingHint is for clients that reach only nodes without a cluster. Their error has the cause.
+const notServingHint = "the node is running, but does not serve yet; its log shows which other nodes it has found"
+
+// unheardHint is for clients that reach no node.
 const unheardHint = "are all nodes running, and does the network allow their port, TCP or UDP?"
 
 // bucketHint suggests what to do if a data command does not find its bucket. For a command

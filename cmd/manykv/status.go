@@ -85,6 +85,9 @@ func statusCommand(t *cli) *cobra.Command {
 			if v == nil { // no node has answered
 				return err
 			}
+			if hint := mappingHint(v, t.dialed.Load().Addrs, isDirect(cmd)); hint != "" && err != nil {
+				err = exitcode.Hint(err, hint)
+			}
 			v.NameBuckets(ctx, c.BucketSizes)
 			if t.AsJSON {
 				return errors.Join(err, t.Out.JSON(v))
