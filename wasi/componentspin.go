@@ -1,7 +1,7 @@
 package wasi
 
-// Spin and the WebAssembly project use one name for two interfaces: the get-many of Spin's
-// wasi:keyvalue/batch@0.2.0-draft2 returns a list<tuple<string, option<list<u8>>>>, the other
+// Two interfaces have the name wasi:keyvalue/batch@0.2.0-draft2. Spin's get-many, which upstream
+// has adopted, returns a list<tuple<string, option<list<u8>>>>, the original one
 // a list<option<tuple<string, list<u8>>>>. Only the component's types tell them apart.
 
 // returnsPairs reports whether the get-many of an interface, whose type is defined at a
