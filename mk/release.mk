@@ -57,7 +57,8 @@ test-chart: ## render the Helm chart and check the result, its alerts with promt
 	cd deploy/helm/check && go test -vet=off -count=1 -tags "helm$(HELM)" .
 
 .PHONY: manifests
-manifests: ## generate deploy/kubernetes/manykv.yaml from the chart
+manifests: ## generate the settings in the chart's schema, and deploy/kubernetes/manykv.yaml from the chart
+	go test -vet=off -count=1 -run '^TestChartSchema$$' ./cmd/internal/server -args -update
 	cd deploy/helm/check && go test -vet=off -count=1 -run 'Manifests|Pods' . -args -update
 
 .PHONY: chart-schemas

@@ -35,7 +35,30 @@ type renderer func(release, namespace, given string) (map[string]string, error)
 var renderers = map[string]renderer{"3": render}
 
 func render(release, namespace, given string) (map[string]string, error) {
-	c, err := loader.Load(chartDir)
+	return renderChart(chartDir, release, namespace, given)
+}
+
+// mustRender renders the release kv.
+func mustRender(t *testing.T, given string) map[string]string {
+	t.Helper()
+	rendered, err := render("kv", "stores", given)
+	if err != nil {
+		t.Fatalf("%s: %v", given, err)
+	}
+	return rendered
+}
+
+func decode[T any](t *testing.T, text string) (decoded T) {
+	t.Helper()
+	if err := yaml.Unmarshal([]byte(text), &decoded); err != nil {
+		t.Fatal(err)
+	}
+	return decoded
+}
+
+// renderChart renders the chart in a directory or an archive.
+func renderChart(path, release, namespace, given string) (map[string]string, error) {
+	c, err := loader.Load(path)
 	if err != nil {
 		return nil, err
 	}

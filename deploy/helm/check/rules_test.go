@@ -5,33 +5,17 @@ import (
 	"path/filepath"
 	"testing"
 
-	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/pod-security-admission/api"
 	"k8s.io/pod-security-admission/policy"
-	"sigs.k8s.io/yaml"
 )
 
 // podsOf returns the pods that the objects of a stream make.
 func podsOf(t *testing.T, stream string) (all []corev1.PodSpec) {
 	t.Helper()
-	for _, document := range documents(stream) {
-		var o struct {
-			Spec struct {
-				corev1.PodSpec
-				Template    corev1.PodTemplateSpec
-				JobTemplate batchv1.JobTemplateSpec
-			}
-		}
-		if err := yaml.Unmarshal([]byte(document), &o); err != nil {
-			t.Fatal(err)
-		}
-		for _, pod := range []corev1.PodSpec{o.Spec.PodSpec, o.Spec.Template.Spec, o.Spec.JobTemplate.Spec.Template.Spec} {
-			if len(pod.Containers) > 0 {
-				all = append(all, pod)
-			}
-		}
+	for _, pod := range templatesOf(t, stream) {
+		all = append(all, pod.Spec)
 	}
 	return all
 }

@@ -50,15 +50,21 @@ func TestVersionFollowsTheChangelog(t *testing.T) {
 	}
 }
 
-// TestVersionIsNew compares the chart with those of the releases that the upgrade tests know.
-func TestVersionIsNew(t *testing.T) {
-	now := metadata(t, read(t, chartDir+"/Chart.yaml"))
+// releases returns the releases that the upgrade tests know, the newest last.
+func releases(t *testing.T) []string {
+	t.Helper()
 	list := regexp.MustCompile(`var Releases = \[\]string\{([^}]+)\}`).FindStringSubmatch(read(t, repository+"jepsen/testbed/release.go"))
 	if list == nil {
 		t.Fatal("jepsen/testbed/release.go has no list of releases")
 	}
+	return regexp.MustCompile(`[^\s",]+`).FindAllString(list[1], -1)
+}
+
+// TestVersionIsNew compares the chart with the released ones.
+func TestVersionIsNew(t *testing.T) {
+	now := metadata(t, read(t, chartDir+"/Chart.yaml"))
 	compared := 0
-	for _, release := range regexp.MustCompile(`[^\s",]+`).FindAllString(list[1], -1) {
+	for _, release := range releases(t) {
 		text, err := exec.CommandContext(t.Context(), "git", "show", release+":deploy/helm/manykv/Chart.yaml").Output()
 		if err != nil {
 			continue // it has no chart, or the clone is shallow

@@ -1,4 +1,5 @@
-# Number of nodes. Three survive the loss of one, five the loss of two; 0 is a pause.
+# Number of nodes; 0 is a pause. Each shard has three copies by default, so three or more nodes survive the loss of one.
+# To survive the loss of two, install five or more nodes with `settings.replicas: 5`, which cannot be changed later.
 replicas: 3
 # Number of pods that form a new cluster; all must be up. No effect later. A cluster of one node needs 1.
 foundingNodes: 3
@@ -37,7 +38,7 @@ tls:
     # Secret with client.toml and the files it names, for `helm test`; empty: manykv-client.
     client: ""
 
-# Other settings of a node (docs/settings.md), such as `{journal_bytes: 1073741824}`.
+# Other settings of a node (docs/settings.md), such as `{journal_bytes: 1GiB}`. The chart sets addresses and files itself.
 settings: {}
 # Extra arguments of `manykv server`.
 extraArgs: []
@@ -63,11 +64,17 @@ autoReplace: false
 terminationGracePeriodSeconds: 3600
 updateStrategy: {type: RollingUpdate}
 
+# The next five values apply to all pods: nodes, jobs, backups, commands and the test.
+# A label that `affinity.podAntiAffinity` or `topologySpreadConstraints` mentions goes only to the nodes.
 podLabels: {}
 podAnnotations: {}
 priorityClassName: ""
 nodeSelector: {}
 tolerations: []
+# Further labels and annotations for the nodes' pods only, such as those that ask for scraping or a sidecar.
+nodePodLabels: {}
+nodePodAnnotations: {}
+# Affinity of the nodes' pods.
 affinity: {}
 # Constraints instead of an even spread over zones and hosts.
 topologySpreadConstraints: []

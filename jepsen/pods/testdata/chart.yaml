@@ -674,16 +674,16 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: manykv-test
-  labels:
-    app.kubernetes.io/name: manykv
-    app.kubernetes.io/instance: manykv
-    app.kubernetes.io/version: "latest"
-    app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-1.2.0-dev
-    app.kubernetes.io/component: test
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
+  labels:
+    app.kubernetes.io/component: test
+    app.kubernetes.io/instance: manykv
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: manykv
+    app.kubernetes.io/version: latest
+    helm.sh/chart: manykv-1.2.0-dev
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

@@ -41,6 +41,45 @@ image: {{ printf "%s:%s" .Values.image.repository (include "manykv.tag" .) | quo
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{- end }}
 
+{{/*
+The user's labels of a pod, as YAML. Takes the chart and the component. Other pods than nodes don't get labels that keep
+the nodes apart: with a node on every machine, they could run nowhere.
+*/}}
+{{- define "manykv.userLabels" -}}
+{{- $values := (index . 0).Values }}
+{{- $isNode := eq (index . 1) "node" }}
+{{- $apart := list ($values.affinity).podAntiAffinity $values.topologySpreadConstraints | toJson }}
+{{- $labels := dict }}
+{{- range $key, $value := $values.podLabels }}
+{{- if or $isNode (not (contains (quote $key) $apart)) }}{{ $_ := set $labels $key $value }}{{ end }}
+{{- end }}
+{{- if $isNode }}{{ $labels = mergeOverwrite $labels ($values.nodePodLabels | default dict) }}{{ end }}
+{{- /* Selectors depend on these. */}}
+{{- with omit $labels "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" }}
+{{- toYaml . }}
+{{- end }}
+{{- end }}
+
+{{/* The metadata of a pod template. Takes the chart and the component. */}}
+{{- define "manykv.podMetadata" -}}
+{{- $chart := index . 0 }}
+{{- $component := index . 1 }}
+{{- $annotations := deepCopy ($chart.Values.podAnnotations | default dict) }}
+{{- if eq $component "node" }}
+{{- $annotations = mergeOverwrite $annotations ($chart.Values.nodePodAnnotations | default dict) }}
+{{- end -}}
+labels:
+  {{- include "manykv.selector" $chart | nindent 2 }}
+  app.kubernetes.io/component: {{ $component }}
+  {{- with include "manykv.userLabels" . }}
+  {{- . | nindent 2 }}
+  {{- end }}
+{{- with $annotations }}
+annotations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
 {{/* What all pods have in common. */}}
 {{- define "manykv.pod" -}}
 enableServiceLinks: false
@@ -49,6 +88,9 @@ securityContext:
 {{- with .Values.imagePullSecrets }}
 imagePullSecrets:
   {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ . }}
 {{- end }}
 {{- with .Values.nodeSelector }}
 nodeSelector:
@@ -89,6 +131,11 @@ capabilities:
 {{/* Numbers of values may be floats, which would be written with an exponent. */}}
 {{- define "manykv.text" -}}
 {{- kindIs "float64" . | ternary (int64 .) . -}}
+{{- end }}
+
+{{/* The user in the client certificate that the chart creates. Renaming it would lock it out of clusters that have users. */}}
+{{- define "manykv.clientUser" -}}
+{{- eq .Values.tls.mode "certManager" | ternary "app" "client" -}}
 {{- end }}
 
 {{/* The client's certificate and client.toml. */}}

@@ -23,9 +23,7 @@ spec:
       backoffLimit: 3
       template:
         metadata:
-          labels:
-            {{- include "manykv.selector" $ | nindent 12 }}
-            app.kubernetes.io/component: backup
+          {{- include "manykv.podMetadata" (list $ "backup") | nindent 10 }}
         spec:
           restartPolicy: Never # keeps the logs of failed pods
           {{- include "manykv.backupPod" (list $ $args 0) | nindent 10 }}

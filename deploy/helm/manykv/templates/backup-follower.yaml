@@ -21,9 +21,7 @@ spec:
       app.kubernetes.io/component: follower
   template:
     metadata:
-      labels:
-        {{- include "manykv.selector" $ | nindent 8 }}
-        app.kubernetes.io/component: follower
+      {{- include "manykv.podMetadata" (list $ "follower") | nindent 6 }}
     spec:
       # No liveness probe: a backup process that is behind waits for the cluster or the target, and a restart would lose what it has read.
       {{- include "manykv.backupPod" (list $ (concat $args (.extraArgs | default list)) 9400) | nindent 6 }}

@@ -19,9 +19,7 @@ spec:
 backoffLimit: 20
 template:
   metadata:
-    labels:
-      {{- include "manykv.selector" . | nindent 6 }}
-      app.kubernetes.io/component: certificates
+    {{- include "manykv.podMetadata" (list . "certificates") | nindent 4 }}
   spec:
     serviceAccountName: {{ $name }}-certs
     restartPolicy: OnFailure

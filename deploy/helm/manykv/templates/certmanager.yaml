@@ -46,7 +46,7 @@ metadata:
     {{- include "manykv.labels" . | nindent 4 }}
 spec:
   secretName: {{ $name }}-client
-  uris: [manykv://{{ $name }}/client/app]
+  uris: [manykv://{{ $name }}/client/{{ include "manykv.clientUser" . }}]
   usages: [digital signature, client auth]
   privateKey: { algorithm: ECDSA, size: 256, rotationPolicy: Always }
   issuerRef:

@@ -17,9 +17,7 @@ spec:
       app.kubernetes.io/component: commands
   template:
     metadata:
-      labels:
-        {{- include "manykv.selector" $ | nindent 8 }}
-        app.kubernetes.io/component: commands
+      {{- include "manykv.podMetadata" (list $ "commands") | nindent 6 }}
     spec:
       {{- with .serviceAccount }}
       serviceAccountName: {{ . }}

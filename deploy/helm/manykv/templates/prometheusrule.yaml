@@ -2,7 +2,7 @@
 {{- $cluster := printf "job=%q, namespace=%q" .Release.Name .Release.Namespace }}
 {{- /* A node that is cut off keeps its last view of the cluster's health, so only the newest view counts. */}}
 {{- $current := printf "unless on (instance) (manykv_health_version{%s} < scalar(max(manykv_health_version{%s})))" $cluster $cluster }}
-{{- $journal := dig "journal_bytes" 536870912 (.Values.settings | default dict) | int64 }}
+{{- $journal := (.Values.settings).journal_bytes | default 0 | include "manykv.bytes" | int64 | default 536870912 }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:

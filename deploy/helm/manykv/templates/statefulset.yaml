@@ -22,23 +22,11 @@ spec:
       app.kubernetes.io/component: node
   template:
     metadata:
-      labels:
-        {{- include "manykv.selector" . | nindent 8 }}
-        app.kubernetes.io/component: node
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-      {{- with .Values.podAnnotations }}
-      annotations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- include "manykv.podMetadata" (list . "node") | nindent 6 }}
     spec:
       serviceAccountName: {{ $name }}
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
       {{- include "manykv.pod" . | nindent 6 }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ . }}
-      {{- end }}
       {{- with .Values.affinity }}
       affinity:
         {{- toYaml . | nindent 8 }}
@@ -140,10 +128,9 @@ spec:
             - name: MANYKV_GOSSIP_KEY_FILE
               value: /{{ $csi | ternary "gossip" "certs" }}/gossip.key
             {{- range $key, $value := .Values.settings }}
-            {{- /* YAML reads an unquoted off as false. */}}
-            {{- if and (eq $key "heal_after") (kindIs "bool" $value) }}{{ $value = "off" }}{{ end }}
+            {{- include "manykv.refuseOwnSetting" $key }}
             - name: MANYKV_{{ upper $key }}
-              value: {{ include "manykv.text" $value | quote }}
+              value: {{ include "manykv.setting" (list $key $value) | quote }}
             {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}

@@ -4,12 +4,9 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ $name }}-test
-  labels:
-    {{- include "manykv.labels" . | nindent 4 }}
-    app.kubernetes.io/component: test
-  annotations:
-    helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation
+  {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation" }}
+  {{- $own := dict "labels" (include "manykv.labels" . | fromYaml) "annotations" $hook }}
+  {{- include "manykv.podMetadata" (list . "test") | fromYaml | merge $own | toYaml | nindent 2 }}
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
