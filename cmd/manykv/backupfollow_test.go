@@ -97,10 +97,30 @@ func TestMomentsAsUsersWriteThem(t *testing.T) {
 	// The zero time would select the latest moment.
 	for _, text := range []string{
 		"", "ago", "-5m ago", "10m", "2026-12-28", "2026-12-28T09:41:00", "0001-01-01T00:00:00Z",
-		"10 ago", "1M ago", "1h 30 ago", "1 month ago", "2026-12-28 09:41:00 CST", "2026-12-28 09:41 UTC+1", "@1798450860000",
+		"-10 ago", "1h 30 ago", "1 month ago", "2026-12-28 09:41:00 CST", "2026-12-28 09:41 UTC+1", "@1798450860000",
 	} {
-		if got, err := parseMoment(text); err == nil {
-			t.Errorf("%q: got %v, want an error", text, got)
+		var got momentFlag
+		if err := got.set(text); err == nil {
+			t.Errorf("%q: got %v, want an error", text, got.time)
+		}
+	}
+}
+
+func TestAmbiguousSpansAreReadWithAWarning(t *testing.T) {
+	for text, ago := range map[string]time.Duration{
+		"10 ago": 10 * time.Second, "1M ago": time.Minute, "1H 30M AGO": 90 * time.Minute, "+5m ago": 5 * time.Minute,
+	} {
+		var got momentFlag
+		before := time.Now()
+		testkit.Must(t, got.set(text))
+		if got.time.Before(before.Add(-ago)) || got.time.After(time.Now().Add(-ago)) {
+			t.Errorf("%q: got %v, want %v before now", text, got.time, ago)
+		}
+		want := fmt.Sprintf("warning: reading %q as %v ago", text, ago)
+		for _, args := range [][]string{{"restore", "-", "--at", text}, {"history", "-", "b", "--since", text}} {
+			if r := runHere(t, nil, args...); !strings.Contains(r.stderr, want) {
+				t.Errorf("%q: got %q, want %q", args, r.stderr, want)
+			}
 		}
 	}
 }

@@ -26,13 +26,14 @@ PLACE is the directory of 'manykv backup --follow'. The command reads all change
 full backup before --since, so it is quicker for a recent time.` + exitsHelp
 
 func historyCommand(t *cli) *cobra.Command {
-	var since time.Time
+	var since momentFlag
 	var keyFiles []string
 	cmd := &cobra.Command{
 		Use:   "history PLACE BUCKET [KEY]",
 		Short: "Print when a key or a bucket changed, from a continuous backup",
 		Long:  historyHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			since.warn(t)
 			at, err := t.openPlace(cmd.Context(), args[0], true, keyFiles)
 			if err != nil {
 				return err
@@ -46,10 +47,10 @@ func historyCommand(t *cli) *cobra.Command {
 			if len(args) > 2 {
 				key = &args[2]
 			}
-			return keyHint(a.History(cmd.Context(), args[1], key, since, func(e backup.Event) error { return t.Out.JSON(lineOfHistory(&e)) }))
+			return keyHint(a.History(cmd.Context(), args[1], key, since.time, func(e backup.Event) error { return t.Out.JSON(lineOfHistory(&e)) }))
 		},
 	}
-	cmd.Flags().Var(&parsed{kind: "time", set: parseTo(&since, parseMoment)}, "since", "begin at this moment, such as 2026-12-28T09:41:00Z or '1h ago' (default: the earliest)")
+	cmd.Flags().Var(&parsed{kind: "time", set: since.set}, "since", "begin at this moment, such as 2026-12-28T09:41:00Z or '1h ago' (default: the earliest)")
 	identityFlag(cmd.Flags(), &keyFiles)
 	return cmd
 }

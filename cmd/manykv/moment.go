@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"regexp"
 	"strings"
 	"time"
@@ -14,6 +15,35 @@ var (
 		"'2026-12-28 10:41 +0100', Unix seconds such as @1798450860, a span such as '10m ago', or 'latest'")
 	errSpan = errors.New("want a span in seconds, minutes, hours or days, such as '10m ago' or '2 hours ago'")
 )
+
+// momentFlag is the value of a flag that takes a moment.
+type momentFlag struct {
+	time    time.Time
+	warning string // how an ambiguous span was read, if it was one
+}
+
+// set also accepts ambiguous spans such as "10 ago" and "1M ago", because scripts may rely on them.
+func (m *momentFlag) set(text string) error {
+	moment, refusal := parseMoment(text)
+	*m = momentFlag{time: moment}
+	if !errors.Is(refusal, errSpan) {
+		return refusal
+	}
+	compact := strings.ToLower(strings.Join(strings.Fields(text), ""))
+	span, err := config.Duration(strings.TrimSuffix(compact, "ago"))
+	if err != nil || span < 0 {
+		return refusal
+	}
+	m.time = time.Now().Add(-span)
+	m.warning = fmt.Sprintf("warning: reading %q as %v ago; use the units s, m (minutes), h or d", text, span)
+	return nil
+}
+
+func (m *momentFlag) warn(t *cli) {
+	if m.warning != "" {
+		t.note(m.warning)
+	}
+}
 
 // parseMoment reads a moment as people type it and logs print it. It returns the zero time for
 // "latest". It never guesses a zone or a unit, because a wrong guess would restore the wrong data.

@@ -52,7 +52,7 @@ A damaged backup fails the restore. With --skip-damaged, only the damaged parts 
 
 func restoreCommand(t *cli) *cobra.Command {
 	var o backup.RestoreOptions
-	var moment time.Time
+	var moment momentFlag
 	var keyFiles []string
 	cmd := &cobra.Command{
 		Use:   "restore PLACE",
@@ -63,9 +63,10 @@ func restoreCommand(t *cli) *cobra.Command {
 			if o.As != "" && o.Bucket == "" {
 				return exitcode.Usagef("--as needs --bucket: it is the new name of that bucket")
 			}
-			if o.LatestPerShard && !moment.IsZero() {
+			if o.LatestPerShard && !moment.time.IsZero() {
 				return exitcode.Usagef("--latest-per-shard cannot be used with a time in --at")
 			}
+			moment.warn(t)
 			continuous := cmd.Flags().Changed("at") || o.LatestPerShard
 			at, err := t.openPlace(ctx, args[0], continuous, keyFiles)
 			if err != nil {
@@ -80,12 +81,12 @@ func restoreCommand(t *cli) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return restoreMoment(ctx, t, c, a, moment, o)
+				return restoreMoment(ctx, t, c, a, moment.time, o)
 			}))
 		},
 	}
 	f := cmd.Flags()
-	f.Var(&parsed{kind: "time", set: parseTo(&moment, parseMoment)}, "at", "restore this moment of a continuous backup, such as 2026-12-28T09:41:00Z, '10m ago' or latest")
+	f.Var(&parsed{kind: "time", set: moment.set}, "at", "restore this moment of a continuous backup, such as 2026-12-28T09:41:00Z, '10m ago' or latest")
 	f.BoolVar(&o.LatestPerShard, "latest-per-shard", false,
 		"restore the latest state of each shard in a continuous backup, instead of one moment")
 	f.StringVar(&o.Bucket, "bucket", "", "restore only this `bucket`")
