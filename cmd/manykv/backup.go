@@ -181,7 +181,10 @@ func keyHint(err error) error {
 }
 
 func (t *cli) backupConfig() backup.Config {
-	return backup.Config{Program: version(), Timeout: t.conn.timeout, SpaceWait: t.spaceWait, Note: t.note, Watch: t.watch}
+	return backup.Config{
+		Program: version(), Limits: t.limits, Timeout: t.conn.timeout, SpaceWait: t.spaceWait,
+		Note: t.note, Watch: t.watch,
+	}
 }
 
 // backupSummary is a backup as JSON.

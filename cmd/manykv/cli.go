@@ -36,7 +36,7 @@ type cli struct {
 	dialed  atomic.Pointer[client.Config] // the connection's configuration; nil until a node has answered
 
 	spaceWait time.Duration // how long bulk writes wait if disks are full
-	limits    kv.Limits     // the limits of the cluster to which bulk writes go
+	limits    kv.Limits     // the limits of the cluster that was opened last, to which bulk writes go
 }
 
 // connects adds the flags of commands that connect to a cluster.
@@ -50,8 +50,15 @@ func (t *cli) creates(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&t.create, "create", false, "create the bucket if it does not exist")
 }
 
-// dial connects to the cluster that the flags select.
+// dial connects to the cluster that the flags select, for a command that handles no keys. It does not
+// ask for the limits, because a hanging node would delay the commands that find and remove it.
 func (t *cli) dial(ctx context.Context) (*client.Client, error) {
+	return t.dialWith(ctx, t.openChecked)
+}
+
+func (t *cli) dialWith(
+	ctx context.Context, open func(context.Context, client.Config, opener) (*client.Client, error),
+) (*client.Client, error) {
 	cfg, err := t.conn.load(t.lookupEnv)
 	if err != nil {
 		return nil, err
@@ -63,7 +70,7 @@ func (t *cli) dial(ctx context.Context) (*client.Client, error) {
 			return fmt.Sprintf("waiting for a node to respond: %.0f s", time.Since(start).Seconds())
 		})()
 	}
-	cl, err := t.openWithLimits(ctx, cfg.Config, t.open)
+	cl, err := open(ctx, cfg.Config, t.open)
 	t.client.Store(cl)
 	if err == nil {
 		t.dialed.Store(&cfg.Config)
@@ -73,6 +80,7 @@ func (t *cli) dial(ctx context.Context) (*client.Client, error) {
 
 // openWithLimits returns a client with the cluster's limit for keys. A lower limit would hide stored
 // keys. With a higher one, only the shard of an oversized key would refuse its part of a batch.
+// It also sets t.limits.
 func (t *cli) openWithLimits(ctx context.Context, cfg client.Config, open opener) (*client.Client, error) {
 	c, err := t.openChecked(ctx, cfg, open)
 	if errors.Is(err, kv.ErrUnavailable) && !errors.Is(err, client.ErrNoAnswer) {
@@ -81,7 +89,8 @@ func (t *cli) openWithLimits(ctx context.Context, cfg client.Config, open opener
 	if err != nil {
 		return nil, err
 	}
-	keyBytes := transfer.LimitsOf(ctx, c).KeyBytes
+	t.limits = transfer.LimitsOf(ctx, c)
+	keyBytes := t.limits.KeyBytes
 	if keyBytes == 0 || keyBytes == cfg.Limits.WithDefaults().KeyBytes {
 		return c, nil
 	}
@@ -126,9 +135,9 @@ func noAnswer(err error, addrs []string) error {
 	return short
 }
 
-// connect calls use with a connection to the cluster.
+// connect calls use with a connection that has the cluster's limits.
 func (t *cli) connect(ctx context.Context, use func(*client.Client) error) (err error) {
-	c, err := t.dial(ctx)
+	c, err := t.dialWith(ctx, t.openWithLimits)
 	if err != nil {
 		return err
 	}
@@ -147,10 +156,15 @@ func (t *cli) bucket(ctx context.Context, name string, use func(*client.Bucket) 
 	})
 }
 
-// connected returns a RunE function that calls do with a connection to the cluster.
+// connected returns a RunE function that calls do with a connection from dial.
 func (t *cli) connected(do func(context.Context, *client.Client, []string) error) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, args []string) error {
-		return t.connect(cmd.Context(), func(c *client.Client) error { return do(cmd.Context(), c, args) })
+	return func(cmd *cobra.Command, args []string) (err error) {
+		c, err := t.dial(cmd.Context())
+		if err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, c.Close()) }()
+		return do(cmd.Context(), c, args)
 	}
 }
 

@@ -49,7 +49,6 @@ func copyCommand(t *cli) *cobra.Command {
 			if transfer.BucketID(from) == transfer.BucketID(to) {
 				return exitcode.Usagef("FROM and TO are the same bucket, %q", from.Name())
 			}
-			t.limits = transfer.LimitsOf(ctx, c)
 			cfg := t.transferConfig()
 			cfg.Prefix, cfg.Resend = prefix, c
 			keys := &source{Bucket: from, left: kv.Range{Prefix: prefix}}

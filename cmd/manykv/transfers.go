@@ -42,11 +42,10 @@ func (t *cli) transferConfig() transfer.Config {
 	}
 }
 
-// target is bucket for bulk writes, and sets limits. With --create, it first calls checkInput,
+// target is bucket for bulk writes. With --create, it first calls checkInput,
 // which may be nil, so that no bucket is created for invalid input.
 func (t *cli) target(ctx context.Context, name string, checkInput func() error, use func(*client.Bucket) error) error {
 	return t.connect(ctx, func(c *client.Client) error {
-		t.limits = transfer.LimitsOf(ctx, c)
 		if t.create && checkInput != nil {
 			if err := checkInput(); err != nil {
 				return err

@@ -45,6 +45,7 @@ type Config struct {
 	Rate    int           // bytes of keys and values per second; default DefaultRate
 	Program string        // the version of this program, for the manifest
 	Timeout time.Duration // time limit for each call of a restore; default 10 s
+	Limits  kv.Limits     // the limits of the cluster that a restore writes to; by default, only its nodes check them
 	// SpaceWait is how long a restore waits for room if the cluster's disks are full. By default it fails at once.
 	SpaceWait time.Duration
 	// Note receives messages for the user. By default they are dropped.

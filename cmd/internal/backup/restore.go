@@ -78,7 +78,6 @@ var ErrBucketsExist = errors.New("nothing was restored")
 type restoreRun struct {
 	Config
 	to        *client.Client
-	limits    kv.Limits                            // the limits of the cluster
 	ownBackup bool                                 // whether the backup was made from this cluster
 	buckets   map[uint64]*destination              // by their ids in the backup
 	skips     func(bucket uint64, key []byte) bool // whether another file has the key; may be nil
@@ -109,7 +108,7 @@ func (c Config) newRestore(ctx context.Context, to *client.Client, source string
 		return nil, err
 	}
 	return &restoreRun{
-		Config: c.withDefaults(), to: to, limits: transfer.LimitsOf(ctx, to),
+		Config: c.withDefaults(), to: to,
 		ownBackup: formatCluster(nodes.Cluster) == source, buckets: make(map[uint64]*destination),
 	}, nil
 }

@@ -46,11 +46,11 @@ func (s *restoreRun) check(ctx context.Context, n needs, chosen []Bucket, write 
 		}
 	}
 	longestKey := max(n.longestKey, kv.Limits{}.WithDefaults().KeyBytes)
-	if transfer.CheckSizes(s.limits, longestKey, kv.MaxValueBytes) == nil {
+	if transfer.CheckSizes(s.Limits, longestKey, kv.MaxValueBytes) == nil {
 		return nil
 	}
 	s.Note("reading the backup once without writing, to check it against the cluster's limits")
-	dry := &restoreRun{Config: s.Config, limits: s.limits, buckets: make(map[uint64]*destination)}
+	dry := &restoreRun{Config: s.Config, buckets: make(map[uint64]*destination)}
 	dry.Note = func(string) {}
 	for _, b := range chosen {
 		dry.buckets[b.ID] = &destination{name: b.Name}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	node "github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
@@ -165,11 +166,12 @@ func TestLowerLimitsRefuseARestoreBeforeItWrites(t *testing.T) {
 	lower := map[string]kv.Limits{"max_key_bytes": {}, "max_value_bytes": {KeyBytes: 5000, ValueBytes: 7}}
 	for setting, limits := range lower {
 		to := start(limits)
-		_, err := Config{}.RestoreAt(ctx, a, time.Time{}, to, RestoreOptions{})
+		cfg := Config{Limits: transfer.LimitsOf(ctx, to)}
+		_, err := cfg.RestoreAt(ctx, a, time.Time{}, to, RestoreOptions{})
 		wantError(t, err, kv.ErrTooLarge, setting)
-		_, err = Config{}.Restore(ctx, r, to, RestoreOptions{})
+		_, err = cfg.Restore(ctx, r, to, RestoreOptions{})
 		wantError(t, err, kv.ErrTooLarge, setting)
-		done, err := Config{}.RestoreAt(ctx, a, time.Time{}, to, RestoreOptions{Bucket: "small"})
+		done, err := cfg.RestoreAt(ctx, a, time.Time{}, to, RestoreOptions{Bucket: "small"})
 		if err != nil || done.Pairs != 1 {
 			t.Errorf("got %+v, %v, want the bucket that is within the limits", done, err)
 		}

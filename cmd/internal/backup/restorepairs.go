@@ -99,7 +99,7 @@ func (s *restoreRun) batch(ctx context.Context, bucket uint64, some []Pair) erro
 
 // apply writes changes to a bucket. In a dry run, it only checks them.
 func (s *restoreRun) apply(ctx context.Context, to *destination, changes []kv.Change) error {
-	err := transfer.CheckChanges(s.limits, changes)
+	err := transfer.CheckChanges(s.Limits, changes)
 	if err == nil && to.bucket != nil {
 		err = s.sender.Set(ctx, to.bucket, changes)
 	}
