@@ -115,6 +115,8 @@ func restore(ctx context.Context, t *cli, c *client.Client, at *backup.Place, o 
 	case archive != nil:
 		return restoreMoment(ctx, t, c, archive, time.Time{}, o)
 	}
+	release := cfg.Hold(ctx, file)
+	defer release()
 	r, path, done, err := file.Open(ctx)
 	if err != nil {
 		return err

@@ -112,7 +112,7 @@ func (p *Place) Contents(ctx context.Context) (*Contents, error) {
 // Prune removes all but the newest keep backups of a cluster from a directory, and returns their
 // paths. It neither counts nor removes backups of other clusters, or those whose cluster it cannot
 // read. The same goes for those dated after the one that was just made: a clock that was once ahead
-// must not make them displace newer ones.
+// must not make them displace newer ones. A backup that is being restored stays until the next call.
 func (c Config) Prune(ctx context.Context, p *Place, cluster string, keep int, made string) (removed []string, err error) {
 	c = c.withDefaults()
 	all, err := p.list(ctx, "")
@@ -138,6 +138,14 @@ func (c Config) Prune(ctx context.Context, p *Place, cluster string, keep int, m
 		c.Note(fmt.Sprintf("not deleting the backups of other clusters (%d in %s): delete them when you no longer need them", others, p.text))
 	}
 	for _, name := range slices.Backward(own[min(keep, len(own)):]) {
+		held, err := p.isHeld(ctx, name)
+		if err != nil {
+			return removed, err
+		}
+		if held {
+			c.Note(fmt.Sprintf("keeping %s for a running restore", p.path(name)))
+			continue
+		}
 		if err := p.storage.remove(ctx, name); err != nil {
 			return removed, err
 		}

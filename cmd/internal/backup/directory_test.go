@@ -13,6 +13,10 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // self is the ID of the cluster that prunes or is restored into. It is "a" in manifests.
@@ -111,6 +115,32 @@ func TestAClusterPrunesOnlyItsOwnBackups(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestPruningWaitsForARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, dir := t.Context(), writeHistory(t, "a, a, a, a")
+		p := place(t, dir)
+		wantPruned := func(name string) {
+			t.Helper()
+			removed, err := Config{}.Prune(ctx, p, formatCluster(self), 1, "")
+			if err != nil || !slices.Equal(removed, []string{p.path(name)}) {
+				t.Errorf("removed %q, %v, want %s", removed, err, name)
+			}
+		}
+		_, err := p.writeHold(ctx, day(1)) // of a killed restore
+		testkit.Must(t, err)
+		time.Sleep(singleHoldLifetime - holdRenewal)
+		release := Config{}.Hold(ctx, place(t, p.path(day(0))))
+		wantPruned(day(2))
+		time.Sleep(holdRenewal + time.Minute)
+		wantPruned(day(1))
+		release()
+		wantPruned(day(0))
+		if left := names(t, dir); len(left) != 1 {
+			t.Errorf("got %q, want only the newest backup", left)
+		}
+	})
 }
 
 func TestWhichBackupIsRestored(t *testing.T) {

@@ -143,7 +143,7 @@ func TestRetentionWaitsForARestore(t *testing.T) {
 
 func TestTheHoldOfAKilledRestoreExpires(t *testing.T) {
 	withTwoBases(t, func(s *script, first, _ string) {
-		_, err := s.to.writeHold(s.t.Context(), 2)
+		_, err := s.to.writeHold(s.t.Context(), first)
 		testkit.Must(s.t, err)
 		s.auditTo(20)
 		s.wantFile(first, true)
