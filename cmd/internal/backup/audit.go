@@ -66,7 +66,6 @@ type auditor struct {
 	files    int                  // the number of files in the last listing
 	outlines map[uint64]*outline  // the checked segments before bases, which need not be read again
 	verified map[string]error     // the result for each base that has been read whole
-	expiries []withdrawal         // the withdrawals within the deletion delay, and the last one before it
 	deleted  uint64               // the highest number of a file that retention has deleted
 	holds    map[string]time.Time // the time at which each hold was first seen
 }

@@ -76,6 +76,7 @@ type Chain struct {
 	Bases []Base `json:"bases"` // the newest full base, and the partial ones after it
 
 	KeptFrom Moment   `json:"kept_from,omitempty"` // the earliest moment that has not expired; 0: Since
+	Delays   []Delay  `json:"delays,omitempty"`    // how long the files of withdrawn moments must stay; see retention.go
 	Checked  uint64   `json:"checked,omitempty"`   // the segment up to which an audit has read all links
 	Suspects []string `json:"suspects,omitempty"`  // the files that were unreadable, or followed a hole or fork
 

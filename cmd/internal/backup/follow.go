@@ -86,6 +86,7 @@ type follower struct {
 	catalogueBytes   int               // its size as JSON
 	dataBytes        int64             // the estimated size of one copy of the cluster's data
 	measuredAt       int64             // Chain.Written when that was asked for
+	delaysAt         time.Time         // when Chain.Delays were last counted down
 	timing           timing
 	measuring        bool
 	scanning         bool // a base is being written
@@ -181,12 +182,19 @@ func (f *follower) resume(ctx context.Context) error {
 	if err := f.to.checkEncryption(ctx, segmentName(newest.Chain.Number)); err != nil {
 		return err
 	}
-	f.stored.Store(newest.Chain)
-	f.announced = latestOf(newest.Chain.periods())
-	f.chain = newest.Chain.clone()
-	f.chain.Number++
-	f.Note(fmt.Sprintf("continuing the archive in %s after %s", f.to.text, newest.Chain.Until))
+	f.continueAfter(newest.Chain)
 	return nil
+}
+
+func (f *follower) continueAfter(newest *Chain) {
+	f.stored.Store(newest)
+	f.announced = latestOf(newest.periods())
+	f.chain = newest.clone()
+	f.chain.Number++
+	f.delaysAt = time.Time{}
+	f.advanceDelays(newest)
+	f.Note(fmt.Sprintf("continuing the archive in %s after %s", f.to.text, newest.Until))
+	f.noteLongerDelay(newest)
 }
 
 func (f *follower) checkCluster(id string) error {
@@ -314,6 +322,7 @@ func (f *follower) whoWrote(ctx context.Context, name, id string, failure error)
 
 func (f *follower) noteStored(c *Chain, attempts int) {
 	f.stored.Store(c)
+	f.advanceDelays(c)
 	if attempts > 1 {
 		f.Note("writing to " + f.to.text + " again")
 	}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,18 +20,26 @@ import (
 // restore holds them (hold.go). The delay protects readers that cannot write a hold, and lets the
 // user correct a period that is too short. A full target can take no segment, so there the files go
 // as soon as their moments expire.
+//
+// The running delays are stored in the archive, so that neither a restart nor another period cuts
+// them short. They count only the time for which a process runs, and so need no wall clock.
 
 // maxDeletionDelay is long enough to restore hundreds of gigabytes, and adds little to a week's
 // files.
 const maxDeletionDelay = 6 * time.Hour
 
-// withdrawal records that the archive offered no moment before keptFrom at some time.
-type withdrawal struct {
-	seen     time.Time
-	keptFrom Moment
+// delaySteps bounds the number of running delays. Files stay for up to one step longer than they must.
+const delaySteps = 8
+
+// Delay keeps the files of the moments that an archive has offered.
+type Delay struct {
+	From Moment        `json:"from"` // the earliest of those moments
+	Left time.Duration `json:"left"`
 }
 
-func (o *FollowOptions) deletionDelay() time.Duration { return min(o.KeepFor, maxDeletionDelay) }
+func (o *FollowOptions) deletionDelay() time.Duration {
+	return min(cmp.Or(o.KeepFor, maxDeletionDelay), maxDeletionDelay)
+}
 
 // expiry returns the moment before which all have expired, or 0. The latest moment never expires.
 func (f *follower) expiry(latest Moment) Moment {
@@ -55,18 +64,56 @@ func (f *follower) withdrawExpired() {
 	c.KeptFrom = max(kept, f.expiry(latest))
 }
 
-// withdrawnLongAgo notes what the stored segment offers, and returns a moment before which none has
-// been offered within the deletion delay.
-func (u *auditor) withdrawnLongAgo(stored *Chain) Moment {
-	delay := u.deletionDelay()
-	if u.expiries == nil { // presumably, the previous process has withdrawn moments as time passed
-		u.expiries = []withdrawal{{keptFrom: stored.keptFrom() - Moment(delay.Milliseconds())}}
+// advanceDelays counts the delays down, and notes what the newest stored segment offers.
+func (f *follower) advanceDelays(stored *Chain) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	now := time.Now()
+	offered := Delay{From: stored.keptFrom(), Left: f.deletionDelay()}
+	f.chain.Delays = delaysAfter(f.chain.Delays, now.Sub(cmp.Or(f.delaysAt, now)), offered)
+	f.delaysAt = now
+}
+
+// delaysAfter returns the delays after some time. The last one covers the moments that are still
+// offered, so it starts to run only when another follows it.
+func delaysAfter(delays []Delay, passed time.Duration, offered Delay) (running []Delay) {
+	if len(delays) == 0 {
+		return []Delay{offered}
 	}
-	u.expiries = append(u.expiries, withdrawal{seen: time.Now(), keptFrom: stored.keptFrom()})
-	for len(u.expiries) > 1 && time.Since(u.expiries[1].seen) >= delay {
-		u.expiries = u.expiries[1:]
+	last := delays[len(delays)-1]
+	for _, d := range delays[:len(delays)-1] {
+		if d.Left > passed {
+			running = append(running, Delay{From: d.From, Left: d.Left - passed})
+		}
 	}
-	return min(u.expiries[0].keptFrom, stored.keptFrom())
+	withinStep := func(d Delay) bool { return (last.Left - d.Left).Abs() < last.Left/delaySteps }
+	if last == offered || slices.ContainsFunc(running, withinStep) {
+		return append(running, Delay{From: min(last.From, offered.From), Left: max(last.Left, offered.Left)})
+	}
+	return append(running, last, offered)
+}
+
+// withdrawnLongAgo returns a moment before which all are withdrawn, and their delays have ended.
+func (f *follower) withdrawnLongAgo(stored *Chain) Moment {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	limit := stored.keptFrom()
+	for _, d := range f.chain.Delays {
+		limit = min(limit, d.From)
+	}
+	return limit
+}
+
+// noteLongerDelay explains why a shorter period frees no space yet.
+func (f *follower) noteLongerDelay(stored *Chain) {
+	var longest time.Duration
+	for _, d := range stored.Delays {
+		longest = max(longest, d.Left)
+	}
+	if longest > f.deletionDelay() {
+		f.Note(fmt.Sprintf("the archive had a longer retention period, so its files stay for another %v unless the target is full",
+			longest.Round(time.Second)))
+	}
 }
 
 // retain deletes the files that only expired moments need. Unless the target is full, those must

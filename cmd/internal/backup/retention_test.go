@@ -20,8 +20,7 @@ import (
 // have expired at minute 8, so its files are due for deletion at minute 11.
 func withTwoBases(t *testing.T, test func(s *script, first, second string)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newScript(t)
-		s.KeepFor = 3 * time.Minute
+		s := newScriptKeeping(t, 3*time.Minute)
 		first, second := s.baseAt(2), s.baseAt(5)
 		s.auditTo(6)
 		test(s, first, second)
@@ -82,8 +81,7 @@ func TestRetentionReadsABaseBeforeItReliesOnIt(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newScript(t)
-				s.KeepFor = 3 * time.Minute
+				s := newScriptKeeping(t, 3*time.Minute)
 				s.to.recipients = c.keys
 				first, second := s.baseAt(2), s.baseAt(5)
 				s.shelf.files[second] = c.damage(s.shelf.files[second])
@@ -159,4 +157,38 @@ func TestARestoreWithReadOnlyAccessWarns(t *testing.T) {
 		s.holdMinute(4)()
 		s.wantNote("cannot mark the files as in use")
 	})
+}
+
+func TestRestartsDoNotShortenTheDeletionDelay(t *testing.T) {
+	t.Parallel()
+	simulate(t, nil, 0, func(s *simulation) {
+		s.keepFor = 4 * time.Minute
+		s.begin()
+		time.Sleep(3 * time.Minute)
+		first := s.archive().bases[0]
+		s.keepFor = 10 * time.Second
+		for i := range 4 {
+			s.start()
+			time.Sleep(55 * time.Second)
+			if !s.archive().lists(first) {
+				s.t.Fatalf("%s is gone after %d restarts, want that it stays for 4 minutes", first, i+1)
+			}
+		}
+		time.Sleep(2 * time.Minute)
+		if s.archive().lists(first) {
+			s.t.Errorf("%s is left after its delay", first)
+		}
+	})
+}
+
+func TestDelaysAreFewAndNeverEndEarly(t *testing.T) {
+	const delay = 800 // seconds, in each of which one moment is withdrawn
+	var delays []Delay
+	for now := range Moment(3 * delay) {
+		delays = delaysAfter(delays, time.Second, Delay{From: now, Left: delay * time.Second})
+		kept := now - delays[0].From
+		if len(delays) > delaySteps+1 || kept < min(now, delay) || kept > delay+delay/delaySteps {
+			t.Fatalf("after %d s, %d delays keep the last %d s", now, len(delays), kept)
+		}
+	}
 }

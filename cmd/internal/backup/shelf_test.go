@@ -92,7 +92,9 @@ type script struct {
 }
 
 // newScript returns a script at minute 1.
-func newScript(t *testing.T) *script {
+func newScript(t *testing.T) *script { return newScriptKeeping(t, 0) }
+
+func newScriptKeeping(t *testing.T, keepFor time.Duration) *script {
 	s := &script{t: t, shelf: &shelf{files: map[string][]byte{}}, dead: map[sharding.Shard]bool{}}
 	s.auditor = &auditor{follower: &follower{
 		Config: Config{Note: func(text string) { s.log.WriteString(text + "\n") }}.withDefaults(),
@@ -105,6 +107,7 @@ func newScript(t *testing.T) *script {
 	s.zero = s.clock.now()
 	s.clock.startRetention(s.zero)
 	s.chain.openGap(allSlots, 0)
+	s.KeepFor = keepFor
 	s.runTo(1)
 	return s
 }
