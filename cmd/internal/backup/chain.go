@@ -70,6 +70,9 @@ type Chain struct {
 	ID       string `json:"id"`       // random
 	Previous string `json:"previous"` // the ID of the previous segment
 
+	WriterSince uint64 `json:"writer_since,omitempty"` // the first segment of the process that wrote this one; see rival.go
+	NextDue     Moment `json:"next_due,omitempty"`     // when that process should have stored the next; 0: it has stopped
+
 	Since Moment `json:"since"` // the files for earlier moments may have been deleted, and their gaps dropped
 	Until Moment `json:"until"` // all changes up to this moment are in this segment, in earlier ones or in gaps
 	Gaps  []Gap  `json:"gaps"`

@@ -31,11 +31,6 @@ const (
 	maxSegmentBytes = 64 << 20
 	// segmentCost is the work of opening a segment, in bytes that could be restored meanwhile.
 	segmentCost = 64 << 10
-	// A backup process that has written establishedSegments in a row continues after up to
-	// collisionRetries collisions. A second backup process, which was probably started by mistake,
-	// exits at its first.
-	establishedSegments = 5
-	collisionRetries    = 5
 	// A base begins with a segment, so one that is urgent ends the open segment within
 	// urgencyPause. After maxEarlySegments in a row, that happens once in an interval, in case the
 	// gaps never stop.
@@ -44,9 +39,6 @@ const (
 	// lastSegmentTimeout is how long a backup process that stops tries to write what it has read.
 	lastSegmentTimeout = 10 * time.Second
 )
-
-// ErrTwoFollowers means that another process writes to the same archive.
-var ErrTwoFollowers = errors.New("another backup process is writing to the directory")
 
 // FollowOptions are the options of a continuous backup.
 type FollowOptions struct {
@@ -76,6 +68,7 @@ type follower struct {
 
 	found      atomic.Pointer[findings] // the result of the last audit, or nil
 	targetFull atomic.Bool              // whether a write has lacked space since the last audit
+	since      uint64                   // the first segment that this process has stored, or 0
 	announced  Moment                   // the latest restorable moment that noteStored has seen
 
 	mu               sync.Mutex // guards the fields below
@@ -112,23 +105,21 @@ func (c Config) follow(ctx context.Context, from source, to *Place, o FollowOpti
 	if o.Metrics != nil {
 		o.Metrics.MustRegister(f.metrics()...)
 	}
-	for retries := 0; ; retries-- {
-		if err := f.resume(ctx); err != nil {
-			return err
-		}
+	if err := f.resume(ctx); err != nil {
+		return err
+	}
+	for {
 		if err := f.setClock(ctx); err != nil {
 			return err
 		}
-		first := f.chain.Number
 		err := f.run(ctx)
-		if f.stored.Load().Number >= first+establishedSegments-1 {
-			retries = collisionRetries
-		}
-		if !errors.Is(err, ErrTwoFollowers) || retries == 0 || ctx.Err() != nil {
+		if !errors.As(err, new(newerRivalError)) || ctx.Err() != nil {
 			return err
 		}
 		f.Note(fmt.Sprintf("%v; continuing after it, so that the newer backup process exits", err))
-		f.due.Raise() // before the other one writes again
+		if err := f.overtake(ctx); err != nil {
+			return err
+		}
 	}
 }
 
@@ -176,6 +167,9 @@ func (f *follower) resume(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if f.since > 0 {
+		newest = a.newestAfter(ctx, newest)
+	}
 	if err := f.checkCluster(newest.Cluster); err != nil {
 		return err
 	}
@@ -208,6 +202,7 @@ func (f *follower) checkCluster(id string) error {
 func (f *follower) write(ctx context.Context) (unwritten *segment, err error) {
 	timer := time.NewTimer(min(f.Interval, time.Second))
 	defer timer.Stop()
+	f.giveWay(ctx)
 	early := rate.NewLimiter(rate.Every(f.Interval), maxEarlySegments)
 	for {
 		select {
@@ -223,6 +218,7 @@ func (f *follower) write(ctx context.Context) (unwritten *segment, err error) {
 		timer.Reset(f.Interval)
 		f.mu.Lock()
 		s := f.cut()
+		s.manifest.Chain.NextDue = f.clock.now() + Moment(f.turn().Milliseconds())
 		f.startBase(ctx)
 		f.mu.Unlock()
 		err := f.store(ctx, s)
@@ -255,6 +251,7 @@ func (f *follower) finish(ctx context.Context, unwritten *segment) error {
 func (f *follower) cut() *segment {
 	c, s := f.chain, f.open
 	c.Previous, c.ID = c.ID, rand.Text()
+	c.WriterSince, c.NextDue = cmp.Or(f.since, c.Number), 0
 	c.LongestKey = max(c.LongestKey, s.manifest.LongestKey)
 	c.Written += int64(s.bytes) + segmentCost
 	c.Until = c.completeUntil()
@@ -291,7 +288,7 @@ func (f *follower) store(ctx context.Context, s *segment) error {
 		err := f.to.write(ctx, name, &s.manifest, s.writeTo)
 		if err != nil {
 			f.noteIfFull(err)
-			err = f.whoWrote(ctx, name, c.ID, err)
+			err = f.whoWrote(ctx, c, err)
 		}
 		switch {
 		case err == nil:
@@ -308,20 +305,9 @@ func (f *follower) store(ctx context.Context, s *segment) error {
 	}
 }
 
-// whoWrote examines a segment whose write has failed. It returns nil if the write has succeeded after all.
-func (f *follower) whoWrote(ctx context.Context, name, id string, failure error) error {
-	there, err := f.to.peek(ctx, name)
-	switch {
-	case err != nil:
-		return failure
-	case there.Chain == nil || there.Chain.ID != id:
-		return fmt.Errorf("%w: it has written %s", ErrTwoFollowers, f.to.path(name))
-	}
-	return nil
-}
-
 func (f *follower) noteStored(c *Chain, attempts int) {
 	f.stored.Store(c)
+	f.since = c.WriterSince
 	f.advanceDelays(c)
 	if attempts > 1 {
 		f.Note("writing to " + f.to.text + " again")
