@@ -49,7 +49,7 @@ s3-server: ## build the S3 server for tests (minutes the first time)
 	cd tools/interop/s3server && CGO_ENABLED=0 go build -trimpath -o ../../../bin/versitygw github.com/versity/versitygw/cmd/versitygw
 
 .PHONY: test-s3
-test-s3: s3-server ## backups and followers on a real S3 server, which is killed and whose connections are cut (2 minutes)
+test-s3: s3-server ## single and continuous backups on a real S3 server, which is killed and whose connections are cut (2 minutes)
 	go test ./cmd/internal/backup -vet=off -run '^TestServer' -count=1 -v -timeout 15m -args -s3server "$(CURDIR)/bin/versitygw"
 
 .PHONY: jepsen-s3

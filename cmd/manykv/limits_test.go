@@ -39,6 +39,14 @@ func TestCommandsFollowTheClustersLimits(t *testing.T) {
 		t.Errorf("got %d bytes, want the pair, which has %d", len(got), len(line))
 	}
 
+	for command, want := range map[string]int{"status": 0, "node list": 0, "count a": kv.MaxKeyBytes} {
+		p, _, _ := newProgram("")
+		code := p.run(t.Context(), append(strings.Fields(command), "--config", filepath.Join(s.dir, defaultDir, clientFile)))
+		if code != 0 || p.limits.KeyBytes != want {
+			t.Errorf("%s exits with %d and has learnt the limit %d, want 0 and %d", command, code, p.limits.KeyBytes, want)
+		}
+	}
+
 	const refusal = "at most 4096 are allowed by the setting max_key_bytes"
 	lower.run("", "restore", saved).mustFail(t, exitcode.Failed, refusal)
 	lower.run("", "import", "a", exported, "--create").mustFail(t, exitcode.Failed, refusal)

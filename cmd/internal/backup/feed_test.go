@@ -98,6 +98,20 @@ func TestDriftWhileTheFollowerIsAwayIsAGap(t *testing.T) {
 	}
 }
 
+// A term began while the backup process was away, and its clock drifted after a write at the moment
+// 110,000. One late reading cannot tell that from a longer or shorter election.
+func TestDriftInAnUnseenTermShiftsAChangeByNoMoreThanItself(t *testing.T) {
+	for _, drift := range []Moment{-3000, -250, 250, 3000} {
+		f := followerAt()
+		page := &wire.ChangePage{Term: 3, Now: uint64(56_000 + drift), AfterTime: 900, Complete: true}
+		page.Sent, page.Received = Moment(160_000).Time(), Moment(160_010).Time()
+		f.addPage(0, page, []wire.ShardChange{{Term: 3, Time: 6000}})
+		if got := f.chain.Shards[0].Last; got != 110_000-drift || len(f.chain.Gaps) > 0 {
+			t.Errorf("got the moment %d and the gaps %v, want %d and none", got, f.chain.Gaps, 110_000-drift)
+		}
+	}
+}
+
 func TestAPairWithAnUncertainMomentDoesNotExpireEarly(t *testing.T) {
 	f := followerAt()
 	page := &wire.ChangePage{Term: 4, Now: 2000, AfterTime: 900, Complete: true, Sent: Moment(120_000).Time(), Received: Moment(120_010).Time()}

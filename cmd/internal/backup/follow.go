@@ -47,6 +47,7 @@ type FollowOptions struct {
 	Metrics  prometheus.Registerer // may be nil
 
 	minReplayBytes int64            // lower in tests
+	maxDelay       time.Duration    // a lower maxDeletionDelay in tests
 	wall           func() time.Time // the machine's wall clock in tests
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport/pki"
 )
 
 func (s *site) wantNothingMissed() {
@@ -144,13 +145,14 @@ func TestABucketPrecedesItsAcknowledgementAndItsWrites(t *testing.T) {
 func newReplicatedSite(t *testing.T) (*site, *testcluster.Cluster[node.Config, *node.Node]) {
 	c := testcluster.New(t, node.Open, 3, func(_ int, cfg *node.Config) {
 		cfg.Shards = 2
+		cfg.JournalBytes = node.MinJournalBytes
 		cfg.AutoSplit = coordinator.AutoSplitOff
 	})
 	c.StartAll()
 	for _, n := range c.Nodes {
 		testcluster.AwaitReady(t, n)
 	}
-	cfg := c.ClientConfig(0, 1, 2)
+	cfg := c.ClientConfig()
 	s := &site{t: t, client: c.Client(cfg), dir: filepath.Join(t.TempDir(), "archive") + "/"}
 	s.options.Interval = 200 * time.Millisecond
 	s.bucket = s.create("b")
@@ -212,9 +214,9 @@ func TestAnotherReplicaSuppliesWhatARestartedLeaderLacks(t *testing.T) {
 	}
 }
 
-func TestOperationsUnderLoadMissNoChanges(t *testing.T) {
-	testkit.Slow(t)
-	s, c := newReplicatedSite(t)
+// wantAllWritesArchived runs operations under constant writes, which the backup process must not miss.
+func (s *site) wantAllWritesArchived(operations func()) {
+	t := s.t
 	s.follow()
 	writing, stop := context.WithCancel(t.Context())
 	var writer sync.WaitGroup
@@ -228,24 +230,7 @@ func TestOperationsUnderLoadMissNoChanges(t *testing.T) {
 			}
 		}
 	})
-	ended, cancel := context.WithCancel(t.Context())
-	cancel()
-	testkit.Must(t, c.Nodes[0].Close(ended)) // without handing over, so the others must elect leaders
-	for i := range c.Nodes {
-		c.Stop(i)
-		s.await(time.Now())
-		c.Start(i)
-		testcluster.AwaitReady(t, c.Nodes[i])
-	}
-	const child sharding.Shard = 3
-	testkit.Await(t, "a shard has split", func() bool {
-		m, err := s.client.Nodes(t.Context())
-		if err == nil && m.Group(child) == nil && m.Splitting() == nil {
-			s.client.SplitShard(t.Context(), 1)
-		}
-		return err == nil && m.Group(child) != nil
-	})
-	eventually(t, func() error { return s.client.DrainNode(t.Context(), c.Configs[0].Name) })
+	operations()
 	s.await(time.Now().Add(time.Second))
 	stop()
 	writer.Wait()
@@ -258,4 +243,62 @@ func TestOperationsUnderLoadMissNoChanges(t *testing.T) {
 			t.Fatalf("key %s has %q after the restore", key, got[key])
 		}
 	}
+}
+
+func TestOperationsUnderLoadMissNoChanges(t *testing.T) {
+	testkit.Slow(t)
+	s, c := newReplicatedSite(t)
+	s.wantAllWritesArchived(func() {
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		testkit.Must(t, c.Nodes[0].Close(ended)) // without handing over, so the others must elect leaders
+		for i := range c.Nodes {
+			c.Stop(i)
+			s.await(time.Now())
+			c.Start(i)
+			testcluster.AwaitReady(t, c.Nodes[i])
+		}
+		const child sharding.Shard = 3
+		testkit.Await(t, "a shard has split", func() bool {
+			m, err := s.client.Nodes(t.Context())
+			if err == nil && m.Group(child) == nil && m.Splitting() == nil {
+				s.client.SplitShard(t.Context(), 1)
+			}
+			return err == nil && m.Group(child) != nil
+		})
+		eventually(t, func() error { return s.client.DrainNode(t.Context(), c.Configs[0].Name) })
+	})
+}
+
+// The journals overflow first, so the new replicas start from snapshots, without earlier changes.
+func TestMovesUnderLoadMissNoChanges(t *testing.T) {
+	testkit.Slow(t)
+	s, c := newReplicatedSite(t)
+	for i := range 3 * node.MinJournalBytes >> 20 {
+		s.set(fmt.Sprint("filler", i%8), strings.Repeat("v", 1<<20))
+	}
+	s.wantAllWritesArchived(func() { s.replaceNode(c, c.Configs[0].Name) })
+}
+
+// replaceNode adds a node, and waits until all replicas have left an old one.
+func (s *site) replaceNode(c *testcluster.Cluster[node.Config, *node.Node], old string) {
+	t, ctx := s.t, s.t.Context()
+	name, addr := old+"-new", testcluster.FreeAddr(t)
+	testkit.Must(t, pki.IssueNode(testcluster.Certs(c.Dir), name, nil))
+	c.Start(c.Add(testcluster.NodeConfig[node.Config](c.Dir, name, addr, []string{c.Configs[len(c.Configs)-1].Listen})))
+	eventually(t, func() error {
+		m, err := s.client.Nodes(ctx)
+		has := func(name string) bool {
+			return slices.ContainsFunc(m.Nodes, func(n sharding.Node) bool { return string(n.ID) == name })
+		}
+		switch {
+		case err != nil:
+			return err
+		case !has(name):
+			return errors.Join(errors.New("the new node is missing"), s.client.AddNode(ctx, addr))
+		case has(old):
+			return errors.Join(errors.New("the old node is left"), s.client.RemoveNode(ctx, old))
+		}
+		return nil
+	})
 }

@@ -38,7 +38,8 @@ type Delay struct {
 }
 
 func (o *FollowOptions) deletionDelay() time.Duration {
-	return min(cmp.Or(o.KeepFor, maxDeletionDelay), maxDeletionDelay)
+	limit := cmp.Or(o.maxDelay, maxDeletionDelay)
+	return min(cmp.Or(o.KeepFor, limit), limit)
 }
 
 // expiry returns the moment before which all have expired, or 0. The latest moment never expires.

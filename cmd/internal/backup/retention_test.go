@@ -169,9 +169,9 @@ func TestRestartsDoNotShortenTheDeletionDelay(t *testing.T) {
 		s.keepFor = 10 * time.Second
 		for i := range 4 {
 			s.start()
-			time.Sleep(55 * time.Second)
+			time.Sleep(28 * time.Second)
 			if !s.archive().lists(first) {
-				s.t.Fatalf("%s is gone after %d restarts, want that it stays for 4 minutes", first, i+1)
+				s.t.Fatalf("%s is gone after %d restarts, want that it stays for 2 minutes", first, i+1)
 			}
 		}
 		time.Sleep(2 * time.Minute)

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestARestartingSecondProcessDoesNotDisturbTheFirst(t *testing.T) {
@@ -22,13 +24,18 @@ func TestARestartingSecondProcessDoesNotDisturbTheFirst(t *testing.T) {
 
 // Failing requests delay the first process's segments, so that the second one gets some in.
 func TestTheOlderProcessSurvivesEveryCollision(t *testing.T) {
+	testkit.Slow(t)
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	simulate(t, startCluster(t), 0, func(s *simulation) {
 		s.begin()
 		s.target.locked(func() { s.target.failures = 0.3 })
 		stop := s.supervise("second")
 		defer stop(true)
-		for strings.Count(s.said(), "continuing after it") < 12 && !strings.Contains(s.said(), "first exits") {
+		for minute := 0; strings.Count(s.said(), "continuing after it") < 12; minute++ {
+			if minute == 120 {
+				s.t.Fatal("the second process writes too few segments")
+			}
 			time.Sleep(time.Minute)
 		}
 		s.target.locked(func() { s.target.failures = 0 })

@@ -213,8 +213,13 @@ func TestServer(t *testing.T) {
 		if removed, err := (Config{}).Prune(t.Context(), p, "another", 1, ""); err != nil || len(removed) != 0 {
 			t.Errorf("another cluster removed %q, %v, want none", removed, err)
 		}
-		if removed, err := (Config{}).Prune(t.Context(), p, "c1", 1, path); err != nil || len(removed) != 2 {
-			t.Errorf("removed %q, %v, want two older ones", removed, err)
+		release := Config{}.Hold(t.Context(), at(address, "s3://backups/nightly/manykv-20200101T000000Z.backup"))
+		for _, year := range []string{"2021", "2020"} {
+			removed, err := Config{}.Prune(t.Context(), p, "c1", 1, path)
+			if err != nil || len(removed) != 1 || !strings.Contains(removed[0], year) {
+				t.Errorf("removed %q, %v, want the backup of %s", removed, err, year)
+			}
+			release()
 		}
 	})
 

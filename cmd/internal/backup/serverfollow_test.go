@@ -67,6 +67,7 @@ func TestServerKeepsAnArchiveThroughFailures(t *testing.T) {
 	s, opened := newServerSite(t, line.Addr().String())
 	s.options.Interval = 250 * time.Millisecond
 	states := make(map[time.Time]map[string]string)
+	s.options.maxDelay = 8 * time.Second
 	stop := s.follow()
 	first := s.change(states)
 

@@ -150,7 +150,7 @@ func (s *simulation) supervise(name string) (stop func(kill bool)) {
 		to.recipients = []age.Recipient{s.key.Recipient()}
 	}
 	cfg := Config{Note: func(text string) { s.note("  %s: %s", name, text) }}
-	o := FollowOptions{KeepFor: s.keepFor, minReplayBytes: 30 * segmentCost, wall: s.cluster.wall}
+	o := FollowOptions{KeepFor: s.keepFor, minReplayBytes: 30 * segmentCost, maxDelay: 2 * time.Minute, wall: s.cluster.wall}
 	ctx, cancel := context.WithCancel(s.t.Context())
 	s.retentions[connection] = s.keepFor
 	var running sync.WaitGroup
