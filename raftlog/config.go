@@ -72,6 +72,9 @@ type Config struct {
 	// files of an eighth of it, at most 64 MiB each; a bbolt file does not
 	// shrink.
 	JournalBytes int64
+	// Stagger makes Full request each Reclaim early, by a random amount of up to a quarter of JournalBytes.
+	// Nodes get the same entries, so they would otherwise all flush and truncate at the same moment.
+	Stagger bool
 
 	// Fatal is called once, when a write failed or hung; the process must then
 	// stop. It runs on a goroutine of the log, so it must not call Close. If

@@ -48,6 +48,8 @@ type Log struct {
 	sizes     []uint32        // bytes of frames in each record from first on
 	kept      int64           // Live when the last Reclaim ended
 	fullAt    int64           // the size above which Full sends its next token; 0 after a Reclaim
+	early     int64           // how far below the limit Full sends its next token
+	maxEarly  int64           // see Config.Stagger
 	yields    int             // maxYields, except in tests
 	damaged   map[uint64]bool // the records that are known to be damaged
 	tombstone uint64          // the last record with a tombstone, or 0
@@ -96,6 +98,10 @@ func newLog(cfg Config, j journal) *Log {
 		wake:        signal.NewFlag(),
 		done:        make(chan struct{}),
 	}
+	if cfg.Stagger {
+		l.maxEarly = cfg.JournalBytes / 4
+	}
+	l.drawEarly()
 	if cfg.Store == StoreBolt {
 		l.deletePiece = boltDeletePiece
 	}

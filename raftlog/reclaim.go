@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 
 	"github.com/manykv/manykv/internal/failpoint"
@@ -26,9 +27,12 @@ func (l *Log) SignalIfOverLimit() {
 	}
 }
 
+// drawEarly chooses when the next Reclaim is due. Log.mu is held.
+func (l *Log) drawEarly() { l.early = rand.Int64N(l.maxEarly + 1) }
+
 // signalFull sends a token if one is due. Log.mu is held.
 func (l *Log) signalFull() {
-	if l.stats.Journal <= max(l.limit, 2*l.kept, l.fullAt) {
+	if l.stats.Journal <= max(l.limit-l.early, 2*l.kept, l.fullAt) {
 		return
 	}
 	l.fullAt = l.stats.Journal + l.limit/8
@@ -60,6 +64,7 @@ func (l *Log) Reclaim(maxCarried int64) (freed int64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.kept, l.fullAt = l.stats.Live, 0
+	l.drawEarly()
 	select {
 	case <-l.full: // an outdated token
 	default:

@@ -269,3 +269,23 @@ func TestAFullDiskDoesNotWaitForTheJournalToDouble(t *testing.T) {
 		t.Errorf("tokens: %d within the limit, %d beyond it, %d when asked; want 0, 0 and 1", within, unasked, len(l.Full()))
 	}
 }
+
+func TestStaggeredJournalsFillAtDifferentSizes(t *testing.T) {
+	const entries = 32 // fill the journal
+	seen := make(map[uint64]bool)
+	for try := 0; try < 20 && len(seen) < 2; try++ {
+		l := startTest(t, Config{JournalBytes: minJournalBytes, Stagger: true}, newMemJournal())
+		stored := uint64(0)
+		for ; !isFull(l); stored++ {
+			mustStore(t, l.Shard(1), run(1, stored+1, 1, minJournalBytes/entries))
+		}
+		mustClose(t, l)
+		if stored < entries*3/4 || stored > entries {
+			t.Fatalf("the journal is full after %d entries, want %d to %d", stored, entries*3/4, entries)
+		}
+		seen[stored] = true
+	}
+	if len(seen) < 2 {
+		t.Errorf("all journals are full after %v entries", seen)
+	}
+}
