@@ -1,9 +1,19 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/manykv/manykv/coordinator"
+)
+
+const (
+	// A cache limits reads if it is at least fullPercent full, and its hit rate is below goodHitRate. A miss costs
+	// about ten hits, so reads then take nearly twice as long.
+	fullPercent, goodHitRate = 90, 0.9
+	// minMisses in a minute cost about a second of processor time. Fewer don't matter.
+	minMisses = 50_000
 )
 
 // Cache is the state of a node's value cache.
@@ -14,6 +24,8 @@ type Cache struct {
 	// HitRate is the share of the keys read in the last minute that were in memory, from 0 to 1. It
 	// is null if none were read.
 	HitRate *float64 `json:"hit_rate"`
+	// TooSmall means that the cache is full and that many reads miss it.
+	TooSmall bool `json:"too_small,omitempty"`
 }
 
 // newCache returns nil for a node whose program does not report its cache.
@@ -24,6 +36,7 @@ func newCache(s coordinator.CacheStatus) *Cache {
 	c := &Cache{Bytes: s.Bytes, Limit: s.Limit, Pairs: s.Pairs}
 	if reads := s.RecentHits + s.RecentMisses; reads > 0 {
 		c.HitRate = new(float64(s.RecentHits) / float64(reads))
+		c.TooSmall = s.Bytes >= s.Limit/100*fullPercent && *c.HitRate < goodHitRate && s.RecentMisses >= minMisses
 	}
 	return c
 }
@@ -53,4 +66,15 @@ func cacheTable(nodes []Node) [][]string {
 		rows = append(rows, []string{string(n.Node), n.Cache.usage(), fmt.Sprint(n.Cache.Pairs), n.Cache.hits(), limit})
 	}
 	return rows
+}
+
+// cacheRemarks says whether more memory would help, and names the node with the lowest hit rate.
+func (v *View) cacheRemarks() []string {
+	short := slices.DeleteFunc(slices.Clone(v.Nodes), func(n Node) bool { return n.Cache == nil || !n.Cache.TooSmall })
+	if len(short) == 0 {
+		return nil
+	}
+	worst := slices.MinFunc(short, func(a, b Node) int { return cmp.Compare(*a.Cache.HitRate, *b.Cache.HitRate) })
+	return []string{fmt.Sprintf("More memory would speed up reads of existing keys: the cache of %s is full, and has %s of the keys "+
+		"that are read. Raise the setting memory, or value_cache_bytes if you have set it.", worst.Node, worst.Cache.hits())}
 }

@@ -28,3 +28,19 @@ idle   0.0 MB of 32 MB   0      -     -
 		t.Errorf("the console shows %+v", rows)
 	}
 }
+
+func TestStatusSaysWhenMoreMemoryWouldHelp(t *testing.T) {
+	for name, cache := range map[string]coordinator.CacheStatus{
+		"too small":    {Bytes: 399e6, Limit: 400e6, RecentHits: 1e6, RecentMisses: 3e6},
+		"missing keys": {Bytes: 100e6, Limit: 400e6, RecentHits: 1e6, RecentMisses: 3e6},
+		"hot keys fit": {Bytes: 399e6, Limit: 400e6, RecentHits: 99e6, RecentMisses: 1e6},
+		"few reads":    {Bytes: 399e6, Limit: 400e6, RecentMisses: 100},
+	} {
+		var shown strings.Builder
+		NewView([]client.Status{{Node: "n1", Status: &coordinator.NodeStatus{Cache: cache}}}, nil).Print(&terminal.Output{Writer: &shown}, false)
+		if strings.Contains(shown.String(), "the cache of n1 is full, and has 25%") != (name == "too small") ||
+			strings.Contains(shown.String(), "More memory") != (name == "too small") {
+			t.Errorf("%s: got\n%s", name, &shown)
+		}
+	}
+}
