@@ -48,7 +48,7 @@ func (n *Node) run() {
 		return
 	}
 	n.background(n.member.Run, n.requests.Run, n.replicas.Sweep, n.buildIndexes, n.sampleBuckets, n.tendCache)
-	n.background(n.measureVitals)
+	n.background(n.measureVitals, n.store.FollowLoad)
 	n.start(n.access.Run)
 	n.start(func(ctx context.Context) error { return n.replicas.Repair(ctx, n.recovery.onControl) })
 	n.start(func(ctx context.Context) error { return n.controller.Run(ctx, first) })

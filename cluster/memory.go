@@ -22,7 +22,7 @@ const (
 )
 
 // MemoryPlan is how a node divides its memory. The sizes have the meaning of the fields of Config
-// with the same names.
+// with the same names. In manykv server, the value cache also borrows the unused part of GoLimit.
 type MemoryPlan struct {
 	CacheBytes, ValueCacheBytes, WriteBufferBytes, EventBytes, RequestBytes int64
 	// GoLimit is the part of Config.Memory that is left for Go's runtime, or 0 if Memory is 0. A
@@ -30,7 +30,7 @@ type MemoryPlan struct {
 	GoLimit int64
 }
 
-// shares returns the default sizes for an amount of memory. docs/production.md has the same table.
+// shares returns the default sizes for an amount of memory. Decision 0050 explains them.
 func shares(memory int64) MemoryPlan {
 	return MemoryPlan{
 		// Index and filter blocks are only about 1.5 % of the data, so this share grows slowly.

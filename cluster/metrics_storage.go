@@ -19,7 +19,7 @@ var storageMetrics = []metric{
 	{family{"manykv_value_cache_hits_total", "Keys read that were in the value cache or the write buffer.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.store.ValueHits })},
 	{family{"manykv_value_cache_misses_total", "Keys read that were neither in the value cache nor in the write buffer: they were on disk, or missing.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.store.ValueMisses })},
 	{family{"manykv_value_cache_bytes", "Memory that the value cache uses.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.ValueBytes })},
-	{family{"manykv_value_cache_limit_bytes", "Limit of the value cache: value_cache_bytes, or its share of memory.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.ValueLimit })},
+	{family{"manykv_value_cache_limit_bytes", "Limit of the value cache: value_cache_bytes, or the memory that the rest of the node does not need at present.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.ValueLimit })},
 	{family{"manykv_value_cache_pairs", "Pairs in the value cache.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.ValuePairs })},
 	{family{"manykv_store_buffer_bytes", "Bytes in the write buffers, limited by write_buffer_bytes.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.BufferBytes })},
 	{family{"manykv_store_buffer_moves_total", "How often the write buffer of a shard was moved to the tables.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.store.BufferMoves })},

@@ -108,7 +108,7 @@ func Open(cfg Config) (*Node, error) {
 	close(n.opened)
 	n.control.Go(n.run)
 	n.keepDisk()
-	n.background(n.checker.Run)
+	n.background(n.checker.Run, n.lendMemory)
 	n.background(n.replicas.SampleLoad)
 	return n, nil
 }
@@ -121,7 +121,8 @@ func openParts(explicit Config) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, explicit: explicit, began: time.Now(), opened: make(chan struct{}), broken: signal.NewFlag(),
-		writes: memory.Budget{MaxBytes: cfg.RequestBytes}, answers: memory.Budget{MaxBytes: cfg.RequestBytes},
+		writes:    memory.Budget{MaxBytes: cfg.RequestBytes},
+		answers:   memory.Budget{MaxBytes: cfg.RequestBytes, BlocksBorrower: true},                     // reads reserve while they lock the value cache
 		collected: memory.Budget{MaxBytes: cfg.RequestBytes, Alone: 2 * int64(cfg.Limits.AnswerBytes)}, // values count twice
 	}
 	n.meter, n.collectors = newMeter()

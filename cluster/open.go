@@ -84,7 +84,7 @@ func (n *Node) openStores() (err error) {
 	}
 	n.logs, err = raftlog.Open(raftlog.Config{
 		Dir: n.dir.Path(""), Store: n.cfg.LogStore, JournalBytes: n.cfg.JournalBytes, Fatal: n.failDisk, Logger: n.cfg.Logger,
-		Committed: n.committed, MakeRoom: func(bytes int64) { n.disk.Use(bytes) },
+		Stagger: true, Committed: n.committed, MakeRoom: func(bytes int64) { n.disk.Use(bytes) },
 	})
 	if err != nil {
 		return err
@@ -101,6 +101,7 @@ func (n *Node) openStores() (err error) {
 	n.closers = append(n.closers, n.votes.Close)
 	n.store, err = fsm.Open(fsm.Config{
 		Dir: n.dir.Path(datadir.StoreDir), CacheBytes: n.cfg.CacheBytes, ValueCacheBytes: n.cfg.ValueCacheBytes,
+		MaxLoanBytes: n.maxLoan(), BlocksYield: n.maxLoan() > 0 && n.explicit.CacheBytes == 0,
 		WriteBufferBytes: n.cfg.WriteBufferBytes, EventBytes: n.cfg.EventBytes, WorkBytes: n.margin, UseDisk: n.disk.Use,
 		DiskLow: n.diskLow, Stopping: func() bool { return n.ctx.Err() != nil }, Fatal: n.failDisk, Logger: n.cfg.Logger,
 	})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 )
@@ -60,6 +61,21 @@ func (n *Node) sampleBuckets(ctx context.Context) {
 		case <-paused.C:
 		case <-ctx.Done():
 		}
+	}
+}
+
+// maxLoan returns how much memory the value cache may borrow. A size that the user has set is fixed.
+func (n *Node) maxLoan() int64 {
+	if n.cfg.Memory == 0 || n.explicit.ValueCacheBytes != 0 {
+		return 0
+	}
+	return memory.MaxLoan()
+}
+
+// lendMemory lends the value cache the memory that the rest of the node does not need, until ctx ends.
+func (n *Node) lendMemory(ctx context.Context) {
+	if n.maxLoan() > 0 {
+		memory.Lend(ctx, n.store)
 	}
 }
 

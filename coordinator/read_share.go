@@ -43,7 +43,7 @@ const (
 
 // sharedMemory returns the memory for the answers of one shared read.
 func sharedMemory() *memory.Reservation {
-	return &memory.Reservation{Budget: &memory.Budget{MaxBytes: maxSharedAnswerBytes}, Strict: true}
+	return &memory.Reservation{Budget: &memory.Budget{MaxBytes: maxSharedAnswerBytes, Temporary: true}, Strict: true}
 }
 
 // knownLarge reports whether an earlier attempt was refused because its values are large.

@@ -135,7 +135,9 @@ func (d *Data) put(b *rowBatch) error {
 	}
 	share := d.store.bufferShare()
 	buffered := b.bufferable(share)
-	if !buffered || d.buffer.size()+rowtable.SizeOf(b.rows) > share {
+	size := rowtable.SizeOf(b.rows)
+	d.store.compactions.pace.applied.Add(int64(size))
+	if !buffered || d.buffer.size()+size > share {
 		if err := d.drain(); err != nil {
 			return err
 		}

@@ -33,6 +33,8 @@ const (
 
 // compactionControl decides which compactions run, and how fast.
 type compactionControl struct {
+	atOnce int // the most that may run
+
 	options   atomic.Pointer[pebble.Options] // those that Pebble reads; nil if they are unknown
 	manual    atomic.Int64                   // calls that are compacting in steps
 	suspended atomic.Bool                    // Pebble starts no compactions of its own
@@ -76,7 +78,17 @@ func (c *compactionControl) concurrency() (lower, upper int) {
 	if c.suspended.Load() {
 		return 1, 1
 	}
-	return minCompactions, maxCompactions
+	return 1, c.atOnce
+}
+
+// maxCompactions returns how many compactions may run at once. They leave half of the cores to applying
+// and serving. Each needs disk space and memory, so a node with little of either runs only two.
+func (c Config) maxCompactions(cores int) int {
+	const few = 2
+	if layers, _ := c.topLevels(); layers < layersL0 {
+		return few
+	}
+	return max(min(cores/2, 2*layersL0, int(c.WriteBufferBytes/memTableBytes)), few)
 }
 
 // began and ended are called by Pebble for each compaction.

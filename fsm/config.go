@@ -22,6 +22,10 @@ type Config struct {
 	CacheBytes int64 // Pebble's block cache; default 64 MiB
 	// ValueCacheBytes is the size of the cache of pairs, which is outside Go's heap; default 32 MiB.
 	ValueCacheBytes int64
+	// MaxLoanBytes is how much Store.SetLoan can add to that size.
+	MaxLoanBytes int64
+	// BlocksYield lets the block cache shrink below CacheBytes, so that the value cache can borrow more.
+	BlocksYield bool
 	// WriteBufferBytes is the total size of the write buffers, which collect applied rows before
 	// they are written to Pebble; default 48 MiB.
 	WriteBufferBytes int64

@@ -90,7 +90,8 @@ func (s *Store) lookupPair(from pebble.Reader, at []byte, visit func(row []byte)
 
 // filterUse decides which lookups read Bloom filters.
 type filterUse struct {
-	fit     atomic.Bool // the filters of all tables fit into the block cache
+	bytes   atomic.Int64 // the size of all filters
+	fit     atomic.Bool  // the filters of all tables fit into the block cache
 	credits [largeRowBuckets]pebblerow.FilterCredit
 }
 
@@ -115,6 +116,8 @@ func (s *Store) reviewFilters() error {
 			rows += level[i].TableStats.NumEntries
 		}
 	}
-	s.filters.fit.Store(rows*filterBits/8 <= uint64(s.cfg.CacheBytes/filterShare))
+	bytes := int64(rows * filterBits / 8)
+	s.filters.bytes.Store(bytes)
+	s.filters.fit.Store(bytes <= s.cfg.CacheBytes/filterShare)
 	return err
 }

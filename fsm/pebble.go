@@ -58,8 +58,8 @@ const (
 	filterBits = 10
 
 	// layersL0 is the number of layers in L0 at which a compaction starts. It rewrites the level below,
-	// so more layers mean fewer bytes written. A read checks the filter of each, but Pebble also compacts
-	// tables that are read often.
+	// so more layers mean fewer bytes written. A read checks the filter of each, so the store merges them
+	// when writes end (settle.go).
 	layersL0 = 6
 
 	// stopL0 is the number of layers at which Apply waits. Beyond that, reads would cost more than waiting.
@@ -67,10 +67,6 @@ const (
 
 	// maxLayerBytes is the largest layer that the write buffers of a few shards produce.
 	maxLayerBytes = 2 * maxShareBytes
-
-	// maxCompactions leaves some of a two-core machine to applying and serving: one compaction
-	// runs, and a second one only when twice as many layers wait as start one.
-	minCompactions, maxCompactions = 1, 2
 
 	// manifestBytes is the size at which Pebble replaces its manifest, which grows with every compaction. It is
 	// Pebble's default, which would take half of a small disk.
@@ -93,6 +89,7 @@ const (
 func (s *Store) options() *pebble.Options {
 	layers, baseBytes := s.cfg.topLevels()
 	fs := pebblefs.Chunked(pebblefs.SyncedManifest(pebblefs.Timed(s.fs, &s.readStats.disk)), s.admit)
+	s.compactions.atOnce = s.cfg.maxCompactions(runtime.GOMAXPROCS(0))
 	o := &pebble.Options{
 		Cache:                       s.blocks.Cache,
 		ReadOnly:                    s.cfg.ReadOnly,
@@ -120,7 +117,8 @@ func (s *Store) options() *pebble.Options {
 	o.TargetFileSizes[0] = s.cfg.tableSize(flushedTableBytes)
 	// Pebble counts all of the first two levels as debt, which would always allow a second compaction.
 	o.Experimental.CompactionDebtConcurrency = math.MaxInt64
-	o.Experimental.L0CompactionConcurrency = 2 * layers
+	// More compactions run as more layers wait: all of them at twice as many layers as start one.
+	o.Experimental.L0CompactionConcurrency = max(2*layers/(s.compactions.atOnce-1), 1)
 	o.Experimental.SpanPolicyFunc = endOfSpace
 	return o
 }

@@ -53,6 +53,8 @@ type Store struct {
 	backlog   backlog
 	hashing   chan struct{} // holds one token while a scan for Hash runs
 
+	loanAvailable atomic.Int64 // see SetLoan
+
 	// Writing.
 	buffers   bufferLimits
 	flushes   flushState
@@ -108,9 +110,10 @@ func Open(cfg Config) (*Store, error) {
 	}
 	s := newStore(cfg.withDefaults())
 	var err error
-	if s.values, err = valuecache.New(s.cfg.ValueCacheBytes); err != nil {
+	if s.values, err = valuecache.New(s.cfg.ValueCacheBytes + s.cfg.MaxLoanBytes); err != nil {
 		return nil, fmt.Errorf("fsm: %w", err)
 	}
+	s.values.Resize(s.cfg.ValueCacheBytes)
 	s.blocks = blockcache.New(s.cfg.CacheBytes+ResidentMemTableBytes, s.cfg.largestMove())
 	if s.cfg.ReadOnly {
 		s.cfg.FS = pebblefs.ReadOnly(s.cfg.FS)
@@ -242,7 +245,7 @@ func (s *Store) Stats() Stats {
 		FlushedBytes: m.Levels[0].TableBytesFlushed, CompactedBytes: m.Total().TableBytesCompacted, Layers: uint64(m.Levels[0].Sublevels),
 		ValueHits: s.readStats.hits.Load(), ValueMisses: s.readStats.misses.Load(),
 		BufferBytes: s.buffered(), BufferMoves: s.buffers.moves.Load(),
-		ValueBytes: uint64(s.values.Bytes()), ValueLimit: uint64(s.cfg.ValueCacheBytes), ValuePairs: uint64(s.values.Pairs()),
+		ValueBytes: uint64(s.values.Bytes()), ValueLimit: uint64(s.valueLimit()), ValuePairs: uint64(s.values.Pairs()),
 		IncompleteIndexes: s.incompleteIndexes(),
 	}
 }

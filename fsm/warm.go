@@ -14,7 +14,8 @@ import (
 
 // Filling the cache by misses would take minutes: each is a random read, and the last pairs are
 // missed rarely. Reading a shard in order is ten times cheaper. So a store warms its cache with every
-// shard that it opens or restores, until the cache is full. Warming evicts nothing.
+// shard that it opens or restores, until the cache is full. Warming evicts nothing. When a cache that
+// was full has room again, warming continues, or starts over.
 
 const (
 	// warmStepBytes is how much one iterator reads: enough for the disk to read ahead, and little
@@ -24,11 +25,15 @@ const (
 	warmBatchBytes = 256 << 10
 	// maxRefused is how often a batch is read again before it is left to readers.
 	maxRefused = 8
+	// rewarmShare is the fraction of the cache that must be free for a shard to be read again. Readers fill less room.
+	rewarmShare = 16
 	// maxWarmers is how many shards are read at once: about what a fast disk delivers.
 	maxWarmers = 4
 	// During warming, the block cache has room for the indexes and filters of all tables, which are
 	// about 1/indexShare of their size, and for at least minPinnedBytes.
 	indexShare, minPinnedBytes = 50, 16 << 20
+	// dataBlockShare is the fraction of the block cache that stays for reading ahead and for large values.
+	dataBlockShare = 4
 )
 
 // warming is the progress of warming the cache with a shard. Only TendCache uses it.
@@ -53,15 +58,12 @@ func (s *Store) TendCache(ctx context.Context) error {
 			return err
 		}
 	}
+	defer s.sizeBlockCache(false)
 	machines := s.toWarm()
 	if len(machines) == 0 {
 		return nil
 	}
-	restore, err := s.pinBlockCache()
-	if err != nil {
-		return err
-	}
-	defer restore()
+	s.sizeBlockCache(true)
 	busy := false
 	for ; len(machines) > 0; machines = s.toWarm() { // in turns, so that the shards share a cache that is too small
 		for some := range slices.Chunk(machines, min(runtime.GOMAXPROCS(0), maxWarmers)) {
@@ -96,29 +98,33 @@ func (s *Store) warmRound(ctx context.Context, machines []*Data, busy bool) erro
 
 // toWarm returns the machines that have pairs left for the cache.
 func (s *Store) toWarm() []*Data {
+	size := s.valueLimit()
+	roomy := size-s.values.Bytes() > size/rewarmShare
 	return slices.DeleteFunc(s.intactData(), func(d *Data) bool {
-		if d.cold.Swap(false) {
+		if d.cold.Swap(false) || roomy && d.warming.next == "" && d.cached.TakeIncomplete() {
 			d.warming = warming{next: firstPlace}
 		}
 		return d.warming.next == "" || d.replacing.Load() || !s.values.HasRoom()
 	})
 }
 
-// pinBlockCache keeps the block cache from growing, until restore is called. Warming would fill it with
-// blocks whose pairs are in the value cache.
-func (s *Store) pinBlockCache() (restore func(), err error) {
-	if err := s.acquire(); err != nil {
-		return nil, err
+// sizeBlockCache limits the block cache to what is useful beside the value cache. Warming would fill it
+// with blocks whose pairs are cached, so it does not grow then. And memory that holds one block for a hot
+// pair could hold a dozen such pairs, so it yields to a value cache that needs more.
+func (s *Store) sizeBlockCache(warming bool) {
+	if s.acquire() != nil {
+		return
 	}
 	defer s.release()
-	needed := max(s.blocks.Size(), int64(s.db.Metrics().DiskSpaceUsage()/indexShare), minPinnedBytes)
-	release := s.blocks.Reserve(int(max(0, s.cfg.CacheBytes-needed)))
-	return func() {
-		if s.acquire() == nil {
-			defer s.release()
-			release()
-		}
-	}, nil
+	size := s.cfg.CacheBytes
+	indexes := max(int64(s.db.Metrics().DiskSpaceUsage()/indexShare), s.filters.bytes.Load())
+	if warming {
+		size = min(size, max(s.blocks.Size(), indexes, minPinnedBytes))
+	}
+	if s.cfg.BlocksYield && (s.Borrowed() > 0 || !s.values.HasRoom()) {
+		size = min(size, indexes+s.cfg.CacheBytes/dataBlockShare)
+	}
+	s.blocks.Withhold(s.cfg.CacheBytes - size)
 }
 
 // schedulePurge makes TendCache remove the pairs of dropped buckets and of other shards.
@@ -163,7 +169,7 @@ func (d *Data) warmStep() error {
 		d.warming.next = ""
 	}
 	// Otherwise a shard of large values would be read completely, however large it is.
-	if d.warming.skipped > d.store.cfg.ValueCacheBytes/max(1, d.store.machines.Load()) {
+	if d.warming.skipped > d.store.valueLimit()/max(1, d.store.machines.Load()) {
 		d.warming.next = ""
 	}
 	return nil

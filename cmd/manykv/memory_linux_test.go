@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -21,6 +22,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/status"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -62,7 +64,9 @@ func TestANodeStaysWithinItsMemory(t *testing.T) {
 	o := startOverload(t)
 	o.fill()
 	t.Logf("peak after filling: %d MiB", o.peak()>>20)
+	o.awaitFullCache()
 	o.largestCalls()
+	o.awaitFullCache()
 	ctx, stop := context.WithTimeout(t.Context(), *memoryTime)
 	defer stop()
 	var loads sync.WaitGroup
@@ -91,6 +95,23 @@ func TestANodeStaysWithinItsMemory(t *testing.T) {
 	if err := errors.Join(o.getBatch(t.Context(), 0), o.largeByClient(t.Context(), 1), o.largeByRedis(t.Context(), 1), o.largeByHTTP(t.Context(), 1)); err != nil {
 		t.Errorf("after the load: %v", err)
 	}
+	o.awaitFullCache()
+}
+
+// awaitFullCache reads until the value cache has borrowed all that it can: at least a third of the node's memory.
+func (o *overload) awaitFullCache() {
+	var view struct{ Nodes []struct{ Cache status.Cache } }
+	for began := time.Now(); time.Since(began) < 2*time.Minute; {
+		for range 500 {
+			o.check(o.getBatch(o.t.Context(), 0))
+		}
+		o.check(json.Unmarshal([]byte(o.must("", "status", "--json")), &view))
+		if c := view.Nodes[0].Cache; c.Bytes > max(1<<30/3, c.Limit/100*95) {
+			o.t.Logf("the cache has %d MiB after %v", c.Bytes>>20, time.Since(began).Round(time.Second))
+			return
+		}
+	}
+	o.t.Fatalf("the cache has not filled: %+v", view)
 }
 
 func startOverload(t *testing.T) *overload {

@@ -29,11 +29,12 @@ const (
 
 // Cache is the memory that the tables of a node share.
 type Cache struct {
-	size       int64
+	maxSize    int64
 	chunkBytes int
 	memory     []byte // all chunks, followed by missed
 	chunks     []chunk
 
+	size  atomic.Int64
 	used  atomic.Int64 // bytes of missed, of indexes, and of chunks that belong to a table
 	pairs atomic.Int64
 
@@ -44,6 +45,8 @@ type Cache struct {
 	mu       sync.Mutex // guards the fields below
 	free     []int32    // a stack of chunks
 	resident int        // how many chunks at the top of free still occupy physical memory
+	unused   int        // how many chunks at the bottom of free were never taken
+	holes    bool       // whether chunks between these two may have been discarded
 }
 
 // chunk describes a piece of the cache's memory. The lock of its owner guards the other fields.
@@ -58,7 +61,7 @@ type chunk struct {
 // system provides memory as the cache fills.
 func New(size int64) (*Cache, error) {
 	size = min(size, maxBytes)
-	c := &Cache{size: size, chunkBytes: min(max(1<<bits.Len64(uint64(size/wantedChunks))/2, minChunkBytes), maxChunkBytes)}
+	c := &Cache{maxSize: size, chunkBytes: min(max(1<<bits.Len64(uint64(size/wantedChunks))/2, minChunkBytes), maxChunkBytes)}
 	misses := int(size/bytesPerMiss) + 1
 	c.chunks = make([]chunk, size/int64(c.chunkBytes))
 	var err error
@@ -66,7 +69,9 @@ func New(size int64) (*Cache, error) {
 		return nil, fmt.Errorf("reserving %d bytes for the value cache: %w", size, err)
 	}
 	c.missed = c.memory[len(c.chunks)*c.chunkBytes:]
+	c.size.Store(size)
 	c.used.Store(int64(misses))
+	c.unused = len(c.chunks)
 	for id := len(c.chunks) - 1; id >= 0; id-- {
 		c.free = append(c.free, int32(id))
 	}
@@ -91,7 +96,7 @@ func (c *Cache) HasRoom() bool { return c.freeChunks() > reservedChunks }
 
 // freeChunks returns how many more chunks fit into the size.
 func (c *Cache) freeChunks() int {
-	return int((c.size - c.used.Load()) >> bits.TrailingZeros(uint(c.chunkBytes)))
+	return int((c.size.Load() - c.used.Load()) >> bits.TrailingZeros(uint(c.chunkBytes)))
 }
 
 // Admit returns those of a reader's items that are worth caching, in the same array, and evicts
@@ -142,7 +147,7 @@ func (c *Cache) evict(want int) {
 		id := int32(c.hand)
 		c.hand = (c.hand + 1) % len(c.chunks)
 		if t := c.chunks[id].owner.Load(); t != nil {
-			t.evict(id)
+			t.evict(id, keepRead)
 			tries--
 		}
 	}
@@ -152,7 +157,7 @@ func (c *Cache) evict(want int) {
 func (c *Cache) reserve(bytes int) bool {
 	for {
 		used := c.used.Load()
-		if used+int64(bytes) > c.size {
+		if used+int64(bytes) > c.size.Load() {
 			return false
 		}
 		if c.used.CompareAndSwap(used, used+int64(bytes)) {
@@ -164,14 +169,10 @@ func (c *Cache) reserve(bytes int) bool {
 // reserveIndex is reserve for an index, which is on Go's heap and cannot reuse free chunks. So it
 // releases their physical memory as far as the size requires.
 func (c *Cache) reserveIndex(bytes int) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	if !c.reserve(bytes) {
 		return false
 	}
-	for ; c.resident > c.freeChunks(); c.resident-- {
-		discard(c.bytesOf(c.free[len(c.free)-c.resident]))
-	}
+	c.trim()
 	return true
 }
 
@@ -185,6 +186,10 @@ func (c *Cache) take() int32 {
 	id := c.free[len(c.free)-1]
 	c.free = c.free[:len(c.free)-1]
 	c.resident = max(0, c.resident-1)
+	if len(c.free) <= c.unused {
+		c.unused = len(c.free)
+		c.setHoles(false)
+	}
 	return id
 }
 

@@ -101,8 +101,8 @@ func audit(t *testing.T, c *Cache, tables ...*Table) {
 	if int64(used) != c.Bytes() || int64(pairs) != c.Pairs() || chunks != len(c.chunks) {
 		t.Fatalf("%d bytes, %d pairs and %d chunks are counted as %d, %d and %d", used, pairs, chunks, c.Bytes(), c.Pairs(), len(c.chunks))
 	}
-	if resident := int64(used + c.resident*c.chunkBytes); resident > c.size {
-		t.Fatalf("%d bytes are resident, want at most %d", resident, c.size)
+	if resident := int64(used + c.resident*c.chunkBytes); resident > c.Size() {
+		t.Fatalf("%d bytes are resident, want at most %d", resident, c.Size())
 	}
 }
 
@@ -176,6 +176,9 @@ func (m *model) step() {
 				delete(want, n)
 			}
 		}
+	case op < 8 && !m.lossless:
+		m.cache.Resize(m.cache.maxSize/2 + m.random.Int64N(m.cache.maxSize))
+		audit(m.t, m.cache, m.tables[:]...)
 	case op < 90:
 		items := make([]Item, m.random.IntN(2*window))
 		for i := range items {

@@ -10,6 +10,15 @@ import (
 // copies at most three others.
 const deadShare = 4
 
+// survivors says which pairs stay when their chunk is cleaned.
+type survivors int
+
+const (
+	keepAll  survivors = iota
+	keepRead           // they must be read again to survive the next time
+	keepNone
+)
+
 // fitsHead reports whether the head has room for an entry.
 func (t *Table) fitsHead(size int) bool {
 	return t.head != noChunk && t.cache.chunks[t.head].filled+size <= t.cache.chunkBytes
@@ -66,9 +75,8 @@ func (t *Table) entries(id int32) iter.Seq2[int, entry] {
 }
 
 // clean moves the live entries of a chunk to the head, and releases the chunk. If the head fills up,
-// the chunk becomes the head instead. With evict, only pairs that were read survive, and they must
-// be read again to survive the next time.
-func (t *Table) clean(id int32, evict bool) {
+// the chunk becomes the head instead.
+func (t *Table) clean(id int32, keep survivors) {
 	if t.head == id {
 		t.head = noChunk
 	}
@@ -77,8 +85,8 @@ func (t *Table) clean(id int32, evict bool) {
 		hash := hashBytes(e.bucket(), e.key())
 		x := t.indexOf(hash)
 		at := x.locate(hash, offset)
-		if evict {
-			if x.slots[at]&readBit == 0 {
+		if keep != keepAll {
+			if keep == keepNone || x.slots[at]&readBit == 0 {
 				t.remove(hash, at)
 				continue
 			}
@@ -98,12 +106,13 @@ func (t *Table) clean(id int32, evict bool) {
 	}
 }
 
-// evict removes the pairs of a chunk that nobody has read lately.
-func (t *Table) evict(id int32) {
+// evict removes pairs from a chunk.
+func (t *Table) evict(id int32, keep survivors) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.cache.chunks[id].owner.Load() == t { // it may have been released while the caller waited
-		t.clean(id, true)
+		t.clean(id, keep)
+		t.incomplete.Store(true)
 	}
 }
 
@@ -112,7 +121,7 @@ func (t *Table) compact() {
 	for t.dead >= t.cache.chunkBytes && t.dead*deadShare > len(t.chunks)*t.cache.chunkBytes {
 		t.clean(slices.MaxFunc(t.chunks, func(a, b int32) int {
 			return cmp.Compare(t.cache.chunks[a].dead, t.cache.chunks[b].dead)
-		}), false)
+		}), keepAll)
 	}
 }
 
@@ -141,6 +150,6 @@ func (t *Table) purge(id int32, stale func(bucket uint64, key []byte) bool) {
 		}
 	}
 	if c.dead*deadShare > c.filled {
-		t.clean(id, false)
+		t.clean(id, keepAll)
 	}
 }

@@ -9,7 +9,7 @@
 // Writes replace cached pairs, but add pairs only while there is room, so an import evicts nothing.
 // In a full cache, a reader's pair is admitted only if it was missed recently, so reading everything once
 // evicts almost nothing either. Pairs that were read since the last pass of the eviction hand stay
-// for another round (CLOCK).
+// for another round (CLOCK). A cache that shrinks evicts in the same order.
 //
 // The package knows nothing about the store. Its user decides when a row is current enough to be
 // added; see fsm/cache.go.

@@ -6,10 +6,14 @@ import "golang.org/x/sys/unix"
 // without filling them.
 const minHugeBytes = 128 << 20
 
-// useHugePages asks for transparent huge pages. With small pages, nearly every lookup in gigabytes
+// useHugePages turns transparent huge pages on or off. With small pages, nearly every lookup in gigabytes
 // of memory also misses the TLB.
-func useHugePages(memory []byte) {
+func useHugePages(memory []byte, on bool) {
+	advice := unix.MADV_NOHUGEPAGE
+	if on {
+		advice = unix.MADV_HUGEPAGE
+	}
 	if len(memory) >= minHugeBytes {
-		_ = unix.Madvise(memory, unix.MADV_HUGEPAGE) // fails if the kernel has none
+		_ = unix.Madvise(memory, advice) // fails if the kernel has none
 	}
 }

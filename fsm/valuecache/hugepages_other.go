@@ -1,5 +1,5 @@
-//go:build unix && !linux
+//go:build !linux
 
 package valuecache
 
-func useHugePages([]byte) {}
+func useHugePages([]byte, bool) {}

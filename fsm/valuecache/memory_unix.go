@@ -8,7 +8,7 @@ import "golang.org/x/sys/unix"
 func allocate(size int) ([]byte, error) {
 	memory, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON)
 	if err == nil {
-		useHugePages(memory)
+		useHugePages(memory, true)
 	}
 	return memory, err
 }

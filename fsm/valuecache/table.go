@@ -27,7 +27,8 @@ type Item struct {
 
 // Table holds the cached pairs of one shard.
 type Table struct {
-	cache *Cache
+	cache      *Cache
+	incomplete atomic.Bool // see TakeIncomplete
 
 	mu      sync.RWMutex // guards the fields below, and the table's chunks
 	index   [indexes]index
@@ -39,6 +40,9 @@ type Table struct {
 
 // NewTable returns an empty table. Clear it when it is no longer needed.
 func (c *Cache) NewTable() *Table { return &Table{cache: c, head: noChunk} }
+
+// TakeIncomplete reports whether a pair was evicted, or not added for lack of room, since the last call.
+func (t *Table) TakeIncomplete() bool { return t.incomplete.Swap(false) }
 
 func (t *Table) indexOf(hash uint64) *index { return &t.index[hash%indexes] }
 
@@ -152,6 +156,7 @@ func (t *Table) put(hash uint64, item *Item, admitted bool) {
 	switch {
 	case old == nil:
 		if !admitted && !t.cache.HasRoom() {
+			t.incomplete.Store(true)
 			return
 		}
 	case cacheable && size <= old.size() && 2*size > old.size():

@@ -7,5 +7,10 @@
 // Each purpose has its own Budget. A request holds memory while it waits for that of its answer or its
 // writes, so with one budget for all, requests could fill it and then wait for each other.
 //
+// Budgets are limits, and set no memory aside. A node's process has one Account, which sums up what they
+// have reserved, and lends the value cache whatever Go's heap does not need for that and for its live
+// data (loan.go). A large reservation waits until the cache has freed enough, and Go's memory limit
+// moves with the loan.
+//
 // Reservation.mu is taken before Budget.mu.
 package memory

@@ -16,6 +16,11 @@ type Budget struct {
 	// Alone, if it is larger than MaxBytes, is how much one user may hold while the others hold little. It
 	// admits the largest call on a quiet node, but not several of them at once. See Grow.
 	Alone int64
+	// Temporary marks a budget that is discarded without being emptied, so the Account does not count it.
+	Temporary bool
+	// BlocksBorrower means that users may hold a lock of the Account's borrower, so only Wait and
+	// WaitOrExceed wait until it has freed their memory.
+	BlocksBorrower bool
 
 	mu      sync.Mutex // guards the fields below
 	used    int64
@@ -30,6 +35,7 @@ type waiter struct {
 
 // Take reserves memory. It returns false if there is not enough.
 func (b *Budget) Take(bytes int64) bool {
+	defer b.awaitRecall(bytes)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.take(bytes)
@@ -39,6 +45,7 @@ func (b *Budget) Take(bytes int64) bool {
 // whole budget fits while nothing else is taken. Otherwise large requests leave a share of the budget
 // to small ones, and don't overtake callers that wait.
 func (b *Budget) TakeOrExceed(bytes int64) bool {
+	defer b.awaitRecall(bytes)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return (bytes < largeBytes || len(b.waiting) == 0) && b.takeOrExceed(bytes)
@@ -46,7 +53,7 @@ func (b *Budget) TakeOrExceed(bytes int64) bool {
 
 func (b *Budget) takeOrExceed(bytes int64) bool {
 	if b.used == 0 {
-		b.used = bytes
+		b.add(bytes)
 		return true
 	}
 	if limit := b.limitFor(bytes); bytes >= largeBytes && b.used+bytes > limit-limit/smallShare {
@@ -57,10 +64,11 @@ func (b *Budget) takeOrExceed(bytes int64) bool {
 
 // Grow is Take for a user that already holds some bytes.
 func (b *Budget) Grow(held, bytes int64) bool {
+	defer b.awaitRecall(bytes)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.used-held <= b.MaxBytes/smallShare && held+bytes <= b.Alone {
-		b.used += bytes
+		b.add(bytes)
 		return true
 	}
 	return b.take(bytes)
@@ -68,6 +76,7 @@ func (b *Budget) Grow(held, bytes int64) bool {
 
 // TakeInTurn is Take, but fails while other callers wait.
 func (b *Budget) TakeInTurn(bytes int64) bool {
+	defer b.awaitRecall(bytes)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return len(b.waiting) == 0 && b.take(bytes)
@@ -78,14 +87,29 @@ func (b *Budget) take(bytes int64) bool {
 	if b.used+bytes > b.limitFor(bytes) {
 		return false
 	}
-	b.used += bytes
+	b.add(bytes)
 	return true
 }
 
-// limitFor returns the limit for taking more bytes; see SetHeapLimit. It looks at the heap only if that
+// add changes what is taken. The caller holds mu.
+func (b *Budget) add(bytes int64) {
+	b.used += bytes
+	if !b.Temporary {
+		account.Load().reserve(bytes)
+	}
+}
+
+// awaitRecall delays a large request while its memory is still lent. The caller must not hold mu.
+func (b *Budget) awaitRecall(bytes int64) {
+	if bytes > SmallBytes && !b.BlocksBorrower {
+		account.Load().awaitRecall()
+	}
+}
+
+// limitFor returns the limit for taking more bytes; see Account.tight. It looks at the heap only if that
 // could matter. The caller holds mu.
 func (b *Budget) limitFor(bytes int64) int64 {
-	if b.used > 0 && b.used+bytes > b.MaxBytes/3 && heapIsTight() {
+	if b.used > 0 && b.used+bytes > b.MaxBytes/3 && account.Load().tight() {
 		return b.MaxBytes / 2
 	}
 	return b.MaxBytes
@@ -96,14 +120,14 @@ func (b *Budget) limitFor(bytes int64) int64 {
 func (b *Budget) Charge(bytes int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.used += bytes
+	b.add(bytes)
 }
 
 // Give returns memory that was taken or charged.
 func (b *Budget) Give(bytes int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.used -= bytes
+	b.add(-bytes)
 	b.admit()
 }
 
@@ -139,6 +163,7 @@ func (b *Budget) wait(ctx context.Context, bytes int64, take func(int64) bool) b
 	b.mu.Unlock()
 	select {
 	case <-w.ready:
+		account.Load().awaitRecall()
 		return true
 	case <-ctx.Done():
 	}

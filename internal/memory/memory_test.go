@@ -87,12 +87,11 @@ func TestOnlyOneHolderExceedsTheBudget(t *testing.T) {
 func TestBudgetsShrinkWhileTheHeapIsTight(t *testing.T) {
 	runtime.GC()
 	b := &Budget{MaxBytes: 100}
-	SetHeapLimit(100)
-	defer SetHeapLimit(0)
+	openAccount(t, 100)
 	if !b.Take(40) || !b.Take(10) || b.Take(1) {
 		t.Errorf("%d bytes were admitted, want 50", b.Used())
 	}
-	SetHeapLimit(1 << 50)
+	openAccount(t, 1<<50)
 	if !b.Take(50) {
 		t.Error("with room on the heap, the whole budget must be available")
 	}

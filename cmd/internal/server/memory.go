@@ -110,8 +110,7 @@ func (s *Server) limitMemory(node cluster.Config) cluster.Config {
 	s.memory = s.Host.chooseMemory(node)
 	s.memory.log(s.Logger)
 	if s.SetGoLimit != nil && s.memory.GoLimit > 0 {
-		s.SetGoLimit(s.memory.GoLimit)
-		memory.SetHeapLimit(s.memory.GoLimit)
+		memory.OpenAccount(s.memory.GoLimit, s.SetGoLimit)
 	}
 	node.Memory = s.memory.memory
 	return node

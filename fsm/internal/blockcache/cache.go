@@ -7,11 +7,12 @@ type Cache struct {
 	*pebble.Cache
 	spare   int    // bytes for a large batch
 	release func() // ends the reservation of spare; nil while it is lent
+	restore func() // undoes Withhold
 }
 
 // New returns a cache with a size for blocks and memtables, and spare bytes for a large batch.
 func New(size int64, spare int) *Cache {
-	c := &Cache{Cache: pebble.NewCache(size + int64(spare)), spare: spare}
+	c := &Cache{Cache: pebble.NewCache(size + int64(spare)), spare: spare, restore: func() {}}
 	c.Reclaim()
 	return c
 }
@@ -32,8 +33,15 @@ func (c *Cache) Reclaim() {
 	}
 }
 
+// Withhold shrinks the cache by so many bytes, until the next call. It is independent of Lend and Reclaim.
+func (c *Cache) Withhold(bytes int64) {
+	c.restore()
+	c.restore = c.Reserve(int(bytes))
+}
+
 // Close releases the cache. The room must not be lent.
 func (c *Cache) Close() {
 	c.Lend()
+	c.restore()
 	c.Unref()
 }

@@ -1,0 +1,79 @@
+package memory
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// openAccount returns the memory limit that the account sets.
+func openAccount(t *testing.T, total int64) *atomic.Int64 {
+	limit := new(atomic.Int64)
+	OpenAccount(total, limit.Swap)
+	t.Cleanup(func() { account.Store(nil) })
+	return limit
+}
+
+// greedy fills every loan at once, and is slow to return it.
+type greedy struct{ atomic.Int64 }
+
+func (g *greedy) Borrowed() int64 { return g.Load() }
+
+func (g *greedy) SetLoan(bytes, _ int64) {
+	if bytes < g.Load() {
+		time.Sleep(200 * time.Millisecond)
+	}
+	g.Store(bytes)
+}
+
+func TestALoanReturnsBeforeALargeReservationIsGranted(t *testing.T) {
+	for name, take := range map[string]func(*Budget, int64) bool{
+		"Take": (*Budget).Take, "TakeOrExceed": (*Budget).TakeOrExceed, "TakeInTurn": (*Budget).TakeInTurn,
+		"Grow": func(b *Budget, bytes int64) bool { return b.Grow(0, bytes) },
+		"Wait": func(b *Budget, bytes int64) bool { return b.Wait(context.Background(), bytes) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			limit := openAccount(t, 800*mib)
+			account.Load().readHeap = func() heapUse { return heapUse{live: 128 * mib, mapped: 200 * mib} }
+			cache := new(greedy)
+			go Lend(t.Context(), cache)
+			want := func(when string, loan int64) {
+				if cache.Load() != loan*mib || limit.Load() != (800-loan)*mib {
+					t.Errorf("%s, %s: the loan has %d MiB and the heap %d, want a loan of %d", name, when, cache.Load()/mib, limit.Load()/mib, loan)
+				}
+			}
+			(&Budget{MaxBytes: 100 * mib, Temporary: true}).Take(100 * mib)
+			time.Sleep(time.Second)
+			want("idle", 576)
+			b := &Budget{MaxBytes: 100 * mib}
+			if !take(b, 100*mib) {
+				t.Errorf("%s was refused", name)
+			}
+			want("reserved", 176)
+			b.Give(100 * mib)
+			time.Sleep(peakLasts / 2)
+			want("between two bursts", 176)
+			time.Sleep(2 * peakLasts)
+			want("idle again", 576)
+		})
+	}
+}
+
+func TestNothingIsLentThatTheHeapNeedsOrHolds(t *testing.T) {
+	const total = 800 * mib
+	random := rand.New(rand.NewPCG(1, 2))
+	policy, now := loanPolicy{total: total}, time.Now()
+	for range 10_000 {
+		now = now.Add(time.Duration(random.Int64N(int64(2 * peakLasts))))
+		heap := heapUse{live: random.Int64N(total / 2), overhead: random.Int64N(50 * mib), mapped: random.Int64N(total)}
+		reserved := random.Int64N(100 * mib)
+		d := policy.review(now, heap, reserved, random.Int64N(total)-100*mib)
+		if d.loan < 0 || d.loan+d.heapLimit > total || d.loan+heap.mapped > total+loanUnit ||
+			d.heapLimit < min(heap.need(reserved), total) || d.covered < reserved {
+			t.Fatalf("with %+v and %d bytes reserved, got %+v", heap, reserved, d)
+		}
+	}
+}
