@@ -93,6 +93,7 @@ func TestHTTPClientsSeeFaults(t *testing.T) {
 }
 
 func TestStopAndRestart(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := kvtest.StartCluster(t, kvtest.Config{})
 	b := c.RedisBucket(0)
@@ -110,6 +111,7 @@ func TestStopAndRestart(t *testing.T) {
 }
 
 func TestIsolate(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := kvtest.StartCluster(t, kvtest.Config{})
 	b := c.RedisBucket(0)

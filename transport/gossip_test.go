@@ -34,6 +34,20 @@ func TestPackets(t *testing.T) {
 	}
 }
 
+func TestAFaultDropsPackets(t *testing.T) {
+	t.Parallel()
+	w := newCluster(t, "a")
+	n1, cut := w.gossiper("n1"), true
+	addr := n1.Addr().String()
+	n2 := w.gossiper("n2", func(c *Config) { c.DropsPacket = func(to string) bool { return cut && to == addr } })
+	testkit.Must(t, n2.WritePacket([]byte("lost"), addr))
+	cut = false
+	testkit.Must(t, n2.WritePacket([]byte("sent"), addr))
+	if p := receive(t, "packet", n1.Packets()); string(p.Data) != "sent" {
+		t.Errorf("got the packet %q, want sent", p.Data)
+	}
+}
+
 func TestPacketsUnderAnotherKeyAreDropped(t *testing.T) {
 	t.Parallel()
 	w := newCluster(t, "a")

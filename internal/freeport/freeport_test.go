@@ -42,3 +42,15 @@ func TestTakenPortsAreNotGiven(t *testing.T) {
 		t.Errorf("port %d is in use, and is given to a caller", first)
 	}
 }
+
+func TestReleaseFreesOnlyItsPorts(t *testing.T) {
+	first, err := Row(2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := len(reserved.sockets)
+	Release(addr(first))
+	if freed := before - len(reserved.sockets); freed != 1 || reserve(first+1, 1) == nil {
+		t.Errorf("%d ports are released, want only %d", freed, first)
+	}
+}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"io"
 	"net/netip"
 
@@ -13,15 +14,15 @@ import (
 const FaultsFlag = "faults-from-stdin"
 
 // FollowFaults makes the node suffer the faults that its parent process sends. Call it before Run.
-// Its goroutine ends with the parent's pipe, because a read of standard input cannot be interrupted.
-func (s *Server) FollowFaults(parent io.Reader) error {
+// Reads of parent must end with ctx, and then the faults end too.
+func (s *Server) FollowFaults(ctx context.Context, parent io.Reader) error {
 	if addr, err := netip.ParseAddrPort(s.Config.Listen); err != nil || !addr.Addr().IsLoopback() {
 		return exitcode.Usagef("listen %q, want a loopback address: faults are only for local clusters", s.Config.Listen)
 	}
 	s.Logger.Warn("this node suffers the faults of 'manykv up --faults'")
 	s.faults = fault.NewInjector()
 	go func() {
-		if err := s.faults.Follow(parent); err != nil {
+		if err := s.faults.Follow(parent); err != nil && ctx.Err() == nil {
 			s.Logger.Error("no more faults are injected", "error", err)
 		}
 	}()
