@@ -10,10 +10,10 @@ import (
 // that differs from the most others.
 func (v *View) gossipWarnings() []console.Alert {
 	var odd *Node
-	most := 0
+	maxCount := 0
 	for n, report := range v.reports() {
-		if count := len(report.GossipKeyMismatches); count > most {
-			odd, most = n, count
+		if count := len(report.GossipKeyMismatches); count > maxCount {
+			odd, maxCount = n, count
 		}
 	}
 	if odd == nil {
