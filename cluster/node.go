@@ -122,7 +122,7 @@ func openParts(explicit Config) (*Node, error) {
 	n := &Node{
 		cfg: cfg, explicit: explicit, began: time.Now(), opened: make(chan struct{}), broken: signal.NewFlag(),
 		writes:    memory.Budget{MaxBytes: cfg.RequestBytes},
-		answers:   memory.Budget{MaxBytes: cfg.RequestBytes, BlocksBorrower: true},                     // reads reserve while they lock the value cache
+		answers:   memory.Budget{MaxBytes: cfg.RequestBytes},
 		collected: memory.Budget{MaxBytes: cfg.RequestBytes, Alone: 2 * int64(cfg.Limits.AnswerBytes)}, // values count twice
 	}
 	n.meter, n.collectors = newMeter()

@@ -1,5 +1,17 @@
 package fsm
 
+import "github.com/manykv/manykv/fsm/internal/blockcache"
+
+// OffHeap returns how much memory Pebble may hold outside Go's heap, which it does only in a build with cgo.
+// malloc rarely returns the memory of evicted blocks, so their peak counts.
+func (s *Store) OffHeap() int64 {
+	if !blockcache.OffHeap || s.acquire() != nil {
+		return 0
+	}
+	defer s.release()
+	return s.blocks.Peak() + ResidentMemTableBytes
+}
+
 // Borrowed returns how much more than Config.ValueCacheBytes the value cache uses. It can be negative.
 func (s *Store) Borrowed() int64 { return s.values.Bytes() - s.cfg.ValueCacheBytes }
 

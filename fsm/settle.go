@@ -21,6 +21,8 @@ const (
 	settleShare = 10
 	// minSettleBytes is too little in the upper levels to slow reads down.
 	minSettleBytes = memTableBytes
+	// settleEvery is how often a quiet store looks again, because slow writes add up too.
+	settleEvery = time.Minute
 )
 
 // FollowLoad adapts compactions to the rate of writes, until ctx ends. Only one goroutine may call it.
@@ -28,14 +30,21 @@ func (s *Store) FollowLoad(ctx context.Context) {
 	for s.awaitSettling(ctx, true) {
 		var settling sync.WaitGroup
 		quiet, stop := context.WithCancel(ctx)
-		settling.Go(func() {
-			if err := s.settle(quiet); err != nil && quiet.Err() == nil {
-				s.cfg.Logger.Warn("the store could not merge its tables", "error", err)
-			}
-		})
+		settling.Go(func() { s.keepSettled(quiet) })
 		s.awaitSettling(ctx, false)
 		stop()
 		settling.Wait()
+	}
+}
+
+func (s *Store) keepSettled(ctx context.Context) {
+	for {
+		if err := s.settle(ctx); err != nil && ctx.Err() == nil {
+			s.cfg.Logger.Warn("the store could not merge its tables", "error", err)
+		}
+		if !wait.For(ctx, settleEvery) {
+			return
+		}
 	}
 }
 
@@ -50,12 +59,12 @@ func (s *Store) awaitSettling(ctx context.Context, want bool) bool {
 	return false
 }
 
-// maySettle reports whether optional compactions do no harm. Scans, streams and pinned values keep the
+// maySettle reports whether optional compactions do no harm. Scans, streams, hashes and pinned values keep the
 // old tables, so the store could double in size.
 func (s *Store) maySettle() bool {
 	c := &s.compactions
 	return c.pace.quiet() && !c.stalled.isSet() && !c.lackRoom() && !s.cfg.DiskLow() &&
-		!s.HasDamage() && !s.views.any() && !s.backlog.hasPins()
+		!s.HasDamage() && !s.views.any() && len(s.hashing) == 0 && !s.backlog.hasPins()
 }
 
 // settle merges the tables of the shards for which that is worth the work.

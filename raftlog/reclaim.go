@@ -14,7 +14,7 @@ import (
 // Full receives a token when a commit makes the journal larger than both Config.JournalBytes and
 // twice the live bytes after the last Reclaim. Until the next Reclaim, it receives another one for
 // each further eighth of JournalBytes. The receiver makes raft free entries and then calls Reclaim.
-// Damage sends a token, too.
+// Config.Stagger sends the first one earlier. Damage sends a token, too.
 func (l *Log) Full() <-chan struct{} { return l.full }
 
 // SignalIfOverLimit sends Full a token if the journal is larger than Config.JournalBytes. A full disk cannot wait

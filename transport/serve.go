@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/manykv/manykv/internal/memory"
 )
 
 var errCallerGone = errors.New("the caller gave up")
@@ -126,6 +128,7 @@ func (s *requestServer) admit(h header) (bool, error) {
 	s.mu.Lock()
 	s.requests[h.id] = request
 	s.mu.Unlock()
+	memory.AwaitRecall(int64(h.total))
 	return true, nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/ordinal"
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
@@ -69,6 +70,7 @@ func (b *body) receive(p []byte) (int, error) {
 		return 0, fmt.Errorf("%w: no memory left while other large requests are being received", kv.ErrBusy)
 	}
 	b.taken += n
+	memory.AwaitRecall(b.read)
 	switch {
 	case errors.Is(err, io.EOF):
 		// net/http keeps reading, to notice when the client disconnects.

@@ -3,6 +3,7 @@ package memory
 import (
 	"context"
 	"math"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -43,6 +44,8 @@ type Account struct {
 type Borrower interface {
 	// Borrowed returns how much of the loan is in use. It is negative if the borrower's own memory has room.
 	Borrowed() int64
+	// OffHeap returns how much of the account is in use outside Go's heap, besides the loan.
+	OffHeap() int64
 	// SetLoan sets how much may be borrowed, and returns when the excess is free. As the borrower fills
 	// the loan, it will grow up to available.
 	SetLoan(bytes, available int64)
@@ -74,7 +77,7 @@ func Lend(ctx context.Context, to Borrower) {
 	tick := time.NewTicker(reviewEvery)
 	defer tick.Stop()
 	for {
-		next := policy.review(time.Now(), a.readHeap(), a.reserved.Load(), to.Borrowed())
+		next := policy.review(time.Now(), a.readHeap(), to.OffHeap(), a.reserved.Load(), to.Borrowed())
 		a.covered.Store(min(a.covered.Load(), next.covered))
 		to.SetLoan(next.loan, next.available) // before the heap may grow into it
 		if next.heapLimit != limit {
@@ -82,6 +85,9 @@ func Lend(ctx context.Context, to Borrower) {
 			a.setLimit(limit) // stops the world
 		}
 		a.cover(next.covered)
+		if next.collect {
+			runtime.GC()
+		}
 		select {
 		case <-tick.C:
 		case <-a.recall:
@@ -100,16 +106,19 @@ func (a *Account) cover(bytes int64) {
 	a.reviewed = make(chan struct{})
 }
 
-// reserve records a change of a budget. The account may be nil, as in the methods below.
+// reserve records a change of a budget. The account may be nil, as in tight.
 func (a *Account) reserve(bytes int64) {
 	if a != nil && a.reserved.Add(bytes) > a.covered.Load() {
 		a.recall.Raise()
 	}
 }
 
-// awaitRecall waits until the borrower has freed the memory for all that is reserved.
-func (a *Account) awaitRecall() {
-	if a == nil || a.reserved.Load() <= a.covered.Load() {
+// AwaitRecall delays a request that holds more than SmallBytes until the borrower has freed the memory for
+// all that is reserved. The caller must hold no locks. Budget.Take cannot do this itself, because
+// reads call it while they lock the borrower.
+func AwaitRecall(held int64) {
+	a := account.Load()
+	if a == nil || held <= SmallBytes || a.reserved.Load() <= a.covered.Load() {
 		return
 	}
 	timeout := time.After(maxRecallWait)

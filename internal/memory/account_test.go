@@ -22,6 +22,8 @@ type greedy struct{ atomic.Int64 }
 
 func (g *greedy) Borrowed() int64 { return g.Load() }
 
+func (g *greedy) OffHeap() int64 { return 0 }
+
 func (g *greedy) SetLoan(bytes, _ int64) {
 	if bytes < g.Load() {
 		time.Sleep(200 * time.Millisecond)
@@ -49,8 +51,16 @@ func TestALoanReturnsBeforeALargeReservationIsGranted(t *testing.T) {
 			time.Sleep(time.Second)
 			want("idle", 576)
 			b := &Budget{MaxBytes: 100 * mib}
+			began := time.Now()
 			if !take(b, 100*mib) {
 				t.Errorf("%s was refused", name)
+			}
+			if name != "Wait" {
+				AwaitRecall(SmallBytes)
+				if time.Since(began) > 0 {
+					t.Errorf("%s or a small request has waited, but its caller may hold the borrower's locks", name)
+				}
+				AwaitRecall(100 * mib)
 			}
 			want("reserved", 176)
 			b.Give(100 * mib)
@@ -69,11 +79,27 @@ func TestNothingIsLentThatTheHeapNeedsOrHolds(t *testing.T) {
 	for range 10_000 {
 		now = now.Add(time.Duration(random.Int64N(int64(2 * peakLasts))))
 		heap := heapUse{live: random.Int64N(total / 2), overhead: random.Int64N(50 * mib), mapped: random.Int64N(total)}
-		reserved := random.Int64N(100 * mib)
-		d := policy.review(now, heap, reserved, random.Int64N(total)-100*mib)
-		if d.loan < 0 || d.loan+d.heapLimit > total || d.loan+heap.mapped > total+loanUnit ||
-			d.heapLimit < min(heap.need(reserved), total) || d.covered < reserved {
+		reserved, offHeap := random.Int64N(100*mib), random.Int64N(10)*loanUnit
+		left := total - offHeap
+		d := policy.review(now, heap, offHeap, reserved, random.Int64N(total)-100*mib)
+		if d.loan < 0 || d.loan+d.heapLimit > left || d.loan > 0 && d.loan+heap.mapped > left+loanUnit ||
+			d.heapLimit < min(heap.need(reserved), left) || d.covered < reserved {
 			t.Fatalf("with %+v and %d bytes reserved, got %+v", heap, reserved, d)
+		}
+	}
+}
+
+func TestAnIdleHeapIsCollectedForAFullBorrower(t *testing.T) {
+	for borrowed, want := range map[int64]int{0: idleCollections, -50 * mib: 0} {
+		policy, now, got := loanPolicy{total: 800 * mib}, time.Now(), 0
+		for range 100 {
+			now = now.Add(time.Second)
+			if policy.review(now, heapUse{live: 700 * mib, mapped: 800 * mib, cycles: 7}, 0, 0, borrowed).collect {
+				got++
+			}
+		}
+		if got != want {
+			t.Errorf("with %d bytes borrowed, got %d collections, want %d", borrowed, got, want)
 		}
 	}
 }

@@ -10,6 +10,8 @@ const (
 	// garbageShare is the room for garbage, as a fraction of the live data. Most of that data has no
 	// pointers, so frequent collections are cheap.
 	garbageShare = 4
+	// minHeapShare is the fraction of the account that the heap keeps, however much is used outside it.
+	minHeapShare = 8
 	// copies is how many bytes of the heap one reserved byte can cause: a write is received, logged and applied.
 	copies = 4
 	// reserveAhead is how much the budgets can always reserve without waiting for the borrower.
@@ -21,6 +23,8 @@ const (
 	// peakLasts is how long the heap keeps what it has needed, at least. Bursts tend to repeat, and
 	// filling a cache again has its cost.
 	peakLasts = 5 * time.Second
+	// idleCollections is how many garbage collections show what an idle heap needs: pools survive one.
+	idleCollections = 2
 )
 
 // heapUse describes the memory of Go's runtime.
@@ -28,6 +32,7 @@ type heapUse struct {
 	live     int64 // found by the last garbage collection
 	overhead int64 // stacks, metadata and fragmentation
 	mapped   int64 // everything that it has not returned to the operating system
+	cycles   int64 // garbage collections that the runtime has started by itself
 }
 
 func readHeap() heapUse {
@@ -37,11 +42,12 @@ func readHeap() heapUse {
 		{Name: "/memory/classes/heap/released:bytes"},
 		{Name: "/memory/classes/heap/objects:bytes"},
 		{Name: "/memory/classes/heap/free:bytes"},
+		{Name: "/gc/cycles/automatic:gc-cycles"},
 	}
 	metrics.Read(samples[:])
 	value := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
 	live, total, released, objects, free := value(0), value(1), value(2), value(3), value(4)
-	return heapUse{live: live, overhead: total - released - objects - free, mapped: total - released}
+	return heapUse{live: live, overhead: total - released - objects - free, mapped: total - released, cycles: value(5)}
 }
 
 // need returns the memory limit that Go needs while the budgets have reserved some bytes.
@@ -54,6 +60,9 @@ type loanPolicy struct {
 	total int64
 	peaks [2]int64  // the heap's greatest needs in the current period of peakLasts, and in the one before
 	since time.Time // when the current period began
+
+	cycles int64 // of the heap, at that time
+	idle   int   // periods in a row without a cycle
 }
 
 // division is a decision of a loanPolicy.
@@ -61,22 +70,38 @@ type division struct {
 	heapLimit, loan int64
 	available       int64 // the loan that a full borrower would get
 	covered         int64 // the reservations for which heapLimit suffices
+	collect         bool  // the live data is out of date, and the borrower wants more
 }
 
-func (p *loanPolicy) review(now time.Time, heap heapUse, reserved, borrowed int64) division {
+// review returns the next division. offHeap and borrowed are what the Borrower reports.
+func (p *loanPolicy) review(now time.Time, heap heapUse, offHeap, reserved, borrowed int64) division {
+	outdated := false
 	if now.Sub(p.since) >= peakLasts {
-		p.peaks, p.since = [2]int64{0, p.peaks[0]}, now
+		outdated = p.beginPeriod(now, heap)
 	}
+	total := max(p.total-inLoanUnits(offHeap+loanUnit-1), p.total/minHeapShare)
 	p.peaks[0] = max(p.peaks[0], heap.need(reserved))
-	spare := p.total - max(p.peaks[0], p.peaks[1])
+	spare := total - max(p.peaks[0], p.peaks[1])
 	offered := inLoanUnits(min(spare, borrowed+loanAhead))
-	d := division{heapLimit: p.total - offered, available: inLoanUnits(spare), covered: math.MaxInt64}
+	d := division{heapLimit: total - offered, available: inLoanUnits(spare), covered: math.MaxInt64}
 	// Go needs a while to shrink to a lower limit, and it often exceeds its limit slightly.
-	d.loan = min(offered, inLoanUnits(p.total-heap.mapped+loanUnit))
+	d.loan = min(offered, inLoanUnits(total-heap.mapped+loanUnit))
+	d.collect = outdated && borrowed+loanUnit/2 > d.loan
 	if offered > 0 {
 		d.covered = reserveAhead + (d.heapLimit-heap.need(0))/copies
 	}
 	return d
+}
+
+// beginPeriod reports whether the heap has just become idle. Its last collection may then have seen a burst.
+func (p *loanPolicy) beginPeriod(now time.Time, heap heapUse) (outdated bool) {
+	p.peaks, p.since = [2]int64{0, p.peaks[0]}, now
+	if heap.cycles != p.cycles {
+		p.cycles, p.idle = heap.cycles, 0
+		return false
+	}
+	p.idle++
+	return p.idle <= idleCollections
 }
 
 func inLoanUnits(bytes int64) int64 { return max(bytes, 0) / loanUnit * loanUnit }

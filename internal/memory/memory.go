@@ -18,9 +18,6 @@ type Budget struct {
 	Alone int64
 	// Temporary marks a budget that is discarded without being emptied, so the Account does not count it.
 	Temporary bool
-	// BlocksBorrower means that users may hold a lock of the Account's borrower, so only Wait and
-	// WaitOrExceed wait until it has freed their memory.
-	BlocksBorrower bool
 
 	mu      sync.Mutex // guards the fields below
 	used    int64
@@ -35,7 +32,6 @@ type waiter struct {
 
 // Take reserves memory. It returns false if there is not enough.
 func (b *Budget) Take(bytes int64) bool {
-	defer b.awaitRecall(bytes)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.take(bytes)
@@ -45,7 +41,6 @@ func (b *Budget) Take(bytes int64) bool {
 // whole budget fits while nothing else is taken. Otherwise large requests leave a share of the budget
 // to small ones, and don't overtake callers that wait.
 func (b *Budget) TakeOrExceed(bytes int64) bool {
-	defer b.awaitRecall(bytes)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return (bytes < largeBytes || len(b.waiting) == 0) && b.takeOrExceed(bytes)
@@ -64,7 +59,6 @@ func (b *Budget) takeOrExceed(bytes int64) bool {
 
 // Grow is Take for a user that already holds some bytes.
 func (b *Budget) Grow(held, bytes int64) bool {
-	defer b.awaitRecall(bytes)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.used-held <= b.MaxBytes/smallShare && held+bytes <= b.Alone {
@@ -76,7 +70,6 @@ func (b *Budget) Grow(held, bytes int64) bool {
 
 // TakeInTurn is Take, but fails while other callers wait.
 func (b *Budget) TakeInTurn(bytes int64) bool {
-	defer b.awaitRecall(bytes)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return len(b.waiting) == 0 && b.take(bytes)
@@ -96,13 +89,6 @@ func (b *Budget) add(bytes int64) {
 	b.used += bytes
 	if !b.Temporary {
 		account.Load().reserve(bytes)
-	}
-}
-
-// awaitRecall delays a large request while its memory is still lent. The caller must not hold mu.
-func (b *Budget) awaitRecall(bytes int64) {
-	if bytes > SmallBytes && !b.BlocksBorrower {
-		account.Load().awaitRecall()
 	}
 }
 
@@ -163,7 +149,7 @@ func (b *Budget) wait(ctx context.Context, bytes int64, take func(int64) bool) b
 	b.mu.Unlock()
 	select {
 	case <-w.ready:
-		account.Load().awaitRecall()
+		AwaitRecall(bytes)
 		return true
 	case <-ctx.Done():
 	}

@@ -17,13 +17,13 @@ const memoryPoll = 2 * time.Millisecond
 // shared, and one connection at a time may use the remainder to finish.
 type Memory struct {
 	shared    memory.Budget
-	remainder int64
+	remainder memory.Budget
 	taken     atomic.Bool // a connection uses the remainder
 }
 
 // NewMemory returns memory of the given size, or of the size lone if that is larger.
 func NewMemory(size, lone int64) *Memory {
-	return &Memory{shared: memory.Budget{MaxBytes: size / 2}, remainder: max(size, lone) - size/2}
+	return &Memory{shared: memory.Budget{MaxBytes: size / 2}, remainder: memory.Budget{MaxBytes: max(size, lone) - size/2}}
 }
 
 // Share is what one connection holds of a commandMemory.
@@ -38,6 +38,7 @@ func (s *Share) Take(bytes int64) bool {
 		return false
 	}
 	s.shared += bytes
+	memory.AwaitRecall(bytes)
 	return true
 }
 
@@ -46,17 +47,19 @@ func (s *Share) Try(bytes int64) bool {
 	if s.Take(bytes) {
 		return true
 	}
-	if s.remainder+bytes > s.Of.remainder || s.remainder == 0 && !s.Of.taken.CompareAndSwap(false, true) {
+	if s.remainder+bytes > s.Of.remainder.MaxBytes || s.remainder == 0 && !s.Of.taken.CompareAndSwap(false, true) {
 		return false
 	}
 	s.remainder += bytes
+	s.Of.remainder.Charge(bytes)
+	memory.AwaitRecall(bytes)
 	return true
 }
 
 // need is Try, but waits until ctx ends, unless waiting cannot help.
 func (s *Share) need(ctx context.Context, bytes int64) bool {
 	for !s.Try(bytes) {
-		if s.remainder+bytes > s.Of.remainder && s.shared+bytes > s.Of.shared.MaxBytes || !wait.For(ctx, memoryPoll) {
+		if s.remainder+bytes > s.Of.remainder.MaxBytes && s.shared+bytes > s.Of.shared.MaxBytes || !wait.For(ctx, memoryPoll) {
 			return false
 		}
 	}
@@ -67,6 +70,7 @@ func (s *Share) need(ctx context.Context, bytes int64) bool {
 func (s *Share) Give(bytes int64) {
 	if own := min(bytes, s.remainder); own > 0 {
 		s.remainder, bytes = s.remainder-own, bytes-own
+		s.Of.remainder.Give(own)
 		if s.remainder == 0 {
 			s.Of.taken.Store(false)
 		}

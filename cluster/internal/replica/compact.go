@@ -37,7 +37,7 @@ const (
 	snapshotInterval = 24 * time.Hour
 )
 
-// Compact truncates the journal whenever it exceeds its limit. All shards take a snapshot, which
+// Compact truncates the journal whenever it nears its limit. All shards take a snapshot, which
 // costs one flush of the store, Raft forgets the entries that the snapshots cover, and the journal
 // frees its oldest part after it has copied what is still needed.
 func (s *Set) Compact(ctx context.Context) {

@@ -42,6 +42,7 @@ func (s *Server) serveReads(ctx context.Context, q *wire.Request, t *timing) []b
 	defer p.reserved.Close()
 	for i := range reads {
 		s.read(ctx, &reads[i], q, &p, t)
+		memory.AwaitRecall(int64(p.Len()))
 	}
 	t.endStage(stageRead)
 	t.done = p.keys

@@ -8,6 +8,7 @@ type Cache struct {
 	spare   int    // bytes for a large batch
 	release func() // ends the reservation of spare; nil while it is lent
 	restore func() // undoes Withhold
+	peak    int64
 }
 
 // New returns a cache with a size for blocks and memtables, and spare bytes for a large batch.
@@ -37,6 +38,12 @@ func (c *Cache) Reclaim() {
 func (c *Cache) Withhold(bytes int64) {
 	c.restore()
 	c.restore = c.Reserve(int(bytes))
+}
+
+// Peak returns the greatest size that the blocks have had at any call of Peak. Only one goroutine may call it.
+func (c *Cache) Peak() int64 {
+	c.peak = max(c.peak, c.Size())
+	return c.peak
 }
 
 // Close releases the cache. The room must not be lent.
