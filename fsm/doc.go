@@ -129,7 +129,8 @@
 //	internal/blockcache  Pebble's block cache, with room for a large batch
 //	internal/openreads   delays writes while slow reads keep old memtables
 //
-// The store's owner runs the background work. TendCache fills the value cache (warm.go). BuildIndexes derives an
+// The store's owner runs the background work. FollowLoad merges tables when writes end (settle.go).
+// TendCache fills the value cache (warm.go). BuildIndexes derives an
 // index of each ordered bucket from the store's own pairs (index.go); listings find the same keys with and
 // without it. SampleBuckets reads the pairs from which the buckets' sizes are estimated (bucketsizes.go).
 // Reclaim frees the disk space of deleted pairs (garbage.go). Compactions leave the last free space
