@@ -2,11 +2,14 @@ package kvtest
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/fault"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // FailShard makes the shard of a key unavailable until [Cluster.Heal]. Reads and writes of all its keys
@@ -43,8 +46,28 @@ func (c *Cluster) Heal() {
 			n.start()
 		}
 	}
+	var commits sync.WaitGroup
+	defer commits.Wait()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	for _, n := range c.members.Nodes {
+		commits.Go(func() { c.spreadCommits(ctx, n) })
+	}
 	for _, n := range c.members.Nodes {
 		testcluster.AwaitReady(c.t, n)
+	}
+}
+
+// spreadCommits commits entries in the shards that a node leads, until ctx ends. Followers learn of a commit
+// from the next entry, so those of an idle shard would take half a second longer to catch up.
+func (c *Cluster) spreadCommits(ctx context.Context, n *cluster.Node) {
+	const pause = 50 * time.Millisecond
+	for wait.For(ctx, pause) {
+		if m := n.Coordinator().Map(); m != nil {
+			for _, g := range m.Groups {
+				_, _ = c.faults.Clock(n.Addr()).ShardTime(ctx, g.Shard) // fails unless the node leads
+			}
+		}
 	}
 }
 

@@ -8,7 +8,10 @@ import (
 	"github.com/manykv/manykv/kvtest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// memberlist's Shutdown does not wait for a probe of a stopped node, which ends at its timeout.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
+}
 
 func TestStart(t *testing.T) {
 	for _, name := range []string{"one", "another"} {
