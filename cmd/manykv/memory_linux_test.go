@@ -100,7 +100,9 @@ func TestANodeStaysWithinItsMemory(t *testing.T) {
 
 // awaitFullCache reads until the value cache has borrowed all that it can: at least a third of the node's memory.
 func (o *overload) awaitFullCache() {
-	var view struct{ Nodes []struct{ Cache status.Cache } }
+	var view struct {
+		Nodes []struct{ Cache status.Cache }
+	}
 	for began := time.Now(); time.Since(began) < 2*time.Minute; {
 		for range 500 {
 			o.check(o.getBatch(o.t.Context(), 0))
