@@ -82,6 +82,7 @@ type Replica struct {
 	sweeping     atomic.Bool
 	children     atomic.Int64 // number of children at the last call of watchChildren
 	newChild     bool         // a child that has never run: it has made no promise
+	newFounder   bool         // the same for a replica that founds its group
 	skippedSplit bool         // a child that has never run, and whose split this voter has skipped
 
 	pending      atomic.Int64 // proposals in progress
@@ -241,7 +242,8 @@ func (r *Replica) prepareLog() error {
 			return err
 		}
 	}
-	if term == 0 && r.founding {
+	r.newFounder = term == 0 && r.founding // Raft starts only after the term is stored
+	if r.newFounder {
 		return r.votes.SetUint64(datadir.CurrentTerm, 1)
 	}
 	return nil

@@ -88,7 +88,7 @@ func (r *Replica) attach() *raftnet.Group {
 	if r.newcomer.Load() {
 		return r.net.Newcomer(uint32(r.shard))
 	}
-	if r.newChild {
+	if r.newChild || r.newFounder {
 		return r.net.Newborn(uint32(r.shard))
 	}
 	return r.net.Group(uint32(r.shard))
