@@ -83,9 +83,6 @@ func (t *cli) dialWith(
 // It also sets t.limits.
 func (t *cli) openWithLimits(ctx context.Context, cfg client.Config, open opener) (*client.Client, error) {
 	c, err := t.openChecked(ctx, cfg, open)
-	if errors.Is(err, kv.ErrUnavailable) && !errors.Is(err, client.ErrNoAnswer) {
-		return nil, exitcode.Hint(err, notServingHint)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -123,8 +120,12 @@ func (t *cli) open(ctx context.Context, cfg client.Config) (*client.Client, erro
 	return cl, err
 }
 
-// noAnswer shortens an error of open: it omits the details of the last attempt, except for an unknown host name.
-func noAnswer(err error, addrs []string) error {
+// explainOpen makes an error of open easier to read. If no node has answered, it omits the details of the last
+// attempt, except for an unknown host name.
+func explainOpen(err error, addrs []string) error {
+	if errors.Is(err, kv.ErrUnavailable) && !errors.Is(err, client.ErrNoAnswer) {
+		return exitcode.Hint(err, notServingHint)
+	}
 	if !errors.Is(err, client.ErrNoAnswer) {
 		return err
 	}

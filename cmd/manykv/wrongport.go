@@ -34,7 +34,7 @@ type opener = func(context.Context, client.Config) (*client.Client, error)
 func (t *cli) openChecked(ctx context.Context, cfg client.Config, open opener) (*client.Client, error) {
 	if cfg.Carrier == "quic" {
 		cl, err := open(ctx, cfg)
-		return cl, noAnswer(err, cfg.Addrs)
+		return cl, explainOpen(err, cfg.Addrs)
 	}
 	_, limited := ctx.Deadline()
 	opening, stop := context.WithCancel(ctx)
@@ -62,11 +62,11 @@ func (t *cli) openChecked(ctx context.Context, cfg client.Config, open opener) (
 	check.Wait()
 	switch {
 	case errors.Is(err, client.ErrNoAnswer) && len(wrong) > 0:
-		return nil, exitcode.Hint(fmt.Errorf("%w: %s", noAnswer(err, cfg.Addrs), strings.Join(wrong, "; ")), wrongPortHint)
+		return nil, exitcode.Hint(fmt.Errorf("%w: %s", explainOpen(err, cfg.Addrs), strings.Join(wrong, "; ")), wrongPortHint)
 	case errors.Is(err, kv.ErrUnavailable) && gaveUp:
 		return open(ctx, cfg) // a node has answered by UDP: its cluster may be starting
 	default:
-		return cl, noAnswer(err, cfg.Addrs)
+		return cl, explainOpen(err, cfg.Addrs)
 	}
 }
 
