@@ -164,7 +164,7 @@ func (s *Store) compactStep(ctx context.Context, start, end []byte) error {
 		ctx, cancel = context.WithTimeoutCause(ctx, stepTimeout, ErrNoRoom)
 		defer cancel()
 	}
-	err := s.db.Compact(ctx, start, end, false)
+	err := s.awaitCompaction(ctx, start, end)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return context.Cause(ctx)
@@ -172,4 +172,29 @@ func (s *Store) compactStep(ctx context.Context, start, end []byte) error {
 		return fmt.Errorf("%w: %w", ErrNoRoom, err)
 	}
 	return err
+}
+
+// awaitCompaction runs a manual compaction, which continues even if ctx ends first. Pebble remembers the
+// compaction that it will run next, and panics if that one was cancelled while another was failing.
+func (s *Store) awaitCompaction(ctx context.Context, start, end []byte) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	done := make(chan error, 1)
+	s.background.Go(func() {
+		err := s.acquire()
+		if err == nil {
+			defer s.release()
+			err = s.db.Compact(s.done, start, end, false)
+		}
+		done <- err
+	})
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-s.done.Done():
+		return context.Cause(s.done)
+	}
 }

@@ -1,10 +1,12 @@
 package fsm
 
 import (
+	"context"
 	"errors"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -43,5 +45,31 @@ func TestStepsEndEvenIfCompactionsCannotBeSuspended(t *testing.T) {
 		}
 		hasRoom.Store(true)
 		testkit.Must(t, s.CompactAll(t.Context()))
+	})
+}
+
+func TestAStepCanBeCancelledWhileAnotherFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openWith(t, vfs.NewMem(), Config{UseDisk: func(int64) bool { return false }})
+		defer closeStore(t, s)
+		for _, d := range []*Data{leading(t, s, 1), leading(t, s, 2)} {
+			w := &shardWriter{t: t, d: d}
+			for range 2 {
+				w.fill(1, "k", 4, 1<<10, 0)
+				testkit.Must(t, s.Flush())
+			}
+		}
+		first := make(chan error, 1)
+		go func() { first <- s.compactStep(t.Context(), spaceRows(1).Start, spaceRows(1).End) }()
+		synctest.Wait() // it waits for room
+		ctx, cancel := context.WithTimeout(t.Context(), roomWait/2)
+		defer cancel()
+		if err := s.compactStep(ctx, spaceRows(2).Start, spaceRows(2).End); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("the second step got %v, want it to be cancelled", err)
+		}
+		if err := <-first; !IsNoRoom(err) {
+			t.Errorf("the first step got %v, want %v", err, ErrNoRoom)
+		}
+		time.Sleep(2 * roomWait)
 	})
 }
