@@ -175,7 +175,7 @@ func (s *Store) compactStep(ctx context.Context, start, end []byte) error {
 }
 
 // awaitCompaction runs a manual compaction, which continues even if ctx ends first. Pebble remembers the
-// compaction that it will run next, and panics if that one was cancelled while another was failing.
+// compaction that it will run next, and panics if that one is cancelled before its turn.
 func (s *Store) awaitCompaction(ctx context.Context, start, end []byte) error {
 	if err := ctx.Err(); err != nil {
 		return err

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -48,7 +47,7 @@ func TestStepsEndEvenIfCompactionsCannotBeSuspended(t *testing.T) {
 	})
 }
 
-func TestAStepCanBeCancelledWhileAnotherFails(t *testing.T) {
+func TestAStepCanBeCancelledAfterPebbleHasPickedIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openWith(t, vfs.NewMem(), Config{UseDisk: func(int64) bool { return false }})
 		defer closeStore(t, s)
@@ -61,15 +60,17 @@ func TestAStepCanBeCancelledWhileAnotherFails(t *testing.T) {
 		}
 		first := make(chan error, 1)
 		go func() { first <- s.compactStep(t.Context(), spaceRows(1).Start, spaceRows(1).End) }()
-		synctest.Wait() // it waits for room
-		ctx, cancel := context.WithTimeout(t.Context(), roomWait/2)
+		synctest.Wait()                     // it waits for room
+		s.compactions.suspended.Store(true) // so the next one is picked, but must wait
+		ctx, cancel := context.WithTimeout(t.Context(), roomWait/4)
 		defer cancel()
 		if err := s.compactStep(ctx, spaceRows(2).Start, spaceRows(2).End); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("the second step got %v, want it to be cancelled", err)
 		}
-		if err := <-first; !IsNoRoom(err) {
-			t.Errorf("the first step got %v, want %v", err, ErrNoRoom)
+		s.compactions.suspended.Store(false)
+		third := s.compactStep(t.Context(), spaceRows(2).Start, spaceRows(2).End)
+		if err := <-first; !IsNoRoom(err) || !IsNoRoom(third) {
+			t.Errorf("the other steps got %v and %v, want %v", err, third, ErrNoRoom)
 		}
-		time.Sleep(2 * roomWait)
 	})
 }
