@@ -61,7 +61,7 @@ type loanPolicy struct {
 	peaks [2]int64  // the heap's greatest needs in the current period of peakLasts, and in the one before
 	since time.Time // when the current period began
 
-	cycles int64 // of the heap, at that time
+	cycles int64 // heapUse.cycles when the current period began
 	idle   int   // periods in a row without a cycle
 }
 

@@ -128,7 +128,7 @@ func TestPruningWaitsForARestore(t *testing.T) {
 				t.Errorf("removed %q, %v, want %s", removed, err, name)
 			}
 		}
-		_, err := p.writeHold(ctx, day(1)) // of a killed restore
+		_, err := p.writeHold(ctx, day(1)) // the hold of a killed restore
 		testkit.Must(t, err)
 		time.Sleep(singleHoldLifetime - holdRenewal)
 		release := Config{}.Hold(ctx, place(t, p.path(day(0))))

@@ -80,7 +80,7 @@ type scheduledFault struct {
 	after, lasts time.Duration
 }
 
-// schedule is an endless sequence of faults. Each round has every kind once, so a short run misses none.
+// schedule is an endless sequence of faults. Each round injects every kind once, so even a short run covers them all.
 type schedule struct {
 	random *rand.Rand
 	nodes  int
