@@ -127,7 +127,8 @@ func (t tally) within(liveBytes int64) tally {
 
 // deletable returns how many records to delete: as many as possible while at most a quarter of the
 // deleted bytes must be carried forward, which is cheap, and more if necessary to reach the size
-// that Reclaim guarantees.
+// that Reclaim guarantees. Each further stretch must be at least half dead, or the dead records
+// at the start would pay for copying the live ones at the end.
 func (t tally) deletable(limit int64) int {
 	var journal, live int64
 	for i := range t.sizes {
@@ -136,13 +137,14 @@ func (t tally) deletable(limit int64) int {
 	}
 	target := max(limit/2, live+live/4)
 	var deleted, carried int64
-	n, gain := 0, int64(0)
+	n, gain, cost := 0, int64(0), int64(0)
 	for i := range t.sizes {
 		needed := journal-gain > target
 		deleted += int64(t.sizes[i])
 		carried += int64(t.live[i])
-		if needed || 4*carried <= deleted {
-			n, gain = i+1, deleted-carried
+		halfDead := deleted-carried-gain >= carried-cost
+		if needed || 4*carried <= deleted && halfDead {
+			n, gain, cost = i+1, deleted-carried, carried
 		}
 	}
 	if t.purge >= t.first && t.purge-t.first < uint64(len(t.sizes)) {
@@ -171,6 +173,8 @@ func (l *Log) deleteOldest(first uint64, live []uint32) (freed int64, err error)
 	if err != nil {
 		return 0, err
 	}
+	release := holdSegments(l.dir)
+	defer release()
 	before := l.Stats().Reclaimed
 	for first <= last {
 		to := first + min(last-first, l.deletePiece-1)

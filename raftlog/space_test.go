@@ -107,6 +107,7 @@ func TestWorth(t *testing.T) {
 		"small, dead prefix":   {1000, []uint32{100, 100, 100}, []uint32{0, 0, 100}, 2},
 		"a quarter is cheap":   {1000, []uint32{100, 100, 100}, []uint32{0, 50, 90}, 2},
 		"a bit more is not":    {1000, []uint32{100, 100, 100}, []uint32{0, 51, 90}, 1},
+		"a live end stays":     {1000, []uint32{900, 100, 100}, []uint32{0, 90, 100}, 1},
 		"dead behind live":     {1000, []uint32{100, 100, 1000}, []uint32{80, 60, 100}, 3},
 		"down to half":         {500, []uint32{100, 100, 100, 100, 100}, []uint32{50, 50, 50, 0, 50}, 4},
 		"no more than needed":  {700, []uint32{100, 100, 100, 100, 100}, []uint32{50, 50, 50, 50, 50}, 3},

@@ -347,8 +347,8 @@ func TestTailWithoutItsBeginning(t *testing.T) {
 		t.Fatalf("got %d segments, %+v, want one that begins before record %d", n, state.Segments, first)
 	}
 	path, content := firstSegment(t, filepath.Join(dir, journalDir))
-	left := saved{dir: dir, path: path, content: content, entries: run(1, 3, 1, 0, 0, 0, 0, 0, 0, 0)}
-	records := left.recordAt(t) // entries 3 to 5, the trim, entry 5 carried, the head, entry 6
+	left := saved{dir: dir, path: path, content: content, entries: run(1, 3, 1, 0, 0, 0, 0, 0, 0)}
+	records := left.recordAt(t) // entries 3 to 5, the trim, the head, entry 6
 	check := func(cfg Config, entries []*raft.Log) {
 		t.Helper()
 		for term := range uint64(3) {
@@ -363,11 +363,11 @@ func TestTailWithoutItsBeginning(t *testing.T) {
 	check(left.damaged(t, content), entries)
 
 	torn := bytes.Clone(content)
-	clear(torn[records[6]+50:])
+	clear(torn[records[5]+50:])
 	check(left.damaged(t, torn), entries[:1])
 
 	lostHead := bytes.Clone(content)
-	lostHead[records[5]] ^= 0x40
+	lostHead[records[4]] ^= 0x40
 	if _, err := openSmall(left.damaged(t, lostHead)); err == nil || !strings.Contains(err.Error(), "behind a damaged part") {
 		t.Errorf("a damaged record before the last: got %v, want an error", err)
 	}
