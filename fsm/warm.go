@@ -29,9 +29,9 @@ const (
 	rewarmShare = 16
 	// maxWarmers is how many shards are read at once: about what a fast disk delivers.
 	maxWarmers = 4
-	// During warming, the block cache has room for the indexes and filters of all tables, which are
+	// During warming, the block cache has room for the filters of all tables, for their indexes, which are
 	// about 1/indexShare of their size, and for at least minPinnedBytes.
-	indexShare, minPinnedBytes = 50, 16 << 20
+	indexShare, minPinnedBytes = 200, 16 << 20
 	// dataBlockShare is the fraction of the block cache that stays for reading ahead and for large values.
 	dataBlockShare = 4
 )
@@ -117,7 +117,7 @@ func (s *Store) sizeBlockCache(warming bool) {
 	}
 	defer s.release()
 	size := s.cfg.CacheBytes
-	indexes := max(int64(s.db.Metrics().DiskSpaceUsage()/indexShare), s.filters.bytes.Load())
+	indexes := int64(s.db.Metrics().DiskSpaceUsage()/indexShare) + s.filters.bytes.Load()
 	if warming {
 		size = min(size, max(s.blocks.Size(), indexes, minPinnedBytes))
 	}

@@ -49,7 +49,7 @@ func TestALoanReturnsBeforeALargeReservationIsGranted(t *testing.T) {
 			}
 			(&Budget{MaxBytes: 100 * mib, Temporary: true}).Take(100 * mib)
 			time.Sleep(time.Second)
-			want("idle", 576)
+			want("idle", 608)
 			b := &Budget{MaxBytes: 100 * mib}
 			began := time.Now()
 			if !take(b, 100*mib) {
@@ -62,12 +62,12 @@ func TestALoanReturnsBeforeALargeReservationIsGranted(t *testing.T) {
 				}
 				AwaitRecall(100 * mib)
 			}
-			want("reserved", 176)
+			want("reserved", 208)
 			b.Give(100 * mib)
 			time.Sleep(peakLasts / 2)
-			want("between two bursts", 176)
+			want("between two bursts", 208)
 			time.Sleep(2 * peakLasts)
-			want("idle again", 576)
+			want("idle again", 608)
 		})
 	}
 }

@@ -50,9 +50,10 @@ func readHeap() heapUse {
 	return heapUse{live: live, overhead: total - released - objects - free, mapped: total - released, cycles: value(5)}
 }
 
-// need returns the memory limit that Go needs while the budgets have reserved some bytes.
+// need returns the memory limit that Go needs while the budgets have reserved some bytes. Garbage
+// uses the room for further reservations until they are made.
 func (h heapUse) need(reserved int64) int64 {
-	return h.overhead + h.live + h.live/garbageShare + copies*(reserved+reserveAhead)
+	return h.overhead + h.live + max(h.live/garbageShare, copies*reserveAhead) + copies*reserved
 }
 
 // loanPolicy divides an account between the heap and the borrower.
