@@ -19,6 +19,10 @@ const aheadBytes = 256 << 10
 // would double the amount written and save little.
 const aheadFor = aheadBytes / 8
 
+// recentWrites is about how many writes make the average to which aheadFor also applies. Under heavy
+// load, small records alternate with large ones.
+const recentWrites = 32
+
 var zeros [aheadBytes]byte
 
 // segmentFiles are raft-wal's files, with zeros written ahead and without syncing timestamps.
@@ -59,6 +63,7 @@ type segmentFile struct {
 	types.WritableFile
 	size        int64 // zeros are written only up to here
 	written     int64 // the end of the written part, including zeros
+	average     int   // the moving average of the sizes of writes
 	fullySynced bool  // only data has changed since the last full sync
 }
 
@@ -67,11 +72,12 @@ type segmentFile struct {
 func (f *segmentFile) WriteAt(p []byte, at int64) (int, error) {
 	n, err := f.WritableFile.WriteAt(p, at)
 	end := at + int64(n)
+	f.average += (n - f.average) / recentWrites
 	if err != nil || end <= f.written {
 		return n, err
 	}
 	f.written, f.fullySynced = end, false
-	if ahead := min(aheadBytes, f.size-end); ahead > 0 && len(p) <= aheadFor {
+	if ahead := min(aheadBytes, f.size-end); ahead > 0 && max(n, f.average) <= aheadFor {
 		if _, err := f.WritableFile.WriteAt(zeros[:ahead], end); err != nil {
 			f.size = 0 // the record was written; if the disk is broken, the next write will fail, too
 			return n, nil

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -152,5 +153,27 @@ func TestASegmentOpenedAgainIsWrittenAhead(t *testing.T) {
 	}
 	if _, err := files.OpenWriter(dir, "none"); !os.IsNotExist(err) {
 		t.Errorf("got %v, want %v", err, fs.ErrNotExist)
+	}
+}
+
+func TestSmallRecordsAmongLargeOnesGetNoZeros(t *testing.T) {
+	const size = 4 * recentWrites * aheadBytes
+	made, err := walfs.New().Create(t.TempDir(), "segment", size)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer mustClose(t, made)
+	f, end := &segmentFile{WritableFile: made, size: size}, int64(0)
+	zerosAfter := func(sizes ...int) int64 {
+		for _, n := range slices.Repeat(sizes, 2*recentWrites) {
+			if _, err := f.WriteAt(make([]byte, n), end); err != nil {
+				t.Fatal(err)
+			}
+			end += int64(n)
+		}
+		return f.written - end
+	}
+	if mixed, small := zerosAfter(aheadBytes/2, 100), zerosAfter(100); mixed != 0 || small == 0 {
+		t.Errorf("got %d zeros after mixed records and %d after small ones, want them only after small ones", mixed, small)
 	}
 }
