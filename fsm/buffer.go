@@ -47,6 +47,7 @@ const (
 type bufferLimits struct {
 	draining  sync.Mutex    // held during a background move; taken before writeBuffer.turn
 	largeMove chan struct{} // holds one token from the start of a large move until it is flushed
+	bytes     atomic.Int64  // the memory of all rows, including those that are moving
 	moves     atomic.Uint64 // how often a shard's rows were moved to Pebble
 	copied    atomic.Int64  // bytes that open scans have copied
 	maxCopied int64
@@ -104,18 +105,9 @@ func (w *writeBuffer) size() int {
 }
 
 // buffered returns the memory that the buffers of all shards use.
-func (s *Store) buffered() (bytes uint64) {
-	for _, d := range s.machinesOfData() {
-		d.buffer.mu.RLock()
-		for _, t := range d.buffer.tables() {
-			bytes += uint64(t.Size())
-		}
-		d.buffer.mu.RUnlock()
-	}
-	return bytes
-}
+func (s *Store) buffered() uint64 { return uint64(s.buffers.bytes.Load()) }
 
-// bufferShare returns how large the buffer of one shard may be: an equal share of the total.
+// bufferShare returns how large the buffer of one shard may always be: an equal share of the total.
 func (s *Store) bufferShare() int {
 	return int(min(s.cfg.WriteBufferBytes/max(1, s.machines.Load()), maxShareBytes))
 }
@@ -137,7 +129,7 @@ func (d *Data) put(b *rowBatch) error {
 	buffered := b.bufferable(share)
 	size := rowtable.SizeOf(b.rows)
 	d.store.compactions.pace.applied.Add(int64(size))
-	if !buffered || d.buffer.size()+size > share {
+	if !buffered || !d.hasRoom(size) {
 		if err := d.drain(); err != nil {
 			return err
 		}
@@ -155,6 +147,17 @@ func (d *Data) put(b *rowBatch) error {
 	return nil
 }
 
+// hasRoom reports whether the buffer can take more bytes. Shards fill up together and move one by one,
+// so the last ones may exceed their share by half, with the memory that the first ones have freed.
+func (d *Data) hasRoom(bytes int) bool {
+	s := d.store
+	limit := s.bufferShare()
+	if s.buffers.bytes.Load()+int64(bytes) <= s.cfg.WriteBufferBytes {
+		limit = min(limit+limit/2, s.cfg.largestMove())
+	}
+	return d.buffer.size()+bytes <= limit
+}
+
 // putBuffered writes a batch to the buffer and the value cache in one step.
 func (d *Data) putBuffered(b *rowBatch) {
 	w := &d.buffer
@@ -163,7 +166,9 @@ func (d *Data) putBuffered(b *rowBatch) {
 	if w.rows == nil {
 		w.rows = rowtable.New()
 	}
+	before := w.rows.Size()
 	w.rows.PutAll(b.rows)
+	d.store.buffers.bytes.Add(int64(w.rows.Size() - before))
 	if slices.ContainsFunc(b.rows, func(r rowtable.Write) bool { return isPairDeletion(r.Key, r.Value) }) {
 		w.hasDeletions.Store(true)
 	}
@@ -283,6 +288,7 @@ func (d *Data) drainInTurn() error {
 	w.epoch++
 	w.mu.Unlock()
 	d.store.buffers.moves.Add(1)
+	d.store.buffers.bytes.Add(-int64(t.Size()))
 	t.Release()
 	return nil
 }

@@ -96,8 +96,8 @@ func TestBuffersAreBounded(t *testing.T) {
 		for _, d := range all {
 			d.buffer.mu.RLock()
 			for _, table := range d.buffer.tables() {
-				if table.Size() > bound/shards {
-					t.Errorf("a table takes %d bytes, want at most %d", table.Size(), bound/shards)
+				if table.Size() > bound/shards*3/2 {
+					t.Errorf("a table takes %d bytes, want at most %d", table.Size(), bound/shards*3/2)
 				}
 			}
 			d.buffer.mu.RUnlock()
@@ -125,6 +125,22 @@ func TestRowsMoveBeforeTheBufferIsFull(t *testing.T) {
 	testkit.Await(t, "the rows have moved to Pebble", func() bool { return s.Stats().BufferMoves > 0 })
 	if got := look(t, d, 1, "k2"); got[0] != value+"@2" {
 		t.Errorf("read %.20q", got)
+	}
+}
+
+func TestAShardThatWaitsForItsMoveUsesFreeMemory(t *testing.T) {
+	const share = 100 << 10
+	s := openCached(t, 1, 2*share)
+	first, second := leading(t, s, 1), leading(t, s, 2)
+	s.buffers.draining.Lock() // as during the move of another shard
+	defer s.buffers.draining.Unlock()
+	for want, d := range []*Data{first, second} { // the second finds no free memory
+		for index := uint64(2); index < 120; index++ {
+			apply(t, d, set(index, 1, fmt.Sprint("k", index), strings.Repeat("v", 1000)))
+		}
+		if got := s.Stats().BufferMoves; got != uint64(want) {
+			t.Errorf("shard %d has waited for %d moves, want %d", d.shard, got, want)
+		}
 	}
 }
 

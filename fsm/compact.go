@@ -46,7 +46,7 @@ func (s *Store) CompactAll(ctx context.Context) error {
 	if err := s.compactUpperLevels(ctx); err != nil { // first, because it makes room for the flush
 		return err
 	}
-	if err := s.sharedFlush(); err != nil {
+	if err := s.sharedFlush(allShards); err != nil {
 		return err
 	}
 	if err := s.compactUpperLevels(ctx); err != nil {

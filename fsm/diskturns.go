@@ -20,6 +20,10 @@ import (
 // largest rows (largeRow) and blocks (largeBlock) that the store has seen recently. Concurrent reads update these
 // estimates without a lock, and one may overwrite the update of another. That is harmless: the next read of a
 // large row raises the estimate again.
+//
+// The semaphore serves reads in order, so hundreds of large reads would delay all others for seconds. They therefore
+// wait in lanes, and only the first of each lane waits for turns. Single keys and batches have separate lanes,
+// because the estimate cannot tell the small and the large values of one bucket apart.
 
 const (
 	// diskTurns limits how many goroutines of a node read pairs from Pebble at once. It keeps an SSD or
@@ -48,10 +52,18 @@ var errNoTurn = errors.New("the disk is busy")
 
 // readLimiter has the turns of a store, and the estimates of how many a read needs.
 type readLimiter struct {
-	turns      *semaphore.Weighted
-	listings   *semaphore.Weighted // see listingTurns; acquired before turns
-	largeBlock largeBlock
-	largeRows  [largeRowBuckets]largeRow
+	turns              *semaphore.Weighted
+	listings           *semaphore.Weighted // see listingTurns; acquired before turns
+	keyLane, batchLane *semaphore.Weighted // held while a large read waits for turns
+	largeBlock         largeBlock
+	largeRows          [largeRowBuckets]largeRow
+}
+
+func newReadLimiter() readLimiter {
+	return readLimiter{
+		turns: semaphore.NewWeighted(diskTurns), listings: semaphore.NewWeighted(listingTurns),
+		keyLane: semaphore.NewWeighted(1), batchLane: semaphore.NewWeighted(1),
+	}
 }
 
 // largeRow is the size of the largest row that reads of a bucket have seen recently.
@@ -110,16 +122,35 @@ func (r *partRead) turnsWanted(copied int) int64 {
 	return min(max(1+bytes/turnBytes, r.Data.store.readLimit.seekTurns()), diskTurns)
 }
 
-// awaitTurns waits for turns. The caller must hold none, or two reads could wait for each other.
-func (d *Data) awaitTurns(ctx context.Context, turns int64) error {
-	return d.awaitTurnsOf(ctx, d.store.readLimit.turns, turns)
+// lane returns where the read waits before it waits for turns, or nil if it is small.
+func (r *partRead) lane() *semaphore.Weighted {
+	switch l := &r.Data.store.readLimit; {
+	case r.wanted <= diskTurns/minReaders:
+		return nil
+	case len(r.Keys) == 1:
+		return l.keyLane
+	default:
+		return l.batchLane
+	}
 }
 
-func (d *Data) awaitTurnsOf(ctx context.Context, limit *semaphore.Weighted, turns int64) error {
+// awaitTurns waits for turns, first in a lane unless that is nil. The caller must hold none, or two reads
+// could wait for each other.
+func (d *Data) awaitTurns(ctx context.Context, lane, limit *semaphore.Weighted, turns int64) error {
 	ctx, cancel := d.store.untilClosed(ctx)
 	defer cancel()
-	if d.awaitRows(ctx) != nil || limit.Acquire(ctx, turns) != nil {
+	if d.awaitRows(ctx) != nil || acquireInLane(ctx, lane, limit, turns) != nil {
 		return fmt.Errorf("fsm: reading shard %d: %w: %w", d.shard, errNoTurn, context.Cause(ctx))
 	}
 	return nil
+}
+
+func acquireInLane(ctx context.Context, lane, limit *semaphore.Weighted, turns int64) error {
+	if lane != nil {
+		if err := lane.Acquire(ctx, 1); err != nil {
+			return err
+		}
+		defer lane.Release(1)
+	}
+	return limit.Acquire(ctx, turns)
 }

@@ -3,10 +3,13 @@ package fsm
 import (
 	"context"
 	"fmt"
+	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/sharding"
 )
 
 // flushTimeout is how long flushes may lack room before the store fails. Until one succeeds, Pebble
@@ -14,9 +17,12 @@ import (
 // memtables, so it can free space that the running process cannot.
 const flushTimeout = 2 * time.Minute
 
+// allShards asks a flush for the write buffers of all shards.
+const allShards sharding.Shard = math.MaxUint32
+
 // flushState tracks the rows between Pebble's memtables and its tables.
 type flushState struct {
-	shared group.Group[struct{}, struct{}, struct{}] // lets callers share a flush
+	shared group.Group[struct{}, sharding.Shard, struct{}] // lets callers share a flush
 
 	committed atomic.Int64 // bytes of the batches that Pebble has taken
 	flushed   atomic.Int64 // about how many of them are in tables
@@ -68,19 +74,36 @@ func (s *Store) flushLackedRoom(err error) {
 
 // Flush makes everything applied before the call durable. One flush serves all shards, and all
 // callers that arrive before it begins. On a full disk it waits for room.
-func (s *Store) Flush() error {
+func (s *Store) Flush() error { return s.FlushShard(allShards) }
+
+// FlushShard is Flush without the write buffers of other shards. When all shards flush at about the same
+// time, each buffer then moves only once, and adds only one layer of tables.
+func (s *Store) FlushShard(shard sharding.Shard) error {
 	if err := s.acquire(); err != nil {
 		return err
 	}
 	defer s.release()
-	return s.sharedFlush()
+	return s.sharedFlush(shard)
 }
 
 // sharedFlush needs the gate. A caller that finds a flush running waits for the next one, because
 // the running one may have begun before the caller's rows were applied.
-func (s *Store) sharedFlush() error {
-	_, err := s.flushes.shared.Do(context.Background(), struct{}{}, struct{}{}, 0) // ends when flush does
+func (s *Store) sharedFlush(shard sharding.Shard) error {
+	_, err := s.flushes.shared.Do(context.Background(), struct{}{}, shard, 0) // ends when flushShards does
 	return err
+}
+
+// flushShards is flush with the write buffers of some shards.
+func (s *Store) flushShards(shards []sharding.Shard) error {
+	if slices.Contains(shards, allShards) {
+		return s.flush()
+	}
+	for _, shard := range shards {
+		if err := s.drainShard(shard); err != nil {
+			return err
+		}
+	}
+	return s.flushMemTables()
 }
 
 // flush needs the gate. It does not use Pebble's own Flush, which retries forever and never returns

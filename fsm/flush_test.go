@@ -130,3 +130,21 @@ func TestAFlushDoesNotWaitForever(t *testing.T) {
 		})
 	}
 }
+
+func TestFlushShardLeavesOtherBuffersAlone(t *testing.T) {
+	fs := vfs.NewCrashableMem()
+	s := openOn(t, fs)
+	defer closeStore(t, s)
+	flushed, other := leading(t, s, 1), leading(t, s, 2)
+	apply(t, flushed, set(2, 1, "k", "v"))
+	apply(t, other, set(2, 1, "k", "v"))
+	testkit.Must(t, s.FlushShard(1))
+	if other.buffer.size() == 0 {
+		t.Error("the buffer of another shard has moved")
+	}
+	crashed := openOn(t, fs.CrashClone(vfs.CrashCloneCfg{}))
+	defer closeStore(t, crashed)
+	if got := look(t, dataOf(t, crashed, 1), 1, "k"); got[0] != "v@2" {
+		t.Errorf("after a crash, read %q, want v@2", got)
+	}
+}

@@ -89,11 +89,11 @@ func (d *Data) List(ctx context.Context, l *Listing) (found Page, err error) {
 		return Page{}, err
 	}
 	turns := d.store.readLimit.listTurns()
-	if err := d.awaitTurnsOf(ctx, d.store.readLimit.listings, turns); err != nil {
+	if err := d.awaitTurns(ctx, nil, d.store.readLimit.listings, turns); err != nil {
 		return Page{}, err
 	}
 	defer d.store.readLimit.listings.Release(turns)
-	if err := d.awaitTurns(ctx, turns); err != nil {
+	if err := d.awaitTurns(ctx, nil, d.store.readLimit.turns, turns); err != nil {
 		return Page{}, err
 	}
 	defer d.store.readLimit.turns.Release(turns)

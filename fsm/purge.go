@@ -24,7 +24,7 @@ func (s *Store) removeDamaged(shard sharding.Shard) error {
 			k.dropped = append(k.dropped, shard)
 		}
 	})
-	if err := s.sharedFlush(); err != nil { // the caller drops a log, on which a new child may depend
+	if err := s.sharedFlush(allShards); err != nil { // the caller drops a log, on which a new child may depend
 		return err
 	}
 	return s.purgeDamaged()
@@ -107,7 +107,7 @@ func (s *Store) erase(shards []sharding.Shard, regions []region) error {
 			}
 		}
 	}
-	if err := errors.Join(s.commitTo(b), s.sharedFlush()); err != nil {
+	if err := errors.Join(s.commitTo(b), s.sharedFlush(allShards)); err != nil {
 		return err
 	}
 	for _, r := range regions {
@@ -119,7 +119,7 @@ func (s *Store) erase(shards []sharding.Shard, regions []region) error {
 	if err := s.tidyAll(); err != nil {
 		return err
 	}
-	return s.sharedFlush()
+	return s.sharedFlush(allShards)
 }
 
 // tidyAll removes the pairs that no shard owns from all spaces. The caller holds relocating.

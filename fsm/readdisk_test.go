@@ -139,6 +139,36 @@ func TestListingsLeaveTurnsToReads(t *testing.T) {
 	})
 }
 
+func TestLargeReadsDoNotStarveOthers(t *testing.T) {
+	for name, other := range map[string]struct {
+		bucket uint64
+		keys   []string
+	}{"a key of another bucket": {2, []string{"a"}}, "a batch of the same bucket": {1, []string{"a", "b"}}} {
+		synctest.Test(t, func(t *testing.T) {
+			s := openOn(t, vfs.NewMem())
+			defer closeStore(t, s)
+			d := leading(t, s, 1)
+			s.readLimit.largeRows[1].note(diskTurns * turnBytes)
+			var large sync.WaitGroup
+			defer large.Wait()
+			for range 100 {
+				large.Go(func() {
+					_ = d.Get(1, []string{"large"}, func(int, Pair) error {
+						time.Sleep(time.Second)
+						return nil
+					})
+				})
+			}
+			synctest.Wait()
+			began := time.Now()
+			testkit.Must(t, d.Get(other.bucket, other.keys, ignore))
+			if waited := time.Since(began); waited > 2*time.Second {
+				t.Errorf("%s waited for %.0f large reads, want at most 2", name, waited.Seconds())
+			}
+		})
+	}
+}
+
 // A read that must keep values from memory while it waits for the disk copies no more than an answer holds.
 func TestAReadCopiesNotMuch(t *testing.T) {
 	s := openCached(t, 1, 0)

@@ -45,7 +45,7 @@ func (s *Store) Reclaim(ctx context.Context) (freed int64, err error) {
 	if len(places) == 0 {
 		return s.reclaimTombstones(ctx, share)
 	}
-	if err := s.sharedFlush(); err != nil {
+	if err := s.sharedFlush(allShards); err != nil {
 		return 0, err
 	}
 	var failed error

@@ -133,7 +133,7 @@ func (s *Store) replace(shard sharding.Shard, tables []string, rows pebble.KeyRa
 		return err
 	}
 	failpoint.Point("fsm.ingest.after")
-	if err := s.sharedFlush(); err != nil {
+	if err := s.sharedFlush(allShards); err != nil {
 		return err
 	}
 	failpoint.Point("fsm.flush.after")
@@ -234,7 +234,7 @@ func (s *Store) remove(shard sharding.Shard) error {
 		return err
 	}
 	failpoint.Point("fsm.ingest.after")
-	if err := s.sharedFlush(); err != nil {
+	if err := s.sharedFlush(allShards); err != nil {
 		return err
 	}
 	failpoint.Point("fsm.flush.after")

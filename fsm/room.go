@@ -204,12 +204,14 @@ func (s *Store) DiskUse() DiskUse {
 	defer s.release()
 	m := s.db.Metrics()
 	transient := m.Compact.InProgressBytes + int64(m.Table.ObsoleteSize) + s.replacedBytes()
-	// A running compaction or read keeps the tables that other compactions replace meanwhile. Only
-	// scans, streams and Hash keep them for long.
-	if !s.views.any() && len(s.hashing) == 0 {
+	// A running compaction or read keeps the tables that other compactions replace meanwhile.
+	if !s.hasLongReaders() {
 		transient += int64(m.Table.ZombieSize)
 	}
 	unflushed := min(int64(m.MemTable.Size), s.flushes.pending()) // even an empty memtable has its size
 	unflushed += int64(s.buffered())                              // second, or rows that move meanwhile count twice
 	return DiskUse{Files: int64(m.DiskSpaceUsage()), Transient: transient, Unflushed: unflushed}
 }
+
+// hasLongReaders reports whether a scan, a stream or Hash keeps replaced tables on the disk.
+func (s *Store) hasLongReaders() bool { return s.views.any() || len(s.hashing) > 0 }

@@ -64,7 +64,7 @@ func (s *Store) awaitSettling(ctx context.Context, want bool) bool {
 func (s *Store) maySettle() bool {
 	c := &s.compactions
 	return c.pace.quiet() && !c.stalled.isSet() && !c.lackRoom() && !s.cfg.DiskLow() &&
-		!s.HasDamage() && !s.views.any() && len(s.hashing) == 0 && !s.backlog.hasPins()
+		!s.HasDamage() && !s.hasLongReaders() && !s.backlog.hasPins()
 }
 
 // settle merges the tables of the shards for which that is worth the work.
@@ -89,7 +89,7 @@ func (s *Store) settle(ctx context.Context) error {
 		if upper*settleShare <= last {
 			continue
 		}
-		if err := s.sharedFlush(); err != nil { // also frees the write buffers for the value cache
+		if err := s.sharedFlush(d.shard); err != nil { // also frees the write buffer for the value cache
 			return err
 		}
 		if err := s.compact(ctx, rows); err != nil {

@@ -14,7 +14,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"github.com/manykv/manykv/fsm/internal/blockcache"
@@ -82,7 +81,7 @@ func newStore(cfg Config) *Store {
 		registry:  registry{data: make(map[sharding.Shard]*Data), stagings: make(map[sharding.Shard]*staging)},
 		cfg:       cfg,
 		due:       dueWork{cache: signal.NewFlag(), indexes: signal.NewFlag(), samples: signal.NewFlag()},
-		readLimit: readLimiter{turns: semaphore.NewWeighted(diskTurns), listings: semaphore.NewWeighted(listingTurns)},
+		readLimit: newReadLimiter(),
 		views:     viewSet{open: make(map[*view]struct{})},
 		hashing:   make(chan struct{}, 1),
 		buffers:   bufferLimits{largeMove: make(chan struct{}, 1), maxCopied: cfg.WriteBufferBytes / 2},
@@ -94,8 +93,8 @@ func newStore(cfg Config) *Store {
 	s.compactions.regions = &s.regions
 	s.room = diskRoom{cfg: &s.cfg, done: s.done, warnings: rate.Sometimes{Interval: time.Minute}}
 	s.flushes.shared.AtOnce = 1
-	s.flushes.shared.Run = func(_ context.Context, _ struct{}, callers []struct{}, _ bool) ([]struct{}, error) {
-		return callers, s.flush()
+	s.flushes.shared.Run = func(_ context.Context, _ struct{}, shards []sharding.Shard, _ bool) ([]struct{}, error) {
+		return make([]struct{}, len(shards)), s.flushShards(shards)
 	}
 	s.readStats.disk.OnRead = s.readLimit.largeBlock.note
 	s.filters.fit.Store(true)

@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -84,7 +85,12 @@ func TestANodeStaysWithinItsMemory(t *testing.T) {
 		{"watches", 8, o.watch},
 		{"backups", 1, o.backUp},
 	} {
-		loads.Go(func() { o.repeat(ctx, l.name, l.callers, l.call) })
+		loads.Go(func() {
+			endless := slices.Contains([]string{"listings", "watches", "backups"}, l.name) // they outlast the test
+			if o.repeat(ctx, l.name, l.callers, l.call) == 0 && !endless {
+				t.Errorf("the other loads have starved %s", l.name)
+			}
+		})
 	}
 	loads.Wait()
 	peak := o.peak()
@@ -208,7 +214,7 @@ func (o *overload) peak() (size int64) {
 }
 
 // repeat makes calls until ctx ends. They may be refused or time out, but not fail otherwise.
-func (o *overload) repeat(ctx context.Context, name string, callers int, call func(context.Context, int) error) {
+func (o *overload) repeat(ctx context.Context, name string, callers int, call func(context.Context, int) error) (completed int64) {
 	var served, refused atomic.Int64
 	var running sync.WaitGroup
 	for caller := range callers {
@@ -230,6 +236,7 @@ func (o *overload) repeat(ctx context.Context, name string, callers int, call fu
 	}
 	running.Wait()
 	o.t.Logf("%s: %d completed, %d refused or timed out", name, served.Load(), refused.Load())
+	return served.Load()
 }
 
 func (o *overload) expectValue(key string, got, want []byte) {

@@ -10,12 +10,15 @@ const (
 	// garbageShare is the room for garbage, as a fraction of the live data. Most of that data has no
 	// pointers, so frequent collections are cheap.
 	garbageShare = 4
+	// minGarbage is the room for garbage in a small heap.
+	minGarbage = 64 << 20
 	// minHeapShare is the fraction of the account that the heap keeps, however much is used outside it.
 	minHeapShare = 8
 	// copies is how many bytes of the heap one reserved byte can cause: a write is received, logged and applied.
 	copies = 4
-	// reserveAhead is how much the budgets can always reserve without waiting for the borrower.
-	reserveAhead = 16 << 20
+	// reserveAhead is how much the budgets can always reserve without waiting for the borrower. Until the
+	// next review, that takes half of the room for garbage.
+	reserveAhead = minGarbage / 2 / copies
 	// loanAhead is how much the borrower can grow between two reviews. The heap keeps the rest for garbage.
 	loanAhead = 96 << 20
 	// loanUnit keeps small changes of the heap from evicting anything.
@@ -50,10 +53,9 @@ func readHeap() heapUse {
 	return heapUse{live: live, overhead: total - released - objects - free, mapped: total - released, cycles: value(5)}
 }
 
-// need returns the memory limit that Go needs while the budgets have reserved some bytes. Garbage
-// uses the room for further reservations until they are made.
+// need returns the memory limit that Go needs while the budgets have reserved some bytes.
 func (h heapUse) need(reserved int64) int64 {
-	return h.overhead + h.live + max(h.live/garbageShare, copies*reserveAhead) + copies*reserved
+	return h.overhead + h.live + max(h.live/garbageShare, minGarbage) + copies*reserved
 }
 
 // loanPolicy divides an account between the heap and the borrower.

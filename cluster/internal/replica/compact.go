@@ -38,7 +38,7 @@ const (
 )
 
 // Compact truncates the journal whenever it nears its limit. All shards take a snapshot, which
-// costs one flush of the store, Raft forgets the entries that the snapshots cover, and the journal
+// flushes their rows, Raft forgets the entries that the snapshots cover, and the journal
 // frees its oldest part after it has copied what is still needed.
 func (s *Set) Compact(ctx context.Context) {
 	var again <-chan time.Time
@@ -74,7 +74,7 @@ func (s *Set) Compact(ctx context.Context) {
 	}
 }
 
-// snapshotAll takes snapshots of all replicas concurrently, so that they share a flush.
+// snapshotAll takes snapshots of all replicas concurrently, so that they share flushes.
 func (s *Set) snapshotAll(ctx context.Context) error {
 	set := s.All()
 	keep := min(maxTrailing, s.cfg.JournalBytes/int64(trailingShare*max(1, len(set))))

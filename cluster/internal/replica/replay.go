@@ -17,8 +17,9 @@ import (
 //
 //   - The log is durable up to the split, because no machine gets ahead of its log (raftlog.AsyncLog).
 //   - The child's note proves that the split was committed, and so were all entries before it.
-//   - A log loses committed entries only after a flush of the whole store: when its replica takes a
-//     snapshot, installs one, or is dropped. That flush includes the child's state.
+//   - A log loses committed entries only after a flush: when its replica takes a
+//     snapshot, installs one, or is dropped. That flush includes the child's state, because a split
+//     bypasses the write buffer.
 //
 // So after a crash, a child has its state, or ReplaySplits can create it again.
 

@@ -43,7 +43,7 @@ func (a applier) ApplyBatch(logs []*raft.Log) []any {
 
 // Snapshot returns a snapshot of the current state, which only needs a flush.
 func (a applier) Snapshot() (raft.FSMSnapshot, error) {
-	return flushedState{a.s.cfg.State}, a.s.cfg.Held()
+	return flushedState{a.s.cfg.State, a.s.cfg.Shard}, a.s.cfg.Held()
 }
 
 // Restore replaces the state by the staged one. An error is fatal to the node, since Raft would

@@ -25,7 +25,7 @@ func local(t *testing.T, r *parts, index uint64) raft.SnapshotSink {
 	t.Helper()
 	s, err := r.Create(1, index, 1, raft.Configuration{}, 1, nil)
 	testkit.Must(t, err)
-	testkit.Must(t, flushedState{r.cfg.State}.Persist(s))
+	testkit.Must(t, flushedState{r.cfg.State, r.cfg.Shard}.Persist(s))
 	return s
 }
 

@@ -190,12 +190,15 @@ func (s *Store) take(note *datadir.SnapshotNote) error {
 }
 
 // flushedState is a raft.FSMSnapshot of everything applied so far. Persisting it only takes a flush.
-type flushedState struct{ store *fsm.Store }
+type flushedState struct {
+	store *fsm.Store
+	shard sharding.Shard
+}
 
-// Persist flushes the store. Nothing is written to the sink.
+// Persist flushes the shard. Nothing is written to the sink.
 func (f flushedState) Persist(s raft.SnapshotSink) error {
 	s.(*sink).local = true // Raft passes the sink from Create
-	return f.store.Flush()
+	return f.store.FlushShard(f.shard)
 }
 
 // Release has nothing to release.
