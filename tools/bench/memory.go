@@ -24,7 +24,7 @@ const (
 	// ampleNode is the name of the node that has memory for all data of --ample-step.
 	ampleNode, ampleMemory = "manykv-4GiB", "4GiB"
 	// zipfWarmUps lengthens the warm-up, because a full cache must replace its pairs with the hot ones.
-	zipfWarmUps = 4
+	zipfWarmUps = 12
 	// maxDiskBytesPerKey is one page for 200 keys. With more, a round also measures the disk.
 	maxDiskBytesPerKey = 20
 )
