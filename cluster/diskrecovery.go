@@ -38,6 +38,7 @@ func (n *Node) newDiskRecovery() *diskRecovery {
 // begin starts the state machine, and returns when the control goroutine may open the data shards.
 func (d *diskRecovery) begin() error {
 	d.start(d.run)
+	defer d.replicas.ResumeApplying()
 	for {
 		select {
 		case task := <-d.tasks:
@@ -90,6 +91,7 @@ func outcomeOfStep(freed bool, err error) space.Outcome {
 
 func (d *diskRecovery) facts(last space.Outcome) space.Facts {
 	f := space.Facts{Now: time.Now(), Outcome: last, Disk: d.disk.Status().State, LogBytes: d.logs.Stats().Live}
+	f.Cramped = d.store.CompactionsLackRoom()
 	var err error
 	if f.Free, err = d.disk.Unused(); err != nil {
 		f.Free = d.freeDisk() // the last measurement; Disk.Run reports the error
@@ -122,6 +124,9 @@ func (d *diskRecovery) execute(ctx context.Context, step space.Step) (freed bool
 		ctx, cancel := context.WithTimeout(ctx, step.Duration)
 		defer cancel()
 		err = d.store.CompactUntilFree(ctx, step.Bytes)
+	case space.OpenForVoting:
+		d.cfg.Logger.Warn("no majority can replace a replica yet: the node votes in some shards, but applies nothing")
+		d.onControl(ctx, func() { err = d.replicas.OpenForVoting(d.peers.Map(), space.Votes) })
 	case space.OpenShards:
 		close(d.openShards)
 	}
@@ -253,9 +258,10 @@ func (d *diskRecovery) describeReplicas() (replicas []space.Replica) {
 	sizes, err := d.store.ShardSizes(shards)
 	for i, shard := range shards {
 		r := space.Replica{Shard: shard}
-		if open := d.replicas.Get(shard); open != nil {
+		switch open := d.replicas.Get(shard); { // one that is open only for voting cannot be closed
+		case open != nil && d.state.Serving():
 			r.Condition = d.condition(open)
-		} else if !d.state.Serving() { // it has no room to apply its log
+		case open == nil && !d.state.Serving(): // it has no room to apply its log
 			r.Condition = space.Unusable
 		}
 		if other, known := newest[shard]; err == nil && (known || r.Condition == space.Unusable) {

@@ -73,6 +73,9 @@ func optionsOf[T any](db *T) *pebble.Options {
 // lackRoom reports whether a compaction has recently failed for lack of space.
 func (c *compactionControl) lackRoom() bool { return c.failed.within(failureLasts) }
 
+// CompactionsLackRoom reports whether a compaction has recently failed for lack of space.
+func (s *Store) CompactionsLackRoom() bool { return s.compactions.lackRoom() }
+
 // concurrency returns the least and the most compactions that may run at once.
 func (c *compactionControl) concurrency() (lower, upper int) {
 	if c.suspended.Load() {

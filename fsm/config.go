@@ -97,6 +97,6 @@ func (c Config) withDefaults() Config {
 	}
 	c.slowDisk, c.hungDisk = cmp.Or(c.slowDisk, slowDisk), cmp.Or(c.hungDisk, hungDisk)
 	c.tableBytes, c.indexStepRows = cmp.Or(c.tableBytes, int(c.tableSize(tableBytes))), cmp.Or(c.indexStepRows, indexStepRows)
-	c.maxCopiedBytes = cmp.Or(c.maxCopiedBytes, maxCopiedBytes)
+	c.maxCopiedBytes = cmp.Or(c.maxCopiedBytes, int(c.tableSize(maxCopiedBytes)))
 	return c
 }

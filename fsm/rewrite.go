@@ -27,7 +27,7 @@ import (
 // between the batches (copyroom.go).
 
 // maxCopiedBytes is how much of the stored values a batch may copy. A batch of finishEntry exceeds it by at most
-// one value.
+// one value. On a small disk it is one table, or two batches could take the room of the compaction that frees them.
 const maxCopiedBytes = 4 << 20
 
 // rewritePair is setPair for a value that is already stored.

@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
@@ -42,6 +44,7 @@ func (p *pair) stuck(t *testing.T) {
 	t.Run("Memory", p.stuckOnMemory)
 	t.Run("Disk", func(t *testing.T) { p.stuckOnDisk(t, "", 100_000, 0) })
 	t.Run("DiskOfAMajority", func(t *testing.T) { p.stuckOnDisk(t, "", 100_000, 2) })
+	t.Run("DiskOfAll", func(t *testing.T) { p.stuckOnDisk(t, "", 100_000, nodes) })
 	t.Run("DiskInOneChange", func(t *testing.T) { p.stuckOnDisk(t, "{a}", 1<<20, 0) })
 }
 
@@ -120,8 +123,9 @@ func recovered(t *testing.T, version testbed.Program, dir string) (*testbed.Proc
 
 // stuckOnDisk fills the disks of the release and gives all values a TTL: with a hash tag in one atomic change, and
 // otherwise each on its own. This version must continue on the same disks, and deleting must make room.
-// The first squeezed nodes get too little free space for any compaction, as happens to some by chance.
+// The first squeezed nodes lose their reserve and nearly all free space, as happens to some by chance.
 func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes, squeezed int) {
+	t.Parallel() // it mostly waits
 	dir := withSmallDisks(t)
 	c := formIn(t, testbed.Setup{Program: p.release, Dir: dir, Nodes: nodes, Env: []string{"MANYKV_MEMORY=512MiB"}})
 	b := taggedBucket(t, c)
@@ -152,7 +156,12 @@ func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes, squeezed int) {
 	awaitStop(t, c) // a restart does not help
 
 	for i := range squeezed {
-		leaveFree(t, filepath.Join(dir, testbed.NodeName(i)), 1<<20)
+		disk := filepath.Join(dir, testbed.NodeName(i))
+		testkit.Must(t, os.Truncate(filepath.Join(disk, "reserve"), 0))
+		if squeezed == nodes {
+			removeUnfinishedTables(t, disk)
+		}
+		leaveFree(t, disk, 1<<20)
 	}
 	var processes []*testbed.Process
 	for _, node := range c.Nodes {
@@ -196,7 +205,20 @@ func leaveFree(t *testing.T, disk string, bytes int64) {
 	t.Helper()
 	var fs syscall.Statfs_t
 	testkit.Must(t, syscall.Statfs(disk, &fs))
-	size := min(int64(fs.Blocks-fs.Bfree)*fs.Bsize+bytes, smallDisk)
+	resize(t, disk, min(int64(fs.Blocks-fs.Bfree)*fs.Bsize+bytes, smallDisk))
+}
+
+// removeUnfinishedTables frees the several MiB that a node would otherwise gain when it opens its store.
+func removeUnfinishedTables(t *testing.T, disk string) {
+	t.Helper()
+	resize(t, disk, 2*smallDisk)
+	db, err := pebble.Open(filepath.Join(disk, "store"), &pebble.Options{DisableWAL: true, DisableAutomaticCompactions: true})
+	testkit.Must(t, err)
+	testkit.Must(t, db.Close())
+}
+
+func resize(t *testing.T, disk string, size int64) {
+	t.Helper()
 	testkit.Must(t, syscall.Mount("manykv-test", disk, "tmpfs", syscall.MS_REMOUNT, fmt.Sprintf("size=%d", size)))
 }
 
@@ -268,10 +290,28 @@ func awaitBucket(t *testing.T, asking *client.Client, processes ...*testbed.Proc
 		for i := range keys {
 			keys[i] = fmt.Sprint(i)
 		}
-		_, err = b.ExistsMany(ctx, keys)
-		return err
+		if _, err := b.ExistsMany(ctx, keys); err != nil {
+			return err
+		}
+		return checkApplied(ctx, asking)
 	})
 	return b
+}
+
+// checkApplied fails while any replica has committed entries left to apply. It could become the leader.
+func checkApplied(ctx context.Context, asking *client.Client) error {
+	all, err := asking.Status(ctx)
+	for _, node := range all {
+		if node.Err != nil {
+			return node.Err
+		}
+		for _, s := range node.Status.Shards {
+			if s.Applied < s.Commit {
+				return fmt.Errorf("%s has applied %d of %d entries of shard %d", node.Node, s.Applied, s.Commit, s.Shard)
+			}
+		}
+	}
+	return err
 }
 
 func taggedBucket(t *testing.T, c *testbed.Cluster) *client.Bucket {

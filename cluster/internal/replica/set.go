@@ -86,6 +86,8 @@ type Set struct {
 	locks   *shardLocks
 	openers sync.WaitGroup // goroutines that open children
 	repairs atomic.Uint64  // the number of damaged replicas that have started over
+
+	applying atomic.Pointer[chan struct{}] // if set, data shards apply nothing until it is closed
 }
 
 // NewSet returns the set without replicas.
@@ -277,7 +279,10 @@ func (s *Set) newReplica(g *sharding.Group, m fsm.Machine) *Replica {
 	r.trailing.Store(raft.DefaultConfig().TrailingLogs)
 	r.snapshots = snapshot.New(snapshot.Config{
 		Shard: g.Shard, Machine: m, State: s.cfg.Store, Log: r.logs, Votes: r.votes, Fatal: s.cfg.Fatal, Held: r.held, Free: s.cfg.Free,
-		Staged: r.askStaged, Apply: func(entries []fsm.Entry) []fsm.Result { return s.applyUnlessQuarantined(r, entries) },
+		Staged: r.askStaged, Apply: func(entries []fsm.Entry) []fsm.Result {
+			s.awaitApplying(r.shard)
+			return s.applyUnlessQuarantined(r, entries)
+		},
 	})
 	return r
 }

@@ -33,19 +33,26 @@ import (
 //	EndTransfers     CompactAll or Reclaim ran out of space
 //	StartOver        replicas have lacked room for 20 s; then every 10 s, also during a compaction
 //
-// A node that starts with less free space than a quarter of its margin, or than its logs take,
+// A node that starts with less free space than a quarter of its margin plus its logs
 // might fail while it applies them. It keeps its data shards closed, and goes through these states:
 //
 //	state       step                 until                                      next state
 //	starting    TruncateJournal                                                 compacting
 //	compacting  CompactUntilFree     the logs plus half the margin fit
 //	                                 or nothing is gained, and
-//	                                 - a quarter of the margin is free          serving
+//	                                 - a quarter of the margin is free, and
+//	                                   compactions have room                    serving
 //	                                 - the cluster has fewer than three nodes   serving
 //	                                 - otherwise                                dropping
 //	dropping    StartOver, every 1 s a replica was dropped                      dropped
-//	                                 one or two minutes have passed             serving
+//	                                 one or two minutes have passed             voting
+//	voting      OpenForVoting, then
+//	            StartOver, every 1 s a replica was dropped                      dropped
+//	                                 40 s have passed                           serving
 //	dropped     CompactUntilFree                                                serving
+//
+// Nodes that all lack room would wait for each other's majorities. So a voting node opens most
+// of its replicas without applying their logs, and tries to drop one of the rest.
 //
 // Serving begins with OpenShards. Any error before that leads to Stop, as does one of StartOver.
 //
@@ -84,6 +91,8 @@ const (
 	// room would otherwise wait for each other. One opens its shards first, so the next can start
 	// over.
 	stagger, staggeredNodes = 10 * time.Second, 7
+	// votingWait lets the next nodes start to vote, or drop a replica and compact.
+	votingWait = 2*stagger + compactTimeout
 	// minNodes is the smallest cluster that has a majority without one of its nodes.
 	minNodes = 3
 )
@@ -100,6 +109,7 @@ const (
 	EndTransfers                   // close interrupted snapshot streams, which keep old tables
 	StartOver                      // drop the first of the Candidates that the other nodes can replace
 	CompactUntilFree               // compact until Step.Bytes are free, for at most Step.Duration
+	OpenForVoting                  // open the replicas for which Votes is true, but apply nothing
 	OpenShards                     // let the replicas apply their logs
 	Stop                           // stop the node with the last step's error
 )
@@ -129,6 +139,7 @@ type Facts struct {
 	Disk     coordinator.DiskState
 	Free     int64 // bytes, including the reserve
 	LogBytes int64 // the journal's live entries, which a start applies again
+	Cramped  bool  // a compaction has recently lacked room
 	Trouble  bool  // some open replica cannot catch up
 	Nodes    int   // the size of the cluster; 0 if it is unknown
 	Rank     int   // this node's position among them
@@ -142,6 +153,7 @@ const (
 	starting state = iota
 	compacting
 	dropping
+	voting
 	dropped
 	serving
 )
@@ -154,7 +166,7 @@ type Recovery struct {
 	last       Action // the last step
 	before     Facts  // what was known when it began
 
-	giveUpAt    time.Time // when the state dropping ends
+	giveUpAt    time.Time // when the state dropping ends; voting ends votingWait later
 	compactAt   time.Time // the earliest time for CompactAll
 	reclaimAt   time.Time // the same for Reclaim, unless the disk is low
 	startOverAt time.Time // the same for StartOver; zero while no replica is in trouble
@@ -179,7 +191,7 @@ func (r Recovery) Next(f Facts) (Recovery, Step) {
 		r = r.scheduleCompactions(f).scheduleStartOver(f)
 		step = r.nextServing(f)
 	default:
-		if r.state != dropping {
+		if r.state < dropping {
 			r.giveUpAt = f.Now.Add(majorityWait + time.Duration(f.Rank%staggeredNodes)*stagger)
 		}
 		r.state, step = r.nextStarting(f)
@@ -191,7 +203,7 @@ func (r Recovery) Next(f Facts) (Recovery, Step) {
 func (r Recovery) nextStarting(f Facts) (state, Step) {
 	switch r.state {
 	case starting:
-		if r.freeAtOpen < max(r.margin/minFreeShare, f.LogBytes) {
+		if r.freeAtOpen < r.margin/minFreeShare+f.LogBytes {
 			return compacting, Step{Action: TruncateJournal}
 		}
 	case compacting:
@@ -200,20 +212,27 @@ func (r Recovery) nextStarting(f Facts) (state, Step) {
 		switch {
 		case f.Free < wanted && helps:
 			return compacting, Step{Action: CompactUntilFree, Bytes: wanted, Duration: compactTimeout}
-		case f.Free < r.margin/minFreeShare && f.Nodes >= minNodes:
+		case f.Nodes >= minNodes && (f.Free < r.margin/minFreeShare || f.Free < wanted && f.Cramped):
 			return dropping, Step{Action: StartOver}
 		}
-	case dropping:
+	case dropping, voting:
 		switch {
 		case f.Outcome == Freed: // use the space before the shard returns and takes it again
 			return dropped, Step{Action: CompactUntilFree, Bytes: math.MaxInt64, Duration: compactTimeout}
 		case r.last == StartOver:
-			return dropping, Step{Action: Wait, Duration: majorityPoll}
-		case f.Now.Before(r.giveUpAt):
-			return dropping, Step{Action: StartOver}
+			return r.state, Step{Action: Wait, Duration: majorityPoll}
+		case r.state == dropping && !f.Now.Before(r.giveUpAt):
+			return voting, Step{Action: OpenForVoting}
+		case f.Now.Before(r.giveUpAt.Add(votingWait)):
+			return r.state, Step{Action: StartOver}
 		}
 	}
 	return serving, Step{Action: OpenShards}
+}
+
+// Votes reports whether a voting node opens its replica of a shard. Exactly one replica stays closed.
+func Votes(g *sharding.Group, node sharding.NodeID) bool {
+	return slices.Sorted(slices.Values(g.Replicas))[int(g.Shard)%len(g.Replicas)] != node
 }
 
 // nextServing returns the first step after the last one that applies.

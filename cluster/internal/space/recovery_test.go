@@ -50,7 +50,15 @@ func TestStepsOfAStartWithoutRoom(t *testing.T) {
 		},
 		"the second node waits 70 s for a majority": {
 			{want: CompactUntilFree}, {seconds: 20, want: StartOver}, {want: Wait},
-			{seconds: 69, want: StartOver}, {want: Wait}, {seconds: 1, want: OpenShards},
+			{seconds: 69, want: StartOver}, {want: Wait}, {seconds: 1, want: OpenForVoting},
+			{seconds: 39, want: StartOver}, {want: Wait}, {seconds: 1, want: OpenShards},
+		},
+		"a voting node drops a replica": {
+			{want: CompactUntilFree}, {want: StartOver}, {want: Wait}, {seconds: 70, want: OpenForVoting},
+			{want: StartOver}, {outcome: Freed, want: CompactUntilFree}, {want: OpenShards},
+		},
+		"free space that no compaction fits into spares no replica": {
+			{freed: 6, want: CompactUntilFree}, {change: func(f *Facts) { f.Cramped = true }, want: StartOver},
 		},
 		"two nodes have no replica to spare": {
 			{want: CompactUntilFree}, {change: func(f *Facts) { f.Nodes = 2 }, want: OpenShards},
@@ -132,9 +140,11 @@ func TestWhichReplicasStartOver(t *testing.T) {
 }
 
 func TestAStartMakesRoomForLongLogs(t *testing.T) {
-	play(t, Facts{Free: 5 * mib, LogBytes: 8 * mib, Nodes: 3}, []turn{
-		{want: TruncateJournal}, {want: CompactUntilFree}, {want: OpenShards},
-	})
+	for _, free := range []int64{5 * mib, 11 * mib} {
+		play(t, Facts{Free: free, LogBytes: 8 * mib, Nodes: 3}, []turn{
+			{want: TruncateJournal}, {want: CompactUntilFree}, {want: OpenShards},
+		})
+	}
 }
 
 func TestALongCompactionDoesNotDelayStartingOver(t *testing.T) {
@@ -144,6 +154,17 @@ func TestALongCompactionDoesNotDelayStartingOver(t *testing.T) {
 		r, got = r.During(Facts{Now: time.Unix(1, 0).Add(time.Duration(round) * RoundPause), Trouble: true})
 		if got != want {
 			t.Errorf("round %d: starts over: %t, want %t", round, got, want)
+		}
+	}
+}
+
+func TestEachNodeKeepsAnotherShardClosed(t *testing.T) {
+	for shard, closed := range map[sharding.Shard]sharding.NodeID{1: "n2", 2: "n4", 3: "n1"} {
+		g := &sharding.Group{Shard: shard, Replicas: []sharding.NodeID{"n4", "n1", "n2"}}
+		for _, node := range g.Replicas {
+			if got := Votes(g, node); got != (node != closed) {
+				t.Errorf("%s votes in shard %d: %t, want all but %s to vote", node, shard, got, closed)
+			}
 		}
 	}
 }
