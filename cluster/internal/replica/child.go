@@ -52,7 +52,8 @@ func (s *Set) watchChildren(r *Replica) {
 }
 
 func (s *Set) openChildren(parent *Replica) {
-	s.awaitApplying(parent.shard) // until then, OpenForVoting chooses which replicas open
+	// While applying is on hold, OpenForVoting chooses which replicas open.
+	s.awaitApplying(parent.shard)
 	for _, c := range slices.Backward(parent.data.Children()) { // writes wait for the newest one
 		if err := s.openChild(parent, &c); err != nil && !errors.Is(err, fsm.ErrClosed) {
 			s.cfg.Fatal(fmt.Errorf("open shard %d, a child of shard %d: %w", c.Shard, parent.shard, err))

@@ -31,6 +31,8 @@ import (
 // simCluster has nodes with real logs, stores and Raft groups, in virtual time. Only the network between
 // them is simulated: messages arrive in order, or not at all.
 type simCluster struct {
+	votesOnly func(*sharding.Group, sharding.NodeID) bool // if set, nodes start with OpenForVoting
+
 	t       testing.TB
 	root    string        // has the data directories
 	gather  time.Duration // see raftlog.Config
@@ -164,7 +166,11 @@ func (c *simCluster) startWith(self sharding.Node, dir string, m *sharding.Map) 
 	c.nodes[self.ID] = n
 	c.mu.Unlock()
 	apart(func() { // the node may stop here
-		if err := errors.Join(n.set.ReplaySplits(), n.set.OpenMeta(m), n.set.OpenPlaced(n.seen.Load())); err != nil {
+		open := n.set.OpenPlaced
+		if c.votesOnly != nil {
+			open = func(m *sharding.Map) error { return n.set.OpenForVoting(m, c.votesOnly) }
+		}
+		if err := errors.Join(n.set.ReplaySplits(), n.set.OpenMeta(m), open(n.seen.Load())); err != nil {
 			c.t.Error(err)
 		}
 	})
