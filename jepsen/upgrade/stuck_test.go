@@ -13,11 +13,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
-
-	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/freeport"
@@ -33,10 +30,6 @@ const (
 	day = 24 * time.Hour
 	// nodeMemory is the documented need for large values.
 	nodeMemory = 1 << 30
-	// smallDisk is the documented minimum.
-	smallDisk = 256 << 20
-	// stopTime is how long a node of the release may take to stop on a full disk.
-	stopTime = time.Minute
 )
 
 // stuck has the release stop on entries that it cannot apply, and this version continue with the same directories.
@@ -126,37 +119,15 @@ func recovered(t *testing.T, version testbed.Program, dir string) (*testbed.Proc
 // The first squeezed nodes lose their reserve and nearly all free space, as happens to some by chance.
 func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes, squeezed int) {
 	t.Parallel() // it mostly waits
-	dir := withSmallDisks(t)
-	c := formIn(t, testbed.Setup{Program: p.release, Dir: dir, Nodes: nodes, Env: []string{"MANYKV_MEMORY=512MiB"}})
-	b := taggedBucket(t, c)
-	for _, node := range c.Nodes {
-		node.ExpectExit() // one of the release may not even survive the filling
+	w, err := p.wedge(t, tag, valueBytes)
+	for attempt := 1; err != nil && attempt < maxWedgeAttempts; attempt++ {
+		t.Logf("starting again with a new cluster: %v", err)
+		w, err = p.wedge(t, tag, valueBytes)
 	}
-	keys := fillDisks(t, b, tag, valueBytes)
-	ctx, cancel := context.WithTimeout(t.Context(), testbed.RequestTime)
-	defer cancel()
-	var err error
-	if tag == "" {
-		err = b.ChangeMany(ctx, expire(keys, day))
-	} else {
-		_, err = b.Change(ctx, expire(keys, day)...)
-	}
-	t.Logf("a TTL for %d values of %d bytes: %v", len(keys), valueBytes, err)
-	outcomes := slices.Repeat([]kv.Outcome{kv.OutcomeApplied}, len(keys))
-	if batch, ok := errors.AsType[*kv.BatchError](err); ok {
-		outcomes = batch.Outcomes
-	} else {
-		testkit.Must(t, err)
-	}
-	awaitStop(t, c)
-	for _, node := range c.Nodes {
-		testkit.Must(t, node.Start())
-		node.ExpectExit()
-	}
-	awaitStop(t, c) // a restart does not help
-
+	testkit.Must(t, err)
+	c, keys, outcomes := w.cluster, w.keys, w.outcomes
 	for i := range squeezed {
-		disk := filepath.Join(dir, testbed.NodeName(i))
+		disk := filepath.Join(w.dir, testbed.NodeName(i))
 		testkit.Must(t, os.Truncate(filepath.Join(disk, "reserve"), 0))
 		if squeezed == nodes {
 			removeUnfinishedTables(t, disk)
@@ -169,7 +140,7 @@ func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes, squeezed int) {
 		testkit.Must(t, node.Start())
 	}
 	asking := dial(t, c, testbed.AnyNode)
-	b = awaitBucket(t, asking, processes...)
+	b := awaitBucket(t, asking, processes...)
 	ttls := readBack(t, b, keys, valueBytes)
 	for i, ttl := range ttls {
 		if ttl != day && outcomes[i] == kv.OutcomeApplied || ttl != 0 && outcomes[i] == kv.OutcomeNotApplied || tag != "" && ttl != ttls[0] {
@@ -182,83 +153,6 @@ func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes, squeezed int) {
 	sameHashes(t, asking, processes...)
 	readBack(t, b, kept, valueBytes)
 	testkit.Must(t, c.Stop())
-}
-
-// withSmallDisks returns a folder for a cluster in which each node has a small file system.
-func withSmallDisks(t *testing.T) string {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root, to mount small file systems")
-	}
-	dir := t.TempDir()
-	for i := range nodes {
-		disk := filepath.Join(dir, testbed.NodeName(i))
-		testkit.Must(t, os.Mkdir(disk, 0o700))
-		testkit.Must(t, syscall.Mount("manykv-test", disk, "tmpfs", 0, fmt.Sprintf("size=%d,mode=700", smallDisk)))
-		t.Cleanup(func() { testkit.Must(t, syscall.Unmount(disk, syscall.MNT_DETACH)) })
-	}
-	return dir
-}
-
-// leaveFree shrinks a small file system until it has so many bytes free.
-func leaveFree(t *testing.T, disk string, bytes int64) {
-	t.Helper()
-	var fs syscall.Statfs_t
-	testkit.Must(t, syscall.Statfs(disk, &fs))
-	resize(t, disk, min(int64(fs.Blocks-fs.Bfree)*fs.Bsize+bytes, smallDisk))
-}
-
-// removeUnfinishedTables frees the several MiB that a node would otherwise gain when it opens its store.
-func removeUnfinishedTables(t *testing.T, disk string) {
-	t.Helper()
-	resize(t, disk, 2*smallDisk)
-	db, err := pebble.Open(filepath.Join(disk, "store"), &pebble.Options{DisableWAL: true, DisableAutomaticCompactions: true})
-	testkit.Must(t, err)
-	testkit.Must(t, db.Close())
-}
-
-func resize(t *testing.T, disk string, size int64) {
-	t.Helper()
-	testkit.Must(t, syscall.Mount("manykv-test", disk, "tmpfs", syscall.MS_REMOUNT, fmt.Sprintf("size=%d", size)))
-}
-
-// fillDisks sets values until the disks stay full, and returns the keys that were acknowledged.
-func fillDisks(t *testing.T, b *client.Bucket, tag string, valueBytes int) (keys []string) {
-	t.Helper()
-	const batchBytes, refusals, pause = 2 << 20, 3, 2 * time.Second // compactions make room for a while
-	for n, refused := 0, 0; refused < refusals; {
-		pairs := make([]kv.Pair, max(1, batchBytes/valueBytes))
-		for i := range pairs {
-			key := fmt.Sprint(tag, n)
-			pairs[i] = kv.Pair{Key: key, Value: valueOf(key, valueBytes)}
-			n++
-		}
-		err := b.SetMany(t.Context(), pairs)
-		if errors.Is(err, kv.ErrNoSpace) {
-			refused++
-			time.Sleep(pause)
-			continue
-		}
-		testkit.Must(t, err)
-		refused = 0
-		for _, pair := range pairs {
-			keys = append(keys, pair.Key)
-		}
-	}
-	return keys
-}
-
-// awaitStop waits until a majority of the nodes has stopped, and kills the others.
-func awaitStop(t *testing.T, c *testbed.Cluster) {
-	t.Helper()
-	testkit.EventuallyWithin(t, stopTime, func() string {
-		running := slices.DeleteFunc(slices.Clone(c.Nodes), func(node *testbed.Node) bool { return node.Gone(0) })
-		if 2*len(running) > len(c.Nodes) {
-			return fmt.Sprintf("%d nodes of the release still run: nothing is proved", len(running))
-		}
-		return ""
-	})
-	testkit.Must(t, testbed.KillNodes(c.Nodes...))
 }
 
 // succeedsWhileAlive repeats a call until it succeeds. None of the processes may stop meanwhile.
