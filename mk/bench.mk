@@ -14,7 +14,7 @@ bench-large: build ## load 50 million pairs into one node with 1 GiB of memory, 
 	bin/bench --large $(BENCHFLAGS)
 
 .PHONY: bench-memory
-bench-memory: build ## compare get-many with Kvrocks as data grows from 0.1 to 10 times a node's memory, and update docs/performance.md (15 minutes, 40 GB of disk)
+bench-memory: build ## compare get-many with Kvrocks as data grows from 0.1 to 10 times a node's memory, and update docs/performance.md (25 minutes, 40 GB of disk)
 	cd tools/bench && go build -o ../../bin/bench .
 	bin/bench --grow --into docs/performance.md $(BENCHFLAGS)
 
