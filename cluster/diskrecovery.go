@@ -258,7 +258,7 @@ func (d *diskRecovery) describeReplicas() (replicas []space.Replica) {
 	sizes, err := d.store.ShardSizes(shards)
 	for i, shard := range shards {
 		r := space.Replica{Shard: shard}
-		switch open := d.replicas.Get(shard); { // one that is open only for voting cannot be closed
+		switch open := d.replicas.Get(shard); { // a replica that is open only for voting cannot be closed
 		case open != nil && d.state.Serving():
 			r.Condition = d.condition(open)
 		case open == nil && !d.state.Serving(): // it has no room to apply its log

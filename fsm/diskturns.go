@@ -22,7 +22,7 @@ import (
 // large row raises the estimate again.
 //
 // The semaphore serves reads in order, so hundreds of large reads would delay all others for seconds. They therefore
-// wait in lanes, and only the first of each lane waits for turns. Single keys and batches have separate lanes,
+// wait in queues, and only the first of each queue waits for turns. Single keys and batches have separate queues,
 // because the estimate cannot tell the small and the large values of one bucket apart.
 
 const (
@@ -52,17 +52,17 @@ var errNoTurn = errors.New("the disk is busy")
 
 // readLimiter has the turns of a store, and the estimates of how many a read needs.
 type readLimiter struct {
-	turns              *semaphore.Weighted
-	listings           *semaphore.Weighted // see listingTurns; acquired before turns
-	keyLane, batchLane *semaphore.Weighted // held while a large read waits for turns
-	largeBlock         largeBlock
-	largeRows          [largeRowBuckets]largeRow
+	turns                *semaphore.Weighted
+	listings             *semaphore.Weighted // see listingTurns; acquired before turns
+	keyQueue, batchQueue *semaphore.Weighted // held while a large read waits for turns
+	largeBlock           largeBlock
+	largeRows            [largeRowBuckets]largeRow
 }
 
 func newReadLimiter() readLimiter {
 	return readLimiter{
 		turns: semaphore.NewWeighted(diskTurns), listings: semaphore.NewWeighted(listingTurns),
-		keyLane: semaphore.NewWeighted(1), batchLane: semaphore.NewWeighted(1),
+		keyQueue: semaphore.NewWeighted(1), batchQueue: semaphore.NewWeighted(1),
 	}
 }
 
@@ -122,35 +122,35 @@ func (r *partRead) turnsWanted(copied int) int64 {
 	return min(max(1+bytes/turnBytes, r.Data.store.readLimit.seekTurns()), diskTurns)
 }
 
-// lane returns where the read waits before it waits for turns, or nil if it is small.
-func (r *partRead) lane() *semaphore.Weighted {
+// queue returns where the read waits before it waits for turns, or nil if it is small.
+func (r *partRead) queue() *semaphore.Weighted {
 	switch l := &r.Data.store.readLimit; {
 	case r.wanted <= diskTurns/minReaders:
 		return nil
 	case len(r.Keys) == 1:
-		return l.keyLane
+		return l.keyQueue
 	default:
-		return l.batchLane
+		return l.batchQueue
 	}
 }
 
-// awaitTurns waits for turns, first in a lane unless that is nil. The caller must hold none, or two reads
+// awaitTurns waits for turns, first in a queue unless that is nil. The caller must hold none, or two reads
 // could wait for each other.
-func (d *Data) awaitTurns(ctx context.Context, lane, limit *semaphore.Weighted, turns int64) error {
+func (d *Data) awaitTurns(ctx context.Context, queue, limit *semaphore.Weighted, turns int64) error {
 	ctx, cancel := d.store.untilClosed(ctx)
 	defer cancel()
-	if d.awaitRows(ctx) != nil || acquireInLane(ctx, lane, limit, turns) != nil {
+	if d.awaitRows(ctx) != nil || acquireInQueue(ctx, queue, limit, turns) != nil {
 		return fmt.Errorf("fsm: reading shard %d: %w: %w", d.shard, errNoTurn, context.Cause(ctx))
 	}
 	return nil
 }
 
-func acquireInLane(ctx context.Context, lane, limit *semaphore.Weighted, turns int64) error {
-	if lane != nil {
-		if err := lane.Acquire(ctx, 1); err != nil {
+func acquireInQueue(ctx context.Context, queue, limit *semaphore.Weighted, turns int64) error {
+	if queue != nil {
+		if err := queue.Acquire(ctx, 1); err != nil {
 			return err
 		}
-		defer lane.Release(1)
+		defer queue.Release(1)
 	}
 	return limit.Acquire(ctx, turns)
 }

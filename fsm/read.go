@@ -76,7 +76,7 @@ func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
 		case errors.Is(err, errNoTurn):
 			d.store.readLimit.turns.Release(r.turns)
 			r.turns = 0
-			if err := d.awaitTurns(ctx, r.lane(), d.store.readLimit.turns, r.wanted); err != nil {
+			if err := d.awaitTurns(ctx, r.queue(), d.store.readLimit.turns, r.wanted); err != nil {
 				return err
 			}
 			r.turns = r.wanted

@@ -35,7 +35,7 @@ type wedged struct {
 	cluster  *testbed.Cluster
 	dir      string
 	keys     []string
-	outcomes []kv.Outcome // of the new TTLs
+	outcomes []kv.Outcome // the outcome of the new TTL for each key
 }
 
 // wedge fills the disks of a new cluster of the release, and gives all values a TTL. Only the release runs, so

@@ -1,6 +1,6 @@
 // Package snapshot takes the Raft snapshots of one replica, and installs those that it receives.
 //
-// A snapshot is a note, not a copy: the state machine's store is flushed, and the index, term and
+// A snapshot is a note, not a copy: the shard's rows are flushed, and the index, term and
 // configuration are stored with the votes. The state is streamed only when a follower needs it,
 // from a consistent view of the store at that moment. It may be newer than the note, which is safe
 // because a machine skips entries that it has already applied.
