@@ -16,6 +16,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -38,13 +39,18 @@ func (n *Node) newDiskRecovery() *diskRecovery {
 // begin starts the state machine, and returns when the control goroutine may open the data shards.
 func (d *diskRecovery) begin() error {
 	d.start(d.run)
-	defer d.replicas.ResumeApplying()
+	tick := time.NewTicker(timescale.Of(controlTick))
+	defer tick.Stop()
 	for {
 		select {
 		case task := <-d.tasks:
 			task()
+		case <-tick.C:
+			if err := d.replicas.RestartAiling(d.ctx); err != nil {
+				return err
+			}
 		case <-d.openShards:
-			return nil
+			return d.replicas.ClosePassive()
 		case <-d.ctx.Done():
 			return context.Cause(d.ctx)
 		}
@@ -124,9 +130,9 @@ func (d *diskRecovery) execute(ctx context.Context, step space.Step) (freed bool
 		ctx, cancel := context.WithTimeout(ctx, step.Duration)
 		defer cancel()
 		err = d.store.CompactUntilFree(ctx, step.Bytes)
-	case space.OpenForVoting:
+	case space.OpenPassive:
 		d.cfg.Logger.Warn("no majority can replace a replica yet: the node votes in some shards, but applies nothing")
-		d.onControl(ctx, func() { err = d.replicas.OpenForVoting(d.peers.Map(), space.Votes) })
+		d.onControl(ctx, func() { err = d.replicas.OpenPassive(d.peers.Map(), space.Votes) })
 	case space.OpenShards:
 		close(d.openShards)
 	}
@@ -258,7 +264,7 @@ func (d *diskRecovery) describeReplicas() (replicas []space.Replica) {
 	sizes, err := d.store.ShardSizes(shards)
 	for i, shard := range shards {
 		r := space.Replica{Shard: shard}
-		switch open := d.replicas.Get(shard); { // a replica that is open only for voting cannot be closed
+		switch open := d.replicas.Get(shard); { // a passive replica stays, because other nodes need its vote
 		case open != nil && d.state.Serving():
 			r.Condition = d.condition(open)
 		case open == nil && !d.state.Serving(): // it has no room to apply its log

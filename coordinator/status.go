@@ -155,7 +155,7 @@ type MemberStatus struct {
 // ShardStatus is the status of one replica.
 type ShardStatus struct {
 	Shard    sharding.Shard    `json:"shard"`  // 0 is the meta group
-	Role     string            `json:"role"`   // "leader", "follower", "candidate" or "stopped"
+	Role     string            `json:"role"`   // "leader", "follower", "candidate", "passive", "quarantined" or "stopped"
 	Leader   sharding.NodeID   `json:"leader"` // empty if unknown
 	Term     uint64            `json:"term"`
 	Last     uint64            `json:"last"`    // last log index

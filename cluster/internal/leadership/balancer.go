@@ -161,8 +161,8 @@ func (b *Balancer) mayLead(ctx context.Context, m *sharding.Map, r *replica.Repl
 	return b.caughtUp(ctx, server, r.Shard(), r.Status().Last, transferLag)
 }
 
-// errDamaged means that a replica has caught up and votes, but must not lead.
-var errDamaged = errors.New("its replica is damaged")
+// errMustNotLead means that a replica has caught up and votes, but must not lead.
+var errMustNotLead = errors.New("its replica is damaged or passive")
 
 // caughtUp returns why a server's replica cannot lead now, or nil if it
 // can. The replica may not be running, or be more than lag entries behind the newest one; both can
@@ -179,8 +179,8 @@ func (b *Balancer) caughtUp(ctx context.Context, server raft.ServerID, shard sha
 		return fmt.Errorf("%s is a newcomer to shard %d", server, shard)
 	case p.Commit+lag < newest:
 		return fmt.Errorf("%s has not caught up", server) // the same text in each step: changes are logged
-	case p.Damaged:
-		return fmt.Errorf("%s: %w", server, errDamaged)
+	case !p.MayLead():
+		return fmt.Errorf("%s: %w", server, errMustNotLead)
 	}
 	return nil
 }

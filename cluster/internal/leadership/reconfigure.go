@@ -109,7 +109,7 @@ func (b *Balancer) checkServer(ctx context.Context, shard sharding.Shard, commit
 
 // mayVote returns why a server does not count towards a majority now, or nil.
 func (b *Balancer) mayVote(ctx context.Context, server raft.ServerID, shard sharding.Shard, commit uint64) error {
-	if err := b.caughtUp(ctx, server, shard, commit, promoteLag); !errors.Is(err, errDamaged) {
+	if err := b.caughtUp(ctx, server, shard, commit, promoteLag); !errors.Is(err, errMustNotLead) {
 		return err
 	}
 	return nil

@@ -147,7 +147,7 @@ func (b *Balancer) successors(ctx context.Context, shard sharding.Shard, voters 
 		h := &candidates[i]
 		if b.isSlow(datadir.NodeOf(h.id)) {
 			h.penalty++
-		} else if err := b.caughtUp(ctx, h.id, shard, last, transferLag); errors.Is(err, errDamaged) {
+		} else if err := b.caughtUp(ctx, h.id, shard, last, transferLag); errors.Is(err, errMustNotLead) {
 			h.penalty += 4
 		} else if err != nil {
 			h.penalty++

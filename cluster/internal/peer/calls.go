@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"fmt"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -45,20 +46,28 @@ func DecodeStatus(b []byte, err error) (s coordinator.NodeStatus, _ error) {
 
 // Progress is how far a replica's log has advanced:
 //
-//	version u8 · newcomer flag · commit u64 · damaged flag, only if it is set
+//	version u8 · newcomer flag · commit u64 · damaged flag · passive flag
+//
+// Unset flags at the end are omitted. Older programs reject a flag that they do not know, and so
+// treat the replica as absent.
 type Progress struct {
 	Newcomer bool
 	Commit   uint64
-	// Damaged means that the replica votes, but must not lead. Older programs reject such an
-	// answer, and so take the replica for absent.
-	Damaged bool
+	Damaged  bool // its state is damaged
+	Passive  bool // it has no room to apply its log
 }
+
+// MayLead reports whether the replica could serve its shard. One that could not still votes.
+func (p Progress) MayLead() bool { return !p.Damaged && !p.Passive }
 
 // Append encodes the answer to MethodProgress.
 func (p Progress) Append(dst []byte) []byte {
 	dst = kv.AppendBool(append(dst, WireVersion), p.Newcomer)
 	dst = binary.BigEndian.AppendUint64(dst, p.Commit)
-	if p.Damaged {
+	if p.Damaged || p.Passive {
+		dst = kv.AppendBool(dst, p.Damaged)
+	}
+	if p.Passive {
 		dst = kv.AppendBool(dst, true)
 	}
 	return dst
@@ -68,6 +77,10 @@ func decodeProgress(b []byte) (Progress, error) {
 	d := NewDecoder(b)
 	p := Progress{Newcomer: d.Bool(), Commit: d.U64()}
 	p.Damaged = d.Left() > 0 && d.Bool()
+	p.Passive = d.Left() > 0 && d.Bool()
+	if want := len(p.Append(nil)); len(b) > want {
+		return p, fmt.Errorf("the progress of a replica has %d bytes, want %d", len(b), want)
+	}
 	return p, d.Finish()
 }
 

@@ -17,6 +17,8 @@ func TestGoldenBytes(t *testing.T) {
 		{"leader request", AppendLeaderRequest(nil, 3, 0x10203), "01" + "00000003" + "0000000000010203"},
 		{"progress request", appendProgressRequest(nil, "n1@7", 3), "01" + "046e314037" + "00000003"},
 		{"progress", Progress{Newcomer: true, Commit: 0x102}.Append(nil), "01" + "01" + "0000000000000102"},
+		{"damaged", Progress{Commit: 1, Damaged: true}.Append(nil), "01" + "00" + "0000000000000001" + "01"},
+		{"passive", Progress{Commit: 1, Passive: true}.Append(nil), "01" + "00" + "0000000000000001" + "00" + "01"},
 	} {
 		if got := hex.EncodeToString(c.got); got != c.want {
 			t.Errorf("%s:\n got %s\nwant %s", c.name, got, c.want)
@@ -29,6 +31,8 @@ func FuzzWire(f *testing.F) {
 	f.Add(AppendLeaderRequest(nil, 1, 2))
 	f.Add(appendProgressRequest(nil, "n1@0000000000000001", 1))
 	f.Add(Progress{Commit: 1}.Append(nil))
+	f.Add(Progress{Passive: true}.Append(nil))
+	f.Add(append(Progress{}.Append(nil), 0))
 	f.Add([]byte{1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if v, err := DecodeReply(b); err == nil {

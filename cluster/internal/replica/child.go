@@ -46,14 +46,15 @@ const firstElection = 2
 // watchChildren begins to open the replicas of a shard's children after it has split. It is called whenever
 // the machine may have advanced.
 func (s *Set) watchChildren(r *Replica) {
+	if r.passive { // OpenPassive chooses which replicas open
+		return
+	}
 	if known := int64(len(r.data.Children())); r.children.Swap(known) != known {
 		s.openers.Go(func() { s.openChildren(r) })
 	}
 }
 
 func (s *Set) openChildren(parent *Replica) {
-	// While applying is on hold, OpenForVoting chooses which replicas open.
-	s.awaitApplying(parent.shard)
 	for _, c := range slices.Backward(parent.data.Children()) { // writes wait for the newest one
 		if err := s.openChild(parent, &c); err != nil && !errors.Is(err, fsm.ErrClosed) {
 			s.cfg.Fatal(fmt.Errorf("open shard %d, a child of shard %d: %w", c.Shard, parent.shard, err))
@@ -284,7 +285,7 @@ func (s *Set) awaitsParent(m *sharding.Map, g *sharding.Group) bool {
 
 // held returns why the replica must take no snapshot, or nil.
 func (r *Replica) held() error {
-	if err := r.Quarantined(); err != nil {
+	if err := r.halted(); err != nil {
 		return err
 	}
 	if r.data == nil {

@@ -171,33 +171,3 @@ func TestChildrenOfAnOlderFormatAreFlushed(t *testing.T) {
 		})
 	})
 }
-
-func TestReplicasThatOnlyVoteLetAChildStartOver(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
-		c.underWrites(c.split)
-		time.Sleep(time.Second)
-		id := c.all()[0].self.ID
-		c.votesOnly = func(g *sharding.Group, node sharding.NodeID) bool { return g.Shard != childShard || node != id }
-		c.crash(c.all()...)
-		time.Sleep(10 * time.Second)
-		for _, n := range c.all() {
-			if s := n.set.Get(parentShard).Status(); s.Applied >= s.Commit {
-				t.Errorf("%s has applied %d of %d entries, want it to commit without applying", n.self.ID, s.Applied, s.Commit)
-			}
-		}
-		if set := c.nodes[id].set; set.Get(childShard) != nil {
-			t.Error("the parent has opened its child")
-		} else if done, err := set.StartOver(t.Context(), childShard); !done || err != nil {
-			t.Errorf("the child has not started over: %v", err)
-		}
-		for _, n := range c.all() {
-			n.set.ResumeApplying()
-		}
-		c.eventually(func() string {
-			if r := c.nodes[id].set.Get(childShard); r == nil || r.Newcomer() {
-				return "the child has not returned"
-			}
-			return ""
-		})
-	})
-}

@@ -16,6 +16,7 @@
 //     unless its group began with it (votingstatus.go).
 //   - Shard time never runs faster than real time, so nothing expires early (shardtime.go).
 //   - A damaged replica serves nothing, and votes only if its log is intact (repair.go).
+//   - A replica without room to apply its log may vote, but serves nothing (passive.go).
 //   - Data is dropped only after the leader of the meta group has confirmed that it belongs
 //     elsewhere, or a majority without this replica has committed all of it (startover.go).
 //   - A shard that is split off another one begins with all of the other's voters. Its state

@@ -22,8 +22,16 @@ func (r *Replica) Quarantined() error {
 	return r.machine.Damage()
 }
 
-// Intact reports whether the replica is neither damaged nor being rebuilt.
-func (r *Replica) Intact() bool { return r.Quarantined() == nil && r.rebuilding.Load() == nil }
+// halted returns why the replica applies no entries: it is passive or damaged. Otherwise it returns nil.
+func (r *Replica) halted() error {
+	if r.passive {
+		return errPassive
+	}
+	return r.Quarantined()
+}
+
+// Serves reports whether the replica may answer requests: it is neither halted nor being rebuilt.
+func (r *Replica) Serves() bool { return r.halted() == nil && r.rebuilding.Load() == nil }
 
 // damageStatus returns nil for an intact replica.
 func (r *Replica) damageStatus() *coordinator.Damage {
@@ -98,9 +106,9 @@ func (l quarantinedLog) DeleteRange(first, last uint64) error {
 	return l.LogStore.DeleteRange(first, last)
 }
 
-// applyUnlessQuarantined applies entries. Those that it refuses have an unknown outcome.
-func (s *Set) applyUnlessQuarantined(r *Replica, entries []fsm.Entry) []fsm.Result {
-	err := r.Quarantined()
+// applyUnlessHalted applies entries. Those that it refuses have an unknown outcome.
+func (s *Set) applyUnlessHalted(r *Replica, entries []fsm.Entry) []fsm.Result {
+	err := r.halted()
 	if err == nil {
 		return s.apply(r.machine, entries)
 	}
@@ -111,9 +119,9 @@ func (s *Set) applyUnlessQuarantined(r *Replica, entries []fsm.Entry) []fsm.Resu
 	return results
 }
 
-// stepDownIfDamaged begins to hand a damaged leader's group to an intact voter.
-func (r *Replica) stepDownIfDamaged() {
-	if r.Quarantined() == nil || !r.raftLeads() {
+// stepDownIfHalted begins to hand a halted leader's group to a voter that can serve it.
+func (r *Replica) stepDownIfHalted() {
+	if r.halted() == nil || !r.raftLeads() {
 		return
 	}
 	r.mu.Lock()
@@ -125,7 +133,7 @@ func (r *Replica) stepDownIfDamaged() {
 	r.wakeWatches()
 	r.leading.Go(func() {
 		defer r.steppingDown.Store(false)
-		if to := r.intactSuccessor(running); to != "" {
+		if to := r.servingSuccessor(running); to != "" {
 			ctx, cancel := context.WithTimeout(running, stepTimeout)
 			defer cancel()
 			r.noteTransfer(r.HandOver(ctx, to)) // the next call tries again
@@ -149,12 +157,12 @@ func (r *Replica) neededForRepair(ctx context.Context, server raft.ServerID) boo
 	return intact && damage
 }
 
-// intactSuccessor returns the intact voter that has committed the most, or "" if there is none.
-func (r *Replica) intactSuccessor(ctx context.Context) (best raft.ServerID) {
+// servingSuccessor returns the voter that has committed the most among those that may lead, or "".
+func (r *Replica) servingSuccessor(ctx context.Context) (best raft.ServerID) {
 	voters := r.Voters()
 	var commit uint64
 	for i, p := range r.progressOf(ctx, voters) {
-		if p != nil && !p.Damaged && p.Commit >= commit {
+		if p != nil && p.MayLead() && p.Commit >= commit {
 			best, commit = voters[i], p.Commit
 		}
 	}

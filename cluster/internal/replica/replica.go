@@ -61,6 +61,7 @@ type Replica struct {
 	self     raft.ServerID
 	machine  fsm.Machine
 	data     *fsm.Data // the state machine of a data shard; nil for the meta group
+	passive  bool      // immutable; see passive.go
 	logs     *raftlog.Shard
 	votes    *raftlog.ShardVotes
 	net      *raftnet.Net
@@ -92,7 +93,7 @@ type Replica struct {
 
 	repairWaits  atomic.Pointer[string] // what the repair waits for; nil before the first attempt
 	rebuilding   atomic.Pointer[string] // the damage after which this newcomer started over; nil if there was none
-	steppingDown atomic.Bool            // set while a damaged leader looks for a successor
+	steppingDown atomic.Bool            // set while a halted leader looks for a successor
 
 	// verifiedAt has the times at which leaders verified their states. Only Set.Repair uses it.
 	verifiedAt map[sharding.NodeID]time.Time

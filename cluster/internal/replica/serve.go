@@ -45,7 +45,9 @@ func (s *Set) serveProgress(request []byte, prepare func(*Replica) error) ([]byt
 }
 
 func (r *Replica) progress(group *raft.Raft) peer.Progress {
-	return peer.Progress{Newcomer: r.Newcomer(), Commit: group.CommitIndex(), Damaged: r.Quarantined() != nil}
+	return peer.Progress{
+		Newcomer: r.Newcomer(), Commit: group.CommitIndex(), Damaged: r.Quarantined() != nil, Passive: r.passive,
+	}
 }
 
 // ServeStaged serves peer.Nodes.Staged.

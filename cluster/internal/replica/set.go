@@ -87,7 +87,7 @@ type Set struct {
 	openers sync.WaitGroup // goroutines that open children
 	repairs atomic.Uint64  // the number of damaged replicas that have started over
 
-	applying atomic.Pointer[chan struct{}] // if set, data shards apply nothing until it is closed
+	opensPassive atomic.Bool // set during OpenPassive
 }
 
 // NewSet returns the set without replicas.
@@ -215,10 +215,10 @@ func (s *Set) openPlaced(m *sharding.Map, g *sharding.Group) error {
 }
 
 // RestartAiling restarts the Raft groups of replicas that cannot recover otherwise, and makes
-// damaged leaders step down.
+// damaged or passive leaders step down.
 func (s *Set) RestartAiling(ctx context.Context) error {
 	for _, r := range s.All() {
-		r.stepDownIfDamaged()
+		r.stepDownIfHalted()
 		if why := r.restartReason(ctx); why != "" {
 			s.cfg.Logger.Warn("restarting a replica's Raft group", "shard", r.shard, "reason", why)
 			if err := errors.Join(r.Close(), r.Open()); err != nil {
@@ -258,6 +258,7 @@ func (s *Set) open(g *sharding.Group) error {
 	}
 	r := s.newReplica(g, data)
 	r.data = data
+	r.passive = s.opensPassive.Load()
 	r.newChild = bootstrapped
 	r.skippedSplit = skippedSplit
 	r.applied = func() { s.watchChildren(r) }
@@ -279,10 +280,7 @@ func (s *Set) newReplica(g *sharding.Group, m fsm.Machine) *Replica {
 	r.trailing.Store(raft.DefaultConfig().TrailingLogs)
 	r.snapshots = snapshot.New(snapshot.Config{
 		Shard: g.Shard, Machine: m, State: s.cfg.Store, Log: r.logs, Votes: r.votes, Fatal: s.cfg.Fatal, Held: r.held, Free: s.cfg.Free,
-		Staged: r.askStaged, Apply: func(entries []fsm.Entry) []fsm.Result {
-			s.awaitApplying(r.shard)
-			return s.applyUnlessQuarantined(r, entries)
-		},
+		Staged: r.askStaged, Apply: func(entries []fsm.Entry) []fsm.Result { return s.applyUnlessHalted(r, entries) },
 	})
 	return r
 }

@@ -31,7 +31,7 @@ import (
 // simCluster has nodes with real logs, stores and Raft groups, in virtual time. Only the network between
 // them is simulated: messages arrive in order, or not at all.
 type simCluster struct {
-	votesOnly func(*sharding.Group, sharding.NodeID) bool // if set, nodes start with OpenForVoting
+	votesOnly func(*sharding.Group, sharding.NodeID) bool // if set, nodes start with OpenPassive
 
 	t       testing.TB
 	root    string        // has the data directories
@@ -168,7 +168,7 @@ func (c *simCluster) startWith(self sharding.Node, dir string, m *sharding.Map) 
 	apart(func() { // the node may stop here
 		open := n.set.OpenPlaced
 		if c.votesOnly != nil {
-			open = func(m *sharding.Map) error { return n.set.OpenForVoting(m, c.votesOnly) }
+			open = func(m *sharding.Map) error { return n.set.OpenPassive(m, c.votesOnly) }
 		}
 		if err := errors.Join(n.set.ReplaySplits(), n.set.OpenMeta(m), open(n.seen.Load())); err != nil {
 			c.t.Error(err)

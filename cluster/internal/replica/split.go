@@ -82,7 +82,7 @@ func (r *Replica) prepareSplit() error {
 	if r.data == nil {
 		return fmt.Errorf("shard %d cannot split", r.shard)
 	}
-	if err := r.Quarantined(); err != nil {
+	if err := r.halted(); err != nil {
 		return err
 	}
 	if refuses := r.cfg.Net.Refuses; refuses != nil {

@@ -28,38 +28,6 @@ func (s *Set) EndInterruptedTransfers() (err error) {
 	return err
 }
 
-// OpenForVoting opens some of the placed replicas on a disk that has no room for their logs. They
-// vote and commit, so that replicas on other nodes can start over. They apply nothing, and cannot be
-// closed, until ResumeApplying. Only the control goroutine may call it, and only once.
-func (s *Set) OpenForVoting(m *sharding.Map, wanted func(*sharding.Group, sharding.NodeID) bool) error {
-	s.applying.Store(new(make(chan struct{})))
-	for i := range m.Groups {
-		g := &m.Groups[i]
-		// A child that has never run may get its state from a parent that stays closed.
-		ran, err := datadir.HasRun(s.cfg.Votes.Shard(uint32(g.Shard)))
-		if err == nil && ran && wanted(g, s.cfg.Peers.Self().Name) {
-			err = s.openPlaced(m, g)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// ResumeApplying lets the replicas of OpenForVoting apply their logs, if there are any.
-func (s *Set) ResumeApplying() {
-	if resumed := s.applying.Swap(nil); resumed != nil {
-		close(*resumed)
-	}
-}
-
-func (s *Set) awaitApplying(shard sharding.Shard) {
-	if resumed := s.applying.Load(); resumed != nil && shard != sharding.Meta {
-		<-*resumed
-	}
-}
-
 // Replaceable reports whether StartOver would drop an open replica now. It writes nothing, and any
 // goroutine may call it.
 func (s *Set) Replaceable(ctx context.Context, shard sharding.Shard) bool {

@@ -14,9 +14,9 @@ import (
 )
 
 // Leads reports whether this replica believes that it is the leader, and may act as one.
-func (r *Replica) Leads() bool { return r.raftLeads() && r.Quarantined() == nil }
+func (r *Replica) Leads() bool { return r.raftLeads() && r.halted() == nil }
 
-// raftLeads reports whether Raft believes that this replica is the leader, even if it is damaged.
+// raftLeads reports whether Raft believes that this replica is the leader, even if it is halted.
 func (r *Replica) raftLeads() bool {
 	group := r.raft.Load()
 	return group != nil && group.State() == raft.Leader
@@ -147,6 +147,8 @@ func (r *Replica) Status() coordinator.ShardStatus {
 	}
 	switch state := group.State(); {
 	case s.Reason != "":
+	case r.passive:
+		s.Role = "passive"
 	case state == raft.Leader:
 		s.Role = "leader"
 		s.ManySessions = r.manySessions()

@@ -46,7 +46,7 @@ import (
 //	                                 - otherwise                                dropping
 //	dropping    StartOver, every 1 s a replica was dropped                      dropped
 //	                                 one or two minutes have passed             voting
-//	voting      OpenForVoting, then
+//	voting      OpenPassive, then
 //	            StartOver, every 1 s a replica was dropped                      dropped
 //	                                 40 s have passed                           serving
 //	dropped     CompactUntilFree                                                serving
@@ -109,7 +109,7 @@ const (
 	EndTransfers                   // close interrupted snapshot streams, which keep old tables
 	StartOver                      // drop the first of the Candidates that the other nodes can replace
 	CompactUntilFree               // compact until Step.Bytes are free, for at most Step.Duration
-	OpenForVoting                  // open the replicas for which Votes is true, but apply nothing
+	OpenPassive                    // open the replicas for which Votes is true, but apply nothing
 	OpenShards                     // let the replicas apply their logs
 	Stop                           // stop the node with the last step's error
 )
@@ -222,7 +222,7 @@ func (r Recovery) nextStarting(f Facts) (state, Step) {
 		case r.last == StartOver:
 			return r.state, Step{Action: Wait, Duration: majorityPoll}
 		case r.state == dropping && !f.Now.Before(r.giveUpAt):
-			return voting, Step{Action: OpenForVoting}
+			return voting, Step{Action: OpenPassive}
 		case f.Now.Before(r.giveUpAt.Add(votingWait)):
 			return r.state, Step{Action: StartOver}
 		}

@@ -50,11 +50,11 @@ func TestStepsOfAStartWithoutRoom(t *testing.T) {
 		},
 		"the second node waits 70 s for a majority": {
 			{want: CompactUntilFree}, {seconds: 20, want: StartOver}, {want: Wait},
-			{seconds: 69, want: StartOver}, {want: Wait}, {seconds: 1, want: OpenForVoting},
+			{seconds: 69, want: StartOver}, {want: Wait}, {seconds: 1, want: OpenPassive},
 			{seconds: 39, want: StartOver}, {want: Wait}, {seconds: 1, want: OpenShards},
 		},
 		"a voting node drops a replica": {
-			{want: CompactUntilFree}, {want: StartOver}, {want: Wait}, {seconds: 70, want: OpenForVoting},
+			{want: CompactUntilFree}, {want: StartOver}, {want: Wait}, {seconds: 70, want: OpenPassive},
 			{want: StartOver}, {outcome: Freed, want: CompactUntilFree}, {want: OpenShards},
 		},
 		"free space that no compaction fits into spares no replica": {

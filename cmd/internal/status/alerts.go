@@ -187,7 +187,7 @@ func (v *View) unhealthy(dead map[sharding.NodeID]bool, before *View) []string {
 			case dead[r.Node] || s.Leader == "" || slices.Contains(away, r.Node):
 			case r.damaged():
 				out = append(out, fmt.Sprintf("shard %d: the replica on %s is %s", s.Shard, r.Node, r.describeDamage()))
-			case r.Lag == nil:
+			case r.Lag == nil || r.Role == passive:
 				out = append(out, fmt.Sprintf("shard %d: the replica on %s is %s", s.Shard, r.Node, r.Role))
 			case *r.Lag > 0 && r.Applied < before.committed(&s):
 				out = append(out, fmt.Sprintf("shard %d: the replica on %s is %s behind", s.Shard, r.Node, terminal.Count(*r.Lag, "entry", "entries")))

@@ -125,7 +125,8 @@ const Unreachable = "unreachable"
 const (
 	serving = "serving"
 	leader  = "leader"
-	absent  = "absent" // the role of a replica that its node has not opened yet, or has dropped already
+	passive = "passive" // the role of a replica that only votes, because its disk is full
+	absent  = "absent"  // the role of a replica that its node has not opened yet, or has dropped already
 )
 
 // Cluster is what a View needs of a client.Client.
