@@ -129,7 +129,7 @@ func (d *Data) put(b *rowBatch) error {
 	buffered := b.bufferable(share)
 	size := rowtable.SizeOf(b.rows)
 	d.store.compactions.pace.applied.Add(int64(size))
-	if !buffered || !d.hasRoom(size) {
+	if !buffered || !d.hasRoom(size, share) {
 		if err := d.drain(); err != nil {
 			return err
 		}
@@ -149,11 +149,11 @@ func (d *Data) put(b *rowBatch) error {
 
 // hasRoom reports whether the buffer can take more bytes. Shards fill up together and move one by one,
 // so the last ones may exceed their share by half, with the memory that the first ones have freed.
-func (d *Data) hasRoom(bytes int) bool {
+func (d *Data) hasRoom(bytes, share int) bool {
 	s := d.store
-	limit := s.bufferShare()
+	limit := share
 	if s.buffers.bytes.Load()+int64(bytes) <= s.cfg.WriteBufferBytes {
-		limit = min(limit+limit/2, s.cfg.largestMove())
+		limit = min(share+share/2, s.cfg.largestMove())
 	}
 	return d.buffer.size()+bytes <= limit
 }
