@@ -98,6 +98,7 @@ func Run(ctx context.Context, cfg Config) (_ *report.Run, err error) {
 		r.heal(ctx)
 		r.checkRestores(ctx)
 		r.checkFinalState(ctx)
+		r.checkLeaks(ctx)
 	}
 	r.judge(ctx, result)
 	result.Took = time.Since(began)
