@@ -50,7 +50,7 @@ func (d *diskRecovery) begin() error {
 				return err
 			}
 		case <-d.openShards:
-			return d.replicas.ClosePassive()
+			return d.replicas.ClosePassive() // the caller reopens them with the other data shards
 		case <-d.ctx.Done():
 			return context.Cause(d.ctx)
 		}

@@ -32,6 +32,7 @@ meta group, has no keys. The state can be
   due to split            the cluster will split it, unless something prevents that
   splitting into 3 and 7  a new shard is about to take over half of the slots
   n3 unreachable          the node does not respond
+  n3 passive              the replica only votes, because its node started on a full disk
   n3 quarantined          the replica was taken out of service; 'manykv status' shows why
 
 REASON says why a shard splits: the cluster has fewer than two shards for each node, the

@@ -29,6 +29,7 @@ type fakeNode struct {
 	commit   uint64
 	newcomer bool
 	damaged  bool
+	passive  bool
 }
 
 type fakeNodes map[sharding.NodeID]*fakeNode
@@ -46,7 +47,7 @@ func (f fakeNodes) call(_ context.Context, id sharding.NodeID, method byte, _ []
 		addr, _ := f.Addr(id)
 		return kv.AppendString([]byte{peer.WireVersion}, addr), n.reach
 	case peer.MethodProgress:
-		return peer.Progress{Newcomer: n.newcomer, Commit: n.commit, Damaged: n.damaged}.Append(nil), n.progress
+		return peer.Progress{Newcomer: n.newcomer, Commit: n.commit, Damaged: n.damaged, Passive: n.passive}.Append(nil), n.progress
 	case wire.MethodMap: // the request is for an epoch that the node does not have yet
 		return nil, nil
 	}
@@ -198,6 +199,7 @@ func TestHeirs(t *testing.T) {
 		{"both are dead", fakeNode{dead: true}, fakeNode{dead: true}, "", ""},
 	} {
 		b, m := newBalancer(t, fakeNodes{"n2": &c.n2, "n3": &c.n3})
+		b.Stop()
 		settled := make(map[raft.ServerID]bool)
 		for _, id := range strings.Fields(c.settled) {
 			settled[serverOf(m, sharding.NodeID(id))] = true
@@ -209,6 +211,13 @@ func TestHeirs(t *testing.T) {
 		if got := strings.Join(got, " "); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
+	}
+}
+
+func TestAPausedLeaderKeepsAShardThatNoOtherVoterCanServe(t *testing.T) {
+	b, m := newBalancer(t, fakeNodes{"n2": {passive: true}, "n3": {damaged: true}})
+	if got := b.successors(t.Context(), 1, stayingServers(m, 1), 0, nil); len(got) > 0 {
+		t.Errorf("got the successors %q, want none", got)
 	}
 }
 

@@ -86,7 +86,9 @@ func (b *Balancer) handOver(ctx context.Context, selected func(*replica.Replica)
 				return
 			}
 		}
-		b.cfg.Logger.Warn("leadership not handed over", "shard", r.Shard(), "error", err)
+		if err != nil {
+			b.cfg.Logger.Warn("leadership not handed over", "shard", r.Shard(), "error", err)
+		}
 	})
 	return true
 }
@@ -122,7 +124,8 @@ func (b *Balancer) settledSuccessors(ctx context.Context, led []*replica.Replica
 
 // successors returns the servers that may lead a shard after this node: first those that are settled and
 // have caught up, then the fitter ones, otherwise in the order of the map. If no voter is alive it
-// returns "", which lets Raft choose.
+// returns "", which lets Raft choose. A server that cannot serve the shard is the last resort of a
+// node that stops. For a node that has only paused the shard, it is no successor.
 func (b *Balancer) successors(ctx context.Context, shard sharding.Shard, voters []raft.ServerID, last uint64, settled map[raft.ServerID]bool) []raft.ServerID {
 	m := b.cfg.Peers.Map()
 	if m == nil {
@@ -132,6 +135,7 @@ func (b *Balancer) successors(ctx context.Context, shard sharding.Shard, voters 
 		id             raft.ServerID
 		fitness        fitness
 		penalty, place int
+		mustNotLead    bool
 	}
 	var order []sharding.NodeID
 	if g := m.Group(shard); g != nil { // not one that has just been split off another
@@ -149,6 +153,7 @@ func (b *Balancer) successors(ctx context.Context, shard sharding.Shard, voters 
 			h.penalty++
 		} else if err := b.caughtUp(ctx, h.id, shard, last, transferLag); errors.Is(err, errMustNotLead) {
 			h.penalty += 4
+			h.mustNotLead = true
 		} else if err != nil {
 			h.penalty++
 		}
@@ -161,6 +166,9 @@ func (b *Balancer) successors(ctx context.Context, shard sharding.Shard, voters 
 	})
 	if len(candidates) == 0 {
 		return []raft.ServerID{""}
+	}
+	if !b.Stopping() {
+		candidates = slices.DeleteFunc(candidates, func(c candidate) bool { return c.mustNotLead })
 	}
 	ids := make([]raft.ServerID, len(candidates))
 	for i, h := range candidates {

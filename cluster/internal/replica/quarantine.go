@@ -161,6 +161,9 @@ func (r *Replica) neededForRepair(ctx context.Context, server raft.ServerID) boo
 func (r *Replica) servingSuccessor(ctx context.Context) (best raft.ServerID) {
 	voters := r.Voters()
 	var commit uint64
+	if r.passive { // other disks may be full too, and a voter that refuses entries cannot take over
+		commit = r.State().Commit
+	}
 	for i, p := range r.progressOf(ctx, voters) {
 		if p != nil && p.MayLead() && p.Commit >= commit {
 			best, commit = voters[i], p.Commit

@@ -44,6 +44,7 @@ var (
 		{"without a leader", func(s *Shard) bool { return s.Leader == "" }},
 		{"with a quarantined replica", anyReplica(func(r Replica) bool { return r.Reason != "" })},
 		{"being repaired", anyReplica(func(r Replica) bool { return r.rebuilding() })},
+		{"with a passive replica", anyReplica(func(r Replica) bool { return r.Role == passive })},
 		{"with a lagging replica", anyReplica(func(r Replica) bool { return r.lagging() })},
 		{"splitting", (*Shard).splitting},
 		{"moving", (*Shard).moving},

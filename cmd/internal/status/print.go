@@ -170,7 +170,7 @@ func (v *View) Console() console.Cluster {
 }
 
 func (r *Replica) console() console.Replica {
-	is := console.Replica{Node: string(r.Node), Bad: r.damaged() || r.Role == Unreachable || r.Role == passive}
+	is := console.Replica{Node: string(r.Node), Bad: r.outOfService()}
 	switch {
 	case is.Bad || r.Role == absent:
 		is.Is = r.state()

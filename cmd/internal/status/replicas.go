@@ -43,6 +43,10 @@ func (v *View) replicaWarnings() []console.Alert {
 // damaged reports whether the replica is quarantined or being rebuilt. Older nodes report only a reason.
 func (r *Replica) damaged() bool { return r.Reason != "" || r.Damage != nil }
 
+func (r *Replica) outOfService() bool {
+	return r.damaged() || r.Role == Unreachable || r.Role == passive
+}
+
 func (r *Replica) rebuilding() bool { return r.Damage != nil && r.Damage.Rebuilding }
 
 func (r *Replica) lagging() bool { return !r.Nonvoter && r.Lag != nil && *r.Lag >= farBehind }

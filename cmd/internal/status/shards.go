@@ -67,7 +67,7 @@ func (s *Shard) state(dueToSplit bool) string {
 		is = append(is, "due to split")
 	}
 	for _, r := range s.Replicas {
-		if r.damaged() || r.Role == Unreachable {
+		if r.outOfService() {
 			is = append(is, fmt.Sprintf("%s %s", r.Node, r.state()))
 		}
 	}

@@ -93,6 +93,8 @@ func TestVerdict(t *testing.T) {
 			text: "quarantined: bad table", command: "node replace n003 10.0.0.3:7400", waits: true},
 		{name: "damaged on an older node that is needed", summary: none, text: "Keep the node's data directory", waits: true,
 			changes: []change{damage(2, nil), func(a []client.Status) { a[1].Status.Shards[1].Voteless = true }}},
+		{name: "passive", changes: []change{func(a []client.Status) { a[2].Status.Shards[1].Role = passive }}, summary: none,
+			text: "shard 1 on n003 is passive", waits: true},
 		{name: "lagging", changes: []change{func(a []client.Status) { a[2].Status.Shards[1].Applied = 0 }}, summary: one,
 			text: "shard 1 on n003 is 5000 entries behind", waits: true},
 		{name: "slow and lagging", summary: none, text: "shard 1 on n003 is 5000 entries behind", waits: true,
