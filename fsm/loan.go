@@ -3,13 +3,16 @@ package fsm
 import "github.com/manykv/manykv/fsm/internal/blockcache"
 
 // OffHeap returns how much memory Pebble may hold outside Go's heap, which it does only in a build with cgo.
-// malloc rarely returns the memory of evicted blocks, so their peak counts.
+// It asks malloc if it can, because readers and compactions also hold blocks that the cache does not count.
 func (s *Store) OffHeap() int64 {
 	if !blockcache.OffHeap || s.acquire() != nil {
 		return 0
 	}
 	defer s.release()
-	return s.blocks.Peak() + ResidentMemTableBytes
+	if bytes := blockcache.MallocBytes(); bytes > 0 {
+		return bytes
+	}
+	return s.blocks.Peak() + ResidentMemTableBytes // malloc rarely returns the memory of evicted blocks
 }
 
 // Borrowed returns how much more than Config.ValueCacheBytes the value cache uses. It can be negative.

@@ -22,8 +22,10 @@ test-large: ## grow a cluster to NODES (67) nodes, more than released clients ca
 .PHONY: test-memory
 MEMORY_PAIRS ?= 2000000
 MEMORY_TIME  ?= 1m
-test-memory: ## overload a node that has 1 GiB, and check its peak memory (3 minutes; Linux)
-	env -u GOGC -u GOMEMLIMIT go test ./cmd/manykv -vet=off -run '^TestANodeStaysWithinItsMemory$$' -count=1 -v -timeout 30m -args -memory-pairs $(MEMORY_PAIRS) -memory-time $(MEMORY_TIME)
+test-memory: ## overload a node that has 1 GiB, and check its peak memory without cgo and with it (4 minutes; Linux, a C compiler)
+	set -e; for cgo in 0 1; do \
+		env -u GOGC -u GOMEMLIMIT CGO_ENABLED=$$cgo go test ./cmd/manykv -vet=off -run '^TestANodeStaysWithinItsMemory$$' -count=1 -v -timeout 30m -args -memory-pairs $(MEMORY_PAIRS) -memory-time $(MEMORY_TIME); \
+	done
 
 .PHONY: test-disks
 test-disks: ## fill file systems of 2 GiB through the API, delete half, write again and verify every key (10 minutes; root, 16 GiB of memory)

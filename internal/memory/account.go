@@ -34,6 +34,7 @@ type Account struct {
 
 	reserved atomic.Int64 // by all budgets
 	covered  atomic.Int64 // how much they can reserve before the loan must shrink
+	offHeap  atomic.Int64 // the recent peak of Borrower.OffHeap
 	recall   signal.Flag
 
 	mu       sync.Mutex    // guards reviewed
@@ -77,7 +78,8 @@ func Lend(ctx context.Context, to Borrower) {
 	tick := time.NewTicker(reviewEvery)
 	defer tick.Stop()
 	for {
-		next := policy.review(time.Now(), a.readHeap(), to.OffHeap(), a.reserved.Load(), to.Borrowed())
+		a.offHeap.Store(policy.peakOffHeap(to.OffHeap()))
+		next := policy.review(time.Now(), a.readHeap(), a.offHeap.Load(), a.reserved.Load(), to.Borrowed())
 		a.covered.Store(min(a.covered.Load(), next.covered))
 		to.SetLoan(next.loan, next.available) // before the heap may grow into it
 		if next.heapLimit != limit {
@@ -137,9 +139,9 @@ func AwaitRecall(held int64) {
 	}
 }
 
-// tight reports whether the last garbage collection found too much live data even for the whole
-// account. Budgets then admit only half as much: they are sized so that any of them can be full, but
+// tight reports whether the last garbage collection found too much live data even without a
+// loan. Budgets then admit only half as much: they are sized so that any of them can be full, but
 // not all at once, and Go's limit cannot free live data.
 func (a *Account) tight() bool {
-	return a != nil && a.readHeap().live > a.total/100*tightPercent
+	return a != nil && a.readHeap().live > (a.total-a.offHeap.Load())/100*tightPercent
 }

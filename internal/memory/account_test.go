@@ -18,11 +18,14 @@ func openAccount(t *testing.T, total int64) *atomic.Int64 {
 }
 
 // greedy fills every loan at once, and is slow to return it.
-type greedy struct{ atomic.Int64 }
+type greedy struct {
+	atomic.Int64
+	offHeap atomic.Int64
+}
 
 func (g *greedy) Borrowed() int64 { return g.Load() }
 
-func (g *greedy) OffHeap() int64 { return 0 }
+func (g *greedy) OffHeap() int64 { return g.offHeap.Load() }
 
 func (g *greedy) SetLoan(bytes, _ int64) {
 	if bytes < g.Load() {
@@ -70,6 +73,26 @@ func TestALoanReturnsBeforeALargeReservationIsGranted(t *testing.T) {
 			want("idle again", 608)
 		})
 	}
+}
+
+func TestMemoryOutsideTheHeapKeepsItsPeakForAWhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := openAccount(t, 800*mib)
+		account.Load().readHeap = func() heapUse { return heapUse{live: 700 * mib} }
+		store := new(greedy)
+		go Lend(t.Context(), store)
+		for _, step := range []struct {
+			offHeap int64
+			lasts   time.Duration
+			want    int64
+		}{{256, time.Second, 544}, {64, peakLasts / 2, 544}, {64, 2 * peakLasts, 736}} {
+			store.offHeap.Store(step.offHeap * mib)
+			time.Sleep(step.lasts)
+			if got := limit.Load() / mib; got != step.want {
+				t.Errorf("after %+v, the heap's limit is %d MiB", step, got)
+			}
+		}
+	})
 }
 
 func TestNothingIsLentThatTheHeapNeedsOrHolds(t *testing.T) {

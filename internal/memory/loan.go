@@ -60,9 +60,10 @@ func (h heapUse) need(reserved int64) int64 {
 
 // loanPolicy divides an account between the heap and the borrower.
 type loanPolicy struct {
-	total int64
-	peaks [2]int64  // the heap's greatest needs in the current period of peakLasts, and in the one before
-	since time.Time // when the current period began
+	total   int64
+	peaks   [2]int64  // the heap's greatest needs in the current period of peakLasts, and in the one before
+	offHeap [2]int64  // the same for the memory outside the heap
+	since   time.Time // when the current period began
 
 	cycles int64 // heapUse.cycles when the current period began
 	idle   int   // periods in a row without a cycle
@@ -76,7 +77,14 @@ type division struct {
 	collect         bool  // the live data is out of date, and the borrower wants more
 }
 
-// review returns the next division. offHeap and borrowed are what the Borrower reports.
+// peakOffHeap records the memory in use outside the heap, and returns its recent peak. That memory
+// can grow faster than Go shrinks to a lower limit.
+func (p *loanPolicy) peakOffHeap(bytes int64) int64 {
+	p.offHeap[0] = max(p.offHeap[0], bytes)
+	return max(p.offHeap[0], p.offHeap[1])
+}
+
+// review returns the next division. offHeap and borrowed describe the Borrower.
 func (p *loanPolicy) review(now time.Time, heap heapUse, offHeap, reserved, borrowed int64) division {
 	outdated := false
 	if now.Sub(p.since) >= peakLasts {
@@ -99,6 +107,7 @@ func (p *loanPolicy) review(now time.Time, heap heapUse, offHeap, reserved, borr
 // beginPeriod reports whether the heap has just become idle. Its last collection may then have seen a burst.
 func (p *loanPolicy) beginPeriod(now time.Time, heap heapUse) (outdated bool) {
 	p.peaks, p.since = [2]int64{0, p.peaks[0]}, now
+	p.offHeap = [2]int64{0, p.offHeap[0]}
 	if heap.cycles != p.cycles {
 		p.cycles, p.idle = heap.cycles, 0
 		return false

@@ -95,4 +95,9 @@ func TestBudgetsShrinkWhileTheHeapIsTight(t *testing.T) {
 	if !b.Take(50) {
 		t.Error("with room on the heap, the whole budget must be available")
 	}
+	account.Load().offHeap.Store(1<<50 - 100)
+	b.Give(50)
+	if b.Take(1) {
+		t.Error("memory outside the heap has counted as room for the heap")
+	}
 }
