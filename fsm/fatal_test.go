@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -90,6 +91,22 @@ func checkFailed(t *testing.T, s *Store, d *Data) {
 	if got := d.Position().Index; got != 3 {
 		t.Errorf("position %d, want 3", got)
 	}
+}
+
+func TestAPausedProcessHasNoHungDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openWith(t, vfs.NewMem(), Config{})
+		defer closeStore(t, s)
+		for range 2 {
+			time.Sleep(2 * time.Minute)
+			for _, table := range []string{"1.sst", "2.sst"} { // both writes end just after these reports
+				s.slow(vfs.DiskSlowInfo{Path: table, Duration: time.Minute})
+			}
+		}
+		if err := s.Flush(); err != nil {
+			t.Errorf("after two pauses: %v", err)
+		}
+	})
 }
 
 // TestHungDiskIsFatal blocks a sync for longer than is allowed.

@@ -84,6 +84,10 @@ const (
 	// raft would keep a leader whose disk hangs (hashicorp/raft#503). It is detected up to 2 s
 	// late.
 	hungDisk = 10 * time.Second
+
+	// resumeGrace is how long an operation may still take after a pause of the process. It is shorter
+	// than the interval of Pebble's reports, so it does not delay the detection of a hung disk.
+	resumeGrace = time.Second
 )
 
 func (s *Store) options() *pebble.Options {

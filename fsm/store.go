@@ -40,6 +40,7 @@ type Store struct {
 	// goroutine if its Open fails.
 	fs      vfs.FS
 	closeFS io.Closer
+	slowAt  timestamp // the first report of the latest slow operations of fs
 
 	// Reading.
 	values    *valuecache.Cache
@@ -161,10 +162,14 @@ func (s *Store) finishInterrupted() error {
 }
 
 // slow is called for a file system operation that takes long, every 2 s until it ends, which also
-// detects operations that never end.
+// detects operations that never end. The first report is never fatal, because its duration may
+// include a pause of the process or its virtual machine.
 func (s *Store) slow(info vfs.DiskSlowInfo) {
 	s.cfg.Logger.Warn("the disk is slow", "detail", info.String())
-	if info.Duration > s.cfg.hungDisk {
+	if !s.slowAt.within(info.Duration) {
+		s.slowAt.set()
+	}
+	if info.Duration > s.cfg.hungDisk && s.slowAt.olderThan(resumeGrace) {
 		s.fatal(fmt.Errorf("the disk hangs: %s of %s in progress for %v, limit %v",
 			info.OpType, info.Path, info.Duration, s.cfg.hungDisk))
 	}
