@@ -78,7 +78,7 @@ func Lend(ctx context.Context, to Borrower) {
 	tick := time.NewTicker(reviewEvery)
 	defer tick.Stop()
 	for {
-		a.offHeap.Store(policy.peakOffHeap(to.OffHeap()))
+		a.offHeap.Store(policy.offHeap.record(to.OffHeap()))
 		next := policy.review(time.Now(), a.readHeap(), a.offHeap.Load(), a.reserved.Load(), to.Borrowed())
 		a.covered.Store(min(a.covered.Load(), next.covered))
 		to.SetLoan(next.loan, next.available) // before the heap may grow into it

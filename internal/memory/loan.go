@@ -58,12 +58,23 @@ func (h heapUse) need(reserved int64) int64 {
 	return h.overhead + h.live + max(h.live/garbageShare, minGarbage) + copies*reserved
 }
 
+// recentPeak is the greatest size in the current period of peakLasts and in the one before.
+type recentPeak struct{ current, previous int64 }
+
+// record adds a size and returns the peak.
+func (p *recentPeak) record(bytes int64) int64 {
+	p.current = max(p.current, bytes)
+	return max(p.current, p.previous)
+}
+
+func (p *recentPeak) beginPeriod() { *p = recentPeak{previous: p.current} }
+
 // loanPolicy divides an account between the heap and the borrower.
 type loanPolicy struct {
 	total   int64
-	peaks   [2]int64  // the heap's greatest needs in the current period of peakLasts, and in the one before
-	offHeap [2]int64  // the same for the memory outside the heap
-	since   time.Time // when the current period began
+	need    recentPeak // of heapUse.need
+	offHeap recentPeak // of the memory outside the heap, which can grow faster than Go shrinks
+	since   time.Time  // when the current period began
 
 	cycles int64 // heapUse.cycles when the current period began
 	idle   int   // periods in a row without a cycle
@@ -77,13 +88,6 @@ type division struct {
 	collect         bool  // the live data is out of date, and the borrower wants more
 }
 
-// peakOffHeap records the memory in use outside the heap, and returns its recent peak. That memory
-// can grow faster than Go shrinks to a lower limit.
-func (p *loanPolicy) peakOffHeap(bytes int64) int64 {
-	p.offHeap[0] = max(p.offHeap[0], bytes)
-	return max(p.offHeap[0], p.offHeap[1])
-}
-
 // review returns the next division. offHeap and borrowed describe the Borrower.
 func (p *loanPolicy) review(now time.Time, heap heapUse, offHeap, reserved, borrowed int64) division {
 	outdated := false
@@ -91,8 +95,7 @@ func (p *loanPolicy) review(now time.Time, heap heapUse, offHeap, reserved, borr
 		outdated = p.beginPeriod(now, heap)
 	}
 	total := max(p.total-inLoanUnits(offHeap+loanUnit-1), p.total/minHeapShare)
-	p.peaks[0] = max(p.peaks[0], heap.need(reserved))
-	spare := total - max(p.peaks[0], p.peaks[1])
+	spare := total - p.need.record(heap.need(reserved))
 	offered := inLoanUnits(min(spare, borrowed+loanAhead))
 	d := division{heapLimit: total - offered, available: inLoanUnits(spare), covered: math.MaxInt64}
 	// Go needs a while to shrink to a lower limit, and it often exceeds its limit slightly.
@@ -106,8 +109,9 @@ func (p *loanPolicy) review(now time.Time, heap heapUse, offHeap, reserved, borr
 
 // beginPeriod reports whether the heap has just become idle. Its last collection may then have seen a burst.
 func (p *loanPolicy) beginPeriod(now time.Time, heap heapUse) (outdated bool) {
-	p.peaks, p.since = [2]int64{0, p.peaks[0]}, now
-	p.offHeap = [2]int64{0, p.offHeap[0]}
+	p.since = now
+	p.need.beginPeriod()
+	p.offHeap.beginPeriod()
 	if heap.cycles != p.cycles {
 		p.cycles, p.idle = heap.cycles, 0
 		return false
