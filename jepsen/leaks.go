@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/jepsen/testbed"
@@ -25,31 +24,11 @@ const (
 	replicaGoroutines = 12
 )
 
-// tableRetention is the longest time for which a node keeps old tables for a reader that may return:
-// 2 minutes for a killed backup, and 5 for an interrupted snapshot. Each can double its open tables.
-const tableRetention = 5 * time.Minute
-
-var errOpenFiles = errors.New("too many open files")
-
 // checkLeaks closes all clients but the first, because connections count too, and waits until the
 // nodes' figures are back to normal.
 func (r *run) checkLeaks(ctx context.Context) {
 	closed := r.closeClients(1)
-	figures, err := r.awaitNoLeaks(ctx, healTime)
-	if errors.Is(err, errOpenFiles) {
-		first := fmt.Sprintf("after %v: %v (%s)", healTime, err, openFileKinds(r.cluster.Nodes))
-		figures, err = r.awaitNoLeaks(ctx, tableRetention)
-		figures += "; " + first
-	}
-	if err != nil {
-		err = fmt.Errorf("%w (%s)", err, openFileKinds(r.cluster.Nodes))
-	}
-	r.check("no leaks", errors.Join(closed, err), figures)
-}
-
-// awaitNoLeaks polls the nodes until none exceeds a limit, and returns their last figures as text.
-func (r *run) awaitNoLeaks(ctx context.Context, within time.Duration) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, within)
+	ctx, cancel := context.WithTimeout(ctx, healTime)
 	defer cancel()
 	var now []client.Status
 	err := testbed.Poll(ctx, func() (err error) {
@@ -58,7 +37,10 @@ func (r *run) awaitNoLeaks(ctx context.Context, within time.Duration) (string, e
 		}
 		return leaked(r.before, now)
 	})
-	return figuresOf(now), err
+	if err != nil {
+		err = fmt.Errorf("%w (%s)", err, openFileKinds(r.cluster.Nodes))
+	}
+	r.check("no leaks", errors.Join(closed, err), figuresOf(now))
 }
 
 // leaked returns an error that names the nodes with more goroutines or open files than allowed. A node that was
@@ -68,7 +50,6 @@ func leaked(before, now []client.Status) error {
 	for _, n := range before {
 		had[string(n.Node)] = n
 	}
-	var files error // reported last, because only files get more time
 	for _, n := range now {
 		b, founder := had[string(n.Node)]
 		if !founder {
@@ -82,11 +63,10 @@ func leaked(before, now []client.Status) error {
 			return fmt.Errorf("node %s has %d goroutines, %d before, want at most %d", n.Node, g, b.Status.Goroutines, limit)
 		}
 		if f, limit := n.Status.OpenFiles, timesMore*b.Status.OpenFiles+moreFiles; f > limit {
-			files = fmt.Errorf("node %s has %w: %d, and %d before, want at most %d",
-				n.Node, errOpenFiles, f, b.Status.OpenFiles, limit)
+			return fmt.Errorf("node %s has %d open files, %d before, want at most %d", n.Node, f, b.Status.OpenFiles, limit)
 		}
 	}
-	return files
+	return nil
 }
 
 // figuresOf formats the goroutines, open files and caches of nodes.
