@@ -161,8 +161,10 @@ func (r *Replica) neededForRepair(ctx context.Context, server raft.ServerID) boo
 func (r *Replica) servingSuccessor(ctx context.Context) (best raft.ServerID) {
 	voters := r.Voters()
 	var commit uint64
-	if r.passive { // other disks may be full too, and a voter that refuses entries cannot take over
-		commit = r.State().Commit
+	// Repeated transfers to a voter that receives no entries get stuck (hashicorp/raft#696). So after a
+	// failed one, or if other disks may be full too, the voter must have caught up.
+	if state := r.State(); r.passive || r.failedHandover.Load() == state.Term {
+		commit = state.Commit
 	}
 	for i, p := range r.progressOf(ctx, voters) {
 		if p != nil && p.MayLead() && p.Commit >= commit {
