@@ -66,6 +66,8 @@ func (n *Node) run() {
 		case <-n.peers.Behind:
 			n.peers.Refresh(n.ctx)
 			refreshed = time.Now()
+		case task := <-n.recovery.tasks:
+			task()
 		case <-tick.C:
 			if time.Since(refreshed) > timescale.Of(peer.RefreshEvery) && !n.receivesMaps() {
 				n.peers.Behind.Raise()
@@ -151,7 +153,6 @@ func (n *Node) maintain() error {
 		return err
 	}
 	n.leadership.TransferLeadership(n.ctx)
-	n.recovery.runTask()
 	if (n.surplus || n.store.HasDamage()) && n.peers.Map() != nil { // unreadable rows may be of any shard
 		return n.dropSurplusReplicas()
 	}

@@ -57,15 +57,6 @@ func (d *diskRecovery) begin() error {
 	}
 }
 
-// runTask does the work that is waiting for the control goroutine, if there is any.
-func (d *diskRecovery) runTask() {
-	select {
-	case task := <-d.tasks:
-		task()
-	default:
-	}
-}
-
 func (d *diskRecovery) run(ctx context.Context) (err error) {
 	warnings := rate.Sometimes{Interval: time.Minute}
 	var step space.Step

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"slices"
 	"syscall"
@@ -58,10 +59,11 @@ func (s *Store) tablesIn(wanted func(region) bool) ([]Table, error) {
 // It calls pace after each block. pace may wait, because nothing is locked, or return an error to
 // end the check.
 func (s *Store) CheckTable(file uint64, pace func(bytes int64) error) (damage, err error) {
-	name := fmt.Sprintf("%06d.sst", file)
-	damage, err = s.verifyTable(name, pace)
+	name := tableName(file)
+	path := s.fs.PathJoin(s.cfg.Dir, name)
+	damage, err = s.verifyTable(path, fromDisk, pace)
 	if damage != nil { // a failure that passes is no damage
-		damage, err = s.verifyTable(name, func(int64) error { return pace(0) })
+		damage, err = s.verifyTable(path, fromDisk, func(int64) error { return pace(0) })
 	}
 	if damage == nil {
 		return nil, err
@@ -93,15 +95,28 @@ func (m *machine) Verify(ctx context.Context) error {
 	return err
 }
 
-func (s *Store) verifyTable(name string, pace func(bytes int64) error) (damage, err error) {
-	f, err := s.cfg.FS.Open(s.cfg.FS.PathJoin(s.cfg.Dir, name))
+func tableName(file uint64) string { return fmt.Sprintf("%06d.sst", file) }
+
+// readSource says where the bytes of a table come from.
+type readSource int
+
+const (
+	fromDisk readSource = iota
+	fromPageCache
+)
+
+func (s *Store) verifyTable(path string, source readSource, pace func(bytes int64) error) (damage, err error) {
+	f, err := s.cfg.FS.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return err, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	paced := &pacedTable{File: f, disk: uncached.NewReader(f), pace: pace}
+	paced := &pacedTable{File: f, disk: f, pace: pace}
+	if source == fromDisk {
+		paced.disk = uncached.NewReader(f)
+	}
 	readable, err := sstable.NewSimpleReadable(pebblefs.CheckedFile(paced))
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -125,7 +140,7 @@ func (s *Store) verifyTable(name string, pace func(bytes int64) error) (damage, 
 // pacedTable is a table that is being checked.
 type pacedTable struct {
 	vfs.File
-	disk        *uncached.Reader
+	disk        io.ReaderAt
 	pace        func(bytes int64) error
 	interrupted error // an error that says nothing about the table
 }

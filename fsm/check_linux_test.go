@@ -53,7 +53,7 @@ func TestCheckFindsDamageThatCachesHide(t *testing.T) {
 	for back := 100; back < 1500; back += 100 { // properties, index, filter and data
 		at := len(content) - back
 		f.WriteAt([]byte{content[at] ^ 1}, int64(at))
-		if damage, err := s.verifyTable(name, unpaced); damage == nil {
+		if damage, err := s.verifyTable(s.fs.PathJoin(s.cfg.Dir, name), fromDisk, unpaced); damage == nil {
 			t.Errorf("%d bytes before the end: got no damage, and the error %v", back, err)
 		}
 		f.WriteAt(content[at:at+1], int64(at))

@@ -18,8 +18,8 @@ import (
 // indexes. Shards that share a space are damaged together, whatever their slots: a seek opens the
 // next table of each level, even if that has only a neighbour's pairs.
 //
-// A damaged machine applies and reads nothing, and stays so until it is dropped. It can still be
-// opened, if necessary as an empty one, because its replica has to vote.
+// A damaged machine applies and reads nothing, and stays so until it is revived (recheck.go) or
+// dropped. It can still be opened, if necessary as an empty one, because its replica has to vote.
 //
 // Nothing is removed from a region until all of its shards have been dropped. So the rows remain
 // for a recovery, and a program that lacks the list of regions finds the same corrupt table again,
@@ -111,11 +111,16 @@ func (s *Store) storedDamage(shard sharding.Shard) error {
 	if !s.HasDamage() {
 		return nil
 	}
-	space := shard
-	if a, err := readArea(s.db, shard, &record{}); err == nil { // a corrupt row is in a region
-		space = a.space
-	}
+	space := s.storedSpace(shard) // first, because it may find damage
 	return s.regions.load().damage(shard, space)
+}
+
+// storedSpace returns the space that a shard's rows name, or the shard if they are in a damaged region.
+func (s *Store) storedSpace(shard sharding.Shard) sharding.Shard {
+	if a, err := readArea(s.db, shard, &record{}); err == nil {
+		return a.space
+	}
+	return shard
 }
 
 // HasDamage reports whether the store has damaged regions.

@@ -28,7 +28,7 @@
 // never a mixture. A stream is verified to its end before it is used, and cannot write outside its
 // shard. Replicas at the same position have the same Hash.
 //
-// A corrupt table stops only the machines with rows in it, until they are dropped (damage.go).
+// A corrupt table stops only the machines with rows in it, until it reads correctly or they are dropped (damage.go).
 //
 // No replicated state depends on a clock, the network or randomness; clocks only pace the disk and decide
 // how long events are kept for an idle watcher. A store has no write-ahead log of its own, because

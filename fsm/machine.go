@@ -84,7 +84,7 @@ type machine struct {
 	damage atomic.Pointer[error] // what Damage returns; nil while the machine is intact
 
 	rec     record      // only for the apply goroutine: ahead of progress while it fills a batch
-	dropped atomic.Bool // the shard's rows have been removed, and it may have a new machine
+	dropped atomic.Bool // the shard was dropped or revived, and may have a new machine
 
 	// These fields are only for the apply goroutine; see applytrace.go.
 	entryIndex uint64    // the index of the entry that is being applied

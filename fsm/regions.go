@@ -25,7 +25,8 @@ const regionsFile = "DAMAGED"
 // excising it cuts none.
 type region struct {
 	pebble.KeyRange
-	Cause string
+	Cause  string
+	Tables []string `json:",omitempty"` // the files that have failed; empty if they are unknown
 }
 
 // tablePrefix returns the prefix that a key shares with all others in its table; see endOfSpace.
@@ -146,14 +147,16 @@ func (s *Store) updatePebble() {
 }
 
 func (k *knownDamage) add(r region) {
-	if !slices.ContainsFunc(k.regions, r.equal) {
-		k.regions = append(k.regions, r)
+	if i := slices.IndexFunc(k.regions, r.equal); i >= 0 {
+		k.regions[i].Tables = slices.Concat(k.regions[i].Tables, r.Tables)
+		return
 	}
+	k.regions = append(k.regions, r)
 }
 
 func (s *Store) addRegion(keys pebble.KeyRange, cause string) {
 	if !s.cfg.ReadOnly {
-		s.editDamage(func(k *knownDamage) { k.add(region{keys, cause}) })
+		s.editDamage(func(k *knownDamage) { k.add(region{KeyRange: keys, Cause: cause}) })
 	}
 }
 
@@ -168,7 +171,7 @@ func (s *Store) tableCorrupt(name string, keys pebble.KeyRange, cause error) {
 		s.regions.reported[table] = true
 		s.cfg.Logger.Warn("the store is damaged", "table", name, "error", cause.Error())
 		if !s.cfg.ReadOnly {
-			k.add(region{keys, fmt.Sprintf("table %s is corrupt: %v", name, cause)})
+			k.add(region{keys, fmt.Sprintf("table %s is corrupt: %v", name, cause), []string{name}})
 		}
 	})
 }

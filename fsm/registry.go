@@ -45,6 +45,14 @@ func (r *registry) opened(shard sharding.Shard) *Data {
 	return r.data[shard]
 }
 
+// forgetData removes the machine of a data shard, if it is open.
+func (r *registry) forgetData(shard sharding.Shard) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.data, shard)
+	r.machines.Store(int64(len(r.data)))
+}
+
 // replacedBytes returns how much of the staged data only takes the place of its shards' current
 // rows.
 func (r *registry) replacedBytes() (sum int64) {

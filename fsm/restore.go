@@ -201,10 +201,7 @@ func (s *Store) drop(shard sharding.Shard) error {
 	if err := s.reload(shard); err != nil {
 		return err
 	}
-	s.mu.Lock()
-	delete(s.data, shard)
-	s.machines.Store(int64(len(s.data)))
-	s.mu.Unlock()
+	s.forgetData(shard)
 	failpoint.Point("fsm.drop.after")
 	return nil
 }

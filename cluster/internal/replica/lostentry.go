@@ -111,6 +111,9 @@ func (s *Set) reopen(r *Replica) error {
 	if err := s.remove(r.shard); err != nil {
 		return err
 	}
+	if err := s.cfg.Store.Revive(r.shard); err != nil {
+		return err
+	}
 	return s.open(r.newestGroup())
 }
 

@@ -88,7 +88,8 @@ func (s *Set) Repair(ctx context.Context, onControl func(context.Context, func()
 // repair makes one attempt.
 func (s *Set) repair(ctx context.Context, r *Replica, onControl func(context.Context, func())) error {
 	r.reportDamage()
-	if s.restoreEntries(ctx, r) {
+	readable := r.machine.Damage() != nil && s.cfg.Store.Recheck(ctx, r.shard) == nil
+	if readable || s.restoreEntries(ctx, r) {
 		var err error
 		onControl(ctx, func() { err = s.reopen(r) })
 		return err

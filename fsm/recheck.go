@@ -1,0 +1,148 @@
+package fsm
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/manykv/manykv/sharding"
+)
+
+// A failed read proves nothing about the next one: network storage fails over, and a compaction may
+// replace a corrupt table from cached blocks. So a region stays damaged only while a table that
+// failed is in use and fails again.
+
+// Recheck reads the tables that have stopped a shard again. It returns nil if the stored state is
+// readable and durable, and Revive may follow. Otherwise the error is ErrDamaged if a table has
+// failed again, and also syscall.EIO if the disk has refused to read it.
+func (s *Store) Recheck(ctx context.Context, shard sharding.Shard) error {
+	regions, err := s.regionsOf(shard)
+	if err != nil {
+		return err
+	}
+	for _, r := range regions {
+		if err := s.recheckRegion(ctx, r); err != nil {
+			return err
+		}
+	}
+	if left, err := s.regionsOf(shard); err != nil || len(left) > 0 {
+		return cmp.Or(err, errMoreDamage)
+	}
+	return s.FlushShard(shard)
+}
+
+// errMoreDamage is not ErrDamaged, because nothing has failed twice.
+var errMoreDamage = errors.New("another table has failed meanwhile")
+
+// regionsOf returns the damaged regions in which a shard may have rows.
+func (s *Store) regionsOf(shard sharding.Shard) ([]region, error) {
+	if err := s.acquire(); err != nil {
+		return nil, err
+	}
+	defer s.release()
+	space := s.storedSpace(shard)
+	others := func(r region) bool { return !r.touches(shard, space) }
+	return slices.DeleteFunc(slices.Clone(s.regions.load().regions), others), nil
+}
+
+func (s *Store) recheckRegion(ctx context.Context, r region) error {
+	tables, err := s.tablesIn(func(table region) bool { return r.overlaps(table.KeyRange) })
+	if err != nil {
+		return err
+	}
+	var intact []string
+	for _, t := range tables {
+		name := tableName(t.File)
+		if len(r.Tables) > 0 && !slices.Contains(r.Tables, name) {
+			continue
+		}
+		// Pebble reads through the page cache, which may have a bad copy of a good block.
+		for _, source := range []readSource{fromDisk, fromPageCache} {
+			if err := s.readTable(ctx, s.fs.PathJoin(s.cfg.Dir, name), source); err != nil {
+				return err
+			}
+		}
+		intact = append(intact, name)
+	}
+	return s.clearRegion(r, intact)
+}
+
+// readTable verifies a table at full speed. Damage is returned as ErrDamaged, which wraps the cause.
+func (s *Store) readTable(ctx context.Context, path string, source readSource) error {
+	damage, err := s.verifyTable(path, source, func(int64) error { return cmp.Or(ctx.Err(), context.Cause(s.done)) })
+	if damage != nil {
+		return fmt.Errorf("%w: table %s: %w", ErrDamaged, s.fs.PathBase(path), damage)
+	}
+	return err
+}
+
+// clearRegion removes a region from the record, unless more of its tables have failed meanwhile.
+func (s *Store) clearRegion(r region, intact []string) error {
+	if err := s.acquire(); err != nil {
+		return err
+	}
+	defer s.release()
+	s.relocating.Lock()
+	defer s.relocating.Unlock()
+	// Machines notice a region lazily. They must stop now, because a reader may have missed rows.
+	for shard := range sharding.Shard(sharding.ShardLimit + 1) {
+		if st := s.machineOf(shard); st != nil {
+			_ = st.Damage()
+		}
+	}
+	s.editDamage(func(k *knownDamage) {
+		i := slices.IndexFunc(k.regions, r.equal)
+		if i < 0 || !slices.Equal(k.regions[i].Tables, r.Tables) {
+			return
+		}
+		k.regions = slices.Delete(k.regions, i, i+1)
+		for _, name := range intact {
+			delete(s.regions.reported, [2]string{name, string(r.Start)})
+		}
+	})
+	if s.HasDamage() {
+		return nil
+	}
+	return unlessDamage(s.tidyAll()) // the damage may have interrupted or postponed that
+}
+
+// Revive replaces a stopped machine with one that has the stored state, as a restart would. The
+// machine must not be applying.
+//
+// The old machine of a data shard stays stopped for the readers that still use it, and Data returns
+// a new one. The catalogue is reloaded in place.
+func (s *Store) Revive(shard sharding.Shard) error {
+	if err := s.acquire(); err != nil {
+		return err
+	}
+	defer s.release()
+	st := s.machineOf(shard)
+	if st == nil || st.Damage() == nil {
+		return nil
+	}
+	if c, ok := st.(*Catalogue); ok {
+		return c.revive()
+	}
+	d := s.opened(shard)
+	d.dropped.Store(true)
+	if err := d.drain(); err != nil {
+		return err
+	}
+	if err := s.finishStoredEntry(shard); err != nil {
+		return unlessDamage(err) // the stopped machine stays
+	}
+	d.bypass(d.cached.Clear)
+	s.forgetData(shard)
+	return nil
+}
+
+// revive lets readers in only when the catalogue's state is loaded.
+func (c *Catalogue) revive() error {
+	if err := c.load(); err != nil {
+		return unlessDamage(err)
+	}
+	c.damage.Store(nil)
+	return nil
+}
