@@ -1,9 +1,9 @@
 package fsm
 
 import (
-	"sync"
-
 	"golang.org/x/time/rate"
+
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // The old copy of a rewritten value takes space until a compaction removes it. A leader accepts new TTLs only if
@@ -20,10 +20,10 @@ const creditShare = 8
 
 // copyBudget limits the copies that new TTLs write.
 type copyBudget struct {
-	rewriting sync.Mutex     // held during a step of finishEntry, to bound their memory
+	rewriting wait.Mutex     // held during a step of finishEntry, to bound their memory
 	warnings  rate.Sometimes // about copies that wait for compactions
 
-	mu     sync.Mutex // guards credit, and is held while copies wait for room
+	mu     wait.Mutex // guards credit, and is held while copies wait for room
 	credit int64      // bytes that may be copied before the free space is measured again
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // journal stores records: a raft.LogStore whose entries are our group commits,
@@ -60,7 +61,7 @@ type Log struct {
 	done chan struct{} // closed when the committer has ended
 	seq  uint64        // the last record written; used by rebuild, then only by the committer
 
-	reclaiming sync.Mutex // one Reclaim at a time; Close waits for it
+	reclaiming wait.Mutex // one Reclaim at a time; Close waits for it
 	closing    sync.Once
 	closeErr   error // written inside closing
 }

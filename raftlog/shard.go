@@ -6,6 +6,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // ErrDropped is returned by a Shard after Drop.
@@ -19,7 +21,7 @@ type Shard struct {
 
 	// write serialises changes, from checking the bounds to reaching the disk:
 	// raft appends on one goroutine and trims, after a snapshot, on another.
-	write sync.Mutex
+	write wait.Mutex
 
 	mu        sync.RWMutex // guards what follows
 	positions positions

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // TLS on TCP cannot distinguish the end of a stream from the death of a process, cannot say why
@@ -56,12 +58,12 @@ type tcpStream struct {
 
 	inEnded atomic.Pointer[error] // why no more bytes will arrive: io.EOF after chunkEnd
 
-	reading sync.Mutex // held during a Read; guards the fields below
+	reading wait.Mutex // held during a Read; guards the fields below
 	head    [chunkHeader]byte
 	got     int // bytes of head that have been read
 	left    int // remaining bytes of the chunk
 
-	writing  sync.Mutex // held during a Write; guards the fields below
+	writing  wait.Mutex // held during a Write; guards the fields below
 	first    []byte     // the first record of a chunk
 	outEnded error      // why nothing more can be sent
 

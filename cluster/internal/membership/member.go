@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/certs"
 )
@@ -69,7 +70,7 @@ type Member struct {
 
 	silentSince time.Time // since when nobody answers at the address of the node's old directory; only Form uses it
 
-	asking  sync.Mutex // held during a request to join; guards the fields below
+	asking  wait.Mutex // held during a request to join; guards the fields below
 	leaving bool       // no more requests are sent
 	asked   bool       // the cluster may have added the node
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/admission"
 	"github.com/manykv/manykv/internal/timescale"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/raftnet"
@@ -108,14 +109,14 @@ type Replica struct {
 
 	stamping sync.Mutex // held by stamp and setClock: a stamp by the old clock must be older than the new clock
 
-	changing         sync.Mutex              // held during a configuration change; guards the next two fields
+	changing         wait.Mutex              // held during a configuration change; guards the next two fields
 	committedServers *committedConfiguration // nil: no configuration is known to be committed
 	promotionInDoubt bool                    // whether the last promotion of a server may be uncommitted
 
 	reloading sync.Mutex    // held while Raft's reloadable configuration is replaced as a whole
 	trailing  atomic.Uint64 // entries to keep behind a snapshot; takes effect with the next reload
 
-	mu       sync.Mutex        // held by open, restart and close
+	mu       wait.Mutex        // held by open, restart and close
 	asyncLog *raftlog.AsyncLog // the log of the current raft
 	running  context.Context   // ends with the current raft
 	stop     context.CancelFunc

@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 )
@@ -60,9 +61,9 @@ type Store struct {
 
 	// inRaft is held while Raft takes or installs a snapshot. Raft does these in two goroutines,
 	// and its record of the last snapshot could go back.
-	inRaft sync.Mutex
+	inRaft wait.Mutex
 	// noting is held while a note is written, together with the changes that belong to it.
-	noting sync.Mutex
+	noting wait.Mutex
 
 	streams atomic.Int64 // number of open streams of the state, including interrupted ones
 	needed  atomic.Int64 // when a follower last needed old entries, in Unix milliseconds; 0 once that is long ago
