@@ -29,7 +29,7 @@ var errPaused = fmt.Errorf("its disk is exhausted: %w", fsm.ErrNoRoom)
 func (n *Node) openDisk() (err error) {
 	n.disk, err = space.Open(space.Config{
 		Path: n.dir.Path(datadir.ReserveFile), Kept: n.cfg.DiskReserveBytes, Shared: n.cfg.SharesDisk, Logger: n.cfg.Logger,
-		Events:  n.audit.Record,
+		Events: n.audit.Record, Simulated: n.simulatedDisk(),
 		Largest: func() string { return n.controller.LargestBuckets() },
 	})
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 
+	"github.com/manykv/manykv/internal/simhost"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -13,11 +14,18 @@ func (n *Node) withFaults(cfg transport.Config) transport.Config {
 	if faults == nil {
 		return cfg
 	}
+	if host := faults.Host(); host.Simulated() {
+		cfg.Simulated, cfg.Dial = host.Network, host.Network.Dial
+		return cfg
+	}
 	cfg.Carrier = transport.CarrierTCP // QUIC would get around a partition
 	cfg.Dial = func(ctx context.Context, _, addr string) (net.Conn, error) { return faults.Dial(ctx, self, addr) }
 	cfg.DropsPacket = func(addr string) bool { return faults.Separates(self, addr) }
 	return cfg
 }
+
+// simulatedDisk returns nil, except in a simulation.
+func (n *Node) simulatedDisk() simhost.Disk { return n.cfg.Faults.Host().Disk }
 
 // shareClock lets Config.Faults advance the time of the shards that this node leads.
 func (n *Node) shareClock() {

@@ -85,6 +85,7 @@ func (n *Node) openStores() (err error) {
 	n.logs, err = raftlog.Open(raftlog.Config{
 		Dir: n.dir.Path(""), Store: n.cfg.LogStore, JournalBytes: n.cfg.JournalBytes, Fatal: n.failDisk, Logger: n.cfg.Logger,
 		Stagger: true, Committed: n.committed, MakeRoom: func(bytes int64) { n.disk.Use(bytes) },
+		Simulated: n.simulatedDisk(),
 	})
 	if err != nil {
 		return err
@@ -104,6 +105,7 @@ func (n *Node) openStores() (err error) {
 		MaxLoanBytes: n.maxLoan(), BlocksYield: n.maxLoan() > 0 && n.explicit.CacheBytes == 0,
 		WriteBufferBytes: n.cfg.WriteBufferBytes, EventBytes: n.cfg.EventBytes, WorkBytes: n.margin, UseDisk: n.disk.Use,
 		DiskLow: n.diskLow, Stopping: func() bool { return n.ctx.Err() != nil }, Fatal: n.failDisk, Logger: n.cfg.Logger,
+		Simulated: n.simulatedDisk(),
 	})
 	if err != nil {
 		return err
@@ -139,6 +141,9 @@ func (n *Node) build() (err error) {
 		Logger: n.cfg.Logger,
 	})
 	n.confirm = readindex.New(n.self.Server, readindex.AskPeers(n.peers))
+	if n.cfg.Faults.Host().Simulated() {
+		n.confirm.UseVirtualTime()
+	}
 	n.confirm.Exchange = readindex.ExchangeWithPeers(n.peers, n.self.Server, func(id sharding.NodeID) bool { return n.member.AcceptedBy(id) })
 	n.confirm.Slow = func(id raft.ServerID) bool { return n.isSlow(datadir.NodeOf(id)) }
 	n.replicas, err = replica.NewSet(replica.Config{

@@ -13,7 +13,7 @@ import (
 // measureVitals measures this node and its links until ctx ends.
 func (n *Node) measureVitals(ctx context.Context) {
 	n.vitals.Run(ctx, vitals.Config{
-		Sync:    func() error { return vitals.SyncFile(n.dir.Path(datadir.ProbeFile)) },
+		Sync:    n.syncProbe,
 		Health:  n.peers.Health,
 		Targets: n.probeTargets,
 		Call:    n.peers.Call,
@@ -24,6 +24,14 @@ func (n *Node) measureVitals(ctx context.Context) {
 			return s.BytesIn + s.BytesOut + s.BulkIn + s.BulkOut
 		},
 	})
+}
+
+func (n *Node) syncProbe() error {
+	if disk := n.simulatedDisk(); disk != nil {
+		disk.BeforeSync()
+		return nil
+	}
+	return vitals.SyncFile(n.dir.Path(datadir.ProbeFile))
 }
 
 // probeTargets returns the peers to probe: none until all nodes can answer probes.

@@ -8,7 +8,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/internal/simhost"
 )
 
 // DefaultCacheBytes is the default size of a node's block cache. It is small compared with the
@@ -60,6 +62,8 @@ type Config struct {
 
 	// FS is for tests: a file system in memory, or one that crashes or fails. nil is the real one.
 	FS vfs.FS
+	// Simulated is the disk of a simulated node; nil in production.
+	Simulated simhost.Disk
 
 	measure func(dir string) (diskspace.Usage, error) // for tests; nil is diskspace.Of
 
@@ -92,8 +96,11 @@ func (c Config) withDefaults() Config {
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.FS = cmp.Or(c.FS, vfs.Default)
+	if c.Simulated != nil {
+		c.FS = pebblefs.Simulated(c.FS, c.Simulated)
+	}
 	if c.measure == nil {
-		c.measure = diskspace.Of
+		c.measure = simhost.Measure(c.Simulated)
 	}
 	c.slowDisk, c.hungDisk = cmp.Or(c.slowDisk, slowDisk), cmp.Or(c.hungDisk, hungDisk)
 	c.tableBytes, c.indexStepRows = cmp.Or(c.tableBytes, int(c.tableSize(tableBytes))), cmp.Or(c.indexStepRows, indexStepRows)

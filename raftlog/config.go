@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
+
+	"github.com/manykv/manykv/internal/simhost"
 )
 
 // The values of Config.Store.
@@ -89,6 +91,9 @@ type Config struct {
 	// MakeRoom, if set, is called before a record of so many bytes is written. The write may also create the
 	// journal's next file.
 	MakeRoom func(bytes int64)
+
+	// Simulated is the disk of a simulated node; nil in production.
+	Simulated simhost.Disk
 }
 
 func (c Config) withDefaults() (Config, error) {
@@ -100,6 +105,9 @@ func (c Config) withDefaults() (Config, error) {
 		return c, fmt.Errorf("raftlog: Store is %q, want %q or %q", c.Store, StoreWAL, StoreBolt)
 	}
 	c.Gather = cmp.Or(c.Gather, defaultGather)
+	if c.Simulated != nil {
+		c.Gather = -1 // virtual time stands still while a commit yields
+	}
 	c.CacheBytes = cmp.Or(c.CacheBytes, defaultCacheBytes)
 	c.JournalBytes = cmp.Or(c.JournalBytes, defaultJournalBytes)
 	if c.JournalBytes < minJournalBytes {

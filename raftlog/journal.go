@@ -60,10 +60,16 @@ func openJournal(cfg Config, segmentBytes int) (journal, error) {
 		disk := walDisk{files: walfs.New(), meta: &metadb.BoltMetaDB{}, sync: func() error {
 			return errors.Join(rewrite(filepath.Join(dir, metadb.FileName)), durable.Sync(dir))
 		}}
+		if cfg.Simulated != nil {
+			disk.files = simulatedFiles{disk.files, cfg.Simulated}
+		}
 		j, err = openWAL(dir, disk, watermark, segmentBytes, cfg.Logger)
 	}
 	if err != nil {
 		return nil, err
+	}
+	if cfg.Simulated != nil {
+		j = simulatedJournal{j, cfg.Simulated}
 	}
 	return &watermarked{journal: j, path: filepath.Join(dir, watermarkFile)}, nil
 }

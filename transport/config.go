@@ -13,6 +13,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/simhost"
 	"github.com/manykv/manykv/transport/certs"
 )
 
@@ -108,6 +109,8 @@ type Config struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// DropsPacket, if set, reports whether a gossip packet to an address is to be lost. It injects faults.
 	DropsPacket func(address string) bool
+	// Simulated has the ports of a simulated node; nil in production.
+	Simulated simhost.Network
 
 	// PEM files. The certificate determines our identity: cluster, role and name. Changed files are
 	// used for new connections within a minute. An expired certificate is an error unless Accept is

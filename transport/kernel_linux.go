@@ -40,7 +40,7 @@ func hungUp(conn net.Conn) (gone bool) {
 
 // receiveBuffer returns the size of a socket's receive buffer in the kernel, including the kernel's
 // own overhead, or 0 if it is unknown.
-func receiveBuffer(conn net.Conn) (bytes int) {
+func receiveBuffer(conn net.PacketConn) (bytes int) {
 	withSocket(conn, func(fd int) {
 		if n, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF); err == nil {
 			bytes = n
@@ -49,7 +49,7 @@ func receiveBuffer(conn net.Conn) (bytes int) {
 	return bytes
 }
 
-func withSocket(conn net.Conn, f func(fd int)) {
+func withSocket(conn any, f func(fd int)) {
 	if sys, ok := conn.(syscall.Conn); ok {
 		if raw, err := sys.SyscallConn(); err == nil {
 			_ = raw.Control(func(fd uintptr) { f(int(fd)) }) // this fails if the connection has ended

@@ -17,7 +17,7 @@ func unacknowledged(net.Conn) int { return 0 }
 func hungUp(net.Conn) bool { return false }
 
 // receiveBuffer returns 0 for unknown: the advice on what to set is for Linux.
-func receiveBuffer(net.Conn) int { return 0 }
+func receiveBuffer(net.PacketConn) int { return 0 }
 
 // countSegments returns zeros for unknown.
 func countSegments(net.Conn) PacketCounts { return PacketCounts{} }

@@ -30,7 +30,7 @@ const smallBuffer = 3 << 20
 // socket is a UDP socket with its QUIC transport. A lasting error of the socket ends both, and a
 // new one is opened.
 type socket struct {
-	udp      *net.UDPConn
+	udp      net.PacketConn
 	quic     *quic.Transport
 	listener *quic.Listener // nil unless we accept
 
@@ -50,20 +50,17 @@ func (s *socket) close() error {
 
 // openSocket opens a UDP socket and, if Accept is set, accepts connections on it.
 func (t *Transport) openSocket(addr string) (*socket, error) {
-	local, err := net.ResolveUDPAddr("udp", addr)
-	if err != nil {
-		return nil, err
-	}
 	// quic-go asks for 7 MiB of socket buffers and prints a warning if the kernel grants less.
 	// Here, warnSmallBuffer does that. This variable is the only way to turn off the warning, and is
 	// read once per socket.
 	if err := os.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "true"); err != nil {
 		return nil, err
 	}
-	s := &socket{}
-	if s.udp, err = net.ListenUDP("udp", local); err != nil {
+	udp, err := t.listenUDP(addr)
+	if err != nil {
 		return nil, err
 	}
+	s := &socket{udp: udp}
 	resetKey := quic.StatelessResetKey(t.cfg.ResetKey)
 	handshakes := &meter{limit: maxHandshakes}
 	s.quic = &quic.Transport{
@@ -81,6 +78,13 @@ func (t *Transport) openSocket(addr string) (*socket, error) {
 	return s, nil
 }
 
+func (t *Transport) listenUDP(addr string) (net.PacketConn, error) {
+	if t.cfg.Simulated != nil {
+		return t.cfg.Simulated.ListenPacket(addr)
+	}
+	return net.ListenPacket("udp", addr)
+}
+
 // portTries is how many free UDP ports are tried to find one that is also free for TCP.
 const portTries = 16
 
@@ -92,10 +96,10 @@ func (t *Transport) openPorts() error {
 		if err != nil {
 			return err
 		}
-		var listener *net.TCPListener
+		var listener net.Listener
 		var taken error
 		if t.cfg.Accept && t.cfg.Carrier != CarrierQUIC {
-			listener, taken = listenTCP(s.udp.LocalAddr().(*net.UDPAddr))
+			listener, taken = t.listenTCP(s.udp.LocalAddr().(*net.UDPAddr))
 		}
 		_, port, _ := net.SplitHostPort(t.cfg.Listen) // openSocket has checked it
 		if taken != nil && (port == "0" && try < portTries || t.cfg.Carrier == CarrierTCP) {

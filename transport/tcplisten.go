@@ -25,7 +25,7 @@ var portEvery = 5 * time.Second
 
 // tcpPort accepts sessions on TCP.
 type tcpPort struct {
-	listener *net.TCPListener
+	listener net.Listener
 	unproven unproven
 
 	mu       sync.Mutex
@@ -39,12 +39,15 @@ type sessionKey struct {
 }
 
 // listenTCP opens the TCP port with the same number as a UDP port.
-func listenTCP(udp *net.UDPAddr) (*net.TCPListener, error) {
-	return net.ListenTCP("tcp", &net.TCPAddr{IP: udp.IP, Port: udp.Port, Zone: udp.Zone})
+func (t *Transport) listenTCP(udp *net.UDPAddr) (net.Listener, error) {
+	if t.cfg.Simulated != nil {
+		return t.cfg.Simulated.Listen(udp.String())
+	}
+	return net.Listen("tcp", udp.String())
 }
 
 // serveTCP accepts sessions on a port, unless the transport is closed.
-func (t *Transport) serveTCP(listener *net.TCPListener) {
+func (t *Transport) serveTCP(listener net.Listener) {
 	p := &tcpPort{listener: listener, sessions: make(map[sessionKey]*tcpSession)}
 	p.unproven.limit = openfiles.Current().Handshakes
 	t.mu.Lock()
@@ -62,7 +65,7 @@ func (t *Transport) awaitTCP(taken error) {
 	t.cfg.Logger.Warn("TCP port in use by another program: peers use QUIC, which uses more CPU time",
 		"addr", t.Addr().String(), "reason", taken, "do", "free the port, or listen on another one")
 	for wait.For(t.ctx, portEvery) {
-		if listener, err := listenTCP(t.Addr()); err == nil {
+		if listener, err := t.listenTCP(t.Addr()); err == nil {
 			t.cfg.Logger.Info("TCP port available: peers use it from now on", "addr", t.Addr().String())
 			t.serveTCP(listener)
 			return
@@ -72,7 +75,7 @@ func (t *Transport) awaitTCP(taken error) {
 
 func (t *Transport) acceptTCP(p *tcpPort) {
 	for {
-		conn, err := p.listener.AcceptTCP()
+		conn, err := p.listener.Accept()
 		switch {
 		case errors.Is(err, net.ErrClosed):
 			return
@@ -92,7 +95,7 @@ func (t *Transport) acceptTCP(p *tcpPort) {
 }
 
 // greetTCP authenticates a connection and adds it to its session.
-func (t *Transport) greetTCP(p *tcpPort, tcp *net.TCPConn) {
+func (t *Transport) greetTCP(p *tcpPort, tcp net.Conn) {
 	raw := &gatherConn{Conn: tcp}
 	stop := context.AfterFunc(t.ctx, func() { _ = tcp.SetDeadline(time.Now()) }) // Close does not wait for it
 	defer stop()
@@ -111,8 +114,10 @@ func (t *Transport) greetTCP(p *tcpPort, tcp *net.TCPConn) {
 // proveTCP completes the handshake, and reads the session ID of the connection and the port at
 // which its dialler accepts connections.
 func (t *Transport) proveTCP(p *tcpPort, raw *gatherConn) (conn *tls.Conn, id sessionID, home uint16, err error) {
-	err = errors.Join(raw.Conn.(*net.TCPConn).SetKeepAliveConfig(acceptedKeepAlive), raw.SetDeadline(time.Now().Add(proveWait)))
-	if err != nil {
+	if tcp, ok := raw.Conn.(*net.TCPConn); ok {
+		err = tcp.SetKeepAliveConfig(acceptedKeepAlive)
+	}
+	if err := errors.Join(err, raw.SetDeadline(time.Now().Add(proveWait))); err != nil {
 		return nil, id, 0, err
 	}
 	limitSilence(raw.Conn, idleWait)

@@ -22,7 +22,7 @@ type Transport struct {
 
 	oldestPeer atomic.Int32 // minimum version that nodes must speak; only RequirePeers raises it
 
-	socket atomic.Pointer[socket] // replaced by install
+	socket atomic.Pointer[socket] // replaced by install; nil if Config.Dial carries all traffic
 	tcp    *tcpPort               // nil unless we accept on TCP; mu guards it
 	gate   *gate
 	pace   *rate.Limiter // rate limit of data sent on bulk streams
@@ -76,17 +76,25 @@ func Open(cfg Config) (*Transport, error) {
 		t.packets = make(chan Packet, packetQueue)
 		t.streams = make(chan net.Conn, streamQueue)
 	}
-	if err := t.openPorts(); err != nil {
-		t.cancel(err)
-		return nil, fmt.Errorf("transport: listen on %s: %w", cfg.Listen, err)
+	if cfg.Dial == nil || cfg.Accept || cfg.GossipKey != nil {
+		if err := t.openPorts(); err != nil {
+			t.cancel(err)
+			return nil, fmt.Errorf("transport: listen on %s: %w", cfg.Listen, err)
+		}
+		t.goroutines.Go(t.keepSocket)
 	}
-	t.goroutines.Go(t.keepSocket)
 	t.goroutines.Go(func() { t.certs.Run(t.ctx) })
 	return t, nil
 }
 
-// Addr returns the local address, with the actual port if none was configured.
-func (t *Transport) Addr() *net.UDPAddr { return t.socket.Load().udp.LocalAddr().(*net.UDPAddr) }
+// Addr returns the local address, with the actual port if none was configured. It is zero if the
+// transport has no port.
+func (t *Transport) Addr() *net.UDPAddr {
+	if s := t.socket.Load(); s != nil {
+		return s.udp.LocalAddr().(*net.UDPAddr)
+	}
+	return &net.UDPAddr{}
+}
 
 // Close gives running handlers and their answers half a second and closes every connection, after
 // telling the peers. It waits for every handler and goroutine, and closes the gossip channels.
@@ -126,7 +134,9 @@ func (t *Transport) close() error {
 	}
 	closing.Wait()
 
-	err = errors.Join(err, t.socket.Load().close())
+	if s := t.socket.Load(); s != nil {
+		err = errors.Join(err, s.close())
+	}
 	t.closers.wait()
 	t.goroutines.Wait()
 	if t.packets != nil {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/netfault"
+	"github.com/manykv/manykv/internal/simhost"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -42,6 +43,8 @@ type path struct{ from, to string }
 
 // Injector applies faults to the nodes of a process.
 type Injector struct {
+	host simhost.Host // immutable
+
 	mu     sync.Mutex
 	state  State
 	loss   *loss // from LoseNext; may be nil
@@ -52,6 +55,21 @@ type Injector struct {
 // NewInjector returns an injector without faults.
 func NewInjector() *Injector {
 	return &Injector{links: make(map[path]*netfault.Link), clocks: make(map[string]Clock)}
+}
+
+// NewSimulated returns an injector that puts one node on a simulated machine.
+func NewSimulated(host simhost.Host) *Injector {
+	in := NewInjector()
+	in.host = host
+	return in
+}
+
+// Host returns the node's machine. The injector may be nil.
+func (in *Injector) Host() simhost.Host {
+	if in == nil {
+		return simhost.Host{}
+	}
+	return in.host
 }
 
 // Close ends all connections. Close the nodes first.

@@ -79,6 +79,13 @@ func New(self raft.ServerID, call func(context.Context, raft.ServerID, []TermChe
 	}
 }
 
+// UseVirtualTime measures leases with Go's clock, which a simulation controls. Call it before the
+// first read.
+func (c *Confirmer) UseVirtualTime() {
+	began := time.Now()
+	c.clock = func() time.Duration { return time.Since(began) }
+}
+
 // Close ends the goroutines of the peers. Pending confirmations fail.
 func (c *Confirmer) Close() {
 	c.stop()

@@ -18,6 +18,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/simhost"
 )
 
 const (
@@ -44,6 +45,8 @@ type Config struct {
 	Events event.Recorder
 	// Largest describes the largest buckets for the warnings of Run, or returns "". It may be nil.
 	Largest func() string
+	// Simulated is the disk of a simulated node; nil in production.
+	Simulated simhost.Disk
 
 	measure func(dir string) (diskspace.Usage, error) // for tests; nil: diskspace.Of
 }
@@ -78,7 +81,7 @@ type Disk struct {
 // Open measures the disk. If little is free, it frees the reserve so that the node can start.
 func Open(cfg Config) (*Disk, error) {
 	if cfg.measure == nil {
-		cfg.measure = diskspace.Of
+		cfg.measure = simhost.Measure(cfg.Simulated)
 	}
 	d := &Disk{cfg: cfg, logged: coordinator.DiskOK, Changed: signal.NewFlag(), due: signal.NewFlag(), failures: rate.Sometimes{Interval: remindEvery}}
 	d.status.Store(&coordinator.DiskStatus{State: coordinator.DiskOK})

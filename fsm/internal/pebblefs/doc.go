@@ -6,6 +6,7 @@
 //   - SyncedManifest keeps a power cut from losing a new manifest.
 //   - Checked reports a corrupt large block at once.
 //   - ReadOnly creates no lock file.
+//   - Simulated has the faults of a simulated disk.
 //
 // VerifyManifest finds the damage that Pebble would take for a torn write.
 package pebblefs

@@ -1,0 +1,45 @@
+package simhost
+
+import (
+	"context"
+	"net"
+
+	"github.com/manykv/manykv/internal/diskspace"
+)
+
+// Host is the machine of one process. The zero value is the real one.
+type Host struct {
+	Network Network
+	Disk    Disk
+}
+
+// Simulated reports whether the process runs in virtual time.
+func (h Host) Simulated() bool { return h.Network != nil }
+
+// Network replaces the sockets of a process.
+type Network interface {
+	Dial(ctx context.Context, network, address string) (net.Conn, error)
+	Listen(address string) (net.Listener, error)
+	// ListenPacket opens a socket whose addresses are of type *net.UDPAddr.
+	ListenPacket(address string) (net.PacketConn, error)
+}
+
+// Disk decides how operations on tables and on the journal end. The files themselves are real.
+type Disk interface {
+	// BeforeRead returns the error of a read, or nil to let it happen.
+	BeforeRead(path string, offset int64, bytes int) error
+	// BeforeGrow returns the error of a write that takes more space, or nil to let it happen.
+	BeforeGrow(bytes int64) error
+	// BeforeSync waits for as long as a sync takes.
+	BeforeSync()
+	// Usage replaces diskspace.Of.
+	Usage(dir string) (diskspace.Usage, error)
+}
+
+// Measure returns the function that measures a disk, or the real one if d is nil.
+func Measure(d Disk) func(dir string) (diskspace.Usage, error) {
+	if d == nil {
+		return diskspace.Of
+	}
+	return d.Usage
+}

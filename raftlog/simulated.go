@@ -1,0 +1,86 @@
+package raftlog
+
+import (
+	"path/filepath"
+
+	"github.com/hashicorp/raft"
+	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/manykv/manykv/internal/simhost"
+)
+
+// This file puts a journal on Config.Simulated.
+
+// simulatedJournal delays each record by a sync. The files cannot do that, because raft-wal holds a
+// sync.Mutex meanwhile, which would stop virtual time.
+type simulatedJournal struct {
+	journal
+	disk simhost.Disk
+}
+
+func (j simulatedJournal) StoreLog(record *raft.Log) error {
+	j.disk.BeforeSync()
+	return j.journal.StoreLog(record)
+}
+
+// simulatedFiles lets the disk fail reads of segments, and refuse the space for new ones.
+type simulatedFiles struct {
+	types.VFS
+	disk simhost.Disk
+}
+
+func (s simulatedFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
+	if err := s.disk.BeforeGrow(int64(size)); err != nil {
+		if empty, err := s.VFS.Create(dir, name, 0); err == nil { // a failed allocation leaves the file behind
+			_ = empty.Close() // nothing was written
+		}
+		return nil, err
+	}
+	f, err := s.VFS.Create(dir, name, size)
+	if err != nil {
+		return nil, err
+	}
+	return simulatedWriter{f, s.reader(f, dir, name)}, nil
+}
+
+func (s simulatedFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
+	f, err := s.VFS.OpenWriter(dir, name)
+	if err != nil {
+		return nil, err
+	}
+	return simulatedWriter{f, s.reader(f, dir, name)}, nil
+}
+
+func (s simulatedFiles) OpenReader(dir, name string) (types.ReadableFile, error) {
+	f, err := s.VFS.OpenReader(dir, name)
+	if err != nil {
+		return nil, err
+	}
+	return s.reader(f, dir, name), nil
+}
+
+func (s simulatedFiles) reader(f types.ReadableFile, dir, name string) simulatedReader {
+	return simulatedReader{f, filepath.Join(dir, name), s.disk}
+}
+
+type simulatedReader struct {
+	types.ReadableFile
+	path string
+	disk simhost.Disk
+}
+
+func (f simulatedReader) ReadAt(b []byte, offset int64) (int, error) {
+	if err := f.disk.BeforeRead(f.path, offset, len(b)); err != nil {
+		return 0, err
+	}
+	return f.ReadableFile.ReadAt(b, offset)
+}
+
+type simulatedWriter struct {
+	types.WritableFile
+	reader simulatedReader
+}
+
+func (f simulatedWriter) ReadAt(b []byte, offset int64) (int, error) {
+	return f.reader.ReadAt(b, offset)
+}
