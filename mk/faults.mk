@@ -89,6 +89,11 @@ sim-backup:
 sim-disk:
 	go test ./jepsen/disk -run Model -count=1 -v
 
+.PHONY: sim-nodes
+sim-nodes: ## simulate whole nodes with overlapping faults: NODE_SEEDS (SEEDS / 20) runs of about 2 s, from seed FIRST (1)
+	go test ./cmd/jepsen/nodesim -vet=off -run '^TestSimNodes$$' -count=1 -timeout 6h \
+		-args -sim.first $(or $(FIRST),1) -sim.seeds $(or $(NODE_SEEDS),$$(($(SEEDS) / 20)))
+
 .PHONY: mutants
 mutants: ## write bin/mutants/overlay.json, with which `go test -overlay` includes the seeded bugs
 	go test ./internal/seededbug -vet=off -run '^TestPatchesApply$$' -count=1 -args -into $(CURDIR)/bin/mutants

@@ -1,0 +1,153 @@
+package nodesim
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/manykv/manykv/internal/diskspace"
+)
+
+const (
+	defaultDiskBytes = 1 << 30
+	// While more than plentyBytes are free, a disk adds up its files only every measureEvery. Doing so for each
+	// of the node's questions would take much of a run's time.
+	plentyBytes, measureEvery = defaultDiskBytes / 2, 10 * time.Second
+)
+
+// Disk holds a node's data directory. The files are real, but its size and its faults are simulated.
+type Disk struct {
+	node *Node
+
+	mu         sync.Mutex // guards the fields below
+	copies     int        // how often the directory has moved
+	size       int64
+	occupied   int64 // the bytes of other programs
+	used       int64 // the bytes of the node, when they were measured
+	measured   time.Time
+	syncTime   time.Duration
+	readFaults map[*readFault]struct{}
+}
+
+func newDisk(n *Node) *Disk {
+	return &Disk{node: n, size: defaultDiskBytes, readFaults: make(map[*readFault]struct{})}
+}
+
+// Dir returns the data directory. Its path changes whenever a process ends abruptly.
+func (d *Disk) Dir() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.dir()
+}
+
+func (d *Disk) dir() string { return filepath.Join(d.node.c.dir, fmt.Sprint(d.node, ".", d.copies)) }
+
+// moveToCopy continues with a copy of the directory, and leaves the original to a dead process.
+func (d *Disk) moveToCopy() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	original := d.dir()
+	d.copies++
+	return os.CopyFS(d.dir(), os.DirFS(original))
+}
+
+// Wipe empties the disk. No process may run.
+func (d *Disk) Wipe() {
+	d.node.c.Notef("%s gets an empty disk", d.node)
+	d.node.c.Must(os.RemoveAll(d.Dir()))
+}
+
+// Resize sets the size of the disk, which is 1 GiB at first.
+func (d *Disk) Resize(bytes int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.size = bytes
+}
+
+// Occupy sets how much space other programs use. They get no more than is free.
+func (d *Disk) Occupy(bytes int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.measure()
+	d.occupied = max(min(bytes, d.size-d.used), 0)
+	d.node.c.Notef("other programs leave %s %d KiB of its disk", d.node, d.free()>>10)
+}
+
+// Free returns the free space.
+func (d *Disk) Free() int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.measure()
+	return d.free()
+}
+
+func (d *Disk) free() int64 { return max(d.size-d.occupied-d.used, 0) }
+
+func (d *Disk) measure() {
+	d.used, d.measured = 0, time.Now()
+	_ = filepath.Walk(d.dir(), func(_ string, info fs.FileInfo, err error) error {
+		if err == nil && !info.IsDir() { // the node may have just deleted it
+			d.used += info.Size()
+		}
+		return nil
+	})
+}
+
+// SlowDown sets how long each sync of the journal takes.
+func (d *Disk) SlowDown(syncTime time.Duration) {
+	d.node.c.Notef("syncs on %s take %v", d.node, syncTime)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.syncTime = syncTime
+}
+
+// mount is the simhost.Disk of one process. A dead process meets no faults, so that it can shut down.
+type mount struct {
+	disk    *Disk
+	process *process
+}
+
+func (m mount) Usage(string) (diskspace.Usage, error) {
+	d := m.disk
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if m.process.dead.Load() {
+		return diskspace.Usage{Size: d.size, Free: d.size}, nil
+	}
+	if d.free() < plentyBytes || time.Since(d.measured) > measureEvery {
+		d.measure()
+	}
+	return diskspace.Usage{Device: d.node.Name, Size: d.size, Free: d.free()}, nil
+}
+
+func (m mount) BeforeGrow(bytes int64) error {
+	usage, err := m.Usage("")
+	if usage.Free < bytes {
+		return os.NewSyscallError("write", syscall.ENOSPC)
+	}
+	return err
+}
+
+func (m mount) BeforeSync() {
+	m.disk.mu.Lock()
+	syncTime := m.disk.syncTime
+	m.disk.mu.Unlock()
+	if !m.process.dead.Load() {
+		time.Sleep(syncTime)
+	}
+}
+
+func (m mount) BeforeRead(path string, offset int64, bytes int) error {
+	m.disk.mu.Lock()
+	defer m.disk.mu.Unlock()
+	for f := range m.disk.readFaults {
+		if f.hits(path, offset, bytes) && !m.process.dead.Load() {
+			return &fs.PathError{Op: "read", Path: path, Err: syscall.EIO}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,30 @@
+// Package nodesim simulates whole nodes: the real cluster.Open, clients and stores, in virtual time,
+// on a network in memory.
+//
+// This package is for manykv's own tests, and is not part of its public API. It is below cmd/ because
+// it judges the verdict of cmd/internal/status.
+//
+// A scenario is a script, in which time.Sleep costs only the work that the nodes do meanwhile:
+//
+//	nodesim.Run(t, nodesim.Config{Nodes: 3}, func(t *testing.T, c *nodesim.Cluster) {
+//		w := c.StartWorkload(1)
+//		leader := c.Leader(1)
+//		leader.Kill()
+//		w.AwaitServing()
+//		leader.Start()
+//		c.AwaitConverged()
+//		w.Finish()
+//	})
+//
+// It promises that nodes run with the timers of production, and that its checks see only what clients
+// and operators can see. A run that fails, panics or stalls keeps its logs.
+//
+// It does not simulate QUIC, paused processes, skewed clocks or the loss of unsynced data. A disk fails
+// only the reads and the growth of tables and journal segments. A seed repeats the faults, but not the
+// order of goroutines or the nodes' own random choices.
+//
+// Virtual time stands still while a goroutine waits for a sync.Mutex. If a run stalls, look for such a
+// goroutine in its stacks, and make that lock a wait.Mutex.
+//
+// Scripts may call everything from several goroutines, except Cluster.NewNode.
+package nodesim

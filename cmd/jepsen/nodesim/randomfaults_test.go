@@ -1,0 +1,315 @@
+package nodesim
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/jepsen/sim/memnet"
+	"github.com/manykv/manykv/sharding"
+)
+
+// A faultKind returns when its passing part is over. It leaves a cure for any lasting part.
+type faultKind func(s *story, n *Node, rng *rand.Rand)
+
+func drawFault(rng *rand.Rand) faultKind {
+	var all []faultKind
+	for _, k := range []struct {
+		weight int
+		kind   faultKind
+	}{
+		{3, (*story).crash},
+		{1, (*story).crashAll},
+		{3, (*story).partition},
+		{2, (*story).slowNode},
+		{3, (*story).passingReadErrors},
+		{2, (*story).fullDisk},
+		{1, (*story).burstOfWrites},
+		{3, (*story).move},
+		{2, (*story).split},
+		{1, (*story).drain},
+		{3, (*story).damageTable},
+		{3, (*story).disturbRepair},
+		{1, (*story).damageJournal},
+		{1, (*story).failDisk},
+		{1, (*story).killForGood},
+		{2, (*story).crashInLoop},
+		{2, (*story).wipeDisk},
+	} {
+		all = append(all, slices.Repeat([]faultKind{k.kind}, k.weight)...)
+	}
+	return oneOf(rng, all...)
+}
+
+// letPass waits for the end of a passing fault.
+func letPass(rng *rand.Rand) {
+	sleepUpTo(rng, oneOf(rng, 3*time.Second, faultWindow, faultWindow, 2*healAfter))
+}
+
+func (s *story) crash(n *Node, rng *rand.Rand) {
+	defer s.hold(n, oneOf(rng, n.Kill, n.Kill, n.Stop))()
+	letPass(rng)
+}
+
+func (s *story) crashAll(_ *Node, rng *rand.Rand) {
+	var releases []func()
+	for _, n := range s.founders {
+		releases = append(releases, s.hold(n, n.Kill))
+	}
+	for _, i := range rng.Perm(len(releases)) {
+		sleepUpTo(rng, 2*time.Second)
+		releases[i]()
+	}
+}
+
+func (s *story) partition(n *Node, rng *rand.Rand) {
+	switch other, shape := oneOf(rng, s.founders...), rng.IntN(3); {
+	case shape == 0:
+		defer s.Unplug(n)()
+	case other == n:
+		defer s.Partition(n)()
+	case shape == 1:
+		defer s.Cut(n, other)()
+	default:
+		defer s.Partition(n, other)()
+	}
+	letPass(rng)
+}
+
+func (s *story) slowNode(n *Node, rng *rand.Rand) {
+	if rng.IntN(2) == 0 {
+		n.Disk.SlowDown(upTo(rng, 500*time.Millisecond))
+		defer n.Disk.SlowDown(0)
+	} else {
+		n.SlowDown(memnet.Slowdown{Delay: upTo(rng, 150*time.Millisecond), Bandwidth: oneOf(rng, 0, 256<<10)})
+		defer n.SlowDown(memnet.Slowdown{})
+	}
+	time.Sleep(faultWindow)
+	letPass(rng)
+}
+
+// passingReadErrors is a failover of network storage, which may hit all nodes at once.
+func (s *story) passingReadErrors(n *Node, rng *rand.Rand) {
+	files, length := oneOf(rng, Tables, Tables, Journal, AllFiles), oneOf(rng, briefErrors, briefErrors, upTo(rng, healAfter))
+	for _, n := range oneOf(rng, []*Node{n}, s.founders) {
+		s.update(n, func(state *nodeState) {
+			state.mayExit = true
+			state.readErrors += length
+		})
+		defer n.Disk.FailReads(files)()
+		go s.provokeReads(n)
+	}
+	time.Sleep(length)
+}
+
+// provokeReads makes a node read its files, although its caches hold all data.
+func (s *story) provokeReads(n *Node) {
+	_, _ = s.Admin.StartCheck(context.Background(), n.ID()) // another fault may prevent it
+}
+
+func (s *story) fullDisk(n *Node, rng *rand.Rand) {
+	for _, n := range oneOf(rng, []*Node{n}, []*Node{n}, s.founders) {
+		left := oneOf[int64](rng, 0, 4<<20, 12<<20)
+		s.update(n, func(state *nodeState) { state.mayExit = state.mayExit || left == 0 })
+		n.Disk.Occupy(0)
+		n.Disk.Occupy(n.Disk.Free() - left)
+		defer n.Disk.Occupy(0)
+	}
+	letPass(rng)
+}
+
+func (s *story) burstOfWrites(*Node, *rand.Rand) {
+	s.mu.Lock()
+	s.burst = true
+	s.burst = s.survivable()
+	allowed := s.burst
+	s.mu.Unlock()
+	if allowed {
+		s.Notef("the burst ends: error %v", s.workload.FillJournals())
+	}
+}
+
+// move adds a node, removes one, or both. No group gets fewer replicas than the faults count on.
+func (s *story) move(n *Node, rng *rand.Rand) {
+	spare := len(s.founders) > max(s.cfg.Replicas, 3)
+	if !spare || rng.IntN(2) == 0 {
+		added := s.startNewNode(rng)
+		err := s.request("adds "+added.Name, func(ctx context.Context) error { return s.Admin.AddNode(ctx, added.Addr) })
+		if err != nil || rng.IntN(2) == 0 {
+			return
+		}
+	}
+	s.mu.Lock()
+	first := !s.removing
+	s.removing = true
+	s.mu.Unlock()
+	if first {
+		_ = s.request("removes "+n.Name, func(ctx context.Context) error { return s.Admin.RemoveNode(ctx, n.Name) })
+	}
+}
+
+func (s *story) startNewNode(rng *rand.Rand) *Node {
+	s.adding.Lock()
+	n := s.NewNode()
+	s.adding.Unlock()
+	n.Start()
+	go s.workload.readStale(context.Background(), n, rand.New(rand.NewPCG(rng.Uint64(), 0)))
+	return n
+}
+
+func (s *story) split(_ *Node, rng *rand.Rand) {
+	shard := sharding.Shard(1 + rng.IntN(s.cfg.Shards))
+	_ = s.request(fmt.Sprint("splits shard ", shard), func(ctx context.Context) error {
+		_, err := s.Admin.SplitShard(ctx, shard)
+		return err
+	})
+}
+
+func (s *story) drain(n *Node, rng *rand.Rand) {
+	undrain := func(ctx context.Context) error { return s.Admin.UndrainNode(ctx, n.Name) }
+	_ = s.request("drains "+n.Name, func(ctx context.Context) error { return s.Admin.DrainNode(ctx, n.Name) })
+	letPass(rng)
+	_ = s.request("undrains "+n.Name, undrain)
+	s.addCure(func() { s.insist("undrains", n, undrain) })
+}
+
+// insist repeats a call about a node until it succeeds, or the node is no member.
+func (s *story) insist(verb string, n *Node, call func(context.Context) error) {
+	what := verb + " " + n.Name
+	s.Await("the operator "+what, Patience, func() error {
+		if !s.isMember(n) {
+			return nil
+		}
+		return call(context.Background())
+	})
+	s.Notef("the operator %s", what)
+}
+
+func (s *story) isMember(n *Node) bool {
+	_, member := s.Map().Node(n.ID())
+	return member
+}
+
+func (s *story) damageTable(n *Node, rng *rand.Rand) {
+	if s.mayDamage(n) {
+		s.damageFile(n, Tables, rng)
+	}
+}
+
+func (s *story) damageFile(n *Node, files Files, rng *rand.Rand) {
+	if rng.IntN(3) == 0 {
+		s.addCure(n.Disk.FailSector(files, rng))
+	} else {
+		n.Disk.FlipBit(files, rng)
+	}
+	if rng.IntN(4) > 0 {
+		s.provokeReads(n)
+	}
+}
+
+// disturbRepair aims a second fault at a repair, which is too short to be hit by chance.
+func (s *story) disturbRepair(n *Node, rng *rand.Rand) {
+	s.damageTable(n, rng)
+	if !s.state(n).damaged {
+		return
+	}
+	n.SlowDown(memnet.Slowdown{Bandwidth: 128 << 10})
+	defer n.SlowDown(memnet.Slowdown{})
+	s.provokeReads(n)
+	early := rng.IntN(3) == 0
+	due := func(r coordinator.ShardStatus) bool {
+		return r.Damage != nil && (early || r.Damage.Rebuilding) && r.Leader != "" && r.Leader != n.ID()
+	}
+	for end := time.Now().Add(2 * healAfter); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
+		replicas := n.Status().Shards
+		if i := slices.IndexFunc(replicas, due); i >= 0 {
+			s.Notef("the repair of shard %d on %s is disturbed", replicas[i].Shard, n)
+			if leader := s.Node(replicas[i].Leader); rng.IntN(2) == 0 {
+				s.killForGood(leader, rng)
+			} else {
+				oneOf(rng, s.crash, s.move, s.split, s.partition)(oneOf(rng, n, leader), rng)
+			}
+			return
+		}
+	}
+}
+
+// damageJournal may hit a header, without which the node cannot start. It then needs a new disk.
+func (s *story) damageJournal(n *Node, rng *rand.Rand) {
+	if !s.mayLose(n, damagedJournal) {
+		return
+	}
+	s.damageFile(n, Journal, rng)
+	s.addCure(func() {
+		s.hold(n, n.Stop)()
+		if n.Running() == nil {
+			s.restartEmpty(n)
+			s.readmit(n)
+		}
+	})
+}
+
+// failDisk makes the first block of every table unreadable, so that no repair lasts.
+func (s *story) failDisk(n *Node, _ *rand.Rand) {
+	if s.mayLose(n, failingDisk) {
+		s.addCure(n.Disk.FailSectors(Tables, 0, 1))
+		s.provokeReads(n)
+	}
+}
+
+func (s *story) killForGood(n *Node, rng *rand.Rand) {
+	if !s.mayLose(n, dead) {
+		return
+	}
+	release := s.hold(n, n.Kill)
+	replace := func() {
+		heir := s.startNewNode(rng)
+		s.insist("replaces", n, func(ctx context.Context) error { return s.Admin.ReplaceNode(ctx, n.Name, heir.Addr) })
+	}
+	s.addCure(oneOf(rng, release, replace))
+}
+
+func (s *story) crashInLoop(n *Node, rng *rand.Rand) {
+	if !s.mayLose(n, crashLoop) {
+		return
+	}
+	up, down := time.Second+upTo(rng, 2*time.Second), restartDelay+upTo(rng, faultWindow)
+	ctx, stop := context.WithCancel(context.Background())
+	var loop sync.WaitGroup
+	loop.Go(func() {
+		for wait.For(ctx, up) {
+			release := s.hold(n, n.Kill)
+			wait.For(ctx, down)
+			release()
+		}
+	})
+	s.addCure(func() {
+		stop()
+		loop.Wait()
+	})
+}
+
+func (s *story) wipeDisk(n *Node, _ *rand.Rand) {
+	if s.mayLose(n, emptyDisk) {
+		s.restartEmpty(n)
+		s.addCure(func() { s.readmit(n) })
+	}
+}
+
+func (s *story) restartEmpty(n *Node) {
+	defer s.hold(n, n.Kill)()
+	n.Disk.Wipe()
+	time.Sleep(time.Second)
+}
+
+// readmit lets a node with an empty disk take its own place.
+func (s *story) readmit(n *Node) {
+	if !s.autoReplace {
+		s.insist("readmits", n, func(ctx context.Context) error { return s.Admin.ReplaceNode(ctx, n.Name, n.Addr) })
+	}
+}
