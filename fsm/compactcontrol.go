@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +34,8 @@ const (
 
 // compactionControl decides which compactions run, and how fast.
 type compactionControl struct {
-	atOnce int // the most that may run
+	atOnce    int // the most that may run
+	scheduler *compactionScheduler
 
 	options   atomic.Pointer[pebble.Options] // those that Pebble reads; nil if they are unknown
 	manual    atomic.Int64                   // calls that are compacting in steps
@@ -177,21 +179,12 @@ func (s *Store) compactStep(ctx context.Context, start, end []byte) error {
 	return err
 }
 
-// awaitCompaction runs a manual compaction, which continues even if ctx ends first. Pebble remembers the
-// compaction that it will run next, and panics if that one is cancelled before its turn.
+// awaitCompaction runs a manual compaction, which continues even if ctx ends first: see compactionScheduler.
 func (s *Store) awaitCompaction(ctx context.Context, start, end []byte) error {
-	if err := ctx.Err(); err != nil {
+	if err := cmp.Or(ctx.Err(), context.Cause(s.done)); err != nil {
 		return err
 	}
-	done := make(chan error, 1)
-	s.background.Go(func() {
-		err := s.acquire()
-		if err == nil {
-			defer s.release()
-			err = s.db.Compact(s.done, start, end, false)
-		}
-		done <- err
-	})
+	done := s.compactions.scheduler.startManual(func(ctx context.Context) error { return s.db.Compact(ctx, start, end, false) })
 	select {
 	case err := <-done:
 		return err

@@ -6,11 +6,14 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/sharding"
 )
 
 func TestOtherVersionsOfPebbleCauseNoPanic(t *testing.T) {
@@ -72,5 +75,44 @@ func TestAStepCanBeCancelledAfterPebbleHasPickedIt(t *testing.T) {
 		if err := <-first; !IsNoRoom(err) || !IsNoRoom(third) {
 			t.Errorf("the other steps got %v and %v, want %v", err, third, ErrNoRoom)
 		}
+	})
+}
+
+func TestAShutdownDoesNotCancelAStepThatPebbleMayStillStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var blocked atomic.Bool
+		unblock := make(chan struct{})
+		s := openOn(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if blocked.Load() && op.Kind == errorfs.OpCreate {
+				<-unblock
+			}
+			return nil
+		})))
+		defer closeStore(t, s)
+		for shard := range sharding.Shard(3) {
+			w := &shardWriter{t: t, d: leading(t, s, shard+1)}
+			for range 2 {
+				w.fill(1, "k", 4, 1<<10, 0)
+				testkit.Must(t, s.Flush())
+			}
+		}
+		blocked.Store(true)
+		steps := make(chan error, 2)
+		for shard := range sharding.Shard(2) {
+			go func() { steps <- s.compactStep(t.Context(), spaceRows(shard+1).Start, spaceRows(shard+1).End) }()
+			synctest.Wait()
+			s.compactions.suspended.Store(true) // so the second one is picked, but must wait
+		}
+		s.cancel(ErrClosed) // Close has begun, and waits for other calls
+		for range 2 {
+			if err := <-steps; !errors.Is(err, ErrClosed) {
+				t.Errorf("got %v, want %v", err, ErrClosed)
+			}
+		}
+		synctest.Wait()
+		s.compactions.suspended.Store(false)
+		time.AfterFunc(time.Second, func() { close(unblock) })
+		// A third step, which has not noticed the shutdown yet, makes Pebble start the one that it has picked.
+		testkit.Must(t, s.db.Compact(t.Context(), spaceRows(3).Start, spaceRows(3).End, false))
 	})
 }

@@ -123,6 +123,7 @@ func (s *Store) options() *pebble.Options {
 	o.Experimental.CompactionDebtConcurrency = math.MaxInt64
 	// More compactions run as more layers wait: all of them at twice as many layers as start one.
 	o.Experimental.L0CompactionConcurrency = max(2*layers/(s.compactions.atOnce-1), 1)
+	o.Experimental.CompactionScheduler = s.compactions.scheduler
 	o.Experimental.SpanPolicyFunc = endOfSpace
 	return o
 }

@@ -92,6 +92,7 @@ func newStore(cfg Config) *Store {
 	s.begin(cfg.Fatal)
 	s.regions.reported = make(map[[2]string]bool)
 	s.compactions.regions = &s.regions
+	s.compactions.scheduler = newCompactionScheduler()
 	s.room = diskRoom{cfg: &s.cfg, done: s.done, warnings: rate.Sometimes{Interval: time.Minute}}
 	s.flushes.shared.AtOnce = 1
 	s.flushes.shared.Run = func(_ context.Context, _ struct{}, shards []sharding.Shard, _ bool) ([]struct{}, error) {
