@@ -101,7 +101,7 @@ func (n *Node) start(run func(context.Context) error) {
 // local replica of the meta group that has a leader.
 func (n *Node) receivesMaps() bool {
 	meta := n.replicas.Get(sharding.Meta)
-	return meta != nil && !meta.Newcomer() && meta.Serves() && meta.Leader() != ""
+	return meta != nil && meta.Can().Serve && meta.Leader() != ""
 }
 
 // openMeta loads the stored map, and opens the meta group's replica if this node has one.

@@ -227,7 +227,7 @@ func (n *Node) condition(r *replica.Replica) space.Condition {
 		return space.SnapshotTooLarge
 	case n.paused(r.Shard()) != nil:
 		return space.Paused
-	case r.Newcomer():
+	case r.Joining():
 		return space.Rebuilding
 	}
 	return space.Healthy

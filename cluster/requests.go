@@ -26,7 +26,7 @@ func (n *Node) newRequests() *requests.Server {
 	return requests.New(requests.Config{
 		Name: n.self.Name, Limits: n.cfg.Limits, SlowCall: n.cfg.SlowCall, Answers: &n.answers, Tracer: n.cfg.Tracer, Logger: n.cfg.Logger, Meter: n.meter,
 		Replica: func(s sharding.Shard) requests.Replica {
-			if r := n.replicas.Get(s); r != nil && r.Serves() {
+			if r := n.replicas.Get(s); r != nil && r.Can().Serve {
 				return r
 			}
 			return nil

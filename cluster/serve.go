@@ -166,6 +166,8 @@ func (n *Node) servePeer(ctx context.Context, from sharding.NodeID, method byte,
 		return n.replicas.ServeEntry(request)
 	case peer.MethodVerify:
 		return nil, n.replicas.ServeVerify(ctx, request)
+	case peer.MethodCopy:
+		return nil, n.replicas.ServeCopy(ctx, request)
 	case peer.MethodStaged:
 		return n.replicas.ServeStaged(request)
 	case peer.MethodPrepareSplit:

@@ -64,6 +64,7 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 	s.MaxKeyBytes, s.MaxValueBytes = n.cfg.Limits.KeyBytes, n.cfg.Limits.ValueBytes
 	s.Disk = n.disk.Status()
 	s.Repairs = n.replicas.Repairs()
+	s.DiskFailing = n.replicas.DiskFailing()
 	s.BackupAge = int64(n.controller.BackupAge().Seconds())
 	s.Check = n.checker.Status()
 	s.Certificate, s.CA = n.trans.Certificate()

@@ -68,8 +68,10 @@ type NodeStatus struct {
 	// GossipKeyMismatches are the members that use a gossip key that this node lacks.
 	GossipKeyMismatches []sharding.NodeID `json:"gossip_key_mismatches,omitempty"`
 
-	// Repairs is the number of damaged replicas that have started over since the process began.
+	// Repairs is the number of damaged replicas whose data has been replaced since the process began.
 	Repairs uint64 `json:"repairs,omitempty"`
+	// DiskFailing says why the disk counts as failing: replicas on it need repairs again and again.
+	DiskFailing string `json:"disk_failing,omitempty"`
 
 	// Time is the reading of the node's wall clock. It is zero from programs that do not report it.
 	Time time.Time `json:"time,omitzero"`
@@ -196,6 +198,8 @@ func (s *ShardStatus) HealthyVoter() bool {
 type Damage struct {
 	Cause   string `json:"cause"`
 	Waiting string `json:"waiting,omitempty"` // what the repair waits for, if that is known
+	// Log means that the log is damaged, so the replica has no vote. Older programs never set it.
+	Log bool `json:"log,omitempty"`
 	// Rebuilding means that the damaged data is gone, and the replica is receiving the shard again.
 	Rebuilding bool `json:"rebuilding,omitempty"`
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/internal/uncached"
+	"github.com/manykv/manykv/sharding"
 )
 
 // Table is a file with rows of the store. It never changes, and a newer one has a higher number.
@@ -91,8 +92,25 @@ func (m *machine) Verify(ctx context.Context) error {
 			return fmt.Errorf("fsm: verifying shard %d: %w", m.shard, err)
 		}
 	}
-	_, err = m.Hash(ctx) // reads the rows as a snapshot would
+	_, err = m.hashNow(ctx) // reads the rows as a snapshot would, and waits for no other shard's scan
 	return err
+}
+
+// VerifyStaged reads the complete staging of a shard from the disk.
+func (s *Store) VerifyStaged(ctx context.Context, shard sharding.Shard) error {
+	st := s.staged(shard)
+	if st == nil {
+		return fmt.Errorf("fsm: shard %d has no complete staging", shard)
+	}
+	st.mu.Lock()
+	paths := slices.Clone(st.tables.Paths)
+	st.mu.Unlock()
+	for _, path := range paths {
+		if err := s.readTable(ctx, path, fromDisk); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func tableName(file uint64) string { return fmt.Sprintf("%06d.sst", file) }

@@ -10,8 +10,8 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// A corrupt table stops only the machines that may read it. Package replica decides when they are
-// dropped (repair.go there has the life of a damaged replica).
+// A corrupt table stops only the machines that may read it. Package replica decides how they are
+// repaired (repairplan.go there).
 //
 // Pebble reports the table before the read returns, and the store records its range of keys as a
 // damaged region (regions.go). A shard is damaged if a region has its own rows, its space or its
@@ -29,6 +29,23 @@ import (
 // ErrDamaged means that a shard's state cannot be trusted. It says nothing about the outcome of an
 // entry, which the other replicas apply.
 var ErrDamaged = errors.New("the replica's state is damaged")
+
+// ErrStateLost is the damage of a shard whose state is missing, or too old for its log to continue it.
+var ErrStateLost = fmt.Errorf("%w: the store lost its state", ErrDamaged)
+
+// Require stops the machine with ErrStateLost unless it has applied an entry.
+func (m *machine) Require(index uint64) {
+	if err := checkApplied(m.Position().Index, index); err != nil && m.Damage() == nil {
+		_ = m.stop(err) // Damage returns it
+	}
+}
+
+func checkApplied(applied, index uint64) error {
+	if applied < index {
+		return fmt.Errorf("%w: it has applied entry %d, want at least %d", ErrStateLost, applied, index)
+	}
+	return nil
+}
 
 // IsDamage reports whether a call has failed because of damaged data. The store remains usable.
 func IsDamage(err error) bool {

@@ -30,6 +30,10 @@ func (m *machine) Hash(ctx context.Context) (StateHash, error) {
 	case <-m.store.done.Done():
 		return StateHash{}, context.Cause(m.store.done)
 	}
+	return m.hashNow(ctx)
+}
+
+func (m *machine) hashNow(ctx context.Context) (StateHash, error) {
 	if err := m.store.acquire(); err != nil {
 		return StateHash{}, err
 	}

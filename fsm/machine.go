@@ -71,6 +71,7 @@ type Machine interface {
 	Hash(ctx context.Context) (StateHash, error)
 	Verify(ctx context.Context) error
 	Damage() error
+	Require(index uint64)
 }
 
 // machine is the common part of Data and Catalogue.

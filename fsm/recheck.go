@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/manykv/manykv/internal/uncached"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -15,9 +16,9 @@ import (
 // failed is in use and fails again.
 
 // Recheck reads the tables that have stopped a shard again. It returns nil if the stored state is
-// readable and durable, and Revive may follow. Otherwise the error is ErrDamaged if a table has
-// failed again, and also syscall.EIO if the disk has refused to read it.
-func (s *Store) Recheck(ctx context.Context, shard sharding.Shard) error {
+// readable, durable and has applied minIndex; Revive may then follow. The error is ErrDamaged if the
+// damage remains, and also syscall.EIO if the disk has refused to read a table.
+func (s *Store) Recheck(ctx context.Context, shard sharding.Shard, minIndex uint64) error {
 	regions, err := s.regionsOf(shard)
 	if err != nil {
 		return err
@@ -30,7 +31,25 @@ func (s *Store) Recheck(ctx context.Context, shard sharding.Shard) error {
 	if left, err := s.regionsOf(shard); err != nil || len(left) > 0 {
 		return cmp.Or(err, errMoreDamage)
 	}
-	return s.FlushShard(shard)
+	return s.flushIfApplied(shard, minIndex)
+}
+
+func (s *Store) flushIfApplied(shard sharding.Shard, minIndex uint64) error {
+	if err := s.acquire(); err != nil {
+		return err
+	}
+	defer s.release()
+	if err := s.drainShard(shard); err != nil {
+		return err
+	}
+	rec, err := readRecord(s.db, shard)
+	if IsDamage(err) {
+		return errMoreDamage
+	}
+	if err := cmp.Or(err, s.storedDamage(shard), checkApplied(rec.Index, minIndex)); err != nil {
+		return err
+	}
+	return s.sharedFlush(shard)
 }
 
 // errMoreDamage is not ErrDamaged, because nothing has failed twice.
@@ -67,6 +86,20 @@ func (s *Store) recheckRegion(ctx context.Context, r region) error {
 		intact = append(intact, name)
 	}
 	return s.clearRegion(r, intact)
+}
+
+// ReadsSomeTable reports whether the disk can read the start of any table. That tells a bad sector
+// from an outage of the whole disk.
+func (s *Store) ReadsSomeTable() bool {
+	tables, _ := s.Tables() // a closed store reads none
+	return slices.ContainsFunc(tables, func(t Table) bool {
+		f, err := s.cfg.FS.Open(s.fs.PathJoin(s.cfg.Dir, tableName(t.File)))
+		if err != nil {
+			return false
+		}
+		_, err = uncached.NewReader(f).ReadAt(make([]byte, 1), 0)
+		return errors.Join(err, f.Close()) == nil
+	})
 }
 
 // readTable verifies a table at full speed. Damage is returned as ErrDamaged, which wraps the cause.

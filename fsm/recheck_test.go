@@ -30,8 +30,8 @@ func failingReads(fs vfs.FS, failing *atomic.Bool) vfs.FS {
 func (r *rotting) revive(t *testing.T, s *Store) {
 	t.Helper()
 	for shard := range rottingShards {
-		if s.Recheck(t.Context(), shard) != nil {
-			testkit.Must(t, s.Recheck(t.Context(), shard))
+		if s.Recheck(t.Context(), shard, 1) != nil {
+			testkit.Must(t, s.Recheck(t.Context(), shard, 1))
 		}
 		testkit.Must(t, s.Revive(shard))
 		testkit.Must(t, r.use(t, s, shard, rand.New(rand.NewPCG(1, 0))))
@@ -51,7 +51,7 @@ func TestReadErrorsThatPassCostNothing(t *testing.T) {
 			if machineOf(t, s, shard).Damage() == nil {
 				t.Fatalf("shard %d is not damaged", shard)
 			}
-			if err := s.Recheck(t.Context(), shard); !errors.Is(err, syscall.EIO) || !IsDamage(err) {
+			if err := s.Recheck(t.Context(), shard, 1); !errors.Is(err, syscall.EIO) || !IsDamage(err) {
 				t.Fatalf("shard %d: got %v, want damage by EIO", shard, err)
 			}
 		}
@@ -79,7 +79,7 @@ func TestATableIsDamagedForAsLongAsItFails(t *testing.T) {
 		flipBit(t, r.fs, table, 8*table.Size/2)
 		_, err := s.CheckTable(uint64(table.BackingSSTNum), func(int64) error { return nil })
 		testkit.Must(t, err)
-		if err := s.Recheck(t.Context(), 4); !IsDamage(err) || errors.Is(err, syscall.EIO) {
+		if err := s.Recheck(t.Context(), 4, 1); !IsDamage(err) || errors.Is(err, syscall.EIO) {
 			t.Fatalf("got %v, want a wrong checksum", err)
 		}
 		testkit.Must(t, s.Revive(4))

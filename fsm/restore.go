@@ -166,23 +166,34 @@ func (s *Store) Drop(shard sharding.Shard) error {
 		return err
 	}
 	defer s.release()
-	if err := s.drop(shard); err != nil {
+	var err error
+	if st := s.stagingOf(shard); st != nil {
+		err = st.discard(ErrDropped)
+	}
+	if err == nil {
+		err = s.drop(shard)
+	}
+	if err != nil {
 		return fmt.Errorf("fsm: dropping shard %d: %w", shard, err)
 	}
 	return nil
 }
 
-func (s *Store) drop(shard sharding.Shard) error {
-	s.mu.Lock()
-	d, st := s.data[shard], s.stagings[shard]
-	s.mu.Unlock()
-	if d != nil {
-		d.dropped.Store(true)
+// DropState is Drop, but keeps the staging, so that Restore can replace a damaged state.
+func (s *Store) DropState(shard sharding.Shard) error {
+	if err := s.acquire(); err != nil {
+		return err
 	}
-	if st != nil {
-		if err := st.discard(ErrDropped); err != nil {
-			return err
-		}
+	defer s.release()
+	if err := s.drop(shard); err != nil {
+		return fmt.Errorf("fsm: dropping the state of shard %d: %w", shard, err)
+	}
+	return nil
+}
+
+func (s *Store) drop(shard sharding.Shard) error {
+	if d := s.opened(shard); d != nil {
+		d.dropped.Store(true)
 	}
 	if err := s.drainShard(shard); err != nil { // or a later Flush would write them again
 		return err

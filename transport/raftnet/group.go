@@ -34,7 +34,6 @@ type Group struct {
 	accepted     raft.AppendEntriesRequest   // an empty request that follows the last accepted one; only serve uses it
 	learned      atomic.Pointer[commitPoint] // see commit.go
 	learnedMore  signal.Flag
-	installing   atomic.Bool // a snapshot is being received
 
 	mu        sync.Mutex
 	closed    bool

@@ -45,6 +45,10 @@ type Config struct {
 	// Required.
 	Stage func(shard uint32, index, term uint64, data io.Reader) (*Staged, error)
 
+	// KeepCopy receives what Group.SendCopy has sent. It never runs together with Stage for the same
+	// shard. If nil, copies are refused.
+	KeepCopy func(shard uint32, req *raft.InstallSnapshotRequest, data io.Reader) error
+
 	// Covered returns the index and term of the last entry that the snapshot of a shard's local
 	// replica covers. The log need not contain entries up to there. If nil, there are no snapshots.
 	Covered func(shard uint32) (index, term uint64)
@@ -124,6 +128,7 @@ type Net struct {
 	sending  chan struct{} // a slot for each snapshot that may be sent at a time
 	taking   chan struct{} // a slot for each snapshot that may be received at a time
 
+	installing  sync.Map    // the shards of which a snapshot is being received
 	sendingSlow atomic.Bool // set while a snapshot has the one slot for slow nodes
 
 	mu     sync.RWMutex

@@ -203,6 +203,9 @@ func (n *Net) ReceiveBulk(from certs.Identity, conn net.Conn) {
 
 // install receives and installs a snapshot, or returns why it did not.
 func (n *Net) install(from certs.Identity, shard uint32, req *raft.InstallSnapshotRequest, in *streamReader, conn net.Conn) (raft.RPCResponse, error) {
+	if req.SnapshotVersion == copyVersion {
+		return n.receiveData(from, shard, in, func(data io.Reader) (raft.RPCResponse, error) { return n.keepCopy(shard, req, data) })
+	}
 	g := n.group(shard)
 	if g == nil {
 		n.count.noGroup.Add(1)
@@ -211,14 +214,26 @@ func (n *Net) install(from certs.Identity, shard uint32, req *raft.InstallSnapsh
 	if resp, ok := g.needless(req, req.Term); ok {
 		return resp, nil
 	}
+	return n.receiveData(from, shard, in, func(data io.Reader) (raft.RPCResponse, error) { return g.install(req, data, conn) })
+}
+
+// receiveData passes the data of a snapshot to take, if a slot is free.
+func (n *Net) receiveData(
+	from certs.Identity, shard uint32, in *streamReader, take func(io.Reader) (raft.RPCResponse, error),
+) (raft.RPCResponse, error) {
 	select {
 	case n.taking <- struct{}{}:
 		defer func() { <-n.taking }()
 	default:
 		return raft.RPCResponse{}, fmt.Errorf("busy: %d snapshots are being installed, which is the most", snapshotsIn)
 	}
+	// Two streams for one replica are from two senders, or from one that has given up the first stream.
+	if _, busy := n.installing.LoadOrStore(shard, true); busy {
+		return raft.RPCResponse{}, fmt.Errorf("busy: another snapshot of shard %d is being installed", shard)
+	}
+	defer n.installing.Delete(shard)
 	data := newSnapshotReader(in, func(bytes int) { n.count.snapshotBytesReceived.Add(uint64(bytes)) })
-	resp, err := g.install(req, data, conn)
+	resp, err := take(refusable{data, n, shard})
 	if data.err != nil && !errors.Is(data.err, io.EOF) {
 		n.streamFailed(from, data.err)
 	}
@@ -238,17 +253,23 @@ func (g *Group) needless(req *raft.InstallSnapshotRequest, term uint64) (resp ra
 	if !g.net.cfg.Holds(g.shard, term, req.LastLogIndex, req.LastLogTerm) {
 		return raft.RPCResponse{}, false
 	}
-	return raft.RPCResponse{Response: &raft.InstallSnapshotResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: req.ProtocolVersion}, Term: term, Success: true}}, true
+	return acknowledgement(req, term), true
+}
+
+func acknowledgement(req *raft.InstallSnapshotRequest, term uint64) raft.RPCResponse {
+	header := raft.RPCHeader{ProtocolVersion: req.ProtocolVersion}
+	return raft.RPCResponse{Response: &raft.InstallSnapshotResponse{RPCHeader: header, Term: term, Success: true}}
 }
 
 // refusable is a snapshot stream that fails as soon as its replica refuses data; see Config.Refuses.
 type refusable struct {
 	io.Reader
-	group *Group
+	net   *Net
+	shard uint32
 }
 
 func (r refusable) Read(b []byte) (int, error) {
-	if err := r.group.net.cfg.Refuses(r.group.shard); err != nil {
+	if err := r.net.cfg.Refuses(r.shard); err != nil {
 		return 0, err
 	}
 	return r.Reader.Read(b)
@@ -260,14 +281,8 @@ func (g *Group) install(req *raft.InstallSnapshotRequest, data io.Reader, conn n
 		return raft.RPCResponse{}, raft.ErrTransportShutdown
 	}
 	defer g.work.Done()
-	// Two streams for one replica are from two leaders, one of which has been deposed, or from one
-	// leader that has given up the first stream.
-	if !g.installing.CompareAndSwap(false, true) {
-		return raft.RPCResponse{}, fmt.Errorf("busy: another snapshot of shard %d is being installed", g.shard)
-	}
-	defer g.installing.Store(false)
 	defer g.atEnd(func() { closeStream(conn) })()
-	staged, err := g.net.cfg.Stage(g.shard, req.LastLogIndex, req.LastLogTerm, refusable{data, g})
+	staged, err := g.net.cfg.Stage(g.shard, req.LastLogIndex, req.LastLogTerm, data)
 	if err != nil {
 		return raft.RPCResponse{}, err
 	}

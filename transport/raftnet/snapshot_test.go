@@ -216,7 +216,7 @@ func TestFailedSnapshotIsNotInstalled(t *testing.T) {
 		if s := p.n2.Stats(); s.SnapshotsReceived != 0 || s.DroppedMalformed != 0 {
 			t.Errorf("n2 counted %d snapshots and %d malformed", s.SnapshotsReceived, s.DroppedMalformed)
 		}
-		if p.g2.installing.Load() || len(p.n2.taking) != 0 {
+		if isInstalling(p.g2) || len(p.n2.taking) != 0 {
 			t.Error("the places of failed snapshots are still taken")
 		}
 	})
@@ -326,4 +326,9 @@ type endless struct{}
 func (endless) Read(b []byte) (int, error) {
 	time.Sleep(time.Millisecond) // fake time
 	return len(b), nil
+}
+
+func isInstalling(g *Group) bool {
+	_, installing := g.net.installing.Load(g.shard)
+	return installing
 }

@@ -59,7 +59,7 @@ func (b *Balancer) ConnectionLost(ctx context.Context, node string) {
 	leader := sharding.NodeID(node)
 	var leaderless []*replica.Replica
 	for _, r := range b.cfg.Replicas.All() {
-		if r.Leader() == leader && !r.Newcomer() {
+		if r.Leader() == leader && r.Can().Vote {
 			leaderless = append(leaderless, r)
 		}
 	}

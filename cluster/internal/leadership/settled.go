@@ -131,7 +131,7 @@ func (b *Balancer) mayElect() error {
 		if time.Since(r.Started()) < timescale.Of(raftnet.PromiseTime) { // see raftnet.Group.Promise
 			return errors.New("the node has just started")
 		}
-		if r.Quarantined() == nil && r.Machine().Position().Index+transferLag < r.State().Commit {
+		if r.Can().Apply && r.Machine().Position().Index+transferLag < r.State().Commit {
 			return fmt.Errorf("shard %d has not applied its log yet", r.Shard())
 		}
 	}

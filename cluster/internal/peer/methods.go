@@ -78,6 +78,9 @@ const (
 
 	// Older nodes do not support this. wire.MethodHash then replaces it.
 	MethodVerify byte = 100 // shard → empty: the replica's state is intact on the disk
+
+	// Older nodes do not support this. A damaged replica among them starts over.
+	MethodCopy byte = 101 // server, shard, index → empty: the server has received a copy of the state
 )
 
 // WireVersion is the first byte of every message between nodes.

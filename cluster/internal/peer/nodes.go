@@ -71,7 +71,7 @@ type Nodes struct {
 	updated []signal.Flag                // raised when the map is replaced
 	history mapHistory
 	settled settledView
-	support [MethodVerify - MethodLease + 1]route.MethodSupport // nodes that support the newer methods
+	support [MethodCopy - MethodLease + 1]route.MethodSupport // nodes that support the newer methods
 }
 
 // New returns Nodes without a map.

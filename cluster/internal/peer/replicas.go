@@ -2,7 +2,10 @@ package peer
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
@@ -34,4 +37,23 @@ func (n *Nodes) VerifyReplica(ctx context.Context, node sharding.NodeID, s shard
 		_, err = n.Call(ctx, node, wire.MethodHash, request)
 	}
 	return err
+}
+
+// RequestCopy makes a node send this one a copy of a shard's state that includes an entry, and waits
+// until it has arrived. known is false if the node is too old for that. The request is:
+//
+//	version u8 · server string · shard u32 · index u64
+func (n *Nodes) RequestCopy(
+	ctx context.Context, node sharding.NodeID, s sharding.Shard, minIndex uint64,
+) (known bool, err error) {
+	request := binary.BigEndian.AppendUint64(appendProgressRequest(nil, n.cfg.Self.Server, s), minIndex)
+	_, known, err = n.CallNewer(ctx, node, MethodCopy, request)
+	return known, err
+}
+
+// DecodeCopyRequest reads a request of RequestCopy.
+func DecodeCopyRequest(b []byte) (to raft.ServerID, s sharding.Shard, minIndex uint64, err error) {
+	d := NewDecoder(b)
+	to, s, minIndex = raft.ServerID(d.String()), sharding.Shard(d.U32()), d.U64()
+	return to, s, minIndex, d.Finish()
 }

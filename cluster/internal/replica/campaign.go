@@ -37,7 +37,7 @@ const (
 
 // isPreferredLeader reports whether the map lists this replica first.
 func (r *Replica) isPreferredLeader() bool {
-	return len(r.group.Replicas) > 0 && r.group.Replicas[0] == datadir.NodeOf(r.self) && !r.newcomer.Load()
+	return len(r.group.Replicas) > 0 && r.group.Replicas[0] == datadir.NodeOf(r.self) && r.Can().Vote
 }
 
 // initialElectionTimeout is the election time-out until campaignIfPreferred ends.

@@ -46,7 +46,7 @@ const firstElection = 2
 // watchChildren begins to open the replicas of a shard's children after it has split. It is called whenever
 // the machine may have advanced.
 func (s *Set) watchChildren(r *Replica) {
-	if r.passive { // OpenPassive chooses which replicas open
+	if r.condition().passive { // OpenPassive chooses which replicas open
 		return
 	}
 	if known := int64(len(r.data.Children())); r.children.Swap(known) != known {
@@ -237,7 +237,7 @@ func (s *Set) apply(m fsm.Machine, entries []fsm.Entry) []fsm.Result {
 			s.locks.lock(child)
 			locked = append(locked, child)
 		}
-		entries[i].Childless = !s.hostsChild(child, servers)
+		entries[i].Childless = !s.hostsChild(child, servers) && !s.lacksFirstState(child, entries[i].Index)
 		s.cfg.reach("cluster.birth.decided")
 	}
 	return m.Apply(entries)
@@ -276,16 +276,23 @@ func (s *Set) awaitsParent(m *sharding.Map, g *sharding.Group) bool {
 		if !s.awaitsParent(m, m.Group(g.Parent)) {
 			return false
 		}
-	} else if parent.Newcomer() || parent.Quarantined() != nil || parent.machine.Position().Index >= g.Born {
+	} else if !parent.appliesSplits() || parent.machine.Position().Index >= g.Born {
 		return false
 	}
 	ran, err := datadir.HasRun(s.cfg.Votes.Shard(uint32(g.Shard)))
 	return err == nil && !ran
 }
 
+// appliesSplits reports whether the replica will apply the splits that it has yet to reach. A newcomer
+// was no voter then, and a damaged replica may get a later state.
+func (r *Replica) appliesSplits() bool {
+	c := r.condition()
+	return c.can().Vote && c.damage() == nil
+}
+
 // held returns why the replica must take no snapshot, or nil.
 func (r *Replica) held() error {
-	if err := r.halted(); err != nil {
+	if err := r.condition().halted(); err != nil {
 		return err
 	}
 	if r.data == nil {

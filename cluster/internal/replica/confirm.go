@@ -22,7 +22,7 @@ func (r *Replica) Confirmed(ctx context.Context) (index uint64, err error) {
 // CatchUp waits until the replica has applied what was committed when CatchUp was first called.
 // That needs a leader: a follower knows no committed entries before the leader has reached it.
 func (r *Replica) CatchUp(ctx context.Context) error {
-	if err := r.halted(); err != nil {
+	if err := r.condition().halted(); err != nil {
 		return err
 	}
 	due, err := r.catchUpTarget(ctx)

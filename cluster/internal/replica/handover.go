@@ -20,7 +20,7 @@ func (r *Replica) HandOver(ctx context.Context, to raft.ServerID) (err error) {
 		return nil
 	}
 	term := group.CurrentTerm()
-	if r.failedHandover.Load() == term && r.halted() == nil { // a halted leader has no writes to delay
+	if r.failedHandover.Load() == term && r.Can().Lead { // a halted leader has no writes to delay
 		to, err = r.reachableSuccessor(ctx, group, to)
 		if group.State() != raft.Leader { // the failed transfer has succeeded after all
 			return nil

@@ -155,7 +155,7 @@ func (l *led) appendCommitted(term uint64, after entryID, count int, committed u
 		RPCHeader: l.header(), Term: term, PrevLogEntry: after.index, PrevLogTerm: after.term, LeaderCommitIndex: committed,
 	}
 	for i := range count {
-		req.Entries = append(req.Entries, &raft.Log{Index: after.index + 1 + uint64(i), Term: term, Type: raft.LogNoop})
+		req.Entries = append(req.Entries, &raft.Log{Index: after.index + 1 + uint64(i), Term: term, Type: raft.LogCommand})
 	}
 	var resp raft.AppendEntriesResponse
 	l.inTime(func() error { return l.boss.AppendEntries("", raft.ServerAddress(l.r.self), req, &resp) })

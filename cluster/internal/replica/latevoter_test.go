@@ -201,7 +201,7 @@ func TestADroppedChildReturnsAsANewcomer(t *testing.T) {
 		c.connect(back, false)
 		testkit.Must(t, back.set.drop(childShard))
 		testkit.Must(t, back.set.OpenPlaced(c.m.Load()))
-		if !back.set.Get(childShard).Newcomer() {
+		if !back.set.Get(childShard).condition().newcomer {
 			t.Error("it votes without the entries that it has acknowledged")
 		}
 	})
@@ -217,7 +217,7 @@ func TestAReplacementIsANewcomerInAChild(t *testing.T) {
 		c.halt(lost)
 		testkit.Must(c.t, meta.decide(catalogue.AppendReplaceNode(nil, lost.self.ID, 9, lost.self.Addr)).Err)
 		self, _ := c.m.Load().Node(lost.self.ID)
-		if !c.start(self).set.Get(childShard).Newcomer() {
+		if !c.start(self).set.Get(childShard).condition().newcomer {
 			c.t.Error("the new node votes without a log")
 		}
 		c.without(nil, func() bool { return meta.step() == nil })

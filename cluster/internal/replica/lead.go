@@ -30,7 +30,7 @@ func (r *Replica) lead(ctx context.Context, group *raft.Raft) {
 		r.logger.Info("leading", "term", group.CurrentTerm())
 		r.termClock() // starts it
 		failpoint.Point("cluster.lead.elected")
-		for group.State() == raft.Leader && !r.announced(group) && r.halted() == nil {
+		for group.State() == raft.Leader && !r.announced(group) && r.Can().Lead {
 			if r.announce(ctx, group) == nil {
 				failpoint.Point("cluster.lead.announced")
 				r.setClock()

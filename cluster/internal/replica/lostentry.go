@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
@@ -21,7 +22,7 @@ import (
 //
 // Otherwise the replica may have acknowledged an entry that it no longer has, and is quarantined. It
 // fetches the entry from any replica that has it, which needs no leader, and then runs again.
-// Failing that, it starts over (repair.go). If a majority can do neither, the shard waits for an
+// Failing that, it starts over (rebuild.go). If a majority can do neither, the shard waits for an
 // operator with all its logs: no other replica can prove that it has all committed entries.
 
 // hasLostEntry reports whether the replica's log is known to have a lost entry.
@@ -41,7 +42,7 @@ func (r *Replica) trimLostEntries() error {
 		case index == 0:
 			return nil
 		case index == tried:
-			return logDamage(cause.Error()) // it needs no mark, because every start finds it again
+			return logDamage(cause) // it needs no mark, because every start finds it again
 		}
 		if err := r.snapshots.TrimThrough(index); err != nil {
 			return err
@@ -50,22 +51,55 @@ func (r *Replica) trimLostEntries() error {
 	}
 }
 
-// lostEntryLog quarantines a replica as soon as Raft reads a lost entry that it has yet to apply.
-// Raft would panic there, whereas it retries reads of earlier entries. Raft then gets a placeholder,
-// so this replica has to start over.
-type lostEntryLog struct {
+// guardedLog keeps Raft from panicking at a lost entry that it has yet to apply; it retries reads of
+// earlier ones. The replica is cut off from its peers and its machine, and Raft gets a placeholder.
+// From then on Raft cannot change the log, so the placeholder leaves no trace.
+type guardedLog struct {
 	raft.LogStore
 	r *Replica
 }
 
-// GetLog returns the entry at an index.
-func (l lostEntryLog) GetLog(index uint64, e *raft.Log) error {
+// GetLog returns the entry at an index, or a placeholder.
+func (l guardedLog) GetLog(index uint64, e *raft.Log) error {
 	err := l.LogStore.GetLog(index, e)
 	if errors.Is(err, raftlog.ErrLost) && !l.r.raftHasApplied(index) {
-		return errors.Join(err, l.r.markLogDamaged(err))
+		l.r.isolate(logDamage(err))
+	}
+	if err != nil && !l.r.Can().Store {
+		*e = raft.Log{Index: index, Type: raft.LogNoop}
+		return nil
 	}
 	return err
 }
+
+// StoreLog is StoreLogs for one entry.
+func (l guardedLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
+
+// StoreLogs appends entries, unless the log is damaged.
+func (l guardedLog) StoreLogs(entries []*raft.Log) error {
+	if err := l.r.condition().logDamage; err != nil {
+		return err
+	}
+	return l.LogStore.StoreLogs(entries)
+}
+
+// DeleteRange removes entries, unless the log is damaged.
+func (l guardedLog) DeleteRange(first, last uint64) error {
+	if err := l.r.condition().logDamage; err != nil {
+		return err
+	}
+	return l.LogStore.DeleteRange(first, last)
+}
+
+// isolate records damage of the log. RestartAiling then shuts Raft down.
+func (r *Replica) isolate(damage error) {
+	if trans := r.trans.Load(); trans != nil {
+		trans.Abort() // first, so that no peer receives a placeholder
+	}
+	r.publish(func(c *condition) { c.logDamage = damage })
+}
+
+func logDamage(cause error) error { return fmt.Errorf("%w: %w", datadir.ErrQuarantined, cause) }
 
 // raftHasApplied reports whether Raft has passed an entry to the machine, even if it is shutting down.
 func (r *Replica) raftHasApplied(index uint64) bool {
@@ -73,23 +107,23 @@ func (r *Replica) raftHasApplied(index uint64) bool {
 	return group != nil && group.AppliedIndex() >= index
 }
 
-// restoreEntries fetches a stopped replica's lost entries, and reports whether that has made its
-// log whole.
-func (s *Set) restoreEntries(ctx context.Context, r *Replica) bool {
-	if r.raft.Load() != nil || !r.hasLostEntry() {
-		return false
+// restoreEntries fetches a stopped replica's lost entries. This node is among the sources, because
+// its disk may read an entry correctly by now.
+func (r *Replica) restoreEntries(ctx context.Context) stepOutcome {
+	if r.raft.Load() != nil {
+		return undecided
 	}
 	for index, _ := r.logs.Lost(); index != 0; index, _ = r.logs.Lost() {
 		restoredFrom := func(node sharding.NodeID) bool {
-			copied, err := s.cfg.Peers.Entry(ctx, node, r.shard, index)
+			copied, err := r.cfg.Peers.Entry(ctx, node, r.shard, index)
 			return err == nil && r.logs.Restore(copied) == nil
 		}
 		if !slices.ContainsFunc(r.newestGroup().Nodes(), restoredFrom) {
-			return false
+			return damageStays
 		}
 	}
 	r.logger.Warn("damaged log entries were restored from other nodes")
-	return true
+	return succeeded
 }
 
 // newestGroup returns the replica's group. There may be no map while the meta group is damaged.
@@ -98,23 +132,6 @@ func (r *Replica) newestGroup() *sharding.Group {
 		return m.Group(r.shard)
 	}
 	return &r.group
-}
-
-// reopen replaces a quarantined replica with a new one that has the same data. Only the control
-// goroutine may call it.
-func (s *Set) reopen(r *Replica) error {
-	s.locks.lock(r.shard)
-	defer s.locks.unlock(r.shard)
-	if s.Get(r.shard) != r {
-		return nil
-	}
-	if err := s.remove(r.shard); err != nil {
-		return err
-	}
-	if err := s.cfg.Store.Revive(r.shard); err != nil {
-		return err
-	}
-	return s.open(r.newestGroup())
 }
 
 // ServeEntry serves peer.MethodEntry. A quarantined replica serves its intact entries, too.

@@ -19,14 +19,12 @@ var errPassive = errors.New("the disk has no room to apply the replica's log")
 // OpenPassive opens some of the placed replicas as passive ones. Only the control goroutine may
 // call it, and only before OpenPlaced.
 func (s *Set) OpenPassive(m *sharding.Map, wanted func(*sharding.Group, sharding.NodeID) bool) error {
-	s.opensPassive.Store(true)
-	defer s.opensPassive.Store(false)
 	for i := range m.Groups {
 		g := &m.Groups[i]
 		// A child that has never run may get its state from a parent that stays closed.
 		ran, err := datadir.HasRun(s.cfg.Votes.Shard(uint32(g.Shard)))
 		if err == nil && ran && wanted(g, s.cfg.Peers.Self().Name) {
-			err = s.openPlaced(m, g)
+			err = s.openPlaced(m, g, condition{passive: true})
 		}
 		if err != nil {
 			return err
@@ -39,7 +37,7 @@ func (s *Set) OpenPassive(m *sharding.Map, wanted func(*sharding.Group, sharding
 // goroutine may call it.
 func (s *Set) ClosePassive() error {
 	return inParallel(s.All(), func(r *Replica) error {
-		if !r.passive {
+		if !r.condition().passive {
 			return nil
 		}
 		return s.remove(r.shard)

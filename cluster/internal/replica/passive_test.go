@@ -69,7 +69,7 @@ func TestAPassiveLeaderStepsDownOnlyForAReplicaThatServes(t *testing.T) {
 		var follower *simNode
 		for _, n := range c.all() {
 			r := n.set.Get(parentShard)
-			if s := r.Status(); s.Term != term || s.Leader == "" || s.HealthyVoter() || r.Serves() {
+			if s := r.Status(); s.Term != term || s.Leader == "" || s.HealthyVoter() || r.Can().Serve {
 				t.Errorf("%s: want a leader in term %d, and no claim to serve\n%s", n.self.ID, term, c.describe())
 			}
 			if !r.raftLeads() {
@@ -128,7 +128,7 @@ func TestPassiveReplicasLetAChildStartOver(t *testing.T) {
 		}
 		c.activate(c.all()...)
 		c.eventually(func() string {
-			if r := c.nodes[id].set.Get(childShard); r == nil || r.Newcomer() {
+			if r := c.nodes[id].set.Get(childShard); r == nil || r.condition().newcomer {
 				return "the child has not returned"
 			}
 			return ""

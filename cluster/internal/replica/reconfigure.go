@@ -49,8 +49,8 @@ func (r *Replica) Reconfigure(ctx context.Context, want []raft.ServerID, prepare
 	if did, err := prepare(ctx, have, c); err != nil || did != "" {
 		return did, err
 	}
-	if c.Op == raft.RemoveServer && r.neededForRepair(ctx, c.Server) {
-		return "", fmt.Errorf("waiting before %s until the damaged replicas are repaired", c)
+	if c.Op == raft.RemoveServer && !r.mayRemove(ctx, c.Server) {
+		return "", fmt.Errorf("waiting before %s until the leader has verified its replica, because another one is damaged", c)
 	}
 	return c.String(), r.change(ctx, group, c)
 }

@@ -88,7 +88,7 @@ func (c *simCluster) repaired() {
 		rebuilding := make(map[sharding.Shard]bool)
 		for _, n := range c.all() {
 			for shard, r := range n.set.All() {
-				if d := r.damageStatus(); d != nil {
+				if d := r.Status().Damage; d != nil {
 					missing = fmt.Sprintf("%s, shard %d: %+v", n.self.ID, shard, *d)
 					if d.Rebuilding && rebuilding[shard] {
 						c.t.Fatalf("two replicas start over at once\n%s", c.describe())
@@ -197,7 +197,7 @@ func TestTheLastIntactReplicaIsVerifiedAgain(t *testing.T) {
 			c.notice(id)
 		}
 		for _, r := range c.node("n1").set.All() { // an earlier attempt found n3 intact
-			r.verifiedAt = map[sharding.NodeID]time.Time{"n3": time.Now()}
+			r.verified.at.Store(sharding.NodeID("n3"), time.Now())
 		}
 		c.rot("n3")
 		c.verifying = func(sharding.NodeID, sharding.Shard) { time.Sleep(10 * time.Second) } // n2 finds out late
@@ -229,8 +229,10 @@ func TestADamagedLogHasNoVote(t *testing.T) {
 		c.connect(followers[0], false)
 		c.writeMiB(1)
 		r := leader.set.Get(parentShard)
-		testkit.Must(t, r.markLogDamaged(errors.New("a flipped bit")))
-		if log := (quarantinedLog{r.logs, r}); log.GetLog(1000, new(raft.Log)) != nil || log.DeleteRange(1, 1000) == nil {
+		cause := errors.New("a flipped bit")
+		r.isolate(logDamage(cause))
+		testkit.Must(t, datadir.MarkLogDamaged(r.votes, cause))
+		if log := (guardedLog{r.logs, r}); log.GetLog(1000, new(raft.Log)) != nil || log.DeleteRange(1, 1000) == nil {
 			t.Error("Raft could panic, or truncate the log")
 		}
 		c.noRepairs()

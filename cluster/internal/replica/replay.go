@@ -98,3 +98,14 @@ func (s *Set) replay(parent, child sharding.Shard, splitIndex uint64) (did bool,
 	}
 	return true, nil
 }
+
+// lacksFirstState reports whether a child still needs the state with which it began at an entry. That
+// happens if its parent was unreadable during ReplaySplits. The child's repair then finds the state.
+func (s *Set) lacksFirstState(child sharding.Shard, splitIndex uint64) bool {
+	note, err := datadir.ReadSnapshotNote(s.cfg.Votes.Shard(uint32(child)), datadir.KeySnapshot)
+	if err != nil || note == nil || note.Index != splitIndex {
+		return false
+	}
+	here, err := s.cfg.Store.Holds(child)
+	return err == nil && !here
+}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,22 +63,21 @@ type Replica struct {
 	self     raft.ServerID
 	machine  fsm.Machine
 	data     *fsm.Data // the state machine of a data shard; nil for the meta group
-	passive  bool      // immutable; see passive.go
 	logs     *raftlog.Shard
 	votes    *raftlog.ShardVotes
 	net      *raftnet.Net
 	applied  func()
 	logger   *slog.Logger
 
+	published atomic.Pointer[condition] // see lifecycle.go; replaced, never edited
+
 	snapshots    *snapshot.Store
 	promises     readindex.Promises              // the voters' promises, while this replica leads
-	newcomer     atomic.Bool                     // see votingstatus.go
 	raft         atomic.Pointer[raft.Raft]       // replaced by restart; nil while closed, or if the log is damaged
 	lastRaft     atomic.Pointer[raft.Raft]       // the newest raft, even after Close; nil while one is starting
 	queue        atomic.Pointer[admission.Queue] // for that raft; nil while there is none
 	trans        atomic.Pointer[raftnet.Group]   // the connection of the newest raft to its peers
 	clock        atomic.Pointer[shardClock]      // set when this replica last became the leader
-	quarantine   atomic.Pointer[error]           // why the log cannot be trusted; nil if it can
 	started      time.Time
 	target       atomic.Uint64 // see catchUpTarget; 0: not known yet
 	received     atomic.Int64  // when the newest command or snapshot arrived: nanoseconds after started
@@ -92,12 +92,8 @@ type Replica struct {
 	leaderless   atomic.Int64 // when a request first found no leader: nanoseconds after started; 0: there is a leader
 	transferring atomic.Int64 // since when a transfer has blocked proposals: nanoseconds after started; 0: none does
 
-	repairWaits  atomic.Pointer[string] // what the repair waits for; nil before the first attempt
-	rebuilding   atomic.Pointer[string] // the damage after which this newcomer started over; nil if there was none
-	steppingDown atomic.Bool            // set while a halted leader looks for a successor
-
-	// verifiedAt has the times at which leaders verified their states. Only Set.Repair uses it.
-	verifiedAt map[sharding.NodeID]time.Time
+	verified     verifications
+	steppingDown atomic.Bool // set while a halted leader looks for a successor
 
 	failedHandover atomic.Uint64 // the last term in which a leadership transfer failed; see reachableSuccessor
 
@@ -123,14 +119,14 @@ type Replica struct {
 	leading  sync.WaitGroup // the goroutines of the current raft: lead, qualify
 }
 
-// Open starts Raft with the replica's log. A replica that lost data is quarantined instead: it
+// Open starts Raft with the replica's log. A replica with a damaged log stays stopped: it
 // takes no part in its group, and its status says why.
 func (r *Replica) Open() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	err := r.start()
 	if errors.Is(err, datadir.ErrQuarantined) {
-		r.quarantine.Store(&err)
+		r.isolate(err)
 		r.logger.Error("replica is not participating in its Raft group", "error", err)
 		return nil
 	}
@@ -160,7 +156,7 @@ func (r *Replica) start() error {
 		return fmt.Errorf("shard %d: %w", r.shard, err)
 	}
 	trans := r.attach()
-	r.trans.Store(trans) // before Raft reads the log: see markLogDamaged
+	r.trans.Store(trans) // before Raft reads the log: see isolate
 	log := raftlog.NewAsyncLog(r.snapshots.Log(), r.leadsOthers, trans.Unsynced)
 	group, err := r.newRaft(cfg, log, trans)
 	if err != nil {
@@ -180,7 +176,7 @@ func (r *Replica) start() error {
 		r.campaignIfPreferred(ctx, group, tick)
 		r.lead(ctx, group)
 	})
-	if r.newcomer.Load() {
+	if r.condition().newcomer {
 		r.leading.Go(func() { r.qualify(ctx, group, trans) })
 	}
 	return nil
@@ -189,7 +185,7 @@ func (r *Replica) start() error {
 func (r *Replica) newRaft(cfg *raft.Config, log *raftlog.AsyncLog, trans *raftnet.Group) (*raft.Raft, error) {
 	covered, _ := r.snapshots.Covered()
 	r.lastRaft.Store(nil)
-	start, err := newStartLog(quarantinedLog{lostEntryLog{stampingLog{log, r}, r}, r}, r.logs, covered)
+	start, err := newStartLog(guardedLog{stampingLog{log, r}, r}, r.logs, covered)
 	if err != nil {
 		return nil, err
 	}
@@ -202,15 +198,12 @@ func (r *Replica) newRaft(cfg *raft.Config, log *raftlog.AsyncLog, trans *raftne
 }
 
 // prepareLog writes the group's first configuration to the empty log of a founding replica, and
-// refuses a log or state that has lost data.
+// refuses a log that has lost data. It stops a machine whose state the log cannot continue.
 //
 // raft.BootstrapCluster writes the term before the configuration, and a crash in between leaves a
 // replica that never stands for election. Here the configuration comes first, so a term without a
 // log always means that the log was lost.
 func (r *Replica) prepareLog() error {
-	if err := r.readMarks(); err != nil {
-		return err
-	}
 	if err := r.snapshots.Recover(); err != nil {
 		return err
 	}
@@ -227,14 +220,18 @@ func (r *Replica) prepareLog() error {
 		return err
 	}
 	note := r.snapshots.Note()
-	applied := r.machine.Position().Index
-	if r.machine.Damage() != nil { // its position may be unknown, and only the log matters
-		covered, _ := r.snapshots.Covered()
-		applied = max(applied, covered)
+	covered, _ := r.snapshots.Covered()
+	applied := max(r.machine.Position().Index, covered) // a lost state says nothing about the log
+	if note == nil && applied == r.group.Born {         // nor does a child's first state, which came from its parent
+		applied = 0
 	}
 	if err := datadir.CheckLog(first, last, applied, term, note, r.founding); err != nil {
 		return err
 	}
+	if err := r.knownLogDamage(); err != nil {
+		return err
+	}
+	r.machine.Require(covered)
 	if err := r.trimLostEntries(); err != nil {
 		return err
 	}
@@ -249,6 +246,29 @@ func (r *Replica) prepareLog() error {
 		return r.votes.SetUint64(datadir.CurrentTerm, 1)
 	}
 	return nil
+}
+
+// knownLogDamage returns ErrQuarantined if the log has been found damaged.
+func (r *Replica) knownLogDamage() error {
+	cause, err := datadir.LogDamage(r.votes)
+	if err == nil && cause != "" {
+		return logDamage(errors.New(cause))
+	}
+	return cmp.Or(err, r.condition().logDamage)
+}
+
+// startOnce runs a task that ends with the current Raft, unless the task is running already.
+func (r *Replica) startOnce(running *atomic.Bool, task func(context.Context)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.raft.Load() == nil || !running.CompareAndSwap(false, true) {
+		return
+	}
+	ctx := r.running
+	r.leading.Go(func() {
+		defer running.Store(false)
+		task(ctx)
+	})
 }
 
 // Close waits for proposals in progress and shuts Raft down.

@@ -30,7 +30,7 @@ func TestLogAndVotesBelongTogether(t *testing.T) {
 	r := fresh()
 	testkit.Must(t, r.votes.SetUint64(datadir.CurrentTerm, 3))
 	testkit.Must(t, r.Open())
-	if bad := r.quarantine.Load(); bad == nil || !strings.Contains((*bad).Error(), "the log is lost") {
+	if bad := r.condition().logDamage; bad == nil || !strings.Contains(bad.Error(), "the log is lost") {
 		t.Errorf("votes without a log: %v", bad)
 	}
 	g.Shard = 78
@@ -69,6 +69,7 @@ func (m brokenMachine) Apply(entries []fsm.Entry) []fsm.Result {
 
 func (brokenMachine) Position() fsm.Position             { return fsm.Position{} }
 func (brokenMachine) Damage() error                      { return nil }
+func (brokenMachine) Require(uint64)                     {}
 func (brokenMachine) Verify(context.Context) error       { return nil }
 func (brokenMachine) Time() uint64                       { return 0 }
 func (brokenMachine) Stream() (*fsm.Stream, error)       { return nil, fsm.ErrClosed }
@@ -98,7 +99,7 @@ func TestLeaderWithABrokenMachine(t *testing.T) {
 	testkit.Must(t, r.Close())
 }
 
-// A replica whose log, state or snapshot has lost data takes no part in its group.
+// A replica whose log has lost data takes no part in its group.
 func TestReplicasThatLostSomethingAreQuarantined(t *testing.T) {
 	t.Parallel()
 	_, r := alone(t)
@@ -107,9 +108,9 @@ func TestReplicasThatLostSomethingAreQuarantined(t *testing.T) {
 		spoil func()
 		want  string
 	}{
-		{"the state is behind the snapshot", func() {
+		{"the state and the log are behind the snapshot", func() {
 			testkit.Must(t, r.votes.Set(datadir.KeySnapshot, (&datadir.SnapshotNote{Index: 5, Term: 1, State: 5}).Append(nil)))
-		}, "the store lost its state"},
+		}, "the log lost entries"},
 		{"the log ends before the snapshot that was taken from it", func() {
 			r.data.Apply([]fsm.Entry{{Index: 5, Term: 1}})
 		}, "the snapshot taken from it at 5"},

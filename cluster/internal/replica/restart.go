@@ -24,7 +24,7 @@ func (r *Replica) noteTransfer(err error) {
 // restartReason returns why Raft must be restarted, or "".
 func (r *Replica) restartReason(ctx context.Context) string {
 	switch {
-	case r.quarantine.Load() != nil:
+	case !r.Can().Store:
 		if r.raft.Load() != nil {
 			return "its log is damaged"
 		}

@@ -34,7 +34,7 @@ func (s *Set) serveProgress(request []byte, prepare func(*Replica) error) ([]byt
 		return nil, fmt.Errorf("this is %s, not %s", self.Server, server)
 	}
 	if r := s.Get(shard); r != nil {
-		if group := r.raft.Load(); group != nil && r.quarantine.Load() == nil {
+		if group := r.raft.Load(); group != nil && r.Can().Store {
 			if err := prepare(r); err != nil {
 				return nil, err
 			}
@@ -45,9 +45,8 @@ func (s *Set) serveProgress(request []byte, prepare func(*Replica) error) ([]byt
 }
 
 func (r *Replica) progress(group *raft.Raft) peer.Progress {
-	return peer.Progress{
-		Newcomer: r.Newcomer(), Commit: group.CommitIndex(), Damaged: r.Quarantined() != nil, Passive: r.passive,
-	}
+	c := r.condition()
+	return peer.Progress{Newcomer: !c.can().Vote, Commit: group.CommitIndex(), Damaged: c.damage() != nil, Passive: c.passive}
 }
 
 // ServeStaged serves peer.Nodes.Staged.

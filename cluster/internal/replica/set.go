@@ -36,7 +36,7 @@ type Config struct {
 	Store     *fsm.Store
 	Logs      *raftlog.Log
 	Votes     *raftlog.Votes
-	Net       raftnet.Config // without Holds, Covered, Stage and LogState
+	Net       raftnet.Config // without Holds, Covered, Stage, KeepCopy and LogState
 
 	JournalBytes int64          // size of the log at which the replicas take snapshots
 	Writes       *memory.Budget // for writes in progress
@@ -70,6 +70,7 @@ type Peers interface {
 	ReadIndex(ctx context.Context, leader sharding.NodeID, s sharding.Shard) (uint64, error)
 	ReplicaStatus(ctx context.Context, node sharding.NodeID, s sharding.Shard) (coordinator.ShardStatus, error)
 	VerifyReplica(ctx context.Context, node sharding.NodeID, s sharding.Shard) error
+	RequestCopy(ctx context.Context, node sharding.NodeID, s sharding.Shard, minIndex uint64) (known bool, err error)
 }
 
 // Set holds the replicas of a node. The node's control goroutine opens, restarts and drops them. Those of
@@ -85,9 +86,8 @@ type Set struct {
 	editing sync.Mutex // held while replicas is replaced
 	locks   *shardLocks
 	openers sync.WaitGroup // goroutines that open children
-	repairs atomic.Uint64  // the number of damaged replicas that have started over
-
-	opensPassive atomic.Bool // set during OpenPassive
+	repairs atomic.Uint64  // the number of damaged replicas whose data was replaced
+	history repairHistory
 }
 
 // NewSet returns the set without replicas.
@@ -98,6 +98,7 @@ func NewSet(cfg Config) (*Set, error) {
 	cfg.Net.Holds = s.holds
 	cfg.Net.Covered = s.covered
 	cfg.Net.Stage = s.stage
+	cfg.Net.KeepCopy = s.keepCopy
 	cfg.Net.LogState = s.logState
 	var err error
 	if s.Net, err = raftnet.Open(cfg.Net); err != nil {
@@ -126,6 +127,21 @@ func inParallel(set map[sharding.Shard]*Replica, do func(*Replica) error) error 
 	return errors.Join(errs...)
 }
 
+// forEach calls do for one replica after another, until it fails.
+func forEach(group []*Replica, do func(*Replica) error) error {
+	for _, r := range group {
+		if err := do(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hasAll reports whether none of the replicas has been dropped or replaced.
+func (s *Set) hasAll(group []*Replica) bool {
+	return !slices.ContainsFunc(group, func(r *Replica) bool { return s.Get(r.shard) != r })
+}
+
 // covered, holds, stage and logState are raftnet's callbacks for the replicas.
 func (s *Set) covered(shard uint32) (index, term uint64) {
 	r := s.Get(sharding.Shard(shard))
@@ -149,7 +165,7 @@ func (s *Set) stage(shard uint32, index, term uint64, data io.Reader) (*raftnet.
 	if r == nil {
 		return nil, fmt.Errorf("no replica of shard %d here", shard)
 	}
-	if err := r.Quarantined(); err != nil {
+	if err := r.condition().damage(); err != nil {
 		return nil, err
 	}
 	return r.snapshots.Receive(index, term, data)
@@ -198,20 +214,20 @@ func (s *Set) OpenMeta(first *sharding.Map) error {
 // OpenPlaced opens the replicas that a map places on this node. DropSurplus drops the others later.
 func (s *Set) OpenPlaced(m *sharding.Map) error {
 	for shard := range sharding.Shard(len(m.Groups) + 1) {
-		if err := s.openPlaced(m, m.Group(shard)); err != nil {
+		if err := s.openPlaced(m, m.Group(shard), condition{}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Set) openPlaced(m *sharding.Map, g *sharding.Group) error {
+func (s *Set) openPlaced(m *sharding.Map, g *sharding.Group, c condition) error {
 	s.locks.lock(g.Shard)
 	defer s.locks.unlock(g.Shard)
 	if !s.Placed(m, g) || s.Get(g.Shard) != nil || s.awaitsParent(m, g) {
 		return nil
 	}
-	return s.open(g)
+	return s.openAs(g, c)
 }
 
 // RestartAiling restarts the Raft groups of replicas that cannot recover otherwise, and makes
@@ -230,7 +246,10 @@ func (s *Set) RestartAiling(ctx context.Context) error {
 }
 
 // open opens this node's replica of a group. The caller has locked the shard.
-func (s *Set) open(g *sharding.Group) error {
+func (s *Set) open(g *sharding.Group) error { return s.openAs(g, condition{}) }
+
+// openAs is open with the first condition of a data shard's replica.
+func (s *Set) openAs(g *sharding.Group, c condition) error {
 	t, err := datadir.ReadVotingStatus(s.cfg.Votes.Shard(uint32(g.Shard)))
 	if err == nil && t == datadir.VotingLeaving { // a crash interrupted the drop
 		err = s.drop(g.Shard)
@@ -258,7 +277,7 @@ func (s *Set) open(g *sharding.Group) error {
 	}
 	r := s.newReplica(g, data)
 	r.data = data
-	r.passive = s.opensPassive.Load()
+	r.published.Store(&c)
 	r.newChild = bootstrapped
 	r.skippedSplit = skippedSplit
 	r.applied = func() { s.watchChildren(r) }
@@ -328,4 +347,17 @@ func (s *Set) remove(shard sharding.Shard) error {
 	}
 	s.edit(func(all map[sharding.Shard]*Replica) { delete(all, shard) })
 	return r.Close()
+}
+
+// applyUnlessHalted applies entries. Those that it refuses have an unknown outcome.
+func (s *Set) applyUnlessHalted(r *Replica, entries []fsm.Entry) []fsm.Result {
+	err := r.condition().halted()
+	if err == nil {
+		return s.apply(r.machine, entries)
+	}
+	results := make([]fsm.Result, len(entries))
+	for i := range results {
+		results[i].Err = err
+	}
+	return results
 }

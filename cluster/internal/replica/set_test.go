@@ -143,3 +143,7 @@ func awaitLeads(t *testing.T, r *Replica) {
 func (*fakePeers) Entry(context.Context, sharding.NodeID, sharding.Shard, uint64) ([]byte, error) {
 	return nil, raft.ErrLogNotFound
 }
+
+func (*fakePeers) RequestCopy(context.Context, sharding.NodeID, sharding.Shard, uint64) (bool, error) {
+	return false, nil
+}

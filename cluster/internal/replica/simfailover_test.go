@@ -63,7 +63,7 @@ func (f *failoverSim) isSettled() bool {
 	m := f.c.m.Load()
 	for _, g := range m.Groups {
 		for _, id := range g.Replicas {
-			if r := f.c.node(id).set.Get(g.Shard); r == nil || r.Newcomer() {
+			if r := f.c.node(id).set.Get(g.Shard); r == nil || r.condition().newcomer {
 				return false
 			}
 		}

@@ -262,7 +262,7 @@ func (c *simCluster) describe() (text string) {
 			r := n.set.Get(shard)
 			s := r.Status()
 			text += fmt.Sprintf("%s, shard %d: %s %s in term %d, newcomer: %t, voters %s; snapshot %d, applied %d, committed %d, last %d\n",
-				r.self, shard, s.Role, s.Reason, s.Term, r.Newcomer(), r.Voters(), s.Snapshot, s.Applied, s.Commit, s.Last)
+				r.self, shard, s.Role, s.Reason, s.Term, r.condition().newcomer, r.Voters(), s.Snapshot, s.Applied, s.Commit, s.Last)
 		}
 	}
 	return text

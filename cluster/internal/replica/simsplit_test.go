@@ -310,7 +310,7 @@ func (x *splitSim) replace(lost *simNode) {
 func (x *splitSim) survives(g *sharding.Group, lost *simNode) bool {
 	return !slices.ContainsFunc(g.Replicas, func(id sharding.NodeID) bool {
 		r := x.c.node(id).set.Get(g.Shard)
-		return id != lost.self.ID && (r == nil || r.Newcomer())
+		return id != lost.self.ID && (r == nil || r.condition().newcomer)
 	})
 }
 

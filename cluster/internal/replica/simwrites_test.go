@@ -112,7 +112,7 @@ func (c *simCluster) check(clients []*counters) {
 				n := c.node(id)
 				testkit.Must(c.t, n.set.RestartAiling(c.t.Context())) // as its control goroutine does
 				r := n.set.Get(s)
-				if r == nil || r.raft.Load() == nil || r.Newcomer() {
+				if r == nil || r.raft.Load() == nil || r.condition().newcomer {
 					return fmt.Sprintf("%s has no full replica of shard %d", n.self.ID, s)
 				}
 				if got, want := r.data.Slots(), m.Group(s).Range; got != want {

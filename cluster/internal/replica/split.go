@@ -82,13 +82,11 @@ func (r *Replica) prepareSplit() error {
 	if r.data == nil {
 		return fmt.Errorf("shard %d cannot split", r.shard)
 	}
-	if err := r.halted(); err != nil {
+	if err := r.condition().halted(); err != nil {
 		return err
 	}
-	if refuses := r.cfg.Net.Refuses; refuses != nil {
-		if err := refuses(uint32(r.shard)); err != nil {
-			return err
-		}
+	if err := r.refuses(); err != nil {
+		return err
 	}
 	return errors.Join(r.data.Drain(), r.data.Drain()) // the second one moves what has arrived during the first
 }

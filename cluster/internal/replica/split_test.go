@@ -286,7 +286,7 @@ func TestAChildIsCreatedOnce(t *testing.T) {
 func (c *simCluster) caughtUp(s *Set, shard sharding.Shard) {
 	c.t.Helper()
 	c.eventually(func() string {
-		if r := s.Get(shard); r == nil || r.Newcomer() {
+		if r := s.Get(shard); r == nil || r.condition().newcomer {
 			return fmt.Sprintf("no full replica of shard %d", shard)
 		}
 		return ""

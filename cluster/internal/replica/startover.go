@@ -9,12 +9,13 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
 // A replica that starts over drops its state and its log, and returns as a newcomer. Package space
-// decides when that is worthwhile for lack of room, and this file whether it is safe. repair.go has
+// decides when that is worthwhile for lack of room, and this file whether it is safe. rebuild.go has
 // the conditions for a damaged replica, which cannot tell what it has.
 
 // SnapshotTooLarge reports whether the last snapshot that this replica received did not fit.
@@ -35,7 +36,14 @@ func (s *Set) Replaceable(ctx context.Context, shard sharding.Shard) bool {
 }
 
 func (s *Set) replaceable(ctx context.Context, m *sharding.Map, r *Replica) bool {
-	return r != nil && m != nil && r.Quarantined() == nil && s.mayStartOver(m, r) && s.othersHaveLog(ctx, m, r)
+	if r == nil || m == nil {
+		return false
+	}
+	// A replica without a state has only its log to give up. Other damage is left to its repair.
+	if damage := r.condition().damage(); damage != nil && !errors.Is(damage, fsm.ErrStateLost) {
+		return false
+	}
+	return s.mayStartOver(m, r) && s.othersHaveLog(ctx, m, r)
 }
 
 // StartOver drops this node's replica of a data shard, and reports whether it has done so. It does
@@ -57,33 +65,25 @@ func (s *Set) StartOver(ctx context.Context, shard sharding.Shard) (done bool, e
 // startOver stops replicas, and drops them if they are still replaceable then. Until they have
 // stopped they can acknowledge more entries, and another replica that starts over can count on them.
 func (s *Set) startOver(group []*Replica, open bool, replaceable func() bool) (done bool, err error) {
-	each := func(do func(*Replica) error) error {
-		for _, r := range group {
-			if err := do(r); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	if open && slices.ContainsFunc(group, func(r *Replica) bool { return s.Get(r.shard) != r }) {
+	if open && !s.hasAll(group) {
 		return false, nil // one has moved away
 	}
-	if err := each((*Replica).Close); err != nil {
+	if err := forEach(group, (*Replica).Close); err != nil {
 		return false, err
 	}
 	if !replaceable() {
 		if open {
-			err = each((*Replica).Open)
+			err = forEach(group, (*Replica).Open)
 		}
 		return false, err
 	}
-	err = each(func(r *Replica) (err error) {
+	err = forEach(group, func(r *Replica) (err error) {
 		done, err = s.dropStopped(r)
 		return err
 	})
 	if err == nil && open {
 		m := s.cfg.Peers.Map()
-		err = each(func(r *Replica) error { return s.openPlaced(m, m.Group(r.shard)) })
+		err = forEach(group, func(r *Replica) error { return s.openPlaced(m, m.Group(r.shard), condition{}) })
 	}
 	return done, err
 }
@@ -95,7 +95,7 @@ func (s *Set) dropStopped(r *Replica) (done bool, err error) {
 	if now := s.Get(r.shard); now != nil && now != r {
 		return false, nil
 	}
-	if cause := r.Quarantined(); cause != nil {
+	if cause := r.condition().damage(); cause != nil {
 		r.logger.Warn("a damaged replica starts over", "cause", cause)
 		s.repairs.Add(1)
 		if err := datadir.Rebuilding.Write(r.votes, cause.Error()); err != nil {
@@ -139,13 +139,7 @@ func (s *Set) othersHaveLog(ctx context.Context, m *sharding.Map, r *Replica) bo
 func (r *Replica) committedBy(
 	ctx context.Context, m *sharding.Map, nodes []sharding.NodeID, index uint64,
 ) (intact, damaged int) {
-	var servers []raft.ServerID
-	for _, id := range nodes {
-		if node, known := m.Node(id); known && id != r.cfg.Peers.Self().Name {
-			servers = append(servers, datadir.ServerOf(node))
-		}
-	}
-	for _, p := range r.progressOf(ctx, servers) {
+	for _, p := range r.progressOf(ctx, r.otherServers(m, nodes)) {
 		switch {
 		case p == nil || p.Commit < index:
 		case p.Damaged:
@@ -155,6 +149,16 @@ func (r *Replica) committedBy(
 		}
 	}
 	return intact, damaged
+}
+
+// otherServers returns the servers of some nodes, without this one.
+func (r *Replica) otherServers(m *sharding.Map, nodes []sharding.NodeID) (servers []raft.ServerID) {
+	for _, id := range nodes {
+		if node, known := m.Node(id); known && id != r.cfg.Peers.Self().Name {
+			servers = append(servers, datadir.ServerOf(node))
+		}
+	}
+	return servers
 }
 
 // progressOf asks servers for their progress. It is nil for newcomers and for those that don't answer.

@@ -32,7 +32,7 @@ func TestAReplicaStartsOverOnlyIfAMajorityHasItsEntries(t *testing.T) {
 		if !startOver() {
 			t.Fatalf("the replica has not started over\n%s", c.describe())
 		}
-		if r := full.set.Get(parentShard); !r.Newcomer() || r.machine.Position().Index != 0 {
+		if r := full.set.Get(parentShard); !r.condition().newcomer || r.machine.Position().Index != 0 {
 			t.Fatalf("the replica should be empty, and have no vote\n%s", c.describe())
 		}
 		full.full.Store(false)

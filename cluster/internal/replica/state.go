@@ -14,7 +14,7 @@ import (
 )
 
 // Leads reports whether this replica believes that it is the leader, and may act as one.
-func (r *Replica) Leads() bool { return r.raftLeads() && r.halted() == nil }
+func (r *Replica) Leads() bool { return r.raftLeads() && r.Can().Lead }
 
 // raftLeads reports whether Raft believes that this replica is the leader, even if it is halted.
 func (r *Replica) raftLeads() bool {
@@ -34,8 +34,13 @@ func (r *Replica) Machine() fsm.Machine { return r.machine }
 // Data returns the state machine of a data shard, or nil for the meta group.
 func (r *Replica) Data() *fsm.Data { return r.data }
 
-// Newcomer reports whether the replica takes no part in elections yet.
-func (r *Replica) Newcomer() bool { return r.newcomer.Load() }
+// refuses returns why the disk takes no entries and snapshots for this replica now, or nil.
+func (r *Replica) refuses() error {
+	if r.cfg.Net.Refuses == nil {
+		return nil
+	}
+	return r.cfg.Net.Refuses(uint32(r.shard))
+}
 
 // Started returns when the replica was created.
 func (r *Replica) Started() time.Time { return r.started }
@@ -137,7 +142,8 @@ func (r *Replica) Status() coordinator.ShardStatus {
 	s.Reads, s.Writes = r.load.rates()
 	s.Snapshot, _ = r.snapshots.Covered()
 	s.Received = uint64(r.cfg.Store.StagedBytes(r.shard))
-	s.Damage = r.damageStatus()
+	c := r.condition()
+	s.Damage = c.damageStatus()
 	if s.Damage != nil && !s.Damage.Rebuilding {
 		s.Role, s.Reason = "quarantined", s.Damage.Cause
 	}
@@ -147,7 +153,7 @@ func (r *Replica) Status() coordinator.ShardStatus {
 	}
 	switch state := group.State(); {
 	case s.Reason != "":
-	case r.passive:
+	case c.passive:
 		s.Role = "passive"
 	case state == raft.Leader:
 		s.Role = "leader"
@@ -161,7 +167,18 @@ func (r *Replica) Status() coordinator.ShardStatus {
 	s.Term = group.CurrentTerm()
 	s.Voters = datadir.NodesOf(r.Voters())
 	s.Nonvoters = datadir.NodesOf(r.serversWith(raft.Nonvoter))
-	s.Voteless = r.Newcomer() || !slices.Contains(r.Voters(), r.self)
+	s.Voteless = !c.can().Vote || !slices.Contains(r.Voters(), r.self)
 	s.Last, s.Commit = group.LastIndex(), group.CommitIndex()
 	return s
+}
+
+// damageStatus returns nil for an intact replica.
+func (c condition) damageStatus() *coordinator.Damage {
+	switch {
+	case c.damage() != nil:
+		return &coordinator.Damage{Cause: c.damage().Error(), Waiting: c.waiting, Log: c.logDamage != nil}
+	case c.newcomer && c.rebuilding != "":
+		return &coordinator.Damage{Cause: c.rebuilding, Rebuilding: true}
+	}
+	return nil
 }

@@ -48,9 +48,10 @@ func (r *Replica) prepareVotingStatus() error {
 			}
 		}
 	}
-	r.newcomer.Store(t == datadir.VotingNewcomer)
 	r.founding = t != datadir.VotingNewcomer
-	return nil
+	cause, err := datadir.Rebuilding.Read(r.votes)
+	r.publish(func(c *condition) { c.newcomer, c.rebuilding = !r.founding, cause })
+	return err
 }
 
 // fresh reports whether this replica has never written anything.
@@ -77,7 +78,7 @@ const (
 
 // currentElectionTimeout returns the replica's election time-out.
 func (r *Replica) currentElectionTimeout() time.Duration {
-	if r.newcomer.Load() {
+	if !r.Can().Vote {
 		return unlimitedTimeout
 	}
 	return timescale.Of(peer.ElectionTimeout)
@@ -85,7 +86,7 @@ func (r *Replica) currentElectionTimeout() time.Duration {
 
 // attach connects the replica to its peers.
 func (r *Replica) attach() *raftnet.Group {
-	if r.newcomer.Load() {
+	if !r.Can().Vote {
 		return r.net.Newcomer(uint32(r.shard))
 	}
 	if r.newChild || r.newFounder {
@@ -104,8 +105,7 @@ func (r *Replica) qualify(ctx context.Context, group *raft.Raft, trans *raftnet.
 	if err := errors.Join(datadir.Rebuilding.Write(r.votes, ""), datadir.VotingFull.Record(r.votes)); err != nil {
 		return // the node is stopping after a failed write
 	}
-	r.newcomer.Store(false)
-	r.rebuilding.Store(nil)
+	r.publish(func(c *condition) { c.newcomer, c.rebuilding = false, "" })
 	trans.MayVote()
 	if err := r.reload(group); err != nil {
 		r.logger.Error("replica has caught up but cannot stand for election", "error", err)
@@ -114,14 +114,15 @@ func (r *Replica) qualify(ctx context.Context, group *raft.Raft, trans *raftnet.
 	r.logger.Info("caught up", "applied", r.machine.Position().Index)
 }
 
-// qualifies reports whether the replica's log has caught up with catchUpTarget. The state machine does
-// not prove that, since a snapshot may have put it ahead of the log.
+// qualifies reports whether the replica has caught up with catchUpTarget. Its vote depends on the log,
+// and stale reads on the state; either may be ahead. A passive replica is only there to vote.
 func (r *Replica) qualifies(ctx context.Context, group *raft.Raft) bool {
 	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout)
 	defer cancel()
 	due, err := r.catchUpTarget(ctx)
-	if r.rebuilding.Load() != nil && r.Quarantined() == nil && r.machine.Position().Index < due {
-		return false // stale reads would find it nearly empty
+	if err != nil || group.CommitIndex() < due {
+		return false
 	}
-	return err == nil && group.CommitIndex() >= due
+	c := r.condition()
+	return c.passive || c.can().Apply && r.machine.Wait(ctx, due) == nil
 }

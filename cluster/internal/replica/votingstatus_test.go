@@ -56,7 +56,7 @@ func TestDroppedReplicaComesBack(t *testing.T) {
 		if got, err := r.votes.GetUint64(datadir.CurrentTerm); err != nil || got < term {
 			t.Errorf("term %d, %v: it has promised %d", got, err, term)
 		}
-		if !r.newcomer.Load() || r.raft.Load().ReloadableConfig().ElectionTimeout != unlimitedTimeout {
+		if !r.condition().newcomer || r.raft.Load().ReloadableConfig().ElectionTimeout != unlimitedTimeout {
 			t.Error("it is not a newcomer")
 		}
 		stayedOut := set.Net.Stats().DroppedAbstained
@@ -102,22 +102,22 @@ func TestWhoIsANewcomer(t *testing.T) {
 	}
 	r := fresh()
 	testkit.Must(t, errors.Join(r.prepareVotingStatus(), r.prepareLog()))
-	if !r.newcomer.Load() {
+	if !r.condition().newcomer {
 		t.Error("an empty replica is not a newcomer")
 	}
 	testkit.Must(t, errors.Join(r.prepareVotingStatus(), r.prepareLog())) // and again after a restart
-	if !r.newcomer.Load() {
+	if !r.condition().newcomer {
 		t.Error("a newcomer is not one any more after a restart")
 	}
 	r = fresh()
 	testkit.Must(t, r.votes.SetUint64(datadir.CurrentTerm, 4))
-	if err := errors.Join(r.prepareVotingStatus(), r.prepareLog()); r.newcomer.Load() || !errors.Is(err, datadir.ErrQuarantined) {
-		t.Errorf("one that has a term and no log: newcomer %v, %v", r.newcomer.Load(), err)
+	if err := errors.Join(r.prepareVotingStatus(), r.prepareLog()); r.condition().newcomer || !errors.Is(err, datadir.ErrQuarantined) {
+		t.Errorf("one that has a term and no log: newcomer %v, %v", r.condition().newcomer, err)
 	}
 	r = fresh()
 	testkit.Must(t, errors.Join(r.prepareVotingStatus(), datadir.VotingFull.Record(r.votes), r.votes.SetUint64(datadir.CurrentTerm, 4)))
-	if err := errors.Join(r.prepareVotingStatus(), r.prepareLog()); r.newcomer.Load() || !errors.Is(err, datadir.ErrQuarantined) {
-		t.Errorf("one that was full and has lost its log: newcomer %v, %v", r.newcomer.Load(), err)
+	if err := errors.Join(r.prepareVotingStatus(), r.prepareLog()); r.condition().newcomer || !errors.Is(err, datadir.ErrQuarantined) {
+		t.Errorf("one that was full and has lost its log: newcomer %v, %v", r.condition().newcomer, err)
 	}
 }
 

@@ -69,6 +69,8 @@ func (s *Server) beginReads(q *wire.Request, keys int) []readPart {
 			rd.refuse(s.notLeader(nil))
 		case q.Op == wire.OpList && q.Level == kv.Stale && s.beforeSplit(rd.r, rd.part.Shard):
 			rd.refuse(s.notLeader(rd.r))
+		case q.Level == kv.Stale && rd.r.Data().Position().Index == 0: // it has no state yet, not even an old one
+			rd.refuse(s.notLeader(rd.r))
 		case q.Level == kv.Stale: // answer with the replica's current state
 		case rd.r.Leads():
 			leading[i] = rd.r

@@ -9,6 +9,7 @@
 //   - After a crash the replica has its old state or the new one, with a log that continues it.
 //   - A snapshot never takes a replica back to an older state.
 //   - An interrupted transfer continues, as long as the same process sends it (send.go).
+//   - A copy replaces a damaged state without taking anything from the replica's vote (copy.go).
 //   - For Raft, the log always has an entry at the index of the snapshot, even if the snapshot
 //     replaced it.
 //

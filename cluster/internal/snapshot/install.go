@@ -62,7 +62,7 @@ func (s *Store) Receive(index, term uint64, data io.Reader) (*raftnet.Staged, er
 		s.foreign.Store(&at)
 		return nil, fmt.Errorf("shard %d: entry %d of the log conflicts with the snapshot: the log is truncated there first", s.cfg.Shard, at.index)
 	}
-	state, err := s.stageIfRoom(at, data)
+	state, err := s.stageIfRoom(index, data)
 	if err != nil {
 		return nil, err
 	}
@@ -78,13 +78,13 @@ func (s *Store) Receive(index, term uint64, data io.Reader) (*raftnet.Staged, er
 }
 
 // stage writes a stream to the staging area and returns the last entry applied to its state.
-func (s *Store) stage(at entryID, data io.Reader) (state uint64, err error) {
+func (s *Store) stage(minIndex uint64, data io.Reader) (state uint64, err error) {
 	position, err := s.cfg.State.Stage(s.cfg.Shard, data)
 	if err != nil {
 		return 0, err
 	}
-	if position.Index < at.index {
-		err = fmt.Errorf("shard %d: the state received is at entry %d, but its snapshot at %d", s.cfg.Shard, position.Index, at.index)
+	if position.Index < minIndex {
+		err = fmt.Errorf("shard %d: the state received is at entry %d, but its snapshot at %d", s.cfg.Shard, position.Index, minIndex)
 	}
 	if err == nil {
 		err = s.cfg.State.Flush() // so that Raft's main loop has less to flush in restore
@@ -202,9 +202,9 @@ func (s *Store) restore() error {
 		err := fmt.Errorf("shard %d: the snapshot at entry %d is outdated: there is one at %d", s.cfg.Shard, note.Index, index)
 		return errors.Join(err, s.cfg.State.DiscardStaged(s.cfg.Shard))
 	}
-	err := s.install(note)
-	if fsm.IsDamage(err) { // the machine has stopped, and the log is unchanged
-		return errors.Join(err, s.cfg.Votes.Set(datadir.KeyInstalling, nil), s.cfg.State.DiscardStaged(s.cfg.Shard))
+	err := s.install(note, s.cfg.Machine.Position().Index)
+	if fsm.IsDamage(err) { // the announcement stays, because the stopped machine may have either state
+		return errors.Join(err, s.cfg.State.DiscardStaged(s.cfg.Shard))
 	}
 	if err != nil { // Raft would continue with a machine in an unknown state
 		s.cfg.Fatal(fmt.Errorf("shard %d: install a snapshot: %w", s.cfg.Shard, err))
@@ -212,7 +212,8 @@ func (s *Store) restore() error {
 	return err
 }
 
-func (s *Store) install(note *datadir.SnapshotNote) error {
+// install takes the steps after stage. applied is the position of the current state.
+func (s *Store) install(note *datadir.SnapshotNote, applied uint64) error {
 	// The machine may be ahead of this stream, without the log entries in between.
 	_, state := s.Covered()
 	note.State = max(note.State, state)
@@ -220,7 +221,7 @@ func (s *Store) install(note *datadir.SnapshotNote) error {
 		return err
 	}
 	failpoint.Point("cluster.install.announced")
-	if s.cfg.Machine.Position().Index < note.State {
+	if applied < note.State {
 		if err := s.cfg.State.Restore(s.cfg.Shard); err != nil {
 			return err
 		}

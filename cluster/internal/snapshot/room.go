@@ -29,7 +29,7 @@ type backoff struct {
 func (s *Store) TooLarge() bool { return s.backoff.Load() != nil }
 
 // stageIfRoom is stage, unless the snapshot is unlikely to fit.
-func (s *Store) stageIfRoom(at entryID, data io.Reader) (state uint64, err error) {
+func (s *Store) stageIfRoom(minIndex uint64, data io.Reader) (state uint64, err error) {
 	var free int64
 	if s.cfg.Free != nil {
 		free = s.cfg.Free()
@@ -38,7 +38,7 @@ func (s *Store) stageIfRoom(at entryID, data io.Reader) (state uint64, err error
 	if c := s.backoff.Load(); c != nil && began.Before(c.until) && free <= c.free+c.free/retryGrowth {
 		return 0, fmt.Errorf("shard %d: the last snapshot did not fit: %w", s.cfg.Shard, fsm.ErrNoRoom)
 	}
-	if state, err = s.stage(at, data); fsm.IsNoRoom(err) {
+	if state, err = s.stage(minIndex, data); fsm.IsNoRoom(err) {
 		s.backoff.Store(&backoff{free, time.Now().Add(backoffFactor * time.Since(began))})
 	} else if err == nil {
 		s.backoff.Store(nil)

@@ -82,7 +82,7 @@ func (t *transfer) open() (err error) {
 	}
 	t.s.streams.Add(1)
 	if at := t.stream.Position().Index; at < t.minIndex {
-		return fmt.Errorf("shard %d: the state is at entry %d, its snapshot at %d: it lost what was flushed", t.s.cfg.Shard, at, t.minIndex)
+		return fmt.Errorf("shard %d: the state is at entry %d, want at least %d", t.s.cfg.Shard, at, t.minIndex)
 	}
 	return nil
 }

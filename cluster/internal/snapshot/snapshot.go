@@ -57,6 +57,7 @@ type Store struct {
 	staged   *datadir.SnapshotNote                // only for Raft's main goroutine and, while that waits, its FSM's
 	receipts atomic.Uint64                        // numbers the received snapshots
 	foreign  atomic.Pointer[entryID]              // a snapshot that conflicts with the log; see cut
+	copy     atomic.Pointer[stagedCopy]           // see copy.go; nil if there is none
 	backoff  atomic.Pointer[backoff]              // the last snapshot that did not fit; nil if there is none
 
 	// inRaft is held while Raft takes or installs a snapshot. Raft does these in two goroutines,
@@ -89,20 +90,35 @@ func (s *Store) load() error {
 		return err
 	}
 	s.taken.Store(taken)
+	s.copy.Store(nil)
 	installing, err := datadir.ReadSnapshotNote(s.cfg.Votes, datadir.KeyInstalling)
 	if err != nil || installing == nil {
 		return errors.Join(err, s.cfg.State.DiscardStaged(s.cfg.Shard))
 	}
-	// The current snapshot may have been sent again, with a newer state: see sink.checkCurrent.
-	index, _ := s.Covered()
-	if installing.Index >= index && s.cfg.Machine.Position().Index >= installing.State {
-		if err := s.adopt(installing); err != nil {
-			return err
-		}
-	} else if err := s.cfg.Votes.Set(datadir.KeyInstalling, nil); err != nil {
+	if err := s.resolve(installing); err != nil {
 		return err
 	}
 	return s.cfg.State.DiscardStaged(s.cfg.Shard)
+}
+
+// resolve finishes or discards an interrupted installation. A damaged machine cannot tell which
+// state it has, so the decision waits for its repair, unless the log needs the new snapshot.
+func (s *Store) resolve(installing *datadir.SnapshotNote) error {
+	first, err := s.cfg.Log.FirstIndex()
+	if err != nil {
+		return err
+	}
+	index, _ := s.Covered()
+	current := installing.Index >= index // the same snapshot may come again with a newer state: see sink.checkCurrent
+	switch {
+	case current && s.cfg.Machine.Position().Index >= installing.State:
+		return s.adopt(installing)
+	case !current || s.cfg.Machine.Damage() == nil:
+		return s.cfg.Votes.Set(datadir.KeyInstalling, nil)
+	case first == 0 || first > installing.Index:
+		return s.adopt(installing)
+	}
+	return nil
 }
 
 // Forget removes the notes of a replica that is dropped from this node.
