@@ -159,7 +159,7 @@ func (n *Node) servePeer(ctx context.Context, from sharding.NodeID, method byte,
 	case peer.MethodNodeAddr:
 		return nil, n.controller.ServeNodeAddr(ctx, from, request)
 	case peer.MethodReconfigure:
-		return encodeReply(n.leadership.ServeReconfigure(ctx, request))
+		return n.leadership.ServeReconfigure(ctx, request)
 	case peer.MethodProgress:
 		return n.replicas.ServeProgress(request)
 	case peer.MethodEntry:
@@ -222,14 +222,6 @@ func (n *Node) serveClusterWide(ctx context.Context, from sharding.NodeID, metho
 // answerMeta answers a call for the leader of the meta group.
 func (n *Node) answerMeta(text string, err error) ([]byte, error) {
 	return n.peers.Answer(sharding.Meta, text, err)
-}
-
-// encodeReply encodes a leader's reply.
-func encodeReply(v peer.Reply, err error) ([]byte, error) {
-	if err != nil {
-		return nil, err
-	}
-	return v.Append(nil), nil
 }
 
 // serveData serves a request that this node's coordinator sends to the node itself.

@@ -229,9 +229,8 @@ func (b *batch) noteAnswer(t *route.Table, x *exchange, n int) *wire.PartAnswer 
 		code := a.Code
 		if x.refusedTogether && route.IsFinalRefusal(a.Status, a.Code) {
 			code = kv.CodeUnavailable // retry it alone, in case the refusal was for another write
-		} else if code == kv.CodeUnavailable { // the node may have left the cluster: ask another one
-			t.Suspect(shard, x.node)
 		}
+		t.Refused(shard, x.node, a.Code)
 		b.lastErr = fmt.Errorf("shard %d on node %s: %w", shard, x.node, code.Err(a.Detail))
 	}
 	return a

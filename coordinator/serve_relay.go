@@ -280,6 +280,8 @@ func shareAnswer(t *route.Table, op wire.Op, x *exchange, i int) *wire.PartAnswe
 			t.SetLeader(p.shard, a.Leader)
 		case wire.StatusNotLeader:
 			t.Redirect(p.shard, x.node, a.Leader)
+		case wire.StatusRefused:
+			t.Refused(p.shard, x.node, a.Code)
 		}
 		return a
 	}

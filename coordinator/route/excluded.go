@@ -23,10 +23,14 @@ func (r *Router) doubtExcluded(t *Table) {
 
 // ExcludedLast returns nodes in the order in which to ask them: slow and drained ones move to the end.
 func (r *Router) ExcludedLast(nodes []sharding.NodeID) []sharding.NodeID {
-	view := r.Health()
-	ordered := slices.DeleteFunc(slices.Clone(nodes), view.Excluded)
+	return moveToEnd(nodes, r.Health().Excluded)
+}
+
+// moveToEnd returns a copy of nodes in which the selected ones come last.
+func moveToEnd(nodes []sharding.NodeID, selected func(sharding.NodeID) bool) []sharding.NodeID {
+	ordered := slices.DeleteFunc(slices.Clone(nodes), selected)
 	for _, node := range nodes {
-		if view.Excluded(node) {
+		if selected(node) {
 			ordered = append(ordered, node)
 		}
 	}

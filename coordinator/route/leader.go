@@ -46,17 +46,15 @@ func (r *Router) AskLeader(ctx context.Context, shard sharding.Shard, ask AskFun
 }
 
 // AskLeaderOnce is AskLeader without pauses: it asks each of the shard's nodes at most once, first
-// the given one if it is among them, and returns the last error.
+// the given one if it is among them, and returns the last error. Unless they are named as the
+// leader, nodes that are down come last: they may hang, or answer from an empty data directory.
 func (r *Router) AskLeaderOnce(ctx context.Context, shard sharding.Shard, first sharding.NodeID, ask AskFunc) error {
 	t, err := r.tableOf(ctx, shard)
 	if err != nil {
 		return err
 	}
-	if !t.Holds(shard, first) {
-		first = t.Leader(shard)
-	}
-	left := slices.Clone(t.nodes(shard))
-	for next := slices.Index(left, first); ; {
+	left := r.askingOrder(t, shard, first)
+	for next := max(slices.Index(left, first), 0); ; {
 		node := left[next]
 		status, leader, err := ask(ctx, node)
 		if status == wire.StatusNotLeader {
@@ -69,12 +67,19 @@ func (r *Router) AskLeaderOnce(ctx context.Context, shard sharding.Shard, first 
 		if err == nil || len(left) == 0 || ctx.Err() != nil {
 			return err
 		}
-		if hinted := slices.Index(left, leader); hinted >= 0 {
-			next = hinted
-		} else {
-			next %= len(left)
-		}
+		next = max(slices.Index(left, leader), 0)
 	}
+}
+
+// askingOrder returns a shard's nodes from first on, or else from the presumed leader on. Those that
+// are down move to the end.
+func (r *Router) askingOrder(t *Table, shard sharding.Shard, first sharding.NodeID) []sharding.NodeID {
+	if !t.Holds(shard, first) {
+		first = t.Leader(shard)
+	}
+	nodes, view := t.nodes(shard), r.Health()
+	at := slices.Index(nodes, first)
+	return moveToEnd(slices.Concat(nodes[at:], nodes[:at]), func(id sharding.NodeID) bool { return view.Nodes[id].IsDown() })
 }
 
 // tableOf returns the routes, or an error if they lack the shard.
@@ -99,6 +104,8 @@ func (t *Table) ask(ctx context.Context, shard sharding.Shard, node sharding.Nod
 	case status == wire.StatusServed:
 		t.Suspect(shard, node)
 		redirected = errors.Is(err, transport.ErrNotSent) // another node may lead
+	default:
+		t.Refused(shard, node, kv.CodeOf(err))
 	}
 	return redirected, err
 }

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -139,6 +140,14 @@ func (t *Table) Suspect(s sharding.Shard, id sharding.NodeID) {
 	i := slices.Index(nodes, id)
 	if i >= 0 {
 		t.leaders[s].CompareAndSwap(int32(i), int32((i+1)%len(nodes)))
+	}
+}
+
+// Refused records a node's refusal. One that is unavailable may have left the cluster or lost its
+// data, and then cannot name the leader, so the next replica is asked.
+func (t *Table) Refused(s sharding.Shard, asked sharding.NodeID, code kv.Code) {
+	if code == kv.CodeUnavailable {
+		t.Suspect(s, asked)
 	}
 }
 

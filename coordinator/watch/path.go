@@ -73,6 +73,8 @@ func (c *Service) noteAnswer(w *answer) (redirected bool, err error) {
 		switch {
 		case !t.Has(p.Shard): // the node has a newer map
 			c.router.RefreshSoon()
+		case p.Status == wire.StatusRefused:
+			t.Refused(p.Shard, w.node, p.Code)
 		case p.Status != wire.StatusNotLeader:
 		case t.Redirect(p.Shard, w.node, p.Leader):
 			redirected = true

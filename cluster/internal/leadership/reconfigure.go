@@ -51,21 +51,21 @@ func WantedServers(m *sharding.Map, g *sharding.Group) []raft.ServerID {
 // ServeReconfigure takes a step for a shard that this node leads. It takes the wanted servers from
 // this node's own map, of the requested epoch or newer, since the controller that sent the request
 // may have been deposed meanwhile.
-func (b *Balancer) ServeReconfigure(ctx context.Context, request []byte) (peer.Reply, error) {
+func (b *Balancer) ServeReconfigure(ctx context.Context, request []byte) ([]byte, error) {
 	shard, epoch, err := peer.DecodeLeaderRequest(request)
 	if err != nil {
-		return peer.Reply{}, err
+		return nil, err
 	}
 	m := b.cfg.Peers.Map()
 	if m == nil || m.Epoch < epoch {
 		m = b.cfg.Peers.CatchUp(ctx, epoch)
 		if m == nil {
-			return peer.Reply{Kind: peer.ReplyWait, Text: fmt.Sprintf("node %s has no map of epoch %d yet", b.cfg.Peers.Self().Name, epoch)}, nil
+			return b.cfg.Peers.Answer(shard, "", fmt.Errorf("node %s has no map of epoch %d yet", b.cfg.Peers.Self().Name, epoch))
 		}
 	}
 	r := b.cfg.Replicas.Get(shard)
 	if r == nil || !r.Leads() {
-		return b.cfg.Peers.NotLeader(shard), nil
+		return b.cfg.Peers.Answer(shard, "", peer.ErrNotLeader)
 	}
 	want := WantedServers(m, m.Group(shard))
 	did, err := r.Reconfigure(ctx, want, func(ctx context.Context, have []raft.Server, c replica.Change) (did string, err error) {
@@ -80,16 +80,11 @@ func (b *Balancer) ServeReconfigure(ctx context.Context, request []byte) (peer.R
 		}
 		return "", b.keepsMajority(ctx, shard, commit, have, c)
 	})
-	switch {
-	case errors.Is(err, peer.ErrNotLeader):
-		return b.cfg.Peers.NotLeader(shard), nil
-	case err != nil:
-		return peer.Reply{Kind: peer.ReplyWait, Text: err.Error()}, nil
-	case did == "":
-		return peer.Reply{Kind: peer.ReplyDone}, nil
+	if err != nil || did == "" {
+		return b.cfg.Peers.Answer(shard, "", err)
 	}
 	b.cfg.Logger.Info("reconfigured", "shard", shard, "step", did)
-	return peer.Reply{Kind: peer.ReplyStep, Text: did}, nil
+	return peer.Reply{Kind: peer.ReplyStep, Text: did}.Append(nil), nil
 }
 
 // checkServer returns why a server cannot be added or get its vote yet, or nil. If a server without a

@@ -108,13 +108,14 @@ func (n *Nodes) AskLeader(ctx context.Context, s sharding.Shard, method byte, re
 	return v.Text, err
 }
 
-// Answer encodes the reply to a call of CallLeader: the text, or why nothing was done.
+// Answer encodes the reply to a call of CallLeader: the text, or why nothing was done. The caller
+// takes a reason for the leader's and asks nobody else, so any other node redirects it instead.
 func (n *Nodes) Answer(s sharding.Shard, text string, err error) ([]byte, error) {
 	v := Reply{Text: text}
 	switch {
 	case errors.Is(err, kv.ErrMalformed):
 		return nil, err
-	case errors.Is(err, ErrNotLeader):
+	case errors.Is(err, ErrNotLeader), err != nil && n.cfg.Leader(s) != n.cfg.Self.Name:
 		v = n.NotLeader(s)
 	case err != nil:
 		v = Reply{Kind: ReplyWait, Text: err.Error()}

@@ -119,6 +119,15 @@ func TestCallLeader(t *testing.T) {
 	}
 }
 
+func TestOnlyTheLeaderMakesACallerWait(t *testing.T) {
+	for leader, want := range map[sharding.NodeID]Reply{"n1": {ReplyWait, "no map"}, "n2": {ReplyNotLeader, "n2"}, "": {ReplyNotLeader, ""}} {
+		b, err := fakeCluster{}.open(t, leader).Answer(1, "", errors.New("no map"))
+		if err != nil || !slices.Equal(b, want.Append(nil)) {
+			t.Errorf("with the leader %q, n1 answers %q, %v, want %v", leader, b, err, want)
+		}
+	}
+}
+
 // Callers may ask for any shard.
 func TestLeaderOfAShardThatDoesNotExist(t *testing.T) {
 	n := fakeCluster{}.open(t, "")
