@@ -12,8 +12,8 @@ import (
 )
 
 // Recovery is how long it took after faults of a kind until every shard accepted writes.
-// It only includes rounds with a single fault after which the nemesis waited: there the
-// time can be attributed to that fault.
+// It only includes rounds with a single fault that began on a recovered cluster, and after which
+// the nemesis waited: there the time can be attributed to that fault. Others count as "several faults".
 type Recovery struct {
 	Kind  string        `json:"kind"`
 	Times int           `json:"times"`
@@ -26,15 +26,18 @@ type Recovery struct {
 // Recovery returns, for each kind of fault, how long it took until all shards accepted writes:
 // since the node's death, or for other faults since they were undone.
 func (r *Run) Recovery() []Recovery {
-	alone := make(map[int]int)
-	for _, f := range r.Faults {
-		alone[f.Round]++
-	}
 	times := make(map[string][]time.Duration)
-	for _, f := range r.Faults {
-		if alone[f.Round] == 1 && f.Awaited {
-			times[f.Kind] = append(times[f.Kind], recovered(r.Probes, recoveryFrom(f)))
+	faults := slices.SortedStableFunc(slices.Values(r.Faults), func(a, b fault.Record) int {
+		return cmp.Or(cmp.Compare(a.Round, b.Round), cmp.Compare(a.End, b.End))
+	})
+	for i, f := range faults {
+		if lastOfRound := i == len(faults)-1 || faults[i+1].Round != f.Round; !lastOfRound || !f.Awaited {
+			continue
 		}
+		if i > 0 && r.overlap(faults[i-1], f) {
+			f.Kind = severalFaults
+		}
+		times[f.Kind] = append(times[f.Kind], recovered(r.Probes, recoveryFrom(f)))
 	}
 	var out []Recovery
 	for kind, all := range times {
@@ -48,6 +51,14 @@ func (r *Run) Recovery() []Recovery {
 	}
 	slices.SortFunc(out, func(a, b Recovery) int { return cmp.Compare(a.Kind, b.Kind) })
 	return out
+}
+
+// severalFaults is the kind of a recovery that cannot be attributed to one fault.
+const severalFaults = "several faults"
+
+// overlap reports whether an earlier fault may still have had an effect when the next one began.
+func (r *Run) overlap(earlier, next fault.Record) bool {
+	return earlier.Round == next.Round || !earlier.Awaited && earlier.End+int64(recovered(r.Probes, earlier.End)) > next.Begin
 }
 
 // minority reports whether a kind of fault leaves a majority that can work without the

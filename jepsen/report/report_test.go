@@ -106,14 +106,29 @@ func TestRecovery(t *testing.T) {
 		Faults: []fault.Record{
 			{Kind: fault.KillLeader, Round: 0, Begin: 2*second + 1, End: 10 * second, Awaited: true},
 			{Kind: fault.Halves, Round: 1, Begin: 8 * second, End: 15 * second, Awaited: true},
-			{Kind: fault.Loss, Round: 2, Begin: 16 * second, End: 17 * second, Awaited: true}, // ignored, because it overlaps another one
+			{Kind: fault.Loss, Round: 2, Begin: 16 * second, End: 17 * second, Awaited: true}, // it overlaps another one
 			{Kind: fault.Halves, Round: 2, Begin: 16 * second, End: 17 * second, Awaited: true},
 			{Kind: fault.Halves, Round: 3, Begin: 1 * second, End: 2 * second}, // ignored, because the next round followed immediately
 		},
 	}
 	got := r.Recovery()
-	if len(got) != 2 || got[0].Kind != fault.KillLeader || got[0].Max.Round(time.Second) != 4*time.Second || got[1].Kind != fault.Halves || got[1].Times != 1 || got[1].P50 != 6*time.Second {
-		t.Errorf("got %v, want 4 s after %q and 6 s after %q", got, fault.KillLeader, fault.Halves)
+	if len(got) != 3 || got[2].Kind != severalFaults || got[2].Times != 1 || got[0].Kind != fault.KillLeader || got[0].Max.Round(time.Second) != 4*time.Second || got[1].Kind != fault.Halves || got[1].Times != 1 || got[1].P50 != 6*time.Second {
+		t.Errorf("got %v, want 4 s after %q, 6 s after %q, and one round of several faults", got, fault.KillLeader, fault.Halves)
+	}
+}
+
+func TestAnOutageIsNotBlamedOnTheNextRound(t *testing.T) {
+	for want, probes := range map[string][]int64{
+		severalFaults: {29 * second, 30 * second},
+		fault.Loss:    {3 * second, 4 * second, 29 * second, 30 * second},
+	} {
+		r := &Run{Probes: probes, Faults: []fault.Record{
+			{Kind: fault.KillLeader, Round: 0, Begin: second, End: 2 * second},
+			{Kind: fault.Loss, Round: 1, Begin: 5 * second, End: 6 * second, Awaited: true},
+		}}
+		if got := r.Recovery(); len(got) != 1 || got[0].Kind != want || got[0].Max != 24*time.Second {
+			t.Errorf("got %v, want 24 s after %q", got, want)
+		}
 	}
 }
 
