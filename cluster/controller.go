@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/manykv/manykv/cluster/internal/controller"
+	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/coordinator"
@@ -34,6 +35,7 @@ func (n *Node) newController() *controller.Controller {
 			epoch, alive := n.gossip.MapEpoch(id)
 			return alive && epoch > 0
 		},
+		Process:   func(node sharding.Node) uint64 { return n.processes.Accepted(datadir.ServerOf(node)).ID },
 		Exhausted: n.disks.Exhausted,
 		AutoSplit: n.cfg.AutoSplit != coordinator.AutoSplitOff,
 

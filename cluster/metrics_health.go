@@ -22,8 +22,8 @@ var healthMetrics = []metric{
 
 	{family{"manykv_shard_voters", "Voters of the shard, as far as the replica knows. The shard needs a majority of them.", []string{"shard"}},
 		gauge, perRunning(func(s *coordinator.ShardStatus) uint64 { return uint64(len(s.Voters)) })},
-	{family{"manykv_shard_healthy_voter", "1 if the replica votes, knows its leader and is not damaged.", []string{"shard"}},
-		gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.HealthyVoter()) })},
+	{family{"manykv_shard_healthy_voter", "1 if the replica votes, knows its leader and is not damaged, and its node is not in a crash loop.", []string{"shard"}},
+		gauge, healthyVoters},
 	{family{"manykv_shard_rebuilding", "1 if the replica has discarded damaged data and is receiving the shard again.", []string{"shard"}},
 		gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.Damage != nil && s.Damage.Rebuilding) })},
 	{family{"manykv_repairs_total", "Damaged replicas that this node has begun to rebuild.", nil},
@@ -56,6 +56,10 @@ func memberConditions(g *metricsSnapshot) []sample {
 		}
 	}
 	return all
+}
+
+func healthyVoters(g *metricsSnapshot) []sample {
+	return perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.HealthyVoter() && g.status.Crashes == 0) })(g)
 }
 
 func lostReplicas(g *metricsSnapshot, m *sharding.Map) (count int) {

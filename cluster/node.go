@@ -84,6 +84,8 @@ type Node struct {
 
 	redisAddr atomic.Pointer[func() string] // from ShareRedisAddr; nil without a gateway
 
+	lastStart startRecord
+
 	began   time.Time
 	opened  chan struct{}  // closed when open has returned; no request is served before
 	closers []func() error // functions that close the open parts, in the order of opening
@@ -105,6 +107,7 @@ func Open(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.recordStart()
 	close(n.opened)
 	n.control.Go(n.run)
 	n.keepDisk()

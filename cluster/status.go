@@ -60,6 +60,7 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 		s.Zones = n.catalog.Zones()
 	}
 	s.Health = n.peers.Health()
+	s.Crashes, s.JustRestarted = n.lastStart.status()
 	s.HealAfter, s.KeepSlowNodes = int64(max(n.cfg.HealAfter, 0).Seconds()), n.cfg.KeepSlowNodes
 	s.MaxKeyBytes, s.MaxValueBytes = n.cfg.Limits.KeyBytes, n.cfg.Limits.ValueBytes
 	s.Disk = n.disk.Status()

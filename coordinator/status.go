@@ -54,6 +54,11 @@ type NodeStatus struct {
 	HealAfter     int64       `json:"heal_after_seconds,omitempty"` // the node's setting; 0: off, or an older program
 	KeepSlowNodes bool        `json:"keep_slow_nodes,omitempty"`    // whether the node's setting avoid_slow_nodes is off
 
+	// Crashes is the length of the node's crash loop. It is 0 once the node has stayed up for long enough.
+	Crashes int `json:"crashes,omitempty"`
+	// JustRestarted means that the node has returned too recently to get new replicas.
+	JustRestarted bool `json:"just_restarted,omitempty"`
+
 	MemoryLimit uint64      `json:"memory_limit_bytes,omitempty"` // memory that the node may use; 0: unlimited or not reported
 	Cache       CacheStatus `json:"cache,omitzero"`               // zero from programs that do not report it
 	Disk        DiskStatus  `json:"disk,omitzero"`                // likewise

@@ -47,7 +47,7 @@ func (p *plan) balance() {
 // third node can take a replica from the first.
 func (p *plan) detour(c pair, on map[NodeID][]*Group) {
 	for _, via := range p.active {
-		if p.isAway(via) > 0 {
+		if !p.takesLoad(via) {
 			continue
 		}
 		for _, g := range on[via] {
@@ -66,6 +66,11 @@ func (p *plan) detour(c pair, on map[NodeID][]*Group) {
 	}
 }
 
+// takesLoad reports whether a node may get replicas merely for balance.
+func (p *plan) takesLoad(id NodeID) bool {
+	return p.isAway(id) == 0 && !slices.Contains(p.excluded, id)
+}
+
 // mayMove reports whether a replica can move to another node without bringing the shard's replicas closer together.
 func (p *plan) mayMove(g *Group, from, to NodeID) bool {
 	if g.Holds(to) || !p.movable(g) {
@@ -80,7 +85,7 @@ func (p *plan) mayMove(g *Group, from, to NodeID) bool {
 func (p *plan) unevenPairs() (pairs []pair) {
 	for _, from := range p.active {
 		for _, to := range p.active {
-			if apart := p.held[from] - p.held[to]; apart > 0 && p.isAway(to) == 0 && !p.busy[from] && !p.busy[to] {
+			if apart := p.held[from] - p.held[to]; apart > 0 && p.takesLoad(to) && !p.busy[from] && !p.busy[to] {
 				pairs = append(pairs, pair{from, to, apart})
 			}
 		}

@@ -7,11 +7,12 @@ import (
 
 // plan has the facts on which the choice of the next move depends.
 type plan struct {
-	m      *Map
-	zones  Zones
-	away   []NodeID // nodes that are unavailable
-	lost   []NodeID // unavailable nodes whose replicas should be rebuilt elsewhere
-	active []NodeID // nodes that are not leaving, sorted
+	m              *Map
+	zones          Zones
+	away           []NodeID // nodes that are unavailable
+	lost           []NodeID // unavailable nodes whose replicas should be rebuilt elsewhere
+	down, excluded []NodeID // see Situation
+	active         []NodeID // nodes that are not leaving, sorted
 
 	// The maps are only looked up, never iterated.
 	held   map[NodeID]int  // weight of the replicas of data shards, after the moves
@@ -21,9 +22,10 @@ type plan struct {
 	moves  []Move // the planned ones; the map has the others
 }
 
-func newPlan(m *Map, zones Zones, away []NodeID) *plan {
+func newPlan(m *Map, now Situation) *plan {
 	p := &plan{
-		m: m, zones: zones, away: away, active: m.Active(),
+		m: m, zones: now.Zones, active: m.Active(),
+		away: slices.Concat(now.Away, now.Lost), lost: now.Lost, down: now.Down, excluded: now.Excluded,
 		held: make(map[NodeID]int), led: make(map[NodeID]int), busy: make(map[NodeID]bool), moving: make(map[Shard]bool),
 	}
 	for i := range m.Groups {
@@ -35,7 +37,12 @@ func newPlan(m *Map, zones Zones, away []NodeID) *plan {
 		}
 	}
 	for _, mv := range m.Moves() {
-		p.count(mv)
+		if !slices.Contains(now.Stuck, mv.Shard) {
+			p.count(mv)
+		}
+	}
+	for _, s := range now.Stuck {
+		p.moving[s] = true
 	}
 	return p
 }
@@ -201,7 +208,7 @@ func (p *plan) leave(g *Group) (Move, bool) {
 		switch n, _ := p.m.Node(id); {
 		case !n.Leaving:
 			staying++
-		case leaving.ID == "":
+		case leaving.ID == "" || p.isAway(id) > p.isAway(leaving.ID): // the majority may need the one that works
 			leaving = n
 		}
 	}
@@ -231,8 +238,11 @@ func (p *plan) resize(g *Group) (Move, bool) {
 }
 
 // isAway returns 1 for a node that is unavailable, to sort it after the others.
-func (p *plan) isAway(id NodeID) int {
-	if slices.Contains(p.away, id) {
+func (p *plan) isAway(id NodeID) int { return rankLast(p.away, id) }
+
+// rankLast returns 1 for one of the nodes, and 0 for any other.
+func rankLast(nodes []NodeID, id NodeID) int {
+	if slices.Contains(nodes, id) {
 		return 1
 	}
 	return 0
@@ -240,15 +250,15 @@ func (p *plan) isAway(id NodeID) int {
 
 // receiver chooses the node that gets a replica of a group, among the staying nodes without one. It
 // prefers the places with the fewest replicas of the group; among their nodes the heir, then the
-// node with the fewest replicas.
+// node with the fewest replicas, excluded ones last.
 func (p *plan) receiver(g *Group, heir NodeID) (best NodeID) {
 	perPlace := p.countPlaces(g)
-	var bestRank [4]int
+	var bestRank [5]int
 	for _, id := range p.active {
 		if g.Holds(id) {
 			continue
 		}
-		rank := [4]int{p.isAway(id), perPlace[p.zones.place(id)], 1, p.held[id]}
+		rank := [5]int{p.isAway(id), perPlace[p.zones.place(id)], 1, rankLast(p.excluded, id), p.held[id]}
 		if id == heir {
 			rank[2] = 0
 		}

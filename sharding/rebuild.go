@@ -10,20 +10,44 @@ import "slices"
 // replicas as its own. Otherwise one zone could get a majority, and with it the only copies of a
 // write. So with three replicas, losing one of three zones moves no data.
 //
-// Stuck shards cannot change their replicas now. While there are any, only the lost replicas of
-// other shards move.
+// Stuck shards cannot change their replicas now. While there are any, only urgent moves begin: see Situation.
 func (m *Map) NextRepairs(zones Zones, away, lost []NodeID, stuck ...Shard) []Move {
-	p := newPlan(m, zones, slices.Concat(away, lost))
-	p.lost = lost
-	for _, s := range stuck {
-		p.moving[s] = true
-	}
-	if len(stuck) > 0 {
-		p.repair(p.rebuild)
+	return m.Plan(Situation{Zones: zones, Away: away, Lost: lost, Stuck: stuck})
+}
+
+// Situation is what the choice of moves depends on, besides the map.
+type Situation struct {
+	Zones Zones
+	Away  []NodeID // nodes for which no move waits; see NextMoves
+	Lost  []NodeID // nodes whose replicas are rebuilt elsewhere; see NextRepairs
+	// Down nodes may return soon. Other moves wait for them, but a lost replica does not.
+	Down []NodeID
+	// Excluded nodes are slow or drained. They get only the replicas that no other node can take as well.
+	Excluded []NodeID
+	// Stuck shards cannot change their replicas now. If one is moving, its nodes are free for other moves.
+	Stuck []Shard
+	// Degraded means that some shards have fewer copies than the map shows, which Stuck implies. Then
+	// replicas move only off lost and leaving nodes, and no working one goes without a replacement.
+	Degraded bool
+}
+
+// Plan is NextRepairs for any situation.
+func (m *Map) Plan(now Situation) []Move {
+	p := newPlan(m, now)
+	if now.Degraded || len(now.Stuck) > 0 {
+		p.repair(p.rebuild, p.keepingCopies(p.evacuate), p.keepingCopies(p.leave))
 	} else if !p.repair(p.evacuate, p.leave, p.resize, p.rebuild) && !p.spreadZones() {
 		p.balance()
 	}
 	return p.moves
+}
+
+// keepingCopies restricts a rule to the moves that leave a group as many working replicas as it has.
+func (p *plan) keepingCopies(rule func(*Group) (Move, bool)) func(*Group) (Move, bool) {
+	return func(g *Group) (Move, bool) {
+		mv, ok := rule(g)
+		return mv, ok && (mv.Adding != "" || p.isAway(mv.Removing) > 0)
+	}
 }
 
 func (p *plan) isLost(id NodeID) bool { return slices.Contains(p.lost, id) }
@@ -43,16 +67,16 @@ func (p *plan) rebuild(g *Group) (Move, bool) {
 }
 
 // rebuilder chooses the node that takes a lost replica, or "" if none can. Unlike receiver, it
-// prefers any idle node to a busy one, because the copy is more urgent than the balance.
+// prefers idle nodes among the healthy ones, because the copy is more urgent than the balance.
 func (p *plan) rebuilder(g *Group, from NodeID) (best NodeID) {
-	var bestRank [2]int
+	var bestRank [4]int
 	for _, id := range p.active {
 		if p.isAway(id) > 0 || !p.mayMove(g, from, id) {
 			continue
 		}
-		rank := [2]int{0, p.held[id]}
+		rank := [4]int{rankLast(p.down, id), rankLast(p.excluded, id), 0, p.held[id]}
 		if p.busy[id] {
-			rank[0] = 1
+			rank[2] = 1
 		}
 		if best == "" || slices.Compare(rank[:], bestRank[:]) < 0 {
 			best, bestRank = id, rank

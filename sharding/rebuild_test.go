@@ -97,3 +97,15 @@ func TestLosingOneOfThreeZonesMovesNoData(t *testing.T) {
 		}
 	}
 }
+
+func TestADegradedClusterGivesUpNoWorkingReplica(t *testing.T) {
+	m := found(t, 3, 1, 3)
+	leaving := m.Active()[:1]
+	m = validMap(t)(m.WithLeaving(leaving[0], ""))
+	if moves := m.Plan(sharding.Situation{Degraded: true}); len(moves) > 0 {
+		t.Errorf("while the leaving node works: got %v, want no moves", moves)
+	}
+	if moves := m.Plan(sharding.Situation{Degraded: true, Away: leaving}); len(moves) != 2 {
+		t.Errorf("while it is away: got %v, want both groups to move", moves)
+	}
+}

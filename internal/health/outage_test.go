@@ -70,3 +70,21 @@ func TestALongOutageNeedsFewLogEntries(t *testing.T) {
 		}
 	}
 }
+
+func TestCrashProbation(t *testing.T) {
+	for _, c := range []struct {
+		crashes         int
+		healAfter, want time.Duration
+	}{
+		{2, time.Hour, 0},
+		{3, time.Hour, 5 * time.Second},
+		{5, time.Hour, 20 * time.Second},
+		{1000, time.Hour, 2 * time.Minute},
+		{1000, 0, 2 * time.Minute},
+		{1000, time.Minute, 30 * time.Second},
+	} {
+		if got := health.CrashProbation(c.crashes, c.healAfter); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}

@@ -17,7 +17,7 @@ const (
 	Healthy Condition = "healthy"
 	Slow    Condition = "slow"    // much slower than its peers
 	Drained Condition = "drained" // relieved of its work by an operator
-	Down    Condition = "down"    // unreachable, or running without its data directory
+	Down    Condition = "down"    // unreachable, in a crash loop, or running without its data directory
 	Lost    Condition = "lost"    // down for so long that its replicas are rebuilt elsewhere
 )
 
@@ -112,6 +112,11 @@ func (v View) In(conditions ...Condition) []sharding.NodeID {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(v.Nodes)), func(id sharding.NodeID) bool {
 		return !slices.Contains(conditions, v.Condition(id))
 	})
+}
+
+// Situation returns what the view means for the placement of replicas.
+func (v View) Situation(zones sharding.Zones) sharding.Situation {
+	return sharding.Situation{Zones: zones, Lost: v.In(Lost), Down: v.In(Down), Excluded: v.In(Slow, Drained)}
 }
 
 // With returns a view of the same version in which one node is replaced.

@@ -111,7 +111,7 @@ func (s *splitter) reserve(ctx context.Context) (waits error) {
 		if g.Moving() {
 			continue
 		}
-		waits = cmp.Or(s.c.maySplit(ctx, m, g), checkSessions(g.Shard, s.latest()...))
+		waits = cmp.Or(s.c.maySplit(ctx, m, g), checkReplicas(g, s.latest()))
 		if waits != nil {
 			continue
 		}

@@ -50,6 +50,7 @@ type testCluster struct {
 	unsplit    string                               // why a shard that splits has to wait
 	drops      map[sharding.Shard]int               // buckets that each shard has dropped
 	bytes      func(sharding.Range) uint64          // the size of a shard; nil: all are empty
+	waits      func(*sharding.Group) bool           // whether a leader cannot reconfigure its group; may be nil
 	maxMoves   int                                  // that were in progress at the same time
 }
 
@@ -63,6 +64,9 @@ type testNode struct {
 	autoSplit string
 	version   int
 	disk      coordinator.DiskStatus
+	crashes   int  // the length of its crash loop
+	restarted bool // whether it has just restarted
+	damaged   bool // whether all its replicas are damaged
 	fills     bool // whether the replicas that the node gains reduce the room on its disk
 }
 
@@ -109,7 +113,7 @@ func (c *testCluster) config() Config {
 	return Config{
 		Self: "n1", Catalogue: c.catalogue, Replica: c.replica, HearsLeader: func() bool { return true }, Stopping: func() bool { return false },
 		Peers: c, Alive: c.alive, Connected: c.alive, Exhausted: c.exhausted, JoinableNode: c.joinableNode, Dir: c.dir, AllowedVersion: c.allowed, AutoSplit: c.autoSplit,
-		HasMap:    c.hasMap,
+		HasMap: c.hasMap, Process: c.process,
 		Upgrading: func(int, int) {}, RequirePeers: func(int) error { return nil }, Logger: slog.New(slog.DiscardHandler),
 	}
 }
@@ -210,6 +214,12 @@ func (c *testCluster) hasMap(id sharding.NodeID) bool {
 	return member.Storage == c.nodes[id].Storage
 }
 
+func (c *testCluster) process(node sharding.Node) uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return uint64(c.nodes[node.ID].crashes)
+}
+
 func (c *testCluster) exhausted(id sharding.NodeID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -244,6 +254,7 @@ func (c *testCluster) Call(_ context.Context, id sharding.NodeID, method byte, r
 		return json.Marshal(coordinator.NodeStatus{
 			Node: id, Storage: datadir.FormatID(node.Storage), ClusterVersion: c.catalogue.Version(), NewestVersion: kv.NewestVersion, AllowedVersion: node.allowed,
 			AutoSplit: node.autoSplit, Shards: c.replicasOn(id), Disk: disk, StoreBytes: stored,
+			Crashes: node.crashes, JustRestarted: node.restarted,
 		})
 	case method == peer.MethodNoteVersion:
 		node.version = int(request[1])
@@ -269,16 +280,26 @@ func (c *testCluster) diskOf(node *testNode) (disk coordinator.DiskStatus, store
 
 // replicasOn returns the status of a node's replicas. The caller holds mu.
 func (c *testCluster) replicasOn(id sharding.NodeID) (all []coordinator.ShardStatus) {
-	if c.bytes == nil || c.catalogue.Map() == nil {
+	m := c.catalogue.Map()
+	if m == nil {
 		return nil
 	}
-	for _, g := range c.catalogue.Map().Groups {
-		if g.Holds(id) {
-			all = append(all, coordinator.ShardStatus{
-				Shard: g.Shard, First: g.Range.First, LastSlot: g.Range.Last, Bytes: c.bytes(g.Range),
-				ManySessions: c.busy,
-			})
+	for s := range sharding.Shard(len(m.Groups) + 1) {
+		g := m.Group(s)
+		if !g.Holds(id) {
+			continue
 		}
+		r := coordinator.ShardStatus{Shard: s, First: g.Range.First, LastSlot: g.Range.Last, ManySessions: c.busy, Voters: c.rafts[s]}
+		if s != c.leaderless {
+			r.Role, r.Leader = "leader", id // any replica can stand in for the leader
+		}
+		if c.bytes != nil && s != sharding.Meta {
+			r.Bytes = c.bytes(g.Range)
+		}
+		if c.nodes[id].damaged {
+			r.Damage = &coordinator.Damage{Cause: "bad table"}
+		}
+		all = append(all, r)
 	}
 	return all
 }
@@ -300,6 +321,9 @@ func (c *testCluster) CallLeader(_ context.Context, s sharding.Shard, method byt
 		return c.split(request), nil
 	}
 	g := c.catalogue.Map().Group(s)
+	if c.waits != nil && c.waits(g) {
+		return peer.Reply{Kind: peer.ReplyWait, Text: "waiting"}, nil
+	}
 	want := slices.Clone(g.Replicas)
 	if g.Adding != "" {
 		if c.nodes[g.Adding].slow {

@@ -36,6 +36,8 @@ type Config struct {
 	Connected func(sharding.NodeID) bool
 	// HasMap reports whether another node is alive and has gossiped that it has a map.
 	HasMap func(sharding.NodeID) bool
+	// Process identifies the last start that another node has announced.
+	Process func(sharding.Node) uint64
 	// Exhausted reports whether a node has stopped taking data because of its disk.
 	Exhausted func(sharding.NodeID) bool
 	// JoinableNode returns the node at an address if it can join this cluster.

@@ -14,6 +14,8 @@
 //     the last one stopped. What a Controller keeps in memory only saves work.
 //   - A node gains or loses one replica at a time, and an unreachable node blocks moves for some
 //     minutes at most. No node gets a replica for which it has no room (room.go). One shard splits at a time, while others move.
+//   - No move waits for one that waits for it (unblock.go). A split cannot be cancelled, so it begins only
+//     on healthy replicas, and then needs only a majority of them.
 //
 // It also owns the view of the nodes' health (health.go), from which the placer learns which nodes
 // are down or lost.

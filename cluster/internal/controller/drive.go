@@ -30,17 +30,24 @@ func (p *placer) drive(ctx context.Context, s sharding.Shard) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		delete(p.driven, s)
+		delete(p.led, s)
+		delete(p.stalled, s)
 		p.c.work.Raise()
 	}()
-	logged := ""
+	logged, reviewed := "", time.Now()
 	for since := time.Now(); ctx.Err() == nil; {
-		description, err := p.advance(ctx, s)
+		review := time.Since(reviewed) >= reviewEvery
+		if review {
+			reviewed = time.Now()
+		}
+		description, err := p.advance(ctx, s, review)
 		switch {
 		case err == nil && description == "":
 			return
 		case err == nil:
 			p.c.logStep(description)
-			since = time.Now()
+			p.note(p.stalled, s, false)
+			since, reviewed = time.Now(), time.Now()
 			continue
 		case errors.Is(err, peer.ErrNotLeader) || errors.Is(err, kv.ErrConflict) || ctx.Err() != nil:
 		case err.Error() != logged:
@@ -52,7 +59,7 @@ func (p *placer) drive(ctx context.Context, s sharding.Shard) {
 }
 
 // advance takes a shard's next step and returns its description, or "" if there is none.
-func (p *placer) advance(ctx context.Context, s sharding.Shard) (description string, err error) {
+func (p *placer) advance(ctx context.Context, s sharding.Shard, review bool) (description string, err error) {
 	select {
 	case p.requests <- struct{}{}:
 		defer func() { <-p.requests }()
@@ -67,7 +74,7 @@ func (p *placer) advance(ctx context.Context, s sharding.Shard) (description str
 	}
 	g := m.Group(s)
 	if g.Moving() {
-		return p.move(ctx, m, g)
+		return p.move(ctx, m, g, review)
 	}
 	if !p.matches(g) {
 		description, err = p.reconfigure(ctx, m, g)
@@ -79,6 +86,13 @@ func (p *placer) advance(ctx context.Context, s sharding.Shard) (description str
 		return p.split(ctx, g)
 	}
 	return "", err
+}
+
+// note records a fact about a shard in one of the maps that mu guards.
+func (p *placer) note(facts map[sharding.Shard]bool, s sharding.Shard, holds bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	facts[s] = holds
 }
 
 func (p *placer) matches(g *sharding.Group) bool {
@@ -103,6 +117,7 @@ func (p *placer) reconfigure(ctx context.Context, m *sharding.Map, g *sharding.G
 // result if no step was left, or why the step has to wait.
 func (p *placer) askLeader(ctx context.Context, s sharding.Shard, method byte, request []byte) (description, result string, err error) {
 	v, err := p.c.cfg.Peers.CallLeader(ctx, s, method, request)
+	p.note(p.led, s, err == nil)
 	switch {
 	case err != nil: // the error text differs with the nodes that were asked, and would be logged each time
 		p.c.cfg.Logger.Debug("a shard's step failed", "shard", s, "error", err)
@@ -118,6 +133,14 @@ func (p *placer) askLeader(ctx context.Context, s sharding.Shard, method byte, r
 // conclude ends a shard's move or split with a command for the current epoch. Other shards may have changed
 // since g was read. If this one has, conclude returns kv.ErrConflict.
 func (p *placer) conclude(ctx context.Context, g *sharding.Group, command func(epoch uint64) []byte) error {
+	return p.changeGroup(ctx, g, func(m *sharding.Map) error {
+		_, err := p.c.decide(ctx, command(m.Epoch))
+		return err
+	})
+}
+
+// changeGroup holds the current map and calls change with it, unless g is outdated.
+func (p *placer) changeGroup(ctx context.Context, g *sharding.Group, change func(*sharding.Map) error) error {
 	release, err := p.c.holdMap(ctx)
 	if err != nil {
 		return err
@@ -130,7 +153,6 @@ func (p *placer) conclude(ctx context.Context, g *sharding.Group, command func(e
 	if now := m.Group(g.Shard); now == nil || now.Generation != g.Generation || now.Child != g.Child || now.Moving() != g.Moving() {
 		return fmt.Errorf("%w: shard %d has changed", kv.ErrConflict, g.Shard)
 	}
-	_, err = p.c.decide(ctx, command(m.Epoch))
-	p.c.reshaped.Raise()
-	return err
+	defer p.c.reshaped.Raise()
+	return change(m)
 }

@@ -6,13 +6,9 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"slices"
-	"sync"
 	"time"
 
-	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/event"
-	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/timescale"
@@ -58,10 +54,11 @@ func (c *Controller) whileLeading(ctx context.Context, interval time.Duration, s
 func (c *Controller) watchOutages(ctx context.Context) {
 	defer c.observed.Store(new(health.View))
 	outages := health.Outages{HealAfter: c.cfg.HealAfter}
+	roll := rollCall{c: c}
 	last := time.Now()
 	c.whileLeading(ctx, placeTick, func(m *sharding.Map, saved health.View) {
 		now := time.Now()
-		seen := health.Observation{Unreachable: c.absentNodes(ctx, m), Now: now, Elapsed: now.Sub(last)}
+		seen := health.Observation{Unreachable: roll.absentNodes(ctx, m, saved), Now: now, Elapsed: now.Sub(last)}
 		last = now
 		current, save := outages.Observe(saved, seen)
 		c.observed.Store(&current)
@@ -69,31 +66,6 @@ func (c *Controller) watchOutages(ctx context.Context) {
 			c.trySaveHealth(ctx, m, saved, current)
 		}
 	})
-}
-
-// absentNodes returns the members that cannot be reached. These include a node that runs with another
-// data directory, since its replicas are gone. Such a node gets no map, so few nodes need to be asked.
-func (c *Controller) absentNodes(ctx context.Context, m *sharding.Map) []sharding.NodeID {
-	var absent []sharding.NodeID
-	var suspects []sharding.Node
-	for _, node := range m.Nodes {
-		if !c.reachable(node.ID) {
-			absent = append(absent, node.ID)
-		} else if node.ID != c.cfg.Self && !c.cfg.HasMap(node.ID) {
-			suspects = append(suspects, node)
-		}
-	}
-	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout)
-	defer cancel()
-	var mu sync.Mutex // guards absent
-	wait.Each(slices.All(suspects), func(_ int, node sharding.Node) {
-		if s, err := c.status(ctx, node.ID); err != nil || s.Storage != datadir.FormatID(node.Storage) {
-			mu.Lock()
-			defer mu.Unlock()
-			absent = append(absent, node.ID)
-		}
-	})
-	return absent
 }
 
 // watchSlowness decides which nodes are slow.

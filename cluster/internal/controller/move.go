@@ -15,12 +15,12 @@ import (
 // (leadership/reconfigure.go); then the map records that the move is complete.
 
 // beginMoves begins the moves that can run beside those in progress. The caller holds the map.
-func (p *placer) beginMoves(ctx context.Context, m *sharding.Map, stuck []sharding.Shard) (began bool, waits error) {
+func (p *placer) beginMoves(ctx context.Context, m *sharding.Map) (began bool, waits error) {
 	parallel := p.c.cfg.Catalogue.Version() >= kv.GrowthVersion
 	if !parallel && m.Moving() != nil {
 		return false, nil
 	}
-	moves, waits := p.nextMoves(ctx, m, stuck)
+	moves, waits := p.nextMoves(ctx, m)
 	if len(moves) == 0 {
 		return false, waits
 	}
@@ -53,16 +53,17 @@ func (p *placer) notifyReceiver(ctx context.Context, m *sharding.Map, s sharding
 	}
 }
 
-// move takes the next step of a shard's move.
-func (p *placer) move(ctx context.Context, m *sharding.Map, g *sharding.Group) (description string, err error) {
+// move takes the next step of a shard's move. With review, it also examines why the move waits.
+func (p *placer) move(ctx context.Context, m *sharding.Map, g *sharding.Group, review bool) (description string, err error) {
 	description, err = p.reconfigure(ctx, m, g)
-	switch {
-	case description == "" && err == nil:
+	if description == "" && err == nil {
 		return fmt.Sprintf("shard %d has moved", g.Shard),
 			p.conclude(ctx, g, func(epoch uint64) []byte { return catalogue.AppendMoved(nil, epoch, g.Shard) })
-	case description == "" && p.whyCancel(g.Adding) != "":
-		return fmt.Sprintf("cancelling the move of shard %d: %s", g.Shard, p.whyCancel(g.Adding)),
-			p.conclude(ctx, g, func(epoch uint64) []byte { return catalogue.AppendAbort(nil, epoch, g.Shard) })
+	}
+	if description == "" && (review || p.c.whyCancel(m, g.Adding) != "") {
+		if description, err := p.unblock(ctx, m, g); description != "" {
+			return description, err
+		}
 	}
 	return description, err
 }

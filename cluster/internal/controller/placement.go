@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -12,7 +12,6 @@ import (
 	"github.com/manykv/manykv/cluster/internal/event"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm/catalogue"
-	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/kv"
@@ -40,17 +39,17 @@ type placer struct {
 	requests chan struct{} // a slot for each request to a leader in progress
 
 	// Only the placer's own goroutine uses these fields.
-	plannedEpoch uint64         // epoch at which there was nothing to begin
-	zones        sharding.Zones // the nodes' zones at the last step
+	plannedEpoch uint64 // epoch at which there was nothing to begin
 	inspectedAt  time.Time
-	logged       string                     // why the last step had to wait
-	lost         []sharding.NodeID          // nodes whose replicas are rebuilt elsewhere
-	noRoom       map[sharding.NodeID]noRoom // nodes that recently had no room for a replica
+	logged       string                        // why the last step had to wait
+	situation    sharding.Situation            // the situation at the last step
+	unfit        map[sharding.NodeID]unfitDisk // nodes whose disks recently could not take a replica
 
-	mu        sync.Mutex                // guards the fields below
-	driven    map[sharding.Shard]bool   // shards that have a goroutine
-	matched   map[sharding.Shard]uint64 // the generation at which a group was found to match the map
-	abandoned []sharding.NodeID         // nodes that are lost, down and leaving, or down for abandonAfter
+	mu      sync.Mutex                // guards the fields below
+	driven  map[sharding.Shard]bool   // shards that have a goroutine
+	matched map[sharding.Shard]uint64 // the generation at which a group was found to match the map
+	led     map[sharding.Shard]bool   // whether a leader answered the driver's last request
+	stalled map[sharding.Shard]bool   // moves that wait, but not for a copy
 }
 
 // placeShards initializes the catalogue, if it is empty, and then keeps the shards where the map
@@ -111,8 +110,9 @@ func (c *Controller) foundCluster(ctx context.Context, first *sharding.Map) erro
 func (c *Controller) placeWhileLeading(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	p := &placer{
-		c: c, requests: make(chan struct{}, maxRequests), inspectedAt: time.Now(), noRoom: make(map[sharding.NodeID]noRoom),
+		c: c, requests: make(chan struct{}, maxRequests), inspectedAt: time.Now(), unfit: make(map[sharding.NodeID]unfitDisk),
 		driven: make(map[sharding.Shard]bool), matched: make(map[sharding.Shard]uint64),
+		led: make(map[sharding.Shard]bool), stalled: make(map[sharding.Shard]bool),
 	}
 	defer p.drivers.Wait()
 	defer stop()
@@ -124,13 +124,9 @@ func (c *Controller) placeWhileLeading(ctx context.Context) {
 // step starts drivers for the shards that need one, and begins the moves that are due.
 func (p *placer) step(ctx context.Context) {
 	c := p.c
-	m, zones := c.cfg.Catalogue.Map(), c.cfg.Catalogue.Zones()
+	m := c.cfg.Catalogue.Map()
 	if m == nil { // the replica has been dropped
 		return
-	}
-	changed := p.readHealth(m)
-	if changed || !maps.Equal(zones, p.zones) {
-		p.plannedEpoch, p.zones = 0, zones
 	}
 	if time.Since(p.inspectedAt) > inspectEvery {
 		p.inspectedAt = time.Now()
@@ -139,16 +135,20 @@ func (p *placer) step(ctx context.Context) {
 		p.plannedEpoch = 0
 		p.mu.Unlock()
 	}
-	stuck := p.startDrivers(ctx, m)
-	if len(stuck) > 0 && !slices.ContainsFunc(p.lost, m.HoldsAny) || m.Epoch == p.plannedEpoch {
+	now := c.situation(m)
+	now.Stuck, now.Degraded = p.startDrivers(ctx, m)
+	if !reflect.DeepEqual(now, p.situation) {
+		p.plannedEpoch, p.situation = 0, now
+	}
+	urgent := slices.ContainsFunc(now.Lost, m.HoldsAny) || len(m.Active()) < len(m.Nodes)
+	if now.Degraded && !urgent || m.Epoch == p.plannedEpoch {
 		return
 	}
-	began, err := p.begin(ctx, m.Epoch, stuck)
+	began, err := p.begin(ctx, m.Epoch)
 	switch {
 	case errors.Is(err, peer.ErrNotLeader) || ctx.Err() != nil:
 	case began || errors.Is(err, kv.ErrConflict):
 		c.work.Raise()
-	case err == nil && len(stuck) > 0: // more may be possible once all shards match
 	case err == nil:
 		p.plannedEpoch, p.logged = m.Epoch, ""
 	case err.Error() != p.logged:
@@ -158,15 +158,17 @@ func (p *placer) step(ctx context.Context) {
 }
 
 // startDrivers starts a goroutine for each shard that moves, splits, or is not known to match the map. It
-// returns the shards that neither move nor match. While there are any, only lost replicas are rebuilt: a
-// shard without a leader, or with a replica that is being replaced, has less redundancy than the map shows.
-func (p *placer) startDrivers(ctx context.Context, m *sharding.Map) (stuck []sharding.Shard) {
+// returns the shards that can take no step, and whether any neither moves nor matches: a shard without a
+// leader, or with a replica that is being replaced, has less redundancy than the map shows.
+func (p *placer) startDrivers(ctx context.Context, m *sharding.Map) (stuck []sharding.Shard, degraded bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for s := range sharding.Shard(len(m.Groups) + 1) {
 		g := m.Group(s)
 		matches := p.matched[s] == g.Generation
-		if !matches && !g.Moving() {
+		differs := !matches && !g.Moving()
+		degraded = degraded || differs
+		if differs && !p.led[s] || g.Moving() && p.stalled[s] {
 			stuck = append(stuck, s)
 		}
 		if (!matches || g.Moving() || g.Child != sharding.Meta) && !p.driven[s] {
@@ -177,12 +179,12 @@ func (p *placer) startDrivers(ctx context.Context, m *sharding.Map) (stuck []sha
 			})
 		}
 	}
-	return stuck
+	return stuck, degraded
 }
 
-// begin forgets a node that has left, or begins moves. Unless shards are stuck, no configuration
+// begin forgets a node that has left, or begins moves. Unless the situation is degraded, no configuration
 // contains a server that the map of this epoch does not place there.
-func (p *placer) begin(ctx context.Context, epoch uint64, stuck []sharding.Shard) (began bool, err error) {
+func (p *placer) begin(ctx context.Context, epoch uint64) (began bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, placeTimeout)
 	defer cancel()
 	release, err := p.c.holdMap(ctx)
@@ -198,7 +200,7 @@ func (p *placer) begin(ctx context.Context, epoch uint64, stuck []sharding.Shard
 		return false, fmt.Errorf("%w: the map has changed", kv.ErrConflict)
 	}
 	for _, node := range m.Nodes {
-		if node.Leaving && len(stuck) == 0 && !m.HoldsAny(node.ID) {
+		if node.Leaving && !p.situation.Degraded && !m.HoldsAny(node.ID) {
 			if _, err := p.c.decide(ctx, catalogue.AppendForgetNode(nil, node.ID)); err != nil {
 				return false, err
 			}
@@ -206,7 +208,7 @@ func (p *placer) begin(ctx context.Context, epoch uint64, stuck []sharding.Shard
 			return true, nil
 		}
 	}
-	return p.beginMoves(ctx, m, stuck)
+	return p.beginMoves(ctx, m)
 }
 
 // logStep logs a step, and records it as an event that all users see.
@@ -215,29 +217,30 @@ func (c *Controller) logStep(description string) {
 	c.cfg.Events.Record(event.Event{Kind: event.ShardPlacement, Detail: description})
 }
 
-// readHealth updates which nodes are abandoned or lost, and reports whether that has changed.
-func (p *placer) readHealth(m *sharding.Map) (changed bool) {
-	observed := p.c.observed.Load()
-	var abandoned, lost []sharding.NodeID
+// situation returns what placement needs to know about the nodes.
+func (c *Controller) situation(m *sharding.Map) sharding.Situation {
+	now := c.observed.Load().Situation(c.cfg.Catalogue.Zones())
+	now.Lost = nil
 	for _, node := range m.Nodes {
-		n := observed.Nodes[node.ID]
-		if n.IsDown() && (node.Leaving || n.Down.Lost || n.Down.For >= abandonAfter) {
-			abandoned = append(abandoned, node.ID)
+		if c.abandoned(m, node.ID) {
+			now.Away = append(now.Away, node.ID)
 		}
-		if n.Condition() == health.Lost && !node.Leaving && p.c.savesHealth() {
-			lost = append(lost, node.ID)
+		if c.writtenOff(m, node.ID) && !node.Leaving {
+			now.Lost = append(now.Lost, node.ID)
 		}
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	changed = !slices.Equal(abandoned, p.abandoned) || !slices.Equal(lost, p.lost)
-	p.abandoned, p.lost = abandoned, lost
-	return changed
+	return now
 }
 
-// abandonedNodes returns the nodes for which moves don't wait. The caller must not change them.
-func (p *placer) abandonedNodes() []sharding.NodeID {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.abandoned
+// writtenOff reports whether a node's replicas must be replaced without its help: it is lost, or down and leaving.
+func (c *Controller) writtenOff(m *sharding.Map, id sharding.NodeID) bool {
+	node, _ := m.Node(id)
+	n := c.observed.Load().Nodes[id]
+	return n.IsDown() && node.Leaving || n.Down.Lost && c.savesHealth()
+}
+
+// abandoned reports whether moves no longer wait for a node.
+func (c *Controller) abandoned(m *sharding.Map, id sharding.NodeID) bool {
+	down := c.observed.Load().Nodes[id].Down
+	return down.Lost || down.For >= abandonAfter || c.writtenOff(m, id)
 }

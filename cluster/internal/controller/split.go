@@ -1,19 +1,15 @@
 package controller
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
-	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm/catalogue"
-	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -22,9 +18,6 @@ import (
 // leader takes the steps until the child has a leader (replica.Replica.Split); then the map publishes the
 // child. Each step can be repeated. A split is never cancelled: until its shard can take the next step,
 // everything is served as before.
-
-// sessionsTimeout limits the wait for a hung node, so that an operator's request does not time out.
-const sessionsTimeout = time.Second
 
 // ServeSplit serves an operator's request to split a shard.
 func (c *Controller) ServeSplit(ctx context.Context, request []byte) ([]byte, error) {
@@ -41,7 +34,7 @@ func (c *Controller) ServeSplit(ctx context.Context, request []byte) ([]byte, er
 
 // SplitShard begins to split a shard in halves and returns the number of the new shard.
 func (c *Controller) SplitShard(ctx context.Context, s sharding.Shard) (child sharding.Shard, err error) {
-	if err := c.askAboutSessions(ctx, s); err != nil { // first, so that a slow node does not hold the map
+	if err := c.askReplicas(ctx, s); err != nil { // first, so that a slow node does not hold the map
 		return 0, err
 	}
 	release, err := c.holdMap(ctx)
@@ -84,6 +77,9 @@ func (c *Controller) maySplit(ctx context.Context, m *sharding.Map, g *sharding.
 		if !c.alive(id) {
 			return fmt.Errorf("%w: node %s, which has shard %d, is unreachable", kv.ErrUnavailable, id, g.Shard)
 		}
+		if c.observed.Load().Nodes[id].IsDown() {
+			return fmt.Errorf("%w: node %s, which has shard %d, counts as down", kv.ErrUnavailable, id, g.Shard)
+		}
 		if c.cfg.Exhausted(id) {
 			return fmt.Errorf("%w: the disk of node %s, which has shard %d, is exhausted", kv.ErrUnavailable, id, g.Shard)
 		}
@@ -91,35 +87,25 @@ func (c *Controller) maySplit(ctx context.Context, m *sharding.Map, g *sharding.
 	return nil
 }
 
-// askAboutSessions is checkSessions with the current status of a shard's nodes.
-func (c *Controller) askAboutSessions(ctx context.Context, s sharding.Shard) error {
+// askReplicas is checkReplicas with the current status of a shard's nodes.
+func (c *Controller) askReplicas(ctx context.Context, s sharding.Shard) error {
 	m := c.cfg.Catalogue.Map()
-	if m == nil || m.Group(s) == nil {
+	if m == nil || m.Group(s) == nil || !c.leads() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, sessionsTimeout)
-	defer cancel()
-	nodes := m.Group(s).Nodes()
-	refusals := make([]error, len(nodes))
-	wait.Each(slices.All(nodes), func(i int, id sharding.NodeID) {
-		if !c.alive(id) {
-			return
-		}
-		if status, err := c.status(ctx, id); err == nil {
-			refusals[i] = checkSessions(s, &status)
-		}
-	})
-	return cmp.Or(refusals...)
+	return checkReplicas(m.Group(s), c.statuses(ctx, m.Group(s).Nodes()))
 }
 
-// checkSessions returns an error if a shard's leader reports too many sessions for a split. Under a
-// steady load, a reservation would block the shard's moves and all other splits indefinitely.
-func checkSessions(s sharding.Shard, nodes ...*coordinator.NodeStatus) error {
+// checkReplicas returns an error if a replica reports something for which a split might wait indefinitely.
+// Its reservation would block the shard's moves and all other splits meanwhile.
+func checkReplicas(g *sharding.Group, nodes []*coordinator.NodeStatus) error {
 	for _, node := range nodes {
-		for i := range node.Shards {
-			if r := &node.Shards[i]; r.Shard == s && r.ManySessions {
-				return fmt.Errorf("%w: shard %d has too many recent clients to split; reuse clients", kv.ErrBusy, s)
-			}
+		switch r := replicaOn(node, g.Shard); {
+		case r == nil || !g.Holds(node.Node):
+		case r.Damage != nil || r.Reason != "":
+			return fmt.Errorf("%w: the replica of shard %d on node %s is damaged", kv.ErrUnavailable, g.Shard, node.Node)
+		case r.ManySessions:
+			return fmt.Errorf("%w: shard %d has too many recent clients to split; reuse clients", kv.ErrBusy, g.Shard)
 		}
 	}
 	return nil

@@ -56,6 +56,7 @@ const (
 	lockFile     = "LOCK"
 	identityFile = "identity.json"
 	processFile  = "processes.json"
+	crashFile    = "crashes"
 	journalDir   = "journal" // created by package raftlog
 	VotesFile    = "votes.db"
 	CheckFile    = "check.json"

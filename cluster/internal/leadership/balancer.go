@@ -48,6 +48,8 @@ type Balancer struct {
 	unsettled map[raft.ServerID]time.Time // servers that may not lead yet, and when to ask them again
 	// excludedSince has the time since which this node could have replaced a shard's excluded leader.
 	excludedSince map[sharding.Shard]time.Time
+	// evacuateAfter has the end of the pause after a shard's last failed evacuation.
+	evacuateAfter map[sharding.Shard]time.Time
 
 	redirected atomic.Int64 // when this node last redirected a caller to another leader, in Unix nanoseconds
 	stopping   atomic.Bool
@@ -57,7 +59,7 @@ type Balancer struct {
 func New(cfg Config) *Balancer {
 	return &Balancer{
 		cfg: cfg, led: make(map[sharding.Shard]ledShard), unsettled: make(map[raft.ServerID]time.Time),
-		unrest: unrest{seen: make(map[sharding.Shard]termLeader)},
+		unrest: unrest{seen: make(map[sharding.Shard]termLeader)}, evacuateAfter: make(map[sharding.Shard]time.Time),
 	}
 }
 
@@ -161,7 +163,7 @@ func (b *Balancer) mayLead(ctx context.Context, m *sharding.Map, r *replica.Repl
 	return b.caughtUp(ctx, server, r.Shard(), r.Status().Last, transferLag)
 }
 
-// errMustNotLead means that a replica has caught up and votes, but must not lead.
+// errMustNotLead means that a replica must not lead, even if it has caught up.
 var errMustNotLead = errors.New("its replica is damaged or passive")
 
 // caughtUp returns why a server's replica cannot lead now, or nil if it
@@ -172,15 +174,22 @@ func (b *Balancer) caughtUp(ctx context.Context, server raft.ServerID, shard sha
 		return nil
 	}
 	p, err := b.cfg.Peers.Progress(ctx, server, shard)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	if !p.MayLead() {
+		return fmt.Errorf("%s: %w", server, errMustNotLead)
+	}
+	return checkLog(p, server, shard, newest, lag)
+}
+
+// checkLog returns an error if a replica is a newcomer, or more than lag entries behind the newest one.
+func checkLog(p peer.Progress, server raft.ServerID, shard sharding.Shard, newest, lag uint64) error {
+	switch {
 	case p.Newcomer:
 		return fmt.Errorf("%s is a newcomer to shard %d", server, shard)
 	case p.Commit+lag < newest:
 		return fmt.Errorf("%s has not caught up", server) // the same text in each step: changes are logged
-	case !p.MayLead():
-		return fmt.Errorf("%s: %w", server, errMustNotLead)
 	}
 	return nil
 }

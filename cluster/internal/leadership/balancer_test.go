@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -215,9 +217,53 @@ func TestHeirs(t *testing.T) {
 }
 
 func TestAPausedLeaderKeepsAShardThatNoOtherVoterCanServe(t *testing.T) {
-	b, m := newBalancer(t, fakeNodes{"n2": {passive: true}, "n3": {damaged: true}})
-	if got := b.successors(t.Context(), 1, stayingServers(m, 1), 0, nil); len(got) > 0 {
-		t.Errorf("got the successors %q, want none", got)
+	slow := health.View{Version: 1}.With("n2", health.Node{Slow: health.Slowness{Cause: health.Disk}})
+	for _, view := range []health.View{{}, slow} {
+		for _, lag := range []uint64{0, 2 * transferLag} {
+			b, m := newBalancerWith(t, fakeNodes{"n2": {passive: true}, "n3": {damaged: true}}, view)
+			if got := b.successors(t.Context(), 1, stayingServers(m, 1), lag, nil); len(got) > 0 {
+				t.Errorf("%d entries behind, with %v: got the successors %q, want none", lag, view, got)
+			}
+		}
+	}
+}
+
+func TestAFailedEvacuationIsRetriedAfterAPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, _ := newBalancer(t, nil)
+		var failing, waiting int
+		for range 20 {
+			b.attemptEvacuations(map[sharding.Shard]func() bool{
+				1: func() bool { failing++; return true },
+				2: func() bool { waiting++; return false },
+			})
+			time.Sleep(transferPause / 10)
+		}
+		if failing != 2 || waiting != 20 {
+			t.Errorf("got %d failed attempts and %d others, want 2 and 20", failing, waiting)
+		}
+	})
+}
+
+var downN2 = health.View{Version: 1}.With("n2", health.Node{Down: health.Outage{Since: time.Unix(1, 0)}})
+
+func TestANodeInACrashLoopIsUnfitToLead(t *testing.T) {
+	b, m := newBalancerWith(t, fakeNodes{"n2": {}}, downN2)
+	if got := b.fitness(m, serverOf(m, "n2"), 1); got != excluded {
+		t.Errorf("got the fitness %d, want %d", got, excluded)
+	}
+}
+
+func TestAMoveDoesNotWaitForAReplacementThatIsDown(t *testing.T) {
+	b, m := newBalancerWith(t, nil, downN2)
+	for _, c := range []struct {
+		stays, adding, voter sharding.NodeID
+		wanted               bool
+	}{{"n2", "n3", "n1", false}, {"n2", "n3", "n2", true}, {"n2", "", "n1", true}, {"n3", "n2", "n1", true}} {
+		g := &sharding.Group{Replicas: []sharding.NodeID{"n1", c.stays}, Adding: c.adding, Removing: "n1"}
+		if got := b.attainableServers(m, g, []raft.ServerID{serverOf(m, c.voter)}); slices.Contains(got, serverOf(m, "n2")) != c.wanted {
+			t.Errorf("%+v: got %v", c, got)
+		}
 	}
 }
 

@@ -2,12 +2,14 @@ package leadership
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/replica"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -43,18 +45,42 @@ const takeOverDelay = 1500 * time.Millisecond
 // evacuate transfers the shards that this node leads although it is excluded.
 func (b *Balancer) evacuate(ctx context.Context, m *sharding.Map, preferred map[sharding.Shard]raft.ServerID) {
 	led := b.leading(func(r *replica.Replica) bool { return b.fitness(m, b.self(), r.Shard()) == excluded })
-	wait.Each(slices.All(led), func(_ int, r *replica.Replica) {
-		voters := slices.Clone(r.Voters())
-		if i := slices.Index(voters, preferred[r.Shard()]); i > 0 {
-			voters[0], voters[i] = voters[i], voters[0]
+	attempts := make(map[sharding.Shard]func() (failed bool))
+	for _, r := range led {
+		attempts[r.Shard()] = func() bool {
+			to := b.fitSuccessor(ctx, m, r, preferred[r.Shard()])
+			return to != "" && !b.transfer(ctx, r, to)
 		}
-		for _, id := range voters {
-			if b.fitness(m, id, r.Shard()) == fit && b.mayLead(ctx, m, r, id) == nil {
-				b.transfer(ctx, r, id)
-				return
-			}
-		}
+	}
+	b.attemptEvacuations(attempts)
+}
+
+// attemptEvacuations makes attempts concurrently, except for shards whose last one failed within transferPause.
+func (b *Balancer) attemptEvacuations(attempts map[sharding.Shard]func() (failed bool)) {
+	shards := slices.Collect(maps.Keys(attempts))
+	failed := make([]bool, len(shards))
+	wait.Each(slices.All(shards), func(i int, s sharding.Shard) {
+		failed[i] = !time.Now().Before(b.evacuateAfter[s]) && attempts[s]()
 	})
+	for i, s := range shards {
+		if failed[i] {
+			b.evacuateAfter[s] = time.Now().Add(timescale.Of(transferPause))
+		}
+	}
+}
+
+// fitSuccessor returns a fit voter that may lead now, if possible the preferred one, or else "".
+func (b *Balancer) fitSuccessor(ctx context.Context, m *sharding.Map, r *replica.Replica, preferred raft.ServerID) raft.ServerID {
+	voters := slices.Clone(r.Voters())
+	if i := slices.Index(voters, preferred); i > 0 {
+		voters[0], voters[i] = voters[i], voters[0]
+	}
+	for _, id := range voters {
+		if b.fitness(m, id, r.Shard()) == fit && b.mayLead(ctx, m, r, id) == nil {
+			return id
+		}
+	}
+	return ""
 }
 
 // takeOver stands for election in the shards that an excluded node has led for too long, if this

@@ -16,7 +16,7 @@ type fitness uint8
 const (
 	fit       fitness = iota
 	exhausted         // its disk is full: it keeps the shards that it has not paused, and gets no more
-	excluded          // it is slow or drained: it leads only what no fit server can
+	excluded          // it is slow, drained or in a crash loop: it leads only what no fit server can
 	paused            // it leaves the shard to any other voter; only known of this server
 	absent            // its node is not alive, or has another data directory
 )
@@ -29,7 +29,7 @@ func (b *Balancer) fitness(m *sharding.Map, server raft.ServerID, s sharding.Sha
 		return paused
 	case m != nil && !b.present(m, server):
 		return absent
-	case b.isExcluded(node):
+	case b.cfg.Peers.Health().Condition(node) != health.Healthy:
 		return excluded
 	case b.cfg.Exhausted(node):
 		return exhausted

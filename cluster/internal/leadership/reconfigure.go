@@ -48,6 +48,15 @@ func WantedServers(m *sharding.Map, g *sharding.Group) []raft.ServerID {
 	return want
 }
 
+// attainableServers is WantedServers, except that a move to one node does not wait for another one
+// that was replaced, and went down before it got its vote. That replica can only be rebuilt after the move.
+func (b *Balancer) attainableServers(m *sharding.Map, g *sharding.Group, voters []raft.ServerID) []raft.ServerID {
+	return slices.DeleteFunc(WantedServers(m, g), func(id raft.ServerID) bool {
+		node := datadir.NodeOf(id)
+		return g.Adding != "" && node != g.Adding && !slices.Contains(voters, id) && b.cfg.Peers.Health().Nodes[node].IsDown()
+	})
+}
+
 // ServeReconfigure takes a step for a shard that this node leads. It takes the wanted servers from
 // this node's own map, of the requested epoch or newer, since the controller that sent the request
 // may have been deposed meanwhile.
@@ -67,7 +76,7 @@ func (b *Balancer) ServeReconfigure(ctx context.Context, request []byte) ([]byte
 	if r == nil || !r.Leads() {
 		return b.cfg.Peers.Answer(shard, "", peer.ErrNotLeader)
 	}
-	want := WantedServers(m, m.Group(shard))
+	want := b.attainableServers(m, m.Group(shard), r.Voters())
 	did, err := r.Reconfigure(ctx, want, func(ctx context.Context, have []raft.Server, c replica.Change) (did string, err error) {
 		commit := r.State().Commit
 		switch {
@@ -104,10 +113,14 @@ func (b *Balancer) checkServer(ctx context.Context, shard sharding.Shard, commit
 
 // mayVote returns why a server does not count towards a majority now, or nil.
 func (b *Balancer) mayVote(ctx context.Context, server raft.ServerID, shard sharding.Shard, commit uint64) error {
-	if err := b.caughtUp(ctx, server, shard, commit, promoteLag); !errors.Is(err, errMustNotLead) {
+	if server == b.self() {
+		return nil
+	}
+	p, err := b.cfg.Peers.Progress(ctx, server, shard)
+	if err != nil {
 		return err
 	}
-	return nil
+	return checkLog(p, server, shard, commit, promoteLag)
 }
 
 // keepsMajority returns an error if a change must wait because the remaining voters would have no

@@ -149,12 +149,12 @@ func (b *Balancer) successors(ctx context.Context, shard sharding.Shard, voters 
 	}
 	wait.Each(slices.All(candidates), func(i int, _ candidate) {
 		h := &candidates[i]
-		if b.isSlow(datadir.NodeOf(h.id)) {
+		if b.Stopping() && b.isSlow(datadir.NodeOf(h.id)) { // no time to ask it
 			h.penalty++
 		} else if err := b.caughtUp(ctx, h.id, shard, last, transferLag); errors.Is(err, errMustNotLead) {
 			h.penalty += 4
 			h.mustNotLead = true
-		} else if err != nil {
+		} else if err != nil || b.isSlow(datadir.NodeOf(h.id)) {
 			h.penalty++
 		}
 		if !settled[h.id] {

@@ -48,7 +48,7 @@ func (v *View) alerts(dead map[sharding.NodeID]bool) (out []console.Alert) {
 			}
 			if v.lacksMajority() { // a replacement needs one
 				a.Help, a.Command = "Start it again with its data directory, then wait:", waitCommand
-			} else if n.Health.Down.Lost && v.m != nil && !v.m.HoldsAny(n.Node) {
+			} else if v.dataRebuilt(&n) {
 				a.Help, a.Command = "Start it again. If it will not return, run:", fmt.Sprintf("manykv node remove %s", n.Node)
 			}
 			down.add(n.Node, a)

@@ -30,17 +30,14 @@ var slowHelp = map[health.Cause]string{
 	health.Network:   "Look for packet loss or a saturated link. ",
 }
 
-// conditionWarnings describes the nodes that answer, but are cut off, slow or drained.
+// conditionWarnings describes the nodes that answer, but are down, slow or drained.
 func (v *View) conditionWarnings() []console.Alert {
-	var cutOff, slow, drained alike
+	var down, slow, drained alike
 	for n := range v.reports() {
 		if n.Health.IsDown() {
-			cutOff.add(n.Node, console.Alert{
-				Text:    fmt.Sprintf("node %s answers, but the cluster counts it as down", n.Node),
-				Detail:  v.describeOutage(n, &cutOff),
-				Help:    "Unless it has just returned, check the network between the nodes. Then wait:",
-				Command: waitCommand,
-			})
+			a := v.downWarning(n)
+			a.Detail = v.describeOutage(n, &down)
+			down.add(n.Node, a)
 		}
 		if s := n.Health.Slow; n.Health.IsSlow() {
 			slow.add(n.Node, console.Alert{
@@ -58,8 +55,36 @@ func (v *View) conditionWarnings() []console.Alert {
 			})
 		}
 	}
-	return slices.Concat(cutOff.grouped("%d nodes are cut off (%s)"), slow.grouped("%d nodes are slow (%s)"),
+	return slices.Concat(down.grouped("%d nodes answer, but count as down (%s)"), slow.grouped("%d nodes are slow (%s)"),
 		drained.grouped("%d nodes are drained (%s)"))
+}
+
+// downWarning says why a node counts as down although it answers.
+func (v *View) downWarning(n *Node) console.Alert {
+	a := console.Alert{
+		Text:    fmt.Sprintf("node %s answers, but the cluster counts it as down", n.Node),
+		Help:    "Unless it has just returned, check the network between the nodes. Then wait:",
+		Command: waitCommand,
+	}
+	switch {
+	case v.hasOtherStorage(n) && v.lacksMajority(): // a replacement needs one
+		a.Help = "It runs with another data directory. Start it with its own, then wait:"
+	case v.hasOtherStorage(n):
+		a.Help, a.Command = "It runs with another data directory. If its own is lost for good, run:", n.replaceCommand()
+	case n.report.Crashes > 0:
+		a.Text = fmt.Sprintf("node %s has crashed %d times in a row, and counts as down until it stays up", n.Node, n.report.Crashes)
+		a.Help = "Look for the cause in its log and its host's, such as a lack of memory. Then wait:"
+	}
+	return a
+}
+
+// hasOtherStorage reports whether a node runs with another data directory than the map has for it.
+func (v *View) hasOtherStorage(n *Node) bool {
+	if v.m == nil || n.Storage == "" {
+		return false
+	}
+	member, ok := v.m.Node(n.Node)
+	return ok && n.Storage != storageName(member.Storage)
 }
 
 // stateWarnings describes the nodes that answer but do not serve, and certificates that expire.

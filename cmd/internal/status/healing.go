@@ -30,6 +30,10 @@ func (v *View) describeHealing(n *Node) string {
 	const cannot = "Its replicas cannot be rebuilt: "
 	meta := v.shard(sharding.Meta)
 	moving := slices.ContainsFunc(v.Shards, func(s Shard) bool { return s.Removing == n.Node && s.Leader != "" })
+	except := ""
+	if shards := v.leaderlessOn(n.Node); len(shards) > 0 {
+		except = fmt.Sprintf(". That excludes shards without a leader (%s)", names(shards))
+	}
 	switch {
 	case !v.m.HoldsAny(n.Node):
 		return "Other nodes hold all replicas"
@@ -40,7 +44,9 @@ func (v *View) describeHealing(n *Node) string {
 	case v.ClusterVersion < kv.HealthVersion:
 		return cannot + fmt.Sprintf("that needs format version %d", kv.HealthVersion)
 	case n.Health.Down.Lost && moving:
-		return fmt.Sprintf("Its replicas are being rebuilt on other nodes, %d to go", replicaCount(v.m, n.Node))
+		return fmt.Sprintf("Its replicas are being rebuilt on other nodes, %d to go", replicaCount(v.m, n.Node)) + except
+	case v.dataRebuilt(n):
+		return "Other nodes hold all its data. Only its seat in the meta group is left"
 	}
 	healAfter := time.Duration(v.Node(meta.Leader).report.HealAfter) * time.Second
 	if healAfter == 0 {
@@ -50,11 +56,26 @@ func (v *View) describeHealing(n *Node) string {
 	case obstacle != "":
 		return cannot + obstacle
 	case n.Health.Down.Lost:
-		return fmt.Sprintf("Its replicas are waiting to be rebuilt, %d to go", replicaCount(v.m, n.Node))
+		return fmt.Sprintf("Its replicas are waiting to be rebuilt, %d to go", replicaCount(v.m, n.Node)) + except
 	case n.Health.IsDown():
-		return "Other nodes begin to rebuild its replicas in about " + roughDuration(healAfter-n.Health.Down.For)
+		return "Other nodes begin to rebuild its replicas in about " + roughDuration(healAfter-n.Health.Down.For) + except
 	}
-	return fmt.Sprintf("The cluster does not count it as down yet, and rebuilds its replicas %s after that", roughDuration(healAfter))
+	return fmt.Sprintf("The cluster does not count it as down yet, and rebuilds its replicas %s after that", roughDuration(healAfter)) + except
+}
+
+// dataRebuilt reports whether a node is lost, and no data shard depends on it any more.
+func (v *View) dataRebuilt(n *Node) bool {
+	return n.Health.Down.Lost && v.m != nil && !slices.ContainsFunc(v.m.Groups, func(g sharding.Group) bool { return slices.Contains(g.Nodes(), n.Node) })
+}
+
+// leaderlessOn returns a node's shards that have no leader.
+func (v *View) leaderlessOn(id sharding.NodeID) (shards []sharding.Shard) {
+	for _, s := range v.Shards {
+		if g := v.m.Group(s.Shard); g != nil && g.Holds(id) && s.Leader == "" {
+			shards = append(shards, s.Shard)
+		}
+	}
+	return shards
 }
 
 // healingObstacle says why none of a node's replicas could be rebuilt if it were lost; "" if no
@@ -95,9 +116,12 @@ func (v *View) healingObstacle(id sharding.NodeID) string {
 func (v *View) plannedMoves(
 	m *sharding.Map, zones sharding.Zones, lost []sharding.NodeID, stuck ...sharding.Shard,
 ) (moves []sharding.Move, full []sharding.NodeID) {
+	now := v.health.Situation(zones)
+	now.Lost, now.Stuck = lost, stuck
 	for known := -1; known < len(full); {
 		known = len(full)
-		moves = m.NextRepairs(zones, append(v.Unreachable(), full...), lost, stuck...)
+		now.Away = append(v.Unreachable(), full...)
+		moves = m.Plan(now)
 		for _, mv := range moves {
 			if slices.Contains(lost, mv.Removing) && !v.hasRoom(mv) && !slices.Contains(full, mv.Adding) {
 				full = append(full, mv.Adding)

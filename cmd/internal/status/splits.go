@@ -15,7 +15,7 @@ import (
 // Why a shard splits.
 const (
 	tooFewShards = "fewer than two shards for each node"
-	requested    = "requested with 'manykv shard split'"
+	requested    = "requested with 'manykv shard split', or due earlier"
 )
 
 var oversized = fmt.Sprintf("over %d GiB", sharding.SplitBytes>>30)
@@ -45,15 +45,16 @@ func (v *View) SplitReasons() map[sharding.Shard]string {
 	if g == nil {
 		return reasons
 	}
-	// The map does not record who began a split. It counts as automatic if it would be due.
+	// The map does not record who began a split. It counts as automatic if it would be due, with the nodes
+	// that have begun to leave since.
 	bytes, whole := sizes[g.Shard]
 	if parent, child := v.shard(g.Shard), v.shard(g.Child); !whole && parent != nil && child != nil {
 		bytes = parent.Bytes + child.Bytes
 	}
 	switch automatic := v.autoSplitOff() == ""; {
-	case automatic && bytes > sharding.SplitBytes && len(v.m.Groups) < sharding.MaxShardsPerNode*len(v.m.Active()):
+	case automatic && bytes > sharding.SplitBytes && len(v.m.Groups) < sharding.MaxShardsPerNode*len(v.m.Nodes):
 		reasons[g.Shard] = oversized
-	case automatic && len(v.m.Groups) < sharding.ShardsPerNode*len(v.m.Active()):
+	case automatic && len(v.m.Groups) < sharding.ShardsPerNode*len(v.m.Nodes):
 		reasons[g.Shard] = tooFewShards
 	default:
 		reasons[g.Shard] = requested
@@ -132,6 +133,9 @@ func (v *View) ShardObstacle(g *sharding.Group) string {
 	for _, id := range g.Replicas {
 		if n := v.Node(id); n != nil && n.State != serving {
 			return fmt.Sprintf("node %s is %s", id, n.State)
+		}
+		if v.health.Nodes[id].IsDown() {
+			return fmt.Sprintf("node %s counts as down", id)
 		}
 	}
 	if s := v.shard(g.Shard); s != nil {

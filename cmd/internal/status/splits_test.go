@@ -32,6 +32,10 @@ func TestShardListExplainsSplits(t *testing.T) {
 		{"a new node", grown, statustest.Healthy, "2 " + few, "", true},
 		{"too large", enough, firstOversized, "1 due to split: over 8 GiB", "", true},
 		{"splitting for a new node", statustest.Reserved(grown, 2), statustest.Healthy, "2 splitting into 2 and 8: " + tooFewShards, "", true},
+		{
+			"a node leaves meanwhile", statustest.Valid(statustest.Reserved(grown, 2).WithLeaving("n001", "")), statustest.Healthy,
+			"2 splitting into 2 and 8: " + tooFewShards, "", true,
+		},
 		{"splitting for its size", statustest.Reserved(enough, 1), firstOversized, "1 splitting into 1 and 9: over 8 GiB", "", true},
 		{"splitting by hand", statustest.Reserved(enough, 1), statustest.Healthy, "1 splitting into 1 and 9: " + requested, "", true},
 		{"before the upgrade", grown, statustest.NotUpgraded, "2 " + few, "", true},

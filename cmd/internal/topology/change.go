@@ -12,7 +12,6 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/status"
 	"github.com/manykv/manykv/cmd/internal/terminal"
-	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -147,9 +146,10 @@ func (ch *Change) check(v *status.View, p *progress, say func(lines ...string)) 
 	if left := ch.left(v, p.moves); left != "" {
 		return left
 	}
-	lost := v.Health().In(health.Lost)
-	for _, next := range v.Map().NextRepairs(v.Zones(), p.down, lost) {
-		if !slices.Contains(lost, next.Removing) && time.Since(p.changed) < unreachableWait {
+	now := v.Health().Situation(v.Zones())
+	now.Away = p.down
+	for _, next := range v.Map().Plan(now) {
+		if !slices.Contains(now.Lost, next.Removing) && time.Since(p.changed) < unreachableWait {
 			return next.String() + " needs a node that does not answer"
 		}
 	}
