@@ -12,8 +12,8 @@ import (
 )
 
 // Recovery is how long it took after faults of a kind until every shard accepted writes.
-// It only includes rounds with a single fault that began on a recovered cluster, and after which
-// the nemesis waited: there the time can be attributed to that fault. Others count as "several faults".
+// It only includes rounds after which the nemesis waited. If another fault may have had an effect in
+// that time, the kind is "several faults".
 type Recovery struct {
 	Kind  string        `json:"kind"`
 	Times int           `json:"times"`
@@ -34,7 +34,9 @@ func (r *Run) Recovery() []Recovery {
 		if lastOfRound := i == len(faults)-1 || faults[i+1].Round != f.Round; !lastOfRound || !f.Awaited {
 			continue
 		}
-		if i > 0 && r.overlap(faults[i-1], f) {
+		before := func(other fault.Record) bool { return r.overlap(other, f) }
+		after := func(other fault.Record) bool { return r.overlap(f, other) }
+		if slices.ContainsFunc(faults[:i], before) || slices.ContainsFunc(faults[i+1:], after) {
 			f.Kind = severalFaults
 		}
 		times[f.Kind] = append(times[f.Kind], recovered(r.Probes, recoveryFrom(f)))
@@ -57,8 +59,9 @@ func (r *Run) Recovery() []Recovery {
 const severalFaults = "several faults"
 
 // overlap reports whether an earlier fault may still have had an effect when the next one began.
+// The nemesis may have waited in between: it accepts a slow write, but only quick ones count as probes.
 func (r *Run) overlap(earlier, next fault.Record) bool {
-	return earlier.Round == next.Round || !earlier.Awaited && earlier.End+int64(recovered(r.Probes, earlier.End)) > next.Begin
+	return earlier.Round == next.Round || earlier.End+int64(recovered(r.Probes, earlier.End)) > next.Begin
 }
 
 // minority reports whether a kind of fault leaves a majority that can work without the

@@ -102,13 +102,13 @@ func TestSave(t *testing.T) {
 
 func TestRecovery(t *testing.T) {
 	r := &Run{
-		Probes: []int64{1 * second, 2 * second, 5 * second, 6 * second, 7 * second, 20 * second, 21 * second},
+		Probes: []int64{1 * second, 2 * second, 5 * second, 6 * second, 7 * second, 20 * second, 21 * second, 24 * second, 25 * second},
 		Faults: []fault.Record{
-			{Kind: fault.KillLeader, Round: 0, Begin: 2*second + 1, End: 10 * second, Awaited: true},
+			{Kind: fault.KillLeader, Round: 0, Begin: 2*second + 1, End: 6 * second, Awaited: true},
 			{Kind: fault.Halves, Round: 1, Begin: 8 * second, End: 15 * second, Awaited: true},
-			{Kind: fault.Loss, Round: 2, Begin: 16 * second, End: 17 * second, Awaited: true}, // it overlaps another one
-			{Kind: fault.Halves, Round: 2, Begin: 16 * second, End: 17 * second, Awaited: true},
-			{Kind: fault.Halves, Round: 3, Begin: 1 * second, End: 2 * second}, // ignored, because the next round followed immediately
+			{Kind: fault.Loss, Round: 2, Begin: 22 * second, End: 23 * second, Awaited: true}, // it overlaps another one
+			{Kind: fault.Halves, Round: 2, Begin: 22 * second, End: 23 * second, Awaited: true},
+			{Kind: fault.Halves, Round: 3, Begin: 26 * second, End: 27 * second}, // ignored, because the next round followed immediately
 		},
 	}
 	got := r.Recovery()
@@ -129,6 +129,16 @@ func TestAnOutageIsNotBlamedOnTheNextRound(t *testing.T) {
 		if got := r.Recovery(); len(got) != 1 || got[0].Kind != want || got[0].Max != 24*time.Second {
 			t.Errorf("got %v, want 24 s after %q", got, want)
 		}
+	}
+}
+
+func TestAnOutageIsNotBlamedOnThePreviousRound(t *testing.T) {
+	r := &Run{Probes: []int64{3 * second, 30 * second}, Faults: []fault.Record{
+		{Kind: fault.Renewal, Round: 0, Begin: second, End: 2 * second, Awaited: true},
+		{Kind: fault.SlowKill, Round: 1, Begin: 4 * second, End: 29 * second},
+	}}
+	if got := r.Recovery(); len(got) != 1 || got[0].Kind != severalFaults {
+		t.Errorf("got %v, want only %q", got, severalFaults)
 	}
 }
 

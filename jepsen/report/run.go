@@ -110,7 +110,7 @@ func checksText(checks []Check) string {
 func (r *Run) Text() string {
 	var b strings.Builder
 	b.WriteString(checksText(r.Checks))
-	b.WriteString("time until every shard accepted writes, after single faults:\n")
+	b.WriteString("time until every shard accepted writes within 0.5 s:\n")
 	for _, recovery := range r.Recovery() {
 		fmt.Fprintln(&b, " ", recovery)
 	}
