@@ -68,7 +68,7 @@ func (p *plan) detour(c pair, on map[NodeID][]*Group) {
 
 // takesLoad reports whether a node may get replicas merely for balance.
 func (p *plan) takesLoad(id NodeID) bool {
-	return p.isAway(id) == 0 && !slices.Contains(p.excluded, id)
+	return p.isAway(id) == 0 && !slices.Contains(p.drained, id)
 }
 
 // mayMove reports whether a replica can move to another node without bringing the shard's replicas closer together.

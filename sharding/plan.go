@@ -7,12 +7,14 @@ import (
 
 // plan has the facts on which the choice of the next move depends.
 type plan struct {
-	m              *Map
-	zones          Zones
-	away           []NodeID // nodes that are unavailable
-	lost           []NodeID // unavailable nodes whose replicas should be rebuilt elsewhere
-	down, excluded []NodeID // see Situation
-	active         []NodeID // nodes that are not leaving, sorted
+	m        *Map
+	zones    Zones
+	away     []NodeID // nodes that are unavailable
+	lost     []NodeID // unavailable nodes whose replicas should be rebuilt elsewhere
+	down     []NodeID // see Situation
+	drained  []NodeID
+	excluded []NodeID // slow or drained nodes
+	active   []NodeID // nodes that are not leaving, sorted
 
 	// The maps are only looked up, never iterated.
 	held   map[NodeID]int  // weight of the replicas of data shards, after the moves
@@ -25,7 +27,8 @@ type plan struct {
 func newPlan(m *Map, now Situation) *plan {
 	p := &plan{
 		m: m, zones: now.Zones, active: m.Active(),
-		away: slices.Concat(now.Away, now.Lost), lost: now.Lost, down: now.Down, excluded: now.Excluded,
+		away: slices.Concat(now.Away, now.Lost), lost: now.Lost, down: now.Down,
+		drained: now.Drained, excluded: slices.Concat(now.Slow, now.Drained),
 		held: make(map[NodeID]int), led: make(map[NodeID]int), busy: make(map[NodeID]bool), moving: make(map[Shard]bool),
 	}
 	for i := range m.Groups {

@@ -22,8 +22,8 @@ type Situation struct {
 	Lost  []NodeID // nodes whose replicas are rebuilt elsewhere; see NextRepairs
 	// Down nodes may return soon. Other moves wait for them, but a lost replica does not.
 	Down []NodeID
-	// Excluded nodes are slow or drained. They get only the replicas that no other node can take as well.
-	Excluded []NodeID
+	// Slow and Drained nodes are the last choice for a missing replica. Drained ones get none for balance.
+	Slow, Drained []NodeID
 	// Stuck shards cannot change their replicas now. If one is moving, its nodes are free for other moves.
 	Stuck []Shard
 	// Degraded means that some shards have fewer copies than the map shows, which Stuck implies. Then

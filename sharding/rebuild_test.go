@@ -109,3 +109,15 @@ func TestADegradedClusterGivesUpNoWorkingReplica(t *testing.T) {
 		t.Errorf("while it is away: got %v, want both groups to move", moves)
 	}
 }
+
+func TestALostReplicaGoesToTheHealthiestNode(t *testing.T) {
+	m := found(t, 5, 1, 3)
+	lost := m.Groups[0].Replicas[:1]
+	free := slices.DeleteFunc(m.Active(), m.Groups[0].Holds)
+	for _, now := range []sharding.Situation{{Slow: free[:1]}, {Drained: free[:1]}, {Down: free[:1], Drained: free[1:]}} {
+		now.Lost = lost
+		if got, want := m.Plan(now), (sharding.Move{Shard: 1, Adding: free[1], Removing: lost[0]}); !slices.Contains(got, want) {
+			t.Errorf("%+v: got %v, want %v", now, got, want)
+		}
+	}
+}

@@ -116,7 +116,7 @@ func (v View) In(conditions ...Condition) []sharding.NodeID {
 
 // Situation returns what the view means for the placement of replicas.
 func (v View) Situation(zones sharding.Zones) sharding.Situation {
-	return sharding.Situation{Zones: zones, Lost: v.In(Lost), Down: v.In(Down), Excluded: v.In(Slow, Drained)}
+	return sharding.Situation{Zones: zones, Lost: v.In(Lost), Down: v.In(Down), Slow: v.In(Slow), Drained: v.In(Drained)}
 }
 
 // With returns a view of the same version in which one node is replaced.
