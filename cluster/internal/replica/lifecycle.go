@@ -18,7 +18,7 @@ const (
 	joining            // it began with an empty log, and is catching up (votingstatus.go)
 	empty              // it is a first voter of a child, and waits for the child's state (child.go)
 	passive            // the disk has no room to apply its log (passive.go)
-	stateDamaged       // its state is unreadable or lost, but its log is intact
+	stateDamaged       // its state is unreadable or missing, but its log is intact
 	stalled            // it would be joining, but is passive or has a damaged state
 	logDamaged         // its vote could elect a leader that lacks acknowledged writes
 )
@@ -63,7 +63,7 @@ func (c condition) phase() phase {
 		return logDamaged
 	case c.newcomer && c.halted() != nil:
 		return stalled
-	case c.stateDamage != nil:
+	case c.stateDamage != nil, c.empty && c.passive:
 		return stateDamaged
 	case c.newcomer:
 		return joining
