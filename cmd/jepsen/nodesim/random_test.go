@@ -90,12 +90,11 @@ type story struct {
 
 // nodeState is what the faults have done to a node.
 type nodeState struct {
-	holds      int           // the number of faults that keep it stopped
-	starts     int           // how often it has been restarted
-	mayExit    bool          // its disk gives it a reason to stop
-	readErrors time.Duration // the sum of its passing read errors
-	damaged    bool          // one of its tables is damaged for good
-	loss       loss
+	holds   int  // the number of faults that keep it stopped
+	starts  int  // how often it has been restarted
+	mayExit bool // its disk gives it a reason to stop
+	damaged bool // one of its tables is damaged for good
+	loss    loss
 }
 
 // loss is a lasting fault that may cost a node's votes.

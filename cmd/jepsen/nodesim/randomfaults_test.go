@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -95,16 +96,13 @@ func (s *story) slowNode(n *Node, rng *rand.Rand) {
 
 // passingReadErrors is a failover of network storage, which may hit all nodes at once.
 func (s *story) passingReadErrors(n *Node, rng *rand.Rand) {
-	files, length := oneOf(rng, Tables, Tables, Journal, AllFiles), oneOf(rng, briefErrors, briefErrors, upTo(rng, healAfter))
+	files := oneOf(rng, Tables, Tables, Journal, AllFiles)
 	for _, n := range oneOf(rng, []*Node{n}, s.founders) {
-		s.update(n, func(state *nodeState) {
-			state.mayExit = true
-			state.readErrors += length
-		})
+		s.update(n, func(state *nodeState) { state.mayExit = true })
 		defer n.Disk.FailReads(files)()
 		go s.provokeReads(n)
 	}
-	time.Sleep(length)
+	letPass(rng)
 }
 
 // provokeReads makes a node read its files, although its caches hold all data.
@@ -223,7 +221,10 @@ func (s *story) disturbRepair(n *Node, rng *rand.Rand) {
 	s.provokeReads(n)
 	early := rng.IntN(3) == 0
 	due := func(r coordinator.ShardStatus) bool {
-		return r.Damage != nil && (early || r.Damage.Rebuilding) && r.Leader != "" && r.Leader != n.ID()
+		if r.Damage == nil || r.Leader == "" || r.Leader == n.ID() {
+			return false
+		}
+		return early || r.Damage.Rebuilding || strings.Contains(r.Damage.Waiting, "to send a copy")
 	}
 	for end := time.Now().Add(2 * healAfter); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
 		replicas := n.Status().Shards
@@ -254,12 +255,31 @@ func (s *story) damageJournal(n *Node, rng *rand.Rand) {
 	})
 }
 
-// failDisk makes the first block of every table unreadable, so that no repair lasts.
-func (s *story) failDisk(n *Node, _ *rand.Rand) {
-	if s.mayLose(n, failingDisk) {
-		s.addCure(n.Disk.FailSectors(Tables, 0, 1))
-		s.provokeReads(n)
+// failDisk damages new tables too, so that no repair lasts.
+func (s *story) failDisk(n *Node, rng *rand.Rand) {
+	if !s.mayLose(n, failingDisk) {
+		return
 	}
+	if rng.IntN(2) == 0 {
+		s.addCure(n.Disk.FailSectors(Tables, 0, 1))
+	} else {
+		s.repeatUntilCured(2*time.Second, func(context.Context) { n.Disk.FlipBit(Tables, rng) })
+	}
+	s.provokeReads(n)
+}
+
+func (s *story) repeatUntilCured(pause time.Duration, fault func(context.Context)) {
+	ctx, stop := context.WithCancel(context.Background())
+	var loop sync.WaitGroup
+	loop.Go(func() {
+		for wait.For(ctx, pause) {
+			fault(ctx)
+		}
+	})
+	s.addCure(func() {
+		stop()
+		loop.Wait()
+	})
 }
 
 func (s *story) killForGood(n *Node, rng *rand.Rand) {
@@ -279,18 +299,9 @@ func (s *story) crashInLoop(n *Node, rng *rand.Rand) {
 		return
 	}
 	up, down := time.Second+upTo(rng, 2*time.Second), restartDelay+upTo(rng, faultWindow)
-	ctx, stop := context.WithCancel(context.Background())
-	var loop sync.WaitGroup
-	loop.Go(func() {
-		for wait.For(ctx, up) {
-			release := s.hold(n, n.Kill)
-			wait.For(ctx, down)
-			release()
-		}
-	})
-	s.addCure(func() {
-		stop()
-		loop.Wait()
+	s.repeatUntilCured(up, func(ctx context.Context) {
+		defer s.hold(n, n.Kill)()
+		wait.For(ctx, down)
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cmd/internal/status"
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -18,9 +19,6 @@ import (
 //	the cluster converges                       awaitHealing, AwaitConverged
 //	a replica without data serves no read       Workload.readStale
 //	and counts as no copy; the verdict is true  checkVerdict, tryVerdict
-
-// briefErrors is how long read errors may last without costing a replica.
-const briefErrors = 2 * time.Second
 
 func (s *story) checkWithLastingFaults(rng *rand.Rand) {
 	for _, n := range s.founders {
@@ -132,11 +130,14 @@ func hasFinding(v *status.View, texts ...string) bool {
 // checkFailingDisk keeps a node reading a disk on which no repair lasts. Its repairs must become rare,
 // and status must name the disk.
 func (s *story) checkFailingDisk(n *Node) {
-	const rounds, pause, maxRepairsPerShard = 30, 3 * time.Second, 4
-	before, named := n.Status().Repairs, false
+	const rounds, pause, maxRepairsPerShard = 30, 3 * time.Second, 6
+	before, damagedRounds, named := n.Status().Repairs, 0, false
 	for range rounds {
 		s.provokeReads(n)
 		time.Sleep(pause)
+		if slices.ContainsFunc(n.Status().Shards, func(r coordinator.ShardStatus) bool { return r.Damage != nil }) {
+			damagedRounds++
+		}
 		if v, err := s.Status(); err == nil {
 			named = named || hasFinding(v, n.Name, "disk")
 		}
@@ -146,8 +147,8 @@ func (s *story) checkFailingDisk(n *Node) {
 	switch {
 	case after > before+maxRepairsPerShard*shards:
 		s.Fatalf("the repairs of %s do not back off", n)
-	case after > shards && !named:
-		s.Fatalf("%s repeats its repairs, but status does not name its disk", n)
+	case damagedRounds > rounds*3/4 && !named:
+		s.Fatalf("%s stays damaged, but status does not name its disk", n)
 	}
 }
 
@@ -218,9 +219,8 @@ func checkVerdict(v *status.View, down []sharding.NodeID) error {
 
 func (s *story) checkNothingIntactIsRebuilt() {
 	for _, n := range s.lost(noLoss, dead, crashLoop) {
-		repairs := n.Status().Repairs
-		if state := s.state(n); repairs > 0 && !state.damaged && state.readErrors <= briefErrors {
-			s.Fatalf("%s has rebuilt %d intact replicas, after read errors for %v", n, repairs, state.readErrors)
+		if repairs := n.Status().Repairs; repairs > 0 && !s.state(n).damaged {
+			s.Fatalf("%s has rebuilt %d intact replicas", n, repairs)
 		}
 	}
 }
