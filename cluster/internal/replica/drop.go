@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/snapshot"
 	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -28,15 +29,35 @@ func (s *Set) DropSurplus(ctx context.Context, confirmed *sharding.Map) (done bo
 	if err != nil {
 		return false, err
 	}
-	for _, shard := range slices.Backward(here) { // a child that has never run cannot begin without its parent
-		if s.mayKeep(confirmed, shard) {
+	surplus := slices.DeleteFunc(here, func(shard sharding.Shard) bool { return s.mayKeep(confirmed, shard) })
+	needed := make([]bool, len(surplus))
+	wait.Each(slices.All(surplus), func(i int, shard sharding.Shard) { needed[i] = !s.leaveGroup(ctx, confirmed.Group(shard)) })
+	for i, shard := range slices.Backward(surplus) { // a child that has never run cannot begin without its parent
+		if needed[i] {
 			continue
 		}
 		if done, err := s.dropSurplus(ctx, shard); !done {
 			return false, err
 		}
 	}
-	return true, nil
+	return !slices.Contains(needed, true), nil
+}
+
+// leaveGroup reports whether a group no longer counts on the vote of this node's surplus replica. A
+// cancelled move takes its receiver off the map first, and the group may need that vote to remove it.
+func (s *Set) leaveGroup(ctx context.Context, g *sharding.Group) bool {
+	r := s.Get(g.Shard)
+	if r == nil || !r.Can().Vote || len(r.Voters()) == 1 || !slices.Contains(r.Voters(), r.self) {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	if r.leadsOthers() { // callers cannot find a leader that the map lacks
+		r.noteTransfer(r.HandOver(ctx, r.servingSuccessor(ctx))) // the next call tries again
+		return false
+	}
+	leader := s.leaderStatus(ctx, g) // a removed server may never receive its removal
+	return leader.Leader != "" && !slices.Contains(leader.Voters, s.cfg.Peers.Self().Name)
 }
 
 // local returns the shards of which this node has any data, sorted. That includes leftovers of a
