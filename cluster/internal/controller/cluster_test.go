@@ -64,10 +64,11 @@ type testNode struct {
 	autoSplit string
 	version   int
 	disk      coordinator.DiskStatus
-	crashes   int  // the length of its crash loop
-	restarted bool // whether it has just restarted
-	damaged   bool // whether all its replicas are damaged
-	fills     bool // whether the replicas that the node gains reduce the room on its disk
+	crashes   int    // the length of its crash loop
+	restarted bool   // whether it has just restarted
+	damaged   bool   // whether all its replicas are damaged
+	failing   string // why its disk counts as failing
+	fills     bool   // whether the replicas that the node gains reduce the room on its disk
 }
 
 // startCluster founds a cluster of n nodes with format version 1.
@@ -254,7 +255,7 @@ func (c *testCluster) Call(_ context.Context, id sharding.NodeID, method byte, r
 		return json.Marshal(coordinator.NodeStatus{
 			Node: id, Storage: datadir.FormatID(node.Storage), ClusterVersion: c.catalogue.Version(), NewestVersion: kv.NewestVersion, AllowedVersion: node.allowed,
 			AutoSplit: node.autoSplit, Shards: c.replicasOn(id), Disk: disk, StoreBytes: stored,
-			Crashes: node.crashes, JustRestarted: node.restarted,
+			Crashes: node.crashes, JustRestarted: node.restarted, DiskFailing: node.failing,
 		})
 	case method == peer.MethodNoteVersion:
 		node.version = int(request[1])

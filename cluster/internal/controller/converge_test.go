@@ -184,3 +184,16 @@ func TestADamagedShardDoesNotBeginToSplit(t *testing.T) {
 		}
 	})
 }
+
+func TestAFailingDiskGetsNoReplicas(t *testing.T) {
+	withCluster(t, 3, func(_ *testing.T, c *testCluster) {
+		n4 := c.newNode(4)
+		c.nodes["n4"], n4.slow = n4, true
+		c.decide(catalogue.AppendAddNode(nil, n4.Node))
+		c.healFor(time.Minute)
+		c.expectNode("n4", health.Healthy, true)
+		n4.failing = "bad table"
+		c.healFor(time.Minute)
+		c.expectNode("n4", health.Healthy, false)
+	})
+}

@@ -61,6 +61,8 @@ func (p *placer) checkReceiver(ctx context.Context, m *sharding.Map, mv sharding
 	switch {
 	case err != nil:
 		return fmt.Errorf("waiting for node %s to answer: %s", mv.Adding, mv)
+	case receiver.DiskFailing != "":
+		return p.passOver(mv.Adding, fmt.Errorf("the disk of node %s keeps failing", mv.Adding))
 	case receiver.JustRestarted:
 		return fmt.Errorf("waiting for node %s to stay up: %s", mv.Adding, mv)
 	}

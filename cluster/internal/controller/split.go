@@ -104,6 +104,8 @@ func checkReplicas(g *sharding.Group, nodes []*coordinator.NodeStatus) error {
 		case r == nil || !g.Holds(node.Node):
 		case r.Damage != nil || r.Reason != "":
 			return fmt.Errorf("%w: the replica of shard %d on node %s is damaged", kv.ErrUnavailable, g.Shard, node.Node)
+		case node.DiskFailing != "":
+			return fmt.Errorf("%w: the disk of node %s, which has shard %d, keeps failing", kv.ErrUnavailable, node.Node, g.Shard)
 		case r.ManySessions:
 			return fmt.Errorf("%w: shard %d has too many recent clients to split; reuse clients", kv.ErrBusy, g.Shard)
 		}

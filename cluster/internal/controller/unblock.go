@@ -34,7 +34,7 @@ func (p *placer) unblock(ctx context.Context, m *sharding.Map, g *sharding.Group
 	if leader == nil { // the receiver may have the only copy by now
 		return "", nil
 	}
-	if why := p.c.whyCancel(m, g.Adding); why != "" && (copying || hasMajorityWithout(nodes, leader, g.Adding)) {
+	if why := p.c.whyCancel(m, g.Adding, nodes...); why != "" && (copying || hasMajorityWithout(nodes, leader, g.Adding)) {
 		return fmt.Sprintf("cancelling the move of shard %d: %s", g.Shard, why),
 			p.conclude(ctx, g, func(epoch uint64) []byte { return catalogue.AppendAbort(nil, epoch, g.Shard) })
 	}
@@ -48,18 +48,20 @@ func (p *placer) unblock(ctx context.Context, m *sharding.Map, g *sharding.Group
 }
 
 // whyCancel returns why the move of a replica to a node cannot finish, or "".
-func (c *Controller) whyCancel(m *sharding.Map, receiver sharding.NodeID) string {
+func (c *Controller) whyCancel(m *sharding.Map, receiver sharding.NodeID, reports ...*coordinator.NodeStatus) string {
 	switch {
 	case c.abandoned(m, receiver):
 		return fmt.Sprintf("node %s is unreachable", receiver)
 	case c.cfg.Exhausted(receiver):
 		return fmt.Sprintf("the disk of node %s is full", receiver)
+	case slices.ContainsFunc(reports, func(n *coordinator.NodeStatus) bool { return n.Node == receiver && n.DiskFailing != "" }):
+		return fmt.Sprintf("the disk of node %s keeps failing", receiver)
 	}
 	return ""
 }
 
-// replaceMove cancels a shard's move and begins another. It proposes both commands together, so that the
-// receiver keeps its replica. The caller holds the map.
+// replaceMove cancels a shard's move and begins another. The receiver keeps its replica in
+// between, because it votes (replica.Set.DropSurplus). The caller holds the map.
 func (c *Controller) replaceMove(ctx context.Context, m *sharding.Map, mv sharding.Move) error {
 	cancelled, err := m.WithAbort(mv.Shard)
 	if err != nil {

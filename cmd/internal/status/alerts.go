@@ -83,7 +83,7 @@ func (v *View) warnings() []console.Alert {
 		out = plain("A shard has lost its majority. Start the missing nodes with their data directories. " +
 			"If these are lost for good, 'manykv recover' builds a new cluster from those that are left")
 	}
-	out = slices.Concat(out, v.replicaWarnings(), v.gossipWarnings(), v.conditionWarnings(), v.quotaWarnings(), v.diskNotes())
+	out = slices.Concat(out, v.failingDiskWarnings(), v.replicaWarnings(), v.gossipWarnings(), v.conditionWarnings(), v.quotaWarnings(), v.diskNotes())
 	if v.largest != "" {
 		out = append(out, plain(v.largest)...)
 	}
@@ -106,14 +106,14 @@ func plain(lines ...string) (out []console.Alert) {
 	return out
 }
 
-// lacksMajority reports whether a shard has no leader, and most of its voters do not answer or have no replica.
+// lacksMajority reports whether a shard has no leader, and most of its voters cannot vote.
 func (v *View) lacksMajority() bool {
 	return slices.ContainsFunc(v.Shards, func(s Shard) bool {
-		ahead := 0 // voters that answer, minus those that don't
+		ahead := 0 // voters that can vote, minus those that cannot
 		for _, r := range s.Replicas {
 			switch {
-			case r.Nonvoter:
-			case r.Role == Unreachable || r.Role == absent:
+			case r.Nonvoter && !r.rebuilding():
+			case !r.votes:
 				ahead--
 			default:
 				ahead++

@@ -105,6 +105,8 @@ func (v *View) healingObstacle(id sharding.NodeID) string {
 		return "all running nodes already hold these shards. 'manykv node add' adds a node"
 	case len(moves) > 0 || v.m.Moving() != nil: // the receivers may only be busy
 		return ""
+	case len(v.failingDisks()) > 0:
+		return fmt.Sprintf("failing disks get no replicas (on %s). 'manykv node add' adds a node", names(v.failingDisks()))
 	case v.m.Splitting() != nil && v.m.Splitting().Holds(id):
 		return fmt.Sprintf("shard %d is splitting", v.m.Splitting().Shard)
 	}
@@ -120,7 +122,7 @@ func (v *View) plannedMoves(
 	now.Lost, now.Stuck = lost, stuck
 	for known := -1; known < len(full); {
 		known = len(full)
-		now.Away = append(v.Unreachable(), full...)
+		now.Away = slices.Concat(v.Unreachable(), v.failingDisks(), full)
 		moves = m.Plan(now)
 		for _, mv := range moves {
 			if slices.Contains(lost, mv.Removing) && !v.hasRoom(mv) && !slices.Contains(full, mv.Adding) {

@@ -38,6 +38,7 @@ var (
 		{"drained", func(n *Node) bool { return n.Health.IsDrained() }},
 		{"with replicas that know no leader", func(n *Node) bool { return n.NoLeader > 0 }},
 		{"with little disk space", func(n *Node) bool { return diskWarnings[n.Disk.State] != "" }},
+		{"with a failing disk", func(n *Node) bool { return n.DiskFailing != "" }},
 		{"leaving", func(n *Node) bool { return n.Leaving }},
 	}
 	shardConcerns = []concern[Shard]{

@@ -136,7 +136,7 @@ func (v *View) Console() console.Cluster {
 	for _, n := range v.Nodes {
 		row := console.Node{
 			Name: string(n.Node), Addr: n.Addr, Zone: n.Zone, State: n.describe(), Version: n.Version, Until: n.until(), Leads: n.Leads,
-			Bad: !n.working() || n.Disk.State.Full(),
+			Bad: !n.working() || n.Disk.State.Full() || n.DiskFailing != "",
 		}
 		if n.State != Unreachable {
 			row.Disk, row.Memory = size(n.JournalBytes+n.StoreBytes), size(n.MemoryBytes)

@@ -43,6 +43,9 @@ func (v *View) replicaWarnings() []console.Alert {
 // damaged reports whether the replica is quarantined or being rebuilt. Older nodes report only a reason.
 func (r *Replica) damaged() bool { return r.Reason != "" || r.Damage != nil }
 
+// isCopy reports whether the replica is known to have the shard's data.
+func (r *Replica) isCopy() bool { return r.votes && !r.damaged() }
+
 func (r *Replica) outOfService() bool {
 	return r.damaged() || r.Role == Unreachable || r.Role == passive
 }
@@ -80,11 +83,17 @@ func (r *Replica) whyUnready() string {
 	return "is " + r.Role
 }
 
+const leaderlessHelp = "It cannot be repaired without the other replicas. Keep all data directories, and start the nodes that are down. " +
+	"If the shard still gets no leader, see:"
+
 func (s *Shard) rebuildWarning(r *Replica) console.Alert {
 	a := console.Alert{
 		Text:    fmt.Sprintf("shard %d on %s is %s", s.Shard, r.Node, r.describeDamage()),
 		Help:    "Examine the node's disk. To follow the repair, run:",
 		Command: watchCommand,
+	}
+	if s.Leader == "" {
+		a.Help, a.Command = leaderlessHelp, "manykv recover --help"
 	}
 	if r.Received > 0 {
 		a.Detail = s.transfer(r) + "."
@@ -95,11 +104,20 @@ func (s *Shard) rebuildWarning(r *Replica) console.Alert {
 func (v *View) damageWarning(s *Shard, r *Replica) console.Alert {
 	a := console.Alert{Text: fmt.Sprintf("shard %d on %s is %s", s.Shard, r.Node, r.describeDamage())}
 	switch {
-	case !slices.ContainsFunc(s.Replicas, func(other Replica) bool { return !other.damaged() }):
-		a.Help = "The shard has no intact replica. Keep all data directories. Restore a backup, or see:"
+	case !slices.ContainsFunc(s.Replicas, func(other Replica) bool { return other.isCopy() || other.Role == Unreachable }):
+		a.Help = "The shard has no intact replica. Keep all data directories. "
+		if r.Damage != nil && r.votes {
+			a.Help += "The node keeps checking the data, and serves it again if it reads correctly. "
+		}
+		a.Help += "If the damage stays, restore a backup, or keep the intact part with --salvage:"
 		a.Command = "manykv recover --help"
+	case r.Damage != nil && v.Node(r.Node).DiskFailing != "" && s.Leader != "":
+		a.Help = "The node keeps trying to repair it, but its disk keeps failing."
+	case r.Damage != nil && r.votes && slices.ContainsFunc(s.Replicas, func(other Replica) bool { return other.isCopy() }):
+		a.Help = "The node checks it again, and else copies an intact replica, so keep the other nodes running. To follow the repair, run:"
+		a.Command = watchCommand
 	case s.Leader == "":
-		a.Help = "Keep all data directories, and start the nodes that are down. If the shard still gets no leader, see:"
+		a.Help = leaderlessHelp
 		a.Command = "manykv recover --help"
 	case r.Damage == nil && v.needs(r.Node):
 		a.Help = "Keep the node's data directory: other shards need it until the other nodes are healthy. Then run:"
@@ -115,6 +133,34 @@ func (v *View) damageWarning(s *Shard, r *Replica) console.Alert {
 		a.Detail = "The repair waits for " + r.Damage.Waiting + "."
 	}
 	return a
+}
+
+// failingDisks returns the nodes on which damage keeps returning.
+func (v *View) failingDisks() (nodes []sharding.NodeID) {
+	for n := range v.reports() {
+		if n.DiskFailing != "" {
+			nodes = append(nodes, n.Node)
+		}
+	}
+	return nodes
+}
+
+func (v *View) failingDiskWarnings() []console.Alert {
+	var failing alike
+	for _, id := range v.failingDisks() {
+		a := console.Alert{
+			Text:    fmt.Sprintf("the disk of node %s keeps failing: %s", id, v.Node(id).DiskFailing),
+			Detail:  "Its repairs pause between attempts, and it gets no new replicas.",
+			Help:    "Start the node on a new disk, then run:",
+			Command: v.Node(id).replaceCommand(),
+		}
+		if v.needs(id) {
+			a.Help = "Some shards need it for their majority, so keep it running. Add another node, then run:"
+			a.Command = fmt.Sprintf("manykv node remove %s", id)
+		}
+		failing.add(id, a)
+	}
+	return failing.grouped("%d disks keep failing (on %s)")
 }
 
 // needs reports whether one of a node's shards has no healthy majority without it.

@@ -134,6 +134,9 @@ func (v *View) ShardObstacle(g *sharding.Group) string {
 		if n := v.Node(id); n != nil && n.State != serving {
 			return fmt.Sprintf("node %s is %s", id, n.State)
 		}
+		if slices.Contains(v.failingDisks(), id) {
+			return fmt.Sprintf("the disk of node %s keeps failing", id)
+		}
 		if v.health.Nodes[id].IsDown() {
 			return fmt.Sprintf("node %s counts as down", id)
 		}

@@ -64,9 +64,12 @@ func changedView(m *sharding.Map, changes ...change) *View {
 
 func TestVerdict(t *testing.T) {
 	const (
-		one  = "warning: 1 node may fail; all 3 nodes are serving"
-		none = "warning: no node may fail; all 3 nodes are serving"
+		one    = "warning: 1 node may fail; all 3 nodes are serving"
+		none   = "warning: no node may fail; all 3 nodes are serving"
+		broken = "critical: 1 shard lacks a leader or a healthy majority; all 3 nodes are serving"
 	)
+	badLog := &coordinator.Damage{Cause: "bad log", Log: true}
+	failingDisk := func(a []client.Status) { a[2].Status.DiskFailing = "bad table" }
 	slowDisk := health.Slowness{Cause: health.Disk, Measured: 100 * time.Millisecond, Typical: time.Millisecond, Since: noon}
 	bad := &coordinator.Damage{Cause: "bad table", Waiting: "a leader"}
 	for _, c := range []struct {
@@ -110,6 +113,17 @@ func TestVerdict(t *testing.T) {
 		{name: "no good copy", changes: []change{damage(0, bad), damage(1, bad), damage(2, bad)},
 			summary: "critical: 1 shard lacks a leader or a healthy majority; all 3 nodes are serving",
 			text:    "no intact replica", command: "recover --help", fails: true, waits: true},
+		{name: "only a newcomer is undamaged", summary: broken, text: "no intact replica. Keep all data directories. The node keeps checking",
+			changes: []change{damage(0, bad), damage(1, bad), func(a []client.Status) { a[2].Status.Shards[0].Voteless = true }}, fails: true, waits: true},
+		{name: "a copy needs no leader", changes: []change{damage(0, bad), damage(1, bad)}, summary: broken,
+			text: "copies an intact replica", fails: true, waits: true},
+		{name: "most logs are damaged", changes: []change{damage(0, badLog), damage(1, badLog)}, summary: broken,
+			text: "lost its majority", command: "recover --help", fails: true, waits: true},
+		{name: "a rebuild without a leader", changes: []change{damage(0, bad), damage(1, &coordinator.Damage{Cause: "bad log", Rebuilding: true})},
+			summary: broken, text: "being rebuilt: bad log\n  It cannot be repaired without", fails: true, waits: true},
+		{name: "a failing disk", changes: []change{failingDisk}, summary: one,
+			text: "the disk of node n003 keeps failing: bad table", command: "node replace n003 10.0.0.3:7400"},
+		{name: "a failing disk that is needed", changes: []change{failingDisk, damage(1, bad)}, summary: none, command: "node remove n003", waits: true},
 		{name: "a newcomer", changes: []change{func(a []client.Status) { a[2].Status.Shards[1].Voteless = true }}, summary: none,
 			text: "shard 1 on n003 does not vote", waits: true},
 		{name: "follows nobody", changes: []change{func(a []client.Status) { a[2].Status.Shards[1].Leader = "" }}, summary: none,
@@ -179,6 +193,7 @@ func TestVerdictSaysWhenHealingBegins(t *testing.T) {
 		{rebuild(four, 1), lostNode, unchanged, "being rebuilt on other nodes, 2 to go"},
 		{statustest.Valid(rebuild(four, 1).WithMoved(1)), lostNode, unchanged, "Other nodes hold all its data"},
 		{statustest.EvenMap(4, 3), lostNode, unchanged, "excludes shards without a leader (3)"},
+		{four, downNode, func(s *coordinator.NodeStatus) { s.DiskFailing = "bad table" }, "failing disks get no replicas"},
 		{healed, lostNode, unchanged, "Other nodes hold all replicas"},
 		{statustest.EvenMap(3, 1), downNode, unchanged, "all running nodes already hold these shards"},
 		{four, downNode, func(s *coordinator.NodeStatus) { s.HealAfter = 0 }, "heal_after is off on n001"},

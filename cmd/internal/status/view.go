@@ -65,6 +65,8 @@ type Node struct {
 	Check  coordinator.CheckStatus `json:"check,omitzero"`
 	Health health.Node             `json:"health,omitzero"` // the node's entry in the cluster's view of health
 
+	DiskFailing string `json:"disk_failing,omitempty"` // why its disk counts as failing
+
 	Zone      string `json:"zone,omitempty"`       // its failure domain
 	HoldsBack string `json:"holds_back,omitempty"` // why it holds back the cluster's next format version
 
@@ -116,6 +118,7 @@ type Replica struct {
 
 	Damage *coordinator.Damage `json:"damage,omitempty"` // the replica's damage, until it is rebuilt
 
+	votes   bool // whether it takes part in elections, as far as it knows
 	healthy bool // the result of coordinator.ShardStatus.HealthyVoter
 }
 
@@ -272,6 +275,7 @@ func newNode(s *client.Status, m *sharding.Map) Node {
 		n.MemoryLimit = is.MemoryLimit
 		n.Cache = newCache(is.Cache)
 		n.Disk = is.Disk
+		n.DiskFailing = is.DiskFailing
 		n.Check = is.Check
 		n.certificates = newCertificates(is, time.Now())
 	}
@@ -331,6 +335,7 @@ func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.Sh
 		replica := Replica{
 			Node: node, Role: r.Role, Nonvoter: members[node] || r.Voteless, Applied: r.Applied, Snapshot: r.Snapshot,
 			Reason: r.Reason, Received: r.Received, Damage: r.Damage, healthy: r.HealthyVoter(),
+			votes: !r.Voteless && (r.Damage == nil || !r.Damage.Log && r.Term > 0), // older nodes only omit the term
 		}
 		if s.Commit != nil && r.Reason == "" {
 			// The nodes answer at different times: a replica may be ahead of
