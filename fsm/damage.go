@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -52,6 +53,15 @@ func IsDamage(err error) bool {
 	return err != nil && (errors.Is(err, ErrDamaged) || pebble.IsCorruptionError(err))
 }
 
+// DescribeDamage returns the text of an error for users. Pebble's own text for a corrupt table has
+// a placeholder instead of the table's name.
+func DescribeDamage(err error) string {
+	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
+		return fmt.Sprintf("table %s is corrupt: %v", filepath.Base(info.Path), info.Details)
+	}
+	return err.Error()
+}
+
 // unlessRepairable is unlessDamage, except in a read-only store, which has no other way to report damage.
 func (s *Store) unlessRepairable(err error) error {
 	if s.cfg.ReadOnly {
@@ -89,7 +99,7 @@ func (m *machine) currentSpace() sharding.Shard {
 // stop makes the machine damaged, and returns the first cause.
 func (m *machine) stop(cause error) error {
 	if !errors.Is(cause, ErrDamaged) {
-		cause = damageError(cause.Error())
+		cause = damageError(DescribeDamage(cause))
 	}
 	if m.damage.CompareAndSwap(nil, &cause) {
 		m.wakeAll()

@@ -25,6 +25,7 @@ type Data struct {
 	sessions *sessions // only the apply goroutine
 	buffer   writeBuffer
 	batch    rowBatch // only the apply goroutine
+	replay   *Replay  // set while a recovery applies entries to a salvaged state; only the apply goroutine
 
 	droppedIDs   atomic.Pointer[[]uint64] // ids of dropped buckets: sorted, replaced and never edited
 	children     atomic.Pointer[[]Child]  // sorted by shard, replaced and never edited

@@ -125,6 +125,7 @@
 //	internal/sizesample  the sample from which a bucket's size is estimated
 //	internal/events      the recent changes from which watchers resume
 //	internal/sstwriter   the tables of a staging
+//	internal/salvage     reads damaged tables for a recovery (salvage.go)
 //	internal/pebblefs    the file systems between Pebble and the disk
 //	internal/blockcache  Pebble's block cache, with room for a large batch
 //	internal/openreads   delays writes while slow reads keep old memtables

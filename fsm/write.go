@@ -41,6 +41,9 @@ func (d *Data) write(b *rowBatch, e *Entry) (Result, error) {
 	if err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}
+	if d.replay != nil && d.replay.sessionsLost {
+		return Result{Err: errLostInput}, d.replay.removeWritten(d, b, e)
+	}
 	refusal := d.check(&w)
 	if refusal != nil && errors.Is(refusal, ErrNotOwner) { // not recorded: the command will be sent again to the owner
 		return Result{Err: refusal}, nil
@@ -159,6 +162,11 @@ func (d *Data) perform(b *rowBatch, e *Entry, c *call, refusal error) (Result, e
 	w, err := kv.DecodeWrite(e.Command)
 	if err != nil { // cannot happen: check has decoded it
 		return Result{}, err
+	}
+	if d.replay != nil && refusal == nil {
+		if leftOut, err := d.replay.intercept(d, b, e, c); leftOut || err != nil {
+			return Result{Err: errLostInput}, err
+		}
 	}
 	switch {
 	case w.OfPiece():

@@ -41,6 +41,9 @@ By default there is one node, which holds everything. Add others with 'manykv no
 cluster then creates the missing replicas. If the data does not fit on one machine, repeat
 --node: the shards are divided among the nodes.
 
+If the last copy of a shard is damaged, --salvage keeps the pairs that are certainly right, and
+says how many are lost. A pair that the damaged part may have overwritten or deleted is left out.
+
 If all nodes die in the same log entry at every start, their messages name its shard and index.
 --stop-before SHARD:INDEX rebuilds that shard as it was just before the entry. All later entries
 of the shard are left out too, as are those of shards that were split off it later. The command
@@ -54,7 +57,7 @@ the old nodes before you start, and never start the old nodes again.` + exitsHel
 type recovering struct {
 	out, cluster string
 	nodes, stops []string
-	yes          bool
+	yes, salvage bool
 	lost         string // the shards whose loss is accepted
 }
 
@@ -78,6 +81,7 @@ func recoverCommand(t *terminal.Terminal) *cobra.Command {
 	f.StringVar(&o.cluster, "cluster", "recovered", "name of the new cluster in its certificates")
 	f.BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
 	f.StringVar(&o.lost, "lost-shards", "", "accept the loss of all data in these shards, such as 3,5; they must be exactly those without a readable replica")
+	f.BoolVar(&o.salvage, "salvage", false, "keep the undamaged pairs of shards whose last copy is damaged")
 	f.StringArrayVar(&o.stops, "stop-before", nil, "leave out the log entry `SHARD:INDEX` and all later ones of that shard; repeatable")
 	f.BoolVar(&t.AsJSON, "json", false, "print the plan as JSON")
 	return cmd
@@ -120,7 +124,7 @@ func recoverCluster(ctx context.Context, t *terminal.Terminal, dirs []string, o 
 	stop := t.Progress(func() string {
 		return fmt.Sprintf("checked %d shards, %.1f MB", checked.Shards.Load(), float64(checked.Bytes.Load())/1e6)
 	})
-	plan, err := recovery.Examine(ctx, dirs, stops, &checked)
+	plan, err := recovery.Examine(ctx, dirs, recovery.Options{StopBefore: stops, Salvage: o.salvage}, &checked)
 	stop()
 	if err != nil {
 		return err
@@ -148,7 +152,7 @@ func recoverCluster(ctx context.Context, t *terminal.Terminal, dirs []string, o 
 	if err != nil {
 		return exitcode.Hint(fmt.Errorf("the new cluster is incomplete: %w", err), fmt.Sprintf("delete %s before you try again", target.Dir))
 	}
-	t.Err.Printf("%sThe new cluster is in %s. Start it and check its state:\n", leftOut(plan), target.Dir)
+	t.Err.Printf("%sThe new cluster is in %s. Start it and check its state:\n", salvaged(plan, true)+leftOut(plan), target.Dir)
 	for _, n := range target.Nodes {
 		t.Err.Printf("  %s server --config %s\n", t.Err.Command(), filepath.Join(target.Dir, string(n.Name)+".toml"))
 	}
@@ -167,6 +171,9 @@ func agree(ctx context.Context, t *terminal.Terminal, plan *recovery.Plan, o *re
 	case o.lost == lost:
 	case o.lost != "":
 		return exitcode.Usagef("--lost-shards %s, but the shards without a readable replica are: %s", o.lost, cmp.Or(lost, "none"))
+	case o.yes && salvageAdvice(plan) != "":
+		return exitcode.Usagef("shards have no readable replica in these directories: %s. %s Or accept the loss of all their data with --lost-shards %s",
+			lost, salvageAdvice(plan), lost)
 	case o.yes:
 		return exitcode.Usagef("shards have no readable replica in these directories: %s. If there are no others, accept the loss with --lost-shards %s", lost, lost)
 	default:
@@ -244,6 +251,7 @@ func missing(plan *recovery.Plan) string {
 		case s.From == "":
 			lost = append(lost, number)
 		case s.StopBefore > 0: // leftOut describes it
+		case s.Salvaged != nil: // so does salvaged
 		case s.Complete:
 			complete = append(complete, number)
 		default:
@@ -279,15 +287,21 @@ COMMITTED is the last entry that a node flushed or that a majority is known to h
 entries were probably acknowledged, too, and are kept.
 `, shards(partial))
 	}
-	if len(lost) > 0 {
+	advice := salvageAdvice(plan)
+	if len(lost) > 0 && advice != "" {
+		fmt.Fprintf(&text, "NO intact replica of %s is left. These keys will be missing in the new cluster.\n", shards(lost))
+	} else if len(lost) > 0 {
 		fmt.Fprintf(&text, "NO data of %s can be read. These keys will be missing in the new cluster.\n", shards(lost))
+	}
+	if advice != "" {
+		text.WriteString(advice + "\n")
 	}
 	if plan.Shards[sharding.Meta].From == "" {
 		text.WriteString(`Shard 0 stored the names of the buckets, and the users. Buckets that have keys are restored as
 recovered-1, recovered-2 and so on. There are no users: every client certificate has full access.
 `)
 	}
-	return text.String() + leftOut(plan)
+	return text.String() + salvaged(plan, false) + leftOut(plan)
 }
 
 func shards(numbers []string) string {

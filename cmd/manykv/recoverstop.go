@@ -38,6 +38,14 @@ func parseStops(values []string) (map[sharding.Shard]uint64, error) {
 	return stops, nil
 }
 
+// firstBuckets shortens a list of buckets.
+func firstBuckets(names []string) []string {
+	if more := len(names) - maxListedBuckets; more > 0 {
+		return append(slices.Clone(names[:maxListedBuckets]), fmt.Sprintf("and %d more", more))
+	}
+	return names
+}
+
 // leftOut describes the entries that --stop-before leaves out, or returns "" if there are none.
 func leftOut(plan *recovery.Plan) string {
 	var text strings.Builder
@@ -59,17 +67,13 @@ func leftOut(plan *recovery.Plan) string {
 		for _, key := range s.LeftOutKeys {
 			keys = append(keys, strconv.Quote(key))
 		}
-		buckets := s.LeftOutBuckets
-		if more := len(buckets) - maxListedBuckets; more > 0 {
-			buckets = append(slices.Clone(buckets[:maxListedBuckets]), fmt.Sprintf("and %d more", more))
-		}
 		line := func(label string, items ...string) {
 			if len(items) > 0 {
 				fmt.Fprintf(&text, "  %-11s %s\n", label, strings.Join(items, ", "))
 			}
 		}
 		line("commands:", kinds...)
-		line("buckets:", buckets...)
+		line("buckets:", firstBuckets(s.LeftOutBuckets)...)
 		line("first keys:", keys...)
 		line("to see all:", fmt.Sprintf("manykv debug log --data-dir %s --shard %d --from %d --all --values", s.LeftOutIn, s.Shard, s.StopBefore))
 	}

@@ -189,14 +189,13 @@ type StoppedReplica struct {
 	CurrentTerm uint64 // the latest term that the replica knows of; 0 if it has stored none
 }
 
-// Replica returns the state and the last snapshot of a shard.
-func (n *StoppedNode) Replica(s sharding.Shard) (r StoppedReplica, err error) {
-	if r.Position, err = n.states.Position(s); err != nil {
-		return r, err
-	}
+// Replica returns the state and the last snapshot of a shard. If the state is unreadable, it returns
+// the rest together with the error.
+func (n *StoppedNode) Replica(s sharding.Shard) (r StoppedReplica, unreadable error) {
+	r.Position, unreadable = n.states.Position(s)
 	note, err := n.snapshot(s, r.Position)
 	if err != nil {
-		return r, nil // CheckLog returns the error
+		return r, unreadable // CheckLog returns err
 	}
 	if note != nil {
 		r.Snapshot = fsm.Position{Index: note.Index, Term: note.Term}
@@ -208,7 +207,7 @@ func (n *StoppedNode) Replica(s sharding.Shard) (r StoppedReplica, err error) {
 	r.CurrentTerm, _ = votes.GetUint64(CurrentTerm) // CheckLog returns the error
 	status, err := ReadVotingStatus(votes)
 	r.Newcomer = err != nil || status != VotingFull
-	return r, nil
+	return r, unreadable
 }
 
 // fromSplit reports whether a snapshot is the first state of a shard that was split off another

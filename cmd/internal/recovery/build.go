@@ -35,6 +35,7 @@ type builder struct {
 	table   *sharding.Map
 	base    fsm.Position // the position from which all shards continue
 	copied  *Progress
+	replays [sharding.ShardLimit + 1]*fsm.Replay // set for the shards that descend from a salvaged state
 }
 
 // Build builds the new cluster. After an error the directory is incomplete: delete it.
@@ -65,6 +66,7 @@ func (p *Plan) Build(ctx context.Context, t Target, copied *Progress) (err error
 	if err := b.copyShards(ctx); err != nil {
 		return err
 	}
+	b.countLeftOut()
 	if err := b.reconcile(); err != nil {
 		return err
 	}
@@ -157,11 +159,18 @@ func (b *builder) reached(s *Shard, damage error) error {
 	return nil
 }
 
-func (b *builder) copyState(ctx context.Context, d *directory, s sharding.Shard, store *fsm.Store) error {
-	err := d.streamState(ctx, s, b.copied, func(from io.Reader) error {
+func (b *builder) copyState(ctx context.Context, d *directory, s sharding.Shard, store *fsm.Store) (err error) {
+	if state := d.replicas[s].salvaged; state != nil {
+		b.replays[s], err = state.CopyTo(ctx, store)
+		return err
+	}
+	err = d.streamState(ctx, s, b.copied, func(from io.Reader) error {
 		_, err := store.Stage(s, from)
 		return err
 	})
+	if fsm.IsDamage(err) { // since the plan was made
+		return errors.New(fsm.DescribeDamage(err))
+	}
 	if err != nil {
 		return err
 	}
@@ -190,7 +199,13 @@ func (b *builder) applyLogged(ctx context.Context, store *fsm.Store, s sharding.
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if err := apply(store, s, e); err != nil {
+	var err error
+	if replay := b.replays[s]; replay != nil {
+		err = replay.Apply(store, s, e)
+	} else {
+		err = apply(store, s, e)
+	}
+	if err != nil {
 		return fmt.Errorf("entry %d (%s) of shard %d cannot be applied. Unless the new disk is at fault, leave it out with --stop-before %d:%d: %w",
 			e.Index, kv.KindOf(e.Command), s, s, e.Index, err)
 	}

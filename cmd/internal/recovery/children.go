@@ -49,6 +49,7 @@ func (b *builder) restoreState(ctx context.Context, s *source, store *fsm.Store)
 	} else if held, err := store.Holds(s.shard); !held {
 		return fmt.Errorf("the log of shard %d does not lead to its split: %w", s.parent.shard, cmp.Or(err, io.ErrUnexpectedEOF))
 	}
+	b.replays[s.shard], b.replays[s.parent.shard] = b.replays[s.parent.shard], nil
 	return store.Drop(s.parent.shard)
 }
 
@@ -64,6 +65,9 @@ func (b *builder) replay(ctx context.Context, from *source, last uint64, keep sh
 			return nil
 		}
 		child, _ := splitOf(e.Command)
+		if b.replays[s] != nil && child == keep && e.Index < last {
+			e.Command = nil // the parent refused this attempt, which a salvaged state may not do
+		}
 		e.Childless, reached = child != keep, e.Index == last
 		failed = b.applyLogged(ctx, store, s, e.Entry)
 		return failed

@@ -40,7 +40,7 @@ func (p *Plan) describe(s sharding.Shard, from *source) Shard {
 	witnesses := p.witnesses(s, newest)
 	all.Replicas, all.Survivors = len(newest.voters), len(witnesses)
 	for _, r := range witnesses {
-		if r.unreadable == nil {
+		if r.unreadable == nil && !r.discarded {
 			all.Intact++
 		}
 	}

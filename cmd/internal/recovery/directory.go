@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -27,7 +28,9 @@ type replica struct {
 	bytes      int64            // its estimated size
 	slots      int              // the number of slots that it owns
 	children   []sharding.Shard // shards that were split off before applied
-	unreadable error            // why it cannot be used
+	unreadable error            // why it cannot be used as it is
+	salvaged   *salvagedState   // what can be used of an unreadable one, or nil
+	discarded  bool             // the store has the split that created the shard, but no state of it
 
 	// The log, and what Raft has stored beside it.
 	stored   cluster.StoppedReplica
@@ -232,10 +235,12 @@ func (d *directory) problems(shards []Shard) (found []string) {
 	}
 	for s, r := range d.replicas {
 		switch from := shards[s].from; {
+		case r.salvaged != nil && from != nil && from.state == d:
+			found = append(found, fmt.Sprintf("shard %d is salvaged: %s", s, fsm.DescribeDamage(r.unreadable)))
 		case r.unreadable != nil && from != nil && from.log == d:
-			found = append(found, fmt.Sprintf("shard %d comes from the log, its state is unreadable: %v", s, r.unreadable))
+			found = append(found, fmt.Sprintf("shard %d comes from the log, its state is unreadable: %s", s, fsm.DescribeDamage(r.unreadable)))
 		case r.unreadable != nil:
-			found = append(found, fmt.Sprintf("shard %d is unreadable: %v", s, r.unreadable))
+			found = append(found, fmt.Sprintf("shard %d is unreadable: %s", s, fsm.DescribeDamage(r.unreadable)))
 		case r.damage != nil && !errors.Is(r.damage, d.damage) && !errors.Is(r.damage, d.node.Unsure):
 			found = append(found, fmt.Sprintf("shard %d: %v", s, r.damage))
 		case len(r.runs) > 0 && !from.has(r.end()) && shards[s].StopBefore == 0:

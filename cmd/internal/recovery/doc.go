@@ -23,6 +23,8 @@
 //     connect to it;
 //   - damage costs only the contents of the damaged part of the log, or the shard whose state is
 //     damaged, unless another replica or the log has them;
+//   - in a salvaged shard, each key has the value that it would have without the damage, or is missing,
+//     and the plan bounds the loss. The shard may forget which writes it has applied (salvage.go);
 //   - a shard that is stopped before an entry has exactly the entries before it, and the plan describes
 //     the others. The promises above don't cover these (stop.go);
 //   - nodes refuse a directory that Build did not complete.

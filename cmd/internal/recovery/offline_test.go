@@ -107,7 +107,7 @@ func TestDirectories(t *testing.T) {
 	} {
 		dir := copyOf(t, late)
 		bad.make(dir)
-		if _, err := Examine(t.Context(), []string{late, dir}, nil, &Progress{}); err == nil || !strings.Contains(err.Error(), bad.want) {
+		if _, err := Examine(t.Context(), []string{late, dir}, Options{}, &Progress{}); err == nil || !strings.Contains(err.Error(), bad.want) {
 			t.Errorf("%s: got %v, want %q", bad.name, err, bad.want)
 		}
 	}

@@ -47,6 +47,8 @@ type Shard struct {
 	// entries of that majority can be used, and no directory shows that they are old copies.
 	Complete bool  `json:"complete"`
 	Bytes    int64 `json:"bytes"` // estimated size on disk
+	// Salvaged is nil unless the shard comes from a damaged state. It is then not complete.
+	Salvaged *Salvaged `json:"salvaged,omitempty"`
 
 	// StopBefore is the first entry that is left out on request, or 0. A shard that was split off by an entry
 	// that is left out has its parent's value. The fields below describe what is left out.
@@ -84,6 +86,16 @@ type Plan struct {
 	splits  splits
 	stops   map[sharding.Shard]uint64 // the first entry that is left out of a shard: see stop.go
 	version int                       // the cluster's format version
+
+	salvaging bool // Options.Salvage
+}
+
+// Options are the operator's choices for a plan.
+type Options struct {
+	// StopBefore may have an index above 1 for some shards. That entry and all later ones are left out.
+	StopBefore map[sharding.Shard]uint64
+	// Salvage allows the use of the undamaged parts of damaged states.
+	Salvage bool
 }
 
 // Lost returns the shards without any readable replica.
@@ -120,10 +132,8 @@ func (p *Plan) Close() (err error) {
 // error if a directory cannot be opened, is in use by a running node or was written by a newer
 // version, or if the directories belong to different clusters: the user must decide which ones to
 // leave out. Close the plan after use.
-//
-// stopBefore may have an index above 1 for some shards. That entry and all later ones are left out.
-func Examine(ctx context.Context, dirs []string, stopBefore map[sharding.Shard]uint64, checked *Progress) (*Plan, error) {
-	p := &Plan{stops: maps.Clone(stopBefore)}
+func Examine(ctx context.Context, dirs []string, o Options, checked *Progress) (*Plan, error) {
+	p := &Plan{stops: maps.Clone(o.StopBefore), salvaging: o.Salvage}
 	if err := p.examine(ctx, dirs, checked); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
@@ -155,6 +165,9 @@ func (p *Plan) examine(ctx context.Context, dirs []string, checked *Progress) er
 	for s := range sharding.Shard(len(p.first.Groups) + 1) {
 		for _, d := range p.found {
 			d.checkState(ctx, s, checked)
+			if err := p.salvage(ctx, d, s); err != nil {
+				return fmt.Errorf("salvage shard %d in %s: %w", s, d.node.Dir, err)
+			}
 		}
 		if err := context.Cause(ctx); err != nil {
 			return err
@@ -175,7 +188,7 @@ func (p *Plan) examine(ctx context.Context, dirs []string, checked *Progress) er
 			p.Shards[i].Complete = false
 		}
 	}
-	return nil
+	return p.describeSalvaged(ctx)
 }
 
 // describeDirectory returns what is wrong with a directory. The shards must have their sources.

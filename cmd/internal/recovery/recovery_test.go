@@ -21,7 +21,7 @@ import (
 
 func examine(t testing.TB, dirs []string) *Plan {
 	t.Helper()
-	p, err := Examine(t.Context(), dirs, nil, &Progress{})
+	p, err := Examine(t.Context(), dirs, Options{}, &Progress{})
 	testkit.Must(t, err)
 	t.Cleanup(func() { testkit.Must(t, p.Close()) })
 	return p
@@ -45,7 +45,7 @@ func TestASurvivorBecomesACluster(t *testing.T) {
 	testkit.Must(t, err)
 	c.Stop(2)
 	testkit.Must(t, files.SetMany(t.Context(), after))
-	if _, err := Examine(t.Context(), c.dirs(0), nil, &Progress{}); !errors.Is(err, cluster.ErrInUse) {
+	if _, err := Examine(t.Context(), c.dirs(0), Options{}, &Progress{}); !errors.Is(err, cluster.ErrInUse) {
 		t.Errorf("a running node: got %v, want that it is in use", err)
 	}
 	c.caughtUp(0)

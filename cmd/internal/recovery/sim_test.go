@@ -199,7 +199,7 @@ func flipEach(t *testing.T, pattern string, at func(used int) int) {
 // not enough for a plan.
 func examineUsable(t *testing.T, dirs []string) *Plan {
 	for len(dirs) > 0 {
-		p, err := Examine(t.Context(), dirs, nil, &Progress{})
+		p, err := Examine(t.Context(), dirs, Options{}, &Progress{})
 		if err == nil {
 			t.Cleanup(func() { testkit.Must(t, p.Close()) })
 			return p

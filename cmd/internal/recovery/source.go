@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/manykv/manykv/sharding"
@@ -73,7 +74,7 @@ func (p *Plan) choose(s sharding.Shard) *source {
 }
 
 // sources returns the sources of a shard, the most recent one first. Among equally recent ones, it prefers
-// a replica's own state and log, and then any state on disk.
+// the smallest loss to damage, then a replica's own state and log, and then any state on disk.
 func (p *Plan) sources(s sharding.Shard) []*source {
 	var own, mixed []*source
 	parents := p.parentSources(s)
@@ -94,7 +95,7 @@ func (p *Plan) sources(s sharding.Shard) []*source {
 		}
 	}
 	all := slices.Concat(own, mixed)
-	slices.SortStableFunc(all, func(a, b *source) int { return compare(b.last, a.last) })
+	slices.SortStableFunc(all, func(a, b *source) int { return cmp.Or(compare(b.last, a.last), compareLosses(a, b)) })
 	for i := range all {
 		all[i] = p.cut(all[i])
 	}
@@ -112,7 +113,7 @@ func (p *Plan) sources(s sharding.Shard) []*source {
 // firstStates returns the states with which a source of a shard can begin.
 func (p *Plan) firstStates(s sharding.Shard, parents []*source) (all []*source) {
 	for _, d := range p.found {
-		if r := d.replicas[s]; r.applied.Index > 0 && r.unreadable == nil && p.precedesStop(s, r.applied.Index) {
+		if r := d.replicas[s]; r.applied.Index > 0 && (r.unreadable == nil || r.salvaged != nil) && p.precedesStop(s, r.applied.Index) {
 			all = append(all, &source{shard: s, state: d, start: r.applied, last: r.applied, bytes: r.bytes, slots: r.slots})
 		}
 	}

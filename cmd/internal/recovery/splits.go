@@ -41,6 +41,7 @@ func (d *directory) noteSplits() {
 		r.slots = data.Slots().Slots()
 		for _, c := range data.Children() {
 			d.splits[c.Shard] = c.Slots.First
+			d.replicas[c.Shard].discarded = d.replicas[c.Shard].applied.Index == 0
 			r.children = append(r.children, c.Shard)
 		}
 		if s <= d.node.First.LaneCount() {

@@ -18,7 +18,7 @@ import (
 
 // examineUpTo examines directories, and stops one shard before an entry.
 func examineUpTo(t *testing.T, dirs []string, s sharding.Shard, stop uint64) (*Plan, error) {
-	p, err := Examine(t.Context(), dirs, map[sharding.Shard]uint64{s: stop}, &Progress{})
+	p, err := Examine(t.Context(), dirs, Options{StopBefore: map[sharding.Shard]uint64{s: stop}}, &Progress{})
 	if err == nil {
 		t.Cleanup(func() { testkit.Must(t, p.Close()) })
 	}

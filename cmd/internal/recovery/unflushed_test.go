@@ -15,10 +15,9 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// A node crashes after shard 1 has split off shard 2, and that one shard 3. Neither child's state was flushed.
-func TestUnflushedChildren(t *testing.T) {
-	testkit.Slow(t)
-	t.Parallel()
+// crashedAfterSplits returns the directory of a node that has crashed after shard 1 has split off shard 2, and that one
+// shard 3. Neither child's state was flushed. The bucket "files" has n pairs.
+func crashedAfterSplits(t *testing.T, n int) (string, []kv.Pair) {
 	const half = sharding.Slots / 2
 	dir := filepath.Join(t.TempDir(), "n1")
 	m, err := cluster.CreateMember(dir, "n1", "127.0.0.1:7400")
@@ -29,7 +28,7 @@ func TestUnflushedChildren(t *testing.T) {
 	testkit.Must(t, err)
 	catalog.Apply([]fsm.Entry{{Index: 1, Term: 1}})
 	testkit.Must(t, catalog.Refound(table, 1, map[uint64]string{1: "files"}))
-	want := pairs(300, "key")
+	want := pairs(n, "key")
 	data, err := m.Store.Data(1)
 	testkit.Must(t, err)
 	data.Apply([]fsm.Entry{
@@ -71,9 +70,20 @@ func TestUnflushedChildren(t *testing.T) {
 	write(1, sharding.Range{Last: half - 1}, 5, "in the parent")
 	write(2, sharding.Range{First: half, Last: half + half/2 - 1}, 5, "in the child")
 	write(3, sharding.Range{First: half + half/2, Last: sharding.Slots - 1}, 5, "in the grandchild")
+	for _, p := range want { // the grandchild refuses these, unless it mistakes a lost key for a missing one
+		if sharding.SlotOf(sharding.HashString(1, p.Key)) >= half+half/2 {
+			log(3, kv.AppendSwap(nil, kv.Origin{}, 1, 0, kv.Pair{Key: p.Key, Value: []byte("never written")}))
+		}
+	}
 	testkit.Must(t, logs.Close())
 	testkit.Must(t, votes.Close())
+	return dir, want
+}
 
+func TestUnflushedChildren(t *testing.T) {
+	testkit.Slow(t)
+	t.Parallel()
+	dir, want := crashedAfterSplits(t, 300)
 	for name, nodes := range map[string]int{"one node": 1, "two nodes": 2} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
