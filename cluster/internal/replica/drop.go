@@ -34,6 +34,9 @@ func (s *Set) DropSurplus(ctx context.Context, confirmed *sharding.Map) (done bo
 	wait.Each(slices.All(surplus), func(i int, shard sharding.Shard) { needed[i] = !s.leaveGroup(ctx, confirmed.Group(shard)) })
 	for i, shard := range slices.Backward(surplus) { // a child that has never run cannot begin without its parent
 		if needed[i] {
+			if err := s.keepOpen(confirmed.Group(shard)); err != nil {
+				return false, err
+			}
 			continue
 		}
 		if done, err := s.dropSurplus(ctx, shard); !done {
@@ -46,18 +49,38 @@ func (s *Set) DropSurplus(ctx context.Context, confirmed *sharding.Map) (done bo
 // leaveGroup reports whether a group no longer counts on the vote of this node's surplus replica. A
 // cancelled move takes its receiver off the map first, and the group may need that vote to remove it.
 func (s *Set) leaveGroup(ctx context.Context, g *sharding.Group) bool {
-	r := s.Get(g.Shard)
-	if r == nil || !r.Can().Vote || len(r.Voters()) == 1 || !slices.Contains(r.Voters(), r.self) {
+	if !s.mayBeVoter(g.Shard) {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	if r.leadsOthers() { // callers cannot find a leader that the map lacks
+	if r := s.Get(g.Shard); r != nil && r.leadsOthers() { // callers cannot find a leader that the map lacks
 		r.noteTransfer(r.HandOver(ctx, r.servingSuccessor(ctx))) // the next call tries again
 		return false
 	}
 	leader := s.leaderStatus(ctx, g) // a removed server may never receive its removal
 	return leader.Leader != "" && !slices.Contains(leader.Voters, s.cfg.Peers.Self().Name)
+}
+
+// mayBeVoter reports whether other servers may rely on this node's vote in a shard, as far as it knows.
+func (s *Set) mayBeVoter(shard sharding.Shard) bool {
+	if r := s.Get(shard); r != nil {
+		return r.Can().Vote && len(r.Voters()) > 1 && slices.Contains(r.Voters(), r.self)
+	}
+	votes := s.cfg.Votes.Shard(uint32(shard))
+	ran, ranErr := datadir.HasRun(votes)
+	status, statusErr := datadir.ReadVotingStatus(votes)
+	return ranErr != nil || statusErr != nil || ran && status == datadir.VotingFull
+}
+
+// keepOpen opens a surplus replica, which a start leaves closed.
+func (s *Set) keepOpen(g *sharding.Group) error {
+	closed := s.locks.lock(g.Shard)
+	defer s.locks.unlock(g.Shard)
+	if closed || s.Get(g.Shard) != nil {
+		return nil
+	}
+	return s.open(g)
 }
 
 // local returns the shards of which this node has any data, sorted. That includes leftovers of a

@@ -36,13 +36,17 @@ func TestASurplusVoterStaysUntilALeaderHasRemovedIt(t *testing.T) {
 	r.servers.Servers = append(r.servers.Servers, raft.Server{ID: "n2@0000000000000002", Address: "n2@0000000000000002"})
 	testkit.Must(t, set.add(r))
 	for _, c := range []struct {
-		n2      coordinator.ShardStatus
-		dropped bool
+		n2               coordinator.ShardStatus
+		restart, dropped bool
 	}{
-		{coordinator.ShardStatus{Role: "candidate", Term: 2}, false},
-		{coordinator.ShardStatus{Role: "leader", Leader: "n2", Term: 2, Voters: []sharding.NodeID{"n1", "n2"}}, false},
-		{coordinator.ShardStatus{Role: "leader", Leader: "n2", Term: 2, Voters: []sharding.NodeID{"n2"}}, true},
+		{coordinator.ShardStatus{Role: "candidate", Term: 2}, false, false},
+		{coordinator.ShardStatus{Role: "candidate", Term: 2}, true, false},
+		{coordinator.ShardStatus{Role: "leader", Leader: "n2", Term: 2, Voters: []sharding.NodeID{"n1", "n2"}}, false, false},
+		{coordinator.ShardStatus{Role: "leader", Leader: "n2", Term: 2, Voters: []sharding.NodeID{"n2"}}, false, true},
 	} {
+		if c.restart {
+			testkit.Must(t, set.remove(1))
+		}
 		peers.status.Store(&c.n2)
 		if done, err := set.DropSurplus(t.Context(), m); err != nil || done != c.dropped || (set.Get(1) == nil) != c.dropped {
 			t.Fatalf("%+v: got %v, %v and %d replicas", c, done, err, len(set.All()))
