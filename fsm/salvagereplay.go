@@ -84,7 +84,7 @@ func (r *Replay) isLost(d *Data, b *rowBatch, at []byte) (bool, error) {
 	if row, err := d.currentRow(b, at, false); err != nil || row != nil {
 		return false, err
 	}
-	if i, bit := removedBit(at); r.removed != nil && r.removed[i]&bit != 0 {
+	if i, bit := removedBit(at); len(r.removed) > 0 && r.removed[i]&bit != 0 {
 		return true, nil
 	}
 	key := append(shardPrefix(r.from.space), at[shardBytes:]...)
