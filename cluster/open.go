@@ -202,6 +202,11 @@ func (n *Node) newPeers() *peer.Nodes {
 		Zones:       n.zones,
 		Hints:       n.gossip,
 		Coordinator: n.coord,
+		Ahead:       n.gossip.Ahead,
+		IsOurs: func(m *sharding.Map) bool {
+			f := n.dir.Founded()
+			return f != nil && f.Cluster == m.Cluster
+		},
 	})
 }
 

@@ -74,6 +74,16 @@ func (a *Agent) others() (all []member) {
 	return all
 }
 
+// Ahead returns the other nodes that are alive and have announced a map newer than epoch.
+func (a *Agent) Ahead(epoch uint64) (nodes []sharding.NodeID) {
+	for _, m := range a.others() {
+		if m.epoch > epoch {
+			nodes = append(nodes, sharding.NodeID(m.node.Name))
+		}
+	}
+	return nodes
+}
+
 // PeerAddrs returns the addresses that other nodes reported, if they are alive.
 func (a *Agent) PeerAddrs() (addrs []string) {
 	for _, m := range a.others() {

@@ -79,9 +79,23 @@ func (n *Nodes) Refresh(ctx context.Context) {
 	if m := n.Map(); m != nil {
 		epoch = m.Epoch
 	}
+	within, cancel := context.WithTimeout(ctx, RefreshEvery)
+	defer cancel()
+	if m, err := n.FetchMap(within, epoch); err == nil && m != nil {
+		n.UseMap(m)
+	} else if n.cfg.Ahead != nil {
+		n.askNewerNodes(ctx, epoch)
+	}
+}
+
+// askNewerNodes gets the map from nodes that only gossip knows. Without a replica of the meta group,
+// a restarted node knows only the founders, and all of them may have been replaced.
+func (n *Nodes) askNewerNodes(ctx context.Context, epoch uint64) {
+	known := n.Known()
+	unknown := slices.DeleteFunc(n.cfg.Ahead(epoch), func(id sharding.NodeID) bool { return slices.Contains(known, id) })
 	ctx, cancel := context.WithTimeout(ctx, RefreshEvery)
 	defer cancel()
-	if m, err := n.FetchMap(ctx, epoch); err == nil {
+	if m, err := route.NewerMap(ctx, unknown, epoch, n.cfg.Connected, n.cfg.Call); err == nil && m != nil && n.cfg.IsOurs(m) {
 		n.UseMap(m)
 	}
 }

@@ -60,6 +60,11 @@ type Config struct {
 		Addr(sharding.NodeID) (addr string, alive bool)
 	}
 	Coordinator *coordinator.Coordinator
+
+	// Ahead, if set, returns the nodes that gossip a newer epoch. They may be of another cluster that
+	// uses the same certificates, so IsOurs must accept their maps.
+	Ahead  func(epoch uint64) []sharding.NodeID
+	IsOurs func(*sharding.Map) bool
 }
 
 // Nodes gives access to the nodes of the cluster, as far as this one knows them.
