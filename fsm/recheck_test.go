@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -97,4 +98,22 @@ func TestATableThatIsGoneDamagesNothing(t *testing.T) {
 	defer closeStore(t, s)
 	s.tableCorrupt("999999.sst", regionOf(r.tableOf(1)), errors.New("a compaction has replaced it"))
 	r.revive(t, s)
+}
+
+// A copy is staged while its shard still shares a space. That space may have a new owner by the time of the restore.
+func TestARestoreAfterDropStateSparesTheFormerSpace(t *testing.T) {
+	r := newRotting(t)
+	s := openWith(t, r.fs, Config{ValueCacheBytes: 1})
+	defer closeStore(t, s)
+	s.TableDamaged(uint64(r.tableOf(2).BackingSSTNum), errors.New("a flipped bit"))
+	_, err := s.Stage(4, bytes.NewReader(r.streams[4]))
+	testkit.Must(t, errors.Join(err, s.DropState(2), s.DropState(4)))
+	parent := leading(t, s, 2)
+	apply(t, parent, set(parent.Position().Index+1, 1, "k", "v"))
+	before := hashOf(t, parent)
+	testkit.Must(t, s.Restore(4))
+	if after := hashOf(t, parent); after != before {
+		t.Errorf("the parent has changed from %+v to %+v", before, after)
+	}
+	testkit.Must(t, r.use(t, s, 4, rand.New(rand.NewPCG(1, 0))))
 }

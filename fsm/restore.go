@@ -82,7 +82,12 @@ func (s *Store) restore(shard sharding.Shard) error {
 	if err := s.reload(shard); err != nil {
 		return err
 	}
-	if err := s.leave(shard, st.residence, others); err != nil {
+	if own < 0 && st.left != 0 { // DropState has tidied that space, and another shard may have taken it since
+		err = s.recordTidied(shard, st.residence)
+	} else {
+		err = s.leave(shard, st.residence, others)
+	}
+	if err != nil {
 		return err
 	}
 	if err := st.discard(fs.ErrClosed); err != nil {

@@ -188,6 +188,11 @@ func (s *Store) leave(shard sharding.Shard, r residence, all []resident) error {
 		return unlessDamage(fmt.Errorf("fsm: tidying space %d: %w", r.left, err)) // the purge tidies, too
 	}
 	failpoint.Point("fsm.tidy.after")
+	return s.recordTidied(shard, r)
+}
+
+// recordTidied records that a shard has nothing left in its former space.
+func (s *Store) recordTidied(shard sharding.Shard, r residence) error {
 	r.left = 0
 	if r.space == shard {
 		return s.db.Delete(localKey(shard, localSpace), pebble.NoSync)
@@ -201,7 +206,7 @@ func (s *Store) tidy(space sharding.Shard, all []resident) (err error) {
 		return damageError("the rows may belong to a shard whose space is unknown")
 	}
 	gaps, err := unowned(all, space)
-	if err != nil {
+	if err != nil || len(gaps) == 0 {
 		return err
 	}
 	b, rows := s.db.NewBatch(), spaceRows(space)

@@ -100,9 +100,15 @@ func TestRepairsOfOneShardBackOff(t *testing.T) {
 			}
 		}
 		time.Sleep(quietTime + time.Minute)
-		h.add(1, errors.New("a flipped bit"))
+		for range failingPasses - 1 {
+			h.addPassed(1, errors.New("a read error"), 0)
+		}
 		if why := h.failing(); why != "" || h.backingOff(1) {
 			t.Errorf("after a quiet hour: %q", why)
+		}
+		h.addPassed(1, errors.New("a read error"), 0)
+		if h.failing() == "" {
+			t.Error("a disk whose reads fail again and again is not named")
 		}
 	})
 }

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -26,12 +25,6 @@ import (
 // commitWait is how long followers get to learn that the leader's log is committed.
 const commitWait = 4 * commitTimeout
 
-// repairSource is the replica from which a damaged one can be rebuilt.
-type repairSource struct {
-	leader     sharding.NodeID
-	lastIntact bool // whether no other replica is known to be intact and up to date
-}
-
 // startOver makes one attempt to drop the replica.
 func (p *repair) startOver(ctx context.Context) error {
 	group, err := p.damagedTogether()
@@ -51,7 +44,7 @@ func (p *repair) startOver(ctx context.Context) error {
 		return true
 	}
 	began := time.Now()
-	if !replaceable() || !verifySources(ctx, group, sources) || !p.stillDamaged(ctx) {
+	if !replaceable() || !p.mayDelete(ctx, group, sources) {
 		return nil
 	}
 	verified := slices.Clone(sources)
@@ -62,22 +55,10 @@ func (p *repair) startOver(ctx context.Context) error {
 		}
 		done, err := p.set.startOver(group, true, unchanged)
 		if done {
-			p.set.history.addTransfer(p.replica.shard, p.cause, time.Since(began))
+			p.backOff(time.Since(began))
 		}
 		return err
 	})
-}
-
-// verifySources reports whether the leaders of a group's replicas are all intact. They read their
-// states concurrently, because leaders may change meanwhile.
-func verifySources(ctx context.Context, group []*Replica, sources []repairSource) bool {
-	errs := make([]error, len(group))
-	wait.Each(slices.All(group), func(i int, r *Replica) {
-		if sources[i].lastIntact || !r.verified.recent(sources[i].leader) {
-			errs[i] = r.verifySource(ctx, sources[i].leader)
-		}
-	})
-	return errors.Join(errs...) == nil
 }
 
 // findSource returns the leader from which a damaged replica can be rebuilt, or what is missing.
@@ -104,7 +85,7 @@ func (s *Set) findSource(ctx context.Context, r *Replica) (source repairSource, 
 	})
 	for {
 		if intact, damaged := r.committedBy(ctx, m, voters, last); intact > 0 && 2*(intact+damaged) > len(status.Voters) {
-			return repairSource{leader: status.Leader, lastIntact: intact == 1}, ""
+			return repairSource{node: status.Leader, lastIntact: intact == 1}, ""
 		}
 		if !wait.For(ctx, timescale.Of(qualifyTick)) {
 			return repairSource{}, "other replicas to form a majority"

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -66,7 +68,8 @@ type repair struct {
 	replica     *Replica
 	cause       error // the damage with which the repair began
 	control     func(context.Context, func())
-	recheckTook time.Duration
+	transfers   int          // the calls of backOff
+	recheckTook atomic.Int64 // the duration of the last recheck
 }
 
 func (p *repair) run(ctx context.Context) (err error) {
@@ -92,7 +95,7 @@ func (p *repair) run(ctx context.Context) (err error) {
 func (p *repair) take(ctx context.Context, step repairStep) (outcome stepOutcome, err error) {
 	switch step {
 	case stepPause:
-		wait.For(ctx, timescale.Of(repairPause+rand.N(repairPause))+min(recheckPauseFactor*p.recheckTook, maxRecheckPause))
+		p.pause(ctx)
 	case stepRestoreEntries:
 		outcome = p.replica.restoreEntries(ctx)
 	case stepRecheck:
@@ -100,15 +103,43 @@ func (p *repair) take(ctx context.Context, step repairStep) (outcome stepOutcome
 	case stepReopen:
 		err = p.onControl(ctx, p.reopen)
 	case stepFetchCopy:
-		outcome = p.fetchCopy(ctx)
+		p.whileDamaged(ctx, func(ctx context.Context) { outcome = p.fetchCopy(ctx) })
 	case stepReplaceState:
 		err = p.replaceState(ctx)
 	case stepDiscardState:
-		err = p.discardState(ctx)
+		p.whileDamaged(ctx, func(ctx context.Context) { err = p.discardState(ctx) })
 	case stepStartOver:
-		err = p.startOver(ctx)
+		p.whileDamaged(ctx, func(ctx context.Context) { err = p.startOver(ctx) })
 	}
 	return outcome, err
+}
+
+// pause returns false if ctx has ended.
+func (p *repair) pause(ctx context.Context) bool {
+	forDisk := min(recheckPauseFactor*time.Duration(p.recheckTook.Load()), maxRecheckPause)
+	return wait.For(ctx, timescale.Of(repairPause+rand.N(repairPause))+forDisk)
+}
+
+// whileDamaged runs a step that may take hours, and cancels it as soon as the state reads correctly.
+func (p *repair) whileDamaged(ctx context.Context, step func(context.Context)) {
+	ctx, cancel := context.WithCancel(ctx)
+	var rechecks sync.WaitGroup
+	defer rechecks.Wait()
+	defer cancel()
+	rechecks.Go(func() {
+		for p.replica.condition().stateDamage != nil && p.pause(ctx) {
+			if p.recheck(ctx) == succeeded {
+				cancel()
+			}
+		}
+	})
+	step(ctx)
+}
+
+// backOff records that another node has worked for this repair for a while.
+func (p *repair) backOff(took time.Duration) {
+	p.transfers++
+	p.set.history.addTransfer(p.replica.shard, p.cause, took)
 }
 
 func (p *repair) onControl(ctx context.Context, task func() error) (err error) {
@@ -120,7 +151,7 @@ func (p *repair) recheck(ctx context.Context) stepOutcome {
 	r, began := p.replica, time.Now()
 	covered, _ := r.snapshots.Covered()
 	err := r.cfg.Store.Recheck(ctx, r.shard, covered)
-	p.recheckTook = time.Since(began)
+	p.recheckTook.Store(int64(time.Since(began)))
 	switch {
 	case err == nil:
 		return succeeded
@@ -131,17 +162,6 @@ func (p *repair) recheck(ctx context.Context) stepOutcome {
 	}
 	r.logger.Debug("the damage could not be checked", "error", err)
 	return undecided
-}
-
-// stillDamaged is the last check before data is deleted without a copy. Verifying a source takes
-// long, and the damage may have passed meanwhile.
-func (p *repair) stillDamaged(ctx context.Context) bool {
-	if p.replica.condition().stateDamage == nil {
-		return true // its log is damaged
-	}
-	diskWorks := p.set.cfg.Store.ReadsSomeTable() // first, or an outage that ends in between would pass for a bad sector
-	outcome := p.recheck(ctx)
-	return outcome == damageStays || outcome == unreadable && diskWorks
 }
 
 // reopen replaces the replica with a new one that has the same data.
@@ -158,7 +178,7 @@ func (p *repair) reopen() error {
 	if err := s.cfg.Store.Revive(r.shard); err != nil {
 		return err
 	}
-	s.history.add(r.shard, p.cause)
+	s.history.addPassed(r.shard, p.cause, p.transfers)
 	r.logger.Info("a damaged replica reads correctly again")
 	return s.openAgain(r)
 }

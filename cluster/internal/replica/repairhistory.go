@@ -14,6 +14,8 @@ const (
 	// failingRepairs is the number of repairs of one shard from which the disk counts as failing. Counting
 	// by shard keeps one incident that hits many shards from looking like many incidents.
 	failingRepairs = 3
+	// failingPasses is that number for damage that passes, as it does at each failover of network storage.
+	failingPasses = 10
 	// firstBackoff is the pause after a shard's first transfer. It doubles with each repair, up to maxBackoff.
 	firstBackoff, maxBackoff = 5 * time.Second, 5 * time.Minute
 )
@@ -26,38 +28,44 @@ type repairHistory struct {
 }
 
 type recentRepairs struct {
-	count     int
+	transfers int       // the attempts that have needed another node
+	passed    int       // how often damage has passed
 	cause     error     // the latest damage
 	expires   time.Time // when these repairs are forgotten
 	notBefore time.Time // when the next transfer may begin
 }
 
-// add records a repair.
-func (h *repairHistory) add(shard sharding.Shard, cause error) {
+func (h *repairHistory) update(shard sharding.Shard, cause error, change func(*recentRepairs)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	recent := h.shards[shard]
 	if time.Now().After(recent.expires) {
 		recent = recentRepairs{}
 	}
-	recent.count++
 	recent.cause = cause
-	recent.expires = time.Now().Add(quietTime)
+	change(&recent)
 	if h.shards == nil {
 		h.shards = make(map[sharding.Shard]recentRepairs)
 	}
 	h.shards[shard] = recent
 }
 
-// addTransfer records a repair that has kept another node busy for a while, and begins a pause.
+// addTransfer records an attempt that has kept another node busy for a while, and begins a pause.
 func (h *repairHistory) addTransfer(shard sharding.Shard, cause error, took time.Duration) {
-	h.add(shard, cause)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	recent := h.shards[shard]
-	recent.notBefore = time.Now().Add(backoff(recent.count, took))
-	recent.expires = recent.notBefore.Add(took + quietTime) // the next transfer is recorded when it ends
-	h.shards[shard] = recent
+	h.update(shard, cause, func(recent *recentRepairs) {
+		recent.transfers++
+		recent.notBefore = time.Now().Add(backoff(recent.transfers, took))
+		recent.expires = recent.notBefore.Add(took + quietTime) // the next transfer is recorded when it ends
+	})
+}
+
+// addPassed records damage that has passed. The transfers that it has caused no longer count against the disk.
+func (h *repairHistory) addPassed(shard sharding.Shard, cause error, transfers int) {
+	h.update(shard, cause, func(recent *recentRepairs) {
+		recent.passed++
+		recent.transfers = max(recent.transfers-transfers, 0)
+		recent.expires = time.Now().Add(quietTime)
+	})
 }
 
 // backoff returns the pause after a number of repairs. On a failing disk, transfers take at most
@@ -85,9 +93,9 @@ func (h *repairHistory) failing() (why string) {
 	defer h.mu.Unlock()
 	latest := time.Now()
 	for shard, recent := range h.shards {
-		if recent.count >= failingRepairs && recent.expires.After(latest) {
+		if (recent.transfers >= failingRepairs || recent.passed >= failingPasses) && recent.expires.After(latest) {
 			latest = recent.expires
-			why = fmt.Sprintf("shard %d has needed %d repairs in a row: %v", shard, recent.count, recent.cause)
+			why = fmt.Sprintf("shard %d has needed %d repairs in a row: %v", shard, recent.transfers+recent.passed, recent.cause)
 		}
 	}
 	return why

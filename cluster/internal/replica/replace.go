@@ -13,7 +13,6 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 )
@@ -62,7 +61,7 @@ func (p *repair) fetchCopy(ctx context.Context) stepOutcome {
 
 func (p *repair) verifyCopy(ctx context.Context, transfer time.Duration) stepOutcome {
 	r := p.replica
-	p.set.history.addTransfer(r.shard, p.cause, transfer)
+	p.backOff(transfer)
 	if err := r.snapshots.VerifyCopy(ctx); err != nil {
 		r.logger.Warn("the disk cannot read back a copy of the shard", "error", err)
 		r.waitFor("the disk to read correctly")
@@ -106,6 +105,9 @@ func (s *Set) sendCopy(ctx context.Context, to raft.ServerID, shard sharding.Sha
 	if r == nil || !r.Can().Count {
 		return fmt.Errorf("no intact replica of shard %d here", shard)
 	}
+	if err := s.verifyChildren(ctx, r, minIndex); err != nil {
+		return err
+	}
 	meta, state := r.snapshots.OpenCopy(ctx, minIndex)
 	term := r.State().Term // after the snapshot, so that it was committed in this term or before
 	if term == 0 {
@@ -113,6 +115,24 @@ func (s *Set) sendCopy(ctx context.Context, to raft.ServerID, shard sharding.Sha
 	}
 	err := r.trans.Load().SendCopy(raft.ServerAddress(to), meta, term, state)
 	return errors.Join(err, state.Close())
+}
+
+// verifyChildren verifies this node's replicas of the shards that were split off after an entry. A state
+// from before then has their pairs too, and the copy that replaces it does not.
+func (s *Set) verifyChildren(ctx context.Context, parent *Replica, after uint64) error {
+	if parent.data == nil {
+		return nil
+	}
+	self := s.cfg.Peers.Self().Name
+	for _, c := range parent.data.Children() {
+		child := s.Get(c.Shard)
+		if c.Born > after && child != nil && child.Can().Count && !child.verified.recent(self) {
+			if err := child.verify(ctx, self); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // keepCopy is raftnet's callback for a copy.
@@ -151,14 +171,21 @@ func (p *repair) discardState(ctx context.Context) error {
 	if group == nil {
 		return err
 	}
-	verified := make([]bool, len(group))
-	wait.Each(slices.All(group), func(i int, r *Replica) {
-		verified[i] = slices.ContainsFunc(r.copySources(ctx), func(node sharding.NodeID) bool {
+	if first := slices.IndexFunc(group, lacksCopy); first < 0 || group[first] != p.replica {
+		return nil // one repair acts for the whole group
+	}
+	sources := make([]repairSource, len(group))
+	for i, r := range group {
+		nodes := slices.DeleteFunc(r.copySources(ctx), func(node sharding.NodeID) bool {
 			status, err := r.cfg.Peers.ReplicaStatus(ctx, node, r.shard)
-			return err == nil && status.Applied >= r.snapshots.MinState() && r.verifySource(ctx, node) == nil
+			return err != nil || status.Applied < r.snapshots.MinState()
 		})
-	})
-	if slices.Contains(verified, false) || !p.stillDamaged(ctx) {
+		if len(nodes) == 0 {
+			return nil
+		}
+		sources[i] = repairSource{node: nodes[0], lastIntact: len(nodes) == 1}
+	}
+	if !p.mayDelete(ctx, group, sources) {
 		return nil
 	}
 	return p.onControl(ctx, func() error { return p.set.exchangeStates(group) })

@@ -2,7 +2,9 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -46,10 +49,41 @@ func (r *Replica) verify(ctx context.Context, node sharding.NodeID) error {
 	return err
 }
 
-// verifySource is verify for a repair.
-func (r *Replica) verifySource(ctx context.Context, node sharding.NodeID) error {
-	r.waitFor("%s to verify its replica of shard %d", node, r.shard)
-	return r.verify(ctx, node)
+// repairSource is the replica from which a damaged one can be rebuilt.
+type repairSource struct {
+	node       sharding.NodeID
+	lastIntact bool // whether no other replica is known to be intact and up to date
+}
+
+// mayDelete reports whether the sources of a group's replicas are intact, and the damage remains. The
+// sources read their states concurrently, because leaders may change meanwhile.
+func (p *repair) mayDelete(ctx context.Context, group []*Replica, sources []repairSource) bool {
+	began, errs := time.Now(), make([]error, len(group))
+	wait.Each(slices.All(group), func(i int, r *Replica) {
+		if source := sources[i]; source.lastIntact || !r.verified.recent(source.node) {
+			r.waitFor("%s to verify its replica of shard %d", source.node, r.shard)
+			errs[i] = r.verify(ctx, source.node)
+		}
+	})
+	if errors.Join(errs...) != nil {
+		return false
+	}
+	if !p.stillDamaged(ctx) {
+		p.backOff(time.Since(began))
+		return false
+	}
+	return true
+}
+
+// stillDamaged is the last check before data is deleted without a copy. Verifying a source takes
+// long, and the damage may have passed meanwhile.
+func (p *repair) stillDamaged(ctx context.Context) bool {
+	if p.replica.condition().stateDamage == nil {
+		return true // its log is damaged
+	}
+	diskWorks := p.set.cfg.Store.ReadsSomeTable() // first, or an outage that ends in between would pass for a bad sector
+	outcome := p.recheck(ctx)
+	return outcome == damageStays || outcome == unreadable && diskWorks
 }
 
 // ServeVerify serves peer.MethodVerify.

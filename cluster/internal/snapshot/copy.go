@@ -48,13 +48,16 @@ func (t copyTransfer) Read(p []byte) (int, error) {
 	return t.transfer.Read(p)
 }
 
-// KeepCopy stages a copy. It stays until InstallCopy or Recover.
+// KeepCopy stages a copy. If one is staged already, that one stays: a sender that was given up may
+// arrive late, even during InstallCopy.
 func (s *Store) KeepCopy(req *raft.InstallSnapshotRequest, data io.Reader) error {
+	if s.copy.Load() != nil {
+		return nil
+	}
 	config, err := datadir.DecodeConfiguration(req.Configuration)
 	if err != nil {
 		return err
 	}
-	s.copy.Store(nil)
 	state, err := s.stageIfRoom(max(req.LastLogIndex, s.MinState()), data)
 	if err != nil {
 		return err
@@ -72,6 +75,7 @@ func (s *Store) VerifyCopy(ctx context.Context) error {
 		return fmt.Errorf("shard %d: the copy was discarded", s.cfg.Shard)
 	}
 	if err := s.cfg.State.VerifyStaged(ctx, s.cfg.Shard); err != nil {
+		defer s.copy.Store(nil)
 		return errors.Join(err, s.cfg.State.DiscardStaged(s.cfg.Shard))
 	}
 	verified := *staged
@@ -89,7 +93,7 @@ func (s *Store) HasCopy() bool {
 // InstallCopy makes the verified copy, if there is one, the shard's state. The log keeps all entries
 // after the copy's snapshot. Raft must not be running, and the Store must not be used afterwards.
 func (s *Store) InstallCopy() error {
-	staged := s.copy.Swap(nil)
+	staged := s.copy.Load()
 	if staged == nil || !staged.verified {
 		return nil
 	}

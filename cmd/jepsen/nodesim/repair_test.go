@@ -87,12 +87,15 @@ func TestReadErrorsCostNoReplica(t *testing.T) {
 					time.AfterFunc(test.lasting, n.Disk.FailReads(Tables))
 					c.Check(n)
 				}
-				time.Sleep(test.lasting)
+				time.Sleep(test.lasting / 2)
+				if why := failing[0].Status().DiskFailing; (why != "") != (test.lasting > time.Minute) {
+					c.Fatalf("after %v, the node says of its disk: %q", test.lasting/2, why)
+				}
 				c.AwaitConverged()
 				w.Finish()
 				for _, n := range failing {
 					awaitMessage(n, "reads correctly again")
-					if s := n.Status(); s.Repairs > 0 || (s.DiskFailing != "") != (test.lasting > time.Minute) {
+					if s := n.Status(); s.Repairs > 0 || s.DiskFailing != "" {
 						c.Fatalf("%s has replaced %d replicas, and says of its disk: %q", n, s.Repairs, s.DiskFailing)
 					}
 					// Pauses of 5, 10, 20 and 40 s leave time for five copies of each of the three shards.
@@ -215,6 +218,22 @@ func TestALongRepairDelaysNoOther(t *testing.T) {
 		}
 		damaged.SlowDown(memnet.Slowdown{})
 		finishRepaired(w, damaged)
+	})
+}
+
+func TestATransferEndsWhenTheDamagePasses(t *testing.T) {
+	Run(t, Config{Shards: 1}, func(_ *testing.T, c *Cluster) {
+		startWithTables(c)
+		damaged := followerOfShard(c, 1)
+		damaged.SlowDown(memnet.Slowdown{Bandwidth: 8 << 10}) // a copy takes at least half a minute
+		heal := damaged.Disk.FailReads(Tables)
+		c.Check(damaged)
+		awaitMessage(damaged, "to send a copy of shard 1")
+		heal()
+		time.Sleep(10 * time.Second)
+		if d := damageOf(damaged, 1); d != nil {
+			c.Fatalf("the replica is still out of service: %+v", *d)
+		}
 	})
 }
 
