@@ -37,8 +37,17 @@ var ErrStateLost = fmt.Errorf("%w: the store lost its state", ErrDamaged)
 // Require stops the machine with ErrStateLost unless it has applied an entry.
 func (m *machine) Require(index uint64) {
 	if err := checkApplied(m.Position().Index, index); err != nil && m.Damage() == nil {
+		m.required.Store(index)
 		_ = m.stop(err) // Damage returns it
 	}
+}
+
+// Required returns the entry for which Require has stopped the machine, or 0.
+func (m *machine) Required() uint64 {
+	if !errors.Is(m.Damage(), ErrStateLost) {
+		return 0
+	}
+	return m.required.Load()
 }
 
 func checkApplied(applied, index uint64) error {

@@ -72,6 +72,7 @@ type Machine interface {
 	Verify(ctx context.Context) error
 	Damage() error
 	Require(index uint64)
+	Required() uint64
 }
 
 // machine is the common part of Data and Catalogue.
@@ -81,8 +82,9 @@ type machine struct {
 	progress
 	time atomic.Uint64 // what Time returns
 
-	area   atomic.Pointer[area]  // where a data shard's pairs are; nil for the catalogue
-	damage atomic.Pointer[error] // what Damage returns; nil while the machine is intact
+	area     atomic.Pointer[area]  // where a data shard's pairs are; nil for the catalogue
+	damage   atomic.Pointer[error] // what Damage returns; nil while the machine is intact
+	required atomic.Uint64         // what Required returns
 
 	rec     record      // only for the apply goroutine: ahead of progress while it fills a batch
 	dropped atomic.Bool // the shard was dropped or revived, and may have a new machine

@@ -22,7 +22,8 @@ import (
 //
 // Otherwise the replica may have acknowledged an entry that it no longer has, and is quarantined. It
 // fetches the entry from any replica that has it, which needs no leader, and then runs again.
-// Failing that, it starts over (rebuild.go). If a majority can do neither, the shard waits for an
+// If they have trimmed it, it fetches their state. Failing that, it starts over (rebuild.go).
+// If a majority can do none of this, the shard waits for an
 // operator with all its logs: no other replica can prove that it has all committed entries.
 
 // hasLostEntry reports whether the replica's log is known to have a lost entry.
@@ -119,11 +120,24 @@ func (r *Replica) restoreEntries(ctx context.Context) stepOutcome {
 			return err == nil && r.logs.Restore(copied) == nil
 		}
 		if !slices.ContainsFunc(r.newestGroup().Nodes(), restoredFrom) {
+			r.requireIfTrimmed(ctx, index)
 			return damageStays
 		}
 	}
 	r.logger.Warn("damaged log entries were restored from other nodes")
 	return succeeded
+}
+
+// requireIfTrimmed gives up a state that ends before a lost entry, if another replica's snapshot includes
+// that entry. A copy then replaces both, which needs no majority.
+func (r *Replica) requireIfTrimmed(ctx context.Context, lost uint64) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	for _, node := range r.copySources(ctx) {
+		if status, err := r.cfg.Peers.ReplicaStatus(ctx, node, r.shard); err == nil && status.Snapshot >= lost {
+			r.machine.Require(lost)
+		}
+	}
 }
 
 // newestGroup returns the replica's group. There may be no map while the meta group is damaged.

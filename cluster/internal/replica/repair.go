@@ -150,7 +150,7 @@ func (p *repair) onControl(ctx context.Context, task func() error) (err error) {
 func (p *repair) recheck(ctx context.Context) stepOutcome {
 	r, began := p.replica, time.Now()
 	covered, _ := r.snapshots.Covered()
-	err := r.cfg.Store.Recheck(ctx, r.shard, covered)
+	err := r.cfg.Store.Recheck(ctx, r.shard, max(covered, r.machine.Required()))
 	p.recheckTook.Store(int64(time.Since(began)))
 	switch {
 	case err == nil:

@@ -120,7 +120,7 @@ func (f repairFacts) afterFetchCopy() repairStep {
 		return stepRecheck
 	case f.outcome == noRoom && !errors.Is(f.stateDamage, fsm.ErrStateLost):
 		return stepDiscardState
-	case f.outcome == peersTooOld:
+	case f.outcome == noRoom && f.logDamage != nil, f.outcome == peersTooOld:
 		return stepStartOver
 	}
 	return stepPause

@@ -69,6 +69,7 @@ func (m brokenMachine) Apply(entries []fsm.Entry) []fsm.Result {
 
 func (brokenMachine) Position() fsm.Position             { return fsm.Position{} }
 func (brokenMachine) Damage() error                      { return nil }
+func (brokenMachine) Required() uint64                   { return 0 }
 func (brokenMachine) Require(uint64)                     {}
 func (brokenMachine) Verify(context.Context) error       { return nil }
 func (brokenMachine) Time() uint64                       { return 0 }

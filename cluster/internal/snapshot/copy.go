@@ -26,7 +26,7 @@ type stagedCopy struct {
 // MinState returns the entry that a copy must include for this replica's log to continue it.
 func (s *Store) MinState() uint64 {
 	index, state := s.Covered()
-	return max(index, state, 1)
+	return max(index, state, s.cfg.Machine.Required(), 1)
 }
 
 // OpenCopy returns the current snapshot, and a state that includes it and minIndex. Reads fail once ctx ends.

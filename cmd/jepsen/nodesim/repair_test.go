@@ -1,6 +1,7 @@
 package nodesim
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -152,6 +153,29 @@ func TestOneOfTwoReplicasIsRepaired(t *testing.T) {
 		damaged := c.Leader(1)
 		corruptDataTables(damaged)
 		c.Check(damaged)
+		finishRepaired(w, damaged)
+	})
+}
+
+func TestALostEntryThatOthersHaveTrimmedNeedsNoMajority(t *testing.T) {
+	Run(t, Config{Shards: 1}, func(t *testing.T, c *Cluster) {
+		w := startWithTables(c)
+		dead, damaged := c.Leader(1), followerOfShard(c, 1)
+		marker := []byte("the value of the lost entry")
+		c.Must(w.bucket.Set(t.Context(), "lost", marker))
+		time.Sleep(5 * time.Second)
+		damaged.Kill()
+		segments, err := filepath.Glob(filepath.Join(damaged.Disk.Dir(), "*", "*"+string(Journal)))
+		c.Must(err)
+		for _, path := range segments {
+			b, err := os.ReadFile(path)
+			c.Must(errors.Join(err, os.WriteFile(path, bytes.ReplaceAll(b, marker, bytes.ToUpper(marker)), 0o600)))
+		}
+		c.Must(errors.Join(w.FillJournals(), w.FillJournals()))
+		dead.Kill()
+		damaged.Start()
+		w.AwaitServing()
+		dead.Start()
 		finishRepaired(w, damaged)
 	})
 }
