@@ -72,7 +72,7 @@ demo: build ## tour a local cluster with DEMO_FILES (Go's source code), checking
 .PHONY: sim
 SEEDS ?= 1000
 # Each simulation uses one processor.
-sim: ## simulate SEEDS (1000) runs in virtual time (half as many of splits), on simulated networks and disks (6 minutes)
+sim: ## simulate SEEDS (1000) runs in virtual time (fewer of whole nodes), on simulated networks and disks (6 minutes)
 	$(MAKE) --jobs=2 --output-sync sim-splits sim-full-disks sim-failovers sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-recovery sim-bit-flips sim-disk sim-scale sim-health sim-backup sim-mutants
 
 .PHONY: jepsen-smoke

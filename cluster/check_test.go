@@ -113,7 +113,7 @@ func TestReplicaWithALostEntryWaitsForTheLastCopy(t *testing.T) {
 	c.Start(1)
 	testkit.Await(t, "the repair", func() bool {
 		r := c.Nodes[0].replica(1)
-		return r != nil && r.Serves()
+		return r != nil && r.Can().Serve
 	})
 	c.awaitLogged(1, "restored from other nodes")
 	c.Stop(1)

@@ -20,7 +20,7 @@ import (
 // This file connects package controller with the node's replicas.
 
 func (n *Node) newController() *controller.Controller {
-	return controller.New(controller.Config{
+	return controller.New(probed(n, controller.Config{
 		Self: n.self.Name, Catalogue: n.catalog, HearsLeader: n.receivesMaps, Stopping: func() bool { return n.leadership.Stopping() }, Peers: n.peers,
 		Replica: func() controller.Replica {
 			if r := n.replicas.Get(sharding.Meta); r != nil {
@@ -46,7 +46,7 @@ func (n *Node) newController() *controller.Controller {
 		RequirePeers: func(version int) error { return n.trans.RequirePeers(version) },
 		Logger:       n.cfg.Logger,
 		Events:       n.audit.Record,
-	})
+	}))
 }
 
 // zones returns the zones of all nodes. Only the nodes of the meta group have them.

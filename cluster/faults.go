@@ -33,3 +33,11 @@ func (n *Node) shareClock() {
 		n.closers = append(n.closers, withoutError(faults.ShareClock(n.cfg.Listen, n.replicas)))
 	}
 }
+
+// probed returns a part of the node or its configuration, after a simulation has seen and perhaps changed it.
+func probed[T any](n *Node, part T) T {
+	if probe := n.cfg.Faults.Host().Probe; probe != nil {
+		probe(&part)
+	}
+	return part
+}

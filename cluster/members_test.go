@@ -143,7 +143,7 @@ func (c *testCluster) asMapped(m *sharding.Map, g *sharding.Group) string {
 		if r == nil {
 			continue
 		}
-		if r.Newcomer() {
+		if r.Joining() {
 			return fmt.Sprintf("shard %d on %s is a newcomer", g.Shard, n.self.Name)
 		}
 		if others := r.Status().Nonvoters; len(others) > 0 || !slices.Equal(r.Voters(), want) {

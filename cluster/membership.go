@@ -21,7 +21,7 @@ var ErrTooFew = membership.ErrTooFew
 var errNotAccepted = fmt.Errorf("%w: the other node has not accepted this process yet", transport.ErrNotSent)
 
 func (n *Node) newMember() *membership.Member {
-	return membership.New(membership.Config{
+	return membership.New(probed(n, membership.Config{
 		Join: n.cfg.Join, Expect: n.cfg.BootstrapExpect, ExpectSetting: n.cfg.ExpectSetting,
 		AutoJoin: n.cfg.AutoJoin, AutoReplace: n.cfg.AutoReplace,
 		Shards: n.cfg.Shards, Replicas: n.cfg.Replicas, Lanes: n.cfg.lanes, Zone: n.cfg.Zone,
@@ -30,7 +30,7 @@ func (n *Node) newMember() *membership.Member {
 		Version: n.controller.Version, AdoptVersion: n.controller.AdoptVersion, Remove: n.coord.RemoveNode,
 		Held:   func() int { return len(n.replicas.All()) },
 		Logger: n.cfg.Logger,
-	})
+	}))
 }
 
 // Leave moves the node's replicas to other nodes and removes it from its cluster. The node

@@ -82,11 +82,11 @@ func (n *Node) openStores() (err error) {
 	if err := n.openDisk(); err != nil {
 		return err
 	}
-	n.logs, err = raftlog.Open(raftlog.Config{
+	n.logs, err = raftlog.Open(probed(n, raftlog.Config{
 		Dir: n.dir.Path(""), Store: n.cfg.LogStore, JournalBytes: n.cfg.JournalBytes, Fatal: n.failDisk, Logger: n.cfg.Logger,
 		Stagger: true, Committed: n.committed, MakeRoom: func(bytes int64) { n.disk.Use(bytes) },
 		Simulated: n.simulatedDisk(),
-	})
+	}))
 	if err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (n *Node) build() (err error) {
 	}
 	n.confirm.Exchange = readindex.ExchangeWithPeers(n.peers, n.self.Server, func(id sharding.NodeID) bool { return n.member.AcceptedBy(id) })
 	n.confirm.Slow = func(id raft.ServerID) bool { return n.isSlow(datadir.NodeOf(id)) }
-	n.replicas, err = replica.NewSet(replica.Config{
+	n.replicas, err = replica.NewSet(probed(n, replica.Config{
 		Catalogue: n.catalog, Store: n.store, Logs: n.logs, Votes: n.votes, JournalBytes: n.cfg.JournalBytes, Writes: &n.writes,
 		Free: n.freeDisk, CheckCopies: n.checkCopies,
 		Net: raftnet.Config{
@@ -158,18 +158,18 @@ func (n *Node) build() (err error) {
 		Peers: n.peers, Confirmer: n.confirm, Founded: n.dir.Founded, FormatVersion: n.dir.Version,
 		Supports:    checkFormat,
 		MetaApplied: n.metaApplied, Fatal: n.failDisk, Logger: n.cfg.Logger,
-	})
+	}))
 	if err != nil {
 		return err
 	}
 	n.closers = append(n.closers, n.replicas.Close)
-	n.leadership = leadership.New(leadership.Config{
+	n.leadership = leadership.New(probed(n, leadership.Config{
 		Replicas: n.replicas, Peers: n.peers, Members: n.gossip, Logger: n.cfg.Logger, Exhausted: n.disks.Exhausted, Paused: n.paused,
 		Gone: func(ctx context.Context, node string) bool { return n.trans.Gone(ctx, node) },
-	})
+	}))
 	n.requests = n.newRequests()
 	n.closers = append(n.closers, withoutError(n.requests.Close))
-	n.member = n.newMember()
+	n.member = probed(n, n.newMember())
 	n.checker = n.newChecker()
 	n.openTraffic()
 	n.openAudit()
@@ -216,7 +216,7 @@ func (n *Node) connect() error {
 	if err != nil {
 		return err
 	}
-	n.trans, err = transport.Open(n.withFaults(transport.Config{
+	n.trans, err = transport.Open(n.withFaults(probed(n, transport.Config{
 		Listen: n.cfg.Listen, Carrier: transport.Carrier(n.cfg.Carrier),
 		CAFile: n.cfg.CAFile, CertFile: n.cfg.CertFile, KeyFile: n.cfg.KeyFile,
 		Accept: true, Fatal: n.fail, Handle: n.handle, Quick: n.answersAtOnce, LongPoll: isLongPoll, Release: n.requests.Release,
@@ -224,7 +224,7 @@ func (n *Node) connect() error {
 		Resolve:     func(node string) (string, bool) { return n.peers.Addr(sharding.NodeID(node)) },
 		OtherAddrs:  func(node string) []string { return n.gossip.Addrs(sharding.NodeID(node)) },
 		ConnectWait: connectWait, InflightBytes: n.cfg.RequestBytes, Answers: &n.answers, GossipKey: keys[0], ResetKey: n.dir.Identity().ResetKey, Logger: n.cfg.Logger,
-	}))
+	})))
 	if err != nil {
 		return err
 	}

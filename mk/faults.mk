@@ -75,11 +75,11 @@ sim-recovery:
 sim-bit-flips:
 	go test ./cluster/internal/datadir -run '^TestSimFlippedBits$$' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 10))
 sim-splits:
-	GOGC=400 go test ./cluster/internal/replica -run '^TestSimSplits$$' -count=1 -v -timeout 3h -args -sim.seeds $$(($(SEEDS) / 2)) | grep -v '^ *\(=== \|--- PASS\)'
+	go test ./cluster/internal/replica -run '^TestSimSplits$$' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 10))
 sim-failovers:
-	GOGC=400 go test ./cluster/internal/replica -run '^TestSimFailovers$$' -count=1 -v -timeout 3h -args -sim.seeds $$(($(SEEDS) / 10)) | grep -v '^ *\(=== \|--- PASS\)'
-sim-full-disks: # skipped without the right to mount file systems
-	GOGC=400 go test ./cluster -run '^TestSimFullDisks$$' -count=1 -v -timeout 6h -args -sim.seeds $$(($(SEEDS) / 20)) | grep -v '^ *\(=== \|--- PASS\)'
+	go test ./cluster/internal/replica -run '^TestSimFailovers$$' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 20))
+sim-full-disks:
+	go test ./cluster -run '^TestSimFullDisks$$' -count=1 -timeout 6h -args -sim.seeds $$(($(SEEDS) / 40))
 sim-scale:
 	go test ./cluster/internal/controller ./cluster/internal/gossip -p 1 -run '^TestSimScale$$' -count=1 -v -args -scale
 sim-health:

@@ -11,6 +11,9 @@ import (
 type Host struct {
 	Network Network
 	Disk    Disk
+	// Probe, if set, receives pointers to parts of the node and to their configurations, before the node
+	// uses them. A test can keep them, or wrap their callbacks.
+	Probe func(part any)
 }
 
 // Simulated reports whether the process runs in virtual time.

@@ -1,65 +1,62 @@
-package membership
+package membership_test
 
 import (
-	"strings"
+	"maps"
+	"slices"
 	"testing"
 
-	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/cluster/internal/membership"
+	"github.com/manykv/manykv/coordinator/wire"
 )
 
-// joinAll makes a node ask all others.
-func joinAll(cfg *Config) { cfg.Join = []string{"all:7070"} }
-
-// namesake starts a node with an empty directory at at(9), under the name of another one.
-func (all *nodes) namesake(id sharding.NodeID, change func(*Config)) *node {
-	n := &node{all: all, id: id}
-	all.start(n, all.t.TempDir(), at(9), change)
-	all.byAt[at(9)] = n
-	return n
-}
-
 func TestFoundersWithOneCertificate(t *testing.T) {
-	all := newNodes(t)
-	for _, n := range []*node{all.open(1, joinAll), all.open(2, joinAll), all.open(3, joinAll), all.namesake("n1", joinAll)} {
-		missing, err := n.formOnce(t.Context(), newSearch(n.Member))
-		if err != nil || missing == nil || n.cfg.Dir.Identity().Promise != nil {
-			t.Fatalf("%s: got %v, %v, want it to wait without a promise", n.id, missing, err)
+	withFounders(t, 3, func(_ *testing.T, nodes []*node) {
+		twin := nodes[0].namesake()
+		twin.Config.BootstrapExpect = 3
+		nodes = append(nodes, twin)
+		for _, n := range nodes {
+			n.Config.Join = append(n.Config.Join, twin.Addr)
+			n.Start()
 		}
-		for _, want := range []string{"both have the certificate of n1", at(1), at(9)} {
-			if !strings.Contains(missing.Reason, want) {
-				t.Errorf("%s: got %q, want %q in it", n.id, missing.Reason, want)
+		for _, n := range nodes {
+			for _, want := range []string{"both have the certificate of n1", nodes[0].Addr, twin.Addr} {
+				n.wantOutside(want)
 			}
 		}
-	}
+	})
 }
 
 func TestFoundersWithTwoAddresses(t *testing.T) {
-	all := newNodes(t)
-	n1, n2 := all.open(1, joinAll), all.open(2, nil)
-	all.open(3, nil)
-	all.byAt[at(8)], all.byAt[at(9)] = n1, n2
-	if missing, err := n1.formOnce(t.Context(), newSearch(n1.Member)); missing != nil || err != nil {
-		t.Errorf("got %v, %v, want a cluster", missing, err)
-	}
+	withFounders(t, 3, func(_ *testing.T, nodes []*node) {
+		n1, n2 := nodes[0], nodes[1]
+		second := map[string]string{"192.0.2.8:7070": n1.Addr, "192.0.2.9:7070": n2.Addr}
+		n1.redirect(second)
+		n1.Config.Join = slices.AppendSeq(n1.Config.Join, maps.Keys(second))
+		start(nodes...)
+		n1.awaitFounded()
+	})
 }
 
 // Advice to replace the member would cost it its data.
 func TestJoinWithTheCertificateOfAMember(t *testing.T) {
-	for name, change := range map[string]func(*Config){
-		"it joins all nodes":    nil,
-		"it joins another node": func(cfg *Config) { cfg.Join = []string{at(1)} },
-		"it may replace itself": func(cfg *Config) { cfg.AutoReplace = true },
-	} {
-		all := newNodes(t)
-		n1, n2, n3 := all.open(1, nil), all.open(2, nil), all.open(3, nil)
-		founded(t, 1, n1, n2, n3)
-		n := all.namesake("n3", change)
-		missing, err := n.formOnce(t.Context(), newSearch(n.Member))
-		if want := nameTaken(n3.self().Node()); err != nil || missing == nil || missing.Reason != want {
-			t.Errorf("%s: got %v, %v, want %q", name, missing, err, want)
+	withMembers(t, 3, func(t *testing.T, nodes []*node) {
+		for name, change := range map[string]func(*cluster.Config){
+			"it joins all nodes":    func(*cluster.Config) {},
+			"it joins another node": func(cfg *cluster.Config) { cfg.Join = []string{nodes[0].Addr} },
+			"it may replace itself": func(cfg *cluster.Config) { cfg.AutoReplace = true },
+		} {
+			n := nodes[2].namesake()
+			change(&n.Config)
+			n.Start()
+			want := membership.NameTaken(nodes[2].cfg.Peers.Self().Node())
+			if got := n.wantOutside(want).Reason; got != want {
+				t.Errorf("%s: got %q, want %q", name, got, want)
+			}
+			if asked := takeRequests(wire.MethodNodes, nodes...); len(asked) > 0 {
+				t.Errorf("%s: it asked for %x", name, asked)
+			}
+			n.Kill()
 		}
-		if len(n1.asked) > 0 {
-			t.Errorf("%s: it asked for %v", name, n1.asked)
-		}
-	}
+	})
 }

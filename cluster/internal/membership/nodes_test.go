@@ -1,222 +1,218 @@
-package membership
+package membership_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
-	"math/rand/v2"
-	"net/netip"
 	"os"
-	"path/filepath"
+	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
-	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/cluster/internal/membership"
+	"github.com/manykv/manykv/cmd/jepsen/nodesim"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 	"github.com/manykv/manykv/transport/certs"
 )
 
-// nodes holds the nodes of a test by their addresses, and simulates the network between them.
-type nodes struct {
-	t    testing.TB
-	byAt map[string]*node
-
-	silent atomic.Pointer[node] // does not answer
-
-	mu   sync.Mutex // guards rand, and what nodes were asked and told
-	rand *rand.Rand // loses requests and answers; nil: none
-}
-
-// node is a Member with its own network and gossip.
-type node struct {
-	*Member
-	all   *nodes
-	id    sharding.NodeID
-	asked []wire.NodeRequest // requests to change the nodes of its cluster
-	held  atomic.Int64       // number of replicas
-
-	record atomic.Uint64 // the last record of its journal
-	older  bool          // it does not support announcements
-	delay  time.Duration // how long the node takes to answer
-	absent bool          // calls by name fail without an attempt
-	rival  string        // the address that calls by name reach instead
-
-	reports []string // reported addresses and zones, in hexadecimal digits
-	log     bytes.Buffer
-}
-
-func newNodes(t testing.TB) *nodes { return &nodes{t: t, byAt: make(map[string]*node)} }
-
-// open starts the i-th node with an empty directory. All nodes have the addresses of the first three.
-func (all *nodes) open(i int, change func(*Config)) *node {
-	all.t.Helper()
-	n := &node{all: all, id: sharding.NodeID(fmt.Sprintf("n%d", i))}
-	all.start(n, all.t.TempDir(), at(i), change)
-	all.byAt[at(i)] = n
-	return n
-}
-
-// copyOf starts a process with a copy of n's directory at another address, where nobody calls it.
-func (all *nodes) copyOf(n *node) *node {
-	all.t.Helper()
-	path, other := all.t.TempDir(), &node{all: all, id: n.id}
-	testkit.Must(all.t, os.CopyFS(path, os.DirFS(n.cfg.Dir.Path(""))))
-	for _, store := range []string{"journal", datadir.VotesFile, datadir.StoreDir} { // a member does not start without them
-		testkit.Must(all.t, os.WriteFile(filepath.Join(path, store), nil, 0o600))
-	}
-	other.record.Store(n.record.Load())
-	all.start(other, path, at(9), nil)
-	return other
-}
-
-// start creates n's Member.
-func (all *nodes) start(n *node, path, addr string, change func(*Config)) {
-	all.t.Helper()
-	dir, err := datadir.Open(path, n.id)
-	testkit.Must(all.t, err)
-	all.t.Cleanup(func() { testkit.Must(all.t, dir.Close()) })
-	processes, err := dir.StartProcess(n.record.Load(), func(err error) { all.t.Error(err) })
-	testkit.Must(all.t, err)
-	router, err := coordinator.New(coordinator.Config{Self: n.id})
-	testkit.Must(all.t, err)
-	peers := peer.New(peer.Config{
-		Self: peer.Self{Name: n.id, Storage: dir.Identity().Storage},
-		Call: func(ctx context.Context, id sharding.NodeID, method byte, request []byte) ([]byte, error) {
-			addr := at(int(id[1] - '0'))
-			if to := all.byAt[addr]; to != nil && to.absent {
-				return nil, transport.ErrNotSent
-			} else if to != nil && to.rival != "" {
-				addr = to.rival
-			}
-			b, _, err := n.CallAddr(ctx, addr, method, request)
-			return b, err
-		},
-		Serve: func(_ context.Context, method byte, request []byte) ([]byte, error) {
-			return n.serve(n.id, method, request)
-		},
-		Leader:      func(sharding.Shard) sharding.NodeID { return "n1" },
-		Founders:    func() []sharding.Node { return nil },
-		Coordinator: router,
-		Hints:       n,
-	})
-	peers.Advertise(addr)
-	cfg := Config{
-		Join: []string{at(1), at(2), at(3)}, Expect: 3, ExpectSetting: "bootstrap_expect", Replicas: 3,
-		Dir: dir, Processes: processes, LastRecord: n.record.Load,
-		Peers: peers, Network: n, Gossip: n, Logger: slog.New(slog.NewTextHandler(&n.log, nil)),
-		Version: func() int { return kv.FirstVersion }, AdoptVersion: func(int) error { return nil },
-		Held: func() int { return int(n.held.Load()) },
-		Remove: func(_ context.Context, id sharding.NodeID) error {
-			n.ask(wire.NodeRequest{Op: wire.NodeRemove, Node: id})
-			return nil
-		},
-	}
-	if change != nil {
-		change(&cfg)
-	}
-	n.Member = New(cfg)
-}
-
-func (n *node) ask(q wire.NodeRequest) {
-	n.all.mu.Lock()
-	defer n.all.mu.Unlock()
-	n.asked = append(n.asked, q)
-}
-
-// takeReports returns the reports that the node has received since the last call.
-func (n *node) takeReports() []string {
-	n.all.mu.Lock()
-	defer n.all.mu.Unlock()
-	reports := n.reports
-	n.reports = nil
-	return reports
-}
-
-func at(i int) string { return fmt.Sprintf("10.0.0.%d:7070", i) }
+// moment is enough for a few round trips, and less than any timeout.
+const moment = 20 * time.Millisecond
 
 var errLost = errors.New("lost")
 
-func (all *nodes) lost() bool {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	return all.rand != nil && all.rand.IntN(3) == 0
+// node is a simulated node, with access to its Member and to the calls that it receives.
+type node struct {
+	*nodesim.Node
+	c      *nodesim.Cluster
+	change func(*membership.Config) // if set, applied at each start
+
+	// Of its latest process.
+	member *membership.Member
+	cfg    *membership.Config
+	exited chan error
+
+	answers  sync.Map   // by method, an answer that replaces the node's own
+	mu       sync.Mutex // guards requests
+	requests map[byte][][]byte
 }
 
-// CallAddr makes the node at an address serve a call.
-func (n *node) CallAddr(ctx context.Context, addr string, method byte, request []byte) ([]byte, certs.Identity, error) {
-	to := n.all.byAt[addr]
-	if to == nil || to == n.all.silent.Load() || n.all.lost() {
-		return nil, certs.Identity{}, errLost
-	}
-	if to.delay > 0 && !wait.For(ctx, to.delay) {
-		return nil, certs.Identity{}, ctx.Err()
-	}
-	b, err := to.serve(n.id, method, request)
-	if n.all.lost() {
-		return nil, certs.Identity{}, errLost
-	}
-	return b, certs.Identity{Role: certs.RoleNode, Name: string(to.id)}, err
+type answer struct {
+	body []byte
+	err  error
 }
 
-func (n *node) serve(from sharding.NodeID, method byte, request []byte) ([]byte, error) {
-	switch method {
-	case peer.MethodHello:
-		return n.ServeHello(request), nil
-	case peer.MethodAnnounce:
-		if n.older {
-			return nil, &transport.RemoteError{Code: transport.CodeNoMethod}
+// withFounders runs a test with nodes that have not started.
+func withFounders(t *testing.T, count int, test func(t *testing.T, nodes []*node)) {
+	t.Helper()
+	testkit.SkipIfShort(t)
+	nodesim.Run(t, nodesim.Config{Nodes: count, Shards: 1, Stopped: true}, func(t *testing.T, c *nodesim.Cluster) {
+		var nodes []*node
+		for _, n := range c.Nodes() {
+			nodes = append(nodes, observe(c, n))
 		}
-		return n.ServeAnnounce(context.Background(), from, request)
-	case peer.MethodPromise:
-		return nil, n.ServePromise(from, request)
-	case peer.MethodConfirmedMap:
-		return peer.Reply{Text: string(n.cfg.Peers.Map().Append(nil))}.Append(nil), nil
-	case peer.MethodNodeAddr, peer.MethodNodeZone:
-		n.all.mu.Lock()
-		defer n.all.mu.Unlock()
-		n.reports = append(n.reports, hex.EncodeToString(request))
-		return peer.Reply{}.Append(nil), nil
-	case wire.MethodMap:
-		return n.cfg.Peers.ServeMap(context.Background(), request)
-	case wire.MethodStatus:
-		return json.Marshal(coordinator.NodeStatus{ClusterVersion: kv.FirstVersion})
-	case wire.MethodNodes:
-		q, err := wire.DecodeNodeRequest(request)
-		n.ask(q)
-		return wire.NodeAnswer{}.Append(nil), err
-	}
-	return nil, fmt.Errorf("%s: %d", wire.NoSuchMethod, method)
+		test(t, nodes)
+	})
 }
 
-// Lookup finds all nodes behind any name.
-func (n *node) Lookup(_ context.Context, addr string) ([]netip.AddrPort, error) {
-	if one, err := netip.ParseAddrPort(addr); err == nil {
-		return []netip.AddrPort{one}, nil
-	}
-	var all []netip.AddrPort
-	for addr := range n.all.byAt {
-		all = append(all, netip.MustParseAddrPort(addr))
-	}
-	return all, nil
+// withMembers runs a test with an idle cluster.
+func withMembers(t *testing.T, count int, test func(t *testing.T, nodes []*node)) {
+	t.Helper()
+	withFounders(t, count, func(t *testing.T, nodes []*node) {
+		start(nodes...)
+		nodes[0].c.Connect()
+		nodes[0].c.AwaitHealthy()
+		time.Sleep(2 * membership.AnnounceEvery)
+		test(t, nodes)
+	})
 }
 
-// The simulated gossip only knows which nodes are running.
+func start(nodes ...*node) {
+	for _, n := range nodes {
+		n.Start()
+	}
+}
 
-func (n *node) Addr(sharding.NodeID) (string, bool) { return "", false }
-func (n *node) Addrs(sharding.NodeID) []string      { return nil }
-func (n *node) PeerAddrs() []string                 { return nil }
-func (n *node) UnresolvedReason() string            { return "" }
-func (n *node) Alive(id sharding.NodeID) bool       { return n.all.byAt[at(int(id[1]-'0'))] != nil }
+func observe(c *nodesim.Cluster, simulated *nodesim.Node) *node {
+	n := &node{Node: simulated, c: c, exited: make(chan error, 1), requests: make(map[byte][][]byte)}
+	n.Probe = n.probe
+	return n
+}
+
+func (n *node) probe(part any) {
+	switch part := part.(type) {
+	case *membership.Config:
+		n.cfg = part
+		if n.change != nil {
+			n.change(part)
+		}
+	case **membership.Member:
+		n.member = *part
+	case *transport.Config:
+		handle := part.Handle
+		part.Handle = func(ctx context.Context, from certs.Identity, method byte, request []byte) ([]byte, error) {
+			n.mu.Lock()
+			n.requests[method] = append(n.requests[method], bytes.Clone(request))
+			n.mu.Unlock()
+			if a, ok := n.answers.Load(method); ok {
+				return a.(answer).body, a.(answer).err
+			}
+			return handle(ctx, from, method, request)
+		}
+	}
+}
+
+// ignore makes nodes answer a method without acting on it.
+func ignore(method byte, body []byte, nodes ...*node) {
+	for _, n := range nodes {
+		n.answers.Store(method, answer{body: body})
+	}
+}
+
+// takeRequests returns the requests for a method that nodes have received since the last call.
+func takeRequests(method byte, nodes ...*node) (requests [][]byte) {
+	for _, n := range nodes {
+		n.mu.Lock()
+		requests = append(requests, n.requests[method]...)
+		delete(n.requests, method)
+		n.mu.Unlock()
+	}
+	return requests
+}
+
+// another prepares a new node that knows the founders' addresses.
+func (n *node) another() *node { return observe(n.c, n.c.NewNode()) }
+
+// namesake prepares a node with n's certificate, but with an empty directory and another address.
+func (n *node) namesake() *node {
+	other := n.another()
+	other.Config.Name = n.Config.Name
+	other.Config.CertFile, other.Config.KeyFile = n.Config.CertFile, n.Config.KeyFile
+	return other
+}
+
+// clone is namesake with a copy of n's directory.
+func (n *node) clone() *node {
+	other := n.namesake()
+	synctest.Wait() // nothing is being written now
+	n.c.Must(os.CopyFS(other.Disk.Dir(), os.DirFS(n.Disk.Dir())))
+	return other
+}
+
+// startDoomed starts a process that may stop by itself.
+func (n *node) startDoomed() {
+	n.OnExit = func(err error) { n.exited <- err }
+	n.Start()
+}
+
+// wantExit waits until a process of startDoomed stops with an error that contains a text.
+func (n *node) wantExit(text string) {
+	select {
+	case err := <-n.exited:
+		if !strings.Contains(err.Error(), text) {
+			n.c.Fatalf("%s stops with %q, want %q in it", n, err, text)
+		}
+	case <-time.After(10 * time.Second):
+		n.c.Fatalf("%s keeps running, want %q", n, text)
+	}
+}
+
+// wantOutside waits for the node's first attempt to find a cluster. It must fail for a reason that
+// contains a text, and leave no promise.
+func (n *node) wantOutside(text string) (why *membership.Outside) {
+	n.c.Await(n.Name+" has looked for a cluster", 5*time.Second, func() error {
+		why = n.member.Outside()
+		if why == nil {
+			return errors.New("it misses nothing")
+		}
+		return nil
+	})
+	if promise := n.cfg.Dir.Identity().Promise; !strings.Contains(why.Reason, text) || promise != nil {
+		n.c.Fatalf("%s says %q and has promised %v, want %q and no promise", n, why.Reason, promise, text)
+	}
+	return why
+}
+
+// awaitFounded waits until the node is a member.
+func (n *node) awaitFounded() *datadir.Founding {
+	n.c.Await(n.Name+" is a member", time.Minute, func() error {
+		if why := n.member.Outside(); why != nil || n.cfg.Dir.Founded() == nil {
+			return fmt.Errorf("it says %v", why)
+		}
+		return nil
+	})
+	return n.cfg.Dir.Founded()
+}
+
+func (n *node) awaitAcceptedBy(other *node) {
+	n.c.Await(other.Name+" accepts "+n.Name, 5*time.Second, func() error {
+		if !n.member.AcceptedBy(other.ID()) {
+			return errors.New("it has not")
+		}
+		return nil
+	})
+}
+
+// saved returns the process of another node that n has on its disk.
+func (n *node) saved(other *node) datadir.Process {
+	return n.cfg.Processes.Saved(other.cfg.Peers.Self().Server)
+}
+
+// redirect makes a Member's calls to some addresses reach others.
+func (n *node) redirect(to map[string]string) {
+	n.change = func(cfg *membership.Config) { cfg.Network = redirected{cfg.Network, to} }
+}
+
+type redirected struct {
+	membership.Network
+	to map[string]string
+}
+
+func (r redirected) CallAddr(ctx context.Context, addr string, method byte, request []byte) ([]byte, certs.Identity, error) {
+	return r.Network.CallAddr(ctx, cmp.Or(r.to[addr], addr), method, request)
+}

@@ -1,13 +1,13 @@
-package replica
+package replica_test
 
 import (
-	"runtime"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/cluster/internal/replica"
+	"github.com/manykv/manykv/cmd/jepsen/nodesim"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -15,22 +15,22 @@ import (
 
 // The leader of the parent leads the child at once, with votes that were cast in advance.
 func TestAChildsFirstElection(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		leader, _ := c.others()
 		var ready time.Time
-		c.reached = func(_ *simNode, step string) {
+		c.reached = func(_ *probedNode, step string) {
 			if step == "cluster.split.ready" {
 				ready = time.Now()
 			}
 		}
 		c.begin()
 		took, s := time.Since(ready), c.leader(childShard).Status()
-		if s.Leader != leader.self.ID || s.Term != firstElection || took >= campaignTick {
-			t.Errorf("%s leads term %d after %v, want %s in term %d before %v", s.Leader, s.Term, took, leader.self.ID, firstElection, campaignTick)
+		if s.Leader != leader.id || s.Term != replica.FirstElection || took >= replica.CampaignTick {
+			t.Errorf("%s leads term %d after %v, want %s in term %d before %v", s.Leader, s.Term, took, leader.id, replica.FirstElection, replica.CampaignTick)
 		}
 		for _, n := range c.all() {
-			if flushes := n.set.cfg.Store.Stats().Flushes; flushes > 0 {
-				t.Errorf("%s has flushed %d times", n.self.ID, flushes)
+			if flushes := n.set.Config().Store.Stats().Flushes; flushes > 0 {
+				t.Errorf("%s has flushed %d times", n.id, flushes)
 			}
 		}
 	})
@@ -38,11 +38,12 @@ func TestAChildsFirstElection(t *testing.T) {
 
 // The others' votes stand in the first election, so its winner must not lead that term a second time.
 func TestTheFirstElectionIsHeldOnce(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	testkit.Slow(t)
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		c.underWrites(func() {
 			c.split()
 			c.crash(c.all()...)
-			if term := c.leader(childShard).Status().Term; term <= firstElection {
+			if term := c.leader(childShard).Status().Term; term <= replica.FirstElection {
 				t.Errorf("after a restart the child is led in term %d", term)
 			}
 		})
@@ -52,23 +53,22 @@ func TestTheFirstElectionIsHeldOnce(t *testing.T) {
 // A child and its own child acknowledge writes, and all nodes lose power before any flush, and again while they
 // restore both.
 func TestChildrenSurviveWithoutAFlush(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		var replays atomic.Int64
-		c.reached = func(n *simNode, step string) {
+		c.reached = func(n *probedNode, step string) {
 			if step == "cluster.birth.replayed" && replays.Add(1) <= 3 {
-				n.down.Store(true)
-				runtime.Goexit()
+				n.kill()
 			}
 		}
 		c.underWrites(func() {
 			c.split()
 			time.Sleep(200 * time.Millisecond)
-			splitIndex := c.beginChild(childShard)
+			c.beginChild(childShard)
 			time.Sleep(200 * time.Millisecond)
 			for range 3 { // the second replay is flushed
 				c.crash(c.all()...)
 			}
-			c.publishChild(childShard, splitIndex)
+			c.publish()
 		})
 		if got := replays.Load(); got != 6 {
 			t.Errorf("got %d replays, want 2 on each node", got)
@@ -78,11 +78,11 @@ func TestChildrenSurviveWithoutAFlush(t *testing.T) {
 
 // The last possible shard is restored like any other.
 func TestTheLastChildIsRestored(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		_, _, err := c.leader(parentShard).Split(t.Context(), sharding.ShardLimit, firstMoved)
 		testkit.Must(t, err)
 		c.leader(sharding.ShardLimit)
-		synctest.Wait()
+		time.Sleep(simMoment)
 		c.crash(c.all()...)
 		c.leader(sharding.ShardLimit)
 	})
@@ -90,16 +90,17 @@ func TestTheLastChildIsRestored(t *testing.T) {
 
 // A child's state survives whatever removes its parent's log.
 func TestAChildSurvivesItsParentsLog(t *testing.T) {
-	for name, remove := range map[string]func(c *simCluster, n *simNode){
-		"dropped":   func(c *simCluster, n *simNode) { testkit.Must(c.t, n.set.drop(parentShard)) },
-		"truncated": func(c *simCluster, n *simNode) { testkit.Must(c.t, n.set.Get(parentShard).Snapshot(c.t.Context(), 0)) },
-		"replaced by a snapshot": func(c *simCluster, n *simNode) {
+	testkit.Slow(t)
+	for name, remove := range map[string]func(c *probedCluster, n *probedNode){
+		"dropped":   func(c *probedCluster, n *probedNode) { testkit.Must(c.t, n.set.Drop(parentShard)) },
+		"truncated": func(c *probedCluster, n *probedNode) { testkit.Must(c.t, n.parent().Snapshot(c.t.Context(), 0)) },
+		"replaced by a snapshot": func(c *probedCluster, n *probedNode) {
 			c.connect(n, false)
 			time.Sleep(5 * time.Second)
 			c.trim(n)
 			c.connect(n, true)
 			c.eventually(func() string {
-				if n.set.Get(parentShard).snapshots.Note() == nil {
+				if n.parent().Snapshots().Note() == nil {
 					return "no snapshot"
 				}
 				return ""
@@ -107,7 +108,7 @@ func TestAChildSurvivesItsParentsLog(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inSim(t, func(_ *testing.T, c *simCluster) {
+			inSim(t, func(_ *testing.T, c *probedCluster) {
 				_, followers := c.others()
 				c.underWrites(func() {
 					c.split()
@@ -123,11 +124,11 @@ func TestAChildSurvivesItsParentsLog(t *testing.T) {
 // A node opens a child as a newcomer, because its map has no parent there any more, just when the parent's replica
 // applies the split. The child must be either bootstrapped or a newcomer without a state.
 func TestAChildIsOpenedWhileItsParentSplits(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		leader, followers := c.others()
 		late := followers[0]
 		decided := make(chan bool)
-		c.reached = func(n *simNode, step string) {
+		c.reached = func(n *probedNode, step string) {
 			switch {
 			case n == leader && step == "cluster.split.ready":
 				c.connect(late, false)
@@ -139,17 +140,17 @@ func TestAChildIsOpenedWhileItsParentSplits(t *testing.T) {
 		c.split()
 		c.connect(late, true)
 		<-decided
-		m := *c.m.Load()
+		m := *c.newestMap()
 		m.Groups = append(m.Groups[:0:0], m.Groups...)
 		m.Group(parentShard).Replicas = nil
 		opened := make(chan error)
 		go func() { opened <- late.set.OpenPlaced(&m) }()
-		synctest.Wait()
+		time.Sleep(simMoment)
 		close(decided)
 		testkit.Must(t, <-opened)
-		status, err := datadir.ReadVotingStatus(late.set.cfg.Votes.Shard(uint32(childShard)))
+		status, err := datadir.ReadVotingStatus(late.set.Config().Votes.Shard(uint32(childShard)))
 		testkit.Must(t, err)
-		if at := late.set.Get(childShard).machine.Position().Index; status != datadir.VotingFull || at == 0 {
+		if at := late.set.Get(childShard).Machine().Position().Index; status != datadir.VotingFull || at == 0 {
 			t.Errorf("the child has status %d and is at entry %d, want a voter with its parent's state", status, at)
 		}
 	})
@@ -157,13 +158,14 @@ func TestAChildIsOpenedWhileItsParentSplits(t *testing.T) {
 
 // A split that began with format version 4 is completed as older programs would: they cannot replay it.
 func TestChildrenOfAnOlderFormatAreFlushed(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
-		c.version = kv.SplitsVersion
+	testkit.Slow(t)
+	older := nodesim.Config{Prepare: func(n *nodesim.Node) { n.Config.ClusterVersion = kv.SplitsVersion }}
+	inSimWith(t, older, func(t *testing.T, c *probedCluster) {
 		c.underWrites(func() {
 			c.split()
-			c.reached = func(n *simNode, step string) {
+			c.reached = func(n *probedNode, step string) {
 				if step == "cluster.birth.replayed" {
-					t.Errorf("%s had no state of the child", n.self.ID)
+					t.Errorf("%s had no state of the child", n.id)
 				}
 			}
 			c.crash(c.all()...)

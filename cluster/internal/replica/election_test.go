@@ -1,53 +1,38 @@
-package replica
+package replica_test
 
 import (
-	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/readindex"
+	"github.com/manykv/manykv/cluster/internal/replica"
+	"github.com/manykv/manykv/cmd/jepsen/nodesim"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/raftnet"
 )
 
 // changingGroup is a shard on three of four nodes, whose configuration a test changes step by step.
 type changingGroup struct {
-	*simCluster
-	first, stale, removed, added *simNode // first leads; stale and removed are the other voters
+	*probedCluster
+	first, stale, removed, added *probedNode // first leads; stale and removed are the other voters
 }
 
 func inChangingGroup(t *testing.T, test func(t *testing.T, g *changingGroup)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		c := newSimCluster(t, 4)
-		defer c.stop()
-		g := &changingGroup{simCluster: c, added: c.spare(parentShard)}
+	inSimWith(t, nodesim.Config{Nodes: 4}, func(t *testing.T, c *probedCluster) {
+		c.stepsHeld.Store(true)
+		g := &changingGroup{probedCluster: c, added: c.spare(parentShard)}
 		first, others := c.others()
-		others = slices.DeleteFunc(others, func(n *simNode) bool { return n == g.added })
+		others = slices.DeleteFunc(others, func(n *probedNode) bool { return n == g.added })
 		g.first = first
 		g.stale = others[0]
 		g.removed = others[1]
-		testkit.Must(t, g.added.set.open(c.m.Load().Group(parentShard)))
+		testkit.Must(t, g.added.set.Open(c.newestMap().Group(parentShard)))
 		test(t, g)
 	})
-}
-
-func (n *simNode) replica() *Replica { return n.set.Get(parentShard) }
-
-// commit makes a configuration change on the leader.
-func (g *changingGroup) commit(op raft.ConfigurationChangeCommand, n *simNode) {
-	g.t.Helper()
-	leader := g.leader(parentShard)
-	testkit.Must(g.t, leader.change(g.t.Context(), leader.raft.Load(), Change{op, n.Self().Server}))
-	if op == raft.AddNonvoter {
-		g.caughtUp(n.set, parentShard)
-	}
 }
 
 // missMove moves the shard while the stale voter is away, from a step on. Then the leader fails, and the
@@ -68,6 +53,7 @@ func (g *changingGroup) missMove(from raft.ConfigurationChangeCommand) {
 
 // A voter that has missed a move votes for the new replica, although it knows it as a non-voter or not at all.
 func TestStaleVoterElectsTheNewReplica(t *testing.T) {
+	testkit.Slow(t)
 	for _, missed := range []raft.ConfigurationChangeCommand{raft.AddNonvoter, raft.AddVoter} {
 		t.Run(missed.String(), func(t *testing.T) {
 			inChangingGroup(t, func(_ *testing.T, g *changingGroup) {
@@ -98,13 +84,13 @@ func TestStaleVoterKeepsItsPromise(t *testing.T) {
 	inChangingGroup(t, func(t *testing.T, g *changingGroup) {
 		time.Sleep(raftnet.PromiseTime) // until the initial promises have ended
 		g.missMove(raft.AddNonvoter)
-		term, began := g.added.replica().State().Term, time.Now()
+		term, began := g.added.parent().State().Term, time.Now()
 		if got := g.stale.set.CheckTerm(readindex.TermCheck{Shard: parentShard, Term: term, Promise: true}); got != readindex.Promised {
 			t.Fatalf("got answer %v, want a promise", got)
 		}
-		g.added.replica().CampaignInOrder(term, 0)
+		g.added.parent().CampaignInOrder(term, 0)
 		g.leader(parentShard)
-		if took := time.Since(began); took < raftnet.PromiseTime || took > raftnet.PromiseTime+successionDelay {
+		if took := time.Since(began); took < raftnet.PromiseTime || took > raftnet.PromiseTime+replica.SuccessionDelay {
 			t.Errorf("the election took %v, want %v", took, raftnet.PromiseTime)
 		}
 	})
@@ -115,11 +101,11 @@ func TestInterruptedRemoval(t *testing.T) {
 	inChangingGroup(t, func(_ *testing.T, g *changingGroup) {
 		g.commit(raft.AddNonvoter, g.added)
 		g.commit(raft.AddVoter, g.added)
-		synctest.Wait()
+		time.Sleep(simMoment)
 		g.connect(g.stale, false)
 		g.connect(g.added, false)
-		g.first.replica().raft.Load().RemoveServer(g.removed.Self().Server, 0, 0)
-		time.Sleep(commitTimeout)
+		g.first.parent().Raft().RemoveServer(g.removed.server(), 0, 0)
+		time.Sleep(replica.CommitTimeout)
 		g.connect(g.first, false)
 		g.connect(g.stale, true)
 		g.connect(g.added, true)
@@ -129,49 +115,23 @@ func TestInterruptedRemoval(t *testing.T) {
 
 // A removed server that still counts itself as a voter changes nobody's term, with or without a pre-vote.
 func TestRemovedServerDisruptsNothing(t *testing.T) {
+	testkit.Slow(t)
 	inChangingGroup(t, func(t *testing.T, g *changingGroup) {
 		g.commit(raft.AddNonvoter, g.added)
 		g.commit(raft.AddVoter, g.added)
 		g.connect(g.removed, false)
 		g.commit(raft.RemoveServer, g.removed)
-		term := g.first.replica().State().Term
+		term := g.first.parent().State().Term
 		g.connect(g.removed, true)
 		for range 3 {
 			time.Sleep(3 * time.Second)
-			g.removed.replica().trans.Load().Campaign()
+			g.removed.parent().Campaign()
 		}
 		time.Sleep(time.Second)
-		for _, n := range []*simNode{g.first, g.stale, g.added} {
-			if r := n.replica(); r.State().Term != term || r.Leader() != g.first.self.ID {
-				t.Errorf("%s follows %q in term %d, want %s in term %d", n.self.ID, r.Leader(), r.State().Term, g.first.self.ID, term)
+		for _, n := range []*probedNode{g.first, g.stale, g.added} {
+			if r := n.parent(); r.State().Term != term || r.Leader() != g.first.id {
+				t.Errorf("%s follows %q in term %d, want %s in term %d", n.id, r.Leader(), r.State().Term, g.first.id, term)
 			}
 		}
 	})
-}
-
-// A node that has joined later loses its map in a crash. It opens its replica of the meta group if that
-// votes, because the group may need the vote before anybody has a map that places the replica there.
-func TestMetaReplicaOpensWithoutAMap(t *testing.T) {
-	t.Parallel()
-	founding := &datadir.Founding{Cluster: 1, Nodes: []sharding.Node{{ID: "n2", Storage: 2, Addr: "h:2"}}, Shards: 1, Replicas: 1}
-	first, err := founding.FirstMap()
-	testkit.Must(t, err)
-	s := newSet(t)
-	s.cfg.Peers.(*fakePeers).m.Store(nil)
-	s.firstMap = founding.FirstMap
-	opens := func(when string, want bool) {
-		t.Helper()
-		testkit.Must(t, s.OpenMeta(first))
-		if r := s.Get(sharding.Meta); (r != nil && r.raft.Load() != nil) != want {
-			t.Errorf("%s: want the replica open: %t", when, want)
-		}
-		testkit.Must(t, s.remove(sharding.Meta))
-	}
-	opens("without a replica", false)
-	votes := s.cfg.Votes.Shard(uint32(sharding.Meta))
-	testkit.Must(t, s.cfg.Logs.Shard(uint32(sharding.Meta)).StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogNoop}))
-	testkit.Must(t, errors.Join(votes.SetUint64(datadir.CurrentTerm, 1), datadir.VotingFull.Record(votes)))
-	opens("with a replica that votes", true)
-	testkit.Must(t, s.drop(sharding.Meta))
-	opens("after a drop", false)
 }

@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"testing"
@@ -8,18 +8,18 @@ import (
 )
 
 func TestRepeatedHandOversDoNotBlockWrites(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		r := c.leader(parentShard)
 		_, followers := c.others()
 		absent := followers[0]
-		successor := absent.set.Get(parentShard).self
+		successor := absent.parent().Server()
 		c.connect(absent, false)
 		for attempt := range 4 {
-			testkit.Must(t, r.announce(t.Context(), r.raft.Load()))
+			testkit.Must(t, r.CommitEntry(t.Context()))
 			failed := make(chan error, 1)
 			go func() { failed <- r.HandOver(t.Context(), successor) }()
 			time.Sleep(100 * time.Millisecond)
-			if err := r.announce(t.Context(), r.raft.Load()); attempt > 0 && err != nil {
+			if err := r.CommitEntry(t.Context()); attempt > 0 && err != nil {
 				t.Errorf("a write during attempt %d: %v", attempt+1, err)
 			}
 			if <-failed == nil {
@@ -34,7 +34,7 @@ func TestRepeatedHandOversDoNotBlockWrites(t *testing.T) {
 			}
 			return ""
 		})
-		if got := c.leader(parentShard).self; got != successor {
+		if got := c.leader(parentShard).Server(); got != successor {
 			t.Errorf("%s leads, want %s", got, successor)
 		}
 	})

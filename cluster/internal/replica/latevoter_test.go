@@ -1,44 +1,36 @@
-package replica
+package replica_test
 
 import (
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/cluster/internal/replica"
+	"github.com/manykv/manykv/cmd/jepsen/nodesim"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
-// withMeta is inSim with a catalogue and a bucket, whose pairs must be on all replicas in the end.
-func withMeta(t *testing.T, test func(c *simCluster, meta *simMeta)) {
+// withPairs is inSim with a filled bucket, whose pairs must be on all replicas in the end.
+func withPairs(t *testing.T, test func(c *probedCluster)) {
 	t.Helper()
-	inSim(t, func(t *testing.T, c *simCluster) {
-		meta, done := newSimMeta(c, t.Logf)
-		defer done()
-		bucket := meta.fill("b")
-		test(c, meta)
-		meta.checkBucket("b", bucket)
+	inSim(t, func(t *testing.T, c *probedCluster) {
+		bucket := c.fill(firstBucket)
+		test(c)
+		c.checkBucket(firstBucket, bucket)
 	})
-}
-
-// reserve begins to split the parent in halves.
-func (meta *simMeta) reserve() {
-	meta.c.t.Helper()
-	testkit.Must(meta.c.t, meta.decide(catalogue.AppendReserve(nil, meta.c.m.Load().Epoch, parentShard, firstMoved)).Err)
 }
 
 // fallBehindAtSplit disconnects a node when the leader has checked the voters for a split. Before the split follows, the
 // others truncate entries that the node lacks.
-func (c *simCluster) fallBehindAtSplit(late *simNode) {
-	c.reached = func(leader *simNode, step string) {
+func (c *probedCluster) fallBehindAtSplit(late *probedNode) {
+	c.reached = func(leader *probedNode, step string) {
 		if step == "cluster.split.ready" {
 			c.connect(late, false)
 			for range 5 {
-				leader.replica().Announce(c.t.Context())
+				leader.parent().Announce(c.t.Context())
 			}
 			time.Sleep(time.Second) // until the others have applied these entries
 			c.trim(late)
@@ -49,29 +41,22 @@ func (c *simCluster) fallBehindAtSplit(late *simNode) {
 // A voter falls behind the others' snapshots just before a split, and the leader dies after it. The two remaining
 // voters complete the split and serve both shards.
 func TestASplitSurvivesItsLeaderWithALateVoter(t *testing.T) {
-	for name, afterSplit := range map[string]func(c *simCluster, meta *simMeta){
-		"before the map has the child": func(*simCluster, *simMeta) {},
-		"after the map has the child": func(c *simCluster, meta *simMeta) {
-			c.eventually(func() string {
-				if err := meta.step(); err != nil {
-					return err.Error()
-				}
-				return ""
-			})
-		},
+	testkit.Slow(t)
+	for name, afterSplit := range map[string]func(c *probedCluster){
+		"before the map has the child": func(*probedCluster) {},
+		"after the map has the child":  (*probedCluster).publish,
 	} {
 		t.Run(name, func(t *testing.T) {
-			withMeta(t, func(c *simCluster, meta *simMeta) {
+			withPairs(t, func(c *probedCluster) {
 				leader, followers := c.others()
 				late := followers[0]
 				c.fallBehindAtSplit(late)
 				c.underWrites(func() {
-					meta.reserve()
 					splitIndex := c.begin()
-					afterSplit(c, meta)
+					afterSplit(c)
 					c.connect(leader, false)
-					c.without(leader, func() bool { return meta.step() == nil })
-					if _, state := late.replica().snapshots.Covered(); state < splitIndex {
+					c.settle(leader)
+					if _, state := late.parent().Snapshots().Covered(); state < splitIndex {
 						c.t.Error("the late voter did not skip the split: the test shows nothing")
 					}
 					c.revive(leader)
@@ -83,26 +68,26 @@ func TestASplitSurvivesItsLeaderWithALateVoter(t *testing.T) {
 
 // A voter that has skipped a split keeps its vote in the child if it restarts before it has the child's state.
 func TestAVoterWithoutAStateRestarts(t *testing.T) {
-	withMeta(t, func(c *simCluster, meta *simMeta) {
+	testkit.Slow(t)
+	withPairs(t, func(c *probedCluster) {
 		leader, followers := c.others()
 		late := followers[0]
 		c.fallBehindAtSplit(late)
 		c.underWrites(func() {
-			meta.reserve()
 			c.begin()
 			c.connect(leader, false)
 			late.refused.Store(uint32(childShard))
 			c.connect(late, true)
 			c.caughtUp(late.set, childShard)
 			time.Sleep(5 * time.Second)
-			if s := late.set.Get(childShard).Status(); s.Applied != 0 || s.Term <= firstElection {
+			if s := late.set.Get(childShard).Status(); s.Applied != 0 || s.Term <= replica.FirstElection {
 				c.t.Errorf("the voter has applied entry %d and is in term %d: the test shows nothing", s.Applied, s.Term)
 			}
 			if voters := late.set.Get(childShard).Voters(); len(voters) > 0 {
 				c.t.Errorf("without a state, it could ask %s for their votes", voters)
 			}
 			c.crash(followers...)
-			c.without(leader, func() bool { return meta.step() == nil })
+			c.settle(leader)
 			c.revive(leader)
 		})
 	})
@@ -111,26 +96,28 @@ func TestAVoterWithoutAStateRestarts(t *testing.T) {
 // One voter skips a split, and another one has its entry but learns late that it is committed. That one must still apply
 // it. Otherwise only the leader would have the child's pairs.
 func TestAMajorityAppliesASplit(t *testing.T) {
-	withMeta(t, func(c *simCluster, meta *simMeta) {
+	withPairs(t, func(c *probedCluster) {
 		leader, followers := c.others()
 		skips, applies := followers[0], followers[1]
 		skips.refused.Store(uint32(childShard)) // or it would get the child's state from the leader
 		c.fallBehindAtSplit(skips)
 		fallBehind := c.reached
-		c.reached = func(n *simNode, step string) {
+		c.reached = func(n *probedNode, step string) {
 			fallBehind(n, step)
 			if n == leader && step == "cluster.birth.decided" {
 				c.connect(applies, false)
 			}
 		}
-		meta.reserve()
-		_ = meta.step()             // it proposes the split
+		c.stepsHeld.Store(true)
+		c.reserve(parentShard)
+		_, _, err := leader.parent().Split(c.t.Context(), childShard, firstMoved)
+		testkit.Must(c.t, err)
 		time.Sleep(5 * time.Second) // until the leader has given up the entries that it was sending
 		c.connect(skips, true)
 		c.caughtUp(skips.set, childShard)
 		c.leader(parentShard)
 		for range 5 {
-			leader.replica().Announce(c.t.Context())
+			leader.parent().Announce(c.t.Context())
 		}
 		c.trim(applies)
 		time.Sleep(5 * time.Second) // likewise
@@ -139,7 +126,7 @@ func TestAMajorityAppliesASplit(t *testing.T) {
 		c.connect(leader, false)
 		skips.refused.Store(0)
 		c.underWrites(func() {
-			c.without(leader, func() bool { return meta.step() == nil })
+			c.settle(leader)
 			c.revive(leader)
 		})
 	})
@@ -148,26 +135,21 @@ func TestAMajorityAppliesASplit(t *testing.T) {
 // A voter misses two splits in a row, and the shard that it had moves away. It never applies either split, and
 // still votes in both children.
 func TestALateVoterLosesTheParent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newSimCluster(t, 4)
-		defer c.stop()
-		meta, done := newSimMeta(c, t.Logf)
-		defer done()
+	testkit.Slow(t)
+	inSimWith(t, nodesim.Config{Nodes: 4}, func(t *testing.T, c *probedCluster) {
 		leader, _ := c.others()
-		voters := c.m.Load().Group(parentShard).Replicas
-		late := c.node(voters[slices.IndexFunc(voters, func(id sharding.NodeID) bool { return id != leader.self.ID })])
-		settle := func(lost *simNode) { c.without(lost, func() bool { return meta.step() == nil }) }
+		voters := c.newestMap().Group(parentShard).Replicas
+		late := c.node(voters[slices.IndexFunc(voters, func(id sharding.NodeID) bool { return id != leader.id })])
 		c.connect(late, false)
 		c.underWrites(func() {
 			for _, s := range []sharding.Shard{parentShard, childShard} {
-				m := c.m.Load()
-				testkit.Must(t, meta.decide(catalogue.AppendReserve(nil, m.Epoch, s, m.Group(s).Range.Middle())).Err)
-				settle(late)
-				meta.move(s, late)
-				settle(late)
+				c.reserve(s)
+				c.settle(late)
+				c.move(s, late)
+				c.settle(late)
 			}
 			c.connect(leader, false)
-			settle(leader)
+			c.settle(leader)
 			c.revive(leader)
 		})
 	})
@@ -175,7 +157,7 @@ func TestALateVoterLosesTheParent(t *testing.T) {
 
 // A voter misses two splits in a row. It gets both shards from its own log, and so needs no snapshot.
 func TestALateVoterBearsAGrandchild(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		const child, grandchild = childShard + 1, childShard + 2
 		leader, followers := c.others()
 		late := followers[0]
@@ -193,15 +175,15 @@ func TestALateVoterBearsAGrandchild(t *testing.T) {
 
 // A voter of the parent that has dropped the child has lost entries, and so returns as a newcomer.
 func TestADroppedChildReturnsAsANewcomer(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		_, followers := c.others()
 		back := followers[0]
 		c.split()
 		c.caughtUp(back.set, childShard)
 		c.connect(back, false)
-		testkit.Must(t, back.set.drop(childShard))
-		testkit.Must(t, back.set.OpenPlaced(c.m.Load()))
-		if !back.set.Get(childShard).condition().newcomer {
+		testkit.Must(t, back.set.Drop(childShard))
+		testkit.Must(t, back.set.OpenPlaced(c.newestMap()))
+		if !back.set.Get(childShard).IsNewcomer() {
 			t.Error("it votes without the entries that it has acknowledged")
 		}
 	})
@@ -209,34 +191,31 @@ func TestADroppedChildReturnsAsANewcomer(t *testing.T) {
 
 // A node that replaces a lost one is no first voter of a child, and so begins there as a newcomer.
 func TestAReplacementIsANewcomerInAChild(t *testing.T) {
-	withMeta(t, func(c *simCluster, meta *simMeta) {
+	withPairs(t, func(c *probedCluster) {
 		_, followers := c.others()
 		lost := followers[0]
-		meta.reserve()
-		c.without(nil, func() bool { return meta.step() == nil })
-		c.halt(lost)
-		testkit.Must(c.t, meta.decide(catalogue.AppendReplaceNode(nil, lost.self.ID, 9, lost.self.Addr)).Err)
-		self, _ := c.m.Load().Node(lost.self.ID)
-		if !c.start(self).set.Get(childShard).condition().newcomer {
+		c.split()
+		c.stepsHeld.Store(true)
+		if !c.replace(lost).opened(childShard).IsNewcomer() {
 			c.t.Error("the new node votes without a log")
 		}
-		c.without(nil, func() bool { return meta.step() == nil })
+		c.settle(nil)
 	})
 }
 
 // A split waits until a majority has emptied its write buffers, since writes to the shard would wait for that.
 func TestASplitWaitsForAMajority(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		leader, followers := c.others()
-		_, _, err := leader.replica().Split(t.Context(), childShard, 0) // refused, but it confirms the voters
+		_, _, err := leader.parent().Split(t.Context(), childShard, 0) // refused, but it confirms the voters
 		if !errors.Is(err, kv.ErrInvalid) {
 			t.Fatalf("a split at slot 0: %v", err)
 		}
-		for _, unprepared := range [][]*simNode{followers, {leader}} {
+		for _, unprepared := range [][]*probedNode{followers, {leader}} {
 			for _, n := range c.all() {
 				n.full.Store(slices.Contains(unprepared, n))
 			}
-			if _, _, err := leader.replica().Split(t.Context(), childShard, firstMoved); !errors.Is(err, errSplitWaits) {
+			if _, _, err := leader.parent().Split(t.Context(), childShard, firstMoved); !errors.Is(err, replica.ErrSplitWaits) {
 				t.Errorf("%d voters are not prepared, and the split returns %v", len(unprepared), err)
 			}
 		}

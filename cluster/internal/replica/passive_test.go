@@ -1,35 +1,43 @@
-package replica
+package replica_test
 
 import (
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
-// restartPassive restarts nodes with passive replicas of all shards.
-func (c *simCluster) restartPassive(nodes ...*simNode) {
-	c.votesOnly = func(*sharding.Group, sharding.NodeID) bool { return true }
-	c.crash(nodes...)
-	c.votesOnly = nil
+// reopenPassive closes the data shards of nodes, and opens the wanted ones as passive replicas.
+func (c *probedCluster) reopenPassive(wanted func(*sharding.Group, sharding.NodeID) bool, nodes ...*probedNode) {
+	m := c.newestMap()
+	for _, n := range nodes {
+		for _, g := range m.Groups {
+			testkit.Must(c.t, n.set.Remove(g.Shard))
+		}
+		testkit.Must(c.t, n.set.OpenPassive(m, wanted))
+	}
 }
 
+func allShards(*sharding.Group, sharding.NodeID) bool { return true }
+
 // activate replaces the passive replicas of nodes with ordinary ones.
-func (c *simCluster) activate(nodes ...*simNode) {
+func (c *probedCluster) activate(nodes ...*probedNode) {
 	for _, n := range nodes {
 		testkit.Must(c.t, n.set.ClosePassive())
-		testkit.Must(c.t, n.set.OpenPlaced(c.m.Load()))
+		testkit.Must(c.t, n.set.OpenPlaced(c.newestMap()))
 	}
 }
 
 func TestAPassiveReplicaCommitsAnyNumberOfEntriesAndAppliesThemLater(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		_, followers := c.others()
-		c.restartPassive(followers[0])
-		passive := c.node(followers[0].self.ID)
+		c.reopenPassive(allShards, followers[0])
+		passive := followers[0]
 		r := passive.set.Get(parentShard)
 		before := r.Status()
 		time.Sleep(time.Second)
@@ -52,44 +60,37 @@ func TestAPassiveReplicaCommitsAnyNumberOfEntriesAndAppliesThemLater(t *testing.
 }
 
 func TestAPassiveLeaderStepsDownOnlyForAReplicaThatServes(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		c.writeMiB(1)
-		c.restartPassive(c.all()...)
-		maintain := func() {
-			for range 20 {
-				time.Sleep(250 * time.Millisecond)
-				for _, n := range c.all() {
-					testkit.Must(t, n.set.RestartAiling(t.Context()))
-				}
-			}
-		}
-		maintain()
-		term := c.all()[0].set.Get(parentShard).State().Term
-		maintain()
-		var follower *simNode
+		c.reopenPassive(allShards, c.all()...)
+		time.Sleep(5 * time.Second)
+		term := c.all()[0].parent().State().Term
+		time.Sleep(5 * time.Second)
+		var follower *probedNode
 		for _, n := range c.all() {
 			r := n.set.Get(parentShard)
 			if s := r.Status(); s.Term != term || s.Leader == "" || s.HealthyVoter() || r.Can().Serve {
-				t.Errorf("%s: want a leader in term %d, and no claim to serve\n%s", n.self.ID, term, c.describe())
+				t.Errorf("%s: want a leader in term %d, and no claim to serve\n%s", n.id, term, c.describe())
 			}
-			if !r.raftLeads() {
+			if r.Raft().State() != raft.Leader {
 				follower = n
 			}
 		}
 		c.activate(follower)
-		maintain()
+		time.Sleep(5 * time.Second)
 		if follower.leads(parentShard) == nil {
-			t.Fatalf("%s could serve the shard, but does not lead it\n%s", follower.self.ID, c.describe())
+			t.Fatalf("%s could serve the shard, but does not lead it\n%s", follower.id, c.describe())
 		}
 		c.writeMiB(1)
 	})
 }
 
 func TestAPassiveReplicaCatchesUpFromASnapshot(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	testkit.Slow(t)
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		_, followers := c.others()
-		c.restartPassive(followers[0])
-		passive := c.node(followers[0].self.ID)
+		c.reopenPassive(allShards, followers[0])
+		passive := followers[0]
 		c.writeMiB(1)
 		time.Sleep(time.Second)
 		c.connect(passive, false)
@@ -97,7 +98,7 @@ func TestAPassiveReplicaCatchesUpFromASnapshot(t *testing.T) {
 		c.trim(passive)
 		c.connect(passive, true)
 		time.Sleep(20 * time.Second)
-		if passive.set.Get(parentShard).Status().Snapshot == 0 {
+		if passive.parent().Status().Snapshot == 0 {
 			t.Fatalf("no snapshot was installed\n%s", c.describe())
 		}
 		c.connect(followers[1], false)
@@ -109,26 +110,26 @@ func TestAPassiveReplicaCatchesUpFromASnapshot(t *testing.T) {
 }
 
 func TestPassiveReplicasLetAChildStartOver(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		c.underWrites(c.split)
 		time.Sleep(time.Second)
-		id := c.all()[0].self.ID
-		c.votesOnly = func(g *sharding.Group, node sharding.NodeID) bool { return g.Shard != childShard || node != id }
-		c.crash(c.all()...)
+		id := c.all()[0].id
+		wanted := func(g *sharding.Group, node sharding.NodeID) bool { return g.Shard != childShard || node != id }
+		c.reopenPassive(wanted, c.all()...)
 		time.Sleep(10 * time.Second)
 		for _, n := range c.all() {
-			if s := n.set.Get(parentShard).Status(); s.Applied >= s.Commit {
-				t.Errorf("%s has applied %d of %d entries, want it to commit without applying", n.self.ID, s.Applied, s.Commit)
+			if s := n.parent().Status(); s.Applied >= s.Commit {
+				t.Errorf("%s has applied %d of %d entries, want it to commit without applying", n.id, s.Applied, s.Commit)
 			}
 		}
-		if set := c.nodes[id].set; set.Get(childShard) != nil {
+		if set := c.node(id).set; set.Get(childShard) != nil {
 			t.Error("the parent has opened its child")
 		} else if done, err := set.StartOver(t.Context(), childShard); !done || err != nil {
 			t.Errorf("the child has not started over: %v", err)
 		}
 		c.activate(c.all()...)
 		c.eventually(func() string {
-			if r := c.nodes[id].set.Get(childShard); r == nil || r.condition().newcomer {
+			if r := c.node(id).set.Get(childShard); r == nil || r.IsNewcomer() {
 				return "the child has not returned"
 			}
 			return ""

@@ -2,13 +2,10 @@ package replica
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -108,46 +105,6 @@ func TestClientsShareEntries(t *testing.T) {
 			t.Errorf("%s: entries of %d commands, want %d", c.name, got, c.want)
 		}
 	}
-}
-
-// Writes that arrive during a round share the next one. One that is given up meanwhile is never applied.
-func TestWaitingWritesShareAnEntry(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
-		r := c.leader(parentShard)
-		c.latency.Store(int64(time.Millisecond))
-		time.Sleep(time.Second)
-		before := r.raft.Load().LastIndex()
-		increment := func(client uint64) func(context.Context) []wire.Result {
-			wait, err := r.Propose(t.Context(), [][]byte{kv.AppendIncrement(nil, kv.Origin{Client: client, Seq: 1}, 1, fmt.Sprint(client), int64(client))})
-			testkit.Must(t, err)
-			synctest.Wait()
-			return wait
-		}
-		var waits []func(context.Context) []wire.Result
-		for client := range uint64(10) {
-			waits = append(waits, increment(client+1))
-		}
-		ended, cancel := context.WithCancel(t.Context())
-		cancel()
-		if results := increment(11)(ended); len(results) != 0 {
-			t.Errorf("a write that was given up has the results %+v, want none", results)
-		}
-		for i, wait := range waits {
-			if got := wait(t.Context()); len(got) != 1 || got[0].Outcome != kv.OutcomeApplied || got[0].Value != uint64(i+1) {
-				t.Errorf("client %d got %+v", i+1, got)
-			}
-		}
-		time.Sleep(time.Second)
-		if entries := r.raft.Load().LastIndex() - before; entries != 2 {
-			t.Errorf("%d entries, want one for the first write and one for the others", entries)
-		}
-		testkit.Must(t, r.data.Get(1, []string{"11"}, func(_ int, p fsm.Pair) error {
-			if p.Found() {
-				t.Error("the write that was given up was applied")
-			}
-			return nil
-		}))
-	})
 }
 
 // decidedFuture is Raft's answer to an entry.

@@ -39,3 +39,35 @@ func TestLargeSessionsDoNotShareEntries(t *testing.T) {
 		}
 	}
 }
+
+// newClients returns a bundle in which each of n clients writes once.
+func newClients(first, n uint64) []byte {
+	var commands [][]byte
+	for i := range n {
+		commands = append(commands, kv.AppendDelete(nil, kv.Origin{Client: first + i, Seq: 1}, 1, nil))
+	}
+	return kv.AppendBundle(nil, commands)
+}
+
+// Nodes of older versions would stop at the entry.
+func TestNoSpillBeforeItsFormatVersion(t *testing.T) {
+	testkit.SkipIfShort(t)
+	var bundles [][]byte
+	for first := uint64(1); first < 60_000; first += 2000 {
+		bundles = append(bundles, newClients(first, 2000))
+	}
+	r := replicaWith(t, bundles...)
+	for format, want := range map[int]bool{kv.SpillVersion - 1: false, kv.SpillVersion: true} {
+		r.cfg.Supports = func(version int) error { return supports(format, version) }
+		if got := r.needsSpill(); got != want {
+			t.Errorf("format version %d: got %v, want %v", format, got, want)
+		}
+	}
+}
+
+func supports(cluster, version int) error {
+	if version > cluster {
+		return kv.ErrInvalid
+	}
+	return nil
+}

@@ -47,11 +47,11 @@ func (*fakePeers) Staged(context.Context, raft.ServerID, sharding.Shard) ([]byte
 func (p *fakePeers) Health() health.View { return health.View{} }
 
 func (*fakePeers) ReplicaStatus(context.Context, sharding.NodeID, sharding.Shard) (coordinator.ShardStatus, error) {
-	return coordinator.ShardStatus{}, errCut
+	return coordinator.ShardStatus{}, errors.New("no network")
 }
 
 func (*fakePeers) VerifyReplica(context.Context, sharding.NodeID, sharding.Shard) error {
-	return errCut
+	return errors.New("no network")
 }
 
 func (p *fakePeers) PrepareSplit(ctx context.Context, server raft.ServerID, s sharding.Shard) (peer.Progress, error) {
@@ -146,4 +146,31 @@ func (*fakePeers) Entry(context.Context, sharding.NodeID, sharding.Shard, uint64
 
 func (*fakePeers) RequestCopy(context.Context, sharding.NodeID, sharding.Shard, uint64) (bool, error) {
 	return false, nil
+}
+
+// A node that has joined later loses its map in a crash. It opens its replica of the meta group if that
+// votes, because the group may need the vote before anybody has a map that places the replica there.
+func TestMetaReplicaOpensWithoutAMap(t *testing.T) {
+	t.Parallel()
+	founding := &datadir.Founding{Cluster: 1, Nodes: []sharding.Node{{ID: "n2", Storage: 2, Addr: "h:2"}}, Shards: 1, Replicas: 1}
+	first, err := founding.FirstMap()
+	testkit.Must(t, err)
+	s := newSet(t)
+	s.cfg.Peers.(*fakePeers).m.Store(nil)
+	s.firstMap = founding.FirstMap
+	opens := func(when string, want bool) {
+		t.Helper()
+		testkit.Must(t, s.OpenMeta(first))
+		if r := s.Get(sharding.Meta); (r != nil && r.raft.Load() != nil) != want {
+			t.Errorf("%s: want the replica open: %t", when, want)
+		}
+		testkit.Must(t, s.remove(sharding.Meta))
+	}
+	opens("without a replica", false)
+	votes := s.cfg.Votes.Shard(uint32(sharding.Meta))
+	testkit.Must(t, s.cfg.Logs.Shard(uint32(sharding.Meta)).StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogNoop}))
+	testkit.Must(t, errors.Join(votes.SetUint64(datadir.CurrentTerm, 1), datadir.VotingFull.Record(votes)))
+	opens("with a replica that votes", true)
+	testkit.Must(t, s.drop(sharding.Meta))
+	opens("after a drop", false)
 }

@@ -1,9 +1,10 @@
-package replica
+package replica_test
 
 import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -11,8 +12,8 @@ import (
 // A key is written right after an outage, and its leader fails before the follower learns of any commit. The follower
 // must not count the outage towards the key's TTL.
 func TestOutageDoesNotShortenLaterKeys(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
-		c.latency.Store(int64(simLatency))
+	inSim(t, func(t *testing.T, c *probedCluster) {
+		c.delay(simLatency)
 		first, others := c.others()
 		time.Sleep(time.Second)
 		c.connect(first, false)
@@ -27,19 +28,20 @@ func TestOutageDoesNotShortenLaterKeys(t *testing.T) {
 		c.connect(c.node(second.Leader()), false)
 		c.connect(first, true)
 		c.leader(parentShard)
-		c.propose(parentShard, kv.AppendSweep(nil, maxSweepRows))
+		c.propose(parentShard, kv.AppendSweep(nil, replica.MaxSweepRows))
 		l.check()
 	})
 }
 
 // The time in which a shard had a leader but no commands counts after a failover, even if its configuration has changed.
 func TestIdleTimeSurvivesAFailover(t *testing.T) {
+	testkit.Slow(t)
 	inChangingGroup(t, func(t *testing.T, g *changingGroup) {
 		const idle = 10 * time.Second
-		before := g.first.replica().Now()
+		before := g.first.parent().Now()
 		time.Sleep(idle)
-		leader := g.first.replica().raft.Load()
-		testkit.Must(t, leader.RemoveServer(g.added.Self().Server, 0, 0).Error()) // an entry that changes nothing
+		leader := g.first.parent().Raft()
+		testkit.Must(t, leader.RemoveServer(g.added.server(), 0, 0).Error()) // an entry that changes nothing
 		time.Sleep(time.Second)
 		g.connect(g.first, false)
 		if passed := time.Duration(g.leader(parentShard).Now()-before) * time.Millisecond; passed < idle {

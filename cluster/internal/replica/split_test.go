@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"fmt"
@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
@@ -19,25 +19,29 @@ const (
 )
 
 // split splits the parent in half, and publishes the child.
-func (c *simCluster) split() {
+func (c *probedCluster) split() {
 	c.t.Helper()
 	c.splitShard(parentShard)
 }
 
-func (c *simCluster) splitShard(s sharding.Shard) {
+func (c *probedCluster) splitShard(s sharding.Shard) {
 	c.t.Helper()
-	c.publishChild(s, c.beginChild(s))
+	c.beginChild(s)
+	c.publish()
 }
 
-// begin splits the parent, and returns the index with which the child began once it has a leader.
-func (c *simCluster) begin() (splitIndex uint64) {
+// begin splits the parent, and returns the index with which the child began once it has a leader. The map does
+// not get the child before publish.
+func (c *probedCluster) begin() (splitIndex uint64) {
 	c.t.Helper()
 	return c.beginChild(parentShard)
 }
 
-func (c *simCluster) beginChild(of sharding.Shard) (splitIndex uint64) {
+func (c *probedCluster) beginChild(of sharding.Shard) (splitIndex uint64) {
 	c.t.Helper()
-	m := c.m.Load()
+	c.stepsHeld.Store(true)
+	c.reserve(of)
+	m := c.newestMap()
 	c.eventually(func() string {
 		index, _, err := c.leader(of).Split(c.t.Context(), sharding.Shard(len(m.Groups)+1), m.Group(of).Range.Middle())
 		if err != nil {
@@ -52,35 +56,22 @@ func (c *simCluster) beginChild(of sharding.Shard) (splitIndex uint64) {
 	return splitIndex
 }
 
-// publish gives all nodes a map that has the child.
-func (c *simCluster) publish(splitIndex uint64) {
+// publish lets the controller complete a split, and gives all nodes the map that has the child.
+func (c *probedCluster) publish() {
 	c.t.Helper()
-	c.publishChild(parentShard, splitIndex)
-}
-
-func (c *simCluster) publishChild(of sharding.Shard, splitIndex uint64) {
-	c.t.Helper()
-	m, err := c.m.Load().WithReserved(of, c.m.Load().Group(of).Range.Middle())
-	testkit.Must(c.t, err)
-	m, err = m.WithPublished(of, splitIndex)
-	testkit.Must(c.t, err)
-	c.m.Store(m)
+	c.stepsHeld.Store(false)
+	c.eventually(func() string {
+		if c.newestMap().Splitting() != nil {
+			return "the map does not have the child"
+		}
+		return ""
+	})
 	c.spreadMap()
-}
-
-// spreadMap gives all nodes the newest map.
-func (c *simCluster) spreadMap() {
-	c.t.Helper()
-	m := c.m.Load()
-	for _, n := range c.all() {
-		n.seen.Store(m)
-		testkit.Must(c.t, n.set.OpenPlaced(m))
-	}
 }
 
 // A shard splits while clients write, and its child works at once.
 func TestSplitUnderWrites(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		c.underWrites(c.split)
 		parent, child := c.leader(parentShard).Status(), c.leader(childShard).Status()
 		if parent.First != 0 || parent.LastSlot != firstMoved-1 || child.First != firstMoved || child.LastSlot != sharding.Slots-1 {
@@ -91,6 +82,7 @@ func TestSplitUnderWrites(t *testing.T) {
 
 // Nodes that stop at any step of a split lose nothing.
 func TestSplitAndPowerFailure(t *testing.T) {
+	testkit.Slow(t)
 	for _, c := range []struct {
 		who   string
 		count int
@@ -108,45 +100,44 @@ func TestSplitAndPowerFailure(t *testing.T) {
 
 // powerFailure stops some nodes at a step of a split, and starts them again.
 func powerFailure(t *testing.T, who string, count int, step string) {
-	inSim(t, func(t *testing.T, c *simCluster) {
-		leader := c.leader(parentShard).self
+	inSim(t, func(t *testing.T, c *probedCluster) {
+		leader := c.leader(parentShard).Server()
 		var stopped sync.Map // by node
-		down := make(chan *simNode, count)
-		c.reached = func(n *simNode, at string) {
-			if at != step || who != "all" && (n.Self().Server == leader) != (who == "leader") {
+		down, killed := make(chan *probedNode, count), make(chan bool)
+		c.reached = func(n *probedNode, at string) {
+			if at != step || who != "all" && (n.server() == leader) != (who == "leader") {
 				return
 			}
-			if _, again := stopped.LoadOrStore(n.self.ID, true); !again {
+			if _, again := stopped.LoadOrStore(n.id, true); !again {
 				down <- n
-				<-n.gone
+				<-killed
 			}
 		}
 		c.underWrites(func() {
-			crashed := make(chan bool)
 			go func() {
-				var nodes []*simNode
+				var nodes []*probedNode
 				for range count {
 					nodes = append(nodes, <-down)
 				}
 				c.crash(nodes...)
-				close(crashed)
+				close(killed)
 			}()
-			splitIndex := c.begin()
-			<-crashed
-			c.publish(splitIndex)
+			c.begin()
+			<-killed
+			c.publish()
 		})
 	})
 }
 
 // others returns the nodes that don't lead the parent, and the one that does.
-func (c *simCluster) others() (leader *simNode, followers []*simNode) {
+func (c *probedCluster) others() (leader *probedNode, followers []*probedNode) {
 	leader = c.node(c.leader(parentShard).Leader())
-	return leader, slices.DeleteFunc(c.all(), func(n *simNode) bool { return n == leader })
+	return leader, slices.DeleteFunc(c.all(), func(n *probedNode) bool { return n == leader })
 }
 
 // cutAt disconnects a node when a node, which may be another one, reaches a step.
-func (c *simCluster) cutAt(step string, at, node *simNode) {
-	c.reached = func(n *simNode, reached string) {
+func (c *probedCluster) cutAt(step string, at, node *probedNode) {
+	c.reached = func(n *probedNode, reached string) {
 		if n == at && reached == step {
 			c.connect(node, false)
 		}
@@ -154,10 +145,10 @@ func (c *simCluster) cutAt(step string, at, node *simNode) {
 }
 
 // trim makes the others forget the log up to their newest entries, if they may.
-func (c *simCluster) trim(late *simNode) {
+func (c *probedCluster) trim(late *probedNode) {
 	for _, n := range c.all() {
 		if n != late {
-			testkit.Must(c.t, n.set.Get(parentShard).Snapshot(c.t.Context(), 0))
+			testkit.Must(c.t, n.parent().Snapshot(c.t.Context(), 0))
 		}
 	}
 }
@@ -165,12 +156,13 @@ func (c *simCluster) trim(late *simNode) {
 // A voter of the parent that misses the split becomes a voter of the child when it returns, even if the others
 // want to forget their log meanwhile.
 func TestSplitWithALateFollower(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	testkit.Slow(t)
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		leader, followers := c.others()
 		late := followers[0]
 		c.cutAt("cluster.split.ready", leader, late)
 		c.underWrites(func() {
-			splitIndex := c.begin()
+			c.begin()
 			c.trim(late)
 			time.Sleep(time.Second)
 			c.connect(late, true)
@@ -178,7 +170,7 @@ func TestSplitWithALateFollower(t *testing.T) {
 			c.connect(followers[1], false) // now the late one is needed
 			time.Sleep(5 * time.Second)
 			c.connect(followers[1], true)
-			c.publish(splitIndex)
+			c.publish()
 		})
 	})
 }
@@ -186,38 +178,39 @@ func TestSplitWithALateFollower(t *testing.T) {
 // A node is lost just before its shard splits. The split must not wait for it, because the shard can only move away
 // from the node after it.
 func TestSplitWithoutALostVoter(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		_, followers := c.others()
 		c.connect(followers[0], false)
 		c.underWrites(func() {
-			splitIndex := c.begin()
+			c.begin()
 			c.connect(followers[0], true)
-			c.publish(splitIndex)
+			c.publish()
 		})
 	})
 }
 
 // A voter that answers calls but refuses entries does not delay a split either.
 func TestSplitWithoutAnExhaustedVoter(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	testkit.Slow(t)
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		_, followers := c.others()
 		followers[0].full.Store(true)
 		c.underWrites(func() {
-			splitIndex := c.begin()
+			c.begin()
 			followers[0].full.Store(false)
-			c.publish(splitIndex)
+			c.publish()
 		})
 	})
 }
 
 // A voter of the parent that misses the split and gets a later state also gets the child in a snapshot.
 func TestSplitBeforeASnapshot(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		leader, followers := c.others()
 		late := followers[0]
 		c.cutAt("cluster.split.ready", leader, late)
 		c.underWrites(func() {
-			c.publish(c.begin())
+			c.split()
 			if late.set.Get(childShard) != nil {
 				t.Error("the late follower has the child before its parent has split")
 			}
@@ -225,7 +218,7 @@ func TestSplitBeforeASnapshot(t *testing.T) {
 			c.trim(late)
 			c.connect(late, true)
 			c.caughtUp(late.set, childShard)
-			if index, _ := late.set.Get(parentShard).snapshots.Covered(); index == 0 {
+			if index, _ := late.parent().Snapshots().Covered(); index == 0 {
 				t.Error("the late follower got no snapshot: the test shows nothing")
 			}
 		})
@@ -235,7 +228,8 @@ func TestSplitBeforeASnapshot(t *testing.T) {
 // A replica of the child that has no entries yet does not win against one that has some, even if the parent's
 // terms were higher.
 func TestEntriesOfAChildWinElections(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	testkit.Slow(t)
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		for range 4 { // terms of the parent
 			r := c.leader(parentShard)
 			testkit.Must(t, r.HandOver(t.Context(), ""))
@@ -250,7 +244,7 @@ func TestEntriesOfAChildWinElections(t *testing.T) {
 		late := followers[0]
 		c.cutAt("cluster.birth.noted", late, late)
 		c.underWrites(func() {
-			c.publish(c.begin())
+			c.split()
 			time.Sleep(time.Second)
 			leader := c.node(c.leader(childShard).Leader())
 			c.connect(leader, false)
@@ -264,29 +258,30 @@ func TestEntriesOfAChildWinElections(t *testing.T) {
 // A node may drop both shards and get them back. If the parent's log still has the split, the child
 // is not created there again.
 func TestAChildIsCreatedOnce(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	testkit.Slow(t)
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		_, followers := c.others()
 		c.underWrites(func() {
 			c.split()
 			back := followers[0].set
-			testkit.Must(t, back.drop(childShard))
-			testkit.Must(t, back.drop(parentShard))
-			testkit.Must(t, back.open(c.m.Load().Group(childShard)))
+			testkit.Must(t, back.Drop(childShard))
+			testkit.Must(t, back.Drop(parentShard))
+			testkit.Must(t, back.Open(c.newestMap().Group(childShard)))
 			c.caughtUp(back, childShard)
-			testkit.Must(t, back.OpenPlaced(c.m.Load()))
+			testkit.Must(t, back.OpenPlaced(c.newestMap()))
 			c.caughtUp(back, parentShard)
 			time.Sleep(time.Second) // until it has applied the split again
-			testkit.Must(t, back.cfg.Store.Flush())
+			testkit.Must(t, back.Config().Store.Flush())
 			c.crash(followers[0])
 		})
 	})
 }
 
 // caughtUp waits until a node has a full replica of a shard.
-func (c *simCluster) caughtUp(s *Set, shard sharding.Shard) {
+func (c *probedCluster) caughtUp(s *replica.Set, shard sharding.Shard) {
 	c.t.Helper()
 	c.eventually(func() string {
-		if r := s.Get(shard); r == nil || r.condition().newcomer {
+		if r := s.Get(shard); r == nil || r.IsNewcomer() {
 			return fmt.Sprintf("no full replica of shard %d", shard)
 		}
 		return ""
@@ -296,25 +291,12 @@ func (c *simCluster) caughtUp(s *Set, shard sharding.Shard) {
 // A node that loses its disk during a split gets both shards like any new node. The split goes on: the parent's
 // log has it already.
 func TestSplitWithAReplacedNode(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
-		meta, done := newSimMeta(c, t.Logf)
-		defer done()
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		_, followers := c.others()
-		lost := followers[0]
 		c.underWrites(func() {
-			testkit.Must(t, meta.decide(catalogue.AppendReserve(nil, c.m.Load().Epoch, parentShard, firstMoved)).Err)
 			c.begin()
-			c.halt(lost)
-			testkit.Must(t, meta.decide(catalogue.AppendReplaceNode(nil, lost.self.ID, 9, lost.self.Addr)).Err)
-			self, _ := c.m.Load().Node(lost.self.ID)
-			c.start(self)
-			c.eventually(func() string {
-				c.spreadMap()
-				if err := meta.step(); err != nil {
-					return err.Error()
-				}
-				return ""
-			})
+			c.replace(followers[0]).opened(parentShard)
+			c.settle(nil)
 		})
 	})
 }

@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"context"
@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/cluster/internal/replica"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -13,20 +15,21 @@ import (
 // The followers of a child answer heartbeats but take no entries, so it keeps its leader and commits nothing. Its
 // clients give up and try again. The parent, which has the same leader, must still take large writes.
 func TestAStalledShardLeavesMemoryToOthers(t *testing.T) {
+	testkit.Slow(t)
 	const budget, valueBytes = 4 << 20, 200 << 10
 	for name, pause := range map[string]time.Duration{"a burst": time.Millisecond, "a trickle": time.Second} {
 		t.Run(name, func(t *testing.T) {
-			inSim(t, func(t *testing.T, c *simCluster) {
+			inSim(t, func(t *testing.T, c *probedCluster) {
 				c.split()
 				leader, followers := c.others()
-				writes := leader.set.cfg.Writes
+				writes := leader.set.Config().Writes
 				writes.MaxBytes = budget
 				write := func(s sharding.Shard, count int, timeout time.Duration) error {
 					pair := kv.Pair{Key: "k", Value: make([]byte, valueBytes)}
-					for c.m.Load().ShardOfKey(1, pair.Key) != s {
+					for c.newestMap().ShardOfKey(1, pair.Key) != s {
 						pair.Key += "k"
 					}
-					return leader.set.Get(s).writeWithin(timeout, count, pair)
+					return writeWithin(leader.set.Get(s), timeout, count, pair)
 				}
 				for _, n := range followers {
 					n.refused.Store(uint32(childShard))
@@ -41,7 +44,7 @@ func TestAStalledShardLeavesMemoryToOthers(t *testing.T) {
 				if used := writes.Used(); used > budget/4 {
 					t.Errorf("the stalled shard has gathered %d bytes", used)
 				}
-				if small := leader.set.Get(childShard).writeWithin(pause, 1, kv.Pair{Key: "k"}); errors.Is(small, kv.ErrBusy) {
+				if small := writeWithin(leader.set.Get(childShard), pause, 1, kv.Pair{Key: "k"}); errors.Is(small, kv.ErrBusy) {
 					t.Errorf("large writes have crowded out a small one: %v", small)
 				}
 				if err := write(parentShard, 6, time.Second); err != nil {
@@ -62,7 +65,7 @@ func TestAStalledShardLeavesMemoryToOthers(t *testing.T) {
 }
 
 // writeWithin proposes some commands that set a pair. It returns nil if they are applied in time.
-func (r *Replica) writeWithin(timeout time.Duration, count int, pair kv.Pair) error {
+func writeWithin(r *replica.Replica, timeout time.Duration, count int, pair kv.Pair) error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	var commands [][]byte

@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"slices"
@@ -9,8 +9,9 @@ import (
 )
 
 func TestAReplicaStartsOverOnlyIfAMajorityHasItsEntries(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
-		followers := slices.DeleteFunc(c.all(), func(n *simNode) bool { return n.leads(parentShard) != nil })
+	testkit.Slow(t)
+	inSim(t, func(t *testing.T, c *probedCluster) {
+		followers := slices.DeleteFunc(c.all(), func(n *probedNode) bool { return n.leads(parentShard) != nil })
 		full, late := followers[0], followers[1]
 		startOver := func() bool {
 			time.Sleep(simWaitLimit)
@@ -32,7 +33,7 @@ func TestAReplicaStartsOverOnlyIfAMajorityHasItsEntries(t *testing.T) {
 		if !startOver() {
 			t.Fatalf("the replica has not started over\n%s", c.describe())
 		}
-		if r := full.set.Get(parentShard); !r.condition().newcomer || r.machine.Position().Index != 0 {
+		if r := full.set.Get(parentShard); !r.IsNewcomer() || r.Machine().Position().Index != 0 {
 			t.Fatalf("the replica should be empty, and have no vote\n%s", c.describe())
 		}
 		full.full.Store(false)
@@ -41,7 +42,8 @@ func TestAReplicaStartsOverOnlyIfAMajorityHasItsEntries(t *testing.T) {
 }
 
 func TestARefusedSnapshotHoldsNeitherTablesNorTheLog(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	testkit.Slow(t)
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		leader, followers := c.others()
 		followers[0].full.Store(true)
 		c.writeMiB(6)
@@ -50,7 +52,7 @@ func TestARefusedSnapshotHoldsNeitherTablesNorTheLog(t *testing.T) {
 		if followers[0].set.Net.Stats().SnapshotsRefused == 0 {
 			t.Fatal("no snapshot was refused: the test shows nothing")
 		}
-		if leader.set.Get(parentShard).snapshots.Streaming() {
+		if leader.parent().Snapshots().Streaming() {
 			t.Error("the leader keeps a stream or its log for the follower")
 		}
 	})

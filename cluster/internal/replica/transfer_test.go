@@ -1,4 +1,4 @@
-package replica
+package replica_test
 
 import (
 	"fmt"
@@ -12,7 +12,7 @@ import (
 )
 
 // writeMiB writes values that cannot be compressed to the first shard.
-func (c *simCluster) writeMiB(mib int) {
+func (c *probedCluster) writeMiB(mib int) {
 	c.t.Helper()
 	value, random := make([]byte, 128<<10), rand.NewChaCha8([32]byte{})
 	for i := range 8 * mib {
@@ -26,18 +26,16 @@ func (c *simCluster) writeMiB(mib int) {
 
 // interruptedTransfer leaves a follower 6 MiB behind, with connections that break after 2 MiB. It returns once
 // the follower has a part of the snapshot.
-func (c *simCluster) interruptedTransfer() (leader, late *simNode) {
+func (c *probedCluster) interruptedTransfer() (leader, late *probedNode) {
 	leader, followers := c.others()
-	c.connect(followers[0], false)
-	c.workBytes = 16 << 20
-	c.crash(followers[0])
-	late = c.node(followers[0].self.ID)
+	late = followers[0]
+	c.connect(late, false)
 	c.writeMiB(6)
 	c.trim(late)
 	c.bulkBytes.Store(2 << 20)
 	c.connect(late, true)
 	c.eventually(func() string {
-		if late.set.Get(parentShard).Status().Received == 0 {
+		if late.parent().Status().Received == 0 {
 			return "nothing of the snapshot has arrived"
 		}
 		return ""
@@ -47,21 +45,22 @@ func (c *simCluster) interruptedTransfer() (leader, late *simNode) {
 
 // No connection carries the whole snapshot, and the follower loses power in between.
 func TestASnapshotArrivesInParts(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	testkit.Slow(t)
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		leader, late := c.interruptedTransfer()
 		c.crash(late)
-		follower := c.node(late.self.ID).set.Get(parentShard)
+		follower := c.node(late.id).parent()
 		if follower.Status().Received == 0 {
 			t.Error("the follower has lost what it had received")
 		}
 		c.writeMiB(1)
 		time.Sleep(2 * time.Minute)
-		want, err := leader.set.Get(parentShard).machine.Hash(t.Context())
+		want, err := leader.parent().Machine().Hash(t.Context())
 		testkit.Must(t, err)
-		if got, err := follower.machine.Hash(t.Context()); err != nil || got != want {
+		if got, err := follower.Machine().Hash(t.Context()); err != nil || got != want {
 			t.Errorf("the follower has %+v, %v, want %+v\n%s", got, err, want, c.describe())
 		}
-		if leader.set.Get(parentShard).snapshots.Streaming() {
+		if leader.parent().Snapshots().Streaming() {
 			t.Error("the leader still keeps its log for the follower")
 		}
 	})
@@ -69,7 +68,8 @@ func TestASnapshotArrivesInParts(t *testing.T) {
 
 // A transfer may have to wait long for its turn.
 func TestAnInterruptedTransferWaitsWhileTheFollowerAnswers(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	testkit.Slow(t)
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		_, late := c.interruptedTransfer()
 		c.bulkBytes.Store(1)
 		time.Sleep(time.Minute)
@@ -84,13 +84,14 @@ func TestAnInterruptedTransferWaitsWhileTheFollowerAnswers(t *testing.T) {
 
 // The leader keeps its log for an interrupted transfer, but only up to a limit.
 func TestAnInterruptedTransferHoldsALimitedJournal(t *testing.T) {
-	inSim(t, func(t *testing.T, c *simCluster) {
+	testkit.Slow(t)
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		leader, late := c.interruptedTransfer()
 		c.connect(late, false)
 		time.Sleep(time.Minute)
 		kept := func() int64 {
-			testkit.Must(t, leader.set.snapshotAll(t.Context()))
-			return leader.set.cfg.Logs.Stats().Live >> 20
+			testkit.Must(t, leader.set.SnapshotAll(t.Context()))
+			return leader.set.Config().Logs.Stats().Live >> 20
 		}
 		c.writeMiB(10)
 		if kept() < 10 {
@@ -101,17 +102,4 @@ func TestAnInterruptedTransferHoldsALimitedJournal(t *testing.T) {
 			t.Errorf("the journal keeps %d MiB, want it truncated beyond three times its limit of 8", kept())
 		}
 	})
-}
-
-func TestLargeShardsGetMoreRoomToCatchUp(t *testing.T) {
-	const journal, GiB = 512 << 20, 1 << 30
-	for _, c := range []struct{ shard, free, want int64 }{
-		{GiB, 1000 * GiB, 3 * journal},
-		{100 * GiB, 1000 * GiB, 25 * GiB},
-		{100 * GiB, 20 * GiB, 5 * GiB},
-	} {
-		if got := catchUpLimit(journal, c.shard, c.free); got != c.want {
-			t.Errorf("%+v: got %d", c, got)
-		}
-	}
 }

@@ -35,6 +35,9 @@ type Node struct {
 	// OnExit is called after a process has failed to start, or has stopped by itself. If it is nil,
 	// that fails the run. It applies from the next start.
 	OnExit func(error)
+	// Probe gives the tests of a package access to its part of the node: see simhost.Host. It applies
+	// from the next start.
+	Probe func(part any)
 
 	c    *Cluster
 	host netip.Addr
@@ -102,7 +105,7 @@ func (n *Node) launch() *process {
 	p := &process{net: n.c.net.NewProcess(n.host), stop: stop, opened: make(chan struct{}), ended: make(chan struct{})}
 	cfg, onExit := n.Config, n.OnExit
 	cfg.DataDir, cfg.Logger = n.Disk.Dir(), processLog{n, p}.logger()
-	cfg.Faults = fault.NewSimulated(simhost.Host{Network: p.net, Disk: mount{n.Disk, p}})
+	cfg.Faults = fault.NewSimulated(simhost.Host{Network: p.net, Disk: mount{n.Disk, p}, Probe: n.Probe})
 	n.process.Store(p)
 	go func() {
 		p.err = p.run(ctx, cfg)

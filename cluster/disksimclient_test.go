@@ -1,4 +1,4 @@
-package cluster
+package cluster_test
 
 import (
 	"context"
@@ -12,23 +12,26 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/replica"
+	"github.com/manykv/manykv/cmd/jepsen/nodesim"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim"
+	"github.com/manykv/manykv/jepsen/sim/memnet"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
 // diskSim is a client of a simulated cluster, and the source of its faults.
 type diskSim struct {
-	*simDisks
-	s           *sim.Seed
+	c           *nodesim.Cluster
+	t           *testing.T
+	nodes       []*nodesim.Node
+	m           *sharding.Map
 	rng         *rand.Rand
 	valueBytes  int
 	faultEvery  int               // the mean number of commands between faults; 0: none
@@ -37,23 +40,46 @@ type diskSim struct {
 	occupied    int64             // the most that another program has taken of a disk
 	deleting    bool              // other programs take no more
 	keys        []string          // all that were ever written
-	away        *simDisk          // the node that is down or cut off, if any
+	away        *nodesim.Node     // the node that is down or cut off, if any
+	reconnect   func()            // set if it is cut off
+
+	shared map[*nodesim.Node]bool // disks on which another program has taken space
 }
 
+// inSimDisks runs a script on nodes whose disks have the given sizes.
 func inSimDisks(t *testing.T, s *sim.Seed, shards int, sizes []int64, run func(x *diskSim)) {
 	t.Helper()
-	c := newSimDisks(t, shards, sizes)
-	synctest.Test(t, func(t *testing.T) {
-		c.t = t
-		s.Begin()
-		s.Note("%d shards on disks of %v bytes", shards, sizes)
-		defer c.stop()
-		for _, d := range c.nodes {
-			d.start()
+	nodesim.Run(t, nodesim.Config{Nodes: len(sizes), Shards: shards, Stopped: true}, func(t *testing.T, c *nodesim.Cluster) {
+		c.Notef("%d shards on disks of %v bytes", shards, sizes)
+		for i, d := range c.Nodes() {
+			d.Disk.Resize(sizes[i])
+			d.SlowDown(memnet.Slowdown{Bandwidth: simBandwidth})
+			d.Start()
 		}
-		run(&diskSim{simDisks: c, s: s, rng: s.Source("client"), valueBytes: 32 << 10, sums: make(map[string]uint32)})
+		c.Connect()
+		c.Must(c.Admin.CreateBucket(t.Context(), "first"))
+		run(&diskSim{
+			c: c, t: t, nodes: c.Nodes(), m: c.Map(), rng: s.Source("client"), valueBytes: 32 << 10,
+			sums: make(map[string]uint32), shared: make(map[*nodesim.Node]bool),
+		})
 	})
 }
+
+// start starts a node, and waits until it has made room and opened its shards.
+func (x *diskSim) start(d *nodesim.Node) {
+	d.Start()
+	x.c.Await(d.Name+" has opened its shards", simRecovery, func() error {
+		for _, g := range x.m.Groups {
+			if r := d.Running().Replica(g.Shard); r == nil || !r.Can().Apply {
+				return fmt.Errorf("shard %d is closed or passive", g.Shard)
+			}
+		}
+		return nil
+	})
+}
+
+// cutOff takes a node's network away until heal is called.
+func (x *diskSim) cutOff(d *nodesim.Node) { x.away, x.reconnect = d, x.c.Unplug(d) }
 
 // propose repeats a command until it is applied, or refused for lack of space.
 func (x *diskSim) propose(shard sharding.Shard, command []byte) (applied bool) {
@@ -71,7 +97,7 @@ func (x *diskSim) propose(shard sharding.Shard, command []byte) (applied bool) {
 			continue
 		}
 		// A command in doubt is repeated even on a full disk, so that its outcome is known.
-		if err := n.checkRoom(shard, [][]byte{command}); errors.Is(err, kv.ErrNoSpace) && !doubtful {
+		if err := n.CheckRoom(shard, [][]byte{command}); errors.Is(err, kv.ErrNoSpace) && !doubtful {
 			return false
 		} else if err != nil && !doubtful {
 			continue
@@ -97,10 +123,10 @@ func proposeOnce(r *replica.Replica, command []byte) bool {
 	return len(results) == 1 && results[0].Outcome == kv.OutcomeApplied
 }
 
-func (x *diskSim) leader(shard sharding.Shard) (*Node, *replica.Replica) {
+func (x *diskSim) leader(shard sharding.Shard) (*cluster.Node, *replica.Replica) {
 	for _, d := range x.nodes {
-		if n := d.node.Load(); n != nil && !d.cut.Load() {
-			if r := n.replicas.Get(shard); r != nil && r.Leads() && r.State().LeadTerm == r.State().Term {
+		if n := d.Running(); n != nil && d != x.away {
+			if r := n.Replica(shard); r != nil && r.Leads() && r.State().LeadTerm == r.State().Term {
 				return n, r
 			}
 		}
@@ -147,7 +173,7 @@ func (x *diskSim) fill() {
 		refusals++
 		time.Sleep(2 * time.Second)
 	}
-	x.s.Note("full with %d MiB\n%s", x.liveBytes()>>20, x.describe())
+	x.c.Notef("full with %d MiB\n%s", x.liveBytes()>>20, x.describe())
 }
 
 // fillAlmost writes until the first shard's leader has so little room that its disk stays low, even if deletions
@@ -159,23 +185,23 @@ func (x *diskSim) fillAlmost() {
 			x.t.Fatalf("a write was refused too early\n%s", x.describe())
 		}
 		time.Sleep(time.Second) // for the next measurement of the disk
-		if n, _ := x.leader(1); n != nil && n.disk.Status().Room < room {
+		if n, _ := x.leader(1); n != nil && n.Disk().Status().Room < room {
 			return
 		}
 	}
 }
 
 // interruptTransfer starts a stopped node, and cuts it off while it receives a snapshot of the first shard.
-func (x *diskSim) interruptTransfer(d *simDisk) {
-	d.start()
+func (x *diskSim) interruptTransfer(d *nodesim.Node) {
+	d.Start()
 	deadline := time.Now().Add(time.Minute)
-	for d.node.Load().store.StagedBytes(1) < 4<<20 {
+	for d.Running().Store().StagedBytes(1) < 4<<20 {
 		if time.Now().After(deadline) {
-			x.t.Fatalf("%s receives no snapshot\n%s", d.name, x.describe())
+			x.t.Fatalf("%s receives no snapshot\n%s", d, x.describe())
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	d.cut.Store(true)
+	x.c.Unplug(d)
 }
 
 func (x *diskSim) liveBytes() int64 { return int64(len(x.sums) * x.valueBytes) }
@@ -199,7 +225,7 @@ func (x *diskSim) deleteEnough() {
 			delete(x.sums, key)
 		}
 	}
-	x.s.Note("%d MiB are left\n%s", x.liveBytes()>>20, x.describe())
+	x.c.Notef("%d MiB are left\n%s", x.liveBytes()>>20, x.describe())
 }
 
 // fault ends the last fault or begins another.
@@ -211,22 +237,17 @@ func (x *diskSim) fault() {
 	d := x.nodes[x.rng.IntN(len(x.nodes))]
 	switch x.rng.IntN(5) {
 	case 0:
-		x.s.Note("%s stops", d.name)
-		d.stop()
+		d.Stop()
 		x.away = d
 	case 1:
-		x.s.Note("%s is cut off", d.name)
-		d.cut.Store(true)
-		x.away = d
+		x.cutOff(d)
 	case 2:
-		x.s.Note("%s is killed and restarted", d.name)
-		d.kill()
-		d.start()
+		d.Kill()
+		x.start(d)
 	case 3:
-		x.s.Note("all nodes restart")
 		for _, d := range x.nodes {
-			d.stop()
-			d.start()
+			d.Stop()
+			x.start(d)
 		}
 	case 4:
 		x.occupy(d, 1+x.rng.Int64N(16<<20))
@@ -234,27 +255,22 @@ func (x *diskSim) fault() {
 }
 
 // occupy gives another program up to so many bytes of a disk, once. The node has time to notice.
-func (x *diskSim) occupy(d *simDisk, bytes int64) {
-	file := filepath.Join(d.dir, "other")
-	synctest.Wait()
-	usage, err := diskspace.Of(d.dir)
-	testkit.Must(x.t, err)
-	if _, err := os.Stat(file); err != nil && !x.deleting {
+func (x *diskSim) occupy(d *nodesim.Node, bytes int64) {
+	if !x.shared[d] && !x.deleting {
+		x.shared[d] = true
 		x.occupied = max(x.occupied, bytes)
-		x.s.Note("another program takes %d of the %d free bytes of %s", bytes, usage.Free, d.name)
-		testkit.Must(x.t, os.WriteFile(file, make([]byte, min(bytes, usage.Free)), 0o600))
+		d.Disk.Occupy(bytes)
 		time.Sleep(time.Second)
 	}
 }
 
 func (x *diskSim) heal() {
-	if d := x.away; d != nil {
-		x.s.Note("%s returns", d.name)
-		x.away = nil
-		if !d.cut.Swap(false) {
-			d.start()
-		}
+	if x.reconnect != nil {
+		x.reconnect()
+	} else if x.away != nil {
+		x.start(x.away)
 	}
+	x.away, x.reconnect = nil, nil
 }
 
 // awaitRecovery waits until all nodes have caught up and freed their space, and checks their data.
@@ -266,10 +282,10 @@ func (x *diskSim) awaitRecovery() {
 	x.await(fsm.KeepInterrupted+time.Minute, func() string { return x.unfreed(x.nodes) }) // a node with room keeps its streams
 	for _, d := range x.nodes {
 		for _, key := range x.keys {
-			r := d.node.Load().replicas.Get(x.m.ShardOfKey(1, key))
+			r := d.Running().Replica(x.m.ShardOfKey(1, key))
 			testkit.Must(x.t, r.Data().Get(1, []string{key}, func(_ int, p fsm.Pair) error {
 				if sum, exists := x.sums[key]; exists != p.Found() || exists && sum != crc32.ChecksumIEEE(p.Value) {
-					return fmt.Errorf("%s has the wrong value of %s; found: %t", d.name, key, p.Found())
+					return fmt.Errorf("%s has the wrong value of %s; found: %t", d, key, p.Found())
 				}
 				return nil
 			}))
@@ -294,22 +310,22 @@ func (x *diskSim) await(limit time.Duration, missing func() string) {
 		}
 		time.Sleep(time.Second)
 	}
-	x.s.Note("recovered in %v", time.Since(began))
+	x.c.Notef("recovered in %v", time.Since(began))
 }
 
 // unrecovered returns what one of these nodes still lacks, or "".
-func (x *diskSim) unrecovered(nodes []*simDisk) string {
+func (x *diskSim) unrecovered(nodes []*nodesim.Node) string {
 	for _, d := range nodes {
-		n := d.node.Load()
+		n := d.Running()
 		for i := range x.m.Groups {
 			shard := x.m.Groups[i].Shard
 			_, leader := x.leader(shard)
-			if r := n.replicas.Get(shard); r == nil || leader == nil || r.Newcomer() || n.applied(shard) < leader.Data().Position().Index {
-				return fmt.Sprintf("%s has not caught up with shard %d", d.name, shard)
+			if r := n.Replica(shard); r == nil || leader == nil || !r.Can().Vote || r.Data().Position().Index < leader.Data().Position().Index {
+				return fmt.Sprintf("%s has not caught up with shard %d", d, shard)
 			}
 		}
-		if s := n.disk.Status(); s.State.Full() {
-			return fmt.Sprintf("the disk of %s is %s", d.name, s.State)
+		if s := n.Disk().Status(); s.State.Full() {
+			return fmt.Sprintf("the disk of %s is %s", d, s.State)
 		}
 	}
 	return ""
@@ -318,17 +334,17 @@ func (x *diskSim) unrecovered(nodes []*simDisk) string {
 // fullOfGarbage says which node is full although it stores overwritten values, or returns "".
 func (x *diskSim) fullOfGarbage() string {
 	for _, d := range x.nodes {
-		n := d.node.Load()
+		n := d.Running()
 		var got int64
-		tables, err := filepath.Glob(filepath.Join(n.dir.Path(datadir.StoreDir), "*.sst"))
+		tables, err := filepath.Glob(filepath.Join(d.Disk.Dir(), datadir.StoreDir, "*.sst"))
 		testkit.Must(x.t, err)
 		for _, table := range tables {
 			if info, err := os.Stat(table); err == nil { // it may just have been removed
 				got += info.Size()
 			}
 		}
-		if maxBytes := x.liveBytes()*103/100 + 256<<10; n.disk.Status().State.Full() && got > maxBytes { // with keys, indexes and filters
-			return fmt.Sprintf("the disk of %s is full, and its tables have %d bytes, want at most %d", d.name, got, maxBytes)
+		if maxBytes := x.liveBytes()*103/100 + 256<<10; n.Disk().Status().State.Full() && got > maxBytes { // with keys, indexes and filters
+			return fmt.Sprintf("the disk of %s is full, and its tables have %d bytes, want at most %d", d, got, maxBytes)
 		}
 	}
 	return ""
@@ -336,10 +352,10 @@ func (x *diskSim) fullOfGarbage() string {
 
 // unfreed says which of these nodes still stores deleted keys, or returns "". Overwritten values may stay until a
 // disk is full.
-func (x *diskSim) unfreed(nodes []*simDisk) string {
+func (x *diskSim) unfreed(nodes []*nodesim.Node) string {
 	for _, d := range nodes {
-		if got, maxBytes := d.node.Load().store.DiskUse().Files, x.liveBytes()+x.overwritten+simOverhead; got > maxBytes {
-			return fmt.Sprintf("the store of %s has %d bytes, want at most %d", d.name, got, maxBytes)
+		if got, maxBytes := d.Running().Store().DiskUse().Files, x.liveBytes()+x.overwritten+simOverhead; got > maxBytes {
+			return fmt.Sprintf("the store of %s has %d bytes, want at most %d", d, got, maxBytes)
 		}
 	}
 	return ""
@@ -348,15 +364,15 @@ func (x *diskSim) unfreed(nodes []*simDisk) string {
 func (x *diskSim) describe() string {
 	var text strings.Builder
 	for _, d := range x.nodes {
-		n := d.node.Load()
+		n := d.Running()
 		if n == nil {
 			continue
 		}
-		fmt.Fprintf(&text, "%s: %+v, journal %d, store %+v\n", d.name, n.disk.Status(), n.logs.Stats().Journal, n.store.DiskUse())
+		fmt.Fprintf(&text, "%s: %+v, %+v, store %+v\n", d, n.Disk().Status(), n.DiskUse(), n.Store().DiskUse())
 		for i := range x.m.Groups {
-			if r := n.replicas.Get(x.m.Groups[i].Shard); r != nil {
+			if r := n.Replica(x.m.Groups[i].Shard); r != nil {
 				s := r.Status()
-				fmt.Fprintf(&text, "  shard %d: %s, applied %d, newcomer %t, snapshot too large %t\n", s.Shard, s.Role, s.Applied, r.Newcomer(), r.SnapshotTooLarge())
+				fmt.Fprintf(&text, "  shard %d: %s, applied %d, newcomer %t, snapshot too large %t\n", s.Shard, s.Role, s.Applied, !r.Can().Vote, r.SnapshotTooLarge())
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-package replica
+package cluster
 
 import (
 	"fmt"
@@ -8,8 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/sharding"
 )
 
 // BenchmarkSplit splits the widest shard again and again while clients write. It reports the longest write during
@@ -45,10 +46,17 @@ func (l *writeLoad) during(f func()) time.Duration {
 	return time.Duration(l.longest.Load())
 }
 
-func (l *writeLoad) run(c *simCluster, client int, stop *atomic.Bool) {
+func (l *writeLoad) run(b *testing.B, bucket *client.Bucket, caller int, stop *atomic.Bool) {
 	for i := 0; !stop.Load(); i++ {
+		pairs := make([]kv.Pair, l.pairs)
+		for j := range pairs {
+			pairs[j] = kv.Pair{Key: fmt.Sprint(caller, "/", i%1000, "/", j), Value: make([]byte, 256)}
+		}
 		began := time.Now()
-		c.setMany(fmt.Sprint(client, "/", i%1000, "/"), l.pairs)
+		if err := bucket.SetMany(b.Context(), pairs); err != nil {
+			b.Error(err)
+			return
+		}
 		took := time.Since(began)
 		for known := l.longest.Load(); known < int64(took) && !l.longest.CompareAndSwap(known, int64(took)); {
 			known = l.longest.Load()
@@ -59,13 +67,14 @@ func (l *writeLoad) run(c *simCluster, client int, stop *atomic.Bool) {
 }
 
 func benchmarkSplit(b *testing.B, l *writeLoad) (pairsPerSecond float64) {
-	c := foundSimCluster(b, 3, b.TempDir(), 0)
-	defer c.stop()
-	c.leader(parentShard)
+	c := newCluster(b, 3, func(_ int, cfg *Config) { cfg.Shards, cfg.AutoSplit = 1, "off" })
+	c.startAll()
+	admin := c.Client(c.ClientConfig())
+	bucket := bucket(b, admin, "bench")
 	var stop atomic.Bool
 	var clients sync.WaitGroup
-	for client := range l.clients {
-		clients.Go(func() { l.run(c, client, &stop) })
+	for caller := range l.clients {
+		clients.Go(func() { l.run(b, bucket, caller, &stop) })
 	}
 	defer clients.Wait()
 	defer stop.Store(true)
@@ -74,8 +83,17 @@ func benchmarkSplit(b *testing.B, l *writeLoad) (pairsPerSecond float64) {
 	var before, during []time.Duration
 	for b.Loop() {
 		before = append(before, l.during(func() {}))
-		parent, _ := c.m.Load().Widest()
-		during = append(during, l.during(func() { c.splitShard(parent) }))
+		parent, _ := c.Nodes[0].currentMap().Widest()
+		during = append(during, l.during(func() {
+			child, err := admin.SplitShard(b.Context(), parent)
+			testkit.Must(b, err)
+			testkit.Eventually(b, func() string {
+				if c.Nodes[0].currentMap().Group(child) == nil {
+					return "the map does not have the child"
+				}
+				return ""
+			})
+		}))
 	}
 	for name, longest := range map[string][]time.Duration{"before": before, "during": during} {
 		slices.Sort(longest)
@@ -85,49 +103,4 @@ func benchmarkSplit(b *testing.B, l *writeLoad) (pairsPerSecond float64) {
 	pairsPerSecond = float64(l.written.Load()) / b.Elapsed().Seconds()
 	b.ReportMetric(pairsPerSecond, "pairs/s")
 	return pairsPerSecond
-}
-
-// setMany writes pairs, and repeats what is not applied. Like a coordinator, it uses a child before the map has it.
-func (c *simCluster) setMany(prefix string, count int) {
-	var left []kv.Pair
-	for i := range count {
-		left = append(left, kv.Pair{Key: fmt.Sprint(prefix, i), Value: make([]byte, 256)})
-	}
-	for len(left) > 0 {
-		parts := make(map[sharding.Shard][]kv.Pair)
-		for _, p := range left {
-			s := c.ownerOf(p.Key)
-			parts[s] = append(parts[s], p)
-		}
-		left = nil
-		var mu sync.Mutex // guards left
-		var all sync.WaitGroup
-		for s, part := range parts {
-			all.Go(func() {
-				if c.propose(s, kv.AppendSet(nil, kv.Origin{}, 1, part)).Outcome != kv.OutcomeApplied {
-					time.Sleep(time.Millisecond)
-					mu.Lock()
-					defer mu.Unlock()
-					left = append(left, part...)
-				}
-			})
-		}
-		all.Wait()
-	}
-}
-
-// ownerOf returns the shard that has a key, as far as the leader of the map's shard knows.
-func (c *simCluster) ownerOf(key string) sharding.Shard {
-	slot := sharding.SlotOf(sharding.HashString(1, key))
-	s := c.m.Load().GroupOf(slot).Shard
-	if first := c.node(c.first.Nodes[0].ID).set.Get(s); first != nil {
-		if n := c.node(first.Leader()); n != nil && n.set.Get(s) != nil {
-			for _, child := range n.set.Get(s).data.Children() {
-				if child.Slots.Contains(slot) {
-					return child.Shard
-				}
-			}
-		}
-	}
-	return s
 }

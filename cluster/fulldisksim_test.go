@@ -1,4 +1,4 @@
-package cluster
+package cluster_test
 
 import (
 	"errors"
@@ -7,12 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim"
+	"github.com/manykv/manykv/raftlog"
 )
 
 const (
@@ -23,6 +24,8 @@ const (
 	// simSlack is the room that deletions leave at least: 4 MiB that a disk must have to spare before it is no longer
 	// full, 6 MiB for the journal and its files, and simOverhead.
 	simSlack = 10<<20 + simOverhead
+	// simBandwidth is so low that other events can happen during a snapshot's transfer.
+	simBandwidth = 8 << 20
 	// simRecovery is how long nodes may take to free their space after the last fault, in virtual time.
 	simRecovery = 3 * time.Minute
 )
@@ -37,7 +40,7 @@ func TestSimFullDisks(t *testing.T) {
 		rng := s.Source("faults")
 		var sizes []int64
 		for _, extra := range [][]int64{{0, 0, 0}, {0, 0, 0}, {0, 4, 8}, {0, 0, 24}, {0, 24, 24}, {0, 24, 24}}[rng.IntN(6)] {
-			sizes = append(sizes, MinDiskReserveBytes+simRoom+extra<<20)
+			sizes = append(sizes, cluster.MinDiskReserveBytes+simRoom+extra<<20)
 		}
 		inSimDisks(t, s, 1+rng.IntN(3), sizes, func(x *diskSim) {
 			x.valueBytes = []int{4 << 10, 32 << 10, 200 << 10}[rng.IntN(3)]
@@ -59,17 +62,17 @@ func TestAnExhaustedNodeRecoversAfterDeletions(t *testing.T) {
 	testkit.Slow(t)
 	testkit.SkipIfShort(t)
 	sim.Run(t, 1, nil, func(t *testing.T, s *sim.Seed) {
-		const small, large = MinDiskReserveBytes + simRoom/2, MinDiskReserveBytes + simRoom + 8<<20
+		const small, large = cluster.MinDiskReserveBytes + simRoom/2, cluster.MinDiskReserveBytes + simRoom + 8<<20
 		inSimDisks(t, s, 2, []int64{small, large, large}, func(x *diskSim) {
 			x.fill()
 			time.Sleep(time.Minute)
-			n := x.nodes[0].node.Load()
-			if files := n.store.DiskUse().Files; n.disk.Status().State != coordinator.DiskExhausted || files < simRoom/2 {
-				t.Fatalf("n1 should be exhausted, and keep its replicas while newer ones would not fit\n%s", x.describe())
+			n := x.nodes[0].Running()
+			if files := n.Store().DiskUse().Files; n.Disk().Status().State != coordinator.DiskExhausted || files < simRoom/2 {
+				x.t.Fatalf("n1 should be exhausted, and keep its replicas while newer ones would not fit\n%s", x.describe())
 			}
 			for _, g := range x.m.Groups {
-				if r := n.replicas.Get(g.Shard); !n.condition(r).InTrouble() || r.Newcomer() || r.Status().Applied == 0 {
-					t.Fatalf("n1 should have no room to catch up, and keep its replicas while newer ones would not fit\n%s", x.describe())
+				if r := n.Replica(g.Shard); !n.InTrouble(r) || !r.Can().Vote || r.Status().Applied == 0 {
+					x.t.Fatalf("n1 should have no room to catch up, and keep its replicas while newer ones would not fit\n%s", x.describe())
 				}
 			}
 			x.occupied = simRoom / 2
@@ -85,30 +88,38 @@ func TestASnapshotLeavesRoomForAFlush(t *testing.T) {
 	testkit.Slow(t)
 	testkit.SkipIfShort(t)
 	sim.Run(t, 1, nil, func(t *testing.T, s *sim.Seed) {
-		const size, manyBytes = MinDiskReserveBytes + simRoom, 6 << 20
+		const size, manyBytes = cluster.MinDiskReserveBytes + simRoom, 6 << 20
 		inSimDisks(t, s, 1, []int64{size, size, size}, func(x *diskSim) {
-			n := x.nodes[0].node.Load()
-			for x.liveBytes() < simRoom/2 || n.diskUse().Unflushed < manyBytes {
+			x.nodes[0].Stop()
+			x.nodes[0].Probe = func(part any) {
+				if cfg, ok := part.(*raftlog.Config); ok {
+					cfg.Stagger = false // or every flush may come before there are manyBytes
+				}
+			}
+			x.start(x.nodes[0])
+			n := x.nodes[0].Running()
+			for x.liveBytes() < simRoom/2 || n.DiskUse().Unflushed < manyBytes {
 				if !x.write() {
-					t.Fatalf("a write was refused too early\n%s", x.describe())
+					x.t.Fatalf("a write was refused too early\n%s", x.describe())
 				}
 			}
 			time.Sleep(time.Second)
-			x.occupy(x.nodes[0], n.freeDisk()-x.liveBytes())
-			stream, err := x.nodes[1].node.Load().replicas.Get(1).Data().Stream()
-			testkit.Must(t, err)
+			freeDisk := func() int64 { return n.Disk().Status().Free + n.Disk().Status().Reserve }
+			x.occupy(x.nodes[0], freeDisk()-x.liveBytes())
+			stream, err := x.nodes[1].Running().Replica(1).Data().Stream()
+			testkit.Must(x.t, err)
 			defer stream.Close()
 			staged := make(chan error)
 			go func() {
-				_, err := n.store.Stage(1, stream)
+				_, err := n.Store().Stage(1, stream)
 				staged <- err
 			}()
 			time.Sleep(time.Second) // it now waits for room
-			if free, unflushed := n.freeDisk(), n.diskUse().Unflushed; free < unflushed || unflushed == 0 {
-				t.Errorf("%d bytes are free, and a flush needs %d", free, unflushed)
+			if free, unflushed := freeDisk(), n.DiskUse().Unflushed; free < unflushed || unflushed == 0 {
+				x.t.Errorf("%d bytes are free, and a flush needs %d", free, unflushed)
 			}
 			if err := <-staged; !errors.Is(err, fsm.ErrNoRoom) {
-				t.Errorf("the staging ended with %v, want no room", err)
+				x.t.Errorf("the staging ended with %v, want no room", err)
 			}
 		})
 	})
@@ -124,19 +135,19 @@ func TestFollowersDoNotKeepOthersFromFreeingSpace(t *testing.T) {
 			x.fill()
 		},
 		"cut off during a transfer": func(x *diskSim) {
-			x.nodes[0].stop()
+			x.nodes[0].Stop()
 			x.fill()
 			x.interruptTransfer(x.nodes[0])
 		},
 		"cut off during a transfer from a low disk": func(x *diskSim) {
-			x.nodes[0].stop()
+			x.nodes[0].Stop()
 			x.fillAlmost()
 			x.interruptTransfer(x.nodes[0])
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, 1, nil, func(t *testing.T, s *sim.Seed) {
-				const size = MinDiskReserveBytes + simRoom
+				const size = cluster.MinDiskReserveBytes + simRoom
 				inSimDisks(t, s, 1, []int64{size, size, size}, func(x *diskSim) {
 					hinder(x)
 					x.occupied = simRoom / 2
@@ -153,26 +164,24 @@ func TestAStartWithoutRoomDropsOnlyAReplaceableReplica(t *testing.T) {
 	testkit.Slow(t)
 	testkit.SkipIfShort(t)
 	sim.Run(t, 1, nil, func(t *testing.T, s *sim.Seed) {
-		const size, free = MinDiskReserveBytes + simRoom, 1 << 20
+		const size, free = cluster.MinDiskReserveBytes + simRoom, 1 << 20
 		inSimDisks(t, s, 1, []int64{size, size, size}, func(x *diskSim) {
 			x.write()
 			x.awaitRecovery()
 			full, peer := x.nodes[0], x.nodes[1]
-			reserve, other := full.node.Load().dir.Path(datadir.ReserveFile), filepath.Join(full.dir, "other")
 			startsOver := func() bool {
-				full.stop()
-				testkit.Must(t, os.RemoveAll(reserve))
-				usage, err := diskspace.Of(full.dir)
-				testkit.Must(t, errors.Join(err, os.WriteFile(other, make([]byte, usage.Free-free), 0o600)))
-				full.start()
-				defer func() { testkit.Must(t, os.Remove(other)) }()
-				return full.node.Load().replicas.Get(1).Newcomer()
+				full.Stop()
+				testkit.Must(x.t, os.RemoveAll(filepath.Join(full.Disk.Dir(), datadir.ReserveFile)))
+				full.Disk.Occupy(full.Disk.Free() - free)
+				defer full.Disk.Occupy(0)
+				x.start(full)
+				return len(full.Logged("replica dropped")) > 0
 			}
-			peer.stop()
+			peer.Stop()
 			if startsOver() {
 				x.t.Fatalf("n1 has dropped its replica without a majority\n%s", x.describe())
 			}
-			peer.start()
+			x.start(peer)
 			x.awaitRecovery()
 			if !startsOver() {
 				x.t.Fatalf("n1 has kept its replica\n%s", x.describe())

@@ -1,0 +1,66 @@
+package replica
+
+import (
+	"context"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/cluster/internal/snapshot"
+	"github.com/manykv/manykv/raftlog"
+	"github.com/manykv/manykv/sharding"
+)
+
+// What the tests on whole nodes use of a replica's internals. They cannot be in this package, which nodes import.
+
+const (
+	CampaignTick    = campaignTick
+	CommitTimeout   = commitTimeout
+	FirstElection   = firstElection
+	MaxSweepRows    = maxSweepRows
+	SuccessionDelay = successionDelay
+	SweepEvery      = sweepEvery
+)
+
+var (
+	ErrSplitWaits = errSplitWaits
+	NewClients    = newClients
+)
+
+func (c *Config) OnStep(reached func(step string)) { c.reached = reached }
+
+func (s *Set) Config() *Config                       { return &s.cfg }
+func (s *Set) Open(g *sharding.Group) error          { return s.open(g) }
+func (s *Set) Remove(shard sharding.Shard) error     { return s.remove(shard) }
+func (s *Set) Drop(shard sharding.Shard) error       { return s.drop(shard) }
+func (s *Set) SnapshotAll(ctx context.Context) error { return s.snapshotAll(ctx) }
+
+func (r *Replica) Server() raft.ServerID                 { return r.self }
+func (r *Replica) Raft() *raft.Raft                      { return r.raft.Load() }
+func (r *Replica) Servers() []raft.Server                { return r.configuration() }
+func (r *Replica) IsNewcomer() bool                      { return r.condition().newcomer }
+func (r *Replica) Snapshots() *snapshot.Store            { return r.snapshots }
+func (r *Replica) Votes() *raftlog.ShardVotes            { return r.votes }
+func (r *Replica) GuardedLog() raft.LogStore             { return guardedLog{r.logs, r} }
+func (r *Replica) Campaign()                             { r.trans.Load().Campaign() }
+func (r *Replica) DamageLog(cause error)                 { r.isolate(logDamage(cause)) }
+func (r *Replica) CheckSessions() error                  { return r.checkSessions() }
+func (r *Replica) LimitSessions(bytes int)               { r.cfg.maxSessionBytes = bytes }
+func (r *Replica) Sweep(ctx context.Context)             { r.sweep(ctx) }
+func (r *Replica) MarkVerified(node sharding.NodeID)     { r.verified.at.Store(node, time.Now()) }
+func (r *Replica) CommitEntry(ctx context.Context) error { return r.announce(ctx, r.Raft()) }
+
+func (r *Replica) Change(ctx context.Context, c Change) error { return r.change(ctx, r.Raft(), c) }
+
+// Established reports whether the replica leads, and has committed an entry in its term.
+func (r *Replica) Established() bool {
+	group := r.Raft()
+	return group != nil && group.State() == raft.Leader && r.announced(group)
+}
+
+// SkipTime advances a leader's clock without an entry.
+func (r *Replica) SkipTime(d time.Duration) {
+	later := *r.termClock()
+	later.base += uint64(d.Milliseconds())
+	r.clock.Store(&later)
+}
