@@ -25,6 +25,10 @@ func (s *Set) HasSurplus(m *sharding.Map) (bool, error) {
 // never make a node delete data, so the leader of the meta group must have confirmed this one. done
 // is false if DropSurplus must be called again.
 func (s *Set) DropSurplus(ctx context.Context, confirmed *sharding.Map) (done bool, err error) {
+	// This map may be new to the node. A child that is opened after its parent's drop has no vote: see skippedSplit.
+	if err := s.OpenPlaced(confirmed); err != nil {
+		return false, err
+	}
 	here, err := s.local()
 	if err != nil {
 		return false, err

@@ -155,6 +155,23 @@ func TestALateVoterLosesTheParent(t *testing.T) {
 	})
 }
 
+// A voter learns of a split only from the map that lets it drop the parent. It must keep its vote in the child.
+func TestAChildIsOpenedBeforeItsParentIsDropped(t *testing.T) {
+	inChangingGroup(t, func(t *testing.T, g *changingGroup) {
+		late := g.stale
+		g.connect(late, false)
+		g.reserve(parentShard)
+		g.settle(late)
+		g.move(parentShard, late)
+		g.settle(late)
+		_, err := late.set.DropSurplus(t.Context(), g.newestMap())
+		testkit.Must(t, err)
+		if r := late.set.Get(childShard); r == nil || r.IsNewcomer() {
+			t.Errorf("%s has no vote in the child\n%s", late.id, g.describe())
+		}
+	})
+}
+
 // A voter misses two splits in a row. It gets both shards from its own log, and so needs no snapshot.
 func TestALateVoterBearsAGrandchild(t *testing.T) {
 	inSim(t, func(t *testing.T, c *probedCluster) {
