@@ -73,7 +73,7 @@ demo: build ## tour a local cluster with DEMO_FILES (Go's source code), checking
 SEEDS ?= 1000
 # Each simulation uses one processor.
 sim: ## simulate SEEDS (1000) runs in virtual time (fewer of whole nodes), on simulated networks and disks (6 minutes)
-	$(MAKE) --jobs=2 --output-sync sim-splits sim-full-disks sim-failovers sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-recovery sim-bit-flips sim-disk sim-scale sim-health sim-backup sim-mutants
+	$(MAKE) --jobs=2 --output-sync sim-nodes sim-splits sim-full-disks sim-failovers sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-recovery sim-bit-flips sim-disk sim-scale sim-health sim-backup sim-mutants
 
 .PHONY: jepsen-smoke
 jepsen-smoke: ## short form of jepsen, with fewer kinds of faults (a minute)

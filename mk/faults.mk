@@ -90,7 +90,7 @@ sim-disk:
 	go test ./jepsen/disk -run Model -count=1 -v
 
 .PHONY: sim-nodes
-sim-nodes: ## simulate whole nodes with overlapping faults: NODE_SEEDS (SEEDS / 20) runs of about 2 s, from seed FIRST (1)
+sim-nodes: ## simulate whole nodes with overlapping faults: NODE_SEEDS (SEEDS / 20) runs of about 3 s, from seed FIRST (1)
 	go test ./cmd/jepsen/nodesim -vet=off -run '^TestSimNodes$$' -count=1 -timeout 6h \
 		-args -sim.first $(or $(FIRST),1) -sim.seeds $(or $(NODE_SEEDS),$$(($(SEEDS) / 20)))
 
@@ -99,7 +99,7 @@ mutants: ## write bin/mutants/overlay.json, with which `go test -overlay` includ
 	go test ./internal/seededbug -vet=off -run '^TestPatchesApply$$' -count=1 -args -into $(CURDIR)/bin/mutants
 
 .PHONY: sim-mutants
-sim-mutants: mutants ## check that tests detect each seeded bug of splits, restores and caches (minutes)
+sim-mutants: mutants ## check that tests detect each seeded bug of healing, splits, restores and caches (minutes)
 	go test ./internal/seededbug -vet=off -run Detected -count=1 -v -timeout 30m -args -plant
 	go test ./cmd/manykv -overlay bin/mutants/overlay.json -vet=off -run '^TestRecoveryFromAPoisonedEntry$$' \
 		-count=1 -v -args -seeded

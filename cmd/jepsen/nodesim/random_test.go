@@ -30,7 +30,16 @@ const (
 func TestSimNodes(t *testing.T) {
 	testkit.Slow(t)
 	testkit.SkipIfShort(t)
-	sim.Run(t, 0, nil, simulateSeed)
+	sim.Run(t, 1, revealingSeeds, simulateSeed)
+}
+
+// revealingSeeds find the seeded bugs of healing. A change to the draws may need others: `make sim-mutants` tells.
+var revealingSeeds = []uint64{4, 9, 30, 26, 52}
+
+// TestOverlappingFaults is the part of TestSimNodes that fits into `make test`.
+func TestOverlappingFaults(t *testing.T) {
+	testkit.SkipIfShort(t)
+	sim.Run(t, 2, nil, simulateSeed)
 }
 
 func simulateSeed(t *testing.T, seed *sim.Seed) {
@@ -66,6 +75,7 @@ func simulateSeed(t *testing.T, seed *sim.Seed) {
 			cures.Go(cure)
 		}
 		cures.Wait()
+		s.restartMendedNodes()
 		c.AwaitConverged()
 		s.workload.Finish()
 	})
@@ -218,6 +228,19 @@ func (s *story) injectFaults(seed *sim.Seed) {
 		})
 	}
 	all.Wait()
+}
+
+// restartMendedNodes clears the warnings about failing disks, which otherwise stay for an hour.
+func (s *story) restartMendedNodes() {
+	for _, n := range s.Nodes() {
+		state, warning := s.state(n), n.Status().DiskFailing
+		if warning != "" && !state.mayExit {
+			s.Fatalf("the disk of %s is intact, but counts as failing: %s", n, warning)
+		}
+		if warning != "" || state.loss == failingDisk {
+			s.hold(n, n.Stop)()
+		}
+	}
 }
 
 // request makes an operator's call, which faults may defeat.

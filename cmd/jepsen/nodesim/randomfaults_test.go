@@ -134,9 +134,12 @@ func (s *story) burstOfWrites(*Node, *rand.Rand) {
 
 // move adds a node, removes one, or both. No group gets fewer replicas than the faults count on.
 func (s *story) move(n *Node, rng *rand.Rand) {
+	target := oneOf(rng, s.founders...)
+	defer func() { s.disturb(oneOf(rng, n, target), rng) }()
 	spare := len(s.founders) > max(s.cfg.Replicas, 3)
 	if !spare || rng.IntN(2) == 0 {
 		added := s.startNewNode(rng)
+		target = oneOf(rng, target, added)
 		err := s.request("adds "+added.Name, func(ctx context.Context) error { return s.Admin.AddNode(ctx, added.Addr) })
 		if err != nil || rng.IntN(2) == 0 {
 			return
@@ -160,12 +163,20 @@ func (s *story) startNewNode(rng *rand.Rand) *Node {
 	return n
 }
 
-func (s *story) split(_ *Node, rng *rand.Rand) {
+func (s *story) split(n *Node, rng *rand.Rand) {
 	shard := sharding.Shard(1 + rng.IntN(s.cfg.Shards))
 	_ = s.request(fmt.Sprint("splits shard ", shard), func(ctx context.Context) error {
 		_, err := s.Admin.SplitShard(ctx, shard)
 		return err
 	})
+	s.disturb(n, rng)
+}
+
+// disturb aims a second fault at a move or a split that has just begun, and may end within milliseconds.
+func (s *story) disturb(n *Node, rng *rand.Rand) {
+	sleepUpTo(rng, oneOf(rng, 5*time.Millisecond, 200*time.Millisecond, 2*time.Second))
+	oneOf(rng, s.crash, s.partition, s.slowNode, s.passingReadErrors, s.fullDisk,
+		s.damageTable, s.damageTable, s.killForGood, s.wipeDisk)(n, rng)
 }
 
 func (s *story) drain(n *Node, rng *rand.Rand) {

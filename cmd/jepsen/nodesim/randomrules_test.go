@@ -21,7 +21,7 @@ import (
 //	and counts as no copy; the verdict is true  checkVerdict, tryVerdict
 
 func (s *story) checkWithLastingFaults(rng *rand.Rand) {
-	for _, n := range s.founders {
+	for _, n := range s.Nodes() {
 		if state := s.state(n); state.damaged && state.loss == noLoss {
 			s.revealDamage(n)
 		}
@@ -117,10 +117,10 @@ func (s *story) awaitHealing() {
 	})
 }
 
-// hasFinding reports whether one finding has all the given texts.
-func hasFinding(v *status.View, texts ...string) bool {
+// hasFinding reports whether one finding contains a text.
+func hasFinding(v *status.View, text string) bool {
 	for _, f := range v.Verdict.Findings {
-		if !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(f.Text+f.Detail+f.Help, text) }) {
+		if strings.Contains(f.Text+f.Detail+f.Help, text) {
 			return true
 		}
 	}
@@ -130,7 +130,7 @@ func hasFinding(v *status.View, texts ...string) bool {
 // checkFailingDisk keeps a node reading a disk on which no repair lasts. Its repairs must become rare,
 // and status must name the disk.
 func (s *story) checkFailingDisk(n *Node) {
-	const rounds, pause, maxRepairsPerShard = 30, 3 * time.Second, 6
+	const rounds, pause, maxRepairsPerShard = 30, 3 * time.Second, 5
 	before, damagedRounds, named := n.Status().Repairs, 0, false
 	for range rounds {
 		s.provokeReads(n)
@@ -139,7 +139,7 @@ func (s *story) checkFailingDisk(n *Node) {
 			damagedRounds++
 		}
 		if v, err := s.Status(); err == nil {
-			named = named || hasFinding(v, n.Name, "disk")
+			named = named || hasFinding(v, "the disk of node "+n.Name)
 		}
 	}
 	after, shards := n.Status().Repairs, uint64(len(s.Map().Groups)+1)
