@@ -21,6 +21,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -64,7 +65,7 @@ type Store struct {
 
 	// Damage.
 	regions    regionSet
-	relocating sync.RWMutex // held for reading while a shard changes or leaves its space, and for writing by a purge
+	relocating wait.RWMutex // held for reading while a shard changes or leaves its space, and for writing by a purge
 
 	// Disk space.
 	room        diskRoom

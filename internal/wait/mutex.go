@@ -48,3 +48,28 @@ func (m *Mutex) Unlock() {
 	m.serving++
 	m.unlocked.Broadcast()
 }
+
+// RWMutex is a Mutex that readers can share. As with sync.RWMutex, a waiting writer keeps new readers out.
+type RWMutex struct {
+	entry   Mutex // held by the writer, and briefly by each new reader
+	readers sync.WaitGroup
+}
+
+// Lock waits until nobody else holds the lock.
+func (m *RWMutex) Lock() {
+	m.entry.Lock()
+	m.readers.Wait()
+}
+
+// Unlock undoes Lock.
+func (m *RWMutex) Unlock() { m.entry.Unlock() }
+
+// RLock waits until no writer holds the lock or is ahead in the queue.
+func (m *RWMutex) RLock() {
+	m.entry.Lock()
+	defer m.entry.Unlock()
+	m.readers.Add(1)
+}
+
+// RUnlock undoes RLock.
+func (m *RWMutex) RUnlock() { m.readers.Done() }

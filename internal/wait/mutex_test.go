@@ -37,3 +37,21 @@ func TestMutexLetsVirtualTimePassAndServesInOrder(t *testing.T) {
 		}
 	})
 }
+
+func TestRWMutexIsSharedOnlyByReaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var m RWMutex
+		began := time.Now()
+		for range 2 {
+			m.RLock()
+			time.AfterFunc(time.Second, m.RUnlock)
+		}
+		m.Lock()
+		time.AfterFunc(time.Second, m.Unlock)
+		m.RLock()
+		defer m.RUnlock()
+		if took := time.Since(began); took != 2*time.Second {
+			t.Errorf("two readers and a writer took %v, want 2s", took)
+		}
+	})
+}

@@ -120,7 +120,7 @@ func watch(beats *atomic.Int64, exit <-chan int, logs string) {
 		if f, err := os.Create(filepath.Join(logs, "stacks")); err == nil && code != 0 {
 			_ = pprof.Lookup("goroutine").WriteTo(f, 2) // the run has failed anyway
 		}
-		os.Exit(code)
+		os.Exit(code) //nolint:forbidigo // nothing else ends the goroutines of failed nodes
 	}()
 	for still := time.Duration(0); still < stallLimit; still += time.Second {
 		select {
