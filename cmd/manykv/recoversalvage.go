@@ -34,8 +34,8 @@ func salvaged(plan *recovery.Plan, built bool) string {
 			continue
 		}
 		lost := "none"
-		if most := s.Unreadable + s.Withheld + s.LeftOut; most > 0 {
-			lost = fmt.Sprintf("at most %d", most)
+		if maxLost := s.Unreadable + s.Withheld + s.LeftOut; maxLost > 0 {
+			lost = fmt.Sprintf("at most %d", maxLost)
 		}
 		if s.UncountedBytes > 0 {
 			lost = "an unknown number"
