@@ -36,7 +36,7 @@ type option struct{ name, kind string }
 // chosen are values of flags that have only some.
 var chosen = map[string]string{
 	"ttl": "1h", "output": "json", "read": "stale", "format": "csv", "references": "keep", "dir": ".", "writable-dir": ".::/out",
-	"log-level": "info", "interval": "1s", "keep-for": "1h", "since": "latest", "at": "latest", "sort": "name",
+	"log-level": "info", "interval": "1s", "keep-for": "1h", "since": "latest", "at": "latest", "sort": "name", "quotes": "csv",
 }
 
 // value is one that the flag can have.
@@ -112,6 +112,7 @@ var formed = map[string]string{
 	"api": `"127.0.0.1:8400"`, "api_hosts": `["kv.example.com"]`, "auto_split": `"on"`, "carrier": `"auto"`,
 	"redis": `"127.0.0.1:6379"`, "redis_advertise": `"127.0.0.1:6379"`, "redis_databases": `["1=sessions"]`,
 	"redis_multi": `""`, "redis_order": `"batch"`, "redis_read": `"lease"`, "stateful_set": `""`, "pid_file": `""`,
+	"heal_after": `"30m"`, "avoid_slow_nodes": "true",
 }
 
 // settings starts a server with every setting of the release in a file. Its certificates
