@@ -19,6 +19,7 @@ var Names = []string{
 	"cluster.propose.answered",
 	"cluster.propose.before",
 	"cluster.propose.given",
+	"cluster.repair.discarded",
 	"cluster.rise.noted",
 	"cluster.snapshot.flushed",
 	"cluster.snapshot.noted",
