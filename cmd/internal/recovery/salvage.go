@@ -29,7 +29,7 @@ type Salvaged struct {
 type salvagedState struct {
 	*fsm.Salvage
 	shard sharding.Shard
-	count fsm.SalvageCount // of the slots that the shard has in the new cluster
+	count fsm.SalvageCount // the counts for the slots that the shard has in the new cluster
 }
 
 // salvage makes a replica's state usable if it is unreadable, but parts of it can be trusted.
