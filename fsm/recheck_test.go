@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -44,30 +45,46 @@ func (r *rotting) revive(t *testing.T, s *Store) {
 
 func TestReadErrorsThatPassCostNothing(t *testing.T) {
 	for _, restart := range []bool{false, true} {
-		r := newRotting(t)
-		var failing atomic.Bool
-		failing.Store(true)
-		s := openWith(t, failingReads(r.fs, &failing), Config{ValueCacheBytes: 1})
-		for shard := range rottingShards {
-			if machineOf(t, s, shard).Damage() == nil {
-				t.Fatalf("shard %d is not damaged", shard)
+		synctest.Test(t, func(t *testing.T) {
+			r := newRotting(t)
+			var failing atomic.Bool
+			failing.Store(true)
+			s := openWith(t, failingReads(r.fs, &failing), Config{ValueCacheBytes: 1})
+			for shard := range rottingShards {
+				if machineOf(t, s, shard).Damage() == nil {
+					t.Fatalf("shard %d is not damaged", shard)
+				}
+				if err := s.Recheck(t.Context(), shard, 1); !errors.Is(err, syscall.EIO) || !IsDamage(err) {
+					t.Fatalf("shard %d: got %v, want damage by EIO", shard, err)
+				}
 			}
-			if err := s.Recheck(t.Context(), shard, 1); !errors.Is(err, syscall.EIO) || !IsDamage(err) {
-				t.Fatalf("shard %d: got %v, want damage by EIO", shard, err)
+			testkit.Must(t, s.PurgeDamaged())
+			stopped := dataOf(t, s, 1)
+			synctest.Wait() // Pebble also reads in the background. A failure that it reports late needs another recheck.
+			failing.Store(false)
+			if restart {
+				closeStore(t, s)
+				s = openWith(t, r.fs, Config{ValueCacheBytes: 1})
 			}
-		}
-		testkit.Must(t, s.PurgeDamaged())
-		stopped := dataOf(t, s, 1)
-		failing.Store(false)
-		if restart {
+			r.revive(t, s)
+			if stopped.Damage() == nil {
+				t.Error("a reader of the old machine would not notice that it has missed rows")
+			}
 			closeStore(t, s)
-			s = openWith(t, r.fs, Config{ValueCacheBytes: 1})
+		})
+	}
+}
+
+func TestAFailureThatIsReportedLateNeedsOnlyAnotherRecheck(t *testing.T) {
+	r := newRotting(t)
+	s := openWith(t, r.fs, Config{ValueCacheBytes: 1})
+	defer closeStore(t, s)
+	for range 2 {
+		s.TableDamaged(uint64(r.tableOf(sharding.Meta).BackingSSTNum), syscall.EIO)
+		if s.Damage(sharding.Meta) == nil {
+			t.Fatal("the report was ignored")
 		}
 		r.revive(t, s)
-		if stopped.Damage() == nil {
-			t.Error("a reader of the old machine would not notice that it has missed rows")
-		}
-		closeStore(t, s)
 	}
 }
 
