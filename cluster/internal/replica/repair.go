@@ -70,6 +70,7 @@ type repair struct {
 	control     func(context.Context, func())
 	transfers   int          // the calls of backOff
 	recheckTook atomic.Int64 // the duration of the last recheck
+	parentDue   time.Time    // when to stop waiting for the parent; only recheck uses it
 }
 
 func (p *repair) run(ctx context.Context) (err error) {
@@ -149,6 +150,10 @@ func (p *repair) onControl(ctx context.Context, task func() error) (err error) {
 
 func (p *repair) recheck(ctx context.Context) stepOutcome {
 	r, began := p.replica, time.Now()
+	if p.awaitsParent() {
+		r.waitFor("shard %d to apply its split again", r.group.Parent)
+		return undecided
+	}
 	covered, _ := r.snapshots.Covered()
 	err := r.cfg.Store.Recheck(ctx, r.shard, max(covered, r.machine.Required()))
 	p.recheckTook.Store(int64(time.Since(began)))
@@ -162,6 +167,20 @@ func (p *repair) recheck(ctx context.Context) stepOutcome {
 	}
 	r.logger.Debug("the damage could not be checked", "error", err)
 	return undecided
+}
+
+// awaitsParent reports whether the replica lacks only its first state, which this node's replica of
+// its parent is about to create. The wait is limited, because the parent may need a repair or a leader.
+func (p *repair) awaitsParent() bool {
+	s, g := p.set, &p.replica.group
+	parent := s.Get(g.Parent)
+	if g.Born == 0 || parent == nil || parent.machine.Position().Index >= g.Born || !s.lacksFirstState(g.Shard, g.Born) {
+		return false
+	}
+	if p.parentDue.IsZero() || !s.cfg.Store.ReadsSomeTable() { // the time counts from the end of the read errors
+		p.parentDue = time.Now().Add(readErrorPatience)
+	}
+	return time.Now().Before(p.parentDue)
 }
 
 // reopen replaces the replica with a new one that has the same data.

@@ -263,18 +263,25 @@ func TestATransferEndsWhenTheDamagePasses(t *testing.T) {
 
 // After a crash, the first state of a child is only in its parent's log.
 func TestAChildSurvivesReadErrorsAtAStart(t *testing.T) {
-	Run(t, Config{Nodes: 1, Replicas: 1, Shards: 1}, func(t *testing.T, c *Cluster) {
-		w := startWithTables(c)
-		_, err := c.Admin.SplitShard(t.Context(), 1)
-		c.Must(err)
-		c.AwaitHealthy()
-		n := c.Nodes()[0]
-		n.Kill()
-		heal := n.Disk.FailReads(Tables)
-		n.Start()
-		time.Sleep(2 * time.Second)
-		heal()
-		c.AwaitConverged()
-		w.Finish()
-	})
+	for _, nodes := range []int{1, 3} {
+		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
+			Run(t, Config{Nodes: nodes, Replicas: nodes, Shards: 1}, func(t *testing.T, c *Cluster) {
+				w := startWithTables(c)
+				_, err := c.Admin.SplitShard(t.Context(), 1)
+				c.Must(err)
+				c.AwaitHealthy()
+				n := c.Nodes()[0]
+				n.Kill()
+				heal := n.Disk.FailReads(Tables)
+				n.Start()
+				time.Sleep(2 * time.Second)
+				heal()
+				c.AwaitConverged()
+				w.Finish()
+				if repairs, copies := n.Status().Repairs, n.Logged("to send a copy"); repairs > 0 || len(copies) > 0 {
+					c.Fatalf("%s has replaced %d states, and asked for these copies: %q", n, repairs, copies)
+				}
+			})
+		})
+	}
 }
