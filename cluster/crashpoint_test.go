@@ -123,7 +123,7 @@ func (c *testCluster) forget() {
 				continue
 			}
 			for _, r := range n.replicaSet() {
-				if err := r.Snapshot(c.t.Context(), 0); err != nil {
+				if err := errors.Join(r.Snapshot(c.t.Context()), r.TrimBefore(r.Status().Snapshot)); err != nil {
 					return fmt.Sprintf("shard %d on %s: %v", r.Shard(), n.self.Name, err)
 				}
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -26,10 +27,10 @@ var errPaused = fmt.Errorf("its disk is exhausted: %w", fsm.ErrNoRoom)
 
 // openDisk measures the disk, and adapts the default sizes to a small one. What the journal and the write
 // buffers hold must fit into its margin.
-func (n *Node) openDisk() (err error) {
+func (n *Node) openDisk(kept *raftlog.Kept) (err error) {
 	n.disk, err = space.Open(space.Config{
 		Path: n.dir.Path(datadir.ReserveFile), Kept: n.cfg.DiskReserveBytes, Shared: n.cfg.SharesDisk, Logger: n.cfg.Logger,
-		Events: n.audit.Record, Simulated: n.simulatedDisk(),
+		KeptLog: kept, Events: n.audit.Record, Simulated: n.simulatedDisk(),
 		Largest: func() string { return n.controller.LargestBuckets() },
 	})
 	if err != nil {

@@ -79,13 +79,17 @@ func (n *Node) openStores() (err error) {
 	n.closers = append(n.closers, n.dir.Close)
 	n.self.Storage = n.dir.Identity().Storage
 	n.self.Server = datadir.ServerOf(n.self.Node())
-	if err := n.openDisk(); err != nil {
+	kept, err := raftlog.OpenKept(n.dir.Path(""))
+	if err != nil {
+		return err
+	}
+	if err := n.openDisk(kept); err != nil {
 		return err
 	}
 	n.logs, err = raftlog.Open(probed(n, raftlog.Config{
 		Dir: n.dir.Path(""), Store: n.cfg.LogStore, JournalBytes: n.cfg.JournalBytes, Fatal: n.failDisk, Logger: n.cfg.Logger,
 		Stagger: true, Committed: n.committed, MakeRoom: func(bytes int64) { n.disk.Use(bytes) },
-		Simulated: n.simulatedDisk(),
+		Kept: kept, RoomToKeep: n.disk.RoomToKeep, Simulated: n.simulatedDisk(),
 	}))
 	if err != nil {
 		return err

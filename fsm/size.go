@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -19,6 +20,31 @@ func (s *Store) ShardBytes(shard sharding.Shard) (uint64, error) {
 		return 0, err
 	}
 	return sizes[0], nil
+}
+
+// StreamBytes estimates the size of a shard's Stream, which is not compressed.
+func (s *Store) StreamBytes(shard sharding.Shard) (uint64, error) {
+	size, err := s.ShardBytes(shard)
+	if err != nil {
+		return 0, err
+	}
+	if err := s.acquire(); err != nil {
+		return 0, err
+	}
+	defer s.release()
+	space := shardSpan(s.storedSpace(shard))
+	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(space.Start, space.End))
+	var raw, stored uint64
+	for _, t := range slices.Concat(levels...) {
+		if rows := t.TableStats.RawKeySize + t.TableStats.RawValueSize; rows > 0 { // Pebble loads statistics in the background
+			raw += rows
+			stored += t.Size
+		}
+	}
+	if raw <= stored {
+		return size, err
+	}
+	return uint64(float64(size) * float64(raw) / float64(stored)), err
 }
 
 // ShardSizes is ShardBytes for many shards. It looks only once for the shards that share spaces. If it returns an error,

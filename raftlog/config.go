@@ -29,8 +29,7 @@ const (
 	// defaultCacheBytes holds a few seconds of writes, which replication and apply read again.
 	defaultCacheBytes = 32 << 20
 
-	// defaultJournalBytes holds a few minutes of heavy writes. A replica that was away for less
-	// time catches up from the log and needs no snapshot.
+	// defaultJournalBytes makes flushes rare, and is read within seconds at a start.
 	defaultJournalBytes = 512 << 20
 
 	// minJournalBytes has room for several raft-wal files with several records each. In a smaller
@@ -92,6 +91,11 @@ type Config struct {
 	// journal's next file.
 	MakeRoom func(bytes int64)
 
+	// Kept is the kept log in Dir, and RoomToKeep reports whether the disk can spare so many more
+	// bytes for it. Only Keep needs them.
+	Kept       *Kept
+	RoomToKeep func(bytes int64) bool
+
 	// Simulated is the disk of a simulated node; nil in production.
 	Simulated simhost.Disk
 }
@@ -120,6 +124,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.MakeRoom == nil {
 		c.MakeRoom = func(int64) {}
 	}
+	c.Kept = cmp.Or(c.Kept, new(Kept))
 	return c, nil
 }
 
@@ -142,4 +147,5 @@ type Stats struct {
 	Damaged   uint64 // damaged records found
 	Journal   int64  // bytes in all records
 	Live      int64  // bytes of readable entries, the minimum to which Reclaim can shrink the journal
+	Kept      int64  // bytes of the kept log
 }

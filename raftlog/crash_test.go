@@ -201,7 +201,7 @@ func (c *crashDir) check(t *testing.T) {
 	entries := uint64(0)
 	for shard := uint32(1); shard <= crashShards; shard++ {
 		c.acks[shard].check(t, l.Shard(shard), v.Shard(shard))
-		entries += l.Shard(shard).TrailingFit(math.MaxInt64)
+		entries += trailingFit(l.Shard(shard), math.MaxInt64)
 	}
 	if entries != uint64(len(read)) {
 		t.Fatalf("Read: got %d entries, want %d", len(read), entries)

@@ -212,7 +212,7 @@ func (l *Log) termAt(where position) (term uint64) {
 // Copy encodes an entry for Restore on another node.
 func (s *Shard) Copy(index uint64) ([]byte, error) {
 	var e raft.Log
-	if err := s.GetLog(index, &e); err != nil {
+	if err := s.GetLogOrKept(index, &e); err != nil {
 		return nil, err
 	}
 	return appendEntry(nil, s.replica, &e), nil

@@ -24,12 +24,15 @@
 // entries: Full signals when the caller must do so, before it calls Reclaim. The caller must keep
 // other processes out of the directory, with its lock file.
 //
+// Before the caller trims entries that other replicas still need, Keep copies them to the kept log
+// (kept.go). That is a cache outside the journal: none of the guarantees above depends on it.
+//
 // An AsyncLog in front of a replica's Shard lets a leader read entries shortly before they are
 // durable, and reports which ones are not durable yet.
 //
 // Ownership: Log owns the journal, the cache and the committer goroutine, which makes every change
 // to the journal. A Shard owns the positions of one replica and serialises its changes. Votes owns
-// the vote file. Reclaim runs on its caller's goroutine. The lock order is Log.reclaiming,
+// the vote file. Reclaim and Keep run on their caller's goroutine. The lock order is Log.reclaiming,
 // Shard.write, Log.mu, Shard.mu, and separately ShardVotes.mu, Votes.write. All other locks are
 // leaves.
 //

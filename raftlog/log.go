@@ -39,6 +39,8 @@ type Log struct {
 	journal     journal
 	fail        *failStop
 	cache       *cache
+	keptLog     *Kept
+	roomToKeep  func(bytes int64) bool
 
 	mu        sync.Mutex        // guards what follows, up to the next empty line
 	shards    map[uint32]*Shard // the current generation of each shard
@@ -61,7 +63,7 @@ type Log struct {
 	done chan struct{} // closed when the committer has ended
 	seq  uint64        // the last record written; used by rebuild, then only by the committer
 
-	reclaiming wait.Mutex // one Reclaim at a time; Close waits for it
+	reclaiming wait.Mutex // one Reclaim or Keep at a time; Close waits for it
 	closing    sync.Once
 	closeErr   error // written inside closing
 }
@@ -93,6 +95,8 @@ func newLog(cfg Config, j journal) *Log {
 		deletePiece: math.MaxUint64,
 		journal:     j,
 		cache:       newCache(cfg.CacheBytes),
+		keptLog:     cfg.Kept,
+		roomToKeep:  cfg.RoomToKeep,
 		shards:      make(map[uint32]*Shard),
 		yields:      maxYields,
 		full:        signal.NewFlag(),
@@ -189,7 +193,9 @@ func (l *Log) Shards() []uint32 {
 func (l *Log) Stats() Stats {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.stats
+	stats := l.stats
+	stats.Kept = l.keptLog.Bytes()
+	return stats
 }
 
 // LastRecord returns the number of the journal's last durable record, or 0 if there is none. The

@@ -246,7 +246,12 @@ func (m *machine) check(t *rapid.T) {
 	}
 }
 
-// checkFit fails unless TrailingFit counts the last entries that fit, for sizes
+// trailingFit returns how many of the last entries fit into so many bytes.
+func trailingFit(s *Shard, bytes int64) uint64 {
+	return s.FirstWithin(math.MaxUint64, 0) - s.FirstWithin(math.MaxUint64, bytes)
+}
+
+// checkFit fails unless trailingFit counts the last entries that fit, for sizes
 // at which that is decided by one byte.
 func checkFit(t *rapid.T, s *Shard, entries []*raft.Log) {
 	bytes := int64(0)
@@ -255,10 +260,10 @@ func checkFit(t *rapid.T, s *Shard, entries []*raft.Log) {
 			return
 		}
 		bytes += int64(entryBytes(entries[len(entries)-1-n]))
-		if got := s.TrailingFit(bytes - 1); got != uint64(n) {
+		if got := trailingFit(s, bytes-1); got != uint64(n) {
 			t.Fatalf("%+v: in %d bytes fit %d entries, want %d", s.replica, bytes-1, got, n)
 		}
-		if got := s.TrailingFit(bytes); got != uint64(n)+1 {
+		if got := trailingFit(s, bytes); got != uint64(n)+1 {
 			t.Fatalf("%+v: in %d bytes fit %d entries, want %d", s.replica, bytes, got, n+1)
 		}
 	}
@@ -276,7 +281,7 @@ func wantDropped(t failer, s *Shard) {
 			t.Fatalf("%+v: call %d: got %v, want ErrDropped", s.replica, i, err)
 		}
 	}
-	if n := s.TrailingFit(math.MaxInt64); n != 0 {
+	if n := trailingFit(s, math.MaxInt64); n != 0 {
 		t.Fatalf("%+v: %d entries fit, want 0", s.replica, n)
 	}
 }

@@ -162,17 +162,18 @@ func (p *positions) join() error {
 	return nil
 }
 
-// fit returns how many of the last entries have frames that fit into that many bytes.
-func (p *positions) fit(bytes int64) uint64 {
-	fit := uint64(0)
-	for _, s := range slices.Backward(p.runs) {
-		for _, where := range slices.Backward(s.at) {
-			bytes -= int64(where.size)
-			if bytes < 0 {
-				return fit
-			}
-			fit++
+// firstWithin implements Shard.FirstWithin.
+func (p *positions) firstWithin(end uint64, bytes int64) uint64 {
+	first, last := p.bounds()
+	if last == 0 {
+		return 0
+	}
+	index := max(first, min(end, last+1))
+	for ; index > first; index-- {
+		bytes -= int64(p.find(index - 1).size)
+		if bytes < 0 {
+			break
 		}
 	}
-	return fit
+	return index
 }

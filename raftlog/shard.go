@@ -57,12 +57,12 @@ func (s *Shard) bounds() (first, last uint64, err error) {
 	return first, last, nil
 }
 
-// TrailingFit returns how many of the last entries fit into that many bytes of the journal. It is
-// meant for raft's TrailingLogs.
-func (s *Shard) TrailingFit(bytes int64) uint64 {
+// FirstWithin returns the lowest index from which the entries before end fit into so many bytes of
+// the journal. It is at least the first index and at most one more than the last, or 0 in an empty log.
+func (s *Shard) FirstWithin(end uint64, bytes int64) uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.positions.fit(bytes)
+	return s.positions.firstWithin(end, bytes)
 }
 
 // MayBeConfiguration reports, without reading the journal, whether the entry at index may be a configuration.

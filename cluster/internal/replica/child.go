@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/cluster/internal/snapshot"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/kv"
@@ -120,7 +121,7 @@ func (s *Set) bootstrapChild(g *sharding.Group) (did bool, err error) {
 	if c == nil || err != nil {
 		return false, err
 	}
-	note := datadir.SnapshotNote{Index: c.Born, Term: 1, State: c.Born, Installed: true, ConfigIndex: c.Born}
+	note := datadir.SnapshotNote{Index: c.Born, Term: snapshot.BirthTerm, State: c.Born, Installed: true, ConfigIndex: c.Born}
 	if note.Config, err = datadir.DecodeConfiguration(c.Servers); err != nil {
 		return false, err
 	}

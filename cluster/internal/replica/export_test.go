@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -49,6 +50,13 @@ func (r *Replica) LimitSessions(bytes int)               { r.cfg.maxSessionBytes
 func (r *Replica) Sweep(ctx context.Context)             { r.sweep(ctx) }
 func (r *Replica) MarkVerified(node sharding.NodeID)     { r.verified.at.Store(node, time.Now()) }
 func (r *Replica) CommitEntry(ctx context.Context) error { return r.announce(ctx, r.Raft()) }
+
+// Truncate takes a snapshot, and trims the log without keeping anything for other members.
+func (r *Replica) Truncate(ctx context.Context) error {
+	err := r.Snapshot(ctx)
+	covered, _ := r.snapshots.Covered()
+	return errors.Join(err, r.TrimBefore(covered))
+}
 
 func (r *Replica) Change(ctx context.Context, c Change) error { return r.change(ctx, r.Raft(), c) }
 

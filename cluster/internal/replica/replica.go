@@ -109,8 +109,7 @@ type Replica struct {
 	committedServers *committedConfiguration // nil: no configuration is known to be committed
 	promotionInDoubt bool                    // whether the last promotion of a server may be uncommitted
 
-	reloading sync.Mutex    // held while Raft's reloadable configuration is replaced as a whole
-	trailing  atomic.Uint64 // entries to keep behind a snapshot; takes effect with the next reload
+	reloading sync.Mutex // held while Raft's reloadable configuration is replaced as a whole
 
 	mu       wait.Mutex        // held by open, restart and close
 	asyncLog *raftlog.AsyncLog // the log of the current raft
@@ -142,6 +141,7 @@ func (r *Replica) start() error {
 	cfg.MaxAppendEntries = maxAppendEntries
 	cfg.BatchApplyCh = true                // the commands of one part are written to the log together
 	cfg.SnapshotThreshold = math.MaxUint64 // see compact.go
+	cfg.TrailingLogs = math.MaxUint64      // see keeplog.go
 	cfg.SnapshotInterval = snapshotInterval
 	cfg.NoSnapshotRestoreOnStart = true // the state is in the store: prepareLog checks
 	cfg.ShutdownOnRemove = false        // the map decides which replicas run here

@@ -296,9 +296,9 @@ func (s *Set) newReplica(g *sharding.Group, m fsm.Machine) *Replica {
 		votes:  s.cfg.Votes.Shard(uint32(g.Shard)),
 		logger: s.cfg.Logger.With("shard", g.Shard), started: time.Now(),
 	}
-	r.trailing.Store(raft.DefaultConfig().TrailingLogs)
 	r.snapshots = snapshot.New(snapshot.Config{
-		Shard: g.Shard, Machine: m, State: s.cfg.Store, Log: r.logs, Votes: r.votes, Fatal: s.cfg.Fatal, Held: r.held, Free: s.cfg.Free,
+		Shard: g.Shard, Born: g.Born, Machine: m, State: s.cfg.Store, Log: r.logs, Votes: r.votes,
+		Fatal: s.cfg.Fatal, Held: r.held, Free: s.cfg.Free,
 		Staged: r.askStaged, Apply: func(entries []fsm.Entry) []fsm.Result { return s.applyUnlessHalted(r, entries) },
 	})
 	return r

@@ -82,24 +82,19 @@ func TestAnInterruptedTransferWaitsWhileTheFollowerAnswers(t *testing.T) {
 	})
 }
 
-// The leader keeps its log for an interrupted transfer, but only up to a limit.
-func TestAnInterruptedTransferHoldsALimitedJournal(t *testing.T) {
+// The log is kept for an interrupted transfer, but never in the journal.
+func TestAnInterruptedTransferHoldsNoJournal(t *testing.T) {
 	testkit.Slow(t)
 	inSim(t, func(t *testing.T, c *probedCluster) {
 		leader, late := c.interruptedTransfer()
 		c.connect(late, false)
 		time.Sleep(time.Minute)
-		kept := func() int64 {
+		for range 3 { // the same keys each time
+			c.writeMiB(10)
 			testkit.Must(t, leader.set.SnapshotAll(t.Context()))
-			return leader.set.Config().Logs.Stats().Live >> 20
-		}
-		c.writeMiB(10)
-		if kept() < 10 {
-			t.Errorf("the journal keeps %d of 10 MiB", kept())
-		}
-		c.writeMiB(15)
-		if kept() >= 8 {
-			t.Errorf("the journal keeps %d MiB, want it truncated beyond three times its limit of 8", kept())
+			if log := leader.set.Config().Logs.Stats(); log.Live>>20 > 2 || log.Kept>>20 < 8 || log.Kept>>20 > 20 {
+				t.Errorf("the journal keeps %d MiB and the kept log %d, want at most 2, and 8 to 20", log.Live>>20, log.Kept>>20)
+			}
 		}
 	})
 }

@@ -49,7 +49,7 @@ func TestStagedSnapshotThatIsGivenUp(t *testing.T) {
 	source.Apply([]fsm.Entry{{Index: at.index, Term: at.term}})
 
 	old := stage()
-	if err := r.Take(t.Context(), nil, nil); err == nil {
+	if err := r.Take(t.Context(), nil); err == nil {
 		t.Error("the replica took a snapshot while another one waited for raft")
 	}
 	old.Release()

@@ -32,9 +32,13 @@ const (
 	idStaged = "staged" // the one being installed
 )
 
+// BirthTerm is the term of the first snapshot of a shard that a split has created.
+const BirthTerm = 1
+
 // Config is what a replica's snapshots need from it.
 type Config struct {
 	Shard   sharding.Shard
+	Born    uint64 // the index of the split that created the shard, or 0
 	Machine fsm.Machine
 	State   *fsm.Store // contains the machine's state
 	Log     *raftlog.Shard
@@ -221,9 +225,10 @@ func (f flushedState) Persist(s raft.SnapshotSink) error {
 // Release has nothing to release.
 func (flushedState) Release() {}
 
-// Log is a replica's log for Raft. It always has an entry at the index of the snapshot, with its
-// term. Otherwise a log that begins after the snapshot would reject entries sent again from there,
-// and receive the same snapshot forever.
+// Log is a replica's log for Raft, including its kept entries. It always has an entry at the index of
+// the snapshot, with its term. Otherwise a log that begins after the snapshot would reject entries
+// sent again from there, and receive the same snapshot forever. It also has one at the shard's birth,
+// where a member that was away during the split begins.
 type Log struct {
 	*raftlog.Shard
 	snapshots *Store
@@ -234,15 +239,17 @@ func (s *Store) Log() Log { return Log{s.cfg.Log, s} }
 
 // GetLog returns the entry at an index.
 func (l Log) GetLog(index uint64, e *raft.Log) error {
-	l.snapshots.noteRead(index)
-	err := l.Shard.GetLog(index, e)
-	if !errors.Is(err, raft.ErrLogNotFound) {
-		return err
-	}
+	err := l.GetLogOrKept(index, e)
 	note := l.snapshots.taken.Load()
-	if note == nil || note.Index != index {
+	switch {
+	case note == nil || !errors.Is(err, raft.ErrLogNotFound):
+		return err
+	case index == note.Index:
+		*e = raft.Log{Index: index, Term: note.Term, Type: raft.LogNoop}
+	case index == l.snapshots.cfg.Born && index > 0:
+		*e = raft.Log{Index: index, Term: BirthTerm, Type: raft.LogNoop}
+	default:
 		return err
 	}
-	*e = raft.Log{Index: index, Term: note.Term, Type: raft.LogNoop}
 	return nil
 }

@@ -16,16 +16,10 @@ import (
 // the journal copies its log entries instead of freeing them.
 const takeTimeout = 10 * time.Second
 
-// Take makes Raft take a snapshot, unless another one is being taken or installed. It calls prepare
-// once no other snapshot can begin, since Raft reads at the end of a snapshot how many entries to
-// keep.
-func (s *Store) Take(ctx context.Context, group *raft.Raft, prepare func() error) error {
+// Take makes Raft take a snapshot, unless another one is being taken or installed.
+func (s *Store) Take(ctx context.Context, group *raft.Raft) error {
 	if !s.inRaft.TryLock() {
 		return errors.New("another snapshot is being taken or installed")
-	}
-	if err := prepare(); err != nil {
-		s.inRaft.Unlock()
-		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
 	defer cancel()

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -45,6 +44,8 @@ type Config struct {
 	Events event.Recorder
 	// Largest describes the largest buckets for the warnings of Run, or returns "". It may be nil.
 	Largest func() string
+	// KeptLog takes space only while nothing else needs it; see keptlog.go. It may be nil.
+	KeptLog releasable
 	// Simulated is the disk of a simulated node; nil in production.
 	Simulated simhost.Disk
 
@@ -103,8 +104,6 @@ func Open(cfg Config) (*Disk, error) {
 	return d, err
 }
 
-func (d *Disk) usage() (diskspace.Usage, error) { return d.cfg.measure(filepath.Dir(d.cfg.Path)) }
-
 // Status returns the result of the last measurement.
 func (d *Disk) Status() coordinator.DiskStatus { return *d.status.Load() }
 
@@ -141,7 +140,7 @@ func (d *Disk) Use(bytes int64) (hasRoom bool) {
 
 // setSpare records how many bytes can be written before Use must measure the disk again. The caller holds mu.
 func (d *Disk) setSpare(free int64) {
-	d.spare.Store(min(free-d.limits.floor(), d.beyondEssential(free)))
+	d.spare.Store(min(free-d.keptBytes()-d.limits.floor(), d.beyondEssential(free)))
 }
 
 // beyondEssential returns the free space and the reserve, minus what essential writes need. The caller holds mu.

@@ -19,6 +19,8 @@ const (
 	faultWindow = 10 * time.Second
 	// restartDelay is how long a supervisor waits before it restarts a node that has exited.
 	restartDelay = 5 * time.Second
+	// absenceEvery makes every fifth seed add a long absence. Its writes would make all seeds slow.
+	absenceEvery = 5
 )
 
 // TestSimNodes draws a cluster and overlapping faults. A run has three phases:
@@ -226,6 +228,11 @@ func (s *story) injectFaults(seed *sim.Seed) {
 			sleepUpTo(rng, faultWindow)
 			drawFault(rng)(s, oneOf(rng, s.founders...), rng)
 		})
+	}
+	if seed.N%absenceEvery == 3 {
+		rng := seed.Source("absence")
+		sleepUpTo(rng, faultWindow/2)
+		s.longAbsence(oneOf(rng, s.founders...), rng)
 	}
 	all.Wait()
 }

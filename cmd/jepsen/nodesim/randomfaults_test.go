@@ -122,14 +122,32 @@ func (s *story) fullDisk(n *Node, rng *rand.Rand) {
 }
 
 func (s *story) burstOfWrites(*Node, *rand.Rand) {
-	s.mu.Lock()
-	s.burst = true
-	s.burst = s.survivable()
-	allowed := s.burst
-	s.mu.Unlock()
-	if allowed {
+	if s.mayTruncate() {
 		s.Notef("the burst ends: error %v", s.workload.FillJournals())
 	}
+}
+
+// mayTruncate records that journals will be truncated, unless the cluster need not survive that.
+func (s *story) mayTruncate() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.burst = true
+	s.burst = s.survivable()
+	return s.burst
+}
+
+// longAbsence lets a node miss a truncation, but less than its shards hold, so it needs the kept log.
+func (s *story) longAbsence(n *Node, rng *rand.Rand) {
+	if !s.mayTruncate() || s.workload.Import("present", 2) != nil {
+		return
+	}
+	if rng.IntN(3) == 0 {
+		defer s.Unplug(n)()
+	} else {
+		defer s.hold(n, oneOf(rng, n.Kill, n.Stop))()
+	}
+	s.Notef("the import ends: error %v", s.workload.Import("absent", 9))
+	letPass(rng)
 }
 
 // move adds a node, removes one, or both. No group gets fewer replicas than the faults count on.

@@ -3,6 +3,7 @@ package nodesim
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -137,6 +138,26 @@ func (w *Workload) FillJournals() error {
 		pairs = append(pairs, kv.Pair{Key: fmt.Sprint("filler", i), Value: make([]byte, valueBytes)})
 	}
 	for range cluster.MinJournalBytes/(values*valueBytes) + 2 {
+		if err := w.bucket.SetMany(context.Background(), pairs); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Import writes so many MiB of pairs that cannot be compressed, under keys with a prefix. A node that
+// misses less than the shards hold needs no snapshot. It gives up at the first error.
+func (w *Workload) Import(prefix string, mib int) error {
+	const values, valueBytes = 32, 16 << 10
+	w.c.Notef("an import of %d MiB begins", mib)
+	noise := rand.NewChaCha8(sha256.Sum256([]byte(prefix)))
+	for batch := range mib << 20 / (values * valueBytes) {
+		var pairs []kv.Pair
+		for i := range values {
+			p := kv.Pair{Key: fmt.Sprint(prefix, batch*values+i), Value: make([]byte, valueBytes)}
+			_, _ = noise.Read(p.Value) // it never fails
+			pairs = append(pairs, p)
+		}
 		if err := w.bucket.SetMany(context.Background(), pairs); err != nil {
 			return err
 		}

@@ -192,7 +192,7 @@ spec:
           for: 30m
           labels: { severity: warning }
           annotations:
-            summary: "The log of {{`{{ $labels.pod }}`}} cannot be truncated: another node is catching up, or a disk is slow"
+            summary: "The log of {{`{{ $labels.pod }}`}} cannot be truncated: a disk is slow, or a replica is damaged"
         {{- if ((.Values.backup).follow).enabled }}
         {{- $follower := printf "job=\"%s-follower\", namespace=%q" (include "manykv.fullname" .) .Release.Namespace }}
         - alert: ManykvBackupBehind

@@ -1,0 +1,121 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/health"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/raftlog"
+)
+
+// Every replica keeps the entries that the slowest member of its group still needs, until
+//
+//   - they outweigh the shard, so that sending the shard is cheaper,
+//   - the member is lost, or
+//   - the disk needs the room (package space).
+//
+// Followers keep them too, because any of them may lead when the member returns. A member that does
+// not answer needs all that is left: each truncation has dropped only what nobody needed then.
+//
+// The newest entries stay in the journal. Older ones move to the kept log (raftlog.Kept).
+
+const (
+	// maxTailBytes is how much of a shard's log stays in the journal, so that followers
+	// that are only a moment behind need no kept log.
+	maxTailBytes = 32 << 20
+	// tailShare limits the tails of all shards together to this fraction of the journal's limit,
+	// so that even a small journal can be truncated.
+	tailShare = 4
+)
+
+// trimLogs removes from the journal the entries that snapshots cover, except for each shard's tail.
+func (s *Set) trimLogs(ctx context.Context) error {
+	replicas := s.trimmable()
+	firsts := make([]uint64, len(replicas))
+	for i, r := range replicas {
+		covered, _ := r.snapshots.Covered() // the log keeps this entry, because an empty one would count as lost
+		firsts[i] = min(covered, r.logs.FirstWithin(math.MaxUint64, s.tailBytes()))
+	}
+	s.keep(ctx, replicas, firsts)
+	if ctx.Err() != nil { // the entries may not have been kept
+		return nil
+	}
+	errs := make([]error, len(replicas))
+	wait.Each(slices.All(replicas), func(i int, r *Replica) { errs[i] = r.TrimBefore(firsts[i]) })
+	return errors.Join(errs...)
+}
+
+// releaseKept deletes the kept log that members no longer need.
+func (s *Set) releaseKept(ctx context.Context) {
+	replicas := s.trimmable()
+	firsts := make([]uint64, len(replicas))
+	for i, r := range replicas {
+		firsts[i], _ = r.logs.FirstIndex() // a log that was dropped meanwhile keeps nothing
+	}
+	s.keep(ctx, replicas, firsts)
+}
+
+// trimmable returns the replicas that run, and may take snapshots.
+func (s *Set) trimmable() []*Replica {
+	return slices.DeleteFunc(slices.Collect(maps.Values(s.All())), func(r *Replica) bool {
+		return r.raft.Load() == nil || r.held() != nil
+	})
+}
+
+func (s *Set) tailBytes() int64 {
+	return min(maxTailBytes, s.cfg.JournalBytes/int64(tailShare*max(1, len(s.All()))))
+}
+
+// keep applies the rule above to replicas whose journals will begin at these entries.
+func (s *Set) keep(ctx context.Context, replicas []*Replica, firsts []uint64) {
+	needs := make([]raftlog.Need, len(replicas))
+	wait.Each(slices.All(replicas), func(i int, r *Replica) {
+		needs[i] = raftlog.Need{Shard: r.logs, Through: firsts[i], MarginBytes: s.tailBytes()}
+		r.completeNeed(ctx, &needs[i])
+	})
+	s.cfg.Logs.Keep(ctx, needs)
+}
+
+// completeNeed asks the other members how far they are.
+func (r *Replica) completeNeed(ctx context.Context, need *raftlog.Need) {
+	others := slices.DeleteFunc(r.configuration(), func(s raft.Server) bool { return s.ID == r.self })
+	progress, errs := make([]peer.Progress, len(others)), make([]error, len(others))
+	wait.Each(slices.All(others), func(i int, s raft.Server) {
+		progress[i], errs[i] = r.cfg.Peers.Progress(ctx, s.ID, r.shard)
+	})
+	need.From = need.Through
+	for i, s := range others {
+		switch {
+		case errs[i] == nil && progress[i].Commit < need.Through: // a replica has all that it has committed on its disk
+			need.From = min(need.From, progress[i].Commit)
+			// It may be receiving a snapshot, whose index can be a whole journal older than its state.
+			need.MaxBytes = r.cfg.JournalBytes
+		case errs[i] != nil && r.cfg.Peers.Health().Condition(datadir.NodeOf(s.ID)) != health.Lost:
+			need.From = 0
+		}
+	}
+	if need.From < need.Through {
+		size, _ := r.cfg.Store.StreamBytes(r.shard) // a size that cannot be read keeps less
+		need.MaxBytes += int64(size)
+	}
+}
+
+// TrimBefore removes the entries before a committed one from the journal.
+func (r *Replica) TrimBefore(index uint64) error {
+	if index == 0 || r.held() != nil { // a replica that was damaged meanwhile may need its whole log
+		return nil
+	}
+	if err := r.logs.DeleteRange(0, index-1); err != nil && !errors.Is(err, raftlog.ErrDropped) {
+		return fmt.Errorf("shard %d: %w", r.shard, err)
+	}
+	return nil
+}

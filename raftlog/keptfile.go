@@ -1,0 +1,172 @@
+package raftlog
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+)
+
+const (
+	// keptFileBytes is the size at which a kept file ends. Its first reader scans all of it, and a
+	// terabyte should not need more files than a start can list in a moment.
+	keptFileBytes = 16 << 20
+	// keptBufferBytes is how much of a kept file is written or scanned at once.
+	keptBufferBytes = 128 << 10
+)
+
+// errNoRoomToKeep means that the disk needs its space for other files.
+var errNoRoomToKeep = errors.New("the disk has no room to spare")
+
+// keptFile is a file with the frames of consecutive entries of one shard. Its name is SHARD-FIRST-LAST.
+type keptFile struct {
+	shard       uint32
+	first, last uint64
+	bytes       int64
+	offsets     atomic.Pointer[[]uint32] // where each frame begins and the last one ends; nil if they are not in memory
+}
+
+func (f *keptFile) name() string { return fmt.Sprintf("%d-%d-%d", f.shard, f.first, f.last) }
+
+// parseKeptName returns false for any other name, such as that of an unfinished file.
+func parseKeptName(name string) (f *keptFile, ok bool) {
+	f = new(keptFile)
+	_, err := fmt.Sscanf(name, "%d-%d-%d", &f.shard, &f.first, &f.last)
+	return f, err == nil && f.name() == name && 0 < f.first && f.first <= f.last
+}
+
+// read returns the verified frame of an entry. It keeps no file open, because that would keep the
+// space of a released one.
+func (f *keptFile) read(dir string, index uint64) (frame, error) {
+	file, err := os.Open(filepath.Join(dir, f.name()))
+	if err != nil {
+		return frame{}, err
+	}
+	defer func() { _ = file.Close() }() // nothing was written
+	offsets := f.offsets.Load()
+	if offsets == nil {
+		scanned, err := scanKeptFile(file, f.last-f.first+1)
+		if err != nil {
+			return frame{}, err
+		}
+		offsets = &scanned
+		f.offsets.Store(offsets)
+	}
+	start, end := (*offsets)[index-f.first], (*offsets)[index-f.first+1]
+	b := make([]byte, end-start)
+	if _, err := file.ReadAt(b, int64(start)); err != nil {
+		return frame{}, err
+	}
+	entry, err := parseFrame(b)
+	if err := cmp.Or(checkFrame(b), err); err != nil {
+		return frame{}, err
+	}
+	if entry.kind != kindEntry && entry.kind != kindCarry || entry.replica.shard != f.shard || entry.index != index {
+		return frame{}, fmt.Errorf("got kind %d of shard %d index %d, want entry %d", entry.kind, entry.replica.shard, entry.index, index)
+	}
+	return entry, nil
+}
+
+// scanKeptFile returns the offsets of a file with so many frames. It checks only their lengths.
+func scanKeptFile(file io.Reader, frames uint64) (offsets []uint32, err error) {
+	in := bufio.NewReaderSize(io.LimitReader(file, keptFileBytes+maxFrameBytes), keptBufferBytes)
+	offset := uint32(0)
+	for range frames {
+		prefix, err := in.Peek(prefixBytes)
+		if err != nil {
+			return nil, fmt.Errorf("offset %d: %w", offset, err)
+		}
+		n := prefixBytes + uint64(binary.BigEndian.Uint32(prefix))
+		if n < entryFixedBytes || n > maxFrameBytes {
+			return nil, fmt.Errorf("offset %d: got a frame of %d bytes, want %d to %d", offset, n, entryFixedBytes, maxFrameBytes)
+		}
+		if _, err := in.Discard(int(n)); err != nil {
+			return nil, fmt.Errorf("offset %d: %w", offset, err)
+		}
+		offsets = append(offsets, offset)
+		offset += uint32(n)
+	}
+	return append(offsets, offset), nil
+}
+
+// keptWriter appends entries to the kept log of one shard. Readers see a file once it is complete.
+type keptWriter struct {
+	kept    *Kept
+	shard   uint32
+	hasRoom func(bytes int64) bool
+
+	file    *os.File  // the unfinished file, or nil
+	entries *keptFile // describes that file
+	buffer  []byte
+}
+
+func (w *keptWriter) unfinishedPath() string {
+	return filepath.Join(w.kept.dir, fmt.Sprint(w.shard, ".new"))
+}
+
+func (w *keptWriter) append(f frame) error {
+	if w.entries == nil {
+		w.entries = &keptFile{shard: w.shard, first: f.index}
+	}
+	w.entries.last = f.index
+	w.buffer = append(w.buffer, f.bytes...)
+	switch {
+	case w.entries.bytes+int64(len(w.buffer)) >= keptFileBytes:
+		return w.finish()
+	case len(w.buffer) >= keptBufferBytes:
+		return w.flush()
+	}
+	return nil
+}
+
+func (w *keptWriter) flush() (err error) {
+	if !w.hasRoom(int64(len(w.buffer))) {
+		return errNoRoomToKeep
+	}
+	if w.file == nil {
+		if err := os.MkdirAll(w.kept.dir, 0o700); err != nil {
+			return err
+		}
+		if w.file, err = os.OpenFile(w.unfinishedPath(), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
+			return err
+		}
+	}
+	n, err := w.file.Write(w.buffer)
+	w.entries.bytes += int64(n)
+	w.kept.bytes.Add(int64(n))
+	w.buffer = w.buffer[:0]
+	return err
+}
+
+// finish completes the current file, if there is one. Syncing it is not needed for safety, but
+// hundreds of megabytes of dirty pages would later delay the syncs of the journal.
+func (w *keptWriter) finish() error {
+	if w.entries == nil {
+		return nil
+	}
+	if err := w.flush(); err != nil {
+		return err
+	}
+	if err := errors.Join(w.file.Sync(), w.file.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(w.unfinishedPath(), filepath.Join(w.kept.dir, w.entries.name())); err != nil {
+		return err
+	}
+	w.kept.add(w.entries, true)
+	w.file, w.entries = nil, nil
+	return nil
+}
+
+// abandon deletes the unfinished file.
+func (w *keptWriter) abandon() {
+	if w.file != nil {
+		_ = errors.Join(w.file.Close(), os.Remove(w.unfinishedPath())) // the next start tries again
+		w.kept.bytes.Add(-w.entries.bytes)
+	}
+}
