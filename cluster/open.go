@@ -105,7 +105,7 @@ func (n *Node) openStores() (err error) {
 	}
 	n.closers = append(n.closers, n.votes.Close)
 	n.store, err = fsm.Open(fsm.Config{
-		Dir: n.dir.Path(datadir.StoreDir), CacheBytes: n.cfg.CacheBytes, ValueCacheBytes: n.cfg.ValueCacheBytes,
+		Dir: n.dir.Path(datadir.StoreDir), Memory: n.cfg.Memory, CacheBytes: n.cfg.CacheBytes, ValueCacheBytes: n.cfg.ValueCacheBytes,
 		MaxLoanBytes: n.maxLoan(), BlocksYield: n.maxLoan() > 0 && n.explicit.CacheBytes == 0,
 		WriteBufferBytes: n.cfg.WriteBufferBytes, EventBytes: n.cfg.EventBytes, WorkBytes: n.margin, UseDisk: n.disk.Use,
 		DiskLow: n.diskLow, Stopping: func() bool { return n.ctx.Err() != nil }, Fatal: n.failDisk, Logger: n.cfg.Logger,

@@ -18,9 +18,14 @@ import (
 // ten million keys.
 const DefaultCacheBytes = 64 << 20
 
+// defaultMemory is about what a node needs with the default sizes.
+const defaultMemory = 1 << 30
+
 // Config configures a Store. Only Dir is required.
 type Config struct {
-	Dir        string
+	Dir string
+	// Memory is that of the whole node; default 1 GiB. It limits the open tables.
+	Memory     int64
 	CacheBytes int64 // Pebble's block cache; default 64 MiB
 	// ValueCacheBytes is the size of the cache of pairs, which is outside Go's heap; default 32 MiB.
 	ValueCacheBytes int64
@@ -77,6 +82,7 @@ type Config struct {
 // withDefaults returns the effective configuration. The sizes come from cluster.Config, which
 // checks them.
 func (c Config) withDefaults() Config {
+	c.Memory = cmp.Or(c.Memory, defaultMemory)
 	c.CacheBytes = cmp.Or(c.CacheBytes, DefaultCacheBytes)
 	c.ValueCacheBytes = cmp.Or(c.ValueCacheBytes, DefaultValueCacheBytes)
 	c.WriteBufferBytes = cmp.Or(c.WriteBufferBytes, DefaultWriteBufferBytes)

@@ -68,6 +68,13 @@ const (
 	// maxLayerBytes is the largest layer that the write buffers of a few shards produce.
 	maxLayerBytes = 2 * maxShareBytes
 
+	// openTableBytes is the memory of an open table, on Go's heap and in the kernel, rounded up. Its index
+	// and filter are not included, because they are in the block cache.
+	openTableBytes = 4 << 10
+
+	// openTablesShare is the fraction of a node's memory that open tables may use: 4 GiB cover a store of 1 TB.
+	openTablesShare = 64
+
 	// manifestBytes is the size at which Pebble replaces its manifest, which grows with every compaction. It is
 	// Pebble's default, which would take half of a small disk.
 	manifestBytes = 128 << 20
@@ -107,7 +114,7 @@ func (s *Store) options() *pebble.Options {
 		MemTableSize:                memTableBytes,
 		MemTableStopWritesThreshold: max(memTables, 1+s.cfg.largestMove()/memTableBytes),
 		CompactionConcurrencyRange:  s.compactions.concurrency,
-		MaxOpenFiles:                openfiles.Current().Tables,
+		MaxOpenFiles:                s.cfg.maxOpenTables(openfiles.Current().Tables),
 		MaxManifestFileSize:         s.cfg.tableSize(manifestBytes),
 		Logger:                      pebbleLog{s.cfg.Logger, s.pebbleFailed},
 		EventListener:               s.listener(),
@@ -126,6 +133,12 @@ func (s *Store) options() *pebble.Options {
 	o.Experimental.CompactionScheduler = s.compactions.scheduler
 	o.Experimental.SpanPolicyFunc = endOfSpace
 	return o
+}
+
+// maxOpenTables returns how many tables stay open if so many files may. A read that has to open a table
+// takes several times as many disk reads.
+func (c Config) maxOpenTables(files int) int {
+	return int(min(int64(files), c.Memory/openTablesShare/openTableBytes))
 }
 
 // endOfSpace ends tables where the rows or indexes of a shard end. Otherwise compacting one shard rewrites parts of its

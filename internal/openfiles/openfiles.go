@@ -15,11 +15,12 @@ import (
 )
 
 const (
-	// maxReserve is enough for the shares below, the connections of 128 nodes, and a journal of
-	// 100 GiB. With a low limit, the reserve is half of it.
-	maxReserve = 8192
-	// maxTables is Pebble's default.
-	maxTables = 1000
+	// baseReserve is enough for the shares below, the connections of 128 nodes, a journal of 64 GiB,
+	// and four log files for each of 256 shards. With a low limit, the reserve is half of it.
+	baseReserve = 8192
+	// ampleLimit leaves room for as many clients as all ports accept. Half of the descriptors above it
+	// are added to the reserve for tables, of which a store has about 15,000 per TB.
+	ampleLimit = 32768
 	// minShare keeps a node working under any limit at which it can start.
 	minShare = 8
 	// unlimited stands for a limit that is unknown, or too high to matter.
@@ -33,7 +34,7 @@ var ErrReserved = errors.New("too many connections for the limit of open files; 
 // it is for the journal, other nodes, and files that are open briefly.
 type Budget struct {
 	Clients    int // descriptors below the reserve, which all ports and the node's own files share
-	Tables     int // files that the store keeps open
+	Tables     int // files that the store may keep open
 	Handshakes int // connections to the node's port that may turn out to be from other nodes
 	Probes     int // connections to each HTTP port that may turn out to be health probes
 }
@@ -42,10 +43,11 @@ type Budget struct {
 func Current() Budget { return divide(processLimit()) }
 
 func divide(limit int) Budget {
-	reserve := min(limit/2, maxReserve)
+	reserve := min(limit/2, baseReserve)
+	moreTables := max(limit-ampleLimit, 0) / 2
 	return Budget{
-		Clients:    limit - reserve,
-		Tables:     min(max(reserve/4, minShare), maxTables),
+		Clients:    limit - reserve - moreTables,
+		Tables:     max(reserve/4, minShare) + moreTables,
 		Handshakes: max(reserve/8, minShare),
 		Probes:     max(reserve/32, minShare),
 	}
