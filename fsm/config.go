@@ -24,7 +24,7 @@ const defaultMemory = 1 << 30
 // Config configures a Store. Only Dir is required.
 type Config struct {
 	Dir string
-	// Memory is that of the whole node; default 1 GiB. It limits the open tables.
+	// Memory is that of the whole node; default 1 GiB. It limits the open tables and concurrent disk reads.
 	Memory     int64
 	CacheBytes int64 // Pebble's block cache; default 64 MiB
 	// ValueCacheBytes is the size of the cache of pairs, which is outside Go's heap; default 32 MiB.

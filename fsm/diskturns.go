@@ -26,11 +26,14 @@ import (
 // because the estimate cannot tell the small and the large values of one bucket apart.
 
 const (
-	// diskTurns limits how many goroutines of a node read pairs from Pebble at once. It keeps an SSD or
-	// a network disk busy. Reads that find all their keys in memory need no turn.
-	diskTurns = 64
-	// listingTurns is how many turns all listings together may hold, because a page takes long.
-	listingTurns = diskTurns / 2
+	// minDiskTurns keeps a small SSD or network disk busy.
+	minDiskTurns = 64
+	// maxDiskTurns limits the threads that wait for the disk.
+	maxDiskTurns = 1024
+	// turnsPerProcessor lets a processor read 32,000 keys a second from a disk that takes 0.5 ms for each.
+	turnsPerProcessor = 16
+	// turnsShare is the fraction of a node's memory that turns beyond minDiskTurns may stand for.
+	turnsShare = 64
 	// turnBytes is how much memory a read may use for each turn that it holds.
 	turnBytes = 512 << 10
 	// typicalVersions is how many copies of a row an iterator usually holds. It loads one from each
@@ -50,18 +53,25 @@ const (
 // turns and try again.
 var errNoTurn = errors.New("the disk is busy")
 
+// diskTurns returns how many goroutines of a node may read pairs from Pebble at once. Reads that find
+// all their keys in memory need no turn.
+func (c Config) diskTurns(processors int) int64 {
+	return max(minDiskTurns, min(int64(processors)*turnsPerProcessor, c.Memory/turnsShare/turnBytes, maxDiskTurns))
+}
+
 // readLimiter has the turns of a store, and the estimates of how many a read needs.
 type readLimiter struct {
+	total                int64 // the size of turns
 	turns                *semaphore.Weighted
-	listings             *semaphore.Weighted // see listingTurns; acquired before turns
+	listings             *semaphore.Weighted // half as large, because a page takes long; acquired before turns
 	keyQueue, batchQueue *semaphore.Weighted // held while a large read waits for turns
 	largeBlock           largeBlock
 	largeRows            [largeRowBuckets]largeRow
 }
 
-func newReadLimiter() readLimiter {
+func newReadLimiter(total int64) readLimiter {
 	return readLimiter{
-		turns: semaphore.NewWeighted(diskTurns), listings: semaphore.NewWeighted(listingTurns),
+		total: total, turns: semaphore.NewWeighted(total), listings: semaphore.NewWeighted(total / 2),
 		keyQueue: semaphore.NewWeighted(1), batchQueue: semaphore.NewWeighted(1),
 	}
 }
@@ -109,23 +119,24 @@ func (l *largeBlock) turns() int64 {
 }
 
 // seekTurns returns the turns of a goroutine that reads small rows.
-func (l *readLimiter) seekTurns() int64 { return min(l.largeBlock.turns(), diskTurns/minReaders) }
+func (l *readLimiter) seekTurns() int64 { return min(l.largeBlock.turns(), l.total/minReaders) }
 
 // listTurns returns the turns of a listing, which loads a block of every layer.
 func (l *readLimiter) listTurns() int64 {
-	return min(typicalVersions*l.largeBlock.turns(), listingTurns)
+	return min(typicalVersions*l.largeBlock.turns(), l.total/2)
 }
 
 // turnsWanted returns the turns of a read that copies so many bytes from memory.
 func (r *partRead) turnsWanted(copied int) int64 {
+	l := &r.Data.store.readLimit
 	bytes := int64(copied) + typicalVersions*r.largeRow().Load()
-	return min(max(1+bytes/turnBytes, r.Data.store.readLimit.seekTurns()), diskTurns)
+	return min(max(1+bytes/turnBytes, l.seekTurns()), l.total)
 }
 
 // queue returns where the read waits before it waits for turns, or nil if it is small.
 func (r *partRead) queue() *semaphore.Weighted {
 	switch l := &r.Data.store.readLimit; {
-	case r.wanted <= diskTurns/minReaders:
+	case r.wanted <= l.total/minReaders:
 		return nil
 	case len(r.Keys) == 1:
 		return l.keyQueue

@@ -50,7 +50,7 @@ func TestLargeBlocksLimitReadsOfSmallRows(t *testing.T) {
 	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		disk := new(slowTables)
-		s, all, keys := coldShards(t, disk, 1, 1+4*diskTurns)
+		s, all, keys := coldShards(t, disk, 1, 1+4*minDiskTurns)
 		readAll := func(keys []string) int64 {
 			disk.peak.Store(0)
 			done := make(chan error)
@@ -65,7 +65,7 @@ func TestLargeBlocksLimitReadsOfSmallRows(t *testing.T) {
 			return disk.peak.Load()
 		}
 		apply(t, all[0], set(3, 2, "large", strings.Repeat("v", 8<<20)))
-		if got := readAll(keys[:2*diskTurns]); got != minReaders {
+		if got := readAll(keys[:2*minDiskTurns]); got != minReaders {
 			t.Errorf("%d reads at once after a large value, want %d", got, minReaders)
 		}
 		time.Sleep(largeBlockMemory)

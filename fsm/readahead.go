@@ -19,8 +19,8 @@ const (
 	// A Read reads ahead after minSlowSeeks keys during which the node has waited for the disk, if they
 	// are at least one in slowShare. A single read may just have been interrupted.
 	minSlowSeeks, slowShare = 2, 16
-	// maxAheadTurns is how many turns a Read takes for reading ahead. It leaves half to other reads.
-	maxAheadTurns = diskTurns / 2
+	// maxAheadTurns is how many turns a Read takes for reading ahead. It leaves at least half to other reads.
+	maxAheadTurns = minDiskTurns / 2
 )
 
 // pace describes how the keys of a Read have come from Pebble so far.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -22,6 +23,7 @@ import (
 
 // slowTables delays reads of tables by a millisecond, once it is on.
 type slowTables struct {
+	memory       int64 // of the node that has the disk
 	on           atomic.Bool
 	inside, peak atomic.Int64
 }
@@ -41,7 +43,7 @@ func (d *slowTables) MaybeError(op errorfs.Op) error {
 
 // coldShards returns shards whose pairs are only in tables, each in a block of its own.
 func coldShards(t *testing.T, disk *slowTables, shards, pairs int) (s *Store, all []*Data, keys []string) {
-	s = openWith(t, errorfs.Wrap(vfs.NewMem(), disk), Config{ValueCacheBytes: 1})
+	s = openWith(t, errorfs.Wrap(vfs.NewMem(), disk), Config{Memory: disk.memory, ValueCacheBytes: 1})
 	t.Cleanup(func() { closeStore(t, s) })
 	keys, written := numberedPairs(pairs, strings.Repeat("v", tableBlock))
 	for i := range shards {
@@ -87,7 +89,7 @@ func TestAReadWaitsForTheDiskInParallel(t *testing.T) {
 func TestReadsOfTheDiskAreBounded(t *testing.T) {
 	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
-		const readers, each = 2 * diskTurns, 5
+		const readers, each = 2 * minDiskTurns, 5
 		disk := new(slowTables)
 		_, all, keys := coldShards(t, disk, 1, 1+readers*each+1)
 		d := all[0]
@@ -111,16 +113,48 @@ func TestReadsOfTheDiskAreBounded(t *testing.T) {
 			t.Errorf("a read that cannot wait for its turn: %v", err)
 		}
 		reading.Wait()
-		if disk.peak.Load() != diskTurns {
-			t.Errorf("%d reads at once, want %d", disk.peak.Load(), diskTurns)
+		if disk.peak.Load() != minDiskTurns {
+			t.Errorf("%d reads at once, want %d", disk.peak.Load(), minDiskTurns)
 		}
+	})
+}
+
+func TestDiskTurnsFollowTheMachine(t *testing.T) {
+	for _, c := range []struct {
+		processors int
+		gib, want  int64
+	}{{2, 256, 64}, {32, 0, 64}, {32, 2, 64}, {32, 8, 256}, {32, 256, 512}, {192, 1024, 1024}} {
+		if got := (Config{Memory: c.gib << 30}).withDefaults().diskTurns(c.processors); got != c.want {
+			t.Errorf("%d processors and %d GiB: got %d turns, want %d", c.processors, c.gib, got, c.want)
+		}
+	}
+}
+
+func TestALargeNodeReadsMoreAtOnce(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(8))
+	synctest.Test(t, func(t *testing.T) {
+		disk := &slowTables{memory: 16 << 30}
+		_, all, keys := coldShards(t, disk, 1, 200)
+		var reading sync.WaitGroup
+		for key := range slices.Chunk(keys, 1) {
+			reading.Go(func() {
+				if err := all[0].Get(1, key, ignore); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		synctest.Wait()
+		if got := disk.inside.Load(); got != 128 {
+			t.Errorf("%d reads at once, want 128", got)
+		}
+		reading.Wait()
 	})
 }
 
 func TestListingsLeaveTurnsToReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, all, keys := coldShards(t, new(slowTables), 1, 20)
-		s.readLimit.largeBlock.note(diskTurns * turnBytes) // a listing takes as many turns as it may
+		s.readLimit.largeBlock.note(minDiskTurns * turnBytes) // a listing takes as many turns as it may
 		count := &Listing{Bucket: 1, Count: true}
 		var listing sync.WaitGroup
 		defer listing.Wait()
@@ -148,7 +182,7 @@ func TestLargeReadsDoNotStarveOthers(t *testing.T) {
 			s := openOn(t, vfs.NewMem())
 			defer closeStore(t, s)
 			d := leading(t, s, 1)
-			s.readLimit.largeRows[1].note(diskTurns * turnBytes)
+			s.readLimit.largeRows[1].note(minDiskTurns * turnBytes)
 			var large sync.WaitGroup
 			defer large.Wait()
 			for range 100 {
@@ -204,7 +238,7 @@ func TestCloseEndsReadsThatWaitForATurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openOn(t, vfs.NewMem())
 		d := leading(t, s, 1)
-		s.readLimit.turns.TryAcquire(diskTurns)
+		s.readLimit.turns.TryAcquire(minDiskTurns)
 		failed := make(chan error)
 		go func() {
 			failed <- (&Read{Bucket: 1, Parts: []Part{{d, []string{"missing"}}}}).Get(t.Context(), 0, ignore)

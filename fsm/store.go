@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -83,7 +84,7 @@ func newStore(cfg Config) *Store {
 		registry:  registry{data: make(map[sharding.Shard]*Data), stagings: make(map[sharding.Shard]*staging)},
 		cfg:       cfg,
 		due:       dueWork{cache: signal.NewFlag(), indexes: signal.NewFlag(), samples: signal.NewFlag()},
-		readLimit: newReadLimiter(),
+		readLimit: newReadLimiter(cfg.diskTurns(runtime.GOMAXPROCS(0))),
 		views:     viewSet{open: make(map[*view]struct{})},
 		hashing:   make(chan struct{}, 1),
 		buffers:   bufferLimits{largeMove: make(chan struct{}, 1), maxCopied: cfg.WriteBufferBytes / 2},

@@ -83,7 +83,7 @@ func (s *Store) TendCache(ctx context.Context) error {
 // no processor time, and so prolong their own misses. The round therefore takes most of their turns,
 // and leaves them half of the processors.
 func (s *Store) warmRound(ctx context.Context, machines []*Data, busy bool) error {
-	if turns := int64(diskTurns - (runtime.GOMAXPROCS(0)+1)/2); busy && turns > 0 {
+	if turns := s.readLimit.total - int64(runtime.GOMAXPROCS(0)+1)/2; busy && turns > 0 {
 		if err := s.readLimit.turns.Acquire(ctx, turns); err != nil {
 			return err
 		}
