@@ -74,6 +74,9 @@ func (c *Client) callBackup(ctx context.Context, r *wire.BackupRequest) ([]byte,
 // Index returns the index of the newest log entry that the scan includes.
 func (s *Scan) Index() uint64 { return s.index }
 
+// Node returns the node that serves the scan.
+func (s *Scan) Node() sharding.NodeID { return s.node }
+
 // Next returns the next pairs, about as many bytes as requested, and none at the end. It can be
 // called again after any error except ErrScanGone.
 func (s *Scan) Next(ctx context.Context, bytes int) ([]ScannedPair, error) {

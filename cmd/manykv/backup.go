@@ -93,7 +93,7 @@ func (o *backupOptions) check(at *backup.Place, flags *pflag.FlagSet) error {
 		}
 	}
 	switch {
-	case o.rate < backup.LeastRate:
+	case flags.Changed("rate") && o.rate < backup.LeastRate:
 		return exitcode.Usagef("--rate %d, want %d MiB or more: nodes do not keep old data for slower readers", o.rate, backup.LeastRate>>20)
 	case o.keep < 0:
 		return exitcode.Usagef("--keep %d, want 1 or more", o.keep)
@@ -118,9 +118,6 @@ func backupCommand(t *cli) *cobra.Command {
 		Long:  backupHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
-			if !cmd.Flags().Changed("rate") {
-				o.rate = backup.DefaultRate
-			}
 			at, err := t.openPlace(ctx, args[0], o.follow || o.list || o.keep > 0, o.keyFiles)
 			if err != nil {
 				return err
@@ -140,7 +137,7 @@ func backupCommand(t *cli) *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.Var(&config.Flag{Setting: "rate_bytes", To: &o.rate}, "rate", "read a full backup at most at this `size` per second, such as 100MiB (default 32MiB)")
+	f.Var(&config.Flag{Setting: "rate_bytes", To: &o.rate}, "rate", "read a full backup at most at this `size` per second, such as 100MiB (default: 32MiB for every three nodes)")
 	f.IntVar(&o.keep, "keep", 0, "afterwards, delete all but the newest `n` backups of this cluster in the directory (default: keep all)")
 	f.BoolVar(&o.verify, "verify", false, "read the backup back and compare checksums")
 	f.BoolVar(&o.verifyOnly, "verify-only", false, "make no backup; only check the one in PLACE")

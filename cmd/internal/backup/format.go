@@ -164,7 +164,7 @@ func appendPair(dst []byte, p Pair) []byte {
 // newDecoder returns a decoder that never returns more than maxBytes at once, whatever size the
 // data claims.
 func newDecoder(maxBytes uint64) (*zstd.Decoder, error) {
-	return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxBytes), zstd.WithDecoderConcurrency(maxParallel))
+	return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxBytes), zstd.WithDecoderConcurrency(minParallel))
 }
 
 func unpack(by *zstd.Decoder, packed byte, data []byte) ([]byte, error) {

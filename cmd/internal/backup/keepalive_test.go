@@ -33,8 +33,9 @@ func (c *expiringCluster) scan(context.Context, *sharding.Map, sharding.Shard) (
 	return c, nil
 }
 
-func (*expiringCluster) Index() uint64 { return 1 }
-func (*expiringCluster) Close()        {}
+func (*expiringCluster) Index() uint64         { return 1 }
+func (*expiringCluster) Node() sharding.NodeID { return "" }
+func (*expiringCluster) Close()                {}
 
 func (c *expiringCluster) Next(context.Context, int) ([]client.ScannedPair, error) {
 	switch {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,15 +23,13 @@ import (
 )
 
 const (
-	// DefaultRate is how many bytes a backup reads per second, so that other clients hardly notice
-	// it.
-	DefaultRate = 32 << 20
+	// defaultRate is how many bytes a backup reads per second from each defaultRateNodes nodes, so
+	// that other clients hardly notice it.
+	defaultRate, defaultRateNodes = 32 << 20, 3
 	// LeastRate is the minimum rate. Nodes must keep the state that is being read, and end scans
 	// that are too slow.
-	LeastRate = 2 * maxParallel << 20
+	LeastRate = 2 * minParallel << 20
 
-	// maxParallel is how many shards are read concurrently, which hides the round trips.
-	maxParallel = 2
 	// pageBytes is how much of a shard is read at once and compressed together.
 	pageBytes = 1 << 20
 	// attempts and firstPause, which doubles up to lastPause, bound how often a shard is started
@@ -42,7 +41,7 @@ const (
 
 // Config has the options for backups and restores. Zero values select the defaults.
 type Config struct {
-	Rate    int           // bytes of keys and values per second; default DefaultRate
+	Rate    int           // bytes of keys and values per second; by default it grows with the cluster
 	Program string        // the version of this program, for the manifest
 	Timeout time.Duration // time limit for each call of a restore; default 10 s
 	Limits  kv.Limits     // the limits of the cluster that a restore writes to; by default, only its nodes check them
@@ -56,7 +55,6 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	c.Rate = cmp.Or(c.Rate, DefaultRate)
 	c.Timeout = cmp.Or(c.Timeout, 10*time.Second)
 	if c.Note == nil {
 		c.Note = func(string) {}
@@ -77,6 +75,7 @@ type cluster interface {
 // scan is a client.Scan.
 type scan interface {
 	Index() uint64
+	Node() sharding.NodeID
 	Next(ctx context.Context, bytes int) ([]client.ScannedPair, error)
 	Close()
 }
@@ -90,10 +89,13 @@ func (c scanClient) scan(ctx context.Context, of *sharding.Map, shard sharding.S
 // backupRun is a backup in progress.
 type backupRun struct {
 	Config
-	from cluster
-	of   *sharding.Map // the map whose shards are read
-	to   *writer
-	pace *rate.Limiter
+	from  cluster
+	of    *sharding.Map // the map whose shards are read
+	to    *writer
+	pace  *rate.Limiter
+	queue *scanQueue
+
+	paced atomic.Int64 // nanoseconds that scans have waited for pace
 
 	bytes, pairs, shards atomic.Int64 // bytes and pairs read, and completed shards
 
@@ -173,28 +175,24 @@ func (c Config) make(ctx context.Context, from cluster, to io.Writer, slots []sh
 	if err != nil {
 		return nil, err
 	}
-	w, err := newWriter(to)
+	groups := groupsWith(nodes, slots)
+	leaders := countLeaders(groups)
+	w, err := newParallelWriter(to, max(min(leaders, runtime.GOMAXPROCS(0)), minParallel))
 	if err != nil {
 		return nil, err
 	}
 	defer w.close()
-	groups := groupsWith(nodes, slots)
-	m := &backupRun{Config: c, from: from, of: nodes, to: w, pace: c.limiter(), buckets: make(map[uint64]tally)}
+	m := &backupRun{
+		Config: c, from: from, of: nodes, to: w,
+		pace: c.limiter(leaders), queue: newScanQueue(groups), buckets: make(map[uint64]tally),
+	}
 	defer c.Watch(func() transfer.Progress {
 		p := transfer.Progress{Done: m.shards.Load(), Total: int64(len(groups))}
 		p.Text = fmt.Sprintf("backup: %d of %d shards, %d pairs, %.1f MB, %.1f MB written", p.Done, p.Total, m.pairs.Load(), megabytes(m.bytes.Load()), megabytes(w.size()))
 		return p
 	})()
-	shards := make([]Shard, len(groups))
-	work, parts := errgroup.WithContext(ctx)
-	work.SetLimit(maxParallel)
-	for i := range groups {
-		work.Go(func() (err error) {
-			shards[i], err = m.shard(parts, groups[i].Shard)
-			return err
-		})
-	}
-	if err := work.Wait(); err != nil {
+	shards, err := m.writeShards(ctx, groups)
+	if err != nil {
 		return nil, err
 	}
 	// Read the catalogue last: if a bucket was deleted meanwhile, some shards may have had its
@@ -214,7 +212,27 @@ func (c Config) make(ctx context.Context, from cluster, to io.Writer, slots []sh
 	return manifest, w.finish(manifest)
 }
 
-func (c Config) limiter() *rate.Limiter { return rate.NewLimiter(rate.Limit(c.Rate), pageBytes) }
+// limiter returns the limiter for a backup that reads from so many nodes.
+func (c Config) limiter(nodes int) *rate.Limiter {
+	byDefault := defaultRate * max(rate.Limit(nodes)/defaultRateNodes, 1)
+	return rate.NewLimiter(cmp.Or(rate.Limit(c.Rate), byDefault), pageBytes)
+}
+
+// writeShards writes the groups that are in the queue.
+func (m *backupRun) writeShards(ctx context.Context, groups []sharding.Group) ([]Shard, error) {
+	shards := make([]Shard, len(groups))
+	work, ctx := errgroup.WithContext(ctx)
+	var adjusting sync.WaitGroup
+	adjusting.Go(func() { m.adjustScans(ctx) })
+	defer adjusting.Wait() // work.Wait ends ctx
+	for i := range groups {
+		work.Go(func() (err error) {
+			shards[i], err = m.shard(ctx, i, groups[i].Shard)
+			return err
+		})
+	}
+	return shards, work.Wait()
+}
 
 func (m *backupRun) manifest(c *client.Catalogue) *Manifest {
 	manifest := &Manifest{Program: m.Program}
@@ -241,14 +259,15 @@ func fromCatalogue(c *client.Catalogue) (buckets []Bucket, users []User) {
 	return buckets, users
 }
 
-// shard writes a shard, and starts again if the node from which it is read becomes unavailable.
-func (m *backupRun) shard(ctx context.Context, shard sharding.Shard) (Shard, error) {
+// shard writes the i-th shard of the queue, and starts again if the node from which it is read becomes unavailable.
+func (m *backupRun) shard(ctx context.Context, i int, shard sharding.Shard) (Shard, error) {
 	pause := firstPause
 	for attempt := uint32(0); ; attempt++ {
-		s, buckets, err := m.attempt(ctx, shard, attempt)
+		s, buckets, err := m.attempt(ctx, i, shard, attempt)
 		if err == nil {
 			m.count(buckets)
 			m.shards.Add(1)
+			m.queue.finish(i)
 			return s, nil
 		}
 		if ctx.Err() != nil {
@@ -262,6 +281,7 @@ func (m *backupRun) shard(ctx context.Context, shard sharding.Shard) (Shard, err
 			return s, context.Cause(ctx)
 		}
 		pause = min(2*pause, lastPause)
+		m.queue.requeue(i)
 	}
 }
 
@@ -279,10 +299,26 @@ func (m *backupRun) count(buckets map[uint64]tally) {
 	}
 }
 
+// beginScan waits for a shard's turn, and begins its scan. If an unexpected node leads the shard and has
+// enough scans already, the shard waits for that node.
+func (m *backupRun) beginScan(ctx context.Context, i int, shard sharding.Shard) (scan, error) {
+	for {
+		if err := m.queue.await(ctx, i); err != nil {
+			return nil, err
+		}
+		from, err := m.from.scan(ctx, m.of, shard)
+		if err != nil || m.queue.locate(i, from.Node()) {
+			return from, err
+		}
+		from.Close()
+		m.queue.requeue(i)
+	}
+}
+
 // attempt writes a snapshot of a shard.
-func (m *backupRun) attempt(ctx context.Context, shard sharding.Shard, attempt uint32) (Shard, map[uint64]tally, error) {
+func (m *backupRun) attempt(ctx context.Context, i int, shard sharding.Shard, attempt uint32) (Shard, map[uint64]tally, error) {
 	s := Shard{Shard: shard, Attempt: attempt}
-	from, err := m.from.scan(ctx, m.of, shard)
+	from, err := m.beginScan(ctx, i, shard)
 	if err != nil {
 		return s, nil, err
 	}
@@ -332,6 +368,7 @@ func (m *backupRun) attempt(ctx context.Context, shard sharding.Shard, attempt u
 
 // wait enforces the rate after that many bytes.
 func (m *backupRun) wait(ctx context.Context, bytes int) error {
+	defer addTimeSince(&m.paced, time.Now())
 	for bytes > 0 {
 		n := min(bytes, pageBytes)
 		if err := m.pace.WaitN(ctx, n); err != nil {

@@ -51,8 +51,9 @@ type fakeScan struct {
 	fails error
 }
 
-func (s *fakeScan) Index() uint64 { return 5 }
-func (s *fakeScan) Close()        {}
+func (s *fakeScan) Index() uint64         { return 5 }
+func (s *fakeScan) Node() sharding.NodeID { return "" }
+func (s *fakeScan) Close()                {}
 
 func (s *fakeScan) Next(context.Context, int) ([]client.ScannedPair, error) {
 	s.pages++
@@ -166,7 +167,7 @@ func TestTheRateIsKept(t *testing.T) {
 		if took := time.Since(began); took > time.Second { // less than the burst
 			t.Errorf("got %v for a few bytes, want no wait", took)
 		}
-		m := &backupRun{pace: Config{Rate: 1 << 20}.limiter()}
+		m := &backupRun{pace: Config{Rate: 1 << 20}.limiter(48)}
 		for range 4 {
 			if err := m.wait(t.Context(), 3<<20); err != nil {
 				t.Fatal(err)

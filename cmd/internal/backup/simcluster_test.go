@@ -254,6 +254,8 @@ func (c *simCluster) scan(ctx context.Context, _ *sharding.Map, shard sharding.S
 
 func (s *simScan) Index() uint64 { return s.index }
 
+func (*simScan) Node() sharding.NodeID { return "" }
+
 func (*simScan) Close() {}
 
 // Next is slow, so that writes and faults overlap with full backups.

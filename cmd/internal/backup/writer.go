@@ -5,13 +5,16 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/klauspost/compress/zstd"
 )
 
 // writer writes a backup, which is incomplete until finish.
 type writer struct {
-	zstd *zstd.Encoder
+	zstd   *zstd.Encoder
+	waited atomic.Int64 // nanoseconds that callers have spent in write
 
 	mu      sync.Mutex // guards the fields below
 	to      io.Writer
@@ -19,9 +22,12 @@ type writer struct {
 	failed  error
 }
 
-func newWriter(to io.Writer) (*writer, error) {
+func newWriter(to io.Writer) (*writer, error) { return newParallelWriter(to, minParallel) }
+
+// newParallelWriter returns a writer that compresses so many blocks at once. Each encoder takes several MiB.
+func newParallelWriter(to io.Writer, encoders int) (*writer, error) {
 	// The fastest level compresses text 10 % less, at three times the speed.
-	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(maxParallel), zstd.WithEncoderCRC(false))
+	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(encoders), zstd.WithEncoderCRC(false))
 	if err != nil {
 		return nil, err
 	}
@@ -59,6 +65,7 @@ func (e targetError) Unwrap() error { return e.error }
 
 // write writes all of b. After a failure, it writes nothing more.
 func (w *writer) write(b []byte) error {
+	defer addTimeSince(&w.waited, time.Now())
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.failed != nil {
