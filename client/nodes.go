@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -103,13 +104,34 @@ func (c *Client) Hash(ctx context.Context, node sharding.NodeID, shard sharding.
 	if err == nil {
 		a, err = wire.DecodeHashAnswer(b)
 	}
-	if remote, ok := errors.AsType[*transport.RemoteError](err); ok && remote.Code == transport.CodeDenied {
-		return 0, 0, 0, 0, fmt.Errorf("%w: the hash of shard %d on node %s: %s", kv.ErrAccessDenied, shard, node, kv.Detail(kv.ErrAccessDenied, remote.Message))
-	}
 	if err != nil {
-		return 0, 0, 0, 0, fmt.Errorf("%w: the hash of shard %d on node %s: %w", kv.ErrUnavailable, shard, node, err)
+		return 0, 0, 0, 0, hashError(node, shard, err)
 	}
 	return a.Index, a.Term, a.Hash, a.Rows, nil
+}
+
+// HashAt is Hash for the state at a log index, so that replicas can be compared under writes. It is meant for
+// `manykv check`. For a node of an older version, the error wraps errors.ErrUnsupported.
+func (c *Client) HashAt(ctx context.Context, node sharding.NodeID, q wire.HashAtRequest) (a wire.HashAtAnswer, err error) {
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
+	b, err := c.callNode(ctx, node, wire.MethodHash, q.Append(nil))
+	if err == nil {
+		a, err = wire.DecodeHashAtAnswer(b)
+	} else if route.CannotRead(err) {
+		err = errors.ErrUnsupported
+	}
+	if err != nil {
+		return wire.HashAtAnswer{}, hashError(node, q.Shard, err)
+	}
+	return a, nil
+}
+
+func hashError(node sharding.NodeID, shard sharding.Shard, err error) error {
+	if remote, ok := errors.AsType[*transport.RemoteError](err); ok && remote.Code == transport.CodeDenied {
+		return fmt.Errorf("%w: the hash of shard %d on node %s: %s", kv.ErrAccessDenied, shard, node, kv.Detail(kv.ErrAccessDenied, remote.Message))
+	}
+	return fmt.Errorf("%w: the hash of shard %d on node %s: %w", kv.ErrUnavailable, shard, node, err)
 }
 
 // handshakeWait is how long a call that only one node can answer waits for a connection: distant

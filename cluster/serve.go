@@ -228,20 +228,3 @@ func (n *Node) answerMeta(text string, err error) ([]byte, error) {
 func (n *Node) serveData(ctx context.Context, method byte, request []byte) ([]byte, error) {
 	return n.requests.Serve(ctx, method, request)
 }
-
-// serveHash returns the hash of one replica's state, for which it reads all of that state.
-func (n *Node) serveHash(ctx context.Context, request []byte) ([]byte, error) {
-	shard, err := wire.DecodeShardRequest(request)
-	if err != nil {
-		return nil, err
-	}
-	r := n.replicas.Get(shard)
-	if r == nil {
-		return nil, fmt.Errorf("node %s has no replica of shard %d", n.self.Name, shard)
-	}
-	h, err := r.Machine().Hash(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return wire.HashAnswer{Index: h.Index, Term: h.Term, Hash: h.Hash, Rows: h.Rows}.Append(nil), nil
-}

@@ -92,7 +92,7 @@ func (m *machine) Verify(ctx context.Context) error {
 			return fmt.Errorf("fsm: verifying shard %d: %w", m.shard, err)
 		}
 	}
-	_, err = m.hashNow(ctx) // reads the rows as a snapshot would, and waits for no other shard's scan
+	_, err = m.hashNow(ctx, m.scan) // reads the rows as a snapshot would, and waits for no other shard's scan
 	return err
 }
 

@@ -26,7 +26,7 @@
 // store next to the state there. Restore then replaces the shard's whole state, and Drop removes
 // it. Both are durable when they return; a crash before that leaves the old state or the new one,
 // never a mixture. A stream is verified to its end before it is used, and cannot write outside its
-// shard. Replicas at the same position have the same Hash.
+// shard. Replicas at the same position have the same Hash, and HashAt finds that position under writes.
 //
 // A corrupt table stops only the machines with rows in it, until it reads correctly or they are dropped (damage.go).
 //

@@ -21,7 +21,10 @@ const hashStride = 256
 
 // Hash hashes the machine's whole state, as a snapshot. A store runs one such scan at a time, and
 // others wait. ctx or Close ends it.
-func (m *machine) Hash(ctx context.Context) (StateHash, error) {
+func (m *machine) Hash(ctx context.Context) (StateHash, error) { return m.hashScan(ctx, m.scan) }
+
+// hashScan waits for the store's turn, begins a scan with begin, and hashes it.
+func (m *machine) hashScan(ctx context.Context, begin func() (*rows, error)) (StateHash, error) {
 	select {
 	case m.store.hashing <- struct{}{}:
 		defer func() { <-m.store.hashing }()
@@ -30,15 +33,15 @@ func (m *machine) Hash(ctx context.Context) (StateHash, error) {
 	case <-m.store.done.Done():
 		return StateHash{}, context.Cause(m.store.done)
 	}
-	return m.hashNow(ctx)
+	return m.hashNow(ctx, begin)
 }
 
-func (m *machine) hashNow(ctx context.Context) (StateHash, error) {
+func (m *machine) hashNow(ctx context.Context, begin func() (*rows, error)) (StateHash, error) {
 	if err := m.store.acquire(); err != nil {
 		return StateHash{}, err
 	}
 	defer m.store.release()
-	r, err := m.scan()
+	r, err := begin()
 	if err != nil {
 		return StateHash{}, err
 	}

@@ -69,6 +69,7 @@ type Machine interface {
 	Wait(ctx context.Context, index uint64) error
 	Stream() (*Stream, error)
 	Hash(ctx context.Context) (StateHash, error)
+	HashAt(ctx context.Context, index uint64, timeout time.Duration) (StateHash, error)
 	Verify(ctx context.Context) error
 	Damage() error
 	Require(index uint64)
@@ -85,6 +86,8 @@ type machine struct {
 	area     atomic.Pointer[area]  // where a data shard's pairs are; nil for the catalogue
 	damage   atomic.Pointer[error] // what Damage returns; nil while the machine is intact
 	required atomic.Uint64         // what Required returns
+
+	request atomic.Pointer[scanRequest] // set while HashAt waits for its index
 
 	rec     record      // only for the apply goroutine: ahead of progress while it fills a batch
 	dropped atomic.Bool // the shard was dropped or revived, and may have a new machine
@@ -203,8 +206,8 @@ func (m *machine) fillAndCommit(st state, entries []Entry, results []Result) (n 
 	if err != nil {
 		return 0, err
 	}
-	before := m.rec.Index
-	for ; n < len(entries); n++ {
+	before, request := m.rec.Index, m.requestAhead()
+	for ; n < len(entries) && !request.isDue(m.rec.Position); n++ {
 		e := &entries[n]
 		if e.Index <= m.rec.Index {
 			continue // after a restart, the log repeats entries that the store still has
@@ -234,6 +237,9 @@ func (m *machine) fillAndCommit(st state, entries []Entry, results []Result) (n 
 		return n, err
 	}
 	st.publish()
+	if request.isDue(m.rec.Position) { // before its caller wakes up
+		m.serveScan(request)
+	}
 	m.publishPosition()
 	return n, nil
 }

@@ -36,6 +36,15 @@ type rows struct {
 
 // scan begins a scan. The caller has acquired the store.
 func (m *machine) scan() (*rows, error) {
+	r, err := m.openScan()
+	if err != nil {
+		return nil, err
+	}
+	return beginScan(r)
+}
+
+// openScan is the first half of scan: it fixes the state.
+func (m *machine) openScan() (*rows, error) {
 	if err := m.Damage(); err != nil {
 		return nil, err
 	}
@@ -43,8 +52,13 @@ func (m *machine) scan() (*rows, error) {
 	if err := r.open(); err != nil {
 		return nil, fmt.Errorf("fsm: reading shard %d: %w", m.shard, err)
 	}
+	return r, nil
+}
+
+// beginScan is the second half of scan. It closes r if it fails.
+func beginScan(r *rows) (*rows, error) {
 	if err := r.begin(); err != nil {
-		return nil, fmt.Errorf("fsm: reading shard %d: %w", m.shard, errors.Join(err, r.close()))
+		return nil, fmt.Errorf("fsm: reading shard %d: %w", r.shard, errors.Join(err, r.close()))
 	}
 	return r, nil
 }

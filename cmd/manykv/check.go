@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -31,8 +32,9 @@ The checks continue if you interrupt the command or a node restarts. Run the com
 to wait for them, or use --status to see their progress and the last results.
 
 If no node has found damage, the command then compares the replicas of each shard, which
-reads all data again. Shards that are being written to cannot be compared; they are listed,
-and do not fail the command.
+reads all data again. Writes may continue. A shard cannot be compared if a replica lags far
+behind, or if it is being written to and one of its nodes runs an older version. Such
+shards are listed, and do not fail the command.
 
 Exit codes: 0 no damage found; 1 damage found, even if it has been repaired, or replicas
 differ, or a node could not be checked; 2 usage error.`
@@ -56,7 +58,7 @@ type checkedCluster interface {
 type checkReport struct {
 	Nodes []nodeCheck      `json:"nodes"`
 	Equal []sharding.Shard `json:"equal_shards,omitempty"` // shards whose replicas have the same hash
-	Busy  []sharding.Shard `json:"busy_shards,omitempty"`  // shards that writes kept from being compared
+	Busy  []sharding.Shard `json:"busy_shards,omitempty"`  // shards whose replicas were never at the same index
 }
 
 // nodeCheck is what is known of a node's checks.
@@ -205,19 +207,15 @@ func (r *checkReport) problems() (err error) {
 
 // compare compares the replicas of all shards.
 func (r *checkReport) compare(ctx context.Context, t *cli, c checkedCluster) error {
-	m, err := c.Nodes(ctx)
-	if err != nil {
-		return err
-	}
-	var compared atomic.Int64
-	defer t.ProgressBar(func() (done, total int64, text string) {
-		done, total = compared.Load(), int64(len(m.Groups)+1)
+	var all comparison
+	stop := t.ProgressBar(func() (done, total int64, text string) {
+		done, total = all.done.Load(), all.total.Load()
 		return done, total, fmt.Sprintf("compared %d of %d shards", done, total)
-	})()
-	for shard := range sharding.Shard(len(m.Groups) + 1) {
-		switch _, doubt := compareShard(ctx, c, m.Group(shard), hashTimeout, checkTries); {
-		case ctx.Err() != nil:
-			return errors.Join(err, context.Cause(ctx))
+	})
+	err := all.run(ctx, c)
+	stop()
+	for _, shard := range slices.Sorted(maps.Keys(all.doubts)) {
+		switch doubt := all.doubts[shard]; {
 		case doubt == nil:
 			r.Equal = append(r.Equal, shard)
 		case errors.Is(doubt, errIncomparable):
@@ -225,7 +223,6 @@ func (r *checkReport) compare(ctx context.Context, t *cli, c checkedCluster) err
 		default:
 			err = errors.Join(err, doubt)
 		}
-		compared.Add(1)
 	}
 	return err
 }

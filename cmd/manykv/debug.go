@@ -1,13 +1,11 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -15,7 +13,6 @@ import (
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/internal/failpoint"
-	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -121,9 +118,10 @@ log up to the same index must have the same hash.
   manykv debug hash --data-dir .manykv/n1    a stopped node
   manykv debug hash --online                 all nodes of a running cluster, compared
 
---online reads all data of every node once, one shard at a time. While a shard is being
-written to, its replicas are at different indexes and cannot be compared; the command
-retries a few times. 'manykv check' includes this comparison, and also verifies the disks.
+--online reads all data of every node once, one shard at a time. The replicas of a shard
+hash their state at the same index, even under writes. If one lags far behind or runs an
+older version, that may fail. 'manykv check' includes this comparison, and also verifies
+the disks.
 
 Exit codes: 0 success; 1 failure, or replicas differ or, with --online, could not be
 compared; 2 usage error.`
@@ -170,20 +168,6 @@ func hashRow(h *cluster.ShardHash) []string {
 	return []string{fmt.Sprint(h.Shard), strconv.FormatUint(h.Index, 10), strconv.FormatUint(h.Term, 10), h.Hash, strconv.FormatUint(h.Rows, 10)}
 }
 
-// hasher returns the hash of a replica's state.
-type hasher interface {
-	Hash(ctx context.Context, node sharding.NodeID, shard sharding.Shard) (index, term, hash, rows uint64, err error)
-}
-
-// replicaHash is the hash of a replica's state, or why it is unknown.
-type replicaHash struct {
-	Node sharding.NodeID `json:"node"`
-	cluster.ShardHash
-	Error string `json:"error,omitempty"`
-
-	err error // the same
-}
-
 // compareReplicas prints and compares the hashes of all replicas, or those of one shard.
 func compareReplicas(ctx context.Context, t *cli, c *client.Client, only *sharding.Shard) error {
 	m, err := c.Nodes(ctx)
@@ -219,80 +203,4 @@ func replicaRows(all []replicaHash) [][]string {
 		rows = append(rows, slices.Insert(row, 1, string(all[i].Node)))
 	}
 	return rows
-}
-
-// compareTries limits the attempts to find the replicas of a shard at the same index,
-// which may never happen under constant writes.
-// A check makes fewer, because it is meant for busy clusters, and each attempt reads the shard.
-const compareTries, checkTries = 5, 2
-
-// comparePause is long enough for the followers of an idle shard to learn the latest commit
-// index: the leader sends it within 0.5 s, plus up to 0.1 s of latency.
-const comparePause = 700 * time.Millisecond
-
-// compareShard returns the hashes of a shard's replicas, and an error if they differ or
-// cannot be compared.
-func compareShard(ctx context.Context, c hasher, g *sharding.Group, timeout time.Duration, tries int) (hashes []replicaHash, doubt error) {
-	for range tries {
-		hashes = hashesOf(ctx, c, g, timeout)
-		doubt = judge(hashes)
-		if doubt == nil || errors.Is(doubt, errDiffer) || errors.Is(doubt, kv.ErrAccessDenied) {
-			break
-		}
-		if !wait.For(ctx, comparePause) {
-			return hashes, context.Cause(ctx)
-		}
-	}
-	return hashes, doubt
-}
-
-func hashesOf(ctx context.Context, c hasher, g *sharding.Group, timeout time.Duration) []replicaHash {
-	hashes := make([]replicaHash, len(g.Replicas))
-	for i, node := range g.Replicas {
-		h := &hashes[i]
-		h.Node, h.Shard = node, g.Shard
-		calling, cancel := context.WithTimeout(ctx, timeout)
-		index, term, hash, rows, err := c.Hash(calling, node, g.Shard)
-		cancel()
-		if err != nil {
-			h.Error, h.err = err.Error(), err
-			continue
-		}
-		h.Index = index
-		h.Term = term
-		h.Hash = fmt.Sprintf("%016x", hash)
-		h.Rows = rows
-	}
-	return hashes
-}
-
-var (
-	errDiffer       = errors.New("the replicas differ")
-	errIncomparable = errors.New("they cannot be compared")
-)
-
-// judge compares the states of replicas: it returns errDiffer if they differ, errIncomparable if
-// they are at different entries, and another error if one has not answered.
-func judge(hashes []replicaHash) error {
-	answered := slices.DeleteFunc(slices.Clone(hashes), func(h replicaHash) bool { return h.Error != "" })
-	slices.SortFunc(answered, func(a, b replicaHash) int { return cmp.Compare(a.Index, b.Index) })
-	for i := 1; i < len(answered); i++ {
-		a, b := &answered[i-1], &answered[i]
-		if a.Index == b.Index && a.ShardHash != b.ShardHash {
-			return fmt.Errorf("shard %d at entry %d: %w: %s has %s (%d rows, term %d), %s has %s (%d rows, term %d)",
-				a.Shard, a.Index, errDiffer, a.Node, a.Hash, a.Rows, a.Term, b.Node, b.Hash, b.Rows, b.Term)
-		}
-	}
-	for _, h := range hashes {
-		if h.err != nil {
-			return fmt.Errorf("shard %d: no hash from %s: %w", h.Shard, h.Node, h.err)
-		}
-	}
-	for _, h := range hashes {
-		if h.Index != hashes[0].Index {
-			return fmt.Errorf("shard %d: %s is at entry %d, %s at %d: %w",
-				h.Shard, h.Node, h.Index, hashes[0].Node, hashes[0].Index, errIncomparable)
-		}
-	}
-	return nil
 }

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 
+	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -25,17 +27,26 @@ func (s *site) hashes(args ...string) string {
 // states holds the answers of replicas in order; the last one repeats.
 type states map[sharding.NodeID][]state
 
+var statesMu sync.Mutex // guards all states
+
 type state struct {
 	index, hash uint64
 	err         error
 }
 
 func (s states) Hash(_ context.Context, node sharding.NodeID, _ sharding.Shard) (index, term, hash, rows uint64, err error) {
+	statesMu.Lock()
+	defer statesMu.Unlock()
 	next := s[node][0]
 	if len(s[node]) > 1 {
 		s[node] = s[node][1:]
 	}
 	return next.index, 1, next.hash, 10, next.err
+}
+
+// HashAt answers as a node of an older version.
+func (states) HashAt(context.Context, sharding.NodeID, wire.HashAtRequest) (wire.HashAtAnswer, error) {
+	return wire.HashAtAnswer{}, errors.ErrUnsupported
 }
 
 func TestReplicasAreComparedAtOneIndex(t *testing.T) {

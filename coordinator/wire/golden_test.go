@@ -84,6 +84,8 @@ func messages(t testing.TB) []message {
 	user := UserRequest{Op: UserSet, Name: "ann", Secret: SecretMade, Regrants: true, Grants: kv.Grants{{Role: kv.RoleRead, Bucket: "a*"}}}
 	users := UserAnswer{Verdict: Verdict{Leader: "n1"}, Secret: "s", Users: []kv.User{{Name: "ann", Secret: true, Grants: user.Grants}, {Name: "bob"}}}
 	hash := HashAnswer{Index: 1, Term: 2, Hash: 3, Rows: 4}
+	hashAt := HashAtRequest{Shard: 258, Index: 7, Timeout: time.Second}
+	missed := HashAtAnswer{HashAnswer: HashAnswer{Index: 9}, Missed: true}
 	backup := &BackupRequest{
 		Op: RestoreUsers, Node: "n1", Shard: 258, Scan: 259, From: "ab", Most: 256,
 		Users: []StoredUser{{Name: "ann", Digest: []byte{1, 2}, Grants: user.Grants}},
@@ -198,6 +200,14 @@ func messages(t testing.TB) []message {
 		{
 			"hash answer", "01 0000000000000001 0000000000000002 0000000000000003 0000000000000004",
 			hash, func() []byte { return hash.Append(nil) }, decodeHashAnswer,
+		},
+		{
+			"hash request at an index", "01 00000102 0000000000000007 000003e8",
+			hashAt, func() []byte { return hashAt.Append(nil) }, func(b []byte) (any, error) { return DecodeHashAtRequest(b) },
+		},
+		{
+			"hash answer at an index", "01 0000000000000009 0000000000000000 0000000000000000 0000000000000000 01",
+			missed, func() []byte { return missed.Append(nil) }, func(b []byte) (any, error) { return DecodeHashAtAnswer(b) },
 		},
 		{
 			"watch request", "01 0000000000000007 02 612f 00001388 00000100 01 02 00000001 0000000000000102 00000002 ffffffffffffffff",

@@ -2,7 +2,9 @@ package wire
 
 import (
 	"encoding/binary"
+	"time"
 
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -33,8 +35,12 @@ type HashAnswer struct {
 // DecodeHashAnswer reads a hash answer.
 func DecodeHashAnswer(b []byte) (HashAnswer, error) {
 	d := NewDecoder(b)
-	a := HashAnswer{Index: d.U64(), Term: d.U64(), Hash: d.U64(), Rows: d.U64()}
+	a := readHashAnswer(d)
 	return a, d.Finish()
+}
+
+func readHashAnswer(d *kv.Decoder) HashAnswer {
+	return HashAnswer{Index: d.U64(), Term: d.U64(), Hash: d.U64(), Rows: d.U64()}
 }
 
 // Append appends the answer's encoding.
@@ -44,4 +50,48 @@ func (a HashAnswer) Append(dst []byte) []byte {
 		dst = binary.BigEndian.AppendUint64(dst, v)
 	}
 	return dst
+}
+
+// A HashAtRequest asks for the hash of a replica's state at a log index. Older nodes cannot read it.
+//
+//	version u8 · shard u32 · index u64 · timeout in ms u32
+type HashAtRequest struct {
+	Shard   sharding.Shard
+	Index   uint64
+	Timeout time.Duration // how long the replica may take to reach the index
+}
+
+// DecodeHashAtRequest reads what Append wrote.
+func DecodeHashAtRequest(b []byte) (HashAtRequest, error) {
+	d := NewDecoder(b)
+	r := HashAtRequest{Shard: sharding.Shard(d.U32()), Index: d.U64(), Timeout: time.Duration(d.U32()) * time.Millisecond}
+	return r, d.Finish()
+}
+
+// Append appends the request's encoding.
+func (r HashAtRequest) Append(dst []byte) []byte {
+	dst = binary.BigEndian.AppendUint64(AppendShardRequest(dst, r.Shard), r.Index)
+	return binary.BigEndian.AppendUint32(dst, uint32(r.Timeout.Milliseconds()))
+}
+
+// A HashAtAnswer answers a HashAtRequest.
+//
+//	HashAnswer · missed u8
+type HashAtAnswer struct {
+	HashAnswer
+	// Missed means that the replica had passed the index, or did not reach it in time. Only Index is set,
+	// to the replica's current one.
+	Missed bool
+}
+
+// DecodeHashAtAnswer reads what Append wrote.
+func DecodeHashAtAnswer(b []byte) (HashAtAnswer, error) {
+	d := NewDecoder(b)
+	a := HashAtAnswer{HashAnswer: readHashAnswer(d), Missed: d.U8() != 0}
+	return a, d.Finish()
+}
+
+// Append appends the answer's encoding.
+func (a HashAtAnswer) Append(dst []byte) []byte {
+	return append(a.HashAnswer.Append(dst), flagIf(a.Missed, 1))
 }

@@ -15,7 +15,7 @@ const (
 	MethodStatus         byte = 5  // a node's view of itself: empty → JSON of NodeStatus
 	MethodForwardBuckets byte = 6  // a bucket operation, forwarded by the node: BucketRequest → BucketAnswer
 	MethodNodes          byte = 7  // a change of the cluster's nodes: NodeRequest → NodeAnswer
-	MethodHash           byte = 8  // the hash of a replica's state: shard → HashAnswer
+	MethodHash           byte = 8  // the hash of a replica's state: shard → HashAnswer, or HashAtRequest → HashAtAnswer
 	MethodRead           byte = 9  // MethodParts or MethodBatch at a level: see AppendRead
 	MethodList           byte = 10 // the same for a list with a filter; see FilteredRequest
 	MethodUsers          byte = 11 // a change or a list of the users: UserRequest → UserAnswer

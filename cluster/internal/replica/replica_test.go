@@ -79,6 +79,10 @@ func (brokenMachine) Hash(context.Context) (fsm.StateHash, error) {
 	return fsm.StateHash{}, fsm.ErrClosed
 }
 
+func (brokenMachine) HashAt(context.Context, uint64, time.Duration) (fsm.StateHash, error) {
+	return fsm.StateHash{}, fsm.ErrClosed
+}
+
 // A leader whose machine fails must neither fill the log with announcements nor prevent the replica
 // from being closed.
 func TestLeaderWithABrokenMachine(t *testing.T) {
