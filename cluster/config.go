@@ -106,6 +106,9 @@ type Config struct {
 	DiskReserveBytes int64
 	// SharesDisk means that other nodes use the same disk. The default reserve file then has at most 256 MiB.
 	SharesDisk bool
+	// TransferRateBytes limits the bytes per second at which the node sends whole shards to other
+	// nodes, all transfers together. 0: 64 MiB; minimum: 1 MiB.
+	TransferRateBytes int64
 	// Memory is the memory of the whole node. Each of the five sizes below that is 0 gets a share of
 	// it (see MemoryPlan). The node does not set Go's memory limit. 0: the sizes have fixed defaults;
 	// minimum: 256 MiB.
@@ -150,6 +153,10 @@ const (
 	MinJournalBytes = 8 << 20
 	// MinDiskReserveBytes leaves room for the smallest journal and its flush.
 	MinDiskReserveBytes = 4 * MinJournalBytes
+	// DefaultTransferRateBytes uses half of a gigabit network.
+	DefaultTransferRateBytes = transport.DefaultBulkRate
+	// MinTransferRateBytes keeps concurrent transfers far from their timeouts.
+	MinTransferRateBytes = transport.MinBulkRate
 	// DefaultRequestBytes has room for four of the largest batches at once, or thousands of
 	// ordinary ones.
 	DefaultRequestBytes = 128 << 20
@@ -253,6 +260,7 @@ func (c Config) validate() error {
 	}{
 		{"JournalBytes", c.JournalBytes, MinJournalBytes},
 		{"DiskReserveBytes", c.DiskReserveBytes, MinDiskReserveBytes},
+		{"TransferRateBytes", c.TransferRateBytes, MinTransferRateBytes},
 		{"CacheBytes", c.CacheBytes, MinCacheBytes},
 		{"ValueCacheBytes", c.ValueCacheBytes, MinCacheBytes},
 		{"WriteBufferBytes", c.WriteBufferBytes, MinCacheBytes},

@@ -224,7 +224,7 @@ func (n *Node) connect() error {
 		Listen: n.cfg.Listen, Carrier: transport.Carrier(n.cfg.Carrier),
 		CAFile: n.cfg.CAFile, CertFile: n.cfg.CertFile, KeyFile: n.cfg.KeyFile,
 		Accept: true, Fatal: n.fail, Handle: n.handle, Quick: n.answersAtOnce, LongPoll: isLongPoll, Release: n.requests.Release,
-		Receive: n.replicas.Net.Receive, Bulk: n.replicas.Net.ReceiveBulk, Lost: n.connectionLost,
+		Receive: n.replicas.Net.Receive, Bulk: n.replicas.Net.ReceiveBulk, BulkRate: n.cfg.TransferRateBytes, Lost: n.connectionLost,
 		Resolve:     func(node string) (string, bool) { return n.peers.Addr(sharding.NodeID(node)) },
 		OtherAddrs:  func(node string) []string { return n.gossip.Addrs(sharding.NodeID(node)) },
 		ConnectWait: connectWait, InflightBytes: n.cfg.RequestBytes, Answers: &n.answers, GossipKey: keys[0], ResetKey: n.dir.Identity().ResetKey, Logger: n.cfg.Logger,

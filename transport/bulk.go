@@ -26,7 +26,7 @@ const (
 // node's address is unknown, its identity is refused or it refuses the stream. Every error is an
 // ErrNotSent.
 //
-// All bulk streams together write at most bulkRate. A Read or Write without progress for 20 s
+// All bulk streams together write at most Config.BulkRate. A Read or Write without progress for 20 s
 // fails, unless the caller has set a deadline, which then applies instead. Close ends both
 // directions; data written before still arrives.
 func (t *Transport) DialBulk(ctx context.Context, node string) (net.Conn, error) {

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"errors"
+	"math"
 	"net"
 	"sync"
 	"time"
@@ -14,13 +15,20 @@ const (
 	// bulkPiece is the size of one write. Before each, the rate is checked and the deadline
 	// renewed.
 	bulkPiece = 64 << 10
-	// bulkBurst is how far a stream may run ahead of the rate: 4 ms at the default, so that a timer
-	// that is a millisecond late costs no throughput.
-	bulkBurst = 4 * bulkPiece
+	// A stream may run ahead of the rate by bulkBurstTime, and at least by bulkBurst bytes, so that a
+	// timer that is a millisecond late costs no throughput.
+	bulkBurstTime = 4 * time.Millisecond
+	bulkBurst     = 4 * bulkPiece
 	// bulkWait is the maximum time for a piece. It is longer than any pause of a healthy peer's
 	// disk. If the sender is dead, the receiver notices that within seconds.
 	bulkWait = 20 * time.Second
 )
+
+// newBulkLimiter returns the limiter that all bulk streams of a transport share.
+func newBulkLimiter(bytesPerSecond int64) *rate.Limiter {
+	burst := min(bytesPerSecond/int64(time.Second/bulkBurstTime), math.MaxInt32)
+	return rate.NewLimiter(rate.Limit(bytesPerSecond), max(int(burst), bulkBurst))
+}
 
 // bulkConn is one end of a bulk stream. Its writes are rate-limited, and each read and write has a
 // time limit.

@@ -131,6 +131,34 @@ func TestSlowBulkGoesOn(t *testing.T) {
 	})
 }
 
+// The writer pauses for a millisecond after each MiB, as if a timer were late.
+func TestBulkKeepsLowAndHighRates(t *testing.T) {
+	for _, test := range []struct {
+		perSecond, mib int64
+	}{{MinBulkRate, 60}, {DefaultBulkRate, 64}, {800 << 20, 400}} {
+		synctest.Test(t, func(t *testing.T) {
+			conn, theirs := pipe(newBulkLimiter(test.perSecond))
+			reader := newBulkConn(t.Context(), &Transport{}, theirs, func() {})
+			received := make(chan error, 1)
+			go func() {
+				_, err := io.CopyN(io.Discard, reader, test.mib<<20)
+				received <- err
+			}()
+			began, data := time.Now(), make([]byte, 1<<20)
+			for range test.mib {
+				_, err := conn.Write(data)
+				testkit.Must(t, err)
+				time.Sleep(time.Millisecond)
+			}
+			testkit.Must(t, errors.Join(<-received, conn.Close(), reader.Close()))
+			want := time.Duration(test.mib<<20) * time.Second / time.Duration(test.perSecond)
+			if took := time.Since(began); (took - want).Abs() > want/50 {
+				t.Errorf("%d MiB at %d bytes/s took %v, want %v", test.mib, test.perSecond, took, want)
+			}
+		})
+	}
+}
+
 func TestBulkCloseEndsWhatIsUnderWay(t *testing.T) {
 	for _, test := range []struct {
 		what string

@@ -28,14 +28,19 @@ const (
 	queueCount
 )
 
+// Values of Config.BulkRate.
+const (
+	// DefaultBulkRate uses half of a gigabit network, and leaves time for the journal on a disk that
+	// writes 200 MB/s.
+	DefaultBulkRate = 64 << 20
+	// MinBulkRate lets 300 streams each write a piece before their readers give up; see bulkWait.
+	MinBulkRate = 1 << 20
+)
+
 const (
 	defaultMaxMessage = 72 << 20  // the largest answer of a node, 64 MiB, and its framing
 	defaultInflight   = 256 << 20 // three of the largest requests, or a thousand of 256 KiB
 	gossipKeyBytes    = 32
-
-	// bulkRate limits the bytes per second of all bulk streams together. It uses half of a gigabit
-	// network, and leaves time for the journal on a disk that writes 200 MB/s.
-	bulkRate = 64 << 20
 
 	// maxClientRequests limits the concurrent requests of one client: enough to keep a node busy, too few
 	// to fill its memory.
@@ -163,6 +168,8 @@ type Config struct {
 	// until it returns; data written by then still arrives. Close makes conn fail and waits for
 	// Bulk. If nil, bulk streams are refused.
 	Bulk func(from certs.Identity, conn net.Conn)
+	// BulkRate limits the bytes per second that all bulk streams together write. Default: DefaultBulkRate.
+	BulkRate int64
 
 	GossipKey []byte // 32 bytes; nil: no gossip
 
@@ -190,6 +197,7 @@ func (c Config) withDefaults() (Config, error) {
 	c.Listen = cmp.Or(c.Listen, ":0")
 	c.MaxMessageBytes = cmp.Or(c.MaxMessageBytes, defaultMaxMessage)
 	c.InflightBytes = cmp.Or(c.InflightBytes, defaultInflight)
+	c.BulkRate = cmp.Or(c.BulkRate, DefaultBulkRate)
 	carrier, err := ParseCarrier(string(c.Carrier))
 	if err != nil {
 		return c, err
@@ -207,6 +215,9 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.InflightBytes < 0 {
 		return c, fmt.Errorf("InflightBytes %d, want at least 1", c.InflightBytes)
+	}
+	if c.BulkRate < MinBulkRate {
+		return c, fmt.Errorf("BulkRate %d, want at least %d", c.BulkRate, MinBulkRate)
 	}
 	if c.ConnectWait < 0 {
 		return c, fmt.Errorf("ConnectWait %s, want at least 0", c.ConnectWait)

@@ -59,7 +59,7 @@ func Open(cfg Config) (*Transport, error) {
 	t := &Transport{
 		cfg:      cfg,
 		gate:     newGate(cfg.InflightBytes, cfg.Answers, cfg.MaxMessageBytes),
-		pace:     rate.NewLimiter(bulkRate, bulkBurst),
+		pace:     newBulkLimiter(cfg.BulkRate),
 		handlers: make(chan func()),
 		links:    make(map[linkKey]*link),
 		accepted: make(map[*acceptedConn]struct{}),

@@ -52,6 +52,8 @@ func (p *repair) fetchCopy(ctx context.Context) stepOutcome {
 		case r.snapshots.TooLarge() || r.refuses() != nil:
 			r.waitFor("disk space for a copy of shard %d", r.shard)
 			return noRoom
+		case time.Since(began) >= copyTimeout: // another source would start over
+			return undecided
 		}
 		r.logger.Debug("no copy has arrived", "from", source, "error", err)
 		outcome = undecided

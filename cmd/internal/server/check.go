@@ -269,7 +269,7 @@ func (c *Config) node() cluster.Config {
 		CAFile: c.CAFile, CertFile: c.CertFile, KeyFile: c.KeyFile, GossipKeyFile: c.GossipKeyFile,
 		Join: c.Join, BootstrapExpect: c.BootstrapExpect, ExpectSetting: c.chartValue("bootstrap_expect"), AutoJoin: c.AutoJoin, AutoReplace: c.AutoReplace,
 		AutoSplit: c.AutoSplit, Shards: c.Shards, Replicas: c.Replicas, Zone: c.Zone, ClusterVersion: c.ClusterVersion,
-		LogStore: c.LogStore, JournalBytes: c.JournalBytes, DiskReserveBytes: c.DiskReserveBytes,
+		LogStore: c.LogStore, JournalBytes: c.JournalBytes, DiskReserveBytes: c.DiskReserveBytes, TransferRateBytes: c.TransferRateBytes,
 		Memory: c.Memory, CacheBytes: c.CacheBytes, ValueCacheBytes: c.ValueCacheBytes,
 		WriteBufferBytes: c.WriteBufferBytes, EventBytes: c.EventBytes, RequestBytes: c.RequestBytes,
 		Limits: c.limits(), SlowCall: c.slowCall, HealAfter: c.healAfter, KeepSlowNodes: c.AvoidSlowNodes == "off",

@@ -163,6 +163,7 @@ func TestASettingThatCannotBeIsWrongUse(t *testing.T) {
 		{"write-buffer-bytes", "7", "write_buffer_bytes 7, want 0 or at least 1048576"},
 		{"request-bytes", "-1", "request_bytes -1, want 0 or at least 1048576"},
 		{"request-bytes", "1MB", "request_bytes 1000000, want 0 or at least 1048576"},
+		{"transfer-rate-bytes", "100KiB", "transfer_rate_bytes 102400, want 0 or at least 1048576"},
 		{"carrier", "pigeon", `carrier "pigeon", want auto, tcp or quic`},
 	} {
 		t.Run(c.flag+"="+c.value, func(t *testing.T) {
