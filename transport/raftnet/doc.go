@@ -36,7 +36,7 @@
 // group's inbox; Group.serve passes it to Raft and sends the answer; Net.Receive here passes that to the waiting
 // request or its pipeline.
 //
-// The path of a snapshot: Group.InstallSnapshot dials a bulk stream and writes what snapshotformat.go describes;
-// Net.ReceiveBulk of the other node checks its head, and Config.Stage receives the rest; Raft gets a token for it,
-// bypassing the inbox, and its answer returns on the stream.
+// The path of a snapshot: Group.InstallSnapshot checks that the follower needs it (snapshotoffer.go), dials a bulk
+// stream and writes what snapshotformat.go describes; Net.ReceiveBulk of the other node checks its head, and Config.Stage
+// receives the rest; Raft gets a token for it, bypassing the inbox, and its answer returns on the stream.
 package raftnet

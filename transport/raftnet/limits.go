@@ -69,6 +69,9 @@ const (
 	// state machine keeps old data for it, and the follower waits 20 s for the first byte
 	// (transport's bulkWait).
 	snapshotSlotTimeout = 10 * time.Second
+	// acceptTimeout is how long a sender waits to be asked for the data: several round trips of a
+	// long link. Then it sends the data anyway, since older versions never ask.
+	acceptTimeout = 500 * time.Millisecond
 	// snapshotTimeout is how long the follower may take from the last byte to its answer, since it
 	// makes gigabytes durable. If it dies, the wait ends sooner.
 	snapshotTimeout = 10 * time.Minute

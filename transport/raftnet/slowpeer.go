@@ -25,12 +25,13 @@ const (
 )
 
 // errPostponed makes Raft offer its newest snapshot, since the log may no longer follow the old one.
-var errPostponed = errors.New("raftnet: the snapshot was postponed because its follower is slow")
+var errPostponed = errors.New("postponed because the follower is slow")
 
 // followerState is what a leader remembers about a follower.
 type followerState struct {
 	acknowledged time.Time // the start of the last successful AppendEntries, apart from heartbeats
 	nextSnapshot time.Time // the end of the pause after a snapshot to a slow node
+	continuedAt  uint64    // the index at which it last skipped a snapshot
 }
 
 // follower returns the state of a follower. The caller holds mu.

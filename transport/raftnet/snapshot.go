@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -15,88 +16,30 @@ import (
 	"github.com/manykv/manykv/transport/certs"
 )
 
-// Resumable is the data of a snapshot that a later attempt to the same server can continue.
-type Resumable interface {
-	// SendTo is called before the first Read.
-	SendTo(target raft.ServerAddress)
-	// Answered is called if the target has answered. Unless it has refused the snapshot, there is nothing to continue.
-	Answered(refused bool)
-}
-
 // InstallSnapshot sends data to target on a bulk stream, and waits until target has installed it.
 // The state may be larger or smaller than args.Size. If reading data fails, the stream is aborted
-// and target keeps its state.
+// and target keeps its state. If data is a Source, it is sent only if target needs it.
 func (g *Group) InstallSnapshot(_ raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if !g.enter() {
 		return raft.ErrTransportShutdown
 	}
 	defer g.work.Done()
-	done, err := g.paceSnapshot(target)
-	if err != nil {
-		return err
+	o := &offer{group: g, target: target, args: args, data: data, seq: g.net.seq.Add(1)}
+	o.source, _ = data.(Source)
+	answer, err := o.skip()
+	if answer == nil && err == nil {
+		answer, err = o.sendPaced()
 	}
-	resumable, resumes := data.(Resumable)
-	if resumes {
-		resumable.SendTo(target)
-	}
-	answer, err := g.sendSnapshot(target, args, data)
-	done(err == nil && answer.Success)
 	if err != nil {
 		select {
 		case <-g.stop:
 			return raft.ErrTransportShutdown
 		default:
-			return err
+			return fmt.Errorf("raftnet: snapshot for %s: %w", target, err)
 		}
 	}
 	*resp = *answer
-	if resumes {
-		resumable.Answered(false)
-	}
 	return nil
-}
-
-func (g *Group) sendSnapshot(target raft.ServerAddress, args *raft.InstallSnapshotRequest, data io.Reader) (*raft.InstallSnapshotResponse, error) {
-	// Dial before waiting for a slot, so that an unreachable follower does not occupy one.
-	conn, err := g.dialSnapshot(target)
-	if err != nil {
-		return nil, fmt.Errorf("raftnet: snapshot for %s: %w", target, err)
-	}
-	defer closeStream(conn)
-	defer g.atEnd(func() { closeStream(conn) })()
-	if err := g.awaitTurn(); err != nil {
-		return nil, fmt.Errorf("raftnet: snapshot for %s: %w", target, err)
-	}
-	defer func() { <-g.net.sending }()
-
-	seq := g.net.seq.Add(1)
-	wait := snapshotTimeout
-	sendErr := g.stream(conn, target, seq, args, data)
-	if errors.Is(sendErr, errSource) {
-		return nil, fmt.Errorf("raftnet: snapshot for %s: %w", target, sendErr)
-	}
-	if sendErr != nil {
-		wait = refusalTimeout
-	}
-	msg, err := g.awaitAnswer(conn, target, seq, wait)
-	switch f, refused := msg.(*failure); {
-	case refused:
-		if resumable, resumes := data.(Resumable); resumes {
-			resumable.Answered(true)
-		}
-		return nil, f.errorFrom(target)
-	case err != nil && sendErr != nil:
-		return nil, fmt.Errorf("raftnet: snapshot for %s: %w", target, sendErr)
-	case err != nil:
-		return nil, fmt.Errorf("raftnet: answer from %s to a snapshot: %w", target, err)
-	}
-	// An answer counts even if sending failed: a target that already has everything in the snapshot
-	// stops reading.
-	answer := msg.(*raft.InstallSnapshotResponse) // awaitAnswer returns no other type
-	if answer.Success {
-		g.net.count.snapshotsSent.Add(1)
-	}
-	return answer, nil
 }
 
 func (g *Group) dialSnapshot(target raft.ServerAddress) (net.Conn, error) {
@@ -124,52 +67,6 @@ func (g *Group) awaitTurn() error {
 	}
 }
 
-// stream writes a whole snapshot.
-func (g *Group) stream(conn net.Conn, target raft.ServerAddress, seq uint64, args *raft.InstallSnapshotRequest, data io.Reader) error {
-	out := &streamWriter{w: conn}
-	frame, _ := g.net.encode(target, record{kind: kindInstallSnapshot, shard: g.shard, seq: seq}, args)
-	if err := out.envelope(frame); err != nil {
-		return err
-	}
-	err := out.copy(data)
-	g.net.count.snapshotBytesSent.Add(out.total)
-	return err
-}
-
-// awaitAnswer reads the answer to the snapshot with this sequence number: a
-// failure or an InstallSnapshotResponse.
-func (g *Group) awaitAnswer(conn net.Conn, target raft.ServerAddress, seq uint64, wait time.Duration) (any, error) {
-	sent := time.Now()
-	if err := conn.SetReadDeadline(sent.Add(wait)); err != nil {
-		return nil, err
-	}
-	in := &streamReader{r: conn}
-	source, destination, rec, err := in.envelope()
-	if err != nil {
-		return nil, err
-	}
-	if age := time.Since(sent); age > wait { // see request.check
-		g.net.count.late.Add(1)
-		return nil, fmt.Errorf("it is %v old, want at most %v", age, wait)
-	}
-	if string(source) != string(target) || string(destination) != string(g.net.cfg.Self) || rec.shard != g.shard || rec.seq != seq {
-		return nil, badStream("from %q to %q, shard %d, number %d; want %q, %q, %d, %d",
-			source, destination, rec.shard, rec.seq, target, g.net.cfg.Self, g.shard, seq)
-	}
-	if rec.kind != kindInstallSnapshotAnswer && rec.kind != kindFailure {
-		return nil, badStream("message of kind %d, want %d or %d", rec.kind, kindInstallSnapshotAnswer, kindFailure)
-	}
-	msg, err := decodeMessage(rec.kind, rec.body)
-	if err != nil {
-		return nil, badStream("%w", err)
-	}
-	if !headerNames(msg, target) {
-		g.net.count.forged.Add(1)
-		return nil, badStream("its header does not name %s", target)
-	}
-	return msg, nil
-}
-
 // ReceiveBulk handles one bulk stream that an authenticated node opened; it is the transport's
 // Config.Bulk. It returns when the snapshot on the stream has been answered, or when the stream or
 // the group has ended, and closes conn.
@@ -193,16 +90,36 @@ func (n *Net) ReceiveBulk(from certs.Identity, conn net.Conn) {
 	if !ok {
 		return
 	}
-	resp, err := n.install(from, rec.shard, msg.(*raft.InstallSnapshotRequest), in, conn)
+	req := msg.(*raft.InstallSnapshotRequest)
+	if rec.lazy {
+		accepted := func() { n.answerSnapshot(conn, src, rec, acknowledgement(req, req.Term)) }
+		in.r = &accepting{Reader: conn, accept: sync.OnceFunc(accepted)}
+	}
+	resp, err := n.install(from, rec.shard, req, in, conn)
 	if err != nil {
 		n.count.snapshotsRefused.Add(1)
 		resp = raft.RPCResponse{Error: err}
 	}
-	n.answerSnapshot(conn, src, rec, resp)
+	n.answerSnapshot(conn, src, record{shard: rec.shard, seq: rec.seq}, resp)
+}
+
+// accepting is a stream whose sender waits to be asked for the data. The first Read asks, so every
+// check that needs no data comes before.
+type accepting struct {
+	io.Reader
+	accept func()
+}
+
+func (a *accepting) Read(b []byte) (int, error) {
+	a.accept()
+	return a.Reader.Read(b)
 }
 
 // install receives and installs a snapshot, or returns why it did not.
 func (n *Net) install(from certs.Identity, shard uint32, req *raft.InstallSnapshotRequest, in *streamReader, conn net.Conn) (raft.RPCResponse, error) {
+	if err := checkTerms(req); err != nil {
+		return raft.RPCResponse{}, err
+	}
 	if req.SnapshotVersion == copyVersion {
 		return n.receiveData(from, shard, in, func(data io.Reader) (raft.RPCResponse, error) { return n.keepCopy(shard, req, data) })
 	}
@@ -215,6 +132,15 @@ func (n *Net) install(from certs.Identity, shard uint32, req *raft.InstallSnapsh
 		return resp, nil
 	}
 	return n.receiveData(from, shard, in, func(data io.Reader) (raft.RPCResponse, error) { return g.install(req, data, conn) })
+}
+
+// checkTerms refuses a snapshot that a deposed leader has taken in a later term than the one it led. A
+// follower that installed it would accept that leader's entries after those of its successor.
+func checkTerms(req *raft.InstallSnapshotRequest) error {
+	if req.LastLogTerm > req.Term {
+		return fmt.Errorf("the snapshot ends in term %d, want at most its sender's term, %d", req.LastLogTerm, req.Term)
+	}
+	return nil
 }
 
 // receiveData passes the data of a snapshot to take, if a slot is free.
@@ -314,7 +240,7 @@ func (g *Group) install(req *raft.InstallSnapshotRequest, data io.Reader, conn n
 
 func (n *Net) answerSnapshot(conn net.Conn, to raft.ServerAddress, rec record, resp raft.RPCResponse) {
 	msg := answerOf(resp)
-	frame, _ := n.encode(to, record{kind: messageKind(msg), shard: rec.shard, seq: rec.seq}, msg)
+	frame, _ := n.encode(to, record{kind: messageKind(msg), lazy: rec.lazy, shard: rec.shard, seq: rec.seq}, msg)
 	out := &streamWriter{w: conn}
 	if err := out.envelope(frame); err != nil {
 		n.cfg.Logger.Debug("answer to a snapshot not sent", slog.String("to", string(to)), slog.Any("error", err))

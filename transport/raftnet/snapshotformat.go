@@ -11,7 +11,7 @@ import (
 // A bulk stream carries one snapshot in one direction and its answer in the other:
 //
 //	snapshot: envelope chunk* end
-//	answer:   envelope
+//	answer:   envelope? envelope                   an acceptance, and the result
 //	envelope: length(4) frame checksum(4)          a frame with one record
 //	chunk:    length(4) data checksum(4)           length is not 0
 //	end:      0(4) total(8) checksum(4)            total is the length of all data
@@ -19,6 +19,9 @@ import (
 // Numbers are big endian. A checksum is the CRC-32C of everything sent in this direction before it,
 // without other checksums. So a chunk that is damaged, repeated, missing or out of order is
 // detected before Raft gets a byte of it, and a stream that is cut off has no end.
+//
+// A sender that waits to be asked for the data marks its record as lazy. Only then may an acceptance
+// precede the result. It is a lazy answer, and the result's checksum does not include it.
 const (
 	lengthBytes   = 4
 	totalBytes    = 8

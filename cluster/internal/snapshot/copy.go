@@ -32,7 +32,7 @@ func (s *Store) MinState() uint64 {
 // OpenCopy returns the current snapshot, and a state that includes it and minIndex. Reads fail once ctx ends.
 func (s *Store) OpenCopy(ctx context.Context, minIndex uint64) (*raft.SnapshotMeta, io.ReadCloser) {
 	note := cmp.Or(s.Note(), new(datadir.SnapshotNote))
-	return meta(note, idTaken), copyTransfer{&transfer{s: s, minIndex: max(minIndex, note.Index)}, ctx.Err}
+	return meta(note, idTaken), copyTransfer{&transfer{s: s, minIndex: minIndex, note: note}, ctx.Err}
 }
 
 // copyTransfer is a transfer that ends with the request for it.

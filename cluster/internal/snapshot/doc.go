@@ -2,8 +2,9 @@
 //
 // A snapshot is a note, not a copy: the shard's rows are flushed, and the index, term and
 // configuration are stored with the votes. The state is streamed only when a follower needs it,
-// from a consistent view of the store at that moment. It may be newer than the note, which is safe
-// because a machine skips entries that it has already applied.
+// from a consistent view of the store at that moment. A follower gets a note for that state. A copy, or
+// a state from an older version, may be newer than its note, which is safe because a machine skips
+// entries that it has already applied.
 //
 // It guarantees:
 //   - After a crash the replica has its old state or the new one, with a log that continues it.

@@ -1,12 +1,14 @@
 package snapshot
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/transport/raftnet"
 )
@@ -27,24 +29,40 @@ const (
 // interrupted is a stream that waits for the next attempt.
 type interrupted struct {
 	stream *fsm.Stream
+	note   *datadir.SnapshotNote // what the stream is offered as
 	expiry *time.Timer
 }
 
-// transfer is one attempt to send the state. It opens the stream at the first Read, since Raft calls Open
+// transfer is one attempt to send the state. It opens the stream only in Begin, since Raft calls Open
 // before it knows whether the follower is reachable.
 type transfer struct {
 	s        *Store
-	minIndex uint64 // the state must include this entry
+	opened   *raft.SnapshotMeta // what Open has returned to Raft; nil for a copy
+	minIndex uint64             // the state must include this entry
 	target   raft.ServerID
 	stream   *fsm.Stream
-	err      error // why the attempt cannot begin
-	sent     int   // bytes, or keptAfter and more for a resumed stream
-	final    bool  // no later attempt can use the stream
+	note     *datadir.SnapshotNote // what the stream is offered as
+	err      error                 // why the attempt cannot begin
+	sent     int                   // bytes, or keptAfter and more for a resumed stream
+	final    bool                  // no later attempt can use the stream
 
 	unwanted bool // the follower has refused the stream, and has no part of it
 }
 
-var _ raftnet.Resumable = (*transfer)(nil)
+var _ raftnet.Source = (*transfer)(nil)
+
+// LogContinues reports whether the log leads from an entry to the snapshot, and returns that entry's term.
+func (t *transfer) LogContinues(index uint64) (term uint64, ok bool) {
+	var e raft.Log
+	log := t.s.Log()
+	if covered, _ := t.s.Covered(); index < covered && log.GetLog(index+1, &e) != nil {
+		return 0, false
+	}
+	if index == 0 || log.GetLog(index, &e) != nil {
+		return 0, false
+	}
+	return e.Term, true
+}
 
 // SendTo prepares to continue the last attempt, if there is one. That also keeps it from expiring on both
 // sides while other transfers have all slots.
@@ -53,41 +71,64 @@ func (t *transfer) SendTo(target raft.ServerAddress) {
 	t.err = t.resume()
 }
 
-// Answered records whether the follower needs more of the stream. One without room refuses each attempt and keeps
-// nothing. Its stream would always be open, and this node could neither free deleted rows nor truncate its log.
-func (t *transfer) Answered(refused bool) {
-	if !refused || t.stream == nil {
-		t.final = true
-		return
-	}
-	staged, err := t.s.cfg.Staged(t.target)
-	t.unwanted = err == nil && staged.Position != t.stream.Position()
-}
-
-func (t *transfer) Read(p []byte) (n int, err error) {
+// Begin opens a stream, unless the last one continues, and returns the snapshot that it represents.
+func (t *transfer) Begin() (*raft.SnapshotMeta, error) {
 	if t.stream == nil && t.err == nil {
 		t.err = t.open()
 	}
 	if t.err != nil {
-		return 0, t.err
+		return nil, t.err
 	}
+	return meta(t.note, idTaken), nil
+}
+
+// Answered tells Raft how far the follower is, and records whether it needs more of the stream. One without room refuses
+// each attempt and keeps nothing. Its stream would always be open, and this node could not free deleted rows.
+func (t *transfer) Answered(target raft.ServerAddress, index uint64) {
+	if index == 0 {
+		staged, err := t.s.cfg.Staged(t.target)
+		t.unwanted = err == nil && staged.Position != t.stream.Position()
+		return
+	}
+	t.final = true
+	if t.opened != nil {
+		t.opened.Index = index
+	}
+	if kept := t.s.takeInterrupted(raft.ServerID(target), nil); kept != nil {
+		_ = t.s.closeStream(kept.stream) // nobody needs its rows any more
+	}
+}
+
+func (t *transfer) Read(p []byte) (n int, err error) {
 	n, err = t.stream.Read(p)
 	t.sent += n
 	return n, err
 }
 
+// open opens a stream of the current state. Raft's follower gets it as a snapshot at the state's own
+// position, so that it needs no earlier entries, which the next leader may lack.
 func (t *transfer) open() (err error) {
+	current := t.s.Note()
 	if t.stream, err = t.s.cfg.Machine.Stream(); err != nil {
 		return err
 	}
 	t.s.streams.Add(1)
-	if at := t.stream.Position().Index; at < t.minIndex {
-		return fmt.Errorf("shard %d: the state is at entry %d, want at least %d", t.s.cfg.Shard, at, t.minIndex)
+	at := t.stream.Position()
+	if want := max(t.minIndex, t.note.Index); at.Index < want {
+		return fmt.Errorf("shard %d: the state is at entry %d, want at least %d", t.s.cfg.Shard, at.Index, want)
 	}
-	return nil
+	if t.opened == nil {
+		return nil
+	}
+	note, err := t.s.noteAt(at)
+	if t.s.Note() != current { // note may have a later configuration
+		return fmt.Errorf("shard %d: another snapshot was taken meanwhile", t.s.cfg.Shard)
+	}
+	t.note = cmp.Or(note, current)
+	return err
 }
 
-// resume continues the last attempt, if the follower has a part of it and the log still has the entries after it.
+// resume continues the last attempt, if the follower has a part of it and can use the rest.
 func (t *transfer) resume() error {
 	if !t.s.hasInterrupted(t.target) {
 		return nil
@@ -96,15 +137,25 @@ func (t *transfer) resume() error {
 	if err != nil {
 		return fmt.Errorf("shard %d: ask how much of the snapshot has arrived: %w", t.s.cfg.Shard, err)
 	}
-	stream := t.s.takeInterrupted(t.target, nil)
-	if stream == nil {
+	kept := t.s.takeInterrupted(t.target, nil)
+	if kept == nil {
 		return nil
 	}
-	if stream.Position().Index < t.minIndex || stream.Resume(staged) != nil {
-		return t.s.closeStream(stream)
+	if !t.useful(kept) || kept.stream.Resume(staged) != nil {
+		return t.s.closeStream(kept.stream)
 	}
-	t.stream, t.sent = stream, keptAfter
+	t.stream, t.note = kept.stream, kept.note
+	t.sent = keptAfter
 	return nil
+}
+
+// useful reports whether the follower could continue from an interrupted stream.
+func (t *transfer) useful(kept *interrupted) bool {
+	if t.opened == nil {
+		return kept.stream.Position().Index >= t.minIndex
+	}
+	_, ok := t.LogContinues(kept.note.Index)
+	return ok
 }
 
 // Close ends the attempt.
@@ -126,8 +177,10 @@ func (t *transfer) Close() error {
 	if t.s.interrupted[t.target] != nil { // attempts of two terms have overlapped
 		return t.s.closeStream(stream)
 	}
-	t.s.interrupted[t.target] = &interrupted{stream, time.AfterFunc(fsm.KeepInterrupted, func() {
-		_ = t.s.closeStream(t.s.takeInterrupted(t.target, stream)) // nobody needs its rows any more
+	t.s.interrupted[t.target] = &interrupted{stream, t.note, time.AfterFunc(fsm.KeepInterrupted, func() {
+		if t.s.takeInterrupted(t.target, stream) != nil {
+			_ = t.s.closeStream(stream) // nobody needs its rows any more
+		}
 	})}
 	return nil
 }
@@ -140,7 +193,7 @@ func (s *Store) hasInterrupted(target raft.ServerID) bool {
 
 // takeInterrupted removes and returns the stream that waits for a follower. It returns nil if there is none, or if
 // only is set and is another stream.
-func (s *Store) takeInterrupted(target raft.ServerID, only *fsm.Stream) *fsm.Stream {
+func (s *Store) takeInterrupted(target raft.ServerID, only *fsm.Stream) *interrupted {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	kept := s.interrupted[target]
@@ -149,7 +202,7 @@ func (s *Store) takeInterrupted(target raft.ServerID, only *fsm.Stream) *fsm.Str
 	}
 	kept.expiry.Stop()
 	delete(s.interrupted, target)
-	return kept.stream
+	return kept
 }
 
 // CloseInterrupted ends all interrupted transfers. They start over if Raft tries again.
@@ -164,11 +217,10 @@ func (s *Store) CloseInterrupted() (err error) {
 	return err
 }
 
-// closeStream closes a stream, if it is not nil.
+// Sending reports whether a transfer of the state is in progress, or waits to be continued.
+func (s *Store) Sending() bool { return s.streams.Load() > 0 }
+
 func (s *Store) closeStream(stream *fsm.Stream) error {
-	if stream == nil {
-		return nil
-	}
 	s.needed.Store(time.Now().UnixMilli())
 	s.streams.Add(-1)
 	return stream.Close()

@@ -178,7 +178,8 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if id != idTaken || note == nil {
 		return nil, nil, fmt.Errorf("shard %d: no snapshot %q", s.cfg.Shard, id)
 	}
-	return meta(note, idTaken), &transfer{s: s, minIndex: note.Index}, nil
+	opened := meta(note, idTaken)
+	return opened, &transfer{s: s, opened: opened, note: note}, nil
 }
 
 // takeLocal makes a snapshot of this node the current one.

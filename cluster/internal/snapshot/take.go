@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/raftlog"
 )
@@ -57,7 +58,11 @@ func (s *Store) TakeStored() error {
 // noteOfState returns a note for the machine's position, or nil if the log does not lead there from the current
 // snapshot.
 func (s *Store) noteOfState() (*datadir.SnapshotNote, error) {
-	applied := s.cfg.Machine.Position()
+	return s.noteAt(s.cfg.Machine.Position())
+}
+
+// noteAt is noteOfState for a position that the machine has had.
+func (s *Store) noteAt(applied fsm.Position) (*datadir.SnapshotNote, error) {
 	covered, installed := s.Covered()
 	first, err := s.cfg.Log.FirstIndex()
 	if err != nil || applied.Index <= covered || first > covered+1 {
