@@ -51,6 +51,7 @@ type Balancer struct {
 	// evacuateAfter has the end of the pause after a shard's last failed evacuation.
 	evacuateAfter map[sharding.Shard]time.Time
 
+	postponed  postponements
 	redirected atomic.Int64 // when this node last redirected a caller to another leader, in Unix nanoseconds
 	stopping   atomic.Bool
 }
@@ -60,6 +61,7 @@ func New(cfg Config) *Balancer {
 	return &Balancer{
 		cfg: cfg, led: make(map[sharding.Shard]ledShard), unsettled: make(map[raft.ServerID]time.Time),
 		unrest: unrest{seen: make(map[sharding.Shard]termLeader)}, evacuateAfter: make(map[sharding.Shard]time.Time),
+		postponed: postponements{shards: make(map[sharding.Shard]postponement)},
 	}
 }
 
@@ -125,7 +127,7 @@ func (b *Balancer) balance(ctx context.Context, m *sharding.Map, preferred map[s
 		}
 		want := preferred[r.Shard()]
 		if want == b.self() || !slices.Contains(r.Voters(), want) || b.fitness(m, want, r.Shard()) != fit ||
-			now.Before(b.unsettled[want]) {
+			now.Before(b.unsettled[want]) || b.awaitsSnapshot(m, r) {
 			continue
 		}
 		if err := b.mayLead(ctx, m, r, want); err != nil {

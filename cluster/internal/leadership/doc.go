@@ -7,6 +7,7 @@
 //     (retire.go).
 //   - A slow or drained node keeps only the shards that no other node can lead (excluded.go).
 //   - Leaders are not balanced while elections keep happening (unrest.go).
+//   - A fit leader keeps a shard while it sends a snapshot of it, for up to an hour (postpone.go).
 //   - A group changes by one server at a time, and never without a majority that can commit the
 //     change (reconfigure.go).
 //   - When a leader's process dies, the voter with the newest log stands for election at once if a

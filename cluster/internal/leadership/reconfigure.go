@@ -146,6 +146,9 @@ func (b *Balancer) keepsMajority(ctx context.Context, shard sharding.Shard, comm
 // transferToStaying transfers a group's leadership to a voter that stays. That voter then takes the next
 // step.
 func (b *Balancer) transferToStaying(ctx context.Context, m *sharding.Map, r *replica.Replica, have []raft.Server, want []raft.ServerID) (did string, err error) {
+	if b.awaitsSnapshot(m, r) {
+		return "", fmt.Errorf("%w until a snapshot has been sent", errWaiting)
+	}
 	err = fmt.Errorf("%w for a voter to hand over to", errWaiting)
 	fitter := func(x, y raft.ServerID) int {
 		return cmp.Compare(b.fitness(m, x, r.Shard()), b.fitness(m, y, r.Shard()))
