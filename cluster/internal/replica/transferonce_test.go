@@ -107,8 +107,8 @@ func TestATransferResumesAfterANewerSnapshot(t *testing.T) {
 func TestALeaderIsRemovedAfterItsTransfer(t *testing.T) {
 	testkit.Slow(t)
 	inSimWith(t, slowTransfers, func(t *testing.T, c *probedCluster) {
-		leader, followers := c.others()
-		late := followers[0]
+		leader, _ := c.others()
+		late := c.node(c.newestMap().Group(parentShard).Replicas[2]) // the other follower is the first choice of successor
 		c.connect(late, false)
 		c.writeMiB(transferredMiB)
 		c.trim(late)
