@@ -7,7 +7,7 @@ import (
 )
 
 // healthMetrics are the facts behind the verdict of `manykv status`. No node knows the replicas of
-// the others, so alerts add up the healthy voters themselves.
+// the others, so alerts add up the healthy voters themselves, without those that lag.
 var healthMetrics = []metric{
 	{family{"manykv_member_condition", "Always 1, for this node and each node that is not healthy. The condition is healthy, slow, drained, down or lost. A slow node has a cause: processor, disk or network.", []string{"member", "condition", "cause"}},
 		gauge, memberConditions},
@@ -24,6 +24,8 @@ var healthMetrics = []metric{
 		gauge, perRunning(func(s *coordinator.ShardStatus) uint64 { return uint64(len(s.Voters)) })},
 	{family{"manykv_shard_healthy_voter", "1 if the replica votes, knows its leader and is not damaged, and its node is not in a crash loop.", []string{"shard"}},
 		gauge, healthyVoters},
+	{family{"manykv_shard_lagging_voter", "1 if the voter could not acknowledge a write within about a second. Only the shard's leader reports it.", []string{"shard", "member"}},
+		gauge, laggingVoters},
 	{family{"manykv_shard_rebuilding", "1 if the replica has discarded damaged data and is receiving the shard again.", []string{"shard"}},
 		gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.Damage != nil && s.Damage.Rebuilding) })},
 	{family{"manykv_repairs_total", "Damaged replicas that this node has begun to rebuild.", nil},
@@ -60,6 +62,20 @@ func memberConditions(g *metricsSnapshot) []sample {
 
 func healthyVoters(g *metricsSnapshot) []sample {
 	return perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.HealthyVoter() && g.status.Crashes == 0) })(g)
+}
+
+func laggingVoters(g *metricsSnapshot) (all []sample) {
+	for i := range g.status.Shards {
+		s := &g.status.Shards[i]
+		if s.Role != "leader" {
+			continue
+		}
+		all = append(all, sample{0, []string{shardLabel(s.Shard), string(g.status.Node)}})
+		for id, state := range s.Followers {
+			all = append(all, sample{float64(flag(state != coordinator.FollowerCurrent)), []string{shardLabel(s.Shard), string(id)}})
+		}
+	}
+	return all
 }
 
 func lostReplicas(g *metricsSnapshot, m *sharding.Map) (count int) {

@@ -34,3 +34,18 @@ func TestMetricsNameTheNodesThatAreNotHealthy(t *testing.T) {
 		t.Errorf("got %d lost replicas, want 2", got)
 	}
 }
+
+func TestLeadersReportWhichVotersLag(t *testing.T) {
+	followers := map[sharding.NodeID]coordinator.FollowerState{
+		"n2": coordinator.FollowerCurrent, "n3": coordinator.FollowerLagging, "n4": coordinator.FollowerNeedsSnapshot,
+	}
+	shards := []coordinator.ShardStatus{{Shard: 1, Role: "leader", Followers: followers}, {Shard: 2, Role: "follower"}}
+	var got []string
+	for _, s := range laggingVoters(&metricsSnapshot{status: coordinator.NodeStatus{Node: "n1", Shards: shards}}) {
+		got = append(got, fmt.Sprint(s))
+	}
+	slices.Sort(got)
+	if want := []string{"{0 [1 n1]}", "{0 [1 n2]}", "{1 [1 n3]}", "{1 [1 n4]}"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

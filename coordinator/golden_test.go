@@ -20,6 +20,7 @@ func TestNodeStatusHasGoldenJSON(t *testing.T) {
 		Shards: []ShardStatus{{
 			Shard: 1, Role: "leader", Leader: "n1", Term: 3, Last: 4, Commit: 5, Applied: 6, Voters: []sharding.NodeID{"n1"}, First: 7, LastSlot: 8,
 			FirstLog: 9, Snapshot: 10, Nonvoters: []sharding.NodeID{"n2"}, Reason: "q", Voteless: true,
+			Followers: map[sharding.NodeID]FollowerState{"n3": FollowerCurrent, "n4": FollowerLagging, "n5": FollowerNeedsSnapshot},
 		}},
 		JournalBytes: 11, JournalLive: 12, StoreBytes: 13, MemoryBytes: 14, Goroutines: 15, OpenFiles: 16,
 		ClusterVersion: 17, NewestVersion: 18, AllowedVersion: 19, Zone: "z", Zones: sharding.Zones{"n1": "z"}, Certificate: ends, CA: ends, Carrier: "quic",
@@ -28,7 +29,8 @@ func TestNodeStatusHasGoldenJSON(t *testing.T) {
 		full = `{"node":"n1","version":"v","cluster":"c","storage":"s","addr":"a:1","state":"serving","epoch":2,` +
 			`"members":[{"node":"n2","addr":"b:1","alive":true,"carrier":"tcp"}],` +
 			`"shards":[{"shard":1,"role":"leader","leader":"n1","term":3,"last":4,"commit":5,"applied":6,"voters":["n1"],"first_slot":7,"last_slot":8,` +
-			`"first_log":9,"snapshot":10,"nonvoters":["n2"],"reason":"q","voteless":true}],` +
+			`"first_log":9,"snapshot":10,"nonvoters":["n2"],"reason":"q","voteless":true,` +
+			`"followers":{"n3":"current","n4":"lagging","n5":"needs_snapshot"}}],` +
 			`"reason":"r","journal_bytes":11,"journal_live":12,"store_bytes":13,"memory_bytes":14,"goroutines":15,"open_files":16,` +
 			`"cluster_version":17,"newest_version":18,"allowed_version":19,"zone":"z","zones":{"n1":"z"},` +
 			`"certificate":{"from":"1970-01-01T00:00:00Z","until":"1970-01-01T00:00:01Z"},"ca":{"from":"1970-01-01T00:00:00Z","until":"1970-01-01T00:00:01Z"},"carrier":"quic"}`

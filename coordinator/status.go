@@ -188,13 +188,27 @@ type ShardStatus struct {
 	ManySessions bool `json:"many_sessions,omitempty"`
 	// Damage is set from when the replica is quarantined until it has been rebuilt.
 	Damage *Damage `json:"damage,omitempty"`
+	// Followers has the states of the other voters, if this replica leads. Older programs report none,
+	// and a leader may omit some during its first second.
+	Followers map[sharding.NodeID]FollowerState `json:"followers,omitempty"`
 
 	// Keys per second that this replica served in the last few seconds. Only leaders count writes.
 	Reads  uint64 `json:"reads_per_second,omitempty"`
 	Writes uint64 `json:"writes_per_second,omitempty"`
 }
 
-// HealthyVoter reports whether the shard can rely on this replica when another one fails.
+// FollowerState says whether a voter could help to commit a write now, as its leader measures it.
+type FollowerState string
+
+// Only a current follower could acknowledge a write within about a second.
+const (
+	FollowerCurrent       FollowerState = "current"
+	FollowerLagging       FollowerState = "lagging"        // it needs older entries first, or does not answer
+	FollowerNeedsSnapshot FollowerState = "needs_snapshot" // it receives a snapshot, or waits for one
+)
+
+// HealthyVoter reports whether the shard can rely on this replica when another one fails, provided
+// that it keeps up. Only its leader knows that: see Followers.
 func (s *ShardStatus) HealthyVoter() bool {
 	return (s.Role == "leader" || s.Role == "follower") && s.Leader != "" && !s.Voteless && s.Damage == nil
 }

@@ -18,9 +18,10 @@ const watchEvery = 2 * time.Second
 const statusHelp = `Show the state of every node and every shard.
 
 The first line is the verdict: healthy, warning or critical, and how many more nodes may
-fail before a shard loses its majority. Damaged replicas and those that do not vote yet
-are not counted. Below it is everything that needs attention, with the cause and the next
-command. -o json has the same under "verdict".
+fail before a shard loses its majority. A replica does not count if it is damaged, does
+not vote yet, or lags too far to acknowledge a write within about a second. Below the
+verdict is everything that needs attention, with the cause and the next command. -o json
+has the same under "verdict".
 
 Each node has a row with its state, the epoch of its shard map, the number of replicas
 it holds and leads, and the size of its log, data and memory. Each shard has a row with
@@ -32,10 +33,11 @@ tables are replicas being moved, and other work in progress. -o json shows more.
 With more than 16 nodes or 48 shards, that table is replaced by a summary and up to 12 rows
 that need attention, the most urgent first. --all and -o json show every row.
 
---wait waits until every node is serving, every shard has a leader, every replica has
-applied the entries committed shortly before, and no shard moves or splits, or is about to
-because nodes were added or removed. On timeout it fails and reports what is missing. It
-always waits for at least one response, which a hanging node may delay by a few seconds.
+--wait waits until every node is serving, every shard has a leader, every replica keeps
+up and has applied the entries committed shortly before, and no shard moves or splits, or
+is about to because nodes were added or removed. On timeout it fails and reports what is
+missing. It always waits for at least one response, which a hanging node may delay by a
+few seconds.
 
 --watch refreshes the output until Ctrl-C, then exits with code 0. The interval is 2s,
 or as given by --watch=5s. On a terminal the output is updated in place; elsewhere each

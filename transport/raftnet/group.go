@@ -41,6 +41,7 @@ type Group struct {
 	committed map[raft.ServerAddress]uint64          // highest commit index sent to each server
 	beats     map[raft.ServerAddress]chan heldAnswer // the newest answer of each server to a heartbeat
 	followers map[raft.ServerAddress]*followerState
+	commits   commitHistory
 	unsynced  uint64 // index of the first log entry that is not durable yet; 0: none
 	held      []heldAnswer
 	pipelines map[*appendPipeline]bool // those that have not ended

@@ -28,6 +28,7 @@ type request struct {
 	kind   kind      // the kind of the request
 	sent   time.Time // when Raft made the call, not when a frame was sent; by the monotonic clock
 	term   uint64    // set for an AppendEntries
+	prev   uint64    // index of the entry before those in the request
 	last   uint64    // index of the last entry in the request; 0: none
 }
 
@@ -59,7 +60,8 @@ func (g *Group) start(target raft.ServerAddress, msg any, d dispatch) (*request,
 func (g *Group) register(target raft.ServerAddress, msg any, d dispatch) *request {
 	c := &request{dispatch: d, group: g, seq: g.net.seq.Add(1), target: target, kind: messageKind(msg), sent: time.Now()}
 	if m, ok := msg.(*raft.AppendEntriesRequest); ok {
-		c.term = m.Term
+		c.term, c.prev = m.Term, m.PrevLogEntry
+		g.noteAppend(m, c.sent)
 		if len(m.Entries) > 0 {
 			c.last = m.Entries[len(m.Entries)-1].Index
 		}
@@ -91,6 +93,7 @@ func (g *Group) deliver(src raft.ServerAddress, k kind, seq uint64, msg any) {
 		g.net.count.late.Add(1)
 		return
 	}
+	g.noteAnswer(c, msg)
 	delete(g.pending, seq)
 	defer g.mu.Unlock()
 	if resp, ok := msg.(*raft.AppendEntriesResponse); ok && resp.Success && !c.beat {

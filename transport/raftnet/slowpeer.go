@@ -32,6 +32,10 @@ type followerState struct {
 	acknowledged time.Time // the start of the last successful AppendEntries, apart from heartbeats
 	nextSnapshot time.Time // the end of the pause after a snapshot to a slow node
 	continuedAt  uint64    // the index at which it last skipped a snapshot
+
+	// These fields belong to the term of Group.commits.
+	matched       uint64 // the last entry that the follower has acknowledged
+	needsSnapshot bool   // set from Raft's first attempt to send one until the follower accepts entries again
 }
 
 // follower returns the state of a follower. The caller holds mu.
@@ -74,6 +78,7 @@ func (g *Group) pausesSnapshots(target raft.ServerAddress) bool {
 // paceSnapshot waits until a follower may get a snapshot. Unless it fails, done must follow the
 // attempt. Failing at once would start Raft's back-off, and delay a follower that becomes needed.
 func (g *Group) paceSnapshot(target raft.ServerAddress) (done func(installed bool), err error) {
+	g.noteSnapshot(target)
 	for g.pausesSnapshots(target) {
 		if !g.sleep(slowPeerTick) {
 			return nil, raft.ErrTransportShutdown

@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport/raftnet"
 )
 
 // Leads reports whether this replica believes that it is the leader, and may act as one.
@@ -158,6 +159,7 @@ func (r *Replica) Status() coordinator.ShardStatus {
 	case state == raft.Leader:
 		s.Role = "leader"
 		s.ManySessions = r.manySessions()
+		s.Followers = r.followerStates(group.CurrentTerm())
 	case state == raft.Follower:
 		s.Role = "follower"
 	case state == raft.Candidate:
@@ -170,6 +172,31 @@ func (r *Replica) Status() coordinator.ShardStatus {
 	s.Voteless = !c.can().Vote || !slices.Contains(r.Voters(), r.self)
 	s.Last, s.Commit = group.LastIndex(), group.CommitIndex()
 	return s
+}
+
+// followerStates returns the states of the other voters, as far as the leader of a term knows them.
+func (r *Replica) followerStates(term uint64) map[sharding.NodeID]coordinator.FollowerState {
+	trans := r.trans.Load()
+	if trans == nil {
+		return nil
+	}
+	states := make(map[sharding.NodeID]coordinator.FollowerState)
+	for _, id := range r.Voters() {
+		// A node's earlier data directory may still have a vote, and must not hide the one that works.
+		node := datadir.NodeOf(id)
+		if node == datadir.NodeOf(r.self) || states[node] == coordinator.FollowerCurrent {
+			continue
+		}
+		switch trans.Lag(term, raft.ServerAddress(id)) {
+		case raftnet.KeepsUp:
+			states[node] = coordinator.FollowerCurrent
+		case raftnet.Lags:
+			states[node] = coordinator.FollowerLagging
+		case raftnet.NeedsSnapshot:
+			states[node] = coordinator.FollowerNeedsSnapshot
+		}
+	}
+	return states
 }
 
 // damageStatus returns nil for an intact replica.

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/gateway/console"
 	"github.com/manykv/manykv/sharding"
 )
@@ -83,7 +82,8 @@ func (v *View) warnings() []console.Alert {
 		out = plain("A shard has lost its majority. Start the missing nodes with their data directories. " +
 			"If these are lost for good, 'manykv recover' builds a new cluster from those that are left")
 	}
-	out = slices.Concat(out, v.failingDiskWarnings(), v.replicaWarnings(), v.gossipWarnings(), v.conditionWarnings(), v.quotaWarnings(), v.diskNotes())
+	out = slices.Concat(out, v.failingDiskWarnings(), v.replicaWarnings(), v.lagWarnings(),
+		v.gossipWarnings(), v.conditionWarnings(), v.quotaWarnings(), v.diskNotes())
 	if v.largest != "" {
 		out = append(out, plain(v.largest)...)
 	}
@@ -161,8 +161,8 @@ func (n *nodeNotes) grouped() []console.Alert {
 }
 
 // unhealthy describes why the cluster is not healthy; it returns nothing if there are no problems, every
-// node serves, every replica has applied what is committed, and no shard moves or splits, or is about to.
-// Nodes known to be dead, their replicas, and moves to them do not count.
+// node serves, every replica keeps up and has applied what is committed, and no shard moves or splits, or is
+// about to. Nodes known to be dead, their replicas, and moves to them do not count.
 //
 // Under load every replica appears some entries behind, because the nodes answer at
 // different times. So a replica counts as caught up once it has applied what was committed in
@@ -189,8 +189,8 @@ func (v *View) unhealthy(dead map[sharding.NodeID]bool, before *View) []string {
 				out = append(out, fmt.Sprintf("shard %d: the replica on %s is %s", s.Shard, r.Node, r.describeDamage()))
 			case r.Lag == nil || r.Role == passive:
 				out = append(out, fmt.Sprintf("shard %d: the replica on %s is %s", s.Shard, r.Node, r.Role))
-			case *r.Lag > 0 && r.Applied < before.committed(&s):
-				out = append(out, fmt.Sprintf("shard %d: the replica on %s is %s behind", s.Shard, r.Node, terminal.Count(*r.Lag, "entry", "entries")))
+			case r.Lagging || *r.Lag > 0 && r.Applied < before.committed(&s):
+				out = append(out, fmt.Sprintf("shard %d: the replica on %s is %s", s.Shard, r.Node, describeLag(*r.Lag)))
 			case r.Nonvoter:
 				out = append(out, fmt.Sprintf("shard %d: the replica on %s does not vote", s.Shard, r.Node))
 			}

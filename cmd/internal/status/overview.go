@@ -18,9 +18,6 @@ const (
 	fullShards = 48
 	// maxRows is how many rows follow a summary.
 	maxRows = 12
-	// farBehind is the lag, in entries, from which a replica needs attention. Under load, every replica appears some
-	// entries behind, because the nodes answer at different times.
-	farBehind = 1000
 )
 
 // concern is a reason why a row of a table needs attention.
@@ -46,7 +43,7 @@ var (
 		{"with a quarantined replica", anyReplica(func(r Replica) bool { return r.Reason != "" })},
 		{"being repaired", anyReplica(func(r Replica) bool { return r.rebuilding() })},
 		{"with a passive replica", anyReplica(func(r Replica) bool { return r.Role == passive })},
-		{"with a lagging replica", anyReplica(func(r Replica) bool { return r.lagging() })},
+		{"with a lagging replica", anyReplica(func(r Replica) bool { return r.catchingUp() })},
 		{"splitting", (*Shard).splitting},
 		{"moving", (*Shard).moving},
 		// Last, because each node that is down has many, and has been reported already.

@@ -162,20 +162,22 @@ func (v *View) Console() console.Cluster {
 	for _, s := range shards.rows {
 		row := console.Shard{Name: fmt.Sprint(s.Shard), Slots: s.slots(), Leader: string(s.Leader)}
 		for _, r := range s.Replicas {
-			row.Replicas = append(row.Replicas, r.console())
+			row.Replicas = append(row.Replicas, r.console(&s))
 		}
 		c.Shards = append(c.Shards, row)
 	}
 	return c
 }
 
-func (r *Replica) console() console.Replica {
+func (r *Replica) console(s *Shard) console.Replica {
 	is := console.Replica{Node: string(r.Node), Bad: r.outOfService()}
 	switch {
 	case is.Bad || r.Role == absent:
 		is.Is = r.state()
-	case r.Lag != nil && *r.Lag > 0:
-		is.Is = fmt.Sprintf("%d behind", *r.Lag)
+	case r.NeedsSnapshot:
+		is.Is = fmt.Sprintf("%d behind, has %s of about %s", r.entriesBehind(), RoughSize(r.Received), RoughSize(s.snapshotSize(r)))
+	case r.entriesBehind() > 0:
+		is.Is = fmt.Sprintf("%d behind", r.entriesBehind())
 	}
 	if r.Nonvoter {
 		is.Is += " (does not vote)"

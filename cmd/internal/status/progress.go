@@ -80,9 +80,10 @@ func (v *View) ConfirmsMap() bool {
 
 // Follows reports whether all replicas of a node keep up with their leaders.
 func (v *View) Follows(id sharding.NodeID) bool {
+	keepsUp := func(r Replica) bool { return r.Node == id && r.Lag != nil && !r.Nonvoter && !r.Lagging }
 	for shard := range sharding.Shard(len(v.m.Groups) + 1) {
 		s := v.shard(shard)
-		if v.m.Group(shard).Holds(id) && (s == nil || !slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.Node == id && r.Lag != nil && !r.Nonvoter })) {
+		if v.m.Group(shard).Holds(id) && (s == nil || !slices.ContainsFunc(s.Replicas, keepsUp)) {
 			return false
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// replicaWarnings describes damaged replicas, and voters that lag or do not count although
+// replicaWarnings describes damaged replicas, and voters that do not count although
 // nothing is wrong with their nodes.
 func (v *View) replicaWarnings() []console.Alert {
 	var quarantined, rebuilding, unready alike
@@ -21,7 +21,7 @@ func (v *View) replicaWarnings() []console.Alert {
 				rebuilding.add(r.Node, s.rebuildWarning(&r))
 			case r.damaged():
 				quarantined.add(r.Node, v.damageWarning(&s, &r))
-			case (!r.healthy || r.lagging()) && slices.Contains(s.voters, r.Node) && (works || !asked):
+			case !r.healthy && slices.Contains(s.voters, r.Node) && (works || !asked):
 				unready.add(r.Node, console.Alert{
 					Text:    fmt.Sprintf("shard %d on %s %s", s.Shard, r.Node, r.whyUnready()),
 					Help:    "This is normal just after a start or a move. Read the node's log if this command fails:",
@@ -52,8 +52,6 @@ func (r *Replica) outOfService() bool {
 
 func (r *Replica) rebuilding() bool { return r.Damage != nil && r.Damage.Rebuilding }
 
-func (r *Replica) lagging() bool { return !r.Nonvoter && r.Lag != nil && *r.Lag >= farBehind }
-
 // state returns the replica's role, unless it is being rebuilt.
 func (r *Replica) state() string {
 	if r.rebuilding() {
@@ -75,8 +73,6 @@ func (r *Replica) whyUnready() string {
 	switch {
 	case r.Nonvoter:
 		return "does not vote until it has caught up"
-	case r.healthy && r.lagging():
-		return fmt.Sprintf("is %d entries behind", *r.Lag)
 	case r.Role == "follower" || r.Role == "candidate":
 		return "knows no leader"
 	}

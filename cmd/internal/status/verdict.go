@@ -13,9 +13,9 @@ import (
 
 // Verdict sums up a view, for the first lines of `manykv status`, its JSON and the console.
 //
-// It judges no node itself: conditions come from the newest health.View that a node reports, and
-// damage from the replica's own node. It only adds who has answered just now, because older nodes
-// have no such view, and the view freezes when the meta group loses its majority.
+// It judges no node itself: conditions come from the newest health.View that a node reports, damage
+// from the replica's own node, and lag from its leader. It only adds who has answered just now, because
+// older nodes have no such view, and the view freezes when the meta group loses its majority.
 //
 // Messages have three ranks. Alerts make the command fail. Warnings do not, because scripts must
 // keep working while a node is drained or slow. Both are findings, and a cluster with a finding is
@@ -23,7 +23,7 @@ import (
 type Verdict struct {
 	Level Level `json:"level"`
 	// MayFail is the number of nodes that may fail, whichever they are, while every shard keeps a
-	// majority of healthy voters.
+	// majority of healthy voters that could acknowledge a write now.
 	MayFail  int             `json:"nodes_may_fail"`
 	Summary  string          `json:"summary"`
 	Findings []console.Alert `json:"findings"` // the alerts, followed by the warnings
@@ -82,36 +82,30 @@ func (v *View) redundancy() (spare, broken int) {
 		own := s.spareVoters(working)
 		if own < 0 {
 			broken++
-		} else {
-			own = max(own-v.outpacedVoters(&s), 0) // they may still form today's majority
 		}
 		spare = min(spare, own)
 	}
 	return spare, broken
 }
 
-// spareVoters returns the shard's healthy voters on the given nodes, minus its majority. Without a
-// leader, the result is negative.
+// spareVoters returns the shard's healthy voters on the given nodes that keep up, minus its majority.
+// Without a leader, the result is negative.
 func (s *Shard) spareVoters(nodes map[sharding.NodeID]bool) int {
-	healthy := 0
+	current, doubtful := 0, 0
 	for _, r := range s.Replicas {
-		if r.healthy && nodes[r.Node] && slices.Contains(s.voters, r.Node) {
-			healthy++
+		switch {
+		case !r.healthy || !nodes[r.Node] || !slices.Contains(s.voters, r.Node):
+		case !r.Lagging:
+			current++
+		case r.lagEstimated:
+			doubtful++
 		}
 	}
-	return healthy - (len(s.voters)/2 + 1)
-}
-
-// outpacedVoters counts the shard's healthy voters that lag on slow nodes. They may be waiting for a
-// snapshot, so writes would stop if a failure made them necessary.
-func (v *View) outpacedVoters(s *Shard) (count int) {
-	for _, r := range s.Replicas {
-		if r.healthy && r.lagging() && v.health.Nodes[r.Node].IsSlow() &&
-			slices.Contains(s.voters, r.Node) && v.Node(r.Node).working() {
-			count++
-		}
+	spare := current - (len(s.voters)/2 + 1)
+	if spare < 0 {
+		return min(spare+doubtful, 0) // an estimate is no proof that the majority is lost
 	}
-	return count
+	return spare
 }
 
 // workingNodes says for each node whether its replicas can count. Slow and drained nodes vote.

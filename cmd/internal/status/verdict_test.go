@@ -102,7 +102,7 @@ func TestVerdict(t *testing.T) {
 			changes: []change{damage(2, nil), func(a []client.Status) { a[1].Status.Shards[1].Voteless = true }}},
 		{name: "passive", changes: []change{func(a []client.Status) { a[2].Status.Shards[1].Role = passive }}, summary: none,
 			text: "shard 1 on n003 is passive", waits: true},
-		{name: "lagging", changes: []change{func(a []client.Status) { a[2].Status.Shards[1].Applied = 0 }}, summary: one,
+		{name: "lagging", changes: []change{func(a []client.Status) { a[2].Status.Shards[1].Applied = 0 }}, summary: none,
 			text: "shard 1 on n003 is 5000 entries behind", waits: true},
 		{name: "slow and lagging", summary: none, text: "shard 1 on n003 is 5000 entries behind", waits: true,
 			changes: []change{thirdIs(health.Node{Slow: slowDisk}), func(a []client.Status) { a[2].Status.Shards[1].Applied = 0 }}},

@@ -116,10 +116,16 @@ type Replica struct {
 	Reason   string          `json:"reason,omitempty"`         // why it is quarantined
 	Received uint64          `json:"received_bytes,omitempty"` // how much of a snapshot has arrived
 
+	// Lagging means that it votes, but could not acknowledge a write within about a second.
+	Lagging bool `json:"lagging,omitempty"`
+	// NeedsSnapshot means that it is lagging, and receives a snapshot or waits for one.
+	NeedsSnapshot bool `json:"needs_snapshot,omitempty"`
+
 	Damage *coordinator.Damage `json:"damage,omitempty"` // the replica's damage, until it is rebuilt
 
-	votes   bool // whether it takes part in elections, as far as it knows
-	healthy bool // the result of coordinator.ShardStatus.HealthyVoter
+	votes        bool // whether it takes part in elections, as far as it knows
+	healthy      bool // the result of coordinator.ShardStatus.HealthyVoter
+	lagEstimated bool // Lagging is set, but not by its leader
 }
 
 // Unreachable is the state of nodes, and the role of replicas, that do not answer.
@@ -282,23 +288,10 @@ func newNode(s *client.Status, m *sharding.Map) Node {
 	return n
 }
 
-// newShard combines the replicas of a shard. If two claim to be the leader, the later
-// term wins.
+// newShard combines the replicas of a shard.
 func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.ShardStatus, answered map[sharding.NodeID]bool) Shard {
 	s := Shard{Shard: shard}
-	for node, r := range replicas {
-		if r.Role == leader && (s.Leader == "" || r.Term > s.Term) {
-			s.Leader = node
-			s.Term = r.Term
-			s.Commit = nil
-			s.NoSpace = r.NoSpace
-			s.voters = r.Voters
-			if r.Commit > 0 { // 0: raft does not know the commit index yet
-				s.Commit = &r.Commit
-			}
-			s.First, s.Last = r.First, r.LastSlot
-		}
-	}
+	s.addLeader(replicas)
 	members := make(map[sharding.NodeID]bool) // true: a non-voter
 	for node, r := range replicas {
 		s.Bytes = max(s.Bytes, r.Bytes)
@@ -344,7 +337,27 @@ func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.Sh
 		}
 		s.Replicas = append(s.Replicas, replica)
 	}
+	if s.Leader != "" {
+		s.addLag(replicas[s.Leader].Followers)
+	}
 	return s
+}
+
+// addLeader fills in what the leader reports. If two replicas claim to lead, the later term wins.
+func (s *Shard) addLeader(replicas map[sharding.NodeID]*coordinator.ShardStatus) {
+	for node, r := range replicas {
+		if r.Role == leader && (s.Leader == "" || r.Term > s.Term) {
+			s.Leader = node
+			s.Term = r.Term
+			s.Commit = nil
+			s.NoSpace = r.NoSpace
+			s.voters = r.Voters
+			if r.Commit > 0 { // 0: raft does not know the commit index yet
+				s.Commit = &r.Commit
+			}
+			s.First, s.Last = r.First, r.LastSlot
+		}
+	}
 }
 
 // unreachableShard returns the state of a shard none of whose nodes answers.
@@ -362,21 +375,6 @@ func (s *Shard) moving() bool { return s.Adding != "" || s.Removing != "" }
 
 func (s *Shard) move() string {
 	return "the move of " + sharding.Move{Shard: s.Shard, Adding: s.Adding, Removing: s.Removing}.String()
-}
-
-// transfers describes the snapshots that a shard's replicas are receiving.
-func (s *Shard) transfers() (lines []string) {
-	for _, r := range s.Replicas {
-		if r.Received > 0 {
-			lines = append(lines, s.transfer(&r))
-		}
-	}
-	return lines
-}
-
-// transfer says how much of a snapshot has arrived. Sizes on disk are estimates, and differ between replicas.
-func (s *Shard) transfer(r *Replica) string {
-	return fmt.Sprintf("%s has received %s of about %s", r.Node, size(r.Received), size(max(s.Bytes, r.Received)))
 }
 
 // Unreachable returns the nodes that do not answer.

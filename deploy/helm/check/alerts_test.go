@@ -22,6 +22,7 @@ const (
 	leads       = `manykv_shard_leader{shard="0"}`
 	votes       = `manykv_shard_healthy_voter{shard="0"}`
 	voters      = `manykv_shard_voters{shard="0"}`
+	lagging     = `manykv_shard_lagging_voter{shard="0",member="kv-2"}`
 	quarantined = `manykv_shard_quarantined{shard="0"}`
 	rebuilding  = `manykv_shard_rebuilding{shard="0"}`
 	applied     = `manykv_shard_applied_index{shard="0"}`
@@ -104,7 +105,12 @@ var scenarios = []scenario{
 		first: series{viewVersion: "8", lost: absent, "manykv_map_lost_replicas": "0"}, minute: 60, firing: "NodeDown ReplicasNotRebuilt"},
 	{name: "a single node", vanished: 2, all: series{"manykv_map_nodes": "1", voters: "1"}, minute: 15},
 	{name: "three of five voters", all: series{voters: "5"}, minute: 15, firing: "NoFailureTolerated"},
-	{name: "an older node", first: series{votes: absent, voters: absent}, minute: 15},
+	{name: "an older node", first: series{votes: absent, voters: absent, lagging: absent}, minute: 15},
+	{name: "a long catch-up", first: series{lagging: "1"}, minute: 15, firing: "NoFailureTolerated"},
+	{name: "a short catch-up", first: series{lagging: "1+0x10 0+0x10"}, minute: 15},
+	{name: "an older node catches up", all: series{votes: absent}, first: series{votes: "1", lagging: "1"}, minute: 15, firing: "NoFailureTolerated"},
+	{name: "a replica of another shard lags", first: series{`manykv_shard_lagging_voter{shard="1",member="kv-2"}`: "1"}, minute: 15},
+	{name: "a lagging voter that was not counted", first: series{`manykv_shard_lagging_voter{shard="0",member="kv-3"}`: "1"}, minute: 15},
 
 	{name: "a slow node", all: series{slow: "1"}, minute: 5, firing: "NodeSlow"},
 	{name: "a node that has recovered", all: series{slow: "1+0x3 stale"}, minute: 5},
@@ -167,7 +173,7 @@ func (s scenario) test(summaries map[string]string) values {
 	for i := range 3 - s.vanished {
 		layers := []series{healthyNode, s.all}
 		if i == 0 {
-			layers = append(layers, series{leads: "1"}, s.first)
+			layers = append(layers, series{leads: "1", lagging: "0"}, s.first)
 		}
 		input = append(input, scraped("kv", fmt.Sprint("kv-", i), layers...)...)
 	}

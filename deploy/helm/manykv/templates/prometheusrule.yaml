@@ -29,9 +29,11 @@ spec:
             summary: "{{`{{ $labels.job }}`}} has no leader for {{`{{ $value }}`}} of its shards, because a majority of their replicas is down: see 'manykv status'"
         - alert: ManykvNoFailureTolerated
           # Shards with one or two voters never have one to spare. Older nodes report only manykv_shard_has_leader.
+          # Leaders name the voters that lag, and a node has the name of its pod.
           expr: >-
             count by (job, namespace) (
-            sum by (job, namespace, shard) (manykv_shard_healthy_voter{ {{- $cluster -}} } or manykv_shard_has_leader{ {{- $cluster -}} })
+            sum by (job, namespace, shard) ((manykv_shard_healthy_voter{ {{- $cluster -}} } or manykv_shard_has_leader{ {{- $cluster -}} })
+            unless on (shard, pod) label_replace(manykv_shard_lagging_voter{ {{- $cluster -}} } == 1, "pod", "$1", "member", "(.*)"))
             <= floor((max by (job, namespace, shard) (manykv_shard_voters{ {{- $cluster -}} }) > 2) / 2) + 1)
           for: 15m
           labels: { severity: critical }

@@ -1,0 +1,131 @@
+package raftnet
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// A number of entries says little about how long a follower needs for them, so a leader measures lag
+// in time: a follower lags if it lacks an entry that was committed maxLag ago. Uncommitted entries
+// don't count, so an overloaded or stalled leader does not blame the majority that it commits with.
+
+const (
+	// maxLag is many round trips and syncs, and about as long as an election interrupts writes.
+	maxLag = time.Second
+	// commitSampleInterval limits a commitHistory to about ten samples.
+	commitSampleInterval = maxLag / 10
+)
+
+// Lag says whether a follower could help to commit a new entry.
+type Lag int
+
+// The states of a follower, as its leader sees them.
+const (
+	LagUnknown    Lag = iota // the term is too young to tell
+	KeepsUp                  // it could acknowledge a new entry within about a second
+	Lags                     // it needs older entries first, or does not answer
+	NeedsSnapshot            // it receives a snapshot, or waits for one
+)
+
+// commitHistory has a leader's recent commit indexes, oldest first.
+type commitHistory struct {
+	term    uint64
+	samples []commitSample
+}
+
+type commitSample struct {
+	at    time.Time
+	index uint64
+}
+
+// add records a commit index, and forgets the samples that due no longer needs.
+func (h *commitHistory) add(now time.Time, index uint64) {
+	last := h.samples[len(h.samples)-1]
+	if index <= last.index || now.Sub(last.at) < commitSampleInterval {
+		return // Raft repeats the index, even in an idle group
+	}
+	h.samples = append(h.samples, commitSample{now, index})
+	for now.Sub(h.samples[1].at) >= maxLag {
+		h.samples = h.samples[1:]
+	}
+}
+
+// due returns the commit index of maxLag ago. It is unknown if the term began later.
+func (h *commitHistory) due(now time.Time) (index uint64, known bool) {
+	for _, s := range h.samples {
+		if now.Sub(s.at) >= maxLag {
+			index, known = s.index, true
+		}
+	}
+	return index, known
+}
+
+// noteAppend records the commit index of a request that this leader sends. The caller holds mu.
+func (g *Group) noteAppend(req *raft.AppendEntriesRequest, now time.Time) {
+	if heartbeat(req) || req.Term < g.commits.term || req.Term == 0 {
+		return
+	}
+	if req.Term == g.commits.term {
+		g.commits.add(now, req.LeaderCommitIndex)
+		return
+	}
+	// A new leader may not know the commit index. Its first request follows the log that it has
+	// inherited, and it commits nothing until a majority has that log.
+	g.commits = commitHistory{term: req.Term, samples: []commitSample{{now, req.PrevLogEntry}}}
+	for _, f := range g.followers {
+		f.matched, f.needsSnapshot = 0, false
+	}
+}
+
+// noteAnswer records what an answer says about a follower's log. The caller holds mu.
+func (g *Group) noteAnswer(c *request, answer any) {
+	resp, ok := answer.(*raft.AppendEntriesResponse)
+	if !ok || c.beat || c.term != g.commits.term {
+		return
+	}
+	f := g.follower(c.target)
+	if resp.Success {
+		f.matched, f.needsSnapshot = max(f.matched, c.prev, c.last), false
+	} else {
+		f.matched = min(f.matched, resp.LastLog) // a replica that is rebuilt loses its log
+	}
+}
+
+// noteSnapshot records that Raft wants to send a follower a snapshot.
+func (g *Group) noteSnapshot(target raft.ServerAddress) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.follower(target).needsSnapshot = true
+}
+
+// Lag returns the state of a follower. This replica must be the leader of the term.
+func (g *Group) Lag(term uint64, target raft.ServerAddress) Lag {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	f := g.follower(target)
+	due, known := g.commits.due(time.Now())
+	switch {
+	case term != g.commits.term:
+		return LagUnknown
+	case f.needsSnapshot:
+		return NeedsSnapshot
+	case !known:
+		return LagUnknown
+	case f.matched < due || g.isSilent(f):
+		return Lags
+	}
+	return KeepsUp
+}
+
+// isSilent reports whether a follower has stopped acknowledging requests while another has not. That
+// matters even if it has missed nothing: after an outage, Raft waits up to 10 s before it sends the
+// follower entries again. The caller holds mu.
+func (g *Group) isSilent(f *followerState) bool {
+	for _, other := range g.followers {
+		if other.acknowledged.Sub(f.acknowledged) > appendTimeout {
+			return true
+		}
+	}
+	return false
+}
