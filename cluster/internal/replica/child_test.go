@@ -93,7 +93,7 @@ func TestAChildSurvivesItsParentsLog(t *testing.T) {
 	testkit.Slow(t)
 	for name, remove := range map[string]func(c *probedCluster, n *probedNode){
 		"dropped":   func(c *probedCluster, n *probedNode) { testkit.Must(c.t, n.set.Drop(parentShard)) },
-		"truncated": func(c *probedCluster, n *probedNode) { testkit.Must(c.t, n.parent().Truncate(c.t.Context())) },
+		"truncated": func(c *probedCluster, n *probedNode) { testkit.Must(c.t, n.parent().Truncate(c.t.Context(), 0)) },
 		"replaced by a snapshot": func(c *probedCluster, n *probedNode) {
 			c.connect(n, false)
 			time.Sleep(5 * time.Second)

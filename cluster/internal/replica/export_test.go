@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -51,11 +52,11 @@ func (r *Replica) Sweep(ctx context.Context)             { r.sweep(ctx) }
 func (r *Replica) MarkVerified(node sharding.NodeID)     { r.verified.at.Store(node, time.Now()) }
 func (r *Replica) CommitEntry(ctx context.Context) error { return r.announce(ctx, r.Raft()) }
 
-// Truncate takes a snapshot, and trims the log without keeping anything for other members.
-func (r *Replica) Truncate(ctx context.Context) error {
+// Truncate takes a snapshot, and trims the log to its last bytes without keeping anything for other members.
+func (r *Replica) Truncate(ctx context.Context, tailBytes int64) error {
 	err := r.Snapshot(ctx)
 	covered, _ := r.snapshots.Covered()
-	return errors.Join(err, r.TrimBefore(covered))
+	return errors.Join(err, r.TrimBefore(min(covered, r.logs.FirstWithin(math.MaxUint64, tailBytes))))
 }
 
 func (r *Replica) Change(ctx context.Context, c Change) error { return r.change(ctx, r.Raft(), c) }

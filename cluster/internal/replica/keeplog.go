@@ -97,8 +97,7 @@ func (r *Replica) completeNeed(ctx context.Context, need *raftlog.Need) {
 		switch {
 		case errs[i] == nil && progress[i].Commit < need.Through: // a replica has all that it has committed on its disk
 			need.From = min(need.From, progress[i].Commit)
-			// It may be receiving a snapshot, whose index can be a whole journal older than its state.
-			need.MaxBytes = r.cfg.JournalBytes
+			need.MaxBytes = r.cfg.JournalBytes // it may be receiving the shard already, so don't give up too early
 		case errs[i] != nil && r.cfg.Peers.Health().Condition(datadir.NodeOf(s.ID)) != health.Lost:
 			need.From = 0
 		}

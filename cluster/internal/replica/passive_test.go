@@ -48,7 +48,7 @@ func TestAPassiveReplicaCommitsAnyNumberOfEntriesAndAppliesThemLater(t *testing.
 				t.Fatalf("write %d has no majority\n%s", i, c.describe())
 			}
 		}
-		testkit.Must(t, r.Truncate(t.Context()))
+		testkit.Must(t, r.Truncate(t.Context(), 0))
 		testkit.Must(t, r.Close())
 		if now := r.Status(); now.Applied != before.Applied || now.Snapshot != before.Snapshot {
 			t.Errorf("the state or the snapshot has advanced from %+v to %+v", before, now)

@@ -100,7 +100,7 @@ func (x *splitSim) truncate(nodes []*probedNode) {
 	x.note("logs are truncated", fmt.Sprintf("%d nodes, %s first", len(nodes), nodes[0].id))
 	for _, n := range nodes {
 		for _, r := range n.set.All() {
-			_ = r.Truncate(x.c.t.Context()) // it may be busy with another one
+			_ = r.Truncate(x.c.t.Context(), 0) // it may be busy with another one
 		}
 	}
 }

@@ -148,7 +148,7 @@ func (c *probedCluster) cutAt(step string, at, node *probedNode) {
 func (c *probedCluster) trim(late *probedNode) {
 	for _, n := range c.all() {
 		if n != late {
-			testkit.Must(c.t, n.parent().Truncate(c.t.Context()))
+			testkit.Must(c.t, n.parent().Truncate(c.t.Context(), 0))
 		}
 	}
 }

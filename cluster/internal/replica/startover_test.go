@@ -41,7 +41,7 @@ func TestAReplicaStartsOverOnlyIfAMajorityHasItsEntries(t *testing.T) {
 	})
 }
 
-func TestARefusedSnapshotHoldsNeitherTablesNorTheLog(t *testing.T) {
+func TestARefusedSnapshotHoldsNoTables(t *testing.T) {
 	testkit.Slow(t)
 	inSim(t, func(t *testing.T, c *probedCluster) {
 		leader, followers := c.others()
@@ -52,8 +52,8 @@ func TestARefusedSnapshotHoldsNeitherTablesNorTheLog(t *testing.T) {
 		if followers[0].set.Net.Stats().SnapshotsRefused == 0 {
 			t.Fatal("no snapshot was refused: the test shows nothing")
 		}
-		if leader.parent().Snapshots().Streaming() {
-			t.Error("the leader keeps a stream or its log for the follower")
+		if leader.parent().Snapshots().Sending() {
+			t.Error("the leader keeps a stream for the follower")
 		}
 	})
 }

@@ -60,8 +60,8 @@ func TestASnapshotArrivesInParts(t *testing.T) {
 		if got, err := follower.Machine().Hash(t.Context()); err != nil || got != want {
 			t.Errorf("the follower has %+v, %v, want %+v\n%s", got, err, want, c.describe())
 		}
-		if leader.parent().Snapshots().Streaming() {
-			t.Error("the leader still keeps its log for the follower")
+		if leader.parent().Snapshots().Sending() {
+			t.Error("the leader still keeps a stream for the follower")
 		}
 	})
 }

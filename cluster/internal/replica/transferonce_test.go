@@ -63,11 +63,11 @@ func TestTheNextLeaderContinuesFromATransferredState(t *testing.T) {
 			testkit.Must(t, leader.parent().CommitEntry(t.Context()))
 		}
 		time.Sleep(time.Second) // until the follower has applied them
-		testkit.Must(t, next.parent().Snapshot(t.Context(), 0))
+		testkit.Must(t, next.parent().Truncate(t.Context(), 0))
 		c.awaitTransfer(late)
 		c.writeMiB(1)
 		time.Sleep(time.Second)
-		testkit.Must(t, next.parent().Snapshot(t.Context(), 2<<20))
+		testkit.Must(t, next.parent().Truncate(t.Context(), 2<<20))
 		testkit.Must(t, leader.parent().HandOver(t.Context(), next.parent().Server()))
 		if late.set.Net.Stats().SnapshotsReceived != 0 {
 			t.Fatal("the transfer has ended too early: the test shows nothing")
@@ -93,7 +93,7 @@ func TestATransferResumesAfterANewerSnapshot(t *testing.T) {
 		c.bulkBytes.Store(1) // for the following attempts
 		time.Sleep(10 * time.Second)
 		c.writeMiB(1)
-		testkit.Must(t, leader.parent().Snapshot(t.Context(), 2<<20))
+		testkit.Must(t, leader.parent().Truncate(t.Context(), 2<<20))
 		before := c.snapshotMiB()
 		c.bulkBytes.Store(0)
 		time.Sleep(time.Minute)

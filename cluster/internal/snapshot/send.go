@@ -16,15 +16,9 @@ import (
 // Raft opens the snapshot anew for each attempt to send it. After an attempt has failed, its stream stays open
 // here, and the next attempt continues after what the follower has staged (fsm/resume.go).
 
-const (
-	// keptAfter is how much of a stream must have been sent for it to be kept. An open stream keeps old tables
-	// from being deleted.
-	keptAfter = 1 << 20
-	// asksWithin is a little longer than Raft's longest pause between two attempts to reach a follower.
-	asksWithin = 15 * time.Second
-	// farBehind is the number of entries by which a follower that is catching up lags at least.
-	farBehind = 256
-)
+// keptAfter is how much of a stream must have been sent for it to be kept. An open stream keeps old tables
+// from being deleted.
+const keptAfter = 1 << 20
 
 // interrupted is a stream that waits for the next attempt.
 type interrupted struct {
@@ -45,8 +39,6 @@ type transfer struct {
 	err      error                 // why the attempt cannot begin
 	sent     int                   // bytes, or keptAfter and more for a resumed stream
 	final    bool                  // no later attempt can use the stream
-
-	unwanted bool // the follower has refused the stream, and has no part of it
 }
 
 var _ raftnet.Source = (*transfer)(nil)
@@ -87,7 +79,7 @@ func (t *transfer) Begin() (*raft.SnapshotMeta, error) {
 func (t *transfer) Answered(target raft.ServerAddress, index uint64) {
 	if index == 0 {
 		staged, err := t.s.cfg.Staged(t.target)
-		t.unwanted = err == nil && staged.Position != t.stream.Position()
+		t.final = err == nil && staged.Position != t.stream.Position()
 		return
 	}
 	t.final = true
@@ -165,10 +157,6 @@ func (t *transfer) Close() error {
 	if stream == nil {
 		return nil
 	}
-	if t.unwanted { // nor does the follower need the log
-		t.s.streams.Add(-1)
-		return stream.Close()
-	}
 	if t.final || t.target == "" || t.sent < keptAfter {
 		return t.s.closeStream(stream)
 	}
@@ -221,29 +209,6 @@ func (s *Store) CloseInterrupted() (err error) {
 func (s *Store) Sending() bool { return s.streams.Load() > 0 }
 
 func (s *Store) closeStream(stream *fsm.Stream) error {
-	s.needed.Store(time.Now().UnixMilli())
 	s.streams.Add(-1)
 	return stream.Close()
-}
-
-// noteRead is called when Raft reads an entry. After a long transfer, the follower also takes long to catch up
-// from the log.
-func (s *Store) noteRead(index uint64) {
-	if s.needed.Load() != 0 && index+farBehind < s.cfg.Machine.Position().Index && s.Streaming() {
-		s.needed.Store(time.Now().UnixMilli())
-	}
-}
-
-// Streaming reports whether a follower is receiving the state, or the entries after it. The log must keep these
-// entries, or the follower needs another snapshot.
-func (s *Store) Streaming() bool {
-	if s.streams.Load() > 0 {
-		return true
-	}
-	needed := s.needed.Load()
-	if time.Since(time.UnixMilli(needed)) < asksWithin {
-		return true
-	}
-	s.needed.CompareAndSwap(needed, 0)
-	return false
 }

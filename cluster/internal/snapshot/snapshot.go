@@ -71,7 +71,6 @@ type Store struct {
 	noting wait.Mutex
 
 	streams atomic.Int64 // number of open streams of the state, including interrupted ones
-	needed  atomic.Int64 // when a follower last needed old entries, in Unix milliseconds; 0 once that is long ago
 
 	mu          sync.Mutex // guards interrupted
 	interrupted map[raft.ServerID]*interrupted
