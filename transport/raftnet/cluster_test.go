@@ -51,6 +51,19 @@ type commandList struct {
 	mu       sync.Mutex
 	commands []string
 	seen     map[string]bool
+	applied  atomic.Uint64 // index of the last entry
+	pause    atomic.Int64  // nanoseconds that each entry takes
+}
+
+func (j *commandList) ApplyBatch(logs []*raft.Log) []any {
+	time.Sleep(time.Duration(j.pause.Load() * int64(len(logs))))
+	for _, l := range logs {
+		if l.Type == raft.LogCommand {
+			j.Apply(l)
+		}
+	}
+	j.applied.Store(logs[len(logs)-1].Index)
+	return make([]any, len(logs))
 }
 
 func (j *commandList) Apply(l *raft.Log) any {
@@ -196,8 +209,11 @@ func (c *cluster) boot(node string, r *replica, g *Group) {
 		logs = c.store(node, r, g)
 	}
 	var err error
-	if r.raft, err = raft.NewRaft(r.config, r.fsm, logs, r.logs, r.snaps, trans); err != nil {
+	if r.raft, err = raft.NewRaft(r.config, g.Paced(r.fsm), logs, r.logs, r.snaps, trans); err != nil {
 		c.t.Fatal(err)
+	}
+	if c.wrap == nil { // a wrapper counts the entries in Raft's requests
+		g.Bind(r.raft, logs)
 	}
 	r.current.Store(r.raft)
 }

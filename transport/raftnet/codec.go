@@ -359,13 +359,16 @@ func entriesSize(entries []*raft.Log) int {
 	return size
 }
 
-// fitting returns how many of the entries one message carries: as many as fit into maxAppendBytes,
+// payloadSize returns the size of the data and extensions of entries.
+func payloadSize(entries []*raft.Log) int { return entriesSize(entries) - len(entries)*entryOverhead }
+
+// fitting returns how many of the entries one message carries: as many as fit into maxBytes,
 // but at least one.
-func fitting(entries []*raft.Log) int {
+func fitting(entries []*raft.Log, maxBytes int) int {
 	size := 0
 	for i, l := range entries {
 		size += len(l.Data) + len(l.Extensions)
-		if size > maxAppendBytes && i > 0 {
+		if size > maxBytes && i > 0 {
 			return i
 		}
 	}

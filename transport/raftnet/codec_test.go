@@ -303,7 +303,7 @@ func TestFittingBounds(t *testing.T) {
 		{"one byte over", 2, maxAppendBytes/2 + 1, 1},
 		{"one above the bound goes alone", 3, maxAppendBytes + 1, 1},
 	} {
-		if got := fitting(entries("n1", span{count: c.count, size: c.size}).Entries); got != c.want {
+		if got := fitting(entries("n1", span{count: c.count, size: c.size}).Entries, maxAppendBytes); got != c.want {
 			t.Errorf("%s: got %d of %d entries, want %d", c.name, got, c.count, c.want)
 		}
 	}

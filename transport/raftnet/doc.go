@@ -7,7 +7,9 @@
 // of one pipeline arrive in the order in which they were sent. An answer is matched to its request,
 // never to another request, group, server or run of this process, and Raft does not see answers that
 // arrive after their request's time-out. Messages that Raft limits only by the number of entries are
-// also limited in bytes. Lazy messages of all groups to one node share frames, so idle groups cost few
+// also limited in bytes. A follower that is behind gets entries as fast as its link carries them (backlog.go,
+// sendwindow.go), but no faster than it applies them (unapplied.go).
+// Lazy messages of all groups to one node share frames, so idle groups cost few
 // packets. If a node is away for less than a request's time-out, the request is delayed but does not
 // fail. Raft gets a snapshot only when it is complete, with every byte as the leader sent it. Only
 // a few snapshots are sent at a time, whatever their size, on their own connections. A replica that
@@ -25,7 +27,8 @@
 // limits, which Raft offers again, and does not support the heartbeat fast path (see
 // Group.SetHeartbeatHandler).
 //
-// A Net owns two sendQueues, each with a goroutine, per peer node and lives as long as the process. A Group owns its
+// A Net owns a sendWindow and two sendQueues per peer node, each queue with a goroutine, and lives as long as
+// the process. A Group owns its
 // requests, its inbox, the goroutine that passes requests to Raft and the streams of its snapshots, and lives as
 // long as one raft.Raft. A pipeline (here always Raft's AppendPipeline) belongs to its Group. Closing any of them
 // ends its goroutines and waits for them. Net.mu, Group.mu and sendQueue.mu are never held together. Unsynced is

@@ -3,6 +3,7 @@ package raftnet
 import (
 	"errors"
 	"io"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -29,6 +30,9 @@ type Group struct {
 	promise  promise
 	stop     chan struct{}  // closed by end
 	work     sync.WaitGroup // serve, and snapshots in progress
+
+	local     atomic.Pointer[local] // nil until Bind is called
+	unapplied unapplied
 
 	leaderCommit uint64                      // the highest commit index that a leader has sent; only serve uses it
 	accepted     raft.AppendEntriesRequest   // an empty request that follows the last accepted one; only serve uses it
@@ -79,6 +83,7 @@ func newGroup(n *Net, shard uint32) *Group {
 		inbox:       make(chan incoming, inboxMessages),
 		urgent:      make(chan incoming, inboxMessages),
 		stop:        make(chan struct{}),
+		unapplied:   unapplied{net: n, shrunk: signal.NewFlag()},
 		learnedMore: signal.NewFlag(),
 		pending:     make(map[uint64]*request),
 		committed:   make(map[raft.ServerAddress]uint64),
@@ -103,6 +108,7 @@ func (g *Group) Close() error {
 func (g *Group) end() {
 	g.Abort()
 	g.work.Wait()
+	g.unapplied.removeThrough(math.MaxUint64)
 }
 
 // Abort fails all requests, including later ones. It does not wait, and Close must still follow.
@@ -163,15 +169,18 @@ func (g *Group) DecodePeer(b []byte) raft.ServerAddress { return raft.ServerAddr
 // main loop does the same, and logs diverge (hashicorp/raft#695).
 func (g *Group) SetHeartbeatHandler(func(rpc raft.RPC)) {}
 
-// AppendEntries shortens args.Entries to maxAppendBytes, but to at least one entry. It may do so in
-// place because Raft continues after the last entry of args: replicateTo (replication.go, v1.7.3)
+// AppendEntries may send fewer entries than args has, or more (backlog.go), and changes args.Entries. It may do so
+// because Raft continues after the last entry of args: replicateTo (replication.go, v1.7.3)
 // passes args to updateLastAppended and loops until nextIndex has reached the last index.
 func (g *Group) AppendEntries(_ raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if heartbeat(args) {
 		return g.beat(target, args, resp)
 	}
 	withholdRemoval(target, args)
-	if n := fitting(args.Entries); n < len(args.Entries) {
+	if b := g.backlogOf(target, args, minWindowBytes); b != nil {
+		return g.catchUp(b, args, resp)
+	}
+	if n := fitting(args.Entries, maxAppendBytes); n < len(args.Entries) {
 		args.Entries = args.Entries[:n]
 		g.net.count.shortened.Add(1)
 	}
@@ -182,18 +191,6 @@ func (g *Group) AppendEntries(_ raft.ServerID, target raft.ServerAddress, args *
 		d.queue = g.entryQueue()
 	}
 	return do(g, target, args, d, resp)
-}
-
-// AppendEntriesPipeline starts a pipeline to target.
-func (g *Group) AppendEntriesPipeline(_ raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.closed {
-		return nil, raft.ErrTransportShutdown
-	}
-	p := newPipeline(g, target)
-	g.pipelines[p] = true
-	return p, nil
 }
 
 // RequestVote asks target for its vote, once all promises have ended.
@@ -282,9 +279,14 @@ func (g *Group) next() (in incoming, ok bool) {
 		if req := g.commitRequest(); req != nil { // before new entries, which would make it wait for the disk
 			return incoming{command: req}, true
 		}
+		inbox := g.inbox
+		if g.unapplied.full() {
+			inbox = nil
+		}
 		select {
 		case in = <-g.urgent:
-		case in = <-g.inbox:
+		case in = <-inbox:
+		case <-g.unapplied.shrunk:
 		case <-g.learnedMore:
 		case <-g.stop:
 			return in, false
@@ -316,7 +318,7 @@ func (g *Group) serve() {
 			continue
 		}
 		g.admitCandidate(in.command)
-		resp, err := g.askRaft(in.command, nil)
+		resp, err := g.askAndCount(in.command)
 		if err != nil {
 			return
 		}

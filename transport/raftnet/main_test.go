@@ -27,6 +27,7 @@ type network struct {
 	links map[[2]string]link
 	tap   func(from, to string, queue transport.Queue, frame []byte) // called for every delivered frame
 	bulk  func(from, to string) (near, far net.Conn)                 // creates the streams; nil: newStream
+	wires map[[2]string]*wire                                        // links that take time
 	busy  sync.WaitGroup                                             // goroutines that receive streams
 }
 
@@ -38,8 +39,33 @@ const (
 	lost      // nobody notices
 )
 
+// wire is one direction of a link with a delay and a bandwidth. As in the transport, neither queue waits for the other.
+type wire struct {
+	delay time.Duration
+	rate  int // bytes per second
+	free  map[transport.Queue]time.Time
+}
+
+// travel returns how long a frame takes that is sent now. The caller holds the network's mu.
+func (w *wire) travel(queue transport.Queue, bytes int) time.Duration {
+	wait := max(0, time.Until(w.free[queue])) + time.Duration(bytes)*time.Second/time.Duration(w.rate)
+	w.free[queue] = time.Now().Add(wait)
+	return wait + w.delay
+}
+
 func newNetwork() *network {
-	return &network{nets: make(map[string]*Net), links: make(map[[2]string]link)}
+	return &network{nets: make(map[string]*Net), links: make(map[[2]string]link), wires: make(map[[2]string]*wire)}
+}
+
+// shape gives the links between a node and others a round trip and a bandwidth.
+func (w *network) shape(node string, others []string, roundTrip time.Duration, rate int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, other := range others {
+		for _, ends := range [][2]string{{node, other}, {other, node}} {
+			w.wires[ends] = &wire{delay: roundTrip / 2, rate: rate, free: make(map[transport.Queue]time.Time)}
+		}
+	}
 }
 
 func (w *network) set(from, to string, l link) {
@@ -82,6 +108,10 @@ func (p port) Send(to string, queue transport.Queue, msg []byte) error {
 	n := p.w.nets[to]
 	l := p.w.links[[2]string{p.node, to}]
 	tap := p.w.tap
+	var travel time.Duration
+	if wire := p.w.wires[[2]string{p.node, to}]; wire != nil {
+		travel = wire.travel(queue, len(msg))
+	}
 	p.w.mu.Unlock()
 	if n == nil || l == cut {
 		return fmt.Errorf("%s to %s: %w", p.node, to, transport.ErrNotSent)
@@ -91,6 +121,10 @@ func (p port) Send(to string, queue transport.Queue, msg []byte) error {
 	}
 	if tap != nil {
 		tap(p.node, to, queue, msg)
+	}
+	if travel > 0 {
+		time.AfterFunc(travel, func() { n.Receive(identity(p.node), msg) })
+		return nil
 	}
 	n.Receive(identity(p.node), msg)
 	return nil

@@ -131,6 +131,9 @@ type Net struct {
 	installing  sync.Map    // the shards of which a snapshot is being received
 	sendingSlow atomic.Bool // set while a snapshot has the one slot for slow nodes
 
+	inWindows atomic.Int64 // the sum of all windows' bytes in flight
+	unapplied atomic.Int64 // the sum of all groups' unapplied.bytes
+
 	mu     sync.RWMutex
 	closed bool
 	groups map[uint32]*Group
@@ -138,8 +141,11 @@ type Net struct {
 	peers  map[string]*peer    // by node; never removed, because there are only as many as nodes
 }
 
-// peer holds the queues to one node.
-type peer struct{ control, data *sendQueue }
+// peer holds the queues and the window to one node.
+type peer struct {
+	control, data *sendQueue
+	window        *sendWindow
+}
 
 // Open starts a Net without groups. It sends nothing until it has a group.
 func Open(cfg Config) (*Net, error) {
@@ -379,6 +385,7 @@ func (n *Net) peer(node string) *peer {
 	p = &peer{
 		control: newSendQueue(n, node, transport.QueueControl, controlBytes),
 		data:    newSendQueue(n, node, transport.QueueData, dataBytes),
+		window:  &sendWindow{all: &n.inWindows},
 	}
 	n.peers[node] = p
 	n.senders.Go(func() { p.control.run(n.stop) })

@@ -18,7 +18,7 @@ import (
 // the last answer or the first refusal. It is not shortened as in Group.AppendEntries, although
 // Raft would continue after the last entry sent (pipelineSend reads args.Entries after the call):
 // pipelineReplicate sends only once per trigger, so the rest of a burst would wait for
-// CommitTimeout after every MiB.
+// CommitTimeout after every MiB. For the same reason it also sends what follows in the log (backlog.go).
 //
 // A pipeline has no goroutine: whoever receives an answer passes it to Raft.
 type appendPipeline struct {
@@ -28,7 +28,7 @@ type appendPipeline struct {
 
 	// The group's mu guards the fields below, and its changed signals that there may be room.
 	flights         []*flight     // the unanswered messages, in order
-	bytes           int           // size of their entries
+	bytes           int           // size of their entries, unless a window counts them
 	minResponseTime time.Duration // the shortest response time; 0: no answer yet
 	timer           *time.Timer   // calls expire; nil if it is not running
 	broken          bool          // nothing more may be sent
@@ -38,29 +38,49 @@ type appendPipeline struct {
 type flight struct {
 	*request
 	future *future
-	bytes  int
-	last   bool // the last message of its future
-	answer any  // nil until it has arrived
+	grant  *grant // its room in a window, or nil
+	bytes  int    // 0 if it has a grant
+	last   bool   // the last message of its future
+	answer any    // nil until it has arrived
 }
 
-func newPipeline(g *Group, target raft.ServerAddress) *appendPipeline {
-	return &appendPipeline{group: g, target: target, done: make(chan raft.AppendFuture, 2*maxInFlight)}
+// AppendEntriesPipeline starts a pipeline to target.
+func (g *Group) AppendEntriesPipeline(_ raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
+	p, err := g.openPipeline(target)
+	if err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+func (g *Group) openPipeline(target raft.ServerAddress) (*appendPipeline, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.closed {
+		return nil, raft.ErrTransportShutdown
+	}
+	p := &appendPipeline{group: g, target: target, done: make(chan raft.AppendFuture, 2*maxInFlight)}
+	g.pipelines[p] = true
+	return p, nil
 }
 
 // AppendEntries sends args and returns the future of its answer. It blocks
 // while the pipeline is full.
 func (p *appendPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	withholdRemoval(p.target, args)
-	f := &future{start: time.Now(), args: args, resp: resp, ready: make(chan struct{})}
+	if b := p.group.backlogOf(p.target, args, maxAppendBytes); b != nil {
+		return p.drain(b, args)
+	}
+	f := newFuture(args, resp)
 	part := *args
 	rest := args.Entries
 	for first := true; first || len(rest) > 0; first = false {
-		n := fitting(rest)
+		n := fitting(rest, maxAppendBytes)
 		if first && n < len(rest) {
 			p.group.net.count.shortened.Add(1)
 		}
 		part.Entries, rest = rest[:n], rest[n:]
-		if err := p.send(&part, f, len(rest) == 0); err != nil {
+		if err := p.send(&part, &flight{future: f, last: len(rest) == 0}); err != nil {
 			return nil, err
 		}
 		if n > 0 {
@@ -83,11 +103,20 @@ func (p *appendPipeline) full(bytes int) bool {
 	return n >= min(nearInFlight+int(p.minResponseTime/inFlightEvery), maxInFlight) || p.bytes+bytes > maxAppendBytes
 }
 
-// send sends one message of f when there is room for it.
-func (p *appendPipeline) send(part *raft.AppendEntriesRequest, f *future, last bool) error {
-	g, fl := p.group, &flight{future: f, last: last}
-	for _, e := range part.Entries {
-		fl.bytes += len(e.Data) + len(e.Extensions)
+// awaitRoom waits until the pipeline takes another message whose bytes a window counts, or has ended.
+func (p *appendPipeline) awaitRoom() {
+	p.group.mu.Lock()
+	defer p.group.mu.Unlock()
+	for !p.broken && p.full(0) {
+		p.group.changed.Wait()
+	}
+}
+
+// send sends one message when there is room for it.
+func (p *appendPipeline) send(part *raft.AppendEntriesRequest, fl *flight) error {
+	g := p.group
+	if fl.grant == nil {
+		fl.bytes = payloadSize(part.Entries)
 	}
 	d := dispatch{queue: g.entryQueue(), timeout: appendTimeout, lazy: g.lazy(p.target, part)}
 	d.complete = func(_ *request, answer any) {
@@ -103,6 +132,7 @@ func (p *appendPipeline) send(part *raft.AppendEntriesRequest, f *future, last b
 	}
 	if p.broken {
 		g.mu.Unlock()
+		fl.grant.release(false)
 		return raft.ErrPipelineShutdown
 	}
 	fl.request = g.register(p.target, part, d)
@@ -124,11 +154,13 @@ func (p *appendPipeline) advance() {
 			p.fail(err)
 			return
 		}
-		if took := time.Since(fl.sent); fl.bytes > 0 && (p.minResponseTime == 0 || took < p.minResponseTime) { // messages without entries may be lazy
+		hasData := fl.bytes > 0 || fl.grant != nil // other messages may be lazy
+		if took := time.Since(fl.sent); hasData && (p.minResponseTime == 0 || took < p.minResponseTime) {
 			p.minResponseTime = took
 		}
 		p.flights, p.bytes = slices.Delete(p.flights, 0, 1), p.bytes-fl.bytes
 		resp := msg.(*raft.AppendEntriesResponse)
+		fl.grant.release(resp.Success)
 		if fl.last || !resp.Success {
 			fl.future.complete(*resp, nil)
 			p.done <- fl.future
@@ -167,6 +199,7 @@ func (p *appendPipeline) fail(err error) {
 func (p *appendPipeline) abandon() {
 	for _, fl := range p.flights {
 		delete(p.group.pending, fl.seq)
+		fl.grant.release(false)
 		fl.future.complete(raft.AppendEntriesResponse{}, raft.ErrPipelineShutdown)
 	}
 	if p.timer != nil {
@@ -182,10 +215,14 @@ func (p *appendPipeline) Consumer() <-chan raft.AppendFuture { return p.done }
 
 // Close fails unanswered messages.
 func (p *appendPipeline) Close() error {
+	p.end()
+	return nil
+}
+
+func (p *appendPipeline) end() {
 	p.group.mu.Lock()
 	defer p.group.mu.Unlock()
 	p.abandon()
-	return nil
 }
 
 // future is the answer to one AppendEntries of a pipeline.
@@ -195,6 +232,10 @@ type future struct {
 	resp  *raft.AppendEntriesResponse
 	err   error         // set before ready is closed
 	ready chan struct{} // closed by complete
+}
+
+func newFuture(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) *future {
+	return &future{start: time.Now(), args: args, resp: resp, ready: make(chan struct{})}
 }
 
 // complete is called with the group's mu held. If several messages share a future, only

@@ -12,9 +12,8 @@ func TestClusterAppliesInOrder(t *testing.T) {
 	inCluster(t, 4, nil, func(t *testing.T, c *cluster) {
 		c.apply(500)
 		took := c.await("all 2,000 commands are everywhere", func() bool { return c.allSettled(500) })
-		// A follower that missed triggers of the burst gets MaxAppendEntries at
-		// every CommitTimeout, which raft draws from one to two of it.
-		if limit := (500/64 + 2) * 2 * commitTimeout; took > limit {
+		// Followers learn of the last commit after CommitTimeout, which raft draws from one to two of it.
+		if limit := 2 * 2 * commitTimeout; took > limit {
 			t.Errorf("the last follower knew after %v, want at most %v", took, limit)
 		}
 		want := c.replicas["n1"][2].fsm.all()

@@ -15,6 +15,7 @@ type dispatch struct {
 	timeout time.Duration
 	lazy    bool
 	beat    bool // the request is a heartbeat
+	probe   bool // its entries are left out, so a success does not show that the follower takes any
 	// complete receives the answer. It is called at most once, with the group's mu held, and must not block.
 	complete func(c *request, answer any)
 }
@@ -96,7 +97,7 @@ func (g *Group) deliver(src raft.ServerAddress, k kind, seq uint64, msg any) {
 	g.noteAnswer(c, msg)
 	delete(g.pending, seq)
 	defer g.mu.Unlock()
-	if resp, ok := msg.(*raft.AppendEntriesResponse); ok && resp.Success && !c.beat {
+	if resp, ok := msg.(*raft.AppendEntriesResponse); ok && resp.Success && !c.beat && !c.probe {
 		g.follower(src).acknowledged = c.sent
 	}
 	if resp, ok := msg.(*raft.AppendEntriesResponse); ok && resp.Success && g.hasUnsynced(c.last) {

@@ -36,7 +36,7 @@ const (
 	// idle group send more messages than heartbeats: with 50 ms they took a fifth of an idle node's
 	// CPU time.
 	commitTimeout = 250 * time.Millisecond
-	// maxAppendEntries limits the number of entries in a message; package raftnet limits its bytes.
+	// maxAppendEntries limits the entries that Raft reads or applies at a time. Package raftnet sizes the messages.
 	maxAppendEntries = 64
 	// announceRetry is the pause between attempts to announce a term: short enough for many
 	// attempts within an election time-out, long enough that a failing machine does not fill the
@@ -189,9 +189,11 @@ func (r *Replica) newRaft(cfg *raft.Config, log *raftlog.AsyncLog, trans *raftne
 	if err != nil {
 		return nil, err
 	}
-	group, err := raft.NewRaft(cfg, r.snapshots.FSM(r.noteReceived, r.applied), start, r.stableStore(), r.snapshots, trans)
+	machine := trans.Paced(r.snapshots.FSM(r.noteReceived, r.applied))
+	group, err := raft.NewRaft(cfg, machine, start, r.stableStore(), r.snapshots, trans)
 	if err == nil {
 		start.mustBeScanned()
+		trans.Bind(group, log) // without guardedLog, whose placeholders are only for Raft
 		r.lastRaft.Store(group)
 	}
 	return group, err

@@ -21,7 +21,9 @@ type applier struct {
 
 // FSM returns the state machine for Raft. It calls restoring before it installs a snapshot, and
 // applied after that and after each batch of entries.
-func (s *Store) FSM(restoring, applied func()) raft.FSM { return applier{s, restoring, applied} }
+func (s *Store) FSM(restoring, applied func()) raft.BatchingFSM {
+	return applier{s, restoring, applied}
+}
 
 // Apply is never called, since Raft prefers ApplyBatch.
 func (a applier) Apply(l *raft.Log) any { return a.ApplyBatch([]*raft.Log{l})[0] }
