@@ -83,6 +83,10 @@ bench-shards: build ## compare 6, 12 and 64 shards: set-many, get-many, idle nod
 bench-carriers: ## compare TCP and QUIC on good, slow and lossy networks (8 minutes; root, TUN)
 	go run ./cmd/jepsen carriers $(BENCHFLAGS)
 
+.PHONY: bench-catchup
+bench-catchup: ## measure how nodes catch up; BENCHFLAGS=maintenance restarts, adds and loses nodes at 40 million pairs (8 and 15 minutes, 30 GB of disk; root, TUN)
+	go run ./cmd/jepsen catchup $(BENCHFLAGS)
+
 .PHONY: bench-wasm
 bench-wasm: guests ## measure calls and instances of WebAssembly guests, compared with the first release (3 minutes)
 	@release=$$(mktemp -d); trap 'rm -rf "$$release"' EXIT; \

@@ -23,7 +23,7 @@ import (
 const minThreads = 16
 
 func main() {
-	if builds := len(os.Args) > 1 && slices.Contains([]string{"run", "nightly", "mutants", "carriers", "zones"}, os.Args[1]); builds && !vnet.Apart() {
+	if builds := len(os.Args) > 1 && slices.Contains([]string{"run", "nightly", "mutants", "carriers", "catchup", "zones"}, os.Args[1]); builds && !vnet.Apart() {
 		if err := testbed.Modules(context.Background()); err != nil {
 			fmt.Fprintln(os.Stderr, "jepsen:", err, "\njepsen: continuing with the cached modules")
 		}
@@ -64,6 +64,7 @@ func command() *cobra.Command {
   jepsen nightly --hours 8       make different kinds of runs in turn
   jepsen mutants                 test whether the checks detect deliberate defects
   jepsen carriers                compare TCP and QUIC on good, slow and lossy networks
+  jepsen catchup                 measure how nodes catch up after an absence
   jepsen zones                   check that reads stay in their zone
   jepsen growth                  grow a cluster from 3 to 12 nodes under load, and plot it
 
@@ -74,6 +75,6 @@ clock.
 Exit codes: 0 all checks passed; 1 a check or the run failed.`,
 		SilenceUsage: true, SilenceErrors: true,
 	}
-	root.AddCommand(runCommand(), checkCommand(), nightlyCommand(), mutantsCommand(), carriersCommand(), zonesCommand(), growthCommand())
+	root.AddCommand(runCommand(), checkCommand(), nightlyCommand(), mutantsCommand(), carriersCommand(), catchUpCommand(), zonesCommand(), growthCommand())
 	return root
 }

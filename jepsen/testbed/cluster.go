@@ -36,6 +36,7 @@ const (
 	nodePort    = 7400
 	redisPort   = 6379
 	apiPort     = 8400
+	metricsPort = 9400
 )
 
 // Setup describes a cluster under test.
@@ -80,6 +81,8 @@ type Setup struct {
 	RedisDatabases string
 	// API makes the nodes serve the HTTP API, unless they run a released version.
 	API bool
+	// Metrics makes the nodes serve metrics, unless they run a released version.
+	Metrics bool
 	// ClusterVersion is the nodes' setting: the highest format version that their cluster may
 	// upgrade to; 0: the newest.
 	ClusterVersion int
@@ -167,17 +170,13 @@ func (c *Cluster) addrs(port int, names ...string) ([]string, error) {
 // add prepares a node.
 func (c *Cluster) add(name string, addrs []string, i int) error {
 	s := c.setup
-	redis, err := c.addrs(redisPort, name)
-	if err != nil {
-		return err
-	}
-	api, err := c.addrs(apiPort, name)
-	if err != nil {
-		return err
-	}
-	node := &Node{
-		Program: s.Program, Addr: addrs[i], Redis: redis[0], API: api[0],
-		Dir: filepath.Join(s.Dir, name), ClockFile: filepath.Join(s.Dir, name+".clock"),
+	node := &Node{Program: s.Program, Addr: addrs[i], Dir: filepath.Join(s.Dir, name), ClockFile: filepath.Join(s.Dir, name+".clock")}
+	for port, addr := range map[int]*string{redisPort: &node.Redis, apiPort: &node.API, metricsPort: &node.Metrics} {
+		own, err := c.addrs(port, name)
+		if err != nil {
+			return err
+		}
+		*addr = own[0]
 	}
 	log, err := os.OpenFile(filepath.Join(s.Dir, name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -256,6 +255,9 @@ func (s Setup) newerSettings(node *Node, i, starts int) (env []string) {
 	}
 	if s.API {
 		env = append(env, "MANYKV_API="+node.API, "MANYKV_API_OPEN=true")
+	}
+	if s.Metrics {
+		env = append(env, "MANYKV_HTTP="+node.Metrics)
 	}
 	return env
 }

@@ -40,13 +40,22 @@ func (c *Cluster) NewCommand() (*Command, error) {
 
 // Run runs manykv, and kills it when ctx ends. An error includes what it printed.
 func (c *Command) Run(ctx context.Context, stdin io.Reader, args ...string) error {
+	if out, err := c.prepare(ctx, stdin, args).CombinedOutput(); err != nil {
+		return fmt.Errorf("manykv %q: %w: %s", args, err, bytes.TrimSpace(out))
+	}
+	return nil
+}
+
+// Output runs manykv and returns its standard output, even if it fails.
+func (c *Command) Output(ctx context.Context, args ...string) ([]byte, error) {
+	return c.prepare(ctx, nil, args).Output()
+}
+
+func (c *Command) prepare(ctx context.Context, stdin io.Reader, args []string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, c.program, args...)
 	cmd.Args = append(cmd.Args, "--config", c.config)
 	cmd.Env = append(os.Environ(), c.env...)
 	cmd.Stdin = stdin
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("manykv %q: %w: %s", args, err, bytes.TrimSpace(out))
-	}
-	return nil
+	return cmd
 }
