@@ -63,6 +63,7 @@ func catchUpCommand() *cobra.Command {
 	f.IntVar(&cfg.Backlog, "backlog", 8000, "backlog: number of entries")
 	f.IntVar(&cfg.Entries, "entries", 20_000, "distance: number of entries")
 	f.IntVar(&cfg.Pairs, "pairs", 40_000_000, "maintenance: number of pairs")
+	f.IntVar(&cfg.WriteMB, "write-mb", 4, "maintenance: MB/s of large values, beside 2,000 small pairs per second")
 	f.DurationVar(&cfg.Away, "away", time.Minute, "maintenance: how long each node is away; heal_after is 30s more")
 	return cmd
 }

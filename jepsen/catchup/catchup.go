@@ -34,8 +34,9 @@ type Config struct {
 	ShardMB, LinkMB int
 	// Backlog and Entries are the numbers of small entries that a follower lacks in the scenarios backlog and distance.
 	Backlog, Entries int
-	// Pairs is the number of small pairs in the scenario maintenance.
-	Pairs int
+	// Pairs is the number of small pairs in the scenario maintenance, and WriteMB how much it writes per second
+	// in large ones.
+	Pairs, WriteMB int
 	// Away is how long a node is down for maintenance.
 	Away time.Duration
 }
@@ -43,7 +44,7 @@ type Config struct {
 // Check returns an error if a size is out of range.
 func (c Config) Check() error {
 	switch {
-	case min(c.MissedMB, c.LinkMB, c.Backlog, c.Entries) < 1 || min(c.Timeout, c.Away) <= 0 || c.JournalMiB < 0:
+	case min(c.MissedMB, c.LinkMB, c.Backlog, c.Entries, c.WriteMB) < 1 || min(c.Timeout, c.Away) <= 0 || c.JournalMiB < 0:
 		return errors.New("sizes and times must be more than 0")
 	case c.MissedMB > c.DataMB:
 		return fmt.Errorf("a node cannot miss %d MB of %d MB", c.MissedMB, c.DataMB)

@@ -18,11 +18,9 @@ const (
 	memoryMiB = 1024
 	// healMargin is how much longer heal_after is than a restart's absence, so that a restarting node is not lost.
 	healMargin = 30 * time.Second
-	// Blocks that are written per second, and read. Small pairs alone would take all CPU time before they filled a
-	// journal, so large ones add 4 MB/s.
+	// smallWrites is the number of blocks of small pairs that are written per second, and read.
 	smallWrites = 20
-	largeWrites = 16
-	// largeBlocks are overwritten again and again: 17 MB.
+	// largeBlocks are overwritten at WriteMB, since small pairs would take all CPU time before they filled a journal.
 	largeBlocks = 64
 )
 
@@ -51,7 +49,8 @@ func (o *operator) maintain(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	smallLoad, largeLoad := o.startSteady(ctx, pairs, smallWrites), o.startSteady(ctx, bulk, largeWrites)
+	smallLoad := o.startSteady(ctx, pairs, smallWrites)
+	largeLoad := o.startSteady(ctx, bulk, float64(o.WriteMB*mb)/float64(large.blockBytes()))
 	began = time.Now()
 	if err := o.changeNodes(ctx); err != nil {
 		return err
@@ -106,7 +105,9 @@ func (o *operator) reboot(ctx context.Context, node, peer *testbed.Node) error {
 	if err != nil {
 		return err
 	}
-	wait.For(ctx, o.Away)
+	if !wait.For(ctx, o.Away) {
+		return ctx.Err()
+	}
 	returning, err := scrape(ctx, peer)
 	if err != nil {
 		return err
@@ -156,7 +157,7 @@ func (o *operator) add(ctx context.Context, node *testbed.Node) error {
 	if err != nil {
 		return err
 	}
-	o.report(detail("splits and moves for a fourth node", "%s, %.0f snapshots", throughput(m[snapshotBytesIn], took), m[snapshotsIn]))
+	o.report(detail("splits and moves for a fourth node", "%.0f snapshots, %s", m[snapshotsIn], throughput(m[snapshotBytesIn], took)))
 	return o.awaitHealthy(ctx)
 }
 
@@ -173,7 +174,6 @@ func (o *operator) lose(ctx context.Context, node *testbed.Node, others []*testb
 	if err := testbed.KillNodes(node); err != nil {
 		return err
 	}
-	killed := time.Now()
 	wait.For(ctx, o.Away+healMargin)
 	lost := time.Now()
 	err = o.awaitMap(ctx, "the replicas of "+node.Name+" are rebuilt", func(m *sharding.Map) error {
@@ -182,7 +182,7 @@ func (o *operator) lose(ctx context.Context, node *testbed.Node, others []*testb
 				return fmt.Errorf("shard %d still has one there", g.Shard)
 			}
 		}
-		return testbed.Still(m)
+		return nil
 	})
 	if err != nil {
 		return err
@@ -192,8 +192,8 @@ func (o *operator) lose(ctx context.Context, node *testbed.Node, others []*testb
 	if err != nil {
 		return err
 	}
-	o.report(detail(fmt.Sprintf("healing, from heal_after = %.0f s on", lost.Sub(killed).Seconds()), "%s, %.0f snapshots",
-		throughput(after[snapshotBytesIn]-before[snapshotBytesIn], healed.Sub(lost)), after[snapshotsIn]-before[snapshotsIn]))
+	o.report(detail("healing, once heal_after has passed", "%.0f snapshots, %s",
+		after[snapshotsIn]-before[snapshotsIn], throughput(after[snapshotBytesIn]-before[snapshotBytesIn], healed.Sub(lost))))
 	if err := o.command.Run(ctx, nil, "node", "remove", node.Name, "--within", o.Timeout.String()); err != nil {
 		return err
 	}

@@ -22,8 +22,6 @@ import (
 
 const (
 	founders = 3
-	// reserveBytes replaces the default of up to 8 GiB, since all nodes share one disk.
-	reserveBytes = 512 << 20
 	// mtu is that of jumbo frames, so that routing packets takes little CPU time from the nodes.
 	mtu = 9000
 
@@ -55,7 +53,7 @@ type run struct {
 func (c Config) measure(ctx context.Context, setup testbed.Setup, scenario func(*run, context.Context) error) (_ []Row, err error) {
 	setup.Program = testbed.Program{Path: c.Program.Path} // without Release, so that it gets all settings
 	setup.Dir, setup.Nodes, setup.Metrics, setup.MTU = c.Dir, founders, true, mtu
-	setup.JournalBytes, setup.DiskReserveBytes = int64(c.JournalMiB)<<20, reserveBytes
+	setup.JournalBytes = int64(c.JournalMiB) << 20
 	r := &run{Config: c, began: time.Now()}
 	if r.Cluster, err = testbed.Form(ctx, setup); err != nil {
 		return nil, err

@@ -25,17 +25,22 @@ const (
 	linkDelay = time.Second
 	// minPace is the share of the intended writes without which a measurement says nothing.
 	minPace = 0.9
-	// minOverwrites is how often a shard is overwritten, so that sending its log would cost more than sending it.
-	minOverwrites = 2
+	// minTruncated is how many times its size a shard's log loses, so that sending the log would cost more than
+	// sending the shard.
+	minTruncated = 2
+	// outdateBlocks are written between two checks. They are few, because entries after the last truncation follow the
+	// snapshot. Config.Check ensures that a shard has this many.
+	outdateBlocks = callers
 	// truncationTime is enough for a truncation that has begun.
 	truncationTime = 2 * time.Second
 	// stalledTime is how long a snapshot would take on the thin link, while a backlog is written.
 	stalledTime = 3 * time.Minute
 )
 
-// outdate stops a node, fills the only shard, and overwrites it until that node needs a snapshot.
-// It returns the leader's metrics from just after the stop.
-func (r *run) outdate(ctx context.Context, node, leader *testbed.Node) (*dataset, metrics, error) {
+// outdate stops a node, fills the only shard, and writes until all senders have only a snapshot for that node.
+// The first sender is the leader. outdate returns its metrics from just after the stop.
+func (r *run) outdate(ctx context.Context, node *testbed.Node, senders ...*testbed.Node) (*dataset, metrics, error) {
+	leader := senders[0]
 	if err := r.stop(node); err != nil {
 		return nil, nil, err
 	}
@@ -50,17 +55,20 @@ func (r *run) outdate(ctx context.Context, node, leader *testbed.Node) (*dataset
 	if err != nil {
 		return nil, nil, err
 	}
-	overwrites := 0
-	err = r.await(ctx, "the log outweighs the shard, and has been truncated", 0, func(ctx context.Context) error {
-		if err := r.overwrite(ctx, data, len(data.versions)); err != nil {
+	err = r.await(ctx, "more log than the shard's size has been truncated", 0, func(ctx context.Context) error {
+		if err := r.overwrite(ctx, data, outdateBlocks); err != nil {
 			return err
 		}
-		overwrites++
-		m, err := scrape(ctx, leader)
-		if err == nil && (overwrites < minOverwrites || m[truncatedBytes] < minOverwrites*data.bytes()) {
-			return fmt.Errorf("%d overwrites, %.0f MB truncated", overwrites, m[truncatedBytes]/mb)
+		for _, sender := range senders {
+			m, err := scrape(ctx, sender)
+			if err != nil {
+				return err
+			}
+			if m[truncatedBytes] < minTruncated*data.bytes() {
+				return fmt.Errorf("%s has truncated %.0f MB", sender.Name, m[truncatedBytes]/mb)
+			}
 		}
-		return err
+		return nil
 	})
 	return data, absent, err
 }
@@ -132,7 +140,7 @@ func (r *run) handover(ctx context.Context) error {
 	if err := r.client.DrainNode(ctx, preferred.Name); err != nil {
 		return err
 	}
-	data, absent, err := r.outdate(ctx, node, sender)
+	data, absent, err := r.outdate(ctx, node, sender, preferred)
 	if err != nil {
 		return err
 	}
@@ -161,8 +169,9 @@ func (r *run) handover(ctx context.Context) error {
 	what := fmt.Sprintf("bytes sent ÷ size of a shard of %d MB, when its leadership is due to move meanwhile", r.ShardMB)
 	r.report(
 		atMost(what, "%.2f", sent[snapshotBytesOut]/data.bytes(), maxOverhead),
-		detail("from then until the node has caught up", "%.1f s", caught.ended.Sub(due).Seconds()),
-		detail("from then until the leadership has moved, at most", "%.1f s", time.Since(due).Seconds()),
+		detail("bytes received ÷ size of the shard, with the entries after it", "%.2f", caught.metrics.received()/data.bytes()),
+		detail("from the middle of the transfer until the node has caught up", "%.1f s", caught.ended.Sub(due).Seconds()),
+		detail("until the leadership has moved, at most", "%.1f s", time.Since(due).Seconds()),
 	)
 	return nil
 }
