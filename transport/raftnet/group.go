@@ -174,7 +174,13 @@ func (g *Group) SetHeartbeatHandler(func(rpc raft.RPC)) {}
 // passes args to updateLastAppended and loops until nextIndex has reached the last index.
 func (g *Group) AppendEntries(_ raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if heartbeat(args) {
-		return g.beat(target, args, resp)
+		err := g.beat(target, args, resp)
+		g.noteBeat(target, args.Term, err)
+		return err
+	}
+	if g.isAbsent(target, args.Term) {
+		args.Entries = nil // they may keep megabytes of the journal in memory
+		return g.awaitReturn(target, args.Term)
 	}
 	withholdRemoval(target, args)
 	if b := g.backlogOf(target, args, minWindowBytes); b != nil {

@@ -119,7 +119,7 @@ func (g *Group) Lag(term uint64, target raft.ServerAddress) Lag {
 }
 
 // isSilent reports whether a follower has stopped acknowledging requests while another has not. That
-// matters even if it has missed nothing: after an outage, Raft waits up to 10 s before it sends the
+// matters even if it has missed nothing: after failed requests, Raft waits before it sends the
 // follower entries again. The caller holds mu.
 func (g *Group) isSilent(f *followerState) bool {
 	for _, other := range g.followers {

@@ -8,7 +8,7 @@ import (
 )
 
 // A follower that cannot keep up needs one snapshot after another. Its leaders would read their
-// shards all the time, keep and rewrite long journals for it, and have no slot left for the
+// shards all the time, keep long logs for it, and have no slot left for the
 // snapshots of healthy nodes. So slow nodes share one slot, and a replica that has received a
 // snapshot waits before it gets the next. Neither rule applies if its group needs it for a majority.
 //
@@ -32,6 +32,7 @@ type followerState struct {
 	acknowledged time.Time // the start of the last successful AppendEntries, apart from heartbeats
 	nextSnapshot time.Time // the end of the pause after a snapshot to a slow node
 	continuedAt  uint64    // the index at which it last skipped a snapshot
+	silence      silence   // see absent.go
 
 	// These fields belong to the term of Group.commits.
 	matched       uint64 // the last entry that the follower has acknowledged

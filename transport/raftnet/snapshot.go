@@ -24,6 +24,9 @@ func (g *Group) InstallSnapshot(_ raft.ServerID, target raft.ServerAddress, args
 		return raft.ErrTransportShutdown
 	}
 	defer g.work.Done()
+	if g.isAbsent(target, args.Term) {
+		return g.awaitReturn(target, args.Term)
+	}
 	o := &offer{group: g, target: target, args: args, data: data, seq: g.net.seq.Add(1)}
 	o.source, _ = data.(Source)
 	answer, err := o.skip()
