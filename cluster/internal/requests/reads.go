@@ -74,6 +74,8 @@ func (s *Server) beginReads(q *wire.Request, keys int) []readPart {
 		case q.Level == kv.Stale: // answer with the replica's current state
 		case rd.r.Leads():
 			leading[i] = rd.r
+		case rd.r.Data().Position().Index < s.overdue[rd.part.Shard].Load(): // waiting would be in vain again
+			rd.refuse(s.notLeader(rd.r))
 		case rd.r.Leader() != "" && (q.AnyReplica || q.Nearby && float64(keys)*rd.r.Data().DiskShare() < maxNearDiskReads):
 			rd.follow = true
 			following[i] = rd.r
@@ -122,6 +124,7 @@ func (s *Server) await(ctx context.Context, reads []readPart, level kv.Level, t 
 		case !rd.follow:
 			s.refuseFor(ctx, rd, rd.r.Data().Wait(ctx, rd.index))
 		case rd.r.Data().Wait(near, rd.index) != nil:
+			s.overdue[rd.part.Shard].Store(rd.index)
 			s.refuseFor(near, rd, peer.ErrNotLeader) // the caller will ask the leader instead
 		}
 	}

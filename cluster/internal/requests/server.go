@@ -72,6 +72,9 @@ type Server struct {
 	indexes indexRequests
 	ages    sync.Map // Replica → *freshness
 
+	// overdue has, for each shard, the last index that this node's follower has not applied in time for a read.
+	overdue [sharding.ShardLimit + 1]atomic.Uint64
+
 	bytesPerKey atomic.Int32 // average in the last answer to a get-many
 
 	mapUpdated signal.Flag // raised whenever the map is replaced

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -235,6 +236,26 @@ func TestWhoAnswersReads(t *testing.T) {
 				t.Errorf("counted as %s, want %s", o, c.outcome)
 			}
 		})
+	}
+}
+
+func TestAFollowerThatIsStillBehindDeclinesAtOnce(t *testing.T) {
+	var asked atomic.Int32
+	s, r := serving(t, func(byte) ([]byte, error) {
+		asked.Add(1)
+		return []byte{peer.WireVersion, byte(kv.CodeOK), 0, 0, 0, 0, 0, 0, 0, 3, 0}, nil
+	})
+	r.leader = "n2"
+	q := get("k")
+	q.AnyReplica = true
+	for range 3 {
+		if got := ask(t, s, q); got.Status != wire.StatusNotLeader || asked.Load() != 1 {
+			t.Fatalf("got status %d after %d questions to the leader, want a redirect after one", got.Status, asked.Load())
+		}
+	}
+	r.data.Apply([]fsm.Entry{{Index: 2, Term: 1}, {Index: 3, Term: 1}})
+	if got := ask(t, s, q); got.Status != wire.StatusServed {
+		t.Errorf("after catching up: got status %d", got.Status)
 	}
 }
 
