@@ -87,12 +87,15 @@ func (s *Set) keep(ctx context.Context, replicas []*Replica, firsts []uint64) {
 
 // completeNeed asks the other members how far they are.
 func (r *Replica) completeNeed(ctx context.Context, need *raftlog.Need) {
-	others := slices.DeleteFunc(r.configuration(), func(s raft.Server) bool { return s.ID == r.self })
+	members := r.configuration()
+	if len(members) > 0 { // otherwise Raft is restarting, and anything may be needed
+		need.From = need.Through
+	}
+	others := slices.DeleteFunc(members, func(s raft.Server) bool { return s.ID == r.self })
 	progress, errs := make([]peer.Progress, len(others)), make([]error, len(others))
 	wait.Each(slices.All(others), func(i int, s raft.Server) {
 		progress[i], errs[i] = r.cfg.Peers.Progress(ctx, s.ID, r.shard)
 	})
-	need.From = need.Through
 	for i, s := range others {
 		switch {
 		case errs[i] == nil && progress[i].Commit < need.Through: // a replica has all that it has committed on its disk
