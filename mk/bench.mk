@@ -84,7 +84,7 @@ bench-carriers: ## compare TCP and QUIC on good, slow and lossy networks (8 minu
 	go run ./cmd/jepsen carriers $(BENCHFLAGS)
 
 .PHONY: bench-catchup
-bench-catchup: ## measure how nodes catch up; BENCHFLAGS=maintenance restarts, adds and loses nodes at 40 million pairs (8 and 15 minutes, 30 GB of disk; root, TUN)
+bench-catchup: ## measure how nodes catch up; BENCHFLAGS=maintenance restarts, adds and loses nodes at 40 million pairs (7 and 22 minutes, 30 GB of disk; root, TUN)
 	go run ./cmd/jepsen catchup $(BENCHFLAGS)
 
 .PHONY: bench-wasm
