@@ -161,8 +161,8 @@ func (o *offer) send(req *raft.InstallSnapshotRequest) (*raft.InstallSnapshotRes
 	waits := o.source != nil
 	frame, _ := g.net.encode(o.target, record{kind: kindInstallSnapshot, lazy: waits, shard: g.shard, seq: o.seq}, req)
 	sendErr := out.envelope(frame)
-	if waits && sendErr == nil {
-		msg, err := o.awaitAcceptance()
+	if waits && sendErr == nil && o.answersInTime() {
+		msg, err := o.readAnswer(refusalTimeout)
 		if err != nil {
 			return nil, err
 		}
@@ -198,15 +198,14 @@ func (o *offer) send(req *raft.InstallSnapshotRequest) (*raft.InstallSnapshotRes
 	return nil, fmt.Errorf("no answer: %w", cmp.Or(err, badStream("accepted twice")))
 }
 
-// awaitAcceptance returns nil if the data is to be sent, and otherwise the follower's final answer.
-func (o *offer) awaitAcceptance() (any, error) {
-	if err := o.conn.SetReadDeadline(time.Now().Add(acceptTimeout)); err != nil {
-		return nil, err
+// answersInTime reports whether the follower has accepted or refused the request. Older versions
+// just wait for the data. The first release does so in Raft's main loop, where it answers no probe.
+func (o *offer) answersInTime() bool {
+	if o.conn.SetReadDeadline(time.Now().Add(acceptTimeout)) != nil {
+		return true // readAnswer reports it
 	}
-	if _, err := o.answers.Peek(1); errors.Is(err, os.ErrDeadlineExceeded) {
-		return nil, nil
-	}
-	return o.readAnswer(refusalTimeout)
+	_, err := o.answers.Peek(1)
+	return !errors.Is(err, os.ErrDeadlineExceeded)
 }
 
 // conclude passes on the follower's final answer to a request.

@@ -127,7 +127,13 @@ func TestASnapshotIsSentWithoutATimelyAcceptance(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inPair(t, func(t *testing.T, p *pair) {
-				followerAt(p.g2, 7, 5, func() uint64 { return 3 })
+				began := time.Now()
+				followerAt(p.g2, 7, 5, func() uint64 {
+					if time.Since(began) >= acceptTimeout {
+						t.Error("the sender probes a follower whose Raft may be waiting for the data")
+					}
+					return 3
+				})
 				p.bulk = func(string, string) (near, far net.Conn) {
 					near, far = newStream()
 					return near, &mangled{Conn: far, mangle: func(piece int, b []byte) ([]byte, bool) {
