@@ -28,7 +28,8 @@ func releasedChart(t *testing.T) string {
 }
 
 func TestReleasedSettingsStayValid(t *testing.T) {
-	released, err := loader.Load(releasedChart(t))
+	archive := releasedChart(t)
+	released, err := loader.Load(archive)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +39,12 @@ func TestReleasedSettingsStayValid(t *testing.T) {
 	}
 	for name, s := range settings {
 		for _, value := range s.samples() {
-			mustRender(t, fmt.Sprintf("settings: {%s: %#v}", name, value))
+			given := fmt.Sprintf("settings: {%s: %#v}", name, value)
+			_, err := renderChart(archive, "kv", "stores", given)
+			if err != nil && strings.Contains(err.Error(), "is set by the chart") {
+				continue // the release has refused it too
+			}
+			mustRender(t, given)
 		}
 	}
 }
