@@ -23,7 +23,7 @@ import (
 
 // slowTables delays reads of tables by a millisecond, once it is on.
 type slowTables struct {
-	memory       int64 // of the node that has the disk
+	memory       int64 // the memory of the node that has the disk
 	on           atomic.Bool
 	inside, peak atomic.Int64
 }

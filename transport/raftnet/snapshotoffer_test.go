@@ -14,7 +14,7 @@ import (
 // fakeSource is a state at entry 12, whose log begins at entry 4. Raft's snapshot is at entry 9.
 type fakeSource struct {
 	io.Reader
-	term uint64 // of entry 12
+	term uint64 // the term of entry 12
 	told uint64 // the index from Answered
 }
 
@@ -44,7 +44,7 @@ func followerAt(g *Group, term, lastTerm uint64, last func() uint64) {
 func TestASnapshotIsSentOnlyIfNeeded(t *testing.T) {
 	for _, c := range []struct {
 		name                 string
-		term, last, lastTerm uint64 // of the follower
+		term, last, lastTerm uint64 // the follower's term and last entry
 		told, sent           uint64
 	}{
 		{"it is behind the log", 7, 3, 5, 12, window},
