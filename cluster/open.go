@@ -124,7 +124,7 @@ func (n *Node) openStores() (err error) {
 func (n *Node) build() (err error) {
 	checkFormat := func(version int) error { return n.controller.Supports(version) }
 	n.coord, err = coordinator.New(coordinator.Config{
-		Self: n.self.Name, Serve: n.serveData, Call: network{n}.Call,
+		Self: n.self.Name, Nearby: true, Zone: n.cfg.Zone, Serve: n.serveData, Call: network{n}.Call,
 		FetchMap: func(ctx context.Context, epoch uint64) (*sharding.Map, error) { return n.peers.FetchMap(ctx, epoch) },
 		Limits:   n.cfg.Limits, CheckFormat: checkFormat, Applied: n.applied,
 		Reserve: n.reserveCollected, Release: n.collected.Give, Copies: &memory.Budget{MaxBytes: n.cfg.RequestBytes}, Tracer: n.cfg.Tracer,

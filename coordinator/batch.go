@@ -240,6 +240,10 @@ func (b *batch) noteAnswer(t *route.Table, x *exchange, n int) *wire.PartAnswer 
 func (b *batch) noteFailure(t *route.Table, x *exchange) (suspected bool) {
 	err := error(&nodeError{x.node, x.err})
 	b.lastErr = err
+	if errors.Is(err, errOverdue) { // another call's shard may be the cause, so the node is asked again at once
+		b.redirected = true
+		return false
+	}
 	b.redirected = b.redirected || errors.Is(err, transport.ErrNotSent) // another node may answer at once
 	_, remote := errors.AsType[*transport.RemoteError](err)
 	switch class := route.NoAnswer(err, kv.ErrUnknown); {

@@ -12,7 +12,6 @@ import (
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/admission"
-	"github.com/manykv/manykv/internal/group"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
@@ -24,9 +23,9 @@ type Config struct {
 	// Self is the node on which this coordinator runs; empty in a client. A node reads its own
 	// replicas.
 	Self sharding.NodeID
-	// Nearby makes a client read from few nodes, whether they lead or follow. Otherwise it asks the leaders.
+	// Nearby makes reads go to few nodes, whether they lead or follow. Otherwise they go to the leaders.
 	Nearby bool
-	// Zone is a client's zone, whose nodes it prefers for reads; empty: it has none.
+	// Zone is the caller's zone, whose nodes it prefers for reads; empty: it has none.
 	Zone string
 	// Serve handles a request to this node itself, with MethodParts, MethodRead, MethodList or
 	// MethodWatch. Required with Self. It may reserve memory for a large answer from
@@ -67,12 +66,16 @@ type Coordinator struct {
 
 	cfg       Config
 	router    *route.Router
-	writes    group.Group[writeKey, writeRequest, writeAnswer]
 	levels    route.MethodSupport // nodes that support MethodRead
 	filters   route.MethodSupport // nodes that support MethodList
 	positions logPositions
 	throttle  admission.Throttle
 	waiting   memory.Budget // for large writes that wait for stalled shards
+
+	// Concurrent calls share requests (share.go).
+	reads, writes requestGroup
+	latencies     latencyTable
+	largeReads    largeReads
 }
 
 // These names let a Coordinator offer the methods of both types without exporting the fields.
@@ -115,7 +118,8 @@ func New(cfg Config) (*Coordinator, error) {
 	if cfg.Copies != nil {
 		c.waiting.MaxBytes = cfg.Copies.MaxBytes / stalledShare
 	}
-	c.shareWrites()
+	c.initRequestGroup(&c.reads, fullReads)
+	c.initRequestGroup(&c.writes, fullWrites)
 	return c, nil
 }
 
@@ -132,4 +136,27 @@ func (c *Coordinator) ask(ctx context.Context, node sharding.NodeID, request []b
 		return nil, err
 	}
 	return wire.DecodeAnswer(b)
+}
+
+// askAt sends a read at a consistency level. A node that does not support levels gets it without one.
+func (c *Coordinator) askAt(ctx context.Context, node sharding.NodeID, request []byte, level kv.Level) (r reply, err error) {
+	if level == kv.Linearizable {
+		r.Answer, err = c.ask(ctx, node, request)
+		return r, err
+	}
+	b, known, err := c.levels.Call(node, func() ([]byte, error) {
+		return c.router.Send(ctx, node, wire.MethodRead, wire.AppendRead(level, wire.MethodParts, request))
+	})
+	if !known {
+		r.plain = true
+		r.Answer, err = c.ask(ctx, node, request)
+		return r, err
+	}
+	if err == nil {
+		r.age, b, err = wire.DecodeAge(b)
+	}
+	if err == nil {
+		r.Answer, err = wire.DecodeAnswer(b)
+	}
+	return r, err
 }

@@ -28,6 +28,7 @@ type fakeCluster struct {
 	old        map[sharding.NodeID]bool                                       // without filters; "": coordinating nodes
 	slowly     time.Duration                                                  // delay of each answer
 	slowUntil  time.Time                                                      // when that delay ends; zero: never
+	delays     map[sharding.Shard]time.Duration                               // a request with parts for these shards waits for the slowest
 	leaderless map[sharding.Shard]bool                                        // shards without a majority
 	full       bool                                                           // shards refuse commands that add data
 	separates  sharding.Shard                                                 // refuses parts that combine calls; 0: none

@@ -68,10 +68,35 @@ func (f *fakeCluster) call(ctx context.Context, node sharding.NodeID, method byt
 	f.mu.Lock()
 	answer := f.serve(node, q, fate)
 	f.mu.Unlock()
+	var delay time.Duration
+	for i := range q.Parts {
+		delay = max(delay, f.delay(q.Parts[i].Shard))
+	}
+	if delay > 0 && !wait.For(ctx, delay) {
+		return nil, lostErr(node, context.Cause(ctx))
+	}
 	if f.slowly > 0 && (f.slowUntil.IsZero() || time.Now().Before(f.slowUntil)) && !wait.For(ctx, f.slowly) {
 		return nil, lostErr(node, context.Cause(ctx))
 	}
 	return answer, nil
+}
+
+func (f *fakeCluster) delay(s sharding.Shard) time.Duration {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.delays[s]
+}
+
+// setDelay makes requests with a part for one of some shards take longer.
+func (f *fakeCluster) setDelay(delay time.Duration, shards ...sharding.Shard) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.delays == nil {
+		f.delays = make(map[sharding.Shard]time.Duration)
+	}
+	for _, s := range shards {
+		f.delays[s] = delay
+	}
 }
 
 // publishEvery is the number of requests after which the map shows a split.

@@ -209,11 +209,11 @@ func TestFullRequestsGo(t *testing.T) {
 // Each writer of a shared request gets the results of its own commands.
 func TestResultsAreDistributed(t *testing.T) {
 	commands := func(n int) []*command { return slices.Repeat([]*command{{}}, n) }
-	writes := []writeRequest{
-		{parts: []writePart{{shard: 1, commands: commands(2)}, {shard: 2, commands: commands(1)}}},
-		{parts: []writePart{{shard: 1, commands: commands(1)}, {shard: 2, commands: commands(3)}}},
-		{parts: []writePart{{shard: 2, commands: commands(2)}, {shard: 5, commands: commands(1)}}},
-		{parts: []writePart{{shard: 5, commands: commands(1)}}},
+	writes := []request{
+		{write: []writePart{{shard: 1, commands: commands(2)}, {shard: 2, commands: commands(1)}}},
+		{write: []writePart{{shard: 1, commands: commands(1)}, {shard: 2, commands: commands(3)}}},
+		{write: []writePart{{shard: 2, commands: commands(2)}, {shard: 5, commands: commands(1)}}},
+		{write: []writePart{{shard: 5, commands: commands(1)}}},
 	}
 	answer := func(values ...[]uint64) *wire.Answer {
 		a := &wire.Answer{}
@@ -238,7 +238,7 @@ func TestResultsAreDistributed(t *testing.T) {
 		{"too few parts", answer([]uint64{1, 2, 3}), 2, nil},
 		{"too many parts", answer([]uint64{1}, nil, nil), 2, nil},
 	} {
-		answers, err := distribute(c.answer, mergeParts(writes[:c.writes]), make([]writeRequest, c.writes))
+		answers, err := distribute(c.answer, mergeParts(writes[:c.writes]), make([]request, c.writes))
 		var got []string
 		for _, a := range answers {
 			var parts []string

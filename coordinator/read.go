@@ -22,7 +22,7 @@ import (
 // readBatch.read has batch.run (batch.go) repeat next, split, send and merge. A node serves each request in
 // cluster/internal/requests/reads.go.
 
-// A client without a zone reads from the leaders if a batch or its cluster exceeds these limits.
+// Without a zone, a caller asks no follower on another node if a batch or its cluster exceeds these limits.
 const (
 	// maxNearKeys is the size above which messages hardly matter, and parallel work does.
 	maxNearKeys = 1000
@@ -164,22 +164,28 @@ func (b *readBatch) scope(m *sharding.Map) route.Scope {
 		return route.AllReplicas
 	case b.needsLeader(), b.followerFailed:
 		return route.LeaderOnly
+	case cfg.Nearby && b.list == nil && (cfg.Zone != "" || b.gainsFromFewNodes(m)):
+		return route.HealthyReplicas
 	case cfg.Self != "":
 		return route.OwnReplica
-	case !cfg.Nearby, b.list != nil:
-		return route.LeaderOnly
-	case cfg.Zone != "", b.level == kv.Linearizable && b.size <= maxNearKeys && m.Replicas <= maxNearReplicas:
-		return route.HealthyReplicas
 	}
 	return route.LeaderOnly
 }
 
-// nearby reports whether this round goes to other nodes even if they only follow.
-func (b *readBatch) nearby() bool { return b.ranking.Scope() == route.HealthyReplicas }
+// gainsFromFewNodes reports whether followers serve the read more cheaply than its leaders.
+func (b *readBatch) gainsFromFewNodes(m *sharding.Map) bool {
+	return b.level == kv.Linearizable && b.size <= maxNearKeys && m.Replicas <= maxNearReplicas
+}
+
+// nearby reports whether an exchange goes to another node even if that only follows.
+func (b *readBatch) nearby(x *exchange) bool {
+	return b.ranking.Scope() == route.HealthyReplicas && x.node != b.c.cfg.Self
+}
 
 // ownReplica reports whether an exchange goes to this node even if it only follows.
 func (b *readBatch) ownReplica(x *exchange) bool {
-	return b.ranking.Scope() == route.OwnReplica && x.node == b.c.cfg.Self
+	scope := b.ranking.Scope()
+	return x.node == b.c.cfg.Self && (scope == route.OwnReplica || scope == route.HealthyReplicas)
 }
 
 // split groups the keys without an answer by shard, and the shards by node.
@@ -205,38 +211,38 @@ func (b *readBatch) shard(m *sharding.Map, i int) sharding.Shard {
 }
 
 func (b *readBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (a *wire.Answer, err error) {
-	request := wire.AppendTrace(b.encode(x), span)
+	key := shareKey{
+		node: x.node, level: b.level, epoch: x.epoch, bucket: b.bucket, op: b.op, splits: x.splits, positions: b.recency != nil,
+		nearby: b.nearby(x), anyReplica: b.ownReplica(x) || b.leaderUnreached && !b.needsLeader(),
+	}
+	read := b.encode(&key, x)
 	began := time.Now()
 	// Other reads learn of a bad node at once, without waiting for the slowest one of this round.
 	defer func() { b.ranking.Report(x.node, a, err, time.Since(began)) }()
 	if b.op == wire.OpList && !b.list.filter.IsZero() {
-		if a, known, err := b.askFiltered(ctx, x, request); known {
+		if a, known, err := b.askFiltered(ctx, x, wire.AppendTrace(read.whole, span)); known {
 			return a, err
 		}
 	}
-	if b.level == kv.Linearizable {
-		return b.c.ask(ctx, x.node, request)
-	}
-	a, x.age, x.plain, err = b.c.askAt(ctx, x.node, request, b.level)
-	return a, err
+	r, err := b.ask(ctx, x, key, read, span) // perhaps together with other reads (read_share.go)
+	x.age, x.plain = r.age, r.plain
+	return r.Answer, err
 }
 
 // encode encodes the request to one node.
-func (b *readBatch) encode(x *exchange) []byte {
-	head := wire.Request{
-		Epoch: x.epoch, Op: b.op, Bucket: b.bucket, KnowsSplits: x.splits, Positions: b.recency != nil,
-		Nearby: b.nearby(), AnyReplica: b.ownReplica(x) || b.leaderUnreached && !b.needsLeader(),
-	}
-	size := wire.HeaderBytes
+func (b *readBatch) encode(key *shareKey, x *exchange) readRequest {
+	size, keys := wire.HeaderBytes, 0
 	for _, p := range x.parts {
 		size += wire.PartHeaderBytes
+		keys += len(p.positions)
 		for _, i := range p.positions {
 			if b.list == nil {
 				size += binary.MaxVarintLen16 + len(b.keys[i])
 			}
 		}
 	}
-	req := head.AppendHeader(make([]byte, 0, size), len(x.parts))
+	req := key.appendHeader(make([]byte, 0, size), len(x.parts))
+	partsAt := len(req)
 	for _, p := range x.parts {
 		if b.op == wire.OpList {
 			req = binary.BigEndian.AppendUint32(req, uint32(p.shard))
@@ -249,26 +255,7 @@ func (b *readBatch) encode(x *exchange) []byte {
 			req = kv.AppendString(req, b.keys[i])
 		}
 	}
-	return req
-}
-
-// askAt is ask for a read at a consistency level. plain means that the node does not support
-// levels, and got the request without one.
-func (c *Coordinator) askAt(ctx context.Context, node sharding.NodeID, request []byte, level kv.Level) (a *wire.Answer, age time.Duration, plain bool, err error) {
-	b, known, err := c.levels.Call(node, func() ([]byte, error) {
-		return c.router.Send(ctx, node, wire.MethodRead, wire.AppendRead(level, wire.MethodParts, request))
-	})
-	if !known {
-		a, err = c.ask(ctx, node, request)
-		return a, 0, true, err
-	}
-	if err == nil {
-		age, b, err = wire.DecodeAge(b)
-	}
-	if err == nil {
-		a, err = wire.DecodeAnswer(b)
-	}
-	return a, age, false, err
+	return readRequest{whole: req, partsAt: partsAt, parts: len(x.parts), keys: keys}
 }
 
 // merge passes each value to found, with the position of its key. Other keys are left for the next round.
@@ -307,14 +294,14 @@ func (b *readBatch) takeFailure(t *route.Table, x *exchange) {
 	for _, p := range x.parts {
 		b.retry(x, p)
 	}
-	if b.nearby() && route.CannotRead(x.err) { // an older node
+	if b.nearby(x) && route.CannotRead(x.err) { // an older node
 		b.followerFailed, b.redirected = true, true
 		return
 	}
 	if !b.noteFailure(t, x) {
 		return
 	}
-	b.followerFailed = b.followerFailed || b.nearby() || b.ownReplica(x)
+	b.followerFailed = b.followerFailed || b.nearby(x) || b.ownReplica(x)
 	if x.node != b.c.cfg.Self && errors.Is(x.err, transport.ErrNotSent) {
 		b.leaderUnreached = true
 	}
@@ -337,7 +324,7 @@ func (b *readBatch) takeAnswer(t *route.Table, x *exchange) {
 		case a.Status == wire.StatusRefused && !b.retryable(a.Code, a.Detail):
 			b.fail(route.ReadError(a.Code, a.Detail))
 		default:
-			if b.ownReplica(x) && a.Status == wire.StatusNotLeader || b.nearby() && a.Status != wire.StatusStaleMap {
+			if b.ownReplica(x) && a.Status == wire.StatusNotLeader || b.nearby(x) && a.Status != wire.StatusStaleMap {
 				b.followerFailed = true
 			}
 			b.retry(x, p)

@@ -3,198 +3,190 @@ package coordinator
 import (
 	"context"
 	"errors"
-	"slices"
+	"fmt"
+	"sync/atomic"
+	"time"
 
-	"github.com/manykv/manykv/coordinator/route"
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/cause"
-	"github.com/manykv/manykv/internal/group"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
 
-// A read of one key costs nearly as much as one of twenty keys: a confirmation by a majority,
-// messages, wake-ups. So small reads of many callers share requests. A read is sent at once unless
-// enough requests are in progress; then it waits until one of them ends, and is sent together with
-// the others that wait.
-//
-// Only reads from the same node share requests, and a shared request is not repeated. If it leaves
-// keys unread, for example because a shard has no leader, each caller reads its own again. So an
-// unresponsive node delays only reads that need it, and a shard without a majority only its own
-// reads.
-//
-// The answer to a shared request belongs to several callers, so none can reserve memory for it
-// (WithMemory). It is small: callers read large values alone.
+// Reads share a request (share.go) by appending their parts to it, so a shard may occur several times. A read
+// that the request does not serve in full asks again alone, and so never gets another one's error.
 
 const (
-	// readsAtOnce is how many requests to a node may be in progress before reads wait: one can be
-	// built while the other travels.
-	readsAtOnce = 2
-	// maxSharedKeys is the size of the largest read that shares a request: larger ones gain nothing.
-	maxSharedKeys = 16
-	// fullRead is the number of waiting keys that are read without waiting any longer.
-	fullRead = 1000
-	// maxSharedAnswerBytes limits the large answers of a shared read to what a node returns at once, except
-	// for a single larger value.
-	maxSharedAnswerBytes = 4<<20 + transport.LargeAnswer
+	// maxSharedKeys is the size above which a read does not wait for others, because the cost of a request hardly matters.
+	maxSharedKeys = 256
+	// fullReads is the number of waiting keys and parts that are sent at once. It keeps a request within the
+	// 1,024 parts that a node accepts.
+	fullReads = 1000
+	// maxSharedAnswerBytes is the size above which the answer to a shared request is refused before it is received.
+	maxSharedAnswerBytes = 1 << 20
+	// largeReadBytes is the size above which the answer to one read would take too much of that.
+	largeReadBytes = maxSharedAnswerBytes / 8
+	// largeReadPause is how long the reads of a bucket are sent alone after one had large values.
+	largeReadPause = time.Second
 )
 
-// sharedMemory returns the memory for the answers of one shared read.
-func sharedMemory() *memory.Reservation {
-	return &memory.Reservation{Budget: &memory.Budget{MaxBytes: maxSharedAnswerBytes, Temporary: true}, Strict: true}
+// readRequest is the request of one read.
+type readRequest struct {
+	whole   []byte // as it is sent alone, without a trace
+	partsAt int    // where its parts begin
+	parts   int
+	keys    int
 }
 
-// knownLarge reports whether an earlier attempt was refused because its values are large.
-func knownLarge(ctx context.Context) bool {
-	m := transport.MemoryOf(ctx)
-	return m != nil && m.Held() > 0
+// ask sends a read's request to a node.
+func (b *readBatch) ask(ctx context.Context, x *exchange, key shareKey, read readRequest, span trace.SpanContext) (reply, error) {
+	answer, err := b.askShared(ctx, x, key, request{read: read, span: span})
+	if errors.Is(err, errAskAlone) {
+		answer, err = b.c.askAt(ctx, x.node, wire.AppendTrace(read.whole, span), b.level)
+	}
+	if err == nil && b.list == nil && itemBytes(answer.Answer) > largeReadBytes {
+		b.c.largeReads.note(b.bucket)
+	}
+	return answer, err
 }
 
-// GatewayReader is a Reader for a gateway, whose clients read one or a few keys each. If States or
-// Items cannot read all keys, they return what they have read together with an *UnreadError. It is safe
-// for concurrent use. Its goroutines end with the calls that they serve.
-type GatewayReader struct {
-	*Reader
-	shared [WithTTL + 1]*sharedReads // by detail; nil if such reads are not shared
+// errAskAlone means that a read may not share a request, or that the others in it may have made it fail.
+var errAskAlone = errors.New("the read needs a request of its own")
+
+// askShared is ask for a request that may be shared.
+func (b *readBatch) askShared(ctx context.Context, x *exchange, key shareKey, r request) (reply, error) {
+	if !b.mayShare(ctx, r.read) || !b.c.prepareShare(ctx, x, &key, &r, true) {
+		return reply{}, errAskAlone
+	}
+	answer, err := sendShared(ctx, &b.c.reads, key, r, r.read.keys+r.read.parts)
+	switch {
+	case errors.Is(err, errOverdue):
+		return reply{}, errAskAlone
+	case err != nil || !answer.shared:
+		return answer, err
+	case !complete(answer.Answer, x.parts):
+		return reply{}, errAskAlone
+	}
+	return answer, b.detach(ctx, answer.Answer)
 }
 
-// NewGatewayReader returns a GatewayReader of a reader.
-func NewGatewayReader(r *Reader) *GatewayReader {
-	first := *r
-	first.once = true
-	g := &GatewayReader{Reader: r}
-	g.shared[WithValue] = newSharedReads(&first, WithValue)
-	g.shared[WithTTL] = newSharedReads(&first, WithTTL)
-	return g
+// mayShare reports whether a read can gain from a shared request without harming the others in it.
+func (b *readBatch) mayShare(ctx context.Context, read readRequest) bool {
+	if m := transport.MemoryOf(ctx); m != nil && m.Held() > 0 { // it has waited for the memory of large values
+		return false
+	}
+	wantsAge := b.level == kv.Stale && b.reader.aged != nil // an answer has one age for all its shards
+	return b.list == nil && !wantsAge && read.keys <= maxSharedKeys && !b.c.largeReads.recent(b.bucket)
 }
 
-// States returns the state of each key. Several keys may be read at different moments, even in one shard,
-// unless they are Settled.
-func (g *GatewayReader) States(ctx context.Context, bucket uint64, keys []string, detail Detail) ([]KeyState, error) {
-	if shared := g.shared[detail]; shared != nil && len(keys) <= maxSharedKeys && !knownLarge(ctx) && g.c.cfg.Limits.CheckKeys(keys) == nil {
-		if r := shared.get(ctx, bucket, keys); r.served {
-			return r.found, r.err
+// complete reports whether a read's share of an answer is what it would have got alone.
+func complete(a *wire.Answer, parts []*part) bool {
+	for i := range a.Parts {
+		p := &a.Parts[i]
+		items := wire.ReadItems(p)
+		refused := p.Status == wire.StatusRefused && p.Code != kv.CodeUnavailable // that code is about the shard
+		if refused || p.Status == wire.StatusServed && items.Count() < len(parts[i].positions) {
+			return false
 		}
 	}
-	return g.states(ctx, bucket, keys, detail)
+	return true
 }
 
-// Items is Reader.Items with the errors of a GatewayReader. Only reads of one key share requests:
-// several keys of a shard must be read at the same moment, which a large shared answer does not
-// guarantee.
-func (g *GatewayReader) Items(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error) {
-	if len(keys) != 1 {
-		return getItems(ctx, g.Reader, bucket, keys)
+// detach makes a read's share of an answer its own. A program may keep a value for long, which must not keep those of
+// other callers in memory. A gateway only passes values on, but accounts for their memory.
+func (b *readBatch) detach(ctx context.Context, a *wire.Answer) error {
+	size := itemBytes(a)
+	if m := transport.MemoryOf(ctx); m != nil && size > transport.LargeAnswer && !m.Take(size) {
+		return fmt.Errorf("%w: %d bytes", transport.ErrNoMemory, size)
 	}
-	states, err := g.States(ctx, bucket, keys, WithTTL)
-	if len(states) == 0 || states[0].Version == 0 {
-		return make([]*kv.Item, len(states)), err
+	if b.c.cfg.Self != "" {
+		return nil
 	}
-	return []*kv.Item{&states[0].Item}, err
+	own := make([]byte, 0, size)
+	for i := range a.Parts {
+		from := len(own)
+		own = append(own, a.Parts[i].Items...)
+		a.Parts[i].Items = own[from:]
+	}
+	return nil
 }
 
-// ItemsAtOnce is Reader.ItemsAtOnce.
-func (g *GatewayReader) ItemsAtOnce(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error) {
-	if len(keys) == 1 {
-		return g.Items(ctx, bucket, keys)
+func itemBytes(a *wire.Answer) (size int) {
+	for i := range a.Parts {
+		size += len(a.Parts[i].Items)
 	}
-	return g.Reader.ItemsAtOnce(ctx, bucket, keys)
+	return size
 }
 
-// readKey is what reads must have in common to share a request.
-type readKey struct {
-	node   sharding.NodeID
-	bucket uint64
+// sendReads sends one request for several reads.
+func (c *Coordinator) sendReads(ctx context.Context, key *shareKey, reads []request, own bool) ([]reply, error) {
+	if own {
+		answer, err := c.askAt(ctx, key.node, wire.AppendTrace(reads[0].read.whole, reads[0].span), key.level)
+		return []reply{answer}, err
+	}
+	budget := &memory.Budget{MaxBytes: maxSharedAnswerBytes, Temporary: true}
+	ctx = WithMemory(ctx, &memory.Reservation{Budget: budget, Strict: true})
+	joint, count := joinReads(key, reads)
+	answer, err := c.askAt(ctx, key.node, wire.AppendTrace(joint, reads[0].span), key.level)
+	remote, refused := errors.AsType[*transport.RemoteError](err)
+	switch {
+	case errors.Is(err, transport.ErrNoMemory):
+		c.largeReads.note(key.bucket)
+		return nil, errAskAlone
+	case refused && remote.Code != transport.CodeRefused: // a busy node would not welcome more requests
+		return nil, errAskAlone
+	case err != nil:
+		return nil, err
+	case len(answer.Parts) != count:
+		return nil, fmt.Errorf("node %s answered %d parts of %d", key.node, len(answer.Parts), count)
+	}
+	replies, answers := make([]reply, len(reads)), make([]wire.Answer, len(reads))
+	parts := answer.Parts
+	for i := range reads {
+		n := reads[i].read.parts
+		answers[i], parts = wire.Answer{Map: answer.Map, Parts: parts[:n:n]}, parts[n:]
+		replies[i] = reply{Answer: &answers[i], shared: true, plain: answer.plain, age: answer.age}
+	}
+	return replies, nil
 }
 
-// sharedResult is one caller's result of a shared read. served is false if the caller has to read
-// its keys again.
-type sharedResult struct {
-	found  []KeyState
-	served bool
-	err    error
+// joinReads returns a request with the parts of several reads, in their order, and the number of these parts.
+func joinReads(key *shareKey, reads []request) (joint []byte, parts int) {
+	size := wire.HeaderBytes
+	for i := range reads {
+		r := &reads[i].read
+		parts += r.parts
+		size += len(r.whole) - r.partsAt
+	}
+	joint = key.appendHeader(make([]byte, 0, size), parts)
+	for i := range reads {
+		r := &reads[i].read
+		joint = append(joint, r.whole[r.partsAt:]...)
+	}
+	return joint, parts
 }
 
-// sharedReads lets reads with the same detail share requests.
-type sharedReads struct {
-	by    *Reader // repeats no failed request
-	op    wire.Op
-	group group.Group[readKey, []string, sharedResult]
+// largeReads remembers in which buckets reads have lately had large values. Buckets may share a place, which only
+// makes more reads go alone. The zero value is ready for use.
+type largeReads struct {
+	until [64]atomic.Pointer[time.Time]
 }
 
-func newSharedReads(by *Reader, detail Detail) *sharedReads {
-	g := &sharedReads{by: by, op: detailOps[detail]}
-	g.group.AtOnce, g.group.Full = readsAtOnce, fullRead
-	g.group.Run = func(ctx context.Context, key readKey, calls [][]string, own bool) ([]sharedResult, error) {
-		if !own {
-			ctx = WithMemory(ctx, sharedMemory())
-		}
-		keys := calls[0]
-		if len(calls) > 1 {
-			keys = slices.Concat(calls...)
-		}
-		found, err := by.states(ctx, key.bucket, keys, detail)
-		if own && errors.Is(err, transport.ErrNoMemory) { // the caller's own memory
-			return []sharedResult{{found, true, err}}, nil
-		}
-		reads := make([]sharedResult, len(calls))
-		from := 0
-		for i := range calls {
-			r, to := &reads[i], from+len(calls[i])
-			r.served, r.err = outcomeOf(err, from, to)
-			if r.served && r.err == nil {
-				r.found = found[from:to:to]
-			}
-			from = to
-		}
-		return reads, nil
-	}
-	return g
+// note records that a bucket has large values.
+func (l *largeReads) note(bucket uint64) {
+	until := time.Now().Add(largeReadPause)
+	l.until[bucket%uint64(len(l.until))].Store(&until)
 }
 
-// get reads keys, together with other callers' if there are any.
-func (g *sharedReads) get(ctx context.Context, bucket uint64, keys []string) sharedResult {
-	node, ok := g.by.nodeOf(g.op, bucket, keys)
-	if !ok {
-		return sharedResult{}
+// recent reports whether a bucket's reads must go alone.
+func (l *largeReads) recent(bucket uint64) bool {
+	place := &l.until[bucket%uint64(len(l.until))]
+	until := place.Load()
+	if until != nil && time.Now().After(*until) {
+		place.CompareAndSwap(until, nil)
+		return false
 	}
-	r, err := g.group.Do(ctx, readKey{node, bucket}, slices.Clone(keys), len(keys)) // the caller may return first
-	if err != nil {
-		return sharedResult{served: true, err: &timeUpError{class: kv.ErrUnavailable, cause: cause.Of(ctx)}}
-	}
-	return r
-}
-
-// nodeOf returns the node that a read of keys asks first, or "" if there is no map yet. It returns
-// false if the read asks several nodes.
-func (r *Reader) nodeOf(op wire.Op, bucket uint64, keys []string) (node sharding.NodeID, one bool) {
-	t := r.c.router.Current()
-	if t == nil {
-		return "", true
-	}
-	ranking := r.c.router.Rank(t, r.newBatch(op, bucket, keys, nil).scope(t.Map), route.Tries{})
-	for i, key := range keys {
-		next := ranking.Pick(t.Map.ShardOfKey(bucket, key))
-		if i > 0 && next != node {
-			return "", false
-		}
-		node = next
-	}
-	return node, true
-}
-
-// outcomeOf translates the error of a shared read to one caller's keys.
-func outcomeOf(err error, from, to int) (served bool, _ error) {
-	if unread, ok := errors.AsType[*UnreadError](err); ok {
-		if !unread.Any(from, to) {
-			return true, nil
-		}
-		return false, unread.Err
-	}
-	if errors.Is(err, kv.ErrTooLarge) { // too large only together
-		return false, nil
-	}
-	return true, err
+	return until != nil
 }

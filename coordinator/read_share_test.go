@@ -39,8 +39,8 @@ func TestSmallReadsShareRequests(t *testing.T) {
 			})
 		}
 		all.Wait()
-		if sent := len(f.seenBy("")) - 1; sent != readsAtOnce+1 {
-			t.Errorf("%d requests were sent for %d callers, want %d", sent, callers, readsAtOnce+1)
+		if sent := len(f.seenBy("")) - 1; sent != requestsAtOnce+1 {
+			t.Errorf("%d requests were sent for %d callers, want %d", sent, callers, requestsAtOnce+1)
 		}
 		synctest.Wait() // until the last read has ended
 	})

@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 
 	"github.com/manykv/manykv/coordinator/route"
-	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -57,7 +56,8 @@ func TestStaleRetriesReachEveryReplica(t *testing.T) {
 			if self == "" {
 				want = asked[2]
 			}
-			if next, _ := r.nodeOf(wire.OpGet, testBucket, []string{"a"}); next != want {
+			ranking := r.c.router.Rank(r.c.router.Current(), route.AllReplicas, route.Tries{})
+			if next := ranking.Pick(1); next != want {
 				t.Errorf("after %v, the next read goes to %s, want %s", asked, next, want)
 			}
 		})

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"go.opentelemetry.io/otel/trace"
-
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/admission"
@@ -102,7 +100,7 @@ type writeBatch struct {
 	settleCause error                         // why no more commands are started
 	shards      map[sharding.Shard]shardState // nil until a shard refuses its part
 	alone       bool                          // the write no longer shares requests with others (write_share.go)
-	wide        bool                          // the write is new and goes to most shards, so it may share requests with writes to others
+	wide        bool                          // the write is new and goes to many shards, so it may share requests with writes to others
 
 	tickets      []admission.Ticket
 	deadline     time.Time // zero: none
@@ -209,7 +207,7 @@ func (b *writeBatch) split(t *route.Table) []*exchange {
 	}
 	b.openTickets(parts)
 	b.roundBegan = time.Now()
-	b.wide = len(parts) > 1 && 3*len(parts) >= 2*len(t.Map.Groups) && w.neverSent()
+	b.wide = isWide(len(parts), len(t.Map.Groups)) && w.neverSent()
 	return byNode(parts, t.Leader)
 }
 
@@ -219,28 +217,6 @@ func (b *writeBatch) toSend(p *part) []*command {
 		return nil
 	}
 	return p.toSend(b.settling())
-}
-
-// sendRequest sends the commands for one node as one request. Small writes may share it.
-func (b *writeBatch) sendRequest(ctx context.Context, x *exchange, span trace.SpanContext) (*wire.Answer, error) {
-	deadline, _ := ctx.Deadline() // sendAll has set a deadline
-	parts, size := x.writeParts()
-	if err := b.replaceWithCancellations(parts); err != nil {
-		return nil, err // cannot happen: it has decoded the call's own commands
-	}
-	r := writeRequest{parts: parts, deadline: deadline, span: span}
-	key := writeKey{node: x.node, epoch: x.epoch, splits: x.splits, op: b.op, bucket: b.bucket}
-	left := time.Until(deadline)
-	// A traced request is sent alone, so that its span shows only its own work.
-	if b.alone || span.IsSampled() || size > maxSharedWriteBytes || left < minSharingTime || x.node == b.c.cfg.Self {
-		return b.c.ask(ctx, x.node, wire.AppendTrace(encodeWrites(key, r.parts), span))
-	}
-	answer, err := b.sendShared(ctx, key, r, size, left)
-	if err != nil {
-		return nil, err
-	}
-	x.refusedTogether = answer.shared && slices.ContainsFunc(answer.Parts, func(a wire.PartAnswer) bool { return route.IsFinalRefusal(a.Status, a.Code) })
-	return answer.Answer, nil
 }
 
 // merge records the outcome of each command. A request that may have arrived, but got no answer, leaves its

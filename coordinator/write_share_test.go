@@ -17,12 +17,16 @@ import (
 )
 
 // joining returns a client whose writes wait for each other. It has already written, so its session
-// has an ID and its coordinator a map.
+// has an ID and its coordinator a map. It knows that all shards answer at once.
 func (f *fakeCluster) joining(t *testing.T) user {
 	t.Helper()
 	u := f.client(kv.Limits{})
 	testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"a"}, "1")))
 	join(u)
+	for _, g := range f.m.Groups {
+		l := u.reader.(*Coordinator).latencies.of(&shareKey{node: f.leader(g.Shard), op: wire.OpSet})
+		*l.of(g.Shard) = answerTime{at: time.Now()}
+	}
 	return u
 }
 
@@ -53,7 +57,7 @@ func setOften(t *testing.T, u user, callers, times int) {
 	all.Wait()
 }
 
-// Writes wait only while writesAtOnce requests for the same shards are in progress, and are then
+// Writes wait only while requestsAtOnce requests for the same shards are in progress, and are then
 // sent together.
 func TestFewWritesDoNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -63,16 +67,16 @@ func TestFewWritesDoNotWait(t *testing.T) {
 		resume := make(chan struct{})
 		f.enter = func(context.Context, sharding.NodeID) { <-resume }
 		var all sync.WaitGroup
-		for i := range 2*writesAtOnce + 1 {
+		for i := range 2*requestsAtOnce + 1 {
 			all.Go(func() { testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{fmt.Sprint(i)}, "1"))) })
 			synctest.Wait()
-			if n := len(f.seenBy("")) - 1; n != min(i+1, writesAtOnce) {
-				t.Errorf("%d requests for %d writes, want %d at most", n, i+1, writesAtOnce)
+			if n := len(f.seenBy("")) - 1; n != min(i+1, requestsAtOnce) {
+				t.Errorf("%d requests for %d writes, want %d at most", n, i+1, requestsAtOnce)
 			}
 		}
 		close(resume)
 		all.Wait()
-		if n := len(f.seenBy("")) - 1; n != writesAtOnce+1 {
+		if n := len(f.seenBy("")) - 1; n != requestsAtOnce+1 {
 			t.Errorf("%d requests, want one for all that waited", n)
 		}
 	})
@@ -204,7 +208,7 @@ func TestAnswersThatDoNotComeAreNotWaitedFor(t *testing.T) {
 		var hung sync.WaitGroup
 		hung.Go(func() { testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"b"}, "1"))) })
 		synctest.Wait()
-		for i, want := range []time.Duration{maxShareWait, 0, 0} {
+		for i, want := range []time.Duration{minShareWait, 0, 0} {
 			began := time.Now()
 			testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"c"}, "1")))
 			if took := time.Since(began); took != want {

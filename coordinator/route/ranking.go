@@ -32,9 +32,9 @@ import (
 //  2. Health. Of two equally unhealthy nodes, the one that failed longer ago comes first.
 //  3. Distance: this node, then the caller's zone, then all others.
 //  4. Nodes already picked in this round, so that the batch needs few requests.
-//  5. Rotation. Each router starts at a random node and moves on every turnTime. Its concurrent
-//     reads thus share one node's messages to its peers, and over time all nodes get equal load.
-//     Stale reads don't move on: they share no messages, and the next replica may have older data.
+//  5. Rotation within each copyset. A router starts at a random node and moves on every turnTime. Its
+//     concurrent reads thus share requests, and over time all nodes get equal load.
+//     Stale reads don't move on, because the next replica may have older data.
 //
 // Without a candidate, the read goes to the presumed leader (Table.Leader), whatever its health.
 //
@@ -100,6 +100,7 @@ type demotion struct {
 // nodeRecord is what a table knows about a node.
 type nodeRecord struct {
 	index    int                       // in Map.Nodes
+	seat     seat                      // its place in the rotation
 	demotion *atomic.Pointer[demotion] // shared by all tables; holds nil while the node is healthy
 }
 
@@ -110,8 +111,9 @@ func (t *Table) inheritRecords(old *Table) {
 	}
 	t.rotationOffset = old.rotationOffset
 	t.records = make(map[sharding.NodeID]nodeRecord, len(t.Map.Nodes))
+	seats := seatsOf(t.Map)
 	for i, n := range t.Map.Nodes {
-		t.records[n.ID] = nodeRecord{i, cmp.Or(old.records[n.ID].demotion, new(atomic.Pointer[demotion]))}
+		t.records[n.ID] = nodeRecord{i, seats[n.ID], cmp.Or(old.records[n.ID].demotion, new(atomic.Pointer[demotion]))}
 	}
 }
 
@@ -139,7 +141,7 @@ type Ranking struct {
 	tries  Tries
 	zones  sharding.Zones
 	view   health.View // the cluster's view of its nodes; empty if the scope has no other node
-	first  int         // index of the node whose turn it is
+	turn   uint64      // counts the steps of the rotation
 	picked nodeSet     // the nodes that Pick has returned
 }
 
@@ -160,7 +162,7 @@ func (r *Router) Rank(t *Table, scope Scope, tries Tries) Ranking {
 	if scope == HealthyReplicas {
 		elapsed += uint64(time.Now().UnixNano())
 	}
-	k.first = int(elapsed / uint64(turnTime) % uint64(len(t.Map.Nodes)))
+	k.turn = elapsed / uint64(turnTime)
 	k.zones = r.zonesOf(t.Map)
 	k.view = r.Health()
 	return k
@@ -223,8 +225,7 @@ func (k *Ranking) rank(s sharding.Shard, node sharding.NodeID) (rank, bool) {
 	if !k.picked.has(record.index) {
 		extraRequests = 1
 	}
-	nodes := len(k.table.Map.Nodes)
-	turn := (record.index - k.first + nodes) % nodes
+	turn := record.seat.turnsUntilFirst(k.turn)
 	r := rank{k.tries.counts[replicaID{s, node}], int64(state), since, distance, extraRequests, int64(turn)}
 	return r, state == healthy || k.scope == AllReplicas
 }
@@ -290,7 +291,7 @@ func (k *Ranking) classify(node sharding.NodeID, a *wire.Answer, err error, took
 	failed := err != nil || slices.ContainsFunc(a.Parts, declined)
 	refusal, refused := errors.AsType[*transport.RemoteError](err)
 	switch {
-	case k.scope == OwnReplica && self && err == nil && slices.ContainsFunc(a.Parts, isRedirect):
+	case self && (k.scope == OwnReplica || k.scope == HealthyReplicas) && err == nil && slices.ContainsFunc(a.Parts, isRedirect):
 		return lagging
 	case k.scope <= OwnReplica:
 		// A presumed leader may just have been the wrong guess. And if this node is slow or busy,

@@ -61,9 +61,40 @@ func TestNodesTakeTurnsAtWholeBatches(t *testing.T) {
 		if want := (map[sharding.NodeID]int{"n1": 10, "n2": 10, "n3": 10}); !maps.Equal(turns, want) {
 			t.Errorf("30 batches went to %v, want %v", turns, want)
 		}
-		r = newRouter(9, Config{})
-		if asked := nodesAsked(t, r, HealthyReplicas); len(asked) > 6 {
-			t.Errorf("a batch goes to %v, want at most 6 of 9 nodes", asked)
+	})
+}
+
+func TestABatchAsksOneNodeOfEachCopysetInTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRouter(9, Config{})
+		turns := make(map[sharding.NodeID]int)
+		for range 36 {
+			asked := nodesAsked(t, r, HealthyReplicas)
+			if len(asked) != 3 {
+				t.Errorf("a batch goes to %v, want 3 of 9 nodes", asked)
+			}
+			for _, node := range asked {
+				turns[node]++
+			}
+			time.Sleep(turnTime)
+		}
+		for _, n := range r.Map().Nodes {
+			if turns[n.ID] != 12 {
+				t.Errorf("%s got %d of 36 batches, want 12", n.ID, turns[n.ID])
+			}
+		}
+	})
+}
+
+func TestAGatewayReadsItsOwnReplicasAndOneNodeOfEachOtherCopyset(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRouter(9, Config{Self: "n2"})
+		if asked := nodesAsked(t, r, HealthyReplicas); len(asked) != 3 || !slices.Contains(asked, "n2") {
+			t.Errorf("a batch goes to %v, want n2 and two others", asked)
+		}
+		newRanking(r, HealthyReplicas).Report("n2", declinedAnswer, nil, 0)
+		if asked := nodesAsked(t, r, HealthyReplicas); len(asked) != 3 || slices.Contains(asked, "n2") {
+			t.Errorf("while n2 lags, a batch goes to %v, want three others", asked)
 		}
 	})
 }

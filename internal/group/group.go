@@ -27,16 +27,18 @@ var (
 type Group[K comparable, In, Out any] struct {
 	// Run runs calls and returns an Out for each. own means that there is a single call, and that
 	// the context is its caller's.
-	Run     func(ctx context.Context, key K, in []In, own bool) ([]Out, error)
-	AtOnce  int           // runs with a key that may be in progress before calls wait
-	Full    int           // total size at which waiting calls run without waiting any longer; 0: no limit
-	MaxWait time.Duration // maximum time that a call waits for runs to end; 0: no limit
+	Run    func(ctx context.Context, key K, in []In, own bool) ([]Out, error)
+	AtOnce int // runs with a key that may be in progress before calls wait
+	Full   int // total size at which waiting calls run without waiting any longer; 0: no limit
+	// MaxWait returns the longest that a call waits for runs to end. It must not block. nil: no limit.
+	MaxWait func(key K) time.Duration
 	// Gathers reports whether runs with a key cost so much more than their calls that they should be as large as
 	// possible. They then follow one another, and each waits briefly for the callers of the previous one. May be nil.
 	Gathers func(key K) bool
 
 	mu     sync.Mutex // guards the fields below, and everything that they refer to
 	queues map[K]*queue[In, Out]
+	spare  []*queue[In, Out] // for reuse, since a key that is called by one caller at a time needs a new one for each call
 }
 
 // queue holds the runs with one key.
@@ -57,6 +59,7 @@ type run[In, Out any] struct {
 	calls   []*call[In, Out]
 	size    int
 	present int           // number of callers that have not left
+	late    *time.Timer   // ends the wait after MaxWait; may be nil
 	end     func()        // cancels the run; nil while it waits
 	done    chan struct{} // closed when err and the out fields of the calls are set
 	err     error
@@ -80,25 +83,14 @@ func (g *Group[K, In, Out]) Do(ctx context.Context, key K, in In, size int) (out
 		}
 		return all[0], nil
 	}
-	var late <-chan time.Time
-	if g.MaxWait > 0 {
-		timer := time.NewTimer(g.MaxWait)
-		defer timer.Stop()
-		late = timer.C
-	}
-	for {
-		select {
-		case <-r.done:
-			return c.out, r.err
-		case <-late:
-			g.hurry(key, r)
-		case <-ctx.Done():
-			if err := g.leave(r, c); err != nil {
-				return out, fmt.Errorf("%w: %w", err, context.Cause(ctx))
-			}
-			return c.out, r.err
+	select {
+	case <-r.done:
+	case <-ctx.Done():
+		if err := g.leave(key, r, c); err != nil {
+			return out, fmt.Errorf("%w: %w", err, context.Cause(ctx))
 		}
 	}
+	return c.out, r.err
 }
 
 // join adds a call to the waiting ones. It returns nil if the call may run at once; then ended must
@@ -108,11 +100,7 @@ func (g *Group[K, In, Out]) join(key K, in In, size int) (r *run[In, Out], c *ca
 	defer g.mu.Unlock()
 	q := g.queues[key]
 	if q == nil {
-		if g.queues == nil {
-			g.queues = make(map[K]*queue[In, Out])
-		}
-		q = &queue[In, Out]{gathers: g.Gathers != nil && g.Gathers(key)}
-		g.queues[key] = q
+		q = g.newQueue(key)
 	}
 	if g.hasRoom(q) {
 		q.running++
@@ -120,7 +108,7 @@ func (g *Group[K, In, Out]) join(key K, in In, size int) (r *run[In, Out], c *ca
 		return nil, nil, q.age
 	}
 	if q.next == nil {
-		q.next = &run[In, Out]{done: make(chan struct{})}
+		q.next = g.newRun(key)
 	}
 	r, c = q.next, &call[In, Out]{in: in, size: size}
 	r.calls = append(r.calls, c)
@@ -134,6 +122,41 @@ func (g *Group[K, In, Out]) join(key K, in In, size int) (r *run[In, Out], c *ca
 	return r, c, 0
 }
 
+// newQueue adds the queue of a key. The caller holds mu.
+func (g *Group[K, In, Out]) newQueue(key K) *queue[In, Out] {
+	if g.queues == nil {
+		g.queues = make(map[K]*queue[In, Out])
+	}
+	if len(g.spare) == 0 {
+		g.spare = append(g.spare, new(queue[In, Out]))
+	}
+	last := len(g.spare) - 1
+	q := g.spare[last]
+	g.spare = g.spare[:last]
+	*q = queue[In, Out]{gathers: g.Gathers != nil && g.Gathers(key)}
+	g.queues[key] = q
+	return q
+}
+
+// newRun returns a run that waits for calls. The caller holds mu.
+func (g *Group[K, In, Out]) newRun(key K) *run[In, Out] {
+	r := &run[In, Out]{done: make(chan struct{})}
+	if g.MaxWait != nil {
+		r.late = time.AfterFunc(g.MaxWait(key), func() { g.hurry(key, r) })
+	}
+	return r
+}
+
+// takeNext closes the waiting run to further calls, and returns it.
+func (q *queue[In, Out]) takeNext() *run[In, Out] {
+	r := q.next
+	q.next = nil
+	if r.late != nil {
+		r.late.Stop()
+	}
+	return r
+}
+
 // hasRoom reports whether another run may begin. The caller holds mu.
 func (g *Group[K, In, Out]) hasRoom(q *queue[In, Out]) bool {
 	if q.gathers {
@@ -144,8 +167,7 @@ func (g *Group[K, In, Out]) hasRoom(q *queue[In, Out]) bool {
 
 // begin runs the waiting calls. The caller holds mu.
 func (g *Group[K, In, Out]) begin(key K, q *queue[In, Out]) {
-	r := q.next
-	q.next = nil
+	r := q.takeNext()
 	q.running++
 	q.awaited++
 	ctx, end := context.WithCancel(context.Background())
@@ -199,10 +221,11 @@ func (g *Group[K, In, Out]) release(key K, q *queue[In, Out], age int) {
 		q.awaited--
 	}
 	switch {
-	case q.next != nil && len(q.next.calls) > 0 && g.hasRoom(q):
+	case q.next != nil && g.hasRoom(q):
 		g.begin(key, q)
 	case q.running == 0:
 		delete(g.queues, key)
+		g.spare = append(g.spare, q)
 	}
 }
 
@@ -211,7 +234,7 @@ func (g *Group[K, In, Out]) release(key K, q *queue[In, Out], age int) {
 func (g *Group[K, In, Out]) hurry(key K, r *run[In, Out]) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if q := g.queues[key]; r.end == nil {
+	if q := g.queues[key]; q != nil && q.next == r {
 		q.age++
 		q.awaited = 0
 		g.begin(key, q)
@@ -219,7 +242,7 @@ func (g *Group[K, In, Out]) hurry(key K, r *run[In, Out]) {
 }
 
 // leave ends the wait of a call. It returns nil if the run has ended meanwhile.
-func (g *Group[K, In, Out]) leave(r *run[In, Out], c *call[In, Out]) error {
+func (g *Group[K, In, Out]) leave(key K, r *run[In, Out], c *call[In, Out]) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	select {
@@ -231,6 +254,9 @@ func (g *Group[K, In, Out]) leave(r *run[In, Out], c *call[In, Out]) error {
 	if r.end == nil {
 		r.calls = slices.DeleteFunc(r.calls, func(other *call[In, Out]) bool { return other == c })
 		r.size -= c.size
+		if r.present == 0 {
+			g.queues[key].takeNext()
+		}
 		return ErrNotRun
 	}
 	if r.present == 0 {

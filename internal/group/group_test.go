@@ -47,7 +47,10 @@ func TestCallsShareRuns(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var e echo
-				g := Group[string, int, int]{Run: e.run, AtOnce: 2, Full: c.full, MaxWait: c.maxWait}
+				g := Group[string, int, int]{Run: e.run, AtOnce: 2, Full: c.full}
+				if c.maxWait > 0 {
+					g.MaxWait = func(string) time.Duration { return c.maxWait }
+				}
 				began := time.Now()
 				var all sync.WaitGroup
 				for _, in := range []int{0, 1, 10, 11, 12, 13} {

@@ -1,0 +1,196 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/cause"
+	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
+)
+
+// Concurrent calls share requests
+//
+// A node pays for requests far more than for keys, and each node that joins the cluster gets another request
+// from every batch. So a call that finds others' requests to its node in progress waits briefly, and is sent
+// together with all calls that have arrived meanwhile (decision 0019). A call that finds none is sent at once.
+// None joins a request that has been sent, so a read still sees every write that preceded it.
+//
+// Each call keeps its own parts, results and retries. These rules keep it apart from the others:
+//
+//   - Distance. It waits only about as long as recent requests have queued at the node, never for a link, and
+//     shares only with calls whose shards answer about as fast as its own (latencies.go).
+//   - Dead shards. A request for different sets of shards is given up when it is overdue, and its calls continue
+//     alone. From then on, a shard that has not answered is shared only by calls with the same set of shards.
+//   - Deadlines. A call with too little time to recover from that is sent alone. One that leaves ends nothing for the others.
+//   - Large values. Large requests and large answers are not shared (write_share.go, read_share.go).
+//   - Rights. All calls of a request are for the same operation, bucket and identity, which decide them.
+
+const (
+	// requestsAtOnce is how many requests with one key may be in progress before calls wait: one can be
+	// built while the other travels.
+	requestsAtOnce = 2
+	// minSharingTime is the remaining time with which a call may always wait for others.
+	minSharingTime = time.Second
+)
+
+// errOverdue ends a shared request that takes much longer than its shards usually do.
+var errOverdue = errors.New("a request that was shared with other calls is overdue")
+
+// shareKey is what calls must have in common to share a request.
+type shareKey struct {
+	node  sharding.NodeID
+	level kv.Level
+
+	// The header of the request; see wire.Request.
+	epoch                                 uint64
+	bucket                                uint64
+	op                                    wire.Op
+	splits, positions, nearby, anyReplica bool
+
+	latencies *latencies // of such requests to the node
+	distance  int        // see distanceClass
+	shards    shardSet   // 0: any
+	time      int        // for writes: the logarithm of the callers' remaining time
+}
+
+// appendHeader begins a request of some parts.
+func (k *shareKey) appendHeader(dst []byte, parts int) []byte {
+	head := wire.Request{
+		Epoch: k.epoch, Bucket: k.bucket, Op: k.op,
+		KnowsSplits: k.splits, Positions: k.positions, Nearby: k.nearby, AnyReplica: k.anyReplica,
+	}
+	return head.AppendHeader(dst, parts)
+}
+
+// shardSet is a hash of a set of shards. A collision only lets two calls share a request that should not.
+type shardSet uint64
+
+func shardsOf(parts []*part) (set shardSet) {
+	for _, p := range parts {
+		h := (uint64(p.shard) + 1) * 0x9e3779b97f4a7c15
+		set += shardSet(h * (h>>32 | 1))
+	}
+	return set
+}
+
+// request is what one call sends to one node. It does not refer to the call's parts or keys, since a caller
+// that gave up may already be changing them.
+type request struct {
+	read  readRequest
+	write []writePart // by shard
+
+	shards   shardSet
+	deadline time.Time
+	patience time.Duration // see latencies.patience
+	span     trace.SpanContext
+}
+
+// reply is a node's answer to one call.
+type reply struct {
+	*wire.Answer
+	shared bool          // the request had parts of other calls too
+	plain  bool          // the node does not support the requested consistency level
+	age    time.Duration // the age of the data in a stale read
+}
+
+// requestGroup lets calls share requests. Reads and writes have one each, because they measure size differently.
+type requestGroup = group.Group[shareKey, request, reply]
+
+func (c *Coordinator) initRequestGroup(g *requestGroup, full int) {
+	g.Run = c.sendTogether
+	g.AtOnce = requestsAtOnce
+	g.Full = full
+	g.MaxWait = func(key shareKey) time.Duration { return key.latencies.maxWait() }
+	g.Gathers = func(key shareKey) bool { return key.shards == 0 && !key.op.Reads() }
+}
+
+// prepareShare completes a call's key and request. It returns false if the call must be sent alone. anyShards lets it
+// share with calls for other sets of shards.
+func (c *Coordinator) prepareShare(ctx context.Context, x *exchange, key *shareKey, r *request, anyShards bool) bool {
+	if r.span.IsSampled() { // its span should show only its own work
+		return false
+	}
+	key.latencies = c.latencies.of(key)
+	distance, known := key.latencies.distance(x.parts)
+	r.shards, r.patience = shardsOf(x.parts), key.latencies.patience(distance)
+	r.deadline, _ = ctx.Deadline() // sendAll has set a deadline
+	if anyShards && known {
+		key.distance = distanceClass(distance)
+	} else {
+		key.shards = r.shards
+	}
+	return time.Until(r.deadline) >= min(2*r.patience, minSharingTime)
+}
+
+// sendShared sends a request together with those of other calls, unless few are in progress. Its errors are those of
+// package transport.
+func sendShared(ctx context.Context, g *requestGroup, key shareKey, r request, size int) (reply, error) {
+	answer, err := g.Do(ctx, key, r, size)
+	switch {
+	case err == nil:
+	case errors.Is(err, group.ErrNotRun):
+		err = fmt.Errorf("%w: %w", transport.ErrNotSent, cause.Of(ctx))
+	case errors.Is(err, group.ErrLeft):
+		err = fmt.Errorf("%w: %w", transport.ErrLost, cause.Of(ctx))
+	}
+	return answer, err
+}
+
+// sendTogether sends one request for several calls, and returns the reply to each. own means that ctx is that of the only call.
+func (c *Coordinator) sendTogether(ctx context.Context, key shareKey, calls []request, own bool) (replies []reply, err error) {
+	if !own {
+		var cancel func()
+		ctx, cancel = sharedContext(ctx, key.op, calls)
+		defer cancel()
+	}
+	began := time.Now()
+	if key.op.Reads() {
+		replies, err = c.sendReads(ctx, &key, calls, own)
+	} else {
+		replies, err = c.sendWrites(ctx, &key, calls)
+	}
+	switch {
+	case err == nil:
+		key.latencies.note(replies, began)
+	case errors.Is(context.Cause(ctx), errOverdue):
+		key.latencies.forget()
+		err = fmt.Errorf("%w: %w", transport.ErrLost, errOverdue)
+	}
+	return replies, err
+}
+
+// sharedContext limits the time of a request that belongs to no caller. A write has the earliest deadline of its calls,
+// so that the node reports what it has done before any of them gives up. A read has the latest.
+func sharedContext(ctx context.Context, op wire.Op, calls []request) (_ context.Context, cancel func()) {
+	byDeadline := func(a, b request) int { return a.deadline.Compare(b.deadline) }
+	deadline := slices.MinFunc(calls, byDeadline).deadline
+	if op.Reads() {
+		deadline = slices.MaxFunc(calls, byDeadline).deadline
+	}
+	ctx, release := context.WithDeadline(ctx, deadline)
+	var patience time.Duration
+	sameShards := true
+	for i := range calls {
+		patience = max(patience, calls[i].patience)
+		sameShards = sameShards && calls[i].shards == calls[0].shards
+	}
+	if sameShards { // whatever delays one of the calls would also delay the others alone
+		return ctx, release
+	}
+	// The node must not see this as a deadline, or it would refuse writes that it has no time for.
+	ctx, giveUp := context.WithCancelCause(ctx)
+	overdue := time.AfterFunc(patience, func() { giveUp(errOverdue) })
+	return ctx, func() {
+		overdue.Stop()
+		release()
+	}
+}
