@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,7 +40,8 @@ type worker struct {
 	id       int
 	process  int
 	rand     *rand.Rand
-	written  int // number of values so far, which makes each one unique
+	written  int       // number of values so far, which makes each one unique
+	readers  []*worker // the processes of getTogether
 }
 
 func (w *worker) run(ctx context.Context, turns <-chan struct{}) (err error) {
@@ -80,6 +82,8 @@ func (w *worker) call(ctx context.Context, route Route) error {
 		return w.set(ctx, route, one)
 	case n < 46:
 		return w.delete(ctx, route, one)
+	case n < 50 && route.redis == nil && route.http == nil:
+		return w.getTogether(ctx, route, many)
 	case n < 64:
 		return w.getMany(ctx, route, many)
 	case n < 78:
@@ -128,6 +132,23 @@ func (w *worker) getMany(ctx context.Context, route Route, keys []string) error 
 		operations[i].Value = string(p.Value)
 	}
 	return w.hasRead("get-many", route, err, operations...)
+}
+
+// getTogether reads overlapping pairs of keys at the same time, so that the reads share requests. Each is a process of its own.
+func (w *worker) getTogether(ctx context.Context, route Route, keys []string) error {
+	for len(w.readers) < len(keys) {
+		w.readers = append(w.readers, &worker{history: w.history, tally: w.tally, process: w.history.NewProcess()})
+	}
+	errs := make([]error, len(keys))
+	var all sync.WaitGroup
+	for i := range keys {
+		all.Go(func() { errs[i] = w.readers[i].getMany(ctx, route, keys[i:min(i+2, len(keys))]) })
+	}
+	all.Wait()
+	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil && !Explained(err) }); i >= 0 {
+		return errs[i]
+	}
+	return cmp.Or(errs...)
 }
 
 // hasRead records the result of a read; failed reads are not recorded.

@@ -230,10 +230,22 @@ func (c *caller) run(ctx context.Context) {
 			if pairs, err := c.own.Reading(kv.Stale).GetMany(ctx, keys); err == nil {
 				c.checkConstants("a client's stale read", keys, pairs)
 			}
+		case 6:
+			c.getTogether(levels[c.rng.IntN(len(levels))], keys)
 		default:
 			_ = c.get(levels[c.rng.IntN(len(levels))], keys) // a failed read says nothing
 		}
 	}
+}
+
+// getTogether makes several reads at the same time, so that they share requests. Each is a process of its own.
+func (c *caller) getTogether(level kv.Level, keys []string) {
+	var all sync.WaitGroup
+	for i := range 2 * len(keys) {
+		reader := &caller{Workload: c.Workload, own: c.own, process: c.history.NewProcess()}
+		all.Go(func() { _ = reader.get(level, keys[i%len(keys):]) })
+	}
+	all.Wait()
 }
 
 func (c *caller) get(level kv.Level, keys []string) error {
