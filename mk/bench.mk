@@ -24,6 +24,21 @@ bench-baseline: build ## compare three nodes with Valkey in reads, and with the 
 	cd tools/bench && go build -o ../../bin/bench .
 	bin/bench --baseline $(BASELINE) $(BENCHFLAGS)
 
+GROWTH_RELEASE := 6c56f53a
+
+# A release is measured with its own Go client, so its load program is built against its source.
+bin/manykv-$(GROWTH_RELEASE)-load: $(wildcard tools/bench/load/*.go tools/bench/adapter/*.go)
+	@release=$$(mktemp -d); trap 'rm -rf "$$release"' EXIT; export CGO_ENABLED=0; \
+	git archive $(GROWTH_RELEASE) | tar -x -C $$release; \
+	cp -r tools/bench/load tools/bench/adapter $$release/tools/bench; \
+	go build -C $$release -trimpath -o $(CURDIR)/bin/manykv-$(GROWTH_RELEASE) ./cmd/manykv; \
+	go build -C $$release/tools/bench -trimpath -o $(CURDIR)/$@ ./load
+
+.PHONY: bench-growth
+bench-growth: build bin/manykv-$(GROWTH_RELEASE)-load ## estimate the capacity of 3 to 24 nodes beside a release and Valkey, and update docs/performance.md (12 minutes, 12 GiB of memory)
+	cd tools/bench && go build -o ../../bin/bench . && CGO_ENABLED=0 go build -trimpath -o ../../bin/manykv-load ./load
+	bin/bench --growth --release bin/manykv-$(GROWTH_RELEASE) --into docs/performance.md $(BENCHFLAGS)
+
 .PHONY: bench-redis
 bench-redis: build ## compare the Redis port with Redis, and update docs/benchmarks.md (6 minutes)
 	cd tools/bench && go build -o ../../bin/bench .

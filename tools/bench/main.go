@@ -39,6 +39,7 @@ type options struct {
 	follow        bool
 	overload      bool
 	slow          slowOptions
+	growth        growthOptions
 	pairs         int
 	idle          time.Duration
 	duration      time.Duration
@@ -137,7 +138,7 @@ func main() {
 	flag.DurationVar(&o.settle, "settle", 3*time.Minute, "how long to wait at most for a store to finish its background work")
 	flag.IntVar(&o.batch, "batch", 100, "keys per batch")
 	flag.IntVar(&o.value, "value-size", 256, "size of a value in bytes")
-	flag.IntVar(&o.keys, "keys", 0, "number of keys in the key space (default: 5 million in the comparison and with --follow, 50 million with --large, otherwise 100,000)")
+	flag.IntVar(&o.keys, "keys", 0, "number of keys in the key space (default: 5 million in the comparison and with --follow, 50 million with --large, 75,000 for every three nodes with --growth, otherwise 100,000)")
 	flag.IntVar(&o.shards, "shards", 0, "number of manykv's shards; 0 means the default, two per node")
 	flag.Var(&o.each, "each-shards", "instead, measure manykv alone with each of these numbers of shards, separated by commas: set-many, get-many and the CPU time of idle nodes")
 	flag.BoolVar(&o.redisPort, "door", false, "instead, compare manykv's port for Redis clients with Redis")
@@ -148,7 +149,7 @@ func main() {
 	flag.BoolVar(&o.overload, "overload", false, "instead, measure manykv alone: more writes than it can take")
 	flag.IntVar(&o.pairs, "import", 0, "instead, measure manykv alone: import and restore of this number of pairs")
 	flag.DurationVar(&o.idle, "idle", 15*time.Second, "how long --each-shards measures idle nodes")
-	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: 2s in the comparison and with --grow, 3s with --baseline, 20s with --large or --follow, 8s to 10m with --slow, otherwise 5s)")
+	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: 2s in the comparison and with --grow or --growth, 3s with --baseline, 20s with --large or --follow, 8s to 10m with --slow, otherwise 5s)")
 	flag.DurationVar(&o.writeDuration, "write-duration", 30*time.Second, "how long the comparison measures writes; half as long with large values or three nodes, where set-many also lasts for twice as many overwrites as there are keys")
 	flag.DurationVar(&o.warmUp, "warm-up", 5*time.Second, "how long to read before measuring reads; with --baseline, also how long to write before each round")
 	flag.DurationVar(&o.recovery, "recovery", 30*time.Second, "how long the comparison reads after a restart or a change of leader; it measures the last third")
@@ -160,6 +161,7 @@ func main() {
 	flag.StringVar(&o.dir, "dir", "", "`directory` for the results of the comparison as JSON, Markdown and SVG (default: none)")
 	flag.StringVar(&o.into, "into", "", "Markdown `file` in which to put the tables, between markers such as <!-- compare --> and <!-- /compare -->; the plot is written next to it")
 	o.slow.flags()
+	o.growth.flags()
 	flag.Parse()
 	if o.slow.mode != "" && o.slow.mode != "report" {
 		child, code, err := vnet.Reexec()
@@ -212,6 +214,8 @@ func (o *options) mode() (measure func(context.Context, *options, *report) error
 		measure, target = runImport, fmt.Sprintf("bench-import PAIRS=%d", o.pairs)
 	case len(o.each) > 0:
 		measure, target = runShards, "bench-shards"
+	case o.growth.on:
+		measure, target, keys, duration = runGrowth, "bench-growth", 75_000, 2*time.Second
 	case o.grow:
 		measure, target, duration = runMemory, "bench-memory", 2*time.Second
 	case o.baseline != "":
@@ -304,7 +308,7 @@ func measureSeen(ctx context.Context, l *benchload.Load, op string, seen *benchl
 func command(target string) string {
 	var flags []string
 	flag.Visit(func(f *flag.Flag) {
-		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "large", "grow", "baseline", "dir", "into", "door", "pipelines", "watchers", "backups", "follow", "import", "overload", "slow"}, f.Name) {
+		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "large", "grow", "baseline", "dir", "into", "door", "pipelines", "watchers", "backups", "follow", "import", "overload", "slow", "growth", "release", "profiles"}, f.Name) {
 			flags = append(flags, "--"+f.Name+" "+f.Value.String())
 		}
 	})

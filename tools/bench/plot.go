@@ -92,20 +92,29 @@ func memoryPlot(steps []float64, curves map[string][]float64) string {
 	}
 	fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="middle">data ÷ memory (1 GiB)</text>`+"\n", (plotLeft+plotRight)/2, plotBottom+37)
 	for i, name := range names {
-		points := ""
-		for at, rate := range curves[name] {
-			fmt.Fprintf(&b, `<circle cx="%.1f" cy="%.1f" r="4" fill="%s"/>`+"\n", x(steps[at]), y(rate), colours[i])
-			points += fmt.Sprintf("%.1f,%.1f ", x(steps[at]), y(rate))
-		}
-		fmt.Fprintf(&b, `<polyline fill="none" stroke="%s" stroke-width="2" points="%s"/>`+"\n", colours[i], points)
+		drawCurve(&b, colours[i], len(curves[name]), func(at int) (float64, float64) { return x(steps[at]), y(curves[name][at]) })
 	}
 	return b.String() + "</svg>\n"
 }
 
-// rateLine writes a horizontal grid line and its label.
-func rateLine(b *strings.Builder, rate, y float64) {
+// drawCurve writes a number of points, and a line through them.
+func drawCurve(b *strings.Builder, colour string, count int, point func(i int) (x, y float64)) {
+	points := ""
+	for i := range count {
+		x, y := point(i)
+		fmt.Fprintf(b, `<circle cx="%.1f" cy="%.1f" r="4" fill="%s"/>`+"\n", x, y, colour)
+		points += fmt.Sprintf("%.1f,%.1f ", x, y)
+	}
+	fmt.Fprintf(b, `<polyline fill="none" stroke="%s" stroke-width="2" points="%s"/>`+"\n", colour, points)
+}
+
+// rateLine writes a horizontal grid line for a rate.
+func rateLine(b *strings.Builder, rate, y float64) { gridLine(b, thousands(rate), y) }
+
+// gridLine writes a horizontal grid line and its label.
+func gridLine(b *strings.Builder, label string, y float64) {
 	fmt.Fprintf(b, `<path d="M%d %.1f H%d" stroke="#ddd"/><text x="%d" y="%.1f" text-anchor="end">%s</text>`+"\n",
-		plotLeft, y, plotRight, plotLeft-8, y+4, thousands(rate))
+		plotLeft, y, plotRight, plotLeft-8, y+4, label)
 }
 
 // logScale maps the values from low to high to pixels.

@@ -61,6 +61,22 @@ func childrenCPU(parent int) (time.Duration, error) {
 	return total, err
 }
 
+// processCPU returns the CPU time that each process has used so far. It is faster and more precise than
+// cpuTime, but leaves out children.
+func processCPU(pids []int) ([]time.Duration, error) {
+	times := make([]time.Duration, len(pids))
+	for i, pid := range pids {
+		const schedulerClock = 2
+		clock := int32(^pid<<3 | schedulerClock) // as clock_getcpuclockid(3) computes it
+		var t unix.Timespec
+		if err := unix.ClockGettime(clock, &t); err != nil {
+			return nil, fmt.Errorf("CPU time of process %d: %w", pid, err)
+		}
+		times[i] = time.Duration(t.Nano())
+	}
+	return times, nil
+}
+
 // bytes returns the sum of a figure of all processes, such as read_bytes in /proc/PID/io or VmRSS in
 // /proc/PID/status.
 func (p *processes) bytes(file, name string) (sum float64, err error) {

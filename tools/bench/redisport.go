@@ -17,6 +17,7 @@ import (
 	"github.com/manykv/manykv/internal/benchload"
 	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/tools/bench/adapter"
 )
 
 // --door compares the port for Redis clients with Redis itself. All servers run at the same time and are
@@ -236,7 +237,7 @@ func (r *portRow) benchmark(ctx context.Context, o *options, port, requests int)
 func compareWithWait(ctx context.Context, o *options, primary benchload.Store, port int) (string, error) {
 	c := redis.NewClient(&redis.Options{Addr: fmt.Sprintf("127.0.0.1:%d", port), PoolSize: 2 * benchmarkClients, ReadTimeout: callTimeout, WriteTimeout: callTimeout})
 	defer func() { _ = c.Close() }() // no calls are in progress
-	stores := map[string]benchload.Store{redisWait: primary, manykvPort: redisStore{c: c}}
+	stores := map[string]benchload.Store{redisWait: primary, manykvPort: adapter.Redis{Client: c}}
 	var b strings.Builder
 	fmt.Fprintf(&b, "| writes by go-redis | %s | %s | ÷ |\n|---|--:|--:|--:|\n", redisWait, manykvPort)
 	for _, row := range []struct {

@@ -1,12 +1,9 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"os"
@@ -22,6 +19,7 @@ import (
 	"github.com/manykv/manykv/jepsen/vnet"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/tools/bench/adapter"
 )
 
 // gatewayConnections limits the connections of the Redis client, and those of the HTTP client.
@@ -112,8 +110,8 @@ func (c *slowCluster) openGateways(node *testbed.Node) {
 		return nil
 	})
 	c.clients = append(c.clients,
-		slowClient{"Redis", redisStore{c: r}},
-		slowClient{"HTTP", httpStore{h, "http://" + node.API + "/v1/buckets/" + bucketName}})
+		slowClient{"Redis", adapter.Redis{Client: r}},
+		slowClient{"HTTP", adapter.HTTP{Client: h, URL: "http://" + node.API + "/v1/buckets/" + bucketName}})
 }
 
 // startEtcd starts and fills a cluster whose victim is the leader.
@@ -197,65 +195,4 @@ func (c *slowCluster) startMember(node *testbed.Node, setup testbed.Setup, progr
 	}
 	c.closers = append(c.closers, node.Deaths, func() error { return testbed.KillNodes(node) })
 	return nil
-}
-
-// httpStore is a bucket of manykv's HTTP API.
-type httpStore struct {
-	c   *http.Client
-	url string
-}
-
-type httpPair struct {
-	Key    string `json:"key"`
-	Text   string `json:"value,omitempty"`
-	Binary []byte `json:"value_base64"`
-}
-
-func (s httpStore) GetMany(ctx context.Context, keys []string) ([]*kv.Pair, error) {
-	var got []*httpPair
-	if err := s.post(ctx, "get-many", keys, &got); err != nil {
-		return nil, err
-	}
-	out := make([]*kv.Pair, len(got))
-	for i, p := range got {
-		if p != nil {
-			out[i] = &kv.Pair{Key: p.Key, Value: append(p.Binary, p.Text...)}
-		}
-	}
-	return out, nil
-}
-
-func (s httpStore) SetMany(ctx context.Context, pairs []kv.Pair) error {
-	body := make([]httpPair, len(pairs))
-	for i, p := range pairs {
-		body[i] = httpPair{Key: p.Key, Binary: p.Value}
-	}
-	return s.post(ctx, "set-many", body, new(struct{}))
-}
-
-func (s httpStore) DeleteMany(ctx context.Context, keys []string) error {
-	return s.post(ctx, "delete-many", keys, new(struct{}))
-}
-
-func (s httpStore) post(ctx context.Context, op string, in, out any) error {
-	body, err := json.Marshal(in)
-	if err != nil {
-		return err
-	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, s.url+":"+op, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	response, err := s.c.Do(request)
-	if err != nil {
-		return err
-	}
-	body, err = io.ReadAll(response.Body)
-	if err := errors.Join(err, response.Body.Close()); err != nil {
-		return err
-	}
-	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s: %.200s", op, response.Status, body)
-	}
-	return json.Unmarshal(body, out)
 }

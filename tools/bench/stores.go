@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unsafe"
 
 	"github.com/redis/go-redis/v9"
 	etcd "go.etcd.io/etcd/client/v3"
@@ -19,6 +18,7 @@ import (
 	"github.com/manykv/manykv/internal/benchload"
 	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/tools/bench/adapter"
 )
 
 // running is a running store.
@@ -26,6 +26,7 @@ type running struct {
 	store   benchload.Store
 	version string
 	close   func() error // closes the client
+	addr    string       // the address of the primary, if the store speaks the Redis protocol
 	urls    []string     // the HTTP addresses of manykv's nodes, if startServers has started them
 }
 
@@ -205,11 +206,10 @@ func connectRedis(ctx context.Context, p *processes, program string, port, repli
 	addr := fmt.Sprintf("127.0.0.1:%d", port)
 	c := redis.NewClient(&redis.Options{Addr: addr, PoolSize: 1 << 7, ReadTimeout: callTimeout, WriteTimeout: callTimeout})
 	if err := p.await(ctx, func(ctx context.Context) error {
-		probe, err := net.Dial("tcp", addr) // the client would log each refused connection
-		if err != nil {
+		if err := probe(addr); err != nil {
 			return err
 		}
-		if err := errors.Join(probe.Close(), c.Set(ctx, "ready", "", 0).Err()); err != nil || replicas == 0 {
+		if err := c.Set(ctx, "ready", "", 0).Err(); err != nil || replicas == 0 {
 			return err
 		}
 		if got, err := c.Wait(ctx, replicas, time.Second).Result(); err != nil || got < int64(replicas) {
@@ -219,7 +219,16 @@ func connectRedis(ctx context.Context, p *processes, program string, port, repli
 	}); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	return &running{store: redisStore{c, replicas > 0}, version: redisVersion(ctx, program), close: c.Close}, nil
+	return &running{store: adapter.Redis{Client: c, Wait: replicas > 0}, addr: addr, version: redisVersion(ctx, program), close: c.Close}, nil
+}
+
+// probe returns an error until a server listens at addr. A Redis client would log each refused connection.
+func probe(addr string) error {
+	conn, err := net.Dial("tcp", addr)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
 }
 
 // redisVersion returns the name and version of a Redis, Valkey or Kvrocks program.
@@ -229,55 +238,4 @@ func redisVersion(ctx context.Context, program string) string {
 		version = title(words[0]) + " " + strings.TrimPrefix(words[2], "v=")
 	}
 	return version
-}
-
-type redisStore struct {
-	c    *redis.Client
-	wait bool // set if writes wait for a replica
-}
-
-func (s redisStore) GetMany(ctx context.Context, keys []string) ([]*kv.Pair, error) {
-	got, err := s.c.MGet(ctx, keys...).Result()
-	if err != nil {
-		return nil, err
-	}
-	out := make([]*kv.Pair, len(keys))
-	for i, value := range got {
-		if text, ok := value.(string); ok {
-			out[i] = &kv.Pair{Key: keys[i], Value: unsafe.Slice(unsafe.StringData(text), len(text))} // a copy would slow only these stores
-		}
-	}
-	return out, nil
-}
-
-func (s redisStore) SetMany(ctx context.Context, pairs []kv.Pair) error {
-	args := make([]any, 0, 2*len(pairs))
-	for i := range pairs {
-		args = append(args, pairs[i].Key, pairs[i].Value)
-	}
-	return s.write(ctx, func(p redis.Pipeliner) { p.MSet(ctx, args...) })
-}
-
-func (s redisStore) DeleteMany(ctx context.Context, keys []string) error {
-	return s.write(ctx, func(p redis.Pipeliner) { p.Del(ctx, keys...) })
-}
-
-// write sends a command. WAIT 1 follows in the same pipeline, because it applies to the writes of
-// its own connection.
-func (s redisStore) write(ctx context.Context, command func(redis.Pipeliner)) error {
-	pipe := s.c.Pipeline()
-	command(pipe)
-	if !s.wait {
-		_, err := pipe.Exec(ctx)
-		return err
-	}
-	replicas := redis.NewIntCmd(ctx, "wait", 1, 0)
-	_ = pipe.Process(ctx, replicas) // Exec returns its error
-	if _, err := pipe.Exec(ctx); err != nil {
-		return err
-	}
-	if n, err := replicas.Result(); err != nil || n < 1 {
-		return fmt.Errorf("%d replicas have it, want 1: %w", n, err)
-	}
-	return nil
 }

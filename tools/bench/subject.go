@@ -141,10 +141,15 @@ func (s *subject) fill(ctx context.Context, callers int, seen *benchload.Seen) (
 	return true, errors.Join(os.WriteFile(marker, nil, 0o644), s.settle(ctx))
 }
 
+// growBatch returns the number of keys in a batch of growBytes.
+func (o *options) growBatch() int {
+	return min(1+growBytes/(keySize+o.value), kv.Limits{}.WithDefaults().BatchKeys)
+}
+
 // grow loads new keys in large batches until the store has this many, and lets it settle.
 func (s *subject) grow(ctx context.Context, keys int) error {
 	s.load.Callers = oneNodeCallers
-	s.load.Batch = min(1+growBytes/(keySize+s.o.value), kv.Limits{}.WithDefaults().BatchKeys)
+	s.load.Batch = s.o.growBatch()
 	start, added := time.Now(), float64(keys-s.load.Keys)
 	if err := s.load.Grow(ctx, keys); err != nil {
 		return s.failed("load", err)

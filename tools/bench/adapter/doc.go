@@ -1,0 +1,2 @@
+// Package adapter makes a benchload.Store of a Redis client or an HTTP client.
+package adapter

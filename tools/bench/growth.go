@@ -1,0 +1,334 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/manykv/manykv/kv"
+)
+
+// --growth estimates what a cluster would serve if each node had its own machine. The measure is the
+// nodes' CPU time for each key, without what they use while idle.
+//
+// Processes that share processors slow each other down, so three nodes alone would be an unfair baseline
+// for twelve. The baseline is four separate clusters of three, under load at once. The gain of a cluster
+// is its nodes ÷ 3 × the baseline's cost ÷ its own cost.
+//
+// The contenders of a layout run side by side, and take turns under load. Layouts follow each other, and
+// reuse the clusters that can grow into them: the idle nodes of all layouts would keep the processors busy.
+
+const growthMarker = "growth"
+
+// The roles of contenders.
+const (
+	current  = "manykv"   // a cluster of --manykv
+	separate = "separate" // the baseline: separate clusters of three nodes of --release
+	released = "release"  // a cluster of --release
+	valkey   = "valkey"
+)
+
+// comparisons are the values of --beside.
+var comparisons = list{separate, released, valkey}
+
+// workload is a load for every three nodes.
+type workload struct {
+	name               string // the word in --workloads
+	label              string // the name in the table
+	protocol, op       string
+	processes, callers int // client processes, and the callers in each
+	read               kv.Level
+	valkey             bool // set if Valkey is measured too
+}
+
+// workloads has the writes last, because their compactions would count as the cost of the next reads.
+var workloads = []workload{
+	{name: "get-many", label: "`get-many`", protocol: "go", op: "get-many", processes: 1, callers: 16, valkey: true},
+	{name: "mget", label: "`MGET`", protocol: "redis", op: "get-many", processes: 1, callers: 16},
+	{name: "http", label: "HTTP `get-many`", protocol: "http", op: "get-many", processes: 1, callers: 16},
+	{name: "processes", label: "`get-many`, one caller in each process", protocol: "go", op: "get-many", processes: 16, callers: 1},
+	{name: "get", label: "`get`", protocol: "go", op: "get", processes: 1, callers: 16, valkey: true},
+	{name: "leader", label: "`get-many` with `read = \"leader\"`", protocol: "go", op: "get-many", processes: 1, callers: 16, read: kv.Leader},
+	{name: "lone-get-many", label: "`get-many`, one caller", protocol: "go", op: "get-many", processes: 1, callers: 1},
+	{name: "lone-get", label: "`get`, one caller", protocol: "go", op: "get", processes: 1, callers: 1},
+	{name: "set-many", label: "`set-many`", protocol: "go", op: "set-many", processes: 1, callers: 16, valkey: true},
+}
+
+// defaultWorkloads has the workloads of each layout without --workloads. Other layouts only get get-many.
+var defaultWorkloads = map[string]list{
+	"3":        {"get-many", "get", "leader", "lone-get-many", "lone-get"},
+	"12":       {"get-many", "mget", "http", "processes", "set-many"},
+	"12-zones": {"get-many", "mget"},
+}
+
+// valkeyLayouts are the layouts that are compared with Valkey.
+var valkeyLayouts = list{"3", "12", "12-founded"}
+
+// layout is the shape of a cluster.
+type layout struct {
+	name    string // the word in --layouts
+	nodes   int
+	zones   bool // set if nodes and Go clients are in three zones
+	founded bool // set if the cluster begins with all nodes, instead of growing from three
+}
+
+func parseLayout(word string) (layout, error) {
+	parts := strings.Split(word, "-")
+	count, err := strconv.Atoi(parts[0])
+	traits := list(parts[1:])
+	if err != nil || count < nodes || traits.check("layouts", list{"zones", "founded"}) != nil {
+		return layout{}, fmt.Errorf("--layouts %q, want 3 or more nodes, as in 12, 12-zones or 12-founded", word)
+	}
+	return layout{name: word, nodes: count, zones: traits.has("zones"), founded: traits.has("founded")}, nil
+}
+
+// growsInto reports whether a cluster becomes the next layout by adding nodes.
+func (l layout) growsInto(next layout) bool {
+	return !l.founded && !next.founded && l.zones == next.zones && l.nodes <= next.nodes
+}
+
+// setsOf returns how many sets of three a number of nodes has.
+func setsOf(count int) int { return count / nodes }
+
+type growthOptions struct {
+	on                         bool
+	release, profiles          string
+	layouts, workloads, beside list
+}
+
+func (g *growthOptions) flags() {
+	g.layouts, g.beside = list{"3", "6", "10", "12", "24", "12-zones"}, comparisons
+	flag.BoolVar(&g.on, "growth", false, "instead, estimate the capacity of growing clusters. The clients of a manykv program are tools/bench/load, at its path plus -load")
+	flag.StringVar(&g.release, "release", "", "the manykv `program` with which --growth compares")
+	flag.Var(&g.layouts, "layouts", "numbers of nodes of --growth; the suffix -zones spreads them over three zones, and -founded starts them together instead of adding them one by one")
+	flag.Var(&g.workloads, "workloads", "workloads of --growth, out of "+new(workloadNames()).String()+" (default: depends on the layout)")
+	flag.Var(&g.beside, "beside", "what --growth compares with: separate (clusters of three of --release, the baseline of gains), release (in the same layout), valkey, or none")
+	flag.StringVar(&g.profiles, "profiles", "", "`directory` in which --growth writes CPU profiles of each node and one client, from an additional round")
+}
+
+func workloadNames() (names list) {
+	for _, w := range workloads {
+		names = append(names, w.name)
+	}
+	return names
+}
+
+// workloadsOf returns the workloads to measure in a layout.
+func (g *growthOptions) workloadsOf(l layout) []workload {
+	names := g.workloads
+	if names == nil {
+		names = append(list{"get-many"}, defaultWorkloads[l.name]...)
+	}
+	return slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return !names.has(w.name) })
+}
+
+// checkGrowth checks the flags, and returns the layouts.
+func (o *options) checkGrowth() (layouts []layout, err error) {
+	g := &o.growth
+	if o.into != "" && slices.ContainsFunc([]string{"layouts", "workloads", "beside"}, given) {
+		progress("--layouts, --workloads and --beside give an incomplete table: %s stays unchanged", o.into)
+		o.into = ""
+	}
+	programs := []string{o.manykv, loadProgram(o.manykv)}
+	if g.beside.has(separate) || g.beside.has(released) {
+		programs = append(programs, g.release, loadProgram(g.release))
+	}
+	if g.beside.has(valkey) {
+		programs = append(programs, o.valkey)
+	}
+	errs := []error{
+		o.checkMode(growthMarker, programs, "keep", "dir", "callers", "rows", "shards"),
+		g.workloads.check("workloads", workloadNames()),
+		g.beside.check("beside", slices.Concat(comparisons, list{"none"})),
+	}
+	for _, word := range g.layouts {
+		l, err := parseLayout(word)
+		layouts, errs = append(layouts, l), append(errs, err)
+	}
+	if g.profiles != "" {
+		errs = append(errs, os.MkdirAll(g.profiles, 0o755))
+	}
+	return layouts, errors.Join(errs...)
+}
+
+// growthRun is a run of --growth.
+type growthRun struct {
+	o          *options
+	contenders map[string]*contender // by role
+	results    []*layoutResult
+}
+
+func runGrowth(ctx context.Context, o *options, about *report) (err error) {
+	layouts, err := o.checkGrowth()
+	if err != nil {
+		return err
+	}
+	o.withMemory("1GiB")
+	about.addVersion(manykvVersion(ctx, o.manykv))
+	if o.growth.beside.has(valkey) {
+		about.addVersion(redisVersion(ctx, o.valkey))
+	}
+	g := &growthRun{o: o, contenders: make(map[string]*contender)}
+	for _, role := range append(list{current}, comparisons...) {
+		c := &contender{role: role}
+		g.contenders[role] = c
+		defer func() { err = errors.Join(err, c.keep(0)) }()
+	}
+	var previous layout
+	for _, l := range layouts {
+		if err := g.measureLayout(ctx, previous, l); err != nil {
+			if len(g.results) > 0 {
+				fmt.Println(g.table(about))
+			}
+			return fmt.Errorf("layout %s: %w", l.name, err)
+		}
+		previous = l
+	}
+	return g.publish(about)
+}
+
+// takesPart reports whether a role is measured in a layout.
+func (g *growthRun) takesPart(role string, l layout) bool {
+	beside := g.o.growth.beside
+	switch {
+	case role == valkey:
+		return beside.has(valkey) && valkeyLayouts.has(l.name)
+	case role == separate && l.nodes == nodes && !l.zones:
+		return beside.has(separate) && !beside.has(released) // otherwise it would be the same as that
+	}
+	return role == current || beside.has(role)
+}
+
+// measureLayout changes the contenders from the previous layout to the next, and measures them.
+func (g *growthRun) measureLayout(ctx context.Context, previous, l layout) error {
+	start := time.Now()
+	active, err := g.prepare(ctx, previous, l)
+	if err != nil {
+		return err
+	}
+	progress("%s: prepared in %.0f s", l.name, time.Since(start).Seconds())
+	var idle errgroup.Group
+	for _, c := range active {
+		idle.Go(func() error { return c.measureIdle(ctx) })
+	}
+	if err := idle.Wait(); err != nil {
+		return err
+	}
+	result := &layoutResult{layout: l, pairs: make(map[string]int), outcomes: make(map[outcomeKey][]outcome)}
+	g.results = append(g.results, result)
+	for _, c := range active {
+		text := fmt.Sprintf("%s: %-8s uses %.2f cores while idle", l.name, c.role, c.idle)
+		if c.role == current || c.role == released {
+			if result.pairs[c.role], err = c.clusters[0].fatalPairs(ctx); err != nil {
+				return err
+			}
+			text += fmt.Sprintf("; the loss of %d pairs of nodes would stop a shard", result.pairs[c.role])
+		}
+		progress("%s", text)
+	}
+	for _, w := range g.o.growth.workloadsOf(l) {
+		if err := g.measureWorkload(ctx, result, w, active); err != nil {
+			return fmt.Errorf("%s: %w", w.name, err)
+		}
+	}
+	return nil
+}
+
+// prepare returns the contenders of a layout, with all their nodes and keys.
+func (g *growthRun) prepare(ctx context.Context, previous, l layout) (active []*contender, err error) {
+	all, ctx := errgroup.WithContext(ctx)
+	defer func() { err = errors.Join(err, all.Wait()) }()
+	for _, role := range append(list{current}, comparisons...) {
+		c := g.contenders[role]
+		kept, wanted := 0, 1
+		switch {
+		case !g.takesPart(role, l):
+			wanted = 0
+		case role == separate:
+			kept, wanted = setsOf(l.nodes), setsOf(l.nodes)
+		case role != valkey && previous.growsInto(l):
+			kept = 1
+		}
+		if err := c.keep(kept); err != nil {
+			return nil, err
+		}
+		for len(c.clusters) < wanted {
+			p, err := newProcesses(role)
+			if err != nil {
+				return nil, err
+			}
+			c.clusters = append(c.clusters, &deployment{processes: p})
+		}
+		for _, d := range c.clusters {
+			all.Go(func() error { return d.withLogs(g.deploy(ctx, d, role, l)) })
+		}
+		if wanted > 0 {
+			active = append(active, c)
+		}
+	}
+	return active, nil
+}
+
+// deploy starts or grows a cluster, and fills it.
+func (g *growthRun) deploy(ctx context.Context, d *deployment, role string, l layout) (err error) {
+	o := g.o
+	d.program, d.load = o.growth.release, loadProgram(o.growth.release)
+	switch role {
+	case current:
+		d.program, d.load = o.manykv, loadProgram(o.manykv)
+	case valkey:
+		d.program, d.load = o.valkey, loadProgram(o.manykv)
+	case separate:
+		l = layout{nodes: nodes}
+	}
+	d.zones = l.zones
+	switch {
+	case len(d.all) == l.nodes:
+		return nil
+	case role == valkey:
+		err = d.startValkey(ctx, l.nodes)
+	case l.founded:
+		err = d.found(ctx, o, l.nodes)
+	case len(d.all) == 0:
+		err = d.found(ctx, o, nodes)
+	}
+	if err == nil && len(d.all) < l.nodes {
+		err = d.growTo(ctx, o, l.nodes)
+	}
+	if err != nil {
+		return err
+	}
+	progress("%-8s has %d nodes", role, l.nodes)
+	return d.fill(ctx, o)
+}
+
+// measureWorkload measures the contenders in alternating rounds.
+func (g *growthRun) measureWorkload(ctx context.Context, result *layoutResult, w workload, active []*contender) error {
+	// Writes to a primary with replicas are left out, because these clients would not wait for a replica.
+	withValkey := w.valkey && (result.nodes > nodes || w.op != "set-many")
+	active = slices.DeleteFunc(slices.Clone(active), func(c *contender) bool { return c.role == valkey && !withValkey })
+	for _, c := range inTurn(g.o.rounds, active) {
+		s, err := c.measure(ctx, g.o, w, "")
+		if err != nil {
+			return fmt.Errorf("%s: %w", c.role, err)
+		}
+		progress("%s: %-8s %s: %.2f µs per key, and %.2f in clients; %s keys/s, p50 %.2f ms; busiest node %.1f × the mean; %d failed calls",
+			result.name, c.role, w.name, s.cost, s.clientCost, thousands(s.rate), s.latency, s.busiest, s.failed)
+		key := outcomeKey{w.name, c.role}
+		result.outcomes[key] = append(result.outcomes[key], s)
+	}
+	if g.o.growth.profiles == "" {
+		return nil
+	}
+	_, err := g.contenders[current].measure(ctx, g.o, w, filepath.Join(g.o.growth.profiles, result.name+"-"+w.name))
+	return err
+}

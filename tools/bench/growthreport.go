@@ -1,0 +1,197 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// layoutResult has the measurements of a layout.
+type layoutResult struct {
+	layout
+	pairs    map[string]int           // by role, the pairs of nodes whose loss stops a data shard
+	outcomes map[outcomeKey][]outcome // one for each round
+}
+
+type outcomeKey struct{ workload, role string }
+
+// medianOf returns the median of a figure over the rounds; 0 if there are none.
+func medianOf(outcomes []outcome, figure func(outcome) float64) float64 {
+	if len(outcomes) == 0 {
+		return 0
+	}
+	var values []float64
+	for _, s := range outcomes {
+		values = append(values, figure(s))
+	}
+	return median(values)
+}
+
+// gain returns the median of the rounds' gains; 0 if the role or the baseline was not measured.
+func (r *layoutResult) gain(workload, role string) float64 {
+	own, baseline := r.outcomes[outcomeKey{workload, role}], r.outcomes[outcomeKey{workload, separate}]
+	if baseline == nil && r.nodes == nodes {
+		baseline = r.outcomes[outcomeKey{workload, released}]
+	}
+	var gains []float64
+	for i := range min(len(own), len(baseline)) {
+		gains = append(gains, float64(r.nodes)/nodes*baseline[i].cost/own[i].cost)
+	}
+	if gains == nil {
+		return 0
+	}
+	return median(gains)
+}
+
+func (l layout) label() string {
+	text := fmt.Sprint(l.nodes)
+	if l.zones {
+		text += " in three zones"
+	}
+	if l.founded {
+		text += ", started together"
+	}
+	return text
+}
+
+// tableRoles are the columns of the table.
+var tableRoles = []string{current, released, valkey}
+
+// rows returns the layout's rows of the table. Three nodes fit on one machine, so they also get real rates and latencies.
+func (r *layoutResult) rows() (text string) {
+	add := func(label string, cell func(role string) string) {
+		cells := ""
+		for _, role := range tableRoles {
+			cells += " " + cell(role) + " |"
+		}
+		text += fmt.Sprintf("| %s | %s |%s\n", r.label(), label, cells)
+	}
+	for _, w := range workloads {
+		if r.outcomes[outcomeKey{w.name, current}] == nil {
+			continue
+		}
+		switch {
+		case r.nodes > nodes:
+			add(w.label, func(role string) string { return r.costCell(w, role) })
+		case w.processes*w.callers == 1:
+			add(w.label+", median ms", func(role string) string { return r.latencyCell(w, role) })
+		default:
+			add(w.label, func(role string) string { return r.costCell(w, role) })
+			add("the same, keys/s", func(role string) string { return r.rateCell(w, role) })
+		}
+	}
+	if r.nodes > nodes {
+		add(fmt.Sprintf("pairs of nodes whose loss stops a shard, of %d", r.nodes*(r.nodes-1)/2), func(role string) string {
+			if pairs, counted := r.pairs[role]; counted {
+				return fmt.Sprint(pairs)
+			}
+			return "-"
+		})
+	}
+	return text
+}
+
+func (r *layoutResult) costCell(w workload, role string) string {
+	cost := medianOf(r.outcomes[outcomeKey{w.name, role}], func(s outcome) float64 { return s.cost })
+	gain := r.gain(w.name, role)
+	switch {
+	case cost == 0:
+		return "-"
+	case gain == 0 || role == valkey:
+		return number(cost) + " µs"
+	}
+	return fmt.Sprintf("**%s** (%s µs)", rounded(gain, ratioDigits), number(cost))
+}
+
+func (r *layoutResult) rateCell(w workload, role string) string {
+	rateOf := func(role string) float64 {
+		return medianOf(r.outcomes[outcomeKey{w.name, role}], func(s outcome) float64 { return s.rate })
+	}
+	switch {
+	case rateOf(role) == 0:
+		return "-"
+	case role == valkey || rateOf(valkey) == 0:
+		return number(rateOf(role))
+	}
+	return fmt.Sprintf("%s (%s × Valkey)", number(rateOf(role)), quotient(rateOf(role), rateOf(valkey)))
+}
+
+func (r *layoutResult) latencyCell(w workload, role string) string {
+	latency := medianOf(r.outcomes[outcomeKey{w.name, role}], func(s outcome) float64 { return s.latency })
+	if latency == 0 {
+		return "-"
+	}
+	return number(latency)
+}
+
+// releaseName returns the name of the release in the table and the plot.
+func (g *growthRun) releaseName() string {
+	return strings.TrimPrefix(filepath.Base(g.o.growth.release), "manykv-")
+}
+
+// table returns the results as Markdown.
+func (g *growthRun) table(about *report) string {
+	o := g.o
+	var rows string
+	var failed int64
+	for _, r := range g.results {
+		rows += r.rows()
+		for _, outcomes := range r.outcomes {
+			for _, s := range outcomes {
+				failed += s.failed
+			}
+		}
+	}
+	return fmt.Sprintf("%sFor every three nodes, %s cached values of %d bytes and one client process with 16 callers; batches of %d keys. "+
+		"Medians of %d alternating rounds of %g s; %d calls failed.\n"+
+		"A result in µs is the nodes' CPU time for each key. The bold number before it is the capacity **estimated** from that time, relative to three nodes of `%s`.\n\n"+
+		"| nodes | | manykv | `%[8]s` | Valkey |\n|--:|---|--:|--:|--:|\n%s",
+		about.heading(), thousands(float64(o.keys)), o.value, o.batch, o.rounds, about.Seconds, failed, g.releaseName(), rows)
+}
+
+// publish prints the table, and puts it into --into with the plot.
+func (g *growthRun) publish(about *report) error {
+	text := g.table(about)
+	if g.o.into != "" {
+		const picture = growthMarker + ".svg"
+		if err := os.WriteFile(filepath.Join(filepath.Dir(g.o.into), picture), []byte(growthPlot(g.results, g.releaseName())), 0o644); err != nil {
+			return err
+		}
+		text += "\n![Capacity for get-many against nodes, estimated from CPU time](" + picture + ")\n"
+	}
+	return g.o.publish(growthMarker, text)
+}
+
+// growthPlot draws the gain of get-many in the grown layouts without zones.
+func growthPlot(results []*layoutResult, release string) string {
+	var counts []float64
+	curves := make([][]float64, len(colours))
+	for _, r := range results {
+		if r.zones || r.founded {
+			continue
+		}
+		counts = append(counts, float64(r.nodes))
+		for i, gain := range []float64{r.gain("get-many", current), r.gain("get-many", released), float64(r.nodes) / nodes} {
+			curves[i] = append(curves[i], gain)
+		}
+	}
+	gains := ticks(slices.Max(slices.Concat(curves...)))
+	x := func(count float64) float64 { return plotLeft + count/slices.Max(counts)*(plotRight-plotLeft) }
+	y := func(gain float64) float64 { return plotBottom - gain/slices.Max(gains)*(plotBottom-plotTop) }
+
+	var b strings.Builder
+	beginPlot(&b, "Capacity for get-many, estimated from CPU time (three nodes of "+release+" = 1)", []string{"manykv", release, "ideal"})
+	for _, gain := range gains {
+		gridLine(&b, fmt.Sprint(gain), y(gain))
+	}
+	for _, count := range counts {
+		fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="middle">%g</text>`+"\n", x(count), plotBottom+18, count)
+	}
+	fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="middle">nodes</text>`+"\n", (plotLeft+plotRight)/2, plotBottom+37)
+	for i, curve := range curves {
+		drawCurve(&b, colours[i], len(curve), func(at int) (float64, float64) { return x(counts[at]), y(curve[at]) })
+	}
+	return b.String() + "</svg>\n"
+}
