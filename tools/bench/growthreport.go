@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -128,7 +129,7 @@ func (r *layoutResult) latencyCell(w workload, role string) string {
 
 // releaseName returns the name of the release in the table and the plot.
 func (g *growthRun) releaseName() string {
-	return strings.TrimPrefix(filepath.Base(g.o.growth.release), "manykv-")
+	return strings.TrimPrefix(filepath.Base(cmp.Or(g.o.growth.release, "release")), "manykv-")
 }
 
 // table returns the results as Markdown.
