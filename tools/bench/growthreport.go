@@ -156,7 +156,7 @@ func (g *growthRun) table(about *report) string {
 func (g *growthRun) publish(about *report) error {
 	text := g.table(about)
 	if g.o.into != "" {
-		const picture = growthMarker + ".svg"
+		const picture = "capacity.svg"
 		if err := os.WriteFile(filepath.Join(filepath.Dir(g.o.into), picture), []byte(growthPlot(g.results, g.releaseName())), 0o644); err != nil {
 			return err
 		}
