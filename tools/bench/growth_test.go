@@ -1,6 +1,8 @@
 package main
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -38,5 +40,29 @@ func TestFatalPairsShareADataShard(t *testing.T) {
 	}
 	if got := countFatalPairs(shards); got != 5 {
 		t.Errorf("got %d pairs, want 5", got)
+	}
+}
+
+func TestTheTableAndThePlotGoIntoThePage(t *testing.T) {
+	dir := t.TempDir()
+	g := &growthRun{o: &options{into: filepath.Join(dir, "page.md"), growth: growthOptions{release: "bin/manykv-1a2b"}}}
+	if err := os.WriteFile(g.o.into, []byte("<!-- growth -->\n<!-- /growth -->\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, l := range []layout{{nodes: 12}, {nodes: 24}, {nodes: 12, zones: true}} {
+		g.results = append(g.results, &layoutResult{layout: l, outcomes: map[outcomeKey][]outcome{
+			{"get-many", current}: {{cost: 4}}, {"get-many", released}: {{cost: 8}}, {"get-many", separate}: {{cost: 2}},
+		}})
+	}
+	if err := g.publish(new(report)); err != nil {
+		t.Fatal(err)
+	}
+	for file, want := range map[string]string{
+		"page.md":      "| 24 | `get-many` | **4.0** (4.00 µs) | **2.0** (8.00 µs) | - |",
+		"capacity.svg": `points="450.0,231.2 830.0,167.5 "`, // gains of 2 and 4 on an axis that ends at 8, without the zones
+	} {
+		if got, err := os.ReadFile(filepath.Join(dir, file)); err != nil || !strings.Contains(string(got), want) {
+			t.Errorf("%s: got %s, %v; want %s in it", file, got, err, want)
+		}
 	}
 }
