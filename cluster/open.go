@@ -150,6 +150,7 @@ func (n *Node) build() (err error) {
 	}
 	n.confirm.Exchange = readindex.ExchangeWithPeers(n.peers, n.self.Server, func(id sharding.NodeID) bool { return n.member.AcceptedBy(id) })
 	n.confirm.Slow = func(id raft.ServerID) bool { return n.isSlow(datadir.NodeOf(id)) }
+	n.confirm.NetworkRoundTrip = func(id raft.ServerID) time.Duration { return n.trans.RoundTripTo(string(datadir.NodeOf(id))) }
 	n.replicas, err = replica.NewSet(probed(n, replica.Config{
 		Catalogue: n.catalog, Store: n.store, Logs: n.logs, Votes: n.votes, JournalBytes: n.cfg.JournalBytes, Writes: &n.writes,
 		Free: n.freeDisk, CheckCopies: n.checkCopies,

@@ -43,6 +43,7 @@ type session interface {
 	RemoteAddr() net.Addr
 	carrier() Carrier
 	packets() PacketCounts
+	minRoundTrip() time.Duration
 	openStream(ctx context.Context) (stream, error)
 	acceptStream() (stream, error)
 	// end closes the session and tells the other side why. Only the first call's reason counts.

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"math"
 	"net"
 	"syscall"
 	"time"
@@ -67,4 +68,14 @@ func countSegments(conn net.Conn) (c PacketCounts) {
 		}
 	})
 	return c
+}
+
+// minRoundTrip returns the shortest recent round trip of a TCP connection's segments, or 0 if it is unknown.
+func minRoundTrip(conn net.Conn) (shortest time.Duration) {
+	withSocket(conn, func(fd int) {
+		if info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); err == nil && info.Min_rtt != math.MaxUint32 {
+			shortest = time.Duration(info.Min_rtt) * time.Microsecond
+		}
+	})
+	return shortest
 }

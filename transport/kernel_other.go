@@ -21,3 +21,6 @@ func receiveBuffer(net.PacketConn) int { return 0 }
 
 // countSegments returns zeros for unknown.
 func countSegments(net.Conn) PacketCounts { return PacketCounts{} }
+
+// minRoundTrip returns 0 for unknown.
+func minRoundTrip(net.Conn) time.Duration { return 0 }

@@ -44,7 +44,7 @@ type Packets struct{ Sent, Lost int64 }
 type Probe struct {
 	RoundTrip time.Duration // the duration of an empty call
 	Transfer  time.Duration // the duration of a padded call; 0 if there was none
-	Shortest  time.Duration // the shortest round trip in recent minutes
+	Shortest  time.Duration // the shortest round trip in recent minutes, or since the route has changed
 	Out, In   Packets       // all packets to and from the peer since the previous probe
 }
 
@@ -141,6 +141,14 @@ func linkOf(probes []Probe, steady time.Duration) Link {
 		Took:     took.High,
 		Distance: known,
 	}
+}
+
+// Distance returns the shortest of a dozen or more round trips, and whether most others are close to it. That
+// suggests a long route, because queues and busy processors make round trips vary. It sorts its argument.
+func Distance(roundTrips []time.Duration) (shortest time.Duration, steady bool) {
+	slices.Sort(roundTrips)
+	shortest, upperQuartile := roundTrips[0], roundTrips[len(roundTrips)*3/4]
+	return shortest, shortest <= maxDistance && upperQuartile <= shortest+shortest/4
 }
 
 // steadyRoundTrip returns the round trip that most of a window's probes have in common, or 0. The

@@ -10,19 +10,20 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/internal/failpoint"
-	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/kv"
 )
 
-// Confirmer confirms reads for all shards that this node leads. It sends each peer one message at a
-// time, for all shards and waiting reads together.
+// Confirmer confirms reads for all shards that this node leads. One message to a peer serves all shards
+// and waiting reads together.
 type Confirmer struct {
 	// Exchange lets followers get read indexes in one round trip. It may be nil, and must not change after the first read.
 	Exchange Exchange
 	// Slow reports whether a peer is much slower than the others. It may be nil, must not block, and
 	// must not change after the first read.
 	Slow func(raft.ServerID) bool
+	// NetworkRoundTrip returns the shortest round trip of packets to a peer, or 0 if it is unknown. It may be nil, and
+	// must not change after the first read.
+	NetworkRoundTrip func(raft.ServerID) time.Duration
 
 	self raft.ServerID
 	// call sends checks to a peer and returns one answer for each.
@@ -39,6 +40,7 @@ type Confirmer struct {
 	spare []Confirmation // see newConfirmation
 	peers map[raft.ServerID]*peerQueue
 	count Stats
+	pass  uint64 // numbers the passes of BeginRead over a list of replicas
 }
 
 // Stats holds counts since the start.
@@ -55,18 +57,6 @@ func (c *Confirmer) Stats() Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.count
-}
-
-// peerQueue holds what one peer's goroutine has to send.
-type peerQueue struct {
-	id        raft.ServerID
-	waiting   []*Confirmation // guarded by Confirmer.mu
-	following []*Confirmation // requests for the peer's read indexes; guarded by Confirmer.mu
-	signal    signal.Flag     // 1 slot: something is waiting
-	standby   bool            // its last answer was not needed; guarded by Confirmer.mu
-	slow      bool            // whether the peer was slow at its last answer; guarded by Confirmer.mu
-	needed    signal.Flag     // 1 slot: ends the wait of a standby
-	hurried   time.Time       // when it was last asked without a delay; only for its goroutine
 }
 
 // New returns the confirmer of a server. call sends checks to a peer and returns one answer for
@@ -112,27 +102,50 @@ func (c *Confirmer) BeginAll(leaders []Leader, level kv.Level) []*Confirmation {
 
 // BeginRead is BeginAll for a read that this node also serves as a follower. Each place has a leader, a follower or
 // neither. A follower's confirmation is nil, or ends with ErrAskLeader, if its leader has to confirm the read.
+// A replica may have many places, which then share a confirmation.
 func (c *Confirmer) BeginRead(leaders, followers []Leader, level kv.Level) []*Confirmation {
 	begun := make([]*Confirmation, len(leaders))
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.pass++
 	for i, r := range followers {
-		if r != nil {
+		if r == nil {
+			continue
+		}
+		if first := c.firstPlace(r, i); first < i {
+			begun[i] = begun[first]
+		} else {
 			begun[i] = c.follow(r)
 		}
 	}
+	c.pass++
 	for i, r := range leaders {
 		if r == nil {
 			continue
 		}
-		c.count.Reads++
-		if level == kv.Lease && c.clock != nil {
+		switch first := c.firstPlace(r, i); {
+		case first < i:
+			begun[i] = begun[first]
+		case level == kv.Lease && c.clock != nil:
 			begun[i] = c.startLease(r)
-		} else {
+		default:
 			begun[i] = c.start(r, false)
+		}
+		c.count.Reads++
+		if begun[i].leased {
+			c.count.Leased++
 		}
 	}
 	return begun
+}
+
+// firstPlace returns the place at which the current pass first met a replica. The caller holds mu.
+func (c *Confirmer) firstPlace(r Leader, place int) int {
+	p := r.Promises()
+	if p.pass != c.pass {
+		p.pass, p.firstPlace = c.pass, place
+	}
+	return p.firstPlace
 }
 
 // start joins or starts a confirmation, with promises if a lease is wanted. The caller holds mu.
@@ -203,17 +216,6 @@ func (c *Confirmer) newConfirmation(r Leader) *Confirmation {
 	return k
 }
 
-// queue returns a peer's queue. The first call starts its goroutine.
-func (c *Confirmer) queue(id raft.ServerID) *peerQueue {
-	p := c.peers[id]
-	if p == nil {
-		p = &peerQueue{id: id, signal: signal.NewFlag(), needed: signal.NewFlag()}
-		c.peers[id] = p
-		c.all.Go(func() { c.serve(p) })
-	}
-	return p
-}
-
 // seal closes a confirmation to further reads and takes the read index: after all its reads have
 // arrived, and before any message for it is built. This node's own vote is that it leads in that
 // term now. The voters that are asked must be those of the newest configuration: a majority of an
@@ -254,121 +256,5 @@ func (c *Confirmer) end(k *Confirmation, err error) {
 	k.ended.Store(true)
 	if k.done != nil {
 		close(k.done)
-	}
-}
-
-// serve sends a peer its messages, one at a time. Confirmations that arrive meanwhile share the
-// next one.
-func (c *Confirmer) serve(p *peerQueue) {
-	m := inquiry{places: make(map[TermCheck]int)}
-	for {
-		select {
-		case <-p.signal:
-		case <-c.ctx.Done():
-			return
-		}
-		c.standBy(p)
-		c.take(p, &m)
-		if len(m.asked)+len(m.following) == 0 {
-			continue
-		}
-		failpoint.Point("cluster.confirm.sealed")
-		ctx, cancel := context.WithTimeout(c.ctx, peer.ConfirmTimeout)
-		answers, indexes, err := c.send(ctx, p.id, &m)
-		cancel()
-		failpoint.Point("cluster.confirm.answered")
-		if err != nil {
-			answers = nil
-		}
-		c.handleIndexes(m.following, indexes, err)
-		c.handleAnswers(p, m.asked, answers)
-	}
-}
-
-func (c *Confirmer) send(ctx context.Context, to raft.ServerID, m *inquiry) (answers []TermAnswer, indexes []uint64, err error) {
-	if len(m.terms) > 0 {
-		return c.Exchange(ctx, to, m.checks, m.terms)
-	}
-	answers, err = c.call(ctx, to, m.checks)
-	return answers, nil, err
-}
-
-// inquiry is what a peer is asked in one message. The next inquiry reuses its memory, except for checks.
-type inquiry struct {
-	checks []TermCheck
-	places map[TermCheck]int // the index of each check
-	asked  []question
-
-	following []*Confirmation
-	terms     []TermCheck // one for each of following
-}
-
-// question is a confirmation in a message.
-type question struct {
-	*Confirmation
-	place int // the index of its check
-}
-
-// take empties a queue, seals its confirmations, and builds the message.
-func (c *Confirmer) take(p *peerQueue, m *inquiry) {
-	clear(m.places)
-	clear(m.asked)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	m.asked, m.checks = m.asked[:0], make([]TermCheck, 0, len(p.waiting))
-	for _, k := range p.waiting {
-		if k.ended.Load() || !k.sealed && !c.seal(k) {
-			continue
-		}
-		check := TermCheck{k.r.Shard(), k.term, k.promise}
-		place, seen := m.places[check]
-		if !seen {
-			place, m.checks = len(m.checks), append(m.checks, check)
-			m.places[check] = place
-		}
-		m.asked = append(m.asked, question{k, place})
-	}
-	clear(p.waiting)
-	p.waiting = p.waiting[:0]
-	c.takeTerms(p, m)
-	if len(m.asked)+len(m.following) > 0 {
-		c.count.Messages++
-	}
-}
-
-// handleAnswers counts the answers of a peer. Missing answers count as Denied.
-func (c *Confirmer) handleAnswers(from *peerQueue, asked []question, answers []TermAnswer) {
-	slow := c.Slow != nil && c.Slow(from.id)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	from.slow = slow
-	from.standby = true
-	for _, q := range asked {
-		k, v := q.Confirmation, Denied
-		k.left--
-		if q.place < len(answers) {
-			v = answers[q.place]
-		}
-		switch {
-		case v != Denied:
-			k.need--
-			from.standby = from.standby && k.ended.Load()
-		case !k.ended.Load():
-			c.wakeStandbys(k)
-		}
-		if v == Promised {
-			k.r.Promises().note(k, from.id)
-		}
-		switch {
-		case k.need == 0:
-			c.end(k, nil)
-		case k.need > k.left:
-			c.end(k, peer.ErrUnconfirmed)
-		}
-	}
-	for _, k := range from.waiting { // they may have relied on this peer
-		if from.standby && !k.ended.Load() && c.needsStandby(k) {
-			c.wakeStandbys(k)
-		}
 	}
 }

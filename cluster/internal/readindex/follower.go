@@ -48,7 +48,7 @@ func (c *Confirmer) follow(r Leader) *Confirmation {
 		q := c.queue(leader)
 		q.following = append(q.following, p.following)
 		q.signal.Raise()
-		q.needed.Raise()
+		q.changed.Raise()
 	}
 	if !p.following.paired {
 		return nil
@@ -69,8 +69,8 @@ func (c *Confirmer) takeTerms(p *peerQueue, m *inquiry) {
 	}
 }
 
-// handleIndexes ends the requests for read indexes. err is that of the message.
-func (c *Confirmer) handleIndexes(asked []*Confirmation, indexes []uint64, err error) {
+// noteIndexes passes the leader's indexes to the followers and their requests.
+func noteIndexes(asked []*Confirmation, indexes []uint64) {
 	for i, k := range asked {
 		if i < len(indexes) && indexes[i] > 0 {
 			k.r.Committed(k.term, indexes[i]&^uncounted)
@@ -79,8 +79,10 @@ func (c *Confirmer) handleIndexes(asked []*Confirmation, indexes []uint64, err e
 			k.index = indexes[i]
 		}
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
+}
+
+// endFollowing ends the requests for read indexes, after noteIndexes. err is that of the message. The caller holds mu.
+func (c *Confirmer) endFollowing(asked []*Confirmation, err error) {
 	for _, k := range asked {
 		switch {
 		case k.index > 0:
@@ -120,7 +122,9 @@ func ExchangeWithPeers(nodes *peer.Nodes, self raft.ServerID, accepted func(shar
 		var answer []byte
 		var known bool
 		if node := datadir.NodeOf(server); accepted(node) {
-			request := kv.AppendBytes([]byte{peer.WireVersion}, appendTermChecks(nil, server, checks, peer.MethodLease))
+			own := appendTermChecks(nil, server, checks, peer.MethodLease)
+			request := make([]byte, 0, 1+binary.MaxVarintLen32+len(own)+maxChecksBytes(self, terms))
+			request = kv.AppendBytes(append(request, peer.WireVersion), own)
 			answer, known, err = nodes.CallNewer(ctx, node, peer.MethodExchangeTerms, appendTermChecks(request, self, terms, peer.MethodConfirm))
 		}
 		if !known && len(checks) > 0 {
@@ -153,9 +157,11 @@ func ServeExchange(self raft.ServerID, from sharding.NodeID, request []byte, che
 	if err != nil {
 		return nil, err
 	}
+	answer = slices.Grow(answer, 8*len(terms))
+	isCaller := datadir.NodeOf(follower) == from
 	for _, t := range terms {
 		var index uint64
-		if r := leader(t.Shard); r != nil && datadir.NodeOf(follower) == from {
+		if r := leader(t.Shard); r != nil && isCaller {
 			index = IndexFor(r, self, follower, t.Term)
 		}
 		answer = binary.BigEndian.AppendUint64(answer, index)

@@ -43,6 +43,11 @@ type Promises struct {
 	open      *Confirmation // the one that further reads of the shard may join; nil if there is none
 	following *Confirmation // the same for a follower (follower.go)
 	paired    bool          // the follower's term was enough last time, so it need not look up the voters again
+
+	// These find repetitions of the replica without a map.
+	pass       uint64 // the last Confirmer.pass that met it
+	firstPlace int    // its first place in that pass
+	lastCheck  int    // the index of its last check in any message
 }
 
 // startLease is start for a read that a lease may serve. The caller holds mu.
@@ -51,12 +56,11 @@ func (c *Confirmer) startLease(r Leader) *Confirmation {
 	if !ok {
 		return c.start(r, true)
 	}
-	c.count.Leased++
 	if c.clock()-r.Promises().asked >= timescale.Of(renewAfter) {
 		c.start(r, true)
 	}
 	k := c.newConfirmation(r)
-	k.index = index
+	k.index, k.leased = index, true
 	k.ended.Store(true)
 	return k
 }

@@ -22,6 +22,9 @@ import (
 // later leader was elected after the read began. Every write acknowledged before the read is
 // therefore at or below the commit index that the leader of term t took in between. That index is
 // valid only after the leader has applied an entry of its own term.
+//
+// An answer counts only for the confirmations in its own message, and a confirmation is in at most one
+// message to each peer. So messages may overlap, and their answers may arrive in any order.
 
 // State is a consistent view of a replica's raft state.
 type State struct {
@@ -49,6 +52,7 @@ type Confirmation struct {
 	voters []raft.ServerID // servers that are asked
 	leader raft.ServerID   // for a follower: the server that is asked instead
 	paired bool            // for a follower: it and the leader are a majority, as far as it knows
+	leased bool            // a lease has answered the read
 	c      *Confirmer
 	ended  atomic.Bool
 

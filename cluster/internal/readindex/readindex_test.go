@@ -5,6 +5,7 @@ import (
 	"errors"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -337,6 +338,36 @@ func TestShardsOfAReadShareTheFirstMessage(t *testing.T) {
 		begun := c.BeginAll(leaders, kv.Linearizable)
 		if asked := len(p.from(t, "b", "c")["b"].asks); asked != 100 || begun[0] != nil {
 			t.Errorf("the first message has %d shards, and the skipped one has %v; want 100 and nil", asked, begun[0])
+		}
+	})
+}
+
+// countedShard counts how often it is asked for its state.
+type countedShard struct {
+	*fakeShard
+	states atomic.Int32
+}
+
+func (s *countedShard) State() State {
+	s.states.Add(1)
+	return s.fakeShard.State()
+}
+
+func TestRepeatedReplicasAreExaminedOnce(t *testing.T) {
+	confirmerTest(t, func(t *testing.T, c *Confirmer, p post) {
+		c.Exchange = func(context.Context, raft.ServerID, []TermCheck, []TermCheck) ([]TermAnswer, []uint64, error) {
+			return nil, nil, errors.New("no answer")
+		}
+		c.Begin(three(4, 17), kv.Linearizable)
+		p.from(t, "b", "c") // both peers are busy, so nothing is sealed
+		led, followed := &countedShard{fakeShard: three(4, 17)}, &countedShard{fakeShard: three(4, 17)}
+		followed.set(State{Term: 4, Leader: "b"})
+		begun := c.BeginRead([]Leader{led, nil, led, nil, followed}, []Leader{nil, followed, nil, followed, nil}, kv.Linearizable)
+		if begun[0] != begun[2] || begun[1] != begun[3] || begun[0] == begun[1] || begun[4] == begun[1] {
+			t.Errorf("got %v, want one confirmation for each replica and role", begun)
+		}
+		if a, b, reads := led.states.Load(), followed.states.Load(), c.Stats().Reads; a != 1 || b != 2 || reads != 4 {
+			t.Errorf("the states were read %d and %d times for %d reads, want 1, 2 and 4", a, b, reads)
 		}
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,6 +22,9 @@ import (
 type simGroup struct {
 	seed *sim.Seed
 	all  sync.WaitGroup // every goroutine
+
+	distance    time.Duration // the shortest round trip of every link
+	overlapping atomic.Int64  // counts messages of confirmers that were sent before an earlier one was answered
 
 	mu        sync.Mutex // guards the fields below and the peers; never held while waiting
 	peers     []*simPeer
@@ -73,10 +77,14 @@ const (
 
 func newSimGroup(s *sim.Seed, size int) *simGroup {
 	g := &simGroup{seed: s, links: make(map[[2]int]*rand.Rand), cut: make(map[[2]int]bool)}
+	if s.N/6%4 == 3 { // for all sizes and levels of reads
+		g.distance = 30 * time.Millisecond
+	}
 	for i := range size {
 		p := &simPeer{group: g, place: i, id: raft.ServerID(rune('a' + i)), voted: -1, leader: -1, moved: make(chan struct{})}
 		p.confirm = New(p.id, p.call)
 		p.confirm.Exchange = p.exchange
+		p.confirm.NetworkRoundTrip = func(raft.ServerID) time.Duration { return g.distance }
 		p.rate = 0.95 + 0.1*s.Source("clock "+string(p.id)).Float64()
 		began := time.Now()
 		p.confirm.clock = func() time.Duration { return time.Duration(p.rate * float64(time.Since(began))) }
@@ -135,7 +143,7 @@ func (g *simGroup) late(from, to int) (time.Duration, bool) {
 	default:
 		d = rand64(rng, 3*time.Second)
 	}
-	return d, !lost && !g.cut[[2]int{from, to}]
+	return g.distance/2 + d, !lost && !g.cut[[2]int{from, to}]
 }
 
 // send calls arrive, with mu held, when a message has arrived and its receiver is awake. The caller

@@ -26,12 +26,22 @@ const (
 
 var errSimLost = errors.New("the message or its answer was lost")
 
+// countOverlap notes whether the message that this node is about to send overlaps another.
+func (p *simPeer) countOverlap(to raft.ServerID) {
+	p.confirm.mu.Lock()
+	defer p.confirm.mu.Unlock()
+	if p.confirm.peers[to].inFlight > 1 {
+		p.group.overlapping.Add(1)
+	}
+}
+
 // call sends the confirmer's message to a peer. When this node resumes after a pause, it finds both
 // the answer and the end of ctx.
 func (p *simPeer) call(ctx context.Context, to raft.ServerID, checks []TermCheck) ([]TermAnswer, error) {
 	if !p.awake() {
 		return nil, errSimLost
 	}
+	p.countOverlap(to)
 	q := p.group.peers[to[0]-'a']
 	answer := make(chan []TermAnswer, 1)
 	p.group.mu.Lock()
@@ -62,6 +72,7 @@ func (p *simPeer) exchange(ctx context.Context, to raft.ServerID, checks, terms 
 	if !p.awake() {
 		return nil, nil, errSimLost
 	}
+	p.countOverlap(to)
 	q, answered := p.group.peers[to[0]-'a'], make(chan struct{})
 	answers, indexes := make([]TermAnswer, len(checks)), make([]uint64, len(terms))
 	p.group.mu.Lock()
@@ -314,14 +325,19 @@ func TestSimReads(t *testing.T) {
 	reads := 0
 	writes := 0
 	terms := uint64(0)
-	sim.Run(t, 150, nil, func(t *testing.T, s *sim.Seed) {
+	overlapping := int64(0)
+	sim.Run(t, 200, nil, func(t *testing.T, s *sim.Seed) {
 		synctest.Test(t, func(t *testing.T) {
 			s.Begin()
 			g := newSimGroup(s, []int{3, 3, 5}[s.N%3])
 			h := &simHistory{group: g}
 			var clients sync.WaitGroup
 			g.run()
-			for i := range simReaders {
+			readers := simReaders
+			if g.distance > 0 {
+				readers *= 4 // so that messages overlap
+			}
+			for i := range readers {
 				clients.Go(func() { h.client(fmt.Sprint("reader ", i), false) })
 			}
 			for i := range simWriters {
@@ -336,9 +352,10 @@ func TestSimReads(t *testing.T) {
 			reads = reads + h.reads
 			writes = writes + h.writes
 			terms = terms + g.peers[0].term
+			overlapping += g.overlapping.Load()
 		})
 	})
-	t.Logf("%d reads and %d writes were answered, in %d terms", reads, writes, terms)
+	t.Logf("%d reads and %d writes were answered, in %d terms; %d messages overlapped", reads, writes, terms, overlapping)
 	if reads == 0 || writes == 0 {
 		t.Error("nothing was read or nothing written: the simulation shows nothing")
 	}

@@ -32,26 +32,21 @@ func (c *Confirmer) wakeStandbys(k *Confirmation) {
 	for _, id := range k.voters {
 		if q := c.peers[id]; q != nil && q.standby {
 			q.standby = false
-			q.needed.Raise()
+			q.changed.Raise()
 		}
 	}
 }
 
 // standBy waits for standbyDelay if a peer is a standby, or until it is needed.
-func (c *Confirmer) standBy(p *peerQueue) {
-	select {
-	case <-p.needed: // left from an earlier wait
-	default:
-	}
-	c.mu.Lock()
-	standby := p.standby && len(p.following) == 0
-	c.mu.Unlock()
+func (p *peerQueue) standBy(standby bool) {
 	if now := time.Now(); !standby || now.Sub(p.hurried) >= standbyRetry {
 		p.hurried = now
 		return
 	}
+	p.timer.Reset(standbyDelay)
 	select {
-	case <-p.needed:
-	case <-time.After(standbyDelay):
+	case <-p.changed:
+		p.timer.Stop()
+	case <-p.timer.C:
 	}
 }

@@ -36,7 +36,7 @@ const (
 //
 // peer.MethodLease adds count × a flag: whether a promise is requested.
 func appendTermChecks(dst []byte, server raft.ServerID, checks []TermCheck, method byte) []byte {
-	dst = append(dst, peer.WireVersion)
+	dst = append(slices.Grow(dst, maxChecksBytes(server, checks)), peer.WireVersion)
 	dst = kv.AppendString(dst, string(server))
 	dst = binary.AppendUvarint(dst, uint64(len(checks)))
 	for _, a := range checks {
@@ -49,6 +49,12 @@ func appendTermChecks(dst []byte, server raft.ServerID, checks []TermCheck, meth
 		}
 	}
 	return dst
+}
+
+// maxChecksBytes returns an upper bound for what appendTermChecks appends.
+func maxChecksBytes(server raft.ServerID, checks []TermCheck) int {
+	const checkBytes = 4 + 8 + 1
+	return 1 + 2*binary.MaxVarintLen32 + len(server) + checkBytes*len(checks)
 }
 
 func decodeTermChecks(b []byte, method byte) (server raft.ServerID, checks []TermCheck, err error) {

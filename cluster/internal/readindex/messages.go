@@ -1,0 +1,219 @@
+package readindex
+
+import (
+	"context"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/signal"
+)
+
+// peerQueue holds what one peer's goroutine has to send.
+type peerQueue struct {
+	id       raft.ServerID
+	signal   signal.Flag // something is waiting
+	changed  signal.Flag // the next message may be due earlier
+	distance distance
+
+	// Confirmer.mu guards the fields below.
+	waiting   []*Confirmation
+	following []*Confirmation // requests for the peer's read indexes
+	standby   bool            // its last answer was not needed
+	slow      bool            // whether the peer was slow at its last answer
+	inFlight  int             // unanswered messages
+
+	// Only its goroutine uses the fields below.
+	hurried time.Time // when it was last asked without a delay
+	sent    time.Time // when it was last asked
+	timer   *time.Timer
+}
+
+// queue returns a peer's queue. The first call starts its goroutine.
+func (c *Confirmer) queue(id raft.ServerID) *peerQueue {
+	p := c.peers[id]
+	if p == nil {
+		p = &peerQueue{id: id, signal: signal.NewFlag(), changed: signal.NewFlag(), timer: time.NewTimer(0)}
+		c.peers[id] = p
+		c.all.Go(func() { c.serve(p) })
+	}
+	return p
+}
+
+// serve sends a peer its messages. Confirmations that arrive before the next one is due share it.
+func (c *Confirmer) serve(p *peerQueue) {
+	defer p.timer.Stop()
+	m := new(inquiry)
+	for {
+		select {
+		case <-p.signal:
+		case <-c.ctx.Done():
+			return
+		}
+		p.standBy(c.awaitTurn(p))
+		if !c.take(p, m) {
+			continue
+		}
+		p.sent = time.Now()
+		m.sent = p.sent
+		if p.distance.get() == 0 {
+			c.ask(p, m)
+			continue
+		}
+		overlapping := m
+		m = new(inquiry)
+		c.all.Go(func() {
+			c.ask(p, overlapping)
+			p.changed.Raise()
+		})
+	}
+}
+
+// awaitTurn waits until a peer may get another message, and reports whether the peer is a standby. Messages to a standby
+// do not overlap, since nobody waits for them. Close ends the messages in flight, and with them the wait.
+func (c *Confirmer) awaitTurn(p *peerQueue) (standby bool) {
+	for {
+		select {
+		case <-p.changed: // left from an earlier wait
+		default:
+		}
+		c.mu.Lock()
+		standby = p.standby && len(p.following) == 0
+		inFlight := p.inFlight
+		c.mu.Unlock()
+		if inFlight == 0 {
+			return standby
+		}
+		roundTrip := p.distance.get()
+		if standby || roundTrip == 0 || inFlight >= maxInFlight {
+			<-p.changed
+			continue
+		}
+		left := sendInterval(roundTrip) - time.Since(p.sent)
+		if left <= 0 {
+			return false
+		}
+		p.timer.Reset(left)
+		select {
+		case <-p.changed:
+		case <-p.timer.C:
+		}
+	}
+}
+
+// ask sends a message and handles its answer.
+func (c *Confirmer) ask(p *peerQueue, m *inquiry) {
+	failpoint.Point("cluster.confirm.sealed")
+	ctx, cancel := context.WithTimeout(c.ctx, peer.ConfirmTimeout)
+	answers, indexes, err := c.send(ctx, p.id, m)
+	cancel()
+	failpoint.Point("cluster.confirm.answered")
+	if err != nil {
+		answers = nil
+	} else {
+		p.distance.add(time.Since(m.sent), func() time.Duration { return c.networkRoundTrip(p.id) })
+	}
+	noteIndexes(m.following, indexes)
+	slow := c.Slow != nil && c.Slow(p.id)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p.inFlight--
+	p.slow = slow
+	c.endFollowing(m.following, err)
+	c.handleAnswers(p, m.asked, answers)
+}
+
+func (c *Confirmer) networkRoundTrip(id raft.ServerID) time.Duration {
+	if c.NetworkRoundTrip == nil {
+		return 0
+	}
+	return c.NetworkRoundTrip(id)
+}
+
+func (c *Confirmer) send(ctx context.Context, to raft.ServerID, m *inquiry) (answers []TermAnswer, indexes []uint64, err error) {
+	if len(m.terms) > 0 {
+		return c.Exchange(ctx, to, m.checks, m.terms)
+	}
+	answers, err = c.call(ctx, to, m.checks)
+	return answers, nil, err
+}
+
+// inquiry is what a peer is asked in one message. The next inquiry reuses its memory, except for checks.
+type inquiry struct {
+	sent   time.Time
+	checks []TermCheck
+	asked  []question
+
+	following []*Confirmation
+	terms     []TermCheck // one for each of following
+}
+
+// question is a confirmation in a message.
+type question struct {
+	*Confirmation
+	place int // the index of its check
+}
+
+// take empties a queue, seals its confirmations, and builds the message. It returns false if there is nothing to ask.
+func (c *Confirmer) take(p *peerQueue, m *inquiry) bool {
+	clear(m.asked)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	m.asked, m.checks = m.asked[:0], make([]TermCheck, 0, len(p.waiting))
+	for _, k := range p.waiting {
+		if k.ended.Load() || !k.sealed && !c.seal(k) {
+			continue
+		}
+		check := TermCheck{k.r.Shard(), k.term, k.promise}
+		place := &k.r.Promises().lastCheck
+		if *place >= len(m.checks) || m.checks[*place] != check {
+			*place = len(m.checks)
+			m.checks = append(m.checks, check)
+		}
+		m.asked = append(m.asked, question{k, *place})
+	}
+	clear(p.waiting)
+	p.waiting = p.waiting[:0]
+	c.takeTerms(p, m)
+	if len(m.asked)+len(m.following) == 0 {
+		return false
+	}
+	c.count.Messages++
+	p.inFlight++
+	return true
+}
+
+// handleAnswers counts the answers of a peer. Missing answers count as Denied. The caller holds mu.
+func (c *Confirmer) handleAnswers(from *peerQueue, asked []question, answers []TermAnswer) {
+	from.standby = true
+	for _, q := range asked {
+		k, v := q.Confirmation, Denied
+		k.left--
+		if q.place < len(answers) {
+			v = answers[q.place]
+		}
+		switch {
+		case v != Denied:
+			k.need--
+			from.standby = from.standby && k.ended.Load()
+		case !k.ended.Load():
+			c.wakeStandbys(k)
+		}
+		if v == Promised {
+			k.r.Promises().note(k, from.id)
+		}
+		switch {
+		case k.need == 0:
+			c.end(k, nil)
+		case k.need > k.left:
+			c.end(k, peer.ErrUnconfirmed)
+		}
+	}
+	for _, k := range from.waiting { // they may have relied on this peer
+		if from.standby && !k.ended.Load() && c.needsStandby(k) {
+			c.wakeStandbys(k)
+		}
+	}
+}
