@@ -228,6 +228,7 @@ func (n *Node) connect() error {
 		Receive: n.replicas.Net.Receive, Bulk: n.replicas.Net.ReceiveBulk, BulkRate: n.cfg.TransferRateBytes, Lost: n.connectionLost,
 		Resolve:     func(node string) (string, bool) { return n.peers.Addr(sharding.NodeID(node)) },
 		OtherAddrs:  func(node string) []string { return n.gossip.Addrs(sharding.NodeID(node)) },
+		NodeMemory:  n.cfg.Memory,
 		ConnectWait: connectWait, InflightBytes: n.cfg.RequestBytes, Answers: &n.answers, GossipKey: keys[0], ResetKey: n.dir.Identity().ResetKey, Logger: n.cfg.Logger,
 	})))
 	if err != nil {

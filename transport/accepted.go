@@ -29,20 +29,6 @@ type acceptedConn struct {
 	draining bool // accept no more streams
 }
 
-var errTooMany = errors.New("too many connections")
-
-// countAccepted counts a new incoming connection, unless there is no room even for a node's.
-func (t *Transport) countAccepted() bool {
-	if t.stats.accepted.Add(1) > maxAccepted+reservedForNodes {
-		t.stats.accepted.Add(-1)
-		return false
-	}
-	return true
-}
-
-// tooManyForClients reports whether the remaining connections are reserved for nodes.
-func (t *Transport) tooManyForClients() bool { return t.stats.accepted.Load() > maxAccepted }
-
 // watchHandshake counts connections from the beginning of their handshake, and logs handshakes that
 // failed because of a certificate: the listener returns only successful ones.
 func (t *Transport) watchHandshake(ctx context.Context, info *quic.ClientInfo) (context.Context, error) {
@@ -93,8 +79,8 @@ func (t *Transport) serveConn(s session) {
 	state := s.TLS()
 	a := &acceptedConn{t: t, session: s, node: peerVersion(state.NegotiatedProtocol) > 0}
 	a.setAllowances()
-	if !a.node && t.tooManyForClients() {
-		s.end(codeClosed, errTooMany.Error())
+	if !a.node && t.refusesClient() {
+		s.end(codeClosed, t.clients.refusal.Error())
 		return
 	}
 	if !t.keep(a) {

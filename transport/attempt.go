@@ -49,6 +49,9 @@ func (a *attempt) run(ctx context.Context) (*dialledConn, error) {
 				err = context.Cause(ctx)
 			}
 		}
+		if alert, ok := alertOf(err); ok && alert == alertInternalError && !t.cfg.Accept {
+			err = fmt.Errorf("%w (the node may have too many clients: its log names the limit)", err)
+		}
 		return nil, fmt.Errorf("dial %s: %w", l, err)
 	}
 }

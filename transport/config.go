@@ -47,11 +47,6 @@ const (
 	maxClientRequests = 256
 	// maxNodeRequests is higher because a node forwards requests of many clients.
 	maxNodeRequests = 4096
-	// maxAccepted is the number of incoming connections beyond which clients are refused. Each costs
-	// some 100 KiB of stacks and read buffers.
-	maxAccepted = 4096
-	// reservedForNodes is how many more connections nodes may open: each of 128 needs three.
-	reservedForNodes = 512
 	// maxHandshakes is how many QUIC handshakes may begin per second without a check. Beyond it,
 	// callers must first prove their address (a QUIC Retry, one more round trip), so that forged
 	// addresses don't cost us signatures.
@@ -179,6 +174,8 @@ type Config struct {
 
 	MaxMessageBytes int   // largest message sent or accepted; default 72 MiB
 	InflightBytes   int64 // budget for requests in progress and unsent answers, all connections; default 256 MiB
+	// NodeMemory is the memory of the whole node, from which its limit of clients follows. 0: unknown.
+	NodeMemory int64
 	// Answers, if set, counts unsent answers instead of InflightBytes. A handler can then reserve memory for a large
 	// answer there, and refuse to build it while too many wait.
 	Answers *memory.Budget

@@ -120,7 +120,7 @@ func TestTooManyConnections(t *testing.T) {
 	w := newCluster(t, "a")
 	n1 := w.node("n1")
 	c := w.client("c1")
-	n1.stats.accepted.Add(maxAccepted) // simulate that many connections
+	n1.stats.accepted.Add(minClients) // simulate that many connections
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
 	if _, err := c.Call(ctx, "n1", anyMethod, nil); !errors.Is(err, ErrNotSent) || errors.Is(err, ErrIdentity) {
@@ -129,7 +129,7 @@ func TestTooManyConnections(t *testing.T) {
 	n2 := w.node("n2")
 	connect(t, n2, "n1") // clients cannot lock out a node
 	testkit.Must(t, n2.Close())
-	n1.stats.accepted.Add(-maxAccepted)
+	n1.stats.accepted.Add(-minClients)
 	testkit.Await(t, "a call succeeds", func() bool { // an attempt in progress may have been partly refused
 		_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 		return err == nil

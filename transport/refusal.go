@@ -57,6 +57,9 @@ func alertOf(err error) (tls.AlertError, bool) {
 	return 0, false
 }
 
+// alertInternalError is all that a server can say when it refuses a handshake to save its cost.
+const alertInternalError tls.AlertError = 80
+
 // The alerts of RFC 8446, section 6, after which a retry is useless. crypto/tls does not export its
 // own list.
 const (

@@ -128,7 +128,7 @@ func (t *Transport) proveTCP(p *tcpPort, raw *gatherConn) (conn *tls.Conn, id se
 	conn = tls.Server(turns, t.serverTLS(func(hello *tls.ClientHelloInfo) error {
 		client := needsTurns(hello.SupportedProtos)
 		if kept := p.unproven.keep(raw.Conn, client); client { // a node's handshake continues even if it can be evicted
-			if !kept || t.tooManyForClients() || !t.admitsClient(raw.Conn) {
+			if !kept || t.refusesClient() || !t.admitsClient(raw.Conn) {
 				t.stats.refusedPeers.Add(1)
 				return errTooMany
 			}

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/manykv/manykv/internal/openfiles"
 	"github.com/manykv/manykv/transport/certs"
 )
 
@@ -22,11 +23,12 @@ type Transport struct {
 
 	oldestPeer atomic.Int32 // minimum version that nodes must speak; only RequirePeers raises it
 
-	socket atomic.Pointer[socket] // replaced by install; nil if Config.Dial carries all traffic
-	tcp    *tcpPort               // nil unless we accept on TCP; mu guards it
-	gate   *gate
-	pace   *rate.Limiter // rate limit of data sent on bulk streams
-	stats  counters
+	socket  atomic.Pointer[socket] // replaced by install; nil if Config.Dial carries all traffic
+	tcp     *tcpPort               // nil unless we accept on TCP; mu guards it
+	gate    *gate
+	clients clientLimit
+	pace    *rate.Limiter // rate limit of data sent on bulk streams
+	stats   counters
 
 	handlers chan func()  // unbuffered: idle goroutines receive the next handler to run from it
 	idle     atomic.Int32 // the number of these goroutines
@@ -59,6 +61,7 @@ func Open(cfg Config) (*Transport, error) {
 	t := &Transport{
 		cfg:      cfg,
 		gate:     newGate(cfg.InflightBytes, cfg.Answers, cfg.MaxMessageBytes),
+		clients:  newClientLimit(cfg.NodeMemory, openfiles.Current().Clients),
 		pace:     newBulkLimiter(cfg.BulkRate),
 		handlers: make(chan func()),
 		links:    make(map[linkKey]*link),

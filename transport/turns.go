@@ -43,7 +43,7 @@ func awaitQUICTurn(ctx context.Context, protocols []string) error {
 
 // admitQUIC is awaitQUICTurn for an incoming handshake.
 func (t *Transport) admitQUIC(hello *tls.ClientHelloInfo) error {
-	if needsTurns(hello.SupportedProtos) && t.tooManyForClients() {
+	if needsTurns(hello.SupportedProtos) && t.refusesClient() {
 		return errTooMany
 	}
 	ctx, cancel := context.WithTimeout(hello.Context(), dialWait) // QUIC's own limit for a silent handshake

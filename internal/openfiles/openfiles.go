@@ -18,8 +18,8 @@ const (
 	// baseReserve is enough for the shares below, the connections of 128 nodes, a journal of 64 GiB,
 	// and four log files for each of 256 shards. With a low limit, the reserve is half of it.
 	baseReserve = 8192
-	// ampleLimit leaves room for as many clients as all ports accept. Half of the descriptors above it
-	// are added to the reserve for tables, of which a store has about 15,000 per TB.
+	// ampleLimit leaves room for 10,000 Redis, 10,000 HTTP and 4,096 native clients. Half of the descriptors
+	// above it are added to the reserve for tables, of which a store has about 15,000 per TB.
 	ampleLimit = 32768
 	// minShare keeps a node working under any limit at which it can start.
 	minShare = 8
