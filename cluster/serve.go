@@ -50,9 +50,11 @@ func (n *Node) handle(ctx context.Context, from certs.Identity, method byte, req
 
 // awaitOpen waits until the node can serve a call. It refuses the call if its time is up by then.
 func (n *Node) awaitOpen(ctx context.Context) error {
-	select {
-	case <-n.opened:
-	case <-ctx.Done():
+	if !n.isOpen() { // ctx.Done allocates a channel
+		select {
+		case <-n.opened:
+		case <-ctx.Done():
+		}
 	}
 	switch {
 	case !n.isOpen():
