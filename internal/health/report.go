@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/manykv/manykv/internal/distance"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -20,9 +21,6 @@ const (
 	steadyRoundTrips = 5
 	// minDistance is the round trip from which that allowance hides a link of 10 Mbit/s.
 	minDistance = 10 * time.Millisecond
-	// maxDistance is the longest round trip between continents. A longer one is due to a full queue,
-	// however steady it is.
-	maxDistance = 300 * time.Millisecond
 	// maxJitter is how much busy nodes make even a steady round trip vary.
 	maxJitter = 6 * time.Millisecond
 	// minPackets is the smallest denominator of a loss ratio, so that a few packets prove nothing.
@@ -143,14 +141,6 @@ func linkOf(probes []Probe, steady time.Duration) Link {
 	}
 }
 
-// Distance returns the shortest of a dozen or more round trips, and whether most others are close to it. That
-// suggests a long route, because queues and busy processors make round trips vary. It sorts its argument.
-func Distance(roundTrips []time.Duration) (shortest time.Duration, steady bool) {
-	slices.Sort(roundTrips)
-	shortest, upperQuartile := roundTrips[0], roundTrips[len(roundTrips)*3/4]
-	return shortest, shortest <= maxDistance && upperQuartile <= shortest+shortest/4
-}
-
 // steadyRoundTrip returns the round trip that most of a window's probes have in common, or 0. The
 // previous one holds while it matches the fastest probes, so that it outlasts a brief disturbance.
 func steadyRoundTrip(probes []Probe, previous time.Duration) time.Duration {
@@ -162,7 +152,7 @@ func steadyRoundTrip(probes []Probe, previous time.Duration) time.Duration {
 	}
 	slices.Sort(all)
 	for i, low := range all[:2] { // one probe may date from before a change of the route
-		if low <= maxDistance && near(low, all[i+span]) {
+		if low <= distance.Max && near(low, all[i+span]) {
 			return low
 		}
 	}

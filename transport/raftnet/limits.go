@@ -95,6 +95,10 @@ const (
 	// inFlightEvery is the response time for which one more message may be unanswered: long
 	// compared with the sync of a good disk.
 	inFlightEvery = 10 * time.Millisecond
+	// A pipeline may measure its shortest response time again when lateAnswers in a row have exceeded it by lateBy.
+	// Busy processors explain less than that, and measuring delays one message by a round trip.
+	lateBy      = 2 * inFlightEvery
+	lateAnswers = 64
 	// maxInFlight is the maximum for any response time.
 	maxInFlight = 32
 	// queueMessages limits the number of messages in a queue: thousands of groups, with a few

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/internal/distance"
 )
 
 // appendPipeline is a raft.AppendPipeline. It sends AppendEntries to one server without waiting for each answer, but with only few of
@@ -27,21 +29,24 @@ type appendPipeline struct {
 	done   chan raft.AppendFuture // answered futures, in order; send makes sure that they fit
 
 	// The group's mu guards the fields below, and its changed signals that there may be room.
-	flights         []*flight     // the unanswered messages, in order
-	bytes           int           // size of their entries, unless a window counts them
-	minResponseTime time.Duration // the shortest response time; 0: no answer yet
-	timer           *time.Timer   // calls expire; nil if it is not running
-	broken          bool          // nothing more may be sent
+	flights         []*flight       // the unanswered messages, in order
+	bytes           int             // size of their entries, unless a window counts them
+	minResponseTime time.Duration   // the shortest response time; 0: no answer yet
+	late            []time.Duration // the last response times, while they exceed it by lateBy
+	remeasure       bool            // the next message with entries waits for the earlier ones, and replaces minResponseTime
+	timer           *time.Timer     // calls expire; nil if it is not running
+	broken          bool            // nothing more may be sent
 }
 
 // flight is one message and the future to which its answer belongs.
 type flight struct {
 	*request
-	future *future
-	grant  *grant // its room in a window, or nil
-	bytes  int    // 0 if it has a grant
-	last   bool   // the last message of its future
-	answer any    // nil until it has arrived
+	future   *future
+	grant    *grant // its room in a window, or nil
+	bytes    int    // 0 if it has a grant
+	last     bool   // the last message of its future
+	measures bool   // its response time replaces minResponseTime
+	answer   any    // nil until it has arrived
 }
 
 // AppendEntriesPipeline starts a pipeline to target.
@@ -96,6 +101,9 @@ func (p *appendPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *ra
 // far away, a limit of two would make every write wait for answers in transit, so one more is
 // allowed for each inFlightEvery, unless the messages are large.
 func (p *appendPipeline) full(bytes int) bool {
+	if p.remeasure && bytes > 0 && p.bytes > 0 {
+		return true
+	}
 	n := len(p.flights)
 	if n < nearInFlight {
 		return false
@@ -135,6 +143,9 @@ func (p *appendPipeline) send(part *raft.AppendEntriesRequest, fl *flight) error
 		fl.grant.release(false)
 		return raft.ErrPipelineShutdown
 	}
+	if p.remeasure && fl.bytes > 0 {
+		fl.measures, p.remeasure = true, false
+	}
 	fl.request = g.register(p.target, part, d)
 	p.flights, p.bytes = append(p.flights, fl), p.bytes+fl.bytes
 	if p.timer == nil {
@@ -154,9 +165,8 @@ func (p *appendPipeline) advance() {
 			p.fail(err)
 			return
 		}
-		hasData := fl.bytes > 0 || fl.grant != nil // other messages may be lazy
-		if took := time.Since(fl.sent); hasData && (p.minResponseTime == 0 || took < p.minResponseTime) {
-			p.minResponseTime = took
+		if fl.bytes > 0 || fl.grant != nil { // other messages may be lazy
+			p.noteResponseTime(fl)
 		}
 		p.flights, p.bytes = slices.Delete(p.flights, 0, 1), p.bytes-fl.bytes
 		resp := msg.(*raft.AppendEntriesResponse)
@@ -169,6 +179,25 @@ func (p *appendPipeline) advance() {
 			p.abandon()
 		}
 		p.group.changed.Broadcast()
+	}
+}
+
+// noteResponseTime updates minResponseTime after an answer. Late answers that vary are due to load. Steady ones mean that
+// the route has become longer, or that messages queue at the follower's disk, where more of them would only wait longer.
+// So only a message that travels behind no other may raise it. The caller holds the group's mu.
+func (p *appendPipeline) noteResponseTime(fl *flight) {
+	took := time.Since(fl.sent)
+	if fl.measures || p.minResponseTime == 0 || took < p.minResponseTime {
+		p.minResponseTime = took
+	}
+	if took < p.minResponseTime+lateBy || fl.grant != nil { // a backlog queues on purpose
+		p.late = p.late[:0]
+		return
+	}
+	p.late = append(p.late, took)
+	if len(p.late) == lateAnswers {
+		_, p.remeasure = distance.Of(p.late)
+		p.late = p.late[:0]
 	}
 }
 

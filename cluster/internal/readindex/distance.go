@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/manykv/manykv/internal/health"
+	"github.com/manykv/manykv/internal/distance"
 )
 
 // A nearby peer gets one message at a time. The busier the nodes are, the more reads then share a message. On a long
@@ -35,8 +35,8 @@ func sendInterval(roundTrip time.Duration) time.Duration {
 	return max(minSendInterval, roundTrip/(maxInFlight/2))
 }
 
-// distance estimates how far away a peer is. It is safe for concurrent use.
-type distance struct {
+// distanceEstimate estimates how far away a peer is. It is safe for concurrent use.
+type distanceEstimate struct {
 	roundTrip atomic.Int64
 
 	mu     sync.Mutex      // guards recent, and changes of roundTrip
@@ -44,10 +44,10 @@ type distance struct {
 }
 
 // get returns the round trip to a distant peer, or 0 if the peer is not known to be distant.
-func (d *distance) get() time.Duration { return time.Duration(d.roundTrip.Load()) }
+func (d *distanceEstimate) get() time.Duration { return time.Duration(d.roundTrip.Load()) }
 
 // add records a response time. network returns the round trip of packets, or 0 if it is unknown.
-func (d *distance) add(took time.Duration, network func() time.Duration) {
+func (d *distanceEstimate) add(took time.Duration, network func() time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if took < minDistance {
@@ -59,7 +59,7 @@ func (d *distance) add(took time.Duration, network func() time.Duration) {
 	if len(d.recent) < distanceSamples {
 		return
 	}
-	shortest, steady := health.Distance(d.recent)
+	shortest, steady := distance.Of(d.recent)
 	d.recent = d.recent[:0]
 	var distant bool
 	switch packets := network(); {

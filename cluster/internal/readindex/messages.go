@@ -16,7 +16,7 @@ type peerQueue struct {
 	id       raft.ServerID
 	signal   signal.Flag // something is waiting
 	changed  signal.Flag // the next message may be due earlier
-	distance distance
+	distance distanceEstimate
 
 	// Confirmer.mu guards the fields below.
 	waiting   []*Confirmation

@@ -104,3 +104,46 @@ func TestATruncatedProbeIsRefused(t *testing.T) {
 		t.Errorf("got %v, want ErrMalformed", err)
 	}
 }
+
+func TestALongerRouteReplacesTheKnownDistance(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		roundTrips []time.Duration // repeated, after a minute at 1 ms
+		slow       bool
+		want       time.Duration
+	}{
+		"a longer route":           {roundTrips: []time.Duration{70 * ms, 85 * ms, 78 * ms}, want: 70 * ms},
+		"a queue":                  {roundTrips: []time.Duration{70 * ms, 150 * ms, 110 * ms}, want: ms},
+		"longer than any route":    {roundTrips: []time.Duration{400 * ms}, want: ms},
+		"the queue of a slow node": {roundTrips: []time.Duration{70 * ms}, slow: true, want: ms},
+		"a somewhat busier peer":   {roundTrips: []time.Duration{5 * ms}, want: ms},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			roundTrips, calls := []time.Duration{ms}, 0
+			var view health.View
+			if c.slow {
+				view = view.With("n2", health.Node{Slow: health.Slowness{Cause: health.Network}})
+			}
+			p := prober{cfg: Config{
+				Health:  func() health.View { return view },
+				Targets: func() []sharding.NodeID { return []sharding.NodeID{"n2"} },
+				Packets: func(string) transport.PacketCounts { return transport.PacketCounts{} },
+				Call: func(_ context.Context, _ sharding.NodeID, _ byte, request []byte) ([]byte, error) {
+					calls++
+					time.Sleep(roundTrips[calls%len(roundTrips)])
+					return ServeProbe(request, transport.PacketCounts{})
+				},
+			}}
+			for range 60 {
+				p.probeAll(t.Context(), 0)
+			}
+			roundTrips = c.roundTrips
+			for range steadyRoundTrips - 1 {
+				p.probeAll(t.Context(), 0)
+			}
+			if got := p.probeAll(t.Context(), 0)["n2"].Shortest; got != c.want {
+				t.Errorf("%s: the distance is %v, want %v", name, got, c.want)
+			}
+		})
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/distance"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -22,6 +23,8 @@ const (
 	keptRoundTrips = 600
 	// A link gets extraRoundTrips with each probe until it has minRoundTrips.
 	extraRoundTrips, minRoundTrips = 5, 60
+	// steadyRoundTrips is how many probes in a row show that a route has become longer.
+	steadyRoundTrips = 12
 )
 
 // prober probes the links to some peers. Its calls use the connections of requests, so they meet
@@ -75,6 +78,9 @@ func (p *prober) probe(ctx context.Context, id sharding.NodeID, padding int) (re
 		result.In = increase(l.there, there)
 		l.there = there
 		l.roundTrips = append(l.roundTrips[max(0, len(l.roundTrips)+1-keptRoundTrips):], result.RoundTrip)
+		if p.cfg.Health().Nodes[id].Slow.Cause != health.Network { // a full queue can be steady for a while, too
+			l.forgetShorterRoute()
+		}
 	}
 	if len(l.roundTrips) > 0 {
 		result.Shortest = slices.Min(l.roundTrips)
@@ -89,7 +95,20 @@ func (p *prober) probe(ctx context.Context, id sharding.NodeID, padding int) (re
 	return result, err == nil || ctx.Err() != nil
 }
 
-// learnDistance measures more round trips of a new link. On busy nodes, the shortest of only a few
+// forgetShorterRoute drops the earlier round trips if the recent ones are steady, and clearly longer. It ignores those of
+// learnDistance, which follow each other too closely to show whether they vary.
+func (l *link) forgetShorterRoute() {
+	if len(l.roundTrips) < minRoundTrips+steadyRoundTrips {
+		return
+	}
+	recent := l.roundTrips[len(l.roundTrips)-steadyRoundTrips:]
+	shortest, steady := distance.Of(slices.Clone(recent))
+	if steady && shortest >= slices.Min(l.roundTrips)+health.MinDelay/2 {
+		l.roundTrips = recent
+	}
+}
+
+// learnDistance measures more round trips of a new route. On busy nodes, the shortest of only a few
 // would overstate the distance.
 func (p *prober) learnDistance(ctx context.Context, id sharding.NodeID) {
 	for i, l := 0, p.links[id]; i < extraRoundTrips && len(l.roundTrips) < minRoundTrips; i++ {
