@@ -156,6 +156,9 @@ func steadyRoundTrip(probes []Probe, previous time.Duration) time.Duration {
 			return low
 		}
 	}
+	if near(all[0], all[1]) && near(all[span], all[len(all)-1]) && len(all) == windowSamples && all[span] <= distance.Max {
+		return all[0] // two probes are of a shorter route, and the others of a longer one
+	}
 	if near(previous, all[0]) && all[span] <= previous+previous/4+maxJitter {
 		return previous
 	}
