@@ -41,7 +41,7 @@ jepsen-limits: ## fill one disk and crash nodes during calls at the limits (10 t
 		--faults 'limits: one disk is full,limits: a crash during a large change,kill a leader,power cut: all nodes'
 
 .PHONY: check-zones
-check-zones: ## check that a get-many takes one round trip between zones, and that its values stay in one (half a minute; root, TUN)
+check-zones: ## check that a get-many takes one round trip between zones, and that its values stay in one; count round trips of 40 ms (40 seconds; root, TUN)
 	go run ./cmd/jepsen zones
 
 .PHONY: jepsen-nightly

@@ -8,12 +8,14 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/benchload"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/vnet"
 	"github.com/manykv/manykv/kv"
@@ -26,7 +28,10 @@ which asks the leaders, for comparison.
 Three nodes are in three zones, and the client is in the first. One caller reads 100 values
 of 256 bytes. Bytes are those of all packets, including headers and heartbeats, with a delay
 of 1 ms each way between zones. Round trips are counted by how much a longer delay slows the
-median call, because processor time and the precision of timers blur 1 ms.`
+median call, because processor time and the precision of timers blur 1 ms.
+
+A second cluster has round trips of 40 ms between its nodes from the start. There, the command
+reports how many of them the median get-many takes with one caller and with eight.`
 
 const (
 	zoneNodes                 = 3
@@ -34,6 +39,7 @@ const (
 	zoneDelay, longZoneDelay  = time.Millisecond, 11 * time.Millisecond
 	zoneCalls, longDelayCalls = 1000, 100
 	maxCrossing               = 0.05
+	longRoundTrip             = 40 * time.Millisecond // as between regions
 )
 
 // zoneFigures describes one way to read a batch.
@@ -60,7 +66,11 @@ func zonesCommand() *cobra.Command {
 					return err
 				}
 			}
-			if err := checkZones(cmd.Context(), program, dir); err != nil {
+			err = reportLongLinks(cmd.Context(), program, filepath.Join(dir, "long"))
+			if err == nil {
+				err = checkZones(cmd.Context(), program, dir)
+			}
+			if err != nil {
 				return fmt.Errorf("%w; logs and data are in %s", err, dir)
 			}
 			return os.RemoveAll(dir)
@@ -111,6 +121,45 @@ func checkZones(ctx context.Context, program testbed.Program, dir string) (err e
 	}
 	fmt.Println("PASS")
 	return nil
+}
+
+// reportLongLinks prints the round trips of a get-many from a client beside one of three distant nodes. It forms
+// its own cluster, because nodes adapt to the round trips that they have seen.
+func reportLongLinks(ctx context.Context, program testbed.Program, dir string) (err error) {
+	cluster, err := testbed.Form(ctx, testbed.Setup{
+		Program: program, Dir: dir, Nodes: zoneNodes, Seed: 1, Network: true, Zones: true, Links: vnet.Link{Latency: longRoundTrip / 2},
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, cluster.Close()) }()
+	cluster.Net.Set(testbed.Clients, testbed.NodeName(0), vnet.Link{})
+	cluster.Net.Set(testbed.NodeName(0), testbed.Clients, vnet.Link{})
+	one, err := cluster.Dial(ctx, testbed.Beside(0))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, one.Close()) }()
+	bucket, _, err := fillZoneBucket(ctx, one)
+	if err != nil {
+		return err
+	}
+	// Small values keep the simulated network from becoming the bottleneck.
+	load := &benchload.Load{Store: bucket, Batch: zoneKeys, Keys: 2048, ValueSize: 32, Callers: 1, Duration: 3 * time.Second}
+	if err := load.Fill(ctx, new(benchload.Seen)); err != nil {
+		return err
+	}
+	fmt.Printf("| callers, with %v between nodes | median | round trips |\n|--:|--:|--:|\n", longRoundTrip)
+	for _, callers := range []int{1, 8} {
+		load.Callers = callers
+		r := load.Measure(ctx, "get-many", new(benchload.Seen))
+		if r.Errors > 0 {
+			return fmt.Errorf("%d calls failed, the first: %s", r.Errors, r.FirstError)
+		}
+		fmt.Printf("| %d | %.0f ms | %.1f |\n", callers, r.P50, r.P50/float64(longRoundTrip.Milliseconds()))
+	}
+	fmt.Println()
+	return context.Cause(ctx)
 }
 
 func (f zoneFigures) String() string {
