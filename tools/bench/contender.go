@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -20,9 +21,11 @@ import (
 
 // contender is what bench-growth measures at once: one cluster, or the separate clusters of the baseline.
 type contender struct {
-	role     string // current, or one of comparisons
-	clusters []*deployment
-	idle     float64 // the cores that all nodes use without load
+	role      string // current, or one of comparisons
+	clusters  []*deployment
+	idle      float64 // the cores that all nodes use without load
+	pairs     int     // the pairs of nodes whose loss stops a data shard; 0 if they are not counted
+	suspended bool    // set while the nodes are stopped with SIGSTOP
 }
 
 // outcome is the result of one measurement.
@@ -56,6 +59,29 @@ func (c *contender) keep(count int) (err error) {
 	return err
 }
 
+// suspend stops all nodes, so that they use no CPU time.
+func (c *contender) suspend() (err error) {
+	for _, d := range c.clusters {
+		err = errors.Join(err, d.signal(syscall.SIGSTOP))
+	}
+	c.suspended = true
+	return err
+}
+
+// resume undoes suspend, and waits until the nodes have recovered from it.
+func (c *contender) resume(ctx context.Context) error {
+	if !c.suspended {
+		return nil
+	}
+	c.suspended = false
+	running := slices.DeleteFunc(slices.Clone(c.clusters), func(d *deployment) bool { return len(d.all) == 0 })
+	var all errgroup.Group
+	for _, d := range running {
+		all.Go(func() error { return d.resume(ctx) })
+	}
+	return all.Wait()
+}
+
 // cpuOf returns the CPU time that each process uses while work runs, and how long that takes.
 func cpuOf(pids []int, work func() error) (used []time.Duration, took time.Duration, err error) {
 	start := time.Now()
@@ -80,8 +106,13 @@ func totalSeconds(times []time.Duration) (total float64) {
 	return total
 }
 
-// measureIdle sets c.idle, once the nodes have finished the background work that filling has left.
-func (c *contender) measureIdle(ctx context.Context) error {
+// survey sets c.pairs, and c.idle once the nodes have finished the background work that filling has left.
+func (c *contender) survey(ctx context.Context) (err error) {
+	if c.role == current || c.role == released {
+		if c.pairs, err = c.clusters[0].fatalPairs(ctx); err != nil {
+			return err
+		}
+	}
 	if err := pause(ctx, quietAfterWrites); err != nil {
 		return err
 	}
@@ -161,6 +192,9 @@ func (c *contender) loadCommands(ctx context.Context, o *options, w workload) (a
 	return all
 }
 
+// maxStarting limits the clients that connect and warm up at once, so that their handshakes don't time out.
+const maxStarting = 16
+
 // measure runs a workload once. Unless profile is "", it is the prefix of files for CPU profiles.
 func (c *contender) measure(ctx context.Context, o *options, w workload, profile string) (_ outcome, err error) {
 	commands := c.loadCommands(ctx, o, w)
@@ -175,16 +209,18 @@ func (c *contender) measure(ctx context.Context, o *options, w workload, profile
 			err = errors.Join(err, p.in.Close(), p.Wait())
 		}
 	}()
-	for _, cmd := range commands {
-		p, err := startLoad(cmd)
-		if err != nil {
-			return outcome{}, err
+	for wave := range slices.Chunk(commands, maxStarting) {
+		for _, cmd := range wave {
+			p, err := startLoad(cmd)
+			if err != nil {
+				return outcome{}, err
+			}
+			clients, pids = append(clients, p), append(pids, p.Process.Pid)
 		}
-		clients, pids = append(clients, p), append(pids, p.Process.Pid)
-	}
-	for _, p := range clients {
-		if _, err := p.out.ReadString('\n'); err != nil {
-			return outcome{}, fmt.Errorf("wait for a client to warm up: %w", err)
+		for _, p := range clients[len(clients)-len(wave):] {
+			if _, err := p.out.ReadString('\n'); err != nil {
+				return outcome{}, fmt.Errorf("wait for a client to warm up: %w", err)
+			}
 		}
 	}
 	var profiles errgroup.Group

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -96,6 +98,30 @@ func (d *deployment) growTo(ctx context.Context, o *options, count int) error {
 		}
 	}
 	return d.do(ctx, awaitSettled)
+}
+
+// resume continues the suspended nodes of a manykv cluster, and waits until none is considered down or slow.
+func (d *deployment) resume(ctx context.Context) error {
+	const elections = 3 * time.Second // the nodes first elect and balance their leaders
+	if err := errors.Join(d.signal(syscall.SIGCONT), pause(ctx, elections)); err != nil {
+		return err
+	}
+	return d.await(ctx, func(ctx context.Context) error {
+		out, err := d.command(ctx, slices.Concat(awaitSettled, []string{"--json"})...)
+		if err != nil {
+			return err
+		}
+		var status struct {
+			Verdict struct{ Level, Summary string }
+		}
+		if err := json.Unmarshal(out, &status); err != nil {
+			return err
+		}
+		if status.Verdict.Level != "healthy" {
+			return fmt.Errorf("the cluster is not healthy after its suspension: %s", status.Verdict.Summary)
+		}
+		return nil
+	})
 }
 
 // reservePorts chooses the addresses of one more node.

@@ -8,13 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
-	"time"
 
 	"golang.org/x/sync/errgroup"
-
-	"github.com/manykv/manykv/kv"
 )
 
 // --growth estimates what a cluster would serve if each node had its own machine. The measure is the
@@ -26,6 +21,7 @@ import (
 //
 // The contenders of a layout run side by side, and take turns under load. Layouts follow each other, and
 // reuse the clusters that can grow into them: the idle nodes of all layouts would keep the processors busy.
+// So would those of one large layout, whose contenders are therefore suspended outside their turns.
 
 const growthMarker = "growth"
 
@@ -39,65 +35,6 @@ const (
 
 // comparisons are the values of --beside.
 var comparisons = list{separate, released, valkey}
-
-// workload is a load for every three nodes.
-type workload struct {
-	name               string // the word in --workloads
-	label              string // the name in the table
-	protocol, op       string
-	processes, callers int // client processes, and the callers in each
-	read               kv.Level
-	valkey             bool // set if Valkey is measured too
-}
-
-// workloads has the writes last, because their compactions would count as the cost of the next reads.
-var workloads = []workload{
-	{name: "get-many", label: "`get-many`", protocol: "go", op: "get-many", processes: 1, callers: 16, valkey: true},
-	{name: "mget", label: "`MGET`", protocol: "redis", op: "get-many", processes: 1, callers: 16},
-	{name: "http", label: "HTTP `get-many`", protocol: "http", op: "get-many", processes: 1, callers: 16},
-	{name: "processes", label: "`get-many`, one caller in each process", protocol: "go", op: "get-many", processes: 16, callers: 1},
-	{name: "get", label: "`get`", protocol: "go", op: "get", processes: 1, callers: 16, valkey: true},
-	{name: "leader", label: "`get-many` with `read = \"leader\"`", protocol: "go", op: "get-many", processes: 1, callers: 16, read: kv.Leader},
-	{name: "lone-get-many", label: "`get-many`, one caller", protocol: "go", op: "get-many", processes: 1, callers: 1},
-	{name: "lone-get", label: "`get`, one caller", protocol: "go", op: "get", processes: 1, callers: 1},
-	{name: "set-many", label: "`set-many`", protocol: "go", op: "set-many", processes: 1, callers: 16, valkey: true},
-}
-
-// defaultWorkloads has the workloads of each layout without --workloads. Other layouts only get get-many.
-var defaultWorkloads = map[string]list{
-	"3":        {"get-many", "get", "leader", "lone-get-many", "lone-get"},
-	"12":       {"get-many", "mget", "http", "processes", "set-many"},
-	"12-zones": {"get-many", "mget"},
-}
-
-// valkeyLayouts are the layouts that are compared with Valkey.
-var valkeyLayouts = list{"3", "12", "12-founded"}
-
-// layout is the shape of a cluster.
-type layout struct {
-	name    string // the word in --layouts
-	nodes   int
-	zones   bool // set if nodes and Go clients are in three zones
-	founded bool // set if the cluster begins with all nodes, instead of growing from three
-}
-
-func parseLayout(word string) (layout, error) {
-	parts := strings.Split(word, "-")
-	count, err := strconv.Atoi(parts[0])
-	traits := list(parts[1:])
-	if err != nil || count < nodes || traits.check("layouts", list{"zones", "founded"}) != nil {
-		return layout{}, fmt.Errorf("--layouts %q, want 3 or more nodes, as in 12, 12-zones or 12-founded", word)
-	}
-	return layout{name: word, nodes: count, zones: traits.has("zones"), founded: traits.has("founded")}, nil
-}
-
-// growsInto reports whether a cluster becomes the next layout by adding nodes.
-func (l layout) growsInto(next layout) bool {
-	return !l.founded && !next.founded && l.zones == next.zones && l.nodes <= next.nodes
-}
-
-// setsOf returns how many sets of three a number of nodes has.
-func setsOf(count int) int { return count / nodes }
 
 type growthOptions struct {
 	on                         bool
@@ -210,28 +147,29 @@ func (g *growthRun) takesPart(role string, l layout) bool {
 
 // measureLayout changes the contenders from the previous layout to the next, and measures them.
 func (g *growthRun) measureLayout(ctx context.Context, previous, l layout) error {
-	start := time.Now()
-	active, err := g.prepare(ctx, previous, l)
+	active, err := g.choose(previous, l)
 	if err != nil {
 		return err
 	}
-	progress("%s: prepared in %.0f s", l.name, time.Since(start).Seconds())
-	var idle errgroup.Group
-	for _, c := range active {
-		idle.Go(func() error { return c.measureIdle(ctx) })
+	if err := l.forAll(ctx, active, func(ctx context.Context, c *contender) error {
+		all, ctx := errgroup.WithContext(ctx)
+		for _, d := range c.clusters {
+			all.Go(func() error { return d.withLogs(g.deploy(ctx, d, c.role, l)) })
+		}
+		return all.Wait()
+	}); err != nil {
+		return err
 	}
-	if err := idle.Wait(); err != nil {
+	if err := l.forAll(ctx, active, func(ctx context.Context, c *contender) error { return c.survey(ctx) }); err != nil {
 		return err
 	}
 	result := &layoutResult{layout: l, pairs: make(map[string]int), outcomes: make(map[outcomeKey][]outcome)}
 	g.results = append(g.results, result)
 	for _, c := range active {
 		text := fmt.Sprintf("%s: %-8s uses %.2f cores while idle", l.name, c.role, c.idle)
-		if c.role == current || c.role == released {
-			if result.pairs[c.role], err = c.clusters[0].fatalPairs(ctx); err != nil {
-				return err
-			}
-			text += fmt.Sprintf("; the loss of %d pairs of nodes would stop a shard", result.pairs[c.role])
+		if c.pairs > 0 {
+			result.pairs[c.role] = c.pairs
+			text += fmt.Sprintf("; the loss of %d pairs of nodes would stop a shard", c.pairs)
 		}
 		progress("%s", text)
 	}
@@ -243,10 +181,8 @@ func (g *growthRun) measureLayout(ctx context.Context, previous, l layout) error
 	return nil
 }
 
-// prepare returns the contenders of a layout, with all their nodes and keys.
-func (g *growthRun) prepare(ctx context.Context, previous, l layout) (active []*contender, err error) {
-	all, ctx := errgroup.WithContext(ctx)
-	defer func() { err = errors.Join(err, all.Wait()) }()
+// choose returns the contenders of a layout. It keeps the clusters that can grow into it, and adds empty ones.
+func (g *growthRun) choose(previous, l layout) (active []*contender, err error) {
 	for _, role := range append(list{current}, comparisons...) {
 		c := g.contenders[role]
 		kept, wanted := 0, 1
@@ -267,9 +203,6 @@ func (g *growthRun) prepare(ctx context.Context, previous, l layout) (active []*
 				return nil, err
 			}
 			c.clusters = append(c.clusters, &deployment{processes: p})
-		}
-		for _, d := range c.clusters {
-			all.Go(func() error { return d.withLogs(g.deploy(ctx, d, role, l)) })
 		}
 		if wanted > 0 {
 			active = append(active, c)
@@ -317,6 +250,9 @@ func (g *growthRun) measureWorkload(ctx context.Context, result *layoutResult, w
 	withValkey := w.valkey && (result.nodes > nodes || w.op != "set-many")
 	active = slices.DeleteFunc(slices.Clone(active), func(c *contender) bool { return c.role == valkey && !withValkey })
 	for _, c := range inTurn(g.o.rounds, active) {
+		if err := result.giveTurn(ctx, active, c); err != nil {
+			return err
+		}
 		s, err := c.measure(ctx, g.o, w, "")
 		if err != nil {
 			return fmt.Errorf("%s: %w", c.role, err)
@@ -328,6 +264,9 @@ func (g *growthRun) measureWorkload(ctx context.Context, result *layoutResult, w
 	}
 	if g.o.growth.profiles == "" {
 		return nil
+	}
+	if err := result.giveTurn(ctx, active, g.contenders[current]); err != nil {
+		return err
 	}
 	_, err := g.contenders[current].measure(ctx, g.o, w, filepath.Join(g.o.growth.profiles, result.name+"-"+w.name))
 	return err
