@@ -94,6 +94,14 @@ func (c *Client) SplitShard(ctx context.Context, shard sharding.Shard) (child sh
 	return c.coord.SplitShard(ctx, shard)
 }
 
+// Regroup makes the cluster gather its shards in copysets, and keep them there. This cannot be undone. Replicas
+// move after Regroup returns; Nodes shows the progress. It is safe to repeat.
+func (c *Client) Regroup(ctx context.Context) error {
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
+	return c.coord.Regroup(ctx)
+}
+
 // Hash returns the hash of a node's replica of a shard, the number of rows it covers and their log
 // position. Replicas of a shard at the same position must have the same hash.
 func (c *Client) Hash(ctx context.Context, node sharding.NodeID, shard sharding.Shard) (index, term, hash, rows uint64, err error) {

@@ -94,6 +94,10 @@ const KindIncrementFor Kind = 45
 // fsm/catalogue defines its body.
 const KindHealth Kind = 46
 
+// KindRegroup makes the cluster place its shards in copysets; from version 14 on. Package
+// fsm/catalogue defines its body.
+const KindRegroup Kind = 47
+
 // String returns the name by which logs and dumps refer to the kind.
 func (k Kind) String() string {
 	if name, known := kindNames[k]; known {
@@ -149,4 +153,5 @@ var kindNames = map[Kind]string{
 	KindOnce:         "once",
 	KindIncrementFor: "increment-for",
 	KindHealth:       "health",
+	KindRegroup:      "regroup",
 }

@@ -27,9 +27,10 @@ import (
 //	12 shards can spill idle sessions to disk; the catalogue recognises repeated changes of buckets;
 //	   an increment can create a key with a TTL
 //	13 the catalogue has the nodes' health
+//	14 the map can ask for copysets
 const (
 	FirstVersion  = 1
-	NewestVersion = 13
+	NewestVersion = 14
 )
 
 const (
@@ -70,6 +71,8 @@ const (
 	IncrementForVersion = 12
 	// HealthVersion is the first version with commands of KindHealth.
 	HealthVersion = 13
+	// CopysetsVersion is the first version with commands of KindRegroup.
+	CopysetsVersion = 14
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue
@@ -90,7 +93,7 @@ func CheckKnown(command []byte) error {
 	case version > CommandVersion:
 		return fmt.Errorf("%w (command format %d, this node reads up to %d)", ErrNewer, version, CommandVersion)
 	case KindSet <= kind && kind <= lastDataKind, KindInit <= kind && kind <= lastCatalogueKind,
-		KindCancel <= kind && kind <= KindHealth, kind == 0:
+		KindCancel <= kind && kind <= KindRegroup, kind == 0:
 		return nil
 	}
 	return fmt.Errorf("%w (unknown command kind %d)", ErrNewer, kind)

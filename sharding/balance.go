@@ -11,12 +11,21 @@ type pair struct {
 	apart    int // how much more weight from has
 }
 
-// balance plans moves of replicas from nodes to others that have fewer, first between the nodes with the
-// greatest difference.
+// balance plans moves of replicas from nodes to others that have fewer. Replicas leave their copysets only
+// when nothing else is left to do.
+func (p *plan) balance() {
+	p.balanceWithin(p.homes)
+	if p.homes != nil && len(p.moving) == 0 {
+		p.balanceWithin(nil)
+	}
+}
+
+// balanceWithin plans moves that make no strays, first between the nodes with the greatest difference. If h is
+// nil, any node may get any shard.
 //
 // Beside other moves, a replica only moves from above the average to below it. Otherwise, while all new
 // nodes are busy, the old ones would even out differences among themselves that are about to change.
-func (p *plan) balance() {
+func (p *plan) balanceWithin(h *homes) {
 	on := make(map[NodeID][]*Group)
 	for i := range p.m.Groups {
 		for _, id := range p.m.Groups[i].Replicas {
@@ -33,30 +42,30 @@ func (p *plan) balance() {
 		if p.busy[c.from] || p.busy[c.to] || len(p.moving) > 0 && (excess(c.from) <= 0 || excess(c.to) >= 0) {
 			continue
 		}
-		if s := p.movableShard(on[c.from], c.from, c.to); s != Meta {
+		if s := p.movableShard(h, on[c.from], c.from, c.to); s != Meta {
 			p.add(Move{Shard: s, Adding: c.to, Removing: c.from})
 		}
 	}
 	if len(p.moving) == 0 && len(uneven) > 0 {
-		p.detour(uneven[0], on)
+		p.detour(h, uneven[0], on)
 	}
 }
 
 // detour helps a node none of whose shards can move to a node with fewer, because they all have a replica in
 // that node's zone. It plans a move from a third node that makes no difference greater, and after which the
 // third node can take a replica from the first.
-func (p *plan) detour(c pair, on map[NodeID][]*Group) {
+func (p *plan) detour(h *homes, c pair, on map[NodeID][]*Group) {
 	for _, via := range p.active {
 		if !p.takesLoad(via) {
 			continue
 		}
 		for _, g := range on[via] {
 			weight := p.m.weight(g)
-			if p.held[via]-p.held[c.to] != weight || !p.mayMove(g, via, c.to) {
+			if p.held[via]-p.held[c.to] != weight || !h.admits(g.Shard, c.to) || !p.mayMove(g, via, c.to) {
 				continue
 			}
 			p.held[via] -= weight
-			next := p.movableShard(on[c.from], c.from, via)
+			next := p.movableShard(h, on[c.from], c.from, via)
 			p.held[via] += weight
 			if next != Meta {
 				p.add(Move{Shard: g.Shard, Adding: c.to, Removing: via})
@@ -97,17 +106,19 @@ func (p *plan) unevenPairs() (pairs []pair) {
 }
 
 // movableShard returns one of from's data shards that can move to another node without bringing its
-// replicas closer together, or Meta if there is none. It prefers the heaviest, then one whose move also
-// balances the leaders, to save a leadership transfer.
-func (p *plan) movableShard(groups []*Group, from, to NodeID) (chosen Shard) {
-	var best [2]int
+// replicas closer together, or Meta if there is none. It prefers one that spare nodes hold already, because
+// they may become a copyset. Then it prefers the heaviest, then one whose move also balances the leaders, to
+// save a leadership transfer.
+func (p *plan) movableShard(h *homes, groups []*Group, from, to NodeID) (chosen Shard) {
+	var best [3]int
 	for _, g := range groups {
-		rank := [2]int{p.m.weight(g), 0}
-		if !worthMoving(rank[0], p.held[from], p.held[to]) {
+		weight := p.m.weight(g)
+		if !worthMoving(weight, p.held[from], p.held[to]) || !h.admits(g.Shard, to) {
 			continue
 		}
+		rank := [3]int{h.onSpares(g), weight, 0}
 		if (g.Replicas[0] == from) == (p.led[from] > p.led[to]) {
-			rank[1] = 1
+			rank[2] = 1
 		}
 		if chosen != Meta && slices.Compare(rank[:], best[:]) <= 0 {
 			continue

@@ -15,6 +15,7 @@ type plan struct {
 	drained  []NodeID
 	excluded []NodeID // slow or drained nodes
 	active   []NodeID // nodes that are not leaving, sorted
+	homes    *homes   // nil without copysets
 
 	// The maps are only looked up, never iterated.
 	held   map[NodeID]int  // weight of the replicas of data shards, after the moves
@@ -122,19 +123,22 @@ func (m *Map) NextMoveIn(zones Zones, away []NodeID) (Move, bool) {
 //     with fewer has no more nodes. One zone has a majority only where that cannot be avoided.
 //     This waits until all nodes that stay have a zone: while they are given theirs one by one,
 //     the best place is not known;
-//  4. the numbers of data shards' replicas on two nodes should differ by at most one, as far as
+//  4. if the cluster uses copysets, each data shard should be within one. This waits like the third
+//     kind, and while a node is lost;
+//  5. the numbers of data shards' replicas on two nodes should differ by at most one, as far as
 //     this brings no shard's replicas closer together. Shards that have been split count by their
 //     slots.
 //
-// No move takes a node for which a more urgent one waits, and the last two kinds begin only when no earlier
+// No move takes a node for which a more urgent one waits, and the last three kinds begin only when no earlier
 // one waits.
 //
 // Executed with WithMove and WithMoved, the moves terminate. Parallel ones have different shards and
 // receivers, so their effects add up. The first
 // kind lowers the number of replicas on leaving nodes, which no other kind raises, and the second
 // brings each shard to its number once. The third lowers the sum of the squares of the shards'
-// replicas in each zone, which the fourth does not raise, and the fourth lowers that of the nodes' replicas, or leaves it
-// unchanged so that the next move lowers it (detour).
+// replicas in each zone, which later kinds do not raise. The fourth lowers the number of replicas outside
+// their copysets. The fifth lowers the sum of the squares of the nodes' replicas, or leaves it unchanged so
+// that the next move lowers it (detour); see gather for why the fourth does not undo it.
 func (m *Map) NextMoves(zones Zones, away []NodeID) []Move { return m.NextRepairs(zones, away, nil) }
 
 // repair plans the moves that the rules ask for, the most urgent rule first. It reports whether any
@@ -252,18 +256,23 @@ func rankLast(nodes []NodeID, id NodeID) int {
 }
 
 // receiver chooses the node that gets a replica of a group, among the staying nodes without one. It
-// prefers the places with the fewest replicas of the group; among their nodes the heir, then the
-// node with the fewest replicas, excluded ones last.
+// prefers the places with the fewest replicas of the group; among their nodes the heir, then one of the group's
+// copyset, then the node with the fewest replicas, excluded ones last. If a replica is unavailable, copysets
+// don't count, so that many nodes can rebuild at once.
 func (p *plan) receiver(g *Group, heir NodeID) (best NodeID) {
 	perPlace := p.countPlaces(g)
-	var bestRank [5]int
+	urgent := slices.ContainsFunc(g.Replicas, func(id NodeID) bool { return p.isAway(id) > 0 })
+	var bestRank [6]int
 	for _, id := range p.active {
 		if g.Holds(id) {
 			continue
 		}
-		rank := [5]int{p.isAway(id), perPlace[p.zones.place(id)], 1, rankLast(p.excluded, id), p.held[id]}
+		rank := [6]int{p.isAway(id), perPlace[p.zones.place(id)], 1, rankLast(p.excluded, id), 0, p.held[id]}
 		if id == heir {
 			rank[2] = 0
+		}
+		if !urgent {
+			rank[4] = p.homes.rankStray(g.Shard, id)
 		}
 		if best == "" || slices.Compare(rank[:], bestRank[:]) < 0 {
 			best, bestRank = id, rank

@@ -34,9 +34,10 @@ type Situation struct {
 // Plan is NextRepairs for any situation.
 func (m *Map) Plan(now Situation) []Move {
 	p := newPlan(m, now)
+	p.homes = newHomes(p)
 	if now.Degraded || len(now.Stuck) > 0 {
 		p.repair(p.rebuild, p.keepingCopies(p.evacuate), p.keepingCopies(p.leave))
-	} else if !p.repair(p.evacuate, p.leave, p.resize, p.rebuild) && !p.spreadZones() {
+	} else if !p.repair(p.evacuate, p.leave, p.resize, p.rebuild) && !p.spreadZones() && !p.gather() {
 		p.balance()
 	}
 	return p.moves

@@ -42,6 +42,15 @@ func (c *Admin) SetDrained(ctx context.Context, node sharding.NodeID, drained bo
 	return err
 }
 
+// Regroup makes the cluster place its shards in copysets. It returns once that is recorded. Errors are as for AddNode.
+func (c *Admin) Regroup(ctx context.Context) error {
+	err := c.changeNodes(ctx, wire.NodeRequest{Op: wire.NodeRegroup})
+	if route.CannotRead(err) { // an older node lacks the operation, and did nothing
+		return fmt.Errorf("%w: copysets need format version %d: update all nodes", kv.ErrInvalid, kv.CopysetsVersion)
+	}
+	return err
+}
+
 func (c *Admin) changeNodes(ctx context.Context, r wire.NodeRequest) error {
 	if len(r.Addr) > wire.MaxAddr || r.Addr == "" && (r.Op == wire.NodeAdd || r.Op == wire.NodeReplace) {
 		return fmt.Errorf("%w: an address of %d bytes, want 1 to %d", kv.ErrInvalid, len(r.Addr), wire.MaxAddr)

@@ -17,6 +17,7 @@ const (
 	NodeReplace NodeOp = 3 // let the node that answers at Addr take the place of Node
 	NodeDrain   NodeOp = 4 // move leaders and clients away from Node; since format version 13
 	NodeUndrain NodeOp = 5 // undo NodeDrain
+	NodeRegroup NodeOp = 6 // group the nodes in copysets; since format version 14
 )
 
 // A NodeRequest goes to the leader of the meta group:
@@ -36,7 +37,7 @@ const MaxAddr = 255 + 6
 func DecodeNodeRequest(b []byte) (NodeRequest, error) {
 	d := NewDecoder(b)
 	r := NodeRequest{Op: NodeOp(d.U8()), Node: sharding.NodeID(d.String()), Addr: d.String(), Heir: sharding.NodeID(d.String())}
-	if r.Op < NodeAdd || r.Op > NodeUndrain {
+	if r.Op < NodeAdd || r.Op > NodeRegroup {
 		d.Fail("node operation %d", r.Op)
 	}
 	if len(r.Addr) > MaxAddr {

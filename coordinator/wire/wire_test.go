@@ -51,7 +51,7 @@ func TestStrangeMessagesAreMalformed(t *testing.T) {
 		{"entries of no bytes", "01 04 0000000000000007 0000000000000001 0000000000000001 0000000000000000 00000000 0000000000000001 00", decodeBatchRequest},
 		{"entries too large", "01 04 0000000000000007 0000000000000001 0000000000000001 0000000000000000 00040001 0000000000000001 00", decodeBatchRequest},
 		{"node operation 0", "01 00 00 00 00", decodeNodeRequest},
-		{"node operation 6", "01 06 00 00 00", decodeNodeRequest},
+		{"node operation 7", "01 07 00 00 00", decodeNodeRequest},
 		{"a long address", "01 01 00 8602" + strings.Repeat("61", 262) + "00", decodeNodeRequest},
 		{"user operation 0", "01 00 00 00 00 00", decodeUserRequest},
 		{"user operation 5", "01 05 00 00 00 00", decodeUserRequest},

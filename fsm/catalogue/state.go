@@ -120,6 +120,8 @@ func (s *State) Apply(b *pebble.Batch, index uint64, kind kv.Kind, body *kv.Deco
 		return s.nodeZone(b, body)
 	case kv.KindHealth:
 		return s.changeHealth(b, body)
+	case kv.KindRegroup:
+		return s.regroup(b, body)
 	case kv.KindReserve:
 		return s.reserve(b, body)
 	case kv.KindPublish:

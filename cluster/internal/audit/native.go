@@ -89,6 +89,8 @@ func describeNode(request []byte) (kv.Action, error) {
 		return kv.Action{Name: "node drain", Object: string(q.Node)}, err
 	case wire.NodeUndrain:
 		return kv.Action{Name: "node undrain", Object: string(q.Node)}, err
+	case wire.NodeRegroup:
+		return kv.Action{Name: "shard regroup"}, err
 	case wire.NodeReplace:
 		return kv.Action{Name: "node replace", Object: string(q.Node), Detail: "addr=" + q.Addr}, err
 	default:

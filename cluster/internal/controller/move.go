@@ -24,6 +24,10 @@ func (p *placer) beginMoves(ctx context.Context, m *sharding.Map) (began bool, w
 	if len(moves) == 0 {
 		return false, waits
 	}
+	if p.c.adoptsCopysets(m) {
+		_, err := p.c.decide(ctx, catalogue.AppendRegroup(nil))
+		return err == nil, err // the next step plans again
+	}
 	if !parallel {
 		moves = moves[:1]
 	}

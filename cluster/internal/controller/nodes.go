@@ -29,6 +29,8 @@ func (c *Controller) ServeNodes(ctx context.Context, from sharding.NodeID, reque
 		err = peer.ErrNotLeader
 	case q.Op == wire.NodeDrain || q.Op == wire.NodeUndrain:
 		err = c.drainNode(ctx, q.Node, q.Op == wire.NodeDrain)
+	case q.Op == wire.NodeRegroup:
+		err = c.regroup(ctx)
 	case q.Op != wire.NodeRemove:
 		err = c.admitNode(ctx, q)
 		if errors.Is(err, errNothingToReplace) && from == q.Node {

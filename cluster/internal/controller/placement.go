@@ -94,6 +94,9 @@ func (c *Controller) foundCluster(ctx context.Context, first *sharding.Map) erro
 	commands := [][]byte{catalogue.AppendInit(nil, first)}
 	if version, err := c.prepareUpgrade(ctx, first); err == nil {
 		commands = append(commands, catalogue.AppendRise(nil, version, first.Epoch))
+		if version >= kv.CopysetsVersion && first.NeedsCopysets() {
+			commands = append(commands, catalogue.AppendRegroup(nil))
+		}
 	}
 	release, err := c.holdVersion(ctx)
 	if err != nil {

@@ -1,0 +1,119 @@
+package sharding
+
+import "slices"
+
+// gather plans moves that bring stray replicas home. It reports whether any are needed.
+//
+// An even load comes first, also because released commands wait until balance finds no move. Where whole shards
+// cannot even out the sets, balance therefore makes a few strays. Gathering these would never end, so it only
+// begins if it leaves fewer strays than balance alone.
+func (p *plan) gather() (needed bool) {
+	if p.homes == nil || len(p.lost) > 0 || len(p.m.Unzoned(p.zones)) > 0 { // the right sets are not known
+		return false
+	}
+	trial := p.trial()
+	moves := trial.bringHome()
+	if len(moves) == 0 {
+		return false
+	}
+	if strays := trial.straysAfterBalance(); strays > 0 && strays >= p.trial().straysAfterBalance() {
+		return false
+	}
+	for _, mv := range moves {
+		if g := p.m.Group(mv.Shard); p.mayMove(g, mv.Removing, mv.Adding) {
+			p.add(mv)
+		}
+	}
+	return true
+}
+
+// afterMoves returns a copy of the map in which no shard moves or splits any more. Its groups may be edited.
+func (m *Map) afterMoves() *Map {
+	after := m.nextEpoch()
+	for s := range Shard(len(m.Groups) + 1) {
+		g := after.Group(s)
+		if g.Moving() {
+			g.completeMove()
+		}
+		g.Child = Meta
+	}
+	return after
+}
+
+// trial returns a plan on a copy of the map, in which moves can be tried out.
+func (p *plan) trial() *plan {
+	trial := newPlan(p.m.afterMoves(), Situation{Zones: p.zones, Away: p.away, Drained: p.drained})
+	trial.homes = p.homes
+	return trial
+}
+
+// finishMoves completes the moves of a trial.
+func (p *plan) finishMoves() {
+	for _, mv := range p.moves {
+		g := p.m.Group(mv.Shard)
+		g.Adding, g.Removing = mv.Adding, mv.Removing
+		g.completeMove()
+	}
+	p.moves = nil
+	clear(p.busy)
+	clear(p.moving)
+}
+
+// bringHome makes the moves of a trial that end all strays, as far as nodes take load, and returns them. Shards
+// that are nearly home come first, so that few are between two sets at any time.
+func (p *plan) bringHome() (moves []Move) {
+	var groups []*Group
+	for i := range p.m.Groups {
+		if g := &p.m.Groups[i]; p.homes.strays(g) > 0 {
+			groups = append(groups, g)
+		}
+	}
+	slices.SortStableFunc(groups, func(a, b *Group) int { return p.homes.strays(a) - p.homes.strays(b) })
+	staying := make(map[NodeID]int) // the weight that each node will have
+	for i := range p.m.Groups {
+		g := &p.m.Groups[i]
+		for _, id := range g.Replicas {
+			if p.homes.admits(g.Shard, id) {
+				staying[id] += p.m.weight(g)
+			}
+		}
+	}
+	for _, g := range groups {
+		for mv, ok := p.homeward(g, staying); ok; mv, ok = p.homeward(g, staying) {
+			staying[mv.Adding] += p.m.weight(g)
+			moves = append(moves, mv)
+			p.add(mv)
+			p.finishMoves()
+		}
+	}
+	return moves
+}
+
+// homeward returns a move of one of a group's strays to the node of its home that will have the least weight.
+func (p *plan) homeward(g *Group, staying map[NodeID]int) (best Move, ok bool) {
+	for _, from := range g.Replicas {
+		if p.homes.admits(g.Shard, from) {
+			continue
+		}
+		for _, to := range p.active {
+			if !p.homes.admits(g.Shard, to) || ok && staying[to] >= staying[best.Adding] {
+				continue
+			}
+			if p.takesLoad(to) && p.mayMove(g, from, to) {
+				best, ok = Move{Shard: g.Shard, Adding: to, Removing: from}, true
+			}
+		}
+	}
+	return best, ok
+}
+
+// straysAfterBalance evens out the load of a trial, and counts the strays.
+func (p *plan) straysAfterBalance() (strays int) {
+	for p.balance(); len(p.moves) > 0; p.balance() {
+		p.finishMoves()
+	}
+	for i := range p.m.Groups {
+		strays += p.homes.strays(&p.m.Groups[i])
+	}
+	return strays
+}
