@@ -86,8 +86,20 @@ func (p *plan) mayMove(g *Group, from, to NodeID) bool {
 		return false
 	}
 	old, next := p.zones.place(from), p.zones.place(to)
-	perPlace := p.countPlaces(g)
-	return old == next || perPlace[next] < perPlace[old]
+	if old == next {
+		return true
+	}
+	surplus := 0 // of the old place over the next one
+	for _, id := range g.Replicas {
+		switch at := p.zones.place(id); {
+		case at != old && at != next, slices.Contains(p.leaving, id):
+		case at == old:
+			surplus++
+		default:
+			surplus--
+		}
+	}
+	return surplus > 0
 }
 
 // unevenPairs returns the pairs of nodes whose weights differ, the greatest difference first.

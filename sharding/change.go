@@ -72,6 +72,7 @@ func (m *Map) WithNode(n Node) (*Map, error) {
 	}
 	next := m.nextEpoch()
 	next.Nodes = slices.Insert(next.Nodes, i, n)
+	next.restartGathering()
 	if len(next.Nodes) > MaxNodes {
 		next.useLanes()
 	}
@@ -96,6 +97,7 @@ func (m *Map) WithLeaving(id, heir NodeID) (*Map, error) {
 	}
 	next := m.nextEpoch()
 	next.Nodes[i].Leaving, next.Nodes[i].Heir = true, heir
+	next.restartGathering()
 	next.evenLeaders()
 	return next.validated()
 }
@@ -148,6 +150,7 @@ func (m *Map) WithMove(mv Move) (*Map, error) {
 	g = next.Group(mv.Shard)
 	g.Adding, g.Removing = mv.Adding, mv.Removing
 	g.Generation++
+	next.countMove()
 	return next.validated()
 }
 

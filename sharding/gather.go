@@ -3,31 +3,37 @@ package sharding
 import "slices"
 
 // gather plans moves that bring stray replicas home. It reports whether any are needed.
-//
-// An even load comes first, also because released commands wait until balance finds no move. Where whole shards
-// cannot even out the sets, balance therefore makes a few strays. Gathering these would never end, so it only
-// begins if it leaves fewer strays than balance alone.
 func (p *plan) gather() (needed bool) {
-	if p.homes == nil || len(p.lost) > 0 || len(p.m.Unzoned(p.zones)) > 0 { // the right sets are not known
-		return false
-	}
-	trial := p.trial()
-	moves := trial.bringHome()
-	if len(moves) == 0 {
-		return false
-	}
-	if strays := trial.straysAfterBalance(); strays > 0 && strays >= p.trial().straysAfterBalance() {
-		return false
-	}
+	moves := p.movesHome()
 	for _, mv := range moves {
-		if g := p.m.Group(mv.Shard); p.mayMove(g, mv.Removing, mv.Adding) {
+		if p.mayMove(p.m.Group(mv.Shard), mv.Removing, mv.Adding) {
 			p.add(mv)
 		}
 	}
-	return true
+	return len(moves) > 0
 }
 
-// afterMoves returns a copy of the map in which no shard moves or splits any more. Its groups may be edited.
+// movesHome returns all the moves that bring stray replicas home.
+//
+// An even load comes first, also because released commands wait until balance finds no move. Where whole shards
+// cannot even out the sets, balance therefore makes a few strays. So there are no moves unless they leave fewer
+// strays than balance alone.
+func (p *plan) movesHome() []Move {
+	if p.homes == nil || len(p.lost) > 0 || len(p.m.Unzoned(p.zones)) > 0 { // the right sets are not known
+		return nil
+	}
+	trial := p.trial()
+	moves := trial.bringHome()
+	if len(moves) == 0 || len(moves) > len(p.active) { // balance makes fewer, and trying it out is slow
+		return moves
+	}
+	if strays := trial.straysAfterBalance(); strays > 0 && strays >= p.trial().straysAfterBalance() {
+		return nil
+	}
+	return moves
+}
+
+// afterMoves returns a copy of the map in which no shard moves any more. Its groups may be edited.
 func (m *Map) afterMoves() *Map {
 	after := m.nextEpoch()
 	for s := range Shard(len(m.Groups) + 1) {
@@ -35,14 +41,17 @@ func (m *Map) afterMoves() *Map {
 		if g.Moving() {
 			g.completeMove()
 		}
-		g.Child = Meta
 	}
 	return after
 }
 
 // trial returns a plan on a copy of the map, in which moves can be tried out.
 func (p *plan) trial() *plan {
-	trial := newPlan(p.m.afterMoves(), Situation{Zones: p.zones, Away: p.away, Drained: p.drained})
+	m := p.m.afterMoves()
+	if g := m.Splitting(); g != nil { // its moves only have to wait
+		g.Child = Meta
+	}
+	trial := newPlan(m, Situation{Zones: p.zones, Away: p.away, Drained: p.drained})
 	trial.homes = p.homes
 	return trial
 }
@@ -90,13 +99,18 @@ func (p *plan) bringHome() (moves []Move) {
 }
 
 // homeward returns a move of one of a group's strays to the node of its home that will have the least weight.
+// Only the last stray may go to a node in no set, which could otherwise seem to belong to the set that the shard leaves.
 func (p *plan) homeward(g *Group, staying map[NodeID]int) (best Move, ok bool) {
+	receivers := p.homes.sets[p.homes.home[g.Shard]].nodes
+	if p.homes.strays(g) == 1 {
+		receivers = slices.Concat(receivers, p.homes.loose)
+	}
 	for _, from := range g.Replicas {
 		if p.homes.admits(g.Shard, from) {
 			continue
 		}
-		for _, to := range p.active {
-			if !p.homes.admits(g.Shard, to) || ok && staying[to] >= staying[best.Adding] {
+		for _, to := range receivers {
+			if ok && staying[to] >= staying[best.Adding] {
 				continue
 			}
 			if p.takesLoad(to) && p.mayMove(g, from, to) {

@@ -9,9 +9,10 @@ import (
 type homes struct {
 	replicas int
 	sets     []copyset
-	setOf    map[NodeID]int // lacks the nodes that are in no set
-	spare    map[NodeID]bool
-	home     []int // by shard
+	loose    []NodeID        // the staying nodes that are in no set
+	setOf    map[NodeID]int  // for the other staying nodes
+	spare    map[NodeID]bool // nodes that are loose, or enlarge a set
+	home     []int           // by shard
 }
 
 type copyset struct {
@@ -23,7 +24,7 @@ type copyset struct {
 
 // newHomes returns nil if the cluster doesn't use copysets, or has only one.
 func newHomes(p *plan) *homes {
-	if !p.m.UsesCopysets() || p.m.Replicas == 1 {
+	if !p.m.gathers() {
 		return nil
 	}
 	m := p.m.afterMoves()
@@ -35,9 +36,6 @@ func newHomes(p *plan) *homes {
 		replicas: m.Replicas, sets: make([]copyset, len(sets)), home: make([]int, len(m.Groups)+1),
 		setOf: make(map[NodeID]int), spare: make(map[NodeID]bool),
 	}
-	for _, id := range p.active {
-		h.spare[id] = true
-	}
 	for i, nodes := range sets {
 		set := &h.sets[i]
 		for j, n := range nodes {
@@ -46,6 +44,12 @@ func newHomes(p *plan) *homes {
 			set.closed = set.closed || !p.takesLoad(id)
 			h.setOf[id] = i
 			h.spare[id] = j >= m.Replicas
+		}
+	}
+	for _, id := range p.active {
+		if _, inSet := h.setOf[id]; !inSet {
+			h.loose = append(h.loose, id)
+			h.spare[id] = true
 		}
 	}
 	for i := range m.Groups {
@@ -105,7 +109,7 @@ func (h *homes) overlap(g *Group, set int) (n int) {
 func (h *homes) nearest(g *Group) (best int) {
 	for _, id := range g.Replicas {
 		set, inSet := h.setOf[id]
-		if inSet && cmp.Or(h.overlap(g, set)-h.overlap(g, best), cmp.Compare(h.sets[best].nodes[0], h.sets[set].nodes[0])) > 0 {
+		if inSet && cmp.Or(h.overlap(g, set)-h.overlap(g, best), best-set) > 0 {
 			best = set
 		}
 	}

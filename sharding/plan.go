@@ -15,7 +15,8 @@ type plan struct {
 	drained  []NodeID
 	excluded []NodeID // slow or drained nodes
 	active   []NodeID // nodes that are not leaving, sorted
-	homes    *homes   // nil without copysets
+	leaving  []NodeID
+	homes    *homes // nil without copysets
 
 	// The maps are only looked up, never iterated.
 	held   map[NodeID]int  // weight of the replicas of data shards, after the moves
@@ -31,6 +32,11 @@ func newPlan(m *Map, now Situation) *plan {
 		away: slices.Concat(now.Away, now.Lost), lost: now.Lost, down: now.Down,
 		drained: now.Drained, excluded: slices.Concat(now.Slow, now.Drained),
 		held: make(map[NodeID]int), led: make(map[NodeID]int), busy: make(map[NodeID]bool), moving: make(map[Shard]bool),
+	}
+	for _, n := range m.Nodes {
+		if n.Leaving {
+			p.leaving = append(p.leaving, n.ID)
+		}
 	}
 	for i := range m.Groups {
 		g := &m.Groups[i]
@@ -136,9 +142,9 @@ func (m *Map) NextMoveIn(zones Zones, away []NodeID) (Move, bool) {
 // receivers, so their effects add up. The first
 // kind lowers the number of replicas on leaving nodes, which no other kind raises, and the second
 // brings each shard to its number once. The third lowers the sum of the squares of the shards'
-// replicas in each zone, which later kinds do not raise. The fourth lowers the number of replicas outside
-// their copysets. The fifth lowers the sum of the squares of the nodes' replicas, or leaves it unchanged so
-// that the next move lowers it (detour); see gather for why the fourth does not undo it.
+// replicas in each zone, which later kinds do not raise. The number of the fourth is limited: see
+// WithCopysets. The fifth lowers the sum of the squares of the nodes' replicas, or leaves it unchanged so
+// that the next move lowers it (detour).
 func (m *Map) NextMoves(zones Zones, away []NodeID) []Move { return m.NextRepairs(zones, away, nil) }
 
 // repair plans the moves that the rules ask for, the most urgent rule first. It reports whether any

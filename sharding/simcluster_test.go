@@ -90,21 +90,20 @@ func (c *simCluster) split(s sharding.Shard) {
 	c.m = validMap(c.t)(c.m.WithSplit(s, c.m.Group(s).Range.Middle()))
 }
 
-// splitDue makes the splits that are due, except those of moving shards. Like a real cluster, it then plans moves
-// before the first split.
-func (c *simCluster) splitDue() (any bool) {
+// splitDue makes the splits that are due, except those of moving shards.
+func (c *simCluster) splitDue() (split bool) {
 	for {
 		due := c.m.DueSplits(nil)
 		i := slices.IndexFunc(due, func(s sharding.Split) bool { return !c.m.Group(s.Shard).Moving() })
 		if i < 0 {
-			return any
+			return split
 		}
 		c.split(due[i].Shard)
-		any = true
+		split = true
 	}
 }
 
-// settle makes all moves and splits.
+// settle makes all moves and splits. Like a real cluster, it begins to move shards before they split.
 func (c *simCluster) settle() {
 	c.t.Helper()
 	for begun := 0; ; {
@@ -116,7 +115,7 @@ func (c *simCluster) settle() {
 			}
 		}
 		if begun > 4*c.m.Replicas*(len(c.m.Groups)+5) {
-			c.t.Fatalf("no end after %d moves, now %v: %v, %s", begun, c.m.Moves(), c.now, describe(c.m))
+			c.t.Fatalf("no end after %d moves: %+v, %s", begun, c.now, describe(c.m))
 		}
 		split := c.splitDue()
 		moves := c.m.Moves()

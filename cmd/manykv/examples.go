@@ -49,7 +49,9 @@ manykv context current`,
 	"node remove":  `manykv node remove n4 --within 10m`,
 	"node replace": `manykv node replace n3 10.0.0.4:7400`,
 
-	"shard list":  `manykv shard list`,
+	"shard list": `manykv shard list`,
+	"shard regroup": `manykv shard regroup --dry-run
+manykv shard regroup`,
 	"shard split": `manykv shard split 3`,
 
 	"user add": `

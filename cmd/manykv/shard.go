@@ -14,7 +14,7 @@ import (
 )
 
 func shardCommand(t *cli) *cobra.Command {
-	return parentCommand("shard", "List and split shards", shardListCommand(t), shardSplitCommand(t))
+	return parentCommand("shard", "List, regroup and split shards", shardListCommand(t), shardRegroupCommand(t), shardSplitCommand(t))
 }
 
 func shardListCommand(t *cli) *cobra.Command {

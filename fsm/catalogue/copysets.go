@@ -9,8 +9,8 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// AppendRegroup appends the command that makes the cluster place its shards in copysets from now on. It can be
-// repeated. It fails with kv.ErrInvalid if the cluster has an older format version than kv.CopysetsVersion.
+// AppendRegroup appends the command that makes the cluster place its shards in copysets (sharding.Map.WithCopysets).
+// It can be repeated. It fails with kv.ErrInvalid before format version kv.CopysetsVersion.
 //
 //	regroup  (nothing)
 func AppendRegroup(dst []byte) []byte { return kv.AppendHeader(dst, kv.KindRegroup) }
@@ -20,9 +20,6 @@ func (s *State) regroup(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 		return Result{Err: fmt.Errorf("%w: copysets before the cluster has format version %d", kv.ErrInvalid, kv.CopysetsVersion)}, nil
 	}
 	return s.changeMap(b, body, func(m *sharding.Map, _ *kv.Decoder) (*sharding.Map, error) {
-		if m.UsesCopysets() {
-			return m, nil
-		}
 		return m.WithCopysets()
 	})
 }

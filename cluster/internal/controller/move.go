@@ -3,6 +3,7 @@ package controller
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm/catalogue"
@@ -44,7 +45,15 @@ func (p *placer) beginMoves(ctx context.Context, m *sharding.Map) (began bool, w
 		began = true
 		p.c.logStep("moving " + moves[i].String())
 	}
+	if err == nil && m.UsesCopysets() && slices.ContainsFunc(moves, p.rebuilds) {
+		_, err = p.c.decide(ctx, catalogue.AppendRegroup(nil)) // so that healing doesn't use up the moves for gathering
+	}
 	return began, err
+}
+
+// rebuilds reports whether a move replaces a replica of a lost node.
+func (p *placer) rebuilds(mv sharding.Move) bool {
+	return slices.Contains(p.situation.Lost, mv.Removing)
 }
 
 // notifyReceiver makes the node that gets a replica of a shard, if any, fetch the map at once instead of

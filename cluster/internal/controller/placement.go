@@ -44,6 +44,7 @@ type placer struct {
 	logged       string                        // why the last step had to wait
 	situation    sharding.Situation            // the situation at the last step
 	unfit        map[sharding.NodeID]unfitDisk // nodes whose disks recently could not take a replica
+	stillUnfit   map[sharding.NodeID]unfitDisk // nodes whose disks could not when asked again
 
 	mu      sync.Mutex                // guards the fields below
 	driven  map[sharding.Shard]bool   // shards that have a goroutine
@@ -113,7 +114,8 @@ func (c *Controller) foundCluster(ctx context.Context, first *sharding.Map) erro
 func (c *Controller) placeWhileLeading(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	p := &placer{
-		c: c, requests: make(chan struct{}, maxRequests), inspectedAt: time.Now(), unfit: make(map[sharding.NodeID]unfitDisk),
+		c: c, requests: make(chan struct{}, maxRequests), inspectedAt: time.Now(),
+		unfit: make(map[sharding.NodeID]unfitDisk), stillUnfit: make(map[sharding.NodeID]unfitDisk),
 		driven: make(map[sharding.Shard]bool), matched: make(map[sharding.Shard]uint64),
 		led: make(map[sharding.Shard]bool), stalled: make(map[sharding.Shard]bool),
 	}

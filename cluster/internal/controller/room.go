@@ -18,18 +18,20 @@ const unfitRetry = 10 * time.Second
 
 // unfitDisk records that a node's disk could not take a replica.
 type unfitDisk struct {
-	why error
-	at  time.Time
+	why  error
+	at   time.Time
+	move sharding.Move // the one that it could not take
 }
 
 // nextMoves returns the moves that can begin, and why others must wait. Nodes with unfit disks count as away, so
 // that other nodes get their replicas if possible.
 func (p *placer) nextMoves(ctx context.Context, m *sharding.Map) (moves []sharding.Move, waits error) {
-	maps.DeleteFunc(p.unfit, func(_ sharding.NodeID, d unfitDisk) bool { return time.Since(d.at) > unfitRetry })
+	p.recheckDisks(ctx, m)
 	for known := -1; known < len(p.unfit); {
 		known, moves = len(p.unfit), nil
 		now := p.situation
 		now.Away = slices.AppendSeq(slices.Clone(now.Away), maps.Keys(p.unfit))
+		now.Drained = slices.AppendSeq(slices.Clone(now.Drained), maps.Keys(p.stillUnfit))
 		for _, mv := range m.Plan(now) {
 			if err := p.checkReceiver(ctx, m, mv); err != nil {
 				waits = err
@@ -38,10 +40,36 @@ func (p *placer) nextMoves(ctx context.Context, m *sharding.Map) (moves []shardi
 			}
 		}
 	}
-	if waits == nil && len(p.unfit) > 0 { // the plan must be made again when the disk may be fit
-		waits = p.unfit[slices.Min(slices.Collect(maps.Keys(p.unfit)))].why
+	for _, disks := range []map[sharding.NodeID]unfitDisk{p.unfit, p.stillUnfit} {
+		if waits == nil && len(disks) > 0 { // the plan must be made again when the disk may be fit
+			waits = disks[slices.Min(slices.Collect(maps.Keys(disks)))].why
+		}
 	}
 	return moves, waits
+}
+
+// recheckDisks lets nodes with unfit disks be asked again after unfitRetry. With copysets, such a node gets only
+// urgent replicas until the one that it refused would fit. Otherwise a shard would begin to move to its set and
+// return, again and again.
+func (p *placer) recheckDisks(ctx context.Context, m *sharding.Map) {
+	due := make(map[sharding.NodeID]unfitDisk)
+	for _, disks := range []map[sharding.NodeID]unfitDisk{p.stillUnfit, p.unfit} {
+		for id, d := range disks {
+			if time.Since(d.at) > unfitRetry {
+				due[id] = d
+				delete(disks, id)
+			}
+		}
+	}
+	for id, d := range due {
+		if _, member := m.Node(id); !member || !m.UsesCopysets() {
+			continue
+		}
+		if why := p.checkReceiver(ctx, m, d.move); why != nil {
+			p.stillUnfit[id] = unfitDisk{why, time.Now(), d.move}
+			delete(p.unfit, id)
+		}
+	}
 }
 
 // checkReceiver returns why the node that gets a replica cannot take it now, or nil.
@@ -62,19 +90,19 @@ func (p *placer) checkReceiver(ctx context.Context, m *sharding.Map, mv sharding
 	case err != nil:
 		return fmt.Errorf("waiting for node %s to answer: %s", mv.Adding, mv)
 	case receiver.DiskFailing != "":
-		return p.passOver(mv.Adding, fmt.Errorf("the disk of node %s keeps failing", mv.Adding))
+		return p.passOver(mv, fmt.Errorf("the disk of node %s keeps failing", mv.Adding))
 	case receiver.JustRestarted:
 		return fmt.Errorf("waiting for node %s to stay up: %s", mv.Adding, mv)
 	}
 	if fits, err := p.hasRoom(ctx, m, mv, &receiver); fits || err != nil {
 		return err
 	}
-	return p.passOver(mv.Adding, fmt.Errorf("node %s has too little disk space for a replica of shard %d", mv.Adding, mv.Shard))
+	return p.passOver(mv, fmt.Errorf("node %s has too little disk space for a replica of shard %d", mv.Adding, mv.Shard))
 }
 
-// passOver records why a node's disk is unfit, and returns that reason.
-func (p *placer) passOver(id sharding.NodeID, why error) error {
-	p.unfit[id] = unfitDisk{why, time.Now()}
+// passOver records why the disk of a move's receiver is unfit, and returns that reason.
+func (p *placer) passOver(mv sharding.Move, why error) error {
+	p.unfit[mv.Adding] = unfitDisk{why, time.Now(), mv}
 	return why
 }
 
@@ -88,7 +116,7 @@ func (p *placer) hasRoom(ctx context.Context, m *sharding.Map, mv sharding.Move,
 	}
 	need, known := p.c.shardBytes(ctx, m.Group(mv.Shard))
 	switch {
-	case !slices.Contains(p.situation.Lost, mv.Removing):
+	case !p.rebuilds(mv):
 		return disk.Room > need, nil
 	case !known:
 		return false, fmt.Errorf("it is unknown whether node %s has room for shard %d", mv.Adding, mv.Shard)

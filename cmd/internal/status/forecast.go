@@ -14,13 +14,16 @@ import (
 type forecast struct {
 	m     *sharding.Map // the final map
 	moves int           // including those in progress
+	slots int           // the slots of all replicas that these moves copy
 }
 
 // MovesLeft estimates how many replicas still have to move.
 func (v *View) MovesLeft() int { return v.forecast().moves }
 
-func (v *View) forecast() forecast {
-	m := *v.afterSplits()
+func (v *View) forecast() forecast { return v.forecastFrom(v.afterSplits()) }
+
+func (v *View) forecastFrom(start *sharding.Map) forecast {
+	m := *start
 	m.Groups = slices.Clone(m.Groups)
 	zones := make(sharding.Zones)
 	for _, n := range v.Nodes {
@@ -34,6 +37,9 @@ func (v *View) forecast() forecast {
 			g := m.Group(mv.Shard)
 			g.Replicas = slices.DeleteFunc(append(slices.Clone(g.Replicas), mv.Adding), func(id sharding.NodeID) bool { return id == "" || id == mv.Removing })
 			g.Adding, g.Removing = "", ""
+			if mv.Shard != sharding.Meta && mv.Adding != "" {
+				f.slots += g.Range.Slots()
+			}
 		}
 		f.moves += len(moves)
 		return len(moves) > 0
@@ -41,6 +47,11 @@ func (v *View) forecast() forecast {
 	apply(m.Moves())
 	for more := true; more; {
 		moves, _ := v.plannedMoves(&m, zones, lost)
+		for _, mv := range moves { // the map counts them, which makes gathering end
+			if next, err := m.WithMove(mv); err == nil {
+				m = *next
+			}
+		}
 		more = apply(moves)
 	}
 	return f

@@ -13,12 +13,15 @@ import (
 func (v *View) Remarks() []string { return append(v.setupRemarks(), v.backupRemarks()...) }
 
 // setupRemarks describes what prevents an upgrade of the formats, what the loss of a zone would
-// affect, and where TCP is blocked.
+// affect, whether shards are scattered, and where TCP is blocked.
 func (v *View) setupRemarks() (lines []string) {
 	if why := v.heldBack(); why != "" {
 		lines = append(lines, why)
 	}
 	lines = append(lines, v.zoneRemarks()...)
+	if v.scattered() {
+		lines = append(lines, "the shards are not in copysets; 'manykv shard regroup --dry-run' shows what batches would gain")
+	}
 	var blocked alike
 	for _, n := range v.Nodes {
 		if len(n.blocked) > 0 {

@@ -1,0 +1,108 @@
+package controller
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+func (c *testCluster) expectScattered(when string, want bool) {
+	c.t.Helper()
+	if missing := c.placed(); missing != "" {
+		c.t.Fatalf("%s: %s", when, missing)
+	}
+	if m := c.catalogue.Map(); m.Scattered() != want {
+		c.t.Fatalf("%s: got %+v, want scattered shards: %t", when, m.Groups, want)
+	}
+}
+
+// join adds a node, and lets a new leader of the meta group place the shards.
+func (c *testCluster) join(node *testNode) {
+	c.nodes[node.ID] = node
+	c.decide(catalogue.AppendAddNode(nil, node.Node))
+	c.healFor(time.Minute)
+}
+
+func TestANewClusterIsFoundedInCopysets(t *testing.T) {
+	withCluster(t, 10, func(_ *testing.T, c *testCluster) { c.expectScattered("after the founding", false) })
+}
+
+func TestASmallClusterGrowsInCopysets(t *testing.T) {
+	withCluster(t, 3, func(_ *testing.T, c *testCluster) {
+		c.autoSplit = true
+		for i := 4; i <= 9; i++ {
+			c.join(c.newNode(i))
+			c.expectScattered("while it grows", false)
+		}
+	})
+}
+
+func TestAnUpgradeAloneMovesNoData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, 7)
+		c.nodes["n2"].allowed = kv.CopysetsVersion - 1
+		controller, stop := c.founded()
+		if err := controller.regroup(t.Context()); !errors.Is(err, kv.ErrUnavailable) {
+			t.Errorf("before the upgrade: got %v, want %v", err, kv.ErrUnavailable)
+		}
+		c.set(func() { c.nodes["n2"].allowed = 0 })
+		time.Sleep(time.Hour)
+		stop()
+		if version, epoch := c.catalogue.Version(), c.catalogue.Map().Epoch; version < kv.CopysetsVersion || epoch != c.first.Epoch {
+			t.Fatalf("got version %d and epoch %d, want an upgrade and the first map", version, epoch)
+		}
+		c.join(c.newNode(8))
+		c.expectScattered("after a node has joined", true)
+		testkit.Must(t, New(c.config()).regroup(t.Context()))
+		c.healFor(time.Minute)
+		c.expectScattered("after regrouping", false)
+	})
+}
+
+func TestHealingNeverUsesUpTheMovesForGathering(t *testing.T) {
+	withCluster(t, 9, func(_ *testing.T, c *testCluster) {
+		for range 12 {
+			c.nodes["n7"].silent = true
+			c.healFor(2 * testHealAfter)
+			c.nodes["n7"].silent = false
+			c.healFor(time.Minute)
+			c.expectScattered("after a node has returned", false)
+		}
+	})
+}
+
+func TestShardsDoNotCommuteToASetWithAFullDisk(t *testing.T) {
+	for full := range 3 {
+		withCluster(t, 6, func(t *testing.T, c *testCluster) {
+			c.bytes = func(sharding.Range) uint64 { return 1 << 30 }
+			var joined []*testNode
+			for i := 7; i <= 9; i++ {
+				node := c.newNode(i)
+				c.nodes[node.ID] = node
+				c.decide(catalogue.AppendAddNode(nil, node.Node))
+				joined = append(joined, node)
+			}
+			_, stop := c.run()
+			defer stop()
+			time.Sleep(time.Minute)
+			c.set(func() { joined[full].disk = coordinator.DiskStatus{State: coordinator.DiskLow, Size: 1 << 40, Room: 1} })
+			testkit.Must(t, New(c.config()).decideNodes(t.Context(), catalogue.AppendRemoveNode(nil, "n6", "")))
+			time.Sleep(5 * time.Minute)
+			before := c.catalogue.Map().Epoch
+			time.Sleep(5 * time.Minute)
+			if after := c.catalogue.Map().Epoch; after != before {
+				t.Errorf("%s is full: the map has changed %d more times", joined[full].ID, after-before)
+			}
+			c.set(func() { joined[full].disk.Room = 1 << 39 })
+			time.Sleep(time.Minute)
+			c.expectScattered("when the disk has room", false)
+		})
+	}
+}

@@ -1,0 +1,45 @@
+package status
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/status/statustest"
+	"github.com/manykv/manykv/sharding"
+)
+
+func TestDescribeRegrouping(t *testing.T) {
+	for _, c := range []struct {
+		nodes  int
+		change func([]client.Status)
+		want   string
+		hint   bool
+	}{
+		{3, statustest.Healthy, "", false},
+		{9, statustest.Healthy, "", false},
+		{7, statustest.Healthy, "?", true},
+		{7, statustest.N2Down, "cannot regroup: some nodes are down (n2)", true},
+		{7, statustest.N2Released, "?", false},
+	} {
+		var nodes []sharding.Node
+		for i := range c.nodes {
+			nodes = append(nodes, sharding.Node{ID: sharding.NodeID(fmt.Sprint("n", i+1)), Storage: uint64(i + 1), Addr: fmt.Sprint("h:", i+1)})
+		}
+		m := statustest.Valid(sharding.Found(1, nodes, 0, 3))
+		answers := statustest.AnswersOf(m)
+		c.change(answers)
+		v := NewView(answers, m)
+		got, err := v.DescribeRegrouping()
+		if err != nil {
+			got = err.Error()
+		}
+		if got != c.want {
+			t.Errorf("%d nodes: got %q, want %q", c.nodes, got, c.want)
+		}
+		if hint := strings.Contains(strings.Join(v.Remarks(), "\n"), "shard regroup"); hint != c.hint {
+			t.Errorf("%d nodes: got the remarks %q, want a hint: %t", c.nodes, v.Remarks(), c.hint)
+		}
+	}
+}
