@@ -11,7 +11,7 @@ import (
 // fanOut has the mean number of messages that a batch causes.
 type fanOut struct {
 	read     float64 // the nodes that a read asks
-	confirms float64 // the other leaders that each of them needs to confirm its part
+	confirms float64 // the peers with which each confirms: leaders of its shards, and followers where it leads
 	written  float64 // the nodes that a write asks
 }
 
@@ -37,8 +37,12 @@ func (c *simCluster) countMessages() (f fanOut) {
 			asked := slices.MinFunc(g.Replicas, func(a, b sharding.NodeID) int { return rank(a) - rank(b) })
 			picked[asked] = true
 			leaders[g.Replicas[0]] = true
-			if asked != g.Replicas[0] {
-				confirms[[2]sharding.NodeID{asked, g.Replicas[0]}] = true
+			peers := g.Replicas[:1]
+			if asked == g.Replicas[0] {
+				peers = g.Replicas[1:]
+			}
+			for _, peer := range peers {
+				confirms[[2]sharding.NodeID{asked, peer}] = true
 			}
 		}
 		f.read += float64(len(picked)) / batches

@@ -10,6 +10,9 @@ func (p *plan) gather() (needed bool) {
 			p.add(mv)
 		}
 	}
+	if len(moves) > 0 && len(p.moves) == 0 { // a slow move must not keep other nodes empty
+		p.balanceWithin(p.homes)
+	}
 	return len(moves) > 0
 }
 

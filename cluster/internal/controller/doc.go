@@ -17,6 +17,8 @@
 //   - No move waits for one that waits for it (unblock.go). A split cannot be cancelled, so it begins only
 //     on healthy replicas, and then needs only a majority of them.
 //
+// regroup.go decides when a cluster begins to use copysets.
+//
 // It also owns the view of the nodes' health (health.go), from which the placer learns which nodes
 // are down or lost.
 //

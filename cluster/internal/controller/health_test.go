@@ -73,6 +73,7 @@ func TestRebuildingLeavesRoomOnDisks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 8)
 		c.healFor(time.Minute)
+		c.first = c.catalogue.Map() // in copysets; only later replicas fill the disks
 		for _, node := range c.nodes {
 			node.disk = coordinator.DiskStatus{Size: 10 << 30, Room: 7 << 29}
 			node.fills = true

@@ -49,8 +49,8 @@ func TestAnUpgradeAloneMovesNoData(t *testing.T) {
 		c := startCluster(t, 7)
 		c.nodes["n2"].allowed = kv.CopysetsVersion - 1
 		controller, stop := c.founded()
-		if err := controller.regroup(t.Context()); !errors.Is(err, kv.ErrUnavailable) {
-			t.Errorf("before the upgrade: got %v, want %v", err, kv.ErrUnavailable)
+		if err := controller.regroup(t.Context()); !errors.Is(err, kv.ErrInvalid) {
+			t.Errorf("before the upgrade: got %v, want %v", err, kv.ErrInvalid)
 		}
 		c.set(func() { c.nodes["n2"].allowed = 0 })
 		time.Sleep(time.Hour)

@@ -52,8 +52,8 @@ func (v *View) DescribeRegrouping() (string, error) {
 	nodes := len(v.m.Nodes)
 	return strings.Join([]string{
 		fmt.Sprintf("Regrouping moves about %s (%s), and cannot be undone.", terminal.Count(after.moves, "replica", "replicas"), copied),
-		fmt.Sprintf("A large batch read then asks %s instead of %d.", terminal.Count(nodesAsked(after.m), "node", "nodes"), nodesAsked(v.m)),
-		fmt.Sprintf("Of %d pairs of nodes, %d instead of %d then share a shard.", nodes*(nodes-1)/2, sharingPairs(after.m), sharingPairs(v.m)),
+		fmt.Sprintf("Nodes that a large batch read asks: %d now, %d afterwards.", nodesAsked(v.m), nodesAsked(after.m)),
+		fmt.Sprintf("Pairs of nodes that share a shard: %d of %d now, %d afterwards.", sharingPairs(v.m), nodes*(nodes-1)/2, sharingPairs(after.m)),
 	}, "\n"), nil
 }
 
