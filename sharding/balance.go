@@ -123,9 +123,10 @@ func (p *plan) unevenPairs() (pairs []pair) {
 // save a leadership transfer.
 func (p *plan) movableShard(h *homes, groups []*Group, from, to NodeID) (chosen Shard) {
 	var best [3]int
+	heldFrom, heldTo := p.held[from], p.held[to]
 	for _, g := range groups {
 		weight := p.m.weight(g)
-		if !worthMoving(weight, p.held[from], p.held[to]) || !h.admits(g.Shard, to) {
+		if !worthMoving(weight, heldFrom, heldTo) || !h.admits(g.Shard, to) {
 			continue
 		}
 		rank := [3]int{h.onSpares(g), weight, 0}

@@ -1,5 +1,5 @@
 // Package sharding maps keys to nodes (key → slot → shard → nodes) and plans which replicas move
-// when nodes join or leave.
+// when nodes join or leave, so that each shard lives within one copyset.
 //
 // This package is part of manykv's public API, and stays compatible across releases.
 //

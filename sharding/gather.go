@@ -2,6 +2,9 @@ package sharding
 
 import "slices"
 
+// trialRounds limits the rounds of balancing that a plan tries out. Each takes up to 10 ms with 128 nodes.
+const trialRounds = 16
+
 // gather plans moves that bring stray replicas home. It reports whether any are needed.
 func (p *plan) gather() (needed bool) {
 	moves := p.movesHome()
@@ -27,10 +30,13 @@ func (p *plan) movesHome() []Move {
 	}
 	trial := p.trial()
 	moves := trial.bringHome()
-	if len(moves) == 0 || len(moves) > len(p.active) { // balance makes fewer, and trying it out is slow
+	if len(moves) == 0 || len(moves) > len(p.active) { // too many to be needed for balance
 		return moves
 	}
-	if strays := trial.straysAfterBalance(); strays > 0 && strays >= p.trial().straysAfterBalance() {
+	if !trial.finishBalance() || trial.strays() == 0 {
+		return moves
+	}
+	if alone := p.trial(); alone.finishBalance() && alone.strays() <= trial.strays() {
 		return nil
 	}
 	return moves
@@ -124,11 +130,20 @@ func (p *plan) homeward(g *Group, staying map[NodeID]int) (best Move, ok bool) {
 	return best, ok
 }
 
-// straysAfterBalance evens out the load of a trial, and counts the strays.
-func (p *plan) straysAfterBalance() (strays int) {
-	for p.balance(); len(p.moves) > 0; p.balance() {
+// finishBalance evens out the load of a trial. It returns false if that takes more than trialRounds.
+func (p *plan) finishBalance() bool {
+	for range trialRounds {
+		p.balance()
+		if len(p.moves) == 0 {
+			return true
+		}
 		p.finishMoves()
 	}
+	return false
+}
+
+// strays counts the replicas outside their homes.
+func (p *plan) strays() (strays int) {
 	for i := range p.m.Groups {
 		strays += p.homes.strays(&p.m.Groups[i])
 	}

@@ -98,6 +98,8 @@ func TestANodeJoinsAndLeaves(t *testing.T) {
 		t.Errorf("got %+v, want a ninth shard, after two automatic splits", r)
 	}
 	s.expect(0, "of the empty key", "get", "files", "", "--addr", addr, "--through")
+	s.expect(0, "No replica needs to move.\n", "shard", "regroup", "--dry-run")
+	s.must("", "shard", "regroup", "--within", testkit.Limit.String())
 	again := "the node at " + alias + " is already a member\n"
 	if r := s.run("", "node", "add", alias, "--within", testkit.Limit.String()); r.code != 0 || r.stdout != "" || !strings.HasSuffix(r.stderr, again) {
 		t.Errorf("got %+v, want %q", r, again)
