@@ -203,10 +203,14 @@ func TestClustersOfEverySizeKeepTheirCopysets(t *testing.T) {
 	for nodes := 1; nodes <= sharding.NodeLimit; nodes++ {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			t.Parallel()
-			c := foundSim(t, uint64(nodes), nodes, []int{3, 2, 3, 5, 1}[nodes%5], layouts[nodes/2%6], true)
+			layout, changes := layouts[nodes%6], 6
+			if nodes > 32 { // large clusters with uneven zones take many seconds each
+				layout, changes = layouts[nodes%3], 1
+			}
+			c := foundSim(t, uint64(nodes), nodes, []int{3, 2, 3, 5, 1}[nodes%5], layout, true)
 			c.checkSettled()
 			c.checkSets()
-			c.live(2)
+			c.live(changes)
 		})
 	}
 }
