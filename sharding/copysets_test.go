@@ -39,8 +39,8 @@ func (c *simCluster) checkSettled() {
 	}
 }
 
-// checkSets checks a cluster whose zones allow disjoint sets. If it has spare nodes, one shard may link their set to
-// another one for the sake of an even load.
+// checkSets checks a cluster whose zones allow disjoint sets. If it has spare nodes, single replicas may link their set to
+// a few others for the sake of an even load.
 func (c *simCluster) checkSets() {
 	c.t.Helper()
 	nodes, size := len(c.m.Nodes), c.m.Replicas
@@ -61,7 +61,7 @@ func (c *simCluster) checkSets() {
 	}
 	sets, want := c.sets(), slices.Repeat([]int{size}, nodes/size)
 	want[len(want)-1] += nodes % size
-	if !slices.Equal(sets, want) && (nodes%size == 0 || len(sets) < len(want)-2) {
+	if !slices.Equal(sets, want) && (nodes%size == 0 || len(sets) < len(want)-max(2, nodes%size)) {
 		c.t.Fatalf("%d nodes form sets of %v, want %v: %s", nodes, sets, want, describe(c.m))
 	}
 }

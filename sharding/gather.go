@@ -108,7 +108,7 @@ func (p *plan) bringHome() (moves []Move) {
 }
 
 // homeward returns a move of one of a group's strays to the node of its home that will have the least weight.
-// Only the last stray may go to a node in no set, which could otherwise seem to belong to the set that the shard leaves.
+// Only the last stray may go to a node in no set, which could otherwise seem to belong to the shard's old set.
 func (p *plan) homeward(g *Group, staying map[NodeID]int) (best Move, ok bool) {
 	receivers := p.homes.sets[p.homes.home[g.Shard]].nodes
 	if p.homes.strays(g) == 1 {
