@@ -78,31 +78,30 @@ func TestHealingNeverUsesUpTheMovesForGathering(t *testing.T) {
 	})
 }
 
-func TestShardsDoNotCommuteToASetWithAFullDisk(t *testing.T) {
-	for full := range 3 {
-		withCluster(t, 6, func(t *testing.T, c *testCluster) {
-			c.bytes = func(sharding.Range) uint64 { return 1 << 30 }
-			var joined []*testNode
-			for i := 7; i <= 9; i++ {
+// Three nodes join together, and one of them has no room.
+func TestAFullDiskCausesNoEndlessMoves(t *testing.T) {
+	for _, full := range []sharding.NodeID{"n10", "n11", "n12"} {
+		withCluster(t, 8, func(t *testing.T, c *testCluster) {
+			c.autoSplit = true
+			for i := 10; i <= 12; i++ {
 				node := c.newNode(i)
 				c.nodes[node.ID] = node
 				c.decide(catalogue.AppendAddNode(nil, node.Node))
-				joined = append(joined, node)
 			}
+			c.nodes[full].disk = coordinator.DiskStatus{State: coordinator.DiskLow, Size: 1 << 40, Room: 1}
 			_, stop := c.run()
 			defer stop()
 			time.Sleep(time.Minute)
-			c.set(func() { joined[full].disk = coordinator.DiskStatus{State: coordinator.DiskLow, Size: 1 << 40, Room: 1} })
-			testkit.Must(t, New(c.config()).decideNodes(t.Context(), catalogue.AppendRemoveNode(nil, "n6", "")))
-			time.Sleep(5 * time.Minute)
 			before := c.catalogue.Map().Epoch
-			time.Sleep(5 * time.Minute)
-			if after := c.catalogue.Map().Epoch; after != before {
-				t.Errorf("%s is full: the map has changed %d more times", joined[full].ID, after-before)
-			}
-			c.set(func() { joined[full].disk.Room = 1 << 39 })
 			time.Sleep(time.Minute)
-			c.expectScattered("when the disk has room", false)
+			if after := c.catalogue.Map().Epoch; after != before {
+				t.Errorf("%s is full: the map has changed %d more times", full, after-before)
+			}
+			c.set(func() { c.nodes[full].disk.Room = 1 << 39 })
+			time.Sleep(time.Minute)
+			if missing := c.placed(); missing != "" || !c.catalogue.Map().HoldsAny(full) {
+				t.Errorf("%s has room again, but no replica, or moves are left: %s", full, missing)
+			}
 		})
 	}
 }
