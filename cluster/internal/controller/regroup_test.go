@@ -2,6 +2,7 @@ package controller
 
 import (
 	"errors"
+	"maps"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -81,8 +82,11 @@ func TestHealingNeverUsesUpTheMovesForGathering(t *testing.T) {
 // Three nodes join together, and one of them has no room.
 func TestAFullDiskCausesNoEndlessMoves(t *testing.T) {
 	for _, full := range []sharding.NodeID{"n10", "n11", "n12"} {
-		withCluster(t, 8, func(t *testing.T, c *testCluster) {
-			c.autoSplit = true
+		synctest.Test(t, func(t *testing.T) {
+			c := startCluster(t, 6)
+			c.first, _ = sharding.Found(1, c.first.Nodes, 5, 3) // so a shard can begin to move before its plan involves the full node
+			maps.DeleteFunc(c.rafts, func(s sharding.Shard, _ []sharding.NodeID) bool { return c.first.Group(s) == nil })
+			c.healFor(time.Minute)
 			for i := 10; i <= 12; i++ {
 				node := c.newNode(i)
 				c.nodes[node.ID] = node
