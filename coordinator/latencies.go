@@ -24,8 +24,10 @@ const (
 	// queueingWindow is roughly how many answers the average of the queueing covers.
 	queueingWindow = 16
 
-	// A call waits for others for twice the queueing, within these limits.
-	minShareWait, maxShareWait = time.Millisecond, 250 * time.Millisecond
+	// A call waits for others for at most waitFactor times the queueing.
+	waitFactor = 3
+	// minCongestion is more queueing than the size of a request or the jitter of a local network explains.
+	minCongestion = time.Millisecond
 
 	// A request is overdue after its distance and overdueFactor times the queueing.
 	overdueFactor = 8
@@ -74,10 +76,12 @@ func (l *latencies) of(s sharding.Shard) *answerTime {
 // distanceClass is 0 for near shards, and rises by one each time that the distance doubles.
 func distanceClass(distance time.Duration) int { return bits.Len64(uint64(distance / nearDistance)) }
 
-// maxWait returns how long a call may wait for others.
-func (l *latencies) maxWait() time.Duration {
-	return min(max(2*time.Duration(l.queueing.Load()), minShareWait), maxShareWait)
-}
+// wait returns how long it is worth waiting for other calls: for the request in progress to leave the queues, and for its
+// callers to get their other answers.
+func (l *latencies) wait() time.Duration { return waitFactor * time.Duration(l.queueing.Load()) }
+
+// congested reports whether the node or the caller is clearly the bottleneck.
+func (l *latencies) congested() bool { return time.Duration(l.queueing.Load()) >= minCongestion }
 
 // patience returns the time after which a request for shards at a distance is overdue.
 func (l *latencies) patience(distance time.Duration) time.Duration {

@@ -4,13 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
-	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 )
@@ -21,15 +18,9 @@ import (
 const (
 	// maxSharedKeys is the size above which a read does not wait for others, because the cost of a request hardly matters.
 	maxSharedKeys = 256
-	// fullReads is the number of waiting keys and parts that are sent at once. It keeps a request within the
-	// 1,024 parts that a node accepts.
-	fullReads = 1000
-	// maxSharedAnswerBytes is the size above which the answer to a shared request is refused before it is received.
-	maxSharedAnswerBytes = 1 << 20
-	// largeReadBytes is the size above which the answer to one read would take too much of that.
-	largeReadBytes = maxSharedAnswerBytes / 8
-	// largeReadPause is how long the reads of a bucket are sent alone after one had large values.
-	largeReadPause = time.Second
+	// fullReads is the number of waiting keys and parts that are sent at once. Larger requests save little more, and
+	// would keep fewer processors busy.
+	fullReads = 500
 )
 
 // readRequest is the request of one read.
@@ -69,7 +60,11 @@ func (b *readBatch) askShared(ctx context.Context, x *exchange, key shareKey, r 
 	case !complete(answer.Answer, x.parts):
 		return reply{}, errAskAlone
 	}
-	return answer, b.detach(ctx, answer.Answer)
+	size := itemBytes(answer.Answer)
+	if m := transport.MemoryOf(ctx); m != nil && size > transport.LargeAnswer && !m.Take(size) {
+		return reply{}, fmt.Errorf("%w: %d bytes", transport.ErrNoMemory, size)
+	}
+	return answer, nil
 }
 
 // mayShare reports whether a read can gain from a shared request without harming the others in it.
@@ -94,25 +89,6 @@ func complete(a *wire.Answer, parts []*part) bool {
 	return true
 }
 
-// detach makes a read's share of an answer its own. A program may keep a value for long, which must not keep those of
-// other callers in memory. A gateway only passes values on, but accounts for their memory.
-func (b *readBatch) detach(ctx context.Context, a *wire.Answer) error {
-	size := itemBytes(a)
-	if m := transport.MemoryOf(ctx); m != nil && size > transport.LargeAnswer && !m.Take(size) {
-		return fmt.Errorf("%w: %d bytes", transport.ErrNoMemory, size)
-	}
-	if b.c.cfg.Self != "" {
-		return nil
-	}
-	own := make([]byte, 0, size)
-	for i := range a.Parts {
-		from := len(own)
-		own = append(own, a.Parts[i].Items...)
-		a.Parts[i].Items = own[from:]
-	}
-	return nil
-}
-
 func itemBytes(a *wire.Answer) (size int) {
 	for i := range a.Parts {
 		size += len(a.Parts[i].Items)
@@ -126,10 +102,9 @@ func (c *Coordinator) sendReads(ctx context.Context, key *shareKey, reads []requ
 		answer, err := c.askAt(ctx, key.node, wire.AppendTrace(reads[0].read.whole, reads[0].span), key.level)
 		return []reply{answer}, err
 	}
-	budget := &memory.Budget{MaxBytes: maxSharedAnswerBytes, Temporary: true}
-	ctx = WithMemory(ctx, &memory.Reservation{Budget: budget, Strict: true})
+	room := sharedAnswers.Get().(*sharedAnswer)
 	joint, count := joinReads(key, reads)
-	answer, err := c.askAt(ctx, key.node, wire.AppendTrace(joint, reads[0].span), key.level)
+	answer, err := c.askAt(WithMemory(ctx, room), key.node, wire.AppendTrace(joint, reads[0].span), key.level)
 	remote, refused := errors.AsType[*transport.RemoteError](err)
 	switch {
 	case errors.Is(err, transport.ErrNoMemory):
@@ -148,7 +123,11 @@ func (c *Coordinator) sendReads(ctx context.Context, key *shareKey, reads []requ
 		n := reads[i].read.parts
 		answers[i], parts = wire.Answer{Map: answer.Map, Parts: parts[:n:n]}, parts[n:]
 		replies[i] = reply{Answer: &answers[i], shared: true, plain: answer.plain, age: answer.age}
+		if key.node != c.cfg.Self { // its own answers have memory of their own, and only pass through a gateway
+			room.copyOut(answers[i].Parts)
+		}
 	}
+	room.recycle()
 	return replies, nil
 }
 
@@ -166,27 +145,4 @@ func joinReads(key *shareKey, reads []request) (joint []byte, parts int) {
 		joint = append(joint, r.whole[r.partsAt:]...)
 	}
 	return joint, parts
-}
-
-// largeReads remembers in which buckets reads have lately had large values. Buckets may share a place, which only
-// makes more reads go alone. The zero value is ready for use.
-type largeReads struct {
-	until [64]atomic.Pointer[time.Time]
-}
-
-// note records that a bucket has large values.
-func (l *largeReads) note(bucket uint64) {
-	until := time.Now().Add(largeReadPause)
-	l.until[bucket%uint64(len(l.until))].Store(&until)
-}
-
-// recent reports whether a bucket's reads must go alone.
-func (l *largeReads) recent(bucket uint64) bool {
-	place := &l.until[bucket%uint64(len(l.until))]
-	until := place.Load()
-	if until != nil && time.Now().After(*until) {
-		place.CompareAndSwap(until, nil)
-		return false
-	}
-	return until != nil
 }

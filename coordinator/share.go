@@ -38,6 +38,10 @@ const (
 	// requestsAtOnce is how many requests with one key may be in progress before calls wait: one can be
 	// built while the other travels.
 	requestsAtOnce = 2
+	// A call waits for others within these limits.
+	minShareWait, maxShareWait = 100 * time.Microsecond, 250 * time.Millisecond
+	// backlogWait is multiplied by the square of the requests in progress: 10 make a call wait for 1 ms, and 100 for 100 ms.
+	backlogWait = 10 * time.Microsecond
 	// minSharingTime is the remaining time with which a call may always wait for others.
 	minSharingTime = time.Second
 )
@@ -60,6 +64,17 @@ type shareKey struct {
 	distance  int        // see distanceClass
 	shards    shardSet   // 0: any
 	time      int        // for writes: the logarithm of the callers' remaining time
+	resent    bool       // for writes: an earlier round has failed, so sparing the node matters more than time
+}
+
+// maxWait returns how long a call may wait for others while some requests with its key are in progress. It grows
+// with their number, because a node that has stalled accepts only so many.
+func (k shareKey) maxWait(running int) time.Duration {
+	if k.resent {
+		return maxShareWait
+	}
+	wait := max(k.latencies.wait(), time.Duration(running*running)*backlogWait)
+	return min(max(wait, minShareWait), maxShareWait)
 }
 
 // appendHeader begins a request of some parts.
@@ -109,8 +124,9 @@ func (c *Coordinator) initRequestGroup(g *requestGroup, full int) {
 	g.Run = c.sendTogether
 	g.AtOnce = requestsAtOnce
 	g.Full = full
-	g.MaxWait = func(key shareKey) time.Duration { return key.latencies.maxWait() }
-	g.Gathers = func(key shareKey) bool { return key.shards == 0 && !key.op.Reads() }
+	g.MaxWait = shareKey.maxWait
+	g.Gathers = func(key shareKey) bool { return key.shards == 0 }
+	g.Congested = func(key shareKey) bool { return key.latencies.congested() }
 }
 
 // prepareShare completes a call's key and request. It returns false if the call must be sent alone. anyShards lets it

@@ -17,6 +17,9 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
+// briefWait is what a call may wait for others while the node has no queue.
+const briefWait = time.Millisecond
+
 // sharingRig is a client of one node with four shards, each of which has one key whose value is that key.
 type sharingRig struct {
 	*fakeCluster
@@ -118,7 +121,7 @@ func TestNoCallWaitsForALongLink(t *testing.T) {
 						time.Sleep(time.Duration(i) * time.Millisecond)
 						began := time.Now()
 						call(r)
-						if took := time.Since(began); took > roundTrip+minShareWait {
+						if took := time.Since(began); took > roundTrip+briefWait {
 							t.Errorf("%s: a call took %v, want one round trip of %v", name, took, roundTrip)
 						}
 					}
@@ -135,7 +138,7 @@ func TestNearShardsDoNotWaitForDistantOnes(t *testing.T) {
 		r := newSharingRig(t, near, near, near, far)
 		r.keepReading(8, r.keys[3])
 		r.keepReading(8, r.keys[1])
-		if slow := r.slowReads(200, near+minShareWait, r.keys[0]); len(slow) > 0 {
+		if slow := r.slowReads(200, near+briefWait, r.keys[0]); len(slow) > 0 {
 			t.Errorf("reads of a near shard took %v", slow)
 		}
 	})
@@ -149,8 +152,8 @@ func TestAShardThatHangsDelaysOtherReadsOnce(t *testing.T) {
 		r.keepReading(8, r.keys[3])
 		r.keepReading(2, r.keys[1])
 		time.AfterFunc(10*delay, func() { r.setDelay(time.Hour, 4) })
-		slow := r.slowReads(2500, delay+minShareWait, r.keys[0]) // beyond the others' first attempt
-		if len(slow) != 1 || slow[0] > minReadPatience+2*delay+minShareWait {
+		slow := r.slowReads(2500, delay+briefWait, r.keys[0]) // beyond the others' first attempt
+		if len(slow) != 1 || slow[0] > minReadPatience+2*delay+briefWait {
 			t.Errorf("the slow reads of another shard took %v, want one of about %v", slow, minReadPatience)
 		}
 	})
@@ -187,7 +190,7 @@ func TestLargeValuesDoNotFailOrDelayOtherReads(t *testing.T) {
 				}
 			}
 		})
-		if slow := r.slowReads(100, 2*delay+minShareWait, r.keys[0]); len(slow) > 0 {
+		if slow := r.slowReads(100, 2*delay+briefWait, r.keys[0]); len(slow) > 0 {
 			t.Errorf("small reads took %v", slow)
 		}
 		all.Wait()
@@ -290,8 +293,8 @@ func TestWritesToFewOfManyShardsShareRequests(t *testing.T) {
 			all.Go(func() { write(caller) })
 		}
 		all.Wait()
-		if sent := len(f.seenBy("")) - before; sent != 2 || len(f.problems) > 0 {
-			t.Errorf("%d requests for 16 batches, want 2: %v", sent, f.problems)
+		if sent := len(f.seenBy("")) - before; sent != requestsAtOnce+1 || len(f.problems) > 0 {
+			t.Errorf("%d requests for 16 batches, want %d: %v", sent, requestsAtOnce+1, f.problems)
 		}
 	})
 }
@@ -300,7 +303,7 @@ func TestAShardThatHangsDelaysOtherWritesOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const delay = time.Millisecond
 		r := newSharingRig(t, delay)
-		time.AfterFunc(10*delay, func() { r.setDelay(time.Hour, 4) })
+		r.setDelay(time.Hour, 4)
 		sessions := r.user.reader.(*Coordinator).NewSessions()
 		var others sync.WaitGroup
 		t.Cleanup(others.Wait)
@@ -311,21 +314,20 @@ func TestAShardThatHangsDelaysOtherWritesOnce(t *testing.T) {
 				}
 			})
 		}
+		synctest.Wait() // two of them are sent, and two wait
 		var slow []time.Duration
 		for i, end := 0, time.Now().Add(6*time.Second); time.Now().Before(end); i++ { // beyond the others' first attempt
-			if len(slow) > 0 {
-				time.Sleep(10 * delay)
-			}
 			began := time.Now()
 			testkit.Must(t, sessions.SetMany(t.Context(), testBucket, pairsOf(r.keys[:3], fmt.Sprint(i))))
-			if took := time.Since(began); took > delay+minShareWait {
+			if took := time.Since(began); took > delay+briefWait {
 				slow = append(slow, took)
 			}
-			if n := r.count(write{r.keys[0], fmt.Sprint(i)}); i < 20 && n != 1 {
-				t.Errorf("write %d was applied %d times", i, n)
-			}
+			time.Sleep(10 * delay)
 		}
-		if len(slow) != 1 || slow[0] > minWritePatience+2*delay+minShareWait {
+		if n := r.count(write{r.keys[0], "0"}); n != 1 {
+			t.Errorf("the write that was sent again was applied %d times", n)
+		}
+		if len(slow) != 1 || slow[0] > minWritePatience+2*delay+briefWait {
 			t.Errorf("the slow writes to other shards took %v, want one of about %v", slow, minWritePatience)
 		}
 	})

@@ -207,7 +207,7 @@ func (b *writeBatch) split(t *route.Table) []*exchange {
 	}
 	b.openTickets(parts)
 	b.roundBegan = time.Now()
-	b.wide = isWide(len(parts), len(t.Map.Groups)) && w.neverSent()
+	b.wide = isWide(len(parts), len(t.Map.Groups)) && b.rounds == 0 && w.neverSent()
 	return byNode(parts, t.Leader)
 }
 

@@ -40,6 +40,8 @@ type frameReader struct {
 	// admit decides about a message on its first frame, before anything is allocated for it.
 	// Refused messages are skipped.
 	admit func(header) (bool, error)
+	// buffer returns the memory for a message that was just admitted, or nil. It may be nil.
+	buffer func(header) []byte
 	// oneAtATime means that messages on this stream do not interleave.
 	oneAtATime bool
 	stream     readDeadliner // nil in tests that read from memory
@@ -163,6 +165,9 @@ func (in *frameReader) place(h header) (*partial, error) {
 		return nil, nil
 	}
 	p = &partial{header: h}
+	if in.buffer != nil {
+		p.body = in.buffer(h)
+	}
 	if h.length < h.total {
 		p.since = time.Now()
 		in.open[h.id] = p

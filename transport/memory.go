@@ -16,6 +16,13 @@ type Memory interface {
 	Held() int
 }
 
+// bufferedMemory is a Memory that also provides the buffer for an answer. The caller may reuse it only if its call has
+// succeeded: otherwise the rest of the answer may still be arriving.
+type bufferedMemory interface {
+	// Buffer returns an empty slice with at least the given capacity.
+	Buffer(bytes int) []byte
+}
+
 // LargeAnswer is the size above which answers need Memory. Smaller ones cost little, and each call
 // has only one.
 const LargeAnswer = 64 << 10

@@ -256,6 +256,16 @@ func (s *requestStream) admit(h header) (bool, error) {
 	return room, nil
 }
 
+// buffer returns the caller's buffer for an answer, if it has one.
+func (s *requestStream) buffer(h header) []byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if m, ok := s.pending[h.id].memory.(bufferedMemory); ok {
+		return m.Buffer(int(h.total))
+	}
+	return nil
+}
+
 // read delivers answers until the stream ends.
 func (s *requestStream) read() {
 	err := s.readAnswers()
@@ -284,6 +294,7 @@ func (s *requestStream) readAnswers() error {
 		}
 	}
 	in := newFrameReader(s.stream, &s.conn.t.stats, s.admit, frameResponse, frameError)
+	in.buffer = s.buffer
 	for {
 		h, body, err := in.next()
 		if err != nil {

@@ -8,8 +8,9 @@
 // and then runs together with all other waiting calls. When the waiting calls reach the size Full they
 // run at once, and no call waits longer than MaxWait.
 //
-// Keys for which Gathers is true have one run at a time. After a run that others shared or waited for, the next
-// one waits until as many calls are there again, but for at most half as long as that run took.
+// If Gathers is true for a key and its callers call in a loop, they are kept in step: runs follow one another, and
+// each waits for the callers of the previous one, but no longer than MaxWait. Such runs also follow one another
+// while they are Congested.
 //
 // With AtOnce 1, and without Full and MaxWait, the runs with a key follow one another, and calls
 // keep their order.

@@ -9,12 +9,6 @@ import (
 	"time"
 )
 
-// A pause for callers takes at most 1/pauseShare of the run before it, and at most maxPause.
-const (
-	pauseShare = 2
-	maxPause   = 20 * time.Millisecond
-)
-
 var (
 	// ErrNotRun means that a call's context ended before its run began.
 	ErrNotRun = errors.New("not run")
@@ -30,14 +24,17 @@ type Group[K comparable, In, Out any] struct {
 	Run    func(ctx context.Context, key K, in []In, own bool) ([]Out, error)
 	AtOnce int // runs with a key that may be in progress before calls wait
 	Full   int // total size at which waiting calls run without waiting any longer; 0: no limit
-	// MaxWait returns the longest that a call waits for runs to end. It must not block. nil: no limit.
-	MaxWait func(key K) time.Duration
-	// Gathers reports whether runs with a key cost so much more than their calls that they should be as large as
-	// possible. They then follow one another, and each waits briefly for the callers of the previous one. May be nil.
+	// MaxWait returns the longest that a call waits while some runs are in progress. It must not block. nil: no limit.
+	MaxWait func(key K, running int) time.Duration
+	// Gathers reports whether runs with a key cost so much more than their calls that callers who call in a loop
+	// should keep in step (gather.go). It may be nil, and requires MaxWait.
 	Gathers func(key K) bool
+	// Congested reports whether a second run with such a key would only queue behind the first. It may be nil.
+	Congested func(key K) bool
 
 	mu     sync.Mutex // guards the fields below, and everything that they refer to
 	queues map[K]*queue[In, Out]
+	score  int               // how reliably callers return after shared runs; see inStepScore
 	spare  []*queue[In, Out] // for reuse, since a key that is called by one caller at a time needs a new one for each call
 }
 
@@ -48,10 +45,8 @@ type queue[In, Out any] struct {
 	age     int // incremented when calls stop waiting for the runs in progress
 	next    *run[In, Out]
 
-	// A pause for the callers of the last run counts as a run in progress.
-	gathers  bool
-	pause    *time.Timer // nil if there is none
-	expected int         // the number of waiting calls that ends it
+	gathers bool
+	gathering
 }
 
 // run is a set of calls that share a run, or wait for it.
@@ -75,8 +70,7 @@ type call[In, Out any] struct {
 func (g *Group[K, In, Out]) Do(ctx context.Context, key K, in In, size int) (out Out, err error) {
 	r, c, age := g.join(key, in, size)
 	if r == nil {
-		began := time.Now()
-		defer func() { g.ended(key, age, 1, began, err) }()
+		defer func() { g.ended(key, age, 1, err) }()
 		all, err := g.Run(ctx, key, []In{in}, true)
 		if err != nil {
 			return out, err
@@ -102,22 +96,21 @@ func (g *Group[K, In, Out]) join(key K, in In, size int) (r *run[In, Out], c *ca
 	if q == nil {
 		q = g.newQueue(key)
 	}
-	if g.hasRoom(q) {
+	g.noteCall(q)
+	if q.next == nil && g.hasRoom(key, q) {
 		q.running++
 		q.awaited++
 		return nil, nil, q.age
 	}
 	if q.next == nil {
-		q.next = g.newRun(key)
+		q.next = g.newRun(key, q)
 	}
 	r, c = q.next, &call[In, Out]{in: in, size: size}
 	r.calls = append(r.calls, c)
 	r.present++
 	r.size += size
-	if g.Full > 0 && r.size >= g.Full {
+	if g.Full > 0 && r.size >= g.Full || g.hasRoom(key, q) {
 		g.begin(key, q)
-	} else if q.pause != nil && len(r.calls) >= q.expected && q.pause.Stop() {
-		q.pause.Reset(0)
 	}
 	return r, c, 0
 }
@@ -139,10 +132,10 @@ func (g *Group[K, In, Out]) newQueue(key K) *queue[In, Out] {
 }
 
 // newRun returns a run that waits for calls. The caller holds mu.
-func (g *Group[K, In, Out]) newRun(key K) *run[In, Out] {
+func (g *Group[K, In, Out]) newRun(key K, q *queue[In, Out]) *run[In, Out] {
 	r := &run[In, Out]{done: make(chan struct{})}
 	if g.MaxWait != nil {
-		r.late = time.AfterFunc(g.MaxWait(key), func() { g.hurry(key, r) })
+		r.late = time.AfterFunc(g.MaxWait(key, q.running), func() { g.hurry(key, r) })
 	}
 	return r
 }
@@ -158,8 +151,11 @@ func (q *queue[In, Out]) takeNext() *run[In, Out] {
 }
 
 // hasRoom reports whether another run may begin. The caller holds mu.
-func (g *Group[K, In, Out]) hasRoom(q *queue[In, Out]) bool {
-	if q.gathers {
+func (g *Group[K, In, Out]) hasRoom(key K, q *queue[In, Out]) bool {
+	switch {
+	case g.inStep(q):
+		return q.awaited == 0 && q.pause == nil
+	case q.gathers && g.Congested != nil && g.Congested(key):
 		return q.awaited == 0
 	}
 	return q.awaited < g.AtOnce
@@ -181,9 +177,8 @@ func (g *Group[K, In, Out]) run(ctx context.Context, key K, age int, r *run[In, 
 	for i, c := range r.calls {
 		in[i] = c.in
 	}
-	began := time.Now()
 	out, err := g.Run(ctx, key, in, false)
-	g.ended(key, age, len(in), began, err)
+	g.ended(key, age, len(in), err)
 	r.err = err
 	if err == nil {
 		for i, c := range r.calls {
@@ -193,37 +188,28 @@ func (g *Group[K, In, Out]) run(ctx context.Context, key K, age int, r *run[In, 
 	close(r.done)
 }
 
-// ended records that a run of some calls has ended, and begins the next one or a pause in its place.
-func (g *Group[K, In, Out]) ended(key K, age, calls int, began time.Time, err error) {
+// ended records that a run of some calls has ended.
+func (g *Group[K, In, Out]) ended(key K, age, calls int, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	q := g.queues[key]
-	if q.next != nil {
-		calls += len(q.next.calls)
-	}
-	if !q.gathers || calls == 1 || q.pause != nil || err != nil { // after an error, the callers will not return soon
-		g.release(key, q, age)
-		return
-	}
-	q.expected = calls
-	q.pause = time.AfterFunc(min(time.Since(began)/pauseShare, maxPause), func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		q.pause = nil
-		g.release(key, q, age)
-	})
-}
-
-// release frees the place of a run, and begins the next one. The caller holds mu.
-func (g *Group[K, In, Out]) release(key K, q *queue[In, Out], age int) {
 	q.running--
 	if age == q.age {
 		q.awaited--
 	}
+	alone := calls == 1 && q.next == nil
+	if err == nil && !alone && q.gathers { // after an error, the callers will not return soon
+		g.expect(key, q, calls)
+	}
+	g.advance(key, q)
+}
+
+// advance begins the next run if it may, or forgets a key that is idle. The caller holds mu.
+func (g *Group[K, In, Out]) advance(key K, q *queue[In, Out]) {
 	switch {
-	case q.next != nil && g.hasRoom(q):
+	case q.next != nil && g.hasRoom(key, q):
 		g.begin(key, q)
-	case q.running == 0:
+	case q.running == 0 && q.pause == nil:
 		delete(g.queues, key)
 		g.spare = append(g.spare, q)
 	}

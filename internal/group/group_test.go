@@ -49,7 +49,7 @@ func TestCallsShareRuns(t *testing.T) {
 				var e echo
 				g := Group[string, int, int]{Run: e.run, AtOnce: 2, Full: c.full}
 				if c.maxWait > 0 {
-					g.MaxWait = func(string) time.Duration { return c.maxWait }
+					g.MaxWait = func(string, int) time.Duration { return c.maxWait }
 				}
 				began := time.Now()
 				var all sync.WaitGroup

@@ -68,19 +68,21 @@ func (s *Server) routedRight(q *wire.Request) bool {
 	})
 }
 
-// readBuffer returns a buffer for the answer to a read. Answers to this node's own gateways are never
-// recycled, so a new buffer has room for values like those of the last read.
-func (s *Server) readBuffer(q *wire.Request) []byte {
-	if b := takeAnswerBuffer(); b != nil || q.Op != wire.OpGet {
-		return b
-	}
-	keys := 0
-	for i := range q.Parts {
-		keys += len(q.Parts[i].Keys)
+// readBuffer returns a buffer for the answer to a read, with room for values like those of the last one. Answers to
+// this node's own gateways, which come with their client's memory, are never recycled.
+func (s *Server) readBuffer(q *wire.Request, keys int, client transport.Memory) (b []byte) {
+	if client == nil {
+		b = takeAnswerBuffer()
 	}
 	size := keys * int(s.bytesPerKey.Load())
-	return make([]byte, 0, min(size+size/16, transport.LargeAnswer))
+	if size = min(size+size/8, maxGuessedBytes); q.Op == wire.OpGet && cap(b) < size {
+		return make([]byte, 0, size)
+	}
+	return b
 }
+
+// maxGuessedBytes limits the memory that an answer takes before any is reserved for it.
+const maxGuessedBytes = 256 << 10
 
 // noteAnswerSize remembers the size of an answer for readBuffer.
 func (s *Server) noteAnswerSize(q *wire.Request, p *page) {

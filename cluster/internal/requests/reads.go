@@ -33,11 +33,12 @@ func (s *Server) serveReads(ctx context.Context, q *wire.Request, t *timing) []b
 	} else {
 		s.await(ctx, reads, q.Level, t)
 	}
+	client := transport.MemoryOf(ctx)
 	p := page{
-		AnswerWriter: wire.NewAnswer(s.readBuffer(q), nil, len(q.Parts)),
+		AnswerWriter: wire.NewAnswer(s.readBuffer(q, t.asked, client), nil, len(q.Parts)),
 		read:         storeRead(q, reads),
 		reserved:     memory.Reservation{Budget: s.cfg.Answers},
-		client:       transport.MemoryOf(ctx),
+		client:       client,
 	}
 	defer p.reserved.Close()
 	for i := range reads {

@@ -88,7 +88,7 @@ func New(cfg Config) *Server {
 	s.pacer.turns = make(chan struct{}, turnsAtOnce)
 	s.indexes.Run = s.requestIndexes
 	s.indexes.AtOnce = 1
-	s.indexes.MaxWait = func(indexKey) time.Duration { return maxIndexWait }
+	s.indexes.MaxWait = func(indexKey, int) time.Duration { return maxIndexWait }
 	return s
 }
 

@@ -30,9 +30,10 @@ import (
 
 const (
 	callTimeout = 30 * time.Second
-	// The warm-up lasts for warmUpTime, and until each caller has made about warmUpCalls calls. On a busy
+	// The warm-up lasts for warmUpTime, in which a client asks each node of a copyset and so connects to it. It also
+	// lasts until each caller has made about warmUpCalls calls: on a busy
 	// machine, the first call alone may take longer than that time.
-	warmUpTime, warmUpCalls = 300 * time.Millisecond, 10
+	warmUpTime, warmUpCalls = time.Second, 10
 )
 
 type options struct {
