@@ -240,7 +240,7 @@ func (b *batch) noteAnswer(t *route.Table, x *exchange, n int) *wire.PartAnswer 
 func (b *batch) noteFailure(t *route.Table, x *exchange) (suspected bool) {
 	err := error(&nodeError{x.node, x.err})
 	b.lastErr = err
-	if errors.Is(err, errOverdue) { // another call's shard may be the cause, so the node is asked again at once
+	if errors.Is(err, errOverdue) && errors.Is(err, transport.ErrLost) { // another call's shard may be the cause, so the node is asked again at once
 		b.redirected = true
 		return false
 	}

@@ -11,8 +11,8 @@
 //	send    one request to each node, in parallel
 //	merge   the outcome of each command          the value of each key
 //
-// A write's commands are made once (write_commands.go), so later rounds send the same bytes. Small writes share
-// requests (write_share.go). Gateways also combine their clients' calls into batches (write_waves.go, read_share.go).
+// A write's commands are made once (write_commands.go), so later rounds send the same bytes. Concurrent calls share
+// requests (share.go). Gateways also combine their clients' writes into batches (write_waves.go).
 // Package admission explains when a write waits or is refused, here and on its leader.
 // Through (through.go) replaces a Coordinator in clients that let a node coordinate their batches, which the node
 // does in serve.go. serve_relay.go serves clients that don't know about split shards.

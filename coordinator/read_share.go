@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"go.opentelemetry.io/otel/trace"
 
@@ -13,7 +14,7 @@ import (
 )
 
 // Reads share a request (share.go) by appending their parts to it, so a shard may occur several times. A read
-// that the request does not serve in full asks again alone, and so never gets another one's error.
+// whose failure the others may have caused asks again alone.
 
 const (
 	// maxSharedKeys is the size above which a read does not wait for others, because the cost of a request hardly matters.
@@ -37,7 +38,7 @@ func (b *readBatch) ask(ctx context.Context, x *exchange, key shareKey, read rea
 	if errors.Is(err, errAskAlone) {
 		answer, err = b.c.askAt(ctx, x.node, wire.AppendTrace(read.whole, span), b.level)
 	}
-	if err == nil && b.list == nil && itemBytes(answer.Answer) > largeReadBytes {
+	if err == nil && b.list == nil && read.keys <= maxSharedKeys && itemBytes(answer.Answer) > largeReadBytes {
 		b.c.largeReads.note(b.bucket)
 	}
 	return answer, err
@@ -53,10 +54,11 @@ func (b *readBatch) askShared(ctx context.Context, x *exchange, key shareKey, r 
 	}
 	answer, err := sendShared(ctx, &b.c.reads, key, r, r.read.keys+r.read.parts)
 	switch {
-	case errors.Is(err, errOverdue):
-		return reply{}, errAskAlone
 	case err != nil || !answer.shared:
 		return answer, err
+	case key.nearby && slices.ContainsFunc(answer.Parts, leftToLeader): // perhaps only because of the others' keys
+		b.c.largeReads.note(b.bucket)
+		return reply{}, errAskAlone
 	case !complete(answer.Answer, x.parts):
 		return reply{}, errAskAlone
 	}
@@ -75,6 +77,9 @@ func (b *readBatch) mayShare(ctx context.Context, read readRequest) bool {
 	wantsAge := b.level == kv.Stale && b.reader.aged != nil // an answer has one age for all its shards
 	return b.list == nil && !wantsAge && read.keys <= maxSharedKeys && !b.c.largeReads.recent(b.bucket)
 }
+
+// leftToLeader reports whether a follower has declined a part. It does so if a request needs many reads from its disk.
+func leftToLeader(p wire.PartAnswer) bool { return p.Status == wire.StatusNotLeader && p.Leader != "" }
 
 // complete reports whether a read's share of an answer is what it would have got alone.
 func complete(a *wire.Answer, parts []*part) bool {
@@ -123,7 +128,7 @@ func (c *Coordinator) sendReads(ctx context.Context, key *shareKey, reads []requ
 		n := reads[i].read.parts
 		answers[i], parts = wire.Answer{Map: answer.Map, Parts: parts[:n:n]}, parts[n:]
 		replies[i] = reply{Answer: &answers[i], shared: true, plain: answer.plain, age: answer.age}
-		if key.node != c.cfg.Self { // its own answers have memory of their own, and only pass through a gateway
+		if key.node != c.cfg.Self { // a local answer is not in room's buffer, and gateways don't keep values
 			room.copyOut(answers[i].Parts)
 		}
 	}

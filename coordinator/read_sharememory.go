@@ -14,7 +14,7 @@ const (
 	maxSharedAnswerBytes = 1 << 20
 	// largeReadBytes is the size above which the answer to one read would take too much of that.
 	largeReadBytes = maxSharedAnswerBytes / 8
-	// largeReadPause is how long the reads of a bucket are sent alone after one had large values.
+	// largeReadPause is how long the reads of a bucket are sent alone after one was too large.
 	largeReadPause = time.Second
 )
 
@@ -60,13 +60,13 @@ func (s *sharedAnswer) recycle() {
 	sharedAnswers.Put(s)
 }
 
-// largeReads remembers in which buckets reads have lately had large values. Buckets may share a place, which only
+// largeReads remembers in which buckets reads have lately been too large to share, for memory or for the disk. Buckets may share a place, which only
 // makes more reads go alone. The zero value is ready for use.
 type largeReads struct {
 	until [64]atomic.Pointer[time.Time]
 }
 
-// note records that a bucket has large values.
+// note records that a read of a bucket was too large.
 func (l *largeReads) note(bucket uint64) {
 	until := time.Now().Add(largeReadPause)
 	l.until[bucket%uint64(len(l.until))].Store(&until)

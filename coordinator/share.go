@@ -21,18 +21,19 @@ import (
 //
 // A node pays for requests far more than for keys, and each node that joins the cluster gets another request
 // from every batch. So a call that finds others' requests to its node in progress waits briefly, and is sent
-// together with all calls that have arrived meanwhile (decision 0019). A call that finds none is sent at once.
+// together with all calls that have arrived meanwhile (decision 0019). A lone caller's are sent at once.
 // None joins a request that has been sent, so a read still sees every write that preceded it.
 //
 // Each call keeps its own parts, results and retries. These rules keep it apart from the others:
 //
 //   - Distance. It waits only about as long as recent requests have queued at the node, never for a link, and
 //     shares only with calls whose shards answer about as fast as its own (latencies.go).
-//   - Dead shards. A request for different sets of shards is given up when it is overdue, and its calls continue
-//     alone. From then on, a shard that has not answered is shared only by calls with the same set of shards.
+//   - Dead shards. A request for different sets of shards is given up when it is overdue, and its calls ask
+//     again. Until a shard has answered, only calls with the same set of shards share requests for it.
 //   - Deadlines. A call with too little time to recover from that is sent alone. One that leaves ends nothing for the others.
 //   - Large values. Large requests and large answers are not shared (write_share.go, read_share.go).
-//   - Rights. All calls of a request are for the same operation, bucket and identity, which decide them.
+//   - Rights. They depend on the identity, the operation and the bucket. A client has one identity, and a gateway checks
+//     its users before it calls.
 
 const (
 	// requestsAtOnce is how many requests with one key may be in progress before calls wait: one can be
@@ -174,12 +175,16 @@ func (c *Coordinator) sendTogether(ctx context.Context, key shareKey, calls []re
 	} else {
 		replies, err = c.sendWrites(ctx, &key, calls)
 	}
+	overdue := !own && errors.Is(context.Cause(ctx), errOverdue)
 	switch {
+	case overdue && key.op.Reads(): // even with an answer: this node gives itself one that refuses everything
+		key.latencies.forget()
+		return nil, errAskAlone
 	case err == nil:
 		key.latencies.note(replies, began)
-	case errors.Is(context.Cause(ctx), errOverdue):
+	case overdue && !errors.Is(err, transport.ErrNotSent):
 		key.latencies.forget()
-		err = fmt.Errorf("%w: %w", transport.ErrLost, errOverdue)
+		return nil, fmt.Errorf("%w: %w", transport.ErrLost, errOverdue)
 	}
 	return replies, err
 }

@@ -332,3 +332,86 @@ func TestAShardThatHangsDelaysOtherWritesOnce(t *testing.T) {
 		}
 	})
 }
+
+// A node answers its own cancelled request too, but refuses every part.
+func TestAShardThatHangsOnThisNodeCostsOtherReadsNoRound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(clusterSize{nodes: 1, shards: 2, replicas: 1})
+		f.slowly = time.Millisecond
+		cfg, keys := f.config("n1"), f.keysOf(1, 2)
+		cfg.Serve = func(ctx context.Context, method byte, request []byte) ([]byte, error) {
+			if answer, err := f.call(ctx, "n1", method, request); err == nil {
+				return answer, nil
+			}
+			q, err := wire.DecodeRequest(request)
+			return wire.RefuseParts(nil, q, nil, wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeUnavailable}), err
+		}
+		c, err := New(cfg)
+		testkit.Must(t, err)
+		_, err = c.GetMany(t.Context(), testBucket, keys)
+		testkit.Must(t, err)
+		f.setDelay(time.Hour, 2)
+		var others sync.WaitGroup
+		t.Cleanup(others.Wait)
+		for range requestsAtOnce + 1 {
+			others.Go(func() { _, _ = c.GetMany(t.Context(), testBucket, keys[1:]) })
+		}
+		synctest.Wait()
+		once := c.Reading(kv.Linearizable, nil)
+		once.once = true
+		_, err = once.GetMany(t.Context(), testBucket, keys[:1])
+		testkit.Must(t, err)
+	})
+}
+
+// A follower declines a request that needs many reads from its disk, which the reads in it might not need alone.
+func TestReadsThatAFollowerDeclinesTogetherStayWithIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
+		cfg, declined := f.config(""), 0
+		cfg.Nearby = true
+		cfg.Call = func(_ context.Context, node sharding.NodeID, _ byte, request []byte) ([]byte, error) {
+			time.Sleep(time.Millisecond)
+			q, err := wire.DecodeRequest(request)
+			if !q.Nearby {
+				t.Errorf("the leader on %s was asked", node)
+			}
+			if len(q.Parts) > 1 {
+				declined++
+				return wire.RefuseParts(nil, q, nil, wire.Verdict{Status: wire.StatusNotLeader, Leader: "n1"}), err
+			}
+			w := wire.NewAnswer(nil, nil, 1)
+			w.OpenPart(&wire.PartAnswer{Shard: 1})
+			w.Missing()
+			w.ClosePart()
+			return w.Bytes(), err
+		}
+		c, err := New(cfg)
+		testkit.Must(t, err)
+		var all sync.WaitGroup
+		for range 10 {
+			all.Go(func() {
+				for range 5 {
+					_, err := c.GetMany(t.Context(), testBucket, []string{"a"})
+					testkit.Must(t, err)
+				}
+			})
+		}
+		all.Wait()
+		if declined != 1 {
+			t.Errorf("%d requests were declined, want only the first", declined)
+		}
+	})
+}
+
+func TestABulkReadDoesNotStopOthersFromSharing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newSharingRig(t, time.Millisecond)
+		r.data["k"] = strings.Repeat("x", 100)
+		_, err := r.user.GetMany(t.Context(), testBucket, slices.Repeat([]string{"k"}, 2*largeReadBytes/100))
+		testkit.Must(t, err)
+		if r.user.reader.(*Coordinator).largeReads.recent(testBucket) {
+			t.Error("many small values count as large")
+		}
+	})
+}

@@ -287,3 +287,17 @@ func TestOnlyScatteredShardsWaitForTheOperator(t *testing.T) {
 		}
 	}
 }
+
+// The oldest commands see only a view, and wait until that needs no move.
+func TestReleasedCommandsFinishWhileGatheringWaitsForALostNode(t *testing.T) {
+	for seed := range uint64(8) {
+		c := foundSim(t, seed, 3, 3, "", true)
+		c.growTo(9)
+		c.now.Lost = []sharding.NodeID{c.anyNode()}
+		c.settle()
+		c.add(1)
+		if mv, ok := c.m.SettledView(nil, c.now.Lost).NextMoveIn(nil, c.now.Lost); ok {
+			t.Errorf("seed %d: they wait for %v", seed, mv)
+		}
+	}
+}

@@ -99,7 +99,9 @@ func (m *Map) showMove(whole *Map, mv Move) {
 // spread evenly over the nodes. Released versions of `manykv node add` and `remove` wait for that.
 func (m *Map) SettledView(zones Zones, away []NodeID) *Map {
 	view := m.View()
-	if m.Lanes == 0 || m.Moving() != nil || len(m.NextMoves(zones, away)) > 0 {
+	released := *m
+	released.Meta.Range = Range{} // they don't wait for copysets, which may wait for a lost node
+	if m.Lanes == 0 || m.Moving() != nil || len(released.NextMoves(zones, away)) > 0 {
 		return view
 	}
 	for moves := view.NextMoves(zones, away); len(moves) > 0; moves = view.NextMoves(zones, away) {

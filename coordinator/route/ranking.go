@@ -263,7 +263,7 @@ func (r *Router) probe(node sharding.NodeID, record nodeRecord, d *demotion) {
 // Report records the answer of a picked node, or the error instead of it, and how long it took.
 func (k *Ranking) Report(node sharding.NodeID, a *wire.Answer, err error, took time.Duration) {
 	state := k.classify(node, a, err, took)
-	if k.scope == HealthyReplicas && err == nil && !slices.ContainsFunc(a.Parts, declined) {
+	if k.scope == HealthyReplicas && node != k.router.Self && err == nil && !slices.ContainsFunc(a.Parts, declined) {
 		average := cmp.Or(k.router.latency.Load(), int64(took))
 		k.router.latency.Store(average + (int64(took)-average)/latencyWindow) // a lost update is harmless
 	}

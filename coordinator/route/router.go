@@ -33,7 +33,7 @@ type Router struct {
 	refresher refresher
 	zones     zoneCache
 	health    healthCache
-	latency   atomic.Int64 // moving average of the duration of reads from HealthyReplicas
+	latency   atomic.Int64 // moving average of the duration of reads from HealthyReplicas on other nodes
 }
 
 // Current returns the newest table, or nil if there is no map yet.

@@ -130,12 +130,9 @@ func (r *Replica) Promises() *readindex.Promises { return &r.promises }
 
 // Status returns the replica's status.
 func (r *Replica) Status() coordinator.ShardStatus {
-	s := coordinator.ShardStatus{
-		Shard: r.shard, Role: "stopped",
-		First: r.group.Range.First, LastSlot: r.group.Range.Last,
-		Applied: r.machine.Position().Index,
-	}
-	if r.data != nil {
+	s := coordinator.ShardStatus{Shard: r.shard, Role: "stopped", Applied: r.machine.Position().Index}
+	if r.data != nil { // the meta group's range holds marks, not slots
+		s.First, s.LastSlot = r.group.Range.First, r.group.Range.Last
 		for _, c := range r.data.Children() {
 			s.LastSlot = min(s.LastSlot, c.Slots.First-1)
 		}

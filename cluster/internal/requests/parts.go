@@ -75,14 +75,12 @@ func (s *Server) readBuffer(q *wire.Request, keys int, client transport.Memory) 
 		b = takeAnswerBuffer()
 	}
 	size := keys * int(s.bytesPerKey.Load())
-	if size = min(size+size/8, maxGuessedBytes); q.Op == wire.OpGet && cap(b) < size {
+	size = min(size+size/8, transport.LargeAnswer) // more would need a reservation
+	if q.Op == wire.OpGet && cap(b) < size {
 		return make([]byte, 0, size)
 	}
 	return b
 }
-
-// maxGuessedBytes limits the memory that an answer takes before any is reserved for it.
-const maxGuessedBytes = 256 << 10
 
 // noteAnswerSize remembers the size of an answer for readBuffer.
 func (s *Server) noteAnswerSize(q *wire.Request, p *page) {

@@ -11,9 +11,23 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// scattered reports whether the cluster could use copysets, but waits for its operator to ask.
+// scattered reports whether the cluster could use copysets, but waits for its operator to ask: for the first time, or
+// because gathering has given up.
 func (v *View) scattered() bool {
-	return v.m != nil && v.ClusterVersion >= kv.CopysetsVersion && v.m.NeedsCopysets() && v.m.Scattered()
+	switch {
+	case v.m == nil || v.ClusterVersion < kv.CopysetsVersion || !v.m.Scattered():
+		return false
+	case !v.m.UsesCopysets():
+		return v.m.NeedsCopysets()
+	case v.m.Moving() != nil:
+		return false
+	}
+	plans := func(m *sharding.Map) bool {
+		moves, _ := v.plannedMoves(m, v.zones, v.health.In(health.Lost))
+		return len(moves) > 0
+	}
+	again, err := v.m.WithCopysets()
+	return err == nil && plans(again) && !plans(v.m)
 }
 
 // regroupObstacle says why the cluster cannot gather its shards in copysets now; "" if it can.
@@ -28,6 +42,13 @@ func (v *View) regroupObstacle() string {
 	slices.Sort(missing)
 	if len(missing) > 0 {
 		return fmt.Sprintf("some nodes are down (%s)", names(slices.Compact(missing)))
+	}
+	// These would get their share later, so the cost cannot be told.
+	if drained := v.health.In(health.Drained); len(drained) > 0 {
+		return fmt.Sprintf("some nodes are drained (%s)", names(drained))
+	}
+	if failing := v.failingDisks(); len(failing) > 0 {
+		return fmt.Sprintf("some nodes have a failing disk (%s)", names(failing))
 	}
 	return ""
 }

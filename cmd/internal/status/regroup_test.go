@@ -23,6 +23,7 @@ func TestDescribeRegrouping(t *testing.T) {
 Nodes that a large batch read asks: 3 now, 3 afterwards.
 Pairs of nodes that share a shard: 14 of 21 now, 9 afterwards.`, true},
 		{7, statustest.N2Down, "cannot regroup: some nodes are down (n2)", true},
+		{7, func(a []client.Status) { a[1].Status.DiskFailing = "three repairs" }, "cannot regroup: some nodes have a failing disk (n2)", true},
 		{7, statustest.N2Released, "cannot regroup: copysets need format version 14, which waits for n2 (its program reads formats up to version 3: update it)", false},
 	} {
 		var nodes []sharding.Node
@@ -43,5 +44,23 @@ Pairs of nodes that share a shard: 14 of 21 now, 9 afterwards.`, true},
 		if hint := strings.Contains(strings.Join(v.Remarks(), "\n"), "shard regroup"); hint != c.hint {
 			t.Errorf("%d nodes: got the remarks %q, want a hint: %t", c.nodes, v.Remarks(), c.hint)
 		}
+	}
+}
+
+func TestStatusSaysWhenGatheringHasGivenUp(t *testing.T) {
+	var nodes []sharding.Node
+	for i := range 7 {
+		nodes = append(nodes, sharding.Node{ID: sharding.NodeID(fmt.Sprint("n", i+1)), Storage: uint64(i + 1), Addr: fmt.Sprint("h:", i+1)})
+	}
+	m := statustest.Valid(statustest.Valid(sharding.Found(1, nodes, 0, 3)).WithCopysets())
+	for mv, gathers := m.NextMove(); ; mv, gathers = m.NextMove() {
+		remarks := NewView(statustest.AnswersOf(m), m).Remarks()
+		if hint := strings.Contains(strings.Join(remarks, "\n"), "shard regroup"); hint == gathers {
+			t.Fatalf("at epoch %d, gathering continues: %t, but the remarks are %q", m.Epoch, gathers, remarks)
+		}
+		if !gathers {
+			return
+		}
+		m = statustest.Valid(statustest.Valid(m.WithMove(mv)).WithAbort(mv.Shard))
 	}
 }

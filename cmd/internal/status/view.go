@@ -362,7 +362,10 @@ func (s *Shard) addLeader(replicas map[sharding.NodeID]*coordinator.ShardStatus)
 
 // unreachableShard returns the state of a shard none of whose nodes answers.
 func unreachableShard(g *sharding.Group) Shard {
-	s := Shard{Shard: g.Shard, First: g.Range.First, Last: g.Range.Last}
+	s := Shard{Shard: g.Shard}
+	if g.Shard != sharding.Meta { // its range holds marks, not slots
+		s.First, s.Last = g.Range.First, g.Range.Last
+	}
 	for _, node := range slices.Sorted(slices.Values(g.Replicas)) {
 		s.Replicas = append(s.Replicas, Replica{Node: node, Role: Unreachable})
 	}
