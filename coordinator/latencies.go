@@ -31,16 +31,16 @@ const (
 
 	// A request is overdue after its distance and overdueFactor times the queueing.
 	overdueFactor = 8
-	// minReadPatience is longer than a follower waits for its leader's entries, and than most pauses of a process.
-	minReadPatience = 30 * time.Millisecond
-	// minWritePatience is longer than a slow sync. Sending a write twice costs a log entry.
-	minWritePatience = 500 * time.Millisecond
+	// minReadTimeout is longer than a follower waits for its leader's entries, and than most pauses of a process.
+	minReadTimeout = 30 * time.Millisecond
+	// minWriteTimeout is longer than a slow sync. Sending a write twice costs a log entry.
+	minWriteTimeout = 500 * time.Millisecond
 )
 
 // latencies has the recent times of one kind of request to one node. It is safe for concurrent use.
 type latencies struct {
-	minPatience time.Duration
-	queueing    atomic.Int64 // a moving average, in nanoseconds; written with mu held
+	minTimeout time.Duration
+	queueing   atomic.Int64 // a moving average, in nanoseconds; written with mu held
 
 	mu      sync.Mutex
 	fastest []answerTime // by shard
@@ -83,9 +83,9 @@ func (l *latencies) wait() time.Duration { return waitFactor * time.Duration(l.q
 // congested reports whether the node or the caller is clearly the bottleneck.
 func (l *latencies) congested() bool { return time.Duration(l.queueing.Load()) >= minCongestion }
 
-// patience returns the time after which a request for shards at a distance is overdue.
-func (l *latencies) patience(distance time.Duration) time.Duration {
-	return distance + max(overdueFactor*time.Duration(l.queueing.Load()), l.minPatience)
+// timeout returns the time after which a request for shards at a distance is overdue.
+func (l *latencies) timeout(distance time.Duration) time.Duration {
+	return distance + max(overdueFactor*time.Duration(l.queueing.Load()), l.minTimeout)
 }
 
 // note records the replies to a request. The distance of a shard that was not served becomes unknown.
@@ -114,7 +114,7 @@ func (l *latencies) note(replies []reply, began time.Time) {
 		}
 	}
 	if ordinary {
-		queueing := min(took, l.patience(distance)) - distance // a single stall says little about the next request
+		queueing := min(took, l.timeout(distance)) - distance // a single stall says little about the next request
 		l.queueing.Add((int64(queueing) - l.queueing.Load()) / queueingWindow)
 	}
 }
@@ -159,9 +159,9 @@ func (t *latencyTable) of(key *shareKey) *latencies {
 		t.all = make(map[latencyKey]*latencies)
 	}
 	if t.all[kind] == nil {
-		t.all[kind] = &latencies{minPatience: minWritePatience}
+		t.all[kind] = &latencies{minTimeout: minWriteTimeout}
 		if kind.reads {
-			t.all[kind].minPatience = minReadPatience
+			t.all[kind].minTimeout = minReadTimeout
 		}
 	}
 	return t.all[kind]

@@ -106,7 +106,7 @@ type request struct {
 
 	shards   shardSet
 	deadline time.Time
-	patience time.Duration // see latencies.patience
+	timeout  time.Duration // see latencies.timeout
 	span     trace.SpanContext
 }
 
@@ -138,14 +138,14 @@ func (c *Coordinator) prepareShare(ctx context.Context, x *exchange, key *shareK
 	}
 	key.latencies = c.latencies.of(key)
 	distance, known := key.latencies.distance(x.parts)
-	r.shards, r.patience = shardsOf(x.parts), key.latencies.patience(distance)
+	r.shards, r.timeout = shardsOf(x.parts), key.latencies.timeout(distance)
 	r.deadline, _ = ctx.Deadline() // sendAll has set a deadline
 	if anyShards && known {
 		key.distance = distanceClass(distance)
 	} else {
 		key.shards = r.shards
 	}
-	return time.Until(r.deadline) >= min(2*r.patience, minSharingTime)
+	return time.Until(r.deadline) >= min(2*r.timeout, minSharingTime)
 }
 
 // sendShared sends a request together with those of other calls, unless few are in progress. Its errors are those of
@@ -198,10 +198,10 @@ func sharedContext(ctx context.Context, op wire.Op, calls []request) (_ context.
 		deadline = slices.MaxFunc(calls, byDeadline).deadline
 	}
 	ctx, release := context.WithDeadline(ctx, deadline)
-	var patience time.Duration
+	var timeout time.Duration
 	sameShards := true
 	for i := range calls {
-		patience = max(patience, calls[i].patience)
+		timeout = max(timeout, calls[i].timeout)
 		sameShards = sameShards && calls[i].shards == calls[0].shards
 	}
 	if sameShards { // whatever delays one of the calls would also delay the others alone
@@ -209,7 +209,7 @@ func sharedContext(ctx context.Context, op wire.Op, calls []request) (_ context.
 	}
 	// The node must not see this as a deadline, or it would refuse writes that it has no time for.
 	ctx, giveUp := context.WithCancelCause(ctx)
-	overdue := time.AfterFunc(patience, func() { giveUp(errOverdue) })
+	overdue := time.AfterFunc(timeout, func() { giveUp(errOverdue) })
 	return ctx, func() {
 		overdue.Stop()
 		release()

@@ -153,8 +153,8 @@ func TestAShardThatHangsDelaysOtherReadsOnce(t *testing.T) {
 		r.keepReading(2, r.keys[1])
 		time.AfterFunc(10*delay, func() { r.setDelay(time.Hour, 4) })
 		slow := r.slowReads(2500, delay+briefWait, r.keys[0]) // beyond the others' first attempt
-		if len(slow) != 1 || slow[0] > minReadPatience+2*delay+briefWait {
-			t.Errorf("the slow reads of another shard took %v, want one of about %v", slow, minReadPatience)
+		if len(slow) != 1 || slow[0] > minReadTimeout+2*delay+briefWait {
+			t.Errorf("the slow reads of another shard took %v, want one of about %v", slow, minReadTimeout)
 		}
 	})
 }
@@ -166,7 +166,7 @@ func TestAReadWithLittleTimeDoesNotDependOnOthers(t *testing.T) {
 		r.keepReading(8, r.keys[3])
 		time.AfterFunc(10*delay, func() { r.setDelay(time.Hour, 4) })
 		for range 100 {
-			ctx, cancel := context.WithTimeout(t.Context(), minReadPatience)
+			ctx, cancel := context.WithTimeout(t.Context(), minReadTimeout)
 			r.read(ctx, r.keys[0])
 			cancel()
 		}
@@ -327,8 +327,8 @@ func TestAShardThatHangsDelaysOtherWritesOnce(t *testing.T) {
 		if n := r.count(write{r.keys[0], "0"}); n != 1 {
 			t.Errorf("the write that was sent again was applied %d times", n)
 		}
-		if len(slow) != 1 || slow[0] > minWritePatience+2*delay+briefWait {
-			t.Errorf("the slow writes to other shards took %v, want one of about %v", slow, minWritePatience)
+		if len(slow) != 1 || slow[0] > minWriteTimeout+2*delay+briefWait {
+			t.Errorf("the slow writes to other shards took %v, want one of about %v", slow, minWriteTimeout)
 		}
 	})
 }

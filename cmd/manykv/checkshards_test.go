@@ -30,6 +30,14 @@ func (olderNodes) HashAt(context.Context, sharding.NodeID, wire.HashAtRequest) (
 	return wire.HashAtAnswer{}, errors.ErrUnsupported
 }
 
+// Hash reaches one node late, so that the replicas of a shard under writes cannot be at the same index by chance.
+func (o olderNodes) Hash(ctx context.Context, node sharding.NodeID, shard sharding.Shard) (index, term, hash, rows uint64, err error) {
+	if node == "n1" {
+		time.Sleep(300 * time.Millisecond)
+	}
+	return o.Client.Hash(ctx, node, shard)
+}
+
 // changeStoredValue changes a value behind the back of a stopped node. All checksums remain valid.
 func changeStoredValue(t *testing.T, n *nodesim.Node, value string) {
 	db, err := pebble.Open(filepath.Join(n.Disk.Dir(), "store"), &pebble.Options{DisableWAL: true})

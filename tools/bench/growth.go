@@ -173,9 +173,14 @@ func (g *growthRun) measureLayout(ctx context.Context, previous, l layout) error
 		}
 		progress("%s", text)
 	}
-	for _, w := range g.o.growth.workloadsOf(l) {
-		if err := g.measureWorkload(ctx, result, w, active); err != nil {
-			return fmt.Errorf("%s: %w", w.name, err)
+	all := g.o.growth.workloadsOf(l)
+	writes := slices.IndexFunc(all, func(w workload) bool { return w.op == "set-many" })
+	if writes < 0 {
+		writes = len(all)
+	}
+	for _, some := range [][]workload{all[:writes], all[writes:]} {
+		if err := g.measureWorkloads(ctx, result, some, active); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -244,30 +249,46 @@ func (g *growthRun) deploy(ctx context.Context, d *deployment, role string, l la
 	return d.fill(ctx, o)
 }
 
-// measureWorkload measures the contenders in alternating rounds.
-func (g *growthRun) measureWorkload(ctx context.Context, result *layoutResult, w workload, active []*contender) error {
-	// Writes to a primary with replicas are left out, because these clients would not wait for a replica.
-	withValkey := w.valkey && (result.nodes > nodes || w.op != "set-many")
-	active = slices.DeleteFunc(slices.Clone(active), func(c *contender) bool { return c.role == valkey && !withValkey })
+// measureWorkloads measures the contenders in alternating rounds. A turn has all the workloads, because
+// resuming a contender takes seconds.
+func (g *growthRun) measureWorkloads(ctx context.Context, result *layoutResult, some []workload, active []*contender) error {
+	if len(some) == 0 {
+		return nil
+	}
 	for _, c := range inTurn(g.o.rounds, active) {
 		if err := result.giveTurn(ctx, active, c); err != nil {
 			return err
 		}
-		s, err := c.measure(ctx, g.o, w, "")
-		if err != nil {
-			return fmt.Errorf("%s: %w", c.role, err)
+		for _, w := range some {
+			if err := g.measureWorkload(ctx, result, w, c); err != nil {
+				return fmt.Errorf("%s, %s: %w", c.role, w.name, err)
+			}
 		}
-		progress("%s: %-8s %s: %.2f µs per key, and %.2f in clients; %s keys/s, p50 %.2f ms; busiest node %.1f × the mean; %d failed calls",
-			result.name, c.role, w.name, s.cost, s.clientCost, thousands(s.rate), s.latency, s.busiest, s.failed)
-		key := outcomeKey{w.name, c.role}
-		result.outcomes[key] = append(result.outcomes[key], s)
 	}
 	if g.o.growth.profiles == "" {
 		return nil
 	}
-	if err := result.giveTurn(ctx, active, g.contenders[current]); err != nil {
+	c := g.contenders[current]
+	err := result.giveTurn(ctx, active, c)
+	for i := 0; i < len(some) && err == nil; i++ {
+		_, err = c.measure(ctx, g.o, some[i], filepath.Join(g.o.growth.profiles, result.name+"-"+some[i].name))
+	}
+	return err
+}
+
+// measureWorkload measures a contender once, if the workload is for it.
+func (g *growthRun) measureWorkload(ctx context.Context, result *layoutResult, w workload, c *contender) error {
+	// Writes to a primary with replicas are left out, because these clients would not wait for a replica.
+	if c.role == valkey && (!w.valkey || result.nodes == nodes && w.op == "set-many") {
+		return nil
+	}
+	s, err := c.measure(ctx, g.o, w, "")
+	if err != nil {
 		return err
 	}
-	_, err := g.contenders[current].measure(ctx, g.o, w, filepath.Join(g.o.growth.profiles, result.name+"-"+w.name))
-	return err
+	progress("%s: %-8s %s: %.2f µs per key, and %.2f in clients; %s keys/s, p50 %.2f ms; busiest node %.1f × the mean; %d failed calls",
+		result.name, c.role, w.name, s.cost, s.clientCost, thousands(s.rate), s.latency, s.busiest, s.failed)
+	key := outcomeKey{w.name, c.role}
+	result.outcomes[key] = append(result.outcomes[key], s)
+	return nil
 }

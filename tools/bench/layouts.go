@@ -70,13 +70,14 @@ func (l layout) growsInto(next layout) bool {
 // setsOf returns how many sets of three a number of nodes has.
 func setsOf(count int) int { return count / nodes }
 
-// maxSideBySide is the largest layout whose contenders all keep running. An idle node uses about 2.5 % of a core.
-const maxSideBySide = 12
+// maxSideBySide is the largest layout whose contenders all keep running. An idle node uses about 2.5 % of a core,
+// and dozens of them make each wake-up of the others more expensive.
+const maxSideBySide = 6
 
-// giveTurn lets a contender run. In a large layout, it suspends the others.
+// giveTurn lets a contender run. In a large layout, it suspends the others, except Valkey, which is cheap while idle.
 func (l layout) giveTurn(ctx context.Context, all []*contender, c *contender) error {
 	for _, other := range all {
-		if other == c || l.nodes <= maxSideBySide {
+		if other == c || other.role == valkey || l.nodes <= maxSideBySide {
 			continue
 		}
 		if err := other.suspend(); err != nil {

@@ -11,11 +11,11 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// scattered reports whether the cluster could use copysets, but waits for its operator to ask: for the first time, or
+// scattered reports whether the cluster could use copysets now, but waits for its operator to ask: for the first time, or
 // because gathering has given up.
 func (v *View) scattered() bool {
 	switch {
-	case v.m == nil || v.ClusterVersion < kv.CopysetsVersion || !v.m.Scattered():
+	case v.m == nil || v.regroupObstacle() != "" || !v.m.Scattered():
 		return false
 	case !v.m.UsesCopysets():
 		return v.m.NeedsCopysets()
