@@ -35,7 +35,7 @@ bin/manykv-$(GROWTH_RELEASE)-load: $(wildcard tools/bench/load/*.go tools/bench/
 	go build -C $$release/tools/bench -trimpath -o $(CURDIR)/$@ ./load
 
 .PHONY: bench-growth
-bench-growth: build bin/manykv-$(GROWTH_RELEASE)-load ## estimate the capacity of 3 to 24 nodes beside a release and Valkey, and update docs/performance.md (20 minutes, 12 GiB of memory)
+bench-growth: build bin/manykv-$(GROWTH_RELEASE)-load ## estimate the capacity of 3 to 24 nodes beside a release and Valkey, and update docs/performance.md (25 minutes, 12 GiB of memory)
 	cd tools/bench && go build -o ../../bin/bench . && CGO_ENABLED=0 go build -trimpath -o ../../bin/manykv-load ./load
 	bin/bench --growth --release bin/manykv-$(GROWTH_RELEASE) --into docs/performance.md $(BENCHFLAGS)
 
