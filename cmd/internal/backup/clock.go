@@ -230,7 +230,7 @@ func (c *Chain) lastPoll() Moment {
 	return last
 }
 
-// setClock sets the clock for the archive that the process begins or continues.
+// setClock sets the clock for the archive that the process begins or continues. It fails only if ctx ends.
 func (f *follower) setClock(ctx context.Context) error {
 	end := f.chain.lastPoll()
 	if f.clock.retentionTime() == 0 { // otherwise the process resumes after a collision

@@ -109,10 +109,7 @@ func (c Config) follow(ctx context.Context, from source, to *Place, o FollowOpti
 	if err := f.resume(ctx); err != nil {
 		return err
 	}
-	for {
-		if err := f.setClock(ctx); err != nil {
-			return err
-		}
+	for f.setClock(ctx) == nil {
 		err := f.run(ctx)
 		if !errors.As(err, new(newerRivalError)) || ctx.Err() != nil {
 			return err
@@ -122,6 +119,7 @@ func (c Config) follow(ctx context.Context, from source, to *Place, o FollowOpti
 			return err
 		}
 	}
+	return nil // it was stopped with nothing left to store
 }
 
 // run follows the cluster from the state that resume has set.
