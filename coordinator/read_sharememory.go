@@ -22,7 +22,7 @@ const (
 type sharedAnswer struct {
 	taken  atomic.Int64
 	buffer []byte
-	items  [][]byte // for copyOut
+	items  [][]byte // scratch space for copyOut
 }
 
 var sharedAnswers = sync.Pool{New: func() any { return new(sharedAnswer) }}

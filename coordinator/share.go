@@ -21,7 +21,7 @@ import (
 //
 // A node pays for requests far more than for keys, and each node that joins the cluster gets another request
 // from every batch. So a call that finds others' requests to its node in progress waits briefly, and is sent
-// together with all calls that have arrived meanwhile (decision 0019). A lone caller's are sent at once.
+// together with all calls that have arrived meanwhile (decision 0019). A lone caller never waits.
 // None joins a request that has been sent, so a read still sees every write that preceded it.
 //
 // Each call keeps its own parts, results and retries. These rules keep it apart from the others:
@@ -61,7 +61,7 @@ type shareKey struct {
 	op                                    wire.Op
 	splits, positions, nearby, anyReplica bool
 
-	latencies *latencies // of such requests to the node
+	latencies *latencies // the recent times of such requests to the node
 	distance  int        // see distanceClass
 	shards    shardSet   // 0: any
 	time      int        // for writes: the logarithm of the callers' remaining time

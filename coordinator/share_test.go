@@ -25,7 +25,7 @@ type sharingRig struct {
 	*fakeCluster
 	t    *testing.T
 	user user
-	keys []string // of the shards 1 to 4
+	keys []string // one key of each of the shards 1 to 4
 }
 
 // newSharingRig returns a rig whose client has learnt the distance of each shard.

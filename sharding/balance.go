@@ -89,7 +89,7 @@ func (p *plan) mayMove(g *Group, from, to NodeID) bool {
 	if old == next {
 		return true
 	}
-	surplus := 0 // of the old place over the next one
+	surplus := 0 // how many more replicas the old place has than the next one
 	for _, id := range g.Replicas {
 		switch at := p.zones.place(id); {
 		case at != old && at != next, slices.Contains(p.leaving, id):

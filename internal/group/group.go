@@ -35,7 +35,7 @@ type Group[K comparable, In, Out any] struct {
 	mu     sync.Mutex // guards the fields below, and everything that they refer to
 	queues map[K]*queue[In, Out]
 	score  int               // how reliably callers return after shared runs; see inStepScore
-	spare  []*queue[In, Out] // for reuse, since a key that is called by one caller at a time needs a new one for each call
+	spare  []*queue[In, Out] // idle queues, kept because a lone caller needs a new one for each call
 }
 
 // queue holds the runs with one key.

@@ -10,6 +10,15 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
+// founded returns the first map of a cluster of some nodes.
+func founded(count int) *sharding.Map {
+	var nodes []sharding.Node
+	for i := range count {
+		nodes = append(nodes, sharding.Node{ID: sharding.NodeID(fmt.Sprint("n", i+1)), Storage: uint64(i + 1), Addr: fmt.Sprint("h:", i+1)})
+	}
+	return statustest.Valid(sharding.Found(1, nodes, 0, 3))
+}
+
 func TestDescribeRegrouping(t *testing.T) {
 	for _, c := range []struct {
 		nodes  int
@@ -26,11 +35,7 @@ Pairs of nodes that share a shard: 14 of 21 now, 9 afterwards.`, true},
 		{7, func(a []client.Status) { a[1].Status.DiskFailing = "three repairs" }, "cannot regroup: some nodes have a failing disk (n2)", false},
 		{7, statustest.N2Released, "cannot regroup: copysets need format version 14, which waits for n2 (its program reads formats up to version 3: update it)", false},
 	} {
-		var nodes []sharding.Node
-		for i := range c.nodes {
-			nodes = append(nodes, sharding.Node{ID: sharding.NodeID(fmt.Sprint("n", i+1)), Storage: uint64(i + 1), Addr: fmt.Sprint("h:", i+1)})
-		}
-		m := statustest.Valid(sharding.Found(1, nodes, 0, 3))
+		m := founded(c.nodes)
 		answers := statustest.AnswersOf(m)
 		c.change(answers)
 		v := NewView(answers, m)
@@ -48,11 +53,7 @@ Pairs of nodes that share a shard: 14 of 21 now, 9 afterwards.`, true},
 }
 
 func TestStatusSaysWhenGatheringHasGivenUp(t *testing.T) {
-	var nodes []sharding.Node
-	for i := range 7 {
-		nodes = append(nodes, sharding.Node{ID: sharding.NodeID(fmt.Sprint("n", i+1)), Storage: uint64(i + 1), Addr: fmt.Sprint("h:", i+1)})
-	}
-	m := statustest.Valid(statustest.Valid(sharding.Found(1, nodes, 0, 3)).WithCopysets())
+	m := statustest.Valid(founded(7).WithCopysets())
 	for mv, gathers := m.NextMove(); ; mv, gathers = m.NextMove() {
 		remarks := NewView(statustest.AnswersOf(m), m).Remarks()
 		if hint := strings.Contains(strings.Join(remarks, "\n"), "shard regroup"); hint == gathers {
