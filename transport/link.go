@@ -317,7 +317,7 @@ func (l *link) peek() *dialledConn {
 	if l.conn != nil && l.conn.alive() {
 		return l.conn
 	}
-	l.wanted = true
+	l.wanted, l.used = true, time.Now()
 	l.dial()
 	return nil
 }

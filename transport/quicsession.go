@@ -17,9 +17,6 @@ func (t *Transport) dialQUIC(ctx context.Context, target string, config *tls.Con
 	if err != nil {
 		return nil, err
 	}
-	if err := awaitQUICTurn(ctx, config.NextProtos); err != nil {
-		return nil, err
-	}
 	conn, err := t.socket.Load().quic.Dial(ctx, addr, config, dialConfig())
 	if err != nil {
 		return nil, err

@@ -25,6 +25,9 @@ func (l *link) run() {
 		case <-timer.C:
 		case <-l.ctx.Done():
 		}
+		if !l.t.cfg.Accept {
+			l.queue()
+		}
 		ctx, end := context.WithCancel(l.ctx)
 		next := l.begin(end)
 		if next == nil {
@@ -41,6 +44,21 @@ func (l *link) run() {
 		}
 		timer.Reset(l.nextDelay())
 	}
+}
+
+// queue makes a client's attempt wait behind the other new handshakes of the process, or until the link is closed.
+// A client tries one address after another while it has no connection, but needs only one of them. So these links
+// queue one at a time, and most are no longer wanted when their turn comes.
+func (l *link) queue() {
+	if l.name == "" {
+		select {
+		case l.t.queuedAddr <- struct{}{}:
+			defer func() { <-l.t.queuedAddr }()
+		case <-l.ctx.Done():
+			return
+		}
+	}
+	_ = queueHandshake(l.ctx) // begin notices that the link is closed
 }
 
 // restartAttempt ends an attempt under way, which does not know an address that the peer has called from since.
@@ -69,6 +87,9 @@ func (l *link) nextDelay() time.Duration {
 func (l *link) begin(end context.CancelFunc) *attempt {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.name == "" && time.Since(l.used) > absentFor { // its callers have found another address
+		l.wanted = false
+	}
 	if l.ctx.Err() != nil || (l.waiting == 0 && !l.wanted) {
 		l.dialing = false
 		return nil

@@ -318,7 +318,7 @@ func handshake(ctx context.Context, raw *gatherConn, config *tls.Config) (_ *tls
 	turns := &turnConn{Conn: raw}
 	defer turns.stopTurns()
 	if needsTurns(config.NextProtos) {
-		err = turns.startTurns(ctx)
+		err = turns.continueTurns(ctx)
 	}
 	config = config.Clone()
 	config.NextProtos = append(slices.Clip(config.NextProtos), protoAcks)

@@ -30,6 +30,8 @@ type Transport struct {
 	pace    *rate.Limiter // rate limit of data sent on bulk streams
 	stats   counters
 
+	queuedAddr chan struct{} // a semaphore: the link to an address that is in the queue of handshakes
+
 	handlers chan func()  // unbuffered: idle goroutines receive the next handler to run from it
 	idle     atomic.Int32 // the number of these goroutines
 
@@ -59,14 +61,15 @@ func Open(cfg Config) (*Transport, error) {
 		return nil, fmt.Errorf("transport: %w", err)
 	}
 	t := &Transport{
-		cfg:      cfg,
-		gate:     newGate(cfg.InflightBytes, cfg.Answers, cfg.MaxMessageBytes),
-		clients:  newClientLimit(cfg.NodeMemory, openfiles.Current().Clients),
-		pace:     newBulkLimiter(cfg.BulkRate),
-		handlers: make(chan func()),
-		links:    make(map[linkKey]*link),
-		accepted: make(map[*acceptedConn]struct{}),
-		callers:  make(map[string]*acceptedConn),
+		cfg:        cfg,
+		gate:       newGate(cfg.InflightBytes, cfg.Answers, cfg.MaxMessageBytes),
+		clients:    newClientLimit(cfg.NodeMemory, openfiles.Current().Clients),
+		pace:       newBulkLimiter(cfg.BulkRate),
+		handlers:   make(chan func()),
+		queuedAddr: make(chan struct{}, 1),
+		links:      make(map[linkKey]*link),
+		accepted:   make(map[*acceptedConn]struct{}),
+		callers:    make(map[string]*acceptedConn),
 	}
 	t.certs, err = t.loadCertificates()
 	if err != nil {

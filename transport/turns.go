@@ -30,25 +30,28 @@ func needsTurns(protocols []string) bool {
 	return slices.Contains(protocols, protoClient) && !slices.Contains(protocols, protoProbe)
 }
 
-// awaitQUICTurn makes a client's QUIC handshake wait behind the others. It cannot keep its turn,
-// because quic-go does not show when a handshake waits for the peer.
-func awaitQUICTurn(ctx context.Context, protocols []string) error {
-	if !needsTurns(protocols) {
-		return nil
-	}
+// queueHandshake waits behind the other new handshakes, without keeping a turn.
+//
+// A client calls it before an attempt connects and before its time limit begins. If the queue were inside the attempt
+// and longer than that limit, every handshake would reach the front just in time to expire.
+func queueHandshake(ctx context.Context) error {
 	var c turnConn
 	defer c.stopTurns()
 	return c.startTurns(ctx)
 }
 
-// admitQUIC is awaitQUICTurn for an incoming handshake.
+// admitQUIC makes a client's incoming QUIC handshake wait behind the others. It cannot keep its turn,
+// because quic-go does not show when a handshake waits for the peer.
 func (t *Transport) admitQUIC(hello *tls.ClientHelloInfo) error {
-	if needsTurns(hello.SupportedProtos) && t.refusesClient() {
+	if !needsTurns(hello.SupportedProtos) {
+		return nil
+	}
+	if t.refusesClient() {
 		return errTooMany
 	}
 	ctx, cancel := context.WithTimeout(hello.Context(), dialWait) // QUIC's own limit for a silent handshake
 	defer cancel()
-	return awaitQUICTurn(ctx, hello.SupportedProtos)
+	return queueHandshake(ctx)
 }
 
 // turnConn makes a handshake take turns with others. A turn ends before every read or write, so a slow peer delays
@@ -68,6 +71,11 @@ func (c *turnConn) startTurns(handshake context.Context) error {
 	case <-handshake.Done():
 		return handshake.Err()
 	}
+	return c.continueTurns(handshake)
+}
+
+// continueTurns is startTurns for a handshake that has already queued.
+func (c *turnConn) continueTurns(handshake context.Context) error {
 	c.handshake = handshake
 	return c.awaitTurn()
 }

@@ -66,6 +66,45 @@ func TestOnlyNewClientConnectionsWaitForATurn(t *testing.T) {
 	connect(t, c, "n1")
 }
 
+// In a long queue, attempts that had begun would expire just as they reached the front. And a client that tries one
+// address after another would make the queue as many times longer as there are nodes.
+func TestAClientQueuesBeforeItDialsAndOnlyForAnAddressThatItNeeds(t *testing.T) {
+	w := newSteadyCluster(t, "a")
+	nodes := []*Transport{w.node("n1"), w.node("n2"), w.node("n3")}
+	c := w.client("c", func(cfg *Config) { cfg.ConnectWait = time.Millisecond })
+	release := takeAllTurns(t)
+	var links []*link
+	for _, n := range nodes {
+		if _, _, err := c.CallAddr(testContext(t), n.Addr().String(), 1, nil); !errors.Is(err, ErrNotSent) {
+			t.Fatalf("a call without a turn: got %v, want %v", err, ErrNotSent)
+		}
+		l, err := c.linkAt(forRequests, n.Addr().String())
+		testkit.Must(t, err)
+		links = append(links, l)
+	}
+	if dials := c.stats.dials.Load(); dials != 0 {
+		t.Fatalf("%d attempts have begun without a turn, want 0", dials)
+	}
+
+	for _, l := range links[1:] {
+		l.mu.Lock()
+		l.used = l.used.Add(-2 * absentFor)
+		l.mu.Unlock()
+	}
+	release()
+	testkit.Await(t, "a connection to the first address", func() bool { return links[0].peek() != nil })
+	for _, l := range links[1:] {
+		testkit.Await(t, "the end of the other attempts", func() bool {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			return !l.dialing
+		})
+		if l.up() != nil {
+			t.Errorf("the client has connected to %s, which nobody wants any more", l)
+		}
+	}
+}
+
 // watchedConn calls a function in place of every read and write.
 type watchedConn struct {
 	net.Conn
