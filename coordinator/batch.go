@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/admission"
+	"github.com/manykv/manykv/internal/group"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -110,6 +111,7 @@ type exchange struct {
 	epoch  uint64 // the epoch of the map that was used
 	splits bool   // that map has split shards
 	parts  []*part
+	caller *group.Caller // the same for all exchanges of the round
 
 	answer          *wire.Answer
 	err             error
@@ -182,8 +184,10 @@ func (b *batch) sendAll(ctx context.Context, t *route.Table, w work, exchanges [
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	late := time.Now().Add(limit - limit/slowShare)
+	caller := &group.Caller{Calls: len(exchanges)}
 	var others sync.WaitGroup
 	for i, x := range exchanges {
+		x.caller = caller
 		x.epoch, x.splits = t.Map.Epoch, t.Map.Lanes > 0
 		if i < len(exchanges)-1 {
 			others.Go(func() { b.exchange(ctx, w, x) })

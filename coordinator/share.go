@@ -104,6 +104,7 @@ type request struct {
 	read  readRequest
 	write []writePart // by shard
 
+	caller   *group.Caller
 	shards   shardSet
 	deadline time.Time
 	timeout  time.Duration // see latencies.timeout
@@ -127,6 +128,7 @@ func (c *Coordinator) initRequestGroup(g *requestGroup, full int) {
 	g.Full = full
 	g.MaxWait = shareKey.maxWait
 	g.Gathers = func(key shareKey) bool { return key.shards == 0 }
+	g.Caller = func(r request) *group.Caller { return r.caller }
 	g.Congested = func(key shareKey) bool { return key.latencies.congested() }
 }
 
@@ -139,6 +141,7 @@ func (c *Coordinator) prepareShare(ctx context.Context, x *exchange, key *shareK
 	key.latencies = c.latencies.of(key)
 	distance, known := key.latencies.distance(x.parts)
 	r.shards, r.timeout = shardsOf(x.parts), key.latencies.timeout(distance)
+	r.caller = x.caller
 	r.deadline, _ = ctx.Deadline() // sendAll has set a deadline
 	if anyShards && known {
 		key.distance = distanceClass(distance)

@@ -55,7 +55,7 @@ type link struct {
 	conn       *dialledConn  // nil: not connected
 	dialing    bool          // the dialling goroutine is running
 	waiting    int           // callers waiting in get
-	wanted     bool          // a Send has asked for a connection since the last attempt
+	wanted     bool          // a caller that no longer waits has asked for a connection since the last attempt
 	changed    chan struct{} // closed and replaced at every change for which callers wait
 	refusal    error         // an identity error, which callers get until the next attempt is due
 	byTCP      bool          // the last connection used TCP

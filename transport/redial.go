@@ -13,6 +13,7 @@ func (l *link) dial() {
 	if l.dialing || l.ctx.Err() != nil {
 		return
 	}
+	l.wanted = true // the first attempt also serves later callers, even if this one leaves before it begins
 	l.dialing = l.t.goUnlessClosed(l.run)
 }
 
@@ -58,7 +59,18 @@ func (l *link) queue() {
 			return
 		}
 	}
-	_ = queueHandshake(l.ctx) // begin notices that the link is closed
+	l.mu.Lock()
+	wanted := l.isWanted()
+	l.mu.Unlock()
+	if wanted {
+		_ = queueHandshake(l.ctx) // begin notices that the link is closed
+	}
+}
+
+// isWanted reports whether anybody needs another attempt. The caller holds mu.
+func (l *link) isWanted() bool {
+	abandoned := l.name == "" && time.Since(l.used) > absentFor // its callers have found another address
+	return l.ctx.Err() == nil && (l.waiting > 0 || l.wanted && !abandoned)
 }
 
 // restartAttempt ends an attempt under way, which does not know an address that the peer has called from since.
@@ -87,10 +99,7 @@ func (l *link) nextDelay() time.Duration {
 func (l *link) begin(end context.CancelFunc) *attempt {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.name == "" && time.Since(l.used) > absentFor { // its callers have found another address
-		l.wanted = false
-	}
-	if l.ctx.Err() != nil || (l.waiting == 0 && !l.wanted) {
+	if !l.isWanted() {
 		l.dialing = false
 		return nil
 	}

@@ -86,13 +86,16 @@ func TestAClientQueuesBeforeItDialsAndOnlyForAnAddressThatItNeeds(t *testing.T) 
 		t.Fatalf("%d attempts have begun without a turn, want 0", dials)
 	}
 
-	for _, l := range links[1:] {
+	for i, l := range links {
 		l.mu.Lock()
-		l.used = l.used.Add(-2 * absentFor)
+		l.used = time.Now().Add(-2 * absentFor)
+		if i == 0 {
+			l.used = time.Now().Add(time.Hour) // its caller keeps asking
+		}
 		l.mu.Unlock()
 	}
 	release()
-	testkit.Await(t, "a connection to the first address", func() bool { return links[0].peek() != nil })
+	testkit.Await(t, "a connection to the first address", func() bool { return links[0].up() != nil })
 	for _, l := range links[1:] {
 		testkit.Await(t, "the end of the other attempts", func() bool {
 			l.mu.Lock()

@@ -9,8 +9,8 @@
 // run at once, and no call waits longer than MaxWait.
 //
 // If Gathers is true for a key and its callers call in a loop, they are kept in step: runs follow one another, and
-// each waits for the callers of the previous one, but no longer than MaxWait. Such runs also follow one another
-// while they are Congested.
+// each waits for the callers of the previous one. The runs of all such keys begin together, and a Caller waits no longer
+// than the longest MaxWait of its keys. Such runs also follow one another while they are Congested.
 //
 // With AtOnce 1, and without Full and MaxWait, the runs with a key follow one another, and calls
 // keep their order.
