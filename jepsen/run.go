@@ -125,21 +125,29 @@ func (r *run) route(ctx context.Context, node int, bucket string) (workload.Rout
 
 // routes opens a route without a zone, and one through each node.
 func (r *run) routes(ctx context.Context, bucket string) ([]workload.Route, error) {
-	var routes []workload.Route
-	for node := testbed.AnyNode; node < len(r.cluster.Nodes); node++ {
-		route, err := r.route(ctx, node, bucket)
-		if err != nil {
-			return nil, err
-		}
-		routes = append(routes, route)
-	}
-	return routes, nil
+	return r.routesBy(ctx, bucket, len(r.cluster.Nodes), func(i int) int { return i })
+}
+
+// workerRoutes is routes with at most three nodes, so that a larger cluster does not multiply the workers' clients.
+func (r *run) workerRoutes(ctx context.Context, bucket string, worker int) ([]workload.Route, error) {
+	const maxNodes = 3
+	nodes := len(r.cluster.Nodes)
+	return r.routesBy(ctx, bucket, min(nodes, maxNodes), func(i int) int { return (worker + i) % nodes })
 }
 
 // zoneRoutes opens a route without a zone, and one in each node's zone.
 func (r *run) zoneRoutes(ctx context.Context, bucket string) ([]workload.Route, error) {
+	return r.routesBy(ctx, bucket, len(r.cluster.Nodes), testbed.Beside)
+}
+
+// routesBy opens a route without a zone, and count others. nodeOf returns their arguments for workload.Dial.
+func (r *run) routesBy(ctx context.Context, bucket string, count int, nodeOf func(i int) int) ([]workload.Route, error) {
+	nodes := []int{testbed.AnyNode}
+	for i := range count {
+		nodes = append(nodes, nodeOf(i))
+	}
 	var routes []workload.Route
-	for node := testbed.AnyNode; node >= testbed.Beside(len(r.cluster.Nodes)-1); node-- {
+	for _, node := range nodes {
 		route, err := r.route(ctx, node, bucket)
 		if err != nil {
 			return nil, err

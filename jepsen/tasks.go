@@ -131,7 +131,7 @@ func (r *run) addRegisters(ctx context.Context, name string) error {
 			r.registers.Workers = append(r.registers.Workers, r.redisRoutes())
 			continue
 		case i%2 == 1:
-			if routes, err = r.routes(ctx, name); err != nil {
+			if routes, err = r.workerRoutes(ctx, name, i); err != nil {
 				return err
 			}
 		}

@@ -314,8 +314,10 @@ func (c *Cluster) Dial(ctx context.Context, node int) (*client.Client, error) {
 
 // DialWithTimeout is Dial with another client.Config.Timeout.
 func (c *Cluster) DialWithTimeout(ctx context.Context, node int, timeout time.Duration) (*client.Client, error) {
+	// After an outage, a client dials all its addresses. A run's hundred clients share one process and its handshakes.
+	const maxAddrs = 3
 	var addrs []string
-	for i := range c.Nodes {
+	for i := range min(len(c.Nodes), maxAddrs) {
 		addrs = append(addrs, c.Nodes[(i+max(node, 0))%len(c.Nodes)].Addr)
 	}
 	cfg := clientConfig(c.setup.Dir, c.setup.Carrier, node >= 0, addrs)

@@ -93,6 +93,17 @@ type thread struct {
 	ended chan struct{}
 }
 
+// lowerPriority lets this process go before those that the calling thread starts. Otherwise, many busy nodes would
+// starve the router, and links that should be healthy would delay and lose packets.
+func lowerPriority() error {
+	const steps = 5                                         // a third of the weight
+	inverted, err := unix.Getpriority(unix.PRIO_PROCESS, 0) // Linux returns 20 minus the thread's nice value
+	if err != nil {
+		return err
+	}
+	return unix.Setpriority(unix.PRIO_PROCESS, 0, 20-inverted+steps)
+}
+
 // newThread starts a thread with a device in its namespace.
 func newThread(addr netip.Addr, mtu uint32) (_ *thread, device *os.File, _ error) {
 	t := &thread{calls: make(chan func()), ended: make(chan struct{})}
@@ -106,7 +117,7 @@ func newThread(addr netip.Addr, mtu uint32) (_ *thread, device *os.File, _ error
 	err := t.do(func() error {
 		err := unix.Unshare(unix.CLONE_NEWNET)
 		if err == nil {
-			err = loopbackUp()
+			err = errors.Join(lowerPriority(), loopbackUp())
 		}
 		if err == nil {
 			device, err = openDevice(addr, mtu)

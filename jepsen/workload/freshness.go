@@ -19,6 +19,8 @@ const (
 	freshKeys = 12
 	// freshWritePace and freshReadPace fit several writes and reads into one change of leader.
 	freshWritePace, freshReadPace = 50 * time.Millisecond, 20 * time.Millisecond
+	// freshNodes is the number of nodes up to which each gets reads at that pace. More nodes share the same total.
+	freshNodes = 3
 	// freshCall is the timeout of a call, which also limits the number of reads in progress.
 	freshCall = time.Second
 )
@@ -46,7 +48,8 @@ func (f *Freshness) Run(ctx, running context.Context) error {
 			})
 		}
 		buckets := []*client.Bucket{c.route.Bucket, c.route.Bucket.Reading(kv.Leader)}
-		for ctx.Err() == nil && wait.For(running, freshReadPace) {
+		pace := freshReadPace * time.Duration(max(f.Nodes, freshNodes)) / freshNodes
+		for ctx.Err() == nil && wait.For(running, pace) {
 			b, key := buckets[c.rand.IntN(len(buckets))], c.rand.IntN(freshKeys)
 			calls.Go(func() error {
 				err := within(ctx, freshCall, func(ctx context.Context) error { return f.check(ctx, b, key) })
