@@ -1,12 +1,15 @@
 package server
 
 import (
+	"io/fs"
 	"log/slog"
+	"os"
 	"strconv"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
+	physical "github.com/pbnjay/memory"
 
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/cgroup"
 	"github.com/manykv/manykv/internal/config"
 	"github.com/manykv/manykv/internal/memory"
 )
@@ -27,16 +30,20 @@ type Host struct {
 	container int64 // limit of the process's cgroup
 	goLimit   int64 // GOMEMLIMIT
 	nodes     int64 // how many nodes share the machine or container
+
+	cgroupError string // why the limit of the cgroup is unknown; "" if it is known, or there is none
 }
 
 // ReadHost returns the limits of this process. localNodes is the size of the local cluster that it belongs to, or 0.
 func ReadHost(lookupEnv LookupEnv, localNodes int) Host {
-	h := Host{nodes: int64(localNodes)}
-	if bytes, err := memlimit.FromSystem(); err == nil {
-		h.machine = int64(bytes)
-	}
-	if bytes, err := memlimit.FromCgroup(); err == nil { // fails without a limit, and on systems without cgroups
-		h.container = int64(bytes)
+	return readHost(os.DirFS("/"), lookupEnv, localNodes)
+}
+
+func readHost(root fs.FS, lookupEnv LookupEnv, localNodes int) Host {
+	container, err := cgroup.Memory(root)
+	h := Host{machine: int64(physical.TotalMemory()), container: container, nodes: int64(localNodes)}
+	if err != nil {
+		h.cgroupError = err.Error()
 	}
 	if text, ok := lookupEnv("GOMEMLIMIT"); ok {
 		h.goLimit, _ = config.Size(text) // 0 for "off"; Go's runtime has refused other texts
@@ -100,7 +107,7 @@ func (h Host) chooseMemory(node cluster.Config) memoryChoice {
 		}
 	}
 	if explicit && h.container > 0 && m.memory > h.container {
-		m.warning = "the setting memory exceeds the container's limit of " + inMiB(h.container) + "; the kernel may kill the node"
+		m.warning = "the setting memory exceeds the container's limit of " + inMiB(h.container) + "; the kernel may throttle or kill the node"
 	}
 	return m
 }
@@ -109,6 +116,9 @@ func (h Host) chooseMemory(node cluster.Config) memoryChoice {
 func (s *Server) limitMemory(node cluster.Config) cluster.Config {
 	s.memory = s.Host.chooseMemory(node)
 	s.memory.log(s.Logger)
+	if s.Host.cgroupError != "" && node.Memory == 0 {
+		s.Logger.Warn("cannot read the memory limit of the container or systemd unit; set memory", "error", s.Host.cgroupError)
+	}
 	if s.SetGoLimit != nil && s.memory.GoLimit > 0 {
 		memory.OpenAccount(s.memory.GoLimit, s.SetGoLimit)
 	}

@@ -1,7 +1,10 @@
 package server
 
 import (
+	"log/slog"
+	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/manykv/manykv/cluster"
 )
@@ -49,6 +52,37 @@ func TestChoosingMemory(t *testing.T) {
 				t.Errorf("the node does not start: %v", err)
 			}
 		})
+	}
+}
+
+func TestTheLimitsOfASystemdUnit(t *testing.T) {
+	for _, c := range []struct {
+		high string // the content of memory.high
+		set  int64  // the setting memory
+		want string // a part of the log
+		warn bool
+	}{
+		{high: "max", want: "memory=512MiB"},
+		{high: "402653184", want: "memory=384MiB"},
+		{high: "402653184", set: 448 << 20, want: "limit of 384MiB", warn: true},
+		{high: "bad", want: "/sys/fs/cgroup/manykv.service/memory.high", warn: true},
+		{high: "bad", set: 448 << 20, want: "memory=448MiB"},
+	} {
+		root := fstest.MapFS{
+			"proc/self/cgroup":    {Data: []byte("0::/manykv.service\n")},
+			"proc/self/mountinfo": {Data: []byte("30 22 0:26 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n")},
+
+			"sys/fs/cgroup/manykv.service/memory.max":  {Data: []byte("536870912\n")},
+			"sys/fs/cgroup/manykv.service/memory.high": {Data: []byte(c.high)},
+		}
+		var log strings.Builder
+		var s Server
+		s.Host = readHost(root, func(string) (string, bool) { return "", false }, 0)
+		s.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		s.limitMemory(cluster.Config{DataDir: "data", Listen: "127.0.0.1:7400", Memory: c.set})
+		if got := log.String(); !strings.Contains(got, c.want) || strings.Contains(got, "WARN") != c.warn {
+			t.Errorf("%+v: got the log %q", c, got)
+		}
 	}
 }
 
