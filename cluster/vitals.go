@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"os"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/vitals"
@@ -19,6 +20,8 @@ func (n *Node) measureVitals(ctx context.Context) {
 		Call:    n.peers.Call,
 		Packets: n.trans.PacketsWith,
 		Send:    n.controller.SendReport,
+		Root:    os.DirFS("/"),
+		Logger:  n.cfg.Logger,
 		Traffic: func() uint64 {
 			s := n.trans.Stats()
 			return s.BytesIn + s.BytesOut + s.BulkIn + s.BulkOut

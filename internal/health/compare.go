@@ -34,6 +34,8 @@ const (
 	contendedWait = 2500 * time.Microsecond
 	// saturation is the share of its cores at which a process begins to wait for itself.
 	saturation = 0.7
+	// ampleCores is the CPU limit from which a node's saturation is blamed on its load, even if its peers have more.
+	ampleCores = 2
 )
 
 // comparison sets a node's measurement against the same measurement of its peers.
@@ -198,8 +200,14 @@ func (c candidate) busyProcessor() bool {
 	if _, wait := c.medians(func(r *Report) float64 { return r.Processor.High }); wait >= contendedWait.Seconds() {
 		floor = 0
 	}
-	return c.own.Work.Cores > saturation*c.own.Work.MaxCores ||
-		c.worksHarder(floor, func(r *Report) float64 { return r.Work.Cores })
+	return c.saturated() || c.worksHarder(floor, func(r *Report) float64 { return r.Work.Cores })
+}
+
+// saturated reports whether the node uses most of its cores. A small CPU limit counts only if the peers have it too.
+// Otherwise that limit is the fault, and the peers can take over the work.
+func (c candidate) saturated() bool {
+	typical, _ := c.medians(func(r *Report) float64 { return r.Work.MaxCores })
+	return c.own.Work.Cores > saturation*max(c.own.Work.MaxCores, min(typical, ampleCores))
 }
 
 // busyNetwork includes a busy processor, which leaves packets unread.

@@ -2,7 +2,8 @@ package vitals
 
 import (
 	"context"
-	"runtime"
+	"io/fs"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,6 +24,8 @@ type Config struct {
 	Packets func(node string) transport.PacketCounts
 	Traffic func() uint64                         // returns the bytes sent and received so far
 	Send    func(context.Context, *health.Report) // takes a report to the leader of the meta group
+	Root    fs.FS                                 // the root of the file system, for the CPU quota
+	Logger  *slog.Logger
 }
 
 // Monitor measures a node. The zero value is ready to run.
@@ -53,6 +56,7 @@ func (m *Monitor) Run(ctx context.Context, cfg Config) {
 		sample  health.Sample
 	)
 	links, before := prober{cfg: cfg}, readUsage(cfg)
+	quota := cpuQuota{root: cfg.Root, logger: cfg.Logger}
 	for range wait.Every(ctx, health.SampleInterval) {
 		now := readUsage(cfg)
 		lateness, fired := m.lateness.take()
@@ -61,6 +65,7 @@ func (m *Monitor) Run(ctx context.Context, cfg Config) {
 		}
 		bytes := padding.Next(sample, cfg.Health())
 		sample = health.Sample{Processor: lateness, Disk: m.disk.delay(), Work: now.since(before)}
+		sample.Work.MaxCores = quota.maxCores()
 		sample.Probes = links.probeAll(ctx, bytes)
 		before = now
 		if r := window.Add(sample); r != nil {
@@ -114,7 +119,6 @@ func (u usage) since(before usage) health.Work {
 	seconds := u.at.Sub(before.at).Seconds()
 	return health.Work{
 		Cores:     (u.processor - before.processor).Seconds() / seconds,
-		MaxCores:  float64(runtime.GOMAXPROCS(0)),
 		DiskBytes: float64(u.diskBytes-before.diskBytes) / seconds,
 		NetBytes:  float64(u.netBytes-before.netBytes) / seconds,
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"testing/fstest"
 	"testing/synctest"
 	"time"
 
@@ -26,6 +27,7 @@ func measure(t *testing.T, edit func(context.Context, *Monitor, *Config)) (last 
 			Targets: func() []sharding.NodeID { return nil },
 			Traffic: func() uint64 { return 0 },
 			Send:    func(_ context.Context, r *health.Report) { last = r },
+			Root:    fstest.MapFS{},
 		}
 		var m Monitor
 		edit(ctx, &m, &cfg)
