@@ -19,7 +19,7 @@ const (
 	gossipMAC    = 16 // bytes of HMAC-SHA256: forging them takes 2^128 tries
 	gossipHeader = 1 + gossipMAC
 	// maxPacketBytes is the maximum size of a whole datagram: quic-go silently truncates longer
-	// ones.
+	// ones. Only those up to quicPacketBytes pass every path, but older versions send larger ones.
 	maxPacketBytes = 1452
 	// packetQueue and streamQueue have room for a burst: from every node of a large cluster at
 	// once.

@@ -64,10 +64,10 @@ type Agent struct {
 }
 
 const (
-	// packetBytes is the largest packet that memberlist may build. The transport adds a prefix and
-	// a checksum, memberlist its encryption and label, and all must fit into a datagram that
-	// quic-go does not split (1,452 bytes).
-	packetBytes = 1350
+	// packetBytes is the largest packet that memberlist may build. It includes encryption and label, but not
+	// memberlist's checksum (5 bytes) or the transport's header (17). Datagrams are never fragmented, so they
+	// stay within QUIC's 1,200 bytes, which pass a tunnel with an MTU of 1,280.
+	packetBytes = 1175
 	// reclaimAfter is how soon a dead node may return under its name with another address, as pods
 	// do.
 	reclaimAfter = 5 * time.Second

@@ -31,6 +31,8 @@ type simCluster struct {
 	peers  sync.Map     // node → *peer.Nodes, while it runs
 	served atomic.Int64 // bytes of maps that the nodes of the meta group have sent
 	agents []*Agent     // that run
+
+	adjust func(node int, s *memberlist.Config) // changes the settings of a node that starts; may be nil
 }
 
 // Gossip and maps among 128 nodes with 1,024 shards, in virtual time: the cluster forms, is idle, changes its
@@ -98,7 +100,11 @@ func (c *simCluster) start(n int) {
 		}
 		a.changed = peers.Updates()
 		ring, _ := memberlist.NewKeyring(nil, make([]byte, 32)) // the size is right
-		list, err := memberlist.Create(a.newSettings(c.net.host(len(c.agents)), ring, "cluster"))
+		settings := a.newSettings(c.net.host(len(c.agents)), ring, "cluster")
+		if c.adjust != nil {
+			c.adjust(len(c.agents), settings)
+		}
+		list, err := memberlist.Create(settings)
 		if err == nil {
 			_, err = list.Join([]string{"10.0.0.1:7400"})
 		}
