@@ -86,13 +86,14 @@ const (
 	maxRequestStreams = 16
 )
 
-// Flow-control windows. A stream can carry 4 MiB per round trip. The connection's window has room
-// for all long-lived streams, so that one with a slow reader does not stop the others.
+// QUIC's flow-control windows, which limit the received data that nobody has read. A stream can carry 4 MiB per round trip.
 const (
 	firstStreamWindow = 1 << 20
 	maxStreamWindow   = 4 << 20
-	firstConnWindow   = 4 << 20
-	maxConnWindow     = 24 << 20
+	firstConnWindow   = 4 << 20 // only for the side that dials, which receives no Raft entries
+	// maxConnWindow lets Raft's entries pass while all request streams of their connection are stalled. It has
+	// room to spare, because quic-go renews a window only after a quarter of it has been read.
+	maxConnWindow = busyRequestStreams * maxStreamWindow * 3 / 2
 )
 
 // Config configures a Transport. Optional fields that are zero have their defaults.
@@ -168,8 +169,9 @@ type Config struct {
 
 	GossipKey []byte // 32 bytes; nil: no gossip
 
-	// ResetKey lets peers notice a restart at once if it is the same as before the restart;
-	// otherwise they wait for their idle timeout. Zero: random.
+	// ResetKey, if it is the same as before a restart, lets the new process end a peer's old QUIC connection
+	// as soon as the peer sends a packet of more than 42 bytes (a stateless reset). Keep-alives are smaller, so
+	// calls that wait on a quiet connection end only with the idle timeout, after about 3 s. Zero: random.
 	ResetKey [32]byte
 
 	MaxMessageBytes int   // largest message sent or accepted; default 72 MiB
@@ -257,8 +259,12 @@ func dialConfig() *quic.Config {
 	return c
 }
 
+// acceptConfig starts with the largest connection window, because a window grows only while its data is read.
+// Clients get it too, since the caller is not known yet. That allocates nothing, and the windows of a client's
+// streams still limit it: to 4 MiB at first, and to 16 MiB if the node has been reading at full speed.
 func acceptConfig() *quic.Config {
 	c := quicConfig()
+	c.InitialConnectionReceiveWindow = maxConnWindow
 	c.MaxIncomingStreams = maxIncomingStreams
 	return c
 }

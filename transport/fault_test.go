@@ -87,7 +87,7 @@ func TestCrashedNodeIsFoundAgain(t *testing.T) {
 	receive(t, "handler begins", h.began)
 	crash(t, n1)
 	w.node("n1", func(c *Config) { c.Listen, c.ResetKey = addr, key })
-	// The keep-alive meets the new process, which answers with a stateless reset.
+	// TCP notices the crash at once, and a quiet QUIC connection at its idle timeout.
 	if err := receive(t, "call in flight ends", done); !errors.Is(err, ErrLost) {
 		t.Fatalf("call in flight: got %v, want ErrLost", err)
 	}

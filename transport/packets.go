@@ -10,7 +10,7 @@ import (
 // connection ends. On TCP, only packets with data count, and only on Linux.
 type PacketCounts struct {
 	Sent     int64
-	Lost     int64 // the sent packets that did not arrive
+	Lost     int64 // the sent packets that were presumed lost; on QUIC also late ones, and signals of congestion (ECN)
 	Received int64
 }
 

@@ -27,7 +27,7 @@ type Identity struct {
 	// Storage is a random ID. A directory that lost its contents gets a new one, and so is no
 	// longer a voter of any group.
 	Storage uint64 `json:"storage"`
-	// ResetKey lets peers of a restarted process learn at once that their connections are gone
+	// ResetKey lets peers of a restarted process learn from their next request that their connections are gone
 	// (QUIC stateless reset).
 	ResetKey [32]byte `json:"reset_key"`
 	// Promise is the founding to which this node agreed, or nil.
