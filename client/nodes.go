@@ -2,13 +2,10 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
-	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/wait"
@@ -158,48 +155,4 @@ func (c *Client) callNode(ctx context.Context, node sharding.NodeID, method byte
 			return nil, err
 		}
 	}
-}
-
-// Status is the status of one node.
-type Status struct {
-	Node   sharding.NodeID
-	Addr   string
-	Status *coordinator.NodeStatus // nil if the node did not answer
-	Err    error                   // why the node did not answer
-
-	// Sent and Received are the local times that enclose the request, for comparing clocks.
-	Sent, Received time.Time `json:"-"`
-}
-
-// Status returns the status of every node, sorted by name.
-func (c *Client) Status(ctx context.Context) ([]Status, error) {
-	if err := c.checkOpen(); err != nil {
-		return nil, err
-	}
-	ctx, cancel := c.deadline(ctx)
-	defer cancel()
-	c.coord.Refresh(ctx) // a node's address may have changed
-	nodes := c.coord.Map().Nodes
-	out := make([]Status, len(nodes))
-	wait.Each(slices.All(nodes), func(i int, n sharding.Node) { out[i] = c.nodeStatus(ctx, n) })
-	return out, nil
-}
-
-// statusTimeout bounds the wait for each node, so that a dead node does not delay the result.
-const statusTimeout = 2 * time.Second
-
-func (c *Client) nodeStatus(ctx context.Context, n sharding.Node) Status {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
-	s := Status{Node: n.ID, Addr: n.Addr, Sent: time.Now()}
-	b, err := c.callNode(ctx, n.ID, wire.MethodStatus, nil)
-	s.Received = time.Now()
-	if err == nil {
-		s.Status = &coordinator.NodeStatus{}
-		err = json.Unmarshal(b, s.Status)
-	}
-	if err != nil {
-		s.Status, s.Err = nil, err
-	}
-	return s
 }

@@ -154,6 +154,9 @@ type MemberStatus struct {
 	Node  sharding.NodeID `json:"node"`
 	Addr  string          `json:"addr"`
 	Alive bool            `json:"alive"`
+	// OtherAddr is an address that the node has also reported, but that gossip has not accepted. A
+	// node that was killed and has returned elsewhere may never count as dead, and then keeps its old Addr.
+	OtherAddr string `json:"other_addr,omitempty"`
 	// Carrier is the protocol of the connection to the node: "tcp" or "quic". It is "" if there is
 	// no connection, and from older programs.
 	Carrier string `json:"carrier,omitempty"`

@@ -20,6 +20,8 @@ type member struct {
 	epoch uint64          // epoch of the node's map
 	node  memberlist.Node // as last described by memberlist
 	addrs []string        // reported addresses, newest first
+
+	otherAddr string // the last address that memberlist has refused for the node
 }
 
 // maxAddrs is how many addresses are kept for a node: its DNS name and IP address, each current
@@ -98,7 +100,7 @@ func (a *Agent) Members() []coordinator.MemberStatus {
 	defer a.mu.Unlock()
 	out := make([]coordinator.MemberStatus, 0, len(a.members))
 	for id, m := range a.members {
-		out = append(out, coordinator.MemberStatus{Node: id, Addr: m.addr, Alive: m.alive})
+		out = append(out, coordinator.MemberStatus{Node: id, Addr: m.addr, OtherAddr: m.otherAddr, Alive: m.alive})
 	}
 	return out
 }
@@ -110,6 +112,9 @@ func (a *Agent) note(n *memberlist.Node, alive bool) {
 	a.mu.Lock()
 	before := a.members[id]
 	m := member{addr: addr, alive: alive, epoch: epoch, node: *n, addrs: before.addrs}
+	if before.addr == addr {
+		m.otherAddr = before.otherAddr
+	}
 	if alive {
 		m.useAddrs(addr, n.Address())
 		a.otherKey.Delete(addr)
@@ -173,6 +178,7 @@ func (d delegate) NotifyConflict(_, other *memberlist.Node) {
 	defer d.mu.Unlock()
 	m := d.members[id]
 	m.useAddrs(addr, other.Address())
+	m.otherAddr = addr
 	d.members[id] = m
 }
 

@@ -1,0 +1,125 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/sharding"
+)
+
+// Status is the status of one node.
+type Status struct {
+	Node   sharding.NodeID
+	Addr   string
+	Status *coordinator.NodeStatus // nil if the node did not answer
+	Err    error                   // why the node did not answer
+
+	// Sent and Received are the local times that enclose the request, for comparing clocks.
+	Sent, Received time.Time `json:"-"`
+}
+
+// Status returns the status of every node, sorted by name. If a node does not answer at its address in the map, but
+// waits at another one to be replaced, the result has that address and the state "waiting".
+func (c *Client) Status(ctx context.Context) ([]Status, error) {
+	if err := c.checkOpen(); err != nil {
+		return nil, err
+	}
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
+	c.coord.Refresh(ctx) // a node's address may have changed
+	m := c.coord.Map()
+	search := addressSearch{c: c, m: m, asked: make(map[string]bool), waiting: make(map[sharding.NodeID]Status)}
+	searching, stop := context.WithCancel(ctx)
+	defer stop()
+	out := make([]Status, len(m.Nodes))
+	wait.Each(slices.All(m.Nodes), func(i int, n sharding.Node) {
+		out[i] = c.nodeStatus(ctx, n)
+		if out[i].Err == nil {
+			search.follow(searching, out[i].Status.Members)
+		}
+	})
+	if !slices.ContainsFunc(out, func(s Status) bool { return s.Err != nil }) {
+		stop()
+	}
+	search.asking.Wait()
+	for i := range out {
+		if found, ok := search.waiting[out[i].Node]; ok && out[i].Err != nil {
+			out[i] = found
+		}
+	}
+	return out, nil
+}
+
+// statusTimeout bounds the wait for each node, so that a dead node does not delay the result.
+const statusTimeout = 2 * time.Second
+
+func (c *Client) nodeStatus(ctx context.Context, n sharding.Node) Status {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	s := Status{Node: n.ID, Addr: n.Addr, Sent: time.Now()}
+	b, err := c.callNode(ctx, n.ID, wire.MethodStatus, nil)
+	s.Received = time.Now()
+	if err == nil {
+		s.Status = &coordinator.NodeStatus{}
+		err = json.Unmarshal(b, s.Status)
+	}
+	if err != nil {
+		s.Status, s.Err = nil, err
+	}
+	return s
+}
+
+// addressSearch asks for nodes at the addresses that gossip has, if these differ from the map. A node that has lost its
+// data directory cannot report a new address to the map. The search runs while the old address is still being
+// tried, because that may take all of the caller's time.
+type addressSearch struct {
+	c      *Client
+	m      *sharding.Map
+	asking sync.WaitGroup
+
+	mu      sync.Mutex      // guards the fields below
+	asked   map[string]bool // by address
+	waiting map[sharding.NodeID]Status
+}
+
+// follow begins to ask at the new addresses among the members that a node has reported.
+func (s *addressSearch) follow(ctx context.Context, members []coordinator.MemberStatus) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, seen := range members {
+		known, ok := s.m.Node(seen.Node)
+		for _, addr := range []string{seen.Addr, seen.OtherAddr} {
+			if ok && addr != "" && addr != known.Addr && !s.asked[addr] {
+				s.asked[addr] = true
+				s.asking.Go(func() { s.ask(ctx, addr) })
+			}
+		}
+	}
+}
+
+// ask records the status of the node at an address, if it is waiting. A node that serves counts as unreachable
+// until the map has its address, because no call reaches it before that.
+func (s *addressSearch) ask(ctx context.Context, addr string) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	answer := Status{Addr: addr, Sent: time.Now()}
+	b, from, err := s.c.trans.CallAddr(ctx, addr, wire.MethodStatus, nil)
+	for wasNotSent(err) && time.Since(answer.Sent) < handshakeWait && wait.For(ctx, retryPause) {
+		b, from, err = s.c.trans.CallAddr(ctx, addr, wire.MethodStatus, nil)
+	}
+	answer.Node = sharding.NodeID(from.Name)
+	answer.Received = time.Now()
+	answer.Status = &coordinator.NodeStatus{}
+	if err != nil || json.Unmarshal(b, answer.Status) != nil || answer.Status.State != "waiting" {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.waiting[answer.Node] = answer
+}
