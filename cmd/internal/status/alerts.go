@@ -15,13 +15,10 @@ import (
 const minShards = 2
 
 const (
-	waitCommand  = "manykv status --wait 2m"
-	watchCommand = "manykv status --watch"
+	statusCommand = "manykv status"
+	waitCommand   = "manykv status --wait 2m"
+	watchCommand  = "manykv status --watch"
 )
-
-func (n *Node) replaceCommand() string {
-	return fmt.Sprintf("manykv node replace %s %s", n.Node, n.Addr)
-}
 
 // Problems describes what makes data unavailable: nodes that do not answer, shards
 // without a leader or without disk space.
@@ -42,8 +39,8 @@ func (v *View) alerts(dead map[sharding.NodeID]bool) (out []console.Alert) {
 			a := console.Alert{
 				Text:    fmt.Sprintf("node %s is %s: %s", n.Node, n.State, n.failure),
 				Detail:  v.describeOutage(&n, &down),
-				Help:    "Start it again. If its disk is lost, start it with an empty data directory, then run:",
-				Command: n.replaceCommand(),
+				Help:    "Start it again. If its disk is lost, start it with an empty data directory. " + replaceHelp,
+				Command: statusCommand,
 			}
 			if v.lacksMajority() { // a replacement needs one
 				a.Help, a.Command = "Start it again with its data directory, then wait:", waitCommand
@@ -53,7 +50,8 @@ func (v *View) alerts(dead map[sharding.NodeID]bool) (out []console.Alert) {
 			down.add(n.Node, a)
 		}
 	}
-	out = append(down.grouped("%d nodes are unreachable (%s)"), v.spaceAlerts()...)
+	moved := func(n *Node) bool { return v.hasOtherAddr(n) && !dead[n.Node] }
+	out = slices.Concat(down.grouped("%d nodes are unreachable (%s)"), v.storageFindings(moved), v.spaceAlerts())
 	if len(v.Shards) < minShards {
 		out = append(out, console.Alert{Text: "no node reports any shard", Help: "The cluster may still be forming. To see what it is waiting for:", Command: "manykv node list"})
 	}
@@ -82,7 +80,8 @@ func (v *View) warnings() []console.Alert {
 		out = plain("A shard has lost its majority. Start the missing nodes with their data directories. " +
 			"If these are lost for good, 'manykv recover' builds a new cluster from those that are left")
 	}
-	out = slices.Concat(out, v.failingDiskWarnings(), v.replicaWarnings(), v.lagWarnings(),
+	unmoved := func(n *Node) bool { return !v.hasOtherAddr(n) }
+	out = slices.Concat(out, v.storageFindings(unmoved), v.failingDiskWarnings(), v.replicaWarnings(), v.lagWarnings(),
 		v.gossipWarnings(), v.conditionWarnings(), v.quotaWarnings(), v.diskNotes())
 	if v.largest != "" {
 		out = append(out, plain(v.largest)...)

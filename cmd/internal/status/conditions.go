@@ -34,8 +34,8 @@ var slowHelp = map[health.Cause]string{
 func (v *View) conditionWarnings() []console.Alert {
 	var down, slow, drained alike
 	for n := range v.reports() {
-		if n.Health.IsDown() {
-			a := v.downWarning(n)
+		if n.Health.IsDown() && !v.hasOtherStorage(n) {
+			a := downWarning(n)
 			a.Detail = v.describeOutage(n, &down)
 			down.add(n.Node, a)
 		}
@@ -60,31 +60,17 @@ func (v *View) conditionWarnings() []console.Alert {
 }
 
 // downWarning says why a node counts as down although it answers.
-func (v *View) downWarning(n *Node) console.Alert {
+func downWarning(n *Node) console.Alert {
 	a := console.Alert{
 		Text:    fmt.Sprintf("node %s answers, but the cluster counts it as down", n.Node),
 		Help:    "Unless it has just returned, check the network between the nodes. Then wait:",
 		Command: waitCommand,
 	}
-	switch {
-	case v.hasOtherStorage(n) && v.lacksMajority(): // a replacement needs one
-		a.Help = "It runs with another data directory. Start it with its own, then wait:"
-	case v.hasOtherStorage(n):
-		a.Help, a.Command = "It runs with another data directory. If its own is lost for good, run:", n.replaceCommand()
-	case n.report.Crashes > 0:
+	if n.report.Crashes > 0 {
 		a.Text = fmt.Sprintf("node %s has crashed %d times in a row, and counts as down until it stays up", n.Node, n.report.Crashes)
 		a.Help = "Look for the cause in its log and its host's, such as a lack of memory. Then wait:"
 	}
 	return a
-}
-
-// hasOtherStorage reports whether a node runs with another data directory than the map has for it.
-func (v *View) hasOtherStorage(n *Node) bool {
-	if v.m == nil || n.Storage == "" {
-		return false
-	}
-	member, ok := v.m.Node(n.Node)
-	return ok && n.Storage != storageName(member.Storage)
 }
 
 // stateWarnings describes the nodes that answer but do not serve, and certificates that expire.

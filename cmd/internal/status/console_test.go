@@ -18,7 +18,7 @@ func TestTheConsoleSaysWhatStatusSays(t *testing.T) {
 	if got, want := texts(g.Notes), texts(v.notes()); len(want) == 0 || !slices.Equal(got, want) {
 		t.Errorf("got the notes %q, want %q", got, want)
 	}
-	if got, want := g.Alerts[0].Command, "manykv node replace n1 127.0.0.1:7400"; got != want {
+	if got, want := g.Alerts[0].Command, "manykv status"; got != want {
 		t.Errorf("got the command %q for a dead node, want %q", got, want)
 	}
 	want := []console.Replica{{Node: "n1", Is: "unreachable", Bad: true}, {Node: "n2"}, {Node: "n3", Is: "20 behind (does not vote)"}}

@@ -54,6 +54,7 @@ func (v *View) Members() []Member {
 			m.Health, m.condition = n.Health, n.condition()
 			if !m.Unreachable && n.State != serving {
 				m.reported = n.State
+				m.Addr = n.Addr // it may wait at a new one
 			}
 		}
 		members, listed[m.Node] = append(members, m), true

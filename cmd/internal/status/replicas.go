@@ -117,10 +117,10 @@ func (v *View) damageWarning(s *Shard, r *Replica) console.Alert {
 		a.Command = "manykv recover --help"
 	case r.Damage == nil && v.needs(r.Node):
 		a.Help = "Keep the node's data directory: other shards need it until the other nodes are healthy. Then run:"
-		a.Command = "manykv status"
+		a.Command = statusCommand
 	case r.Damage == nil: // the node is too old to repair it
-		a.Help = "Start the node with an empty data directory, then run:"
-		a.Command = v.Node(r.Node).replaceCommand()
+		a.Help = "Start the node with an empty data directory. " + replaceHelp
+		a.Command = statusCommand
 	default:
 		a.Help = "The node rebuilds it from the other replicas, so keep their nodes running. To follow the repair, run:"
 		a.Command = watchCommand
@@ -147,8 +147,8 @@ func (v *View) failingDiskWarnings() []console.Alert {
 		a := console.Alert{
 			Text:    fmt.Sprintf("the disk of node %s keeps failing: %s", id, v.Node(id).DiskFailing),
 			Detail:  "Its repairs pause between attempts, and it gets no new replicas.",
-			Help:    "Start the node on a new disk, then run:",
-			Command: v.Node(id).replaceCommand(),
+			Help:    "Start the node on a new disk. " + replaceHelp,
+			Command: statusCommand,
 		}
 		if v.needs(id) {
 			a.Help = "Some shards need it for their majority, so keep it running. Add another node, then run:"
