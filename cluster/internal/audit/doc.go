@@ -3,6 +3,7 @@
 // It guarantees:
 //   - A line has a bounded length, and names only the class of an error, whose text might quote data.
 //   - Each user has separate rate limits, and suppressed lines are counted.
+//   - A request to add or replace a node that keeps failing on one connection has one line a minute.
 //   - A flood of one kind of line displaces only lines of that kind from memory.
 //
 // Nothing is stored but the log: a restart empties the memory. The node runs Trail.Run in its own goroutine.

@@ -80,11 +80,16 @@ func describeUser(request []byte) (kv.Action, error) {
 	return kv.Action{Name: names[q.Op], Object: q.Name, Detail: strings.Join(details, " ")}, err
 }
 
+const (
+	nodeAdd     = "node add"
+	nodeReplace = "node replace"
+)
+
 func describeNode(request []byte) (kv.Action, error) {
 	q, err := wire.DecodeNodeRequest(request)
 	switch q.Op {
 	case wire.NodeAdd:
-		return kv.Action{Name: "node add", Object: q.Addr}, err
+		return kv.Action{Name: nodeAdd, Object: q.Addr}, err
 	case wire.NodeDrain:
 		return kv.Action{Name: "node drain", Object: string(q.Node)}, err
 	case wire.NodeUndrain:
@@ -92,7 +97,7 @@ func describeNode(request []byte) (kv.Action, error) {
 	case wire.NodeRegroup:
 		return kv.Action{Name: "shard regroup"}, err
 	case wire.NodeReplace:
-		return kv.Action{Name: "node replace", Object: string(q.Node), Detail: "addr=" + q.Addr}, err
+		return kv.Action{Name: nodeReplace, Object: string(q.Node), Detail: "addr=" + q.Addr}, err
 	default:
 		return kv.Action{Name: "node remove", Object: string(q.Node)}, err
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -28,6 +29,8 @@ const (
 	successesAtOnce    = 10_000
 	// summaryEvery is how often the numbers of suppressed lines are logged.
 	summaryEvery = 10 * time.Second
+	// retryEvery is how often a retried action is logged while it fails in the same way.
+	retryEvery = time.Minute
 )
 
 // Trail is the audit trail of one node. It is safe for concurrent use.
@@ -39,6 +42,8 @@ type Trail struct {
 	recent []kv.Action     // fewer than twice Remembered
 	limits map[kind]*limit // of recent users, who all have a certificate or a secret
 	lost   map[string]bool // nodes that have left gossip
+
+	retried map[kv.Action]time.Time // when recent failures were logged, by retryKey
 }
 
 // kind is a class of lines that compete for a rate limit, or for memory.
@@ -54,7 +59,7 @@ type limit struct {
 
 // New returns the trail of a node, which writes to log.
 func New(node func() string, log *slog.Logger) *Trail {
-	return &Trail{node: node, log: log, limits: make(map[kind]*limit), lost: make(map[string]bool)}
+	return &Trail{node: node, log: log, limits: make(map[kind]*limit), lost: make(map[string]bool), retried: make(map[kv.Action]time.Time)}
 }
 
 // Outcome returns the outcome of an action that has returned err.
@@ -76,7 +81,7 @@ func succeeded(a *kv.Action) bool {
 	return a.Outcome != kv.ActionDenied && !strings.HasPrefix(a.Outcome, kv.ActionFailed)
 }
 
-// Log logs and remembers a client's action, unless its user is over the rate limit.
+// Log logs and remembers a client's action, unless its user is over the rate limit, or it only repeats a failure.
 func (t *Trail) Log(a kv.Action) {
 	if !t.allow(&a) {
 		return
@@ -106,16 +111,32 @@ func (t *Trail) allow(a *kv.Action) bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	key, retried := retryKey(a)
+	if logged, ok := t.retried[key]; ok && time.Since(logged) < retryEvery {
+		return false
+	}
 	l := t.limits[k]
 	if l == nil {
 		l = &limit{Limiter: rate.NewLimiter(perSecond, atOnce)}
 		t.limits[k] = l
 	}
-	if l.Allow() {
-		return true
+	if !l.Allow() {
+		l.suppressed++
+		return false
 	}
-	l.suppressed++
-	return false
+	if retried {
+		t.retried[key] = time.Now()
+	}
+	return true
+}
+
+// retryKey identifies a failure to add or replace a node, by its connection and its request. Commands and joining nodes
+// retry these about every second, until the node answers or is accepted. For other actions, retried is false.
+func retryKey(a *kv.Action) (key kv.Action, retried bool) {
+	if a.Name != nodeAdd && a.Name != nodeReplace || !strings.HasPrefix(a.Outcome, kv.ActionFailed) {
+		return kv.Action{}, false
+	}
+	return kv.Action{User: a.User, Address: a.Address, Name: a.Name, Object: clip(a.Object), Detail: clip(a.Detail), Outcome: a.Outcome}, true
 }
 
 // Remember keeps an action or event without logging it. It returns it with its time and node, and with bounded fields.
@@ -163,10 +184,11 @@ func (t *Trail) Run(ctx context.Context) {
 	}
 }
 
-// takeSuppressed returns and resets the numbers of suppressed lines, and forgets the limits of idle users.
+// takeSuppressed returns and resets the numbers of suppressed lines, and forgets old failures and the limits of idle users.
 func (t *Trail) takeSuppressed() map[kind]int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	maps.DeleteFunc(t.retried, func(_ kv.Action, logged time.Time) bool { return time.Since(logged) >= retryEvery })
 	counts := make(map[kind]int)
 	for k, l := range t.limits {
 		if l.suppressed > 0 {

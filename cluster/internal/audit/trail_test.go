@@ -104,3 +104,32 @@ func TestEventsAreRememberedAtAnyLevel(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestRetriesOfANodeChangeShareALine(t *testing.T) {
+	for _, name := range []string{nodeAdd, nodeReplace} {
+		synctest.Test(t, func(t *testing.T) {
+			var log bytes.Buffer
+			trail := newTrail(slog.NewTextHandler(&log, nil))
+			failed := action("ann", name, Outcome(kv.NoNodeError("n3:7400", "")))
+			for range 240 { // a command that waits for two minutes
+				trail.Log(failed)
+				time.Sleep(500 * time.Millisecond)
+			}
+			if lines, suppressed := strings.Count(log.String(), "\n"), trail.takeSuppressed(); lines != 2 || len(suppressed) > 0 || len(trail.retried) > 0 {
+				t.Errorf("%s: got %d lines, suppressed %v and kept %v, want only 2 lines", name, lines, suppressed, trail.retried)
+			}
+			log.Reset()
+			otherCommand, otherNode := failed, failed
+			otherCommand.Address = "10.0.0.1:50000"
+			otherNode.Object = "n4"
+			denied, done := action("ann", name, kv.ActionDenied), action("ann", name, kv.ActionOK)
+			distinct := []kv.Action{failed, otherCommand, otherNode, denied, denied, done, done}
+			for _, a := range distinct {
+				trail.Log(a)
+			}
+			if got := strings.Count(log.String(), "\n"); got != len(distinct) {
+				t.Errorf("got %d lines, want %d:\n%s", got, len(distinct), &log)
+			}
+		})
+	}
+}
