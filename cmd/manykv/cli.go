@@ -53,7 +53,7 @@ func (t *cli) creates(cmd *cobra.Command) {
 // dial connects to the cluster that the flags select, for a command that handles no keys. It does not
 // ask for the limits, because a hanging node would delay the commands that find and remove it.
 func (t *cli) dial(ctx context.Context) (*client.Client, error) {
-	return t.dialWith(ctx, t.openChecked)
+	return t.dialWith(ctx, t.throughPeers(onlyMembers))
 }
 
 func (t *cli) dialWith(

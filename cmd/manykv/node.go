@@ -188,7 +188,7 @@ func (t *cli) changeNodes(ctx context.Context, w *waiting, plan func(*sharding.M
 	if err := w.check(); err != nil {
 		return err
 	}
-	c, err := t.dial(ctx)
+	c, err := t.dialWith(ctx, t.throughPeers(anyNode))
 	if err != nil {
 		return err
 	}
