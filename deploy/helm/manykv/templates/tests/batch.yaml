@@ -4,6 +4,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ $name }}-test
+  {{- /* Not hook-succeeded: Helm 3 would delete the pod before `helm test --logs` reads it, and then fail. */}}
   {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation" }}
   {{- $own := dict "labels" (include "manykv.labels" . | fromYaml) "annotations" $hook }}
   {{- include "manykv.podMetadata" (list . "test") | fromYaml | merge $own | toYaml | nindent 2 }}
