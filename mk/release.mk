@@ -45,7 +45,7 @@ test-docker: build ## run three containers, kill one and replace another (2 minu
 .PHONY: test-pods
 test-pods: build ## start, update, scale, pause, restore and recover the chart's pods without a Kubernetes cluster (3 minutes; root, TUN)
 	@if [[ -n "$${MANYKV_CI_NO_JEPSEN:-}" ]]; then echo "left out: MANYKV_CI_NO_JEPSEN is set"; exit; fi; \
-	go test ./jepsen/pods -vet=off -run '^(TestPods|TestRestore|TestRecover|TestCommands)$$' -count=1 -v -timeout 15m -args -pods "$(CURDIR)/bin/manykv"
+	go test ./jepsen/pods -vet=off -run '^(TestPods|TestRestore|TestRecover|TestCommands|TestAdvice)$$' -count=1 -v -timeout 15m -args -pods "$(CURDIR)/bin/manykv"
 
 .PHONY: test-restarts
 RESTARTS ?= 50
