@@ -1,5 +1,5 @@
 // Package kube makes the few Kubernetes API calls that a manykv pod needs: reading the desired number of pods of its
-// StatefulSet, and reading, creating and changing a Secret.
+// StatefulSet and the endpoints of a Service, and reading, creating and changing a Secret.
 //
 // It promises to use only the pod's service account. It reads token and CA for every attempt, since Kubernetes replaces
 // them, and uses no proxy and follows no redirect. If an attempt is throttled, gets no answer or has an expired token, it

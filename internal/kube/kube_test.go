@@ -66,10 +66,13 @@ func TestEndpointsOfAService(t *testing.T) {
 	if addrs, err := c.Endpoints(ctx, "manykv-headless"); err != nil || len(addrs) > 0 {
 		t.Errorf("without pods: got %v, %v", addrs, err)
 	}
-	s.SetEndpoints("other", "10.0.0.9")
-	s.SetEndpoints("manykv-headless", "10.0.0.1", "10.0.0.2")
+	s.SetEndpoints("other", kubetest.Pod{Name: "other-0", IP: "10.0.0.9"})
+	s.SetEndpoints("manykv-headless", kubetest.Pod{Name: "manykv-0", IP: "10.0.0.1", Ready: true}, kubetest.Pod{Name: "manykv-1", IP: "10.0.0.2", Terminating: true})
 	addrs, err := c.Endpoints(ctx, "manykv-headless")
-	if want := []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")}; err != nil || !slices.Equal(addrs, want) {
+	want := []Endpoint{
+		{Addr: netip.MustParseAddr("10.0.0.1"), Pod: "manykv-0", Serving: true}, {Addr: netip.MustParseAddr("10.0.0.2"), Pod: "manykv-1", Terminating: true},
+	}
+	if err != nil || !slices.Equal(addrs, want) {
 		t.Errorf("got %v, %v, want %v", addrs, err, want)
 	}
 }

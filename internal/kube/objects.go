@@ -66,8 +66,16 @@ func decodeStatefulSet(b []byte) (StatefulSet, error) {
 	return StatefulSet{First: o.Spec.Ordinals.Start, Replicas: *o.Spec.Replicas, Service: o.Spec.ServiceName, Changed: o.Metadata.Generation > 1}, nil
 }
 
-// Endpoints returns the IP addresses of the pods behind a Service. They are up to date, unlike answers of name servers.
-func (c *Client) Endpoints(ctx context.Context, service string) ([]netip.Addr, error) {
+// Endpoint is an address of a pod behind a Service.
+type Endpoint struct {
+	Addr        netip.Addr
+	Pod         string // the pod's name
+	Serving     bool   // the pod is ready, even if it is terminating
+	Terminating bool   // the pod is being deleted
+}
+
+// Endpoints returns the endpoints of a Service. They are up to date, unlike answers of name servers.
+func (c *Client) Endpoints(ctx context.Context, service string) ([]Endpoint, error) {
 	if err := checkName("service", service); err != nil {
 		return nil, err
 	}
@@ -76,6 +84,14 @@ func (c *Client) Endpoints(ctx context.Context, service string) ([]netip.Addr, e
 		Items []struct {
 			Endpoints []struct {
 				Addresses []netip.Addr `json:"addresses"`
+				// The condition "ready" is of no use: it is always true with publishNotReadyAddresses.
+				Conditions struct {
+					Serving     bool `json:"serving"`
+					Terminating bool `json:"terminating"`
+				} `json:"conditions"`
+				TargetRef struct {
+					Name string `json:"name"`
+				} `json:"targetRef"`
 			} `json:"endpoints"`
 		} `json:"items"`
 	}
@@ -85,13 +101,15 @@ func (c *Client) Endpoints(ctx context.Context, service string) ([]netip.Addr, e
 	if err != nil {
 		return nil, fmt.Errorf("endpoints of service %s: %w", service, err)
 	}
-	var addrs []netip.Addr
+	var endpoints []Endpoint
 	for _, slice := range list.Items {
 		for _, e := range slice.Endpoints {
-			addrs = append(addrs, e.Addresses...)
+			for _, addr := range e.Addresses {
+				endpoints = append(endpoints, Endpoint{Addr: addr, Pod: e.TargetRef.Name, Serving: e.Conditions.Serving, Terminating: e.Conditions.Terminating})
+			}
 		}
 	}
-	return addrs, nil
+	return endpoints, nil
 }
 
 // Secret is a named set of files.

@@ -16,10 +16,7 @@ import (
 
 // withConsole returns a handler that serves the console and the HTTP API.
 func (c *Config) withConsole(node *cluster.Node, api *httpapi.Handler) (pages *console.Handler, stop func() error) {
-	o := &observer{
-		cfg:  c.client(node.Addr()),
-		lock: make(chan struct{}, 1),
-	}
+	o := c.newObserver(node)
 	return console.New(console.Config{
 		API: api, Look: o.look, Buckets: node.Coordinator().ListBuckets, Users: o.users,
 		Sizes: node.Coordinator().BucketSizes, Top: node.Top, Actions: node.RecentActions,
@@ -28,7 +25,7 @@ func (c *Config) withConsole(node *cluster.Node, api *httpapi.Handler) (pages *c
 }
 
 // observer sees the cluster as `manykv status` does on the node's host: through a client with the node's own
-// certificate. It connects on the first request for a page.
+// certificate. It connects when it is first used.
 type observer struct {
 	cfg  client.Config
 	lock chan struct{} // a lock with one place, for the fields below
@@ -37,6 +34,10 @@ type observer struct {
 	closed bool
 	view   console.Cluster
 	at     time.Time
+}
+
+func (c *Config) newObserver(node *cluster.Node) *observer {
+	return &observer{cfg: c.client(node.Addr()), lock: make(chan struct{}, 1)}
 }
 
 const (
@@ -88,15 +89,20 @@ func (o *observer) connect(ctx context.Context) (c *client.Client, err error) {
 	return o.client, err
 }
 
-// users returns all users. It does not hold lock during the call.
-func (o *observer) users(ctx context.Context) ([]kv.User, error) {
+// connected is connect for a caller that does not hold lock.
+func (o *observer) connected(ctx context.Context) (*client.Client, error) {
 	select {
 	case o.lock <- struct{}{}:
+		defer func() { <-o.lock }()
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	c, err := o.connect(ctx)
-	<-o.lock
+	return o.connect(ctx)
+}
+
+// users returns all users. It does not hold lock during the call.
+func (o *observer) users(ctx context.Context) ([]kv.User, error) {
+	c, err := o.connected(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -50,6 +50,17 @@ func (d *drainer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	d.handler.ServeHTTP(w, r)
 }
 
+// closingAfter ends each connection with its next response once a flag is set. Clients with persistent connections
+// then move to other nodes while this one still serves, and are not refused when it drains.
+func closingAfter(flag *atomic.Bool, handler http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if flag.Load() {
+			w.Header().Set("Connection", "close")
+		}
+		handler.ServeHTTP(w, r)
+	})
+}
+
 // isWatch reports whether a request is for /v1/buckets/BUCKET/events.
 func isWatch(r *http.Request) bool {
 	rest, ok := strings.CutPrefix(r.URL.EscapedPath(), apiPath+"buckets/")

@@ -87,7 +87,7 @@ func (s *Server) serveAPI(node *cluster.Node, m *monitor, l net.Listener, answer
 		return nil, err
 	}
 	handler, closePages := c.withConsole(node, api)
-	pages := &drainer{handler: handler}
+	pages := &drainer{handler: closingAfter(&s.stopRequested, handler)}
 	stopServer := func() error { return nil }
 	if l == nil {
 		m.api.Store(pages)

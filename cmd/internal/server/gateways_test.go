@@ -21,7 +21,7 @@ func TestTheGatewayCountsRefusedTransactions(t *testing.T) {
 	refused := newGatewayCounter("manykv_redis_refused_transactions_total")
 	refused.Add(3)
 	page := httptest.NewRecorder()
-	monitorMux(node, false, refused).ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	monitorMux(node, node.Ready, false, refused).ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	if want := "\nmanykv_redis_refused_transactions_total 3\n"; !strings.Contains(page.Body.String(), want) {
 		t.Errorf("got status %d and\n%s\nwant %q", page.Code, page.Body, want)
 	}

@@ -60,7 +60,7 @@ func (s *Server) listenHTTP(ctx context.Context) (*monitor, error) {
 	m := &monitor{profiles: c.PProf, addr: l.Addr().(*net.TCPAddr)}
 	// An address for metrics that other hosts can reach must not expose the data, too, unless api says so.
 	m.hasAPI = c.sharesHTTP() || c.API == "" && m.addr.IP.IsLoopback()
-	m.handler.Store(monitorMux(nil, c.PProf))
+	m.handler.Store(monitorMux(nil, func(context.Context) error { return errOpening }, c.PProf))
 	s.Logger.Info("serving metrics and health endpoints", "http", l.Addr().String(), "pprof", c.PProf)
 	m.stop = serveHTTP(l, m, nil, s.Logger, "metrics and health endpoints stopped")
 	return m, nil
@@ -112,9 +112,9 @@ func (m *monitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // show starts serving the metrics and health of an open node.
-func (m *monitor) show(node *cluster.Node, gateway ...prometheus.Counter) {
+func (m *monitor) show(node *cluster.Node, ready func(context.Context) error, gateway ...prometheus.Counter) {
 	if m != nil {
-		m.handler.Store(monitorMux(node, m.profiles, gateway...))
+		m.handler.Store(monitorMux(node, ready, m.profiles, gateway...))
 	}
 }
 
@@ -129,18 +129,18 @@ func (m *monitor) Close() error {
 var errOpening = errors.New("the node is starting")
 
 // monitorMux returns the handlers; node is nil until it is open.
-func monitorMux(node *cluster.Node, profiles bool, gateway ...prometheus.Counter) *http.ServeMux {
+func monitorMux(node *cluster.Node, ready func(context.Context) error, profiles bool, gateway ...prometheus.Counter) *http.ServeMux {
 	mux := http.NewServeMux()
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	healthy, ready := func() error { return nil }, func(context.Context) error { return errOpening }
+	healthy := func() error { return nil }
 	if node != nil {
 		registry.MustRegister(node.Metrics()...)
 		for _, counter := range gateway { // each replaces the node's metric of the same name
 			registry.Unregister(counter)
 			registry.MustRegister(counter)
 		}
-		healthy, ready = node.Err, node.Ready
+		healthy = node.Err
 	}
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: httpScrapes}))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { respond(w, healthy()) })

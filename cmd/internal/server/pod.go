@@ -13,8 +13,10 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/cmd/internal/status"
 	"github.com/manykv/manykv/internal/kube"
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/sharding"
 )
 
 const (
@@ -48,6 +50,7 @@ type pod struct {
 	set     string
 	ordinal int
 	logger  *slog.Logger
+	view    func(context.Context) (*status.View, error) // takes a view of the cluster; set by observe
 }
 
 // newPod returns an error if the node's name is not that of a pod of the StatefulSet. Only the first bootstrap_expect
@@ -76,6 +79,35 @@ func (s *Server) newPod(ctx context.Context) (*pod, error) {
 	return o, nil
 }
 
+func (o *pod) name() sharding.NodeID { return sharding.NodeID(o.set + "-" + strconv.Itoa(o.ordinal)) }
+
+// readSet reads the pod's StatefulSet, and waits at most replicasTimeout for the API.
+func (o *pod) readSet(ctx context.Context) (kube.StatefulSet, error) {
+	ctx, cancel := context.WithTimeout(ctx, replicasTimeout)
+	defer cancel()
+	return o.kube.StatefulSet(ctx, o.set)
+}
+
+// observe lets the pod take views of its node's cluster, until stop is called.
+func (o *pod) observe(c *Config, node *cluster.Node) (stop func() error) {
+	if o == nil {
+		return func() error { return nil }
+	}
+	observer := c.newObserver(node)
+	o.view = func(ctx context.Context) (*status.View, error) {
+		client, err := observer.connected(ctx)
+		if err != nil {
+			return nil, err
+		}
+		answers, err := client.Status(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return status.NewView(answers, node.Coordinator().Map()), nil // status.Take would wait for a confirmed map
+	}
+	return observer.Close
+}
+
 // isAmongFirst reports whether the pod is one of the first n of its StatefulSet, whose lowest ordinal need not be 0
 // (ordinals.start). If in doubt it returns false: two clusters would be worse than none. If the lowest ordinal was
 // raised, the data is in the volumes of earlier pods.
@@ -83,9 +115,7 @@ func (o *pod) isAmongFirst(ctx context.Context, n int) bool {
 	if o.ordinal < n || n == 0 {
 		return o.ordinal < n // whatever the lowest ordinal is
 	}
-	ctx, cancel := context.WithTimeout(ctx, replicasTimeout)
-	defer cancel()
-	set, err := o.kube.StatefulSet(ctx, o.set)
+	set, err := o.readSet(ctx)
 	if err != nil {
 		o.logger.Warn("the node joins a cluster but does not form one: the first ordinal of its StatefulSet is unknown", "error", err)
 		return false
@@ -114,10 +144,10 @@ func (o *pod) peers(advertised string) func(ctx context.Context) ([]string, erro
 		if err != nil {
 			return nil, err
 		}
-		ips, err := o.kube.Endpoints(ctx, set.Service)
+		endpoints, err := o.kube.Endpoints(ctx, set.Service)
 		var addrs []string
-		for _, ip := range ips {
-			addrs = append(addrs, net.JoinHostPort(ip.String(), port))
+		for _, e := range endpoints {
+			addrs = append(addrs, net.JoinHostPort(e.Addr.String(), port))
 		}
 		return addrs, err
 	}
@@ -139,9 +169,7 @@ func (o *pod) leave(ctx context.Context, node *cluster.Node) {
 	if o == nil {
 		return
 	}
-	asked, cancel := context.WithTimeout(ctx, replicasTimeout)
-	defer cancel()
-	set, err := o.kube.StatefulSet(asked, o.set)
+	set, err := o.readSet(ctx)
 	switch {
 	case err != nil:
 		o.logger.Warn("the node remains a member of the cluster: the desired number of pods is unknown", "error", err)

@@ -41,6 +41,8 @@ type Server struct {
 
 	memory memoryChoice                 // set by Run before it opens the node
 	node   atomic.Pointer[cluster.Node] // nil until it is open
+	// stopRequested is set when the context of Run ends. A pod serves for a while after that.
+	stopRequested atomic.Bool
 
 	refusedTransactions, bulkDeletions prometheus.Counter // of the Redis gateway; set by Run before it serves clients
 }
@@ -99,18 +101,14 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	s.Logger.Info("node started", "node", node.Name(), "addr", node.Addr(), "data", c.DataDir, "version", s.Version)
 	s.refusedTransactions = newGatewayCounter("manykv_redis_refused_transactions_total")
 	s.bulkDeletions = newGatewayCounter("manykv_redis_bulk_deletions_total")
-	monitor.show(node, s.refusedTransactions, s.bulkDeletions)
-	defer pod.sweeps(ctx, node)()
+	stopObserving := pod.observe(c, node)
+	defer func() { err = errors.Join(err, stopObserving()) }()
+	monitor.show(node, pod.readiness(node), s.refusedTransactions, s.bulkDeletions)
 	stopGateways, err := s.serveGateways(node, monitor, ports)
 	if err != nil {
 		return errors.Join(failed(err), node.Close(ctx))
 	}
-	select {
-	case <-ctx.Done():
-		s.Logger.Info("node stopping", "why", context.Cause(ctx))
-		pod.leave(context.WithoutCancel(ctx), node)
-	case <-node.Done():
-	}
+	s.serve(ctx, node, pod)
 	// ctx is already cancelled, so each step needs its own time-out.
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), StopTimeout+drainTimeout)
 	defer cancel()
@@ -119,6 +117,22 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	}
 	s.Logger.Info("node stopped", "node", node.Name())
 	return nil
+}
+
+// serve returns when the node has failed, or when ctx has ended and the node may stop.
+func (s *Server) serve(ctx context.Context, node *cluster.Node, pod *pod) {
+	lasting := context.WithoutCancel(ctx)
+	stopSweeps := pod.sweeps(lasting, node)
+	select {
+	case <-ctx.Done():
+		s.Logger.Info("node stopping", "why", context.Cause(ctx))
+		s.stopRequested.Store(true)
+		pod.awaitStop(lasting, node)
+		stopSweeps()
+		pod.leave(lasting, node)
+	case <-node.Done():
+		stopSweeps()
+	}
 }
 
 // retire transfers the node's leaderships while its gateways keep serving, and then drains them while the node does.

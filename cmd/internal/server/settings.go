@@ -147,7 +147,7 @@ var help = map[string]string{
 	"bootstrap_expect":    "number of empty nodes that form a new cluster together; 0 means never",
 	"auto_join":           "join the cluster without 'manykv node add', as a new node with an empty data directory or after having left",
 	"auto_replace":        "replace the node's own lost data directory without 'manykv node replace'; the old directory becomes invalid and must never be started again",
-	"stateful_set":        "`name` of the Kubernetes StatefulSet that this pod belongs to. On scale-down the node leaves the cluster before the pod ends, if at least " + strconv.Itoa(cluster.MinStaying) + " nodes remain; only the first bootstrap_expect pods form a new cluster",
+	"stateful_set":        "`name` of the Kubernetes StatefulSet that this pod belongs to. On scale-down the node leaves the cluster before the pod ends, if at least " + strconv.Itoa(cluster.MinStaying) + " nodes remain. Any other stop waits while it would cost a shard its majority. Only the first bootstrap_expect pods form a new cluster",
 	"auto_split":          "on (default): halve shards while there are fewer than two per node, and those over 8 GiB while there are fewer than four; off: only 'manykv shard split' does, as long as any running node has this value",
 	"heal_after":          "how long a node may be down before its replicas are rebuilt on other nodes, such as 2h; off disables this. Use the same value on all nodes (default 30m)",
 	"avoid_slow_nodes":    "true (default): move leaders and clients away from a node that is much slower than its peers; false: don't look for such nodes. Use the same value on all nodes",

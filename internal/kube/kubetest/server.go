@@ -146,13 +146,22 @@ func (s *Server) SetSecret(name string, data map[string][]byte) {
 	})
 }
 
-// SetEndpoints sets the IPv4 addresses of the pods behind a Service.
-func (s *Server) SetEndpoints(service string, addrs ...string) {
+// Pod is a pod behind a Service.
+type Pod struct {
+	Name, IP           string
+	Ready, Terminating bool
+}
+
+// SetEndpoints sets the pods behind a Service with publishNotReadyAddresses.
+func (s *Server) SetEndpoints(service string, pods ...Pod) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	endpoints := []any{}
-	for _, addr := range addrs {
-		endpoints = append(endpoints, map[string]any{"addresses": []string{addr}, "conditions": map[string]any{"ready": true}})
+	for _, p := range pods {
+		endpoints = append(endpoints, map[string]any{
+			"addresses": []string{p.IP}, "targetRef": map[string]any{"kind": "Pod", "namespace": Namespace, "name": p.Name},
+			"conditions": map[string]any{"ready": true, "serving": p.Ready, "terminating": p.Terminating},
+		})
 	}
 	s.keep(endpointSlices+"/"+service, map[string]any{
 		"metadata":    map[string]any{"name": service + "-abcde", "namespace": Namespace, "labels": map[string]any{serviceLabel: service}},
