@@ -70,6 +70,11 @@ func fixedIn(t *testing.T, rendered map[string]string) values {
 	fixed := values{}
 	for _, document := range documents(manifests(rendered)) {
 		o := decode[resource](t, document)
+		claims, _ := o.Spec["volumeClaimTemplates"].([]any)
+		for _, claim := range claims { // the API server sets both fields before it compares
+			claim.(map[string]any)["apiVersion"] = "v1"
+			claim.(map[string]any)["kind"] = "PersistentVolumeClaim"
+		}
 		for _, field := range fixedFields[o.Kind] {
 			fixed[o.Kind+"/"+o.Metadata.Name+"/"+field] = o.Spec[field]
 		}

@@ -60,7 +60,7 @@ zone: ""
 # Replace a node that lost its volume automatically. The data on the old volume is worthless afterwards.
 autoReplace: false
 
-# Time for a pod to move its replicas away when the cluster shrinks. Any other stop takes seconds.
+# Time for a pod to move its replicas away when the cluster shrinks, or to wait while its stop would cost a shard its majority.
 terminationGracePeriodSeconds: 3600
 updateStrategy: {type: RollingUpdate}
 
@@ -83,6 +83,8 @@ podSecurityContext:
 
 podDisruptionBudget:
   enabled: true
+  # Number of pods that may be down or evicted at once. Above 1, only the pods' own waiting protects the majority (docs/kubernetes.md#how-pods-stop).
+  maxUnavailable: 1
 
 service:
   # Type of the Service for clients: `ClusterIP`, `NodePort` or `LoadBalancer`.

@@ -6,7 +6,7 @@ metadata:
   labels:
     {{- include "manykv.labels" . | nindent 4 }}
 spec:
-  maxUnavailable: 1
+  maxUnavailable: {{ .Values.podDisruptionBudget.maxUnavailable | default 1 }}
   selector:
     matchLabels:
       {{- include "manykv.selector" . | nindent 6 }}

@@ -7,7 +7,7 @@ metadata:
     {{- include "manykv.labels" . | nindent 4 }}
 ---
 # A stopping pod reads its StatefulSet, to see whether it will return or must leave the cluster. A starting pod finds the others
-# by the endpoints of the headless Service, because DNS may not have them yet.
+# by the endpoints of the headless Service, because DNS may not have them yet. These also say which pods are ready or terminating.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

@@ -14,8 +14,13 @@ spec:
   serviceName: {{ $name }}-headless
   # A node becomes ready only when a majority runs, so all pods start at once.
   podManagementPolicy: Parallel
+  {{- $strategy := deepCopy (.Values.updateStrategy | default dict) }}
+  {{- if and (eq ($strategy.type | default "") "RollingUpdate") (not $strategy.rollingUpdate) }}
+  {{- $_ := set $strategy "rollingUpdate" (dict "partition" 0) }}
+  # Without a partition, a pod that is deleted during a rollout could return with the old template.
+  {{- end }}
   updateStrategy:
-    {{- toYaml (.Values.updateStrategy | default dict) | nindent 4 }}
+    {{- toYaml $strategy | nindent 4 }}
   selector:
     matchLabels:
       {{- include "manykv.selector" . | nindent 6 }}
@@ -212,7 +217,9 @@ spec:
             defaultMode: 0440
           {{- end }}
   volumeClaimTemplates:
-    - metadata:
+    - apiVersion: v1 # the API server adds these two fields, and GitOps tools would report the difference
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
         {{- with .Values.persistence.annotations }}
         annotations:
