@@ -43,13 +43,13 @@ test-docker: build ## run three containers, kill one and replace another (2 minu
 	tools/scripts/docker.sh bin/manykv
 
 .PHONY: test-pods
-test-pods: build ## start, update, scale, pause, restore and recover the chart's pods without a Kubernetes cluster (3 minutes; root, TUN)
+test-pods: build ## start, update, scale, pause, restore and recover the chart's pods without a Kubernetes cluster (6 minutes; root, TUN)
 	@if [[ -n "$${MANYKV_CI_NO_JEPSEN:-}" ]]; then echo "left out: MANYKV_CI_NO_JEPSEN is set"; exit; fi; \
 	go test ./jepsen/pods -vet=off -run '^(TestPods|TestRestore|TestRecover|TestCommands|TestAdvice)$$' -count=1 -v -timeout 15m -args -pods "$(CURDIR)/bin/manykv"
 
 .PHONY: test-restarts
 RESTARTS ?= 50
-test-restarts: build ## restart pods RESTARTS (50) times under load, upgrade them, renew certificates: no call is slow (9 minutes; root, TUN, nft)
+test-restarts: build ## restart pods RESTARTS (50) times under load, upgrade them, renew certificates: no call is slow (22 minutes; root, TUN, nft)
 	go test ./jepsen/pods -vet=off -run '^(TestRestarts|TestUpgrade|TestRotation)$$' -count=1 -v -timeout 60m -args -pods "$(CURDIR)/bin/manykv" -restarts $(RESTARTS) -upgrade -limits
 
 .PHONY: test-chart

@@ -39,6 +39,7 @@ type kubernetes struct {
 	names *dns.Server
 	api   *kubetest.Server
 	host  *machine
+	proxy proxy
 
 	objects []object
 	set     object // the StatefulSet
@@ -94,19 +95,22 @@ func (k *kubernetes) install(program string) {
 func endOf(i int) string { return fmt.Sprintf("pod %d", i) }
 
 // publish makes the names of Services resolve to the current pods. ClusterIPs are not simulated: names of Services that have
-// one resolve to their pods, too.
+// one resolve to their pods, too. It also updates the endpoints and the proxy.
 func (k *kubernetes) publish() {
+	k.proxy.update(k.pods)
 	for _, o := range k.objects {
 		if o.Kind != "Service" {
 			continue
 		}
 		var addrs []string
+		var endpoints []kubetest.Pod
 		for _, p := range k.pods {
-			if o.Spec.PublishNotReadyAddresses || p.ready > 0 {
+			if o.Spec.PublishNotReadyAddresses || p.inService() {
 				addrs = append(addrs, p.ip)
+				endpoints = append(endpoints, kubetest.Pod{Name: p.name, IP: p.ip, Ready: p.ready > 0, Terminating: p.terminated != nil})
 			}
 		}
-		k.api.SetEndpoints(o.Metadata.Name, addrs...)
+		k.api.SetEndpoints(o.Metadata.Name, endpoints...)
 		name := o.Metadata.Name + "." + kubetest.Namespace + ".svc"
 		k.names.Set(name, addrs...)
 		k.names.Set(name+".cluster.local", addrs...)

@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/manykv/manykv/internal/kube/kubetest"
@@ -38,6 +37,8 @@ type pod struct {
 	log     *os.File
 	began   time.Time
 	ready   time.Duration // after began; 0: not yet
+
+	terminated chan error // receives the result of the pod's stop; nil until the pod is deleted
 }
 
 func (k *kubernetes) newPod(name string, of template) *pod {
@@ -100,24 +101,38 @@ func (k *kubernetes) start(ordinal int) *pod {
 	return p
 }
 
-// stop stops pods in parallel as the kubelet does, with SIGTERM. The test fails if one needs SIGKILL after the grace period.
+// stop deletes pods at the same time, and waits for their end.
 func (k *kubernetes) stop(pods ...*pod) {
 	k.t.Helper()
-	errs := make([]error, len(pods))
-	var all sync.WaitGroup
-	for i, p := range pods {
-		all.Go(func() {
-			errs[i] = p.process.Stop(min(stepTimeout, time.Duration(p.of.Spec.TerminationGracePeriodSeconds)*time.Second))
-		})
-	}
-	all.Wait()
-	for i, p := range pods {
-		k.ended(p)
-		if errs[i] != nil {
-			k.t.Fatal(errs[i])
-		}
+	k.terminate(pods...)
+	for _, p := range pods {
+		k.awaitEnd(p)
 	}
 }
+
+// terminate marks pods as terminating, and sends them SIGTERM as the kubelet does.
+func (k *kubernetes) terminate(pods ...*pod) {
+	for _, p := range pods {
+		p.terminated = make(chan error, 1)
+	}
+	k.publish()
+	for _, p := range pods {
+		go func() {
+			p.terminated <- p.process.Stop(min(stepTimeout, time.Duration(p.of.Spec.TerminationGracePeriodSeconds)*time.Second))
+		}()
+	}
+}
+
+// awaitEnd waits for the end of a terminating pod. The test fails if it needs SIGKILL after the grace period.
+func (k *kubernetes) awaitEnd(p *pod) {
+	k.t.Helper()
+	err := <-p.terminated
+	k.ended(p)
+	testkit.Must(k.t, err)
+}
+
+// inService reports whether the pod is a ready endpoint of the Service for clients.
+func (p *pod) inService() bool { return p.ready > 0 && p.terminated == nil }
 
 func (k *kubernetes) ended(p *pod) {
 	k.disconnect(p)

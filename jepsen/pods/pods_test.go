@@ -34,12 +34,16 @@ func TestPods(t *testing.T) {
 	l := connect(k)
 
 	l.start()
+	stopGatewayCalls := l.callGateways(&k.proxy)
 	for i := range 5 {
 		k.rollingRestart(l, fmt.Sprintf("rolling restart %d", i+1), longestCall)
 	}
+	k.rolloutWhileDown(l)
+	k.deleteTwoPods(l)
 	k.checkPolicy()
 	k.renewCertificates()
 	k.scaleUpAndDown(l)
+	stopGatewayCalls()
 	k.replacePods(l)
 	k.loseVolume(l)
 	k.awaitRenewal(k.pods[0]) // the only pod that was not restarted since
@@ -102,6 +106,7 @@ func (k *kubernetes) scaleUpAndDown(l *load) {
 		k.start(few + 1)
 		k.publish()
 		k.await(k.pods[few:]...)
+		k.publish()
 		k.awaitBalance(l, few+2)
 	})
 	k.t.Logf("two pods added: ready after %s, balanced after %.1f s; %v", readyAfter(k.pods[few:]...), time.Since(began).Seconds(), seen)

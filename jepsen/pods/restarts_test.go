@@ -3,7 +3,9 @@
 package pods
 
 import (
+	"bytes"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -27,6 +29,8 @@ const (
 	longestUpgrade = 2 * time.Second
 	// evictionTime is the time without an evicted pod, while its volume is attached to another machine.
 	evictionTime = 3 * time.Second
+	// holdTime is longer than a terminating pod serves if no shard needs it, or if it cannot tell.
+	holdTime = 15 * time.Second
 )
 
 // TestRestarts makes rolling restarts under load on a busy machine, and reports how long calls take.
@@ -98,6 +102,47 @@ func (k *kubernetes) rollingRestart(l *load, what string, limit time.Duration) c
 		}
 		return did
 	})
+}
+
+// rolloutWhileDown begins a rollout while the first pod is down. Like a StatefulSet with the policy Parallel, it stops
+// the last pod regardless.
+func (k *kubernetes) rolloutWhileDown(l *load) {
+	k.t.Helper()
+	k.measure(l, "a rollout while a pod is down", longestCall, func() []string {
+		k.stop(k.pods[0])
+		last := len(k.pods) - 1
+		k.terminate(k.pods[last])
+		k.keepsRunning(k.pods[last], "would lose their majority")
+		repaired := k.replace(0)
+		k.awaitEnd(k.pods[last])
+		return []string{repaired, k.replace(last)}
+	})
+}
+
+// deleteTwoPods deletes two of three pods at the same time. They must take turns.
+func (k *kubernetes) deleteTwoPods(l *load) {
+	k.t.Helper()
+	k.measure(l, "two pods deleted", longestCall, func() []string {
+		k.terminate(k.pods[1], k.pods[2])
+		k.awaitEnd(k.pods[2])
+		k.keepsRunning(k.pods[1], "lose their majority")
+		first := k.replace(2)
+		k.awaitEnd(k.pods[1])
+		return []string{first, k.replace(1)}
+	})
+}
+
+// keepsRunning checks that a terminating pod does not end for now, and that its log gives a reason.
+func (k *kubernetes) keepsRunning(p *pod, reason string) {
+	k.t.Helper()
+	if p.process.Gone(holdTime) {
+		k.t.Fatalf("%s has stopped, although the majority needs it", p.name)
+	}
+	log, err := os.ReadFile(p.log.Name())
+	testkit.Must(k.t, err)
+	if since := string(log[bytes.LastIndex(log, []byte("node started")):]); !strings.Contains(since, reason) {
+		k.t.Errorf("%s does not log %q:\n%s", p.name, reason, since)
+	}
 }
 
 // replacePods deletes, evicts and kills pods.
