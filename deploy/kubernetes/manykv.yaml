@@ -202,7 +202,7 @@ metadata:
     helm.sh/chart: manykv-1.3.0-dev
 ---
 # A stopping pod reads its StatefulSet, to see whether it will return or must leave the cluster. A starting pod finds the others
-# by the endpoints of the headless Service, because DNS may not have them yet.
+# by the endpoints of the headless Service, because DNS may not have them yet. These also say which pods are ready or terminating.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -304,7 +304,10 @@ spec:
   serviceName: manykv-headless
   # A node becomes ready only when a majority runs, so all pods start at once.
   podManagementPolicy: Parallel
+  # Without a partition, a pod that is deleted during a rollout could return with the old template.
   updateStrategy:
+    rollingUpdate:
+      partition: 0
     type: RollingUpdate
   selector:
     matchLabels:
@@ -431,7 +434,9 @@ spec:
             secretName: manykv-certs
             defaultMode: 0440
   volumeClaimTemplates:
-    - metadata:
+    - apiVersion: v1 # the API server adds these two fields, and GitOps tools would report the difference
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
