@@ -9,8 +9,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// memberlist's Shutdown does not wait for a probe of a stopped node, which ends at its timeout.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
+	goleak.VerifyTestMain(m)
 }
 
 func TestStart(t *testing.T) {

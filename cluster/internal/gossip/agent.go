@@ -50,6 +50,7 @@ type Agent struct {
 	ctx        context.Context
 	stop       context.CancelCauseFunc
 	all        sync.WaitGroup
+	closed     atomic.Bool // set by Close; memberlist's timers may fire later, and are ignored
 
 	moved   signal.Flag // the map may have new addresses
 	changed signal.Flag // NodeMeta has changed
@@ -123,7 +124,7 @@ func (a *Agent) newSettings(net memberlist.Transport, ring *memberlist.Keyring, 
 	s.Delegate = delegate{a}
 	s.Events = delegate{a}
 	s.Conflict = delegate{a}
-	s.Logger = log.New(&logger{logging.Lines{Logger: a.cfg.Logger}, logging.NewReminder(), a.cfg.KeyFile}, "", 0)
+	s.Logger = log.New(&logger{logging.Lines{Logger: a.cfg.Logger}, logging.NewReminder(), a.cfg.KeyFile, &a.closed}, "", 0)
 	return s
 }
 
@@ -169,6 +170,7 @@ func (a *Agent) Close() error {
 	if err := list.Leave(leaveTimeout); err != nil {
 		a.cfg.Logger.Debug("gossip: the leave message was not sent", "error", err)
 	}
+	a.closed.Store(true)
 	return list.Shutdown() // also shuts the transport down
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/logging"
@@ -86,12 +87,16 @@ type logger struct {
 	logging.Lines
 	keyWarning *logging.Reminder // needs no lock: log.Logger writes one line at a time
 	keyFile    string
+	closed     *atomic.Bool // once it is set, lines are dropped
 }
 
 // wrongKeyMessage is what memberlist logs for a message encrypted with another key.
 const wrongKeyMessage = "no installed keys could decrypt the message"
 
 func (w *logger) Write(line []byte) (int, error) {
+	if w.closed.Load() {
+		return len(line), nil
+	}
 	if bytes.Contains(line, []byte(wrongKeyMessage)) && w.keyWarning.Due(wrongKeyMessage) {
 		w.Logger.Warn("gossip key mismatch: nodes with different keys cannot see each other", "file", w.keyFile,
 			"do", "copy the same file to all nodes")

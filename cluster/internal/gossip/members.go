@@ -122,7 +122,7 @@ func (a *Agent) note(n *memberlist.Node, alive bool) {
 	a.members[id] = m
 	a.mu.Unlock()
 	switch {
-	case id == a.cfg.Peers.Self().Name:
+	case id == a.cfg.Peers.Self().Name, a.closed.Load():
 	case alive && (!before.alive || before.addr != addr):
 		a.cfg.Logger.Info("node joined gossip", "peer", id, "addr", addr)
 		a.cfg.Events.Record(event.Event{Kind: event.NodeBack, Peer: id, Detail: "addr=" + addr})

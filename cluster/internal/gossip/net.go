@@ -29,6 +29,7 @@ type network struct {
 	dialing  context.Context // ends before ctx, so that no dial delays the node's exit
 	endDials context.CancelFunc
 	all      sync.WaitGroup
+	pings    pings
 }
 
 var _ memberlist.NodeAwareTransport = (*network)(nil)
@@ -139,6 +140,9 @@ func (g *network) WriteTo(b []byte, addr string) (time.Time, error) {
 // WriteToAddress also sends packets to the address to which the node is connected. memberlist keeps
 // the address that a node had when it started, but the address of its name may change.
 func (g *network) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
+	if !g.pings.note(b, g.keys.GetKeys()) {
+		return time.Now(), net.ErrClosed // unlike an error of WriteTo, this ends a probe
+	}
 	at, err := g.WriteTo(b, a.Addr)
 	if current := g.trans.ConnectedAt(a.Name); current != "" && current != a.Addr {
 		return g.WriteTo(b, current)
@@ -160,9 +164,13 @@ func (g *network) DialAddressTimeout(a memberlist.Address, timeout time.Duration
 
 func (g *network) StreamCh() <-chan net.Conn { return g.streams }
 
-// Shutdown stops the pump. The node closes the transport.
+// Shutdown stops the pump, and ends memberlist's probes (pings.go). The node closes the transport.
 func (g *network) Shutdown() error {
 	g.stop()
 	g.all.Wait()
-	return nil
+	acks, err := g.pings.close(g.keys.GetPrimaryKey())
+	for _, ack := range acks {
+		g.packets <- ack // memberlist receives until its transport has shut down
+	}
+	return err
 }
