@@ -120,7 +120,11 @@ func (b *Bucket) GetMany(ctx context.Context, keys []string) ([]*kv.Pair, error)
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return b.reads.GetMany(ctx, b.id, keys)
+	pairs, err := b.reads.GetMany(ctx, b.id, keys)
+	if exceedsLimit(err, len(keys)) && b.c.bulkLimits().CheckKeys(keys) == nil {
+		err = suggestBulk(err, "GetBulk")
+	}
+	return pairs, err
 }
 
 // GetManyAge is GetMany, and for kv.Stale reads also returns the maximum age of the result: it
@@ -146,7 +150,11 @@ func (b *Bucket) SetMany(ctx context.Context, pairs []kv.Pair) error {
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return b.c.write.SetManyFor(ctx, b.id, pairs, b.ttl) // continues in coordinator/write.go
+	err := b.c.write.SetManyFor(ctx, b.id, pairs, b.ttl) // continues in coordinator/write.go
+	if exceedsLimit(err, len(pairs)) && b.c.bulkLimits().CheckPairs(pairs) == nil {
+		return suggestBulk(err, "SetBulk")
+	}
+	return err
 }
 
 // DeleteMany deletes all keys and skips missing ones. Errors are as for SetMany.
@@ -156,7 +164,11 @@ func (b *Bucket) DeleteMany(ctx context.Context, keys []string) error {
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return b.c.write.DeleteMany(ctx, b.id, keys)
+	err := b.c.write.DeleteMany(ctx, b.id, keys)
+	if exceedsLimit(err, len(keys)) && b.c.bulkLimits().CheckKeys(keys) == nil {
+		return suggestBulk(err, "DeleteBulk")
+	}
+	return err
 }
 
 // ListKeys returns a page of about 1,000 keys, at most 4 MiB for each shard, in the order of their

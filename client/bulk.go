@@ -3,6 +3,8 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"iter"
 	"math"
 
@@ -33,7 +35,7 @@ func (b *Bucket) GetBulk(ctx context.Context, keys []string) ([]*kv.Pair, error)
 			return err
 		})
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("get-bulk of %d keys stopped after %d; the next batch failed: %w", len(keys), len(all), err)
 		}
 	}
 	return all, nil
@@ -69,6 +71,21 @@ func (b *Bucket) DeleteBulk(ctx context.Context, keys []string) error {
 		Batches: b.c.batches(len(keys), func(i int) int { return len(keys[i]) }),
 		Send:    func(positions []int) error { return b.DeleteMany(ctx, resend.Pick(keys, positions)) },
 	}.Run().Err()
+}
+
+// exceedsLimit reports whether a batch of several keys was too large. A write that was sent does not
+// count: a node has lower limits than the client, and would refuse a bulk call too.
+func exceedsLimit(err error, keys int) bool {
+	if keys < 2 || !errors.Is(err, kv.ErrTooLarge) {
+		return false
+	}
+	_, sent := errors.AsType[*kv.BatchError](err)
+	return !sent
+}
+
+// suggestBulk names the call that avoids an error. Guests and commands pass the text on, so it says whose call that is.
+func suggestBulk(err error, call string) error {
+	return fmt.Errorf("%w; the Go client's %s has no such limit", err, call)
 }
 
 // bulkLimits returns the client's limits without those of a batch.

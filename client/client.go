@@ -206,17 +206,24 @@ func (c *Client) Bucket(ctx context.Context, name string) (*Bucket, error) {
 // EnsureBucket opens a bucket, and creates it with the given options if it is missing. An existing
 // bucket keeps its own options, and opening it needs no right to create buckets. Any number of
 // processes may call EnsureBucket at once, and it is safe to repeat after any error.
+//
+// HashTags cannot be added later. If o asks for it and the bucket lacks it, Config.Logger gets a warning,
+// and Bucket.Change refuses keys in different slots. To fail at once instead, check Client.BucketInfo.
 func (c *Client) EnsureBucket(ctx context.Context, name string, o kv.BucketOptions) (*Bucket, error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
 	b, err := c.Bucket(ctx, name)
-	if !errors.Is(err, kv.ErrNoSuchStore) {
-		return b, err
+	if errors.Is(err, kv.ErrNoSuchStore) {
+		if err := c.CreateBucketWith(ctx, name, o); err != nil && !errors.Is(err, kv.ErrExists) {
+			return nil, err
+		}
+		b, err = c.Bucket(ctx, name)
 	}
-	if err := c.CreateBucketWith(ctx, name, o); err != nil && !errors.Is(err, kv.ErrExists) {
-		return nil, err
+	if err == nil && o.HashTags && b.id&sharding.HashTags == 0 {
+		c.cfg.Logger.Warn("the bucket exists without the option HashTags, so its keys cannot be changed together",
+			"bucket", name, "do", "create another bucket with HashTags, and copy the keys")
 	}
-	return c.Bucket(ctx, name)
+	return b, err
 }
 
 // majorityWait is how long a client with stale reads waits for a majority to look up a bucket.
@@ -239,7 +246,8 @@ func (c *Client) openBucket(ctx context.Context, name string) (uint64, error) {
 // Retry finishes a failed write. It sends the keys of unknown outcome again, as part of the same
 // write, so nothing is applied twice. Keys reported as not applied are not sent again. failed is,
 // or wraps, the error of a write of this client or of an earlier Retry. If a shard has no room, Retry
-// cancels the keys that it has not applied.
+// cancels the keys that it has not applied. The write's context may have ended, so pass another one, and
+// back off between calls.
 //
 // If the error is nil, every key has been applied, and value is the sum of an Increment or the new
 // version of a CompareAndSwap or Update. Otherwise the error is a *kv.BatchError with the outcomes known now.
@@ -259,6 +267,9 @@ func (c *Client) Retry(ctx context.Context, failed error) (value int64, err erro
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
 	value, err = c.write.Retry(ctx, failed)
+	if first, ok := errors.AsType[*kv.BatchError](failed); ok {
+		err = withOp(err, first.Op)
+	}
 	if swap, ok := errors.AsType[sumError](failed); ok {
 		return swapResult(swap.sum, err)
 	}

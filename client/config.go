@@ -53,8 +53,8 @@ type Config struct {
 	// Tracer starts an OpenTelemetry span for each call and for each of its requests, which the
 	// nodes continue. By default there are no spans.
 	Tracer trace.Tracer `toml:"-"`
-	// Logger receives a warning when a node becomes unreachable and before certificates expire. By
-	// default nothing is logged.
+	// Logger receives a warning when a node becomes unreachable, before certificates expire, and when
+	// EnsureBucket finds a bucket without the HashTags that it asks for. By default nothing is logged.
 	Logger *slog.Logger `toml:"-"`
 	// Certificates returns the cluster's CA, the client's certificate and its key as PEM, in place of
 	// CAFile, CertFile and KeyFile. The client calls it in Open, and then from other goroutines at

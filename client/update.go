@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -59,7 +60,7 @@ func (b *Bucket) update(ctx context.Context, op, key string, modify func([]byte,
 		}
 		_, err = b.c.write.Change(ctx, b.id, []kv.Change{change})
 		if kv.CodeOf(err) != kv.CodeConflict { // unlike errors.Is, CodeOf ranks an unknown outcome first
-			return err
+			return withOp(err, op)
 		}
 		if !wait.For(ctx, rand.N(pause)) {
 			return notApplied(op, key, fmt.Errorf("%w: others kept changing the key: %w", kv.ErrUnavailable, ctx.Err()))
@@ -70,6 +71,14 @@ func (b *Bucket) update(ctx context.Context, op, key string, modify func([]byte,
 // notApplied returns the error of a write of one key that changed nothing.
 func notApplied(op, key string, cause error) error {
 	return &kv.BatchError{Op: op, Key: key, Outcomes: []kv.Outcome{kv.OutcomeNotApplied}, Err: cause}
+}
+
+// withOp names the caller's operation in the new error of a write that was sent as another one.
+func withOp(err error, op string) error {
+	if batch, ok := errors.AsType[*kv.BatchError](err); ok {
+		batch.Op = op
+	}
+	return err
 }
 
 // keyID identifies a key in Client.updates.

@@ -31,7 +31,11 @@ func checkAtomic(limits kv.Limits, bucket uint64, changes []kv.Change) (size int
 	for i := range changes {
 		c := &changes[i]
 		if a, b := slotOf(bucket, changes[0].Key), slotOf(bucket, c.Key); a != b {
-			return 0, fmt.Errorf("%w: keys %q and %q cannot be changed together: they are in slots %d and %d, and need a common hash tag", kv.ErrInvalid, changes[0].Key, c.Key, a, b)
+			need := "a common hash tag"
+			if bucket&sharding.HashTags == 0 {
+				need += " in a bucket that was created with the option HashTags (--hash-tags); this one was created without it"
+			}
+			return 0, fmt.Errorf("%w: keys %q and %q cannot be changed together: they are in slots %d and %d, and need %s", kv.ErrInvalid, changes[0].Key, c.Key, a, b, need)
 		}
 		size += len(c.Key) + len(c.Value) + changeOverhead
 	}

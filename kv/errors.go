@@ -11,6 +11,7 @@ import (
 // Errors are named for how the caller should react. Compare with errors.Is: returned errors wrap
 // these and say what was wrong.
 //
+//	ErrUnknown                           client.Client.Retry, even if your context has ended
 //	ctx.Err() != nil                     stop: your own context ended
 //	ErrInvalid, ErrTooLarge              fix the call
 //	ErrNoSuchStore, ErrExists            create the bucket, or use the one that exists
@@ -18,9 +19,8 @@ import (
 //	ErrConflict                          read the key again
 //	ErrNoSpace                           delete data, or give the cluster more disk space or the bucket a larger quota
 //	ErrBusy, ErrUnavailable              wait, then retry
-//	ErrUnknown                           client.Client.Retry
 //
-// Check ctx.Err() first: a call whose context was cancelled fails with context.Canceled and also
+// Check them in this order: a call whose context has ended fails with the context's error and also
 // with ErrUnavailable, or with ErrUnknown if a write had already been sent.
 var (
 	// ErrNoSuchStore means that the bucket does not exist. Do not retry.
@@ -38,7 +38,8 @@ var (
 	// write, check the Outcome of each key.
 	ErrBusy = cause.NewClass("busy")
 	// ErrUnavailable means that no leader or no majority answered before the context ended or was
-	// cancelled. For a write, check the Outcome of each key.
+	// cancelled. For a write, check the Outcome of each key. The error of a Retry also matches it while
+	// keys remain that the write did not apply.
 	ErrUnavailable = cause.NewClass("unavailable")
 	// ErrNoSpace means that a write would add data, and the disks of too many nodes are nearly full, or the bucket
 	// has reached its quota. Check the Outcome of each key. Writes resume when there is room, so it also matches ErrUnavailable.

@@ -5,13 +5,18 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/kv"
 )
 
 // ErrNotBegun is the cause of a retried write of which some keys were not applied. A retry does not
 // start those: the caller knows that they were not applied, and may have written something else
-// since.
-var ErrNotBegun = fmt.Errorf("%w: what was not applied at first is not begun again", kv.ErrUnavailable)
+// since. It matches kv.ErrUnavailable, after which callers write such keys again. Its text omits that
+// word, because the cluster may be healthy.
+var ErrNotBegun error = &cause.Class{
+	Text:   "a retry only settles unknown outcomes; write the keys that were not applied in a new call",
+	Within: kv.ErrUnavailable,
+}
 
 // Failure is the state of an unfinished write.
 type Failure struct {
