@@ -4,7 +4,11 @@ import (
 	"context"
 	"net"
 
+	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/cluster/internal/replica"
+	"github.com/manykv/manykv/internal/fault"
 	"github.com/manykv/manykv/internal/simhost"
+	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -27,11 +31,22 @@ func (n *Node) withFaults(cfg transport.Config) transport.Config {
 // simulatedDisk returns nil, except in a simulation.
 func (n *Node) simulatedDisk() simhost.Disk { return n.cfg.Faults.Host().Disk }
 
-// shareClock lets Config.Faults advance the time of the shards that this node leads.
-func (n *Node) shareClock() {
+// shareShards lets Config.Faults advance the time of the shards that this node leads, and deliver late writes to them.
+func (n *Node) shareShards() {
 	if faults := n.cfg.Faults; faults != nil {
-		n.closers = append(n.closers, withoutError(faults.ShareClock(n.cfg.Listen, n.replicas)))
+		n.closers = append(n.closers, withoutError(faults.Share(n.cfg.Listen, sharedShards{n.replicas})))
 	}
+}
+
+// sharedShards is a fault.Leader.
+type sharedShards struct{ *replica.Set }
+
+func (s sharedShards) Propose(ctx context.Context, shard sharding.Shard, commands [][]byte) (fault.Wait, error) {
+	r := s.Get(shard)
+	if r == nil || !r.Leads() {
+		return nil, peer.ErrNotLeader
+	}
+	return r.Propose(ctx, commands)
 }
 
 // probed returns a part of the node or its configuration, after a simulation has seen and perhaps changed it.

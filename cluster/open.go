@@ -178,7 +178,7 @@ func (n *Node) build() (err error) {
 	n.checker = n.newChecker()
 	n.openTraffic()
 	n.openAudit()
-	n.shareClock()
+	n.shareShards()
 	return nil
 }
 

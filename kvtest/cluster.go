@@ -48,6 +48,9 @@ type Cluster struct {
 	nodes   []*Node
 	client  *client.Client
 	layout  *sharding.Map // from currentMap
+
+	armed  []armedFault // the faults since the last Heal or RequireFired
+	missed []string     // describes the faults that Heal has ended before they fired
 }
 
 // StartCluster starts a cluster on 127.0.0.1, and waits until it serves. It is removed when the test
@@ -74,6 +77,9 @@ func StartCluster(t testing.TB, cfg Config) *Cluster {
 		})
 	})
 	t.Cleanup(func() {
+		for _, missed := range c.takeMissed() {
+			t.Logf("kvtest: %s; Cluster.RequireFired makes this fail the test", missed)
+		}
 		c.faults.Heal()
 		for _, n := range c.nodes {
 			n.closeGateways()
@@ -163,18 +169,18 @@ func (c *Cluster) currentMap() *sharding.Map {
 func (c *Cluster) Leader(b *client.Bucket, key string) *Node {
 	c.t.Helper()
 	shard := c.Shard(b, key)
-	return c.onLeader(shard, func(ctx context.Context, clock fault.Clock) error {
-		_, err := clock.ShardTime(ctx, shard)
+	return c.onLeader(shard, func(ctx context.Context, leader fault.Leader) error {
+		_, err := leader.ShardTime(ctx, shard)
 		return err
 	})
 }
 
 // onLeader tries a call that only a shard's leader can make on each node in turn, until it succeeds.
-func (c *Cluster) onLeader(shard sharding.Shard, call func(context.Context, fault.Clock) error) (leader *Node) {
+func (c *Cluster) onLeader(shard sharding.Shard, call func(context.Context, fault.Leader) error) (leader *Node) {
 	c.t.Helper()
 	testkit.Eventually(c.t, func() string {
 		for _, n := range c.nodes {
-			if clock := c.faults.Clock(n.addr); clock != nil && call(c.t.Context(), clock) == nil {
+			if shards := c.faults.Leader(n.addr); shards != nil && call(c.t.Context(), shards) == nil {
 				leader = n
 				return ""
 			}

@@ -8,6 +8,7 @@
 //	b := c.Bucket("stock")
 //	c.LoseNextAnswer()
 //	_, err := b.Increment(ctx, "pears", 1) // applied, but err matches kv.ErrUnknown
+//	c.RequireFired()                       // fails the test if no write has met the fault
 //
 // The faults of a [Cluster] cause exact outcomes, which do not depend on timing. In production, a call
 // that meets an unavailable shard or loses its messages keeps trying until its deadline. Here it

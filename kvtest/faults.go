@@ -2,6 +2,7 @@ package kvtest
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"time"
 
@@ -18,28 +19,87 @@ func (c *Cluster) FailShard(b *client.Bucket, key string) {
 	c.t.Helper()
 	shard := c.Shard(b, key)
 	c.faults.Change(func(s *fault.State) { s.FailedShards = append(s.FailedShards, shard) })
+	c.expectOnce(fmt.Sprintf("FailShard(%q)", key), func() bool { return c.faults.ShardFailureFired(shard) })
 }
 
 // LoseNextAnswer makes the next write of any client fail with kv.ErrUnknown, although it is applied.
 // Client.Retry then succeeds.
 //
 // With keys, it waits for a write to one of them, in any bucket. Only the shards of these keys then lose
-// their answers. It replaces an earlier LoseNextAnswer or LoseNextRequest that no write has met yet.
-func (c *Cluster) LoseNextAnswer(keys ...string) { c.faults.LoseNext(fault.Answer, keys) }
+// their answers.
+//
+// It replaces an earlier loss, delay or broken connection that still waits for a write. To lose several
+// answers, use [Cluster.LoseNextAnswers].
+func (c *Cluster) LoseNextAnswer(keys ...string) {
+	c.lose("LoseNextAnswer", &fault.Loss{Message: fault.Answer, Attempts: 1, Keys: keys})
+}
+
+// LoseNextAnswers is [Cluster.LoseNextAnswer] for n answers in a row. Each write counts once, and so
+// does each Client.Retry.
+func (c *Cluster) LoseNextAnswers(n int, keys ...string) {
+	c.t.Helper()
+	if n < 1 {
+		c.t.Fatalf("kvtest: LoseNextAnswers(%d), want at least 1", n)
+	}
+	c.lose("LoseNextAnswers", &fault.Loss{Message: fault.Answer, Attempts: n, Keys: keys})
+}
 
 // LoseNextRequest is like [Cluster.LoseNextAnswer], but the write is not applied until it is retried.
 // A program cannot tell the two apart, so test it with both.
-func (c *Cluster) LoseNextRequest(keys ...string) { c.faults.LoseNext(fault.Request, keys) }
+func (c *Cluster) LoseNextRequest(keys ...string) {
+	c.lose("LoseNextRequest", &fault.Loss{Message: fault.Request, Attempts: 1, Keys: keys})
+}
+
+// DelayNextRequest is like [Cluster.LoseNextRequest], but the request still arrives when you call deliver,
+// which waits for its shards. The write then takes effect, even after later writes of the same keys, unless
+// Client.Retry has already settled it. deliver fails the test if no write has been delayed.
+func (c *Cluster) DelayNextRequest(keys ...string) (deliver func()) {
+	loss := &fault.Loss{Message: fault.Request, Attempts: 1, Keys: keys}
+	call := c.lose("DelayNextRequest", loss)
+	return func() {
+		c.t.Helper()
+		requests := c.faults.LostRequests(loss)
+		if len(requests) == 0 {
+			c.t.Fatalf("kvtest: %s has not fired, so there is nothing to deliver", call)
+		}
+		for _, request := range requests {
+			c.onLeader(request.Shard, func(ctx context.Context, leader fault.Leader) error {
+				return fault.Deliver(ctx, leader, request)
+			})
+		}
+	}
+}
+
+// BreakNextConnection is like [Cluster.LoseNextAnswer], but a Redis client loses its connection instead
+// of getting an error. Many libraries then reconnect and send the write again, so it is applied twice.
+//
+// If the write comes from another kind of client, it only loses its answer, and the fault has not fired.
+func (c *Cluster) BreakNextConnection(keys ...string) {
+	c.lose("BreakNextConnection", &fault.Loss{Message: fault.Answer, Attempts: 1, Keys: keys, Breaks: true})
+}
+
+// lose puts a loss in force, and returns its description for reports.
+func (c *Cluster) lose(method string, loss *fault.Loss) (call string) {
+	call = method
+	if len(loss.Keys) > 0 {
+		call += fmt.Sprintf(" for the keys %q", loss.Keys)
+	}
+	c.faults.LoseNext(loss)
+	c.armed = append(c.armed, armedFault{call, loss.Attempts, func() int { return c.faults.Fired(loss) }})
+	return call
+}
 
 // FillDisks makes writes fail with kv.ErrNoSpace until [Cluster.Heal]. Reads and deletes still work.
 // It uses no disk space.
 func (c *Cluster) FillDisks() {
 	c.faults.Change(func(s *fault.State) { s.DisksFull = true })
+	c.expectOnce("FillDisks()", c.faults.FullDisksFired)
 }
 
 // Heal ends all faults, starts the nodes that are stopped, and waits until all nodes serve.
 func (c *Cluster) Heal() {
 	c.t.Helper()
+	c.missed = c.takeMissed()
 	c.faults.Heal()
 	for i, n := range c.nodes {
 		if c.members.Nodes[i] == nil {
@@ -65,7 +125,7 @@ func (c *Cluster) spreadCommits(ctx context.Context, n *cluster.Node) {
 	for wait.For(ctx, pause) {
 		if m := n.Coordinator().Map(); m != nil {
 			for _, g := range m.Groups {
-				_, _ = c.faults.Clock(n.Addr()).ShardTime(ctx, g.Shard) // fails unless the node leads
+				_, _ = c.faults.Leader(n.Addr()).ShardTime(ctx, g.Shard) // fails unless the node leads
 			}
 		}
 	}
@@ -83,13 +143,13 @@ func (c *Cluster) AdvanceTime(d time.Duration) {
 	}
 	for _, g := range c.currentMap().Groups {
 		var now uint64
-		c.onLeader(g.Shard, func(ctx context.Context, clock fault.Clock) (err error) {
-			now, err = clock.ShardTime(ctx, g.Shard)
+		c.onLeader(g.Shard, func(ctx context.Context, leader fault.Leader) (err error) {
+			now, err = leader.ShardTime(ctx, g.Shard)
 			return err
 		})
 		to := now + uint64(d.Milliseconds()) + 1 // TTLs are rounded up
-		c.onLeader(g.Shard, func(ctx context.Context, clock fault.Clock) error {
-			return clock.AdvanceTime(ctx, g.Shard, to)
+		c.onLeader(g.Shard, func(ctx context.Context, leader fault.Leader) error {
+			return leader.AdvanceTime(ctx, g.Shard, to)
 		})
 	}
 }

@@ -163,6 +163,8 @@ func TestMistakesFailTheTest(t *testing.T) {
 		"a timeout of -1ns":          func() { kvtest.StartCluster(r, kvtest.Config{Timeout: -1}) },
 		"node 1, want 0 to 0":        func() { c.Node(1) },
 		"Slow(-1ns)":                 func() { c.Node(0).Slow(-1) },
+		"LoseNextAnswers(0)":         func() { c.LoseNextAnswers(0) },
+		"nothing to deliver":         func() { c.DelayNextRequest()() },
 		"AdvanceTime(-1ns)":          func() { c.AdvanceTime(-1) },
 		"belongs to another cluster": func() { c.FailShard(foreign, "k") },
 	} {

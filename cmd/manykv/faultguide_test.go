@@ -12,14 +12,62 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 )
 
+// settleTest checks what the manual says about its retry loop.
+const settleTest = `package shop
+
+import (
+	"context"
+	"testing"
+
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/kvtest"
+)
+
+func TestSettle(t *testing.T) {
+	c := kvtest.StartCluster(t, kvtest.Config{Nodes: 1})
+	b := c.Bucket("b")
+	ctx, cancel := context.WithCancel(t.Context())
+	c.LoseNextAnswers(3)
+	_, err := b.Increment(ctx, "n", 7)
+	cancel()
+	if sum, err := Settle(ctx, c.Client(), err); sum != 7 || err != nil {
+		t.Errorf("after the context's end: got %d, %v, want 7", sum, err)
+	}
+	c.LoseNextAnswer()
+	err = b.Set(t.Context(), "k", nil)
+	c.Client().Close()
+	if _, err := Settle(t.Context(), c.Client(), err); kv.CodeOf(err) != kv.CodeUnknown {
+		t.Errorf("after Close: got %v, want an unknown outcome", err)
+	}
+	c.RequireFired()
+}
+`
+
+func readInRepository(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(inRepository(name))
+	testkit.Must(t, err)
+	return string(text)
+}
+
+// writeModuleWithRedis writes manykv's go.mod and go.sum, plus the go-redis that tools/interop pins.
+func writeModuleWithRedis(t *testing.T, path string) {
+	t.Helper()
+	pinned := regexp.MustCompile(`github.com/redis/go-redis/v9 \S+`).FindString(readInRepository(t, "tools/interop/go.mod"))
+	module := readInRepository(t, "go.mod") + "\nrequire " + pinned + "\n"
+	sums := readInRepository(t, "go.sum") + readInRepository(t, "tools/interop/go.sum")
+	testkit.Must(t, os.WriteFile(path+".mod", []byte(module), 0o600))
+	testkit.Must(t, os.WriteFile(path+".sum", []byte(sums), 0o600))
+}
+
 // writeFaultGuide writes the programs of docs/faults.md into a directory, with their bugs or with their fixes.
+// They use the retry loop of docs/go-client.md.
 func writeFaultGuide(t *testing.T, dir string, fixed bool, redisPort string) {
 	t.Helper()
-	guide, err := os.ReadFile(inRepository("docs/faults.md"))
-	testkit.Must(t, err)
-	files := make(map[string]string)
-	blocks := regexp.MustCompile("(?s)```(go|python|diff)\n\\S+ (\\S+)\n(.*?)```")
-	for _, block := range blocks.FindAllStringSubmatch(string(guide), -1) {
+	guide := readInRepository(t, "docs/faults.md") + readInRepository(t, "docs/go-client.md")
+	files := map[string]string{"settle_test.go": settleTest}
+	blocks := regexp.MustCompile("(?s)```(go|python|diff)\n(?://|#|---) (\\S+)\n(.*?)```")
+	for _, block := range blocks.FindAllStringSubmatch(guide, -1) {
 		language, name, text := block[1], block[2], block[3]
 		if language != "diff" {
 			files[name] = strings.ReplaceAll(text, "6379", redisPort)
@@ -38,7 +86,7 @@ func writeFaultGuide(t *testing.T, dir string, fixed bool, redisPort string) {
 	}
 }
 
-// The files are outside the checkout, so they cannot import internal packages. They are built with its
+// The files are outside the checkout, so they cannot import internal packages. They are built with a copy of its
 // go.mod, because a module of their own would compile all of manykv again.
 func TestTheFaultGuideInGo(t *testing.T) {
 	testkit.Slow(t)
@@ -53,16 +101,18 @@ func TestTheFaultGuideInGo(t *testing.T) {
 		output, _ = p.out.read()
 		return cmd.ProcessState.ExitCode(), output
 	}
+	writeModuleWithRedis(t, in("guide"))
 	for fixed, wants := range map[bool][]string{
-		false: {"bob has 200 cents, want 100", "PASS: TestPartialBatch", "the currency is lost"},
-		true:  {"PASS: TestCredit", "PASS: TestPartialBatch", "PASS: TestInstall"},
+		false: {"bob has 200 cents, want 100", "PASS: TestPartialBatch", "one INCR counted 2 visits (error: <nil>)", "the currency is lost"},
+		true:  {"PASS: TestCredit", "PASS: TestPartialBatch", "PASS: TestVisits", "PASS: TestInstall", "PASS: TestSettle"},
 	} {
 		writeFaultGuide(t, s.dir, fixed, "")
 		wasm := []string{"GOOS=wasip1", "GOARCH=wasm"}
 		if code, output := runGo(wasm, "build", "-trimpath", "-o", in("install.wasm"), in("install/main.go")); code != 0 {
 			t.Fatal(output)
 		}
-		_, output := runGo(nil, "test", "-trimpath", "-vet=off", "-v", "-count=1", in("shop.go"), in("shop_test.go"), in("install_test.go"))
+		_, output := runGo(nil, "test", "-trimpath", "-vet=off", "-v", "-count=1", "-mod=mod", "-modfile="+in("guide.mod"),
+			in("shop.go"), in("settle.go"), in("shop_test.go"), in("settle_test.go"), in("visits_test.go"), in("install_test.go"))
 		for _, want := range wants {
 			if !strings.Contains(output, want) {
 				t.Errorf("fixed: %t: got\n%s\nwant %q", fixed, output, want)

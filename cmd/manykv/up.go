@@ -51,8 +51,10 @@ fault after another, with 1 to 3 s between them, and prints each. The kinds take
   lost-request  writes are not applied, and their outcome is unknown
   shard         a shard is unavailable, so batches are applied in part
   full-disks    writes are refused for lack of space
+  disconnect    one write on each node is applied, and then its Redis client loses the
+                connection; other clients get an unknown outcome
 
-The last four last 1 to 2 s, and calls fail at once instead of at their deadline. The same
+The last five last 1 to 2 s, and calls fail at once instead of at their deadline. The same
 seed, kinds and cluster size give the same schedule. No fault loses an acknowledged write.`
 
 func upCommand(t *cli) *cobra.Command {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/local"
 	"github.com/manykv/manykv/cmd/internal/server"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -100,4 +102,36 @@ func TestMistakesWithFaults(t *testing.T) {
 	} {
 		s.exec("", strings.Fields(command)...).mustFail(t, exitcode.Misused, want)
 	}
+}
+
+func TestUpDisconnectsRedisClients(t *testing.T) {
+	testkit.Slow(t)
+	testkit.SkipIfShort(t)
+	t.Parallel()
+	s := &site{t: t, dir: t.TempDir()}
+	port := strconv.Itoa(takePorts(t, 3))
+	s.upWithFaults("disconnect", "--redis", port)
+	increment := func() (any, error) {
+		conn, err := net.Dial("tcp", "127.0.0.1:"+port)
+		testkit.Must(t, err)
+		defer conn.Close()
+		return resp.NewConn(conn, 1<<10).Do("INCR", "n")
+	}
+	sent := 0
+	testkit.Await(t, "a connection has broken", func() bool {
+		sent++
+		_, err := increment()
+		if _, replied := errors.AsType[resp.Error](err); replied {
+			t.Fatalf("got %v, want a sum or no reply", err)
+		}
+		return err != nil
+	})
+	testkit.Await(t, "a write has got its reply", func() bool {
+		sent++
+		sum, err := increment()
+		if err == nil && fmt.Sprint(sum) != strconv.Itoa(sent) {
+			t.Fatalf("the sum is %v after %d increments, want all applied", sum, sent)
+		}
+		return err == nil
+	})
 }

@@ -37,6 +37,9 @@ type Config struct {
 	CountKey func(user, bucket, key string, write bool, valueBytes int)
 	// Audit is called for each FLUSHDB and FLUSHALL, and for each bucket that a write creates; may be nil.
 	Audit func(a kv.Action, err error)
+	// Disconnects reports whether a client loses its connection instead of getting the error of a write with an
+	// unknown outcome. It is for injected faults; nil: no client does.
+	Disconnects func(err error) bool
 	// FullOrder makes all commands of a connection take effect in order, at the cost of more rounds.
 	FullOrder bool
 	// TagOrder orders a script in a pipeline by its writes: like a delete if it deletes, and otherwise like a plain write.

@@ -241,6 +241,9 @@ func (c *conn) noteUnknown(err error, bucket uint64, keys []string) {
 	if !errors.Is(err, kv.ErrUnknown) {
 		return
 	}
+	if disconnects := c.s.cfg.Disconnects; disconnects != nil && disconnects(err) {
+		c.broken = err // no further reply is sent
+	}
 	c.drained = false
 	if c.unknownTags == nil {
 		c.unknownTags = make(map[string]bool)

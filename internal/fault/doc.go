@@ -5,13 +5,15 @@
 // sets the state directly. `up` writes it to the standard input of its child processes (Follow).
 // Nothing here accepts commands from a network. Stopping or pausing a node is up to whoever started it.
 //
-// A node consults its Injector in six places:
+// A node consults its Injector in these places:
 //
 //	connections and gossip to other nodes   Dial, Separates   cluster/faults.go
 //	before it serves a part of a batch      ShardFailed       cluster/internal/requests
 //	when it proposes a write                Propose           cluster/internal/requests
 //	when it checks the disks for room       DisksFull         cluster/internal/space
-//	when shard time is to jump              ShareClock        cluster/faults.go
+//	when it refuses a write                 NoteRefusal       cluster/internal/requests
+//	when a Redis write's outcome is unknown BreaksConnection  gateway/redis/step.go
+//	for jumps of time, and late writes      Share             cluster/faults.go
 //	when it opens its ports and files       Host              cluster/open.go
 //
 // In production the Injector is nil, which costs a request a few comparisons.

@@ -23,6 +23,9 @@ type State struct {
 	FailedShards []sharding.Shard         // these serve only stale reads
 	Lose         Message                  // all writes lose this message; 0: none do
 	DisksFull    bool
+	// BreakNext makes the next write lose its answer, and its Redis client the connection. It works only through
+	// Follow. If all writes did so, a client that retries would end with an error, and not hide the doubled write.
+	BreakNext bool
 }
 
 func (s *State) condition(p path) netfault.Condition {
@@ -45,16 +48,20 @@ type path struct{ from, to string }
 type Injector struct {
 	host simhost.Host // immutable
 
-	mu     sync.Mutex
-	state  State
-	loss   *loss // from LoseNext; may be nil
-	links  map[path]*netfault.Link
-	clocks map[string]Clock // by the node's address
+	mu           sync.Mutex
+	state        State
+	loss         *Loss                   // from LoseNext; may be nil
+	turnedAway   map[sharding.Shard]bool // failed shards that have turned a request away
+	refusedWrite bool                    // full disks have refused a write
+	links        map[path]*netfault.Link
+	leaders      map[string]Leader // by the node's address
 }
 
 // NewInjector returns an injector without faults.
 func NewInjector() *Injector {
-	return &Injector{links: make(map[path]*netfault.Link), clocks: make(map[string]Clock)}
+	return &Injector{
+		turnedAway: make(map[sharding.Shard]bool), links: make(map[path]*netfault.Link), leaders: make(map[string]Leader),
+	}
 }
 
 // NewSimulated returns an injector that puts one node on a simulated machine.
@@ -93,7 +100,20 @@ func (in *Injector) Change(edit func(*State)) {
 
 // Heal ends all faults, including that of LoseNext.
 func (in *Injector) Heal() {
-	in.Change(func(s *State) { *s, in.loss = State{}, nil })
+	in.replace(State{})
+}
+
+// replace ends all faults, and puts others in force.
+func (in *Injector) replace(next State) {
+	in.Change(func(s *State) {
+		*s = next
+		in.loss = nil
+		in.refusedWrite = false
+		clear(in.turnedAway)
+	})
+	if next.BreakNext {
+		in.LoseNext(&Loss{Message: Answer, Attempts: 1, Breaks: true})
+	}
 }
 
 // Follow applies each state that is sent to r. When r ends, so do the faults.
@@ -108,7 +128,7 @@ func (in *Injector) Follow(r io.Reader) error {
 		if err != nil {
 			return err
 		}
-		in.Change(func(s *State) { *s = next })
+		in.replace(next)
 	}
 }
 
@@ -141,29 +161,30 @@ func (in *Injector) DisksFull() bool {
 	return in.state.DisksFull
 }
 
-// Clock is a node's access to shard time, in milliseconds. Its methods fail unless the node leads
-// the shard.
-type Clock interface {
+// Leader is a node's access to its shards. Its methods fail unless the node leads the shard. Times are
+// in milliseconds.
+type Leader interface {
 	ShardTime(ctx context.Context, s sharding.Shard) (uint64, error)
 	// AdvanceTime commits a time, unless the shard is past it. So it can safely be repeated on a new leader.
 	AdvanceTime(ctx context.Context, s sharding.Shard, to uint64) error
+	Propose(ctx context.Context, s sharding.Shard, commands [][]byte) (Wait, error)
 }
 
-// ShareClock makes a node's clock available, until withdraw is called.
-func (in *Injector) ShareClock(node string, c Clock) (withdraw func()) {
+// Share makes a node's shards available, until withdraw is called.
+func (in *Injector) Share(node string, l Leader) (withdraw func()) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.clocks[node] = c
+	in.leaders[node] = l
 	return func() {
 		in.mu.Lock()
 		defer in.mu.Unlock()
-		delete(in.clocks, node)
+		delete(in.leaders, node)
 	}
 }
 
-// Clock returns a node's clock, or nil if the node does not run.
-func (in *Injector) Clock(node string) Clock {
+// Leader returns what a node has shared, or nil if the node does not run.
+func (in *Injector) Leader(node string) Leader {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.clocks[node]
+	return in.leaders[node]
 }

@@ -2,6 +2,7 @@ package fault
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/manykv/manykv/coordinator/wire"
@@ -16,35 +17,35 @@ import (
 func (in *Injector) ShardFailed(q *wire.Request, s sharding.Shard) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return q.Level != kv.Stale && q.Bucket != kv.ReceiptsBucket && slices.Contains(in.state.FailedShards, s)
+	failed := q.Level != kv.Stale && q.Bucket != kv.ReceiptsBucket && slices.Contains(in.state.FailedShards, s)
+	if failed {
+		in.turnedAway[s] = true
+	}
+	return failed
 }
 
-// callID identifies a write in all its shards, and in all its copies.
-type callID struct{ client, seq uint64 }
-
-// Message is one of the two messages of a write. If either is lost, the outcome is unknown.
-type Message uint8
-
-// The messages.
-const (
-	Request Message = iota + 1 // without it, the write is not applied
-	Answer                     // without it, the write is applied all the same
-)
-
-// loss is the loss of one write's messages.
-type loss struct {
-	message Message
-	keys    []string         // only shards that get one of these keys are hit; none: all shards are
-	call    callID           // zero until a write has matched
-	shards  []sharding.Shard // these have been hit, and serve a retry
-}
-
-// LoseNext loses a message of the next write, once in each shard. With keys, it waits for a write of
-// one of them, and spares the shards that get none of them. It replaces an earlier such fault.
-func (in *Injector) LoseNext(m Message, keys []string) {
+// NoteRefusal is called with the reason why a node has refused a write. The injector may be nil.
+func (in *Injector) NoteRefusal(err error) {
+	if in == nil {
+		return
+	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.loss = &loss{message: m, keys: slices.Clone(keys)}
+	in.refusedWrite = in.refusedWrite || in.state.DisksFull && errors.Is(err, kv.ErrNoSpace)
+}
+
+// ShardFailureFired reports whether a failed shard has turned a request away since the last Heal.
+func (in *Injector) ShardFailureFired(s sharding.Shard) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.turnedAway[s]
+}
+
+// FullDisksFired reports whether a write has been refused for full disks since the last Heal.
+func (in *Injector) FullDisksFired() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.refusedWrite
 }
 
 // Wait waits for the results of proposed commands.
@@ -57,7 +58,7 @@ func (in *Injector) Propose(ctx context.Context, bucket uint64, p *wire.Part, pr
 		return propose()
 	}
 	unanswered := make([]wire.Result, len(p.Commands))
-	hide(unanswered, false) // other calls that share a lost request resend their commands
+	hide(unanswered, false, noAnswer) // other calls that share a lost request resend their commands
 	if in.lose(ctx, Request, p, unanswered) {
 		return func(context.Context) []wire.Result { return unanswered }, nil
 	}
@@ -76,7 +77,7 @@ func (in *Injector) Propose(ctx context.Context, bucket uint64, p *wire.Part, pr
 func (in *Injector) lose(ctx context.Context, m Message, p *wire.Part, results []wire.Result) (lost bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	all, next := in.state.Lose == m, in.loss != nil && in.loss.message == m
+	all, next := in.state.Lose == m, in.loss != nil && in.loss.Message == m
 	if !all && !next {
 		return false
 	}
@@ -86,36 +87,17 @@ func (in *Injector) lose(ctx context.Context, m Message, p *wire.Part, results [
 		// After an election or a timeout, the caller resends its commands, and the fault waits for that copy.
 		decided := m == Request || len(own) == n && !slices.ContainsFunc(own, isUndecided)
 		final := decided && ctx.Err() == nil
-		if all || in.loss.hits(call, p.Shard, commands[:n], final) {
-			hide(own, final)
+		switch {
+		case all:
+			hide(own, final, noAnswer)
+			lost = true
+		case in.loss.hits(call, p.Shard, commands[:n], final):
+			hide(own, final, in.loss.detail())
 			lost = true
 		}
 		commands, results = commands[n:], results[len(own):]
 	}
 	return lost
-}
-
-// hits reports whether a call loses its message in a shard. Only a final answer uses up the fault.
-func (l *loss) hits(call callID, s sharding.Shard, commands [][]byte, final bool) bool {
-	otherCall := l.call != callID{} && l.call != call
-	otherKeys := len(l.keys) > 0 && !slices.ContainsFunc(commands, l.hasKey)
-	if otherCall || otherKeys || slices.Contains(l.shards, s) {
-		return false
-	}
-	if final {
-		l.call, l.shards = call, append(l.shards, s)
-	}
-	return true
-}
-
-func (l *loss) hasKey(command []byte) bool {
-	w, _ := kv.DecodeWrite(command) // the node has checked it
-	for {
-		key, _, ok := w.Next()
-		if !ok || slices.Contains(l.keys, string(key)) {
-			return ok
-		}
-	}
 }
 
 // firstCall returns the call of the first command, and how many commands in a row belong to it.
@@ -136,8 +118,8 @@ func isUndecided(r wire.Result) bool {
 	return r.Outcome == kv.OutcomeUnknown || r.Code == kv.CodeUnavailable || r.Code == kv.CodeBusy
 }
 
-func hide(results []wire.Result, final bool) {
-	lost := wire.Result{Outcome: kv.OutcomeUnknown, Code: kv.CodeUnknown, Detail: "no answer"}
+func hide(results []wire.Result, final bool, detail string) {
+	lost := wire.Result{Outcome: kv.OutcomeUnknown, Code: kv.CodeUnknown, Detail: detail}
 	if final {
 		lost.Code = wire.CodeTimeUp
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// Only kvtest makes shard time jump, through these two methods of a fault.Clock.
+// Only kvtest makes shard time jump, through these two methods of a fault.Leader.
 
 // ShardTime returns the time of a shard that this node leads. It commits an entry first, because the
 // clock of a new or deposed leader may be far behind.

@@ -38,6 +38,7 @@ func (s *Server) serveWrites(ctx context.Context, q *wire.Request, t *timing) []
 			answers[i].Leader, own.r = s.cfg.Name, r
 			own.wait, err = s.propose(ctx, r, q.Bucket, p)
 			if err != nil {
+				s.cfg.Faults.NoteRefusal(err)
 				answers[i] = refusal(kv.CodeOf(err), err)
 			}
 		}

@@ -92,6 +92,9 @@ func (r *faultRunner) inject() (effect string, err error) {
 	case faultFullDisks:
 		state.DisksFull = true
 		effect = "writes are refused"
+	case faultDisconnect:
+		state.BreakNext = true
+		effect = "a few writes are applied, but break their Redis connections"
 	}
 	r.send(&state)
 	return effect, nil

@@ -26,6 +26,7 @@ const (
 	faultLostRequest = "lost-request"
 	faultShard       = "shard"
 	faultFullDisks   = "full-disks"
+	faultDisconnect  = "disconnect"
 )
 
 // seconds is a range of durations.
@@ -53,6 +54,7 @@ var faultKinds = []faultKind{
 	{name: faultLostRequest, lasts: seconds{1, 2}},
 	{name: faultShard, lasts: seconds{1, 2}},
 	{name: faultFullDisks, lasts: seconds{1, 2}},
+	{name: faultDisconnect, lasts: seconds{1, 2}},
 }
 
 // quietTime separates two faults, so that programs make progress.

@@ -33,8 +33,8 @@ func TestEachRoundHasEveryKindOnce(t *testing.T) {
 		nodes       int
 		kinds, want string
 	}{
-		{3, "", "full-disks kill lost-answer lost-request partition pause shard slow"},
-		{1, "", "full-disks kill lost-answer lost-request pause shard"},
+		{3, "", "disconnect full-disks kill lost-answer lost-request partition pause shard slow"},
+		{1, "", "disconnect full-disks kill lost-answer lost-request pause shard"},
 		{3, "slow kill slow", "kill slow"},
 	} {
 		size := len(strings.Fields(c.want))

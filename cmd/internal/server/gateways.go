@@ -126,6 +126,9 @@ func (s *Server) serveRedis(node *cluster.Node, l net.Listener, answers *memory.
 		Databases: c.databases, CommandBytes: s.memory.RequestBytes, LoneCommandBytes: s.loneCommandBytes(), Answers: answers,
 		Limits: c.limits(), Version: s.Version, Logger: s.Logger, Advertise: c.RedisAdvertise, MasterName: c.RedisMasterName,
 	}
+	if s.faults != nil {
+		cfg.Disconnects = s.faults.BreaksConnection
+	}
 	if c.RedisTLS {
 		cfg.TLS = node.GatewayTLS()
 	}
