@@ -25,7 +25,7 @@ var httpFunctions = table{
 		"[method]fields.clone":     (*fields).clone,
 
 		"[method]incoming-request.method":          func(r *incomingRequest) variantText { return methodOf(r.Method) },
-		"[method]incoming-request.path-with-query": func(r *incomingRequest) *string { return optional(r.URL.RequestURI()) },
+		"[method]incoming-request.path-with-query": func(r *incomingRequest) *string { return optional(RequestURI(r.URL)) },
 		"[method]incoming-request.scheme":          (*incomingRequest).scheme,
 		"[method]incoming-request.authority":       func(r *incomingRequest) *string { return optional(r.Host) },
 		"[method]incoming-request.headers":         func(r *incomingRequest) (*fields, error) { return r.headers.fixed() },
@@ -125,6 +125,7 @@ const (
 	codeConnectionTimeout = 8
 	codeConnectionLimit   = 11
 	codeRequestDenied     = 15
+	codeMethodInvalid     = 18
 	codeURIInvalid        = 19
 	codeHTTPProtocol      = 35
 	codeInternal          = 38

@@ -12,7 +12,6 @@ import (
 	"net/http/httptrace"
 	"net/url"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -26,6 +25,9 @@ type outgoingRequest struct {
 	authority, path *string
 	headers         *fields
 	body            outgoingBody
+	// These are set while the last value given for a part is invalid. Some guests ignore that error, and their request
+	// must not be sent with the previous value.
+	badMethod, badAuthority, badPath bool
 }
 
 func newRequest(h *fields) *outgoingRequest { return &outgoingRequest{headers: h, body: newBody(h.s)} }
@@ -45,7 +47,8 @@ func (r *outgoingRequest) Drop() {
 // The strings of a request count as header fields, so that a guest cannot fill the host's memory with them.
 
 func (r *outgoingRequest) setMethod(m variantText) error {
-	if !httpguts.ValidHeaderFieldName(m.named(methods)) { // method names have the same syntax
+	r.badMethod = !httpguts.ValidHeaderFieldName(m.named(methods)) // method names have the same syntax
+	if r.badMethod {
 		return errInvalid
 	}
 	r.method = m
@@ -61,7 +64,9 @@ func (r *outgoingRequest) setScheme(s *variantText) error {
 }
 
 func (r *outgoingRequest) setPath(path *string) error {
-	if _, err := pathURL(path); err != nil {
+	_, err := pathURL(path)
+	r.badPath = err != nil
+	if r.badPath {
 		return errInvalid
 	}
 	r.path = path
@@ -69,7 +74,9 @@ func (r *outgoingRequest) setPath(path *string) error {
 }
 
 func (r *outgoingRequest) setAuthority(authority *string) error {
-	if u, err := url.Parse("//" + text(authority)); err != nil || u.Host != text(authority) {
+	u, err := url.Parse("//" + text(authority))
+	r.badAuthority = err != nil || u.Host != text(authority)
+	if r.badAuthority {
 		return errInvalid
 	}
 	r.authority = authority
@@ -84,18 +91,6 @@ func text(s *string) string {
 	return *s
 }
 
-// pathURL parses a path with a query.
-func pathURL(path *string) (*url.URL, error) {
-	p := text(path)
-	if strings.Contains(p, "#") {
-		return nil, errInvalid
-	}
-	if p != "*" && !strings.HasPrefix(p, "/") {
-		p = "/" + p
-	}
-	return url.ParseRequestURI(p)
-}
-
 // url returns the request's URL. It does not concatenate the parts as text, because then a scheme or path could change
 // the host from the one that the guest has permission for.
 func (r *outgoingRequest) url() (*url.URL, error) {
@@ -103,8 +98,8 @@ func (r *outgoingRequest) url() (*url.URL, error) {
 	switch {
 	case text(r.authority) == "":
 		return nil, errNoHost
-	case err != nil:
-		return nil, errHTTP{codeURIInvalid, err.Error()}
+	case err != nil, r.badPath, r.badAuthority:
+		return nil, errURI
 	case r.scheme == nil:
 		u.Scheme = "https"
 	case int(r.scheme.Case) >= len(schemes):
@@ -136,6 +131,8 @@ const maxRequests = 100
 var (
 	errDenied   = errHTTP{codeRequestDenied, "the guest may not send requests to this host"}
 	errNoHost   = errHTTP{codeURIInvalid, "the request has no host"}
+	errURI      = errHTTP{codeURIInvalid, "the request's host or path is invalid"}
+	errMethod   = errHTTP{codeMethodInvalid, "the request's method is invalid"}
 	errScheme   = errHTTP{codeHTTPProtocol, "the scheme is neither HTTP nor HTTPS"}
 	errRequests = errHTTP{codeConnectionLimit, fmt.Sprintf("at most %d concurrent requests are allowed", maxRequests)}
 )
@@ -147,43 +144,39 @@ func (s *System) send(r *outgoingRequest, o *requestOptions) (*futureResponse, e
 	if err != nil {
 		return nil, err
 	}
-	var transport http.RoundTripper
-	if s.cfg.HTTP != nil {
-		transport = s.cfg.HTTP(to.Host)
+	if r.badMethod {
+		return nil, errMethod
 	}
+	transport := s.transport(to)
 	if transport == nil {
 		return nil, errDenied
 	}
 	if s.requests.Load() >= maxRequests {
+		s.reached(fmt.Sprintf("%d outgoing requests of an instance at a time", maxRequests))
 		return nil, errRequests
 	}
 	if o == nil {
 		o = new(requestOptions)
 	}
-	ctx, stop := context.WithCancelCause(s.life)
-	f := &futureResponse{
-		s: s, ctx: ctx, stop: stop,
-		connect: timeout(o.connect, defaultTimeout), firstByte: timeout(o.firstByte, defaultTimeout), betweenBytes: timeout(o.betweenBytes, 0),
-	}
-	request, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, f.trace()), r.method.named(methods), "", r.body.complete())
+	f := s.newFuture(o)
+	request, err := http.NewRequestWithContext(httptrace.WithClientTrace(f.ctx, f.trace()), r.method.named(methods), "", r.body.complete())
 	if err != nil {
-		stop(err)
+		f.stop(err)
 		return nil, errHTTP{codeInternal, err.Error()}
 	}
 	request.URL = to
 	request.Host = to.Host
 	request.Header = r.headers.h.Clone()
+	qualifyOpaque(request, transport)
 	if r.body.taken && request.Body == nil {
-		r.attachBody(s, request)
+		f.uploaded = r.attachBody(s, request)
 	}
-	s.requests.Add(1)
-	context.AfterFunc(ctx, func() { s.requests.Add(-1) })
 	go f.fetch(transport, request)
 	return f, nil
 }
 
-// attachBody sends the body while the guest writes it.
-func (r *outgoingRequest) attachBody(s *System, request *http.Request) {
+// attachBody sends the body while the guest writes it. The channel is closed when the transport is done with the body.
+func (r *outgoingRequest) attachBody(s *System, request *http.Request) <-chan struct{} {
 	request.ContentLength = -1
 	if n, err := strconv.ParseInt(request.Header.Get("Content-Length"), 10, 64); err == nil {
 		request.ContentLength = n
@@ -193,12 +186,17 @@ func (r *outgoingRequest) attachBody(s *System, request *http.Request) {
 	context.AfterFunc(request.Context(), func() { _ = to.CloseWithError(context.Cause(request.Context())) })
 	body := &requestBody{s: s, pipe: to}
 	early := r.body.early.take() // the pipe accepts it only after the request has started
-	request.Body = &sentBody{Reader: io.MultiReader(bytes.NewReader(early), from), from: from, request: request, by: body}
+	uploaded := make(chan struct{})
+	request.Body = &sentBody{
+		Reader: io.MultiReader(bytes.NewReader(early), from), from: from, request: request, by: body,
+		closed: sync.OnceFunc(func() { close(uploaded) }),
+	}
 	switch request.Method {
 	case http.MethodPost, http.MethodPut, http.MethodPatch: // with other methods, net/http reads the body before it writes the head
 		request.Trailer = make(http.Header)
 	}
 	r.body.begin(body)
+	return uploaded
 }
 
 // requestBody passes the guest's output to the request that is being sent.
@@ -228,6 +226,7 @@ type sentBody struct {
 	from    *io.PipeReader
 	request *http.Request
 	by      *requestBody
+	closed  func() // called by Close
 }
 
 // Read adds the trailers at the end. Until then, the transport may use the request's own.
@@ -240,130 +239,7 @@ func (b *sentBody) Read(p []byte) (int, error) {
 }
 
 // Close makes further writes of the guest fail.
-func (b *sentBody) Close() error { return b.from.Close() }
-
-// futureResponse is a response that has not arrived yet.
-type futureResponse struct {
-	s    *System
-	ctx  context.Context         // the request's context
-	stop context.CancelCauseFunc // called when nothing more is expected
-	// Maximum waits for a connection, the response's head, and the next part of its body; 0: no limit.
-	connect, firstByte, betweenBytes time.Duration
-	late                             *time.Timer // stops the request before its head arrives
-
-	mu       sync.Mutex
-	done     bool
-	response *http.Response
-	err      error
-	taken    bool
-}
-
-var errSlow = errHTTP{codeConnectionTimeout, "no response in time"}
-
-// trace gives each step its own timeout. Transports other than net/http's may not call it.
-func (f *futureResponse) trace() *httptrace.ClientTrace {
-	return &httptrace.ClientTrace{
-		GetConn: func(string) { f.late.Reset(f.connect) },
-		GotConn: func(httptrace.GotConnInfo) { f.late.Reset(f.firstByte) },
-	}
-}
-
-func (f *futureResponse) fetch(transport http.RoundTripper, r *http.Request) {
-	f.late = time.AfterFunc(f.connect+f.firstByte, func() { f.stop(errSlow) })
-	response, err := transport.RoundTrip(r)
-	f.late.Stop()
-	if err != nil {
-		f.stop(err)
-		err = context.Cause(f.ctx) // the first cause, if there are several
-	}
-	f.mu.Lock()
-	f.done = true
-	f.response = response
-	f.err = err
-	f.mu.Unlock()
-	f.s.woken.Raise()
-	if err == nil {
-		context.AfterFunc(f.ctx, f.release)
-	}
-}
-
-// release closes the response's body. Handles may outlive the request, whose fields are not counted, so it also removes
-// what refers to them.
-func (f *futureResponse) release() {
-	f.mu.Lock()
-	body := f.response.Body
-	f.response.Body, f.response.Request = http.NoBody, nil
-	f.mu.Unlock()
-	_ = body.Close()
-}
-
-func (f *futureResponse) ready() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.done
-}
-
-// get returns an option<result<result<incoming-response, error-code>>>.
-func (f *futureResponse) get() *variant {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	switch {
-	case !f.done:
-		return nil
-	case f.taken:
-		return &variant{Case: 1}
-	}
-	f.taken = true
-	if f.err != nil {
-		return &variant{Value: variant{Case: 1, Value: httpFailure(f.err)}}
-	}
-	r := &incomingResponse{Response: f.response, headers: f.s.received(f.response.Header)}
-	r.body = incomingBody{
-		in:       f.s.read(timeoutReader{f}),
-		trailers: func() http.Header { return f.response.Trailer },
-		close:    func() { f.stop(errUnwanted) },
-	}
-	return &variant{Value: variant{Value: r}}
-}
-
-// Drop aborts a request whose response the guest does not need.
-func (f *futureResponse) Drop() {
-	if !f.taken {
-		f.stop(errUnwanted)
-	}
-}
-
-var errUnwanted = errors.New("the guest dropped the response")
-
-// timeoutReader reads a response's body, and aborts the request if a part does not arrive in time.
-type timeoutReader struct{ f *futureResponse }
-
-func (p timeoutReader) Read(b []byte) (int, error) {
-	if p.f.betweenBytes > 0 {
-		late := time.AfterFunc(p.f.betweenBytes, func() { p.f.stop(errSlow) })
-		defer late.Stop()
-	}
-	p.f.mu.Lock()
-	body := p.f.response.Body
-	p.f.mu.Unlock()
-	n, err := body.Read(b)
-	if err != nil {
-		p.f.stop(err)
-		err = context.Cause(p.f.ctx) // the first cause, if there are several
-	}
-	return n, err
-}
-
-// incomingResponse is the response to a guest's request.
-type incomingResponse struct {
-	*http.Response
-	headers *fields
-	body    incomingBody
-}
-
-// Drop ends the transfer unless the guest has taken the body.
-func (r *incomingResponse) Drop() {
-	if !r.body.taken {
-		r.body.Drop()
-	}
+func (b *sentBody) Close() error {
+	b.closed()
+	return b.from.Close()
 }

@@ -220,6 +220,7 @@ const maxEarly = 1 << 20
 
 func (e *earlyBody) Write(p []byte) (int, error) {
 	if e.s.earlyBytes+len(p) > maxEarly {
+		e.s.reached(fmt.Sprintf("%d bytes of bodies that an instance writes before their headers are sent", maxEarly))
 		return 0, fmt.Errorf("bodies of more than %d bytes before their messages are sent", maxEarly)
 	}
 	e.s.earlyBytes += len(p)

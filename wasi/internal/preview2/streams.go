@@ -23,6 +23,8 @@ type input struct {
 	reading bool   // a goroutine reads the next piece
 	ahead   []byte // read ahead for the guest
 	err     error  // returned after ahead; io.EOF at the end
+	// prefetched is the number of bytes in ahead that count towards System.prefetched.
+	prefetched int64
 }
 
 // read returns a stream that reads from r; nil: an empty stream.
@@ -63,6 +65,56 @@ func (i *input) fetch() {
 	i.s.woken.Raise()
 }
 
+const (
+	// maxPrefetched limits the bytes that a guest's streams hold although it has not asked for them.
+	maxPrefetched = 4 << 20
+	// prefetchStep is the size of one read by prefetch. Most responses that nobody reads are smaller.
+	prefetchStep = 4 << 10
+)
+
+// prefetch reads up to one piece before the guest asks for it, unless the guest is already reading.
+func (i *input) prefetch() {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.reading || len(i.ahead) > 0 {
+		return
+	}
+	i.reading = true
+	step := make([]byte, prefetchStep)
+	for total := 0; i.err == nil && total < pieceBytes && i.s.prefetched.Load() < maxPrefetched; {
+		i.mu.Unlock()
+		n, err := i.r.Read(step)
+		i.mu.Lock()
+		if i.err != nil { // the guest has dropped the source
+			break
+		}
+		total += max(n, 1) // a source that returns nothing must not keep the loop running
+		i.ahead = append(i.ahead, step[:n]...)
+		i.err = err
+		i.countPrefetched(int64(n))
+		i.s.woken.Raise()
+	}
+	i.reading = false
+	i.s.woken.Raise()
+}
+
+// countPrefetched adds to the prefetched bytes. The caller holds mu.
+func (i *input) countPrefetched(n int64) {
+	i.prefetched += n
+	i.s.prefetched.Add(n)
+}
+
+// dropPrefetched releases what prefetch has read, and keeps it from reading more.
+func (i *input) dropPrefetched() {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.prefetched > 0 || i.err == nil {
+		i.countPrefetched(-i.prefetched)
+		i.ahead = nil
+		i.err = errUnwanted
+	}
+}
+
 // read returns up to n of the available bytes.
 func (i *input) read(n uint64) ([]byte, error) {
 	if i.prompt {
@@ -87,6 +139,10 @@ func (i *input) read(n uint64) ([]byte, error) {
 	n = min(n, uint64(len(i.ahead)))
 	taken := i.ahead[:n]
 	i.ahead = i.ahead[n:]
+	if len(i.ahead) == 0 {
+		i.ahead = nil // the handle may stay open for long
+	}
+	i.countPrefetched(-min(int64(n), i.prefetched))
 	return taken, nil
 }
 

@@ -29,6 +29,8 @@ type Config struct {
 	Log func(level slog.Level, context, message string) error
 	// Settings are the keys and values of wasi:config and of Spin's variables.
 	Settings map[string]string
+	// LimitReached is told of each limit that makes a call fail without stopping the guest; it may be nil.
+	LimitReached func(limit string)
 }
 
 // System has the state of one guest in the host.
@@ -41,6 +43,7 @@ type System struct {
 	fieldBytes     int             // size of the header fields that the guest keeps in the host
 	earlyBytes     int             // size of buffered bodies whose messages are not sent yet
 	requests       atomic.Int32    // number of the guest's current requests
+	prefetched     atomic.Int64    // size of the response bodies that were read before the guest asked for them
 	written        flusher         // the destination written to since the last flush; may be nil
 	life           context.Context // ends with the guest; its requests end with it
 	end            context.CancelFunc
@@ -62,6 +65,12 @@ func New(cfg Config) *System {
 func (s *System) Close() {
 	s.end()
 	s.handles.Close()
+}
+
+func (s *System) reached(limit string) {
+	if s.cfg.LimitReached != nil {
+		s.cfg.LimitReached(limit)
+	}
 }
 
 // Stdin returns the guest's standard input for WASI preview 1. A guest may use both versions, and what one has read
