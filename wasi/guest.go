@@ -26,6 +26,8 @@ type Guest struct {
 	system   bool                 // it imports WASI 0.2
 	// instances are the interfaces that a component exports.
 	instances []string
+	// abortsOnWriteErrors is set for JavaScript components: see discard.go.
+	abortsOnWriteErrors bool
 }
 
 // preview1 is the name under which modules import WASI preview 1.
@@ -40,6 +42,7 @@ func (h *Host) Compile(ctx context.Context, binary []byte) (*Guest, error) {
 	if err != nil {
 		return nil, err
 	}
+	g.abortsOnWriteErrors = abortsOnWriteErrors(binary)
 	if err := g.prepare(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("wasi: %w", err), g.Close(ctx))
 	}

@@ -7,9 +7,12 @@ import (
 )
 
 const (
-	// maxHandles limits the open handles of an instance. More would indicate a leak, and each may hold a key in the
-	// host.
-	maxHandles = 1024
+	// maxHandles limits the open handles of an instance, which take about 100 bytes each. JavaScript drops handles only
+	// when it collects garbage, so a guest that opens its bucket for each key needs thousands.
+	maxHandles = 50_000
+	// maxHeldKeys limits the total size of the keys of an instance's cas handles. The first minHandles may exceed it.
+	maxHeldKeys = 4 << 20
+	minHandles  = 1024
 	// maxHeld limits the value that a cas keeps for `current`, and maxHeldAll the total for an instance. Larger values
 	// are read again.
 	maxHeld    = 16 << 10
@@ -44,7 +47,9 @@ type swap struct {
 // handles are the open handles of an instance.
 type handles struct {
 	table handle.Table[resource]
+	open  int // number of handles
 	held  int // total bytes of the values kept
+	keys  int // total bytes of the keys kept
 }
 
 // room reports whether there is room to keep a value.
@@ -52,10 +57,17 @@ func (h *handles) room(value []byte) bool {
 	return len(value) <= maxHeld && h.held+len(value) <= maxHeldAll
 }
 
+// roomForKey reports whether there is room to keep the key of another cas.
+func (h *handles) roomForKey(key string) bool {
+	return h.keys+len(key) <= maxHeldKeys || h.open < minHandles
+}
+
 // put returns a new handle; 0 if there are too many.
 func (h *handles) put(r resource) uint32 {
 	index := h.table.Add(r, maxHandles)
 	if index != 0 {
+		h.open++
+		h.keys += len(r.swap.key)
 		h.held += len(r.swap.value)
 	}
 	return index
@@ -79,6 +91,8 @@ func (h *handles) take(index uint32, kind resourceKind) (*resource, error) {
 	r, err := h.at(index, kind)
 	if err == nil {
 		h.table.Remove(index)
+		h.open--
+		h.keys -= len(r.swap.key)
 		h.held -= len(r.swap.value)
 	}
 	return r, err

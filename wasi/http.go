@@ -1,15 +1,15 @@
 package wasi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/wasi/internal/preview2"
@@ -44,10 +44,6 @@ func (g *Guest) AnswersHTTP() bool { return g.exported(httpHandler) != "" }
 // The client should receive that status.
 type StatusError = preview2.StatusError
 
-// disconnectGrace is how long a guest may continue after its client has disconnected. A client may do so as soon as it has
-// the whole response, a moment before the guest is done.
-const disconnectGrace = time.Second
-
 // Progress says how much of a response has been sent.
 type Progress uint8
 
@@ -62,8 +58,9 @@ const (
 // Nothing is written to w after Answer has returned. The guest also receives the headers that Spin sets, such as
 // spin-client-addr from r.RemoteAddr, in place of any that the client sent.
 //
-// The guest ends with ctx. It also ends soon after the request's context, that is, when the client disconnects, unless
-// its response is complete: then it may finish its other work.
+// The guest ends with ctx, which should have a deadline. The request's context does not stop it: a guest learns that its
+// client has disconnected when it reads or writes a body, so it can finish the changes that it has begun. A JavaScript
+// guest cannot handle a failed write, so its response is discarded for 30 s before a write fails.
 func (in *Instance) Answer(ctx context.Context, w http.ResponseWriter, r *http.Request) (sent Progress, err error) {
 	name := in.guest.exported(httpHandler)
 	if name == "" || in.system == nil {
@@ -72,23 +69,22 @@ func (in *Instance) Answer(ctx context.Context, w http.ResponseWriter, r *http.R
 	if err := in.initialize(ctx); err != nil {
 		return ResponseNone, err
 	}
-	ctx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	finished := make(chan struct{})
-	defer context.AfterFunc(r.Context(), func() {
-		select {
-		case <-finished:
-		case <-ctx.Done():
-		case <-time.After(disconnectGrace):
-			stop(errLeft)
+	finisher, _ := w.(responseFinisher)
+	discarding := &discardingWriter{ResponseWriter: w}
+	if in.guest.abortsOnWriteErrors {
+		w = discarding
+	}
+	request, response, end, err := in.system.Exchange(w, r, func() {
+		if finisher != nil && discarding.err == nil {
+			finisher.FinishResponse()
 		}
-	})()
-	request, response, end, err := in.system.Exchange(w, r, func() { close(finished) })
+	})
 	if err != nil {
 		return ResponseNone, err
 	}
 	_, err = in.run(ctx, in.module.ExportedFunction(name), uint64(request), uint64(response))
 	begun, incomplete := end()
+	incomplete = cmp.Or(incomplete, discarding.err)
 	switch {
 	case begun && incomplete == nil:
 		sent = ResponseComplete
@@ -98,19 +94,25 @@ func (in *Instance) Answer(ctx context.Context, w http.ResponseWriter, r *http.R
 	return sent, errors.Join(err, incomplete)
 }
 
-var errLeft = errors.New("the client has disconnected")
+// responseFinisher is the ResponseWriter of package web, which frees the connection as soon as the response is complete.
+type responseFinisher interface{ FinishResponse() }
+
+// maxIdleConnections is how many connections AllowHTTP keeps for reuse. They may all lead to one host: with net/http's
+// default of 2 per host, most concurrent requests would open a new one.
+const maxIdleConnections = 256
 
 // AllowHTTP returns a Process.HTTP that sends requests to these hosts only: "example.com"
 // with any port, or "example.com:8443".
 func AllowHTTP(hosts ...string) func(host string) http.RoundTripper {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport.MaxIdleConns = maxIdleConnections
+	transport.MaxIdleConnsPerHost = maxIdleConnections
 	return func(host string) http.RoundTripper {
-		name, _, err := net.SplitHostPort(host)
-		if err != nil {
-			name = host
-		}
-		if slices.ContainsFunc(hosts, func(allowed string) bool { return strings.EqualFold(allowed, host) || strings.EqualFold(allowed, name) }) {
-			return transport
+		name := (&url.URL{Host: host}).Hostname()
+		for _, allowed := range hosts {
+			if strings.EqualFold(allowed, host) || strings.EqualFold(allowed, name) || strings.EqualFold(allowed, "["+name+"]") {
+				return transport
+			}
 		}
 		return nil
 	}

@@ -32,7 +32,8 @@ type Process struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 	// HTTP returns the transport for the guest's requests (wasi:http/outgoing-handler) to a host, such as
-	// "example.com:8443", or nil if the guest may not send requests there. By default, it may send none.
+	// "example.com:8443", or nil if the guest may not send requests there. By default, it may send none. If it
+	// returns nil for a host without a port, it is called again with the default port of the request's scheme.
 	HTTP func(host string) http.RoundTripper
 	// Dirs are the directories that the guest may use. It sees no other files.
 	Dirs []Dir
@@ -41,6 +42,9 @@ type Process struct {
 	Log func(level slog.Level, context, message string)
 	// Config has the keys and values of wasi:config and of Spin's variables. It must not change while an instance uses it.
 	Config map[string]string
+	// LimitReached is called the first time that an instance reaches a limit of the host, such as that of its memory,
+	// because guests often hide the error. setting is the field of Config that sets the limit, or "" if it is fixed.
+	LimitReached func(limit, setting string)
 }
 
 // Instance is a guest with its own memory and handles. It may be used by one goroutine at
@@ -59,7 +63,8 @@ type Instance struct {
 	realloc   api.Function     // the guest's cabi_realloc, for WASI 0.2
 	call      call
 	running   context.Context // context of the call in progress, for sleeps
-	broken    atomic.Bool     // a call has failed
+	limits    limitReporter
+	broken    atomic.Bool // a call has failed
 	busy      atomic.Bool
 
 	initialized bool // _initialize has run
@@ -67,7 +72,7 @@ type Instance struct {
 
 // Instantiate creates an instance. It runs no code except the module's start function, if any.
 func (g *Guest) Instantiate(ctx context.Context, p Process) (_ *Instance, err error) {
-	in := &Instance{guest: g, policy: p.Open}
+	in := &Instance{guest: g, policy: p.Open, limits: limitReporter{to: p.LimitReached}}
 	in.call.in = in
 	if in.policy == nil {
 		in.policy = Nothing
@@ -202,9 +207,9 @@ func (in *Instance) run(ctx context.Context, f api.Function, params ...uint64) (
 	}
 	if err != nil {
 		in.broken.Store(true)
-		return nil, failure(ctx, err)
+		return nil, in.checkMemoryLimit(failure(ctx, err))
 	}
-	return results, nil
+	return results, in.checkMemoryLimit(nil)
 }
 
 // failure translates an error of wazero.

@@ -66,6 +66,9 @@ func (r *wasmReader) checked(dst []byte, c *checks) []byte {
 			dst = append(dst, c.weigh...)
 		}
 		dst = append(dst, r.data[from:r.at]...)
+		if op == opMemoryGrow {
+			dst = append(dst, c.grown...)
+		}
 		if long {
 			dst = c.heavy(dst, text)
 		}

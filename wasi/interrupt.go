@@ -57,30 +57,18 @@ const (
 // interruptible returns a core module with the checks inserted, and the imports that are
 // not functions.
 func interruptible(module []byte) ([]byte, []Import, error) {
-	if !bytes.HasPrefix(module, []byte(corePreamble)) {
-		return nil, nil, errors.New("no core module")
-	}
-	w := rewriter{out: append(make([]byte, 0, 2*len(module)), corePreamble...)}
-	r := wasmReader{data: module, at: preambleSize}
-	ahead := r
-	if err := ahead.sections(w.findStart); err != nil {
+	var w rewriter
+	if err := w.rewrite(module); err != nil {
 		return nil, nil, err
 	}
-	err := r.sections(func(s wasmSection) error {
-		if err := w.section(s.id, s.body); err != nil {
-			return fmt.Errorf("section %d: %w", s.id, err)
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-	w.before(coreCodeSection + 1) // a module without code still needs the variable
 	return w.out, w.foreign, nil
 }
 
 // rewriter copies sections and adds the checks.
 type rewriter struct {
+	// ignoresGrowth omits the variable `refused` (limits.go), which the gateway's Lua does not need.
+	ignoresGrowth bool
+
 	out       []byte
 	functions uint32 // number of imported functions
 	foreign   []Import
@@ -90,6 +78,30 @@ type rewriter struct {
 	export    bool   // the exports were added
 	starts    bool   // the module has a start function
 	start     uint32 // its index
+}
+
+// rewrite writes a core module with the checks to w.out.
+func (w *rewriter) rewrite(module []byte) error {
+	if !bytes.HasPrefix(module, []byte(corePreamble)) {
+		return errors.New("no core module")
+	}
+	w.out = append(make([]byte, 0, 2*len(module)), corePreamble...)
+	r := wasmReader{data: module, at: preambleSize}
+	ahead := r
+	if err := ahead.sections(w.findStart); err != nil {
+		return err
+	}
+	err := r.sections(func(s wasmSection) error {
+		if err := w.section(s.id, s.body); err != nil {
+			return fmt.Errorf("section %d: %w", s.id, err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	w.before(coreCodeSection + 1) // a module without code still needs the variable
+	return nil
 }
 
 // findStart looks for the start function, because the export section precedes the start section.
@@ -107,7 +119,7 @@ func (w *rewriter) before(id byte) {
 		w.memory = true
 	}
 	if !w.global && id > coreGlobalSection {
-		w.emit(coreGlobalSection, extended([]byte{0}, ourGlobals, variables()))
+		w.emit(coreGlobalSection, w.variables([]byte{0}))
 		w.global = true
 	}
 	if !w.export && id > coreExportSection {
@@ -116,15 +128,19 @@ func (w *rewriter) before(id byte) {
 	}
 }
 
-// variables returns the added globals: `interrupt`, `turns`, and `size`, which holds an
-// operand while it is counted.
-func variables() []byte {
-	code := []byte{i32, 1, opI32Const, 0, opEnd, i32, 1, opI32Const}
-	return append(append(appendS32(code, turnsBetween), opEnd), i32, 1, opI32Const, 0, opEnd)
+// variables returns the global section with the added globals: `interrupt`, `turns`, `size`, which holds an
+// operand while it is counted, and `refused`.
+func (w *rewriter) variables(body []byte) []byte {
+	values := []int32{0, turnsBetween, 0}
+	if !w.ignoresGrowth {
+		values = append(values, 0)
+	}
+	var code []byte
+	for _, value := range values {
+		code = append(appendS32(append(code, i32, 1, opI32Const), value), opEnd)
+	}
+	return extended(body, uint32(len(values)), code)
 }
-
-// ourGlobals is the number of added globals.
-const ourGlobals = 3
 
 // checks is the code inserted into a guest.
 type checks struct {
@@ -134,6 +150,8 @@ type checks struct {
 	check []byte
 	// weigh counts the size in the top operand.
 	weigh []byte
+	// grown follows the guest's memory.grow.
+	grown []byte
 }
 
 // heavy appends the check for a code size in bytes.
@@ -158,7 +176,11 @@ func (w *rewriter) checks() checks {
 	weigh := get(set(nil, size), turns)
 	weigh = append(get(weigh, size), opI32Const, turnShift, opI32ShrU, opI32Sub)
 	weigh = get(set(weigh, turns), size)
-	return checks{w.functions, w.globals, check, weigh}
+	var grown []byte
+	if !w.ignoresGrowth {
+		grown = noteGrowth(size, w.globals+3)
+	}
+	return checks{w.functions, w.globals, check, weigh, grown}
 }
 
 // exported returns the export section with the added exports.
@@ -166,6 +188,9 @@ func (w *rewriter) exported(body []byte) []byte {
 	n, ours := uint32(1), appendU32(append(appendSized(nil, interruptName), coreGlobal), w.globals)
 	if w.starts {
 		n, ours = 2, appendU32(append(appendSized(ours, beginName), coreFunc), w.start)
+	}
+	if !w.ignoresGrowth {
+		n, ours = n+1, appendU32(append(appendSized(ours, refusedName), coreGlobal), w.globals+3)
 	}
 	return extended(body, n, ours)
 }
@@ -203,7 +228,7 @@ func (w *rewriter) section(id byte, r *wasmReader) error {
 	case coreGlobalSection:
 		w.globals += r.peekU32()
 		r.coreSection(id)
-		body, w.global = extended(body, ourGlobals, variables()), true
+		body, w.global = w.variables(body), true
 	case coreExportSection:
 		r.coreSection(id)
 		body, w.export = w.exported(body), true

@@ -17,10 +17,10 @@ func TestRewrite(t *testing.T) {
 	}
 	module, err := os.ReadFile(*rewrite)
 	testkit.Must(t, err)
-	module, foreign, err := interruptible(module)
-	testkit.Must(t, err)
-	if len(foreign) > 0 {
-		t.Fatalf("the module imports %v", foreign)
+	w := rewriter{ignoresGrowth: true}
+	testkit.Must(t, w.rewrite(module))
+	if len(w.foreign) > 0 {
+		t.Fatalf("the module imports %v", w.foreign)
 	}
-	testkit.Must(t, os.WriteFile(*rewrite, module, 0o644))
+	testkit.Must(t, os.WriteFile(*rewrite, w.out, 0o644))
 }

@@ -79,9 +79,10 @@ func TestSpinStoreErrors(t *testing.T) {
 	if !strings.Contains(p.text(resultAt+8), "a key of 5000 bytes") {
 		t.Errorf("the error is %q", p.text(resultAt+8))
 	}
-	for range maxHandles - 1 {
-		p.do(spinOpen, "default", resultAt)
+	for range maxHandles - 2 {
+		p.handles.put(resource{kind: resourceBucket})
 	}
+	p.do(spinOpen, "default", resultAt)
 	p.expectError("store-table-full", spinTableFull)
 }
 

@@ -16,6 +16,7 @@ const maxIdentifier = 4 << 10
 
 var (
 	errHandles  = fmt.Errorf("%w: too many open handles, at most %d are allowed", kv.ErrTooLarge, maxHandles)
+	errHeldKeys = fmt.Errorf("%w: too many open cas handles, their keys may have at most %d bytes", kv.ErrTooLarge, maxHeldKeys)
 	errReadOnly = fmt.Errorf("%w: the bucket was opened for reading only", kv.ErrAccessDenied)
 )
 
@@ -33,8 +34,13 @@ func open(c *call) error {
 
 // own returns a new handle to the guest.
 func (c *call) own(r resource) error {
+	if r.kind == resourceCas && !c.in.handles.roomForKey(r.swap.key) {
+		c.in.limits.reached(fmt.Sprintf("%d bytes of keys in the cas handles of an instance", maxHeldKeys), "")
+		return errHeldKeys
+	}
 	index := c.in.handles.put(r)
 	if index == 0 {
+		c.in.limits.reached(fmt.Sprintf("%d open buckets and cas handles of an instance", maxHandles), "")
 		return errHandles
 	}
 	c.answer.word(4, index)

@@ -77,6 +77,7 @@ func (in *Instance) newSystem(p Process) *preview2.System {
 		Args:    p.Args, Env: p.Env,
 		Stdin: p.Stdin, Stdout: output{in, p.Stdout}, Stderr: output{in, p.Stderr}, HTTP: p.HTTP, Dirs: in.dirs,
 		Log: in.log(p.Log), Settings: p.Config,
+		LimitReached: func(limit string) { in.limits.reached(limit, "") },
 	})
 }
 
