@@ -28,7 +28,7 @@ jco: $(JCO) ## download the tools that build and run components in Node.js
 guest-tools: $(JCO) bin/guests/wasmtime ## download all tools that build and run components (430 MB)
 
 .PHONY: guests
-guests: $(patsubst %,bin/guests/%.wasm,jsguest visitors-js visitors-rust) ## build bin/guests: components in JavaScript and Rust (node, and Debian's rustc, libstd-rust-dev-wasm32 and lld)
+guests: $(patsubst %,bin/guests/%.wasm,jsguest orders visitors-js visitors-rust) ## build bin/guests: components in JavaScript and Rust (node, and Debian's rustc, libstd-rust-dev-wasm32 and lld)
 
 wit = $(wildcard $(1)/wit/*.wit $(1)/wit/deps/*.wit $(1)/wit/deps/*/*.wit)
 
@@ -36,6 +36,9 @@ bin/guests/jsguest.wasm: wasi/testdata/jsguest/jsguest.js $(call wit,wasi/testda
 	$(JCO) componentize $< --wit $(<D)/wit --out $@
 
 bin/guests/visitors-js.wasm: examples/visitors-js/app.js $(call wit,examples/visitors-js) $(JCO)
+	$(JCO) componentize $< --wit $(<D)/wit --out $@
+
+bin/guests/orders.wasm: wasi/web/testdata/orders/orders.js $(call wit,wasi/web/testdata/orders) $(JCO)
 	$(JCO) componentize $< --wit $(<D)/wit --out $@
 
 bin/guests/visitors-rust.wasm: $(wildcard examples/visitors-rust/*.rs) $(call wit,examples/visitors-rust) $(JCO)
@@ -89,15 +92,16 @@ bin/guests/wasmtime: deploy/wasm/test/wasmtime.c mk/guests.mk
 	$(CC) -std=gnu11 -O1 -Wall -Wextra -I$$library/include -o $@ $< $$library/linux-$$(uname -m)/libwasmtime.a -lm -ldl -lpthread
 
 .PHONY: test-guests
-test-guests: build guests bin/guests/wasmtime ## run these guests with the in-memory store, on a cluster and in Node.js, and wasi:keyvalue in Node.js and wasmtime (a minute; gcc)
+test-guests: build guests bin/guests/wasmtime ## run these guests with the in-memory store, on a cluster and in Node.js, and wasi:keyvalue in Node.js and wasmtime (two minutes; gcc)
 	tools/scripts/test-guests.sh bin/manykv bin/guests
+	go test -count=1 -v -run '^TestOrders' ./wasi/web -args -orders $(CURDIR)/bin/guests/orders.wasm -cache $(CURDIR)/bin/guests/cache
 
 .PHONY: test-guests-smoke
 test-guests-smoke: build bin/guests/jsguest.wasm ## short form of test-guests (half a minute)
 	tools/scripts/test-guests.sh bin/manykv bin/guests smoke
 
 .PHONY: c-guests
-c-guests: $(JCO) ## rebuild the guests in C that are in the repository (clang, lld, node)
+c-guests: $(JCO) ## rebuild the guests in C and WAT that are in the repository (clang, lld, node)
 	@work=$$(mktemp -d); trap 'rm -rf "$$work"' EXIT; \
 	cd examples/conformance; \
 	for draft in draft draft2; do \
@@ -110,7 +114,8 @@ c-guests: $(JCO) ## rebuild the guests in C that are in the repository (clang, l
 	for name in application answer sender; do \
 		$(CLANG) --target=wasm32 -mcpu=mvp -mbulk-memory -std=gnu11 -Os -Wall -Wextra -ffreestanding -fno-builtin -nostdlib \
 			-Wl,--no-entry -Wl,--strip-all -o $$name.wasm $$name.c; \
-	done
+	done; \
+	for name in steps cgisteps; do $(JCO) parse $$name.wat -o $$name.wasm; done
 
 .PHONY: test-jco
 test-jco: $(JCO) ## run the conformance guests in Node.js, on correct and incorrect hosts (node)

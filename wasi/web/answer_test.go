@@ -123,6 +123,7 @@ func TestTooLargeBodies(t *testing.T) {
 			t.Errorf("%d bytes, %v", len(got), err)
 		}
 	}
+	s.logs("setting=BodyBytes")
 }
 
 // CGI programs can send requests, too, if allowed.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"runtime"
 	"testing"
 
 	"github.com/manykv/manykv/internal/testkit"
@@ -36,6 +37,9 @@ func BenchmarkRequest(b *testing.B) {
 		h.ServeHTTP(w, httptest.NewRequestWithContext(b.Context(), http.MethodGet, "/", nil))
 		if w.Code != http.StatusOK {
 			b.Fatalf("%d: %s", w.Code, w.Body)
+		}
+		for len(h.slots) > 0 { // the guest ends after its response
+			runtime.Gosched()
 		}
 	}
 	b.Run("new instance", func(b *testing.B) {

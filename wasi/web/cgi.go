@@ -18,10 +18,24 @@ import (
 	"github.com/manykv/manykv/wasi/internal/preview2"
 )
 
-// run runs a guest. The caller holds a slot.
-func (h *Handler) run(ctx context.Context, w http.ResponseWriter, r *http.Request, body []byte) {
-	out := &response{w: w}
-	stderr := h.logLines(r)
+// serveProgram passes a request to a CGI program.
+func (h *Handler) serveProgram(w http.ResponseWriter, r *http.Request) {
+	counted := &countedReader{r: http.MaxBytesReader(w, r.Body, h.cfg.BodyBytes), all: &h.bodies, maxBytes: h.cfg.AllBodyBytes}
+	body, ok := h.body(w, counted)
+	if !ok || !h.admit(w, r) {
+		counted.giveBack()
+		return
+	}
+	h.start(w, r, func(ctx context.Context, out *guestWriter) (wasi.Progress, error) {
+		defer counted.giveBack()
+		return h.run(ctx, out, r, body)
+	}).awaitResponse(w)
+}
+
+// run runs a CGI program.
+func (h *Handler) run(ctx context.Context, w *guestWriter, r *http.Request, body []byte) (wasi.Progress, error) {
+	out := &response{w: w, finished: w.FinishResponse}
+	stderr := h.logLines(r.URL.Path)
 	p := h.process(&messages{logger: h.cfg.Logger, path: r.URL.Path})
 	p.Env = append(environment(r, len(body)), p.Env...)
 	p.Stdin = bytes.NewReader(body)
@@ -33,11 +47,10 @@ func (h *Handler) run(ctx context.Context, w http.ResponseWriter, r *http.Reques
 	if err == nil && !out.begun {
 		err = fmt.Errorf("the guest ended after %d bytes, before the empty line that ends a response's head", out.head.Len())
 	}
-	sent := wasi.ResponseNone
 	if out.begun {
-		sent = wasi.ResponseBegun
+		return wasi.ResponseBegun, err
 	}
-	h.finish(w, r, sent, err)
+	return wasi.ResponseNone, err
 }
 
 // body reads a request's body. If ok is false, it has already responded with an error.
@@ -52,10 +65,13 @@ func (h *Handler) body(w http.ResponseWriter, counted *countedReader) (body []by
 	status := http.StatusBadRequest
 	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
 	case tooLarge:
+		h.bodyTooLarge()
 		status = http.StatusRequestEntityTooLarge
 	case errors.Is(err, os.ErrDeadlineExceeded):
+		h.limits.reached(fmt.Sprintf("%v for receiving the body of a request", h.cfg.Timeout), "Timeout")
 		status = http.StatusRequestTimeout
 	case errors.Is(err, errFull):
+		h.bodiesFull()
 		status = http.StatusServiceUnavailable
 		w.Header().Set("Retry-After", "1")
 	}
@@ -107,7 +123,7 @@ func environment(r *http.Request, body int) []string {
 		"SERVER_NAME=" + host,
 		"SERVER_PORT=" + port,
 		"REQUEST_METHOD=" + r.Method,
-		"REQUEST_URI=" + r.URL.RequestURI(),
+		"REQUEST_URI=" + preview2.RequestURI(r.URL),
 		"SCRIPT_NAME=",
 		"PATH_INFO=" + r.URL.Path,
 		"QUERY_STRING=" + r.URL.RawQuery,

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/manykv/manykv/internal/bytesize"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/wasi"
 )
@@ -27,20 +28,21 @@ type Config struct {
 	Env []string
 	// Dirs are the directories that each instance may use.
 	Dirs []wasi.Dir
-	// Timeout limits each request; default 30 s.
+	// Timeout limits each guest, including its work after the response or after its client has disconnected; default 30 s.
 	Timeout time.Duration
 	// BodyBytes limits a request's body; default 4 MiB. AllBodyBytes limits the bodies that
-	// are read before their guests run; default 64 MiB, or BodyBytes if that is more.
+	// are held in memory for guests; default 64 MiB, or BodyBytes if that is more.
 	BodyBytes, AllBodyBytes int64
 	// Concurrent limits the number of running guests; default 16. Further requests wait
-	// for up to QueueWait, default 1 s, but not beyond their Timeout.
+	// for up to QueueWait, default 1 s, but for no longer than Timeout.
 	Concurrent int
 	QueueWait  time.Duration
 	// HTTP returns the transport for the guests' requests; default: they may not send any. See wasi.AllowHTTP.
 	HTTP func(host string) http.RoundTripper
 	// Config has the keys and values of wasi:config and of Spin's variables.
 	Config map[string]string
-	// Logger receives failures of guests, their standard error and their wasi:logging messages; default: nothing is logged.
+	// Logger receives failures of guests, their standard error, their wasi:logging messages, and the limits that are
+	// reached; default: nothing is logged.
 	Logger *slog.Logger
 }
 
@@ -80,6 +82,11 @@ type Handler struct {
 	cfg    Config
 	slots  chan struct{} // one slot for each running guest
 	bodies atomic.Int64  // total size of the bodies in memory
+	limits limitLog
+	late   error // the cause when a guest exceeds its time limit
+
+	life       context.Context // guests are stopped when it ends
+	stopGuests context.CancelFunc
 
 	closing sync.Once
 	closed  chan struct{}
@@ -99,12 +106,20 @@ func New(cfg Config) (*Handler, error) {
 	if !cfg.Guest.IsProgram() && !cfg.Guest.AnswersHTTP() {
 		return nil, fmt.Errorf("web: %w: the guest cannot answer requests: it exports neither wasi:http/incoming-handler nor _start", kv.ErrInvalid)
 	}
-	return &Handler{cfg: cfg, slots: make(chan struct{}, cfg.Concurrent), closed: make(chan struct{}), next: make(chan *preparedInstance, 1)}, nil
+	h := &Handler{
+		cfg: cfg, slots: make(chan struct{}, cfg.Concurrent), closed: make(chan struct{}), next: make(chan *preparedInstance, 1),
+		limits: limitLog{logger: cfg.Logger, limits: make(map[string]limitCount)},
+		late:   fmt.Errorf("%w: the request took longer than the limit of %v", context.DeadlineExceeded, cfg.Timeout),
+	}
+	h.life, h.stopGuests = context.WithCancel(context.Background())
+	return h, nil
 }
 
-// Close starts no more guests, and waits until all have finished or ctx ends.
+// Close starts no more guests, and waits until all have finished, including those whose responses are complete or whose
+// clients have disconnected. If ctx ends first, it stops them.
 func (h *Handler) Close(ctx context.Context) error {
 	h.closing.Do(func() {
+		defer h.stopGuests()
 		close(h.closed)
 		for n := range cap(h.slots) {
 			select {
@@ -131,13 +146,15 @@ func (h *Handler) isClosed() bool {
 
 // ServeHTTP runs a guest for a request. For a program, the client has Config.Timeout to send the body before the guest
 // takes a slot, and the same time to receive the response, so that slow clients do not block other guests. A component
-// receives the body as it arrives, and holds its slot until then.
+// receives the body as it arrives, and holds its slot until then. ServeHTTP returns when the response is complete,
+// which may be before the guest has ended.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if strings.ContainsRune(r.URL.Path, 0) { // not allowed in an environment variable
 		http.Error(w, "the path contains a NUL byte", http.StatusBadRequest)
 		return
 	}
 	if len(r.Header) > maxHeaders {
+		h.limits.reached(fmt.Sprintf("%d headers in a request", maxHeaders), "")
 		http.Error(w, fmt.Sprintf("the request has %d headers, at most %d are allowed", len(r.Header), maxHeaders), http.StatusRequestHeaderFieldsTooLarge)
 		return
 	}
@@ -146,39 +163,38 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if h.cfg.Guest.AnswersHTTP() {
-		h.serve(w, r, h.answer)
-		return
-	}
-	counted := &countedReader{r: http.MaxBytesReader(w, r.Body, h.cfg.BodyBytes), all: &h.bodies, maxBytes: h.cfg.AllBodyBytes}
-	defer counted.giveBack()
-	if body, ok := h.body(w, counted); ok {
-		h.serve(w, r, func(ctx context.Context, w http.ResponseWriter, r *http.Request) { h.run(ctx, w, r, body) })
+		h.serveComponent(w, r)
+	} else {
+		h.serveProgram(w, r)
 	}
 }
 
-// serve calls run when a slot is free.
-func (h *Handler) serve(w http.ResponseWriter, r *http.Request, run func(ctx context.Context, w http.ResponseWriter, r *http.Request)) {
-	ctx, cancel := context.WithTimeoutCause(r.Context(), h.cfg.Timeout, h.late())
-	defer cancel()
-	if !h.enter(ctx) {
+// admit takes a slot. If it returns false, it has already responded with an error.
+func (h *Handler) admit(w http.ResponseWriter, r *http.Request) bool {
+	if !h.enter(r.Context()) {
 		w.Header().Set("Retry-After", "1")
 		if h.isClosed() {
 			http.Error(w, "stopping", http.StatusServiceUnavailable)
-			return
+			return false
 		}
+		h.limits.reached(fmt.Sprintf("%d instances at a time", h.cfg.Concurrent), "Concurrent")
 		http.Error(w, fmt.Sprintf("busy: %d requests are being served, which is the maximum", h.cfg.Concurrent), http.StatusServiceUnavailable)
-		return
+		return false
 	}
-	defer func() { <-h.slots }()
 	// The guest is stopped before this deadline, which leaves time to send an error. An embedder's ResponseWriter need
 	// not support deadlines.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(h.cfg.Timeout + refusalTime))
-	run(ctx, w, r)
+	return true
 }
 
-// late returns the cause when a guest exceeds its time limit.
-func (h *Handler) late() error {
-	return fmt.Errorf("%w: the request took longer than the limit of %v", context.DeadlineExceeded, h.cfg.Timeout)
+// bodyTooLarge logs that a body exceeds Config.BodyBytes.
+func (h *Handler) bodyTooLarge() {
+	h.limits.reached(bytesize.Rough(h.cfg.BodyBytes)+" for the body of a request", "BodyBytes")
+}
+
+// bodiesFull logs that a body does not fit Config.AllBodyBytes.
+func (h *Handler) bodiesFull() {
+	h.limits.reached(bytesize.Rough(h.cfg.AllBodyBytes)+" for the bodies of all requests", "AllBodyBytes")
 }
 
 // enter waits for a slot.
@@ -188,7 +204,7 @@ func (h *Handler) enter(ctx context.Context) bool {
 		return true
 	default:
 	}
-	wait := time.NewTimer(h.cfg.QueueWait)
+	wait := time.NewTimer(min(h.cfg.QueueWait, h.cfg.Timeout))
 	defer wait.Stop()
 	select {
 	case h.slots <- struct{}{}:
@@ -199,44 +215,26 @@ func (h *Handler) enter(ctx context.Context) bool {
 	return false
 }
 
-// finish completes the response after a guest has ended.
-func (h *Handler) finish(w http.ResponseWriter, r *http.Request, sent wasi.Progress, err error) {
-	if err == nil {
-		return
-	}
-	h.cfg.Logger.Warn("guest failed", "method", r.Method, "path", r.URL.Path, "error", err)
-	switch sent {
-	case wasi.ResponseBegun:
-		panic(http.ErrAbortHandler) // makes net/http close the connection
-	case wasi.ResponseComplete:
-		return
-	}
-	status := http.StatusBadGateway
-	if errors.Is(err, context.DeadlineExceeded) {
-		status = http.StatusGatewayTimeout
-	} else if own, ok := errors.AsType[*wasi.StatusError](err); ok {
-		status = own.Status
-	}
-	http.Error(w, http.StatusText(status), status)
-}
-
-// logLines returns a writer for a guest's standard error that logs each line.
-func (h *Handler) logLines(r *http.Request) *lines {
-	return &lines{log: func(line string) { h.cfg.Logger.Info("guest", "path", r.URL.Path, "stderr", line) }}
+// logLines returns a writer for one of a guest's standard streams that logs each line.
+func (h *Handler) logLines(path string) *lines {
+	return &lines{log: func(line string) { h.cfg.Logger.Info("guest", "path", path, "stderr", line) }}
 }
 
 // process returns what all instances have in common.
 func (h *Handler) process(log *messages) wasi.Process {
 	return wasi.Process{
 		Open: h.cfg.Open, Args: []string{"guest"}, Env: h.cfg.Env, HTTP: h.cfg.HTTP, Dirs: h.cfg.Dirs, Config: h.cfg.Config, Log: log.add,
+		LimitReached: h.limits.reached,
 	}
 }
 
-// messages logs up to maxLines of an instance's wasi:logging messages. Only the instance uses it, one call at a time.
+// messages logs up to maxLines of an instance's wasi:logging messages, and as many warnings and errors, so that other
+// messages cannot displace these. Only the instance uses it, one call at a time.
 type messages struct {
-	logger *slog.Logger
-	path   string // path of the request; empty while the instance waits for one
-	logged int
+	logger   *slog.Logger
+	path     string // path of the request; empty while the instance waits for one
+	notes    int    // number of messages below slog.LevelWarn
+	warnings int    // number of the other messages
 }
 
 func (m *messages) add(level slog.Level, about, message string) {
@@ -244,11 +242,15 @@ func (m *messages) add(level slog.Level, about, message string) {
 	if !m.logger.Enabled(ctx, level) {
 		return
 	}
-	m.logged++
+	count := &m.notes
+	if level >= slog.LevelWarn {
+		count = &m.warnings
+	}
+	*count++
 	switch {
-	case m.logged <= maxLines:
+	case *count <= maxLines:
 		m.logger.Log(ctx, level, "guest", "path", m.path, "context", about, "message", message)
-	case m.logged == maxLines+1:
-		m.logger.Warn("further messages of the guest are omitted", "path", m.path)
+	case *count == maxLines+1:
+		m.logger.Warn("further messages of the guest are omitted", "path", m.path, "limit", maxLines)
 	}
 }

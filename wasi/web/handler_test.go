@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"log/slog"
@@ -25,6 +26,8 @@ import (
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+var cacheDir = flag.String("cache", "", "directory for compiled code")
 
 // long is far more than anything here takes: reaching it is a failure.
 const long = testkit.Limit
@@ -62,7 +65,7 @@ func open(t *testing.T, edit func(c *Config)) *site {
 
 func openGuest(t *testing.T, binary []byte, edit func(c *Config)) *site {
 	t.Helper()
-	host, err := wasi.Open(t.Context(), wasi.Config{})
+	host, err := wasi.Open(t.Context(), wasi.Config{CacheDir: *cacheDir})
 	testkit.Must(t, err)
 	t.Cleanup(func() { testkit.Must(t, host.Close(context.Background())) })
 	guest, err := host.Compile(t.Context(), binary)
@@ -159,6 +162,7 @@ func TestRequestsAreBounded(t *testing.T) {
 	if resp, _, err := s.ask("POST", "/echo", strings.Repeat("x", 101)); err != nil || resp.StatusCode != http.StatusRequestEntityTooLarge {
 		t.Errorf("a large body: %+v, %v", resp, err)
 	}
+	s.logs(`limit="100 B for the body of a request" setting=BodyBytes`)
 	if resp, _, err := s.ask("POST", "/echo", strings.Repeat("x", 100)); err != nil || resp.StatusCode != http.StatusOK {
 		t.Errorf("a body that just fits: %+v, %v", resp, err)
 	}
@@ -207,6 +211,7 @@ func TestSlowBodies(t *testing.T) {
 	if resp, _, err := s.ask("POST", "/echo", strings.Repeat("x", 50)); err != nil || resp.StatusCode != http.StatusServiceUnavailable {
 		t.Errorf("more bodies than there may be: %+v, %v", resp, err)
 	}
+	s.logs("setting=AllBodyBytes")
 	if resp, _, err := s.ask("POST", "/echo", strings.Repeat("x", 40)); err != nil || resp.StatusCode != http.StatusOK {
 		t.Errorf("a body that fits beside it: %+v, %v", resp, err)
 	}
@@ -225,6 +230,7 @@ func TestLateBody(t *testing.T) {
 	if got := received(t, s.begin("")); got != http.StatusRequestTimeout {
 		t.Errorf("got %d", got)
 	}
+	s.logs("setting=Timeout")
 	s.holds(0)
 }
 
@@ -295,34 +301,18 @@ func TestHeadInPieces(t *testing.T) {
 
 // Guests above the limit wait for a moment, then are refused.
 func TestBusy(t *testing.T) {
-	s := open(t, func(c *Config) {
-		c.Concurrent = 1
-		c.QueueWait = 20 * time.Millisecond
-		c.Timeout = 2 * long
-	})
-	ctx, stop := context.WithCancel(t.Context())
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.server.URL+"/loop", nil)
-	testkit.Must(t, err)
-	ended := make(chan error, 1)
-	go func() {
-		resp, err := s.client.Do(req)
-		if err == nil {
-			err = errors.Join(errors.New("it was answered"), resp.Body.Close())
-		}
-		ended <- err
-	}()
-	testkit.Await(t, "the first guest runs", func() bool { return len(s.handler.slots) > 0 }) // or the second could take its place
-	if resp, _, err := s.ask("GET", "/echo", ""); err != nil || resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("Retry-After") == "" {
+	s := openStepped(t, "cgisteps", func(c *Config) { c.Concurrent, c.QueueWait = 1, 20*time.Millisecond })
+	s.connect().send("GET", "/", "")
+	resume := s.reaches("before")
+	if resp, _, err := s.ask("GET", "/", ""); err != nil || resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("Retry-After") == "" {
 		t.Errorf("a second guest: %+v, %v", resp, err)
 	}
-	stop() // the client disconnects, which stops the guest
-	if err := <-ended; !errors.Is(err, context.Canceled) {
-		t.Errorf("the first: %v", err)
-	}
-	testkit.Await(t, "the slot is released", func() bool {
-		resp, _, err := s.ask("GET", "/echo", "")
-		return err == nil && resp.StatusCode == http.StatusOK
-	})
+	s.logs("setting=Concurrent")
+	resume()
+	s.reaches("after")()
+	testkit.Await(t, "the slot is released", func() bool { return len(s.handler.slots) == 0 })
+	s.connect().send("GET", "/", "")
+	s.reaches("before")
 }
 
 func TestConfigIsChecked(t *testing.T) {

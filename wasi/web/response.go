@@ -18,12 +18,16 @@ import (
 // which it streams to the client.
 type response struct {
 	w http.ResponseWriter
+	// finished is called when the guest has written exactly the Content-Length that it declared. Without one, the
+	// response ends with the program.
+	finished func()
 
 	// mu is needed because a stopped guest may still be writing.
 	mu    sync.Mutex
 	head  bytes.Buffer // buffered until it is complete
 	line  int          // start of its last, incomplete line
 	begun bool         // whether the header has been sent
+	left  int64        // the rest of the declared Content-Length; negative if there is none, or the guest has exceeded it
 	err   error        // the first error; further writes fail
 }
 
@@ -45,6 +49,9 @@ func (o *response) Write(b []byte) (n int, _ error) {
 	defer o.mu.Unlock()
 	if o.err == nil {
 		n, o.err = o.write(b)
+	}
+	if o.err == nil && o.begun && o.left == 0 {
+		o.finished()
 	}
 	return n, o.err
 }
@@ -78,6 +85,7 @@ func (o *response) pass(b []byte) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
 	}
+	o.left -= int64(len(b))
 	n, err := o.w.Write(b)
 	if errors.Is(err, http.ErrBodyNotAllowed) { // the answer to a HEAD, for example: pretend success
 		return len(b), nil
@@ -113,6 +121,7 @@ func (o *response) begin(head []byte) error {
 	if err != nil {
 		return err
 	}
+	o.left = contentLength(http.Header(h))
 	h.Del("Status")
 	for _, name := range hopByHop {
 		h.Del(name)
@@ -151,7 +160,7 @@ type lines struct {
 	logged int // lines
 }
 
-// maxLine limits the length of a logged line, and maxLines the number of logged lines per request.
+// maxLine limits the length of a logged line, and maxLines the number of logged lines per request and stream.
 const (
 	maxLine  = 4 << 10
 	maxLines = 100
@@ -187,7 +196,7 @@ func (l *lines) flush() {
 	case l.logged < maxLines:
 		l.log(string(l.rest))
 	case l.logged == maxLines:
-		l.log("further lines are omitted")
+		l.log(fmt.Sprintf("further lines are omitted: the limit is %d per request", maxLines))
 	}
 	l.rest = l.rest[:0]
 }
