@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -112,22 +111,6 @@ func (g *guest) flags(t *cli, cmd *cobra.Command, memoryMiB int64) *cobra.Comman
 	return t.connects(cmd)
 }
 
-// http returns the transport for the guest's HTTP requests, nil for hosts that are not allowed. It reports the first
-// refused request.
-func (g *guest) http(t *terminal.Terminal) func(host string) http.RoundTripper {
-	allowed := wasi.AllowHTTP(g.allowHTTP...)
-	var told sync.Once
-	return func(host string) http.RoundTripper {
-		transport := allowed(host)
-		if transport == nil {
-			told.Do(func() {
-				t.Err.Printf("manykv: a request of the guest to %.100q was refused: add --allow-http %.100q\n", host, host)
-			})
-		}
-		return transport
-	}
-}
-
 // dirFlag returns the value of --dir or --writable-dir, which rejects directories that conflict with the others. Both
 // flags share a list, because many programs start in its first directory.
 func (g *guest) dirFlag(writable bool) *parsed {
@@ -201,7 +184,7 @@ func (g *guest) start(ctx, compiling context.Context, t *cli, file string, stats
 		defer func() { err = errors.Join(err, host.Close(context.WithoutCancel(compiling))) }()
 		return run(compiled, wasi.Process{
 			Open: g.permissions(t.Terminal, names, open), Args: []string{file}, Env: g.env, Stdout: t.Out, Stderr: t.Err, HTTP: g.http(t.Terminal), Dirs: g.dirs,
-			Config: config, Log: g.log(compiling, t.Err),
+			Config: config, Log: g.log(compiling, t.Err), LimitReached: g.logLimit(t.Err),
 		})
 	}
 	if g.inMemory {

@@ -107,9 +107,18 @@ func parseGuestLevel(name string) (slog.Level, error) {
 	return level, nil
 }
 
-// logger returns the command's log, which has names for all levels of wasi:logging.
+// limitFlags has the flag for each field of wasi.Config and web.Config that the log names when a limit is reached.
+var limitFlags = map[string]string{
+	"MemoryBytes": "--max-memory", "Concurrent": "--concurrent", "Timeout": "--request-timeout",
+	"BodyBytes": "--max-body", "AllBodyBytes": "--max-body",
+}
+
+// logger returns the command's log, which has names for all levels of wasi:logging, and flags in place of fields.
 func (g *guest) logger(w io.Writer) *slog.Logger {
 	named := func(_ []string, a slog.Attr) slog.Attr {
+		if a.Key == "setting" && limitFlags[a.Value.String()] != "" {
+			return slog.String("flag", limitFlags[a.Value.String()])
+		}
 		if a.Key != slog.LevelKey {
 			return a
 		}
@@ -123,6 +132,18 @@ func (g *guest) logger(w io.Writer) *slog.Logger {
 		}
 	}
 	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: g.level, ReplaceAttr: named}))
+}
+
+// logLimit returns the function that writes the limits that the guest reaches to w.
+func (g *guest) logLimit(w io.Writer) func(limit, setting string) {
+	logger := g.logger(w)
+	return func(limit, setting string) {
+		args := []any{"limit", limit}
+		if setting != "" {
+			args = append(args, "setting", setting)
+		}
+		logger.Warn("limit reached", args...)
+	}
 }
 
 // log returns the function that writes the guest's wasi:logging messages to w.

@@ -81,7 +81,7 @@ func (r *wasmRun) run(ctx context.Context, t *cli, args []string) error {
 	return r.start(ctx, ctx, t, args[0], stats, func(guest *wasi.Guest, process wasi.Process) error {
 		if r.limit > 0 {
 			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeoutCause(ctx, r.limit, fmt.Errorf("it took longer than %v", r.limit))
+			ctx, cancel = context.WithTimeoutCause(ctx, r.limit, fmt.Errorf("it took longer than %v (--run-timeout)", r.limit))
 			defer cancel()
 		}
 		process.Args, process.Stdin = args, t.In

@@ -14,6 +14,7 @@ import (
 
 	"github.com/manykv/manykv/cmd/internal/address"
 	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/server"
 	"github.com/manykv/manykv/wasi"
 	"github.com/manykv/manykv/wasi/web"
 )
@@ -36,11 +37,16 @@ response slowly occupies an instance. Run it behind a proxy that handles both.
 Components receive the headers that Spin sets, such as spin-client-addr, which then has the
 proxy's address. Clients cannot set these headers.
 
-Limits: --max-body per request, and 64 MiB for all request bodies together; --concurrent
-instances of --max-memory each; --request-timeout for receiving the body, and again for
-the response; 16 KiB and 100 headers for the head of a request. On SIGTERM and SIGINT,
-requests in progress are completed. The client's certificate files are checked for changes
-every minute, and immediately on SIGHUP.
+A guest runs until it ends or reaches --request-timeout, even if its client disconnects or
+its response is complete. On SIGTERM and SIGINT, running guests are allowed to finish. The
+client's certificate files are checked for changes every minute, and immediately on SIGHUP.
+
+Limits: --concurrent instances of --max-memory each. By default they share half of the
+memory of the machine or container: 16 to 256 instances of 64 to 256 MiB. Further requests
+wait for a sixth of --request-timeout, at least 1 s, and then get 503. --max-body per
+request, and 16 times that for all request bodies together, from 64 MiB to 1 GiB;
+--request-timeout for receiving the body, and again for the guest; 16 KiB and 100 headers
+for the head of a request. When a limit is reached, the log names its flag.
 
 Exit codes: 0 stopped by a signal; 1 failure; 2 usage error.`
 
@@ -60,6 +66,7 @@ func wasmServeCommand(t *cli, until *service) *cobra.Command {
 		Short: "Serve HTTP with a guest, one new instance per request",
 		Long:  wasmServeHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			s.deriveDefaults(server.ReadHost(t.lookupEnv, 0).Usable(), cmd.Flags().Changed)
 			return s.run(cmd.Context(), t, until, args[0])
 		},
 	}
@@ -67,16 +74,43 @@ func wasmServeCommand(t *cli, until *service) *cobra.Command {
 	f.StringVar(&s.listen, "listen", "127.0.0.1:8080", "`host:port` to listen on")
 	f.DurationVar(&s.limit, "request-timeout", 30*time.Second, "time limit of a request")
 	f.Int64Var(&s.maxBody, "max-body", 4, "maximum size of a request body, in `MiB`")
-	f.IntVar(&s.concurrent, "concurrent", 16, "maximum number of instances that run at the same time")
-	return s.flags(t, cmd, 64)
+	f.IntVar(&s.concurrent, "concurrent", 0, "maximum number of instances that run at the same time; default: derived from the machine's memory")
+	s.flags(t, cmd, 0)
+	f.Lookup("max-memory").Usage += "; default: derived from the machine's memory"
+	return cmd
+}
+
+// The ranges of the defaults. JavaScript needs more than 64 MiB for repeated large batches, and Go's collector as much again as the
+// instances. Each instance also has connections, so their number is limited even if memory is not.
+const (
+	minInstanceMiB, maxInstanceMiB = 64, 256
+	minInstances, maxInstances     = 16, 256
+	instanceShare                  = 2 // the divisor for the machine's memory
+)
+
+// deriveDefaults divides a share of the machine's memory among the instances, unless flags have set both limits.
+func (s *wasmServe) deriveDefaults(machineBytes int64, isSet func(flag string) bool) {
+	budgetMiB := machineBytes / instanceShare >> 20
+	if !isSet("max-memory") {
+		instances := int64(max(s.concurrent, minInstances))
+		s.memoryMiB = min(max(budgetMiB/instances, minInstanceMiB), maxInstanceMiB)
+	}
+	if !isSet("concurrent") {
+		s.concurrent = int(min(max(budgetMiB/max(s.memoryMiB, 1), minInstances), maxInstances))
+	}
 }
 
 // Limits of the listener that no application needs to change.
 const (
-	headTimeout    = 5 * time.Second
-	idleTimeout    = time.Minute
-	maxHeadBytes   = 16 << 10
-	serveStopAfter = 10 * time.Second // for requests in progress
+	headTimeout  = 5 * time.Second
+	idleTimeout  = time.Minute
+	maxHeadBytes = 16 << 10
+	// queueShare is the divisor of --request-timeout for the wait for an instance, which lets a burst of requests pass.
+	queueShare = 6
+	// stopMargin is how long a stop waits beyond the time limits of the requests in progress.
+	stopMargin = 10 * time.Second
+	// allBodies is how many bodies of --max-body fit the memory for all bodies, which is within the given range.
+	allBodies, minAllBodiesMiB, maxAllBodiesMiB = 16, 64, 1 << 10
 )
 
 func (s *wasmServe) check() error {
@@ -114,44 +148,48 @@ func (s *wasmServe) run(ctx context.Context, t *cli, until *service, file string
 		handler, err := web.New(web.Config{
 			Guest: guest, Open: process.Open, Env: process.Env, Timeout: s.limit, BodyBytes: s.maxBody << 20, Concurrent: s.concurrent, Logger: logger,
 			HTTP: process.HTTP, Dirs: process.Dirs, Config: process.Config,
+			QueueWait: s.queueWait(), AllBodyBytes: min(max(allBodies*s.maxBody, minAllBodiesMiB), maxAllBodiesMiB) << 20,
 		})
 		if err != nil {
 			return err
 		}
-		defer func() { // aborted requests stop their guests
-			closing, cancel := context.WithTimeout(lasting, serveStopAfter)
+		defer func() { // guests may outlive their connections
+			closing, cancel := context.WithTimeout(lasting, s.limit+stopMargin)
 			defer cancel()
 			err = errors.Join(err, handler.Close(closing))
 		}()
-		logger.Info("serving", "url", fmt.Sprintf("http://%s/", l.Addr()), "guest", file)
-		return serveHTTP(ctx, l, handler, s.limit, logger)
+		logger.Info("serving", "url", fmt.Sprintf("http://%s/", l.Addr()), "guest", file, "concurrent", s.concurrent, "max_memory", fmt.Sprintf("%dMiB", s.memoryMiB))
+		return s.serveHTTP(ctx, l, handler, logger)
 	})
 }
 
+// queueWait returns how long a request may wait for an instance.
+func (s *wasmServe) queueWait() time.Duration { return max(s.limit/queueShare, time.Second) }
+
 // serveHTTP serves until ctx ends, then waits for requests in progress.
-func serveHTTP(ctx context.Context, l net.Listener, handler http.Handler, limit time.Duration, logger *slog.Logger) error {
-	server := &http.Server{
+func (s *wasmServe) serveHTTP(ctx context.Context, l net.Listener, handler http.Handler, logger *slog.Logger) error {
+	srv := &http.Server{
 		Handler:           handler,
 		ReadHeaderTimeout: headTimeout,
-		ReadTimeout:       limit,
-		WriteTimeout:      2 * limit, // reading the body, and running the guest
+		ReadTimeout:       s.limit,
+		WriteTimeout:      2*s.limit + s.queueWait(), // reading the body, waiting, and running the guest
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeadBytes,
 		ErrorLog:          slog.NewLogLogger(logger.Handler(), slog.LevelWarn),
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- server.Serve(l) }()
+	go func() { ended <- srv.Serve(l) }()
 	select {
 	case err := <-ended:
 		return err
 	case <-ctx.Done():
 	}
 	logger.Info("stopping", "why", context.Cause(ctx))
-	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), serveStopAfter)
+	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), srv.WriteTimeout+stopMargin)
 	defer cancel()
-	err := server.Shutdown(stopping)
+	err := srv.Shutdown(stopping)
 	if err != nil {
-		err = errors.Join(fmt.Errorf("requests in progress were aborted: %w", err), server.Close())
+		err = errors.Join(fmt.Errorf("requests in progress were aborted: %w", err), srv.Close())
 	}
 	if served := <-ended; !errors.Is(served, http.ErrServerClosed) {
 		err = errors.Join(err, served)

@@ -51,6 +51,17 @@ func readHost(root fs.FS, lookupEnv LookupEnv, localNodes int) Host {
 	return h
 }
 
+// Usable returns the lowest of the limits of the machine, the container and GOMEMLIMIT, or 0 if none is known.
+func (h Host) Usable() int64 {
+	var lowest int64
+	for _, limit := range []int64{h.machine, h.container, h.goLimit} {
+		if limit > 0 && (lowest == 0 || limit < lowest) {
+			lowest = limit
+		}
+	}
+	return lowest
+}
+
 // defaultMemory returns the default of the setting memory, and its source. It is 0 if nothing is known.
 func (h Host) defaultMemory() (bytes int64, source string) {
 	source = "unknown"
