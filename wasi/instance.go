@@ -58,6 +58,7 @@ type Instance struct {
 	interrupt api.MutableGlobal
 	policy    Policy
 	handles   handles
+	clocks    clocks
 	dirs      []preview2.Dir
 	system    *preview2.System // state of WASI 0.2; nil: the guest does not import it
 	realloc   api.Function     // the guest's cabi_realloc, for WASI 0.2
@@ -138,7 +139,7 @@ func (in *Instance) link(ctx context.Context, config wazero.ModuleConfig) error 
 // wasiConfig configures what the guest sees through WASI.
 func (in *Instance) wasiConfig(config wazero.ModuleConfig, p Process) wazero.ModuleConfig {
 	sleep := func(ns int64) { wait.For(in.running, time.Duration(ns)) } // wazero does not pass on the call's context
-	config = config.WithArgs(p.Args...).WithSysWalltime().WithSysNanotime().WithNanosleep(sleep)
+	config = in.clocks.configure(config).WithArgs(p.Args...).WithNanosleep(sleep)
 	for _, e := range p.Env {
 		name, value, _ := strings.Cut(e, "=")
 		config = config.WithEnv(name, value)

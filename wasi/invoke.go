@@ -20,14 +20,21 @@ const (
 // maxResult limits the string that an exported function returns.
 const maxResult = 16 << 20
 
-// Start runs a program (the function _start of a WASI command) to its end. It returns an *ExitError if the exit code
-// is not 0.
+// Start runs a program (_start, or wasi:cli/run) to its end. It returns an *ExitError if the exit code is not 0.
 func (in *Instance) Start(ctx context.Context) error {
-	f := in.module.ExportedFunction(in.guest.program())
+	name := in.guest.program()
+	f := in.module.ExportedFunction(name)
 	if f == nil {
 		return fmt.Errorf("%w: the guest is not a program: it exports no %s; functions that can be invoked: %v", kv.ErrInvalid, startName, in.guest.invocable())
 	}
-	results, err := in.run(ctx, f)
+	var results []uint64
+	var err error
+	if name != startName { // _start initializes the guest itself
+		err = in.initialize(ctx)
+	}
+	if err == nil {
+		results, err = in.run(ctx, f)
+	}
 	if len(results) > 0 && results[0] != 0 { // the result of wasi:cli/run
 		return &ExitError{1}
 	}
@@ -53,7 +60,7 @@ const (
 	ReturnsResult                // a result<string, string>
 )
 
-// initialize calls _initialize once, before the first function of a guest that is not a program.
+// initialize calls _initialize once, before any other function except _start.
 func (in *Instance) initialize(ctx context.Context) error {
 	if f := in.module.ExportedFunction(initializeName); f != nil && !in.initialized {
 		if _, err := in.run(ctx, f); err != nil {

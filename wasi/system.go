@@ -22,8 +22,8 @@ const (
 	errnoNotSupported  = 58
 )
 
-// buildPreview1 provides preview 1, and the two functions that the adapter of components adds for sockets. Guests
-// never have sockets.
+// buildPreview1 provides preview 1, and the functions that the adapter of components adds: one for clocks, and two for
+// sockets. Guests never have sockets.
 func (h *Host) buildPreview1(ctx context.Context) error {
 	b := h.runtime.NewHostModuleBuilder(preview1)
 	wasi_snapshot_preview1.NewFunctionExporter().ExportFunctions(b)
@@ -31,6 +31,7 @@ func (h *Host) buildPreview1(ctx context.Context) error {
 		refuse := func(_ context.Context, stack []uint64) { stack[0] = errno }
 		b = b.NewFunctionBuilder().WithGoFunction(api.GoFunc(refuse), oneWord, oneWord).Export(name)
 	}
+	b = b.NewFunctionBuilder().WithGoFunction(api.GoFunc(servePause), oneWord, nil).Export(pauseName)
 	var err error
 	h.preview1, err = b.Instantiate(ctx)
 	return err
