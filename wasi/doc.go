@@ -1,13 +1,18 @@
 // Package wasi runs WebAssembly guests that call wasi:keyvalue, on wazero.
 //
-//	host, err := wasi.Open(ctx, wasi.Config{})
-//	defer host.Close(ctx)
-//	guest, err := host.Compile(ctx, binary)
-//	text, err := guest.Invoke(ctx, wasi.Process{Open: wasi.Buckets(c, map[string]string{"": "files"})}, "hello", wasi.ReturnsKnown)
+// [Open] creates a [Host], which owns the compiled code. [Host.Compile] turns a core module or a component into a
+// [Guest], which can be instantiated any number of times, concurrently. An [Instance] has a guest's memory and handles,
+// for one goroutine at a time. A [Process] gives it buckets: those of a cluster with [Buckets], or those in memory with
+// [NewMemory].
+//
+// To serve HTTP with a guest, use [github.com/manykv/manykv/wasi/web]. To write one in Go, use
+// [github.com/manykv/manykv/wasi/guest].
 //
 // This package is part of manykv's public API, and stays compatible across releases.
 //
-// It promises the interfaces store, batch and atomics in the versions 0.2.0-draft and
+// # Promises
+//
+// The host provides the interfaces store, batch and atomics in the versions 0.2.0-draft and
 // 0.2.0-draft2, as defined by the WIT in wasi/wit. One call of a guest is one call of a
 // Bucket, so get-many, set-many and delete-many take one round trip; order and length are
 // preserved; errors map to the cases of the variant. A guest that violates the canonical
@@ -19,15 +24,16 @@
 //
 // Spin's fermyon:spin/key-value@2.0.0 opens the same buckets, and its variables@2.0.0 reads the
 // configuration. Guests also have WASI preview 1 and 0.2, wasi:logging and wasi:config, with
-// the arguments, streams, directories, hosts, log and configuration that a Process gives them:
-// see package wasi/internal/preview2.
+// the arguments, streams, directories, hosts, log and configuration that a Process gives them.
 //
-// It refuses components of several linked modules. It also refuses guests that import anything
-// else, with an error that names the interfaces, unless Config.TrapUnknownImports is set.
+// # Unsupported guests
 //
-// A Host owns the compiled code. A Guest is compiled once and can be instantiated any
-// number of times, concurrently. An Instance has a guest's memory and handles, for one
-// goroutine at a time.
+// Guests may use WebAssembly 2.0 and extended constants. The host refuses other features, such as exceptions and tail
+// calls, as well as composed components, components of several linked modules, and WASI 0.3. The error says which of
+// these applies. The host also refuses guests that import unknown functions, with an [ImportError], unless
+// [Config.TrapUnknownImports] is set.
+//
+// # Implementation
 //
 // The path of a call: a guest's import is a function of the adapter (adapter.go), a small
 // module between guest and host. It calls the host's function (listed in functions.go,

@@ -1,5 +1,3 @@
-//go:build wasip1
-
 package guest
 
 import (
@@ -23,50 +21,10 @@ var mu sync.Mutex
 var (
 	area   [4]uint64  // where the host writes a result
 	blocks [][]uint64 // allocated by the host for the answer
-	held   any        // the arguments, so that they escape to the heap
 	packed []uint32   // a list of arguments: addresses and lengths
 )
 
-// cabiRealloc allocates memory for a part of the host's answer. It stays referenced until
-// the answer is read, and then by the results that use it.
-//
-//go:wasmexport cabi_realloc
-func cabiRealloc(old, oldSize, align, size uint32) uint32 {
-	if align > 8 {
-		panic("cabi_realloc: no type is aligned to more than 8 bytes")
-	}
-	block := make([]uint64, max(1, (uint64(size)+7)/8))
-	blocks = append(blocks, block)
-	if old != 0 {
-		copy(bytesAt(address(unsafe.Pointer(&block[0])), size), bytesAt(old, min(oldSize, size)))
-	}
-	return address(unsafe.Pointer(&block[0]))
-}
-
 func address(p unsafe.Pointer) uint32 { return uint32(uintptr(p)) }
-
-// bytesAt returns the memory at an address, which is in one of blocks or held.
-func bytesAt(at, n uint32) []byte {
-	if n == 0 {
-		return nil
-	}
-	return unsafe.Slice((*byte)(unsafe.Pointer(uintptr(at))), n)
-}
-
-// call calls the host with mu held and reads its answer. Until then it keeps arguments
-// alive and in place.
-func call(arguments any, host func(result unsafe.Pointer), read func() error) error {
-	mu.Lock()
-	defer mu.Unlock()
-	held = arguments
-	area = [4]uint64{}
-	host(unsafe.Pointer(&area))
-	err := read()
-	held, packed = nil, packed[:0]
-	clear(blocks)
-	blocks = blocks[:0]
-	return err
-}
 
 // none is never the index of a handle.
 const none = 0
@@ -97,7 +55,7 @@ func owned(at int) []byte {
 // text returns a copy of the string at an offset.
 func text(at int) string { return string(bytesAt(word(at), word(at+4))) }
 
-// pack appends the address and length of a string or of bytes to packed.
+// packString appends the address and length of a string to packed; packBytes does so for bytes.
 func packString(s string) {
 	packed = append(packed, address(unsafe.Pointer(unsafe.StringData(s))), uint32(len(s)))
 }
@@ -113,7 +71,9 @@ func list(words int) (at unsafe.Pointer, n uint32) {
 
 // Errors of the store.
 var (
-	ErrNoSuchStore  = errors.New("no such bucket")
+	// ErrNoSuchStore means that the identifier has no bucket, or that the bucket was deleted.
+	ErrNoSuchStore = errors.New("no such bucket")
+	// ErrAccessDenied means that the guest may not open the bucket, or may only read it.
 	ErrAccessDenied = errors.New("access denied")
 )
 

@@ -1,23 +1,6 @@
-//go:build wasip1
-
 package guest
 
 import "unsafe"
-
-//go:wasmimport wasi:keyvalue/atomics@0.2.0-draft2 increment
-func hostIncrement(bucket uint32, key string, delta int64, result unsafe.Pointer)
-
-//go:wasmimport wasi:keyvalue/atomics@0.2.0-draft2 [static]cas.new
-func hostNewCAS(bucket uint32, key string, result unsafe.Pointer)
-
-//go:wasmimport wasi:keyvalue/atomics@0.2.0-draft2 [method]cas.current
-func hostCurrent(cas uint32, result unsafe.Pointer)
-
-//go:wasmimport wasi:keyvalue/atomics@0.2.0-draft2 swap
-func hostSwap(cas uint32, value unsafe.Pointer, n uint32, result unsafe.Pointer)
-
-//go:wasmimport wasi:keyvalue/atomics@0.2.0-draft2 [resource-drop]cas
-func hostDropCAS(cas uint32)
 
 // Increment adds delta to the value of key, decimal text, and returns the sum; an
 // absent key counts from 0.

@@ -1,17 +1,6 @@
-//go:build wasip1
-
 package guest
 
 import "unsafe"
-
-//go:wasmimport wasi:keyvalue/batch@0.2.0-draft2 get-many
-func hostGetMany(bucket uint32, keys unsafe.Pointer, n uint32, result unsafe.Pointer)
-
-//go:wasmimport wasi:keyvalue/batch@0.2.0-draft2 set-many
-func hostSetMany(bucket uint32, pairs unsafe.Pointer, n uint32, result unsafe.Pointer)
-
-//go:wasmimport wasi:keyvalue/batch@0.2.0-draft2 delete-many
-func hostDeleteMany(bucket uint32, keys unsafe.Pointer, n uint32, result unsafe.Pointer)
 
 // Pair is a key with its value.
 type Pair struct {

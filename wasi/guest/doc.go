@@ -1,24 +1,28 @@
-// Package guest lets WebAssembly programs in Go call wasi:keyvalue, version
-// 0.2.0-draft2:
+// Package guest lets WebAssembly programs in Go call wasi:keyvalue, version 0.2.0-draft2. [Open] returns a [Bucket],
+// whose methods read and write keys. Build and run a program like this:
 //
-//	b, err := guest.Open("")
-//	err = b.SetMany([]guest.Pair{{Key: "a", Value: []byte("1")}, {Key: "b", Value: []byte("2")}})
-//	pairs, err := b.GetMany([]string{"b", "none", "a"}) // in this order; nil for none
+//	GOOS=wasip1 GOARCH=wasm go build -o app.wasm .
+//	manykv wasm run app.wasm --memory --bucket-map =files
+//
+// With -buildmode=c-shared, a program can export single functions instead: see [ReturnString], [ReturnResult] and
+// [Changed]. Package [github.com/manykv/manykv/wasi] runs both kinds too.
 //
 // This package is part of manykv's public API, and stays compatible across releases.
 //
-// It needs GOOS=wasip1 GOARCH=wasm and is empty on other platforms. `manykv wasm run` and
-// package wasi run programs built with it and, built with -buildmode=c-shared, single
-// functions (ReturnString, ReturnResult). It cannot be used in a component: see
-// docs/wasm.md.
+// # Calls and errors
 //
-// Each call makes one call to the host, and the program owns the results. Errors are
-// ErrNoSuchStore, ErrAccessDenied, *OtherError and, from Swap, *ConflictError. It is safe
-// for concurrent use; calls are serialized, since a guest has one thread.
+// Each call makes one call to the host, and the program owns the results. Errors are [ErrNoSuchStore],
+// [ErrAccessDenied], [*OtherError] and, from [CAS.Swap], [*ConflictError]. The package is safe for concurrent use;
+// calls are serialized, since a guest has one thread.
 //
-// It does not validate arguments. The host stops a guest that passes a key or identifier
-// that is not valid UTF-8, or uses a closed Bucket or CAS.
+// It does not validate arguments. The host stops a guest that passes a key or identifier that is not valid UTF-8, or
+// uses a closed Bucket or CAS.
 //
-// It exports cabi_realloc, with which the host allocates memory for answers: programs that
-// use this package must not export it themselves.
+// # Limits
+//
+// The package compiles on every platform, but outside wasip1 its calls fail with [errors.ErrUnsupported].
+//
+// It exports cabi_realloc, with which the host allocates memory for answers, so programs that use it must not export
+// that function themselves. It cannot be part of a component: to build one, use componentize-go and the bindings that
+// it generates.
 package guest

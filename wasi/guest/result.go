@@ -1,5 +1,3 @@
-//go:build wasip1
-
 package guest
 
 import "unsafe"
@@ -18,7 +16,7 @@ var (
 // `manykv wasm run --invoke hello --returns string` prints it.
 func ReturnString(s string) uint32 {
 	returnedText = s
-	returned = [3]uint32{address(unsafe.Pointer(unsafe.StringData(s))), uint32(len(s))}
+	returned = [3]uint32{address(unsafe.Pointer(unsafe.StringData(returnedText))), uint32(len(s))}
 	return address(unsafe.Pointer(&returned))
 }
 
@@ -30,6 +28,6 @@ func ReturnResult(s string, err error) uint32 {
 		tag, s = 1, err.Error()
 	}
 	returnedText = s
-	returned = [3]uint32{tag, address(unsafe.Pointer(unsafe.StringData(s))), uint32(len(s))}
+	returned = [3]uint32{tag, address(unsafe.Pointer(unsafe.StringData(returnedText))), uint32(len(s))}
 	return address(unsafe.Pointer(&returned))
 }

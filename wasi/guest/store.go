@@ -1,32 +1,9 @@
-//go:build wasip1
-
 package guest
 
 import (
 	"iter"
 	"unsafe"
 )
-
-//go:wasmimport wasi:keyvalue/store@0.2.0-draft2 open
-func hostOpen(identifier string, result unsafe.Pointer)
-
-//go:wasmimport wasi:keyvalue/store@0.2.0-draft2 [resource-drop]bucket
-func hostDropBucket(bucket uint32)
-
-//go:wasmimport wasi:keyvalue/store@0.2.0-draft2 [method]bucket.get
-func hostGet(bucket uint32, key string, result unsafe.Pointer)
-
-//go:wasmimport wasi:keyvalue/store@0.2.0-draft2 [method]bucket.set
-func hostSet(bucket uint32, key string, value unsafe.Pointer, n uint32, result unsafe.Pointer)
-
-//go:wasmimport wasi:keyvalue/store@0.2.0-draft2 [method]bucket.delete
-func hostDelete(bucket uint32, key string, result unsafe.Pointer)
-
-//go:wasmimport wasi:keyvalue/store@0.2.0-draft2 [method]bucket.exists
-func hostExists(bucket uint32, key string, result unsafe.Pointer)
-
-//go:wasmimport wasi:keyvalue/store@0.2.0-draft2 [method]bucket.list-keys
-func hostListKeys(bucket, some uint32, cursor string, result unsafe.Pointer)
 
 // Bucket is an open bucket. It is closed by Close or when the guest ends. The host stops a
 // guest that uses a closed bucket.

@@ -1,5 +1,3 @@
-//go:build wasip1
-
 package guest
 
 // Changed returns the arguments of a function that a program exports for `manykv wasm watch`, which calls it for each
