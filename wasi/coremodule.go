@@ -3,6 +3,7 @@ package wasi
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -35,10 +36,12 @@ func mainModule(modules []coreModule) ([]byte, error) {
 	switch {
 	case len(left) == 0:
 		return nil, fmt.Errorf("the component has no main module: its core modules (%s) are all shims or adapters", nameModules(modules))
+	case slices.ContainsFunc(left, func(m coreModule) bool { return m.nested }):
+		return nil, fmt.Errorf("the guest is a composed component (core modules: %s), which manykv does not support; "+
+			"if it was composed only to provide wasi:keyvalue, use the original component; otherwise %s", nameModules(left), otherHost)
 	case len(left) > 1:
-		return nil, fmt.Errorf("a component of several linked modules cannot be run: got %d core modules (%s), want 1", len(left), nameModules(left))
-	case left[0].nested:
-		return nil, fmt.Errorf("a component composed of others cannot be run: its core module (%s) is in a nested component", nameModules(left))
+		return nil, fmt.Errorf("the guest is a component of several linked modules (%s), which manykv does not support; "+
+			"link it statically, or %s", nameModules(left), otherHost)
 	}
 	return left[0].data, nil
 }

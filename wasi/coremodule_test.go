@@ -21,7 +21,13 @@ func TestModulesThatAreRefused(t *testing.T) {
 	inside := func(m []byte) []byte { return section(sectionComponent, componentOf(module(m))) }
 	run, p1 := coreOf(nil, "run"), [][2]string{{preview1, "fd_write"}}
 	shim := section(coreExportSection, vector(named("0", coreFunc, 0), named("$imports", coreTable, 0)))
-	const linked = "a component of several linked modules cannot be run: got "
+	linked := func(names string) string {
+		return "the guest is a component of several linked modules (" + names + "), which manykv does not support; link it statically, or " + otherHost
+	}
+	composed := func(names string) string {
+		return "the guest is a composed component (core modules: " + names + "), which manykv does not support; " +
+			"if it was composed only to provide wasi:keyvalue, use the original component; otherwise " + otherHost
+	}
 	for what, c := range map[string]struct {
 		sections [][]byte
 		says     string
@@ -29,15 +35,15 @@ func TestModulesThatAreRefused(t *testing.T) {
 		"components without one": {[][]byte{section(sectionComponent, componentOf())}, "the component has no core module: nothing to run"},
 		"what tools add": {[][]byte{module(nameOf("wit-component:shim", append([]byte(corePreamble), shim...))), module(coreOf(nil))},
 			`the component has no main module: its core modules ("wit-component:shim", number 1) are all shims or adapters`},
-		"one inside": {[][]byte{inside(nameOf("code", run))},
-			`a component composed of others cannot be run: its core module ("code") is in a nested component`},
-		"another inside": {[][]byte{module(run), inside(run)}, linked + "2 core modules (number 0, number 1), want 1"},
+		"one inside":     {[][]byte{inside(nameOf("code", run))}, composed(`"code"`)},
+		"two inside":     {[][]byte{inside(run), inside(run)}, composed("number 0, number 1")},
+		"another inside": {[][]byte{module(run), inside(run)}, composed("number 0, number 1")},
 		"a library": {[][]byte{module(nameOf("main", run)), module(append([]byte(corePreamble), shim...)), module(nameOf("libc.so", run))},
-			linked + `2 core modules ("main", "libc.so"), want 1`},
-		"an adapter that nobody uses": {[][]byte{module(coreOf(nil, "fd_write")), module(run)}, linked + "2 core modules (number 0, number 1), want 1"},
-		"a library around preview 1":  {[][]byte{module(coreOf(p1, "fd_write")), module(run)}, linked + "2 core modules (number 0, number 1), want 1"},
+			linked(`"main", "libc.so"`)},
+		"an adapter that nobody uses": {[][]byte{module(coreOf(nil, "fd_write")), module(run)}, linked("number 0, number 1")},
+		"a library around preview 1":  {[][]byte{module(coreOf(p1, "fd_write")), module(run)}, linked("number 0, number 1")},
 		"many, with a name over two lines": {slices.Repeat([][]byte{module(nameOf("a\nb", run))}, 11),
-			linked + "11 core modules (" + strings.Repeat(`"a\nb", `, 8) + "and 3 more), want 1"},
+			linked(strings.Repeat(`"a\nb", `, 8) + "and 3 more")},
 	} {
 		if _, err := unwrap(componentOf(c.sections...)); err == nil || err.Error() != c.says {
 			t.Errorf("%s: %v, want %q", what, err, c.says)

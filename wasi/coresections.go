@@ -15,6 +15,7 @@ const (
 	coreCodeSection      = 10
 	coreDataSection      = 11
 	coreDataCountSection = 12 // between the elements and the code, whatever its number
+	coreTagSection       = 13
 
 	coreFunc   = 0
 	coreTable  = 1
@@ -25,6 +26,8 @@ const (
 	formEmpty   = 0x40
 	formFunc    = 0x60
 	formFuncRef = 0x70
+	formRefNull = 0x63 // a typed reference that may be null
+	formRef     = 0x64
 
 	coreModuleName = 0
 )
@@ -43,8 +46,8 @@ const (
 )
 
 // coreSection checks the body of a section, except those that rewriter.section
-// rewrites.
-func (r *wasmReader) coreSection(id byte) {
+// rewrites. Its constants may read the first globals, which are the imported ones.
+func (r *wasmReader) coreSection(id byte, globals uint32) {
 	switch id {
 	case coreTypeSection:
 		r.each(r.coreType)
@@ -56,16 +59,19 @@ func (r *wasmReader) coreSection(id byte) {
 		r.each(func() {
 			r.coreValueType()
 			r.byte() // mutable
-			r.constant()
+			r.constant(globals)
 		})
 	case coreExportSection:
 		r.skip("*nbu")
 	case coreStartSection, coreDataCountSection:
 		r.u32()
 	case coreElementSection:
-		r.each(r.elements)
+		r.each(func() { r.elements(globals) })
 	case coreDataSection:
-		r.each(r.segment)
+		r.each(func() { r.segment(globals) })
+	case coreTagSection:
+		r.uses(featureExceptions)
+		r.fail("a section of tags")
 	default:
 		r.fail("unknown section")
 	}
@@ -74,18 +80,24 @@ func (r *wasmReader) coreSection(id byte) {
 // coreType skips the type of a function.
 func (r *wasmReader) coreType() {
 	if form := r.byte(); form != formFunc {
+		r.uses(typeFeature(form))
 		r.fail("a type of form %#02x, want %#02x, a function's", form, formFunc)
 	}
 	r.each(r.coreValueType)
 	r.each(r.coreValueType)
 }
 
-// constant skips a constant expression.
-func (r *wasmReader) constant() {
+// constant skips a constant expression, which may read the first globals. With extended constants wazero would allow
+// the others too, including the added ones, but it does not check that they are initialized.
+func (r *wasmReader) constant(globals uint32) {
 	for r.left() > 0 {
 		op := r.byte()
 		if op == opEnd {
 			return
+		}
+		if op == opGlobalGet && r.peekU32() >= globals {
+			r.uses(featureGlobalConstants)
+			r.fail("a constant reads global %d, but %d are imported", r.peekU32(), globals)
 		}
 		r.immediates(op)
 	}
@@ -93,7 +105,7 @@ func (r *wasmReader) constant() {
 }
 
 // elements skips an element segment, whose form is encoded in three bits.
-func (r *wasmReader) elements() {
+func (r *wasmReader) elements(globals uint32) {
 	const passive, explicit, expressions = 1, 2, 4
 	form := r.u32()
 	if form > 7 {
@@ -103,14 +115,14 @@ func (r *wasmReader) elements() {
 		if form&explicit != 0 {
 			r.u32() // the table
 		}
-		r.constant()
+		r.constant(globals)
 	}
 	switch {
 	case form&expressions != 0:
 		if form&(passive|explicit) != 0 {
 			r.coreValueType()
 		}
-		r.each(r.constant)
+		r.each(func() { r.constant(globals) })
 	default:
 		if form&(passive|explicit) != 0 {
 			r.byte() // the kind: functions
@@ -120,14 +132,14 @@ func (r *wasmReader) elements() {
 }
 
 // segment skips a data segment.
-func (r *wasmReader) segment() {
+func (r *wasmReader) segment(globals uint32) {
 	switch form := r.u32(); form {
 	case 0:
-		r.constant()
+		r.constant(globals)
 	case 1: // passive
 	case 2:
 		r.u32() // the memory
-		r.constant()
+		r.constant(globals)
 	default:
 		r.fail("a segment of data of form %d, want 0 to 2", form)
 	}
@@ -142,7 +154,7 @@ func (r *wasmReader) locals() {
 		r.coreValueType()
 	})
 	if total > maxLocals {
-		r.fail("a function of %d locals, at most %d are allowed", total, maxLocals)
+		r.exceeds("a function of %d locals, at most %d are allowed", total, maxLocals)
 	}
 }
 
@@ -151,14 +163,19 @@ func (r *wasmReader) tables() []byte {
 	const hasMax = 1
 	n := r.count()
 	if n > maxTables {
-		r.fail("%d tables, at most %d are allowed", n, maxTables)
+		r.exceeds("%d tables, at most %d are allowed", n, maxTables)
 	}
 	out := appendU32(nil, uint32(n))
 	for range n {
+		if r.peek() == formEmpty { // it has an initial value
+			r.uses(featureTypedReferences)
+			r.fail("a table with an initial value")
+		}
 		from := r.at
 		r.coreValueType()
 		out = append(out, r.data[from:r.at]...)
 		flags := r.byte()
+		r.uses(limitsFeature(flags))
 		minSize := r.u32()
 		maxSize := uint32(maxElements)
 		if flags == hasMax {
@@ -167,7 +184,7 @@ func (r *wasmReader) tables() []byte {
 			r.fail("a table with limits of form %#02x, want 0 or 1", flags)
 		}
 		if minSize > maxElements {
-			r.fail("a table of %d elements, at most %d are allowed", minSize, maxElements)
+			r.exceeds("a table of %d elements, at most %d are allowed", minSize, maxElements)
 		}
 		out = appendU32(appendU32(append(out, hasMax), minSize), max(minSize, maxSize))
 		if r.err != nil {
@@ -231,6 +248,7 @@ func (r *wasmReader) coreImportType() {
 		r.coreValueType()
 		r.byte() // mutable
 	case coreTag:
+		r.uses(featureExceptions)
 		r.byte()
 		r.u32()
 	default:
@@ -241,15 +259,32 @@ func (r *wasmReader) coreImportType() {
 // coreValueType skips a value type: one byte, followed by a heap type for typed
 // references.
 func (r *wasmReader) coreValueType() {
-	if b := r.byte(); b == 0x63 || b == 0x64 {
-		r.leb(33)
+	form := r.byte()
+	r.uses(typeFeature(form))
+	if form == formRefNull || form == formRef {
+		r.uses(featureTypedReferences)
+		r.heapType()
 	}
 }
+
+// heapType skips what a reference refers to: an abstract type of one byte, or the index of a type.
+func (r *wasmReader) heapType() {
+	if isForm(r.peek()) {
+		r.uses(typeFeature(r.byte()))
+		return
+	}
+	r.uses(featureTypedReferences)
+	r.leb(33)
+}
+
+// isForm reports whether a byte is the form of a type, and not the start of an index. Forms are negative in LEB128.
+func isForm(b byte) bool { return b&0xc0 == 0x40 }
 
 // coreLimits skips the limits of a memory or table.
 func (r *wasmReader) coreLimits() {
 	const hasMax, hasPageSize = 0x01, 0x08
 	flags := r.byte()
+	r.uses(limitsFeature(flags))
 	r.leb(64)
 	if flags&hasMax != 0 {
 		r.leb(64)

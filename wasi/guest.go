@@ -70,8 +70,14 @@ func (g *Guest) Close(ctx context.Context) error {
 
 // check returns an error if the guest cannot run. Answers of wasi:keyvalue need its memory and its cabi_realloc.
 func (g *Guest) check() error {
-	if err := g.importError(); err != nil || len(g.dialects) == 0 {
+	if err := g.importError(); err != nil {
 		return err
+	}
+	if g.onlyAsync() {
+		return errAsync
+	}
+	if len(g.dialects) == 0 {
+		return nil
 	}
 	if len(g.code.ExportedMemories()) == 0 {
 		return errors.New(`the guest exports no memory: what it imports of wasi:keyvalue needs one, as "memory"`)

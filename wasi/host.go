@@ -70,6 +70,7 @@ func Open(ctx context.Context, cfg Config) (_ *Host, err error) {
 	}
 	h := &Host{cfg: cfg}
 	run := wazero.NewRuntimeConfig().
+		WithCoreFeatures(coreFeatures).
 		WithDebugInfoEnabled(false). // offsets would be wrong after interruptible has rewritten the code
 		WithMemoryLimitPages(uint32(cfg.MemoryBytes / pageBytes))
 	if cfg.CacheDir != "" {

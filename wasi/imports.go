@@ -85,9 +85,14 @@ type ImportError struct {
 	Interfaces []string
 	// Unknown is set if all of them are unknown functions, which Config.TrapUnknownImports allows.
 	Unknown bool
+	// Async is set if the guest uses WASI 0.3 or another asynchronous interface, which the host does not support.
+	Async bool
 }
 
 func (e *ImportError) Error() string {
+	if e.Async {
+		return errAsync.Error() // its imports are mostly built-ins that mean nothing to users
+	}
 	const maxShown = 100 // more interfaces than real guests import
 	shown, more := e.Interfaces, ""
 	if len(shown) > maxShown {
@@ -127,6 +132,7 @@ func (g *Guest) importError() error {
 	if e.Imports == nil {
 		return nil
 	}
+	e.Async = g.needsAsync()
 	return e
 }
 

@@ -245,6 +245,8 @@ func FuzzDivert(f *testing.F) {
 	testkit.Must(f, err)
 	f.Cleanup(func() { testkit.Must(f, h.Close(context.Background())) })
 	f.Add(forwarder(forwarded{"env", "f", oneWord, oneWord}, plainOpen, forwarded{trapModule, "0", nil, nil}))
+	f.Add(asyncGuest("$root", "[waitable-set-new]", "[async-lift]f"))
+	f.Add(executing(opBlock, formRefNull, 0x6e, opUnreachable, opEnd, opDrop))
 	f.Fuzz(func(t *testing.T, binary []byte) {
 		g, err := h.Compile(t.Context(), binary)
 		if missing, ok := errors.AsType[*ImportError](err); ok && missing.Unknown {

@@ -33,8 +33,8 @@ type Export struct {
 	Invocable bool // Instance.Invoke can call it, for core modules with the right Returns
 }
 
-// Inspect returns a report on a binary. It returns an error if the binary is not valid
-// WebAssembly.
+// Inspect returns a report on a binary. It returns an error if the binary cannot be compiled: it is not valid
+// WebAssembly, is a composed component, or uses a feature of WebAssembly that the host lacks.
 func (h *Host) Inspect(ctx context.Context, binary []byte) (*Report, error) {
 	g, err := h.load(ctx, binary)
 	if err != nil {
@@ -49,10 +49,15 @@ func (h *Host) Inspect(ctx context.Context, binary []byte) (*Report, error) {
 	r.Program = g.IsProgram()
 	r.HTTP = g.AnswersHTTP()
 	r.Watcher = g.Watches()
-	if !r.Program && !r.HTTP && !r.Watcher && len(g.invocable()) == 0 {
+	if !g.runnable() {
 		r.Problem = errors.Join(r.Problem, ErrNothingToRun)
 	}
 	return r, g.Close(ctx)
+}
+
+// runnable reports whether the guest has an export that the host can call.
+func (g *Guest) runnable() bool {
+	return g.IsProgram() || g.AnswersHTTP() || g.Watches() || len(g.invocable()) > 0
 }
 
 // ErrNothingToRun is the problem of a guest without an export that the host can call.
@@ -83,7 +88,7 @@ func (s signature) invocable() bool { return s.params == 0 && s.result != result
 
 // coreInvocable reports whether a core module's function may be invocable.
 func coreInvocable(name string, f api.FunctionDefinition) bool {
-	if reserved(name) || len(f.ParamTypes()) > 0 {
+	if reserved(name) || asyncName.MatchString(name) || len(f.ParamTypes()) > 0 {
 		return false
 	}
 	results := f.ResultTypes()
@@ -109,7 +114,7 @@ func (h *Host) load(ctx context.Context, binary []byte) (*Guest, error) {
 	}
 	core, foreign, err := interruptible(c.core)
 	if err != nil {
-		return nil, fmt.Errorf("wasi: not a valid module: %w", err)
+		return nil, fmt.Errorf("wasi: %w", refusal(c.core, err))
 	}
 	g := &Guest{host: h, types: c.exports, instances: c.instances, newer: draft2}
 	if c.spin {
@@ -121,7 +126,7 @@ func (h *Host) load(ctx context.Context, binary []byte) (*Guest, error) {
 		}
 	}
 	if g.code, err = compileModule(ctx, h.runtime, core); err != nil {
-		return nil, fmt.Errorf("wasi: not a valid module: %w", err)
+		return nil, fmt.Errorf("wasi: %w", refusal(c.core, err))
 	}
 	g.resolve(foreign)
 	return g, nil

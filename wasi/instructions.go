@@ -104,6 +104,7 @@ func (r *wasmReader) extents() (texts []int) {
 	}
 	switch {
 	case ahead.err != nil:
+		r.note(ahead.unsupported)
 		r.err = ahead.err
 	case len(open) > 0 || ahead.left() > 0:
 		r.fail("a function whose blocks and ends do not match")
@@ -118,44 +119,75 @@ func sized(op byte) bool {
 	return op == 8 || op == 10 || op == 11 || op == 12 || op == 14 || op == 15 || op == 17
 }
 
-// immediates skips what follows an opcode in WebAssembly 2.0, which wazero
-// supports.
+// immediates skips what follows an opcode of coreFeatures.
 func (r *wasmReader) immediates(op byte) {
 	switch {
-	case op == opBlock, op == opLoop, op == opIf, // the type
-		op == 0x0c, op == 0x0d, op == opCall, // br, br_if
+	case op == opBlock, op == opLoop, op == opIf:
+		r.blockType()
+	case op == 0x0c, op == 0x0d, op == opCall, // br, br_if
 		op >= 0x20 && op <= 0x26, // local.*, global.*, table.get, table.set
 		op == 0x3f, op == 0x40,   // memory.size, memory.grow
 		op == opI32Const, op == 0x42, // i64.const
-		op == 0xd0, op == 0xd2: // ref.null, ref.func
+		op == 0xd2: // ref.func
 		r.anyLEB()
-	case op == opCallTable, op >= 0x28 && op <= 0x3e: // loads and stores: alignment, offset
+	case op == 0xd0: // ref.null
+		r.heapType()
+	case op == opCallTable:
 		r.skip("uu")
+	case op >= 0x28 && op <= 0x3e: // loads and stores
+		r.memoryOperand()
 	case op == 0x0e: // br_table
 		r.skip("*u")
 		r.u32()
 	case op == 0x1c: // select of types
-		r.bytes()
+		r.each(r.coreValueType)
 	case op == 0x43: // f32.const
 		r.take(4)
 	case op == 0x44: // f64.const
 		r.take(8)
 	case op == opBulk:
-		r.bulk(r.byte()) // each has one byte
+		r.bulk(r.secondOpcode())
 	case op == 0xfd:
-		second := r.byte()
-		if second >= 0x80 && r.byte() != 1 { // only the shortest encoding: wazero supports no other
-			r.fail("an instruction that is not in its shortest form")
-		}
-		r.vector(second)
+		r.vector(r.secondOpcode())
 	case op <= 0x01, op == 0x05, op == opEnd, op == 0x0f, op == 0x1a, op == 0x1b, op >= 0x45 && op <= 0xc4, op == 0xd1:
 	default:
+		r.uses(instructionFeature(op))
 		r.fail("unknown instruction %#x", op)
 	}
 }
 
+// blockType skips the type of a block: none, a value type, or the index of a function type.
+func (r *wasmReader) blockType() {
+	if isForm(r.peek()) {
+		r.coreValueType()
+	} else {
+		r.anyLEB()
+	}
+}
+
+// memoryOperand skips the alignment and offset of a load or store.
+func (r *wasmReader) memoryOperand() {
+	const namesMemory = 1 << 6
+	if r.u32()&namesMemory != 0 {
+		r.uses(featureMultiMemory)
+		r.fail("an instruction that names its memory")
+	}
+	r.u32()
+}
+
+// secondOpcode reads the number that follows a prefix. wazero supports only its shortest encoding.
+func (r *wasmReader) secondOpcode() uint32 {
+	from := r.at
+	op := r.u32()
+	if r.at-from > 1 && r.data[r.at-1] == 0 {
+		r.uses(featurePaddedOpcodes)
+		r.fail("an instruction that is not in its shortest form")
+	}
+	return op
+}
+
 // bulk skips the rest of an instruction that begins with 0xfc.
-func (r *wasmReader) bulk(op byte) {
+func (r *wasmReader) bulk(op uint32) {
 	switch {
 	case op <= 7: // saturating conversions
 	case op == 8, op == 10, op == 12, op == 14: // memory.init, memory.copy, table.init, table.copy
@@ -163,21 +195,29 @@ func (r *wasmReader) bulk(op byte) {
 	case op <= 17: // the others have one index
 		r.anyLEB()
 	default:
+		if op >= 19 && op <= 22 { // i64.add128 to i64.mul_wide_u
+			r.uses(featureWideArithmetic)
+		}
 		r.fail("unknown instruction 0xfc %d", op)
 	}
 }
 
 // vector skips the rest of an instruction that begins with 0xfd.
-func (r *wasmReader) vector(op byte) {
+func (r *wasmReader) vector(op uint32) {
 	switch {
 	case op <= 11, op == 92, op == 93: // loads and stores
-		r.skip("uu")
+		r.memoryOperand()
 	case op == 12, op == 13: // v128.const, i8x16.shuffle
 		r.take(16)
 	case op >= 21 && op <= 34: // a lane's number
 		r.byte()
 	case op >= 84 && op <= 91: // loads and stores of a lane
-		r.skip("uu")
+		r.memoryOperand()
 		r.byte()
+	case op >= 0x100:
+		if op <= 0x113 {
+			r.uses(featureRelaxedSIMD)
+		}
+		r.fail("unknown instruction 0xfd %d", op)
 	}
 }

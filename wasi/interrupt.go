@@ -78,6 +78,10 @@ type rewriter struct {
 	export    bool   // the exports were added
 	starts    bool   // the module has a start function
 	start     uint32 // its index
+
+	importedGlobals uint32 // number of imported globals
+	memories        uint32 // number of the module's memories, including imported ones
+	unsupported     error  // a feature or limit for which the host may refuse the module
 }
 
 // rewrite writes a core module with the checks to w.out.
@@ -92,7 +96,10 @@ func (w *rewriter) rewrite(module []byte) error {
 		return err
 	}
 	err := r.sections(func(s wasmSection) error {
-		if err := w.section(s.id, s.body); err != nil {
+		s.body.unsupported = w.unsupported
+		err := w.section(s.id, s.body)
+		w.unsupported = s.body.unsupported
+		if err != nil {
 			return fmt.Errorf("section %d: %w", s.id, err)
 		}
 		return nil
@@ -102,6 +109,15 @@ func (w *rewriter) rewrite(module []byte) error {
 	}
 	w.before(coreCodeSection + 1) // a module without code still needs the variable
 	return nil
+}
+
+// addMemories counts memories of the module.
+func (w *rewriter) addMemories(r *wasmReader, n uint32) {
+	w.memories += n
+	w.memory = w.memory || n > 0
+	if w.memories > 1 {
+		r.uses(featureMultiMemory)
+	}
 }
 
 // findStart looks for the start function, because the export section precedes the start section.
@@ -223,19 +239,20 @@ func (w *rewriter) section(id byte, r *wasmReader) error {
 	case coreTableSection:
 		body = r.tables()
 	case coreMemorySection:
-		w.memory = w.memory || r.peekU32() > 0
-		r.coreSection(id)
+		n := r.peekU32()
+		r.coreSection(id, w.importedGlobals)
+		w.addMemories(r, n)
 	case coreGlobalSection:
 		w.globals += r.peekU32()
-		r.coreSection(id)
+		r.coreSection(id, w.importedGlobals)
 		body, w.global = w.variables(body), true
 	case coreExportSection:
-		r.coreSection(id)
+		r.coreSection(id, w.importedGlobals)
 		body, w.export = w.exported(body), true
 	case coreCodeSection:
 		body = w.code(r)
 	default:
-		r.coreSection(id)
+		r.coreSection(id, w.importedGlobals)
 	}
 	if err := r.finish(); err != nil {
 		return err
@@ -258,8 +275,9 @@ func (w *rewriter) imported(r *wasmReader) []byte {
 			w.functions++
 		case coreGlobal:
 			w.globals++
+			w.importedGlobals++
 		case coreMemory:
-			w.memory = true
+			w.addMemories(r, 1)
 		}
 		if kind != coreFunc {
 			why := map[byte]string{coreTable: "a table", coreMemory: "a memory", coreGlobal: "a global variable"}[kind]
@@ -279,11 +297,12 @@ func (w *rewriter) code(r *wasmReader) []byte {
 	for range n {
 		f := wasmReader{data: r.bytes()}
 		function = f.checked(function[:0], &checks)
+		r.note(f.unsupported)
 		if f.err != nil {
 			r.fail("a function: %v", f.err)
 		}
 		if len(out)+len(function) > room {
-			r.fail("with the checks that end it the code has more than %d bytes", room)
+			r.exceeds("its code has more than %d bytes after checks for time limits are added", room)
 		}
 		if r.err != nil {
 			return nil

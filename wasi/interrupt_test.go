@@ -139,7 +139,7 @@ func TestCodeThatIsRefused(t *testing.T) {
 
 // emptyRuntime compiles and runs nothing.
 func emptyRuntime(t testing.TB) wazero.Runtime {
-	rt := wazero.NewRuntime(context.Background())
+	rt := wazero.NewRuntimeWithConfig(context.Background(), wazero.NewRuntimeConfig().WithCoreFeatures(coreFeatures))
 	t.Cleanup(func() { testkit.Must(t, rt.Close(context.Background())) })
 	return rt
 }
@@ -264,6 +264,12 @@ func FuzzInterruptible(f *testing.F) {
 	f.Add(looping())
 	f.Add(adapter(draft2))
 	f.Add(link())
+	f.Add(extendedConstant())
+	for _, modules := range unsupportedModules() {
+		for _, module := range modules {
+			f.Add(module)
+		}
+	}
 	application, err := os.ReadFile(filepath.Join("web", "testdata", "application.wasm"))
 	testkit.Must(f, err)
 	f.Add(application)
@@ -272,6 +278,9 @@ func FuzzInterruptible(f *testing.F) {
 		var valid []error
 		rewritten, _, err := interruptible(module)
 		if err != nil {
+			if why := refusal(module, err); len(why.Error()) > 1000 {
+				t.Errorf("the refusal is too long: %.1000v", why)
+			}
 			return // wazero might use all memory to compile it
 		}
 		if len(rewritten) > 40*len(module)+128 {

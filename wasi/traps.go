@@ -74,6 +74,9 @@ func (g *Guest) linkTraps(ctx context.Context) (err error) {
 type unknownCall struct{ Import }
 
 func (u *unknownCall) Error() string {
+	if u.async() {
+		return fmt.Sprintf("%v; it called %.200q of %.200q", errAsync, u.Name, u.Module)
+	}
 	return fmt.Sprintf("the guest called %.200q of %.200q, which the host does not provide", u.Name, u.Module)
 }
 

@@ -13,6 +13,8 @@ type wasmReader struct {
 	data []byte // the binary up to the end of this reader, so positions are those in the binary
 	at   int    // position of the next byte, never beyond data
 	err  error
+	// unsupported is a feature or limit for which the host may refuse a valid core module: see features.go.
+	unsupported error
 }
 
 func (r *wasmReader) left() int { return len(r.data) - r.at }

@@ -85,7 +85,7 @@ func trapFlag(cmd *cobra.Command, to *bool) {
 
 // importHint names the flag that lets a guest run despite err; "" if the flag would not help.
 func importHint(err error) string {
-	if missing, ok := errors.AsType[*wasi.ImportError](err); ok && missing.Unknown && !errors.Is(err, wasi.ErrNothingToRun) {
+	if missing, ok := errors.AsType[*wasi.ImportError](err); ok && missing.Unknown && !missing.Async && !errors.Is(err, wasi.ErrNothingToRun) {
 		return "with --trap-unknown-imports, the guest runs until it calls one of these imports"
 	}
 	return ""

@@ -70,6 +70,19 @@ func TestWasmUnknownImports(t *testing.T) {
 	}
 }
 
+// The flag would only postpone the failure of a guest for WASI 0.3, so no hint names it.
+func TestWasmAsyncImports(t *testing.T) {
+	// A program that imports a built-in of asynchronous calls.
+	const async = preamble + "\x01\x04\x01\x60\x00\x00" + "\x02\x17\x01\x05$root\x0d[task-cancel]\x00\x00" +
+		"\x03\x02\x01\x00" + "\x07\x0a\x01\x06_start\x00\x01" + "\x0a\x06\x01\x04\x00\x10\x00\x0b"
+	for _, command := range []string{"run", "inspect"} {
+		r := runHere(t, nil, "wasm", command, guestFile(t, async))
+		if text := r.stdout + r.stderr; r.code != exitcode.Failed || !strings.Contains(text, "uses WASI 0.3") || strings.Contains(text, "hint:") {
+			t.Errorf("%s: exit code %d:\n%s", command, r.code, text)
+		}
+	}
+}
+
 func TestGuestConfig(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for name, text := range map[string]string{
