@@ -142,6 +142,24 @@ func (m coreModule) name() (name []byte) {
 	return name
 }
 
+// writtenIn reports whether the module's custom section "producers" names a language.
+func (m coreModule) writtenIn(language string) (found bool) {
+	m.section(coreCustomSection, func(r *wasmReader) {
+		if string(r.bytes()) != "producers" {
+			return
+		}
+		r.each(func() {
+			field := r.bytes()
+			r.each(func() {
+				name := r.bytes()
+				r.bytes() // its version
+				found = found || string(field) == "language" && string(name) == language
+			})
+		})
+	})
+	return found
+}
+
 func (m coreModule) section(id byte, visit func(*wasmReader)) {
 	r := wasmReader{data: m.data, at: preambleSize}
 	_ = r.sections(func(s wasmSection) error {

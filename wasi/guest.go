@@ -24,6 +24,7 @@ type Guest struct {
 	traps    api.Module           // provides them; nil if there are none
 	types    map[string]signature // types of a component's exports; nil: it is a core module
 	system   bool                 // it imports WASI 0.2
+	inGo     bool                 // it is written in Go
 	// instances are the interfaces that a component exports.
 	instances []string
 	// abortsOnWriteErrors is set for JavaScript components: see discard.go.

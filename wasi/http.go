@@ -83,6 +83,11 @@ func (in *Instance) Answer(ctx context.Context, w http.ResponseWriter, r *http.R
 		return ResponseNone, err
 	}
 	_, err = in.run(ctx, in.module.ExportedFunction(name), uint64(request), uint64(response))
+	if err == nil && in.guest.inGo {
+		// Handlers in Go often return with their body open, as componentize-go's example does, and wasmtime accepts
+		// that. It hides no failure, because a panic stops the guest. Other languages may return after an exception.
+		in.system.FinishBody()
+	}
 	begun, incomplete := end()
 	incomplete = cmp.Or(incomplete, discarding.err)
 	switch {

@@ -245,6 +245,7 @@ func FuzzDivert(f *testing.F) {
 	testkit.Must(f, err)
 	f.Cleanup(func() { testkit.Must(f, h.Close(context.Background())) })
 	f.Add(forwarder(forwarded{"env", "f", oneWord, oneWord}, plainOpen, forwarded{trapModule, "0", nil, nil}))
+	f.Add(openBody("Go"))
 	f.Add(asyncGuest("$root", "[waitable-set-new]", "[async-lift]f"))
 	f.Add(executing(opBlock, formRefNull, 0x6e, opUnreachable, opEnd, opDrop))
 	f.Fuzz(func(t *testing.T, binary []byte) {

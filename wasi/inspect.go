@@ -116,7 +116,7 @@ func (h *Host) load(ctx context.Context, binary []byte) (*Guest, error) {
 	if err != nil {
 		return nil, fmt.Errorf("wasi: %w", refusal(c.core, err))
 	}
-	g := &Guest{host: h, types: c.exports, instances: c.instances, newer: draft2}
+	g := &Guest{host: h, types: c.exports, instances: c.instances, newer: draft2, inGo: coreModule{data: c.core}.writtenIn("Go")}
 	if c.spin {
 		g.newer = spin
 	}

@@ -147,7 +147,15 @@ func (s *System) Exchange(w http.ResponseWriter, r *http.Request, finished func(
 	if response, err = s.handles.Add(resource("response-outparam"), x); err != nil {
 		return 0, 0, nil, err
 	}
+	s.exchange = x
 	return request, response, x.result, nil
+}
+
+// FinishBody completes the response if the guest has neither finished nor dropped its body.
+func (s *System) FinishBody() {
+	if x := s.exchange; x != nil && x.sent != nil && !x.sent.body.ended {
+		x.sent.body.close()
+	}
 }
 
 var errEnded = errors.New("the request has ended")

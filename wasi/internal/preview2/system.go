@@ -47,6 +47,7 @@ type System struct {
 	written        flusher         // the destination written to since the last flush; may be nil
 	life           context.Context // ends with the guest; its requests end with it
 	end            context.CancelFunc
+	exchange       *exchange // the response to the latest incoming request; may be nil
 
 	// woken makes a waiting guest check its pollables again. Any goroutine may raise it.
 	woken signal.Flag
