@@ -61,8 +61,6 @@ func (r *wasmReader) coreSection(id byte, globals uint32) {
 			r.byte() // mutable
 			r.constant(globals)
 		})
-	case coreExportSection:
-		r.skip("*nbu")
 	case coreStartSection, coreDataCountSection:
 		r.u32()
 	case coreElementSection:
@@ -75,6 +73,18 @@ func (r *wasmReader) coreSection(id byte, globals uint32) {
 	default:
 		r.fail("unknown section")
 	}
+}
+
+// coreExports skips the export section of a module with a number of globals. It must not export the added ones.
+func (r *wasmReader) coreExports(globals uint32) {
+	r.each(func() {
+		r.bytes() // the name
+		kind := r.byte()
+		r.usesMemory = r.usesMemory || kind == coreMemory
+		if index := r.u32(); kind == coreGlobal && index >= globals {
+			r.fail("an export of global %d, there are %d", index, globals)
+		}
+	})
 }
 
 // coreType skips the type of a function.
@@ -135,9 +145,11 @@ func (r *wasmReader) elements(globals uint32) {
 func (r *wasmReader) segment(globals uint32) {
 	switch form := r.u32(); form {
 	case 0:
+		r.usesMemory = true
 		r.constant(globals)
 	case 1: // passive
 	case 2:
+		r.usesMemory = true
 		r.u32() // the memory
 		r.constant(globals)
 	default:

@@ -86,21 +86,26 @@ func TestUnsupportedFeatures(t *testing.T) {
 func TestLimitsAndInvalidModules(t *testing.T) {
 	h := openHost(t, Config{MemoryBytes: pageBytes})
 	const limit, invalid = "wasi: the guest exceeds a limit of manykv: ", "wasi: not a valid module: "
-	var locals moduleWriter
+	var locals, load moduleWriter
+	load.define(load.typeOf(nil, oneWord), body([]byte{opI32Const, 0, 0x28, 2, 0}))
 	locals.define(locals.typeOf(nil, nil), append(appendU32([]byte{1}, maxLocals+1), i32, opEnd))
 	for what, c := range map[string]struct {
 		module []byte
 		says   string
 	}{
-		"tables":                {moduleOf(section(coreTableSection, []byte{maxTables + 1}, bytes.Repeat([]byte{formFuncRef, 0, 0}, maxTables+1))), limit + "17 tables"},
-		"elements":              {moduleOf(section(coreTableSection, []byte{1, formFuncRef, 0}, appendU32(nil, maxElements+1))), limit + "a table of"},
-		"locals":                {locals.bytes(), limit + "a function of 50001 locals"},
-		"memory":                {moduleOf(section(coreMemorySection, []byte{1, 0, 2})), "wasi: the guest needs more memory than allowed"},
-		"no such opcode":        {executing(0x27), invalid},
-		"no such vector opcode": {executing(0xfd, 0x80, 4), invalid},
-		"a missing operand":     {executing(opDrop), invalid},
-		"an opcode as a number": {executing(opI32Const, 0x1f), invalid},
-		"a cut memory section":  {moduleOf(section(coreMemorySection, []byte{2, 0, 1})), invalid},
+		"tables":                  {moduleOf(section(coreTableSection, []byte{maxTables + 1}, bytes.Repeat([]byte{formFuncRef, 0, 0}, maxTables+1))), limit + "17 tables"},
+		"elements":                {moduleOf(section(coreTableSection, []byte{1, formFuncRef, 0}, appendU32(nil, maxElements+1))), limit + "a table of"},
+		"locals":                  {locals.bytes(), limit + "a function of 50001 locals"},
+		"memory":                  {moduleOf(section(coreMemorySection, []byte{1, 0, 2})), "wasi: the guest needs more memory than allowed"},
+		"no such opcode":          {executing(0x27), invalid},
+		"no such vector opcode":   {executing(0xfd, 0x80, 4), invalid},
+		"an added global":         {moduleOf(section(coreExportSection, vector(named("g", coreGlobal, 0)))), invalid},
+		"an added memory":         {moduleOf(section(coreExportSection, vector(named("m", coreMemory, 0)))), invalid},
+		"data without a memory":   {moduleOf(section(coreDataSection, []byte{1, 0, opI32Const, 0, opEnd, 0})), invalid},
+		"a load without a memory": {load.bytes(), invalid},
+		"a missing operand":       {executing(opDrop), invalid},
+		"an opcode as a number":   {executing(opI32Const, 0x1f), invalid},
+		"a cut memory section":    {moduleOf(section(coreMemorySection, []byte{2, 0, 1})), invalid},
 	} {
 		if _, err := h.Compile(t.Context(), c.module); err == nil || !strings.HasPrefix(err.Error(), c.says) {
 			t.Errorf("%s: %v, want %q", what, err, c.says)

@@ -125,10 +125,12 @@ func (r *wasmReader) immediates(op byte) {
 	case op == opBlock, op == opLoop, op == opIf:
 		r.blockType()
 	case op == 0x0c, op == 0x0d, op == opCall, // br, br_if
-		op >= 0x20 && op <= 0x26, // local.*, global.*, table.get, table.set
-		op == 0x3f, op == 0x40,   // memory.size, memory.grow
+		op >= 0x20 && op <= 0x26,     // local.*, global.*, table.get, table.set
 		op == opI32Const, op == 0x42, // i64.const
 		op == 0xd2: // ref.func
+		r.anyLEB()
+	case op == 0x3f, op == opMemoryGrow: // memory.size
+		r.usesMemory = true
 		r.anyLEB()
 	case op == 0xd0: // ref.null
 		r.heapType()
@@ -168,6 +170,7 @@ func (r *wasmReader) blockType() {
 // memoryOperand skips the alignment and offset of a load or store.
 func (r *wasmReader) memoryOperand() {
 	const namesMemory = 1 << 6
+	r.usesMemory = true
 	if r.u32()&namesMemory != 0 {
 		r.uses(featureMultiMemory)
 		r.fail("an instruction that names its memory")
@@ -188,6 +191,7 @@ func (r *wasmReader) secondOpcode() uint32 {
 
 // bulk skips the rest of an instruction that begins with 0xfc.
 func (r *wasmReader) bulk(op uint32) {
+	r.usesMemory = r.usesMemory || op == 8 || op == 10 || op == 11 // memory.init, .copy, .fill
 	switch {
 	case op <= 7: // saturating conversions
 	case op == 8, op == 10, op == 12, op == 14: // memory.init, memory.copy, table.init, table.copy

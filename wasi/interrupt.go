@@ -128,10 +128,13 @@ func (w *rewriter) findStart(s wasmSection) error {
 	return nil // errors are reported when the sections are rewritten
 }
 
+// emptyMemory returns a memory section with one memory of 0 bytes, for the memory.grow of the checks.
+func emptyMemory() []byte { return []byte{1, 0, 0} }
+
 // before adds the missing sections that belong before the section id.
 func (w *rewriter) before(id byte) {
 	if !w.memory && id > coreMemorySection {
-		w.emit(coreMemorySection, []byte{1, 0, 0}) // a memory of 0 bytes, for memory.grow
+		w.emit(coreMemorySection, emptyMemory())
 		w.memory = true
 	}
 	if !w.global && id > coreGlobalSection {
@@ -242,17 +245,23 @@ func (w *rewriter) section(id byte, r *wasmReader) error {
 		n := r.peekU32()
 		r.coreSection(id, w.importedGlobals)
 		w.addMemories(r, n)
+		if !w.memory { // the section is empty
+			body, w.memory = emptyMemory(), true
+		}
 	case coreGlobalSection:
 		w.globals += r.peekU32()
 		r.coreSection(id, w.importedGlobals)
 		body, w.global = w.variables(body), true
 	case coreExportSection:
-		r.coreSection(id, w.importedGlobals)
+		r.coreExports(w.globals)
 		body, w.export = w.exported(body), true
 	case coreCodeSection:
 		body = w.code(r)
 	default:
 		r.coreSection(id, w.importedGlobals)
+	}
+	if r.usesMemory && w.memories == 0 { // wazero would accept it, with the added memory
+		r.fail("it uses a memory, but the module has none")
 	}
 	if err := r.finish(); err != nil {
 		return err
@@ -298,6 +307,7 @@ func (w *rewriter) code(r *wasmReader) []byte {
 		f := wasmReader{data: r.bytes()}
 		function = f.checked(function[:0], &checks)
 		r.note(f.unsupported)
+		r.usesMemory = r.usesMemory || f.usesMemory
 		if f.err != nil {
 			r.fail("a function: %v", f.err)
 		}

@@ -156,6 +156,7 @@ func TestInterruptVariable(t *testing.T) {
 	for name, sections := range map[string][][]byte{
 		"nothing":          {},
 		"code":             {types, funcs, loops},
+		"no memories":      {types, funcs, section(coreMemorySection, 0), loops},
 		"a global":         {types, funcs, global, loops},
 		"an export":        {types, funcs, section(coreExportSection, 1, 1, 'f', coreFunc, 0), loops},
 		"both":             {types, funcs, global, section(coreExportSection, 1, 1, 'f', coreFunc, 0), loops},

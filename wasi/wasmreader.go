@@ -15,6 +15,8 @@ type wasmReader struct {
 	err  error
 	// unsupported is a feature or limit for which the host may refuse a valid core module: see features.go.
 	unsupported error
+	// usesMemory is set once an instruction, export or data segment has referred to a memory.
+	usesMemory bool
 }
 
 func (r *wasmReader) left() int { return len(r.data) - r.at }
