@@ -102,8 +102,19 @@ bench-carriers: ## compare TCP and QUIC on good, slow and lossy networks (8 minu
 bench-catchup: ## measure how nodes catch up; BENCHFLAGS=maintenance restarts, adds and loses nodes at 40 million pairs (7 and 22 minutes, 30 GB of disk; root, TUN)
 	go run ./cmd/jepsen catchup $(BENCHFLAGS)
 
+WASM_RELEASE := 6c56f53a
+WASM_GUESTS  ?= examples/visitors-rust/visitors.wasm bin/guests/visitors-js.wasm
+
+.PHONY: bench-wasm-serve
+bench-wasm-serve: build $(WASM_GUESTS) ## compare the requests per second and peak memory of wasm serve with a release, or with the program BASELINE (2 minutes)
+	@[[ -n "$(BASELINE)" || -x bin/manykv-$(WASM_RELEASE) ]] || { release=$$(mktemp -d); trap 'rm -rf "$$release"' EXIT; \
+		git archive $(WASM_RELEASE) | tar -x -C $$release; \
+		CGO_ENABLED=0 go build -C $$release -trimpath -o $(CURDIR)/bin/manykv-$(WASM_RELEASE) ./cmd/manykv; }
+	cd tools/bench && go build -o ../../bin/bench .
+	bin/bench --wasm $$(echo $(WASM_GUESTS) | tr ' ' ,) --release $(or $(BASELINE),bin/manykv-$(WASM_RELEASE)) $(BENCHFLAGS)
+
 .PHONY: bench-wasm
-bench-wasm: guests ## measure calls and instances of WebAssembly guests, compared with the first release (3 minutes)
+bench-wasm: guests bench-wasm-serve ## run bench-wasm-serve, and measure calls and instances of WebAssembly guests, compared with the first release (5 minutes)
 	@release=$$(mktemp -d); trap 'rm -rf "$$release"' EXIT; \
 	git archive 3fd9016 | tar -x -C $$release; \
 	(cd $$release && go test -c -vet=off -o first.test ./wasi); go test -c -vet=off -o $$release/this.test ./wasi; \

@@ -19,6 +19,7 @@
 // --grow compares one node with Kvrocks while the data outgrows memory (memory.go). --baseline compares
 // three nodes with Valkey and with another version of manykv, in alternating rounds (baseline.go).
 // --growth estimates the capacity of clusters of 3 to 24 nodes, beside a release and Valkey Cluster (growth.go).
+// --wasm compares `manykv wasm serve` with a release (wasm.go).
 //
 // Other modes measure manykv alone: --large with more data than memory (large.go),
 // --each-shards with several numbers of shards, --door

@@ -45,7 +45,7 @@ type growthOptions struct {
 func (g *growthOptions) flags() {
 	g.layouts, g.beside = list{"3", "6", "10", "12", "24", "12-zones"}, comparisons
 	flag.BoolVar(&g.on, "growth", false, "instead, estimate the capacity of growing clusters. The clients of a manykv program are tools/bench/load, at its path plus -load")
-	flag.StringVar(&g.release, "release", "", "the manykv `program` with which --growth compares")
+	flag.StringVar(&g.release, "release", "", "the manykv `program` with which --growth and --wasm compare")
 	flag.Var(&g.layouts, "layouts", "numbers of nodes of --growth; the suffix -zones spreads them over three zones, and -founded starts them together instead of adding them one by one")
 	flag.Var(&g.workloads, "workloads", "workloads of --growth, out of "+new(workloadNames()).String()+" (default: depends on the layout)")
 	flag.Var(&g.beside, "beside", "what --growth compares with: separate (clusters of three of --release, the baseline of gains), release (in the same layout), valkey, or none")

@@ -36,6 +36,7 @@ type options struct {
 	pipelines     bool
 	watchers      int
 	backups       list
+	guests        list
 	follow        bool
 	overload      bool
 	slow          slowOptions
@@ -126,7 +127,7 @@ func main() {
 	flag.Var(&o.parts, "parts", "parts of the comparison: three (nodes), one (node), large-values (one node with values of 6 KiB)")
 	flag.Var(&o.stores, "stores", "stores to measure, out of "+allStores.String()+"; with three nodes, redis replaces a missing valkey")
 	flag.Var(&o.rows, "rows", "rows to measure in the parts that have them, out of "+strings.Join(allRows, ","))
-	flag.Var(&o.callers, "callers", "numbers of calls in flight with three nodes, separated by commas")
+	flag.Var(&o.callers, "callers", "numbers of calls in flight with three nodes or --wasm, separated by commas")
 	flag.StringVar(&o.memory, "memory", "", "the setting memory of each manykv node, a `size` or \""+defaultMemory+"\" (default: "+threeNodesMemory+" with three nodes, "+largeMemory+" with --large)")
 	flag.StringVar(&o.keep, "keep", "", "`directory` in which to keep the stores' data, so that the next run need not load it")
 	flag.BoolVar(&o.large, "large", false, "instead, load one manykv node with more data than it has memory")
@@ -145,11 +146,12 @@ func main() {
 	flag.BoolVar(&o.pipelines, "pipelines", false, "instead, measure common Redis pipelines on manykv and on Redis; by default with 10,000 keys of 100 bytes and 21 rounds")
 	flag.IntVar(&o.watchers, "watchers", 0, "instead, measure manykv alone, with and without this number of watchers")
 	flag.Var(&o.backups, "backups", "instead, measure manykv alone: get-many with and without a backup at each of these `rates`, separated by commas, such as 32MiB,16MiB")
+	flag.Var(&o.guests, "wasm", "instead, compare manykv wasm serve with --release for these `files`, separated by commas: builds of the visitors examples")
 	flag.BoolVar(&o.follow, "follow", false, "instead, measure manykv alone: import and set-many with and without a continuous backup, and its replay")
 	flag.BoolVar(&o.overload, "overload", false, "instead, measure manykv alone: more writes than it can take")
 	flag.IntVar(&o.pairs, "import", 0, "instead, measure manykv alone: import and restore of this number of pairs")
 	flag.DurationVar(&o.idle, "idle", 15*time.Second, "how long --each-shards measures idle nodes")
-	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: 2s in the comparison and with --grow or --growth, 3s with --baseline, 20s with --large or --follow, 8s to 10m with --slow, otherwise 5s)")
+	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: 2s in the comparison and with --grow, --growth or --wasm, 3s with --baseline, 20s with --large or --follow, 8s to 10m with --slow, otherwise 5s)")
 	flag.DurationVar(&o.writeDuration, "write-duration", 30*time.Second, "how long the comparison measures writes; half as long with large values or three nodes, where set-many also lasts for twice as many overwrites as there are keys")
 	flag.DurationVar(&o.warmUp, "warm-up", 5*time.Second, "how long to read before measuring reads; with --baseline, also how long to write before each round")
 	flag.DurationVar(&o.recovery, "recovery", 30*time.Second, "how long the comparison reads after a restart or a change of leader; it measures the last third")
@@ -200,6 +202,8 @@ func (o *options) mode() (measure func(context.Context, *options, *report) error
 		measure, target = runWatch, "bench-watch"
 	case len(o.backups) > 0:
 		measure, target = runBackups, "bench-backup"
+	case len(o.guests) > 0:
+		measure, target, duration = runWasm, "bench-wasm-serve", 2*time.Second
 	case o.follow:
 		measure, target, keys, duration = runFollow, "bench-follow", 5_000_000, 20*time.Second
 	case o.overload:
@@ -308,7 +312,7 @@ func measureSeen(ctx context.Context, l *benchload.Load, op string, seen *benchl
 func command(target string) string {
 	var flags []string
 	flag.Visit(func(f *flag.Flag) {
-		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "large", "grow", "baseline", "dir", "into", "door", "pipelines", "watchers", "backups", "follow", "import", "overload", "slow", "growth", "release", "profiles"}, f.Name) {
+		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "large", "grow", "baseline", "dir", "into", "door", "pipelines", "watchers", "backups", "follow", "import", "overload", "slow", "growth", "release", "profiles", "wasm"}, f.Name) {
 			flags = append(flags, "--"+f.Name+" "+f.Value.String())
 		}
 	})
