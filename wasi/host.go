@@ -56,6 +56,7 @@ type Host struct {
 	adapters [dialects]wazero.CompiledModule
 	link     wazero.CompiledModule
 	preview1 api.Module // the functions of WASI preview 1
+	memories memoryPool
 
 	building sync.Mutex // held while a module of WASI 0.2 is added to the runtime
 
@@ -114,7 +115,7 @@ func (h *Host) build(ctx context.Context) (err error) {
 // Close closes the host with all its guests and their instances, none of which may be running.
 func (h *Host) Close(ctx context.Context) error {
 	h.closing.Do(func() {
-		h.closed = h.runtime.Close(ctx)
+		h.closed = errors.Join(h.runtime.Close(ctx), h.memories.close())
 		if h.cache != nil {
 			h.closed = errors.Join(h.closed, h.cache.Close(context.Background()))
 		}

@@ -54,6 +54,7 @@ type Instance struct {
 	module   api.Module
 	adapters []api.Module
 	memory   api.Memory
+	memories []*linearMemory // what backs the memories of module and adapters
 	// interrupt stops the guest at its next check: see interrupt.go.
 	interrupt api.MutableGlobal
 	policy    Policy
@@ -66,7 +67,8 @@ type Instance struct {
 	running   context.Context // context of the call in progress, for sleeps
 	limits    limitReporter
 	broken    atomic.Bool // a call has failed
-	busy      atomic.Bool
+	busy      atomic.Bool // the memories are in use: see acquire
+	closed    atomic.Bool
 
 	initialized bool // _initialize has run
 }
@@ -85,11 +87,12 @@ func (g *Guest) Instantiate(ctx context.Context, p Process) (_ *Instance, err er
 	}()
 	ctx = context.WithValue(ctx, instanceKey{}, in)
 	in.running = ctx
+	pooled := experimental.WithMemoryAllocator(ctx, experimental.MemoryAllocatorFunc(in.newMemory))
 	// Creating wazero's own random source takes longer than instantiating the rest of a module.
 	config := wazero.NewModuleConfig().WithName("").WithStartFunctions().WithRandSource(random{in})
 	byName := map[string]api.Module{trapModule: g.traps}
 	for _, d := range g.dialects {
-		a, err := g.host.runtime.InstantiateModule(ctx, g.host.adapters[d], config)
+		a, err := g.host.runtime.InstantiateModule(pooled, g.host.adapters[d], config)
 		if err != nil {
 			return nil, failure(ctx, err)
 		}
@@ -101,7 +104,7 @@ func (g *Guest) Instantiate(ctx context.Context, p Process) (_ *Instance, err er
 	if in.dirs, err = openDirs(p.Dirs, func() context.Context { return in.running }); err != nil {
 		return nil, err
 	}
-	resolve := experimental.WithImportResolver(ctx, func(name string) api.Module { return byName[name] })
+	resolve := experimental.WithImportResolver(pooled, func(name string) api.Module { return byName[name] })
 	if in.module, err = g.host.runtime.InstantiateModule(resolve, g.code, in.wasiConfig(config, p)); err != nil {
 		return nil, failure(ctx, err)
 	}
@@ -116,6 +119,13 @@ func (g *Guest) Instantiate(ctx context.Context, p Process) (_ *Instance, err er
 		}
 	}
 	return in, nil
+}
+
+// newMemory returns a memory for one of the instance's modules.
+func (in *Instance) newMemory(initialBytes, _ uint64) experimental.LinearMemory {
+	m := in.guest.host.memories.allocate(int(initialBytes))
+	in.memories = append(in.memories, m)
+	return m
 }
 
 // link puts the guest's cabi_realloc into the adapters' tables.
@@ -160,6 +170,7 @@ func (in *Instance) wasiConfig(config wazero.ModuleConfig, p Process) wazero.Mod
 
 // Close frees the instance with all its handles.
 func (in *Instance) Close(ctx context.Context) error {
+	in.closed.Store(true)
 	var errs []error
 	if in.module != nil {
 		errs = append(errs, in.module.Close(ctx))
@@ -174,7 +185,21 @@ func (in *Instance) Close(ctx context.Context) error {
 	for _, d := range in.dirs {
 		errs = append(errs, d.FS.Close())
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, in.releaseMemories())...)
+}
+
+// releaseMemories gives the memories of a closed instance back to the host. If a call is still in progress, it leaves
+// them to the garbage collector.
+func (in *Instance) releaseMemories() (err error) {
+	if !in.busy.CompareAndSwap(false, true) {
+		return nil
+	}
+	defer in.release()
+	for _, m := range in.memories {
+		err = errors.Join(err, in.guest.host.memories.release(m))
+	}
+	in.memories = nil
+	return err
 }
 
 // ExitError is returned if a guest exits with a code other than 0.
@@ -185,15 +210,31 @@ func (e *ExitError) Error() string { return fmt.Sprintf("the guest exited with c
 var (
 	errBroken = errors.New("the instance has failed and can no longer be used")
 	errBusy   = errors.New("the instance is being used by another goroutine")
+	errClosed = errors.New("the instance is closed")
 )
+
+// acquire must precede any use of the instance's memory, and release must follow. wazero would run the functions of a
+// closed module, whose memory may belong to another instance by then.
+func (in *Instance) acquire() error {
+	if !in.busy.CompareAndSwap(false, true) {
+		return errBusy
+	}
+	if in.closed.Load() {
+		in.release()
+		return errClosed
+	}
+	return nil
+}
+
+func (in *Instance) release() { in.busy.Store(false) }
 
 // run calls an exported function. The results are valid until the next call. A call that
 // returns after ctx has ended fails, even if the guest finished it.
 func (in *Instance) run(ctx context.Context, f api.Function, params ...uint64) ([]uint64, error) {
-	if !in.busy.CompareAndSwap(false, true) {
-		return nil, errBusy
+	if err := in.acquire(); err != nil {
+		return nil, err
 	}
-	defer in.busy.Store(false)
+	defer in.release()
 	if in.broken.Load() {
 		return nil, errBroken
 	}

@@ -101,6 +101,10 @@ func (in *Instance) Invoke(ctx context.Context, name string, returns Returns) (s
 
 // result lifts the result at an address: a string or a result<string, string>.
 func (in *Instance) result(at uint32, kind resultKind) (string, error) {
+	if err := in.acquire(); err != nil {
+		return "", err
+	}
+	defer in.release()
 	broken := func(format string, a ...any) error {
 		return &Trap{"the result of an export", fmt.Errorf(format, a...)}
 	}

@@ -75,6 +75,10 @@ func (in *Instance) copyIn(ctx context.Context, b []byte) (at uint32, err error)
 		return 0, err
 	}
 	at = uint32(results[0])
+	if err := in.acquire(); err != nil {
+		return 0, err
+	}
+	defer in.release()
 	if !in.memory.Write(at, b) {
 		in.broken.Store(true)
 		return 0, &Trap{reallocName, fmt.Errorf("%d bytes at %#x are outside the memory", len(b), at)}
