@@ -257,6 +257,9 @@ func (w *rewriter) section(id byte, r *wasmReader) error {
 		body, w.export = w.exported(body), true
 	case coreCodeSection:
 		body = w.code(r)
+	case coreDataSection:
+		r.coreSection(id)
+		body = mergeSegments(body)
 	default:
 		r.coreSection(id, w.importedGlobals)
 	}
