@@ -112,7 +112,7 @@ func (h *Host) load(ctx context.Context, binary []byte) (*Guest, error) {
 	if err != nil {
 		return nil, fmt.Errorf("wasi: %w", err)
 	}
-	core, foreign, err := interruptible(c.core)
+	core, foreign, err := interruptible(lazyTable(c.core))
 	if err != nil {
 		return nil, fmt.Errorf("wasi: %w", refusal(c.core, err))
 	}
