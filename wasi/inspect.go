@@ -132,6 +132,10 @@ func (h *Host) load(ctx context.Context, binary []byte) (*Guest, error) {
 	return g, nil
 }
 
+// largeModuleBytes is the size from which the copies that rewriting leaves behind would set a process's peak of memory.
+// A garbage collection before compiling lets wazero reuse them, and is short compared to compiling such a module.
+const largeModuleBytes = 8 << 20
+
 // compileModule turns panics into errors: wazero uses some indices before it has checked
 // them.
 func compileModule(ctx context.Context, rt wazero.Runtime, module []byte) (code wazero.CompiledModule, err error) {
@@ -140,5 +144,8 @@ func compileModule(ctx context.Context, rt wazero.Runtime, module []byte) (code 
 			code, err = nil, fmt.Errorf("%v", p)
 		}
 	}()
+	if len(module) >= largeModuleBytes {
+		runtime.GC()
+	}
 	return rt.CompileModule(experimental.WithCompilationWorkers(ctx, runtime.GOMAXPROCS(0)), module)
 }
