@@ -258,7 +258,7 @@ func (w *rewriter) section(id byte, r *wasmReader) error {
 	case coreCodeSection:
 		body = w.code(r)
 	case coreDataSection:
-		r.coreSection(id)
+		r.coreSection(id, w.importedGlobals)
 		body = mergeSegments(body)
 	default:
 		r.coreSection(id, w.importedGlobals)
