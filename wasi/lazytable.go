@@ -67,7 +67,8 @@ func lazyTable(module []byte) []byte {
 	return out
 }
 
-// tablePlan has what is needed to rewrite a module for a lazy table.
+// tablePlan has what is needed to rewrite a module for a lazy table. An invalid module that names an index just past
+// its own functions reaches the added ones, which only change its own table.
 type tablePlan struct {
 	offset   uint32   // position of the first element in the table
 	elements []uint32 // the functions in the table

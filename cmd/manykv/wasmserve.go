@@ -147,7 +147,7 @@ func (s *wasmServe) run(ctx context.Context, t *cli, until *service, file string
 	return s.start(ctx, lasting, t, file, nil, func(guest *wasi.Guest, process wasi.Process) (err error) {
 		handler, err := web.New(web.Config{
 			Guest: guest, Open: process.Open, Env: process.Env, Timeout: s.limit, BodyBytes: s.maxBody << 20, Concurrent: s.concurrent, Logger: logger,
-			HTTP: process.HTTP, Dirs: process.Dirs, Config: process.Config,
+			HTTP: process.HTTP, Dirs: process.Dirs, Config: process.Config, Background: true,
 			QueueWait: s.queueWait(), AllBodyBytes: min(max(allBodies*s.maxBody, minAllBodiesMiB), maxAllBodiesMiB) << 20,
 		})
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/manykv/manykv/wasi"
@@ -77,10 +78,14 @@ func (h *Handler) serveComponent(w http.ResponseWriter, r *http.Request) {
 	defer closeBody(w, r.Body)
 	limited, body := h.limited(r)
 	g := h.start(w, r, func(ctx context.Context, out *guestWriter) (wasi.Progress, error) { return h.answer(ctx, out, limited) })
-	if g.awaitResponse(w) && !body.ended.Load() {
-		_ = control.Flush() // the client may wait for the response before it sends the rest
-		h.keepBody(g, body, r.ContentLength)
+	if !g.awaitResponse(w) || body.ended.Load() {
+		return
 	}
+	if strings.EqualFold(r.Header.Get("Expect"), "100-continue") && body.declineIfUnread() {
+		return // this body may never come
+	}
+	_ = control.Flush() // the client may wait for the response before it sends the rest
+	h.keepBody(g, body, r.ContentLength)
 }
 
 // answer runs a component.

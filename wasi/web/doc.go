@@ -12,8 +12,8 @@
 // size of a request and of all requests, and the number of concurrent guests. A limit that is reached is logged.
 //
 // A guest's life does not depend on its connection. If the client disconnects, the guest's reads and writes of bodies
-// fail, but it runs until it ends or its time is up. A finished response frees the connection, even if the guest
-// continues. A CGI program finishes its response early by writing as many bytes as its Content-Length declares. A guest
+// fail, but it runs until it ends or its time is up. With Config.Background, a finished response frees the connection,
+// even if the guest continues. A CGI program finishes its response early by writing as many bytes as its Content-Length declares. A guest
 // holds its slot until it has ended, and Handler.Close waits for it.
 //
 // It refuses requests beyond these limits (408, 413, 431, 503). It never sets HTTP_PROXY from a request's header,

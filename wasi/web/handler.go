@@ -37,6 +37,10 @@ type Config struct {
 	// for up to QueueWait, default 1 s, but for no longer than Timeout.
 	Concurrent int
 	QueueWait  time.Duration
+	// Background lets ServeHTTP return as soon as a response is complete, so that a guest's remaining work does not
+	// delay the connection's next request. http.Server.Shutdown then no longer waits for guests: call Handler.Close
+	// before you close their host or store.
+	Background bool
 	// HTTP returns the transport for the guests' requests; default: they may not send any. See wasi.AllowHTTP.
 	HTTP func(host string) http.RoundTripper
 	// Config has the keys and values of wasi:config and of Spin's variables.
@@ -146,8 +150,8 @@ func (h *Handler) isClosed() bool {
 
 // ServeHTTP runs a guest for a request. For a program, the client has Config.Timeout to send the body before the guest
 // takes a slot, and the same time to receive the response, so that slow clients do not block other guests. A component
-// receives the body as it arrives, and holds its slot until then. ServeHTTP returns when the response is complete,
-// which may be before the guest has ended.
+// receives the body as it arrives, and holds its slot until then. ServeHTTP returns when the guest has ended; see
+// Config.Background.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if strings.ContainsRune(r.URL.Path, 0) { // not allowed in an environment variable
 		http.Error(w, "the path contains a NUL byte", http.StatusBadRequest)

@@ -32,6 +32,7 @@ func TestOrdersSurviveDisconnects(t *testing.T) {
 		c.Open = wasi.Fixed(map[string]wasi.Grant{"": {Bucket: bucket}})
 		c.Concurrent = orders
 		c.Timeout = 2 * long
+		c.Background = true
 	})
 	for id := range orders {
 		c := s.connect()

@@ -17,14 +17,16 @@ type requestBody struct {
 	tooLarge func()      // called if the body exceeds its limit
 	ended    atomic.Bool // nothing more will be read from the connection
 
-	mu sync.Mutex // held while r is read
-	r  io.Reader
+	mu    sync.Mutex // held while r is read
+	r     io.Reader
+	begun bool // set by the first Read
 }
 
 // Read reads the next bytes.
 func (b *requestBody) Read(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.begun = true
 	n, err := b.r.Read(p)
 	if err != nil {
 		b.ended.Store(true)
@@ -41,6 +43,23 @@ func (b *requestBody) buffer() {
 	defer b.mu.Unlock()
 	rest, _ := io.ReadAll(b.r) // http.MaxBytesReader repeats its error for the guest
 	b.r = io.MultiReader(bytes.NewReader(rest), b.r)
+}
+
+// errNotContinued is the error for a guest that reads a body too late.
+var errNotContinued = errors.New("the client has not sent its body, because the response came instead of 100 Continue")
+
+// declineIfUnread gives up a body that the guest has not asked for, and reports whether it has done so.
+func (b *requestBody) declineIfUnread() bool {
+	if !b.mu.TryLock() { // the guest is reading
+		return false
+	}
+	defer b.mu.Unlock()
+	if !b.begun {
+		r, w := io.Pipe()
+		w.CloseWithError(errNotContinued)
+		b.r = r
+	}
+	return !b.begun
 }
 
 // limited returns a copy of a request with a limited body. The original keeps its own body, because net/http checks it
@@ -60,7 +79,7 @@ func (h *Handler) limited(r *http.Request) (*http.Request, *requestBody) {
 // keepBody lets a guest read its request after it has responded. It returns when the guest no longer needs the
 // connection: when the body is in memory or, if there is no room for it, when the guest has ended.
 func (h *Handler) keepBody(g *runningGuest, body *requestBody, length int64) {
-	if length <= 0 {
+	if length < 0 {
 		length = h.cfg.BodyBytes
 	}
 	if h.bodies.Add(length) > h.cfg.AllBodyBytes {

@@ -16,10 +16,11 @@ import (
 
 // runningGuest is a guest that has been started for a request.
 type runningGuest struct {
-	out   *guestWriter
-	ended chan struct{} // closed when the guest has ended, and sent and err are set
-	sent  wasi.Progress
-	err   error
+	out      *guestWriter
+	detached <-chan struct{} // closed when ServeHTTP may return without the guest; nil: never
+	ended    chan struct{}   // closed when the guest has ended, and sent and err are set
+	sent     wasi.Progress
+	err      error
 }
 
 // runFunc runs a guest to its end.
@@ -28,6 +29,9 @@ type runFunc func(ctx context.Context, w *guestWriter) (wasi.Progress, error)
 // start runs a guest until it ends or its time is up, even if the client disconnects. It takes over the caller's slot.
 func (h *Handler) start(w http.ResponseWriter, r *http.Request, run runFunc) *runningGuest {
 	g := &runningGuest{out: newGuestWriter(w, r), ended: make(chan struct{})}
+	if h.cfg.Background {
+		g.detached = g.out.finished
+	}
 	method, path := r.Method, r.URL.Path
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(r.Context()), h.cfg.Timeout, h.late)
 	stop := context.AfterFunc(h.life, cancel)
@@ -63,7 +67,7 @@ func (g *runningGuest) call(ctx context.Context, run runFunc) {
 // whether the guest is still running.
 func (g *runningGuest) awaitResponse(w http.ResponseWriter) (running bool) {
 	select {
-	case <-g.out.finished:
+	case <-g.detached:
 		return true
 	case <-g.ended:
 	}

@@ -39,6 +39,7 @@ func openStepped(t *testing.T, guest string, edit func(c *Config)) *steppedSite 
 	s := &steppedSite{steps: make(chan step, 100)}
 	s.site = openGuest(t, binary, func(c *Config) {
 		c.Timeout = 2 * long
+		c.Background = true
 		c.Open = func(ctx context.Context, name string) (wasi.Grant, error) {
 			held, resume := context.WithCancel(t.Context())
 			defer resume()
@@ -167,6 +168,35 @@ func TestFinishedResponseFreesTheConnection(t *testing.T) {
 			s.holds(0)
 		})
 	}
+}
+
+// Released programs rely on this when they close their host or store after http.Server.Shutdown.
+func TestServeHTTPWaitsForItsGuestByDefault(t *testing.T) {
+	s := openStepped(t, "steps", func(c *Config) { c.Background = false })
+	returned := make(chan struct{})
+	go func() {
+		defer close(returned)
+		s.handler.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/finish", nil))
+	}()
+	s.reaches("before")()
+	resume := s.reaches("after")
+	select {
+	case <-returned:
+		t.Error("ServeHTTP has returned while its guest runs")
+	case <-time.After(50 * time.Millisecond):
+	}
+	resume()
+	<-returned
+}
+
+func TestAResponseDoesNotWaitForABodyThatWasNeverRequested(t *testing.T) {
+	s := openStepped(t, "steps", nil)
+	conn := s.connect()
+	_, err := io.WriteString(conn, "POST /finish HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\nExpect: 100-continue\r\n\r\n")
+	testkit.Must(t, err)
+	s.reaches("before")()
+	conn.receives("POST", "answer")
+	s.reaches("after")()
 }
 
 // A response is finished once its client has all that its Content-Length announced.

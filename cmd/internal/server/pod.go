@@ -163,24 +163,12 @@ func ordinalIn(set, name string) (int, bool) {
 	return ordinal, true
 }
 
-// leave removes the node from its cluster if the StatefulSet was scaled down and its pod will not return. Otherwise,
-// and if in doubt, the node stays a member.
-func (o *pod) leave(ctx context.Context, node *cluster.Node) {
-	if o == nil {
-		return
-	}
-	set, err := o.readSet(ctx)
-	switch {
-	case err != nil:
-		o.logger.Warn("the node remains a member of the cluster: the desired number of pods is unknown", "error", err)
-		return
-	case set.Has(o.ordinal):
-		return
-	}
+// leave removes the node from its cluster, because the StatefulSet no longer has its pod.
+func (o *pod) leave(ctx context.Context, node *cluster.Node, set kube.StatefulSet) {
 	leaving, end := context.WithCancelCause(ctx)
 	var asking sync.WaitGroup
 	asking.Go(func() { end(untilGone(leaving, o.exists)) })
-	err = node.Leave(leaving, o.staying(set))
+	err := node.Leave(leaving, o.staying(set))
 	end(nil)
 	asking.Wait()
 	switch {
@@ -193,13 +181,18 @@ func (o *pod) leave(ctx context.Context, node *cluster.Node) {
 	}
 }
 
-// exists returns an error unless the StatefulSet still exists.
+var errPaused = errors.New("the StatefulSet is scaled to 0")
+
+// exists returns an error unless the StatefulSet still exists, and has pods.
 func (o *pod) exists(ctx context.Context) error {
-	_, err := o.kube.StatefulSet(ctx, o.set)
+	set, err := o.kube.StatefulSet(ctx, o.set)
+	if err == nil && set.Replicas == 0 {
+		return errPaused
+	}
 	return err
 }
 
-// untilGone polls until the StatefulSet has been deleted. No node is then left to take over the replicas, and waiting
+// untilGone polls until the StatefulSet has been deleted or paused. No node is then left to take over the replicas, and waiting
 // for one would delay the deletion of the namespace by the whole grace period.
 func untilGone(ctx context.Context, ask func(context.Context) error) error {
 	seen := time.Now()
@@ -207,6 +200,9 @@ func untilGone(ctx context.Context, ask func(context.Context) error) error {
 		asked, cancel := context.WithTimeout(ctx, replicasTimeout)
 		err := ask(asked)
 		cancel()
+		if errors.Is(err, errPaused) {
+			return err
+		}
 		// The Role is deleted with the set, hence ErrForbidden. Other errors prove nothing.
 		if !errors.Is(err, kube.ErrNotFound) && !errors.Is(err, kube.ErrForbidden) {
 			seen = time.Now()

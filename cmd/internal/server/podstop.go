@@ -60,11 +60,33 @@ type stopDecision struct {
 	reason string // for the log; empty if the stop is safe
 }
 
-// awaitStop returns when the pod may stop, or when its node has failed.
-func (o *pod) awaitStop(ctx context.Context, node *cluster.Node) {
+// prepareStop returns when the pod may stop, or when its node has failed. If the StatefulSet was scaled down, the node
+// leaves its cluster first. Otherwise, and if in doubt, it stays a member.
+func (o *pod) prepareStop(ctx context.Context, node *cluster.Node) {
 	if o == nil {
 		return
 	}
+	for {
+		checker := &stopChecker{pod: o, member: func() bool { return node.Coordinator().Map() != nil }}
+		o.awaitStop(ctx, node, checker)
+		set, err := o.readSet(ctx)
+		if err != nil && checker.surplusIn != nil { // the check has relied on the move of the replicas
+			set, err = *checker.surplusIn, nil
+		}
+		switch {
+		case err != nil:
+			o.logger.Warn("the node remains a member of the cluster: the desired number of pods is unknown", "error", err)
+		case !set.Has(o.ordinal):
+			o.leave(ctx, node, set)
+		case checker.surplusIn != nil && node.Err() == nil:
+			continue // it was scaled up again
+		}
+		return
+	}
+}
+
+// awaitStop returns when the checker allows the stop, or when the node has failed.
+func (o *pod) awaitStop(ctx context.Context, node *cluster.Node, checker *stopChecker) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
@@ -74,14 +96,13 @@ func (o *pod) awaitStop(ctx context.Context, node *cluster.Node) {
 		case <-ctx.Done():
 		}
 	}()
-	checker := &stopChecker{pod: o, member: func() bool { return node.Coordinator().Map() != nil }}
 	o.serveUntilAllowed(ctx, checker.check)
 }
 
 // serveUntilAllowed repeats a check until it allows the stop, or ctx ends.
 func (o *pod) serveUntilAllowed(ctx context.Context, check func(context.Context) stopDecision) {
 	began := time.Now()
-	lastNeeded := began
+	var doubted time.Time // when the latest series of doubtful checks began; zero after any other check
 	logging := rate.Sometimes{Interval: waitLogEvery}
 	for safe := 0; ; {
 		delayed := time.Since(began) >= stopDelay // before the check, which must not be older than the delay
@@ -90,15 +111,19 @@ func (o *pod) serveUntilAllowed(ctx context.Context, check func(context.Context)
 		if d.action != stopSafely {
 			safe = 0
 		}
+		if d.action != stopInDoubt {
+			doubted = time.Time{}
+		} else if doubted.IsZero() {
+			doubted = time.Now()
+		}
 		switch {
 		case d.action == stopNow, delayed && safe >= stopChecks:
 			return
-		case d.action == stopAnyway, d.action == stopInDoubt && time.Since(lastNeeded) >= doubtTimeout:
+		case d.action == stopAnyway, d.action == stopInDoubt && time.Since(doubted) >= doubtTimeout:
 			o.logger.Info("the node stops without waiting for other nodes", "because", d.reason)
 			wait.For(ctx, stopDelay-time.Since(began))
 			return
 		case d.action == stopLater:
-			lastNeeded = time.Now()
 			logging.Do(func() {
 				o.logger.Warn("the node keeps serving until it can stop safely, or its grace period ends", "because", d.reason,
 					"do", "repair what 'manykv status' reports, or delete all pods to accept an outage")
@@ -114,21 +139,36 @@ func (o *pod) serveUntilAllowed(ctx context.Context, check func(context.Context)
 type stopChecker struct {
 	*pod
 	member func() bool // whether the node has a map
-	// terminating holds the pods that were being deleted at the last answer of the API. A pod that has begun to wait
-	// keeps waiting while the API is down.
-	terminating []sharding.NodeID
+
+	// pods is the last answer of the API; nil before the first. A pod that has begun to wait keeps waiting while the API is down.
+	pods      *podStates
+	surplusIn *kube.StatefulSet // the StatefulSet, if it was scaled down below this pod
+	needed    bool              // set once a shard has needed the node
+	setSeen   time.Time         // the last check that did not find the StatefulSet missing
+}
+
+// podStates is what the endpoints say about the pods.
+type podStates struct {
+	terminating []sharding.NodeID // the pods that are being deleted, in the order in which they may stop
+	someStay    bool              // set if a pod is ready, and is not being deleted
 }
 
 func (c *stopChecker) check(ctx context.Context) stopDecision {
 	set, err := c.readSet(ctx)
+	missing := errors.Is(err, kube.ErrNotFound) || errors.Is(err, kube.ErrForbidden) // an uninstall deletes the Role too
+	if !missing {
+		c.setSeen = time.Now()
+	}
 	switch {
-	case errors.Is(err, kube.ErrNotFound), errors.Is(err, kube.ErrForbidden):
-		// An uninstall deletes the Role too. This is not stopAnyway, because one such answer may be wrong: see goneAfter.
-		return stopDecision{action: stopSafely}
+	case missing && (!c.needed || time.Since(c.setSeen) >= goneAfter):
+		return stopDecision{action: stopSafely} // not stopAnyway, because one such answer may be wrong
 	case err != nil:
 	case set.Replicas == 0:
 		return stopDecision{action: stopNow}
 	case !set.Has(c.ordinal), set.Replicas < cluster.MinStaying:
+		if !set.Has(c.ordinal) {
+			c.surplusIn = &set
+		}
 		return stopDecision{stopAnyway, fmt.Sprintf("the StatefulSet is scaled to %d", set.Replicas)}
 	}
 	if !c.member() {
@@ -141,39 +181,46 @@ func (c *stopChecker) check(ctx context.Context) stopDecision {
 		return stopDecision{stopInDoubt, "the state of the cluster is unknown: " + viewErr.Error()}
 	}
 	if err == nil {
-		c.readTerminating(ctx, set) // last, because a view can take seconds
+		c.readPods(ctx, set) // last, because a view can take seconds
 	}
-	return decideStop(v, c.name(), c.terminating)
+	// Without the API, the pod assumes that only it is being deleted.
+	pods := cmp.Or(c.pods, &podStates{terminating: []sharding.NodeID{c.name()}, someStay: true})
+	d := decideStop(v, c.name(), pods)
+	c.needed = c.needed || d.action == stopLater
+	return d
 }
 
-// readTerminating updates terminating, in the order in which the pods may stop: like a rollout, from the highest ordinal.
-func (c *stopChecker) readTerminating(ctx context.Context, set kube.StatefulSet) {
+// readPods updates pods. They may stop in the order of a rollout: from the highest ordinal.
+func (c *stopChecker) readPods(ctx context.Context, set kube.StatefulSet) {
 	ctx, cancel := context.WithTimeout(ctx, replicasTimeout)
 	defer cancel()
 	endpoints, err := c.kube.Endpoints(ctx, set.Service)
 	if err != nil {
 		return // the last answer stands
 	}
+	c.pods = new(podStates)
 	var pods []sharding.NodeID
 	for _, e := range endpoints {
+		c.pods.someStay = c.pods.someStay || e.Serving && !e.Terminating
 		if e.Terminating {
 			pods = append(pods, sharding.NodeID(e.Pod))
 		}
 	}
 	slices.SortFunc(pods, func(a, b sharding.NodeID) int { return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(b, a)) })
-	c.terminating = slices.Compact(pods) // a pod has an endpoint for each IP version
+	c.pods.terminating = slices.Compact(pods) // a pod has an endpoint for each IP version
 }
 
-// decideStop decides for the node self. The terminating pods are in the order in which they may stop.
-func decideStop(v *status.View, self sharding.NodeID, terminating []sharding.NodeID) stopDecision {
+// decideStop decides for the node self.
+func decideStop(v *status.View, self sharding.NodeID, pods *podStates) stopDecision {
 	serving := v.Serving()
-	stays := func(id sharding.NodeID) bool { return !slices.Contains(terminating, id) }
-	if len(serving) > 1 && !slices.ContainsFunc(serving, stays) {
+	stays := func(id sharding.NodeID) bool { return !slices.Contains(pods.terminating, id) }
+	// Kubernetes must agree, because a healthy node may just have been too slow for this view.
+	if len(serving) > 1 && !slices.ContainsFunc(serving, stays) && !pods.someStay {
 		return stopDecision{stopAnyway, "all pods that serve are being deleted"}
 	}
 	// A pod that has to wait lets later ones pass. It may be waiting for the restart of one of them.
 	var gone []sharding.NodeID
-	for _, id := range terminating {
+	for _, id := range pods.terminating {
 		if id == self {
 			break
 		}

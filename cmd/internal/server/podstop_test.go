@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -105,6 +106,7 @@ func apiAnswers(code int) podChange {
 
 func TestAPodDecidesWhetherToStop(t *testing.T) {
 	stopping := func(c *podCluster) { c.answers[1].Status.State = "stopping" }
+	slow := func(c *podCluster) { statustest.Silence(c.answers[1:2]) }
 	oneVoter := func(c *podCluster) {
 		for i := range c.answers[0].Status.Shards {
 			c.answers[0].Status.Shards[i].Voters = []sharding.NodeID{"kv-0"}
@@ -115,22 +117,23 @@ func TestAPodDecidesWhetherToStop(t *testing.T) {
 		changes []podChange
 		want    want
 	}{
-		"healthy":                     {[]podChange{deleted(2)}, want{2: stopSafely}},
-		"another pod is down":         {[]podChange{deleted(2), down(1)}, want{2: stopLater}},
-		"another pod is stopping":     {[]podChange{deleted(1, 2), stopping}, want{2: stopLater}},
-		"another pod lags":            {[]podChange{deleted(2), follower(1, coordinator.FollowerNeedsSnapshot)}, want{2: stopLater}},
-		"another pod rebuilds":        {[]podChange{deleted(2), rebuilding(1)}, want{2: stopLater}},
-		"two pods take turns":         {[]podChange{deleted(1, 2)}, want{1: stopLater, 2: stopSafely}},
-		"the broken pod goes first":   {[]podChange{deleted(1, 2), rebuilding(1)}, want{1: stopSafely, 2: stopLater}},
-		"all pods are deleted":        {[]podChange{deleted(0, 1, 2)}, want{0: stopAnyway, 1: stopAnyway, 2: stopAnyway}},
-		"all that serve are deleted":  {[]podChange{deleted(0, 2), down(1)}, want{0: stopAnyway, 2: stopAnyway}},
-		"a failed liveness probe":     {[]podChange{down(1)}, want{2: stopInDoubt}},
-		"no majority anyway":          {[]podChange{deleted(2), down(0), down(1)}, want{2: stopInDoubt}},
-		"a pause":                     {[]podChange{deleted(2), down(1), scaled(0)}, want{2: stopNow}},
-		"scaled below three":          {[]podChange{deleted(0), down(2), scaled(2)}, want{0: stopAnyway, 2: stopAnyway}},
-		"an uninstall":                {[]podChange{deleted(2), down(1), apiAnswers(http.StatusForbidden)}, want{2: stopSafely}},
-		"shards with only one voter":  {[]podChange{deleted(0), oneVoter}, want{0: stopSafely}},
-		"the API has never responded": {[]podChange{deleted(2), down(1), apiAnswers(http.StatusBadRequest)}, want{2: stopInDoubt}},
+		"healthy":                      {[]podChange{deleted(2)}, want{2: stopSafely}},
+		"another pod is down":          {[]podChange{deleted(2), down(1)}, want{2: stopLater}},
+		"another pod is stopping":      {[]podChange{deleted(1, 2), stopping}, want{2: stopLater}},
+		"another pod lags":             {[]podChange{deleted(2), follower(1, coordinator.FollowerNeedsSnapshot)}, want{2: stopLater}},
+		"another pod rebuilds":         {[]podChange{deleted(2), rebuilding(1)}, want{2: stopLater}},
+		"two pods take turns":          {[]podChange{deleted(1, 2)}, want{1: stopLater, 2: stopSafely}},
+		"the broken pod goes first":    {[]podChange{deleted(1, 2), rebuilding(1)}, want{1: stopSafely, 2: stopLater}},
+		"all pods are deleted":         {[]podChange{deleted(0, 1, 2)}, want{0: stopAnyway, 1: stopAnyway, 2: stopAnyway}},
+		"all that serve are deleted":   {[]podChange{deleted(0, 2), down(1)}, want{0: stopAnyway, 2: stopAnyway}},
+		"a failed liveness probe":      {[]podChange{down(1)}, want{2: stopInDoubt}},
+		"no majority anyway":           {[]podChange{deleted(2), down(0), down(1)}, want{2: stopInDoubt}},
+		"a pause":                      {[]podChange{deleted(2), down(1), scaled(0)}, want{2: stopNow}},
+		"scaled below three":           {[]podChange{deleted(0), down(2), scaled(2)}, want{0: stopAnyway, 2: stopAnyway}},
+		"an uninstall":                 {[]podChange{deleted(2), down(1), apiAnswers(http.StatusForbidden)}, want{2: stopSafely}},
+		"shards with only one voter":   {[]podChange{deleted(0), oneVoter}, want{0: stopSafely}},
+		"the API has never responded":  {[]podChange{deleted(2), down(1), apiAnswers(http.StatusBadRequest)}, want{2: stopLater}},
+		"a ready pod answers too late": {[]podChange{deleted(0, 2), slow}, want{0: stopLater, 2: stopLater}},
 	} {
 		cluster := newPodCluster(t, c.changes...)
 		for ordinal, want := range c.want {
@@ -145,10 +148,35 @@ func TestAWaitingPodOutlastsTheAPI(t *testing.T) {
 	c := newPodCluster(t, deleted(2), down(1))
 	checker := c.checker(2)
 	checker.check(t.Context())
-	c.change(apiAnswers(http.StatusBadRequest))
-	if got := checker.check(t.Context()); got.action != stopLater {
-		t.Errorf("got %+v, want it to keep serving", got)
+	for _, code := range []int{http.StatusBadRequest, http.StatusForbidden, http.StatusNotFound} {
+		c.change(apiAnswers(code))
+		if got := checker.check(t.Context()); got.action != stopLater {
+			t.Errorf("status %d: got %+v, want it to keep serving", code, got)
+		}
 	}
+	checker.setSeen = checker.setSeen.Add(-goneAfter)
+	if got := checker.check(t.Context()); got.action != stopSafely {
+		t.Errorf("long after an uninstall: got %+v, want it to stop", got)
+	}
+}
+
+func TestASurplusPodRemembersTheScale(t *testing.T) {
+	checker := newPodCluster(t, deleted(2), scaled(2)).checker(2)
+	checker.check(t.Context())
+	if set := checker.surplusIn; set == nil || set.Replicas != 2 {
+		t.Errorf("got %+v, want the StatefulSet of 2 pods, in case the API fails before the node leaves", set)
+	}
+}
+
+func TestAPauseEndsTheWaitToLeave(t *testing.T) {
+	paused := newPodCluster(t, scaled(0)).pod(2).exists(t.Context())
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), goneAfter)
+		defer cancel()
+		if err := untilGone(ctx, func(context.Context) error { return paused }); !errors.Is(err, errPaused) {
+			t.Errorf("got %v, want %v", err, errPaused)
+		}
+	})
 }
 
 func TestHowLongAStoppingPodServes(t *testing.T) {
@@ -163,7 +191,7 @@ func TestHowLongAStoppingPodServes(t *testing.T) {
 		"in doubt":          {[]stopAction{stopInDoubt}, doubtTimeout},
 		"needed":            {slices.Concat(needed, []stopAction{stopSafely}), 101 * stopPoll},
 		"safe only once":    {slices.Concat(needed, []stopAction{stopSafely, stopLater, stopSafely}), 103 * stopPoll},
-		"the majority goes": {slices.Concat(needed, []stopAction{stopInDoubt}), 99*stopPoll + doubtTimeout},
+		"the majority goes": {slices.Concat(needed, []stopAction{stopInDoubt}), 100*stopPoll + doubtTimeout},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var log strings.Builder

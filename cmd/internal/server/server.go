@@ -122,16 +122,13 @@ func (s *Server) Run(ctx context.Context) (err error) {
 // serve returns when the node has failed, or when ctx has ended and the node may stop.
 func (s *Server) serve(ctx context.Context, node *cluster.Node, pod *pod) {
 	lasting := context.WithoutCancel(ctx)
-	stopSweeps := pod.sweeps(lasting, node)
+	defer pod.sweeps(lasting, node)()
 	select {
 	case <-ctx.Done():
 		s.Logger.Info("node stopping", "why", context.Cause(ctx))
 		s.stopRequested.Store(true)
-		pod.awaitStop(lasting, node)
-		stopSweeps()
-		pod.leave(lasting, node)
+		pod.prepareStop(lasting, node)
 	case <-node.Done():
-		stopSweeps()
 	}
 }
 
