@@ -155,7 +155,7 @@ type logRecorder struct {
 }
 
 func (r *logRecorder) Logf(format string, args ...any) {
-	r.log.WriteString(fmt.Sprintf(format, args...))
+	fmt.Fprintf(&r.log, format, args...)
 }
 
 func TestAFaultThatNeverFiredIsLogged(t *testing.T) {

@@ -72,11 +72,11 @@ type group struct {
 }
 
 func (g *group) smallest(limit func(dir string) float64) float64 {
-	least := float64(unlimited)
+	smallest := float64(unlimited)
 	for _, dir := range g.dirs {
-		least = min(least, limit(dir))
+		smallest = min(smallest, limit(dir))
 	}
-	return least
+	return smallest
 }
 
 // fields returns the words of a file. found is false if it is missing, as it is where a controller is off.

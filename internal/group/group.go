@@ -142,7 +142,7 @@ func (g *Group[K, In, Out]) count(q *queue[In, Out], calls, weight int) ticket {
 	q.awaited++
 	t := ticket{queueAge: q.age, gatheringAge: g.gathering.age, calls: calls, weight: weight}
 	// During a pause, a full run begins early. Its callers may still wait for other keys.
-	t.awaited = q.gathers && !q.stalled && !(g.inStep(q) && g.gathering.pause != nil)
+	t.awaited = q.gathers && !q.stalled && (!g.inStep(q) || g.gathering.pause == nil)
 	if t.awaited {
 		g.gathering.awaited++
 	}
