@@ -60,7 +60,7 @@ NIGHTLY := check-lua test-race-all test-crash test-upgrade test-large test-memor
 	test-feast test-restarts test-certificates test-exactly-once jepsen-storm jepsen-full-disks jepsen-limits jepsen-s3 jepsen-growth
 
 .PHONY: nightly
-nightly: ## run all slow tests, then jepsen-nightly for HOURS (8); continues after failures (root)
+nightly: ## run the slow tests in NIGHTLY, then jepsen-nightly for HOURS (8); continues after failures (root)
 	$(MAKE) --keep-going nightly-sim $(NIGHTLY) jepsen-nightly
 
 .PHONY: nightly-sim
