@@ -55,8 +55,8 @@ type Host struct {
 	runtime  wazero.Runtime
 	adapters [dialects]wazero.CompiledModule
 	link     wazero.CompiledModule
-	preview1 api.Module // the functions of WASI preview 1
-	memories memoryPool
+	preview1 api.Module  // the functions of WASI preview 1
+	memories *memoryPool // a pointer, because released programs may compare hosts
 
 	building sync.Mutex // held while a module of WASI 0.2 is added to the runtime
 
@@ -69,7 +69,7 @@ func Open(ctx context.Context, cfg Config) (_ *Host, err error) {
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return nil, fmt.Errorf("wasi: %w", err)
 	}
-	h := &Host{cfg: cfg}
+	h := &Host{cfg: cfg, memories: new(memoryPool)}
 	run := wazero.NewRuntimeConfig().
 		WithCoreFeatures(coreFeatures).
 		WithDebugInfoEnabled(false). // offsets would be wrong after interruptible has rewritten the code
