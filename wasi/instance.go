@@ -57,6 +57,7 @@ type Instance struct {
 	memories []*linearMemory // what backs the memories of module and adapters
 	// interrupt stops the guest at its next check: see interrupt.go.
 	interrupt api.MutableGlobal
+	refused   api.Global // negative once the memory could not grow; see limits.go
 	policy    Policy
 	handles   handles
 	clocks    clocks
@@ -110,6 +111,7 @@ func (g *Guest) Instantiate(ctx context.Context, p Process) (_ *Instance, err er
 	}
 	in.memory = in.module.Memory()
 	in.interrupt = in.module.ExportedGlobal(interruptName).(api.MutableGlobal) // added by interruptible
+	in.refused = in.module.ExportedGlobal(refusedName)
 	if err := in.link(ctx, config); err != nil {
 		return nil, err
 	}

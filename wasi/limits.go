@@ -42,7 +42,7 @@ func noteGrowth(scratch, refused uint32) []byte {
 
 // checkMemoryLimit reports the memory limit if the guest has reached it, and adds that to the error of a call.
 func (in *Instance) checkMemoryLimit(err error) error {
-	if int32(in.module.ExportedGlobal(refusedName).Get()) >= 0 {
+	if int32(in.refused.Get()) >= 0 {
 		return err
 	}
 	maxBytes := in.guest.host.cfg.MemoryBytes

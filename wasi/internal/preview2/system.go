@@ -29,7 +29,7 @@ type Config struct {
 	Log func(level slog.Level, context, message string) error
 	// Settings are the keys and values of wasi:config and of Spin's variables.
 	Settings map[string]string
-	// LimitReached is told of each limit that makes a call fail without stopping the guest; it may be nil.
+	// LimitReached is called with each limit that makes a call fail without stopping the guest; it may be nil.
 	LimitReached func(limit string)
 }
 
