@@ -347,6 +347,8 @@ func TestAnotherProgramFillsAllDisks(t *testing.T) {
 	}
 	c.StopAll()
 	for i := range c.Nodes {
+		// A node would delete the log that it has kept for a lagging peer, and use that space.
+		testkit.Must(t, os.RemoveAll(filepath.Join(c.Configs[i].DataDir, "kept")))
 		c.occupy(i)
 	}
 
