@@ -36,6 +36,7 @@ type Group struct {
 
 	leaderCommit uint64                      // the highest commit index that a leader has sent; only serve uses it
 	accepted     raft.AppendEntriesRequest   // an empty request that follows the last accepted one; only serve uses it
+	peeked       incoming                    // the head of the inbox, if mergeWaiting has taken it in vain; only serve uses it
 	learned      atomic.Pointer[commitPoint] // see commit.go
 	learnedMore  signal.Flag
 
@@ -57,23 +58,6 @@ var (
 	_ raft.WithPreVote = (*Group)(nil)
 	_ raft.WithClose   = (*Group)(nil)
 )
-
-// incoming is one request waiting for Raft.
-type incoming struct {
-	source  raft.ServerAddress
-	kind    kind
-	lazy    bool
-	seq     uint64
-	command any
-	size    int
-}
-
-// isUrgent reports whether a request keeps or elects a leader. Behind entries, each of which waits
-// for the disk, it would time out and cause another election.
-func (in incoming) isUrgent() bool {
-	req, ok := in.command.(*raft.AppendEntriesRequest)
-	return electoral(in.kind) || ok && heartbeat(req)
-}
 
 func newGroup(n *Net, shard uint32) *Group {
 	g := &Group{
@@ -249,59 +233,6 @@ func (g *Group) lazy(target raft.ServerAddress, args *raft.AppendEntriesRequest)
 	return !newCommit && len(args.Entries) == 0
 }
 
-// accept puts a request into the inbox, or drops it when Raft does not keep up.
-func (g *Group) accept(in incoming) {
-	if g.abstains.Load() && electoral(in.kind) {
-		g.net.count.abstained.Add(1)
-		return
-	}
-	if in.kind == kindTimeoutNow && g.net.resigned.Load() {
-		g.reply(in, raft.RPCResponse{Error: errResigned}) // at once: the leader accepts no proposals until then
-		return
-	}
-	queue := g.inbox
-	if in.isUrgent() {
-		queue = g.urgent
-	}
-	if held := g.inboxed.Add(int64(in.size)); held <= inboxBytes || in.isUrgent() {
-		select {
-		case queue <- in:
-			return
-		default:
-		}
-	}
-	g.inboxed.Add(-int64(in.size))
-	g.net.count.inboxFull.Add(1)
-}
-
-// next waits for the next request, urgent ones first. It returns false if the group ends.
-func (g *Group) next() (in incoming, ok bool) {
-	for in.command == nil {
-		select {
-		case in = <-g.urgent:
-			continue
-		default:
-		}
-		if req := g.commitRequest(); req != nil { // before new entries, which would make it wait for the disk
-			return incoming{command: req}, true
-		}
-		inbox := g.inbox
-		if g.unapplied.full() {
-			inbox = nil
-		}
-		select {
-		case in = <-g.urgent:
-		case in = <-inbox:
-		case <-g.unapplied.shrunk:
-		case <-g.learnedMore:
-		case <-g.stop:
-			return in, false
-		}
-	}
-	g.inboxed.Add(-int64(in.size))
-	return in, true
-}
-
 // serve passes requests to Raft one by one, as Raft's main loop takes them, and queues the answers.
 func (g *Group) serve() {
 	for {
@@ -399,6 +330,9 @@ func (g *Group) reply(in incoming, resp raft.RPCResponse) {
 		destination: in.source, frame: frame, head: head, lazy: in.lazy,
 		expires: time.Now().Add(timeoutOf(in.command)),
 	})
+	for _, merged := range in.merged {
+		g.reply(merged, resp)
+	}
 }
 
 // answerOf converts Raft's response to a message.

@@ -103,7 +103,8 @@ func TestPipelineHasMoreInFlightToAFarServer(t *testing.T) {
 	}
 }
 
-// Messages without entries do not overtake the entries before them.
+// Messages without entries do not overtake the entries before them. The gaps between their indexes keep the
+// receiver from merging them.
 func TestPipelineKeepsOrder(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		var prev []uint64
@@ -115,7 +116,7 @@ func TestPipelineKeepsOrder(t *testing.T) {
 		const rounds = 50
 		go func() {
 			for i := range uint64(rounds) {
-				pipe.AppendEntries(entries("n1", span{prev: 10 * i, count: 9, size: 100 << 10}), &raft.AppendEntriesResponse{})
+				pipe.AppendEntries(entries("n1", span{prev: 10 * i, count: 8, size: 100 << 10}), &raft.AppendEntriesResponse{})
 				pipe.AppendEntries(entries("n1", span{prev: 10*i + 9}), &raft.AppendEntriesResponse{})
 			}
 		}()

@@ -273,7 +273,9 @@ func TestUrgentMessageIsSentAtOnce(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		var prev []uint64
 		answerAll(p.g2, func(command any) (any, error) {
-			prev = append(prev, command.(*raft.AppendEntriesRequest).PrevLogEntry)
+			for _, e := range command.(*raft.AppendEntriesRequest).Entries {
+				prev = append(prev, e.Index-1)
+			}
 			return follower("n2")(command)
 		})
 		const lazy, urgent = true, false
