@@ -10,8 +10,8 @@
 //   - A write is reported as not applied only if it never will be.
 //   - A node that has data or finds an existing cluster never founds another one.
 //   - A data directory that lost its contents never returns under its old identity.
-//   - A node drops data only after the leader of the meta group has confirmed that the data belongs
-//     elsewhere.
+//   - A node drops a replica only if the leader of the meta group has confirmed that it belongs
+//     elsewhere, or to fetch it again from intact replicas, after damage or on a full disk.
 //
 // These packages keep the guarantees, and their doc.go files explain how:
 //

@@ -10,7 +10,7 @@ var storageMetrics = []metric{
 	{family{"manykv_log_kept_bytes", "Size of the log that is kept outside the journal for nodes that are behind. It counts as free space.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.log.Kept) })},
 
 	{family{"manykv_disk_size_bytes", "Size of the file system that has the data directory.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.status.Disk.Size) })},
-	{family{"manykv_disk_free_bytes", "Free space of that file system, including the kept log.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.status.Disk.Free) })},
+	{family{"manykv_disk_free_bytes", "Free space of the file system that has the data directory, including the kept log.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.status.Disk.Free) })},
 	{family{"manykv_disk_room_bytes", "Bytes that can be added before the node counts as full. At 0, shards without a majority that has room refuse new data.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.status.Disk.Room) })},
 	{family{"manykv_disk_reserve_bytes", "Size of the file that the node frees when it needs the space.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.status.Disk.Reserve) })},
 

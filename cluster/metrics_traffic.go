@@ -13,13 +13,13 @@ var trafficMetrics = []metric{
 	{family{"manykv_bucket_traffic_keys_total", "Keys that clients of this node have read and written, estimated from a sample, for the 50 busiest buckets. The rest is summed as \"other\".", []string{"bucket", "operation"}}, counter, func(g *metricsSnapshot) []sample {
 		return keySamples(g.bucketTraffic)
 	}},
-	{family{"manykv_bucket_traffic_bytes_total", "Bytes of those keys and their values, by bucket.", []string{"bucket"}}, counter, func(g *metricsSnapshot) []sample {
+	{family{"manykv_bucket_traffic_bytes_total", "Bytes of the keys and values that clients of this node have read and written, by bucket.", []string{"bucket"}}, counter, func(g *metricsSnapshot) []sample {
 		return byteSamples(g.bucketTraffic)
 	}},
 	{family{"manykv_user_traffic_keys_total", "Keys that clients of this node have read and written, estimated from a sample, for the 50 busiest users. The rest is summed as \"other\".", []string{"user", "operation"}}, counter, func(g *metricsSnapshot) []sample {
 		return keySamples(g.userTraffic)
 	}},
-	{family{"manykv_user_traffic_bytes_total", "Bytes of those keys and their values, by user.", []string{"user"}}, counter, func(g *metricsSnapshot) []sample {
+	{family{"manykv_user_traffic_bytes_total", "Bytes of the keys and values that clients of this node have read and written, by user.", []string{"user"}}, counter, func(g *metricsSnapshot) []sample {
 		return byteSamples(g.userTraffic)
 	}},
 	{family{"manykv_bucket_keys", "Keys in the buckets of manykv_bucket_bytes.", []string{"bucket"}}, gauge, perBucket(func(s kv.BucketSize) int64 { return s.Keys })},

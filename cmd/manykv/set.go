@@ -24,7 +24,9 @@ expiry. 'manykv expire' changes the expiry and keeps the value.
 
 The value is always a string, even if it replaces a hash. 'manykv set-many' can set hashes.
 
-If the outcome is unknown after a timeout, run the command again.`
+If the outcome is unknown, the value may have been set, or may be set later. Running the
+command again is a second write, and either one can overwrite a newer value. If that
+matters, use 'manykv cas' instead.`
 
 func setCommand(t *cli) *cobra.Command {
 	var file string
