@@ -19,6 +19,8 @@ const reportTimeout = 2 * time.Second
 
 // ReportRestore notes in the cluster's audit trail that a restore begins, into a bucket or kv.AllBuckets. Call end
 // with its result. The only error is kv.ErrAccessDenied, if the user may not write there.
+//
+// It is only for `manykv restore`.
 func (c *Client) ReportRestore(ctx context.Context, bucket, detail string) (end func(error), err error) {
 	r := wire.AuditRequest{Op: wire.AuditRestore, Bucket: bucket, Detail: detail}
 	if err := c.report(ctx, r); err != nil {

@@ -42,12 +42,16 @@ type ScannedPair struct {
 // ScanShard starts reading a shard. The pairs include every write that was acknowledged before the
 // call. Close the scan, because the node keeps old data for it. The node ends a scan that is not
 // read for two minutes, or that has taken ten minutes and was read at less than 1 MiB/s.
+//
+// It is only for `manykv backup`. Other programs use [Bucket.Pairs].
 func (c *Client) ScanShard(ctx context.Context, shard sharding.Shard) (*Scan, error) {
 	return c.ScanShardOf(ctx, c.coord.Map(), shard)
 }
 
 // ScanShardOf is ScanShard for the slots that the shard has in a map, even if it has been split since.
 // So the scans of all shards of one map have all pairs.
+//
+// It is only for `manykv backup`. Other programs use [Bucket.Pairs].
 func (c *Client) ScanShardOf(ctx context.Context, m *sharding.Map, shard sharding.Shard) (*Scan, error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
@@ -132,6 +136,8 @@ type Catalogue struct {
 
 // Catalogue returns the cluster's buckets with their ids and quotas, and its users with the digests
 // of their secrets.
+//
+// It is only for `manykv backup` and `manykv restore`.
 func (c *Client) Catalogue(ctx context.Context) (*Catalogue, error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
@@ -155,6 +161,8 @@ func catalogueOf(a *wire.BackupAnswer) *Catalogue {
 
 // RestoreUsers adds users from a Catalogue, with their secrets. Existing users stay unchanged.
 // In a cluster with kv.AddUsersVersion, it adds all of them or none.
+//
+// It is only for `manykv restore`.
 func (c *Client) RestoreUsers(ctx context.Context, users []coordinator.StoredUser) error {
 	if len(users) == 0 {
 		return nil

@@ -32,6 +32,8 @@ const (
 
 // ShardChanges returns about maxBytes of a shard's changes after a log index, without waiting for any. With
 // wire.FromNow, it only returns the current index.
+//
+// It is only for `manykv backup --follow`. Other programs use [Bucket.Watch].
 func (c *Client) ShardChanges(ctx context.Context, shard sharding.Shard, after uint64, maxBytes int) (*wire.ChangePage, error) {
 	return c.leaderChanges(ctx, wire.BackupRequest{Op: wire.BackupChanges, Shard: shard, Scan: after, Most: maxBytes})
 }
@@ -39,6 +41,8 @@ func (c *Client) ShardChanges(ctx context.Context, shard sharding.Shard, after u
 // ReadChanges is like ShardChanges, but divides large entries among pages, and gets the changes that
 // the leader lacks from other replicas. It also reads the meta group, unless its leader is too old:
 // then the error is errors.ErrUnsupported.
+//
+// It is only for `manykv backup --follow`. Other programs use [Bucket.Watch].
 func (c *Client) ReadChanges(ctx context.Context, q wire.ChangeRequest) (*wire.ChangePage, error) {
 	leaders, err := c.leaderChanges(ctx, q.Request())
 	if q.Shard == sharding.Meta && errors.Is(err, errNoContinuousBackup) {
@@ -137,6 +141,8 @@ func (c *Client) tryBackup(ctx context.Context, r wire.BackupRequest) *wire.Back
 
 // KeepChanges asks all nodes to keep the changes that an archive lacks, for two minutes. It calls
 // visit concurrently with the clocks of each node that answers, and ignores the others.
+//
+// It is only for `manykv backup --follow`.
 func (c *Client) KeepChanges(ctx context.Context, q wire.KeepRequest, visit func(*wire.TermClocks)) {
 	ctx, cancel := context.WithTimeout(ctx, keepTimeout)
 	defer cancel()
@@ -164,6 +170,8 @@ func (c *Catalogue) Index() uint64 { return c.index }
 // PollCatalogue is Catalogue for repeated calls. It returns known itself if that is still current, and when the
 // request that found this was sent. Unless restorable is zero, the cluster's status reports it as the latest moment
 // of a continuous backup.
+//
+// It is only for `manykv backup --follow`.
 func (c *Client) PollCatalogue(ctx context.Context, known *Catalogue, restorable time.Time) (_ *Catalogue, sent time.Time, err error) {
 	r := wire.BackupRequest{Op: wire.BackupCatalogue, Scan: wire.KnowsOrder | wire.KnowsQuotas}
 	if known == nil {

@@ -15,6 +15,8 @@ import (
 // StartCheck makes a node check its tables and its journal, unless it is already doing so on
 // request. It returns the number under which Status shows the check's progress and result. The user
 // must be an admin of all buckets.
+//
+// It is only for `manykv check`.
 func (c *Client) StartCheck(ctx context.Context, node sharding.NodeID) (number uint64, err error) {
 	if err := c.checkOpen(); err != nil {
 		return 0, err

@@ -4,23 +4,33 @@
 //	cfg, err := client.LoadConfig("") // .manykv/client.toml, which `manykv up` writes, or MANYKV_CONFIG
 //	c, err := client.Open(ctx, cfg)
 //	defer c.Close()
-//	b, err := c.Bucket(ctx, "files")
+//	b, err := c.EnsureBucket(ctx, "files", kv.BucketOptions{})
 //	err = b.SetMany(ctx, []kv.Pair{{Key: "a", Value: []byte("1")}, {Key: "b", Value: []byte("2")}})
 //	pairs, err := b.GetMany(ctx, []string{"b", "none", "a"}) // in this order; nil for a missing key
 //
 // This package is part of manykv's public API, and stays compatible across releases.
 //
-// The methods of a [Bucket]:
+// Clients, Buckets and Writers are safe for concurrent use. Package kvtest starts nodes for tests.
 //
-//	one key          Get, Set, Delete, Exists, Increment, CompareAndSwap, Update
-//	many keys        GetMany, SetMany, DeleteMany, ExistsMany; NewWriter batches single writes
-//	beyond one batch GetBulk, SetBulk, DeleteBulk
-//	all, or a prefix Keys, Pairs, SortedKeys, SortedPairs, Count, DeletePrefix
-//	a range of keys  RangeKeys, RangePairs, CountRange, in ordered buckets
-//	pages            ListKeys, Pages
+// # Reading and writing
 //
-// A [Client] creates, deletes and lists buckets. Errors are those of package kv, which says how to
-// react to each:
+//   - One key: [Bucket.Get], [Bucket.Set], [Bucket.Delete], [Bucket.Exists].
+//   - A batch: [Bucket.GetMany], [Bucket.SetMany], [Bucket.DeleteMany], [Bucket.ExistsMany].
+//     A [Writer] batches single writes.
+//   - Any number of keys: [Bucket.GetBulk], [Bucket.SetBulk], [Bucket.DeleteBulk].
+//   - Atomic writes: [Bucket.Update], [Bucket.Increment], [Bucket.CompareAndSwap], and [Bucket.Change] for several keys.
+//   - Expiry: [Bucket.Expiring] and [Bucket.ChangeMany] set TTLs, and [Bucket.Items] reads them.
+//   - All keys, or a prefix: [Bucket.Keys], [Bucket.Pairs], [Bucket.SortedKeys], [Bucket.SortedPairs], [Bucket.Count],
+//     [Bucket.DeletePrefix]. [Bucket.ListKeys] and [Bucket.Pages] return pages.
+//   - A range of an ordered bucket: [Bucket.RangeKeys], [Bucket.RangePairs], [Bucket.CountRange], [Bucket.DeleteRange].
+//   - Changes as they happen: [Bucket.Watch].
+//
+// A batch takes one round trip, however many shards it touches, and is not atomic. Reads see every
+// write that was acknowledged before they began, unless you ask for stale ones ([Bucket.Reading]).
+//
+// # Errors
+//
+// Errors are those of package [kv], which says how to react to each:
 //
 //	var failed *kv.BatchError
 //	switch err := b.SetMany(ctx, pairs); {
@@ -28,13 +38,22 @@
 //	case errors.Is(err, kv.ErrTooLarge): // nothing was sent
 //	}
 //
-// A batch takes one round trip, however many shards it touches, and is not atomic. Reads see every
-// write that was acknowledged before they began.
-//
 // If the response to a write is lost, the client sends the write again until the deadline; it is
-// applied only once. If the outcome is still unknown then, Client.Retry can determine it for up to
+// applied only once. If the outcome is still unknown then, [Client.Retry] can determine it for up to
 // 5 minutes after the write began. Don't call Set again instead: that makes a second write, and
 // both may be applied.
 //
-// Clients, Buckets and Writers are safe for concurrent use. Package kvtest starts a node for tests.
+// # Administration
+//
+// A [Client] also manages buckets ([Client.CreateBucket], [Client.SetQuota]), users ([Client.AddUser]) and
+// nodes ([Client.AddNode], [Client.DrainNode]). [Client.Status] and [Client.Top] report health and load.
+//
+// # Only for manykv's own commands
+//
+// Other programs don't need these names, some of which expose types that are not public:
+//
+//   - For backup and restore: [Scan], [ScannedPair], [ErrScanGone], [Catalogue], [Client.ScanShard],
+//     [Client.ScanShardOf], [Client.Catalogue], [Client.RestoreUsers] and [Client.ReportRestore].
+//   - For continuous backups: [Client.ShardChanges], [Client.ReadChanges], [Client.KeepChanges] and [Client.PollCatalogue].
+//   - For checking replicas: [Client.StartCheck], [Client.Hash] and [Client.HashAt].
 package client

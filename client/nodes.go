@@ -101,6 +101,8 @@ func (c *Client) Regroup(ctx context.Context) error {
 
 // Hash returns the hash of a node's replica of a shard, the number of rows it covers and their log
 // position. Replicas of a shard at the same position must have the same hash.
+//
+// It is only for `manykv check` and `manykv debug hash`.
 func (c *Client) Hash(ctx context.Context, node sharding.NodeID, shard sharding.Shard) (index, term, hash, rows uint64, err error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()

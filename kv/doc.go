@@ -1,15 +1,29 @@
-// Package kv defines the types and errors that clients and nodes share. Programs use these:
-//
-//	Pair         a key and its value
-//	BatchError   the error of a failed write, with an Outcome for each key
-//	ErrBusy …    errors, named for how to react to them; compare with errors.Is
-//	Limits       the maximum sizes of keys, values and batches
-//	Level        the consistency level of reads
+// Package kv defines the types and errors that clients and nodes share. To read and write keys, start
+// with [github.com/manykv/manykv/client].
 //
 // This package is part of manykv's public API, and stays compatible across releases.
 //
-// The rest is the binary format of requests and log entries: Write, Decoder and the functions
-// whose names begin with Append.
+// # What programs need
+//
+//   - Data: [Pair] is a key and its value, and [Item] has a value's version, type and TTL. [Change] is
+//     part of an atomic write, [Range] selects keys, and [Event] is what a watch reports.
+//   - Errors: [ErrUnknown], [ErrBusy] and the others say how to react. Compare them with [errors.Is].
+//   - Failed writes: [BatchError] has an [Outcome] for each key. [NotApplied] and [Unknown] select the
+//     keys or pairs with that outcome.
+//   - Options: [BucketOptions], the consistency [Level] of reads, and the [Limits] of keys, values and batches.
+//   - Redis hashes: [Type], [Field], [AppendHash] and [DecodeHash].
+//   - Administration: [User], [Grant], [Role], [BucketInfo], [BucketSize] and [Top].
+//
+// # Only for manykv itself
+//
+// These names are exported for manykv's own nodes and commands. Other programs don't need them:
+//
+//   - The binary format of requests and log entries: [Write], [Kind], [Origin], [Decoder], [Header], [Stamp],
+//     [SplitStamp], the format versions, and all Append and Decode functions except the two for hashes.
+//   - Functions on encoded commands, such as [Divide], [Cancellation], [AddsData] and [BundlesWith].
+//   - The encoding of expiry times: [JoinRemainder], [SplitRemainder] and [DeadlineNear].
+//   - Errors as nodes create and send them: [Code], [Detail], [QuotaError] and [NoNodeError].
+//   - The records of nodes: [Action] and [ReceiptsBucket].
 //
 // Decoders never panic and never allocate more than their input justifies. Input that they do not
 // understand (another version, an unknown kind) gives the same error on every replica. Decoded

@@ -15,11 +15,13 @@ const (
 )
 
 // QuotaError returns the ErrQuota of a bucket. size and quota include their units.
+// It is only for manykv's nodes; other programs compare errors with [ErrQuota].
 func QuotaError(bucket, size, quota string) error {
 	return fmt.Errorf("%w: bucket %q holds about %s%s%s; reads and deletes still work", ErrQuota, bucket, size, quotaMarker, quota)
 }
 
 // NoNodeError returns the ErrNoNode of an address. tried describes the attempts to reach it.
+// It is only for manykv's nodes; other programs compare errors with [ErrNoNode].
 func NoNodeError(addr, tried string) error {
 	return fmt.Errorf("%w: %s%s (%s)", ErrNoNode, noNodeMarker, addr, tried)
 }
