@@ -1,16 +1,9 @@
 # Fault tests and simulations. `make jepsen` and `make sim` are in the Makefile.
 
 .PHONY: test-clusters
-test-clusters: ## kill and pause the processes of clusters under load (half a minute)
-	go test -vet=off -parallel 4 -run '^(TestLinearizable|TestExactlyOnce|$(CLUSTER_TESTS))$$' ./jepsen
-
-.PHONY: check-linearizable
-check-linearizable: ## kill and pause nodes under load, and check what clients saw (2 minutes)
-	go test ./jepsen -run '^TestLinearizable$$' -count=1 -v -args -ops 20000
-
-.PHONY: test-exactly-once
-test-exactly-once: ## check that 100,000 increments are exact despite kills, pauses and retries (minutes)
-	go test ./jepsen -run '^TestExactlyOnce$$' -count=1 -v -timeout 30m -args -increments 100000
+test-clusters: ## kill and pause nodes during OPS (20,000) calls and five times as many increments, without root (5 minutes)
+	go test ./jepsen -vet=off -run '^(TestLinearizable|TestExactlyOnce|$(CLUSTER_TESTS))$$' -count=1 -parallel 4 -timeout 30m \
+		-args -seed $(SEED) -ops $(or $(OPS),20000) -increments $$((5 * $(or $(OPS),20000)))
 
 .PHONY: test-clock
 test-clock: ## check that a leader whose wall clock is a year ahead changes nothing (builds a Go runtime)
@@ -24,6 +17,12 @@ test-crash: ## kill a process at every named step of logs, votes, snapshots and 
 .PHONY: test-crash-smoke
 test-crash-smoke: ## short form of test-crash: dropping replicas and installing snapshots (half a minute)
 	$(MAKE) test-crash CRASHPOINTS='CrashPoints/(restore|drop|install)'
+
+.PHONY: jepsen-smoke
+jepsen-smoke: ## short form of jepsen, with fewer kinds of faults (a minute)
+	go run -tags crashpoints ./cmd/jepsen run --time 60s --seed $(or $(filter-out 0,$(SEED)),1) --no-clock --at-once 2 --tasks registers,adds,counters,redis,backup \
+		--first 'power cut: all nodes' --dir "$$(mktemp -d)/smoke" \
+		--faults 'partition: halves,partition: a leader alone,kill a leader,kill all nodes,pause two leaders,power cut: all nodes,power cut: a node,split a shard'
 
 .PHONY: jepsen-storm
 jepsen-storm: build ## check that five nodes recover while all clients reconnect, with everything on one core (90 seconds)
@@ -46,53 +45,15 @@ check-zones: ## check that a get-many takes one round trip between zones, and th
 
 .PHONY: jepsen-nightly
 HOURS ?= 8
-jepsen-nightly: ## fault runs of all kinds for HOURS (8), the first with SEED (1)
-	go run -tags crashpoints ./cmd/jepsen nightly --hours $(HOURS) --seed $(SEED)
-
-.PHONY: jepsen-growth
-jepsen-growth: ## fault runs in which shards split and nodes join and leave (an hour)
-	go run -tags crashpoints ./cmd/jepsen nightly --only growth --hours 1 --seed $(SEED)
+jepsen-nightly: ## fault runs for HOURS (8), of all kinds or ONLY one, such as growth
+	go run -tags crashpoints ./cmd/jepsen nightly --hours $(HOURS) --seed $(SEED) --only '$(ONLY)'
 
 .PHONY: jepsen-mutants
 jepsen-mutants: ## check that the fault tests detect defects added on purpose (half an hour)
 	go run -tags crashpoints ./cmd/jepsen mutants
 
-.PHONY: sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-recovery sim-bit-flips sim-splits sim-failovers sim-full-disks sim-disk sim-scale sim-health sim-backup
-sim-reads:
-	go test ./cluster/internal/readindex -run '^TestSimReads$$' -count=1 -args -sim.seeds $(SEEDS)
-sim-crash:
-	go test ./raftlog -run '^TestSimCrash$$' -count=1 -args -sim.seeds $(SEEDS)
-sim-power-cuts:
-	go test ./transport/raftnet -run '^TestSimPowerCuts$$' -count=1 -args -sim.seeds $$(($(SEEDS) / 3))
-sim-coordinator:
-	go test ./coordinator -run 'AreRightOrFail|AreWhole|AreHonest|AreHealed|AreExact|AreCountedOnce' -count=1 -v -rapid.checks=$$((5 * $(SEEDS) / 3))
-sim-log:
-	go test ./raftlog -run 'Model$$' -count=1 -v -rapid.checks=$$((2 * $(SEEDS) / 3))
-sim-store:
-	go test ./fsm ./fsm/catalogue -run 'Model$$|DoNotMatter' -count=1 -v -rapid.checks=$$(($(SEEDS) / 6))
-sim-recovery:
-	go test ./cmd/internal/recovery -run '^TestSimRecovery' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 10))
-sim-bit-flips:
-	go test ./cluster/internal/datadir -run '^TestSimFlippedBits$$' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 10))
-sim-splits:
-	go test ./cluster/internal/replica -run '^TestSimSplits$$' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 10))
-sim-failovers:
-	go test ./cluster/internal/replica -run '^TestSimFailovers$$' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 20))
-sim-full-disks:
-	go test ./cluster -run '^TestSimFullDisks$$' -count=1 -timeout 6h -args -sim.seeds $$(($(SEEDS) / 40))
-sim-scale:
-	go test ./cluster/internal/controller ./cluster/internal/gossip -p 1 -run '^TestSimScale$$' -count=1 -v -args -scale
-sim-health:
-	go test ./internal/health -run '^TestSim' -count=1 -timeout 3h -args -sim.seeds $(SEEDS)
-sim-backup:
-	GOGC=400 go test ./cmd/internal/backup -run '^TestSimBackup$$' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 20))
-sim-disk:
-	go test ./jepsen/disk -run Model -count=1 -v
-
-.PHONY: sim-nodes
-sim-nodes: ## simulate whole nodes with overlapping faults: NODE_SEEDS (SEEDS / 20) runs of about 3 s, from seed FIRST (1)
-	go test ./cmd/jepsen/nodesim -vet=off -run '^TestSimNodes$$' -count=1 -timeout 6h \
-		-args -sim.first $(or $(FIRST),1) -sim.seeds $(or $(NODE_SEEDS),$$(($(SEEDS) / 20)))
+sim-%:
+	@tools/scripts/sim.sh $(SEED) $(SEEDS) $*
 
 .PHONY: mutants
 mutants: ## write bin/mutants/overlay.json, with which `go test -overlay` includes the seeded bugs

@@ -24,9 +24,6 @@ $(JCO): examples/visitors-js/package.json
 .PHONY: jco
 jco: $(JCO) ## download the tools that build and run components in Node.js
 
-.PHONY: guest-tools
-guest-tools: $(JCO) bin/guests/wasmtime ## download all tools that build and run components (430 MB)
-
 .PHONY: guests
 guests: $(patsubst %,bin/guests/%.wasm,jsguest orders visitors-js visitors-rust) ## build bin/guests: components in JavaScript and Rust (node, and Debian's rustc, libstd-rust-dev-wasm32 and lld)
 

@@ -14,6 +14,13 @@ bin/%/manykv: FORCE
 	@version=$(VERSION); CGO_ENABLED=0 GOFLAGS= GOOS=$(firstword $(subst -, ,$*)) GOARCH=$(lastword $(subst -, ,$*)) \
 		go build -trimpath -buildvcs=false -ldflags "-w -X main.release=$${version:+v$$version}" -o $@ ./cmd/manykv
 
+.PHONY: check-platforms
+check-platforms: $(RELEASED:%=bin/%/manykv) ## build the program for every platform of a release
+
+.PHONY: check-vulnerabilities
+check-vulnerabilities: ## look for known vulnerabilities in the code that we call (needs Go's online database)
+	go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 $(VULNFLAGS) ./...
+
 .PHONY: image
 image: bin/linux-$(shell go env GOARCH)/manykv ## build the container image manykv:latest (Docker)
 	tools/scripts/image.sh manykv:latest $(shell go env GOARCH)
@@ -44,8 +51,7 @@ test-docker: build ## run three containers, kill one and replace another (2 minu
 
 .PHONY: test-pods
 test-pods: build ## start, update, scale, pause, restore and recover the chart's pods without a Kubernetes cluster (6 minutes; root, TUN)
-	@if [[ -n "$${MANYKV_CI_NO_JEPSEN:-}" ]]; then echo "left out: MANYKV_CI_NO_JEPSEN is set"; exit; fi; \
-	go test ./jepsen/pods -vet=off -run '^(TestPods|TestRestore|TestRecover|TestCommands|TestAdvice)$$' -count=1 -v -timeout 15m -args -pods "$(CURDIR)/bin/manykv"
+	go test ./jepsen/pods -vet=off -run '^Test($(or $(ONLY),Pods|Restore|Recover|Commands|Advice))$$' -count=1 -v -timeout 15m -args -pods "$(CURDIR)/bin/manykv"
 
 .PHONY: test-restarts
 RESTARTS ?= 50

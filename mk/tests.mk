@@ -2,22 +2,22 @@
 
 .PHONY: compile
 compile: export GOGC := 400
-compile: ## compile what lint and test-race need (minutes if nothing is cached)
+compile: ## compile what the later steps of .ci/run need (minutes if nothing is cached)
+	@tools/scripts/test.sh compile
 	$(LINTER) version
 	CGO_ENABLED=1 go build -race $(RACE) ./cluster
 
 .PHONY: test-race-all
-test-race-all: ## run every test with the race detector (15 minutes; gcc)
-	CGO_ENABLED=1 go test -race -vet=off -p 1 -timeout 30m ./...
+test-race-all: ## run every test with the race detector (hours; gcc)
+	CGO_ENABLED=1 go test -race -vet=off -p 1 -timeout 60m -run . ./...
 
 .PHONY: test-upgrade-smoke
 test-upgrade-smoke: ## short form of test-upgrade (2 minutes)
 	$(MAKE) test-upgrade UPGRADEFLAGS=-short
 
 .PHONY: test-large
-NODES ?= 67
 test-large: ## grow a cluster to NODES (67) nodes, more than released clients can know, and use it with such a client (3 minutes)
-	go test ./jepsen/upgrade -vet=off -run '^TestLargeCluster$$' -count=1 -v -timeout 30m -args -nodes $(NODES)
+	go test ./jepsen/upgrade -vet=off -run '^TestLargeCluster$$' -count=1 -v -timeout 30m -args -nodes $(or $(NODES),67)
 
 .PHONY: test-memory
 MEMORY_PAIRS ?= 2000000
@@ -55,14 +55,6 @@ SVG ?= bin/growth.svg
 demo-growth: build ## grow a local cluster from 3 to 12 nodes under load, check it, and plot it into SVG (2 minutes)
 	go run ./cmd/jepsen growth --binary bin/manykv --svg $(SVG)
 
-# What takes too long for every change, or shows again what .ci/run has shown with less.
-NIGHTLY := check-lua test-race-all test-crash test-upgrade test-large test-memory test-disks test-buckets test-guests test-jco test-clusters demo demo-growth test-s3 test-package test-docker \
-	test-feast test-restarts test-certificates test-exactly-once jepsen-storm jepsen-full-disks jepsen-limits jepsen-s3 jepsen-growth
-
 .PHONY: nightly
-nightly: ## run the slow tests in NIGHTLY, then jepsen-nightly for HOURS (8); continues after failures (root)
-	$(MAKE) --keep-going nightly-sim $(NIGHTLY) jepsen-nightly
-
-.PHONY: nightly-sim
-nightly-sim:
-	$(MAKE) sim SEEDS=20000
+nightly: ## run every check that .ci/run leaves out, with new seeds (a night; Debian, root)
+	.ci/nightly

@@ -11,7 +11,7 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 )
 
-// rustDir has components built with rustc for wasm32-wasip2, each with its output on wasmtime; `make test-rust`
+// rustDir has components built with rustc for wasm32-wasip2, each with its output on wasmtime; `make test-wasm`
 // downloads them.
 var rustDir = flag.String("rust", "", "folder of Rust's components")
 

@@ -89,7 +89,7 @@ line has the totals.`,
 	f.StringVar(&only, "only", "", "make only this `kind` of run, such as growth")
 	f.DurationVar(&o.Length, "time", 5*time.Minute, "how long to inject faults in one run")
 	f.IntVar(&o.Pace, "pace", 800, "maximum calls per second of the task registers")
-	f.Uint64Var(&o.Seed, "seed", 1, "seed of the first run; the following runs increment it")
+	f.Uint64Var(&o.Seed, "seed", 0, "seed of the first run, which the following runs increment; 0: a new one")
 	f.StringVar(&o.dir, "dir", "", "`directory` for the reports (default: jepsen-runs/nightly-TIME)")
 	return cmd
 }
@@ -114,6 +114,7 @@ func (o *options) nightly(ctx context.Context, kinds []runKind, length time.Dura
 	if err := o.series(ctx, "nightly"); err != nil {
 		return err
 	}
+	o.chooseSeed()
 	var all totals
 	for i, began := 0, time.Now(); time.Since(began) < length; i++ {
 		if err := o.nightRun(ctx, kinds[i%len(kinds)], o.Seed+uint64(i), &all); err != nil {

@@ -93,11 +93,12 @@ func (o *options) makeDir(name string) (err error) {
 	return os.MkdirAll(o.dir, 0o755)
 }
 
+// chooseSeed chooses a new seed, unless one is given.
+func (o *options) chooseSeed() { o.Seed = cmp.Or(o.Seed, uint64(time.Now().UnixNano())) }
+
 // config creates the report's folder, builds the programs, and returns the configuration of the run.
 func (o *options) config(ctx context.Context, progress io.Writer) (cfg jepsen.Config, err error) {
-	if o.Seed == 0 {
-		o.Seed = uint64(time.Now().UnixNano())
-	}
+	o.chooseSeed()
 	if err := o.makeDir(fmt.Sprintf("%s-%d", time.Now().Format(dirTime), o.Seed%100_000)); err != nil {
 		return cfg, err
 	}

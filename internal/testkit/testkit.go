@@ -3,6 +3,7 @@
 package testkit
 
 import (
+	"flag"
 	"testing"
 	"time"
 )
@@ -60,9 +61,14 @@ func Await(t testing.TB, what string, holds func() bool) {
 	})
 }
 
-// Slow moves a test from `make test` to `make test-slow`. Call it directly in the test's function, where
-// tools/scripts/test.sh looks for it. It skips nothing, so `go test` and all other targets still run the test.
-func Slow(*testing.T) {}
+// Slow skips a test unless go test has the flag -run. That keeps `make test` quick, and plain `go test ./...` within
+// its time limit. Call it directly in the test's function, where `make test-slow` looks for it.
+func Slow(t *testing.T) {
+	t.Helper()
+	if flag.Lookup("test.run").Value.String() == "" {
+		t.Skip("slow: select it with -run, or use make test-slow")
+	}
+}
 
 // SkipIfShort skips a slow test if go test has the flag -short. `make test-race` passes that flag, because the race
 // detector makes simulations and tests with much data up to ten times slower. `make test-race-all` runs them.

@@ -51,8 +51,8 @@ func TestReleases(t *testing.T) {
 	for _, release := range testbed.Releases {
 		newest := release == testbed.Releases[len(testbed.Releases)-1]
 		t.Run(release, func(t *testing.T) {
-			if testing.Short() && !newest && release != "3fd9016" && release != "3479519" {
-				t.Skip("only in the full test: it differs little from its neighbours")
+			if testing.Short() && !newest && release != testbed.Releases[0] {
+				t.Skip("the short test has only the first and the newest release")
 			}
 			t.Parallel()
 			old, err := testbed.BuildRelease(t.Context(), release, t.TempDir(), "", false)

@@ -154,4 +154,4 @@ kill -TERM "$up_pid"
 wait "$up_pid" || fail "the cluster ended with an error"
 up_pid=
 echo "n1 and n2: 'manykv up' $(tail -n 1 "$work/up.out")"
-printf '\nAll of it was as it should be, in %d s.\n' "$SECONDS"
+printf '\nEvery check passed, in %d s.\n' "$SECONDS"

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Builds the tests of all packages into bin/tests, and then runs some of them:
+# Builds tests into bin/tests, and then runs them. The Makefile calls it, and sets the compiler's flags.
 #
-#   test.sh quick SKIP   runs those that don't call testkit.Slow
-#   test.sh slow SKIP    runs those that do
+#   test.sh quick SKIP   runs the product's tests that don't call testkit.Slow
+#   test.sh slow SKIP    runs those that do, and all tests of our harnesses and tools
+#   test.sh compile      only builds both
 #
 # SKIP names tests to leave out, as in 'TestA|TestB'.
 #
@@ -11,11 +12,12 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
-export mode=${1:?want quick or slow} skip=${2:-} out=$PWD/bin/tests
-# Tests are built like the program, so they share its build cache. GOGC and GODEBUG save garbage collections and page
-# faults in compilers, linkers and test nodes.
-export CGO_ENABLED=0 GOGC=400 GODEBUG=madvdontneed=0
+export mode=${1:?want quick, slow or compile} skip=${2:-} out=$PWD/bin/tests
+# This saves garbage collections and page faults in compilers, linkers and test nodes.
+export GOGC=400 GODEBUG=madvdontneed=0
 
+# The tests in these directories check our harnesses and tools, not the product.
+export harnesses='[.]/(jepsen/|tools/|cmd/jepsen$|internal/(testkit|seededbug|freeport|netfault))'
 # These packages wait the most. They start first, so that packages that only compute fill the cores until the end.
 first=(./cluster ./cmd/manykv ./transport ./cmd/internal/recovery ./jepsen ./gateway/redis ./cmd/internal/backup ./client)
 # More packages or tests at once would starve the nodes on two cores.
@@ -25,14 +27,14 @@ export packages_at_once=4 tests_at_once=4
 # directory, so packages of the same name are in different groups.
 list_packages() {
 	go list -f '{{if or .TestGoFiles .XTestGoFiles}}.{{slice .ImportPath (len .Module.Path)}}{{end}}' "${first[@]}" ./... |
-		awk -F / '{ print ++seen[$NF], $0 }'
+		awk -F / '{ group = ++seen[$NF] } ENVIRON["mode"] != "quick" || $0 !~ ENVIRON["harnesses"] { print group, $0 }'
 }
 
 # Prints a package's tests that call testkit.Slow, as 'TestA|TestB'.
 slow_tests() { # directory
 	awk -F '[ (]' '
 		/^func / { name = $2 }
-		/^\ttestkit\.Slow\(t\)/ && name ~ /^Test/ { printf "%s%s", separator, name; separator = "|" }
+		/testkit\.Slow\(/ && name ~ /^Test/ { printf "%s%s", separator, name; separator = "|" }
 	' "$1"/*_test.go
 }
 
@@ -54,7 +56,9 @@ run_package() { # group directory
 	local log=${program%.test}.$mode.log
 	slow=$(slow_tests "$2")
 	if [[ $mode == quick ]]; then
-		selection=(-test.skip "^($skip|$slow)\$")
+		selection=(-test.skip "^($skip)\$")
+	elif [[ $2 =~ $harnesses ]]; then
+		selection=(-test.run .)
 	elif [[ -n $slow ]]; then
 		selection=(-test.skip "^($skip)\$" -test.run "^($slow)\$")
 	else
@@ -73,12 +77,22 @@ run_package() { # group directory
 	return 1
 }
 
+# Prints how many programs are ready every ten seconds, until its input ends.
+show_progress() {
+	while read -rt 10 || (($? > 128)); do
+		printf '%4d s: %d of %d compiled\n' $SECONDS "$(find "$out" -name '*.test' -newer "$out/began" | wc -l)" "$(wc -l <<<"$packages")"
+	done
+}
+
 packages=$(list_packages)
-echo "compiling the tests, which takes a few minutes the first time"
+mkdir -p "$out"
+touch "$out/began"
+echo "compiling the test programs; the first time, their dependencies take a minute or two"
 for group in $(cut -d ' ' -f 1 <<<"$packages" | sort -u); do
 	sed -n "s/^$group //p" <<<"$packages" |
-		xargs go test -c -trimpath -buildvcs=false -vet=off -ldflags '-s -w' -o "$out/$group/"
-done
+		xargs go test -c -buildvcs=false -vet=off -ldflags '-s -w' -o "$out/$group/" >&2
+done | show_progress
+[[ $mode != compile ]] || exit 0
 
 : >"$out/failures"
 export -f slow_tests abridge run_package

@@ -1,3 +1,4 @@
-// Package style has only a test. It checks the one rule of our style that golangci-lint has no linter for: the
-// header of an if or switch statement declares what the condition tests, and changes nothing else.
+// Package style has only tests. They check two rules that golangci-lint has no linter for:
+//   - The header of an if or switch statement declares what the condition tests, and changes nothing else.
+//   - Every make target that checks something runs for each change, or each night.
 package style

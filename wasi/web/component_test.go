@@ -12,7 +12,7 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 )
 
-// rustDir has components made by rustc for wasm32-wasip2; `make test-rust` downloads them.
+// rustDir has components made by rustc for wasm32-wasip2; `make test-wasm` downloads them.
 var rustDir = flag.String("rust", "", "folder of Rust's components")
 
 // other is a server that guests send requests to.

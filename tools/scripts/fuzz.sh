@@ -1,0 +1,25 @@
+#!/usr/bin/env bash
+# Runs every fuzz target for some time, and continues after failures. A failing input is saved in the package's testdata.
+#
+# usage: tools/scripts/fuzz.sh TIME
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+
+time=${1:?want a time such as 10s} program=$PWD/bin/fuzz.test corpus=$(go env GOCACHE)/fuzz
+passed=0 failed=0
+while read -r package dir; do
+	grep -qs '^func Fuzz' "$dir"/*_test.go || continue
+	go test -c -vet=off -fuzz . -o "$program" "$package"
+	for target in $(cd "$dir" && "$program" -test.list '^Fuzz'); do
+		if output=$(cd "$dir" && "$program" -test.run '^$' -test.fuzz "^$target\$" -test.fuzztime "$time" \
+			-test.fuzzminimizetime 10x -test.fuzzcachedir "$corpus/$package" 2>&1 </dev/null); then
+			printf 'ok    %s %s, %s\n' "$package" "$target" "$(grep -o 'execs: [0-9]*' <<<"$output" | tail -n 1)"
+			passed=$((passed + 1))
+		else
+			printf 'FAIL  %s %s\n%s\n' "$package" "$target" "$output"
+			failed=$((failed + 1))
+		fi
+	done
+done < <(go list -f '{{.ImportPath}} {{.Dir}}' ./...)
+echo "$passed passed, $failed failed"
+((passed > 0 && failed == 0))
