@@ -124,6 +124,7 @@ if [[ -z ${FAST:-} ]]; then
 	heading "Test a clean clone"
 	clone tested
 	(cd "$work/tested" && .ci/run) || fail "the tests failed" "Repair what the summary above names."
+	make -C "$work/tested" test-upgrade || fail "it is not compatible with an earlier release" "Repair what the failed subtest names."
 fi
 heading "Build $name"
 clone first
