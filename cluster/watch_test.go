@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -136,7 +137,7 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-// TestWatchGoesOn resumes a watch after an event of another watch, and only with the same prefix.
+// TestWatchGoesOn resumes a watch after an event of another watch. Both report only keys with their prefix.
 func TestWatchGoesOn(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
@@ -148,28 +149,35 @@ func TestWatchGoesOn(t *testing.T) {
 			testkit.Must(t, b.Set(t.Context(), fmt.Sprintf("b/%d", i), []byte("x")))
 		}
 	}
-	seen := 0
+	seen := make(map[string]bool)
+	see := func(key string) {
+		if !strings.HasPrefix(key, "a/") {
+			t.Fatalf("a watch of the prefix a/ reported %q", key)
+		}
+		seen[key] = true
+	}
 	for e, err := range b.Watch(t.Context(), client.WatchOptions{Prefix: "a/", Present: true}) {
 		testkit.Must(t, err)
 		if e.Kind == kv.EventReady {
 			write(0, 1, 2)
 		}
 		if e.Kind == kv.EventSet {
-			seen++
+			see(e.Key)
 			token = e.Token()
 		}
-		if seen == 3 {
+		if len(seen) == 3 {
 			break
 		}
 	}
 	write(3, 4) // only now: keys of different shards are reported in any order
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	last := ""
 	for e, err := range b.Watch(ctx, client.WatchOptions{Prefix: "a/", From: token}) {
 		testkit.Must(t, err)
-		last = e.Key
-		if last == "a/4" {
+		if e.Kind == kv.EventSet {
+			see(e.Key)
+		}
+		if seen["a/3"] && seen["a/4"] {
 			break
 		}
 	}
