@@ -126,23 +126,29 @@ func Kill(processes ...*Process) error {
 // stackDumpTime is how long a process that hangs may take to print its goroutines.
 const stackDumpTime = 2 * time.Second
 
-// Stop asks the process to exit. If it does not in time, Stop makes it print its goroutines'
-// stacks, and kills it.
+// Stop asks the process to exit, and waits as AwaitExit does.
 func (p *Process) Stop(within time.Duration) error {
 	if p.child == nil {
 		return nil
 	}
 	p.ExpectExit()
-	err := errors.Join(p.Signal(syscall.SIGCONT), p.Ask(syscall.SIGTERM))
+	return errors.Join(p.Signal(syscall.SIGCONT), p.Ask(syscall.SIGTERM), p.AwaitExit(within))
+}
+
+// AwaitExit waits for a process that was sent SIGTERM. If it does not exit in time, AwaitExit makes it print its
+// goroutines' stacks, and kills it. The error for an unsuccessful exit wraps an *exec.ExitError.
+func (p *Process) AwaitExit(within time.Duration) error {
 	if !p.Gone(within) {
-		err = errors.Join(err, fmt.Errorf("node %s was killed because it was still running %v after SIGTERM", p.Name, within), p.Signal(syscall.SIGQUIT))
+		late := fmt.Errorf("node %s was killed because it was still running %v after SIGTERM", p.Name, within)
+		err := p.Signal(syscall.SIGQUIT)
 		p.Gone(stackDumpTime)
-		return errors.Join(err, Kill(p))
+		return errors.Join(late, err, Kill(p))
 	}
-	if state := p.child.cmd.ProcessState; err == nil && !state.Success() && state.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
-		err = fmt.Errorf("node %s: %v, want exit status 0", p.Name, state)
+	state := p.child.cmd.ProcessState
+	if !state.Success() && state.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
+		return fmt.Errorf("node %s: %w, want exit status 0", p.Name, &exec.ExitError{ProcessState: state})
 	}
-	return err
+	return nil
 }
 
 // Gone waits until the process is gone, and reports whether this happened in time.
