@@ -27,7 +27,8 @@ const (
 	bucketName = "jepsen"
 )
 
-// harness runs a cluster of processes on loopback, and its clients.
+// harness runs a cluster of processes on loopback, and its clients. It does not use testbed.Form, because its nodes
+// are this test's own binary: they need no build, and run under the race detector if the test does.
 type harness struct {
 	t     *testing.T
 	dir   string

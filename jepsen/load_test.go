@@ -33,10 +33,10 @@ const (
 )
 
 // TestLoad writes -load bytes of values, checks that no node exceeds its memory, and
-// reads a sample back.
+// reads a sample back. Unlike TestANodeStaysWithinItsMemory, it includes replication.
 func TestLoad(t *testing.T) {
 	if *loadBytes == 0 {
-		t.Skip("takes long: make load, or -args -load 2147483648")
+		t.Skip("takes long: -args -load 2147483648")
 	}
 	h := startNodesWith(t, func(cfg *cluster.Config) { cfg.Memory = loadMemory })
 	batches := *loadBytes / (loadBatch * loadValue)

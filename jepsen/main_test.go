@@ -26,6 +26,7 @@ var (
 	increments = flag.Int("increments", 1000, "number of increments in TestExactlyOnce")
 	soakTime   = flag.Duration("soak", 0, "duration of TestSoak; 0: skip it")
 	loadBytes  = flag.Int64("load", 0, "bytes of values that TestLoad writes; 0: skip it")
+	growTo     = flag.Int("grow", 0, "number of nodes to which TestGrowth grows a cluster; 0: skip it")
 	clockAhead = flag.Bool("clock", false, "run TestClockAhead and TestFastClock, which build a Go runtime")
 	keep       = flag.Bool("keep", false, "keep logs and histories even if a test succeeds")
 	seed       = flag.Uint64("seed", 0, "seed of faults and calls; 0: a new one")

@@ -23,20 +23,18 @@ import (
 const minThreads = 16
 
 func main() {
-	if builds := len(os.Args) > 1 && slices.Contains([]string{"run", "nightly", "mutants", "carriers", "catchup", "zones"}, os.Args[1]); builds && !vnet.Apart() {
+	if builds := len(os.Args) > 1 && slices.Contains([]string{"run", "nightly", "mutants", "catchup", "zones"}, os.Args[1]); builds && !vnet.Apart() {
 		if err := testbed.Modules(context.Background()); err != nil {
 			fmt.Fprintln(os.Stderr, "jepsen:", err, "\njepsen: continuing with the cached modules")
 		}
 	}
-	if onLoopback := len(os.Args) > 1 && os.Args[1] == "growth"; !onLoopback {
-		child, code, err := vnet.Reexec()
-		if err != nil {
-			fmt.Fprintln(os.Stderr, "jepsen:", err)
-			os.Exit(1)
-		}
-		if !child {
-			os.Exit(code)
-		}
+	child, code, err := vnet.Reexec()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "jepsen:", err)
+		os.Exit(1)
+	}
+	if !child {
+		os.Exit(code)
 	}
 	runtime.GOMAXPROCS(max(runtime.GOMAXPROCS(0), minThreads))
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
@@ -63,18 +61,15 @@ func command() *cobra.Command {
   jepsen check DIR               check the history of a run again
   jepsen nightly --hours 8       make different kinds of runs in turn
   jepsen mutants                 test whether the checks detect deliberate defects
-  jepsen carriers                compare TCP and QUIC on good, slow and lossy networks
   jepsen catchup                 measure how nodes catch up after an absence
   jepsen zones                   check that reads stay in their zone
-  jepsen growth                  grow a cluster from 3 to 12 nodes under load, and plot it
 
-Except for growth, it needs root (for network namespaces, TUN devices and FUSE) and the go
-command, with which it builds manykv. It does not touch the machine's own network, disks and
-clock.
+It needs root (for network namespaces, TUN devices and FUSE) and the go command, with which
+it builds manykv. It does not touch the machine's own network, disks and clock.
 
 Exit codes: 0 all checks passed; 1 a check or the run failed.`,
 		SilenceUsage: true, SilenceErrors: true,
 	}
-	root.AddCommand(runCommand(), checkCommand(), nightlyCommand(), mutantsCommand(), carriersCommand(), catchUpCommand(), zonesCommand(), growthCommand())
+	root.AddCommand(runCommand(), checkCommand(), nightlyCommand(), mutantsCommand(), catchUpCommand(), zonesCommand())
 	return root
 }

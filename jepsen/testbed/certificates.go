@@ -74,11 +74,6 @@ func (c *Certificates) Renew(ctx context.Context, name string) error {
 	return c.command(ctx, "renew", "--dir", c.dir, name)
 }
 
-// WriteConfig writes a configuration file with a new certificate, with which the command manykv reaches a node.
-func (c *Certificates) WriteConfig(ctx context.Context, path, addr string) error {
-	return c.command(ctx, "client", "operator", "--dir", c.dir, "--out", path, "--addr", addr)
-}
-
 // ReloadCertificates makes nodes reload their certificates immediately. Released versions only read them at
 // the start.
 func ReloadCertificates(nodes ...*Node) error {

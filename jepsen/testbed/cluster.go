@@ -56,8 +56,6 @@ type Setup struct {
 	Network, Disks bool
 	// Links is the quality of the network's links until a fault changes them.
 	Links vnet.Link
-	// Congestion is the TCP congestion control algorithm on that network; "": the machine's.
-	Congestion string
 	// MTU is the size of the largest packet on the network; default 1500.
 	MTU uint32
 	// Zones gives each node a zone, unless it runs a released version.
@@ -128,7 +126,7 @@ func Form(ctx context.Context, s Setup) (_ *Cluster, err error) {
 		return nil, err
 	}
 	if s.Network {
-		network := vnet.Config{Here: Clients, Nodes: names, Seed: s.Seed, Congestion: s.Congestion, MTU: s.MTU}
+		network := vnet.Config{Here: Clients, Nodes: names, Seed: s.Seed, MTU: s.MTU}
 		if c.Net, err = vnet.Open(network); err != nil {
 			return nil, err
 		}

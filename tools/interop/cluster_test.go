@@ -30,7 +30,8 @@ const (
 	stopTime  = 20 * time.Second
 )
 
-// cluster is `manykv up --redis`, and the nodes that were started again after a kill.
+// cluster is `manykv up --redis`, and the nodes that were started again after a kill. It does not use package
+// testbed, because these tests also check `manykv up`, and are not limited to Linux.
 type cluster struct {
 	t    *testing.T
 	dir  string
