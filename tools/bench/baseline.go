@@ -11,15 +11,13 @@ import (
 	"github.com/manykv/manykv/internal/benchload"
 )
 
-const baselineMarker = "baseline"
-
 // maxWriteWarmUps bounds the wait for a cluster whose leaders keep changing.
 const maxWriteWarmUps = 6
 
 // runBaseline compares three nodes with Valkey in reads, and with another version of manykv in writes.
 // Only one of the two peers exists at a time, to save memory.
 func runBaseline(ctx context.Context, o *options, about *report) (err error) {
-	if err := o.checkMode(baselineMarker, []string{o.baseline, o.valkey}, "keep", "dir", "callers"); err != nil {
+	if err := o.checkMode(o.name, []string{o.release, o.valkey}, "keep", "dir", "into", "callers"); err != nil {
 		return err
 	}
 	if given("rows") {
@@ -48,9 +46,10 @@ func runBaseline(ctx context.Context, o *options, about *report) (err error) {
 			return err
 		}
 	}
-	return o.publish(baselineMarker, fmt.Sprintf("%s%s keys, random values of %d bytes, batches of %d keys, %d callers; "+
+	fmt.Printf("%s%s keys, random values of %d bytes, batches of %d keys, %d callers; "+
 		"medians of %d alternating rounds, of %g s for reads and %g s for writes. %s\n\n| three nodes | manykv | compared with | its result | ratio |\n|---|--:|---|--:|--:|\n%s%s",
-		about.heading(), thousands(float64(o.keys)), o.value, o.batch, oneNodeCallers, o.rounds, about.Seconds, about.WriteSeconds, o.memoryNote(), reads, writes))
+		about.heading(), thousands(float64(o.keys)), o.value, o.batch, oneNodeCallers, o.rounds, about.Seconds, about.WriteSeconds, o.memoryNote(), reads, writes)
+	return nil
 }
 
 // readsBesideValkey returns the table's row for get-many.
@@ -82,7 +81,7 @@ func (s *subject) readsBesideValkey(ctx context.Context, about *report) (text st
 // Waiting for it to settle instead would let it put off compactions until nobody measures.
 func (s *subject) writesBesideBaseline(ctx context.Context) (text string, err error) {
 	own := *s.o
-	own.manykv = own.baseline
+	own.manykv = own.release
 	peer, err := openEmpty(ctx, &own, "manykv-baseline", nodes)
 	if err != nil {
 		return "", err
@@ -106,7 +105,7 @@ func (s *subject) writesBesideBaseline(ctx context.Context) (text string, err er
 			rates[store], tails[store] = append(rates[store], r.KeysPerSec), append(tails[store], r.P999)
 		}
 	}
-	name := "`" + filepath.Base(own.baseline) + "`"
+	name := "`" + filepath.Base(own.release) + "`"
 	return ratioRow("sustained `set-many`, keys/s", median(rates[s]), name, median(rates[peer])) +
 		ratioRow("its 99.9th percentile, ms", median(tails[s]), name, median(tails[peer])), nil
 }

@@ -16,16 +16,6 @@
 //
 // manykv uses TLS with certificates on both ends; the others use plain TCP.
 //
-// --grow compares one node with Kvrocks while the data outgrows memory (memory.go). --baseline compares
-// three nodes with Valkey and with another version of manykv, in alternating rounds (baseline.go).
-// --growth estimates the capacity of clusters of 3 to 24 nodes, beside a release and Valkey Cluster (growth.go).
-// --wasm compares `manykv wasm serve` with a release (wasm.go).
-//
-// Other modes measure manykv alone: --large with more data than memory (large.go),
-// --each-shards with several numbers of shards, --door
-// its port for Redis clients (redisport.go), --pipelines Redis pipelines (pipelines.go), --watchers the cost of watches (watch.go),
-// --backups that of backups (backup.go), --follow that of a continuous backup (follow.go),
-// --overload more writes than the cluster can take (overload.go),
-// --slow the cost of one slow node, also for etcd (slow.go),
-// and --import the speed of import and restore (import.go).
+// That is `bench compare`. The first argument names the benchmark: `make bench` lists the others, and smoke.sh runs
+// each at a tiny size.
 package main

@@ -16,7 +16,7 @@ import (
 	"github.com/manykv/manykv/internal/freeport"
 )
 
-// --follow measures a continuous backup: what it costs an import and set-many, whether it keeps up with them, the size
+// bench-follow measures a continuous backup: what it costs an import and set-many, whether it keeps up with them, the size
 // of its archive, and the speed of a replay.
 
 const (
@@ -49,7 +49,6 @@ func runFollow(ctx context.Context, o *options, about *report) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	o.pairs = o.keys
 	b := &followBench{importBench: importBench{options: o, file: filepath.Join(dir, "pairs.ndjson"), backup: filepath.Join(dir, "archive") + "/", binary: true}}
 	if err := b.writePairs(); err != nil {
 		return err
@@ -84,7 +83,7 @@ func (b *followBench) importPairs(ctx context.Context, c cluster) (speed float64
 	if _, _, err = b.run(ctx, c, "import", bucketName, b.file); err != nil {
 		return 0, err
 	}
-	speed = float64(b.pairs) / time.Since(began).Seconds()
+	speed = float64(b.keys) / time.Since(began).Seconds()
 	progress("import: %.0f pairs/s", speed)
 	return speed, nil
 }
@@ -113,7 +112,7 @@ func (b *followBench) followImport(ctx context.Context, c cluster, r *followRow,
 		if err := errors.Join(err, importing.Wait()); err != nil {
 			return err
 		}
-		r.written = float64(b.pairs)
+		r.written = float64(b.keys)
 		end := time.Now()
 		return f.watch(ctx, func() bool { return f.latest.After(end) })
 	})
@@ -183,8 +182,8 @@ func (b *followBench) replay(ctx context.Context, c cluster) error {
 		return err
 	}
 	count, _, err := b.run(ctx, c, "count", bucketName)
-	if err == nil && (done.Pairs > 0 || count != fmt.Sprint(b.pairs)) {
-		err = fmt.Errorf("restored %s pairs, %.0f of them from a full backup; want %d, all from changes", count, done.Pairs, b.pairs)
+	if err == nil && (done.Pairs > 0 || count != fmt.Sprint(b.keys)) {
+		err = fmt.Errorf("restored %s pairs, %.0f of them from a full backup; want %d, all from changes", count, done.Pairs, b.keys)
 	}
 	b.replayed = done.Changes / done.Seconds
 	return err
@@ -222,7 +221,11 @@ func (b *followBench) follow(ctx context.Context, c cluster, r *followRow, flags
 	}
 	files, err := os.ReadDir(b.backup)
 	for _, file := range files {
-		size := float64(sizeOf(b.backup + file.Name()))
+		info, err := file.Info()
+		if err != nil {
+			return err
+		}
+		size := float64(info.Size())
 		switch filepath.Ext(file.Name()) {
 		case ".changes":
 			r.changes += size
@@ -265,7 +268,7 @@ func (f *follower) watch(ctx context.Context, done func() bool) error {
 
 func (b *followBench) print(about *report) {
 	fmt.Printf("%s%s pairs with %d random bytes; set-many by %d callers in batches of %d keys, medians of %d rounds.\n\n",
-		about.heading(), thousands(float64(b.pairs)), b.value, followCallers, b.batch, b.rounds)
+		about.heading(), thousands(float64(b.keys)), b.value, followCallers, b.batch, b.rounds)
 	fmt.Println("| load | keys/s | with a follower | ÷ | gaps | longest age | `.changes` per byte written | with `.base` | follower's memory |\n|---|--:|--:|--:|--:|--:|--:|--:|--:|")
 	pairBytes := float64(binaryKeyBytes + b.value)
 	row := func(name string, r *followRow, without, with []float64) {
@@ -277,6 +280,6 @@ func (b *followBench) print(about *report) {
 	row("set-many", &b.sets, b.without, b.with)
 	fmt.Printf("\nWhile the follower writes a full backup, set-many has %s keys/s: %s of its rate alone.\n", thousands(median(b.duringBases)), ratioOf(b.duringBases, b.without))
 	fmt.Printf("Each round of set-many begins with a full backup, and overwrites %.0f %% of the data. In use, the next one is due at 100 %% or more.\n",
-		100*b.sets.written/float64(b.rounds*b.pairs))
+		100*b.sets.written/float64(b.rounds*b.keys))
 	fmt.Printf("A restore replays %s changes/s: %s of the rate of an import.\n", thousands(b.replayed), quotient(b.replayed, b.alone))
 }

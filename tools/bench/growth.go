@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// --growth estimates what a cluster would serve if each node had its own machine. The measure is the
+// bench-growth estimates what a cluster would serve if each node had its own machine. The measure is the
 // nodes' CPU time for each key, without what they use while idle.
 //
 // Processes that share processors slow each other down, so three nodes alone would be an unfair baseline
@@ -37,19 +37,16 @@ const (
 var comparisons = list{separate, released, valkey}
 
 type growthOptions struct {
-	on                         bool
-	release, profiles          string
+	profiles                   string
 	layouts, workloads, beside list
 }
 
 func (g *growthOptions) flags() {
 	g.layouts, g.beside = list{"3", "6", "10", "12", "24", "12-zones"}, comparisons
-	flag.BoolVar(&g.on, "growth", false, "instead, estimate the capacity of growing clusters. The clients of a manykv program are tools/bench/load, at its path plus -load")
-	flag.StringVar(&g.release, "release", "", "the manykv `program` with which --growth and --wasm compare")
-	flag.Var(&g.layouts, "layouts", "numbers of nodes of --growth; the suffix -zones spreads them over three zones, and -founded starts them together instead of adding them one by one")
-	flag.Var(&g.workloads, "workloads", "workloads of --growth, out of "+new(workloadNames()).String()+" (default: depends on the layout)")
-	flag.Var(&g.beside, "beside", "what --growth compares with: separate (clusters of three of --release, the baseline of gains), release (in the same layout), valkey, or none")
-	flag.StringVar(&g.profiles, "profiles", "", "`directory` in which --growth writes CPU profiles of each node and one client, from an additional round")
+	flag.Var(&g.layouts, "layouts", "numbers of nodes of bench-growth; the suffix -zones spreads them over three zones, and -founded starts them together instead of adding them one by one")
+	flag.Var(&g.workloads, "workloads", "workloads of bench-growth, out of "+new(workloadNames()).String()+" (default: depends on the layout)")
+	flag.Var(&g.beside, "beside", "what bench-growth compares with: separate (clusters of three of --release, the baseline of gains), release (in the same layout), valkey, or none")
+	flag.StringVar(&g.profiles, "profiles", "", "`directory` in which bench-growth writes CPU profiles of each node and one client, from an additional round")
 }
 
 func workloadNames() (names list) {
@@ -77,7 +74,7 @@ func (o *options) checkGrowth() (layouts []layout, err error) {
 	}
 	programs := []string{o.manykv, loadProgram(o.manykv)}
 	if g.beside.has(separate) || g.beside.has(released) {
-		programs = append(programs, g.release, loadProgram(g.release))
+		programs = append(programs, o.release, loadProgram(o.release))
 	}
 	if g.beside.has(valkey) {
 		programs = append(programs, o.valkey)
@@ -97,7 +94,7 @@ func (o *options) checkGrowth() (layouts []layout, err error) {
 	return layouts, errors.Join(errs...)
 }
 
-// growthRun is a run of --growth.
+// growthRun is a run of bench-growth.
 type growthRun struct {
 	o          *options
 	contenders map[string]*contender // by role
@@ -219,7 +216,7 @@ func (g *growthRun) choose(previous, l layout) (active []*contender, err error) 
 // deploy starts or grows a cluster, and fills it.
 func (g *growthRun) deploy(ctx context.Context, d *deployment, role string, l layout) (err error) {
 	o := g.o
-	d.program, d.load = o.growth.release, loadProgram(o.growth.release)
+	d.program, d.load = o.release, loadProgram(o.release)
 	switch role {
 	case current:
 		d.program, d.load = o.manykv, loadProgram(o.manykv)

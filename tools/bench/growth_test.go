@@ -45,7 +45,7 @@ func TestFatalPairsShareADataShard(t *testing.T) {
 
 func TestTheTableAndThePlotGoIntoThePage(t *testing.T) {
 	dir := t.TempDir()
-	g := &growthRun{o: &options{into: filepath.Join(dir, "page.md"), growth: growthOptions{release: "bin/manykv-1a2b"}}}
+	g := &growthRun{o: &options{into: filepath.Join(dir, "page.md"), release: "bin/manykv-1a2b"}}
 	if err := os.WriteFile(g.o.into, []byte("<!-- growth -->\n<!-- /growth -->\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -60,7 +60,8 @@ func (l layout) label() string {
 // tableRoles are the columns of the table.
 var tableRoles = []string{current, released, valkey}
 
-// rows returns the layout's rows of the table. Three nodes fit on one machine, so they also get real rates and latencies.
+// rows returns the layout's rows of the table. Rates and latencies appear only in the progress lines, so that the
+// manual has one figure for each: that of bench-compare.
 func (r *layoutResult) rows() (text string) {
 	add := func(label string, cell func(role string) string) {
 		cells := ""
@@ -73,18 +74,10 @@ func (r *layoutResult) rows() (text string) {
 		if r.outcomes[outcomeKey{w.name, current}] == nil {
 			continue
 		}
-		switch {
-		case r.nodes > nodes:
-			add(w.label, func(role string) string { return r.costCell(w, role) })
-		case w.processes*w.callers == 1:
-			add(w.label+", median ms", func(role string) string { return r.latencyCell(w, role) })
-		default:
-			add(w.label, func(role string) string { return r.costCell(w, role) })
-			add("the same, keys/s", func(role string) string { return r.rateCell(w, role) })
-		}
+		add(w.label, func(role string) string { return r.costCell(w, role) })
 	}
 	if r.nodes > nodes {
-		add(fmt.Sprintf("pairs of nodes whose loss stops a shard, of %d", r.nodes*(r.nodes-1)/2), func(role string) string {
+		add(fmt.Sprintf("critical pairs, of %d", r.nodes*(r.nodes-1)/2), func(role string) string {
 			if pairs, counted := r.pairs[role]; counted {
 				return fmt.Sprint(pairs)
 			}
@@ -106,30 +99,9 @@ func (r *layoutResult) costCell(w workload, role string) string {
 	return fmt.Sprintf("**%s** (%s µs)", rounded(gain, ratioDigits), number(cost))
 }
 
-func (r *layoutResult) rateCell(w workload, role string) string {
-	rateOf := func(role string) float64 {
-		return medianOf(r.outcomes[outcomeKey{w.name, role}], func(s outcome) float64 { return s.rate })
-	}
-	switch {
-	case rateOf(role) == 0:
-		return "-"
-	case role == valkey || rateOf(valkey) == 0:
-		return number(rateOf(role))
-	}
-	return fmt.Sprintf("%s (%s × Valkey)", number(rateOf(role)), quotient(rateOf(role), rateOf(valkey)))
-}
-
-func (r *layoutResult) latencyCell(w workload, role string) string {
-	latency := medianOf(r.outcomes[outcomeKey{w.name, role}], func(s outcome) float64 { return s.latency })
-	if latency == 0 {
-		return "-"
-	}
-	return number(latency)
-}
-
 // releaseName returns the name of the release in the table and the plot.
 func (g *growthRun) releaseName() string {
-	return strings.TrimPrefix(filepath.Base(cmp.Or(g.o.growth.release, "release")), "manykv-")
+	return strings.TrimPrefix(filepath.Base(cmp.Or(g.o.release, "release")), "manykv-")
 }
 
 // table returns the results as Markdown.

@@ -20,7 +20,7 @@ import (
 	"github.com/manykv/manykv/client"
 )
 
-// --import measures the commands import and restore, each into a new cluster.
+// bench-import measures the commands import and restore, each into a new cluster.
 
 // bulkRow holds the measurements of a command, by round.
 type bulkRow struct {
@@ -70,7 +70,7 @@ func runImport(ctx context.Context, o *options, about *report) (err error) {
 			}
 		}
 	}
-	fmt.Printf("%s%s pairs with random values of %d bytes; medians of %d.\n\n", about.heading(), thousands(float64(o.pairs)), o.value, o.rounds)
+	fmt.Printf("%s%s pairs with random values of %d bytes; medians of %d.\n\n", about.heading(), thousands(float64(o.keys)), o.value, o.rounds)
 	fmt.Println("| | pairs/s | CPU time for a pair: three nodes | the command |\n|---|--:|--:|--:|")
 	for _, r := range []*bulkRow{imports, restores} {
 		fmt.Printf("| %s | %s | %.1f µs | %.1f µs |\n", r.name, thousands(median(r.speed)), median(r.nodes), median(r.command))
@@ -92,7 +92,7 @@ func (b *importBench) writePairs() (err error) {
 		line, rawBytes, textBytes = `{"key":"bench/%010d","value_base64":"%s"}`+"\n", b.value, base64.StdEncoding.EncodedLen(b.value)
 	}
 	raw, value := make([]byte, rawBytes), []byte(nil)
-	for i := range b.pairs {
+	for i := range b.keys {
 		_, _ = random.Read(raw) // cannot fail
 		value = base64.StdEncoding.AppendEncode(value[:0], raw)
 		if _, err := fmt.Fprintf(w, line, i, value[:textBytes]); err != nil {
@@ -109,18 +109,18 @@ func (b *importBench) measure(ctx context.Context, c cluster, r *bulkRow, args .
 	nodes, err := c.cpuDuring(func() (err error) {
 		began := time.Now()
 		_, command, err = b.run(ctx, c, append([]string{r.name}, args...)...)
-		speed = float64(b.pairs) / time.Since(began).Seconds()
+		speed = float64(b.keys) / time.Since(began).Seconds()
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	perPair := func(d time.Duration) float64 { return float64(d.Microseconds()) / float64(b.pairs) }
+	perPair := func(d time.Duration) float64 { return float64(d.Microseconds()) / float64(b.keys) }
 	r.speed, r.nodes, r.command = append(r.speed, speed), append(r.nodes, perPair(nodes)), append(r.command, perPair(command))
 	fmt.Fprintf(os.Stderr, "%-7s %7.0f pairs/s\n", r.name, speed)
 	count, _, err := b.run(ctx, c, "count", "pairs")
-	if err == nil && count != strconv.Itoa(b.pairs) {
-		err = fmt.Errorf("%s pairs after the %s, want %d", count, r.name, b.pairs)
+	if err == nil && count != strconv.Itoa(b.keys) {
+		err = fmt.Errorf("%s pairs after the %s, want %d", count, r.name, b.keys)
 	}
 	return err
 }
@@ -137,12 +137,9 @@ func (b *importBench) run(ctx context.Context, c cluster, args ...string) (strin
 	return strings.TrimSpace(string(out)), cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(), nil
 }
 
-// --import also measures how much imports delay a light client, which sets one key at a time.
+// bench-import also measures how much imports delay a light client, which sets one key at a time.
 
-const (
-	lightPause = 10 * time.Millisecond
-	idleTime   = 5 * time.Second
-)
+const lightPause = 10 * time.Millisecond
 
 // besideRow holds the measurements with a number of concurrent imports, by round.
 type besideRow struct {
@@ -161,7 +158,7 @@ func (b *importBench) measureBeside(ctx context.Context, c cluster, r *besideRow
 	if err != nil {
 		return err
 	}
-	idle, err := writeLightly(ctx, light, time.After(idleTime))
+	idle, err := writeLightly(ctx, light, time.After(b.duration))
 	if err != nil {
 		return err
 	}
@@ -182,7 +179,7 @@ func (b *importBench) measureBeside(ctx context.Context, c cluster, r *besideRow
 		return err
 	}
 	r.idle, r.busy = append(r.idle, idle), append(r.busy, busy)
-	r.speed = append(r.speed, float64(r.imports*b.pairs)/time.Since(began).Seconds())
+	r.speed = append(r.speed, float64(r.imports*b.keys)/time.Since(began).Seconds())
 	return nil
 }
 

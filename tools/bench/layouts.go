@@ -36,7 +36,7 @@ var workloads = []workload{
 
 // defaultWorkloads has the workloads of each layout without --workloads. Other layouts only get get-many.
 var defaultWorkloads = map[string]list{
-	"3":        {"get-many", "get", "leader", "lone-get-many", "lone-get"},
+	"3":        {"get-many", "get", "leader"},
 	"12":       {"get-many", "mget", "http", "processes", "set-many"},
 	"12-zones": {"get-many", "mget"},
 }

@@ -7,10 +7,10 @@ import (
 	"flag"
 	"fmt"
 	"iter"
+	"maps"
 	"os"
 	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -22,6 +22,7 @@ import (
 )
 
 type options struct {
+	name          string // the benchmark to run
 	manykv        string
 	stores        list
 	callers       list
@@ -31,29 +32,18 @@ type options struct {
 	value         int
 	keys          int
 	shards        int
-	each          list
-	redisPort     bool
-	pipelines     bool
-	watchers      int
-	backups       list
 	guests        list
-	follow        bool
-	overload      bool
 	slow          slowOptions
 	growth        growthOptions
-	pairs         int
-	idle          time.Duration
 	duration      time.Duration
 	writeDuration time.Duration
 	warmUp        time.Duration
 	recovery      time.Duration
 	settle        time.Duration
-	large         bool
-	grow          bool
 	steps         list
 	ampleStep     float64
 	zipfStep      float64
-	baseline      string
+	release       string
 	memory        string
 	keep          string
 	kvrocks       string
@@ -117,8 +107,9 @@ type report struct {
 	WrittenBy int                `json:"written_by,omitempty"` // the number of callers of those writes
 }
 
-func main() {
-	o := options{
+// newOptions defines the flags.
+func newOptions() *options {
+	o := &options{
 		parts: list{"three", "one"}, stores: list{"manykv", "kvrocks", "etcd", "valkey"}, callers: list{"16"},
 		steps: list{"0.1", "0.33", "1", "2.5", "10"},
 		rows:  slices.DeleteFunc(slices.Clone(allRows), func(row string) bool { return row == "mixed" }),
@@ -127,33 +118,22 @@ func main() {
 	flag.Var(&o.parts, "parts", "parts of the comparison: three (nodes), one (node), large-values (one node with values of 6 KiB)")
 	flag.Var(&o.stores, "stores", "stores to measure, out of "+allStores.String()+"; with three nodes, redis replaces a missing valkey")
 	flag.Var(&o.rows, "rows", "rows to measure in the parts that have them, out of "+strings.Join(allRows, ","))
-	flag.Var(&o.callers, "callers", "numbers of calls in flight with three nodes or --wasm, separated by commas")
-	flag.StringVar(&o.memory, "memory", "", "the setting memory of each manykv node, a `size` or \""+defaultMemory+"\" (default: "+threeNodesMemory+" with three nodes, "+largeMemory+" with --large)")
+	flag.Var(&o.callers, "callers", "numbers of calls in flight with three nodes or in wasm, separated by commas")
+	flag.StringVar(&o.memory, "memory", "", "the setting memory of each manykv node, a `size` or \""+defaultMemory+"\" (default: "+threeNodesMemory+" with three nodes)")
 	flag.StringVar(&o.keep, "keep", "", "`directory` in which to keep the stores' data, so that the next run need not load it")
-	flag.BoolVar(&o.large, "large", false, "instead, load one manykv node with more data than it has memory")
-	flag.BoolVar(&o.grow, "grow", false, "instead, compare one node with 1 GiB of memory with Kvrocks while their data grows")
-	flag.Var(&o.steps, "steps", "sizes of the data at which --grow measures, in GiB, separated by commas")
-	flag.Float64Var(&o.ampleStep, "ample-step", 0.33, "the step at which --grow also measures a node with 4 GiB")
-	flag.Float64Var(&o.zipfStep, "zipf-step", 2.5, "the step at which --grow also measures Zipf-distributed keys")
-	flag.StringVar(&o.baseline, "baseline", "", "instead, compare three nodes with Valkey in get-many and with this manykv `program` in set-many; by default with 3 million keys and --write-duration 1m")
+	flag.Var(&o.steps, "steps", "sizes of the data at which memory measures, in GiB, separated by commas")
+	flag.Float64Var(&o.ampleStep, "ample-step", 0.33, "the step at which memory also measures a node with 4 GiB")
+	flag.Float64Var(&o.zipfStep, "zipf-step", 2.5, "the step at which memory also measures Zipf-distributed keys")
 	flag.DurationVar(&o.settle, "settle", 3*time.Minute, "how long to wait at most for a store to finish its background work")
 	flag.IntVar(&o.batch, "batch", 100, "keys per batch")
 	flag.IntVar(&o.value, "value-size", 256, "size of a value in bytes")
-	flag.IntVar(&o.keys, "keys", 0, "number of keys in the key space (default: 5 million in the comparison and with --follow, 50 million with --large, 75,000 for every three nodes with --growth, otherwise 100,000)")
+	flag.IntVar(&o.keys, "keys", 0, "number of keys in the key space (default: depends on the benchmark); in growth, for every three nodes")
 	flag.IntVar(&o.shards, "shards", 0, "number of manykv's shards; 0 means the default, two per node")
-	flag.Var(&o.each, "each-shards", "instead, measure manykv alone with each of these numbers of shards, separated by commas: set-many, get-many and the CPU time of idle nodes")
-	flag.BoolVar(&o.redisPort, "door", false, "instead, compare manykv's port for Redis clients with Redis")
-	flag.BoolVar(&o.pipelines, "pipelines", false, "instead, measure common Redis pipelines on manykv and on Redis; by default with 10,000 keys of 100 bytes and 21 rounds")
-	flag.IntVar(&o.watchers, "watchers", 0, "instead, measure manykv alone, with and without this number of watchers")
-	flag.Var(&o.backups, "backups", "instead, measure manykv alone: get-many with and without a backup at each of these `rates`, separated by commas, such as 32MiB,16MiB")
-	flag.Var(&o.guests, "wasm", "instead, compare manykv wasm serve with --release for these `files`, separated by commas: builds of the visitors examples")
-	flag.BoolVar(&o.follow, "follow", false, "instead, measure manykv alone: import and set-many with and without a continuous backup, and its replay")
-	flag.BoolVar(&o.overload, "overload", false, "instead, measure manykv alone: more writes than it can take")
-	flag.IntVar(&o.pairs, "import", 0, "instead, measure manykv alone: import and restore of this number of pairs")
-	flag.DurationVar(&o.idle, "idle", 15*time.Second, "how long --each-shards measures idle nodes")
-	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: 2s in the comparison and with --grow, --growth or --wasm, 3s with --baseline, 20s with --large or --follow, 8s to 10m with --slow, otherwise 5s)")
+	flag.Var(&o.guests, "guests", "`files` that wasm serves, separated by commas: builds of the visitors examples")
+	flag.StringVar(&o.release, "release", "", "the manykv `program` with which baseline, growth and wasm compare")
+	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: depends on the benchmark)")
 	flag.DurationVar(&o.writeDuration, "write-duration", 30*time.Second, "how long the comparison measures writes; half as long with large values or three nodes, where set-many also lasts for twice as many overwrites as there are keys")
-	flag.DurationVar(&o.warmUp, "warm-up", 5*time.Second, "how long to read before measuring reads; with --baseline, also how long to write before each round")
+	flag.DurationVar(&o.warmUp, "warm-up", 5*time.Second, "how long to read before measuring reads; in baseline, also how long to write before each round")
 	flag.DurationVar(&o.recovery, "recovery", 30*time.Second, "how long the comparison reads after a restart or a change of leader; it measures the last third")
 	flag.IntVar(&o.rounds, "rounds", 3, "number of rounds; the tables have medians")
 	flag.StringVar(&o.etcd, "etcd", "etcd", "path of the `program` etcd")
@@ -164,8 +144,16 @@ func main() {
 	flag.StringVar(&o.into, "into", "", "Markdown `file` in which to put the tables, between markers such as <!-- compare --> and <!-- /compare -->; the plot is written next to it")
 	o.slow.flags()
 	o.growth.flags()
-	flag.Parse()
-	if o.slow.mode != "" && o.slow.mode != "report" {
+	return o
+}
+
+func main() {
+	o := newOptions()
+	if err := o.parse(os.Args[1:]); err != nil {
+		fmt.Fprintln(os.Stderr, "bench:", err)
+		os.Exit(2)
+	}
+	if benchmarks[o.name].ownNetwork {
 		child, code, err := vnet.Reexec()
 		if err != nil {
 			fmt.Fprintln(os.Stderr, "bench:", err)
@@ -175,69 +163,57 @@ func main() {
 			os.Exit(code)
 		}
 	}
-	runtime.LockOSThread() // see processes.run
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, &o); err != nil {
+	if err := run(ctx, o); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
 }
 
-// mode returns what the flags ask to measure, and its make target. It sets the defaults that depend on it.
-func (o *options) mode() (measure func(context.Context, *options, *report) error, target string) {
-	keys, duration := 100_000, 5*time.Second
-	switch {
-	case o.redisPort:
-		measure, target = runRedisPort, "bench-redis"
-	case o.pipelines:
-		measure, target, keys = runPipelines, "bench-pipelines", 10_000
-		if !given("value-size") {
-			o.value = 100
-		}
-		if !given("rounds") {
-			o.rounds = 21 // a pipeline takes milliseconds, so single times vary widely
-		}
-	case o.watchers > 0:
-		measure, target = runWatch, "bench-watch"
-	case len(o.backups) > 0:
-		measure, target = runBackups, "bench-backup"
-	case len(o.guests) > 0:
-		measure, target, duration = runWasm, "bench-wasm-serve", 2*time.Second
-	case o.follow:
-		measure, target, keys, duration = runFollow, "bench-follow", 5_000_000, 20*time.Second
-	case o.overload:
-		measure, target = runOverload, "bench-overload"
-	case o.slow.mode == "false-alarms":
-		measure, target, duration = runFalseAlarms, "bench-false-alarms", 10*time.Minute
-	case o.slow.mode == "etcd":
-		measure, target, keys, duration = runSlow, "bench-slow-etcd", 10_000, 8*time.Second
-	case o.slow.mode != "":
-		measure, target, duration = runSlow, "bench-slow", 10*time.Second
-	case o.pairs > 0:
-		measure, target = runImport, fmt.Sprintf("bench-import PAIRS=%d", o.pairs)
-	case len(o.each) > 0:
-		measure, target = runShards, "bench-shards"
-	case o.growth.on:
-		measure, target, keys, duration = runGrowth, "bench-growth", 75_000, 2*time.Second
-	case o.grow:
-		measure, target, duration = runMemory, "bench-memory", 2*time.Second
-	case o.baseline != "":
-		measure, target, keys, duration = runBaseline, "bench-baseline BASELINE="+filepath.Base(o.baseline), 3_000_000, 3*time.Second
-		if !given("write-duration") {
-			o.writeDuration = time.Minute // a journal fills in about half of that
-		}
-	case o.large:
-		measure, target, keys, duration = runLarge, "bench-large", 50_000_000, 20*time.Second
-	default:
-		measure, target, keys, duration = runCompare, "bench-compare", 5_000_000, 2*time.Second
+// benchmarks has each benchmark, with its defaults for --keys and --duration. mk/bench.mk describes them.
+var benchmarks = map[string]struct {
+	run        func(context.Context, *options, *report) error
+	keys       int
+	duration   time.Duration
+	ownNetwork bool // set if it runs in a network namespace
+}{
+	"compare":      {run: runCompare, keys: 5_000_000, duration: 2 * time.Second},
+	"baseline":     {run: runBaseline, keys: 3_000_000, duration: 3 * time.Second},
+	"memory":       {run: runMemory, keys: 100_000, duration: 2 * time.Second},
+	"growth":       {run: runGrowth, keys: 75_000, duration: 2 * time.Second},
+	"redis":        {run: runRedisPort, keys: 100_000, duration: 5 * time.Second},
+	"pipelines":    {run: runPipelines, keys: 10_000, duration: 5 * time.Second},
+	"import":       {run: runImport, keys: 5_000_000, duration: 5 * time.Second},
+	"follow":       {run: runFollow, keys: 5_000_000, duration: 20 * time.Second},
+	"overload":     {run: runOverload, keys: 100_000, duration: 5 * time.Second},
+	"wasm":         {run: runWasm, duration: 2 * time.Second},
+	"slow":         {run: runSlow, keys: 100_000, duration: 10 * time.Second, ownNetwork: true},
+	slowEtcd:       {run: runSlow, keys: 10_000, duration: 8 * time.Second, ownNetwork: true},
+	"false-alarms": {run: runFalseAlarms, keys: 100_000, duration: 10 * time.Minute, ownNetwork: true},
+}
+
+// parse reads a benchmark's name and the flags that follow it.
+func (o *options) parse(args []string) error {
+	usage := fmt.Errorf("usage: bench %s [flags]", strings.Join(slices.Sorted(maps.Keys(benchmarks)), "|"))
+	if len(args) == 0 || benchmarks[args[0]].run == nil {
+		return usage
 	}
-	o.keys, o.duration = cmp.Or(o.keys, keys), cmp.Or(o.duration, duration)
-	return measure, target
+	o.name = args[0]
+	switch o.name {
+	case "pipelines":
+		o.value, o.rounds = 100, 21 // a pipeline takes milliseconds, so single times vary widely
+	case "baseline":
+		o.writeDuration = time.Minute // a journal fills in about half of that
+	}
+	if err := flag.CommandLine.Parse(args[1:]); err != nil || flag.NArg() > 0 {
+		return usage
+	}
+	o.keys, o.duration = cmp.Or(o.keys, benchmarks[o.name].keys), cmp.Or(o.duration, benchmarks[o.name].duration)
+	return nil
 }
 
 func run(ctx context.Context, o *options) error {
-	measure, target := o.mode()
 	if o.rounds < 1 {
 		return fmt.Errorf("--rounds %d, want 1 or more", o.rounds)
 	}
@@ -255,10 +231,10 @@ func run(ctx context.Context, o *options) error {
 	}
 	r := &report{
 		Date: time.Now().Format("2006-01-02"), Commit: commit(ctx), Disk: disk,
-		Command: command(target), Machine: machine(), Rounds: o.rounds, Shards: o.shards,
+		Command: command(o.name), Machine: machine(), Rounds: o.rounds, Shards: o.shards,
 		Batch: o.batch, ValueSize: o.value, KeySpace: o.keys, Seconds: o.duration.Seconds(), WriteSeconds: o.writeDuration.Seconds(),
 	}
-	return measure(ctx, o, r)
+	return benchmarks[o.name].run(ctx, o, r)
 }
 
 // progress prints a line with the time of day to standard error.
@@ -309,17 +285,17 @@ func measureSeen(ctx context.Context, l *benchload.Load, op string, seen *benchl
 
 // command returns the command that repeats the measurement, without flags that only name
 // programs and files.
-func command(target string) string {
+func command(name string) string {
 	var flags []string
 	flag.Visit(func(f *flag.Flag) {
-		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "large", "grow", "baseline", "dir", "into", "door", "pipelines", "watchers", "backups", "follow", "import", "overload", "slow", "growth", "release", "profiles", "wasm"}, f.Name) {
+		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "dir", "into", "release", "profiles", "guests"}, f.Name) {
 			flags = append(flags, "--"+f.Name+" "+f.Value.String())
 		}
 	})
 	if len(flags) == 0 {
-		return "make " + target
+		return "make bench-" + name
 	}
-	return fmt.Sprintf("make %s BENCHFLAGS='%s'", target, strings.Join(flags, " "))
+	return fmt.Sprintf("make bench-%s BENCHFLAGS='%s'", name, strings.Join(flags, " "))
 }
 
 // output returns the first line that a command prints; "" if the command fails.

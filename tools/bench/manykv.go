@@ -70,7 +70,7 @@ func serve(ctx context.Context, o *options, about *report, use func(cluster) err
 
 // cpuDuring returns the CPU time that the nodes use while work runs.
 func (c cluster) cpuDuring(work func() error) (time.Duration, error) {
-	parent := c.all[0].Process.Pid
+	parent := c.all[0].Pid()
 	before, err := childrenCPU(parent)
 	if err != nil {
 		return 0, err

@@ -17,7 +17,9 @@ import (
 
 const (
 	memoryMarker, memoryPicture = "memory", "memory.svg"
-	// stepBytes is the unit of --steps: largeMemory in bytes.
+	// smallMemory is the default of the Helm chart.
+	smallMemory = "1GiB"
+	// stepBytes is the unit of --steps: smallMemory in bytes.
 	stepBytes = 1 << 30
 	// minStep and maxStep keep the number of keys within what benchload supports.
 	minStep, maxStep = 0.001, 12
@@ -42,7 +44,7 @@ func runMemory(ctx context.Context, o *options, about *report) (err error) {
 	if err = errors.Join(err, o.checkMode(memoryMarker, []string{o.kvrocks}, "keep", "dir", "keys", "memory")); err != nil {
 		return err
 	}
-	o.memory, o.kvrocksCache = largeMemory, 512
+	o.memory, o.kvrocksCache = smallMemory, 512
 	var stores []*subject
 	for _, name := range []string{"manykv", "kvrocks"} {
 		s, failed := openEmpty(ctx, o, name, 1)

@@ -98,7 +98,7 @@ func (c *oneNode) load(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		loaded, err := s.fill(ctx, fillCallers, new(benchload.Seen))
+		loaded, err := s.fill(ctx)
 		if err != nil {
 			return err
 		}

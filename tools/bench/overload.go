@@ -15,7 +15,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// --overload offers more writes than the cluster can take. The load is an open loop: calls begin on
+// bench-overload offers more writes than the cluster can take. The load is an open loop: calls begin on
 // schedule, whether or not earlier ones have ended, and latency counts from the scheduled time.
 
 const (

@@ -14,7 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// --pipelines measures the pipelines that libraries commonly send, each beside the cheapest way to write or read as
+// bench-pipelines measures the pipelines that libraries commonly send, each beside the cheapest way to write or read as
 // many keys. Commands and expected replies are encoded in advance, so that the client uses almost no CPU time.
 
 const (

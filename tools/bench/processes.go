@@ -11,9 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 const (
@@ -25,12 +24,11 @@ const (
 // processes are the nodes of a store, with their directory.
 type processes struct {
 	dir  string
-	all  []*exec.Cmd
+	all  []*testbed.Process
 	logs []string
 }
 
-// run starts a process that writes its output to a log file. The process dies with the thread that
-// started it, which main keeps until this process ends. The program is searched in PATH.
+// run starts a process that writes its output to a log file. The program is searched in PATH.
 func (p *processes) run(name string, args ...string) error {
 	name, err := exec.LookPath(name)
 	if err != nil {
@@ -47,55 +45,51 @@ func (p *processes) run(name string, args ...string) error {
 	defer func() { _ = log.Close() }() // the child has it
 	cmd := exec.Command(name, args...)
 	cmd.Stdout, cmd.Stderr, cmd.Dir = log, log, p.dir
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
+	node := &testbed.Process{Name: cmd.String(), Command: func() *exec.Cmd { return cmd }}
+	if err := node.Start(); err != nil {
 		return err
 	}
-	p.all, p.logs = append(p.all, cmd), append(p.logs, file)
+	p.all, p.logs = append(p.all, node), append(p.logs, file)
 	return nil
 }
 
 // signal sends a signal to all processes.
 func (p *processes) signal(sig syscall.Signal) error {
 	var errs []error
-	for _, cmd := range p.all {
-		errs = append(errs, cmd.Process.Signal(sig))
+	for _, node := range p.all {
+		errs = append(errs, node.Signal(sig))
 	}
 	return errors.Join(errs...)
 }
 
-// stop stops all processes, in the order in which they were started.
+// stop stops all processes at once.
 func (p *processes) stop() error {
+	for _, node := range p.all {
+		node.ExpectExit()
+	}
 	errs := []error{p.signal(syscall.SIGTERM)}
-	for _, cmd := range p.all {
-		kill := time.AfterFunc(stopTime, func() { _ = cmd.Process.Kill() }) // Wait says how it ended
-		err := cmd.Wait()
-		kill.Stop()
+	for _, node := range p.all {
+		err := node.AwaitExit(stopTime)
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGTERM {
-			err = nil
+			err = nil // etcd raises the signal again after it has shut down
 		}
-		if err != nil {
-			errs = append(errs, p.withLogs(fmt.Errorf("%s: %w", cmd, err)))
-		}
+		errs = append(errs, err, node.Deaths())
 	}
 	p.all = nil
-	return errors.Join(errs...)
+	return p.withLogs(errors.Join(errs...))
 }
 
 // kill kills the i-th process and waits until it has ended.
 func (p *processes) kill(i int) error {
-	if err := p.all[i].Process.Kill(); err != nil {
-		return err
-	}
-	_ = p.all[i].Wait() // it reports the signal
+	err := testbed.Kill(p.all[i])
 	p.all = slices.Delete(p.all, i, i+1)
-	return nil
+	return err
 }
 
 // pids returns the process IDs. Each is also the ID of a process group.
 func (p *processes) pids() (pids []int) {
-	for _, cmd := range p.all {
-		pids = append(pids, cmd.Process.Pid)
+	for _, node := range p.all {
+		pids = append(pids, node.Pid())
 	}
 	return pids
 }
@@ -105,11 +99,10 @@ func (p *processes) await(ctx context.Context, ready func(context.Context) error
 	ctx, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 	return await(ctx, func(ctx context.Context) error {
-		for _, cmd := range p.all {
-			var info unix.Siginfo // stays zero while the process runs
-			if unix.Waitid(unix.P_PID, cmd.Process.Pid, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) == nil && info.Signo != 0 {
+		for _, node := range p.all {
+			if err := node.Deaths(); err != nil {
 				giveUp()
-				return fmt.Errorf("%s has exited", cmd)
+				return err
 			}
 		}
 		return ready(ctx)

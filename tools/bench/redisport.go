@@ -20,7 +20,7 @@ import (
 	"github.com/manykv/manykv/tools/bench/adapter"
 )
 
-// --door compares the port for Redis clients with Redis itself. All servers run at the same time and are
+// bench-redis compares the port for Redis clients with Redis itself. All servers run at the same time and are
 // measured in turn, because the machine's speed changes over minutes; idle ones use 2 % of the CPU time.
 //
 // redis-benchmark compares with a single Redis server without replicas and persistence, its fastest setup. Writes
@@ -63,19 +63,12 @@ func portRows(value string) (rows []*portRow) {
 	several := func(command string, n int, one ...string) []string {
 		return append([]string{command}, slices.Repeat(one, n)...)
 	}
-	same := []string{"MGET"}
-	for i := range 100 {
-		same = append(same, portKey(i))
-	}
 	for _, pipeline := range []int{1, 16} {
 		for _, r := range []portRow{
 			{name: "GET", args: []string{"GET", key}, reads: true},
 			{name: "SET", args: []string{"SET", key, value}},
 			{name: "INCR", args: []string{"INCR", "counter:__rand_int__"}},
-			{name: "MGET of 10", args: several("MGET", 10, key), reads: true},
 			{name: "MGET of 100", args: several("MGET", 100, key), reads: true},
-			{name: "MGET of the same 100", args: same, reads: true},
-			{name: "MSET of 10", args: several("MSET", 10, key, value)},
 			{name: "MSET of 100", args: several("MSET", 100, key, value)},
 		} {
 			r.pipeline, r.speed = pipeline, make(map[string][]float64)
@@ -117,7 +110,7 @@ func runRedisPort(ctx context.Context, o *options, about *report) (err error) {
 	}
 	text := fmt.Sprintf("%s%d connections, values of %d bytes, %d keys; %v of each store in turn, %d rounds. Requests per second, and medians of the ratios.\n\n%s\n%s",
 		about.heading(), benchmarkClients, o.value, o.keys, o.duration, o.rounds, portTable(rows), waiting)
-	return o.publish("door", text)
+	return o.publish("redis", text)
 }
 
 // startPortTargets starts a cluster and a single Redis server, with the same data.

@@ -20,7 +20,7 @@ import (
 	"github.com/manykv/manykv/jepsen/vnet"
 )
 
-// --slow measures what one slow node costs. Each combination of fault and cluster size gets a new
+// bench-slow measures what one slow node costs. Each combination of fault and cluster size gets a new
 // cluster, which goes through these phases:
 //
 //	healthy:  full speed, warm-up, fixed rate
@@ -44,6 +44,9 @@ const (
 	verdictInterval  = 500 * time.Millisecond
 	fullSpeedCallers = 16
 )
+
+// slowEtcd is the name of the benchmark that slows down etcd instead.
+const slowEtcd = "slow-etcd"
 
 // slowCalls are the calls that each client makes in turn.
 var slowCalls = []string{"get-many", "get-many", "set-many"}
@@ -70,19 +73,16 @@ func slowFaultNames() (names list) {
 var slowSizes = list{"3", "5"}
 
 type slowOptions struct {
-	mode          string
 	faults, nodes list
 	rate          float64
 }
 
 func (s *slowOptions) flags() {
 	s.faults, s.nodes = slowFaultNames(), slowSizes
-	flag.StringVar(&s.mode, "slow", "", "instead, measure the cost of a slow node in this `mode`: "+
-		"faults (manykv), etcd, false-alarms (full load without a fault) or report (the results in --dir)")
-	flag.Var(&s.faults, "faults", "faults of --slow")
-	flag.Var(&s.nodes, "nodes", "cluster sizes of --slow; etcd and false-alarms use only the first")
+	flag.Var(&s.faults, "faults", "faults of bench-slow")
+	flag.Var(&s.nodes, "nodes", "cluster sizes of bench-slow; etcd and false-alarms use only the first")
 	// The default is not a round number, so that calls meet every phase of a throttled process.
-	flag.Float64Var(&s.rate, "rate", 37, "calls per second of each client of --slow; a third are writes")
+	flag.Float64Var(&s.rate, "rate", 37, "calls per second of each client of bench-slow; a third are writes")
 }
 
 // sizes checks the flags, and returns the numbers of nodes.
@@ -134,7 +134,7 @@ func withSlowCluster(ctx context.Context, o *options, setup testbed.Setup, use f
 		err = os.RemoveAll(setup.Dir)
 	}()
 	start := c.startManykv
-	if o.slow.mode == "etcd" {
+	if o.name == slowEtcd {
 		start = c.startEtcd
 	}
 	if err := start(ctx, o, setup); err != nil {
@@ -149,14 +149,8 @@ func runSlow(ctx context.Context, o *options, about *report) error {
 		return err
 	}
 	store := "manykv"
-	switch o.slow.mode {
-	case "faults":
-	case "etcd":
+	if o.name == slowEtcd {
 		store, sizes = "etcd", sizes[:1]
-	case "report":
-		sizes = nil
-	default:
-		return fmt.Errorf("--slow %q, want faults, etcd, false-alarms or report", o.slow.mode)
 	}
 	var results []slowResult
 	for _, size := range sizes {
@@ -171,7 +165,7 @@ func runSlow(ctx context.Context, o *options, about *report) error {
 			if err != nil {
 				return err
 			}
-			fmt.Fprint(os.Stderr, r.rows())
+			fmt.Fprint(os.Stderr, r.details())
 			if err := r.save(o.dir); err != nil {
 				return err
 			}

@@ -64,8 +64,13 @@ func latenciesOf(all samples, d time.Duration) latencies {
 	return l
 }
 
+// ratios formats how much the fault has raised the median and the 99th percentile.
+func (l latencies) ratios() string {
+	return quotient(l.Faulty.P50, l.Healthy.P50) + " / " + quotient(l.Faulty.P99, l.Healthy.P99)
+}
+
 func (l latencies) String() string {
-	return fmt.Sprintf("%s / %s (%s / %s)", quotient(l.Faulty.P50, l.Healthy.P50), quotient(l.Faulty.P99, l.Healthy.P99),
+	return fmt.Sprintf("%s (%s / %s)", l.ratios(),
 		rounded(l.Healthy.P50, ratioDigits), rounded(l.Healthy.P99, ratioDigits))
 }
 
@@ -107,9 +112,6 @@ func publishSlow(o *options, results []slowResult) (err error) {
 			return err
 		}
 	}
-	if len(results) == 0 {
-		return fmt.Errorf("--dir %q has no results of --slow", o.dir)
-	}
 	text := slowTable(results)
 	if o.into != "" {
 		const picture = "slow-node.svg"
@@ -119,45 +121,49 @@ func publishSlow(o *options, results []slowResult) (err error) {
 	return errors.Join(err, o.publish("slow", text))
 }
 
+// slowTable has a row for each fault, with the results of the Go client on three nodes.
 func slowTable(results []slowResult) string {
 	var captions []string
 	rows := ""
 	for _, f := range slowFaults {
-		title := "| **" + f.String() + "** | | | | | | |\n"
+		cells := map[string]string{"manykv": "- | - | -", "etcd": "- | -"}
 		for _, r := range results {
-			if r.Fault != f.name {
+			if r.Fault != f.name || r.Nodes != nodes {
 				continue
 			}
 			a := r.About
 			captions = appendNew(captions, a.heading()+fmt.Sprintf(
 				"%s values of %d bytes, batches of %d, %g calls/s per client (a third are writes), measured for %g s.\n",
 				thousands(float64(a.KeySpace)), a.ValueSize, a.Batch, r.Rate, a.Seconds))
-			rows += title + r.rows()
-			title = ""
+			cells[r.Store] = r.Clients[0].Get.ratios() + " | " + r.Clients[0].Set.ratios()
+			if r.Store == "manykv" {
+				cells[r.Store] += " | " + secondsOrNever(r.Handover)
+			}
+			if r.Failed > 0 {
+				cells[r.Store] += fmt.Sprintf(" (%d calls failed)", r.Failed)
+			}
 		}
+		rows += fmt.Sprintf("| %s | %s | %s |\n", f.String(), cells["manykv"], cells["etcd"])
 	}
 	return strings.Join(captions, "") +
-		"\n| | client | `get-many` p50 / p99 (healthy, ms) | `set-many` p50 / p99 (healthy, ms) " +
-		"| `set-many` at full speed | called slow / leads nothing after, s | failed calls |\n" +
-		"|---|---|--:|--:|--:|--:|--:|\n" + rows
+		"\n| fault | `get-many` | `set-many` | leads nothing after | etcd `get-many` | etcd `set-many` |\n" +
+		"|---|--:|--:|--:|--:|--:|\n" + rows
 }
 
-// rows returns a table row for each client.
-func (r slowResult) rows() (text string) {
-	after := func(seconds float64) string {
-		if seconds == 0 {
-			return "-"
-		}
-		return rounded(seconds, ratioDigits)
+func secondsOrNever(seconds float64) string {
+	if seconds == 0 {
+		return "never"
 	}
-	first := fmt.Sprintf("%s, %d nodes", r.Store, r.Nodes)
-	last := fmt.Sprintf("%s | %s / %s | %d",
-		quotient(r.FaultySpeed, r.HealthySpeed), after(r.Verdict), after(r.Handover), r.Failed)
+	return rounded(seconds, ratioDigits) + " s"
+}
+
+// details returns all figures, including those that the table omits.
+func (r slowResult) details() (text string) {
 	for _, c := range r.Clients {
-		text += fmt.Sprintf("| %s | %s | %v | %v | %s |\n", first, c.Name, c.Get, c.Set, last)
-		first, last = "", "| |"
+		text += fmt.Sprintf("%s client, p50 / p99 (healthy, ms): get-many %v, set-many %v\n", c.Name, c.Get, c.Set)
 	}
-	return text
+	return text + fmt.Sprintf("set-many at full speed: %s; called slow: %s; leads nothing: %s; %d failed calls\n",
+		quotient(r.FaultySpeed, r.HealthySpeed), secondsOrNever(r.Verdict), secondsOrNever(r.Handover), r.Failed)
 }
 
 // slowPlot draws the latency of writes over time, with one panel for each fault.

@@ -126,15 +126,15 @@ func (s *subject) dataBytes() float64 { return float64(s.load.Keys) * float64(ke
 func (s *subject) onDisk() bool { return s.name != "valkey" && s.name != "redis" }
 
 // fill loads the data set, unless an earlier run has kept it, and lets the store settle.
-func (s *subject) fill(ctx context.Context, callers int, seen *benchload.Seen) (loaded bool, err error) {
+func (s *subject) fill(ctx context.Context) (loaded bool, err error) {
 	marker := filepath.Join(s.dir, filledFile)
 	if _, err := os.Stat(marker); !errors.Is(err, fs.ErrNotExist) {
 		progress("%-7s uses the data in %s", s.name, s.dir)
 		return false, errors.Join(err, s.settle(ctx))
 	}
 	start := time.Now()
-	s.load.Callers = callers
-	if err := s.load.Fill(ctx, seen); err != nil {
+	s.load.Callers = fillCallers
+	if err := s.load.Fill(ctx, new(benchload.Seen)); err != nil {
 		return false, s.failed("fill", err)
 	}
 	progress("%-7s loaded %d pairs of %d bytes: %.0f keys/s", s.name, s.o.keys, s.o.value, float64(s.o.keys)/time.Since(start).Seconds())

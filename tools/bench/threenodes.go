@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"time"
-
-	"github.com/manykv/manykv/internal/benchload"
 )
 
 // threeNodesMemory lets each of three nodes cache the default data set, as each Valkey replica holds it.
@@ -63,7 +61,7 @@ func compareThreeNodes(ctx context.Context, o options, r *report) error {
 }
 
 func (s *subject) measureReplicated(ctx context.Context, r *report, callers []int) error {
-	if _, err := s.fill(ctx, fillCallers, new(benchload.Seen)); err != nil {
+	if _, err := s.fill(ctx); err != nil {
 		return err
 	}
 	maxCallers := slices.Max(callers)

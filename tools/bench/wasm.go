@@ -29,16 +29,16 @@ type guestRow struct {
 
 // runWasm compares `manykv wasm serve` with a release in alternating rounds, and prints a table.
 func runWasm(ctx context.Context, o *options, about *report) error {
-	if o.growth.release == "" {
-		return errors.New("--wasm needs --release, the manykv program to compare with")
+	if o.release == "" || len(o.guests) == 0 {
+		return errors.New("wasm needs --guests, and --release, the manykv program to compare with")
 	}
 	counts, err := o.callerCounts()
 	if err != nil {
 		return err
 	}
 	about.addVersion(manykvVersion(ctx, o.manykv))
-	programs := []string{o.manykv, o.growth.release}
-	name := strings.TrimPrefix(filepath.Base(o.growth.release), "manykv-")
+	programs := []string{o.manykv, o.release}
+	name := strings.TrimPrefix(filepath.Base(o.release), "manykv-")
 	table := fmt.Sprintf("| guest | connections | requests/s | %[1]s | ratio | CPU per request, µs | %[1]s | peak memory, MiB | %[1]s |\n|---|%[2]s\n",
 		name, strings.Repeat("--:|", 8))
 	for _, guest := range o.guests {
@@ -54,7 +54,7 @@ func runWasm(ctx context.Context, o *options, about *report) error {
 					return err
 				}
 			}
-			table += r.text(o.manykv, o.growth.release)
+			table += r.text(o.manykv, o.release)
 		}
 	}
 	fmt.Printf("%s`manykv wasm serve --memory`, started anew for each round of %v; medians of %d.\n\n%s", about.heading(), o.duration, o.rounds, table)

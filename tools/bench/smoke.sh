@@ -1,0 +1,62 @@
+#!/usr/bin/env bash
+# Runs benchmarks at a tiny size, to find those that are broken. Their figures mean nothing.
+# Usage, as in `make bench-smoke`: smoke.sh BASELINE NAME...
+set -euo pipefail
+
+baseline=$1
+shift
+logs=bin/bench-smoke
+guest=$PWD/examples/visitors-rust/visitors.wasm
+export CGO_ENABLED=0
+
+# The comparison would skip a missing store.
+hash kvrocks valkey-server redis-server redis-benchmark
+
+bench() { # name flags...
+	bin/bench "$1" --etcd bin/etcd --release "$baseline" \
+		--rounds 1 --duration 200ms --write-duration 600ms --warm-up 200ms "${@:2}"
+}
+
+# The targets apply only at full size, so it is enough that every scenario completes.
+catchup() {
+	local table
+	table=$(go run -trimpath ./cmd/jepsen catchup restart transfer handover backlog distance maintenance \
+		--binary bin/manykv --baseline "$baseline" --data-mb 40 --missed-mb 20 --shard-mb 20 --link-mb 4 \
+		--journal-mib 8 --backlog 500 --entries 500 --pairs 20000 --write-mb 1 --away 1s) || true
+	echo "$table"
+	[[ $table == *'| maintenance |'* && $table != *'| the scenario |'* ]]
+}
+
+smoke() { # name
+	case $1 in
+	compare) bench compare --keys 20000 --settle 1ns --recovery 4s --parts three,one,large-values ;;
+	memory) bench memory --settle 1ns --steps 0.002,0.004 --ample-step 0.002 --zipf-step 0.004 ;;
+	growth) bench growth --keys 2000 --layouts 3,4 ;;
+	baseline) bench baseline --keys 2000 --settle 1ns ;;
+	redis) bench redis --keys 2000 --duration 50ms ;;
+	slow) bench slow --keys 2000 --duration 1s --nodes 3 --faults disk ;;
+	slow-etcd) bench slow-etcd --keys 2000 --duration 1s --faults loss ;;
+	false-alarms) bench false-alarms --keys 2000 --duration 3s ;;
+	catchup) catchup ;;
+	wasm)
+		bench wasm --guests "$guest" &&
+			go test -trimpath -vet=off ./wasi -run '^$' -bench . -benchtime 1x &&
+			go test -trimpath -vet=off ./wasi/web -run '^$' -bench . -benchtime 1x -args -component "$guest"
+		;;
+	*) bench "$1" --keys 2000 ;;
+	esac
+}
+
+mkdir -p $logs
+status=0
+for name; do
+	SECONDS=0
+	if smoke "$name" >"$logs/$name.log" 2>&1; then
+		printf 'ok    %-14s %3d s\n' "$name" $SECONDS
+	else
+		tail -n 20 "$logs/$name.log"
+		printf 'FAIL  %-14s %3d s, full output in %s\n' "$name" $SECONDS "$logs/$name.log"
+		status=1
+	fi
+done
+exit $status
