@@ -27,7 +27,7 @@ WASM_GUESTS   ?= examples/visitors-rust/visitors.wasm bin/guests/visitors-js.was
 bench: ## list the benchmarks; bench-NAME runs one
 	@sed -n 's/^#: \{0,1\}//p' mk/bench.mk
 
-bench-smoke: build bin/bench bin/etcd $(BASELINE) ## run every benchmark at a tiny size (6 minutes; root, TUN, FUSE, Redis, Valkey, Kvrocks)
+bench-smoke: build bin/bench bin/etcd $(BASELINE) ## run every benchmark at a tiny size (8 minutes; root, TUN, FUSE, Redis, Valkey, Kvrocks)
 	tools/bench/smoke.sh $(BASELINE) $(or $(ONLY),$(BENCHMARKS) catchup wasm)
 
 $(BENCHMARKS:%=bench-%): bench-%: build bin/bench
