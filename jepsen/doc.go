@@ -10,7 +10,6 @@
 // Run (run.go) forms a cluster (package testbed), starts the tasks (tasks.go, package
 // workload) and the nemesis (package fault), waits until the cluster has recovered
 // (heal.go), and judges the results (judge.go, package check). Package report presents them.
-// Demo (demo.go) uses the same parts to grow a cluster without faults.
 //
 // The run's history owns the clock for all times.
 package jepsen

@@ -27,7 +27,7 @@ const (
 // TestGrowth adds nodes with `manykv node add` under a steady load. Unlike in a fault run, no call may fail.
 func TestGrowth(t *testing.T) {
 	if *growTo <= nodeCount {
-		t.Skip("starts many nodes: -args -grow 12")
+		t.Skip("starts many nodes: make test-load, or -args -grow 12")
 	}
 	ctx, dir := t.Context(), t.TempDir()
 	t.Cleanup(func() { testcluster.ShowLogsIfFailed(t, testcluster.ReadLogs(t, dir)...) })

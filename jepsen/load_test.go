@@ -36,7 +36,7 @@ const (
 // reads a sample back. Unlike TestANodeStaysWithinItsMemory, it includes replication.
 func TestLoad(t *testing.T) {
 	if *loadBytes == 0 {
-		t.Skip("takes long: -args -load 2147483648")
+		t.Skip("takes long: make test-load, or -args -load 2147483648")
 	}
 	h := startNodesWith(t, func(cfg *cluster.Config) { cfg.Memory = loadMemory })
 	batches := *loadBytes / (loadBatch * loadValue)

@@ -46,14 +46,9 @@ SOAK ?= 30m
 soak: ## run mixed load with restarts for SOAK (30m), and check that memory, disk use and open files stay flat
 	go test ./jepsen -run '^TestSoak$$' -count=1 -v -timeout 0 -args -soak $(SOAK)
 
-.PHONY: load
-load: ## write 2 GB of values, and check that every node stays under 512 MiB of memory (minutes)
-	go test ./jepsen -run '^TestLoad$$' -count=1 -v -timeout 30m -args -load 2147483648
-
-.PHONY: demo-growth
-SVG ?= bin/growth.svg
-demo-growth: build ## grow a local cluster from 3 to 12 nodes under load, check it, and plot it into SVG (2 minutes)
-	go run ./cmd/jepsen growth --binary bin/manykv --svg $(SVG)
+.PHONY: test-load
+test-load: ## write 2 GB to three nodes with 512 MiB each, and grow a cluster to 12 nodes without a failed call (4 minutes)
+	go test ./jepsen -vet=off -run '^Test(Load|Growth)$$' -count=1 -v -timeout 30m -args -load 2147483648 -grow 12
 
 .PHONY: nightly
 nightly: ## run every check that .ci/run leaves out, with new seeds (a night; Debian, root)

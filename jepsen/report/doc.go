@@ -1,5 +1,4 @@
-// Package report presents the results of a fault test (Run) and of the growth demo (Demo) as
-// text, JSON, HTML and SVG.
+// Package report presents the results of a fault test (Run) as text, JSON, HTML and SVG.
 //
 // This package is for manykv's own tests, and is not part of its public API.
 //

@@ -154,7 +154,7 @@ func plotLatency(operations []check.Operation, faults []fault.Record, length int
 // plot returns an SVG with one panel.
 func plot(title string, faults []fault.Record, length int64, s scale, lines []line) string {
 	var b strings.Builder
-	open(&b, 0, plotTop+plotHeight+30)
+	open(&b, plotTop+plotHeight+30)
 	panel(&b, title, faults, length, s, lines)
 	b.WriteString("</svg>\n")
 	return b.String()
@@ -203,7 +203,7 @@ func path(values []float64, s scale) string {
 func plotTimeline(faults []fault.Record, length int64) string {
 	sorted := kindsOf(faults)
 	var b strings.Builder
-	open(&b, 0, plotTop+rowHeight*len(sorted)+30)
+	open(&b, plotTop+rowHeight*len(sorted)+30)
 	for i, kind := range sorted {
 		y := plotTop + rowHeight*i
 		fmt.Fprintf(&b, `<path class="grid" d="M%d %dh%d"/><text x="%d" y="%d">%s</text>`+"\n", plotLeft, y+rowHeight, plotWidth, 0, y+13, html.EscapeString(kind))
@@ -230,10 +230,10 @@ text.reads{fill:#58a6ff}text.writes{fill:#56d364}text.unknown{fill:#ff7b72}}
 </style>
 `
 
-// open begins an SVG that shows everything to the right of left.
-func open(b *strings.Builder, left, height int) {
+// open begins an SVG.
+func open(b *strings.Builder, height int) {
 	const right = 32 // for the last label of the axis
-	fmt.Fprintf(b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="%d 0 %d %d" width="100%%">`+"\n"+style, left, plotLeft+plotWidth+right-left, height)
+	fmt.Fprintf(b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" width="100%%">`+"\n"+style, plotLeft+plotWidth+right, height)
 }
 
 // axis draws the times.

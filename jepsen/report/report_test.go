@@ -15,7 +15,6 @@ import (
 
 	"github.com/manykv/manykv/jepsen/check"
 	"github.com/manykv/manykv/jepsen/fault"
-	"github.com/manykv/manykv/sharding"
 )
 
 const second = int64(time.Second)
@@ -139,27 +138,5 @@ func TestAnOutageIsNotBlamedOnThePreviousRound(t *testing.T) {
 	}}
 	if got := r.Recovery(); len(got) != 1 || got[0].Kind != severalFaults {
 		t.Errorf("got %v, want only %q", got, severalFaults)
-	}
-}
-
-func TestDemoReport(t *testing.T) {
-	layout := func(ids ...sharding.NodeID) *sharding.Map {
-		m := &sharding.Map{Groups: []sharding.Group{{Replicas: ids}}}
-		for _, id := range ids {
-			m.Nodes = append(m.Nodes, sharding.Node{ID: id})
-		}
-		return m
-	}
-	r := &Demo{
-		Founders: 3, BatchKeys: 100, ValueBytes: 256,
-		Adds:    []fault.Record{{Kind: fault.AddNode, Nodes: []string{"n4"}, Begin: second, End: 2 * second}},
-		Samples: []Sample{{0, layout("n1", "n2", "n3")}, {2 * second, layout("n1", "n2", "n3", "n4")}},
-		Calls:   []check.Operation{{Kind: check.Get, Return: second / 100}, {Kind: check.Set, Call: second, Return: second + second/4}},
-		Length:  3 * second,
-	}
-	checkXML(t, r.Plot())
-	text := strings.Join(strings.Fields(r.Text()), " ")
-	if want := "3 nodes 100 10ms 10ms 10ms while growing 100 250ms 250ms 250ms 4 nodes 0 "; !strings.Contains(text, want) {
-		t.Errorf("got %q, want %q", text, want)
 	}
 }

@@ -22,9 +22,6 @@ type Config struct {
 	Nodes []string
 	// Seed is the seed of all random choices.
 	Seed uint64
-	// Congestion is the TCP congestion control algorithm of all endpoints, such as "cubic"; "":
-	// the machine's.
-	Congestion string
 	// MTU is the size of the largest packet; default 1500.
 	MTU uint32
 }
@@ -87,34 +84,11 @@ func Open(cfg Config) (_ *Network, err error) {
 		}
 		n.ends, n.byName[name] = append(n.ends, e), e
 	}
-	if err := n.setCongestion(cfg.Congestion); err != nil {
-		return nil, err
-	}
 	n.connect(cfg.Seed)
 	for _, e := range n.ends {
 		n.readers.Go(func() { n.read(e) })
 	}
 	return n, nil
-}
-
-// CongestionFile holds the TCP congestion control algorithm of the reader's network namespace.
-const CongestionFile = "/proc/sys/net/ipv4/tcp_congestion_control"
-
-func (n *Network) setCongestion(algorithm string) error {
-	if algorithm == "" {
-		return nil
-	}
-	set := func() error { return os.WriteFile(CongestionFile, []byte(algorithm), 0) }
-	err := set()
-	for _, e := range n.ends[1:] {
-		if err == nil {
-			err = e.thread.do(set)
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("congestion control %q: %w", algorithm, err)
-	}
-	return nil
 }
 
 // connect makes the links.

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -360,31 +359,6 @@ func BenchmarkRoute(b *testing.B) {
 		testkit.Must(b, err)
 		_, err = c.Read(packet)
 		testkit.Must(b, err)
-	}
-}
-
-// TCP's algorithm is that of all ends, and of nobody else.
-func TestCongestion(t *testing.T) {
-	if err := possible(); err != nil {
-		t.Skip(err)
-	}
-	read := func() (string, error) {
-		text, err := os.ReadFile(CongestionFile)
-		return strings.TrimSpace(string(text)), err
-	}
-	const always = "reno" // every kernel has it
-	n, err := Open(Config{Here: "here", Nodes: []string{"a"}, Congestion: always})
-	testkit.Must(t, err)
-	here, err := read()
-	testkit.Must(t, err)
-	var there string
-	testkit.Must(t, n.Do("a", func() (err error) { there, err = read(); return err }))
-	testkit.Must(t, n.Close())
-	if here != always || there != always {
-		t.Errorf("it is %q here and %q at a node, want %q", here, there, always)
-	}
-	if _, err := Open(Config{Here: "here", Congestion: "none of the kernel's"}); err == nil {
-		t.Error("an algorithm that there is not was taken")
 	}
 }
 
