@@ -18,8 +18,9 @@
 // on them until they are (synced.go). A majority of the voters can elect a leader even if some of them
 // have missed configuration changes (voters.go).
 //
-// Heartbeats and election requests overtake the entries that wait for a replica. The one exception
-// to the matching of answers is heartbeats: a late answer counts for the next one (heartbeat.go).
+// Heartbeats and election requests overtake the entries that wait for a replica. The matching of answers has two
+// exceptions: a late answer to a heartbeat counts for the next one (heartbeat.go), and consecutive AppendEntries
+// that wait for a replica share one sync and one answer (inbox.go).
 //
 // It does not guarantee delivery: a message may be lost, and Raft repeats it. It refuses messages
 // whose source does not match the sender's certificate, and messages to another server, such as the

@@ -53,7 +53,7 @@ func TestPipelineHasTwoInFlight(t *testing.T) {
 		defer pipe.Close()
 		var sends []*sending
 		for i := range uint64(4) {
-			sends = append(sends, send(pipe, entries("n1", span{prev: i, count: 1, size: 1})))
+			sends = append(sends, send(pipe, entries("n1", span{prev: 2 * i, count: 1, size: 1}))) // gaps prevent merging
 			if len(sends) > nearInFlight {
 				break
 			}
@@ -73,8 +73,8 @@ func TestPipelineHasTwoInFlight(t *testing.T) {
 			if ready != s.future {
 				t.Fatalf("answer %d is not the one of AppendEntries %d", i, i)
 			}
-			if err := ready.Error(); err != nil || !ready.Response().Success || ready.Response().LastLog != uint64(i)+1 {
-				t.Errorf("answer %d: got %+v, %v; want success up to %d", i, ready.Response(), err, i+1)
+			if err := ready.Error(); err != nil || !ready.Response().Success || ready.Response().LastLog != 2*uint64(i)+1 {
+				t.Errorf("answer %d: got %+v, %v; want success up to %d", i, ready.Response(), err, 2*i+1)
 			}
 		}
 	})
