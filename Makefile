@@ -28,7 +28,7 @@ build: ## build bin/manykv
 # Neither test nor test-slow repeats what test-wasm, test-clusters and sim run.
 GUEST_TESTS   := TestConformance|TestGoGuest|TestGoFunctions|TestGoWatcher|TestGoFiles|TestGuestbook
 CLUSTER_TESTS := TestKillAll|TestKillUnderLoad
-SIM_TESTS     := TestSimNodes|TestClustersOfEverySizeKeepTheirCopysets|TestMessagesOfABatch
+SIM_TESTS     := TestClustersOfEverySizeKeepTheirCopysets|TestMessagesOfABatch
 
 .PHONY: test
 test: ## run the product's tests, except slow scenarios (2 minutes, and 5 the first time)

@@ -35,7 +35,7 @@ remark() { table+=("$(printf '%-40s %s' "$1" "$2")"); } # name text
 
 as_root() { if ((EUID == 0)); then "$@"; else sudo "$@"; fi; }
 
-install() { # Debian packages...
+apt_install() { # Debian packages...
 	as_root apt-get -qq update &&
 		as_root env DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends "$@" >/dev/null
 }
@@ -46,7 +46,7 @@ install_basics() {
 	command -v make >/dev/null || missing+=(make)
 	command -v redis-cli >/dev/null || missing+=(redis-tools)
 	/usr/bin/python3 -c 'import redis' 2>/dev/null || missing+=(python3-redis)
-	((${#missing[@]} == 0)) || install "${missing[@]}"
+	((${#missing[@]} == 0)) || apt_install "${missing[@]}"
 }
 
-export -f as_root install install_basics
+export -f as_root apt_install install_basics

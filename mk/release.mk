@@ -50,7 +50,7 @@ test-docker: build ## run three containers, kill one and replace another (2 minu
 	tools/scripts/docker.sh bin/manykv
 
 .PHONY: test-pods
-test-pods: build ## start, update, scale, pause, restore and recover the chart's pods without a Kubernetes cluster (6 minutes; root, TUN)
+test-pods: build ## start, update, scale, pause, restore and recover the chart's pods without a Kubernetes cluster (5 minutes; root, TUN)
 	go test ./jepsen/pods -vet=off -run '^Test($(or $(ONLY),Pods|Restore|Recover|Commands|Advice))$$' -count=1 -v -timeout 15m -args -pods "$(CURDIR)/bin/manykv"
 
 .PHONY: test-restarts

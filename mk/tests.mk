@@ -1,11 +1,17 @@
 # Slow tests, and steps of .ci/run.
 
+# This compiles packages and their tests into the build cache, without linking them.
+PRECOMPILE := go list -export -test -f '{{""}}'
+
 .PHONY: compile
 compile: export GOGC := 400
 compile: ## compile what the later steps of .ci/run need (minutes if nothing is cached)
 	@tools/scripts/test.sh compile
 	$(LINTER) version
-	CGO_ENABLED=1 go build -race $(RACE) ./cluster
+	CGO_ENABLED=1 $(PRECOMPILE) -race $(RACE) ./cluster
+	$(PRECOMPILE) -tags crashpoints ./raftlog ./fsm ./cluster
+	go build -tags crashpoints ./cmd/jepsen ./cmd/manykv
+	for module in deploy/helm/check tools/bench tools/image; do (cd $$module && $(PRECOMPILE) .); done
 
 .PHONY: test-race-all
 test-race-all: ## run every test with the race detector (hours; gcc)

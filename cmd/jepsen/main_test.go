@@ -41,15 +41,17 @@ func TestNamesAreKnown(t *testing.T) {
 		kind.set(&o)
 		known(kind.name, o.Faults, faults)
 	}
-	makefile, err := os.ReadFile("../../Makefile")
+	makefile, err := os.ReadFile("../../mk/faults.mk")
 	if err != nil {
 		t.Fatal(err)
 	}
-	smoke := regexp.MustCompile(`--faults '([^']+)'`).FindSubmatch(makefile)
-	if smoke == nil {
-		t.Fatal("the Makefile has no --faults")
+	lists := regexp.MustCompile(`--faults '([^']+)'`).FindAllSubmatch(makefile, -1)
+	if lists == nil {
+		t.Fatal("mk/faults.mk has no --faults")
 	}
-	known("make jepsen-smoke", strings.Split(string(smoke[1]), ","), faults)
+	for _, list := range lists {
+		known("mk/faults.mk", strings.Split(string(list[1]), ","), faults)
+	}
 }
 
 // The printed command to repeat a run must be valid.

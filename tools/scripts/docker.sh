@@ -24,6 +24,7 @@ install_missing() {
 	local missing=()
 	command -v docker >/dev/null && command -v dockerd >/dev/null || missing+=(docker.io)
 	command -v docker-compose >/dev/null || missing+=(docker-compose)
+	command -v ip >/dev/null || missing+=(iproute2)
 	((${#missing[@]})) || return 0
 	((EUID == 0)) && command -v apt-get >/dev/null || fail "missing: ${missing[*]}; only root on Debian can install them here"
 	apt-get -qq update

@@ -5,8 +5,8 @@
 # configuration and data. Then it installs, upgrades and removes the .rpm.
 #
 # The copy is an overlay of / in memory, with a network, processes and a systemctl of its
-# own, which only notes what it is asked for. Needs Debian or Ubuntu, and root or sudo; installs man-db
-# and rpm if they are missing.
+# own, which only notes what it is asked for. Needs Debian or Ubuntu, and root or sudo; installs man-db,
+# rpm and iproute2 if they are missing.
 #
 # usage: tools/scripts/test-package.sh [DIR]   # with the packages to test; otherwise it makes them
 set -euo pipefail
@@ -24,9 +24,9 @@ if [[ -z ${MANYKV_PACKAGE_INSIDE:-} ]]; then
 	command -v dpkg >/dev/null || fail "packages can be installed only on Debian or Ubuntu, such as in a virtual machine"
 	sudo=()
 	((EUID == 0)) || sudo=(sudo)
-	if ! command -v man >/dev/null || ! command -v rpm >/dev/null; then
+	if ! command -v man >/dev/null || ! command -v rpm >/dev/null || ! command -v ip >/dev/null; then
 		"${sudo[@]}" apt-get -qq update
-		"${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends man-db rpm >/dev/null
+		"${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends man-db rpm iproute2 >/dev/null
 	fi
 	work=$(mktemp -d)
 	trap 'rm -rf "$work"' EXIT

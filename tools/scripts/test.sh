@@ -77,21 +77,31 @@ run_package() { # group directory
 	return 1
 }
 
-# Prints how many programs are ready every ten seconds, until its input ends.
+compile() {
+	for group in $(cut -d ' ' -f 1 <<<"$packages" | sort -u); do
+		sed -n "s/^$group //p" <<<"$packages" |
+			xargs go test -c -buildvcs=false -vet=off -ldflags '-s -w' -o "$out/$group/"
+	done
+}
+
+# Prints how many programs are ready every ten seconds, for as long as the file compiling exists.
 show_progress() {
-	while read -rt 10 || (($? > 128)); do
-		printf '%4d s: %d of %d compiled\n' $SECONDS "$(find "$out" -name '*.test' -newer "$out/began" | wc -l)" "$(wc -l <<<"$packages")"
+	local ticks=0 ready
+	while sleep 0.5 && [[ -e $out/compiling ]]; do
+		((++ticks % 20 == 0)) || continue
+		ready=$(find "$out" -name '*.test' -newer "$out/compiling" | wc -l)
+		printf '%4d s: %d of %d compiled\n' $((ticks / 2)) "$ready" "$(wc -l <<<"$packages")"
 	done
 }
 
 packages=$(list_packages)
-mkdir -p "$out"
-touch "$out/began"
 echo "compiling the test programs; the first time, their dependencies take a minute or two"
-for group in $(cut -d ' ' -f 1 <<<"$packages" | sort -u); do
-	sed -n "s/^$group //p" <<<"$packages" |
-		xargs go test -c -buildvcs=false -vet=off -ldflags '-s -w' -o "$out/$group/" >&2
-done | show_progress
+mkdir -p "$out"
+touch "$out/compiling"
+trap 'rm -f "$out/compiling"' EXIT
+show_progress &
+compile
+rm -f "$out/compiling"
 [[ $mode != compile ]] || exit 0
 
 : >"$out/failures"
