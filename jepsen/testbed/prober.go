@@ -62,16 +62,12 @@ func (p *Prober) Succeeded() []int64 {
 // Await waits until a write that began after the call has reached all shards. When ctx ends,
 // it returns the last failure. Later probes get more time, so that a slow cluster is not taken for a stuck one.
 func (p *Prober) Await(ctx context.Context) error {
-	tick := time.NewTicker(probePause)
-	defer tick.Stop()
 	for began := time.Now(); ; {
 		err := p.probe(ctx, max(probeTime, time.Since(began)/3))
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !wait.For(ctx, probePause) {
 			return fmt.Errorf("not every shard accepts writes: %w", err)
 		}
 	}
