@@ -64,8 +64,8 @@ docs: ## generate docs/commands.md, docs/metrics.md and docs/settings.md from th
 	for page in commands metrics settings; do go run ./cmd/manykv man --markdown $$page >docs/$$page.new && mv docs/$$page.new docs/$$page.md; done
 
 .PHONY: fuzz
-fuzz: ## run every fuzz target for FUZZTIME (10s)
-	@tools/scripts/fuzz.sh $(or $(FUZZTIME),10s)
+fuzz: ## run the fuzz targets of all packages, or ONLY some, for FUZZTIME (10s) each
+	@tools/scripts/fuzz.sh $(or $(FUZZTIME),10s) $(or $(ONLY),./...)
 
 .PHONY: demo
 DEMO_FILES ?= $(shell go env GOROOT)/src/net

@@ -102,6 +102,11 @@ func TestCutCatalogueCommandsAreRefused(t *testing.T) {
 	}
 }
 
+func needsNewerVersion(command []byte) bool {
+	raisesTooFar := kv.KindOf(command) == kv.KindRise && len(command) > 2 && command[2] > kv.NewestVersion
+	return raisesTooFar || kv.CheckKnown(command) != nil
+}
+
 // FuzzCatalogue applies two arbitrary commands to a catalogue with some history, in one call and
 // one by one. It must not panic, keeps a valid map whose epoch never goes back, and has the same
 // state after a restart.
@@ -121,6 +126,9 @@ func FuzzCatalogue(f *testing.F) {
 		catalogue.AppendCreateBucket(nil, "users"),
 	}
 	f.Fuzz(func(t *testing.T, one, two []byte) {
+		if needsNewerVersion(one) || needsNewerVersion(two) {
+			t.Skip("it stops the store: see TestNewerEntriesStopTheStore in package fsm")
+		}
 		fs := vfs.NewMem()
 		whole, single := openOn(t, fs), openOn(t, vfs.NewMem())
 		defer closeStore(t, single)

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs every fuzz target for some time, and continues after failures. A failing input is saved in the package's testdata.
+# A target also fails if its time ends before it has tried a new input.
 #
-# usage: tools/scripts/fuzz.sh TIME
+# usage: tools/scripts/fuzz.sh TIME PACKAGE...
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
@@ -12,7 +13,7 @@ while read -r package dir; do
 	go test -c -vet=off -fuzz . -o "$program" "$package"
 	for target in $(cd "$dir" && "$program" -test.list '^Fuzz'); do
 		if output=$(cd "$dir" && "$program" -test.run '^$' -test.fuzz "^$target\$" -test.fuzztime "$time" \
-			-test.fuzzminimizetime 10x -test.fuzzcachedir "$corpus/$package" 2>&1 </dev/null); then
+			-test.fuzzminimizetime 10x -test.fuzzcachedir "$corpus/$package" 2>&1 </dev/null) && [[ $output == *execs:* ]]; then
 			printf 'ok    %s %s, %s\n' "$package" "$target" "$(grep -o 'execs: [0-9]*' <<<"$output" | tail -n 1)"
 			passed=$((passed + 1))
 		else
@@ -20,6 +21,6 @@ while read -r package dir; do
 			failed=$((failed + 1))
 		fi
 	done
-done < <(go list -f '{{.ImportPath}} {{.Dir}}' ./...)
+done < <(go list -f '{{.ImportPath}} {{.Dir}}' "${@:2}")
 echo "$passed passed, $failed failed"
 ((passed > 0 && failed == 0))
