@@ -16,7 +16,7 @@
 // promised not to elect another leader takes part in no election until the promise ends
 // (promise.go). If the log shows entries before they are durable, Raft gets no message that relies
 // on them until they are (synced.go). A majority of the voters can elect a leader even if some of them
-// have missed configuration changes (voters.go).
+// have missed configuration changes (voters.go), or have lost an election to a leader that then died (candidate.go).
 //
 // Heartbeats and election requests overtake the entries that wait for a replica. The matching of answers has two
 // exceptions: a late answer to a heartbeat counts for the next one (heartbeat.go), and consecutive AppendEntries

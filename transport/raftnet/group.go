@@ -251,8 +251,11 @@ func (g *Group) serve() {
 			skipCovered(req, g.net.cfg.Covered, g.shard)
 			g.awaitSynced(showOnly(req))
 		}
-		if electoral(in.kind) && !g.mayElect(in) {
-			continue
+		if electoral(in.kind) {
+			if !g.mayElect(in) {
+				continue
+			}
+			g.forgetStaleLeader()
 		}
 		g.admitCandidate(in.command)
 		resp, err := g.askAndCount(in.command)
