@@ -61,6 +61,13 @@ func TestANodeInACrashLoopIsLost(t *testing.T) {
 				c.healFor(testHealAfter / 4)
 			}
 			c.expectNode("n3", health.Lost, false)
+			epoch := c.catalogue.Map().Epoch
+			for range 8 {
+				c.healFor(5 * time.Second)
+			}
+			if changes := c.catalogue.Map().Epoch - epoch; changes > 0 {
+				c.t.Errorf("new leaders changed the map %d times while n3 was lost, want no move", changes)
+			}
 			c.set(func() { n3.crashes, n3.restarted = 0, true })
 			c.healFor(time.Minute)
 			c.expectNode("n3", health.Healthy, false)

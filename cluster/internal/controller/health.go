@@ -22,6 +22,11 @@ import (
 // healthTick is how often the slow policy runs.
 const healthTick = time.Second
 
+// unobserved is a leader's view until its first roll call. It shows every node as healthy, even a lost one.
+var unobserved = new(health.View)
+
+func (c *Controller) knowsHealth() bool { return c.observed.Load() != unobserved }
+
 // eachTerm calls lead whenever this node has become the leader of the meta group, and its catalogue
 // is up to date. While the log is replayed, the catalogue shows outages that ended long ago.
 func (c *Controller) eachTerm(ctx context.Context, lead func(context.Context)) {
@@ -52,7 +57,7 @@ func (c *Controller) whileLeading(ctx context.Context, interval time.Duration, s
 // watchOutages decides which nodes are down or lost. It also runs while the format version allows
 // no view to be saved, because moves must still stop waiting for dead nodes.
 func (c *Controller) watchOutages(ctx context.Context) {
-	defer c.observed.Store(new(health.View))
+	defer c.observed.Store(unobserved)
 	outages := health.Outages{HealAfter: c.cfg.HealAfter}
 	roll := rollCall{c: c}
 	last := time.Now()

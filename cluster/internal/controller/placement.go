@@ -140,13 +140,16 @@ func (p *placer) step(ctx context.Context) {
 		p.plannedEpoch = 0
 		p.mu.Unlock()
 	}
+	// Without health, replicas could move to a lost or drained node. The term may begin or end during the call.
+	knewHealth := c.knowsHealth()
 	now := c.situation(m)
+	informed := knewHealth && c.knowsHealth()
 	now.Stuck, now.Degraded = p.startDrivers(ctx, m)
 	if !reflect.DeepEqual(now, p.situation) {
 		p.plannedEpoch, p.situation = 0, now
 	}
 	urgent := slices.ContainsFunc(now.Lost, m.HoldsAny) || len(m.Active()) < len(m.Nodes)
-	if now.Degraded && !urgent || m.Epoch == p.plannedEpoch {
+	if !informed || now.Degraded && !urgent || m.Epoch == p.plannedEpoch {
 		return
 	}
 	began, err := p.begin(ctx, m.Epoch)
