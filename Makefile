@@ -2,7 +2,7 @@ SHELL       := bash
 .SHELLFLAGS := -euo pipefail -c
 
 # All targets, and the programs that tests build, compile alike and so share the build cache. Debug information would
-# cost a tenth of the time.
+# only slow down the compiler and the linker.
 export GOFLAGS     := $(sort $(shell go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -ldflags=-w)
 export CGO_ENABLED := 0
 
@@ -31,7 +31,7 @@ CLUSTER_TESTS := TestKillAll|TestKillUnderLoad
 SIM_TESTS     := TestClustersOfEverySizeKeepTheirCopysets|TestMessagesOfABatch
 
 .PHONY: test
-test: ## run the product's tests, except slow scenarios (2 minutes, and 5 the first time)
+test: ## run the product's tests, except slow scenarios (under 3 minutes, and 7 the first time)
 	@tools/scripts/test.sh quick '$(GUEST_TESTS)|$(CLUSTER_TESTS)'
 
 # A test builds this guest. It should find the compiled packages in the cache, since clusters are running by then.
@@ -48,7 +48,7 @@ RACE         := ./client ./cluster/internal/... ./coordinator/... ./fsm/... ./ga
 RACE_CLUSTER := StaleReads|Change|Follow|Watch|ThreeNodes|LeadershipMoves|NodeIsReplaced|BucketIsDeleted|MetricsCountWhatCallersDid|Scans
 
 .PHONY: test-race
-test-race: ## run the tests in which goroutines share data with the race detector (2 minutes; gcc)
+test-race: ## run the tests in which goroutines share data with the race detector (4 minutes; gcc)
 	@for name in $(subst |, ,$(RACE_CLUSTER)); do grep -q "^func Test$$name(" cluster/*_test.go || { echo "RACE_CLUSTER: ./cluster has no Test$$name" >&2; exit 1; }; done
 	CGO_ENABLED=1 go test -race -vet=off -timeout 30m -short -p 4 -skip '^Fuzz' $(RACE)
 	CGO_ENABLED=1 go test -race -vet=off -timeout 30m -short -parallel 5 -run '^Test($(RACE_CLUSTER))$$' ./cluster
