@@ -69,6 +69,22 @@ func (r *sharingRig) keepReading(callers int, key string) {
 	}
 }
 
+// hangWhenShared makes a shard stop answering, beginning with the first request that it shares with another shard.
+// Which calls share a request at a given time depends on the scheduler.
+func (r *sharingRig) hangWhenShared(shard, other sharding.Shard) {
+	c := r.user.reader.(*Coordinator)
+	c.router.Call = func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
+		q, err := wire.DecodeRequest(request)
+		asks := func(s sharding.Shard) bool {
+			return slices.ContainsFunc(q.Parts, func(p wire.Part) bool { return p.Shard == s })
+		}
+		if err == nil && asks(shard) && asks(other) {
+			r.setDelay(time.Hour, shard)
+		}
+		return r.call(ctx, node, method, request)
+	}
+}
+
 // slowReads reads keys repeatedly, and returns the times of the reads that exceeded a limit.
 func (r *sharingRig) slowReads(times int, limit time.Duration, keys ...string) (slow []time.Duration) {
 	for range times {
@@ -149,9 +165,9 @@ func TestAShardThatHangsDelaysOtherReadsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const delay = time.Millisecond
 		r := newSharingRig(t, delay)
+		r.hangWhenShared(4, 1)
 		r.keepReading(8, r.keys[3])
 		r.keepReading(2, r.keys[1])
-		time.AfterFunc(10*delay, func() { r.setDelay(time.Hour, 4) })
 		slow := r.slowReads(2500, delay+briefWait, r.keys[0]) // beyond the others' first attempt
 		if len(slow) != 1 || slow[0] > minReadTimeout+2*delay+briefWait {
 			t.Errorf("the slow reads of another shard took %v, want one of about %v", slow, minReadTimeout)
