@@ -88,7 +88,7 @@ type Controller struct {
 	mapHeld     chan struct{} // 1 slot, taken by holdMap
 	undropped   atomic.Int64  // the unfinished deletions of buckets when they were last listed, plus the calls since
 
-	observed atomic.Pointer[health.View] // the view with unsaved downtime; unobserved unless this node leads
+	observed atomic.Pointer[health.View] // the view with unsaved downtime; nil until this leader's first roll call
 
 	restorable atomic.Pointer[time.Time] // the latest moment of a continuous backup; nil if none has reported
 
@@ -110,7 +110,6 @@ func New(cfg Config) *Controller {
 		versionHeld: make(chan struct{}, 1), mapHeld: make(chan struct{}, 1), maxBuckets: kv.MaxBuckets, maxUndropped: maxUndropped,
 		measuring: make(chan struct{}, 1), noticing: make(chan struct{}, 1),
 	}
-	c.observed.Store(unobserved)
 	c.quotasMeasured.Store(new(time.Now()))
 	c.version.Store(int64(max(cfg.Dir.Identity().Risen, cfg.Catalogue.Version())))
 	if cfg.AllowedVersion < c.Version() {

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -202,5 +204,18 @@ func TestAFailingDiskGetsNoReplicas(t *testing.T) {
 		n4.failing = "bad table"
 		c.healFor(time.Minute)
 		c.expectNode("n4", health.Healthy, false)
+	})
+}
+
+// A split cannot be cancelled, so it must not begin in the moment before a new leader's first roll call either.
+func TestANewLeaderSplitsNoShardOfANodeInACrashLoop(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, c *testCluster) {
+		c.nodes["n3"].crashes = 5
+		c.healFor(time.Minute)
+		c.expectNode("n3", health.Down, true)
+		_, err := New(c.config()).SplitShard(t.Context(), 1)
+		if !errors.Is(err, kv.ErrUnavailable) || !strings.Contains(err.Error(), "counts as down") {
+			t.Errorf("the split returned %v, want that n3 counts as down", err)
+		}
 	})
 }

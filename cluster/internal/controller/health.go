@@ -22,10 +22,23 @@ import (
 // healthTick is how often the slow policy runs.
 const healthTick = time.Second
 
-// unobserved is a leader's view until its first roll call. It shows every node as healthy, even a lost one.
-var unobserved = new(health.View)
+// observedHealth returns the view at this leader's latest roll call. Before the first one, it returns false and a view
+// in which every node is healthy, so that no node is given up for an outage that may have ended.
+func (c *Controller) observedHealth() (view health.View, observed bool) {
+	if latest := c.observed.Load(); latest != nil {
+		return *latest, true
+	}
+	return health.View{}, false
+}
 
-func (c *Controller) knowsHealth() bool { return c.observed.Load() != unobserved }
+// countsAsDown reports whether a node is too unreliable for new work. Until the first roll call, the saved view decides.
+func (c *Controller) countsAsDown(id sharding.NodeID) bool {
+	view, observed := c.observedHealth()
+	if !observed {
+		view = c.cfg.Catalogue.Health()
+	}
+	return view.Nodes[id].IsDown()
+}
 
 // eachTerm calls lead whenever this node has become the leader of the meta group, and its catalogue
 // is up to date. While the log is replayed, the catalogue shows outages that ended long ago.
@@ -57,7 +70,7 @@ func (c *Controller) whileLeading(ctx context.Context, interval time.Duration, s
 // watchOutages decides which nodes are down or lost. It also runs while the format version allows
 // no view to be saved, because moves must still stop waiting for dead nodes.
 func (c *Controller) watchOutages(ctx context.Context) {
-	defer c.observed.Store(unobserved)
+	defer c.observed.Store(nil)
 	outages := health.Outages{HealAfter: c.cfg.HealAfter}
 	roll := rollCall{c: c}
 	last := time.Now()

@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/event"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/kv"
@@ -140,16 +141,17 @@ func (p *placer) step(ctx context.Context) {
 		p.plannedEpoch = 0
 		p.mu.Unlock()
 	}
-	// Without health, replicas could move to a lost or drained node. The term may begin or end during the call.
-	knewHealth := c.knowsHealth()
-	now := c.situation(m)
-	informed := knewHealth && c.knowsHealth()
+	view, observed := c.observedHealth()
+	now := c.situation(m, view)
 	now.Stuck, now.Degraded = p.startDrivers(ctx, m)
 	if !reflect.DeepEqual(now, p.situation) {
 		p.plannedEpoch, p.situation = 0, now
 	}
+	if !observed { // replicas could move to a lost or drained node
+		return
+	}
 	urgent := slices.ContainsFunc(now.Lost, m.HoldsAny) || len(m.Active()) < len(m.Nodes)
-	if !informed || now.Degraded && !urgent || m.Epoch == p.plannedEpoch {
+	if now.Degraded && !urgent || m.Epoch == p.plannedEpoch {
 		return
 	}
 	began, err := p.begin(ctx, m.Epoch)
@@ -226,14 +228,14 @@ func (c *Controller) logStep(description string) {
 }
 
 // situation returns what placement needs to know about the nodes.
-func (c *Controller) situation(m *sharding.Map) sharding.Situation {
-	now := c.observed.Load().Situation(c.cfg.Catalogue.Zones())
+func (c *Controller) situation(m *sharding.Map, view health.View) sharding.Situation {
+	now := view.Situation(c.cfg.Catalogue.Zones())
 	now.Lost = nil
 	for _, node := range m.Nodes {
-		if c.abandoned(m, node.ID) {
+		if c.abandoned(m, view, node.ID) {
 			now.Away = append(now.Away, node.ID)
 		}
-		if c.writtenOff(m, node.ID) && !node.Leaving {
+		if c.writtenOff(m, view, node.ID) && !node.Leaving {
 			now.Lost = append(now.Lost, node.ID)
 		}
 	}
@@ -241,14 +243,14 @@ func (c *Controller) situation(m *sharding.Map) sharding.Situation {
 }
 
 // writtenOff reports whether a node's replicas must be replaced without its help: it is lost, or down and leaving.
-func (c *Controller) writtenOff(m *sharding.Map, id sharding.NodeID) bool {
+func (c *Controller) writtenOff(m *sharding.Map, view health.View, id sharding.NodeID) bool {
 	node, _ := m.Node(id)
-	n := c.observed.Load().Nodes[id]
+	n := view.Nodes[id]
 	return n.IsDown() && node.Leaving || n.Down.Lost && c.savesHealth()
 }
 
 // abandoned reports whether moves no longer wait for a node.
-func (c *Controller) abandoned(m *sharding.Map, id sharding.NodeID) bool {
-	down := c.observed.Load().Nodes[id].Down
-	return down.Lost || down.For >= abandonAfter || c.writtenOff(m, id)
+func (c *Controller) abandoned(m *sharding.Map, view health.View, id sharding.NodeID) bool {
+	down := view.Nodes[id].Down
+	return down.Lost || down.For >= abandonAfter || c.writtenOff(m, view, id)
 }

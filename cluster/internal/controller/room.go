@@ -77,7 +77,7 @@ func (p *placer) checkReceiver(ctx context.Context, m *sharding.Map, mv sharding
 	if mv.Adding == "" {
 		return nil
 	}
-	if !p.c.reachable(mv.Adding) || p.c.observed.Load().Nodes[mv.Adding].IsDown() {
+	if !p.c.reachable(mv.Adding) || p.c.countsAsDown(mv.Adding) {
 		return fmt.Errorf("waiting for node %s to be reachable: %s", mv.Adding, mv)
 	}
 	if disk, known := p.unfit[mv.Adding]; known {

@@ -77,7 +77,7 @@ func (c *Controller) maySplit(ctx context.Context, m *sharding.Map, g *sharding.
 		if !c.alive(id) {
 			return fmt.Errorf("%w: node %s, which has shard %d, is unreachable", kv.ErrUnavailable, id, g.Shard)
 		}
-		if c.observed.Load().Nodes[id].IsDown() {
+		if c.countsAsDown(id) {
 			return fmt.Errorf("%w: node %s, which has shard %d, counts as down", kv.ErrUnavailable, id, g.Shard)
 		}
 		if c.cfg.Exhausted(id) {

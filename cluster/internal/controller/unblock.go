@@ -38,7 +38,8 @@ func (p *placer) unblock(ctx context.Context, m *sharding.Map, g *sharding.Group
 		return fmt.Sprintf("cancelling the move of shard %d: %s", g.Shard, why),
 			p.conclude(ctx, g, func(epoch uint64) []byte { return catalogue.AppendAbort(nil, epoch, g.Shard) })
 	}
-	writtenOff := func(id sharding.NodeID) bool { return p.c.writtenOff(m, id) }
+	view, _ := p.c.observedHealth()
+	writtenOff := func(id sharding.NodeID) bool { return p.c.writtenOff(m, view, id) }
 	i := slices.IndexFunc(g.Replicas, writtenOff)
 	if copying || i < 0 || writtenOff(g.Removing) || !slices.Contains(leader.Voters, g.Removing) {
 		return "", nil
@@ -49,8 +50,9 @@ func (p *placer) unblock(ctx context.Context, m *sharding.Map, g *sharding.Group
 
 // whyCancel returns why the move of a replica to a node cannot finish, or "".
 func (c *Controller) whyCancel(m *sharding.Map, receiver sharding.NodeID, reports ...*coordinator.NodeStatus) string {
+	view, _ := c.observedHealth()
 	switch {
-	case c.abandoned(m, receiver):
+	case c.abandoned(m, view, receiver):
 		return fmt.Sprintf("node %s is unreachable", receiver)
 	case c.cfg.Exhausted(receiver):
 		return fmt.Sprintf("the disk of node %s is full", receiver)
