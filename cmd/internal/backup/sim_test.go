@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
@@ -20,6 +19,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -33,29 +33,22 @@ import (
 //
 // The seed fixes the faults. Goroutines that wake at the same instant may still run in any order.
 
-var simSeeds = flag.Uint64("sim.seeds", 3, "the number of simulations")
-
 func TestSimBackup(t *testing.T) {
-	testkit.SkipIfShort(t)
-	t.Parallel()
+	testkit.Slow(t)
 	const episodes = 8
 	node := startCluster(t)
-	for seed := range *simSeeds {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Logf("to repeat: go test ./cmd/internal/backup -run 'TestSimBackup/^%d$' -args -sim.seeds %d",
-				seed, seed+1)
-			simulate(t, node, seed, func(s *simulation) {
-				if seed%8 == 7 { // it is slow
-					s.encrypt()
-				}
-				s.keepFor = simPick(s, simRetentions...)
-				s.begin()
-				for range episodes {
-					s.episode()
-				}
-			})
+	sim.Run(t, 3, nil, func(t *testing.T, seed *sim.Seed) {
+		simulate(t, node, seed.N, func(s *simulation) {
+			if seed.N%8 == 7 { // it is slow
+				s.encrypt()
+			}
+			s.keepFor = simPick(s, simRetentions...)
+			s.begin()
+			for range episodes {
+				s.episode()
+			}
 		})
-	}
+	})
 }
 
 // recoveryTime is enough to notice a loss, to end the longest pause, and to write two bases.
