@@ -31,7 +31,7 @@ jobs:
         with:
           node-version: 20
       - run: git config --global --add safe.directory '*'
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
         if: matrix.part == 'integrations'
       - run: .ci/nightly ${{ matrix.part }}
         env:
