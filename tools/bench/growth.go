@@ -253,8 +253,14 @@ func (g *growthRun) measureWorkloads(ctx context.Context, result *layoutResult, 
 		return nil
 	}
 	for _, c := range inTurn(g.o.rounds, active) {
+		resumed := c.suspended
 		if err := result.giveTurn(ctx, active, c); err != nil {
 			return err
+		}
+		if resumed { // the first seconds of load after a suspension cost more, even in a healthy cluster
+			if _, err := c.measure(ctx, g.o, workloads[0], ""); err != nil {
+				return fmt.Errorf("%s, warm-up: %w", c.role, err)
+			}
 		}
 		for _, w := range some {
 			if err := g.measureWorkload(ctx, result, w, c); err != nil {
