@@ -36,7 +36,7 @@ test: ## run the product's tests, except slow scenarios (under 3 minutes, and 7 
 
 # A test builds this guest. It should find the compiled packages in the cache, since clusters are running by then.
 .PHONY: test-slow
-test-slow: ## run the slow scenarios, and the tests of our harnesses and tools (5 minutes)
+test-slow: ## run the slow scenarios, the scenarios of nodesim, and the tests of our harnesses and tools (5 minutes)
 	GOOS=wasip1 GOARCH=wasm go build -buildmode=c-shared -o /dev/null ./wasi/testdata/goguest
 	@tools/scripts/test.sh slow '$(GUEST_TESTS)|$(CLUSTER_TESTS)|$(SIM_TESTS)'
 	go test -C tools/bench -vet=off ./...

@@ -16,10 +16,11 @@ export mode=${1:?want quick, slow or compile} skip=${2:-} out=$PWD/bin/tests
 # This saves garbage collections and page faults in compilers, linkers and test nodes.
 export GOGC=400 GODEBUG=madvdontneed=0
 
-# The tests in these directories check our harnesses and tools, not the product.
-export harnesses='[.]/(jepsen/|tools/|cmd/jepsen$|internal/(testkit|seededbug|freeport|netfault))'
-# These packages wait the most. They start first, so that packages that only compute fill the cores until the end.
-first=(./cluster ./cmd/manykv ./transport ./cmd/internal/recovery ./jepsen ./gateway/redis ./cmd/internal/backup ./client)
+# The tests in these directories check our harnesses and tools, or simulate whole clusters.
+export harnesses='[.]/(jepsen/|tools/|cmd/jepsen|internal/(testkit|seededbug|freeport|netfault))'
+# These packages take the longest, or wait the most. They start first, so that the others fill the cores until the end.
+first=(./cluster ./cmd/manykv ./transport ./cmd/internal/recovery ./jepsen ./gateway/redis ./cmd/internal/backup ./client
+	./cmd/jepsen/nodesim)
 # More packages or tests at once would starve the nodes on two cores.
 export packages_at_once=4 tests_at_once=4
 
