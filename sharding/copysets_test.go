@@ -247,6 +247,39 @@ func TestAReturningNodeGetsItsOwnShardsBack(t *testing.T) {
 	}
 }
 
+// These clusters have spare nodes, and need some strays for an even load.
+func TestDrainsAndOutagesMoveNoReplicaOfASettledCluster(t *testing.T) {
+	for _, layout := range []string{"ab", "abc", "abcd"} {
+		for _, nodes := range []int{7, 14, 16} {
+			c := foundSim(t, 0, nodes, 3, layout, true)
+			for _, node := range c.m.Nodes {
+				one := []sharding.NodeID{node.ID}
+				zone := slices.DeleteFunc(c.m.Active(), func(id sharding.NodeID) bool { return c.now.Zones[id] != c.now.Zones[node.ID] })
+				for _, now := range []sharding.Situation{{Drained: one}, {Away: one}, {Away: zone}} {
+					now.Zones = c.now.Zones
+					if moves := c.m.Plan(now); len(moves) > 0 {
+						t.Fatalf("%d nodes: got %v, want no move for %+v", nodes, moves, now)
+					}
+				}
+			}
+		}
+	}
+}
+
+func TestSplitsDoNotReshuffleTheCluster(t *testing.T) {
+	for _, nodes := range []int{7, 12, 20} {
+		c := foundSim(t, 0, nodes, 3, "abcd", true)
+		for s := range sharding.Shard(len(c.m.Groups)) {
+			c.split(s + 1)
+			c.settle()
+		}
+		c.checkSettled()
+		if c.moved > 1 {
+			t.Errorf("%d nodes: splitting each shard has moved %.1f of the 3 copies, want at most one", nodes, c.moved)
+		}
+	}
+}
+
 func TestGatheringGivesUp(t *testing.T) {
 	c := foundSim(t, 1, 3, 3, "", false)
 	c.growTo(9)

@@ -28,18 +28,38 @@ func (p *plan) movesHome() []Move {
 	if p.homes == nil || len(p.lost) > 0 || len(p.m.Unzoned(p.zones)) > 0 { // the right sets are not known
 		return nil
 	}
+	// Balance skips these nodes, and so needs fewer strays. That gain ends when they return.
+	if len(p.away)+len(p.drained) > 0 && len(p.withAllNodes().movesHome()) == 0 {
+		return nil
+	}
 	trial := p.trial()
 	moves := trial.bringHome()
-	if len(moves) == 0 || len(moves) > len(p.active) { // too many to be needed for balance
+	if len(moves) == 0 || len(moves) > max(len(p.active), len(p.m.Groups)/ShardsPerNode) { // too many to be needed for balance
 		return moves
 	}
-	if !trial.finishBalance() || trial.strays() == 0 {
+	balanced := trial.finishBalance()
+	if strays, _ := trial.strays(); !balanced || strays == 0 {
 		return moves
 	}
-	if alone := p.trial(); alone.finishBalance() && alone.strays() <= trial.strays() {
+	if alone := p.trial(); alone.finishBalance() && !trial.improvesOn(alone) {
 		return nil
 	}
 	return moves
+}
+
+// improvesOn reports whether a trial has left fewer strays than another. With nodes in no set, the result of
+// balancing varies by chance, and every split could reshuffle the cluster. So their weight must also fall by a third.
+func (p *plan) improvesOn(other *plan) bool {
+	count, weight := p.strays()
+	otherCount, otherWeight := other.strays()
+	return count < otherCount && (len(p.homes.loose) == 0 || 3*weight < 2*otherWeight)
+}
+
+// withAllNodes returns a plan for the same map in which every node takes load.
+func (p *plan) withAllNodes() *plan {
+	all := newPlan(p.m, Situation{Zones: p.zones})
+	all.homes = newHomes(all)
+	return all
 }
 
 // afterMoves returns a copy of the map in which no shard moves any more. Its groups may be edited.
@@ -142,10 +162,13 @@ func (p *plan) finishBalance() bool {
 	return false
 }
 
-// strays counts the replicas outside their homes.
-func (p *plan) strays() (strays int) {
+// strays returns the number and the weight of the replicas outside their homes.
+func (p *plan) strays() (count, weight int) {
 	for i := range p.m.Groups {
-		strays += p.homes.strays(&p.m.Groups[i])
+		g := &p.m.Groups[i]
+		n := p.homes.strays(g)
+		count += n
+		weight += n * p.m.weight(g)
 	}
-	return strays
+	return count, weight
 }
