@@ -16,7 +16,7 @@ const (
 	simRoundTrip = time.Millisecond
 	simCommit    = 5 * time.Millisecond   // time to commit a log entry
 	simSplit     = 200 * time.Millisecond // until a new shard has a leader
-	simRate      = 64 << 20               // bytes of snapshots that a node sends in a second
+	simRate      = 1 << 30                // bytes of snapshots that a node sends in a second
 )
 
 // simNodes adds time to a testCluster: calls and commits take some, and a node sends one replica after the
