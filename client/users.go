@@ -53,7 +53,9 @@ type UserChange struct {
 	EraseSecret bool      // remove the secret
 }
 
-// SetUser changes a user. All nodes that reach the meta group apply the change within a second.
+// SetUser changes a user. It returns once the nodes apply the change, but waits at most a second for them.
+// Any other node that reaches the meta group applies it within a second.
+//
 // SetUser returns the new secret if one was requested. It returns kv.ErrInvalid if the user does
 // not exist or if nobody could manage users afterwards, and kv.ErrUnknown as AddUser does.
 func (c *Client) SetUser(ctx context.Context, name string, change UserChange) (secret string, err error) {

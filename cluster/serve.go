@@ -198,6 +198,8 @@ func (n *Node) serveClusterWide(ctx context.Context, from sharding.NodeID, metho
 		return n.answerMeta("", n.controller.ServeNodeZone(ctx, from, request))
 	case peer.MethodUserTable:
 		return n.answerMeta(n.access.ServeTable(ctx, request))
+	case peer.MethodUsersChanged:
+		return nil, n.access.ServeUsersChanged(ctx, from)
 	case peer.MethodBucketName:
 		return n.answerMeta(n.access.ServeBucketName(ctx, request))
 	case peer.MethodScripts:

@@ -41,20 +41,15 @@ func startUsers(t testing.TB, names ...string) *testCluster {
 	return c
 }
 
-// soon waits until a change to users has taken effect everywhere. ok gets a client of each node,
-// and returns what is still missing.
-func (c *testCluster) soon(clients []*client.Client, what string, ok func(cl *client.Client) string) {
+// inForce checks that all nodes apply a change to users as soon as it is acknowledged. check gets a client of each
+// node, and returns what is wrong.
+func (c *testCluster) inForce(clients []*client.Client, what string, check func(cl *client.Client) string) {
 	c.t.Helper()
-	began := time.Now()
 	for i, cl := range clients {
-		testkit.Eventually(c.t, func() string {
-			if missing := ok(cl); missing != "" {
-				return fmt.Sprintf("%s, through n%d: %s", what, i+1, missing)
-			}
-			return ""
-		})
+		if wrong := check(cl); wrong != "" {
+			c.t.Fatalf("%s, through n%d: %s", what, i+1, wrong)
+		}
 	}
-	c.t.Logf("%s: in force after %v", what, time.Since(began))
 }
 
 func TestUsers(t *testing.T) {
@@ -87,7 +82,7 @@ func TestUsers(t *testing.T) {
 	for i := range c.Nodes {
 		anns, frees = append(anns, c.as("ann", true, i)), append(frees, c.as("client", true, i))
 	}
-	c.soon(frees, "the first user", func(cl *client.Client) string {
+	c.inForce(frees, "the first user", func(cl *client.Client) string {
 		if _, err := cl.ListBuckets(t.Context()); !errors.Is(err, kv.ErrAccessDenied) {
 			return fmt.Sprintf("somebody who is no user lists the buckets: %v", err)
 		}
@@ -97,7 +92,7 @@ func TestUsers(t *testing.T) {
 		_, err := root.AddUser(t.Context(), client.NewUser{Name: "ann", Grants: kv.Grants{{Role: kv.RoleRead, Bucket: "files"}, {Role: kv.RoleWrite, Bucket: "team-*"}}})
 		return err
 	}))
-	c.soon(anns, "a second user", func(cl *client.Client) string {
+	c.inForce(anns, "a second user", func(cl *client.Client) string {
 		if names, err := cl.ListBuckets(t.Context()); err != nil || !slices.Equal(names, []string{"files", "team-a"}) {
 			return fmt.Sprintf("ann sees %v, %v", names, err)
 		}
@@ -119,7 +114,7 @@ func TestUsers(t *testing.T) {
 		_, err := root.SetUser(t.Context(), "ann", client.UserChange{Grants: may(kv.RoleRead, "team-a")})
 		return err
 	}))
-	c.soon(anns, "another role", func(cl *client.Client) string {
+	c.inForce(anns, "another role", func(cl *client.Client) string {
 		if err := of(cl).Set(t.Context(), "k", nil); !errors.Is(err, kv.ErrAccessDenied) {
 			return fmt.Sprintf("ann writes: %v", err)
 		}
@@ -133,7 +128,7 @@ func TestUsers(t *testing.T) {
 	testkit.Must(t, err)
 	watch := watchAs(t, watched, open[3])
 	testkit.Must(t, decided(kv.ErrInvalid, func() error { return root.RemoveUser(t.Context(), "ann") }))
-	c.soon(anns, "a user less", func(cl *client.Client) string {
+	c.inForce(anns, "a user less", func(cl *client.Client) string {
 		if _, _, err := of(cl).Get(t.Context(), "k"); !errors.Is(err, kv.ErrAccessDenied) {
 			return fmt.Sprintf("ann reads: %v", err)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -127,6 +128,23 @@ func TestChangesAreFollowed(t *testing.T) {
 			t.Errorf("%d calls were refused, want 1", node.Denied())
 		}
 	})
+}
+
+func TestAnAnnouncedChangeAppliesAtOnce(t *testing.T) {
+	for _, from := range []sharding.NodeID{"n1", "not-in-the-map"} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newMetaGroup(t)
+			node, stop := g.start(newDir(kv.NewestVersion, false))
+			defer stop()
+			testkit.Must(t, mayList(node, "eve"))
+			synctest.Wait()
+			g.add("root", kv.RoleAdmin, kv.AllBuckets)
+			testkit.Must(t, node.ServeUsersChanged(t.Context(), from))
+			if err := mayList(node, "eve"); !errors.Is(err, kv.ErrAccessDenied) {
+				t.Errorf("after an announcement by %s: got %v, want %v", from, err, kv.ErrAccessDenied)
+			}
+		})
+	}
 }
 
 // Requests name buckets by IDs, which may not belong to any bucket.

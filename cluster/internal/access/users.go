@@ -15,7 +15,7 @@ import (
 )
 
 // The table of users. Nodes of the meta group have it in their catalogue; the others ask them for a
-// newer one.
+// newer one. The leader announces each change, but a node may miss that.
 
 const (
 	// usersTick is how often a node without a replica of the meta group asks for changes to users,
@@ -178,20 +178,43 @@ func (c *Checker) fetchNewerUsers(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, usersTick)
 	defer cancel()
-	request := appendTableRequest(false, known.Version)
 	wait.Each(slices.All(m.Meta.Nodes()), func(_ int, id sharding.NodeID) {
-		b, err := c.cfg.Peers.Call(ctx, id, peer.MethodUserTable, request)
-		if err != nil {
-			return
-		}
-		v, err := peer.DecodeReply(b)
-		if err != nil || v.Kind != peer.ReplyDone || v.Text == "" {
-			return
-		}
-		if u, err := catalogue.DecodeUsers([]byte(v.Text)); err == nil {
-			c.use(u, false)
-		}
+		_ = c.fetchFrom(ctx, id, known) // the next tick tries again
 	})
+}
+
+// fetchFrom gets the table of a node of the meta group, if it is newer than the known one.
+func (c *Checker) fetchFrom(ctx context.Context, node sharding.NodeID, known *catalogue.Users) error {
+	answer, err := c.cfg.Peers.Call(ctx, node, peer.MethodUserTable, appendTableRequest(false, known.Version))
+	if err != nil {
+		return err
+	}
+	reply, err := peer.DecodeReply(answer)
+	switch {
+	case err != nil:
+		return err
+	case reply.Kind != peer.ReplyDone:
+		return fmt.Errorf("%w: node %s has no table of users", kv.ErrUnavailable, node)
+	case reply.Text == "":
+		return nil
+	}
+	users, err := catalogue.DecodeUsers([]byte(reply.Text))
+	if err == nil {
+		c.use(users, false)
+	}
+	return err
+}
+
+// ServeUsersChanged serves peer.MethodUsersChanged. It returns once this node applies the caller's changes.
+func (c *Checker) ServeUsersChanged(ctx context.Context, from sharding.NodeID) error {
+	known, err := c.knownUsers(ctx) // a first table that is on its way may predate the change
+	if err != nil {
+		return err
+	}
+	if m := c.cfg.Peers.Map(); m == nil || !m.Meta.Holds(from) { // either the map or the caller is outdated
+		return c.confirm(ctx, known)
+	}
+	return c.fetchFrom(ctx, from, known)
 }
 
 // appendTableRequest encodes a request for the table of users. If it must be confirmed, the leader

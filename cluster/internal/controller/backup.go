@@ -79,6 +79,7 @@ func (c *Controller) restoreUsers(ctx context.Context, by certs.Identity, users 
 	if err := c.Supports(kv.ChangesVersion); err != nil {
 		return err
 	}
+	defer c.announceUsers(ctx)
 	known := c.cfg.Catalogue.Users()
 	missing := slices.DeleteFunc(slices.Clone(users), func(u wire.StoredUser) bool { return known.Account(u.Name) != nil })
 	if len(missing) == 0 {

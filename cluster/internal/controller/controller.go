@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -158,6 +160,27 @@ func (c *Controller) alive(id sharding.NodeID) bool { return id == c.cfg.Self ||
 
 // reachable is like alive, but also true for a node that only gossip fails to reach.
 func (c *Controller) reachable(id sharding.NodeID) bool { return c.alive(id) || c.cfg.Connected(id) }
+
+// callAllTimeout limits the wait for a node that seems reachable.
+const callAllTimeout = time.Second
+
+// callAll calls the reachable nodes in parallel, and passes on the answers of those that succeed.
+func (c *Controller) callAll(ctx context.Context, method byte, request []byte, answered func(answer []byte)) {
+	m := c.cfg.Catalogue.Map()
+	if m == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, callAllTimeout)
+	defer cancel()
+	wait.Each(slices.All(m.Nodes), func(_ int, node sharding.Node) {
+		if !c.reachable(node.ID) {
+			return
+		}
+		if answer, err := c.cfg.Peers.Call(ctx, node.ID, method, request); err == nil {
+			answered(answer)
+		}
+	})
+}
 
 // Confirmed runs read, which reads the catalogue, once the catalogue includes all earlier
 // decisions. It returns peer.ErrNotLeader if this node does not lead the meta group.

@@ -12,7 +12,6 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/timescale"
-	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -27,8 +26,6 @@ const (
 	sizesEvery = 10 * time.Second
 	// sizesLast is how long a measurement of all shards is better than a newer one of some. It covers an election.
 	sizesLast = 10 * time.Second
-	// sizesTimeout limits the wait for a node.
-	sizesTimeout = time.Second
 )
 
 var errNoSizes = fmt.Errorf("%w: no shard has measured its buckets yet", kv.ErrUnavailable)
@@ -158,24 +155,6 @@ func (c *Controller) measure(ctx context.Context, only []uint64) (sizes map[uint
 		}
 	})
 	return sizes, slots
-}
-
-// callAll calls the reachable nodes in parallel, and passes on the answers of those that succeed.
-func (c *Controller) callAll(ctx context.Context, method byte, request []byte, answered func(answer []byte)) {
-	m := c.cfg.Catalogue.Map()
-	if m == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, sizesTimeout)
-	defer cancel()
-	wait.Each(slices.All(m.Nodes), func(_ int, node sharding.Node) {
-		if !c.reachable(node.ID) {
-			return
-		}
-		if answer, err := c.cfg.Peers.Call(ctx, node.ID, method, request); err == nil {
-			answered(answer)
-		}
-	})
 }
 
 // ServeSizes returns the sizes of buckets in the given shards, which this node leads:

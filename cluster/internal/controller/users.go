@@ -65,11 +65,21 @@ func (c *Controller) changeUser(ctx context.Context, by certs.Identity, q wire.U
 	default:
 		command, message = catalogue.AppendRemoveUser(nil, q.Name), "user removed"
 	}
+	defer c.announceUsers(ctx)
 	if _, err := c.decide(ctx, command); err != nil {
 		return "", err
 	}
 	c.cfg.Logger.Info(message, "user", q.Name, "by", by.String(), "roles", q.Grants, "new_secret", secret != "")
 	return secret, nil
+}
+
+// announceUsers waits until the reachable nodes have this node's table of users. Otherwise they would still grant
+// rights after their revocation was acknowledged. A refused change needs it too, since it may repeat one whose
+// outcome was unknown.
+func (c *Controller) announceUsers(ctx context.Context) {
+	ctx, cancel := peer.WithReplyMargin(ctx) // a node that hangs must not cost the caller its new secret
+	defer cancel()
+	c.callAll(ctx, peer.MethodUsersChanged, nil, func([]byte) {})
 }
 
 // secretPrefix lets people and scanners for leaked secrets recognise manykv's.

@@ -81,6 +81,9 @@ const (
 
 	// Older nodes do not support this. A damaged replica among them starts over.
 	MethodCopy byte = 101 // server, shard, index → empty: the server has received a copy of the state
+
+	// Older nodes do not support this, and learn of the change within a second.
+	MethodUsersChanged byte = 102 // empty → empty: the node has the caller's table of users
 )
 
 // WireVersion is the first byte of every message between nodes.
