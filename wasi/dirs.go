@@ -1,7 +1,6 @@
 package wasi
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"path"
@@ -29,7 +28,7 @@ type Dir struct {
 // CheckDirs returns an error if a guest cannot use these directories. Instantiate returns the same error, but a
 // program may want to know earlier.
 func CheckDirs(dirs []Dir) error {
-	open, err := openDirs(dirs, nil)
+	open, err := openDirs(dirs, hostfs.Config{})
 	for _, d := range open {
 		err = errors.Join(err, d.FS.Close())
 	}
@@ -37,7 +36,7 @@ func CheckDirs(dirs []Dir) error {
 }
 
 // openDirs opens directories. If it returns an error, it also returns the directories that are already open.
-func openDirs(dirs []Dir, running func() context.Context) (open []preview2.Dir, err error) {
+func openDirs(dirs []Dir, cfg hostfs.Config) (open []preview2.Dir, err error) {
 	hosts := make(map[string]string) // by guest path
 	for _, d := range dirs {
 		guest, err := d.guestPath()
@@ -52,7 +51,8 @@ func openDirs(dirs []Dir, running func() context.Context) (open []preview2.Dir, 
 			return open, fmt.Errorf("%w: the guest would see both %s and %s as %q", kv.ErrInvalid, other, d.Host, guest)
 		}
 		hosts[same] = d.Host
-		f, err := hostfs.Open(d.Host, hostfs.Config{Writable: d.Writable, Running: running})
+		cfg.Writable = d.Writable
+		f, err := hostfs.Open(d.Host, cfg)
 		if err != nil {
 			return open, err
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/tetratelabs/wazero/sys"
 
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/wasi/internal/hostfs"
 	"github.com/manykv/manykv/wasi/internal/preview2"
 )
 
@@ -102,7 +103,11 @@ func (g *Guest) Instantiate(ctx context.Context, p Process) (_ *Instance, err er
 			byName[module] = a
 		}
 	}
-	if in.dirs, err = openDirs(p.Dirs, func() context.Context { return in.running }); err != nil {
+	in.dirs, err = openDirs(p.Dirs, hostfs.Config{
+		Running:      func() context.Context { return in.running },
+		LimitReached: func(limit string) { in.limits.reached(limit, "") },
+	})
+	if err != nil {
 		return nil, err
 	}
 	resolve := experimental.WithImportResolver(pooled, func(name string) api.Module { return byName[name] })

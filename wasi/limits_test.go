@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tetratelabs/wazero/experimental/sys"
+
 	"github.com/manykv/manykv/internal/testkit"
 )
 
@@ -36,6 +38,24 @@ func TestMemoryLimitNamesItself(t *testing.T) {
 		if !slices.Equal(got, want) || (err != nil) != (name == "fails") || err != nil && !strings.Contains(err.Error(), limit) {
 			t.Errorf("%s: got the limits %q and the error %v, want %q", name, got, err, want)
 		}
+	}
+}
+
+func TestLimitOfOpenFilesNamesItself(t *testing.T) {
+	var got []string
+	in, err := compile(t, openHost(t, Config{}), growing()).Instantiate(t.Context(), Process{
+		Dirs:         []Dir{{Host: t.TempDir()}},
+		LimitReached: func(limit, _ string) { got = append(got, limit) },
+	})
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, in.Close(t.Context())) }()
+	for range 1002 {
+		if file, errno := in.dirs[0].FS.OpenFile(".", sys.O_RDONLY, 0); errno == 0 {
+			t.Cleanup(func() { _ = file.Close() })
+		}
+	}
+	if want := []string{"1000 open files of an instance in one directory"}; !slices.Equal(got, want) {
+		t.Errorf("got the limits %q, want %q", got, want)
 	}
 }
 

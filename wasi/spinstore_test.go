@@ -114,10 +114,15 @@ func TestSpinGetKeys(t *testing.T) {
 		"too many bytes": {pages: 9000, keys: []string{strings.Repeat("k", 4000)}},
 	} {
 		p := newSpinGuest(t, huge)
+		var reached string
+		p.limits.to = func(limit, _ string) { reached = limit }
 		p.do(spinKeys, firstHandle, resultAt)
 		p.expectError(what, spinOther)
 		if !strings.Contains(p.text(resultAt+8), "at most 100000 keys and 33554432 bytes") {
 			t.Errorf("%s: the error is %q", what, p.text(resultAt+8))
+		}
+		if want := "100000 keys and 33554432 bytes in the result of get-keys"; reached != want {
+			t.Errorf("%s: got the limit %q, want %q", what, reached, want)
 		}
 	}
 }

@@ -167,6 +167,7 @@ func getKeys(c *call) error {
 			size += len(key)
 		}
 		if len(all)+len(page) > maxAllKeys || size > maxBytes {
+			c.in.limits.reached(fmt.Sprintf("%d keys and %d bytes in the result of get-keys", maxAllKeys, maxBytes), "")
 			return fmt.Errorf("%w: get-keys returns at most %d keys and %d bytes; list-keys of wasi:keyvalue returns any number in pages",
 				kv.ErrTooLarge, maxAllKeys, maxBytes)
 		}

@@ -2,6 +2,7 @@ package hostfs
 
 import (
 	"context"
+	"fmt"
 	"io/fs"
 	"os"
 	"path"
@@ -18,6 +19,8 @@ type Config struct {
 	// Running returns the context of the guest's current call, which ends reads and writes. By default, nothing
 	// interrupts them.
 	Running func() context.Context
+	// LimitReached is called when a limit makes a call fail, since the guest sees only an I/O error. It may be nil.
+	LimitReached func(limit string)
 }
 
 // FS is a directory of the host.
@@ -64,6 +67,9 @@ func (f *FS) OpenFile(name string, flag sys.Oflag, perm fs.FileMode) (sys.File, 
 		return nil, sys.EROFS
 	}
 	if f.open == maxOpen {
+		if f.cfg.LimitReached != nil {
+			f.cfg.LimitReached(fmt.Sprintf("%d open files of an instance in one directory", maxOpen))
+		}
 		return nil, sys.EIO
 	}
 	name = local(name)
