@@ -13,7 +13,7 @@
 //     Otherwise a node that was down while the first user was added would admit everybody. The
 //     exception is a meta group without a majority, which must not stop the shards that have one.
 //   - A change takes effect before it is acknowledged, or within a second on a node that misses its
-//     announcement. A new user is always admitted at once.
+//     announcement. A new user is admitted at once.
 //   - Refusing an unknown user takes as long as refusing a wrong secret.
 //
 // The table is replaced, never edited. The node runs Checker.Run in its own goroutine.

@@ -15,7 +15,7 @@ import (
 	"github.com/manykv/manykv/transport/certs"
 )
 
-// hangingPeer counts the nodes that hear of the first user. The node n3 never answers.
+// hangingPeer counts the nodes that are notified of the first user. Node n3 never answers.
 type hangingPeer struct {
 	*testCluster
 	told atomic.Int64
