@@ -120,6 +120,17 @@ func (n *Node) paused(s sharding.Shard) error {
 	return nil
 }
 
+// claimDisk sets space aside for entries that a follower has received. The meta group always continues.
+func (n *Node) claimDisk(shard uint32, bytes int64) (release func(), err error) {
+	if sharding.Shard(shard) == sharding.Meta {
+		return func() {}, nil
+	}
+	if !n.disk.Claim(bytes) {
+		return nil, errPaused
+	}
+	return func() { n.disk.Release(bytes) }, nil
+}
+
 // checkRoom returns why a shard that this node leads must not get these commands, or nil.
 func (n *Node) checkRoom(s sharding.Shard, commands [][]byte) error {
 	err := n.disks.CheckRoom(n.voters(s))
@@ -128,6 +139,22 @@ func (n *Node) checkRoom(s sharding.Shard, commands [][]byte) error {
 	}
 	if err != nil && slices.ContainsFunc(commands, kv.AddsData) {
 		return err
+	}
+	return n.checkJournal(commands)
+}
+
+// checkJournal refuses even deletions if an exhausted disk cannot log them beside the writes in flight. Callers try
+// again, because those writes and compactions may soon end.
+func (n *Node) checkJournal(commands [][]byte) error {
+	if !n.disks.Exhausted(n.self.Name) {
+		return nil
+	}
+	bytes := n.writes.Used()
+	for _, command := range commands {
+		bytes += int64(len(command))
+	}
+	if !n.disk.Fits(bytes) {
+		return fmt.Errorf("%w: node %s cannot log the write: %w", kv.ErrUnavailable, n.self.Name, errPaused)
 	}
 	return nil
 }

@@ -264,6 +264,12 @@ func (x *diskSim) occupy(d *nodesim.Node, bytes int64) {
 	}
 }
 
+// squeeze leaves a stopped node no reserve, and only so many free bytes.
+func (x *diskSim) squeeze(d *nodesim.Node, free int64) {
+	testkit.Must(x.t, os.RemoveAll(filepath.Join(d.Disk.Dir(), datadir.ReserveFile)))
+	d.Disk.Occupy(d.Disk.Free() - free)
+}
+
 func (x *diskSim) heal() {
 	if x.reconnect != nil {
 		x.reconnect()

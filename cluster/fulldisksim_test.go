@@ -2,13 +2,10 @@ package cluster_test
 
 import (
 	"errors"
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/manykv/manykv/cluster"
-	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/testkit"
@@ -171,8 +168,7 @@ func TestAStartWithoutRoomDropsOnlyAReplaceableReplica(t *testing.T) {
 			full, peer := x.nodes[0], x.nodes[1]
 			startsOver := func() bool {
 				full.Stop()
-				testkit.Must(x.t, os.RemoveAll(filepath.Join(full.Disk.Dir(), datadir.ReserveFile)))
-				full.Disk.Occupy(full.Disk.Free() - free)
+				x.squeeze(full, free)
 				defer full.Disk.Occupy(0)
 				x.start(full)
 				return len(full.Logged("replica dropped")) > 0

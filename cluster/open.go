@@ -89,7 +89,7 @@ func (n *Node) openStores() (err error) {
 	n.logs, err = raftlog.Open(probed(n, raftlog.Config{
 		Dir: n.dir.Path(""), Store: n.cfg.LogStore, JournalBytes: n.cfg.JournalBytes, Fatal: n.failDisk, Logger: n.cfg.Logger,
 		Stagger: true, Committed: n.committed, MakeRoom: func(bytes int64) { n.disk.Use(bytes) },
-		Kept: kept, RoomToKeep: n.disk.RoomToKeep, Simulated: n.simulatedDisk(),
+		Fits: n.disk.Fits, Kept: kept, RoomToKeep: n.disk.RoomToKeep, Simulated: n.simulatedDisk(),
 	}))
 	if err != nil {
 		return err
@@ -109,7 +109,7 @@ func (n *Node) openStores() (err error) {
 		MaxLoanBytes: n.maxLoan(), BlocksYield: n.maxLoan() > 0 && n.explicit.CacheBytes == 0,
 		WriteBufferBytes: n.cfg.WriteBufferBytes, EventBytes: n.cfg.EventBytes, WorkBytes: n.margin, UseDisk: n.disk.Use,
 		DiskLow: n.diskLow, Stopping: func() bool { return n.ctx.Err() != nil }, Fatal: n.failDisk, Logger: n.cfg.Logger,
-		Simulated: n.simulatedDisk(),
+		ClaimedDisk: n.disk.Claimed, Simulated: n.simulatedDisk(),
 	})
 	if err != nil {
 		return err
@@ -157,6 +157,7 @@ func (n *Node) build() (err error) {
 		Net: raftnet.Config{
 			Self: raft.ServerAddress(n.self.Server), Sender: network{n}, DialBulk: network{n}.DialBulk, Logger: n.cfg.Logger,
 			Refuses: func(shard uint32) error { return n.paused(sharding.Shard(shard)) },
+			Claim:   n.claimDisk,
 			Slow:    func(node string) bool { return n.isSlow(sharding.NodeID(node)) },
 			Urgent:  func(shard uint32) bool { return sharding.Shard(shard) == sharding.Meta }, // it says who is slow
 		},

@@ -45,6 +45,8 @@ type Config struct {
 	// UseDisk is called before bytes are written to a table. While it returns false, compactions and
 	// stagings fail and flushes continue. It must not call the store. nil always allows the write.
 	UseDisk func(bytes int64) (hasRoom bool)
+	// ClaimedDisk returns how much of the free space is promised to the journal. nil means none.
+	ClaimedDisk func() int64
 	// DiskLow reports whether free space is short; see Reclaim. nil means never.
 	DiskLow func() bool
 	// Stopping reports whether the owner is shutting down. A flush without room is then fatal,
@@ -90,6 +92,9 @@ func (c Config) withDefaults() Config {
 	c.WorkBytes = cmp.Or(c.WorkBytes, math.MaxInt64)
 	if c.UseDisk == nil {
 		c.UseDisk = func(int64) bool { return true }
+	}
+	if c.ClaimedDisk == nil {
+		c.ClaimedDisk = func() int64 { return 0 }
 	}
 	if c.DiskLow == nil {
 		c.DiskLow = func() bool { return false }

@@ -163,13 +163,13 @@ const (
 	assumeFull   = 0             // for callers that would otherwise take the last free space
 )
 
-// free returns the free space of the disk, or ifUnknown.
+// free returns the free space that the journal has not claimed, or ifUnknown.
 func (r *diskRoom) free(ifUnknown int64) int64 {
 	usage, err := r.cfg.measure(r.cfg.Dir)
 	if err != nil || usage.Size == 0 {
 		return ifUnknown
 	}
-	return usage.Free
+	return usage.Free - r.cfg.ClaimedDisk()
 }
 
 // timestamp is the time of an event, if there was one. It is safe for concurrent use.

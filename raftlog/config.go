@@ -90,6 +90,8 @@ type Config struct {
 	// MakeRoom, if set, is called before a record of so many bytes is written. The write may also create the
 	// journal's next file.
 	MakeRoom func(bytes int64)
+	// Fits, if set, reports whether the disk can spare so many bytes to allocate that file in advance.
+	Fits func(bytes int64) bool
 
 	// Kept is the kept log in Dir, and RoomToKeep reports whether the disk can spare so many more
 	// bytes for it. Only Keep needs them.

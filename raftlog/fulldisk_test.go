@@ -21,18 +21,24 @@ func (d noRoomAhead) Create(dir, name string, size uint64) (types.WritableFile, 
 }
 
 func TestASegmentNeedsNoRoomInAdvance(t *testing.T) {
-	dir, files := t.TempDir(), segmentFiles{noRoomAhead{walfs.New()}}
-	f, err := files.Create(dir, "segment", minSegmentBytes)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	got := make([]byte, 100)
-	if _, err := f.WriteAt([]byte("record"), 0); err != nil {
-		t.Fatal(err)
-	}
-	if n, _ := f.ReadAt(got, 0); string(got[:n]) != "record" {
-		t.Errorf("the segment has %q, want only its record", got[:n])
+	for name, files := range map[string]segmentFiles{
+		"it does not fit":        {VFS: noRoomAhead{walfs.New()}},
+		"it would leave nothing": {VFS: walfs.New(), fits: func(int64) bool { return false }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, err := files.Create(t.TempDir(), "segment", minSegmentBytes)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer f.Close()
+			got := make([]byte, 100)
+			if _, err := f.WriteAt([]byte("record"), 0); err != nil {
+				t.Fatal(err)
+			}
+			if n, _ := f.ReadAt(got, 0); string(got[:n]) != "record" {
+				t.Errorf("the segment has %q, want only its record", got[:n])
+			}
+		})
 	}
 }
 

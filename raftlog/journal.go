@@ -57,7 +57,7 @@ func openJournal(cfg Config, segmentBytes int) (journal, error) {
 	if cfg.Store == StoreBolt {
 		j, err = openBolt(filepath.Join(dir, journalBolt), watermark)
 	} else {
-		disk := walDisk{files: walfs.New(), meta: &metadb.BoltMetaDB{}, sync: func() error {
+		disk := walDisk{files: walfs.New(), meta: &metadb.BoltMetaDB{}, fits: cfg.Fits, sync: func() error {
 			return errors.Join(rewrite(filepath.Join(dir, metadb.FileName)), durable.Sync(dir))
 		}}
 		if cfg.Simulated != nil {
@@ -98,6 +98,7 @@ type walDisk struct {
 	// sync makes the directory and the metadata file durable. It is called after meta has been
 	// loaded.
 	sync func() error
+	fits func(bytes int64) bool // Config.Fits
 }
 
 // openWAL opens the raft-wal in dir, after repairing what raft-wal cannot

@@ -26,11 +26,17 @@ const recentWrites = 32
 var zeros [aheadBytes]byte
 
 // segmentFiles are raft-wal's files, with zeros written ahead and without syncing timestamps.
-type segmentFiles struct{ types.VFS }
+type segmentFiles struct {
+	types.VFS
+	fits func(bytes int64) bool // Config.Fits
+}
 
-// Create makes a segment of size bytes. If the disk lacks that space, the segment grows with its records instead:
+// Create makes a segment of size bytes. If the disk cannot spare that space, the segment grows with its records instead:
 // the few that delete older segments may be all that a full disk needs.
 func (s segmentFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
+	if s.fits != nil && !s.fits(int64(size)) {
+		size = 0
+	}
 	f, err := s.VFS.Create(dir, name, size)
 	if errors.Is(err, syscall.ENOSPC) && s.Delete(dir, name) == nil {
 		size = 0

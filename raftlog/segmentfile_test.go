@@ -122,7 +122,7 @@ type datasynced struct {
 // TestASegmentOpenedAgainIsWrittenAhead, and its second sync is of the data alone.
 func TestASegmentOpenedAgainIsWrittenAhead(t *testing.T) {
 	dir := t.TempDir()
-	files := segmentFiles{walfs.New()}
+	files := segmentFiles{VFS: walfs.New()}
 	made, err := files.Create(dir, "segment", aheadBytes)
 	if err != nil {
 		t.Fatal(err)

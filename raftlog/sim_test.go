@@ -146,7 +146,7 @@ func (n *simNode) openOnce() error {
 	if err != nil {
 		return err
 	}
-	j, err := openWAL(cfg.Dir, walDisk{n.disk, simMeta{n.disk}, n.disk.SyncAll}, 0, simSegment, cfg.Logger)
+	j, err := openWAL(cfg.Dir, walDisk{files: n.disk, meta: simMeta{n.disk}, sync: n.disk.SyncAll}, 0, simSegment, cfg.Logger)
 	if err != nil {
 		return fmt.Errorf("open the journal: %w", err)
 	}

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
@@ -23,7 +24,7 @@ func (j simulatedJournal) StoreLog(record *raft.Log) error {
 	return j.journal.StoreLog(record)
 }
 
-// simulatedFiles lets the disk fail reads of segments, and refuse the space for new ones.
+// simulatedFiles lets the disk fail reads of segments, and refuse the space for them.
 type simulatedFiles struct {
 	types.VFS
 	disk simhost.Disk
@@ -79,6 +80,19 @@ func (f simulatedReader) ReadAt(b []byte, offset int64) (int, error) {
 type simulatedWriter struct {
 	types.WritableFile
 	reader simulatedReader
+}
+
+func (f simulatedWriter) WriteAt(b []byte, offset int64) (int, error) {
+	info, err := os.Stat(f.reader.path)
+	if err != nil {
+		return 0, err
+	}
+	if growth := offset + int64(len(b)) - info.Size(); growth > 0 {
+		if err := f.reader.disk.BeforeGrow(growth); err != nil {
+			return 0, err
+		}
+	}
+	return f.WritableFile.WriteAt(b, offset)
 }
 
 func (f simulatedWriter) ReadAt(b []byte, offset int64) (int, error) {

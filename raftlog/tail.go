@@ -59,7 +59,7 @@ func (c walCommit) end() int64 {
 // The result is synced: an append that a killed process wrote but did not sync looks complete, and
 // readers would consider it durable. repairTail returns the files through which to open the log.
 func repairTail(dir string, disk walDisk, state types.PersistentState, watermark uint64) (types.VFS, error) {
-	var files types.VFS = segmentFiles{disk.files}
+	var files types.VFS = segmentFiles{VFS: disk.files, fits: disk.fits}
 	if len(state.Segments) == 0 {
 		return files, checkEnd(0, watermark)
 	}

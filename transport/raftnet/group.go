@@ -237,43 +237,61 @@ func (g *Group) lazy(target raft.ServerAddress, args *raft.AppendEntriesRequest)
 func (g *Group) serve() {
 	for {
 		in, ok := g.next()
-		if !ok {
+		if !ok || g.serveRequest(in) != nil {
 			return
-		}
-		req, appends := in.command.(*raft.AppendEntriesRequest)
-		if appends {
-			g.addCommit(req)
-			g.leaderCommit = max(g.leaderCommit, req.LeaderCommitIndex)
-			if err := g.net.cfg.Refuses(g.shard); err != nil && len(req.Entries) > 0 {
-				g.reply(in, raft.RPCResponse{Error: err})
-				continue
-			}
-			skipCovered(req, g.net.cfg.Covered, g.shard)
-			g.awaitSynced(showOnly(req))
-		}
-		if electoral(in.kind) {
-			if !g.mayElect(in) {
-				continue
-			}
-			g.forgetStaleLeader()
-		}
-		g.admitCandidate(in.command)
-		resp, err := g.askAndCount(in.command)
-		if err != nil {
-			return
-		}
-		if electoral(in.kind) {
-			g.elected()
-		}
-		if in.source == "" { // made up by commitRequest, which must not repeat it if Raft has refused it
-			g.accepted = raft.AppendEntriesRequest{}
-		} else {
-			g.reply(in, resp)
-		}
-		if appends {
-			g.noteAccepted(req, resp)
 		}
 	}
+}
+
+// serveRequest fails only if the group ends.
+func (g *Group) serveRequest(in incoming) error {
+	req, appends := in.command.(*raft.AppendEntriesRequest)
+	if appends {
+		g.addCommit(req)
+		g.leaderCommit = max(g.leaderCommit, req.LeaderCommitIndex)
+		release, err := g.admit(req.Entries)
+		if err != nil {
+			g.reply(in, raft.RPCResponse{Error: err})
+			return nil
+		}
+		defer release() // a follower has stored the entries when Raft answers
+		skipCovered(req, g.net.cfg.Covered, g.shard)
+		g.awaitSynced(showOnly(req))
+	}
+	if electoral(in.kind) {
+		if !g.mayElect(in) {
+			return nil
+		}
+		g.forgetStaleLeader()
+	}
+	g.admitCandidate(in.command)
+	resp, err := g.askAndCount(in.command)
+	if err != nil {
+		return err
+	}
+	if electoral(in.kind) {
+		g.elected()
+	}
+	if in.source == "" { // made up by commitRequest, which must not repeat it if Raft has refused it
+		g.accepted = raft.AppendEntriesRequest{}
+	} else {
+		g.reply(in, resp)
+	}
+	if appends {
+		g.noteAccepted(req, resp)
+	}
+	return nil
+}
+
+// admit claims disk space for entries, or returns why the replica does not take them.
+func (g *Group) admit(entries []*raft.Log) (release func(), err error) {
+	if len(entries) == 0 {
+		return func() {}, nil
+	}
+	if err := g.net.cfg.Refuses(g.shard); err != nil {
+		return nil, err
+	}
+	return g.net.cfg.Claim(g.shard, int64(entriesSize(entries)))
 }
 
 // askRaft passes a request to Raft and waits for its answer. It fails only if the group ends. Only

@@ -62,6 +62,10 @@ type Config struct {
 	// all replicas take them.
 	Refuses func(shard uint32) error
 
+	// Claim sets disk space aside for so many bytes of received entries, until release is called. If it
+	// fails, they are refused in the same way. If nil, all entries fit.
+	Claim func(shard uint32, bytes int64) (release func(), err error)
+
 	// Slow reports whether a node is much slower than its peers (slowpeer.go). If nil, none is.
 	Slow func(node string) bool
 
@@ -106,6 +110,9 @@ func (c *Config) validate() error {
 	}
 	if c.Refuses == nil {
 		c.Refuses = func(uint32) error { return nil }
+	}
+	if c.Claim == nil {
+		c.Claim = func(uint32, int64) (func(), error) { return func() {}, nil }
 	}
 	if c.Slow == nil {
 		c.Slow = func(string) bool { return false }

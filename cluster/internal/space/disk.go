@@ -67,10 +67,12 @@ type Disk struct {
 	status   atomic.Pointer[coordinator.DiskStatus]
 	spare    atomic.Int64 // bytes that can be written before Use must measure the disk
 	untilDue atomic.Int64 // bytes that can be written before the next measurement
+	claimed  atomic.Int64 // bytes of entries on their way to the journal; see claims.go
 	due      signal.Flag
 	logged   coordinator.DiskState // the state that Run last logged
 	loggedAt time.Time
 	failures rate.Sometimes // limits warnings about errors
+	refusals rate.Sometimes // limits warnings about entries that do not fit
 
 	mu        sync.Mutex // guards the fields below
 	limits    limits
@@ -84,7 +86,10 @@ func Open(cfg Config) (*Disk, error) {
 	if cfg.measure == nil {
 		cfg.measure = simhost.Measure(cfg.Simulated)
 	}
-	d := &Disk{cfg: cfg, logged: coordinator.DiskOK, Changed: signal.NewFlag(), due: signal.NewFlag(), failures: rate.Sometimes{Interval: remindEvery}}
+	d := &Disk{
+		cfg: cfg, logged: coordinator.DiskOK, Changed: signal.NewFlag(), due: signal.NewFlag(),
+		failures: rate.Sometimes{Interval: remindEvery}, refusals: rate.Sometimes{Interval: remindEvery},
+	}
 	d.status.Store(&coordinator.DiskStatus{State: coordinator.DiskOK})
 	usage, err := d.usage()
 	if err == nil {
@@ -145,7 +150,7 @@ func (d *Disk) setSpare(free int64) {
 
 // beyondEssential returns the free space and the reserve, minus what essential writes need. The caller holds mu.
 func (d *Disk) beyondEssential(free int64) int64 {
-	return free + d.reserve.size - d.limits.floor()/2 - d.unflushed
+	return free + d.reserve.size - d.limits.floor()/2 - d.unflushed - d.Claimed()
 }
 
 // MakeRoom is called before a small file is written. Another program may have just taken all free space, so it

@@ -48,7 +48,7 @@ import (
 //	                                 one or two minutes have passed             voting
 //	voting      OpenPassive, then
 //	            StartOver, every 1 s a replica was dropped                      dropped
-//	                                 40 s have passed                           serving
+//	                                 a minute has passed                        serving
 //	dropped     CompactUntilFree                                                serving
 //
 // Nodes that all lack room would wait for each other's majorities. So a voting node opens most
@@ -91,8 +91,9 @@ const (
 	// room would otherwise wait for each other. One opens its shards first, so the next can start
 	// over.
 	stagger, staggeredNodes = 10 * time.Second, 7
-	// votingWait lets the next nodes start to vote, or drop a replica and compact.
-	votingWait = 2*stagger + compactTimeout
+	// votingWait lets the next nodes start to vote, and then lets one of them drop a replica and compact.
+	// If that node is behind, no other can drop a replica until it has room to catch up.
+	votingWait = 2*stagger + 2*compactTimeout
 	// minNodes is the smallest cluster that has a majority without one of its nodes.
 	minNodes = 3
 )

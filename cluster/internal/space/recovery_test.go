@@ -51,7 +51,7 @@ func TestStepsOfAStartWithoutRoom(t *testing.T) {
 		"the second node waits 70 s for a majority": {
 			{want: CompactUntilFree}, {seconds: 20, want: StartOver}, {want: Wait},
 			{seconds: 69, want: StartOver}, {want: Wait}, {seconds: 1, want: OpenPassive},
-			{seconds: 39, want: StartOver}, {want: Wait}, {seconds: 1, want: OpenShards},
+			{seconds: 59, want: StartOver}, {want: Wait}, {seconds: 1, want: OpenShards},
 		},
 		"a voting node drops a replica": {
 			{want: CompactUntilFree}, {want: StartOver}, {want: Wait}, {seconds: 70, want: OpenPassive},

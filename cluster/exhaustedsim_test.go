@@ -1,0 +1,136 @@
+package cluster_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/cluster/internal/space"
+	"github.com/manykv/manykv/cmd/jepsen/nodesim"
+	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/jepsen/sim"
+	"github.com/manykv/manykv/kv"
+)
+
+// In these scenarios all disks are exhausted, so no node can leave its shards to the others.
+
+func TestANeededNodeRefusesEntriesThatDoNotFit(t *testing.T) {
+	testkit.Slow(t)
+	testkit.SkipIfShort(t)
+	withALaggingNode(t, func(x *diskSim) {
+		x.exhaustAll()
+		for _, d := range x.nodes {
+			d.Start()
+		}
+		x.awaitRecovery()
+	})
+}
+
+// The snapshots fit only after another node has applied the deletions. That node may have no room for its flush, and
+// must then stop and start again.
+func TestANeededNodeCatchesUpFromSnapshots(t *testing.T) {
+	testkit.Slow(t)
+	testkit.SkipIfShort(t)
+	withALaggingNode(t, func(x *diskSim) {
+		x.writeMore(3 << 20)
+		x.emptyJournals(x.nodes[1:])
+		x.exhaustAll()
+		for _, d := range x.nodes {
+			d.OnExit = func(err error) {
+				if !strings.Contains(err.Error(), "a flush has waited") {
+					x.t.Errorf("%s has stopped: %v", d, err)
+				}
+			}
+		}
+		x.await(5*simRecovery, func() string {
+			for _, d := range x.nodes {
+				if d.Running() == nil {
+					d.Start()
+				}
+			}
+			return x.unrecovered(x.nodes)
+		})
+		x.awaitRecovery()
+	})
+}
+
+func TestALeaderRefusesDeletionsThatDoNotFit(t *testing.T) {
+	sim.Run(t, 1, nil, func(t *testing.T, s *sim.Seed) {
+		inSimDisks(t, s, 1, []int64{cluster.MinDiskReserveBytes + simRoom}, func(x *diskSim) {
+			x.write()
+			d := x.nodes[0]
+			d.Stop()
+			x.squeeze(d, 300<<10)
+			x.start(d)
+			var keys []string
+			for i := range 2000 {
+				keys = append(keys, fmt.Sprintf("%250d", i))
+			}
+			for count, want := range map[int]error{10: nil, len(keys): kv.ErrUnavailable} {
+				command := kv.AppendDelete(nil, kv.Origin{}, 1, keys[:count])
+				if err := d.Running().CheckRoom(1, [][]byte{command}); !errors.Is(err, want) {
+					x.t.Errorf("deleting %d keys: got %v, want %v", count, err, want)
+				}
+			}
+		})
+	})
+}
+
+// withALaggingNode runs a script on three nodes, of which the first is stopped.
+func withALaggingNode(t *testing.T, run func(x *diskSim)) {
+	const stored = 64 << 20
+	const size = cluster.MinDiskReserveBytes + 2*stored
+	sim.Run(t, 1, nil, func(t *testing.T, s *sim.Seed) {
+		inSimDisks(t, s, 3, []int64{size, size, size}, func(x *diskSim) {
+			x.writeMore(stored)
+			x.emptyJournals(x.nodes)
+			x.nodes[0].Stop()
+			run(x)
+		})
+	})
+}
+
+func (x *diskSim) writeMore(bytes int64) {
+	for goal := x.liveBytes() + bytes; x.liveBytes() < goal; {
+		if !x.write() {
+			x.t.Fatalf("a write was refused too early\n%s", x.describe())
+		}
+	}
+}
+
+// exhaustAll kills the nodes, and leaves them as little space as the steps of a compaction may. Their logs end with
+// more writes than that, and then with deletions after which the data fits again.
+func (x *diskSim) exhaustAll() {
+	x.writeMore(3 << 20)
+	x.occupied = simRoom / 4
+	x.deleteEnough()
+	for _, d := range x.nodes {
+		d.Kill()
+	}
+	for _, d := range x.nodes {
+		x.squeeze(d, 300<<10+x.rng.Int64N(300<<10))
+	}
+}
+
+// emptyJournals leaves journals no space to give. Only a start without room truncates them that far. It returns early
+// in a pause between rounds of recovery, so that exhaustAll kills the nodes before they free its deletions.
+func (x *diskSim) emptyJournals(nodes []*nodesim.Node) {
+	time.Sleep(time.Second) // for the followers
+	for _, d := range nodes {
+		d.Stop()
+	}
+	for _, d := range nodes {
+		x.squeeze(d, 2<<20)
+		d.Start()
+		time.Sleep(time.Second)
+		d.Disk.Occupy(0)
+		d.Stop()
+	}
+	for _, d := range nodes {
+		x.start(d)
+	}
+	time.Sleep(2*space.RoundPause + time.Second)
+}
