@@ -29,6 +29,7 @@ type flushState struct {
 	writing   atomic.Int64 // bytes that the running flush has written
 	needed    atomic.Int64 // the most that a failed attempt at that flush has tried to write
 
+	wrote   timestamp // when a flush last wrote to a table, or tried to
 	failed  timestamp // when a flush last lacked room
 	waiting timestamp // since when all flushes have lacked room
 }

@@ -155,9 +155,6 @@ func (s *Store) listener() *pebble.EventListener {
 		BackgroundError:  s.backgroundError,
 		TableStatsLoaded: func(pebble.TableStatsInfo) { s.due.cache.Raise() }, // for reviewFilters
 		FlushEnd: func(info pebble.FlushInfo) {
-			if s.flushes.waiting.isSet() && s.compactions.stalled.isSet() {
-				s.compactions.stalled.set() // so far, writes have waited for the flush
-			}
 			s.flushes.ended(info.Err)
 			if IsNoRoom(info.Err) {
 				s.flushLackedRoom(info.Err)
@@ -197,7 +194,8 @@ func (s *Store) backgroundError(err error) {
 			work = "flushes"
 		}
 		s.room.warnings.Do(func() { s.cfg.Logger.Warn(work + " wait for free disk space") })
-		if !flushWaits && s.compactions.stalled.olderThan(s.cfg.hungDisk) {
+		flushing := flushWaits || s.flushes.wrote.within(s.cfg.hungDisk) // writes may be waiting for that instead
+		if !flushing && s.compactions.stalled.olderThan(s.cfg.hungDisk) {
 			s.fatal(fmt.Errorf("writes have waited more than %v for a compaction: %w", s.cfg.hungDisk, err))
 		}
 		return

@@ -70,6 +70,7 @@ func (s *Store) admit(bytes int, forFlush bool) error {
 	case forFlush:
 		err := s.room.admitFlush(int64(bytes))
 		s.flushes.writing.Add(int64(bytes))
+		s.flushes.wrote.set()
 		return err
 	case s.compactions.stepping.Load():
 		return s.room.admitStep(bytes, false)

@@ -1,11 +1,18 @@
 package fsm
 
 import (
+	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 func TestReplacedTablesCountOnlyWhileAScanKeepsThem(t *testing.T) {
@@ -33,6 +40,58 @@ func TestReplacedTablesCountOnlyWhileAScanKeepsThem(t *testing.T) {
 		testkit.Must(t, scan.Close())
 		if got := copies(); got != 1 {
 			t.Errorf("after the scan, %d copies of the data count, want 1", got)
+		}
+	})
+}
+
+func withFree(bytes int64) func(string) (diskspace.Usage, error) {
+	return func(string) (diskspace.Usage, error) { return diskspace.Usage{Size: 1 << 30, Free: bytes}, nil }
+}
+
+func TestTablesLeaveClaimedSpaceToTheJournal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for claimed, want := range map[int64]error{0: nil, 800 << 10: ErrNoRoom} {
+			room := diskRoom{done: t.Context(), cfg: &Config{
+				measure: withFree(1 << 20), UseDisk: func(int64) bool { return false }, ClaimedDisk: func() int64 { return claimed },
+			}}
+			if step, flush := room.admitStep(256<<10, false), room.admitFlush(256<<10); !errors.Is(step, want) || !errors.Is(flush, want) {
+				t.Errorf("with %d bytes claimed, a step got %v and a flush %v, want %v", claimed, step, flush, want)
+			}
+		}
+	})
+}
+
+// Each write of a flush waits for compactions that keep starting and failing. Writes then wait for that flush.
+func TestOnlyAStallWithoutAFlushIsFatal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var flushed atomic.Bool
+		s, err := Open(Config{
+			Dir: "store", FS: vfs.NewMem(), WorkBytes: 16 << 20, measure: withFree(1 << 20),
+			UseDisk: func(int64) bool { return false }, Fatal: func(error) {},
+		})
+		testkit.Must(t, err)
+		defer s.Close()
+		w := &shardWriter{t: t, d: leading(t, s, 1)}
+		w.fill(1, "k", 32, 64<<10, 0)
+		failStep := func() {
+			testkit.Must(t, s.room.admitStep(1, false))
+			time.Sleep(time.Second)
+			s.backgroundError(ErrNoRoom)
+		}
+		failStep()
+		s.compactions.stalled.set()
+		go func() { flushed.Store(s.Flush() == nil) }()
+		began := time.Now()
+		for !flushed.Load() && s.failed.Err() == nil {
+			failStep()
+		}
+		if took := time.Since(began); s.failed.Err() != nil || took <= hungDisk {
+			t.Fatalf("after %v: got %v, want a slow flush that succeeds", took, context.Cause(s.failed))
+		}
+		wait.For(s.failed, hungDisk) // Pebble spins once the store has failed, which stops virtual time
+		s.backgroundError(ErrNoRoom)
+		if s.failed.Err() == nil {
+			t.Error("writes still wait for a compaction without room, and the store has not failed")
 		}
 	})
 }
