@@ -85,6 +85,24 @@ func TestAPassiveLeaderStepsDownOnlyForAReplicaThatServes(t *testing.T) {
 	})
 }
 
+func TestAPassiveLeaderDoesNotHandOverToAReplicaThatIsBehind(t *testing.T) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
+		leader, followers := c.others()
+		behind := followers[0]
+		behind.full.Store(true)
+		c.writeMiB(1)
+		c.connect(followers[1], false)
+		c.reopenPassive(allShards, leader, behind)
+		c.activate(behind)
+		time.Sleep(5 * time.Second)
+		term := leader.parent().State().Term
+		time.Sleep(30 * time.Second)
+		if s := leader.parent().State(); !s.Leading || s.Term != term {
+			t.Errorf("%s should still lead in term %d\n%s", leader.id, term, c.describe())
+		}
+	})
+}
+
 func TestAPassiveReplicaCatchesUpFromASnapshot(t *testing.T) {
 	testkit.Slow(t)
 	inSim(t, func(t *testing.T, c *probedCluster) {

@@ -26,9 +26,10 @@ func (r *Replica) servingSuccessor(ctx context.Context) (best raft.ServerID) {
 	voters := r.Voters()
 	var commit uint64
 	// Repeated transfers to a voter that receives no entries get stuck (hashicorp/raft#696). So after a
-	// failed one, or if other disks may be full too, the voter must have caught up.
+	// failed one, or if other disks may be full too, the voter must have caught up. A commit index of 0 only means
+	// that no majority has answered since the start.
 	if state := r.State(); r.condition().passive || r.failedHandover.Load() == state.Term {
-		commit = state.Commit
+		commit = max(state.Commit, 1)
 	}
 	for i, p := range r.progressOf(ctx, voters) {
 		if p != nil && p.MayLead() && p.Commit >= commit {
