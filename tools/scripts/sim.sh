@@ -18,6 +18,7 @@ checks() { echo "-rapid.checks $(((count * $1 + $2 - 1) / $2))"; } # numerator d
 simulations="\
 nodes        ./cmd/jepsen/nodesim -run ^TestSimNodes$ $(seeds 20)
 splits       ./cluster/internal/replica -run ^TestSimSplits$ $(seeds 10)
+exhausted    ./cluster -run ^TestANeededNode $(seeds 500)
 full-disks   ./cluster -run ^TestSimFullDisks$ $(seeds 40)
 failovers    ./cluster/internal/replica -run ^TestSimFailovers$ $(seeds 20)
 placement    ./sharding -run ^Test(ClustersOfEverySizeKeepTheirCopysets|MessagesOfABatch)$

@@ -20,7 +20,8 @@ import (
 //
 // The simple part is to stop the growth. A shard refuses new data once its voters lack a majority
 // that is not full. A full node keeps replicating until it is exhausted, and then pauses the
-// replicas whose shards have a majority without it. Reads and deletions continue.
+// replicas whose shards have a majority without it. Reads and deletions continue, as long as the
+// journal has room.
 //
 // The complication is that freeing space needs space: a deletion is a log entry, and a compaction
 // writes before it deletes. So the steps escalate, from the cheapest to giving up a replica.
