@@ -83,12 +83,9 @@ type simulatedWriter struct {
 }
 
 func (f simulatedWriter) WriteAt(b []byte, offset int64) (int, error) {
-	info, err := os.Stat(f.reader.path)
-	if err != nil {
-		return 0, err
-	}
-	if growth := offset + int64(len(b)) - info.Size(); growth > 0 {
-		if err := f.reader.disk.BeforeGrow(growth); err != nil {
+	end := offset + int64(len(b))
+	if info, err := os.Stat(f.reader.path); err == nil && end > info.Size() { // a fault may have deleted the file
+		if err := f.reader.disk.BeforeGrow(end - info.Size()); err != nil {
 			return 0, err
 		}
 	}
