@@ -339,6 +339,8 @@ func (x *diskSim) unrecovered(nodes []*nodesim.Node) string {
 
 // fullOfGarbage says which node is full although it stores overwritten values, or returns "".
 func (x *diskSim) fullOfGarbage() string {
+	const pairOverhead, tablesOverhead = 150, 256 << 10 // keys, block headers, indexes and filters
+	maxBytes := x.liveBytes() + int64(len(x.sums))*pairOverhead + tablesOverhead
 	for _, d := range x.nodes {
 		n := d.Running()
 		var got int64
@@ -349,7 +351,7 @@ func (x *diskSim) fullOfGarbage() string {
 				got += info.Size()
 			}
 		}
-		if maxBytes := x.liveBytes()*103/100 + 256<<10; n.Disk().Status().State.Full() && got > maxBytes { // with keys, indexes and filters
+		if n.Disk().Status().State.Full() && got > maxBytes {
 			return fmt.Sprintf("the disk of %s is full, and its tables have %d bytes, want at most %d", d, got, maxBytes)
 		}
 	}
