@@ -74,7 +74,7 @@ func TestAPollingWatcherDoesNotKeepOtherListsAlive(t *testing.T) {
 			read(l, "active/", 0)
 			write(l, "other", []byte("x"))
 		}
-		if queued, kept := len(l.shared.idle), l.shared.buckets[1].find("abandoned/") != nil; queued != 1 || kept {
+		if queued, kept := l.shared.idle.Len(), l.shared.buckets[1].find("abandoned/") != nil; queued != 1 || kept {
 			t.Errorf("%d lists are queued, and the abandoned one is kept: %t; want only the active one", queued, kept)
 		}
 	})

@@ -1,6 +1,7 @@
 package events
 
 import (
+	"container/list"
 	"slices"
 	"sort"
 	"time"
@@ -35,7 +36,7 @@ type sharedList struct {
 	subscribers map[*Subscription]struct{}
 	waiting     map[*Subscription]struct{} // the subscribers that no event has woken yet
 	left        time.Time                  // when the last subscriber left
-	queued      time.Time                  // the value of left when the list entered sharedIndex.idle, or zero
+	idle        *list.Element              // its place in sharedIndex.idle, or nil
 }
 
 // eventMark tells where the events of an entry begin.
@@ -136,8 +137,8 @@ func (w *watchedKeys) remove(prefix string) {
 // sharedIndex has the lists of a shard. Log.mu guards it.
 type sharedIndex struct {
 	buckets map[uint64]*watchedKeys
-	bytes   int           // size of the events in all lists
-	idle    []*sharedList // lists that have lost all subscribers, in that order; some may have subscribers again
+	bytes   int       // size of the events in all lists
+	idle    list.List // lists that have no subscribers and have not ended, the longest idle first
 }
 
 // enter adds a subscriber. It returns false if its list does not go back far enough, so that
@@ -156,6 +157,7 @@ func (w *sharedIndex) enter(sub *Subscription, now uint64) (complete bool) {
 		s = newList(sub.request.Bucket, sub.request.Prefix, now)
 		keys.put(s)
 	}
+	w.dequeue(s)
 	if sub.request.After < s.since {
 		s.enter(sub, len(s.marks))
 		return false
@@ -188,7 +190,6 @@ func (w *sharedIndex) leave(sub *Subscription) {
 	delete(s.waiting, sub)
 	delete(s.subscribers, sub)
 	if len(s.subscribers) == 0 && !s.ended {
-		s.left = time.Now()
 		w.queue(s)
 	}
 }
@@ -209,11 +210,9 @@ func (w *sharedIndex) add(bucket, index uint64, key, event []byte) {
 		}
 		if n := len(s.marks); len(s.data) >= maxListBytes && s.marks[n-1].index != index {
 			last := s.marks[n-1].index
-			w.bytes -= len(s.data)
-			s.endAt(last)
+			w.end(s, last)
 			s = newList(bucket, s.prefix, last)
 			l.prefixes[s.prefix] = s
-			s.left = time.Now()
 			w.queue(s)
 		}
 		s.add(index, event)
@@ -221,31 +220,35 @@ func (w *sharedIndex) add(bucket, index uint64, key, event []byte) {
 	}
 }
 
-// queue has tidy look at a list later. A list is queued only once, although its subscribers leave
-// after every poll.
+// queue has tidy drop a list later, unless it gets a subscriber first.
 func (w *sharedIndex) queue(s *sharedList) {
-	if s.queued.IsZero() {
-		s.queued = s.left
-		w.idle = append(w.idle, s)
+	w.dequeue(s)
+	s.left = time.Now()
+	s.idle = w.idle.PushBack(s)
+}
+
+func (w *sharedIndex) dequeue(s *sharedList) {
+	if s.idle != nil {
+		w.idle.Remove(s.idle)
+		s.idle = nil
 	}
+}
+
+// end ends a list at an index. Its bytes no longer count, so only its subscribers may keep it in memory.
+func (w *sharedIndex) end(s *sharedList, index uint64) {
+	w.bytes -= len(s.data)
+	w.dequeue(s)
+	s.endAt(index)
 }
 
 // tidy drops lists that have had no subscribers for a while.
 func (w *sharedIndex) tidy() {
-	for len(w.idle) > 0 && time.Since(w.idle[0].queued) > maxIdleTime {
-		s := w.idle[0]
-		w.idle[0] = nil
-		w.idle = w.idle[1:]
-		s.queued = time.Time{}
-		if s.ended || len(s.subscribers) > 0 {
-			continue
-		}
+	for w.idle.Len() > 0 {
+		s := w.idle.Front().Value.(*sharedList)
 		if time.Since(s.left) <= maxIdleTime {
-			w.queue(s)
-			continue
+			return
 		}
-		w.bytes -= len(s.data)
-		s.endAt(s.since)
+		w.end(s, s.since)
 		keys := w.buckets[s.bucket]
 		keys.remove(s.prefix)
 		if len(*keys) == 0 {
@@ -259,8 +262,7 @@ func (w *sharedIndex) endBucket(bucket, at uint64) {
 	if keys := w.buckets[bucket]; keys != nil {
 		for _, l := range *keys {
 			for _, s := range l.prefixes {
-				w.bytes -= len(s.data)
-				s.endAt(at)
+				w.end(s, at)
 			}
 		}
 		delete(w.buckets, bucket)
@@ -271,5 +273,4 @@ func (w *sharedIndex) endAll(at uint64) {
 	for bucket := range w.buckets {
 		w.endBucket(bucket, at)
 	}
-	w.idle = nil
 }
