@@ -228,6 +228,9 @@ func (n *node) handle(ctx context.Context, _ certs.Identity, method byte, reques
 	defer late(method)
 	switch method {
 	case wire.MethodMap:
+		if len(request) > 9 { // like an older node, which lacks wire.ConfirmMap
+			return nil, &transport.RemoteError{Code: transport.CodeMalformed}
+		}
 		if m := n.cluster.currentMap(); m != nil && m.Epoch > binary.BigEndian.Uint64(request) {
 			return m.Append(nil), nil
 		}

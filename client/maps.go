@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -34,7 +35,7 @@ func (c *Client) firstMap(ctx context.Context) error {
 	began := time.Now()
 	var best error // the most informative error: ctx often cuts the last attempt short
 	for {
-		m, err := c.fetchMap(ctx, 0)
+		m, err := c.fetchMap(ctx, 0, c.askMap)
 		if errorRank(err) < errorRank(best) {
 			err = best
 		}
@@ -70,21 +71,29 @@ func (c *Client) refreshMap(ctx context.Context, epoch uint64) (*sharding.Map, e
 			return newer, nil
 		}
 	}
-	return c.fetchMap(ctx, epoch)
+	return c.fetchMap(ctx, epoch, c.askMap)
 }
 
+// mapRequest asks the node at addr for a map newer than epoch; m is nil if it has none. final means that
+// no other node needs to be asked.
+type mapRequest func(ctx context.Context, addr string, epoch uint64) (m *sharding.Map, final bool, err error)
+
+// askTimeout bounds the wait for a node that hangs, because another one may have a map by then.
+const askTimeout = 2 * time.Second
+
 // fetchMap asks the configured addresses and the nodes of the current map in parallel. One of them
-// gets a head start, which usually saves the handshakes with all others. fetchMap returns
-// the first newer map, or nil as soon as a majority of them, or every node that answers, has none.
-// It returns the most informative error: first a rejected certificate, then the error of a node
-// without a map, then the last one.
-func (c *Client) fetchMap(ctx context.Context, epoch uint64) (*sharding.Map, error) {
+// gets a head start, which usually saves the handshakes with all others. fetchMap waits for a final
+// answer, or for those of a majority, and returns the newest map; nil if none is newer than epoch.
+// If no node answers, it returns the most informative error: first a rejected certificate, then the
+// error of a node without a map, then the last one.
+func (c *Client) fetchMap(ctx context.Context, epoch uint64, ask mapRequest) (*sharding.Map, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
-		from int
-		m    *sharding.Map
-		err  error
+		from  int
+		m     *sharding.Map
+		final bool
+		err   error
 	}
 	addrs := c.mapAddrs()
 	answers := make(chan answer, len(addrs))
@@ -96,40 +105,40 @@ func (c *Client) fetchMap(ctx context.Context, epoch uint64) (*sharding.Map, err
 			if i != first {
 				<-headStart.Done()
 			}
-			m, err := c.askMap(ctx, addr, epoch)
-			if m == nil {
+			ctx, cancel := context.WithTimeout(ctx, askTimeout)
+			defer cancel()
+			m, final, err := ask(ctx, addr, epoch)
+			if !final {
 				endHeadStart()
 			}
-			answers <- answer{i, m, err}
+			answers <- answer{i, m, final, err}
 		}()
 	}
-	var m *sharding.Map
+	var newest *sharding.Map
 	var err error
-	none, others := 0, false
+	answered, others := 0, false
 	for range addrs {
 		a := <-answers
-		switch {
-		case m != nil || epoch > 0 && 2*none > len(addrs): // the other requests were cancelled
-		case a.m != nil:
-			m = a.m
-			cancel()
-			if epoch == 0 && a.from < len(c.cfg.Addrs) {
-				c.lastAnswered.Store(uint32(a.from)) // the other nodes may hang
-			}
-		case a.err == nil:
-			none++
-			if epoch > 0 && 2*none > len(addrs) {
-				cancel()
-			}
-		default:
+		if a.err != nil {
 			others = others || !errors.Is(a.err, transport.ErrIdentity)
 			if errorRank(a.err) >= errorRank(err) {
 				err = a.err
 			}
+			continue
+		}
+		answered++
+		if epoch == 0 && answered == 1 && a.from < len(c.cfg.Addrs) {
+			c.lastAnswered.Store(uint32(a.from)) // the other nodes may hang
+		}
+		if newest == nil || a.m != nil && a.m.Epoch > newest.Epoch {
+			newest = a.m
+		}
+		if a.final || 2*answered > len(addrs) {
+			cancel()
 		}
 	}
-	if m != nil || epoch > 0 && none > 0 {
-		return m, nil // none of the nodes that answered has a newer map
+	if answered > 0 {
+		return newest, nil
 	}
 	if others && errors.Is(err, transport.ErrIdentity) {
 		err = partlyRejected{err}
@@ -137,12 +146,8 @@ func (c *Client) fetchMap(ctx context.Context, epoch uint64) (*sharding.Map, err
 	return nil, err
 }
 
-// askTimeout bounds the wait for a node that hangs, because another one may have a map by then.
-const askTimeout = 2 * time.Second
-
-func (c *Client) askMap(ctx context.Context, addr string, epoch uint64) (*sharding.Map, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
+// askMap is the mapRequest of callers that can use any newer map.
+func (c *Client) askMap(ctx context.Context, addr string, epoch uint64) (*sharding.Map, bool, error) {
 	m, err := route.AskMap(epoch, func(request []byte) ([]byte, error) {
 		b, _, err := c.trans.CallAddr(ctx, addr, wire.MethodMap, request)
 		return b, err
@@ -150,7 +155,28 @@ func (c *Client) askMap(ctx context.Context, addr string, epoch uint64) (*shardi
 	if m == nil && err == nil && epoch == 0 {
 		err = c.explainMissingMap(ctx, addr)
 	}
-	return m, err
+	return m, m != nil, err
+}
+
+// askConfirmedMap is the mapRequest of callers that need the current map. A node's own copy may be seconds old.
+func (c *Client) askConfirmedMap(ctx context.Context, addr string, epoch uint64) (m *sharding.Map, confirmed bool, err error) {
+	request := append(binary.BigEndian.AppendUint64(nil, epoch), wire.WholeMap, wire.ConfirmMap)
+	b, _, err := c.trans.CallAddr(ctx, addr, wire.MethodMap, request)
+	if route.CannotRead(err) { // an older node
+		m, _, err = c.askMap(ctx, addr, epoch)
+		return m, false, err
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	d := kv.NewDecoder(b)
+	confirmed = d.Bool()
+	encoded := d.Rest()
+	err = d.Finish()
+	if err == nil && len(encoded) > 0 {
+		m, err = sharding.DecodeMap(encoded)
+	}
+	return m, confirmed && err == nil, err
 }
 
 // errorRank ranks errors by how informative they are.

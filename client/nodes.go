@@ -15,13 +15,20 @@ import (
 )
 
 // Nodes returns the current map of the cluster: its nodes, its shards and the nodes that hold them.
-// Do not modify the map.
+// It includes every change that was acknowledged before the call, unless most nodes run an older
+// release or cannot reach the leader of the meta group within a second. Nodes then returns the
+// newest map that they have. Do not modify the map.
 func (c *Client) Nodes(ctx context.Context) (*sharding.Map, error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
 	for {
 		began := time.Now()
-		m, err := c.fetchMap(ctx, c.coord.Map().Epoch)
+		known := c.coord.Map()
+		epoch := known.Epoch
+		if known.IsView() { // the whole map has the same epoch
+			epoch--
+		}
+		m, err := c.fetchMap(ctx, epoch, c.askConfirmedMap)
 		if m != nil {
 			c.coord.UseMap(m)
 		}

@@ -34,12 +34,27 @@ func (c *Client) Status(ctx context.Context) ([]Status, error) {
 	defer cancel()
 	c.coord.Refresh(ctx) // a node's address may have changed
 	m := c.coord.Map()
+	answers := c.statusOfAll(ctx, m, nil)
+	if slices.ContainsFunc(answers, func(s Status) bool { return s.Err == nil && s.Status.Epoch > m.Epoch }) {
+		if current, err := c.Nodes(ctx); err == nil { // nodes may have joined, left or moved
+			answers = c.statusOfAll(ctx, current, answers)
+		}
+	}
+	return answers, nil
+}
+
+// statusOfAll returns the status of each node of a map. It asks only those that are not among the known results.
+func (c *Client) statusOfAll(ctx context.Context, m *sharding.Map, known []Status) []Status {
 	search := addressSearch{c: c, m: m, asked: make(map[string]bool), waiting: make(map[sharding.NodeID]Status)}
 	searching, stop := context.WithCancel(ctx)
 	defer stop()
 	out := make([]Status, len(m.Nodes))
 	wait.Each(slices.All(m.Nodes), func(i int, n sharding.Node) {
-		out[i] = c.nodeStatus(ctx, n)
+		if j := slices.IndexFunc(known, func(s Status) bool { return s.Node == n.ID && s.Addr == n.Addr }); j >= 0 {
+			out[i] = known[j]
+		} else {
+			out[i] = c.nodeStatus(ctx, n)
+		}
 		if out[i].Err == nil {
 			search.follow(searching, out[i].Status.Members)
 		}
@@ -53,7 +68,7 @@ func (c *Client) Status(ctx context.Context) ([]Status, error) {
 			out[i] = found
 		}
 	}
-	return out, nil
+	return out
 }
 
 // statusTimeout bounds the wait for each node, so that a dead node does not delay the result.

@@ -8,7 +8,7 @@ import (
 // Methods that a node's callers may use. The numbers are part of the protocol. Nodes have other
 // methods among themselves (package cluster).
 const (
-	MethodMap            byte = 1  // a newer map: epoch u64, perhaps WholeMap → map bytes, empty if there is none newer
+	MethodMap            byte = 1  // a newer map: epoch u64, perhaps WholeMap and ConfirmMap → map bytes, empty if there is none newer
 	MethodParts          byte = 2  // parts of a batch for this node: Request → Answer
 	MethodBatch          byte = 3  // a whole batch, split by the node: BatchRequest → BatchAnswer
 	MethodBuckets        byte = 4  // bucket operations: BucketRequest → BucketAnswer
@@ -31,9 +31,13 @@ const (
 	MethodCount = MethodCheck + 1
 )
 
-// WholeMap is the last byte of a request for the map itself. Without it, the answer may be a view
+// WholeMap follows the epoch in a request for the map itself. Without it, the answer may be a view
 // (sharding.Map.View). Nodes of released versions need no views, and refuse this byte.
 const WholeMap = 1
+
+// ConfirmMap may follow WholeMap. The node then tries to get the current map from the leader of the meta
+// group, and begins its answer with a flag that says whether it did. Older nodes refuse this byte.
+const ConfirmMap = 1
 
 // Version is the first byte of every request and answer.
 const Version = 1
