@@ -120,7 +120,7 @@ func (n *Node) paused(s sharding.Shard) error {
 	return nil
 }
 
-// claimDisk sets space aside for entries that a follower has received. The meta group always continues.
+// claimDisk sets space aside for entries that a replica is about to log. The meta group always continues.
 func (n *Node) claimDisk(shard uint32, bytes int64) (release func(), err error) {
 	if sharding.Shard(shard) == sharding.Meta {
 		return func() {}, nil

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -65,10 +66,7 @@ func TestALeaderRefusesDeletionsThatDoNotFit(t *testing.T) {
 			d.Stop()
 			x.squeeze(d, 300<<10)
 			x.start(d)
-			var keys []string
-			for i := range 2000 {
-				keys = append(keys, fmt.Sprintf("%250d", i))
-			}
+			keys := longKeys(2000)
 			for count, want := range map[int]error{10: nil, len(keys): kv.ErrUnavailable} {
 				command := kv.AppendDelete(nil, kv.Origin{}, 1, keys[:count])
 				if err := d.Running().CheckRoom(1, [][]byte{command}); !errors.Is(err, want) {
@@ -77,6 +75,55 @@ func TestALeaderRefusesDeletionsThatDoNotFit(t *testing.T) {
 			}
 		})
 	})
+}
+
+// A deletion waits behind a slow sync. Meanwhile the test takes as much space as a step of a compaction may.
+func TestALeaderSurvivesLosingTheSpaceOfADeletion(t *testing.T) {
+	const syncTime, leftByStep = 400 * time.Millisecond, 256 << 10
+	sim.Run(t, 1, nil, func(t *testing.T, s *sim.Seed) {
+		inSimDisks(t, s, 1, []int64{cluster.MinDiskReserveBytes + simRoom}, func(x *diskSim) {
+			d, ctx := x.nodes[0], x.t.Context()
+			x.write()
+			x.emptyJournals(x.nodes)
+			d.Stop()
+			x.squeeze(d, 1<<20)
+			x.start(d)
+			bucket, err := x.c.Admin.Bucket(ctx, "first")
+			x.c.Must(err)
+			for free := d.Disk.Free(); d.Disk.Free() > free-32<<10; { // use up what the journal has allocated
+				x.c.Must(bucket.DeleteMany(ctx, longKeys(200)))
+			}
+			d.Disk.SlowDown(syncTime)
+			var deleting sync.WaitGroup
+			for _, count := range []int{1, 2000} {
+				deleting.Go(func() {
+					if err := bucket.DeleteMany(ctx, longKeys(count)); err != nil {
+						x.t.Errorf("deleting %d keys: %v", count, err)
+					}
+				})
+				time.Sleep(syncTime / 3)
+			}
+			disk := d.Running().Disk()
+			d.Disk.Occupy(0)
+			x.squeeze(d, leftByStep+disk.Claimed())
+			time.Sleep(3 * syncTime)
+			d.Disk.SlowDown(0)
+			d.Disk.Occupy(0)
+			deleting.Wait()
+			d.Stop()
+			if claimed := disk.Claimed(); claimed != 0 {
+				x.t.Errorf("%d bytes are still claimed", claimed)
+			}
+		})
+	})
+}
+
+func longKeys(count int) []string {
+	keys := make([]string, count)
+	for i := range keys {
+		keys[i] = fmt.Sprintf("%250d", i)
+	}
+	return keys
 }
 
 // withALaggingNode runs a script on three nodes, of which the first is stopped.

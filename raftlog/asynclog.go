@@ -31,6 +31,7 @@ type AsyncLog struct {
 
 	mu      sync.Mutex // guards what follows
 	queue   []*raft.Log
+	done    []func() // to call when the next write ends
 	writing bool
 	err     error
 	written *sync.Cond // the queue became shorter, or err is set
@@ -49,9 +50,13 @@ func (e *AsyncLog) StoreLog(entry *raft.Log) error { return e.StoreLogs([]*raft.
 // StoreLogs appends entries. On a leader it stores them in the background, so their bytes must not
 // change. Changes of the voters are stored at once: if only one voter is left, everything before the
 // change is committed immediately.
-func (e *AsyncLog) StoreLogs(entries []*raft.Log) error {
+func (e *AsyncLog) StoreLogs(entries []*raft.Log) error { return e.StoreThen(entries, func() {}) }
+
+// StoreThen is StoreLogs, and calls done once the entries are stored or have failed. done must not call the log.
+func (e *AsyncLog) StoreThen(entries []*raft.Log, done func()) error {
 	changes := slices.ContainsFunc(entries, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
 	if len(entries) == 0 || changes || !e.Leads() {
+		defer done()
 		if err := e.Sync(); err != nil {
 			return err
 		}
@@ -60,8 +65,10 @@ func (e *AsyncLog) StoreLogs(entries []*raft.Log) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.err != nil {
+		done()
 		return e.err
 	}
+	e.done = append(e.done, done)
 	for _, l := range entries {
 		own := *l
 		e.queue = append(e.queue, &own)
@@ -79,19 +86,24 @@ func (e *AsyncLog) write() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for len(e.queue) > 0 && e.err == nil {
-		entries := slices.Clip(e.queue)
+		entries, done := slices.Clip(e.queue), e.done
+		e.done = nil
 		e.mu.Unlock()
 		err := e.LogStore.StoreLogs(entries)
 		e.mu.Lock()
 		switch {
 		case err != nil:
 			e.err = err // no later entry may follow the gap
+			done = append(done, e.done...)
 		case len(e.queue) > len(entries):
 			e.queue = e.queue[len(entries):]
 			e.Unsynced(e.queue[0].Index)
 		default:
 			e.queue = nil
 			e.Unsynced(0)
+		}
+		for _, f := range done {
+			f()
 		}
 		e.written.Broadcast()
 	}

@@ -100,6 +100,32 @@ func TestWhatIsNotEarly(t *testing.T) {
 	}
 }
 
+func TestStoreThenReportsTheEndOfEachWrite(t *testing.T) {
+	for name, c := range map[string]struct {
+		leads bool
+		fail  error
+		want  []float64 // seconds
+	}{
+		"in the background": {leads: true, want: []float64{1, 2, 3}},
+		"at once":           {want: []float64{1, 2, 3}},
+		"after an error":    {leads: true, fail: errors.New("broken"), want: []float64{1, 1, 1}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			e := NewAsyncLog(&slowStore{raft.NewInmemStore(), c.fail}, func() bool { return c.leads }, func(uint64) {})
+			began := time.Now()
+			var got []float64
+			done := func() { got = append(got, time.Since(began).Seconds()) }
+			testkit.Must(t, e.StoreThen(entriesAt(raft.LogCommand, 1), done))
+			synctest.Wait()
+			testkit.Must(t, e.StoreThen(entriesAt(raft.LogCommand, 2), done))
+			err := errors.Join(e.Sync(), e.StoreThen(entriesAt(raft.LogCommand, 3), done), e.Sync())
+			if !errors.Is(err, c.fail) || !slices.Equal(got, c.want) {
+				t.Errorf("%s: done after %v s with error %v, want %v and %v", name, got, err, c.want, c.fail)
+			}
+		})
+	}
+}
+
 // After a failed write, no other write may follow.
 func TestEarlyStopsAtAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -53,7 +53,12 @@ func (l stampingLog) StoreLogs(entries []*raft.Log) error {
 	if !slices.ContainsFunc(entries, isCommand) {
 		return l.AsyncLog.StoreLogs(entries)
 	}
+	release := func() {}
 	if l.r.raftLeads() {
+		var err error
+		if release, err = l.r.claimDisk(entries); err != nil {
+			return err
+		}
 		stamp := l.r.stamp()
 		for _, e := range entries {
 			if isCommand(e) {
@@ -62,7 +67,7 @@ func (l stampingLog) StoreLogs(entries []*raft.Log) error {
 		}
 	}
 	l.r.noteReceived()
-	return l.AsyncLog.StoreLogs(entries)
+	return l.StoreThen(entries, release)
 }
 
 func isCommand(e *raft.Log) bool { return e.Type == raft.LogCommand }

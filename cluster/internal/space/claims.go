@@ -1,7 +1,7 @@
 package space
 
 // A node stops if it cannot write its journal. An exhausted node still takes entries where its shards need it, and
-// may have missed any amount of them. So entries are checked before Raft gets them, while they can still be refused.
+// may have missed any amount of them. So entries are checked before the journal gets them, while they can still be refused.
 
 const (
 	// tinyEntryBytes is the size up to which entries are always accepted. A new leader must commit one before its
