@@ -62,8 +62,8 @@ type Config struct {
 	// all replicas take them.
 	Refuses func(shard uint32) error
 
-	// Claim sets disk space aside for so many bytes of received entries, until release is called. If it
-	// fails, they are refused in the same way. If nil, all entries fit.
+	// Claim sets disk space aside for so many bytes of entries, until release is called. If it
+	// fails, received entries are refused in the same way. If nil, all entries fit.
 	Claim func(shard uint32, bytes int64) (release func(), err error)
 
 	// Slow reports whether a node is much slower than its peers (slowpeer.go). If nil, none is.
