@@ -15,9 +15,9 @@ import (
 )
 
 // Nodes returns the current map of the cluster: its nodes, its shards and the nodes that hold them.
-// It includes every change that was acknowledged before the call, unless most nodes run an older
-// release or cannot reach the leader of the meta group within a second. Nodes then returns the
-// newest map that they have. Do not modify the map.
+// It includes every change that was acknowledged before the call, unless nodes run an older
+// release, or most cannot reach the leader of the meta group within a second. Nodes then returns
+// the newest map among their answers. Do not modify the map.
 func (c *Client) Nodes(ctx context.Context) (*sharding.Map, error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()

@@ -35,24 +35,44 @@ func (c *Client) Status(ctx context.Context) ([]Status, error) {
 	c.coord.Refresh(ctx) // a node's address may have changed
 	m := c.coord.Map()
 	answers := c.statusOfAll(ctx, m, nil)
-	if slices.ContainsFunc(answers, func(s Status) bool { return s.Err == nil && s.Status.Epoch > m.Epoch }) {
-		if current, err := c.Nodes(ctx); err == nil { // nodes may have joined, left or moved
-			answers = c.statusOfAll(ctx, current, answers)
-		}
+	newer := c.reportedMap(ctx, m.Epoch, answers)
+	if newer == nil {
+		return answers, nil
 	}
-	return answers, nil
+	c.coord.UseMap(newer) // nodes may have joined, left or moved
+	known := make(map[string]Status)
+	for i, n := range m.Nodes {
+		known[n.Addr] = answers[i]
+	}
+	return c.statusOfAll(ctx, newer, known), nil
 }
 
-// statusOfAll returns the status of each node of a map. It asks only those that are not among the known results.
-func (c *Client) statusOfAll(ctx context.Context, m *sharding.Map, known []Status) []Status {
+// reportedMap fetches the newest map that a node has reported. It returns nil if none is newer than epoch.
+func (c *Client) reportedMap(ctx context.Context, epoch uint64, answers []Status) *sharding.Map {
+	addr, newest := "", epoch
+	for _, s := range answers {
+		if s.Err == nil && s.Status.Epoch > newest {
+			addr, newest = s.Addr, s.Status.Epoch
+		}
+	}
+	if addr == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	m, _, _ := c.askMap(ctx, addr, epoch) // the answers are useful without it
+	return m
+}
+
+// statusOfAll returns the status of each node of a map. It reuses the known results, by the address that was asked.
+func (c *Client) statusOfAll(ctx context.Context, m *sharding.Map, known map[string]Status) []Status {
 	search := addressSearch{c: c, m: m, asked: make(map[string]bool), waiting: make(map[sharding.NodeID]Status)}
 	searching, stop := context.WithCancel(ctx)
 	defer stop()
 	out := make([]Status, len(m.Nodes))
 	wait.Each(slices.All(m.Nodes), func(i int, n sharding.Node) {
-		if j := slices.IndexFunc(known, func(s Status) bool { return s.Node == n.ID && s.Addr == n.Addr }); j >= 0 {
-			out[i] = known[j]
-		} else {
+		out[i] = known[n.Addr]
+		if out[i].Node != n.ID {
 			out[i] = c.nodeStatus(ctx, n)
 		}
 		if out[i].Err == nil {

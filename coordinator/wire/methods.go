@@ -8,7 +8,7 @@ import (
 // Methods that a node's callers may use. The numbers are part of the protocol. Nodes have other
 // methods among themselves (package cluster).
 const (
-	MethodMap            byte = 1  // a newer map: epoch u64, perhaps WholeMap and ConfirmMap → map bytes, empty if there is none newer
+	MethodMap            byte = 1  // a newer map: epoch u64, perhaps WholeMap → map bytes, empty if there is none newer; see also ConfirmMap
 	MethodParts          byte = 2  // parts of a batch for this node: Request → Answer
 	MethodBatch          byte = 3  // a whole batch, split by the node: BatchRequest → BatchAnswer
 	MethodBuckets        byte = 4  // bucket operations: BucketRequest → BucketAnswer
