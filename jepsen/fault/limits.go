@@ -159,8 +159,10 @@ func mayHoldBurst(node *testbed.Node) bool { return node.Disk.Stats().Used >= kv
 // occupy takes the room that nodes report, as another program would, until all report a full disk and their
 // shards have leaders. A node that has left the cluster meanwhile does not count.
 func (j *injection) occupy(ctx context.Context, nodes []*testbed.Node) error {
-	for _, node := range nodes {
-		if err := node.Disk.SetLimit(node.Disk.Stats().Used + spareBytes); err != nil {
+	sizes := make([]int64, len(nodes))
+	for i, node := range nodes {
+		sizes[i] = node.Disk.Stats().Used + spareBytes
+		if err := node.Disk.SetLimit(sizes[i]); err != nil {
 			return err
 		}
 	}
@@ -174,7 +176,7 @@ func (j *injection) occupy(ctx context.Context, nodes []*testbed.Node) error {
 			case i < 0:
 			case s.Err != nil || slices.ContainsFunc(s.Status.Shards, leaderless):
 				full = false
-			case s.Status.Disk.Room > spareBytes: // it has not measured the smaller disk yet
+			case s.Status.Disk.Size > sizes[i]: // it has not measured the smaller disk yet
 				full = false
 			case !s.Status.Disk.State.Full():
 				full = false
