@@ -68,8 +68,11 @@ func TestANodeStaysWithinItsMemory(t *testing.T) {
 	o.awaitFullCache()
 	o.largestCalls()
 	o.awaitFullCache()
-	ctx, stop := context.WithTimeout(t.Context(), *memoryTime)
+	// The deadline lets calls wait for as long as the load lasts. The load is cancelled earlier,
+	// because a dial can time out before ctx reports that its deadline has passed.
+	ctx, stop := context.WithTimeout(t.Context(), *memoryTime+10*time.Second)
 	defer stop()
+	time.AfterFunc(*memoryTime, stop)
 	var loads sync.WaitGroup
 	for _, l := range []struct {
 		name    string
