@@ -23,7 +23,7 @@ const (
 	// snapshotInterval is how often Raft checks whether a snapshot is due. It never is, since
 	// Compact decides that.
 	snapshotInterval = 24 * time.Hour
-	// releaseEvery is how often a node checks whether its kept log is still needed.
+	// releaseEvery is how often a node checks whether its kept log and interrupted transfers are still needed.
 	releaseEvery = 10 * time.Second
 )
 
@@ -37,6 +37,7 @@ func (s *Set) Compact(ctx context.Context) {
 	for pause := compactPause; ; {
 		select {
 		case <-release.C:
+			s.releaseTransfers(ctx)
 			if s.cfg.Logs.Stats().Kept > 0 {
 				s.releaseKept(ctx)
 			}

@@ -12,9 +12,6 @@ import (
 	"github.com/manykv/manykv/internal/wait"
 )
 
-// SendsSnapshot reports whether this replica is sending its state to another, or waits to continue.
-func (r *Replica) SendsSnapshot() bool { return r.snapshots.Sending() }
-
 // HandOver transfers leadership to a server, or to any if to is empty. It waits until that is done
 // or ctx ends.
 func (r *Replica) HandOver(ctx context.Context, to raft.ServerID) (err error) {

@@ -21,14 +21,6 @@ import (
 // SnapshotTooLarge reports whether the last snapshot that this replica received did not fit.
 func (r *Replica) SnapshotTooLarge() bool { return r.snapshots.TooLarge() }
 
-// EndInterruptedTransfers closes the streams that wait for followers to return.
-func (s *Set) EndInterruptedTransfers() (err error) {
-	for _, r := range s.All() {
-		err = errors.Join(err, r.snapshots.CloseInterrupted())
-	}
-	return err
-}
-
 // Replaceable reports whether StartOver would drop an open replica now. It writes nothing, and any
 // goroutine may call it.
 func (s *Set) Replaceable(ctx context.Context, shard sharding.Shard) bool {

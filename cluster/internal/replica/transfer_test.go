@@ -82,6 +82,36 @@ func TestAnInterruptedTransferWaitsWhileTheFollowerAnswers(t *testing.T) {
 	})
 }
 
+func TestAnInterruptedTransferWaitsForAnAbsentFollower(t *testing.T) {
+	testkit.Slow(t)
+	inSim(t, func(t *testing.T, c *probedCluster) {
+		leader, late := c.interruptedTransfer()
+		c.connect(late, false)
+		time.Sleep(fsm.KeepInterrupted - time.Minute)
+		if !leader.parent().SendsSnapshot() {
+			t.Error("the leader has given up the transfer")
+		}
+	})
+}
+
+func TestAnInterruptedTransferEndsOnceAnotherLeaderHasSentTheShard(t *testing.T) {
+	testkit.Slow(t)
+	inSim(t, func(t *testing.T, c *probedCluster) {
+		sender, late := c.interruptedTransfer()
+		c.connect(late, false)
+		testkit.Must(t, sender.parent().HandOver(t.Context(), ""))
+		time.Sleep(time.Minute)
+		if sender.parent().Leads() || !sender.parent().SendsSnapshot() {
+			t.Fatalf("want a former leader that keeps a stream\n%s", c.describe())
+		}
+		c.connect(late, true)
+		time.Sleep(2 * time.Minute)
+		if sender.parent().SendsSnapshot() {
+			t.Errorf("the former leader still keeps its stream\n%s", c.describe())
+		}
+	})
+}
+
 // The log is kept for an interrupted transfer, but never in the journal.
 func TestAnInterruptedTransferHoldsNoJournal(t *testing.T) {
 	testkit.Slow(t)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -23,6 +24,7 @@ const keptAfter = 1 << 20
 // interrupted is a stream that waits for the next attempt.
 type interrupted struct {
 	stream *fsm.Stream
+	index  uint64                // the last entry in the stream's state
 	note   *datadir.SnapshotNote // what the stream is offered as
 	expiry *time.Timer
 }
@@ -86,9 +88,7 @@ func (t *transfer) Answered(target raft.ServerAddress, index uint64) {
 	if t.opened != nil {
 		t.opened.Index = index
 	}
-	if kept := t.s.takeInterrupted(raft.ServerID(target), nil); kept != nil {
-		_ = t.s.closeStream(kept.stream) // nobody needs its rows any more
-	}
+	t.s.endInterrupted(raft.ServerID(target), nil)
 }
 
 func (t *transfer) Read(p []byte) (n int, err error) {
@@ -144,7 +144,7 @@ func (t *transfer) resume() error {
 // useful reports whether the follower could continue from an interrupted stream.
 func (t *transfer) useful(kept *interrupted) bool {
 	if t.opened == nil {
-		return kept.stream.Position().Index >= t.minIndex
+		return kept.index >= t.minIndex
 	}
 	_, ok := t.LogContinues(kept.note.Index)
 	return ok
@@ -165,11 +165,12 @@ func (t *transfer) Close() error {
 	if t.s.interrupted[t.target] != nil { // attempts of two terms have overlapped
 		return t.s.closeStream(stream)
 	}
-	t.s.interrupted[t.target] = &interrupted{stream, t.note, time.AfterFunc(fsm.KeepInterrupted, func() {
-		if t.s.takeInterrupted(t.target, stream) != nil {
-			_ = t.s.closeStream(stream) // nobody needs its rows any more
-		}
-	})}
+	t.s.interrupted[t.target] = &interrupted{
+		stream: stream,
+		index:  stream.Position().Index,
+		note:   t.note,
+		expiry: time.AfterFunc(fsm.KeepInterrupted, func() { t.s.endInterrupted(t.target, stream) }),
+	}
 	return nil
 }
 
@@ -191,6 +192,26 @@ func (s *Store) takeInterrupted(target raft.ServerID, only *fsm.Stream) *interru
 	kept.expiry.Stop()
 	delete(s.interrupted, target)
 	return kept
+}
+
+// endInterrupted closes the stream that takeInterrupted returns, if any.
+func (s *Store) endInterrupted(target raft.ServerID, only *fsm.Stream) {
+	if kept := s.takeInterrupted(target, only); kept != nil {
+		_ = s.closeStream(kept.stream) // nobody needs its rows any more
+	}
+}
+
+// ReleaseInterrupted ends each interrupted transfer unless needs reports that its target still needs
+// the state at that index. needs may block.
+func (s *Store) ReleaseInterrupted(needs func(target raft.ServerID, index uint64) bool) {
+	s.mu.Lock()
+	waiting := maps.Clone(s.interrupted)
+	s.mu.Unlock()
+	for target, kept := range waiting {
+		if !needs(target, kept.index) {
+			s.endInterrupted(target, kept.stream)
+		}
+	}
 }
 
 // CloseInterrupted ends all interrupted transfers. They start over if Raft tries again.

@@ -52,10 +52,7 @@ func beginTransfer(t *testing.T, c *Cluster, receiver *Node) *Workload {
 		time.Sleep(10 * time.Millisecond)
 	}
 	w := c.StartWorkload(1)
-	receiver.Stop()
-	receiver.Disk.Wipe()
-	receiver.Start()
-	c.Await("the replacement", Patience, func() error { return c.Admin.ReplaceNode(t.Context(), receiver.Name, receiver.Addr) })
+	replaceDisk(t, c, receiver)
 	c.Await("the transfer has begun", Patience, func() error {
 		if mib := sentMiB(c); mib < 1 {
 			return fmt.Errorf("%.1f MiB were sent", mib)
@@ -63,6 +60,13 @@ func beginTransfer(t *testing.T, c *Cluster, receiver *Node) *Workload {
 		return nil
 	})
 	return w
+}
+
+func replaceDisk(t *testing.T, c *Cluster, n *Node) {
+	n.Stop()
+	n.Disk.Wipe()
+	n.Start()
+	c.Await("the replacement", Patience, func() error { return c.Admin.ReplaceNode(t.Context(), n.Name, n.Addr) })
 }
 
 // awaitLeader waits until a node leads the shard, or until it no longer does.
@@ -104,6 +108,27 @@ func TestBalancingWaitsForATransfer(t *testing.T) {
 			t.Errorf("the leadership has moved after %.1f of %d MiB", mib, transferMiB)
 		}
 		checkSentOnce(t, c, w)
+	})
+}
+
+func TestBalancingDoesNotWaitForAReplacedReceiver(t *testing.T) {
+	testkit.Slow(t)
+	Run(t, oneSlowShard, func(t *testing.T, c *Cluster) {
+		preferred := c.Node(c.Map().Groups[0].Replicas[0])
+		c.Must(c.Admin.DrainNode(t.Context(), preferred.Name))
+		awaitLeader(c, preferred, false)
+		receiver := neither(c, preferred, c.Leader(1))
+		w := beginTransfer(t, c, receiver)
+		time.Sleep(transferMiB / 4 * time.Second)
+		receiver.Kill()
+		replaceDisk(t, c, receiver)
+		c.Must(c.Admin.UndrainNode(t.Context(), preferred.Name))
+		began := time.Now()
+		awaitLeader(c, preferred, true)
+		if took := time.Since(began); took > 2*transferMiB*time.Second {
+			t.Errorf("the leadership has moved after %v, although a transfer takes %d s", took, transferMiB)
+		}
+		w.Finish()
 	})
 }
 
