@@ -92,6 +92,30 @@ func TestHTTPClientsSeeFaults(t *testing.T) {
 	wantValue(t, b, "n", "2")
 }
 
+func TestFullDisksTellHTTPClientsHowToDelete(t *testing.T) {
+	t.Parallel()
+	c := kvtest.StartCluster(t, kvtest.Config{})
+	b := c.Bucket("logs")
+	testkit.Must(t, b.Set(t.Context(), "old", []byte("1")))
+	remove := func(header http.Header, status int, text string) {
+		t.Helper()
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodDelete, c.Node(0).URL()+"/v1/buckets/logs/keys/old", nil)
+		testkit.Must(t, err)
+		request.Header = header
+		response, err := http.DefaultClient.Do(request)
+		testkit.Must(t, err)
+		defer response.Body.Close()
+		if body, _ := io.ReadAll(response.Body); response.StatusCode != status || !strings.Contains(string(body), text) {
+			t.Fatalf("got %s %s, want %d and %q", response.Status, body, status, text)
+		}
+	}
+	c.FillDisks()
+	remove(http.Header{"Idempotency-Key": {"once"}}, http.StatusInsufficientStorage, "send deletes without one")
+	wantValue(t, b, "old", "1")
+	remove(http.Header{}, http.StatusNoContent, "")
+	wantValue(t, b, "old", "")
+}
+
 func TestStopAndRestart(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()

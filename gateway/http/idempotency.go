@@ -87,7 +87,11 @@ func (c *request) runOnce(operation *operation) error {
 	if err != nil {
 		return err
 	}
-	if err := c.beginAttempt(operation, key, body); err != nil {
+	err = c.beginAttempt(operation, key, body)
+	if errors.Is(err, kv.ErrNoSpace) {
+		return fmt.Errorf("%w (a new %s needs space, so send deletes without one)", err, idempotencyHeader)
+	}
+	if err != nil {
 		return err
 	}
 	if c.attempt.Response != nil {
