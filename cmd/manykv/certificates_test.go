@@ -44,10 +44,11 @@ func TestANodeWaitsForACertificate(t *testing.T) {
 	t.Parallel()
 	s := &site{t: t, dir: t.TempDir()}
 	s.lone()
-	ca := certtest.NewCA(t, "one", time.Now().AddDate(1, 0, 0))
+	now := time.Now().UTC() // in a local zone, a day may have 23 hours
+	ca := certtest.NewCA(t, "one", now.AddDate(1, 0, 0))
+	expiry := func(days int) time.Time { return now.AddDate(0, 0, days).Add(time.Hour) }
 	certify := func(file, identity string, days int) {
-		now := time.Now()
-		pair := ca.Issue(t, "manykv://lone/"+identity, now.AddDate(-1, 0, 0), now.AddDate(0, 0, days).Add(time.Hour))
+		pair := ca.Issue(t, "manykv://lone/"+identity, now.AddDate(-1, 0, 0), expiry(days))
 		path := filepath.Join(s.dir, "certs", file)
 		certtest.Replace(t, map[string]string{filepath.Join(s.dir, "certs", "ca.crt"): ca.PEM, path + ".crt": pair.Cert, path + ".key": pair.Key})
 	}
@@ -58,7 +59,7 @@ func TestANodeWaitsForACertificate(t *testing.T) {
 	server.says("certificate expired")
 	server.says("node started")
 	s.expect(0, "ok\n", "health", "--http", http, "--timeout", testkit.Limit.String())
-	ended := "expired on " + time.Now().AddDate(0, 0, -1).UTC().Format("2006-")
+	ended := "expired on " + expiry(-1).Format(time.RFC3339)
 	s.runUntil(func(r result) bool {
 		return r.code == exitcode.Failed && strings.Contains(r.stderr, ended) && strings.Contains(r.stderr, "manykv cert renew")
 	}, "health", "--http", http, "--ready")

@@ -194,6 +194,7 @@ func TestUnusableCAs(t *testing.T) {
 		return newForeign(t, "CA", newECKey(t), nil, edit).write(t)
 	}
 	short := newForeign(t, "root", newECKey(t), nil, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })
+	ended := time.Now().Add(-25 * time.Hour)
 	pkcs8 := alone(nil)
 	text, err := os.ReadFile(pkcs8.Cert)
 	testkit.Must(t, err)
@@ -204,7 +205,7 @@ func TestUnusableCAs(t *testing.T) {
 		"path length":             {newForeign(t, "CA", newECKey(t), root, nil).write(t, root), "too many intermediates"},
 		"key usage":               {alone(func(c *x509.Certificate) { c.KeyUsage = x509.KeyUsageDigitalSignature }), "keyCertSign"},
 		"extended key usage":      {alone(func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth} }), "incompatible key usage"},
-		"ended":                   {alone(func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-25 * time.Hour) }), "expired on " + day(time.Now().Add(-25*time.Hour))},
+		"ended":                   {alone(func(c *x509.Certificate) { c.NotAfter = ended }), "expired on " + day(ended)},
 		"the CA above it ended":   {newForeign(t, "CA", newECKey(t), short, nil).write(t, short), "expired on"},
 		"not begun":               {alone(func(c *x509.Certificate) { c.NotBefore = time.Now().Add(time.Hour) }), "is not valid before"},
 		"names":                   {alone(func(c *x509.Certificate) { c.PermittedURIDomains = []string{"acme.example"} }), "not permitted"},
