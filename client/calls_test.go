@@ -54,6 +54,26 @@ func TestCallsEndInTime(t *testing.T) {
 	})
 }
 
+// A node that is shutting down is not busy: calls wait for its successor.
+func TestCallsOutlastANodeThatShutsDown(t *testing.T) {
+	t.Parallel()
+	const refusals = 7 // a call gives up after as many from a busy node
+	eachWay(t, func(t *testing.T, w *fakeCluster, n *node, cfg client.Config) {
+		c := w.open(cfg)
+		testkit.Must(t, c.CreateBucket(t.Context(), "files"))
+		b, err := c.Bucket(t.Context(), "files")
+		testkit.Must(t, err)
+		n.closingFor.Store(refusals)
+		if err := b.Set(t.Context(), "a", []byte("1")); err != nil {
+			t.Errorf("set: %v", err)
+		}
+		n.closingFor.Store(refusals)
+		if value, _, err := b.Get(t.Context(), "a"); err != nil || string(value) != "1" {
+			t.Errorf("get: got %q, %v; want 1", value, err)
+		}
+	})
+}
+
 // Timeout is for calls whose context has no deadline.
 func TestTheContextsDeadlineCounts(t *testing.T) {
 	t.Parallel()

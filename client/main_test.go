@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -114,6 +115,8 @@ type node struct {
 
 	status []byte // not nil: its answer to MethodStatus; set before any request
 
+	closingFor atomic.Int64 // the number of batches that it still refuses, like a node that is shutting down
+
 	mu   sync.Mutex
 	old  bool              // it does not support ListFiltered
 	veto wire.Verdict      // if set, its answer for every shard
@@ -215,6 +218,9 @@ func (w *fakeCluster) currentMap() *sharding.Map {
 }
 
 func (n *node) handle(ctx context.Context, _ certs.Identity, method byte, request []byte) ([]byte, error) {
+	if (method == wire.MethodParts || method == wire.MethodBatch) && n.closingFor.Add(-1) >= 0 {
+		return nil, &transport.RemoteError{Code: transport.CodeRefused, Message: "shutting down"} // as in all releases
+	}
 	n.mu.Lock()
 	hang := n.hang
 	late := n.late

@@ -85,11 +85,7 @@ func TestShardsSplitUnderLoad(t *testing.T) {
 	all.Go(func() {
 		for ctx.Err() == nil {
 			for _, view := range []*client.Bucket{b, through} {
-				err := readsAll(t.Context(), view, steady)
-				if view == through && errors.Is(err, kv.ErrBusy) { // its node is closing
-					continue
-				}
-				if err != nil {
+				if err := readsAll(t.Context(), view, steady); err != nil {
 					t.Error(err)
 					return
 				}

@@ -49,7 +49,9 @@ func handlerFinishes(t *testing.T) time.Duration {
 	took := time.Since(closing)
 	testkit.Must(t, receive(t, "Close returns", closed))
 	if took <= closeWait {
-		wantRemote(t, refusal, CodeRefused, "shutting down")
+		if !errors.Is(refusal, ErrNotSent) || !errors.Is(refusal, errPeerClosing) {
+			t.Errorf("a call during Close: got %v, want it not sent because the node is shutting down", refusal)
+		}
 		if r.err != nil || len(r.answer) != 1<<20 {
 			t.Fatalf("got %d bytes and %v, want the whole answer", len(r.answer), r.err)
 		}

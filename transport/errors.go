@@ -28,7 +28,7 @@ type Code byte
 // The codes of the transport. A handler may return others, which are passed on unchanged.
 const (
 	// CodeRefused means that the handler did not run, because the node is over its budget, has too
-	// many of our requests, is starting or shutting down, or could not begin the request in time. Retry later.
+	// many of our requests, is starting, or could not begin the request in time. Retry later.
 	CodeRefused Code = 1
 	// CodeDenied means that the handler did not run, and will not run on a retry: the caller's role
 	// does not allow the request, or the request is too large.
@@ -63,6 +63,16 @@ type RemoteError struct {
 }
 
 func (e *RemoteError) Error() string { return e.Code.String() + ": " + e.Message }
+
+// errShuttingDown is the refusal of a transport that is closing. Call reports it as ErrNotSent, so that
+// callers turn to another node instead of treating this one as overloaded. It has no code of its own,
+// because older callers assume that a request with an unknown code may have run. Don't change the text.
+var errShuttingDown = &RemoteError{Code: CodeRefused, Message: "shutting down"}
+
+func isShuttingDown(err error) bool {
+	remote, ok := errors.AsType[*RemoteError](err)
+	return ok && *remote == *errShuttingDown
+}
 
 // maxErrorText limits the text of an error on the wire: it is for people, and a handler may have
 // wrapped a whole value.

@@ -172,9 +172,13 @@ func (s *requestStream) send(ctx context.Context, m *outMessage, drained bool) e
 	return s.out.push(ctx, m)
 }
 
+var errPeerClosing = errors.New("the other side is shutting down")
+
 // conclude converts an outcome to the results of Call.
 func (s *requestStream) conclude(m *outMessage, o outcome) ([]byte, error) {
 	switch {
+	case isShuttingDown(o.err):
+		return nil, notSent(s.conn.peer.String(), errPeerClosing)
 	case o.ended == nil:
 		return o.answer, o.err
 	case s.out.hasStarted(m):
@@ -318,7 +322,7 @@ func (d *dialledConn) reason(err error) error {
 		return context.Cause(d.session.Context())
 	}
 	if errors.Is(err, io.EOF) {
-		return errors.New("the other side is shutting down")
+		return errPeerClosing
 	}
 	return err
 }

@@ -134,7 +134,7 @@ func (s *requestServer) admit(h header) (bool, error) {
 
 func (t *Transport) overBudget(a *allowance) *RemoteError {
 	if t.gate.closed() {
-		return &RemoteError{Code: CodeRefused, Message: "shutting down"}
+		return errShuttingDown
 	}
 	if t.gate.congested() {
 		return &RemoteError{Code: CodeRefused, Message: fmt.Sprintf("%d bytes of answers wait to be sent, want at most %d", t.gate.answers.Used(), t.gate.maxUnsent)}
@@ -148,7 +148,7 @@ func (s *requestServer) dispatch(h header, req []byte) {
 	t := s.conn.t
 	if !t.gate.start() {
 		s.forgetUnhandled(h.id)
-		s.refuse(h.id, &RemoteError{Code: CodeRefused, Message: "shutting down"})
+		s.refuse(h.id, errShuttingDown)
 		return
 	}
 	s.mu.Lock()
