@@ -19,8 +19,9 @@ type acceptedConn struct {
 	t            *Transport
 	session      session
 	peer         certs.Identity
-	node         bool        // speaks the peer protocol
-	identified   atomic.Bool // set once other goroutines may read peer
+	node         bool          // speaks the peer protocol
+	identified   atomic.Bool   // set once other goroutines may read peer
+	cluster      atomic.Uint64 // the dialler's cluster; 0 if it has named none
 	calls, polls allowance
 
 	mu       sync.Mutex
@@ -150,12 +151,15 @@ func (a *acceptedConn) serve(s stream) {
 }
 
 func (a *acceptedConn) serveKind(s stream) error {
-	kind, err := readHello(s)
+	kind, cluster, err := a.readHello(s)
 	if err != nil {
 		return err
 	}
 	if kind != streamRequests && !a.node {
 		return badFrame("%s %q opens a stream that only nodes may", a.peer.Role, a.peer.Name)
+	}
+	if !a.admitCluster(s, kind, cluster) {
+		return nil
 	}
 	switch kind {
 	case streamRequests:
@@ -175,19 +179,21 @@ func (a *acceptedConn) serveKind(s stream) error {
 	return nil
 }
 
-func readHello(s stream) (streamKind, error) {
+func (a *acceptedConn) readHello(s stream) (kind streamKind, cluster uint64, err error) {
 	if err := s.SetReadDeadline(time.Now().Add(proveWait)); err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	var hello [helloBytes]byte
 	if _, err := io.ReadFull(s, hello[:]); err != nil {
-		return 0, badFrame("no hello: %w", err)
+		return 0, 0, badFrame("no hello: %w", err)
 	}
-	kind, err := parseHello(hello)
-	if err != nil {
-		return 0, badFrame("%w", err)
+	if kind, err = parseHello(hello); err != nil {
+		return 0, 0, badFrame("%w", err)
 	}
-	return kind, s.SetReadDeadline(time.Time{})
+	if cluster, err = readCluster(s, a.session); err != nil {
+		return 0, 0, badFrame("no cluster ID: %w", err)
+	}
+	return kind, cluster, s.SetReadDeadline(time.Time{})
 }
 
 // claim counts a new stream, unless limit streams of its kind are open. It stores the server of a request

@@ -73,7 +73,7 @@ func (d *dialledConn) openBulk(ctx context.Context) (*streamConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := awaitWelcome(ctx, s, streamBulk); err != nil {
+	if err := d.awaitWelcome(ctx, s, streamBulk); err != nil {
 		s.reset(resetUnwanted)
 		return nil, err
 	}

@@ -96,7 +96,7 @@ func (t *Transport) serverTLS(admit func(*tls.ClientHelloInfo) error) *tls.Confi
 			return nil, err
 		}
 		creds := t.certs.Current().ForHello(hello)
-		config := creds.ServerTLS(append(t.offeredProtocols(), protoClient))
+		config := creds.ServerTLS(append(t.offeredProtocols(), protoClusterClient, protoClient))
 		config.VerifyConnection = func(state tls.ConnectionState) error {
 			_, err := verifyCaller(creds, state)
 			return err

@@ -120,6 +120,12 @@ type Config struct {
 	// Certificates, if set, is called instead of reading these files.
 	Certificates func() (ca, cert, key []byte, err error)
 
+	// Cluster is the ID of our cluster, or 0 if it is not known yet; see SetCluster.
+	Cluster uint64
+	// Stranger, if set, is called when a node of another cluster connects, or any node while ours is not known.
+	// cluster is 0 if the node has named none. Stranger must not block.
+	Stranger func(node, addr string, cluster uint64)
+
 	// Accept allows incoming connections. It requires a node's certificate. If false, the transport
 	// only dials.
 	Accept bool

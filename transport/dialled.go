@@ -25,6 +25,9 @@ type dialledConn struct {
 
 	creds *certs.Credentials // our credentials when we dialled
 
+	ownCluster  uint64        // the link's cluster when we dialled
+	peerCluster atomic.Uint64 // the cluster in the other side's welcome; 0 if it has named none
+
 	requests atomic.Pointer[[]*requestStream] // set only if the purpose is forRequests; replaced by addRequestStreams
 	oneWay   *sendQueue                       // one-way messages of the link's purpose; nil if it has none
 	turn     atomic.Uint32                    // index for the round robin among requests
@@ -48,7 +51,7 @@ func (a *attempt) connectBy(ctx context.Context, creds *certs.Credentials, w rou
 		}
 		return nil, err
 	}
-	d := &dialledConn{t: t, link: l, creds: creds}
+	d := &dialledConn{t: t, link: l, creds: creds, ownCluster: l.cluster()}
 	if err := a.establish(ctx, d, w.carrier, addr); err != nil {
 		return nil, fmt.Errorf("by %s: %w", w.carrier, explain(ctx, err))
 	}
@@ -66,7 +69,7 @@ func (a *attempt) connectBy(ctx context.Context, creds *certs.Credentials, w rou
 
 // establish opens the session and the streams of d.
 func (a *attempt) establish(ctx context.Context, d *dialledConn, carrier Carrier, addr string) (err error) {
-	protocols := []string{protoClient}
+	protocols := []string{protoClusterClient, protoClient}
 	if d.t.cfg.Accept {
 		protocols = d.t.offeredProtocols()
 	}
@@ -128,7 +131,7 @@ func (d *dialledConn) openStreams(ctx context.Context) error {
 	if err := cmp.Or(errs...); err != nil {
 		return err
 	}
-	if err := awaitWelcome(ctx, streams[0], streamRequests); err != nil {
+	if err := d.awaitWelcome(ctx, streams[0], streamRequests); err != nil {
 		return err
 	}
 	// Nothing can fail from here on, and watch ends the goroutines.
@@ -153,8 +156,7 @@ func (d *dialledConn) openStream(ctx context.Context, kind streamKind) (stream, 
 	if err != nil {
 		return nil, err
 	}
-	hello := kind.hello()
-	if _, err := s.Write(hello[:]); err != nil {
+	if _, err := s.Write(appendCluster(kind.hello(), d.session, d.link.cluster())); err != nil {
 		s.reset(resetPlain)
 		return nil, err
 	}
@@ -179,20 +181,13 @@ func awaitEnd(ctx context.Context, s stream) error {
 }
 
 // awaitWelcome waits until the other side has accepted a stream, which it signals by sending its hello back.
-func awaitWelcome(ctx context.Context, s stream, kind streamKind) error {
+func (d *dialledConn) awaitWelcome(ctx context.Context, s stream, kind streamKind) error {
 	stop := context.AfterFunc(ctx, func() { _ = s.SetReadDeadline(time.Now()) })
-	var welcome [helloBytes]byte
-	_, err := io.ReadFull(s, welcome[:])
+	err := d.readWelcome(s, kind)
 	if !stop() { // even if the welcome has arrived: the deadline would fail the next read
 		return context.Cause(ctx)
 	}
-	if err != nil {
-		return err
-	}
-	if welcome != kind.hello() {
-		return badFrame("server welcomes with % x, want % x", welcome, kind.hello())
-	}
-	return nil
+	return err
 }
 
 // write runs the writer of one stream. A failed write ends the connection, because half a frame may

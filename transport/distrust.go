@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"crypto/x509"
-	"maps"
 	"slices"
 	"time"
 
@@ -26,10 +25,7 @@ const (
 
 // dropUntrusted closes the connections to peers for which none of our CAs vouches.
 func (t *Transport) dropUntrusted(creds *certs.Credentials) {
-	t.mu.Lock()
-	links := slices.Collect(maps.Values(t.links))
-	conns := slices.Collect(maps.Keys(t.accepted))
-	t.mu.Unlock()
+	links, conns := t.connections()
 	ending := 0
 	for _, a := range conns {
 		if !creds.Trusts(a.session.TLS().PeerCertificates, x509.ExtKeyUsageClientAuth) {

@@ -4,7 +4,8 @@
 // This package is not meant for users: only what the public packages expose of it stays compatible.
 //
 // It guarantees that the other side has proved an identity in our cluster before any of its data is
-// read. A request that fails says whether the handler may have run (ErrLost) or certainly did not
+// read, and that no message reaches another cluster with the same certificates (cluster.go).
+// A request that fails says whether the handler may have run (ErrLost) or certainly did not
 // (ErrNotSent, CodeRefused, CodeDenied). No memory is allocated for received data before its size
 // has been checked against a limit. A large message delays each small one by at most a frame. Bulk
 // streams, of any length, do not delay messages at all, because they have their own connection and

@@ -20,7 +20,12 @@ var (
 	ErrIdentity = errors.New("identity refused")
 	// ErrClosed means that this transport was closed.
 	ErrClosed = errors.New("transport closed")
+	// ErrReplaced is for the owner of a transport to return once another cluster has taken the place of its own.
+	ErrReplaced = errors.New("the cluster has been replaced")
 )
+
+// IsFinal reports whether an error rules out all nodes, so that a call should not be retried.
+func IsFinal(err error) bool { return errors.Is(err, ErrClosed) || errors.Is(err, ErrReplaced) }
 
 // Code classifies an error that the other side returned.
 type Code byte
@@ -105,6 +110,9 @@ func Shortly(err error) string {
 		return "no such host"
 	} else if ok {
 		return "the name server does not answer"
+	}
+	if errors.Is(err, ErrOtherCluster) {
+		return ErrOtherCluster.Error()
 	}
 	if !errors.Is(err, ErrIdentity) && (errors.Is(err, ErrNotSent) || errors.Is(err, ErrLost)) {
 		return "no answer"

@@ -297,6 +297,9 @@ func (l *link) withLastFailure(why error) error {
 	if l.failure == nil {
 		return why
 	}
+	if errors.Is(l.failure, ErrOtherCluster) {
+		return fmt.Errorf("%w; last attempt: %w", why, l.failure)
+	}
 	return fmt.Errorf("%w; last attempt: %s", why, l.failure.Error()) // only as text: it may itself be a time-out
 }
 

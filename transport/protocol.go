@@ -2,21 +2,30 @@ package transport
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 )
 
 // One port serves clients and nodes. The protocol negotiated in the TLS handshake determines the
 // rules for a connection, and the version that a node speaks.
-const protoClient = "manykv-client/1" // a client, or a tool with a node's certificate, to a node
+const (
+	protoClient        = "manykv-client/1" // a client, or a tool with a node's certificate, to a node
+	protoClusterClient = "manykv-client/2" // the same, with cluster IDs (cluster.go)
+)
+
+func isClientProtocol(protocol string) bool {
+	return protocol == protoClient || protocol == protoClusterClient
+}
+
+// firstClusterPeer is the first version of the protocol between nodes that has cluster IDs.
+const firstClusterPeer = 15
 
 // peerProtocols are the protocols between nodes, one for each format version (package kv).
-// They differ only in name. This lets a cluster whose formats have changed refuse nodes that do not
+// Most differ only in name. This lets a cluster whose formats have changed refuse nodes that do not
 // support them.
 var peerProtocols = []string{
 	"manykv-peer/1", "manykv-peer/2", "manykv-peer/3", "manykv-peer/4", "manykv-peer/5",
 	"manykv-peer/6", "manykv-peer/7", "manykv-peer/8", "manykv-peer/9", "manykv-peer/10",
-	"manykv-peer/11", "manykv-peer/12", "manykv-peer/13", "manykv-peer/14",
+	"manykv-peer/11", "manykv-peer/12", "manykv-peer/13", "manykv-peer/14", "manykv-peer/15",
 }
 
 // peerVersion returns the version of a protocol between nodes, or 0 for other protocols.
@@ -40,9 +49,8 @@ func (t *Transport) RequirePeers(version int) error {
 	}
 	t.mu.Lock()
 	t.oldestPeer.Store(max(t.oldestPeer.Load(), int32(version)))
-	links := slices.Collect(maps.Values(t.links))
-	conns := slices.Collect(maps.Keys(t.accepted))
 	t.mu.Unlock()
+	links, conns := t.connections()
 	// Later connections check the new version themselves: see keep and attemptEnded.
 	for _, a := range conns {
 		if t.outdated(a.session) {

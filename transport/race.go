@@ -95,11 +95,16 @@ func (r *race) mayFallBack() bool {
 	return true
 }
 
+// isRejection reports whether a route has led to a process that is not the wanted one, or does not want us.
+func (r *race) isRejection(err error) bool {
+	return identityError(err, r.creds) != nil || errors.Is(err, ErrOtherCluster)
+}
+
 func (r *race) recordFailure(w route, err error) {
-	if identityError(r.failures[w.addr], r.creds) != nil {
+	if r.isRejection(r.failures[w.addr]) {
 		return
 	}
-	rejected := identityError(err, r.creds) != nil
+	rejected := r.isRejection(err)
 	if rejected || !errors.Is(r.failures[w.addr], syscall.ECONNREFUSED) {
 		r.failures[w.addr] = err // a refusal says more than the time-out of QUIC that follows it
 	}

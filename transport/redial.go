@@ -123,13 +123,15 @@ func (l *link) attemptEnded(conn *dialledConn, err error) bool {
 		l.dialing = false
 		l.byTCP, l.absent = conn.session.carrier() == CarrierTCP, time.Time{}
 		l.fallback = fallback{needed: !l.byTCP}
-		// The link may have been closed, or the required version raised, during the attempt. Whoever did
+		// The link may have been closed, or the required version or the cluster changed, during the attempt. Whoever did
 		// that could not see this connection yet.
 		switch {
 		case l.ctx.Err() != nil:
 			conn.end(codeForgotten, "address changed")
 		case l.t.outdated(conn.session):
 			conn.end(codeClosed, outdatedReason)
+		case !conn.isInCluster():
+			conn.end(codeClosed, changedClusterReason)
 		}
 		l.wake()
 		return true

@@ -89,7 +89,7 @@ type lateStream struct {
 
 func (s lateStream) Read(b []byte) (int, error) {
 	s.endAttempt()
-	welcome := streamRequests.hello()
+	welcome := streamBulk.hello()
 	return copy(b, welcome[:]), nil
 }
 
@@ -98,7 +98,7 @@ func (lateStream) SetReadDeadline(time.Time) error { return nil }
 // The end of an attempt makes the stream's reads fail, so calls must not be sent on it.
 func TestWelcomeAtTheEndOfAnAttemptIsTooLate(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	if err := awaitWelcome(ctx, lateStream{endAttempt: cancel}, streamRequests); !errors.Is(err, context.Canceled) {
+	if err := new(dialledConn).awaitWelcome(ctx, lateStream{endAttempt: cancel}, streamBulk); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want %v", err, context.Canceled)
 	}
 }

@@ -26,7 +26,7 @@ func (t *Transport) Call(ctx context.Context, to string, method byte, req []byte
 }
 
 // CallAddr is like Call, but calls whichever node of our cluster is at addr, "host:port". It also
-// returns the identity of that node.
+// returns the identity of that node. If the caller is a node, the other may belong to any cluster of the same name.
 func (t *Transport) CallAddr(ctx context.Context, addr string, method byte, req []byte) ([]byte, certs.Identity, error) {
 	return t.requestVia(ctx, "node at "+addr, func() (*link, error) { return t.linkAt(forRequests, addr) }, method, req)
 }
@@ -289,12 +289,8 @@ func (s *requestStream) read() {
 
 func (s *requestStream) readAnswers() error {
 	if !s.greeted {
-		var welcome [helloBytes]byte
-		if _, err := io.ReadFull(s.stream, welcome[:]); err != nil {
+		if err := s.conn.readWelcome(s.stream, streamRequests); err != nil {
 			return err
-		}
-		if welcome != streamRequests.hello() {
-			return badFrame("server welcomes with % x", welcome)
 		}
 	}
 	in := newFrameReader(s.stream, &s.conn.t.stats, s.admit, frameResponse, frameError)

@@ -56,7 +56,7 @@ func (d *dialledConn) widen() {
 		}
 		s := opened.(*tcpStream)
 		s.tentative.Store(true)
-		if awaitWelcome(ctx, s, streamRequests) != nil {
+		if d.awaitWelcome(ctx, s, streamRequests) != nil {
 			s.reset(resetPlain)
 			return
 		}

@@ -101,7 +101,7 @@ func (l *link) switchCarrier(old *dialledConn, carrier Carrier) bool {
 		return false
 	}
 	l.mu.Lock()
-	current := l.conn == old && l.ctx.Err() == nil
+	current := l.conn == old && l.ctx.Err() == nil && next.isInCluster()
 	if current {
 		l.conn, l.byTCP = next, carrier == CarrierTCP
 		l.fallback = fallback{needed: !l.byTCP}

@@ -36,6 +36,12 @@ func CallerAddr(ctx context.Context) (addr string, isNode bool) {
 	return a.session.RemoteAddr().String(), a.node
 }
 
+// FromClient is the opposite of CallerAddr's isNode, without the cost of the address.
+func FromClient(ctx context.Context) bool {
+	a, ok := ctx.Value(connKey{}).(*acceptedConn)
+	return ok && !a.node
+}
+
 // servedRequest is a request, from its first frame until its answer is queued.
 type servedRequest struct {
 	allowance *allowance
@@ -59,8 +65,7 @@ func (a *acceptedConn) serveRequests(stream stream) error {
 	if draining {
 		s.out.finish() // drain has run before this stream was added, and has not ended it
 	}
-	welcome := streamRequests.hello()
-	if _, err := stream.Write(welcome[:]); err != nil {
+	if _, err := stream.Write(appendCluster(streamRequests.hello(), a.session, a.t.cluster.Load())); err != nil {
 		return err
 	}
 	a.t.goroutines.Go(func() {

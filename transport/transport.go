@@ -21,7 +21,8 @@ type Transport struct {
 	cfg   Config
 	certs *certs.Store
 
-	oldestPeer atomic.Int32 // minimum version that nodes must speak; only RequirePeers raises it
+	oldestPeer atomic.Int32  // minimum version that nodes must speak; only RequirePeers raises it
+	cluster    atomic.Uint64 // Config.Cluster, until SetCluster changes it
 
 	socket  atomic.Pointer[socket] // replaced by install; nil if Config.Dial carries all traffic
 	tcp     *tcpPort               // nil unless we accept on TCP; mu guards it
@@ -76,6 +77,7 @@ func Open(cfg Config) (*Transport, error) {
 		return nil, fmt.Errorf("transport: %w", err)
 	}
 	t.oldestPeer.Store(1)
+	t.cluster.Store(cfg.Cluster)
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
 	if cfg.GossipKey != nil {
 		t.UseGossipKeys([][]byte{cfg.GossipKey})
@@ -165,4 +167,11 @@ func (t *Transport) goUnlessClosed(f func()) bool {
 	}
 	t.goroutines.Go(f)
 	return true
+}
+
+// connections returns the current links and incoming connections.
+func (t *Transport) connections() ([]*link, []*acceptedConn) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Collect(maps.Values(t.links)), slices.Collect(maps.Keys(t.accepted))
 }

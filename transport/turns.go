@@ -27,7 +27,7 @@ const protoProbe = "manykv-probe"
 // needsTurns reports whether a handshake that offers these protocols takes turns. Nodes do not wait behind clients.
 // Neither do probes: a late one would end a connection, and so cause more handshakes.
 func needsTurns(protocols []string) bool {
-	return slices.Contains(protocols, protoClient) && !slices.Contains(protocols, protoProbe)
+	return slices.ContainsFunc(protocols, isClientProtocol) && !slices.Contains(protocols, protoProbe)
 }
 
 // queueHandshake waits behind the other new handshakes, without keeping a turn.
