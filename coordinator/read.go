@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/cause"
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -349,6 +350,9 @@ func (b *readBatch) takeItems(p *part, a *wire.PartAnswer) {
 		}
 		if b.recency != nil {
 			index, _ := kv.SplitStamp(stamp)
+			if found { // a missing key has a plain index
+				index = numbering.Index(b.bucket, index)
+			}
 			b.recency.note(i, p.shard, index)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// The shards of a batch are read at different moments. Often that makes no difference: versions are log
+// The shards of a batch are read at different moments. Often that makes no difference: versions follow from log
 // indexes, so a key whose last change is no newer than a position that was known before the read began
 // was already in its state then (decision 0043).
 

@@ -151,22 +151,16 @@ func (c *Catalogue) Bucket(name string) (id uint64, ok bool, err error) {
 	return catalogue.BucketID(c.store.db, name)
 }
 
-// Assigned reports whether the catalogue has given out a bucket id. The bucket may have been deleted.
+// Assigned reports whether the catalogue may have given out a bucket id. The bucket may have been deleted.
 func (c *Catalogue) Assigned(id uint64) bool {
 	return id&^sharding.HashTags <= c.published.Load().LastBucket
 }
 
-// HasBuckets reports whether there are at least n buckets. It counts them only if so many were ever created.
-func (c *Catalogue) HasBuckets(n int) (bool, error) {
-	return readStore(c, func(from pebble.Reader) (bool, error) {
-		rec, err := readRecord(from, c.shard)
-		if err != nil || rec.lastBucket < uint64(n) {
-			return false, err
-		}
-		count, err := catalogue.CountBuckets(from)
-		return count >= n, err
-	})
-}
+// LastBucket returns the newest bucket id that was assigned, without the bit for hash tags.
+func (c *Catalogue) LastBucket() uint64 { return c.published.Load().LastBucket }
+
+// BucketCount returns the number of buckets.
+func (c *Catalogue) BucketCount() int { return c.published.Load().Buckets }
 
 // Buckets returns the names of all buckets, sorted.
 func (c *Catalogue) Buckets() ([]string, error) {
@@ -181,6 +175,15 @@ func (c *Catalogue) BucketIDs() (map[string]uint64, error) {
 
 // BucketName returns the name that belongs to an id, or ""; see catalogue.BucketName.
 func (c *Catalogue) BucketName(id uint64) (string, error) {
+	if c.Version() < kv.ChangesVersion { // there are no rows by id yet
+		ids, err := c.BucketIDs()
+		for name := range ids {
+			if ids[name] == id {
+				return name, nil
+			}
+		}
+		return "", err
+	}
 	return readStore(c, func(from pebble.Reader) (string, error) { return catalogue.BucketName(from, id) })
 }
 

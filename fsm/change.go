@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -33,7 +34,7 @@ func (d *Data) change(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 	if deletes {
 		return Result{Value: deleted}, nil
 	}
-	return Result{Value: e.Index}, nil
+	return Result{Value: numbering.Version(w.Bucket, e.Index)}, nil
 }
 
 // changeOne applies the change of one key and reports whether the pair existed.
@@ -66,7 +67,7 @@ func (d *Data) setFor(b *rowBatch, e *Entry, w *kv.Write, key, at []byte, p Pair
 	if w.Do == kv.ChangeTTL {
 		write = rewritePair
 	}
-	stamp := kv.Stamp(e.Index, p.Type)
+	stamp := kv.Stamp(numbering.Version(w.Bucket, e.Index), p.Type)
 	if w.TTL == kv.KeepTTL {
 		return write(b, at, stamp, p.storedExpiry(), p.Value)
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -63,7 +64,7 @@ func (d *Data) completeValue(b *rowBatch, e *Entry, w *kv.Write, c *call, key, r
 		if conflict, err := d.expect(b, at, w.Version); conflict.Err != nil || err != nil {
 			return conflict, err
 		}
-		r.Value = e.Index
+		r.Value = numbering.Version(w.Bucket, e.Index)
 	}
 	var old Pair
 	if w.TTL == kv.KeepTTL {

@@ -33,9 +33,6 @@ func (d *Data) Buckets() (filled, dropped []uint64, err error) {
 	return filled, slices.Clone(*d.droppedIDs.Load()), nil
 }
 
-// LastBucket returns the newest bucket id that was assigned, without the bit for hash tags.
-func (c *Catalogue) LastBucket() uint64 { return c.next.LastBucket }
-
 // Refound gives the catalogue the first map of a new cluster; see catalogue.State.Refound.
 func (c *Catalogue) Refound(m *sharding.Map, lastBucket uint64, found map[uint64]string) error {
 	if err := c.store.acquire(); err != nil {

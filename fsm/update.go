@@ -5,6 +5,7 @@ import (
 	"math"
 	"strconv"
 
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -42,7 +43,7 @@ func (d *Data) increment(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 			return Result{}, err
 		}
 	}
-	return Result{Value: uint64(n)}, setPair(b, at, e.Index, expiry, strconv.AppendInt(nil, n, 10))
+	return Result{Value: uint64(n)}, setPair(b, at, numbering.Version(w.Bucket, e.Index), expiry, strconv.AppendInt(nil, n, 10))
 }
 
 func (d *Data) swap(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
@@ -51,7 +52,8 @@ func (d *Data) swap(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 	if conflict, err := d.expect(b, at, w.Version); conflict.Err != nil || err != nil {
 		return conflict, err
 	}
-	return Result{Value: e.Index}, setPair(b, at, e.Index, 0, value)
+	version := numbering.Version(w.Bucket, e.Index)
+	return Result{Value: version}, setPair(b, at, version, 0, value)
 }
 
 // expect returns kv.ErrConflict and the current version if the pair at a disk key does not have the

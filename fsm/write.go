@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -68,7 +69,7 @@ func (d *Data) write(b *rowBatch, e *Entry) (Result, error) {
 	// A change of a large value returns its version. The session stores it only if the change checks a
 	// version: sessions are replicated, and must stay the same as on nodes of released versions.
 	if w.Kind == kv.KindLastFor && r.Err == nil {
-		r.Value = e.Index
+		r.Value = numbering.Version(w.Bucket, e.Index)
 	}
 	return r, nil
 }
@@ -211,7 +212,7 @@ func (d *Data) setOrDelete(b *rowBatch, e *Entry, w *kv.Write) error {
 		var op *pebble.DeferredBatchOp
 		if sets {
 			op = b.SetDeferred(pairBytes+len(key), head+len(value))
-			putPairHead(op.Value, e.Index, expiry)
+			putPairHead(op.Value, numbering.Version(w.Bucket, e.Index), expiry)
 			copy(op.Value[head:], value)
 		} else {
 			op = b.DeleteDeferred(pairBytes + len(key))

@@ -98,6 +98,10 @@ const KindHealth Kind = 46
 // fsm/catalogue defines its body.
 const KindRegroup Kind = 47
 
+// KindNumbered makes the catalogue create a bucket with a given number; from version 15 on. Package
+// fsm/catalogue defines its body.
+const KindNumbered Kind = 48
+
 // String returns the name by which logs and dumps refer to the kind.
 func (k Kind) String() string {
 	if name, known := kindNames[k]; known {
@@ -154,4 +158,5 @@ var kindNames = map[Kind]string{
 	KindIncrementFor: "increment-for",
 	KindHealth:       "health",
 	KindRegroup:      "regroup",
+	KindNumbered:     "numbered",
 }

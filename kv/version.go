@@ -28,9 +28,10 @@ import (
 //	   an increment can create a key with a TTL
 //	13 the catalogue has the nodes' health
 //	14 the map can ask for copysets
+//	15 the IDs of new buckets come from a clock, and are added to the versions of their values
 const (
 	FirstVersion  = 1
-	NewestVersion = 14
+	NewestVersion = 15
 )
 
 const (
@@ -73,6 +74,8 @@ const (
 	HealthVersion = 13
 	// CopysetsVersion is the first version with commands of KindRegroup.
 	CopysetsVersion = 14
+	// IdentityVersion is the first version with commands of KindNumbered.
+	IdentityVersion = 15
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue
@@ -93,7 +96,7 @@ func CheckKnown(command []byte) error {
 	case version > CommandVersion:
 		return fmt.Errorf("%w (command format %d, this node reads up to %d)", ErrNewer, version, CommandVersion)
 	case KindSet <= kind && kind <= lastDataKind, KindInit <= kind && kind <= lastCatalogueKind,
-		KindCancel <= kind && kind <= KindRegroup, kind == 0:
+		KindCancel <= kind && kind <= KindNumbered, kind == 0:
 		return nil
 	}
 	return fmt.Errorf("%w (unknown command kind %d)", ErrNewer, kind)

@@ -26,8 +26,7 @@ func BucketID(from pebble.Reader, name string) (id uint64, ok bool, err error) {
 	return binary.BigEndian.Uint64(b), true, nil
 }
 
-// CountBuckets returns the number of buckets.
-func CountBuckets(from pebble.Reader) (n int, err error) {
+func countBuckets(from pebble.Reader) (n int, err error) {
 	err = pebblerow.Each(from, metaKey(tagBucket, ""), func(_, _ []byte) error {
 		n++
 		return nil
@@ -108,8 +107,8 @@ func decodeDropping(id string, row []byte) (Dropping, error) {
 	return d, nil
 }
 
-// AppendCreateBucket appends the command that creates a bucket. The Result has its id; ids count
-// from 1, apart from the bit for hash tags, and are never reused. The command returns kv.ErrExists
+// AppendCreateBucket appends the command that creates a bucket. The Result has its id; ids
+// grow, apart from the bit for hash tags, and are never reused. The command returns kv.ErrExists
 // if the name is taken, and kv.ErrInvalid if it is not allowed.
 //
 //	create-bucket  name string
@@ -128,6 +127,30 @@ func AppendMakeBucket(dst []byte, name string, o kv.BucketOptions) []byte {
 	return kv.AppendBool(kv.AppendString(kv.AppendHeader(dst, kind), name), o.HashTags)
 }
 
+// AppendNumbered appends a command that applies another one, which creates a bucket. The bucket gets the given number
+// (package numbering), or the next free one above it. The number stays outside of a command of AppendOnce,
+// whose copies must be equal.
+//
+//	numbered  number u64 · command
+func AppendNumbered(dst []byte, number uint64, command []byte) []byte {
+	return append(binary.BigEndian.AppendUint64(kv.AppendHeader(dst, kv.KindNumbered), number), command...)
+}
+
+func (s *State) numbered(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+	number := body.U64()
+	kind, inner, err := kv.Header(body.Rest())
+	if err = errors.Join(body.Err(), err); err != nil {
+		return Result{Err: logentry.Invalid(err)}, nil
+	}
+	creates := kind == kv.KindCreateBucket || kind == kv.KindMakeBucket || kind == kv.KindMakeOrdered || kind == kv.KindOnce
+	if !creates || number >= kv.ReceiptsBucket {
+		return Result{Err: fmt.Errorf("%w: command kind %d with bucket number %d", kv.ErrInvalid, kind, number)}, nil
+	}
+	s.minBucket = number
+	defer func() { s.minBucket = 0 }()
+	return s.Apply(b, s.index, kind, inner)
+}
+
 func (s *State) createBucket(b *pebble.Batch, kind kv.Kind, body *kv.Decoder) (Result, error) {
 	name := body.String()
 	tagged := kind != kv.KindCreateBucket && body.Bool()
@@ -144,7 +167,8 @@ func (s *State) createBucket(b *pebble.Batch, kind kv.Kind, body *kv.Decoder) (R
 	if err := s.noteBucket(b, name, 0); err != nil {
 		return Result{}, err
 	}
-	s.LastBucket++
+	s.Buckets++
+	s.LastBucket = max(s.LastBucket+1, s.minBucket)
 	id = s.LastBucket
 	if tagged {
 		id |= sharding.HashTags
@@ -198,6 +222,7 @@ func (s *State) deleteBucket(b *pebble.Batch, body *kv.Decoder) (Result, error) 
 	if err := errors.Join(b.Delete(metaKey(tagBucket, name), nil), b.Delete(orderKey(id), nil), b.Delete(quotaKey(id), nil)); err != nil {
 		return Result{}, err
 	}
+	s.Buckets--
 	if s.Map == nil { // no client can have written to it yet
 		return Result{Value: id}, b.Delete(bucketNameKey(id), nil)
 	}

@@ -52,13 +52,15 @@ type State struct {
 	Health  health.View
 	Users   *Users
 	Version int // the cluster's format version
+	Buckets int // the number of buckets
 
 	// The newest ids that were assigned. They have no rows: package fsm stores them in its record.
 	LastBucket uint64 // without the bit for hash tags
 	LastClient uint64
 
-	index uint64   // the index of the entry that is being applied
-	undo  [][]byte // the records for TakeUndo
+	index     uint64   // the index of the entry that is being applied
+	minBucket uint64   // the lowest number for a bucket that this entry creates
+	undo      [][]byte // the records for TakeUndo
 }
 
 // Result is the outcome of a command.
@@ -76,6 +78,9 @@ func Load(from pebble.Reader) (s State, err error) {
 		}
 	}
 	if s.Version, err = readVersion(from); err != nil {
+		return State{}, err
+	}
+	if s.Buckets, err = countBuckets(from); err != nil {
 		return State{}, err
 	}
 	if s.Zones, err = readZones(from); err != nil {
@@ -106,6 +111,8 @@ func (s *State) Apply(b *pebble.Batch, index uint64, kind kv.Kind, body *kv.Deco
 		return s.orderBucket(b, body)
 	case kv.KindSetQuota:
 		return s.setQuota(b, body)
+	case kv.KindNumbered:
+		return s.numbered(b, body)
 	case kv.KindOnce:
 		return s.once(b, body)
 	case kv.KindDeleteBucket:
@@ -207,6 +214,7 @@ func (s *State) Refound(b *pebble.Batch, m *sharding.Map, lastBucket uint64, fou
 		id8 := binary.BigEndian.AppendUint64(nil, id)
 		err = errors.Join(err, s.nameBucket(b, id, name), b.Set(metaKey(tagBucket, name), id8, nil))
 	}
+	s.Buckets += len(found)
 	s.LastBucket = max(s.LastBucket, lastBucket)
 	return err
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // missingBucket marks the id of a database whose bucket does not exist yet: the lower bits are the database number.
-// Real bucket ids count from 1 and never get that high.
+// Real bucket ids never get that high.
 const missingBucket = sharding.HashTags | 1<<62
 
 // errUntagged is returned for a default bucket that contains other data.

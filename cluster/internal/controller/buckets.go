@@ -3,11 +3,13 @@ package controller
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -34,22 +36,9 @@ func (c *Controller) bucketOperation(ctx context.Context, q wire.BucketRequest) 
 			return a, err
 		}
 	}
-	if q.Op == wire.BucketCreate || q.Op == wire.BucketMake || q.Op == wire.BucketMakeOrdered {
-		if err := c.checkBucketLimit(q.Name); err != nil {
-			return a, err
-		}
-	}
 	switch q.Op {
-	case wire.BucketCreate:
-		err = c.createBucket(ctx, q.Name, once(q, catalogue.AppendCreateBucket(nil, q.Name)))
-	case wire.BucketMake:
-		if err = c.Supports(kv.ChangesVersion); err == nil {
-			o := kv.BucketOptions{HashTags: q.ID&wire.WithHashTags != 0}
-			err = c.createBucket(ctx, q.Name, once(q, catalogue.AppendMakeBucket(nil, q.Name, o)))
-		}
-	case wire.BucketMakeOrdered:
-		o := kv.BucketOptions{HashTags: q.ID&wire.WithHashTags != 0, Ordered: true}
-		err = c.decideOrder(ctx, q.Name, once(q, catalogue.AppendMakeBucket(nil, q.Name, o)))
+	case wire.BucketCreate, wire.BucketMake, wire.BucketMakeOrdered:
+		err = c.createBucket(ctx, q)
 	case wire.BucketOrder:
 		err = c.decideOrder(ctx, q.Name, once(q, catalogue.AppendOrderBucket(nil, q.Name, q.ID&wire.WithOrder != 0)))
 	case wire.BucketInfo:
@@ -92,9 +81,8 @@ func once(q wire.BucketRequest, command []byte) []byte {
 // checkBucketLimit returns an error if a new bucket would exceed the limit. Concurrent calls may exceed it
 // slightly.
 func (c *Controller) checkBucketLimit(name string) error {
-	full, err := c.cfg.Catalogue.HasBuckets(c.maxBuckets)
-	if err != nil || !full {
-		return err
+	if c.cfg.Catalogue.BucketCount() < c.maxBuckets {
+		return nil
 	}
 	if _, exists, err := c.cfg.Catalogue.Bucket(name); err != nil || exists { // the caller expects kv.ErrExists
 		return err
@@ -112,12 +100,45 @@ func sessionID(number uint64) uint64 {
 
 // createBucket proposes the command for a new bucket. The answer has no ID: the caller gets it by
 // opening the bucket.
-func (c *Controller) createBucket(ctx context.Context, name string, command []byte) error {
-	if err := kv.CheckBucketName(name); err != nil {
+func (c *Controller) createBucket(ctx context.Context, q wire.BucketRequest) error {
+	if err := kv.CheckBucketName(q.Name); err != nil {
 		return err
 	}
-	_, err := c.decide(ctx, command)
+	if err := c.checkBucketLimit(q.Name); err != nil {
+		return err
+	}
+	command := catalogue.AppendCreateBucket(nil, q.Name)
+	if q.Op != wire.BucketCreate {
+		o := kv.BucketOptions{HashTags: q.ID&wire.WithHashTags != 0, Ordered: q.Op == wire.BucketMakeOrdered}
+		command = catalogue.AppendMakeBucket(nil, q.Name, o)
+	}
+	command, err := c.numbered(ctx, once(q, command))
+	if err != nil {
+		return err
+	}
+	switch q.Op {
+	case wire.BucketMakeOrdered:
+		return c.decideOrder(ctx, q.Name, command)
+	case wire.BucketMake:
+		if err := c.Supports(kv.ChangesVersion); err != nil {
+			return err
+		}
+	}
+	_, err = c.decide(ctx, command)
 	return err
+}
+
+// numbered adds a number to the command for a new bucket, if the cluster's format allows that. It confirms the catalogue
+// first, because a new leader may not have applied the format version yet.
+func (c *Controller) numbered(ctx context.Context, command []byte) ([]byte, error) {
+	if err := c.Confirmed(ctx, func() error { return nil }); err != nil {
+		return nil, err
+	}
+	if c.cfg.Catalogue.Version() < kv.IdentityVersion {
+		return command, nil
+	}
+	number := numbering.NextBucket(c.cfg.Catalogue.LastBucket(), time.Now(), datadir.RandomID())
+	return catalogue.AppendNumbered(nil, number, command), nil
 }
 
 // lookUp lists the buckets of the local catalogue, or finds one.

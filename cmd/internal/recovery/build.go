@@ -15,11 +15,6 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// leap is how far the numbers of the new cluster are ahead of those of the lost one. It is more
-// than the number of entries that a shard gets in years, and small enough that 64 bits last for any
-// number of recoveries.
-const leap = 1_000_000_000_000
-
 // Progress tells how far Examine or Build has got.
 type Progress struct {
 	Shards atomic.Int64 // number of shards that were checked or copied

@@ -19,6 +19,7 @@ import (
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
@@ -259,7 +260,7 @@ func withoutNames(t *testing.T, p *Plan) {
 	testkit.Must(t, p.Build(t.Context(), target, &Progress{}))
 	again := examine(t, []string{target.data(target.Nodes[0])})
 	for _, s := range again.Shards {
-		if !s.Complete || s.Last.Index < leap || s.Replicas != 1 {
+		if !s.Complete || s.Last.Index < numbering.Leap || s.Replicas != 1 {
 			t.Errorf("got %+v of a new cluster, want all of it", s)
 		}
 	}
@@ -268,7 +269,7 @@ func withoutNames(t *testing.T, p *Plan) {
 	testkit.Must(t, err)
 	names, err := catalog.BucketIDs()
 	testkit.Must(t, err)
-	if want := map[string]uint64{"recovered-1": 1}; !maps.Equal(names, want) || catalog.LastBucket() < leap {
+	if want := map[string]uint64{"recovered-1": 1}; !maps.Equal(names, want) || catalog.LastBucket() < numbering.Leap {
 		t.Errorf("got buckets %v up to %d, want %v, and the next ones far above", names, catalog.LastBucket(), want)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -48,21 +49,21 @@ func (b *builder) reconcile() (err error) {
 
 // number chooses the position from which all shards continue, and builds the first map.
 func (b *builder) number() (err error) {
-	b.base.Index = b.catalog.LastBucket()
 	if m := b.catalog.Map(); m != nil {
-		b.base.Index = max(b.base.Index, m.Epoch)
+		b.base.Index = m.Epoch
 	}
 	for i := range b.plan.Shards {
 		last := b.plan.Shards[i].Last
 		b.base.Index, b.base.Term = max(b.base.Index, last.Index), max(b.base.Term, last.Term, 1)
 	}
-	b.base.Index += leap
+	b.base.Index = numbering.RecoveredIndex(b.base.Index, random())
 	nodes := make([]sharding.Node, len(b.members))
 	for i, m := range b.members {
 		nodes[i] = m.Node
 	}
 	slices.SortFunc(nodes, func(x, y sharding.Node) int { return cmp.Compare(x.ID, y.ID) })
-	if b.table, err = sharding.Found(randomID(), nodes, b.plan.first.LaneCount(), b.plan.first.Replicas); err != nil {
+	id := numbering.RecoveredCluster(b.plan.first.Cluster, random())
+	if b.table, err = sharding.Found(id, nodes, b.plan.first.LaneCount(), b.plan.first.Replicas); err != nil {
 		return err
 	}
 	if b.table, err = b.plan.withSplits(b.table); err != nil {
@@ -75,8 +76,7 @@ func (b *builder) number() (err error) {
 	return b.table.Validate()
 }
 
-// randomID returns the ID of a new cluster.
-func randomID() uint64 {
+func random() uint64 {
 	var b [8]byte
 	rand.Read(b[:]) // never fails: it ends the process instead
 	return binary.BigEndian.Uint64(b[:])
@@ -171,7 +171,14 @@ func (b *builder) applyUpToBase(s sharding.Shard, at uint64, commands [][]byte) 
 
 // refound writes the new map and the names into the catalogue.
 func (b *builder) refound(nameless map[uint64]string, dropped map[uint64]bool) error {
-	if err := b.catalog.Refound(b.table, b.base.Index, nameless); err != nil {
+	lastBucket := b.base.Index // above all counted buckets, even those that only lost nodes knew
+	for id := range nameless {
+		lastBucket = max(lastBucket, id&^sharding.HashTags)
+	}
+	for id := range dropped {
+		lastBucket = max(lastBucket, id&^sharding.HashTags)
+	}
+	if err := b.catalog.Refound(b.table, lastBucket, nameless); err != nil {
 		return err
 	}
 	names, err := b.catalog.BucketIDs()

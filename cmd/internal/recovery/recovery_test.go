@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
@@ -86,7 +87,7 @@ func TestASurvivorBecomesACluster(t *testing.T) {
 		t.Errorf("got event %v of a watch that continues, want a reset", e.Kind)
 	}
 	newest, err := b.CompareAndSwap(t.Context(), "before-1", version, []byte("swapped"))
-	if err != nil || newest < leap {
+	if err != nil || newest < numbering.Leap {
 		t.Errorf("got version %d, %v, want one that no lost node can have given", newest, err)
 	}
 	grow(t, n)

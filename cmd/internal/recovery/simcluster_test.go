@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
@@ -377,7 +378,7 @@ func (c *simCluster) missing(p *Plan) map[sharding.Shard][]simWrite {
 			if owner := p.first.ShardOfKey(1, string(key)); owner != s.Shard {
 				c.t.Errorf("shard %d has %s, which belongs to shard %d", s.Shard, key, owner)
 			}
-			if string(pair.Value) == strayValue && pair.Version < leap/2 {
+			if string(pair.Value) == strayValue && pair.Version < numbering.Leap/2 {
 				c.t.Errorf("shard %d: %s was never committed, but keeps version %d", s.Shard, key, pair.Version)
 			}
 			values[string(key)], _ = strconv.Atoi(string(pair.Value))

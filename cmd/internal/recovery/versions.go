@@ -5,10 +5,11 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 )
 
-// A version is the index of a log entry. If a survivor's last entries were not committed, the lost majority may
+// A version follows from the index of a log entry. If a survivor's last entries were not committed, the lost majority may
 // have committed others at the same indexes. A client that read such a value has a version that would match a
 // value it has never seen. So the values of these entries get new versions. That includes complete
 // shards, because the directories may be snapshots of a cluster that kept running.
@@ -32,7 +33,7 @@ func (b *builder) renewVersions(s *Shard, data *fsm.Data) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, scan.Close()) }()
-	index := b.base.Index - leap/2
+	index := b.base.Index - numbering.Leap/2
 	for at := fsm.Place(""); ; index++ {
 		var command []byte
 		if command, at, err = nextRenewal(scan, at, s.Committed.Index); err != nil {
@@ -53,7 +54,7 @@ func nextRenewal(scan *fsm.Scan, at fsm.Place, committed uint64) (command []byte
 	var changes []kv.Change
 	bucket, bytes := uint64(0), 0
 	next, err = scan.From(at, func(in uint64, key []byte, p fsm.Pair) bool {
-		if p.Version <= committed {
+		if numbering.Index(in, p.Version) <= committed {
 			return true
 		}
 		if len(changes) > 0 && (in != bucket || len(changes) == renewedKeys || bytes >= renewedBytes) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
@@ -67,7 +68,7 @@ func TestUncommittedValuesGetNewVersions(t *testing.T) {
 	if got := items[1]; string(got.Value) != "second" || got.TTL != 0 {
 		t.Errorf("got %q with a TTL of %v, want the value of the last swap without one", got.Value, got.TTL)
 	}
-	if got := items[2]; string(got.Value) != "soon" || got.TTL <= 0 || got.TTL > time.Hour || got.Version < leap/2 {
+	if got := items[2]; string(got.Value) != "soon" || got.TTL <= 0 || got.TTL > time.Hour || got.Version < numbering.Leap/2 {
 		t.Errorf("got %+v, want a new version and what was left of an hour", got)
 	}
 	if next, err := files.CompareAndSwap(t.Context(), "swapped", items[1].Version, nil); err != nil || next <= items[1].Version {
@@ -81,7 +82,7 @@ func TestUncommittedValuesGetNewVersions(t *testing.T) {
 	items, err = bucket(t, cl, "others").Items(t.Context(), keys)
 	testkit.Must(t, err)
 	for i, got := range items {
-		if got.Version < leap/2 || string(got.Value) != string(many[i].Value) {
+		if got.Version < numbering.Leap/2 || string(got.Value) != string(many[i].Value) {
 			t.Fatalf("key %s: got %q with version %d, want %q with a new one", keys[i], got.Value, got.Version, many[i].Value)
 		}
 	}
