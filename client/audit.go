@@ -45,15 +45,15 @@ func (c *Client) report(ctx context.Context, r wire.AuditRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	r.Detail = r.Detail[:min(len(r.Detail), wire.MaxAuditDetail)]
-	nodes := c.coord.Map().Meta.Nodes()
+	nodes := c.conn().coord.Map().Meta.Nodes()
 	for tried := 0; tried < len(nodes) && ctx.Err() == nil; tried++ {
 		attempt, cancel := context.WithTimeout(ctx, timeout/2)
 		at := c.reportsTo.Load()
 		var err error
 		if c.cfg.Through {
-			_, err = c.callAny(attempt, wire.MethodAudit, r.Append(nil))
+			_, err = c.conn().callAny(attempt, wire.MethodAudit, r.Append(nil))
 		} else {
-			_, err = c.call(attempt, nodes[int(at)%len(nodes)], wire.MethodAudit, r.Append(nil))
+			_, err = c.conn().call(attempt, nodes[int(at)%len(nodes)], wire.MethodAudit, r.Append(nil))
 		}
 		cancel()
 		if err == nil {

@@ -45,7 +45,7 @@ type ScannedPair struct {
 //
 // It is only for `manykv backup`. Other programs use [Bucket.Pairs].
 func (c *Client) ScanShard(ctx context.Context, shard sharding.Shard) (*Scan, error) {
-	return c.ScanShardOf(ctx, c.coord.Map(), shard)
+	return c.ScanShardOf(ctx, c.first.coord.Map(), shard)
 }
 
 // ScanShardOf is ScanShard for the slots that the shard has in a map, even if it has been split since.
@@ -59,7 +59,7 @@ func (c *Client) ScanShardOf(ctx context.Context, m *sharding.Map, shard shardin
 	if m.Lanes > 0 && m.Group(shard) != nil {
 		r.Until = int(m.Group(shard).Range.Last) + 1
 	}
-	node, a, err := c.coord.Backup(ctx, r, c.callBackup)
+	node, a, err := c.first.coord.Backup(ctx, r, c.callBackup)
 	if err != nil {
 		return nil, err
 	}
@@ -70,9 +70,9 @@ func (c *Client) ScanShardOf(ctx context.Context, m *sharding.Map, shard shardin
 // forward it.
 func (c *Client) callBackup(ctx context.Context, r *wire.BackupRequest) ([]byte, error) {
 	if c.cfg.Through {
-		return c.callThrough(ctx, wire.MethodBackup, r.Append(nil))
+		return c.first.callThrough(ctx, wire.MethodBackup, r.Append(nil))
 	}
-	return c.call(ctx, r.Node, wire.MethodBackup, r.Append(nil))
+	return c.first.call(ctx, r.Node, wire.MethodBackup, r.Append(nil))
 }
 
 // Index returns the index of the newest log entry that the scan includes.
@@ -90,7 +90,7 @@ func (s *Scan) Next(ctx context.Context, bytes int) ([]ScannedPair, error) {
 	ctx, cancel := s.c.deadline(ctx)
 	defer cancel()
 	r := wire.BackupRequest{Op: wire.BackupRead, Node: s.node, Shard: s.shard, Scan: s.id, From: s.next, Most: bytes}
-	a, err := s.c.coord.BackupFrom(ctx, r, s.c.callBackup)
+	a, err := s.c.first.coord.BackupFrom(ctx, r, s.c.callBackup)
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +141,7 @@ type Catalogue struct {
 func (c *Client) Catalogue(ctx context.Context) (*Catalogue, error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	_, a, err := c.coord.Backup(ctx, wire.BackupRequest{Op: wire.BackupCatalogue, Scan: wire.KnowsOrder | wire.KnowsQuotas}, c.callBackup)
+	_, a, err := c.first.coord.Backup(ctx, wire.BackupRequest{Op: wire.BackupCatalogue, Scan: wire.KnowsOrder | wire.KnowsQuotas}, c.callBackup)
 	if err != nil {
 		return nil, err
 	}
@@ -173,6 +173,6 @@ func (c *Client) RestoreUsers(ctx context.Context, users []coordinator.StoredUse
 	for _, u := range users {
 		r.Users = append(r.Users, wire.StoredUser(u))
 	}
-	_, _, err := c.coord.Backup(ctx, r, c.callBackup)
+	_, _, err := c.first.coord.Backup(ctx, r, c.callBackup)
 	return err
 }

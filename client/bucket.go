@@ -8,7 +8,7 @@ import (
 )
 
 // Bucket is a namespace of keys. It is safe for concurrent use and stays valid until its Client is
-// closed.
+// closed, or its cluster is replaced (ErrClusterReplaced).
 //
 // All methods return errors of package kv. Reads are linearizable per key unless Config.Read or
 // Reading selects another level. Keys are UTF-8 of at most 4 KiB and may be empty; Config.Limits
@@ -18,6 +18,7 @@ import (
 // kv.Type). Other reads return a hash's encoded value, and other writes but Update replace it with a string.
 type Bucket struct {
 	c     *Client
+	conn  *connection
 	name  string
 	id    uint64
 	level kv.Level
@@ -32,7 +33,7 @@ func (b *Bucket) Name() string { return b.name }
 // kv.Leader, kv.Lease or kv.Stale.
 func (b *Bucket) Reading(level kv.Level) *Bucket {
 	at := *b
-	at.level, at.reads = level, b.c.reading(level, nil)
+	at.level, at.reads = level, b.conn.reading(level, nil)
 	return &at
 }
 
@@ -74,8 +75,8 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 func (b *Bucket) Increment(ctx context.Context, key string, delta int64) (int64, error) {
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	if b.ttl == 0 || kv.CheckTTL(b.ttl) != nil || b.c.supports(ctx, kv.IncrementForVersion) {
-		return b.c.write.IncrementFor(ctx, b.id, key, delta, b.ttl)
+	if b.ttl == 0 || kv.CheckTTL(b.ttl) != nil || b.conn.supports(ctx, kv.IncrementForVersion) {
+		return b.conn.write.IncrementFor(ctx, b.id, key, delta, b.ttl)
 	}
 	return b.incrementBySwap(ctx, key, delta)
 }
@@ -88,9 +89,9 @@ func (b *Bucket) CompareAndSwap(ctx context.Context, key string, version uint64,
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
 	if b.ttl != 0 {
-		return b.c.write.Change(ctx, b.id, []kv.Change{{Key: key, Check: true, Version: version, Do: kv.ChangeSet, Value: value, TTL: b.ttl}})
+		return b.conn.write.Change(ctx, b.id, []kv.Change{{Key: key, Check: true, Version: version, Do: kv.ChangeSet, Value: value, TTL: b.ttl}})
 	}
-	return b.c.write.CompareAndSwap(ctx, b.id, version, kv.Pair{Key: key, Value: value})
+	return b.conn.write.CompareAndSwap(ctx, b.id, version, kv.Pair{Key: key, Value: value})
 }
 
 // Exists reports whether key exists, without fetching its value.
@@ -136,7 +137,7 @@ func (b *Bucket) GetManyAge(ctx context.Context, keys []string) (pairs []*kv.Pai
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	pairs, err = b.c.reading(b.level, func(a time.Duration) { age = max(age, a) }).GetMany(ctx, b.id, keys)
+	pairs, err = b.conn.reading(b.level, func(a time.Duration) { age = max(age, a) }).GetMany(ctx, b.id, keys)
 	return pairs, age, err
 }
 
@@ -150,7 +151,7 @@ func (b *Bucket) SetMany(ctx context.Context, pairs []kv.Pair) error {
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	err := b.c.write.SetManyFor(ctx, b.id, pairs, b.ttl) // continues in coordinator/write.go
+	err := b.conn.write.SetManyFor(ctx, b.id, pairs, b.ttl) // continues in coordinator/write.go
 	if exceedsLimit(err, len(pairs)) && b.c.bulkLimits().CheckPairs(pairs) == nil {
 		return suggestBulk(err, "SetBulk")
 	}
@@ -164,7 +165,7 @@ func (b *Bucket) DeleteMany(ctx context.Context, keys []string) error {
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	err := b.c.write.DeleteMany(ctx, b.id, keys)
+	err := b.conn.write.DeleteMany(ctx, b.id, keys)
 	if exceedsLimit(err, len(keys)) && b.c.bulkLimits().CheckKeys(keys) == nil {
 		return suggestBulk(err, "DeleteBulk")
 	}

@@ -66,8 +66,8 @@ func (c *Client) ReadChanges(ctx context.Context, q wire.ChangeRequest) (*wire.C
 }
 
 func (c *Client) leaderChanges(ctx context.Context, r wire.BackupRequest) (*wire.ChangePage, error) {
-	if c.coord.Map().Group(r.Shard) == nil { // the parent's changes have named a new shard
-		c.coord.Refresh(ctx)
+	if c.first.coord.Map().Group(r.Shard) == nil { // the parent's changes have named a new shard
+		c.first.coord.Refresh(ctx)
 	}
 	a, sent, err := c.poll(ctx, r)
 	if err != nil {
@@ -94,7 +94,7 @@ func (c *Client) replicaChanges(
 	defer cancel()
 	q.Last, restarted = leaders.Next, true
 	var mu sync.Mutex // guards the results
-	wait.Each(slices.All(c.coord.Map().Group(q.Shard).Nodes()), func(_ int, node sharding.NodeID) {
+	wait.Each(slices.All(c.first.coord.Map().Group(q.Shard).Nodes()), func(_ int, node sharding.NodeID) {
 		page := c.changesOn(ctx, node, q)
 		mu.Lock()
 		defer mu.Unlock()
@@ -147,7 +147,7 @@ func (c *Client) KeepChanges(ctx context.Context, q wire.KeepRequest, visit func
 	ctx, cancel := context.WithTimeout(ctx, keepTimeout)
 	defer cancel()
 	var refresh sync.Once
-	wait.Each(slices.All(c.coord.Map().Nodes), func(_ int, node sharding.Node) {
+	wait.Each(slices.All(c.first.coord.Map().Nodes), func(_ int, node sharding.Node) {
 		sent := time.Now()
 		a := c.tryBackup(ctx, q.Request(node.ID))
 		if a == nil {
@@ -157,8 +157,8 @@ func (c *Client) KeepChanges(ctx context.Context, q wire.KeepRequest, visit func
 			clocks.Sent, clocks.Received = sent, time.Now()
 			visit(clocks)
 		}
-		if a.Index > c.coord.Map().Epoch { // there may be new nodes and replicas
-			refresh.Do(func() { c.coord.Refresh(ctx) })
+		if a.Index > c.first.coord.Map().Epoch { // there may be new nodes and replicas
+			refresh.Do(func() { c.first.coord.Refresh(ctx) })
 		}
 	})
 }
@@ -203,7 +203,7 @@ func (c *Client) poll(ctx context.Context, r wire.BackupRequest) (a *wire.Backup
 	defer cancel()
 	timeout := firstPollTimeout
 	tooOld := false
-	_, a, err = c.coord.Backup(ctx, r, func(ctx context.Context, r *wire.BackupRequest) ([]byte, error) {
+	_, a, err = c.first.coord.Backup(ctx, r, func(ctx context.Context, r *wire.BackupRequest) ([]byte, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		sent = time.Now()

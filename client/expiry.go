@@ -56,7 +56,7 @@ func (b *Bucket) Change(ctx context.Context, changes ...kv.Change) (uint64, erro
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return b.c.write.Change(ctx, b.id, changes)
+	return b.conn.write.Change(ctx, b.id, changes)
 }
 
 // ChangeMany applies changes to any number of keys, each on its own. Unlike with Change, the keys
@@ -76,5 +76,5 @@ func (b *Bucket) ChangeMany(ctx context.Context, changes []kv.Change) error {
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return b.c.write.ChangeMany(ctx, b.id, changes)
+	return b.conn.write.ChangeMany(ctx, b.id, changes)
 }

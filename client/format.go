@@ -25,7 +25,7 @@ type knownFormat struct {
 
 // supports reports whether the cluster is known to have a format version. A client must not find out
 // by trying a write: if the refusal were lost, the outcome would be unknown, and no shard could settle it.
-func (c *Client) supports(ctx context.Context, version int64) bool {
+func (c *connection) supports(ctx context.Context, version int64) bool {
 	if c.format.version.Load() >= version {
 		return true
 	}

@@ -15,7 +15,7 @@ func (c *Client) NodeLimits(ctx context.Context) (kv.Limits, error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
 	var status coordinator.NodeStatus
-	answer, err := c.askAny(ctx, wire.MethodStatus, nil)
+	answer, err := c.conn().askAny(ctx, wire.MethodStatus, nil)
 	if err == nil {
 		err = json.Unmarshal(answer, &status)
 	}

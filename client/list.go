@@ -133,9 +133,9 @@ func (b *Bucket) Pages(ctx context.Context, prefix string, cursor uint64) iter.S
 }
 
 // ID returns the cluster's ID and the bucket's number, which is never reused, not even for a new
-// bucket of the same name. sharding.HashString of that number and a key is the key's cursor: with
+// bucket of the same name or in another cluster. sharding.HashString of that number and a key is the key's cursor: with
 // it, ListKeys starts at the keys with that hash.
-func (b *Bucket) ID() (cluster, bucket uint64) { return b.c.coord.Map().Cluster, b.id }
+func (b *Bucket) ID() (cluster, bucket uint64) { return b.conn.coord.Map().Cluster, b.id }
 
 // Count returns how many keys begin with prefix, "" for all. The nodes examine the same keys as
 // for Keys, but send only counts.

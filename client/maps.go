@@ -31,7 +31,7 @@ func (e partlyRejected) Unwrap() error { return e.error }
 
 // firstMap retries until it gets a map or ctx ends, because a cluster that is still forming has
 // none. If the certificate is rejected, it waits only for other nodes.
-func (c *Client) firstMap(ctx context.Context) error {
+func (c *connection) firstMap(ctx context.Context) error {
 	began := time.Now()
 	var best error // the most informative error: ctx often cuts the last attempt short
 	for {
@@ -42,6 +42,7 @@ func (c *Client) firstMap(ctx context.Context) error {
 		best = err
 		switch {
 		case m != nil:
+			c.trans.SetCluster(m.Cluster)
 			c.coord.UseMap(m)
 			return nil
 		case errors.Is(err, transport.ErrIdentity):
@@ -60,14 +61,13 @@ func (c *Client) firstMap(ctx context.Context) error {
 
 // refreshMap returns a newer map from a few nodes of the current one. If none of them answers, it
 // does what fetchMap does.
-func (c *Client) refreshMap(ctx context.Context, epoch uint64) (*sharding.Map, error) {
+func (c *connection) refreshMap(ctx context.Context, epoch uint64) (*sharding.Map, error) {
 	if m := c.coord.Map(); m != nil {
 		nodes := make([]sharding.NodeID, len(m.Nodes))
 		for i := range nodes {
 			nodes[i] = m.Nodes[i].ID
 		}
-		connected := func(id sharding.NodeID) bool { return c.trans.CarrierTo(string(id)) != "" }
-		if newer, err := route.NewerMap(ctx, nodes, epoch, connected, c.call); err == nil {
+		if newer, err := route.NewerMap(ctx, nodes, epoch, c.isConnected, c.call); err == nil {
 			return newer, nil
 		}
 	}
@@ -86,7 +86,7 @@ const askTimeout = 2 * time.Second
 // answer, or for those of a majority, and returns the newest map; nil if none is newer than epoch.
 // If no node answers, it returns the most informative error: first a rejected certificate, then the
 // error of a node without a map, then the last one.
-func (c *Client) fetchMap(ctx context.Context, epoch uint64, ask mapRequest) (*sharding.Map, error) {
+func (c *connection) fetchMap(ctx context.Context, epoch uint64, ask mapRequest) (*sharding.Map, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
@@ -120,6 +120,7 @@ func (c *Client) fetchMap(ctx context.Context, epoch uint64, ask mapRequest) (*s
 	for range addrs {
 		a := <-answers
 		if a.err != nil {
+			c.noteResult(a.err) // the new cluster's nodes may have other names, so that only their addresses lead to them
 			others = others || !errors.Is(a.err, transport.ErrIdentity)
 			if errorRank(a.err) >= errorRank(err) {
 				err = a.err
@@ -147,7 +148,7 @@ func (c *Client) fetchMap(ctx context.Context, epoch uint64, ask mapRequest) (*s
 }
 
 // askMap is the mapRequest of callers that can use any newer map.
-func (c *Client) askMap(ctx context.Context, addr string, epoch uint64) (*sharding.Map, bool, error) {
+func (c *connection) askMap(ctx context.Context, addr string, epoch uint64) (*sharding.Map, bool, error) {
 	m, err := route.AskMap(epoch, func(request []byte) ([]byte, error) {
 		b, _, err := c.trans.CallAddr(ctx, addr, wire.MethodMap, request)
 		return b, err
@@ -159,7 +160,7 @@ func (c *Client) askMap(ctx context.Context, addr string, epoch uint64) (*shardi
 }
 
 // askConfirmedMap is the mapRequest of callers that need the current map. A node's own copy may be seconds old.
-func (c *Client) askConfirmedMap(ctx context.Context, addr string, epoch uint64) (m *sharding.Map, confirmed bool, err error) {
+func (c *connection) askConfirmedMap(ctx context.Context, addr string, epoch uint64) (m *sharding.Map, confirmed bool, err error) {
 	request := append(binary.BigEndian.AppendUint64(nil, epoch), wire.WholeMap, wire.ConfirmMap)
 	b, _, err := c.trans.CallAddr(ctx, addr, wire.MethodMap, request)
 	if route.CannotRead(err) { // an older node
@@ -195,7 +196,7 @@ func errorRank(err error) int {
 var errNoMap = errors.New("is not a member of a cluster yet")
 
 // explainMissingMap asks a node without a map what it is waiting for.
-func (c *Client) explainMissingMap(ctx context.Context, addr string) error {
+func (c *connection) explainMissingMap(ctx context.Context, addr string) error {
 	var s coordinator.NodeStatus
 	b, from, err := c.trans.CallAddr(ctx, addr, wire.MethodStatus, nil)
 	switch {
@@ -210,7 +211,7 @@ func (c *Client) explainMissingMap(ctx context.Context, addr string) error {
 
 // mapAddrs returns the addresses to ask for a map: Addrs, then the other nodes of the
 // current map.
-func (c *Client) mapAddrs() []string {
+func (c *connection) mapAddrs() []string {
 	addrs := slices.Clone(c.cfg.Addrs)
 	if m := c.coord.Map(); m != nil {
 		for _, n := range m.Nodes {
@@ -222,13 +223,13 @@ func (c *Client) mapAddrs() []string {
 	return addrs
 }
 
-func (c *Client) askHealth(ctx context.Context, request []byte) ([]byte, error) {
+func (c *connection) askHealth(ctx context.Context, request []byte) ([]byte, error) {
 	return c.askAny(ctx, wire.MethodHealth, request)
 }
 
 // askAny sends a request to a node that the client already uses. The node is
 // random, so that one that is cut off cannot keep the client's view outdated.
-func (c *Client) askAny(ctx context.Context, method byte, request []byte) ([]byte, error) {
+func (c *connection) askAny(ctx context.Context, method byte, request []byte) ([]byte, error) {
 	if m := c.coord.Map(); m != nil && !c.cfg.Through {
 		for _, i := range rand.Perm(len(m.Nodes)) {
 			if node := string(m.Nodes[i].ID); c.trans.CarrierTo(node) != "" {

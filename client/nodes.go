@@ -8,7 +8,6 @@ import (
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -23,18 +22,19 @@ func (c *Client) Nodes(ctx context.Context) (*sharding.Map, error) {
 	defer cancel()
 	for {
 		began := time.Now()
-		known := c.coord.Map()
+		conn := c.conn()
+		known := conn.coord.Map()
 		epoch := known.Epoch
 		if known.IsView() { // the whole map has the same epoch
 			epoch--
 		}
-		m, err := c.fetchMap(ctx, epoch, c.askConfirmedMap)
+		m, err := conn.fetchMap(ctx, epoch, conn.askConfirmedMap)
 		if m != nil {
-			c.coord.UseMap(m)
+			conn.coord.UseMap(m)
 		}
 		switch {
 		case err == nil:
-			return c.coord.Map(), nil
+			return conn.coord.Map(), nil
 		case ctx.Err() != nil, time.Since(began) < askTimeout: // otherwise the nodes may only be slow
 			return nil, fmt.Errorf("%w: the cluster's map: %w", kv.ErrUnavailable, err)
 		}
@@ -48,7 +48,7 @@ func (c *Client) Nodes(ctx context.Context) (*sharding.Map, error) {
 func (c *Client) AddNode(ctx context.Context, addr string) error {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return c.coord.AddNode(ctx, addr)
+	return c.conn().coord.AddNode(ctx, addr)
 }
 
 // NodeMissing reports whether AddNode or ReplaceNode failed because no node answered at the
@@ -62,7 +62,7 @@ func NodeMissing(err error) bool {
 func (c *Client) RemoveNode(ctx context.Context, name string) error {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return c.coord.RemoveNode(ctx, sharding.NodeID(name))
+	return c.conn().coord.RemoveNode(ctx, sharding.NodeID(name))
 }
 
 // ReplaceNode replaces the named node with the node at addr, which is either the same node with an
@@ -71,7 +71,7 @@ func (c *Client) RemoveNode(ctx context.Context, name string) error {
 func (c *Client) ReplaceNode(ctx context.Context, name, addr string) error {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return c.coord.ReplaceNode(ctx, sharding.NodeID(name), addr)
+	return c.conn().coord.ReplaceNode(ctx, sharding.NodeID(name), addr)
 }
 
 // DrainNode makes a node hand over its leaderships, and makes clients avoid it, until UndrainNode is
@@ -80,14 +80,14 @@ func (c *Client) ReplaceNode(ctx context.Context, name, addr string) error {
 func (c *Client) DrainNode(ctx context.Context, name string) error {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return c.coord.SetDrained(ctx, sharding.NodeID(name), true)
+	return c.conn().coord.SetDrained(ctx, sharding.NodeID(name), true)
 }
 
 // UndrainNode undoes DrainNode. It also succeeds if the node is not drained.
 func (c *Client) UndrainNode(ctx context.Context, name string) error {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return c.coord.SetDrained(ctx, sharding.NodeID(name), false)
+	return c.conn().coord.SetDrained(ctx, sharding.NodeID(name), false)
 }
 
 // SplitShard splits a shard in halves, while it serves. It returns the number of the new shard, which
@@ -95,7 +95,7 @@ func (c *Client) UndrainNode(ctx context.Context, name string) error {
 func (c *Client) SplitShard(ctx context.Context, shard sharding.Shard) (child sharding.Shard, err error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return c.coord.SplitShard(ctx, shard)
+	return c.conn().coord.SplitShard(ctx, shard)
 }
 
 // Regroup makes the cluster gather its shards in copysets, and keep them there. This cannot be undone. Replicas
@@ -103,7 +103,7 @@ func (c *Client) SplitShard(ctx context.Context, shard sharding.Shard) (child sh
 func (c *Client) Regroup(ctx context.Context) error {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return c.coord.Regroup(ctx)
+	return c.conn().coord.Regroup(ctx)
 }
 
 // Hash returns the hash of a node's replica of a shard, the number of rows it covers and their log
@@ -113,7 +113,7 @@ func (c *Client) Regroup(ctx context.Context) error {
 func (c *Client) Hash(ctx context.Context, node sharding.NodeID, shard sharding.Shard) (index, term, hash, rows uint64, err error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	b, err := c.callNode(ctx, node, wire.MethodHash, wire.AppendShardRequest(nil, shard))
+	b, err := c.conn().callNode(ctx, node, wire.MethodHash, wire.AppendShardRequest(nil, shard))
 	var a wire.HashAnswer
 	if err == nil {
 		a, err = wire.DecodeHashAnswer(b)
@@ -129,7 +129,7 @@ func (c *Client) Hash(ctx context.Context, node sharding.NodeID, shard sharding.
 func (c *Client) HashAt(ctx context.Context, node sharding.NodeID, q wire.HashAtRequest) (a wire.HashAtAnswer, err error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	b, err := c.callNode(ctx, node, wire.MethodHash, q.Append(nil))
+	b, err := c.conn().callNode(ctx, node, wire.MethodHash, q.Append(nil))
 	if err == nil {
 		a, err = wire.DecodeHashAtAnswer(b)
 	} else if route.CannotRead(err) {
@@ -146,22 +146,4 @@ func hashError(node sharding.NodeID, shard sharding.Shard, err error) error {
 		return fmt.Errorf("%w: the hash of shard %d on node %s: %s", kv.ErrAccessDenied, shard, node, kv.Detail(kv.ErrAccessDenied, remote.Message))
 	}
 	return fmt.Errorf("%w: the hash of shard %d on node %s: %w", kv.ErrUnavailable, shard, node, err)
-}
-
-// handshakeWait is how long a call that only one node can answer waits for a connection: distant
-// nodes need several times as long as nearby ones.
-const handshakeWait = time.Second
-
-// callNode calls a node that no other node can stand in for.
-func (c *Client) callNode(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
-	for began := time.Now(); ; {
-		answer, err := c.trans.Call(ctx, string(node), method, request)
-		if !wasNotSent(err) {
-			return answer, err
-		}
-		c.coord.RefreshSoon() // the node may have joined or moved
-		if time.Since(began) > handshakeWait || !wait.For(ctx, retryPause) {
-			return nil, err
-		}
-	}
 }

@@ -18,7 +18,7 @@ import (
 func (c *Client) SetOrdered(ctx context.Context, name string, ordered bool) error {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return c.store.SetOrdered(ctx, name, ordered)
+	return c.conn().store.SetOrdered(ctx, name, ordered)
 }
 
 // BucketInfo returns the options of a bucket, and whether its index is complete. It returns
@@ -26,7 +26,7 @@ func (c *Client) SetOrdered(ctx context.Context, name string, ordered bool) erro
 func (c *Client) BucketInfo(ctx context.Context, name string) (kv.BucketInfo, error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return c.store.BucketInfo(ctx, name)
+	return c.conn().store.BucketInfo(ctx, name)
 }
 
 // Ordered reports whether the bucket is ordered now. It costs as much as reading one key.
@@ -65,5 +65,5 @@ func (b *Bucket) DeleteRange(ctx context.Context, r kv.Range) (deleted int, err 
 
 // RangePages is RangeKeys in pages of 1 to 1,000 keys.
 func (b *Bucket) RangePages(ctx context.Context, r kv.Range) iter.Seq2[[]string, error] {
-	return scan.Range(ctx, b.c.coord.Map(), b.list, r, 0)
+	return scan.Range(ctx, b.conn.coord.Map(), b.list, r, 0)
 }

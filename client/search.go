@@ -51,7 +51,7 @@ func (b *Bucket) search(ctx context.Context, cursor uint64, f coordinator.Filter
 		var all sync.WaitGroup
 		defer all.Wait()
 		defer stop()
-		left := shardRanges(b.c.coord.Map(), cursor)
+		left := shardRanges(b.conn.coord.Map(), cursor)
 		next := left // ranges that are not being searched yet
 		for ; len(left) > 0; left = left[1:] {
 			for ; len(next) > 0 && len(left)-len(next) < parallelSearches; next = next[1:] {

@@ -11,14 +11,14 @@ import (
 func (c *Client) BucketSizes(ctx context.Context) ([]kv.BucketSize, error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return c.store.BucketSizes(ctx)
+	return c.conn().store.BucketSizes(ctx)
 }
 
 // BucketSize is BucketSizes for one bucket. It returns kv.ErrNoSuchStore if the bucket does not exist.
 func (c *Client) BucketSize(ctx context.Context, name string) (kv.BucketSize, error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return c.store.BucketSize(ctx, name)
+	return c.conn().store.BucketSize(ctx, name)
 }
 
 // SetQuota limits the bytes of a bucket's keys and values; 0 removes the limit. Within seconds after a bucket has
@@ -28,5 +28,5 @@ func (c *Client) BucketSize(ctx context.Context, name string) (kv.BucketSize, er
 func (c *Client) SetQuota(ctx context.Context, name string, bytes int64) error {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return c.store.SetQuota(ctx, name, bytes)
+	return c.conn().store.SetQuota(ctx, name, bytes)
 }

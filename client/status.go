@@ -32,23 +32,27 @@ func (c *Client) Status(ctx context.Context) ([]Status, error) {
 	}
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
+	return c.conn().status(ctx), nil
+}
+
+func (c *connection) status(ctx context.Context) []Status {
 	c.coord.Refresh(ctx) // a node's address may have changed
 	m := c.coord.Map()
 	answers := c.statusOfAll(ctx, m, nil)
 	newer := c.reportedMap(ctx, m.Epoch, answers)
 	if newer == nil {
-		return answers, nil
+		return answers
 	}
 	c.coord.UseMap(newer) // nodes may have joined, left or moved
 	known := make(map[string]Status)
 	for i, n := range m.Nodes {
 		known[n.Addr] = answers[i]
 	}
-	return c.statusOfAll(ctx, newer, known), nil
+	return c.statusOfAll(ctx, newer, known)
 }
 
 // reportedMap fetches the newest map that a node has reported. It returns nil if none is newer than epoch.
-func (c *Client) reportedMap(ctx context.Context, epoch uint64, answers []Status) *sharding.Map {
+func (c *connection) reportedMap(ctx context.Context, epoch uint64, answers []Status) *sharding.Map {
 	addr, newest := "", epoch
 	for _, s := range answers {
 		if s.Err == nil && s.Status.Epoch > newest {
@@ -65,7 +69,7 @@ func (c *Client) reportedMap(ctx context.Context, epoch uint64, answers []Status
 }
 
 // statusOfAll returns the status of each node of a map. It reuses the known results, by the address that was asked.
-func (c *Client) statusOfAll(ctx context.Context, m *sharding.Map, known map[string]Status) []Status {
+func (c *connection) statusOfAll(ctx context.Context, m *sharding.Map, known map[string]Status) []Status {
 	search := addressSearch{c: c, m: m, asked: make(map[string]bool), waiting: make(map[sharding.NodeID]Status)}
 	searching, stop := context.WithCancel(ctx)
 	defer stop()
@@ -94,7 +98,7 @@ func (c *Client) statusOfAll(ctx context.Context, m *sharding.Map, known map[str
 // statusTimeout bounds the wait for each node, so that a dead node does not delay the result.
 const statusTimeout = 2 * time.Second
 
-func (c *Client) nodeStatus(ctx context.Context, n sharding.Node) Status {
+func (c *connection) nodeStatus(ctx context.Context, n sharding.Node) Status {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	s := Status{Node: n.ID, Addr: n.Addr, Sent: time.Now()}
@@ -114,7 +118,7 @@ func (c *Client) nodeStatus(ctx context.Context, n sharding.Node) Status {
 // data directory cannot report a new address to the map. The search runs while the old address is still being
 // tried, because that may take all of the caller's time.
 type addressSearch struct {
-	c      *Client
+	c      *connection
 	m      *sharding.Map
 	asking sync.WaitGroup
 

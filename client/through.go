@@ -17,7 +17,7 @@ const moveInterval = time.Second
 
 // leaveIfExcluded moves later calls away from the node that has answered at an index of Addrs, if it
 // is slow or drained. The search runs in the background, because the other nodes may hang.
-func (c *Client) leaveIfExcluded(at uint32, node string) {
+func (c *connection) leaveIfExcluded(at uint32, node string) {
 	if len(c.cfg.Addrs) == 1 || !c.coord.Health().Excluded(sharding.NodeID(node)) || c.moving.Swap(true) {
 		return
 	}
@@ -34,7 +34,7 @@ func (c *Client) leaveIfExcluded(at uint32, node string) {
 
 // isHealthy reports whether a healthy node answers at an address. Only its answer tells which node
 // that is: the address may be a proxy's.
-func (c *Client) isHealthy(addr string) bool {
+func (c *connection) isHealthy(addr string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
 	var node sharding.NodeID

@@ -24,12 +24,12 @@ func (c *Client) Top(ctx context.Context, bucket string, rows int) (top kv.Top, 
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
 	request := wire.TopRequest{Bucket: bucket, Rows: uint32(rows)}.Append(nil)
-	answer, err := c.callThrough(ctx, wire.MethodTop, request)
+	answer, err := c.conn().callThrough(ctx, wire.MethodTop, request)
 	for _, addr := range c.cfg.Addrs {
 		if !route.LacksMethod(err) {
 			break
 		}
-		if newer, _, failed := c.trans.CallAddr(ctx, addr, wire.MethodTop, request); !wasNotSent(failed) {
+		if newer, _, failed := c.conn().trans.CallAddr(ctx, addr, wire.MethodTop, request); !wasNotSent(failed) {
 			answer, err = newer, failed
 		}
 	}

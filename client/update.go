@@ -58,7 +58,7 @@ func (b *Bucket) update(ctx context.Context, op, key string, modify func([]byte,
 		if change.Value, err = modify(change.Value, old != nil); err != nil {
 			return err
 		}
-		_, err = b.c.write.Change(ctx, b.id, []kv.Change{change})
+		_, err = b.conn.write.Change(ctx, b.id, []kv.Change{change})
 		if kv.CodeOf(err) != kv.CodeConflict { // unlike errors.Is, CodeOf ranks an unknown outcome first
 			return withOp(err, op)
 		}

@@ -19,7 +19,7 @@ func (c *Client) Users(ctx context.Context) ([]kv.User, error) {
 // User returns the user that the client's certificate names, or "" for the certificate of a node,
 // which has all permissions.
 func (c *Client) User() string {
-	own := c.trans.Self()
+	own := c.conn().trans.Self()
 	if own.Role == certs.RoleNode {
 		return ""
 	}
@@ -90,5 +90,5 @@ func (c *Client) users(ctx context.Context, r wire.UserRequest) (wire.UserAnswer
 	}
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return c.coord.Users(ctx, r)
+	return c.conn().coord.Users(ctx, r)
 }

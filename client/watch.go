@@ -77,12 +77,12 @@ func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, e
 		return errTooManyWatches
 	}
 	defer b.c.watches.Release(1)
-	w, err := b.c.store.Watch(ctx, watch.Options{Bucket: b.id, Prefix: o.Prefix, KeysOnly: o.KeysOnly, Token: o.From})
+	w, err := b.conn.store.Watch(ctx, watch.Options{Bucket: b.id, Prefix: o.Prefix, KeysOnly: o.KeysOnly, Token: o.From})
 	if err != nil {
 		return err
 	}
 	defer w.Close()
-	existing := b.c.watchReads
+	existing := b.conn.watchReads
 	if b.level == kv.Leader { // a weaker level could miss a change that precedes the first event
 		existing.from = b.reads
 	}

@@ -258,9 +258,9 @@ func (b *batch) noteFailure(t *route.Table, x *exchange) (suspected bool) {
 		b.fail(class)
 	case errors.Is(class, kv.ErrBusy):
 		b.busyErr = class
-	case errors.Is(err, transport.ErrClosed) && b.op.Reads():
+	case transport.IsFinal(err) && b.op.Reads():
 		b.fail(fmt.Errorf("%w: %w", kv.ErrUnavailable, err))
-	case errors.Is(err, transport.ErrClosed):
+	case transport.IsFinal(err):
 		b.fail(class)
 	case lacksOperation(b.op, err), b.op.Reads() && remote:
 		b.fail(fmt.Errorf("%w: %w", kv.ErrInvalid, err))

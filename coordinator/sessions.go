@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 
@@ -113,4 +114,10 @@ func (s *Session) hasRoom() bool {
 // Retry is Session.Retry, for the writes of all sessions.
 func (p *Sessions) Retry(ctx context.Context, failed error) (value int64, err error) {
 	return p.next().Retry(ctx, failed)
+}
+
+// Began reports whether failed is the error of a write that these sessions have kept for Retry.
+func (p *Sessions) Began(failed error) bool {
+	held, ok := errors.AsType[*heldError](failed)
+	return ok && held.session.retryable == &p.retryable
 }

@@ -171,7 +171,7 @@ func (t *Through) execute(ctx context.Context, w *writeCall) error {
 			return err
 		}
 		switch {
-		case errors.Is(err, kv.ErrAccessDenied), errors.Is(err, transport.ErrClosed), errors.Is(err, wire.ErrTimeUp):
+		case errors.Is(err, kv.ErrAccessDenied), transport.IsFinal(err), errors.Is(err, wire.ErrTimeUp):
 			return err
 		case errors.Is(err, kv.ErrBusy):
 			busy++
@@ -250,7 +250,7 @@ func (t *Through) newClient(ctx context.Context) (uint64, error) {
 		id, err := admin.NewClient(attempt, t.Buckets)
 		cancel()
 		again := errors.Is(err, kv.ErrUnavailable) || errors.Is(err, kv.ErrBusy)
-		if !again || errors.Is(err, transport.ErrClosed) || !backoff.Wait(ctx, false) {
+		if !again || transport.IsFinal(err) || !backoff.Wait(ctx, false) {
 			return id, err
 		}
 	}

@@ -89,7 +89,7 @@ func DeleteByID(ctx context.Context, b Buckets, name string, id uint64) error {
 			return nil
 		case err == nil, lost == nil && !errors.Is(err, kv.ErrUnknown):
 			return err
-		case !errors.Is(err, kv.ErrUnknown) || errors.Is(err, transport.ErrClosed):
+		case !errors.Is(err, kv.ErrUnknown) || transport.IsFinal(err):
 			return route.UnknownOutcome(err)
 		}
 		lost = err

@@ -19,7 +19,7 @@ type AnyNode func(ctx context.Context, method byte, request []byte) ([]byte, err
 func (call AnyNode) Read(ctx context.Context, method byte, request []byte) ([]byte, error) {
 	for backoff := (Backoff{}); ; {
 		answer, err := call(ctx, method, request)
-		if !errors.Is(err, transport.ErrLost) || errors.Is(err, transport.ErrClosed) || ctx.Err() != nil || !backoff.Wait(ctx, true) {
+		if !errors.Is(err, transport.ErrLost) || transport.IsFinal(err) || ctx.Err() != nil || !backoff.Wait(ctx, true) {
 			return answer, err
 		}
 	}

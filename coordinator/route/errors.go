@@ -62,7 +62,7 @@ func IsTemporary(code kv.Code) bool {
 
 // Passes reports whether a failed request did nothing and may succeed later.
 func Passes(err error) bool {
-	return (errors.Is(err, kv.ErrUnavailable) || errors.Is(err, kv.ErrBusy)) && !errors.Is(err, transport.ErrClosed)
+	return (errors.Is(err, kv.ErrUnavailable) || errors.Is(err, kv.ErrBusy)) && !transport.IsFinal(err)
 }
 
 // RefusedBecause returns the verdict on a part of which nothing was done.

@@ -84,7 +84,7 @@ func (r *Router) refreshOnce() {
 // noteUnreached fetches the map if a request did not reach its node or got no answer, and its
 // caller still waits: the node may have a new address.
 func (r *Router) noteUnreached(ctx context.Context, err error) {
-	if ctx.Err() == nil && (errors.Is(err, transport.ErrNotSent) || errors.Is(err, transport.ErrLost)) && !errors.Is(err, transport.ErrClosed) {
+	if ctx.Err() == nil && (errors.Is(err, transport.ErrNotSent) || errors.Is(err, transport.ErrLost)) && !transport.IsFinal(err) {
 		r.RefreshSoon()
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -88,6 +89,9 @@ func withChildOf(old, m *sharding.Map) *sharding.Map {
 // newer reports whether m replaces old. Maps of the same epoch differ if one is a view, or lacks the child
 // of a shard that is splitting.
 func newer(m, old *sharding.Map) bool {
+	if m.Cluster != old.Cluster && !numbering.Continues(m, old) { // older nodes answer clients of any cluster
+		return false
+	}
 	if m.IsView() && old.Lanes > 0 { // a late answer: the next one has the whole map
 		return false
 	}

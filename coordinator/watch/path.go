@@ -58,7 +58,7 @@ func (c *Service) noteAnswer(w *answer) (redirected bool, err error) {
 	t := c.router.Current()
 	if w.err != nil {
 		class := route.NoAnswer(w.err, kv.ErrUnavailable)
-		if errors.Is(class, kv.ErrAccessDenied) || errors.Is(class, transport.ErrClosed) {
+		if errors.Is(class, kv.ErrAccessDenied) || transport.IsFinal(class) {
 			return false, class
 		}
 		for _, p := range w.ask.parts {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/kv"
@@ -87,6 +88,8 @@ func (f *follower) repeat(
 			return nil
 		case errors.Is(err, kv.ErrAccessDenied), errors.Is(err, ErrOtherCluster):
 			return err
+		case errors.Is(err, client.ErrClusterReplaced):
+			return fmt.Errorf("%w: %s holds cluster %s, which has been replaced", ErrOtherCluster, f.to.text, f.cluster)
 		case err != nil && !reported && time.Since(succeeded) > quietFailures:
 			f.Note(fmt.Sprintf("cannot read %s, and will keep trying: %v", what, err))
 			reported = true

@@ -1,0 +1,222 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/watch"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
+)
+
+// catalogue has the operations on buckets, and reads has those on keys. The client's own
+// coordinator serves both or, with Config.Through, that of a node.
+type catalogue interface {
+	OpenBucket(ctx context.Context, name string) (uint64, error)
+	FindBucket(ctx context.Context, name string) (uint64, error)
+	CreateBucketWith(ctx context.Context, name string, o kv.BucketOptions) error
+	SetOrdered(ctx context.Context, name string, ordered bool) error
+	BucketInfo(ctx context.Context, name string) (kv.BucketInfo, error)
+	DeleteBucket(ctx context.Context, name string) error
+	ListBuckets(ctx context.Context) ([]string, error)
+	BucketSizes(ctx context.Context) ([]kv.BucketSize, error)
+	BucketSize(ctx context.Context, name string) (kv.BucketSize, error)
+	SetQuota(ctx context.Context, name string, bytes int64) error
+	Watch(ctx context.Context, o watch.Options) (*watch.Watcher, error)
+}
+
+type reads interface {
+	GetMany(ctx context.Context, bucket uint64, keys []string) ([]*kv.Pair, error)
+	GetVersion(ctx context.Context, bucket uint64, key string) (value []byte, version uint64, found bool, err error)
+	Exists(ctx context.Context, bucket uint64, keys []string) ([]bool, error)
+	Items(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error)
+	List(ctx context.Context, bucket, cursor uint64) (keys []string, next uint64, err error)
+	ListFiltered(ctx context.Context, bucket, cursor uint64, f coordinator.Filter) (coordinator.Page, error)
+}
+
+// connection is everything that ties a Client to one cluster: the transport, the map and the sessions. A Bucket
+// keeps the connection that has opened it.
+type connection struct {
+	client     *Client
+	cfg        Config
+	trans      *transport.Transport
+	coord      *coordinator.Coordinator // with Through, used only for the map
+	store      catalogue
+	write      *coordinator.Sessions
+	reading    func(level kv.Level, aged func(age time.Duration)) reads
+	watchReads watchReads
+
+	lastAnswered atomic.Uint32 // with Through: index in Addrs of the node that answered last; initially, of one that had a map
+	moving       atomic.Bool   // with Through: set during a search for a healthy node, and the pause after it
+	reachability reachability
+	format       knownFormat
+
+	// These fields belong to replaced.go.
+	replaced   atomic.Pointer[string] // why the cluster counts as replaced; nil if it does not
+	rolledBack atomic.Bool            // the map is from a lost history, so the cluster cannot return
+	unchecked  atomic.Bool            // no check has succeeded since the last outage
+	checking   atomic.Bool            // set during a check, and the pause after it
+}
+
+// connectWait is how long a request waits for the first connection to a node before it tries
+// another one. Nearby nodes connect faster. Distant ones keep connecting meanwhile, and are ready
+// when they are tried again.
+const connectWait = 250 * time.Millisecond
+
+// connect connects to the cluster that answers at a client's addresses.
+func connect(ctx context.Context, client *Client) (_ *connection, err error) {
+	cfg := client.cfg
+	c := &connection{client: client, cfg: cfg, reachability: reachability{log: cfg.Logger}}
+	c.trans, err = transport.Open(transport.Config{
+		CAFile: cfg.CAFile, CertFile: cfg.CertFile, KeyFile: cfg.KeyFile, Certificates: cfg.Certificates, Dial: cfg.Dial,
+		Resolve: c.resolve, ConnectWait: connectWait, Carrier: transport.Carrier(cfg.Carrier),
+		Lost: c.noteLoss, Logger: cfg.Logger,
+	})
+	switch {
+	case errors.Is(err, certs.ErrExpired):
+		return nil, fmt.Errorf("open client: %w: %w; `manykv cert renew` makes them", kv.ErrAccessDenied, err)
+	case err != nil:
+		return nil, fmt.Errorf("open client: %w", err)
+	}
+	c.coord, err = coordinator.New(coordinator.Config{
+		Call: c.call, FetchMap: c.refreshMap, Nearby: true, Zone: cmp.Or(cfg.Zone, os.Getenv("MANYKV_ZONE")), Limits: cfg.Limits, Tracer: cfg.Tracer,
+		AskHealth: c.askHealth,
+	})
+	if err != nil {
+		return nil, errors.Join(err, c.trans.Close())
+	}
+	c.store, c.write = c.coord, c.coord.NewSessions()
+	c.reading = func(level kv.Level, aged func(time.Duration)) reads { return c.coord.Reading(level, aged) }
+	if cfg.Through {
+		through := c.coord.Through(c.callThrough)
+		c.store, c.write = through, through.NewSessions()
+		c.reading = func(level kv.Level, aged func(time.Duration)) reads { return through.Reading(level, aged) }
+	}
+	c.watchReads = watchReads{c.reading(kv.Linearizable, nil), semaphore.NewWeighted(maxWatchReads)}
+	if err := c.firstMap(ctx); err != nil {
+		return nil, errors.Join(fmt.Errorf("open client: %w", err), c.trans.Close())
+	}
+	if !cfg.Through {
+		c.coord.FetchZones(ctx)
+	}
+	return c, nil
+}
+
+// majorityWait is how long a client with stale reads waits for a majority to look up a bucket.
+// After that, any node may answer from its own state.
+const majorityWait = time.Second
+
+func (c *connection) openBucket(ctx context.Context, name string) (uint64, error) {
+	if c.cfg.Read != kv.Stale {
+		return c.store.OpenBucket(ctx, name)
+	}
+	confirmed, cancel := context.WithTimeout(ctx, majorityWait)
+	defer cancel()
+	id, err := c.store.OpenBucket(confirmed, name)
+	if errors.Is(err, kv.ErrUnavailable) && ctx.Err() == nil {
+		id, err = c.store.FindBucket(ctx, name)
+	}
+	return id, err
+}
+
+func (c *connection) isConnected(node sharding.NodeID) bool {
+	return c.trans.CarrierTo(string(node)) != ""
+}
+
+// resolve returns a node's address according to the current map.
+func (c *connection) resolve(node string) (string, bool) {
+	m := c.coord.Map()
+	if m == nil {
+		return "", false
+	}
+	n, ok := m.Node(sharding.NodeID(node))
+	return n.Addr, ok
+}
+
+func (c *connection) call(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
+	if err := c.checkReplaced(); err != nil {
+		return nil, err
+	}
+	answer, err := c.trans.Call(ctx, string(node), method, request)
+	c.noteResult(err)
+	c.reachability.note(ctx, string(node), err)
+	return answer, err
+}
+
+// retryPause separates attempts while no node is reachable or has a map. It is short compared with
+// the restart of a node or the formation of a cluster.
+const retryPause = 100 * time.Millisecond
+
+// callThrough tries the nodes of Addrs in turn, starting with the one that answered
+// last, until one accepts the request or ctx ends.
+func (c *connection) callThrough(ctx context.Context, method byte, request []byte) ([]byte, error) {
+	for {
+		answer, err := c.callAny(ctx, method, request)
+		if !wasNotSent(err) || !wait.For(ctx, wait.Jitter(retryPause)) {
+			return answer, err
+		}
+	}
+}
+
+// wasNotSent reports whether a request was not sent and may be tried again.
+func wasNotSent(err error) bool {
+	return errors.Is(err, transport.ErrNotSent) && !errors.Is(err, transport.ErrIdentity) && !transport.IsFinal(err)
+}
+
+// callAny tries each node of Addrs once, until one accepts the request.
+func (c *connection) callAny(ctx context.Context, method byte, request []byte) (answer []byte, err error) {
+	if err := c.checkReplaced(); err != nil {
+		return nil, err
+	}
+	nodes := uint32(len(c.cfg.Addrs))
+	first := c.lastAnswered.Load()
+	for i := range nodes {
+		at := (first + i) % nodes
+		var from certs.Identity
+		answer, from, err = c.trans.CallAddr(ctx, c.cfg.Addrs[at], method, request)
+		c.noteResult(err)
+		c.reachability.note(ctx, c.cfg.Addrs[at], err)
+		if errors.Is(err, transport.ErrNotSent) {
+			continue
+		}
+		if errors.Is(err, transport.ErrLost) {
+			at = (at + 1) % nodes // this node may hang: start the next call with another one
+		}
+		c.lastAnswered.CompareAndSwap(first, at)
+		if err == nil {
+			c.leaveIfExcluded(at, from.Name)
+		}
+		return answer, err
+	}
+	return nil, err
+}
+
+// handshakeWait is how long a call that only one node can answer waits for a connection: distant
+// nodes need several times as long as nearby ones.
+const handshakeWait = time.Second
+
+// callNode calls a node that no other node can stand in for.
+func (c *connection) callNode(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
+	for began := time.Now(); ; {
+		answer, err := c.trans.Call(ctx, string(node), method, request)
+		c.noteResult(err)
+		if !wasNotSent(err) {
+			return answer, err
+		}
+		c.coord.RefreshSoon() // the node may have joined or moved
+		if time.Since(began) > handshakeWait || !wait.For(ctx, retryPause) {
+			return nil, err
+		}
+	}
+}
