@@ -9,6 +9,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/audit"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 	"github.com/manykv/manykv/transport/certs"
@@ -44,6 +45,20 @@ func (n *Node) serveClient(ctx context.Context, from certs.Identity, method byte
 		return access.Visible(account, answer)
 	}
 	return answer, nil
+}
+
+// hasPairs reports whether one of the node's replicas has pairs of a bucket.
+func (n *Node) hasPairs(ctx context.Context, bucket uint64) bool {
+	first := fsm.Listing{Bucket: bucket, MaxKeys: 1, MaxBytes: n.cfg.Limits.AnswerBytes}
+	for _, r := range n.replicas.All() {
+		if r.Data() == nil || !r.Can().Serve {
+			continue
+		}
+		if page, err := r.Data().List(ctx, &first); err == nil && len(page.Keys) > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // DefaultUser is the user of clients that authenticate with a secret but no name.

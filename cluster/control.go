@@ -16,6 +16,9 @@ const controlTick = 500 * time.Millisecond
 // run is the control goroutine: it waits for a valid certificate, founds or rejoins the cluster,
 // opens the replicas that the map places on this node, and keeps leaders where they belong.
 func (n *Node) run() {
+	if n.member.Fenced() != "" {
+		return
+	}
 	n.background(n.member.SaveAnnounced)
 	err := n.awaitCertificate(n.ctx)
 	switch {
@@ -29,6 +32,7 @@ func (n *Node) run() {
 	if err == nil {
 		n.start(n.member.Announce)
 		n.start(n.member.WatchForDuplicate)
+		n.start(n.member.WatchClaims)
 		first, err = n.dir.Founded().FirstMap()
 	}
 	if err == nil {
@@ -63,6 +67,7 @@ func (n *Node) run() {
 			err = n.replicas.OpenPlaced(n.peers.Map())
 			n.surplus = true
 			n.spreadMap()
+			n.warnIfOutgrown(n.peers.Map())
 		case <-n.peers.Behind:
 			n.peers.Refresh(n.ctx)
 			refreshed = time.Now()

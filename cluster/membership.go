@@ -4,9 +4,14 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/manykv/manykv/cluster/internal/access"
 	"github.com/manykv/manykv/cluster/internal/membership"
+	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // MinStaying is how many nodes must remain when a node leaves by itself. With fewer, losing one
@@ -26,11 +31,45 @@ func (n *Node) newMember() *membership.Member {
 		AutoJoin: n.cfg.AutoJoin, AutoReplace: n.cfg.AutoReplace,
 		Shards: n.cfg.Shards, Replicas: n.cfg.Replicas, Lanes: n.cfg.lanes, Zone: n.cfg.Zone,
 		Dir: n.dir, Processes: n.processes, LastRecord: n.logs.LastRecord,
-		Peers: n.peers, Network: network{n}, Gossip: n.gossip,
+		Peers: n.peers, Network: network{n}, Gossip: n.gossip, SetCluster: func(id uint64) { n.trans.SetCluster(id) },
 		Version: n.controller.Version, AdoptVersion: n.controller.AdoptVersion, Remove: n.coord.RemoveNode,
 		Held:   func() int { return len(n.replicas.All()) },
 		Logger: n.cfg.Logger,
 	}))
+}
+
+// checkFence returns an error once the node has yielded to another cluster. It then neither serves nor sends requests.
+func (n *Node) checkFence() error {
+	if reason := n.member.Fenced(); reason != "" {
+		return fmt.Errorf("node %s serves nothing: %s", n.self.Name, reason)
+	}
+	return nil
+}
+
+// serveFenced answers like a node that is not a member: it only says who it is, and why it does not serve.
+func (n *Node) serveFenced(ctx context.Context, from certs.Identity, method byte, request []byte) ([]byte, error) {
+	if method == wire.MethodStatus || method == peer.MethodHello && from.Role == certs.RoleNode {
+		return n.serve(ctx, from, method, request)
+	}
+	return access.Refuse(method, request, fmt.Errorf("%w: %w", kv.ErrUnavailable, n.checkFence()))
+}
+
+// clusterID returns the ID of the cluster for which the node serves, or 0.
+func (n *Node) clusterID() uint64 {
+	if f := n.dir.Founded(); f != nil && n.member.Fenced() == "" {
+		return f.Cluster
+	}
+	return 0
+}
+
+// warnIfOutgrown warns once if the node could form a second cluster without the other members.
+func (n *Node) warnIfOutgrown(m *sharding.Map) {
+	if expect := n.cfg.BootstrapExpect; 0 < expect && expect < len(m.Nodes) {
+		n.outgrown.Do(func() {
+			n.cfg.Logger.Warn("the cluster has outgrown its founders, which could form a second one after losing their disks",
+				"nodes", len(m.Nodes), "founders", expect, "do", "set "+n.cfg.ExpectSetting+" to 0")
+		})
+	}
 }
 
 // Leave moves the node's replicas to other nodes and removes it from its cluster. The node

@@ -93,6 +93,7 @@ type Node struct {
 	ctx      context.Context // ends when the node stops; its cause says why
 	stop     context.CancelCauseFunc
 	control  sync.WaitGroup
+	outgrown sync.Once
 	retiring sync.Once
 	closing  sync.Once
 	closed   error

@@ -54,6 +54,9 @@ func (n *Node) open() error {
 	if err := n.build(); err != nil {
 		return err
 	}
+	if err := n.member.LoadFence(); err != nil {
+		return err
+	}
 	return n.connect()
 }
 
@@ -140,7 +143,7 @@ func (n *Node) build() (err error) {
 	n.disks = n.newDisks()
 	n.controller = n.newController()
 	n.access = access.New(access.Config{
-		Catalogue: n.catalog, Confirmed: n.controller.Confirmed, HearsLeader: n.receivesMaps, Peers: n.peers, Dir: n.dir,
+		Catalogue: n.catalog, Confirmed: n.controller.Confirmed, HearsLeader: n.receivesMaps, Peers: n.peers, Dir: n.dir, HasPairs: n.hasPairs,
 		Caller: func(state *tls.ConnectionState) (certs.Identity, error) { return n.trans.Caller(state) },
 		Logger: n.cfg.Logger,
 	})
@@ -223,7 +226,7 @@ func (n *Node) connect() error {
 		return err
 	}
 	n.trans, err = transport.Open(n.withFaults(probed(n, transport.Config{
-		Listen: n.cfg.Listen, Carrier: transport.Carrier(n.cfg.Carrier),
+		Listen: n.cfg.Listen, Carrier: transport.Carrier(n.cfg.Carrier), Cluster: n.clusterID(), Stranger: n.member.NoteStranger,
 		CAFile: n.cfg.CAFile, CertFile: n.cfg.CertFile, KeyFile: n.cfg.KeyFile,
 		Accept: true, Fatal: n.fail, Handle: n.handle, Quick: n.answersAtOnce, LongPoll: isLongPoll, Release: n.requests.Release,
 		Receive: n.replicas.Net.Receive, Bulk: n.replicas.Net.ReceiveBulk, BulkRate: n.cfg.TransferRateBytes, Lost: n.connectionLost,
@@ -285,6 +288,9 @@ func (n *Node) advertised() (string, error) {
 type network struct{ n *Node }
 
 func (t network) Call(ctx context.Context, to sharding.NodeID, method byte, request []byte) ([]byte, error) {
+	if err := t.n.checkFence(); err != nil {
+		return nil, fmt.Errorf("%w: %w: %w", transport.ErrNotSent, transport.ErrReplaced, err)
+	}
 	return t.n.trans.Call(ctx, string(to), method, request)
 }
 
@@ -298,12 +304,15 @@ func (t network) Lookup(ctx context.Context, addr string) ([]netip.AddrPort, err
 
 // Send carries Raft's messages, which include all votes and acknowledgements.
 func (t network) Send(to string, queue transport.Queue, msg []byte) error {
-	if !t.n.member.AcceptedBy(sharding.NodeID(to)) {
+	if !t.n.member.AcceptedBy(sharding.NodeID(to)) || t.n.member.Fenced() != "" {
 		return errNotAccepted
 	}
 	return t.n.trans.Send(to, queue, msg)
 }
 
 func (t network) DialBulk(ctx context.Context, node string) (net.Conn, error) {
+	if err := t.n.checkFence(); err != nil {
+		return nil, err
+	}
 	return t.n.trans.DialBulk(ctx, node)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/manykv/manykv/cluster/internal/access"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/cluster/internal/vitals"
@@ -31,7 +32,10 @@ func (n *Node) handle(ctx context.Context, from certs.Identity, method byte, req
 		defer cancel()
 	}
 	serve := n.serve
-	if from.Role != certs.RoleNode {
+	switch {
+	case n.member.Fenced() != "":
+		serve = n.serveFenced
+	case from.Role != certs.RoleNode:
 		serve = n.serveClient
 	}
 	logAction := n.auditCall(ctx, from, method, request)
@@ -85,6 +89,11 @@ func isLongPoll(method byte) bool { return method == wire.MethodWatch }
 
 // serve serves a call whose caller is authorised to make it.
 func (n *Node) serve(ctx context.Context, from certs.Identity, method byte, request []byte) ([]byte, error) {
+	if transport.FromClient(ctx) {
+		if err := n.access.CheckBuckets(ctx, method, request); err != nil {
+			return access.Refuse(method, request, err)
+		}
+	}
 	switch method {
 	case wire.MethodMap:
 		return n.peers.ServeMap(ctx, request)
@@ -127,7 +136,7 @@ func (n *Node) serve(ctx context.Context, from certs.Identity, method byte, requ
 
 // callingNode returns the node that makes a call, or "" for a client, even one with a node's certificate.
 func callingNode(ctx context.Context, from certs.Identity) sharding.NodeID {
-	if _, isNode := transport.CallerAddr(ctx); !isNode {
+	if transport.FromClient(ctx) {
 		return ""
 	}
 	return sharding.NodeID(from.Name)
@@ -230,5 +239,8 @@ func (n *Node) answerMeta(text string, err error) ([]byte, error) {
 
 // serveData serves a request that this node's coordinator sends to the node itself.
 func (n *Node) serveData(ctx context.Context, method byte, request []byte) ([]byte, error) {
+	if n.member.Fenced() != "" {
+		return n.serveFenced(ctx, n.trans.Self(), method, request)
+	}
 	return n.requests.Serve(ctx, method, request)
 }

@@ -47,6 +47,7 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 		s.State, s.Epoch = "serving", m.Epoch
 		s.GossipKeyMismatches = n.gossip.KeyMismatches(m)
 	}
+	s.BootstrapExpect, s.Reason = n.cfg.BootstrapExpect, n.member.Claimed()
 	if out := n.member.Outside(); out != nil {
 		s.Reason = out.Reason
 		if out.Waiting {
@@ -55,6 +56,10 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 	}
 	if n.leadership.Stopping() {
 		s.State = "stopping"
+	}
+	if n.member.Fenced() != "" { // its map and shards would be taken for those of the other cluster
+		s.Epoch = 0
+		return s
 	}
 	if n.replicas.Get(sharding.Meta) != nil {
 		s.Zones = n.catalog.Zones()

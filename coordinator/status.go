@@ -22,7 +22,7 @@ type NodeStatus struct {
 	Members []MemberStatus  `json:"members"`
 	Shards  []ShardStatus   `json:"shards"` // its replicas, by shard
 
-	Reason       string `json:"reason,omitempty"` // what the node waits for, or why it does not serve requests
+	Reason       string `json:"reason,omitempty"` // what the node waits for, why it does not serve requests, or which other cluster claims it
 	JournalBytes uint64 `json:"journal_bytes"`    // size of the log of all shards
 	JournalLive  uint64 `json:"journal_live"`     // bytes of the log that are still needed
 	StoreBytes   uint64 `json:"store_bytes"`      // size of the data
@@ -43,7 +43,8 @@ type NodeStatus struct {
 
 	Carrier string `json:"carrier,omitempty"` // the node's setting; "" from programs that support only QUIC
 
-	AutoSplit string `json:"auto_split,omitempty"` // the node's setting
+	AutoSplit       string `json:"auto_split,omitempty"`       // the node's setting
+	BootstrapExpect int    `json:"bootstrap_expect,omitempty"` // the node's setting
 
 	MaxKeyBytes   int `json:"max_key_bytes,omitempty"`   // the node's limit for keys; 0 from older programs
 	MaxValueBytes int `json:"max_value_bytes,omitempty"` // the node's limit for values; 0 from older programs

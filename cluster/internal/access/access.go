@@ -30,6 +30,8 @@ type Config struct {
 	Catalogue *fsm.Catalogue
 	// Confirmed runs read if this node leads the meta group and its catalogue is up to date.
 	Confirmed func(ctx context.Context, read func() error) error
+	// HasPairs reports whether one of the node's replicas has pairs of a bucket.
+	HasPairs func(ctx context.Context, bucket uint64) bool
 	// HearsLeader reports whether the node's replica of the meta group receives changes from a leader.
 	HearsLeader func() bool
 	Peers       peers
@@ -120,22 +122,12 @@ func (c *Checker) permit(ctx context.Context, users *catalogue.Users, user strin
 		return unknownUser(user)
 	}
 	switch method {
-	case wire.MethodParts, wire.MethodBatch, wire.MethodRead, wire.MethodList:
-		op, buckets, err := wire.RequestBuckets(make([]uint64, 0, 1), method, request)
-		role := kv.RoleWrite
-		if op.Reads() {
-			role = kv.RoleRead
-		}
+	case wire.MethodParts, wire.MethodBatch, wire.MethodRead, wire.MethodList, wire.MethodWatch:
+		role, buckets, err := requestBuckets(make([]uint64, 0, 1), method, request)
 		for i := 0; i < len(buckets) && err == nil; i++ {
 			err = c.permitBucket(ctx, a, user, role, buckets[i])
 		}
 		return err
-	case wire.MethodWatch:
-		q, err := wire.DecodeWatchRequest(request)
-		if err != nil {
-			return err
-		}
-		return c.permitBucket(ctx, a, user, kv.RoleRead, q.Bucket)
 	case wire.MethodBuckets, wire.MethodForwardBuckets:
 		q, err := wire.DecodeBucketRequest(request)
 		if err != nil {

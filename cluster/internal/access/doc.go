@@ -14,6 +14,7 @@
 //     exception is a meta group without a majority, which must not stop the shards that have one.
 //   - A change takes effect before it is acknowledged, or within a second on a node that misses its
 //     announcement. A new user is admitted at once.
+//   - No client reaches a shard with a bucket ID from another cluster or a lost history, even without users.
 //   - Refusing an unknown user takes as long as refusing a wrong secret.
 //
 // The table is replaced, never edited. The node runs Checker.Run in its own goroutine.

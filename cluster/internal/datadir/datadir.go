@@ -59,6 +59,7 @@ const (
 	crashFile    = "crashes"
 	journalDir   = "journal" // created by package raftlog
 	VotesFile    = "votes.db"
+	fenceFile    = "FENCED"
 	CheckFile    = "check.json"
 	StoreDir     = "store"
 	ReserveFile  = "reserve" // see package space

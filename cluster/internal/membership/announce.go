@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
 )
 
 // Raft assumes that a server never forgets a vote or an entry. A copied or restored data directory
@@ -102,7 +104,12 @@ func (n *Member) Announce(ctx context.Context) error {
 			return nil
 		}
 		for _, node := range nodes {
-			all.Go(func() { n.announceTo(ctx, node) })
+			all.Go(func() {
+				err := n.announceTo(ctx, node)
+				if errors.Is(err, transport.ErrNotSent) && slices.Contains(others, node) {
+					n.keepCalling(ctx, node, announceInterval(len(others)))
+				}
+			})
 		}
 	}
 }
@@ -128,7 +135,7 @@ func (a *approvals) begin(also []sharding.NodeID) (nodes []sharding.NodeID, refu
 
 // announceTo sends one announcement and records the answer. A failed call does not withdraw an
 // earlier acceptance: Raft's messages must get through when calls time out under load.
-func (n *Member) announceTo(ctx context.Context, node sharding.NodeID) {
+func (n *Member) announceTo(ctx context.Context, node sharding.NodeID) error {
 	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
 	request := appendAnnouncement(nil, n.self().Storage, n.cfg.Processes.Lineage(n.cfg.LastRecord()))
@@ -147,6 +154,7 @@ func (n *Member) announceTo(ctx context.Context, node sharding.NodeID) {
 		a.refusal = fmt.Sprintf("refused by node %s: %s", node, reason)
 		a.wake.Raise()
 	}
+	return err
 }
 
 // ServeAnnounce accepts or refuses another node's process. The answer has an empty reason if the

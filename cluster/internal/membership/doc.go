@@ -2,7 +2,8 @@
 // reports the node's address and zone, and leaves.
 //
 // It guarantees:
-//   - A node that has data or finds a cluster never founds another one.
+//   - A node that has data or finds a cluster never founds another one. Nor does one that a cluster calls
+//     (strangers.go). If that call comes too late, the node stops serving or warns (claims.go).
 //   - A node promises to found only one cluster, and its promise is durable before it answers.
 //   - A data directory that lost its contents never returns under its old identity, unless the
 //     cluster has accepted it as the node's new one.

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,7 +58,7 @@ func (n *Member) Form(ctx context.Context) error {
 // formOnce makes one attempt to find or found a cluster. It returns what is missing, or nil if this
 // node is a member.
 func (n *Member) formOnce(ctx context.Context, around *search) (missing *Outside, err error) {
-	met, refused := around.ask(ctx, n.peerAddrs())
+	met, refused := around.ask(ctx, append(n.peerAddrs(), addrsOf(n.strangers.recent())...))
 	self := n.self()
 	met = slices.DeleteFunc(met, func(h discoveredNode) bool { return h.Node.ID == self.Name })
 	reason := ""
@@ -73,7 +74,7 @@ func (n *Member) formOnce(ctx context.Context, around *search) (missing *Outside
 		}
 	}
 	if reason == "" {
-		reason = n.cfg.Gossip.UnresolvedReason()
+		reason = cmp.Or(n.expectedElsewhere(n.promisedCluster()), n.cfg.Gossip.UnresolvedReason())
 	}
 	if reason != "" {
 		return &Outside{Reason: reason, Waiting: true}, nil
@@ -133,7 +134,7 @@ func (n *Member) founders(around *search, met []discoveredNode) (nodes []shardin
 	case nodes[0].ID != n.self().Name:
 		return nil, fmt.Sprintf("waiting for %s to found the cluster", nodes[0].ID)
 	}
-	return nodes, ""
+	return nodes, n.stillListening(around)
 }
 
 // propose asks all nodes to found a cluster, and returns what is missing. This node makes its own
@@ -207,9 +208,20 @@ func (n *Member) ServePromise(from sharding.NodeID, request []byte) error {
 		case own != nil && (own.Nodes[0].ID != f.Nodes[0].ID || own.Nodes[0].Storage != f.Nodes[0].Storage):
 			return n.promisedElsewhere(own)
 		}
+		if why := n.expectedElsewhere(f.Cluster); why != "" {
+			return errors.New(why)
+		}
 		id.Promise = f
 		return nil
 	})
+}
+
+// promisedCluster returns the ID of the cluster that this node has promised to found, or 0.
+func (n *Member) promisedCluster() uint64 {
+	if f := n.cfg.Dir.Identity().Promise; f != nil {
+		return f.Cluster
+	}
+	return 0
 }
 
 func (n *Member) promisedElsewhere(f *datadir.Founding) error {
@@ -226,6 +238,7 @@ func (n *Member) found(f *datadir.Founding) error {
 	if err != nil {
 		return err
 	}
+	n.cfg.SetCluster(f.Cluster)
 	n.cfg.Logger.Info("cluster founded", "cluster", datadir.FormatID(f.Cluster), "nodes", f.Names())
 	return nil
 }

@@ -48,16 +48,17 @@ func (n *Member) Greet(ctx context.Context) error {
 			n.cfg.Logger.Warn("node belongs to another cluster", "node", strangers[0].Node.ID, "at", strangers[0].at,
 				"its_cluster", datadir.FormatID(strangers[0].Founded.Cluster), "cluster", datadir.FormatID(f.Cluster))
 		}
-		// If a single node belongs to another cluster, that node is in the wrong place and must not
-		// stop this one. But if most do, this data directory is in the wrong place, and the node
-		// would wait for a majority forever.
-		if len(strangers) > len(answered) {
-			return fmt.Errorf("the data directory belongs to cluster %s, but node %s to cluster %s",
-				datadir.FormatID(f.Cluster), strangers[0].Node.ID, datadir.FormatID(strangers[0].Founded.Cluster))
-		}
 		known := n.cfg.Peers.Known()
 		here := count(known, func(id sharding.NodeID) bool { return answered[id] })
 		hasMajority := here > len(known)/2
+		// If a single node belongs to another cluster, that node is in the wrong place and must not
+		// stop this one. But if most do, this data directory is in the wrong place, and the node
+		// would wait for a majority forever.
+		strangers = slices.DeleteFunc(strangers, func(h discoveredNode) bool { return n.mayBeSecondCluster(h.Founded) })
+		if len(strangers) > len(answered) && (!hasMajority || len(known) == 1) {
+			return fmt.Errorf("the data directory belongs to cluster %s, but node %s to cluster %s",
+				datadir.FormatID(f.Cluster), strangers[0].Node.ID, datadir.FormatID(strangers[0].Founded.Cluster))
+		}
 		switch {
 		case here == len(known) && !around.silent(), hasMajority && time.Since(began) > greetFor:
 			return nil
@@ -66,6 +67,15 @@ func (n *Member) Greet(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// mayBeSecondCluster reports whether a cluster was founded only by other nodes that have the names of this one's members.
+// They may have lost their disks, so this node must stay up to claim them (claims.go).
+func (n *Member) mayBeSecondCluster(f *datadir.Founding) bool {
+	known := n.cfg.Peers.Known()
+	return !slices.ContainsFunc(f.Nodes, func(founder sharding.Node) bool {
+		return founder.ID == n.self().Name || !slices.Contains(known, founder.ID)
+	})
 }
 
 // peerAddrs returns all addresses at which other nodes may be. Gossip often knows more of them than

@@ -89,6 +89,7 @@ func (n *Member) adopt(f *datadir.Founding) (missing string, err error) {
 		return nil
 	})
 	if err == nil && missing == "" {
+		n.cfg.SetCluster(f.Cluster)
 		n.cfg.Logger.Info("joined", "cluster", datadir.FormatID(f.Cluster))
 	}
 	return missing, err

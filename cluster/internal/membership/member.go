@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -36,6 +37,7 @@ type Config struct {
 	Peers        *peer.Nodes
 	Network      network
 	Gossip       gossip
+	SetCluster   func(id uint64)                                       // tells the transport the ID of the node's cluster
 	Version      func() int                                            // the cluster's format version
 	AdoptVersion func(version int) error                               // adopts a newer one
 	Remove       func(ctx context.Context, node sharding.NodeID) error // removes a node from the cluster
@@ -63,6 +65,10 @@ type Member struct {
 	cfg     Config
 	outside atomic.Pointer[Outside] // nil: the node is a member of a cluster
 
+	strangers strangers
+	claim     atomic.Pointer[claim]   // the claim of another cluster to which the node has not yielded; nil if there is none
+	fence     atomic.Pointer[Outside] // set once the node has yielded to one
+
 	approvals approvals // which nodes have accepted this process
 	heard     sync.Map  // raft.ServerID → time.Time of the last announcement that this node accepted
 
@@ -84,11 +90,15 @@ type Outside struct {
 // New returns a Member that only answers requests. Config.Peers must have the node's address before
 // the node serves.
 func New(cfg Config) *Member {
-	return &Member{cfg: cfg, approvals: approvals{wake: signal.NewFlag(), by: make(map[sharding.NodeID]approval)}}
+	return &Member{
+		cfg:       cfg,
+		strangers: strangers{called: signal.NewFlag(), byName: make(map[string]stranger)},
+		approvals: approvals{wake: signal.NewFlag(), by: make(map[sharding.NodeID]approval)},
+	}
 }
 
 // Outside returns why this node is not part of a cluster, or nil if it is.
-func (n *Member) Outside() *Outside { return n.outside.Load() }
+func (n *Member) Outside() *Outside { return cmp.Or(n.fence.Load(), n.outside.Load()) }
 
 // SetWaiting sets what this node waits for to become part of a cluster, or "" once it is.
 func (n *Member) SetWaiting(reason string) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -29,8 +30,10 @@ const (
 // to more of them later. So the name is resolved each time, and each of its addresses is tried.
 type search struct {
 	n      *Member
-	places map[string]*place // by address, or by name if that does not resolve
-	hellos map[string]Hello  // the answers since the last ask began, by address; zero if there was none
+	began  time.Time
+	behind map[string][]netip.AddrPort // the addresses to which each name resolved last
+	places map[string]*place           // by address, or by name if that does not resolve
+	hellos map[string]Hello            // the answers since the last ask began, by address; zero if there was none
 }
 
 // place is an address to try.
@@ -46,7 +49,9 @@ type discoveredNode struct {
 	at string // its address
 }
 
-func newSearch(n *Member) *search { return &search{n: n, places: make(map[string]*place)} }
+func newSearch(n *Member) *search {
+	return &search{n: n, began: time.Now(), places: make(map[string]*place)}
+}
 
 // ask says hello to every address behind addrs. It returns the nodes that answered, including this
 // one, sorted by name. refused is the error of a peer that rejected this node's certificate, or
@@ -90,11 +95,13 @@ func (s *search) ask(ctx context.Context, addrs []string) (met []discoveredNode,
 func (s *search) lookUp(ctx context.Context, addrs []string) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
-	var mu sync.Mutex // guards places
+	s.behind = make(map[string][]netip.AddrPort)
+	var mu sync.Mutex // guards places and behind
 	wait.Each(slices.All(addrs), func(_ int, addr string) {
 		behind, err := s.n.cfg.Network.Lookup(ctx, addr)
 		mu.Lock()
 		defer mu.Unlock()
+		s.behind[addr] = behind
 		delete(s.places, addr)
 		if err != nil {
 			s.places[addr] = &place{found: transport.Shortly(err)}
@@ -119,6 +126,20 @@ func (s *search) silent() bool {
 		}
 	}
 	return false
+}
+
+// silentAmong returns one of the names or addresses that did not resolve, or behind which a host did not answer, or "".
+// It ignores loopback addresses if another one has answered, since localhost has two.
+func (s *search) silentAmong(addrs []string) string {
+	heard := func(at netip.AddrPort) bool { return s.hellos[at.String()].Node.ID != "" }
+	for _, addr := range addrs {
+		behind, asked := s.behind[addr]
+		missing := slices.ContainsFunc(behind, func(at netip.AddrPort) bool { return !heard(at) && !at.Addr().IsLoopback() })
+		if asked && (missing || !slices.ContainsFunc(behind, heard)) {
+			return addr
+		}
+	}
+	return ""
 }
 
 // tried lists the addresses and their results, for log lines and errors.

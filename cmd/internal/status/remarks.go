@@ -18,7 +18,7 @@ func (v *View) setupRemarks() (lines []string) {
 	if why := v.heldBack(); why != "" {
 		lines = append(lines, why)
 	}
-	lines = append(lines, v.zoneRemarks()...)
+	lines = slices.Concat(lines, v.founderRemarks(), v.zoneRemarks())
 	if v.scattered() {
 		lines = append(lines, "the shards are not in copysets; 'manykv shard regroup --dry-run' shows what batches would gain")
 	}
@@ -29,6 +29,21 @@ func (v *View) setupRemarks() (lines []string) {
 		}
 	}
 	return append(lines, texts(blocked.grouped("%d nodes reach others only by QUIC (%s)"))...)
+}
+
+// founderRemarks names the nodes that could form a cluster without the other members.
+func (v *View) founderRemarks() []string {
+	var founders []sharding.NodeID
+	for n, report := range v.reports() {
+		if 0 < report.BootstrapExpect && report.BootstrapExpect < len(v.Nodes) {
+			founders = append(founders, n.Node)
+		}
+	}
+	if len(founders) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("the cluster has outgrown bootstrap_expect (foundingNodes in Helm): set it to 0 on %s, "+
+		"or lost disks could lead to a second cluster", names(founders))}
 }
 
 // addCarriers fills in the carriers between nodes.
