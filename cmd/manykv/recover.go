@@ -298,7 +298,7 @@ entries were probably acknowledged, too, and are kept.
 	}
 	if plan.Shards[sharding.Meta].From == "" {
 		text.WriteString(`Shard 0 stored the names of the buckets, and the users. Buckets that have keys are restored as
-recovered-1, recovered-2 and so on. There are no users: every client certificate has full access.
+recovered-ID, each with its own ID. There are no users: every client certificate has full access.
 `)
 	}
 	return text.String() + salvaged(plan, false) + leftOut(plan)
