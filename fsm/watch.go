@@ -17,8 +17,8 @@ const DefaultEventBytes = 16 << 20
 // events. They are read when the event is.
 const largeEvents = 8
 
-// ErrEventsGone means that some events after the given index are no longer kept. The watcher must read the
-// pairs and continue from there.
+// ErrEventsGone means that some events after the given index are no longer kept, or that a rollback
+// has undone the entry with that index. The watcher must read the pairs and continue from there.
 var ErrEventsGone = errors.New("the events are gone")
 
 // Event is a change of a pair.
@@ -38,6 +38,7 @@ type Watch struct {
 	Bucket   uint64
 	Prefix   string // selects keys that begin with it
 	After    uint64 // selects events of later entries
+	Time     uint64 // the shard time at After, as TimeAt returned it; 0 if unknown
 	MaxBytes int    // size after which no events of further entries are returned; large values do not count
 	KeysOnly bool   // the watcher uses neither values nor versions, so values do not count at all
 }
@@ -128,12 +129,16 @@ func (b *rowBatch) addTo(batch events.Batch, omit func(*rowtable.Write) bool) {
 // yet visible.
 func (d *Data) FromEvents() uint64 { return d.events.Newest() }
 
+// TimeAt returns the shard time at a recently applied index, or 0 if it is unknown.
+func (d *Data) TimeAt(index uint64) uint64 { return d.events.TimeAt(index) }
+
 // WakeWatchers wakes all watchers, for example because another replica may be the leader now.
 func (d *Data) WakeWatchers() { d.events.WakeAll() }
 
 // Watcher collects the events that a watch selects, both existing and new ones.
 type Watcher struct {
 	watch        Watch
+	log          *events.Log
 	subscription *events.Subscription
 
 	found []Event
@@ -144,12 +149,16 @@ type Watcher struct {
 
 // Watch starts to collect events. It calls wake when there are some; now is true if no more will
 // follow. wake must return immediately. Watch returns ErrEventsGone if some events after
-// Watch.After are no longer kept, and kv.ErrNoSuchStore if the bucket was dropped.
+// Watch.After are no longer kept or Watch.Time is from another history, and kv.ErrNoSuchStore
+// if the bucket was dropped.
 func (d *Data) Watch(watch *Watch, wake func(now bool)) (*Watcher, error) {
 	if err := d.exists(watch.Bucket); err != nil {
 		return nil, err
 	}
-	w := &Watcher{watch: *watch}
+	if d.events.Contradicts(watch.After, watch.Time) {
+		return nil, fmt.Errorf("shard %d: %w", d.shard, ErrEventsGone)
+	}
+	w := &Watcher{watch: *watch, log: &d.events}
 	w.subscription = d.events.Subscribe(events.Request{Bucket: watch.Bucket, Prefix: watch.Prefix, After: watch.After, Visit: w.add, Wake: wake})
 	if w.subscription == nil {
 		return nil, fmt.Errorf("shard %d: %w", d.shard, ErrEventsGone)
@@ -193,6 +202,9 @@ func (w *Watcher) End() (found []Event, next uint64, err error) {
 	next = w.subscription.End()
 	if w.err != nil {
 		return nil, 0, w.err
+	}
+	if w.log.Contradicts(w.watch.After, w.watch.Time) { // the replica may have applied After only now
+		return nil, 0, ErrEventsGone
 	}
 	if w.until != 0 {
 		next = w.until

@@ -4,7 +4,8 @@
 //
 // A watch sends requests to the leaders of all shards (requests.go), each of which answers when there
 // are events. The caller's position in a shard is the index of a log entry, which is the same on all
-// replicas. So a watch can resume from another leader, and in another process.
+// replicas. So a watch can resume from another leader, and in another process. Indexes repeat after
+// a rollback, so a position also has the shard time at its index, which the leader checks.
 //
 // A Watcher delivers the events of each key in order, or reports that some are gone; Reset then reports
 // the existing pairs. While its caller is busy, it reads ahead (readahead.go).

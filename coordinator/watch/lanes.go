@@ -173,7 +173,7 @@ func (c *Service) lanePositions(ctx context.Context, m *sharding.Map, p wire.Wat
 		if p.After == wire.FromNow {
 			at.After = p.After
 		} else if known := partOf(saved, g.Shard); known != nil {
-			at.After = known.After
+			at = *known
 		}
 		parts = append(parts, at)
 	}
@@ -218,7 +218,7 @@ func (l *laneWatch) merge(served []wire.WatchedPart) (a wire.WatchedPart, ok boo
 		ok = true
 		a.Gone = a.Gone || served[n].Gone
 		a.Events = append(a.Events, served[n].Events...)
-		p.After = served[n].Next
+		*p = served[n].Position()
 	}
 	return a, ok
 }

@@ -52,6 +52,7 @@ func beginChildren(m *sharding.Map, parts []wire.WatchPart) (started []wire.Watc
 		default:
 			continue
 		}
+		p.Time = 0
 		started = append(started, *p)
 	}
 	return started

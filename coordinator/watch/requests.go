@@ -115,7 +115,7 @@ func (a *requests) positions(ctx context.Context, parts []wire.WatchPart, all bo
 			defer time.AfterFunc(positionsWait, func() { stop(errOthersUnavailable) }).Stop()
 		}
 		for i := range answers {
-			partOf(parts, answers[i].Shard).After = answers[i].Next
+			*partOf(parts, answers[i].Shard) = answers[i].Position()
 		}
 		left -= len(answers)
 	}

@@ -40,10 +40,7 @@ func (c *Service) ServeWatch(ctx context.Context, r *wire.WatchRequest) ([]byte,
 		parts, err = c.forwardWatch(ctx, r)
 	}
 	if err != nil {
-		parts = parts[:0]
-		for _, p := range r.Parts {
-			parts = append(parts, wire.WatchedPart{Shard: p.Shard, Verdict: route.RefusedBecause(err)})
-		}
+		parts = r.Refuse(route.RefusedBecause(err))
 	}
 	if s := c.NewerShard(r); s != 0 {
 		parts = append(parts, wire.WatchedPart{Shard: s})

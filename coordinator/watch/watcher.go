@@ -104,7 +104,7 @@ func (w *Watcher) ask(m *sharding.Map) {
 		w.asks.stop()
 	}
 	w.asks = newRequests(context.Background(), w.path, &wire.WatchRequest{
-		Bucket: w.options.Bucket, Prefix: w.options.Prefix, KeysOnly: w.options.KeysOnly,
+		Bucket: w.options.Bucket, Prefix: w.options.Prefix, KeysOnly: w.options.KeysOnly, Timed: true,
 		Wait: watchWait, Most: maxAnswerBytes, Parts: begun(m, w.parts),
 	})
 	w.asks.reserve = w.options.Reserve
@@ -178,7 +178,7 @@ func (w *Watcher) take(answers []wire.WatchedPart, err error) (events []kv.Event
 		}
 		gone = gone || a.Gone
 		if !a.Gone {
-			p.After = a.Next
+			*p = a.Position()
 			events = append(events, a.Events...)
 		}
 		w.asks.todo = append(w.asks.todo, *p)
@@ -192,7 +192,7 @@ const tokenVersion = 1
 
 // Token returns the position from which a later Watcher of the bucket resumes:
 //
-//	version u8 · bucket u64 · count varint · count × after varint
+//	version u8 · bucket u64 · count varint · count × after varint · if any is known, count × time varint
 func (w *Watcher) Token() string {
 	b := binary.BigEndian.AppendUint64([]byte{tokenVersion}, w.options.Bucket)
 	b = binary.AppendUvarint(b, uint64(len(w.delivered)))
@@ -202,11 +202,16 @@ func (w *Watcher) Token() string {
 		}
 		b = binary.AppendUvarint(b, p.After)
 	}
+	if wire.HasTimes(w.delivered) { // only once all nodes can read such a token
+		for _, p := range w.delivered {
+			b = binary.AppendUvarint(b, p.Time)
+		}
+	}
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
 // decodeToken returns the positions of a token, which must be of the given bucket.
-func decodeToken(bucket uint64, token string) (after []uint64, err error) {
+func decodeToken(bucket uint64, token string) (after []wire.WatchPart, err error) {
 	b, err := base64.RawURLEncoding.DecodeString(token)
 	if err != nil {
 		return nil, fmt.Errorf("%w: this is no token of a watch: %w", kv.ErrInvalid, err)
@@ -215,9 +220,14 @@ func decodeToken(bucket uint64, token string) (after []uint64, err error) {
 	if of := d.U64(); d.Err() == nil && of != bucket {
 		return nil, fmt.Errorf("%w: the token is of another bucket, or of one that was deleted", kv.ErrInvalid)
 	}
-	after = make([]uint64, d.Count(1))
+	after = make([]wire.WatchPart, d.Count(1))
 	for i := range after {
-		after[i] = d.Uvarint()
+		after[i] = wire.WatchPart{Shard: sharding.Shard(i + 1), After: d.Uvarint()}
+	}
+	if d.Left() > 0 {
+		for i := range after {
+			after[i].Time = d.Uvarint()
+		}
 	}
 	if err := d.Finish(); err != nil {
 		return nil, fmt.Errorf("%w: this is no token of a watch: %w", kv.ErrInvalid, err)
@@ -227,7 +237,7 @@ func decodeToken(bucket uint64, token string) (after []uint64, err error) {
 
 // resume returns the parts of a watch that continues at the positions of a token. A token from before a
 // split lacks those of the new shards.
-func resume(m *sharding.Map, after []uint64) ([]wire.WatchPart, error) {
+func resume(m *sharding.Map, after []wire.WatchPart) ([]wire.WatchPart, error) {
 	parts := extend(m, nil)
 	if len(after) == len(parts)+1 && m.Splitting() != nil { // another node knows the child already
 		return nil, errLacksShards
@@ -235,8 +245,6 @@ func resume(m *sharding.Map, after []uint64) ([]wire.WatchPart, error) {
 	if n := len(after); n > len(parts) || n < m.LaneCount() {
 		return nil, fmt.Errorf("%w: a token with %d shards, there are %d", kv.ErrInvalid, n, len(parts))
 	}
-	for i := range after {
-		parts[i].After = after[i]
-	}
+	copy(parts, after)
 	return parts, nil
 }

@@ -50,10 +50,12 @@ func messages(t testing.TB) []message {
 	read := &Request{Epoch: 9, Op: OpGet, AnyReplica: true, Bucket: 7, Parts: []Part{
 		{Shard: 1, Keys: []string{"a", ""}}, {Shard: 258, Keys: []string{"ä"}},
 	}}
-	watch := &WatchRequest{Bucket: 7, Prefix: "a/", Wait: 5 * time.Second, Most: 256, Forwards: true, Parts: []WatchPart{{1, 258}, {2, FromNow}}}
+	watch := &WatchRequest{Bucket: 7, Prefix: "a/", Wait: 5 * time.Second, Most: 256, Forwards: true, Parts: []WatchPart{{1, 258, 0}, {2, FromNow, 0}}}
 	scanSome := &BackupRequest{Op: BackupBegin, Shard: 3, Until: 258}
-	watchSplit := &WatchRequest{Bucket: 7, Wait: 5 * time.Second, Most: 256, Forwards: true, Shards: 24, Parts: []WatchPart{{1, 258}}}
+	watchSplit := &WatchRequest{Bucket: 7, Wait: 5 * time.Second, Most: 256, Forwards: true, Shards: 24, Parts: []WatchPart{{1, 258, 0}}}
 	watchKeys := &WatchRequest{Bucket: 7, Wait: 5 * time.Second, Most: 256, KeysOnly: true, Parts: []WatchPart{}}
+	watchTimed := &WatchRequest{Bucket: 7, Most: 256, Timed: true, Parts: []WatchPart{{1, 258, 9}, {2, 3, 0}}}
+	watchedTimed := []WatchedPart{{Shard: 1, Next: 259, NextTime: 9, Events: []kv.Event{}}}
 	watched := []WatchedPart{
 		{Shard: 1, Verdict: Verdict{Leader: "n1"}, Next: 259, Events: []kv.Event{
 			{Kind: kv.EventSet, Key: "a", Item: kv.Item{Value: []byte("v"), Version: 259, TTL: time.Second}}, {Kind: kv.EventDelete, Key: "b", Expired: true},
@@ -220,6 +222,14 @@ func messages(t testing.TB) []message {
 		{
 			"watch request for keys", "01 0000000000000007 00 00001388 00000101 00 00",
 			watchKeys, func() []byte { return watchKeys.Append(nil) }, decodeWatchRequest,
+		},
+		{
+			"watch request with times", "01 0000000000000007 00 00000000 00000102 04 02 00000001 0000000000000102 00000002 0000000000000003 09 00",
+			watchTimed, func() []byte { return watchTimed.Append(nil) }, decodeWatchRequest,
+		},
+		{
+			"watch answer with times", "01 01  00000001 00 00 00 00 02 0000000000000103 09 00",
+			watchedTimed, func() []byte { return AppendWatchAnswer(nil, watchedTimed) }, decodeWatchAnswer,
 		},
 		{
 			"watch answer", "01 03  00000001 00 02 6e31 00 00 00 0000000000000103 02 01 01 61 0000000000000103 00000000000003e8 01 76  02 01 62 01" +

@@ -12,17 +12,19 @@ import (
 // A WatchRequest asks for the next events of keys with a prefix in a bucket. The node answers as
 // soon as there are some, or when the waiting time is over:
 //
-//	version u8 · bucket u64 · prefix string · wait u32 (ms) · max bytes u32 · flags u8 (1 Forwards · 2 Shards follows) ·
-//	count varint · count × (shard u32 · after u64) · perhaps Shards varint
+//	version u8 · bucket u64 · prefix string · wait u32 (ms) · max bytes u32 · flags u8 (1 Forwards · 2 Shards follows ·
+//	4 times follow) · count varint · count × (shard u32 · after u64) · perhaps Shards varint · perhaps count × time varint
 //
-// The lowest bit of max bytes is KeysOnly. Nodes that do not support the flag allow one byte more, and
-// send values.
+// The lowest bit of max bytes is KeysOnly, and the next one is Timed. Nodes that do not support these flags
+// allow a few bytes more, and send values but no times. They refuse requests with times, so no node
+// hands out a time before kv.IdentityVersion.
 type WatchRequest struct {
 	Bucket   uint64
 	Prefix   string
 	Wait     time.Duration
-	Most     int  // maximum size of an answer in bytes, unless a single log entry needs more; even
+	Most     int  // maximum size of an answer in bytes, unless a single log entry needs more; a multiple of 4
 	KeysOnly bool // events need no values, versions or TTLs
+	Timed    bool // the caller can read WatchedPart.NextTime
 	Forwards bool // the node also asks the leaders of shards that it does not lead
 	Shards   int  // how many the caller's map has, if some have been split; 0: the caller takes lanes for shards
 	Parts    []WatchPart
@@ -32,15 +34,26 @@ type WatchRequest struct {
 const (
 	watchForwards = 1
 	watchShards   = 2
+	watchTimes    = 4
 )
 
-// keysOnly is the bit of a WatchRequest's size that means KeysOnly.
-const keysOnly = 1
+// Flags in the lowest bits of a WatchRequest's size.
+const (
+	keysOnly  = 1
+	timed     = 2
+	sizeFlags = keysOnly | timed
+)
 
 // WatchPart is the position of a watch in a shard.
 type WatchPart struct {
 	Shard sharding.Shard
 	After uint64 // index of the last log entry seen; FromNow: only later events are wanted
+	Time  uint64 // the shard time at After, which reveals a rollback; 0 if unknown
+}
+
+// HasTimes reports whether the time of any position is known.
+func HasTimes(parts []WatchPart) bool {
+	return slices.ContainsFunc(parts, func(p WatchPart) bool { return p.Time != 0 })
 }
 
 // FromNow as WatchPart.After requests the current index, without waiting for events.
@@ -55,10 +68,11 @@ func DecodeWatchRequest(b []byte) (*WatchRequest, error) {
 	r := &WatchRequest{Bucket: d.U64(), Prefix: d.String(), Wait: time.Duration(d.U32()) * time.Millisecond}
 	maxBytes := d.U32()
 	flags := d.U8()
-	r.Most = int(maxBytes &^ keysOnly)
+	r.Most = int(maxBytes &^ sizeFlags)
 	r.KeysOnly = maxBytes&keysOnly != 0
+	r.Timed = maxBytes&timed != 0
 	r.Forwards = flags&watchForwards != 0
-	if flags > watchForwards|watchShards {
+	if flags > watchForwards|watchShards|watchTimes {
 		d.Fail("flags %x", flags)
 	}
 	if r.Wait > maxWatchWait {
@@ -75,6 +89,11 @@ func DecodeWatchRequest(b []byte) (*WatchRequest, error) {
 			d.Fail("a map of %d shards", r.Shards)
 		}
 	}
+	if flags&watchTimes != 0 {
+		for i := range r.Parts {
+			r.Parts[i].Time = d.Uvarint()
+		}
+	}
 	return r, d.Finish()
 }
 
@@ -83,8 +102,8 @@ func (r *WatchRequest) Append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(append(dst, Version), r.Bucket)
 	dst = kv.AppendString(dst, r.Prefix)
 	dst = binary.BigEndian.AppendUint32(dst, uint32(r.Wait.Milliseconds()))
-	maxBytes := uint32(r.Most)&^keysOnly | uint32(flagIf(r.KeysOnly, keysOnly))
-	flags := flagIf(r.Forwards, watchForwards) | flagIf(r.Shards > 0, watchShards)
+	maxBytes := uint32(r.Most)&^sizeFlags | uint32(flagIf(r.KeysOnly, keysOnly)|flagIf(r.Timed, timed))
+	flags := flagIf(r.Forwards, watchForwards) | flagIf(r.Shards > 0, watchShards) | flagIf(HasTimes(r.Parts), watchTimes)
 	dst = append(binary.BigEndian.AppendUint32(dst, maxBytes), flags)
 	dst = binary.AppendUvarint(dst, uint64(len(r.Parts)))
 	for _, p := range r.Parts {
@@ -93,17 +112,43 @@ func (r *WatchRequest) Append(dst []byte) []byte {
 	if r.Shards > 0 {
 		dst = binary.AppendUvarint(dst, uint64(r.Shards))
 	}
+	if flags&watchTimes != 0 {
+		for _, p := range r.Parts {
+			dst = binary.AppendUvarint(dst, p.Time)
+		}
+	}
 	return dst
+}
+
+// Refuse returns an answer with the same verdict for all parts.
+func (r *WatchRequest) Refuse(v Verdict) []WatchedPart {
+	parts := make([]WatchedPart, len(r.Parts))
+	for i, p := range r.Parts {
+		parts[i] = WatchedPart{Shard: p.Shard, Verdict: v}
+	}
+	return parts
 }
 
 // WatchedPart is the answer for one shard. Its events are in the order of the shard's log. If a
 // part is missing in an answer, it did not fit or has no events yet: the caller requests it again.
 type WatchedPart struct {
 	Verdict
-	Shard  sharding.Shard
-	Gone   bool   // the part was served, but some events after the index are no longer available
-	Next   uint64 // index after which to resume, if the part was served
-	Events []kv.Event
+	Shard    sharding.Shard
+	Gone     bool   // the part was served, but some events after the index are no longer available, or it was rolled back
+	Next     uint64 // index after which to resume, if the part was served
+	NextTime uint64 // the shard time at Next; 0 if unknown, or if the request is not Timed
+	Events   []kv.Event
+}
+
+// Flags of a WatchedPart.
+const (
+	watchedGone = 1
+	watchedTime = 2
+)
+
+// Position returns where a watch continues after a served part.
+func (p *WatchedPart) Position() WatchPart {
+	return WatchPart{Shard: p.Shard, After: p.Next, Time: p.NextTime}
 }
 
 // Size returns the approximate size of the events in bytes.
@@ -127,7 +172,8 @@ const eventBytes = 32
 // DecodeWatchAnswer reads the answer to a watch request:
 //
 //	version u8 · count varint · count × part
-//	part   shard u32 · status u8 · leader string · code u8 · detail string · gone u8 · next u64 · count varint · count × event
+//	part   shard u32 · status u8 · leader string · code u8 · detail string · flags u8 (1 Gone · 2 NextTime follows) ·
+//	       next u64 · perhaps NextTime varint · count varint · count × event
 //	event  kind u8 · key string · of a set: version u64 · ttl u64 (ms) · value string · of a delete: expired u8
 func DecodeWatchAnswer(b []byte) ([]WatchedPart, error) {
 	d := NewDecoder(b)
@@ -135,7 +181,15 @@ func DecodeWatchAnswer(b []byte) ([]WatchedPart, error) {
 	parts := make([]WatchedPart, countUpTo(d, &allowedParts, 18, "parts"))
 	for i := range parts {
 		p := &parts[i]
-		*p = WatchedPart{Shard: sharding.Shard(d.U32()), Verdict: decodeMetaVerdict(d), Gone: d.Bool(), Next: d.U64()}
+		*p = WatchedPart{Shard: sharding.Shard(d.U32()), Verdict: decodeMetaVerdict(d)}
+		flags := d.U8()
+		if flags > watchedGone|watchedTime {
+			d.Fail("flags %x", flags)
+		}
+		p.Gone, p.Next = flags&watchedGone != 0, d.U64()
+		if flags&watchedTime != 0 {
+			p.NextTime = d.Uvarint()
+		}
 		p.Events = make([]kv.Event, countUpTo(d, &allowedEvents, 2, "events"))
 		for j := range p.Events {
 			p.Events[j] = decodeEvent(d)
@@ -170,7 +224,11 @@ func AppendWatchAnswer(dst []byte, parts []WatchedPart) []byte {
 	for i := range parts {
 		p := &parts[i]
 		dst = p.appendVerdict(binary.BigEndian.AppendUint32(dst, uint32(p.Shard)))
-		dst = binary.BigEndian.AppendUint64(kv.AppendBool(dst, p.Gone), p.Next)
+		dst = append(dst, flagIf(p.Gone, watchedGone)|flagIf(p.NextTime != 0, watchedTime))
+		dst = binary.BigEndian.AppendUint64(dst, p.Next)
+		if p.NextTime != 0 {
+			dst = binary.AppendUvarint(dst, p.NextTime)
+		}
 		dst = binary.AppendUvarint(dst, uint64(len(p.Events)))
 		for j := range p.Events {
 			dst = appendEvent(dst, &p.Events[j])

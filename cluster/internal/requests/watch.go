@@ -3,6 +3,7 @@ package requests
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -10,11 +11,13 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/readindex"
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -23,6 +26,9 @@ func (s *Server) serveWatch(ctx context.Context, request []byte) ([]byte, error)
 	q, err := wire.DecodeWatchRequest(request)
 	if err != nil {
 		return nil, err
+	}
+	if s.splitUndone(ctx, q.Shards) {
+		return wire.AppendWatchAnswer(nil, q.Refuse(route.RefusedBecause(errSplitUndone))), nil
 	}
 	if s.cfg.Coordinator.Coordinates(q) {
 		return s.cfg.Coordinator.ServeWatch(ctx, q)
@@ -37,13 +43,19 @@ func (s *Server) serveWatch(ctx context.Context, request []byte) ([]byte, error)
 	}
 	parts := make([]watchPart, len(q.Parts))
 	for i, p := range q.Parts {
-		parts[i] = watchPart{r: s.cfg.Replica(p.Shard), bucket: q.Bucket, answer: wire.WatchedPart{Shard: p.Shard, Next: p.After}}
-		if !parts[i].begin(s.cfg.Confirmer, &fsm.Watch{Bucket: q.Bucket, Prefix: q.Prefix, After: p.After, MaxBytes: max(1, q.Most/len(q.Parts)), KeysOnly: q.KeysOnly}, wake) {
+		parts[i] = watchPart{
+			r:      s.cfg.Replica(p.Shard),
+			watch:  fsm.Watch{Bucket: q.Bucket, Prefix: q.Prefix, After: p.After, Time: p.Time, MaxBytes: max(1, q.Most/len(q.Parts)), KeysOnly: q.KeysOnly},
+			answer: wire.WatchedPart{Shard: p.Shard, Next: p.After},
+		}
+		if !parts[i].begin(s.cfg.Confirmer, wake) {
 			wake(true)
 		}
 	}
 	for i := range parts {
-		parts[i].findPosition(ctx)
+		if p := &parts[i]; p.confirmation != nil && (!p.confirmPosition(ctx) || !p.subscribe(wake)) {
+			wake(true)
+		}
 	}
 	newer := s.cfg.Coordinator.NewerShard(q)
 	if newer != 0 {
@@ -59,15 +71,44 @@ func (s *Server) serveWatch(ctx context.Context, request []byte) ([]byte, error)
 	}
 	defer answer.reserved.Close()
 	answers := make([]wire.WatchedPart, 0, len(parts))
+	timed := q.Timed && (wire.HasTimes(q.Parts) || s.cfg.Supports(kv.IdentityVersion) == nil)
 	for i := range parts {
-		if parts[i].end(&answer) {
-			answers = append(answers, parts[i].answer)
+		p := &parts[i]
+		if !p.end(&answer) {
+			continue
 		}
+		if timed {
+			p.answer.NextTime = p.nextTime()
+		}
+		answers = append(answers, p.answer)
 	}
 	if newer != 0 {
 		answers = append(answers, wire.WatchedPart{Shard: newer})
 	}
 	return wire.AppendWatchAnswer(nil, answers), nil
+}
+
+// errSplitUndone ends a watch that would wait forever for a shard, even during a reset.
+var errSplitUndone = fmt.Errorf("%w: the cluster has returned to a state with fewer shards: open a new client, and watch without a token", kv.ErrInvalid)
+
+// confirmShardsWait limits how long a meta group without a leader delays a watch.
+const confirmShardsWait = time.Second
+
+// splitUndone reports whether a caller's map provably has more shards than the cluster.
+func (s *Server) splitUndone(ctx context.Context, shards int) bool {
+	tooFew := func(m *sharding.Map) bool {
+		if m == nil || shards <= len(m.Groups) {
+			return false
+		}
+		return m.Splitting() == nil || shards > len(m.Groups)+1 // callers may learn of a child before the meta group does
+	}
+	if !tooFew(s.cfg.Peers.Map()) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, confirmShardsWait)
+	defer cancel()
+	m, err := s.cfg.Peers.ConfirmedMap(ctx)
+	return err == nil && tooFew(m)
 }
 
 // newerShardWait is how long a watch waits whose caller does not know all shards yet. It is about to.
@@ -98,15 +139,15 @@ func (s *Server) wakeWatches(ctx context.Context) {
 
 // watchPart is one shard's part of a watch that is being served.
 type watchPart struct {
-	r      Replica
-	bucket uint64
-	events *fsm.Watcher            // nil if the answer has no events
-	begun  *readindex.Confirmation // set if the watch begins now
-	answer wire.WatchedPart
+	r            Replica
+	watch        fsm.Watch
+	events       *fsm.Watcher            // nil if the answer has no events
+	confirmation *readindex.Confirmation // set if the watch begins now, or at an entry that is not applied
+	answer       wire.WatchedPart
 }
 
 // begin begins to watch the shard. It returns false if there are no events to wait for.
-func (p *watchPart) begin(confirmer *readindex.Confirmer, w *fsm.Watch, wake func(now bool)) bool {
+func (p *watchPart) begin(confirmer *readindex.Confirmer, wake func(now bool)) bool {
 	a := &p.answer
 	if p.r == nil || p.r.Data() == nil || !p.r.Leads() {
 		a.Status = wire.StatusNotLeader
@@ -115,33 +156,54 @@ func (p *watchPart) begin(confirmer *readindex.Confirmer, w *fsm.Watch, wake fun
 		}
 		return false
 	}
-	if w.After == wire.FromNow {
-		p.begun = confirmer.Begin(p.r, kv.Linearizable)
-		return false
+	if p.watch.After > p.r.Data().FromEvents() { // includes wire.FromNow
+		p.confirmation = confirmer.Begin(p.r, kv.Linearizable)
+		return true
 	}
+	return p.subscribe(wake)
+}
+
+// subscribe starts to collect events. It returns false if there are none to wait for.
+func (p *watchPart) subscribe(wake func(now bool)) bool {
 	var err error
-	p.events, err = p.r.Data().Watch(w, wake)
+	p.events, err = p.r.Data().Watch(&p.watch, wake)
 	if errors.Is(err, fsm.ErrEventsGone) {
-		a.Gone = true
+		p.answer.Gone = true
 	} else if err != nil {
 		p.refuse(err)
 	}
 	return err == nil
 }
 
-// findPosition answers a watch that begins now. A new or deposed leader may not have applied all acknowledged writes,
-// and the watch would report them as changes. So it begins at the index of a read, but need not wait until that is applied.
-func (p *watchPart) findPosition(ctx context.Context) {
-	if p.begun == nil {
-		return
-	}
-	switch index, err := p.begun.Wait(ctx); {
+// confirmPosition handles a position that the replica has not reached. It returns false if it has answered the part.
+//
+// A new or deposed leader may not have applied all acknowledged writes, so only the index of a read tells where the log
+// ends. A new watch begins there, but need not wait until that is applied. A position beyond it was undone by a rollback.
+func (p *watchPart) confirmPosition(ctx context.Context) bool {
+	switch index, err := p.confirmation.Wait(ctx); {
 	case errors.Is(err, peer.ErrNotLeader):
 		p.answer.Status, p.answer.Leader = wire.StatusNotLeader, p.r.Leader()
 	case err != nil:
 		p.refuse(err)
-	default:
+	case p.watch.After == wire.FromNow:
 		p.answer.Next = max(index, p.r.Data().FromEvents())
+	case p.watch.After > index:
+		p.answer.Gone = true
+	default:
+		return true
+	}
+	return false
+}
+
+// nextTime returns the shard time at the position of the answer, or 0 if it is unknown.
+func (p *watchPart) nextTime() uint64 {
+	switch a := &p.answer; {
+	case a.Status != wire.StatusServed || a.Gone:
+		return 0
+	case a.Next == p.watch.After && p.watch.Time != 0: // a replica that lags has not checked it yet
+		return p.watch.Time
+	default:
+		return p.r.Data().TimeAt(a.Next)
 	}
 }
 

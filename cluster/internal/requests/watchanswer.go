@@ -100,7 +100,7 @@ func (p *watchPart) end(a *watchAnswer) bool {
 	case len(p.answer.Events) > 0: // the next request gets the rest, or the error
 	case errors.Is(err, errPageFull):
 		return false
-	case errors.Is(err, errEntryTooLarge):
+	case errors.Is(err, errEntryTooLarge), errors.Is(err, fsm.ErrEventsGone):
 		p.answer.Gone = true
 	default:
 		p.refuse(err)
@@ -151,7 +151,7 @@ func (p *watchPart) event(e *fsm.Event, a *watchAnswer) (out kv.Event, err error
 
 // present reads a large value, which events do not contain. It may be newer than the event.
 func (p *watchPart) present(key string, a *watchAnswer) (pair fsm.Pair, err error) {
-	err = p.r.Data().Get(p.bucket, []string{key}, func(_ int, now fsm.Pair) error {
+	err = p.r.Data().Get(p.watch.Bucket, []string{key}, func(_ int, now fsm.Pair) error {
 		if err := a.room(len(key) + len(now.Value)); err != nil {
 			return err
 		}

@@ -57,6 +57,7 @@ type Log struct {
 	from, to uint64 // the log has all events after the index from, up to the index to
 	start    uint64 // the index of the last Restart
 	marks    Marks
+	sampled  Marks // some of the marks since start, including dropped ones: see history.go
 	shared   sharedIndex
 	// changed has, by bucket modulo bucketSlots, an index after which the bucket has had no events.
 	changed [bucketSlots]uint64
@@ -114,6 +115,7 @@ func (l *Log) Restart(at, time uint64) {
 		l.changed[i] = at
 	}
 	l.marks = Marks{{Index: at, Time: time}}
+	l.sampled = Marks{l.marks[0]}
 }
 
 // WakeAll tells all subscribers that no more events will follow.

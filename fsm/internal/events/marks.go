@@ -39,6 +39,7 @@ func (b Batch) Mark(m Mark) {
 	l := b.log
 	if n := len(l.marks); n == 0 || l.marks[n-1].Term != m.Term || l.marks[n-1].Time != m.Time {
 		l.marks = append(l.marks, m)
+		l.sample(m)
 	}
 }
 
