@@ -58,62 +58,88 @@ func (c *request) page(list scan.ListFunc, cursor string, limit int) (Keys, erro
 	case sorted:
 		return c.byKey(list, r, cursor, limit)
 	}
-	return c.byHash(list, r.Prefix, cursor, limit)
+	return c.byHash(c.reads(), r.Prefix, cursor, limit)
 }
 
 func badCursor(cursor string) error {
 	return fmt.Errorf("%w cursor %.40q, want the field next of the previous page", kv.ErrInvalid, cursor)
 }
 
-// byHash returns a page of keys, ordered by their hashes. The cursor is the smallest hash of the page.
-func (c *request) byHash(list scan.ListFunc, prefix, cursor string, limit int) (Keys, error) {
-	hash, err := strconv.ParseUint(cmp.Or(cursor, "0"), 16, 64)
-	if err != nil {
-		return Keys{}, badCursor(cursor)
+// hashCursor is a position in a listing in hash order. Hashes depend on the bucket's ID, so in a restored or
+// recreated bucket, the same hash would skip some keys and repeat others.
+type hashCursor struct {
+	hash   uint64 // the smallest hash of the page
+	bucket uint64 // the bucket's ID; 0 if the cursor does not name it
+}
+
+// parseHashCursor reads "HASH-BUCKET" or "HASH", both in hexadecimal. "" is the beginning.
+func parseHashCursor(cursor string) (at hashCursor, err error) {
+	hash, bucket, bound := strings.Cut(cmp.Or(cursor, "0"), "-")
+	at.hash, err = strconv.ParseUint(hash, 16, 64)
+	if err == nil && bound {
+		at.bucket, err = strconv.ParseUint(bucket, 16, 64)
 	}
-	found := Keys{Keys: []string{}}
+	if err != nil {
+		return at, badCursor(cursor)
+	}
+	return at, nil
+}
+
+// formatCursor returns the field next of a page. It names the bucket only once all nodes can read that.
+func (c *request) formatCursor(at hashCursor) string {
+	switch supports := c.h.cfg.Store.supports; {
+	case at.hash == 0:
+		return ""
+	case supports == nil || !supports(kv.IdentityVersion):
+		return strconv.FormatUint(at.hash, 16)
+	}
+	return fmt.Sprintf("%x-%x", at.hash, at.bucket)
+}
+
+// byHash returns a page of keys, ordered by their hashes.
+func (c *request) byHash(reads Reads, prefix, cursor string, limit int) (Keys, error) {
+	at, err := parseHashCursor(cursor)
+	if err != nil {
+		return Keys{}, err
+	}
+	keys := []string{}
 	for until := time.Now().Add(listTime); ; {
-		page, err := list(c.r.Context(), hash, coordinator.Filter{Prefix: prefix})
+		err := c.inBucket(func(ctx context.Context, bucket uint64) error {
+			page, err := reads.ListFiltered(ctx, bucket, at.hash, coordinator.Filter{Prefix: prefix})
+			if err != nil { // comes first, because the cached ID may be older than the cursor's
+				return err
+			}
+			if at.bucket != 0 && at.bucket != bucket {
+				return fmt.Errorf("%w: the cursor belongs to another bucket, or %q was restored or recreated: start again without a cursor", kv.ErrInvalid, c.bucket)
+			}
+			keys = append(keys, page.Keys...)
+			at = hashCursor{page.Next, bucket}
+			return nil
+		})
 		if err != nil {
 			return Keys{}, err
 		}
-		found.Keys = append(found.Keys, page.Keys...)
-		hash = page.Next
-		if hash == 0 || len(found.Keys) >= limit || time.Now().After(until) {
-			break
+		if at.hash == 0 || len(keys) >= limit || time.Now().After(until) {
+			keys = at.cut(keys, limit)
+			return Keys{Keys: keys, Next: c.formatCursor(at)}, nil
 		}
 	}
-	if len(found.Keys) > limit {
-		if hash, err = c.cut(&found.Keys, limit, hash); err != nil {
-			return Keys{}, err
-		}
-	}
-	if hash != 0 {
-		found.Next = strconv.FormatUint(hash, 16)
-	}
-	return found, nil
 }
 
-// cut shortens a page to a limit and returns the cursor of the next one. Keys with the same hash stay together. If
-// nothing was cut off, the cursor is after.
-func (c *request) cut(keys *[]string, limit int, after uint64) (next uint64, err error) {
-	next = after
-	err = c.inBucket(func(_ context.Context, bucket uint64) error {
-		last := sharding.HashString(bucket, (*keys)[limit-1])
-		for ; limit < len(*keys); limit++ {
-			if hash := sharding.HashString(bucket, (*keys)[limit]); hash != last {
-				next = hash
-				break
-			}
+// cut shortens the page before the cursor to a limit, and moves the cursor back to its end. Keys with the same
+// hash stay together.
+func (at *hashCursor) cut(keys []string, limit int) []string {
+	for i := limit; i < len(keys); i++ {
+		if hash := sharding.HashString(at.bucket, keys[i]); hash != sharding.HashString(at.bucket, keys[i-1]) {
+			at.hash = hash
+			return keys[:i]
 		}
-		return nil
-	})
-	*keys = (*keys)[:limit]
-	return next, err
+	}
+	return keys
 }
 
 // keyCursor begins the cursors of listings in key order. The first key of the next page follows, in base64. Other
-// cursors are hexadecimal numbers.
+// cursors begin with a hexadecimal number.
 const keyCursor = "k"
 
 // selected returns the keys that the query selects, and whether it has a bound, even an empty one.
