@@ -83,7 +83,8 @@ complete. In a file of pairs, you may change the part not yet imported, for exam
 an invalid line. The command refuses to continue if the imported part has changed, or if
 the bucket was deleted and created again. The same holds for a directory of Parquet files.
 In other directories, only the last imported file is checked; use --verify to find others
-that changed.
+that changed. A restored or recovered bucket is refused, too. If the nodes have returned to
+snapshots without 'manykv recover', remove STATE-FILE: the command cannot detect that.
 
 --verify reads everything back through another node and compares SHA-256 checksums. It
 fails if there is nothing to compare.` + exitsHelp

@@ -33,7 +33,7 @@ not be listed. Every other key is listed exactly once. Keys are printed as they 
 in pages of at most 1,000. If a page fails after several attempts, if the command is
 interrupted, or if --limit ends the listing, the cursor of the next page is printed on
 standard error. A cursor is a number from 0, the beginning, to 18446744073709551615, and
-is only valid for this bucket.
+is only valid for this bucket. In a restored or recreated bucket, it skips keys: start over.
 
 In an ordered bucket ('manykv bucket set --ordered'), the nodes scan only the matching keys,
 and the keys are printed in byte order as they arrive. --from and --to select a range: from
