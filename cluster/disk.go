@@ -76,6 +76,14 @@ func (n *Node) diskUse() space.Use {
 	return space.Use{Files: log.Journal + store.Files, Unflushed: unflushed, Soon: soon}
 }
 
+// withDiskAdvice adds how much space to free to an error that stops the node, if a full disk has caused it.
+func (n *Node) withDiskAdvice(err error) error {
+	if !fsm.IsNoRoom(err) || n.margin == 0 { // 0: the disk has not been measured yet
+		return err
+	}
+	return space.Advise(err, n.margin)
+}
+
 // diskLow reports whether the disk is low or worse.
 func (n *Node) diskLow() bool { return n.disk.Status().State != coordinator.DiskOK }
 

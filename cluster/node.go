@@ -134,7 +134,7 @@ func openParts(explicit Config) (*Node, error) {
 	n.ctx, n.stop = context.WithCancelCause(context.Background())
 	if err := n.open(); err != nil {
 		n.stop(err)
-		return nil, fmt.Errorf("open node: %w", errors.Join(err, n.closeAll()))
+		return nil, fmt.Errorf("open node: %w", errors.Join(n.withDiskAdvice(err), n.closeAll()))
 	}
 	return n, nil
 }
@@ -169,6 +169,7 @@ func (n *Node) failDisk(err error) {
 
 // fail stops the node for good and logs the error.
 func (n *Node) fail(err error) {
+	err = n.withDiskAdvice(err)
 	n.cfg.Logger.Error("the node stops", "node", n.self.Name, "error", err)
 	n.stop(err)
 }

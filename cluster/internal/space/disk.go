@@ -261,6 +261,9 @@ func (d *Disk) log() {
 		d.cfg.Logger.Info("the disk has room again", "free", s.Free, "size", s.Size)
 	default:
 		args := []any{"free", s.Free, "room", s.Room, "size", s.Size}
+		if s.State.Full() {
+			args = append(args, "to_free", inMiB(d.limits.hysteresis()-d.room))
+		}
 		if d.cfg.Largest != nil {
 			args = append(args, "largest_buckets", cmp.Or(d.cfg.Largest(), "unknown"))
 		}
