@@ -119,10 +119,14 @@ func recovered(t *testing.T, version testbed.Program, dir string) (*testbed.Proc
 // The first squeezed nodes lose their reserve and nearly all free space, as happens to some by chance.
 func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes, squeezed int) {
 	t.Parallel() // it mostly waits
-	w, err := p.wedge(t, tag, valueBytes)
+	wedge := p.wedge
+	if squeezed == nodes {
+		wedge = p.wedgeWithoutLag
+	}
+	w, err := wedge(t, tag, valueBytes)
 	for attempt := 1; err != nil && attempt < maxWedgeAttempts; attempt++ {
 		t.Logf("starting again with a new cluster: %v", err)
-		w, err = p.wedge(t, tag, valueBytes)
+		w, err = wedge(t, tag, valueBytes)
 	}
 	testkit.Must(t, err)
 	c, keys, outcomes := w.cluster, w.keys, w.outcomes

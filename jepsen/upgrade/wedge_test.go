@@ -14,11 +14,13 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/raftlog"
 )
 
 const (
@@ -26,8 +28,8 @@ const (
 	smallDisk = 256 << 20
 	// stopTime is how long a node of the release may take to stop on a full disk.
 	stopTime = time.Minute
-	// maxWedgeAttempts allows for a release that stops before it has committed the TTLs.
-	maxWedgeAttempts = 3
+	// maxWedgeAttempts allows for a release that stops before it has committed the TTLs, or leaves a node behind.
+	maxWedgeAttempts = 6
 )
 
 // wedged is a stopped cluster that the release cannot start again.
@@ -75,6 +77,39 @@ func (p *pair) wedge(t *testing.T, tag string, valueBytes int) (*wedged, error) 
 		node.ExpectExit()
 	}
 	return &wedged{cluster: c, dir: dir, keys: keys, outcomes: outcomes}, awaitStop(c)
+}
+
+// wedgeWithoutLag is wedge, but fails if the release has left a node behind: one that lacks a value, or entries that
+// another node has truncated. If no node has room, such a cluster may need larger disks (docs/decisions/0042).
+func (p *pair) wedgeWithoutLag(t *testing.T, tag string, valueBytes int) (*wedged, error) {
+	w, err := p.wedge(t, tag, valueBytes)
+	if err != nil {
+		return nil, err
+	}
+	needed := make(map[uint32]uint64)          // by shard: the index that every log must reach
+	ends := make(map[string]map[uint32]uint64) // by node and shard: the last index
+	for _, node := range w.cluster.Nodes {
+		last := make(map[uint32]uint64)
+		ends[node.Name] = last
+		testkit.Must(t, raftlog.Read(raftlog.Config{Dir: node.Dir}, func(shard uint32, _ uint64, e *raft.Log) error {
+			switch {
+			case len(e.Data) >= valueBytes:
+				needed[shard] = max(needed[shard], e.Index)
+			case last[shard] == 0:
+				needed[shard] = max(needed[shard], e.Index-1)
+			}
+			last[shard] = e.Index
+			return nil
+		}))
+	}
+	for name, last := range ends {
+		for shard, index := range needed {
+			if last[shard] < index {
+				return nil, fmt.Errorf("%s is behind: its log of shard %d ends at %d, want at least %d", name, shard, last[shard], index)
+			}
+		}
+	}
+	return w, nil
 }
 
 // withSmallDisks returns a folder for a cluster in which each node has a small file system.
