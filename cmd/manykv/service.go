@@ -50,13 +50,12 @@ func hasTerminal() bool {
 	return err == nil && terminal.Close() == nil
 }
 
-// serves makes SIGHUP reload certificates with renew from now on.
+// serves makes SIGHUP reload certificates with renew from now on. The certificate store logs whether they
+// have changed.
 func (s *service) serves(logger *slog.Logger, renew func() error) {
 	s.renew.Store(new(func() {
 		if err := renew(); err != nil {
-			logger.Warn("certificates reloaded", "refused", err)
-			return
+			logger.Warn("could not reload all certificate and key files", "error", err)
 		}
-		logger.Info("certificates reloaded")
 	}))
 }

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Installs the .deb as an operator would, in a copy of this Debian that is gone afterwards:
 # commands, completion and manual work, a node runs by the unit's own command line and user,
-# an upgrade from the last release leaves it running, and removing the package leaves
+# an upgrade from the last release leaves it running, the commands of docs/security.md create and
+# renew its certificates and change its CA, and removing the package leaves
 # configuration and data. Then it installs, upgrades and removes the .rpm.
 #
 # The copy is an overlay of / in memory, with a network, processes and a systemctl of its
@@ -47,16 +48,17 @@ if [[ -z ${MANYKV_PACKAGE_INSIDE:-} ]]; then
 		package 0.0.0 packages/old
 	fi
 	if [[ -n $given ]]; then
-		mkdir "$work/packages/new"
-		cp "$given"/*"_$arch.deb" "$given"/*".$(uname -m).rpm" "$work/packages/new"
+		mkdir "$work/packages/current"
+		cp "$given"/*"_$arch.deb" "$given"/*".$(uname -m).rpm" "$work/packages/current"
 	else
-		package "$version" packages/new
+		package "$version" packages/current
 		(umask 077 && package "$version" again >/dev/null)
 		for file in "$work"/again/*; do
-			cmp "$file" "$work/packages/new/${file##*/}" || fail "the same program gives another package"
+			cmp "$file" "$work/packages/current/${file##*/}" || fail "the same program gives another package"
 		done
 	fi
 	cp "${BASH_SOURCE[0]}" "$work/packages/test"
+	cp docs/security.md "$work/packages"
 
 	# When its first process ends, so do the others, the mounts and the network.
 	"${sudo[@]}" unshare --mount --net --pid --fork --kill-child bash -euo pipefail -c '
@@ -79,7 +81,7 @@ fi
 cd /packages
 version_of() { dpkg-deb --field "$1" Version | tr '~' -; }
 old=$(version_of old/*.deb)
-new=$(version_of new/*.deb)
+new=$(version_of current/*.deb)
 rm -f /etc/dpkg/dpkg.cfg.d/* # small images install no manuals
 rm -f /var/lib/man-db/auto-update # an index of all manuals takes a third of the time
 unit=/lib/systemd/system/manykv.service
@@ -120,6 +122,42 @@ stop() {
 is() { [[ $(manykv version) == "manykv v$1 "* ]] || fail "this is $(manykv version), want $1"; }
 reads() { [[ $(manykv get files key --config certs/client.toml) == value ]] || fail "the value is gone"; }
 
+# The manual's host n1 is this system, and its other hosts are skipped. Like scp, cp keeps the group and mode of a
+# file that it overwrites, and gives a new file the mode of its source.
+scp() {
+	local target=${*: -1}
+	[[ $target != n1:* ]] || cp "${@:1:$#-1}" "${target#n1:}"
+}
+ssh() { [[ $1 != n1 ]] || sh -c "${*:2}"; }
+as_documented() { # a section of security.md, and the number of a code block in it
+	local commands
+	commands=$(awk -v title="## $1" -v block="$2" '
+		/^##/ { inside = $0 == title }
+		inside && /^ *```/ { fences++; next }
+		inside && fences == 2 * block - 1' security.md)
+	[[ -n $commands ]] || fail "security.md has no code block $2 under '$1'"
+	eval "${commands//n[0-9]:7400/127.0.0.1:7400}"
+}
+expiry() { # of the certificate that the running node uses, in seconds
+	date +%s -d "$(manykv status --json --config certs/client.toml | grep -oP '"certificate_ends": *"\K[^"]+' | sed -n 1p)"
+}
+reload() { # as systemd does; the log must then match a pattern after so many lines
+	MAINPID=$node sh -c "$(setting ExecReload)"
+	for _ in $(seq 300); do
+		grep -E "$1" <(tail -n "+$(($2 + 1))" node.log) && return
+		sleep 0.1
+	done
+	tail -n 20 node.log >&2
+	fail "the node did not log '$1'"
+}
+renews() { # the arguments of as_documented, and how many CAs the node trusts afterwards
+	local lines
+	lines=$(wc -l <node.log)
+	as_documented "$1" "$2"
+	reload "certificates renewed.* cas=$3" "$lines"
+	reads
+}
+
 heading "Install"
 dpkg -i old/*.deb
 is "$old"
@@ -136,12 +174,8 @@ grep -q 'manykv node replace NAME' page || fail "the manual lacks commands"
 echo "a manual of $(wc -l <page) lines"
 
 heading "Run a node with the example's settings"
-manykv cert ca --dir certs --cluster test
-manykv cert node --dir certs n1
-manykv cert client --dir certs app --addr 127.0.0.1:7400
-install -m 640 certs/{ca.crt,gossip.key} /etc/manykv
-install -m 640 certs/n1.crt /etc/manykv/node.crt
-install -m 640 certs/n1.key /etc/manykv/node.key
+as_documented "Create certificates" 1
+as_documented "Create certificates" 2
 sed 's/10\.0\.0\.1/127.0.0.1/; s/^join = .*/join = ["127.0.0.1:7400"]/; s/^bootstrap_expect = .*/bootstrap_expect = 1/' \
 	/usr/share/doc/manykv/examples/manykv.toml >/etc/manykv/manykv.toml
 ! setpriv --reuid nobody --clear-groups cat /etc/manykv/node.key 2>/dev/null || fail "everybody can read the node's key"
@@ -152,7 +186,7 @@ manykv set files key value --create --config certs/client.toml
 reads
 
 heading "Upgrade under the running node"
-dpkg -i new/*.deb
+dpkg -i current/*.deb
 asked ''
 is "$new"
 reads
@@ -161,6 +195,17 @@ stop
 start
 grep -F "version=v$new" node.log
 reads
+
+heading "Renew the certificates and change the CA"
+reload 'certificate files unchanged.* file=/etc/manykv/node.crt until=' 0
+first=$(expiry)
+sleep 1 # certificates expire at whole seconds
+renews "Renew certificates" 1 1
+renewed=$(expiry)
+((renewed > first)) || fail "the node's certificate expires at $renewed, want later than $first"
+renews "Change the CA" 1 2
+renews "Change the CA" 2 2
+renews "Change the CA" 3 1
 
 heading "Remove and purge"
 stop
@@ -177,7 +222,7 @@ heading "The same with the .rpm"
 options=(--force-debian --nodeps) # rpm doesn't know this system's packages
 rpm --install "${options[@]}" old/*.rpm
 is "$old"
-rpm --upgrade "${options[@]}" new/*.rpm
+rpm --upgrade "${options[@]}" current/*.rpm
 asked ''
 is "$new"
 systemd_unit=$(rpm --query --list manykv | grep 'manykv.service$')

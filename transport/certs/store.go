@@ -88,7 +88,7 @@ func (s *Store) watchFiles(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		_ = s.Renew(ctx) // Renew has logged the error
+		_ = s.check(ctx) // check has logged the error
 	}
 }
 
@@ -112,14 +112,26 @@ func (s *Store) untilCheck() time.Duration {
 // handshake may succeed.
 func (s *Store) RenewedSince(ctx context.Context, used *Credentials) bool {
 	if s.Current() == used {
-		_ = s.Renew(ctx) // Renew has logged the error
+		_ = s.check(ctx) // check has logged the error
 	}
 	return s.Current() != used
 }
 
 // Renew reads the files, and uses them if they are new and valid. If it refuses them, it logs and returns the reason.
-// If ctx ends, it returns the cause.
+// If ctx ends, it returns the cause. It also logs that the files are unchanged, because the caller expects new ones,
+// which may have been copied to the wrong place.
 func (s *Store) Renew(ctx context.Context) error {
+	before := s.Current()
+	err := s.check(ctx)
+	if err == nil && s.Current().files == before.files {
+		s.log.Info("certificate files unchanged", "file", s.source.Cert, "until", before.own.Until,
+			"ca_file", s.source.CA, "ca_until", before.issuer.Until)
+	}
+	return err
+}
+
+// check is Renew for automatic checks, which are silent about unchanged files.
+func (s *Store) check(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old := s.Current()
@@ -180,7 +192,7 @@ func (s *Store) Replace(old, next *Credentials) {
 	s.current.Store(next)
 	s.replaced.Raise()
 	s.log.Info("certificates renewed", "identity", next.self.String(), "until", next.own.Until, "ca_until", next.issuer.Until,
-		"cas", len(next.cas))
+		"cas", len(next.cas), "file", s.source.Cert)
 	if next.overlap != nil {
 		s.log.Warn("CA replaced in one step: the old one stays trusted for a while", "until", next.overlap.ends)
 	}

@@ -33,6 +33,22 @@ func TestFilesAreLookedAt(t *testing.T) {
 	}
 }
 
+func TestOnlyARequestedCheckLogsUnchangedFiles(t *testing.T) {
+	t.Parallel()
+	ca, node, lines := newCA(t, "one"), certtest.NewFiles(t, nodeN1), new(logLines)
+	node.Put(node.Issue(ca, time.Hour), ca)
+	store := load(t, node, lines)
+	store.RenewedSince(t.Context(), store.Current())
+	node.Put(node.Issue(ca, 2*time.Hour), ca)
+	testkit.Must(t, store.Renew(t.Context()))
+	testkit.Must(t, store.Renew(t.Context()))
+	own, _ := store.Current().Validity()
+	want := `unchanged" file=` + store.source.Cert + " until=" + own.Until.Format("2006-01-02T15:04:05")
+	if got := lines.all(); len(got) != 2 || !strings.Contains(got[0], "certificates renewed") || !strings.Contains(got[1], want) {
+		t.Errorf("got %q, want a renewal and then %q", got, want)
+	}
+}
+
 func TestWrongFilesAreRefused(t *testing.T) {
 	t.Parallel()
 	ca, other := newCA(t, "one"), newCA(t, "two")
