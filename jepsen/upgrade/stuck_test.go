@@ -30,6 +30,9 @@ const (
 	day = 24 * time.Hour
 	// nodeMemory is the documented need for large values.
 	nodeMemory = 1 << 30
+	// closedTime is how long nodes without room may wait for each other before they begin to apply their logs:
+	// two minutes in the state dropping, and one in voting (docs/decisions/0042).
+	closedTime = 3 * time.Minute
 )
 
 // stuck has the release stop on entries that it cannot apply, and this version continue with the same directories.
@@ -162,7 +165,12 @@ func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes, squeezed int) {
 // succeedsWhileAlive repeats a call until it succeeds. None of the processes may stop meanwhile.
 func succeedsWhileAlive(t *testing.T, processes []*testbed.Process, call func(context.Context) error) {
 	t.Helper()
-	testkit.EventuallyWithin(t, catchUpTime, func() string {
+	succeedsWithin(t, catchUpTime, processes, call)
+}
+
+func succeedsWithin(t *testing.T, limit time.Duration, processes []*testbed.Process, call func(context.Context) error) {
+	t.Helper()
+	testkit.EventuallyWithin(t, limit, func() string {
 		ctx, cancel := context.WithTimeout(t.Context(), testbed.RequestTime)
 		defer cancel()
 		err := call(ctx)
@@ -179,7 +187,7 @@ func succeedsWhileAlive(t *testing.T, processes []*testbed.Process, call func(co
 // awaitBucket opens the bucket of taggedBucket once the nodes have applied their logs.
 func awaitBucket(t *testing.T, asking *client.Client, processes ...*testbed.Process) (b *client.Bucket) {
 	t.Helper()
-	succeedsWhileAlive(t, processes, func(ctx context.Context) (err error) {
+	succeedsWithin(t, closedTime+catchUpTime, processes, func(ctx context.Context) (err error) {
 		b, err = asking.Bucket(ctx, "tagged")
 		if err != nil {
 			return err
