@@ -22,7 +22,7 @@ type Client struct {
 	stop context.CancelFunc
 
 	current atomic.Pointer[connection] // changes only if the cluster is replaced (replaced.go)
-	first   *connection                // backups use only this one, so that they never mix two clusters
+	first   *connection                // backups use only this one, so that they do not continue in an unrelated cluster
 
 	mu    sync.Mutex    // guards conns
 	conns []*connection // all that are open, the oldest first

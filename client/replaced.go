@@ -78,17 +78,18 @@ func (c *connection) checkSoon() {
 // check finds out whether the connection's cluster still exists. It returns false if it cannot tell yet.
 func (c *connection) check(ctx context.Context) (decided bool) {
 	known := c.coord.Map()
-	found, confirmed := c.findOwnMap(ctx, known)
-	switch {
-	case found != nil && found.Epoch >= known.Epoch:
-		if !c.rolledBack.Load() {
+	if c.replaced.Load() != nil {
+		if c.hasReturned(ctx, known) {
 			c.replaced.Store(nil)
 		}
 		return true
+	}
+	found, confirmed := c.findOwnMap(ctx, known)
+	switch {
+	case found != nil && found.Epoch >= known.Epoch:
+		return true
 	case found != nil && !confirmed: // the node may only be behind
 		return false
-	case c.replaced.Load() != nil:
-		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
@@ -111,6 +112,21 @@ func (c *connection) check(ctx context.Context) (decided bool) {
 	}
 	_ = next.trans.Close() // it has only fetched a map
 	return false
+}
+
+// hasReturned reports whether a replaced cluster has a majority again. A single leftover node does not count.
+func (c *connection) hasReturned(ctx context.Context, known *sharding.Map) bool {
+	if c.rolledBack.Load() {
+		return false
+	}
+	m, _ := c.fetchMap(ctx, known.Epoch, func(ctx context.Context, addr string, epoch uint64) (*sharding.Map, bool, error) {
+		m, confirmed, err := c.askConfirmedMap(ctx, addr, epoch-1)
+		if !confirmed {
+			return nil, false, err
+		}
+		return m, true, nil
+	})
+	return m != nil && m.Cluster == known.Cluster
 }
 
 // findOwnMap returns a map of the same cluster as known, or nil if no node has one. confirmed is set only for an older map.

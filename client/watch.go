@@ -53,11 +53,13 @@ func (e *Event) Token() string { return e.token }
 //
 // Nodes keep a limited number of recent changes (setting event_bytes). A watcher receives
 // kv.EventReset, all existing pairs and kv.EventReady if it was too slow, resumed from a token that
-// is too old, or had to switch to a node that was just started. After that it receives changes
+// is too old, had to switch to a node that was just started, or has seen changes that a
+// recovery has undone. After that it receives changes
 // again. A program that maintains a copy must therefore handle all four kinds of events.
 //
-// The last error is that of ctx, kv.ErrNoSuchStore if the bucket was deleted, or
-// kv.ErrAccessDenied. While no majority is reachable, the watch waits. If some shards are
+// The last error is that of ctx, kv.ErrNoSuchStore if the bucket was deleted, ErrClusterReplaced,
+// kv.ErrInvalid for a position that the bucket cannot have, or kv.ErrAccessDenied.
+// While no majority is reachable, the watch waits. If some shards are
 // unavailable when a watch without From begins, it yields the changes of the others, and
 // kv.EventReset when one of the missing shards is back. A client can have 1,024 watches at a
 // time; further ones end at once with kv.ErrBusy.

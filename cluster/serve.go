@@ -26,6 +26,9 @@ func (n *Node) handle(ctx context.Context, from certs.Identity, method byte, req
 	if err := n.awaitOpen(ctx); err != nil {
 		return nil, err
 	}
+	if err := transport.RequireCluster(ctx); err != nil && method != wire.MethodStatus { // the status says why the node waits
+		return nil, err
+	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, serveTimeout)

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -15,9 +16,9 @@ import (
 // A node's connections to addresses, as opposed to names, carry no ID. They are for gossip, and for asking
 // who is there.
 
-// ErrOtherCluster means that a node of another cluster answers at the peer's address. The request
+// ErrOtherCluster means that a node of another cluster, or of none, answers at the peer's address. The request
 // was not sent, so such an error is also an ErrNotSent.
-var ErrOtherCluster = errors.New("the node belongs to another cluster")
+var ErrOtherCluster = errors.New("the node is not in this cluster")
 
 const clusterIDBytes = 8
 
@@ -49,10 +50,31 @@ func (t *Transport) SetCluster(id uint64) {
 		}
 	}
 	for _, l := range links {
-		if conn := l.up(); conn != nil && !conn.isInCluster() {
-			conn.end(codeClosed, changedClusterReason)
-		}
+		l.mu.Lock()
+		l.dropIfForeign()
+		l.mu.Unlock()
 	}
+}
+
+// dropIfForeign closes the link's connection if it may lead to another cluster. The peer does not count as absent, so
+// the next caller waits for a new connection. The caller holds mu.
+func (l *link) dropIfForeign() {
+	if l.conn != nil && !l.conn.isInCluster() {
+		l.conn.end(codeClosed, changedClusterReason)
+		l.conn = nil
+	}
+}
+
+// errNoCluster is the refusal of RequireCluster. Callers recognise it by its text.
+var errNoCluster = &RemoteError{Code: CodeRefused, Message: "it is not a member of any cluster"}
+
+// RequireCluster returns an error if a handler serves a client of some cluster, while this node has none. If the handler
+// returns that error, the client gets ErrOtherCluster and turns to another node.
+func RequireCluster(ctx context.Context) error {
+	if a, ok := ctx.Value(connKey{}).(*acceptedConn); ok && !a.node && a.cluster.Load() != 0 && a.t.cluster.Load() == 0 {
+		return errNoCluster
+	}
+	return nil
 }
 
 const changedClusterReason = "the process has joined or left a cluster"

@@ -11,6 +11,7 @@ var reasons = []struct {
 	parts []string
 	says  string
 }{
+	{[]string{ErrOtherCluster.Error()}, "a node of another cluster answers at its address"},
 	{[]string{"no such host"}, "its host name does not resolve"},
 	{[]string{"lookup "}, "the name server does not answer"},
 	{[]string{"connection refused", "actively refused"}, "nothing is listening at its address"},

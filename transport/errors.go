@@ -74,9 +74,9 @@ func (e *RemoteError) Error() string { return e.Code.String() + ": " + e.Message
 // because older callers assume that a request with an unknown code may have run. Don't change the text.
 var errShuttingDown = &RemoteError{Code: CodeRefused, Message: "shutting down"}
 
-func isShuttingDown(err error) bool {
+func isRefusal(err error, refusal *RemoteError) bool {
 	remote, ok := errors.AsType[*RemoteError](err)
-	return ok && *remote == *errShuttingDown
+	return ok && *remote == *refusal
 }
 
 // maxErrorText limits the text of an error on the wire: it is for people, and a handler may have

@@ -130,8 +130,8 @@ func (l *link) attemptEnded(conn *dialledConn, err error) bool {
 			conn.end(codeForgotten, "address changed")
 		case l.t.outdated(conn.session):
 			conn.end(codeClosed, outdatedReason)
-		case !conn.isInCluster():
-			conn.end(codeClosed, changedClusterReason)
+		default:
+			l.dropIfForeign()
 		}
 		l.wake()
 		return true

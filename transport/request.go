@@ -177,7 +177,9 @@ var errPeerClosing = errors.New("the other side is shutting down")
 // conclude converts an outcome to the results of Call.
 func (s *requestStream) conclude(m *outMessage, o outcome) ([]byte, error) {
 	switch {
-	case isShuttingDown(o.err):
+	case isRefusal(o.err, errNoCluster):
+		return nil, notSent(s.conn.peer.String(), fmt.Errorf("%w: %s", ErrOtherCluster, errNoCluster.Message))
+	case isRefusal(o.err, errShuttingDown):
 		return nil, notSent(s.conn.peer.String(), errPeerClosing)
 	case o.ended == nil:
 		return o.answer, o.err

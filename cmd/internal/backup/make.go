@@ -197,7 +197,7 @@ func (c Config) make(ctx context.Context, from cluster, to io.Writer, slots []sh
 	}
 	// Read the catalogue last: if a bucket was deleted meanwhile, some shards may have had its
 	// pairs and others not, so it must not be in the backup.
-	catalogue, err := from.Catalogue(ctx)
+	catalogue, err := catalogueOf(ctx, from, nodes.Cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -380,3 +380,19 @@ func (m *backupRun) wait(ctx context.Context, bytes int) error {
 }
 
 func megabytes(bytes int64) float64 { return float64(bytes) / 1e6 }
+
+// catalogueOf reads the catalogue, unless the client has followed a recovery into another cluster.
+func catalogueOf(ctx context.Context, from cluster, id uint64) (*client.Catalogue, error) {
+	catalogue, err := from.Catalogue(ctx)
+	if err != nil {
+		return nil, err
+	}
+	nodes, err := from.Nodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if nodes.Cluster != id {
+		return nil, fmt.Errorf("%w during the backup", client.ErrClusterReplaced)
+	}
+	return catalogue, nil
+}
