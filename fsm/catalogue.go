@@ -175,15 +175,6 @@ func (c *Catalogue) BucketIDs() (map[string]uint64, error) {
 
 // BucketName returns the name that belongs to an id, or ""; see catalogue.BucketName.
 func (c *Catalogue) BucketName(id uint64) (string, error) {
-	if c.Version() < kv.ChangesVersion { // there are no rows by id yet
-		ids, err := c.BucketIDs()
-		for name := range ids {
-			if ids[name] == id {
-				return name, nil
-			}
-		}
-		return "", err
-	}
 	return readStore(c, func(from pebble.Reader) (string, error) { return catalogue.BucketName(from, id) })
 }
 

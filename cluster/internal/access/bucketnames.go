@@ -4,16 +4,26 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
 // maxBucketNames limits the names that a node caches. There is room for all buckets, because every request needs its own.
 const maxBucketNames = kv.MaxBuckets
+
+// A request with an unknown bucket ID waits for a first map or an election, as it would for its shards.
+const (
+	maxNameWait = 2 * peer.ElectionTimeout
+	namePause   = 100 * time.Millisecond
+)
 
 // bucketNames caches the names of buckets by their IDs, which never change. A name is "" if the node only knows that the bucket exists.
 type bucketNames struct {
@@ -46,7 +56,7 @@ func (b *bucketNames) put(id uint64, name string) {
 // CheckBuckets returns kv.ErrNoSuchStore if a client's request has a bucket ID that this cluster does not know. Shards accept
 // any ID that they have not dropped, so they would acknowledge writes through a handle from before a restore.
 func (c *Checker) CheckBuckets(ctx context.Context, method byte, request []byte) error {
-	if c.cfg.Dir.Version() < kv.IdentityVersion { // older nodes name a bucket only while the meta group has a majority
+	if c.cfg.Peers.Map() != nil && c.cfg.Dir.Version() < kv.ChangesVersion { // such a catalogue cannot be asked by ID
 		return nil
 	}
 	_, ids, _ := requestBuckets(make([]uint64, 0, 1), method, request) // the handler reports a malformed request
@@ -67,9 +77,17 @@ func (c *Checker) checkBucket(ctx context.Context, id uint64) error {
 	asking, cancel := context.WithTimeout(ctx, peer.ConfirmTimeout)
 	defer cancel()
 	_, err := c.bucketName(asking, id)
-	if errors.Is(err, kv.ErrUnavailable) && c.cfg.HasPairs(ctx, id) {
+	if !errors.Is(err, kv.ErrUnavailable) {
+		return err
+	}
+	if c.cfg.HasPairs(ctx, id) {
 		c.names.put(id, "")
 		return nil
+	}
+	ctx, cancel = peer.WithReplyMargin(ctx)
+	defer cancel()
+	for began := time.Now(); errors.Is(err, kv.ErrUnavailable) && time.Since(began) < maxNameWait && wait.For(ctx, namePause); {
+		_, err = c.bucketName(ctx, id)
 	}
 	return err
 }
@@ -100,9 +118,9 @@ func (c *Checker) bucketName(ctx context.Context, id uint64) (string, error) {
 	if name, _ := c.names.get(id); name != "" {
 		return name, nil
 	}
-	name, err := c.cfg.Catalogue.BucketName(id)
+	name, err := c.localName(id)
 	if err != nil || name == "" { // this node's catalogue may be behind or damaged
-		name, err = c.cfg.Peers.AskLeader(ctx, sharding.Meta, peer.MethodBucketName, peer.AppendLeaderRequest(nil, sharding.Meta, id))
+		name, err = c.askName(ctx, id)
 		if err != nil {
 			err = fmt.Errorf("%w: the name of bucket %d: %w", kv.ErrUnavailable, id, err)
 		}
@@ -117,6 +135,45 @@ func (c *Checker) bucketName(ctx context.Context, id uint64) (string, error) {
 	return name, nil
 }
 
+// askName asks all nodes of the meta group for a bucket's name at once, because one of them may hang.
+func (c *Checker) askName(ctx context.Context, id uint64) (string, error) {
+	m := c.cfg.Peers.Map()
+	if m == nil {
+		return "", errors.New("this node has no map yet")
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var name atomic.Pointer[string]
+	wait.Each(slices.All(m.Meta.Nodes()), func(_ int, node sharding.NodeID) {
+		answer, err := c.cfg.Peers.Call(ctx, node, peer.MethodBucketName, peer.AppendLeaderRequest(nil, sharding.Meta, id))
+		if err != nil {
+			return
+		}
+		if reply, err := peer.DecodeReply(answer); err == nil && reply.Kind == peer.ReplyDone {
+			name.CompareAndSwap(nil, &reply.Text)
+			cancel()
+		}
+	})
+	if name.Load() == nil {
+		return "", errors.New("the leader of the meta group does not answer")
+	}
+	return *name.Load(), nil
+}
+
+// localName finds a name in this node's catalogue, which has no rows by ID during the upgrade from an early format.
+func (c *Checker) localName(id uint64) (string, error) {
+	if c.cfg.Catalogue.Version() >= kv.ChangesVersion {
+		return c.cfg.Catalogue.BucketName(id)
+	}
+	ids, err := c.cfg.Catalogue.BucketIDs()
+	for name := range ids {
+		if ids[name] == id {
+			return name, nil
+		}
+	}
+	return "", err
+}
+
 // ServeBucketName serves bucketName. Any replica of the meta group can name a bucket, but only its leader can tell that
 // there is none. It then returns "".
 func (c *Checker) ServeBucketName(ctx context.Context, request []byte) (name string, err error) {
@@ -128,7 +185,7 @@ func (c *Checker) ServeBucketName(ctx context.Context, request []byte) (name str
 		return name, nil
 	}
 	err = c.cfg.Confirmed(ctx, func() error {
-		name, err = c.cfg.Catalogue.BucketName(id)
+		name, err = c.localName(id)
 		return err
 	})
 	return name, err

@@ -145,6 +145,11 @@ func eachNode(m *sharding.Map, ask func(*sharding.Node) error) error {
 	return errors.Join(errs...)
 }
 
+// heldBack says which program or setting keeps a node from adopting a version.
+type heldBack string
+
+func (why heldBack) Error() string { return string(why) }
+
 // commonVersion returns the newest version that all nodes of a map can adopt. If that is not at least
 // minVersion, the error names the nodes that prevent it.
 func (c *Controller) commonVersion(ctx context.Context, m *sharding.Map, minVersion int) (int, error) {
@@ -161,7 +166,7 @@ func (c *Controller) commonVersion(ctx context.Context, m *sharding.Map, minVers
 			return fmt.Errorf("it has another data directory (storage %s, want %016x)", s.Storage, node.Storage)
 		}
 		if why := s.HoldsBack(minVersion); why != "" {
-			return errors.New(why)
+			return heldBack(why)
 		}
 		mu.Lock()
 		defer mu.Unlock()

@@ -114,3 +114,21 @@ func TestNoNodeJoinsDuringAnUpgrade(t *testing.T) {
 		}
 	})
 }
+
+func TestANewClusterWaitsForAFounderThatRestarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		c.nodes["n2"].silent = true
+		_, stop := c.runWith(c.config())
+		defer stop()
+		time.Sleep(founderWait / 2)
+		if c.catalogue.Map() != nil {
+			t.Fatalf("the cluster has begun with version %d", c.catalogue.Version())
+		}
+		c.set(func() { c.nodes["n2"].silent = false })
+		time.Sleep(founderWait / 3)
+		if got := c.catalogue.Version(); got != kv.NewestVersion {
+			t.Errorf("got version %d, want %d", got, kv.NewestVersion)
+		}
+	})
+}

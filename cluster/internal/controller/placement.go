@@ -57,9 +57,9 @@ type placer struct {
 // placeShards initializes the catalogue, if it is empty, and then keeps the shards where the map
 // wants them.
 func (c *Controller) placeShards(ctx context.Context, first *sharding.Map) {
-	for awaitWork(ctx, c.work) {
+	for began := time.Now(); awaitWork(ctx, c.work); {
 		if c.leads() && c.cfg.Catalogue.Map() == nil {
-			if err := c.foundCluster(ctx, first); err != nil {
+			if err := c.foundCluster(ctx, first, time.Since(began) < founderWait); err != nil {
 				c.cfg.Logger.Debug("the first map is not written yet", "error", err)
 			}
 		}
@@ -84,9 +84,13 @@ func (c *Controller) places() bool {
 	return c.leads() && !c.cfg.Stopping() && c.cfg.Catalogue.Map() != nil
 }
 
+// founderWait is how long a new cluster waits for a silent founder. Buckets that are created in an old format
+// get IDs that other clusters repeat.
+const founderWait = 30 * time.Second
+
 // foundCluster proposes the first map, together with the newest format version that all founders
-// support. If one of them doesn't answer, the cluster begins with the first version and is upgraded later.
-func (c *Controller) foundCluster(ctx context.Context, first *sharding.Map) error {
+// support. If one of them doesn't answer and needAll is false, the cluster begins with the first version and is upgraded later.
+func (c *Controller) foundCluster(ctx context.Context, first *sharding.Map, needAll bool) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*versionTimeout+decideTimeout)
 	defer cancel()
 	// The catalogue is also empty while an old cluster's log is replayed, and that may have other nodes by now.
@@ -94,7 +98,11 @@ func (c *Controller) foundCluster(ctx context.Context, first *sharding.Map) erro
 		return err
 	}
 	commands := [][]byte{catalogue.AppendInit(nil, first)}
-	if version, err := c.prepareUpgrade(ctx, first); err == nil {
+	version, err := c.prepareUpgrade(ctx, first)
+	if err != nil && needAll && !errors.As(err, new(heldBack)) {
+		return err
+	}
+	if err == nil {
 		commands = append(commands, catalogue.AppendRise(nil, version, first.Epoch))
 		if version >= kv.CopysetsVersion && first.NeedsCopysets() {
 			commands = append(commands, catalogue.AppendRegroup(nil))
