@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/logging"
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -18,18 +19,24 @@ import (
 // restored at the same addresses do exactly the same, and must not stop the new one. So a node yields
 // only to a cluster that is alive and larger than its own, and reports all other claims (decision 0056).
 
-// claimPause separates the checks of a claim that does not stop the node.
-const claimPause = 500 * time.Millisecond
+const (
+	// claimPause separates the checks of a claim that does not stop the node.
+	claimPause = 500 * time.Millisecond
+	// joinPause is how often a founder asks who is at its addresses to join. The members of its former cluster
+	// cannot call it if its own address has changed, as that of a pod does.
+	joinPause = 5 * time.Second
+	// oldMapWait is how long nodes with an outdated map get to fetch the current one, which may not have this node.
+	oldMapWait = 5 * time.Second
+)
 
-// claim says that another cluster has a member with this node's name and address.
+// claim says that another cluster has a member whose place this node has taken.
 type claim struct {
 	m     *sharding.Map // the newest map of that cluster
-	nodes []string      // its members that have answered
-}
-
-// prevails reports whether a cluster with so many members has to yield.
-func (c *claim) prevails(members int) bool {
-	return len(c.nodes) > members && 2*len(c.nodes) > len(c.m.Nodes)
+	nodes []string      // its nodes that have answered
+	// unlisted counts those that the map lacks. Nodes that restart without a majority cannot replay their log, and may
+	// know only an early map.
+	unlisted int
+	since    time.Time // when this node first found the claim
 }
 
 func (c *claim) String() string {
@@ -72,18 +79,18 @@ func (n *Member) setFence(reason string) {
 func (n *Member) WatchClaims(ctx context.Context) error {
 	own, trouble := n.cfg.Dir.Founded(), &logging.Reminder{}
 	for ctx.Err() == nil {
-		callers := n.strangers.outside(own.Cluster)
-		if len(callers) == 0 {
-			n.claim.Store(nil)
-			select {
-			case <-n.strangers.called:
-			case <-ctx.Done():
-			}
-			continue
+		var poll <-chan time.Time
+		if n.foundedHere || n.claim.Load() != nil {
+			poll = time.After(joinPause)
 		}
-		c := n.findClaim(ctx, own.Cluster, addrsOf(callers))
-		// Without a map, a node that has joined later knows only the founders, and would underestimate its cluster.
-		if c != nil && n.cfg.Peers.Map() != nil && c.prevails(len(n.cfg.Peers.Known())) {
+		select {
+		case <-n.strangers.called:
+		case <-poll:
+		case <-ctx.Done():
+			return nil
+		}
+		c := n.findClaim(ctx, own.Cluster)
+		if c != nil && n.mustYield(c) {
 			return n.yield(c)
 		}
 		n.claim.Store(c)
@@ -93,6 +100,19 @@ func (n *Member) WatchClaims(ctx context.Context) error {
 		wait.For(ctx, claimPause)
 	}
 	return nil
+}
+
+// mustYield reports whether a claim stops this node. It never stops a cluster that an operator has recovered,
+// or has confirmed by removing Config.Expect.
+func (n *Member) mustYield(c *claim) bool {
+	own := n.cfg.Peers.Map()
+	if own == nil || own.Epoch >= numbering.Leap || n.cfg.Expect == 0 {
+		return false
+	}
+	if (c.unlisted > 0 || c.m.Epoch == 1) && time.Since(c.since) < oldMapWait {
+		return false
+	}
+	return len(c.nodes) > len(own.Nodes) && 2*len(c.nodes) > len(c.m.Nodes)+c.unlisted
 }
 
 // yield fences the node.
@@ -106,9 +126,10 @@ func (n *Member) yield(c *claim) error {
 	return n.cfg.Dir.Fence(reason)
 }
 
-// findClaim asks the nodes at some addresses, and returns the claim that most of them support, or nil.
-func (n *Member) findClaim(ctx context.Context, own uint64, addrs []string) (strongest *claim) {
-	met, _ := newSearch(n).ask(ctx, addrs)
+// findClaim asks recent callers and the nodes to join, and returns the claim that most of them support, or nil.
+func (n *Member) findClaim(ctx context.Context, own uint64) (strongest *claim) {
+	around := newSearch(n)
+	met, _ := around.ask(ctx, append(addrsOf(n.strangers.outside(own)), n.cfg.Join...))
 	byCluster := make(map[uint64][]discoveredNode)
 	for _, h := range met {
 		if h.Founded != nil && h.Founded.Cluster != own {
@@ -116,7 +137,7 @@ func (n *Member) findClaim(ctx context.Context, own uint64, addrs []string) (str
 		}
 	}
 	for _, nodes := range byCluster {
-		if c := n.claimOf(ctx, nodes); c != nil && (strongest == nil || len(c.nodes) > len(strongest.nodes)) {
+		if c := n.claimOf(ctx, around, nodes); c != nil && (strongest == nil || len(c.nodes) > len(strongest.nodes)) {
 			strongest = c
 		}
 	}
@@ -124,38 +145,47 @@ func (n *Member) findClaim(ctx context.Context, own uint64, addrs []string) (str
 }
 
 // claimOf returns the claim of some nodes of one cluster, or nil if their newest map does not have this node.
-func (n *Member) claimOf(ctx context.Context, nodes []discoveredNode) *claim {
+func (n *Member) claimOf(ctx context.Context, around *search, nodes []discoveredNode) *claim {
 	found := make([]*sharding.Map, len(nodes))
 	wait.Each(slices.All(nodes), func(i int, h discoveredNode) {
 		if m, err := n.mapFrom(ctx, h); err == nil {
 			found[i] = m
 		}
 	})
-	var c claim
+	first, err := nodes[0].Founded.FirstMap()
+	if err != nil { // never: decodeHello has checked it
+		return nil
+	}
+	c := claim{m: first, since: time.Now()}
+	if last := n.claim.Load(); last != nil && last.m.Cluster == first.Cluster {
+		c.since = last.since
+	}
 	for _, m := range found {
-		if m != nil && (c.m == nil || m.Epoch > c.m.Epoch) {
+		if m != nil && m.Epoch > c.m.Epoch {
 			c.m = m
 		}
 	}
-	if c.m == nil {
-		return nil
-	}
-	if listed, ok := c.m.Node(n.self().Name); !ok || listed.Leaving || !n.isOwnAddr(ctx, listed.Addr) {
+	if listed, ok := c.m.Node(n.self().Name); !ok || listed.Leaving || !n.standsFor(ctx, listed, around.leadsTo(n.cfg.Join, c.m.Cluster)) {
 		return nil
 	}
 	for _, h := range nodes {
-		if listed, ok := c.m.Node(h.Node.ID); ok && listed.Storage == h.Node.Storage {
-			c.nodes = append(c.nodes, string(h.Node.ID))
+		c.nodes = append(c.nodes, string(h.Node.ID))
+		if listed, ok := c.m.Node(h.Node.ID); !ok || listed.Storage != h.Node.Storage {
+			c.unlisted++
 		}
 	}
 	return &c
 }
 
-// isOwnAddr reports whether an address leads to this node. Another cluster may have its own node of the same name.
-func (n *Member) isOwnAddr(ctx context.Context, addr string) bool {
-	if addr == n.self().Addr {
+// standsFor reports whether this node has taken the place of another cluster's member, and does not merely share its
+// name. Either it has that member's address, or it is meant to join that cluster and the member is gone.
+func (n *Member) standsFor(ctx context.Context, member sharding.Node, meantToJoin bool) bool {
+	if member.Addr == n.self().Addr {
 		return true
 	}
-	h, err := n.sayHello(ctx, addr)
-	return err == nil && n.isSelf(h.Node)
+	h, err := n.sayHello(ctx, member.Addr)
+	if err != nil {
+		return meantToJoin
+	}
+	return n.isSelf(h.Node) || meantToJoin && h.Node.Storage != member.Storage
 }

@@ -238,6 +238,7 @@ func (n *Member) found(f *datadir.Founding) error {
 	if err != nil {
 		return err
 	}
+	n.foundedHere = true
 	n.cfg.SetCluster(f.Cluster)
 	n.cfg.Logger.Info("cluster founded", "cluster", datadir.FormatID(f.Cluster), "nodes", f.Names())
 	return nil

@@ -65,9 +65,10 @@ type Member struct {
 	cfg     Config
 	outside atomic.Pointer[Outside] // nil: the node is a member of a cluster
 
-	strangers strangers
-	claim     atomic.Pointer[claim]   // the claim of another cluster to which the node has not yielded; nil if there is none
-	fence     atomic.Pointer[Outside] // set once the node has yielded to one
+	foundedHere bool // this process has founded the cluster; set by Form
+	strangers   strangers
+	claim       atomic.Pointer[claim]   // the claim of another cluster to which the node has not yielded; nil if there is none
+	fence       atomic.Pointer[Outside] // set once the node has yielded to one
 
 	approvals approvals // which nodes have accepted this process
 	heard     sync.Map  // raft.ServerID → time.Time of the last announcement that this node accepted

@@ -142,6 +142,18 @@ func (s *search) silentAmong(addrs []string) string {
 	return ""
 }
 
+// leadsTo reports whether a node of a cluster has answered behind one of the names or addresses.
+func (s *search) leadsTo(addrs []string, cluster uint64) bool {
+	for _, addr := range addrs {
+		for _, at := range s.behind[addr] {
+			if f := s.hellos[at.String()].Founded; f != nil && f.Cluster == cluster {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // tried lists the addresses and their results, for log lines and errors.
 func (s *search) tried() string {
 	var tried []string
