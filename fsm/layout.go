@@ -72,7 +72,7 @@ func putPairKey(dst []byte, space sharding.Shard, bucket, hash uint64, key []byt
 // Pair is a stored pair; the zero value stands for a missing key.
 type Pair struct {
 	Value     []byte
-	Version   uint64 // index of the entry that wrote it; never 0
+	Version   uint64 // follows from the index of the entry that wrote it; never 0
 	End       uint64 // the shard's time from which on the pair has expired; 0 means never
 	Type      kv.Type
 	Remainder uint16 // of the deadline from which End was computed, or 0

@@ -158,5 +158,5 @@ var kindNames = map[Kind]string{
 	KindIncrementFor: "increment-for",
 	KindHealth:       "health",
 	KindRegroup:      "regroup",
-	KindNumbered:     "numbered",
+	KindNumbered:     "create-numbered",
 }

@@ -131,7 +131,7 @@ func AppendMakeBucket(dst []byte, name string, o kv.BucketOptions) []byte {
 // (package numbering), or the next free one above it. The number stays outside of a command of AppendOnce,
 // whose copies must be equal.
 //
-//	numbered  number u64 · command
+//	create-numbered  number u64 · command
 func AppendNumbered(dst []byte, number uint64, command []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(kv.AppendHeader(dst, kv.KindNumbered), number), command...)
 }

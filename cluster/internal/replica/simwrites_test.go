@@ -19,7 +19,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// firstBucket has the ID 1.
+// firstBucket has the counters.
 const firstBucket = "b0"
 
 // counters is a client that increments keys of both halves.
@@ -117,10 +117,11 @@ func (c *probedCluster) check(clients []*counters) {
 	}
 	total := 0
 	for _, k := range clients {
+		_, bucket := k.bucket.ID()
 		for key, count := range k.counts {
 			total += count
-			s := m.ShardOfKey(1, key)
-			err := c.leader(s).Data().Get(1, []string{key}, func(_ int, p fsm.Pair) error {
+			s := m.ShardOfKey(bucket, key)
+			err := c.leader(s).Data().Get(bucket, []string{key}, func(_ int, p fsm.Pair) error {
 				if want := strconv.Itoa(count); string(p.Value) != want && count+len(p.Value) > 0 {
 					c.t.Errorf("%q of shard %d was counted to %q, want %s", key, s, p.Value, want)
 				}

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -171,7 +172,7 @@ func TestStopTheMetaGroup(t *testing.T) {
 	c := startCluster(t, 1, func(cfg *cluster.Config) { cfg.Shards, cfg.AutoSplit = 1, "off" })
 	early, late := pairs(3, "early"), pairs(3, "late")
 	testkit.Must(t, create(t, c.client(), "early").SetMany(t.Context(), early))
-	create(t, c.client(), "late")
+	_, lateID := create(t, c.client(), "late").ID()
 	testkit.Must(t, bucket(t, c.client(), "late").SetMany(t.Context(), late))
 	c.Stop(0)
 	node, err := cluster.OpenStopped(c.Configs[0].DataDir)
@@ -197,12 +198,12 @@ func TestStopTheMetaGroup(t *testing.T) {
 
 	p, err = examineUpTo(t, c.dirs(n1), sharding.Meta, last[sharding.Meta])
 	testkit.Must(t, err)
-	if s := p.Shards[sharding.Meta]; s.Complete || s.LeftOutKinds[kv.KindCreateBucket.String()] != 1 {
+	if s := p.Shards[sharding.Meta]; s.Complete || s.LeftOutKinds[kv.KindNumbered.String()] != 1 {
 		t.Errorf("got %+v, want an incomplete meta group without the creation of a bucket", s)
 	}
 	cl := build(t, p, "new", []string{testcluster.FreeAddr(t)}).client()
 	expect(t, bucket(t, cl, "early"), early, nil)
-	expect(t, bucket(t, cl, "recovered-2"), late, nil)
+	expect(t, bucket(t, cl, fmt.Sprint("recovered-", lateID)), late, nil)
 	// The shard remembers the writes of a client whose ID was left out. No new client may get that ID.
 	fresh := pairs(3, "fresh")
 	testkit.Must(t, bucket(t, cl, "early").SetMany(t.Context(), fresh))
