@@ -14,7 +14,7 @@ import (
 
 // Releases are the released versions that this one must be compatible with, as tags or commits
 // of this repository. `make test-upgrade` and fault.Exchange test each of them.
-var Releases = []string{"3fd9016", "28fa67f", "3479519", "f02c88c0", "02f154fd", "30afd3bc", "6c56f53a"}
+var Releases = []string{"3fd9016", "28fa67f", "3479519", "f02c88c0", "02f154fd", "30afd3bc", "6c56f53a", "af73156a"}
 
 // extractRelease extracts the files of a release from this repository's history into a new
 // folder.
