@@ -94,7 +94,7 @@ linters:
 
   exclusions:
     rules:
-      - path: ^(cmd/[^/]+|jepsen/upgrade/app)/main\.go$
+      - path: ^(cmd/[^/]+|jepsen/upgrade/(app|service))/main\.go$
         linters: [forbidigo]
       - path: _test\.go$
         linters: [forbidigo, funlen]

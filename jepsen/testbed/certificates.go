@@ -18,6 +18,9 @@ import (
 	"github.com/manykv/manykv/internal/durable"
 )
 
+// ClusterName is the name of the cluster in its certificates. Running programs load only certificates with the same one.
+const ClusterName = "jepsen"
+
 // ClientCertificate is the name of the certificate that all clients use.
 const ClientCertificate = "client"
 
@@ -57,7 +60,7 @@ func (c *Certificates) make(ctx context.Context, nodes []string) error {
 }
 
 func (c *Certificates) makeCA(ctx context.Context, dir string) error {
-	return c.command(ctx, "ca", "--dir", dir, "--cluster", "jepsen")
+	return c.command(ctx, "ca", "--dir", dir, "--cluster", ClusterName)
 }
 
 // expiry returns when the newest certificate of a node expires.

@@ -13,8 +13,8 @@ import (
 	"syscall"
 )
 
-// writeClientConfig writes a client.toml for the command manykv. path must be in Setup.Dir.
-func (c *Cluster) writeClientConfig(path string) error {
+// WriteClientConfig writes a client.toml for the command manykv. path must be in Setup.Dir.
+func (c *Cluster) WriteClientConfig(path string) error {
 	config := "ca_file = 'certs/ca.crt'\ncert_file = 'certs/client.crt'\nkey_file = 'certs/client.key'\naddrs = ["
 	for _, node := range c.Nodes {
 		config += fmt.Sprintf("%q, ", node.Addr)
@@ -35,7 +35,7 @@ type Command struct {
 // NewCommand returns a Command for the cluster's present nodes.
 func (c *Cluster) NewCommand() (*Command, error) {
 	config := filepath.Join(c.setup.Dir, "command.toml")
-	return &Command{program: c.setup.Program.Path, config: config, env: c.setup.Env}, c.writeClientConfig(config)
+	return &Command{program: c.setup.Program.Path, config: config, env: c.setup.Env}, c.WriteClientConfig(config)
 }
 
 // Run runs manykv, and kills it when ctx ends. An error includes what it printed.

@@ -37,9 +37,9 @@ func pollEvery(ctx context.Context, pause time.Duration, check func() error) err
 	}
 }
 
-// caughtUp waits until a node has a voting replica of every shard that the map assigns to
+// AwaitCaughtUp waits until a node has a voting replica of every shard that the map assigns to
 // it, and has applied everything that was committed when this was called.
-func caughtUp(ctx context.Context, c *client.Client, name string) error {
+func AwaitCaughtUp(ctx context.Context, c *client.Client, name string) error {
 	var target map[uint32]uint64
 	err := Poll(ctx, func() error {
 		m, nodes, err := look(ctx, c)
@@ -47,7 +47,7 @@ func caughtUp(ctx context.Context, c *client.Client, name string) error {
 			return err
 		}
 		if target == nil {
-			target = committed(nodes)
+			target = Committed(nodes)
 		}
 		return lacks(m, nodes, name, target)
 	})
@@ -165,8 +165,8 @@ func count(nodes []sharding.NodeID, name string) (n int) {
 	return n
 }
 
-// committed returns the highest entry of each shard that is known to be committed.
-func committed(nodes []client.Status) map[uint32]uint64 {
+// Committed returns the highest entry of each shard that is known to be committed.
+func Committed(nodes []client.Status) map[uint32]uint64 {
 	out := make(map[uint32]uint64)
 	for _, n := range nodes {
 		if n.Status == nil {
@@ -197,7 +197,7 @@ func AwaitWhole(ctx context.Context, c *client.Client) error {
 
 // whole returns an error that describes what a cluster still lacks; nil if nothing.
 func whole(m *sharding.Map, nodes []client.Status) error {
-	target := committed(nodes)
+	target := Committed(nodes)
 	for _, n := range nodes {
 		if n.Err != nil {
 			return fmt.Errorf("node %s: %w", n.Node, n.Err)

@@ -39,7 +39,7 @@ func (c *Cluster) NewFollower(ctx context.Context, s3Server string) (_ *Follower
 	// The user's own settings must not lead the commands to another server.
 	f.env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "AWS_") })
 	f.env = append(f.env, s.Env...)
-	if err := c.writeClientConfig(f.config); err != nil {
+	if err := c.WriteClientConfig(f.config); err != nil {
 		return nil, err
 	}
 	if f.log, err = os.OpenFile(filepath.Join(s.Dir, "follower.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644); err != nil {

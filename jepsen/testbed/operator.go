@@ -29,7 +29,7 @@ func (c *Cluster) Replace(ctx context.Context, node *Node) (err error) {
 	if err := Poll(ctx, func() error { return replaceOnce(ctx, one, node, before.Storage) }); err != nil {
 		return fmt.Errorf("replace node %s: %w", node.Name, err)
 	}
-	return caughtUp(ctx, one, node.Name)
+	return AwaitCaughtUp(ctx, one, node.Name)
 }
 
 // replaceOnce makes one request, as an operator would, and after a timeout checks whether the change was

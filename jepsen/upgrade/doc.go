@@ -1,11 +1,11 @@
 // Package upgrade tests that this version of manykv is compatible with released ones: that a
 // cluster in use can be updated node by node, and back; that data directories open, even
 // those in which a release is stuck; and that programs and scripts written for a release keep
-// working.
+// working, also through a recovery of their cluster.
 //
 // `make test-upgrade` runs its tests, for each version of testbed.Releases, which is built
 // from the history of this repository. The nodes, clients and checks come from packages testbed
-// and workload. app and guest are written as users write programs, with public packages only.
+// and workload. app, guest and service are written as users write programs, with public packages only.
 //
 // This package is for manykv's own tests, and is not part of its public API.
 package upgrade

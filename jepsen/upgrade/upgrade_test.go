@@ -69,6 +69,9 @@ func TestReleases(t *testing.T) {
 				t.Run("API", p.api)
 				t.Run("CommandLine", p.commandLine)
 			}
+			if newest || release == smallIDs {
+				t.Run("Recoveries", p.recoveries)
+			}
 			if release == "6c56f53a" && !testing.Short() { // the last one without copysets
 				t.Run("Regroup", p.regroup)
 			}
