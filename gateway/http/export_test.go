@@ -22,9 +22,3 @@ func Operations() (all []string) {
 	}
 	return all
 }
-
-// InOldFormat returns the store as it is while some nodes are not upgraded yet.
-func (s Store) InOldFormat() Store {
-	s.supports = func(int) bool { return false }
-	return s
-}

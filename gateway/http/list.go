@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/scan"
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -85,12 +86,17 @@ func parseHashCursor(cursor string) (at hashCursor, err error) {
 	return at, nil
 }
 
-// formatCursor returns the field next of a page. It names the bucket only once all nodes can read that.
-func (c *request) formatCursor(at hashCursor) string {
-	switch supports := c.h.cfg.Store.supports; {
+// belongsTo reports whether a listing of a bucket may have returned the cursor.
+func (at *hashCursor) belongsTo(bucket uint64) bool {
+	return at.hash == 0 || at.bucket == bucket || at.bucket == 0 && !numbering.IsTimed(bucket)
+}
+
+// String returns the field next of a page. It names the bucket only if no older node can be asked for the next page.
+func (at *hashCursor) String() string {
+	switch {
 	case at.hash == 0:
 		return ""
-	case supports == nil || !supports(kv.IdentityVersion):
+	case !numbering.IsTimed(at.bucket):
 		return strconv.FormatUint(at.hash, 16)
 	}
 	return fmt.Sprintf("%x-%x", at.hash, at.bucket)
@@ -109,7 +115,7 @@ func (c *request) byHash(reads Reads, prefix, cursor string, limit int) (Keys, e
 			if err != nil { // comes first, because the cached ID may be older than the cursor's
 				return err
 			}
-			if at.bucket != 0 && at.bucket != bucket {
+			if !at.belongsTo(bucket) {
 				return fmt.Errorf("%w: the cursor belongs to another bucket, or %q was restored or recreated: start again without a cursor", kv.ErrInvalid, c.bucket)
 			}
 			keys = append(keys, page.Keys...)
@@ -121,7 +127,7 @@ func (c *request) byHash(reads Reads, prefix, cursor string, limit int) (Keys, e
 		}
 		if at.hash == 0 || len(keys) >= limit || time.Now().After(until) {
 			keys = at.cut(keys, limit)
-			return Keys{Keys: keys, Next: c.formatCursor(at)}, nil
+			return Keys{Keys: keys, Next: at.String()}, nil
 		}
 	}
 }

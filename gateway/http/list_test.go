@@ -2,8 +2,8 @@ package httpapi_test
 
 import (
 	"encoding/json"
-	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	httpapi "github.com/manykv/manykv/gateway/http"
@@ -12,9 +12,7 @@ import (
 
 func TestACursorBelongsToItsBucket(t *testing.T) {
 	s, b := withBucket(t)
-	cfg := apiOf(t)
-	cfg.Store = cfg.Store.InOldFormat()
-	upgrading := serve(t, cfg)
+	other := serve(t, apiOf(t))
 	fill := func() {
 		for i := range 10 {
 			s.ask("PUT", b+"/keys/"+strconv.Itoa(i), "v")
@@ -26,18 +24,15 @@ func TestACursorBelongsToItsBucket(t *testing.T) {
 		return p
 	}
 	fill()
-	bound, plain := page(s, "").Next, page(upgrading, "").Next
-	if _, err := strconv.ParseUint(plain, 16, 64); err != nil {
-		t.Errorf("older nodes cannot read a cursor during an upgrade: %v", err)
-	}
-	if got, want := page(s, plain).Keys, page(s, bound).Keys; !slices.Equal(got, want) {
-		t.Errorf("an older node's cursor: got %q, want %q", got, want)
-	}
+	bound := page(s, "").Next
+	page(other, bound)
+	counted, _, _ := strings.Cut(bound, "-") // the cursor of a bucket from an older format
+	s.expect("GET", b+"/keys?cursor="+counted, "", 400, "start again without a cursor")
 	s.expect("GET", b+"/keys?cursor=1-", "", 400, "want the field next of the previous page")
 
 	testkit.Must(t, node.Coordinator().DeleteBucket(t.Context(), t.Name()))
 	newBucket(t)
 	fill()
 	s.expect("GET", b+"/keys?cursor="+bound, "", 400, "start again without a cursor")
-	page(upgrading, page(s, "").Next) // this server has cached the old ID
+	page(other, page(s, "").Next) // this server has cached the old ID
 }

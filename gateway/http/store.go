@@ -23,8 +23,6 @@ type Store struct {
 	Watch    func(ctx context.Context, o watch.Options) (Watcher, error)
 	// Map returns the newest map of the shards, so that a range can ask them in parallel.
 	Map func() *sharding.Map
-
-	supports func(version int) bool // reports whether the cluster has a format version; may be nil
 }
 
 // Reads are reads at one consistency level.
@@ -75,7 +73,7 @@ func Over(c *coordinator.Coordinator) Store {
 		shared[level] = coordinator.NewGatewayReader(c.Reading(level, nil))
 	}
 	return Store{
-		Map: c.Map, supports: c.Supports,
+		Map: c.Map,
 		Reading: func(level kv.Level, aged func(age time.Duration)) Reads {
 			if reads, ok := shared[level]; ok {
 				return reads

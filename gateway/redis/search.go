@@ -24,35 +24,6 @@ var searchCommands = []command{
 	{name: "flushall", arity: -1, writes: true, alone: true, run: thenOK(flushAll), summary: "Deletes the keys of all databases that the client may write."},
 }
 
-// Keys are scanned in the order of their hashes, and a cursor says at which hash to resume. Many clients store cursors
-// as floating-point numbers or signed integers, so no cursor exceeds 2^53-1: from markedCursor on, cursors have only
-// the top bits of a hash. A scan may therefore resume at a slightly smaller hash, and return a few keys twice.
-//
-// Nodes of earlier versions use whole hashes as cursors. During an update, a client may switch between versions in the
-// middle of a scan, so a cursor never exceeds its hash, and all other numbers are whole hashes.
-const (
-	markedCursor = 1 << 52
-	cutBits      = 24 // low bits of the hash that a cursor omits
-)
-
-func cursorOf(hash uint64) uint64 {
-	cursor := markedCursor | hash>>cutBits
-	switch {
-	case hash < markedCursor:
-		return hash
-	case hash < cursor:
-		return markedCursor - 1
-	}
-	return cursor
-}
-
-func hashOf(cursor uint64) uint64 {
-	if cursor>>(64-cutBits) == markedCursor>>(64-cutBits) {
-		return cursor << cutBits // the shift removes the mark
-	}
-	return cursor
-}
-
 // scanKeys returns a page of keys, and the cursor of the next one. COUNT is a hint, because a page with fewer than a
 // thousand keys costs as much as one with a thousand.
 func scanKeys(c *conn, args [][]byte) error {
@@ -64,29 +35,33 @@ func scanKeys(c *conn, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	found, next, err := c.scanPage(cursor, o)
+	bucket, err := c.bucket()
+	if err != nil {
+		return err
+	}
+	found, next, err := c.scanPage(hashIn(bucket, cursor), o)
 	if err == nil && o.Type != nil {
 		found, err = c.withType(found, values.Lower(o.Type))
 	}
 	if err == nil {
-		c.out.Value([]any{strconv.FormatUint(cursorOf(next), 10), found})
+		c.out.Value([]any{strconv.FormatUint(cursorIn(bucket, next), 10), found})
 	}
 	return err
 }
 
 // scanPage returns a page of SCAN, and the hash at which to resume. A cursor cannot hold a key, so the index of an
 // ordered bucket is searched in key order only if the first page can be the last.
-func (c *conn) scanPage(cursor uint64, o values.ScanOptions) (found [][]byte, next uint64, err error) {
+func (c *conn) scanPage(from uint64, o values.ScanOptions) (found [][]byte, next uint64, err error) {
 	if name := values.Lower(o.Type); o.Type != nil && name != kv.TypeString.String() && name != kv.TypeHash.String() {
 		return nil, 0, nil
 	}
-	if cursor == 0 {
+	if from == 0 {
 		found, whole, err := c.searchIndex(o.Pattern, max(o.Count, coordinator.PageKeys))
 		if whole || err != nil && !errors.Is(err, errTooManyKeys) {
 			return found, 0, err
 		}
 	}
-	return c.search(hashOf(cursor), o.Pattern, o.Count)
+	return c.search(from, o.Pattern, o.Count)
 }
 
 // withType returns the keys whose values have a type.
@@ -130,7 +105,7 @@ func (c *conn) search(from uint64, pattern []byte, count int) (found [][]byte, n
 		next = page.Next
 		enough := len(found) >= count || time.Now().After(until) && sharding.SlotOf(next-1) == sharding.SlotOf(next)
 		switch {
-		case next == 0, enough && hashOf(cursorOf(next)) > from:
+		case next == 0, enough && hashOf(cursorOf(next)) > from && next>>cutBits > from>>cutBits:
 			return found, next, nil
 		case size > c.s.cfg.Limits.AnswerBytes: // someone has crafted keys with the same cursor
 			return nil, 0, errSameHash

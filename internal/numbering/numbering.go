@@ -42,10 +42,16 @@ func Version(bucket, index uint64) uint64 { return index + versionOffset(bucket)
 func Index(bucket, version uint64) uint64 { return version - versionOffset(bucket) }
 
 func versionOffset(bucket uint64) uint64 {
-	if number := bucket &^ sharding.HashTags; minTimed <= number && number < minReserved {
-		return number
+	if IsTimed(bucket) {
+		return bucket &^ sharding.HashTags
 	}
 	return 0
+}
+
+// IsTimed reports whether a bucket's ID comes from NextBucket. No node from before kv.IdentityVersion has served such a bucket.
+func IsTimed(bucket uint64) bool {
+	number := bucket &^ sharding.HashTags
+	return minTimed <= number && number < minReserved
 }
 
 // Leap is the least by which the log indexes and the epoch of a recovered cluster are ahead of those in the

@@ -42,8 +42,7 @@ var lostState = []keptState{
 	{"etag", keepETag, "status 412", "status 412", "status 412", "status 412|can repeat"},
 	{"go-cursor", keepGoCursor, "replaced", "no bucket", "complete", "complete"},
 	{"http-cursor", keepHTTPCursor, "status 400", "status 400", "complete", "complete"},
-	// A SCAN cursor is only a hash, and a new bucket hashes its keys differently.
-	{"redis-cursor", keepRedisCursor, "incomplete", "incomplete", "complete", "complete"},
+	{"redis-cursor", keepRedisCursor, "complete", "complete", "complete", "complete"},
 	{"watch", keepWatch, "replaced", "no bucket", "reset", "reset"},
 	{"token", keepToken, "invalid", "invalid", "reset", "reset"},
 	{"idempotency-key", keepIdempotencyKey, "ok, count 1", "replayed, count 0", "ok, count 1", "ok, count 1"},
@@ -58,9 +57,6 @@ func (s *site) keep(states []keptState) (checks []func()) {
 	for _, k := range states {
 		use := k.probe(s, k.name)
 		want := []string{restored: k.restored, bucketRestored: k.bucketRestored, rebuilt: k.rebuilt, rolledBack: k.rolledBack}[s.effect]
-		if k.name == "http-cursor" && s.effect == restored && s.released && s.release.Release == smallIDs {
-			want = "incomplete" // this release's cursors don't name their bucket
-		}
 		checks = append(checks, func() {
 			if got := use(); !slices.Contains(strings.Split(want, "|"), got) {
 				s.t.Errorf("%s after the recovery: got %q, want %q", k.name, got, want)
