@@ -176,13 +176,13 @@ func TestOneNodeOfAnotherClusterEndsNobody(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	b := bucket(t, c.Client(c.ClientConfig()), "files")
-	c.Stop(2)
+	c.StopAll() // otherwise the calls of the others would keep n3 from forming a cluster
 	c.Configs[2].DataDir = t.TempDir()
 	c.Configs[2].Join = nil
 	c.Configs[2].BootstrapExpect = 1
 	c.Start(2)
 	c.ready(2)
-	c.Stop(0)
+	c.Start(1)
 	c.Start(0)
 	c.awaitLogged(0, "node belongs to another cluster", "node=n3")
 	c.ready(0)

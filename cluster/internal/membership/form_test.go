@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -112,7 +114,12 @@ func TestGreet(t *testing.T) {
 		if took := time.Since(began); took < membership.GreetFor {
 			t.Errorf("it stopped searching for n3 after %v", took)
 		}
+		if n3.member.Fenced() == "" {
+			t.Error("n3 has not yielded to its former cluster")
+		}
 		n3.Kill()
+		n3.Config.BootstrapExpect = 0 // so that only Greet can stop it
+		testkit.Must(t, os.Remove(filepath.Join(n3.Disk.Dir(), "FENCED")))
 		n3.startDoomed()
 		n3.wantExit("the data directory belongs to cluster")
 

@@ -82,6 +82,7 @@ func TestDirectories(t *testing.T) {
 	c := startCluster(t, 1, func(cfg *cluster.Config) { cfg.Shards = 2 })
 	cl := c.client()
 	testkit.Must(t, cl.CreateBucket(t.Context(), "files"))
+	_, files := bucket(t, cl, "files").ID()
 	first, second := pairs(100, "first"), make([][]kv.Pair, 10)
 	testkit.Must(t, bucket(t, cl, "files").SetMany(t.Context(), first))
 	c.Stop(0)
@@ -142,7 +143,7 @@ func TestDirectories(t *testing.T) {
 	}
 	damagedFiles(t, late, early, whole, append([][]kv.Pair{first}, second...))
 	unfinished(t, examine(t, []string{late}))
-	withoutNames(t, examine(t, []string{late}))
+	withoutNames(t, examine(t, []string{late}), files)
 	if !slices.Equal(filesOf(t, late), before) {
 		t.Error("a directory was changed that should only be read")
 	}
@@ -253,7 +254,7 @@ func unfinished(t *testing.T, p *Plan) {
 
 // withoutNames checks that buckets return under other names if no replica of the meta group is
 // left.
-func withoutNames(t *testing.T, p *Plan) {
+func withoutNames(t *testing.T, p *Plan, id uint64) {
 	t.Helper()
 	p.Shards[sharding.Meta] = Shard{}
 	target := Target{Dir: t.TempDir(), Cluster: "new", Nodes: []Node{{"n1", "127.0.0.1:7400"}}}
@@ -269,8 +270,8 @@ func withoutNames(t *testing.T, p *Plan) {
 	testkit.Must(t, err)
 	names, err := catalog.BucketIDs()
 	testkit.Must(t, err)
-	if want := map[string]uint64{"recovered-1": 1}; !maps.Equal(names, want) || catalog.LastBucket() < numbering.Leap {
-		t.Errorf("got buckets %v up to %d, want %v, and the next ones far above", names, catalog.LastBucket(), want)
+	if want := map[string]uint64{fmt.Sprint("recovered-", id): id}; !maps.Equal(names, want) || catalog.LastBucket() < max(id, numbering.Leap) {
+		t.Errorf("got buckets %v up to %d, want %v, and the next ones above", names, catalog.LastBucket(), want)
 	}
 }
 
