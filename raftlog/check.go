@@ -26,10 +26,11 @@ func (l *Log) Check(after uint64, visit func(seq uint64, bytes int64, damage err
 	if err := uncached.Evict(l.dir); err != nil { // both stores read only through the page cache
 		return fmt.Errorf("raftlog: %w", err)
 	}
+	records := l.scan(last)
 	for seq := l.firstKept(after + 1); seq <= last; seq = l.firstKept(seq + 1) {
-		bytes, damage := l.checkRecord(seq)
+		bytes, damage := records.check(seq)
 		if damage != nil { // a failure that passes is no damage
-			bytes, damage = l.checkRecord(seq)
+			bytes, damage = l.scanOne(seq).check(seq)
 		}
 		if damage != nil {
 			if l.firstKept(seq) != seq {
@@ -60,7 +61,8 @@ func (l *Log) concernsRecord(cause error) bool {
 	if code != syscall.EIO || uncached.Evict(l.dir) != nil {
 		return false
 	}
-	_, err := l.checkRecord(l.LastRecord())
+	last := l.LastRecord()
+	_, err := l.scanOne(last).check(last)
 	return err == nil
 }
 
@@ -71,8 +73,9 @@ func (l *Log) firstKept(seq uint64) uint64 {
 	return max(seq, l.first, l.deleting+1)
 }
 
-func (l *Log) checkRecord(seq uint64) (bytes int64, damage error) {
-	record, summary, damage := l.read(seq, func(int, frame) error { return nil })
+// check verifies a record and its summary.
+func (s *scanner) check(seq uint64) (bytes int64, damage error) {
+	record, summary, damage := s.verify(seq)
 	if damage == nil && len(summary) > 0 {
 		if err := walkSummary(seq, summary, func(position, frame) error { return nil }); err != nil {
 			damage = fmt.Errorf("record %d: %w", seq, err)

@@ -17,7 +17,6 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 	walfs "github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/metadb"
-	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 	"go.etcd.io/bbolt"
 
@@ -54,10 +53,11 @@ func openJournal(cfg Config, segmentBytes int) (journal, error) {
 		return nil, err
 	}
 	var j journal
+	table := new(segmentTable)
 	if cfg.Store == StoreBolt {
 		j, err = openBolt(filepath.Join(dir, journalBolt), watermark)
 	} else {
-		disk := walDisk{files: walfs.New(), meta: &metadb.BoltMetaDB{}, fits: cfg.Fits, sync: func() error {
+		disk := walDisk{files: walfs.New(), meta: &metadb.BoltMetaDB{}, table: table, fits: cfg.Fits, sync: func() error {
 			return errors.Join(rewrite(filepath.Join(dir, metadb.FileName)), durable.Sync(dir))
 		}}
 		if cfg.Simulated != nil {
@@ -71,7 +71,7 @@ func openJournal(cfg Config, segmentBytes int) (journal, error) {
 	if cfg.Simulated != nil {
 		j = simulatedJournal{j, cfg.Simulated}
 	}
-	return &watermarked{journal: j, path: filepath.Join(dir, watermarkFile)}, nil
+	return segmented{&watermarked{journal: j, path: filepath.Join(dir, watermarkFile)}, table}, nil
 }
 
 // checkKind fails if dir has a journal of a kind other than store. Opening an empty journal next to
@@ -95,6 +95,7 @@ func checkKind(dir, store string) error {
 type walDisk struct {
 	files types.VFS
 	meta  types.MetaStore
+	table *segmentTable // receives the segments that are opened
 	// sync makes the directory and the metadata file durable. It is called after meta has been
 	// loaded.
 	sync func() error
@@ -124,7 +125,7 @@ func openWAL(dir string, disk walDisk, watermark uint64, segmentBytes int, logge
 		if err != nil {
 			return nil, err
 		}
-		return wal.Open(dir, wal.WithMetaStore(disk.meta), wal.WithSegmentFiler(segment.NewFiler(dir, files)),
+		return wal.Open(dir, wal.WithMetaStore(disk.meta), wal.WithSegmentFiler(tableFiler{dir, files, disk.table}),
 			wal.WithSegmentSize(segmentBytes), wal.WithLogger(errorsOnly(logger)))
 	}()
 	if err != nil {

@@ -86,13 +86,14 @@ func (l *Log) copyToKept(ctx context.Context, copies []*keptCopy) {
 	for _, c := range copies {
 		l.endIfDone(c, c.locate())
 	}
+	records := l.scan(l.LastRecord())
 	for {
 		copies = slices.DeleteFunc(copies, func(c *keptCopy) bool { return c.ended })
 		if len(copies) == 0 {
 			return
 		}
 		seq := slices.MinFunc(copies, func(a, b *keptCopy) int { return cmp.Compare(a.where.record, b.where.record) }).where.record
-		record, _, damage := l.read(seq, func(int, frame) error { return nil }) // the cache is for recent records
+		record, _, damage := records.verify(seq) // the cache is for recent records
 		for _, c := range copies {
 			l.endIfDone(c, cmp.Or(ctx.Err(), c.copyFrom(seq, record, damage)))
 		}

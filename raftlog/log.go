@@ -10,6 +10,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -37,6 +38,8 @@ type Log struct {
 	commitBytes int    // maximum size of a record
 	deletePiece uint64 // maximum number of records to delete at once
 	journal     journal
+	segments    *segmentTable
+	verified    atomic.Pointer[verifiedRecords] // nil if there are none
 	fail        *failStop
 	cache       *cache
 	keptLog     *Kept
@@ -94,6 +97,7 @@ func newLog(cfg Config, j journal) *Log {
 		commitBytes: cfg.commitBytes(),
 		deletePiece: math.MaxUint64,
 		journal:     j,
+		segments:    segmentsOf(j),
 		cache:       newCache(cfg.CacheBytes),
 		keptLog:     cfg.Kept,
 		roomToKeep:  cfg.RoomToKeep,
@@ -206,30 +210,14 @@ func (l *Log) LastRecord() uint64 {
 	return l.first + uint64(len(l.sizes)) - 1
 }
 
-// record returns the bytes of a durable record. With an error, it returns what is left of them.
-func (l *Log) record(seq uint64) ([]byte, error) {
-	if record, ok := l.cache.get(seq); ok {
-		return record, nil
-	}
-	record, _, err := l.read(seq, func(int, frame) error { return nil })
-	if err != nil {
-		return record, err
-	}
-	l.cache.put(seq, record)
-	return record, nil
-}
-
-// read reads a record from the journal and calls visit for each verified frame. With an error, it
-// returns what is left of the record and its summary.
-func (l *Log) read(seq uint64, visit func(offset int, f frame) error) (record, summary []byte, err error) {
-	record, summary, err = l.bytes(seq)
+// load reads a durable record and adds it to the cache. With an error, it returns what is left of the record.
+func (l *Log) load(seq uint64) ([]byte, error) {
+	record, _, err := l.scanOne(seq).verify(seq)
 	if err == nil {
-		err = walk(record, visit)
+		record = slices.Clone(record) // the cache must not keep the scanner's larger buffer
+		l.cache.put(seq, record)
 	}
-	if err != nil {
-		err = fmt.Errorf("record %d: %w", seq, err)
-	}
-	return record, summary, err
+	return record, err
 }
 
 // bytes returns the bytes of a record as stored in the journal.

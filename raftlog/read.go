@@ -116,6 +116,7 @@ type walReader struct {
 	first, last uint64
 	codec       wal.BinaryCodec
 	segments    []walSegment // ascending
+	table       segmentTable
 }
 
 type walSegment struct {
@@ -136,7 +137,7 @@ func openWALReader(dir string) (_ *walReader, err error) {
 		}
 	}()
 	// raft-wal does not write while it looks for the end of the last segment.
-	filer := segment.NewFiler(dir, readOnlyFS{walfs.New()})
+	filer := tableFiler{dir, readOnlyFS{walfs.New()}, &w.table}
 	for _, info := range state.Segments {
 		if info.Codec != w.codec.ID() {
 			return w, fmt.Errorf("segment %s: got codec %d, want %d", segment.FileName(info), info.Codec, w.codec.ID())
@@ -159,7 +160,7 @@ func openWALReader(dir string) (_ *walReader, err error) {
 }
 
 // openSegment opens a segment and returns its last record, or 0 and no reader if it is empty.
-func openSegment(filer *segment.Filer, info types.SegmentInfo) (types.SegmentReader, uint64, error) {
+func openSegment(filer tableFiler, info types.SegmentInfo) (types.SegmentReader, uint64, error) {
 	if !info.SealTime.IsZero() {
 		reader, err := filer.Open(info)
 		return reader, info.MaxIndex, err

@@ -1,6 +1,13 @@
 package raftlog
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
+
+// cachedAtOpen is how many of the last records Open adds to the cache. Adding a small record takes
+// longer than reading it, and the older ones would only be evicted again.
+const cachedAtOpen = 1024
 
 // rebuild replays the journal from its first to its last record.
 func (l *Log) rebuild() error {
@@ -16,12 +23,14 @@ func (l *Log) rebuild() error {
 		l.first = 1
 		return nil
 	}
-	r := replay{log: l, whole: first == 1}
+	r := replay{log: l, whole: first == 1, records: l.scan(last)}
+	verified := &verifiedRecords{first: first}
 	for seq := first; seq <= last; seq++ {
 		size, err := r.record(seq)
 		if err != nil {
 			return err
 		}
+		verified.offsets = append(verified.offsets, r.records.offset)
 		l.sizes = append(l.sizes, size)
 		l.stats.Journal += int64(size)
 	}
@@ -34,6 +43,7 @@ func (l *Log) rebuild() error {
 		}
 		l.stats.Live += s.positions.bytes
 	}
+	l.verified.Store(verified)
 	l.first, l.seq = first, last
 	return nil
 }
@@ -41,6 +51,7 @@ func (l *Log) rebuild() error {
 // replay is the state of a replay.
 type replay struct {
 	log      *Log
+	records  *scanner
 	whole    bool   // the journal has all its records, from number 1 on
 	unneeded uint64 // according to the heads read so far, records up to this one may be missing
 }
@@ -49,7 +60,7 @@ type replay struct {
 // record's summary.
 func (r *replay) record(seq uint64) (size uint32, err error) {
 	var misfit error // set if an intact frame contradicts the logs
-	record, summary, damage := r.log.read(seq, func(offset int, f frame) error {
+	record, summary, damage := r.records.read(seq, func(offset int, f frame) error {
 		size += uint32(len(f.bytes))
 		misfit = r.apply(f.position(seq, offset), f)
 		return misfit
@@ -58,7 +69,9 @@ func (r *replay) record(seq uint64) (size uint32, err error) {
 		return 0, damage
 	}
 	if damage == nil {
-		r.log.cache.put(seq, record)
+		if r.records.last-seq < cachedAtOpen {
+			r.log.cache.put(seq, slices.Clone(record))
+		}
 		return size, nil
 	}
 	err = walkSummary(seq, summary, func(where position, f frame) error {

@@ -199,9 +199,10 @@ type carriedEntry struct {
 // commit.
 func (l *Log) carry(first uint64, live []uint32) (carried int64, err error) {
 	load, size := make(map[*Shard][]carriedEntry), 0
+	records := l.scan(l.LastRecord())
 	for i, bytes := range live {
 		if bytes > 0 {
-			n, err := l.collect(first+uint64(i), load)
+			n, err := l.collect(records, first+uint64(i), load)
 			if err != nil {
 				l.fail.poison(err)
 				return 0, err
@@ -223,8 +224,8 @@ func (l *Log) carry(first uint64, live []uint32) (carried int64, err error) {
 }
 
 // collect adds the live entries of a record to load.
-func (l *Log) collect(seq uint64, load map[*Shard][]carriedEntry) (size int, err error) {
-	record, _, damage := l.read(seq, func(int, frame) error { return nil })
+func (l *Log) collect(records *scanner, seq uint64, load map[*Shard][]carriedEntry) (size int, err error) {
+	record, _, damage := records.verify(seq)
 	if damage != nil {
 		if err := l.tolerate(seq, damage); err != nil {
 			return 0, fmt.Errorf("raftlog: carry forward: %w", err)
@@ -323,6 +324,7 @@ func (l *Log) deleteRecords(last uint64) error {
 		return err
 	}
 	failpoint.Point(crashDeleted)
+	l.forgetVerified(last)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := last + 1 - first

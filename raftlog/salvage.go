@@ -141,13 +141,17 @@ func (s *salvage) run(visit func(shard uint32, e *raft.Log, detached bool) error
 		return err
 	}
 	s.whole, s.log.first = first == 1, first
-	for seq := max(first, 1); seq <= last; seq++ {
-		record, err := s.log.record(seq)
+	s.records = s.log.scan(last)
+	verified := &verifiedRecords{first: max(first, 1)}
+	for seq := verified.first; seq <= last; seq++ {
+		record, _, err := s.records.verify(seq)
+		verified.offsets = append(verified.offsets, s.records.offset)
 		if err == nil {
 			err = walk(record, func(offset int, f frame) error { return s.apply(seq, offset, f) })
 		}
 		s.note(err)
 	}
+	s.log.verified.Store(verified)
 	if s.unneeded+1 < first {
 		s.note(fmt.Errorf("the journal starts at record %d, want at most %d", first, s.unneeded+1))
 	}

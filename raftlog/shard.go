@@ -130,7 +130,14 @@ func (s *Shard) GetLog(index uint64, e *raft.Log) error {
 
 // readEntry reads the entry of index, which is at where.
 func (s *Shard) readEntry(index uint64, where position, e *raft.Log) error {
-	record, damage := s.log.record(where.record)
+	var damage error
+	record, cached := s.log.cache.get(where.record)
+	if !cached {
+		if s.readFrame(index, where, e) {
+			return nil
+		}
+		record, damage = s.log.load(where.record)
+	}
 	f, err := s.frameAt(index, where, record, damage)
 	if err == nil {
 		*e = f.entry()

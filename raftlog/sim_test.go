@@ -146,13 +146,13 @@ func (n *simNode) openOnce() error {
 	if err != nil {
 		return err
 	}
-	j, err := openWAL(cfg.Dir, walDisk{files: n.disk, meta: simMeta{n.disk}, sync: n.disk.SyncAll}, 0, simSegment, cfg.Logger)
+	disk := walDisk{files: n.disk, meta: simMeta{n.disk}, table: new(segmentTable), sync: n.disk.SyncAll}
+	j, err := openWAL(cfg.Dir, disk, 0, simSegment, cfg.Logger)
 	if err != nil {
 		return fmt.Errorf("open the journal: %w", err)
 	}
-	l := newLog(cfg, j)
-	l.limit = 40 << 10
-	l.commitBytes = 6 << 10
+	l := newLog(cfg, segmented{j, disk.table})
+	l.limit, l.commitBytes = 40<<10, 6<<10
 	l.deletePiece = 2
 	l.yields = 0 // the rounds say what shares a record
 	if n.log, err = start(l, cfg); err != nil {

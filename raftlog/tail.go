@@ -168,9 +168,10 @@ func checkTail(f io.ReaderAt, base, watermark uint64) (last walCommit, rest []by
 // walks the frames up to the first invalid one, and verifies only a commit that may be torn.
 func lastCommit(r io.ReaderAt, base, watermark uint64) (walCommit, error) {
 	var before, last, walked walCommit
+	headers := newReadAhead(r)
 	var head [walFrameBytes]byte
 	for offset := int64(walHeaderBytes); ; offset += walFrameBytes {
-		n, err := r.ReadAt(head[:], offset)
+		n, err := headers.ReadAt(head[:], offset)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return last, err
 		}
@@ -246,7 +247,7 @@ func laterRecord(rest []byte, seq uint64) (found uint64, offset int64) {
 		if uint64(size) > uint64(len(payload)) {
 			continue
 		}
-		if got, data, ok := walRecord(payload[:size]); ok && got > seq && checkFrame(data) == nil {
+		if got, data, _, ok := walRecord(payload[:size]); ok && got > seq && checkFrame(data) == nil {
 			return got, int64(i)
 		}
 	}
@@ -254,18 +255,18 @@ func laterRecord(rest []byte, seq uint64) (found uint64, offset int64) {
 }
 
 // walRecord decodes the number and data of a record as written by raft-wal's codec: index, term,
-// type and length as varints, then the data.
-func walRecord(payload []byte) (seq uint64, data []byte, ok bool) {
+// type and length as varints, then the data. It also returns what follows them.
+func walRecord(payload []byte) (seq uint64, data, rest []byte, ok bool) {
 	var fields [4]uint64
 	for i := range fields {
 		v, n := binary.Uvarint(payload)
 		if n <= 0 {
-			return 0, nil, false
+			return 0, nil, nil, false
 		}
 		fields[i], payload = v, payload[n:]
 	}
 	if fields[3] > uint64(len(payload)) {
-		return 0, nil, false
+		return 0, nil, nil, false
 	}
-	return fields[0], payload[:fields[3]], true
+	return fields[0], payload[:fields[3]], payload[fields[3]:], true
 }

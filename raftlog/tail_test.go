@@ -47,7 +47,7 @@ func TestSegmentLayout(t *testing.T) {
 	if err != nil || got.at != at+walFrameBytes+64 || got.records != 2 || got.index != 0 {
 		t.Errorf("last commit: got %+v, %v, want 2 records at %d", got, err, at+walFrameBytes+64)
 	}
-	seq, data, ok := walRecord(payload)
+	seq, data, _, ok := walRecord(payload)
 	if !ok || seq != 2 || !bytes.Equal(data, record) {
 		t.Errorf("walRecord: got %d, %x, %v, want 2, %x", seq, data, ok, record)
 	}
