@@ -27,6 +27,8 @@
 // Before the caller trims entries that other replicas still need, Keep copies them to the kept log
 // (kept.go). That is a cache outside the journal: none of the guarantees above depends on it.
 //
+// Each pass over the journal reads ahead into a buffer of its own (scan.go), so small records are cheap to read.
+//
 // An AsyncLog in front of a replica's Shard lets a leader read entries shortly before they are
 // durable, and reports which ones are not durable yet.
 //

@@ -25,15 +25,19 @@ const (
 	snapshotInterval = 24 * time.Hour
 	// releaseEvery is how often a node checks whether its kept log and interrupted transfers are still needed.
 	releaseEvery = 10 * time.Second
+	// countEvery is how often a node counts the entries after its snapshots. A busy one adds some ten thousand meanwhile.
+	countEvery = time.Second
 )
 
 // Compact truncates the journal whenever it nears its limit. All shards take a snapshot, which
 // flushes their rows. Their logs are trimmed (keeplog.go), and the journal frees its oldest part
-// after it has copied what is still needed.
+// after it has copied what is still needed. Many small entries make that happen earlier (replaylimit.go).
 func (s *Set) Compact(ctx context.Context) {
 	var again <-chan time.Time
 	release := time.NewTicker(releaseEvery)
 	defer release.Stop()
+	count, limit := time.NewTimer(countEvery), s.drawReplayLimit()
+	defer count.Stop()
 	for pause := compactPause; ; {
 		select {
 		case <-release.C:
@@ -41,6 +45,14 @@ func (s *Set) Compact(ctx context.Context) {
 			if s.cfg.Logs.Stats().Kept > 0 {
 				s.releaseKept(ctx)
 			}
+			continue
+		case <-count.C:
+			next := countEvery
+			if s.exceeds(limit) {
+				next = s.compactEarly(ctx)
+				limit = s.drawReplayLimit()
+			}
+			count.Reset(next)
 			continue
 		case <-s.cfg.Logs.Full():
 		case <-again:
@@ -51,14 +63,12 @@ func (s *Set) Compact(ctx context.Context) {
 		if err := s.snapshotAll(ctx); err != nil {
 			s.cfg.Logger.Warn("some shards did not take a snapshot", "error", err)
 		}
-		freed, err := s.cfg.Logs.Reclaim(s.maxCarried())
+		limit = s.drawReplayLimit()
+		freed, err := s.reclaim(began)
 		if err != nil {
 			return // the node is stopping after a failed write
 		}
-		size := s.cfg.Logs.Stats()
-		s.cfg.Logger.Info("journal truncated", "freed", freed, "bytes", size.Journal, "live", size.Live, "kept", size.Kept,
-			"took", time.Since(began).Round(time.Millisecond))
-		if size.Journal <= s.cfg.JournalBytes {
+		if s.cfg.Logs.Stats().Journal <= s.cfg.JournalBytes {
 			pause, again = compactPause, nil
 			continue
 		}
@@ -73,9 +83,42 @@ func (s *Set) Compact(ctx context.Context) {
 	}
 }
 
-// snapshotAll takes snapshots of all replicas concurrently, so that they share flushes, and trims their logs.
+// reclaim ends a truncation: the journal frees the entries that were trimmed.
+func (s *Set) reclaim(began time.Time) (freed int64, err error) {
+	if freed, err = s.cfg.Logs.Reclaim(s.maxCarried()); err != nil {
+		return 0, err
+	}
+	size := s.cfg.Logs.Stats()
+	s.cfg.Logger.Info("journal truncated", "freed", freed, "bytes", size.Journal, "live", size.Live, "kept", size.Kept,
+		"took", time.Since(began).Round(time.Millisecond))
+	return freed, nil
+}
+
+// compactEarly takes snapshots because of a replayLimit, and returns when to check the next one.
+func (s *Set) compactEarly(ctx context.Context) (pause time.Duration) {
+	began := time.Now()
+	trimmed, err := s.snapshotEarly(ctx)
+	if err != nil {
+		s.cfg.Logger.Warn("some shards did not take a snapshot", "error", err)
+	}
+	if trimmed {
+		_, _ = s.reclaim(began) // after a failed write, the node is stopping
+	}
+	if err != nil || s.uncoveredEntries() > s.maxReplayEntries()/2 { // trying again at once would hardly help
+		return longestCompactPause
+	}
+	return countEvery
+}
+
+// takeSnapshots takes snapshots of all replicas concurrently, so that they share flushes.
+func (s *Set) takeSnapshots(ctx context.Context) error {
+	s.furtherKeys.Store(0)
+	return inParallel(s.All(), func(r *Replica) error { return r.Snapshot(ctx) })
+}
+
+// snapshotAll takes snapshots of all replicas, and trims their logs.
 func (s *Set) snapshotAll(ctx context.Context) error {
-	err := inParallel(s.All(), func(r *Replica) error { return r.Snapshot(ctx) })
+	err := s.takeSnapshots(ctx)
 	return errors.Join(err, s.trimLogs(ctx))
 }
 

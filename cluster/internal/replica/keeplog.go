@@ -40,17 +40,27 @@ const (
 // trimLogs removes from the journal the entries that snapshots cover, except for each shard's tail.
 func (s *Set) trimLogs(ctx context.Context) error {
 	replicas := s.trimmable()
+	return s.trimTo(ctx, replicas, s.needs(ctx, replicas, s.tailStarts(replicas)))
+}
+
+// tailStarts returns the first entry of each replica that stays in the journal.
+func (s *Set) tailStarts(replicas []*Replica) []uint64 {
 	firsts := make([]uint64, len(replicas))
 	for i, r := range replicas {
 		covered, _ := r.snapshots.Covered() // the log keeps this entry, because an empty one would count as lost
 		firsts[i] = min(covered, r.logs.FirstWithin(math.MaxUint64, s.tailBytes()))
 	}
-	s.keep(ctx, replicas, firsts)
+	return firsts
+}
+
+// trimTo keeps what members need of each replica's log, and then trims it.
+func (s *Set) trimTo(ctx context.Context, replicas []*Replica, needs []raftlog.Need) error {
+	s.cfg.Logs.Keep(ctx, needs)
 	if ctx.Err() != nil { // the entries may not have been kept
 		return nil
 	}
 	errs := make([]error, len(replicas))
-	wait.Each(slices.All(replicas), func(i int, r *Replica) { errs[i] = r.TrimBefore(firsts[i]) })
+	wait.Each(slices.All(replicas), func(i int, r *Replica) { errs[i] = r.TrimBefore(needs[i].Through) })
 	return errors.Join(errs...)
 }
 
@@ -61,7 +71,7 @@ func (s *Set) releaseKept(ctx context.Context) {
 	for i, r := range replicas {
 		firsts[i], _ = r.logs.FirstIndex() // a log that was dropped meanwhile keeps nothing
 	}
-	s.keep(ctx, replicas, firsts)
+	s.cfg.Logs.Keep(ctx, s.needs(ctx, replicas, firsts))
 }
 
 // trimmable returns the replicas that run, and may take snapshots.
@@ -75,14 +85,14 @@ func (s *Set) tailBytes() int64 {
 	return min(maxTailBytes, s.cfg.JournalBytes/int64(tailShare*max(1, len(s.All()))))
 }
 
-// keep applies the rule above to replicas whose journals will begin at these entries.
-func (s *Set) keep(ctx context.Context, replicas []*Replica, firsts []uint64) {
+// needs applies the rule above to replicas whose journals will begin at these entries.
+func (s *Set) needs(ctx context.Context, replicas []*Replica, firsts []uint64) []raftlog.Need {
 	needs := make([]raftlog.Need, len(replicas))
 	wait.Each(slices.All(replicas), func(i int, r *Replica) {
 		needs[i] = raftlog.Need{Shard: r.logs, Through: firsts[i], MarginBytes: s.tailBytes()}
 		r.completeNeed(ctx, &needs[i])
 	})
-	s.cfg.Logs.Keep(ctx, needs)
+	return needs
 }
 
 // completeNeed asks the other members how far they are.

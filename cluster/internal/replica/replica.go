@@ -83,6 +83,7 @@ type Replica struct {
 	received     atomic.Int64  // when the newest command or snapshot arrived: nanoseconds after started
 	sweeping     atomic.Bool
 	children     atomic.Int64 // number of children at the last call of watchChildren
+	firstStart   bool         // Raft has yet to run for this shard in this process
 	newChild     bool         // a child that has never run: it has made no promise
 	newFounder   bool         // the same for a replica that founds its group
 	skippedSplit bool         // a child that has never run, and whose split this voter has skipped
@@ -234,6 +235,9 @@ func (r *Replica) prepareLog() error {
 		return err
 	}
 	r.machine.Require(covered)
+	if err := r.skipStoredEntries(); err != nil {
+		return err
+	}
 	if err := r.trimLostEntries(); err != nil {
 		return err
 	}

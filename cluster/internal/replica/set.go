@@ -88,6 +88,9 @@ type Set struct {
 	openers sync.WaitGroup // goroutines that open children
 	repairs atomic.Uint64  // the number of damaged replicas whose data was replaced
 	history repairHistory
+	opened  sync.Map // has a key for each shard that this process has opened
+	// furtherKeys counts the keys that were applied since the last snapshots, except for the first of each entry.
+	furtherKeys atomic.Uint64
 }
 
 // NewSet returns the set without replicas.
@@ -323,6 +326,8 @@ func (s *Set) firstServers(shard sharding.Shard) raft.Configuration {
 
 // add opens a replica and puts it into the set.
 func (s *Set) add(r *Replica) error {
+	_, again := s.opened.LoadOrStore(r.shard, nil)
+	r.firstStart = !again
 	if err := r.Open(); err != nil {
 		return err
 	}
@@ -353,6 +358,7 @@ func (s *Set) remove(shard sharding.Shard) error {
 func (s *Set) applyUnlessHalted(r *Replica, entries []fsm.Entry) []fsm.Result {
 	err := r.condition().halted()
 	if err == nil {
+		s.countKeys(entries)
 		return s.apply(r.machine, entries)
 	}
 	results := make([]fsm.Result, len(entries))

@@ -34,15 +34,19 @@ func (s *Store) Take(ctx context.Context, group *raft.Raft) error {
 	return err
 }
 
-// TakeStored takes a snapshot without Raft and without a flush, and removes all entries that it covers. The
-// machine's state must be durable, and Raft must not be running. If the log does not lead from the current snapshot to
-// that state, the current one stays.
-func (s *Store) TakeStored() error {
+// CoverStored takes a snapshot without Raft and without a flush. The machine's state must be durable, and Raft
+// must not be running. If the log does not lead from the current snapshot to that state, the current one stays.
+func (s *Store) CoverStored() error {
 	note, err := s.noteOfState()
-	if err == nil && note != nil {
-		err = s.takeLocal(note)
+	if err != nil || note == nil {
+		return err
 	}
-	if err != nil {
+	return s.takeLocal(note)
+}
+
+// TakeStored is CoverStored, and also removes all entries that the snapshot covers.
+func (s *Store) TakeStored() error {
+	if err := s.CoverStored(); err != nil {
 		return err
 	}
 	first, firstErr := s.cfg.Log.FirstIndex()
