@@ -273,3 +273,33 @@ func TestSessionBytesFollowTheRows(t *testing.T) {
 		t.Errorf("after all sessions have expired, got %d bytes and the pieces %q, want none", got, pieces)
 	}
 }
+
+func TestExpireCommandsAreDivided(t *testing.T) {
+	testkit.Slow(t)
+	for name, c := range map[string]struct {
+		keys, keyBytes, valueBytes int
+		want                       []int
+	}{
+		"small pairs":  {keys: 1500, keyBytes: 1, valueBytes: 10, want: []int{1000, 500}},
+		"large values": {keys: 18, keyBytes: 1, valueBytes: kv.MaxValueBytes, want: []int{16, 2}},
+		"long keys":    {keys: 6, keyBytes: 64 << 10, valueBytes: 10, want: []int{4, 2}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := openMeter(t)
+			d := m.orderedShard(t)
+			keys := storeValues(t, d, strings.Repeat("k", c.keyBytes), c.keys, make([]byte, c.valueBytes))
+			run1(t, d, changeAll(keys, kv.Change{Do: kv.ChangeTTL, TTL: time.Millisecond}))
+			var got []int
+			for s := (&sweptShard{t: t, sweeper: d.NewSweeper(), now: 100}); s.sweeper.Due(s.now); {
+				for _, command := range s.round() {
+					rows, _ := decodeExpire((&Entry{Command: command}).body())
+					got = append(got, len(rows))
+					m.measure(t, 1, s.now, command).within(t, work{memory: 32 * mib, written: 4 * mib, allocated: 16*mib + kv.MaxTouchedBytes})
+				}
+			}
+			if !slices.Equal(got, c.want) {
+				t.Errorf("got commands of %v rows, want %v", got, c.want)
+			}
+		})
+	}
+}

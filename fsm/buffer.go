@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -141,6 +140,7 @@ func (d *Data) put(b *rowBatch) error {
 	}
 	d.addEvents(b)
 	d.sampleRows(b)
+	d.activity.note(b)
 	if d.shouldDrain() {
 		d.drainInBackground()
 	}
@@ -169,7 +169,7 @@ func (d *Data) putBuffered(b *rowBatch) {
 	before := w.rows.Size()
 	w.rows.PutAll(b.rows)
 	d.store.buffers.bytes.Add(int64(w.rows.Size() - before))
-	if slices.ContainsFunc(b.rows, func(r rowtable.Write) bool { return isPairDeletion(r.Key, r.Value) }) {
+	if b.deletedPairs > 0 {
 		w.hasDeletions.Store(true)
 	}
 	d.writeThrough(b, false)

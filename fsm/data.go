@@ -38,6 +38,7 @@ type Data struct {
 
 	events   events.Log
 	removals removals
+	activity expiryActivity
 
 	orders     atomic.Pointer[orders]
 	nextOrders *orders           // like orders, but only for the apply goroutine: ahead while it fills a batch
@@ -118,6 +119,7 @@ func (d *Data) publishLoaded(a *area, children []Child, dropped []uint64) {
 	d.children.Store(&children)
 	d.area.Store(a)
 	d.due.Store(d.nextDue)
+	d.activity.restart(d.nextDue)
 	d.publishSessions()
 	d.events.Restart(d.rec.Index, d.rec.time)
 	d.removals.restart(d.rec.Index)
@@ -182,6 +184,8 @@ func (d *Data) command(b *rowBatch, e *Entry) (Result, error) {
 		return d.bundle(b, e)
 	case kv.KindSweep:
 		return d.sweep(b, e)
+	case kv.KindExpire:
+		return d.expire(b, e)
 	case kv.KindSplit:
 		return d.split(b, e)
 	case kv.KindSpill:

@@ -56,6 +56,7 @@
 //	last piece                      32     9  8,192 pieces, one value    kv.MinPieceBytes
 //	bundle                          32     8  values of 128 MiB          kv.MaxCommandBytes; TouchedBytes
 //	sweep                           16     4  values of 128 MiB          SweepRows
+//	expire                          32     4  values of 128 MiB          Sweeper
 //	spill                           16     4  nothing                    spillSessions; spillBytes
 //	lead, order                      8     1  nothing                    kv.MaxBuckets
 //	drop                             4     1  32 pairs                   one range deletion for the rest
@@ -87,7 +88,7 @@
 //	  └ publishPosition   machine.go  wakes the callers of Wait
 //
 // Later, all buffered rows of the shard move to Pebble in one batch: when there are many, or when a flush or a
-// listing needs them there. The other commands are in update.go, change.go, piece.go, expiry.go, order.go and split.go.
+// listing needs them there. The other commands are in update.go, change.go, piece.go, expiry.go, expire.go, order.go and split.go.
 // Catalogue (catalogue.go) passes its commands to package catalogue.
 //
 // # A new kind of log entry
@@ -95,7 +96,7 @@
 // A new command for data shards touches three files:
 //
 //  1. kv/kind.go gets its kind and its name. The numbers up to lastDataKind are taken, so use one after
-//     KindSpill, and add it to CheckKnown.
+//     KindExpire, and add it to CheckKnown.
 //  2. A file of this package gets the functions that encode and apply it. The end of order.go is an example.
 //  3. data.go gets a case in Data.command. If the command reads rows from Pebble, readsPebble must say so.
 //

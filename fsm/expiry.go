@@ -19,7 +19,7 @@ import (
 // nobody sees the pair. So all replicas agree at each position, the clocks of the machines do not
 // matter, and an expired pair never comes back.
 //
-// Expired pairs are removed by sweeps: entries that the leader proposes when one is due (Due), and
+// Expired pairs are removed by sweeps: entries that the leader proposes when one is due, and
 // which also advance the shard's time. To find the pairs, a sweep uses a row that is stored for
 // each expiry written. When a pair is written again, the old row stays, because a read for each
 // write would cost more than everything else; the sweep drops that row when it is due.
@@ -28,6 +28,9 @@ import (
 // divided into periods of 1/16 to 1/8 of the pair's TTL, and the row is filed at the beginning of
 // the period in which the pair expires: writes with an expiry in the same period share a row. When
 // the period begins, the sweep files the row again, at the expiry itself.
+//
+// From kv.ExpireVersion on, the leader finds the rows (sweeper.go) and names them in its command (expire.go). In
+// older formats, each replica searches for them (Data.sweep).
 //
 // The shards of a space share these rows, and each one skips those of other shards. It starts at the
 // time up to which it has found none of its own left, so it passes the others' once. What a sweep removes
@@ -42,7 +45,7 @@ const (
 	maxForeign = 10_000
 )
 
-// Due returns the time, in ms of the shard's time, from which on a sweep has something to do.
+// Due returns a time, in ms of the shard's time, before which no row is due. Only commands of kv.KindSweep advance it.
 func (d *Data) Due() uint64 { return d.due.Load() }
 
 // expiryAfter returns the expiry of a pair that is written now; 0 if it has none. Times are whole
@@ -67,6 +70,7 @@ func TimeLeft(now, expiry uint64) uint64 {
 
 // putExpiry stores the expiry of a pair that is written now, for sweeps.
 func (d *Data) putExpiry(b *rowBatch, bucket uint64, key []byte, expiry uint64) error {
+	b.expiries++
 	return d.fileExpiry(b, bucket, key, expiry, periodBefore(expiry, expiry-d.rec.time, sharding.Hash(bucket, key)))
 }
 
@@ -83,6 +87,7 @@ func periodBefore(expiry, ttl, hash uint64) uint64 {
 
 func (d *Data) fileExpiry(b *rowBatch, bucket uint64, key []byte, expiry, due uint64) error {
 	d.nextDue = min(d.nextDue, due)
+	b.firstDue, b.lastDue = min(cmp.Or(b.firstDue, NoEnd), due), max(b.lastDue, due)
 	return b.Set(expiryKey(d.space(), due, bucket, key), binary.BigEndian.AppendUint64(nil, expiry), nil)
 }
 
@@ -120,7 +125,7 @@ func (d *Data) sweep(b *rowBatch, e *Entry) (r Result, err error) {
 			continue
 		}
 		rows--
-		if err := d.settle(b, &f); err != nil {
+		if err := d.sweepRow(b, &f); err != nil {
 			return Result{}, err
 		}
 		if err := b.Delete(it.Key(), nil); err != nil {
@@ -146,6 +151,9 @@ type filedExpiry struct {
 
 const expiryKeyBytes = rowBytes + 16 // what precedes the pair's key in the key of an expiry
 
+// size returns the bytes of the row.
+func (f *filedExpiry) size() int { return expiryKeyBytes + len(f.key) + expiryBytes }
+
 func decodeFiled(key, row []byte) (filedExpiry, error) {
 	if len(key) < expiryKeyBytes || len(row) != 8 {
 		return filedExpiry{}, fmt.Errorf("an expiry row has %d bytes and is named by %d, want 8 and at least %d", len(row), len(key), expiryKeyBytes)
@@ -158,9 +166,9 @@ func decodeFiled(key, row []byte) (filedExpiry, error) {
 	}, nil
 }
 
-// settle removes the pair of an expiry that is due, or files the expiry again. If the pair has
+// sweepRow removes the pair of an expiry that is due, or files the expiry again. If the pair has
 // another expiry by now, that one has its own row.
-func (d *Data) settle(b *rowBatch, f *filedExpiry) error {
+func (d *Data) sweepRow(b *rowBatch, f *filedExpiry) error {
 	at := d.pairKey(f.bucket, f.key)
 	var p Pair
 	err := d.store.lookupPair(b, at, func(stored []byte) (err error) {

@@ -67,6 +67,7 @@ func FuzzApply(f *testing.F) {
 			{Key: "a", Check: true, Do: kv.ChangeTTL, TTL: time.Second}, {Key: "a", Do: kv.ChangeSet, TTL: kv.KeepTTL}, {Key: "b", Do: kv.ChangeDelete},
 		}),
 		kv.AppendSweep(nil, 3),
+		appendExpire(nil, []filedExpiry{{due: 5, bucket: 1, key: []byte("a")}}),
 		catalogue.AppendMakeBucket(nil, "tagged", kv.BucketOptions{HashTags: true}),
 		catalogue.AppendMakeBucket(nil, "ordered", kv.BucketOptions{Ordered: true}),
 		catalogue.AppendOrderBucket(nil, "users", true),

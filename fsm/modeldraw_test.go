@@ -79,6 +79,12 @@ func (r *replica) drawCommand(t *rapid.T, now expected) []byte {
 		return kv.AppendLastFor(nil, o, bucket, offset, rapid.Bool().Draw(t, "swaps"), version, kept, pair)
 	case "sweep":
 		return kv.AppendSweep(nil, rapid.Uint32Range(0, 3).Draw(t, "rows"))
+	case "expire":
+		var rows []filedExpiry
+		for _, key := range keys {
+			rows = append(rows, filedExpiry{bucket: bucket, key: []byte(key), due: now.time})
+		}
+		return appendExpire(nil, rows)
 	case "set":
 		return kv.AppendSet(nil, o, bucket, pairs)
 	case "delete":

@@ -102,6 +102,7 @@ var (
 		"set", "set", "set", "delete", "increment", "increment", "increment", "swap", "swap", "piece", "piece", "piece", "last", "last",
 		"set", "set", "set", "delete", "increment", "increment", "increment", "swap", "swap", "piece", "piece", "piece", "last", "last",
 		"set for", "set for", "set for", "change", "change", "change", "change", "change", "last for", "last for", "sweep", "sweep", "sweep",
+		"expire", "expire",
 		"lead", "lead", "configuration", "cut", "junk", "drop", "cancel", "cancel",
 	}
 )
@@ -137,7 +138,7 @@ func (e *expected) apply(owned sharding.Range, entry Entry) refResult {
 		return refResult{}
 	case kind == kv.KindSplit:
 		return refResult{} // see replica.split
-	case kind == kv.KindSweep:
+	case kind == kv.KindSweep, kind == kv.KindExpire:
 		return refResult{} // what has ended is not there, removed or not
 	case kind == kv.KindBundle:
 		commands, err := kv.DecodeBundle(entry.Command)

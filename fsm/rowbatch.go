@@ -24,6 +24,11 @@ type rowBatch struct {
 	later   int  // estimated size of the rows that finish will add
 	split   bool // it gives slots to another shard
 
+	expiries          int    // the number of expiries that clients write
+	firstDue, lastDue uint64 // the range of the times of its expiry rows; 0 if it has none
+	deletedPairs      int    // includes expiredPairs
+	expiredPairs      int
+
 	copied    int               // size of the stored values that it writes again; see rewrite.go
 	maxCopied int               // the limit of copied
 	deferred  int               // size of the stored values that are rewritten after the batch
@@ -83,6 +88,7 @@ func (b *rowBatch) Delete(key []byte, _ *pebble.WriteOptions) error {
 func (b *rowBatch) expire(key []byte) error {
 	err := b.Delete(key, nil)
 	b.rows[len(b.rows)-1].Expired = true
+	b.expiredPairs++
 	return err
 }
 
@@ -114,6 +120,9 @@ func (b *rowBatch) finish(op *pebble.DeferredBatchOp, set bool) error {
 	r := rowtable.Write{Key: op.Key}
 	if set {
 		r.Value = op.Value[:len(op.Value):len(op.Value)]
+	}
+	if isPairDeletion(r.Key, r.Value) {
+		b.deletedPairs++
 	}
 	b.rows = append(b.rows, r)
 	if b.heads != nil {

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,7 +83,7 @@ func withKey(keys map[uint64][]string, bucket uint64, key []byte) map[uint64][]s
 // measureAll is measure for keys of several buckets.
 func (d *Data) measureAll(ctx context.Context, byBucket map[uint64][]string, total *int, maxBytes int) error {
 	for bucket, keys := range byBucket {
-		_, err := d.measure(ctx, bucket, keys, total, maxBytes)
+		err := d.measure(ctx, bucket, keys, total, maxBytes, func(Pair) {})
 		if err != nil && !errors.Is(err, kv.ErrNoSuchStore) { // a dropped bucket has no values
 			return err
 		}
@@ -93,20 +92,21 @@ func (d *Data) measureAll(ctx context.Context, byBucket map[uint64][]string, tot
 }
 
 // measure adds the sizes of stored values, including expired ones, to total. It returns errMeasured at the first
-// key that takes total beyond maxBytes, and the number of keys before it.
-func (d *Data) measure(ctx context.Context, bucket uint64, keys []string, total *int, maxBytes int) (measured int, err error) {
-	for {
+// key that takes total beyond maxBytes, and visits the pairs before it.
+func (d *Data) measure(ctx context.Context, bucket uint64, keys []string, total *int, maxBytes int, visit func(Pair)) error {
+	for measured := 0; ; {
 		q := Read{Bucket: bucket, Parts: []Part{{d, keys[measured:]}}, expiredToo: true}
 		err := q.Get(ctx, 0, func(_ int, p Pair) error {
 			*total += len(p.Value)
 			if *total > maxBytes {
 				return errMeasured
 			}
+			visit(p)
 			measured++
 			return ctx.Err()
 		})
 		if !errors.Is(err, ErrReadLimit) {
-			return measured, err
+			return err
 		}
 	}
 }
@@ -126,65 +126,34 @@ func (d *Data) ShrinksHashes(ctx context.Context, command []byte) bool {
 			return false
 		}
 		stored := 0
-		if _, err := d.measure(ctx, w.Bucket, []string{string(key)}, &stored, kv.MaxTouchedBytes); err != nil || len(value) >= stored {
+		if err := d.measure(ctx, w.Bucket, []string{string(key)}, &stored, kv.MaxTouchedBytes, func(Pair) {}); err != nil || len(value) >= stored {
 			return false
 		}
 	}
 	return true
 }
 
-// SweepRows returns how many rows a sweep at the given time should examine: those that are due, as far as they
+// SweepRows returns how many rows a command of kv.KindSweep at the given time should examine: those that are due, as far as they
 // and their values are within the limits. It is at least 1 and at most maxRows.
 func (d *Data) SweepRows(ctx context.Context, now uint64, maxRows int) (int, error) {
-	due, err := d.dueExpiries(now, maxRows)
+	if err := d.Drain(); err != nil {
+		return 0, err
+	}
+	var due []filedExpiry
+	keyBytes := 0
+	_, err := d.readExpiries(filedExpiry{due: d.Due()}, func(f filedExpiry) bool {
+		if f.due > now || len(due) == maxRows || keyBytes >= maxSweptKeyBytes {
+			return false
+		}
+		due = append(due, f)
+		keyBytes += len(f.key)
+		return true
+	})
 	if err != nil {
 		return 0, err
 	}
-	// The rows of several buckets are interleaved. Reading them one run at a time keeps their order.
-	rows, total := 0, 0
-	for rows < len(due) {
-		bucket, keys := due[rows].bucket, []string(nil)
-		for i := rows; i < len(due) && due[i].bucket == bucket; i++ {
-			keys = append(keys, string(due[i].key))
-		}
-		switch measured, err := d.measure(ctx, bucket, keys, &total, kv.MaxTouchedBytes); {
-		case errors.Is(err, errMeasured):
-			return rows + measured, nil
-		case err != nil && !errors.Is(err, kv.ErrNoSuchStore): // a dropped bucket has no values
-			return 0, err
-		}
-		rows += len(keys)
-	}
-	return max(rows, 1), nil
-}
-
-// dueExpiries returns the shard's first expiry rows that are due at a time.
-func (d *Data) dueExpiries(now uint64, maxRows int) (due []filedExpiry, err error) {
-	if err := d.store.acquire(); err != nil {
-		return nil, err
-	}
-	defer d.store.release()
-	if err := d.drain(); err != nil {
-		return nil, err
-	}
-	it, a, err := d.iterate(d.area.Load().expiries(d.Due()))
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = cmp.Or(err, it.Close()) }() // includes the iterator's own error
-	keyBytes := 0
-	for it.First(); it.Valid() && len(due) < maxRows && keyBytes < maxSweptKeyBytes; it.Next() {
-		f, err := decodeFiled(it.Key(), it.Value())
-		if err != nil || f.due > now {
-			return due, err
-		}
-		if a.owns(f.bucket, f.key) {
-			f.key = append([]byte(nil), f.key...)
-			due = append(due, f)
-			keyBytes += len(f.key)
-		}
-	}
-	return due, nil
+	rows, err := d.readPairsOf(ctx, due, kv.MaxTouchedBytes, func(int, Pair) {})
+	return max(rows, 1), err
 }
 
 // SessionBytes returns the size of the rows in which the shard remembers its clients.

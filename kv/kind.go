@@ -102,6 +102,9 @@ const KindRegroup Kind = 47
 // fsm/catalogue defines its body.
 const KindNumbered Kind = 48
 
+// KindExpire is KindSweep for the keys that the leader has found; from version 16 on. Package fsm defines its body.
+const KindExpire Kind = 49
+
 // String returns the name by which logs and dumps refer to the kind.
 func (k Kind) String() string {
 	if name, known := kindNames[k]; known {
@@ -159,4 +162,5 @@ var kindNames = map[Kind]string{
 	KindHealth:       "health",
 	KindRegroup:      "regroup",
 	KindNumbered:     "create-numbered",
+	KindExpire:       "expire",
 }

@@ -29,9 +29,10 @@ import (
 //	13 the catalogue has the nodes' health
 //	14 the map can ask for copysets
 //	15 the IDs of new buckets come from a clock, and are added to the versions of their values
+//	16 leaders name the pairs that expire
 const (
 	FirstVersion  = 1
-	NewestVersion = 15
+	NewestVersion = 16
 )
 
 const (
@@ -76,6 +77,8 @@ const (
 	CopysetsVersion = 14
 	// IdentityVersion is the first version with commands of KindNumbered.
 	IdentityVersion = 15
+	// ExpireVersion is the first version with commands of KindExpire.
+	ExpireVersion = 16
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue
@@ -96,7 +99,7 @@ func CheckKnown(command []byte) error {
 	case version > CommandVersion:
 		return fmt.Errorf("%w (command format %d, this node reads up to %d)", ErrNewer, version, CommandVersion)
 	case KindSet <= kind && kind <= lastDataKind, KindInit <= kind && kind <= lastCatalogueKind,
-		KindCancel <= kind && kind <= KindNumbered, kind == 0:
+		KindCancel <= kind && kind <= KindExpire, kind == 0:
 		return nil
 	}
 	return fmt.Errorf("%w (unknown command kind %d)", ErrNewer, kind)

@@ -24,6 +24,8 @@ const (
 	replayEntryBytes = 2 << 10
 	// entryCost is what an entry with one key costs a start, if each further key costs 1.
 	entryCost = 5
+	// expiredKeyBytes is a low estimate of the bytes for each key in a command of kv.KindExpire.
+	expiredKeyBytes = 16
 	// keysPause is the time after snapshots in which keys cause no new ones. Large batches
 	// would otherwise make a node flush every second.
 	keysPause = time.Minute
@@ -68,7 +70,7 @@ func (s *Set) countKeys(entries []fsm.Entry) {
 	s.furtherKeys.Add(uint64(keys))
 }
 
-// keysOf returns how many keys a command writes for clients. The machine reports malformed ones.
+// keysOf returns how many keys a command writes. The machine reports malformed ones.
 func keysOf(command []byte) (keys int) {
 	switch kind := kv.KindOf(command); {
 	case kind == kv.KindBundle:
@@ -76,6 +78,8 @@ func keysOf(command []byte) (keys int) {
 		for i := 0; err == nil && i < len(commands); i++ {
 			keys += keysOf(commands[i])
 		}
+	case kind == kv.KindExpire:
+		keys = len(command) / expiredKeyBytes
 	case kind.OfClient():
 		if w, err := kv.DecodeWrite(command); err == nil {
 			keys = w.Count

@@ -82,6 +82,7 @@ type Replica struct {
 	target       atomic.Uint64 // see catchUpTarget; 0: not known yet
 	received     atomic.Int64  // when the newest command or snapshot arrived: nanoseconds after started
 	sweeping     atomic.Bool
+	sweeper      termSweeper
 	children     atomic.Int64 // number of children at the last call of watchChildren
 	firstStart   bool         // Raft has yet to run for this shard in this process
 	newChild     bool         // a child that has never run: it has made no promise

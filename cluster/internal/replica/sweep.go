@@ -1,9 +1,14 @@
 package replica
 
 import (
+	"cmp"
 	"context"
+	"math"
+	"slices"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
@@ -19,9 +24,12 @@ const (
 	// sweepEvery is how often leaders check whether an expiry is due. Keys expire at most that much
 	// late, plus the time that an entry takes.
 	sweepEvery = 50 * time.Millisecond
-	// maxSweepRows is how many rows a sweep handles if their values are small. It takes a few
+	// maxSweepRows is how many rows a command of kv.KindSweep handles if their values are small. It takes a few
 	// milliseconds, for which writes wait.
 	maxSweepRows = 1000
+	// sweepDiskShare is the fraction of the free disk space that the commands of one round may take. A leader
+	// steps down if its entries do not fit.
+	sweepDiskShare = 128
 	// longestEntryPause, in ms, is the maximum time between entries in a shard with keys that expire. If the
 	// next leader has restarted since the last entry, keys may last longer by that much.
 	longestEntryPause = uint64(time.Hour / time.Millisecond)
@@ -37,7 +45,8 @@ func (s *Set) Sweep(ctx context.Context) {
 	defer sweeps.Wait()
 	for range wait.Every(ctx, sweepEvery) {
 		for _, r := range s.All() {
-			if (r.sweepDue() || r.needsSpill() && r.Leads()) && r.sweeping.CompareAndSwap(false, true) {
+			if !r.sweeping.Load() && (r.sweepDue() || r.needsSpill() && r.Leads()) {
+				r.sweeping.Store(true)
 				sweeps.Go(func() {
 					defer r.sweeping.Store(false)
 					r.sweep(ctx)
@@ -47,17 +56,47 @@ func (s *Set) Sweep(ctx context.Context) {
 	}
 }
 
+// termSweeper is the fsm.Sweeper of one term as the leader. It belongs to the goroutine that has set Replica.sweeping,
+// or else to that of Set.Sweep.
+type termSweeper struct {
+	*fsm.Sweeper
+	group *raft.Raft
+	term  uint64
+}
+
+// currentSweeper returns the sweeper of a leader, or nil if the cluster's format is too old for one.
+func (r *Replica) currentSweeper() *fsm.Sweeper {
+	group := r.raft.Load()
+	if group == nil || r.cfg.Supports(kv.ExpireVersion) != nil {
+		return nil
+	}
+	if term := group.CurrentTerm(); r.sweeper.group != group || r.sweeper.term != term {
+		r.sweeper = termSweeper{r.data.NewSweeper(), group, term}
+	}
+	return r.sweeper.Sweeper
+}
+
 // sweepDue reports whether this replica leads and should propose a sweep.
 func (r *Replica) sweepDue() bool {
-	if r.manySessions() && r.Leads() && r.cfg.Supports(kv.GrowthVersion) == nil &&
-		r.Now() >= r.machine.Time()+sessionEntryPause {
-		return true
-	}
-	if r.data == nil || r.data.Due() == fsm.NoEnd || !r.Leads() {
+	if r.data == nil || !r.Leads() {
+		r.sweeper = termSweeper{}
 		return false
 	}
-	now := r.Now()
-	return r.data.Due() <= now || now-r.machine.Time() >= longestEntryPause
+	if r.data.Due() == fsm.NoEnd {
+		return r.entryDue(false)
+	}
+	if s := r.currentSweeper(); s != nil {
+		return s.Due(r.Now()) || r.entryDue(s.HasExpiries())
+	}
+	return r.data.Due() <= r.Now() || r.entryDue(true)
+}
+
+// entryDue reports whether the shard has been idle for so long that its time should be recorded.
+func (r *Replica) entryDue(hasExpiries bool) bool {
+	if r.manySessions() && r.cfg.Supports(kv.GrowthVersion) == nil && r.Now() >= r.machine.Time()+sessionEntryPause {
+		return true
+	}
+	return hasExpiries && r.Now() >= r.machine.Time()+longestEntryPause
 }
 
 // needsSpill reports whether the shard is running out of room for new clients, and can make some.
@@ -75,11 +114,37 @@ func (r *Replica) sweep(ctx context.Context) {
 		if !r.sweepDue() {
 			return
 		}
-		rows, err := r.data.SweepRows(ctx, r.Now(), maxSweepRows)
-		if err != nil || r.sweepOnce(ctx, kv.AppendSweep(nil, uint32(rows))) != nil {
-			return // the next check of the shard tries again
+		if r.sweepRound(ctx) != nil {
+			r.sweeper = termSweeper{} // the next check of the shard reads the rows again
+			return
 		}
 	}
+}
+
+// sweepRound proposes the next sweeps, and waits until they are applied.
+func (r *Replica) sweepRound(ctx context.Context) error {
+	s, now := r.currentSweeper(), r.Now()
+	if s == nil {
+		rows, err := r.data.SweepRows(ctx, now, maxSweepRows)
+		if err != nil {
+			return err
+		}
+		return r.sweepOnce(ctx, kv.AppendSweep(nil, uint32(rows)))
+	}
+	if !s.Due(now) { // the entry only records the time
+		return r.sweepOnce(ctx, kv.AppendHeader(nil, kv.KindExpire))
+	}
+	maxBytes := int64(math.MaxInt32)
+	if r.cfg.Free != nil {
+		maxBytes = min(maxBytes, r.cfg.Free()/sweepDiskShare)
+	}
+	commands, err := s.Next(ctx, now, int(maxBytes))
+	if err != nil {
+		return err
+	}
+	errs := make([]error, len(commands))
+	wait.Each(slices.All(commands), func(i int, command []byte) { errs[i] = r.sweepOnce(ctx, command) })
+	return cmp.Or(errs...)
 }
 
 func (r *Replica) sweepOnce(ctx context.Context, command []byte) error {

@@ -1,0 +1,293 @@
+package fsm
+
+import (
+	"bytes"
+	"cmp"
+	"container/heap"
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"github.com/manykv/manykv/kv"
+)
+
+// The simplest sweeper would empty the write buffer, read the expiry rows that are due, and name them all.
+// This one empties the buffer only when it may have such a row. And it holds back rows whose period has
+// begun before their expiry, because only a real expiry must be punctual. Decision 0057 has the design.
+
+const (
+	// refileEvery, in ms, is how often rows with a distant expiry are filed again.
+	refileEvery = 4000
+	// maxHeld, in ms, is how far away an expiry may be for its row to wait in memory instead.
+	maxHeld = 2 * refileEvery
+	// heldShare is the fraction of a shard's write buffer that held rows may take in addition.
+	heldShare = 4
+	// heldRowBytes is the memory of a held row without its key.
+	heldRowBytes = 64
+	// rowsPerWrite is how many more rows a round may name for each expiry that was written during the last one.
+	rowsPerWrite = 3
+	// maxRoundBytes limits the memory of a round.
+	maxRoundBytes = 8 << 20
+	// maxExpireBytes is the size of its keys at which a command is full, like a client's.
+	maxExpireBytes = 256 << 10
+)
+
+// expiryActivity is what the apply goroutine tells the shard's Sweeper, once the rows can be read.
+type expiryActivity struct {
+	firstDue  atomic.Uint64 // the earliest time of the rows that were filed since the Sweeper last took it
+	written   atomic.Int64  // the number of expiries that clients have written since the last round
+	lastDue   atomic.Uint64 // no row of the shard is due later
+	deletions atomic.Int64  // the pairs that clients have deleted since the last search for orphans
+	removed   atomic.Bool   // a pair was deleted or has expired since then
+	dropped   atomic.Bool   // a bucket was dropped since then
+}
+
+// note records the changes of a batch that has been written.
+func (a *expiryActivity) note(b *rowBatch) {
+	if b.lastDue > 0 {
+		a.written.Add(int64(b.expiries))
+		a.lowerDue(b.firstDue)
+		a.lastDue.Store(max(a.lastDue.Load(), b.lastDue))
+	}
+	if b.deletedPairs > 0 {
+		a.deletions.Add(int64(b.deletedPairs - b.expiredPairs))
+		a.removed.Store(true)
+	}
+	if len(b.dropped) > 0 {
+		a.dropped.Store(true)
+	}
+}
+
+// restart describes a state that has just been loaded, whose first row is due at the given time.
+func (a *expiryActivity) restart(due uint64) {
+	a.firstDue.Store(due)
+	if due != NoEnd {
+		a.lastDue.Store(NoEnd)
+	}
+}
+
+func (a *expiryActivity) lowerDue(due uint64) {
+	for old := a.firstDue.Load(); due < old && !a.firstDue.CompareAndSwap(old, due); {
+		old = a.firstDue.Load()
+	}
+}
+
+// Sweeper finds the expiry rows that a shard's leader should name in its commands. A shard has one at a time, which only
+// one goroutine may use. It names each row once, so replace it if one of its commands may not have been applied.
+type Sweeper struct {
+	d           *Data
+	next        filedExpiry // the first row in Pebble that it has not read; due is NoEnd if there is none
+	held        heldRows
+	heldBytes   int
+	orphans     orphanSearch
+	searchWaits bool // the last round has skipped the search for orphans
+	behind      bool // the last round has left work for the next one
+}
+
+// NewSweeper returns a Sweeper that begins with the shard's first row.
+func (d *Data) NewSweeper() *Sweeper {
+	d.activity.lowerDue(d.Due())
+	d.activity.dropped.Store(true) // earlier leaders and programs may have left orphans
+	return &Sweeper{d: d, next: filedExpiry{due: NoEnd}}
+}
+
+// firstDeadline returns when the next row needs attention, or NoEnd if the shard has no rows.
+func (s *Sweeper) firstDeadline() uint64 {
+	first := min(s.next.due, s.d.activity.firstDue.Load())
+	if len(s.held) > 0 {
+		return min(first, s.held[0].until)
+	}
+	return first
+}
+
+// HasExpiries reports whether the shard may have pairs that will expire.
+func (s *Sweeper) HasExpiries() bool { return s.firstDeadline() != NoEnd }
+
+// Due reports whether Next has something to do at a time of the shard.
+func (s *Sweeper) Due(now uint64) bool {
+	return s.firstDeadline() <= now || s.HasExpiries() && s.orphans.due(&s.d.activity, now)
+}
+
+// Next returns the commands of one round, which may be applied in any order. There may be none, even though more is due.
+// Their size exceeds maxBytes by one row at most.
+func (s *Sweeper) Next(ctx context.Context, now uint64, maxBytes int) ([][]byte, error) {
+	r := &sweepRound{maxRows: maxExpireRows, maxBytes: max(min(maxBytes, maxRoundBytes), 1)}
+	if written := s.d.activity.written.Swap(0); s.behind {
+		r.maxRows += rowsPerWrite * int(written)
+	}
+	for a := s.d.area.Load(); len(s.held) > 0 && s.held[0].until <= now && !r.full(); {
+		f := s.held[0].filedExpiry
+		heap.Pop(&s.held)
+		s.heldBytes -= heldRowBytes + len(f.key)
+		if a.owns(f.bucket, f.key) {
+			r.add(f)
+		}
+	}
+	if err := s.readDue(now, r); err != nil {
+		return nil, err
+	}
+	// Rows that are due go first, but never twice in a row.
+	s.searchWaits = len(r.rows) > 0 && !s.searchWaits
+	if !r.full() && !s.searchWaits && s.HasExpiries() && s.orphans.due(&s.d.activity, now) {
+		if err := s.orphans.step(ctx, s.d, now, r); err != nil {
+			return nil, err
+		}
+	}
+	s.behind = r.full() || s.orphans.running && s.orphans.rich
+	sortByBucket(r.rows)
+	n, err := s.d.readPairsOf(ctx, r.rows, kv.MaxTouchedBytes, func(int, Pair) {})
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range r.rows[n:] { // their values are too large for one round
+		s.hold(f, now)
+	}
+	return expireCommands(r.rows[:n]), nil
+}
+
+// readDue reads rows that are due, and holds them or adds them to a round.
+func (s *Sweeper) readDue(now uint64, r *sweepRound) (err error) {
+	if s.d.activity.firstDue.Load() <= now {
+		// Rows that are filed after the swap lower the time again, and the drain moves all others.
+		if due := s.d.activity.firstDue.Swap(NoEnd); due <= s.next.due {
+			s.next = filedExpiry{due: due}
+		}
+		if err := s.d.Drain(); err != nil {
+			return err
+		}
+	}
+	if s.next.due > now {
+		return nil
+	}
+	maxBytes := s.d.store.bufferShare() / heldShare
+	s.next, err = s.d.readExpiries(s.next, func(f filedExpiry) bool {
+		switch {
+		case f.due > now || r.full():
+			return false
+		case f.expiry <= now || s.heldBytes >= maxBytes:
+			r.add(f)
+		case f.expiry <= now+maxHeld:
+			s.hold(f, f.expiry)
+		default:
+			s.hold(f, now-now%refileEvery+refileEvery)
+		}
+		return true
+	})
+	return err
+}
+
+func (s *Sweeper) hold(f filedExpiry, until uint64) {
+	s.heldBytes += heldRowBytes + len(f.key)
+	heap.Push(&s.held, heldRow{f, until})
+}
+
+// sweepRound collects the rows for the commands of one round.
+type sweepRound struct {
+	rows              []filedExpiry
+	bytes             int
+	maxRows, maxBytes int
+}
+
+func (r *sweepRound) add(f filedExpiry) {
+	r.rows = append(r.rows, f)
+	r.bytes += heldRowBytes + len(f.key)
+}
+
+func (r *sweepRound) full() bool { return len(r.rows) >= r.maxRows || r.bytes >= r.maxBytes }
+
+// readExpiries passes the shard's expiry rows in Pebble to take, from a position on, until it refuses one. It returns where to
+// continue, which is due at NoEnd after the last row. It also stops after many rows of other shards.
+func (d *Data) readExpiries(from filedExpiry, take func(filedExpiry) bool) (next filedExpiry, err error) {
+	if err := d.store.acquire(); err != nil {
+		return from, err
+	}
+	defer d.store.release()
+	it, a, err := d.iterate(d.area.Load().expiries(from.due))
+	if err != nil {
+		return from, err
+	}
+	defer func() { err = cmp.Or(err, it.Close()) }() // includes the iterator's own error
+	foreign := 0
+	for it.SeekGE(expiryKey(a.space, from.due, from.bucket, from.key)); it.Valid(); it.Next() {
+		f, err := decodeFiled(it.Key(), it.Value())
+		if err != nil {
+			return from, err
+		}
+		owned := a.owns(f.bucket, f.key)
+		if !owned && foreign < maxForeign {
+			foreign++
+			continue
+		}
+		f.key = bytes.Clone(f.key)
+		if !owned || !take(f) {
+			return f, nil
+		}
+		foreign = 0
+	}
+	return filedExpiry{due: NoEnd}, nil
+}
+
+// expireCommands divides rows into commands.
+func expireCommands(rows []filedExpiry) (commands [][]byte) {
+	for len(rows) > 0 {
+		n, keyBytes := 0, 0
+		for ; n < min(len(rows), maxExpireRows) && keyBytes < maxExpireBytes; n++ {
+			keyBytes += len(rows[n].key)
+		}
+		commands = append(commands, appendExpire(make([]byte, 0, keyBytes+8*n), rows[:n]))
+		rows = rows[n:]
+	}
+	return commands
+}
+
+func sortByBucket(rows []filedExpiry) {
+	slices.SortStableFunc(rows, func(a, b filedExpiry) int { return cmp.Compare(a.bucket, b.bucket) })
+}
+
+// readPairsOf visits the pairs of the first rows, including expired ones, as far as their values are within maxBytes. It
+// returns the number of these rows. The pairs of dropped buckets are missing.
+func (d *Data) readPairsOf(ctx context.Context, rows []filedExpiry, maxBytes int, visit func(i int, p Pair)) (n int, err error) {
+	total := 0
+	for n < len(rows) {
+		run := sameBucket(rows[n:])
+		keys, end := make([]string, len(run)), n+len(run)
+		for i := range run {
+			keys[i] = string(run[i].key)
+		}
+		err := d.measure(ctx, run[0].bucket, keys, &total, maxBytes, func(p Pair) {
+			visit(n, p)
+			n++
+		})
+		if errors.Is(err, errMeasured) {
+			break
+		}
+		if err != nil && !errors.Is(err, kv.ErrNoSuchStore) {
+			return 0, err
+		}
+		for ; n < end; n++ {
+			visit(n, Pair{})
+		}
+	}
+	return n, nil
+}
+
+// heldRow is a row that the Sweeper names at a later time.
+type heldRow struct {
+	filedExpiry
+	until uint64
+}
+
+// heldRows is a heap whose first row has the earliest time.
+type heldRows []heldRow
+
+func (h *heldRows) Len() int           { return len(*h) }
+func (h *heldRows) Less(i, j int) bool { return (*h)[i].until < (*h)[j].until }
+func (h *heldRows) Swap(i, j int)      { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
+func (h *heldRows) Push(row any)       { *h = append(*h, row.(heldRow)) }
+
+// Pop returns nil, which saves an allocation: callers read the first row beforehand.
+func (h *heldRows) Pop() any {
+	*h = slices.Delete(*h, len(*h)-1, len(*h))
+	return nil
+}
