@@ -32,6 +32,7 @@ type diskSim struct {
 	t           *testing.T
 	nodes       []*nodesim.Node
 	m           *sharding.Map
+	bucket      uint64
 	rng         *rand.Rand
 	valueBytes  int
 	faultEvery  int               // the mean number of commands between faults; 0: none
@@ -57,9 +58,11 @@ func inSimDisks(t *testing.T, s *sim.Seed, shards int, sizes []int64, run func(x
 			d.Start()
 		}
 		c.Connect()
-		c.Must(c.Admin.CreateBucket(t.Context(), "first"))
+		b, err := c.Admin.EnsureBucket(t.Context(), "first", kv.BucketOptions{})
+		c.Must(err)
+		_, bucket := b.ID()
 		run(&diskSim{
-			c: c, t: t, nodes: c.Nodes(), m: c.Map(), rng: s.Source("client"), valueBytes: 32 << 10,
+			c: c, t: t, nodes: c.Nodes(), m: c.Map(), bucket: bucket, rng: s.Source("client"), valueBytes: 32 << 10,
 			sums: make(map[string]uint32), shared: make(map[*nodesim.Node]bool),
 		})
 	})
@@ -146,12 +149,12 @@ func (x *diskSim) write() (applied bool) {
 		} else {
 			x.keys = append(x.keys, key)
 		}
-		if x.m.ShardOfKey(1, key) == shard {
+		if x.m.ShardOfKey(x.bucket, key) == shard {
 			pairs = append(pairs, kv.Pair{Key: key, Value: make([]byte, x.valueBytes)})
 			_, _ = random.Read(pairs[len(pairs)-1].Value) // never fails
 		}
 	}
-	if !x.propose(shard, kv.AppendSet(nil, kv.Origin{}, 1, pairs)) {
+	if !x.propose(shard, kv.AppendSet(nil, kv.Origin{}, x.bucket, pairs)) {
 		return false
 	}
 	for _, p := range pairs {
@@ -216,8 +219,8 @@ func (x *diskSim) deleteEnough() {
 	for some := range slices.Chunk(keys, 1+len(keys)/8) {
 		for i := range x.m.Groups {
 			shard := x.m.Groups[i].Shard
-			own := slices.DeleteFunc(slices.Clone(some), func(key string) bool { return x.m.ShardOfKey(1, key) != shard })
-			if len(own) > 0 && !x.propose(shard, kv.AppendDelete(nil, kv.Origin{}, 1, own)) {
+			own := slices.DeleteFunc(slices.Clone(some), func(key string) bool { return x.m.ShardOfKey(x.bucket, key) != shard })
+			if len(own) > 0 && !x.propose(shard, kv.AppendDelete(nil, kv.Origin{}, x.bucket, own)) {
 				x.t.Fatal("a deletion was refused")
 			}
 		}
@@ -288,8 +291,8 @@ func (x *diskSim) awaitRecovery() {
 	x.await(fsm.KeepInterrupted+time.Minute, func() string { return x.unfreed(x.nodes) }) // a node with room keeps its streams
 	for _, d := range x.nodes {
 		for _, key := range x.keys {
-			r := d.Running().Replica(x.m.ShardOfKey(1, key))
-			testkit.Must(x.t, r.Data().Get(1, []string{key}, func(_ int, p fsm.Pair) error {
+			r := d.Running().Replica(x.m.ShardOfKey(x.bucket, key))
+			testkit.Must(x.t, r.Data().Get(x.bucket, []string{key}, func(_ int, p fsm.Pair) error {
 				if sum, exists := x.sums[key]; exists != p.Found() || exists && sum != crc32.ChecksumIEEE(p.Value) {
 					return fmt.Errorf("%s has the wrong value of %s; found: %t", d, key, p.Found())
 				}

@@ -68,7 +68,7 @@ func TestALeaderRefusesDeletionsThatDoNotFit(t *testing.T) {
 			x.start(d)
 			keys := longKeys(2000)
 			for count, want := range map[int]error{10: nil, len(keys): kv.ErrUnavailable} {
-				command := kv.AppendDelete(nil, kv.Origin{}, 1, keys[:count])
+				command := kv.AppendDelete(nil, kv.Origin{}, x.bucket, keys[:count])
 				if err := d.Running().CheckRoom(1, [][]byte{command}); !errors.Is(err, want) {
 					x.t.Errorf("deleting %d keys: got %v, want %v", count, err, want)
 				}
