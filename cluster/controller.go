@@ -41,7 +41,7 @@ func (n *Node) newController() *controller.Controller {
 
 		HealAfter: max(n.cfg.HealAfter, 0), KeepSlowNodes: n.cfg.KeepSlowNodes,
 
-		Dir: n.dir, AllowedVersion: cmp.Or(n.cfg.ClusterVersion, kv.NewestVersion),
+		Dir: n.dir, AllowedVersion: cmp.Or(n.cfg.ClusterVersion, kv.NewestVersion), CountBuckets: n.cfg.Faults.Repeatable(),
 		Upgrading:    func(before, after int) { n.access.Upgrading(before, after) },
 		RequirePeers: func(version int) error { return n.trans.RequirePeers(version) },
 		Logger:       n.cfg.Logger,

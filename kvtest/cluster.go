@@ -63,7 +63,7 @@ func StartCluster(t testing.TB, cfg Config) *Cluster {
 	if cfg.Timeout < 0 {
 		t.Fatalf("kvtest: a timeout of %v, want more than 0", cfg.Timeout)
 	}
-	c := &Cluster{t: t, timeout: cmp.Or(cfg.Timeout, defaultTimeout), faults: fault.NewInjector()}
+	c := &Cluster{t: t, timeout: cmp.Or(cfg.Timeout, defaultTimeout), faults: fault.NewRepeatable()}
 	t.Cleanup(c.release) // first, so that it runs after the nodes have closed
 	c.members = testcluster.New(t, cluster.Open, cmp.Or(cfg.Nodes, defaultNodes), func(i int, node *cluster.Config) {
 		node.Faults = c.faults

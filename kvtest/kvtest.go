@@ -6,6 +6,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/fault"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 )
 
@@ -17,7 +18,10 @@ const callTime = 2 * time.Minute
 // starts a new cluster, so parallel tests share nothing.
 func Start(t testing.TB) *client.Client {
 	t.Helper()
+	faults := fault.NewRepeatable()
+	t.Cleanup(faults.Close) // first, so that it runs after the node has closed
 	c := testcluster.StartSingle(t, cluster.Open, func(_ int, cfg *cluster.Config) {
+		cfg.Faults = faults
 		cfg.Logger = nil // the node's log would bury the output of a test that fails
 	})
 	cfg := c.ClientConfigAt(c.Nodes[0].Addr())

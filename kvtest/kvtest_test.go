@@ -5,6 +5,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/kvtest"
 )
 
@@ -32,5 +33,19 @@ func TestStart(t *testing.T) {
 				t.Errorf("got %q, %v, %v, want %s", value, found, err, name)
 			}
 		})
+	}
+}
+
+// A bucket's ID decides the shards and the order of its keys.
+func TestBucketsHaveTheSameIDsInEveryRun(t *testing.T) {
+	t.Parallel()
+	single, err := kvtest.Start(t).EnsureBucket(t.Context(), "files", kv.BucketOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, first := single.ID()
+	_, second := kvtest.StartCluster(t, kvtest.Config{Nodes: 1}).Bucket("files").ID()
+	if first != 1 || second != 1 {
+		t.Errorf("got the IDs %d and %d, want 1 for both", first, second)
 	}
 }

@@ -46,7 +46,8 @@ type path struct{ from, to string }
 
 // Injector applies faults to the nodes of a process.
 type Injector struct {
-	host simhost.Host // immutable
+	host       simhost.Host // immutable
+	repeatable bool         // immutable
 
 	mu           sync.Mutex
 	state        State
@@ -70,6 +71,17 @@ func NewSimulated(host simhost.Host) *Injector {
 	in.host = host
 	return in
 }
+
+// NewRepeatable returns an injector for a cluster that lives as long as one test. It counts its buckets from 1, so
+// that a key has the same shard in every run.
+func NewRepeatable() *Injector {
+	in := NewInjector()
+	in.repeatable = true
+	return in
+}
+
+// Repeatable reports whether the injector is from NewRepeatable. The injector may be nil.
+func (in *Injector) Repeatable() bool { return in != nil && in.repeatable }
 
 // Host returns the node's machine. The injector may be nil.
 func (in *Injector) Host() simhost.Host {

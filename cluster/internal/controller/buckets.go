@@ -134,7 +134,7 @@ func (c *Controller) numbered(ctx context.Context, command []byte) ([]byte, erro
 	if err := c.Confirmed(ctx, func() error { return nil }); err != nil {
 		return nil, err
 	}
-	if c.cfg.Catalogue.Version() < kv.IdentityVersion {
+	if c.cfg.Catalogue.Version() < kv.IdentityVersion || c.cfg.CountBuckets {
 		return command, nil
 	}
 	number := numbering.NextBucket(c.cfg.Catalogue.LastBucket(), time.Now(), datadir.RandomID())

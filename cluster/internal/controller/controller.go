@@ -51,6 +51,7 @@ type Config struct {
 
 	Dir            *datadir.Dir
 	AllowedVersion int                     // newest format version to upgrade to
+	CountBuckets   bool                    // buckets are numbered from 1 in every format, for kvtest
 	Upgrading      func(before, after int) // called before the cluster may get another format version
 	RequirePeers   func(version int) error // makes the transport refuse nodes that do not support a version
 
