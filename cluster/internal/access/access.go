@@ -244,11 +244,7 @@ func Refuse(method byte, request []byte, why error) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		parts := make([]wire.WatchedPart, len(q.Parts))
-		for i := range parts {
-			parts[i] = wire.WatchedPart{Shard: q.Parts[i].Shard, Verdict: v}
-		}
-		return wire.AppendWatchAnswer(nil, parts), nil
+		return wire.AppendWatchAnswer(nil, q.Refuse(v)), nil
 	case wire.MethodNodes:
 		return wire.NodeAnswer{Verdict: v}.Append(nil), nil
 	case wire.MethodSplit:
