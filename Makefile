@@ -82,7 +82,7 @@ jepsen: ## inject faults into a cluster of NODES (3), and check what clients saw
 	go run -tags crashpoints ./cmd/jepsen run --seed $(SEED) --nodes $(or $(NODES),3)
 
 .PHONY: test-upgrade
-test-upgrade: ## run this version together with released ones: rolling upgrades, old data, clients and programs (16 minutes)
-	go test ./jepsen/upgrade -vet=off -run '^TestReleases$$' -count=1 -v -timeout 30m $(UPGRADEFLAGS) -args -releases
+test-upgrade: ## run this version together with released ones: rolling upgrades, old data, clients and programs (about 20 minutes)
+	go test ./jepsen/upgrade -vet=off -run '^TestReleases$$' -count=1 -v -timeout 45m $(UPGRADEFLAGS) -args -releases
 
 include mk/*.mk

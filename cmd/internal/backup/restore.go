@@ -79,6 +79,7 @@ type restoreRun struct {
 	Config
 	to        *client.Client
 	ownBackup bool                                 // whether the backup was made from this cluster
+	mayExist  bool                                 // RestoreOptions.Existing
 	buckets   map[uint64]*destination              // by their ids in the backup
 	skips     func(bucket uint64, key []byte) bool // whether another file has the key; may be nil
 	quotas    []Bucket                             // the buckets that get their quotas at the end
@@ -241,6 +242,7 @@ func (s *restoreRun) create(ctx context.Context, chosen []Bucket, o RestoreOptio
 	if err != nil {
 		return err
 	}
+	s.mayExist = o.Existing
 	if !o.Existing {
 		if o.Bucket == "" && len(there) > 0 {
 			return fmt.Errorf("%w: the cluster has buckets (%s), and a whole backup needs a cluster without buckets", ErrBucketsExist, abbreviate(there))
@@ -305,7 +307,8 @@ func (s *restoreRun) bucket(ctx context.Context, b *Bucket, exists bool) (*desti
 			lost = lost || errors.Is(err, kv.ErrUnknown)
 			return err
 		})
-		if err != nil {
+		exists = s.mayExist && errors.Is(err, kv.ErrExists) // a running client has just created it
+		if err != nil && !exists {
 			return nil, err
 		}
 	}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"io"
 	"path/filepath"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/kvtest"
 )
 
 // backUp makes a single backup, and opens it.
@@ -175,5 +177,18 @@ func TestLowerLimitsRefuseARestoreBeforeItWrites(t *testing.T) {
 		if err != nil || done.Pairs != 1 {
 			t.Errorf("got %+v, %v, want the bucket that is within the limits", done, err)
 		}
+	}
+}
+
+func TestAClientCreatesABucketJustBeforeTheRestore(t *testing.T) {
+	s := &restoreRun{to: kvtest.Start(t)}
+	s.Timeout = time.Minute
+	testkit.Must(t, s.to.CreateBucket(t.Context(), "sessions"))
+	if _, err := s.bucket(t.Context(), &Bucket{Name: "sessions"}, false); !errors.Is(err, kv.ErrExists) {
+		t.Errorf("without Existing: got %v, want %v", err, kv.ErrExists)
+	}
+	s.mayExist = true
+	if to, err := s.bucket(t.Context(), &Bucket{Name: "sessions"}, false); err != nil || !to.existed {
+		t.Errorf("with Existing: got %+v, %v; want the client's bucket", to, err)
 	}
 }
