@@ -143,7 +143,8 @@ func (n *Node) build() (err error) {
 	n.disks = n.newDisks()
 	n.controller = n.newController()
 	n.access = access.New(access.Config{
-		Catalogue: n.catalog, Confirmed: n.controller.Confirmed, HearsLeader: n.receivesMaps, Peers: n.peers, Dir: n.dir, HasPairs: n.hasPairs,
+		Catalogue: n.catalog, Confirmed: n.controller.Confirmed, HearsLeader: n.receivesMaps, Peers: n.peers, Dir: n.dir,
+		HasPairs: n.hasPairs, Version: n.controller.Version,
 		Caller: func(state *tls.ConnectionState) (certs.Identity, error) { return n.trans.Caller(state) },
 		Logger: n.cfg.Logger,
 	})

@@ -30,6 +30,8 @@ type Config struct {
 	Catalogue *fsm.Catalogue
 	// Confirmed runs read if this node leads the meta group and its catalogue is up to date.
 	Confirmed func(ctx context.Context, read func() error) error
+	// Version returns the format version that the cluster is known to have committed.
+	Version func() int
 	// HasPairs reports whether one of the node's replicas has pairs of a bucket.
 	HasPairs func(ctx context.Context, bucket uint64) bool
 	// HearsLeader reports whether the node's replica of the meta group receives changes from a leader.

@@ -56,7 +56,7 @@ func (b *bucketNames) put(id uint64, name string) {
 // CheckBuckets returns kv.ErrNoSuchStore if a client's request has a bucket ID that this cluster does not know. Shards accept
 // any ID that they have not dropped, so they would acknowledge writes through a handle from before a restore.
 func (c *Checker) CheckBuckets(ctx context.Context, method byte, request []byte) error {
-	if c.cfg.Peers.Map() != nil && c.cfg.Dir.Version() < kv.ChangesVersion { // such a catalogue cannot be asked by ID
+	if c.lacksNames() {
 		return nil
 	}
 	_, ids, _ := requestBuckets(make([]uint64, 0, 1), method, request) // the handler reports a malformed request
@@ -71,12 +71,18 @@ func (c *Checker) CheckBuckets(ctx context.Context, method byte, request []byte)
 	return nil
 }
 
+// lacksNames reports whether the meta group may deny that a bucket exists. Older programs do so until the upgrade to
+// kv.ChangesVersion is committed. A directory has kv.IdentityVersion only once no node runs such a program.
+func (c *Checker) lacksNames() bool {
+	return c.cfg.Peers.Map() != nil && c.cfg.Dir.Version() < kv.IdentityVersion && c.cfg.Version() < kv.ChangesVersion
+}
+
 // checkBucket asks the meta group about a bucket. Shards must keep serving while that is down, so the bucket's
 // pairs on this node then prove that it exists.
 func (c *Checker) checkBucket(ctx context.Context, id uint64) error {
 	asking, cancel := context.WithTimeout(ctx, peer.ConfirmTimeout)
 	defer cancel()
-	_, err := c.bucketName(asking, id)
+	err := c.findBucket(asking, id)
 	if !errors.Is(err, kv.ErrUnavailable) {
 		return err
 	}
@@ -87,10 +93,24 @@ func (c *Checker) checkBucket(ctx context.Context, id uint64) error {
 	ctx, cancel = peer.WithReplyMargin(ctx)
 	defer cancel()
 	for began := time.Now(); errors.Is(err, kv.ErrUnavailable) && time.Since(began) < maxNameWait && wait.For(ctx, namePause); {
-		_, err = c.bucketName(ctx, id)
+		err = c.findBucket(ctx, id)
 	}
 	return err
 }
+
+// findBucket is one attempt of checkBucket. The node's first map may arrive at any time, and only then does it know whom it can ask.
+func (c *Checker) findBucket(ctx context.Context, id uint64) error {
+	if c.cfg.Peers.Map() == nil {
+		return errNoMap
+	}
+	if c.lacksNames() {
+		return nil
+	}
+	_, err := c.bucketName(ctx, id)
+	return err
+}
+
+var errNoMap = fmt.Errorf("%w: this node has no map yet", kv.ErrUnavailable)
 
 // requestBuckets appends the IDs of the buckets that a request reads, writes or watches, and returns the role that it needs.
 func requestBuckets(dst []uint64, method byte, request []byte) (kv.Role, []uint64, error) {
@@ -139,7 +159,7 @@ func (c *Checker) bucketName(ctx context.Context, id uint64) (string, error) {
 func (c *Checker) askName(ctx context.Context, id uint64) (string, error) {
 	m := c.cfg.Peers.Map()
 	if m == nil {
-		return "", errors.New("this node has no map yet")
+		return "", errNoMap
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 func TestCheckBuckets(t *testing.T) {
@@ -15,6 +16,7 @@ func TestCheckBuckets(t *testing.T) {
 		bucket               uint64
 		version              int
 		noMap, cut, hasPairs bool
+		uncommitted          bool
 		want                 error
 	}{
 		"a bucket":                               {bucket: known, version: kv.NewestVersion},
@@ -24,6 +26,8 @@ func TestCheckBuckets(t *testing.T) {
 		"before the founding":                    {bucket: foreign, version: kv.FirstVersion, noMap: true, want: kv.ErrUnavailable},
 		"no meta group":                          {bucket: foreign, version: kv.NewestVersion, cut: true, want: kv.ErrUnavailable},
 		"no meta group, but pairs":               {bucket: known, version: kv.NewestVersion, cut: true, hasPairs: true},
+		"an older leader during an upgrade":      {bucket: foreign, version: kv.CopysetsVersion, uncommitted: true},
+		"a new cluster":                          {bucket: foreign, version: kv.NewestVersion, uncommitted: true, want: kv.ErrNoSuchStore},
 		"the first format":                       {bucket: known, version: kv.FirstVersion, cut: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -32,6 +36,10 @@ func TestCheckBuckets(t *testing.T) {
 			g.cut.Store(test.cut)
 			cfg := g.config(newCatalogue(t), newDir(test.version, false))
 			cfg.HasPairs = func(context.Context, uint64) bool { return test.hasPairs }
+			cfg.Version = cfg.Dir.Version
+			if test.uncommitted {
+				cfg.Version = func() int { return kv.FirstVersion }
+			}
 			if test.noMap {
 				cfg.Peers = noMap{g}
 			}
@@ -40,5 +48,33 @@ func TestCheckBuckets(t *testing.T) {
 				t.Errorf("got %v, want %v", err, test.want)
 			}
 		})
+	}
+}
+
+// lateMap stands for the peers of a node that has just restarted.
+type lateMap struct {
+	peers
+	misses int
+}
+
+func (p *lateMap) Map() *sharding.Map {
+	if p.misses > 0 {
+		p.misses--
+		return nil
+	}
+	return p.peers.Map()
+}
+
+// A released leader of a cluster in the first format denies every ID.
+func TestARequestBeforeTheFirstMapOfAnOldCluster(t *testing.T) {
+	g := newMetaGroup(t)
+	for misses := range 4 {
+		cfg := g.config(newCatalogue(t), newDir(kv.FirstVersion, false))
+		cfg.Peers, cfg.Version = &lateMap{g, misses}, cfg.Dir.Version
+		cfg.HasPairs = func(context.Context, uint64) bool { return false }
+		request := wire.BatchRequest{Op: wire.OpDelete, Bucket: 3, Keys: []string{"k"}}
+		if err := New(cfg).CheckBuckets(t.Context(), wire.MethodBatch, request.Append(nil)); err != nil {
+			t.Errorf("with a map after %d looks: %v", misses, err)
+		}
 	}
 }
