@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/base64"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -66,86 +67,80 @@ func badCursor(cursor string) error {
 	return fmt.Errorf("%w cursor %.40q, want the field next of the previous page", kv.ErrInvalid, cursor)
 }
 
-// hashCursor is a position in a listing in hash order. Hashes depend on the bucket's ID, so in a restored or
-// recreated bucket, the same hash would skip some keys and repeat others.
-type hashCursor struct {
-	hash   uint64 // the smallest hash of the page
-	bucket uint64 // the bucket's ID; 0 if the cursor does not name it
-}
+// A cursor is the smallest hash of its page. Hashes depend on the bucket's ID, so in a restored or recreated
+// bucket, the same cursor would skip keys. The cursors of newer buckets therefore end in a tag of that ID
+// instead of the hash's lowest bits. They cannot be longer, because released adapters for guests read them as 64 bits.
 
-// parseHashCursor reads "HASH-BUCKET" or "HASH", both in hexadecimal. "" is the beginning.
-func parseHashCursor(cursor string) (at hashCursor, err error) {
-	hash, bucket, bound := strings.Cut(cmp.Or(cursor, "0"), "-")
-	at.hash, err = strconv.ParseUint(hash, 16, 64)
-	if err == nil && bound {
-		at.bucket, err = strconv.ParseUint(bucket, 16, 64)
+// cursorTag returns the bits that the tag of a bucket's cursors takes, and their value.
+func cursorTag(bucket uint64) (mask, tag uint64) {
+	if !numbering.IsTimed(bucket) { // an older node may be asked for the next page
+		return 0, 0
 	}
-	if err != nil {
-		return at, badCursor(cursor)
-	}
-	return at, nil
-}
-
-// belongsTo reports whether a listing of a bucket may have returned the cursor.
-func (at *hashCursor) belongsTo(bucket uint64) bool {
-	return at.hash == 0 || at.bucket == bucket || at.bucket == 0 && !numbering.IsTimed(bucket)
-}
-
-// String returns the field next of a page. It names the bucket only if no older node can be asked for the next page.
-func (at *hashCursor) String() string {
-	switch {
-	case at.hash == 0:
-		return ""
-	case !numbering.IsTimed(at.bucket):
-		return strconv.FormatUint(at.hash, 16)
-	}
-	return fmt.Sprintf("%x-%x", at.hash, at.bucket)
+	return math.MaxUint16, 1 + bucket%math.MaxUint16
 }
 
 // byHash returns a page of keys, ordered by their hashes.
 func (c *request) byHash(reads Reads, prefix, cursor string, limit int) (Keys, error) {
-	at, err := parseHashCursor(cursor)
+	from, err := strconv.ParseUint(cmp.Or(cursor, "0"), 16, 64)
 	if err != nil {
-		return Keys{}, err
+		return Keys{}, badCursor(cursor)
 	}
-	keys := []string{}
+	var p hashPage
 	for until := time.Now().Add(listTime); ; {
 		err := c.inBucket(func(ctx context.Context, bucket uint64) error {
-			page, err := reads.ListFiltered(ctx, bucket, at.hash, coordinator.Filter{Prefix: prefix})
+			mask, tag := cursorTag(bucket)
+			if p.bucket != bucket {
+				p = hashPage{bucket: bucket, keys: []string{}, first: from &^ mask, next: from &^ mask}
+			}
+			more, err := reads.ListFiltered(ctx, bucket, p.next, coordinator.Filter{Prefix: prefix})
 			if err != nil { // comes first, because the cached ID may be older than the cursor's
 				return err
 			}
-			if !at.belongsTo(bucket) {
+			if from != 0 && from&mask != tag {
 				return fmt.Errorf("%w: the cursor belongs to another bucket, or %q was restored or recreated: start again without a cursor", kv.ErrInvalid, c.bucket)
 			}
-			keys = append(keys, page.Keys...)
-			at = hashCursor{page.Next, bucket}
+			p.keys, p.next = append(p.keys, more.Keys...), more.Next
 			return nil
 		})
 		if err != nil {
 			return Keys{}, err
 		}
-		if at.hash == 0 || len(keys) >= limit || time.Now().After(until) {
-			keys = at.cut(keys, limit)
-			return Keys{Keys: keys, Next: at.String()}, nil
+		if p.next == 0 || len(p.keys) >= limit || time.Now().After(until) {
+			return p.cut(limit)
 		}
 	}
 }
 
-// cut shortens the page before the cursor to a limit, and moves the cursor back to its end. Keys with the same
-// hash stay together.
-func (at *hashCursor) cut(keys []string, limit int) []string {
-	for i := limit; i < len(keys); i++ {
-		if hash := sharding.HashString(at.bucket, keys[i]); hash != sharding.HashString(at.bucket, keys[i-1]) {
-			at.hash = hash
-			return keys[:i]
-		}
+// hashPage has the keys with hashes from first on, and before next. next is 0 at the end of the bucket.
+type hashPage struct {
+	bucket, first, next uint64
+	keys                []string
+}
+
+// cut shortens the page to a limit, and adds the cursor of the next one. Keys that a cursor cannot separate stay together.
+func (p *hashPage) cut(limit int) (Keys, error) {
+	mask, tag := cursorTag(p.bucket)
+	position := func(i int) uint64 { return sharding.HashString(p.bucket, p.keys[i]) &^ mask }
+	n, next := min(limit, len(p.keys)), p.next&^mask
+	for n < len(p.keys) && position(n) == position(n-1) {
+		n++
 	}
-	return keys
+	switch {
+	case n < len(p.keys):
+		next = position(n)
+	case p.next == 0:
+		return Keys{Keys: p.keys}, nil
+	case next == p.first && mask != 0:
+		return Keys{}, fmt.Errorf("%w: more keys than fit in a page have nearly the same hash", kv.ErrTooLarge)
+	}
+	for n > 0 && position(n-1) == next { // the next page begins with these
+		n--
+	}
+	return Keys{Keys: p.keys[:n], Next: strconv.FormatUint(next|tag, 16)}, nil
 }
 
 // keyCursor begins the cursors of listings in key order. The first key of the next page follows, in base64. Other
-// cursors begin with a hexadecimal number.
+// cursors are hexadecimal numbers.
 const keyCursor = "k"
 
 // selected returns the keys that the query selects, and whether it has a bound, even an empty one.

@@ -3,7 +3,6 @@ package httpapi_test
 import (
 	"encoding/json"
 	"strconv"
-	"strings"
 	"testing"
 
 	httpapi "github.com/manykv/manykv/gateway/http"
@@ -26,7 +25,10 @@ func TestACursorBelongsToItsBucket(t *testing.T) {
 	fill()
 	bound := page(s, "").Next
 	page(other, bound)
-	counted, _, _ := strings.Cut(bound, "-") // the cursor of a bucket from an older format
+	if _, err := strconv.ParseUint(bound, 16, 64); err != nil {
+		t.Errorf("released adapters for guests cannot read the cursor: %v", err)
+	}
+	const counted = "8000000000000000" // the cursor of a bucket from an older format
 	s.expect("GET", b+"/keys?cursor="+counted, "", 400, "start again without a cursor")
 	s.expect("GET", b+"/keys?cursor=1-", "", 400, "want the field next of the previous page")
 
