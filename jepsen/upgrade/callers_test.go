@@ -38,7 +38,7 @@ type caller struct {
 	reopen string
 	// released means that the service has the release's client.
 	released bool
-	// idle means that the service makes no calls of its own accord, so it does not notice the outage.
+	// idle means that the service makes calls only when the test asks, so it does not notice the outage.
 	idle bool
 
 	writes  atomic.Int64
