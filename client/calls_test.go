@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -144,8 +145,10 @@ func TestCancelledCalls(t *testing.T) {
 		{"write", func(ctx context.Context) error { return b.Set(ctx, "a", nil) }, kv.ErrUnknown, `set "a": outcome unknown: context canceled (no answer from node n1)`},
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
-		n.hangs(func(byte) {
-			cancel()
+		n.hangs(func(method byte) {
+			if method == wire.MethodParts { // the client also asks for the nodes' health in the background
+				cancel()
+			}
 			<-resume
 		})
 		if err := call.do(ctx); !errors.Is(err, context.Canceled) || !errors.Is(err, call.also) || err.Error() != call.text {

@@ -181,6 +181,8 @@ func (c *Client) EnsureBucket(ctx context.Context, name string, o kv.BucketOptio
 //
 // If the error is nil, every key has been applied, and value is the sum of an Increment or the new
 // version of a CompareAndSwap or Update. Otherwise the error is a *kv.BatchError with the outcomes known now.
+// For CompareAndSwapMany and IncrementMany, Retry updates the results that the call returned, and nil
+// means that every key has been decided: check its result.
 //
 // A client keeps writes of unknown outcome for 5 minutes after they began: the newest 256, up to 64
 // MiB. If a write cannot be sent again, its outcomes stay as reported, so the error still matches

@@ -106,6 +106,17 @@ func (c *Client) Regroup(ctx context.Context) error {
 	return c.conn().coord.Regroup(ctx)
 }
 
+// SetReplicas sets the number of replicas of each data shard. Replicas are added or removed after it returns; Nodes
+// shows the progress. It is safe to repeat, and may be called with another number at any time.
+//
+// It returns kv.ErrInvalid if the cluster has fewer than count nodes. Unlike `manykv shard replicas`, it does not
+// check zones and disks in advance: a replica for which no node has room waits until one has.
+func (c *Client) SetReplicas(ctx context.Context, count int) error {
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
+	return c.conn().coord.SetReplicas(ctx, count)
+}
+
 // Hash returns the hash of a node's replica of a shard, the number of rows it covers and their log
 // position. Replicas of a shard at the same position must have the same hash.
 //

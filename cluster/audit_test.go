@@ -124,6 +124,8 @@ func TestAuditTrail(t *testing.T) {
 	denied := kv.ErrAccessDenied
 	trail.expect("ann", `"delete prefix" object=b`, denied, func() error { return second(b.DeletePrefix(ctx, "k")) }, "denied")
 	trail.expect("ann", `"bucket delete" object=a`, denied, func() error { return ann.DeleteBucket(ctx, "a") }, "denied")
+	trail.expect("ann", `"shard replicas" object=""`, denied, func() error { return c.as("ann", false).SetReplicas(ctx, 1) }, "denied")
+	trail.expectOnce("root", `"shard replicas" object=""`, func() error { return root.SetReplicas(ctx, 3) })
 	trail.expect("root", `"bucket create" object=b`, kv.ErrExists, createB, failedWith(kv.ErrExists))
 	trail.expect("root", `"bucket delete" object=b`, nil, func() error { return root.DeleteBucket(ctx, "b") }, "ok")
 

@@ -58,6 +58,7 @@ func (n *Node) openDisk(kept *raftlog.Kept) (err error) {
 func (n *Node) keepDisk() {
 	n.control.Go(func() { n.disk.Run(n.ctx, n.diskUse) })
 	n.background(n.disks.Run, n.replicas.Compact)
+	n.background(func(ctx context.Context) { n.replicas.CheckVoters(ctx, n.disks.Exhausted) })
 }
 
 // committed measures a record of the journal.
@@ -109,10 +110,20 @@ func (n *Node) newDisks() *space.Peers {
 // voters returns a function that lists the voters of a shard, as this node's replica knows them.
 func (n *Node) voters(s sharding.Shard) func() []sharding.NodeID {
 	return func() []sharding.NodeID {
-		if r := n.replicas.Get(s); r != nil {
-			return datadir.NodesOf(r.Voters())
+		r := n.replicas.Get(s)
+		if r == nil {
+			return nil
 		}
-		return nil
+		var nodes []sharding.NodeID
+		for _, voter := range r.Voters() {
+			node := datadir.NodeOf(voter)
+			if r.VoterIsMissing(voter) && !n.disks.Exhausted(node) { // errors must still name an exhausted node
+				node = space.MissingVoter
+			}
+			nodes = append(nodes, node)
+		}
+		slices.Sort(nodes)
+		return nodes
 	}
 }
 

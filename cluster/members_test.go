@@ -107,8 +107,8 @@ func (c *testCluster) placed(names ...sharding.NodeID) (m *sharding.Map) {
 		if g := m.Moving(); g != nil {
 			return fmt.Sprintf("shard %d is moving: %+v", g.Shard, *g)
 		}
-		if mv, ok := m.NextMoveIn(c.zones(), nil); ok {
-			return "still to do: " + mv.String()
+		if moves := m.Plan(sharding.Situation{Zones: c.zones()}); len(moves) > 0 {
+			return "still to do: " + moves[0].String()
 		}
 		var ids []sharding.NodeID
 		for _, n := range m.Nodes {

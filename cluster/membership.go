@@ -8,6 +8,8 @@ import (
 	"github.com/manykv/manykv/cluster/internal/membership"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/timescale"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -101,14 +103,31 @@ func (n *Node) Remove(ctx context.Context, name string, stays func(name string) 
 	return n.member.Remove(ctx, name, stays)
 }
 
-// checkLayoutSettings warns about settings that differ from those with which the cluster was founded.
-func (n *Node) checkLayoutSettings(first *sharding.Map) {
-	for _, s := range []struct {
-		name      string
-		want, has int
-	}{{"shards", n.explicit.Shards, len(first.Groups)}, {"replicas", n.explicit.Replicas, first.Replicas}} {
-		if s.want != 0 && s.want != s.has {
-			n.cfg.Logger.Warn("setting ignored: it was fixed when the cluster was formed", "setting", s.name, "configured", s.want, "cluster", s.has)
+// checkShardsSetting warns if the setting differs from the one with which the cluster was founded.
+func (n *Node) checkShardsSetting(first *sharding.Map) {
+	if want, has := n.explicit.Shards, len(first.Groups); want != 0 && want != has {
+		n.cfg.Logger.Warn("setting ignored: it was fixed when the cluster was formed", "setting", "shards", "configured", want, "cluster", has)
+	}
+}
+
+// checkReplicasSetting warns if the setting differs from the cluster's number. It waits for a confirmed map, because
+// a starting node may only have one from before a change.
+func (n *Node) checkReplicasSetting(ctx context.Context) {
+	want := n.explicit.Replicas
+	if want == 0 {
+		return
+	}
+	for range wait.Every(ctx, timescale.Of(peer.RefreshEvery)) {
+		call, cancel := context.WithTimeout(ctx, peer.RefreshEvery)
+		m, err := n.peers.ConfirmedMap(call)
+		cancel()
+		if err != nil {
+			continue
 		}
+		if want != m.Replicas {
+			n.cfg.Logger.Warn("setting ignored: it only applies to a new cluster", "setting", "replicas", "configured", want,
+				"cluster", m.Replicas, "do", "update the setting, or change the cluster with 'manykv shard replicas'")
+		}
+		return
 	}
 }

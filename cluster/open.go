@@ -157,7 +157,10 @@ func (n *Node) build() (err error) {
 	n.confirm.NetworkRoundTrip = func(id raft.ServerID) time.Duration { return n.trans.RoundTripTo(string(datadir.NodeOf(id))) }
 	n.replicas, err = replica.NewSet(probed(n, replica.Config{
 		Catalogue: n.catalog, Store: n.store, Logs: n.logs, Votes: n.votes, JournalBytes: n.cfg.JournalBytes, Writes: &n.writes,
-		Free: n.freeDisk, CheckCopies: n.checkCopies,
+		Free: n.freeDisk, DiskLow: n.diskLow, CheckCopies: n.checkCopies,
+		Successor: func(ctx context.Context, leader *replica.Replica, minCommit uint64) raft.ServerID {
+			return n.leadership.Successor(ctx, leader, minCommit)
+		},
 		Net: raftnet.Config{
 			Self: raft.ServerAddress(n.self.Server), Sender: network{n}, DialBulk: network{n}.DialBulk, Logger: n.cfg.Logger,
 			Refuses: func(shard uint32) error { return n.paused(sharding.Shard(shard)) },

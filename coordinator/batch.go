@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/admission"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/internal/group"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -35,6 +36,7 @@ type batch struct {
 	op      wire.Op
 	bucket  uint64
 	size    int           // number of keys
+	level   kv.Level      // the consistency level in the requests of a read
 	attempt time.Duration // how long one node may take at first
 
 	rounds  int   // rounds so far
@@ -115,6 +117,7 @@ type exchange struct {
 
 	answer          *wire.Answer
 	err             error
+	rushed          bool          // the caller left the node too little time, so a failure says nothing about the node
 	refusedTogether bool          // another write in the same request may have caused a final refusal
 	plain           bool          // the node does not support the requested consistency level
 	age             time.Duration // the age of the data in a stale read
@@ -184,7 +187,8 @@ func (b *batch) sendAll(ctx context.Context, t *route.Table, w work, exchanges [
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	late := time.Now().Add(limit - limit/slowShare)
-	caller := &group.Caller{Calls: len(exchanges)}
+	caller := group.NewCaller(len(exchanges))
+	defer caller.Done()
 	var others sync.WaitGroup
 	for i, x := range exchanges {
 		x.caller = caller
@@ -199,14 +203,41 @@ func (b *batch) sendAll(ctx context.Context, t *route.Table, w work, exchanges [
 	b.wasSlow = ctx.Err() != nil || time.Now().After(late)
 }
 
-// exchange sends one request.
+// exchange sends one request, unless ctx has ended.
 func (b *batch) exchange(ctx context.Context, w work, x *exchange) {
+	if ctx.Err() != nil {
+		x.err, x.rushed = fmt.Errorf("%w: %w", transport.ErrNotSent, cause.Of(ctx)), true
+		return
+	}
 	ctx, span := x.begin(ctx, b.c.cfg.Tracer)
+	began := time.Now()
 	x.answer, x.err = w.send(ctx, x, span.place())
+	x.rushed = b.rushed(ctx, x, began)
+	if read, ok := w.(*readBatch); ok && !x.rushed { // other reads learn of a bad node at once, without waiting for the slowest one of this round
+		read.ranking.Report(x.node, x.answer, x.err, time.Since(began))
+	}
 	if x.err == nil && len(x.answer.Parts) != len(x.parts) {
 		x.err = fmt.Errorf("node %s answered %d parts of %d", x.node, len(x.answer.Parts), len(x.parts))
 	}
 	span.end(x.err)
+}
+
+// rushed reports whether the caller has left the node of an exchange less than its usual time to answer. That excuses
+// a silent node only for a while: if all callers have so little time, nobody else would find out that it has stopped.
+func (b *batch) rushed(ctx context.Context, x *exchange, began time.Time) bool {
+	times := b.c.latencies.of(&shareKey{node: x.node, op: b.op, level: b.level})
+	if x.err == nil && !slices.ContainsFunc(x.answer.Parts, func(p wire.PartAnswer) bool { return p.Status == wire.StatusRefused }) {
+		times.endSilence()
+		return false
+	}
+	deadline, _ := ctx.Deadline() // sendAll has set a deadline
+	allowed := deadline.Sub(began)
+	if ctx.Err() != nil {
+		allowed = min(allowed, time.Since(began))
+	} else if x.err != nil && time.Now().Before(deadline) {
+		return false // it has failed for another reason
+	}
+	return allowed < b.attempt/2 && allowed < times.usual(x.parts) && times.noteSilence() < b.attempt/2
 }
 
 // noteAnswer returns the answer to the nth part of an exchange, and records what it says about the map and the
@@ -234,7 +265,9 @@ func (b *batch) noteAnswer(t *route.Table, x *exchange, n int) *wire.PartAnswer 
 		if x.refusedTogether && route.IsFinalRefusal(a.Status, a.Code) {
 			code = kv.CodeUnavailable // retry it alone, in case the refusal was for another write
 		}
-		t.Refused(shard, x.node, a.Code)
+		if !x.rushed {
+			t.Refused(shard, x.node, a.Code)
+		}
 		b.lastErr = fmt.Errorf("shard %d on node %s: %w", shard, x.node, code.Err(a.Detail))
 	}
 	return a
@@ -244,6 +277,9 @@ func (b *batch) noteAnswer(t *route.Table, x *exchange, n int) *wire.PartAnswer 
 func (b *batch) noteFailure(t *route.Table, x *exchange) (suspected bool) {
 	err := error(&nodeError{x.node, x.err})
 	b.lastErr = err
+	if x.rushed {
+		return false
+	}
 	if errors.Is(err, errOverdue) && errors.Is(err, transport.ErrLost) { // another call's shard may be the cause, so the node is asked again at once
 		b.redirected = true
 		return false

@@ -75,7 +75,7 @@ type Coordinator struct {
 	// Concurrent calls share requests (share.go).
 	reads, writes requestGroup
 	latencies     latencyTable
-	largeReads    largeReads
+	valueSizes    valueSizes
 }
 
 // These names let a Coordinator offer the methods of both types without exporting the fields.

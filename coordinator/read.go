@@ -66,7 +66,6 @@ type readBatch struct {
 	list    *listing                                // set instead of keys and found for a list
 	recency *recencyTracker                         // set if the read asks for log positions
 
-	level           kv.Level      // the level in its requests
 	ranking         route.Ranking // chooses the nodes of this round
 	tries           route.Tries   // the replicas that earlier rounds asked in vain
 	followerFailed  bool          // a follower has not served the read, so the leaders are asked
@@ -83,8 +82,8 @@ type readBatch struct {
 
 func (r *Reader) newBatch(op wire.Op, bucket uint64, keys []string, found func(i int, value []byte, stamp uint64)) *readBatch {
 	return &readBatch{
-		batch:  batch{c: r.c, op: op, bucket: bucket, size: len(keys), attempt: r.c.cfg.AttemptTimeout},
-		reader: r, keys: keys, found: found, level: partsLevel(r.level),
+		batch:  batch{c: r.c, op: op, bucket: bucket, size: len(keys), level: partsLevel(r.level), attempt: r.c.cfg.AttemptTimeout},
+		reader: r, keys: keys, found: found,
 	}
 }
 
@@ -211,15 +210,12 @@ func (b *readBatch) shard(m *sharding.Map, i int) sharding.Shard {
 	return m.ShardOfKey(b.bucket, b.keys[i])
 }
 
-func (b *readBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (a *wire.Answer, err error) {
+func (b *readBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (*wire.Answer, error) {
 	key := shareKey{
 		node: x.node, level: b.level, epoch: x.epoch, bucket: b.bucket, op: b.op, splits: x.splits, positions: b.recency != nil,
 		nearby: b.nearby(x), anyReplica: b.ownReplica(x) || b.leaderUnreached && !b.needsLeader(),
 	}
 	read := b.encode(&key, x)
-	began := time.Now()
-	// Other reads learn of a bad node at once, without waiting for the slowest one of this round.
-	defer func() { b.ranking.Report(x.node, a, err, time.Since(began)) }()
 	if b.op == wire.OpList && !b.list.filter.IsZero() {
 		if a, known, err := b.askFiltered(ctx, x, wire.AppendTrace(read.whole, span)); known {
 			return a, err

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -19,9 +21,13 @@ import (
 const (
 	// maxSharedKeys is the size above which a read does not wait for others, because the cost of a request hardly matters.
 	maxSharedKeys = 256
-	// fullReads is the number of waiting keys and parts that are sent at once. Larger requests save little more, and
-	// would keep fewer processors busy.
+	// smallReadKeys is the size above which the keys cost more than the request. Such a read waits only for a node that is
+	// congested or has refused it as busy, and never if a node reads from itself.
+	smallReadKeys = 64
+	// fullReads is the number of waiting keys that are sent at once. Larger requests save little more.
 	fullReads = 500
+	// sharingPause is long enough that only a small share of reads is sent twice; see pauseSharing.
+	sharingPause = time.Second
 )
 
 // readRequest is the request of one read.
@@ -36,29 +42,61 @@ type readRequest struct {
 func (b *readBatch) ask(ctx context.Context, x *exchange, key shareKey, read readRequest, span trace.SpanContext) (reply, error) {
 	answer, err := b.askShared(ctx, x, key, request{read: read, span: span})
 	if errors.Is(err, errAskAlone) {
+		declined := errors.Is(err, errDeclinedTogether)
 		answer, err = b.c.askAt(ctx, x.node, wire.AppendTrace(read.whole, span), b.level)
+		if declined && err == nil && !slices.ContainsFunc(answer.Parts, leftToLeader) {
+			b.c.latencies.of(&key).pauseSharing()
+		}
 	}
-	if err == nil && b.list == nil && read.keys <= maxSharedKeys && itemBytes(answer.Answer) > largeReadBytes {
-		b.c.largeReads.note(b.bucket)
+	if err == nil && b.readsValues() && read.keys <= maxSharedKeys {
+		b.c.valueSizes.note(b.bucket, answer.Answer)
 	}
 	return answer, err
 }
 
+func (b *readBatch) readsValues() bool { return b.list == nil && b.op != wire.OpExists }
+
 // errAskAlone means that a read may not share a request, or that the others in it may have made it fail.
 var errAskAlone = errors.New("the read needs a request of its own")
 
+// errDeclinedTogether is errAskAlone for a read that a follower has declined in a shared request.
+var errDeclinedTogether = fmt.Errorf("a follower has declined a shared request: %w", errAskAlone)
+
+// pauseSharing makes reads go alone for a while, after their node has treated a shared request as one large call. Older
+// nodes always do, and others if the calls have few shards in common. Each read would otherwise need two round trips.
+func (l *latencies) pauseSharing() {
+	until := time.Now().Add(sharingPause)
+	l.aloneUntil.Store(&until)
+}
+
+func (l *latencies) sharingPaused() bool {
+	until := l.aloneUntil.Load()
+	if until != nil && time.Now().After(*until) {
+		l.aloneUntil.CompareAndSwap(until, nil)
+		return false
+	}
+	return until != nil
+}
+
 // askShared is ask for a request that may be shared.
 func (b *readBatch) askShared(ctx context.Context, x *exchange, key shareKey, r request) (reply, error) {
-	if !b.mayShare(ctx, r.read) || !b.c.prepareShare(ctx, x, &key, &r, true) {
+	weight := r.read.keys
+	if b.readsValues() {
+		weight = b.c.valueSizes.weigh(b.bucket, r.read.keys)
+	}
+	if !b.mayShare(ctx, x.node, weight) || !b.c.prepareShare(ctx, x, &key, &r, true) {
 		return reply{}, errAskAlone
 	}
-	answer, err := sendShared(ctx, &b.c.reads, key, r, r.read.keys+r.read.parts)
+	if weight > smallReadKeys && !key.latencies.congested() && b.busy == 0 {
+		replies, err := b.c.sendTogether(ctx, key, []request{r}, true) // it notes the latency, unlike a read that asks alone
+		return replies[0], err
+	}
+	answer, err := sendShared(ctx, &b.c.reads, key, r, weight)
 	switch {
 	case err != nil || !answer.shared:
 		return answer, err
 	case key.nearby && slices.ContainsFunc(answer.Parts, leftToLeader): // perhaps only because of the others' keys
-		b.c.largeReads.note(b.bucket)
-		return reply{}, errAskAlone
+		return reply{}, errDeclinedTogether
 	case !complete(answer.Answer, x.parts):
 		return reply{}, errAskAlone
 	}
@@ -70,12 +108,12 @@ func (b *readBatch) askShared(ctx context.Context, x *exchange, key shareKey, r 
 }
 
 // mayShare reports whether a read can gain from a shared request without harming the others in it.
-func (b *readBatch) mayShare(ctx context.Context, read readRequest) bool {
+func (b *readBatch) mayShare(ctx context.Context, node sharding.NodeID, weight int) bool {
 	if m := transport.MemoryOf(ctx); m != nil && m.Held() > 0 { // it has waited for the memory of large values
 		return false
 	}
 	wantsAge := b.level == kv.Stale && b.reader.aged != nil // an answer has one age for all its shards
-	return b.list == nil && !wantsAge && read.keys <= maxSharedKeys && !b.c.largeReads.recent(b.bucket)
+	return b.list == nil && !wantsAge && weight <= maxSharedKeys && (node != b.c.cfg.Self || weight <= smallReadKeys)
 }
 
 // leftToLeader reports whether a follower has declined a part. It does so if a request needs many reads from its disk.
@@ -113,7 +151,9 @@ func (c *Coordinator) sendReads(ctx context.Context, key *shareKey, reads []requ
 	remote, refused := errors.AsType[*transport.RemoteError](err)
 	switch {
 	case errors.Is(err, transport.ErrNoMemory):
-		c.largeReads.note(key.bucket)
+		if len(reads) > 1 {
+			key.latencies.pauseSharing()
+		}
 		return nil, errAskAlone
 	case refused && remote.Code != transport.CodeRefused: // a busy node would not welcome more requests
 		return nil, errAskAlone

@@ -4,18 +4,16 @@ import (
 	"bytes"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
 )
 
 const (
 	// maxSharedAnswerBytes is the size above which the answer to a shared request is refused before it is received.
+	// Nodes stay below it if they can tell that a request is shared (cluster/internal/requests/sharedreads.go).
 	maxSharedAnswerBytes = 1 << 20
-	// largeReadBytes is the size above which the answer to one read would take too much of that.
-	largeReadBytes = maxSharedAnswerBytes / 8
-	// largeReadPause is how long the reads of a bucket are sent alone after one was too large.
-	largeReadPause = time.Second
+	// keyWeightBytes is how many bytes of an answer count as one key, so that a full request expects a quarter of that size.
+	keyWeightBytes = maxSharedAnswerBytes / 4 / fullReads
 )
 
 // sharedAnswer is the transport.Memory for the answer to a shared read, which no single caller can reserve.
@@ -60,25 +58,27 @@ func (s *sharedAnswer) recycle() {
 	sharedAnswers.Put(s)
 }
 
-// largeReads remembers in which buckets reads have lately been too large to share, for memory or for the disk. Buckets may share a place, which only
-// makes more reads go alone. The zero value is ready for use.
-type largeReads struct {
-	until [64]atomic.Pointer[time.Time]
+// valueSizes estimates the size of answers. Without it, most reads in a bucket of large values would not fit into their
+// shared answer, and be sent twice. Buckets may share a place, which only makes the estimate worse. The zero value is
+// ready for use.
+type valueSizes struct {
+	recent [64]atomic.Int64 // a moving sum of the bytes of about maxSharedKeys items
 }
 
-// note records that a read of a bucket was too large.
-func (l *largeReads) note(bucket uint64) {
-	until := time.Now().Add(largeReadPause)
-	l.until[bucket%uint64(len(l.until))].Store(&until)
-}
+func (v *valueSizes) of(bucket uint64) *atomic.Int64 { return &v.recent[bucket%uint64(len(v.recent))] }
 
-// recent reports whether a bucket's reads must go alone.
-func (l *largeReads) recent(bucket uint64) bool {
-	place := &l.until[bucket%uint64(len(l.until))]
-	until := place.Load()
-	if until != nil && time.Now().After(*until) {
-		place.CompareAndSwap(until, nil)
-		return false
+// note records the answer to a read.
+func (v *valueSizes) note(bucket uint64, a *wire.Answer) {
+	kept := maxSharedKeys
+	for i := range a.Parts {
+		items := wire.ReadItems(&a.Parts[i])
+		kept = max(kept-items.Count(), 0)
 	}
-	return until != nil
+	sum := v.of(bucket)
+	sum.Store(sum.Load()*int64(kept)/maxSharedKeys + int64(itemBytes(a))) // a lost update is harmless
+}
+
+// weigh returns the size of a read in keys. A key counts several times if the bucket's values are large on average.
+func (v *valueSizes) weigh(bucket uint64, keys int) int {
+	return max(keys, int(int64(keys)*v.of(bucket).Load()/maxSharedKeys/keyWeightBytes))
 }

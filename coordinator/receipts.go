@@ -27,7 +27,7 @@ var (
 	ErrOtherRequest = fmt.Errorf("%w: the key belongs to a different request", kv.ErrInvalid)
 
 	errUnsettled = fmt.Errorf("%w: the first attempt did not finish, and it began more than %v ago; nothing was sent again", kv.ErrUnknown, retryWindow)
-	errOneCall   = fmt.Errorf("%w: a request with a key must fit into one call, which may delete %d MiB of values in each shard", kv.ErrTooLarge, kv.MaxTouchedBytes>>20)
+	errOneCall   = fmt.Errorf("%w: a request with a key must fit into one call, which may check or delete %d MiB of values in each shard", kv.ErrTooLarge, kv.MaxTouchedBytes>>20)
 )
 
 // Receipts applies requests once, whichever nodes they are sent to. It is safe for concurrent use.
@@ -35,11 +35,20 @@ type Receipts struct {
 	c       *Coordinator
 	store   *Sessions // writes the receipts
 	numbers *Sessions // numbers the requests; unfinished ones stay open, so they have sessions of their own
+	results int       // see WithResults
 }
 
 // NewReceipts returns receipts that are stored through c.
 func (c *Coordinator) NewReceipts() *Receipts {
 	return &Receipts{c: c, store: c.NewSessions(), numbers: c.NewSessions()}
+}
+
+// WithResults returns the same receipts for a request that has a result for each of up to n keys. Its call is
+// numbered before it is parsed, and needs a session with room for them.
+func (r *Receipts) WithResults(n int) *Receipts {
+	with := *r
+	with.results = n
+	return &with
 }
 
 // Attempt is one attempt at a request. If Response is nil, the caller makes the request's write, which must be a
@@ -115,7 +124,7 @@ func (a *Attempt) load(ctx context.Context) (found bool, err error) {
 
 // claim numbers the request's call, and stores the first receipt.
 func (a *Attempt) claim(ctx context.Context) error {
-	session, reserved := a.receipts.numbers.chooseWithoutWaiting(), new(writeCall)
+	session, reserved := a.receipts.numbers.chooseWithoutWaiting(), &writeCall{resultCount: a.receipts.results}
 	if err := session.number(ctx, reserved); err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/keyresult"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -90,6 +91,9 @@ func (c *Coordinator) serveWrite(ctx context.Context, r *wire.BatchRequest) []by
 	err := errors.Join(c.cfg.Limits.CheckKeys(r.Keys), c.cfg.Limits.CheckPairs(r.Pairs), c.cfg.Limits.CheckChanges(r.Changes))
 	if err == nil && w.size > 0 {
 		w.known = make([]wire.State, w.size)
+		if r.Op.HasKeyResults() {
+			w.results = make([]keyresult.Result, w.size)
+		}
 		if len(r.Known) > 0 {
 			w.phase = callSettling
 		}
@@ -110,7 +114,7 @@ func (c *Coordinator) serveWrite(ctx context.Context, r *wire.BatchRequest) []by
 	for _, s := range w.known {
 		answer = append(answer, byte(s))
 	}
-	return binary.BigEndian.AppendUint64(answer, w.value)
+	return w.appendKeyResults(binary.BigEndian.AppendUint64(answer, w.value))
 }
 
 // ServeFiltered is ServeBatchAt for a list with a filter.

@@ -12,11 +12,12 @@ var notProposed = wire.Result{Outcome: kv.OutcomeNotApplied, Code: kv.CodeUnavai
 
 // laneResult merges the results that the shards of a lane have for their shares of one command.
 type laneResult struct {
-	proposed bool         // to at least one shard
-	open     *wire.Result // one that may change, or notProposed
-	final    *wire.Result // one that will not; a refusal if there is one
-	applied  bool         // at least one shard has applied its share, or has forgotten whether it did
-	value    uint64       // sum: all but one are 0, unless they are numbers of deleted pairs
+	proposed   bool         // to at least one shard
+	open       *wire.Result // one that may change, or notProposed
+	final      *wire.Result // one that will not; a refusal if there is one
+	applied    bool         // at least one shard has applied its share, or has forgotten whether it did
+	value      uint64       // sum: all but one are 0, unless they are numbers of deleted pairs
+	keyResults string       // the results of single keys from all shards
 }
 
 // add adds the result of one shard; nil if it has not received its share.
@@ -35,6 +36,9 @@ func (m *laneResult) add(r *wire.Result) {
 	m.proposed = true
 	m.applied = m.applied || r.Outcome == kv.OutcomeApplied || r.Forgotten
 	m.value += r.Value
+	if r.Outcome == kv.OutcomeApplied {
+		m.keyResults += r.Detail
+	}
 }
 
 // addCount adds the result of a shard that has none of the keys, and was only asked for its count. Once that
@@ -63,7 +67,7 @@ func (m *laneResult) result() wire.Result {
 	case m.open == nil:
 		r := *m.final
 		if r.Outcome == kv.OutcomeApplied {
-			r.Value = m.value
+			r.Value, r.Detail = m.value, m.keyResults
 		}
 		return r
 	case m.final == nil:

@@ -49,6 +49,7 @@ type Session struct {
 	*retryable        // its mu guards the fields below
 	last       uint64 // number of the newest call
 	lowest     uint64 // number of the oldest open call; last+1 if there is none
+	results    uint64 // the sum of resultCount over all calls so far
 	open       map[uint64]*writeCall
 	moved      chan struct{} // closed when the oldest call ends or is held; nil if nobody waits
 }
@@ -139,6 +140,9 @@ func (w *writes) CompareAndSwap(ctx context.Context, bucket, version uint64, pai
 // matches kv.ErrInvalid if the call cannot be retried: it belongs to another client, its outcome is
 // known, it began more than 5 minutes ago, or too many other calls are kept (256, or 64 MiB).
 func (s *Session) Retry(ctx context.Context, failed error) (value int64, err error) {
+	if each, ok := errors.AsType[*resultError](failed); ok {
+		return 0, each.retry(ctx, s, failed)
+	}
 	err = resend.Retry(failed, func(failed error) error {
 		if errors.Is(failed, errNoCount) { // all keys are applied, and Retry reports no count
 			return nil
@@ -218,13 +222,15 @@ func (s *Session) enter(w *writeCall, client uint64) (wait <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.expire()
-	if s.last+1 >= s.lowest+kv.MaxOpenCalls {
+	if s.last+1 >= s.lowest+kv.MaxOpenCalls || w.resultCount > 0 && s.openResults() >= maxOpenResults {
 		if s.moved == nil {
 			s.moved = make(chan struct{})
 		}
 		return s.moved
 	}
 	s.last++
+	w.resultsBefore = s.results
+	s.results += uint64(w.resultCount)
 	w.Origin = kv.Origin{Client: client ^ (s.ordinal << ordinalShift), Seq: s.last, Acked: s.lowest - 1}
 	w.session, s.open[s.last] = s, w
 	return nil
@@ -251,6 +257,7 @@ func (s *Session) finish(w *writeCall) bool {
 	// The commands have copies of these.
 	w.Keys = nil
 	w.Pairs = nil
+	w.Deltas = nil
 	w.Changes = nil
 	s.held = append(s.held, w)
 	s.heldBytes += w.bytes

@@ -98,7 +98,7 @@ func (p *Sessions) chooseWithoutWaiting() *Session {
 	s = p.all[p.current]
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.lowest+roomyCalls/2 <= s.last {
+	for s.lowest+roomyCalls/2 <= s.last || s.openResults() >= maxOpenResults {
 		s.release(s.open[s.lowest])
 	}
 	return s
@@ -108,7 +108,7 @@ func (p *Sessions) chooseWithoutWaiting() *Session {
 func (s *Session) hasRoom() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.last < s.lowest+roomyCalls
+	return s.last < s.lowest+roomyCalls && s.openResults() < maxOpenResults
 }
 
 // Retry is Session.Retry, for the writes of all sessions.

@@ -31,13 +31,14 @@ import (
 //   - Dead shards. A request for different sets of shards is given up when it is overdue, and its calls ask
 //     again. Until a shard has answered, only calls with the same set of shards share requests for it.
 //   - Deadlines. A call with too little time to recover from that is sent alone. One that leaves ends nothing for the others.
-//   - Large values. Large requests and large answers are not shared (write_share.go, read_share.go).
+//   - Large values. Calls that are expected to be large go alone (write_share.go, read_share.go). If a read is
+//     larger than expected, the node cuts it short, and only that read asks again.
 //   - Rights. They depend on the identity, the operation and the bucket. A client has one identity, and a gateway checks
 //     its users before it calls.
 
 const (
 	// requestsAtOnce is how many requests with one key may be in progress before calls wait: one can be
-	// built while the other travels.
+	// built while the other travels. A request that several calls share counts as both.
 	requestsAtOnce = 2
 	// A call waits for others within these limits.
 	minShareWait, maxShareWait = 100 * time.Microsecond, 250 * time.Millisecond
@@ -104,7 +105,7 @@ type request struct {
 	read  readRequest
 	write []writePart // by shard
 
-	caller   *group.Caller
+	caller   *group.Caller // nil if it shares only with calls for the same shards
 	shards   shardSet
 	deadline time.Time
 	timeout  time.Duration // see latencies.timeout
@@ -127,9 +128,8 @@ func (c *Coordinator) initRequestGroup(g *requestGroup, full int) {
 	g.AtOnce = requestsAtOnce
 	g.Full = full
 	g.MaxWait = shareKey.maxWait
-	g.Gathers = func(key shareKey) bool { return key.shards == 0 }
+	g.Congested = func(key shareKey) bool { return key.shards == 0 && key.latencies.congested() }
 	g.Caller = func(r request) *group.Caller { return r.caller }
-	g.Congested = func(key shareKey) bool { return key.latencies.congested() }
 }
 
 // prepareShare completes a call's key and request. It returns false if the call must be sent alone. anyShards lets it
@@ -139,12 +139,15 @@ func (c *Coordinator) prepareShare(ctx context.Context, x *exchange, key *shareK
 		return false
 	}
 	key.latencies = c.latencies.of(key)
+	if key.latencies.sharingPaused() {
+		return false
+	}
 	distance, known := key.latencies.distance(x.parts)
 	r.shards, r.timeout = shardsOf(x.parts), key.latencies.timeout(distance)
-	r.caller = x.caller
 	r.deadline, _ = ctx.Deadline() // sendAll has set a deadline
 	if anyShards && known {
 		key.distance = distanceClass(distance)
+		r.caller = x.caller
 	} else {
 		key.shards = r.shards
 	}

@@ -256,6 +256,8 @@ func (b *writeBatch) takeResults(p *part, a *wire.PartAnswer, refusedTogether bo
 	for n := range a.Results {
 		r := &a.Results[n]
 		switch {
+		case b.call.decidesKeys(p.sent[n], r):
+			b.lastErr = cmp.Or(b.call.takeKeyResults(p.sent[n], r), b.lastErr)
 		case r.Outcome == kv.OutcomeApplied:
 			b.call.note(p.sent[n], wire.Applied)
 			switch {

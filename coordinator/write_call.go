@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/keyresult"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -36,6 +37,10 @@ type writeCall struct {
 	refusal error // the first refusal by a state machine
 
 	deltas, sums []int64 // the operands and results of several increments; a Through has none
+
+	results       []keyresult.Result // one for each key of a swap-many or increment-many; otherwise nil
+	resultCount   int                // how many such results the shards may have to remember
+	resultsBefore uint64             // Session.results when the call was numbered
 }
 
 // callSource says who has numbered a call, and so who else may send it. It is set before the first
@@ -263,6 +268,9 @@ func (w *writeCall) takeAnswer(b []byte) error {
 	d := wire.NewDecoder(b)
 	code, detail := wire.DecodeFailure(d)
 	states, value := d.Bytes(), d.U64()
+	if w.results != nil {
+		w.decodeKeyResults(d, code, states)
+	}
 	err := d.Finish()
 	if n := len(states); err == nil && n != 0 && n != w.size {
 		err = fmt.Errorf("%d states of %d keys", n, w.size)

@@ -38,6 +38,9 @@ type sharedChange struct {
 // ChangeEach makes change sets that have no key in common, in any order, and sets the error of each as
 // Change would return it. The sets of a shard share commands, so kv.ErrConflict may be due to another set.
 func (g *GatewayWriter) ChangeEach(ctx context.Context, bucket uint64, sets []ChangeSet) {
+	if g.swapBatch(ctx, bucket, sets) {
+		return
+	}
 	limits, m := g.c.cfg.Limits, g.c.Map()
 	var commands []*sharedChange
 	open := make(map[changeClass]*sharedChange)

@@ -62,6 +62,12 @@ func (k *packer) pack() {
 		case w.Op == wire.OpDelete || w.Op == wire.OpRemove:
 			k.gather(n, len(w.Keys[i]))
 			k.keys = append(k.keys, w.Keys[i])
+		case w.Op == wire.OpIncrementMany:
+			k.gather(n, len(w.Keys[i])+binary.MaxVarintLen64)
+		case w.Op == wire.OpSwapMany:
+			if !k.largeChange(i) {
+				k.gather(n, len(w.Changes[i].Key)+len(w.Changes[i].Value)+changeOverhead)
+			}
 		case w.Op == wire.OpEach:
 			k.changeAlone(n)
 		case !k.limits.PairFits(w.Pairs[i]):
@@ -117,6 +123,10 @@ func (k *packer) flush() {
 		bytes = kv.AppendSetFor(bytes, k.origin(), k.call.Bucket, k.call.TTL, k.pairs)
 	case wire.OpRemove:
 		bytes = kv.AppendChange(bytes, k.origin(), k.call.Bucket, removals(k.keys))
+	case wire.OpSwapMany:
+		bytes = kv.AppendSwapMany(bytes, k.origin(), k.call.Bucket, k.call.Changes, k.positions)
+	case wire.OpIncrementMany:
+		bytes = kv.AppendIncrementMany(bytes, k.origin(), k.call.Bucket, k.call.TTL, k.call.Keys, k.call.Deltas, k.positions)
 	case wire.OpEach:
 		bytes = kv.AppendChange(bytes, k.origin(), k.call.Bucket, k.changes)
 	default:

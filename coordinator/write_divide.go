@@ -103,5 +103,8 @@ func subset(q wire.BatchRequest, positions []int) wire.BatchRequest {
 	} else {
 		q.Keys = resend.Pick(q.Keys, positions)
 	}
+	if q.Deltas != nil {
+		q.Deltas = resend.Pick(q.Deltas, positions)
+	}
 	return q
 }

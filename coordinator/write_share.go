@@ -24,9 +24,6 @@ import (
 // A write to few shards shares only with writes to the same ones, so that a shard without a leader can never delay
 // it. Hardly any two wide writes have the same set of shards, so these share by node. Writes that may have been
 // applied in part don't count as wide: they may be retries for just the shard that hangs.
-//
-// A request of wide writes costs a round of Raft in each shard, so it also waits briefly for the callers of
-// the previous one (group.Group.Gathers).
 
 const (
 	// fullWrites is the size at which waiting writes are sent at once.

@@ -97,6 +97,9 @@ func (g *GatewayWriter) IncrementEach(ctx context.Context, bucket uint64, each [
 		wait.EachLimited(len(each), maxConcurrent, func(i int) { g.incrementAlone(ctx, bucket, &each[i]) })
 		return
 	}
+	if g.incrementBatch(ctx, bucket, each) {
+		return
+	}
 	parts := g.divide(ctx, portionKey{op: wire.OpIncrement, bucket: bucket}, portion{increments: each}, len(each), func(i int) string { return each[i].Key })
 	alone := func() {
 		wait.EachLimited(len(parts), maxConcurrent, func(i int) { g.write(ctx, parts[i].Key, []*portion{parts[i].In}) })

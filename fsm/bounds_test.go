@@ -81,6 +81,51 @@ func TestWorkOfChangesIsBounded(t *testing.T) {
 	})
 }
 
+// updateAll returns a command that swaps or increments keys. Those that are missing are created with a TTL.
+func updateAll(kind kv.Kind, o kv.Origin, keys []string) []byte {
+	if kind == kv.KindIncrementMany {
+		return kv.AppendIncrementMany(nil, o, 1, time.Hour, keys, make([]int64, len(keys)), firstPositions(len(keys)))
+	}
+	changes := make([]kv.Change, len(keys))
+	for i, key := range keys {
+		changes[i] = kv.Change{Key: key, Check: true, Do: kv.ChangeSet, TTL: time.Hour}
+	}
+	return kv.AppendSwapMany(nil, o, 1, changes, firstPositions(len(keys)))
+}
+
+func TestWorkOfSwapsAndIncrementsIsBounded(t *testing.T) {
+	testkit.Slow(t)
+	for kind, bytesPerKey := range map[kv.Kind]int{kv.KindSwapMany: 25, kv.KindIncrementMany: 8} {
+		t.Run(kind.String(), func(t *testing.T) {
+			m := openMeter(t)
+			d := m.orderedShard(t)
+			large := storeValues(t, d, "large", kv.MaxTouchedBytes/kv.MaxValueBytes, noise(kv.MaxValueBytes))
+			var tiny []string
+			for _, p := range tinyPairs(kv.MaxCommandBytes, 0)[:kv.MaxCommandBytes/bytesPerKey] {
+				tiny = append(tiny, p.Key)
+			}
+			for i, c := range []struct {
+				keys      []string
+				refusal   error
+				allocated int
+			}{
+				{tiny, nil, 128 * mib},
+				{large, nil, 3 * kv.MaxTouchedBytes},
+				// A leader proposes even this if the values are in its log, but not applied yet.
+				{slices.Repeat(large, 10), kv.ErrTooLarge, 3 * kv.MaxTouchedBytes},
+			} {
+				command := updateAll(kind, by(1, uint64(1+i), 0), c.keys)
+				if _, _, err := d.TouchedBytes(t.Context(), [][]byte{command}, kv.MaxTouchedBytes); !errors.Is(err, c.refusal) {
+					t.Errorf("measuring %d keys: got %v, want %v", len(c.keys), err, c.refusal)
+				}
+				got := m.measure(t, 1, 0, command)
+				t.Logf("%d keys in %d bytes: %v", len(c.keys), len(command), got)
+				got.within(t, work{memory: 32 * mib, written: 8 * mib, allocated: c.allocated})
+			}
+		})
+	}
+}
+
 func TestWhatIsTouched(t *testing.T) {
 	d := leading(t, openMem(t), 1)
 	keys := storeValues(t, d, "k", 3, noise(1000))
@@ -97,6 +142,7 @@ func TestWhatIsTouched(t *testing.T) {
 		"sets":                                   {[][]byte{changeAll(keys, kv.Change{Do: kv.ChangeSet})}, 0, 0},
 		"a blind delete":                         {[][]byte{del(0, 1, keys...).Command}, 0, 0},
 		"missing keys":                           {[][]byte{changeAll([]string{"x", "y"}, newTTL)}, 0, 150},
+		"a batch of one swap":                    {[][]byte{kv.AppendSwapMany(nil, kv.Origin{}, 1, []kv.Change{{Key: keys[0], Check: true, Do: kv.ChangeSet}}, []int{0})}, 1000, 0},
 		"several commands":                       {[][]byte{increment, increment, changeAll(keys[:2], newTTL)}, 4000, 2154},
 	} {
 		if got, copied, err := d.TouchedBytes(t.Context(), c.commands, kv.MaxTouchedBytes); got != c.want || copied != c.copied || err != nil {

@@ -20,6 +20,8 @@ import (
 const (
 	// scansAtOnce is how many buckets share a step, and so a pass over the write buffer.
 	scansAtOnce = 64
+	// rowsPerLock is how many buffered rows are read before a waiting write may go first.
+	rowsPerLock = 2048
 	// scanStep is the time after which a step begins no further bucket.
 	scanStep = 20 * time.Millisecond
 	// minScanBytes and maxScanBytes limit what a step reads of one bucket.
@@ -39,7 +41,11 @@ type bucketScan struct {
 	from, end          uint64
 	maxPairs, maxBytes int // read lowers end to keep to them
 
-	pairs []sizesample.Pair
+	buffered []sizesample.Pair // the rows of the write buffer, oldest first
+	// deleted has the deletions among them. Their pairs don't count towards maxPairs, or it could take
+	// hundreds of steps to fill a sample, each with a pass over the buffer.
+	deleted []sizesample.Pair
+	pairs   []sizesample.Pair
 }
 
 // SamplesDue receives a value when a shard has lost its samples. Deletions can also make SampleBuckets due.
@@ -73,7 +79,10 @@ func (d *Data) sampleStep(widen bool) (worked bool, err error) {
 		return false, nil
 	}
 	defer s.endScans()
-	buffered := d.bufferedPairs(a, scans)
+	buckets := d.readBuffer(a, scans)
+	if buckets == nil {
+		return true, nil // the next step tries again
+	}
 	it, current, err := d.iterate(nil)
 	if err != nil {
 		return false, err
@@ -83,7 +92,7 @@ func (d *Data) sampleStep(widen bool) (worked bool, err error) {
 		return false, it.Close()
 	}
 	if !listed {
-		listBuckets(it, a, buffered)
+		listBuckets(it, a, buckets)
 	}
 	began := time.Now()
 	for i := range scans {
@@ -96,7 +105,7 @@ func (d *Data) sampleStep(widen bool) (worked bool, err error) {
 	if err := errors.Join(it.Error(), it.Close()); err != nil {
 		return false, err
 	}
-	s.merge(a, scans, buffered, d.isDropped)
+	s.merge(a, scans, buckets, d.isDropped)
 	return true, nil
 }
 
@@ -178,30 +187,40 @@ func (s *bucketSamples) endScans() {
 	s.written = nil
 }
 
-// bufferedPairs returns an entry for each bucket in the write buffer. Those of scanned buckets have their rows, oldest first.
-func (d *Data) bufferedPairs(a *area, scans []bucketScan) map[uint64][]sizesample.Pair {
-	pairs := make(map[uint64][]sizesample.Pair)
+// readBuffer gives each scan the buffered rows in its range, and returns the buckets in the write buffer.
+// It lets writes through meanwhile, and returns nil if rows have left the buffer.
+func (d *Data) readBuffer(a *area, scans []bucketScan) (buckets map[uint64]*bucketScan) {
+	buckets = make(map[uint64]*bucketScan)
 	for i := range scans {
-		pairs[scans[i].bucket] = []sizesample.Pair{}
+		buckets[scans[i].bucket] = &scans[i]
 	}
-	d.buffer.mu.RLock()
-	defer d.buffer.mu.RUnlock()
-	tables := d.buffer.tables()
+	w := &d.buffer
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	tables, epoch, rows := w.tables(), w.epoch, 0
+	var last uint64
+	var scan *bucketScan // that of the last bucket, or nil
 	for _, table := range slices.Backward(tables[:]) {
 		for key, value := range table.All() {
 			bucket := spaceBucketOf(key).bucket
-			if noted, known := pairs[bucket]; noted != nil {
-				pairs[bucket] = append(noted, a.sampled(key, value))
-			} else if !known && bucket != 0 {
-				pairs[bucket] = nil
+			if bucket != 0 && bucket != last {
+				last, scan = bucket, buckets[bucket]
+				buckets[bucket] = scan
+			}
+			if bucket != 0 && scan != nil {
+				scan.noteBuffered(a.sampled(key, value))
+			}
+			rows++
+			if rows%rowsPerLock == 0 && w.yield() != epoch {
+				return nil
 			}
 		}
 	}
-	return pairs
+	return buckets
 }
 
 // listBuckets adds an entry to found for each bucket of an area's space.
-func listBuckets(it *pebble.Iterator, a *area, found map[uint64][]sizesample.Pair) {
+func listBuckets(it *pebble.Iterator, a *area, found map[uint64]*bucketScan) {
 	first := pebblerow.AppendPrefix(nil, a.space, 1)
 	it.SetBounds(first, spaceRows(a.space).End)
 	for ok := it.First(); ok; {
@@ -211,26 +230,41 @@ func listBuckets(it *pebble.Iterator, a *area, found map[uint64][]sizesample.Pai
 	}
 }
 
+func (c *bucketScan) noteBuffered(pair sizesample.Pair) {
+	if pair.Rank() < c.from || pair.Rank() >= c.end { // the scan changes nothing there
+		return
+	}
+	c.buffered = append(c.buffered, pair)
+	if c.fills && pair.Weight() == 0 {
+		c.deleted = append(c.deleted, pair)
+	}
+}
+
 // read collects the pairs. An error ends it early, and stays in the iterator.
 func (c *bucketScan) read(it *pebble.Iterator, a *area) {
 	if it.Error() != nil { // a seek would clear it
 		return
 	}
+	slices.Sort(c.deleted)
 	start, end := a.pairs(c.bucket)
 	it.SetBounds(start, end)
 	seek := func(hash uint64) bool {
 		return it.SeekGE(binary.BigEndian.AppendUint64(start[:bucketBytes:bucketBytes], hash))
 	}
-	slots, bytes := a.stratumSlots(c.bucket), 0
+	slots, bytes, passed := a.stratumSlots(c.bucket), 0, 0
 	skipped := c.from * slots * rankHashes
 	for ok := seek(sharding.FirstHash(a.owned.First) + skipped); ok; {
 		pair := a.sampled(it.Key(), it.Value())
 		stratum := a.stratum(c.bucket, binary.BigEndian.Uint64(it.Key()[bucketBytes:]))
+		_, deleted := slices.BinarySearch(c.deleted, sizesample.Deleted(pair.Rank()))
 		switch {
 		case pair.Rank() < c.from:
 			ok = seek(stratum + skipped)
 		case pair.Rank() >= c.end:
 			ok = uint64(sharding.SlotOf(stratum))+slots <= uint64(a.owned.Last) && seek(stratum+slotHashes+skipped)
+		case deleted && passed < c.maxBytes:
+			passed += pair.Weight() + scanRowBytes
+			ok = it.Next()
 		default:
 			c.pairs = append(c.pairs, pair)
 			bytes += pair.Weight() + scanRowBytes
@@ -256,14 +290,14 @@ func (c *bucketScan) cut() (bytes int) {
 }
 
 // merge adds the results of a step to the samples, unless they were reset meanwhile.
-func (s *bucketSamples) merge(a *area, scans []bucketScan, buffered map[uint64][]sizesample.Pair, dropped func(bucket uint64) bool) {
+func (s *bucketSamples) merge(a *area, scans []bucketScan, buckets map[uint64]*bucketScan, dropped func(bucket uint64) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.area != a {
 		return
 	}
 	if !s.listed {
-		for bucket := range buffered {
+		for bucket := range buckets {
 			if !dropped(bucket) {
 				s.of(bucket)
 			}
@@ -280,7 +314,7 @@ func (s *bucketSamples) merge(a *area, scans []bucketScan, buffered map[uint64][
 		default:
 			c.sample.Widen(c.pairs, c.end, size)
 		}
-		for _, pair := range slices.Concat(buffered[c.bucket], s.written[c.bucket]) {
+		for _, pair := range slices.Concat(c.buffered, s.written[c.bucket]) {
 			c.sample.Write(pair, size)
 		}
 		s.due[c.bucket] = struct{}{} // the writes may have been deletions

@@ -8,10 +8,9 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/manykv/manykv/fsm/internal/rowtable"
-	"github.com/manykv/manykv/internal/failpoint"
-	"github.com/manykv/manykv/sharding"
 )
 
 // Finding a row's place in Pebble's memtable, among the rows of all shards, takes about 2 µs;
@@ -44,12 +43,13 @@ const (
 
 // bufferLimits bounds the memory that moves and copies of all write buffers take.
 type bufferLimits struct {
-	draining  sync.Mutex    // held during a background move; taken before writeBuffer.turn
-	largeMove chan struct{} // holds one token from the start of a large move until it is flushed
-	bytes     atomic.Int64  // the memory of all rows, including those that are moving
-	moves     atomic.Uint64 // how often a shard's rows were moved to Pebble
-	copied    atomic.Int64  // bytes that open scans have copied
-	maxCopied int64
+	draining     sync.Mutex          // held during a background move; taken before writeBuffer.turn
+	largeBatches *semaphore.Weighted // the memory of large moves, from their start until they are flushed
+	largeMove    chan struct{}       // holds one token from the commit of a large move until it is flushed
+	bytes        atomic.Int64        // the memory of all rows, including those that are moving
+	moves        atomic.Uint64       // how often a shard's rows were moved to Pebble
+	copied       atomic.Int64        // bytes that open scans have copied
+	maxCopied    int64
 }
 
 // reserveCopy reserves memory for a copy of a write buffer, if there is enough.
@@ -75,6 +75,8 @@ type writeBuffer struct {
 	// same and bypassed is false.
 	epoch    uint64 // changes when rows have left the buffer or bypassed it
 	bypassed bool   // Pebble's rows are being changed without the buffer
+	// heads has, by disk key, the beginnings of rows that were read in this epoch; see Data.readForApply.
+	heads map[string][]byte
 
 	soon         atomic.Bool // a background move is about to start or in progress
 	hasDeletions atomic.Bool // pairs were deleted since the last Reclaim
@@ -94,6 +96,19 @@ func (w *writeBuffer) row(hash uint32, key []byte) rowtable.Row {
 		}
 	}
 	return nil
+}
+
+// endEpoch is called when rows have left the buffer or bypassed it. The caller holds mu.
+func (w *writeBuffer) endEpoch() {
+	w.epoch++
+	w.heads = nil
+}
+
+// yield lets a waiting writer go first, and returns the epoch. The caller holds mu for reading.
+func (w *writeBuffer) yield() uint64 {
+	w.mu.RUnlock()
+	w.mu.RLock()
+	return w.epoch
 }
 
 // size returns the memory of the rows that are not being moved.
@@ -121,13 +136,10 @@ func (d *Data) put(b *rowBatch) error {
 	if d.store.cfg.ReadOnly {
 		return pebble.ErrReadOnly
 	}
-	if b.copied > 0 {
-		d.store.makeRoomForCopies(b.copied)
-	}
 	share := d.store.bufferShare()
 	buffered := b.bufferable(share)
 	size := rowtable.SizeOf(b.rows)
-	d.store.compactions.pace.applied.Add(int64(size))
+	d.store.compactions.NoteApplied(size)
 	if !buffered || !d.hasRoom(size, share) {
 		if err := d.drain(); err != nil {
 			return err
@@ -224,134 +236,4 @@ func (d *Data) commitDirectly(b *rowBatch) error {
 	}
 	d.ingesting.Unlock()
 	return err
-}
-
-// shouldDrain reports whether rows should move soon.
-func (d *Data) shouldDrain() bool { return d.buffer.size() > d.store.bufferShare()/8*moveAt }
-
-// drainInBackground moves rows in the background. It moves the rows of one shard at a time unless another
-// shard fills up meanwhile: shards fill at the same rate, and moving needs as much memory again.
-func (d *Data) drainInBackground() {
-	if !d.buffer.soon.CompareAndSwap(false, true) {
-		return
-	}
-	d.store.background.Go(func() {
-		defer d.buffer.soon.Store(false)
-		if d.store.acquire() != nil { // Close has moved them, or the store has failed
-			return
-		}
-		defer d.store.release()
-		d.store.buffers.draining.Lock()
-		defer d.store.buffers.draining.Unlock()
-		if d.shouldDrain() { // not moved meanwhile
-			_ = d.drain() // an error has already stopped the store
-		}
-	})
-}
-
-// Drain empties the write buffer, while entries can still be applied. It makes nothing durable.
-func (d *Data) Drain() error {
-	if err := d.store.acquire(); err != nil {
-		return err
-	}
-	defer d.store.release()
-	return d.drain()
-}
-
-// drain moves everything that was applied before the call from the buffer to Pebble. A failure
-// stops the store, because the applied rows would never become durable.
-func (d *Data) drain() error {
-	d.buffer.turn.Lock()
-	defer d.buffer.turn.Unlock()
-	return d.drainInTurn()
-}
-
-// drainInTurn is drain for a caller that holds turn.
-func (d *Data) drainInTurn() error {
-	w := &d.buffer
-	if err := context.Cause(d.store.failed); err != nil {
-		return err // the rows of the failed move are still in moving
-	}
-	w.mu.Lock()
-	t := w.rows
-	w.rows, w.moving = nil, t
-	w.mu.Unlock()
-	if t == nil {
-		return nil
-	}
-	if err := d.move(t); err != nil {
-		d.store.fatal(fmt.Errorf("moving the buffered rows of shard %d to Pebble: %w", d.shard, err))
-		return context.Cause(d.store.failed)
-	}
-	w.mu.Lock()
-	w.moving = nil
-	w.epoch++
-	w.mu.Unlock()
-	d.store.buffers.moves.Add(1)
-	d.store.buffers.bytes.Add(-int64(t.Size()))
-	t.Release()
-	return nil
-}
-
-func (d *Data) move(t *rowtable.Table) error {
-	s := d.store
-	s.reads.AwaitOld()
-	large := t.PebbleSize() >= largeBatchBytes
-	if large {
-		s.buffers.largeMove <- struct{}{}
-		defer s.endLargeMove()
-	}
-	b := s.db.NewBatchWithSize(t.Size())
-	deleted, err := d.writeIndexed(t, b)
-	if err != nil {
-		return err
-	}
-	s.noteDeleted(deleted)
-	if large {
-		s.blocks.Lend()
-	}
-	failpoint.Point("fsm.drain.before")
-	if err := s.commitTo(b); err != nil {
-		return err
-	}
-	failpoint.Point("fsm.drain.after")
-	return b.Close()
-}
-
-// endLargeMove lets the next large move begin once Pebble has flushed this one. Pebble keeps a large
-// batch as it is until then, so only one at a time needs memory.
-func (s *Store) endLargeMove() {
-	var flushed <-chan struct{}
-	if s.failed.Err() == nil {
-		var err error
-		if flushed, err = s.db.AsyncFlush(); err != nil {
-			s.fatal(fmt.Errorf("flushing: %w", err))
-		}
-	}
-	s.background.Go(func() {
-		select {
-		case <-flushed:
-		case <-s.failed.Done():
-		}
-		s.blocks.Reclaim()
-		<-s.buffers.largeMove
-	})
-}
-
-// drain moves the buffered rows of all shards to Pebble.
-func (s *Store) drain() error {
-	for _, d := range s.machinesOfData() {
-		if err := d.drain(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// drainShard moves the buffered rows of one shard to Pebble.
-func (s *Store) drainShard(shard sharding.Shard) error {
-	if d := s.opened(shard); d != nil {
-		return d.drain()
-	}
-	return nil
 }

@@ -64,7 +64,7 @@ func (d *Data) endBypass(finish func()) {
 	d.buffer.mu.Lock()
 	defer d.buffer.mu.Unlock()
 	d.buffer.bypassed = false
-	d.buffer.epoch++
+	d.buffer.endEpoch()
 	finish()
 }
 

@@ -123,6 +123,9 @@ func (c *Catalogue) publish() {
 // Map returns the cluster's map, or nil if the cluster has not been founded yet.
 func (c *Catalogue) Map() *sharding.Map { return c.published.Load().Map }
 
+// BeforeHeal returns the map to which the replicas return after a heal, or nil.
+func (c *Catalogue) BeforeHeal() *sharding.Map { return c.published.Load().BeforeHeal }
+
 // Zones returns the nodes' zones. The map is immutable: a change replaces it.
 func (c *Catalogue) Zones() sharding.Zones { return c.published.Load().Zones }
 

@@ -93,7 +93,7 @@ func TestNewerEntriesStopTheStore(t *testing.T) {
 	}{
 		"a newer format of commands": {append([]byte{kv.CommandVersion + 1}, set[1:]...), "command format 3, this node reads up to 2"},
 		"a kind of command":          {[]byte{kv.CommandVersion, 60}, "unknown command kind 60"},
-		"a rise":                     {catalogue.AppendRise(nil, kv.NewestVersion+1, 1), "the cluster has format version 17, this node supports up to 16"},
+		"a rise":                     {catalogue.AppendRise(nil, kv.NewestVersion+1, 1), "the cluster has format version 19, this node supports up to 18"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs := vfs.NewMem()
@@ -132,7 +132,7 @@ func TestNewerCatalogueIsRefused(t *testing.T) {
 	if err := s.db.Set(pebblerow.Key(sharding.Meta, tagVersion, ""), []byte{kv.NewestVersion + 1}, pebble.NoSync); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Catalogue(); !errors.Is(err, kv.ErrNewer) || !strings.Contains(err.Error(), "it has format version 17") {
+	if _, err := s.Catalogue(); !errors.Is(err, kv.ErrNewer) || !strings.Contains(err.Error(), "it has format version 19") {
 		t.Errorf("got %v, want %v", err, kv.ErrNewer)
 	}
 }

@@ -65,7 +65,7 @@ func (d *Data) changeOne(b *rowBatch, e *Entry, w *kv.Write, key, value []byte) 
 func (d *Data) setFor(b *rowBatch, e *Entry, w *kv.Write, key, at []byte, p Pair) error {
 	write := setPair
 	if w.Do == kv.ChangeTTL {
-		write = rewritePair
+		write = d.store.rewritePair
 	}
 	stamp := kv.Stamp(numbering.Version(w.Bucket, e.Index), p.Type)
 	if w.TTL == kv.KeepTTL {

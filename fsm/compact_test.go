@@ -79,7 +79,7 @@ func TestAStoreCompactsItsWayOut(t *testing.T) {
 	for name, compact := range map[string]func(*testing.T, *Store) error{
 		"everything": func(t *testing.T, s *Store) error { return s.CompactAll(t.Context()) },
 		"a range": func(t *testing.T, s *Store) error {
-			return s.compact(t.Context(), pebble.KeyRange{Start: spaceRows(1).Start, End: spaceRows(shards).End})
+			return s.compactions.Compact(t.Context(), pebble.KeyRange{Start: spaceRows(1).Start, End: spaceRows(shards).End})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -122,7 +122,7 @@ func TestAStoreCompactsItsWayOut(t *testing.T) {
 				if err != nil || disk.used() > shards*values*valueBytes+1<<20 {
 					t.Errorf("the store has %d bytes, want about %d; error %v", disk.used(), shards*values*valueBytes, err)
 				}
-				if s.compactions.suspended.Load() {
+				if s.compactions.Suspended() {
 					t.Error("Pebble's own compactions are still suspended")
 				}
 				if !slices.Equal(dump(t, s), want) {
@@ -233,7 +233,7 @@ func TestCompactingDoesNotWaitForeverForAScan(t *testing.T) {
 		if _, err := leading(t, s, 1).Scan(); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.compact(t.Context(), spaceRows(1)); !errors.Is(err, ErrNoRoom) {
+		if err := s.compactions.Compact(t.Context(), spaceRows(1)); !errors.Is(err, ErrNoRoom) {
 			t.Errorf("got %v, want %v", err, ErrNoRoom)
 		}
 	})

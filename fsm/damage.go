@@ -25,7 +25,7 @@ import (
 // Nothing is removed from a region until all of its shards have been dropped. So the rows remain
 // for a recovery, and a program that lacks the list of regions finds the same corrupt table again,
 // never a gap. Then the region is excised, which deletes its tables unread (purge.go). Meanwhile
-// Pebble must neither spin on the table nor make writes wait for it (compactcontrol.go).
+// Pebble must neither spin on the table nor make writes wait for it (package compaction).
 
 // ErrDamaged means that a shard's state cannot be trusted. It says nothing about the outcome of an
 // entry, which the other replicas apply.

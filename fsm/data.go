@@ -52,7 +52,8 @@ type Data struct {
 	cold     atomic.Bool       // TendCache must warm the cache from the shard's first pair
 	warming  warming
 
-	samples bucketSamples
+	keyFilters keyFilters
+	samples    bucketSamples
 }
 
 // load builds everything that is kept in memory from the rows, and publishes it to readers. If it
@@ -125,6 +126,7 @@ func (d *Data) publishLoaded(a *area, children []Child, dropped []uint64) {
 	d.removals.restart(d.rec.Index)
 	d.droppedIDs.Store(&dropped)
 	d.replacing.Store(false)
+	d.discardKeyFilters()
 	d.endBypass(d.cached.Clear)
 	d.cold.Store(true)
 	d.store.due.cache.Raise()

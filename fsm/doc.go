@@ -49,6 +49,7 @@
 //	entry                       memory  disk  reads                      bounded by
 //	set, delete                     32     8  32 deleted pairs, 24 MiB   kv.MaxCommandBytes
 //	increment, increment-for, swap  16     1  one value                  kv.MaxValueBytes
+//	swap-many, increment-many       32     8  values of 128 MiB          TouchedBytes
 //	change: checks, deletes         32     8  values of 128 MiB          TouchedBytes
 //	change: new TTLs                32   136  values of 128 MiB          TouchedBytes; steps of 12 MiB (rewrite.go)
 //	cancel                           1     1  nothing                    kv.MaxCommandBytes
@@ -61,7 +62,7 @@
 //	lead, order                      8     1  nothing                    kv.MaxBuckets
 //	drop                             4     1  32 pairs                   one range deletion for the rest
 //	split                           96    48  pieces of 16 MiB           maxChildPieces; SessionBytes
-//	+ the sessions of its clients   32    16  two rows for each new one  SessionBytes; 1.4 MiB for one client
+//	+ the sessions of its clients   32    16  two rows for each new one  SessionBytes; 2.4 MiB for one client
 //	+ the sessions that expire      32     8  nothing                    maxSessions; one range deletion each
 //	bucket, client, node, move       1     1  a few rows                 sharding.ShardLimit
 //	publish                         64    18  4,096 deleted buckets      package controller
@@ -88,7 +89,7 @@
 //	  └ publishPosition   machine.go  wakes the callers of Wait
 //
 // Later, all buffered rows of the shard move to Pebble in one batch: when there are many, or when a flush or a
-// listing needs them there. The other commands are in update.go, change.go, piece.go, expiry.go, expire.go, order.go and split.go.
+// listing needs them there. The other commands are in update.go, updatemany.go, change.go, piece.go, expiry.go, expire.go, order.go and split.go.
 // Catalogue (catalogue.go) passes its commands to package catalogue.
 //
 // # A new kind of log entry
@@ -96,7 +97,7 @@
 // A new command for data shards touches three files:
 //
 //  1. kv/kind.go gets its kind and its name. The numbers up to lastDataKind are taken, so use one after
-//     KindExpire, and add it to CheckKnown.
+//     KindGathered, and add it to CheckKnown.
 //  2. A file of this package gets the functions that encode and apply it. The end of order.go is an example.
 //  3. data.go gets a case in Data.command. If the command reads rows from Pebble, readsPebble must say so.
 //
@@ -108,7 +109,7 @@
 // # One read
 //
 //	Read.Get              read.go
-//	├ inMemory            read.go      looks in the value cache (cache.go), then in the write buffer
+//	├ inMemory            read.go      looks in the value cache (cache.go), the write buffer and the key filter (keyfilter.go)
 //	├ pin                 readdisk.go  if keys are left: takes turns at the disk (diskturns.go), opens an iterator
 //	└ fromPebble          readdisk.go  reads them, in parallel once it waits for the disk (readahead.go)
 //
@@ -123,6 +124,8 @@
 //	internal/pebblerow   builds the keys of rows and reads rows, also for catalogue
 //	internal/logentry    the result of an entry, also for catalogue
 //	internal/rowtable    the hash tables of the write buffer
+//	internal/compaction  chooses, runs and paces compactions
+//	internal/bloom       the filter that rules out missing keys
 //	internal/sizesample  the sample from which a bucket's size is estimated
 //	internal/events      the recent changes from which watchers resume
 //	internal/sstwriter   the tables of a staging
@@ -130,13 +133,14 @@
 //	internal/pebblefs    the file systems between Pebble and the disk
 //	internal/blockcache  Pebble's block cache, with room for a large batch
 //	internal/openreads   delays writes while slow reads keep old memtables
+//	internal/timestamp   when something last happened
 //
-// The store's owner runs the background work. FollowLoad merges tables when writes end (settle.go).
-// TendCache fills the value cache (warm.go). BuildIndexes derives an
+// The store's owner runs the background work. FollowLoad merges tables when writes end (followload.go).
+// TendCache fills the value cache (warm.go) and builds key filters. BuildIndexes derives an
 // index of each ordered bucket from the store's own pairs (index.go); listings find the same keys with and
 // without it. SampleBuckets reads the pairs from which the buckets' sizes are estimated (bucketsizes.go).
-// Reclaim frees the disk space of deleted pairs (garbage.go). Compactions leave the last free space
-// to flushes and the journal (room.go), and proceed in small steps on a full disk (compact.go).
+// Reclaim frees the disk space of deleted pairs (compact.go). Compactions leave the last free space
+// to flushes and the journal (room.go), and proceed in small steps on a full disk.
 //
 // # Ownership and locks
 //
@@ -147,7 +151,7 @@
 // them; closing the store ends those that are still open.
 //
 // Locks are taken in this order: lifecycle.gate, Store.relocating, view.mu or staging.mu, registry.mu,
-// bufferLimits.draining, writeBuffer.turn, bufferLimits.largeMove, writeBuffer.mu, the value
+// bufferLimits.draining, writeBuffer.turn, bufferLimits.largeBatches and largeMove, writeBuffer.mu, the value
 // cache's locks, Data.ingesting, copyBudget.rewriting, copyBudget.mu. Nobody waits for
 // readLimiter.turns with any of them except the gate.
 //
@@ -171,6 +175,7 @@
 //	result    0 u32     · 0 u64 · 20 u8 · hash         →  code u8 · value u64, since format version 12
 //	ring      0 u32     · 0 u64 · 21 u8 · position u64 →  a result's hash; without a position: the next one
 //	health    0 u32     · 0 u64 · 22 u8                →  health.View, since format version 13
+//	heal      0 u32     · 0 u64 · 23 u8                →  the sharding.Map from before a heal, since format version 18
 //	order     shard u32 · 0 u64 · 6 u8 · bucket u64    →  the same
 //	child     shard u32 · 0 u64 · 7 u8 · child u32     →  see Child.append
 //	session   shard u32 · 0 u64 · 8 u8 · client u64    →  see session.append

@@ -64,7 +64,7 @@ func TestADropLeavesNoRows(t *testing.T) {
 					t.Errorf("bucket %d has %d rows, want %d", bucket, got, want)
 				}
 			}
-			if got := s.garbage.ranges.Load(); got != c.ranges {
+			if got := s.rangeDeletions.Load(); got != c.ranges {
 				t.Errorf("%d range deletions, want %d", got, c.ranges)
 			}
 		})

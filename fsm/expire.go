@@ -37,6 +37,14 @@ func sameBucket(rows []filedExpiry) []filedExpiry {
 	return rows[:n]
 }
 
+func keysOfRows(rows []filedExpiry) []string {
+	keys := make([]string, len(rows))
+	for i := range rows {
+		keys[i] = string(rows[i].key)
+	}
+	return keys
+}
+
 // decodeExpire returns the rows that a command names, without their expiries.
 func decodeExpire(body *kv.Decoder) (rows []filedExpiry, err error) {
 	for body.Err() == nil && body.Left() > 0 {
@@ -62,37 +70,42 @@ func (d *Data) expire(b *rowBatch, e *Entry) (Result, error) {
 	if err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}
-	a, orphaned := d.area.Load(), 0
+	starts := make([][]byte, 0, len(rows))
+	for len(starts) < len(rows) {
+		run := sameBucket(rows[len(starts):])
+		starts = append(starts, d.rowStarts(run[0].bucket, keysOfRows(run))...)
+	}
+	filed := ownRowReader{d: d}
+	defer filed.close()
+	a, garbage := d.area.Load(), 0
 	for i := range rows {
 		f := &rows[i]
 		if !d.rec.owns || !a.owns(f.bucket, f.key) { // the shard has split since the leader read the row
 			continue
 		}
-		if err := d.expireRow(b, f); err != nil {
+		expired := b.expiredPairs
+		if err := d.expireRow(b, f, starts[i], &filed); err != nil {
 			return Result{}, err
 		}
-		if f.due > d.rec.time {
-			orphaned += f.size()
+		if f.due > d.rec.time || b.expiredPairs > expired { // other rows are replaced, like overwritten pairs
+			garbage += f.size()
 		}
 	}
-	if orphaned > 0 { // no deleted pair prompts Reclaim to free them
-		d.store.garbage.add(spaceBucket{space: a.space}, int64(orphaned))
-		d.buffer.hasDeletions.Store(true)
-	}
+	d.noteDeletedExpiries(garbage)
 	return Result{}, nil
 }
 
 // expireRow deletes an expiry row. It removes the row's pair if that has expired, and files the row again if the pair still needs it.
-func (d *Data) expireRow(b *rowBatch, f *filedExpiry) error {
+func (d *Data) expireRow(b *rowBatch, f *filedExpiry, start []byte, filed *ownRowReader) error {
 	at, row := d.pairKey(f.bucket, f.key), expiryKey(d.space(), f.due, f.bucket, f.key)
-	expiry, err := d.expiryOf(b, at)
+	expiry, err := d.expiryOf(b, at, start)
 	if err != nil {
 		return err
 	}
 	needed := false
 	// A write may have stored another expiry in the row since the leader read it.
 	if expiry > d.rec.time && mayBeFiledAt(expiry, f.due, sharding.Hash(f.bucket, f.key)) {
-		stored, err := d.ownRow(b, row)
+		stored, err := filed.get(b, row)
 		if err != nil {
 			return err
 		}
@@ -111,15 +124,11 @@ func (d *Data) expireRow(b *rowBatch, f *filedExpiry) error {
 }
 
 // expiryOf returns the expiry of a pair, even if that has passed; 0 if the pair is missing or has none.
-func (d *Data) expiryOf(b *rowBatch, at []byte) (uint64, error) {
+func (d *Data) expiryOf(b *rowBatch, at, start []byte) (uint64, error) {
 	if d.isDropped(spaceBucketOf(at).bucket) { // the value cache may still have its pairs
 		return 0, nil
 	}
-	row, err := d.currentRow(b, at, false)
-	if err != nil || row == nil {
-		return 0, err
-	}
-	p, err := splitPair(row)
+	p, err := d.pairAfter(b, at, start, false)
 	return p.End, err
 }
 

@@ -88,12 +88,22 @@ func periodBefore(expiry, ttl, hash uint64) uint64 {
 func (d *Data) fileExpiry(b *rowBatch, bucket uint64, key []byte, expiry, due uint64) error {
 	d.nextDue = min(d.nextDue, due)
 	b.firstDue, b.lastDue = min(cmp.Or(b.firstDue, NoEnd), due), max(b.lastDue, due)
-	return b.Set(expiryKey(d.space(), due, bucket, key), binary.BigEndian.AppendUint64(nil, expiry), nil)
+	op := b.SetDeferred(expiryKeyBytes+len(key), expiryBytes)
+	appendExpiryKey(op.Key[:0], d.space(), due, bucket, key)
+	binary.BigEndian.PutUint64(op.Value, expiry)
+	return b.finish(op, true)
 }
 
 // expiryKey returns the key of the row that stores the expiry of a pair.
 func expiryKey(space sharding.Shard, due, bucket uint64, key []byte) []byte {
-	return append(pebblerow.NumberedKey(space, tagExpiry, due, bucket), key...)
+	return appendExpiryKey(make([]byte, 0, expiryKeyBytes+len(key)), space, due, bucket, key)
+}
+
+func appendExpiryKey(dst []byte, space sharding.Shard, due, bucket uint64, key []byte) []byte {
+	dst = append(pebblerow.AppendPrefix(dst, space, 0), tagExpiry)
+	dst = binary.BigEndian.AppendUint64(dst, due)
+	dst = binary.BigEndian.AppendUint64(dst, bucket)
+	return append(dst, key...)
 }
 
 // sweep removes expired pairs: those of the first rows that are due.
@@ -182,6 +192,7 @@ func (d *Data) sweepRow(b *rowBatch, f *filedExpiry) error {
 	case err != nil || !p.Found() || p.End != f.expiry:
 		return err
 	case p.expiredBy(d.rec.time):
+		d.noteDeletedExpiries(f.size())
 		return b.expire(at)
 	default:
 		return d.fileExpiry(b, f.bucket, f.key, f.expiry, f.expiry)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/manykv/manykv/fsm/internal/timestamp"
 	"github.com/manykv/manykv/internal/group"
 	"github.com/manykv/manykv/sharding"
 )
@@ -29,9 +30,9 @@ type flushState struct {
 	writing   atomic.Int64 // bytes that the running flush has written
 	needed    atomic.Int64 // the most that a failed attempt at that flush has tried to write
 
-	wrote   timestamp // when a flush last wrote to a table, or tried to
-	failed  timestamp // when a flush last lacked room
-	waiting timestamp // since when all flushes have lacked room
+	wrote   timestamp.Last // when a flush last wrote to a table, or tried to
+	failed  timestamp.Last // when a flush last lacked room
+	waiting timestamp.Last // since when all flushes have lacked room
 }
 
 // pending returns about how many bytes of the memtables are not on disk yet.
@@ -45,13 +46,13 @@ func (f *flushState) ended(err error) {
 	if !IsNoRoom(err) {
 		f.flushed.Add(f.writing.Load())
 		f.needed.Store(0)
-		f.waiting.clear()
+		f.waiting.Clear()
 		return
 	}
 	f.needed.Store(max(f.needed.Load(), f.writing.Load()))
-	f.failed.set()
-	if !f.waiting.isSet() {
-		f.waiting.set()
+	f.failed.Set()
+	if !f.waiting.IsSet() {
+		f.waiting.Set()
 	}
 }
 
@@ -61,7 +62,7 @@ func (s *Store) flushLackedRoom(err error) {
 	switch {
 	case !s.ready.Load(), s.done.Err() != nil, s.cfg.Stopping():
 		s.fatal(fmt.Errorf("flushing: %w", err))
-	case s.flushes.waiting.olderThan(flushTimeout):
+	case s.flushes.waiting.OlderThan(flushTimeout):
 		s.fatal(fmt.Errorf("a flush has waited more than %v for disk space: %w", flushTimeout, err))
 	default:
 		s.background.Go(func() { // the caller holds Pebble's lock
@@ -129,5 +130,13 @@ func (s *Store) flushMemTables() error {
 		return nil
 	case <-s.failed.Done():
 		return context.Cause(s.failed)
+	}
+}
+
+// startFlush starts a flush of the memtables, unless the store is closed.
+func (s *Store) startFlush() {
+	if s.acquire() == nil {
+		defer s.release()
+		_, _ = s.db.AsyncFlush() // a failure reaches backgroundError
 	}
 }

@@ -66,6 +66,8 @@ func FuzzApply(f *testing.F) {
 		kv.AppendChange(nil, by(1, 1, 0), 1, []kv.Change{
 			{Key: "a", Check: true, Do: kv.ChangeTTL, TTL: time.Second}, {Key: "a", Do: kv.ChangeSet, TTL: kv.KeepTTL}, {Key: "b", Do: kv.ChangeDelete},
 		}),
+		addMany(by(1, 1, 0), 2, -1),
+		kv.AppendSwapMany(nil, by(1, 1, 0), 1, []kv.Change{{Key: "a", Check: true, Do: kv.ChangeSet, TTL: time.Second}}, []int{0, 0}),
 		kv.AppendSweep(nil, 3),
 		appendExpire(nil, []filedExpiry{{due: 5, bucket: 1, key: []byte("a")}}),
 		catalogue.AppendMakeBucket(nil, "tagged", kv.BucketOptions{HashTags: true}),

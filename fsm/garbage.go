@@ -2,25 +2,19 @@ package fsm
 
 import (
 	"encoding/binary"
-	"maps"
-	"sync"
-	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/compaction"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/sharding"
 )
 
-// A deletion only writes a tombstone. The rows keep their space until a compaction joins the two, which
-// ordinary writes may not cause for a long time. So a store notes how much it has deleted and where, and
-// Reclaim compacts these places. The notes are estimates, and only in memory.
+// The store measures what it deletes, so that Reclaim knows where to compact (compaction.Garbage).
 
 const (
 	// maxSamples and maxSampledBytes limit how many deleted rows of a batch are read for their sizes.
 	maxSamples, maxSampledBytes = 32, 16 << 20
-	// maxGarbageNotes limits the buckets with a note. Deletions in others count for their whole space.
-	maxGarbageNotes = 4096
 	// rangesPerFlush limits the range deletions in a memtable. After each new one, the next read sorts
 	// them all again.
 	rangesPerFlush = 1024
@@ -29,7 +23,7 @@ const (
 	maxListedBytes = 256 << 10
 )
 
-// spaceBucket is the pairs of a bucket in a space. Bucket 0 stands for the whole space.
+// spaceBucket is the pairs of a bucket in a space.
 type spaceBucket struct {
 	space  sharding.Shard
 	bucket uint64
@@ -41,41 +35,8 @@ func spaceBucketOf(key []byte) spaceBucket {
 }
 
 func (p spaceBucket) rows() pebble.KeyRange {
-	if p.bucket == 0 {
-		return spaceRows(p.space)
-	}
 	prefix := pebblerow.AppendPrefix(nil, p.space, p.bucket)
 	return pebble.KeyRange{Start: prefix, End: pebblerow.Successor(prefix)}
-}
-
-// garbage has the notes about deleted rows.
-type garbage struct {
-	ranges atomic.Uint64 // the number of range deletions since Open
-
-	mu    sync.Mutex // guards bytes; no other lock is taken inside it
-	bytes map[spaceBucket]int64
-}
-
-// add changes a note; negative bytes have been reclaimed.
-func (g *garbage) add(at spaceBucket, bytes int64) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.bytes == nil {
-		g.bytes = make(map[spaceBucket]int64)
-	}
-	if _, noted := g.bytes[at]; !noted && len(g.bytes) >= maxGarbageNotes {
-		at.bucket = 0
-	}
-	g.bytes[at] += bytes
-	if g.bytes[at] <= 0 {
-		delete(g.bytes, at)
-	}
-}
-
-func (g *garbage) notes() map[spaceBucket]int64 {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return maps.Clone(g.bytes)
 }
 
 // isPairDeletion reports whether a row of a batch deletes a pair.
@@ -100,7 +61,27 @@ func (s *Store) noteDeleted(keys [][]byte) {
 		if read > maxSampledBytes {
 			stride = len(keys) // the rest probably has rows like this one
 		}
-		s.garbage.add(spaceBucketOf(keys[i]), int64(bytes*min(stride, len(keys)-i)))
+		s.noteEach(keys[i:min(i+stride, len(keys))], bytes)
+	}
+}
+
+// noteEach notes so many bytes for each key, in its own bucket.
+func (s *Store) noteEach(keys [][]byte, bytes int) {
+	for len(keys) > 0 {
+		at, n := spaceBucketOf(keys[0]), 1
+		for n < len(keys) && spaceBucketOf(keys[n]) == at {
+			n++
+		}
+		s.compactions.Garbage.Add(at.space, at.bucket, int64(n*bytes))
+		keys = keys[n:]
+	}
+}
+
+// noteDeletedExpiries notes the size of expiry rows that the current batch deletes.
+func (d *Data) noteDeletedExpiries(bytes int) {
+	if bytes > 0 {
+		d.store.compactions.Garbage.Add(d.space(), 0, int64(bytes))
+		d.buffer.hasDeletions.Store(true)
 	}
 }
 
@@ -112,8 +93,12 @@ func (s *Store) noteDeletedRange(start, end []byte) {
 
 // noteRange notes the rows of a range as deleted, and returns their estimated size in tables.
 func (s *Store) noteRange(start, end []byte) (bytes uint64) {
-	bytes, _ = s.db.EstimateDiskUsage(start, end)                          // an error leaves 0
-	s.garbage.add(spaceBucketOf(start), max(int64(bytes)-2*tableBlock, 0)) // even an empty range touches blocks
+	bytes, _ = s.db.EstimateDiskUsage(start, end) // an error leaves 0
+	at := spaceBucketOf(start)
+	if at.bucket == 0 { // the range is a whole space
+		at.bucket = compaction.AllBuckets
+	}
+	s.compactions.Garbage.Add(at.space, at.bucket, max(int64(bytes)-2*tableBlock, 0)) // even an empty range touches blocks
 	return bytes
 }
 
@@ -133,7 +118,7 @@ func (s *Store) deleteDropped(b *rowBatch, rows pebble.KeyRange) error {
 
 // countRangeDeletion starts a flush after every rangesPerFlush calls.
 func (s *Store) countRangeDeletion() {
-	if s.garbage.ranges.Add(1)%rangesPerFlush == 0 {
+	if s.rangeDeletions.Add(1)%rangesPerFlush == 0 {
 		_, _ = s.db.AsyncFlush() // a failure reaches backgroundError
 	}
 }

@@ -54,6 +54,42 @@ func (d *Data) readPair(b *rowBatch, at []byte, needsValue bool) (Pair, error) {
 	return p.seenAt(d.rec.time), err
 }
 
+// rowStartBytes is enough of a pair's row to tell its version, its expiry, and which number it holds, if any.
+const rowStartBytes = versionBytes + expiryBytes + maxNumber + 1
+
+// rowStarts returns the beginnings of the rows that some keys had before the current batch. An element is empty if the
+// pair is missing, and nil if only Pebble can tell. Looking the keys up together overlaps their misses in the processor's caches.
+func (d *Data) rowStarts(bucket uint64, keys []string) [][]byte {
+	starts, memory := make([][]byte, len(keys)), make([]byte, 0, len(keys)*rowStartBytes)
+	r := newPartRead(Part{d, keys}, bucket)
+	defer r.end()
+	_ = r.inMemory(func() error { // it only returns this function's error
+		for i, row := range r.rows {
+			if row != nil {
+				memory = append(memory[len(memory):], row[:min(len(row), rowStartBytes)]...)
+				starts[i] = memory
+			}
+		}
+		return nil
+	})
+	return starts
+}
+
+// pairAfter returns a pair, including the changes of the batch, even if it has expired. start is from rowStarts.
+// The value may be cut short, but with needsNumber only if it is too long for a number.
+func (d *Data) pairAfter(b *rowBatch, at, start []byte, needsNumber bool) (_ Pair, err error) {
+	row := start
+	if start == nil {
+		row, err = d.currentRow(b, at, needsNumber)
+	} else if written, found := b.find(rowtable.Hash(at), at); found {
+		row = written
+	}
+	if err != nil || len(row) == 0 {
+		return Pair{}, err
+	}
+	return splitPair(row)
+}
+
 // currentRow returns the row of a pair from the batch, memory or Pebble; nil if there is none. It
 // ignores ranges that the batch deletes, because no command reads a bucket that has been dropped.
 func (d *Data) currentRow(b *rowBatch, at []byte, needsValue bool) (row []byte, err error) {
@@ -66,18 +102,25 @@ func (d *Data) currentRow(b *rowBatch, at []byte, needsValue bool) (row []byte, 
 	keys := [...]string{string(at[pairBytes:])}
 	r := newPartRead(Part{d, keys[:]}, binary.BigEndian.Uint64(at[shardBytes:]))
 	defer r.end()
+	r.noValues = !needsValue
 	err = r.inMemory(func() error {
-		row = append(row, r.rows[0]...)
+		row = append(row, r.needed(r.rows[0])...)
+		if len(r.unknown) > 0 && !needsValue {
+			row = d.buffer.heads[string(at)]
+		}
 		return nil
 	})
-	onDisk := len(r.unknown) > 0
+	onDisk := len(r.unknown) > 0 && row == nil
 	if onDisk {
 		err = d.store.lookupPair(d.store.db, at, func(stored []byte) error {
+			if stored == nil {
+				d.noteFutileLookup()
+			}
 			row = slices.Clone(stored)
 			return nil
 		})
 	}
-	if err == nil && (onDisk || len(row) > tableBlock) { // small rows in memory are as quick to find again
+	if err == nil && (onDisk || len(row) > tableBlock) { // small rows in memory are as quick to find again, and may be only heads
 		b.stored.remember(at, row)
 	}
 	return row, err

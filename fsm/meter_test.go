@@ -68,7 +68,6 @@ func openMeter(t *testing.T) *meter {
 	m := new(meter)
 	s, err := Open(Config{Dir: t.TempDir(), FS: unsyncedFS{vfs.Default}, Fatal: func(err error) { t.Error(err) }, measure: func(string) (diskspace.Usage, error) {
 		m.sample() // each step of an entry gets here
-		m.copies.credit = 0
 		return diskspace.Usage{}, nil
 	}})
 	if err != nil {
@@ -150,7 +149,6 @@ func (m *meter) measure(t tb, shard sharding.Shard, now uint64, command []byte) 
 	inUse, allocated := heapOfApply()
 	m.applying = true
 	m.peak = inUse
-	m.copies.credit = 0
 	r := applier.apply(sampled{st, m}, []Entry{{Index: applier.Position().Index + 1, Term: 1, Time: now, Command: command}})[0]
 	m.applying = false
 	var want error

@@ -240,6 +240,16 @@ func TestModel(t *testing.T) {
 					t.Fatalf("tend: %v", err)
 				}
 			},
+			"filter": func(t *rapid.T) {
+				for _, r := range replicas {
+					if r.d.keyFilters.next.Load() == nil {
+						r.d.beginKeyFilter(minFilterKeys, 1<<10)
+					}
+					if err := r.d.filterStep(rapid.SampledFrom([]int{1, warmStepBytes}).Draw(t, "step")); err != nil {
+						t.Fatalf("filter: %v", err)
+					}
+				}
+			},
 			"restore": func(t *rapid.T) {
 				r := rapid.SampledFrom(replicas).Draw(t, "replica")
 				r.restore(t, s)

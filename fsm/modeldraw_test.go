@@ -72,6 +72,8 @@ func (r *replica) drawCommand(t *rapid.T, now expected) []byte {
 	switch rapid.SampledFrom(modelCommands).Draw(t, "command") {
 	case "set for":
 		return kv.AppendSetFor(nil, o, bucket, ttl, pairs)
+	case "many":
+		return drawUpdateMany(t, now, o, bucket, pairs, ttl)
 	case "change":
 		return kv.AppendChange(nil, o, bucket, drawChanges(t, now, bucket, pairs, ttl))
 	case "last for":

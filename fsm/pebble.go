@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"runtime"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/openfiles"
 )
 
@@ -59,7 +57,7 @@ const (
 
 	// layersL0 is the number of layers in L0 at which a compaction starts. It rewrites the level below,
 	// so more layers mean fewer bytes written. A read checks the filter of each, so the store merges them
-	// when writes end (settle.go).
+	// when writes end (followload.go).
 	layersL0 = 6
 
 	// stopL0 is the number of layers at which Apply waits. Beyond that, reads would cost more than waiting.
@@ -75,9 +73,9 @@ const (
 	// openTablesShare is the fraction of a node's memory that open tables may use: 4 GiB cover a store of 1 TB.
 	openTablesShare = 64
 
-	// manifestBytes is the size at which Pebble replaces its manifest, which grows with every compaction. It is
-	// Pebble's default, which would take half of a small disk.
-	manifestBytes = 128 << 20
+	// manifestBytes is the size at which Pebble replaces its manifest, which grows with every flush and compaction, and
+	// which a start reads completely. Pebble lets it grow further if rewriting the list of all tables would cost more.
+	manifestBytes = 1 << 20
 
 	// storeFormat is Pebble's format for version 1. Stores cannot return to an older format, so a
 	// newer one needs a newer version of the cluster (kv.NewestVersion), even with a newer Pebble.
@@ -98,9 +96,8 @@ const (
 )
 
 func (s *Store) options() *pebble.Options {
-	layers, baseBytes := s.cfg.topLevels()
+	_, baseBytes := s.cfg.topLevels()
 	fs := pebblefs.Chunked(pebblefs.SyncedManifest(pebblefs.Timed(s.fs, &s.readStats.disk)), s.admit)
-	s.compactions.atOnce = s.cfg.maxCompactions(runtime.GOMAXPROCS(0))
 	o := &pebble.Options{
 		Cache:                       s.blocks.Cache,
 		ReadOnly:                    s.cfg.ReadOnly,
@@ -108,14 +105,11 @@ func (s *Store) options() *pebble.Options {
 		DisableWAL:                  true,
 		FormatMajorVersion:          storeFormat,
 		FS:                          pebblefs.BeforeTables(pebblefs.Checked(fs), s.backOff),
-		L0CompactionThreshold:       2 * layers, // Pebble compacts at half of it
 		LBaseMaxBytes:               baseBytes,
-		L0StopWritesThreshold:       stopL0,
 		MemTableSize:                memTableBytes,
 		MemTableStopWritesThreshold: max(memTables, 1+s.cfg.largestMove()/memTableBytes),
-		CompactionConcurrencyRange:  s.compactions.concurrency,
 		MaxOpenFiles:                s.cfg.maxOpenTables(openfiles.Current().Tables),
-		MaxManifestFileSize:         s.cfg.tableSize(manifestBytes),
+		MaxManifestFileSize:         manifestBytes,
 		Logger:                      pebbleLog{s.cfg.Logger, s.pebbleFailed},
 		EventListener:               s.listener(),
 	}
@@ -126,12 +120,7 @@ func (s *Store) options() *pebble.Options {
 		o.TargetFileSizes[i] = s.cfg.tableSize(compactedTableBytes)
 	}
 	o.TargetFileSizes[0] = s.cfg.tableSize(flushedTableBytes)
-	// Pebble counts all of the first two levels as debt, which would always allow a second compaction.
-	o.Experimental.CompactionDebtConcurrency = math.MaxInt64
-	// More compactions run as more layers wait: all of them at twice as many layers as start one.
-	o.Experimental.L0CompactionConcurrency = max(2*layers/(s.compactions.atOnce-1), 1)
-	o.Experimental.CompactionScheduler = s.compactions.scheduler
-	o.Experimental.SpanPolicyFunc = endOfSpace
+	s.compactions.Configure(o)
 	return o
 }
 
@@ -139,15 +128,6 @@ func (s *Store) options() *pebble.Options {
 // takes several times as many disk reads.
 func (c Config) maxOpenTables(files int) int {
 	return int(min(int64(files), c.Memory/openTablesShare/openTableBytes))
-}
-
-// endOfSpace ends tables where the rows or indexes of a shard end. Otherwise compacting one shard rewrites parts of its
-// neighbours, which doubles the bytes written, and a corrupt table damages them all.
-func endOfSpace(start []byte) (_ pebble.SpanPolicy, end []byte, _ error) {
-	if len(start) < shardBytes {
-		return pebble.SpanPolicy{}, nil, nil
-	}
-	return pebble.SpanPolicy{}, pebblerow.Successor(tablePrefix(start)), nil
 }
 
 func (s *Store) listener() *pebble.EventListener {
@@ -164,23 +144,22 @@ func (s *Store) listener() *pebble.EventListener {
 			if IsDamage(info.Err) { // a queued excise must cut a corrupt table, and only a restart discards it
 				s.fatal(fmt.Errorf("flushing: %w", info.Err))
 			}
-			s.compactions.metDamage.Store(false)
-			s.compactions.update()
+			s.compactions.Flushed()
 		},
 		CompactionBegin: func(pebble.CompactionInfo) {
-			s.compactions.began()
+			s.compactions.Began()
 			s.room.admitManifest()
 		},
 		CompactionEnd: func(info pebble.CompactionInfo) {
-			s.compactions.ended(info.Err)
+			s.compactions.Ended(info.Err)
 			s.due.cache.Raise()
 		},
 		DataCorruption: s.corruptionFound,
 		WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
-			s.compactions.stalled.set()
+			s.stalled.Set()
 			s.cfg.Logger.Warn("applying waits for Pebble", "reason", info.Reason)
 		},
-		WriteStallEnd: s.compactions.stalled.clear,
+		WriteStallEnd: s.stalled.Clear,
 	}
 }
 
@@ -189,13 +168,13 @@ func (s *Store) listener() *pebble.EventListener {
 // compaction without room, not even deletions can help.
 func (s *Store) backgroundError(err error) {
 	if IsNoRoom(err) {
-		work, flushWaits := "compactions", s.flushes.waiting.isSet()
+		work, flushWaits := "compactions", s.flushes.waiting.IsSet()
 		if flushWaits {
 			work = "flushes"
 		}
 		s.room.warnings.Do(func() { s.cfg.Logger.Warn(work + " wait for free disk space") })
-		flushing := flushWaits || s.flushes.wrote.within(s.cfg.hungDisk) // writes may be waiting for that instead
-		if !flushing && s.compactions.stalled.olderThan(s.cfg.hungDisk) {
+		flushing := flushWaits || s.flushes.wrote.Within(s.cfg.hungDisk) // writes may be waiting for that instead
+		if !flushing && s.stalled.OlderThan(s.cfg.hungDisk) {
 			s.fatal(fmt.Errorf("writes have waited more than %v for a compaction: %w", s.cfg.hungDisk, err))
 		}
 		return
@@ -204,7 +183,7 @@ func (s *Store) backgroundError(err error) {
 		if pebble.ExtractDataCorruptionInfo(err) == nil {
 			s.startOnce(&s.regions.searching, s.findCorruptProperties)
 		}
-		s.startOnce(&s.compactions.bypassing, s.compactAroundDamage)
+		s.startOnce(&s.regions.bypassing, s.compactAroundDamage)
 		return
 	}
 	if errors.Is(err, pebble.ErrCancelledCompaction) {

@@ -155,7 +155,9 @@ func (r *partRead) end() {
 		return
 	}
 	clear(r.rows)
-	clear(r.items[:cap(r.items)])
+	if r.it != nil { // otherwise a lookup of one key would pay for the items of an earlier, large read
+		clear(r.items[:cap(r.items)])
+	}
 	*r = partRead{
 		rows: r.rows[:0], hashes: r.hashes[:0], unknown: r.unknown[:0], keys: pairKeys{buffer: r.keys.buffer},
 		copies: r.copies[:0], items: r.items[:0],
@@ -184,6 +186,7 @@ func (r *partRead) inMemory(use func() error) error {
 		}
 		if len(r.unknown) > 0 {
 			r.inBuffer()
+			r.ruleOutMissing()
 		}
 		return use()
 	})

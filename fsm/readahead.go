@@ -16,7 +16,7 @@ import (
 // continues as before, so reading ahead cannot affect what it returns.
 
 const (
-	// A Read reads ahead after minSlowSeeks keys during which the node has waited for the disk, if they
+	// A Read reads ahead after minSlowSeeks keys for which it has waited for the disk, if they
 	// are at least one in slowShare. A single read may just have been interrupted.
 	minSlowSeeks, slowShare = 2, 16
 	// maxAheadTurns is how many turns a Read takes for reading ahead. It leaves at least half to other reads.

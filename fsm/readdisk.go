@@ -127,8 +127,8 @@ func (r *partRead) seek(q *Read, part, i int) ([]byte, error) {
 	if q.pace.shouldReadAhead() {
 		r.readAhead(q, part)
 	}
-	waits := &r.Data.store.readStats.disk.Waits
-	before := waits.Load()
+	disk := &r.Data.store.readStats.disk
+	before := disk.Mark()
 	row, err := r.it.Seek(r.diskKey(i))
 	if err == nil && row != nil && len(row) == 0 { // it would pass for a missing pair
 		_, err = splitPair(row)
@@ -136,7 +136,10 @@ func (r *partRead) seek(q *Read, part, i int) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("fsm: reading shard %d: %w", r.Data.shard, err)
 	}
-	q.pace.note(waits.Load() != before)
+	q.pace.note(disk.Waited(before, r.it.ReadTime(), slowShare))
 	r.largeRow().note(len(row))
+	if row == nil {
+		r.Data.noteFutileLookup()
+	}
 	return row, nil
 }

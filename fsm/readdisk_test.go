@@ -270,3 +270,17 @@ func TestFiltersAreUsedOnlyIfTheyFit(t *testing.T) {
 		}
 	})
 }
+
+func TestTheWaitsOfOthersCauseNoReadingAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := new(slowTables)
+		s, all, keys := coldShards(t, disk, 1, 20)
+		disk.on.Store(false)
+		s.readStats.disk.OnRead = func(int) { s.readStats.disk.Waits.Add(1) } // another read ends meanwhile
+		read := Read{Bucket: 1, Parts: []Part{{all[0], keys}}}
+		testkit.Must(t, read.Get(t.Context(), 0, ignore))
+		if read.pace.seeks != len(keys) || read.pace.slow > 0 {
+			t.Errorf("got %+v, want %d seeks and no slow one", read.pace, len(keys))
+		}
+	})
+}

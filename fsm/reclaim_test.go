@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/manykv/manykv/fsm/internal/compaction"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -86,7 +87,7 @@ func TestDeletedDataFreesItsSpace(t *testing.T) {
 			return func() {
 				w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys))
 				_ = w.d.store.Flush()
-				w.d.store.garbage.bytes = nil
+				w.d.store.compactions.Garbage = compaction.Garbage{}
 			}
 		},
 	} {
@@ -98,7 +99,7 @@ func TestDeletedDataFreesItsSpace(t *testing.T) {
 			w := &shardWriter{t: t, d: leading(t, s, 1)}
 			keys := w.fill(1, "k", kept>>10, 1<<10, 0)
 			remove := write(w)
-			if err := errors.Join(s.Flush(), s.compact(t.Context(), spaceRows(1))); err != nil {
+			if err := errors.Join(s.Flush(), s.compactions.Compact(t.Context(), spaceRows(1))); err != nil {
 				t.Fatal(err)
 			}
 			if freed, err := s.Reclaim(t.Context()); freed != 0 || err != nil {
@@ -131,7 +132,7 @@ func TestAFewDeletionsAreNotWorthACompaction(t *testing.T) {
 	defer closeStore(t, s)
 	w := &shardWriter{t: t, d: leading(t, s, 1)}
 	keys := w.fill(1, "k", 2000, 8<<10, 0)
-	if err := errors.Join(s.Flush(), s.compact(t.Context(), spaceRows(1))); err != nil {
+	if err := errors.Join(s.Flush(), s.compactions.Compact(t.Context(), spaceRows(1))); err != nil {
 		t.Fatal(err)
 	}
 	w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys[:64]))
@@ -162,11 +163,11 @@ func TestACompactionWithoutRoomIsNotFatal(t *testing.T) {
 			t.Fatalf("a flush must continue: %v", err)
 		}
 	}
-	if err := s.compact(t.Context(), spaceRows(1)); !errors.Is(err, ErrNoRoom) {
+	if err := s.compactions.Compact(t.Context(), spaceRows(1)); !errors.Is(err, ErrNoRoom) {
 		t.Errorf("a compaction without room: %v", err)
 	}
 	full.Store(false)
-	if err := errors.Join(s.compact(t.Context(), spaceRows(1)), s.Flush()); err != nil {
+	if err := errors.Join(s.compactions.Compact(t.Context(), spaceRows(1)), s.Flush()); err != nil {
 		t.Errorf("a compaction with room: %v", err)
 	}
 }
@@ -204,7 +205,7 @@ func TestReclaimWaitsForScansOnALowDisk(t *testing.T) {
 		defer closeStore(t, s)
 		w := &shardWriter{t: t, d: leading(t, s, 1)}
 		keys := w.fill(1, "k", 128, 8<<10, 0)
-		if err := errors.Join(s.Flush(), s.compact(t.Context(), spaceRows(1))); err != nil {
+		if err := errors.Join(s.Flush(), s.compactions.Compact(t.Context(), spaceRows(1))); err != nil {
 			t.Fatal(err)
 		}
 		scan, err := w.d.Scan()
@@ -236,7 +237,7 @@ func TestAFullDiskStillRemovesIndexes(t *testing.T) {
 		run1(t, d, set(0, 1, hex.EncodeToString(key), "").Command)
 	}
 	buildAll(t, s)
-	if err := errors.Join(s.Flush(), s.compact(t.Context(), spaceRows(indexSpace))); err != nil {
+	if err := errors.Join(s.Flush(), s.compactions.Compact(t.Context(), spaceRows(indexSpace))); err != nil {
 		t.Fatal(err)
 	}
 	before := tableBytesOf(s)
@@ -245,7 +246,7 @@ func TestAFullDiskStillRemovesIndexes(t *testing.T) {
 	for worked := true; worked; {
 		worked, _ = s.BuildIndexes(true) // the store reports failures
 	}
-	if _, err := s.Reclaim(t.Context()); err != nil || tableBytesOf(s) > before-minGarbageBytes || d.Indexed(2) {
+	if _, err := s.Reclaim(t.Context()); err != nil || tableBytesOf(s) > before-256<<10 || d.Indexed(2) {
 		t.Errorf("%d of %d bytes are left, a new index was built: %v; error %v", tableBytesOf(s), before, d.Indexed(2), err)
 	}
 	buildAll(t, s)

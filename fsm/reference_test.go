@@ -17,6 +17,7 @@ type expected struct {
 	position Position
 	time     uint64
 	owns     bool
+	command  []byte             // the client's command that is being applied
 	pairs    map[string]refPair // by pairName
 	dropped  map[uint64]bool
 	sessions map[uint64]*refSession
@@ -68,10 +69,11 @@ type refResult struct {
 	class error
 	value uint64
 	each  []refResult
+	keys  string
 }
 
 func (want refResult) is(got Result) bool {
-	return got.Value == want.value && errors.Is(got.Err, want.class) && (want.class != nil || got.Err == nil) &&
+	return got.Value == want.value && string(got.KeyResults) == want.keys && errors.Is(got.Err, want.class) && (want.class != nil || got.Err == nil) &&
 		slices.EqualFunc(want.each, got.Each, refResult.is)
 }
 
@@ -102,7 +104,7 @@ var (
 		"set", "set", "set", "delete", "increment", "increment", "increment", "swap", "swap", "piece", "piece", "piece", "last", "last",
 		"set", "set", "set", "delete", "increment", "increment", "increment", "swap", "swap", "piece", "piece", "piece", "last", "last",
 		"set for", "set for", "set for", "change", "change", "change", "change", "change", "last for", "last for", "sweep", "sweep", "sweep",
-		"expire", "expire",
+		"expire", "expire", "many", "many", "many", "many", "many", "many",
 		"lead", "lead", "configuration", "cut", "junk", "drop", "cancel", "cancel",
 	}
 )
@@ -160,6 +162,7 @@ func (e *expected) write(owned sharding.Range, index uint64, command []byte) ref
 	if err != nil {
 		return refResult{class: kv.ErrInvalid}
 	}
+	e.command = command
 	var pairs []kv.Change
 	foreign := !e.owns
 	for key, value, ok := w.Next(); ok; key, value, ok = w.Next() {
@@ -253,6 +256,9 @@ func (e *expected) perform(index uint64, w *kv.Write, c *refCall, pairs []kv.Cha
 	}
 	if large {
 		return e.large(index, w, c, pairs[0])
+	}
+	if w.Kind.HasKeyResults() {
+		return e.updateMany(index)
 	}
 	if w.Kind == kv.KindChange {
 		return e.change(index, w.Bucket, pairs)

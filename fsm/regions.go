@@ -29,7 +29,7 @@ type region struct {
 	Tables []string `json:",omitempty"` // the files that have failed; empty if they are unknown
 }
 
-// tablePrefix returns the prefix that a key shares with all others in its table; see endOfSpace.
+// tablePrefix returns the prefix that a key shares with all others in its table.
 func tablePrefix(key []byte) []byte {
 	n := shardBytes
 	if bytes.HasPrefix(key, shardPrefix(indexSpace)) {
@@ -105,6 +105,7 @@ type regionSet struct {
 	reported map[[2]string]bool
 
 	searching atomic.Bool // set while findCorruptProperties runs
+	bypassing atomic.Bool // set while compactAroundDamage runs
 }
 
 func (rs *regionSet) load() knownDamage {
@@ -134,15 +135,7 @@ func (s *Store) editDamage(change func(*knownDamage)) {
 		s.cfg.Logger.Warn("could not store the list of damaged tables", "error", err)
 	}
 	if s.ready.Load() {
-		s.background.Go(s.updatePebble)
-	}
-}
-
-// updatePebble makes Pebble call compactionControl.update soon.
-func (s *Store) updatePebble() {
-	if s.acquire() == nil {
-		defer s.release()
-		_, _ = s.db.AsyncFlush() // a failure reaches backgroundError
+		s.background.Go(s.startFlush) // the Compactor adapts Pebble's options after each flush
 	}
 }
 
@@ -224,7 +217,7 @@ func (s *Store) findCorruptProperties() {
 	levels, _ := s.db.SSTables() // see TableDamaged
 	for _, t := range slices.Concat(levels...) {
 		first := t.Smallest.UserKey
-		_, err := s.db.SSTables(pebble.WithProperties(), pebble.WithKeyRangeFilter(first, keyAfter(first)))
+		_, err := s.db.SSTables(pebble.WithProperties(), pebble.WithKeyRangeFilter(first, pebblerow.After(first)))
 		if IsDamage(err) {
 			s.addRegion(regionOf(&t), fmt.Sprintf("a table is corrupt: %v", err))
 		}

@@ -31,9 +31,9 @@ import (
 const maxCopiedBytes = 4 << 20
 
 // rewritePair is setPair for a value that is already stored.
-func rewritePair(b *rowBatch, at []byte, stamp, expiry uint64, value []byte) error {
-	_, listed := b.heads[string(at)] // then the batch has returned only the head, and value is wrong
-	if !listed && b.copied+len(value) <= b.maxCopied {
+func (s *Store) rewritePair(b *rowBatch, at []byte, stamp, expiry uint64, value []byte) error {
+	// A batch that has begun to list heads copies no more: for a listed pair, it has returned only the head.
+	if b.heads == nil && b.copied+len(value) <= b.maxCopied && s.admitCopy(len(value)) {
 		b.copied += len(value)
 		return setPair(b, at, stamp, expiry, value)
 	}
@@ -130,7 +130,7 @@ func (s *Store) rewriteNext(shard, space sharding.Shard, rec *record) error {
 	if err := b.Set(pebblerow.Key(shard, tagRecord, ""), rec.append(nil), nil); err != nil {
 		return err
 	}
-	s.makeRoomForCopies(b.Len())
+	s.makeRoomForStep(b.Len())
 	s.reads.AwaitOld()
 	if err := s.commitTo(b); err != nil {
 		return err

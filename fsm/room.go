@@ -2,14 +2,14 @@ package fsm
 
 import (
 	"context"
-	"errors"
 	"math"
-	"sync/atomic"
-	"syscall"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"golang.org/x/time/rate"
 
+	"github.com/manykv/manykv/fsm/internal/pebblefs"
+	"github.com/manykv/manykv/fsm/internal/timestamp"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -44,7 +44,7 @@ const (
 )
 
 // ErrNoRoom ends a compaction, a staging or an attempt to flush.
-var ErrNoRoom = errors.New("too little free disk space")
+var ErrNoRoom = pebblefs.ErrNoRoom
 
 // tableSize returns the size of tables that would have usual bytes on a large disk.
 func (c Config) tableSize(usual int64) int64 {
@@ -60,7 +60,7 @@ func (c Config) topLevels() (layers int, baseBytes int64) {
 }
 
 // IsNoRoom reports whether a write has failed for lack of space.
-func IsNoRoom(err error) bool { return errors.Is(err, ErrNoRoom) || errors.Is(err, syscall.ENOSPC) }
+func IsNoRoom(err error) bool { return pebblefs.IsNoRoom(err) }
 
 // admit accounts for a write of Pebble. It returns ErrNoRoom if the disk stays too full for it.
 func (s *Store) admit(bytes int, forFlush bool) error {
@@ -70,12 +70,12 @@ func (s *Store) admit(bytes int, forFlush bool) error {
 	case forFlush:
 		err := s.room.admitFlush(int64(bytes))
 		s.flushes.writing.Add(int64(bytes))
-		s.flushes.wrote.set()
+		s.flushes.wrote.Set()
 		return err
-	case s.compactions.stepping.Load():
+	case s.compactions.Stepping():
 		return s.room.admitStep(bytes, false)
 	default:
-		s.paceCompaction()
+		s.compactions.Pace()
 		return s.room.admitOptional(bytes)
 	}
 }
@@ -83,11 +83,11 @@ func (s *Store) admit(bytes int, forFlush bool) error {
 // backOff delays a new table after one that ran out of space, because Pebble retries at once. A
 // pause before the failure would keep the space of the unfinished table from the journal.
 func (s *Store) backOff(forFlush bool) {
-	failed := &s.compactions.overflowed
+	failed := s.compactions.OverflowedWithin(roomWait)
 	if forFlush {
-		failed = &s.flushes.failed
+		failed = s.flushes.failed.Within(roomWait)
 	}
-	if failed.within(roomWait) {
+	if failed {
 		time.Sleep(roomWait) // also after a fatal error, or Pebble would spin
 	}
 }
@@ -96,7 +96,7 @@ func (s *Store) backOff(forFlush bool) {
 type diskRoom struct {
 	cfg      *Config
 	done     context.Context // ends with the store
-	admitted timestamp       // when a compaction or a staging last got room
+	admitted timestamp.Last  // when a compaction or a staging last got room
 	warnings rate.Sometimes  // about writers without room
 }
 
@@ -124,7 +124,7 @@ func (r *diskRoom) await(limit time.Duration, hasRoom func() bool) error {
 			return ErrNoRoom
 		}
 	}
-	r.admitted.set()
+	r.admitted.Set()
 	return nil
 }
 
@@ -136,7 +136,7 @@ func (r *diskRoom) admitFlush(bytes int64) error {
 	}
 	wanted := bytes + lastBytes + r.cfg.tableSize(compactedTableBytes)
 	for range 2 * roomWait / roomPoll {
-		if !r.admitted.within(2*roomWait) || r.free(assumeFull) >= wanted {
+		if !r.admitted.Within(2*roomWait) || r.free(assumeFull) >= wanted {
 			break
 		}
 		time.Sleep(roomPoll) // also while the store closes, which flushes
@@ -173,23 +173,6 @@ func (r *diskRoom) free(ifUnknown int64) int64 {
 	return usage.Free - r.cfg.ClaimedDisk()
 }
 
-// timestamp is the time of an event, if there was one. It is safe for concurrent use.
-type timestamp struct{ at atomic.Pointer[time.Time] }
-
-func (t *timestamp) set()        { t.at.Store(new(time.Now())) }
-func (t *timestamp) clear()      { t.at.Store(nil) }
-func (t *timestamp) isSet() bool { return t.at.Load() != nil }
-
-func (t *timestamp) within(period time.Duration) bool {
-	at := t.at.Load()
-	return at != nil && time.Since(*at) < period
-}
-
-func (t *timestamp) olderThan(period time.Duration) bool {
-	at := t.at.Load()
-	return at != nil && time.Since(*at) > period
-}
-
 // DiskUse is what a store needs of its disk.
 type DiskUse struct {
 	Files     int64 // the size of its files
@@ -209,9 +192,13 @@ func (s *Store) DiskUse() DiskUse {
 	if !s.hasLongReaders() {
 		transient += int64(m.Table.ZombieSize)
 	}
-	unflushed := min(int64(m.MemTable.Size), s.flushes.pending()) // even an empty memtable has its size
-	unflushed += int64(s.buffered())                              // second, or rows that move meanwhile count twice
+	unflushed := s.unflushedBytes(m) + int64(s.buffered()) // in this order, or rows that move meanwhile count twice
 	return DiskUse{Files: int64(m.DiskSpaceUsage()), Transient: transient, Unflushed: unflushed}
+}
+
+// unflushedBytes returns about how much a flush of the memtables would write.
+func (s *Store) unflushedBytes(m *pebble.Metrics) int64 {
+	return min(int64(m.MemTable.Size), s.flushes.pending()) // even an empty memtable has its size
 }
 
 // hasLongReaders reports whether a scan, a stream or Hash keeps replaced tables on the disk.

@@ -28,7 +28,7 @@ func TestReplacedTablesCountOnlyWhileAScanKeepsThem(t *testing.T) {
 		testkit.Must(t, err)
 		defer reader.Close()
 		scan, err := w.d.Scan()
-		testkit.Must(t, errors.Join(err, s.compact(t.Context(), spaceRows(1))))
+		testkit.Must(t, errors.Join(err, s.compactions.Compact(t.Context(), spaceRows(1))))
 		copies := func() int64 {
 			synctest.Wait()
 			use := s.DiskUse()
@@ -79,7 +79,7 @@ func TestOnlyAStallWithoutAFlushIsFatal(t *testing.T) {
 			s.backgroundError(ErrNoRoom)
 		}
 		failStep()
-		s.compactions.stalled.set()
+		s.stalled.Set()
 		go func() { flushed.Store(s.Flush() == nil) }()
 		began := time.Now()
 		for !flushed.Load() && s.failed.Err() == nil {

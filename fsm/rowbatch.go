@@ -35,7 +35,7 @@ type rowBatch struct {
 	heads     map[string][]byte // new heads, by disk key, of pairs that are rewritten after the batch; usually nil
 	stored    storedRows        // the rows that commands have looked up
 
-	items []valuecache.Item // memory for writeThrough
+	items []valuecache.Item // memory for calls of the value cache
 
 	newest map[uint32]int // the last of rows[:hashed] with each hash; only filled when a command reads
 	hashed int

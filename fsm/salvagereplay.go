@@ -7,6 +7,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -88,7 +89,7 @@ func (r *Replay) isLost(d *Data, b *rowBatch, at []byte) (bool, error) {
 		return true, nil
 	}
 	key := append(shardPrefix(r.from.space), at[shardBytes:]...)
-	if !r.from.pairs.HasGap(pebble.KeyRange{Start: key, End: keyAfter(key)}) {
+	if !r.from.pairs.HasGap(pebble.KeyRange{Start: key, End: pebblerow.After(key)}) {
 		return false, nil
 	}
 	row, err := r.from.pairs.Get(context.Background(), key)

@@ -73,6 +73,7 @@ type call struct {
 	pieceBytes uint64 // bytes of an incomplete large value that are stored as pieces
 	hash       uint64 // hash of that value's key
 	answers    []answer
+	keyResults []byte // for each entry that has results of single keys: its number varint · the results string
 }
 
 // answer is the result of consecutive entries of a call. Entries without an answer were applied and
@@ -98,6 +99,7 @@ func (c *call) cancelled() bool {
 func (c *call) remember(r Result) {
 	entry, code := c.next, kv.CodeOf(r.Err)
 	c.next++
+	c.rememberKeys(entry, r.KeyResults)
 	if code == kv.CodeOK && r.Value == 0 {
 		return
 	}
@@ -118,7 +120,7 @@ func (c *call) recall(entry uint64) Result {
 			return Result{Err: a.code.Err(repeatedRefusal), Value: a.value}
 		}
 	}
-	return Result{}
+	return Result{KeyResults: c.recallKeys(entry)}
 }
 
 // acknowledge forgets the calls up to acked.

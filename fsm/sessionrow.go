@@ -7,16 +7,19 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// The versions of the session row's format. Rows have the second one only if a call has inherited entries.
+// The versions of the session row's format. Rows have the second one only if a call has inherited entries,
+// and the third one only if a call has results of single keys.
 const (
-	sessionFormat          = 1
-	inheritedSessionFormat = 2
+	sessionFormat           = 1
+	inheritedSessionFormat  = 2
+	keyResultsSessionFormat = 3
 )
 
 // append encodes a session:
 //
-//	format u8 = 1 or 2 · last u64 · index u64 · acked u64 · count varint · count × call
-//	call    seq varint · next varint · inherited varint, in format 2 · pieceBytes varint · hash u64 if pieceBytes > 0 · count varint · count × answer
+//	format u8 = 1 to 3 · last u64 · index u64 · acked u64 · count varint · count × call
+//	call    seq varint · next varint · inherited varint, from format 2 · pieceBytes varint · hash u64 if pieceBytes > 0 · count varint · count × answer ·
+//	        keyResults string, in format 3
 //	answer  first varint · count varint · code u8 · value varint
 //
 // where seq is the difference from the previous call, or from acked, and first is the difference
@@ -25,6 +28,9 @@ func (s *session) append(dst []byte) []byte {
 	format := byte(sessionFormat)
 	if slices.ContainsFunc(s.calls, func(c call) bool { return c.inherited > 0 }) {
 		format = inheritedSessionFormat
+	}
+	if s.keyResultBytes() > 0 {
+		format = keyResultsSessionFormat
 	}
 	dst = append(dst, format)
 	dst = binary.BigEndian.AppendUint64(dst, s.last)
@@ -36,7 +42,7 @@ func (s *session) append(dst []byte) []byte {
 		c := &s.calls[i]
 		dst = binary.AppendUvarint(dst, c.seq-before)
 		dst = binary.AppendUvarint(dst, c.next)
-		if format == inheritedSessionFormat {
+		if format >= inheritedSessionFormat {
 			dst = binary.AppendUvarint(dst, c.inherited)
 		}
 		dst = binary.AppendUvarint(dst, c.pieceBytes)
@@ -44,6 +50,9 @@ func (s *session) append(dst []byte) []byte {
 			dst = binary.BigEndian.AppendUint64(dst, c.hash)
 		}
 		dst = c.appendAnswers(dst)
+		if format == keyResultsSessionFormat {
+			dst = kv.AppendBytes(dst, c.keyResults)
+		}
 		before = c.seq
 	}
 	return dst
@@ -70,8 +79,8 @@ const (
 
 func decodeSession(b []byte) (session, error) {
 	format := byte(sessionFormat)
-	if len(b) > 0 && b[0] == inheritedSessionFormat {
-		format = inheritedSessionFormat
+	if len(b) > 0 && (b[0] == inheritedSessionFormat || b[0] == keyResultsSessionFormat) {
+		format = b[0]
 	}
 	d := kv.NewVersioned(b, "session row", format)
 	s := session{last: d.U64(), index: d.U64(), acked: d.U64()}
@@ -88,7 +97,7 @@ func decodeSession(b []byte) (session, error) {
 		c := &s.calls[i]
 		gap := d.Uvarint()
 		c.next = d.Uvarint()
-		if format == inheritedSessionFormat {
+		if format >= inheritedSessionFormat {
 			c.inherited = d.Uvarint()
 		}
 		c.pieceBytes = d.Uvarint()
@@ -104,6 +113,9 @@ func decodeSession(b []byte) (session, error) {
 		ahead += gap
 		c.seq = s.acked + ahead
 		c.decodeAnswers(d)
+		if format == keyResultsSessionFormat {
+			c.keyResults = append(c.keyResults, d.Bytes()...)
+		}
 		if d.Err() != nil {
 			break
 		}

@@ -4,13 +4,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
-	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -27,6 +25,8 @@ const (
 	// spillAbove is the number of sessions in memory above which a spill is due. The rest of the
 	// table is for the clients that arrive until the spill is applied.
 	spillAbove = maxSessions - 2*spillSessions
+	// spillAboveBytes does the same for the size of their rows, which the results of large batches dominate.
+	spillAboveBytes = 16 << 20
 	// spillSessions and spillBytes limit one spill to a few milliseconds, for which writes wait.
 	// They are part of the command, so that replicas of all versions move the same sessions.
 	spillSessions = 4096
@@ -61,7 +61,7 @@ func (d *Data) publishSessions() {
 		bytes += p.bytes
 	}
 	d.sessionBytes.Store(int64(bytes))
-	d.spillDue.Store(len(d.sessions.byClient) > spillAbove)
+	d.spillDue.Store(len(d.sessions.byClient) > spillAbove || d.sessions.bytes > spillAboveBytes)
 }
 
 // spill applies a spill command. Sessions with pieces of a value stay in memory, because the end of
@@ -123,26 +123,6 @@ func (ss *sessions) find(b *rowBatch, client uint64) (*session, error) {
 		return ss.add(&s), b.Delete(key, nil)
 	}
 	return nil, nil
-}
-
-// ownRow returns one of the machine's own rows from the batch, the write buffer or Pebble; nil if
-// there is none. It ignores ranges that the batch deletes.
-func (d *Data) ownRow(b *rowBatch, key []byte) ([]byte, error) {
-	hash := rowtable.Hash(key)
-	if value, found := b.find(hash, key); found {
-		return value, nil
-	}
-	var value []byte
-	d.buffer.mu.RLock()
-	row := d.buffer.row(hash, key)
-	if row != nil && !row.Deleted() {
-		value = slices.Clone(row.Value())
-	}
-	d.buffer.mu.RUnlock()
-	if row != nil {
-		return value, nil
-	}
-	return pebblerow.Get(d.store.db, key)
 }
 
 // expireSpilled deletes the sessions of the periods that are no longer kept.

@@ -80,6 +80,18 @@ func (a *area) find(key []byte) (next []byte, owned bool) {
 	return start[shardBytes:], false
 }
 
+// skipForeign moves an iterator over pairs to the first one that the area owns. It returns false if none is left.
+func (a *area) skipForeign(it *pebble.Iterator) bool {
+	for it.Valid() {
+		next, owned := a.find(it.Key()[shardBytes:])
+		if owned || next == nil {
+			return owned
+		}
+		it.SeekGE(append(shardPrefix(a.space), next...))
+	}
+	return false
+}
+
 // owns reports whether a key of a bucket is in the area.
 func (a *area) owns(bucket uint64, key []byte) bool {
 	return a.owned.Contains(sharding.SlotOf(sharding.Hash(bucket, key)))

@@ -15,11 +15,14 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"github.com/manykv/manykv/fsm/internal/blockcache"
+	"github.com/manykv/manykv/fsm/internal/compaction"
 	"github.com/manykv/manykv/fsm/internal/openreads"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
+	"github.com/manykv/manykv/fsm/internal/timestamp"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/wait"
@@ -42,7 +45,7 @@ type Store struct {
 	// goroutine if its Open fails.
 	fs      vfs.FS
 	closeFS io.Closer
-	slowAt  timestamp // the first report of the latest slow operations of fs
+	slowAt  timestamp.Last // the first report of the latest slow operations of fs
 
 	// Reading.
 	values    *valuecache.Cache
@@ -60,6 +63,7 @@ type Store struct {
 	// Writing.
 	buffers   bufferLimits
 	flushes   flushState
+	stalled   timestamp.Last // since when Pebble has blocked writes
 	trace     applyTrace
 	knownKeys func() *knownKeys
 	lastSpace atomic.Uint32 // the newest number that newSpace returned
@@ -69,10 +73,11 @@ type Store struct {
 	relocating wait.RWMutex // held for reading while a shard changes or leaves its space, and for writing by a purge
 
 	// Disk space.
-	room        diskRoom
-	compactions compactionControl
-	garbage     garbage
-	copies      copyBudget
+	room           diskRoom
+	compactions    *compaction.Compactor
+	gapTables      atomic.Int64  // numbers the tables of deleteGaps
+	rangeDeletions atomic.Uint64 // counted since Open
+	copies         copyBudget
 }
 
 // dueWork tells the store's owner which background work is waiting.
@@ -92,9 +97,9 @@ func newStore(cfg Config) *Store {
 		copies:    copyBudget{credit: minCopyCredit, warnings: rate.Sometimes{Interval: time.Minute}},
 	}
 	s.begin(cfg.Fatal)
+	s.buffers.largeBatches = semaphore.NewWeighted(cfg.largeBatchLimit())
 	s.regions.reported = make(map[[2]string]bool)
-	s.compactions.regions = &s.regions
-	s.compactions.scheduler = newCompactionScheduler()
+	s.compactions = s.newCompactor()
 	s.room = diskRoom{cfg: &s.cfg, done: s.done, warnings: rate.Sometimes{Interval: time.Minute}}
 	s.flushes.shared.AtOnce = 1
 	s.flushes.shared.Run = func(_ context.Context, _ struct{}, shards []sharding.Shard, _ bool) ([]struct{}, error) {
@@ -133,7 +138,7 @@ func Open(cfg Config) (*Store, error) {
 	}
 	s.db = db
 	s.pebbleOpen.Store(true)
-	s.compactions.attach(db, s.cfg.Logger)
+	s.compactions.Attach(db)
 	s.tableOptions = options.MakeWriterOptions(len(options.Levels)-1, db.TableFormat())
 	if s.cfg.ReadOnly {
 		return s, nil
@@ -147,7 +152,7 @@ func Open(cfg Config) (*Store, error) {
 	}
 	s.ready.Store(true)
 	if s.HasDamage() {
-		s.updatePebble()
+		s.startFlush() // see editDamage
 	}
 	return s, nil
 }
@@ -169,10 +174,10 @@ func (s *Store) finishInterrupted() error {
 // include a pause of the process or its virtual machine.
 func (s *Store) slow(info vfs.DiskSlowInfo) {
 	s.cfg.Logger.Warn("the disk is slow", "detail", info.String())
-	if !s.slowAt.within(info.Duration) {
-		s.slowAt.set()
+	if !s.slowAt.Within(info.Duration) {
+		s.slowAt.Set()
 	}
-	if info.Duration > s.cfg.hungDisk && s.slowAt.olderThan(resumeGrace) {
+	if info.Duration > s.cfg.hungDisk && s.slowAt.OlderThan(resumeGrace) {
 		s.fatal(fmt.Errorf("the disk hangs: %s of %s in progress for %v, limit %v",
 			info.OpType, info.Path, info.Duration, s.cfg.hungDisk))
 	}
@@ -231,7 +236,7 @@ type Stats struct {
 	FlushedBytes, CompactedBytes uint64 // written to tables
 	Layers                       uint64 // the most tables in the first level that may have a key
 	CompactionDebt               uint64 // estimated bytes that need compaction
-	ValueHits, ValueMisses       uint64 // keys read that were in the value cache or a write buffer, and that were in neither
+	ValueHits, ValueMisses       uint64 // keys read that memory could answer, and those that needed Pebble
 	ValueBytes, ValueLimit       uint64 // memory that the value cache uses, and that it may use
 	ValuePairs                   uint64 // pairs in the value cache
 	BufferBytes                  uint64 // memory that the write buffers use

@@ -25,8 +25,13 @@ const (
 	heldShare = 4
 	// heldRowBytes is the memory of a held row without its key.
 	heldRowBytes = 64
+	// smallRoundRows take about half a millisecond to apply.
+	smallRoundRows = 250
 	// rowsPerWrite is how many more rows a round may name for each expiry that was written during the last one.
 	rowsPerWrite = 3
+	// rowsPerRead keeps iterators short-lived. One that outlasts a flush keeps the old memtables, which Pebble subtracts
+	// from the block cache. On a small node that leaves none, so each remaining lookup loads all filters again.
+	rowsPerRead = 128
 	// maxRoundBytes limits the memory of a round.
 	maxRoundBytes = 8 << 20
 	// maxExpireBytes is the size of its keys at which a command is full, like a client's.
@@ -76,6 +81,8 @@ func (a *expiryActivity) lowerDue(due uint64) {
 // Sweeper finds the expiry rows that a shard's leader should name in its commands. A shard has one at a time, which only
 // one goroutine may use. It names each row once, so replace it if one of its commands may not have been applied.
 type Sweeper struct {
+	SmallRounds bool // keeps the waits of other calls short; rounds still grow with the writes
+
 	d           *Data
 	next        filedExpiry // the first row in Pebble that it has not read; due is NoEnd if there is none
 	held        heldRows
@@ -113,6 +120,9 @@ func (s *Sweeper) Due(now uint64) bool {
 // Their size exceeds maxBytes by one row at most.
 func (s *Sweeper) Next(ctx context.Context, now uint64, maxBytes int) ([][]byte, error) {
 	r := &sweepRound{maxRows: maxExpireRows, maxBytes: max(min(maxBytes, maxRoundBytes), 1)}
+	if s.SmallRounds {
+		r.maxRows = smallRoundRows
+	}
 	if written := s.d.activity.written.Swap(0); s.behind {
 		r.maxRows += rowsPerWrite * int(written)
 	}
@@ -136,7 +146,7 @@ func (s *Sweeper) Next(ctx context.Context, now uint64, maxBytes int) ([][]byte,
 	}
 	s.behind = r.full() || s.orphans.running && s.orphans.rich
 	sortByBucket(r.rows)
-	n, err := s.d.readPairsOf(ctx, r.rows, kv.MaxTouchedBytes, func(int, Pair) {})
+	n, err := s.d.readForApply(ctx, r.rows)
 	if err != nil {
 		return nil, err
 	}
@@ -241,8 +251,45 @@ func expireCommands(rows []filedExpiry) (commands [][]byte) {
 	return commands
 }
 
+// sortByBucket groups rows by bucket, and puts those of each bucket into their order on disk.
 func sortByBucket(rows []filedExpiry) {
-	slices.SortStableFunc(rows, func(a, b filedExpiry) int { return cmp.Compare(a.bucket, b.bucket) })
+	slices.SortFunc(rows, func(a, b filedExpiry) int {
+		if order := cmp.Or(cmp.Compare(a.bucket, b.bucket), cmp.Compare(a.due, b.due)); order != 0 {
+			return order
+		}
+		return bytes.Compare(a.key, b.key)
+	})
+}
+
+// readForApply returns how many of the rows one round may name. If their pairs had to come from Pebble, it keeps their heads
+// for Apply, which would otherwise read them again. As for the value cache, they are current unless the buffer
+// has a newer row or its epoch has changed.
+func (d *Data) readForApply(ctx context.Context, rows []filedExpiry) (int, error) {
+	w := &d.buffer
+	w.mu.RLock()
+	epoch, misses := w.epoch, d.store.readStats.misses.Load()
+	w.mu.RUnlock()
+	found := make([]struct{ stamp, expiry uint64 }, len(rows))
+	n, err := d.readPairsOf(ctx, rows, kv.MaxTouchedBytes, func(i int, p Pair) {
+		found[i].stamp, found[i].expiry = p.Stamp(), p.storedExpiry()
+	})
+	if err != nil || d.store.readStats.misses.Load()-misses <= uint64(n/2) {
+		return n, err
+	}
+	heads := make(map[string][]byte, n)
+	for i, p := range found[:n] {
+		if p.stamp != 0 {
+			head := make([]byte, pairRowBytes(p.expiry))
+			putPairHead(head, p.stamp, p.expiry)
+			heads[string(d.pairKey(rows[i].bucket, rows[i].key))] = head
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.epoch == epoch {
+		w.heads = heads
+	}
+	return n, nil
 }
 
 // readPairsOf visits the pairs of the first rows, including expired ones, as far as their values are within maxBytes. It
@@ -250,12 +297,9 @@ func sortByBucket(rows []filedExpiry) {
 func (d *Data) readPairsOf(ctx context.Context, rows []filedExpiry, maxBytes int, visit func(i int, p Pair)) (n int, err error) {
 	total := 0
 	for n < len(rows) {
-		run := sameBucket(rows[n:])
-		keys, end := make([]string, len(run)), n+len(run)
-		for i := range run {
-			keys[i] = string(run[i].key)
-		}
-		err := d.measure(ctx, run[0].bucket, keys, &total, maxBytes, func(p Pair) {
+		run := sameBucket(rows[n:min(n+rowsPerRead, len(rows))])
+		end := n + len(run)
+		err := d.measure(ctx, run[0].bucket, keysOfRows(run), &total, maxBytes, func(p Pair) {
 			visit(n, p)
 			n++
 		})

@@ -101,7 +101,7 @@ func keysNamed(prefix string, n int) (keys []string) {
 func TestSweeperModel(t *testing.T) {
 	ttls := []time.Duration{0, time.Millisecond, time.Second, 3 * time.Second, time.Minute, 10 * time.Minute}
 	rapid.Check(t, func(t *rapid.T) {
-		store := openOn(t, vfs.NewMem())
+		store := openWith(t, vfs.NewMem(), Config{ValueCacheBytes: rapid.SampledFrom([]int64{0, 1}).Draw(t, "value cache")})
 		defer closeStore(t, store)
 		s := newSweptShard(t, store)
 		type name struct {
@@ -291,6 +291,7 @@ func TestATrickleNeedsFewEntriesAndDrains(t *testing.T) {
 
 func TestSweepsKeepUpWithLargeBatches(t *testing.T) {
 	s := newSweptShard(t, openMem(t))
+	s.sweeper.SmallRounds = true
 	const batch = 5 * maxExpireRows
 	for i := range 10 {
 		s.must(s.set(1, time.Millisecond, keysNamed(fmt.Sprint(i, "-"), batch)...))

@@ -239,6 +239,7 @@ func (s *Store) tidy(space sharding.Shard, all []resident) (err error) {
 		if err = decodeErr; err == nil && slices.ContainsFunc(gaps, func(gap sharding.Range) bool {
 			return gap.Contains(sharding.SlotOf(sharding.Hash(f.bucket, f.key)))
 		}) {
+			s.compactions.Garbage.Add(space, 0, int64(f.size()))
 			err = b.Delete(it.Key(), nil)
 		}
 		ok = it.Next()

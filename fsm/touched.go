@@ -53,7 +53,7 @@ func (d *Data) TouchedBytes(ctx context.Context, commands [][]byte, maxBytes int
 // touchedKeys returns the keys that TouchedBytes counts, by bucket. For most commands, both maps are nil.
 func touchedKeys(commands [][]byte) (onlyRead, rewritten map[uint64][]string) {
 	for _, command := range commands {
-		if kind := kv.KindOf(command); kind != kv.KindChange && !kind.Increments() {
+		if kind := kv.KindOf(command); kind != kv.KindChange && kind != kv.KindSwapMany && !kind.Increments() {
 			continue
 		}
 		w, err := kv.DecodeWrite(command)
@@ -64,7 +64,7 @@ func touchedKeys(commands [][]byte) (onlyRead, rewritten map[uint64][]string) {
 			switch reads := w.Swaps || w.Do == kv.ChangeDelete || w.TTL == kv.KeepTTL; {
 			case w.Do == kv.ChangeTTL:
 				rewritten = withKey(rewritten, w.Bucket, key)
-			case w.Kind.Increments(), reads && w.Count > 1:
+			case w.Kind.Increments(), w.Kind == kv.KindSwapMany, reads && w.Count > 1:
 				onlyRead = withKey(onlyRead, w.Bucket, key)
 			}
 		}

@@ -1,10 +1,12 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
 	"math"
 	"strconv"
 
+	"github.com/manykv/manykv/internal/keyresult"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -23,27 +25,42 @@ func (d *Data) increment(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+	r, err := d.addTo(b, e, w, key, at, old)
+	switch r.Status {
+	case keyresult.Mismatch:
+		return Result{Err: fmt.Errorf("%w: a value of %d bytes is not a decimal number of 64 bits", kv.ErrInvalid, len(old.Value))}, nil
+	case keyresult.Overflow:
+		return Result{Err: fmt.Errorf("%w: %s and %d overflow 64 bits", kv.ErrInvalid, old.Value, w.Delta)}, nil
+	default:
+		return Result{Value: r.Value}, err
+	}
+}
+
+// addTo adds w.Delta to the pair old, which has the disk key at.
+func (d *Data) addTo(b *rowBatch, e *Entry, w *kv.Write, key, at []byte, old Pair) (_ keyresult.Result, err error) {
 	var n int64
+	var digits [maxNumber]byte
 	if old.Found() {
 		if len(old.Value) <= maxNumber {
 			n, err = strconv.ParseInt(string(old.Value), 10, 64)
 		}
-		if err != nil || strconv.FormatInt(n, 10) != string(old.Value) {
-			return Result{Err: fmt.Errorf("%w: a value of %d bytes is not a decimal number of 64 bits", kv.ErrInvalid, len(old.Value))}, nil
+		if err != nil || !bytes.Equal(strconv.AppendInt(digits[:0], n, 10), old.Value) {
+			return keyresult.Result{Status: keyresult.Mismatch}, nil
 		}
 	}
 	if w.Delta > 0 && n > math.MaxInt64-w.Delta || w.Delta < 0 && n < math.MinInt64-w.Delta {
-		return Result{Err: fmt.Errorf("%w: %d and %d overflow 64 bits", kv.ErrInvalid, n, w.Delta)}, nil
+		return keyresult.Result{Status: keyresult.Overflow}, nil
 	}
 	n += w.Delta
 	expiry := old.storedExpiry()
 	if !old.Found() && w.TTL != 0 {
 		expiry = d.expiryAfter(w.TTL)
 		if err := d.putExpiry(b, w.Bucket, key, expiry); err != nil {
-			return Result{}, err
+			return keyresult.Result{}, err
 		}
 	}
-	return Result{Value: uint64(n)}, setPair(b, at, numbering.Version(w.Bucket, e.Index), expiry, strconv.AppendInt(nil, n, 10))
+	err = setPair(b, at, numbering.Version(w.Bucket, e.Index), expiry, strconv.AppendInt(digits[:0], n, 10))
+	return keyresult.Result{Status: keyresult.Written, Value: uint64(n)}, err
 }
 
 func (d *Data) swap(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {

@@ -48,7 +48,7 @@ func (s *Store) CacheDue() <-chan struct{} { return s.due.cache }
 
 // TendCache removes pairs from the value cache that no shard can read any more, and warms it
 // with the pairs of the open machines. It returns when nothing is left to do or the cache is full.
-// It also adapts reads to what fits into the block cache. Only one goroutine may call it.
+// It also builds key filters, and adapts reads to what fits into the block cache. Only one goroutine may call it.
 func (s *Store) TendCache(ctx context.Context) error {
 	if err := s.reviewFilters(); err != nil {
 		return err
@@ -59,6 +59,13 @@ func (s *Store) TendCache(ctx context.Context) error {
 		}
 	}
 	defer s.sizeBlockCache(false)
+	if err := s.warm(ctx); err != nil {
+		return err
+	}
+	return s.tendKeyFilters(ctx)
+}
+
+func (s *Store) warm(ctx context.Context) error {
 	machines := s.toWarm()
 	if len(machines) == 0 {
 		return nil
@@ -209,17 +216,10 @@ type warmBatch struct {
 // collect replaces the batch with the area's next pairs, and returns the place after them.
 func (b *warmBatch) collect(it *pebble.Iterator, a *area, cache *valuecache.Cache) (next Place, err error) {
 	*b = warmBatch{items: b.items[:0], copies: b.copies[:0]}
-	for it.Valid() {
+	for a.skipForeign(it) {
 		at := it.Key()
 		if b.read >= warmBatchBytes {
 			return string(at[shardBytes:]), nil
-		}
-		if next, owned := a.find(at[shardBytes:]); !owned {
-			if next == nil {
-				break
-			}
-			it.SeekGE(append(shardPrefix(a.space), next...))
-			continue
 		}
 		row, err := it.ValueAndErr()
 		if err == nil {

@@ -164,6 +164,9 @@ func (d *Data) perform(b *rowBatch, e *Entry, c *call, refusal error) (Result, e
 	if err != nil { // cannot happen: check has decoded it
 		return Result{}, err
 	}
+	if w.Kind.HasKeyResults() && refusal == nil {
+		return d.updateMany(b, e, &w)
+	}
 	if d.replay != nil && refusal == nil {
 		if leftOut, err := d.replay.intercept(d, b, e, c); leftOut || err != nil {
 			return Result{Err: errLostInput}, err

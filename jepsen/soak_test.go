@@ -6,8 +6,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
+	"maps"
+	"os"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,205 +21,193 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/jepsen/testbed"
-	"github.com/manykv/manykv/jepsen/workload"
-	"github.com/manykv/manykv/kv"
 )
 
 const (
 	soakJournal = 8 << 20
-	soakKeys    = 20_000 // overwritten again and again, so that the size of the data is constant
-	soakCallers = 8
-	soakBatch   = 50
-	soakValue   = 4 << 10 // maximum size of an ordinary value
-	soakLarge   = 1 << 20 // maximum size of a large value
 	soakSample  = 10 * time.Second
-	soakRestart = 30 * time.Second // between restarts, of which every other one is a kill
+	soakRestart = 30 * time.Second // between restarts, of which half are kills
 	// soakGrowth is the allowed ratio of the median in the last third of a series to that in
-	// the middle third. Compactions and garbage collection cause fluctuations.
+	// the middle third. Compactions and garbage collection cause fluctuations. Steady growth from 0 has a ratio of 1.67.
 	soakGrowth = 1.25
+	// minSoakSamples gives each third of a series three samples.
+	minSoakSamples = 9
 )
 
-// figures are the resources that a node uses.
-type figures struct {
-	journal, store, memory float64 // MiB
-	goroutines, files      float64
-}
-
-var figureNames = []string{"journal MiB", "store MiB", "memory MiB", "goroutines", "open files"}
-
-func (f figures) list() []float64 {
-	return []float64{f.journal, f.store, f.memory, f.goroutines, f.files}
-}
-
 type soak struct {
-	t      *testing.T
-	h      *harness
-	series map[string][]figures // by node
+	t     *testing.T
+	h     *harness
+	calls atomic.Int64 // those that have succeeded
+
+	truncations int // the samples in which a log began later than before; only the sampling goroutine
+
+	mu     sync.Mutex // guards series
+	series map[string][]float64
 }
 
-// TestSoak runs mixed load with restarts and small journals for the time of -soak, and
-// checks that each node's use of resources stays constant.
+// TestSoak runs mixed load on a constant live set, with restarts and small journals, for the time of -soak. It fails
+// if a node's use of resources, the log entries for each call or the bytes that a start reads keep growing.
 func TestSoak(t *testing.T) {
 	if *soakTime == 0 {
-		t.Skip("takes long: make soak, or -args -soak 30m")
+		t.Skip("takes long: make soak, or -args -soak 45m")
 	}
-	s := &soak{t: t, series: make(map[string][]figures)}
+	s := &soak{t: t, series: make(map[string][]float64)}
 	s.h = startNodesWith(t, func(cfg *cluster.Config) { cfg.JournalBytes = soakJournal })
 	ctx, cancel := context.WithTimeout(t.Context(), *soakTime)
 	defer cancel()
 	all, ctx := errgroup.WithContext(ctx)
-	var restarts int
 	for i := range soakCallers {
 		all.Go(func() error { return s.load(ctx, i) })
 	}
-	all.Go(func() (err error) { restarts, err = s.restart(ctx); return err })
-	all.Go(func() error { return s.sample(ctx) })
+	for _, task := range []func(context.Context) error{s.churn, s.restart, s.sample} {
+		all.Go(func() error { return task(ctx) })
+	}
 	testkit.Must(t, all.Wait())
-	t.Logf("%v of load, %d restarts", *soakTime, restarts)
+	t.Logf("%d calls in %v, and at least %d truncations of the journal", s.calls.Load(), *soakTime, s.truncations)
+	if s.truncations < minSoakSamples {
+		t.Errorf("want at least %d truncations", minSoakSamples)
+	}
 	asking := s.h.client(false)
 	s.h.awaitWhole(asking)
 	s.h.sameHashes(asking)
-	for _, p := range s.h.nodes {
-		s.judge(p.Name)
+	for _, name := range slices.Sorted(maps.Keys(s.series)) {
+		s.judge(name, s.series[name])
 	}
 }
 
-// load makes all kinds of calls until ctx ends. Each caller regularly opens a new client, so
-// that sessions begin and end.
-func (s *soak) load(ctx context.Context, caller int) error {
-	const callsOfAClient = 500
-	random := rand.New(rand.NewPCG(uint64(caller), 1))
-	for ctx.Err() == nil {
-		c := s.h.client(caller%2 == 1)
-		b := s.h.open(c)
-		for range callsOfAClient {
-			if err := s.call(ctx, b, random); ctx.Err() == nil && err != nil && !workload.Explained(err) && !errors.Is(err, kv.ErrConflict) {
-				return err
-			}
-			if ctx.Err() != nil {
-				break
-			}
-		}
-		if err := c.Close(); err != nil {
-			return err
-		}
-	}
-	return nil
+func (s *soak) record(name string, value float64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.series[name] = append(s.series[name], value)
 }
 
-func soakKey(random *rand.Rand) string { return fmt.Sprintf("soak-%05d", random.IntN(soakKeys)) }
-
-func soakBytes(random *rand.Rand, maxBytes int) []byte {
-	b := make([]byte, 1+random.IntN(maxBytes))
-	for i := range b {
-		b[i] = byte(random.Uint32())
-	}
-	return b
-}
-
-func (s *soak) call(ctx context.Context, b *client.Bucket, random *rand.Rand) error {
-	keys := make([]string, soakBatch)
-	pairs := make([]kv.Pair, soakBatch)
-	for i := range keys {
-		keys[i] = soakKey(random)
-		pairs[i] = kv.Pair{Key: keys[i], Value: soakBytes(random, soakValue)}
-	}
-	switch n := random.IntN(100); {
-	case n < 40:
-		return b.SetMany(ctx, pairs)
-	case n < 75:
-		_, err := b.GetMany(ctx, keys)
-		return err
-	case n < 80:
-		return b.DeleteMany(ctx, keys)
-	case n < 88:
-		_, err := b.Increment(ctx, "soak-counter", 1)
-		return err
-	case n < 94:
-		_, version, _, err := b.GetVersion(ctx, keys[0])
-		if err == nil {
-			_, err = b.CompareAndSwap(ctx, keys[0], version, pairs[0].Value)
-		}
-		return err
-	case n < 98:
-		_, _, err := b.ListKeys(ctx, random.Uint64())
-		return err
-	default:
-		return b.Set(ctx, fmt.Sprintf("soak-large-%d", random.IntN(20)), soakBytes(random, soakLarge))
-	}
-}
-
-// restart kills or stops one node after another, and starts it again.
-func (s *soak) restart(ctx context.Context) (restarts int, err error) {
+// restart kills or stops one node after another, and starts it again. It spares the first node, because
+// restarts would hide a leak of memory.
+func (s *soak) restart(ctx context.Context) (err error) {
+	c, nodes, restarts := s.h.client(false), s.h.nodes[1:], 0
 	for range wait.Every(ctx, soakRestart) {
-		p := s.h.nodes[restarts%nodeCount]
-		if restarts%2 == 0 {
+		p := nodes[restarts%len(nodes)]
+		if restarts/len(nodes)%2 == 0 {
 			err = testbed.Kill(p.Process)
 		} else {
 			err = p.Stop(2 * closeTime)
 		}
-		if err = errors.Join(err, p.Start()); err != nil {
-			return restarts, err
+		if err := errors.Join(err, p.Start()); err != nil {
+			return err
+		}
+		if err := s.measureStart(c, p); err != nil {
+			return fmt.Errorf("after a restart of %s: %w", p.Name, err)
 		}
 		restarts++
 	}
-	return restarts, nil
+	return nil
 }
 
-// sample collects and logs the nodes' figures.
+// measureStart records how much a new process reads until it has caught up.
+func (s *soak) measureStart(c *client.Client, p *testbed.Node) error {
+	ctx, cancel := context.WithTimeout(s.t.Context(), waitLimit)
+	defer cancel()
+	if err := awaitCatchUp(ctx, c, p.Name); err != nil {
+		return err
+	}
+	counters, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", p.Pid()))
+	if err != nil {
+		return err
+	}
+	var read int64
+	if _, err := fmt.Sscanf(string(counters), "rchar: %d", &read); err != nil {
+		return err
+	}
+	s.record("MiB read at a start", mib(read))
+	return nil
+}
+
+// awaitCatchUp waits until a node has applied what was committed when it first answered. Under load, there may be no
+// moment at which all nodes have applied everything, which testbed.AwaitWhole needs.
+func awaitCatchUp(ctx context.Context, c *client.Client, name string) error {
+	var target map[uint32]uint64
+	for range wait.Every(ctx, 100*time.Millisecond) {
+		nodes, err := c.Status(ctx)
+		i := slices.IndexFunc(nodes, func(n client.Status) bool { return string(n.Node) == name && n.Status != nil })
+		if err != nil || i < 0 {
+			continue
+		}
+		if len(target) == 0 {
+			target = testbed.Committed(nodes)
+		}
+		current := 0
+		for _, shard := range nodes[i].Status.Shards {
+			if shard.Leader != "" && shard.Applied >= target[uint32(shard.Shard)] {
+				current++
+			}
+		}
+		if current >= max(len(target), 1) {
+			return nil
+		}
+	}
+	return fmt.Errorf("it has not applied the entries %v: %w", target, ctx.Err())
+}
+
+// logProgress is how far the logs and the callers have come.
+type logProgress struct {
+	first, committed uint64 // indexes, summed over all shards
+	calls            int64
+}
+
+// sample collects the nodes' figures.
 func (s *soak) sample(ctx context.Context) error {
 	c := s.h.client(false)
-	began := time.Now()
+	var before logProgress
 	for range wait.Every(ctx, soakSample) {
 		nodes, err := c.Status(ctx)
 		if err != nil {
 			continue // ctx ended: errors of nodes are in their status
 		}
-		line := fmt.Sprintf("%6s", time.Since(began).Round(time.Second))
 		for _, n := range nodes {
 			if n.Status == nil {
-				line += fmt.Sprintf(" | %s away%43s", n.Node, "")
 				continue
 			}
-			f := figures{
-				journal: mib(n.Status.JournalBytes), store: mib(n.Status.StoreBytes), memory: mib(n.Status.MemoryBytes),
-				goroutines: float64(n.Status.Goroutines), files: float64(n.Status.OpenFiles),
+			name := string(n.Node)
+			s.record(name+": journal, MiB", mib(n.Status.JournalBytes))
+			s.record(name+": store, MiB", mib(n.Status.StoreBytes))
+			s.record(name+": memory, MiB", mib(n.Status.MemoryBytes))
+			s.record(name+": goroutines", float64(n.Status.Goroutines))
+			s.record(name+": open files", float64(n.Status.OpenFiles))
+			if name == s.h.nodes[0].Name {
+				before = s.sampleLogs(n, before)
 			}
-			s.series[string(n.Node)] = append(s.series[string(n.Node)], f)
-			line += fmt.Sprintf(" | %s journal %4.0f store %4.0f mem %4.0f gor %4.0f fd %3.0f", n.Node, f.journal, f.store, f.memory, f.goroutines, f.files)
 		}
-		s.t.Log(line)
 	}
 	return nil
 }
 
+func (s *soak) sampleLogs(n client.Status, before logProgress) logProgress {
+	now := logProgress{calls: s.calls.Load()}
+	for _, shard := range n.Status.Shards {
+		now.first += shard.FirstLog
+		now.committed += shard.Commit
+	}
+	if before.first > 0 && now.first > before.first {
+		s.truncations++
+	}
+	s.record("log entries for 100 calls", 100*float64(now.committed-before.committed)/float64(max(now.calls-before.calls, 1)))
+	return now
+}
+
 func mib[T int64 | uint64](n T) float64 { return float64(n) / (1 << 20) }
 
-// judge checks that the last third of a node's series is no higher than the middle one.
-func (s *soak) judge(node string) {
-	series := s.series[node]
-	const minSamples = 9 // three in each third
-	if len(series) < minSamples {
-		s.t.Errorf("%s: %d samples, want at least %d: the run was too short", node, len(series), minSamples)
+// judge checks that the last third of a series is no higher than the middle one.
+func (s *soak) judge(name string, series []float64) {
+	if len(series) < minSoakSamples {
+		s.t.Errorf("%s: %d samples, want at least %d: the run was too short", name, len(series), minSoakSamples)
 		return
 	}
 	third := len(series) / 3
-	for i, name := range figureNames {
-		middle, last := median(series[third:2*third], i), median(series[2*third:], i)
-		verdict := "flat"
-		if last > soakGrowth*middle+1 {
-			verdict = "GROWS"
-			s.t.Errorf("%s: %s grew from %.0f to %.0f", node, name, middle, last)
-		}
-		s.t.Logf("%s: %-12s middle third %6.0f, last third %6.0f: %s", node, name, middle, last, verdict)
+	first, middle, last := median(series[:third]), median(series[third:2*third]), median(series[2*third:])
+	s.t.Logf("%-26s medians of the thirds: %6.0f %6.0f %6.0f", name, first, middle, last)
+	if last > soakGrowth*middle+1 {
+		s.t.Errorf("%s grew from %.0f to %.0f; all samples: %.0f", name, middle, last, series)
 	}
 }
 
-func median(series []figures, figure int) float64 {
-	var values []float64
-	for _, f := range series {
-		values = append(values, f.list()[figure])
-	}
-	slices.Sort(values)
-	return values[len(values)/2]
-}
+func median(series []float64) float64 { return slices.Sorted(slices.Values(series))[len(series)/2] }

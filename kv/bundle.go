@@ -9,11 +9,11 @@ import (
 // sets or deletes, because these neither check nor return a version, which all commands of an entry
 // share. Both must come from the same client.
 func BundlesWith(a, b []byte) bool {
-	return KindOf(a) != KindIncrement && KindOf(b) != KindIncrement && BundlesWithIncrements(a, b)
+	return KindOf(a).isBlind() && KindOf(b).isBlind() && BundlesWithIncrements(a, b)
 }
 
 // BundlesWithIncrements is BundlesWith for clusters that have IncrementsVersion, whose bundles may
-// also have increments.
+// also have increments. Commands with a result for each key may share bundles wherever they exist.
 func BundlesWithIncrements(a, b []byte) bool {
 	clientA, okA := bundles(a)
 	clientB, okB := bundles(b)
@@ -28,10 +28,13 @@ func BundlesAcrossClients(a, b []byte) bool {
 	return okA && okB
 }
 
+// isBlind reports whether commands of this kind write whole pairs without reading them.
+func (k Kind) isBlind() bool { return k == KindSet || k == KindSetFor || k == KindDelete }
+
 // bundles reports whether a command may be part of a bundle, and which client sent it.
 func bundles(command []byte) (client uint64, ok bool) {
 	kind := KindOf(command)
-	if kind != KindSet && kind != KindSetFor && kind != KindDelete && kind != KindIncrement || len(command) < headerBytes+8 {
+	if !kind.isBlind() && kind != KindIncrement && !kind.HasKeyResults() || len(command) < headerBytes+8 {
 		return 0, false
 	}
 	return binary.BigEndian.Uint64(command[headerBytes:]), true

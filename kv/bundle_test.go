@@ -35,7 +35,7 @@ func TestWhatBundles(t *testing.T) {
 			if got := kv.BundlesWith(one[a], one[b]); got != want {
 				t.Errorf("kinds %d and %d: %v, want %v", a, b, got, want)
 			}
-			newer := slices.Concat(readsNothing, []kv.Kind{kv.KindIncrement})
+			newer := slices.Concat(readsNothing, []kv.Kind{kv.KindIncrement, kv.KindSwapMany, kv.KindIncrementMany})
 			want = slices.Contains(newer, a) && slices.Contains(newer, b)
 			if got := kv.BundlesWithIncrements(one[a], one[b]); got != want {
 				t.Errorf("kinds %d and %d, with increments: %v, want %v", a, b, got, want)

@@ -53,7 +53,9 @@ func everyKind(o kv.Origin, bucket uint64, p kv.Pair) map[kv.Kind][]byte {
 		kv.KindLastFor:   kv.AppendLastFor(nil, o, bucket, 0, true, 1, time.Second, p),
 		kv.KindCancel:    kv.AppendCancel(nil, o, bucket, []string{p.Key}),
 
-		kv.KindIncrementFor: kv.AppendIncrementFor(nil, o, bucket, kv.MaxTTL, p.Key, 1),
+		kv.KindIncrementFor:  kv.AppendIncrementFor(nil, o, bucket, kv.MaxTTL, p.Key, 1),
+		kv.KindSwapMany:      kv.AppendSwapMany(nil, o, bucket, []kv.Change{{Key: p.Key, Check: true, Do: kv.ChangeSet, Value: p.Value}}, []int{0}),
+		kv.KindIncrementMany: kv.AppendIncrementMany(nil, o, bucket, kv.MaxTTL, []string{p.Key}, []int64{1}, []int{0}),
 	}
 }
 

@@ -23,7 +23,7 @@ const CommandVersion = 2
 //	last       origin · bucket u64 · offset u64 · swaps u8 · version u64 · key string · bytes string
 //	lead       first slot u16 · last slot u16
 //	drop       bucket u64
-//	bundle     count varint · count × command string, each a set, set-for, delete or increment
+//	bundle     count varint · count × command string, each a set, set-for, delete, increment, swap-many or increment-many
 //	set-for    origin · bucket u64 · ttl u64 · count varint · count × (key string · value string)
 //	change     origin · bucket u64 · count varint · count × (see appendChange)
 //	last-for   origin · bucket u64 · offset u64 · flags u8 (1 swaps · 64 hash) · version u64 · ttl u64 · key string · bytes string
@@ -31,6 +31,8 @@ const CommandVersion = 2
 //	split      child u32 · first slot u16 · servers string
 //	cancel     origin · bucket u64 · count varint · count × key string
 //	increment-for  origin · bucket u64 · ttl u64 · delta u64 · key string
+//	swap-many      origin · bucket u64 · count varint · count × (position varint · a checked set, see appendChange)
+//	increment-many origin · bucket u64 · ttl u64 · count varint · count × (position varint · delta varint · key string)
 //	origin     client u64 · seq u64 · acked u64 · entry u32
 //
 // where a string is a varint length and the bytes, integers are big endian, and a ttl is in ms of

@@ -112,6 +112,16 @@ var commands = []struct {
 		kv.KindChange, `5 of 0: check 772 "a" set "b"="1" check 0 set ttl -1ns "c"="" delete "d" expire ttl 1s ""`,
 	},
 	{"cancel", "02 2a " + originBytes + "02 0161 00", kv.AppendCancel(nil, origin, bucket, []string{"a", ""}), kv.KindCancel, `2 of 0: "a" ""`},
+	{
+		"swap many", "02 32 " + originBytes + "01 01 81 0000000000000304 00000000000003e8 0161 0131",
+		kv.AppendSwapMany(nil, origin, bucket, []kv.Change{1: {Key: "a", Check: true, Version: 0x304, Do: kv.ChangeSet, Value: []byte("1"), TTL: time.Second}}, []int{1}),
+		kv.KindSwapMany, `1 of 0: check 772 set ttl 1s "a"="1"`,
+	},
+	{
+		"increment many", "02 33 " + originBytes + "00000000000003e8 02 00 05 0161 02 ffffffffffffffffff01 00",
+		kv.AppendIncrementMany(nil, origin, bucket, time.Second, []string{"a", "b", ""}, []int64{5, 0, -1}, []int{0, 2}),
+		kv.KindIncrementMany, `2 of 0: ttl 1s "a" ""`,
+	},
 	{"sweep", "02 0d 00000304", kv.AppendSweep(nil, 0x304), kv.KindSweep, ""},
 	{"split", "02 0e 00000102 0aab 02 00ff", kv.AppendSplit(nil, 0x102, 0x0aab, []byte{0, 0xff}), kv.KindSplit, ""},
 	{"lead", "02 03 0aab 1fff", kv.AppendLead(nil, 0x0aab, 0x1fff), kv.KindLead, ""},
@@ -164,12 +174,12 @@ func readWrite(w *kv.Write) (string, error) {
 			return strings.Join(items, " "), w.Err()
 		}
 		item := fmt.Sprintf("%q", key)
-		if w.Kind == kv.KindChange {
+		if w.Kind == kv.KindChange || w.Kind == kv.KindSwapMany {
 			item = describeChange(w) + item
 		}
 		if w.Kind == kv.KindChange && w.Do != kv.ChangeSet {
 			// no value follows
-		} else if w.Kind != kv.KindDelete && w.Kind != kv.KindIncrement && w.Kind != kv.KindCancel {
+		} else if w.Kind != kv.KindDelete && !w.Kind.Increments() && w.Kind != kv.KindCancel {
 			item += fmt.Sprintf("=%q", value)
 		} else if value != nil {
 			item += "=something"
@@ -223,8 +233,8 @@ func TestCommandsHaveGoldenBytes(t *testing.T) {
 			}
 		})
 	}
-	if len(kinds) != 15+19 {
-		t.Errorf("%d kinds have golden bytes, want all of 15 and 19", len(kinds))
+	if len(kinds) != 17+19 {
+		t.Errorf("%d kinds have golden bytes, want all of 17 and 19", len(kinds))
 	}
 }
 

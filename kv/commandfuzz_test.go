@@ -99,6 +99,29 @@ func again(w *kv.Write, pairs []kv.Pair, changes []kv.Change) []byte {
 	}
 }
 
+// checkShares divides a command among as many owners as it has keys. Each key must keep its position and operands.
+func checkShares(t *testing.T, command []byte, keys int) {
+	owner := -1
+	shares, err := kv.Divide(command, keys, func(uint64, []byte) int {
+		owner++
+		return owner
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	next := func(w *kv.Write) string {
+		key, value, ok := w.Next()
+		return fmt.Sprintln(string(key), string(value), ok, w.Position, w.Delta, w.Version, w.TTL)
+	}
+	whole, _ := kv.DecodeWrite(command)
+	for _, share := range shares {
+		w, err := kv.DecodeWrite(share)
+		if got, want := next(&w), next(&whole); got != want || err != nil || w.Err() != nil {
+			t.Fatalf("the share %x has %s, want %s", share, got, want)
+		}
+	}
+}
+
 // FuzzCommand feeds any bytes to what decodes the log and the wire: no panic, the same result
 // twice, a checked write decodes to its end, and what was decoded, encoded again, is no longer and
 // decodes to the same.
@@ -132,6 +155,10 @@ func FuzzCommand(f *testing.F) {
 		}
 		if len(pairs) != w.Count || w.Err() != nil {
 			t.Fatalf("a checked write gave %d of %d keys: %v", len(pairs), w.Count, w.Err())
+		}
+		if w.Kind.HasKeyResults() {
+			checkShares(t, command, w.Count)
+			return
 		}
 		again := again(&w, pairs, changes)
 		if len(again) > len(command) || len(again) == len(command) && !bytes.Equal(again, command) {

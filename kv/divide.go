@@ -35,7 +35,7 @@ func Divide(command []byte, n int, owner func(bucket uint64, key []byte) int) (s
 		return items, nil
 	}
 	head := command[:headerBytes+originBytes]
-	if w.Kind == KindSetFor {
+	if w.Kind == KindSetFor || w.Kind == KindIncrementMany {
 		head = command[:len(head)+ttlBytes]
 	}
 	for i := range items {

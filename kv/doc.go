@@ -7,6 +7,7 @@
 //
 //   - Data: [Pair] is a key and its value, and [Item] has a value's version, type and TTL. [Change] is
 //     part of an atomic write, [Range] selects keys, and [Event] is what a watch reports.
+//   - Batches with a result for each key: [Swap], [SwapResult], [Increment] and [IncrementResult].
 //   - Errors: [ErrUnknown], [ErrBusy] and the others say how to react. Compare them with [errors.Is].
 //   - Failed writes: [BatchError] has an [Outcome] for each key. [NotApplied] and [Unknown] select the
 //     keys or pairs with that outcome.

@@ -24,7 +24,7 @@ const (
 	KindLast Kind = 7
 	// KindDrop removes a bucket from the shard, which then refuses requests for the bucket.
 	KindDrop Kind = 8
-	// KindBundle is several sets, deletes and increments, applied in order.
+	// KindBundle is several sets, deletes, increments and batches of swaps, applied in order.
 	KindBundle Kind = 9
 
 	// From version 3 on:
@@ -105,6 +105,19 @@ const KindNumbered Kind = 48
 // KindExpire is KindSweep for the keys that the leader has found; from version 16 on. Package fsm defines its body.
 const KindExpire Kind = 49
 
+// These commands decide each key on its own, and have a result for each; from version 17 on.
+const (
+	KindSwapMany      Kind = 50 // sets the pairs whose keys have the expected versions
+	KindIncrementMany Kind = 51 // adds to numbers, with an optional TTL for the keys that it creates
+)
+
+// KindReplicas changes the number of replicas of each data shard; from version 18 on. Package
+// fsm/catalogue defines its body.
+const KindReplicas Kind = 52
+
+// KindGathered ends the gathering of shards in copysets; from version 18 on. Package fsm/catalogue defines its body.
+const KindGathered Kind = 53
+
 // String returns the name by which logs and dumps refer to the kind.
 func (k Kind) String() string {
 	if name, known := kindNames[k]; known {
@@ -114,53 +127,57 @@ func (k Kind) String() string {
 }
 
 var kindNames = map[Kind]string{
-	KindSet:          "set",
-	KindDelete:       "delete",
-	KindLead:         "lead",
-	KindIncrement:    "increment",
-	KindSwap:         "swap",
-	KindPiece:        "piece",
-	KindLast:         "last",
-	KindDrop:         "drop",
-	KindBundle:       "bundle",
-	KindSetFor:       "set-for",
-	KindChange:       "change",
-	KindLastFor:      "last-for",
-	KindSweep:        "sweep",
-	KindSplit:        "split",
-	KindOrder:        "order",
-	KindInit:         "init",
-	KindCreateBucket: "create-bucket",
-	KindNodeAddr:     "node-addr",
-	KindAddNode:      "add-node",
-	KindRemoveNode:   "remove-node",
-	KindReplaceNode:  "replace-node",
-	KindMove:         "move",
-	KindMoved:        "moved",
-	KindForgetNode:   "forget-node",
-	KindDeleteBucket: "delete-bucket",
-	KindDropped:      "dropped",
-	KindNewClient:    "new-client",
-	KindAbort:        "abort",
-	KindRise:         "rise",
-	KindNodeZone:     "node-zone",
-	KindMakeBucket:   "make-bucket",
-	KindAddUser:      "add-user",
-	KindSetUser:      "set-user",
-	KindRemoveUser:   "remove-user",
-	KindReserve:      "reserve",
-	KindPublish:      "publish",
-	KindMakeOrdered:  "make-ordered",
-	KindOrderBucket:  "order-bucket",
-	KindUsersPiece:   "users-piece",
-	KindAddUsers:     "add-users",
-	KindSetQuota:     "set-quota",
-	KindCancel:       "cancel",
-	KindSpill:        "spill",
-	KindOnce:         "once",
-	KindIncrementFor: "increment-for",
-	KindHealth:       "health",
-	KindRegroup:      "regroup",
-	KindNumbered:     "create-numbered",
-	KindExpire:       "expire",
+	KindSet:           "set",
+	KindDelete:        "delete",
+	KindLead:          "lead",
+	KindIncrement:     "increment",
+	KindSwap:          "swap",
+	KindPiece:         "piece",
+	KindLast:          "last",
+	KindDrop:          "drop",
+	KindBundle:        "bundle",
+	KindSetFor:        "set-for",
+	KindChange:        "change",
+	KindLastFor:       "last-for",
+	KindSweep:         "sweep",
+	KindSplit:         "split",
+	KindOrder:         "order",
+	KindInit:          "init",
+	KindCreateBucket:  "create-bucket",
+	KindNodeAddr:      "node-addr",
+	KindAddNode:       "add-node",
+	KindRemoveNode:    "remove-node",
+	KindReplaceNode:   "replace-node",
+	KindMove:          "move",
+	KindMoved:         "moved",
+	KindForgetNode:    "forget-node",
+	KindDeleteBucket:  "delete-bucket",
+	KindDropped:       "dropped",
+	KindNewClient:     "new-client",
+	KindAbort:         "abort",
+	KindRise:          "rise",
+	KindNodeZone:      "node-zone",
+	KindMakeBucket:    "make-bucket",
+	KindAddUser:       "add-user",
+	KindSetUser:       "set-user",
+	KindRemoveUser:    "remove-user",
+	KindReserve:       "reserve",
+	KindPublish:       "publish",
+	KindMakeOrdered:   "make-ordered",
+	KindOrderBucket:   "order-bucket",
+	KindUsersPiece:    "users-piece",
+	KindAddUsers:      "add-users",
+	KindSetQuota:      "set-quota",
+	KindCancel:        "cancel",
+	KindSpill:         "spill",
+	KindOnce:          "once",
+	KindIncrementFor:  "increment-for",
+	KindHealth:        "health",
+	KindRegroup:       "regroup",
+	KindGathered:      "gathered",
+	KindNumbered:      "create-numbered",
+	KindExpire:        "expire",
+	KindSwapMany:      "swap-many",
+	KindIncrementMany: "increment-many",
+	KindReplicas:      "replicas",
 }

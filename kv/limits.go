@@ -65,7 +65,7 @@ func (l Limits) Validate() error {
 	}{
 		{"key bytes", l.KeyBytes, MaxKeyBytes},
 		{"value bytes", l.ValueBytes, MaxValueBytes},
-		{"batch keys", l.BatchKeys, 1 << 20},
+		{"batch keys", l.BatchKeys, maxBatchKeys},
 		{"batch bytes", l.BatchBytes, 64 << 20},
 		{"answer bytes", l.AnswerBytes, 64 << 20},
 		{"entry bytes", l.EntryBytes, MaxCommandBytes},

@@ -30,9 +30,11 @@ import (
 //	14 the map can ask for copysets
 //	15 the IDs of new buckets come from a clock, and are added to the versions of their values
 //	16 leaders name the pairs that expire
+//	17 batches of swaps and increments have a result for each key, which sessions store
+//	18 the number of replicas can change; gathering can end, and the catalogue keeps the map from before a heal
 const (
 	FirstVersion  = 1
-	NewestVersion = 16
+	NewestVersion = 18
 )
 
 const (
@@ -79,6 +81,12 @@ const (
 	IdentityVersion = 15
 	// ExpireVersion is the first version with commands of KindExpire.
 	ExpireVersion = 16
+	// KeyResultsVersion is the first version with commands of KindSwapMany and KindIncrementMany.
+	KeyResultsVersion = 17
+	// ReplicasVersion is the first version in which the number of replicas can change.
+	ReplicasVersion = 18
+	// GatheredVersion is the first version with commands of KindGathered.
+	GatheredVersion = 18
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue
@@ -99,7 +107,7 @@ func CheckKnown(command []byte) error {
 	case version > CommandVersion:
 		return fmt.Errorf("%w (command format %d, this node reads up to %d)", ErrNewer, version, CommandVersion)
 	case KindSet <= kind && kind <= lastDataKind, KindInit <= kind && kind <= lastCatalogueKind,
-		KindCancel <= kind && kind <= KindExpire, kind == 0:
+		KindCancel <= kind && kind <= KindGathered, kind == 0:
 		return nil
 	}
 	return fmt.Errorf("%w (unknown command kind %d)", ErrNewer, kind)

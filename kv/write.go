@@ -24,8 +24,10 @@ type Write struct {
 	// belong to that key.
 	Do   ChangeKind
 	Type Type // type of the value that a change or last command sets
-	d    *Decoder
-	read int
+	// Position is where that key is in its call, if the command has a result for each key.
+	Position int
+	d        *Decoder
+	read     int
 }
 
 // DecodeWrite decodes the start of a client's command, up to its first key.
@@ -69,7 +71,13 @@ func DecodeWrite(command []byte) (Write, error) {
 			d.Fail("a set that keeps the expiry of pairs, want a change")
 		}
 		w.Count = d.Count(2)
-	case KindChange:
+	case KindIncrementMany:
+		w.TTL, w.Remainder = decodeTTL(d)
+		if w.TTL < 0 || w.Remainder != 0 {
+			d.Fail("increments with a TTL of %v, want 0 or more without a deadline", w.TTL)
+		}
+		w.Count = d.Count(3)
+	case KindChange, KindSwapMany:
 		w.Count = d.Count(minChangeBytes)
 	case KindLastFor:
 		w.Offset = d.U64()
@@ -89,7 +97,7 @@ func DecodeWrite(command []byte) (Write, error) {
 func (k Kind) OfClient() bool {
 	switch k {
 	case KindSet, KindDelete, KindIncrement, KindSwap, KindPiece, KindLast, KindSetFor, KindChange, KindLastFor,
-		KindCancel, KindIncrementFor:
+		KindCancel, KindIncrementFor, KindSwapMany, KindIncrementMany:
 		return true
 	default:
 		return false
@@ -97,7 +105,9 @@ func (k Kind) OfClient() bool {
 }
 
 // Increments reports whether commands of this kind add to a number.
-func (k Kind) Increments() bool { return k == KindIncrement || k == KindIncrementFor }
+func (k Kind) Increments() bool {
+	return k == KindIncrement || k == KindIncrementFor || k == KindIncrementMany
+}
 
 // OfPiece reports whether a command has a piece of a value that is too large for one command.
 func (w *Write) OfPiece() bool { return w.Kind == KindPiece || w.Completes() }
@@ -133,6 +143,9 @@ func (w *Write) NeedsVersion() int {
 	if w.Kind == KindIncrementFor {
 		return IncrementForVersion
 	}
+	if w.Kind.HasKeyResults() {
+		return KeyResultsVersion
+	}
 	rest, d := *w, *w.d
 	rest.d = &d
 	version := ChangesVersion
@@ -167,6 +180,8 @@ func (w *Write) Next() (key, value []byte, ok bool) {
 	}
 	if w.Kind == KindChange {
 		w.decodeChange()
+	} else if w.Kind.HasKeyResults() {
+		w.decodeOperands()
 	}
 	key = w.d.Bytes()
 	if w.valued() {

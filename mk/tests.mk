@@ -48,8 +48,8 @@ test-certificates: ## replace certificates and CAs under load, GENERATIONS (300)
 	go test ./cluster -run '^TestGenerationsOfCertificates$$' -count=1 -v -timeout 0 -args -generations $(GENERATIONS)
 
 .PHONY: soak
-SOAK ?= 30m
-soak: ## run mixed load with restarts for SOAK (30m), and check that memory, disk use and open files stay flat
+SOAK ?= 45m
+soak: ## churn keys and restart nodes for SOAK (45m), and check that memory, disk use, log entries and the cost of a start stay flat
 	go test ./jepsen -run '^TestSoak$$' -count=1 -v -timeout 0 -args -soak $(SOAK)
 
 .PHONY: test-load

@@ -42,7 +42,7 @@ func (l *Log) Keep(ctx context.Context, needs []Need) {
 	var copies []*keptCopy
 	for _, need := range needs {
 		if first := l.releaseUnneeded(need); first <= need.Through {
-			writer := keptWriter{kept: l.keptLog, shard: need.Shard.replica.shard, hasRoom: l.roomToKeep}
+			writer := keptWriter{kept: l.keptLog, shard: need.Shard.replica.shard, hasRoom: l.roomToKeep, simulated: l.simulated}
 			copies = append(copies, &keptCopy{Need: need, next: first, writer: writer})
 		}
 	}

@@ -10,6 +10,10 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
+
+	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/manykv/manykv/internal/simhost"
 )
 
 const (
@@ -96,12 +100,13 @@ func scanKeptFile(file io.Reader, frames uint64) (offsets []uint32, err error) {
 
 // keptWriter appends entries to the kept log of one shard. Readers see a file once it is complete.
 type keptWriter struct {
-	kept    *Kept
-	shard   uint32
-	hasRoom func(bytes int64) bool
+	kept      *Kept
+	shard     uint32
+	hasRoom   func(bytes int64) bool
+	simulated simhost.Disk // Config.Simulated
 
-	file    *os.File  // the unfinished file, or nil
-	entries *keptFile // describes that file
+	file    types.WritableFile // the unfinished file, or nil
+	entries *keptFile          // describes that file
 	buffer  []byte
 }
 
@@ -124,7 +129,7 @@ func (w *keptWriter) append(f frame) error {
 	return nil
 }
 
-func (w *keptWriter) flush() (err error) {
+func (w *keptWriter) flush() error {
 	if !w.hasRoom(int64(len(w.buffer))) {
 		return errNoRoomToKeep
 	}
@@ -132,11 +137,16 @@ func (w *keptWriter) flush() (err error) {
 		if err := os.MkdirAll(w.kept.dir, 0o700); err != nil {
 			return err
 		}
-		if w.file, err = os.OpenFile(w.unfinishedPath(), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
+		file, err := os.OpenFile(w.unfinishedPath(), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+		if err != nil {
 			return err
 		}
+		w.file = file
+		if w.simulated != nil {
+			w.file = simulatedKeptFile{file, w.simulated}
+		}
 	}
-	n, err := w.file.Write(w.buffer)
+	n, err := w.file.WriteAt(w.buffer, w.entries.bytes)
 	w.entries.bytes += int64(n)
 	w.kept.bytes.Add(int64(n))
 	w.buffer = w.buffer[:0]

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/simhost"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -44,6 +45,7 @@ type Log struct {
 	cache       *cache
 	keptLog     *Kept
 	roomToKeep  func(bytes int64) bool
+	simulated   simhost.Disk
 
 	mu        sync.Mutex        // guards what follows, up to the next empty line
 	shards    map[uint32]*Shard // the current generation of each shard
@@ -101,6 +103,7 @@ func newLog(cfg Config, j journal) *Log {
 		cache:       newCache(cfg.CacheBytes),
 		keptLog:     cfg.Kept,
 		roomToKeep:  cfg.RoomToKeep,
+		simulated:   cfg.Simulated,
 		shards:      make(map[uint32]*Shard),
 		yields:      maxYields,
 		full:        signal.NewFlag(),

@@ -26,8 +26,11 @@ type countingDisk struct {
 	badOffset    int64
 }
 
-func (*countingDisk) BeforeGrow(int64) error { return nil }
-func (*countingDisk) BeforeSync()            {}
+func (*countingDisk) BeforeGrow(int64) error         { return nil }
+func (*countingDisk) BeforeSync()                    {}
+func (*countingDisk) BeforeWrite(string, int64, int) {}
+
+func (*countingDisk) SyncFile(_ string, sync func() error) error { return sync() }
 
 func (d *countingDisk) BeforeRead(path string, offset int64, bytes int) error {
 	d.reads.Add(1)

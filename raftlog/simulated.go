@@ -10,10 +10,9 @@ import (
 	"github.com/manykv/manykv/internal/simhost"
 )
 
-// This file puts a journal on Config.Simulated.
+// This file puts the journal and the kept log on Config.Simulated.
 
-// simulatedJournal delays each record by a sync. The files cannot do that, because raft-wal holds a
-// sync.Mutex meanwhile, which would stop virtual time.
+// simulatedJournal delays each record by a sync. It does so for both kinds of journal.
 type simulatedJournal struct {
 	journal
 	disk simhost.Disk
@@ -24,7 +23,7 @@ func (j simulatedJournal) StoreLog(record *raft.Log) error {
 	return j.journal.StoreLog(record)
 }
 
-// simulatedFiles lets the disk fail reads of segments, and refuse the space for them.
+// simulatedFiles lets the disk fail reads of segments, refuse the space for them, and track their syncs.
 type simulatedFiles struct {
 	types.VFS
 	disk simhost.Disk
@@ -89,9 +88,27 @@ func (f simulatedWriter) WriteAt(b []byte, offset int64) (int, error) {
 			return 0, err
 		}
 	}
+	f.reader.disk.BeforeWrite(f.reader.path, offset, len(b))
 	return f.WritableFile.WriteAt(b, offset)
+}
+
+func (f simulatedWriter) Sync() error {
+	return f.reader.disk.SyncFile(f.reader.path, f.WritableFile.Sync)
 }
 
 func (f simulatedWriter) ReadAt(b []byte, offset int64) (int, error) {
 	return f.reader.ReadAt(b, offset)
 }
+
+// simulatedKeptFile lets the disk track the syncs of a kept file.
+type simulatedKeptFile struct {
+	*os.File
+	disk simhost.Disk
+}
+
+func (f simulatedKeptFile) WriteAt(b []byte, offset int64) (int, error) {
+	f.disk.BeforeWrite(f.Name(), offset, len(b))
+	return f.File.WriteAt(b, offset)
+}
+
+func (f simulatedKeptFile) Sync() error { return f.disk.SyncFile(f.Name(), f.File.Sync) }

@@ -102,6 +102,19 @@ func (m *Map) WithLeaving(id, heir NodeID) (*Map, error) {
 	return next.validated()
 }
 
+// WithReplicas changes the desired number of replicas of each data shard. Moves in progress continue, and later
+// ones add or remove one replica at a time. The size of the meta group depends only on the number of nodes.
+// If copysets make a difference only with the new number, the cluster begins to use them.
+func (m *Map) WithReplicas(replicas int) (*Map, error) {
+	next := m.nextEpoch()
+	next.Replicas = replicas
+	next.restartGathering()
+	if next.NeedsCopysets() && !m.NeedsCopysets() {
+		next.Meta.Range = Range{First: copysetsMark}
+	}
+	return next.validated()
+}
+
 // WithStorage gives a node another data directory. Its replicas are gone and must be copied again,
 // as new members, so all its groups get another generation. This is allowed at any time, even
 // during a move, because disks can fail at any time; whoever drives the move then finds its map

@@ -31,6 +31,22 @@ func (m *Map) WithCopysets() (*Map, error) {
 	return next.validated()
 }
 
+// gatheredCount is the count of moves in a map whose gathering has ended. Released programs take it for a cluster
+// that has given up, and so wait only for an even load.
+const gatheredCount = math.MaxUint16
+
+// Gathered reports whether gathering has been ended with WithGathered.
+func (m *Map) Gathered() bool { return m.UsesCopysets() && m.Meta.Range.Last == gatheredCount }
+
+// WithGathered returns a copy of the map with the next epoch, whose plans no longer look for better copysets. They
+// still even out the load, within the sets if possible, unless a node is lost. Gathering resumes with WithCopysets,
+// and when the nodes or the number of replicas change.
+func (m *Map) WithGathered() (*Map, error) {
+	next := m.nextEpoch()
+	next.Meta.Range = Range{First: copysetsMark, Last: gatheredCount}
+	return next.validated()
+}
+
 // restartGathering sets the count of moves in a new map to zero.
 func (m *Map) restartGathering() {
 	if m.UsesCopysets() {
@@ -45,10 +61,10 @@ func (m *Map) countMove() {
 	}
 }
 
-// gathers reports whether the cluster uses copysets, and has not given up on them.
-func (m *Map) gathers() bool {
+// keepsCopysets reports whether the cluster uses copysets, and has not given up on them.
+func (m *Map) keepsCopysets() bool {
 	limit := min(gatherRounds*m.Replicas*(len(m.Groups)+1), math.MaxUint16)
-	return m.UsesCopysets() && m.Replicas > 1 && int(m.Meta.Range.Last) < limit
+	return m.UsesCopysets() && m.Replicas > 1 && (int(m.Meta.Range.Last) < limit || m.Gathered())
 }
 
 // NeedsCopysets reports whether a cluster that doesn't use copysets is large enough for them to make a difference.

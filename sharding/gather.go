@@ -8,15 +8,17 @@ const trialRounds = 16
 // gather plans moves that bring stray replicas home. It reports whether any are needed.
 func (p *plan) gather() (needed bool) {
 	moves := p.movesHome()
-	for _, mv := range moves {
-		if p.mayMove(p.m.Group(mv.Shard), mv.Removing, mv.Adding) {
-			p.add(mv)
-		}
-	}
+	p.proposeAll(moves)
 	if len(moves) > 0 && len(p.moves) == 0 { // a slow move must not keep other nodes empty
 		p.balanceWithin(p.homes)
 	}
 	return len(moves) > 0
+}
+
+// gathers reports whether strays should move home now. The right sets are not known while a node is lost, or while
+// only some nodes have a zone.
+func (p *plan) gathers() bool {
+	return p.homes != nil && !p.m.Gathered() && len(p.lost) == 0 && !p.partlyZoned
 }
 
 // movesHome returns all the moves that bring stray replicas home.
@@ -25,7 +27,7 @@ func (p *plan) gather() (needed bool) {
 // cannot even out the sets, balance therefore makes a few strays. So there are no moves unless they leave fewer
 // strays than balance alone.
 func (p *plan) movesHome() []Move {
-	if p.homes == nil || len(p.lost) > 0 || len(p.m.Unzoned(p.zones)) > 0 { // the right sets are not known
+	if !p.gathers() {
 		return nil
 	}
 	// Balance skips these nodes, and so needs fewer strays. That gain ends when they return.

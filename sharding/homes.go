@@ -24,7 +24,7 @@ type copyset struct {
 
 // newHomes returns nil if the cluster doesn't use copysets, or has only one.
 func newHomes(p *plan) *homes {
-	if !p.m.gathers() {
+	if !p.m.keepsCopysets() {
 		return nil
 	}
 	m := p.m.afterMoves()

@@ -40,25 +40,15 @@ func divide(m *Map, zones Zones, nodes []NodeID) [][]int {
 
 func newPartition(m *Map, zones Zones, nodes []NodeID) *partition {
 	p := &partition{replicas: m.Replicas}
-	places := make(map[place]int)
-	for _, id := range nodes {
-		at, known := places[zones.place(id)]
-		if !known {
-			at = len(places)
-			places[zones.place(id)] = at
-			p.left = append(p.left, 0)
-		}
-		p.left[at]++
-		p.placeOf = append(p.placeOf, at)
+	p.placeOf, p.left = zones.number(nodes)
+	for range nodes {
 		p.free = append(p.free, true)
 		p.shared = append(p.shared, make([]int, len(nodes)))
 	}
 	for i := range m.Groups {
 		p.addGroup(&m.Groups[i], m.weight(&m.Groups[i]), nodes)
 	}
-	for p.ceiling < p.replicas && room(p.left, p.ceiling) < p.replicas {
-		p.ceiling++
-	}
+	p.ceiling = maxPerPlace(p.left, p.replicas)
 	for _, size := range p.left {
 		p.floor = append(p.floor, min(size, p.ceiling-1))
 	}
@@ -82,6 +72,14 @@ func (p *partition) addGroup(g *Group, weight int, nodes []NodeID) {
 		}
 	}
 	p.holders = append(p.holders, holders)
+}
+
+// maxPerPlace returns how many of a shard's replicas must share a place, given the number of nodes in each.
+func maxPerPlace(places []int, replicas int) (n int) {
+	for n < replicas && room(places, n) < replicas {
+		n++
+	}
+	return n
 }
 
 // room returns how many nodes the places offer if each gives at most limit.

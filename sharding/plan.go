@@ -18,17 +18,23 @@ type plan struct {
 	leaving  []NodeID
 	homes    *homes // nil without copysets
 
+	partlyZoned bool // only some nodes have a zone
+
 	// The maps are only looked up, never iterated.
 	held   map[NodeID]int  // weight of the replicas of data shards, after the moves
 	led    map[NodeID]int  // weight of the data shards where the node is first
 	busy   map[NodeID]bool // nodes that gain or lose a replica
 	moving map[Shard]bool
 	moves  []Move // the planned ones; the map has the others
+
+	shares    map[NodeID]int // see fairShares; nil in a trial
+	vacancies map[NodeID]int // see countVacancies; nil in a trial
+	deferred  []Move         // their receivers must give first
 }
 
 func newPlan(m *Map, now Situation) *plan {
 	p := &plan{
-		m: m, zones: now.Zones, active: m.Active(),
+		m: m, zones: now.Zones, active: m.Active(), partlyZoned: len(m.Unzoned(now.Zones)) > 0,
 		away: slices.Concat(now.Away, now.Lost), lost: now.Lost, down: now.Down,
 		drained: now.Drained, excluded: slices.Concat(now.Slow, now.Drained),
 		held: make(map[NodeID]int), led: make(map[NodeID]int), busy: make(map[NodeID]bool), moving: make(map[Shard]bool),
@@ -96,22 +102,7 @@ func (p *plan) add(mv Move) bool {
 // movable reports whether a group can begin a move.
 func (p *plan) movable(g *Group) bool { return g.Child == Meta && !p.moving[g.Shard] }
 
-// NextMove is NextMoveIn without zones and with all nodes available.
-func (m *Map) NextMove() (Move, bool) { return m.NextMoveIn(nil, nil) }
-
-// NextMoveIn returns the first of NextMoves, or false if a move is in progress or none is needed.
-func (m *Map) NextMoveIn(zones Zones, away []NodeID) (Move, bool) {
-	if m.Moving() != nil {
-		return Move{}, false
-	}
-	moves := m.NextMoves(zones, away)
-	if len(moves) == 0 {
-		return Move{}, false
-	}
-	return moves[0], true
-}
-
-// NextMoves returns the moves towards the desired placement that can begin now, beside those in progress.
+// Plan returns the moves towards the desired placement that can begin now, beside those in progress.
 // A node gains or loses one replica at a time, unless it is away. A shard that is splitting doesn't move.
 // The result depends only on the arguments, so every node gets the same one. A node
 // that is away gets a replica only if copies are missing and no other node can take one, and only
@@ -124,19 +115,20 @@ func (m *Map) NextMoveIn(zones Zones, away []NodeID) (Move, bool) {
 //     anyway;
 //  2. shards with too few replicas get one, those with too many lose one. A data shard should have
 //     Map.Replicas, the meta group three, or five in clusters of five nodes or more, but never
-//     more than there are nodes;
+//     more than there are nodes. Then the replicas of lost nodes are rebuilt;
 //  3. the numbers of a shard's replicas in two zones should differ by at most one, unless the zone
 //     with fewer has no more nodes. One zone has a majority only where that cannot be avoided.
 //     This waits until all nodes that stay have a zone: while they are given theirs one by one,
 //     the best place is not known;
 //  4. if the cluster uses copysets, each data shard should be within one. This waits like the third
-//     kind, and while a node is lost;
+//     kind, and while a node is lost. Once the shards are Gathered, only heals are undone (Situation.BeforeHeal);
 //  5. the numbers of data shards' replicas on two nodes should differ by at most one, as far as
 //     this brings no shard's replicas closer together. Shards that have been split count by their
 //     slots.
 //
 // No move takes a node for which a more urgent one waits, and the last three kinds begin only when no earlier
-// one waits.
+// one waits. With copysets, there is one exception: a node that has more than its share gives replicas away before it
+// takes another, unless that shard has an unavailable replica.
 //
 // Executed with WithMove and WithMoved, the moves terminate. Parallel ones have different shards and
 // receivers, so their effects add up. The first
@@ -145,7 +137,24 @@ func (m *Map) NextMoveIn(zones Zones, away []NodeID) (Move, bool) {
 // replicas in each zone, which later kinds do not raise. The number of the fourth is limited: see
 // WithCopysets. The fifth lowers the sum of the squares of the nodes' replicas, or leaves it unchanged so
 // that the next move lowers it (detour).
-func (m *Map) NextMoves(zones Zones, away []NodeID) []Move { return m.NextRepairs(zones, away, nil) }
+func (m *Map) Plan(now Situation) []Move {
+	p := newPlan(m, now)
+	if now.Degraded || len(now.Stuck) > 0 {
+		p.repair(p.rebuild, p.keepingCopies(p.evacuate), p.keepingCopies(p.leave))
+		return p.moves
+	}
+	p.homes, p.shares = newHomes(p), p.fairShares()
+	p.vacancies = p.countVacancies()
+	switch {
+	case p.repair(p.evacuate, p.leave, p.resize, p.rebuild), p.spreadZones():
+		p.makeRoom()
+	case p.restore(now.BeforeHeal), p.gather():
+	default:
+		p.balance()
+	}
+	p.avoidDeadlock()
+	return p.moves
+}
 
 // repair plans the moves that the rules ask for, the most urgent rule first. It reports whether any
 // are needed.
@@ -162,7 +171,7 @@ func (p *plan) repair(rules ...func(*Group) (Move, bool)) (needed bool) {
 			case !ok:
 			case p.isAway(mv.Adding) == 0:
 				needed = true
-				if !p.add(mv) {
+				if !p.propose(mv) {
 					postponed = append(postponed, mv)
 				}
 			default:
@@ -191,7 +200,7 @@ func (p *plan) wanted(g *Group) int {
 func (p *plan) countPlaces(g *Group) map[place]int {
 	perPlace := make(map[place]int)
 	for _, id := range g.Replicas {
-		if n, _ := p.m.Node(id); !n.Leaving {
+		if !slices.Contains(p.leaving, id) {
 			perPlace[p.zones.place(id)]++
 		}
 	}
@@ -202,8 +211,8 @@ func (p *plan) countPlaces(g *Group) map[place]int {
 // stop before they have handed everything over.
 func (p *plan) evacuate(g *Group) (Move, bool) {
 	staying := 0
-	for _, n := range p.countPlaces(g) {
-		staying += n
+	for _, id := range g.Replicas {
+		staying += 1 - rankLast(p.leaving, id)
 	}
 	if 2*staying > len(g.Replicas) {
 		return Move{}, false
@@ -218,11 +227,11 @@ func (p *plan) leave(g *Group) (Move, bool) {
 	staying := 0
 	var leaving Node
 	for _, id := range g.Replicas {
-		switch n, _ := p.m.Node(id); {
-		case !n.Leaving:
+		switch {
+		case !slices.Contains(p.leaving, id):
 			staying++
 		case leaving.ID == "" || p.isAway(id) > p.isAway(leaving.ID): // the majority may need the one that works
-			leaving = n
+			leaving, _ = p.m.Node(id)
 		}
 	}
 	if leaving.ID == "" {
@@ -267,17 +276,20 @@ func rankLast(nodes []NodeID, id NodeID) int {
 // don't count, so that many nodes can rebuild at once.
 func (p *plan) receiver(g *Group, heir NodeID) (best NodeID) {
 	perPlace := p.countPlaces(g)
-	urgent := slices.ContainsFunc(g.Replicas, func(id NodeID) bool { return p.isAway(id) > 0 })
+	homeward := p.gathers() && !p.lacksCopy(g)
 	var bestRank [6]int
 	for _, id := range p.active {
 		if g.Holds(id) {
 			continue
 		}
 		rank := [6]int{p.isAway(id), perPlace[p.zones.place(id)], 1, rankLast(p.excluded, id), 0, p.held[id]}
+		if g.Shard != Meta && len(g.Replicas) < p.wanted(g) && p.vacancies[id] > 0 {
+			rank[5] = loadScale * p.excess(id) / p.vacancies[id] // first the node that can least afford to miss one
+		}
 		if id == heir {
 			rank[2] = 0
 		}
-		if !urgent {
+		if homeward {
 			rank[4] = p.homes.rankStray(g.Shard, id)
 		}
 		if best == "" || slices.Compare(rank[:], bestRank[:]) < 0 {
@@ -287,24 +299,31 @@ func (p *plan) receiver(g *Group, heir NodeID) (best NodeID) {
 	return best
 }
 
-// surplusReplica chooses the node that loses a replica of a group with too many: a node that is away,
-// otherwise the last one in the most crowded place. It spares the first node, which leads, unless that is lost.
+// surplusReplica chooses the node that loses a replica of a group with too many. Unavailable nodes come first, so that
+// the group keeps a majority. The other criteria save later copies: the most crowded place, a stray, and the
+// fullest node. Ties spare the first node, which leads.
 func (p *plan) surplusReplica(g *Group) NodeID {
-	if i := slices.IndexFunc(g.Replicas, p.isLost); i >= 0 {
-		return g.Replicas[i]
-	}
 	perPlace := p.countPlaces(g)
-	others := slices.Clone(g.Replicas[1:])
-	slices.Reverse(others) // ties go to the first
-	return slices.MaxFunc(others, func(a, b NodeID) int {
-		return cmp.Or(p.isAway(a)-p.isAway(b), perPlace[p.zones.place(a)]-perPlace[p.zones.place(b)])
-	})
+	rank := func(id NodeID) []int {
+		rank := []int{rankLast(p.lost, id), rankLast(p.down, id), p.isAway(id)}
+		crowd, excluded := perPlace[p.zones.place(id)], rankLast(p.excluded, id)
+		switch {
+		case g.Shard == Meta:
+			return append(rank, crowd)
+		case p.wanted(g) == 1: // the leaders are spread evenly already
+			return append(rank, excluded)
+		}
+		return append(rank, crowd, p.homes.rankStray(g.Shard, id), excluded, p.excess(id))
+	}
+	leaderLast := slices.Clone(g.Replicas)
+	slices.Reverse(leaderLast) // ties go to the first
+	return slices.MaxFunc(leaderLast, func(a, b NodeID) int { return slices.Compare(rank(a), rank(b)) })
 }
 
 // spreadZones plans moves out of zones that have at least two more of a group's replicas than the
 // receiver's zone. It reports whether any are needed.
 func (p *plan) spreadZones() (needed bool) {
-	if len(p.m.Unzoned(p.zones)) > 0 {
+	if p.partlyZoned {
 		return false
 	}
 	for s := range Shard(len(p.m.Groups) + 1) {
@@ -323,7 +342,7 @@ func (p *plan) spreadZones() (needed bool) {
 		})
 		if perPlace[p.zones.place(from)]-perPlace[p.zones.place(to)] >= 2 {
 			needed = true
-			p.add(Move{Shard: s, Adding: to, Removing: from})
+			p.propose(Move{Shard: s, Adding: to, Removing: from})
 		}
 	}
 	return needed

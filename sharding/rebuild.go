@@ -2,24 +2,14 @@ package sharding
 
 import "slices"
 
-// NextRepairs is NextMoves for a cluster with lost nodes: members that have been away for so long
-// that other nodes should take their replicas. These moves come after the first two kinds of
-// NextMoves. When a node is no longer lost, the other kinds give it replicas again.
-//
-// A replica stays on a lost node if it could only move to a zone that has as many of the shard's
-// replicas as its own. Otherwise one zone could get a majority, and with it the only copies of a
-// write. So with three replicas, losing one of three zones moves no data.
-//
-// Stuck shards cannot change their replicas now. While there are any, only urgent moves begin: see Situation.
-func (m *Map) NextRepairs(zones Zones, away, lost []NodeID, stuck ...Shard) []Move {
-	return m.Plan(Situation{Zones: zones, Away: away, Lost: lost, Stuck: stuck})
-}
-
 // Situation is what the choice of moves depends on, besides the map.
 type Situation struct {
 	Zones Zones
-	Away  []NodeID // nodes for which no move waits; see NextMoves
-	Lost  []NodeID // nodes whose replicas are rebuilt elsewhere; see NextRepairs
+	Away  []NodeID // nodes for which no move waits; see Map.Plan
+	// Lost nodes have been away for so long that other nodes should take their replicas. A replica stays if it could
+	// only move to a zone that has as many of the shard's replicas as its own. Otherwise one zone could get a majority,
+	// and with it the only copies of a write. So with three replicas, losing one of three zones moves no data.
+	Lost []NodeID
 	// Down nodes may return soon. Other moves wait for them, but a lost replica does not.
 	Down []NodeID
 	// Slow and Drained nodes are the last choice for a missing replica. Drained ones get none for balance.
@@ -29,18 +19,9 @@ type Situation struct {
 	// Degraded means that some shards have fewer copies than the map shows, which Stuck implies. Then
 	// replicas move only off lost and leaving nodes, and no working one goes without a replacement.
 	Degraded bool
-}
-
-// Plan is NextRepairs for any situation.
-func (m *Map) Plan(now Situation) []Move {
-	p := newPlan(m, now)
-	p.homes = newHomes(p)
-	if now.Degraded || len(now.Stuck) > 0 {
-		p.repair(p.rebuild, p.keepingCopies(p.evacuate), p.keepingCopies(p.leave))
-	} else if !p.repair(p.evacuate, p.leave, p.resize, p.rebuild) && !p.spreadZones() && !p.gather() {
-		p.balance()
-	}
-	return p.moves
+	// BeforeHeal is the map from before the replicas of lost nodes were rebuilt, or nil. It must have the same nodes.
+	// If the shards are Gathered, a node that is no longer lost gets exactly these replicas back.
+	BeforeHeal *Map
 }
 
 // keepingCopies restricts a rule to the moves that leave a group as many working replicas as it has.

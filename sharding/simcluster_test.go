@@ -1,6 +1,7 @@
 package sharding_test
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -18,6 +19,8 @@ type simCluster struct {
 	layout string  // the zones of the nodes in the order in which they join, repeated; "" means none
 	joined int     // how many nodes have ever joined
 	moved  float64 // the data that has been copied, in multiples of all keys
+
+	onCopy func(*sharding.Group) // if set, it is called when a node begins to receive a data shard
 }
 
 // foundSim founds a cluster whose nodes have random names.
@@ -74,6 +77,9 @@ func (c *simCluster) growTo(nodes int) {
 
 func (c *simCluster) remove(id, heir sharding.NodeID) {
 	c.m = validMap(c.t)(c.m.WithLeaving(id, heir))
+	if heir != "" {
+		c.endGathering()
+	}
 	c.settle()
 	c.m = validMap(c.t)(c.m.WithoutNode(id))
 }
@@ -84,6 +90,28 @@ func (c *simCluster) replace(id sharding.NodeID) {
 	c.now.Zones[heir.ID] = c.now.Zones[id]
 	c.m = validMap(c.t)(c.m.WithNode(heir))
 	c.remove(id, heir.ID)
+}
+
+// endGathering does what the controller does when a cluster at rest begins to heal, to split, or to replace a node.
+func (c *simCluster) endGathering() {
+	if c.m.UsesCopysets() {
+		c.m = validMap(c.t)(c.m.WithGathered())
+	}
+}
+
+// lose lets other nodes rebuild a node's replicas.
+func (c *simCluster) lose(id sharding.NodeID) {
+	c.endGathering()
+	c.now.BeforeHeal = cmp.Or(c.now.BeforeHeal, c.m)
+	c.now.Lost = append(c.now.Lost, id)
+	c.settle()
+}
+
+// regain lets all lost nodes return.
+func (c *simCluster) regain() {
+	c.now.Lost = nil
+	c.settle()
+	c.now.BeforeHeal = nil
 }
 
 func (c *simCluster) split(s sharding.Shard) {
@@ -112,6 +140,9 @@ func (c *simCluster) settle() {
 			begun++
 			if mv.Shard != sharding.Meta && mv.Adding != "" {
 				c.moved += float64(c.m.Group(mv.Shard).Range.Slots()) / sharding.Slots
+				if c.onCopy != nil {
+					c.onCopy(c.m.Group(mv.Shard))
+				}
 			}
 		}
 		if begun > 4*c.m.Replicas*(len(c.m.Groups)+5) {

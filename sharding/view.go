@@ -99,12 +99,13 @@ func (m *Map) showMove(whole *Map, mv Move) {
 // spread evenly over the nodes. Released versions of `manykv node add` and `remove` wait for that.
 func (m *Map) SettledView(zones Zones, away []NodeID) *Map {
 	view := m.View()
+	now := Situation{Zones: zones, Away: away}
 	released := *m
 	released.Meta.Range = Range{} // they don't wait for copysets, which may wait for a lost node
-	if m.Lanes == 0 || m.Moving() != nil || len(released.NextMoves(zones, away)) > 0 {
+	if m.Lanes == 0 || m.Moving() != nil || len(released.Plan(now)) > 0 {
 		return view
 	}
-	for moves := view.NextMoves(zones, away); len(moves) > 0; moves = view.NextMoves(zones, away) {
+	for moves := view.Plan(now); len(moves) > 0; moves = view.Plan(now) {
 		for _, mv := range moves {
 			g := view.Group(mv.Shard)
 			g.Adding, g.Removing = mv.Adding, mv.Removing

@@ -38,6 +38,22 @@ func (z Zones) place(id NodeID) place {
 	return place{node: id}
 }
 
+// number numbers the places of nodes. It returns each node's place, and how many nodes each place has.
+func (z Zones) number(nodes []NodeID) (placeOf, sizes []int) {
+	numbers := make(map[place]int)
+	for _, id := range nodes {
+		at, known := numbers[z.place(id)]
+		if !known {
+			at = len(sizes)
+			numbers[z.place(id)] = at
+			sizes = append(sizes, 0)
+		}
+		sizes[at]++
+		placeOf = append(placeOf, at)
+	}
+	return placeOf, sizes
+}
+
 // Unzoned returns the staying nodes whose zone is unknown, sorted; nil if no zone is known at all.
 func (m *Map) Unzoned(zones Zones) []NodeID {
 	active := m.Active()

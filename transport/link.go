@@ -113,6 +113,7 @@ func (t *Transport) linkTo(p purpose, node string) (*link, error) {
 func (t *Transport) relink(key linkKey, addr string, old *link) *link {
 	l := t.newLink(key, addr)
 	t.mu.Lock()
+	others := maps.Clone(t.links)
 	late := t.closed || t.links[key] != old
 	if !late {
 		t.links[key] = l
@@ -124,6 +125,8 @@ func (t *Transport) relink(key linkKey, addr string, old *link) *link {
 		return nil
 	case old != nil:
 		old.close(codeForgotten, "address changed")
+	default:
+		t.removeUnused(others)
 	}
 	return l
 }
@@ -149,18 +152,27 @@ func (t *Transport) linkAt(p purpose, addr string) (*link, error) {
 	if closed {
 		return nil, ErrClosed
 	}
-	// Addresses change, especially those of names, so adding one removes those that are no longer
-	// used.
-	for key, other := range others {
-		if key.addr != "" && other.abandon() {
+	t.removeUnused(others)
+	return l, nil
+}
+
+// removeUnused removes the links that are no longer used, apart from those to known nodes. Addresses
+// change and nodes are replaced, so it runs whenever a link is added.
+func (t *Transport) removeUnused(links map[linkKey]*link) {
+	for key, l := range links {
+		if key.node != "" {
+			if _, known := t.cfg.Resolve(key.node); known {
+				continue
+			}
+		}
+		if l.abandon() {
 			t.mu.Lock()
-			if t.links[key] == other {
+			if t.links[key] == l {
 				delete(t.links, key)
 			}
 			t.mu.Unlock()
 		}
 	}
-	return l, nil
 }
 
 // abandon closes a link that has not been used for linkKept, and reports whether it did so.

@@ -52,6 +52,8 @@ manykv context current`,
 	"shard list": `manykv shard list`,
 	"shard regroup": `manykv shard regroup --dry-run
 manykv shard regroup`,
+	"shard replicas": `manykv shard replicas 5 --dry-run
+manykv shard replicas 5`,
 	"shard split": `manykv shard split 3`,
 
 	"user add": `

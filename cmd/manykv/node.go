@@ -135,7 +135,7 @@ has fewer replicas in the meantime. The node may be down: the data is copied fro
 replicas. Stop the node afterwards; while it is running, 'manykv node list' shows it as
 waiting. To reuse its certificate, start with an empty data directory.
 
-If too few nodes remain for the configured number of replicas, --yes is required:
+If too few nodes remain for the cluster's number of replicas, --yes is required:
 each shard has one replica less afterwards.` + waitsHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id := sharding.NodeID(args[0])
@@ -222,7 +222,10 @@ func (t *cli) changeNodes(ctx context.Context, w *waiting, plan func(*sharding.M
 	if within > 0 {
 		within = max(within-time.Since(start).Round(time.Second), time.Second)
 	}
-	if err := ch.Await(ctx, within, c, t.Terminal); err != nil {
+	switch err := ch.Await(ctx, within, c, t.Terminal); {
+	case errors.Is(err, topology.ErrSuperseded):
+		return fmt.Errorf("%s: %w", ch.What, err)
+	case err != nil:
 		return exitcode.Hint(fmt.Errorf("%s: %w", ch.What, err), "the cluster continues the change; follow it with 'manykv status --watch'")
 	}
 	t.Err.Printf("%s: done\n", ch.What)

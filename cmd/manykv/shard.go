@@ -14,7 +14,8 @@ import (
 )
 
 func shardCommand(t *cli) *cobra.Command {
-	return parentCommand("shard", "List, regroup and split shards", shardListCommand(t), shardRegroupCommand(t), shardSplitCommand(t))
+	return parentCommand("shard", "List, regroup, replicate and split shards",
+		shardListCommand(t), shardRegroupCommand(t), shardReplicasCommand(t), shardSplitCommand(t))
 }
 
 func shardListCommand(t *cli) *cobra.Command {

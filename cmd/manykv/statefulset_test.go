@@ -162,8 +162,8 @@ func (s *statefulSet) settles(c *client.Client, n int) {
 		if err != nil {
 			return err.Error()
 		}
-		if mv, ok := m.NextMove(); ok || m.Moving() != nil || !slices.Equal(m.Active(), want) || len(m.Nodes) != n {
-			return fmt.Sprintf("nodes %v, moving %v, next %v", m.Nodes, m.Moves(), mv)
+		if moves := m.Plan(sharding.Situation{}); len(moves) > 0 || m.Moving() != nil || !slices.Equal(m.Active(), want) || len(m.Nodes) != n {
+			return fmt.Sprintf("nodes %v, moving %v, next %v", m.Nodes, m.Moves(), moves)
 		}
 		if m.Splitting() != nil || m.MissingShards() > 0 {
 			return fmt.Sprintf("%d shards for %d nodes, splitting %+v", len(m.Groups), n, m.Splitting())

@@ -51,6 +51,18 @@ func (c *Admin) Regroup(ctx context.Context) error {
 	return err
 }
 
+// SetReplicas sets the number of replicas of each data shard. It returns once that is recorded. Errors are as for AddNode.
+func (c *Admin) SetReplicas(ctx context.Context, count int) error {
+	if count < 1 || count > sharding.MaxReplicas {
+		return fmt.Errorf("%w: %d replicas, want 1 to %d", kv.ErrInvalid, count, sharding.MaxReplicas)
+	}
+	err := c.changeNodes(ctx, wire.NodeRequest{Op: wire.NodeReplicas, Replicas: uint8(count)})
+	if route.CannotRead(err) { // an older node lacks the operation, and did nothing
+		return fmt.Errorf("%w: changes to the number of replicas need format version %d: update all nodes", kv.ErrInvalid, kv.ReplicasVersion)
+	}
+	return err
+}
+
 func (c *Admin) changeNodes(ctx context.Context, r wire.NodeRequest) error {
 	if len(r.Addr) > wire.MaxAddr || r.Addr == "" && (r.Op == wire.NodeAdd || r.Op == wire.NodeReplace) {
 		return fmt.Errorf("%w: an address of %d bytes, want 1 to %d", kv.ErrInvalid, len(r.Addr), wire.MaxAddr)

@@ -306,7 +306,7 @@ func (k *Ranking) classify(node sharding.NodeID, a *wire.Answer, err error, took
 		return lagging
 	case refused:
 		return refusing
-	case err != nil: // even after a short deadline, which leaves no time for another node
+	case err != nil: // even after a short deadline: reads report a node only if it had its usual time, or stays silent
 		return unreachable
 	case k.scope == AllReplicas && failed:
 		return refusing

@@ -54,7 +54,7 @@ type Result struct {
 	Forgotten bool    // outcome unknown for good: the call is forgotten, or only some shards of a lane have applied it
 	Code      kv.Code // why it was not applied
 	Value     uint64  // returned by the state machine: a number or a version
-	Detail    string
+	Detail    string  // the text of an error or, if the command was applied, the results of its keys (package keyresult)
 }
 
 // DecodeAnswer reads an answer.

@@ -26,7 +26,7 @@ import (
 //	remove       origin · keys · known
 //	set-for      origin · command string · known
 //	change       origin · command string · known
-//	each         as change; so is increment-for
+//	each         as change; so are increment-for, swap-many and increment-many
 //	origin       client u64 · seq u64 · acked u64 · entry bytes u32 · layout u64
 //	known        a string: empty, or the state of each key; then only commands that may have been applied are sent
 //
@@ -42,11 +42,12 @@ type BatchRequest struct {
 	Layout     uint64        // writes only
 	Keys       []string      // the keys of get, exists, delete and increment
 	Pairs      []kv.Pair     // the pairs of set, swap and set-for
-	Changes    []kv.Change   // the changes of change and each
-	TTL        time.Duration // set-for and increment-for only
+	Changes    []kv.Change   // the changes of change, each and swap-many
+	TTL        time.Duration // set-for, increment-for and increment-many only
 	Cursor     uint64        // list only
 	Filter     Filter        // list with MethodList only; not in this encoding
 	Delta      int64         // increment only
+	Deltas     []int64       // one for each key of increment-many
 	Version    uint64        // the version that a swap expects
 	Known      []byte        // the state of each key of a write, or nil
 	Trace      trace.SpanContext
@@ -74,7 +75,7 @@ func DecodeBatchRequest(b []byte) (*BatchRequest, error) {
 		r.Delta, r.Keys = int64(d.U64()), []string{d.String()}
 	case OpSwap:
 		r.Version, r.Pairs = d.U64(), []kv.Pair{{Key: d.String(), Value: d.Bytes()}}
-	case OpSetFor, OpChange, OpEach, OpIncrementFor:
+	case OpSetFor, OpChange, OpEach, OpIncrementFor, OpSwapMany, OpIncrementMany:
 		r.decodeCommand(d)
 	default:
 		d.Fail("operation %d", r.Op)
@@ -103,6 +104,8 @@ func (r *BatchRequest) decodeCommand(d *kv.Decoder) {
 			r.Pairs = append(r.Pairs, kv.Pair{Key: string(key), Value: value})
 		case OpIncrementFor:
 			r.Keys, r.Delta = []string{string(key)}, w.Delta
+		case OpIncrementMany:
+			r.Keys, r.Deltas = append(r.Keys, string(key)), append(r.Deltas, w.Delta)
 		default:
 			r.Changes = append(r.Changes, kv.Change{Key: string(key), Check: w.Swaps, Version: w.Version, Do: w.Do, Value: value, TTL: w.TTL, Type: w.Type})
 		}
@@ -113,7 +116,10 @@ func (r *BatchRequest) decodeCommand(d *kv.Decoder) {
 	if r.Op == OpIncrementFor && w.Kind != kv.KindIncrementFor {
 		d.Fail("a command of kind %d, want an increment", w.Kind)
 	}
-	if r.Op == OpSetFor || r.Op == OpIncrementFor {
+	if r.Op.HasKeyResults() && !w.Kind.HasKeyResults() {
+		d.Fail("a command of kind %d in a request to %s", w.Kind, r.Op)
+	}
+	if r.Op == OpSetFor || r.Op == OpIncrementFor || r.Op == OpIncrementMany {
 		r.TTL = w.TTL
 	}
 }
@@ -188,6 +194,10 @@ func (r *BatchRequest) Append(dst []byte) []byte {
 		dst = kv.AppendBytes(dst, kv.AppendSetFor(nil, kv.Origin{}, r.Bucket, r.TTL, r.Pairs))
 	case OpIncrementFor:
 		dst = kv.AppendBytes(dst, kv.AppendIncrementFor(nil, kv.Origin{}, r.Bucket, r.TTL, r.Keys[0], r.Delta))
+	case OpSwapMany:
+		dst = kv.AppendBytes(dst, kv.AppendSwapMany(nil, kv.Origin{}, r.Bucket, r.Changes, r.positions()))
+	case OpIncrementMany:
+		dst = kv.AppendBytes(dst, kv.AppendIncrementMany(nil, kv.Origin{}, r.Bucket, r.TTL, r.Keys, r.Deltas, r.positions()))
 	case OpChange, OpEach:
 		dst = kv.AppendBytes(dst, kv.AppendChange(nil, kv.Origin{}, r.Bucket, r.Changes))
 	case OpSet:
@@ -204,6 +214,15 @@ func (r *BatchRequest) Append(dst []byte) []byte {
 	return AppendTrace(dst, r.Trace)
 }
 
+// positions returns the positions of all keys.
+func (r *BatchRequest) positions() []int {
+	all := make([]int, r.Size())
+	for i := range all {
+		all[i] = i
+	}
+	return all
+}
+
 func appendPair(dst []byte, p *kv.Pair) []byte {
 	return kv.AppendBytes(kv.AppendString(dst, p.Key), p.Value)
 }
@@ -212,7 +231,8 @@ func appendPair(dst []byte, p *kv.Pair) []byte {
 //
 //	version u8 · code u8 · detail string · body
 //
-//	body of a write: states string (one byte per key of a write that failed) · value u64
+//	body of a write: states string (one byte per key of a write that failed) · value u64 ·
+//	  for swap-many and increment-many: the results that the node has received (package keyresult)
 //	body of a read that succeeded, per key: get: 0, or 1 · version u64 · value string; exists: 0 or 1
 //	body of a list that succeeded: keys · next u64
 //

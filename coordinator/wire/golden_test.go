@@ -82,6 +82,7 @@ func messages(t testing.TB) []message {
 	}
 	from := " 0000000000000003 0000000000000102 00000000000000ff 00040000 0000000000000005"
 	replace := NodeRequest{Op: NodeReplace, Node: "n1", Addr: "h:1", Heir: "n2"}
+	replicas := NodeRequest{Op: NodeReplicas, Replicas: 5}
 	nodes := NodeAnswer{Verdict: Verdict{Status: StatusRefused, Leader: "n1", Code: kv.CodeInvalid, Detail: "it"}}
 	user := UserRequest{Op: UserSet, Name: "ann", Secret: SecretMade, Regrants: true, Grants: kv.Grants{{Role: kv.RoleRead, Bucket: "a*"}}}
 	users := UserAnswer{Verdict: Verdict{Leader: "n1"}, Secret: "s", Users: []kv.User{{Name: "ann", Secret: true, Grants: user.Grants}, {Name: "bob"}}}
@@ -178,6 +179,10 @@ func messages(t testing.TB) []message {
 		{
 			"node request", "01 03 02 6e31 03 683a31 02 6e32",
 			replace, func() []byte { return replace.Append(nil) }, decodeNodeRequest,
+		},
+		{
+			"request for replicas", "01 07 00 00 00 05",
+			replicas, func() []byte { return replicas.Append(nil) }, decodeNodeRequest,
 		},
 		{
 			"node answer", "01 03 02 6e31 04 02 6974",

@@ -12,22 +12,25 @@ type NodeOp uint8
 
 // The node operations. The numbers are part of the protocol.
 const (
-	NodeAdd     NodeOp = 1 // add the node that answers at Addr
-	NodeRemove  NodeOp = 2 // remove Node, after its replicas have moved to others
-	NodeReplace NodeOp = 3 // let the node that answers at Addr take the place of Node
-	NodeDrain   NodeOp = 4 // move leaders and clients away from Node; since format version 13
-	NodeUndrain NodeOp = 5 // undo NodeDrain
-	NodeRegroup NodeOp = 6 // group the nodes in copysets; since format version 14
+	NodeAdd      NodeOp = 1 // add the node that answers at Addr
+	NodeRemove   NodeOp = 2 // remove Node, after its replicas have moved to others
+	NodeReplace  NodeOp = 3 // let the node that answers at Addr take the place of Node
+	NodeDrain    NodeOp = 4 // move leaders and clients away from Node; since format version 13
+	NodeUndrain  NodeOp = 5 // undo NodeDrain
+	NodeRegroup  NodeOp = 6 // group the nodes in copysets; since format version 14
+	NodeReplicas NodeOp = 7 // set the number of replicas of each data shard; since format version 18
 )
 
 // A NodeRequest goes to the leader of the meta group:
 //
-//	version u8 · op u8 · node string · addr string · heir string
+//	version u8 · op u8 · node string · addr string · heir string · replicas u8 if op is NodeReplicas
 type NodeRequest struct {
 	Op   NodeOp
 	Node sharding.NodeID // the node to remove, replace, drain or undrain
 	Addr string          // add and replace: the new node's "host:port"
 	Heir sharding.NodeID // remove: preferred new node for its replicas; empty: any node
+
+	Replicas uint8 // the new number, for NodeReplicas
 }
 
 // MaxAddr is the maximum length of an address: the longest DNS name, a colon and a port.
@@ -37,7 +40,10 @@ const MaxAddr = 255 + 6
 func DecodeNodeRequest(b []byte) (NodeRequest, error) {
 	d := NewDecoder(b)
 	r := NodeRequest{Op: NodeOp(d.U8()), Node: sharding.NodeID(d.String()), Addr: d.String(), Heir: sharding.NodeID(d.String())}
-	if r.Op < NodeAdd || r.Op > NodeRegroup {
+	if r.Op == NodeReplicas {
+		r.Replicas = d.U8()
+	}
+	if r.Op < NodeAdd || r.Op > NodeReplicas {
 		d.Fail("node operation %d", r.Op)
 	}
 	if len(r.Addr) > MaxAddr {
@@ -49,7 +55,11 @@ func DecodeNodeRequest(b []byte) (NodeRequest, error) {
 // Append appends the request's encoding.
 func (r NodeRequest) Append(dst []byte) []byte {
 	dst = kv.AppendString(append(dst, Version, byte(r.Op)), string(r.Node))
-	return kv.AppendString(kv.AppendString(dst, r.Addr), string(r.Heir))
+	dst = kv.AppendString(kv.AppendString(dst, r.Addr), string(r.Heir))
+	if r.Op == NodeReplicas {
+		dst = append(dst, r.Replicas)
+	}
+	return dst
 }
 
 // A NodeAnswer is

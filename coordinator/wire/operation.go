@@ -27,12 +27,20 @@ const (
 
 	OpIncrementFor Op = 13 // add to a number, which expires if it is new
 
+	// Since format version 17:
+
+	OpSwapMany      Op = 14 // set the pairs whose keys have the expected versions
+	OpIncrementMany Op = 15 // add to many numbers
+
 	// OpCount is one more than the last operation.
-	OpCount = OpIncrementFor + 1
+	OpCount = OpIncrementMany + 1
 )
 
 // Reads reports whether the operation changes nothing.
 func (op Op) Reads() bool { return op == OpGet || op == OpExists || op == OpList || op == OpItems }
+
+// HasKeyResults reports whether the operation is a write with a result for each key.
+func (op Op) HasKeyResults() bool { return op == OpSwapMany || op == OpIncrementMany }
 
 // Carries reports whether requests of this operation may contain a command.
 func (op Op) Carries(w *kv.Write) bool {
@@ -47,14 +55,18 @@ func (op Op) Carries(w *kv.Write) bool {
 		return op == OpIncrementFor
 	case kv.KindSwap:
 		return op == OpSwap
+	case kv.KindSwapMany:
+		return op == OpSwapMany
+	case kv.KindIncrementMany:
+		return op == OpIncrementMany
 	case kv.KindPiece:
-		return op == OpSet || op == OpSwap || op == OpSetFor || op == OpChange || op == OpEach
+		return op == OpSet || op == OpSwap || op == OpSetFor || op == OpChange || op == OpEach || op == OpSwapMany
 	case kv.KindLast:
 		return op == OpSet && !w.Swaps || op == OpSwap && w.Swaps
 	case kv.KindSetFor:
 		return op == OpSetFor
 	case kv.KindLastFor:
-		return (op == OpSetFor || op == OpEach) && !w.Swaps || op == OpChange
+		return (op == OpSetFor || op == OpEach) && !w.Swaps || op == OpChange || op == OpSwapMany && w.Swaps
 	case kv.KindChange:
 		return op == OpChange || op == OpRemove || op == OpEach
 	case kv.KindCancel:
@@ -85,5 +97,7 @@ var opNames = [OpCount]string{
 	OpRemove:    "remove-many",
 	OpEach:      "change-many",
 
-	OpIncrementFor: "increment-for",
+	OpIncrementFor:  "increment-for",
+	OpSwapMany:      "compare-and-swap-many",
+	OpIncrementMany: "increment-many",
 }

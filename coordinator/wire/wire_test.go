@@ -24,7 +24,7 @@ func TestStrangeMessagesAreMalformed(t *testing.T) {
 		decode      func([]byte) (any, error)
 	}{
 		{"operation 0", "01 0000000000000009 00 00 0000000000000007 00", decodeRequest},
-		{"operation 14", "01 0000000000000009 0e 00 0000000000000007 00", decodeRequest},
+		{"operation 16", "01 0000000000000009 10 00 0000000000000007 00", decodeRequest},
 		{"a list of no keys", "01 0000000000000009 07 00 0000000000000007 01 00000001 0000000000000000 00", decodeRequest},
 		{"a list of 2 million keys", "01 0000000000000009 07 00 0000000000000007 01 00000001 0000000000000000 808080 01", decodeRequest},
 		{"flag 16", "01 0000000000000009 01 10 0000000000000007 00", decodeRequest},
@@ -42,7 +42,7 @@ func TestStrangeMessagesAreMalformed(t *testing.T) {
 		{"batch operation 0", "01 00 0000000000000007 00", decodeBatchRequest},
 		{"a set that keeps ends", "01 09 0000000000000007" + one + "32 02 0a" + strings.Repeat("00", 36) + "07 8000000000000000 01 00 00 00", decodeBatchRequest},
 		{"a change of another bucket", "01 0a 0000000000000007" + one + "27 02 0b" + strings.Repeat("00", 35) + "08 00 00", decodeBatchRequest},
-		{"batch operation 14", "01 0e 0000000000000007" + one + "00", decodeBatchRequest},
+		{"batch operation 16", "01 10 0000000000000007" + one + "00", decodeBatchRequest},
 		{"a write without a session", "01 04 0000000000000007 0000000000000000 0000000000000001 0000000000000000 00000001 0000000000000001 00", decodeBatchRequest},
 		{"call 0", "01 04 0000000000000007 0000000000000001 0000000000000000 0000000000000000 00000001 0000000000000001 00", decodeBatchRequest},
 		{"a call that is acknowledged", "01 04 0000000000000007 0000000000000001 0000000000000002 0000000000000002 00000001 0000000000000001 00", decodeBatchRequest},

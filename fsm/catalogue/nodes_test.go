@@ -207,10 +207,11 @@ func TestThePlanIsDrivenByCommands(t *testing.T) {
 		catalogue.AppendRemoveNode(nil, "n1", "n4"),
 		catalogue.AppendRemoveNode(nil, "n2", ""))
 	for {
-		mv, ok := c.Map().NextMove()
-		if !ok {
+		planned := c.Map().Plan(sharding.Situation{})
+		if len(planned) == 0 {
 			break
 		}
+		mv := planned[0]
 		epoch := c.Map().Epoch
 		next(catalogue.AppendMove(nil, epoch, mv), catalogue.AppendMoved(nil, epoch+1, mv.Shard))
 	}

@@ -30,6 +30,7 @@ const (
 	tagResult     byte = 20
 	tagResultRing byte = 21
 	tagHealth     byte = 22
+	tagBeforeHeal byte = 23
 )
 
 // metaKey returns the disk key of a row of the catalogue.
@@ -54,6 +55,9 @@ type State struct {
 	Version int // the cluster's format version
 	Buckets int // the number of buckets
 
+	// BeforeHeal is the map to which the replicas return after a heal, or nil; see AppendGathered.
+	BeforeHeal *sharding.Map
+
 	// The newest ids that were assigned. They have no rows: package fsm stores them in its record.
 	LastBucket uint64 // without the bit for hash tags
 	LastClient uint64
@@ -68,14 +72,11 @@ type Result = logentry.Result
 
 // Load reads the state from the catalogue's rows. The caller fills in LastBucket and LastClient.
 func Load(from pebble.Reader) (s State, err error) {
-	b, err := pebblerow.Get(from, metaKey(tagMap, ""))
-	if err != nil {
+	if s.Map, err = readMap(from, tagMap); err != nil {
 		return State{}, err
 	}
-	if b != nil {
-		if s.Map, err = sharding.DecodeMap(b); err != nil {
-			return State{}, fmt.Errorf("fsm: the map of the catalogue: %w", err)
-		}
+	if s.BeforeHeal, err = readMap(from, tagBeforeHeal); err != nil {
+		return State{}, err
 	}
 	if s.Version, err = readVersion(from); err != nil {
 		return State{}, err
@@ -93,6 +94,19 @@ func Load(from pebble.Reader) (s State, err error) {
 		return State{}, err
 	}
 	return s, nil
+}
+
+// readMap returns the map in a row, or nil if the row does not exist.
+func readMap(from pebble.Reader, tag byte) (*sharding.Map, error) {
+	b, err := pebblerow.Get(from, metaKey(tag, ""))
+	if err != nil || b == nil {
+		return nil, err
+	}
+	m, err := sharding.DecodeMap(b)
+	if err != nil {
+		return nil, fmt.Errorf("fsm: the map of the catalogue: %w", err)
+	}
+	return m, nil
 }
 
 // Apply applies the command of the log entry with the given index, and writes its rows to b. The batch must be
@@ -127,8 +141,12 @@ func (s *State) Apply(b *pebble.Batch, index uint64, kind kv.Kind, body *kv.Deco
 		return s.nodeZone(b, body)
 	case kv.KindHealth:
 		return s.changeHealth(b, body)
+	case kv.KindGathered:
+		return s.gathered(b, body)
 	case kv.KindRegroup:
 		return s.regroup(b, body)
+	case kv.KindReplicas:
+		return s.setReplicas(b, body)
 	case kv.KindReserve:
 		return s.reserve(b, body)
 	case kv.KindPublish:
@@ -183,6 +201,9 @@ func (s *State) setMap(b *pebble.Batch, m *sharding.Map) error {
 		if err := s.setHealth(b, v, s.index); err != nil {
 			return err
 		}
+	}
+	if err := s.expireBeforeHeal(b); err != nil {
+		return err
 	}
 	return b.Set(metaKey(tagMap, ""), m.Append(nil), nil)
 }

@@ -41,6 +41,11 @@ func (s *State) nodeZone(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 	case known.Storage != storage:
 		return Result{Err: fmt.Errorf("%w: node %q with storage %016x, want %016x", kv.ErrAccessDenied, id, storage, known.Storage)}, nil
 	}
+	if s.zoneChangesSets(id, zone) {
+		if result, err := s.regroup(b, body); err != nil || result.Err != nil {
+			return result, err
+		}
+	}
 	return Result{}, s.setZone(b, id, zone)
 }
 

@@ -179,6 +179,8 @@ func TestUsers(t *testing.T) {
 		{"POST", "/v1/buckets/tagged:set-many", 403},
 		{"POST", "/v1/buckets/tagged:delete-many", 403},
 		{"POST", "/v1/buckets/tagged:increment", 403},
+		{"POST", "/v1/buckets/tagged:increment-many", 403},
+		{"POST", "/v1/buckets/tagged:compare-and-swap-many", 403},
 		{"POST", "/v1/buckets/tagged:change", 403},
 		{"PUT", "/v1/buckets/tagged/keys/k", 403},
 		{"DELETE", "/v1/buckets/tagged/keys/k", 403},

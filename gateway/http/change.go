@@ -12,7 +12,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// Increment is the body of :increment.
+// Increment is the body of :increment, and one element of :increment-many.
 type Increment struct {
 	Key   *string `json:"key"`
 	Delta *int64  `json:"delta,omitempty" doc:"The number to add; default 1."`
@@ -28,22 +28,19 @@ func increment(c *request) error {
 	if err := c.decode(&q); err != nil {
 		return err
 	}
-	if q.Key == nil {
-		return errNoKey
-	}
-	delta := int64(1)
-	if q.Delta != nil {
-		delta = *q.Delta
+	key, n, err := q.parse()
+	if err != nil {
+		return err
 	}
 	var sum int64
-	err := c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
-		sum, err = c.writes().Increment(ctx, bucket, *q.Key, delta)
+	err = c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
+		sum, err = c.writes().Increment(ctx, bucket, key, n.Delta)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	c.countKey(*q.Key, true, 0)
+	c.countKey(key, true, 0)
 	return c.ok(Sum{sum})
 }
 

@@ -24,7 +24,7 @@ const (
 	idempotencyHeader = "Idempotency-Key"
 	replayedHeader    = "Idempotent-Replayed"
 	maxIdempotencyKey = 255
-	// maxStoredResponse limits a receipt. Only problems that list many keys are larger, and a repetition finds them again.
+	// maxStoredResponse limits a stored problem. Only problems that list many keys are larger, and a repetition finds them again.
 	maxStoredResponse = 2 << 10
 )
 
@@ -110,7 +110,7 @@ func (c *request) runOnce(operation *operation) error {
 	ctx, cancel := context.WithTimeout(c.h.ctx, c.h.cfg.Timeout)
 	defer cancel()
 	if err == nil || response.Problem.Status < http.StatusInternalServerError {
-		if stored, err := json.Marshal(response); err == nil && len(stored) <= maxStoredResponse {
+		if stored, err := json.Marshal(response); err == nil && (response.Problem == nil || len(stored) <= maxStoredResponse) {
 			c.attempt.Finish(ctx, stored)
 		}
 	} else if response.Problem.Status == http.StatusGatewayTimeout {
@@ -136,6 +136,9 @@ func (c *request) beginAttempt(operation *operation, key string, body []byte) (e
 		return c.h.cfg.Store.Buckets.OpenBucket(ctx, c.bucket) // not the cached ID: a call's number fits only one bucket
 	}
 	receipts, fingerprint := c.h.cfg.Store.Receipts, c.fingerprint(body)
+	if operation.perKey {
+		receipts = receipts.WithResults(min(maxElements(body), c.h.cfg.Limits.BatchKeys))
+	}
 	for {
 		c.attempt, err = receipts.Begin(ctx, key, fingerprint, findBucket)
 		if !errors.Is(err, kv.ErrNoSuchStore) {

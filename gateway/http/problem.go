@@ -22,6 +22,7 @@ type Problem struct {
 	Expired    int       `json:"expired,omitempty" doc:"Of set-many: how many pairs were skipped because they had already expired."`
 	Unread     bool      `json:"unread,omitempty" doc:"Of set-many: the body was not read to its end. The remaining pairs are neither applied nor counted."`
 	Failed     []Outcome `json:"failed,omitempty" doc:"Of a batch: the keys among the first ones that were not applied, or may not have been."`
+	Results    []Result  `json:"results,omitempty" doc:"For a batch of swaps or increments that was sent: the result of each element."`
 }
 
 // Outcome says what happened to a key that may not have been written.

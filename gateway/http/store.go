@@ -17,6 +17,7 @@ type Store struct {
 	Reading func(level kv.Level, aged func(age time.Duration)) Reads
 	Write   writes
 	Change  changes
+	Update  updates
 	Buckets buckets
 	// Receipts applies writes with an Idempotency-Key once.
 	Receipts *coordinator.Receipts
@@ -41,6 +42,11 @@ type writes interface {
 type changes interface {
 	Change(ctx context.Context, bucket uint64, changes []kv.Change) (uint64, error)
 	ChangeMany(ctx context.Context, bucket uint64, changes []kv.Change) error
+}
+
+type updates interface {
+	CompareAndSwapMany(ctx context.Context, bucket uint64, changes []kv.Change) ([]kv.SwapResult, error)
+	IncrementMany(ctx context.Context, bucket uint64, increments []kv.Increment, ttl time.Duration) ([]kv.IncrementResult, error)
 }
 
 type buckets interface {
@@ -80,7 +86,7 @@ func Over(c *coordinator.Coordinator) Store {
 			}
 			return coordinator.NewGatewayReader(c.Reading(level, aged))
 		},
-		Write: coordinator.NewGatewayWriter(c, sessions), Change: sessions, Buckets: c, Receipts: c.NewReceipts(),
+		Write: coordinator.NewGatewayWriter(c, sessions), Change: sessions, Update: sessions, Buckets: c, Receipts: c.NewReceipts(),
 		Watch: func(ctx context.Context, o watch.Options) (Watcher, error) {
 			return c.Watch(ctx, o)
 		},
@@ -101,6 +107,14 @@ func (c *request) changes() changes {
 		return c.attempt
 	}
 	return c.h.cfg.Store.Change
+}
+
+// updates returns where the request's batch of swaps or increments goes.
+func (c *request) updates() updates {
+	if c.attempt != nil {
+		return c.attempt
+	}
+	return c.h.cfg.Store.Update
 }
 
 // buckets returns where the request creates a bucket or sets its options.

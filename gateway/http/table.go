@@ -19,6 +19,7 @@ type operation struct {
 	action  string  // its name in the audit trail; empty: it is not audited
 	public  bool
 	long    bool // has no overall time limit
+	perKey  bool // is a write with a result for each key
 	params  []*parameter
 	body    any // a value of the JSON body's type; []byte: raw bytes; nil: no body
 	answers []answer
@@ -119,6 +120,20 @@ var table = map[string]map[string]*operation{
 		http.MethodPost: {
 			id: "increment", summary: "Adds to the number stored in a key. A missing key counts as 0.", role: kv.RoleWrite, run: increment, params: []*parameter{idempotent}, body: Increment{},
 			answers: []answer{{status: http.StatusOK, says: "The sum.", body: Sum{}}},
+		},
+	},
+	bucketPath + ":increment-many": {
+		http.MethodPost: {
+			id: "incrementMany", summary: "Adds to many numbers, each on its own. A missing key counts as 0, and only such a key gets the TTL.",
+			role: kv.RoleWrite, run: incrementMany, long: true, perKey: true, params: []*parameter{ttl, idempotent}, body: []Increment{},
+			answers: []answer{{status: http.StatusOK, says: "The sum or error of each increment.", body: Results{}}},
+		},
+	},
+	bucketPath + ":compare-and-swap-many": {
+		http.MethodPost: {
+			id: "compareAndSwapMany", summary: "Sets each key that has the expected version. A conflict affects no other key.",
+			role: kv.RoleWrite, run: compareAndSwapMany, long: true, perKey: true, params: []*parameter{ttl, idempotent}, body: []Swap{},
+			answers: []answer{{status: http.StatusOK, says: "The new version or conflict of each swap.", body: Results{}}},
 		},
 	},
 	bucketPath + ":change": {

@@ -6,11 +6,11 @@
 // A call of a Group has one key. If fewer than AtOnce runs with that key are in progress, the call
 // runs at once, in the caller's goroutine and context. Otherwise it waits until the next of them ends,
 // and then runs together with all other waiting calls. When the waiting calls reach the size Full they
-// run at once, and no call waits longer than MaxWait.
+// run at once, and no call waits longer than MaxWait. While a key is Congested, AtOnce counts as 1.
 //
-// If Gathers is true for a key and its callers call in a loop, they are kept in step: runs follow one another, and
-// each waits for the callers of the previous one. The runs of all such keys begin together, and a Caller waits no longer
-// than the longest MaxWait of its keys. Such runs also follow one another while they are Congested.
+// A run that several Callers share takes all AtOnce places, and lasts until these callers have the results for their
+// other keys too. While a key is Congested, so does the run of a single Caller. Callers in a loop thus stay together,
+// although no call ever waits for one that has not been made.
 //
 // With AtOnce 1, and without Full and MaxWait, the runs with a key follow one another, and calls
 // keep their order.

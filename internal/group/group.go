@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -26,35 +27,29 @@ type Group[K comparable, In, Out any] struct {
 	Full   int // total size at which waiting calls run without waiting any longer; 0: no limit
 	// MaxWait returns the longest that a call waits while some runs are in progress. It must not block. nil: no limit.
 	MaxWait func(key K, running int) time.Duration
-	// Gathers reports whether runs with a key cost so much more than their calls that callers who call in a loop
-	// should keep in step (gather.go). It may be nil, and requires MaxWait and Caller.
-	Gathers func(key K) bool
-	// Caller returns who makes a call with such a key.
-	Caller func(in In) *Caller
-	// Congested reports whether a second run with such a key would only queue behind the first. It may be nil.
+	// Congested reports whether a second run with a key would only queue behind the first. It may be nil.
 	Congested func(key K) bool
+	// Caller returns who makes a call, or nil if runs need not wait for it. It may be nil, and requires MaxWait.
+	Caller func(in In) *Caller
 
-	mu        sync.Mutex // guards the fields below, and everything that they refer to
-	queues    map[K]*queue[In, Out]
-	spare     []*queue[In, Out] // idle queues, kept because a lone caller needs a new one for each call
-	gathering gathering
+	mu     sync.Mutex // guards the fields below, and everything that they refer to
+	queues map[K]*queue[In, Out]
+	spare  []*queue[In, Out] // idle queues, kept because a lone caller needs a new one for each call
 }
 
 // queue holds the runs with one key.
 type queue[In, Out any] struct {
-	running int // number of runs in progress
-	awaited int // how many of them waiting calls wait for
-	age     int // incremented when calls stop waiting for the runs in progress
-	next    *run[In, Out]
-	gathers bool
-	stalled bool // set while its runs take so long that other keys don't wait for them
+	running  int // number of runs in progress
+	answered int // how many of them only wait for their Callers
+	awaited  int // the places, out of AtOnce, of the runs that waiting calls wait for
+	age      int // incremented when calls stop waiting for the runs in progress
+	next     *run[In, Out]
 }
 
 // ticket describes a run in progress.
 type ticket struct {
-	queueAge, gatheringAge int // the ages when it began
-	calls, weight          int
-	awaited                bool // set if it counts in gathering.awaited
+	age, places int  // the queue's age when the run began, and what it added to queue.awaited
+	answered    bool // set if it counts in queue.answered
 }
 
 // run is a set of calls that share a run, or wait for it.
@@ -63,7 +58,6 @@ type run[In, Out any] struct {
 	size    int
 	present int           // number of callers that have not left
 	late    *time.Timer   // ends the wait after MaxWait; may be nil
-	due     time.Time     // when late fires
 	end     func()        // cancels the run; nil while it waits
 	done    chan struct{} // closed when err and the out fields of the calls are set
 	err     error
@@ -72,15 +66,15 @@ type run[In, Out any] struct {
 type call[In, Out any] struct {
 	in     In
 	size   int
-	caller *Caller // nil unless its key gathers
+	caller *Caller // may be nil
 	out    Out
 }
 
 // Do runs a call, alone or together with others. It returns the error of Run, ErrNotRun or ErrLeft.
 func (g *Group[K, In, Out]) Do(ctx context.Context, key K, in In, size int) (out Out, err error) {
-	r, c, t := g.join(key, in, size)
+	r, c, age := g.join(key, in, size)
 	if r == nil {
-		defer func() { g.ended(key, t, err) }()
+		defer g.endOwn(key, ticket{age: age, places: 1}, in)
 		all, err := g.Run(ctx, key, []In{in}, true)
 		if err != nil {
 			return out, err
@@ -97,56 +91,61 @@ func (g *Group[K, In, Out]) Do(ctx context.Context, key K, in In, size int) (out
 	return c.out, r.err
 }
 
+// endOwn ends a run in its caller's goroutine.
+func (g *Group[K, In, Out]) endOwn(key K, t ticket, in In) {
+	if c := g.callerOf(in); g.awaitsAlone(key, c) {
+		go g.endAfterCallers(key, g.noteAnswered(key, t), &call[In, Out]{caller: c})
+		return
+	}
+	g.ended(key, t)
+}
+
+// awaitsAlone reports whether even a run of one call lasts until its Caller is done. Otherwise the fastest of a busy
+// process's keys would get a run for nearly every call.
+func (g *Group[K, In, Out]) awaitsAlone(key K, c *Caller) bool {
+	return c != nil && c.calls > 1 && g.congested(key)
+}
+
+func (g *Group[K, In, Out]) callerOf(in In) *Caller {
+	if g.Caller == nil {
+		return nil
+	}
+	return g.Caller(in)
+}
+
+func (g *Group[K, In, Out]) congested(key K) bool { return g.Congested != nil && g.Congested(key) }
+
 // join adds a call to the waiting ones. It returns nil if the call may run at once; then ended must
 // be called after it.
-func (g *Group[K, In, Out]) join(key K, in In, size int) (r *run[In, Out], c *call[In, Out], t ticket) {
+func (g *Group[K, In, Out]) join(key K, in In, size int) (r *run[In, Out], c *call[In, Out], age int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	q := g.queues[key]
 	if q == nil {
 		q = g.newQueue(key)
 	}
-	var caller *Caller
-	if q.gathers {
-		caller = g.Caller(in)
-		if pauseEnded := g.gathering.noteCall(caller); pauseEnded {
-			defer g.beginGathered() // after this call has joined
-		}
-	}
-	if (q.next == nil || g.inStep(q)) && g.hasRoom(key, q, caller) {
-		return nil, nil, g.count(q, 1, caller.weight())
+	if q.next == nil && g.hasRoom(key, q) {
+		return nil, nil, q.count(1)
 	}
 	if q.next == nil {
 		q.next = g.newRun(key, q)
 	}
-	r, c = q.next, &call[In, Out]{in: in, size: size, caller: caller}
-	if q.gathers {
-		caller.mayWait(g.MaxWait(key, q.running))
-		if caller.due.Before(r.due) {
-			r.setDue(caller.due)
-		}
-	}
+	r, c = q.next, &call[In, Out]{in: in, size: size, caller: g.callerOf(in)}
+	c.caller.addWaiting(1)
 	r.calls = append(r.calls, c)
 	r.present++
 	r.size += size
-	g.advance(key, q)
-	if q.next == r && g.Full > 0 && r.size >= g.Full {
+	if g.Full > 0 && r.size >= g.Full {
 		g.begin(key, q)
 	}
-	return r, c, ticket{}
+	return r, c, 0
 }
 
-// count records that a run begins. The caller holds mu.
-func (g *Group[K, In, Out]) count(q *queue[In, Out], calls, weight int) ticket {
+// count records that a run begins, and returns the queue's age. The caller holds Group.mu.
+func (q *queue[In, Out]) count(places int) (age int) {
 	q.running++
-	q.awaited++
-	t := ticket{queueAge: q.age, gatheringAge: g.gathering.age, calls: calls, weight: weight}
-	// During a pause, a full run begins early. Its callers may still wait for other keys.
-	t.awaited = q.gathers && !q.stalled && (!g.inStep(q) || g.gathering.pause == nil)
-	if t.awaited {
-		g.gathering.awaited++
-	}
-	return t
+	q.awaited += places
+	return q.age
 }
 
 // newQueue adds the queue of a key. The caller holds mu.
@@ -160,7 +159,6 @@ func (g *Group[K, In, Out]) newQueue(key K) *queue[In, Out] {
 	last := len(g.spare) - 1
 	q := g.spare[last]
 	g.spare = g.spare[:last]
-	*q = queue[In, Out]{gathers: g.Gathers != nil && g.Gathers(key)}
 	g.queues[key] = q
 	return q
 }
@@ -168,45 +166,25 @@ func (g *Group[K, In, Out]) newQueue(key K) *queue[In, Out] {
 // newRun returns a run that waits for calls. The caller holds mu.
 func (g *Group[K, In, Out]) newRun(key K, q *queue[In, Out]) *run[In, Out] {
 	r := &run[In, Out]{done: make(chan struct{})}
-	if q.gathers {
-		g.gathering.waiting++
-	}
 	if g.MaxWait != nil {
-		wait := g.MaxWait(key, q.running)
-		r.late, r.due = time.AfterFunc(wait, func() { g.hurry(key, r) }), time.Now().Add(wait)
+		r.late = time.AfterFunc(g.MaxWait(key, q.running-q.answered), func() { g.hurry(key, r) })
 	}
 	return r
 }
 
-func (r *run[In, Out]) setDue(due time.Time) {
-	r.due = due
-	r.late.Reset(time.Until(due))
-}
-
-// takeNext closes the waiting run to further calls, and returns it. The caller holds mu.
-func (g *Group[K, In, Out]) takeNext(q *queue[In, Out]) *run[In, Out] {
+// takeNext closes the waiting run to further calls, and returns it. The caller holds Group.mu.
+func (q *queue[In, Out]) takeNext() *run[In, Out] {
 	r := q.next
 	q.next = nil
 	if r.late != nil {
 		r.late.Stop()
 	}
-	if q.gathers {
-		g.gathering.waiting--
-	}
 	return r
 }
 
-func (g *Group[K, In, Out]) inStep(q *queue[In, Out]) bool {
-	return q.gathers && !q.stalled && g.gathering.inStep()
-}
-
-// hasRoom reports whether another run with a key may begin by itself. c is nil for a run of waiting calls.
-// The caller holds mu.
-func (g *Group[K, In, Out]) hasRoom(key K, q *queue[In, Out], c *Caller) bool {
-	switch {
-	case g.inStep(q):
-		return c != nil && c == g.gathering.opener && g.gathering.pause == nil
-	case q.gathers && g.Congested != nil && g.Congested(key):
+// hasRoom reports whether another run with a key may begin. The caller holds mu.
+func (g *Group[K, In, Out]) hasRoom(key K, q *queue[In, Out]) bool {
+	if g.congested(key) {
 		return q.awaited == 0
 	}
 	return q.awaited < g.AtOnce
@@ -214,14 +192,21 @@ func (g *Group[K, In, Out]) hasRoom(key K, q *queue[In, Out], c *Caller) bool {
 
 // begin runs the waiting calls. The caller holds mu.
 func (g *Group[K, In, Out]) begin(key K, q *queue[In, Out]) {
-	r := g.takeNext(q)
-	weight := 0
-	for _, c := range r.calls {
-		weight += c.caller.weight()
-	}
+	r := q.takeNext()
 	ctx, end := context.WithCancel(context.Background())
 	r.end = end
-	go g.run(ctx, key, g.count(q, len(r.calls), weight), r)
+	for _, c := range r.calls {
+		c.caller.addWaiting(-1)
+	}
+	places := 1
+	if r.hasSeveralCallers() {
+		places = g.AtOnce
+	}
+	go g.run(ctx, key, ticket{age: q.count(places), places: places}, r)
+}
+
+func (r *run[In, Out]) hasSeveralCallers() bool {
+	return len(r.calls) > 1 && r.calls[0].caller != nil
 }
 
 func (g *Group[K, In, Out]) run(ctx context.Context, key K, t ticket, r *run[In, Out]) {
@@ -231,7 +216,11 @@ func (g *Group[K, In, Out]) run(ctx context.Context, key K, t ticket, r *run[In,
 		in[i] = c.in
 	}
 	out, err := g.Run(ctx, key, in, false)
-	g.ended(key, t, err)
+	if r.hasSeveralCallers() || g.awaitsAlone(key, r.calls[0].caller) {
+		defer g.endAfterCallers(key, g.noteAnswered(key, t), r.calls...)
+	} else {
+		g.ended(key, t)
+	}
 	r.err = err
 	if err == nil {
 		for i, c := range r.calls {
@@ -241,61 +230,53 @@ func (g *Group[K, In, Out]) run(ctx context.Context, key K, t ticket, r *run[In,
 	close(r.done)
 }
 
-// ended records that a run has ended, and begins those that may follow.
-func (g *Group[K, In, Out]) ended(key K, t ticket, err error) {
+// noteAnswered records that a run only waits for its Callers.
+func (g *Group[K, In, Out]) noteAnswered(key K, t ticket) ticket {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.queues[key].answered++
+	t.answered = true
+	return t
+}
+
+// endAfterCallers ends a run once its callers are done. If it ended at once, callers in a loop would just miss the next
+// run, and form two sets that take turns. That doubles the number of runs.
+func (g *Group[K, In, Out]) endAfterCallers(key K, t ticket, calls ...*call[In, Out]) {
+	for _, c := range calls {
+		c.caller.await()
+	}
+	runtime.Gosched() // callers that are ready to run go first,
+	runtime.Gosched() // and so do the goroutines that they start for their other keys
+	g.ended(key, t)
+}
+
+// ended records that a run has ended, and begins the next one.
+func (g *Group[K, In, Out]) ended(key K, t ticket) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	q := g.queues[key]
 	q.running--
-	if t.queueAge == q.age {
-		q.awaited--
+	if t.answered {
+		q.answered--
 	}
-	q.stalled = q.stalled && q.running > q.awaited
-	if q.gathers {
-		g.gathering.noteEnd(t)
+	if t.age == q.age {
+		q.awaited -= t.places
 	}
-	if q.gathers && err == nil { // after an error, the callers will not return soon
-		g.expect(key, t)
-	}
-	g.advance(key, q)
-	g.forgetIfIdle(key, q)
-}
-
-// advance begins the waiting runs that have room after a change to a queue. The caller holds mu.
-func (g *Group[K, In, Out]) advance(key K, q *queue[In, Out]) {
-	if q.gathers && g.gathering.inStep() {
-		g.beginGathered()
-	}
-	if q.next != nil && g.hasRoom(key, q, nil) {
+	if q.next != nil && g.hasRoom(key, q) {
 		g.begin(key, q)
 	}
-}
-
-// forgetIfIdle removes the queue of a key without calls. The caller holds mu.
-func (g *Group[K, In, Out]) forgetIfIdle(key K, q *queue[In, Out]) {
-	if q.running == 0 && q.next == nil {
+	if q.running == 0 {
 		delete(g.queues, key)
 		g.spare = append(g.spare, q)
 	}
 }
 
-// hurry begins a run that has waited too long, and those that are in step with it. From then on, later calls
-// do not wait for the runs that are currently in progress either.
+// hurry begins a run that has waited too long. From then on, later calls do not wait for the runs that are
+// currently in progress either.
 func (g *Group[K, In, Out]) hurry(key K, r *run[In, Out]) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	q := g.queues[key]
-	if q == nil || q.next != r {
-		return
-	}
-	if g.inStep(q) {
-		if due := r.firstDue(); time.Now().Before(due) {
-			r.setDue(due)
-			return
-		}
-		g.stopWaiting()
-	}
-	if q.next == r {
+	if q := g.queues[key]; q != nil && q.next == r {
 		q.age++
 		q.awaited = 0
 		g.begin(key, q)
@@ -315,10 +296,9 @@ func (g *Group[K, In, Out]) leave(key K, r *run[In, Out], c *call[In, Out]) erro
 	if r.end == nil {
 		r.calls = slices.DeleteFunc(r.calls, func(other *call[In, Out]) bool { return other == c })
 		r.size -= c.size
+		c.caller.addWaiting(-1)
 		if r.present == 0 {
-			q := g.queues[key]
-			g.takeNext(q)
-			g.forgetIfIdle(key, q)
+			g.queues[key].takeNext()
 		}
 		return ErrNotRun
 	}

@@ -73,7 +73,7 @@ func TestBadPatchesAreRefused(t *testing.T) {
 		"unexpected line":    {header + added},
 		"never compares":     {firstHunk + "-once()\n"},
 		"unknown field":      {"A bug.\n\nTests: p TestF\n\n"},
-		"want either":        {"A bug.\n\nPace: 5\n\n"},
+		"or both":            {"A bug.\n\nPace: 5\n\n"},
 	} {
 		if _, err := patchExample(t, patches...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)

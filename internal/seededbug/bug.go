@@ -75,8 +75,8 @@ func parse(name, text string) (*Bug, error) {
 			return nil, err
 		}
 	}
-	if (b.Test == "") == (b.Checks == nil) {
-		return nil, errors.New(`want either "Test: PACKAGE NAME" or "Checks: NAMES"`)
+	if b.Test == "" && b.Checks == nil {
+		return nil, errors.New(`want "Test: PACKAGE NAME", "Checks: NAMES" or both`)
 	}
 	if !strings.Contains(diff, strconv.Quote(name)) {
 		return nil, fmt.Errorf("the diff never compares mutant with %q", name)

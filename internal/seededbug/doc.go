@@ -21,7 +21,7 @@
 //	+		s.calls[at].next = entry
 //	 	case entry < next:
 //
-// A bug has either the field Test, for `make sim-mutants`, or Checks, for `make jepsen-mutants`.
+// A bug has the field Test, for `make sim-mutants`, or Checks, for `make jepsen-mutants`, or both.
 // [Bug] describes all fields. To continue a list on another line, repeat its field.
 //
 // Hunks have no line numbers. Their context and removed lines must occur exactly once in the

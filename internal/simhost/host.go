@@ -27,12 +27,16 @@ type Network interface {
 	ListenPacket(address string) (net.PacketConn, error)
 }
 
-// Disk decides how operations on tables and on the journal end. The files themselves are real.
+// Disk decides how operations on the store and on the logs end, and tracks what is not synced. The files themselves are real.
 type Disk interface {
 	// BeforeRead returns the error of a read, or nil to let it happen.
 	BeforeRead(path string, offset int64, bytes int) error
 	// BeforeGrow returns the error of a write that takes more space, or nil to let it happen.
 	BeforeGrow(bytes int64) error
+	// BeforeWrite announces a write, which a power cut may undo until the file is synced.
+	BeforeWrite(path string, offset int64, bytes int)
+	// SyncFile calls sync, which makes the earlier writes to a file durable unless it fails.
+	SyncFile(path string, sync func() error) error
 	// BeforeSync waits for as long as a sync takes.
 	BeforeSync()
 	// Usage replaces diskspace.Of.

@@ -18,6 +18,7 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/sharding"
 )
 
 // TestPods takes a StatefulSet from its first pods through restarts, scaling and eviction to a lost volume.
@@ -130,7 +131,7 @@ func (k *kubernetes) awaitBalance(l *load, nodes int) {
 	for {
 		m, err := l.clients[0].Nodes(ctx)
 		testkit.Must(k.t, err)
-		if _, wanted := m.NextMove(); len(m.Nodes) == nodes && !wanted && m.Moving() == nil && m.Splitting() == nil && m.MissingShards() == 0 {
+		if wanted := len(m.Plan(sharding.Situation{})) > 0; len(m.Nodes) == nodes && !wanted && m.Moving() == nil && m.Splitting() == nil && m.MissingShards() == 0 {
 			break
 		}
 		<-time.After(50 * time.Millisecond) // polls real processes

@@ -92,8 +92,8 @@ func Still(m *sharding.Map) error {
 	if g := m.Moving(); g != nil {
 		return fmt.Errorf("shard %d is being moved", g.Shard)
 	}
-	if move, wanted := m.NextMove(); wanted {
-		return fmt.Errorf("shard %d is to be moved", move.Shard)
+	if moves := m.Plan(sharding.Situation{}); len(moves) > 0 {
+		return fmt.Errorf("shard %d is to be moved", moves[0].Shard)
 	}
 	return nil
 }

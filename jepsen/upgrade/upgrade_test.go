@@ -75,6 +75,9 @@ func TestReleases(t *testing.T) {
 			if release == "6c56f53a" && !testing.Short() { // the last one without copysets
 				t.Run("Regroup", p.regroup)
 			}
+			if (release == testbed.Releases[0] || release == "af73156a") && !testing.Short() { // the first and last with a fixed number
+				t.Run("Replicas", p.replicas)
+			}
 			if formats[release] >= formats[unbounded] && !testing.Short() {
 				t.Run("MixedFounders", p.mixedFounders)
 				t.Run("HeldFormat", p.heldFormat)

@@ -34,6 +34,7 @@ type Counters struct {
 	Pace time.Duration
 
 	begun, made, again atomic.Int64
+	hasBatches         atomic.Bool // an IncrementMany has succeeded
 }
 
 func counterKey(i int) string { return fmt.Sprintf("counter-%d", i) }
@@ -62,7 +63,7 @@ func (c *Counters) count(ctx, running context.Context, one *caller) error {
 			return context.Cause(ctx)
 		}
 		key := counterKey(int(n) % counters)
-		if err := c.increment(ctx, one, key); err != nil {
+		if err := c.increment(ctx, one, key, n%3 == 0); err != nil {
 			return fmt.Errorf("increment of %s: %w", key, err)
 		}
 		c.made.Add(1)
@@ -73,13 +74,12 @@ func (c *Counters) count(ctx, running context.Context, one *caller) error {
 }
 
 // increment adds 1, and retries until the outcome is known.
-func (c *Counters) increment(ctx context.Context, one *caller, key string) error {
+func (c *Counters) increment(ctx context.Context, one *caller, key string, inBatch bool) error {
 	settling, cancel := context.WithTimeout(ctx, settleTime)
 	defer cancel()
 	for settling.Err() == nil {
 		err := within(settling, counterCall, func(ctx context.Context) error {
-			_, err := one.route.Bucket.Increment(ctx, key, 1)
-			return err
+			return c.addOne(ctx, one, key, inBatch)
 		})
 		for retryable(err) && settling.Err() == nil {
 			c.again.Add(1)

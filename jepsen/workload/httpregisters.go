@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -94,4 +95,61 @@ func (c *httpCaller) Increment(ctx context.Context, key string, delta int64) (in
 	var sum struct{ Value int64 }
 	err := json.Unmarshal([]byte(r.response.body), &sum)
 	return sum.Value, err
+}
+
+// CompareAndSwapMany sets the keys that have their versions.
+func (c *httpCaller) CompareAndSwapMany(ctx context.Context, swaps []kv.Swap) ([]kv.SwapResult, error) {
+	elements := make([]string, len(swaps))
+	for i, s := range swaps {
+		elements[i] = fmt.Sprintf(`{"key":%q,"if_version":%d,"value":%q}`, s.Key, s.Version, s.Value)
+	}
+	got, err := c.writeEach(ctx, ":compare-and-swap-many", elements)
+	results := make([]kv.SwapResult, len(got))
+	for i, r := range got {
+		results[i] = kv.SwapResult{Version: r.Version, Err: r.err()}
+	}
+	return results, err
+}
+
+// IncrementMany adds to counters.
+func (c *httpCaller) IncrementMany(ctx context.Context, increments []kv.Increment) ([]kv.IncrementResult, error) {
+	elements := make([]string, len(increments))
+	for i, one := range increments {
+		elements[i] = fmt.Sprintf(`{"key":%q,"delta":%d}`, one.Key, one.Delta)
+	}
+	got, err := c.writeEach(ctx, ":increment-many", elements)
+	results := make([]kv.IncrementResult, len(got))
+	for i, r := range got {
+		results[i] = kv.IncrementResult{Sum: r.Value, Err: r.err()}
+	}
+	return results, err
+}
+
+// httpResult is the result of one key in a batch.
+type httpResult struct {
+	Version uint64
+	Value   int64
+	Code    string // empty or "conflict"
+}
+
+func (r httpResult) err() error {
+	if r.Code != "" {
+		return kv.ErrConflict
+	}
+	return nil
+}
+
+// writeEach sends a batch of JSON objects, and returns a result for each.
+func (c *httpCaller) writeEach(ctx context.Context, path string, elements []string) ([]httpResult, error) {
+	r := &httpRequest{method: http.MethodPost, path: path, body: "[" + strings.Join(elements, ",") + "]"}
+	if err := c.write(ctx, r); err != nil {
+		return nil, err
+	}
+	var got struct{ Results []httpResult }
+	err := json.Unmarshal([]byte(r.response.body), &got)
+	unexpected := func(r httpResult) bool { return r.Code != "" && r.Code != "conflict" }
+	if err != nil || len(got.Results) != len(elements) || slices.ContainsFunc(got.Results, unexpected) {
+		return nil, fmt.Errorf("%w: %s %s: %+v", errWrongResponse, path, r.body, *r.response)
+	}
+	return got.Results, nil
 }

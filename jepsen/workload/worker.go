@@ -90,8 +90,12 @@ func (w *worker) call(ctx context.Context, route Route) error {
 		return w.set(ctx, route, many)
 	case n < 83:
 		return w.delete(ctx, route, many)
+	case n < 86 && route.redis == nil:
+		return w.swapMany(ctx, route, many)
 	case n < 91:
 		return w.swap(ctx, route, one[0])
+	case n < 94 && route.redis == nil:
+		return w.incrementMany(ctx, route, w.counters.pick(w.rand, counterCount/2))
 	default:
 		return w.count(ctx, route, w.counters.pick(w.rand, 1)[0])
 	}
@@ -162,20 +166,25 @@ func (w *worker) hasRead(name string, route Route, err error, operations ...chec
 	return nil
 }
 
-// swap reads a key's version and replaces its value by a unique one.
-func (w *worker) swap(ctx context.Context, route Route, key string) error {
+func (w *worker) getVersion(ctx context.Context, route Route, key string) (check.Operation, error) {
 	op := check.Operation{Kind: check.Get, Key: key, Call: w.history.Now()}
 	value, version, found, err := route.calls().GetVersion(ctx, key)
 	op.Return = w.history.Now()
 	op.Value = string(value)
 	op.Found = found
 	op.Version = version
-	if err := w.hasRead("get-version", route, err, op); err != nil {
+	return op, w.hasRead("get-version", route, err, op)
+}
+
+// swap reads a key's version and replaces its value by a unique one.
+func (w *worker) swap(ctx context.Context, route Route, key string) error {
+	op, err := w.getVersion(ctx, route, key)
+	if err != nil {
 		return err
 	}
-	swap := check.Operation{Kind: check.Swap, Key: key, Found: found, Expect: op.Value, Value: w.newValue()}
+	swap := check.Operation{Kind: check.Swap, Key: key, Found: op.Found, Expect: op.Value, Value: w.newValue()}
 	call := w.history.Now()
-	swap.Version, err = route.calls().CompareAndSwap(ctx, key, version, []byte(swap.Value))
+	swap.Version, err = route.calls().CompareAndSwap(ctx, key, op.Version, []byte(swap.Value))
 	if errors.Is(err, kv.ErrConflict) && !errors.Is(err, kv.ErrUnknown) {
 		swap.Kind = check.Conflict
 		swap.Call = call

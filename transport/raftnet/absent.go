@@ -2,7 +2,6 @@ package raftnet
 
 import (
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -45,9 +44,7 @@ func (g *Group) isAbsent(target raft.ServerAddress, term uint64) bool {
 	if l == nil || s.term != term || time.Since(s.since) < absentAfter {
 		return false
 	}
-	isTarget := func(s raft.Server) bool { return s.Address == target }
-	return l.raft.State() == raft.Leader && l.raft.CurrentTerm() == term &&
-		slices.ContainsFunc(l.raft.GetConfiguration().Configuration().Servers, isTarget)
+	return l.raft.State() == raft.Leader && l.raft.CurrentTerm() == term && g.isMember(target)
 }
 
 // awaitReturn waits while a follower is absent, and returns the error for Raft.

@@ -28,8 +28,8 @@
 // limits, which Raft offers again, and does not support the heartbeat fast path (see
 // Group.SetHeartbeatHandler).
 //
-// A Net owns a sendWindow and two sendQueues per peer node, each queue with a goroutine, and lives as long as
-// the process. A Group owns its
+// A Net owns a sendWindow and two sendQueues per peer node, each queue with a goroutine, until ForgetNode. It lives as long as
+// the process. A Group owns one record for each follower (follower.go), its
 // requests, its inbox, the goroutine that passes requests to Raft and the streams of its snapshots, and lives as
 // long as one raft.Raft. A pipeline (here always Raft's AppendPipeline) belongs to its Group. Closing any of them
 // ends its goroutines and waits for them. Net.mu, Group.mu and sendQueue.mu are never held together. Unsynced is

@@ -40,17 +40,17 @@ type Group struct {
 	learned      atomic.Pointer[commitPoint] // see commit.go
 	learnedMore  signal.Flag
 
-	mu        sync.Mutex
-	closed    bool
-	pending   map[uint64]*request                    // requests waiting for an answer, by sequence number
-	committed map[raft.ServerAddress]uint64          // highest commit index sent to each server
-	beats     map[raft.ServerAddress]chan heldAnswer // the newest answer of each server to a heartbeat
-	followers map[raft.ServerAddress]*followerState
-	commits   commitHistory
-	unsynced  uint64 // index of the first log entry that is not durable yet; 0: none
-	held      []heldAnswer
-	pipelines map[*appendPipeline]bool // those that have not ended
-	changed   *sync.Cond               // signals that unsynced, closed or a pipeline has changed
+	mu         sync.Mutex
+	closed     bool
+	pending    map[uint64]*request // requests waiting for an answer, by sequence number
+	followers  map[raft.ServerAddress]*followerState
+	ledTerm    uint64        // the last term in which this replica has sent entries
+	commits    commitHistory // covers maxLag of that term
+	oldCommits commitHistory // covers maxNearLag of that term
+	unsynced   uint64        // index of the first log entry that is not durable yet; 0: none
+	held       []heldAnswer
+	pipelines  map[*appendPipeline]bool // those that have not ended
+	changed    *sync.Cond               // signals that unsynced, closed or a pipeline has changed
 }
 
 var (
@@ -70,8 +70,6 @@ func newGroup(n *Net, shard uint32) *Group {
 		unapplied:   unapplied{net: n, shrunk: signal.NewFlag()},
 		learnedMore: signal.NewFlag(),
 		pending:     make(map[uint64]*request),
-		committed:   make(map[raft.ServerAddress]uint64),
-		beats:       make(map[raft.ServerAddress]chan heldAnswer),
 		followers:   make(map[raft.ServerAddress]*followerState),
 		pipelines:   make(map[*appendPipeline]bool),
 		promise:     promise{until: time.Now().Add(timescale.Of(PromiseTime))},
@@ -226,9 +224,10 @@ func heartbeat(args *raft.AppendEntriesRequest) bool {
 func (g *Group) lazy(target raft.ServerAddress, args *raft.AppendEntriesRequest) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	newCommit := args.LeaderCommitIndex > g.committed[target]
+	f := g.follower(target)
+	newCommit := args.LeaderCommitIndex > f.sentCommit
 	if newCommit {
-		g.committed[target] = args.LeaderCommitIndex
+		f.sentCommit = args.LeaderCommitIndex
 	}
 	return !newCommit && len(args.Entries) == 0
 }

@@ -59,10 +59,7 @@ func (g *Group) beat(target raft.ServerAddress, args *raft.AppendEntriesRequest,
 func (g *Group) beatAnswers(target raft.ServerAddress) chan heldAnswer {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.beats[target] == nil {
-		g.beats[target] = make(chan heldAnswer, 1)
-	}
-	return g.beats[target]
+	return g.follower(target).beatAnswers
 }
 
 // forgetOldBeats removes the heartbeats whose answers would be too late.

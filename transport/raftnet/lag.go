@@ -13,8 +13,11 @@ import (
 const (
 	// maxLag is many round trips and syncs, and about as long as an election interrupts writes.
 	maxLag = time.Second
-	// commitSampleInterval limits a commitHistory to about ten samples.
-	commitSampleInterval = maxLag / 10
+	// maxNearLag separates a follower on a slow link or disk from one with a backlog. It is a few times
+	// appendTimeout, the longest response time with which a follower makes progress at all.
+	maxNearLag = 5 * time.Second
+	// commitSamples is about how many samples a commitHistory has.
+	commitSamples = 10
 )
 
 // Lag says whether a follower could help to commit a new entry.
@@ -28,9 +31,16 @@ const (
 	NeedsSnapshot            // it receives a snapshot, or waits for one
 )
 
+// Follower is what a leader has measured of a follower in its term.
+type Follower struct {
+	Lag     Lag
+	Near    bool   // it answers, and lacks at most the commits of the last few seconds
+	Matched uint64 // the last entry that it has acknowledged
+}
+
 // commitHistory has a leader's recent commit indexes, oldest first.
 type commitHistory struct {
-	term    uint64
+	span    time.Duration // how far back it reaches
 	samples []commitSample
 }
 
@@ -42,19 +52,19 @@ type commitSample struct {
 // add records a commit index, and forgets the samples that due no longer needs.
 func (h *commitHistory) add(now time.Time, index uint64) {
 	last := h.samples[len(h.samples)-1]
-	if index <= last.index || now.Sub(last.at) < commitSampleInterval {
+	if index <= last.index || now.Sub(last.at) < h.span/commitSamples {
 		return // Raft repeats the index, even in an idle group
 	}
 	h.samples = append(h.samples, commitSample{now, index})
-	for now.Sub(h.samples[1].at) >= maxLag {
+	for now.Sub(h.samples[1].at) >= h.span {
 		h.samples = h.samples[1:]
 	}
 }
 
-// due returns the commit index of maxLag ago. It is unknown if the term began later.
+// due returns the commit index of one span ago. It is unknown if the term began later.
 func (h *commitHistory) due(now time.Time) (index uint64, known bool) {
 	for _, s := range h.samples {
-		if now.Sub(s.at) >= maxLag {
+		if now.Sub(s.at) >= h.span {
 			index, known = s.index, true
 		}
 	}
@@ -63,16 +73,19 @@ func (h *commitHistory) due(now time.Time) (index uint64, known bool) {
 
 // noteAppend records the commit index of a request that this leader sends. The caller holds mu.
 func (g *Group) noteAppend(req *raft.AppendEntriesRequest, now time.Time) {
-	if heartbeat(req) || req.Term < g.commits.term || req.Term == 0 {
+	if heartbeat(req) || req.Term < g.ledTerm || req.Term == 0 {
 		return
 	}
-	if req.Term == g.commits.term {
+	if req.Term == g.ledTerm {
 		g.commits.add(now, req.LeaderCommitIndex)
+		g.oldCommits.add(now, req.LeaderCommitIndex)
 		return
 	}
 	// A new leader may not know the commit index. Its first request follows the log that it has
 	// inherited, and it commits nothing until a majority has that log.
-	g.commits = commitHistory{term: req.Term, samples: []commitSample{{now, req.PrevLogEntry}}}
+	g.ledTerm = req.Term
+	g.commits = commitHistory{span: maxLag, samples: []commitSample{{now, req.PrevLogEntry}}}
+	g.oldCommits = commitHistory{span: maxNearLag, samples: []commitSample{{now, req.PrevLogEntry}}}
 	for _, f := range g.followers {
 		f.matched, f.needsSnapshot = 0, false
 	}
@@ -81,7 +94,7 @@ func (g *Group) noteAppend(req *raft.AppendEntriesRequest, now time.Time) {
 // noteAnswer records what an answer says about a follower's log. The caller holds mu.
 func (g *Group) noteAnswer(c *request, answer any) {
 	resp, ok := answer.(*raft.AppendEntriesResponse)
-	if !ok || c.beat || c.term != g.commits.term {
+	if !ok || c.beat || c.term != g.ledTerm {
 		return
 	}
 	f := g.follower(c.target)
@@ -99,15 +112,20 @@ func (g *Group) noteSnapshot(target raft.ServerAddress) {
 	g.follower(target).needsSnapshot = true
 }
 
-// Lag returns the state of a follower. This replica must be the leader of the term.
-func (g *Group) Lag(term uint64, target raft.ServerAddress) Lag {
+// Follower returns the state of a follower. It is the zero value unless this replica has led the term.
+func (g *Group) Follower(term uint64, target raft.ServerAddress) Follower {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if term != g.ledTerm {
+		return Follower{}
+	}
 	f := g.follower(target)
-	due, known := g.commits.due(time.Now())
-	switch {
-	case term != g.commits.term:
-		return LagUnknown
+	return Follower{Lag: g.lag(f, &g.commits), Near: g.lag(f, &g.oldCommits) == KeepsUp, Matched: f.matched}
+}
+
+// lag compares a follower with the oldest commit index of a history. The caller holds mu.
+func (g *Group) lag(f *followerState, commits *commitHistory) Lag {
+	switch due, known := commits.due(time.Now()); {
 	case f.needsSnapshot:
 		return NeedsSnapshot
 	case !known:

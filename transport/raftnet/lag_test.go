@@ -37,7 +37,7 @@ func (l *lagTest) send(node string, last, commit uint64) {
 
 func (l *lagTest) expect(node string, want Lag) {
 	l.t.Helper()
-	if got := l.g1.Lag(l.term, server(node)); got != want {
+	if got := l.g1.Follower(l.term, server(node)).Lag; got != want {
 		l.t.Fatalf("%s: got the lag %d, want %d", node, got, want)
 	}
 }
@@ -125,4 +125,21 @@ func TestAFollowerThatHasLostItsLogLags(t *testing.T) {
 		l.send("n2", 5, 5)
 		l.expect("n2", Lags)
 	})
+}
+
+func TestALaggingFollowerIsNearUntilItHasABacklog(t *testing.T) {
+	for secondsBehind, near := range map[uint64]bool{3: true, 7: false} {
+		inLagTest(t, func(l *lagTest) {
+			const last = 30
+			for commit := uint64(10); commit <= last; commit++ {
+				time.Sleep(time.Second)
+				l.send("n3", commit, commit)
+				l.send("n2", commit-secondsBehind, commit)
+			}
+			want := Follower{Lag: Lags, Near: near, Matched: last - secondsBehind}
+			if got := l.g1.Follower(l.term, server("n2")); got != want {
+				t.Errorf("%d s behind: got %+v, want %+v", secondsBehind, got, want)
+			}
+		})
+	}
 }

@@ -130,7 +130,6 @@ type Net struct {
 	count    counters
 	seq      atomic.Uint64 // the last sequence number used by a request
 	resigned atomic.Bool   // set by Resign: replicas refuse to take over a leadership
-	stop     chan struct{} // closed to end the goroutines of the sendQueues
 	senders  sync.WaitGroup
 	sending  chan struct{} // a slot for each snapshot that may be sent at a time
 	taking   chan struct{} // a slot for each snapshot that may be received at a time
@@ -145,13 +144,7 @@ type Net struct {
 	closed bool
 	groups map[uint32]*Group
 	missed map[uint32]incoming // the last request for entries that arrived before a shard's group was opened
-	peers  map[string]*peer    // by node; never removed, because there are only as many as nodes
-}
-
-// peer holds the queues and the window to one node.
-type peer struct {
-	control, data *sendQueue
-	window        *sendWindow
+	peers  map[string]*peer    // by node, until ForgetNode
 }
 
 // Open starts a Net without groups. It sends nothing until it has a group.
@@ -161,7 +154,6 @@ func Open(cfg Config) (*Net, error) {
 	}
 	n := &Net{
 		cfg:     cfg,
-		stop:    make(chan struct{}),
 		sending: make(chan struct{}, snapshotsOut),
 		taking:  make(chan struct{}, snapshotsIn),
 		groups:  make(map[uint32]*Group),
@@ -187,11 +179,15 @@ func (n *Net) Close() error {
 	n.closed = true
 	groups := n.groups
 	n.groups = nil
+	peers := n.peers
+	n.peers = nil
 	n.mu.Unlock()
 	for _, g := range groups {
 		g.end()
 	}
-	close(n.stop)
+	for _, p := range peers {
+		close(p.stop)
+	}
 	n.senders.Wait()
 	return nil
 }
@@ -356,48 +352,6 @@ func headerNames(msg any, src raft.ServerAddress) bool {
 func (n *Net) malformed(from certs.Identity, err error) {
 	n.count.malformed.Add(1)
 	n.cfg.Logger.Warn("dropped malformed raft message", slog.String("from", from.String()), slog.Any("error", err))
-}
-
-// send queues msg to the server at destination, whose node part is node.
-func (n *Net) send(node string, queue transport.Queue, m outgoing) {
-	p := n.peer(node)
-	if p == nil {
-		n.count.unsent.Add(1) // the Net is closed
-		return
-	}
-	if queue == transport.QueueData {
-		p.data.push(m)
-	} else {
-		p.control.push(m)
-	}
-}
-
-// peer returns the queues to node, which it starts on the first call. It returns nil when the Net is
-// closed.
-func (n *Net) peer(node string) *peer {
-	n.mu.RLock()
-	p, closed := n.peers[node], n.closed
-	n.mu.RUnlock()
-	if p != nil || closed {
-		return p
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.closed {
-		return nil
-	}
-	if p := n.peers[node]; p != nil {
-		return p
-	}
-	p = &peer{
-		control: newSendQueue(n, node, transport.QueueControl, controlBytes),
-		data:    newSendQueue(n, node, transport.QueueData, dataBytes),
-		window:  &sendWindow{all: &n.inWindows},
-	}
-	n.peers[node] = p
-	n.senders.Go(func() { p.control.run(n.stop) })
-	n.senders.Go(func() { p.data.run(n.stop) })
-	return p
 }
 
 // encode returns the frame of one message to destination.

@@ -27,28 +27,6 @@ const (
 // errPostponed makes Raft offer its newest snapshot, since the log may no longer follow the old one.
 var errPostponed = errors.New("postponed because the follower is slow")
 
-// followerState is what a leader remembers about a follower.
-type followerState struct {
-	acknowledged time.Time // the start of the last successful AppendEntries, apart from heartbeats
-	nextSnapshot time.Time // the end of the pause after a snapshot to a slow node
-	continuedAt  uint64    // the index at which it last skipped a snapshot
-	silence      silence   // see absent.go
-
-	// These fields belong to the term of Group.commits.
-	matched       uint64 // the last entry that the follower has acknowledged
-	needsSnapshot bool   // set from Raft's first attempt to send one until the follower accepts entries again
-}
-
-// follower returns the state of a follower. The caller holds mu.
-func (g *Group) follower(target raft.ServerAddress) *followerState {
-	f := g.followers[target]
-	if f == nil {
-		f = new(followerState)
-		g.followers[target] = f
-	}
-	return f
-}
-
 // canWait reports whether a follower is slow, and a majority without it accepts entries. Raft sends
 // even an idle follower several requests per appendTimeout, until it stops leading.
 func (g *Group) canWait(target raft.ServerAddress) bool {

@@ -127,7 +127,7 @@ func (o *offer) sendInTurn() (*raft.InstallSnapshotResponse, error) {
 		return nil, err
 	}
 	defer closeStream(conn)
-	defer g.atEnd(func() { closeStream(conn) })()
+	defer o.abortIfUnwanted(func() { closeStream(conn) })()
 	if err := g.awaitTurn(); err != nil {
 		return nil, err
 	}

@@ -73,9 +73,13 @@ func (h *Handler) serveComponent(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	control := http.NewResponseController(w)
-	_ = control.SetReadDeadline(time.Now().Add(h.cfg.Timeout))
 	_ = control.EnableFullDuplex() // the guest may respond before it has read the body
-	defer closeBody(w, r.Body)
+	// Once there is no body to read, net/http reads to detect a disconnect. A deadline that ends this read cancels all
+	// later requests on the connection. At the end of a body, net/http clears the deadline itself.
+	if r.ContentLength != 0 {
+		_ = control.SetReadDeadline(time.Now().Add(h.cfg.Timeout))
+		defer closeBody(w, r)
+	}
 	limited, body := h.limited(r)
 	g := h.start(w, r, func(ctx context.Context, out *guestWriter) (wasi.Progress, error) { return h.answer(ctx, out, limited) })
 	if !g.awaitResponse(w) || body.ended.Load() {

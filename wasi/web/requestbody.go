@@ -106,10 +106,10 @@ const unreadTime = 100 * time.Millisecond
 
 // closeBody closes a request's body, which net/http requires of full-duplex handlers. A read for the guest may still
 // be in progress, and ends at the deadline.
-func closeBody(w http.ResponseWriter, body io.Closer) {
+func closeBody(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
 	_ = control.SetReadDeadline(time.Now().Add(unreadTime))
-	if body.Close() != nil {
+	if r.Body.Close() != nil || r.Context().Err() != nil { // a read that timed out has cancelled the connection's context
 		closeAfter(w)
 	}
 	_ = control.SetReadDeadline(time.Time{})

@@ -27,3 +27,10 @@ func (t *Trail) setLost(node string, lost bool) (changed bool) {
 	t.lost[node] = lost
 	return changed
 }
+
+// Forget stops expecting the return of a node that has left the cluster. Its events stay.
+func (t *Trail) Forget(node string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.lost, node)
+}

@@ -96,6 +96,8 @@ func describeNode(request []byte) (kv.Action, error) {
 		return kv.Action{Name: "node undrain", Object: string(q.Node)}, err
 	case wire.NodeRegroup:
 		return kv.Action{Name: "shard regroup"}, err
+	case wire.NodeReplicas:
+		return kv.Action{Name: "shard replicas", Detail: fmt.Sprintf("replicas=%d", q.Replicas)}, err
 	case wire.NodeReplace:
 		return kv.Action{Name: nodeReplace, Object: string(q.Node), Detail: "addr=" + q.Addr}, err
 	default:

@@ -383,8 +383,8 @@ func (c *testCluster) placed() string {
 	if g := m.Splitting(); g != nil {
 		return fmt.Sprintf("shard %d is splitting", g.Shard)
 	}
-	if mv, ok := m.NextMove(); ok || m.Moving() != nil {
-		return fmt.Sprintf("to do: %v, moving: %+v", mv, m.Moving())
+	if moves := m.Plan(sharding.Situation{}); len(moves) > 0 || m.Moving() != nil {
+		return fmt.Sprintf("to do: %v, moving: %+v", moves, m.Moving())
 	}
 	for s, raft := range maps.All(c.rafts) {
 		if want := slices.Sorted(slices.Values(m.Group(s).Replicas)); !slices.Equal(raft, want) {

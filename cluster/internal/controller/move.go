@@ -36,17 +36,17 @@ func (p *placer) beginMoves(ctx context.Context, m *sharding.Map) (began bool, w
 	for i, mv := range moves {
 		commands[i] = catalogue.AppendMove(nil, m.Epoch+uint64(i), mv)
 	}
+	if slices.ContainsFunc(moves, p.rebuilds) {
+		commands = append(commands, p.c.healCommands(m)...)
+	}
 	results, err := p.c.decideAll(ctx, commands)
-	for i, r := range results {
+	for i, r := range results[:min(len(results), len(moves))] {
 		if refused := r.Code.Err(r.Detail); refused != nil {
 			err = refused
 			continue
 		}
 		began = true
 		p.c.logStep("moving " + moves[i].String())
-	}
-	if err == nil && m.UsesCopysets() && slices.ContainsFunc(moves, p.rebuilds) {
-		_, err = p.c.decide(ctx, catalogue.AppendRegroup(nil)) // so that healing doesn't use up the moves for gathering
 	}
 	return began, err
 }

@@ -31,6 +31,8 @@ func (c *Controller) ServeNodes(ctx context.Context, from sharding.NodeID, reque
 		err = c.drainNode(ctx, q.Node, q.Op == wire.NodeDrain)
 	case q.Op == wire.NodeRegroup:
 		err = c.regroup(ctx)
+	case q.Op == wire.NodeReplicas:
+		err = c.setReplicas(ctx, q.Replicas)
 	case q.Op != wire.NodeRemove:
 		err = c.admitNode(ctx, q)
 		if errors.Is(err, errNothingToReplace) && from == q.Node {
@@ -79,12 +81,20 @@ func (c *Controller) replaceNode(ctx context.Context, id sharding.NodeID, addr s
 		return fmt.Errorf("%w: the node at %s is node %s with its current data directory: %w",
 			kv.ErrInvalid, addr, id, errNothingToReplace)
 	case node.ID == id:
-		return c.decideNodes(ctx, catalogue.AppendReplaceNode(nil, id, node.Storage, node.Addr))
+		commands := [][]byte{catalogue.AppendReplaceNode(nil, id, node.Storage, node.Addr)}
+		if c.lostExcept(id) {
+			commands = append(commands, resumeGathering(m)...)
+		}
+		return c.decideNodes(ctx, commands...)
 	case m.HoldsAny(node.ID):
 		return fmt.Errorf("%w: the node at %s is node %s, which already holds shards of the cluster; `manykv node remove %s` moves the shards of %s to the others",
 			kv.ErrInvalid, addr, node.ID, id, id)
 	}
-	return c.decideNodes(ctx, catalogue.AppendAddNode(nil, node), catalogue.AppendRemoveNode(nil, id, node.ID))
+	commands := [][]byte{catalogue.AppendAddNode(nil, node), catalogue.AppendRemoveNode(nil, id, node.ID)}
+	if c.cfg.Catalogue.BeforeHeal() == nil && !c.lostExcept(id) && c.mayEndGathering(m) { // the heir takes its place in the sets
+		commands = append(commands, catalogue.AppendGathered(nil))
+	}
+	return c.decideNodes(ctx, commands...)
 }
 
 // decideNodes changes the map with one command after another, until one fails. No move or split begins in

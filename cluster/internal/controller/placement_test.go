@@ -126,12 +126,26 @@ func TestReplicasMoveOnlyToNodesWithRoom(t *testing.T) {
 			}
 		}
 		moving(coordinator.DiskLow, shardBytes/2, false)
-		moving(coordinator.DiskOK, 2*shardBytes, true)
+		moving(coordinator.DiskOK, 2*shardBytes, false) // it would fit, but leave too little
+		moving(coordinator.DiskOK, 4*shardBytes, true)
 		moving(coordinator.DiskExhausted, 0, false)
 		c.set(func() { fourth.slow = false })
 		moving(coordinator.DiskOK, 9*shardBytes, false)
 		if missing := c.placed(); missing != "" {
 			t.Errorf("after n4 got room: %s", missing)
+		}
+	})
+}
+
+func TestTheReplicasOfALeavingNodeOnlyHaveToFit(t *testing.T) {
+	withCluster(t, 7, func(t *testing.T, c *testCluster) {
+		for _, node := range c.nodes {
+			node.disk = coordinator.DiskStatus{Size: 100 << 30, Room: 3 << 29}
+		}
+		c.decide(catalogue.AppendRemoveNode(nil, "n6", ""))
+		c.healFor(5 * time.Minute)
+		if c.catalogue.Map().HoldsAny("n6") {
+			t.Error("n6 still has replicas")
 		}
 	})
 }

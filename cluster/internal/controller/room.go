@@ -30,6 +30,7 @@ func (p *placer) nextMoves(ctx context.Context, m *sharding.Map) (moves []shardi
 	for known := -1; known < len(p.unfit); {
 		known, moves = len(p.unfit), nil
 		now := p.situation
+		now.BeforeHeal = p.c.cfg.Catalogue.BeforeHeal()
 		now.Away = slices.AppendSeq(slices.Clone(now.Away), maps.Keys(p.unfit))
 		now.Drained = slices.AppendSeq(slices.Clone(now.Drained), maps.Keys(p.stillUnfit))
 		for _, mv := range m.Plan(now) {
@@ -106,17 +107,17 @@ func (p *placer) passOver(mv sharding.Move, why error) error {
 	return why
 }
 
-// hasRoom reports whether the receiver of a move has disk space for the shard. If sizes are unknown,
-// the move may begin, and is cancelled if the disk becomes exhausted. Rebuilding a lost replica is
-// stricter, because no operator has asked for it: it waits for the sizes, and leaves room to spare.
+// hasRoom reports whether the receiver of a move has disk space for the shard, and room to spare. The replica of a
+// leaving node only has to fit, because an operator has asked for that move. It may also begin if its size is
+// unknown, and is cancelled if the disk becomes exhausted.
 func (p *placer) hasRoom(ctx context.Context, m *sharding.Map, mv sharding.Move, receiver *coordinator.NodeStatus) (bool, error) {
 	disk := receiver.Disk
 	if mv.Shard == sharding.Meta || disk.Size == 0 { // the shard is tiny, or the node cannot measure its disk
 		return true, nil
 	}
 	need, known := p.c.shardBytes(ctx, m.Group(mv.Shard))
-	switch {
-	case !p.rebuilds(mv):
+	switch giver, _ := m.Node(mv.Removing); {
+	case giver.Leaving:
 		return disk.Room > need, nil
 	case !known:
 		return false, fmt.Errorf("it is unknown whether node %s has room for shard %d", mv.Adding, mv.Shard)

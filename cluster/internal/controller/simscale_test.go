@@ -89,7 +89,7 @@ func (c *simNodes) phase(name string, shards int, event func()) {
 	began, cpu := time.Now(), cpuTime(c.t)
 	event()
 	m := c.catalogue.Map()
-	for ; len(m.Groups) < shards || m.Moving() != nil || len(m.Active()) < len(m.Nodes) || len(m.NextMoves(c.catalogue.Zones(), nil)) > 0; m = c.catalogue.Map() {
+	for ; len(m.Groups) < shards || m.Moving() != nil || len(m.Active()) < len(m.Nodes) || len(m.Plan(sharding.Situation{Zones: c.catalogue.Zones()})) > 0; m = c.catalogue.Map() {
 		time.Sleep(time.Second)
 		if time.Since(began) > 90*time.Minute {
 			c.t.Fatalf("%s: not settled with %d shards and the moves %v", name, len(m.Groups), m.Moves())

@@ -63,6 +63,9 @@ func (c *Controller) SplitShard(ctx context.Context, s sharding.Shard) (child sh
 // reserve begins to split a shard of a map in halves. The caller holds the map.
 func (c *Controller) reserve(ctx context.Context, m *sharding.Map, g *sharding.Group) error {
 	_, err := c.decide(ctx, catalogue.AppendReserve(nil, m.Epoch, g.Shard, g.Range.Middle()))
+	if commands := c.splitCommands(m); err == nil && len(commands) > 0 {
+		_, _ = c.decideAll(ctx, commands) // the split has begun anyway, and must not be repeated
+	}
 	c.work.Raise()
 	return err
 }

@@ -78,7 +78,7 @@ func TestAWaitingSplitDelaysNoMoves(t *testing.T) {
 		if g := m.Splitting(); g == nil || g.Shard != 1 || g.Child != child || g.Holds("n4") {
 			t.Errorf("shard 1 is %+v, want it to wait where it was", m.Group(1))
 		}
-		if _, ok := m.NextMove(); ok || m.Moving() != nil || !m.HoldsAny("n4") {
+		if len(m.Plan(sharding.Situation{})) > 0 || m.Moving() != nil || !m.HoldsAny("n4") {
 			t.Errorf("n4 has no shards, or not enough: %+v", m.Groups)
 		}
 		if left, err := c.catalogue.Dropping(); err != nil || len(left) != 1 || len(left[0].Shards) != 1 {

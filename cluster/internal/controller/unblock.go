@@ -18,6 +18,7 @@ import (
 //
 //	the move waits for                    what happens
 //	a receiver that cannot take it        it is cancelled, unless the shard needs that receiver's vote
+//	a copy that is no longer needed       it is cancelled
 //	a node that is lost or being removed  it removes that node's replica instead
 //	a replacement that is down            the leader goes on without it (leadership/reconfigure.go)
 //	anything else but its copy            it is stalled, and leaves its nodes to other moves
@@ -34,7 +35,11 @@ func (p *placer) unblock(ctx context.Context, m *sharding.Map, g *sharding.Group
 	if leader == nil { // the receiver may have the only copy by now
 		return "", nil
 	}
-	if why := p.c.whyCancel(m, g.Adding, nodes...); why != "" && (copying || hasMajorityWithout(nodes, leader, g.Adding)) {
+	why := p.c.whyCancel(m, g.Adding, nodes...)
+	if copying && addsSurplus(m, g) {
+		why = "it has enough replicas"
+	}
+	if why != "" && (copying || hasMajorityWithout(nodes, leader, g.Adding)) {
 		return fmt.Sprintf("cancelling the move of shard %d: %s", g.Shard, why),
 			p.conclude(ctx, g, func(epoch uint64) []byte { return catalogue.AppendAbort(nil, epoch, g.Shard) })
 	}

@@ -55,6 +55,7 @@ type pairLine struct {
 	Do      string  `json:"do,omitempty"`
 	Version *uint64 `json:"version,omitempty"` // the version that it expects
 	TTL     string  `json:"ttl,omitempty"`
+	Delta   *int64  `json:"delta,omitempty"`
 }
 
 type valueLine struct {
@@ -161,7 +162,10 @@ func (line *LogLine) addPairs(w *kv.Write, values bool) error {
 		} else {
 			p.KeyBase64 = base64.StdEncoding.EncodeToString(key)
 		}
-		if w.Kind == kv.KindChange {
+		if w.Kind == kv.KindIncrementMany {
+			p.Delta = new(w.Delta)
+		}
+		if w.Kind == kv.KindChange || w.Kind == kv.KindSwapMany {
 			p.Do, p.TTL = changeNames[w.Do], ttlText(w.TTL)
 			if w.Swaps {
 				p.Version = new(w.Version)

@@ -105,6 +105,15 @@ func (a *Agent) Members() []coordinator.MemberStatus {
 	return out
 }
 
+// Forget deletes what is known about a node that has left the cluster, unless it is alive.
+func (a *Agent) Forget(id sharding.NodeID) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !a.members[id].alive {
+		delete(a.members, id)
+	}
+}
+
 // note records a member's NodeMeta and whether it is alive.
 func (a *Agent) note(n *memberlist.Node, alive bool) {
 	epoch, addr := decodeMeta(n)

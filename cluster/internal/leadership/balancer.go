@@ -2,10 +2,8 @@ package leadership
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
-	"slices"
+	"maps"
 	"sync/atomic"
 	"time"
 
@@ -79,9 +77,6 @@ const (
 	// checkPause is the pause before a server that may not lead yet is checked again. The control
 	// goroutine waits for its answer, so only one such server is asked at a time.
 	checkPause = 2 * time.Second
-	// transferLag is how many entries the next leader may be behind. Raft refuses proposals while
-	// it catches up, and requests wait until it has applied the entries.
-	transferLag = 250
 )
 
 // ledShard is the control goroutine's state of a shard that this node leads.
@@ -110,6 +105,7 @@ func (b *Balancer) TransferLeadership(ctx context.Context) {
 // caught up, and the cluster is calm. A shard that has just been split off has none yet.
 func (b *Balancer) balance(ctx context.Context, m *sharding.Map, preferred map[sharding.Shard]raft.ServerID) {
 	now, replicas := time.Now(), b.cfg.Replicas.All()
+	maps.DeleteFunc(b.unsettled, func(_ raft.ServerID, next time.Time) bool { return !now.Before(next) })
 	for _, r := range replicas {
 		b.unrest.observe(now, r.Shard(), termLeader{r.State().Term, r.Leader()}, datadir.NodeOf(preferred[r.Shard()]))
 	}
@@ -126,16 +122,15 @@ func (b *Balancer) balance(ctx context.Context, m *sharding.Map, preferred map[s
 			continue
 		}
 		want := preferred[r.Shard()]
-		if want == b.self() || !slices.Contains(r.Voters(), want) || b.fitness(m, want, r.Shard()) != fit ||
-			now.Before(b.unsettled[want]) || b.awaitsSnapshot(m, r) {
+		h := handover{reason: balancing, preferred: want}
+		if want == b.self() || len(b.candidates(m, r, h)) == 0 || now.Before(b.unsettled[want]) || b.awaitsSnapshot(m, r) {
 			continue
 		}
-		if err := b.mayLead(ctx, m, r, want); err != nil {
+		if _, err := b.bestSuccessor(ctx, m, r, h); err != nil {
 			b.cfg.Logger.Debug("leadership stays for now", "shard", r.Shard(), "to", want, "because", err)
 			b.unsettled[want] = time.Now().Add(timescale.Of(checkPause))
 			return
 		}
-		delete(b.unsettled, want)
 		b.led[r.Shard()] = ledShard{since: state.since, next: now.Add(timescale.Of(transferPause))}
 		if !b.transfer(ctx, r, want) {
 			b.unrest.note(time.Now())
@@ -155,43 +150,4 @@ func (b *Balancer) transfer(ctx context.Context, r *replica.Replica, to raft.Ser
 	}
 	b.cfg.Logger.Info("leadership transferred", "shard", r.Shard(), "to", to, "took", time.Since(began).Round(time.Millisecond))
 	return true
-}
-
-// mayLead returns why a server should not lead a shard yet, or nil.
-func (b *Balancer) mayLead(ctx context.Context, m *sharding.Map, r *replica.Replica, server raft.ServerID) error {
-	if err := b.settled(ctx, m, server, r.Voters()); err != nil {
-		return err
-	}
-	return b.caughtUp(ctx, server, r.Shard(), r.Status().Last, transferLag)
-}
-
-// errMustNotLead means that a replica must not lead, even if it has caught up.
-var errMustNotLead = errors.New("its replica is damaged or passive")
-
-// caughtUp returns why a server's replica cannot lead now, or nil if it
-// can. The replica may not be running, or be more than lag entries behind the newest one; both can
-// happen while its node is alive.
-func (b *Balancer) caughtUp(ctx context.Context, server raft.ServerID, shard sharding.Shard, newest, lag uint64) error {
-	if server == b.self() {
-		return nil
-	}
-	p, err := b.cfg.Peers.Progress(ctx, server, shard)
-	if err != nil {
-		return err
-	}
-	if !p.MayLead() {
-		return fmt.Errorf("%s: %w", server, errMustNotLead)
-	}
-	return checkLog(p, server, shard, newest, lag)
-}
-
-// checkLog returns an error if a replica is a newcomer, or more than lag entries behind the newest one.
-func checkLog(p peer.Progress, server raft.ServerID, shard sharding.Shard, newest, lag uint64) error {
-	switch {
-	case p.Newcomer:
-		return fmt.Errorf("%s is a newcomer to shard %d", server, shard)
-	case p.Commit+lag < newest:
-		return fmt.Errorf("%s has not caught up", server) // the same text in each step: changes are logged
-	}
-	return nil
 }

@@ -126,24 +126,30 @@ func TestSettled(t *testing.T) {
 	}
 }
 
-func TestCaughtUp(t *testing.T) {
-	const newest, lag = 5000, 250
-	n2 := new(fakeNode)
-	b, m := newBalancer(t, fakeNodes{"n2": n2})
-	for _, c := range []struct {
-		n    fakeNode
-		want string // "" = it has
-	}{
-		{fakeNode{commit: newest}, ""},
-		{fakeNode{commit: newest - lag}, ""},
-		{fakeNode{commit: newest - lag - 1}, "has not caught up"},
-		{fakeNode{commit: newest, newcomer: true}, "is a newcomer"},
-		{fakeNode{commit: newest, progress: errors.New("no replica")}, "no replica"},
-	} {
-		*n2 = c.n
-		err := b.caughtUp(t.Context(), serverOf(m, "n2"), 1, newest, lag)
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%+v: got %v, want %q", c.n, err, c.want)
+// fakeLeader leads a shard on the three nodes of a map. Followers have caught up if they have its last entry.
+type fakeLeader struct {
+	m     *sharding.Map
+	shard sharding.Shard
+	last  uint64
+}
+
+func (l fakeLeader) Shard() sharding.Shard   { return l.shard }
+func (l fakeLeader) Voters() []raft.ServerID { return stayingServers(l.m, 1) }
+
+func (l fakeLeader) MayCountOn(id raft.ServerID, p peer.Progress) error { return l.CaughtUp(id, p) }
+
+func (l fakeLeader) CaughtUp(_ raft.ServerID, p peer.Progress) error {
+	if p.Commit < l.last {
+		return errors.New("it has not caught up")
+	}
+	return nil
+}
+
+func TestASuccessorNeedsARunningReplicaThatVotes(t *testing.T) {
+	b, m := newBalancer(t, fakeNodes{"n2": {progress: errors.New("no replica")}, "n3": {newcomer: true}})
+	for _, h := range []handover{{reason: steppingDown}, {reason: balancing, preferred: serverOf(m, "n2")}} {
+		if to, err := b.bestSuccessor(t.Context(), m, fakeLeader{m, 1, 0}, h); err == nil {
+			t.Errorf("%+v: got %s, want nobody", h, to)
 		}
 	}
 }
@@ -176,7 +182,7 @@ func TestChangesThatMustWait(t *testing.T) {
 		if c.c.Op != raft.RemoveServer {
 			have = append(have, raft.Server{ID: c.c.Server, Suffrage: raft.Nonvoter})
 		}
-		if err := b.keepsMajority(t.Context(), 1, 0, have, c.c); (err == nil) != c.ok {
+		if err := b.keepsMajority(t.Context(), fakeLeader{m, 1, 0}, have, c.c); (err == nil) != c.ok {
 			t.Errorf("%v, %s: %v, want it to be possible: %v", c.have, c.c, err, c.ok)
 		}
 	}
@@ -202,12 +208,12 @@ func TestHeirs(t *testing.T) {
 	} {
 		b, m := newBalancer(t, fakeNodes{"n2": &c.n2, "n3": &c.n3})
 		b.Stop()
-		settled := make(map[raft.ServerID]bool)
+		unsettled := map[raft.ServerID]error{serverOf(m, "n2"): errNotAsked, serverOf(m, "n3"): errNotAsked}
 		for _, id := range strings.Fields(c.settled) {
-			settled[serverOf(m, sharding.NodeID(id))] = true
+			delete(unsettled, serverOf(m, sharding.NodeID(id)))
 		}
 		var got []string
-		for _, id := range b.successors(t.Context(), shard, []raft.ServerID{serverOf(m, "n1"), serverOf(m, "n2"), serverOf(m, "n3")}, last, settled) {
+		for _, id := range b.urgentTargets(t.Context(), fakeLeader{m, shard, last}, unsettled) {
 			got = append(got, string(datadir.NodeOf(id)))
 		}
 		if got := strings.Join(got, " "); got != c.want {
@@ -219,9 +225,9 @@ func TestHeirs(t *testing.T) {
 func TestAPausedLeaderKeepsAShardThatNoOtherVoterCanServe(t *testing.T) {
 	slow := health.View{Version: 1}.With("n2", health.Node{Slow: health.Slowness{Cause: health.Disk}})
 	for _, view := range []health.View{{}, slow} {
-		for _, lag := range []uint64{0, 2 * transferLag} {
+		for _, lag := range []uint64{0, 500} {
 			b, m := newBalancerWith(t, fakeNodes{"n2": {passive: true}, "n3": {damaged: true}}, view)
-			if got := b.successors(t.Context(), 1, stayingServers(m, 1), lag, nil); len(got) > 0 {
+			if got := b.urgentTargets(t.Context(), fakeLeader{m, 1, lag}, nil); len(got) > 0 {
 				t.Errorf("%d entries behind, with %v: got the successors %q, want none", lag, view, got)
 			}
 		}
@@ -275,7 +281,7 @@ func TestLeadersOfAShardThatTheMapLacks(t *testing.T) {
 	if id, ok := preferredLeaders(m, health.View{})[shard]; ok {
 		t.Errorf("%s should lead it, want nobody", id)
 	}
-	if got := b.successors(t.Context(), shard, voters, 0, nil); !slices.Equal(got, voters[1:2]) {
+	if got := b.urgentTargets(t.Context(), fakeLeader{m, shard, 0}, nil); !slices.Equal(got, voters[1:2]) {
 		t.Errorf("got the successors %q, want n2", got)
 	}
 }

@@ -2,9 +2,9 @@
 // server leads them next. It also finds a new leader for groups whose leader has died.
 //
 // It guarantees:
-//   - Leadership is only transferred to a node whose address the others know, and which can reach
-//     them (settled.go). The exception is a leader that stops when no such node is left
-//     (retire.go).
+//   - One pure function ranks the successors for every handover (rank.go).
+//   - A leader that can go on serving hands over only to a voter that has caught up, whose address the others
+//     know, and which can reach them (settled.go).
 //   - A slow or drained node keeps only the shards that no other node can lead (excluded.go).
 //   - Leaders are not balanced while elections keep happening (unrest.go).
 //   - A fit leader keeps a shard while it sends a snapshot of it, for up to an hour (postpone.go).

@@ -48,8 +48,8 @@ func (b *Balancer) evacuate(ctx context.Context, m *sharding.Map, preferred map[
 	attempts := make(map[sharding.Shard]func() (failed bool))
 	for _, r := range led {
 		attempts[r.Shard()] = func() bool {
-			to := b.fitSuccessor(ctx, m, r, preferred[r.Shard()])
-			return to != "" && !b.transfer(ctx, r, to)
+			to, err := b.bestSuccessor(ctx, m, r, handover{reason: evacuating, preferred: preferred[r.Shard()]})
+			return err == nil && !b.transfer(ctx, r, to)
 		}
 	}
 	b.attemptEvacuations(attempts)
@@ -67,20 +67,6 @@ func (b *Balancer) attemptEvacuations(attempts map[sharding.Shard]func() (failed
 			b.evacuateAfter[s] = time.Now().Add(timescale.Of(transferPause))
 		}
 	}
-}
-
-// fitSuccessor returns a fit voter that may lead now, if possible the preferred one, or else "".
-func (b *Balancer) fitSuccessor(ctx context.Context, m *sharding.Map, r *replica.Replica, preferred raft.ServerID) raft.ServerID {
-	voters := slices.Clone(r.Voters())
-	if i := slices.Index(voters, preferred); i > 0 {
-		voters[0], voters[i] = voters[i], voters[0]
-	}
-	for _, id := range voters {
-		if b.fitness(m, id, r.Shard()) == fit && b.mayLead(ctx, m, r, id) == nil {
-			return id
-		}
-	}
-	return ""
 }
 
 // takeOver stands for election in the shards that an excluded node has led for too long, if this

@@ -47,7 +47,7 @@ func TestAnExcludedNodesShardsAreSpreadEvenly(t *testing.T) {
 func TestAStoppingNodeChoosesAnExcludedOneLast(t *testing.T) {
 	for _, out := range []sharding.NodeID{"n2", "n3"} {
 		b, m := newBalancerWith(t, fakeNodes{"n2": {}, "n3": {}}, drained(out))
-		got := b.successors(t.Context(), 1, stayingServers(m, 1), 0, nil)
+		got := b.urgentTargets(t.Context(), fakeLeader{m, 1, 0}, nil)
 		if len(got) != 2 || got[1] != serverOf(m, out) {
 			t.Errorf("got %v, want %s second", got, out)
 		}
@@ -68,9 +68,9 @@ func TestAnExcludedVoterSucceedsOnlyWithTheNewestLog(t *testing.T) {
 }
 
 func TestADamagedReplicaVotesButDoesNotLead(t *testing.T) {
-	b, m := newBalancer(t, fakeNodes{"n2": {damaged: true}})
-	testkit.Must(t, b.mayVote(t.Context(), serverOf(m, "n2"), 1, 0))
-	if b.caughtUp(t.Context(), serverOf(m, "n2"), 1, 0, transferLag) == nil {
+	b, m := newBalancer(t, fakeNodes{"n2": {damaged: true}, "n3": {dead: true}})
+	testkit.Must(t, b.mayVote(t.Context(), serverOf(m, "n2"), fakeLeader{m, 1, 0}))
+	if _, err := b.bestSuccessor(t.Context(), m, fakeLeader{m, 1, 0}, handover{reason: evacuating}); err == nil {
 		t.Error("it may lead")
 	}
 }

@@ -1,7 +1,6 @@
 package leadership
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,15 +22,17 @@ import (
 //
 //   - A missing server is added without a vote, so that a majority never depends on a server
 //     without data.
-//   - It gets its vote when it has caught up.
+//   - It gets its vote when it has caught up (replica/caughtup.go).
 //   - Only then is an unwanted server removed. If it leads, it transfers its leadership first.
 //
 // A server is a node with its data directory: if a node's directory was replaced, the server with
 // the old one is unwanted, and the server with the new one is wanted.
 
-// promoteLag is how many entries a server may be behind when it gets its vote: it catches up while
-// the change is being committed.
-const promoteLag = 1000
+// changingReplica is what the checks before a step need of a *replica.Replica.
+type changingReplica interface {
+	Shard() sharding.Shard
+	MayCountOn(raft.ServerID, peer.Progress) error
+}
 
 // errWaiting means that the next step has to wait. The wrapping error says for what.
 var errWaiting = errors.New("waiting")
@@ -78,16 +79,15 @@ func (b *Balancer) ServeReconfigure(ctx context.Context, request []byte) ([]byte
 	}
 	want := b.attainableServers(m, m.Group(shard), r.Voters())
 	did, err := r.Reconfigure(ctx, want, func(ctx context.Context, have []raft.Server, c replica.Change) (did string, err error) {
-		commit := r.State().Commit
 		switch {
 		case c.Op == raft.RemoveServer && c.Server == b.self():
-			return b.transferToStaying(ctx, m, r, have, want)
+			return b.leave(ctx, m, r, want)
 		case c.Op != raft.RemoveServer:
-			if err := b.checkServer(ctx, shard, commit, c); err != nil {
+			if err := b.checkServer(ctx, r, c); err != nil {
 				return "", err
 			}
 		}
-		return "", b.keepsMajority(ctx, shard, commit, have, c)
+		return "", b.keepsMajority(ctx, r, have, c)
 	})
 	if err != nil || did == "" {
 		return b.cfg.Peers.Answer(shard, "", err)
@@ -98,12 +98,12 @@ func (b *Balancer) ServeReconfigure(ctx context.Context, request []byte) ([]byte
 
 // checkServer returns why a server cannot be added or get its vote yet, or nil. If a server without a
 // running replica were added, Raft would back off for seconds.
-func (b *Balancer) checkServer(ctx context.Context, shard sharding.Shard, commit uint64, c replica.Change) error {
+func (b *Balancer) checkServer(ctx context.Context, r changingReplica, c replica.Change) error {
 	var err error
 	if c.Op == raft.AddNonvoter {
-		_, err = b.cfg.Peers.Progress(ctx, c.Server, shard)
+		_, err = b.cfg.Peers.Progress(ctx, c.Server, r.Shard())
 	} else {
-		err = b.mayVote(ctx, c.Server, shard, commit)
+		err = b.mayVote(ctx, c.Server, r)
 	}
 	if err != nil {
 		return fmt.Errorf("%w before %s: %w", errWaiting, c, err)
@@ -112,23 +112,23 @@ func (b *Balancer) checkServer(ctx context.Context, shard sharding.Shard, commit
 }
 
 // mayVote returns why a server does not count towards a majority now, or nil.
-func (b *Balancer) mayVote(ctx context.Context, server raft.ServerID, shard sharding.Shard, commit uint64) error {
+func (b *Balancer) mayVote(ctx context.Context, server raft.ServerID, r changingReplica) error {
 	if server == b.self() {
 		return nil
 	}
-	p, err := b.cfg.Peers.Progress(ctx, server, shard)
+	p, err := b.cfg.Peers.Progress(ctx, server, r.Shard())
 	if err != nil {
 		return err
 	}
-	return checkLog(p, server, shard, commit, promoteLag)
+	return r.MayCountOn(server, p)
 }
 
 // keepsMajority returns an error if a change must wait because the remaining voters would have no
 // majority to commit it or to elect a leader. It asks all of them concurrently.
-func (b *Balancer) keepsMajority(ctx context.Context, shard sharding.Shard, commit uint64, have []raft.Server, c replica.Change) error {
+func (b *Balancer) keepsMajority(ctx context.Context, r changingReplica, have []raft.Server, c replica.Change) error {
 	voters := c.VotersAfter(have)
 	missing := make([]error, len(voters))
-	wait.Each(slices.All(voters), func(i int, id raft.ServerID) { missing[i] = b.mayVote(ctx, id, shard, commit) })
+	wait.Each(slices.All(voters), func(i int, id raft.ServerID) { missing[i] = b.mayVote(ctx, id, r) })
 	ready, why := 0, ""
 	for _, err := range missing {
 		if err == nil {
@@ -143,24 +143,15 @@ func (b *Balancer) keepsMajority(ctx context.Context, shard sharding.Shard, comm
 	return nil
 }
 
-// transferToStaying transfers a group's leadership to a voter that stays. That voter then takes the next
+// leave transfers a group's leadership to a voter that stays. That voter then takes the next
 // step.
-func (b *Balancer) transferToStaying(ctx context.Context, m *sharding.Map, r *replica.Replica, have []raft.Server, want []raft.ServerID) (did string, err error) {
+func (b *Balancer) leave(ctx context.Context, m *sharding.Map, r *replica.Replica, want []raft.ServerID) (did string, err error) {
 	if b.awaitsSnapshot(m, r) {
 		return "", fmt.Errorf("%w until a snapshot has been sent", errWaiting)
 	}
-	err = fmt.Errorf("%w for a voter to hand over to", errWaiting)
-	fitter := func(x, y raft.ServerID) int {
-		return cmp.Compare(b.fitness(m, x, r.Shard()), b.fitness(m, y, r.Shard()))
+	to, err := b.bestSuccessor(ctx, m, r, handover{reason: leaving, staying: want})
+	if err != nil {
+		return "", fmt.Errorf("%w for a voter to hand over to: %w", errWaiting, err)
 	}
-	for _, id := range slices.SortedStableFunc(slices.Values(want), fitter) {
-		if !slices.ContainsFunc(have, func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Voter }) {
-			continue
-		}
-		if err = b.mayLead(ctx, m, r, id); err != nil {
-			continue
-		}
-		return fmt.Sprintf("handing over to %s", id), r.HandOver(ctx, id)
-	}
-	return "", err
+	return fmt.Sprintf("handing over to %s", to), r.HandOver(ctx, to)
 }

@@ -1,9 +1,7 @@
 package leadership
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -14,7 +12,6 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/sharding"
 )
 
 const (
@@ -78,11 +75,11 @@ func (b *Balancer) handOver(ctx context.Context, selected func(*replica.Replica)
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
 	defer cancel()
-	settled := b.settledSuccessors(ctx, led)
+	unsettled := b.unsettledVoters(ctx, led)
 	wait.Each(slices.All(led), func(_ int, r *replica.Replica) {
 		var err error
-		for _, candidate := range b.successors(ctx, r.Shard(), r.Voters(), r.Status().Last, settled) {
-			if err = r.HandOver(ctx, candidate); err == nil {
+		for _, to := range b.urgentTargets(ctx, r, unsettled) {
+			if err = r.HandOver(ctx, to); err == nil {
 				return
 			}
 		}
@@ -93,13 +90,13 @@ func (b *Balancer) handOver(ctx context.Context, selected func(*replica.Replica)
 	return true
 }
 
-// settledSuccessors returns which of the servers that may succeed this one are settled. It asks each of
+// unsettledVoters returns, for each other voter of some shards, why it is not settled, or nil. It asks each of
 // them once, apart from slow ones: they are the last resort whatever they answer.
-func (b *Balancer) settledSuccessors(ctx context.Context, led []*replica.Replica) map[raft.ServerID]bool {
-	settled := make(map[raft.ServerID]bool)
+func (b *Balancer) unsettledVoters(ctx context.Context, led []*replica.Replica) map[raft.ServerID]error {
+	unsettled := make(map[raft.ServerID]error)
 	m := b.cfg.Peers.Map()
 	if m == nil {
-		return settled
+		return unsettled
 	}
 	covoters := make(map[raft.ServerID][]raft.ServerID) // servers that share a shard with the given one
 	for _, r := range led {
@@ -108,71 +105,32 @@ func (b *Balancer) settledSuccessors(ctx context.Context, led []*replica.Replica
 			covoters[id] = append(covoters[id], voters...)
 		}
 	}
-	maps.DeleteFunc(covoters, func(id raft.ServerID, _ []raft.ServerID) bool {
-		return id == b.self() || b.isSlow(datadir.NodeOf(id))
-	})
-	var mu sync.Mutex // guards settled
+	delete(covoters, b.self())
+	var mu sync.Mutex // guards unsettled
 	wait.Each(maps.All(covoters), func(id raft.ServerID, others []raft.ServerID) {
-		slices.Sort(others)
-		err := b.settled(ctx, m, id, slices.Compact(others))
+		err := errNotAsked
+		if !b.isSlow(datadir.NodeOf(id)) {
+			slices.Sort(others)
+			err = b.settled(ctx, m, id, slices.Compact(others))
+		}
 		mu.Lock()
 		defer mu.Unlock()
-		settled[id] = err == nil
+		unsettled[id] = err
 	})
-	return settled
+	return unsettled
 }
 
-// successors returns the servers that may lead a shard after this node: first those that are settled and
-// have caught up, then the fitter ones, otherwise in the order of the map. If no voter is alive it
-// returns "", which lets Raft choose. A server that cannot serve the shard is the last resort of a
-// node that stops. For a node that has only paused the shard, it is no successor.
-func (b *Balancer) successors(ctx context.Context, shard sharding.Shard, voters []raft.ServerID, last uint64, settled map[raft.ServerID]bool) []raft.ServerID {
-	m := b.cfg.Peers.Map()
-	if m == nil {
-		return []raft.ServerID{""}
+// urgentTargets returns the servers to try in turn for a node that stops, or has paused a shard. If no other voter
+// seems alive, it returns "", which lets Raft choose.
+func (b *Balancer) urgentTargets(ctx context.Context, r leadingReplica, unsettled map[raft.ServerID]error) []raft.ServerID {
+	h := handover{reason: pausing}
+	if b.Stopping() {
+		h.reason = stopping
 	}
-	type candidate struct {
-		id             raft.ServerID
-		fitness        fitness
-		penalty, place int
-		mustNotLead    bool
-	}
-	var order []sharding.NodeID
-	if g := m.Group(shard); g != nil { // not one that has just been split off another
-		order = g.Replicas
-	}
-	var candidates []candidate
-	for _, id := range voters {
-		if f := b.fitness(m, id, shard); id != b.self() && f != absent {
-			candidates = append(candidates, candidate{id: id, fitness: f, place: slices.Index(order, datadir.NodeOf(id))})
-		}
-	}
-	wait.Each(slices.All(candidates), func(i int, _ candidate) {
-		h := &candidates[i]
-		if b.Stopping() && b.isSlow(datadir.NodeOf(h.id)) { // no time to ask it
-			h.penalty++
-		} else if err := b.caughtUp(ctx, h.id, shard, last, transferLag); errors.Is(err, errMustNotLead) {
-			h.penalty += 4
-			h.mustNotLead = true
-		} else if err != nil || b.isSlow(datadir.NodeOf(h.id)) {
-			h.penalty++
-		}
-		if !settled[h.id] {
-			h.penalty += 2
-		}
-	})
-	slices.SortFunc(candidates, func(x, y candidate) int {
-		return cmp.Or(cmp.Compare(x.penalty, y.penalty), cmp.Compare(x.fitness, y.fitness), cmp.Compare(x.place, y.place))
-	})
+	candidates := b.askCandidates(ctx, b.cfg.Peers.Map(), r, h, func(id raft.ServerID) error { return unsettled[id] })
 	if len(candidates) == 0 {
 		return []raft.ServerID{""}
 	}
-	if !b.Stopping() {
-		candidates = slices.DeleteFunc(candidates, func(c candidate) bool { return c.mustNotLead })
-	}
-	ids := make([]raft.ServerID, len(candidates))
-	for i, h := range candidates {
-		ids[i] = h.id
-	}
+	ids, _ := rankSuccessors(h, candidates) // without any, the leader keeps the shard
 	return ids
 }

@@ -28,6 +28,10 @@ import (
 // A node is settled if it is alive, the map has its address, the other nodes have that map, and it
 // can reach them. Slow nodes don't count among the others, since they may not answer in time.
 
+// maxUnapplied is how many committed entries a node's replica may have yet to apply when the node takes over a
+// leadership. Requests would wait for them, and its leader sees only what it has stored.
+const maxUnapplied = 250
+
 // AddressKnown returns why other nodes may not know the address of a server yet, or nil.
 func (b *Balancer) AddressKnown(ctx context.Context, m *sharding.Map, server raft.ServerID) error {
 	if !b.present(m, server) {
@@ -131,7 +135,7 @@ func (b *Balancer) mayElect() error {
 		if time.Since(r.Started()) < timescale.Of(raftnet.PromiseTime) { // see raftnet.Group.Promise
 			return errors.New("the node has just started")
 		}
-		if r.Can().Apply && r.Machine().Position().Index+transferLag < r.State().Commit {
+		if r.Can().Apply && r.Machine().Position().Index+maxUnapplied < r.State().Commit {
 			return fmt.Errorf("shard %d has not applied its log yet", r.Shard())
 		}
 	}

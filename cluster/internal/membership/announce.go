@@ -78,6 +78,13 @@ func (n *Member) AcceptedBy(node sharding.NodeID) bool {
 	return false
 }
 
+// Forget deletes the approval of a node that has left the cluster. A new node of that name is asked again.
+func (n *Member) Forget(node sharding.NodeID) {
+	n.approvals.mu.Lock()
+	defer n.approvals.mu.Unlock()
+	delete(n.approvals.by, node)
+}
+
 // Announce announces this process to the other nodes until ctx ends. It returns an error if one of
 // them refuses the process, which must then stop.
 func (n *Member) Announce(ctx context.Context) error {

@@ -11,7 +11,7 @@
 //     elect another leader. lease.go explains why that is safe, and what it requires of clocks.
 //   - Every confirmation ends, with an index or with the reason why there is none.
 //
-// A Confirmer has one goroutine for each peer, until Close, and one for each message to a distant peer
+// A Confirmer has one goroutine for each peer, until Forget or Close, and one for each message to a distant peer
 // (distance.go). Confirmer.mu guards its confirmations and the Promises of all Leaders. While it is
 // held, only methods of Leader are called, which must not block.
 package readindex

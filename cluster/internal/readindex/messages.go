@@ -17,6 +17,7 @@ type peerQueue struct {
 	signal   signal.Flag // something is waiting
 	changed  signal.Flag // the next message may be due earlier
 	distance distanceEstimate
+	stop     context.CancelFunc // ends the goroutine
 
 	// Confirmer.mu guards the fields below.
 	waiting   []*Confirmation
@@ -35,21 +36,35 @@ type peerQueue struct {
 func (c *Confirmer) queue(id raft.ServerID) *peerQueue {
 	p := c.peers[id]
 	if p == nil {
-		p = &peerQueue{id: id, signal: signal.NewFlag(), changed: signal.NewFlag(), timer: time.NewTimer(0)}
+		ctx, stop := context.WithCancel(c.ctx)
+		p = &peerQueue{id: id, stop: stop, signal: signal.NewFlag(), changed: signal.NewFlag(), timer: time.NewTimer(0)}
 		c.peers[id] = p
-		c.all.Go(func() { c.serve(p) })
+		c.all.Go(func() { c.serve(ctx, p) })
 	}
 	return p
 }
 
+// Forget ends the goroutines of removed peers, unless a read waits for them. A later read starts them again.
+// removed must not block.
+func (c *Confirmer) Forget(removed func(raft.ServerID) bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id, p := range c.peers {
+		if removed(id) && len(p.waiting)+len(p.following)+p.inFlight == 0 {
+			delete(c.peers, id)
+			p.stop()
+		}
+	}
+}
+
 // serve sends a peer its messages. Confirmations that arrive before the next one is due share it.
-func (c *Confirmer) serve(p *peerQueue) {
+func (c *Confirmer) serve(ctx context.Context, p *peerQueue) {
 	defer p.timer.Stop()
 	m := new(inquiry)
 	for {
 		select {
 		case <-p.signal:
-		case <-c.ctx.Done():
+		case <-ctx.Done():
 			return
 		}
 		p.standBy(c.awaitTurn(p))

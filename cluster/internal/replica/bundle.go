@@ -57,17 +57,32 @@ func bundled(commands [][]byte, mayShare func(a, b []byte) bool) []entry {
 }
 
 // writtenKeys decides which writes of a key need separate entries, and so their own versions and events: those of
-// different clients, and increments, whose sums the callers see.
+// different clients, increments, whose sums the callers see, and writes after a swap, whose version the caller sees.
 type writtenKeys struct {
 	writers map[uint64]writer // by the hash of the key
 	noted   int               // how many of the entry's commands are in writers
 	clients int               // how often the client changes within the entry
+	swaps   bool              // one of the admitted commands swaps
 }
 
 // writer is what an entry does to a key.
 type writer struct {
 	client     uint64
 	increments bool
+	swaps      bool
+	command    int // the index of the last command that has the key
+}
+
+// excludes reports whether a later write of the same key needs another entry.
+func (w writer) excludes(later writer) bool {
+	switch {
+	case w.command == later.command:
+		return false
+	case w.swaps:
+		return !later.swaps // at most one swap of a key succeeds in an entry
+	default:
+		return w.client != later.client || w.increments && later.increments
+	}
 }
 
 // admit reports whether the last of the commands may join the others in their entry.
@@ -76,7 +91,9 @@ func (k *writtenKeys) admit(commands [][]byte) bool {
 	if !kv.BundlesWithIncrements(commands[len(commands)-2], last) {
 		k.clients++
 	}
-	if k.clients == 0 && kv.KindOf(last) != kv.KindIncrement {
+	k.swaps = k.swaps || kv.KindOf(commands[len(commands)-2]) == kv.KindSwapMany
+	followsSwap := k.swaps && kv.KindOf(last) != kv.KindSwapMany
+	if k.clients == 0 && !kv.KindOf(last).Increments() && !followsSwap {
 		return true // the usual case needs no look at the keys
 	}
 	if k.writers == nil {
@@ -96,14 +113,15 @@ func (k *writtenKeys) note(command []byte) bool {
 	if err != nil {
 		return false
 	}
-	increments := w.Kind == kv.KindIncrement
 	for key, _, ok := w.Next(); ok; key, _, ok = w.Next() {
 		hash := sharding.Hash(w.Bucket, key)
+		now := writer{client: w.Origin.Client, increments: w.Kind.Increments(), swaps: w.Kind == kv.KindSwapMany, command: k.noted}
 		before, again := k.writers[hash]
-		if again && (before.client != w.Origin.Client || before.increments && increments) {
+		if again && before.excludes(now) {
 			return false
 		}
-		k.writers[hash] = writer{w.Origin.Client, before.increments || increments}
+		now.increments = now.increments || before.increments
+		k.writers[hash] = now
 	}
 	return true
 }

@@ -32,5 +32,5 @@
 // Lock order: Replica.changing, during one step of a configuration change or a split; Set.locks,
 // a parent's before its child's; Set.editing or Replica.mu, for opening and closing;
 // Replica.reloading, while Raft's settings are replaced.
-// load.mu and Replica.stamping are held alone.
+// load.mu, lagWait.mu and Replica.stamping are held alone.
 package replica

@@ -48,7 +48,6 @@ func (r *Replica) Campaign()                             { r.trans.Load().Campai
 func (r *Replica) DamageLog(cause error)                 { r.isolate(logDamage(cause)) }
 func (r *Replica) CheckSessions() error                  { return r.checkSessions() }
 func (r *Replica) LimitSessions(bytes int)               { r.cfg.maxSessionBytes = bytes }
-func (r *Replica) Sweep(ctx context.Context)             { r.sweep(ctx) }
 func (r *Replica) MarkVerified(node sharding.NodeID)     { r.verified.at.Store(node, time.Now()) }
 func (r *Replica) CommitEntry(ctx context.Context) error { return r.announce(ctx, r.Raft()) }
 
@@ -73,3 +72,6 @@ func (r *Replica) SkipTime(d time.Duration) {
 	later.base += uint64(d.Milliseconds())
 	r.clock.Store(&later)
 }
+
+// Sweep sweeps as if the node had only this replica.
+func (r *Replica) Sweep(ctx context.Context) { setOf(r).sweep(ctx, r) }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -20,13 +19,13 @@ func (r *Replica) HandOver(ctx context.Context, to raft.ServerID) (err error) {
 		return nil
 	}
 	term := group.CurrentTerm()
-	if r.failedHandover.Load() == term && r.Can().Lead { // a halted leader has no writes to delay
-		to, err = r.reachableSuccessor(ctx, group, to)
-		if group.State() != raft.Leader { // the failed transfer has succeeded after all
+	if r.Can().Lead { // a halted leader has no writes to delay
+		err = r.awaitSuccessor(ctx, group, term, to)
+		if group.State() != raft.Leader { // an earlier transfer may have succeeded after all
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("no successor receives entries: %w", err)
+			return fmt.Errorf("wait for the successor to receive entries: %w", err)
 		}
 	}
 	resume := r.cfg.Confirmer.EndLease(ctx, r)
@@ -46,22 +45,28 @@ func (r *Replica) HandOver(ctx context.Context, to raft.ServerID) (err error) {
 	return err
 }
 
-// reachableSuccessor waits until a server, or any other voter if to is empty, has received a new entry.
-// Raft refuses writes during a transfer, and after repeated transfers to a follower that receives
-// nothing, the transfer never ends.
-func (r *Replica) reachableSuccessor(ctx context.Context, group *raft.Raft, to raft.ServerID) (raft.ServerID, error) {
+// awaitSuccessor waits until a server has all entries that are committed now. Raft would wait for them too, but it
+// refuses writes meanwhile. If to is empty, Raft chooses the voter with the longest log, which has them.
+//
+// After a failed transfer, the server must also receive a new entry: repeated transfers to a follower that
+// receives nothing never end.
+func (r *Replica) awaitSuccessor(ctx context.Context, group *raft.Raft, term uint64, to raft.ServerID) error {
 	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout)
 	defer cancel()
-	candidates := []raft.ServerID{to}
-	if to == "" {
-		candidates = slices.DeleteFunc(slices.Clone(r.Voters()), func(id raft.ServerID) bool { return id == r.self })
+	await := func(done func() bool) error {
+		for !done() {
+			if group.State() != raft.Leader || !wait.For(ctx, childTick) {
+				return cmp.Or(ctx.Err(), raft.ErrNotLeader)
+			}
+		}
+		return nil
 	}
-	fresh := group.LastIndex() + 1
-	// Raft reports a failed transfer a moment before it accepts proposals again.
-	for r.announce(ctx, group) != nil {
-		if group.State() != raft.Leader || !wait.For(ctx, childTick) {
-			return "", cmp.Or(ctx.Err(), raft.ErrNotLeader)
+	if r.failedHandover.Load() == term {
+		// Raft reports a failed transfer a moment before it accepts proposals again.
+		if err := await(func() bool { return r.announce(ctx, group) == nil }); err != nil {
+			return err
 		}
 	}
-	return r.awaitCommit(ctx, group, fresh, candidates...)
+	commit := group.CommitIndex()
+	return await(func() bool { return to == "" || r.follower(term, to).Matched >= commit })
 }

@@ -10,9 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/raftlog"
 )
@@ -20,7 +18,7 @@ import (
 // Every replica keeps the entries that the slowest member of its group still needs, until
 //
 //   - they outweigh the shard, so that sending the shard is cheaper,
-//   - the member is lost, or
+//   - the member is removed from the group, as when another node has rebuilt its replica, or
 //   - the disk needs the room (package space).
 //
 // Followers keep them too, because any of them may lead when the member returns. A member that does
@@ -106,12 +104,12 @@ func (r *Replica) completeNeed(ctx context.Context, need *raftlog.Need) {
 	wait.Each(slices.All(others), func(i int, s raft.Server) {
 		progress[i], errs[i] = r.cfg.Peers.Progress(ctx, s.ID, r.shard)
 	})
-	for i, s := range others {
+	for i := range others {
 		switch {
 		case errs[i] == nil && progress[i].Commit < need.Through: // a replica has all that it has committed on its disk
 			need.From = min(need.From, progress[i].Commit)
 			need.MaxBytes = r.cfg.JournalBytes // it may be receiving the shard already, so don't give up too early
-		case errs[i] != nil && r.cfg.Peers.Health().Condition(datadir.NodeOf(s.ID)) != health.Lost:
+		case errs[i] != nil:
 			need.From = 0
 		}
 	}

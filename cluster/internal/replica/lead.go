@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/hashicorp/raft"
 
@@ -53,24 +52,6 @@ func (r *Replica) announce(ctx context.Context, group *raft.Raft) error {
 func (r *Replica) Announce(ctx context.Context) {
 	if group := r.raft.Load(); group != nil && group.State() == raft.Leader && r.announced(group) {
 		_ = r.announce(ctx, group) // errors only delay the others
-	}
-}
-
-// awaitCommit waits until one of the voters knows that an entry is committed, and returns that voter.
-func (r *Replica) awaitCommit(ctx context.Context, group *raft.Raft, commit uint64, voters ...raft.ServerID) (raft.ServerID, error) {
-	for announced := false; ; announced = true {
-		for _, voter := range voters {
-			if p, err := r.cfg.Peers.Progress(ctx, voter, r.shard); err == nil && p.Commit >= commit {
-				return voter, nil
-			}
-		}
-		if !announced { // in an idle shard, the voters would learn of the commit much later
-			if err := r.announce(ctx, group); err != nil {
-				return "", err
-			}
-		} else if !wait.For(ctx, childTick) {
-			return "", fmt.Errorf("entry %d has not arrived", commit)
-		}
 	}
 }
 

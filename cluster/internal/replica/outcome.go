@@ -41,7 +41,7 @@ func appliedResult(response any) wire.Result {
 	case !ok:
 		return wire.Result{Outcome: kv.OutcomeUnknown, Code: kv.CodeUnknown, Detail: "the state machine gave no result"}
 	case result.Err == nil:
-		return wire.Result{Outcome: kv.OutcomeApplied, Value: result.Value}
+		return wire.Result{Outcome: kv.OutcomeApplied, Value: result.Value, Detail: string(result.KeyResults)}
 	case errors.Is(result.Err, fsm.ErrForgotten):
 		// The command was answered before, but the result is no longer stored.
 		return wire.Result{Outcome: kv.OutcomeUnknown, Forgotten: true, Code: kv.CodeUnknown, Detail: result.Err.Error()}

@@ -97,7 +97,10 @@ type Replica struct {
 	verified     verifications
 	steppingDown atomic.Bool // set while a halted leader looks for a successor
 
-	failedHandover atomic.Uint64 // the last term in which a leadership transfer failed; see reachableSuccessor
+	failedHandover atomic.Uint64 // the last term in which a leadership transfer failed; see awaitSuccessor
+	lagWait        lagWait
+
+	failedChecks atomic.Pointer[map[raft.ServerID]int] // how many in a row, by voter; see CheckVoters
 
 	configured atomic.Uint64 // the index of the configuration that was stored last
 	voters     atomic.Pointer[leadersVoters]

@@ -41,8 +41,12 @@ type Config struct {
 	JournalBytes int64          // size of the log at which the replicas take snapshots
 	Writes       *memory.Budget // for writes in progress
 	Free         func() int64   // returns the free disk space; may be nil
+	DiskLow      func() bool    // may be nil
 	// CheckCopies returns why a shard has no disk space to write so many bytes for new TTLs. It may be nil.
 	CheckCopies func(s sharding.Shard, bytes int64) error
+	// Successor returns the voter that should replace a leader that cannot serve its shard, or "". The voter
+	// must have committed minCommit.
+	Successor func(ctx context.Context, leader *Replica, minCommit uint64) raft.ServerID
 
 	Peers         Peers
 	Confirmer     *readindex.Confirmer

@@ -58,6 +58,9 @@ type probedNode struct {
 	down    atomic.Bool   // the process has been killed
 	full    atomic.Bool   // its data shards refuse entries and snapshots
 	refused atomic.Uint32 // the same for one data shard; 0: none
+
+	answerDelay atomic.Int64 // how many nanoseconds Raft's messages from this node are late
+	copiesHang  atomic.Bool  // it never answers a request for a copy
 }
 
 // inSim runs a test on three nodes.

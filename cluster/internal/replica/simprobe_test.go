@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"time"
 
 	"github.com/manykv/manykv/cluster/internal/controller"
 	"github.com/manykv/manykv/cluster/internal/leadership"
@@ -52,6 +53,9 @@ func (n *probedNode) probe(part any) {
 			if err := n.beforeCall(method, request); err != nil {
 				return nil, err
 			}
+			if method == peer.MethodCopy && n.copiesHang.Load() {
+				<-ctx.Done()
+			}
 			return handle(ctx, from, method, request)
 		}
 	}
@@ -85,6 +89,10 @@ func (r raftNetwork) Send(to string, queue transport.Queue, msg []byte) error {
 		(*sending)(r.n)
 	}
 	if !c.connected(r.n.id) || !c.connected(sharding.NodeID(to)) {
+		return nil
+	}
+	if delay := time.Duration(r.n.answerDelay.Load()); delay > 0 {
+		time.AfterFunc(delay, func() { r.inner.Sender.Send(to, queue, msg) })
 		return nil
 	}
 	return r.inner.Sender.Send(to, queue, msg)

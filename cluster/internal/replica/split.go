@@ -18,13 +18,8 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-const (
-	// splitLag is how many entries a voter may be behind when its shard splits: it applies them within
-	// milliseconds.
-	splitLag = 1000
-	// childTick is the pause between two checks whether a voter has caught up, or a child has a leader.
-	childTick = 5 * time.Millisecond
-)
+// childTick is the pause between two checks whether a voter has caught up, or a child has a leader.
+const childTick = 5 * time.Millisecond
 
 // errSplitWaits means that a shard cannot split yet, or that its child has no leader yet. The wrapping
 // error says why.
@@ -94,7 +89,7 @@ func (r *Replica) prepareSplit() error {
 // splittable returns the voters, this one first because it should also lead the child. This one and a majority must
 // be prepared, since writes wait until they have applied the split. The others may be absent: they vote in the
 // child however they catch up (child.go). Older programs vote only once they have caught up, so the
-// split waits for a voter that answers but is far behind.
+// split waits up to maxLagWait for a voter that answers but lags.
 func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Server, error) {
 	have := r.configuration()
 	if err := r.confirmServers(ctx, group, have); err != nil {
@@ -104,25 +99,28 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 	if self < 0 {
 		return nil, peer.ErrNotLeader
 	}
-	commit := group.CommitIndex()
 	progress, failures := make([]peer.Progress, len(have)), make([]error, len(have))
 	wait.Each(slices.All(have), func(i int, s raft.Server) {
 		progress[i], failures[i] = r.cfg.Peers.PrepareSplit(ctx, s.ID, r.shard)
 	})
 	prepared := 0
 	for i, s := range have {
-		switch {
-		case failures[i] != nil:
+		if failures[i] != nil {
 			failures[i] = fmt.Errorf("%w for %s: %w", errSplitWaits, s.ID, failures[i])
-		case s.Suffrage != raft.Voter || progress[i].Newcomer:
+			continue
+		}
+		if s.Suffrage != raft.Voter || progress[i].Newcomer {
 			return nil, fmt.Errorf("%w until %s votes", errSplitWaits, s.ID)
-		case progress[i].Commit+splitLag < commit:
-			failures[i] = fmt.Errorf("%w for %s, which has %d of %d entries", errSplitWaits, s.ID, progress[i].Commit, commit)
-			if !r.cfg.Peers.Health().Nodes[datadir.NodeOf(s.ID)].IsSlow() { // older programs are never called slow
-				return nil, failures[i]
-			}
-		default:
+		}
+		err := r.MayCountOn(s.ID, progress[i])
+		if err == nil {
 			prepared++
+			continue
+		}
+		failures[i] = fmt.Errorf("%w: %w", errSplitWaits, err)
+		slow := r.cfg.Peers.Health().Nodes[datadir.NodeOf(s.ID)].IsSlow() // older programs are never called slow
+		if !slow && r.lagWait.extend() {
+			return nil, failures[i]
 		}
 	}
 	if failures[self] != nil || prepared <= len(r.Voters())/2 {

@@ -167,16 +167,13 @@ func (r *Replica) Status() coordinator.ShardStatus {
 	s.Voters = datadir.NodesOf(r.Voters())
 	s.Nonvoters = datadir.NodesOf(r.serversWith(raft.Nonvoter))
 	s.Voteless = !c.can().Vote || !slices.Contains(r.Voters(), r.self)
+	s.FirstLog, _ = r.logs.FirstIndex() // 0 if the log was dropped meanwhile
 	s.Last, s.Commit = group.LastIndex(), group.CommitIndex()
 	return s
 }
 
 // followerStates returns the states of the other voters, as far as the leader of a term knows them.
 func (r *Replica) followerStates(term uint64) map[sharding.NodeID]coordinator.FollowerState {
-	trans := r.trans.Load()
-	if trans == nil {
-		return nil
-	}
 	states := make(map[sharding.NodeID]coordinator.FollowerState)
 	for _, id := range r.Voters() {
 		// A node's earlier data directory may still have a vote, and must not hide the one that works.
@@ -184,7 +181,7 @@ func (r *Replica) followerStates(term uint64) map[sharding.NodeID]coordinator.Fo
 		if node == datadir.NodeOf(r.self) || states[node] == coordinator.FollowerCurrent {
 			continue
 		}
-		switch trans.Lag(term, raft.ServerAddress(id)) {
+		switch r.follower(term, id).Lag {
 		case raftnet.KeepsUp:
 			states[node] = coordinator.FollowerCurrent
 		case raftnet.Lags:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -24,6 +25,9 @@ const (
 	// sweepEvery is how often leaders check whether an expiry is due. Keys expire at most that much
 	// late, plus the time that an entry takes.
 	sweepEvery = 50 * time.Millisecond
+	// backlogAfter is how long a leader sweeps at full speed. What is still due then is a backlog, whose rounds
+	// keep only 1/backlogShare of the node's cores busy while clients use it.
+	backlogAfter, backlogShare = 2 * sweepEvery, 8
 	// maxSweepRows is how many rows a command of kv.KindSweep handles if their values are small. It takes a few
 	// milliseconds, for which writes wait.
 	maxSweepRows = 1000
@@ -49,7 +53,7 @@ func (s *Set) Sweep(ctx context.Context) {
 				r.sweeping.Store(true)
 				sweeps.Go(func() {
 					defer r.sweeping.Store(false)
-					r.sweep(ctx)
+					s.sweep(ctx, r)
 				})
 			}
 		}
@@ -106,23 +110,47 @@ func (r *Replica) needsSpill() bool {
 
 // sweep proposes sweeps until none is due. Spills take turns with them, but do not keep the loop
 // going, because a spill may find no session that it can move.
-func (r *Replica) sweep(ctx context.Context) {
-	for ctx.Err() == nil {
+func (s *Set) sweep(ctx context.Context, r *Replica) {
+	for first := time.Now(); ctx.Err() == nil; {
 		if r.needsSpill() && r.sweepOnce(ctx, fsm.AppendSpill(nil)) != nil {
 			return
 		}
 		if !r.sweepDue() {
 			return
 		}
-		if r.sweepRound(ctx) != nil {
+		began, index, pause := time.Now(), r.machine.Position().Index, 0.0
+		if began.Sub(first) > backlogAfter && r.currentSweeper() != nil { // in older formats, rounds don't grow with the writes
+			pause = s.backlogPause()
+		}
+		if r.sweepRound(ctx, pause > 0) != nil {
 			r.sweeper = termSweeper{} // the next check of the shard reads the rows again
 			return
+		}
+		// Other keys expire on time only if entries keep advancing the shard's time.
+		if took := time.Since(began); pause > 0 && took < sweepEvery && r.machine.Position().Index > index {
+			wait.For(ctx, min(time.Duration(pause*float64(took)), sweepEvery-took))
 		}
 	}
 }
 
+// backlogPause returns the pause after a round of a backlog, as a multiple of the round's duration.
+func (s *Set) backlogPause() float64 {
+	sweeping, serving := 0, false
+	for _, r := range s.All() {
+		if r.sweeping.Load() {
+			sweeping++
+		}
+		read, written := r.load.rates()
+		serving = serving || read+written > 0
+	}
+	if !serving || s.cfg.DiskLow != nil && s.cfg.DiskLow() { // operators set TTLs to free space
+		return 0
+	}
+	return max(float64(backlogShare*sweeping)/float64(runtime.GOMAXPROCS(0))-1, 0)
+}
+
 // sweepRound proposes the next sweeps, and waits until they are applied.
-func (r *Replica) sweepRound(ctx context.Context) error {
+func (r *Replica) sweepRound(ctx context.Context, small bool) error {
 	s, now := r.currentSweeper(), r.Now()
 	if s == nil {
 		rows, err := r.data.SweepRows(ctx, now, maxSweepRows)
@@ -138,6 +166,7 @@ func (r *Replica) sweepRound(ctx context.Context) error {
 	if r.cfg.Free != nil {
 		maxBytes = min(maxBytes, r.cfg.Free()/sweepDiskShare)
 	}
+	s.SmallRounds = small
 	commands, err := s.Next(ctx, now, int(maxBytes))
 	if err != nil {
 		return err

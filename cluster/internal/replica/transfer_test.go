@@ -128,3 +128,29 @@ func TestAnInterruptedTransferHoldsNoJournal(t *testing.T) {
 		}
 	})
 }
+
+// The leader's copy breaks off, and the repair goes on to a source that takes long.
+func TestALeaderDoesNotWaitForARepairThatHasChangedItsSource(t *testing.T) {
+	testkit.Slow(t)
+	inSim(t, func(t *testing.T, c *probedCluster) {
+		leader, followers := c.others()
+		damaged := followers[0]
+		c.writeMiB(6)
+		c.rot(damaged.id)
+		c.notice(damaged.id)
+		c.bulkBytes.Store(2 << 20)
+		followers[1].copiesHang.Store(true)
+		c.repairing(func() { time.Sleep(time.Minute) })
+		if !leader.parent().Snapshots().Sending() {
+			t.Fatal("the leader has no interrupted copy: the test shows nothing")
+		}
+		if leader.parent().SendsSnapshot() {
+			t.Error("a move of the leadership would wait for a copy that nobody asks for")
+		}
+		c.connect(damaged, false)
+		time.Sleep(15 * time.Second)
+		if !leader.parent().SendsSnapshot() {
+			t.Error("the leader does not wait for a receiver that cannot ask")
+		}
+	})
+}

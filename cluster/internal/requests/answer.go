@@ -50,11 +50,16 @@ type page struct {
 	wanted      int                // the size that the budget has refused for the first value, or for a list
 	waited      bool               // set once the page has waited for memory
 	keys        int                // keys answered so far, in all parts
+	partAt      int                // where the current part begins
+	sharedLimit int                // the size limit if calls share the request; otherwise 0
 }
 
 // room reserves n bytes for another value, or returns why it does not fit. The first value always
-// fits unless the budget is used up.
+// fits unless the budget is used up, or calls share the request.
 func (p *page) room(n int) error {
+	if p.sharedLimit > 0 && p.Len()+n > min(p.sharedLimit, p.partAt+sharedPartBytes) {
+		return errPageFull
+	}
 	if p.keys > 0 && p.Len()+n > pageBytes {
 		return errPageFull
 	}

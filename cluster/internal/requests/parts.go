@@ -83,9 +83,9 @@ func (s *Server) readBuffer(q *wire.Request, keys int, client transport.Memory) 
 }
 
 // noteAnswerSize remembers the size of an answer for readBuffer.
-func (s *Server) noteAnswerSize(q *wire.Request, p *page) {
-	if q.Op == wire.OpGet && p.keys > 0 {
-		s.bytesPerKey.Store(int32(min(p.Len()/p.keys+1, transport.LargeAnswer)))
+func (s *Server) noteAnswerSize(q *wire.Request, size, keys int) {
+	if q.Op == wire.OpGet && keys > 0 {
+		s.bytesPerKey.Store(int32(min(size/keys+1, transport.LargeAnswer)))
 	}
 }
 
@@ -115,7 +115,7 @@ func (s *Server) awaitLeaders(ctx context.Context, q *wire.Request) {
 type readPart struct {
 	r      Replica
 	part   *wire.Part
-	number int                     // position of the part in the request
+	number int                     // position of the part in its page's fsm.Read
 	begun  *readindex.Confirmation // nil if the part is refused, or the leader must be asked
 	index  uint64
 	follow bool             // this node is a follower, and answers only if it is close behind the leader

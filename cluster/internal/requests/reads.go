@@ -26,7 +26,8 @@ const maxNearDiskReads = 16
 // serveReads serves the parts of a read in three steps, each for all parts: it gets the index up to which writes may have
 // been acknowledged, waits until the replica has applied that index, and copies the values into the answer.
 func (s *Server) serveReads(ctx context.Context, q *wire.Request, t *timing) []byte {
-	reads := s.beginReads(q, t.asked)
+	calls := callsIn(q)
+	reads := s.beginReads(q, t.asked/calls)
 	if q.Level == kv.Stale {
 		s.refresh(ctx, reads)
 		t.endStage(stageConfirm)
@@ -41,18 +42,23 @@ func (s *Server) serveReads(ctx context.Context, q *wire.Request, t *timing) []b
 		client:       client,
 	}
 	defer p.reserved.Close()
-	for i := range reads {
-		s.read(ctx, &reads[i], q, &p, t)
-		memory.AwaitRecall(int64(p.Len()))
+	s.readers.Add(1)
+	defer s.readers.Add(-1)
+	var answer []byte
+	if calls > 1 {
+		answer = s.readShared(ctx, reads, q, &p, t)
+	} else {
+		s.readAll(ctx, reads, q, &p, t)
+		answer = p.Bytes()
 	}
 	t.endStage(stageRead)
 	t.done = p.keys
-	s.noteAnswerSize(q, &p)
-	return p.Bytes()
+	s.noteAnswerSize(q, len(answer), p.keys)
+	return answer
 }
 
 // beginReads refuses the parts that this node cannot serve, and begins to get the read indexes of the others
-// (readindex/readindex.go, and follower.go beside it).
+// (readindex/readindex.go, and follower.go beside it). keys is the average size of the calls in the request.
 func (s *Server) beginReads(q *wire.Request, keys int) []readPart {
 	reads, replicas := make([]readPart, len(q.Parts)), make([]readindex.Leader, 2*len(q.Parts))
 	leading, following := replicas[:len(reads)], replicas[len(reads):]
@@ -77,7 +83,7 @@ func (s *Server) beginReads(q *wire.Request, keys int) []readPart {
 			leading[i] = rd.r
 		case rd.r.Data().Position().Index < s.overdue[rd.part.Shard].Load(): // waiting would be in vain again
 			rd.refuse(s.notLeader(rd.r))
-		case rd.r.Leader() != "" && (q.AnyReplica || q.Nearby && float64(keys)*rd.r.Data().DiskShare() < maxNearDiskReads):
+		case rd.r.Leader() != "" && (q.AnyReplica || q.Nearby && float64(keys)*s.diskShare(rd.r.Data()) < maxNearDiskReads):
 			rd.follow = true
 			following[i] = rd.r
 		default:
@@ -161,6 +167,14 @@ func (s *Server) beforeSplit(r Replica, shard sharding.Shard) bool {
 	return m.Lanes > 0 && m.Group(shard) != nil && r.Data().Slots().Last > m.Group(shard).Range.Last
 }
 
+// readAll answers parts, one after the other.
+func (s *Server) readAll(ctx context.Context, reads []readPart, q *wire.Request, p *page, t *timing) {
+	for i := range reads {
+		s.read(ctx, &reads[i], q, p, t)
+		memory.AwaitRecall(int64(p.Len()))
+	}
+}
+
 // read answers a part. page.fill passes its keys to fsm.Read.Get (fsm/read.go), and appends the values until
 // the answer has 4 MiB; the caller asks again for the rest.
 func (s *Server) read(ctx context.Context, rd *readPart, q *wire.Request, p *page, t *timing) {
@@ -169,7 +183,8 @@ func (s *Server) read(ctx context.Context, rd *readPart, q *wire.Request, p *pag
 		p.Part(rd.answer)
 		return
 	}
-	before, keysBefore := p.Len(), p.keys
+	p.partAt = p.Len()
+	keysBefore := p.keys
 	if q.Level == kv.Stale {
 		t.age = max(t.age, s.Age(rd.r)) // before the read, which can then only return newer data
 	}
@@ -184,7 +199,7 @@ func (s *Server) read(ctx context.Context, rd *readPart, q *wire.Request, p *pag
 		rd.r.CountRead(p.keys - keysBefore)
 		return
 	}
-	p.Truncate(before)
+	p.Truncate(p.partAt)
 	code := kv.CodeOf(err)
 	if code == kv.CodeUnknown {
 		code = kv.CodeUnavailable // reads have no unknown outcome

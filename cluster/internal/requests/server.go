@@ -75,6 +75,9 @@ type Server struct {
 	// overdue has, for each shard, the last index that this node's follower has not applied in time for a read.
 	overdue [sharding.ShardLimit + 1]atomic.Uint64
 
+	diskShare func(*fsm.Data) float64 // tests replace it, because it measures a real disk
+
+	readers     atomic.Int32 // goroutines that are copying values into answers
 	bytesPerKey atomic.Int32 // average in the last answer to a get-many
 
 	mapUpdated signal.Flag // raised whenever the map is replaced
@@ -84,7 +87,7 @@ type Server struct {
 
 // New returns a Server. Run must be running while it serves requests.
 func New(cfg Config) *Server {
-	s := &Server{cfg: cfg, slow: rate.NewLimiter(slowPerSecond, slowAtOnce), watches: newWatchPace(), mapUpdated: cfg.Peers.Updates()}
+	s := &Server{cfg: cfg, diskShare: (*fsm.Data).DiskShare, slow: rate.NewLimiter(slowPerSecond, slowAtOnce), watches: newWatchPace(), mapUpdated: cfg.Peers.Updates()}
 	s.pacer.turns = make(chan struct{}, turnsAtOnce)
 	s.indexes.Run = s.requestIndexes
 	s.indexes.AtOnce = 1

@@ -44,7 +44,7 @@ func (s *Server) serveWrites(ctx context.Context, q *wire.Request, t *timing) []
 		}
 		answers[i].Shard = p.Shard
 	}
-	readsValues := q.Op == wire.OpChange || q.Op == wire.OpEach || q.Op == wire.OpRemove
+	readsValues := q.Op == wire.OpChange || q.Op == wire.OpEach || q.Op == wire.OpRemove || q.Op.HasKeyResults()
 	if readsValues { // a part may wait for its shard, which must not delay the others
 		wait.EachLimited(len(q.Parts), len(q.Parts), proposePart)
 	} else {
@@ -95,6 +95,16 @@ func (s *Server) noteWrite(ctx context.Context, a *wire.PartAnswer, r Replica, a
 	}
 }
 
+// requireFormat refuses a command if the cluster lacks its format version. The refusal is final, so that
+// the caller does not wait for an upgrade.
+func (s *Server) requireFormat(command fmt.Stringer, version int) error {
+	err := s.cfg.Supports(version)
+	if err != nil && !errors.Is(err, coordinator.ErrFormatUnknown) {
+		return fmt.Errorf("%w: the command %q needs format version %d", kv.ErrInvalid, command, version)
+	}
+	return err
+}
+
 // checkCommands validates a client's commands before they reach the log, and counts their keys. A
 // value that is split into several commands is counted with the last of them.
 func (s *Server) checkCommands(op wire.Op, commands [][]byte) (keys int, err error) {
@@ -104,16 +114,14 @@ func (s *Server) checkCommands(op wire.Op, commands [][]byte) (keys int, err err
 		case err != nil:
 		case !op.Carries(&w) || w.Bucket == 0:
 			err = fmt.Errorf("%w: command kind %d on bucket %d in a request to %s", kv.ErrInvalid, w.Kind, w.Bucket, op)
+		case op.HasKeyResults() && s.cfg.Supports(kv.KeyResultsVersion) != nil: // also for the pieces of a large value
+			err = s.requireFormat(op, kv.KeyResultsVersion)
 		case w.Kind == kv.KindPiece:
 			if _, piece, _ := w.Next(); len(piece) < kv.MinPieceBytes {
 				err = fmt.Errorf("%w: a piece of %d bytes that is not the last, want at least %d", kv.ErrInvalid, len(piece), kv.MinPieceBytes)
 			}
 		case w.Kind == kv.KindCancel, w.Kind == kv.KindIncrementFor:
-			err = s.cfg.Supports(w.NeedsVersion())
-			if err != nil && !errors.Is(err, coordinator.ErrFormatUnknown) {
-				// The refusal is final, so that the caller does not wait for an upgrade.
-				err = fmt.Errorf("%w: the command %q needs format version %d", kv.ErrInvalid, w.Kind, w.NeedsVersion())
-			}
+			err = s.requireFormat(w.Kind, w.NeedsVersion())
 		case w.Kind >= kv.KindSetFor:
 			err = s.cfg.Supports(w.NeedsVersion())
 		}

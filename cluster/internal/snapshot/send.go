@@ -21,12 +21,18 @@ import (
 // from being deleted.
 const keptAfter = 1 << 20
 
+// repairRetryTime is how soon a running repair usually asks for the rest of a copy, unless it has another source.
+const repairRetryTime = 15 * time.Second
+
 // interrupted is a stream that waits for the next attempt.
 type interrupted struct {
 	stream *fsm.Stream
 	index  uint64                // the last entry in the stream's state
 	note   *datadir.SnapshotNote // what the stream is offered as
 	expiry *time.Timer
+	isCopy bool // the receiver's repair begins each attempt, not Raft
+	// reachableSince is since when the receiver has answered every check, or zero. Store.mu guards it.
+	reachableSince time.Time
 }
 
 // transfer is one attempt to send the state. It opens the stream only in Begin, since Raft calls Open
@@ -169,6 +175,7 @@ func (t *transfer) Close() error {
 		stream: stream,
 		index:  stream.Position().Index,
 		note:   t.note,
+		isCopy: t.opened == nil,
 		expiry: time.AfterFunc(fsm.KeepInterrupted, func() { t.s.endInterrupted(t.target, stream) }),
 	}
 	return nil
@@ -202,15 +209,27 @@ func (s *Store) endInterrupted(target raft.ServerID, only *fsm.Stream) {
 }
 
 // ReleaseInterrupted ends each interrupted transfer unless needs reports that its target still needs
-// the state at that index. needs may block.
-func (s *Store) ReleaseInterrupted(needs func(target raft.ServerID, index uint64) bool) {
+// the state at that index. needs also reports whether the target has answered, and may block.
+func (s *Store) ReleaseInterrupted(needs func(target raft.ServerID, index uint64) (needed, answered bool)) {
 	s.mu.Lock()
 	waiting := maps.Clone(s.interrupted)
 	s.mu.Unlock()
 	for target, kept := range waiting {
-		if !needs(target, kept.index) {
+		if needed, answered := needs(target, kept.index); needed {
+			s.noteCheck(kept, answered)
+		} else {
 			s.endInterrupted(target, kept.stream)
 		}
+	}
+}
+
+func (s *Store) noteCheck(kept *interrupted, answered bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !answered {
+		kept.reachableSince = time.Time{}
+	} else if kept.reachableSince.IsZero() {
+		kept.reachableSince = time.Now()
 	}
 }
 
@@ -228,6 +247,20 @@ func (s *Store) CloseInterrupted() (err error) {
 
 // Sending reports whether a transfer of the state is in progress, or waits to be continued.
 func (s *Store) Sending() bool { return s.streams.Load() > 0 }
+
+// HasReceiver is like Sending, but ignores interrupted copies whose receivers could have asked for the rest,
+// and have not. Their streams stay open until they expire, since a repair may only be pausing.
+func (s *Store) HasReceiver() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	streams := s.streams.Load()
+	for _, kept := range s.interrupted {
+		if kept.isCopy && !kept.reachableSince.IsZero() && time.Since(kept.reachableSince) > repairRetryTime {
+			streams--
+		}
+	}
+	return streams > 0
+}
 
 func (s *Store) closeStream(stream *fsm.Stream) error {
 	s.streams.Add(-1)

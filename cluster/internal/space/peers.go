@@ -26,6 +26,9 @@ const (
 	reportLasts = 10 * time.Second
 )
 
+// MissingVoter stands for a voter without a working replica in a list of voters. It counts like a node that is down.
+const MissingVoter sharding.NodeID = ""
+
 // Peers knows which nodes have a full disk.
 type Peers struct {
 	Self   sharding.NodeID
@@ -137,7 +140,7 @@ func (p *Peers) Exhausted(node sharding.NodeID) bool {
 func (p *Peers) hasMajority(voters []sharding.NodeID, fit func(sharding.NodeID) bool) bool {
 	n := 0
 	for _, node := range voters {
-		if fit(node) && (node == p.Self || p.Alive(node)) {
+		if node != MissingVoter && fit(node) && (node == p.Self || p.Alive(node)) {
 			n++
 		}
 	}

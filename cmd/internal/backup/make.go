@@ -134,40 +134,6 @@ func expectSize(ctx context.Context, from source, to io.Writer) error {
 	return err
 }
 
-// expectedSize returns maxSize for a cluster.
-func expectedSize(ctx context.Context, from source) (int64, error) {
-	nodes, err := from.Nodes(ctx)
-	if err != nil {
-		return 0, err
-	}
-	status, err := from.Status(ctx)
-	if err != nil {
-		return 0, err
-	}
-	return maxSize(nodes.Replicas, status), nil
-}
-
-// unknownSize is assumed if no node reports how much data it has, for example because they are
-// reachable only with --through.
-const unknownSize = 640 << 30
-
-// maxSize returns a size that a backup is unlikely to exceed: twice the disk space of one copy of
-// the data, which is compressed, too. Shards that are started again are in the backup more than
-// once.
-func maxSize(replicas int, nodes []client.Status) int64 {
-	var bytes, answers int64
-	for _, n := range nodes {
-		if n.Status != nil {
-			bytes += int64(n.Status.StoreBytes)
-			answers++
-		}
-	}
-	if answers == 0 {
-		return unknownSize
-	}
-	return 2 * bytes / answers * int64(len(nodes)) / int64(min(replicas, len(nodes)))
-}
-
 // make writes the shards that have some of the slots, or all shards if there are no slots.
 func (c Config) make(ctx context.Context, from cluster, to io.Writer, slots []sharding.Range) (*Manifest, error) {
 	began := time.Now()

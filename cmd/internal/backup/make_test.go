@@ -191,10 +191,12 @@ func TestMaxSize(t *testing.T) {
 		"one node":                {3, []client.Status{node}, 20e9},
 		"each node has all":       {3, []client.Status{node, node, node}, 20e9},
 		"each third node has all": {3, []client.Status{node, node, node, node, node, node, node, node, node}, 60e9},
+		"copies are being added":  {1, []client.Status{node, node, node}, 60e9},
 		"a node is dead":          {3, []client.Status{node, dead, node}, 20e9},
 		"no node answers":         {3, []client.Status{dead}, unknownSize},
 	} {
-		if got := maxSize(c.replicas, c.nodes); got != c.want {
+		m := &sharding.Map{Replicas: 3, Groups: []sharding.Group{{Replicas: make([]sharding.NodeID, c.replicas)}}}
+		if got := maxSize(m, c.nodes); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
 	}

@@ -63,7 +63,7 @@ func (b *builder) number() (err error) {
 	}
 	slices.SortFunc(nodes, func(x, y sharding.Node) int { return cmp.Compare(x.ID, y.ID) })
 	id := numbering.RecoveredCluster(b.plan.first.Cluster, random())
-	if b.table, err = sharding.Found(id, nodes, b.plan.first.LaneCount(), b.plan.first.Replicas); err != nil {
+	if b.table, err = sharding.Found(id, nodes, b.plan.first.LaneCount(), b.plan.replicaCount(b.catalog.Map())); err != nil {
 		return err
 	}
 	if b.table, err = b.plan.withSplits(b.table); err != nil {
@@ -74,6 +74,21 @@ func (b *builder) number() (err error) {
 		b.table.Group(sharding.Shard(s)).Replicas = []sharding.NodeID{at.Node.ID}
 	}
 	return b.table.Validate()
+}
+
+// replicaCount returns the lost cluster's number of replicas, which may have changed since its founding. last is its
+// last map. If that is nil, the voters of the data shards can still show that the number was raised.
+func (p *Plan) replicaCount(last *sharding.Map) int {
+	if last != nil {
+		return last.Replicas
+	}
+	fewest := 0
+	for _, s := range p.Shards[1:] {
+		if s.Replicas > 0 && (fewest == 0 || s.Replicas < fewest) {
+			fewest = s.Replicas
+		}
+	}
+	return max(p.first.Replicas, fewest)
 }
 
 func random() uint64 {

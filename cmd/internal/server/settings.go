@@ -152,7 +152,7 @@ var help = map[string]string{
 	"heal_after":          "how long a node may be down before its replicas are rebuilt on other nodes, such as 2h; off disables this. Use the same value on all nodes (default 30m)",
 	"avoid_slow_nodes":    "true (default): move leaders and clients away from a node that is much slower than its peers; false: don't look for such nodes. Use the same value on all nodes",
 	"shards":              "number of shards with which a new cluster begins; 0 means two per node. Fewer are split at once, unless auto_split is off",
-	"replicas":            "number of replicas per shard in a new cluster; 0 means three",
+	"replicas":            "number of replicas per shard in a new cluster; 0 means three. An existing cluster ignores it: use 'manykv shard replicas'",
 	"log_store":           "storage engine of the Raft log: wal (default) or boltdb",
 	"zone":                "failure domain of the node, such as eu-1a or rack-7; the replicas of a shard are spread across zones if there are enough",
 	"cluster_version":     fmt.Sprintf("highest format version that the cluster may upgrade to; set it to the current version on one node to keep a downgrade possible during a rolling upgrade; 0 means %d", kv.NewestVersion),

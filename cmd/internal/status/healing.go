@@ -113,8 +113,8 @@ func (v *View) healingObstacle(id sharding.NodeID) string {
 	return "no node in a suitable zone can take them. 'manykv node add' adds a node"
 }
 
-// plannedMoves returns the result of Map.NextRepairs, and the nodes that were passed over because
-// they have no room for a lost replica.
+// plannedMoves returns the result of Map.Plan, and the nodes that were passed over because
+// they have no room for a replica.
 func (v *View) plannedMoves(
 	m *sharding.Map, zones sharding.Zones, lost []sharding.NodeID, stuck ...sharding.Shard,
 ) (moves []sharding.Move, full []sharding.NodeID) {
@@ -125,7 +125,8 @@ func (v *View) plannedMoves(
 		now.Away = slices.Concat(v.Unreachable(), v.failingDisks(), full)
 		moves = m.Plan(now)
 		for _, mv := range moves {
-			if slices.Contains(lost, mv.Removing) && !v.hasRoom(mv) && !slices.Contains(full, mv.Adding) {
+			giver, _ := m.Node(mv.Removing)
+			if !giver.Leaving && !v.hasRoom(mv) && !slices.Contains(full, mv.Adding) {
 				full = append(full, mv.Adding)
 			}
 		}
@@ -133,7 +134,7 @@ func (v *View) plannedMoves(
 	return moves, full
 }
 
-// hasRoom reports whether the receiver of a lost replica has room for it, as far as is known.
+// hasRoom reports whether the receiver of a replica has room for it, as far as is known.
 func (v *View) hasRoom(mv sharding.Move) bool {
 	n, s := v.Node(mv.Adding), v.shard(mv.Shard)
 	return n == nil || s == nil || mv.Shard == sharding.Meta || n.Disk.Size == 0 ||

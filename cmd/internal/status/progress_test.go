@@ -42,10 +42,11 @@ func TestChangesWaitForZones(t *testing.T) {
 	// n1 alone is in zone a, and so has a replica of each shard.
 	zones := sharding.Zones{"n1": "a", "n2": "b", "n3": "b"}
 	for {
-		mv, ok := m.NextMoveIn(zones, nil)
-		if !ok {
+		planned := m.Plan(sharding.Situation{Zones: zones})
+		if len(planned) == 0 {
 			break
 		}
+		mv := planned[0]
 		if m, err = m.WithMove(mv); err == nil {
 			m, err = m.WithMoved(mv.Shard)
 		}
@@ -53,7 +54,7 @@ func TestChangesWaitForZones(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, ok := m.NextMove(); !ok {
+	if len(m.Plan(sharding.Situation{})) == 0 {
 		t.Fatal("the placement is even without zones, too: this test shows nothing")
 	}
 	storage := strings.NewReplacer(`"storage":"0a"`, `"storage":"000000000000000a"`)

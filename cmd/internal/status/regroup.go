@@ -12,7 +12,7 @@ import (
 )
 
 // scattered reports whether the cluster could use copysets now, but waits for its operator to ask: for the first time, or
-// because gathering has given up.
+// because gathering has ended or given up.
 func (v *View) scattered() bool {
 	switch {
 	case v.m == nil || v.regroupObstacle() != "" || !v.m.Scattered():

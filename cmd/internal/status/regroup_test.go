@@ -54,7 +54,9 @@ Pairs of nodes that share a shard: 14 of 21 now, 9 afterwards.`, true},
 
 func TestStatusSaysWhenGatheringHasGivenUp(t *testing.T) {
 	m := statustest.Valid(founded(7).WithCopysets())
-	for mv, gathers := m.NextMove(); ; mv, gathers = m.NextMove() {
+	for {
+		moves := m.Plan(sharding.Situation{})
+		gathers := len(moves) > 0
 		remarks := NewView(statustest.AnswersOf(m), m).Remarks()
 		if hint := strings.Contains(strings.Join(remarks, "\n"), "shard regroup"); hint == gathers {
 			t.Fatalf("at epoch %d, gathering continues: %t, but the remarks are %q", m.Epoch, gathers, remarks)
@@ -62,6 +64,6 @@ func TestStatusSaysWhenGatheringHasGivenUp(t *testing.T) {
 		if !gathers {
 			return
 		}
-		m = statustest.Valid(statustest.Valid(m.WithMove(mv)).WithAbort(mv.Shard))
+		m = statustest.Valid(statustest.Valid(m.WithMove(moves[0])).WithAbort(moves[0].Shard))
 	}
 }

@@ -13,12 +13,15 @@ import (
 func (v *View) Remarks() []string { return append(v.setupRemarks(), v.backupRemarks()...) }
 
 // setupRemarks describes what prevents an upgrade of the formats, what the loss of a zone would
-// affect, whether shards are scattered, and where TCP is blocked.
+// affect, whether the number of replicas is changing, whether shards are scattered, and where TCP is blocked.
 func (v *View) setupRemarks() (lines []string) {
 	if why := v.heldBack(); why != "" {
 		lines = append(lines, why)
 	}
 	lines = slices.Concat(lines, v.founderRemarks(), v.zoneRemarks())
+	if progress := v.ReplicaProgress(); progress != "" {
+		lines = append(lines, fmt.Sprintf("the number of replicas is changing to %d: %s", v.wantedReplicas(), progress))
+	}
 	if v.scattered() {
 		lines = append(lines, "the shards are not in copysets; 'manykv shard regroup --dry-run' shows what batches would gain")
 	}

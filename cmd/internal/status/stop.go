@@ -11,15 +11,24 @@ const minVotersToSpare = 3
 
 // ShardsNeeding returns the shards that would lack a healthy majority if a node stopped, together with those in gone.
 // It counts replicas as the Verdict does. It omits shards without a leader, whose voters are unknown, and shards with
-// too few voters ever to spare one.
+// too few voters to spare one, unless they are getting more.
 func (v *View) ShardsNeeding(id sharding.NodeID, gone []sharding.NodeID) (shards []sharding.Shard) {
 	others := v.workingNodes()
 	delete(others, id)
 	for _, node := range gone {
 		delete(others, node)
 	}
+	willSpare := v.wantedReplicas() >= minVotersToSpare
 	for _, s := range v.Shards {
-		if len(s.voters) >= minVotersToSpare && slices.Contains(s.voters, id) && s.spareVoters(others) < 0 {
+		if !willSpare && len(s.voters) < minVotersToSpare {
+			continue
+		}
+		spare := s.spareVoters(others)
+		if willSpare {
+			spare -= v.expiringSpares(&s)
+		}
+		secondVoter := len(s.voters) == 1 && s.Adding == id // the shard needs it as soon as it has caught up
+		if secondVoter || slices.Contains(s.voters, id) && spare < 0 {
 			shards = append(shards, s.Shard)
 		}
 	}

@@ -23,7 +23,7 @@ import (
 type Verdict struct {
 	Level Level `json:"level"`
 	// MayFail is the number of nodes that may fail, whichever they are, while every shard keeps a
-	// majority of healthy voters that could acknowledge a write now.
+	// majority of healthy voters that could acknowledge a write now. A lowered number of replicas counts at once.
 	MayFail  int             `json:"nodes_may_fail"`
 	Summary  string          `json:"summary"`
 	Findings []console.Alert `json:"findings"` // the alerts, followed by the warnings
@@ -82,6 +82,8 @@ func (v *View) redundancy() (spare, broken int) {
 		own := s.spareVoters(working)
 		if own < 0 {
 			broken++
+		} else {
+			own = max(own-v.expiringSpares(&s), 0) // no removal costs a shard its majority
 		}
 		spare = min(spare, own)
 	}

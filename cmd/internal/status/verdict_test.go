@@ -166,6 +166,7 @@ func TestTheWorstShardDecidesHowManyNodesMayFail(t *testing.T) {
 		{5, 5, 0, 2}, {5, 5, 1, 1}, {5, 5, 3, 0}, {5, 3, 0, 1}, {3, 5, 0, 1}, {5, 3, 1, 1}, {5, 3, 2, 0}, {5, 4, 0, 1}, {5, 1, 0, 0},
 	} {
 		m := statustest.EvenMap(5, 1)
+		m.Replicas = c.data
 		m.Meta.Replicas, m.Groups[0].Replicas = m.Active()[:c.meta], m.Active()[:c.data]
 		v := changedView(m, func(a []client.Status) { statustest.Silence(a[5-c.silent:]) })
 		if v.Verdict.MayFail != c.want {

@@ -176,6 +176,10 @@ func TestALoadDoesNotKeepAClusterFromBeingWhole(t *testing.T) {
 		if _, err := AwaitHealthy(t.Context(), time.Second, c, nil); err != nil || time.Since(start) != 2*pollEvery {
 			t.Errorf("got %v after %v, want no error at the third look", err, time.Since(start))
 		}
+		c = &statustest.Scripted{Answers: [][]client.Status{at(99, 100), at(99, 101), at(100, 102), at(101, 103)}}
+		if _, err := AwaitHealthy(t.Context(), time.Second, c, nil); err != nil {
+			t.Errorf("with a follower that learns of each commit two looks later: %v", err)
+		}
 		c = &statustest.Scripted{Answers: [][]client.Status{at(20, 0), at(20, 100)}}
 		if _, err := AwaitHealthy(t.Context(), time.Second, c, nil); err == nil || !strings.Contains(err.Error(), "80 entries behind") {
 			t.Errorf("after a leader that knew of nothing yet: got %v, want that a replica is 80 entries behind", err)

@@ -1,7 +1,6 @@
 package status
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +17,9 @@ const (
 	pollEvery = 100 * time.Millisecond
 	// pollPerNode lengthens the interval in large clusters, where each check asks every node about every other.
 	pollPerNode = 10 * time.Millisecond
+	// catchUpTime is how long replicas get to apply what one view shows as committed. A follower learns of a commit only
+	// with the next entry, or up to half a second later. So under light load, some always lag behind the previous view.
+	catchUpTime = time.Second
 	// firstAnswer is the shortest wait for the first answer: the client allows a node that
 	// hangs 2 s for the map and 2 s for its status.
 	firstAnswer = 5 * time.Second
@@ -56,14 +58,17 @@ func AwaitHealthy(ctx context.Context, within time.Duration, c Cluster, dead fun
 	}
 	var last *View
 	var missing []string
+	before, beforeTime := &View{}, time.Time{}
 	for {
 		v, err := Take(asking, c)
 		if err == nil && asking.Err() == nil {
-			before := cmp.Or(last, &View{})
 			last = v
 			missing = v.unhealthy(dead(v), before)
 			if len(missing) == 0 {
 				return v, nil
+			}
+			if time.Since(beforeTime) >= catchUpTime {
+				before, beforeTime = v, time.Now()
 			}
 			asking = waiting // from now on a time-out can report what is missing
 		}

@@ -17,7 +17,10 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// Change adds, drains, removes or replaces a node, or splits a shard: first Make it, then Await its completion.
+// ErrSuperseded means that a change will never be complete, because a later one has replaced it.
+var ErrSuperseded = errors.New("superseded by another command")
+
+// Change is a change to the nodes or shards of a cluster: first Make it, then Await its completion.
 type Change struct {
 	What   string // such as "remove n1"
 	Remark string // on completion; may be empty
@@ -28,6 +31,12 @@ type Change struct {
 	pending func(v *status.View) string
 	// announce says what will happen, once the view shows the change. It may be nil.
 	announce func(v *status.View) []string
+	// summary says how far the change has come, or "". It precedes what is left, and may be nil.
+	summary func(v *status.View) string
+	// superseded returns an ErrSuperseded once waiting is pointless. It may be nil.
+	superseded func(v *status.View) error
+	// repeatable means that do may be called again when its outcome is unknown.
+	repeatable bool
 }
 
 // startPoll is the pause between two attempts to make a change.
@@ -37,8 +46,13 @@ const startPoll = 500 * time.Millisecond
 // message and waits.
 func (ch *Change) Make(ctx context.Context, within time.Duration, c *client.Client, t *terminal.Terminal) error {
 	said := ""
+	var previous error
 	for start := time.Now(); ; {
 		err := ch.do(ctx, c)
+		if errors.Is(previous, kv.ErrUnknown) && errors.Is(err, kv.ErrUnavailable) {
+			err = previous // that attempt may still have been applied
+		}
+		previous = err
 		why := ""
 		switch {
 		case time.Since(start) >= within:
@@ -47,6 +61,8 @@ func (ch *Change) Make(ctx context.Context, within time.Duration, c *client.Clie
 			why = "for the node to start: " + kv.Detail(kv.ErrInvalid, err.Error())
 		case errors.Is(err, errBusy):
 			why = "because " + err.Error()
+		case ch.repeatable && errors.Is(err, kv.ErrUnknown):
+			why = "for the cluster to confirm the change"
 		default:
 			return err
 		}
@@ -91,6 +107,11 @@ func (ch *Change) Await(ctx context.Context, within time.Duration, c status.Clus
 	var p progress
 	for {
 		v, err := status.Take(ctx, c)
+		if err == nil && ch.superseded != nil {
+			if err := ch.superseded(v); err != nil {
+				return err
+			}
+		}
 		var left string
 		if err != nil {
 			left = err.Error()
@@ -144,6 +165,9 @@ func (ch *Change) check(v *status.View, p *progress, say func(lines ...string)) 
 		p.moves = v.MovesLeft()
 	}
 	if left := ch.left(v, p.moves); left != "" {
+		if ch.summary != nil {
+			return strings.TrimPrefix(ch.summary(v)+"; "+left, "; ")
+		}
 		return left
 	}
 	now := v.Health().Situation(v.Zones())

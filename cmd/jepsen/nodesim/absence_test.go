@@ -128,13 +128,32 @@ func TestALogThatOutweighsItsShardIsNotKept(t *testing.T) {
 	})
 }
 
-func TestNoLogIsKeptForALostNode(t *testing.T) {
+func healAfterAMinute(n *Node) { n.Config.HealAfter = time.Minute }
+
+func TestALostNodeThatNobodyCanReplaceNeedsNoSnapshot(t *testing.T) {
 	testkit.Slow(t)
-	inAbsence(t, Config{Prepare: func(n *Node) { n.Config.HealAfter = time.Minute }}, func(c *Cluster, a absence) {
+	inAbsence(t, Config{Prepare: healAfterAMinute}, func(c *Cluster, a absence) {
+		a.miss(12)
+		time.Sleep(90 * time.Second)
+		if metric(c.Leader(0), "manykv_map_lost_replicas") == 0 {
+			c.Fatalf("the node is not lost: the test shows nothing")
+		}
+		if snapshots := a.finish(); snapshots > 0 {
+			c.Fatalf("the node has received %d snapshots", snapshots)
+		}
+	})
+}
+
+func TestNoLogIsKeptForAReplicaThatWasRebuiltElsewhere(t *testing.T) {
+	testkit.Slow(t)
+	inAbsence(t, Config{Prepare: healAfterAMinute}, func(c *Cluster, a absence) {
 		a.miss(12)
 		if metric(c.Node("n1"), "manykv_log_kept_bytes") == 0 {
 			c.Fatalf("nothing is kept for a node that is only down")
 		}
+		spare := c.NewNode()
+		spare.Start()
+		c.Must(c.Admin.AddNode(t.Context(), spare.Addr))
 		time.Sleep(time.Minute)
 		a.awaitNothingKept()
 		a.finish()

@@ -91,7 +91,7 @@ func (c *Cluster) AwaitHealthy() *status.View { return c.AwaitStatus("the cluste
 
 func atRest(v *status.View) error {
 	m := v.Map()
-	next, due := m.NextMoveIn(v.Zones(), nil)
+	due := m.Plan(sharding.Situation{Zones: v.Zones()})
 	switch {
 	case v.Verdict.Level != status.Healthy:
 		return fmt.Errorf("the verdict is %q", v.Verdict.Summary)
@@ -99,8 +99,8 @@ func atRest(v *status.View) error {
 		return fmt.Errorf("these moves have not ended: %v", m.Moves())
 	case m.Splitting() != nil:
 		return fmt.Errorf("shard %d is splitting", m.Splitting().Shard)
-	case due:
-		return fmt.Errorf("this move has not begun: %v", next)
+	case len(due) > 0:
+		return fmt.Errorf("this move has not begun: %v", due[0])
 	case len(m.Active()) < len(m.Nodes):
 		return fmt.Errorf("a node is still leaving: %+v", m.Nodes)
 	}

@@ -31,10 +31,12 @@ type Disk struct {
 	measured   time.Time
 	syncTime   time.Duration
 	readFaults map[*readFault]struct{}
+	unsynced   []*unsyncedFile
+	stalls     map[Files]time.Time // until when the syncs of such files wait
 }
 
 func newDisk(n *Node) *Disk {
-	return &Disk{node: n, size: defaultDiskBytes, readFaults: make(map[*readFault]struct{})}
+	return &Disk{node: n, size: defaultDiskBytes, readFaults: make(map[*readFault]struct{}), stalls: make(map[Files]time.Time)}
 }
 
 // Dir returns the data directory. Its path changes whenever a process ends abruptly.
@@ -52,7 +54,10 @@ func (d *Disk) moveToCopy() error {
 	defer d.mu.Unlock()
 	original := d.dir()
 	d.copies++
-	return os.CopyFS(d.dir(), os.DirFS(original))
+	if err := os.CopyFS(d.dir(), os.DirFS(original)); err != nil {
+		return err
+	}
+	return d.moveUnsynced(original)
 }
 
 // Wipe empties the disk. No process may run.

@@ -3,6 +3,7 @@ package nodesim
 import (
 	"cmp"
 	"context"
+	"math/rand/v2"
 	"net/netip"
 	"os"
 	"strings"
@@ -185,6 +186,18 @@ func (n *Node) Kill() {
 		n.c.Notef("%s is killed", n)
 		n.abandon(p)
 	}
+}
+
+// CutPower is Kill, after which the disk loses some or all of what is not synced. That includes the
+// writes of earlier processes. Syncs take no time, so only Disk.StallSyncs lets it interrupt one.
+func (n *Node) CutPower(rng *rand.Rand) {
+	n.changing.Lock()
+	defer n.changing.Unlock()
+	n.c.Notef("%s loses power", n)
+	if p := n.process.Load(); p != nil {
+		n.abandon(p)
+	}
+	n.c.Must(n.Disk.loseUnsynced(rng))
 }
 
 // abandon keeps the files as they are now, and cuts the process off. The caller holds changing.

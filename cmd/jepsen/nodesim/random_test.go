@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -23,12 +24,13 @@ const (
 	absenceEvery = 5
 )
 
-// TestSimNodes draws a cluster and overlapping faults. A run has three phases:
+// TestSimNodes draws a cluster and overlapping faults. A run has four phases:
 //
 //  1. The faults begin, and the passing ones end.
 //  2. The lasting faults remain: dead nodes, crash loops, damage, failing and empty disks. They leave each
 //     shard a majority and an intact copy, so it must serve and heal without an operator.
 //  3. An operator ends those too, and the cluster must converge.
+//  4. The operator changes the nodes or the number of replicas, and no node may hold too much on the way.
 func TestSimNodes(t *testing.T) {
 	testkit.Slow(t)
 	testkit.SkipIfShort(t)
@@ -36,6 +38,7 @@ func TestSimNodes(t *testing.T) {
 }
 
 // revealingSeeds find the seeded bugs of healing. A change to the draws may need others: `make sim-mutants` tells.
+// So that they last longer, they get no zones or large clusters, and keep their number of replicas during the faults.
 var revealingSeeds = []uint64{4, 9, 30, 26, 52}
 
 // TestOverlappingFaults is the part of TestSimNodes that fits into `make test`.
@@ -46,25 +49,35 @@ func TestOverlappingFaults(t *testing.T) {
 
 func simulateSeed(t *testing.T, seed *sim.Seed) {
 	rng := seed.Source("cluster")
-	s := &story{states: make(map[*Node]*nodeState), autoReplace: rng.IntN(3) == 0}
+	s := &story{seed: seed.N, states: make(map[*Node]*nodeState), autoReplace: rng.IntN(3) == 0}
 	cfg := Config{
 		Nodes: oneOf(rng, 1, 2, 3, 3, 3, 3, 4, 4, 4, 4, 5, 5, 6, 7), Replicas: oneOf(rng, 1, 2, 3, 3, 3, 3, 3, 3, 4, 5),
 		Shards: 1 + rng.IntN(3),
 	}
+	var zones []string
+	if !slices.Contains(revealingSeeds, seed.N) {
+		zones = drawLayout(&cfg, seed.Source("layout"))
+		s.changesReplicas = seed.Source("changes").IntN(3) == 0
+	}
 	autoSplit := cfg.Nodes <= 3 && rng.IntN(5) == 0
 	cfg.Prepare = func(n *Node) {
 		n.Config.HealAfter, n.Config.AutoReplace = healAfter, s.autoReplace
+		if len(zones) > 0 {
+			n.Config.Zone = zones[len(n.c.Nodes())%len(zones)]
+		}
 		if autoSplit {
 			n.Config.AutoSplit = "on"
 		}
 		n.OnExit = func(err error) { s.supervise(n, err) }
 	}
 	Run(t, cfg, func(_ *testing.T, c *Cluster) {
-		c.Notef("%d nodes, %d replicas, %d shards, auto_split %t, auto_replace %t", cfg.Nodes, cfg.Replicas, cfg.Shards, autoSplit, s.autoReplace)
+		c.Notef("%d nodes, %d replicas, %d shards, zones %v, auto_split %t, auto_replace %t",
+			cfg.Nodes, cfg.Replicas, cfg.Shards, zones, autoSplit, s.autoReplace)
 		m := c.Map()
 		s.Cluster, s.founders = c, c.Nodes()
 		s.copies = min(len(m.Meta.Replicas), len(m.Groups[0].Replicas))
 		s.workload = c.StartWorkload(seed.N)
+		s.workload.UseTTLs(seed.Source("TTLs"))
 		s.writeTables(rng)
 		go s.watchStatus(seed.Source("status"))
 
@@ -79,6 +92,8 @@ func simulateSeed(t *testing.T, seed *sim.Seed) {
 		cures.Wait()
 		s.restartMendedNodes()
 		c.AwaitConverged()
+		s.checkPeaks(seed.Source("peaks"))
+		c.AwaitConverged()
 		s.workload.Finish()
 	})
 }
@@ -86,15 +101,18 @@ func simulateSeed(t *testing.T, seed *sim.Seed) {
 // story is a random run, and what is true about its faults.
 type story struct {
 	*Cluster
+	seed        uint64
 	workload    *Workload
 	founders    []*Node
-	copies      int // the number of replicas in the smallest group
 	autoReplace bool
+
+	changesReplicas bool // the number of replicas changes during the faults
 
 	adding sync.Mutex // held during NewNode
 
 	mu       sync.Mutex // guards the fields below, and all states
 	states   map[*Node]*nodeState
+	copies   int      // the fewest replicas that a group may have
 	cures    []func() // each ends a lasting fault
 	burst    bool     // journals may be truncated during the faults
 	removing bool     // a node has been chosen for removal
@@ -228,6 +246,10 @@ func (s *story) injectFaults(seed *sim.Seed) {
 			sleepUpTo(rng, faultWindow)
 			drawFault(rng)(s, oneOf(rng, s.founders...), rng)
 		})
+	}
+	if s.changesReplicas {
+		rng := seed.Source("replicas")
+		all.Go(func() { s.changeReplicas(rng) })
 	}
 	if seed.N%absenceEvery == 3 {
 		rng := seed.Source("absence")

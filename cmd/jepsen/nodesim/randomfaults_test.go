@@ -53,14 +53,35 @@ func letPass(rng *rand.Rand) {
 }
 
 func (s *story) crash(n *Node, rng *rand.Rand) {
-	defer s.hold(n, oneOf(rng, n.Kill, n.Kill, n.Stop))()
+	defer s.hold(n, oneOf(rng, n.Kill, func() { s.cutPowerInSync(n) }, n.Stop))()
 	letPass(rng)
 }
 
+// stallJournals returns while the nodes probably have records that are written but not synced.
+func stallJournals(nodes ...*Node) {
+	const stall = 500 * time.Millisecond
+	for _, n := range nodes {
+		n.Disk.StallSyncs(Journal, stall+time.Millisecond)
+	}
+	time.Sleep(stall)
+}
+
+// cutPower has its own source, because the number of its draws depends on the order of goroutines.
+func (s *story) cutPower(n *Node) {
+	n.CutPower(rand.New(rand.NewPCG(s.seed, uint64(s.state(n).starts<<8+slices.Index(s.Nodes(), n)))))
+}
+
+func (s *story) cutPowerInSync(n *Node) {
+	stallJournals(n)
+	s.cutPower(n)
+}
+
+// crashAll cuts the power of all founders at the same moment.
 func (s *story) crashAll(_ *Node, rng *rand.Rand) {
+	stallJournals(s.founders...)
 	var releases []func()
 	for _, n := range s.founders {
-		releases = append(releases, s.hold(n, n.Kill))
+		releases = append(releases, s.hold(n, func() { s.cutPower(n) }))
 	}
 	for _, i := range rng.Perm(len(releases)) {
 		sleepUpTo(rng, 2*time.Second)

@@ -105,12 +105,16 @@ func (s *story) awaitHealing() {
 		if len(slices.DeleteFunc(m.Active(), isUseless)) < m.Replicas {
 			return nil
 		}
+		rebuilt := true
 		for _, g := range m.Groups {
-			if slices.ContainsFunc(g.Nodes(), isUseless) {
-				return fmt.Errorf("shard %d is on %v", g.Shard, g.Nodes())
+			for _, id := range g.Nodes() {
+				if isUseless(id) && zonesAllowRebuild(v, &g, id, isUseless) {
+					return fmt.Errorf("shard %d is on %v", g.Shard, g.Nodes())
+				}
+				rebuilt = rebuilt && !isUseless(id)
 			}
 		}
-		if hasFinding(v, "Its replicas cannot be rebuilt") {
+		if rebuilt && hasFinding(v, "Its replicas cannot be rebuilt") {
 			return fmt.Errorf("they are, but status says %+v", v.Verdict.Findings)
 		}
 		return nil

@@ -46,18 +46,14 @@ func TestAClusterThatRestartsOnSlowDisksAcceptsWrites(t *testing.T) {
 	})
 }
 
-func TestATransferThatTimesOutDelaysWritesOnlyBriefly(t *testing.T) {
+func TestAPreferredLeaderThatLagsDelaysNoWrite(t *testing.T) {
 	testkit.Slow(t)
 	Run(t, Config{Shards: 1}, func(t *testing.T, c *Cluster) {
 		preferred := c.Leader(1)
 		preferred.Stop()
-		leader := c.Leader(1)
 		time.Sleep(5 * time.Second)
 		preferred.Start()
 		preferred.Disk.SlowDown(1500 * time.Millisecond)
-		writeSteadily(t, c, 20*time.Second, 3*time.Second)
-		if leader.Logged("leadership transfer timeout") == nil {
-			c.Fatalf("no transfer has timed out, so the run proves nothing")
-		}
+		writeSteadily(t, c, 20*time.Second, 500*time.Millisecond)
 	})
 }

@@ -41,8 +41,8 @@ func sentMiB(c *Cluster) (mib float64) {
 	return mib
 }
 
-// beginTransfer fills the shard, and replaces the disk of a node. It returns when that node receives the shard.
-func beginTransfer(t *testing.T, c *Cluster, receiver *Node) *Workload {
+// fillShard writes transferMiB.
+func fillShard(t *testing.T, c *Cluster) {
 	bucket, err := c.Admin.EnsureBucket(t.Context(), "large", kv.BucketOptions{})
 	c.Must(err)
 	value, noise := make([]byte, 128<<10), rand.NewChaCha8([32]byte{})
@@ -51,6 +51,11 @@ func beginTransfer(t *testing.T, c *Cluster, receiver *Node) *Workload {
 		c.Must(bucket.SetMany(t.Context(), []kv.Pair{{Key: fmt.Sprint(i), Value: value}}))
 		time.Sleep(10 * time.Millisecond)
 	}
+}
+
+// beginTransfer fills the shard, and replaces the disk of a node. It returns when that node receives the shard.
+func beginTransfer(t *testing.T, c *Cluster, receiver *Node) *Workload {
+	fillShard(t, c)
 	w := c.StartWorkload(1)
 	replaceDisk(t, c, receiver)
 	c.Await("the transfer has begun", Patience, func() error {

@@ -39,6 +39,7 @@ type Workload struct {
 	constants map[string][]byte
 	keys      []string // the keys of constants
 	history   *check.History
+	expiry    *expiryCaller // nil without UseTTLs
 	stop      context.CancelFunc
 	running   sync.WaitGroup
 }
@@ -166,10 +167,14 @@ func (w *Workload) Import(prefix string, mib int) error {
 }
 
 // Finish stops the clients, reads every key again, and checks that the history is linearizable.
+// After UseTTLs, all members must be running.
 func (w *Workload) Finish() {
 	w.stop()
 	w.running.Wait()
 	w.AwaitServing()
+	if w.expiry != nil {
+		w.expiry.finish()
+	}
 	var keys []string
 	for _, op := range w.history.Operations() {
 		keys = append(keys, op.Key)

@@ -1,5 +1,6 @@
 # Number of nodes; 0 is a pause. Each shard has three copies by default, so three or more nodes survive the loss of one.
-# To survive the loss of two, install five or more nodes with `settings.replicas: 5`, which cannot be changed later.
+# To survive the loss of two, install five or more nodes with `settings.replicas: 5`.
+# An existing cluster ignores that setting: run `manykv shard replicas 5` instead.
 replicas: 3
 # Number of pods that form a new cluster; all must be up. A cluster of one node needs 1.
 # Set it to 0 once the cluster has more pods, so that these cannot form a second one after losing their volumes.

@@ -15,6 +15,9 @@ type Result struct {
 	// or change or, with kv.ErrConflict, the key's current version. A last-for command that does not
 	// swap returns its version only the first time, and 0 when it is repeated.
 	Value uint64
+	// KeyResults has the results of a swap-many or increment-many command (package keyresult). If the
+	// command is repeated after a split, it may also have those of the other shard's keys.
+	KeyResults []byte
 	// Each has the results of a bundle's commands, in order. It is set only if the bundle was
 	// applied this time and Err is nil.
 	Each []Result

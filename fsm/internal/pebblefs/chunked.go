@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -22,6 +23,12 @@ var tableChunks = sync.Pool{New: func() any { return new([tableChunk]byte) }}
 // Admit is called before bytes are written to a table. They are essential if a flush writes them. An error
 // fails the table.
 type Admit func(bytes int, essential bool) error
+
+// ErrNoRoom is how Admit refuses a write.
+var ErrNoRoom = errors.New("too little free disk space")
+
+// IsNoRoom reports whether a write has failed for lack of space.
+func IsNoRoom(err error) bool { return errors.Is(err, ErrNoRoom) || errors.Is(err, syscall.ENOSPC) }
 
 // Chunked writes tables in chunks. That is safe because Pebble reads a table only after it has synced and
 // closed it.

@@ -14,9 +14,26 @@ const diskWait = 60 * time.Microsecond
 
 // Activity connects a store's reads of pairs with the files that Pebble reads for them.
 type Activity struct {
+	reads        atomic.Uint64
 	Waits        atomic.Uint64   // number of reads that have waited for the disk
 	ReadingAhead atomic.Int64    // the store keeps it positive while it reads many keys in parallel
 	OnRead       func(bytes int) // called before each read; required
+}
+
+// Mark is the state of an Activity at the beginning of a lookup.
+type Mark struct{ reads, waits uint64 }
+
+// Mark returns the current state.
+func (a *Activity) Mark() Mark { return Mark{a.reads.Load(), a.Waits.Load()} }
+
+// Waited reports whether a lookup has waited for the disk, given the time that it took to read its own blocks.
+// While others read ahead, that time includes theirs, so one in share of all reads meanwhile must have been slow.
+func (a *Activity) Waited(since Mark, ownReads time.Duration, share uint64) bool {
+	waits := a.Waits.Load() - since.waits
+	if ownReads <= diskWait || waits == 0 {
+		return false
+	}
+	return a.ReadingAhead.Load() == 0 || waits*share >= a.reads.Load()-since.reads
 }
 
 // Timed reports the reads of files to an Activity.
@@ -52,6 +69,7 @@ func (f *timedFile) ReadAt(b []byte, offset int64) (int, error) {
 	}
 	began := time.Now()
 	n, err := f.File.ReadAt(b, offset)
+	f.disk.reads.Add(1)
 	if time.Since(began) > diskWait+time.Duration(n) { // a nanosecond for copying each byte
 		f.disk.Waits.Add(1)
 	}

@@ -55,3 +55,6 @@ func Successor(prefix []byte) []byte {
 func Span(prefix []byte) *pebble.IterOptions {
 	return &pebble.IterOptions{LowerBound: prefix, UpperBound: Successor(prefix)}
 }
+
+// After returns the smallest key that is greater than key.
+func After(key []byte) []byte { return append(slices.Clip(key), 0) }

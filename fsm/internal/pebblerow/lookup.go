@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -66,8 +67,12 @@ func (c *Cursor) Seek(key []byte) ([]byte, error) {
 		c.Close()
 		c.it = clone
 	}
+	c.it.ResetStats()
 	return seek(c.it, key, c.credit, c.options.UseL6Filters)
 }
+
+// ReadTime returns how long the last Seek took to read blocks that were not in the block cache.
+func (c *Cursor) ReadTime() time.Duration { return c.it.Stats().InternalStats.BlockReadDuration }
 
 // Key returns the key of the row that Seek has found.
 func (c *Cursor) Key() []byte { return c.it.Key() }
@@ -84,7 +89,6 @@ func seek(it *pebble.Iterator, key []byte, credit *FilterCredit, usesFilters boo
 	}
 	if credit != nil {
 		loaded := it.Stats().InternalStats
-		it.ResetStats()
 		credit.record(usesFilters, int64(loaded.BlockBytes-loaded.BlockBytesInCache)-int64(len(row)))
 	}
 	return row, cmp.Or(err, it.Error())

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"math/bits"
 	"slices"
 	"sync/atomic"
 
@@ -14,6 +15,7 @@ import (
 // hash. That is nearly always sufficient.
 type rowOrder struct {
 	bucket, hash uint64
+	more         uint32 // the next bytes, which complete the time in the key of an expiry
 	at           uint32 // the row's place
 }
 
@@ -40,7 +42,7 @@ func (s *Sorted) Before(key []byte) int {
 // Sort returns the rows in order. The result is valid until the table changes or is sorted again.
 func (t *Table) Sort() Sorted {
 	t.order = slices.Grow(t.order[:0], len(t.rows))
-	var start [prefixBytes + 8 + 8]byte
+	var start [prefixBytes + 8 + 8 + 4]byte
 	for _, at := range t.rows {
 		r := t.row(at)
 		if r.state() == rowMoved {
@@ -50,10 +52,82 @@ func (t *Table) Sort() Sorted {
 		t.order = append(t.order, rowOrder{
 			bucket: binary.BigEndian.Uint64(start[prefixBytes:]),
 			hash:   binary.BigEndian.Uint64(start[prefixBytes+8:]),
+			more:   binary.BigEndian.Uint32(start[prefixBytes+16:]),
 			at:     at,
 		})
 	}
-	slices.SortFunc(t.order, func(a, b rowOrder) int {
+	t.sort(t.order)
+	return Sorted{t, t.order}
+}
+
+// minRadixRows is the number of rows below which comparing them is faster than distributing them.
+const minRadixRows = 64
+
+// sort is a radix sort in place (American flag sort). It distributes the rows by the first eight bits in which
+// they differ, and then sorts each group.
+func (t *Table) sort(rows []rowOrder) {
+	if len(rows) < minRadixRows {
+		t.sortByComparing(rows)
+		return
+	}
+	word, shift, differ := firstDifference(rows)
+	if !differ {
+		t.sortByComparing(rows)
+		return
+	}
+	digit := func(o *rowOrder) uint8 { return uint8(o.word(word) >> shift) }
+	var next, ends [256]int
+	for i := range rows {
+		ends[digit(&rows[i])]++
+	}
+	for d := 1; d < len(ends); d++ {
+		next[d] = ends[d-1]
+		ends[d] += ends[d-1]
+	}
+	start := 0
+	for d, end := range ends[:] {
+		for next[d] < end {
+			row := &rows[next[d]]
+			to := &next[digit(row)]
+			*row, rows[*to] = rows[*to], *row
+			*to++
+		}
+		if end-start > 1 {
+			t.sort(rows[start:end])
+		}
+		start = end
+	}
+}
+
+func (o *rowOrder) word(i int) uint64 {
+	switch i {
+	case 0:
+		return o.bucket
+	case 1:
+		return o.hash
+	default:
+		return uint64(o.more)
+	}
+}
+
+// firstDifference returns the position of the eight bits that begin with the first one in which some rows differ.
+func firstDifference(rows []rowOrder) (word, shift int, found bool) {
+	var differing rowOrder
+	for i := range rows {
+		differing.bucket |= rows[i].bucket ^ rows[0].bucket
+		differing.hash |= rows[i].hash ^ rows[0].hash
+		differing.more |= rows[i].more ^ rows[0].more
+	}
+	for word := range 3 {
+		if n := bits.Len64(differing.word(word)); n > 0 {
+			return word, max(n-8, 0), true
+		}
+	}
+	return 0, 0, false
+}
+
+func (t *Table) sortByComparing(rows []rowOrder) {
+	slices.SortFunc(rows, func(a, b rowOrder) int {
 		switch {
 		case a.bucket != b.bucket:
 			return cmp.Compare(a.bucket, b.bucket)
@@ -61,10 +135,11 @@ func (t *Table) Sort() Sorted {
 			return -1
 		case a.hash > b.hash:
 			return 1
+		case a.more != b.more:
+			return cmp.Compare(a.more, b.more)
 		}
 		return bytes.Compare(t.row(a.at).Key(), t.row(b.at).Key())
 	})
-	return Sorted{t, t.order}
 }
 
 // touchAhead is how many rows AddTo touches before it copies them.

@@ -117,6 +117,7 @@ func (t *Table) find(hash uint32, key []byte) (slot int, r Row) {
 }
 
 // All iterates over the keys and values of the rows, in no order. The value of a deleted row is nil. A nil table has none.
+// Rows may be written between two iterations, and may then be left out.
 func (t *Table) All() iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		if t == nil {

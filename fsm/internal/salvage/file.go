@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 )
 
 // allKeys contains the key of every row.
@@ -193,7 +194,7 @@ func (r *reader) surveyFrom(ctx context.Context, from []byte) ([]byte, error) {
 		return nil, err
 	}
 	if last != nil { // the bad block may have only older versions of this key
-		return keyAfter(last), nil
+		return pebblerow.After(last), nil
 	}
 	end, err := r.endOfGap(from, r.file.lastRead)
 	r.damage.gaps = append(r.damage.gaps, pebble.KeyRange{Start: from, End: end})
@@ -221,7 +222,7 @@ func (r *reader) endOfGap(start []byte, block int64) (end []byte, err error) {
 	for len(last) <= maxKeyBytes {
 		next := sort.Search(1<<8, func(b int) bool { return beyond(append(slices.Clip(last), byte(b))) })
 		if next == 0 || err != nil {
-			return keyAfter(last), err
+			return pebblerow.After(last), err
 		}
 		last = append(last, byte(next-1))
 	}
@@ -230,9 +231,6 @@ func (r *reader) endOfGap(start []byte, block int64) (end []byte, err error) {
 
 // maxKeyBytes is more than the size of any key.
 const maxKeyBytes = 1 << 20
-
-// keyAfter returns the smallest key that is greater than key.
-func keyAfter(key []byte) []byte { return append(slices.Clip(key), 0) }
 
 // locate compares a range with a key. It returns 0 if the range contains the key.
 func locate(r pebble.KeyRange, key []byte) int {

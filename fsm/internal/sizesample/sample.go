@@ -163,7 +163,13 @@ func (s *Sample) Review(size int) (starved bool) {
 		}
 	}
 	enough := size * 2 / 3
-	if forBytes < enough && s.ranksPerByte != 0 {
+	enoughForBytes := enough
+	// If no pair is sampled for its size alone, those for the count estimate the bytes, too. Short-lived keys
+	// would otherwise fall below the limit by chance again and again, and each time cause a long scan.
+	if forCount == len(s.pairs) {
+		enoughForBytes /= 2
+	}
+	if forBytes < enoughForBytes && s.ranksPerByte != 0 {
 		s.scanned, s.ranksPerByte = s.whole, 0
 		s.Wide = false
 		s.pairs = slices.Clone(s.pairs[:forCount])

@@ -54,7 +54,7 @@ func (g *Growing) Step() {
 	case g.Splits && len(due) > 0:
 		g.Map = Reserved(g.Map, due[0].Shard)
 	default:
-		for _, mv := range g.Map.NextMoves(nil, nil) {
+		for _, mv := range g.Map.Plan(sharding.Situation{}) {
 			g.Map = Valid(g.Map.WithMove(mv))
 		}
 	}
@@ -62,5 +62,5 @@ func (g *Growing) Step() {
 
 // Settled reports whether the cluster has that many shards, and nothing left to do.
 func (g *Growing) Settled(shards int) bool {
-	return len(g.Map.Groups) == shards && g.Map.Splitting() == nil && len(g.Map.Moves())+len(g.Map.NextMoves(nil, nil)) == 0
+	return len(g.Map.Groups) == shards && g.Map.Splitting() == nil && len(g.Map.Moves())+len(g.Map.Plan(sharding.Situation{})) == 0
 }

@@ -1,0 +1,162 @@
+package fsm
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/manykv/manykv/fsm/internal/rowtable"
+	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/sharding"
+)
+
+// largeBatchLimit returns the memory for the batches of large moves.
+func (c Config) largeBatchLimit() int64 { return min(c.WriteBufferBytes, 2*maxShareBytes) }
+
+// shouldDrain reports whether rows should move soon.
+func (d *Data) shouldDrain() bool { return d.buffer.size() > d.store.bufferShare()/8*moveAt }
+
+// drainInBackground moves rows in the background. It moves the rows of one shard at a time unless another
+// shard fills up meanwhile: shards fill at the same rate, and moving needs as much memory again.
+func (d *Data) drainInBackground() {
+	if !d.buffer.soon.CompareAndSwap(false, true) {
+		return
+	}
+	d.store.background.Go(func() {
+		defer d.buffer.soon.Store(false)
+		if d.store.acquire() != nil { // Close has moved them, or the store has failed
+			return
+		}
+		defer d.store.release()
+		d.store.buffers.draining.Lock()
+		defer d.store.buffers.draining.Unlock()
+		if d.shouldDrain() { // not moved meanwhile
+			_ = d.drain() // an error has already stopped the store
+		}
+	})
+}
+
+// Drain empties the write buffer, while entries can still be applied. It makes nothing durable.
+func (d *Data) Drain() error {
+	if err := d.store.acquire(); err != nil {
+		return err
+	}
+	defer d.store.release()
+	return d.drain()
+}
+
+// drain moves everything that was applied before the call from the buffer to Pebble. A failure
+// stops the store, because the applied rows would never become durable.
+func (d *Data) drain() error {
+	d.buffer.turn.Lock()
+	defer d.buffer.turn.Unlock()
+	return d.drainInTurn()
+}
+
+// drainInTurn is drain for a caller that holds turn.
+func (d *Data) drainInTurn() error {
+	w := &d.buffer
+	if err := context.Cause(d.store.failed); err != nil {
+		return err // the rows of the failed move are still in moving
+	}
+	w.mu.Lock()
+	t := w.rows
+	w.rows, w.moving = nil, t
+	w.mu.Unlock()
+	if t == nil {
+		return nil
+	}
+	if err := d.move(t); err != nil {
+		d.store.fatal(fmt.Errorf("moving the buffered rows of shard %d to Pebble: %w", d.shard, err))
+		return context.Cause(d.store.failed)
+	}
+	w.mu.Lock()
+	w.moving = nil
+	w.endEpoch()
+	w.mu.Unlock()
+	d.store.buffers.moves.Add(1)
+	d.store.buffers.bytes.Add(-int64(t.Size()))
+	t.Release()
+	return nil
+}
+
+func (d *Data) move(t *rowtable.Table) error {
+	s := d.store
+	s.reads.AwaitOld()
+	large := t.PebbleSize() >= largeBatchBytes
+	var weight int64
+	if large {
+		// One batch is built while Pebble flushes another. Otherwise, a node could not use more than four cores for writes.
+		weight = min(max(int64(t.Size()), s.cfg.largeBatchLimit()/2), s.cfg.largeBatchLimit())
+		if err := s.buffers.largeBatches.Acquire(s.failed, weight); err != nil {
+			return err
+		}
+	}
+	b := s.db.NewBatchWithSize(t.Size())
+	deleted, err := d.writeIndexed(t, b)
+	if err != nil {
+		return err // the store fails, which ends all waits for largeBatches
+	}
+	s.noteDeleted(deleted)
+	if large {
+		s.buffers.largeMove <- struct{}{}
+		defer s.endLargeMove(weight)
+		s.blocks.Lend()
+	}
+	failpoint.Point("fsm.drain.before")
+	if err := s.commitTo(b); err != nil {
+		return err
+	}
+	failpoint.Point("fsm.drain.after")
+	return b.Close()
+}
+
+// endLargeMove lets the next large move commit once Pebble has flushed this one. Pebble keeps a large
+// batch as it is until then, and takes its size from the block cache.
+func (s *Store) endLargeMove(weight int64) {
+	var flushed <-chan struct{}
+	if s.failed.Err() == nil {
+		var err error
+		if flushed, err = s.db.AsyncFlush(); err != nil {
+			s.fatal(fmt.Errorf("flushing: %w", err))
+		}
+	}
+	s.background.Go(func() {
+		select {
+		case <-flushed:
+		case <-s.failed.Done():
+		}
+		s.blocks.Reclaim()
+		<-s.buffers.largeMove
+		s.buffers.largeBatches.Release(weight)
+		s.freeFlushedBatch()
+	})
+}
+
+// freeFlushedBatch lets the garbage collector have a large batch that was flushed, and the memtables around it. The
+// array behind Pebble's queue of memtables points to them until the queue grows, which another flush makes it do.
+func (s *Store) freeFlushedBatch() {
+	all := s.cfg.largeBatchLimit()
+	if !s.buffers.largeBatches.TryAcquire(all) { // the next large move has begun, and has the same effect
+		return
+	}
+	s.buffers.largeBatches.Release(all)
+	s.startFlush()
+}
+
+// drain moves the buffered rows of all shards to Pebble.
+func (s *Store) drain() error {
+	for _, d := range s.machinesOfData() {
+		if err := d.drain(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// drainShard moves the buffered rows of one shard to Pebble.
+func (s *Store) drainShard(shard sharding.Shard) error {
+	if d := s.opened(shard); d != nil {
+		return d.drain()
+	}
+	return nil
+}

@@ -1,0 +1,119 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/manykv/manykv/internal/keyresult"
+	"github.com/manykv/manykv/internal/numbering"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// maxKeyResultBytes limits the results of single keys that one session stores. Coordinators stay
+// below it (decision 0059).
+const maxKeyResultBytes = 1 << 20
+
+// updateMany applies a swap-many or increment-many command, each key on its own.
+func (d *Data) updateMany(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
+	if s := d.sessions.byClient[w.Origin.Client]; s != nil && s.keyResultBytes()+w.Count*keyresult.MaxBytes > maxKeyResultBytes {
+		return Result{Err: fmt.Errorf("%w: the unacknowledged results of a session may have at most %d bytes", kv.ErrTooLarge, maxKeyResultBytes)}, nil
+	}
+	keys, err := keysOfCommand(e.Command)
+	if err != nil {
+		return Result{}, err
+	}
+	results := keyresult.List{Bytes: make([]byte, 0, keyresult.MaxBytes+3*w.Count)} // enough for most
+	var at []byte
+	// An increment reads the whole value, and a batch remembers only a few large ones. The leader's limit
+	// misses values that were still in its log, so a repeated key must not be read again.
+	notNumbers := make(map[string]bool)
+	complete := true
+	for _, start := range d.rowStarts(w.Bucket, keys) {
+		key, value, _ := w.Next()
+		if notNumbers[string(key)] {
+			results.Add(w.Position, keyresult.Result{Status: keyresult.Mismatch})
+			continue
+		}
+		at = slices.Grow(at[:0], pairBytes+len(key))[:pairBytes+len(key)]
+		putPairKey(at, d.space(), w.Bucket, sharding.Hash(w.Bucket, key), key)
+		r, err := d.updateOne(b, e, w, at, start, value)
+		if err != nil {
+			return Result{}, err
+		}
+		if r.Status == keyresult.Mismatch && w.Kind.Increments() {
+			notNumbers[string(key)] = true
+		}
+		complete = complete && r.Status != keyresult.Missing
+		results.Add(w.Position, r)
+	}
+	if !complete {
+		return Result{Err: errLostInput}, nil
+	}
+	return Result{KeyResults: results.Bytes}, nil
+}
+
+// keysOfCommand returns the keys of a client's command.
+func keysOfCommand(command []byte) ([]string, error) {
+	w, err := kv.DecodeWrite(command)
+	if err != nil {
+		return nil, err
+	}
+	keys := make([]string, 0, w.Count)
+	for key, _, ok := w.Next(); ok; key, _, ok = w.Next() {
+		keys = append(keys, string(key))
+	}
+	return keys, w.Err()
+}
+
+// updateOne decides the key whose disk key is at. The result is missing only if a recovery has lost the pair.
+func (d *Data) updateOne(b *rowBatch, e *Entry, w *kv.Write, at, start, value []byte) (keyresult.Result, error) {
+	key := at[pairBytes:]
+	if d.replay != nil { // a lost pair must not cost the other keys of the command
+		alone := Entry{Command: kv.AppendIncrement(nil, w.Origin, w.Bucket, string(key), 0)}
+		if leftOut, err := d.replay.intercept(d, b, &alone, nil); leftOut || err != nil {
+			return keyresult.Result{}, err
+		}
+	}
+	old, err := d.pairAfter(b, at, start, w.Kind.Increments())
+	if err != nil {
+		return keyresult.Result{}, err
+	}
+	old = old.seenAt(d.rec.time)
+	if w.Kind.Increments() {
+		return d.addTo(b, e, w, key, at, old)
+	}
+	// Nobody has read a value that this entry wrote. Replacing it would give two values the same version.
+	version := numbering.Version(w.Bucket, e.Index)
+	if old.Version != w.Version || old.Version == version {
+		return keyresult.Result{Status: keyresult.Mismatch}, nil
+	}
+	err = d.setFor(b, e, w, key, at, Pair{Value: value, Type: w.Type, End: old.End, Remainder: old.Remainder})
+	return keyresult.Result{Status: keyresult.Written, Value: version}, err
+}
+
+func (s *session) keyResultBytes() (size int) {
+	for i := range s.calls {
+		size += len(s.calls[i].keyResults)
+	}
+	return size
+}
+
+// rememberKeys stores the results of an entry's keys, if it has any.
+func (c *call) rememberKeys(entry uint64, results []byte) {
+	if len(results) > 0 {
+		c.keyResults = slices.Grow(c.keyResults, 2*binary.MaxVarintLen32+len(results))
+		c.keyResults = kv.AppendBytes(binary.AppendUvarint(c.keyResults, entry), results)
+	}
+}
+
+// recallKeys returns what rememberKeys has stored for an entry. Those bytes never change.
+func (c *call) recallKeys(entry uint64) []byte {
+	for d := kv.NewDecoder(c.keyResults); d.Left() > 0 && d.Err() == nil; {
+		if number, results := d.Uvarint(), d.Bytes(); number == entry {
+			return results
+		}
+	}
+	return nil
+}

@@ -1,0 +1,93 @@
+package workload
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/manykv/manykv/jepsen/check"
+	"github.com/manykv/manykv/kv"
+)
+
+// updates has the batches with a result for each key, which the Redis protocol lacks.
+type updates interface {
+	CompareAndSwapMany(ctx context.Context, swaps []kv.Swap) ([]kv.SwapResult, error)
+	IncrementMany(ctx context.Context, increments []kv.Increment) ([]kv.IncrementResult, error)
+}
+
+func (r Route) updates() updates {
+	if r.http != nil {
+		return r.http
+	}
+	return r.Bucket
+}
+
+// swapMany reads the versions of keys, and replaces their values with one batch.
+func (w *worker) swapMany(ctx context.Context, via Route, keys []string) error {
+	swaps, operations := make([]kv.Swap, len(keys)), make([]check.Operation, len(keys))
+	for i, key := range keys {
+		read, err := w.getVersion(ctx, via, key)
+		if err != nil {
+			return err
+		}
+		operations[i] = check.Operation{Kind: check.Swap, Key: key, Found: read.Found, Expect: read.Value, Value: w.newValue()}
+		swaps[i] = kv.Swap{Key: key, Version: read.Version, Value: []byte(operations[i].Value)}
+	}
+	call := w.history.Now()
+	results, err := via.updates().CompareAndSwapMany(ctx, swaps)
+	for i, r := range results {
+		operations[i].Version = r.Version
+		if errors.Is(r.Err, kv.ErrConflict) {
+			operations[i].Kind = check.Conflict
+		}
+	}
+	return unlessTooOld(w.hasWritten("swap-many", via, call, err, operations))
+}
+
+// incrementMany increments counters with one batch.
+func (w *worker) incrementMany(ctx context.Context, via Route, keys []string) error {
+	increments, operations := make([]kv.Increment, len(keys)), make([]check.Operation, len(keys))
+	for i, key := range keys {
+		increments[i] = kv.Increment{Key: key, Delta: w.rand.Int64N(200) - 100}
+		operations[i] = check.Operation{Kind: check.Increment, Key: key, Delta: increments[i].Delta}
+	}
+	call := w.history.Now()
+	results, err := via.updates().IncrementMany(ctx, increments)
+	for i, r := range results {
+		if r.Err == nil {
+			operations[i].Value = strconv.FormatInt(r.Sum, 10)
+		} else if err == nil {
+			return fmt.Errorf("increment-many of %s: %w", keys[i], r.Err)
+		}
+	}
+	return unlessTooOld(w.hasWritten("incr-many", via, call, err, operations))
+}
+
+// unlessTooOld returns the error of a batch, unless a node's program or the cluster's format lacks such batches.
+func unlessTooOld(err error) error {
+	if !errors.Is(err, kv.ErrInvalid) {
+		return err
+	}
+	// A node that coordinates the batch passes on only the text of an older node's refusal.
+	if text := err.Error(); strings.Contains(text, kv.ErrMalformed.Error()) || strings.Contains(text, "needs format version") {
+		return nil
+	}
+	return err
+}
+
+// addOne starts an increment by 1. With inBatch, it uses a batch of two steps, if the cluster has batches.
+func (c *Counters) addOne(ctx context.Context, one *caller, key string, inBatch bool) (err error) {
+	switch b := one.route.Bucket; {
+	case inBatch && c.hasBatches.Load():
+		_, err = b.IncrementMany(ctx, []kv.Increment{{Key: key, Delta: 3}, {Key: key, Delta: -2}})
+		return err
+	case inBatch: // an older cluster cannot settle a batch whose refusal was lost, so this one adds nothing
+		if _, err := b.IncrementMany(ctx, []kv.Increment{{Key: key}}); err == nil {
+			c.hasBatches.Store(true)
+		}
+	}
+	_, err = one.route.Bucket.Increment(ctx, key, 1)
+	return err
+}

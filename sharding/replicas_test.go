@@ -1,0 +1,79 @@
+package sharding_test
+
+import (
+	"testing"
+
+	"github.com/manykv/manykv/sharding"
+)
+
+func (c *simCluster) setReplicas(n int) { c.m = validMap(c.t)(c.m.WithReplicas(n)) }
+
+func TestShardsFollowTheNumberOfReplicas(t *testing.T) {
+	for _, layout := range layouts {
+		for _, nodes := range []int{3, 6, 10} {
+			c := foundSim(t, 1, nodes, 1, layout, true)
+			for _, replicas := range []int{3, 5, 3, 1} {
+				c.setReplicas(replicas)
+				c.settle()
+				c.checkSettled()
+			}
+		}
+	}
+}
+
+func TestAnInvalidNumberOfReplicasIsRefused(t *testing.T) {
+	for _, replicas := range []int{-1, 0, sharding.MaxReplicas + 1} {
+		if _, err := found(t, 3, 0, 3).WithReplicas(replicas); err == nil {
+			t.Errorf("%d replicas: got no error", replicas)
+		}
+	}
+}
+
+func TestAChangeOfReplicasIsReversedHalfway(t *testing.T) {
+	for _, layout := range layouts {
+		for _, change := range [][2]int{{1, 3}, {3, 5}, {5, 3}, {3, 1}} {
+			c := foundSim(t, 1, 10, change[0], layout, true)
+			c.setReplicas(change[1])
+			for range 3 {
+				for _, mv := range c.m.Moves() {
+					c.m = validMap(t)(c.m.WithMoved(mv.Shard))
+				}
+				for _, mv := range c.m.Plan(c.now) {
+					c.m = validMap(t)(c.m.WithMove(mv))
+				}
+			}
+			c.setReplicas(change[0])
+			c.settle()
+			c.checkSettled()
+			c.checkSets()
+		}
+	}
+}
+
+func TestSixNodesCopyOnlyTheAddedReplicas(t *testing.T) {
+	for _, layout := range []string{"", "abc"} {
+		c := foundSim(t, 6, 6, 1, layout, false)
+		for _, replicas := range []int{3, 5, 3, 1} {
+			want := float64(max(0, replicas-c.m.Replicas))
+			c.moved = 0
+			c.setReplicas(replicas)
+			c.settle()
+			c.checkSets()
+			if c.moved != want {
+				t.Errorf("zones %q, to %d replicas: copied all keys %.2f times, want %.0f", layout, replicas, c.moved, want)
+			}
+		}
+	}
+}
+
+func TestFewerReplicasKeepThoseThatWork(t *testing.T) {
+	for _, node := range found(t, 3, 1, 3).Nodes {
+		down := []sharding.NodeID{node.ID}
+		for _, now := range []sharding.Situation{{Down: down}, {Away: down}, {Lost: down}} {
+			moves := validMap(t)(found(t, 3, 1, 3).WithReplicas(1)).Plan(now)
+			if len(moves) != 1 || moves[0].Removing != node.ID {
+				t.Errorf("%+v: got %v, want that node's replica to go first", now, moves)
+			}
+		}
+	}
+}
