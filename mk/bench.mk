@@ -4,8 +4,10 @@
 #:
 #: compare *     against Kvrocks, Valkey and etcd, with 5 million pairs (25 minutes, 24 GiB of memory)
 #: memory *      get-many against Kvrocks as the data outgrows memory (25 minutes, 40 GB of disk)
-#: growth *      the capacity of 3 to 24 nodes, against a release and Valkey (25 minutes, 12 GiB of memory)
+#: growth *      the capacity of 3 to 24 nodes, against three nodes and Valkey (25 minutes, 12 GiB of memory)
 #: baseline      reads against Valkey, and sustained writes against a release (10 minutes, 16 GiB of memory)
+#: mixes         shapes of production workloads, against Valkey and a release (an hour, 16 GiB of memory)
+#: expiry        the cost of TTLs in time and space, against a release (45 minutes, 16 GiB of memory)
 #: redis *       the Redis port against Redis (6 minutes)
 #: pipelines *   common pipelines against Redis (a minute)
 #: import        import and restore, and small writes beside them (half an hour, 30 GB of disk)
@@ -17,24 +19,30 @@
 #: catchup       how nodes catch up (7 minutes, or 22 with BENCHFLAGS=maintenance; 30 GB of disk; root, TUN)
 #: wasm          wasm serve against a release, and the calls of guests (5 minutes; node)
 
-BENCHMARKS    := compare memory growth baseline redis pipelines import follow overload slow slow-etcd false-alarms
+BENCHMARKS    := compare memory growth baseline mixes expiry redis pipelines import follow overload slow slow-etcd false-alarms
 BENCH_RELEASE := 6c56f53a
-# The manykv program to compare with. bench-growth also needs tools/bench/load, at this path plus -load.
+# The manykv program to compare with. bench-growth and bench-mixes also need tools/bench/load, at this path plus -load.
 BASELINE      ?= bin/manykv-$(BENCH_RELEASE)
+# bench-growth, bench-mixes and bench-expiry compare with a later release, unless BASELINE is given.
+MIXES_RELEASE  := af73156a
+MIXES_BASELINE := $(if $(filter file,$(origin BASELINE)),bin/manykv-$(MIXES_RELEASE),$(BASELINE))
 WASM_GUESTS   ?= examples/visitors-rust/visitors.wasm bin/guests/visitors-js.wasm
 
 .PHONY: bench bench-smoke bench-catchup bench-wasm $(BENCHMARKS:%=bench-%) bin/bench
 bench: ## list the benchmarks; bench-NAME runs one
 	@sed -n 's/^#: \{0,1\}//p' mk/bench.mk
 
-bench-smoke: build bin/bench bin/etcd $(BASELINE) ## run every benchmark at a tiny size (8 minutes; root, TUN, FUSE, Redis, Valkey, Kvrocks)
+bench-smoke: build bin/bench bin/etcd $(BASELINE) ## run every benchmark at a tiny size (12 minutes; root, TUN, FUSE, Redis, Valkey, Kvrocks)
 	tools/bench/smoke.sh $(BASELINE) $(or $(ONLY),$(BENCHMARKS) catchup wasm)
 
 $(BENCHMARKS:%=bench-%): bench-%: build bin/bench
 	bin/bench $* --etcd bin/etcd --release $(BASELINE) $(BENCH_OUTPUT) $(BENCHFLAGS)
 
 bench-compare bench-slow-etcd: bin/etcd
-bench-growth bench-baseline: $(BASELINE)
+bench-baseline: $(BASELINE)
+bench-growth bench-mixes bench-expiry: $(MIXES_BASELINE)
+bench-growth bench-mixes bench-expiry: BASELINE := $(MIXES_BASELINE)
+bench-mixes bench-expiry: BENCH_OUTPUT := --dir bin/results
 bench-compare bench-memory bench-growth: BENCH_OUTPUT := --into docs/performance.md
 bench-slow bench-slow-etcd: BENCH_OUTPUT := --into docs/performance.md --dir bin/slow
 bench-redis bench-pipelines: BENCH_OUTPUT := --into docs/benchmarks.md
@@ -56,9 +64,9 @@ bin/etcd: tools/bench/etcd/go.mod
 	CGO_ENABLED=0 go build -C tools/bench/etcd -trimpath -o ../../../$@ go.etcd.io/etcd/server/v3
 
 # A release is measured with its own Go client, so its load program is built against its source.
-bin/manykv-$(BENCH_RELEASE): $(wildcard tools/bench/load/*.go tools/bench/adapter/*.go)
+bin/manykv-$(BENCH_RELEASE) bin/manykv-$(MIXES_RELEASE): bin/manykv-%: $(wildcard tools/bench/mix/*.go tools/bench/load/*.go tools/bench/adapter/*.go)
 	@release=$$(mktemp -d); trap 'rm -rf "$$release"' EXIT; export CGO_ENABLED=0; \
-	git archive $(BENCH_RELEASE) | tar -x -C $$release; \
-	cp -r tools/bench/load tools/bench/adapter $$release/tools/bench; \
-	go build -C $$release/tools/bench -trimpath -o $(CURDIR)/$@-load ./load; \
+	git archive $* | tar -x -C $$release; \
+	cp -r tools/bench/mix tools/bench/load tools/bench/adapter $$release/tools/bench; \
+	go build -C $$release/tools/bench -tags release -trimpath -o $(CURDIR)/$@-load ./load; \
 	go build -C $$release -trimpath -o $(CURDIR)/$@ ./cmd/manykv

@@ -20,7 +20,7 @@ import (
 
 const zoneCount = 3
 
-// deployment is a cluster of manykv or Valkey that bench-growth measures. Its clients are other processes.
+// deployment is a cluster of manykv or Valkey for bench-growth, bench-mixes or bench-expiry.
 type deployment struct {
 	*processes
 	program string // the nodes' program
@@ -28,6 +28,7 @@ type deployment struct {
 	// protocol is the only one that the cluster speaks; "" for manykv, which speaks several.
 	protocol string
 	zones    bool
+	crowded  bool // dozens of nodes share the disk, so they get small reserves, and with them small journals and tables
 	// The nodes' addresses for the Go client, for Redis clients and for HTTP.
 	addrs, redis, http []string
 }
@@ -146,7 +147,9 @@ func (d *deployment) startNode(ctx context.Context, o *options, flags ...string)
 		"--ca-file", "certs/ca.crt", "--gossip-key-file", "certs/gossip.key",
 		"--cert-file", "certs/" + name + ".crt", "--key-file", "certs/" + name + ".key",
 		"--http", d.http[i], "--pprof", "--redis", d.redis[i], "--redis-databases", "0=" + bucketName,
-		"--disk-reserve-bytes", "64MiB", // dozens of nodes share the disk
+	}
+	if d.crowded {
+		args = append(args, "--disk-reserve-bytes", "64MiB")
 	}
 	if o.memory != defaultMemory {
 		args = append(args, "--memory", o.memory)
@@ -159,15 +162,20 @@ func (d *deployment) startNode(ctx context.Context, o *options, flags ...string)
 
 // fatalPairs returns the number of pairs of nodes whose loss stops a data shard.
 func (d *deployment) fatalPairs(ctx context.Context) (int, error) {
+	shards, err := d.listShards(ctx)
+	return countFatalPairs(shards), err
+}
+
+func (d *deployment) listShards(ctx context.Context) ([]listedShard, error) {
 	out, err := d.command(ctx, "shard", "list", "--json")
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	var shards []listedShard
 	if err := json.Unmarshal(out, &shards); err != nil {
-		return 0, fmt.Errorf("shard list: %w", err)
+		return nil, fmt.Errorf("shard list: %w", err)
 	}
-	return countFatalPairs(shards), nil
+	return shards, nil
 }
 
 // listedShard is a row of `manykv shard list`.
@@ -193,10 +201,10 @@ func countFatalPairs(shards []listedShard) int {
 	return len(pairs)
 }
 
-// startValkey starts a primary with two replicas, or a Valkey Cluster with such a set for every three nodes.
+// startValkey starts a primary with up to two replicas, or a Valkey Cluster with such a set for every three nodes.
 func (d *deployment) startValkey(ctx context.Context, count int) error {
-	if count == nodes {
-		r, err := startRedis(ctx, d.processes, d.program, nodes)
+	if count <= nodes {
+		r, err := startRedis(ctx, d.processes, d.program, count)
 		if err != nil {
 			return err
 		}

@@ -28,7 +28,7 @@ const growthMarker = "growth"
 // The roles of contenders.
 const (
 	current  = "manykv"   // a cluster of --manykv
-	separate = "separate" // the baseline: separate clusters of three nodes of --release
+	separate = "separate" // the baseline: separate clusters of three nodes of --manykv
 	released = "release"  // a cluster of --release
 	valkey   = "valkey"
 )
@@ -42,10 +42,10 @@ type growthOptions struct {
 }
 
 func (g *growthOptions) flags() {
-	g.layouts, g.beside = list{"3", "6", "10", "12", "24", "12-zones"}, comparisons
+	g.layouts, g.beside = list{"3", "6", "10", "12", "24", "12-zones"}, list{separate, valkey}
 	flag.Var(&g.layouts, "layouts", "numbers of nodes of bench-growth; the suffix -zones spreads them over three zones, and -founded starts them together instead of adding them one by one")
 	flag.Var(&g.workloads, "workloads", "workloads of bench-growth, out of "+new(workloadNames()).String()+" (default: depends on the layout)")
-	flag.Var(&g.beside, "beside", "what bench-growth compares with: separate (clusters of three of --release, the baseline of gains), release (in the same layout), valkey, or none")
+	flag.Var(&g.beside, "beside", "what bench-growth compares with: separate (clusters of three, the baseline of gains), release (in the same layout), valkey, or none")
 	flag.StringVar(&g.profiles, "profiles", "", "`directory` in which bench-growth writes CPU profiles of each node and one client, from an additional round")
 }
 
@@ -73,7 +73,7 @@ func (o *options) checkGrowth() (layouts []layout, err error) {
 		o.into = ""
 	}
 	programs := []string{o.manykv, loadProgram(o.manykv)}
-	if g.beside.has(separate) || g.beside.has(released) {
+	if g.beside.has(released) {
 		programs = append(programs, o.release, loadProgram(o.release))
 	}
 	if g.beside.has(valkey) {
@@ -127,7 +127,7 @@ func runGrowth(ctx context.Context, o *options, about *report) (err error) {
 		}
 		previous = l
 	}
-	return g.publish(about)
+	return o.publish(growthMarker, g.table(about))
 }
 
 // takesPart reports whether a role is measured in a layout.
@@ -137,7 +137,7 @@ func (g *growthRun) takesPart(role string, l layout) bool {
 	case role == valkey:
 		return beside.has(valkey) && valkeyLayouts.has(l.name)
 	case role == separate && l.nodes == nodes && !l.zones:
-		return beside.has(separate) && !beside.has(released) // otherwise it would be the same as that
+		return false // it would be the same as the current cluster
 	}
 	return role == current || beside.has(role)
 }
@@ -204,7 +204,7 @@ func (g *growthRun) choose(previous, l layout) (active []*contender, err error) 
 			if err != nil {
 				return nil, err
 			}
-			c.clusters = append(c.clusters, &deployment{processes: p})
+			c.clusters = append(c.clusters, &deployment{processes: p, crowded: true})
 		}
 		if wanted > 0 {
 			active = append(active, c)
@@ -216,12 +216,12 @@ func (g *growthRun) choose(previous, l layout) (active []*contender, err error) 
 // deploy starts or grows a cluster, and fills it.
 func (g *growthRun) deploy(ctx context.Context, d *deployment, role string, l layout) (err error) {
 	o := g.o
-	d.program, d.load = o.release, loadProgram(o.release)
+	d.program, d.load = o.manykv, loadProgram(o.manykv)
 	switch role {
-	case current:
-		d.program, d.load = o.manykv, loadProgram(o.manykv)
+	case released:
+		d.program, d.load = o.release, loadProgram(o.release)
 	case valkey:
-		d.program, d.load = o.valkey, loadProgram(o.manykv)
+		d.program = o.valkey
 	case separate:
 		l = layout{nodes: nodes}
 	}

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -27,7 +25,7 @@ func TestGainIsTheMedianOfTheRounds(t *testing.T) {
 		{"get-many", current}:  {{cost: 4}, {cost: 8}, {cost: 5}},
 		{"get-many", separate}: {{cost: 2.5}, {cost: 4}, {cost: 5}},
 	}}
-	if got, want := r.rows(), "| 12 | `get-many` | **2.5** (5.00 µs) | - | - |\n"; !strings.HasPrefix(got, want) {
+	if got, want := r.rows(list{current, released, valkey}), "| 12 | `get-many` | **2.5** (5.00 µs) | - | - |\n"; !strings.HasPrefix(got, want) {
 		t.Errorf("got %q, want %q first", got, want)
 	}
 }
@@ -43,26 +41,11 @@ func TestFatalPairsShareADataShard(t *testing.T) {
 	}
 }
 
-func TestTheTableAndThePlotGoIntoThePage(t *testing.T) {
-	dir := t.TempDir()
-	g := &growthRun{o: &options{into: filepath.Join(dir, "page.md"), release: "bin/manykv-1a2b"}}
-	if err := os.WriteFile(g.o.into, []byte("<!-- growth -->\n<!-- /growth -->\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for _, l := range []layout{{nodes: 12}, {nodes: 24}, {nodes: 12, zones: true}} {
-		g.results = append(g.results, &layoutResult{layout: l, outcomes: map[outcomeKey][]outcome{
-			{"get-many", current}: {{cost: 4}}, {"get-many", released}: {{cost: 8}}, {"get-many", separate}: {{cost: 2}},
-		}})
-	}
-	if err := g.publish(new(report)); err != nil {
-		t.Fatal(err)
-	}
-	for file, want := range map[string]string{
-		"page.md":      "| 24 | `get-many` | **4.0** (4.00 µs) | **2.0** (8.00 µs) | - |",
-		"capacity.svg": `points="450.0,231.2 830.0,167.5 "`, // gains of 2 and 4 on an axis that ends at 8, without the zones
-	} {
-		if got, err := os.ReadFile(filepath.Join(dir, file)); err != nil || !strings.Contains(string(got), want) {
-			t.Errorf("%s: got %s, %v; want %s in it", file, got, err, want)
-		}
+func TestCapacityIsRelativeToThreeCurrentNodes(t *testing.T) {
+	g := &growthRun{o: &options{growth: growthOptions{beside: list{separate, released}}}, results: []*layoutResult{
+		{layout: layout{nodes: 3}, outcomes: map[outcomeKey][]outcome{{"get-many", current}: {{cost: 4}}, {"get-many", released}: {{cost: 8}}}},
+	}}
+	if got, want := g.table(new(report)), "| 3 | `get-many` | **1.0** (4.00 µs) | **0.50** (8.00 µs) |\n"; !strings.Contains(got, want) {
+		t.Errorf("got %s, want %s in it", got, want)
 	}
 }

@@ -1,10 +1,7 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -34,7 +31,7 @@ func medianOf(outcomes []outcome, figure func(outcome) float64) float64 {
 func (r *layoutResult) gain(workload, role string) float64 {
 	own, baseline := r.outcomes[outcomeKey{workload, role}], r.outcomes[outcomeKey{workload, separate}]
 	if baseline == nil && r.nodes == nodes {
-		baseline = r.outcomes[outcomeKey{workload, released}]
+		baseline = r.outcomes[outcomeKey{workload, current}]
 	}
 	var gains []float64
 	for i := range min(len(own), len(baseline)) {
@@ -57,15 +54,12 @@ func (l layout) label() string {
 	return text
 }
 
-// tableRoles are the columns of the table.
-var tableRoles = []string{current, released, valkey}
-
 // rows returns the layout's rows of the table. Rates and latencies appear only in the progress lines, so that the
 // manual has one figure for each: that of bench-compare.
-func (r *layoutResult) rows() (text string) {
+func (r *layoutResult) rows(roles list) (text string) {
 	add := func(label string, cell func(role string) string) {
 		cells := ""
-		for _, role := range tableRoles {
+		for _, role := range roles {
 			cells += " " + cell(role) + " |"
 		}
 		text += fmt.Sprintf("| %s | %s |%s\n", r.label(), label, cells)
@@ -99,18 +93,14 @@ func (r *layoutResult) costCell(w workload, role string) string {
 	return fmt.Sprintf("**%s** (%s µs)", rounded(gain, ratioDigits), number(cost))
 }
 
-// releaseName returns the name of the release in the table and the plot.
-func (g *growthRun) releaseName() string {
-	return strings.TrimPrefix(filepath.Base(cmp.Or(g.o.release, "release")), "manykv-")
-}
-
 // table returns the results as Markdown.
 func (g *growthRun) table(about *report) string {
 	o := g.o
+	roles := slices.DeleteFunc(list{current, released, valkey}, func(role string) bool { return role != current && !o.growth.beside.has(role) })
 	var rows string
 	var failed int64
 	for _, r := range g.results {
-		rows += r.rows()
+		rows += r.rows(roles)
 		for _, outcomes := range r.outcomes {
 			for _, s := range outcomes {
 				failed += s.failed
@@ -119,52 +109,8 @@ func (g *growthRun) table(about *report) string {
 	}
 	return fmt.Sprintf("%sFor every three nodes, %s cached values of %d bytes and one client process with 16 callers; batches of %d keys. "+
 		"Medians of %d alternating rounds of %g s; %d calls failed.\n"+
-		"A result in µs is the nodes' CPU time for each key. The bold number before it is the capacity **estimated** from that time, relative to three nodes of `%s`.\n\n"+
-		"| nodes | | manykv | `%[8]s` | Valkey |\n|--:|---|--:|--:|--:|\n%s",
-		about.heading(), thousands(float64(o.keys)), o.value, o.batch, o.rounds, about.Seconds, failed, g.releaseName(), rows)
-}
-
-// publish prints the table, and puts it into --into with the plot.
-func (g *growthRun) publish(about *report) error {
-	text := g.table(about)
-	if g.o.into != "" {
-		const picture = "capacity.svg"
-		if err := os.WriteFile(filepath.Join(filepath.Dir(g.o.into), picture), []byte(growthPlot(g.results, g.releaseName())), 0o644); err != nil {
-			return err
-		}
-		text += "\n![Capacity for get-many against nodes, estimated from CPU time](" + picture + ")\n"
-	}
-	return g.o.publish(growthMarker, text)
-}
-
-// growthPlot draws the gain of get-many in the grown layouts without zones.
-func growthPlot(results []*layoutResult, release string) string {
-	var counts []float64
-	curves := make([][]float64, len(colours))
-	for _, r := range results {
-		if r.zones || r.founded {
-			continue
-		}
-		counts = append(counts, float64(r.nodes))
-		for i, gain := range []float64{r.gain("get-many", current), r.gain("get-many", released), float64(r.nodes) / nodes} {
-			curves[i] = append(curves[i], gain)
-		}
-	}
-	gains := ticks(slices.Max(slices.Concat(curves...)))
-	x := func(count float64) float64 { return plotLeft + count/slices.Max(counts)*(plotRight-plotLeft) }
-	y := func(gain float64) float64 { return plotBottom - gain/slices.Max(gains)*(plotBottom-plotTop) }
-
-	var b strings.Builder
-	beginPlot(&b, "Capacity for get-many, estimated from CPU time (three nodes of "+release+" = 1)", []string{"manykv", release, "ideal"})
-	for _, gain := range gains {
-		gridLine(&b, fmt.Sprint(gain), y(gain))
-	}
-	for _, count := range counts {
-		fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="middle">%g</text>`+"\n", x(count), plotBottom+18, count)
-	}
-	fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="middle">nodes</text>`+"\n", (plotLeft+plotRight)/2, plotBottom+37)
-	for i, curve := range curves {
-		drawCurve(&b, colours[i], len(curve), func(at int) (float64, float64) { return x(counts[at]), y(curve[at]) })
-	}
-	return b.String() + "</svg>\n"
+		"A result in µs is the nodes' CPU time for each key. The bold number before it is the capacity **estimated** from that time, relative to three nodes.\n\n"+
+		"| nodes | |%s\n|--:|---|%s\n%s",
+		about.heading(), thousands(float64(o.keys)), o.value, o.batch, o.rounds, about.Seconds, failed,
+		columns("%s", roles), strings.Repeat("--:|", len(roles)), rows)
 }

@@ -40,6 +40,7 @@ type options struct {
 	warmUp        time.Duration
 	recovery      time.Duration
 	settle        time.Duration
+	ttl           time.Duration
 	steps         list
 	ampleStep     float64
 	zipfStep      float64
@@ -116,8 +117,8 @@ func newOptions() *options {
 	}
 	flag.StringVar(&o.manykv, "manykv", "bin/manykv", "path of the `program` manykv")
 	flag.Var(&o.parts, "parts", "parts of the comparison: three (nodes), one (node), large-values (one node with values of 6 KiB)")
-	flag.Var(&o.stores, "stores", "stores to measure, out of "+allStores.String()+"; with three nodes, redis replaces a missing valkey")
-	flag.Var(&o.rows, "rows", "rows to measure in the parts that have them, out of "+strings.Join(allRows, ","))
+	flag.Var(&o.stores, "stores", "stores to measure, out of "+allStores.String()+"; with three nodes, redis replaces a missing valkey; in mixes, "+mixStores.String()+"; in expiry, "+expiryStores.String())
+	flag.Var(&o.rows, "rows", "rows to measure in the parts that have them, out of "+strings.Join(allRows, ",")+"; in mixes, "+mixRows.String()+"; in expiry, "+expiryRows.String())
 	flag.Var(&o.callers, "callers", "numbers of calls in flight with three nodes or in wasm, separated by commas")
 	flag.StringVar(&o.memory, "memory", "", "the setting memory of each manykv node, a `size` or \""+defaultMemory+"\" (default: "+threeNodesMemory+" with three nodes)")
 	flag.StringVar(&o.keep, "keep", "", "`directory` in which to keep the stores' data, so that the next run need not load it")
@@ -125,12 +126,13 @@ func newOptions() *options {
 	flag.Float64Var(&o.ampleStep, "ample-step", 0.33, "the step at which memory also measures a node with 4 GiB")
 	flag.Float64Var(&o.zipfStep, "zipf-step", 2.5, "the step at which memory also measures Zipf-distributed keys")
 	flag.DurationVar(&o.settle, "settle", 3*time.Minute, "how long to wait at most for a store to finish its background work")
+	flag.DurationVar(&o.ttl, "ttl", 0, "in the rows at-once and cold of expiry, the time from the first write to the common deadline (default: chosen from the rate of loading)")
 	flag.IntVar(&o.batch, "batch", 100, "keys per batch")
 	flag.IntVar(&o.value, "value-size", 256, "size of a value in bytes")
 	flag.IntVar(&o.keys, "keys", 0, "number of keys in the key space (default: depends on the benchmark); in growth, for every three nodes")
 	flag.IntVar(&o.shards, "shards", 0, "number of manykv's shards; 0 means the default, two per node")
 	flag.Var(&o.guests, "guests", "`files` that wasm serves, separated by commas: builds of the visitors examples")
-	flag.StringVar(&o.release, "release", "", "the manykv `program` with which baseline, growth and wasm compare")
+	flag.StringVar(&o.release, "release", "", "the manykv `program` with which baseline, growth, mixes, expiry and wasm compare")
 	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: depends on the benchmark)")
 	flag.DurationVar(&o.writeDuration, "write-duration", 30*time.Second, "how long the comparison measures writes; half as long with large values or three nodes, where set-many also lasts for twice as many overwrites as there are keys")
 	flag.DurationVar(&o.warmUp, "warm-up", 5*time.Second, "how long to read before measuring reads; in baseline, also how long to write before each round")
@@ -182,6 +184,8 @@ var benchmarks = map[string]struct {
 	"baseline":     {run: runBaseline, keys: 3_000_000, duration: 3 * time.Second},
 	"memory":       {run: runMemory, keys: 100_000, duration: 2 * time.Second},
 	"growth":       {run: runGrowth, keys: 75_000, duration: 2 * time.Second},
+	"mixes":        {run: runMixes, keys: 2_000_000, duration: 20 * time.Second},
+	"expiry":       {run: runExpiry, keys: 5_000_000, duration: time.Minute},
 	"redis":        {run: runRedisPort, keys: 100_000, duration: 5 * time.Second},
 	"pipelines":    {run: runPipelines, keys: 10_000, duration: 5 * time.Second},
 	"import":       {run: runImport, keys: 5_000_000, duration: 5 * time.Second},
@@ -203,6 +207,10 @@ func (o *options) parse(args []string) error {
 	switch o.name {
 	case "pipelines":
 		o.value, o.rounds = 100, 21 // a pipeline takes milliseconds, so single times vary widely
+	case "mixes":
+		o.rows, o.stores, o.rounds = mixRows, mixStores, 1
+	case "expiry":
+		o.rows, o.stores, o.rounds, o.settle = expiryRows, expiryStores, 1, 10*time.Minute
 	case "baseline":
 		o.writeDuration = time.Minute // a journal fills in about half of that
 	}

@@ -12,10 +12,10 @@ const (
 	plotWidth, plotHeight = 860, 340
 	plotLeft, plotRight   = 70, 830
 	plotTop, plotBottom   = 40, 295
-	legendWidth           = 90
+	legendWidth           = 110
 )
 
-var colours = []string{"#1f6feb", "#d4a72c", "#8b949e"}
+var colours = []string{"#1f6feb", "#d4a72c", "#8b949e", "#2da44e", "#cf222e"}
 
 // plot draws each store's rate of sustained writes over time; "" if none lasted for a window.
 func plot(r *report) string {

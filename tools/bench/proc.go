@@ -18,10 +18,10 @@ import (
 )
 
 // Fields of /proc/PID/stat, counted from the one after the name; see proc_pid_stat(5).
-const statParent, statGroup, statUserTime, statSystemTime = 1, 2, 11, 12
+const statParent, statGroup, statUserTime, statChildrenSystemTime = 1, 2, 11, 14
 
 // cpuTime returns the CPU time and the number of the processes that have one of pids in a field of
-// /proc/PID/stat.
+// /proc/PID/stat. The time includes finished children, such as those that rewrite Valkey's log.
 func cpuTime(field int, pids ...int) (total time.Duration, found int, err error) {
 	const tick = 10 * time.Millisecond // the unit of the times, whatever the kernel's own clock
 	files, err := filepath.Glob("/proc/[0-9]*/stat")
@@ -41,7 +41,7 @@ func cpuTime(field int, pids ...int) (total time.Duration, found int, err error)
 			continue
 		}
 		found++
-		for _, at := range []int{statUserTime, statSystemTime} {
+		for at := statUserTime; at <= statChildrenSystemTime; at++ {
 			ticks, err := strconv.Atoi(fields[at])
 			if err != nil {
 				return 0, 0, fmt.Errorf("%s: %w", file, err)

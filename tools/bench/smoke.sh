@@ -31,8 +31,13 @@ smoke() { # name
 	case $1 in
 	compare) bench compare --keys 20000 --settle 1ns --recovery 4s --parts three,one,large-values ;;
 	memory) bench memory --settle 1ns --steps 0.002,0.004 --ample-step 0.002 --zipf-step 0.004 ;;
-	growth) bench growth --keys 2000 --layouts 3,4 ;;
+	growth) bench growth --keys 2000 --layouts 3,4 --beside separate,release,valkey ;;
 	baseline) bench baseline --keys 2000 --settle 1ns ;;
+	mixes)
+		bench mixes --keys 2000 --stores manykv --rows 13,52,sizes,arrivals,idle-cores &&
+			bench mixes --keys 2000 --rows 22 --dir $logs
+		;;
+	expiry) bench expiry --keys 20000 --duration 1s --settle 1m --stores manykv ;;
 	redis) bench redis --keys 2000 --duration 50ms ;;
 	slow) bench slow --keys 2000 --duration 1s --nodes 3 --faults disk ;;
 	slow-etcd) bench slow-etcd --keys 2000 --duration 1s --faults loss ;;

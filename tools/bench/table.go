@@ -11,10 +11,22 @@ import (
 	"github.com/manykv/manykv/internal/benchload"
 )
 
-// figure is a row of the table of single nodes.
+// figure is a row of a table with a column for each store.
 type figure struct {
 	Label  string             `json:"label"`
 	Values map[string]float64 `json:"values"` // by store
+}
+
+// cells returns the stores' values as Markdown.
+func (f figure) cells(stores []string) (text string) {
+	for _, store := range stores {
+		if value, measured := f.Values[store]; measured {
+			text += " " + number(value) + " |"
+		} else {
+			text += " - |"
+		}
+	}
+	return text
 }
 
 func (r *report) setFigure(label, store string, value float64) {
@@ -85,14 +97,7 @@ func oneNodeTable(r *report) string {
 	fmt.Fprintf(&b, "%s| one node, %d callers |%s%s", r.caption(), oneNodeCallers, columns("%s", names), columns("÷ %s", others))
 	fmt.Fprintf(&b, "\n|---|%s\n", strings.Repeat("--:|", len(names)+len(others)))
 	for _, f := range r.Figures {
-		fmt.Fprintf(&b, "| %s |", f.Label)
-		for _, name := range names {
-			if value, measured := f.Values[name]; measured {
-				fmt.Fprintf(&b, " %s |", number(value))
-			} else {
-				b.WriteString(" - |")
-			}
-		}
+		fmt.Fprintf(&b, "| %s |%s", f.Label, f.cells(names))
 		for _, name := range others {
 			fmt.Fprintf(&b, " %s |", quotient(f.Values["manykv"], f.Values[name]))
 		}

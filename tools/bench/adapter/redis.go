@@ -38,17 +38,17 @@ func (s Redis) SetMany(ctx context.Context, pairs []kv.Pair) error {
 	for i := range pairs {
 		args = append(args, pairs[i].Key, pairs[i].Value)
 	}
-	return s.write(ctx, func(p redis.Pipeliner) { p.MSet(ctx, args...) })
+	return s.Write(ctx, func(p redis.Pipeliner) { p.MSet(ctx, args...) })
 }
 
 // DeleteMany sends DEL.
 func (s Redis) DeleteMany(ctx context.Context, keys []string) error {
-	return s.write(ctx, func(p redis.Pipeliner) { p.Del(ctx, keys...) })
+	return s.Write(ctx, func(p redis.Pipeliner) { p.Del(ctx, keys...) })
 }
 
-// write sends a command. WAIT 1 follows in the same pipeline, because it applies to the writes of
+// Write sends commands. WAIT 1 follows in the same pipeline, because it applies to the writes of
 // its own connection.
-func (s Redis) write(ctx context.Context, command func(redis.Pipeliner)) error {
+func (s Redis) Write(ctx context.Context, command func(redis.Pipeliner)) error {
 	pipe := s.Client.Pipeline()
 	command(pipe)
 	if !s.Wait {

@@ -1,5 +1,5 @@
-// Command load is one client process of `make bench-growth`. It is separate from bench so that it can be
-// built against a release, and measure that release's Go client. It must therefore compile with both.
+// Command load is one client process of `make bench-growth` or `make bench-mixes`. It is separate from bench so that
+// it can be built against a release, and measure that release's Go client. It must therefore compile with both.
 //
 // It warms up, prints an empty line and waits for a line on standard input. Then it measures, prints a
 // benchload.Result as JSON, and keeps its connections until standard input ends. So the caller can keep
@@ -39,6 +39,10 @@ const (
 type options struct {
 	benchload.Load
 	protocol, addrs, config, bucket, read, zone, op, profile string
+
+	mix       string
+	mixWarmUp time.Duration
+	wait      bool
 }
 
 func main() {
@@ -57,6 +61,9 @@ func main() {
 	flag.IntVar(&o.Batch, "batch", 0, "keys per batch")
 	flag.IntVar(&o.Callers, "callers", 0, "number of calls in flight")
 	flag.DurationVar(&o.Duration, "duration", time.Second, "how long to measure")
+	flag.StringVar(&o.mix, "mix", "", "a mix.Shape as JSON, to load and measure instead of --op")
+	flag.DurationVar(&o.mixWarmUp, "mix-warm-up", warmUpTime, "how long to run --mix before measuring it")
+	flag.BoolVar(&o.wait, "wait", false, "send WAIT 1 after the Redis writes of --mix")
 	flag.Parse()
 	if err := o.run(context.Background()); err != nil {
 		fmt.Fprintln(os.Stderr, "load:", err)
@@ -65,6 +72,9 @@ func main() {
 }
 
 func (o *options) run(ctx context.Context) error {
+	if o.mix != "" {
+		return o.runMix(ctx)
+	}
 	if err := o.Check(kv.Limits{}.WithDefaults()); err != nil {
 		return err
 	}
@@ -82,12 +92,17 @@ func (o *options) run(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
+	return measureOnRequest(warmUp, func() (benchload.Result, error) { return o.measure(ctx) })
+}
+
+// measureOnRequest follows the protocol in the package comment. The result includes the failures of the warm-up.
+func measureOnRequest(warmUp benchload.Result, measure func() (benchload.Result, error)) error {
 	fmt.Println()
 	in := bufio.NewReader(os.Stdin)
 	if _, err := in.ReadString('\n'); err != nil {
 		return err
 	}
-	r, err := o.measure(ctx)
+	r, err := measure()
 	if err != nil {
 		return err
 	}

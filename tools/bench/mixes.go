@@ -1,0 +1,220 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/manykv/manykv/internal/benchload"
+	"github.com/manykv/manykv/tools/bench/mix"
+)
+
+const (
+	day         = 24 * time.Hour
+	maxMixBytes = 600e6 // limits the loaded pairs of a mix with large values
+	idleCores   = "idle-cores"
+)
+
+var (
+	productionMixes = list{"19", "27", "52", "45", "22", "32", "13"}
+	mixRows         = slices.Concat(productionMixes, list{"get", "miss-10", "miss-100", "set", "half", "sizes", "arrivals", idleCores})
+	mixStores       = list{"manykv", "manykv-redis", released, released + "-redis", valkey}
+)
+
+// mixShapes has the workloads. Those with numbers follow the statistics of Twitter's cache clusters with these
+// numbers: Yang, Yue and Rashmi, OSDI 2020, and stat/2020Mar.md in github.com/twitter/cache-trace.
+// TTLs of minutes are cut to 4 s, so that keys expire during a run.
+var mixShapes = map[string]mix.Shape{
+	"19": {Key: 42, Value: 101, Missing: 45, Zipf: 0.74, TTL: 7 * time.Hour, Ops: mix.Ops{"get": 75, "set": 25}},
+	"27": {Key: 66, Value: 8, Missing: 81, Zipf: 1.07, TTL: day, Ops: mix.Ops{"get": 85, "set": 15}},
+	"52": {Key: 20, Value: 273, Missing: 2, Zipf: 1.21, TTL: day, Ops: mix.Ops{"get": 94, "add": 4, "set": 2}},
+	"45": {Key: 10, Value: 120, Missing: 37, Zipf: 0.64, TTL: 15 * day, Ops: mix.Ops{"get": 85, "add": 15}},
+	"22": {Key: 54, Value: 4, Missing: 87, Zipf: 0.76, TTL: day, Ops: mix.Ops{"get": 72, "incr": 18, "set": 10}},
+	"32": {Key: 41, Value: 138, TTL: 4 * time.Second, Ops: mix.Ops{"get": 2, "new": 98}},
+	"13": {Key: 44, Value: 4266, Missing: 53, Zipf: 0.46, TTL: 4 * time.Second, Ops: mix.Ops{"get": 38, "new": 62}},
+
+	"get":      {Ops: mix.Ops{"get": 100}},
+	"miss-10":  {Ops: mix.Ops{"get": 100}, Missing: 10},
+	"miss-100": {Ops: mix.Ops{"get": 100}, Missing: 100},
+	"set":      {Ops: mix.Ops{"set": 100}},
+	"half":     {Ops: mix.Ops{"get": 50, "set": 50}},
+	"sizes":    {Ops: mix.Ops{"get": 90, "set": 10}, MixedSizes: true},
+	"arrivals": {Ops: mix.Ops{"get": 90, "set": 10}, Batch: 1, Callers: 1, Every: time.Millisecond, Independent: true},
+	// A burst finds one node idle, so its latency shows whether the node spreads the batches over its cores.
+	idleCores: {Ops: mix.Ops{"get": 100}, Every: 25 * time.Millisecond},
+}
+
+// shape completes a shape with the flags.
+func (o *options) shape(s mix.Shape, pairs int) mix.Shape {
+	s.Key, s.Value = cmp.Or(s.Key, keySize), cmp.Or(s.Value, o.value)
+	s.Pairs, s.Batch, s.Callers = pairs, cmp.Or(s.Batch, o.batch), cmp.Or(s.Callers, oneNodeCallers)
+	return s
+}
+
+// mixProgram returns the server program of one of mixStores.
+func (o *options) mixProgram(store string) string {
+	return map[string]string{"manykv": o.manykv, released: o.release, valkey: o.valkey}[strings.TrimSuffix(store, "-redis")]
+}
+
+// mixClient returns the load program of one of mixStores.
+func (o *options) mixClient(store string) string {
+	if store == released {
+		return loadProgram(o.release)
+	}
+	return loadProgram(o.manykv)
+}
+
+// checkMixFlags checks the flags of bench-mixes or bench-expiry.
+func (o *options) checkMixFlags(rows, stores list) error {
+	if err := errors.Join(o.rows.check("rows", rows), o.stores.check("stores", stores)); err != nil {
+		return err
+	}
+	if min(o.keys, o.batch, o.value) < 1 {
+		return errors.New("--keys, --batch and --value-size must be more than 0")
+	}
+	var programs []string
+	for _, store := range o.stores {
+		programs = appendNew(programs, o.mixProgram(store))
+		if o.name == "mixes" {
+			programs = appendNew(programs, o.mixClient(store))
+		}
+	}
+	return o.checkMode(o.name, programs, "keep", "into", "callers", "shards")
+}
+
+// withDeployment calls use with a new cluster, so that no measurement inherits the background work of another.
+func withDeployment(ctx context.Context, o *options, about *report, store string, count int, use func(*deployment) error) (err error) {
+	p, err := newProcesses(store)
+	if err != nil {
+		return err
+	}
+	d := &deployment{processes: p, program: o.mixProgram(store), load: o.mixClient(store)}
+	defer func() { err = errors.Join(p.withLogs(err), (&contender{clusters: []*deployment{d}}).keep(0)) }()
+	if store == valkey {
+		about.addVersion(redisVersion(ctx, d.program))
+		err = d.startValkey(ctx, count)
+	} else {
+		about.addVersion(manykvVersion(ctx, d.program))
+		err = d.found(ctx, o, count)
+	}
+	if err != nil {
+		return err
+	}
+	return use(d)
+}
+
+// cpuSeconds returns the CPU time that the servers and their children use while work runs.
+func (d *deployment) cpuSeconds(work func() error) (float64, error) {
+	before, _, err := cpuTime(statGroup, d.pids()...)
+	if err = errors.Join(err, work()); err != nil {
+		return 0, err
+	}
+	after, _, err := cpuTime(statGroup, d.pids()...)
+	return (after - before).Seconds(), err
+}
+
+// runMixes measures the workloads. If a measurement fails, it continues with the next.
+func runMixes(ctx context.Context, o *options, about *report) (failed error) {
+	if err := o.checkMixFlags(mixRows, mixStores); err != nil {
+		return err
+	}
+	o.withMemory(threeNodesMemory)
+	t := newTally(about)
+	for _, name := range o.rows {
+		count := nodes
+		if name == idleCores {
+			count = 1
+		}
+		for _, store := range inTurn(o.rounds, o.stores) {
+			if ctx.Err() != nil {
+				break
+			}
+			err := withDeployment(ctx, o, about, store, count, func(d *deployment) error {
+				return d.measureMix(ctx, o, store, mixShapes[name], t.recorder(name, store))
+			})
+			failed = errors.Join(failed, failureOf(name, store, err))
+		}
+	}
+	t.addGeometricMean(o)
+	text := fmt.Sprintf("%sUp to %s pairs; medians of %d alternating rounds of %v, after %v of warm-up. %s\n\n%s",
+		about.heading(), thousands(float64(o.keys)), o.rounds, o.duration, o.warmUp, o.memoryNote(), t.table(o.stores))
+	fmt.Print(text)
+	return errors.Join(failed, ctx.Err(), o.save(about, o.name, text, t.mixesPlot(o)))
+}
+
+func (d *deployment) measureMix(ctx context.Context, o *options, store string, shape mix.Shape, record recorder) (err error) {
+	shape = o.shape(shape, o.keys)
+	shape.Pairs = min(shape.Pairs, maxMixBytes/(shape.Key+shape.Value))
+	text, err := json.Marshal(shape)
+	if err != nil {
+		return err
+	}
+	_, protocol, _ := strings.Cut(store, "-")
+	p, err := startLoad(d.loadCommand(ctx, o, cmp.Or(protocol, "go"),
+		"--mix", string(text), "--mix-warm-up", o.warmUp.String(), fmt.Sprint("--wait=", store == valkey && len(d.all) > 1)))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, p.in.Close(), p.Wait()) }()
+	if _, err := p.out.ReadString('\n'); err != nil {
+		return fmt.Errorf("wait for the client to warm up: %w", err)
+	}
+	results := make([]benchload.Result, 1)
+	cpu, err := d.cpuSeconds(func() error { return collect([]*loadProcess{p}, results) })
+	if err != nil {
+		return err
+	}
+	if shape.Every > 0 {
+		record("p50, ms", results[0].P50)
+	}
+	return record.result("", results[0], cpu)
+}
+
+// addGeometricMean adds the mean rate of the selected production mixes, for each store that has completed them all.
+func (t *tally) addGeometricMean(o *options) {
+	rows := slices.DeleteFunc(slices.Clone(o.rows), func(name string) bool { return !productionMixes.has(name) })
+	for _, store := range o.stores {
+		product := 1.0
+		for _, name := range rows {
+			product *= t.rate(name, store)
+		}
+		if len(rows) > 1 && product > 0 {
+			t.recorder("geometric mean of "+strings.Join(rows, ", "), store)(rateLabel, math.Pow(product, 1/float64(len(rows))))
+		}
+	}
+}
+
+// mixesPlot draws a bar for each store's rate in each row that is not paced.
+func (t *tally) mixesPlot(o *options) string {
+	rows := slices.DeleteFunc(slices.Clone(o.rows), func(name string) bool { return mixShapes[name].Every > 0 })
+	highest := 1.0
+	for _, name := range rows {
+		for _, store := range o.stores {
+			highest = max(highest, t.rate(name, store))
+		}
+	}
+	rates := ticks(highest)
+	y := func(rate float64) float64 { return plotBottom - rate/slices.Max(rates)*(plotBottom-plotTop) }
+	var b strings.Builder
+	beginPlot(&b, "Three nodes, keys/s", o.stores)
+	for _, rate := range rates {
+		rateLine(&b, rate, y(rate))
+	}
+	for at, name := range rows {
+		width := (plotRight - plotLeft) / float64(len(rows))
+		left, bar := plotLeft+float64(at)*width, width/float64(len(o.stores)+1)
+		fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="middle">%s</text>`+"\n", left+width/2, plotBottom+20, name)
+		for i, store := range o.stores {
+			top := y(t.rate(name, store))
+			fmt.Fprintf(&b, `<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"/>`+"\n",
+				left+bar*(float64(i)+0.5), top, bar, plotBottom-top, colours[i%len(colours)])
+		}
+	}
+	return b.String() + "</svg>\n"
+}
