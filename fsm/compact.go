@@ -29,7 +29,7 @@ func (s *Store) newCompactor() *compaction.Compactor {
 		SmallDisk:    layers < layersL0,
 		TablePrefix:  tablePrefix,
 		Gaps:         compaction.Gaps{Before: gapBefore, After: gapAfter, Cut: s.cutTables, Delete: s.deleteGaps},
-		DiskLow:      func() bool { return s.cfg.DiskLow() },
+		DiskLow:      s.cfg.DiskLow,
 		HasDamage:    s.HasDamage,
 		Damaged:      func(keys pebble.KeyRange) bool { return s.regions.load().overlaps(keys) },
 		Activity:     s.describeActivity,

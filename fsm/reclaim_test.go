@@ -93,8 +93,9 @@ func TestDeletedDataFreesItsSpace(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			low := true
-			s := openWith(t, vfs.NewMem(), Config{DiskLow: func() bool { return low }})
+			var low atomic.Bool
+			low.Store(true)
+			s := openWith(t, vfs.NewMem(), Config{DiskLow: low.Load})
 			defer closeStore(t, s)
 			w := &shardWriter{t: t, d: leading(t, s, 1)}
 			keys := w.fill(1, "k", kept>>10, 1<<10, 0)
@@ -106,7 +107,7 @@ func TestDeletedDataFreesItsSpace(t *testing.T) {
 				t.Fatalf("before any deletion, Reclaim returned %d, %v", freed, err)
 			}
 			remove()
-			low = false
+			low.Store(false)
 			// Pebble's estimates arrive in the background.
 			for end := time.Now().Add(testkit.Limit); tableBytesOf(s) > kept+deleted/8; time.Sleep(10 * time.Millisecond) {
 				if _, err := s.Reclaim(t.Context()); err != nil || time.Now().After(end) {
@@ -128,7 +129,8 @@ func TestDeletedDataFreesItsSpace(t *testing.T) {
 
 func TestAFewDeletionsAreNotWorthACompaction(t *testing.T) {
 	t.Parallel()
-	s := openOn(t, vfs.NewMem())
+	var low atomic.Bool
+	s := openWith(t, vfs.NewMem(), Config{DiskLow: low.Load})
 	defer closeStore(t, s)
 	w := &shardWriter{t: t, d: leading(t, s, 1)}
 	keys := w.fill(1, "k", 2000, 8<<10, 0)
@@ -137,7 +139,7 @@ func TestAFewDeletionsAreNotWorthACompaction(t *testing.T) {
 	}
 	w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys[:64]))
 	for _, eager := range []bool{false, true} {
-		s.cfg.DiskLow = func() bool { return eager }
+		low.Store(eager)
 		if freed, err := s.Reclaim(t.Context()); err != nil || freed > 0 != eager {
 			t.Errorf("with 3 %% deleted and eager %v, Reclaim returned %d, %v", eager, freed, err)
 		}
