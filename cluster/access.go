@@ -49,12 +49,11 @@ func (n *Node) serveClient(ctx context.Context, from certs.Identity, method byte
 
 // hasPairs reports whether one of the node's replicas has pairs of a bucket.
 func (n *Node) hasPairs(ctx context.Context, bucket uint64) bool {
-	first := fsm.Listing{Bucket: bucket, MaxKeys: 1, MaxBytes: n.cfg.Limits.AnswerBytes}
 	for _, r := range n.replicas.All() {
 		if r.Data() == nil || !r.Can().Serve {
 			continue
 		}
-		if page, err := r.Data().List(ctx, &first); err == nil && len(page.Keys) > 0 {
+		if filled, err := n.shardHasPairs(ctx, r.Data(), bucket); err == nil && filled {
 			return true
 		}
 	}
@@ -125,4 +124,9 @@ func (a Access) Allows(bucket string, write bool) error {
 		return a.Needs(kv.RoleWrite, bucket)
 	}
 	return a.Needs(kv.RoleRead, bucket)
+}
+
+func (n *Node) shardHasPairs(ctx context.Context, shard *fsm.Data, bucket uint64) (bool, error) {
+	page, err := shard.List(ctx, &fsm.Listing{Bucket: bucket, MaxKeys: 1, MaxBytes: n.cfg.Limits.AnswerBytes})
+	return len(page.Keys) > 0, err
 }

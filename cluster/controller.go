@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -146,6 +147,37 @@ func (n *Node) serveOrder(ctx context.Context, request []byte) ([]byte, error) {
 		}
 	}
 	return n.peers.Answer(s, "", waitingReplica{r}.apply(ctx, commands...))
+}
+
+// servePrepareSwitch proves that a shard commits entries, and reports whether it has pairs of a bucket.
+func (n *Node) servePrepareSwitch(ctx context.Context, request []byte) ([]byte, error) {
+	s, bucket, err := peer.DecodeLeaderRequest(request)
+	if err != nil {
+		return nil, err
+	}
+	r := n.leading(s)
+	if r == nil {
+		return n.peers.Answer(s, "", peer.ErrNotLeader)
+	}
+	noEffect := fsm.AppendFence(nil, catalogue.Fence{Handle: bucket})
+	if err := (waitingReplica{r}).apply(ctx, noEffect); err != nil {
+		return n.peers.Answer(s, "", err)
+	}
+	filled, err := n.shardHasPairs(ctx, r.Data(), bucket)
+	return n.peers.Answer(s, strconv.FormatBool(filled), err)
+}
+
+// serveFence passes a bucket's fence to a shard that this node leads.
+func (n *Node) serveFence(ctx context.Context, request []byte) ([]byte, error) {
+	s, fence, err := controller.DecodeFenceRequest(request)
+	if err != nil {
+		return nil, err
+	}
+	r := n.leading(s)
+	if r == nil {
+		return n.peers.Answer(s, "", peer.ErrNotLeader)
+	}
+	return n.peers.Answer(s, "", waitingReplica{r}.apply(ctx, fsm.AppendFence(nil, fence)))
 }
 
 // serveIndexed returns the shards for which this node has the complete index of a bucket.

@@ -192,6 +192,10 @@ func (n *Node) servePeer(ctx context.Context, from sharding.NodeID, method byte,
 		return n.serveDrop(ctx, request)
 	case peer.MethodOrder:
 		return n.serveOrder(ctx, request)
+	case peer.MethodPrepareSwitch:
+		return n.servePrepareSwitch(ctx, request)
+	case peer.MethodFence:
+		return n.serveFence(ctx, request)
 	case peer.MethodIndexed:
 		return n.serveIndexed(request)
 	default:

@@ -135,7 +135,7 @@ func (c *Catalogue) Health() health.View { return c.published.Load().Health }
 // Users returns the table of users, which is empty at first.
 func (c *Catalogue) Users() *catalogue.Users { return c.published.Load().Users }
 
-// Revision returns a number that grows with each new bucket and each change of users. So it also reveals a bucket
+// Revision returns a number that grows with each new or renamed bucket and each change of users. So it also reveals a bucket
 // or a user that existed only between two reads.
 func (c *Catalogue) Revision() uint64 { return c.published.Load().Revision() }
 
@@ -176,9 +176,31 @@ func (c *Catalogue) BucketIDs() (map[string]uint64, error) {
 	return readStore(c, catalogue.BucketIDs)
 }
 
-// BucketName returns the name that belongs to an id, or ""; see catalogue.BucketName.
-func (c *Catalogue) BucketName(id uint64) (string, error) {
-	return readStore(c, func(from pebble.Reader) (string, error) { return catalogue.BucketName(from, id) })
+// BucketName returns the name that belongs to a handle, or ""; see catalogue.BucketName.
+func (c *Catalogue) BucketName(handle uint64) (string, error) {
+	return readSnapshot(c, func(from pebble.Reader) (string, error) { return catalogue.BucketName(from, handle) })
+}
+
+// LookUp returns the binding of a name and the pending switch. Each is the zero value if there is none.
+func (c *Catalogue) LookUp(name string) (b catalogue.Binding, pending catalogue.Switch, err error) {
+	pending, err = readSnapshot(c, func(from pebble.Reader) (catalogue.Switch, error) {
+		if b, err = catalogue.BindingOf(from, name); err != nil {
+			return catalogue.Switch{}, err
+		}
+		return catalogue.PendingSwitch(from)
+	})
+	return b, pending, err
+}
+
+// PendingSwitch returns the switch of buckets that is under way, or the zero value.
+func (c *Catalogue) PendingSwitch() (catalogue.Switch, error) {
+	return readStore(c, catalogue.PendingSwitch)
+}
+
+// CheckSwitch returns why the buckets do not allow a switch, or nil.
+func (c *Catalogue) CheckSwitch(q catalogue.SwitchRequest) error {
+	_, err := readSnapshot(c, func(from pebble.Reader) (struct{}, error) { return struct{}{}, catalogue.CheckSwitch(from, q) })
+	return err
 }
 
 // Dropping returns the deleted buckets that some shards have not dropped yet, sorted by id.
@@ -216,4 +238,13 @@ func readStore[T any](c *Catalogue, read func(pebble.Reader) (T, error)) (none T
 		return none, err
 	}
 	return read(c.store.db)
+}
+
+// readSnapshot is readStore for several rows that must be from the same state.
+func readSnapshot[T any](c *Catalogue, read func(pebble.Reader) (T, error)) (T, error) {
+	return readStore(c, func(pebble.Reader) (T, error) {
+		state := c.store.db.NewSnapshot()
+		defer func() { _ = state.Close() }() // it has no error to report
+		return read(state)
+	})
 }

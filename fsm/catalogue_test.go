@@ -93,7 +93,7 @@ func TestNewerEntriesStopTheStore(t *testing.T) {
 	}{
 		"a newer format of commands": {append([]byte{kv.CommandVersion + 1}, set[1:]...), "command format 3, this node reads up to 2"},
 		"a kind of command":          {[]byte{kv.CommandVersion, 60}, "unknown command kind 60"},
-		"a rise":                     {catalogue.AppendRise(nil, kv.NewestVersion+1, 1), "the cluster has format version 19, this node supports up to 18"},
+		"a rise":                     {catalogue.AppendRise(nil, kv.NewestVersion+1, 1), "the cluster has format version 20, this node supports up to 19"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs := vfs.NewMem()

@@ -40,6 +40,9 @@ type Data struct {
 	removals removals
 	activity expiryActivity
 
+	fences     atomic.Pointer[fences]
+	nextFences *fences // like fences, but only for the apply goroutine: ahead while it fills a batch
+
 	orders     atomic.Pointer[orders]
 	nextOrders *orders           // like orders, but only for the apply goroutine: ahead while it fills a batch
 	indexes    map[uint64]*index // the index of each ordered bucket; buffer.turn guards it
@@ -94,6 +97,10 @@ func (d *Data) load() error {
 	if err != nil {
 		return err
 	}
+	fenced, err := loadFences(d.store.db, d.shard)
+	if err != nil {
+		return err
+	}
 	if err := d.loadIndexes(); err != nil {
 		return err
 	}
@@ -101,6 +108,7 @@ func (d *Data) load() error {
 	d.sessions = sessions
 	d.nextDue = due
 	d.nextOrders = &ordered
+	d.nextFences = &fenced
 	d.publishLoaded(a, children, dropped)
 	return nil
 }
@@ -110,6 +118,7 @@ func (d *Data) loadEmpty() {
 	d.sessions = &sessions{shard: d.shard}
 	d.nextDue = NoEnd
 	d.nextOrders = new(orders)
+	d.nextFences = &fences{}
 	d.publishLoaded(&area{space: unused, owned: allSlots}, nil, nil)
 }
 
@@ -125,6 +134,7 @@ func (d *Data) publishLoaded(a *area, children []Child, dropped []uint64) {
 	d.events.Restart(d.rec.Index, d.rec.time)
 	d.removals.restart(d.rec.Index)
 	d.droppedIDs.Store(&dropped)
+	d.fences.Store(d.nextFences)
 	d.replacing.Store(false)
 	d.discardKeyFilters()
 	d.endBypass(d.cached.Clear)
@@ -171,6 +181,7 @@ func (d *Data) publish() {
 	d.due.Store(d.nextDue)
 	d.publishSessions()
 	d.publishOrders()
+	d.publishFences()
 }
 
 func (d *Data) command(b *rowBatch, e *Entry) (Result, error) {
@@ -194,6 +205,8 @@ func (d *Data) command(b *rowBatch, e *Entry) (Result, error) {
 		return d.sessions.spill(b, e, d.rec.time)
 	case kv.KindOrder:
 		return d.order(b, e)
+	case kv.KindFence:
+		return d.fence(b, e)
 	default:
 		return d.write(b, e)
 	}
@@ -243,7 +256,7 @@ func (d *Data) drop(b *rowBatch, e *Entry) (Result, error) {
 	ids = slices.Insert(slices.Clip(ids), at, bucket) // into a new array
 	d.droppedIDs.Store(&ids)
 	start, end := d.area.Load().pairs(bucket)
-	if err := errors.Join(b.dropPairs(bucket, pebble.KeyRange{Start: start, End: end}), d.forgetOrder(b, bucket)); err != nil {
+	if err := errors.Join(b.dropPairs(bucket, pebble.KeyRange{Start: start, End: end}), d.forgetOrder(b, bucket), d.forgetFence(b, bucket)); err != nil {
 		return Result{}, err
 	}
 	return Result{}, b.Set(pebblerow.NumberedKey(d.shard, tagDropped, bucket), nil, nil)

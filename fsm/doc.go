@@ -59,7 +59,7 @@
 //	sweep                           16     4  values of 128 MiB          SweepRows
 //	expire                          32     4  values of 128 MiB          Sweeper
 //	spill                           16     4  nothing                    spillSessions; spillBytes
-//	lead, order                      8     1  nothing                    kv.MaxBuckets
+//	lead, order, fence              16     1  nothing                    kv.MaxBuckets
 //	drop                             4     1  32 pairs                   one range deletion for the rest
 //	split                           96    48  pieces of 16 MiB           maxChildPieces; SessionBytes
 //	+ the sessions of its clients   32    16  two rows for each new one  SessionBytes; 2.4 MiB for one client
@@ -89,7 +89,7 @@
 //	  └ publishPosition   machine.go  wakes the callers of Wait
 //
 // Later, all buffered rows of the shard move to Pebble in one batch: when there are many, or when a flush or a
-// listing needs them there. The other commands are in update.go, updatemany.go, change.go, piece.go, expiry.go, expire.go, order.go and split.go.
+// listing needs them there. The other commands are in update.go, updatemany.go, change.go, piece.go, expiry.go, expire.go, order.go, fence.go and split.go.
 // Catalogue (catalogue.go) passes its commands to package catalogue.
 //
 // # A new kind of log entry
@@ -97,7 +97,7 @@
 // A new command for data shards touches three files:
 //
 //  1. kv/kind.go gets its kind and its name. The numbers up to lastDataKind are taken, so use one after
-//     KindGathered, and add it to CheckKnown.
+//     KindEndSwitch, and add it to CheckKnown.
 //  2. A file of this package gets the functions that encode and apply it. The end of order.go is an example.
 //  3. data.go gets a case in Data.command. If the command reads rows from Pebble, readsPebble must say so.
 //
@@ -176,7 +176,10 @@
 //	ring      0 u32     · 0 u64 · 21 u8 · position u64 →  a result's hash; without a position: the next one
 //	health    0 u32     · 0 u64 · 22 u8                →  health.View, since format version 13
 //	heal      0 u32     · 0 u64 · 23 u8                →  the sharding.Map from before a heal, since format version 18
-//	order     shard u32 · 0 u64 · 6 u8 · bucket u64    →  the same
+//	binding   0 u32     · 0 u64 · 24 u8 · id u64       →  see catalogue.Binding, since format version 19
+//	switch    0 u32     · 0 u64 · 25 u8                →  the pending catalogue.Switch, since format version 19
+//	fence     shard u32 · 0 u64 · 4 u8 · bucket u64    →  see catalogue.Fence, since format version 19
+//	order     shard u32 · 0 u64 · 6 u8 · bucket u64    →  see catalogue.Order
 //	child     shard u32 · 0 u64 · 7 u8 · child u32     →  see Child.append
 //	session   shard u32 · 0 u64 · 8 u8 · client u64    →  see session.append
 //	spilled   shard u32 · 0 u64 · 5 u8 · period u64 · client u64  →  the same, since format version 12

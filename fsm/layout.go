@@ -25,6 +25,7 @@ const tagRecord byte = 0
 // Tags of a data shard's rows, other than the record. Expiries are in its space, like its pairs;
 // the rows with smaller tags are its own.
 const (
+	tagFence   byte = 4
 	tagSpilled byte = 5
 	tagOrder   byte = 6
 	tagChild   byte = 7

@@ -155,7 +155,7 @@ func (v *Salvage) Affects(bucket uint64, slots sharding.Range) bool {
 
 // sessionsLost reports whether rows are lost that decide if a command is applied.
 func (v *Salvage) sessionsLost() bool {
-	return v.recordLost || v.own.HasGap(pebble.KeyRange{Start: pebblerow.NumberedKey(v.shard, tagSpilled), End: ownRows(v.shard).End})
+	return v.recordLost || v.own.HasGap(pebble.KeyRange{Start: pebblerow.NumberedKey(v.shard, tagFence), End: ownRows(v.shard).End})
 }
 
 // SalvageCount says how many pairs a Salvage keeps. It loses at most Withheld + Unreadable, and

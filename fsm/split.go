@@ -160,7 +160,7 @@ func (c *call) hasPieceIn(slots sharding.Range) bool {
 
 // childRows adds the rows with which a shard begins that gets some of this shard's slots: the
 // record, at the position and time of the current entry; the space, which both shards share; the
-// dropped and ordered buckets; the sessions, because the child must know which entries were processed; and the
+// dropped, ordered and renamed buckets; the sessions, because the child must know which entries were processed; and the
 // pieces of unfinished values of its keys. The batch must be indexed, so that it is written to
 // Pebble and not to this shard's buffer. The caller then reduces this shard's slots with own.
 func (d *Data) childRows(b *rowBatch, child sharding.Shard, slots sharding.Range) error {
@@ -180,6 +180,9 @@ func (d *Data) childRows(b *rowBatch, child sharding.Shard, slots sharding.Range
 		if err := putOrder(b, child, o); err != nil {
 			return err
 		}
+	}
+	if err := d.childFences(b, child); err != nil {
+		return err
 	}
 	if err := d.childSpilled(b, child, slots); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/events"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
+	"github.com/manykv/manykv/internal/bucketid"
 )
 
 // DefaultEventBytes is the default size of a node's recent events.
@@ -35,7 +37,7 @@ type Event struct {
 
 // Watch selects events of a bucket.
 type Watch struct {
-	Bucket   uint64
+	Bucket   uint64 // a handle
 	Prefix   string // selects keys that begin with it
 	After    uint64 // selects events of later entries
 	Time     uint64 // the shard time at After, as TimeAt returned it; 0 if unknown
@@ -138,7 +140,7 @@ func (d *Data) WakeWatchers() { d.events.WakeAll() }
 // Watcher collects the events that a watch selects, both existing and new ones.
 type Watcher struct {
 	watch        Watch
-	log          *events.Log
+	data         *Data
 	subscription *events.Subscription
 
 	found []Event
@@ -150,18 +152,22 @@ type Watcher struct {
 // Watch starts to collect events. It calls wake when there are some; now is true if no more will
 // follow. wake must return immediately. Watch returns ErrEventsGone if some events after
 // Watch.After are no longer kept or Watch.Time is from another history, and kv.ErrNoSuchStore
-// if the bucket was dropped.
+// if the bucket was dropped or renamed.
 func (d *Data) Watch(watch *Watch, wake func(now bool)) (*Watcher, error) {
-	if err := d.exists(watch.Bucket); err != nil {
+	id := bucketid.Of(watch.Bucket)
+	if err := cmp.Or(d.exists(id), d.CheckHandle(watch.Bucket)); err != nil {
 		return nil, err
 	}
 	if d.events.Contradicts(watch.After, watch.Time) {
 		return nil, fmt.Errorf("shard %d: %w", d.shard, ErrEventsGone)
 	}
-	w := &Watcher{watch: *watch, log: &d.events}
-	w.subscription = d.events.Subscribe(events.Request{Bucket: watch.Bucket, Prefix: watch.Prefix, After: watch.After, Visit: w.add, Wake: wake})
+	w := &Watcher{watch: *watch, data: d}
+	w.subscription = d.events.Subscribe(events.Request{Bucket: id, Prefix: watch.Prefix, After: watch.After, Visit: w.add, Wake: wake})
 	if w.subscription == nil {
 		return nil, fmt.Errorf("shard %d: %w", d.shard, ErrEventsGone)
+	}
+	if d.CheckHandle(watch.Bucket) != nil { // a fence has come before the subscription, and End reports it
+		wake(true)
 	}
 	return w, nil
 }
@@ -200,10 +206,10 @@ func eventOf(from events.Event) (e Event, err error) {
 // for keys only, it omits values that their own entry overwrote. It must be called once.
 func (w *Watcher) End() (found []Event, next uint64, err error) {
 	next = w.subscription.End()
-	if w.err != nil {
-		return nil, 0, w.err
+	if err := cmp.Or(w.err, w.data.CheckHandle(w.watch.Bucket)); err != nil {
+		return nil, 0, err
 	}
-	if w.log.Contradicts(w.watch.After, w.watch.Time) { // the replica may have applied After only now
+	if w.data.events.Contradicts(w.watch.After, w.watch.Time) { // the replica may have applied After only now
 		return nil, 0, ErrEventsGone
 	}
 	if w.until != 0 {

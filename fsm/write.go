@@ -152,7 +152,7 @@ func (d *Data) check(w *kv.Write) error {
 	case foreign >= 0:
 		return d.area.Load().foreign(d.shard, uint16(foreign))
 	default:
-		return d.exists(w.Bucket)
+		return cmp.Or(d.exists(w.Bucket), d.nextFences.check(w.Handle))
 	}
 }
 

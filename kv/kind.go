@@ -118,6 +118,13 @@ const KindReplicas Kind = 52
 // KindGathered ends the gathering of shards in copysets; from version 18 on. Package fsm/catalogue defines its body.
 const KindGathered Kind = 53
 
+// These commands give a bucket another name; from version 19 on. Packages fsm/catalogue and fsm define their bodies.
+const (
+	KindBeginSwitch Kind = 54 // records the plan in the catalogue
+	KindFence       Kind = 55 // makes a data shard refuse the bucket's earlier handles
+	KindEndSwitch   Kind = 56 // changes the names in the catalogue
+)
+
 // String returns the name by which logs and dumps refer to the kind.
 func (k Kind) String() string {
 	if name, known := kindNames[k]; known {
@@ -180,4 +187,7 @@ var kindNames = map[Kind]string{
 	KindSwapMany:      "swap-many",
 	KindIncrementMany: "increment-many",
 	KindReplicas:      "replicas",
+	KindBeginSwitch:   "begin-switch",
+	KindFence:         "fence",
+	KindEndSwitch:     "end-switch",
 }

@@ -32,9 +32,10 @@ import (
 //	16 leaders name the pairs that expire
 //	17 batches of swaps and increments have a result for each key, which sessions store
 //	18 the number of replicas can change; gathering can end, and the catalogue keeps the map from before a heal
+//	19 buckets can be renamed and replaced; requests carry the generation of a bucket's name
 const (
 	FirstVersion  = 1
-	NewestVersion = 18
+	NewestVersion = 19
 )
 
 const (
@@ -87,6 +88,8 @@ const (
 	ReplicasVersion = 18
 	// GatheredVersion is the first version with commands of KindGathered.
 	GatheredVersion = 18
+	// SwitchVersion is the first version in which a bucket can take another name.
+	SwitchVersion = 19
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue
@@ -107,7 +110,7 @@ func CheckKnown(command []byte) error {
 	case version > CommandVersion:
 		return fmt.Errorf("%w (command format %d, this node reads up to %d)", ErrNewer, version, CommandVersion)
 	case KindSet <= kind && kind <= lastDataKind, KindInit <= kind && kind <= lastCatalogueKind,
-		KindCancel <= kind && kind <= KindGathered, kind == 0:
+		KindCancel <= kind && kind <= KindEndSwitch, kind == 0:
 		return nil
 	}
 	return fmt.Errorf("%w (unknown command kind %d)", ErrNewer, kind)

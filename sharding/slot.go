@@ -6,6 +6,8 @@ import (
 	"unsafe"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/manykv/manykv/internal/bucketid"
 )
 
 const (
@@ -23,7 +25,7 @@ const HashTags = 1 << 63
 
 // Hash returns the 64-bit hash of a key: xxhash64, seed 0, of the bucket id (8 bytes, big endian)
 // and the key's bytes. In a bucket with HashTags, the top bits, which form the slot, are those of
-// the tag's hash.
+// the tag's hash. The bits in which requests count a bucket's renames are not part of its id.
 func Hash(bucket uint64, key []byte) uint64 {
 	return HashString(bucket, unsafe.String(unsafe.SliceData(key), len(key))) // the string is not retained
 }
@@ -58,7 +60,7 @@ func tagged(key, tag uint64) uint64 {
 // sum returns the xxhash64 of a bucket id and a text. Short texts are copied, which is faster than a Digest.
 func sum(bucket uint64, text string) uint64 {
 	var b [96]byte
-	binary.BigEndian.PutUint64(b[:], bucket)
+	binary.BigEndian.PutUint64(b[:], bucketid.Of(bucket))
 	if len(text) <= len(b)-8 {
 		return xxhash.Sum64(b[:8+copy(b[8:], text)])
 	}

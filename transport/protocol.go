@@ -26,7 +26,7 @@ var peerProtocols = []string{
 	"manykv-peer/1", "manykv-peer/2", "manykv-peer/3", "manykv-peer/4", "manykv-peer/5",
 	"manykv-peer/6", "manykv-peer/7", "manykv-peer/8", "manykv-peer/9", "manykv-peer/10",
 	"manykv-peer/11", "manykv-peer/12", "manykv-peer/13", "manykv-peer/14", "manykv-peer/15",
-	"manykv-peer/16", "manykv-peer/17", "manykv-peer/18",
+	"manykv-peer/16", "manykv-peer/17", "manykv-peer/18", "manykv-peer/19",
 }
 
 // peerVersion returns the version of a protocol between nodes, or 0 for other protocols.

@@ -31,13 +31,13 @@ func TestRequiredPeers(t *testing.T) {
 	old, err := dialRaw(t, n1, creds.ClientTLS(peerProtocols[:1], "n1"))
 	testkit.Must(t, err)
 	testkit.Await(t, "the old node's connection is accepted", func() bool { return n1.Stats().Accepted == 3 })
-	if got, want := n1.offeredProtocols(), []string{"manykv-peer/18", "manykv-peer/17", "manykv-peer/16", "manykv-peer/15", "manykv-peer/14", "manykv-peer/13", "manykv-peer/12", "manykv-peer/11", "manykv-peer/10", "manykv-peer/9", "manykv-peer/8", "manykv-peer/7", "manykv-peer/6", "manykv-peer/5", "manykv-peer/4", "manykv-peer/3", "manykv-peer/2", "manykv-peer/1"}; !slices.Equal(got, want) {
+	if got, want := n1.offeredProtocols(), []string{"manykv-peer/19", "manykv-peer/18", "manykv-peer/17", "manykv-peer/16", "manykv-peer/15", "manykv-peer/14", "manykv-peer/13", "manykv-peer/12", "manykv-peer/11", "manykv-peer/10", "manykv-peer/9", "manykv-peer/8", "manykv-peer/7", "manykv-peer/6", "manykv-peer/5", "manykv-peer/4", "manykv-peer/3", "manykv-peer/2", "manykv-peer/1"}; !slices.Equal(got, want) {
 		t.Errorf("n1 speaks %q, want %q", got, want)
 	}
 
 	testkit.Must(t, n1.RequirePeers(2))
 	testkit.Must(t, n1.RequirePeers(1))
-	if got := n1.offeredProtocols(); !slices.Equal(got, []string{"manykv-peer/18", "manykv-peer/17", "manykv-peer/16", "manykv-peer/15", "manykv-peer/14", "manykv-peer/13", "manykv-peer/12", "manykv-peer/11", "manykv-peer/10", "manykv-peer/9", "manykv-peer/8", "manykv-peer/7", "manykv-peer/6", "manykv-peer/5", "manykv-peer/4", "manykv-peer/3", "manykv-peer/2"}) {
+	if got := n1.offeredProtocols(); !slices.Equal(got, []string{"manykv-peer/19", "manykv-peer/18", "manykv-peer/17", "manykv-peer/16", "manykv-peer/15", "manykv-peer/14", "manykv-peer/13", "manykv-peer/12", "manykv-peer/11", "manykv-peer/10", "manykv-peer/9", "manykv-peer/8", "manykv-peer/7", "manykv-peer/6", "manykv-peer/5", "manykv-peer/4", "manykv-peer/3", "manykv-peer/2"}) {
 		t.Errorf("n1 speaks %q, want the newer ones only, also after a lower version was required", got)
 	}
 	err = awaitSessionEnd(t, old)

@@ -74,7 +74,8 @@ func (c *Admin) buckets(ctx context.Context, r wire.BucketRequest) (a wire.Bucke
 	if r.Op == wire.BucketFind {
 		return c.anyBuckets(ctx, r)
 	}
-	a, err = askMeta(ctx, c, wire.MethodBuckets, r.Append(nil), lostBuckets(r.Op), sentOnce(r.Op), wire.DecodeBucketAnswer)
+	unhurried := sentOnce(r.Op) || r.Op.Switches() // a switch asks every shard, which may take longer than an attempt
+	a, err = askMeta(ctx, c, wire.MethodBuckets, r.Append(nil), lostBuckets(r.Op), unhurried, wire.DecodeBucketAnswer)
 	return a, bucketsError(r.Op, err)
 }
 
@@ -162,7 +163,7 @@ func forward(ctx context.Context, call route.AnyNode, r wire.BucketRequest) (wir
 
 // lostBuckets returns the error class of a bucket operation that may have run but got no answer.
 func lostBuckets(op wire.BucketOp) error {
-	if sentOnce(op) || op == wire.BucketDelete {
+	if sentOnce(op) || op == wire.BucketDelete || op.Switches() {
 		return kv.ErrUnknown
 	}
 	return kv.ErrUnavailable
@@ -194,6 +195,8 @@ func bucketsError(op wire.BucketOp, err error) error {
 		return err
 	case op < wire.BucketSizes:
 		return route.ErrNoOrder
+	case op.Switches():
+		return fmt.Errorf("%w: replacing and renaming buckets need format version %d: update all nodes", kv.ErrInvalid, kv.SwitchVersion)
 	}
 	return fmt.Errorf("%w: sizes and quotas need format version %d, which a node's program does not support: update all nodes",
 		kv.ErrInvalid, kv.QuotasVersion)

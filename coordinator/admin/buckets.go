@@ -1,12 +1,14 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -25,18 +27,25 @@ func WithToken(b Buckets, token uint64) Buckets {
 	}}
 }
 
-// OpenBucket returns the ID of a bucket. It reads the catalogue linearizably, and returns
+// OpenBucket returns the handle of a bucket (package bucketid). It reads the catalogue linearizably, and returns
 // kv.ErrNoSuchStore if there is no such bucket.
 func (b Buckets) OpenBucket(ctx context.Context, name string) (uint64, error) {
-	a, err := b.ask(ctx, wire.BucketRequest{Op: wire.BucketOpen, Name: name, ID: wire.KnowsHashTags})
-	return a.ID, err
+	handle, _, err := b.LookUp(ctx, wire.BucketOpen, name)
+	return handle, err
 }
 
 // FindBucket is OpenBucket without a majority: any node of the meta group answers from its own copy
 // of the catalogue.
 func (b Buckets) FindBucket(ctx context.Context, name string) (uint64, error) {
-	a, err := b.ask(ctx, wire.BucketRequest{Op: wire.BucketFind, Name: name, ID: wire.KnowsHashTags})
-	return a.ID, err
+	handle, _, err := b.LookUp(ctx, wire.BucketFind, name)
+	return handle, err
+}
+
+// LookUp is OpenBucket or FindBucket, and also returns the name's origin. That stays the same when the bucket is
+// replaced, but not when it is deleted and created again.
+func (b Buckets) LookUp(ctx context.Context, op wire.BucketOp, name string) (handle, origin uint64, err error) {
+	a, err := b.ask(ctx, wire.BucketRequest{Op: op, Name: name, ID: wire.KnowsHashTags | wire.KnowsGenerations})
+	return a.ID, bucketid.Stable(cmp.Or(a.Origin, a.ID)), err
 }
 
 // CreateBucket creates a bucket. It returns kv.ErrExists if the name is taken, and kv.ErrUnknown if
@@ -80,13 +89,21 @@ func (b Buckets) DeleteBucket(ctx context.Context, name string) error {
 // DeleteByID is DeleteBucket for a bucket that the caller has opened. It succeeds if that bucket is
 // deleted already, so it asks again after a lost answer.
 func DeleteByID(ctx context.Context, b Buckets, name string, id uint64) error {
-	r := wire.BucketRequest{Op: wire.BucketDelete, Name: name, ID: id}
+	return askUntilKnown(ctx, func() error {
+		_, err := b.ask(ctx, wire.BucketRequest{Op: wire.BucketDelete, Name: name, ID: id})
+		if errors.Is(err, kv.ErrNoSuchStore) { // an older node's answer once the deletion has finished
+			return nil
+		}
+		return err
+	})
+}
+
+// askUntilKnown repeats a request while its outcome is unknown. A later refusal does not prove that the first copy failed.
+func askUntilKnown(ctx context.Context, ask func() error) error {
 	var lost error
 	for backoff := (route.Backoff{}); ; {
-		_, err := b.ask(ctx, r)
+		err := ask()
 		switch {
-		case errors.Is(err, kv.ErrNoSuchStore): // an older node's answer once the deletion has finished
-			return nil
 		case err == nil, lost == nil && !errors.Is(err, kv.ErrUnknown):
 			return err
 		case !errors.Is(err, kv.ErrUnknown) || transport.IsFinal(err):

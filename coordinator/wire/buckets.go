@@ -29,7 +29,15 @@ const (
 
 	BucketSizes BucketOp = 11 // return the size and quota of a bucket or, without a name, of all buckets
 	BucketQuota BucketOp = 12 // set the quota of a bucket
+
+	// Since format version 19:
+
+	BucketReplace BucketOp = 13 // give the name to the source, unless it has taken it already
+	BucketRename  BucketOp = 14 // like replace, for a name that must be free
 )
+
+// Switches reports whether the operation gives a bucket another name.
+func (op BucketOp) Switches() bool { return op == BucketReplace || op == BucketRename }
 
 // Flags in the ID of a request.
 const (
@@ -37,6 +45,8 @@ const (
 	// callers are refused access to these buckets, because they would look for keys in the wrong
 	// shards.
 	KnowsHashTags = 1
+	// KnowsGenerations, in open and find, asks for a handle with a generation (package bucketid).
+	KnowsGenerations = 2
 	// WithHashTags, in make, creates a bucket with hash tags.
 	WithHashTags = 1
 	// WithOrder, in order, makes the bucket ordered.
@@ -60,27 +70,35 @@ func InfoOf(id uint64) kv.BucketInfo {
 
 // A BucketRequest goes to the leader of the meta group:
 //
-//	version u8 · op u8 · name string · id u64 · token u64, unless it is 0
+//	version u8 · op u8 · name string · id u64 · switch, to replace or rename · token u64, unless it is 0
+//	switch  source string · keep as string · allow empty u8
 type BucketRequest struct {
 	Op   BucketOp
 	Name string // empty for list and for a new client
-	ID   uint64 // delete: the bucket's ID, as its name may have been reused; quota: its bytes; other operations: the flags above
+	ID   uint64 // delete and switches: the bucket's handle, as its name may have been reused; quota: its bytes; other operations: the flags above
 	// Token identifies a request that creates a bucket or sets an option, so that its copies are
 	// applied once; 0: none. It needs kv.OnceVersion.
 	Token uint64
+
+	Source string // switches: the present name of the bucket that takes Name
+	kv.ReplaceOptions
 }
 
 // DecodeBucketRequest reads a bucket request.
 func DecodeBucketRequest(b []byte) (BucketRequest, error) {
 	d := NewDecoder(b)
 	r := BucketRequest{Op: BucketOp(d.U8()), Name: d.String(), ID: d.U64()}
+	if r.Op.Switches() {
+		r.Source = d.String()
+		r.ReplaceOptions = kv.ReplaceOptions{KeepAs: d.String(), AllowEmpty: d.Bool()}
+	}
 	if d.Left() > 0 {
 		r.Token = d.U64()
 		if r.Token == 0 {
 			d.Fail("token 0, want none")
 		}
 	}
-	if r.Op < BucketOpen || r.Op > BucketQuota {
+	if r.Op < BucketOpen || r.Op > BucketRename {
 		d.Fail("bucket operation %d", r.Op)
 	}
 	return r, d.Finish()
@@ -89,6 +107,10 @@ func DecodeBucketRequest(b []byte) (BucketRequest, error) {
 // Append appends the request's encoding.
 func (r BucketRequest) Append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(kv.AppendString(append(dst, Version, byte(r.Op)), r.Name), r.ID)
+	if r.Op.Switches() {
+		dst = kv.AppendString(kv.AppendString(dst, r.Source), r.KeepAs)
+		dst = kv.AppendBool(dst, r.AllowEmpty)
+	}
 	if r.Token != 0 {
 		dst = binary.BigEndian.AppendUint64(dst, r.Token)
 	}
@@ -97,13 +119,15 @@ func (r BucketRequest) Append(dst []byte) []byte {
 
 // A BucketAnswer is
 //
-//	version u8 · status u8 · leader string · code u8 · detail string · id u64 · names · sizes, unless there are none
-//	sizes  count varint · count × (name string · keys u64 · bytes u64 · estimated u8 · quota u64)
+//	version u8 · status u8 · leader string · code u8 · detail string · id u64 · names · sizes or origin, if it has one of them
+//	origin  0 varint · origin u64
+//	sizes   count varint · count × (name string · keys u64 · bytes u64 · estimated u8 · quota u64)
 type BucketAnswer struct {
 	Verdict
-	ID    uint64          // open: the bucket's ID; new client: the client's ID
-	Names []string        // list: the bucket names, sorted
-	Sizes []kv.BucketSize // sizes: sorted by name
+	ID     uint64          // open: the bucket's handle; new client: the client's ID
+	Origin uint64          // open, if the handle has a generation: the first handle since the name was last free
+	Names  []string        // list: the bucket names, sorted
+	Sizes  []kv.BucketSize // sizes: sorted by name
 }
 
 // minSizeBytes is the size of an encoded kv.BucketSize without a name.
@@ -116,7 +140,10 @@ func DecodeBucketAnswer(b []byte) (BucketAnswer, error) {
 	if d.Left() > 0 {
 		a.Sizes = make([]kv.BucketSize, d.Count(minSizeBytes))
 		if len(a.Sizes) == 0 {
-			d.Fail("an empty list of sizes, want none")
+			a.Sizes, a.Origin = nil, d.U64()
+		}
+		if a.Sizes == nil && a.Origin == 0 {
+			d.Fail("neither sizes nor an origin, want the end of the answer")
 		}
 	}
 	for i := range a.Sizes {
@@ -129,6 +156,9 @@ func DecodeBucketAnswer(b []byte) (BucketAnswer, error) {
 func (a BucketAnswer) Append(dst []byte) []byte {
 	dst = a.appendVerdict(append(dst, Version))
 	dst = kv.AppendKeys(binary.BigEndian.AppendUint64(dst, a.ID), a.Names)
+	if a.Origin != 0 {
+		return binary.BigEndian.AppendUint64(append(dst, 0), a.Origin)
+	}
 	if len(a.Sizes) > 0 { // older callers never ask for sizes, and refuse further bytes
 		dst = binary.AppendUvarint(dst, uint64(len(a.Sizes)))
 	}

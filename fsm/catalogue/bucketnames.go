@@ -6,6 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -16,9 +17,15 @@ import (
 
 func bucketNameKey(id uint64) []byte { return pebblerow.NumberedKey(sharding.Meta, tagBucketName, id) }
 
-// BucketName returns the name that belongs to an id, which never changes. It returns "" if there
-// was no such bucket, or if it was deleted and every shard has dropped it.
-func BucketName(from pebble.Reader, id uint64) (string, error) {
+// BucketName returns the name that belongs to a handle; only that of a plain handle can change. It returns "" if
+// the handle is not current, if there was no such bucket, or if it was deleted and every shard has dropped it.
+func BucketName(from pebble.Reader, handle uint64) (string, error) {
+	id := bucketid.Of(handle)
+	if handle != id {
+		if b, err := readBinding(from, id); err != nil || b.Handle != handle {
+			return "", err
+		}
+	}
 	name, err := pebblerow.Get(from, bucketNameKey(id))
 	return string(name), err
 }

@@ -157,6 +157,9 @@ func (s *State) createBucket(b *pebble.Batch, kind kv.Kind, body *kv.Decoder) (R
 	if err := checkName(body, name); err != nil {
 		return Result{Err: err}, nil
 	}
+	if refusal, err := checkNotSwitching(b, name); refusal != nil || err != nil {
+		return Result{Err: refusal}, err
+	}
 	id, ok, err := BucketID(b, name)
 	if err != nil {
 		return Result{}, err
@@ -209,6 +212,9 @@ func (s *State) deleteBucket(b *pebble.Batch, body *kv.Decoder) (Result, error) 
 	if err := checkName(body, name); err != nil {
 		return Result{Err: err}, nil
 	}
+	if refusal, err := checkNotSwitching(b, name); refusal != nil || err != nil {
+		return Result{Err: refusal}, err
+	}
 	id, ok, err := BucketID(b, name)
 	if err != nil {
 		return Result{}, err
@@ -219,18 +225,23 @@ func (s *State) deleteBucket(b *pebble.Batch, body *kv.Decoder) (Result, error) 
 	if err := s.noteBucket(b, name, id); err != nil {
 		return Result{}, err
 	}
-	if err := errors.Join(b.Delete(metaKey(tagBucket, name), nil), b.Delete(orderKey(id), nil), b.Delete(quotaKey(id), nil)); err != nil {
-		return Result{}, err
+	return Result{Value: id}, errors.Join(b.Delete(metaKey(tagBucket, name), nil), s.discardBucket(b, id, name))
+}
+
+// discardBucket removes the options of a bucket that has lost its name, and records that the shards must drop it.
+func (s *State) discardBucket(b *pebble.Batch, id uint64, name string) error {
+	if err := errors.Join(b.Delete(orderKey(id), nil), b.Delete(quotaKey(id), nil)); err != nil {
+		return err
 	}
 	s.Buckets--
 	if s.Map == nil { // no client can have written to it yet
-		return Result{Value: id}, b.Delete(bucketNameKey(id), nil)
+		return b.Delete(bucketNameKey(id), nil)
 	}
 	d := Dropping{Bucket: id, Name: name}
 	for i := range s.Map.Groups {
 		d.Shards = append(d.Shards, sharding.Shard(i+1))
 	}
-	return Result{Value: id}, b.Set(droppingKey(id), d.append(nil), nil)
+	return b.Set(droppingKey(id), d.append(nil), nil)
 }
 
 // AppendDropped appends the command that records that a shard has dropped a deleted bucket. It
@@ -260,7 +271,7 @@ func (s *State) dropped(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 	key := droppingKey(bucket)
 	d.Shards = slices.DeleteFunc(d.Shards, func(other sharding.Shard) bool { return other == shard })
 	if len(d.Shards) == 0 {
-		return Result{}, errors.Join(b.Delete(key, nil), b.Delete(bucketNameKey(bucket), nil))
+		return Result{}, errors.Join(b.Delete(key, nil), b.Delete(bucketNameKey(bucket), nil), b.Delete(bindingKey(bucket), nil))
 	}
 	return Result{}, b.Set(key, d.append(nil), nil)
 }

@@ -23,6 +23,7 @@
 //	health.go       the nodes' health
 //	version.go      the format version
 //	buckets.go      creating and deleting buckets; bucketnames.go has their names by id
+//	switch.go       renaming and replacing buckets; switchplan.go has the rules, and binding.go the handles
 //	copysets.go     whether shards are placed in copysets; the map from before a heal
 //	order.go        which buckets are ordered
 //	quota.go        the buckets' quotas
@@ -33,7 +34,7 @@
 //
 // A new command for the catalogue touches three files:
 //
-//  1. kv/kind.go gets its kind and its name. Use a number after KindGathered, and add it to CheckKnown.
+//  1. kv/kind.go gets its kind and its name. Use a number after KindEndSwitch, and add it to CheckKnown.
 //  2. The file of its subject, from the list above, gets the functions that encode and apply it.
 //  3. state.go gets a case in State.Apply. A command that only changes the map goes into mapChanges in nodes.go instead.
 //

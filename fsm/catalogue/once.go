@@ -52,7 +52,8 @@ func (s *State) once(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 		return first, d.Finish()
 	}
 	result, err := s.Apply(b, s.index, kind, inner)
-	if err != nil || errors.Is(result.Err, kv.ErrInvalid) { // every copy is invalid, too
+	// Every copy of an invalid command is invalid too, and a command that found the catalogue busy is sent again.
+	if err != nil || errors.Is(result.Err, kv.ErrInvalid) || errors.Is(result.Err, kv.ErrBusy) {
 		return result, err
 	}
 	return result, storeResult(b, hash[:], result)

@@ -27,6 +27,13 @@ func (s *State) reserve(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 	if s.Map == nil || s.Version < kv.SplitsVersion {
 		return Result{Err: fmt.Errorf("%w: a split before the cluster has format version %d", kv.ErrInvalid, kv.SplitsVersion)}, nil
 	}
+	pending, err := PendingSwitch(b)
+	if err != nil {
+		return Result{}, err
+	}
+	if pending.Renames != nil { // the child might begin without the fences
+		return Result{Err: pending.Busy()}, nil
+	}
 	return s.changeMap(b, body, shardChange(func(m *sharding.Map, shard sharding.Shard, body *kv.Decoder) (*sharding.Map, error) {
 		return m.WithReserved(shard, body.U16())
 	}))

@@ -31,6 +31,8 @@ const (
 	tagResultRing byte = 21
 	tagHealth     byte = 22
 	tagBeforeHeal byte = 23
+	tagBinding    byte = 24
+	tagSwitch     byte = 25
 )
 
 // metaKey returns the disk key of a row of the catalogue.
@@ -133,6 +135,10 @@ func (s *State) Apply(b *pebble.Batch, index uint64, kind kv.Kind, body *kv.Deco
 		return s.deleteBucket(b, body)
 	case kv.KindDropped:
 		return s.dropped(b, body)
+	case kv.KindBeginSwitch:
+		return s.beginSwitch(b, body)
+	case kv.KindEndSwitch:
+		return s.endSwitch(b, body)
 	case kv.KindNewClient:
 		return s.newClient(body), nil
 	case kv.KindRise:

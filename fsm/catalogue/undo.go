@@ -16,7 +16,7 @@ import (
 //	bucket  id u64 · ordered u8 · quota u64
 //	user    digest string · grants
 
-// Revision returns a number that grows with each new bucket and each change of users.
+// Revision returns a number that grows with each new or renamed bucket and each change of users.
 func (s *State) Revision() uint64 { return s.LastBucket + s.Users.Version }
 
 // TakeUndo returns the undo records of the commands that were applied since the last call.

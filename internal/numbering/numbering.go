@@ -8,6 +8,7 @@ package numbering
 import (
 	"time"
 
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -43,14 +44,14 @@ func Index(bucket, version uint64) uint64 { return version - versionOffset(bucke
 
 func versionOffset(bucket uint64) uint64 {
 	if IsTimed(bucket) {
-		return bucket &^ sharding.HashTags
+		return bucketid.Of(bucket) &^ sharding.HashTags
 	}
 	return 0
 }
 
 // IsTimed reports whether a bucket's ID comes from NextBucket. No node from before kv.IdentityVersion has served such a bucket.
 func IsTimed(bucket uint64) bool {
-	number := bucket &^ sharding.HashTags
+	number := bucketid.Of(bucket) &^ sharding.HashTags
 	return minTimed <= number && number < minReserved
 }
 

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -127,7 +129,7 @@ func (c *Checker) permit(ctx context.Context, users *catalogue.Users, user strin
 	case wire.MethodParts, wire.MethodBatch, wire.MethodRead, wire.MethodList, wire.MethodWatch:
 		role, buckets, err := requestBuckets(make([]uint64, 0, 1), method, request)
 		for i := 0; i < len(buckets) && err == nil; i++ {
-			err = c.permitBucket(ctx, a, user, role, buckets[i])
+			err = c.permitBucket(ctx, users, user, role, buckets[i])
 		}
 		return err
 	case wire.MethodBuckets, wire.MethodForwardBuckets:
@@ -148,6 +150,8 @@ func (c *Checker) permit(ctx context.Context, users *catalogue.Users, user strin
 			role = kv.RoleRead
 		case wire.BucketQuota:
 			return require(a, user, kv.RoleAdmin, kv.AllBuckets) // otherwise a team could raise its own
+		case wire.BucketReplace, wire.BucketRename:
+			return cmp.Or(require(a, user, role, q.Name), require(a, user, role, q.Source), require(a, user, role, cmp.Or(q.KeepAs, q.Name)))
 		}
 		return require(a, user, role, q.Name)
 	case wire.MethodTop:
@@ -166,13 +170,17 @@ func (c *Checker) permit(ctx context.Context, users *catalogue.Users, user strin
 	}
 }
 
-// permitBucket is require for a bucket's ID.
-func (c *Checker) permitBucket(ctx context.Context, a *catalogue.Account, user string, role kv.Role, id uint64) error {
-	name, err := c.bucketName(ctx, id)
+// permitBucket is require for a bucket's handle.
+func (c *Checker) permitBucket(ctx context.Context, users *catalogue.Users, user string, role kv.Role, handle uint64) error {
+	var since uint64
+	if bucketid.Generation(handle) == 0 && c.cfg.Dir.Version() >= kv.SwitchVersion {
+		since = users.Version // it grows with each rename, which a plain handle survives
+	}
+	name, err := c.bucketName(ctx, handle, since)
 	if err != nil {
 		return err
 	}
-	return require(a, user, role, name)
+	return require(users.Account(user), user, role, name)
 }
 
 // require returns an error unless a user has a role. It does not reveal whether the bucket exists.

@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -25,24 +27,29 @@ const (
 	namePause   = 100 * time.Millisecond
 )
 
-// bucketNames caches the names of buckets by their IDs, which never change. A name is "" if the node only knows that the bucket exists.
+// bucketNames caches the names of buckets by their handles.
 type bucketNames struct {
 	mu   sync.RWMutex
-	byID map[uint64]string
+	byID map[uint64]cachedName
 }
 
-func (b *bucketNames) get(id uint64) (name string, exists bool) {
+type cachedName struct {
+	name  string // empty if the node only knows that the bucket exists
+	since uint64 // the name is not older than this version of the users
+}
+
+func (b *bucketNames) get(id uint64) (name cachedName, exists bool) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	name, exists = b.byID[id]
 	return name, exists
 }
 
-func (b *bucketNames) put(id uint64, name string) {
+func (b *bucketNames) put(id uint64, name cachedName) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.byID == nil {
-		b.byID = make(map[uint64]string)
+		b.byID = make(map[uint64]cachedName)
 	}
 	for other := range b.byID {
 		if len(b.byID) < maxBucketNames {
@@ -86,8 +93,8 @@ func (c *Checker) checkBucket(ctx context.Context, id uint64) error {
 	if !errors.Is(err, kv.ErrUnavailable) {
 		return err
 	}
-	if c.cfg.HasPairs(ctx, id) {
-		c.names.put(id, "")
+	if c.cfg.HasPairs(ctx, bucketid.Of(id)) {
+		c.names.put(id, cachedName{})
 		return nil
 	}
 	ctx, cancel = peer.WithReplyMargin(ctx)
@@ -106,7 +113,7 @@ func (c *Checker) findBucket(ctx context.Context, id uint64) error {
 	if c.lacksNames() {
 		return nil
 	}
-	_, err := c.bucketName(ctx, id)
+	_, err := c.bucketName(ctx, id, 0)
 	return err
 }
 
@@ -132,15 +139,15 @@ func requestBuckets(dst []uint64, method byte, request []byte) (kv.Role, []uint6
 	}
 }
 
-// bucketName returns the name of the bucket with an ID. It returns kv.ErrNoSuchStore if there is
-// none, or none any more.
-func (c *Checker) bucketName(ctx context.Context, id uint64) (string, error) {
-	if name, _ := c.names.get(id); name != "" {
-		return name, nil
+// bucketName returns the name that a handle has in a catalogue with at least the given version of the users. It
+// returns kv.ErrNoSuchStore if there is none, or none any more.
+func (c *Checker) bucketName(ctx context.Context, id, since uint64) (string, error) {
+	if cached, _ := c.names.get(id); cached.name != "" && cached.since >= since {
+		return cached.name, nil
 	}
-	name, err := c.localName(id)
+	name, err := c.localName(id, since)
 	if err != nil || name == "" { // this node's catalogue may be behind or damaged
-		name, err = c.askName(ctx, id)
+		name, err = c.askName(ctx, id, since)
 		if err != nil {
 			err = fmt.Errorf("%w: the name of bucket %d: %w", kv.ErrUnavailable, id, err)
 		}
@@ -149,23 +156,27 @@ func (c *Checker) bucketName(ctx context.Context, id uint64) (string, error) {
 		return "", err
 	}
 	if name == "" {
-		return "", fmt.Errorf("%w: id %d was deleted, or is from before a restore; open the bucket again", kv.ErrNoSuchStore, id)
+		return "", fmt.Errorf("%w: id %d was deleted or replaced, or is from before a restore; open the bucket again", kv.ErrNoSuchStore, bucketid.Of(id))
 	}
-	c.names.put(id, name)
+	c.names.put(id, cachedName{name, since})
 	return name, nil
 }
 
 // askName asks all nodes of the meta group for a bucket's name at once, because one of them may hang.
-func (c *Checker) askName(ctx context.Context, id uint64) (string, error) {
+func (c *Checker) askName(ctx context.Context, id, since uint64) (string, error) {
 	m := c.cfg.Peers.Map()
 	if m == nil {
 		return "", errNoMap
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	request := peer.AppendLeaderRequest(nil, sharding.Meta, id)
+	if since != 0 {
+		request = binary.BigEndian.AppendUint64(request, since)
+	}
 	var name atomic.Pointer[string]
 	wait.Each(slices.All(m.Meta.Nodes()), func(_ int, node sharding.NodeID) {
-		answer, err := c.cfg.Peers.Call(ctx, node, peer.MethodBucketName, peer.AppendLeaderRequest(nil, sharding.Meta, id))
+		answer, err := c.cfg.Peers.Call(ctx, node, peer.MethodBucketName, request)
 		if err != nil {
 			return
 		}
@@ -181,7 +192,10 @@ func (c *Checker) askName(ctx context.Context, id uint64) (string, error) {
 }
 
 // localName finds a name in this node's catalogue, which has no rows by ID during the upgrade from an early format.
-func (c *Checker) localName(id uint64) (string, error) {
+func (c *Checker) localName(id, since uint64) (string, error) {
+	if c.cfg.Catalogue.Users().Version < since {
+		return "", nil
+	}
 	if c.cfg.Catalogue.Version() >= kv.ChangesVersion {
 		return c.cfg.Catalogue.BucketName(id)
 	}
@@ -196,16 +210,23 @@ func (c *Checker) localName(id uint64) (string, error) {
 
 // ServeBucketName serves bucketName. Any replica of the meta group can name a bucket, but only its leader can tell that
 // there is none. It then returns "".
+//
+//	version u8 · meta shard u32 · handle u64 · the oldest acceptable version of the users u64, unless it is 0
 func (c *Checker) ServeBucketName(ctx context.Context, request []byte) (name string, err error) {
-	_, id, err := peer.DecodeLeaderRequest(request)
-	if err != nil {
+	d := peer.NewDecoder(request)
+	_, id := d.U32(), d.U64()
+	var since uint64
+	if d.Left() > 0 {
+		since = d.U64()
+	}
+	if err := d.Finish(); err != nil {
 		return "", err
 	}
-	if name, err = c.cfg.Catalogue.BucketName(id); err == nil && name != "" {
+	if name, err = c.localName(id, since); err == nil && name != "" {
 		return name, nil
 	}
 	err = c.cfg.Confirmed(ctx, func() error {
-		name, err = c.localName(id)
+		name, err = c.localName(id, 0)
 		return err
 	})
 	return name, err

@@ -58,6 +58,10 @@ func describeBucket(request []byte) (kv.Action, error) {
 		a.Name, a.Detail = "bucket set", fmt.Sprintf("quota=%d", q.ID)
 	case wire.BucketDelete:
 		a.Name = "bucket delete"
+	case wire.BucketReplace:
+		a.Name, a.Detail = "bucket replace", fmt.Sprintf("with=%q keep_as=%q", q.Source, q.KeepAs)
+	case wire.BucketRename:
+		a.Name, a.Detail = "bucket rename", fmt.Sprintf("from=%q", q.Source)
 	default:
 	}
 	return a, err

@@ -9,6 +9,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -52,7 +53,9 @@ func (c *Controller) bucketOperation(ctx context.Context, q wire.BucketRequest) 
 	case wire.BucketDelete:
 		ctx, done := peer.WithReplyMargin(ctx)
 		defer done()
-		err = c.deleteBucket(ctx, q.Name, q.ID)
+		err = c.deleteBucket(ctx, q.Name, bucketid.Of(q.ID))
+	case wire.BucketReplace, wire.BucketRename:
+		err = c.switchBucket(ctx, q)
 	case wire.ClientNew:
 		a.ID, err = c.decide(ctx, catalogue.AppendNewClient(nil))
 		a.ID = sessionID(a.ID)
@@ -61,9 +64,11 @@ func (c *Controller) bucketOperation(ctx context.Context, q wire.BucketRequest) 
 			a, err = c.lookUp(q)
 			return err
 		})
-	default:
+	case wire.BucketOpen:
+		a, err = c.openBucket(ctx, q)
+	case wire.BucketList:
 		err = c.Confirmed(ctx, func() (err error) {
-			a, err = c.lookUp(q)
+			a.Names, err = c.cfg.Catalogue.Buckets()
 			return err
 		})
 	}
@@ -141,20 +146,24 @@ func (c *Controller) numbered(ctx context.Context, command []byte) ([]byte, erro
 	return catalogue.AppendNumbered(nil, number, command), nil
 }
 
-// lookUp lists the buckets of the local catalogue, or finds one.
+// lookUp returns a bucket's handle from the local catalogue.
 func (c *Controller) lookUp(q wire.BucketRequest) (a wire.BucketAnswer, err error) {
-	if q.Op == wire.BucketList {
-		a.Names, err = c.cfg.Catalogue.Buckets()
-		return a, err
-	}
-	id, err := c.bucketID(q.Name)
+	b, pending, err := c.cfg.Catalogue.LookUp(q.Name)
 	switch {
 	case err != nil:
 		return a, err
-	case id&sharding.HashTags != 0 && q.ID&wire.KnowsHashTags == 0:
+	case q.Op == wire.BucketOpen && pending.Affects(q.Name):
+		return a, pending.Busy()
+	case b.Handle == 0:
+		return a, fmt.Errorf("%w: %q", kv.ErrNoSuchStore, q.Name)
+	case b.Handle&sharding.HashTags != 0 && q.ID&wire.KnowsHashTags == 0:
 		return a, fmt.Errorf("%w: bucket %q has hash tags, which this client is too old for", kv.ErrInvalid, q.Name)
+	case q.ID&wire.KnowsGenerations != 0 && c.cfg.Catalogue.Version() >= kv.SwitchVersion:
+		return wire.BucketAnswer{ID: b.Handle, Origin: b.Origin}, nil
+	case !b.Fence().AllowPlain:
+		return a, fmt.Errorf("%w: bucket %q has the former contents of %q, which this client is too old to open", kv.ErrInvalid, q.Name, b.LostName)
 	}
-	return wire.BucketAnswer{ID: id}, nil
+	return wire.BucketAnswer{ID: b.ID()}, nil
 }
 
 // bucketID finds a bucket in the local catalogue.

@@ -86,6 +86,7 @@ type Controller struct {
 	work        signal.Flag   // there may be shards to move
 	reshaped    signal.Flag   // there may be shards to split
 	deleted     signal.Flag   // a bucket was deleted
+	switched    signal.Flag   // a switch of buckets has begun
 	newVersion  signal.Flag   // the cluster may have a newer format version
 	versionHeld chan struct{} // 1 slot, taken by holdVersion
 	mapHeld     chan struct{} // 1 slot, taken by holdMap
@@ -111,7 +112,7 @@ func New(cfg Config) *Controller {
 	c := &Controller{
 		cfg: cfg, work: signal.NewFlag(), reshaped: signal.NewFlag(), deleted: signal.NewFlag(), newVersion: signal.NewFlag(),
 		versionHeld: make(chan struct{}, 1), mapHeld: make(chan struct{}, 1), maxBuckets: kv.MaxBuckets, maxUndropped: maxUndropped,
-		measuring: make(chan struct{}, 1), noticing: make(chan struct{}, 1),
+		measuring: make(chan struct{}, 1), noticing: make(chan struct{}, 1), switched: signal.NewFlag(),
 	}
 	c.quotasMeasured.Store(new(time.Now()))
 	c.version.Store(int64(max(cfg.Dir.Identity().Risen, cfg.Catalogue.Version())))
@@ -130,6 +131,7 @@ func (c *Controller) Run(ctx context.Context, first *sharding.Map) error {
 	defer all.Wait()
 	all.Go(func() { c.placeShards(ctx, first) })
 	all.Go(func() { c.dropBuckets(ctx) })
+	all.Go(func() { c.finishSwitches(ctx) })
 	all.Go(func() { c.spreadOrders(ctx) })
 	all.Go(func() { c.watchSizes(ctx) })
 	all.Go(func() { c.eachTerm(ctx, c.watchOutages) })

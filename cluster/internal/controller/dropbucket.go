@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -118,15 +119,23 @@ func (c *Controller) deleteBucket(ctx context.Context, name string, id uint64) e
 	return unread
 }
 
-// checkDeleted returns kv.ErrNoSuchStore unless an ID, which the name does not have, is that of a
+// checkDeleted returns an error unless an ID, which the name does not have, is that of a
 // deleted bucket. IDs are never reused, so no record of the deletion is needed.
 func (c *Controller) checkDeleted(name string, id uint64) error {
 	assigned := c.cfg.Catalogue.Assigned(id)
-	owner, err := c.cfg.Catalogue.BucketName(id)
-	if err == nil && (!assigned || owner != "" && owner != name) {
+	owner, nameErr := c.cfg.Catalogue.BucketName(id)
+	successor, _, successorErr := c.cfg.Catalogue.LookUp(name)
+	current, _, currentErr := c.cfg.Catalogue.LookUp(owner)
+	renamed := current.ID() == id && bucketid.Generation(current.Handle) > bucketid.FirstGeneration
+	switch err := errors.Join(nameErr, successorErr, currentErr); {
+	case err != nil:
+		return err
+	case renamed, successor.Predecessor == id:
+		return fmt.Errorf("%w: bucket %q was renamed or replaced meanwhile, and is not deleted", kv.ErrConflict, name)
+	case !assigned || owner != "" && owner != name:
 		return fmt.Errorf("%w: %q with id %d", kv.ErrNoSuchStore, name, id)
 	}
-	return err
+	return nil
 }
 
 // checkUndropped returns an error if too many deletions are unfinished to begin one more. It reads their list

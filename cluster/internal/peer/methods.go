@@ -84,6 +84,10 @@ const (
 
 	// Older nodes do not support this, and learn of the change within a second.
 	MethodUsersChanged byte = 102 // empty → empty: the node has the caller's table of users
+
+	// Since format version 19:
+	MethodPrepareSwitch byte = 103 // shard, bucket → Reply: the shard commits entries; whether it has pairs of the bucket
+	MethodFence         byte = 104 // shard, fence → Reply: applied
 )
 
 // WireVersion is the first byte of every message between nodes.

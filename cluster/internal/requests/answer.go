@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
@@ -158,7 +159,7 @@ func (p *page) list(ctx context.Context, rd *readPart, q *wire.Request) error {
 	}
 	f := &q.Filter
 	found, err := rd.r.Data().List(ctx, &fsm.Listing{
-		Bucket: q.Bucket, Cursor: rd.part.Cursor, Prefix: f.Prefix, Count: f.Count, Expiring: f.Expiring,
+		Bucket: bucketid.Of(q.Bucket), Cursor: rd.part.Cursor, Prefix: f.Prefix, Count: f.Count, Expiring: f.Expiring,
 		Order: fsm.KeyOrder(f.Order), From: f.From, To: f.To, Until: f.Until,
 		MaxKeys: min(rd.part.Max, cmp.Or(f.Most, coordinator.PageKeys), coordinator.PageKeys), MaxBytes: pageBytes, MaxRows: listRows, MaxRead: listRead,
 	})

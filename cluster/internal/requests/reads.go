@@ -1,6 +1,7 @@
 package requests
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -152,7 +154,7 @@ func (s *Server) refuseFor(ctx context.Context, rd *readPart, err error) {
 
 // storeRead returns the read of all parts that this node may serve.
 func storeRead(q *wire.Request, reads []readPart) fsm.Read {
-	read := fsm.Read{Bucket: q.Bucket, NoValues: q.Op == wire.OpExists, Gone: q.Positions, Parts: make([]fsm.Part, len(reads))}
+	read := fsm.Read{Bucket: bucketid.Of(q.Bucket), NoValues: q.Op == wire.OpExists, Gone: q.Positions, Parts: make([]fsm.Part, len(reads))}
 	for i := range reads {
 		if rd := &reads[i]; rd.answer == nil {
 			read.Parts[i] = fsm.Part{Data: rd.r.Data(), Keys: rd.part.Keys}
@@ -193,7 +195,10 @@ func (s *Server) read(ctx context.Context, rd *readPart, q *wire.Request, p *pag
 		leader = rd.r.Leader()
 	}
 	p.OpenPart(&wire.PartAnswer{Shard: rd.part.Shard, Verdict: wire.Verdict{Leader: leader}})
-	err := p.fill(ctx, rd, q)
+	err := rd.r.Data().CheckHandle(q.Bucket)
+	if err == nil { // the second check rules out values that were written under the bucket's next name
+		err = cmp.Or(p.fill(ctx, rd, q), rd.r.Data().CheckHandle(q.Bucket))
+	}
 	if err == nil {
 		p.ClosePart()
 		rd.r.CountRead(p.keys - keysBefore)

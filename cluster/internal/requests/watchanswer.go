@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
@@ -151,7 +152,7 @@ func (p *watchPart) event(e *fsm.Event, a *watchAnswer) (out kv.Event, err error
 
 // present reads a large value, which events do not contain. It may be newer than the event.
 func (p *watchPart) present(key string, a *watchAnswer) (pair fsm.Pair, err error) {
-	err = p.r.Data().Get(p.watch.Bucket, []string{key}, func(_ int, now fsm.Pair) error {
+	err = p.r.Data().Get(bucketid.Of(p.watch.Bucket), []string{key}, func(_ int, now fsm.Pair) error {
 		if err := a.room(len(key) + len(now.Value)); err != nil {
 			return err
 		}

@@ -105,6 +105,12 @@ func (s *Server) requireFormat(command fmt.Stringer, version int) error {
 	return err
 }
 
+// mayHaveOlderNodes reports whether the cluster has not even begun the upgrade to a format version.
+func (s *Server) mayHaveOlderNodes(version int) bool {
+	err := s.cfg.Supports(version)
+	return err != nil && !errors.Is(err, coordinator.ErrFormatUnknown)
+}
+
 // checkCommands validates a client's commands before they reach the log, and counts their keys. A
 // value that is split into several commands is counted with the last of them.
 func (s *Server) checkCommands(op wire.Op, commands [][]byte) (keys int, err error) {
@@ -114,6 +120,8 @@ func (s *Server) checkCommands(op wire.Op, commands [][]byte) (keys int, err err
 		case err != nil:
 		case !op.Carries(&w) || w.Bucket == 0:
 			err = fmt.Errorf("%w: command kind %d on bucket %d in a request to %s", kv.ErrInvalid, w.Kind, w.Bucket, op)
+		case w.Handle != w.Bucket && s.mayHaveOlderNodes(kv.SwitchVersion): // they would take the handle for another bucket
+			err = s.requireFormat(op, kv.SwitchVersion)
 		case op.HasKeyResults() && s.cfg.Supports(kv.KeyResultsVersion) != nil: // also for the pieces of a large value
 			err = s.requireFormat(op, kv.KeyResultsVersion)
 		case w.Kind == kv.KindPiece:

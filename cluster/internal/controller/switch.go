@@ -1,0 +1,160 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync/atomic"
+
+	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/bytesize"
+	"github.com/manykv/manykv/internal/numbering"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// Replacing and renaming buckets (decision 0063). This file checks a request and records the switch in the
+// catalogue. From then on, whichever node leads the meta group carries it out (switchfence.go).
+
+// switchBucket gives a bucket another name, and waits until clients find it there. A repeated call has the same
+// result, unless the bucket has lost that name again.
+func (c *Controller) switchBucket(ctx context.Context, r wire.BucketRequest) error {
+	ctx, done := peer.WithReplyMargin(ctx)
+	defer done()
+	m, err := c.confirmedMap(ctx)
+	if err != nil {
+		return err
+	}
+	if err := c.requireVersion(ctx, m, "replacing and renaming buckets", kv.SwitchVersion); err != nil {
+		return err
+	}
+	target, pending, err := c.cfg.Catalogue.LookUp(r.Name)
+	if err != nil {
+		return err
+	}
+	q := catalogue.SwitchRequest{From: r.Source, To: r.Name, KeepAs: r.KeepAs, Source: r.ID, Target: target.Handle}
+	if bucketid.Generation(q.Source) == 0 { // it was opened before the upgrade
+		q.Source = bucketid.Handle(q.Source, bucketid.FirstGeneration)
+	}
+	switch {
+	case q.IsDoneBy(target), pending.Source().To == q.To && q.IsDoneBy(pending.Source().Binding):
+	case pending.Renames != nil:
+		return pending.Busy()
+	case r.Op == wire.BucketRename && target.Handle != 0:
+		return fmt.Errorf("%w: bucket %q", kv.ErrExists, r.Name)
+	default:
+		if err := c.beginSwitch(ctx, m, q, r.AllowEmpty); err != nil {
+			return err
+		}
+	}
+	return c.awaitSwitch(ctx, q)
+}
+
+// beginSwitch records a switch, unless something forbids it.
+func (c *Controller) beginSwitch(ctx context.Context, m *sharding.Map, q catalogue.SwitchRequest, allowEmpty bool) error {
+	if err := c.cfg.Catalogue.CheckSwitch(q); err != nil {
+		return err
+	}
+	if q.Target != 0 {
+		if err := c.checkReplacement(ctx, q); err != nil {
+			return err
+		}
+	}
+	switch hasPairs, err := c.probeShards(ctx, m, bucketid.Of(q.Source)); {
+	case err != nil:
+		return fmt.Errorf("%w: nothing was changed, because the switch needs every shard: %s", kv.ErrUnavailable, err.Error())
+	case !hasPairs && q.Target != 0 && !allowEmpty:
+		return fmt.Errorf("%w: bucket %q is empty, so it replaces %q only if you allow empty contents", kv.ErrInvalid, q.From, q.To)
+	}
+	defer c.switched.Raise() // even after an unknown outcome
+	_, err := c.decide(ctx, catalogue.AppendBeginSwitch(nil, q))
+	return err
+}
+
+// checkReplacement has the checks of a replacement that the catalogue cannot make.
+func (c *Controller) checkReplacement(ctx context.Context, q catalogue.SwitchRequest) error {
+	source, target := bucketid.Of(q.Source), bucketid.Of(q.Target)
+	if !numbering.IsTimed(source) && !numbering.IsTimed(target) && !c.cfg.CountBuckets {
+		return fmt.Errorf("%w: buckets %q and %q are both older than format version %d, so their pairs may have equal versions; "+
+			"copy the new contents into a new bucket first", kv.ErrInvalid, q.From, q.To, kv.IdentityVersion)
+	}
+	quotas, err := c.cfg.Catalogue.Quotas()
+	if err != nil {
+		return err
+	}
+	if quota := quotas[target]; quota > 0 {
+		sizes, slots := c.measure(ctx, []uint64{source})
+		if slots != sharding.Slots {
+			return fmt.Errorf("%w: not every shard has reported the size of bucket %q", kv.ErrUnavailable, q.From)
+		}
+		if size := sizes[source].Bytes; size > quota {
+			return fmt.Errorf("the contents of %q are too large: %w", q.From, kv.QuotaError(q.To, bytesize.Rough(size), bytesize.Rough(quota)))
+		}
+	}
+	return c.checkUndropped(q.To, target)
+}
+
+// probeShards checks that every shard commits entries, and reports whether any has pairs of a bucket.
+func (c *Controller) probeShards(ctx context.Context, m *sharding.Map, bucket uint64) (hasPairs bool, err error) {
+	var found atomic.Bool
+	err = eachShard(ctx, len(m.Groups), func(ctx context.Context, s sharding.Shard) error {
+		ctx, cancel := context.WithTimeout(ctx, fenceTimeout)
+		defer cancel()
+		reply, err := c.cfg.Peers.CallLeader(ctx, s, peer.MethodPrepareSwitch, peer.AppendLeaderRequest(nil, s, bucket))
+		if err != nil {
+			return err
+		}
+		if reply.Kind != peer.ReplyDone {
+			return fmt.Errorf("shard %d: %s", s, reply.Text)
+		}
+		filled, err := strconv.ParseBool(reply.Text)
+		if filled {
+			found.Store(true)
+		}
+		return err
+	})
+	return found.Load(), err
+}
+
+// awaitSwitch waits until a switch that has begun is complete, and the nodes apply the rights for the new names.
+func (c *Controller) awaitSwitch(ctx context.Context, q catalogue.SwitchRequest) error {
+	for {
+		var pending catalogue.Switch
+		err := c.withReplica(func(Replica) (err error) {
+			pending, err = c.cfg.Catalogue.PendingSwitch()
+			return err
+		})
+		if err == nil && !q.IsDoneBy(pending.Source().Binding) {
+			break
+		}
+		if !wait.For(ctx, switchPoll) || !c.leads() {
+			return fmt.Errorf("%w: bucket %q has begun to take the name %q, and will finish once every shard is available",
+				kv.ErrUnknown, q.From, q.To)
+		}
+	}
+	if c.cfg.Catalogue.Users().Len() > 0 {
+		c.announceUsers(ctx)
+	}
+	return nil
+}
+
+// openBucket finds a bucket in the confirmed catalogue. If a switch affects the name, it waits for the result,
+// because shards may already refuse the old handle.
+func (c *Controller) openBucket(ctx context.Context, q wire.BucketRequest) (a wire.BucketAnswer, err error) {
+	err = c.Confirmed(ctx, func() error {
+		waiting, cancel := context.WithTimeout(ctx, maxOpenWait)
+		defer cancel()
+		for {
+			a, err = c.lookUp(q)
+			if !errors.Is(err, kv.ErrBusy) || !wait.For(waiting, switchPoll) {
+				return err
+			}
+		}
+	})
+	return a, err
+}

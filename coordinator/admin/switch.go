@@ -1,0 +1,36 @@
+package admin
+
+import (
+	"context"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+)
+
+// ReplaceBucket gives the bucket named with the name of another one, which need not exist. It returns kv.ErrUnknown
+// if the switch may have begun, in which case it finishes by itself.
+func (b Buckets) ReplaceBucket(ctx context.Context, name, with string, o kv.ReplaceOptions) error {
+	handle, err := b.OpenBucket(ctx, with)
+	if err != nil {
+		return err
+	}
+	return Switch(ctx, b, wire.BucketRequest{Op: wire.BucketReplace, Name: name, Source: with, ID: handle, ReplaceOptions: o})
+}
+
+// RenameBucket is ReplaceBucket for a name that must be free. Otherwise it returns kv.ErrExists.
+func (b Buckets) RenameBucket(ctx context.Context, from, to string) error {
+	handle, err := b.OpenBucket(ctx, from)
+	if err != nil {
+		return err
+	}
+	return Switch(ctx, b, wire.BucketRequest{Op: wire.BucketRename, Name: to, Source: from, ID: handle})
+}
+
+// Switch sends a request to replace or rename, for a source that the caller has opened. It succeeds if that
+// source has taken the name already, so it asks again after a lost answer.
+func Switch(ctx context.Context, b Buckets, r wire.BucketRequest) error {
+	return askUntilKnown(ctx, func() error {
+		_, err := b.ask(ctx, r)
+		return err
+	})
+}

@@ -1,0 +1,84 @@
+package catalogue
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// Binding describes how a bucket came by its name. Only buckets that a switch has renamed have a row for it.
+type Binding struct {
+	// Handle has the bucket's ID and its current generation (package bucketid).
+	Handle uint64
+	// Origin is the first handle that the name has had since it was last free. It tells a client
+	// whether its bucket was replaced, or was deleted and created again.
+	Origin uint64
+	// Predecessor is the ID of the bucket that this one has replaced, or 0.
+	Predecessor uint64
+	// LostName is the name under which the bucket was replaced. It is empty if that never happened, or was undone.
+	LostName string
+}
+
+// ID returns the ID of the bucket.
+func (b Binding) ID() uint64 { return bucketid.Of(b.Handle) }
+
+// Fence returns the rule by which shards accept the bucket's handles. Plain handles of a replaced
+// bucket are refused, because their owners may still take it for the bucket with the lost name.
+func (b Binding) Fence() Fence { return Fence{Handle: b.Handle, AllowPlain: b.LostName == ""} }
+
+// append encodes a binding: handle u64 · origin u64 · predecessor u64 · lost name string.
+func (b Binding) append(dst []byte) []byte {
+	dst = binary.BigEndian.AppendUint64(dst, b.Handle)
+	dst = binary.BigEndian.AppendUint64(dst, b.Origin)
+	dst = binary.BigEndian.AppendUint64(dst, b.Predecessor)
+	return kv.AppendString(dst, b.LostName)
+}
+
+func decodeBinding(d *kv.Decoder) Binding {
+	return Binding{Handle: d.U64(), Origin: d.U64(), Predecessor: d.U64(), LostName: d.String()}
+}
+
+func bindingKey(id uint64) []byte { return pebblerow.NumberedKey(sharding.Meta, tagBinding, id) }
+
+func readBinding(from pebble.Reader, id uint64) (Binding, error) {
+	row, err := pebblerow.Get(from, bindingKey(id))
+	if err != nil || row == nil {
+		first := bucketid.Handle(id, bucketid.FirstGeneration)
+		return Binding{Handle: first, Origin: first}, err
+	}
+	d := kv.NewDecoder(row)
+	b := decodeBinding(d)
+	if err := d.Finish(); err != nil {
+		return Binding{}, fmt.Errorf("fsm: the binding of bucket %d: %w", id, err)
+	}
+	return b, nil
+}
+
+// BindingOf returns the binding of the bucket with a name, or the zero value if there is none.
+func BindingOf(from pebble.Reader, name string) (Binding, error) {
+	id, exists, err := BucketID(from, name)
+	if err != nil || !exists {
+		return Binding{}, err
+	}
+	return readBinding(from, id)
+}
+
+// Fence tells a data shard which handles of a bucket to accept.
+type Fence struct {
+	Handle     uint64 // the only handle with a generation
+	AllowPlain bool   // whether the plain handle is accepted too
+}
+
+// Append encodes a fence: handle u64 · allow plain u8.
+func (f Fence) Append(dst []byte) []byte {
+	return kv.AppendBool(binary.BigEndian.AppendUint64(dst, f.Handle), f.AllowPlain)
+}
+
+// DecodeFence reads what Append has encoded.
+func DecodeFence(d *kv.Decoder) Fence { return Fence{Handle: d.U64(), AllowPlain: d.Bool()} }

@@ -1,0 +1,43 @@
+// Package bucketid separates a bucket's ID from the handles by which requests refer to it.
+//
+// The ID belongs to the contents. It never changes, because the hash and the disk key of every pair
+// include it. A handle is the ID and a generation, which grows whenever the contents get another
+// name. So shards can refuse a caller that knows them by an earlier name (decision 0063).
+//
+// A plain handle is the ID alone. Programs and clusters from before format version 19 use only those.
+package bucketid
+
+const (
+	// FirstGeneration is the generation of a bucket that has never been renamed.
+	FirstGeneration = 1
+	// MaxGeneration is the highest generation that fits into a handle.
+	MaxGeneration = 1<<7 - 1
+
+	// A bucket's number fits into the bits below the generation (package numbering).
+	shift = 53
+	// IDs with one of these bits are not those of users' buckets, and have no generation.
+	reserved = 7 << 60
+)
+
+// Generation returns the generation of a handle, or 0 if it is plain.
+func Generation(handle uint64) uint8 {
+	if handle&reserved != 0 {
+		return 0
+	}
+	return uint8(handle>>shift) & MaxGeneration
+}
+
+// Of returns the ID of the bucket to which a handle refers.
+func Of(handle uint64) uint64 { return handle &^ (uint64(Generation(handle)) << shift) }
+
+// Handle returns the handle for one generation of a bucket.
+func Handle(id uint64, generation uint8) uint64 { return Of(id) | uint64(generation)<<shift }
+
+// Stable returns the number by which tokens and cursors identify a handle. It stays the same when an
+// upgrade turns a plain handle into one of the first generation.
+func Stable(handle uint64) uint64 {
+	if Generation(handle) == FirstGeneration {
+		return Of(handle)
+	}
+	return handle
+}
