@@ -48,32 +48,40 @@ func readMany[T any](c *request, detail coordinator.Detail, atOnce int, element 
 	if err != nil {
 		return err
 	}
-	out := &list{c: c, lines: strings.Contains(c.r.Header.Get("Accept"), lines)}
-	send := func(keys []string, states []coordinator.KeyState) error {
-		return out.add(len(keys), func(i int) any {
-			if states[i].Version == 0 {
-				return nil
-			}
-			return element(keys[i], &states[i].Item)
-		})
-	}
-	for len(keys) > 0 || !c.begun {
-		some := keys[:min(len(keys), atOnce, c.h.cfg.Limits.BatchKeys)]
-		if err := c.getSome(some, detail, send); err != nil {
-			return err
+	return c.readWhole(func() error {
+		out := &list{c: c, lines: strings.Contains(c.r.Header.Get("Accept"), lines), left: len(keys)}
+		defer out.release()
+		send := func(keys []string, states []coordinator.KeyState) error {
+			return out.add(len(keys), func(i int) any {
+				if states[i].Version == 0 {
+					return nil
+				}
+				return element(keys[i], &states[i].Item)
+			})
 		}
-		keys = keys[len(some):]
-	}
-	return out.end()
+		for rest := keys; len(rest) > 0 || !c.begun; {
+			some := rest[:min(len(rest), atOnce, c.h.cfg.Limits.BatchKeys)]
+			if err := c.getSome(some, detail, out, send); err != nil {
+				return err
+			}
+			rest = rest[len(some):]
+		}
+		return out.end()
+	})
 }
 
 // getSome reads keys, and keeps memory reserved for their values until use returns. It waits while there is too little.
-// If the values are too large for one response, it splits the keys in half and retries.
-func (c *request) getSome(keys []string, detail coordinator.Detail, use func(keys []string, states []coordinator.KeyState) error) error {
+// If the values are too large for one response, it splits the keys in half and retries. out may be nil.
+func (c *request) getSome(keys []string, detail coordinator.Detail, out *list, use func(keys []string, states []coordinator.KeyState) error) error {
 	room := &memory.Reservation{Budget: c.h.sending}
 	defer room.Close()
 	var states []coordinator.KeyState
-	discard := func() { states = nil }
+	discard := func() {
+		states = nil
+		if out != nil && out.withheldBytes > 0 { // the request must not wait for its own memory
+			out.begin()
+		}
+	}
 	wait, cancel := c.context()
 	defer cancel()
 	err := admission.Read(wait, room, func() (size int, err error) {
@@ -90,10 +98,10 @@ func (c *request) getSome(keys []string, detail coordinator.Detail, use func(key
 		discard()
 		room.Close()
 		half := len(keys) / 2
-		if err := c.getSome(keys[:half], detail, use); err != nil {
+		if err := c.getSome(keys[:half], detail, out, use); err != nil {
 			return err
 		}
-		return c.getSome(keys[half:], detail, use)
+		return c.getSome(keys[half:], detail, out, use)
 	}
 	if err != nil {
 		return err
@@ -104,18 +112,24 @@ func (c *request) getSome(keys []string, detail coordinator.Detail, use func(key
 	return use(keys, states)
 }
 
-// list is a response that is streamed: a JSON array, or lines.
+// maxWithheld limits the part of a list that waits for the last read: about 100,000 small pairs.
+const maxWithheld = 16 << 20
+
+// list is a response that is streamed: a JSON array, or lines. It begins as late as memory allows, because until then
+// the request can start again if the bucket is replaced.
 type list struct {
 	c     *request
 	lines bool
-	more  bool // an element has been sent
+	more  bool // an element has been added
+	left  int  // how many elements have not been read yet
+
+	withheld      [][]byte
+	withheldBytes int64 // reserved in Handler.sending
 }
 
 // add sends n elements.
 func (l *list) add(n int, element func(i int) any) error {
-	if !l.c.begun {
-		l.begin()
-	}
+	l.left -= n
 	var out bytes.Buffer
 	e := json.NewEncoder(&out)
 	e.SetEscapeHTML(false)
@@ -131,24 +145,50 @@ func (l *list) add(n int, element func(i int) any) error {
 			out.Truncate(out.Len() - 1) // the line break
 		}
 		if out.Len() > writeBytes {
-			if err := l.c.write(out.Bytes()); err != nil {
+			if err := l.write(out.Bytes()); err != nil {
 				return err
 			}
 			out.Reset()
 		}
 	}
-	return l.c.write(out.Bytes())
+	return l.write(out.Bytes())
 }
 
-// begin sends the header of the response, and opens the array.
+// write sends or withholds encoded elements.
+func (l *list) write(b []byte) error {
+	switch size := int64(len(b)); {
+	case l.c.begun:
+	case l.left > 0 && l.withheldBytes+size <= maxWithheld && l.c.h.sending.TakeInTurn(size):
+		l.withheld = append(l.withheld, bytes.Clone(b))
+		l.withheldBytes += size
+		return nil
+	default:
+		l.begin()
+	}
+	return l.c.write(b)
+}
+
+// begin sends the header of the response, opens the array, and sends the withheld elements. It ignores errors, which
+// the next write returns, too.
 func (l *list) begin() {
 	l.c.tellAge()
 	if l.lines {
 		l.c.begin(http.StatusOK, lines)
-		return
+	} else {
+		l.c.begin(http.StatusOK, "application/json")
+		_ = l.c.write([]byte("["))
 	}
-	l.c.begin(http.StatusOK, "application/json")
-	_ = l.c.write([]byte("[")) // the next write returns the error, too
+	for _, b := range l.withheld {
+		_ = l.c.write(b)
+	}
+	l.release()
+}
+
+func (l *list) release() {
+	if l.withheldBytes > 0 {
+		l.c.h.sending.Give(l.withheldBytes)
+	}
+	l.withheld, l.withheldBytes = nil, 0
 }
 
 func (l *list) end() error {

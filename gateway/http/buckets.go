@@ -175,7 +175,7 @@ func deleteBucket(c *request) error {
 	}
 	err := drop(ctx, c.bucket)
 	if err == nil {
-		c.h.opened.Delete(c.bucket)
+		c.h.names.Forget(c.bucket)
 	}
 	return c.empty(http.StatusNoContent, err)
 }

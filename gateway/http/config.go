@@ -52,7 +52,7 @@ type Config struct {
 	Top func(ctx context.Context, bucket string, rows int, mayRead func(bucket string) bool) (kv.Top, error)
 	// CountKey is called for each key that a client has read or written; may be nil.
 	CountKey func(user, bucket, key string, write bool, valueBytes int)
-	// Audit is called for each attempt to create, change or delete a bucket; may be nil.
+	// Audit is called for each attempt to create, change, replace, rename or delete a bucket; may be nil.
 	Audit func(a kv.Action, err error)
 	// Version is the version of manykv in the OpenAPI document.
 	Version string

@@ -7,12 +7,12 @@ import (
 	"net/http"
 	"net/url"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/names"
 	"github.com/manykv/manykv/gateway/admission"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
@@ -22,8 +22,7 @@ import (
 type Handler struct {
 	cfg       Config
 	foreign   *http.CrossOriginProtection
-	opened    sync.Map     // bucket ids by name, which saves asking the meta group
-	added     atomic.Int64 // additions to opened since it was last cleared
+	names     *names.Cache
 	wrong     admission.Guesses
 	receiving memory.Budget  // request bodies
 	sending   *memory.Budget // responses
@@ -53,6 +52,8 @@ func New(cfg Config) (*Handler, error) {
 	if h.sending == nil {
 		h.sending = &memory.Budget{MaxBytes: max(cfg.RequestBytes, int64(cfg.Limits.AnswerBytes))}
 	}
+	open := func(ctx context.Context, name string) (uint64, error) { return cfg.Store.Buckets.OpenBucket(ctx, name) }
+	h.names = &names.Cache{Open: open, HasGenerations: cfg.Store.HasGenerations, Timeout: cfg.Timeout}
 	h.document = describe(cfg.Version)
 	h.late = fmt.Errorf("%w: it took longer than %v", context.DeadlineExceeded, cfg.Timeout)
 	h.ctx, h.stop = context.WithCancelCause(context.Background())
@@ -89,6 +90,9 @@ type request struct {
 	age   age
 	long  bool // without a time limit
 	begun bool // the response has begun, so an error can no longer be sent
+
+	handle      uint64 // the contents that the request uses; 0 until it is bound to some
+	restartable bool   // readWhole deals with a refusal of the handle
 
 	attempt *coordinator.Attempt // set for a write with an Idempotency-Key
 
@@ -162,7 +166,7 @@ func (c *request) serve() error {
 	c.action = operation.action
 	began := time.Now()
 	err = c.run(operation)
-	c.audit(began, err)
+	c.audit(operation, began, err)
 	return err
 }
 
@@ -178,6 +182,11 @@ func (c *request) run(operation *operation) error {
 	}
 	if err := c.readOptions(operation); err != nil {
 		return err
+	}
+	if operation.switches != nil { // before an Idempotency-Key makes it look up the source
+		if err := c.checkSwitch(operation.switches(c)); err != nil {
+			return err
+		}
 	}
 	if c.wantsOnce(operation) {
 		return c.runOnce(operation)

@@ -98,6 +98,7 @@ func (c *request) runOnce(operation *operation) error {
 		c.action = "" // the earlier attempt has its line in the audit trail
 		return c.replay()
 	}
+	c.handle = c.attempt.Bucket
 	c.r.Body, c.r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
 	client, response := c.w, &storedResponse{header: make(http.Header)}
 	c.w = response
@@ -130,6 +131,9 @@ func (c *request) beginAttempt(operation *operation, key string, body []byte) (e
 	ctx, cancel := c.context()
 	defer cancel()
 	findBucket := func() (uint64, error) {
+		if operation.switches != nil {
+			return c.h.cfg.Store.Buckets.OpenBucket(ctx, operation.switches(c).Source)
+		}
 		if operation.role != kv.RoleWrite && c.r.Method != http.MethodDelete { // such changes need only the name
 			return 0, nil
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/scan"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -60,51 +61,46 @@ func (c *request) page(list scan.ListFunc, cursor string, limit int) (Keys, erro
 	case sorted:
 		return c.byKey(list, r, cursor, limit)
 	}
-	return c.byHash(c.reads(), r.Prefix, cursor, limit)
+	return c.byHash(list, r.Prefix, cursor, limit)
 }
 
 func badCursor(cursor string) error {
 	return fmt.Errorf("%w cursor %.40q, want the field next of the previous page", kv.ErrInvalid, cursor)
 }
 
-// A cursor is the smallest hash of its page. Hashes depend on the bucket's ID, so in a restored or recreated
+func (c *request) foreignCursor() error {
+	return fmt.Errorf("%w: the cursor belongs to another bucket, or %q was replaced, restored or recreated: start again without a cursor", kv.ErrInvalid, c.bucket)
+}
+
+// A cursor is the smallest hash of its page. Hashes depend on the bucket's ID, so in a replaced or recreated
 // bucket, the same cursor would skip keys. The cursors of newer buckets therefore end in a tag of that ID
 // instead of the hash's lowest bits. They cannot be longer, because released adapters for guests read them as 64 bits.
 
 // cursorTag returns the bits that the tag of a bucket's cursors takes, and their value.
 func cursorTag(bucket uint64) (mask, tag uint64) {
-	if !numbering.IsTimed(bucket) { // an older node may be asked for the next page
+	if !numbering.IsTimed(bucket) && bucketid.Generation(bucket) <= bucketid.FirstGeneration { // an older node may be asked for the next page
 		return 0, 0
 	}
-	return math.MaxUint16, 1 + bucket%math.MaxUint16
+	return math.MaxUint16, 1 + bucketid.Stable(bucket)%math.MaxUint16
 }
 
 // byHash returns a page of keys, ordered by their hashes.
-func (c *request) byHash(reads Reads, prefix, cursor string, limit int) (Keys, error) {
+func (c *request) byHash(list scan.ListFunc, prefix, cursor string, limit int) (Keys, error) {
 	from, err := strconv.ParseUint(cmp.Or(cursor, "0"), 16, 64)
 	if err != nil {
 		return Keys{}, badCursor(cursor)
 	}
-	var p hashPage
+	mask, tag := cursorTag(c.handle)
+	p := hashPage{bucket: c.handle, keys: []string{}, first: from &^ mask, next: from &^ mask}
 	for until := time.Now().Add(listTime); ; {
-		err := c.inBucket(func(ctx context.Context, bucket uint64) error {
-			mask, tag := cursorTag(bucket)
-			if p.bucket != bucket {
-				p = hashPage{bucket: bucket, keys: []string{}, first: from &^ mask, next: from &^ mask}
-			}
-			more, err := reads.ListFiltered(ctx, bucket, p.next, coordinator.Filter{Prefix: prefix})
-			if err != nil { // comes first, because the cached ID may be older than the cursor's
-				return err
-			}
-			if from != 0 && from&mask != tag {
-				return fmt.Errorf("%w: the cursor belongs to another bucket, or %q was restored or recreated: start again without a cursor", kv.ErrInvalid, c.bucket)
-			}
-			p.keys, p.next = append(p.keys, more.Keys...), more.Next
-			return nil
-		})
-		if err != nil {
+		more, err := list(c.r.Context(), p.next, coordinator.Filter{Prefix: prefix})
+		if err != nil { // comes first, because the cached handle may be older than the cursor's
 			return Keys{}, err
 		}
+		if from != 0 && from&mask != tag {
+			return Keys{}, c.foreignCursor()
+		}
+		p.keys, p.next = append(p.keys, more.Keys...), more.Next
 		if p.next == 0 || len(p.keys) >= limit || time.Now().After(until) {
 			return p.cut(limit)
 		}
@@ -143,6 +139,15 @@ func (p *hashPage) cut(limit int) (Keys, error) {
 // cursors are hexadecimal numbers.
 const keyCursor = "k"
 
+// keyCursorSuffix returns the end of such cursors. Only contents that have had another name have
+// one, which is enough to tell them from their predecessors, and keeps the cursors of older nodes valid.
+func keyCursorSuffix(handle uint64) string {
+	if bucketid.Generation(handle) <= bucketid.FirstGeneration {
+		return ""
+	}
+	return "." + strconv.FormatUint(handle, 36)
+}
+
 // selected returns the keys that the query selects, and whether it has a bound, even an empty one.
 func (c *request) selected() (r kv.Range, bounded bool, err error) {
 	r = kv.Range{Prefix: c.query.Get("prefix"), From: c.query.Get("from"), To: c.query.Get("to")}
@@ -164,10 +169,14 @@ func (c *request) needOrder(list scan.ListFunc) error {
 // byKey returns a page of an ordered bucket's range. cursor is "" for the first page.
 func (c *request) byKey(list scan.ListFunc, r kv.Range, cursor string, limit int) (Keys, error) {
 	if cursor != "" {
-		encoded, ok := strings.CutPrefix(cursor, keyCursor)
+		position, _, _ := strings.Cut(cursor, ".")
+		encoded, ok := strings.CutPrefix(position, keyCursor)
 		from, err := base64.RawURLEncoding.DecodeString(encoded)
 		if !ok || err != nil || len(from) == 0 {
 			return Keys{}, badCursor(cursor)
+		}
+		if cursor != position+keyCursorSuffix(c.handle) {
+			return Keys{}, c.foreignCursor()
 		}
 		r.From = max(r.From, string(from))
 	}
@@ -179,7 +188,8 @@ func (c *request) byKey(list scan.ListFunc, r kv.Range, cursor string, limit int
 		found.Keys = append(found.Keys, keys...)
 	}
 	if len(found.Keys) > limit {
-		found.Keys, found.Next = found.Keys[:limit], keyCursor+base64.RawURLEncoding.EncodeToString([]byte(found.Keys[limit]))
+		found.Next = keyCursor + base64.RawURLEncoding.EncodeToString([]byte(found.Keys[limit])) + keyCursorSuffix(c.handle)
+		found.Keys = found.Keys[:limit]
 	}
 	return found, nil
 }

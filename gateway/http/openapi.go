@@ -59,7 +59,11 @@ func (s schemas) operation(path string, o *operation) object {
 		if p.header {
 			in = "header"
 		}
-		params = append(params, object{"name": p.name, "in": in, "description": p.says, "schema": p.schema()})
+		param := object{"name": p.name, "in": in, "description": p.says, "schema": p.schema()}
+		if p.required {
+			param["required"] = true
+		}
+		params = append(params, param)
 	}
 	answers := object{"default": object{
 		"description": "An error.", "content": object{"application/problem+json": object{"schema": s.of(reflect.TypeFor[Problem]())}},

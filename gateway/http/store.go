@@ -2,11 +2,13 @@ package httpapi
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/admin"
+	"github.com/manykv/manykv/coordinator/names"
 	"github.com/manykv/manykv/coordinator/watch"
+	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -19,11 +21,15 @@ type Store struct {
 	Change  changes
 	Update  updates
 	Buckets buckets
+	// Switch is admin.Switch.
+	Switch func(ctx context.Context, r wire.BucketRequest) error
 	// Receipts applies writes with an Idempotency-Key once.
 	Receipts *coordinator.Receipts
 	Watch    func(ctx context.Context, o watch.Options) (Watcher, error)
 	// Map returns the newest map of the shards, so that a range can ask them in parallel.
 	Map func() *sharding.Map
+	// HasGenerations reports whether the cluster is known to have kv.SwitchVersion. It may be nil.
+	HasGenerations func() bool
 }
 
 // Reads are reads at one consistency level.
@@ -79,7 +85,9 @@ func Over(c *coordinator.Coordinator) Store {
 		shared[level] = coordinator.NewGatewayReader(c.Reading(level, nil))
 	}
 	return Store{
-		Map: c.Map,
+		Map:            c.Map,
+		HasGenerations: func() bool { return c.Supports(kv.SwitchVersion) },
+		Switch:         func(ctx context.Context, r wire.BucketRequest) error { return admin.Switch(ctx, c.Buckets, r) },
 		Reading: func(level kv.Level, aged func(age time.Duration)) Reads {
 			if reads, ok := shared[level]; ok {
 				return reads
@@ -125,33 +133,58 @@ func (c *request) buckets() (buckets, error) {
 	return c.h.cfg.Store.Buckets, nil
 }
 
-// maxOpened limits how many bucket ids are cached: some MiB.
-const maxOpened = 10_000
-
-// inBucket calls do with the id of the request's bucket. If the cached id is out of date because the bucket was
-// deleted and recreated, it calls do again with the new id, which is safe: the first call cannot have changed
-// anything.
+// inBucket makes one call of the store. The request's first call follows the bucket's name. Later ones, and those with
+// an Idempotency-Key, keep their handle, so that no request uses both the old and the new contents of a bucket.
 func (c *request) inBucket(do func(ctx context.Context, bucket uint64) error) error {
 	ctx, cancel := c.context()
 	defer cancel()
-	if c.attempt != nil {
-		return do(ctx, c.attempt.Bucket)
+	switch {
+	case c.restartable:
+		return do(ctx, c.handle)
+	case c.handle != 0:
+		return c.h.names.Explain(ctx, c.bucket, c.handle, do(ctx, c.handle))
 	}
-	if id, ok := c.h.opened.Load(c.bucket); ok {
-		err := do(ctx, id.(uint64))
-		if !errors.Is(err, kv.ErrNoSuchStore) {
+	return c.h.names.Do(ctx, c.bucket, func(handle uint64) error {
+		err := do(ctx, handle)
+		if err == nil {
+			c.handle = handle
+		}
+		return err
+	})
+}
+
+// readWhole runs a read that may need several calls of inBucket, even concurrent ones. If the bucket is replaced before
+// the response has begun, it runs the whole read again.
+func (c *request) readWhole(read func() error) (err error) {
+	c.restartable = true
+	c.handle, _ = c.h.names.Known(c.bucket)
+	if c.handle == 0 {
+		err = c.nextHandle()
+	}
+	for err == nil {
+		if err := read(); c.begun || !names.Refused(err) {
 			return err
 		}
-		c.h.opened.Delete(c.bucket)
+		err = c.nextHandle()
 	}
-	id, err := c.h.cfg.Store.Buckets.OpenBucket(ctx, c.bucket)
-	if err != nil {
-		return err
+	return err
+}
+
+// nextHandle finds the request's first handle, or the successor of its refused one.
+func (c *request) nextHandle() (err error) {
+	ctx, cancel := c.context()
+	defer cancel()
+	if c.handle == 0 {
+		c.handle, err = c.h.names.Handle(ctx, c.bucket)
+	} else {
+		c.handle, err = c.h.names.Follow(ctx, c.bucket, c.handle)
 	}
-	if c.h.added.Add(1) > maxOpened {
-		c.h.opened.Clear()
-		c.h.added.Store(0)
+	return err
+}
+
+// restarting makes an operation without a body use readWhole.
+func restarting(run func(c *request) error) func(c *request) error {
+	return func(c *request) error {
+		return c.readWhole(func() error { return run(c) })
 	}
-	c.h.opened.Store(c.bucket, id)
-	return do(ctx, id)
 }

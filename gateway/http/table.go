@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"reflect"
 
+	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -24,6 +25,8 @@ type operation struct {
 	body    any // a value of the JSON body's type; []byte: raw bytes; nil: no body
 	answers []answer
 	run     func(c *request) error
+	// switches is set if the operation gives a bucket another name. It returns what the client asks for.
+	switches func(c *request) wire.BucketRequest
 }
 
 // answer describes a response to a successful operation.
@@ -36,11 +39,12 @@ type answer struct {
 
 // parameter is a query parameter or a header, of a request or a response.
 type parameter struct {
-	name   string
-	header bool
-	says   string
-	kind   reflect.Kind
-	enum   []any
+	name     string
+	header   bool
+	required bool
+	says     string
+	kind     reflect.Kind
+	enum     []any
 }
 
 var (
@@ -147,7 +151,7 @@ var table = map[string]map[string]*operation{
 		http.MethodGet: {
 			id: "listKeys", summary: "Returns a page of keys, in byte order if the bucket is ordered. " +
 				"Otherwise, a page may have fewer keys than the limit, even none, although more pages follow.",
-			role: kv.RoleRead, run: listKeys, long: true, params: []*parameter{
+			role: kv.RoleRead, run: restarting(listKeys), long: true, params: []*parameter{
 				prefix, fromKey, toKey, {name: "cursor", kind: reflect.String, says: "The field next of the previous page."},
 				{name: "limit", kind: reflect.Int, says: "About how many keys to return at most: 1 to 1000, the default."}, readLevel,
 			},
@@ -156,7 +160,7 @@ var table = map[string]map[string]*operation{
 	},
 	bucketPath + ":count": {
 		http.MethodGet: {
-			id: "count", summary: "Returns the number of keys.", role: kv.RoleRead, run: count, long: true, params: []*parameter{prefix, fromKey, toKey, readLevel},
+			id: "count", summary: "Returns the number of keys.", role: kv.RoleRead, run: restarting(count), long: true, params: []*parameter{prefix, fromKey, toKey, readLevel},
 			answers: []answer{{status: http.StatusOK, says: "The number.", body: Count{}, headers: []*parameter{aged}}},
 		},
 	},
@@ -211,6 +215,24 @@ var table = map[string]map[string]*operation{
 		http.MethodDelete: {
 			id: "deleteBucket", summary: "Deletes a bucket with all its keys.", role: kv.RoleAdmin, action: "bucket delete", run: deleteBucket, params: []*parameter{idempotent},
 			answers: []answer{{status: http.StatusNoContent, says: "The bucket is deleted."}},
+		},
+	},
+	bucketPath + ":replace": {
+		http.MethodPost: {
+			id: "replaceBucket", summary: "Gives a bucket the contents of another one, whose name becomes free. Writes to the old contents are replaced with them.",
+			role: kv.RoleAdmin, action: "bucket replace", run: replaceBucket, switches: replacement, params: []*parameter{
+				{name: "with", required: true, kind: reflect.String, says: "The bucket that has the new contents."},
+				{name: "keep_as", kind: reflect.String, says: "A name for the old contents, which are otherwise deleted."},
+				{name: "allow_empty", kind: reflect.Bool, says: "Accept new contents without any pairs."}, idempotent,
+			},
+			answers: []answer{{status: http.StatusNoContent, says: "The bucket has the new contents."}},
+		},
+	},
+	bucketPath + ":rename": {
+		http.MethodPost: {
+			id: "renameBucket", summary: "Gives a bucket another name.", role: kv.RoleAdmin, action: "bucket rename", run: renameBucket, switches: renaming,
+			params:  []*parameter{{name: "to", required: true, kind: reflect.String, says: "The new name, which must be free."}, idempotent},
+			answers: []answer{{status: http.StatusNoContent, says: "The bucket has the new name."}},
 		},
 	},
 	root + "openapi.json": {

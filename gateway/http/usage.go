@@ -57,12 +57,15 @@ func (c *request) countChanges(changes []kv.Change, err error) {
 
 // audit logs the request's action, if it has one. The address is the connection's, because any client can send
 // X-Forwarded-For.
-func (c *request) audit(began time.Time, err error) {
+func (c *request) audit(o *operation, began time.Time, err error) {
 	if c.action == "" || c.h.cfg.Audit == nil {
 		return
 	}
 	options := strings.ReplaceAll(c.query.Encode(), "&", " ")
 	a := kv.Action{Time: began, Address: c.r.RemoteAddr, Interface: "http", Name: c.action, Object: c.bucket, Detail: fmt.Sprintf("%.100s", options)}
+	if o.switches != nil {
+		a.Object, a.Detail = describeSwitch(o.switches(c))
+	}
 	if c.access != nil {
 		a.User = c.access.User()
 	}

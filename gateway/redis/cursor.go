@@ -1,6 +1,9 @@
 package redis
 
-import "github.com/manykv/manykv/internal/numbering"
+import (
+	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/numbering"
+)
 
 // Keys are scanned in the order of their hashes, and a cursor says at which hash to resume. Many clients store cursors
 // as floating-point numbers or signed integers, so no cursor exceeds 2^53-1: from markedCursor on, cursors have only
@@ -31,7 +34,7 @@ func hashOf(cursor uint64) uint64 {
 	return cursor
 }
 
-// Hashes depend on the bucket's ID, so a cursor would skip keys in a bucket that has been restored since. The cursors
+// Hashes depend on the bucket's ID, so a cursor would skip keys in a bucket that has been restored or replaced since. The cursors
 // of newer buckets therefore have a tag of that ID in their spare bits, and a scan starts over at a cursor with another
 // tag. SCAN may return a key twice. One restore in cursorTags gives a bucket the same tag again.
 const (
@@ -39,11 +42,18 @@ const (
 	cursorTags = markedCursor>>tagShift - 1
 )
 
-func cursorMark(bucket uint64) uint64 { return markedCursor | (1+bucket%cursorTags)<<tagShift }
+func cursorMark(bucket uint64) uint64 {
+	return markedCursor | (1+bucketid.Stable(bucket)%cursorTags)<<tagShift
+}
+
+// hasCursorTag reports whether all nodes that serve a handle know tags.
+func hasCursorTag(bucket uint64) bool {
+	return numbering.IsTimed(bucket) || bucketid.Generation(bucket) > bucketid.FirstGeneration
+}
 
 // cursorIn is cursorOf for a scan of a bucket.
 func cursorIn(bucket, hash uint64) uint64 {
-	if hash == 0 || !numbering.IsTimed(bucket) {
+	if hash == 0 || !hasCursorTag(bucket) {
 		return cursorOf(hash)
 	}
 	return cursorMark(bucket) | hash>>cutBits
@@ -52,7 +62,7 @@ func cursorIn(bucket, hash uint64) uint64 {
 // hashIn is hashOf for a scan of a bucket.
 func hashIn(bucket, cursor uint64) uint64 {
 	switch {
-	case !numbering.IsTimed(bucket):
+	case !hasCursorTag(bucket):
 		return hashOf(cursor)
 	case cursor>>tagShift == cursorMark(bucket)>>tagShift:
 		return cursor << cutBits

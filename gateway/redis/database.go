@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,10 +17,12 @@ import (
 // Real bucket ids never get that high.
 const missingBucket = sharding.HashTags | 1<<62
 
+func isMissing(bucket uint64) bool { return bucket&missingBucket == missingBucket }
+
 // errUntagged is returned for a default bucket that contains other data.
 var errUntagged = errors.New("has no hash tags, so it was not created for Redis clients: choose another one in the setting redis_databases")
 
-// bucket returns the id of a database's bucket. If the bucket does not exist, the first write creates it: see
+// bucket returns the handle of a database's bucket. If the bucket does not exist, the first write creates it: see
 // lazyStore.
 func (s *Server) bucket(ctx context.Context, db int) (uint64, error) {
 	id, err := s.openBucket(ctx, db)
@@ -29,22 +32,14 @@ func (s *Server) bucket(ctx context.Context, db int) (uint64, error) {
 	return id, err
 }
 
-// bucket returns the id of the selected database's bucket.
-func (c *conn) bucket() (uint64, error) {
-	if id, ok := c.s.opened.Load(c.db); ok {
-		return id.(uint64), nil
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	return c.s.bucket(ctx, c.db)
+// openBucket returns the handle of a database's bucket, or kv.ErrNoSuchStore.
+func (s *Server) openBucket(ctx context.Context, db int) (uint64, error) {
+	return s.names.Handle(ctx, s.cfg.Databases[db])
 }
 
-// openBucket returns the id of a database's bucket, or kv.ErrNoSuchStore.
-func (s *Server) openBucket(ctx context.Context, db int) (uint64, error) {
-	if id, ok := s.opened.Load(db); ok {
-		return id.(uint64), nil
-	}
-	name := s.cfg.Databases[db]
+// lookUp asks the catalogue for the handle of a database's bucket.
+func (s *Server) lookUp(ctx context.Context, name string) (uint64, error) {
+	db := s.cfg.numbers[name][0] // a default bucket has only one database
 	id, err := s.cfg.Store.Buckets.OpenBucket(ctx, name)
 	if err != nil {
 		return 0, fmt.Errorf("bucket %q of database %d: %w", name, db, err)
@@ -52,17 +47,16 @@ func (s *Server) openBucket(ctx context.Context, db int) (uint64, error) {
 	if db != 0 && s.cfg.assigned[db] && id&sharding.HashTags == 0 {
 		return 0, fmt.Errorf("bucket %q of database %d %w", name, db, errUntagged)
 	}
-	s.opened.Store(db, id)
 	return id, nil
 }
 
-// createBucket returns the id of a database's bucket, and creates the bucket if necessary.
-func (s *Server) createBucket(ctx context.Context, db int) (uint64, error) {
+// createBucket creates a database's bucket, unless it exists.
+func (s *Server) createBucket(ctx context.Context, db int) error {
 	s.creating.Lock() // the writes of a pipeline run concurrently
 	defer s.creating.Unlock()
-	id, err := s.openBucket(ctx, db)
+	_, err := s.openBucket(ctx, db)
 	if !errors.Is(err, kv.ErrNoSuchStore) {
-		return id, err
+		return err
 	}
 	name := s.cfg.Databases[db]
 	creation := kv.Action{Time: time.Now(), Name: "bucket create", Object: name, Detail: "by the first write"}
@@ -71,16 +65,16 @@ func (s *Server) createBucket(ctx context.Context, db int) (uint64, error) {
 		audit(ctx, creation, err)
 	}
 	if err != nil && !errors.Is(err, kv.ErrExists) && !errors.Is(err, kv.ErrUnknown) {
-		return 0, fmt.Errorf("bucket %q of database %d: %w", name, db, err)
+		return fmt.Errorf("bucket %q of database %d: %w", name, db, err)
 	}
-	if id, err = s.openBucket(ctx, db); err == nil {
+	if _, err = s.openBucket(ctx, db); err == nil {
 		s.feeds.created(db)
 	}
-	return id, err
+	return err
 }
 
 // lazyStore handles databases whose buckets do not exist yet: reads find nothing, and the first write creates the
-// bucket.
+// bucket. From then on, calls are refused like those with any outdated handle, and their commands run again (follow.go).
 type lazyStore struct {
 	s  *Server
 	to Store
@@ -93,33 +87,33 @@ func (s *Server) lazy(to Store) Store {
 	return to
 }
 
-// find returns the id of a bucket; false if the bucket does not exist.
-func (l *lazyStore) find(bucket uint64) (uint64, bool) {
-	if bucket&missingBucket != missingBucket {
-		return bucket, true
+// checkMissing returns kv.ErrNoSuchStore if a bucket that was missing is known to exist.
+func (l *lazyStore) checkMissing(bucket uint64) error {
+	if _, created := l.s.names.Known(l.s.cfg.Databases[int(bucket&^missingBucket)]); created {
+		return kv.ErrNoSuchStore
 	}
-	if id, created := l.s.opened.Load(int(bucket &^ missingBucket)); created {
-		return id.(uint64), true
-	}
-	return 0, false
+	return nil
 }
 
-// create is like find, but creates a missing bucket.
-func (l *lazyStore) create(ctx context.Context, bucket uint64) (uint64, error) {
-	if id, ok := l.find(bucket); ok {
-		return id, nil
+// create creates a missing bucket, and refuses the write that needs it. It returns nil for a real handle.
+func (l *lazyStore) create(ctx context.Context, bucket uint64) error {
+	if !isMissing(bucket) {
+		return nil
 	}
-	return l.s.createBucket(ctx, int(bucket&^missingBucket))
+	err := l.s.createBucket(ctx, int(bucket&^missingBucket))
+	if errors.Is(err, kv.ErrNoSuchStore) { // the creation has failed, so repeating the command might never end
+		return fmt.Errorf("%w: %s", kv.ErrUnavailable, err.Error())
+	}
+	return cmp.Or(err, kv.ErrNoSuchStore)
 }
 
 // readKeys reads keys of a bucket. A missing bucket is empty, and keys that are too long to exist are missing.
 func readKeys[T any](ctx context.Context, l *lazyStore, bucket uint64, keys []string, missing T, read func(context.Context, uint64, []string) ([]T, error)) ([]T, error) {
-	id, ok := l.find(bucket)
-	if !ok {
-		return slices.Repeat([]T{missing}, len(keys)), nil
+	if isMissing(bucket) {
+		return slices.Repeat([]T{missing}, len(keys)), l.checkMissing(bucket)
 	}
 	if !slices.ContainsFunc(keys, l.s.tooLong) {
-		return read(ctx, id, keys)
+		return read(ctx, bucket, keys)
 	}
 	possible := slices.Clone(keys)
 	for i, key := range keys {
@@ -127,7 +121,7 @@ func readKeys[T any](ctx context.Context, l *lazyStore, bucket uint64, keys []st
 			possible[i] = "" // keeps the positions
 		}
 	}
-	found, err := read(ctx, id, possible)
+	found, err := read(ctx, bucket, possible)
 	for i := range found {
 		if l.s.tooLong(keys[i]) {
 			found[i] = missing
@@ -138,8 +132,8 @@ func readKeys[T any](ctx context.Context, l *lazyStore, bucket uint64, keys []st
 
 func (l *lazyStore) States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail) ([]coordinator.KeyState, error) {
 	missing := coordinator.KeyState{Recency: coordinator.Settled}
-	return readKeys(ctx, l, bucket, keys, missing, func(ctx context.Context, id uint64, keys []string) ([]coordinator.KeyState, error) {
-		return l.to.Read.States(ctx, id, keys, detail)
+	return readKeys(ctx, l, bucket, keys, missing, func(ctx context.Context, bucket uint64, keys []string) ([]coordinator.KeyState, error) {
+		return l.to.Read.States(ctx, bucket, keys, detail)
 	})
 }
 
@@ -152,32 +146,30 @@ func (l *lazyStore) Versions(ctx context.Context, bucket uint64, keys []string) 
 }
 
 func (l *lazyStore) ListFiltered(ctx context.Context, bucket, cursor uint64, f coordinator.Filter) (coordinator.Page, error) {
-	if id, ok := l.find(bucket); ok {
-		return l.to.Search.ListFiltered(ctx, id, cursor, f)
+	if !isMissing(bucket) {
+		return l.to.Search.ListFiltered(ctx, bucket, cursor, f)
 	}
-	return coordinator.Page{}, nil
+	return coordinator.Page{}, l.checkMissing(bucket)
 }
 
 func (l *lazyStore) SetManyFor(ctx context.Context, bucket uint64, pairs []kv.Pair, ttl time.Duration) error {
-	id, err := l.create(ctx, bucket)
-	if err != nil {
+	if err := l.create(ctx, bucket); err != nil {
 		return err
 	}
-	return l.to.Write.SetManyFor(ctx, id, pairs, ttl)
+	return l.to.Write.SetManyFor(ctx, bucket, pairs, ttl)
 }
 
 func (l *lazyStore) ChangeMany(ctx context.Context, bucket uint64, changes []kv.Change) error {
-	id, err := l.create(ctx, bucket)
-	if err != nil {
+	if err := l.create(ctx, bucket); err != nil {
 		return err
 	}
-	return l.to.Write.ChangeMany(ctx, id, changes)
+	return l.to.Write.ChangeMany(ctx, bucket, changes)
 }
 
 func (l *lazyStore) IncrementEach(ctx context.Context, bucket uint64, each []coordinator.Increment) {
-	id, err := l.create(ctx, bucket)
+	err := l.create(ctx, bucket)
 	if err == nil {
-		l.to.Write.IncrementEach(ctx, id, each)
+		l.to.Write.IncrementEach(ctx, bucket, each)
 		return
 	}
 	for i := range each {
@@ -186,24 +178,23 @@ func (l *lazyStore) IncrementEach(ctx context.Context, bucket uint64, each []coo
 }
 
 func (l *lazyStore) Remove(ctx context.Context, bucket uint64, keys []string) (removed int, err error) {
-	if id, ok := l.find(bucket); ok {
-		return l.to.Write.Remove(ctx, id, keys)
+	if !isMissing(bucket) {
+		return l.to.Write.Remove(ctx, bucket, keys)
 	}
-	return 0, nil
+	return 0, l.checkMissing(bucket)
 }
 
 func (l *lazyStore) Change(ctx context.Context, bucket uint64, changes []kv.Change) (version uint64, err error) {
-	id, err := l.create(ctx, bucket)
-	if err != nil {
+	if err := l.create(ctx, bucket); err != nil {
 		return 0, err
 	}
-	return l.to.Change.Change(ctx, id, changes)
+	return l.to.Change.Change(ctx, bucket, changes)
 }
 
 func (l *lazyStore) ChangeEach(ctx context.Context, bucket uint64, sets []coordinator.ChangeSet) {
-	id, err := l.create(ctx, bucket)
+	err := l.create(ctx, bucket)
 	if err == nil {
-		l.to.Change.ChangeEach(ctx, id, sets)
+		l.to.Change.ChangeEach(ctx, bucket, sets)
 		return
 	}
 	for i := range sets {

@@ -8,7 +8,7 @@ import (
 )
 
 // failure converts an error of the store to a reply.
-func (s *Server) failure(db int, err error) error {
+func failure(err error) error {
 	var own resp.Error
 	switch {
 	case errors.As(err, &own):
@@ -16,8 +16,7 @@ func (s *Server) failure(db int, err error) error {
 	case errors.Is(err, kv.ErrUnknown):
 		return resp.Error("ERR the write may or may not have been applied: " + err.Error())
 	case errors.Is(err, kv.ErrNoSuchStore):
-		s.opened.Delete(db)
-		return resp.Error("TRYAGAIN the database's bucket was deleted; the next write creates it again")
+		return resp.Error("TRYAGAIN the database's bucket was replaced or deleted during the command: " + err.Error())
 	case errors.Is(err, kv.ErrNoSpace):
 		return resp.Error("OOM " + err.Error())
 	case errors.Is(err, kv.ErrBusy), errors.Is(err, kv.ErrUnavailable), errors.Is(err, kv.ErrConflict), errors.Is(err, ErrClosed):
@@ -29,4 +28,4 @@ func (s *Server) failure(db int, err error) error {
 }
 
 // fail replies with an error of the store.
-func (c *conn) fail(out *resp.Writer, err error) { out.Fail(c.s.failure(c.db, err)) }
+func (c *conn) fail(out *resp.Writer, err error) { out.Fail(failure(err)) }

@@ -14,7 +14,7 @@ func TestAClosingServerAsksForARetry(t *testing.T) {
 		ErrClosed: "TRYAGAIN",
 		fmt.Errorf("%w: %w", kv.ErrUnknown, ErrClosed): "ERR the write may or may not have been applied",
 	} {
-		if got := new(Server).failure(0, err).Error(); !strings.HasPrefix(got, want) {
+		if got := failure(err).Error(); !strings.HasPrefix(got, want) {
 			t.Errorf("%v: the reply is %q, want %s", err, got, want)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/watch"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -139,13 +140,10 @@ func (f *feed) run(ctx context.Context) {
 	for {
 		id, after, err := f.find(ctx)
 		if err == nil {
-			err = f.s.cfg.Store.Changes.Follow(ctx, id, after, f.tell)
+			err = f.report(ctx, id, after)
 		}
 		if ctx.Err() != nil {
 			return
-		}
-		if errors.Is(err, kv.ErrNoSuchStore) {
-			f.s.opened.Delete(f.db)
 		}
 		f.s.cfg.Logger.Debug("restarting a feed of changes for Redis clients", "bucket", f.bucket, "because", err)
 		f.restart()
@@ -153,6 +151,39 @@ func (f *feed) run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// report passes on the changes of a bucket and of those that replace it, and returns why it cannot continue.
+func (f *feed) report(ctx context.Context, handle uint64, after []coordinator.WatchPart) error {
+	changes := f.s.cfg.Store.Changes
+	for {
+		if after != nil && bucketid.Generation(handle) > bucketid.FirstGeneration { // its pairs have come without events
+			f.mu.Lock()
+			f.dropCaches()
+			f.mu.Unlock()
+		}
+		err := changes.Follow(ctx, handle, after, f.tell)
+		if !errors.Is(err, kv.ErrNoSuchStore) {
+			return err
+		}
+		// This comes before the lookup, which waits for the switch, so that it usually precedes all writes to the new contents.
+		if after, err = changes.Positions(ctx); err != nil {
+			return err
+		}
+		if handle, err = f.s.names.Follow(ctx, f.bucket, handle); err != nil {
+			return err
+		}
+		if recreated := bucketid.Generation(handle) <= bucketid.FirstGeneration; recreated || !f.isComplete() {
+			f.restart()
+			after = nil
+		}
+	}
+}
+
+func (f *feed) isComplete() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.complete
 }
 
 // find waits until the bucket exists, and returns its id and the positions where its changes begin; nil if it existed

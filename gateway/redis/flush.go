@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/names"
 	"github.com/manykv/manykv/coordinator/scan"
 	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
@@ -51,7 +52,7 @@ func flushAll(c *conn, args [][]byte) error {
 		case errors.Is(err, kv.ErrAccessDenied):
 			refused = cmp.Or(refused, err)
 		default:
-			return errors.Join(c.s.failure(db, err), err) // the reply, and the class for the audit trail
+			return errors.Join(failure(err), err) // the reply, and the class for the audit trail
 		}
 	}
 	if !cleared {
@@ -62,24 +63,30 @@ func flushAll(c *conn, args [][]byte) error {
 
 // clear deletes the keys of a database, one page at a time. Keys that are set meanwhile may remain.
 func (c *conn) clear(db int) error {
-	for walk := scan.NewWalk(c.s.lister(db), coordinator.Filter{}, 0, 0); !walk.Done(); {
+	return c.s.inBucket(c.ctx, db, c.clearBucket)
+}
+
+func (c *conn) clearBucket(bucket uint64) error {
+	begun := false
+	for walk := scan.NewWalk(c.s.lister(bucket), coordinator.Filter{}, 0, 0); !walk.Done(); {
 		page, err := walk.Next(c.s.ctx)
 		if err == nil && len(page.Keys) > 0 {
-			err = c.removePage(db, page.Keys)
+			err = c.removePage(bucket, page.Keys)
+		}
+		if begun && names.Refused(err) { // it must not also clear the new contents
+			return errors.Join(failure(err), kv.ErrConflict) // as in flushAll
 		}
 		if err != nil {
 			return err
 		}
+		begun = begun || len(page.Keys) > 0
 	}
 	return nil
 }
 
-func (c *conn) removePage(db int, keys []string) error {
+func (c *conn) removePage(bucket uint64, keys []string) error {
 	ctx, cancel := c.context()
 	defer cancel()
-	bucket, err := c.s.bucket(ctx, db)
-	if err == nil {
-		_, err = c.s.cfg.Store.Write.Remove(ctx, bucket, keys)
-	}
+	_, err := c.s.cfg.Store.Write.Remove(ctx, bucket, keys)
 	return err
 }

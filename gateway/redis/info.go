@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/names"
 	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/wait"
@@ -146,16 +147,18 @@ func keyspaceFields(c *conn) []field {
 	}
 	all := make([]field, len(dbs))
 	wait.EachLimited(len(dbs), countsAtOnce, func(i int) {
-		if bucket, err := c.s.openBucket(ctx, dbs[i]); err == nil {
-			all[i] = field{fmt.Sprintf("db%d", dbs[i]), c.estimate(bucket)}
-		}
+		_ = c.s.inBucket(ctx, dbs[i], func(bucket uint64) error { // a database that cannot be read is left out
+			keys, err := c.estimate(bucket)
+			all[i] = field{fmt.Sprintf("db%d", dbs[i]), keys}
+			return err
+		})
 	})
 	return slices.DeleteFunc(all, func(f field) bool { return f.value == nil || f.value == "" })
 }
 
 // estimate describes approximately how many keys a bucket has, and how many of them expire. It returns "" if the
 // bucket is empty or cannot be read. Hashes are uniform, so a part of their range is a fair sample.
-func (c *conn) estimate(bucket uint64) string {
+func (c *conn) estimate(bucket uint64) (_ string, refusal error) {
 	ctx, cancel := context.WithTimeout(c.s.ctx, countTime)
 	defer cancel()
 	filter := coordinator.Filter{Count: true, Expiring: true}
@@ -166,6 +169,9 @@ func (c *conn) estimate(bucket uint64) string {
 		if errors.Is(err, kv.ErrInvalid) && filter.Expiring { // a node with an older version
 			filter.Expiring = false
 			continue
+		}
+		if names.Refused(err) {
+			return "", err
 		}
 		if err != nil {
 			break
@@ -183,9 +189,9 @@ func (c *conn) estimate(bucket uint64) string {
 	}
 	switch {
 	case found.Count == 0:
-		return ""
+		return "", nil
 	case !filter.Expiring:
-		return fmt.Sprintf("keys=%.0f", float64(found.Count)/share)
+		return fmt.Sprintf("keys=%.0f", float64(found.Count)/share), nil
 	}
-	return fmt.Sprintf("keys=%.0f,expires=%.0f,avg_ttl=%d", float64(found.Count)/share, float64(found.Expiring)/share, found.TTLs/uint64(max(found.Expiring, 1)))
+	return fmt.Sprintf("keys=%.0f,expires=%.0f,avg_ttl=%d", float64(found.Count)/share, float64(found.Expiring)/share, found.TTLs/uint64(max(found.Expiring, 1))), nil
 }

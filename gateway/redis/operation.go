@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/names"
 	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/sharding"
@@ -112,7 +113,8 @@ func (o *operation) needs() (detail coordinator.Detail) {
 	return detail
 }
 
-func (o *operation) finish(err error) { o.done, o.err = true, err }
+// finish records the result. If the handle was refused, the operation stays undone: see pipeline.follow.
+func (o *operation) finish(err error) { o.done, o.err = err == nil || !names.Refused(err), err }
 
 // act executes operations, and keeps their replies in out. pairs has the pairs of their keys. It stops at an error
 // of meter, which counts the values that they build, and may be nil.

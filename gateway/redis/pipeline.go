@@ -46,6 +46,7 @@ type window struct {
 	executed     int  // number of steps so far
 	cached       bool // the client may cache some of the replies
 	bulkDeletion bool // it has more than maxOrderedDeletes
+	refused      bool // the handle was refused, so nothing runs until follow has replaced it
 
 	bucket uint64       // 0 until open has succeeded
 	kept   atomic.Int64 // bytes of values that wait for a commit or for their turn to be sent
@@ -140,7 +141,7 @@ func (p *pipeline) aside(answer func()) {
 // open finds the bucket of the connection's database.
 func (p *pipeline) open() (err error) {
 	if p.bucket == 0 {
-		p.bucket, err = p.c.bucket()
+		p.bucket, err = p.c.s.bucket(p.c.ctx, p.c.db)
 	}
 	return err
 }
@@ -154,10 +155,19 @@ func (p *pipeline) execute() {
 		return
 	}
 	defer p.reset()
+	p.attempt(nil)
+	for p.refused && p.c.broken == nil {
+		p.refused = false
+		p.attempt(p.follow())
+	}
+	p.reply()
+}
+
+// attempt executes the remaining operations until the handle is refused. If err is set, they fail with it instead.
+func (p *pipeline) attempt(err error) {
 	ops := make([]*operation, 0, len(p.ops))
 	old := p.c.s.cfg.Store.OldFormat
 	separate := old != nil && old() // combined commands are committed as changes
-	var err error
 	for i := range p.ops {
 		o := &p.ops[i]
 		if !o.done && (len(o.keys) > 0 || o.script != nil) && err == nil {
@@ -169,21 +179,20 @@ func (p *pipeline) execute() {
 			act([]*operation{o}, nil, &resp.Writer{V3: p.c.out.V3}, nil)
 			o.finish(nil)
 		case err != nil:
-			o.finish(err)
+			o.done, o.err = true, err // even a refusal is final here
 		default:
 			o.solo = o.solo || separate || p.c.watch.awaits(o.keys) // only the path of reads tells the watch what it finds
 			o.classify(p.bucket)
 			ops = append(ops, o)
 		}
 	}
-	p.remember()
+	p.remember() // in each attempt, because the feed forgets all keys when the bucket is replaced
 	p.run(ops)
-	p.reply()
 }
 
 // run executes operations. A script that cannot share a step runs after those before it, and before the others.
 func (p *pipeline) run(ops []*operation) {
-	for len(ops) > 0 && p.c.broken == nil {
+	for len(ops) > 0 && p.c.broken == nil && !p.refused {
 		n := slices.IndexFunc(ops, func(o *operation) bool { return o.script != nil && (o.solo || len(ops) == 1) })
 		switch {
 		case n < 0:
@@ -194,6 +203,7 @@ func (p *pipeline) run(ops []*operation) {
 		default:
 			n = 1
 			p.runScript(ops[0])
+			p.refused = isRefused(ops[0])
 		}
 		ops = ops[n:]
 	}
@@ -201,7 +211,7 @@ func (p *pipeline) run(ops []*operation) {
 
 // runSteps plans and executes operations. A step leaves some of them undone if together they are too large or meet
 // a conflict, or if a script does more than planned. Then the remaining ones run in halves. A single operation always
-// gets a result.
+// gets a result, unless the handle is refused.
 func (p *pipeline) runSteps(ops []*operation) {
 	for _, planned := range p.steps(ops) {
 		p.executed++
@@ -217,6 +227,10 @@ func (p *pipeline) runSteps(ops []*operation) {
 		s := step{pipeline: p, single: len(ops) == 1}
 		s.execute(planned)
 		if slices.ContainsFunc(planned, isUndone) {
+			p.refused = slices.ContainsFunc(planned, isRefused)
+			if p.refused {
+				return
+			}
 			rest := slices.DeleteFunc(slices.Clone(ops), func(o *operation) bool { return o.done })
 			p.noteDeletes(rest) // scripts may have turned out to delete
 			p.run(rest[:len(rest)/2])

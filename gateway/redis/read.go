@@ -29,7 +29,7 @@ type round struct {
 }
 
 // read answers reads in order, and then loads the pairs of a bulk, which may be nil. It returns false if they don't
-// fit into memory together.
+// fit into memory together, or the handle was refused.
 func (s *step) read(ops []*operation, b *bulk) bool {
 	wants := b != nil && len(b.wanted) > 0
 	var previous *round
@@ -42,8 +42,8 @@ func (s *step) read(ops []*operation, b *bulk) bool {
 		if err != nil {
 			return s.single && s.readLarge(some[0], err)
 		}
-		answered, inOrder, fits := s.answer(some, r)
-		if !fits {
+		answered, inOrder, proceed := s.answer(some, r)
+		if !proceed {
 			return false
 		}
 		if with != nil && inOrder {
@@ -198,14 +198,17 @@ func (r *round) give(wanted []*values.Pair) {
 }
 
 // answer answers operations from a round for as long as that keeps them in order, and returns their number. inOrder is
-// false if what follows needs another round, and fits is false if there is no memory for the next reply.
-func (s *step) answer(ops []*operation, r *round) (answered int, inOrder, fits bool) {
+// false if what follows needs another round, and proceed is false if there is no memory for the next reply, or the handle was refused.
+func (s *step) answer(ops []*operation, r *round) (answered int, inOrder, proceed bool) {
 	uses := r.uses
 	for _, o := range ops { // all at once, because another round would wait for their shards again
 		for _, p := range uses[:len(o.keys)] {
 			if p.ReadErr != nil {
 				o.finish(p.ReadErr)
 			}
+		}
+		if isRefused(o) { // it will see the new contents, so later reads must not see the old
+			return 0, false, false
 		}
 		uses = uses[len(o.keys):]
 	}

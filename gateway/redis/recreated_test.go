@@ -37,7 +37,7 @@ func TestWatchNoticesANewBucket(t *testing.T) {
 	w := dial(t, addr)
 	w.expect("set a 1\r\nwatch a\r\n", "+OK", "+OK")
 	s.recreated.Add(1)
-	dial(t, addr).expect("get a\r\n", "-TRYAGAIN the database's bucket was deleted; the next write creates it again")
+	dial(t, addr).expect("get a\r\n", "$1\r\n1")
 	w.expect("multi\r\nset a 2\r\nexec\r\n", "+OK", "+QUEUED", "*-1")
 	w.expect("watch a\r\nmulti\r\nset a 2\r\nexec\r\n", "+OK", "+OK", "+QUEUED", "*1\r\n+OK")
 }

@@ -16,17 +16,17 @@ import (
 )
 
 var searchCommands = []command{
-	{name: "scan", arity: -2, stores: true, alone: true, run: scanKeys, summary: "Returns a page of keys, and the cursor of the next one."},
-	{name: "keys", arity: 2, stores: true, alone: true, run: listKeys, summary: "Returns all keys that match a pattern."},
-	{name: "dbsize", arity: 1, stores: true, alone: true, run: countKeys, summary: "Returns the number of keys."},
-	{name: "randomkey", arity: 1, stores: true, alone: true, run: randomKey, summary: "Returns a random key."},
+	{name: "scan", arity: -2, stores: true, alone: true, run: following(scanKeys), summary: "Returns a page of keys, and the cursor of the next one."},
+	{name: "keys", arity: 2, stores: true, alone: true, run: following(listKeys), summary: "Returns all keys that match a pattern."},
+	{name: "dbsize", arity: 1, stores: true, alone: true, run: following(countKeys), summary: "Returns the number of keys."},
+	{name: "randomkey", arity: 1, stores: true, alone: true, run: following(randomKey), summary: "Returns a random key."},
 	{name: "flushdb", arity: -1, stores: true, writes: true, alone: true, run: thenOK(flushDatabase), summary: "Deletes all keys, not atomically."},
 	{name: "flushall", arity: -1, writes: true, alone: true, run: thenOK(flushAll), summary: "Deletes the keys of all databases that the client may write."},
 }
 
 // scanKeys returns a page of keys, and the cursor of the next one. COUNT is a hint, because a page with fewer than a
 // thousand keys costs as much as one with a thousand.
-func scanKeys(c *conn, args [][]byte) error {
+func scanKeys(c *conn, bucket uint64, args [][]byte) error {
 	cursor, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if err != nil {
 		return values.ErrCursor
@@ -35,13 +35,9 @@ func scanKeys(c *conn, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	bucket, err := c.bucket()
-	if err != nil {
-		return err
-	}
-	found, next, err := c.scanPage(hashIn(bucket, cursor), o)
+	found, next, err := c.scanPage(bucket, hashIn(bucket, cursor), o)
 	if err == nil && o.Type != nil {
-		found, err = c.withType(found, values.Lower(o.Type))
+		found, err = c.withType(bucket, found, values.Lower(o.Type))
 	}
 	if err == nil {
 		c.out.Value([]any{strconv.FormatUint(cursorIn(bucket, next), 10), found})
@@ -51,27 +47,23 @@ func scanKeys(c *conn, args [][]byte) error {
 
 // scanPage returns a page of SCAN, and the hash at which to resume. A cursor cannot hold a key, so the index of an
 // ordered bucket is searched in key order only if the first page can be the last.
-func (c *conn) scanPage(from uint64, o values.ScanOptions) (found [][]byte, next uint64, err error) {
+func (c *conn) scanPage(bucket, from uint64, o values.ScanOptions) (found [][]byte, next uint64, err error) {
 	if name := values.Lower(o.Type); o.Type != nil && name != kv.TypeString.String() && name != kv.TypeHash.String() {
 		return nil, 0, nil
 	}
 	if from == 0 {
-		found, whole, err := c.searchIndex(o.Pattern, max(o.Count, coordinator.PageKeys))
+		found, whole, err := c.searchIndex(bucket, o.Pattern, max(o.Count, coordinator.PageKeys))
 		if whole || err != nil && !errors.Is(err, errTooManyKeys) {
 			return found, 0, err
 		}
 	}
-	return c.search(from, o.Pattern, o.Count)
+	return c.search(bucket, from, o.Pattern, o.Count)
 }
 
 // withType returns the keys whose values have a type.
-func (c *conn) withType(keys [][]byte, name string) (kept [][]byte, err error) {
+func (c *conn) withType(bucket uint64, keys [][]byte, name string) (kept [][]byte, err error) {
 	ctx, cancel := c.context()
 	defer cancel()
-	bucket, err := c.s.bucket(ctx, c.db)
-	if err != nil {
-		return nil, err
-	}
 	stored := c.s.appendKeys(nil, keys, 1)
 	for from, to := range c.s.batches(len(stored), func(i int) int { return len(stored[i]) }) {
 		states, err := c.s.cfg.Store.Read.States(ctx, bucket, stored[from:to], coordinator.WithVersion)
@@ -93,11 +85,11 @@ const scanTime = 100 * time.Millisecond
 
 // search returns about count matching keys, starting at a hash, and the hash at which to resume: 0 at the end,
 // otherwise one with a greater cursor.
-func (c *conn) search(from uint64, pattern []byte, count int) (found [][]byte, next uint64, err error) {
+func (c *conn) search(bucket, from uint64, pattern []byte, count int) (found [][]byte, next uint64, err error) {
 	filter := coordinator.Filter{Prefix: keyPrefix(values.LiteralPrefix(pattern))}
 	next, size := from, 0
 	for until := time.Now().Add(scanTime); ; {
-		page, err := c.s.lister(c.db)(c.s.ctx, next, filter)
+		page, err := c.s.lister(bucket)(c.s.ctx, next, filter)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -125,14 +117,10 @@ func appendMatches(found [][]byte, size int, pattern []byte, keys []string) ([][
 
 // lister returns the function that requests pages of a database. Each page has its own timeout, so listing a large
 // database may take longer than a command.
-func (s *Server) lister(db int) scan.ListFunc {
+func (s *Server) lister(bucket uint64) scan.ListFunc {
 	return func(ctx context.Context, cursor uint64, f coordinator.Filter) (coordinator.Page, error) {
 		ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 		defer cancel()
-		bucket, err := s.bucket(ctx, db)
-		if err != nil {
-			return coordinator.Page{}, err
-		}
 		return s.cfg.Store.Search.ListFiltered(ctx, bucket, cursor, f)
 	}
 }
@@ -143,13 +131,13 @@ const errSameHash = resp.Error("ERR too large: too many keys have nearly the sam
 // errTooManyKeys: the reply to KEYS would be too large.
 var errTooManyKeys = resp.Error("ERR too large: the answer has more bytes than an answer may have; SCAN returns the keys in pages")
 
-func listKeys(c *conn, args [][]byte) error {
-	all, whole, err := c.searchIndex(args[1], 0)
+func listKeys(c *conn, bucket uint64, args [][]byte) error {
+	all, whole, err := c.searchIndex(bucket, args[1], 0)
 	if err != nil {
 		return err
 	}
 	for cursor, bytes := uint64(0), 0; !whole; whole = cursor == 0 {
-		found, next, err := c.search(cursor, args[1], 1)
+		found, next, err := c.search(bucket, cursor, args[1], 1)
 		if err != nil {
 			return err
 		}
@@ -163,9 +151,9 @@ func listKeys(c *conn, args [][]byte) error {
 	return nil
 }
 
-func countKeys(c *conn, _ [][]byte) error {
+func countKeys(c *conn, bucket uint64, _ [][]byte) error {
 	n := 0
-	for walk := scan.NewWalk(c.s.lister(c.db), coordinator.Filter{Count: true}, 0, 0); !walk.Done(); {
+	for walk := scan.NewWalk(c.s.lister(bucket), coordinator.Filter{Count: true}, 0, 0); !walk.Done(); {
 		page, err := walk.Next(c.s.ctx)
 		if err != nil {
 			return err
@@ -177,9 +165,9 @@ func countKeys(c *conn, _ [][]byte) error {
 }
 
 // randomKey returns a key from the first page after a random hash.
-func randomKey(c *conn, _ [][]byte) error {
+func randomKey(c *conn, bucket uint64, _ [][]byte) error {
 	for _, cursor := range []uint64{rand.Uint64(), 0} {
-		found, _, err := c.search(cursor, nil, 1)
+		found, _, err := c.search(bucket, cursor, nil, 1)
 		if err != nil {
 			return err
 		}
@@ -198,12 +186,12 @@ var errUnindexed = errors.New("the index is incomplete")
 // searchIndex returns all keys that match a pattern, in one pass over the index of an ordered bucket. It returns
 // false if the index cannot help: there is none, the pattern has no prefix, or more than maxKeys keys have that prefix.
 // maxKeys is 0 for no limit. It returns errTooManyKeys if the keys don't fit in a reply.
-func (c *conn) searchIndex(pattern []byte, maxKeys int) (found [][]byte, whole bool, err error) {
+func (c *conn) searchIndex(bucket uint64, pattern []byte, maxKeys int) (found [][]byte, whole bool, err error) {
 	prefix := keyPrefix(values.LiteralPrefix(pattern))
 	if prefix == "" {
 		return nil, false, nil
 	}
-	if ordered, err := scan.IsOrdered(c.s.ctx, c.s.lister(c.db)); err != nil || !ordered {
+	if ordered, err := scan.IsOrdered(c.s.ctx, c.s.lister(bucket)); err != nil || !ordered {
 		return nil, false, err
 	}
 	limit := 0
@@ -212,7 +200,7 @@ func (c *conn) searchIndex(pattern []byte, maxKeys int) (found [][]byte, whole b
 	if maxKeys > 0 {
 		limit = maxKeys + 1
 	}
-	for keys, err := range scan.Range(c.s.ctx, c.s.cfg.Store.Map(), onlyIndexed(c.s.lister(c.db)), kv.Range{Prefix: prefix}, limit) {
+	for keys, err := range scan.Range(c.s.ctx, c.s.cfg.Store.Map(), onlyIndexed(c.s.lister(bucket)), kv.Range{Prefix: prefix}, limit) {
 		examined += len(keys)
 		if errors.Is(err, errUnindexed) || maxKeys > 0 && examined > maxKeys {
 			return nil, false, nil

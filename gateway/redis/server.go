@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/manykv/manykv/coordinator/names"
 	"github.com/manykv/manykv/gateway/admission"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/openfiles"
@@ -32,7 +33,7 @@ type Server struct {
 	budget  *resp.Memory
 	answers *memory.Budget // large values being sent
 	wrong   admission.Guesses
-	opened  sync.Map // bucket ids by database number
+	names   *names.Cache
 	// creating is locked while a bucket is created.
 	creating sync.Mutex
 	turns    *turns // for commands that change pairs after reading them
@@ -74,6 +75,7 @@ func Open(cfg Config, listen net.Listener) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, runID: newRunID(), table: newTable(), listen: listen, began: time.Now(), turns: newTurns(), conns: make(map[*conn]struct{})}
 	s.cfg.Store, s.feeds.by = s.lazy(cfg.Store), make(map[int]*feed)
+	s.names = &names.Cache{Open: s.lookUp, HasGenerations: cfg.Store.HasGenerations, Timeout: cfg.Timeout}
 	s.budget, s.refusals.Interval = resp.NewMemory(cfg.CommandBytes, cfg.LoneCommandBytes), refusalsEvery
 	s.slowScripts.Interval, s.bulkDeletions.Interval = refusalsEvery, refusalsEvery
 	s.refusedClients.Interval = refusalsEvery

@@ -13,7 +13,7 @@ var transactionCommands = []command{
 	{name: "multi", arity: 1, atOnce: true, local: true, run: thenOK(multi), summary: "Begins a transaction."},
 	{name: "exec", arity: 1, atOnce: true, run: execute, summary: "Runs the commands since MULTI atomically."},
 	{name: "discard", arity: 1, atOnce: true, run: thenOK(discard), summary: "Discards the commands since MULTI."},
-	{name: "watch", arity: -2, keys: allKeys, atOnce: true, run: thenOK(watchKeys), summary: "Makes the next EXEC fail if one of the keys changes."},
+	{name: "watch", arity: -2, keys: allKeys, atOnce: true, run: thenOK(following(watchKeys)), summary: "Makes the next EXEC fail if one of the keys changes."},
 	{name: "unwatch", arity: 1, run: thenOK(unwatch), summary: "Forgets the watched keys."},
 }
 
@@ -147,16 +147,12 @@ func unwatch(c *conn, _ [][]byte) error {
 	return nil
 }
 
-func watchKeys(c *conn, args [][]byte) error {
+func watchKeys(c *conn, bucket uint64, args [][]byte) error {
 	if c.multi != nil {
 		return resp.Error("ERR WATCH inside MULTI is not allowed")
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	bucket, err := c.s.bucket(ctx, c.db)
-	if err != nil {
-		return err
-	}
 	keys, _ := distinct(c.s.appendKeys(nil, args[1:], 1))
 	versions, err := c.s.cfg.Store.State.Versions(ctx, bucket, keys)
 	if err != nil {
@@ -237,8 +233,7 @@ func (p *pipeline) place(o operation, watched *watchedKeys) error {
 		if w.db != p.c.db {
 			return errDatabases
 		}
-		// If the bucket was deleted and created again, the key may have the same version with another value.
-		watched.changed = watched.changed || w.version != 0 && w.bucket != p.bucket
+		watched.changed = watched.changed || w.replacedBy(p.bucket)
 		o.keys = append(o.keys, w.key)
 	}
 	switch {

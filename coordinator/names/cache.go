@@ -1,0 +1,118 @@
+package names
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/kv"
+)
+
+// maxCached limits the names in a Cache to a few MiB.
+const maxCached = 10_000
+
+// Cache has the Refs of a gateway, whose clients name a bucket in each request. It always follows a name, even
+// to a bucket that was created after a deletion. Its entries need no expiry, because shards refuse outdated handles.
+// It is safe for concurrent use.
+type Cache struct {
+	// Open looks a name up linearizably.
+	Open func(ctx context.Context, name string) (handle uint64, err error)
+	// HasGenerations is as for NewRef. It may be nil.
+	HasGenerations func() bool
+	// Timeout limits each lookup, also within a call that may take longer.
+	Timeout time.Duration
+
+	refs  sync.Map     // *Ref by name; missing buckets have no entry
+	added atomic.Int64 // additions to refs since it was last cleared
+}
+
+// Known returns the cached handle for a name, if there is one.
+func (c *Cache) Known(name string) (handle uint64, ok bool) {
+	if r, ok := c.refs.Load(name); ok {
+		return r.(*Ref).Handle(), true
+	}
+	return 0, false
+}
+
+// Handle returns the cached handle for a name, or looks it up.
+func (c *Cache) Handle(ctx context.Context, name string) (uint64, error) {
+	r, err := c.ref(ctx, name)
+	if err != nil {
+		return 0, err
+	}
+	return r.Handle(), nil
+}
+
+// Follow is Ref.Follow for a handle that the Cache has returned.
+func (c *Cache) Follow(ctx context.Context, name string, refused uint64) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	r, err := c.ref(ctx, name)
+	if err != nil {
+		return 0, err
+	}
+	return r.Follow(ctx, refused)
+}
+
+// Do is Ref.Do for a name.
+func (c *Cache) Do(ctx context.Context, name string, call func(handle uint64) error) error {
+	r, err := c.ref(ctx, name)
+	if err != nil {
+		return err
+	}
+	return r.Do(ctx, call)
+}
+
+// Explain returns the error for a write that had to use a certain handle, and so cannot be repeated. If the handle was
+// refused and the name has other contents, the cause becomes ErrInterrupted.
+func (c *Cache) Explain(ctx context.Context, name string, handle uint64, failure error) error {
+	if !errors.Is(failure, kv.ErrNoSuchStore) || errors.Is(failure, kv.ErrUnknown) {
+		return failure
+	}
+	switch current, err := c.resolve(ctx, name); { // the handle may be newer than the cached one
+	case err != nil:
+		return withCause(failure, err)
+	case bucketid.Stable(current) != bucketid.Stable(handle):
+		return withCause(failure, ErrInterrupted)
+	}
+	return failure
+}
+
+// Forget removes the cached handle for a name.
+func (c *Cache) Forget(name string) { c.refs.Delete(name) }
+
+// Refused reports whether a call failed because of its handle and had no effect, so that it may be repeated with another.
+func Refused(err error) bool {
+	return errors.Is(err, kv.ErrNoSuchStore) && !errors.Is(err, kv.ErrUnknown) && !tookEffect(err)
+}
+
+func (c *Cache) ref(ctx context.Context, name string) (*Ref, error) {
+	if r, ok := c.refs.Load(name); ok {
+		return r.(*Ref), nil
+	}
+	handle, err := c.resolve(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if c.added.Add(1) > maxCached {
+		c.refs.Clear()
+		c.added.Store(1)
+	}
+	resolve := func(ctx context.Context) (uint64, error) { return c.resolve(ctx, name) }
+	hasGenerations := func() bool { return c.HasGenerations != nil && c.HasGenerations() }
+	r, _ := c.refs.LoadOrStore(name, NewRef(handle, resolve, hasGenerations))
+	return r.(*Ref), nil
+}
+
+func (c *Cache) resolve(ctx context.Context, name string) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	handle, err := c.Open(ctx, name)
+	if errors.Is(err, kv.ErrNoSuchStore) {
+		c.Forget(name)
+	}
+	return handle, err
+}
