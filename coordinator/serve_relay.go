@@ -235,7 +235,7 @@ func shareOut(op wire.Op, p *wire.Part, shards []sharding.Group) ([]*part, error
 			for earlier := range w.Origin.Entry {
 				o := w.Origin
 				o.Entry = earlier
-				lane.commands = append(lane.commands, &command{bytes: kv.AppendSet(nil, o, w.Handle, nil)})
+				lane.commands = append(lane.commands, &command{bytes: kv.AppendSet(nil, o, w.Bucket, nil)})
 			}
 		}
 		lane.commands = append(lane.commands, &command{bytes: bytes, positions: slices.Repeat([]int{n}, w.Count)})

@@ -58,8 +58,8 @@ func (r *run) disturbances() (all []check.Disturbance) {
 
 // checkFinalState makes each task check all of its data again, through each route.
 func (r *run) checkFinalState(ctx context.Context) {
-	const finalTime = 2 * time.Minute
-	ctx, cancel := context.WithTimeout(ctx, finalTime)
+	const timePerRoute = 30 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(len(r.cluster.Nodes)+1)*timePerRoute)
 	defer cancel()
 	if r.registers != nil {
 		routes, err := r.routes(ctx, "registers")

@@ -199,10 +199,22 @@ func (r *run) prepare(ctx context.Context) error {
 	return nil
 }
 
+// faultPeriod returns a context that ends after the run's length, but not before the health faults that
+// the run must include. Repairs can take minutes on a slow machine.
+func (r *run) faultPeriod(ctx context.Context) (context.Context, context.CancelFunc) {
+	if len(r.nemesis.Health) == 0 {
+		return context.WithTimeout(ctx, r.cfg.Length)
+	}
+	period, stop := context.WithCancel(ctx)
+	end := time.Now().Add(r.cfg.Length)
+	r.nemesis.HealthDone = sync.OnceFunc(func() { time.AfterFunc(time.Until(end), stop) })
+	return period, stop
+}
+
 // load runs the tasks and the nemesis.
 func (r *run) load(ctx context.Context) error {
 	given := ctx
-	faulty, stop := context.WithTimeout(ctx, r.cfg.Length)
+	faulty, stop := r.faultPeriod(ctx)
 	defer stop()
 	running, stopTasks := context.WithCancel(context.Background()) // ends when all faults are undone
 	ctx, giveUp := context.WithCancelCause(ctx)

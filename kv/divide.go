@@ -60,7 +60,7 @@ func Placeholder(command []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return AppendSet(nil, w.Origin, w.Handle, nil), nil
+	return AppendSet(nil, w.Origin, w.Bucket, nil), nil
 }
 
 // Cancellation returns a command that settles the outcome of another one on a shard without room. Both have the same
@@ -78,7 +78,7 @@ func Cancellation(command []byte) ([]byte, error) {
 	for key, _, ok := w.Next(); ok; key, _, ok = w.Next() {
 		keys = append(keys, string(key))
 	}
-	return AppendCancel(nil, w.Origin, w.Handle, keys), w.Err()
+	return AppendCancel(nil, w.Origin, w.Bucket, keys), w.Err()
 }
 
 // SameCall reports whether two commands of clients belong to the same call.

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"time"
 	"unicode/utf8"
-
-	"github.com/manykv/manykv/internal/bucketid"
 )
 
 // Write is a decoded command of a client: package fsm applies it, and nodes check it before they
@@ -14,7 +12,6 @@ type Write struct {
 	Kind    Kind
 	Origin  Origin
 	Bucket  uint64
-	Handle  uint64 // Bucket as the client has sent it, with the generation of its name
 	Count   int    // number of keys
 	Delta   int64  // the amount that an increment adds
 	Version uint64 // the version that a swap, or a last command that swaps, expects
@@ -45,9 +42,8 @@ func DecodeWrite(command []byte) (Write, error) {
 	w := Write{
 		Kind:   kind,
 		Origin: Origin{Client: d.U64(), Seq: d.U64(), Acked: d.U64(), Entry: d.U32()},
-		Handle: d.U64(), Count: 1, d: d,
+		Bucket: d.U64(), Count: 1, d: d,
 	}
-	w.Bucket = bucketid.Of(w.Handle)
 	switch kind {
 	case KindSet:
 		w.Count = d.Count(2)

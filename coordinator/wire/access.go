@@ -37,8 +37,8 @@ func RequestBuckets(dst []uint64, method byte, request []byte) (Op, []uint64, er
 	}
 	for i := range q.Parts {
 		for _, c := range q.Parts[i].Commands {
-			if w, err := kv.DecodeWrite(c); err == nil && !slices.Contains(dst, w.Handle) {
-				dst = append(dst, w.Handle)
+			if w, err := kv.DecodeWrite(c); err == nil && !slices.Contains(dst, w.Bucket) {
+				dst = append(dst, w.Bucket)
 			}
 		}
 	}

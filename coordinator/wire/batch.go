@@ -90,7 +90,7 @@ func DecodeBatchRequest(b []byte) (*BatchRequest, error) {
 // decodeCommand reads pairs that expire, an increment or changes from a command.
 func (r *BatchRequest) decodeCommand(d *kv.Decoder) {
 	w, err := kv.DecodeWrite(d.Bytes())
-	if err == nil && (!r.Op.Carries(&w) || w.OfPiece() || w.Handle != r.Bucket || w.Count > maxItems) {
+	if err == nil && (!r.Op.Carries(&w) || w.OfPiece() || w.Bucket != r.Bucket || w.Count > maxItems) {
 		err = fmt.Errorf("%w: a command of kind %d on bucket %d with %d keys", kv.ErrMalformed, w.Kind, w.Bucket, w.Count)
 	}
 	for err == nil {

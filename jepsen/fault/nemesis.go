@@ -68,6 +68,8 @@ type Nemesis struct {
 	First string
 	// FirstDone, if not nil, is called after it.
 	FirstDone func()
+	// HealthDone, if not nil, is called after each round once every kind in Health has had its turn.
+	HealthDone func()
 
 	possible []kind
 	owed     []kind          // kinds that come before random ones, so that short runs have them too
@@ -111,6 +113,9 @@ func (n *Nemesis) Run(ctx context.Context) ([]Record, error) {
 		}
 		if round == 0 && n.FirstDone != nil {
 			n.FirstDone()
+		}
+		if n.HealthDone != nil && n.Upgrade == nil && !slices.ContainsFunc(n.owed, func(k kind) bool { return TestsHealth(k.name) }) {
+			n.HealthDone()
 		}
 		if err != nil {
 			return n.faults, err
