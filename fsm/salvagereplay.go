@@ -57,7 +57,7 @@ func (r *Replay) LeftOut(slots sharding.Range) (writes uint64) {
 // intercept leaves out a command whose outcome depends on a lost pair, and reports whether it did.
 // c is the command's call, or nil.
 func (r *Replay) intercept(d *Data, b *rowBatch, e *Entry, c *call) (bool, error) {
-	w, err := kv.DecodeWrite(e.Command)
+	w, err := decodeWrite(e.Command)
 	if err != nil { // cannot happen: check has decoded it
 		return false, err
 	}
@@ -98,7 +98,7 @@ func (r *Replay) isLost(d *Data, b *rowBatch, at []byte) (bool, error) {
 
 // removeWritten removes the pairs that a command may write.
 func (r *Replay) removeWritten(d *Data, b *rowBatch, e *Entry) error {
-	w, err := kv.DecodeWrite(e.Command)
+	w, err := decodeWrite(e.Command)
 	if err != nil || w.Bucket == 0 || w.Kind == kv.KindPiece || w.Kind == kv.KindCancel {
 		return err
 	}

@@ -139,7 +139,8 @@ func TestEmptyStream(t *testing.T) {
 // TestRestoreWakesWaiters, even when it moves the shard to an earlier position.
 func TestRestoreWakesWaiters(t *testing.T) {
 	from := filled(t, openMem(t), 1)
-	s := openMem(t)
+	var log strings.Builder
+	s := openWith(t, vfs.NewMem(), Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	d := leading(t, s, 1)
 	done := make(chan error, 1)
 	go func() { done <- d.Wait(context.Background(), 4) }()
@@ -148,13 +149,12 @@ func TestRestoreWakesWaiters(t *testing.T) {
 		t.Error(err)
 	}
 	back := streamed(t, leading(t, openMem(t), 1))
-	var log strings.Builder
-	s.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	install(t, s, 1, back)
 	if d.Position().Index != 1 || look(t, d, 2, "small")[0] != "-" {
 		t.Errorf("taken back to %+v", d.Position())
 	}
-	if !strings.Contains(log.String(), "to an earlier position") {
+	closeStore(t, s) // so that nothing writes to the log
+	if strings.Count(log.String(), "to an earlier position") != 1 {
 		t.Errorf("the log says %q", log.String())
 	}
 }

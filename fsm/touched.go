@@ -56,7 +56,7 @@ func touchedKeys(commands [][]byte) (onlyRead, rewritten map[uint64][]string) {
 		if kind := kv.KindOf(command); kind != kv.KindChange && kind != kv.KindSwapMany && !kind.Increments() {
 			continue
 		}
-		w, err := kv.DecodeWrite(command)
+		w, err := decodeWrite(command)
 		if err != nil {
 			continue // applying it reads nothing
 		}
@@ -114,7 +114,7 @@ func (d *Data) measure(ctx context.Context, bucket uint64, keys []string, total 
 // ShrinksHashes reports whether a command only replaces hashes of a known version with smaller ones, as the deletion
 // of fields does.
 func (d *Data) ShrinksHashes(ctx context.Context, command []byte) bool {
-	w, err := kv.DecodeWrite(command)
+	w, err := decodeWrite(command)
 	if err != nil || w.Kind != kv.KindChange {
 		return false
 	}

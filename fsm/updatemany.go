@@ -56,7 +56,7 @@ func (d *Data) updateMany(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 
 // keysOfCommand returns the keys of a client's command.
 func keysOfCommand(command []byte) ([]string, error) {
-	w, err := kv.DecodeWrite(command)
+	w, err := decodeWrite(command)
 	if err != nil {
 		return nil, err
 	}

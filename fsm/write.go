@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -131,7 +132,8 @@ func (s *session) callFor(o *kv.Origin) (*call, Result) {
 
 // check decodes a client's command to its end and returns an error if it must not be applied.
 func (d *Data) check(w *kv.Write) error {
-	if w.Bucket == 0 {
+	id := bucketid.Of(w.Bucket)
+	if id == 0 {
 		return fmt.Errorf("%w: a write to bucket 0, want 1 or more", kv.ErrInvalid)
 	}
 	foreign := -1 // the first slot that the shard does not own
@@ -152,15 +154,22 @@ func (d *Data) check(w *kv.Write) error {
 	case foreign >= 0:
 		return d.area.Load().foreign(d.shard, uint16(foreign))
 	default:
-		return cmp.Or(d.exists(w.Bucket), d.nextFences.check(w.Handle))
+		return cmp.Or(d.exists(id), d.nextFences.check(w.Bucket))
 	}
+}
+
+// decodeWrite decodes a client's command, with the bucket's ID in place of the handle that the client has sent.
+func decodeWrite(command []byte) (kv.Write, error) {
+	w, err := kv.DecodeWrite(command)
+	w.Bucket = bucketid.Of(w.Bucket)
+	return w, err
 }
 
 // perform applies a command or refuses it. It decodes the command again from the start: a batch
 // cannot be rolled back, and only the end of the command showed whether it may be applied. Hashing
 // the keys again is cheaper than storing the hashes. Only commands of a session have a call.
 func (d *Data) perform(b *rowBatch, e *Entry, c *call, refusal error) (Result, error) {
-	w, err := kv.DecodeWrite(e.Command)
+	w, err := decodeWrite(e.Command)
 	if err != nil { // cannot happen: check has decoded it
 		return Result{}, err
 	}

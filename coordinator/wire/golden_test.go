@@ -75,6 +75,7 @@ func messages(t testing.TB) []message {
 	}}
 	open := BucketRequest{Op: BucketOpen, Name: "files"}
 	remove := BucketRequest{Op: BucketDelete, Name: "files", ID: 258}
+	switching := BucketRequest{Op: BucketReplace, Name: "a", ID: 258, Source: "b", ReplaceOptions: kv.ReplaceOptions{KeepAs: "c", AllowEmpty: true}}
 	buckets := BucketAnswer{Verdict: Verdict{Status: StatusRefused, Leader: "n1", Code: kv.CodeExists, Detail: "it"}, ID: 258, Names: []string{"a", "bc"}}
 	origin := kv.Origin{Client: 3, Seq: 258, Acked: 255}
 	batch := func(name, bytes string, r *BatchRequest) message {
@@ -134,6 +135,10 @@ func messages(t testing.TB) []message {
 		{
 			"bucket answer", "01 03 02 6e31 02 02 6974 0000000000000102 02 01 61 02 6263",
 			buckets, func() []byte { return buckets.Append(nil) }, decodeBucketAnswer,
+		},
+		{
+			"replace a bucket", "01 0d 01 61 0000000000000102 01 62 01 63 01",
+			switching, func() []byte { return switching.Append(nil) }, decodeBucketRequest,
 		},
 		batch("batch that reads", "01 01 0000000000000007 02 01 61 00", &BatchRequest{Op: OpGet, Bucket: 7, Keys: []string{"a", ""}}),
 		batch("batch that lists", "01 07 0000000000000007 0000000000000102", &BatchRequest{Op: OpList, Bucket: 7, Cursor: 258}),

@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/bytesize"
 	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
@@ -205,7 +206,7 @@ func (c *Controller) CheckQuota(commands [][]byte, shrinks func(command []byte) 
 	full := c.currentNotice().Full
 	for _, command := range commands {
 		w, err := kv.DecodeWrite(command)
-		if s, isFull := full[w.Bucket]; err == nil && isFull && kv.AddsData(command) && !shrinks(command) {
+		if s, isFull := full[bucketid.Of(w.Bucket)]; err == nil && isFull && kv.AddsData(command) && !shrinks(command) {
 			return kv.QuotaError(s.Name, bytesize.Rough(s.Bytes), bytesize.Rough(s.Quota))
 		}
 	}

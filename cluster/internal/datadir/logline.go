@@ -10,6 +10,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -118,7 +119,7 @@ func newLogLine(e *raft.Log, values bool) *LogLine {
 // describe sets the fields that describe a write, except its keys.
 func (line *LogLine) describe(w *kv.Write) {
 	line.Origin = &originLine{w.Origin.Client, w.Origin.Seq, w.Origin.Acked, w.Origin.Entry}
-	line.Bucket = &w.Bucket
+	line.Bucket = new(bucketid.Of(w.Bucket))
 	switch w.Kind {
 	case kv.KindIncrement, kv.KindIncrementFor:
 		line.Delta = &w.Delta

@@ -7,6 +7,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/fault"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -120,7 +121,7 @@ func (s *Server) checkCommands(op wire.Op, commands [][]byte) (keys int, err err
 		case err != nil:
 		case !op.Carries(&w) || w.Bucket == 0:
 			err = fmt.Errorf("%w: command kind %d on bucket %d in a request to %s", kv.ErrInvalid, w.Kind, w.Bucket, op)
-		case w.Handle != w.Bucket && s.mayHaveOlderNodes(kv.SwitchVersion): // they would take the handle for another bucket
+		case bucketid.Generation(w.Bucket) != 0 && s.mayHaveOlderNodes(kv.SwitchVersion): // they would take the handle for another bucket
 			err = s.requireFormat(op, kv.SwitchVersion)
 		case op.HasKeyResults() && s.cfg.Supports(kv.KeyResultsVersion) != nil: // also for the pieces of a large value
 			err = s.requireFormat(op, kv.KeyResultsVersion)

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -70,7 +71,7 @@ func (s *Shard) leaveOut(entry []byte) (buckets []uint64) {
 		if err != nil || w.Kind == kv.KindCancel {
 			continue
 		}
-		buckets = append(buckets, w.Bucket)
+		buckets = append(buckets, bucketid.Of(w.Bucket))
 		for key, _, ok := w.Next(); ok && len(s.LeftOutKeys) < maxLeftOutKeys; key, _, ok = w.Next() {
 			if !slices.Contains(s.LeftOutKeys, string(key)) {
 				s.LeftOutKeys = append(s.LeftOutKeys, string(key))
