@@ -4,11 +4,15 @@ import (
 	"context"
 	"time"
 
+	"github.com/manykv/manykv/coordinator/names"
 	"github.com/manykv/manykv/kv"
 )
 
 // Bucket is a namespace of keys. It is safe for concurrent use and stays valid until its Client is
 // closed, or its cluster is replaced (ErrClusterReplaced).
+//
+// It follows Client.ReplaceBucket: each call uses either the old contents or the new (see ErrBucketReplaced).
+// Once the bucket is deleted or renamed, calls fail with kv.ErrNoSuchStore, even if another one gets its name.
 //
 // All methods return errors of package kv. Reads are linearizable per key unless Config.Read or
 // Reading selects another level. Keys are UTF-8 of at most 4 KiB and may be empty; Config.Limits
@@ -17,13 +21,14 @@ import (
 // Only Items and Watch tell a hash from a string, and only Change and ChangeMany create one (see
 // kv.Type). Other reads return a hash's encoded value, and other writes but Update replace it with a string.
 type Bucket struct {
-	c     *Client
-	conn  *connection
-	name  string
-	id    uint64
-	level kv.Level
-	reads reads         // a coordinator.Reader at that level (coordinator/read.go), or a Through
-	ttl   time.Duration // TTL of the pairs that it writes; 0: they never expire
+	c      *Client
+	conn   *connection
+	name   string
+	ref    *names.Ref // the current handle, which all copies of the Bucket share (follow.go)
+	pinned uint64     // the only handle that this copy uses; 0 if it follows ref
+	level  kv.Level
+	reads  reads         // a coordinator.Reader at that level (coordinator/read.go), or a Through
+	ttl    time.Duration // TTL of the pairs that it writes; 0: they never expire
 }
 
 // Name returns the bucket's name.
@@ -51,7 +56,11 @@ func (b *Bucket) Get(ctx context.Context, key string) (value []byte, found bool,
 func (b *Bucket) GetVersion(ctx context.Context, key string) (value []byte, version uint64, found bool, err error) {
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return b.reads.GetVersion(ctx, b.id, key)
+	err = b.do(ctx, func(handle uint64) (err error) {
+		value, version, found, err = b.reads.GetVersion(ctx, handle, key)
+		return err
+	})
+	return value, version, found, err
 }
 
 // Set sets the value of key. The error is a *kv.BatchError with one outcome, or another error if
@@ -76,7 +85,9 @@ func (b *Bucket) Increment(ctx context.Context, key string, delta int64) (int64,
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
 	if b.ttl == 0 || kv.CheckTTL(b.ttl) != nil || b.conn.supports(ctx, kv.IncrementForVersion) {
-		return b.conn.write.IncrementFor(ctx, b.id, key, delta, b.ttl)
+		return withHandle(ctx, b, func(handle uint64) (int64, error) {
+			return b.conn.write.IncrementFor(ctx, handle, key, delta, b.ttl)
+		})
 	}
 	return b.incrementBySwap(ctx, key, delta)
 }
@@ -89,16 +100,18 @@ func (b *Bucket) CompareAndSwap(ctx context.Context, key string, version uint64,
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
 	if b.ttl != 0 {
-		return b.conn.write.Change(ctx, b.id, []kv.Change{{Key: key, Check: true, Version: version, Do: kv.ChangeSet, Value: value, TTL: b.ttl}})
+		return withHandle(ctx, b, func(handle uint64) (uint64, error) {
+			return b.conn.write.Change(ctx, handle, []kv.Change{{Key: key, Check: true, Version: version, Do: kv.ChangeSet, Value: value, TTL: b.ttl}})
+		})
 	}
-	return b.conn.write.CompareAndSwap(ctx, b.id, version, kv.Pair{Key: key, Value: value})
+	return withHandle(ctx, b, func(handle uint64) (uint64, error) {
+		return b.conn.write.CompareAndSwap(ctx, handle, version, kv.Pair{Key: key, Value: value})
+	})
 }
 
 // Exists reports whether key exists, without fetching its value.
 func (b *Bucket) Exists(ctx context.Context, key string) (bool, error) {
-	ctx, cancel := b.c.deadline(ctx)
-	defer cancel()
-	there, err := b.reads.Exists(ctx, b.id, []string{key})
+	there, err := b.ExistsMany(ctx, []string{key})
 	if err != nil {
 		return false, err
 	}
@@ -109,7 +122,9 @@ func (b *Bucket) Exists(ctx context.Context, key string) (bool, error) {
 func (b *Bucket) ExistsMany(ctx context.Context, keys []string) ([]bool, error) {
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return b.reads.Exists(ctx, b.id, keys)
+	return withHandle(ctx, b, func(handle uint64) ([]bool, error) {
+		return b.reads.Exists(ctx, handle, keys)
+	})
 }
 
 // GetMany returns one element for each key, in the order of keys (duplicates included): the pair,
@@ -121,7 +136,9 @@ func (b *Bucket) GetMany(ctx context.Context, keys []string) ([]*kv.Pair, error)
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	pairs, err := b.reads.GetMany(ctx, b.id, keys)
+	pairs, err := withHandle(ctx, b, func(handle uint64) ([]*kv.Pair, error) {
+		return b.reads.GetMany(ctx, handle, keys)
+	})
 	if exceedsLimit(err, len(keys)) && b.c.bulkLimits().CheckKeys(keys) == nil {
 		err = suggestBulk(err, "GetBulk")
 	}
@@ -137,7 +154,11 @@ func (b *Bucket) GetManyAge(ctx context.Context, keys []string) (pairs []*kv.Pai
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	pairs, err = b.conn.reading(b.level, func(a time.Duration) { age = max(age, a) }).GetMany(ctx, b.id, keys)
+	from := b.conn.reading(b.level, func(a time.Duration) { age = max(age, a) })
+	pairs, err = withHandle(ctx, b, func(handle uint64) ([]*kv.Pair, error) {
+		age = 0
+		return from.GetMany(ctx, handle, keys)
+	})
 	return pairs, age, err
 }
 
@@ -151,7 +172,9 @@ func (b *Bucket) SetMany(ctx context.Context, pairs []kv.Pair) error {
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	err := b.conn.write.SetManyFor(ctx, b.id, pairs, b.ttl) // continues in coordinator/write.go
+	err := b.do(ctx, func(handle uint64) error {
+		return b.conn.write.SetManyFor(ctx, handle, pairs, b.ttl) // continues in coordinator/write.go
+	})
 	if exceedsLimit(err, len(pairs)) && b.c.bulkLimits().CheckPairs(pairs) == nil {
 		return suggestBulk(err, "SetBulk")
 	}
@@ -165,7 +188,9 @@ func (b *Bucket) DeleteMany(ctx context.Context, keys []string) error {
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	err := b.conn.write.DeleteMany(ctx, b.id, keys)
+	err := b.do(ctx, func(handle uint64) error {
+		return b.conn.write.DeleteMany(ctx, handle, keys)
+	})
 	if exceedsLimit(err, len(keys)) && b.c.bulkLimits().CheckKeys(keys) == nil {
 		return suggestBulk(err, "DeleteBulk")
 	}
@@ -176,8 +201,11 @@ func (b *Bucket) DeleteMany(ctx context.Context, keys []string) error {
 // hashes. cursor is 0 for the first page; next is the cursor of the next page, or 0 at the end. A
 // page may have fewer keys, but only the last one can be empty. Keys that are set or deleted during
 // the listing may be missing; every other key is listed once. Keys and Pages are easier to use.
+//
+// A cursor from before the bucket was replaced returns ErrBucketReplaced: start again at 0.
 func (b *Bucket) ListKeys(ctx context.Context, cursor uint64) (keys []string, next uint64, err error) {
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return b.reads.List(ctx, b.id, cursor)
+	page, err := readPinned(b, func(b *Bucket) (Page, error) { return b.listPage(ctx, cursor) })
+	return page.Keys, page.Next, err
 }

@@ -19,12 +19,17 @@ const bulkBatchBytes = 4 << 20
 
 // GetBulk is GetMany for any number of keys and any total size. It reads one batch after another,
 // and returns all pairs or an error. If ctx has no deadline, Config.Timeout applies to each batch.
+// If the bucket is replaced meanwhile, it starts over.
 //
 // The whole result must fit in memory. Pairs iterates over a bucket that doesn't.
 func (b *Bucket) GetBulk(ctx context.Context, keys []string) ([]*kv.Pair, error) {
 	if err := cmp.Or(b.c.checkOpen(), b.c.bulkLimits().CheckKeys(keys)); err != nil {
 		return nil, err
 	}
+	return readPinned(b, func(b *Bucket) ([]*kv.Pair, error) { return b.getBatches(ctx, keys) })
+}
+
+func (b *Bucket) getBatches(ctx context.Context, keys []string) ([]*kv.Pair, error) {
 	all := make([]*kv.Pair, 0, len(keys))
 	for from, to := range b.c.batches(len(keys), func(i int) int { return len(keys[i]) }) {
 		err := inHalves(keys[from:to], func(keys []string) error {
@@ -47,17 +52,16 @@ func (b *Bucket) GetBulk(ctx context.Context, keys []string) ([]*kv.Pair, error)
 //
 // It stops at the first batch that fails. The *kv.BatchError has an outcome for each of pairs; those
 // of later batches are not applied. Settle unknown outcomes with Client.Retry first, and then call
-// SetBulk with the result of kv.NotApplied.
+// SetBulk with the result of kv.NotApplied. All batches go to the same contents; see ErrBucketReplaced.
 func (b *Bucket) SetBulk(ctx context.Context, pairs []kv.Pair) error {
 	if err := cmp.Or(b.c.checkOpen(), kv.CheckTTL(b.ttl), b.c.bulkLimits().CheckPairs(pairs)); err != nil {
 		return err
 	}
-	return resend.Write{
+	return b.writeBatches(resend.Write{
 		Op:      "set-many",
 		Size:    len(pairs),
 		Batches: b.c.batches(len(pairs), func(i int) int { return len(pairs[i].Key) + len(pairs[i].Value) }),
-		Send:    func(positions []int) error { return b.SetMany(ctx, resend.Pick(pairs, positions)) },
-	}.Run().Err()
+	}, func(b *Bucket, positions []int) error { return b.SetMany(ctx, resend.Pick(pairs, positions)) })
 }
 
 // DeleteBulk is DeleteMany for any number of keys. Batches and errors are as for SetBulk.
@@ -65,12 +69,22 @@ func (b *Bucket) DeleteBulk(ctx context.Context, keys []string) error {
 	if err := cmp.Or(b.c.checkOpen(), b.c.bulkLimits().CheckKeys(keys)); err != nil {
 		return err
 	}
-	return resend.Write{
+	return b.writeBatches(resend.Write{
 		Op:      "delete-many",
 		Size:    len(keys),
 		Batches: b.c.batches(len(keys), func(i int) int { return len(keys[i]) }),
-		Send:    func(positions []int) error { return b.DeleteMany(ctx, resend.Pick(keys, positions)) },
-	}.Run().Err()
+	}, func(b *Bucket, positions []int) error { return b.DeleteMany(ctx, resend.Pick(keys, positions)) })
+}
+
+// writeBatches sends all batches of a write to the same contents.
+func (b *Bucket) writeBatches(w resend.Write, send func(b *Bucket, positions []int) error) error {
+	for {
+		pinned := b.Pinned()
+		w.Send = func(positions []int) error { return send(pinned, positions) }
+		if err := w.Run().Err(); !b.canRestart(pinned, err) {
+			return err
+		}
+	}
 }
 
 // exceedsLimit reports whether a batch of several keys was too large. A write that was sent does not

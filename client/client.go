@@ -136,10 +136,10 @@ func (c *Client) Bucket(ctx context.Context, name string) (*Bucket, error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
 	conn := c.conn()
-	id, err := conn.openBucket(ctx, name)
+	handle, origin, err := conn.openBucket(ctx, name)
 	if errors.Is(err, ErrClusterReplaced) {
 		conn = c.conn()
-		id, err = conn.openBucket(ctx, name)
+		handle, origin, err = conn.openBucket(ctx, name)
 	}
 	switch {
 	case errors.Is(err, kv.ErrNoSuchStore):
@@ -147,7 +147,7 @@ func (c *Client) Bucket(ctx context.Context, name string) (*Bucket, error) {
 	case err != nil:
 		return nil, fmt.Errorf("bucket %q: %w", name, err)
 	}
-	return (&Bucket{c: c, conn: conn, name: name, id: id}).Reading(c.cfg.Read), nil
+	return (&Bucket{c: c, conn: conn, name: name, ref: conn.newRef(name, handle, origin)}).Reading(c.cfg.Read), nil
 }
 
 // EnsureBucket opens a bucket, and creates it with the given options if it is missing. An existing
@@ -166,7 +166,7 @@ func (c *Client) EnsureBucket(ctx context.Context, name string, o kv.BucketOptio
 		}
 		b, err = c.Bucket(ctx, name)
 	}
-	if err == nil && o.HashTags && b.id&sharding.HashTags == 0 {
+	if err == nil && o.HashTags && b.handle()&sharding.HashTags == 0 {
 		c.cfg.Logger.Warn("the bucket exists without the option HashTags, so its keys cannot be changed together",
 			"bucket", name, "do", "create another bucket with HashTags, and copy the keys")
 	}
@@ -184,6 +184,9 @@ func (c *Client) EnsureBucket(ctx context.Context, name string, o kv.BucketOptio
 // For CompareAndSwapMany and IncrementMany, Retry updates the results that the call returned, and nil
 // means that every key has been decided: check its result.
 //
+// A write stays with the contents to which it was sent. If they were replaced before it was applied,
+// the error is ErrBucketReplaced.
+//
 // A client keeps writes of unknown outcome for 5 minutes after they began: the newest 256, up to 64
 // MiB. If a write cannot be sent again, its outcomes stay as reported, so the error still matches
 // kv.ErrUnknown. It then also matches kv.ErrInvalid or ErrClosed, and its Call is 0: stop retrying.
@@ -199,6 +202,9 @@ func (c *Client) Retry(ctx context.Context, failed error) (value int64, err erro
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
 	value, err = c.retry(ctx, failed)
+	if sent, ok := errors.AsType[handleError](failed); ok {
+		err = noteHandle(sent.ref.Explain(ctx, sent.handle, err), sent.ref, sent.handle)
+	}
 	if first, ok := errors.AsType[*kv.BatchError](failed); ok {
 		err = withOp(err, first.Op)
 	}

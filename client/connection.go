@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/watch"
+	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -23,8 +24,7 @@ import (
 // catalogue has the operations on buckets, and reads has those on keys. The client's own
 // coordinator serves both or, with Config.Through, that of a node.
 type catalogue interface {
-	OpenBucket(ctx context.Context, name string) (uint64, error)
-	FindBucket(ctx context.Context, name string) (uint64, error)
+	LookUp(ctx context.Context, op wire.BucketOp, name string) (handle, origin uint64, err error)
 	CreateBucketWith(ctx context.Context, name string, o kv.BucketOptions) error
 	SetOrdered(ctx context.Context, name string, ordered bool) error
 	BucketInfo(ctx context.Context, name string) (kv.BucketInfo, error)
@@ -112,6 +112,7 @@ func connect(ctx context.Context, client *Client) (_ *connection, err error) {
 	if !cfg.Through {
 		c.coord.FetchZones(ctx)
 	}
+	c.format.pause() // the first lookups return the right kind of handle anyway
 	return c, nil
 }
 
@@ -119,17 +120,17 @@ func connect(ctx context.Context, client *Client) (_ *connection, err error) {
 // After that, any node may answer from its own state.
 const majorityWait = time.Second
 
-func (c *connection) openBucket(ctx context.Context, name string) (uint64, error) {
+func (c *connection) openBucket(ctx context.Context, name string) (handle, origin uint64, err error) {
 	if c.cfg.Read != kv.Stale {
-		return c.store.OpenBucket(ctx, name)
+		return c.store.LookUp(ctx, wire.BucketOpen, name)
 	}
 	confirmed, cancel := context.WithTimeout(ctx, majorityWait)
 	defer cancel()
-	id, err := c.store.OpenBucket(confirmed, name)
+	handle, origin, err = c.store.LookUp(confirmed, wire.BucketOpen, name)
 	if errors.Is(err, kv.ErrUnavailable) && ctx.Err() == nil {
-		id, err = c.store.FindBucket(ctx, name)
+		return c.store.LookUp(ctx, wire.BucketFind, name)
 	}
-	return id, err
+	return handle, origin, err
 }
 
 func (c *connection) isConnected(node sharding.NodeID) bool {

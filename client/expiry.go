@@ -32,7 +32,9 @@ func (b *Bucket) Items(ctx context.Context, keys []string) ([]*kv.Item, error) {
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return b.reads.Items(ctx, b.id, keys)
+	return withHandle(ctx, b, func(handle uint64) ([]*kv.Item, error) {
+		return b.reads.Items(ctx, handle, keys)
+	})
 }
 
 // Change applies several changes atomically. If a checked key has another version than expected, it
@@ -57,7 +59,9 @@ func (b *Bucket) Change(ctx context.Context, changes ...kv.Change) (uint64, erro
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return b.conn.write.Change(ctx, b.id, changes)
+	return withHandle(ctx, b, func(handle uint64) (uint64, error) {
+		return b.conn.write.Change(ctx, handle, changes)
+	})
 }
 
 // ChangeMany applies changes to any number of keys, each on its own. Unlike with Change, the keys
@@ -77,5 +81,7 @@ func (b *Bucket) ChangeMany(ctx context.Context, changes []kv.Change) error {
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return b.conn.write.ChangeMany(ctx, b.id, changes)
+	return b.do(ctx, func(handle uint64) error {
+		return b.conn.write.ChangeMany(ctx, handle, changes)
+	})
 }

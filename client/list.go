@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -23,11 +24,14 @@ type Page struct {
 // Keys are stored, and listed, in the order of their hashes. So the nodes examine every key of the bucket,
 // whatever the prefix, but send only those that match. In an ordered bucket, they examine only the
 // matching keys, and the order is unspecified: see SortedKeys. All shards are searched in parallel. Keys
-// that are set or deleted during the listing may be missing; every other key is listed once.
+// that are set or deleted during the listing may be missing; every other key is listed once. If the bucket
+// is replaced after the first key, the listing yields no keys of the new contents, and may end with ErrBucketReplaced.
 //
 // If ctx has no deadline, Config.Timeout applies to each request, not to the whole listing.
 func (b *Bucket) Keys(ctx context.Context, prefix string) iter.Seq2[string, error] {
-	return keysOf(b.keyPages(ctx, coordinator.Filter{Prefix: prefix, Order: coordinator.AnyOrder}))
+	return listPinned(b, func(b *Bucket) iter.Seq2[string, error] {
+		return keysOf(b.keyPages(ctx, coordinator.Filter{Prefix: prefix, Order: coordinator.AnyOrder}))
+	})
 }
 
 // Pairs is Keys with values, which it reads in batches. The values of a batch share one buffer, so
@@ -37,7 +41,9 @@ func (b *Bucket) Pairs(ctx context.Context, prefix string) iter.Seq2[kv.Pair, er
 	if prefix != "" { // all values are read faster in the order in which they are stored
 		f.Order = coordinator.AnyOrder
 	}
-	return b.pairsOf(ctx, b.keyPages(ctx, f))
+	return listPinned(b, func(b *Bucket) iter.Seq2[kv.Pair, error] {
+		return b.pairsOf(ctx, b.keyPages(ctx, f))
+	})
 }
 
 // keyPages is search for keys, from the beginning.
@@ -121,21 +127,20 @@ func inHalves(keys []string, call func(keys []string) error) error {
 
 // Pages is Keys in pages of about 1,000 keys, always in the order of their hashes. cursor is 0 at the
 // start, or the Next of the last page to resume an interrupted listing. The index of an ordered bucket
-// helps in shards where at most 4,000 keys have the prefix.
+// helps in shards where at most 4,000 keys have the prefix. A cursor from before the bucket was
+// replaced yields ErrBucketReplaced.
 func (b *Bucket) Pages(ctx context.Context, prefix string, cursor uint64) iter.Seq2[Page, error] {
-	return func(yield func(Page, error) bool) {
-		for p, err := range b.search(ctx, cursor, coordinator.Filter{Prefix: prefix}) {
-			if !yield(Page{Keys: p.Keys, Next: p.Next}, err) {
-				return
-			}
-		}
-	}
+	return listPinned(b, func(b *Bucket) iter.Seq2[Page, error] {
+		return b.pages(ctx, prefix, cursor)
+	})
 }
 
 // ID returns the cluster's ID and the bucket's number, which is never reused, not even for a new
-// bucket of the same name or in another cluster. sharding.HashString of that number and a key is the key's cursor: with
-// it, ListKeys starts at the keys with that hash.
-func (b *Bucket) ID() (cluster, bucket uint64) { return b.conn.coord.Map().Cluster, b.id }
+// bucket of the same name or in another cluster. The number belongs to the contents, so it changes when
+// a call finds that the bucket was replaced. sharding.HashString of that number and a key is the key's hash.
+func (b *Bucket) ID() (cluster, bucket uint64) {
+	return b.conn.coord.Map().Cluster, bucketid.Of(b.handle())
+}
 
 // Count returns how many keys begin with prefix, "" for all. The nodes examine the same keys as
 // for Keys, but send only counts.
@@ -144,15 +149,16 @@ func (b *Bucket) Count(ctx context.Context, prefix string) (int, error) {
 }
 
 func (b *Bucket) count(ctx context.Context, f coordinator.Filter) (int, error) {
-	n := 0
 	f.Count = true
-	for p, err := range b.search(ctx, 0, f) {
-		if err != nil {
-			return 0, err
+	return readPinned(b, func(b *Bucket) (n int, _ error) {
+		for p, err := range b.search(ctx, 0, f) {
+			if err != nil {
+				return 0, err
+			}
+			n += p.Count
 		}
-		n += p.Count
-	}
-	return n, nil
+		return n, nil
+	})
 }
 
 // DeletePrefix deletes the keys that begin with prefix and returns how many it deleted. Keys that
@@ -179,6 +185,16 @@ func (b *Bucket) deleteAll(ctx context.Context, f coordinator.Filter, report wir
 		report.Detail = fmt.Sprintf("keys=%d %s", deleted, report.Detail)
 		b.c.reportEnd(ctx, report, err)
 	}()
+	for {
+		pinned := b.Pinned()
+		deleted, err = pinned.deleteListed(ctx, f)
+		if deleted > 0 || !b.canRestart(pinned, err) {
+			return deleted, err
+		}
+	}
+}
+
+func (b *Bucket) deleteListed(ctx context.Context, f coordinator.Filter) (deleted int, _ error) {
 	for keys, err := range b.keyPages(ctx, f) {
 		if err == nil {
 			err = inHalves(keys, func(keys []string) error {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 
 	"github.com/manykv/manykv/kv"
 )
@@ -23,7 +24,13 @@ func (b *Bucket) CompareAndSwapMany(ctx context.Context, swaps []kv.Swap) ([]kv.
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return b.conn.write.CompareAndSwapMany(ctx, b.id, changes)
+	results, err := withHandle(ctx, b, func(handle uint64) ([]kv.SwapResult, error) {
+		return b.conn.write.CompareAndSwapMany(ctx, handle, changes)
+	})
+	for i := 0; err != nil && i < len(results); i++ {
+		results[i].Err = explainResult(results[i].Err, err)
+	}
+	return results, err
 }
 
 // IncrementMany is Increment for many keys, each on its own. It always returns one result for each
@@ -36,5 +43,20 @@ func (b *Bucket) IncrementMany(ctx context.Context, increments []kv.Increment) (
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return b.conn.write.IncrementMany(ctx, b.id, increments, b.ttl)
+	results, err := withHandle(ctx, b, func(handle uint64) ([]kv.IncrementResult, error) {
+		return b.conn.write.IncrementMany(ctx, handle, increments, b.ttl)
+	})
+	for i := 0; err != nil && i < len(results); i++ {
+		results[i].Err = explainResult(results[i].Err, err)
+	}
+	return results, err
+}
+
+// explainResult gives a key whose handle was refused the cause of the whole call, which knows whether the bucket still exists.
+func explainResult(ofKey, ofCall error) error {
+	failed, ok := errors.AsType[*kv.BatchError](ofCall)
+	if !ok || !errors.Is(ofKey, kv.ErrNoSuchStore) || errors.Is(ofCall, kv.ErrNoSuchStore) {
+		return ofKey
+	}
+	return notApplied(failed.Op, "", failed.Err)
 }

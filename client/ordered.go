@@ -45,7 +45,9 @@ func (b *Bucket) RangeKeys(ctx context.Context, r kv.Range) iter.Seq2[string, er
 
 // RangePairs is RangeKeys with values, which it reads as Pairs does.
 func (b *Bucket) RangePairs(ctx context.Context, r kv.Range) iter.Seq2[kv.Pair, error] {
-	return b.pairsOf(ctx, b.RangePages(ctx, r))
+	return listPinned(b, func(b *Bucket) iter.Seq2[kv.Pair, error] {
+		return b.pairsOf(ctx, b.RangePages(ctx, r))
+	})
 }
 
 // CountRange returns the number of keys in a range. It returns kv.ErrInvalid if the bucket is not ordered.
@@ -65,5 +67,7 @@ func (b *Bucket) DeleteRange(ctx context.Context, r kv.Range) (deleted int, err 
 
 // RangePages is RangeKeys in pages of 1 to 1,000 keys.
 func (b *Bucket) RangePages(ctx context.Context, r kv.Range) iter.Seq2[[]string, error] {
-	return scan.Range(ctx, b.conn.coord.Map(), b.list, r, 0)
+	return listPinned(b, func(b *Bucket) iter.Seq2[[]string, error] {
+		return scan.Range(ctx, b.conn.coord.Map(), b.list, r, 0)
+	})
 }

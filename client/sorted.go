@@ -17,6 +17,12 @@ const sortBytes = 64 << 20
 // key after the nodes have examined the whole bucket. Sorting then uses at most 128 MiB of memory; for
 // each further 64 MiB of keys, the nodes examine the bucket again.
 func (b *Bucket) SortedKeys(ctx context.Context, prefix string) iter.Seq2[string, error] {
+	return listPinned(b, func(b *Bucket) iter.Seq2[string, error] {
+		return b.sortedKeys(ctx, prefix)
+	})
+}
+
+func (b *Bucket) sortedKeys(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		var last string
 		var begun, unordered bool
@@ -44,6 +50,12 @@ func (b *Bucket) SortedKeys(ctx context.Context, prefix string) iter.Seq2[string
 
 // SortedPairs is Pairs in the byte order of the keys; see SortedKeys for its cost.
 func (b *Bucket) SortedPairs(ctx context.Context, prefix string) iter.Seq2[kv.Pair, error] {
+	return listPinned(b, func(b *Bucket) iter.Seq2[kv.Pair, error] {
+		return b.sortedPairs(ctx, prefix)
+	})
+}
+
+func (b *Bucket) sortedPairs(ctx context.Context, prefix string) iter.Seq2[kv.Pair, error] {
 	return func(yield func(kv.Pair, error) bool) {
 		const batchKeys = 1000
 		var batch []string

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -16,7 +17,7 @@ import (
 const maxConflictPause = 250 * time.Millisecond
 
 // Update atomically replaces the value of key with the result of modify. If another write comes
-// between its read and its compare-and-swap, it backs off and starts over, until ctx or
+// between its read and its compare-and-swap, or the bucket is replaced, it backs off and starts over, until ctx or
 // Config.Timeout ends. So modify may run several times, but only its last result can be stored. It
 // may edit value in place, and must not write to the store.
 //
@@ -43,9 +44,13 @@ func (b *Bucket) update(ctx context.Context, op, key string, modify func([]byte,
 		return notApplied(op, key, err)
 	}
 	defer unlock()
-	current := b.Reading(kv.Linearizable) // an outdated replica would make every swap conflict
+	from := b.conn.reading(kv.Linearizable, nil) // an outdated replica would make every swap conflict
 	for pause := time.Millisecond; ; pause = min(2*pause, maxConflictPause) {
-		items, err := current.Items(ctx, []string{key})
+		read := *b // pinned to the contents that were read, so that the swap goes to no others
+		items, err := withHandle(ctx, b, func(handle uint64) ([]*kv.Item, error) {
+			read.pinned = handle
+			return from.Items(ctx, handle, []string{key})
+		})
 		if err != nil {
 			return notApplied(op, key, err)
 		}
@@ -58,7 +63,9 @@ func (b *Bucket) update(ctx context.Context, op, key string, modify func([]byte,
 		if change.Value, err = modify(change.Value, old != nil); err != nil {
 			return err
 		}
-		_, err = b.conn.write.Change(ctx, b.id, []kv.Change{change})
+		_, err = withHandle(ctx, &read, func(handle uint64) (uint64, error) {
+			return b.conn.write.Change(ctx, handle, []kv.Change{change})
+		})
 		if kv.CodeOf(err) != kv.CodeConflict { // unlike errors.Is, CodeOf ranks an unknown outcome first
 			return withOp(err, op)
 		}
@@ -89,7 +96,7 @@ type keyID struct {
 
 // lockKey makes the callers of one client take turns, so that their swaps do not conflict.
 func (b *Bucket) lockKey(ctx context.Context, key string) (unlock func(), err error) {
-	id, done := keyID{b.id, key}, make(chan struct{})
+	id, done := keyID{bucketid.Of(b.handle()), key}, make(chan struct{})
 	for {
 		other, held := b.c.updates.LoadOrStore(id, done)
 		if !held {

@@ -54,10 +54,10 @@ func (e *Event) Token() string { return e.token }
 // Nodes keep a limited number of recent changes (setting event_bytes). A watcher receives
 // kv.EventReset, all existing pairs and kv.EventReady if it was too slow, resumed from a token that
 // is too old, had to switch to a node that was just started, or has seen changes that a
-// recovery has undone. After that it receives changes
+// recovery has undone. The same happens if the bucket has been replaced. After that it receives changes
 // again. A program that maintains a copy must therefore handle all four kinds of events.
 //
-// The last error is that of ctx, kv.ErrNoSuchStore if the bucket was deleted, ErrClusterReplaced,
+// The last error is that of ctx, kv.ErrNoSuchStore if the bucket was deleted or renamed, ErrClusterReplaced,
 // kv.ErrInvalid for a position that the bucket cannot have, or kv.ErrAccessDenied.
 // While no majority is reachable, the watch waits. If some shards are
 // unavailable when a watch without From begins, it yields the changes of the others, and
@@ -79,7 +79,11 @@ func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, e
 		return errTooManyWatches
 	}
 	defer b.c.watches.Release(1)
-	w, err := b.conn.store.Watch(ctx, watch.Options{Bucket: b.id, Prefix: o.Prefix, KeysOnly: o.KeysOnly, Token: o.From})
+	options := watch.Options{Bucket: b.pinned, Prefix: o.Prefix, KeysOnly: o.KeysOnly, Token: o.From}
+	if b.pinned == 0 {
+		options.Ref = b.ref
+	}
+	w, err := b.conn.store.Watch(ctx, options)
 	if err != nil {
 		return err
 	}
@@ -132,6 +136,8 @@ func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, e
 		return nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
+	case b.pinned != 0:
+		return b.ref.Explain(ctx, b.pinned, err)
 	}
 	return err
 }

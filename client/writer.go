@@ -47,6 +47,8 @@ const (
 // key is. A Writer cannot tell its callers apart, so every Flush reports a failed write until its key
 // has been written again. To give up on failed writes, use a new Writer.
 //
+// If the bucket is replaced, each write goes to either the old contents or the new, and none fails for that reason.
+//
 // If the response to a write is lost, the Writer sends the write again for up to Config.Timeout
 // after the call has timed out; it is applied only once. Writes that were not applied can be passed
 // to Set and Delete again. Goroutines that share a Writer should repeat only their own:
@@ -278,14 +280,14 @@ func (w *Writer) send(b *writeQueue) {
 	for from, to := range cut.Slice(len(pairs), maxKeys, maxBytes, size) {
 		some := pairs[from:to]
 		calls.Go(func() error {
-			err := w.resolve(w.b.SetMany(context.Background(), some))
+			err := sendBatch(w, some, (*Bucket).SetMany)
 			w.note(len(some), func(i int) FailedWrite { return FailedWrite{Key: some[i].Key, Value: some[i].Value} }, err)
 			return nil
 		})
 	}
 	for some := range slices.Chunk(keys, maxKeys) {
 		calls.Go(func() error {
-			err := w.resolve(w.b.DeleteMany(context.Background(), some))
+			err := sendBatch(w, some, (*Bucket).DeleteMany)
 			w.note(len(some), func(i int) FailedWrite { return FailedWrite{Key: some[i], Delete: true} }, err)
 			return nil
 		})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/manykv/manykv/kv"
 )
@@ -26,6 +27,29 @@ type FailedWrite struct {
 	// it may have been applied or may still be applied, even after later writes of the key.
 	Outcome kv.Outcome
 	Err     error // the cause; writes that were sent together share it
+}
+
+// sendBatch writes one batch. Its writes are independent, so those that a replaced bucket has
+// refused go to the new contents, even if others have reached the old ones.
+func sendBatch[T any](w *Writer, items []T, write func(*Bucket, context.Context, []T) error) error {
+	err := w.resolve(write(w.b, context.Background(), items))
+	first, ok := errors.AsType[*kv.BatchError](err)
+	if !ok || w.b.pinned != 0 || !errors.Is(err, ErrBucketReplaced) {
+		return err
+	}
+	rest := kv.NotApplied(err, items)
+	err = sendBatch(w, rest, write)
+	if err == nil {
+		return nil
+	}
+	later := outcomesOf(len(rest), err)
+	whole := &kv.BatchError{Op: first.Op, Key: first.Key, Outcomes: slices.Clone(first.Outcomes), Err: err}
+	for i, outcome := range whole.Outcomes {
+		if outcome == kv.OutcomeNotApplied {
+			whole.Outcomes[i], later = later[0], later[1:]
+		}
+	}
+	return whole
 }
 
 // resolve retries the writes of a call whose outcome is unknown, for up to Config.Timeout. It

@@ -149,13 +149,18 @@ type Watcher struct {
 	err   error
 }
 
+// CheckWatch is CheckHandle for a watch, and also refuses a dropped bucket.
+func (d *Data) CheckWatch(watch *Watch) error {
+	return cmp.Or(d.exists(bucketid.Of(watch.Bucket)), d.CheckHandle(watch.Bucket))
+}
+
 // Watch starts to collect events. It calls wake when there are some; now is true if no more will
 // follow. wake must return immediately. Watch returns ErrEventsGone if some events after
 // Watch.After are no longer kept or Watch.Time is from another history, and kv.ErrNoSuchStore
 // if the bucket was dropped or renamed.
 func (d *Data) Watch(watch *Watch, wake func(now bool)) (*Watcher, error) {
 	id := bucketid.Of(watch.Bucket)
-	if err := cmp.Or(d.exists(id), d.CheckHandle(watch.Bucket)); err != nil {
+	if err := d.CheckWatch(watch); err != nil {
 		return nil, err
 	}
 	if d.events.Contradicts(watch.After, watch.Time) {

@@ -2,9 +2,11 @@ package wasi
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"strconv"
 
+	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -160,6 +162,11 @@ func getKeys(c *call) error {
 	var all []string
 	for cursor := uint64(0); ; {
 		page, next, err := g.Bucket.ListKeys(c.ctx, cursor)
+		if cursor != 0 && errors.Is(err, client.ErrBucketReplaced) { // the guest has seen none of the old keys
+			all = nil
+			cursor, size = 0, 0
+			continue
+		}
 		if err != nil {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -35,6 +36,18 @@ func NewRef(handle uint64, resolve func(context.Context) (uint64, error), hasGen
 	return r
 }
 
+// SameOrigin returns a resolve function for NewRef that follows only replacements. It does not lead to a
+// bucket that has got the name after a deletion or a rename. lookUp is like admin.Buckets.LookUp.
+func SameOrigin(origin uint64, lookUp func(context.Context) (handle, origin uint64, err error)) func(context.Context) (uint64, error) {
+	return func(ctx context.Context) (uint64, error) {
+		handle, found, err := lookUp(ctx)
+		if err == nil && found != origin {
+			return 0, fmt.Errorf("%w: it was deleted or renamed, and another bucket has its name", kv.ErrNoSuchStore)
+		}
+		return handle, err
+	}
+}
+
 // Handle returns the newest known handle. A plain one, from before an upgrade, would stay with its contents when
 // they are renamed, so it gets a generation as soon as the cluster allows that.
 func (r *Ref) Handle() uint64 {
@@ -50,7 +63,7 @@ func (r *Ref) Follow(ctx context.Context, refused uint64) (uint64, error) {
 	case r.resolving <- struct{}{}:
 		defer func() { <-r.resolving }()
 	case <-ctx.Done():
-		return 0, fmt.Errorf("%w: looking up the bucket again: %w", kv.ErrUnavailable, context.Cause(ctx))
+		return 0, fmt.Errorf("%w: looking up the bucket again: %w", kv.ErrUnavailable, cause.Of(ctx))
 	}
 	if known := r.handle.Load(); bucketid.Stable(known) != bucketid.Stable(refused) {
 		return known, nil
@@ -69,26 +82,50 @@ func (r *Ref) Follow(ctx context.Context, refused uint64) (uint64, error) {
 // Do runs a call with the current handle, and again with its successor if the handle was refused. A write that
 // may have taken effect must say so with a *kv.BatchError or kv.ErrUnknown, and is then not repeated.
 func (r *Ref) Do(ctx context.Context, call func(handle uint64) error) error {
-	for handle := r.Handle(); ; {
-		refusal := call(handle)
-		if refusal == nil || !errors.Is(refusal, kv.ErrNoSuchStore) || errors.Is(refusal, kv.ErrUnknown) {
-			return refusal
+	for {
+		handle := r.Handle()
+		err := call(handle)
+		if !isRefusal(err) {
+			return err
 		}
-		next, err := r.Follow(ctx, handle)
-		switch {
-		case errors.Is(err, kv.ErrNoSuchStore):
-			return refusal
-		case err != nil:
-			return withCause(refusal, err)
-		case tookEffect(refusal):
-			return withCause(refusal, ErrInterrupted)
+		err = r.Explain(ctx, handle, err)
+		if !CanRepeat(err) {
+			return err
 		}
-		handle = next
 	}
 }
 
-// ErrInterrupted is the cause of a write of which only a part reached the old contents of a bucket.
-var ErrInterrupted = fmt.Errorf("%w: the bucket was replaced during the write, and the new contents have none of it", kv.ErrConflict)
+// Explain returns the error for a call that must stay with one handle. If that handle was refused and has a
+// successor, the Ref moves on, and the cause becomes ErrReplaced or ErrInterrupted. A write keeps its outcomes.
+func (r *Ref) Explain(ctx context.Context, handle uint64, failed error) error {
+	if !isRefusal(failed) {
+		return failed
+	}
+	switch _, err := r.Follow(ctx, handle); {
+	case errors.Is(err, kv.ErrNoSuchStore):
+		return failed
+	case err != nil:
+		return withCause(failed, err)
+	case tookEffect(failed):
+		return withCause(failed, ErrInterrupted)
+	}
+	return withCause(failed, ErrReplaced)
+}
+
+var (
+	// ErrReplaced is the cause of a call that belongs to the old contents of a bucket.
+	ErrReplaced error = &cause.Class{Text: "conflict: the bucket was replaced", Within: kv.ErrConflict}
+	// ErrInterrupted is the ErrReplaced of a write of which only a part reached the old contents.
+	ErrInterrupted = fmt.Errorf("%w during the write, and the new contents have none of it", ErrReplaced)
+)
+
+// CanRepeat reports whether a call has failed with ErrReplaced before it changed anything.
+func CanRepeat(err error) bool { return errors.Is(err, ErrReplaced) && !tookEffect(err) }
+
+// isRefusal reports whether a call's handle was refused, and all its outcomes are known.
+func isRefusal(err error) bool {
+	return errors.Is(err, kv.ErrNoSuchStore) && !errors.Is(err, kv.ErrUnknown)
+}
 
 func tookEffect(err error) bool {
 	failed, ok := errors.AsType[*kv.BatchError](err)

@@ -8,7 +8,8 @@
 // a rollback, so a position also has the shard time at its index, which the leader checks.
 //
 // A Watcher delivers the events of each key in order, or reports that some are gone; Reset then reports
-// the existing pairs. While its caller is busy, it reads ahead (readahead.go).
+// the existing pairs. While its caller is busy, it reads ahead (readahead.go). A replaced bucket is
+// treated like lost events (replaced.go).
 //
 // A node serves other callers' watches in serve.go, and those of clients that don't
 // know about split shards in lanes.go.

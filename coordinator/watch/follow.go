@@ -46,7 +46,7 @@ func fromNow(m *sharding.Map) []wire.WatchPart {
 
 // Follow reports which keys of a bucket change after the given positions, or from now on if there
 // are none. It is for a node that passes the changes on to many clients. It returns when ctx ends
-// or the bucket is deleted; the error says which.
+// or the bucket is deleted, renamed or replaced; the error says which.
 //
 // Events of one shard never wait for a shard without a leader, and a shard from which nothing
 // arrives for long is unreachable. Follow requests no more events while tell runs.

@@ -42,10 +42,11 @@ func (w *Watcher) Reset(ctx context.Context, reads PresentReads, tell func(event
 			return err
 		}
 		gone, err := w.present(ctx, reads, tell)
+		replaced, err := w.followIfRefused(ctx, err)
 		if err != nil {
 			return err
 		}
-		if !gone {
+		if !gone && !replaced {
 			return tell([]kv.Event{{Kind: kv.EventReady}})
 		}
 	}
@@ -198,7 +199,7 @@ func (w *Watcher) await(ctx context.Context, room Reservation, tell func(events 
 	}()
 	for !gone && err == nil {
 		var changes []kv.Event
-		if changes, gone, err = w.Next(waiting); err == nil {
+		if changes, gone, err = w.next(waiting); err == nil {
 			err = w.tellChanges(ctx, changes, tell)
 		}
 	}

@@ -13,11 +13,11 @@ func TestTokensHaveGoldenText(t *testing.T) {
 		"AQAAAAAAAAAHAgUG":    {{Shard: 1, After: 5}, {Shard: 2, After: 6}},
 		"AQAAAAAAAAAHAgUGAAk": {{Shard: 1, After: 5}, {Shard: 2, After: 6, Time: 9}},
 	} {
-		w := Watcher{options: Options{Bucket: 7}, delivered: parts}
+		w := Watcher{deliveredOf: 7, delivered: parts}
 		if got := w.Token(); got != token {
 			t.Errorf("%v: got the token %s, want %s", parts, got, token)
 		}
-		if got, err := decodeToken(7, token); err != nil || !slices.Equal(got, parts) {
+		if bucket, got, err := decodeToken(token); err != nil || bucket != 7 || !slices.Equal(got, parts) {
 			t.Errorf("%s: got %v, %v, want %v", token, got, err, parts)
 		}
 	}

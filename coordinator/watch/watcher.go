@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/manykv/manykv/coordinator/names"
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -25,7 +27,10 @@ const (
 
 // Options selects the events of a Watcher.
 type Options struct {
-	Bucket   uint64
+	Bucket uint64 // a handle; ignored if Ref is set
+	// Ref makes the Watcher follow a bucket that is replaced: Next reports that events are gone, and Reset
+	// continues with the new contents. Without it, the watch ends with kv.ErrNoSuchStore.
+	Ref      *names.Ref
 	Prefix   string // prefix of the keys
 	KeysOnly bool   // events have keys, but no values, versions or TTLs
 	Token    string // another Watcher's token, from which to resume; "": changes after Begin was called
@@ -36,10 +41,12 @@ type Options struct {
 
 // Watcher follows the changes in a bucket. Only one goroutine at a time may use it.
 type Watcher struct {
-	options   Options
-	path      path
-	reads     int              // how many pairs Reset reads at a time
-	delivered []wire.WatchPart // the positions after the events that the caller has received
+	options     Options
+	path        path
+	reads       int              // how many pairs Reset reads at a time
+	delivered   []wire.WatchPart // the positions after the events that the caller has received
+	deliveredOf uint64           // the contents to which those positions belong, as bucketid.Stable returns them
+	replaced    bool             // the bucket has other contents by now, so only Reset or Begin can continue
 
 	// Between calls, these fields belong to the goroutine that reads ahead (readahead.go).
 	parts []wire.WatchPart // by shard, beginning with shard 1
@@ -80,8 +87,17 @@ func newWatcher(ctx context.Context, path path, limits kv.Limits, o Options) (*W
 	}
 	m := t.Map
 	w := &Watcher{options: o, path: path, parts: fromNow(m)}
+	w.useNewestHandle()
 	if o.Token != "" {
-		after, err := decodeToken(o.Bucket, o.Token)
+		of, after, err := decodeToken(o.Token)
+		if err == nil {
+			err = w.matchToken(ctx, of)
+		}
+		if w.replaced {
+			w.ask(m)
+			w.delivered, w.deliveredOf = after, of
+			return w, nil
+		}
 		if err == nil && len(after) > len(m.Groups) { // another process has a newer map
 			path.maps().Refresh(ctx)
 			m = path.maps().Map()
@@ -117,7 +133,10 @@ func (w *Watcher) Close() {
 }
 
 // markDelivered moves the token to the current positions.
-func (w *Watcher) markDelivered() { w.delivered = append(w.delivered[:0], w.parts...) }
+func (w *Watcher) markDelivered() {
+	w.delivered = append(w.delivered[:0], w.parts...)
+	w.deliveredOf = bucketid.Stable(w.options.Bucket)
+}
 
 // Begin selects all changes from now on, whatever the Watcher returned before. It does not wait for
 // shards that stay unavailable: when one is back, Next reports that events are gone.
@@ -125,7 +144,18 @@ func (w *Watcher) Begin(ctx context.Context) error { return w.begin(ctx, false) 
 
 // begin is Begin; with all, it waits for every shard.
 func (w *Watcher) begin(ctx context.Context, all bool) error {
+	for {
+		again, err := w.followIfRefused(ctx, w.beginOnce(ctx, all))
+		if !again {
+			return err
+		}
+	}
+}
+
+// beginOnce is begin for one handle.
+func (w *Watcher) beginOnce(ctx context.Context, all bool) error {
 	w.takeBacklog()
+	w.useNewestHandle()
 	m := w.path.maps().Map()
 	w.parts = fromNow(m)
 	w.ask(m)
@@ -137,15 +167,26 @@ func (w *Watcher) begin(ctx context.Context, all bool) error {
 			w.asks.todo = append(w.asks.todo, p)
 		}
 	}
+	w.replaced = false
 	w.markDelivered()
 	defer w.startReadAhead()
 	return w.asks.send(ctx) // at once, since nodes forget events
 }
 
 // Next returns the next events, or none if there are none for some seconds. Their memory is
-// reserved until the next call. gone means that some events are forgotten: call Reset, and
-// continue.
+// reserved until the next call. gone means that some events are forgotten, or that the bucket was
+// replaced: call Reset, and continue.
 func (w *Watcher) Next(ctx context.Context) (events []kv.Event, gone bool, err error) {
+	if w.replaced {
+		return nil, true, nil
+	}
+	events, gone, err = w.next(ctx)
+	w.replaced, err = w.followIfRefused(ctx, err)
+	return events, gone || w.replaced, err
+}
+
+// next is Next for one handle.
+func (w *Watcher) next(ctx context.Context) (events []kv.Event, gone bool, err error) {
 	if ctx.Err() != nil { // a slow caller may always find a backlog
 		return nil, false, fmt.Errorf("%w: %w", kv.ErrUnavailable, cause.Of(ctx))
 	}
@@ -155,6 +196,7 @@ func (w *Watcher) Next(ctx context.Context) (events []kv.Event, gone bool, err e
 // deliver returns the backlog or, if that is empty, the events of new answers.
 func (w *Watcher) deliver(answers func() ([]wire.WatchedPart, error)) (events []kv.Event, gone bool, err error) {
 	b := w.takeBacklog()
+	w.upgradeHandle()
 	if b.empty() {
 		b.events, b.gone, b.err = w.take(answers())
 	}
@@ -194,7 +236,7 @@ const tokenVersion = 1
 //
 //	version u8 · bucket u64 · count varint · count × after varint · if any is known, count × time varint
 func (w *Watcher) Token() string {
-	b := binary.BigEndian.AppendUint64([]byte{tokenVersion}, w.options.Bucket)
+	b := binary.BigEndian.AppendUint64([]byte{tokenVersion}, w.deliveredOf)
 	b = binary.AppendUvarint(b, uint64(len(w.delivered)))
 	for _, p := range w.delivered {
 		if p.After == wire.FromNow { // the later Watcher gets all changes, or learns that some are gone
@@ -210,16 +252,14 @@ func (w *Watcher) Token() string {
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-// decodeToken returns the positions of a token, which must be of the given bucket.
-func decodeToken(bucket uint64, token string) (after []wire.WatchPart, err error) {
+// decodeToken returns the bucket and the positions of a token.
+func decodeToken(token string) (bucket uint64, after []wire.WatchPart, err error) {
 	b, err := base64.RawURLEncoding.DecodeString(token)
 	if err != nil {
-		return nil, fmt.Errorf("%w: this is no token of a watch: %w", kv.ErrInvalid, err)
+		return 0, nil, fmt.Errorf("%w: this is no token of a watch: %w", kv.ErrInvalid, err)
 	}
 	d := kv.NewVersioned(b, "token", tokenVersion)
-	if of := d.U64(); d.Err() == nil && of != bucket {
-		return nil, fmt.Errorf("%w: the token is of another bucket, or of one that was deleted", kv.ErrInvalid)
-	}
+	bucket = d.U64()
 	after = make([]wire.WatchPart, d.Count(1))
 	for i := range after {
 		after[i] = wire.WatchPart{Shard: sharding.Shard(i + 1), After: d.Uvarint()}
@@ -230,9 +270,9 @@ func decodeToken(bucket uint64, token string) (after []wire.WatchPart, err error
 		}
 	}
 	if err := d.Finish(); err != nil {
-		return nil, fmt.Errorf("%w: this is no token of a watch: %w", kv.ErrInvalid, err)
+		return 0, nil, fmt.Errorf("%w: this is no token of a watch: %w", kv.ErrInvalid, err)
 	}
-	return after, nil
+	return bucket, after, nil
 }
 
 // resume returns the parts of a watch that continues at the positions of a token. A token from before a

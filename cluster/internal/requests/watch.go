@@ -156,6 +156,10 @@ func (p *watchPart) begin(confirmer *readindex.Confirmer, wake func(now bool)) b
 		}
 		return false
 	}
+	if err := p.r.Data().CheckWatch(&p.watch); err != nil { // a watch that began with an old handle would need a reset
+		p.refuse(err)
+		return false
+	}
 	if p.watch.After > p.r.Data().FromEvents() { // includes wire.FromNow
 		p.confirmation = confirmer.Begin(p.r, kv.Linearizable)
 		return true

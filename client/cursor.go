@@ -1,0 +1,116 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// A cursor is the smallest hash of its page. Hashes depend on the bucket's ID, so in new contents, an old cursor
+// would skip keys. Once contents have changed their name, their cursors therefore end in a tag of the handle
+// instead of the hash's lowest bits. Other buckets have had no earlier contents, and their cursors have no tag.
+
+// tagMask selects the tag. One in 16 million old cursors has the right one by chance. The 26 bits between the slot
+// and the tag are enough to divide billions of keys with the same hash tag into pages.
+const tagMask = 1<<24 - 1
+
+// cursorFormat describes the cursors of one handle.
+type cursorFormat struct{ handle, mask, tag uint64 }
+
+func cursorsOf(handle uint64) cursorFormat {
+	generation := bucketid.Generation(handle)
+	if generation <= bucketid.FirstGeneration {
+		return cursorFormat{handle: handle}
+	}
+	return cursorFormat{handle: handle, mask: tagMask, tag: 1 + sharding.Hash(handle, []byte{generation})%tagMask}
+}
+
+func (f cursorFormat) ofHash(hash uint64) uint64 { return hash&^f.mask | f.tag }
+
+func (f cursorFormat) ofKey(key string) uint64 { return f.ofHash(sharding.HashString(f.handle, key)) }
+
+// page makes a page of the keys before the hash next. It leaves out those at which the next cursor starts.
+func (f cursorFormat) page(keys []string, next uint64) (p Page, rest []string) {
+	if f.mask == 0 || next == 0 {
+		return Page{Keys: keys, Next: next}, nil
+	}
+	n := len(keys)
+	for n > 0 && f.ofKey(keys[n-1]) == f.ofHash(next) {
+		n--
+	}
+	return Page{Keys: keys[:n:n], Next: f.ofHash(next)}, keys[n:]
+}
+
+// Cursor returns the cursor with which ListKeys and Pages start at a key. Rarely, several keys have the same one. It
+// is the key's hash (see ID), unless the bucket has been renamed or replaced. To resume a listing within a page, use
+// the same Pinned bucket for the listing and for Cursor.
+func (b *Bucket) Cursor(key string) uint64 { return cursorsOf(b.handle()).ofKey(key) }
+
+// firstHash returns the hash at which a cursor starts in a pinned bucket.
+func (b *Bucket) firstHash(ctx context.Context, cursor uint64) (uint64, error) {
+	if f := cursorsOf(b.pinned); cursor == 0 || cursor&f.mask == f.tag {
+		return cursor &^ f.mask, nil
+	}
+	// The cursor may be newer than the handle. The caller starts over if the lookup finds other contents.
+	ctx, cancel := b.c.deadline(ctx)
+	defer cancel()
+	if _, err := b.ref.Follow(ctx, b.pinned); err != nil && !errors.Is(err, kv.ErrNoSuchStore) {
+		return 0, err
+	}
+	return 0, fmt.Errorf("%w: cursor %d is not from the current contents of %q; list them from the start", ErrBucketReplaced, cursor, b.name)
+}
+
+// listPage is ListKeys for a pinned bucket.
+func (b *Bucket) listPage(ctx context.Context, cursor uint64) (Page, error) {
+	from, err := b.firstHash(ctx, cursor)
+	if err != nil {
+		return Page{}, err
+	}
+	keys, next, err := b.reads.List(ctx, b.pinned, from)
+	if err != nil {
+		return Page{}, b.ref.Explain(ctx, b.pinned, err)
+	}
+	page, rest := cursorsOf(b.pinned).page(keys, next)
+	if len(page.Keys) == 0 && len(rest) > 0 {
+		return Page{}, fmt.Errorf("%w: more keys than fit in a page have nearly the same hash", kv.ErrTooLarge)
+	}
+	return page, nil
+}
+
+// pages is Pages for a pinned bucket.
+func (b *Bucket) pages(ctx context.Context, prefix string, cursor uint64) iter.Seq2[Page, error] {
+	return func(yield func(Page, error) bool) {
+		from, err := b.firstHash(ctx, cursor)
+		if err != nil {
+			yield(Page{}, err)
+			return
+		}
+		cursorsOf(b.pinned).yieldPages(b.search(ctx, from, coordinator.Filter{Prefix: prefix}), yield)
+	}
+}
+
+// yieldPages passes on the results of a search, and moves the keys that a page leaves out to the next one.
+func (f cursorFormat) yieldPages(search iter.Seq2[coordinator.Page, error], yield func(Page, error) bool) {
+	var page Page
+	var rest []string
+	for found, err := range search {
+		if err != nil {
+			yield(Page{}, err)
+			return
+		}
+		page, rest = f.page(slices.Insert(found.Keys, 0, rest...), found.Next)
+		if len(page.Keys) > 0 && !yield(page, nil) {
+			return
+		}
+	}
+	if len(rest) > 0 {
+		yield(Page{Keys: rest}, nil)
+	}
+}
