@@ -190,7 +190,7 @@ func exportOut(ctx context.Context, t *terminal.Terminal, cfg transfer.Config, b
 
 // exportFile writes the pairs to a file, or resumes writing it.
 func exportFile(ctx context.Context, t *terminal.Terminal, cfg transfer.Config, b *source, name string, resume bool) error {
-	sum, err := cfg.ExportFile(ctx, b, hashIn(b.Bucket), name, resume)
+	sum, err := cfg.ExportFile(ctx, b, b.Cursor, name, resume)
 	if err != nil && b.byKey {
 		return hintStopped(err, "run the same command again: it starts over")
 	}

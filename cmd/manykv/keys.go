@@ -12,7 +12,6 @@ import (
 	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/internal/records"
-	"github.com/manykv/manykv/sharding"
 )
 
 const keysHelp = `List the keys of a bucket, one per line, ordered by hash: the order looks random but is
@@ -72,9 +71,10 @@ func keysCommand(t *cli) *cobra.Command {
 				return err
 			}
 			return t.selecting(cmd.Context(), args[0], &o.selection, func(b *client.Bucket) error {
+				b = b.Pinned() // a listing that resumes after an error must not continue in other contents
 				// Scripts that page with cursors keep working when their bucket becomes ordered.
 				if cmd.Flags().Changed("cursor") || o.limit > 0 && !o.sorted && !o.ranged {
-					return listKeys(cmd.Context(), t.Terminal, b, hashIn(b), &o)
+					return listKeys(cmd.Context(), t.Terminal, b, b.Cursor, &o)
 				}
 				return t.listInBestOrder(cmd.Context(), b, &o)
 			})
@@ -102,13 +102,7 @@ func (t *cli) listInBestOrder(ctx context.Context, b *client.Bucket, o *keysOpti
 	case o.sorted:
 		return listSorted(t.Terminal, b.SortedKeys(ctx, o.Prefix), o.limit)
 	}
-	return listKeys(ctx, t.Terminal, b, hashIn(b), o)
-}
-
-// hashIn returns the hash function by which a bucket's keys are ordered.
-func hashIn(b *client.Bucket) func(key string) uint64 {
-	_, id := b.ID()
-	return func(key string) uint64 { return sharding.HashString(id, key) }
+	return listKeys(ctx, t.Terminal, b, b.Cursor, o)
 }
 
 // keyLine returns how a key is printed.

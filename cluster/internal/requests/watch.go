@@ -156,7 +156,8 @@ func (p *watchPart) begin(confirmer *readindex.Confirmer, wake func(now bool)) b
 		}
 		return false
 	}
-	if err := p.r.Data().CheckWatch(&p.watch); err != nil { // a watch that began with an old handle would need a reset
+	// A watch that began with an old handle would need a reset. Bucket 0 only asks for positions.
+	if err := p.r.Data().CheckWatch(&p.watch); err != nil && p.watch.Bucket != 0 {
 		p.refuse(err)
 		return false
 	}
