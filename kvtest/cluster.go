@@ -142,7 +142,7 @@ func (c *Cluster) Node(i int) *Node {
 }
 
 // Shard returns the shard of a key. It is the same in every run that has as many nodes, and creates
-// its buckets in the same order.
+// its buckets in the same order. Replacing a bucket moves its keys, so open it again before you ask.
 func (c *Cluster) Shard(b *client.Bucket, key string) sharding.Shard {
 	c.t.Helper()
 	owner, bucket := b.ID()

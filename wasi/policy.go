@@ -69,7 +69,7 @@ func Fixed(grants map[string]Grant) Policy {
 const lookupAge = time.Second
 
 // Buckets returns a Policy that opens buckets of a cluster, given their names by identifier. Unlike with Fixed, a
-// bucket that was deleted and recreated is found within a second.
+// bucket that was deleted and recreated is found within a second. With either, guests follow a replaced bucket at once.
 func Buckets(c *client.Client, names map[string]string) Policy {
 	type found struct {
 		bucket *client.Bucket

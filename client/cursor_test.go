@@ -1,0 +1,48 @@
+package client
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/names"
+	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/sharding"
+)
+
+func TestCursorsAreHashesUntilTheFirstRename(t *testing.T) {
+	for generation, want := range []bool{true, true, false} {
+		b := Bucket{pinned: bucketid.Handle(7, uint8(generation))}
+		if got := b.Cursor("a") == sharding.HashString(7, "a"); got != want {
+			t.Errorf("generation %d: the cursor is the hash: got %v, want %v", generation, got, want)
+		}
+	}
+}
+
+func TestKeysAtTheNextCursorMoveToTheNextPage(t *testing.T) {
+	f := cursorsOf(bucketid.Handle(7, 2))
+	search := func(yield func(coordinator.Page, error) bool) {
+		for _, keys := range [][]string{{"a", "b"}, {"c", "d"}} {
+			yield(coordinator.Page{Keys: keys, Next: sharding.HashString(7, keys[1]) + 1}, nil)
+		}
+	}
+	var got []Page
+	f.yieldPages(search, func(p Page, _ error) bool {
+		got = append(got, p)
+		return true
+	})
+	want := []Page{{[]string{"a"}, f.ofKey("b")}, {[]string{"b", "c"}, f.ofKey("d")}, {[]string{"d"}, 0}}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestFollowingAllocatesNothing(t *testing.T) {
+	b, ctx := &Bucket{ref: names.NewRef(7, nil, new(connection).hasGenerations)}, t.Context()
+	allocs := testing.AllocsPerRun(1000, func() {
+		withHandle(ctx, b, func(handle uint64) (uint64, error) { return handle + b.pinned, nil })
+	})
+	if allocs != 0 {
+		t.Errorf("got %v allocations for a call, want 0", allocs)
+	}
+}

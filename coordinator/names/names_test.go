@@ -1,0 +1,107 @@
+package names
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/kv"
+)
+
+var (
+	oldHandle = bucketid.Handle(7, 1)
+	newHandle = bucketid.Handle(8, 2)
+)
+
+func upgraded() bool { return true }
+
+func resolvesTo(handle uint64, err error) func(context.Context) (uint64, error) {
+	return func(context.Context) (uint64, error) { return handle, err }
+}
+
+func TestDoRepeatsOnlyRefusedCallsWithoutEffect(t *testing.T) {
+	refused := func(outcomes ...kv.Outcome) error { return &kv.BatchError{Outcomes: outcomes, Err: kv.ErrNoSuchStore} }
+	lookUp := func(context.Context) (uint64, uint64, error) { return newHandle, 7, nil }
+	replaced := SameOrigin(7, lookUp)
+	for name, c := range map[string]struct {
+		resolve     func(context.Context) (uint64, error)
+		first, want error // the call is repeated if want is nil
+	}{
+		"a read":             {replaced, kv.ErrNoSuchStore, nil},
+		"a refused write":    {replaced, refused(kv.OutcomeNotApplied), nil},
+		"a partial write":    {replaced, refused(kv.OutcomeNotApplied, kv.OutcomeApplied), ErrInterrupted},
+		"an unknown outcome": {replaced, errors.Join(kv.ErrUnknown, kv.ErrNoSuchStore), kv.ErrUnknown},
+		"another error":      {replaced, kv.ErrBusy, kv.ErrBusy},
+		"an old cursor":      {replaced, ErrReplaced, ErrReplaced},
+		"a deleted bucket":   {resolvesTo(0, kv.ErrNoSuchStore), refused(kv.OutcomeNotApplied, kv.OutcomeApplied), kv.ErrNoSuchStore},
+		"a recreated bucket": {SameOrigin(6, lookUp), kv.ErrNoSuchStore, kv.ErrNoSuchStore},
+		"the same handle":    {resolvesTo(oldHandle, nil), kv.ErrNoSuchStore, kv.ErrNoSuchStore},
+		"a failed lookup":    {resolvesTo(0, kv.ErrUnavailable), refused(kv.OutcomeNotApplied, kv.OutcomeApplied), kv.ErrUnavailable},
+	} {
+		var used []uint64
+		err := NewRef(oldHandle, c.resolve, upgraded).Do(t.Context(), func(handle uint64) error {
+			used = append(used, handle)
+			if len(used) == 1 {
+				return c.first
+			}
+			return nil
+		})
+		want := []uint64{oldHandle}
+		if c.want == nil {
+			want = append(want, newHandle)
+		}
+		if !errors.Is(err, c.want) || !slices.Equal(used, want) {
+			t.Errorf("%s: got %v after the handles %x, want %v after %x", name, err, used, c.want, want)
+		}
+		if tookEffect(err) != tookEffect(c.first) {
+			t.Errorf("%s: %v lacks the outcomes of %v", name, err, c.first)
+		}
+	}
+}
+
+func TestCallersShareALookup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lookups, answer := 0, make(chan struct{})
+		r := NewRef(oldHandle, func(context.Context) (uint64, error) {
+			lookups++
+			<-answer
+			return newHandle, nil
+		}, upgraded)
+		var callers sync.WaitGroup
+		for range 10 {
+			callers.Go(func() {
+				if got, err := r.Follow(t.Context(), oldHandle); got != newHandle || err != nil {
+					t.Errorf("got %x, %v, want %x", got, err, newHandle)
+				}
+			})
+		}
+		synctest.Wait()
+		ended, cancel := context.WithCancelCause(t.Context())
+		cancel(kv.ErrUnknown) // the error of another call, as in an errgroup
+		if _, err := r.Follow(ended, oldHandle); kv.CodeOf(err) != kv.CodeUnavailable {
+			t.Errorf("a caller that has left got %v, want %v", err, kv.ErrUnavailable)
+		}
+		close(answer)
+		callers.Wait()
+		if lookups != 1 {
+			t.Errorf("got %d lookups, want 1", lookups)
+		}
+	})
+}
+
+func TestPlainHandleGetsAGenerationAfterTheUpgrade(t *testing.T) {
+	hasGenerations := false
+	r := NewRef(7, resolvesTo(newHandle, nil), func() bool { return hasGenerations })
+	before := r.Handle()
+	hasGenerations = true
+	if after := r.Handle(); before != 7 || after != oldHandle {
+		t.Errorf("got %x and then %x, want 7 and %x", before, after, oldHandle)
+	}
+	if got, err := r.Follow(t.Context(), before); got != newHandle || err != nil {
+		t.Errorf("the successor of the plain handle is %x, %v, want %x", got, err, newHandle)
+	}
+}
