@@ -30,6 +30,7 @@ type catalogue interface {
 	BucketInfo(ctx context.Context, name string) (kv.BucketInfo, error)
 	DeleteBucket(ctx context.Context, name string) error
 	ReplaceBucket(ctx context.Context, name, with string, o kv.ReplaceOptions) error
+	CheckReplace(ctx context.Context, name, with string, o kv.ReplaceOptions) error
 	RenameBucket(ctx context.Context, from, to string) error
 	ListBuckets(ctx context.Context) ([]string, error)
 	BucketSizes(ctx context.Context) ([]kv.BucketSize, error)

@@ -19,6 +19,14 @@ func (c *Client) ReplaceBucket(ctx context.Context, name, with string, o kv.Repl
 	return c.conn().store.ReplaceBucket(ctx, name, with, o)
 }
 
+// CheckReplace returns an error if ReplaceBucket would fail because of the user's rights, the cluster's format version
+// or a bucket called o.KeepAs. Call it before a long load. It changes nothing, and neither bucket needs to exist.
+func (c *Client) CheckReplace(ctx context.Context, name, with string, o kv.ReplaceOptions) error {
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
+	return c.conn().store.CheckReplace(ctx, name, with, o)
+}
+
 // RenameBucket gives a bucket another name. It returns kv.ErrExists if that name is taken; other errors are
 // as for ReplaceBucket. The bucket keeps its quota, but grants belong to names. Buckets that were opened with the old name
 // fail with kv.ErrNoSuchStore.

@@ -17,6 +17,13 @@ func (b Buckets) ReplaceBucket(ctx context.Context, name, with string, o kv.Repl
 	return Switch(ctx, b, wire.BucketRequest{Op: wire.BucketReplace, Name: name, Source: with, ID: handle, ReplaceOptions: o})
 }
 
+// CheckReplace returns an error if the caller's rights, the cluster's format or o.KeepAs rule out a replacement.
+// It changes nothing, and neither bucket needs to exist.
+func (b Buckets) CheckReplace(ctx context.Context, name, with string, o kv.ReplaceOptions) error {
+	_, err := b.ask(ctx, wire.BucketRequest{Op: wire.BucketCheckReplace, Name: name, Source: with, ReplaceOptions: o})
+	return err
+}
+
 // RenameBucket is ReplaceBucket for a name that must be free. Otherwise it returns kv.ErrExists.
 func (b Buckets) RenameBucket(ctx context.Context, from, to string) error {
 	handle, err := b.OpenBucket(ctx, from)

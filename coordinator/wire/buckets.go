@@ -34,10 +34,14 @@ const (
 
 	BucketReplace BucketOp = 13 // give the name to the source, unless it has taken it already
 	BucketRename  BucketOp = 14 // like replace, for a name that must be free
+
+	BucketCheckReplace BucketOp = 15 // check a replacement whose source does not exist yet
 )
 
 // Switches reports whether the operation gives a bucket another name.
 func (op BucketOp) Switches() bool { return op == BucketReplace || op == BucketRename }
+
+func (op BucketOp) hasSource() bool { return op.Switches() || op == BucketCheckReplace }
 
 // Flags in the ID of a request.
 const (
@@ -88,7 +92,7 @@ type BucketRequest struct {
 func DecodeBucketRequest(b []byte) (BucketRequest, error) {
 	d := NewDecoder(b)
 	r := BucketRequest{Op: BucketOp(d.U8()), Name: d.String(), ID: d.U64()}
-	if r.Op.Switches() {
+	if r.Op.hasSource() {
 		r.Source = d.String()
 		r.ReplaceOptions = kv.ReplaceOptions{KeepAs: d.String(), AllowEmpty: d.Bool()}
 	}
@@ -98,7 +102,7 @@ func DecodeBucketRequest(b []byte) (BucketRequest, error) {
 			d.Fail("token 0, want none")
 		}
 	}
-	if r.Op < BucketOpen || r.Op > BucketRename {
+	if r.Op < BucketOpen || r.Op > BucketCheckReplace {
 		d.Fail("bucket operation %d", r.Op)
 	}
 	return r, d.Finish()
@@ -107,7 +111,7 @@ func DecodeBucketRequest(b []byte) (BucketRequest, error) {
 // Append appends the request's encoding.
 func (r BucketRequest) Append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(kv.AppendString(append(dst, Version, byte(r.Op)), r.Name), r.ID)
-	if r.Op.Switches() {
+	if r.Op.hasSource() {
 		dst = kv.AppendString(kv.AppendString(dst, r.Source), r.KeepAs)
 		dst = kv.AppendBool(dst, r.AllowEmpty)
 	}

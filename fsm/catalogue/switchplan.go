@@ -70,12 +70,18 @@ func (n switchNames) check(q SwitchRequest) error {
 		return fmt.Errorf("%w: bucket %q has just changed", kv.ErrBusy, q.To)
 	case n.target.Handle == 0:
 		return checkRenames(q.From, n.source)
-	case n.kept.Handle != 0 && q.KeepAs != q.From && n.kept.LostName != q.To:
-		return fmt.Errorf("%w: bucket %q does not have earlier contents of %q; keep them under another name", kv.ErrExists, q.KeepAs, q.To)
 	case q.KeepAs != "":
-		return cmp.Or(checkRenames(q.From, n.source), checkRenames(q.To, n.target), n.checkOptions(q))
+		return cmp.Or(q.CheckKeepAs(n.kept), checkRenames(q.From, n.source), checkRenames(q.To, n.target), n.checkOptions(q))
 	}
 	return cmp.Or(checkRenames(q.From, n.source), n.checkOptions(q))
+}
+
+// CheckKeepAs refuses to delete an unrelated bucket to make room for the old contents. kept is the binding of q.KeepAs.
+func (q SwitchRequest) CheckKeepAs(kept Binding) error {
+	if kept.Handle != 0 && q.KeepAs != q.From && kept.LostName != q.To {
+		return fmt.Errorf("%w: bucket %q does not have earlier contents of %q; keep them under another name", kv.ErrExists, q.KeepAs, q.To)
+	}
+	return nil
 }
 
 // checkRenames refuses another name for a bucket whose generations are used up. The last one is for its replacement.

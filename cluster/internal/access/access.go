@@ -150,7 +150,7 @@ func (c *Checker) permit(ctx context.Context, users *catalogue.Users, user strin
 			role = kv.RoleRead
 		case wire.BucketQuota:
 			return require(a, user, kv.RoleAdmin, kv.AllBuckets) // otherwise a team could raise its own
-		case wire.BucketReplace, wire.BucketRename:
+		case wire.BucketReplace, wire.BucketRename, wire.BucketCheckReplace:
 			return cmp.Or(require(a, user, role, q.Name), require(a, user, role, q.Source), require(a, user, role, cmp.Or(q.KeepAs, q.Name)))
 		}
 		return require(a, user, role, q.Name)

@@ -56,6 +56,8 @@ func (c *Controller) bucketOperation(ctx context.Context, q wire.BucketRequest) 
 		err = c.deleteBucket(ctx, q.Name, bucketid.Of(q.ID))
 	case wire.BucketReplace, wire.BucketRename:
 		err = c.switchBucket(ctx, q)
+	case wire.BucketCheckReplace:
+		err = c.checkBeforeLoad(ctx, q)
 	case wire.ClientNew:
 		a.ID, err = c.decide(ctx, catalogue.AppendNewClient(nil))
 		a.ID = sessionID(a.ID)

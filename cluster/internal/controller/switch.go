@@ -55,6 +55,26 @@ func (c *Controller) switchBucket(ctx context.Context, r wire.BucketRequest) err
 	return c.awaitSwitch(ctx, q)
 }
 
+// checkBeforeLoad makes those checks of a replacement that do not need the new contents.
+func (c *Controller) checkBeforeLoad(ctx context.Context, r wire.BucketRequest) error {
+	m, err := c.confirmedMap(ctx)
+	if err != nil {
+		return err
+	}
+	if err := c.requireVersion(ctx, m, "replacing and renaming buckets", kv.SwitchVersion); err != nil {
+		return err
+	}
+	kept, _, err := c.cfg.Catalogue.LookUp(r.KeepAs)
+	if err != nil {
+		return err
+	}
+	target, _, err := c.cfg.Catalogue.LookUp(r.Name)
+	if err != nil || target.Handle == 0 {
+		return err
+	}
+	return catalogue.SwitchRequest{From: r.Source, To: r.Name, KeepAs: r.KeepAs}.CheckKeepAs(kept)
+}
+
 // beginSwitch records a switch, unless something forbids it.
 func (c *Controller) beginSwitch(ctx context.Context, m *sharding.Map, q catalogue.SwitchRequest, allowEmpty bool) error {
 	if err := c.cfg.Catalogue.CheckSwitch(q); err != nil {
