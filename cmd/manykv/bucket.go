@@ -13,8 +13,8 @@ import (
 )
 
 func bucketCommand(t *cli) *cobra.Command {
-	return parentCommand("bucket", "Create, list, change and delete buckets",
-		bucketCreateCommand(t), bucketDeleteCommand(t), bucketListCommand(t), bucketSetCommand(t))
+	return parentCommand("bucket", "Create, list, change, replace and delete buckets",
+		bucketCreateCommand(t), bucketDeleteCommand(t), bucketListCommand(t), bucketRenameCommand(t), bucketReplaceCommand(t), bucketSetCommand(t))
 }
 
 func bucketCreateCommand(t *cli) *cobra.Command {

@@ -156,7 +156,7 @@ func listRange(ctx context.Context, t *terminal.Terminal, from transfer.Lister, 
 			printed++
 			if limit > 0 && printed > limit {
 				err := flush()
-				t.Err.Printf("continue with --from %s\n", shellWord(key))
+				t.Err.Printf("continue with --from %s\n", terminal.ShellWord(key))
 				return err
 			}
 			out.Printf("%s\n", line(key))
@@ -164,7 +164,7 @@ func listRange(ctx context.Context, t *terminal.Terminal, from transfer.Lister, 
 		if err := flush(); err != nil {
 			return err
 		}
-		hint = fmt.Sprintf("continue with --from %s; that key will be printed again", shellWord(pg.Keys[len(pg.Keys)-1]))
+		hint = fmt.Sprintf("continue with --from %s; that key will be printed again", terminal.ShellWord(pg.Keys[len(pg.Keys)-1]))
 	}
 	return nil
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"iter"
 	"strings"
-	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -121,20 +120,4 @@ func (r *source) Pages(ctx context.Context, prefix string, cursor uint64) iter.S
 			}
 		}
 	}
-}
-
-// shellWord quotes a key so that a shell reads it as one word. Invisible characters need the form $'…'.
-func shellWord(text string) string {
-	if !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-	}
-	var word strings.Builder
-	for _, b := range []byte(text) {
-		if b < ' ' || b > '~' || b == '\'' || b == '\\' {
-			fmt.Fprintf(&word, `\x%02x`, b)
-		} else {
-			word.WriteByte(b)
-		}
-	}
-	return "$'" + word.String() + "'"
 }

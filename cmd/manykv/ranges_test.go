@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -91,7 +92,7 @@ func TestAShellReadsQuotedKeys(t *testing.T) {
 	keys := []string{"", "a b", "it's", `"$HOME"`, `a\n`, "a\nb", "ü\u202e", "\x1b[2J!", "\x01a"}
 	script := "printf '%s|'"
 	for _, key := range keys {
-		script += " " + shellWord(key)
+		script += " " + terminal.ShellWord(key)
 	}
 	got, err := exec.CommandContext(t.Context(), "bash", "-c", script).Output()
 	if want := strings.Join(keys, "|") + "|"; string(got) != want {

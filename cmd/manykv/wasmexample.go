@@ -31,7 +31,7 @@ func wasmExampleCommand(t *terminal.Terminal) *cobra.Command {
 			if err := writeExample(file); err != nil {
 				return err
 			}
-			t.Out.Printf("wrote %s; to serve it:\n  %s wasm serve %s --memory --bucket-map =visitors\n", file, t.Err.Command(), shellWord(file))
+			t.Out.Printf("wrote %s; to serve it:\n  %s wasm serve %s --memory --bucket-map =visitors\n", file, t.Err.Command(), terminal.ShellWord(file))
 			return nil
 		},
 	}

@@ -1,0 +1,11 @@
+// Package staging fills a bucket out of its readers' sight, and then gives it the name that they use.
+//
+// A load is an ordinary bucket whose name is derived from its target's, such as
+// "prices.load-20270102T030405Z-9f3c01ab". Each load has its own, so two loads never mix, and the target
+// changes only when one is published.
+//
+// The cluster knows nothing of this convention. So nobody can tell a running load from an abandoned one, and
+// only its own command ever removes a load.
+//
+// The client belongs to the caller. Errors have hints for the command line (package exitcode).
+package staging
