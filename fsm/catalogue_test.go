@@ -132,7 +132,7 @@ func TestNewerCatalogueIsRefused(t *testing.T) {
 	if err := s.db.Set(pebblerow.Key(sharding.Meta, tagVersion, ""), []byte{kv.NewestVersion + 1}, pebble.NoSync); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Catalogue(); !errors.Is(err, kv.ErrNewer) || !strings.Contains(err.Error(), "it has format version 19") {
+	if _, err := s.Catalogue(); !errors.Is(err, kv.ErrNewer) || !strings.Contains(err.Error(), "it has format version 20") {
 		t.Errorf("got %v, want %v", err, kv.ErrNewer)
 	}
 }

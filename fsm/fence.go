@@ -55,6 +55,9 @@ func (all fences) isAhead(handle uint64) bool {
 	return bucketid.Generation(handle) > bucketid.Generation(all.of(handle).Handle)
 }
 
+// isReplaced reports whether other contents have taken a bucket's name.
+func (all fences) isReplaced(bucket uint64) bool { return !all.of(bucket).AllowPlain }
+
 // check returns kv.ErrNoSuchStore unless a handle is accepted.
 func (all fences) check(handle uint64) error {
 	if f := all.of(handle); handle == f.Handle || f.AllowPlain && bucketid.Generation(handle) == 0 {
@@ -124,10 +127,22 @@ func (d *Data) editFences() fences {
 	return *d.nextFences
 }
 
-// publishFences shows the fences of the committed batches to readers, and makes watchers check their handles.
+// publishFences shows the fences of the committed batches to readers and watchers. It also makes the value cache
+// give up replaced contents, and fetch those that have returned to their name.
 func (d *Data) publishFences() {
-	if d.fences.Load() != d.nextFences {
-		d.fences.Store(d.nextFences)
-		d.WakeWatchers()
+	before := d.fences.Load()
+	if before == d.nextFences {
+		return
+	}
+	d.fences.Store(d.nextFences)
+	d.WakeWatchers()
+	for id := range *d.nextFences {
+		switch was, is := before.isReplaced(id), d.nextFences.isReplaced(id); {
+		case is && !was:
+			d.schedulePurge()
+		case was && !is:
+			d.cold.Store(true)
+			d.store.due.cache.Raise()
+		}
 	}
 }

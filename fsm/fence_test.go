@@ -88,3 +88,24 @@ func TestAFenceEndsAWatch(t *testing.T) {
 		t.Errorf("woken %v with the error %v, want no such bucket", woken, err)
 	}
 }
+
+func TestReplacedContentsLeaveTheCache(t *testing.T) {
+	s := openCached(t, 16<<20, 1<<20)
+	d := leading(t, s, 1)
+	apply(t, d, set(2, 1, "k", "old"), set(3, 2, "k", "new"))
+	testkit.Must(t, s.Flush())
+	for _, step := range []struct {
+		fence  []byte
+		cached bool
+	}{{fenceAt(2, false), false}, {fenceAt(3, true), true}, {fenceAt(4, false), false}} {
+		run1(t, d, step.fence)
+		tend(t, s)
+		for bucket, want := range map[uint64]bool{1: step.cached, 2: true} {
+			rows := make([][]byte, 1)
+			testkit.Must(t, d.cached.Read(bucket, []string{"k"}, rows, func() error { return nil }))
+			if got := rows[0] != nil; got != want {
+				t.Errorf("after the fence %x, bucket %d is cached: %v, want %v", step.fence, bucket, got, want)
+			}
+		}
+	}
+}

@@ -15,7 +15,8 @@ import (
 // Filling the cache by misses would take minutes: each is a random read, and the last pairs are
 // missed rarely. Reading a shard in order is ten times cheaper. So a store warms its cache with every
 // shard that it opens or restores, until the cache is full. Warming evicts nothing. When a cache that
-// was full has room again, warming continues, or starts over.
+// was full has room again, warming continues, or starts over. It skips the kept contents of a replaced
+// bucket, which would take the room of the new ones.
 
 const (
 	// warmStepBytes is how much one iterator reads: enough for the disk to read ahead, and little
@@ -53,10 +54,8 @@ func (s *Store) TendCache(ctx context.Context) error {
 	if err := s.reviewFilters(); err != nil {
 		return err
 	}
-	for _, d := range s.machinesOfData() {
-		if err := d.purge(); err != nil {
-			return err
-		}
+	if err := s.purgeCache(); err != nil {
+		return err
 	}
 	defer s.sizeBlockCache(false)
 	if err := s.warm(ctx); err != nil {
@@ -79,6 +78,9 @@ func (s *Store) warm(ctx context.Context) error {
 				return err
 			}
 			busy = (s.readStats.disk.Waits.Load()-waits)*slowShare < s.readStats.misses.Load()-misses
+		}
+		if err := s.purgeCache(); err != nil { // the shards drop a bucket one after the other
+			return err
 		}
 	}
 	return nil
@@ -134,10 +136,19 @@ func (s *Store) sizeBlockCache(warming bool) {
 	s.blocks.Withhold(s.cfg.CacheBytes - size)
 }
 
-// schedulePurge makes TendCache remove the pairs of dropped buckets and of other shards.
+// schedulePurge makes TendCache remove the pairs of dropped or replaced buckets, and of other shards.
 func (d *Data) schedulePurge() {
 	d.unpurged.Store(true)
 	d.store.due.cache.Raise()
+}
+
+func (s *Store) purgeCache() error {
+	for _, d := range s.machinesOfData() {
+		if err := d.purge(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (d *Data) purge() error {
@@ -148,8 +159,10 @@ func (d *Data) purge() error {
 		return err
 	}
 	defer d.store.release()
-	a := d.area.Load()
-	d.cached.Purge(func(bucket uint64, key []byte) bool { return d.isDropped(bucket) || !a.owns(bucket, key) })
+	a, fenced := d.area.Load(), *d.fences.Load()
+	d.cached.Purge(func(bucket uint64, key []byte) bool {
+		return d.isDropped(bucket) || fenced.isReplaced(bucket) || !a.owns(bucket, key)
+	})
 	return nil
 }
 
@@ -189,7 +202,7 @@ func (d *Data) warmFrom(it *pebble.Iterator, a *area, epoch uint64) error {
 	it.SetBounds(shardPrefix(a.space), spaceRows(a.space).End)
 	it.SeekGE(append(shardPrefix(a.space), w.next...))
 	for read := 0; w.next != "" && read < warmStepBytes && d.store.values.HasRoom(); read += batch.read {
-		next, err := batch.collect(it, a, d.store.values)
+		next, err := batch.collect(it, a, *d.fences.Load(), d.store.values)
 		if err != nil {
 			return err
 		}
@@ -214,7 +227,7 @@ type warmBatch struct {
 }
 
 // collect replaces the batch with the area's next pairs, and returns the place after them.
-func (b *warmBatch) collect(it *pebble.Iterator, a *area, cache *valuecache.Cache) (next Place, err error) {
+func (b *warmBatch) collect(it *pebble.Iterator, a *area, fenced fences, cache *valuecache.Cache) (next Place, err error) {
 	*b = warmBatch{items: b.items[:0], copies: b.copies[:0]}
 	for a.skipForeign(it) {
 		at := it.Key()
@@ -227,6 +240,11 @@ func (b *warmBatch) collect(it *pebble.Iterator, a *area, cache *valuecache.Cach
 		}
 		if err != nil {
 			return "", err
+		}
+		if bucket := spaceBucketOf(at).bucket; fenced.isReplaced(bucket) {
+			_, end := a.pairs(bucket)
+			it.SeekGE(end)
+			continue
 		}
 		b.read += len(at) + len(row)
 		if cache.Fits(len(at) - pairBytes + len(row)) {
