@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/staging"
 	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/internal/bytesize"
 	"github.com/manykv/manykv/kv"
@@ -27,7 +28,11 @@ larger ones, ~ marks an estimate ("estimated" in JSON), which is within a fifth 
 true size. --sort bytes or --sort keys puts the largest bucket first.
 
 For an ordered bucket, INDEX is "complete", or says how many shards are still building it.
-In JSON, that number is "indexing".` + exitsHelp
+In JSON, that number is "indexing".
+
+A bucket called NAME.load-TIME-RANDOM is an unfinished load of an import or a restore, which
+may still be running. A note on standard error has the command that removes it, and so has
+"load" in the JSON of --long.` + exitsHelp
 
 // bucketOrders has the values of --sort.
 var bucketOrders = map[string]func(a, b kv.BucketSize) int{
@@ -61,9 +66,13 @@ func bucketListCommand(t *cli) *cobra.Command {
 
 func listBuckets(ctx context.Context, t *terminal.Terminal, c *client.Client, order string, long bool) error {
 	names, sizes, err := findBuckets(ctx, t, c, order, long)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	if loads := staging.Find(names); len(loads) > 0 {
+		defer staging.PrintUnfinished(t.Err, loads) // below the list
+	}
+	switch {
 	case long:
 		return describeBuckets(ctx, t, c, names, sizes)
 	case t.AsJSON:
@@ -105,6 +114,8 @@ type bucketRow struct {
 	Ordered        bool   `json:"ordered"`
 	Indexing       int    `json:"indexing"`
 	*kv.BucketSize        // nil if it is unknown
+
+	Load *staging.Unfinished `json:"load,omitempty"`
 }
 
 func (b bucketRow) cells() []string {
@@ -159,6 +170,7 @@ func describeBuckets(ctx context.Context, t *terminal.Terminal, c *client.Client
 	for i, info := range infos {
 		if info != nil {
 			row := bucketRow{Name: names[i], HashTags: info.HashTags, Ordered: info.Ordered, Indexing: info.Indexing}
+			row.Load = staging.Parse(row.Name)
 			if sizes != nil {
 				row.BucketSize = &sizes[i]
 			}

@@ -20,7 +20,7 @@ bucket. The target is in the same cluster, or in the one given by --to-config.
 Expiry times and hashes are copied, too. Other keys in TO are kept. If both buckets have
 a key, the value from FROM wins. The copy is not a snapshot: a pair written while the command
 runs may be copied with its old or new value, or not at all. After a failure, run the command
-again: it starts over.
+again: it starts over. The copy fails if either bucket is replaced meanwhile.
 
 --create does not copy the options of FROM. For an ordered bucket, create TO first.` + exitsHelp
 
@@ -51,13 +51,13 @@ func copyCommand(t *cli) *cobra.Command {
 			}
 			cfg := t.transferConfig()
 			cfg.Prefix, cfg.Resend = prefix, c
-			keys := &source{Bucket: from, left: kv.Range{Prefix: prefix}}
+			keys := &source{Bucket: from.Pinned(), left: kv.Range{Prefix: prefix}}
 			if prefix != "" { // all values are read faster in the order in which they are stored
 				if keys.byKey, err = t.ordered(ctx, from); err != nil {
 					return err
 				}
 			}
-			copied, err := cfg.Copy(ctx, keys, to)
+			copied, err := cfg.Copy(ctx, keys, to.Pinned())
 			if err != nil {
 				return fmt.Errorf("copy %q to %q: %w", from.Name(), to.Name(), err)
 			}

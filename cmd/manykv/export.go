@@ -39,7 +39,8 @@ unless the row has a hash, binary data in base64, or a cell that is written as a
 That keeps text such as =1+1 in CSV from becoming a formula in a spreadsheet.
 
 An export is not a snapshot: a key written or deleted while the export runs may appear with its
-old or new value, or not at all. Every other key appears exactly once.
+old or new value, or not at all. Every other key appears exactly once. If the bucket is replaced
+meanwhile, the export fails and must start over.
 
 The export is written to FILE.part, which is renamed to FILE when it is complete and
 synced to disk. An existing FILE is never overwritten. If an export to uncompressed ndjson

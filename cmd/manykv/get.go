@@ -147,7 +147,8 @@ The output is always NDJSON. To read the keys from standard input, one per line,
 "-" as the only argument. A line that begins with '"' is a JSON string, which is how
 'manykv keys' prints keys with line breaks. Empty lines are skipped. There is no limit
 on the number of keys: they are requested in calls of at most 1,000 keys, one after the
-other, and the values are printed as each call returns.` + exitsHelp
+other, and the values are printed as each call returns. If the bucket is replaced between
+two calls, the command fails rather than mix the contents.` + exitsHelp
 
 func getManyCommand(t *cli) *cobra.Command {
 	var format records.Format
@@ -157,7 +158,7 @@ func getManyCommand(t *cli) *cobra.Command {
 		Short: "Print the values of many keys, one line of JSON per key",
 		Long:  getManyHelp,
 		RunE: t.inBucket(func(ctx context.Context, b *client.Bucket, args []string) error {
-			return printMany(ctx, t.Out, linesOf(b, lasting), keyArgs(args[1:], t.In, format))
+			return printMany(ctx, t.Out, pinnedLinesOf(b, lasting), keyArgs(args[1:], t.In, format))
 		}),
 	}
 	formatFlag(cmd.Flags(), &format)
@@ -181,6 +182,18 @@ func linesOf(from transfer.Getter, withTTL bool) getLines {
 				line.TTL = item.TTL.Seconds()
 			}
 			lines[i] = line
+		}
+		return lines, err
+	}
+}
+
+// pinnedLinesOf is linesOf for a bucket that may be replaced. The first batch follows the name, and the others
+// fail rather than read other contents.
+func pinnedLinesOf(b *client.Bucket, withTTL bool) getLines {
+	return func(ctx context.Context, keys []string) ([]any, error) {
+		lines, err := linesOf(b, withTTL)(ctx, keys)
+		if err == nil {
+			b = b.Pinned()
 		}
 		return lines, err
 	}

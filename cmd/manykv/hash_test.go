@@ -44,6 +44,7 @@ func TestHashesAreShownAndRestored(t *testing.T) {
 		"--ca-file", "ca.crt", "--cert-file", "n1.crt", "--key-file", "n1.key", "--gossip-key-file", "gossip.key").says("node started")
 	older.must("", "status", "--config", clientFile, "--wait", testkit.Limit.String())
 	older.run("", "restore", file, "--config", clientFile).mustFail(t, exitcode.Failed, "the backup has hashes, which need format version 8")
+	older.run(hash+"}", "import", "a", "-", "--create", "--replace", "--config", clientFile).mustFail(t, exitcode.Failed, "format version 19")
 	if got := older.must("", "bucket", "list", "--config", clientFile); got != "" {
 		t.Errorf("got the buckets %q, want none", got)
 	}

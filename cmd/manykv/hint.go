@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/kv"
@@ -23,6 +24,9 @@ func makeRoom(err error) string {
 
 // hint suggests what to try next, for errors that newcomers often meet.
 func (t *cli) hint(cmd *cobra.Command, err error) string {
+	if errors.Is(err, client.ErrBucketReplaced) { // any advice on how to continue would mix the contents
+		return "the work so far belongs to the old contents: discard any output, cursor or state file, and start over"
+	}
 	if h, ok := errors.AsType[exitcode.Hinted](err); ok {
 		if errors.Is(err, kv.ErrNoSpace) { // repeating the command cannot help before that
 			return makeRoom(err) + ". Then: " + h.Hint

@@ -87,7 +87,16 @@ that changed. A restored or recovered bucket is refused, too. If the nodes have 
 snapshots without 'manykv recover', remove STATE-FILE: the command cannot detect that.
 
 --verify reads everything back through another node and compares SHA-256 checksums. It
-fails if there is nothing to compare.` + exitsHelp
+fails if there is nothing to compare.
+
+--replace imports into a new bucket with BUCKET's options, called BUCKET.load-TIME-RANDOM,
+which takes BUCKET's name once it is complete and, with --verify, compared. Readers see the
+old contents or the new. The disks need room for both. If the import fails, skips anything,
+or finds no pairs without --allow-empty, BUCKET stays unchanged. --resume continues such a
+load, but the pairs already sent, or a directory of plain files, must not have changed.
+The old contents are deleted unless you use --keep-as; see 'manykv bucket replace --help'.
+
+` + replacedWritesHelp + exitsHelp
 
 // importOptions are the flags of import.
 type importOptions struct {
@@ -96,6 +105,7 @@ type importOptions struct {
 	input                      pairsFlags
 	parallel                   int
 	lasts                      ttl
+	replaceFlags
 }
 
 func importCommand(t *cli) *cobra.Command {
@@ -106,6 +116,9 @@ func importCommand(t *cli) *cobra.Command {
 		Short: "Import the files in a directory, the pairs in a file, or a Redis database",
 		Long:  fmt.Sprintf(importHelp, limits.ValueBytes, limits.KeyBytes, records.MaxRecord>>20, strings.Join(formatNames(), ", ")),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := o.replaceFlags.check(); err != nil {
+				return err
+			}
 			switch given := len(args) > 1; {
 			case given && o.from != "":
 				return exitcode.Usagef("want either SOURCE or --from")
@@ -138,6 +151,7 @@ func importCommand(t *cli) *cobra.Command {
 	f := cmd.Flags()
 	t.creates(cmd)
 	t.waitsForSpace(cmd)
+	o.add(cmd)
 	f.StringVar(&o.from, "from", "", "`URL` of a Redis server, such as redis://host:6379/0, instead of SOURCE")
 	f.BoolVar(&o.verify, "verify", false, "read everything back after the import and compare it")
 	f.BoolVar(&o.verifyOnly, "verify-only", false, "do not import; only read everything back and compare")
@@ -155,6 +169,8 @@ func (o *importOptions) check(source string) error {
 	switch {
 	case o.lasts != 0 && o.verifyOnly:
 		return exitcode.Usagef("--ttl cannot be used with --verify-only, which imports nothing")
+	case o.replace && o.verifyOnly:
+		return exitcode.Usagef("--replace cannot be used with --verify-only, which imports nothing")
 	case o.resume != "" && o.verifyOnly:
 		return exitcode.Usagef("--resume cannot be used with --verify-only, which imports nothing")
 	case o.verifyAddr != "" && !o.verify && !o.verifyOnly:

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,13 +19,14 @@ import (
 )
 
 func importDir(ctx context.Context, t *cli, bucket, dir string, o *importOptions) error {
-	err := o.run(ctx, t, bucket, "import", nil,
-		func(cfg transfer.Config, to *client.Bucket) (transfer.Figures, error) {
-			return cfg.ImportDir(ctx, dir, o.lasts.of(to), o.state(to))
-		},
-		func(cfg transfer.Config, from *client.Bucket) (transfer.Figures, error) {
-			return cfg.VerifyDir(ctx, dir, from)
-		})
+	r := importRun{cli: t, options: o, bucket: bucket, field: "import"}
+	r.load = func(cfg transfer.Config, to *client.Bucket, state transfer.StateFile) (transfer.Figures, error) {
+		return cfg.ImportDir(ctx, dir, o.lasts.of(to), state)
+	}
+	r.compare = func(cfg transfer.Config, from *client.Bucket) (transfer.Figures, error) {
+		return cfg.VerifyDir(ctx, dir, from)
+	}
+	err := r.run(ctx)
 	if links, ok := errors.AsType[transfer.OnlyLinks](err); ok {
 		err = fmt.Errorf("no files in %s, %w", dir, links)
 		if !o.follow {
@@ -43,50 +45,91 @@ func importFile(ctx context.Context, t *cli, bucket, name string, o *importOptio
 		return err
 	}
 	defer in.Close()
-	checkInput := func() error {
+	r := importRun{cli: t, options: o, bucket: bucket, field: "lines"}
+	r.checkInput = func() error {
 		err := in.CheckFirst(t.limits)
 		t.created.HashTags = in.IsRedisDump() // as with --from
 		return err
 	}
-	return o.run(ctx, t, bucket, "lines", checkInput,
-		func(cfg transfer.Config, to *client.Bucket) (transfer.Figures, error) {
-			return cfg.ImportFile(ctx, in, o.lasts.forAll(to), o.state(to))
-		},
-		func(cfg transfer.Config, from *client.Bucket) (transfer.Figures, error) {
-			return cfg.VerifyFile(ctx, name, from)
-		})
+	r.load = func(cfg transfer.Config, to *client.Bucket, state transfer.StateFile) (transfer.Figures, error) {
+		return cfg.ImportFile(ctx, in, o.lasts.forAll(to), state)
+	}
+	r.compare = func(cfg transfer.Config, from *client.Bucket) (transfer.Figures, error) {
+		return cfg.VerifyFile(ctx, name, from)
+	}
+	return r.run(ctx)
 }
 
-// run imports, compares, or both. field is the name of the import's figures in the JSON summary.
-func (o *importOptions) run(ctx context.Context, t *cli, bucket, field string, checkInput func() error,
-	load, compare func(transfer.Config, *client.Bucket) (transfer.Figures, error)) error {
+// importRun is an import from any kind of source.
+type importRun struct {
+	cli     *cli
+	options *importOptions
+	bucket  string
+
+	checkInput func() error // runs before a missing bucket is created; may be nil
+	load       func(transfer.Config, *client.Bucket, transfer.StateFile) (transfer.Figures, error)
+	compare    func(transfer.Config, *client.Bucket) (transfer.Figures, error)
+
+	summary map[string]any // the output of --json
+	field   string         // the name of the import's figures in summary
+}
+
+// run imports, compares, or both.
+func (r *importRun) run(ctx context.Context) error {
+	t, o := r.cli, r.options
+	r.summary = make(map[string]any)
+	if o.replace {
+		return t.connect(ctx, func(c *client.Client) error { return r.replace(ctx, c) })
+	}
 	t.create = t.create && !o.verifyOnly
-	return t.target(ctx, bucket, checkInput, func(b *client.Bucket) (err error) {
-		summary := make(map[string]transfer.Figures)
-		var failed error
+	return t.target(ctx, r.bucket, r.checkInput, func(b *client.Bucket) error {
 		if !o.verifyOnly {
-			warnUntagged(t, b)
-			sum, err := load(o.config(t, t.client.Load()), b)
-			if err != nil {
-				return o.resumable(err)
-			}
-			summary[field], failed = sum, remark(t.Terminal, sum, "imported")
+			warnUntagged(t, r.bucket, b)
 		}
-		if o.verify || o.verifyOnly {
-			sum, through, err := o.compare(ctx, t, bucket, compare)
-			if err != nil {
-				return err
-			}
-			summary["verify"] = sum
-			if differs := remark(t.Terminal, sum, "compared through "+through+":"); differs != nil {
-				failed = differs
-			}
+		incomplete, err := r.fill(ctx, b, o.state(b))
+		if err != nil {
+			return o.resumable(err)
 		}
-		if t.AsJSON {
-			err = t.Out.JSON(summary)
-		}
-		return errors.Join(failed, err)
+		return errors.Join(incomplete, r.printJSON())
 	})
+}
+
+// fill imports into a bucket and compares it, as the flags ask. incomplete says that pairs were skipped or
+// differ, and err that a step has stopped early.
+func (r *importRun) fill(ctx context.Context, b *client.Bucket, state transfer.StateFile) (incomplete, err error) {
+	t, o := r.cli, r.options
+	if !o.verifyOnly {
+		sum, err := r.load(o.config(t, t.client.Load()), b, state)
+		if err != nil {
+			return nil, err
+		}
+		r.summary[r.field] = sum
+		incomplete = remark(t.Terminal, sum, "imported")
+	}
+	if o.verify || o.verifyOnly {
+		sum, through, err := o.compare(ctx, t, b.Name(), r.compare)
+		if err != nil {
+			return nil, err
+		}
+		r.summary["verify"] = sum
+		differs := remark(t.Terminal, sum, "compared through "+through+":")
+		if o.replace && errors.Is(differs, transfer.ErrNothingToCompare) {
+			differs = nil // --allow-empty decides
+		}
+		incomplete = cmp.Or(differs, incomplete)
+	}
+	return incomplete, nil
+}
+
+// printJSON prints the summary if --json asks for it.
+func (r *importRun) printJSON() error {
+	switch {
+	case !r.cli.AsJSON:
+		return nil
+	case r.options.from != "" && !r.options.replace: // such an import has only one step
+		return r.cli.Out.JSON(r.summary[r.field])
+	}
+	return r.cli.Out.JSON(r.summary)
 }
 
 // config returns the transfer options of an import.
@@ -144,7 +187,7 @@ func (o *importOptions) compare(ctx context.Context, t *cli, bucket string, comp
 	if !o.verifyOnly {
 		comparing.Input.Warn = nil // the import has warned
 	}
-	sum, err := compare(comparing, b)
+	sum, err := compare(comparing, b.Pinned())
 	return sum, through, err
 }
 
@@ -211,25 +254,18 @@ func importRedis(cmd *cobra.Command, t *cli, bucket string, o *importOptions) er
 	}
 	defer from.Close()
 	t.created = kv.BucketOptions{HashTags: true}
-	return t.target(ctx, bucket, nil, func(b *client.Bucket) error {
-		warnUntagged(t, b)
-		sum, err := o.config(t, t.client.Load()).ImportRedis(ctx, from, redis.StoredKey, o.lasts.forAll(b), o.state(b))
-		if err != nil {
-			return o.resumable(err)
-		}
-		failed := remark(t.Terminal, sum, "imported")
-		if t.AsJSON {
-			err = t.Out.JSON(sum)
-		}
-		return errors.Join(failed, err)
-	})
+	r := importRun{cli: t, options: o, bucket: bucket, field: "import"}
+	r.load = func(cfg transfer.Config, to *client.Bucket, state transfer.StateFile) (transfer.Figures, error) {
+		return cfg.ImportRedis(ctx, from, redis.StoredKey, o.lasts.forAll(to), state)
+	}
+	return r.run(ctx)
 }
 
 // warnUntagged warns about an import into a bucket that Redis clients cannot use although its name says so.
 // Database 0 accepts such a bucket.
-func warnUntagged(t *cli, b *client.Bucket) {
-	if _, id := b.ID(); id&sharding.HashTags == 0 && redis.DefaultDatabase(b.Name()) > 0 {
+func warnUntagged(t *cli, name string, b *client.Bucket) {
+	if _, id := b.ID(); id&sharding.HashTags == 0 && redis.DefaultDatabase(name) > 0 {
 		t.warn(fmt.Sprintf("Redis clients cannot use the bucket %q as database %d, because it has no hash tags: "+
-			"delete it and import with --create, or assign it in the setting redis_databases", b.Name(), redis.DefaultDatabase(b.Name())))
+			"delete it and import with --create, or assign it in the setting redis_databases", name, redis.DefaultDatabase(name)))
 	}
 }

@@ -78,7 +78,8 @@ func (t *cli) ordered(ctx context.Context, b *client.Bucket) (ordered bool, err 
 	return ordered, err
 }
 
-// selecting is cli.bucket, but fails if s is a range and the bucket is not ordered.
+// selecting is cli.bucket, but fails if s is a range and the bucket is not ordered. The bucket is pinned,
+// so that a command with many calls cannot mix old and new contents.
 func (t *cli) selecting(ctx context.Context, name string, s *selection, use func(*client.Bucket) error) error {
 	return t.bucket(ctx, name, func(b *client.Bucket) error {
 		if s.ranged {
@@ -89,7 +90,7 @@ func (t *cli) selecting(ctx context.Context, name string, s *selection, use func
 				return exitcode.Hint(fmt.Errorf("--from and --to need an ordered bucket, and %q is not ordered", name), orderHint(name))
 			}
 		}
-		return use(b)
+		return use(b.Pinned())
 	})
 }
 

@@ -28,7 +28,7 @@ it holds and leads, and the size of its log, data and memory. Each shard has a r
 its slots, leader, term, the leader's commit index and last snapshot index, and how many
 entries each replica is behind the leader. +n4=7 marks a replica that does not vote: it
 is still catching up, or has moved to another node and is about to be removed. Below the
-tables are replicas being moved, and other work in progress. -o json shows more.
+tables are replicas being moved, unfinished loads, and other work. -o json shows more.
 
 With more than 16 nodes or 48 shards, that table is replaced by a summary and up to 12 rows
 that need attention, the most urgent first. --all and -o json show every row.
@@ -76,7 +76,7 @@ func statusCommand(t *cli) *cobra.Command {
 			defer func() { err = errors.Join(err, c.Close()) }()
 			t.Out.Typed = t.Err.Typed // this output has hints; that of other commands may be data
 			if watch > 0 {
-				return status.Watch(ctx, c, c.BucketSizes, watch, all, t.Terminal)
+				return status.Watch(ctx, c, c.BucketSizes, c.ListBuckets, watch, all, t.Terminal)
 			}
 			var v *status.View
 			if wait > 0 {
@@ -91,6 +91,7 @@ func statusCommand(t *cli) *cobra.Command {
 				err = exitcode.Hint(err, hint)
 			}
 			v.NameBuckets(ctx, c.BucketSizes)
+			v.FindLoads(ctx, c.ListBuckets)
 			if t.AsJSON {
 				return errors.Join(err, t.Out.JSON(v))
 			}

@@ -43,7 +43,8 @@ func (t *cli) transferConfig() transfer.Config {
 }
 
 // target is bucket for bulk writes. With --create, it first calls checkInput,
-// which may be nil, so that no bucket is created for invalid input.
+// which may be nil, so that no bucket is created for invalid input. The bucket is pinned, so that
+// the batches cannot be divided between old and new contents.
 func (t *cli) target(ctx context.Context, name string, checkInput func() error, use func(*client.Bucket) error) error {
 	return t.connect(ctx, func(c *client.Client) error {
 		if t.create && checkInput != nil {
@@ -55,7 +56,7 @@ func (t *cli) target(ctx context.Context, name string, checkInput func() error, 
 		if err != nil {
 			return err
 		}
-		return use(b)
+		return use(b.Pinned())
 	})
 }
 

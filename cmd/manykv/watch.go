@@ -25,7 +25,8 @@ Binary values and hashes have the same form as in the output of get-many. Each c
 of a key is printed at least once, in order; changes of different keys may be reordered.
 Writes of a key that are applied together are one change, with the last value.
 --from TOKEN continues after an earlier watch, whose last changes may be repeated. The nodes
-keep only recent changes: after a long pause, a watch starts with "reset".
+keep only recent changes: after a long pause, a watch starts with "reset". It also gets one
+when the bucket is replaced.
 
 --present starts with the existing pairs. Together with --from, it only matters while TOKEN is
 empty, so that a program can start and resume with the same command.` + exitsHelp
@@ -69,7 +70,7 @@ func follow(ctx context.Context, b *client.Bucket, o client.WatchOptions, handle
 		case err == nil:
 			err = handle(&e)
 		case errors.Is(err, kv.ErrNoSuchStore):
-			return exitcode.Hint(err, "the bucket was deleted while it was watched")
+			return exitcode.Hint(err, "the bucket was deleted or renamed while it was watched")
 		case o.From != "" && errors.Is(err, kv.ErrInvalid):
 			return exitcode.Hint(err, "without --from, a watch starts from now, or with --present at the existing pairs")
 		}

@@ -26,7 +26,7 @@ type Plan struct {
 	kv.ReplaceOptions
 }
 
-// Load is a bucket that is being filled. It ends with either Publish or Discard.
+// Load is a bucket that is being filled. It ends with Publish, Suspend or Discard.
 type Load struct {
 	Bucket *client.Bucket
 
@@ -123,6 +123,13 @@ func (l *Load) takeFreeName(ctx context.Context) (*Summary, error) {
 		return nil, err
 	}
 	return &Summary{Bucket: l.plan.Target, After: after}, Rename(ctx, l.client, l.Bucket.Name(), l.plan.Target)
+}
+
+// Suspend leaves a failed load for Resume. It returns the cause, with advice on how to continue or give up.
+func (l *Load) Suspend(cause error, stateFile string) error {
+	hint := fmt.Sprintf("run the same command again to continue. To give up or start over, remove %s and the load:\n  %s",
+		stateFile, deleteCommand(l.Bucket.Name()))
+	return exitcode.Hint(fmt.Errorf("bucket %q is unchanged: %w", l.plan.Target, cause), hint)
 }
 
 // Discard deletes a load that has failed, even if ctx has ended. It returns the cause, with what became of both buckets.

@@ -19,6 +19,7 @@ func (v *View) Print(w *terminal.Output, all bool) {
 	v.Verdict.print(w)
 	w.Printf("\n")
 	v.printTables(w, all)
+	v.printLoads(w)
 }
 
 func (v *View) printTables(w *terminal.Output, all bool) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/staging"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/kv"
@@ -28,6 +29,8 @@ type View struct {
 	AtRisk []sharding.ZoneRisk `json:"zones_at_risk,omitempty"` // zones whose loss takes a majority
 
 	Verdict Verdict `json:"verdict"`
+
+	Loads []staging.Unfinished `json:"unfinished_loads,omitempty"` // set by FindLoads
 
 	health health.View    // the newest view that a node has reported
 	m      *sharding.Map  // nil: unknown

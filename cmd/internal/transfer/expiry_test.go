@@ -68,7 +68,7 @@ func TestWhatHasExpiredIsLeftOut(t *testing.T) {
 func TestAnImportThatGoesOnCountsWhatHadExpired(t *testing.T) {
 	m, state := transfertest.New(), filepath.Join(t.TempDir(), "state")
 	run := func(text string) (*PairFigures, error) {
-		return importFrom(t.Context(), Config{Stdin: strings.NewReader(text)}, "-", m, StateFile{state, "files", "1-1"})
+		return importFrom(t.Context(), Config{Stdin: strings.NewReader(text)}, "-", m, StateFile{Name: state, Bucket: "files", BucketID: "1-1"})
 	}
 	text := expiringLine("gone", -time.Second) + expiringLine("a", time.Hour)
 	if _, err := run(text + "nonsense\n"); err == nil {

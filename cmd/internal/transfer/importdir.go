@@ -25,6 +25,9 @@ func (c Config) ImportDir(ctx context.Context, dir string, to setter, state Stat
 	if err != nil {
 		return nil, err
 	}
+	if err := mark.announceTree(ctx, t); err != nil {
+		return nil, err
+	}
 	if err := c.findFile(t, mark); err != nil {
 		return nil, err
 	}

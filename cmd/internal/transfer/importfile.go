@@ -26,7 +26,7 @@ func (c Config) ImportFile(ctx context.Context, in *PairsFile, to setter, state 
 	if err := mark.checkRead(in.source, in.info, in.input); err != nil {
 		return nil, err
 	}
-	i := &fileImport{pairImport: c.newPairImport(ctx, mark, to), seen: newPairsHash(), repeated: newRepeats()}
+	i := &fileImport{pairImport: c.newPairImport(ctx, mark, to), seen: newPairsHash(), sent: mark.state.Keys, repeated: newRepeats()}
 	if in.bytes == 0 { // a pipe may be silent for long, which must not delay the error of a batch
 		pipe := wait.Interruptible(i.sender.open, in.from)
 		defer func() { _ = pipe.Close() }() // always nil
@@ -49,6 +49,7 @@ func (c Config) ImportFile(ctx context.Context, in *PairsFile, to setter, state 
 type fileImport struct {
 	pairImport
 	seen       *pairsHash // hash of all pairs that were sent, now or before the import was resumed
+	sent       int64      // the number of these pairs
 	metadata   int64      // pairs read so far that have metadata
 	repeated   *repeats
 	unfinished []stretch // what was sent, in order, from the first batch that failed on
@@ -62,6 +63,10 @@ func (i *fileImport) send(pairs []records.Record) error {
 			i.seen.add(&pairs[n])
 		}
 		hash = i.seen.sum()
+	}
+	i.sent += int64(len(pairs))
+	if err := i.mark.announce(sentPrefix{i.sent, hash}); err != nil {
+		return err
 	}
 	first, last := &pairs[0], &pairs[len(pairs)-1]
 	b := i.batch(pairs, i.sendBatch, func(s *importState) {
@@ -83,7 +88,7 @@ func (i *fileImport) afterMark(ctx context.Context, in *PairsFile, note func(str
 	before := i.mark.state // a copy, because the state changes while pairs are read
 	return func(yield func(records.Record, error) bool) {
 		n := int64(0)
-		for record, err := range in.pairs(i.sender.cfg.Limits) {
+		for record, err := range i.mark.checkSent(in.name, in.pairs(i.sender.cfg.Limits)) {
 			if err == nil {
 				i.repeated.add(record.Key)
 			}

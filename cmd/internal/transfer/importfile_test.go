@@ -39,7 +39,7 @@ func pairLines(from, to int) string {
 
 // TestAnImportReportsRepeatedKeys, those from before it was resumed, too.
 func TestAnImportReportsRepeatedKeys(t *testing.T) {
-	m, state := transfertest.New(), StateFile{filepath.Join(t.TempDir(), "state"), "files", "1-1"}
+	m, state := transfertest.New(), StateFile{Name: filepath.Join(t.TempDir(), "state"), Bucket: "files", BucketID: "1-1"}
 	run := func(text string) (*PairFigures, error) {
 		return importFrom(t.Context(), Config{Stdin: strings.NewReader(text)}, "-", m, state)
 	}
@@ -78,7 +78,7 @@ func TestAnImportGoesOnAfterALineWasMended(t *testing.T) {
 						source = filepath.Join(dir, "source")
 						writeFile(t, dir, "source", []byte(text))
 					}
-					return importFrom(t.Context(), cfg, source, m, StateFile{state, "files", "1-1"})
+					return importFrom(t.Context(), cfg, source, m, StateFile{Name: state, Bucket: "files", BucketID: "1-1"})
 				}
 				_, err := run(before + wrong + after)
 				if _, stopped := errors.AsType[Stopped](err); !stopped || !strings.Contains(err.Error(), ": line 1006: ") || len(m.Values) != batchKeys+5 {
@@ -112,7 +112,7 @@ func TestAnImportDoesNotGoOnWithOtherColumns(t *testing.T) {
 		fmt.Fprintf(&table, "%d;n%d;c%d\n", i, i, i)
 	}
 	dir := t.TempDir()
-	source, state := filepath.Join(dir, "source"), StateFile{filepath.Join(dir, "state"), "files", "1-1"}
+	source, state := filepath.Join(dir, "source"), StateFile{Name: filepath.Join(dir, "state"), Bucket: "files", BucketID: "1-1"}
 	m := transfertest.New()
 	run := func(end string, o records.Options) error {
 		writeFile(t, dir, "source", []byte(table.String()+end))
@@ -164,7 +164,7 @@ func TestAStateOfTheFirstVersionGoesOn(t *testing.T) {
 	writeFile(t, dir, "state", []byte(old))
 	m := transfertest.New()
 	chosen := Config{Input: records.Options{KeyColumn: "value"}} // an option unknown to version 1
-	if _, err := importFrom(t.Context(), chosen, source, m, StateFile{state, "files", "1-1"}); err == nil || m.Calls > 0 {
+	if _, err := importFrom(t.Context(), chosen, source, m, StateFile{Name: state, Bucket: "files", BucketID: "1-1"}); err == nil || m.Calls > 0 {
 		t.Errorf("got %v after %d calls, want other columns refused", err, m.Calls)
 	}
 	sum, err := importFile(t, m, source, state, "1-1")

@@ -86,7 +86,7 @@ func TestAFailureAmongBatchesInFlight(t *testing.T) {
 			defer time.AfterFunc(5*time.Second, func() { interrupt(interrupted) }).Stop()
 			const batches, earlier, later = 12, 7, 11
 			m, text := transfertest.New(), withKey(batches, earlier, later)
-			state := StateFile{filepath.Join(t.TempDir(), "state"), "files", "1-1"}
+			state := StateFile{Name: filepath.Join(t.TempDir(), "state"), Bucket: "files", BucketID: "1-1"}
 			to := scripted{m, func(ctx context.Context, batch int) error {
 				time.Sleep(map[int]time.Duration{6: 3 * time.Second, 7: 2 * time.Second, 10: time.Second}[batch])
 				if batch != 7 && batch != 10 {

@@ -9,7 +9,6 @@ import (
 	"runtime"
 
 	"github.com/manykv/manykv/internal/durable"
-	"github.com/manykv/manykv/internal/filelock"
 )
 
 // PartSuffix is the suffix of a Part's name.
@@ -51,13 +50,7 @@ func (p *Part) isFree() error {
 // ends with the program. It has no effect on file systems without locks, such as some network file
 // systems.
 func (p *Part) claim() error {
-	busy := errors.Is(filelock.Exclusive(p.File), filelock.ErrLocked)
-	mine, err := p.Stat()
-	if err != nil {
-		return err
-	}
-	there, err := os.Stat(p.Name())
-	if busy || err != nil || !os.SameFile(mine, there) { // it was completed or removed after it was opened
+	if !tryLock(p.File) {
 		return fmt.Errorf("%s is being written by another command", p.final)
 	}
 	return nil

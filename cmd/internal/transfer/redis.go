@@ -71,6 +71,9 @@ func (c Config) ImportRedis(ctx context.Context, from *Redis, name func(key []by
 	if err != nil {
 		return nil, err
 	}
+	if mark.published { // another scan would write to the bucket in service
+		return &RedisFigures{}, nil
+	}
 	id, err := from.runID(mark)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", from.name, err)

@@ -142,7 +142,7 @@ func TestAnImportFromARedisGoesOn(t *testing.T) {
 	server, c := startRedis(t)
 	const all = 5 * batchKeys
 	fill(t, c, all)
-	m, state := transfertest.New(), StateFile{filepath.Join(t.TempDir(), "state"), "files", "1-1"}
+	m, state := transfertest.New(), StateFile{Name: filepath.Join(t.TempDir(), "state"), Bucket: "files", BucketID: "1-1"}
 	failure := kv.ErrNoSuchStore // which is final
 	m.Before = func(call, _ int) error {
 		if call > 2 {

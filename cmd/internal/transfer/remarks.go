@@ -20,7 +20,8 @@ type Figures interface {
 // OnlyLinks is the error for a directory that has links or devices but no files.
 type OnlyLinks struct{ error }
 
-var errNothing = errors.New("nothing to compare")
+// ErrNothingToCompare is the Failure of a comparison with an empty source.
+var ErrNothingToCompare = errors.New("nothing to compare")
 
 // maxNamed limits how many skipped or differing files are listed.
 const maxNamed = 10
@@ -109,7 +110,7 @@ func (c *Comparison) Failure() error {
 	if err := c.FileFigures.Failure(); err != nil || c.Files > 0 {
 		return err
 	}
-	return errNothing
+	return ErrNothingToCompare
 }
 
 // Remarks lists the keys that could not be files, and counts the pairs that lost their expiry.
@@ -145,7 +146,7 @@ func (c *PairComparison) Remarks() string {
 // Failure says whether keys differ, or none were compared.
 func (c *PairComparison) Failure() error {
 	if c.Keys == 0 {
-		return errNothing
+		return ErrNothingToCompare
 	}
 	return c.Differing.failure("key differs", "keys differ")
 }

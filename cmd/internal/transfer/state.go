@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/manykv/manykv/internal/durable"
@@ -57,6 +58,9 @@ type importState struct {
 	RunID  string `json:"run_id,omitempty"`
 	// Skipped may list a file twice, because files after File are visited again on resume.
 	Skipped Remarks `json:"skipped"`
+	// Replaces and Sent are set if Bucket is a load (loadstate.go).
+	Replaces string     `json:"replaces,omitempty"`
+	Sent     sentPrefix `json:"sent,omitzero"`
 }
 
 // decodeState reads a state file's content.
@@ -87,6 +91,11 @@ func decodeState(b []byte) (importState, error) {
 type StateFile struct {
 	Name             string
 	Bucket, BucketID string // the import's target
+
+	// Replaces is set if Bucket is a load, to the bucket that it will replace. The file then stays until the caller removes it.
+	Replaces string
+	// Published means that the load has replaced that bucket already, so the source must have no further pairs.
+	Published bool
 }
 
 // Check rejects a state file inside the imported directory.
@@ -125,6 +134,12 @@ func (s Stopped) Unwrap() error { return s.error }
 type bookmark struct {
 	file  string // the state file; "" saves nothing
 	state importState
+
+	isLoad    bool // there is a state file, and it belongs to a load
+	published bool // see StateFile
+
+	mu    sync.Mutex  // guards saved and the file
+	saved importState // the content of the file
 }
 
 // openBookmark reads the state file, if it exists.
@@ -138,14 +153,18 @@ func openBookmark(f StateFile, source string) (*bookmark, error) {
 			return nil, err
 		}
 	}
-	m := &bookmark{file, importState{Version: stateVersion, Bucket: bucket, BucketID: bucketID, Source: source}}
+	m := &bookmark{file: file, isLoad: file != "" && f.Replaces != "", published: f.Published}
+	m.state = importState{Version: stateVersion, Bucket: bucket, BucketID: bucketID, Source: source, Replaces: f.Replaces}
 	if file == "" {
 		return m, nil
 	}
 	if err := f.Check(source); err != nil {
 		return nil, err
 	}
-	b, err := readBounded(file, maxStateBytes)
+	found, err := f.read()
+	if errors.Is(err, fs.ErrNotExist) && m.isLoad {
+		return m, m.save() // or a killed import could not find its load
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		_, err = os.Stat(filepath.Dir(file)) // fail now rather than after the first batch
 		return m, err
@@ -153,16 +172,31 @@ func openBookmark(f StateFile, source string) (*bookmark, error) {
 	if err != nil {
 		return nil, err
 	}
-	found, err := decodeState(b)
-	if err != nil {
-		return nil, fmt.Errorf("state file %s: %w", file, err)
-	}
 	if found.Bucket != bucket || found.BucketID != bucketID || found.Source != source {
 		return nil, fmt.Errorf("state file %s belongs to an import of %s into bucket %q (ID %s), not of %s into %q (ID %s): remove it to start over",
 			file, found.Source, found.Bucket, found.BucketID, source, bucket, bucketID)
 	}
-	m.state = found
+	m.state, m.saved = found, found
 	return m, nil
+}
+
+// read returns the saved state, which must agree with f.Replaces.
+func (f StateFile) read() (importState, error) {
+	b, err := readBounded(f.Name, maxStateBytes)
+	if err != nil {
+		return importState{}, err
+	}
+	found, err := decodeState(b)
+	switch {
+	case err != nil:
+		return found, fmt.Errorf("state file %s: %w", f.Name, err)
+	case found.Replaces == f.Replaces:
+		return found, nil
+	case found.Replaces == "":
+		return found, fmt.Errorf("state file %s belongs to an import without --replace: remove it to start over", f.Name)
+	}
+	return found, fmt.Errorf("state file %s belongs to an import into %q with --replace: repeat that command, or remove the file to start over",
+		f.Name, found.Replaces)
 }
 
 func readBounded(file string, maxBytes int64) (b []byte, err error) {
@@ -267,7 +301,16 @@ func (m *bookmark) save() error {
 	if m.file == "" {
 		return nil
 	}
-	b, err := json.Marshal(&m.state)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.state.Sent = m.saved.Sent
+	m.saved = m.state
+	return m.write()
+}
+
+// write replaces the state file. The caller holds mu.
+func (m *bookmark) write() error {
+	b, err := json.Marshal(&m.saved)
 	if err == nil {
 		err = durable.Replace(m.file, m.file+".new", append(b, '\n'), 0o644)
 	}
@@ -277,9 +320,9 @@ func (m *bookmark) save() error {
 	return nil
 }
 
-// finished removes the state file, because there is nothing left to resume.
+// finished removes the state file, because there is nothing left to resume. A load still has to be published.
 func (m *bookmark) finished() error {
-	if m.file == "" {
+	if m.file == "" || m.isLoad {
 		return nil
 	}
 	return ignoreMissing(os.Remove(m.file))

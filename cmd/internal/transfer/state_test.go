@@ -101,7 +101,7 @@ func TestAnImportOfADirectoryGoesOnWhereItStopped(t *testing.T) {
 	m := transfertest.New()
 	killedAfter(m, 2)
 	run := func() (*FileFigures, error) {
-		return Config{Parallel: 1}.ImportDir(t.Context(), source, m, StateFile{state, "files", "1-1"})
+		return Config{Parallel: 1}.ImportDir(t.Context(), source, m, StateFile{Name: state, Bucket: "files", BucketID: "1-1"})
 	}
 	if _, err := run(); !errors.Is(err, kv.ErrAccessDenied) {
 		t.Fatalf("got %v, want %v", err, kv.ErrAccessDenied)
@@ -129,7 +129,7 @@ func TestAnImportOfADirectoryGoesOnWhereItStopped(t *testing.T) {
 	if _, err := run(); !errors.Is(err, kv.ErrAccessDenied) {
 		t.Fatalf("got %v, want %v", err, kv.ErrAccessDenied)
 	}
-	mark, err := openBookmark(StateFile{state, "files", "1-1"}, source)
+	mark, err := openBookmark(StateFile{Name: state, Bucket: "files", BucketID: "1-1"}, source)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,7 +183,7 @@ func lines(n int) string {
 // importFile imports a file into a bucket with an ID, one batch at a time.
 func importFile(t *testing.T, m *transfertest.Memory, source, state, id string) (*PairFigures, error) {
 	t.Helper()
-	return importFrom(t.Context(), Config{Parallel: 1}, source, m, StateFile{state, "files", id})
+	return importFrom(t.Context(), Config{Parallel: 1}, source, m, StateFile{Name: state, Bucket: "files", BucketID: id})
 }
 
 func TestAnImportOfAFileGoesOnWhereItStopped(t *testing.T) {

@@ -132,7 +132,7 @@ func TestATableResumesUnlessImportedRowsChanged(t *testing.T) {
 		{"a replaced part", map[string]string{"1": "a=9"}, changed},
 	} {
 		dir, m, notes := t.TempDir(), transfertest.New(), ""
-		state := StateFile{filepath.Join(t.TempDir(), "state"), "files", "1-1"}
+		state := StateFile{Name: filepath.Join(t.TempDir(), "state"), Bucket: "files", BucketID: "1-1"}
 		cfg := Config{Note: func(text string) { notes += text }}
 		writeParts(t, dir, map[string]string{"1": "a=1", "2": "b=2", "3": strings.Repeat("k", 1<<17) + "=3"})
 		if _, err := importFrom(t.Context(), cfg, dir, m, state); !strings.Contains(fmt.Sprint(err), "row 1 of 3: ") || len(m.Values) != 2 {
