@@ -20,7 +20,7 @@ import (
 
 const zoneCount = 3
 
-// deployment is a cluster of manykv or Valkey for bench-growth, bench-mixes or bench-expiry.
+// deployment is a cluster of manykv or Valkey for bench-growth, bench-mixes, bench-expiry or bench-replace.
 type deployment struct {
 	*processes
 	program string // the nodes' program
@@ -153,6 +153,9 @@ func (d *deployment) startNode(ctx context.Context, o *options, flags ...string)
 	}
 	if o.memory != defaultMemory {
 		args = append(args, "--memory", o.memory)
+	}
+	if o.valueCache > 0 {
+		args = append(args, "--value-cache-bytes", fmt.Sprint(o.valueCache))
 	}
 	if d.zones {
 		args = append(args, "--zone", zoneName(i))

@@ -46,6 +46,7 @@ type options struct {
 	zipfStep      float64
 	release       string
 	memory        string
+	valueCache    int // bytes of the value cache in a deployment; 0: the default
 	keep          string
 	kvrocks       string
 	kvrocksCache  int // MiB of block cache; 0: the default
@@ -118,7 +119,7 @@ func newOptions() *options {
 	flag.StringVar(&o.manykv, "manykv", "bin/manykv", "path of the `program` manykv")
 	flag.Var(&o.parts, "parts", "parts of the comparison: three (nodes), one (node), large-values (one node with values of 6 KiB)")
 	flag.Var(&o.stores, "stores", "stores to measure, out of "+allStores.String()+"; with three nodes, redis replaces a missing valkey; in mixes, "+mixStores.String()+"; in expiry, "+expiryStores.String())
-	flag.Var(&o.rows, "rows", "rows to measure in the parts that have them, out of "+strings.Join(allRows, ",")+"; in mixes, "+mixRows.String()+"; in expiry, "+expiryRows.String())
+	flag.Var(&o.rows, "rows", "rows to measure in the parts that have them, out of "+strings.Join(allRows, ",")+"; in mixes, "+mixRows.String()+"; in expiry, "+expiryRows.String()+"; in replace, "+replaceRows.String())
 	flag.Var(&o.callers, "callers", "numbers of calls in flight with three nodes or in wasm, separated by commas")
 	flag.StringVar(&o.memory, "memory", "", "the setting memory of each manykv node, a `size` or \""+defaultMemory+"\" (default: "+threeNodesMemory+" with three nodes)")
 	flag.StringVar(&o.keep, "keep", "", "`directory` in which to keep the stores' data, so that the next run need not load it")
@@ -136,7 +137,7 @@ func newOptions() *options {
 	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: depends on the benchmark)")
 	flag.DurationVar(&o.writeDuration, "write-duration", 30*time.Second, "how long the comparison measures writes; half as long with large values or three nodes, where set-many also lasts for twice as many overwrites as there are keys")
 	flag.DurationVar(&o.warmUp, "warm-up", 5*time.Second, "how long to read before measuring reads; in baseline, also how long to write before each round")
-	flag.DurationVar(&o.recovery, "recovery", 30*time.Second, "how long the comparison reads after a restart or a change of leader; it measures the last third")
+	flag.DurationVar(&o.recovery, "recovery", 30*time.Second, "how long the comparison reads after a restart or a change of leader; it measures the last third. In replace, the minimum time of reads after the switch")
 	flag.IntVar(&o.rounds, "rounds", 3, "number of rounds; the tables have medians")
 	flag.StringVar(&o.etcd, "etcd", "etcd", "path of the `program` etcd")
 	flag.StringVar(&o.kvrocks, "kvrocks", "kvrocks", "path of the `program` kvrocks")
@@ -186,6 +187,7 @@ var benchmarks = map[string]struct {
 	"growth":       {run: runGrowth, keys: 75_000, duration: 2 * time.Second},
 	"mixes":        {run: runMixes, keys: 2_000_000, duration: 20 * time.Second},
 	"expiry":       {run: runExpiry, keys: 5_000_000, duration: time.Minute},
+	"replace":      {run: runReplace, keys: 5_000_000, duration: 10 * time.Second},
 	"redis":        {run: runRedisPort, keys: 100_000, duration: 5 * time.Second},
 	"pipelines":    {run: runPipelines, keys: 10_000, duration: 5 * time.Second},
 	"import":       {run: runImport, keys: 5_000_000, duration: 5 * time.Second},
@@ -211,6 +213,8 @@ func (o *options) parse(args []string) error {
 		o.rows, o.stores, o.rounds = mixRows, mixStores, 1
 	case "expiry":
 		o.rows, o.stores, o.rounds, o.settle = expiryRows, expiryStores, 1, 10*time.Minute
+	case "replace":
+		o.rows, o.stores, o.rounds = list{"both", "one"}, replaceStores, 1
 	case "baseline":
 		o.writeDuration = time.Minute // a journal fills in about half of that
 	}

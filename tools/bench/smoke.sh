@@ -38,6 +38,7 @@ smoke() { # name
 			bench mixes --keys 2000 --rows 22 --dir $logs
 		;;
 	expiry) bench expiry --keys 20000 --duration 1s --settle 1m --stores manykv ;;
+	replace) bench replace --keys 20000 --duration 1s --recovery 1s --rows one ;;
 	redis) bench redis --keys 2000 --duration 50ms ;;
 	slow) bench slow --keys 2000 --duration 1s --nodes 3 --faults disk ;;
 	slow-etcd) bench slow-etcd --keys 2000 --duration 1s --faults loss ;;
