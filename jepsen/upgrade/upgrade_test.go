@@ -69,6 +69,9 @@ func TestReleases(t *testing.T) {
 				t.Run("API", p.api)
 				t.Run("CommandLine", p.commandLine)
 			}
+			if release == "af73156a" { // the last one whose clients don't follow a replaced bucket
+				t.Run("Replace", p.replace)
+			}
 			if newest || release == smallIDs {
 				t.Run("Recoveries", p.recoveries)
 			}
