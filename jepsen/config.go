@@ -42,7 +42,7 @@ type Config struct {
 
 const (
 	redisTask, pipelinesTask, limitsTask, backupTask = "redis", "pipelines", "limits", "backup"
-	httpTask, importTask                             = "http", "import"
+	httpTask, importTask, reloadsTask                = "http", "import", "reloads"
 	// registerWorkers is the number of concurrent callers in the task registers.
 	registerWorkers = 16
 	runPace         = 400
@@ -82,13 +82,13 @@ func (c Config) withDefaults() (Config, error) {
 // TaskNames are the names of all tasks.
 var TaskNames = []string{
 	"registers", "adds", "counters", "sessions", "listing", "large", "expiry", "watching", redisTask, pipelinesTask,
-	"ordered", "reindexing", limitsTask, backupTask, "writer", "retries", httpTask, importTask, "freshness",
+	"ordered", "reindexing", limitsTask, backupTask, "writer", "retries", httpTask, importTask, "freshness", reloadsTask,
 }
 
 // needsNewest reports whether a task uses features that clusters with older formats lack.
 func needsNewest(task string) bool {
 	return slices.Contains([]string{
-		"expiry", "watching", redisTask, "ordered", "reindexing", limitsTask, backupTask, httpTask, importTask,
+		"expiry", "watching", redisTask, "ordered", "reindexing", limitsTask, backupTask, httpTask, importTask, reloadsTask,
 	}, task)
 }
 

@@ -65,7 +65,7 @@ func Run(ctx context.Context, cfg Config) (_ *report.Run, err error) {
 		cfg.ClusterVersion = kv.FirstVersion // which releases read
 	}
 	cfg.Zones = true
-	cfg.API = slices.Contains(cfg.Tasks, httpTask)
+	cfg.API = slices.Contains(cfg.Tasks, httpTask) || slices.Contains(cfg.Tasks, reloadsTask)
 	cfg.RedisDatabases, cfg.SmallCaches = workload.RedisDatabases, true
 	if slices.Contains(cfg.layoutFaults(), fault.AddNode) {
 		cfg.Spares = spareNodes

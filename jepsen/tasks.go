@@ -4,6 +4,7 @@ package jepsen
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/manykv/manykv/client"
@@ -97,6 +98,9 @@ func (r *run) addTask(ctx context.Context, name string) error {
 			addrs = append(addrs, node.API)
 		}
 		r.tasks[name] = workload.NewHTTP(access, addrs, r.history, r.tally)
+	case reloadsTask:
+		const maxGateways = 3 // so that a larger cluster does not multiply the readers
+		r.tasks[name] = &workload.Reloads{Access: access, Gateways: slices.Clone(r.cluster.Nodes[:min(access.Nodes, maxGateways)])}
 	case importTask:
 		command, err := r.cluster.NewCommand()
 		if err != nil {

@@ -24,6 +24,7 @@ var Names = []string{
 	"cluster.snapshot.flushed",
 	"cluster.snapshot.noted",
 	"cluster.split.ready",
+	"cluster.switch.step",
 	"fsm.apply.after",
 	"fsm.apply.before",
 	"fsm.drain.after",

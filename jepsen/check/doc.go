@@ -10,4 +10,5 @@
 // are not atomic.
 //
 // Restored and Restorable (restored.go) judge a continuous backup by the writes of sequential writers.
+// Generations (generations.go) judges the reads of a bucket that is replaced.
 package check

@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/bytesize"
+	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -93,6 +94,7 @@ func (c *Controller) beginSwitch(ctx context.Context, m *sharding.Map, q catalog
 	}
 	defer c.switched.Raise() // even after an unknown outcome
 	_, err := c.decide(ctx, catalogue.AppendBeginSwitch(nil, q))
+	failpoint.Point("cluster.switch.step")
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -62,6 +63,7 @@ func (c *Controller) finishSwitch(ctx context.Context, w catalogue.Switch) error
 		if err != nil {
 			return err
 		}
+		failpoint.Point("cluster.switch.step")
 	}
 	ctx, cancel := context.WithTimeout(ctx, decideTimeout)
 	defer cancel()
