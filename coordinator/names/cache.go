@@ -69,7 +69,7 @@ func (c *Cache) Do(ctx context.Context, name string, call func(handle uint64) er
 // Explain returns the error for a write that had to use a certain handle, and so cannot be repeated. If the handle was
 // refused and the name has other contents, the cause becomes ErrInterrupted.
 func (c *Cache) Explain(ctx context.Context, name string, handle uint64, failure error) error {
-	if !errors.Is(failure, kv.ErrNoSuchStore) || errors.Is(failure, kv.ErrUnknown) {
+	if !isRefusal(failure) {
 		return failure
 	}
 	switch current, err := c.resolve(ctx, name); { // the handle may be newer than the cached one
@@ -85,9 +85,7 @@ func (c *Cache) Explain(ctx context.Context, name string, handle uint64, failure
 func (c *Cache) Forget(name string) { c.refs.Delete(name) }
 
 // Refused reports whether a call failed because of its handle and had no effect, so that it may be repeated with another.
-func Refused(err error) bool {
-	return errors.Is(err, kv.ErrNoSuchStore) && !errors.Is(err, kv.ErrUnknown) && !tookEffect(err)
-}
+func Refused(err error) bool { return isRefusal(err) && !tookEffect(err) }
 
 func (c *Cache) ref(ctx context.Context, name string) (*Ref, error) {
 	if r, ok := c.refs.Load(name); ok {

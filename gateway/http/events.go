@@ -10,7 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/manykv/manykv/coordinator/names"
 	"github.com/manykv/manykv/coordinator/watch"
+	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
@@ -88,7 +90,7 @@ func (w *watchResponse) open() (err error) {
 		Prefix: c.query.Get("prefix"), KeysOnly: w.keysOnly,
 		Reserve: func() watch.Reservation { return &memory.Reservation{Budget: c.h.sending} },
 	}
-	if o.Bucket, err = c.h.cfg.Store.Buckets.OpenBucket(ctx, c.bucket); err != nil {
+	if o.Ref, err = c.watchedName(ctx); err != nil {
 		return err
 	}
 	if w.last != resetID {
@@ -103,6 +105,19 @@ func (w *watchResponse) open() (err error) {
 		}
 	}
 	return err
+}
+
+// watchedName returns a Ref that follows only replacements, unlike the cached ones: a deletion must end a watch.
+func (c *request) watchedName(ctx context.Context) (*names.Ref, error) {
+	store := &c.h.cfg.Store
+	lookUp := func(ctx context.Context) (handle, origin uint64, err error) {
+		return store.Buckets.LookUp(ctx, wire.BucketOpen, c.bucket)
+	}
+	handle, origin, err := lookUp(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return names.NewRef(handle, names.SameOrigin(origin, lookUp), store.HasGenerations), nil
 }
 
 // beginStream sends the header of a stream of server-sent events.

@@ -28,7 +28,7 @@ type Store struct {
 	Watch    func(ctx context.Context, o watch.Options) (Watcher, error)
 	// Map returns the newest map of the shards, so that a range can ask them in parallel.
 	Map func() *sharding.Map
-	// HasGenerations reports whether the cluster is known to have kv.SwitchVersion. It may be nil.
+	// HasGenerations reports whether the cluster is known to have kv.SwitchVersion.
 	HasGenerations func() bool
 }
 
@@ -57,6 +57,7 @@ type updates interface {
 
 type buckets interface {
 	OpenBucket(ctx context.Context, name string) (id uint64, err error)
+	LookUp(ctx context.Context, op wire.BucketOp, name string) (handle, origin uint64, err error)
 	CreateBucketWith(ctx context.Context, name string, o kv.BucketOptions) error
 	BucketInfo(ctx context.Context, name string) (kv.BucketInfo, error)
 	SetOrdered(ctx context.Context, name string, ordered bool) error

@@ -1,0 +1,32 @@
+package names
+
+import (
+	"context"
+	"strconv"
+	"testing"
+
+	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/testkit"
+)
+
+func TestACacheSavesLookupsWithinItsLimit(t *testing.T) {
+	lookups, upgraded := 0, false
+	c := Cache{Timeout: testkit.Limit, HasGenerations: func() bool { return upgraded }}
+	c.Open = func(context.Context, string) (uint64, error) {
+		lookups++
+		return 7, nil
+	}
+	for _, want := range []uint64{7, bucketid.Handle(7, bucketid.FirstGeneration)} {
+		if got, err := c.Handle(t.Context(), "first"); got != want || err != nil || lookups != 1 {
+			t.Errorf("got %x, %v after %d lookups, want %x after one", got, err, lookups, want)
+		}
+		upgraded = true
+	}
+	for i := range maxCached {
+		_, err := c.Handle(t.Context(), strconv.Itoa(i))
+		testkit.Must(t, err)
+	}
+	if _, ok := c.Known("first"); ok {
+		t.Errorf("the cache has more than %d names", maxCached)
+	}
+}
