@@ -179,6 +179,9 @@ func testResumeAroundTheSwitch(t *testing.T, s *site) {
 	s.must("", "bucket", "set", "prices", "--quota", "1KiB")
 	refused := s.run(rows, "import", "prices", "-", "--replace")
 	refused.mustSay(t, exitcode.Failed, "quota", "bucket replace prices --with prices.load-")
+	if strings.Contains(refused.stderr, "the meta group") {
+		t.Errorf("got %s, want the refusal itself, without retries until the timeout", refused.stderr)
+	}
 	s.must("", strings.Fields(lastLine(refused.stderr))[1:]...)
 	s.run(rows, resume...).mustSay(t, exitcode.Failed, "quota", "is unchanged")
 	state, err := os.ReadFile(filepath.Join(s.dir, "state"))
