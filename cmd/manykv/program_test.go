@@ -26,7 +26,7 @@ func TestWrongUseExitsWith2AndAHelpfulLine(t *testing.T) {
 		says string
 	}{
 		{"nonsense", `unknown command "nonsense"`},
-		{"bucket", "manykv bucket needs a command: create, delete, list, set"},
+		{"bucket", "manykv bucket needs a command: create, delete, list, rename, replace, set"},
 		{"bucket drop", `unknown command "drop" of manykv bucket`},
 		{"cert server", "want one of: ca, client, gossip-key, list, node, renew"},
 		{"get", "BUCKET and KEY are missing"},
