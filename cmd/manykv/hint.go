@@ -28,7 +28,7 @@ func (t *cli) hint(cmd *cobra.Command, err error) string {
 		return "the work so far belongs to the old contents: discard any output, cursor or state file, and start over"
 	}
 	if h, ok := errors.AsType[exitcode.Hinted](err); ok {
-		h.Hint = strings.ReplaceAll(h.Hint, "\n  manykv ", "\n  "+t.Err.Command()+" ") // commands on lines of their own
+		h.Hint = strings.ReplaceAll(h.Hint, "\n  manykv ", "\n  "+t.Err.Command()+" ")
 		if errors.Is(err, kv.ErrNoSpace) { // repeating the command cannot help before that
 			return makeRoom(err) + ". Then: " + h.Hint
 		}
