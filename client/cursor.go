@@ -14,7 +14,7 @@ import (
 )
 
 // A cursor is the smallest hash of its page. Hashes depend on the bucket's ID, so in new contents, an old cursor
-// would skip keys. Once contents have changed their name, their cursors therefore end in a tag of the handle
+// would skip keys. Once a bucket has been replaced, its cursors therefore end in a tag of the handle
 // instead of the hash's lowest bits. Other buckets have had no earlier contents, and their cursors have no tag.
 
 // tagMask selects the tag. One in 16 million old cursors has the right one by chance. The 26 bits between the slot
@@ -24,12 +24,12 @@ const tagMask = 1<<24 - 1
 // cursorFormat describes the cursors of one handle.
 type cursorFormat struct{ handle, mask, tag uint64 }
 
-func cursorsOf(handle uint64) cursorFormat {
-	generation := bucketid.Generation(handle)
-	if generation <= bucketid.FirstGeneration {
+func (b *Bucket) cursors() cursorFormat {
+	handle := b.handle()
+	if bucketid.Stable(handle) == b.origin {
 		return cursorFormat{handle: handle}
 	}
-	return cursorFormat{handle: handle, mask: tagMask, tag: 1 + sharding.Hash(handle, []byte{generation})%tagMask}
+	return cursorFormat{handle: handle, mask: tagMask, tag: 1 + sharding.Hash(handle, []byte{bucketid.Generation(handle)})%tagMask}
 }
 
 func (f cursorFormat) ofHash(hash uint64) uint64 { return hash&^f.mask | f.tag }
@@ -49,13 +49,13 @@ func (f cursorFormat) page(keys []string, next uint64) (p Page, rest []string) {
 }
 
 // Cursor returns the cursor with which ListKeys and Pages start at a key. Rarely, several keys have the same one. It
-// is the key's hash (see ID), unless the bucket has been renamed or replaced. To resume a listing within a page, use
+// is the key's hash (see ID), unless the bucket has been replaced. To resume a listing within a page, use
 // the same Pinned bucket for the listing and for Cursor.
-func (b *Bucket) Cursor(key string) uint64 { return cursorsOf(b.handle()).ofKey(key) }
+func (b *Bucket) Cursor(key string) uint64 { return b.cursors().ofKey(key) }
 
 // firstHash returns the hash at which a cursor starts in a pinned bucket.
 func (b *Bucket) firstHash(ctx context.Context, cursor uint64) (uint64, error) {
-	if f := cursorsOf(b.pinned); cursor == 0 || cursor&f.mask == f.tag {
+	if f := b.cursors(); cursor == 0 || cursor&f.mask == f.tag {
 		return cursor &^ f.mask, nil
 	}
 	// The cursor may be newer than the handle. The caller starts over if the lookup finds other contents.
@@ -77,7 +77,7 @@ func (b *Bucket) listPage(ctx context.Context, cursor uint64) (Page, error) {
 	if err != nil {
 		return Page{}, b.ref.Explain(ctx, b.pinned, err)
 	}
-	page, rest := cursorsOf(b.pinned).page(keys, next)
+	page, rest := b.cursors().page(keys, next)
 	if len(page.Keys) == 0 && len(rest) > 0 {
 		return Page{}, fmt.Errorf("%w: more keys than fit in a page have nearly the same hash", kv.ErrTooLarge)
 	}
@@ -92,7 +92,7 @@ func (b *Bucket) pages(ctx context.Context, prefix string, cursor uint64) iter.S
 			yield(Page{}, err)
 			return
 		}
-		cursorsOf(b.pinned).yieldPages(b.search(ctx, from, coordinator.Filter{Prefix: prefix}), yield)
+		b.cursors().yieldPages(b.search(ctx, from, coordinator.Filter{Prefix: prefix}), yield)
 	}
 }
 

@@ -10,17 +10,21 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-func TestCursorsAreHashesUntilTheFirstRename(t *testing.T) {
-	for generation, want := range []bool{true, true, false} {
-		b := Bucket{pinned: bucketid.Handle(7, uint8(generation))}
-		if got := b.Cursor("a") == sharding.HashString(7, "a"); got != want {
-			t.Errorf("generation %d: the cursor is the hash: got %v, want %v", generation, got, want)
+func TestCursorsAreHashesUntilTheFirstReplacement(t *testing.T) {
+	for name, b := range map[string]*Bucket{
+		"plain":    {pinned: 7, origin: 7},
+		"created":  {pinned: bucketid.Handle(7, 1), origin: 7},
+		"restored": {pinned: bucketid.Handle(7, 2), origin: bucketid.Handle(7, 2)},
+		"replaced": {pinned: bucketid.Handle(7, 2), origin: 6},
+	} {
+		if got, want := b.Cursor("a") == sharding.HashString(7, "a"), name != "replaced"; got != want {
+			t.Errorf("%s: the cursor is the hash: got %v, want %v", name, got, want)
 		}
 	}
 }
 
 func TestKeysAtTheNextCursorMoveToTheNextPage(t *testing.T) {
-	f := cursorsOf(bucketid.Handle(7, 2))
+	f := (&Bucket{pinned: bucketid.Handle(7, 2)}).cursors()
 	search := func(yield func(coordinator.Page, error) bool) {
 		for _, keys := range [][]string{{"a", "b"}, {"c", "d"}} {
 			yield(coordinator.Page{Keys: keys, Next: sharding.HashString(7, keys[1]) + 1}, nil)
