@@ -2,9 +2,14 @@ package fsm
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -33,14 +38,50 @@ func (d *Data) Buckets() (filled, dropped []uint64, err error) {
 	return filled, slices.Clone(*d.droppedIDs.Load()), nil
 }
 
+// Fences returns the fences of renamed buckets, by ID. Do not modify the map.
+func (d *Data) Fences() map[uint64]catalogue.Fence { return *d.fences.Load() }
+
+// SetFences overwrites the fences of some buckets. Unlike a log entry, it can also lower a generation.
+func (d *Data) SetFences(byID map[uint64]catalogue.Fence) error {
+	if len(byID) == 0 {
+		return nil
+	}
+	if err := d.store.acquire(); err != nil {
+		return err
+	}
+	defer d.store.release()
+	b, err := d.newBatch(nil)
+	if err != nil {
+		return err
+	}
+	for _, f := range byID {
+		err = errors.Join(err, putFence(b, d.shard, f))
+	}
+	if err := errors.Join(err, d.commit(d, b)); err != nil {
+		return d.broken(err)
+	}
+	maps.Copy(d.editFences(), byID)
+	d.publish()
+	return nil
+}
+
 // Refound gives the catalogue the first map of a new cluster; see catalogue.State.Refound.
 func (c *Catalogue) Refound(m *sharding.Map, lastBucket uint64, found map[uint64]string) error {
+	return c.edit(func(b *pebble.Batch) error { return c.next.Refound(b, m, lastBucket, found) })
+}
+
+// Rebind changes names and bindings without a log entry; see catalogue.State.Rebind.
+func (c *Catalogue) Rebind(renames []catalogue.Rename) error {
+	return c.edit(func(b *pebble.Batch) error { return c.next.Rebind(b, renames) })
+}
+
+func (c *Catalogue) edit(change func(*pebble.Batch) error) error {
 	if err := c.store.acquire(); err != nil {
 		return err
 	}
 	defer c.store.release()
 	b := &rowBatch{Batch: c.store.db.NewIndexedBatch()}
-	if err := c.next.Refound(b.Batch, m, lastBucket, found); err != nil {
+	if err := change(b.Batch); err != nil {
 		return c.broken(err)
 	}
 	if err := c.commit(c, b); err != nil {

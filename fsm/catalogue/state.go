@@ -230,7 +230,7 @@ func (s *State) newClient(body *kv.Decoder) Result {
 
 // Refound replaces the map with the first one of a new cluster, and writes the changed rows to the indexed batch b.
 // New buckets get ids above lastBucket. The map's epoch is the index from which the logs continue. found has
-// names, by id, for buckets that the catalogue does not know.
+// names, by id, for buckets that have none.
 func (s *State) Refound(b *pebble.Batch, m *sharding.Map, lastBucket uint64, found map[uint64]string) error {
 	hadHealth := s.Health.Version > 0
 	err := errors.Join(s.setMap(b, m), renewOrders(b, m.Epoch))
@@ -239,9 +239,15 @@ func (s *State) Refound(b *pebble.Batch, m *sharding.Map, lastBucket uint64, fou
 	}
 	for id, name := range found {
 		id8 := binary.BigEndian.AppendUint64(nil, id)
-		err = errors.Join(err, s.nameBucket(b, id, name), b.Set(metaKey(tagBucket, name), id8, nil))
+		err = errors.Join(err, s.nameBucket(b, id, name), b.Set(metaKey(tagBucket, name), id8, nil), b.Delete(droppingKey(id), nil))
 	}
 	s.Buckets += len(found)
 	s.LastBucket = max(s.LastBucket, lastBucket)
 	return err
+}
+
+// Rebind changes names and bindings at once, after Refound. The caller gives the shards their fences.
+func (s *State) Rebind(b *pebble.Batch, renames []Rename) error {
+	s.index = s.Map.Epoch // there is no entry, but the users get a version
+	return s.changeNames(b, Switch{Renames: renames})
 }

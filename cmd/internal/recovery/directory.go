@@ -175,7 +175,7 @@ func (d *directory) examine(s sharding.Shard, e *cluster.StoppedEntry) error {
 func byClient(command []byte) bool {
 	switch kind := kv.KindOf(command); kind {
 	case kv.KindBundle, kv.KindCreateBucket, kv.KindMakeBucket, kv.KindMakeOrdered, kv.KindOrderBucket, kv.KindDeleteBucket,
-		kv.KindSetQuota, kv.KindOnce, kv.KindNumbered, kv.KindAddUser, kv.KindAddUsers, kv.KindSetUser, kv.KindRemoveUser:
+		kv.KindBeginSwitch, kv.KindSetQuota, kv.KindOnce, kv.KindNumbered, kv.KindAddUser, kv.KindAddUsers, kv.KindSetUser, kv.KindRemoveUser:
 		return true
 	default:
 		return kind.OfClient() && kind != kv.KindCancel

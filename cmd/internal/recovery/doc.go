@@ -14,6 +14,7 @@
 //   - entries, buckets and maps of the new cluster have higher numbers than any of the lost one, so
 //     that a version, a bucket's id or the position of a watch that only lost nodes knew never gets
 //     another meaning;
+//   - no switch of buckets is pending, and all shards accept the handles that the catalogue gives out (switches.go);
 //   - it has all shards that any of the directories knows. A shard that was split off and has no usable
 //     state is split off again, from its parent in any directory. Its own log is then applied, if the
 //     parent's log reaches the split;

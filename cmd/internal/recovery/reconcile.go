@@ -17,7 +17,7 @@ import (
 // The replicas come from different nodes and may be from different points in time. If one of them
 // proves that something happened, it is also done in the others.
 
-// reconcile turns the shards into one cluster: it completes deletions of buckets, names the buckets
+// reconcile turns the shards into one cluster: it completes deletions and switches of buckets, names the buckets
 // whose names are lost, writes the new map, and advances all shards.
 func (b *builder) reconcile() (err error) {
 	for s := 1; s < len(b.at); s++ { // parents from before their splits give up the slots of their children
@@ -31,20 +31,22 @@ func (b *builder) reconcile() (err error) {
 	if err := b.number(); err != nil {
 		return err
 	}
-	filled, dropped, err := b.surveyBuckets()
+	found, err := b.surveyBuckets()
 	if err != nil {
 		return err
 	}
-	nameless, err := b.settleBuckets(filled, dropped)
+	nameless, err := b.settleBuckets(found)
 	if err != nil {
 		return err
 	}
-	for s := 1; s < len(b.at); s++ {
-		if err := b.advance(sharding.Shard(s), dropped); err != nil {
-			return err
-		}
+	if err := b.refound(nameless, found); err != nil {
+		return err
 	}
-	return b.refound(nameless, dropped)
+	fences, err := b.fences()
+	for s := 1; s < len(b.at) && err == nil; s++ {
+		err = b.advance(sharding.Shard(s), found.dropped, fences)
+	}
+	return err
 }
 
 // number chooses the position from which all shards continue, and builds the first map.
@@ -97,34 +99,43 @@ func random() uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// surveyBuckets returns the IDs of the buckets that have pairs in some data shard, and of the deleted
-// ones that some shard has dropped.
-func (b *builder) surveyBuckets() (filled, dropped map[uint64]bool, err error) {
-	filled, dropped = make(map[uint64]bool), make(map[uint64]bool)
+// survey is what the data shards know about buckets, by ID.
+type survey struct {
+	filled  map[uint64]bool              // the buckets that have pairs in some shard
+	dropped map[uint64]bool              // the buckets that some shard has dropped; settleBuckets adds the other deleted ones
+	fences  []map[uint64]catalogue.Fence // the fences of each shard
+}
+
+func (b *builder) surveyBuckets() (*survey, error) {
+	found := &survey{filled: make(map[uint64]bool), dropped: make(map[uint64]bool)}
 	for s := 1; s < len(b.at); s++ {
 		data, err := b.at[s].Store.Data(sharding.Shard(s))
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		has, gone, err := data.Buckets()
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		for _, id := range has {
-			filled[id] = true
+			found.filled[id] = true
 		}
 		for _, id := range gone {
-			dropped[id] = true
+			found.dropped[id] = true
 		}
+		found.fences = append(found.fences, data.Fences())
 	}
-	return filled, dropped, nil
+	return found, nil
 }
 
 // settleBuckets compares the buckets in the data shards with the catalogue. It returns names for
-// those that were created after the catalogue's last entry, and adds those that were deleted to
-// dropped.
-func (b *builder) settleBuckets(filled, dropped map[uint64]bool) (nameless map[uint64]string, err error) {
-	names, err := b.catalog.BucketIDs()
+// those that are kept but have none, and adds those that were deleted to found.dropped.
+func (b *builder) settleBuckets(found *survey) (nameless map[uint64]string, err error) {
+	lastBucket := b.catalog.LastBucket() // first, because the end of a switch raises it
+	if err := b.finishSwitch(); err != nil {
+		return nil, err
+	}
+	names, err := b.bindings()
 	if err != nil {
 		return nil, err
 	}
@@ -133,33 +144,49 @@ func (b *builder) settleBuckets(filled, dropped map[uint64]bool) (nameless map[u
 		return nil, err
 	}
 	listed := map[uint64]bool{kv.ReceiptsBucket: true}
-	for _, id := range names {
-		listed[id] = true
+	for _, binding := range names {
+		listed[binding.ID()] = true
+	}
+	needed := found.neededPredecessors(names)
+	nameless = make(map[uint64]string)
+	for id := range found.filled {
+		switch {
+		case listed[id] || found.dropped[id]:
+		case id&^sharding.HashTags <= lastBucket && !needed[id]:
+			found.dropped[id] = true // it was deleted
+		default:
+			nameless[id] = recoveredName(id, names)
+			listed[id] = true
+		}
+	}
+	dropUnlisted := func(id uint64) {
+		if !listed[id] {
+			found.dropped[id] = true
+		}
 	}
 	for _, d := range dropping {
-		dropped[d.Bucket] = true
+		dropUnlisted(d.Bucket)
 	}
-	nameless = make(map[uint64]string)
-	for id := range filled {
-		number := id &^ sharding.HashTags
-		switch {
-		case listed[id] || dropped[id]:
-		case number <= b.catalog.LastBucket():
-			dropped[id] = true // it was deleted and dropped everywhere
-		default:
-			name := fmt.Sprintf("recovered-%d", number)
-			for _, taken := names[name]; taken; _, taken = names[name] {
-				name += "-1"
-			}
-			nameless[id] = name
+	for _, fences := range found.fences {
+		for id := range fences {
+			dropUnlisted(id)
 		}
 	}
 	return nameless, nil
 }
 
-// advance makes a data shard drop the deleted buckets, and advances it to the position from which
+// recoveredName returns a free name for a bucket whose own is unknown.
+func recoveredName(id uint64, names map[string]catalogue.Binding) string {
+	name := fmt.Sprintf("recovered-%d", id&^sharding.HashTags)
+	for names[name].Handle != 0 {
+		name += "-1"
+	}
+	return name
+}
+
+// advance makes a data shard drop the deleted buckets, sets its fences, and advances it to the position from which
 // all shards continue. A shard without any replica starts there, empty.
-func (b *builder) advance(s sharding.Shard, dropped map[uint64]bool) error {
+func (b *builder) advance(s sharding.Shard, dropped map[uint64]bool, fences map[uint64]catalogue.Fence) error {
 	data, err := b.at[s].Store.Data(s)
 	if err != nil {
 		return err
@@ -171,7 +198,10 @@ func (b *builder) advance(s sharding.Shard, dropped map[uint64]bool) error {
 	for id := range dropped {
 		commands = append(commands, kv.AppendDrop(nil, id))
 	}
-	return b.applyUpToBase(s, data.Position().Index, commands)
+	if err := b.applyUpToBase(s, data.Position().Index, commands); err != nil {
+		return err
+	}
+	return data.SetFences(fences)
 }
 
 // applyUpToBase applies commands to a shard that is at an index, and then an empty entry at the base.
@@ -185,15 +215,18 @@ func (b *builder) applyUpToBase(s sharding.Shard, at uint64, commands [][]byte) 
 }
 
 // refound writes the new map and the names into the catalogue.
-func (b *builder) refound(nameless map[uint64]string, dropped map[uint64]bool) error {
+func (b *builder) refound(nameless map[uint64]string, found *survey) error {
 	lastBucket := b.base.Index // above all counted buckets, even those that only lost nodes knew
 	for id := range nameless {
 		lastBucket = max(lastBucket, id&^sharding.HashTags)
 	}
-	for id := range dropped {
+	for id := range found.dropped {
 		lastBucket = max(lastBucket, id&^sharding.HashTags)
 	}
 	if err := b.catalog.Refound(b.table, lastBucket, nameless); err != nil {
+		return err
+	}
+	if err := b.rebind(nameless, found); err != nil {
 		return err
 	}
 	names, err := b.catalog.BucketIDs()
@@ -205,7 +238,7 @@ func (b *builder) refound(nameless map[uint64]string, dropped map[uint64]bool) e
 		commands = append(commands, catalogue.AppendRise(nil, b.plan.version, b.table.Epoch))
 	}
 	for name, id := range names {
-		if dropped[id] {
+		if found.dropped[id] {
 			commands = append(commands, catalogue.AppendDeleteBucket(nil, name, id))
 		}
 	}

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -36,7 +37,7 @@ func (b *builder) renewVersions(s *Shard, data *fsm.Data) (err error) {
 	index := b.base.Index - numbering.Leap/2
 	for at := fsm.Place(""); ; index++ {
 		var command []byte
-		if command, at, err = nextRenewal(scan, at, s.Committed.Index); err != nil {
+		if command, at, err = nextRenewal(data, scan, at, s.Committed.Index); err != nil {
 			return err
 		}
 		if err := data.Apply([]fsm.Entry{{Index: index, Term: b.base.Term, Command: command}})[0].Err; err != nil {
@@ -50,7 +51,7 @@ func (b *builder) renewVersions(s *Shard, data *fsm.Data) (err error) {
 
 // nextRenewal returns a command that rewrites the next pairs with versions above committed, or nil if there are
 // none. The pairs keep their values and expiries. next is "" at the end of the scan.
-func nextRenewal(scan *fsm.Scan, at fsm.Place, committed uint64) (command []byte, next fsm.Place, err error) {
+func nextRenewal(data *fsm.Data, scan *fsm.Scan, at fsm.Place, committed uint64) (command []byte, next fsm.Place, err error) {
 	var changes []kv.Change
 	bucket, bytes := uint64(0), 0
 	next, err = scan.From(at, func(in uint64, key []byte, p fsm.Pair) bool {
@@ -67,5 +68,6 @@ func nextRenewal(scan *fsm.Scan, at fsm.Place, committed uint64) (command []byte
 	if err != nil || len(changes) == 0 {
 		return nil, next, err
 	}
-	return kv.AppendChange(nil, kv.Origin{}, bucket, changes), next, nil
+	handle := cmp.Or(data.Fences()[bucket].Handle, bucket) // the shard may refuse the plain ID
+	return kv.AppendChange(nil, kv.Origin{}, handle, changes), next, nil
 }
