@@ -2,11 +2,13 @@ package client
 
 import (
 	"context"
+	"encoding/binary"
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/admin"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -113,6 +115,24 @@ func (s *Scan) Next(ctx context.Context, bytes int) ([]ScannedPair, error) {
 	return pairs, nil
 }
 
+// SkipTo lets Next skip the buckets with lower IDs, and reports whether the scan has moved. It cannot skip within
+// shards that were split off.
+//
+// It is only for `manykv backup`.
+func (s *Scan) SkipTo(bucket uint64) bool {
+	relayed := s.next != "" && s.next < firstPlaceOf(1)
+	if relayed || s.next >= firstPlaceOf(bucket) {
+		return false
+	}
+	s.next = firstPlaceOf(bucket)
+	return true
+}
+
+// firstPlaceOf returns where a bucket begins in a scan. A place is: bucket u64 · hash u64 · key.
+func firstPlaceOf(bucket uint64) string {
+	return string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, bucket), 0))
+}
+
 // scanCloseTimeout bounds Close: the node also ends unused scans by itself.
 const scanCloseTimeout = time.Second
 
@@ -157,6 +177,16 @@ func catalogueOf(a *wire.BackupAnswer) *Catalogue {
 		all.Users = append(all.Users, coordinator.StoredUser(u))
 	}
 	return all
+}
+
+// HasFirstName reports whether the bucket with a name has an ID, and has never had another name.
+//
+// It is only for `manykv backup`.
+func (c *Client) HasFirstName(ctx context.Context, name string, id uint64) (bool, error) {
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
+	handle, err := c.first.store.OpenBucket(ctx, name)
+	return err == nil && bucketid.Stable(handle) == id, err
 }
 
 // RestoreUsers adds users from a Catalogue, with their secrets. Existing users stay unchanged.

@@ -20,7 +20,9 @@ Without KEY, it counts the changes of the whole bucket in each second:
 
   {"at":"2026-12-28T09:44:30.004Z","event":"writes","sets":120000}
 
-Other events are "bucket-created", "bucket-deleted" and "gap". In a gap, changes may be missing.
+Other events are "bucket-created", "bucket-replaced", "bucket-deleted" and "gap". In a gap,
+changes may be missing. The history covers all contents that have had the bucket's name, so the
+writes of a load appear before its "bucket-replaced".
 
 PLACE is the directory of 'manykv backup --follow'. The command reads all changes since the last
 full backup before --since, so it is quicker for a recent time.` + exitsHelp

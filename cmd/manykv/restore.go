@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,9 +43,17 @@ compare yesterday's state with today's:
 
   manykv restore backups/ --bucket files --as files-yesterday
 
+--replace restores it beside the existing bucket, and then switches to it. Readers see the old
+contents or the new, and a failed restore changes nothing.
+` + replacedWritesHelp + `
+
+  manykv restore backups/ --bucket prices --at '10m ago' --replace --keep-as prices-bad
+
+A missing bucket gets its name only when it is complete; the command names any exceptions.
+
 Pairs that have expired since the backup was made are skipped.
 
-Existing buckets are not changed, unless --existing is given. Use it to continue after an
+Besides --replace, only --existing changes existing buckets. Use it to continue after an
 interrupted restore: it writes all pairs again, and keeps other pairs in existing buckets.
 From a continuous backup, it also repeats the deletions up to the moment.
 
@@ -52,6 +61,7 @@ A damaged backup fails the restore. With --skip-damaged, only the damaged parts 
 
 func restoreCommand(t *cli) *cobra.Command {
 	var o backup.RestoreOptions
+	var replace replaceFlags
 	var moment momentFlag
 	var keyFiles []string
 	cmd := &cobra.Command{
@@ -60,8 +70,9 @@ func restoreCommand(t *cli) *cobra.Command {
 		Long:  restoreHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
-			if o.As != "" && o.Bucket == "" {
-				return exitcode.Usagef("--as needs --bucket: it is the new name of that bucket")
+			o.Replace, o.ReplaceOptions = replace.replace, replace.ReplaceOptions
+			if err := cmp.Or(replace.check(), checkRestoreFlags(o)); err != nil {
+				return err
 			}
 			if o.LatestPerShard && !moment.time.IsZero() {
 				return exitcode.Usagef("--latest-per-shard cannot be used with a time in --at")
@@ -93,10 +104,25 @@ func restoreCommand(t *cli) *cobra.Command {
 	f.StringVar(&o.As, "as", "", "restore the bucket under another `name`")
 	f.BoolVar(&o.Existing, "existing", false, "also write into existing buckets, and overwrite pairs with the same keys")
 	f.BoolVar(&o.SkipDamaged, "skip-damaged", false, "restore what can be read of a damaged backup; exit code 1 if pairs are missing")
+	replace.add(cmd)
 	identityFlag(f, &keyFiles)
 	f.BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")
 	t.waitsForSpace(cmd)
 	return t.connects(cmd)
+}
+
+func checkRestoreFlags(o backup.RestoreOptions) error {
+	switch {
+	case o.As != "" && o.Bucket == "":
+		return exitcode.Usagef("--as needs --bucket: it is the new name of that bucket")
+	case o.Replace && o.Bucket == "":
+		return exitcode.Usagef("--replace needs --bucket, because it replaces one bucket at a time")
+	case o.Replace && o.Existing:
+		return exitcode.Usagef("use either --replace, which discards the bucket's pairs, or --existing, which adds to them")
+	case o.Replace && o.SkipDamaged:
+		return exitcode.Usagef("--replace cannot be used with --skip-damaged: restore with --as, check the result, and run 'manykv bucket replace'")
+	}
+	return nil
 }
 
 // restore restores a backup, or the latest moment in a directory.
@@ -124,7 +150,11 @@ func restore(ctx context.Context, t *cli, c *client.Client, at *backup.Place, o 
 	defer done()
 	sum, err := cfg.Restore(ctx, r, c, o)
 	if errors.Is(err, backup.ErrDamaged) {
-		return exitcode.Hint(err, "restore an older backup that 'manykv backup --verify-only' finds intact, or what can be read of this one, with --existing --skip-damaged")
+		flags := "--existing --skip-damaged"
+		if o.Replace {
+			flags = "--as NAME --skip-damaged instead of --replace"
+		}
+		return exitcode.Hint(err, "restore an older backup that 'manykv backup --verify-only' finds intact, or what can be read of this one, with "+flags)
 	}
 	if err != nil {
 		// The user must name the file, because the directory may get a backup of the half-restored cluster meanwhile.
@@ -196,6 +226,9 @@ func printRestored(t *terminal.Terminal, sum *backup.Restored, text, user string
 		text += fmt.Sprintf("%s since the backup was made\n", terminal.Count(sum.Expired, "pair has expired", "pairs have expired"))
 	}
 	err := t.Result(sum, "%s", text)
+	if sum.Replaced != nil && !t.AsJSON {
+		sum.Replaced.Print(t.Out)
+	}
 	if sum.Users > 0 && user != "" && !t.AsJSON {
 		t.Err.Printf("the users were restored: if your own, %q, is not among them, the cluster refuses you from now on\n", user)
 	}
@@ -221,7 +254,7 @@ func restoreHint(err error, source string, o backup.RestoreOptions) error {
 	case o.Existing:
 		return exitcode.Hint(err, "use --bucket NAME --as OTHER to restore a bucket under an unused name")
 	case o.Bucket != "":
-		return exitcode.Hint(err, "use --as NAME to restore it under another name, or --existing to overwrite pairs in the existing bucket")
+		return exitcode.Hint(err, "use --as NAME to restore it under another name, --replace to replace the existing bucket, or --existing to overwrite pairs in it")
 	default:
 		return exitcode.Hint(err, "use --bucket NAME to restore a single bucket, or --existing to overwrite existing pairs")
 	}

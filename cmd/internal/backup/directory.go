@@ -188,14 +188,14 @@ func (c Config) Select(ctx context.Context, p *Place, cluster uint64, o RestoreO
 	own := newest.cluster == target
 	// Without Existing, a restore of empty buckets either creates missing ones or fails. With it, the
 	// restore would succeed in a new cluster that has never had the data.
-	empty := newest.pairs == 0 && (newest.buckets == 0 || o.Existing)
+	empty := newest.pairs == 0 && (newest.buckets == 0 || o.overwrites())
 	switch {
 	case len(rivals) == 0 && own && empty:
 		return nil, fmt.Errorf("%w: %s is this cluster's own empty backup, and no other backup in %s has data to restore; name the file to restore it anyway", ErrAmbiguous, p.path(newest.name), p.text)
 	case len(rivals) == 0:
 	case newest.wanted == 0:
 		return nil, fmt.Errorf("%w: the newest backup has no pairs to restore, but an older one may:%s", ErrAmbiguous, p.table(target, newest, rivals))
-	case own && o.Bucket != "" && !o.Existing: // routine in a cluster that once replaced another, and it overwrites nothing
+	case own && o.Bucket != "" && !o.overwrites(): // routine in a cluster that once replaced another, and it overwrites nothing
 		c.Note("restoring from this cluster's newest backup; other clusters have the bucket too:" + p.table(target, newest, rivals))
 	default:
 		return nil, fmt.Errorf("%w: %s has backups of several clusters, and these are the newest of each:%s", ErrAmbiguous, p.text, p.table(target, newest, rivals))
@@ -227,7 +227,7 @@ func (c Config) SelectLatest(ctx context.Context, p *Place, cluster uint64, o Re
 	// archive.
 	newest, latest := inv.newest, latestOf(inv.promised())
 	other := slices.IndexFunc(all, func(l listed) bool { return l.cluster != newest.Cluster && (l.wanted > 0 || l.err != nil) })
-	routine := o.Bucket != "" && !o.Existing // in a cluster that once replaced another, and it overwrites nothing
+	routine := o.Bucket != "" && !o.overwrites() // in a cluster that once replaced another, and it overwrites nothing
 	switch {
 	case other >= 0 && newest.Cluster == formatCluster(cluster) && !routine:
 		return nil, nil, fmt.Errorf("%w: the continuous backup is this cluster's own, but %s may have the data of another", ErrAmbiguous, p.path(all[other].name))

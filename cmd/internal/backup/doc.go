@@ -5,6 +5,8 @@
 // Damage anywhere in it is detected. Memory is bounded, whatever the size. In a directory, a cluster
 // removes only its own backups, and a restore never silently takes an empty backup over a real one.
 //
+// A bucket that is replaced meanwhile has its whole old or new contents (reread.go).
+//
 // It does not promise a snapshot across shards: the order of writes to different shards may be
 // lost.
 //

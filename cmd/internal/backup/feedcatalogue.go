@@ -130,7 +130,8 @@ func (f *follower) addPoll(poll *cataloguePoll) {
 		f.catalogue = poll.before.Catalogue
 		f.addSteps(poll)
 	case !bytes.Equal(poll.state.digest, c.CatalogueDigest): // only the two polls bound the time
-		f.addState(poll.state.Catalogue, bounds{c.CatalogueUntil, f.clock.at(poll.received)})
+		changed := bounds{c.CatalogueUntil, f.clock.at(poll.received)}
+		f.addState(poll.state.Catalogue, changed, hasRenames(f.catalogue, poll.state.Catalogue))
 	}
 	f.catalogue, c.CatalogueDigest = poll.state.Catalogue, poll.state.digest
 	c.Meta.Index = poll.index
@@ -144,6 +145,25 @@ func (f *follower) addPoll(poll *cataloguePoll) {
 type stepGroup struct {
 	bounds
 	steps []undoStep
+}
+
+// hasSwitch reports whether one of the entries is a switch. No other entry changes two buckets.
+func (g stepGroup) hasSwitch() bool {
+	for i := 1; i < len(g.steps); i++ {
+		if a, b := g.steps[i-1], g.steps[i]; a.Index == b.Index && a.Bucket != nil && b.Bucket != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// hasRenames reports whether a bucket has different names in two catalogues. The first may be nil.
+func hasRenames(before, after *client.Catalogue) bool {
+	names := make(map[uint64]string)
+	for _, b := range cmp.Or(before, after).Buckets {
+		names[b.ID] = b.Name
+	}
+	return slices.ContainsFunc(after.Buckets, func(b coordinator.StoredBucket) bool { return cmp.Or(names[b.ID], b.Name) != b.Name })
 }
 
 // addSteps adds the state after each entry. If that would take too much space, entries share a state
@@ -160,7 +180,7 @@ func (f *follower) addSteps(poll *cataloguePoll) {
 		states[i-1] = undone(states[i], groups[i].steps)
 	}
 	for i, g := range groups {
-		f.addState(states[i], g.bounds)
+		f.addState(states[i], g.bounds, g.hasSwitch())
 	}
 }
 
@@ -179,8 +199,12 @@ func (f *follower) groupSteps(poll *cataloguePoll, window Moment) (groups []step
 }
 
 // addState adds the catalogue that replaced the current one within a span. The caller holds mu.
-func (f *follower) addState(next *client.Catalogue, changed bounds) {
-	f.catalogueChanged = max(f.date(sharding.Meta, changed), f.catalogueChanged)
+func (f *follower) addState(next *client.Catalogue, changed bounds, hasSwitch bool) {
+	if hasSwitch {
+		f.catalogueChanged = max(f.dateSwitch(changed), f.catalogueChanged)
+	} else {
+		f.catalogueChanged = max(f.date(sharding.Meta, changed), f.catalogueChanged)
+	}
 	known := newestBucket(cmp.Or(f.catalogue, next))
 	for _, b := range next.Buckets {
 		if bucketNumber(b.ID) > known {

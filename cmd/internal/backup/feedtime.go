@@ -195,6 +195,17 @@ func (f *follower) date(shard sharding.Shard, s bounds) Moment {
 	return at
 }
 
+// dateSwitch returns the moment at which a bucket took another name. Unlike other changes, it gets the latest possible
+// one, so that it follows all writes of its load. If that could exceed the tolerance, the span is a gap. The caller holds mu.
+func (f *follower) dateSwitch(s bounds) Moment {
+	at := max(s.earliest, s.latest) + 1
+	if s.latest-s.earliest > maxUncertainty/2 {
+		f.chain.Gaps = append(f.chain.Gaps, Gap{From: s.earliest, To: at, Cause: CauseUndated})
+		f.reportGap(s.earliest, CauseUndated, fmt.Sprintf("a bucket was replaced or renamed before %s", at))
+	}
+	return at
+}
+
 // momentIn returns the moment of a change that happened at some time in a span. That is the first
 // one after earliest, which may be restorable already, unless the tolerance demands a later one. If
 // the span is too long for any moment to be right, it becomes a gap.

@@ -105,7 +105,7 @@ func formatCluster(id uint64) string { return fmt.Sprintf("%x", id) }
 // Bucket is a bucket in a backup.
 type Bucket struct {
 	Name     string `json:"name"`
-	ID       uint64 `json:"id"` // used by blocks to name the bucket
+	ID       uint64 `json:"id"` // used by blocks to name the bucket; bucketid.Of gives its ID in the cluster
 	HashTags bool   `json:"hash_tags,omitempty"`
 	Ordered  bool   `json:"ordered,omitempty"`
 	Quota    int64  `json:"quota,omitempty"` // in bytes; older programs ignore it

@@ -28,12 +28,13 @@ type Event struct {
 
 // The kinds of events.
 const (
-	EventSet           = "set"
-	EventDelete        = "delete"
-	EventWrites        = "writes" // all changes of a bucket in one second
-	EventBucketCreated = "bucket-created"
-	EventBucketDeleted = "bucket-deleted"
-	EventGap           = "gap" // changes may be missing, or have inexact times
+	EventSet            = "set"
+	EventDelete         = "delete"
+	EventWrites         = "writes" // all changes of a bucket in one second
+	EventBucketCreated  = "bucket-created"
+	EventBucketDeleted  = "bucket-deleted"
+	EventBucketReplaced = "bucket-replaced"
+	EventGap            = "gap" // changes may be missing, or have inexact times
 )
 
 // historyRun collects the events of a key or a bucket.
@@ -42,14 +43,14 @@ type historyRun struct {
 	key    *string // nil selects the whole bucket
 	since  Moment
 
-	ids     map[uint64]bool // of all buckets that have had the name
-	current uint64          // of the one that has it now, or 0
-	begun   bool            // a catalogue has been seen
-	pending []Event         // earlier events may still follow
+	ids      map[uint64]bool // of all buckets that have had the name
+	current  uint64          // of the one that has it now, or 0
+	previous *Catalogue      // the last catalogue that was read, or nil
+	pending  []Event         // earlier events may still follow
 }
 
 // History calls emit with the changes of a key since a time, in order. If key is nil, it counts the bucket's changes
-// by the second instead. It also tells when the bucket was created or deleted, and where the archive has gaps.
+// by the second instead. It also tells when the bucket was created, replaced or deleted, and where the archive has gaps.
 func (a *Archive) History(ctx context.Context, bucket string, key *string, since time.Time, emit func(Event) error) error {
 	inv, err := a.inventory(ctx)
 	if err != nil {
@@ -136,7 +137,11 @@ func (h *historyRun) addGaps(c *Chain) {
 func (h *historyRun) addCatalogues(all []Catalogue) {
 	for i := range all {
 		id, at := h.idIn(&all[i]), all[i].At
-		if h.begun && id != h.current && at >= h.since {
+		switch {
+		case h.previous == nil || id == h.current || at < h.since:
+		case h.current != 0 && slices.ContainsFunc(h.previous.Buckets, func(b Bucket) bool { return b.ID == id }):
+			h.pending = append(h.pending, Event{At: at.Time(), Kind: EventBucketReplaced})
+		default:
 			if h.current != 0 {
 				h.pending = append(h.pending, Event{At: at.Time(), Kind: EventBucketDeleted})
 			}
@@ -144,7 +149,7 @@ func (h *historyRun) addCatalogues(all []Catalogue) {
 				h.pending = append(h.pending, Event{At: at.Time(), Kind: EventBucketCreated})
 			}
 		}
-		h.current, h.begun = id, true
+		h.current, h.previous = id, &all[i]
 	}
 }
 

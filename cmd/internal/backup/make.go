@@ -95,6 +95,9 @@ type backupRun struct {
 	pace  *rate.Limiter
 	queue *scanQueue
 
+	round    uint8    // how often renamed buckets have been read again (reread.go)
+	selected []uint64 // the sorted IDs of those buckets
+
 	paced atomic.Int64 // nanoseconds that scans have waited for pace
 
 	bytes, pairs, shards atomic.Int64 // bytes and pairs read, and completed shards
@@ -157,25 +160,44 @@ func (c Config) make(ctx context.Context, from cluster, to io.Writer, slots []sh
 		p.Text = fmt.Sprintf("backup: %d of %d shards, %d pairs, %.1f MB, %.1f MB written", p.Done, p.Total, m.pairs.Load(), megabytes(m.bytes.Load()), megabytes(w.size()))
 		return p
 	})()
-	shards, err := m.writeShards(ctx, groups)
+	manifest, err := m.read(ctx, groups)
 	if err != nil {
 		return nil, err
 	}
-	// Read the catalogue last: if a bucket was deleted meanwhile, some shards may have had its
-	// pairs and others not, so it must not be in the backup.
-	catalogue, err := catalogueOf(ctx, from, nodes.Cluster)
-	if err != nil {
-		return nil, err
-	}
-	manifest := m.manifest(catalogue)
+	m.addTallies(manifest)
 	manifest.Began, manifest.Ended = began.UTC().Truncate(time.Millisecond), time.Now().UTC().Truncate(time.Millisecond)
-	manifest.Cluster, manifest.Shards = formatCluster(nodes.Cluster), shards
 	if slots != nil {
 		for i := range groups {
 			manifest.Slots = append(manifest.Slots, groups[i].Range)
 		}
 	}
 	return manifest, w.finish(manifest)
+}
+
+// read writes the pairs of some shards, and returns a manifest with the buckets and users.
+func (m *backupRun) read(ctx context.Context, groups []sharding.Group) (_ *Manifest, err error) {
+	var before *client.Catalogue
+	names, isSingle := m.from.(renamingCluster)
+	if isSingle {
+		if before, err = m.from.Catalogue(ctx); err != nil {
+			return nil, err
+		}
+	}
+	manifest := &Manifest{Program: m.Program, Cluster: formatCluster(m.of.Cluster)}
+	if manifest.Shards, err = m.writeShards(ctx, groups); err != nil {
+		return nil, err
+	}
+	// Read the catalogue last: if a bucket was deleted meanwhile, some shards may have had its
+	// pairs and others not, so it must not be in the backup.
+	catalogue, err := catalogueOf(ctx, m.from, m.of.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	manifest.Buckets, manifest.Users = fromCatalogue(catalogue)
+	if isSingle {
+		err = m.rereadRenamed(ctx, names, before, manifest)
+	}
+	return manifest, err
 }
 
 // limiter returns the limiter for a backup that reads from so many nodes.
@@ -200,9 +222,7 @@ func (m *backupRun) writeShards(ctx context.Context, groups []sharding.Group) ([
 	return shards, work.Wait()
 }
 
-func (m *backupRun) manifest(c *client.Catalogue) *Manifest {
-	manifest := &Manifest{Program: m.Program}
-	manifest.Buckets, manifest.Users = fromCatalogue(c)
+func (m *backupRun) addTallies(manifest *Manifest) {
 	for i := range manifest.Buckets {
 		b := &manifest.Buckets[i]
 		t := m.buckets[b.ID]
@@ -211,7 +231,6 @@ func (m *backupRun) manifest(c *client.Catalogue) *Manifest {
 		b.Hashes = t.hashes
 		manifest.LongestKey = max(manifest.LongestKey, t.longestKey)
 	}
-	return manifest
 }
 
 func fromCatalogue(c *client.Catalogue) (buckets []Bucket, users []User) {
@@ -283,10 +302,13 @@ func (m *backupRun) beginScan(ctx context.Context, i int, shard sharding.Shard) 
 
 // attempt writes a snapshot of a shard.
 func (m *backupRun) attempt(ctx context.Context, i int, shard sharding.Shard, attempt uint32) (Shard, map[uint64]tally, error) {
-	s := Shard{Shard: shard, Attempt: attempt}
+	s := Shard{Shard: m.shardInFile(shard), Attempt: attempt}
 	from, err := m.beginScan(ctx, i, shard)
 	if err != nil {
 		return s, nil, err
+	}
+	if m.round > 0 {
+		from = &selectiveScan{scan: from, ids: m.selected, round: m.round, maxBytes: firstPageBytes}
 	}
 	from = keepAlive(ctx, from)
 	defer from.Close()
@@ -300,7 +322,7 @@ func (m *backupRun) attempt(ctx context.Context, i int, shard sharding.Shard, at
 		}
 		bytes := 0
 		for len(page) > 0 {
-			b := &Block{Shard: shard, Attempt: attempt, Number: s.Blocks, Bucket: page[0].Bucket}
+			b := &Block{Shard: s.Shard, Attempt: attempt, Number: s.Blocks, Bucket: page[0].Bucket}
 			data = data[:0]
 			t := buckets[b.Bucket]
 			for len(page) > 0 && page[0].Bucket == b.Bucket {

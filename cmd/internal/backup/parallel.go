@@ -154,7 +154,7 @@ func (q *scanQueue) review(bytes int64, throttled time.Duration) {
 
 // adjustScans reviews the number of scans until ctx ends.
 func (m *backupRun) adjustScans(ctx context.Context) {
-	var lastBytes, lastThrottled int64
+	lastBytes, lastThrottled := m.bytes.Load(), m.paced.Load()+m.to.waited.Load() // from earlier rounds
 	for range wait.Every(ctx, reviewInterval) {
 		bytes, throttled := m.bytes.Load(), m.paced.Load()+m.to.waited.Load()
 		m.queue.review(bytes-lastBytes, time.Duration(throttled-lastThrottled))

@@ -36,7 +36,7 @@ func (c Config) RestoreAt(ctx context.Context, a *Archive, at time.Time, to *cli
 	if err != nil {
 		return nil, err
 	}
-	chosen, err := choose(catalogue.Buckets, o)
+	chosen, err := c.choose(catalogue.Buckets, o)
 	if err == nil && len(chosen)+len(catalogue.Users) == 0 { // success would suggest that the data is back
 		err = ErrNoBucket
 	}
@@ -75,10 +75,12 @@ func planFor(ctx context.Context, a *Archive, at time.Time, o RestoreOptions) (*
 // writePlan restores the chosen buckets, and counts the result in done.
 func (s *restoreRun) writePlan(ctx context.Context, a *Archive, p *plan, chosen []Bucket, o RestoreOptions,
 	done *Restored) error {
-	write := func(s *restoreRun) (err error) {
-		if err = s.writeBases(ctx, a, p); err == nil {
-			done.Changes, err = s.replay(ctx, a, p)
+	write := func(s *restoreRun) error {
+		if err := s.writeBases(ctx, a, p); err != nil {
+			return err
 		}
+		changes, err := s.replay(ctx, a, p)
+		done.Changes = max(done.Changes, changes) // writeAgain repeats some of them
 		return err
 	}
 	n, err := needsOf(ctx, a, p, chosen)
@@ -87,6 +89,9 @@ func (s *restoreRun) writePlan(ctx context.Context, a *Archive, p *plan, chosen 
 	}
 	if err := s.check(ctx, n, chosen, write); err != nil {
 		return err
+	}
+	for i := range chosen { // an estimate for chooseLoads; changes may fill a bucket that the bases lack
+		chosen[i].Pairs = max(n.pairs[chosen[i].ID], 1)
 	}
 	s.expiredKeys = &expiredKeys{hashes: make(map[uint64]struct{})}
 	if err := s.fill(ctx, chosen, o, done.At, write); err != nil {
@@ -111,8 +116,7 @@ func (s *restoreRun) writeBases(ctx context.Context, a *Archive, p *plan) error 
 			return err
 		}
 		s.skips = func(bucket uint64, key []byte) bool { return p.baseOf(bucket, key) != &p.bases[i] }
-		chosen := slices.DeleteFunc(slices.Clone(r.Manifest.Buckets), func(b Bucket) bool { return s.buckets[b.ID] == nil })
-		err = s.write(ctx, r, chosen, false)
+		err = s.write(ctx, r, false)
 		r.Close()
 		if err != nil {
 			return fmt.Errorf("%s: %w", a.place.path(p.bases[i].Name), err)

@@ -14,7 +14,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/staging"
 	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -34,11 +36,16 @@ type RestoreOptions struct {
 	// Existing allows buckets to exist: pairs from the backup overwrite theirs, and other pairs
 	// stay. This is also how to continue an interrupted restore.
 	Existing bool
+	// Replace lets Bucket displace the bucket that has its name, once it is complete. It excludes Existing and SkipDamaged.
+	Replace bool
+	kv.ReplaceOptions
 	// SkipDamaged skips the parts of a damaged backup that cannot be read: see Restored.Missing.
 	SkipDamaged bool
 	// LatestPerShard restores the latest state of each shard of an archive, instead of one moment.
 	LatestPerShard bool
 }
+
+func (o RestoreOptions) overwrites() bool { return o.Existing || o.Replace }
 
 // Restored tells what a restore did.
 type Restored struct {
@@ -55,6 +62,8 @@ type Restored struct {
 	// UsersOmitted are users that this cluster has removed since the backup. They stay removed.
 	UsersOmitted []string `json:"users_omitted,omitempty"`
 	Seconds      float64  `json:"seconds"`
+	// Replaced is set with RestoreOptions.Replace.
+	Replaced *staging.Summary `json:"replaced,omitempty"`
 
 	// The remaining fields are for archives, where Pairs is what the buckets have afterwards.
 	At          time.Time `json:"at,omitzero"`
@@ -84,6 +93,7 @@ type restoreRun struct {
 	skips     func(bucket uint64, key []byte) bool // whether another file has the key; may be nil
 	quotas    []Bucket                             // the buckets that get their quotas at the end
 	lifted    []Bucket                             // those of them that had it before
+	replaced  *staging.Summary                     // the result of RestoreOptions.Replace
 
 	sender                *transfer.Sender
 	pairs, bytes, expired atomic.Int64
@@ -96,6 +106,7 @@ type restoreRun struct {
 type destination struct {
 	name     string
 	bucket   *client.Bucket // the open bucket; nil in a dry run
+	load     *staging.Load  // nil if the bucket is filled under its own name
 	existed  bool           // whether the bucket was there before the restore
 	original bool           // whether the backup was made from this very bucket
 	changed  bool           // whether changes from an archive were written
@@ -120,7 +131,7 @@ func (c Config) Restore(ctx context.Context, r *Reader, to *client.Client, o Res
 	if r.Manifest.isPart() {
 		return nil, errors.New("this file is only a part of an archive: name its directory")
 	}
-	chosen, err := choose(r.Manifest.Buckets, o)
+	chosen, err := c.choose(r.Manifest.Buckets, o)
 	if err != nil {
 		return nil, err
 	}
@@ -128,8 +139,8 @@ func (c Config) Restore(ctx context.Context, r *Reader, to *client.Client, o Res
 	if err != nil {
 		return nil, err
 	}
-	write := func(s *restoreRun) error { return s.write(ctx, r, chosen, o.SkipDamaged) }
-	if err := s.check(ctx, needs{haveHashes(chosen), r.Manifest.LongestKey}, chosen, write); err != nil {
+	write := func(s *restoreRun) error { return s.write(ctx, r, o.SkipDamaged) }
+	if err := s.check(ctx, needs{hashes: haveHashes(chosen), longestKey: r.Manifest.LongestKey}, chosen, write); err != nil {
 		return nil, err
 	}
 	if err := s.fill(ctx, chosen, o, r.Manifest.Began, write); err != nil {
@@ -141,12 +152,15 @@ func (c Config) Restore(ctx context.Context, r *Reader, to *client.Client, o Res
 	return done, s.finish(ctx, done, r.Manifest.Users, o, began)
 }
 
-// fill creates the buckets, has write fill them, and sets their quotas. It reports this to the audit trail before any
+// fill creates the buckets, has write fill them, publishes them, and sets their quotas. It reports this to the audit trail before any
 // users are restored, who may lock this client out. at is the moment of the data.
 func (s *restoreRun) fill(ctx context.Context, chosen []Bucket, o RestoreOptions, at time.Time, write func(*restoreRun) error) (err error) {
 	detail := fmt.Sprintf("at=%s buckets=%d existing=%t", MomentOf(at), len(chosen), o.Existing)
 	if o.As != "" {
 		detail += " from=" + o.Bucket
+	}
+	if o.Replace {
+		detail += " replace=true"
 	}
 	end, denied := s.to.ReportRestore(ctx, cmp.Or(o.As, o.Bucket, kv.AllBuckets), detail)
 	if denied != nil && o.Bucket == "" && len(chosen) > 0 { // the user's roles may still cover all buckets of this backup
@@ -161,6 +175,19 @@ func (s *restoreRun) fill(ctx context.Context, chosen []Bucket, o RestoreOptions
 	}
 	if err = s.liftQuotas(ctx, chosen, o); err == nil {
 		err = write(s)
+	}
+	switch {
+	case err != nil:
+		s.discardLoads(ctx)
+		if len(s.buckets) == 0 {
+			return fmt.Errorf("no bucket was changed: %w", err)
+		}
+	case o.Replace:
+		if err := s.replace(ctx, s.buckets[chosen[0].ID]); err != nil {
+			return err
+		}
+	default:
+		err = s.publish(ctx, chosen, write)
 	}
 	if err := s.restoreQuotas(ctx, err); err != nil {
 		return fmt.Errorf("%w: %w", ErrHalfRestored, err)
@@ -192,6 +219,7 @@ func (s *restoreRun) seen() int64 { return s.pairs.Load() + s.expired.Load() + s
 // finish restores the users, and completes the result.
 func (s *restoreRun) finish(ctx context.Context, done *Restored, users []User, o RestoreOptions, began time.Time) error {
 	done.Bytes = s.bytes.Load()
+	done.Replaced = s.replaced
 	if o.Bucket == "" {
 		// Users come last: once they exist, this client may lack permission for everything else.
 		if err := s.users(ctx, users, done); err != nil {
@@ -206,9 +234,9 @@ func (s *restoreRun) finish(ctx context.Context, done *Restored, users []User, o
 var ErrNoBucket = errors.New("the backup has no bucket")
 
 // choose returns the buckets to restore, with their new names.
-func choose(all []Bucket, o RestoreOptions) ([]Bucket, error) {
+func (c Config) choose(all []Bucket, o RestoreOptions) ([]Bucket, error) {
 	if o.Bucket == "" {
-		return all, nil
+		return c.withoutLoads(all), nil
 	}
 	i := slices.IndexFunc(all, func(b Bucket) bool { return b.Name == o.Bucket })
 	if i < 0 {
@@ -243,7 +271,8 @@ func (s *restoreRun) create(ctx context.Context, chosen []Bucket, o RestoreOptio
 		return err
 	}
 	s.mayExist = o.Existing
-	if !o.Existing {
+	there, abandoned := splitAbandoned(there, chosen)
+	if !o.Existing && !o.Replace {
 		if o.Bucket == "" && len(there) > 0 {
 			return fmt.Errorf("%w: the cluster has buckets (%s), and a whole backup needs a cluster without buckets", ErrBucketsExist, abbreviate(there))
 		}
@@ -264,24 +293,39 @@ func (s *restoreRun) create(ctx context.Context, chosen []Bucket, o RestoreOptio
 			missing = append(missing, b)
 		}
 	}
-	if err := s.openAll(ctx, existing, true); err != nil { // first: if options differ, nothing has changed yet
+	// The existing buckets come first: if options differ, nothing has changed yet.
+	err = s.openAll(ctx, existing, func(b *Bucket) (*destination, error) {
+		if o.Replace {
+			return s.beginLoad(ctx, b, o)
+		}
+		return s.bucket(ctx, b, true)
+	})
+	if err != nil {
 		return err
 	}
+	if len(abandoned) > 0 { // a restore that is still filling one of them fails
+		s.Note("removing the unfinished loads of an earlier restore: " + abbreviate(abandoned))
+		s.removeLoads(ctx, abandoned)
+	}
 	s.noteAccess(ctx, missing)
-	if err = s.openAll(ctx, missing, false); err != nil && len(s.buckets) > len(existing) {
+	if err = s.createMissing(ctx, missing, o); err == nil {
+		return nil
+	}
+	s.discardLoads(ctx)
+	if len(s.buckets) > len(existing) {
 		return fmt.Errorf("%w: %w", ErrHalfRestored, err)
 	}
 	return err
 }
 
 // openAll adds buckets to s.buckets, several at a time. After an error it begins no more.
-func (s *restoreRun) openAll(ctx context.Context, buckets []Bucket, exist bool) error {
+func (s *restoreRun) openAll(ctx context.Context, buckets []Bucket, open func(*Bucket) (*destination, error)) error {
 	var mu sync.Mutex // guards s.buckets
 	calls, failed := errgroup.WithContext(ctx)
 	calls.SetLimit(bucketsAtOnce)
 	for i := 0; i < len(buckets) && failed.Err() == nil; i++ {
 		calls.Go(func() error {
-			to, err := s.bucket(ctx, &buckets[i], exist)
+			to, err := open(&buckets[i])
 			if err != nil {
 				return fmt.Errorf("bucket %q: %w", buckets[i].Name, err)
 			}
@@ -320,7 +364,7 @@ func (s *restoreRun) bucket(ctx context.Context, b *Bucket, exists bool) (*desti
 	if id&sharding.HashTags != 0 != b.HashTags {
 		return nil, fmt.Errorf("%w: the existing bucket and the one in the backup differ in whether keys have hash tags", ErrBucketsExist)
 	}
-	to := &destination{name: b.Name, bucket: opened, existed: exists, original: exists && s.ownBackup && id == b.ID}
+	to := &destination{name: b.Name, bucket: opened.Pinned(), existed: exists, original: exists && s.ownBackup && id == bucketid.Of(b.ID)}
 	if exists && b.Ordered && !to.original {
 		return to, s.to.SetOrdered(ctx, b.Name, true)
 	}

@@ -12,8 +12,9 @@ import (
 
 // needs is what the files of a restore require of a cluster.
 type needs struct {
-	hashes     bool // whether a chosen bucket has hashes
-	longestKey int  // the size of the longest key of any bucket; 0 from older programs
+	hashes     bool             // whether a chosen bucket has hashes
+	longestKey int              // the size of the longest key of any bucket; 0 from older programs
+	pairs      map[uint64]int64 // the pairs of each bucket in the bases of an archive
 }
 
 // needsOf returns what some buckets of a plan require.
@@ -22,7 +23,7 @@ func needsOf(ctx context.Context, a *Archive, p *plan, chosen []Bucket) (needs, 
 	for _, b := range chosen {
 		wanted[b.ID] = true
 	}
-	n := needs{longestKey: p.last.Chain.LongestKey}
+	n := needs{longestKey: p.last.Chain.LongestKey, pairs: make(map[uint64]int64)}
 	for _, base := range p.bases {
 		r, err := a.openBase(ctx, base, p.last.Cluster)
 		if err != nil {
@@ -32,6 +33,7 @@ func needsOf(ctx context.Context, a *Archive, p *plan, chosen []Bucket) (needs, 
 		n.longestKey = max(n.longestKey, r.Manifest.LongestKey)
 		for _, b := range r.Manifest.Buckets {
 			n.hashes = n.hashes || wanted[b.ID] && b.Hashes > 0
+			n.pairs[b.ID] += b.Pairs
 		}
 	}
 	return n, nil

@@ -33,7 +33,7 @@ func (s *restoreRun) countPairs(ctx context.Context) (int64, error) {
 			continue
 		}
 		calls.Go(func() error {
-			n, err := to.bucket.Reading(kv.Linearizable).Count(ctx, "")
+			n, err := s.count(ctx, to)
 			if err != nil {
 				return fmt.Errorf("bucket %q: %w", to.name, err)
 			}
@@ -45,6 +45,16 @@ func (s *restoreRun) countPairs(ctx context.Context) (int64, error) {
 		return 0, err
 	}
 	return pairs.Load(), nil
+}
+
+func (s *restoreRun) count(ctx context.Context, to *destination) (pairs int, err error) {
+	b := to.bucket
+	if to.load != nil { // it has another name by now
+		if b, err = s.to.Bucket(ctx, to.name); err != nil {
+			return 0, err
+		}
+	}
+	return b.Reading(kv.Linearizable).Count(ctx, "")
 }
 
 // expiredKeys is the set of keys whose newest pair so far has expired. A nil set records nothing.

@@ -14,7 +14,8 @@ import (
 // This file writes the pairs of one file for a restore.
 
 // write writes the pairs of the buckets. Each key is in only one block, so their order does not matter.
-func (s *restoreRun) write(ctx context.Context, r *Reader, chosen []Bucket, skipDamaged bool) error {
+func (s *restoreRun) write(ctx context.Context, r *Reader, skipDamaged bool) error {
+	chosen := slices.DeleteFunc(slices.Clone(r.Manifest.Buckets), func(b Bucket) bool { return s.buckets[b.ID] == nil })
 	read := newMeter(r)
 	before, all := s.seen(), pairsOf(chosen)
 	defer s.Watch(func() transfer.Progress { return read.restoring(s.seen()-before, all) })()
