@@ -185,7 +185,7 @@ func catalogueOf(a *wire.BackupAnswer) *Catalogue {
 func (c *Client) HasFirstName(ctx context.Context, name string, id uint64) (bool, error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	handle, err := c.first.store.OpenBucket(ctx, name)
+	handle, _, err := c.first.store.LookUp(ctx, wire.BucketOpen, name)
 	return err == nil && bucketid.Stable(handle) == id, err
 }
 

@@ -242,6 +242,8 @@ func printRestored(t *terminal.Terminal, sum *backup.Restored, text, user string
 func restoreHint(err error, source string, o backup.RestoreOptions) error {
 	resume := "run the command again with --existing and " + source + " to continue"
 	switch {
+	case errors.As(err, new(exitcode.Hinted)): // it says what became of a load
+		return err
 	case errors.Is(err, kv.ErrTooLarge):
 		if !errors.Is(err, backup.ErrHalfRestored) {
 			resume = "run the command again"

@@ -161,7 +161,8 @@ func (s *restoreRun) publish(ctx context.Context, chosen []Bucket, write func(*r
 
 func hintReplace(err error) error {
 	return exitcode.Hint(err, "the restored pairs are in the loads that 'manykv bucket list' shows. "+
-		"To discard the client's pairs, run 'manykv bucket replace NAME --with LOAD'")
+		"To discard the client's pairs, run 'manykv bucket replace NAME --with LOAD'. "+
+		"To keep them, or to restore quotas and users too, repeat the restore with --existing")
 }
 
 // rename gives a load its name. It can be repeated after a lost answer.

@@ -105,6 +105,7 @@ func TestAnArchiveFollowsTheNames(t *testing.T) {
 	t.Parallel()
 	s, ctx := newSite(t), t.Context()
 	old := s.fill(s.bucket, "old")
+	s.options.maxDelay = time.Second
 	stop := s.follow()
 	want := map[time.Time]map[string]string{s.moment(): old}
 	fresh := s.reload("new", "kept")
@@ -139,7 +140,7 @@ func TestAnArchiveFollowsTheNames(t *testing.T) {
 	}
 	wantContent(t, s.client, "renamed", old)
 
-	// The old contents are dropped while the backup process is stopped, and its next base lacks them.
+	// The bucket is replaced while the backup process is stopped. Retention then deletes the files from before that.
 	testkit.Must(t, s.client.RenameBucket(ctx, "renamed", "b"))
 	last := s.reload("last", "")
 	s.options.KeepFor = 2 * time.Second

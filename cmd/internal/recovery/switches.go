@@ -101,7 +101,7 @@ func (b *builder) rebind(nameless map[uint64]string, found *survey) error {
 		}
 		renames := []catalogue.Rename{r}
 		if load := staging.Parse(name); load != nil {
-			if renames, err = b.publish(r, load.Target, recoveredName(old.ID(), names), found); err != nil {
+			if renames, err = b.publish(r, load.Target(), recoveredName(old.ID(), names), found); err != nil {
 				return err
 			}
 		}

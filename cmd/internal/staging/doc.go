@@ -5,7 +5,7 @@
 // changes only when one is published.
 //
 // The cluster knows nothing of this convention. So nobody can tell a running load from an abandoned one, and
-// only its own command ever removes a load.
+// only its own command ever removes a load. The exception is a restore, which removes those of earlier restores.
 //
 // The client belongs to the caller. Errors have hints for the command line (package exitcode).
 package staging

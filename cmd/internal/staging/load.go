@@ -23,6 +23,7 @@ type Plan struct {
 	Target  string           // the name under which the load is published; it need not exist
 	Options kv.BucketOptions // options that the load gets in addition to the target's
 	Replace bool             // the load may displace a bucket; otherwise the name must be free
+	Restore bool             // the load cannot be resumed, so the next restore of the target removes it
 	kv.ReplaceOptions
 }
 
@@ -38,6 +39,9 @@ type Load struct {
 // waste hours. After ErrOldCluster and kv.ErrAccessDenied, it has created nothing.
 func Begin(ctx context.Context, c *client.Client, p Plan) (*Load, error) {
 	name := newName(p.Target, time.Now())
+	if p.Restore {
+		name = markRestore(name)
+	}
 	if err := p.check(ctx, c, name); err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/kv"
@@ -19,7 +20,7 @@ const (
 )
 
 var (
-	loadName  = regexp.MustCompile(`.\.load-(\d{8}T\d{6}Z)-[0-9a-f]{8}$`)
+	loadName  = regexp.MustCompile(`.\.load-(\d{8}T\d{6}Z)-[0-9a-fr][0-9a-f]{7}$`)
 	plainWord = regexp.MustCompile(`^[\w./-]+$`)
 )
 
@@ -50,6 +51,27 @@ func Parse(name string) *Unfinished {
 		return nil
 	}
 	return &Unfinished{Bucket: name, Began: began, Remove: deleteCommand(name)}
+}
+
+// Target returns the name for which the load is meant, or "" if that may have been shortened.
+func (u *Unfinished) Target() string {
+	target := u.Bucket[:strings.LastIndex(u.Bucket, marker)]
+	if len(target) > maxTargetBytes-utf8.UTFMax {
+		return ""
+	}
+	return target
+}
+
+// Restores reports whether a restore has begun the load for a target.
+func (u *Unfinished) Restores(target string) bool {
+	prefix := u.Bucket[:strings.LastIndex(u.Bucket, marker)+len(marker)]
+	return prefix == namePrefix(target) && markRestore(u.Bucket) == u.Bucket
+}
+
+// markRestore returns a load's name with an "r" as the first character of its random part.
+func markRestore(name string) string {
+	random := strings.LastIndexByte(name, '-') + 1
+	return name[:random] + "r" + name[random+1:]
 }
 
 // Find returns the loads among the names of buckets.
