@@ -30,7 +30,7 @@ func (r *Router) AskLeader(ctx context.Context, shard sharding.Shard, ask AskFun
 			replaced = t.Replaced
 			redirected, err = t.ask(ctx, shard, t.Leader(shard), ask)
 		}
-		if err == nil || !Passes(err) || errors.Is(err, kv.ErrQuota) { // only an admin can raise a quota
+		if err == nil || !Passes(err) {
 			return err
 		}
 		if last == nil || ctx.Err() == nil { // an attempt that was cut off by the deadline has no reason of its own

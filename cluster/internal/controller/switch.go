@@ -87,8 +87,8 @@ func (c *Controller) beginSwitch(ctx context.Context, m *sharding.Map, q catalog
 		}
 	}
 	switch hasPairs, err := c.probeShards(ctx, m, bucketid.Of(q.Source)); {
-	case err != nil:
-		return fmt.Errorf("%w: nothing was changed, because the switch needs every shard: %s", kv.ErrUnavailable, err.Error())
+	case err != nil: // after kv.ErrUnavailable, the caller would look for another leader and lose the reason
+		return fmt.Errorf("%w: nothing was changed, because the switch needs every shard: %s", kv.ErrBusy, err.Error())
 	case !hasPairs && q.Target != 0 && !allowEmpty:
 		return fmt.Errorf("%w: bucket %q is empty, so it replaces %q only if you allow empty contents", kv.ErrInvalid, q.From, q.To)
 	}
@@ -112,10 +112,11 @@ func (c *Controller) checkReplacement(ctx context.Context, q catalogue.SwitchReq
 	if quota := quotas[target]; quota > 0 {
 		sizes, slots := c.measure(ctx, []uint64{source})
 		if slots != sharding.Slots {
-			return fmt.Errorf("%w: not every shard has reported the size of bucket %q", kv.ErrUnavailable, q.From)
+			return fmt.Errorf("%w: not every shard has reported the size of bucket %q", kv.ErrBusy, q.From)
 		}
 		if size := sizes[source].Bytes; size > quota {
-			return fmt.Errorf("the contents of %q are too large: %w", q.From, kv.QuotaError(q.To, bytesize.Rough(size), bytesize.Rough(quota)))
+			return fmt.Errorf("%w: the new contents have about %s, but the quota of bucket %q is %s",
+				kv.ErrTooLarge, bytesize.Rough(size), q.To, bytesize.Rough(quota))
 		}
 	}
 	return c.checkUndropped(q.To, target)

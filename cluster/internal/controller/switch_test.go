@@ -103,7 +103,7 @@ func TestASwitchIsRefusedBeforeItChangesAnything(t *testing.T) {
 		c := startFencing(t)
 		c.want(kv.ErrExists, wire.BucketRequest{Op: wire.BucketRename, Name: "live", Source: "next", ID: c.next})
 		c.set(func() { c.leaderless = 2 })
-		c.want(kv.ErrUnavailable, c.replacing(kv.ReplaceOptions{}))
+		c.want(kv.ErrBusy, c.replacing(kv.ReplaceOptions{}))
 		c.set(func() { c.leaderless, c.empty = math.MaxUint32, true })
 		c.want(kv.ErrInvalid, c.replacing(kv.ReplaceOptions{}))
 		time.Sleep(time.Minute)
