@@ -17,12 +17,16 @@ import (
 
 // What users may do. Package access decides it.
 
+var errOnlyNodes = &transport.RemoteError{Code: transport.CodeDenied, Message: "only nodes may call this"}
+
 // serveClient serves a client's call if its user is allowed to make it. The user is the name in the
 // client's certificate.
 func (n *Node) serveClient(ctx context.Context, from certs.Identity, method byte, request []byte) ([]byte, error) {
 	switch {
 	case method >= peer.MethodHello:
-		return nil, &transport.RemoteError{Code: transport.CodeDenied, Message: "only nodes may call this"}
+		return nil, errOnlyNodes
+	case method == wire.MethodRelay: // the node that serves the call checks the rights
+		return n.serve(ctx, from, method, request)
 	case method == wire.MethodMap, method == wire.MethodStatus, method == wire.MethodHealth, method >= wire.MethodCount:
 		return n.serve(ctx, from, method, request) // serve rejects methods that don't exist
 	}

@@ -70,6 +70,7 @@ type Node struct {
 	writes     memory.Budget // writes in progress
 	answers    memory.Budget // responses being built or sent
 	collected  memory.Budget // responses that this node's coordinator collects for other callers
+	relays     atomic.Int64  // calls of clients that are being relayed to peers
 	recent     recentReads   // counts from which the value cache's hit rate is computed
 	meter      *meter
 	vitals     vitals.Monitor

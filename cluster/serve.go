@@ -36,6 +36,8 @@ func (n *Node) handle(ctx context.Context, from certs.Identity, method byte, req
 	}
 	serve := n.serve
 	switch {
+	case method == peer.MethodRelayed: // the other cases apply to the call that it contains
+		serve = n.serveRelayed
 	case n.member.Fenced() != "":
 		serve = n.serveFenced
 	case from.Role != certs.RoleNode:
@@ -132,6 +134,8 @@ func (n *Node) serve(ctx context.Context, from certs.Identity, method byte, requ
 		return n.serveTop(ctx, from, request)
 	case wire.MethodAudit:
 		return n.serveAudit(request)
+	case wire.MethodRelay:
+		return n.serveRelay(ctx, from, request)
 	default:
 		return n.servePeer(ctx, sharding.NodeID(from.Name), method, request)
 	}

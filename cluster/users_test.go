@@ -262,6 +262,7 @@ func TestEveryMethodIsChecked(t *testing.T) {
 		wire.MethodTop:            {wire.Version}, // the user is checked before the request is read
 	}
 	requests[wire.MethodWatch] = (&wire.WatchRequest{Bucket: 1, Parts: []wire.WatchPart{{Shard: 1}}}).Append(nil)
+	requests[wire.MethodRelay] = wire.RelayRequest{Node: "n1", Method: wire.MethodUsers, Request: requests[wire.MethodUsers]}.Append(nil)
 	requests[wire.MethodRead] = wire.AppendRead(kv.Stale, wire.MethodParts, requests[wire.MethodParts])
 	requests[wire.MethodList] = (&wire.FilteredRequest{Method: wire.MethodBatch, Inner: requests[wire.MethodBatch]}).Append(nil)
 	for method := byte(1); method < wire.MethodCount; method++ {

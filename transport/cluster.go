@@ -71,7 +71,7 @@ var errNoCluster = &RemoteError{Code: CodeRefused, Message: "it is not a member 
 // RequireCluster returns an error if a handler serves a client of some cluster, while this node has none. If the handler
 // returns that error, the client gets ErrOtherCluster and turns to another node.
 func RequireCluster(ctx context.Context) error {
-	if a, ok := ctx.Value(connKey{}).(*acceptedConn); ok && !a.node && a.cluster.Load() != 0 && a.t.cluster.Load() == 0 {
+	if c, ok := ctx.Value(callerKey{}).(*caller); ok && !c.isNode && c.conn.cluster.Load() != 0 && c.conn.t.cluster.Load() == 0 {
 		return errNoCluster
 	}
 	return nil

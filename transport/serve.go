@@ -23,25 +23,6 @@ type requestServer struct {
 	requests map[uint64]*servedRequest
 }
 
-// connKey is the key of the *acceptedConn in a handler's context.
-type connKey struct{}
-
-// CallerAddr returns the remote address of the request that a handler serves. isNode is false for clients, even if they
-// have a node's certificate. A context that is not a handler's belongs to this node, and has no address.
-func CallerAddr(ctx context.Context) (addr string, isNode bool) {
-	a, ok := ctx.Value(connKey{}).(*acceptedConn)
-	if !ok {
-		return "", true
-	}
-	return a.session.RemoteAddr().String(), a.node
-}
-
-// FromClient is the opposite of CallerAddr's isNode, without the cost of the address.
-func FromClient(ctx context.Context) bool {
-	a, ok := ctx.Value(connKey{}).(*acceptedConn)
-	return ok && !a.node
-}
-
 // servedRequest is a request, from its first frame until its answer is queued.
 type servedRequest struct {
 	allowance *allowance
@@ -54,7 +35,7 @@ type servedRequest struct {
 func (a *acceptedConn) serveRequests(stream stream) error {
 	s := &requestServer{
 		conn:     a,
-		ctx:      context.WithValue(a.session.Context(), connKey{}, a),
+		ctx:      context.WithValue(a.session.Context(), callerKey{}, &caller{conn: a, isNode: a.node}),
 		out:      newSendQueue(requestQueueBytes, requestShareBytes, false, a.t.gate.answers, &a.t.stats),
 		requests: make(map[uint64]*servedRequest),
 	}

@@ -26,9 +26,10 @@ const (
 	MethodAudit          byte = 16 // a line for the audit trail, or its latest lines: see audit.go
 	MethodHealth         byte = 17 // the nodes' health: version u64 → health.View, empty if there is none newer
 	MethodCheck          byte = 18 // start a check of the node's files: see check.go
+	MethodRelay          byte = 19 // a call for another node: RelayRequest → that node's answer
 
 	// MethodCount is one more than the last of these methods.
-	MethodCount = MethodCheck + 1
+	MethodCount = MethodRelay + 1
 )
 
 // WholeMap follows the epoch in a request for the map itself. Without it, the answer may be a view

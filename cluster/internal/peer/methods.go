@@ -88,6 +88,9 @@ const (
 	// Since format version 19:
 	MethodPrepareSwitch byte = 103 // shard, bucket → Reply: the shard commits entries; whether it has pairs of the bucket
 	MethodFence         byte = 104 // shard, fence → Reply: applied
+
+	// Older nodes do not support this. Of their calls, only wire.MethodStatus is relayed.
+	MethodRelayed byte = 110 // RelayedCall → the answer to the client's call
 )
 
 // WireVersion is the first byte of every message between nodes.

@@ -1,0 +1,29 @@
+package wire
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+
+	"github.com/manykv/manykv/kv"
+)
+
+const goldenRelay = "01 02 6e32 12 01"
+
+func TestRelayRequest(t *testing.T) {
+	r := RelayRequest{Node: "n2", Method: MethodCheck, Request: []byte{Version}}
+	if got := r.Append(nil); !bytes.Equal(got, golden(t, goldenRelay)) {
+		t.Errorf("got %x, want %s", got, goldenRelay)
+	}
+	r.Request = make([]byte, MaxRelayBytes)
+	if _, err := DecodeRelayRequest(r.Append(nil)); !errors.Is(err, kv.ErrMalformed) {
+		t.Errorf("an oversized request: got %v, want %v", err, kv.ErrMalformed)
+	}
+}
+
+func FuzzRelayRequest(f *testing.F) {
+	f.Add(golden(f, goldenRelay))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		readsAgain(t, b, DecodeRelayRequest, func(r RelayRequest) []byte { return r.Append(nil) })
+	})
+}
