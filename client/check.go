@@ -23,7 +23,7 @@ func (c *Client) StartCheck(ctx context.Context, node sharding.NodeID) (number u
 	}
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	b, err := c.conn().callNode(ctx, node, wire.MethodCheck, []byte{wire.Version})
+	b, _, err := c.conn().callNode(ctx, node, wire.MethodCheck, []byte{wire.Version})
 	if err == nil {
 		number, err = wire.DecodeCheckAnswer(b)
 	}

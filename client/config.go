@@ -36,6 +36,9 @@ type Config struct {
 	// Through sends every batch to one node of Addrs, which splits it, for clients that cannot
 	// reach every node. By default, the client splits batches itself and sends the parts to nodes
 	// that have their shards.
+	//
+	// That node also relays calls about status, nodes, shards and users. Without Through, it does so
+	// only if the client cannot reach the node that they need.
 	Through bool `toml:"through"`
 	// Carrier is the transport protocol: "auto" (default) uses TCP, or QUIC where TCP is blocked;
 	// "tcp" and "quic" use only that protocol.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -54,7 +55,7 @@ type connection struct {
 	client     *Client
 	cfg        Config
 	trans      *transport.Transport
-	coord      *coordinator.Coordinator // with Through, used only for the map
+	coord      *coordinator.Coordinator // with Through, used only for the map and for administrative calls
 	store      catalogue
 	write      *coordinator.Sessions
 	reading    func(level kv.Level, aged func(age time.Duration)) reads
@@ -62,6 +63,7 @@ type connection struct {
 
 	lastAnswered atomic.Uint32 // with Through: index in Addrs of the node that answered last; initially, of one that had a map
 	moving       atomic.Bool   // with Through: set during a search for a healthy node, and the pause after it
+	relayed      sync.Map      // has the sharding.NodeID of each node whose last answer came through a relay
 	reachability reachability
 	format       knownFormat
 
@@ -148,12 +150,15 @@ func (c *connection) resolve(node string) (string, bool) {
 	return n.Addr, ok
 }
 
-func (c *connection) call(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
+func (c *connection) call(ctx context.Context, node sharding.NodeID, method byte, request []byte) (answer []byte, err error) {
 	if err := c.checkReplaced(); err != nil {
 		return nil, err
 	}
-	answer, err := c.trans.Call(ctx, string(node), method, request)
-	c.noteResult(err)
+	if wire.CanRelay(method) && method != wire.MethodStatus { // the coordinator can use the status of another node
+		answer, _, err = c.callOrRelay(ctx, wire.RelayRequest{Node: node, Method: method, Request: request})
+	} else {
+		answer, err = c.callDirect(ctx, node, method, request)
+	}
 	c.reachability.note(ctx, string(node), err)
 	return answer, err
 }
@@ -204,23 +209,4 @@ func (c *connection) callAny(ctx context.Context, method byte, request []byte) (
 		return answer, err
 	}
 	return nil, err
-}
-
-// handshakeWait is how long a call that only one node can answer waits for a connection: distant
-// nodes need several times as long as nearby ones.
-const handshakeWait = time.Second
-
-// callNode calls a node that no other node can stand in for.
-func (c *connection) callNode(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
-	for began := time.Now(); ; {
-		answer, err := c.trans.Call(ctx, string(node), method, request)
-		c.noteResult(err)
-		if !wasNotSent(err) {
-			return answer, err
-		}
-		c.coord.RefreshSoon() // the node may have joined or moved
-		if time.Since(began) > handshakeWait || !wait.For(ctx, retryPause) {
-			return nil, err
-		}
-	}
 }

@@ -115,6 +115,8 @@ type node struct {
 
 	status []byte // not nil: its answer to MethodStatus; set before any request
 
+	relay atomic.Pointer[func(wire.RelayRequest) ([]byte, error)] // serves MethodRelay; nil: the node is too old for it
+
 	closingFor atomic.Int64 // the number of batches that it still refuses, like a node that is shutting down
 
 	mu   sync.Mutex
@@ -232,6 +234,13 @@ func (n *node) handle(ctx context.Context, _ certs.Identity, method byte, reques
 		hold()
 	}
 	defer late(method)
+	if relay := n.relay.Load(); relay != nil && method == wire.MethodRelay {
+		r, err := wire.DecodeRelayRequest(request)
+		if err != nil {
+			return nil, err
+		}
+		return (*relay)(r)
+	}
 	switch method {
 	case wire.MethodMap:
 		if len(request) > 9 { // like an older node, which lacks wire.ConfirmMap

@@ -43,8 +43,7 @@ func (c *Client) Nodes(ctx context.Context) (*sharding.Map, error) {
 
 // AddNode adds the node at addr ("host:port") to the cluster. Replicas move to it after AddNode
 // returns; Nodes shows the progress. AddNode returns kv.ErrUnknown if the node may or may not have
-// been added. Calls about nodes ignore Config.Through: they need connections to the nodes
-// themselves.
+// been added.
 func (c *Client) AddNode(ctx context.Context, addr string) error {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
@@ -124,7 +123,7 @@ func (c *Client) SetReplicas(ctx context.Context, count int) error {
 func (c *Client) Hash(ctx context.Context, node sharding.NodeID, shard sharding.Shard) (index, term, hash, rows uint64, err error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	b, err := c.conn().callNode(ctx, node, wire.MethodHash, wire.AppendShardRequest(nil, shard))
+	b, _, err := c.conn().callNode(ctx, node, wire.MethodHash, wire.AppendShardRequest(nil, shard))
 	var a wire.HashAnswer
 	if err == nil {
 		a, err = wire.DecodeHashAnswer(b)
@@ -140,7 +139,7 @@ func (c *Client) Hash(ctx context.Context, node sharding.NodeID, shard sharding.
 func (c *Client) HashAt(ctx context.Context, node sharding.NodeID, q wire.HashAtRequest) (a wire.HashAtAnswer, err error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	b, err := c.conn().callNode(ctx, node, wire.MethodHash, q.Append(nil))
+	b, _, err := c.conn().callNode(ctx, node, wire.MethodHash, q.Append(nil))
 	if err == nil {
 		a, err = wire.DecodeHashAtAnswer(b)
 	} else if route.CannotRead(err) {

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
 )
 
 // Status is the status of one node.
@@ -19,6 +21,12 @@ type Status struct {
 	Addr   string
 	Status *coordinator.NodeStatus // nil if the node did not answer
 	Err    error                   // why the node did not answer
+
+	// Relayed means that the node has answered through one of Config.Addrs, and not at Addr.
+	Relayed bool `json:",omitempty"`
+	// Unknown means that Err says nothing about the node: the client has no route to the advertised addresses, and
+	// no node has relayed the call.
+	Unknown bool `json:",omitempty"`
 
 	// Sent and Received are the local times that enclose the request, for comparing clocks.
 	Sent, Received time.Time `json:"-"`
@@ -53,18 +61,24 @@ func (c *connection) status(ctx context.Context) []Status {
 
 // reportedMap fetches the newest map that a node has reported. It returns nil if none is newer than epoch.
 func (c *connection) reportedMap(ctx context.Context, epoch uint64, answers []Status) *sharding.Map {
-	addr, newest := "", epoch
+	var source Status
+	newest := epoch
 	for _, s := range answers {
 		if s.Err == nil && s.Status.Epoch > newest {
-			addr, newest = s.Addr, s.Status.Epoch
+			source, newest = s, s.Status.Epoch
 		}
 	}
-	if addr == "" {
+	if newest == epoch {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	m, _, _ := c.askMap(ctx, addr, epoch) // the answers are useful without it
+	// Errors are ignored, because the answers are useful without the map.
+	if source.Relayed {
+		m, _ := c.fetchMap(ctx, epoch, c.askConfirmedMap)
+		return m
+	}
+	m, _, _ := c.askMap(ctx, source.Addr, epoch)
 	return m
 }
 
@@ -88,8 +102,11 @@ func (c *connection) statusOfAll(ctx context.Context, m *sharding.Map, known map
 	}
 	search.asking.Wait()
 	for i := range out {
-		if found, ok := search.waiting[out[i].Node]; ok && out[i].Err != nil {
+		if found, ok := search.waiting[out[i].Node]; ok && (out[i].Err != nil || out[i].Relayed) {
 			out[i] = found
+		}
+		if err := out[i].Err; err != nil && !isSilent(err) && !errors.Is(err, transport.ErrIdentity) {
+			out[i].Unknown = !c.expectsToReach(out[i].Node)
 		}
 	}
 	return out
@@ -102,15 +119,23 @@ func (c *connection) nodeStatus(ctx context.Context, n sharding.Node) Status {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	s := Status{Node: n.ID, Addr: n.Addr, Sent: time.Now()}
-	b, err := c.callNode(ctx, n.ID, wire.MethodStatus, nil)
+	b, relayed, err := c.callNode(ctx, n.ID, wire.MethodStatus, nil)
 	s.Received = time.Now()
 	if err == nil {
 		s.Status = &coordinator.NodeStatus{}
 		err = json.Unmarshal(b, s.Status)
 	}
+	if err == nil && relayed && s.Status.Addr != "" && s.Status.Addr != n.Addr { // the same rule as in addressSearch.ask
+		if s.Status.State == "waiting" {
+			s.Addr = s.Status.Addr
+		} else {
+			err = relayError{class: transport.ErrNotSent, text: "the map lacks its new address, " + s.Status.Addr, nodeSilent: true}
+		}
+	}
 	if err != nil {
 		s.Status, s.Err = nil, err
 	}
+	s.Relayed = relayed && err == nil
 	return s
 }
 

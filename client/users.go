@@ -10,7 +10,7 @@ import (
 )
 
 // Users returns the cluster's users, sorted by name. While there are none, every client has all
-// permissions. Calls about users need kv.RoleAdmin for kv.AllBuckets and ignore Config.Through.
+// permissions. Calls about users need kv.RoleAdmin for kv.AllBuckets.
 func (c *Client) Users(ctx context.Context) ([]kv.User, error) {
 	a, err := c.users(ctx, wire.UserRequest{Op: wire.UserList})
 	return a.Users, err

@@ -143,7 +143,7 @@ func (t *cli) connect(ctx context.Context, use func(*client.Client) error) (err 
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	return use(c)
+	return t.hintThrough(ctx, c, use(c))
 }
 
 // bucket calls use with a bucket of the cluster. With --create, it creates a missing one.
@@ -165,7 +165,7 @@ func (t *cli) connected(do func(context.Context, *client.Client, []string) error
 			return err
 		}
 		defer func() { err = errors.Join(err, c.Close()) }()
-		return do(cmd.Context(), c, args)
+		return t.hintThrough(cmd.Context(), c, do(cmd.Context(), c, args))
 	}
 }
 

@@ -88,7 +88,7 @@ func (t *cli) connectionFlags(of *pflag.FlagSet) {
 	f.StringVar(&c.ca, "ca-file", "", "CA certificate of the cluster, instead of the configured one")
 	f.StringVar(&c.cert, "cert-file", "", "certificate of the client, instead of the configured one")
 	f.StringVar(&c.key, "key-file", "", "private key of the client, instead of the configured one")
-	f.BoolVar(&c.through, "through", false, "send whole batches to the nodes in --addr, which split them and forward the parts")
+	f.BoolVar(&c.through, "through", false, "send calls to the nodes in --addr, which pass them on, as behind a tunnel or a load balancer")
 	f.StringVar(&c.level, "read", "", "consistency `level` of reads, instead of the configured one: linearizable, "+
 		"leader (the same, but served only by leaders), lease (equivalent if the nodes' clocks are accurate) "+
 		"or stale (from any node, even without a majority); default MANYKV_READ")

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/status"
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/kv"
 )
@@ -56,6 +58,34 @@ func (t *cli) hint(cmd *cobra.Command, err error) string {
 	default:
 		return ""
 	}
+}
+
+// minDiagnosed is the shortest --timeout after which a command spends seconds on finding the cause.
+const minDiagnosed = time.Second
+
+// hintThrough adds a hint to what looks like an outage, if the nodes answer only through a relay. Calls
+// for data take that route only with --through.
+func (t *cli) hintThrough(ctx context.Context, c *client.Client, failure error) error {
+	if cfg := t.dialed.Load(); !errors.Is(failure, kv.ErrUnavailable) || cfg.Through || cfg.Timeout < minDiagnosed {
+		return failure
+	}
+	ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
+	defer cancel()
+	answers, _ := c.Status(ctx) // without answers, there is no hint
+	note := status.NewView(answers, nil).RelayNote()
+	if note == "" {
+		return failure
+	}
+	return exitcode.Hint(failure, note)
+}
+
+// takeView is status.Take for lists. It warns if the list is incomplete.
+func (t *cli) takeView(ctx context.Context, c *client.Client) (*status.View, error) {
+	v, err := status.Take(ctx, c)
+	if err == nil && v.Incomplete() != "" {
+		t.Err.Printf("warning: %s\n", v.Incomplete())
+	}
+	return v, err
 }
 
 // silenceHint suggests what to do if no node has answered.

@@ -163,7 +163,7 @@ func (o *importOptions) compare(ctx context.Context, t *cli, bucket string, comp
 	}
 	through = o.verifyAddr
 	if through == "" {
-		if through, err = anotherNode(ctx, t, cfg.Addrs[0]); err != nil {
+		if through, err = anotherNode(ctx, t, cfg.Config); err != nil {
 			return nil, "", err
 		}
 	}
@@ -193,13 +193,19 @@ func (o *importOptions) compare(ctx context.Context, t *cli, bucket string, comp
 
 // anotherNode returns a node that answers, preferably not the first one configured,
 // which --through uses.
-func anotherNode(ctx context.Context, t *cli, first string) (string, error) {
-	statuses, err := t.client.Load().Status(ctx)
+func anotherNode(ctx context.Context, t *cli, cfg client.Config) (string, error) {
+	first := cfg.Addrs[0]
+	cfg.Through = false // a relayed answer does not show whether the node's own address works
+	c, err := client.Open(ctx, cfg)
 	if err != nil {
 		return "", err
 	}
+	statuses, err := c.Status(ctx)
+	if err := errors.Join(err, c.Close()); err != nil {
+		return "", err
+	}
 	for _, s := range statuses {
-		if s.Err == nil && !sameAddr(s.Addr, first) {
+		if s.Err == nil && !s.Relayed && !sameAddr(s.Addr, first) {
 			return s.Addr, nil
 		}
 	}

@@ -140,7 +140,7 @@ var clientSettings = []struct{ name, kind, help string }{
 	{"ca_file", "path", "the cluster's CA certificate. Required"},
 	{"cert_file", "path", "the client's certificate. Required"},
 	{"key_file", "path", "the client's key. Required"},
-	{"through", "true or false", "let the nodes in `addrs` split batches and forward the parts, for clients that cannot reach every node"},
+	{"through", "true or false", "let the nodes in `addrs` split batches and relay other calls, for clients that cannot reach every node"},
 	{"carrier", "text", "transport to the nodes: `auto` (default) uses TCP and falls back to QUIC where TCP is blocked; `tcp` and `quic` use only that one"},
 	{"read", "text", "consistency level of reads: `linearizable` (default), `leader`, `lease` or `stale` ([levels of reads](concepts.md#consistency-of-reads))"},
 	{"zone", "text", "zone in which the client runs; reads [prefer the nodes there](concepts.md#reads-in-a-zone). Default: `MANYKV_ZONE`"},

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
-	"github.com/manykv/manykv/cmd/internal/status"
 	"github.com/manykv/manykv/internal/testkit"
 )
 
@@ -81,18 +80,8 @@ func TestBehindAPortMapping(t *testing.T) {
 	if r := h.exec("", "set", "b", "k", "v", "--create", "--through"); r.code != 0 {
 		t.Fatalf("with --through: got %+v", r)
 	}
-	h.awaitFailure("get b k --timeout=1s", "hint: the cluster answers at "+h.addrs[0], "such as "+advertised, "use --through")
-	h.awaitFailure("status --through", "run this one on a node's host")
-}
-
-func TestAnOutageIsNoPortMapping(t *testing.T) {
-	t.Parallel()
-	v := &status.View{Nodes: []status.Node{{Addr: "n1:7400", State: status.Unreachable}}}
-	if got := mappingHint(v, []string{"n1:7400"}, false); got != "" {
-		t.Errorf("with the advertised address: got %q", got)
-	}
-	v.Nodes = append(v.Nodes, status.Node{Addr: "n2:7400", State: "serving"})
-	if got := mappingHint(v, []string{"proxy:7400"}, false); got != "" {
-		t.Errorf("with a node that answers: got %q", got)
+	h.awaitFailure("get b k --timeout=1s", "hint: n1 answered, but not at the advertised address", "such as "+advertised, "use --through")
+	if r := h.exec("", "status", "--wait=1m"); r.code != 0 || !strings.Contains(r.stderr, "use --through") {
+		t.Errorf("status: got %+v, want success and a note", r)
 	}
 }

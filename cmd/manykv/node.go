@@ -75,12 +75,13 @@ version, the expiry of its certificate, and its zone, if any node has one. State
   waiting       running, but not a member: add it with 'manykv node add', or let it
                 replace another node with 'manykv node replace'
   unreachable   does not respond (combined with one of the others)
+  unknown       could be asked neither directly nor through another node (also combined)
 
 A member whose data directory was emptied is "active, waiting". Messages on standard error
 name the nodes that block an upgrade of the cluster's format version, and the zones whose
 loss would cost shards their majority.` + exitsHelp,
 		RunE: t.connected(func(ctx context.Context, c *client.Client, _ []string) error {
-			v, err := status.Take(ctx, c)
+			v, err := t.takeView(ctx, c)
 			if err != nil {
 				return err
 			}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -50,7 +49,7 @@ func (p *program) run(ctx context.Context, args []string) int {
 	if decided {
 		return exit.Code
 	}
-	if hint := cmp.Or(p.diagnoseMapping(ctx, cmd, err), p.hint(cmd, err)); hint != "" {
+	if hint := p.hint(cmd, err); hint != "" {
 		p.Err.Printf("hint: %s\n", hint)
 	}
 	return exitcode.Failed

@@ -29,10 +29,12 @@ unusual. Sizes omit recent writes that are still in the log and in memory. Shard
 meta group, has no keys. The state can be
 
   no leader               the shard's keys are unavailable
+  leader unknown          a node that may lead it could not be asked
   moving from n1 to n4    a replica is being moved
   due to split            the cluster will split it, unless something prevents that
   splitting into 3 and 7  a new shard is about to take over half of the slots
   n3 unreachable          the node does not respond
+  n3 unknown              the node could be asked neither directly nor through another
   n3 passive              the replica only votes, because its node started on a full disk
   n3 quarantined          the replica was taken out of service; 'manykv status' shows why
 
@@ -41,7 +43,7 @@ shard is over 8 GiB and there are fewer than four for each node, or an operator 
 it. Lines below the table say what prevents splits, such as a node with an older program.
 With JSON they go to standard error.` + exitsHelp,
 		RunE: t.connected(func(ctx context.Context, c *client.Client, _ []string) error {
-			v, err := status.Take(ctx, c)
+			v, err := t.takeView(ctx, c)
 			if err != nil {
 				return err
 			}

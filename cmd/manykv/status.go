@@ -23,6 +23,9 @@ not vote yet, or lags too far to acknowledge a write within about a second. Belo
 verdict is everything that needs attention, with the cause and the next command. -o json
 has the same under "verdict".
 
+Nodes that cannot be reached from here are asked through a configured address. If the node
+there is too old to relay calls, their state and the verdict are "unknown".
+
 Each node has a row with its state, the epoch of its shard map, the number of replicas
 it holds and leads, and the size of its log, data and memory. Each shard has a row with
 its slots, leader, term, the leader's commit index and last snapshot index, and how many
@@ -87,8 +90,8 @@ func statusCommand(t *cli) *cobra.Command {
 			if v == nil { // no node has answered
 				return err
 			}
-			if hint := mappingHint(v, t.dialed.Load().Addrs, isDirect(cmd)); hint != "" && err != nil {
-				err = exitcode.Hint(err, hint)
+			if note := v.RelayNote(); note != "" && !t.dialed.Load().Through {
+				defer t.Err.Printf("note: %s\n", note)
 			}
 			v.NameBuckets(ctx, c.BucketSizes)
 			v.FindLoads(ctx, c.ListBuckets)

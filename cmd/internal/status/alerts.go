@@ -51,13 +51,13 @@ func (v *View) alerts(dead map[sharding.NodeID]bool) (out []console.Alert) {
 		}
 	}
 	moved := func(n *Node) bool { return v.hasOtherAddr(n) && !dead[n.Node] }
-	out = slices.Concat(down.grouped("%d nodes are unreachable (%s)"), v.storageFindings(moved), v.spaceAlerts())
+	out = slices.Concat(v.unknownAlerts(), down.grouped("%d nodes are unreachable (%s)"), v.storageFindings(moved), v.spaceAlerts())
 	if len(v.Shards) < minShards {
 		out = append(out, console.Alert{Text: "no node reports any shard", Help: "The cluster may still be forming. To see what it is waiting for:", Command: "manykv node list"})
 	}
 	var leaderless []sharding.Shard
 	for _, s := range v.Shards {
-		if s.Leader == "" {
+		if s.leaderless() {
 			leaderless = append(leaderless, s.Shard)
 		}
 	}
@@ -118,7 +118,7 @@ func (v *View) lacksMajority() bool {
 				ahead++
 			}
 		}
-		return s.Leader == "" && ahead <= 0 && len(s.Replicas) > 0
+		return s.leaderless() && ahead <= 0 && len(s.Replicas) > 0
 	})
 }
 
@@ -169,7 +169,7 @@ func (n *nodeNotes) grouped() []console.Alert {
 func (v *View) unhealthy(dead map[sharding.NodeID]bool, before *View) []string {
 	out := texts(v.alerts(dead))
 	for _, n := range v.Nodes {
-		if n.State != serving && n.State != Unreachable && !dead[n.Node] {
+		if n.State != serving && !n.silent() && !dead[n.Node] {
 			out = append(out, fmt.Sprintf("node %s is %s", n.Node, n.State))
 		}
 		if n.State == serving && n.Health.IsDown() && !dead[n.Node] {

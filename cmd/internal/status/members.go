@@ -19,8 +19,9 @@ type Member struct {
 	Storage     string          `json:"storage"` // empty: unknown
 	State       string          `json:"state"`   // "active", "leaving" or "waiting"
 	Unreachable bool            `json:"unreachable"`
-	Reason      string          `json:"reason,omitempty"` // what it waits for, or why it does not serve
-	Replicas    int             `json:"replicas"`         // according to the map
+	Unknown     bool            `json:"unknown,omitempty"` // it could not be asked
+	Reason      string          `json:"reason,omitempty"`  // what it waits for, or why it does not serve
+	Replicas    int             `json:"replicas"`          // according to the map
 	Leads       int             `json:"leads"`
 	Zone        string          `json:"zone,omitempty"`
 	Version     string          `json:"version,omitempty"`    // version of the node's binary
@@ -29,7 +30,7 @@ type Member struct {
 	Health health.Node `json:"health,omitzero"` // the node's entry in the cluster's view of health
 
 	condition health.Condition // the node's condition, if the table shows it
-	reported  string           // the state that it reports, if it answers but does not serve
+	reported  string           // the state that it reports, if it answers but does not serve; or "unknown"
 
 	certificates
 }
@@ -45,6 +46,7 @@ func (v *View) Members() []Member {
 		}
 		if n := v.Node(known.ID); n != nil {
 			m.Unreachable = n.State == Unreachable
+			m.Unknown = n.State == unknown
 			m.Leads = n.Leads
 			m.Version = n.Version
 			m.HoldsBack = n.HoldsBack
@@ -103,7 +105,11 @@ func PrintMembers(w *terminal.Output, members []Member) {
 			state += ", " + string(m.condition)
 		}
 		notes.add(m.Node, m.Reason, m.ending)
-		row := []string{string(m.Node), m.Addr, cmp.Or(m.Storage, "-"), state, strconv.Itoa(m.Replicas), strconv.Itoa(m.Leads), cmp.Or(m.Version, "-"), m.until()}
+		leads := strconv.Itoa(m.Leads)
+		if m.Unknown {
+			leads = "-"
+		}
+		row := []string{string(m.Node), m.Addr, cmp.Or(m.Storage, "-"), state, strconv.Itoa(m.Replicas), leads, cmp.Or(m.Version, "-"), m.until()}
 		if zoned {
 			row = append(row, cmp.Or(m.Zone, "-"))
 		}

@@ -30,7 +30,8 @@ type concern[Row any] struct {
 var (
 	nodeConcerns = []concern[Node]{
 		{Unreachable, func(n *Node) bool { return n.State == Unreachable }},
-		{"not serving", func(n *Node) bool { return n.State != Unreachable && !n.working() }},
+		{unknown, func(n *Node) bool { return n.State == unknown }},
+		{"not serving", func(n *Node) bool { return !n.silent() && !n.working() }},
 		{"slow", func(n *Node) bool { return n.Health.IsSlow() }},
 		{"drained", func(n *Node) bool { return n.Health.IsDrained() }},
 		{"with replicas that know no leader", func(n *Node) bool { return n.NoLeader > 0 }},
@@ -39,7 +40,7 @@ var (
 		{"leaving", func(n *Node) bool { return n.Leaving }},
 	}
 	shardConcerns = []concern[Shard]{
-		{"without a leader", func(s *Shard) bool { return s.Leader == "" }},
+		{"without a leader", (*Shard).leaderless},
 		{"with a quarantined replica", anyReplica(func(r Replica) bool { return r.Reason != "" })},
 		{"being repaired", anyReplica(func(r Replica) bool { return r.rebuilding() })},
 		{"with a passive replica", anyReplica(func(r Replica) bool { return r.Role == passive })},
@@ -48,6 +49,7 @@ var (
 		{"moving", (*Shard).moving},
 		// Last, because each node that is down has many, and has been reported already.
 		{"with an unreachable replica", anyReplica(func(r Replica) bool { return r.Role == Unreachable })},
+		{"with an unknown replica", (*Shard).partlyUnknown},
 	}
 )
 

@@ -1,7 +1,6 @@
 package status
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -42,7 +41,7 @@ func nodeTable(nodes []Node) [][]string {
 	rows := [][]string{{"NODE", "ADDRESS", "STATE", "EPOCH", "REPLICAS", "LEADS", "JOURNAL", "STORE", "MEMORY"}}
 	for _, n := range nodes {
 		row := []string{string(n.Node), n.Addr, n.describe(), "-", "-", "-", "-", "-", "-"}
-		if n.State != Unreachable {
+		if !n.silent() {
 			row = append(row[:3], strconv.FormatUint(n.Epoch, 10), strconv.Itoa(n.Replicas), strconv.Itoa(n.Leads),
 				size(n.JournalBytes), size(n.StoreBytes), size(n.MemoryBytes))
 		}
@@ -54,7 +53,7 @@ func nodeTable(nodes []Node) [][]string {
 func shardTable(shards []Shard) [][]string {
 	rows := [][]string{{"SHARD", "SLOTS", "LEADER", "TERM", "COMMIT", "SNAPSHOT", "LAG"}}
 	for _, s := range shards {
-		leader := cmp.Or(string(s.Leader), "none")
+		leader := s.describeLeader()
 		commit := "-"
 		snapshot := "-"
 		if s.Commit != nil {
@@ -139,7 +138,7 @@ func (v *View) Console() console.Cluster {
 			Name: string(n.Node), Addr: n.Addr, Zone: n.Zone, State: n.describe(), Version: n.Version, Until: n.until(), Leads: n.Leads,
 			Bad: !n.working() || n.Disk.State.Full() || n.DiskFailing != "",
 		}
-		if n.State != Unreachable {
+		if !n.silent() {
 			row.Disk, row.Memory = size(n.JournalBytes+n.StoreBytes), size(n.MemoryBytes)
 		}
 		if n.Disk.Size > 0 {

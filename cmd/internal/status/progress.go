@@ -70,7 +70,7 @@ func (v *View) ConfirmsMap() bool {
 			continue
 		}
 		voters++
-		if r.Role != Unreachable && r.Role != absent {
+		if !r.silent() && r.Role != absent {
 			answered++
 		}
 	}

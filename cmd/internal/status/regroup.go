@@ -32,6 +32,9 @@ func (v *View) scattered() bool {
 
 // regroupObstacle says why the cluster cannot gather its shards in copysets now; "" if it can.
 func (v *View) regroupObstacle() string {
+	if why := v.Incomplete(); why != "" {
+		return why
+	}
 	if v.ClusterVersion < kv.CopysetsVersion {
 		return fmt.Sprintf("copysets need format version %d, which waits for %s", kv.CopysetsVersion, v.holdingBack(kv.CopysetsVersion))
 	}

@@ -30,6 +30,9 @@ func (v *View) DescribeReplicaChange(count int) (string, error) {
 	if count == v.m.Replicas {
 		return fmt.Sprintf("The number of replicas is already set to %d.", count), nil
 	}
+	if why := v.Incomplete(); why != "" {
+		return "", errors.New(why)
+	}
 	start, err := v.afterSplits().WithReplicas(count)
 	if err != nil {
 		return "", err

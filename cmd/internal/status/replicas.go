@@ -47,7 +47,7 @@ func (r *Replica) damaged() bool { return r.Reason != "" || r.Damage != nil }
 func (r *Replica) isCopy() bool { return r.votes && !r.damaged() }
 
 func (r *Replica) outOfService() bool {
-	return r.damaged() || r.Role == Unreachable || r.Role == passive
+	return r.damaged() || r.silent() || r.Role == passive
 }
 
 func (r *Replica) rebuilding() bool { return r.Damage != nil && r.Damage.Rebuilding }
@@ -100,7 +100,7 @@ func (s *Shard) rebuildWarning(r *Replica) console.Alert {
 func (v *View) damageWarning(s *Shard, r *Replica) console.Alert {
 	a := console.Alert{Text: fmt.Sprintf("shard %d on %s is %s", s.Shard, r.Node, r.describeDamage())}
 	switch {
-	case !slices.ContainsFunc(s.Replicas, func(other Replica) bool { return other.isCopy() || other.Role == Unreachable }):
+	case !slices.ContainsFunc(s.Replicas, func(other Replica) bool { return other.isCopy() || other.silent() }):
 		a.Help = "The shard has no intact replica. Keep all data directories. "
 		if r.Damage != nil && r.votes {
 			a.Help += "The node keeps checking the data, and serves it again if it reads correctly. "

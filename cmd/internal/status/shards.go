@@ -18,12 +18,13 @@ type ShardSummary struct {
 	Bytes    uint64            `json:"bytes"`
 	Reads    uint64            `json:"reads_per_second"`  // keys
 	Writes   uint64            `json:"writes_per_second"` // keys
-	Leader   sharding.NodeID   `json:"leader"`            // empty: none
+	Leader   sharding.NodeID   `json:"leader"`            // empty: none, or unknown if State says so
 	Replicas []sharding.NodeID `json:"replicas"`
 	State    string            `json:"state"`
 	Reason   string            `json:"reason,omitempty"` // why it is splitting, or due to split
 
-	slots string
+	slots  string
+	leader string // Leader as the table shows it
 }
 
 // ShardList returns a summary of each shard.
@@ -32,6 +33,7 @@ func (v *View) ShardList() []ShardSummary {
 	for i := range v.Shards {
 		s := &v.Shards[i]
 		line := ShardSummary{Shard: s.Shard, First: s.First, Last: s.Last, Bytes: s.Bytes, Reads: s.Reads, Writes: s.Writes, Leader: s.Leader, slots: s.slots()}
+		line.leader = s.describeLeader()
 		line.Reason = reasons[s.Shard]
 		line.State = s.state(line.Reason != "")
 		for _, r := range s.Replicas {
@@ -53,8 +55,10 @@ func (v *View) places(s sharding.Shard, id sharding.NodeID) bool {
 // state returns what is unusual about a shard, or "serving".
 func (s *Shard) state(dueToSplit bool) string {
 	var is []string
-	if s.Leader == "" {
+	if s.leaderless() {
 		is = append(is, "no leader")
+	} else if s.Leader == "" {
+		is = append(is, "leader unknown")
 	}
 	if s.moving() {
 		mv := sharding.Move{Shard: s.Shard, Adding: s.Adding, Removing: s.Removing}
@@ -83,7 +87,7 @@ func PrintShards(w *terminal.Output, shards []ShardSummary) {
 	}
 	for _, s := range shards {
 		on := abridged(s.Replicas, " ", len(s.Replicas))
-		row := []string{fmt.Sprint(s.Shard), s.slots, size(s.Bytes), fmt.Sprint(s.Reads), fmt.Sprint(s.Writes), cmp.Or(string(s.Leader), "none"), on, s.State}
+		row := []string{fmt.Sprint(s.Shard), s.slots, size(s.Bytes), fmt.Sprint(s.Reads), fmt.Sprint(s.Writes), s.leader, on, s.State}
 		if reasons {
 			row = append(row, s.Reason)
 		}

@@ -32,7 +32,7 @@ type Verdict struct {
 // Level says how urgently a cluster needs attention.
 type Level string
 
-// The levels, from best to worst.
+// The levels, from best to worst. If nodes could not be asked, "unknown" replaces the first two.
 const (
 	Healthy  Level = "healthy"
 	Warning  Level = "warning"  // there are findings
@@ -44,9 +44,12 @@ func (v *View) addVerdict() {
 	findings := append([]console.Alert{}, slices.Concat(v.alerts(nil), v.warnings())...)
 	spare, broken := v.redundancy()
 	level := Healthy
+	unasked := len(v.unknownNodes())
 	switch {
-	case spare < 0 || len(v.spaceAlerts()) > 0:
+	case broken > 0 || spare < 0 && unasked == 0 || len(v.spaceAlerts()) > 0:
 		level = Critical
+	case unasked > 0:
+		level = unknown
 	case len(findings) > 0:
 		level = Warning
 	}
@@ -54,6 +57,8 @@ func (v *View) addVerdict() {
 	switch {
 	case broken > 0:
 		margin = terminal.Count(broken, "shard lacks", "shards lack") + " a leader or a healthy majority"
+	case unasked > 0:
+		margin = terminal.Count(unasked, "node", "nodes") + " could not be asked"
 	case spare < 0:
 		margin = "no shard is serving"
 	case spare > 0 && len(v.Unreachable()) > 0:
@@ -68,7 +73,7 @@ func (v *View) addVerdict() {
 }
 
 // redundancy returns how many healthy voters the worst shard has beyond its majority, and for how
-// many shards that number is negative.
+// many shards that number is known to be negative.
 func (v *View) redundancy() (spare, broken int) {
 	if len(v.Shards) < minShards {
 		return -1, 0
@@ -80,10 +85,10 @@ func (v *View) redundancy() (spare, broken int) {
 	working := v.workingNodes()
 	for _, s := range v.Shards {
 		own := s.spareVoters(working)
-		if own < 0 {
-			broken++
-		} else {
+		if own >= 0 {
 			own = max(own-v.expiringSpares(&s), 0) // no removal costs a shard its majority
+		} else if !s.partlyUnknown() {
+			broken++
 		}
 		spare = min(spare, own)
 	}
@@ -142,6 +147,8 @@ func (v *View) describeServing() string {
 		}
 	}
 	switch {
+	case len(v.unknownNodes()) > 0:
+		return terminal.Count(count, "node is", "nodes are") + " known to be serving"
 	case count == 1 && len(v.Nodes) == 1:
 		return "the node is serving"
 	case count == len(v.Nodes):

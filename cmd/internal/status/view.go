@@ -46,7 +46,7 @@ type View struct {
 type Node struct {
 	Node     sharding.NodeID `json:"node"`
 	Addr     string          `json:"addr"`
-	State    string          `json:"state"` // as reported by the node, or Unreachable
+	State    string          `json:"state"` // as reported by the node, Unreachable or "unknown"
 	Error    string          `json:"error,omitempty"`
 	Version  string          `json:"version,omitempty"`
 	Epoch    uint64          `json:"epoch"`
@@ -79,6 +79,8 @@ type Node struct {
 
 	failure string                  // Error in plain words
 	report  *coordinator.NodeStatus // nil if it has not answered
+	relayed bool                    // it has answered through a relay
+	unasked bool                    // the client could not ask it
 
 	certificates
 }
@@ -88,7 +90,7 @@ type Shard struct {
 	Shard    sharding.Shard  `json:"shard"`
 	First    uint16          `json:"first_slot"`
 	Last     uint16          `json:"last_slot"`
-	Leader   sharding.NodeID `json:"leader"` // empty: none
+	Leader   sharding.NodeID `json:"leader"` // empty: none, or unknown
 	Term     uint64          `json:"term"`
 	Commit   *uint64         `json:"commit"` // the leader's; null if there is no leader, or it does not know yet
 	Replicas []Replica       `json:"replicas"`
@@ -111,7 +113,7 @@ type Shard struct {
 // Replica is the state of a replica of a shard.
 type Replica struct {
 	Node     sharding.NodeID `json:"node"`
-	Role     string          `json:"role"`               // as reported by the replica, Unreachable, or "absent"
+	Role     string          `json:"role"`               // as reported by the replica, Unreachable, "unknown" or "absent"
 	Nonvoter bool            `json:"nonvoter,omitempty"` // it is catching up, or about to be removed
 	Applied  uint64          `json:"applied"`
 	Lag      *uint64         `json:"lag"` // the leader's commit minus applied; null if either is unknown
@@ -171,6 +173,7 @@ func NewView(answers []client.Status, m *sharding.Map) *View {
 	v.addVersions()
 	v.addZones()
 	v.addHealth()
+	v.addUnknown()
 	v.addVerdict()
 	return v
 }
@@ -257,7 +260,7 @@ func (v *View) Node(id sharding.NodeID) *Node {
 }
 
 func newNode(s *client.Status, m *sharding.Map) Node {
-	n := Node{Node: s.Node, Addr: s.Addr, State: Unreachable, report: s.Status}
+	n := Node{Node: s.Node, Addr: s.Addr, State: Unreachable, report: s.Status, relayed: s.Relayed, unasked: s.Unknown}
 	if m != nil {
 		if known, ok := m.Node(s.Node); ok {
 			n.Leaving = known.Leaving
@@ -383,10 +386,10 @@ func (s *Shard) move() string {
 	return "the move of " + sharding.Move{Shard: s.Shard, Adding: s.Adding, Removing: s.Removing}.String()
 }
 
-// Unreachable returns the nodes that do not answer.
+// Unreachable returns the nodes that have not answered, including those that could not be asked.
 func (v *View) Unreachable() (nodes []sharding.NodeID) {
 	for _, n := range v.Nodes {
-		if n.State == Unreachable {
+		if n.silent() {
 			nodes = append(nodes, n.Node)
 		}
 	}

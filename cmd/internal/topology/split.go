@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,7 +46,7 @@ func beginSplit(ctx context.Context, c splitter, before *sharding.Map, s shardin
 	if err != nil {
 		return 0, err
 	}
-	if why := v.VersionObstacle(); why != "" {
+	if why := cmp.Or(v.Incomplete(), v.VersionObstacle()); why != "" {
 		return 0, fmt.Errorf("%w: %s", kv.ErrInvalid, why)
 	}
 	was := before.Group(s)
