@@ -18,9 +18,9 @@ import (
 // answer that lacks keys.
 
 // The cluster runs one switch at a time, and each takes several syncs on every shard. That would dominate a restore of
-// thousands of small buckets. So beyond the maxSmallLoads largest buckets, only those with minLargePairs become loads.
+// very many small buckets. So beyond the maxSmallLoads largest buckets, only those with minLargePairs become loads.
 const (
-	maxSmallLoads = 100
+	maxSmallLoads = 1000
 	minLargePairs = 10_000
 )
 

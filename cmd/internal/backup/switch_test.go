@@ -232,13 +232,13 @@ func TestARestorePublishesTheNameLast(t *testing.T) {
 }
 
 func TestOnlySomeSmallBucketsBecomeLoads(t *testing.T) {
-	for pairs, want := range map[int64]int{0: 1, 1: maxSmallLoads, minLargePairs: 1000} {
-		buckets := make([]Bucket, 1000)
+	for pairs, want := range map[int64]int{0: 1, 1: maxSmallLoads, minLargePairs: 2000} {
+		buckets := make([]Bucket, 2000)
 		for i := range buckets {
 			buckets[i] = Bucket{ID: uint64(i), Pairs: pairs}
 		}
-		buckets[999].Pairs++
-		if got := chooseLoads(buckets); len(got) != want || !got[999] {
+		buckets[1999].Pairs++
+		if got := chooseLoads(buckets); len(got) != want || !got[1999] {
 			t.Errorf("buckets of %d pairs: got %d loads, want %d with the largest", pairs, len(got), want)
 		}
 	}
