@@ -87,9 +87,9 @@ func (o *Outages) worthSaving(saved Outage, w watchedOutage) bool {
 // which a node warns that its disk is low.
 const sparePercent = 20
 
-// HasRoomToRebuild reports whether a node may take a replica in an automatic move. A missing copy or an uneven load is
+// HasRoomForMove reports whether a node may take a replica in an automatic move. A missing copy or an uneven load is
 // only a risk, while full disks stop writes. So the node must keep sparePercent of its disk or, if
 // other files take most of that disk, enough room to double its data. All sizes are in bytes.
-func HasRoomToRebuild(disk, room, stored, replica int64) bool {
+func HasRoomForMove(disk, room, stored, replica int64) bool {
 	return room-replica > min(disk/100*sparePercent, stored+replica)
 }

@@ -122,7 +122,7 @@ func (p *placer) hasRoom(ctx context.Context, m *sharding.Map, mv sharding.Move,
 	case !known:
 		return false, fmt.Errorf("it is unknown whether node %s has room for shard %d", mv.Adding, mv.Shard)
 	}
-	return health.HasRoomToRebuild(disk.Size, disk.Room, int64(receiver.StoreBytes), need), nil
+	return health.HasRoomForMove(disk.Size, disk.Room, int64(receiver.StoreBytes), need), nil
 }
 
 // shardBytes returns a shard's size on its leader, or else on another of its nodes.

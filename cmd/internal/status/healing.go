@@ -138,7 +138,7 @@ func (v *View) plannedMoves(
 func (v *View) hasRoom(mv sharding.Move) bool {
 	n, s := v.Node(mv.Adding), v.shard(mv.Shard)
 	return n == nil || s == nil || mv.Shard == sharding.Meta || n.Disk.Size == 0 ||
-		health.HasRoomToRebuild(n.Disk.Size, n.Disk.Room, int64(n.StoreBytes), int64(s.Bytes))
+		health.HasRoomForMove(n.Disk.Size, n.Disk.Room, int64(n.StoreBytes), int64(s.Bytes))
 }
 
 const day = 24 * time.Hour

@@ -94,7 +94,7 @@ func (v *View) checkRoom(after *sharding.Map) error {
 	var full []string
 	for _, n := range v.Nodes {
 		gain := needed[n.Node] - held[n.Node]
-		if gain > 0 && n.Disk.Size > 0 && !health.HasRoomToRebuild(n.Disk.Size, n.Disk.Room, int64(n.StoreBytes), gain) {
+		if gain > 0 && n.Disk.Size > 0 && !health.HasRoomForMove(n.Disk.Size, n.Disk.Room, int64(n.StoreBytes), gain) {
 			full = append(full, fmt.Sprintf("%s would get %s and has %s left", n.Node, RoughSize(uint64(gain)), RoughSize(uint64(max(n.Disk.Room, 0)))))
 		}
 	}
