@@ -163,6 +163,8 @@ func TestEveryCommandThroughOneAddress(t *testing.T) {
 		{line: "export b pairs.jsonl"},
 		{line: "import imported pairs.jsonl --create --verify"},
 		{line: "copy b copied --create"},
+		{line: "bucket rename imported next"},
+		{line: "bucket replace copied --with next"},
 		{line: "bucket delete copied --yes"},
 		{line: "bench --duration=100ms --keys=100 --callers=1"},
 		{line: "top --json", says: "buckets"},
