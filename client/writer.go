@@ -47,7 +47,8 @@ const (
 // key is. A Writer cannot tell its callers apart, so every Flush reports a failed write until its key
 // has been written again. To give up on failed writes, use a new Writer.
 //
-// If the bucket is replaced, each write goes to either the old contents or the new, and none fails for that reason.
+// If the bucket is replaced, each write goes to either the old contents or the new. Only a write whose answer
+// was lost at that moment may fail.
 //
 // If the response to a write is lost, the Writer sends the write again for up to Config.Timeout
 // after the call has timed out; it is applied only once. Writes that were not applied can be passed

@@ -56,7 +56,7 @@ func (all fences) isAhead(handle uint64) bool {
 }
 
 // isReplaced reports whether other contents have taken a bucket's name.
-func (all fences) isReplaced(bucket uint64) bool { return !all.of(bucket).AllowPlain }
+func (all fences) isReplaced(bucket uint64) bool { return all[bucket].Replaced }
 
 // check returns kv.ErrNoSuchStore unless a handle is accepted.
 func (all fences) check(handle uint64) error {
@@ -128,7 +128,7 @@ func (d *Data) editFences() fences {
 }
 
 // publishFences shows the fences of the committed batches to readers and watchers. It also makes the value cache
-// give up replaced contents, and fetch those that have returned to their name.
+// give up replaced contents, and fetch those that have returned to service.
 func (d *Data) publishFences() {
 	before := d.fences.Load()
 	if before == d.nextFences {

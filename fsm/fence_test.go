@@ -14,7 +14,7 @@ import (
 )
 
 func fenceAt(generation uint8, allowPlain bool) []byte {
-	return AppendFence(nil, catalogue.Fence{Handle: bucketid.Handle(1, generation), AllowPlain: allowPlain})
+	return AppendFence(nil, catalogue.Fence{Handle: bucketid.Handle(1, generation), AllowPlain: allowPlain, Replaced: !allowPlain})
 }
 
 // wantHandles checks reads and writes of bucket 1 with the plain handle, and then with each generation.
@@ -40,7 +40,7 @@ func TestAShardAcceptsOneGeneration(t *testing.T) {
 	s := openOn(t, fs)
 	d := leading(t, s, 1)
 	wantHandles(t, "at first", d, nil, nil, early)
-	run1(t, d, []byte{kv.CommandVersion, 55, 0, 0x40, 0, 0, 0, 0, 0, 1, 0})
+	run1(t, d, []byte{kv.CommandVersion, 55, 0, 0x40, 0, 0, 0, 0, 0, 1, 0, 1})
 	wantHandles(t, "replaced", d, gone, gone, nil, early)
 	run1(t, d, fenceAt(3, true))
 	run1(t, d, fenceAt(2, false))

@@ -3,7 +3,7 @@ package kv
 // ReplaceOptions are the options for replacing a bucket with another one.
 type ReplaceOptions struct {
 	// KeepAs is a name for the old contents, which are otherwise deleted. The name must be free, unless it has contents
-	// that an earlier replacement of this bucket has kept, which are then deleted. The name of the other bucket swaps the two.
+	// that an earlier replacement of this bucket has kept. Those are then deleted, unless they are the new contents.
 	KeepAs string
 	// AllowEmpty lets a bucket without pairs replace the old contents.
 	AllowEmpty bool

@@ -23,8 +23,7 @@ reset. NAME keeps its grants and its quota. If it does not exist, the other buck
 
 The old contents are deleted without a question, unless --keep-as gives them another name.
 The summary then has the command that brings them back. That name must be free, or have
-contents that an earlier replacement of NAME has kept, which are then deleted. The same
-name in --with and --keep-as swaps the two buckets.
+contents that an earlier replacement of NAME has kept, which are then deleted.
 
 The command needs the role admin for all of these names, and every shard must be available.
 It refuses new contents that are empty, exceed the quota, or lack an option of the old ones.

@@ -194,6 +194,12 @@ func testResumeAroundTheSwitch(t *testing.T, s *site) {
 	s.run(rows, resume...).mustSay(t, 0, "has already replaced")
 	s.expectRows("prices", rows)
 	s.expectRows("kept", rowsOf("old", 3))
+
+	s.must("", "bucket", "set", "prices", "--quota", "1KiB")
+	for range 2 { // kept contents may return, even above the quota
+		s.must("", "bucket", "replace", "prices", "--with", "kept", "--keep-as", "kept")
+	}
+	s.expectRows("prices", rows)
 }
 
 func testConcurrentImports(t *testing.T, s *site) {

@@ -21,7 +21,9 @@ type Binding struct {
 	Origin uint64
 	// Predecessor is the ID of the bucket that this one has replaced, or 0.
 	Predecessor uint64
-	// LostName is the name under which the bucket was replaced. It is empty if that never happened, or was undone.
+	// KeptFrom is the name under which the bucket's last switch has replaced it, if it has.
+	KeptFrom string
+	// LostName is the name under which the bucket was first replaced. It stays until the bucket returns to that name.
 	LostName string
 }
 
@@ -30,18 +32,20 @@ func (b Binding) ID() uint64 { return bucketid.Of(b.Handle) }
 
 // Fence returns the rule by which shards accept the bucket's handles. Plain handles of a replaced
 // bucket are refused, because their owners may still take it for the bucket with the lost name.
-func (b Binding) Fence() Fence { return Fence{Handle: b.Handle, AllowPlain: b.LostName == ""} }
+func (b Binding) Fence() Fence {
+	return Fence{Handle: b.Handle, AllowPlain: b.LostName == "", Replaced: b.KeptFrom != ""}
+}
 
-// append encodes a binding: handle u64 · origin u64 · predecessor u64 · lost name string.
+// append encodes a binding: handle u64 · origin u64 · predecessor u64 · kept from string · lost name string.
 func (b Binding) append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, b.Handle)
 	dst = binary.BigEndian.AppendUint64(dst, b.Origin)
 	dst = binary.BigEndian.AppendUint64(dst, b.Predecessor)
-	return kv.AppendString(dst, b.LostName)
+	return kv.AppendString(kv.AppendString(dst, b.KeptFrom), b.LostName)
 }
 
 func decodeBinding(d *kv.Decoder) Binding {
-	return Binding{Handle: d.U64(), Origin: d.U64(), Predecessor: d.U64(), LostName: d.String()}
+	return Binding{Handle: d.U64(), Origin: d.U64(), Predecessor: d.U64(), KeptFrom: d.String(), LostName: d.String()}
 }
 
 func bindingKey(id uint64) []byte { return pebblerow.NumberedKey(sharding.Meta, tagBinding, id) }
@@ -73,12 +77,16 @@ func BindingOf(from pebble.Reader, name string) (Binding, error) {
 type Fence struct {
 	Handle     uint64 // the only handle with a generation
 	AllowPlain bool   // whether the plain handle is accepted too
+	Replaced   bool   // the contents are out of service, and not worth caching
 }
 
-// Append encodes a fence: handle u64 · allow plain u8.
+// Append encodes a fence: handle u64 · allow plain u8 · replaced u8.
 func (f Fence) Append(dst []byte) []byte {
-	return kv.AppendBool(binary.BigEndian.AppendUint64(dst, f.Handle), f.AllowPlain)
+	dst = binary.BigEndian.AppendUint64(dst, f.Handle)
+	return kv.AppendBool(kv.AppendBool(dst, f.AllowPlain), f.Replaced)
 }
 
 // DecodeFence reads what Append has encoded.
-func DecodeFence(d *kv.Decoder) Fence { return Fence{Handle: d.U64(), AllowPlain: d.Bool()} }
+func DecodeFence(d *kv.Decoder) Fence {
+	return Fence{Handle: d.U64(), AllowPlain: d.Bool(), Replaced: d.Bool()}
+}

@@ -98,7 +98,8 @@ func TestSwitches(t *testing.T) {
 		"keep":               {[][3]string{{"b", "a", "old"}}, "a=2.2q c=3.1 old=1.2!q"},
 		"keep again":         {[][3]string{{"b", "a", "old"}, {"c", "a", "old"}}, "a=3.2q old=2.3!q -1"},
 		"undo":               {[][3]string{{"b", "a", "old"}, {"old", "a"}}, "a=1.3q c=3.1 -2"},
-		"swap":               {[][3]string{{"b", "a", "b"}}, "a=2.2q b=1.2!q c=3.1"},
+		"undo and keep":      {[][3]string{{"b", "a", "old"}, {"old", "a", "old"}}, "a=1.3q c=3.1 old=2.3!q"},
+		"reuse what's kept":  {[][3]string{{"b", "a", "old"}, {"old", "d"}, {"c", "d", "e"}, {"a", "d", "e"}}, "d=2.3q e=3.3!q -1"},
 		"rename what's kept": {[][3]string{{"b", "a", "old"}, {"old", "d"}}, "a=2.2q c=3.1 d=1.3!q"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -131,6 +132,7 @@ func TestRefusedSwitches(t *testing.T) {
 	c.want(kv.ErrInvalid, c.begin("b", "a", "a"))
 	c.want(kv.ErrInvalid, append(c.begin("b", "a", ""), 0))
 	c.want(kv.ErrExists, c.begin("b", "a", "c"))
+	c.want(kv.ErrExists, c.begin("b", "a", "b"))
 	c.want(kv.ErrNoSuchStore, c.begin("missing", "a", ""))
 
 	oldTarget, oldSource := c.begin("b", "a", ""), c.begin("a", "b", "")
@@ -139,12 +141,13 @@ func TestRefusedSwitches(t *testing.T) {
 	c.want(kv.ErrBusy, oldTarget)
 	c.want(kv.ErrNoSuchStore, oldSource)
 
-	for range 125 {
-		c.rename("b", "c", "b")
+	c.rename("b", "c", "kept")
+	for range 124 {
+		c.rename("kept", "c", "kept")
 	}
-	c.want(kv.ErrTooLarge, c.begin("b", "d", ""))
-	c.want(kv.ErrTooLarge, c.begin("a", "b", "d"))
-	c.rename("a", "b", "")
+	c.want(kv.ErrTooLarge, c.begin("c", "d", ""))
+	c.want(kv.ErrTooLarge, c.begin("a", "c", "d"))
+	c.rename("a", "c", "")
 }
 
 func TestAPendingSwitchHoldsItsNames(t *testing.T) {
@@ -178,8 +181,8 @@ func TestSwitchCommandsAreGolden(t *testing.T) {
 	if got, want := c.end(), unhex(t, "02 38 0040000000000002"); !bytes.Equal(got, want) {
 		t.Errorf("got %x, want %x", got, want)
 	}
-	row := unhex(t, "00000002 02 0161 016f 0040000000000001 0040000000000001 0000000000000000 0161"+
-		"0162 0161 0040000000000002 0020000000000001 0000000000000001 00")
+	row := unhex(t, "00000002 02 0161 016f 0040000000000001 0040000000000001 0000000000000000 0161 0161"+
+		"0162 0161 0040000000000002 0020000000000001 0000000000000001 00 00")
 	if got := snapshotOf(t, c.Catalogue); !bytes.Contains(got, row) {
 		t.Errorf("the rows %x lack %x", got, row)
 	}

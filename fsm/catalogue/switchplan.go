@@ -78,8 +78,9 @@ func (n switchNames) check(q SwitchRequest) error {
 
 // CheckKeepAs refuses to delete an unrelated bucket to make room for the old contents. kept is the binding of q.KeepAs.
 func (q SwitchRequest) CheckKeepAs(kept Binding) error {
-	if kept.Handle != 0 && q.KeepAs != q.From && kept.LostName != q.To {
-		return fmt.Errorf("%w: bucket %q does not have earlier contents of %q; keep them under another name", kv.ErrExists, q.KeepAs, q.To)
+	if kept.Handle != 0 && kept.KeptFrom != q.To {
+		return fmt.Errorf("%w: bucket %q does not have earlier contents of %q; delete it, or choose another name",
+			kv.ErrExists, q.KeepAs, q.To)
 	}
 	return nil
 }
@@ -95,7 +96,7 @@ func checkRenames(name string, b Binding) error {
 // checkOptions refuses a source that lacks an option on which the target's users may rely. Undoing a replacement is always allowed.
 func (n switchNames) checkOptions(q SwitchRequest) error {
 	switch {
-	case n.source.LostName == q.To:
+	case n.source.KeptFrom == q.To:
 		return nil
 	case n.losesOrder:
 		return fmt.Errorf("%w: bucket %q is ordered, so %q must be ordered too", kv.ErrInvalid, q.To, q.From)
@@ -111,9 +112,10 @@ func (n switchNames) renames(q SwitchRequest) (all []Rename) {
 		if n.kept.Handle != 0 && q.KeepAs != q.From {
 			all = append(all, n.kept.rename(q.KeepAs, "", Binding{}))
 		}
-		displaced := n.target
+		displaced := n.target.rename(q.To, q.KeepAs, n.kept)
+		displaced.KeptFrom = q.To
 		displaced.LostName = cmp.Or(displaced.LostName, q.To)
-		all = append(all, displaced.rename(q.To, q.KeepAs, n.kept))
+		all = append(all, displaced)
 	}
 	return append(all, n.source.rename(q.From, q.To, n.target))
 }
@@ -123,6 +125,10 @@ func (b Binding) rename(from, to string, owner Binding) Rename {
 	b.Handle = nextHandle(b.Handle)
 	b.Origin = cmp.Or(owner.Origin, b.Handle)
 	b.Predecessor = owner.ID()
+	if to == "" {
+		return Rename{From: from, Binding: b}
+	}
+	b.KeptFrom = ""
 	if b.LostName == to {
 		b.LostName = ""
 	}

@@ -44,8 +44,11 @@ func (s *site) load(bucket, value string) {
 
 // swap exchanges the two buckets of withContents without the gateway, whose cached handles become outdated.
 func swap(t *testing.T) {
-	next := t.Name() + "-next"
-	if err := node.Coordinator().ReplaceBucket(t.Context(), t.Name(), next, kv.ReplaceOptions{KeepAs: next}); err != nil {
+	next, kept := t.Name()+"-next", t.Name()+"-kept"
+	if err := node.Coordinator().ReplaceBucket(t.Context(), t.Name(), next, kv.ReplaceOptions{KeepAs: kept}); err != nil {
+		t.Error(err)
+	}
+	if err := node.Coordinator().RenameBucket(t.Context(), kept, next); err != nil {
 		t.Error(err)
 	}
 }
@@ -94,8 +97,9 @@ func TestRetriesDoNotReachNewContents(t *testing.T) {
 	s.expect("PUT", b+"/keys/a", "written", 204, "", keyed(t, "set"))
 	loseResponse(t, "set", 0)
 	for range 2 {
-		s.expect("POST", fmt.Sprintf("%s:replace?with=%[2]s-next&keep_as=%[2]s-next", b, t.Name()), "", 204, "", keyed(t, "swap"))
+		s.expect("POST", fmt.Sprintf("%s:replace?with=%[2]s-next&keep_as=%[2]s-kept", b, t.Name()), "", 204, "", keyed(t, "swap"))
 		loseResponse(t, "swap", 0)
+		s.load(b+"-next", "later")
 	}
 	if a := s.ask("PUT", b+"/keys/a", "written", keyed(t, "set")); a.StatusCode != 204 && a.StatusCode != 504 {
 		t.Errorf("got %d %s, want 204 or 504", a.StatusCode, a.body)

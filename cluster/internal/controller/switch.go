@@ -109,7 +109,12 @@ func (c *Controller) checkReplacement(ctx context.Context, q catalogue.SwitchReq
 	if err != nil {
 		return err
 	}
-	if quota := quotas[target]; quota > 0 {
+	binding, _, err := c.cfg.Catalogue.LookUp(q.From)
+	if err != nil {
+		return err
+	}
+	undoes := binding.KeptFrom == q.To // a full bucket is slightly above its quota, and must still be able to return
+	if quota := quotas[target]; quota > 0 && !undoes {
 		sizes, slots := c.measure(ctx, []uint64{source})
 		if slots != sharding.Slots {
 			return fmt.Errorf("%w: not every shard has reported the size of bucket %q", kv.ErrBusy, q.From)
