@@ -200,6 +200,7 @@ func testResumeAroundTheSwitch(t *testing.T, s *site) {
 		s.must("", "bucket", "replace", "prices", "--with", "kept", "--keep-as", "kept")
 	}
 	s.expectRows("prices", rows)
+	s.must("", "bucket", "set", "prices", "--quota", "1GiB")
 }
 
 func testConcurrentImports(t *testing.T, s *site) {
