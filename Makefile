@@ -31,7 +31,7 @@ CLUSTER_TESTS := TestKillAll|TestKillUnderLoad
 SIM_TESTS     := TestClustersOfEverySizeKeepTheirCopysets|TestMessagesOfABatch
 
 .PHONY: test
-test: ## run the product's tests, except slow scenarios (under 3 minutes, and 7 the first time)
+test: ## run the product's tests, except slow scenarios (4 minutes, and 11 the first time)
 	@tools/scripts/test.sh quick '$(GUEST_TESTS)|$(CLUSTER_TESTS)'
 
 # A test builds this guest. It should find the compiled packages in the cache, since clusters are running by then.
