@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -55,6 +56,7 @@ func TestMoreShardsThanLanes(t *testing.T) {
 	}
 	id, err := c.Nodes[0].coord.OpenBucket(t.Context(), "b")
 	testkit.Must(t, err)
+	id = bucketid.Of(id) // released clients have plain handles
 	released := c.releasedClient(0)
 	session := released.NewSessions()
 

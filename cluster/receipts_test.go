@@ -7,6 +7,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -64,7 +65,7 @@ func TestAnotherNodeFinishesARequest(t *testing.T) {
 		scan, err := c.Nodes[1].replicas.Get(s).Data().Scan()
 		testkit.Must(t, err)
 		testkit.Must(t, second(scan.From("", func(bucket uint64, key []byte, _ fsm.Pair) bool {
-			if bucket != count.Bucket {
+			if bucket != bucketid.Of(count.Bucket) {
 				t.Errorf("a backup would have key %q of bucket %d", key, bucket)
 			}
 			return true
