@@ -110,3 +110,17 @@ func TestQUICDoesNotBypassDial(t *testing.T) {
 		t.Errorf("got %v, want a refusal of the carrier", err)
 	}
 }
+
+func TestNodesWaitsForASlowHandshake(t *testing.T) {
+	t.Parallel()
+	w := newFakeCluster(t, "test")
+	n := w.node("n1")
+	w.form(n)
+	cfg := w.config(n.addr)
+	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		wait.For(ctx, 300*time.Millisecond) // longer than one request waits for a connection
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
+	_, err := w.open(cfg).Nodes(t.Context())
+	testkit.Must(t, err)
+}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -20,7 +21,7 @@ import (
 func (c *Client) Nodes(ctx context.Context) (*sharding.Map, error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	for {
+	for first := time.Now(); ; {
 		began := time.Now()
 		conn := c.conn()
 		known := conn.coord.Map()
@@ -32,9 +33,11 @@ func (c *Client) Nodes(ctx context.Context) (*sharding.Map, error) {
 		if m != nil {
 			conn.coord.UseMap(m)
 		}
-		switch {
+		switch waited := time.Since(first); {
 		case err == nil:
 			return conn.coord.Map(), nil
+		case ctx.Err() == nil && wasNotSent(err) && connectWait <= waited && waited < askTimeout: // a handshake may be under way
+			wait.For(ctx, retryPause)
 		case ctx.Err() != nil, time.Since(began) < askTimeout: // otherwise the nodes may only be slow
 			return nil, fmt.Errorf("%w: the cluster's map: %w", kv.ErrUnavailable, err)
 		}
