@@ -15,7 +15,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/manykv/manykv/cmd/internal/backup"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/testkit"
 )
 

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
-	"github.com/manykv/manykv/cmd/internal/staging"
+	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/staging"
 	"github.com/manykv/manykv/kv"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/address"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
-	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/transport/pki"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/exitcode"
 )
 
 func TestCertificatesAreMadeOnceAndFitTogether(t *testing.T) {

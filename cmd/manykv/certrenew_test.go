@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/local"
+	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/transport/pki"
 )
 

@@ -15,9 +15,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/jepsen/nodesim"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/jepsen/nodesim"
 	"github.com/manykv/manykv/jepsen/sim/memnet"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"

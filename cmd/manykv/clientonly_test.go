@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/exitcode"
 )
 
 func TestOnWindowsTheProgramIsAClient(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/cmd/internal/exitcode"
-	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/terminal"
 )
 
 func TestAPersonConfirmsWithTheWord(t *testing.T) {

@@ -14,10 +14,10 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/address"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/local"
 	"github.com/manykv/manykv/cmd/internal/server"
 	"github.com/manykv/manykv/internal/config"
+	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/kv"
 )
 

@@ -15,9 +15,9 @@ import (
 	"github.com/pelletier/go-toml/v2"
 	"github.com/spf13/cobra"
 
-	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/internal/config"
 	"github.com/manykv/manykv/internal/durable"
+	"github.com/manykv/manykv/internal/exitcode"
 )
 
 // contexts is the content of contexts.toml: the saved clusters.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/local"
+	"github.com/manykv/manykv/internal/exitcode"
 )
 
 // TestWhichClusterIsUsed tests the order in 'manykv help connection', from last to first: each step overrides those before

@@ -12,8 +12,8 @@
 //
 // Each command has a function that adds the flags, calls the package that does the work, and prints the result. Related
 // commands share a file. The function's parameters are what the command uses: a cli is the selected cluster and the
-// user's terminal (cmd/internal/terminal); a service runs until a signal. Errors determine the exit code
-// (cmd/internal/exitcode).
+// user's terminal (internal/terminal); a service runs until a signal. Errors determine the exit code
+// (internal/exitcode).
 //
 // To add a command, add it to program.commands, and its examples to examples.go. cli.equip adds what all commands
 // share.

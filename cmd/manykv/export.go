@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
-	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/terminal"
 )
 
 const exportHelp = `Export all key-value pairs of a bucket to a file or a directory. Without FILE, or with

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/server"
+	"github.com/manykv/manykv/internal/exitcode"
 )
 
 const healthHelp = `Check the health of the node at --http (or MANYKV_HTTP), the address in the node's http

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/testkit"
 )
 

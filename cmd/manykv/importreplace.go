@@ -6,10 +6,10 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
-	"github.com/manykv/manykv/cmd/internal/staging"
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/staging"
 	"github.com/manykv/manykv/kv"
 )
 

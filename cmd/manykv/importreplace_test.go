@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/manykv/manykv/cmd/internal/exitcode"
-	"github.com/manykv/manykv/cmd/internal/staging"
+	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/staging"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )

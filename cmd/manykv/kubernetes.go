@@ -11,8 +11,8 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/cmd/internal/address"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/podcerts"
+	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/kube"
 	"github.com/manykv/manykv/sharding"
 )

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/kube"
 	"github.com/manykv/manykv/internal/kube/kubetest"
 )

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"

@@ -8,8 +8,8 @@ import (
 	"runtime/debug"
 	"syscall"
 
-	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/internal/kube"
+	"github.com/manykv/manykv/internal/terminal"
 )
 
 func main() {

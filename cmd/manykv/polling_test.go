@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/status"
+	"github.com/manykv/manykv/internal/status"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )

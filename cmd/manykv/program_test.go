@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/local"
-	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/cmd/internal/recovery"
-	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/internal/terminal"
 )
 
 // salvageAdvice recommends --salvage, or returns "" if that cannot help.

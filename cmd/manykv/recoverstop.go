@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/cmd/internal/recovery"
-	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/sharding"
 )
 

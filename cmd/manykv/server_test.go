@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/server"
+	"github.com/manykv/manykv/internal/exitcode"
 )
 
 const nodeFile = `name = "file"

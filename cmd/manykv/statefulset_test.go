@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/kube/kubetest"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"

@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
-	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/internal/bytesize"
+	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )

@@ -11,11 +11,11 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/cmd/internal/address"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/local"
 	"github.com/manykv/manykv/cmd/internal/server"
-	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/internal/config"
+	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/sharding"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/exitcode"
 )
 
 // TestFirstMistakesWithALocalCluster checks settings in the environment and wrong ports, which share a cluster to save time.

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/local"
 	"github.com/manykv/manykv/cmd/internal/server"
+	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"

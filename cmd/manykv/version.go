@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/internal/terminal"
 )
 
 func versionCommand(t *terminal.Terminal) *cobra.Command {

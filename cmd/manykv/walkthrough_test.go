@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/server"
-	"github.com/manykv/manykv/cmd/internal/status"
+	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/status"
 	"github.com/manykv/manykv/internal/testkit"
 )
 

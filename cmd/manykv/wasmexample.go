@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/manykv/manykv/cmd/internal/exitcode"
-	"github.com/manykv/manykv/cmd/internal/terminal"
 	visitors "github.com/manykv/manykv/examples/visitors-rust"
+	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/terminal"
 )
 
 const wasmExampleHelp = `Write a small guest to FILE (default: visitors.wasm), to try 'manykv wasm serve'. It is a

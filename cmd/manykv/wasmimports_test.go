@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/exitcode"
 )
 
 // Binary core modules that import more than wasi:keyvalue.

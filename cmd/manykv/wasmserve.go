@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/cmd/internal/address"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/server"
+	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/wasi"
 	"github.com/manykv/manykv/wasi/web"
 )

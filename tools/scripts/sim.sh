@@ -16,7 +16,7 @@ checks() { echo "-rapid.checks $(((count * $1 + $2 - 1) / $2))"; } # numerator d
 
 # Each line has a name, and the arguments of go test. The slowest come first.
 simulations="\
-nodes        ./cmd/jepsen/nodesim -run ^TestSimNodes$ $(seeds 20)
+nodes        ./jepsen/nodesim -run ^TestSimNodes$ $(seeds 20)
 splits       ./cluster/internal/replica -run ^TestSimSplits$ $(seeds 10)
 exhausted    ./cluster -run ^TestANeededNode $(seeds 500)
 full-disks   ./cluster -run ^TestSimFullDisks$ $(seeds 40)

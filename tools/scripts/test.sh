@@ -20,7 +20,7 @@ export GOGC=400 GODEBUG=madvdontneed=0
 export harnesses='[.]/(jepsen/|tools/|cmd/jepsen|internal/(testkit|seededbug|freeport|netfault))'
 # These packages take the longest, or wait the most. They start first, so that the others fill the cores until the end.
 first=(./cluster ./cmd/manykv ./transport ./cmd/internal/recovery ./jepsen ./gateway/redis ./cmd/internal/backup ./client
-	./cmd/jepsen/nodesim)
+	./jepsen/nodesim)
 # More packages or tests at once would starve the nodes on two cores.
 export packages_at_once=4 tests_at_once=4
 

@@ -12,9 +12,9 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/membership"
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/cmd/jepsen/nodesim"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/jepsen/nodesim"
 	"github.com/manykv/manykv/sharding"
 )
 

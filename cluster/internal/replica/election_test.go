@@ -9,8 +9,8 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/cluster/internal/replica"
-	"github.com/manykv/manykv/cmd/jepsen/nodesim"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/jepsen/nodesim"
 	"github.com/manykv/manykv/transport/raftnet"
 )
 

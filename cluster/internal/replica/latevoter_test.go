@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/replica"
-	"github.com/manykv/manykv/cmd/jepsen/nodesim"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/jepsen/nodesim"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )

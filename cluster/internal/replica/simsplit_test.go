@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/replica"
-	"github.com/manykv/manykv/cmd/jepsen/nodesim"
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/jepsen/nodesim"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/sharding"
 )

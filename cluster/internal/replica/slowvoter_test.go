@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/cmd/jepsen/nodesim"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/jepsen/nodesim"
 )
 
 // whileTrailing runs a test while entries are committed, and a node acknowledges them 1.5 s late. It answers

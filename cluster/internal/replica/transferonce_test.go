@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster"
-	"github.com/manykv/manykv/cmd/jepsen/nodesim"
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/jepsen/nodesim"
 	"github.com/manykv/manykv/sharding"
 )
 

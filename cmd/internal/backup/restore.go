@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/staging"
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/staging"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/manykv/manykv/cmd/internal/exitcode"
-	"github.com/manykv/manykv/cmd/internal/staging"
 	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/staging"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )

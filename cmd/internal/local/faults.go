@@ -5,9 +5,9 @@ import (
 	"os"
 	"time"
 
-	"github.com/manykv/manykv/cmd/internal/status"
-	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/internal/fault"
+	"github.com/manykv/manykv/internal/status"
+	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/sharding"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/manykv/manykv/cmd/internal/server"
-	"github.com/manykv/manykv/cmd/internal/status"
-	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/internal/status"
+	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/transport/pki"
 )
 

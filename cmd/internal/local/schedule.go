@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/sharding"
 )
 

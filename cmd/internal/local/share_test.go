@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/cmd/internal/server"
-	"github.com/manykv/manykv/cmd/internal/status"
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/status"
 	"github.com/manykv/manykv/internal/testkit"
 )
 

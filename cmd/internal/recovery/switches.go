@@ -4,10 +4,10 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/manykv/manykv/cmd/internal/staging"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/staging"
 	"github.com/manykv/manykv/sharding"
 )
 

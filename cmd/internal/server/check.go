@@ -17,9 +17,9 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/cmd/internal/address"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/config"
+	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/kv"
 
 	httpapi "github.com/manykv/manykv/gateway/http"

@@ -5,7 +5,7 @@ import (
 	"io"
 	"net/netip"
 
-	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/fault"
 )
 

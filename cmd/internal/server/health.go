@@ -10,7 +10,7 @@ import (
 	"strconv"
 
 	"github.com/manykv/manykv/cmd/internal/address"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/exitcode"
 )
 
 // CheckHealth checks the liveness or readiness of the node whose http setting has this address. It returns the node's

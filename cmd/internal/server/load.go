@@ -12,8 +12,8 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/cmd/internal/address"
-	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/internal/config"
+	"github.com/manykv/manykv/internal/exitcode"
 )
 
 // LookupEnv returns a variable of the environment, as os.LookupEnv does.

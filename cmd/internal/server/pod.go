@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster"
-	"github.com/manykv/manykv/cmd/internal/status"
 	"github.com/manykv/manykv/internal/kube"
+	"github.com/manykv/manykv/internal/status"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )

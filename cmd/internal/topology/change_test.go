@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/status"
-	"github.com/manykv/manykv/cmd/internal/status/statustest"
-	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/health"
+	"github.com/manykv/manykv/internal/status"
+	"github.com/manykv/manykv/internal/status/statustest"
+	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/sharding"
 )
 

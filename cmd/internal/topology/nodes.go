@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/status"
-	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/internal/status"
+	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/sharding"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/status"
-	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/internal/status"
+	"github.com/manykv/manykv/internal/terminal"
 )
 
 // SettingReplicas returns the change that gives each data shard count replicas.

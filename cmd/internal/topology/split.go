@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/status"
+	"github.com/manykv/manykv/internal/status"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )

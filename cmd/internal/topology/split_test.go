@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/status/statustest"
+	"github.com/manykv/manykv/internal/status/statustest"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )

@@ -1,0 +1,150 @@
+package staging
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/kv"
+)
+
+// createAttempts limits how many leaders in a row may be lost while they create a load's bucket.
+const createAttempts = 3
+
+// ErrOldCluster means that the cluster's format version does not allow loads.
+var ErrOldCluster = errors.New("the cluster cannot replace buckets yet")
+
+// Plan says what a load is for.
+type Plan struct {
+	Target  string           // the name under which the load is published; it need not exist
+	Options kv.BucketOptions // options that the load gets in addition to the target's
+	Replace bool             // the load may displace a bucket; otherwise the name must be free
+	Restore bool             // the load cannot be resumed, so the next restore of the target removes it
+	kv.ReplaceOptions
+}
+
+// Load is a bucket that is being filled. It ends with Publish, Suspend or Discard.
+type Load struct {
+	Bucket *client.Bucket
+
+	client *client.Client
+	plan   Plan
+}
+
+// Begin creates the bucket for a load. It first checks that the user could publish it, so that a missing right does not
+// waste hours. After ErrOldCluster and kv.ErrAccessDenied, it has created nothing.
+func Begin(ctx context.Context, c *client.Client, p Plan) (*Load, error) {
+	name := newName(p.Target, time.Now())
+	if p.Restore {
+		name = markRestore(name)
+	}
+	if err := p.check(ctx, c, name); err != nil {
+		return nil, err
+	}
+	info, err := c.BucketInfo(ctx, p.Target)
+	if err != nil && !errors.Is(err, kv.ErrNoSuchStore) {
+		return nil, fmt.Errorf("bucket %q: %w", p.Target, err)
+	}
+	options := kv.BucketOptions{HashTags: p.Options.HashTags || info.HashTags, Ordered: p.Options.Ordered || info.Ordered}
+	var b *client.Bucket
+	for range createAttempts {
+		b, err = c.EnsureBucket(ctx, name, options)
+		if !errors.Is(err, kv.ErrUnknown) {
+			break
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("create bucket %q: %w", name, err)
+	}
+	return &Load{Bucket: b, client: c, plan: p}, nil
+}
+
+// Resume continues the load in a bucket that Begin has created.
+func Resume(ctx context.Context, c *client.Client, p Plan, b *client.Bucket) (*Load, error) {
+	if Parse(b.Name()) == nil { // Discard must never delete another bucket
+		return nil, fmt.Errorf("%w: bucket %q is not a load", kv.ErrInvalid, b.Name())
+	}
+	if err := p.check(ctx, c, b.Name()); err != nil {
+		return nil, err
+	}
+	return &Load{Bucket: b, client: c, plan: p}, nil
+}
+
+// check returns an error if it is already known that a load cannot be published.
+func (p Plan) check(ctx context.Context, c *client.Client, load string) error {
+	if err := cmp.Or(kv.CheckBucketName(p.Target), kv.CheckBucketName(cmp.Or(p.KeepAs, p.Target))); err != nil {
+		return err
+	}
+	if p.KeepAs == p.Target {
+		return exitcode.Usagef("--keep-as %q is the bucket that is replaced, want another name", p.KeepAs)
+	}
+	err := c.CheckReplace(ctx, p.Target, load, p.ReplaceOptions)
+	switch {
+	case errors.Is(err, kv.ErrInvalid): // the names are valid
+		return fmt.Errorf("%w: %w", ErrOldCluster, err)
+	case errors.Is(err, kv.ErrAccessDenied):
+		hint := "a load needs these grants, which 'manykv user set' gives:"
+		for _, name := range []string{p.Target, namePrefix(p.Target) + "*", p.KeepAs} {
+			if name != "" {
+				hint += " --role admin --bucket " + quote(name)
+			}
+		}
+		return exitcode.Hint(err, hint)
+	}
+	return err
+}
+
+// Publish gives the load its target's name. If that fails, the load stays, and the hint says how to publish or remove it.
+// Only a load that is refused with ErrEmpty is discarded.
+func (l *Load) Publish(ctx context.Context) (sum *Summary, err error) {
+	name := l.Bucket.Name()
+	if l.plan.Replace {
+		sum, err = Replace(ctx, l.client, l.plan.Target, name, l.plan.ReplaceOptions)
+	} else {
+		sum, err = l.takeFreeName(ctx)
+	}
+	if err == nil {
+		return sum, nil
+	}
+	if errors.Is(err, ErrEmpty) {
+		return nil, l.Discard(ctx, err)
+	}
+	state := fmt.Sprintf("bucket %q is unchanged, and the load is complete. Publish", l.plan.Target)
+	if errors.Is(err, kv.ErrUnknown) {
+		state = unknownHint + "If 'manykv bucket list' still shows the load once all shards are available, publish"
+	}
+	return nil, exitcode.Hint(err, fmt.Sprintf("%s or remove it:\n  %s\n  %s",
+		state, replaceCommand(l.plan.Target, name, l.plan.ReplaceOptions), deleteCommand(name)))
+}
+
+func (l *Load) takeFreeName(ctx context.Context) (*Summary, error) {
+	after, err := countPairs(ctx, l.client, l.Bucket.Name())
+	if err != nil {
+		return nil, err
+	}
+	return &Summary{Bucket: l.plan.Target, After: after}, Rename(ctx, l.client, l.Bucket.Name(), l.plan.Target)
+}
+
+// Suspend leaves a failed load for Resume. It returns the cause, with advice on how to continue or give up.
+func (l *Load) Suspend(cause error, stateFile string) error {
+	hint := fmt.Sprintf("run the same command again to continue. To give up or start over, remove %s and the load:\n  %s",
+		stateFile, deleteCommand(l.Bucket.Name()))
+	return exitcode.Hint(fmt.Errorf("bucket %q is unchanged: %w", l.plan.Target, cause), hint)
+}
+
+// Discard deletes a load that has failed, even if ctx has ended. It returns the cause, with what became of both buckets.
+func (l *Load) Discard(ctx context.Context, cause error) error {
+	cause = fmt.Errorf("bucket %q is unchanged: %w", l.plan.Target, cause)
+	err := l.client.DeleteBucket(context.WithoutCancel(ctx), l.Bucket.Name())
+	if errors.Is(err, kv.ErrNoSuchStore) {
+		return exitcode.Hint(cause, fmt.Sprintf("somebody has deleted or renamed the load %q while it ran", l.Bucket.Name()))
+	}
+	if err != nil {
+		return exitcode.Hint(cause, fmt.Sprintf("the unfinished load may remain (%v). To remove it:\n  %s", err, deleteCommand(l.Bucket.Name())))
+	}
+	return cause
+}

@@ -1,0 +1,127 @@
+package staging
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"regexp"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/manykv/manykv/internal/terminal"
+	"github.com/manykv/manykv/kv"
+)
+
+const (
+	marker     = ".load-"
+	timeLayout = "20060102T150405Z"
+	// maxTargetBytes is how much of the target's name fits into the 255 bytes of a load's.
+	maxTargetBytes = 255 - len(marker+timeLayout+"-01234567")
+)
+
+var (
+	loadName  = regexp.MustCompile(`.\.load-(\d{8}T\d{6}Z)-[0-9a-fr][0-9a-f]{7}$`)
+	plainWord = regexp.MustCompile(`^[\w./-]+$`)
+)
+
+// namePrefix returns what the names of all loads for a target begin with.
+func namePrefix(target string) string {
+	return strings.ToValidUTF8(target[:min(len(target), maxTargetBytes)], "") + marker
+}
+
+func newName(target string, now time.Time) string {
+	return fmt.Sprintf("%s%s-%08x", namePrefix(target), now.UTC().Format(timeLayout), rand.Uint32())
+}
+
+// Unfinished is a load that is still running, or was abandoned.
+type Unfinished struct {
+	Bucket string    `json:"bucket"`
+	Began  time.Time `json:"began"`  // by the clock of the machine that began it
+	Remove string    `json:"remove"` // the command that removes it
+}
+
+// Parse returns the load that has a name, or nil for other buckets.
+func Parse(name string) *Unfinished {
+	match := loadName.FindStringSubmatch(name)
+	if match == nil {
+		return nil
+	}
+	began, err := time.Parse(timeLayout, match[1])
+	if err != nil {
+		return nil
+	}
+	return &Unfinished{Bucket: name, Began: began, Remove: deleteCommand(name)}
+}
+
+// Target returns the name for which the load is meant, or "" if that may have been shortened.
+func (u *Unfinished) Target() string {
+	target := u.Bucket[:strings.LastIndex(u.Bucket, marker)]
+	if len(target) > maxTargetBytes-utf8.UTFMax {
+		return ""
+	}
+	return target
+}
+
+// Restores reports whether a restore has begun the load for a target.
+func (u *Unfinished) Restores(target string) bool {
+	prefix := u.Bucket[:strings.LastIndex(u.Bucket, marker)+len(marker)]
+	return prefix == namePrefix(target) && markRestore(u.Bucket) == u.Bucket
+}
+
+// markRestore returns a load's name with an "r" as the first character of its random part.
+func markRestore(name string) string {
+	random := strings.LastIndexByte(name, '-') + 1
+	return name[:random] + "r" + name[random+1:]
+}
+
+// Find returns the loads among the names of buckets.
+func Find(names []string) (loads []Unfinished) {
+	for _, name := range names {
+		if load := Parse(name); load != nil {
+			loads = append(loads, *load)
+		}
+	}
+	return loads
+}
+
+// PrintUnfinished prints the commands that remove loads, of which there must be at least one.
+func PrintUnfinished(w *terminal.Output, loads []Unfinished) {
+	w.Printf("%s unfinished, and may still be running. To remove one that was abandoned:\n",
+		terminal.Count(len(loads), "load is", "loads are"))
+	for _, load := range loads {
+		printCommand(w, load.Remove)
+	}
+}
+
+// printCommand prints a command on a line of its own, with the program's name as the user types it.
+func printCommand(w *terminal.Output, command string) {
+	w.Printf("  %s%s\n", w.Command(), strings.TrimPrefix(command, "manykv"))
+}
+
+func deleteCommand(name string) string { return bucketCommand("delete", name, "--yes") }
+
+func replaceCommand(name, with string, o kv.ReplaceOptions) string {
+	flags := "--with " + quote(with)
+	if o.KeepAs != "" {
+		flags += " --keep-as " + quote(o.KeepAs)
+	}
+	if o.AllowEmpty {
+		flags += " --allow-empty"
+	}
+	return bucketCommand("replace", name, flags)
+}
+
+func bucketCommand(verb, name, flags string) string {
+	if strings.HasPrefix(name, "-") { // it would be read as a flag
+		return fmt.Sprintf("manykv bucket %s %s -- %s", verb, flags, quote(name))
+	}
+	return fmt.Sprintf("manykv bucket %s %s %s", verb, quote(name), flags)
+}
+
+// quote quotes a name if a shell needs that.
+func quote(name string) string {
+	if plainWord.MatchString(name) {
+		return name
+	}
+	return terminal.ShellWord(name)
+}

@@ -1,0 +1,138 @@
+package staging
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/terminal"
+	"github.com/manykv/manykv/kv"
+)
+
+// countTimeout limits an exact count, so that undoing a bad load is quick at any size. The cluster's
+// estimates may be a second old, so after this time they include the end of a load.
+const countTimeout = 2 * time.Second
+
+const unknownHint = "the switch either has not begun, or finishes by itself. "
+
+// ErrEmpty means that the cluster has refused a replacement without pairs.
+var ErrEmpty = errors.New("the new contents are empty")
+
+// Count is the number of pairs in a bucket.
+type Count struct {
+	Pairs     int64 `json:"pairs"`
+	Estimated bool  `json:"estimated"`
+}
+
+func (c *Count) String() string {
+	if c.Estimated {
+		return "about " + terminal.Count(c.Pairs, "pair", "pairs")
+	}
+	return terminal.Count(c.Pairs, "pair", "pairs")
+}
+
+// Summary describes a replacement. Both buckets are counted just before the switch.
+type Summary struct {
+	Bucket string `json:"bucket"`
+	Before *Count `json:"before"` // nil if the bucket did not exist
+	After  *Count `json:"after"`
+	KeptAs string `json:"kept_as,omitempty"`
+	Undo   string `json:"undo,omitempty"` // the command that brings the old contents back
+}
+
+// Print prints the summary as text.
+func (s *Summary) Print(w *terminal.Output) {
+	if s.Before == nil {
+		w.Printf("created bucket %q with %s\n", s.Bucket, s.After)
+		return
+	}
+	w.Printf("replaced bucket %q: %s before, %s after\n", s.Bucket, s.Before, s.After)
+	if s.KeptAs != "" {
+		w.Printf("the old contents are in bucket %q. To bring them back:\n", s.KeptAs)
+		printCommand(w, s.Undo)
+	}
+}
+
+// Replace is client.Client.ReplaceBucket with a summary.
+func Replace(ctx context.Context, c *client.Client, name, with string, o kv.ReplaceOptions) (*Summary, error) {
+	sum, err := summarize(ctx, c, name, with, o.KeepAs)
+	if err == nil {
+		err = c.ReplaceBucket(ctx, name, with, o)
+	}
+	if err == nil {
+		return sum, nil
+	}
+	// The refusal has no class of its own.
+	if errors.Is(err, kv.ErrInvalid) && strings.Contains(err.Error(), fmt.Sprintf("bucket %q is empty", with)) {
+		return nil, exitcode.Hint(ErrEmpty, "use --allow-empty to replace the bucket anyway")
+	}
+	return nil, hintSwitch(fmt.Errorf("replace bucket %q: %w", name, err), with, o.KeepAs == with)
+}
+
+// Rename is client.Client.RenameBucket with hints.
+func Rename(ctx context.Context, c *client.Client, from, to string) error {
+	err := c.RenameBucket(ctx, from, to)
+	if err == nil {
+		return nil
+	}
+	err = fmt.Errorf("rename bucket %q: %w", from, err)
+	if errors.Is(err, kv.ErrExists) && !errors.Is(err, kv.ErrUnknown) && from != to {
+		return exitcode.Hint(err, "to replace that bucket and delete its pairs, run:\n  "+replaceCommand(to, from, kv.ReplaceOptions{}))
+	}
+	return hintSwitch(err, from, false)
+}
+
+// hintSwitch says how to settle a switch whose outcome is unknown.
+func hintSwitch(err error, source string, swaps bool) error {
+	switch {
+	case !errors.Is(err, kv.ErrUnknown):
+		return err
+	case swaps:
+		return exitcode.Hint(err, unknownHint+"Look at the contents before you repeat the command, which could swap them back")
+	}
+	return exitcode.Hint(err, fmt.Sprintf("%sRepeat the command: if bucket %q no longer exists, the switch has finished", unknownHint, source))
+}
+
+// summarize describes a replacement in advance, because the old contents may be gone afterwards.
+func summarize(ctx context.Context, c *client.Client, name, with, keepAs string) (*Summary, error) {
+	sum := &Summary{Bucket: name}
+	var beforeErr, afterErr error
+	var counts sync.WaitGroup
+	counts.Go(func() { sum.Before, beforeErr = countPairs(ctx, c, name) })
+	sum.After, afterErr = countPairs(ctx, c, with)
+	counts.Wait()
+	switch {
+	case afterErr != nil:
+		return nil, afterErr
+	case errors.Is(beforeErr, kv.ErrNoSuchStore):
+	case beforeErr != nil:
+		return nil, beforeErr
+	case keepAs != "":
+		sum.KeptAs = keepAs
+		sum.Undo = replaceCommand(name, keepAs, kv.ReplaceOptions{AllowEmpty: sum.Before.Pairs == 0})
+	}
+	return sum, nil
+}
+
+// countPairs counts a bucket's pairs or, if that fails or takes too long, returns the cluster's estimate.
+func countPairs(ctx context.Context, c *client.Client, name string) (*Count, error) {
+	b, err := c.Bucket(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	counting, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	if pairs, err := b.Reading(kv.Linearizable).Count(counting, ""); err == nil {
+		return &Count{Pairs: int64(pairs)}, nil
+	}
+	size, err := c.BucketSize(ctx, name)
+	if err != nil {
+		return nil, fmt.Errorf("count the pairs of %q: %w", name, err)
+	}
+	return &Count{Pairs: size.Keys, Estimated: size.Estimated}, nil
+}
