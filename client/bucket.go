@@ -24,7 +24,6 @@ type Bucket struct {
 	c      *Client
 	conn   *connection
 	name   string
-	origin uint64     // the handle of the first contents under this name
 	ref    *names.Ref // the current handle, which all copies of the Bucket share (follow.go)
 	pinned uint64     // the only handle that this copy uses; 0 if it follows ref
 	level  kv.Level

@@ -147,7 +147,7 @@ func (c *Client) Bucket(ctx context.Context, name string) (*Bucket, error) {
 	case err != nil:
 		return nil, fmt.Errorf("bucket %q: %w", name, err)
 	}
-	return (&Bucket{c: c, conn: conn, name: name, origin: origin, ref: conn.newRef(name, handle, origin)}).Reading(c.cfg.Read), nil
+	return (&Bucket{c: c, conn: conn, name: name, ref: conn.newRef(name, handle, origin)}).Reading(c.cfg.Read), nil
 }
 
 // EnsureBucket opens a bucket, and creates it with the given options if it is missing. An existing

@@ -26,7 +26,7 @@ type cursorFormat struct{ handle, mask, tag uint64 }
 
 func (b *Bucket) cursors() cursorFormat {
 	handle := b.handle()
-	if bucketid.Stable(handle) == b.origin {
+	if !b.ref.IsReplacement(handle) {
 		return cursorFormat{handle: handle}
 	}
 	return cursorFormat{handle: handle, mask: tagMask, tag: 1 + sharding.Hash(handle, []byte{bucketid.Generation(handle)})%tagMask}

@@ -10,12 +10,16 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
+func pinnedBucket(handle, origin uint64) *Bucket {
+	return &Bucket{pinned: handle, ref: names.NewRef(handle, origin, nil, nil)}
+}
+
 func TestCursorsAreHashesUntilTheFirstReplacement(t *testing.T) {
 	for name, b := range map[string]*Bucket{
-		"plain":    {pinned: 7, origin: 7},
-		"created":  {pinned: bucketid.Handle(7, 1), origin: 7},
-		"restored": {pinned: bucketid.Handle(7, 2), origin: bucketid.Handle(7, 2)},
-		"replaced": {pinned: bucketid.Handle(7, 2), origin: 6},
+		"plain":    pinnedBucket(7, 7),
+		"created":  pinnedBucket(bucketid.Handle(7, 1), 7),
+		"restored": pinnedBucket(bucketid.Handle(7, 2), bucketid.Handle(7, 2)),
+		"replaced": pinnedBucket(bucketid.Handle(7, 2), 6),
 	} {
 		if got, want := b.Cursor("a") == sharding.HashString(7, "a"), name != "replaced"; got != want {
 			t.Errorf("%s: the cursor is the hash: got %v, want %v", name, got, want)
@@ -24,7 +28,7 @@ func TestCursorsAreHashesUntilTheFirstReplacement(t *testing.T) {
 }
 
 func TestKeysAtTheNextCursorMoveToTheNextPage(t *testing.T) {
-	f := (&Bucket{pinned: bucketid.Handle(7, 2)}).cursors()
+	f := pinnedBucket(bucketid.Handle(7, 2), 6).cursors()
 	search := func(yield func(coordinator.Page, error) bool) {
 		for _, keys := range [][]string{{"a", "b"}, {"c", "d"}} {
 			yield(coordinator.Page{Keys: keys, Next: sharding.HashString(7, keys[1]) + 1}, nil)
@@ -42,7 +46,7 @@ func TestKeysAtTheNextCursorMoveToTheNextPage(t *testing.T) {
 }
 
 func TestFollowingAllocatesNothing(t *testing.T) {
-	b, ctx := &Bucket{ref: names.NewRef(7, nil, new(connection).hasGenerations)}, t.Context()
+	b, ctx := &Bucket{ref: names.NewRef(7, 7, nil, new(connection).hasGenerations)}, t.Context()
 	allocs := testing.AllocsPerRun(1000, func() {
 		withHandle(ctx, b, func(handle uint64) (uint64, error) { return handle + b.pinned, nil })
 	})

@@ -43,7 +43,7 @@ func (c *connection) newRef(name string, handle, origin uint64) *names.Ref {
 		c.format.raise(kv.SwitchVersion)
 	}
 	lookUp := func(ctx context.Context) (uint64, uint64, error) { return c.store.LookUp(ctx, wire.BucketOpen, name) }
-	return names.NewRef(handle, names.SameOrigin(origin, lookUp), c.hasGenerations)
+	return names.NewRef(handle, origin, lookUp, c.hasGenerations)
 }
 
 // do runs a call with the bucket's handle, and again if the bucket was replaced before the call had any effect.

@@ -78,6 +78,11 @@ func TestWatchesFollow(t *testing.T) {
 		r.load(t.Name())
 		running.expectEnd(kv.ErrNoSuchStore)
 		pullWatch(t, r.open(), after).expectEnd(kv.ErrInvalid)
+
+		// A restore publishes a bucket by renaming it, which replaces nothing.
+		testkit.Must(t, r.admin.RenameBucket(ctx, t.Name(), "renamed"))
+		testkit.Must(t, r.admin.RenameBucket(ctx, "renamed", t.Name()))
+		pullWatch(t, r.open(), after).expectEnd(kv.ErrInvalid)
 	})
 }
 

@@ -101,7 +101,7 @@ func (c *Cache) ref(ctx context.Context, name string) (*Ref, error) {
 	}
 	resolve := func(ctx context.Context) (uint64, error) { return c.resolve(ctx, name) }
 	hasGenerations := func() bool { return c.HasGenerations != nil && c.HasGenerations() }
-	r, _ := c.refs.LoadOrStore(name, NewRef(handle, resolve, hasGenerations))
+	r, _ := c.refs.LoadOrStore(name, newRef(handle, resolve, hasGenerations))
 	return r.(*Ref), nil
 }
 

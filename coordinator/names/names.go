@@ -23,22 +23,29 @@ import (
 type Ref struct {
 	resolve        func(context.Context) (handle uint64, err error)
 	hasGenerations func() bool
+	origin         uint64 // the first contents under the name; 0 in a Cache, which follows any bucket
 	handle         atomic.Uint64
 	resolving      chan struct{} // 1 slot, so that callers share a lookup
 }
 
-// NewRef returns a Ref that starts with a handle. resolve looks the name up linearizably, and returns
-// kv.ErrNoSuchStore if there is nothing to follow. hasGenerations reports, without waiting, whether the cluster
-// is known to have kv.SwitchVersion.
-func NewRef(handle uint64, resolve func(context.Context) (uint64, error), hasGenerations func() bool) *Ref {
+// NewRef returns a Ref that follows only replacements. It does not lead to a bucket that has got the name after a
+// deletion or a rename. lookUp is like admin.Buckets.LookUp, and has returned handle and origin. hasGenerations
+// reports, without waiting, whether the cluster is known to have kv.SwitchVersion.
+func NewRef(handle, origin uint64, lookUp func(context.Context) (handle, origin uint64, err error), hasGenerations func() bool) *Ref {
+	r := newRef(handle, sameOrigin(origin, lookUp), hasGenerations)
+	r.origin = origin
+	return r
+}
+
+// newRef returns a Ref that starts with a handle. resolve looks the name up linearizably, and returns
+// kv.ErrNoSuchStore if there is nothing to follow.
+func newRef(handle uint64, resolve func(context.Context) (uint64, error), hasGenerations func() bool) *Ref {
 	r := &Ref{resolve: resolve, hasGenerations: hasGenerations, resolving: make(chan struct{}, 1)}
 	r.handle.Store(handle)
 	return r
 }
 
-// SameOrigin returns a resolve function for NewRef that follows only replacements. It does not lead to a
-// bucket that has got the name after a deletion or a rename. lookUp is like admin.Buckets.LookUp.
-func SameOrigin(origin uint64, lookUp func(context.Context) (handle, origin uint64, err error)) func(context.Context) (uint64, error) {
+func sameOrigin(origin uint64, lookUp func(context.Context) (handle, origin uint64, err error)) func(context.Context) (uint64, error) {
 	return func(ctx context.Context) (uint64, error) {
 		handle, found, err := lookUp(ctx)
 		if err == nil && found != origin {
@@ -47,6 +54,10 @@ func SameOrigin(origin uint64, lookUp func(context.Context) (handle, origin uint
 		return handle, err
 	}
 }
+
+// IsReplacement reports whether one of the Ref's handles has replaced other contents. The generation does not
+// tell, because a rename raises it too, and a restore renames its buckets.
+func (r *Ref) IsReplacement(handle uint64) bool { return bucketid.Stable(handle) != r.origin }
 
 // Handle returns the newest known handle. A plain one, from before an upgrade, would stay with its contents when
 // they are renamed, so it gets a generation as soon as the cluster allows that.

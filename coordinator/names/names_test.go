@@ -26,7 +26,7 @@ func resolvesTo(handle uint64, err error) func(context.Context) (uint64, error) 
 func TestDoRepeatsOnlyRefusedCallsWithoutEffect(t *testing.T) {
 	refused := func(outcomes ...kv.Outcome) error { return &kv.BatchError{Outcomes: outcomes, Err: kv.ErrNoSuchStore} }
 	lookUp := func(context.Context) (uint64, uint64, error) { return newHandle, 7, nil }
-	replaced := SameOrigin(7, lookUp)
+	replaced := sameOrigin(7, lookUp)
 	for name, c := range map[string]struct {
 		resolve     func(context.Context) (uint64, error)
 		first, want error // the call is repeated if want is nil
@@ -38,12 +38,12 @@ func TestDoRepeatsOnlyRefusedCallsWithoutEffect(t *testing.T) {
 		"another error":      {replaced, kv.ErrBusy, kv.ErrBusy},
 		"an old cursor":      {replaced, ErrReplaced, ErrReplaced},
 		"a deleted bucket":   {resolvesTo(0, kv.ErrNoSuchStore), refused(kv.OutcomeNotApplied, kv.OutcomeApplied), kv.ErrNoSuchStore},
-		"a recreated bucket": {SameOrigin(6, lookUp), kv.ErrNoSuchStore, kv.ErrNoSuchStore},
+		"a recreated bucket": {sameOrigin(6, lookUp), kv.ErrNoSuchStore, kv.ErrNoSuchStore},
 		"the same handle":    {resolvesTo(oldHandle, nil), kv.ErrNoSuchStore, kv.ErrNoSuchStore},
 		"a failed lookup":    {resolvesTo(0, kv.ErrUnavailable), refused(kv.OutcomeNotApplied, kv.OutcomeApplied), kv.ErrUnavailable},
 	} {
 		var used []uint64
-		err := NewRef(oldHandle, c.resolve, upgraded).Do(t.Context(), func(handle uint64) error {
+		err := newRef(oldHandle, c.resolve, upgraded).Do(t.Context(), func(handle uint64) error {
 			used = append(used, handle)
 			if len(used) == 1 {
 				return c.first
@@ -66,7 +66,7 @@ func TestDoRepeatsOnlyRefusedCallsWithoutEffect(t *testing.T) {
 func TestCallersShareALookup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lookups, answer := 0, make(chan struct{})
-		r := NewRef(oldHandle, func(context.Context) (uint64, error) {
+		r := newRef(oldHandle, func(context.Context) (uint64, error) {
 			lookups++
 			<-answer
 			return newHandle, nil
@@ -95,7 +95,7 @@ func TestCallersShareALookup(t *testing.T) {
 
 func TestPlainHandleGetsAGenerationAfterTheUpgrade(t *testing.T) {
 	hasGenerations := false
-	r := NewRef(7, resolvesTo(newHandle, nil), func() bool { return hasGenerations })
+	r := newRef(7, resolvesTo(newHandle, nil), func() bool { return hasGenerations })
 	before := r.Handle()
 	hasGenerations = true
 	if after := r.Handle(); before != 7 || after != oldHandle {

@@ -65,7 +65,7 @@ func (w *Watcher) matchToken(ctx context.Context, bucket uint64) error {
 			return err
 		case found: // the token may be newer than the handle
 			w.useNewestHandle()
-		case w.options.Ref != nil && bucketid.Generation(w.options.Bucket) > bucketid.FirstGeneration:
+		case w.options.Ref != nil && w.options.Ref.IsReplacement(w.options.Bucket):
 			// The catalogue does not list a name's earlier contents, but a reset is safe after any token.
 			w.replaced = true
 			return nil

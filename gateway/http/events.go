@@ -117,7 +117,7 @@ func (c *request) watchedName(ctx context.Context) (*names.Ref, error) {
 	if err != nil {
 		return nil, err
 	}
-	return names.NewRef(handle, names.SameOrigin(origin, lookUp), store.HasGenerations), nil
+	return names.NewRef(handle, origin, lookUp, store.HasGenerations), nil
 }
 
 // beginStream sends the header of a stream of server-sent events.
