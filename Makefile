@@ -25,14 +25,18 @@ help-all: ## list all targets: slow tests, releases, WebAssembly guests, benchma
 build: ## build bin/manykv
 	GOGC=400 go build -o bin/manykv ./cmd/manykv
 
-# Neither test nor test-slow repeats what test-wasm, test-clusters and sim run.
-GUEST_TESTS   := TestConformance|TestGoGuest|TestGoFunctions|TestGoWatcher|TestGoFiles|TestGuestbook
+# The following three targets leave out what test-wasm, test-clusters and sim run.
+GUEST_TESTS   := TestGoGuest|TestGoFunctions|TestGoWatcher|TestGoFiles|TestGuestbook
 CLUSTER_TESTS := TestKillAll|TestKillUnderLoad
 SIM_TESTS     := TestClustersOfEverySizeKeepTheirCopysets|TestMessagesOfABatch
 
 .PHONY: test
-test: ## run the product's tests, except slow scenarios (4 minutes, and 11 the first time)
-	@tools/scripts/test.sh quick '$(GUEST_TESTS)|$(CLUSTER_TESTS)'
+test: ## test the batch calls on real nodes, from Go and a guest and with killed nodes, and the core packages (a minute)
+	@tools/scripts/test.sh core '$(GUEST_TESTS)|$(CLUSTER_TESTS)'
+
+.PHONY: test-all
+test-all: ## test all packages, except slow scenarios; AFTER_TEST=1 leaves out what make test runs (4 minutes)
+	@tools/scripts/test.sh $(if $(AFTER_TEST),rest,all) '$(GUEST_TESTS)|$(CLUSTER_TESTS)'
 
 # A test builds this guest. It should find the compiled packages in the cache, since clusters are running by then.
 .PHONY: test-slow

@@ -50,7 +50,7 @@ func granted(b Bucket) Policy {
 }
 
 // backends returns the implementations of Bucket. With the race detector it omits the
-// cluster, which `make test-wasm` covers.
+// cluster, which `make test` covers.
 func backends(t testing.TB) map[string]func(name string) Bucket {
 	store := NewMemory(kv.Limits{})
 	all := map[string]func(name string) Bucket{"memory": func(name string) Bucket { return store.Bucket(name) }}

@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
 # Builds tests into bin/tests, and then runs them. The Makefile calls it, and sets the compiler's flags.
 #
-#   test.sh quick SKIP   runs the product's tests that don't call testkit.Slow
-#   test.sh slow SKIP    runs those that do, and all tests of our harnesses and tools
-#   test.sh compile      only builds both
+#   test.sh all SKIP     runs the product's tests that don't call testkit.Slow
+#   test.sh core SKIP    runs only those of the core packages
+#   test.sh rest SKIP    runs only those of the other packages
+#   test.sh slow SKIP    runs the tests that call testkit.Slow, and all tests of our harnesses and tools
+#   test.sh compile      only builds all of them
 #
 # SKIP names tests to leave out, as in 'TestA|TestB'.
 #
@@ -12,12 +14,15 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
-export mode=${1:?want quick, slow or compile} skip=${2:-} out=$PWD/bin/tests
+export mode=${1:?want all, core, rest, slow or compile} skip=${2:-} out=$PWD/bin/tests
 # This saves garbage collections and page faults in compilers, linkers and test nodes.
 export GOGC=400 GODEBUG=madvdontneed=0
 
 # The tests in these directories check our harnesses and tools, or simulate whole clusters.
 export harnesses='[.]/(jepsen/|tools/|cmd/jepsen|internal/(testkit|seededbug|freeport|netfault))'
+# These packages test the README's promises on real nodes, and the path of a batch. Compiling takes most of the time of a
+# first run, so the list is short.
+core='^[.]/(jepsen|client|wasi|coordinator|kv|sharding|raftlog)$'
 # These packages take the longest, or wait the most. They start first, so that the others fill the cores until the end.
 first=(./cluster ./cmd/manykv ./transport ./cmd/internal/recovery ./jepsen ./gateway/redis ./cmd/internal/backup ./client
 	./jepsen/nodesim)
@@ -28,7 +33,20 @@ export packages_at_once=4 tests_at_once=4
 # directory, so packages of the same name are in different groups.
 list_packages() {
 	go list -f '{{if or .TestGoFiles .XTestGoFiles}}.{{slice .ImportPath (len .Module.Path)}}{{end}}' "${first[@]}" ./... |
-		awk -F / '{ group = ++seen[$NF] } ENVIRON["mode"] != "quick" || $0 !~ ENVIRON["harnesses"] { print group, $0 }'
+		awk -F / '{ print ++seen[$NF], $0 }'
+}
+
+# Copies the lines of list_packages that a mode runs.
+select_packages() { # mode
+	local group directory
+	while read -r group directory; do
+		case $1 in
+		all) [[ ! $directory =~ $harnesses ]] || continue ;;
+		core) [[ $directory =~ $core ]] || continue ;;
+		rest) [[ ! $directory =~ $harnesses && ! $directory =~ $core ]] || continue ;;
+		esac
+		echo "$group $directory"
+	done
 }
 
 # Prints a package's tests that call testkit.Slow, as 'TestA|TestB'.
@@ -56,7 +74,7 @@ run_package() { # group directory
 	local program=$out/$1/${2##*/}.test slow selection
 	local log=${program%.test}.$mode.log
 	slow=$(slow_tests "$2")
-	if [[ $mode == quick ]]; then
+	if [[ $mode != slow ]]; then
 		selection=(-test.skip "^($skip)\$")
 	elif [[ $2 =~ $harnesses ]]; then
 		selection=(-test.run .)
@@ -95,7 +113,19 @@ show_progress() {
 	done
 }
 
-packages=$(list_packages)
+print_left_out() {
+	cat <<-END
+
+		These were the core packages. The following tests did not run:
+		  make test-all   adds the other $(select_packages rest <<<"$all_packages" | wc -l | tr -d ' ') packages: storage, cluster management, Redis, HTTP, commands and backups
+		  make test-slow  runs the slow scenarios
+		  make jepsen     injects network, disk and clock faults (Linux, as root)
+	END
+	[[ $packages == *./jepsen* ]] || echo "The tests of linearizable reads and exactly-once writes, which kill nodes, need Linux."
+}
+
+all_packages=$(list_packages)
+packages=$(select_packages "$mode" <<<"$all_packages")
 echo "compiling the test programs; the first time, their dependencies take a minute or two"
 mkdir -p "$out"
 touch "$out/compiling"
@@ -113,3 +143,4 @@ if ! xargs -n 2 -P "$packages_at_once" bash -euo pipefail -c 'run_package "$@"' 
 	exit 1
 fi
 echo "all passed in $SECONDS s"
+[[ $mode != core ]] || print_left_out
