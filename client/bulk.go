@@ -8,7 +8,7 @@ import (
 	"iter"
 	"math"
 
-	"github.com/manykv/manykv/internal/cut"
+	"github.com/manykv/manykv/internal/chunk"
 	"github.com/manykv/manykv/internal/resend"
 	"github.com/manykv/manykv/kv"
 )
@@ -112,5 +112,5 @@ func (c *Client) bulkLimits() kv.Limits {
 // batches yields the bounds of the batches for n items of the given sizes.
 func (c *Client) batches(n int, bytes func(i int) int) iter.Seq2[int, int] {
 	limits := c.cfg.Limits
-	return cut.Slice(n, limits.BatchKeys, min(limits.BatchBytes, bulkBatchBytes), func(i int) (int, int) { return 1, bytes(i) })
+	return chunk.Slice(n, limits.BatchKeys, min(limits.BatchBytes, bulkBatchBytes), func(i int) (int, int) { return 1, bytes(i) })
 }

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/internal/cause"
-	"github.com/manykv/manykv/internal/cut"
+	"github.com/manykv/manykv/internal/chunk"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/kv"
 )
@@ -278,7 +278,7 @@ func (w *Writer) send(b *writeQueue) {
 	var calls errgroup.Group
 	calls.SetLimit(writerCalls)
 	size := func(i int) (keys, bytes int) { return 1, len(pairs[i].Key) + len(pairs[i].Value) }
-	for from, to := range cut.Slice(len(pairs), maxKeys, maxBytes, size) {
+	for from, to := range chunk.Slice(len(pairs), maxKeys, maxBytes, size) {
 		some := pairs[from:to]
 		calls.Go(func() error {
 			err := sendBatch(w, some, (*Bucket).SetMany)

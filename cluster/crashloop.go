@@ -9,15 +9,15 @@ import (
 	"github.com/manykv/manykv/internal/wait"
 )
 
-// settleTime is how long a member must have run again before it gets new replicas. Most causes of a
+// restartGrace is how long a member must have run again before it gets new replicas. Most causes of a
 // crash strike again sooner.
-const settleTime = 10 * time.Second
+const restartGrace = 10 * time.Second
 
 // startRecord says how far the cluster can rely on a new process; see health.CrashProbation.
 type startRecord struct {
 	crashes       int // the processes just before this one that crashed soon after their start
 	probationEnds time.Time
-	settles       time.Time // zero for a node that was no member before
+	graceEnds     time.Time // zero for a node that was no member before
 }
 
 // status returns the fields of coordinator.NodeStatus with these names.
@@ -25,7 +25,7 @@ func (s *startRecord) status() (crashes int, justRestarted bool) {
 	if time.Now().Before(s.probationEnds) {
 		crashes = s.crashes
 	}
-	return crashes, time.Now().Before(s.settles)
+	return crashes, time.Now().Before(s.graceEnds)
 }
 
 // recordStart counts this process as crashed, until it has run for a while or is closed.
@@ -37,7 +37,7 @@ func (n *Node) recordStart() {
 	stableAfter := health.StableAfter(n.cfg.HealAfter)
 	n.lastStart = startRecord{crashes: crashes, probationEnds: time.Now().Add(health.CrashProbation(crashes, n.cfg.HealAfter))}
 	if n.dir.Founded() != nil {
-		n.lastStart.settles = time.Now().Add(min(timescale.Of(settleTime), stableAfter))
+		n.lastStart.graceEnds = time.Now().Add(min(timescale.Of(restartGrace), stableAfter))
 	}
 	n.background(func(ctx context.Context) {
 		wait.For(ctx, stableAfter)

@@ -383,7 +383,7 @@ func (x *diskSim) describe() string {
 		for i := range x.m.Groups {
 			if r := n.Replica(x.m.Groups[i].Shard); r != nil {
 				s := r.Status()
-				fmt.Fprintf(&text, "  shard %d: %s, applied %d, newcomer %t, snapshot too large %t\n", s.Shard, s.Role, s.Applied, !r.Can().Vote, r.SnapshotTooLarge())
+				fmt.Fprintf(&text, "  shard %d: %s, applied %d, joining %t, snapshot too large %t\n", s.Shard, s.Role, s.Applied, !r.Can().Vote, r.SnapshotTooLarge())
 			}
 		}
 	}

@@ -144,7 +144,7 @@ func (c *testCluster) asMapped(m *sharding.Map, g *sharding.Group) string {
 			continue
 		}
 		if r.Joining() {
-			return fmt.Sprintf("shard %d on %s is a newcomer", g.Shard, n.self.Name)
+			return fmt.Sprintf("shard %d on %s is joining", g.Shard, n.self.Name)
 		}
 		if others := r.Status().Nonvoters; len(others) > 0 || !slices.Equal(r.Voters(), want) {
 			return fmt.Sprintf("shard %d on %s: %v and without a vote %v, want %v", g.Shard, n.self.Name, r.Voters(), others, want)

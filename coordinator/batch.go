@@ -14,7 +14,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/admission"
 	"github.com/manykv/manykv/internal/cause"
-	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/internal/coalesce"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -113,7 +113,7 @@ type exchange struct {
 	epoch  uint64 // the epoch of the map that was used
 	splits bool   // that map has split shards
 	parts  []*part
-	caller *group.Caller // the same for all exchanges of the round
+	caller *coalesce.Caller // the same for all exchanges of the round
 
 	answer          *wire.Answer
 	err             error
@@ -187,7 +187,7 @@ func (b *batch) sendAll(ctx context.Context, t *route.Table, w work, exchanges [
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	late := time.Now().Add(limit - limit/slowShare)
-	caller := group.NewCaller(len(exchanges))
+	caller := coalesce.NewCaller(len(exchanges))
 	defer caller.Done()
 	var others sync.WaitGroup
 	for i, x := range exchanges {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/cause"
-	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/internal/coalesce"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -105,7 +105,7 @@ type request struct {
 	read  readRequest
 	write []writePart // by shard
 
-	caller   *group.Caller // nil if it shares only with calls for the same shards
+	caller   *coalesce.Caller // nil if it shares only with calls for the same shards
 	shards   shardSet
 	deadline time.Time
 	timeout  time.Duration // see latencies.timeout
@@ -121,7 +121,7 @@ type reply struct {
 }
 
 // requestGroup lets calls share requests. Reads and writes have one each, because they measure size differently.
-type requestGroup = group.Group[shareKey, request, reply]
+type requestGroup = coalesce.Group[shareKey, request, reply]
 
 func (c *Coordinator) initRequestGroup(g *requestGroup, full int) {
 	g.Run = c.sendTogether
@@ -129,7 +129,7 @@ func (c *Coordinator) initRequestGroup(g *requestGroup, full int) {
 	g.Full = full
 	g.MaxWait = shareKey.maxWait
 	g.Congested = func(key shareKey) bool { return key.shards == 0 && key.latencies.congested() }
-	g.Caller = func(r request) *group.Caller { return r.caller }
+	g.Caller = func(r request) *coalesce.Caller { return r.caller }
 }
 
 // prepareShare completes a call's key and request. It returns false if the call must be sent alone. anyShards lets it
@@ -160,9 +160,9 @@ func sendShared(ctx context.Context, g *requestGroup, key shareKey, r request, s
 	answer, err := g.Do(ctx, key, r, size)
 	switch {
 	case err == nil:
-	case errors.Is(err, group.ErrNotRun):
+	case errors.Is(err, coalesce.ErrNotRun):
 		err = fmt.Errorf("%w: %w", transport.ErrNotSent, cause.Of(ctx))
-	case errors.Is(err, group.ErrLeft):
+	case errors.Is(err, coalesce.ErrLeft):
 		err = fmt.Errorf("%w: %w", transport.ErrLost, cause.Of(ctx))
 	}
 	return answer, err

@@ -12,7 +12,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/cut"
+	"github.com/manykv/manykv/internal/chunk"
 	"github.com/manykv/manykv/internal/keyresult"
 	"github.com/manykv/manykv/internal/resend"
 	"github.com/manykv/manykv/kv"
@@ -91,7 +91,7 @@ func (r *resultWrite) send(ctx context.Context, w *writes, q wire.BatchRequest) 
 	return resend.Write{
 		Op:   q.Op.String(),
 		Size: q.Size(),
-		Batches: cut.Slice(q.Size(), maxResultKeys, math.MaxInt32, func(i int) (keys, bytes int) {
+		Batches: chunk.Slice(q.Size(), maxResultKeys, math.MaxInt32, func(i int) (keys, bytes int) {
 			if len(q.Changes) > 0 && !limits.PairFits(kv.Pair{Key: q.Changes[i].Key, Value: q.Changes[i].Value}) {
 				return largeSwapKeys, 0
 			}

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/cut"
-	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/internal/chunk"
+	"github.com/manykv/manykv/internal/coalesce"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -44,7 +44,7 @@ func (g *GatewayWriter) maxKeys(op wire.Op) int {
 }
 
 // divide divides a write of n keys by shard. Its keys keep their order.
-func (g *GatewayWriter) divide(ctx context.Context, key portionKey, whole portion, n int, keyAt func(int) string) []group.Part[portionKey, *portion] {
+func (g *GatewayWriter) divide(ctx context.Context, key portionKey, whole portion, n int, keyAt func(int) string) []coalesce.Part[portionKey, *portion] {
 	whole.deadline, _ = ctx.Deadline()
 	key.left = time.Until(whole.deadline).Round(time.Second)
 	m, positions := g.c.Map(), make([]int, n)
@@ -52,7 +52,7 @@ func (g *GatewayWriter) divide(ctx context.Context, key portionKey, whole portio
 		positions[i] = int(m.ShardOfKey(key.bucket, keyAt(i)))*n + i // sorts by shard, then by position
 	}
 	slices.Sort(positions)
-	parts := make([]group.Part[portionKey, *portion], 0, min(n, len(m.Groups)))
+	parts := make([]coalesce.Part[portionKey, *portion], 0, min(n, len(m.Groups)))
 	for len(positions) > 0 {
 		shard, size := positions[0]/n, 0
 		for ; size < min(len(positions), g.maxKeys(key.op)) && positions[size]/n == shard; size++ {
@@ -61,7 +61,7 @@ func (g *GatewayWriter) divide(ctx context.Context, key portionKey, whole portio
 		p := whole
 		p.positions, positions = positions[:size], positions[size:]
 		key.shard = sharding.Shard(shard)
-		parts = append(parts, group.Part[portionKey, *portion]{Key: key, In: &p})
+		parts = append(parts, coalesce.Part[portionKey, *portion]{Key: key, In: &p})
 	}
 	return parts
 }
@@ -73,7 +73,7 @@ func (g *GatewayWriter) writePortions(ctx context.Context, key portionKey, porti
 	defer cancel()
 	var calls [][]*portion
 	size := func(i int) (keys, bytes int) { return len(portions[i].positions), portions[i].bytes() }
-	for from, to := range cut.Slice(len(portions), g.maxKeys(key.op), g.c.cfg.Limits.BatchBytes, size) {
+	for from, to := range chunk.Slice(len(portions), g.maxKeys(key.op), g.c.cfg.Limits.BatchBytes, size) {
 		calls = append(calls, portions[from:to])
 	}
 	wait.EachLimited(len(calls), maxConcurrent, func(i int) { g.write(ctx, key, calls[i]) })
@@ -169,7 +169,7 @@ func (g *GatewayWriter) isolate(ctx context.Context, key portionKey, portions []
 }
 
 // setError returns the error of a set from the results of its portions.
-func setError(op wire.Op, pairs []kv.Pair, parts []group.Part[portionKey, *portion]) error {
+func setError(op wire.Op, pairs []kv.Pair, parts []coalesce.Part[portionKey, *portion]) error {
 	var outcomes []kv.Outcome
 	var cause error
 	for _, part := range parts {

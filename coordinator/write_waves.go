@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/internal/coalesce"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -34,7 +34,7 @@ const (
 type GatewayWriter struct {
 	*Sessions
 	c     *Coordinator
-	waves group.Waves[portionKey, *portion]
+	waves coalesce.Waves[portionKey, *portion]
 }
 
 // NewGatewayWriter returns a GatewayWriter that uses sessions of c.
@@ -71,8 +71,8 @@ func (g *GatewayWriter) SetManyFor(ctx context.Context, bucket uint64, pairs []k
 	if ttl != 0 {
 		key.op = wire.OpSetFor
 	}
-	var parts []group.Part[portionKey, *portion]
-	g.waves.Do(ctx, alone, func() []group.Part[portionKey, *portion] {
+	var parts []coalesce.Part[portionKey, *portion]
+	g.waves.Do(ctx, alone, func() []coalesce.Part[portionKey, *portion] {
 		parts = g.divide(ctx, key, portion{pairs: pairs}, len(pairs), func(i int) string { return pairs[i].Key })
 		return parts
 	})
@@ -104,7 +104,7 @@ func (g *GatewayWriter) IncrementEach(ctx context.Context, bucket uint64, each [
 	alone := func() {
 		wait.EachLimited(len(parts), maxConcurrent, func(i int) { g.write(ctx, parts[i].Key, []*portion{parts[i].In}) })
 	}
-	g.waves.Do(ctx, alone, func() []group.Part[portionKey, *portion] { return parts })
+	g.waves.Do(ctx, alone, func() []coalesce.Part[portionKey, *portion] { return parts })
 }
 
 func (g *GatewayWriter) incrementAlone(ctx context.Context, bucket uint64, n *Increment) {

@@ -102,7 +102,7 @@ func BenchmarkGet(b *testing.B) {
 }
 
 // BenchmarkSweep removes a million pairs that expire evenly within an hour, in steps of 50 ms. After a
-// split, the shards of the space pass each other's expiries.
+// split, the shards of the keyspace pass each other's expiries.
 func BenchmarkSweep(b *testing.B) {
 	const (
 		keys = 1_000_000

@@ -202,7 +202,7 @@ func (d *Data) readBuffer(a *area, scans []bucketScan) (buckets map[uint64]*buck
 	var scan *bucketScan // that of the last bucket, or nil
 	for _, table := range slices.Backward(tables[:]) {
 		for key, value := range table.All() {
-			bucket := spaceBucketOf(key).bucket
+			bucket := keyspaceBucketOf(key).bucket
 			if bucket != 0 && bucket != last {
 				last, scan = bucket, buckets[bucket]
 				buckets[bucket] = scan
@@ -219,12 +219,12 @@ func (d *Data) readBuffer(a *area, scans []bucketScan) (buckets map[uint64]*buck
 	return buckets
 }
 
-// listBuckets adds an entry to found for each bucket of an area's space.
+// listBuckets adds an entry to found for each bucket of an area's keyspace.
 func listBuckets(it *pebble.Iterator, a *area, found map[uint64]*bucketScan) {
-	first := pebblerow.AppendPrefix(nil, a.space, 1)
-	it.SetBounds(first, spaceRows(a.space).End)
+	first := pebblerow.AppendPrefix(nil, a.keyspace, 1)
+	it.SetBounds(first, keyspaceRows(a.keyspace).End)
 	for ok := it.First(); ok; {
-		at := spaceBucketOf(it.Key())
+		at := keyspaceBucketOf(it.Key())
 		found[at.bucket] = nil
 		ok = it.SeekGE(at.rows().End)
 	}

@@ -95,7 +95,7 @@ func (d *Data) sampleRows(b *rowBatch) {
 	var scanning bool
 	for i := range b.rows {
 		r := &b.rows[i]
-		id := spaceBucketOf(r.Key).bucket
+		id := keyspaceBucketOf(r.Key).bucket
 		if id == 0 || r.HeadOnly { // a new TTL does not change the size
 			continue
 		}
@@ -145,7 +145,7 @@ func (a *area) stratum(bucket, hash uint64) uint64 {
 
 // sampled returns what a sample needs to know of a pair's row. value is nil if the row is deleted.
 func (a *area) sampled(key, value []byte) sizesample.Pair {
-	bucket, hash := spaceBucketOf(key).bucket, binary.BigEndian.Uint64(key[bucketBytes:])
+	bucket, hash := keyspaceBucketOf(key).bucket, binary.BigEndian.Uint64(key[bucketBytes:])
 	rank := (hash - a.stratum(bucket, hash)) / (a.stratumSlots(bucket) * rankHashes)
 	if len(value) < versionBytes {
 		return sizesample.Deleted(rank)

@@ -43,7 +43,7 @@ const (
 
 // bufferLimits bounds the memory that moves and copies of all write buffers take.
 type bufferLimits struct {
-	draining     sync.Mutex          // held during a background move; taken before writeBuffer.turn
+	draining     sync.Mutex          // held during a background move; taken before writeBuffer.pebbleMu
 	largeBatches *semaphore.Weighted // the memory of large moves, from their start until they are flushed
 	largeMove    chan struct{}       // holds one token from the commit of a large move until it is flushed
 	bytes        atomic.Int64        // the memory of all rows, including those that are moving
@@ -65,7 +65,7 @@ func (l *bufferLimits) releaseCopy(bytes int) { l.copied.Add(-int64(bytes)) }
 
 // writeBuffer is the write buffer of one shard.
 type writeBuffer struct {
-	turn sync.Mutex // held while rows are moved, and while pairs or indexes are written to Pebble; taken before mu
+	pebbleMu sync.Mutex // held while rows are moved, and while pairs or indexes are written to Pebble; taken before mu
 
 	mu     sync.RWMutex    // guards the fields below
 	rows   *rowtable.Table // the newest rows, which the apply goroutine changes; nil if there are none
@@ -217,19 +217,19 @@ func (d *Data) putDirectly(b *rowBatch) error {
 // commitDirectly commits a batch that bypasses the write buffer, and rewrites the pairs that did not fit into it.
 func (d *Data) commitDirectly(b *rowBatch) error {
 	unfinished := d.rec.unfinished != ""
-	d.buffer.turn.Lock()
+	d.buffer.pebbleMu.Lock()
 	if unfinished {
 		d.buffer.mu.Lock() // so that no read of pairs waits for the steps while it holds mu (partRead.pin)
 		d.ingesting.Lock() // not deferred: readers must not see a part of the entry after a panic either
 		d.buffer.mu.Unlock()
 	}
 	err := errors.Join(d.commitIndexed(b), context.Cause(d.store.failed)) // see pebbleLog
-	d.buffer.turn.Unlock()
+	d.buffer.pebbleMu.Unlock()
 	if !unfinished {
 		return err
 	}
 	if err == nil {
-		err = d.store.finishEntry(d.shard, d.space(), &d.rec)
+		err = d.store.finishEntry(d.shard, d.keyspace(), &d.rec)
 	}
 	if err != nil {
 		err = d.broken(fmt.Errorf("%s: %w", d.describeEntry(), err)) // before readers continue

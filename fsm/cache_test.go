@@ -92,7 +92,7 @@ func TestOutdatedRowsAreNotCached(t *testing.T) {
 				t.Fatal(err)
 			}
 			meanwhile(s, d)
-			d.cacheRows([]valuecache.Item{cacheItem(at, old)}, &pairKeys{space: d.space()}, epoch, d.cached.Add)
+			d.cacheRows([]valuecache.Item{cacheItem(at, old)}, &pairKeys{keyspace: d.keyspace()}, epoch, d.cached.Add)
 			if got := look(t, d, 1, "k"); got[0] != "-" {
 				t.Errorf("read %s, want nothing", got[0])
 			}

@@ -81,8 +81,8 @@ func (s *Store) CheckTable(file uint64, pace func(bytes int64) error) (damage, e
 // that, because the caches may have good copies of corrupt blocks. Tables that are written meanwhile
 // are not checked. ctx or Close ends it.
 func (m *machine) Verify(ctx context.Context) error {
-	space := m.currentSpace()
-	tables, err := m.store.tablesIn(func(r region) bool { return r.touches(m.shard, space) })
+	keyspace := m.currentKeyspace()
+	tables, err := m.store.tablesIn(func(r region) bool { return r.touches(m.shard, keyspace) })
 	if err != nil {
 		return err
 	}

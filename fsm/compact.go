@@ -55,7 +55,7 @@ func (s *Store) describeActivity() compaction.Activity {
 		a.CachedBytes = s.values.Bytes()
 	}
 	for _, d := range s.intactData() {
-		a.DataSpaces = append(a.DataSpaces, d.currentSpace())
+		a.DataKeyspaces = append(a.DataKeyspaces, d.currentKeyspace())
 	}
 	return a
 }

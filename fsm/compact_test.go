@@ -79,7 +79,7 @@ func TestAStoreCompactsItsWayOut(t *testing.T) {
 	for name, compact := range map[string]func(*testing.T, *Store) error{
 		"everything": func(t *testing.T, s *Store) error { return s.CompactAll(t.Context()) },
 		"a range": func(t *testing.T, s *Store) error {
-			return s.compactions.Compact(t.Context(), pebble.KeyRange{Start: spaceRows(1).Start, End: spaceRows(shards).End})
+			return s.compactions.Compact(t.Context(), pebble.KeyRange{Start: keyspaceRows(1).Start, End: keyspaceRows(shards).End})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -233,7 +233,7 @@ func TestCompactingDoesNotWaitForeverForAScan(t *testing.T) {
 		if _, err := leading(t, s, 1).Scan(); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.compactions.Compact(t.Context(), spaceRows(1)); !errors.Is(err, ErrNoRoom) {
+		if err := s.compactions.Compact(t.Context(), keyspaceRows(1)); !errors.Is(err, ErrNoRoom) {
 			t.Errorf("got %v, want %v", err, ErrNoRoom)
 		}
 	})
@@ -255,7 +255,7 @@ func TestAFlushWaitsForTheSpaceOfAFailingCompaction(t *testing.T) {
 		if err := s.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		compacted, all := make(chan error), spaceRows(1)
+		compacted, all := make(chan error), keyspaceRows(1)
 		go func() { compacted <- s.db.Compact(t.Context(), all.Start, all.End, false) }()
 		synctest.Wait()
 		w.fill(1, "many", 192, 32<<10, 0)

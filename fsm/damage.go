@@ -15,8 +15,8 @@ import (
 // repaired (repairplan.go there).
 //
 // Pebble reports the table before the read returns, and the store records its range of keys as a
-// damaged region (regions.go). A shard is damaged if a region has its own rows, its space or its
-// indexes. Shards that share a space are damaged together, whatever their slots: a seek opens the
+// damaged region (regions.go). A shard is damaged if a region has its own rows, its keyspace or its
+// indexes. Shards that share a keyspace are damaged together, whatever their slots: a seek opens the
 // next table of each level, even if that has only a neighbour's pairs.
 //
 // A damaged machine applies and reads nothing, and stays so until it is revived (recheck.go) or
@@ -91,16 +91,16 @@ func (m *machine) Damage() error {
 	if known == nil {
 		return nil
 	}
-	if err := known.damage(m.shard, m.currentSpace()); err != nil {
+	if err := known.damage(m.shard, m.currentKeyspace()); err != nil {
 		return m.stop(err)
 	}
 	return nil
 }
 
-// currentSpace returns the space with the machine's pairs, or its shard if it has no area.
-func (m *machine) currentSpace() sharding.Shard {
+// currentKeyspace returns the keyspace with the machine's pairs, or its shard if it has no area.
+func (m *machine) currentKeyspace() sharding.Shard {
 	if a := m.area.Load(); a != nil {
-		return a.space
+		return a.keyspace
 	}
 	return m.shard
 }
@@ -147,14 +147,14 @@ func (s *Store) storedDamage(shard sharding.Shard) error {
 	if !s.HasDamage() {
 		return nil
 	}
-	space := s.storedSpace(shard) // first, because it may find damage
-	return s.regions.load().damage(shard, space)
+	keyspace := s.storedKeyspace(shard) // first, because it may find damage
+	return s.regions.load().damage(shard, keyspace)
 }
 
-// storedSpace returns the space that a shard's rows name, or the shard if they are in a damaged region.
-func (s *Store) storedSpace(shard sharding.Shard) sharding.Shard {
+// storedKeyspace returns the keyspace that a shard's rows name, or the shard if they are in a damaged region.
+func (s *Store) storedKeyspace(shard sharding.Shard) sharding.Shard {
 	if a, err := readArea(s.db, shard, &record{}); err == nil {
-		return a.space
+		return a.keyspace
 	}
 	return shard
 }

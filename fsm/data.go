@@ -21,7 +21,7 @@ import (
 // buckets it has dropped.
 type Data struct {
 	machine
-	unnamed  bool      // the row that names its space is not written yet; only the apply goroutine
+	unnamed  bool      // the row that names its keyspace is not written yet; only the apply goroutine
 	sessions *sessions // only the apply goroutine
 	buffer   writeBuffer
 	batch    rowBatch // only the apply goroutine
@@ -45,9 +45,9 @@ type Data struct {
 
 	orders     atomic.Pointer[orders]
 	nextOrders *orders           // like orders, but only for the apply goroutine: ahead while it fills a batch
-	indexes    map[uint64]*index // the index of each ordered bucket; buffer.turn guards it
-	indexWork  indexWork         // buffer.turn guards it
-	complete   sync.Map          // the indexMark of each bucket with a complete index, for Indexed, which must not wait for turn
+	indexes    map[uint64]*index // the index of each ordered bucket; buffer.pebbleMu guards it
+	indexWork  indexWork         // buffer.pebbleMu guards it
+	complete   sync.Map          // the indexMark of each bucket with a complete index, for Indexed, which must not wait for pebbleMu
 	unreviewed atomic.Bool       // BuildIndexes may have something to do
 
 	cached   *valuecache.Table // see cache.go
@@ -80,8 +80,8 @@ func (d *Data) load() error {
 		return err
 	}
 	d.unnamed = false
-	if rec.Index == 0 && a.space == d.shard { // others may have the space already
-		if err := d.findSpace(a); err != nil {
+	if rec.Index == 0 && a.keyspace == d.shard { // others may have the keyspace already
+		if err := d.findKeyspace(a); err != nil {
 			return err
 		}
 	}
@@ -119,7 +119,7 @@ func (d *Data) loadEmpty() {
 	d.nextDue = NoEnd
 	d.nextOrders = new(orders)
 	d.nextFences = &fences{}
-	d.publishLoaded(&area{space: unused, owned: allSlots}, nil, nil)
+	d.publishLoaded(&area{keyspace: unused, owned: allSlots}, nil, nil)
 }
 
 // publishLoaded shows readers a state that has just been loaded.
@@ -170,7 +170,7 @@ func (d *Data) finish(b *rowBatch) error {
 	d.rec.unfinished = encodeHeads(b.heads)
 	if d.unnamed {
 		d.unnamed = false
-		if err := b.Set(localKey(d.shard, localSpace), residence{space: d.space()}.append(nil), nil); err != nil {
+		if err := b.Set(localKey(d.shard, localKeyspace), residence{keyspace: d.keyspace()}.append(nil), nil); err != nil {
 			return err
 		}
 	}

@@ -70,7 +70,7 @@
 //	add-users                       64    17  pieces of 16 MiB           maxUserBytes in catalogue
 //
 // Three costs depend on a cluster's history instead. Each bucket that was ever deleted adds 8 bytes to a drop and
-// a row to a split. A sweep passes once over the due expiries of other shards in its space, without keeping them.
+// a row to a split. A sweep passes once over the due expiries of other shards in its keyspace, without keeping them.
 // The upgrade to format version 3 writes a row for each bucket.
 //
 // TouchedBytes, SweepRows and SessionBytes are for the leader, which proposes only what is within the bounds
@@ -110,7 +110,7 @@
 //
 //	Read.Get              read.go
 //	├ inMemory            read.go      looks in the value cache (cache.go), the write buffer and the key filter (keyfilter.go)
-//	├ pin                 readdisk.go  if keys are left: takes turns at the disk (diskturns.go), opens an iterator
+//	├ pin                 readdisk.go  if keys are left: acquires disk permits (diskpermits.go), opens an iterator
 //	└ fromPebble          readdisk.go  reads them, in parallel once it waits for the disk (readahead.go)
 //
 // Listings start in list.go, watches in watch.go, snapshots in snapshot.go, stage.go and restore.go.
@@ -151,15 +151,15 @@
 // them; closing the store ends those that are still open.
 //
 // Locks are taken in this order: lifecycle.gate, Store.relocating, view.mu or staging.mu, registry.mu,
-// bufferLimits.draining, writeBuffer.turn, bufferLimits.largeBatches and largeMove, writeBuffer.mu, the value
+// bufferLimits.draining, writeBuffer.pebbleMu, bufferLimits.largeBatches and largeMove, writeBuffer.mu, the value
 // cache's locks, Data.ingesting, copyBudget.rewriting, copyBudget.mu. Nobody waits for
-// readLimiter.turns with any of them except the gate.
+// readLimiter.permits with any of them except the gate.
 //
 // # Layout
 //
 // Integers are big endian.
 //
-//	pair      space u32 · bucket u64 · hash u64 · key  →  version u64 · value
+//	pair      keyspace u32 · bucket u64 · hash u64 · key  →  version u64 · value
 //	record    shard u32 · 0 u64 · 0 u8                 →  see record
 //	map       0 u32     · 0 u64 · 1 u8                 →  sharding.Map
 //	bucket    0 u32     · 0 u64 · 2 u8 · name          →  bucket id u64
@@ -185,13 +185,13 @@
 //	spilled   shard u32 · 0 u64 · 5 u8 · period u64 · client u64  →  the same, since format version 12
 //	piece     shard u32 · 0 u64 · 9 u8 · client u64 · call u64 · offset u64  →  bytes of a value
 //	dropped   shard u32 · 0 u64 · 10 u8 · bucket u64   →  nothing
-//	expiry    space u32 · 0 u64 · 11 u8 · due u64 · bucket u64 · key  →  expiry u64 (see expiry.go)
-//	space     shard u32 · 0 u64 · 0 u8 · 1 u8          →  space u32 · space to tidy u32 (see tidy.go)
+//	expiry    keyspace u32 · 0 u64 · 11 u8 · due u64 · bucket u64 · key  →  expiry u64 (see expiry.go)
+//	keyspace  shard u32 · 0 u64 · 0 u8 · 1 u8          →  keyspace u32 · keyspace to tidy u32 (see tidy.go)
 //	mark      shard u32 · 0 u64 · 0 u8 · 2 u8 · bucket u64  →  see indexMark
 //	index     2^31-1 u32 · shard u32 · bucket u64 · key    →  expiry u64, or nothing (see index.go)
 //
-// A space has the pairs and expiries of a shard, or of several that were split: each owns those of its
-// slots. A shard without a space row has the space with its own number. This row is only for this
+// A keyspace has the pairs and expiries of a shard, or of several that were split: each owns those of its
+// slots. A shard without a keyspace row has the keyspace with its own number. This row is only for this
 // store, and no stream has it. The same goes for marks and indexes.
 //
 // hash is sharding.Hash of bucket and key, so a bucket is listed in the order of its hashes.

@@ -47,13 +47,13 @@ func (d *Data) Drain() error {
 // drain moves everything that was applied before the call from the buffer to Pebble. A failure
 // stops the store, because the applied rows would never become durable.
 func (d *Data) drain() error {
-	d.buffer.turn.Lock()
-	defer d.buffer.turn.Unlock()
-	return d.drainInTurn()
+	d.buffer.pebbleMu.Lock()
+	defer d.buffer.pebbleMu.Unlock()
+	return d.drainLocked()
 }
 
-// drainInTurn is drain for a caller that holds turn.
-func (d *Data) drainInTurn() error {
+// drainLocked is drain for a caller that holds pebbleMu.
+func (d *Data) drainLocked() error {
 	w := &d.buffer
 	if err := context.Cause(d.store.failed); err != nil {
 		return err // the rows of the failed move are still in moving

@@ -60,7 +60,7 @@ func TestADropLeavesNoRows(t *testing.T) {
 				t.Fatal(err)
 			}
 			for bucket, want := range map[uint64]int{1: 1, 2: 0, 3: 1} {
-				if got := storedIn(t, s, spaceBucket{w.d.space(), bucket}.rows()); got != want {
+				if got := storedIn(t, s, keyspaceBucket{w.d.keyspace(), bucket}.rows()); got != want {
 					t.Errorf("bucket %d has %d rows, want %d", bucket, got, want)
 				}
 			}

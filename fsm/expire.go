@@ -97,7 +97,7 @@ func (d *Data) expire(b *rowBatch, e *Entry) (Result, error) {
 
 // expireRow deletes an expiry row. It removes the row's pair if that has expired, and files the row again if the pair still needs it.
 func (d *Data) expireRow(b *rowBatch, f *filedExpiry, start []byte, filed *ownRowReader) error {
-	at, row := d.pairKey(f.bucket, f.key), expiryKey(d.space(), f.due, f.bucket, f.key)
+	at, row := d.pairKey(f.bucket, f.key), expiryKey(d.keyspace(), f.due, f.bucket, f.key)
 	expiry, err := d.expiryOf(b, at, start)
 	if err != nil {
 		return err
@@ -125,7 +125,7 @@ func (d *Data) expireRow(b *rowBatch, f *filedExpiry, start []byte, filed *ownRo
 
 // expiryOf returns the expiry of a pair, even if that has passed; 0 if the pair is missing or has none.
 func (d *Data) expiryOf(b *rowBatch, at, start []byte) (uint64, error) {
-	if d.isDropped(spaceBucketOf(at).bucket) { // the value cache may still have its pairs
+	if d.isDropped(keyspaceBucketOf(at).bucket) { // the value cache may still have its pairs
 		return 0, nil
 	}
 	p, err := d.pairAfter(b, at, start, false)

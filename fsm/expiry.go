@@ -32,7 +32,7 @@ import (
 // From kv.ExpireVersion on, the leader finds the rows (sweeper.go) and names them in its command (expire.go). In
 // older formats, each replica searches for them (Data.sweep).
 //
-// The shards of a space share these rows, and each one skips those of other shards. It starts at the
+// The shards of a keyspace share these rows, and each one skips those of other shards. It starts at the
 // time up to which it has found none of its own left, so it passes the others' once. What a sweep removes
 // depends only on the shard's own rows, so it is the same on all replicas.
 
@@ -89,18 +89,18 @@ func (d *Data) fileExpiry(b *rowBatch, bucket uint64, key []byte, expiry, due ui
 	d.nextDue = min(d.nextDue, due)
 	b.firstDue, b.lastDue = min(cmp.Or(b.firstDue, NoEnd), due), max(b.lastDue, due)
 	op := b.SetDeferred(expiryKeyBytes+len(key), expiryBytes)
-	appendExpiryKey(op.Key[:0], d.space(), due, bucket, key)
+	appendExpiryKey(op.Key[:0], d.keyspace(), due, bucket, key)
 	binary.BigEndian.PutUint64(op.Value, expiry)
 	return b.finish(op, true)
 }
 
 // expiryKey returns the key of the row that stores the expiry of a pair.
-func expiryKey(space sharding.Shard, due, bucket uint64, key []byte) []byte {
-	return appendExpiryKey(make([]byte, 0, expiryKeyBytes+len(key)), space, due, bucket, key)
+func expiryKey(keyspace sharding.Shard, due, bucket uint64, key []byte) []byte {
+	return appendExpiryKey(make([]byte, 0, expiryKeyBytes+len(key)), keyspace, due, bucket, key)
 }
 
-func appendExpiryKey(dst []byte, space sharding.Shard, due, bucket uint64, key []byte) []byte {
-	dst = append(pebblerow.AppendPrefix(dst, space, 0), tagExpiry)
+func appendExpiryKey(dst []byte, keyspace sharding.Shard, due, bucket uint64, key []byte) []byte {
+	dst = append(pebblerow.AppendPrefix(dst, keyspace, 0), tagExpiry)
 	dst = binary.BigEndian.AppendUint64(dst, due)
 	dst = binary.BigEndian.AppendUint64(dst, bucket)
 	return append(dst, key...)
@@ -147,9 +147,9 @@ func (d *Data) sweep(b *rowBatch, e *Entry) (r Result, err error) {
 	return r, err
 }
 
-// expiries returns iterator bounds for the expiries in the area's space that are due at a time or later.
+// expiries returns iterator bounds for the expiries in the area's keyspace that are due at a time or later.
 func (a *area) expiries(due uint64) *pebble.IterOptions {
-	return &pebble.IterOptions{LowerBound: pebblerow.NumberedKey(a.space, tagExpiry, due), UpperBound: pebblerow.Successor(pebblerow.NumberedKey(a.space, tagExpiry))}
+	return &pebble.IterOptions{LowerBound: pebblerow.NumberedKey(a.keyspace, tagExpiry, due), UpperBound: pebblerow.Successor(pebblerow.NumberedKey(a.keyspace, tagExpiry))}
 }
 
 // filedExpiry is a row that stores the expiry of a pair.
@@ -199,7 +199,7 @@ func (d *Data) sweepRow(b *rowBatch, f *filedExpiry) error {
 	}
 }
 
-// ownDue returns when the next expiry of an area is due, from the iterator's position on. Shards of a space share
+// ownDue returns when the next expiry of an area is due, from the iterator's position on. Shards of a keyspace share
 // its expiries. After many of other shards, ownDue returns the time of the next one: a sweep then continues there.
 func ownDue(it *pebble.Iterator, a *area) (uint64, error) {
 	for foreign := 0; it.Valid(); it.Next() {
@@ -221,7 +221,7 @@ func firstDue(from pebble.Reader, a *area) (uint64, error) {
 	it.First()
 	due, err := ownDue(it, a)
 	if err := cmp.Or(err, it.Close()); err != nil { // includes the iterator's own error
-		return 0, fmt.Errorf("fsm: the expiries of space %d: %w", a.space, err)
+		return 0, fmt.Errorf("fsm: the expiries of keyspace %d: %w", a.keyspace, err)
 	}
 	return due, nil
 }

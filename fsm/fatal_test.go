@@ -191,14 +191,14 @@ func TestApplyErrorIsFatal(t *testing.T) {
 	}
 }
 
-// If a shard's space is unknown after a restore, readers must fail, and not report its pairs as missing.
-func TestUnreadableSpaceIsFatal(t *testing.T) {
+// If a shard's keyspace is unknown after a restore, readers must fail, and not report its pairs as missing.
+func TestUnreadableKeyspaceIsFatal(t *testing.T) {
 	s, err := Open(Config{Dir: testDir, FS: vfs.NewMem(), Fatal: func(error) {}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	d := leading(t, s, 1)
-	if err := errors.Join(d.Drain(), s.db.Set(localKey(1, localSpace), []byte("?"), pebble.NoSync)); err != nil {
+	if err := errors.Join(d.Drain(), s.db.Set(localKey(1, localKeyspace), []byte("?"), pebble.NoSync)); err != nil {
 		t.Fatal(err)
 	}
 	broken := d.locate()

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/fsm/internal/timestamp"
-	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/internal/coalesce"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -23,7 +23,7 @@ const allShards sharding.Shard = math.MaxUint32
 
 // flushState tracks the rows between Pebble's memtables and its tables.
 type flushState struct {
-	shared group.Group[struct{}, sharding.Shard, struct{}] // lets callers share a flush
+	shared coalesce.Group[struct{}, sharding.Shard, struct{}] // lets callers share a flush
 
 	committed atomic.Int64 // bytes of the batches that Pebble has taken
 	flushed   atomic.Int64 // about how many of them are in tables

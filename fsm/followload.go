@@ -54,14 +54,14 @@ func (s *Store) mergeLevels(ctx context.Context) error {
 	defer s.release()
 	ctx, cancel := s.untilClosed(ctx)
 	defer cancel()
-	_, err := s.compactions.Run(ctx, compaction.MergeLevels, s.flushSpaceOf)
+	_, err := s.compactions.Run(ctx, compaction.MergeLevels, s.flushKeyspaceOf)
 	return err
 }
 
-// flushSpaceOf flushes the shards in a job's space, which also frees their write buffers for the value cache.
-func (s *Store) flushSpaceOf(job *compaction.Job) error {
+// flushKeyspaceOf flushes the shards in a job's keyspace, which also frees their write buffers for the value cache.
+func (s *Store) flushKeyspaceOf(job *compaction.Job) error {
 	for _, d := range s.intactData() {
-		if d.currentSpace() != job.Space {
+		if d.currentKeyspace() != job.Keyspace {
 			continue
 		}
 		if err := s.sharedFlush(d.shard); err != nil {

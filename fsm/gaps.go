@@ -23,10 +23,10 @@ func gapBefore(key []byte) []byte {
 	shortest := rowBytes
 	switch {
 	case len(key) < rowBytes:
-	case spaceBucketOf(key).space == sharding.Meta:
-	case spaceBucketOf(key).space == indexSpace:
+	case keyspaceBucketOf(key).keyspace == sharding.Meta:
+	case keyspaceBucketOf(key).keyspace == indexKeyspace:
 		shortest = indexBytes
-	case spaceBucketOf(key).bucket != 0:
+	case keyspaceBucketOf(key).bucket != 0:
 		shortest = pairBytes
 	case key[bucketBytes] == tagExpiry:
 		shortest = expiryKeyBytes
@@ -40,8 +40,8 @@ func gapAfter(key []byte) []byte {
 	if len(gap) == len(key) {
 		return gap
 	}
-	if at := spaceBucketOf(key); at.space != indexSpace && at.bucket == 0 && key[bucketBytes] < tagExpiry {
-		return ownRows(at.space).End // before the expiries, which may be many
+	if at := keyspaceBucketOf(key); at.keyspace != indexKeyspace && at.bucket == 0 && key[bucketBytes] < tagExpiry {
+		return ownRows(at.keyspace).End // before the expiries, which may be many
 	}
 	return gapBefore(pebblerow.Successor(gap))
 }

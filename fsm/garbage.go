@@ -23,19 +23,19 @@ const (
 	maxListedBytes = 256 << 10
 )
 
-// spaceBucket is the pairs of a bucket in a space.
-type spaceBucket struct {
-	space  sharding.Shard
-	bucket uint64
+// keyspaceBucket is the pairs of a bucket in a keyspace.
+type keyspaceBucket struct {
+	keyspace sharding.Shard
+	bucket   uint64
 }
 
-// spaceBucketOf returns the place of a disk key.
-func spaceBucketOf(key []byte) spaceBucket {
-	return spaceBucket{sharding.Shard(binary.BigEndian.Uint32(key)), binary.BigEndian.Uint64(key[shardBytes:])}
+// keyspaceBucketOf returns the place of a disk key.
+func keyspaceBucketOf(key []byte) keyspaceBucket {
+	return keyspaceBucket{sharding.Shard(binary.BigEndian.Uint32(key)), binary.BigEndian.Uint64(key[shardBytes:])}
 }
 
-func (p spaceBucket) rows() pebble.KeyRange {
-	prefix := pebblerow.AppendPrefix(nil, p.space, p.bucket)
+func (p keyspaceBucket) rows() pebble.KeyRange {
+	prefix := pebblerow.AppendPrefix(nil, p.keyspace, p.bucket)
 	return pebble.KeyRange{Start: prefix, End: pebblerow.Successor(prefix)}
 }
 
@@ -68,11 +68,11 @@ func (s *Store) noteDeleted(keys [][]byte) {
 // noteEach notes so many bytes for each key, in its own bucket.
 func (s *Store) noteEach(keys [][]byte, bytes int) {
 	for len(keys) > 0 {
-		at, n := spaceBucketOf(keys[0]), 1
-		for n < len(keys) && spaceBucketOf(keys[n]) == at {
+		at, n := keyspaceBucketOf(keys[0]), 1
+		for n < len(keys) && keyspaceBucketOf(keys[n]) == at {
 			n++
 		}
-		s.compactions.Garbage.Add(at.space, at.bucket, int64(n*bytes))
+		s.compactions.Garbage.Add(at.keyspace, at.bucket, int64(n*bytes))
 		keys = keys[n:]
 	}
 }
@@ -80,12 +80,12 @@ func (s *Store) noteEach(keys [][]byte, bytes int) {
 // noteDeletedExpiries notes the size of expiry rows that the current batch deletes.
 func (d *Data) noteDeletedExpiries(bytes int) {
 	if bytes > 0 {
-		d.store.compactions.Garbage.Add(d.space(), 0, int64(bytes))
+		d.store.compactions.Garbage.Add(d.keyspace(), 0, int64(bytes))
 		d.buffer.hasDeletions.Store(true)
 	}
 }
 
-// noteDeletedRange notes a range of a space that is about to get a range deletion.
+// noteDeletedRange notes a range of a keyspace that is about to get a range deletion.
 func (s *Store) noteDeletedRange(start, end []byte) {
 	s.noteRange(start, end)
 	s.countRangeDeletion()
@@ -94,11 +94,11 @@ func (s *Store) noteDeletedRange(start, end []byte) {
 // noteRange notes the rows of a range as deleted, and returns their estimated size in tables.
 func (s *Store) noteRange(start, end []byte) (bytes uint64) {
 	bytes, _ = s.db.EstimateDiskUsage(start, end) // an error leaves 0
-	at := spaceBucketOf(start)
-	if at.bucket == 0 { // the range is a whole space
+	at := keyspaceBucketOf(start)
+	if at.bucket == 0 { // the range is a whole keyspace
 		at.bucket = compaction.AllBuckets
 	}
-	s.compactions.Garbage.Add(at.space, at.bucket, max(int64(bytes)-2*tableBlock, 0)) // even an empty range touches blocks
+	s.compactions.Garbage.Add(at.keyspace, at.bucket, max(int64(bytes)-2*tableBlock, 0)) // even an empty range touches blocks
 	return bytes
 }
 

@@ -23,7 +23,7 @@ const hashStride = 256
 // others wait. ctx or Close ends it.
 func (m *machine) Hash(ctx context.Context) (StateHash, error) { return m.hashScan(ctx, m.scan) }
 
-// hashScan waits for the store's turn, begins a scan with begin, and hashes it.
+// hashScan waits for the store's hashing permit, begins a scan with begin, and hashes it.
 func (m *machine) hashScan(ctx context.Context, begin func() (*rows, error)) (StateHash, error) {
 	select {
 	case m.store.hashing <- struct{}{}:

@@ -24,7 +24,7 @@ type scanRequest struct {
 	err    error
 }
 
-// HashAt is Hash for the state at an index, for which it waits up to timeout once it has the store's turn. If
+// HashAt is Hash for the state at an index, for which it waits up to timeout once it has the hashing permit. If
 // Raft has used that index for itself, it hashes the state after the next entry. A miss (ErrMissedIndex) reads no pairs.
 func (m *machine) HashAt(ctx context.Context, index uint64, timeout time.Duration) (StateHash, error) {
 	if m.Position().Index > index { // don't wait for another hash just to find that out
@@ -33,7 +33,7 @@ func (m *machine) HashAt(ctx context.Context, index uint64, timeout time.Duratio
 	return m.hashScan(ctx, func() (*rows, error) { return m.scanAt(ctx, index, timeout) })
 }
 
-// scanAt begins a scan at an index. The caller has the store's turn for hashing, and has acquired the store.
+// scanAt begins a scan at an index. The caller has the store's hashing permit, and has acquired the store.
 func (m *machine) scanAt(ctx context.Context, index uint64, timeout time.Duration) (*rows, error) {
 	q := &scanRequest{index: index, served: make(chan struct{}), err: ErrMissedIndex}
 	m.request.Store(q)

@@ -23,17 +23,17 @@ import (
 // as the mark says. Whatever replaces or removes the shard's rows also removes the marks, and after a split they
 // name the wrong slots. Readers then don't use the index until BuildIndexes has built it again.
 //
-// writeBuffer.turn is held from deriving index rows until they are committed.
+// writeBuffer.pebbleMu is held from deriving index rows until they are committed.
 
-// indexSpace is the prefix of all index rows. It is above the numbers of shards and below those of spaces.
-const indexSpace = firstSpace - 1
+// indexKeyspace is the prefix of all index rows. It is above the numbers of shards and below those of keyspaces.
+const indexKeyspace = firstKeyspace - 1
 
 // indexBytes is the size of what precedes the pair's key in the key of an index row.
 const indexBytes = shardBytes + bucketBytes
 
 // indexPrefix returns the common prefix of the rows of an index.
 func indexPrefix(shard sharding.Shard, bucket uint64) []byte {
-	return pebblerow.AppendPrefix(shardPrefix(indexSpace), shard, bucket)
+	return pebblerow.AppendPrefix(shardPrefix(indexKeyspace), shard, bucket)
 }
 
 // indexSpan returns the range of all indexes of a shard.
@@ -80,8 +80,8 @@ func newIndex(shard sharding.Shard, bucket uint64, m indexMark) *index {
 
 // loadIndexes reads the marks.
 func (d *Data) loadIndexes() error {
-	d.buffer.turn.Lock()
-	defer d.buffer.turn.Unlock()
+	d.buffer.pebbleMu.Lock()
+	defer d.buffer.pebbleMu.Unlock()
 	d.forgetIndexes()
 	err := pebblerow.Each(d.store.db, localKey(d.shard, localMark), func(name, row []byte) error {
 		bucket, err := decodeNumber(name, row)
@@ -101,7 +101,7 @@ func (d *Data) loadIndexes() error {
 	return nil
 }
 
-// forgetIndexes ends the maintenance of all indexes. The caller holds turn.
+// forgetIndexes ends the maintenance of all indexes. The caller holds pebbleMu.
 func (d *Data) forgetIndexes() {
 	d.indexes, d.indexWork = make(map[uint64]*index), indexWork{}
 	d.complete.Clear()
@@ -111,8 +111,8 @@ func (d *Data) forgetIndexes() {
 // must be marked as replacing or dropped, so that BuildIndexes leaves it alone.
 func (s *Store) removeIndexes(shard sharding.Shard) error {
 	if d := s.opened(shard); d != nil {
-		d.buffer.turn.Lock()
-		defer d.buffer.turn.Unlock()
+		d.buffer.pebbleMu.Lock()
+		defer d.buffer.pebbleMu.Unlock()
 		d.forgetIndexes()
 	}
 	marks := pebblerow.Span(localKey(shard, localMark))

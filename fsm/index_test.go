@@ -265,7 +265,7 @@ func (m *indexModel) finish() {
 			m.Fatal(err)
 		}
 	}
-	got = dumpShard(m, m.store, indexSpace)
+	got = dumpShard(m, m.store, indexKeyspace)
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {

@@ -76,7 +76,7 @@ type indexWork struct {
 	incomplete []uint64 // buckets whose index may have to be continued
 }
 
-// findIndexWork adds the buckets that have changed since the last step. The caller holds turn.
+// findIndexWork adds the buckets that have changed since the last step. The caller holds pebbleMu.
 func (d *Data) findIndexWork(all *orders, slots sharding.Range) {
 	w := &d.indexWork
 	switch {
@@ -98,8 +98,8 @@ func (d *Data) buildStep(onlyRemove bool) (worked bool, err error) {
 	if err := d.awaitRows(d.store.done); err != nil {
 		return false, err
 	}
-	d.buffer.turn.Lock()
-	defer d.buffer.turn.Unlock()
+	d.buffer.pebbleMu.Lock()
+	defer d.buffer.pebbleMu.Unlock()
 	if d.replacing.Load() || d.dropped.Load() {
 		return false, nil // load asks for another review
 	}
@@ -177,7 +177,7 @@ func (s *Store) deleteRows(b *pebble.Batch, bounds *pebble.IterOptions) error {
 
 // beginIndex begins an index from nothing, and returns how many pairs it added.
 func (d *Data) beginIndex(bucket uint64, a *area) (added int, err error) {
-	if err := d.drainInTurn(); err != nil { // a mark must not reach the disk before the shard's record
+	if err := d.drainLocked(); err != nil { // a mark must not reach the disk before the shard's record
 		return 0, err
 	}
 	if err := d.removeIndex(bucket); err != nil { // rows without a mark may be outdated

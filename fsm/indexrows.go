@@ -70,7 +70,7 @@ type indexOrder struct {
 }
 
 // derive adds the change of an index that a row needs, if any; value is nil if the row is deleted. The
-// caller holds turn.
+// caller holds pebbleMu.
 func (r *indexRows) derive(d *Data, at, value []byte) {
 	if bucket := binary.BigEndian.Uint64(at[shardBytes:]); bucket != r.bucket {
 		r.bucket, r.index = bucket, d.indexes[bucket]
@@ -162,7 +162,7 @@ func (r *indexRow) writeTo(b *pebble.Batch) error {
 }
 
 // writeIndexed adds the rows of a table to a batch, with their index rows. It returns the keys of the pairs
-// that they delete. The caller holds turn.
+// that they delete. The caller holds pebbleMu.
 func (d *Data) writeIndexed(t *rowtable.Table, b *pebble.Batch) (deleted [][]byte, err error) {
 	rows := indexRowLists.Get().(*indexRows)
 	defer indexRowLists.Put(rows)
@@ -178,7 +178,7 @@ func (d *Data) writeIndexed(t *rowtable.Table, b *pebble.Batch) (deleted [][]byt
 	return deleted, errors.Join(err, rows.writeTo(b))
 }
 
-// commitIndexed commits a batch that bypasses the write buffer, with its index rows. The caller holds turn.
+// commitIndexed commits a batch that bypasses the write buffer, with its index rows. The caller holds pebbleMu.
 func (d *Data) commitIndexed(b *rowBatch) error {
 	for i := range b.rows {
 		d.keyFilters.add(b.rows[i].Key, b.rows[i].Value)

@@ -12,8 +12,8 @@ import (
 //
 // A key that the filter lacks by mistake is a lost write. Three rules prevent that:
 //
-//   - Whoever writes pairs to Pebble holds the buffer's turn, and first adds them to the filter and to its successor.
-//   - A successor is installed under the turn before its scan begins, so the scan or the writer adds each pair.
+//   - Whoever writes pairs to Pebble holds the buffer's pebbleMu, and first adds them to the filter and to its successor.
+//   - A successor is installed under that lock before its scan begins, so the scan or the writer adds each pair.
 //   - Readers ask the filter under the buffer's lock, and not while the buffer is bypassed. That keeps an entry
 //     atomic, and covers a restore until it has discarded both filters.
 //
@@ -22,7 +22,7 @@ import (
 // reviewLookups is the number of futile lookups after which a shard asks TendCache whether it needs a new filter.
 const reviewLookups = 1024
 
-// keyFilters has the filters of a shard. Both pointers change only under the buffer's turn.
+// keyFilters has the filters of a shard. Both pointers change only under the buffer's pebbleMu.
 type keyFilters struct {
 	current atomic.Pointer[bloom.Filter] // nil if there is none
 	next    atomic.Pointer[bloom.Filter] // the successor that is being built, or nil
@@ -42,18 +42,18 @@ func (k *keyFilters) bytes() int64 {
 	return 0
 }
 
-// add adds the key of a row that is about to be written to Pebble. The caller holds the buffer's turn.
+// add adds the key of a row that is about to be written to Pebble. The caller holds the buffer's pebbleMu.
 func (k *keyFilters) add(key, value []byte) {
 	for _, f := range [...]*bloom.Filter{k.current.Load(), k.next.Load()} {
-		if f != nil && value != nil && spaceBucketOf(key).bucket != 0 {
+		if f != nil && value != nil && keyspaceBucketOf(key).bucket != 0 {
 			f.Add(binary.BigEndian.Uint64(key[bucketBytes:]))
 		}
 	}
 }
 
 func (d *Data) discardKeyFilters() {
-	d.buffer.turn.Lock()
-	defer d.buffer.turn.Unlock()
+	d.buffer.pebbleMu.Lock()
+	defer d.buffer.pebbleMu.Unlock()
 	d.keyFilters.current.Store(nil)
 	d.keyFilters.next.Store(nil)
 }

@@ -97,8 +97,8 @@ func (d *Data) keyFilterDue() (keys int64, due bool) {
 func (d *Data) beginKeyFilter(capacity, bytes int64) {
 	k, f := &d.keyFilters, bloom.New(bytes)
 	k.scanned, k.capacity = firstPlace, capacity
-	d.buffer.turn.Lock()
-	defer d.buffer.turn.Unlock()
+	d.buffer.pebbleMu.Lock()
+	defer d.buffer.pebbleMu.Unlock()
 	k.next.Store(f)
 }
 
@@ -126,8 +126,8 @@ func (d *Data) filterStep(maxBytes int) error {
 	}
 	k.futile.Store(0)
 	k.reviewed = 0
-	d.buffer.turn.Lock()
-	defer d.buffer.turn.Unlock()
+	d.buffer.pebbleMu.Lock()
+	defer d.buffer.pebbleMu.Unlock()
 	if k.next.CompareAndSwap(f, nil) && err == nil { // a restore may have discarded it
 		k.current.Store(f)
 	}
@@ -136,9 +136,9 @@ func (d *Data) filterStep(maxBytes int) error {
 
 // addKeys adds the keys of an area's pairs from a place on. It returns where to continue, or "" after the last pair.
 func addKeys(f *bloom.Filter, it *pebble.Iterator, a *area, from Place, maxBytes int) (Place, error) {
-	it.SetBounds(shardPrefix(a.space), spaceRows(a.space).End)
+	it.SetBounds(shardPrefix(a.keyspace), keyspaceRows(a.keyspace).End)
 	read := 0
-	for it.SeekGE(append(shardPrefix(a.space), from...)); a.skipForeign(it); it.Next() {
+	for it.SeekGE(append(shardPrefix(a.keyspace), from...)); a.skipForeign(it); it.Next() {
 		at := it.Key()
 		if len(at) < pairBytes {
 			return "", fmt.Errorf("key %x of a pair has %d bytes, want at least %d", at, len(at), pairBytes)

@@ -22,7 +22,7 @@ const (
 // for this store (see localKey). Package catalogue defines the other tags of shard 0.
 const tagRecord byte = 0
 
-// Tags of a data shard's rows, other than the record. Expiries are in its space, like its pairs;
+// Tags of a data shard's rows, other than the record. Expiries are in its keyspace, like its pairs;
 // the rows with smaller tags are its own.
 const (
 	tagFence   byte = 4
@@ -37,34 +37,34 @@ const (
 
 // Names of rows that are only for this store. No stream or hash has them.
 const (
-	localSpace = "\x01"
-	localMark  = "\x02" // and a bucket: see index.go
+	localKeyspace = "\x01"
+	localMark     = "\x02" // and a bucket: see index.go
 )
 
 // localKey returns the disk key of a row that is only for this store.
 func localKey(shard sharding.Shard, name string) []byte { return pebblerow.Key(shard, tagRecord, name) }
 
 // appendPairKey appends the disk key of a pair.
-func appendPairKey(dst []byte, space sharding.Shard, bucket, hash uint64, key string) []byte {
-	dst = pebblerow.AppendPrefix(dst, space, bucket)
+func appendPairKey(dst []byte, keyspace sharding.Shard, bucket, hash uint64, key string) []byte {
+	dst = pebblerow.AppendPrefix(dst, keyspace, bucket)
 	dst = binary.BigEndian.AppendUint64(dst, hash)
 	return append(dst, key...)
 }
 
-// pairKeys builds the disk keys of pairs in a space, in a buffer that each call overwrites.
+// pairKeys builds the disk keys of pairs in a keyspace, in a buffer that each call overwrites.
 type pairKeys struct {
-	space  sharding.Shard
-	buffer []byte
+	keyspace sharding.Shard
+	buffer   []byte
 }
 
 func (k *pairKeys) of(item valuecache.Item) []byte {
-	k.buffer = append(appendPairKey(k.buffer[:0], k.space, item.Bucket, sharding.Hash(item.Bucket, item.Key), ""), item.Key...)
+	k.buffer = append(appendPairKey(k.buffer[:0], k.keyspace, item.Bucket, sharding.Hash(item.Bucket, item.Key), ""), item.Key...)
 	return k.buffer
 }
 
 // putPairKey is appendPairKey for a buffer of exactly the right length.
-func putPairKey(dst []byte, space sharding.Shard, bucket, hash uint64, key []byte) {
-	binary.BigEndian.PutUint32(dst, uint32(space))
+func putPairKey(dst []byte, keyspace sharding.Shard, bucket, hash uint64, key []byte) {
+	binary.BigEndian.PutUint32(dst, uint32(keyspace))
 	binary.BigEndian.PutUint64(dst[4:], bucket)
 	binary.BigEndian.PutUint64(dst[bucketBytes:], hash)
 	copy(dst[pairBytes:], key)

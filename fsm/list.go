@@ -78,7 +78,7 @@ var errUnordered = fmt.Errorf("%w: the bucket is not ordered; only ordered bucke
 //
 // A page is read from one state of the shard, which is at or after the shard's position when List
 // was called, and at the shard's time of that call, as in Get. Different pages may come from
-// different states. ctx limits only the wait for a turn to read the disk.
+// different states. ctx limits only the wait for a permit to read the disk.
 func (d *Data) List(ctx context.Context, l *Listing) (found Page, err error) {
 	if err := d.store.acquire(); err != nil {
 		return Page{}, err
@@ -88,15 +88,15 @@ func (d *Data) List(ctx context.Context, l *Listing) (found Page, err error) {
 	if err := d.drain(); err != nil {
 		return Page{}, err
 	}
-	turns := d.store.readLimit.listTurns()
-	if err := d.awaitTurns(ctx, nil, d.store.readLimit.listings, turns); err != nil {
+	permits := d.store.readLimit.listPermits()
+	if err := d.awaitPermits(ctx, nil, d.store.readLimit.listings, permits); err != nil {
 		return Page{}, err
 	}
-	defer d.store.readLimit.listings.Release(turns)
-	if err := d.awaitTurns(ctx, nil, d.store.readLimit.turns, turns); err != nil {
+	defer d.store.readLimit.listings.Release(permits)
+	if err := d.awaitPermits(ctx, nil, d.store.readLimit.permits, permits); err != nil {
 		return Page{}, err
 	}
-	defer d.store.readLimit.turns.Release(turns)
+	defer d.store.readLimit.permits.Release(permits)
 	it, a, err := d.iterate(nil)
 	if err != nil {
 		return Page{}, err

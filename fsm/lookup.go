@@ -128,7 +128,7 @@ func (d *Data) currentRow(b *rowBatch, at []byte, needsValue bool) (row []byte, 
 
 // lookupPair is pebblerow.Lookup for a pair.
 func (s *Store) lookupPair(from pebble.Reader, at []byte, visit func(row []byte) error) error {
-	return pebblerow.Lookup(from, at, s.filters.credit(spaceBucketOf(at).bucket), visit)
+	return pebblerow.Lookup(from, at, s.filters.credit(keyspaceBucketOf(at).bucket), visit)
 }
 
 // filterUse decides which lookups read Bloom filters.

@@ -50,7 +50,7 @@ func TestLargeBlocksLimitReadsOfSmallRows(t *testing.T) {
 	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		disk := new(slowTables)
-		s, all, keys := coldShards(t, disk, 1, 1+4*minDiskTurns)
+		s, all, keys := coldShards(t, disk, 1, 1+4*minDiskPermits)
 		readAll := func(keys []string) int64 {
 			disk.peak.Store(0)
 			done := make(chan error)
@@ -65,12 +65,12 @@ func TestLargeBlocksLimitReadsOfSmallRows(t *testing.T) {
 			return disk.peak.Load()
 		}
 		apply(t, all[0], set(3, 2, "large", strings.Repeat("v", 8<<20)))
-		if got := readAll(keys[:2*minDiskTurns]); got != minReaders {
+		if got := readAll(keys[:2*minDiskPermits]); got != minReaders {
 			t.Errorf("%d reads at once after a large value, want %d", got, minReaders)
 		}
 		time.Sleep(largeBlockMemory)
-		if got := s.readLimit.seekTurns(); got != 1 {
-			t.Errorf("a read takes %d turns a minute later, want 1", got)
+		if got := s.readLimit.seekPermits(); got != 1 {
+			t.Errorf("a read takes %d permits a minute later, want 1", got)
 		}
 	})
 }

@@ -39,8 +39,8 @@ func TestManyTablesStayOpen(t *testing.T) {
 	cfg := Config{Dir: t.TempDir(), FS: unsyncedFS{vfs.Default}, CacheBytes: 1}
 	s, err := Open(cfg)
 	testkit.Must(t, err)
-	for space := range sharding.Shard(tables) { // a table ends with its space
-		testkit.Must(t, s.db.Set(append(spaceRows(space+1).Start, "a pair's key"...), nil, pebble.NoSync))
+	for keyspace := range sharding.Shard(tables) { // a table ends with its keyspace
+		testkit.Must(t, s.db.Set(append(keyspaceRows(keyspace+1).Start, "a pair's key"...), nil, pebble.NoSync))
 	}
 	testkit.Must(t, s.db.Flush())
 	closeStore(t, s)

@@ -14,8 +14,8 @@ import (
 // This file removes damaged shards without reading their rows; see damage.go. The regions stay on
 // record until the last step, so after a crash each shard is still damaged, or has no own rows.
 //
-// The row that names a shard's space may be unreadable, so its pairs are found as those that nobody
-// owns. Until then they do no harm: see findSpace and reserveSpaces.
+// The row that names a shard's keyspace may be unreadable, so its pairs are found as those that nobody
+// owns. Until then they do no harm: see findKeyspace and reserveKeyspaces.
 
 // removeDamaged is remove for a damaged shard. Its rows stay while another shard needs their region.
 func (s *Store) removeDamaged(shard sharding.Shard) error {
@@ -81,11 +81,11 @@ func unlessDamage(err error) error {
 func (s *Store) owners() ([]resident, error) {
 	all, err := s.residents()
 	for _, d := range s.machinesOfData() {
-		open := resident{shard: d.shard, residence: residence{space: d.space()}}
+		open := resident{shard: d.shard, residence: residence{keyspace: d.keyspace()}}
 		switch i := slices.IndexFunc(all, func(r resident) bool { return r.shard == d.shard }); {
 		case i < 0:
 			all = append(all, open)
-		case all[i].record == nil && open.space != unused:
+		case all[i].record == nil && open.keyspace != unused:
 			all[i] = open
 		}
 	}
@@ -122,46 +122,46 @@ func (s *Store) erase(shards []sharding.Shard, regions []region) error {
 	return s.sharedFlush(allShards)
 }
 
-// tidyAll removes the pairs that no shard owns from all spaces. The caller holds relocating.
+// tidyAll removes the pairs that no shard owns from all keyspaces. The caller holds relocating.
 func (s *Store) tidyAll() error {
-	spaces, err := s.storedSpaces()
+	keyspaces, err := s.storedKeyspaces()
 	if err != nil {
 		return err
 	}
-	// A new shard may take an empty space at any moment, so these are excluded before looking for owners.
-	spaces = slices.DeleteFunc(spaces, s.spaceIsEmpty)
+	// A new shard may take an empty keyspace at any moment, so these are excluded before looking for owners.
+	keyspaces = slices.DeleteFunc(keyspaces, s.keyspaceIsEmpty)
 	all, err := s.residents()
 	if err != nil {
 		return err
 	}
-	for _, space := range spaces {
-		if d := s.opened(space); d != nil && !d.dropped.Load() && d.space() == space && len(d.Children()) == 0 {
+	for _, keyspace := range keyspaces {
+		if d := s.opened(keyspace); d != nil && !d.dropped.Load() && d.keyspace() == keyspace && len(d.Children()) == 0 {
 			continue // it was never shared
 		}
-		if err := unlessDamage(s.tidy(space, all)); err != nil {
+		if err := unlessDamage(s.tidy(keyspace, all)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// storedSpaces returns the spaces in which tables begin or end, sorted.
-func (s *Store) storedSpaces() (spaces []sharding.Shard, err error) {
+// storedKeyspaces returns the keyspaces in which tables begin or end, sorted.
+func (s *Store) storedKeyspaces() (keyspaces []sharding.Shard, err error) {
 	levels, err := s.db.SSTables()
 	for _, t := range slices.Concat(levels...) {
 		for _, key := range [][]byte{t.Smallest.UserKey, t.Largest.UserKey} {
 			if len(key) > shardBytes {
-				spaces = append(spaces, sharding.Shard(binary.BigEndian.Uint32(key)))
+				keyspaces = append(keyspaces, sharding.Shard(binary.BigEndian.Uint32(key)))
 			}
 		}
 	}
-	slices.Sort(spaces)
-	return without(slices.Compact(spaces), []sharding.Shard{sharding.Meta, indexSpace}), err
+	slices.Sort(keyspaces)
+	return without(slices.Compact(keyspaces), []sharding.Shard{sharding.Meta, indexKeyspace}), err
 }
 
-// spaceIsEmpty reports whether a space certainly has no pairs and expiries.
-func (s *Store) spaceIsEmpty(space sharding.Shard) bool {
-	rows := spaceRows(space)
+// keyspaceIsEmpty reports whether a keyspace certainly has no pairs and expiries.
+func (s *Store) keyspaceIsEmpty(keyspace sharding.Shard) bool {
+	rows := keyspaceRows(keyspace)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: rows.Start, UpperBound: rows.End})
 	if err != nil {
 		return false
@@ -170,11 +170,11 @@ func (s *Store) spaceIsEmpty(space sharding.Shard) bool {
 	return it.Close() == nil && !some
 }
 
-// reserveSpaces keeps newSpace from choosing a space that has rows, but no known owner.
-func (s *Store) reserveSpaces() error {
-	spaces, err := s.storedSpaces()
-	if len(spaces) > 0 {
-		s.lastSpace.Store(max(s.lastSpace.Load(), uint32(spaces[len(spaces)-1])))
+// reserveKeyspaces keeps newKeyspace from choosing a keyspace that has rows, but no known owner.
+func (s *Store) reserveKeyspaces() error {
+	keyspaces, err := s.storedKeyspaces()
+	if len(keyspaces) > 0 {
+		s.lastKeyspace.Store(max(s.lastKeyspace.Load(), uint32(keyspaces[len(keyspaces)-1])))
 	}
 	return err
 }

@@ -73,13 +73,13 @@ func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
 			r.now = d.Time() // first: a later time could expire a pair that was extended meanwhile
 		}
 		switch err := r.inMemory(func() error { return r.visitOrPin(visit) }); {
-		case errors.Is(err, errNoTurn):
-			d.store.readLimit.turns.Release(r.turns)
-			r.turns = 0
-			if err := d.awaitTurns(ctx, r.queue(), d.store.readLimit.turns, r.wanted); err != nil {
+		case errors.Is(err, errNoPermit):
+			d.store.readLimit.permits.Release(r.permits)
+			r.permits = 0
+			if err := d.awaitPermits(ctx, r.queue(), d.store.readLimit.permits, r.wanted); err != nil {
 				return err
 			}
-			r.turns = r.wanted
+			r.permits = r.wanted
 		case err != nil || r.it == nil: // without an iterator, all keys were in memory and have been visited
 			return err
 		default:
@@ -102,15 +102,15 @@ type partRead struct {
 	keys    pairKeys
 
 	// These fields are set only if some keys are not in memory.
-	it     *pebblerow.Cursor // the state below the write buffer
-	epoch  uint64            // the write buffer's epoch when the iterator was opened
-	since  uint64            // the result of openreads.Tracker.Begin
-	count  int               // keys to visit: all, unless their values exceed MaxReadBytes
-	turns  int64             // turns that the read holds; see diskTurns
-	wanted int64             // turns to wait for
-	copies []byte            // memory for rows
-	items  []valuecache.Item
-	credit *pebblerow.FilterCredit
+	it      *pebblerow.Cursor // the state below the write buffer
+	epoch   uint64            // the write buffer's epoch when the iterator was opened
+	since   uint64            // the result of openreads.Tracker.Begin
+	count   int               // keys to visit: all, unless their values exceed MaxReadBytes
+	permits int64             // permits that the read holds; see diskPermits
+	wanted  int64             // permits to wait for
+	copies  []byte            // memory for rows
+	items   []valuecache.Item
+	credit  *pebblerow.FilterCredit
 
 	touched uint64 // receives what Touch reads, so that the compiler keeps the reads
 }
@@ -148,8 +148,8 @@ func (r *partRead) end() {
 		r.it.Close()
 		r.Data.store.reads.End(r.since)
 	}
-	if r.turns > 0 {
-		r.Data.store.readLimit.turns.Release(r.turns)
+	if r.permits > 0 {
+		r.Data.store.readLimit.permits.Release(r.permits)
 	}
 	if len(r.rows) > pooledKeys || cap(r.copies) > pooledBytes {
 		return
@@ -167,7 +167,7 @@ func (r *partRead) end() {
 
 // diskKey returns the disk key of the i-th key. It is valid until the next call.
 func (r *partRead) diskKey(i int) []byte {
-	r.keys.buffer = appendPairKey(r.keys.buffer[:0], r.keys.space, r.bucket, r.hashes[i], r.Keys[i])
+	r.keys.buffer = appendPairKey(r.keys.buffer[:0], r.keys.keyspace, r.bucket, r.hashes[i], r.Keys[i])
 	return r.keys.buffer
 }
 
@@ -178,7 +178,7 @@ func (r *partRead) inMemory(use func() error) error {
 	d.buffer.mu.RLock()
 	defer d.buffer.mu.RUnlock()
 	return d.cached.Read(r.bucket, r.Keys, r.rows, func() error {
-		r.unknown, r.keys.space = r.unknown[:0], d.space()
+		r.unknown, r.keys.keyspace = r.unknown[:0], d.keyspace()
 		for i, row := range r.rows {
 			if row == nil {
 				r.unknown = append(r.unknown, lookup{index: i})
@@ -283,7 +283,7 @@ func (d *Data) readable(bucket uint64) error {
 	return cmp.Or(d.Damage(), err)
 }
 
-// awaitRows waits as iterate does, for a caller that will then hold locks or turns which others need.
+// awaitRows waits as iterate does, for a caller that will then hold locks or permits which others need.
 // It returns the cause of ctx if that ends first.
 func (d *Data) awaitRows(ctx context.Context) error {
 	if d.ingesting.TryRLock() {

@@ -19,8 +19,8 @@ const (
 	// A Read reads ahead after minSlowSeeks keys for which it has waited for the disk, if they
 	// are at least one in slowShare. A single read may just have been interrupted.
 	minSlowSeeks, slowShare = 2, 16
-	// maxAheadTurns is how many turns a Read takes for reading ahead. It leaves at least half to other reads.
-	maxAheadTurns = minDiskTurns / 2
+	// maxAheadPermits is how many permits a Read takes for reading ahead. It leaves at least half to other reads.
+	maxAheadPermits = minDiskPermits / 2
 )
 
 // pace describes how the keys of a Read have come from Pebble so far.
@@ -68,7 +68,7 @@ func (r *partRead) appendUnknown(keys [][]byte) [][]byte {
 	return keys
 }
 
-// prefetch reads keys and discards the rows, in the caller's turn and in as many others as are free, up to a
+// prefetch reads keys and discards the rows, with the caller's permit and with as many others as are free, up to a
 // limit. It stops after as many bytes as a read returns. The caller meets any errors itself.
 func (s *Store) prefetch(keys [][]byte, credit *pebblerow.FilterCredit, helpers int) {
 	slices.SortFunc(keys, func(a, b []byte) int { return bytes.Compare(b, a) }) // see fromPebble
@@ -87,10 +87,10 @@ func (s *Store) prefetch(keys [][]byte, credit *pebblerow.FilterCredit, helpers 
 		}
 	}
 	var all sync.WaitGroup
-	started, turns := 0, s.readLimit.seekTurns()
-	for ; started < min(helpers, maxAheadTurns/int(turns)) && s.readLimit.turns.TryAcquire(turns); started++ {
+	started, permits := 0, s.readLimit.seekPermits()
+	for ; started < min(helpers, maxAheadPermits/int(permits)) && s.readLimit.permits.TryAcquire(permits); started++ {
 		all.Go(func() {
-			defer s.readLimit.turns.Release(turns)
+			defer s.readLimit.permits.Release(permits)
 			work()
 		})
 	}

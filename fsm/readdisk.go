@@ -21,16 +21,16 @@ func (r *partRead) pin() (a *area, err error) {
 		values += max(0, len(row)-versionBytes-expiryBytes)
 	}
 	d := r.Data
-	r.wanted = r.turnsWanted(bytes)
-	if !d.ingesting.TryRLock() { // waiting for a restore with turns would stop the reads of other shards
-		return nil, errNoTurn
+	r.wanted = r.permitsWanted(bytes)
+	if !d.ingesting.TryRLock() { // waiting for a restore with permits would stop the reads of other shards
+		return nil, errNoPermit
 	}
 	d.ingesting.RUnlock()
-	if r.turns == 0 || int64(bytes) > r.turns*turnBytes {
-		if r.wanted > r.turns && !d.store.readLimit.turns.TryAcquire(r.wanted-r.turns) {
-			return nil, errNoTurn
+	if r.permits == 0 || int64(bytes) > r.permits*permitBytes {
+		if r.wanted > r.permits && !d.store.readLimit.permits.TryAcquire(r.wanted-r.permits) {
+			return nil, errNoPermit
 		}
-		r.turns = max(r.turns, r.wanted)
+		r.permits = max(r.permits, r.wanted)
 	}
 	r.copies = slices.Grow(r.copies, bytes)
 	for i, row := range r.rows[:r.count] {
@@ -46,7 +46,7 @@ func (r *partRead) pin() (a *area, err error) {
 		return it, err
 	})
 	if err == nil {
-		r.keys.space, r.since = a.space, d.store.reads.Begin()
+		r.keys.keyspace, r.since = a.keyspace, d.store.reads.Begin()
 	}
 	return a, err
 }
@@ -67,14 +67,14 @@ func (r *partRead) copy(b []byte) []byte {
 }
 
 // fromPebble reads the unknown keys and visits all. It reads them sorted, so that the iterator opens
-// each table only once, as long as their copies fit into a turn. It reads the rest when it visits them.
+// each table only once, as long as their copies fit into one permit's memory. It reads the rest when it visits them.
 // The order is descending, because before a seek forwards Pebble tries a few steps, which often load
 // the next block in vain.
 func (r *partRead) fromPebble(q *Read, part int, visit Visit) error {
 	r.unknown = slices.DeleteFunc(r.unknown, func(l lookup) bool { return l.index >= r.count })
 	slices.SortFunc(r.unknown, func(a, b lookup) int { return cmp.Compare(r.hashes[b.index], r.hashes[a.index]) })
 	r.largeRow().decay()
-	limit := len(r.copies) + turnBytes
+	limit := len(r.copies) + permitBytes
 	for _, l := range r.unknown {
 		row, err := r.seek(q, part, l.index)
 		if err != nil {

@@ -89,7 +89,7 @@ func TestAReadWaitsForTheDiskInParallel(t *testing.T) {
 func TestReadsOfTheDiskAreBounded(t *testing.T) {
 	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
-		const readers, each = 2 * minDiskTurns, 5
+		const readers, each = 2 * minDiskPermits, 5
 		disk := new(slowTables)
 		_, all, keys := coldShards(t, disk, 1, 1+readers*each+1)
 		d := all[0]
@@ -110,22 +110,22 @@ func TestReadsOfTheDiskAreBounded(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Microsecond)
 		defer cancel()
 		if err := (&Read{Bucket: 1, Parts: []Part{{d, keys[:1]}}}).Get(ctx, 0, ignore); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a read that cannot wait for its turn: %v", err)
+			t.Errorf("a read that cannot wait for its permit: %v", err)
 		}
 		reading.Wait()
-		if disk.peak.Load() != minDiskTurns {
-			t.Errorf("%d reads at once, want %d", disk.peak.Load(), minDiskTurns)
+		if disk.peak.Load() != minDiskPermits {
+			t.Errorf("%d reads at once, want %d", disk.peak.Load(), minDiskPermits)
 		}
 	})
 }
 
-func TestDiskTurnsFollowTheMachine(t *testing.T) {
+func TestDiskPermitsFollowTheMachine(t *testing.T) {
 	for _, c := range []struct {
 		processors int
 		gib, want  int64
 	}{{2, 256, 64}, {32, 0, 64}, {32, 2, 64}, {32, 8, 256}, {32, 256, 512}, {192, 1024, 1024}} {
-		if got := (Config{Memory: c.gib << 30}).withDefaults().diskTurns(c.processors); got != c.want {
-			t.Errorf("%d processors and %d GiB: got %d turns, want %d", c.processors, c.gib, got, c.want)
+		if got := (Config{Memory: c.gib << 30}).withDefaults().diskPermits(c.processors); got != c.want {
+			t.Errorf("%d processors and %d GiB: got %d permits, want %d", c.processors, c.gib, got, c.want)
 		}
 	}
 }
@@ -151,10 +151,10 @@ func TestALargeNodeReadsMoreAtOnce(t *testing.T) {
 	})
 }
 
-func TestListingsLeaveTurnsToReads(t *testing.T) {
+func TestListingsLeavePermitsToReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, all, keys := coldShards(t, new(slowTables), 1, 20)
-		s.readLimit.largeBlock.note(minDiskTurns * turnBytes) // a listing takes as many turns as it may
+		s.readLimit.largeBlock.note(minDiskPermits * permitBytes) // a listing takes as many permits as it may
 		count := &Listing{Bucket: 1, Count: true}
 		var listing sync.WaitGroup
 		defer listing.Wait()
@@ -168,7 +168,7 @@ func TestListingsLeaveTurnsToReads(t *testing.T) {
 			t.Errorf("a read beside two listings: %v", err)
 		}
 		if _, err := all[0].List(ctx, count); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a listing that cannot wait for its turn: %v", err)
+			t.Errorf("a listing that cannot wait for its permit: %v", err)
 		}
 	})
 }
@@ -182,7 +182,7 @@ func TestLargeReadsDoNotStarveOthers(t *testing.T) {
 			s := openOn(t, vfs.NewMem())
 			defer closeStore(t, s)
 			d := leading(t, s, 1)
-			s.readLimit.largeRows[1].note(minDiskTurns * turnBytes)
+			s.readLimit.largeRows[1].note(minDiskPermits * permitBytes)
 			var large sync.WaitGroup
 			defer large.Wait()
 			for range 100 {
@@ -234,11 +234,11 @@ func TestAReadCopiesNotMuch(t *testing.T) {
 	}
 }
 
-func TestCloseEndsReadsThatWaitForATurn(t *testing.T) {
+func TestCloseEndsReadsThatWaitForAPermit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openOn(t, vfs.NewMem())
 		d := leading(t, s, 1)
-		s.readLimit.turns.TryAcquire(minDiskTurns)
+		s.readLimit.permits.TryAcquire(minDiskPermits)
 		failed := make(chan error)
 		go func() {
 			failed <- (&Read{Bucket: 1, Parts: []Part{{d, []string{"missing"}}}}).Get(t.Context(), 0, ignore)

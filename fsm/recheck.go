@@ -61,8 +61,8 @@ func (s *Store) regionsOf(shard sharding.Shard) ([]region, error) {
 		return nil, err
 	}
 	defer s.release()
-	space := s.storedSpace(shard)
-	others := func(r region) bool { return !r.touches(shard, space) }
+	keyspace := s.storedKeyspace(shard)
+	others := func(r region) bool { return !r.touches(shard, keyspace) }
 	return slices.DeleteFunc(slices.Clone(s.regions.load().regions), others), nil
 }
 

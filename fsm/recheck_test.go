@@ -27,7 +27,7 @@ func failingReads(fs vfs.FS, failing *atomic.Bool) vfs.FS {
 	}))
 }
 
-// revive makes all shards serve again, and checks their data. A shard's space is known only once its
+// revive makes all shards serve again, and checks their data. A shard's keyspace is known only once its
 // own rows are readable, so that may take two rounds.
 func (r *rotting) revive(t *testing.T, s *Store) {
 	t.Helper()
@@ -117,8 +117,8 @@ func TestATableThatIsGoneDamagesNothing(t *testing.T) {
 	r.revive(t, s)
 }
 
-// A copy is staged while its shard still shares a space. That space may have a new owner by the time of the restore.
-func TestARestoreAfterDropStateSparesTheFormerSpace(t *testing.T) {
+// A copy is staged while its shard still shares a keyspace. That keyspace may have a new owner by the time of the restore.
+func TestARestoreAfterDropStateSparesTheFormerKeyspace(t *testing.T) {
 	r := newRotting(t)
 	s := openWith(t, r.fs, Config{ValueCacheBytes: 1})
 	defer closeStore(t, s)

@@ -100,7 +100,7 @@ func TestDeletedDataFreesItsSpace(t *testing.T) {
 			w := &shardWriter{t: t, d: leading(t, s, 1)}
 			keys := w.fill(1, "k", kept>>10, 1<<10, 0)
 			remove := write(w)
-			if err := errors.Join(s.Flush(), s.compactions.Compact(t.Context(), spaceRows(1))); err != nil {
+			if err := errors.Join(s.Flush(), s.compactions.Compact(t.Context(), keyspaceRows(1))); err != nil {
 				t.Fatal(err)
 			}
 			if freed, err := s.Reclaim(t.Context()); freed != 0 || err != nil {
@@ -134,7 +134,7 @@ func TestAFewDeletionsAreNotWorthACompaction(t *testing.T) {
 	defer closeStore(t, s)
 	w := &shardWriter{t: t, d: leading(t, s, 1)}
 	keys := w.fill(1, "k", 2000, 8<<10, 0)
-	if err := errors.Join(s.Flush(), s.compactions.Compact(t.Context(), spaceRows(1))); err != nil {
+	if err := errors.Join(s.Flush(), s.compactions.Compact(t.Context(), keyspaceRows(1))); err != nil {
 		t.Fatal(err)
 	}
 	w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys[:64]))
@@ -165,11 +165,11 @@ func TestACompactionWithoutRoomIsNotFatal(t *testing.T) {
 			t.Fatalf("a flush must continue: %v", err)
 		}
 	}
-	if err := s.compactions.Compact(t.Context(), spaceRows(1)); !errors.Is(err, ErrNoRoom) {
+	if err := s.compactions.Compact(t.Context(), keyspaceRows(1)); !errors.Is(err, ErrNoRoom) {
 		t.Errorf("a compaction without room: %v", err)
 	}
 	full.Store(false)
-	if err := errors.Join(s.compactions.Compact(t.Context(), spaceRows(1)), s.Flush()); err != nil {
+	if err := errors.Join(s.compactions.Compact(t.Context(), keyspaceRows(1)), s.Flush()); err != nil {
 		t.Errorf("a compaction with room: %v", err)
 	}
 }
@@ -207,7 +207,7 @@ func TestReclaimWaitsForScansOnALowDisk(t *testing.T) {
 		defer closeStore(t, s)
 		w := &shardWriter{t: t, d: leading(t, s, 1)}
 		keys := w.fill(1, "k", 128, 8<<10, 0)
-		if err := errors.Join(s.Flush(), s.compactions.Compact(t.Context(), spaceRows(1))); err != nil {
+		if err := errors.Join(s.Flush(), s.compactions.Compact(t.Context(), keyspaceRows(1))); err != nil {
 			t.Fatal(err)
 		}
 		scan, err := w.d.Scan()
@@ -239,7 +239,7 @@ func TestAFullDiskStillRemovesIndexes(t *testing.T) {
 		run1(t, d, set(0, 1, hex.EncodeToString(key), "").Command)
 	}
 	buildAll(t, s)
-	if err := errors.Join(s.Flush(), s.compactions.Compact(t.Context(), spaceRows(indexSpace))); err != nil {
+	if err := errors.Join(s.Flush(), s.compactions.Compact(t.Context(), keyspaceRows(indexKeyspace))); err != nil {
 		t.Fatal(err)
 	}
 	before := tableBytesOf(s)

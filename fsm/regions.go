@@ -32,7 +32,7 @@ type region struct {
 // tablePrefix returns the prefix that a key shares with all others in its table.
 func tablePrefix(key []byte) []byte {
 	n := shardBytes
-	if bytes.HasPrefix(key, shardPrefix(indexSpace)) {
+	if bytes.HasPrefix(key, shardPrefix(indexKeyspace)) {
 		n += shardBytes
 	}
 	return key[:min(n, len(key))]
@@ -53,17 +53,17 @@ func (r region) equal(other region) bool {
 	return bytes.Equal(r.Start, other.Start) && bytes.Equal(r.End, other.End)
 }
 
-func (r region) touches(shard, space sharding.Shard) bool {
-	return r.overlaps(shardSpan(shard)) || r.overlaps(shardSpan(space)) || r.overlaps(indexSpan(shard))
+func (r region) touches(shard, keyspace sharding.Shard) bool {
+	return r.overlaps(shardSpan(shard)) || r.overlaps(shardSpan(keyspace)) || r.overlaps(indexSpan(shard))
 }
 
-// shardsAmong returns those of the owners that may have rows in the region. An unknown space is
-// that of an ancestor, which has a lower number, or one that newSpace has chosen.
+// shardsAmong returns those of the owners that may have rows in the region. An unknown keyspace is
+// that of an ancestor, which has a lower number, or one that newKeyspace has chosen.
 func (r region) shardsAmong(owners []resident) (shards []sharding.Shard) {
-	chosen := pebble.KeyRange{Start: shardPrefix(firstSpace), End: shardPrefix(unused)}
+	chosen := pebble.KeyRange{Start: shardPrefix(firstKeyspace), End: shardPrefix(unused)}
 	for _, o := range owners {
 		inherited := pebble.KeyRange{Start: shardPrefix(1), End: shardPrefix(o.shard + 1)}
-		if r.touches(o.shard, o.space) || o.spaceUnknown() && (r.overlaps(inherited) || r.overlaps(chosen)) {
+		if r.touches(o.shard, o.keyspace) || o.keyspaceUnknown() && (r.overlaps(inherited) || r.overlaps(chosen)) {
 			shards = append(shards, o.shard)
 		}
 	}
@@ -78,10 +78,10 @@ type knownDamage struct {
 	dropped []sharding.Shard
 }
 
-// damage returns ErrDamaged if a shard with its pairs in a space is damaged.
-func (k knownDamage) damage(shard, space sharding.Shard) error {
+// damage returns ErrDamaged if a shard with its pairs in a keyspace is damaged.
+func (k knownDamage) damage(shard, keyspace sharding.Shard) error {
 	for _, r := range k.regions {
-		if r.touches(shard, space) {
+		if r.touches(shard, keyspace) {
 			return damageError(r.Cause)
 		}
 	}

@@ -64,9 +64,9 @@ func (s *Store) restore(shard sharding.Shard) error {
 	rows := ownRows(shard)
 	own := slices.IndexFunc(all, func(r resident) bool { return r.shard == shard })
 	switch {
-	case st.space == shard && alone(all, shard):
+	case st.keyspace == shard && alone(all, shard):
 		rows = shardSpan(shard)
-	case st.space == shard || own >= 0 && all[own].space != st.left: // the shard has split, or begun, since it was staged
+	case st.keyspace == shard || own >= 0 && all[own].keyspace != st.left: // the shard has split, or begun, since it was staged
 		if err := st.move(all); err != nil {
 			return err
 		}
@@ -82,7 +82,7 @@ func (s *Store) restore(shard sharding.Shard) error {
 	if err := s.reload(shard); err != nil {
 		return err
 	}
-	if own < 0 && st.left != 0 { // DropState has tidied that space, and another shard may have taken it since
+	if own < 0 && st.left != 0 { // DropState has tidied that keyspace, and another shard may have taken it since
 		err = s.recordTidied(shard, st.residence)
 	} else {
 		err = s.leave(shard, st.residence, others)
@@ -240,9 +240,9 @@ func (s *Store) remove(shard sharding.Shard) error {
 	if err := s.removeIndexes(shard); err != nil {
 		return err
 	}
-	r := residence{space: shard, left: all[i].space}
+	r := residence{keyspace: shard, left: all[i].keyspace}
 	b, rows := s.db.NewBatch(), ownRows(shard)
-	err = errors.Join(b.DeleteRange(rows.Start, rows.End, nil), b.Set(localKey(shard, localSpace), r.append(nil), nil), s.commitTo(b))
+	err = errors.Join(b.DeleteRange(rows.Start, rows.End, nil), b.Set(localKey(shard, localKeyspace), r.append(nil), nil), s.commitTo(b))
 	if err != nil {
 		return err
 	}

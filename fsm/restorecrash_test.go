@@ -137,7 +137,7 @@ func newCrashStates(t *testing.T, shares bool) crashStates {
 	return c
 }
 
-// neighbourFrom is the first slot of the other shard if it shares the space of shard 1. neighbourKey is in it.
+// neighbourFrom is the first slot of the other shard if it shares the keyspace of shard 1. neighbourKey is in it.
 const (
 	neighbourFrom = sharding.Slots - 100
 	neighbourKey  = "k54"
@@ -161,7 +161,7 @@ type crashCase struct{ memtable, shares bool }
 var crashCases = []crashCase{{false, false}, {true, false}, {false, true}, {true, true}}
 
 func (c crashCase) String() string {
-	return fmt.Sprintf("rows in memory %v, in a shared space %v", c.memtable, c.shares)
+	return fmt.Sprintf("rows in memory %v, in a shared keyspace %v", c.memtable, c.shares)
 }
 
 // checkNeighbour checks that the other shard has what was flushed, and that no rows are left over.
@@ -284,7 +284,7 @@ func TestCrashWhileDropping(t *testing.T) {
 const (
 	crashDirEnv = "FSM_CRASH_DIR"
 	crashDoEnv  = "FSM_CRASH_DO"
-	crashShares = " beside another shard" // two shards share the space
+	crashShares = " beside another shard" // two shards share the keyspace
 )
 
 // TestCrashPointChild is the process that dies at a crash point; it does nothing

@@ -60,7 +60,7 @@ type savedStaging struct {
 	bytes  int64 // the size of the tables
 }
 
-// append encodes it:  checkpoint · space u32 · left u32 · prefix u32 · tables u32 · bytes u64 · crc u32
+// append encodes it:  checkpoint · keyspace u32 · left u32 · prefix u32 · tables u32 · bytes u64 · crc u32
 func (s *savedStaging) append(dst []byte) []byte {
 	dst = s.residence.append(s.Append(dst))
 	dst = binary.BigEndian.AppendUint32(dst, uint32(s.prefix))
@@ -244,7 +244,7 @@ func (s *Store) loadStaging(name string) error {
 	if err := st.locked(st.interrupt); err != nil {
 		return err
 	}
-	s.lastSpace.Store(max(s.lastSpace.Load(), uint32(saved.space))) // no other shard may get that space
+	s.lastKeyspace.Store(max(s.lastKeyspace.Load(), uint32(saved.keyspace))) // no other shard may get that keyspace
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stagings[st.shard] = st

@@ -50,7 +50,7 @@ func (s *Store) rewritePair(b *rowBatch, at []byte, stamp, expiry uint64, value 
 
 // encodeHeads encodes new heads for a record, in the order of their keys:
 //
-//	n × (disk key without the space string · head string)
+//	n × (disk key without the keyspace string · head string)
 func encodeHeads(heads map[string][]byte) string {
 	if len(heads) == 0 {
 		return ""
@@ -90,7 +90,7 @@ func (s *Store) finishStoredEntry(shard sharding.Shard) error {
 	s.cfg.Logger.Info("finishing an entry that was interrupted", "shard", shard, "index", rec.Index)
 	a, err := readArea(s.db, shard, &rec)
 	if err == nil {
-		err = s.finishEntry(shard, a.space, &rec)
+		err = s.finishEntry(shard, a.keyspace, &rec)
 	}
 	if err == nil {
 		err = s.flushMemTables() // so that an older program can open the store, however soon this one ends
@@ -102,10 +102,10 @@ func (s *Store) finishStoredEntry(shard sharding.Shard) error {
 }
 
 // finishEntry rewrites the pairs that a shard's record lists. The shard's write buffer must be empty.
-func (s *Store) finishEntry(shard, space sharding.Shard, rec *record) error {
+func (s *Store) finishEntry(shard, keyspace sharding.Shard, rec *record) error {
 	for rec.unfinished != "" {
 		failpoint.Point("fsm.rewrite.step")
-		if err := s.rewriteNext(shard, space, rec); err != nil {
+		if err := s.rewriteNext(shard, keyspace, rec); err != nil {
 			return err
 		}
 	}
@@ -114,7 +114,7 @@ func (s *Store) finishEntry(shard, space sharding.Shard, rec *record) error {
 
 // rewriteNext rewrites the first pairs of the list in one batch. Shards take turns, so that a store needs memory
 // for only one such batch.
-func (s *Store) rewriteNext(shard, space sharding.Shard, rec *record) error {
+func (s *Store) rewriteNext(shard, keyspace sharding.Shard, rec *record) error {
 	s.copies.rewriting.Lock()
 	defer s.copies.rewriting.Unlock()
 	// A batch that grows by doubling would allocate four times what it holds.
@@ -122,7 +122,7 @@ func (s *Store) rewriteNext(shard, space sharding.Shard, rec *record) error {
 	list := kv.NewDecoder([]byte(rec.unfinished))
 	for more := true; more; more = list.Left() > 0 && b.Len() < s.cfg.maxCopiedBytes {
 		key, head := decodeHead(list) // decodeRecord has checked the list, unless this process made it
-		if err := s.replaceHead(b, append(shardPrefix(space), key...), head); err != nil {
+		if err := s.replaceHead(b, append(shardPrefix(keyspace), key...), head); err != nil {
 			return err
 		}
 	}

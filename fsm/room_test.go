@@ -28,7 +28,7 @@ func TestReplacedTablesCountOnlyWhileAScanKeepsThem(t *testing.T) {
 		testkit.Must(t, err)
 		defer reader.Close()
 		scan, err := w.d.Scan()
-		testkit.Must(t, errors.Join(err, s.compactions.Compact(t.Context(), spaceRows(1))))
+		testkit.Must(t, errors.Join(err, s.compactions.Compact(t.Context(), keyspaceRows(1))))
 		copies := func() int64 {
 			synctest.Wait()
 			use := s.DiskUse()

@@ -14,7 +14,7 @@ import (
 
 // rows is a scan of a machine's state, in the order of a stream, from one state of the store:
 // Pebble's rows, overlaid with a copy of those in the write buffer. First come the machine's own rows,
-// then, for a data shard, those of its slots in its space. Moving the buffer to Pebble instead would cost more than
+// then, for a data shard, those of its slots in its keyspace. Moving the buffer to Pebble instead would cost more than
 // reading the shard does, and readers of single keys would then find the rows only in Pebble, which
 // takes many times as long.
 //
@@ -26,7 +26,7 @@ type rows struct {
 	record record // the record of that state
 	area   area   // the area of that state; only for data shards
 
-	part      pebble.KeyRange  // the rows that are being read: the machine's own, or its space
+	part      pebble.KeyRange  // the rows that are being read: the machine's own, or its keyspace
 	below     *pebble.Iterator // Pebble's rows
 	above     *rowtable.Table  // the copy of the write buffer; nil if that was empty
 	sorted    rowtable.Sorted  // the rows of the copy
@@ -96,8 +96,8 @@ func (r *rows) openBelow(d *Data) error {
 // much memory.
 func (r *rows) openBoth(d *Data) (copied bool, err error) {
 	w := &d.buffer
-	w.turn.Lock() // so that no rows are moving
-	defer w.turn.Unlock()
+	w.pebbleMu.Lock() // so that no rows are moving
+	defer w.pebbleMu.Unlock()
 	if err := context.Cause(r.store.failed); err != nil {
 		return false, err // some rows are still in moving
 	}
@@ -163,12 +163,12 @@ func (r *rows) enter(part pebble.KeyRange, key string) {
 		r.end = r.sorted.Before(part.End[shardBytes:])
 	}
 	r.below.SeekGE(append(part.Start[:shardBytes:shardBytes], key...))
-	r.settle()
+	r.findNextRow()
 }
 
-// settle determines the current row: the smaller of the next ones. A row from above hides one with
+// findNextRow determines the current row: the smaller of the next ones. A row from above hides one with
 // the same key below.
-func (r *rows) settle() {
+func (r *rows) findNextRow() {
 	for r.top = nil; r.next < r.end; r.next++ {
 		row := r.sorted.Row(r.next)
 		if r.below.Valid() {
@@ -204,37 +204,37 @@ func (r *rows) step() {
 	} else {
 		r.below.Next()
 	}
-	r.settle()
+	r.findNextRow()
 }
 
-// seekPair moves to the first pair whose key, without the space, is at least key.
+// seekPair moves to the first pair whose key, without the keyspace, is at least key.
 func (r *rows) seekPair(key string) {
 	if r.record != (record{}) { // otherwise the machine has no rows
-		r.enter(spaceRows(r.area.space), key)
+		r.enter(keyspaceRows(r.area.keyspace), key)
 		r.skip()
 	}
 }
 
-// seekAfter moves to the first row whose key, without its shard or space, is greater than key.
+// seekAfter moves to the first row whose key, without its shard or keyspace, is greater than key.
 func (r *rows) seekAfter(key string) {
 	part := ownRows(r.shard)
 	if r.shard != sharding.Meta && key >= firstExpiry {
-		part = spaceRows(r.area.space)
+		part = keyspaceRows(r.area.keyspace)
 	}
 	r.enter(part, key+"\x00")
 	r.skip()
 }
 
 // skip moves on to a row of the machine's state if the current one is not: because it is only for
-// this store, or belongs to another shard of the space.
+// this store, or belongs to another shard of the keyspace.
 func (r *rows) skip() {
 	for r.shard != sharding.Meta {
 		if !r.valid() {
-			space := spaceRows(r.area.space)
-			if r.below.Error() != nil || bytes.Equal(r.part.Start, space.Start) {
+			keyspace := keyspaceRows(r.area.keyspace)
+			if r.below.Error() != nil || bytes.Equal(r.part.Start, keyspace.Start) {
 				return
 			}
-			r.enter(space, "")
+			r.enter(keyspace, "")
 			continue
 		}
 		key := r.key()
@@ -249,7 +249,7 @@ func (r *rows) skip() {
 	}
 }
 
-// key returns the current row's key, without its shard or space. It is valid until the scan continues.
+// key returns the current row's key, without its shard or keyspace. It is valid until the scan continues.
 func (r *rows) key() []byte {
 	if r.top != nil {
 		return r.top.Key()[shardBytes:]

@@ -23,7 +23,7 @@ import (
 // (salvagereplay.go). The other rows may be lost, too:
 //
 //	record           the last snapshot stands in for it. The shard's time is unknown, so pairs with a TTL are left out.
-//	space            nothing is salvaged, unless newer pairs show that the shard has its own space
+//	keyspace         nothing is salvaged, unless newer pairs show that the shard has its own keyspace
 //	sessions, pieces all are left out
 //	expiries         they are derived from the pairs
 //	orders           the catalogue sends them again
@@ -39,9 +39,9 @@ type Salvage struct {
 	shard      sharding.Shard
 	record     record
 	recordLost bool // the rows may be from a later position than record
-	space      sharding.Shard
-	own, pairs *salvage.Tables   // the tables with the shard's own rows, and those with its space
-	heads      map[string][]byte // those of an unfinished entry, by disk key without the space
+	keyspace   sharding.Shard
+	own, pairs *salvage.Tables   // the tables with the shard's own rows, and those with its keyspace
+	heads      map[string][]byte // those of an unfinished entry, by disk key without the keyspace
 }
 
 // Salvage finds the damage of a data shard in a read-only store. snapshot and slots are used if the
@@ -60,8 +60,8 @@ func (s *Store) Salvage(ctx context.Context, shard sharding.Shard, snapshot Posi
 	if err := v.findRecord(ctx); err != nil {
 		return nil, err
 	}
-	if v.space, err = v.findSpace(ctx); err == nil && v.space != shard {
-		v.pairs, err = s.salvageTables(ctx, v.space)
+	if v.keyspace, err = v.findKeyspace(ctx); err == nil && v.keyspace != shard {
+		v.pairs, err = s.salvageTables(ctx, v.keyspace)
 	}
 	if err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func (s *Store) Salvage(ctx context.Context, shard sharding.Shard, snapshot Posi
 	return v, nil
 }
 
-// salvageTables finds the damage in the tables of a shard or a space.
+// salvageTables finds the damage in the tables of a shard or a keyspace.
 func (s *Store) salvageTables(ctx context.Context, prefix sharding.Shard) (*salvage.Tables, error) {
 	options := s.options()
 	options.EnsureDefaults()
@@ -110,19 +110,19 @@ func (v *Salvage) findRecord(ctx context.Context) error {
 	return nil
 }
 
-// findSpace never guesses, because a space that the shard has left may still have its old pairs.
-func (v *Salvage) findSpace(ctx context.Context) (sharding.Shard, error) {
-	key := localKey(v.shard, localSpace)
+// findKeyspace never guesses, because a keyspace that the shard has left may still have its old pairs.
+func (v *Salvage) findKeyspace(ctx context.Context) (sharding.Shard, error) {
+	key := localKey(v.shard, localKeyspace)
 	row, err := v.own.Get(ctx, key)
 	if err != nil || row.Certain && !row.Found {
 		return v.shard, err
 	}
 	if row.Certain {
 		r, err := decodeResidence(row.Value)
-		return r.space, err
+		return r.keyspace, err
 	}
-	a, inUse := area{space: v.shard, owned: v.Slots()}, false
-	err = v.own.AfterGapsAt(key).Scan(ctx, spaceRows(v.shard), func(row salvage.Row) error {
+	a, inUse := area{keyspace: v.shard, owned: v.Slots()}, false
+	err = v.own.AfterGapsAt(key).Scan(ctx, keyspaceRows(v.shard), func(row salvage.Row) error {
 		_, owned := a.find(row.Key[shardBytes:])
 		inUse = inUse || owned
 		return nil
@@ -144,12 +144,12 @@ func (v *Salvage) TableBytes() uint64 { return v.pairs.Bytes() }
 
 // Lossless reports whether the damage has cost no row, for example because it has passed.
 func (v *Salvage) Lossless() bool {
-	return !v.own.HasGap(ownRows(v.shard)) && !v.pairs.HasGap(spaceRows(v.space))
+	return !v.own.HasGap(ownRows(v.shard)) && !v.pairs.HasGap(keyspaceRows(v.keyspace))
 }
 
 // Affects reports whether pairs of a bucket in some slots may be lost.
 func (v *Salvage) Affects(bucket uint64, slots sharding.Range) bool {
-	start, end := (&area{space: v.space, owned: slots}).pairs(bucket)
+	start, end := (&area{keyspace: v.keyspace, owned: slots}).pairs(bucket)
 	return v.sessionsLost() || v.pairs.HasGap(pebble.KeyRange{Start: start, End: end})
 }
 
@@ -172,7 +172,7 @@ func (v *Salvage) Count(ctx context.Context, slots sharding.Range) (c SalvageCou
 	c.Unreadable, c.UncountedBytes = v.pairs.Unreadable(func(gap pebble.KeyRange) bool { return v.mayHavePairs(gap, slots) })
 	err = v.eachPair(ctx, slots, func(row salvage.Row, p Pair) error {
 		switch {
-		case p.expiredBy(v.record.time) || spaceBucketOf(row.Key).bucket == kv.ReceiptsBucket:
+		case p.expiredBy(v.record.time) || keyspaceBucketOf(row.Key).bucket == kv.ReceiptsBucket:
 		case row.Certain:
 			c.Kept++
 		default:
@@ -187,19 +187,19 @@ func (v *Salvage) Count(ctx context.Context, slots sharding.Range) (c SalvageCou
 func (v *Salvage) mayHavePairs(keys pebble.KeyRange, slots sharding.Range) bool {
 	pairs := v.pairRows()
 	inOneBucket := len(keys.Start) >= bucketBytes && bytes.HasPrefix(keys.End, keys.Start[:bucketBytes])
-	if inOneBucket && spaceBucketOf(keys.Start).bucket != 0 {
-		pairs.Start, pairs.End = (&area{space: v.space, owned: slots}).pairs(spaceBucketOf(keys.Start).bucket)
+	if inOneBucket && keyspaceBucketOf(keys.Start).bucket != 0 {
+		pairs.Start, pairs.End = (&area{keyspace: v.keyspace, owned: slots}).pairs(keyspaceBucketOf(keys.Start).bucket)
 	}
 	return pairs.OverlapsKeyRange(bytes.Compare, keys)
 }
 
 func (v *Salvage) pairRows() pebble.KeyRange {
-	return pebble.KeyRange{Start: pebblerow.AppendPrefix(nil, v.space, 1), End: spaceRows(v.space).End}
+	return pebble.KeyRange{Start: pebblerow.AppendPrefix(nil, v.keyspace, 1), End: keyspaceRows(v.keyspace).End}
 }
 
 // eachPair visits the readable pairs in some slots.
 func (v *Salvage) eachPair(ctx context.Context, slots sharding.Range, visit func(salvage.Row, Pair) error) error {
-	a := area{space: v.space, owned: slots}
+	a := area{keyspace: v.keyspace, owned: slots}
 	return v.pairs.Scan(ctx, v.pairRows(), func(row salvage.Row) error {
 		if _, owned := a.find(row.Key[shardBytes:]); !owned {
 			return nil
@@ -298,7 +298,7 @@ func (v *Salvage) fileExpiries(ctx context.Context, to *Store) error {
 			}
 			b = to.db.NewBatch()
 		}
-		key := expiryKey(a.space, p.End, spaceBucketOf(row.Key).bucket, row.Key[pairBytes:])
+		key := expiryKey(a.keyspace, p.End, keyspaceBucketOf(row.Key).bucket, row.Key[pairBytes:])
 		return b.Set(key, binary.BigEndian.AppendUint64(nil, p.End), nil)
 	})
 	if err := errors.Join(err, to.commitTo(b)); err != nil {

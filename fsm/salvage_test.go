@@ -38,7 +38,7 @@ func newLastCopy(t *testing.T, seed uint64) *lastCopy {
 	c.write(600)
 	buildAll(t, s)
 	testkit.Must(t, s.CompactAll(t.Context()))
-	if seed%4 > 0 { // it is a parent, a child, or a parent that a snapshot has moved to another space
+	if seed%4 > 0 { // it is a parent, a child, or a parent that a snapshot has moved to another keyspace
 		if child := split(t, c.d, 2, sharding.Slots/2); seed%4 == 2 {
 			c.d = child
 		} else if seed%4 == 3 {

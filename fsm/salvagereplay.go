@@ -88,7 +88,7 @@ func (r *Replay) isLost(d *Data, b *rowBatch, at []byte) (bool, error) {
 	if i, bit := removedBit(at); len(r.removed) > 0 && r.removed[i]&bit != 0 {
 		return true, nil
 	}
-	key := append(shardPrefix(r.from.space), at[shardBytes:]...)
+	key := append(shardPrefix(r.from.keyspace), at[shardBytes:]...)
 	if !r.from.pairs.HasGap(pebble.KeyRange{Start: key, End: pebblerow.After(key)}) {
 		return false, nil
 	}

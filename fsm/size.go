@@ -32,8 +32,8 @@ func (s *Store) StreamBytes(shard sharding.Shard) (uint64, error) {
 		return 0, err
 	}
 	defer s.release()
-	space := shardSpan(s.storedSpace(shard))
-	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(space.Start, space.End))
+	keyspace := shardSpan(s.storedKeyspace(shard))
+	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(keyspace.Start, keyspace.End))
 	var raw, stored uint64
 	for _, t := range slices.Concat(levels...) {
 		if rows := t.TableStats.RawKeySize + t.TableStats.RawValueSize; rows > 0 { // Pebble loads statistics in the background
@@ -47,7 +47,7 @@ func (s *Store) StreamBytes(shard sharding.Shard) (uint64, error) {
 	return uint64(float64(size) * float64(raw) / float64(stored)), err
 }
 
-// ShardSizes is ShardBytes for many shards. It looks only once for the shards that share spaces. If it returns an error,
+// ShardSizes is ShardBytes for many shards. It looks only once for the shards that share keyspaces. If it returns an error,
 // the sizes of the shards that the error does not name are still valid.
 func (s *Store) ShardSizes(shards []sharding.Shard) ([]uint64, error) {
 	if err := s.acquire(); err != nil {
@@ -82,14 +82,14 @@ func (s *Store) shardBytes(shard sharding.Shard, residents func() ([]resident, e
 	if err != nil {
 		return 0, err
 	}
-	if a.space == shard && len(children) == 0 {
+	if a.keyspace == shard && len(children) == 0 {
 		return s.db.EstimateDiskUsage(whole.Start, whole.End)
 	}
 	all, err := residents()
 	if err != nil {
 		return 0, err
 	}
-	gaps, err := unowned(all, a.space)
+	gaps, err := unowned(all, a.keyspace)
 	if err != nil {
 		return 0, err
 	}
@@ -109,15 +109,15 @@ func (s *Store) shardBytes(shard sharding.Shard, residents func() ([]resident, e
 	return ownBytes + restBytes*uint64(a.owned.Slots())/uint64(max(shared, 1)), err
 }
 
-// sizedBuckets is how many buckets of a shared space are measured one by one. Each costs a seek, and counts as at
+// sizedBuckets is how many buckets of a shared keyspace are measured one by one. Each costs a seek, and counts as at
 // least one block.
 const sizedBuckets = 256
 
-// sizedRanges returns the ranges of a space that have only an area's pairs, and those of which it has a share in
+// sizedRanges returns the ranges of a keyspace that have only an area's pairs, and those of which it has a share in
 // proportion to its slots: the expiries, and the buckets after sizedBuckets. A share is less exact, because the rows
 // of a shard that has moved away take space until they are compacted.
 func (s *Store) sizedRanges(a *area) (own, rest []pebble.KeyRange, err error) {
-	rows, first := spaceRows(a.space), pebblerow.AppendPrefix(nil, a.space, 1)
+	rows, first := keyspaceRows(a.keyspace), pebblerow.AppendPrefix(nil, a.keyspace, 1)
 	rest = []pebble.KeyRange{{Start: rows.Start, End: first}}
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: first, UpperBound: rows.End})
 	if err != nil {
@@ -125,7 +125,7 @@ func (s *Store) sizedRanges(a *area) (own, rest []pebble.KeyRange, err error) {
 	}
 	for ok := it.First(); ok; {
 		bucket := binary.BigEndian.Uint64(it.Key()[shardBytes:])
-		prefix := pebblerow.AppendPrefix(nil, a.space, bucket)
+		prefix := pebblerow.AppendPrefix(nil, a.keyspace, bucket)
 		if len(own) == sizedBuckets {
 			rest = append(rest, pebble.KeyRange{Start: prefix, End: rows.End})
 			break

@@ -94,7 +94,7 @@ func firstRecord(key, value []byte) (record, error) {
 // recordKey is the record's key without its shard: the smallest key of all.
 var recordKey = string(pebblerow.Key(sharding.Meta, tagRecord, "")[shardBytes:])
 
-// firstExpiry is the smallest key, without its space, that an expiry or pair can have.
+// firstExpiry is the smallest key, without its keyspace, that an expiry or pair can have.
 var firstExpiry = string(pebblerow.Key(sharding.Meta, tagExpiry, "")[shardBytes:])
 
 // Stream is a snapshot of a machine's whole state, which another node reads with Stage. Close it

@@ -159,7 +159,7 @@ func (c *call) hasPieceIn(slots sharding.Range) bool {
 }
 
 // childRows adds the rows with which a shard begins that gets some of this shard's slots: the
-// record, at the position and time of the current entry; the space, which both shards share; the
+// record, at the position and time of the current entry; the keyspace, which both shards share; the
 // dropped, ordered and renamed buckets; the sessions, because the child must know which entries were processed; and the
 // pieces of unfinished values of its keys. The batch must be indexed, so that it is written to
 // Pebble and not to this shard's buffer. The caller then reduces this shard's slots with own.
@@ -168,7 +168,7 @@ func (d *Data) childRows(b *rowBatch, child sharding.Shard, slots sharding.Range
 	if err := b.Set(pebblerow.Key(child, tagRecord, ""), rec.append(nil), nil); err != nil {
 		return err
 	}
-	if err := b.Set(localKey(child, localSpace), residence{space: d.space()}.append(nil), nil); err != nil {
+	if err := b.Set(localKey(child, localKeyspace), residence{keyspace: d.keyspace()}.append(nil), nil); err != nil {
 		return err
 	}
 	for _, id := range *d.droppedIDs.Load() {

@@ -34,7 +34,7 @@ func splitAt(index uint64, first uint16) Entry {
 	return Entry{Index: index, Term: 7, Time: 5000, Command: kv.AppendSplit(nil, 2, first, []byte("servers"))}
 }
 
-// A child's pairs are in the space of its parent, which has a smaller number. Its state has the same order
+// A child's pairs are in the keyspace of its parent, which has a smaller number. Its state has the same order
 // whether rows are in the buffer or on disk.
 func TestAChildsStateIsSorted(t *testing.T) {
 	s := openMem(t)
@@ -122,7 +122,7 @@ func TestChildlessSplit(t *testing.T) {
 	}
 }
 
-// A sweep removes the same pairs on all replicas, whether or not the sibling's rows are in the same space.
+// A sweep removes the same pairs on all replicas, whether or not the sibling's rows are in the same keyspace.
 func TestSweepsIgnoreTheSibling(t *testing.T) {
 	var hashes []StateHash
 	for _, siblingSweeps := range []bool{false, true} {

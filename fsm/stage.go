@@ -45,7 +45,7 @@ type staging struct {
 	mu        sync.Mutex // guards the fields below; taken inside store.gate
 	residence            // where the shard's rows will be after the restore
 	tables    sstwriter.Writer
-	key       []byte // disk key of the newest row; its prefix is the shard at first, and later the space
+	key       []byte // disk key of the newest row; its prefix is the shard at first, and later the keyspace
 	position  Position
 	complete  bool        // Restore may use it
 	removed   error       // why it was removed; nil while it exists
@@ -105,7 +105,7 @@ func (s *Store) beginStaging(shard sharding.Shard) (*staging, error) {
 		return nil, err
 	}
 	st := s.newStaging(shard, func() ([]resident, error) { return all, nil })
-	st.settle(all)
+	st.chooseKeyspace(all)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stagings[shard] != nil {
@@ -159,36 +159,36 @@ func (st *staging) checkpointDue() bool {
 	return st.tables.Pending()+blockBytes > st.tables.MaxBytes || begun > 1
 }
 
-// settle chooses the space of the restored state, given the residents of the store.
-func (st *staging) settle(all []resident) {
+// chooseKeyspace chooses the keyspace of the restored state, given the residents of the store.
+func (st *staging) chooseKeyspace(all []resident) {
 	st.key = shardPrefix(st.shard)
-	st.residence = (residence{space: st.shard})
+	st.residence = (residence{keyspace: st.shard})
 	if alone(all, st.shard) {
 		return
 	}
-	st.space = st.store.newSpace(all)
+	st.keyspace = st.store.newKeyspace(all)
 	if i := slices.IndexFunc(all, func(r resident) bool { return r.shard == st.shard }); i >= 0 {
-		st.left = all[i].space
+		st.left = all[i].keyspace
 	}
 }
 
-// add writes a row of the stream and, after the record, the row that names the space.
+// add writes a row of the stream and, after the record, the row that names the keyspace.
 func (st *staging) add(key, value []byte) error {
-	if st.space != st.shard && string(key) >= firstExpiry && binary.BigEndian.Uint32(st.key) != uint32(st.space) {
+	if st.keyspace != st.shard && string(key) >= firstExpiry && binary.BigEndian.Uint32(st.key) != uint32(st.keyspace) {
 		if err := st.tables.Finish(); err != nil { // so that no table has the rows of shards in between
 			return err
 		}
-		st.key = shardPrefix(st.space)
+		st.key = shardPrefix(st.keyspace)
 	}
 	st.key = append(st.key[:shardBytes], key...)
 	err := st.tables.Add(st.key, value)
-	if err == nil && st.space != st.shard && string(key) == recordKey {
-		err = st.tables.Add(localKey(st.shard, localSpace), st.append(nil))
+	if err == nil && st.keyspace != st.shard && string(key) == recordKey {
+		err = st.tables.Add(localKey(st.shard, localKeyspace), st.append(nil))
 	}
 	return err
 }
 
-// move writes the staged rows again for another space, because the shard was split after they were staged.
+// move writes the staged rows again for another keyspace, because the shard was split after they were staged.
 func (st *staging) move(all []resident) (err error) {
 	staged := st.tables.Paths
 	var files []sstable.ReadableFile
@@ -209,9 +209,9 @@ func (st *staging) move(all []resident) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }() // includes the iterator's own error
-	st.settle(all)
+	st.chooseKeyspace(all)
 	for it.First(); it.Valid(); it.Next() {
-		if bytes.Equal(it.Key(), localKey(st.shard, localSpace)) { // add writes another one
+		if bytes.Equal(it.Key(), localKey(st.shard, localKeyspace)) { // add writes another one
 			continue
 		}
 		if err := st.add(it.Key()[shardBytes:], it.Value()); err != nil {

@@ -200,7 +200,7 @@ func TestStageRefuses(t *testing.T) {
 		{"a record of another position", rows(appendRow(nil, []byte(recordKey), elsewhere.append(nil))), "header says"},
 		{"rows out of order", rows(recordRow, pair(2, "k", "version-2"), pair(1, "k", "version-1")), "in order"},
 		{"a row twice", rows(recordRow, pair(2, "k", "version-2"), pair(2, "k", "version-2")), "in order"},
-		{"a row that is only for another store", rows(recordRow, appendRow(nil, []byte(recordKey+localSpace), zero)), "only for another store"},
+		{"a row that is only for another store", rows(recordRow, appendRow(nil, []byte(recordKey+localKeyspace), zero)), "only for another store"},
 		{"a short key", rows(recordRow, appendRow(nil, []byte("\x00\x00\x00\x01"), nil)), "at least 9"},
 		{"a short key of a pair", rows(recordRow, appendRow(nil, []byte("\x00\x00\x00\x00\x00\x00\x00\x01\x02"), nil)), "at least 16"},
 		{"a pair without a version", rows(recordRow, pair(1, "k", "short")), "at least 8"},

@@ -61,16 +61,16 @@ type Store struct {
 	loanAvailable atomic.Int64 // see SetLoan
 
 	// Writing.
-	buffers   bufferLimits
-	flushes   flushState
-	stalled   timestamp.Last // since when Pebble has blocked writes
-	trace     applyTrace
-	knownKeys func() *knownKeys
-	lastSpace atomic.Uint32 // the newest number that newSpace returned
+	buffers      bufferLimits
+	flushes      flushState
+	stalled      timestamp.Last // since when Pebble has blocked writes
+	trace        applyTrace
+	knownKeys    func() *knownKeys
+	lastKeyspace atomic.Uint32 // the newest number that newKeyspace returned
 
 	// Damage.
 	regions    regionSet
-	relocating wait.RWMutex // held for reading while a shard changes or leaves its space, and for writing by a purge
+	relocating wait.RWMutex // held for reading while a shard changes or leaves its keyspace, and for writing by a purge
 
 	// Disk space.
 	room           diskRoom
@@ -89,7 +89,7 @@ func newStore(cfg Config) *Store {
 		registry:  registry{data: make(map[sharding.Shard]*Data), stagings: make(map[sharding.Shard]*staging)},
 		cfg:       cfg,
 		due:       dueWork{cache: signal.NewFlag(), indexes: signal.NewFlag(), samples: signal.NewFlag()},
-		readLimit: newReadLimiter(cfg.diskTurns(runtime.GOMAXPROCS(0))),
+		readLimit: newReadLimiter(cfg.diskPermits(runtime.GOMAXPROCS(0))),
 		views:     viewSet{open: make(map[*view]struct{})},
 		hashing:   make(chan struct{}, 1),
 		buffers:   bufferLimits{largeMove: make(chan struct{}, 1), maxCopied: cfg.WriteBufferBytes / 2},
@@ -147,7 +147,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := s.loadStagings(); err != nil {
 		return nil, errors.Join(fmt.Errorf("fsm: looking for stagings: %w", err), s.Close())
 	}
-	if err := errors.Join(s.reserveSpaces(), s.finishInterrupted()); err != nil {
+	if err := errors.Join(s.reserveKeyspaces(), s.finishInterrupted()); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	s.ready.Store(true)
@@ -166,7 +166,7 @@ func (s *Store) finishInterrupted() error {
 	if err := s.finishEntries(all); err != nil {
 		return err
 	}
-	return s.tidyLeft(all) // it needs only the shards' spaces and slots, which finishEntries does not change
+	return s.tidyLeft(all) // it needs only the shards' keyspaces and slots, which finishEntries does not change
 }
 
 // slow is called for a file system operation that takes long, every 2 s until it ends, which also

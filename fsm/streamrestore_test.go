@@ -163,7 +163,7 @@ func TestRestoreWakesWaiters(t *testing.T) {
 // turn: every read sees one of them, whole.
 func TestReadWhileRestoring(t *testing.T) {
 	t.Run("alone", func(t *testing.T) { readWhileRestoring(t, false) })
-	t.Run("in a shared space", func(t *testing.T) { readWhileRestoring(t, true) })
+	t.Run("in a shared keyspace", func(t *testing.T) { readWhileRestoring(t, true) })
 }
 
 func readWhileRestoring(t *testing.T, shares bool) {

@@ -219,7 +219,7 @@ func (d *Data) readExpiries(from filedExpiry, take func(filedExpiry) bool) (next
 	}
 	defer func() { err = cmp.Or(err, it.Close()) }() // includes the iterator's own error
 	foreign := 0
-	for it.SeekGE(expiryKey(a.space, from.due, from.bucket, from.key)); it.Valid(); it.Next() {
+	for it.SeekGE(expiryKey(a.keyspace, from.due, from.bucket, from.key)); it.Valid(); it.Next() {
 		f, err := decodeFiled(it.Key(), it.Value())
 		if err != nil {
 			return from, err

@@ -75,7 +75,7 @@ func (s *sweptShard) stored() (pairs map[string]uint64, expiryRows int) {
 	pairs = make(map[string]uint64)
 	for ; r.valid(); r.advance() {
 		key := append(make([]byte, shardBytes), r.key()...)
-		if bucket := spaceBucketOf(key).bucket; bucket != 0 {
+		if bucket := keyspaceBucketOf(key).bucket; bucket != 0 {
 			row, err := r.value()
 			s.must(err)
 			p, err := splitPair(row)

@@ -16,32 +16,32 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// A shard that is alone in the space with its number is restored and dropped by replacing everything
+// A shard that is alone in the keyspace with its number is restored and dropped by replacing everything
 // with that prefix. Otherwise, the prefix has rows of other shards. Then a restored state gets a new
-// space, and what the shard leaves behind in the old one is garbage: no shard owns it, so nobody reads
-// it. tidy removes it once the new state is durable. The row that names the space also names the one
+// keyspace, and what the shard leaves behind in the old one is garbage: no shard owns it, so nobody reads
+// it. tidy removes it once the new state is durable. The row that names the keyspace also names the one
 // that has to be tidied, so a crash in between does not leave garbage forever.
 
 const (
-	// firstSpace is the first number for spaces that do not have the number of a shard.
-	firstSpace sharding.Shard = 1 << 31
-	// unused is the number of a space that never has rows.
+	// firstKeyspace is the first number for keyspaces that do not have the number of a shard.
+	firstKeyspace sharding.Shard = 1 << 31
+	// unused is the number of a keyspace that never has rows.
 	unused sharding.Shard = 1<<32 - 2
 )
 
-// residence is the row that names a shard's space.
+// residence is the row that names a shard's keyspace.
 type residence struct {
-	space sharding.Shard
-	left  sharding.Shard // a space with rows that the shard has left behind; 0 if there is none
+	keyspace sharding.Shard
+	left     sharding.Shard // a keyspace with rows that the shard has left behind; 0 if there is none
 }
 
 func (r residence) append(dst []byte) []byte {
-	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(dst, uint32(r.space)), uint32(r.left))
+	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(dst, uint32(r.keyspace)), uint32(r.left))
 }
 
 func decodeResidence(b []byte) (residence, error) {
 	if len(b) != 8 {
-		return residence{}, fmt.Errorf("the row that names its space has %d bytes, want 8", len(b))
+		return residence{}, fmt.Errorf("the row that names its keyspace has %d bytes, want 8", len(b))
 	}
 	return residence{sharding.Shard(binary.BigEndian.Uint32(b)), sharding.Shard(binary.BigEndian.Uint32(b[4:]))}, nil
 }
@@ -57,12 +57,12 @@ type resident struct {
 // present reports whether the store may have a state of the shard.
 func (r resident) present() bool { return r.record != nil || r.unreadable }
 
-func (r resident) spaceUnknown() bool { return r.unreadable && r.shard != sharding.Meta }
+func (r resident) keyspaceUnknown() bool { return r.unreadable && r.shard != sharding.Meta }
 
-// giveUp notes that the shard's space has rows that no shard owns from now on. The next start removes them.
+// giveUp notes that the shard's keyspace has rows that no shard owns from now on. The next start removes them.
 func (d *Data) giveUp(b *rowBatch) error {
 	d.unnamed = false
-	return b.Set(localKey(d.shard, localSpace), residence{space: d.space(), left: d.space()}.append(nil), nil)
+	return b.Set(localKey(d.shard, localKeyspace), residence{keyspace: d.keyspace(), left: d.keyspace()}.append(nil), nil)
 }
 
 // residents returns the shards with own rows in Pebble, sorted. It costs a seek for each of them.
@@ -82,7 +82,7 @@ func (s *Store) residents() ([]resident, error) {
 		rows := &pebble.IterOptions{LowerBound: shardPrefix(shard), UpperBound: localKey(shard, localMark)}
 		found, err := residentsIn(state.Clone(pebble.CloneOptions{IterOptions: rows}))
 		if IsDamage(err) {
-			found = []resident{{shard: shard, residence: residence{space: shard}, unreadable: true}}
+			found = []resident{{shard: shard, residence: residence{keyspace: shard}, unreadable: true}}
 		} else if err != nil {
 			return nil, errors.Join(err, state.Close())
 		}
@@ -106,12 +106,12 @@ func residentsIn(it *pebble.Iterator, openErr error) (all []resident, err error)
 			return nil, fmt.Errorf("a key of %d bytes, want at least %d", len(it.Key()), shardBytes)
 		}
 		r := resident{shard: sharding.Shard(binary.BigEndian.Uint32(it.Key()))}
-		r.space = r.shard
+		r.keyspace = r.shard
 		if string(it.Key()[shardBytes:]) == recordKey {
 			r.record = bytes.Clone(it.Value())
 			it.Next()
 		}
-		named := it.Valid() && bytes.Equal(it.Key(), localKey(r.shard, localSpace))
+		named := it.Valid() && bytes.Equal(it.Key(), localKey(r.shard, localKeyspace))
 		if named {
 			if r.residence, err = decodeResidence(it.Value()); err != nil {
 				return nil, fmt.Errorf("shard %d: %w", r.shard, err)
@@ -125,44 +125,44 @@ func residentsIn(it *pebble.Iterator, openErr error) (all []resident, err error)
 	return all, nil
 }
 
-// alone reports whether a shard can have its own number as its space: no other shard has it, or has left
-// rows there. The catalogue has no space, and so no neighbours.
+// alone reports whether a shard can have its own number as its keyspace: no other shard has it, or has left
+// rows there. The catalogue has no keyspace, and so no neighbours.
 func alone(all []resident, shard sharding.Shard) bool {
 	return shard == sharding.Meta || !slices.ContainsFunc(all, func(r resident) bool {
 		if r.shard == shard {
-			return r.space != shard
+			return r.keyspace != shard
 		}
-		return r.space == shard || r.left == shard || r.spaceUnknown() && r.shard > shard
+		return r.keyspace == shard || r.left == shard || r.keyspaceUnknown() && r.shard > shard
 	})
 }
 
-// findSpace gives a shard without any rows a space that no other shard has.
-func (d *Data) findSpace(a *area) error {
+// findKeyspace gives a shard without any rows a keyspace that no other shard has.
+func (d *Data) findKeyspace(a *area) error {
 	if d.store.cfg.ReadOnly {
-		a.space = unused
+		a.keyspace = unused
 		return nil
 	}
 	all, err := d.store.residents()
 	if err != nil {
 		return err
 	}
-	d.unnamed = !alone(all, d.shard) || !d.store.spaceIsEmpty(d.shard) // see purge.go
+	d.unnamed = !alone(all, d.shard) || !d.store.keyspaceIsEmpty(d.shard) // see purge.go
 	if d.unnamed {
-		a.space = d.store.newSpace(all)
+		a.keyspace = d.store.newKeyspace(all)
 	}
 	return nil
 }
 
-// newSpace returns a number that no shard has or had as its space since the store was opened.
-func (s *Store) newSpace(all []resident) sharding.Shard {
-	last := firstSpace - 1
+// newKeyspace returns a number that no shard has or had as its keyspace since the store was opened.
+func (s *Store) newKeyspace(all []resident) sharding.Shard {
+	last := firstKeyspace - 1
 	for _, r := range all {
-		last = max(last, r.space, r.left)
+		last = max(last, r.keyspace, r.left)
 	}
 	for {
-		before := s.lastSpace.Load()
+		before := s.lastKeyspace.Load()
 		next := max(before, uint32(last)) + 1
-		if s.lastSpace.CompareAndSwap(before, next) {
+		if s.lastKeyspace.CompareAndSwap(before, next) {
 			return sharding.Shard(next)
 		}
 	}
@@ -185,31 +185,31 @@ func (s *Store) leave(shard sharding.Shard, r residence, all []resident) error {
 	}
 	failpoint.Point("fsm.tidy.before")
 	if err := s.tidy(r.left, all); err != nil {
-		return unlessDamage(fmt.Errorf("fsm: tidying space %d: %w", r.left, err)) // the purge tidies, too
+		return unlessDamage(fmt.Errorf("fsm: tidying keyspace %d: %w", r.left, err)) // the purge tidies, too
 	}
 	failpoint.Point("fsm.tidy.after")
 	return s.recordTidied(shard, r)
 }
 
-// recordTidied records that a shard has nothing left in its former space.
+// recordTidied records that a shard has nothing left in its former keyspace.
 func (s *Store) recordTidied(shard sharding.Shard, r residence) error {
 	r.left = 0
-	if r.space == shard {
-		return s.db.Delete(localKey(shard, localSpace), pebble.NoSync)
+	if r.keyspace == shard {
+		return s.db.Delete(localKey(shard, localKeyspace), pebble.NoSync)
 	}
-	return s.db.Set(localKey(shard, localSpace), r.append(nil), pebble.NoSync)
+	return s.db.Set(localKey(shard, localKeyspace), r.append(nil), pebble.NoSync)
 }
 
-// tidy removes the rows of a space that none of the given residents owns.
-func (s *Store) tidy(space sharding.Shard, all []resident) (err error) {
-	if slices.ContainsFunc(all, resident.spaceUnknown) {
-		return damageError("the rows may belong to a shard whose space is unknown")
+// tidy removes the rows of a keyspace that none of the given residents owns.
+func (s *Store) tidy(keyspace sharding.Shard, all []resident) (err error) {
+	if slices.ContainsFunc(all, resident.keyspaceUnknown) {
+		return damageError("the rows may belong to a shard whose keyspace is unknown")
 	}
-	gaps, err := unowned(all, space)
+	gaps, err := unowned(all, keyspace)
 	if err != nil || len(gaps) == 0 {
 		return err
 	}
-	b, rows := s.db.NewBatch(), spaceRows(space)
+	b, rows := s.db.NewBatch(), keyspaceRows(keyspace)
 	if len(gaps) == 1 && gaps[0] == allSlots {
 		s.noteDeletedRange(rows.Start, rows.End)
 		return errors.Join(b.DeleteRange(rows.Start, rows.End, nil), s.commitTo(b))
@@ -228,18 +228,18 @@ func (s *Store) tidy(space sharding.Shard, all []resident) (err error) {
 		}
 		if bucket := binary.BigEndian.Uint64(it.Key()[shardBytes:]); bucket != 0 {
 			for _, gap := range gaps {
-				start, end := (&area{space: space, owned: gap}).pairs(bucket)
+				start, end := (&area{keyspace: keyspace, owned: gap}).pairs(bucket)
 				s.noteDeletedRange(start, end)
 				err = errors.Join(err, b.DeleteRange(start, end, nil))
 			}
-			ok = it.SeekGE(pebblerow.Successor(pebblerow.AppendPrefix(nil, space, bucket)))
+			ok = it.SeekGE(pebblerow.Successor(pebblerow.AppendPrefix(nil, keyspace, bucket)))
 			continue
 		}
 		f, decodeErr := decodeFiled(it.Key(), it.Value())
 		if err = decodeErr; err == nil && slices.ContainsFunc(gaps, func(gap sharding.Range) bool {
 			return gap.Contains(sharding.SlotOf(sharding.Hash(f.bucket, f.key)))
 		}) {
-			s.compactions.Garbage.Add(space, 0, int64(f.size()))
+			s.compactions.Garbage.Add(keyspace, 0, int64(f.size()))
 			err = b.Delete(it.Key(), nil)
 		}
 		ok = it.Next()
@@ -257,12 +257,12 @@ func (s *Store) commitTo(b *pebble.Batch) error {
 	return context.Cause(s.failed) // the commit may have failed without an error: see pebbleLog
 }
 
-// unowned returns the slots that no resident of a space owns. All ranges are from one state: a shard may be split
+// unowned returns the slots that no resident of a keyspace owns. All ranges are from one state: a shard may be split
 // meanwhile.
-func unowned(all []resident, space sharding.Shard) (gaps []sharding.Range, err error) {
+func unowned(all []resident, keyspace sharding.Shard) (gaps []sharding.Range, err error) {
 	var owned []sharding.Range
 	for _, r := range all {
-		if r.space != space || r.record == nil {
+		if r.keyspace != keyspace || r.record == nil {
 			continue
 		}
 		rec, err := decodeRecord(r.record)

@@ -86,7 +86,7 @@ func (d *Data) expect(b *rowBatch, at []byte, want uint64) (Result, error) {
 // pairKey returns the disk key of a pair.
 func (d *Data) pairKey(bucket uint64, key []byte) []byte {
 	at := make([]byte, pairBytes+len(key))
-	putPairKey(at, d.space(), bucket, sharding.Hash(bucket, key), key)
+	putPairKey(at, d.keyspace(), bucket, sharding.Hash(bucket, key), key)
 	return at
 }
 

@@ -37,7 +37,7 @@ func (d *Data) updateMany(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 			continue
 		}
 		at = slices.Grow(at[:0], pairBytes+len(key))[:pairBytes+len(key)]
-		putPairKey(at, d.space(), w.Bucket, sharding.Hash(w.Bucket, key), key)
+		putPairKey(at, d.keyspace(), w.Bucket, sharding.Hash(w.Bucket, key), key)
 		r, err := d.updateOne(b, e, w, at, start, value)
 		if err != nil {
 			return Result{}, err

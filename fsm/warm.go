@@ -89,14 +89,14 @@ func (s *Store) warm(ctx context.Context) error {
 // warmRound takes one step for each machine, in parallel.
 //
 // busy means that readers miss the cache but rarely wait for the disk. Such readers would leave warming
-// no processor time, and so prolong their own misses. The round therefore takes most of their turns,
+// no processor time, and so prolong their own misses. The round therefore takes most of their permits,
 // and leaves them half of the processors.
 func (s *Store) warmRound(ctx context.Context, machines []*Data, busy bool) error {
-	if turns := s.readLimit.total - int64(runtime.GOMAXPROCS(0)+1)/2; busy && turns > 0 {
-		if err := s.readLimit.turns.Acquire(ctx, turns); err != nil {
+	if permits := s.readLimit.total - int64(runtime.GOMAXPROCS(0)+1)/2; busy && permits > 0 {
+		if err := s.readLimit.permits.Acquire(ctx, permits); err != nil {
 			return err
 		}
-		defer s.readLimit.turns.Release(turns)
+		defer s.readLimit.permits.Release(permits)
 	}
 	var round errgroup.Group
 	for _, d := range machines {
@@ -197,10 +197,10 @@ func (d *Data) warmStep() error {
 
 // warmFrom reads one step. It ends early if the iterator's rows may be outdated.
 func (d *Data) warmFrom(it *pebble.Iterator, a *area, epoch uint64) error {
-	w, keys := &d.warming, pairKeys{space: a.space}
+	w, keys := &d.warming, pairKeys{keyspace: a.keyspace}
 	var batch warmBatch
-	it.SetBounds(shardPrefix(a.space), spaceRows(a.space).End)
-	it.SeekGE(append(shardPrefix(a.space), w.next...))
+	it.SetBounds(shardPrefix(a.keyspace), keyspaceRows(a.keyspace).End)
+	it.SeekGE(append(shardPrefix(a.keyspace), w.next...))
 	for read := 0; w.next != "" && read < warmStepBytes && d.store.values.HasRoom(); read += batch.read {
 		next, err := batch.collect(it, a, *d.fences.Load(), d.store.values)
 		if err != nil {
@@ -241,7 +241,7 @@ func (b *warmBatch) collect(it *pebble.Iterator, a *area, fenced fences, cache *
 		if err != nil {
 			return "", err
 		}
-		if bucket := spaceBucketOf(at).bucket; fenced.isReplaced(bucket) {
+		if bucket := keyspaceBucketOf(at).bucket; fenced.isReplaced(bucket) {
 			_, end := a.pairs(bucket)
 			it.SeekGE(end)
 			continue

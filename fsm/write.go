@@ -53,7 +53,7 @@ func (d *Data) write(b *rowBatch, e *Entry) (Result, error) {
 	if w.Origin.Client == 0 {
 		return d.perform(b, e, nil, refusal)
 	}
-	c, r, err := d.sessions.turn(b, &w.Origin, d.rec.time, e.Index)
+	c, r, err := d.sessions.deduplicate(b, &w.Origin, d.rec.time, e.Index)
 	if c == nil && r.Value != 0 && d.sessions.inherited(&w.Origin) && kv.CountsDeleted(e.Command) {
 		r.Value = 0 // the parent tells how many pairs it deleted
 	}
@@ -75,11 +75,11 @@ func (d *Data) write(b *rowBatch, e *Entry) (Result, error) {
 	return r, nil
 }
 
-// turn makes sure that a command is applied only once. Origin.Entry numbers the commands of a call. If this
-// one is next, turn returns the call, which is valid until the next turn; the caller applies the command and
+// deduplicate makes sure that a command is applied only once. Origin.Entry numbers the commands of a call. If this
+// one is next, it returns the call, which is valid until the next command; the caller applies the command and
 // makes the call remember the result. Otherwise the call is nil, and the Result is a refusal or, for a repeated
 // command, its first result. Sessions are replicated, and a shard that is split off inherits them.
-func (ss *sessions) turn(b *rowBatch, o *kv.Origin, now, index uint64) (*call, Result, error) {
+func (ss *sessions) deduplicate(b *rowBatch, o *kv.Origin, now, index uint64) (*call, Result, error) {
 	if ahead := o.Seq - o.Acked; o.Seq <= o.Acked || ahead > kv.MaxOpenCalls {
 		return nil, Result{Err: fmt.Errorf("%w: call %d of a session that has acknowledged %d", kv.ErrInvalid, o.Seq, o.Acked)}, nil
 	}
@@ -110,7 +110,7 @@ func (ss *sessions) turn(b *rowBatch, o *kv.Origin, now, index uint64) (*call, R
 	return c, r, nil
 }
 
-// callFor compares the number of a command with the next one of its call. Its results are those of turn.
+// callFor compares the number of a command with the next one of its call. Its results are those of deduplicate.
 func (s *session) callFor(o *kv.Origin) (*call, Result) {
 	at, open := slices.BinarySearchFunc(s.calls, o.Seq, func(c call, seq uint64) int { return cmp.Compare(c.seq, seq) })
 	var next uint64
@@ -214,7 +214,7 @@ func (d *Data) cancel(b *rowBatch, w *kv.Write, c *call) (Result, error) {
 func (d *Data) setOrDelete(b *rowBatch, e *Entry, w *kv.Write) error {
 	sets := w.Kind != kv.KindDelete
 	expiry := d.expiryAfter(w.TTL)
-	space := d.space()
+	keyspace := d.keyspace()
 	head := pairRowBytes(expiry)
 	for {
 		key, value, ok := w.Next()
@@ -229,7 +229,7 @@ func (d *Data) setOrDelete(b *rowBatch, e *Entry, w *kv.Write) error {
 		} else {
 			op = b.DeleteDeferred(pairBytes + len(key))
 		}
-		putPairKey(op.Key, space, w.Bucket, sharding.Hash(w.Bucket, key), key)
+		putPairKey(op.Key, keyspace, w.Bucket, sharding.Hash(w.Bucket, key), key)
 		if err := b.finish(op, sets); err != nil {
 			return err
 		}

@@ -33,7 +33,7 @@ func (r *run) heal(ctx context.Context) {
 	}
 	states := []state{{"every shard accepts writes", healTime, r.prober.Await}}
 	if len(r.cfg.layoutFaults()) > 0 || r.cfg.Spares > 0 {
-		states = append(states, state{"splits and moves are complete", layoutTime, r.settle})
+		states = append(states, state{"splits and moves are complete", layoutTime, r.awaitLayout})
 	}
 	states = append(states, []state{
 		{"every node has caught up", testbed.CatchUpTime, whole},
@@ -57,8 +57,8 @@ func (r *run) heal(ctx context.Context) {
 	}
 }
 
-// settle waits until the changes of the layout are complete, and checks that there were some.
-func (r *run) settle(ctx context.Context) error {
+// awaitLayout waits until the changes of the layout are complete, and checks that there were some.
+func (r *run) awaitLayout(ctx context.Context) error {
 	last, err := testbed.AwaitSettled(ctx, r.clients[0])
 	if err != nil {
 		return err

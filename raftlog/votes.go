@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
+	"github.com/manykv/manykv/internal/coalesce"
 	"github.com/manykv/manykv/internal/failpoint"
-	"github.com/manykv/manykv/internal/group"
 )
 
 // The keys that raft uses in a StableStore. It always writes the first two together, one after the
@@ -72,7 +72,7 @@ type Votes struct {
 
 	// When a node returns, all its shards hold elections at once. If each vote had its own syncs, the
 	// last ones would arrive after the election time-out, and so would those of the next election.
-	writes group.Group[struct{}, stableValue, struct{}]
+	writes coalesce.Group[struct{}, stableValue, struct{}]
 
 	write  sync.Mutex // one write at a time, as failStop requires; bbolt has one writer anyway
 	closed bool       // guarded by write

@@ -138,7 +138,7 @@ func TestTwelveNodesFormFourSets(t *testing.T) {
 			c := foundSim(t, seed, 3, 3, layout, false)
 			c.growTo(12)
 			c.regroup()
-			c.settle()
+			c.finishMoves()
 			return c
 		},
 	}
@@ -174,15 +174,15 @@ func (c *simCluster) live(changes int) {
 		case 4:
 			c.regroup() // as the controller does when it rebuilds replicas
 			c.now.Lost = []sharding.NodeID{c.anyNode()}
-			c.settle()
+			c.finishMoves()
 			c.checkSettled()
 			c.now.Lost = nil
-			c.settle()
+			c.finishMoves()
 		case 5:
 			c.now.Drained = []sharding.NodeID{c.anyNode()}
 			c.add(min(1, sharding.NodeLimit-nodes))
 			c.now.Drained = nil
-			c.settle()
+			c.finishMoves()
 		}
 		c.checkSettled()
 		c.checkSets()
@@ -234,10 +234,10 @@ func TestAReturningNodeGetsItsOwnShardsBack(t *testing.T) {
 		id := c.anyNode()
 		mates := c.peers()[id]
 		c.now.Lost = []sharding.NodeID{id}
-		c.settle()
+		c.finishMoves()
 		rebuilt := c.moved
 		c.now.Lost = nil
-		c.settle()
+		c.finishMoves()
 		got := c.peers()[id]
 		slices.Sort(mates)
 		slices.Sort(got)
@@ -271,7 +271,7 @@ func TestSplitsDoNotReshuffleTheCluster(t *testing.T) {
 		c := foundSim(t, 0, nodes, 3, "abcd", true)
 		for s := range sharding.Shard(len(c.m.Groups)) {
 			c.split(s + 1)
-			c.settle()
+			c.finishMoves()
 		}
 		c.checkSettled()
 		if c.moved > 1 {
@@ -327,7 +327,7 @@ func TestReleasedCommandsFinishWhileGatheringWaitsForALostNode(t *testing.T) {
 		c := foundSim(t, seed, 3, 3, "", true)
 		c.growTo(9)
 		c.now.Lost = []sharding.NodeID{c.anyNode()}
-		c.settle()
+		c.finishMoves()
 		c.add(1)
 		if mv, ok := c.m.SettledView(nil, c.now.Lost).NextMoveIn(nil, c.now.Lost); ok {
 			t.Errorf("seed %d: they wait for %v", seed, mv)

@@ -61,7 +61,7 @@ func (c *simCluster) splitAll() {
 	for s := range sharding.Shard(len(c.m.Groups)) {
 		c.endGathering()
 		c.split(s + 1)
-		c.settle()
+		c.finishMoves()
 	}
 }
 
@@ -124,7 +124,7 @@ func (all costs) measureReplicas(c *simCluster) {
 		name := fmt.Sprintf("%d to %d replicas", c.m.Replicas, replicas)
 		c.moved = 0
 		c.setReplicas(replicas)
-		all.notePeak(c, name, c.settle)
+		all.notePeak(c, name, c.finishMoves)
 		all.note(c, "copies of all keys: "+name, c.moved, 0)
 	}
 }

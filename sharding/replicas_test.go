@@ -14,7 +14,7 @@ func TestShardsFollowTheNumberOfReplicas(t *testing.T) {
 			c := foundSim(t, 1, nodes, 1, layout, true)
 			for _, replicas := range []int{3, 5, 3, 1} {
 				c.setReplicas(replicas)
-				c.settle()
+				c.finishMoves()
 				c.checkSettled()
 			}
 		}
@@ -43,7 +43,7 @@ func TestAChangeOfReplicasIsReversedHalfway(t *testing.T) {
 				}
 			}
 			c.setReplicas(change[0])
-			c.settle()
+			c.finishMoves()
 			c.checkSettled()
 			c.checkSets()
 		}
@@ -57,7 +57,7 @@ func TestSixNodesCopyOnlyTheAddedReplicas(t *testing.T) {
 			want := float64(max(0, replicas-c.m.Replicas))
 			c.moved = 0
 			c.setReplicas(replicas)
-			c.settle()
+			c.finishMoves()
 			c.checkSets()
 			if c.moved != want {
 				t.Errorf("zones %q, to %d replicas: copied all keys %.2f times, want %.0f", layout, replicas, c.moved, want)

@@ -26,7 +26,7 @@ func TestLostNodesReturnOneAfterTheOther(t *testing.T) {
 		c.lose(first)
 		c.lose(second)
 		c.now.Lost = []sharding.NodeID{second}
-		c.settle()
+		c.finishMoves()
 		if c.layout == "" { // with zones, a replica may have to wait for the other node
 			c.checkHoldsAsIn(before, first)
 		}
@@ -43,7 +43,7 @@ func TestANodeThatReturnsDrainedGetsItsReplicasLater(t *testing.T) {
 		c.lose(id)
 		healed := c.held()[id]
 		c.now.Lost, c.now.Drained = nil, []sharding.NodeID{id}
-		c.settle()
+		c.finishMoves()
 		c.checkSettled()
 		if got := c.held()[id]; got > healed {
 			t.Errorf("zones %q: the drained node has %d slots, want at most %d", layout, got, healed)

@@ -42,7 +42,7 @@ func foundSim(t testing.TB, seed uint64, nodes, replicas int, layout string, cop
 	if copysets {
 		c.regroup()
 	}
-	c.settle()
+	c.finishMoves()
 	c.moved = 0
 	return c
 }
@@ -65,7 +65,7 @@ func (c *simCluster) add(nodes int) {
 	for range nodes {
 		c.m = validMap(c.t)(c.m.WithNode(c.newNode()))
 	}
-	c.settle()
+	c.finishMoves()
 }
 
 // growTo lets nodes join one by one.
@@ -80,7 +80,7 @@ func (c *simCluster) remove(id, heir sharding.NodeID) {
 	if heir != "" {
 		c.endGathering()
 	}
-	c.settle()
+	c.finishMoves()
 	c.m = validMap(c.t)(c.m.WithoutNode(id))
 }
 
@@ -104,13 +104,13 @@ func (c *simCluster) lose(id sharding.NodeID) {
 	c.endGathering()
 	c.now.BeforeHeal = cmp.Or(c.now.BeforeHeal, c.m)
 	c.now.Lost = append(c.now.Lost, id)
-	c.settle()
+	c.finishMoves()
 }
 
 // regain lets all lost nodes return.
 func (c *simCluster) regain() {
 	c.now.Lost = nil
-	c.settle()
+	c.finishMoves()
 	c.now.BeforeHeal = nil
 }
 
@@ -131,8 +131,8 @@ func (c *simCluster) splitDue() (split bool) {
 	}
 }
 
-// settle makes all moves and splits. Like a real cluster, it begins to move shards before they split.
-func (c *simCluster) settle() {
+// finishMoves makes all moves and splits. Like a real cluster, it begins to move shards before they split.
+func (c *simCluster) finishMoves() {
 	c.t.Helper()
 	for begun := 0; ; {
 		for _, mv := range c.m.Plan(c.now) {

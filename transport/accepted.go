@@ -48,7 +48,7 @@ func (t *Transport) watchHandshake(ctx context.Context, info *quic.ClientInfo) (
 
 func (t *Transport) noteHandshake(info *quic.ClientInfo, reason error) {
 	if failure, ok := errors.AsType[*quic.TransportError](reason); ok && failure.ErrorCode.IsCryptoError() &&
-		!errors.Is(reason, context.DeadlineExceeded) { // a time-out means that it waited too long for its turn
+		!errors.Is(reason, context.DeadlineExceeded) { // a time-out means that it waited too long for a permit
 		t.noteRefusal(info.RemoteAddr, reason)
 	}
 }

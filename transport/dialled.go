@@ -28,11 +28,11 @@ type dialledConn struct {
 	ownCluster  uint64        // the link's cluster when we dialled
 	peerCluster atomic.Uint64 // the cluster in the other side's welcome; 0 if it has named none
 
-	requests atomic.Pointer[[]*requestStream] // set only if the purpose is forRequests; replaced by addRequestStreams
-	oneWay   *sendQueue                       // one-way messages of the link's purpose; nil if it has none
-	turn     atomic.Uint32                    // index for the round robin among requests
-	live     atomic.Int32                     // request streams whose readers run
-	leaving  atomic.Bool                      // the other side accepts no new requests, or we have given up the connection
+	requests   atomic.Pointer[[]*requestStream] // set only if the purpose is forRequests; replaced by addRequestStreams
+	oneWay     *sendQueue                       // one-way messages of the link's purpose; nil if it has none
+	roundRobin atomic.Uint32                    // index for the round robin among requests
+	live       atomic.Int32                     // request streams whose readers run
+	leaving    atomic.Bool                      // the other side accepts no new requests, or we have given up the connection
 
 	oneWayStream stream // the stream that carries one-way messages; nil if there is none
 

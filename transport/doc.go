@@ -24,8 +24,8 @@
 // connection that no longer delivers is replaced, even behind a proxy (silence.go).
 //
 // Clients that all reconnect after a fault do not stall a node, or lock out other nodes. Each needs
-// one handshake (requeststreams.go). Handshakes take turns (turns.go), and cannot use up the room for
-// those of nodes (unproven.go). A slow peer is rarely dialled a second time (attempt.go, fallback.go), and
+// one handshake (requeststreams.go). Handshakes wait for permits (handshakepermits.go), and cannot use up the room for
+// those of nodes (unauthenticated.go). A slow peer is rarely dialled a second time (attempt.go, fallback.go), and
 // its liveness is checked without a handshake (silence.go).
 //
 // There are two carriers. On TCP, each stream has its own TLS connection, and the connections of

@@ -13,7 +13,7 @@ const (
 	slowHandshake = dialWait - 2*nextRoute
 	// longestFallbackPause limits the pause between two tries, which doubles from dialWait.
 	longestFallbackPause = 4 * time.Second
-	// busyFallbackPause is that pause in a client process whose handshakes wait for their turns.
+	// busyFallbackPause is that pause in a client process whose handshakes wait for permits.
 	busyFallbackPause = maxDialWait
 )
 

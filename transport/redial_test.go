@@ -158,7 +158,7 @@ func TestAnAttemptWithoutAResponseEndsEarly(t *testing.T) {
 }
 
 // A rejection by QUIC ends the attempt, although a silent program has accepted its TCP connection.
-// The test is serial, because a client does not try QUIC while other handshakes of its process wait for a turn.
+// The test is serial, because a client does not try QUIC while other handshakes of its process wait for a permit.
 func TestARejectionEndsTheOtherRoutesToItsAddress(t *testing.T) {
 	onlyAuto(t)
 	w := newCluster(t, "a")

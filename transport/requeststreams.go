@@ -24,10 +24,10 @@ func (d *dialledConn) requestStreams() []*requestStream {
 // nextStream selects a stream: the last one again if a request can still share its next write, otherwise the next one.
 func (d *dialledConn) nextStream() *requestStream {
 	streams := d.requestStreams()
-	if last := streams[d.turn.Load()%uint32(len(streams))]; last.out.gathering() {
+	if last := streams[d.roundRobin.Load()%uint32(len(streams))]; last.out.gathering() {
 		return last
 	}
-	return streams[d.turn.Add(1)%uint32(len(streams))]
+	return streams[d.roundRobin.Add(1)%uint32(len(streams))]
 }
 
 // addRequestStreams starts to use streams for requests. The welcome of the first one must have been read.

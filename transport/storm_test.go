@@ -63,7 +63,7 @@ func TestAClientNeedsOneHandshakeWithASlowNode(t *testing.T) {
 		count := handshakes(n1)
 		l, err := c.linkTo(forRequests, "n1")
 		testkit.Must(t, err)
-		time.AfterFunc(dialWait, takeAllTurns(t))
+		time.AfterFunc(dialWait, takeAllPermits(t))
 		l.up().end(codeClosed, "a fault")
 		connect(t, c, "n1")
 		testkit.Await(t, "the client uses TCP", func() bool { return c.CarrierTo("n1") == CarrierTCP })
@@ -120,7 +120,7 @@ func TestAHandshakeWhoseCallerHasLeftIsDropped(t *testing.T) {
 	onlyAuto(t)
 	w := newCluster(t, "a")
 	n1, c := w.node("n1"), w.client("c1")
-	count, release := handshakes(n1), takeAllTurns(t)
+	count, release := handshakes(n1), takeAllPermits(t)
 	conn, err := net.Dial("tcp", n1.Addr().String())
 	testkit.Must(t, err)
 	if hungUp(conn) {
@@ -129,12 +129,12 @@ func TestAHandshakeWhoseCallerHasLeftIsDropped(t *testing.T) {
 	go func() { _ = tls.Client(conn, c.certs.Current().ClientTLS([]string{protoClient}, "n1")).Handshake() }()
 	queued := func(want int) func() bool {
 		return func() bool {
-			n1.tcp.unproven.mu.Lock()
-			defer n1.tcp.unproven.mu.Unlock()
-			return n1.tcp.unproven.clients == want
+			n1.tcp.unauthenticated.mu.Lock()
+			defer n1.tcp.unauthenticated.mu.Unlock()
+			return n1.tcp.unauthenticated.clients == want
 		}
 	}
-	testkit.Await(t, "the handshake waits for its turn", queued(1))
+	testkit.Await(t, "the handshake waits for its permit", queued(1))
 	testkit.Must(t, conn.Close())
 	release()
 	testkit.Await(t, "the handshake ends", queued(0))
@@ -143,20 +143,20 @@ func TestAHandshakeWhoseCallerHasLeftIsDropped(t *testing.T) {
 	}
 }
 
-func TestQUICHandshakesOfClientsWaitForATurn(t *testing.T) {
+func TestQUICHandshakesOfClientsWaitForAPermit(t *testing.T) {
 	byQUIC(t)
 	w := newCluster(t, "a")
 	w.carrier = CarrierQUIC
 	n1 := w.node("n1")
 	n2 := w.node("n2")
 	c := w.client("c1")
-	release := takeAllTurns(t)
+	release := takeAllPermits(t)
 	connect(t, n2, "n1")
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
-	withoutTurns := c.socket.Load().quic // only the node can make it wait
-	if _, err := withoutTurns.Dial(ctx, n1.Addr(), c.certs.Current().ClientTLS([]string{protoClient}, "n1"), dialConfig()); err == nil {
-		t.Error("a client's handshake has ended without a turn")
+	withoutPermits := c.socket.Load().quic // only the node can make it wait
+	if _, err := withoutPermits.Dial(ctx, n1.Addr(), c.certs.Current().ClientTLS([]string{protoClient}, "n1"), dialConfig()); err == nil {
+		t.Error("a client's handshake has ended without a permit")
 	}
 	release()
 	connect(t, c, "n1")
@@ -167,23 +167,23 @@ func TestSilentConnectionsDoNotLockOutANode(t *testing.T) {
 	w := newCluster(t, "a")
 	w.carrier = CarrierTCP
 	n1, n2 := w.node("n1"), w.node("n2")
-	for range n1.tcp.unproven.limit {
+	for range n1.tcp.unauthenticated.limit {
 		conn, _ := net.Pipe()
-		n1.tcp.unproven.add(conn)
+		n1.tcp.unauthenticated.add(conn)
 	}
 	connect(t, n2, "n1")
 }
 
 func TestClientsLeaveRoomForNodes(t *testing.T) {
-	const maxUnproven, maxUnprovenClients = 1024, 768
-	u := unproven{limit: maxUnproven}
+	const maxUnauthenticated, maxUnauthenticatedClients = 1024, 768
+	u := unauthenticatedConns{limit: maxUnauthenticated}
 	add := func() (conn, evicted net.Conn) {
 		conn, _ = net.Pipe()
 		return conn, u.add(conn)
 	}
-	for i := range maxUnprovenClients + 1 {
+	for i := range maxUnauthenticatedClients + 1 {
 		conn, _ := add()
-		if admitted := u.keep(conn, true); admitted != (i < maxUnprovenClients) {
+		if admitted := u.keep(conn, true); admitted != (i < maxUnauthenticatedClients) {
 			t.Fatalf("client %d: admitted = %v", i, admitted)
 		} else if !admitted {
 			u.remove(conn)
@@ -192,7 +192,7 @@ func TestClientsLeaveRoomForNodes(t *testing.T) {
 	node, _ := add()
 	u.keep(node, false)
 	oldest, _ := add()
-	for range maxUnproven - maxUnprovenClients - 2 {
+	for range maxUnauthenticated - maxUnauthenticatedClients - 2 {
 		if _, evicted := add(); evicted != nil {
 			t.Fatal("a connection was evicted below the limit")
 		}
@@ -200,7 +200,7 @@ func TestClientsLeaveRoomForNodes(t *testing.T) {
 	if _, evicted := add(); evicted != oldest {
 		t.Error("at the limit, another connection was evicted than the oldest silent one")
 	}
-	if u.keep(oldest, true) || u.remove(oldest) || len(u.conns) != maxUnproven {
+	if u.keep(oldest, true) || u.remove(oldest) || len(u.conns) != maxUnauthenticated {
 		t.Error("an evicted connection is still counted")
 	}
 }

@@ -25,8 +25,8 @@ var portEvery = 5 * time.Second
 
 // tcpPort accepts sessions on TCP.
 type tcpPort struct {
-	listener net.Listener
-	unproven unproven
+	listener        net.Listener
+	unauthenticated unauthenticatedConns
 
 	mu       sync.Mutex
 	sessions map[sessionKey]*tcpSession
@@ -49,7 +49,7 @@ func (t *Transport) listenTCP(udp *net.UDPAddr) (net.Listener, error) {
 // serveTCP accepts sessions on a port, unless the transport is closed.
 func (t *Transport) serveTCP(listener net.Listener) {
 	p := &tcpPort{listener: listener, sessions: make(map[sessionKey]*tcpSession)}
-	p.unproven.limit = openfiles.Current().Handshakes
+	p.unauthenticated.limit = openfiles.Current().Handshakes
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -86,7 +86,7 @@ func (t *Transport) acceptTCP(p *tcpPort) {
 			wait.For(t.ctx, reopenEvery)
 			continue
 		}
-		if evicted := p.unproven.add(conn); evicted != nil {
+		if evicted := p.unauthenticated.add(conn); evicted != nil {
 			t.stats.refusedPeers.Add(1)
 			_ = evicted.Close() // this ends its handshake
 		}
@@ -100,7 +100,7 @@ func (t *Transport) greetTCP(p *tcpPort, tcp net.Conn) {
 	stop := context.AfterFunc(t.ctx, func() { _ = tcp.SetDeadline(time.Now()) }) // Close does not wait for it
 	defer stop()
 	conn, id, home, err := t.proveTCP(p, raw)
-	if !p.unproven.remove(tcp) {
+	if !p.unauthenticated.remove(tcp) {
 		return // evicted and closed
 	}
 	if err == nil {
@@ -122,17 +122,17 @@ func (t *Transport) proveTCP(p *tcpPort, raw *gatherConn) (conn *tls.Conn, id se
 	}
 	limitSilence(raw.Conn, idleWait)
 	var spoke bool
-	turns := &turnConn{Conn: raw}
+	limited := &limitedConn{Conn: raw}
 	proving, cancel := context.WithTimeout(t.ctx, proveWait)
 	defer cancel()
-	conn = tls.Server(turns, t.serverTLS(func(hello *tls.ClientHelloInfo) error {
-		client := needsTurns(hello.SupportedProtos)
-		if kept := p.unproven.keep(raw.Conn, client); client { // a node's handshake continues even if it can be evicted
+	conn = tls.Server(limited, t.serverTLS(func(hello *tls.ClientHelloInfo) error {
+		client := needsPermits(hello.SupportedProtos)
+		if kept := p.unauthenticated.keep(raw.Conn, client); client { // a node's handshake continues even if it can be evicted
 			if !kept || t.refusesClient() || !t.admitsClient(raw.Conn) {
 				t.stats.refusedPeers.Add(1)
 				return errTooMany
 			}
-			if err := turns.startTurns(proving); err != nil {
+			if err := limited.startLimiting(proving); err != nil {
 				return err
 			}
 		}
@@ -144,7 +144,7 @@ func (t *Transport) proveTCP(p *tcpPort, raw *gatherConn) (conn *tls.Conn, id se
 		return nil
 	}))
 	err = conn.Handshake()
-	turns.stopTurns()
+	limited.stopLimiting()
 	var preface [prefaceBytes]byte
 	if err == nil {
 		_, err = io.ReadFull(conn, preface[:])

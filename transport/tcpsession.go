@@ -315,14 +315,14 @@ func (t *Transport) connectTCP(ctx context.Context, addr string) (*gatherConn, e
 
 // handshake does the dialler's side of the TLS handshake. If that fails, it closes raw.
 func handshake(ctx context.Context, raw *gatherConn, config *tls.Config) (_ *tls.Conn, err error) {
-	turns := &turnConn{Conn: raw}
-	defer turns.stopTurns()
-	if needsTurns(config.NextProtos) {
-		err = turns.continueTurns(ctx)
+	limited := &limitedConn{Conn: raw}
+	defer limited.stopLimiting()
+	if needsPermits(config.NextProtos) {
+		err = limited.continueLimiting(ctx)
 	}
 	config = config.Clone()
 	config.NextProtos = append(slices.Clip(config.NextProtos), protoAcks)
-	conn := tls.Client(turns, config)
+	conn := tls.Client(limited, config)
 	if err == nil {
 		err = conn.HandshakeContext(ctx)
 	}

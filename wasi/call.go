@@ -18,7 +18,7 @@ type call struct {
 	function *function
 	ctx      context.Context
 	adapter  api.Module // the caller
-	args     []uint64   // a view of wazero's stack, invalid once settle has written the result there
+	args     []uint64   // a view of wazero's stack, invalid once returnBlockCount has written the result there
 	answer   answer
 	keys     uint64 // keys that the call passes, or that a listing returns, for Stats
 	phase    phase
@@ -93,13 +93,13 @@ func (h *Host) serve(i int) api.GoModuleFunc {
 		if stats != nil {
 			stats.add(i, c.keys, time.Since(began))
 		}
-		c.settle(stack)
+		c.returnBlockCount(stack)
 	}
 }
 
-// settle returns the number of blocks to the adapter. If it is 0, the adapter does not
+// returnBlockCount returns the number of blocks to the adapter. If it is 0, the adapter does not
 // call finish.
-func (c *call) settle(stack []uint64) {
+func (c *call) returnBlockCount(stack []uint64) {
 	c.phase = outside
 	switch n := len(c.answer.blocks); {
 	case n > 0:

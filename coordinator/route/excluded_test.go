@@ -24,7 +24,7 @@ func TestAnExcludedNodeIsTheLastResortForReads(t *testing.T) {
 					t.Errorf("scope %d: asked %v, want others than n2", scope, asked)
 				}
 			}
-			time.Sleep(turnTime)
+			time.Sleep(rotationPeriod)
 		}
 		for _, node := range []sharding.NodeID{"n1", "n3"} {
 			newRanking(r, AllReplicas).Report(node, nil, transport.ErrNotSent, 0)

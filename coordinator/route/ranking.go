@@ -32,7 +32,7 @@ import (
 //  2. Health. Of two equally unhealthy nodes, the one that failed longer ago comes first.
 //  3. Distance: this node, then the caller's zone, then all others.
 //  4. Nodes already picked in this round, so that the batch needs few requests.
-//  5. Rotation within each copyset. A router starts at a random node and moves on every turnTime. Its
+//  5. Rotation within each copyset. A router starts at a random node and moves on every rotationPeriod. Its
 //     concurrent reads thus share requests, and over time all nodes get equal load.
 //     Stale reads don't move on, because the next replica may have older data.
 //
@@ -56,8 +56,8 @@ import (
 // are healthy, a Ranking allocates nothing, and it never takes a lock.
 
 const (
-	// turnTime is how long a router prefers one node: many round trips.
-	turnTime = 250 * time.Millisecond
+	// rotationPeriod is how long a router prefers one node: many round trips.
+	rotationPeriod = 250 * time.Millisecond
 	// demotionTime is long enough for an election, or for a follower to catch up.
 	demotionTime = time.Second
 	// probeInterval separates the probes of a node that stays unreachable.
@@ -141,7 +141,7 @@ type Ranking struct {
 	tries  Tries
 	zones  sharding.Zones
 	view   health.View // the cluster's view of its nodes; empty if the scope has no other node
-	turn   uint64      // counts the steps of the rotation
+	step   uint64      // counts the steps of the rotation
 	picked nodeSet     // the nodes that Pick has returned
 }
 
@@ -162,7 +162,7 @@ func (r *Router) Rank(t *Table, scope Scope, tries Tries) Ranking {
 	if scope == HealthyReplicas {
 		elapsed += uint64(time.Now().UnixNano())
 	}
-	k.turn = elapsed / uint64(turnTime)
+	k.step = elapsed / uint64(rotationPeriod)
 	k.zones = r.zonesOf(t.Map)
 	k.view = r.Health()
 	return k
@@ -225,8 +225,8 @@ func (k *Ranking) rank(s sharding.Shard, node sharding.NodeID) (rank, bool) {
 	if !k.picked.has(record.index) {
 		extraRequests = 1
 	}
-	turn := record.seat.turnsUntilFirst(k.turn)
-	r := rank{k.tries.counts[replicaID{s, node}], int64(state), since, distance, extraRequests, int64(turn)}
+	steps := record.seat.stepsUntilFirst(k.step)
+	r := rank{k.tries.counts[replicaID{s, node}], int64(state), since, distance, extraRequests, int64(steps)}
 	return r, state == healthy || k.scope == AllReplicas
 }
 

@@ -56,7 +56,7 @@ func TestNodesTakeTurnsAtWholeBatches(t *testing.T) {
 			for _, node := range nodesAsked(t, r, HealthyReplicas) {
 				turns[node]++
 			}
-			time.Sleep(turnTime)
+			time.Sleep(rotationPeriod)
 		}
 		if want := (map[sharding.NodeID]int{"n1": 10, "n2": 10, "n3": 10}); !maps.Equal(turns, want) {
 			t.Errorf("30 batches went to %v, want %v", turns, want)
@@ -76,7 +76,7 @@ func TestABatchAsksOneNodeOfEachCopysetInTurn(t *testing.T) {
 			for _, node := range asked {
 				turns[node]++
 			}
-			time.Sleep(turnTime)
+			time.Sleep(rotationPeriod)
 		}
 		for _, n := range r.Map().Nodes {
 			if turns[n.ID] != 12 {
@@ -156,7 +156,7 @@ func TestStaleReadsStayWithANodeUntilItFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRouter(3, Config{})
 		first := newRanking(r, AllReplicas).Pick(1)
-		time.Sleep(turnTime)
+		time.Sleep(rotationPeriod)
 		var asked []sharding.NodeID
 		for range 6 {
 			ranking := newRanking(r, AllReplicas)

@@ -8,9 +8,9 @@ import "github.com/manykv/manykv/sharding"
 // seat is a node's position among the nodes that are connected to it by common shards.
 type seat struct{ position, seats uint64 }
 
-// turnsUntilFirst returns how many steps after a turn the node is the first choice.
-func (s seat) turnsUntilFirst(turn uint64) uint64 {
-	return (s.position + s.seats - turn%s.seats) % s.seats
+// stepsUntilFirst returns how many steps after the given one the node is the first choice.
+func (s seat) stepsUntilFirst(step uint64) uint64 {
+	return (s.position + s.seats - step%s.seats) % s.seats
 }
 
 // seatsOf returns the seat of each node of a map.

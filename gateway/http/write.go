@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/manykv/manykv/internal/cut"
+	"github.com/manykv/manykv/internal/chunk"
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
 )
@@ -66,7 +66,7 @@ func setMany(c *request) error {
 			return u.problem(err, nil)
 		}
 	}
-	batches := cut.Stream(u.changes(in), limits.BatchKeys, int64(limits.BatchBytes), int64(fullBytes), changeSize)
+	batches := chunk.Stream(u.changes(in), limits.BatchKeys, int64(limits.BatchBytes), int64(fullBytes), changeSize)
 	for batch := range batches { //nolint:errcheck // u.changes yields no errors
 		if u.invalid != nil {
 			break // the pairs since the last batch are not written either

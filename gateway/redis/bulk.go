@@ -61,7 +61,7 @@ func (s *step) prepare(b *bulk) (jobs []func()) {
 	bytes := 0
 	for _, u := range b.units {
 		if err := readError(u.pairs); err != nil {
-			s.settle(u, err)
+			s.recordResult(u, err)
 			continue
 		}
 		if bytes > s.c.s.cfg.Limits.BatchBytes || !s.buffer(u.ops, u.uses) {
@@ -75,7 +75,7 @@ func (s *step) prepare(b *bulk) (jobs []func()) {
 		switch {
 		case err != nil:
 			s.forgetReplies(u)
-			s.settle(u, err)
+			s.recordResult(u, err)
 		case changes != nil:
 			changed, sets = append(changed, u), append(sets, coordinator.ChangeSet{Changes: changes})
 			for i := range changes {
@@ -85,7 +85,7 @@ func (s *step) prepare(b *bulk) (jobs []func()) {
 			s.forgetReplies(u)
 			jobs = append(jobs, s.jobOf(u))
 		default:
-			s.settle(u, nil)
+			s.recordResult(u, nil)
 		}
 	}
 	if sets == nil {
@@ -104,7 +104,7 @@ func (s *step) commit(units []*unit, sets []coordinator.ChangeSet) {
 			s.forgetReplies(u)
 		}
 		if !errors.Is(err, kv.ErrConflict) || errors.Is(err, kv.ErrUnknown) {
-			s.settle(u, err)
+			s.recordResult(u, err)
 		}
 	}
 }

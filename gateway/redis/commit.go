@@ -69,8 +69,8 @@ var errConflicts = resp.Error("TRYAGAIN other clients kept changing the same key
 // another writer was faster, it runs them again. run returns false to commit nothing. After a failed commit, commands
 // that wait for the same keys take turns.
 func (s *Server) atomically(ctx context.Context, bucket uint64, keys, waitFor []string, run func(v *values.View) bool) error {
-	t := s.turns.of(bucket, waitFor)
-	if s.turns.contended(bucket, t.keys) && !t.take(ctx) {
+	t := s.keyQueues.of(bucket, waitFor)
+	if s.keyQueues.contended(bucket, t.keys) && !t.take(ctx) {
 		return errConflicts
 	}
 	for {

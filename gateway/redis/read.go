@@ -255,7 +255,7 @@ func (s *step) answerOne(o *operation, pairs []*values.Pair, mixed bool) (fits b
 		o.finish(nil)
 	case o.role != plainCommand && mixed:
 		u := &unit{ops: []*operation{o}}
-		s.settle(u, s.atomically(u))
+		s.recordResult(u, s.atomically(u))
 	case s.buffer([]*operation{o}, pairs):
 		o.finish(nil)
 	case s.single:

@@ -35,9 +35,9 @@ type Server struct {
 	wrong   admission.Guesses
 	names   *names.Cache
 	// creating is locked while a bucket is created.
-	creating sync.Mutex
-	turns    *turns // for commands that change pairs after reading them
-	scripts  scripts
+	creating  sync.Mutex
+	keyQueues *keyQueues // for commands that change pairs after reading them
+	scripts   scripts
 
 	feeds      feeds
 	messages   memory.Budget // notifications waiting in outboxes
@@ -73,7 +73,7 @@ func Open(cfg Config, listen net.Listener) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open Redis server: %w", err)
 	}
-	s := &Server{cfg: cfg, runID: newRunID(), table: newTable(), listen: listen, began: time.Now(), turns: newTurns(), conns: make(map[*conn]struct{})}
+	s := &Server{cfg: cfg, runID: newRunID(), table: newTable(), listen: listen, began: time.Now(), keyQueues: newKeyQueues(), conns: make(map[*conn]struct{})}
 	s.cfg.Store, s.feeds.by = s.lazy(cfg.Store), make(map[int]*feed)
 	s.names = &names.Cache{Open: s.lookUp, HasGenerations: cfg.Store.HasGenerations, Timeout: cfg.Timeout}
 	s.budget, s.refusals.Interval = resp.NewMemory(cfg.CommandBytes, cfg.LoneCommandBytes), refusalsEvery

@@ -95,7 +95,7 @@ func (s *step) divide(ops []*operation, reading bool) (jobs []func(), together *
 		switch _, counts := u.sum(); {
 		case counts:
 			counters = append(counters, u)
-		case first.solo || first.watched != nil || s.c.s.turns.contended(s.bucket, first.keys):
+		case first.solo || first.watched != nil || s.c.s.keyQueues.contended(s.bucket, first.keys):
 			jobs = append(jobs, s.jobOf(u))
 		default:
 			shared = append(shared, u)
@@ -142,7 +142,7 @@ func (s *step) jobOf(u *unit) func() {
 		case len(u.ops) == 1 && kind == values.RemovesKeys:
 			s.remove(u.ops[0])
 		default:
-			s.settle(u, s.atomically(u))
+			s.recordResult(u, s.atomically(u))
 		}
 	}
 }
@@ -202,8 +202,8 @@ func (s *step) atomically(u *unit) error {
 	return err
 }
 
-// settle records the result of a unit, unless its operations may fare better in smaller numbers.
-func (s *step) settle(u *unit, err error) {
+// recordResult records the result of a unit, unless its operations may fare better in smaller numbers.
+func (s *step) recordResult(u *unit, err error) {
 	switch several := len(u.ops) > 1; {
 	case err == nil, errors.Is(err, kv.ErrUnknown):
 	case errors.Is(err, errContended), errors.Is(err, values.ErrReadTooMuch) && !s.single, errors.Is(err, kv.ErrTooLarge) && several:

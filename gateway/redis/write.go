@@ -8,7 +8,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis/values"
-	"github.com/manykv/manykv/internal/cut"
+	"github.com/manykv/manykv/internal/chunk"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -130,7 +130,7 @@ func (s *step) inBatches(op string, n int, bytes func(i int) int, write func(fro
 // batches divides n items of the given sizes into ranges within the limits of a batch.
 func (s *Server) batches(n int, bytes func(i int) int) iter.Seq2[int, int] {
 	limits := &s.cfg.Limits
-	return cut.Slice(n, limits.BatchKeys, limits.BatchBytes, func(i int) (int, int) { return 1, bytes(i) })
+	return chunk.Slice(n, limits.BatchKeys, limits.BatchBytes, func(i int) (int, int) { return 1, bytes(i) })
 }
 
 // sum returns what a unit adds to its key; false unless it only increments one key. All numbers have the same sign,
@@ -175,5 +175,5 @@ func (s *step) increment(units []*unit) {
 			o.finish(err)
 		}
 	}
-	wait.EachLimited(len(refused), jobsAtOnce, func(i int) { s.settle(refused[i], s.atomically(refused[i])) })
+	wait.EachLimited(len(refused), jobsAtOnce, func(i int) { s.recordResult(refused[i], s.atomically(refused[i])) })
 }

@@ -23,7 +23,7 @@ type Write struct {
 	Op   string // names the write in a *kv.BatchError
 	Size int    // the number of items
 
-	// Batches yields the bounds of the calls, like cut.Slice. By default, one call has all items.
+	// Batches yields the bounds of the calls, like chunk.Slice. By default, one call has all items.
 	Batches iter.Seq2[int, int]
 	// Send writes the items at some positions as a new call. Its error is a *kv.BatchError, unless
 	// nothing was sent.

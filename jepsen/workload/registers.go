@@ -111,11 +111,11 @@ func (w *Registers) AddLeaderReads(workers ...[]Route) {
 // call fails for another reason than a fault.
 func (w *Registers) Run(ctx, running context.Context) error {
 	w.keys, w.counters = newHotKeys(w.prefix+"k", hotCount), newHotKeys(w.prefix+"c", counterCount)
-	turns := make(chan struct{}, cmp.Or(w.backlog, maxBacklog))
+	permits := make(chan struct{}, cmp.Or(w.backlog, maxBacklog))
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
-		defer close(turns)
-		return w.pace(ctx, running, turns)
+		defer close(permits)
+		return w.pace(ctx, running, permits)
 	})
 	for i, routes := range w.Workers {
 		one := &worker{
@@ -123,13 +123,13 @@ func (w *Registers) Run(ctx, running context.Context) error {
 			id: i, process: w.History.NewProcess(),
 			rand: rand.New(rand.NewPCG(w.Seed, uint64(i)+1)),
 		}
-		g.Go(func() error { return one.run(ctx, turns) })
+		g.Go(func() error { return one.run(ctx, permits) })
 	}
 	return g.Wait()
 }
 
-// pace lets workers make a call each time it sends to turns, until there were enough.
-func (w *Registers) pace(ctx, running context.Context, turns chan<- struct{}) error {
+// pace lets workers make a call each time it sends to permits, until there were enough.
+func (w *Registers) pace(ctx, running context.Context, permits chan<- struct{}) error {
 	pace := cmp.Or(w.Pace, defaultPace)
 	tick := time.NewTicker(paceTick)
 	defer tick.Stop()
@@ -142,7 +142,7 @@ func (w *Registers) pace(ctx, running context.Context, turns chan<- struct{}) er
 		}
 		for due += pace; due >= int(time.Second/paceTick); due -= int(time.Second / paceTick) {
 			select {
-			case turns <- struct{}{}:
+			case permits <- struct{}{}:
 				handed++
 			default: // the workers are that far behind
 			}

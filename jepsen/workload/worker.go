@@ -44,7 +44,7 @@ type worker struct {
 	readers  []*worker // the processes of getTogether
 }
 
-func (w *worker) run(ctx context.Context, turns <-chan struct{}) (err error) {
+func (w *worker) run(ctx context.Context, permits <-chan struct{}) (err error) {
 	defer func() {
 		for _, r := range w.routes {
 			if r.redis != nil {
@@ -53,7 +53,7 @@ func (w *worker) run(ctx context.Context, turns <-chan struct{}) (err error) {
 		}
 	}()
 	route := w.rand.IntN(len(w.routes))
-	for range turns {
+	for range permits {
 		err := w.call(ctx, w.routes[route])
 		switch {
 		case ctx.Err() != nil:

@@ -27,7 +27,7 @@ func (s *subject) measureBatches(ctx context.Context, r *report, op string) erro
 			r.Batches = append(r.Batches, measurement{Store: s.name, Callers: callers, Batch: batch, Result: got})
 		}
 	}
-	return s.settle(ctx)
+	return s.awaitIdle(ctx)
 }
 
 // batchCell returns a result of measureBatches; the zero value if there is none.

@@ -166,7 +166,7 @@ func (c *oneNode) restart(ctx context.Context) error {
 	}
 	c.record(fmt.Sprintf("`get-many` %s after a restart, keys/s", c.o.recoveryWindow()), s, r.KeysPerSec)
 	c.record("the same ÷ `get-many` before the restart", s, r.KeysPerSec/c.warm)
-	return s.settle(ctx)
+	return s.awaitIdle(ctx)
 }
 
 // resident returns the step that records the resident memory of the first stores.
@@ -223,7 +223,7 @@ func (s *subject) resize(ctx context.Context, small bool) error {
 	if _, err := s.restart(ctx); err != nil {
 		return err
 	}
-	return s.settle(ctx)
+	return s.awaitIdle(ctx)
 }
 
 func (c *oneNode) disk(ctx context.Context, stores []*subject) error {

@@ -111,8 +111,8 @@ const (
 	quietAfterWrites = 5 * quietTime
 )
 
-// settle waits until the store's processes and their children have finished their background work.
-func (s *subject) settle(ctx context.Context) error { return s.awaitQuiet(ctx, quietAfterWrites) }
+// awaitIdle waits until the store's processes and their children have finished their background work.
+func (s *subject) awaitIdle(ctx context.Context) error { return s.awaitQuiet(ctx, quietAfterWrites) }
 
 // awaitQuiet waits until the store has been quiet for d, or until --settle has passed.
 func (s *subject) awaitQuiet(ctx context.Context, d time.Duration) error {

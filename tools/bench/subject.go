@@ -130,7 +130,7 @@ func (s *subject) fill(ctx context.Context) (loaded bool, err error) {
 	marker := filepath.Join(s.dir, filledFile)
 	if _, err := os.Stat(marker); !errors.Is(err, fs.ErrNotExist) {
 		progress("%-7s uses the data in %s", s.name, s.dir)
-		return false, errors.Join(err, s.settle(ctx))
+		return false, errors.Join(err, s.awaitIdle(ctx))
 	}
 	start := time.Now()
 	s.load.Callers = fillCallers
@@ -138,7 +138,7 @@ func (s *subject) fill(ctx context.Context) (loaded bool, err error) {
 		return false, s.failed("fill", err)
 	}
 	progress("%-7s loaded %d pairs of %d bytes: %.0f keys/s", s.name, s.o.keys, s.o.value, float64(s.o.keys)/time.Since(start).Seconds())
-	return true, errors.Join(os.WriteFile(marker, nil, 0o644), s.settle(ctx))
+	return true, errors.Join(os.WriteFile(marker, nil, 0o644), s.awaitIdle(ctx))
 }
 
 // growBatch returns the number of keys in a batch of growBytes.
@@ -156,7 +156,7 @@ func (s *subject) grow(ctx context.Context, keys int) error {
 	}
 	s.load.Batch = s.o.batch
 	loaded := time.Now()
-	if err := s.settle(ctx); err != nil {
+	if err := s.awaitIdle(ctx); err != nil {
 		return err
 	}
 	progress("%-7s loaded %s pairs in %.1f s, then had %.0f s of background work",
@@ -223,7 +223,7 @@ func (s *subject) measureWrites(ctx context.Context, op string, callers int) (be
 	if err != nil {
 		return r, err
 	}
-	return r, s.settle(ctx)
+	return r, s.awaitIdle(ctx)
 }
 
 // restore writes the keys that delete-many has deleted.
@@ -232,7 +232,7 @@ func (s *subject) restore(ctx context.Context) error {
 	if err := s.load.Restore(ctx, new(benchload.Seen)); err != nil {
 		return s.failed("restore deleted keys", err)
 	}
-	return errors.Join(os.WriteFile(filepath.Join(s.dir, filledFile), nil, 0o644), s.settle(ctx))
+	return errors.Join(os.WriteFile(filepath.Join(s.dir, filledFile), nil, 0o644), s.awaitIdle(ctx))
 }
 
 // measureRecovery reads without a pause until --recovery has passed since an event, and returns the

@@ -47,7 +47,7 @@ func (s *subject) measureSustained(ctx context.Context, r *report, callers int) 
 		r.Written = make(map[string][]int64)
 	}
 	r.Written[s.name], r.WrittenBy = written, callers
-	return s.settle(ctx)
+	return s.awaitIdle(ctx)
 }
 
 // windows returns the keys per second of the windows that begin after 0, 1, 2 … seconds. They overlap, so that

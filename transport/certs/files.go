@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	// settleTime is how long changed files must stay unchanged before they are used: a file may be
+	// debounceTime is how long changed files must stay unchanged before they are used: a file may be
 	// written in pieces, and the three files are not replaced at the same moment.
-	settleTime = 50 * time.Millisecond
-	// settleTries limits the wait for that. Files that take longer to write are read at the next
+	debounceTime = 50 * time.Millisecond
+	// debounceTries limits the wait for that. Files that take longer to write are read at the next
 	// check.
-	settleTries = 20
+	debounceTries = 20
 )
 
 // Source is where a Store reads the CA, our certificate and its key, as PEM.
@@ -73,11 +73,11 @@ func (s *Store) readCertFiles(ctx context.Context) (certFiles, error) {
 // readSteady reads the files until they equal one of known, or stop changing.
 func (s *Store) readSteady(ctx context.Context, known ...certFiles) (certFiles, error) {
 	files, err := s.readCertFiles(ctx)
-	for range settleTries {
+	for range debounceTries {
 		if err == nil && slices.Contains(known, files) {
 			return files, nil
 		}
-		if !wait.For(ctx, settleTime) {
+		if !wait.For(ctx, debounceTime) {
 			return certFiles{}, context.Cause(ctx)
 		}
 		before := files

@@ -26,7 +26,7 @@ type Group struct {
 	inbox    chan incoming
 	urgent   chan incoming // heartbeats and election requests, which overtake the inbox
 	inboxed  atomic.Int64  // bytes in the inbox
-	abstains atomic.Bool   // set while a newcomer takes no part in elections
+	abstains atomic.Bool   // set while a joining replica takes no part in elections
 	promise  promise
 	stop     chan struct{}  // closed by end
 	work     sync.WaitGroup // serve, and snapshots in progress
@@ -202,7 +202,7 @@ func (g *Group) TimeoutNow(_ raft.ServerID, target raft.ServerAddress, args *raf
 	return do(g, target, args, dispatch{queue: transport.QueueControl, timeout: timeoutNowTimeout}, resp)
 }
 
-// MayVote lets a newcomer take part in elections from now on.
+// MayVote lets a joining replica take part in elections from now on.
 func (g *Group) MayVote() { g.abstains.Store(false) }
 
 // errResigned is the answer to a leader that wants to transfer its leadership: see Net.Resign.

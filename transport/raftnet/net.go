@@ -197,18 +197,18 @@ func (n *Net) Close() error {
 // closed is a bug and panics. After the Net has been closed, the returned group is closed, too.
 func (n *Net) Group(shard uint32) *Group { return n.attach(newGroup(n, shard)) }
 
-// Newcomer is like Group, for a replica that has no log and did not found its group: requests for
+// JoiningGroup is like Group, for a replica that has no log and did not found its group: requests for
 // its vote are dropped until Group.MayVote is called. Raft would grant them, because every
 // candidate's log is long enough for a replica with an empty one. But the server may have had a log
 // before, and members that do not know that it left may still rely on what was in it.
-func (n *Net) Newcomer(shard uint32) *Group {
+func (n *Net) JoiningGroup(shard uint32) *Group {
 	g := newGroup(n, shard)
 	g.abstains.Store(true)
 	return n.attach(g)
 }
 
-// Newborn is like Group, for a replica that has never been attached: it has made no promise.
-func (n *Net) Newborn(shard uint32) *Group {
+// FirstStartGroup is like Group, for a replica that has never been attached: it has made no promise.
+func (n *Net) FirstStartGroup(shard uint32) *Group {
 	g := newGroup(n, shard)
 	g.promise = promise{}
 	return n.attach(g)

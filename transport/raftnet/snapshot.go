@@ -56,8 +56,8 @@ func (g *Group) dialSnapshot(target raft.ServerAddress) (net.Conn, error) {
 	return g.net.cfg.DialBulk(ctx, node)
 }
 
-// awaitTurn waits for a slot to send a snapshot.
-func (g *Group) awaitTurn() error {
+// awaitSlot waits for a slot to send a snapshot.
+func (g *Group) awaitSlot() error {
 	timer := time.NewTimer(snapshotSlotTimeout)
 	defer timer.Stop()
 	select {

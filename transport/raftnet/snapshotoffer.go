@@ -113,13 +113,13 @@ func (o *offer) sendPaced() (*raft.InstallSnapshotResponse, error) {
 	if o.source != nil {
 		o.source.SendTo(o.target)
 	}
-	answer, err := o.sendInTurn()
+	answer, err := o.sendInFreeSlot()
 	done(err == nil && answer.Success)
 	return answer, err
 }
 
-// sendInTurn opens a stream, and sends the snapshot once a slot is free.
-func (o *offer) sendInTurn() (*raft.InstallSnapshotResponse, error) {
+// sendInFreeSlot opens a stream, and sends the snapshot once a slot is free.
+func (o *offer) sendInFreeSlot() (*raft.InstallSnapshotResponse, error) {
 	g := o.group
 	// Dial before waiting for a slot, so that an unreachable follower does not occupy one.
 	conn, err := g.dialSnapshot(o.target)
@@ -128,7 +128,7 @@ func (o *offer) sendInTurn() (*raft.InstallSnapshotResponse, error) {
 	}
 	defer closeStream(conn)
 	defer o.abortIfUnwanted(func() { closeStream(conn) })()
-	if err := g.awaitTurn(); err != nil {
+	if err := g.awaitSlot(); err != nil {
 		return nil, err
 	}
 	defer func() { <-g.net.sending }()

@@ -132,7 +132,7 @@ func (c *Controller) shardBytes(ctx context.Context, g *sharding.Group) (bytes i
 			continue
 		}
 		node, _ := c.status(ctx, id)                                 // without an answer, it lists no shards
-		if r := replicaOn(&node, g.Shard); r != nil && !r.Voteless { // a newcomer lacks data
+		if r := replicaOn(&node, g.Shard); r != nil && !r.Voteless { // a joining replica lacks data
 			return int64(r.Bytes), true
 		}
 	}

@@ -79,7 +79,7 @@ func (n *NewDir) complete(of *sharding.Map) (err error) {
 	for s := range sharding.Shard(len(of.Groups) + 1) {
 		if !of.Group(s).Holds(n.Node.ID) {
 			// The node may get a replica of this shard later, but is not one of its founders.
-			if err := VotingNewcomer.Record(votes.Shard(uint32(s))); err != nil {
+			if err := VotingJoining.Record(votes.Shard(uint32(s))); err != nil {
 				return err
 			}
 			continue

@@ -184,7 +184,7 @@ type StoppedReplica struct {
 	FromSplit bool         // the snapshot is the state with which the shard was split off
 	Voters    []string     // the voters in the snapshot, as of entry VotersAt
 	VotersAt  uint64
-	Newcomer  bool // the replica may not vote, because it is catching up or being dropped
+	Joining   bool // the replica may not vote, because it is catching up or being dropped
 
 	CurrentTerm uint64 // the latest term that the replica knows of; 0 if it has stored none
 }
@@ -206,7 +206,7 @@ func (n *StoppedNode) Replica(s sharding.Shard) (r StoppedReplica, unreadable er
 	votes := n.votes.Shard(uint32(s))
 	r.CurrentTerm, _ = votes.GetUint64(CurrentTerm) // CheckLog returns the error
 	status, err := ReadVotingStatus(votes)
-	r.Newcomer = err != nil || status != VotingFull
+	r.Joining = err != nil || status != VotingFull
 	return r, unreadable
 }
 

@@ -12,9 +12,9 @@ type VotingStatus uint64
 
 // The statuses of a replica.
 const (
-	VotingFull     VotingStatus = 0 // takes part in elections; founders have no record
-	VotingNewcomer VotingStatus = 1
-	VotingLeaving  VotingStatus = 2 // its data is being dropped
+	VotingFull    VotingStatus = 0 // takes part in elections; founders have no record
+	VotingJoining VotingStatus = 1
+	VotingLeaving VotingStatus = 2 // its data is being dropped
 )
 
 var keyVotingStatus = []byte("Tenure")

@@ -41,9 +41,9 @@ type Balancer struct {
 	cfg Config
 
 	// Only TransferLeadership uses the fields below.
-	led       map[sharding.Shard]ledShard
-	unrest    unrest
-	unsettled map[raft.ServerID]time.Time // servers that may not lead yet, and when to ask them again
+	led         map[sharding.Shard]ledShard
+	churn       electionChurn
+	unreachable map[raft.ServerID]time.Time // servers that may not lead yet, and when to ask them again
 	// excludedSince has the time since which this node could have replaced a shard's excluded leader.
 	excludedSince map[sharding.Shard]time.Time
 	// evacuateAfter has the end of the pause after a shard's last failed evacuation.
@@ -57,8 +57,8 @@ type Balancer struct {
 // New returns a balancer. It has no goroutines.
 func New(cfg Config) *Balancer {
 	return &Balancer{
-		cfg: cfg, led: make(map[sharding.Shard]ledShard), unsettled: make(map[raft.ServerID]time.Time),
-		unrest: unrest{seen: make(map[sharding.Shard]termLeader)}, evacuateAfter: make(map[sharding.Shard]time.Time),
+		cfg: cfg, led: make(map[sharding.Shard]ledShard), unreachable: make(map[raft.ServerID]time.Time),
+		churn: electionChurn{seen: make(map[sharding.Shard]termLeader)}, evacuateAfter: make(map[sharding.Shard]time.Time),
 		postponed: postponements{shards: make(map[sharding.Shard]postponement)},
 	}
 }
@@ -101,13 +101,13 @@ func (b *Balancer) TransferLeadership(ctx context.Context) {
 	b.balance(ctx, m, preferred)
 }
 
-// balance transfers one shard to its preferred leader, if that server is fit, is settled and has
+// balance transfers one shard to its preferred leader, if that server is fit, is reachable and has
 // caught up, and the cluster is calm. A shard that has just been split off has none yet.
 func (b *Balancer) balance(ctx context.Context, m *sharding.Map, preferred map[sharding.Shard]raft.ServerID) {
 	now, replicas := time.Now(), b.cfg.Replicas.All()
-	maps.DeleteFunc(b.unsettled, func(_ raft.ServerID, next time.Time) bool { return !now.Before(next) })
+	maps.DeleteFunc(b.unreachable, func(_ raft.ServerID, next time.Time) bool { return !now.Before(next) })
 	for _, r := range replicas {
-		b.unrest.observe(now, r.Shard(), termLeader{r.State().Term, r.Leader()}, datadir.NodeOf(preferred[r.Shard()]))
+		b.churn.observe(now, r.Shard(), termLeader{r.State().Term, r.Leader()}, datadir.NodeOf(preferred[r.Shard()]))
 	}
 	for _, r := range replicas {
 		state, leading := b.led[r.Shard()]
@@ -118,22 +118,22 @@ func (b *Balancer) balance(ctx context.Context, m *sharding.Map, preferred map[s
 		case !leading:
 			b.led[r.Shard()] = ledShard{since: now}
 			continue
-		case now.Sub(state.since) < timescale.Of(minLeaderAge) || now.Before(state.next) || !b.unrest.calm(now):
+		case now.Sub(state.since) < timescale.Of(minLeaderAge) || now.Before(state.next) || !b.churn.calm(now):
 			continue
 		}
 		want := preferred[r.Shard()]
 		h := handover{reason: balancing, preferred: want}
-		if want == b.self() || len(b.candidates(m, r, h)) == 0 || now.Before(b.unsettled[want]) || b.awaitsSnapshot(m, r) {
+		if want == b.self() || len(b.candidates(m, r, h)) == 0 || now.Before(b.unreachable[want]) || b.awaitsSnapshot(m, r) {
 			continue
 		}
 		if _, err := b.bestSuccessor(ctx, m, r, h); err != nil {
 			b.cfg.Logger.Debug("leadership stays for now", "shard", r.Shard(), "to", want, "because", err)
-			b.unsettled[want] = time.Now().Add(timescale.Of(checkPause))
+			b.unreachable[want] = time.Now().Add(timescale.Of(checkPause))
 			return
 		}
 		b.led[r.Shard()] = ledShard{since: state.since, next: now.Add(timescale.Of(transferPause))}
 		if !b.transfer(ctx, r, want) {
-			b.unrest.note(time.Now())
+			b.churn.note(time.Now())
 		}
 		return
 	}

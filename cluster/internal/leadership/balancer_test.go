@@ -29,7 +29,7 @@ type fakeNode struct {
 	reach    error  // its error for MethodReach
 	progress error  // its error for MethodProgress
 	commit   uint64
-	newcomer bool
+	joining  bool
 	damaged  bool
 	passive  bool
 }
@@ -49,7 +49,7 @@ func (f fakeNodes) call(_ context.Context, id sharding.NodeID, method byte, _ []
 		addr, _ := f.Addr(id)
 		return kv.AppendString([]byte{peer.WireVersion}, addr), n.reach
 	case peer.MethodProgress:
-		return peer.Progress{Newcomer: n.newcomer, Commit: n.commit, Damaged: n.damaged, Passive: n.passive}.Append(nil), n.progress
+		return peer.Progress{Joining: n.joining, Commit: n.commit, Damaged: n.damaged, Passive: n.passive}.Append(nil), n.progress
 	case wire.MethodMap: // the request is for an epoch that the node does not have yet
 		return nil, nil
 	}
@@ -93,7 +93,7 @@ func TestSettled(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		edit func(n2, n3 *fakeNode, m *sharding.Map) *sharding.Map
-		want string // "" = settled
+		want string // "" = reachable
 	}{
 		{"all know it", func(_, _ *fakeNode, m *sharding.Map) *sharding.Map { return m }, ""},
 		{"it is dead", func(n2, _ *fakeNode, m *sharding.Map) *sharding.Map { n2.dead = true; return m }, "is not alive"},
@@ -118,7 +118,7 @@ func TestSettled(t *testing.T) {
 			b, m := newBalancer(t, fakeNodes{"n2": n2, "n3": n3})
 			n2.epoch, n3.epoch = m.Epoch, m.Epoch
 			server := serverOf(m, "n2")
-			err := b.settled(t.Context(), c.edit(n2, n3, m), server, []raft.ServerID{serverOf(m, "n1"), server, serverOf(m, "n3")})
+			err := b.checkReachable(t.Context(), c.edit(n2, n3, m), server, []raft.ServerID{serverOf(m, "n1"), server, serverOf(m, "n3")})
 			if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}
@@ -146,7 +146,7 @@ func (l fakeLeader) CaughtUp(_ raft.ServerID, p peer.Progress) error {
 }
 
 func TestASuccessorNeedsARunningReplicaThatVotes(t *testing.T) {
-	b, m := newBalancer(t, fakeNodes{"n2": {progress: errors.New("no replica")}, "n3": {newcomer: true}})
+	b, m := newBalancer(t, fakeNodes{"n2": {progress: errors.New("no replica")}, "n3": {joining: true}})
 	for _, h := range []handover{{reason: steppingDown}, {reason: balancing, preferred: serverOf(m, "n2")}} {
 		if to, err := b.bestSuccessor(t.Context(), m, fakeLeader{m, 1, 0}, h); err == nil {
 			t.Errorf("%+v: got %s, want nobody", h, to)
@@ -188,18 +188,18 @@ func TestChangesThatMustWait(t *testing.T) {
 	}
 }
 
-// Servers that are settled and have caught up come first, then the order of the map decides.
+// Servers that are reachable and have caught up come first, then the order of the map decides.
 func TestHeirs(t *testing.T) {
 	const shard, last = 1, 1000
 	for _, c := range []struct {
-		name    string
-		n2, n3  fakeNode
-		settled string
-		want    string
+		name      string
+		n2, n3    fakeNode
+		reachable string
+		want      string
 	}{
-		{"n3 is settled", fakeNode{commit: last}, fakeNode{commit: last}, "n3", "n3 n2"},
-		{"n2 is settled", fakeNode{commit: last}, fakeNode{commit: last}, "n2", "n2 n3"},
-		{"n3 is settled, but behind", fakeNode{commit: last}, fakeNode{}, "n3", "n3 n2"},
+		{"n3 is reachable", fakeNode{commit: last}, fakeNode{commit: last}, "n3", "n3 n2"},
+		{"n2 is reachable", fakeNode{commit: last}, fakeNode{commit: last}, "n2", "n2 n3"},
+		{"n3 is reachable, but behind", fakeNode{commit: last}, fakeNode{}, "n3", "n3 n2"},
 		{"n2 is behind", fakeNode{}, fakeNode{commit: last}, "n2 n3", "n3 n2"},
 		{"n3 is behind", fakeNode{commit: last}, fakeNode{}, "n2 n3", "n2 n3"},
 		{"n2 is damaged", fakeNode{commit: last, damaged: true}, fakeNode{}, "n2", "n3 n2"},
@@ -208,12 +208,12 @@ func TestHeirs(t *testing.T) {
 	} {
 		b, m := newBalancer(t, fakeNodes{"n2": &c.n2, "n3": &c.n3})
 		b.Stop()
-		unsettled := map[raft.ServerID]error{serverOf(m, "n2"): errNotAsked, serverOf(m, "n3"): errNotAsked}
-		for _, id := range strings.Fields(c.settled) {
-			delete(unsettled, serverOf(m, sharding.NodeID(id)))
+		unreachable := map[raft.ServerID]error{serverOf(m, "n2"): errNotAsked, serverOf(m, "n3"): errNotAsked}
+		for _, id := range strings.Fields(c.reachable) {
+			delete(unreachable, serverOf(m, sharding.NodeID(id)))
 		}
 		var got []string
-		for _, id := range b.urgentTargets(t.Context(), fakeLeader{m, shard, last}, unsettled) {
+		for _, id := range b.urgentTargets(t.Context(), fakeLeader{m, shard, last}, unreachable) {
 			got = append(got, string(datadir.NodeOf(id)))
 		}
 		if got := strings.Join(got, " "); got != c.want {

@@ -45,17 +45,17 @@ func (b *Balancer) candidates(m *sharding.Map, r leadingReplica, h handover) (ca
 	return candidates
 }
 
-// askCandidates returns the candidates with their answers. It asks them concurrently. settled returns why a
-// server is not settled, or nil.
+// askCandidates returns the candidates with their answers. It asks them concurrently. checkReachable returns why a
+// server is not reachable, or nil.
 func (b *Balancer) askCandidates(
-	ctx context.Context, m *sharding.Map, r leadingReplica, h handover, settled func(raft.ServerID) error,
+	ctx context.Context, m *sharding.Map, r leadingReplica, h handover, checkReachable func(raft.ServerID) error,
 ) []candidate {
 	candidates := b.candidates(m, r, h)
 	wait.Each(slices.All(candidates), func(i int, _ candidate) {
 		c := &candidates[i]
-		c.unsettled = settled(c.id)
+		c.unreachable = checkReachable(c.id)
 		switch {
-		case c.unsettled != nil && h.objection(*c) != nil: // a second timeout would only delay the others
+		case c.unreachable != nil && h.objection(*c) != nil: // a second timeout would only delay the others
 		case c.slow && h.reason == stopping:
 			c.lagging = errNotAsked
 		default:
@@ -73,20 +73,20 @@ func (b *Balancer) askProgress(ctx context.Context, r leadingReplica, c *candida
 		return
 	}
 	c.commit = p.Commit
-	c.voting = !p.Newcomer
+	c.voting = !p.Joining
 	c.halted = !p.MayLead()
 	c.lagging = r.CaughtUp(c.id, p)
 }
 
 // bestSuccessor asks the candidates for one shard, and returns the best one, or why there is none.
 func (b *Balancer) bestSuccessor(ctx context.Context, m *sharding.Map, r leadingReplica, h handover) (raft.ServerID, error) {
-	settled := func(id raft.ServerID) error {
+	checkReachable := func(id raft.ServerID) error {
 		if h.reason == steppingDown { // nobody serves the shard meanwhile, and there may be no map
 			return nil
 		}
-		return b.settled(ctx, m, id, r.Voters())
+		return b.checkReachable(ctx, m, id, r.Voters())
 	}
-	ids, err := rankSuccessors(h, b.askCandidates(ctx, m, r, h, settled))
+	ids, err := rankSuccessors(h, b.askCandidates(ctx, m, r, h, checkReachable))
 	if err != nil {
 		return "", err
 	}

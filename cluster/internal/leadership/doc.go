@@ -4,9 +4,9 @@
 // It guarantees:
 //   - One pure function ranks the successors for every handover (rank.go).
 //   - A leader that can go on serving hands over only to a voter that has caught up, whose address the others
-//     know, and which can reach them (settled.go).
+//     know, and which can reach them (reachable.go).
 //   - A slow or drained node keeps only the shards that no other node can lead (excluded.go).
-//   - Leaders are not balanced while elections keep happening (unrest.go).
+//   - Leaders are not balanced while elections keep happening (churn.go).
 //   - A fit leader keeps a shard while it sends a snapshot of it, for up to an hour (postpone.go).
 //   - A group changes by one server at a time, and never without a majority that can commit the
 //     change (reconfigure.go).

@@ -19,7 +19,7 @@ import (
 // Package health decides which nodes are excluded. Such a node loses its leaderships in one of two
 // ways:
 //
-//  1. It transfers them all at once, to fit voters that are settled and have caught up. That loses
+//  1. It transfers them all at once, to fit voters that are reachable and have caught up. That loses
 //     no write in progress. Without such a voter it keeps the shard.
 //  2. A very slow node may learn of its condition late, or be unable to finish a transfer within
 //     Raft's time-out. So after takeOverDelay its followers treat it like a leader that has died

@@ -37,11 +37,11 @@ type candidate struct {
 	place   int // its position among the shard's replicas in the map
 
 	// The fields below are zero until the voter has been asked.
-	commit    uint64
-	voting    bool  // it has answered, and is no newcomer
-	halted    bool  // its replica is damaged or passive
-	lagging   error // why it has not caught up, or has not answered
-	unsettled error // why callers or other voters may not reach it (settled.go)
+	commit      uint64
+	voting      bool  // it has answered, and is not joining
+	halted      bool  // its replica is damaged or passive
+	lagging     error // why it has not caught up, or has not answered
+	unreachable error // why callers or other voters may not reach it (reachable.go)
 }
 
 var errNoSuccessor = errors.New("no other voter may lead")
@@ -90,7 +90,7 @@ func (h handover) objection(c candidate) error {
 	case h.reason == pausing:
 		return nil
 	case h.reason != steppingDown: // this leader still serves, so it can wait
-		return cmp.Or(c.unsettled, c.lagging)
+		return cmp.Or(c.unreachable, c.lagging)
 	case !c.voting || c.commit < h.minCommit:
 		return fmt.Errorf("%s may lack committed entries", c.id)
 	}
@@ -101,7 +101,7 @@ func (h handover) objection(c candidate) error {
 func (h handover) compare(x, y candidate) int {
 	return cmp.Or(
 		falseFirst(x.halted, y.halted),
-		falseFirst(x.unsettled != nil, y.unsettled != nil),
+		falseFirst(x.unreachable != nil, y.unreachable != nil),
 		falseFirst(x.lagging != nil || x.slow, y.lagging != nil || y.slow),
 		cmp.Compare(x.fitness, y.fitness),
 		falseFirst(x.id != h.preferred, y.id != h.preferred),

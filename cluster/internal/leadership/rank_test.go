@@ -18,7 +18,7 @@ func TestRankSuccessors(t *testing.T) {
 	}{
 		{"no flaw", func(*candidate, *handover) {}, byReason{"a", "ab", "ab", "ab", "ab", "ab"}},
 		{"lagging", func(a *candidate, _ *handover) { a.lagging = flaw }, byReason{"", "b", "b", "ba", "ba", "ba"}},
-		{"unsettled", func(a *candidate, _ *handover) { a.unsettled = flaw }, byReason{"", "b", "b", "ba", "ba", "ba"}},
+		{"unreachable", func(a *candidate, _ *handover) { a.unreachable = flaw }, byReason{"", "b", "b", "ba", "ba", "ba"}},
 		{"halted", func(a *candidate, _ *handover) { a.halted = true }, byReason{"", "b", "b", "b", "b", "ba"}},
 		{"drained", func(a *candidate, _ *handover) { a.fitness = excluded }, byReason{"", "b", "ba", "ba", "ba", "ba"}},
 		{"absent", func(a *candidate, _ *handover) { a.fitness = absent }, byReason{"", "b", "b", "ba", "b", "b"}},

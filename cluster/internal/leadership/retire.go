@@ -75,10 +75,10 @@ func (b *Balancer) handOver(ctx context.Context, selected func(*replica.Replica)
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
 	defer cancel()
-	unsettled := b.unsettledVoters(ctx, led)
+	unreachable := b.unreachableVoters(ctx, led)
 	wait.Each(slices.All(led), func(_ int, r *replica.Replica) {
 		var err error
-		for _, to := range b.urgentTargets(ctx, r, unsettled) {
+		for _, to := range b.urgentTargets(ctx, r, unreachable) {
 			if err = r.HandOver(ctx, to); err == nil {
 				return
 			}
@@ -90,13 +90,13 @@ func (b *Balancer) handOver(ctx context.Context, selected func(*replica.Replica)
 	return true
 }
 
-// unsettledVoters returns, for each other voter of some shards, why it is not settled, or nil. It asks each of
+// unreachableVoters returns, for each other voter of some shards, why it is not reachable, or nil. It asks each of
 // them once, apart from slow ones: they are the last resort whatever they answer.
-func (b *Balancer) unsettledVoters(ctx context.Context, led []*replica.Replica) map[raft.ServerID]error {
-	unsettled := make(map[raft.ServerID]error)
+func (b *Balancer) unreachableVoters(ctx context.Context, led []*replica.Replica) map[raft.ServerID]error {
+	unreachable := make(map[raft.ServerID]error)
 	m := b.cfg.Peers.Map()
 	if m == nil {
-		return unsettled
+		return unreachable
 	}
 	covoters := make(map[raft.ServerID][]raft.ServerID) // servers that share a shard with the given one
 	for _, r := range led {
@@ -106,28 +106,28 @@ func (b *Balancer) unsettledVoters(ctx context.Context, led []*replica.Replica) 
 		}
 	}
 	delete(covoters, b.self())
-	var mu sync.Mutex // guards unsettled
+	var mu sync.Mutex // guards unreachable
 	wait.Each(maps.All(covoters), func(id raft.ServerID, others []raft.ServerID) {
 		err := errNotAsked
 		if !b.isSlow(datadir.NodeOf(id)) {
 			slices.Sort(others)
-			err = b.settled(ctx, m, id, slices.Compact(others))
+			err = b.checkReachable(ctx, m, id, slices.Compact(others))
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		unsettled[id] = err
+		unreachable[id] = err
 	})
-	return unsettled
+	return unreachable
 }
 
 // urgentTargets returns the servers to try in turn for a node that stops, or has paused a shard. If no other voter
 // seems alive, it returns "", which lets Raft choose.
-func (b *Balancer) urgentTargets(ctx context.Context, r leadingReplica, unsettled map[raft.ServerID]error) []raft.ServerID {
+func (b *Balancer) urgentTargets(ctx context.Context, r leadingReplica, unreachable map[raft.ServerID]error) []raft.ServerID {
 	h := handover{reason: pausing}
 	if b.Stopping() {
 		h.reason = stopping
 	}
-	candidates := b.askCandidates(ctx, b.cfg.Peers.Map(), r, h, func(id raft.ServerID) error { return unsettled[id] })
+	candidates := b.askCandidates(ctx, b.cfg.Peers.Map(), r, h, func(id raft.ServerID) error { return unreachable[id] })
 	if len(candidates) == 0 {
 		return []raft.ServerID{""}
 	}

@@ -46,15 +46,15 @@ func DecodeStatus(b []byte, err error) (s coordinator.NodeStatus, _ error) {
 
 // Progress is how far a replica's log has advanced:
 //
-//	version u8 · newcomer flag · commit u64 · damaged flag · passive flag
+//	version u8 · joining flag · commit u64 · damaged flag · passive flag
 //
 // Unset flags at the end are omitted. Older programs reject a flag that they do not know, and so
 // treat the replica as absent.
 type Progress struct {
-	Newcomer bool
-	Commit   uint64
-	Damaged  bool // its state is damaged
-	Passive  bool // it has no room to apply its log
+	Joining bool // it may not vote
+	Commit  uint64
+	Damaged bool // its state is damaged
+	Passive bool // it has no room to apply its log
 }
 
 // MayLead reports whether the replica could serve its shard. One that could not still votes.
@@ -62,7 +62,7 @@ func (p Progress) MayLead() bool { return !p.Damaged && !p.Passive }
 
 // Append encodes the answer to MethodProgress.
 func (p Progress) Append(dst []byte) []byte {
-	dst = kv.AppendBool(append(dst, WireVersion), p.Newcomer)
+	dst = kv.AppendBool(append(dst, WireVersion), p.Joining)
 	dst = binary.BigEndian.AppendUint64(dst, p.Commit)
 	if p.Damaged || p.Passive {
 		dst = kv.AppendBool(dst, p.Damaged)
@@ -75,7 +75,7 @@ func (p Progress) Append(dst []byte) []byte {
 
 func decodeProgress(b []byte) (Progress, error) {
 	d := NewDecoder(b)
-	p := Progress{Newcomer: d.Bool(), Commit: d.U64()}
+	p := Progress{Joining: d.Bool(), Commit: d.U64()}
 	p.Damaged = d.Left() > 0 && d.Bool()
 	p.Passive = d.Left() > 0 && d.Bool()
 	if want := len(p.Append(nil)); len(b) > want {

@@ -16,7 +16,7 @@ func TestGoldenBytes(t *testing.T) {
 		{"reply", Reply{ReplyStep, "so"}.Append(nil), "01" + "01" + "02736f"},
 		{"leader request", AppendLeaderRequest(nil, 3, 0x10203), "01" + "00000003" + "0000000000010203"},
 		{"progress request", appendProgressRequest(nil, "n1@7", 3), "01" + "046e314037" + "00000003"},
-		{"progress", Progress{Newcomer: true, Commit: 0x102}.Append(nil), "01" + "01" + "0000000000000102"},
+		{"progress", Progress{Joining: true, Commit: 0x102}.Append(nil), "01" + "01" + "0000000000000102"},
 		{"damaged", Progress{Commit: 1, Damaged: true}.Append(nil), "01" + "00" + "0000000000000001" + "01"},
 		{"passive", Progress{Commit: 1, Passive: true}.Append(nil), "01" + "00" + "0000000000000001" + "00" + "01"},
 	} {

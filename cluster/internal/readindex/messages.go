@@ -67,7 +67,7 @@ func (c *Confirmer) serve(ctx context.Context, p *peerQueue) {
 		case <-ctx.Done():
 			return
 		}
-		p.standBy(c.awaitTurn(p))
+		p.standBy(c.waitToSend(p))
 		if !c.take(p, m) {
 			continue
 		}
@@ -86,9 +86,9 @@ func (c *Confirmer) serve(ctx context.Context, p *peerQueue) {
 	}
 }
 
-// awaitTurn waits until a peer may get another message, and reports whether the peer is a standby. Messages to a standby
+// waitToSend waits until a peer may get another message, and reports whether the peer is a standby. Messages to a standby
 // do not overlap, since nobody waits for them. Close ends the messages in flight, and with them the wait.
-func (c *Confirmer) awaitTurn(p *peerQueue) (standby bool) {
+func (c *Confirmer) waitToSend(p *peerQueue) (standby bool) {
 	for {
 		select {
 		case <-p.changed: // left from an earlier wait

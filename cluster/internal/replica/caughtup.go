@@ -46,8 +46,8 @@ func (r *Replica) CaughtUp(server raft.ServerID, p peer.Progress) error {
 // caughtUp judges a follower of a leader whose log ends at lastIndex.
 func caughtUp(lag raftnet.Lag, p peer.Progress, lastIndex uint64) error {
 	switch {
-	case p.Newcomer:
-		return errors.New("is a newcomer")
+	case p.Joining:
+		return errors.New("is still joining")
 	case lag == raftnet.KeepsUp, lag == raftnet.LagUnknown && p.Commit+maxUnmeasuredLag >= lastIndex:
 		return nil
 	}

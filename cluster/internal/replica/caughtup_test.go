@@ -17,7 +17,7 @@ func TestEntriesCountOnlyWhileTheLagIsUnknown(t *testing.T) {
 		want   bool
 	}{
 		{raftnet.KeepsUp, peer.Progress{Commit: 1}, true},
-		{raftnet.KeepsUp, peer.Progress{Commit: last, Newcomer: true}, false},
+		{raftnet.KeepsUp, peer.Progress{Commit: last, Joining: true}, false},
 		{raftnet.Lags, peer.Progress{Commit: last - 1}, false},
 		{raftnet.NeedsSnapshot, peer.Progress{Commit: last - 1}, false},
 		{raftnet.LagUnknown, peer.Progress{Commit: last - maxUnmeasuredLag}, true},

@@ -284,7 +284,7 @@ func (s *Set) awaitsParent(m *sharding.Map, g *sharding.Group) bool {
 	return err == nil && !ran
 }
 
-// appliesSplits reports whether the replica will apply the splits that it has yet to reach. A newcomer
+// appliesSplits reports whether the replica will apply the splits that it has yet to reach. A joining replica
 // was no voter then, and a damaged replica may get a later state.
 func (r *Replica) appliesSplits() bool {
 	c := r.condition()

@@ -121,8 +121,8 @@ func TestAChildSurvivesItsParentsLog(t *testing.T) {
 	}
 }
 
-// A node opens a child as a newcomer, because its map has no parent there any more, just when the parent's replica
-// applies the split. The child must be either bootstrapped or a newcomer without a state.
+// A node opens a child as a joining replica, because its map has no parent there any more, just when the parent's replica
+// applies the split. The child must be either bootstrapped or joining without a state.
 func TestAChildIsOpenedWhileItsParentSplits(t *testing.T) {
 	inSim(t, func(t *testing.T, c *probedCluster) {
 		leader, followers := c.others()

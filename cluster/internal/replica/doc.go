@@ -25,7 +25,7 @@
 //
 // The node's control goroutine opens, restarts and drops replicas; after a split, a goroutine of the
 // Set opens the new shard's. Other goroutines find them without a lock, behind an atomic pointer. A
-// running replica has a goroutine that announces its terms (lead), a newcomer also one that waits
+// running replica has a goroutine that announces its terms (lead), a joining replica also one that waits
 // until it has caught up (qualify), and a few run its rounds of proposals. Close ends
 // them all, and waits for proposals for at most drainTimeout. Set.Repair runs one for each damaged replica.
 //

@@ -178,7 +178,7 @@ func (s *Set) drop(shard sharding.Shard) error {
 	if err := errors.Join(snapshot.Forget(votes), datadir.LogDamaged.Write(votes, "")); err != nil {
 		return err
 	}
-	if err := datadir.VotingNewcomer.Record(votes); err != nil {
+	if err := datadir.VotingJoining.Record(votes); err != nil {
 		return fmt.Errorf("shard %d: %w", shard, err)
 	}
 	s.cfg.Logger.Info("replica dropped", "shard", shard)

@@ -40,7 +40,7 @@ func (s *Set) SnapshotAll(ctx context.Context) error { return s.snapshotAll(ctx)
 func (r *Replica) Server() raft.ServerID                 { return r.self }
 func (r *Replica) Raft() *raft.Raft                      { return r.raft.Load() }
 func (r *Replica) Servers() []raft.Server                { return r.configuration() }
-func (r *Replica) IsNewcomer() bool                      { return r.condition().newcomer }
+func (r *Replica) MustCatchUp() bool                     { return r.condition().joining }
 func (r *Replica) Snapshots() *snapshot.Store            { return r.snapshots }
 func (r *Replica) Votes() *raftlog.ShardVotes            { return r.votes }
 func (r *Replica) GuardedLog() raft.LogStore             { return guardedLog{r.logs, r} }

@@ -55,7 +55,7 @@ func TestASplitSurvivesItsLeaderWithALateVoter(t *testing.T) {
 					splitIndex := c.begin()
 					afterSplit(c)
 					c.connect(leader, false)
-					c.settle(leader)
+					c.finishMoves(leader)
 					if _, state := late.parent().Snapshots().Covered(); state < splitIndex {
 						c.t.Error("the late voter did not skip the split: the test shows nothing")
 					}
@@ -87,7 +87,7 @@ func TestAVoterWithoutAStateRestarts(t *testing.T) {
 				c.t.Errorf("without a state, it could ask %s for their votes", voters)
 			}
 			c.crash(followers...)
-			c.settle(leader)
+			c.finishMoves(leader)
 			c.revive(leader)
 		})
 	})
@@ -126,7 +126,7 @@ func TestAMajorityAppliesASplit(t *testing.T) {
 		c.connect(leader, false)
 		skips.refused.Store(0)
 		c.underWrites(func() {
-			c.settle(leader)
+			c.finishMoves(leader)
 			c.revive(leader)
 		})
 	})
@@ -144,12 +144,12 @@ func TestALateVoterLosesTheParent(t *testing.T) {
 		c.underWrites(func() {
 			for _, s := range []sharding.Shard{parentShard, childShard} {
 				c.reserve(s)
-				c.settle(late)
+				c.finishMoves(late)
 				c.move(s, late)
-				c.settle(late)
+				c.finishMoves(late)
 			}
 			c.connect(leader, false)
-			c.settle(leader)
+			c.finishMoves(leader)
 			c.revive(leader)
 		})
 	})
@@ -161,12 +161,12 @@ func TestAChildIsOpenedBeforeItsParentIsDropped(t *testing.T) {
 		late := g.stale
 		g.connect(late, false)
 		g.reserve(parentShard)
-		g.settle(late)
+		g.finishMoves(late)
 		g.move(parentShard, late)
-		g.settle(late)
+		g.finishMoves(late)
 		_, err := late.set.DropSurplus(t.Context(), g.newestMap())
 		testkit.Must(t, err)
-		if r := late.set.Get(childShard); r == nil || r.IsNewcomer() {
+		if r := late.set.Get(childShard); r == nil || r.MustCatchUp() {
 			t.Errorf("%s has no vote in the child\n%s", late.id, g.describe())
 		}
 	})
@@ -190,8 +190,8 @@ func TestALateVoterBearsAGrandchild(t *testing.T) {
 	})
 }
 
-// A voter of the parent that has dropped the child has lost entries, and so returns as a newcomer.
-func TestADroppedChildReturnsAsANewcomer(t *testing.T) {
+// A voter of the parent that has dropped the child has lost entries, and so returns as a joining replica.
+func TestADroppedChildReturnsAsAJoiningReplica(t *testing.T) {
 	inSim(t, func(t *testing.T, c *probedCluster) {
 		_, followers := c.others()
 		back := followers[0]
@@ -200,23 +200,23 @@ func TestADroppedChildReturnsAsANewcomer(t *testing.T) {
 		c.connect(back, false)
 		testkit.Must(t, back.set.Drop(childShard))
 		testkit.Must(t, back.set.OpenPlaced(c.newestMap()))
-		if !back.set.Get(childShard).IsNewcomer() {
+		if !back.set.Get(childShard).MustCatchUp() {
 			t.Error("it votes without the entries that it has acknowledged")
 		}
 	})
 }
 
-// A node that replaces a lost one is no first voter of a child, and so begins there as a newcomer.
-func TestAReplacementIsANewcomerInAChild(t *testing.T) {
+// A node that replaces a lost one is no first voter of a child, and so begins there as a joining replica.
+func TestAReplacementIsJoiningInAChild(t *testing.T) {
 	withPairs(t, func(c *probedCluster) {
 		_, followers := c.others()
 		lost := followers[0]
 		c.split()
 		c.stepsHeld.Store(true)
-		if !c.replace(lost).opened(childShard).IsNewcomer() {
+		if !c.replace(lost).opened(childShard).MustCatchUp() {
 			c.t.Error("the new node votes without a log")
 		}
-		c.settle(nil)
+		c.finishMoves(nil)
 	})
 }
 

@@ -47,13 +47,13 @@ var abilities = [...]Abilities{
 
 // condition is what is known about a replica at one moment.
 type condition struct {
-	newcomer    bool
+	joining     bool // it began with an empty log and has yet to catch up, even if it is stalled
 	empty       bool
 	passive     bool
 	logDamage   error
 	stateDamage error
 
-	rebuilding string // the damage after which this newcomer started over, if any
+	rebuilding string // the damage after which this joining replica started over, if any
 	waiting    string // what its repair waits for, if that is known
 }
 
@@ -61,11 +61,11 @@ func (c condition) phase() phase {
 	switch {
 	case c.logDamage != nil:
 		return logDamaged
-	case c.newcomer && c.halted() != nil:
+	case c.joining && c.halted() != nil:
 		return stalled
 	case c.stateDamage != nil, c.empty && c.passive:
 		return stateDamaged
-	case c.newcomer:
+	case c.joining:
 		return joining
 	case c.passive:
 		return passive

@@ -16,7 +16,7 @@ func allConditions(yield func(condition) bool) {
 	for flags := range 8 {
 		for _, log := range []error{nil, datadir.ErrQuarantined, raftlog.ErrLost} {
 			for _, state := range []error{nil, fsm.ErrDamaged, fsm.ErrStateLost} {
-				if !yield(condition{newcomer: flags&1 != 0, empty: flags&2 != 0, passive: flags&4 != 0, logDamage: log, stateDamage: state}) {
+				if !yield(condition{joining: flags&1 != 0, empty: flags&2 != 0, passive: flags&4 != 0, logDamage: log, stateDamage: state}) {
 					return
 				}
 			}
@@ -26,9 +26,9 @@ func allConditions(yield func(condition) bool) {
 
 func TestAbilitiesInEveryCondition(t *testing.T) {
 	for c := range allConditions {
-		can, hasData := c.can(), !c.newcomer && !c.empty && c.damage() == nil
+		can, hasData := c.can(), !c.joining && !c.empty && c.damage() == nil
 		for rule, holds := range map[string]bool{
-			"exactly the replicas with a whole log vote": can.Vote == (c.logDamage == nil && !c.newcomer),
+			"exactly the replicas with a whole log vote": can.Vote == (c.logDamage == nil && !c.joining),
 			"only an intact log is used":                 can.Store == (c.logDamage == nil),
 			"a halted replica applies nothing":           can.Apply == (c.halted() == nil),
 			"only a replica with data is a copy":         can.Count == hasData,

@@ -147,7 +147,7 @@ func TestPassiveReplicasLetAChildStartOver(t *testing.T) {
 		}
 		c.activate(c.all()...)
 		c.eventually(func() string {
-			if r := c.node(id).set.Get(childShard); r == nil || r.IsNewcomer() {
+			if r := c.node(id).set.Get(childShard); r == nil || r.MustCatchUp() {
 				return "the child has not returned"
 			}
 			return ""

@@ -15,7 +15,7 @@ import (
 // A damaged replica cannot tell what it has acknowledged. So it starts over only if:
 //
 //  1. The shard has a confirmed leader, which has recently verified its state (verify.go).
-//  2. A majority of that leader's voters, without this replica and without newcomers, has committed
+//  2. A majority of that leader's voters, without this replica and without joining replicas, has committed
 //     the leader's log. The leader's voters are also right during a move or a split, unlike the map's.
 //  3. The same goes for this node's other replicas with rows in the same damaged table.
 //

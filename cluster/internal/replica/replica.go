@@ -181,7 +181,7 @@ func (r *Replica) start() error {
 		r.campaignIfPreferred(ctx, group, tick)
 		r.lead(ctx, group)
 	})
-	if r.condition().newcomer {
+	if r.condition().joining {
 		r.leading.Go(func() { r.qualify(ctx, group, trans) })
 	}
 	return nil

@@ -46,7 +46,7 @@ func (s *Set) serveProgress(request []byte, prepare func(*Replica) error) ([]byt
 
 func (r *Replica) progress(group *raft.Raft) peer.Progress {
 	c := r.condition()
-	return peer.Progress{Newcomer: !c.can().Vote, Commit: group.CommitIndex(), Damaged: c.damage() != nil, Passive: c.passive}
+	return peer.Progress{Joining: !c.can().Vote, Commit: group.CommitIndex(), Damaged: c.damage() != nil, Passive: c.passive}
 }
 
 // ServeStaged serves peer.Nodes.Staged.

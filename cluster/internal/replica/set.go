@@ -205,7 +205,7 @@ func (s *Set) OpenMeta(first *sharding.Map) error {
 	defer s.locks.unlock(sharding.Meta)
 	votes := s.cfg.Votes.Shard(uint32(sharding.Meta))
 	if t, err := datadir.ReadVotingStatus(votes); err != nil || t != datadir.VotingFull {
-		return err // a newcomer, or a replica that was dropped
+		return err // a joining replica, or a replica that was dropped
 	}
 	ran, err := datadir.HasRun(votes)
 	if err != nil {

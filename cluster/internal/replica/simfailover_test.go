@@ -64,7 +64,7 @@ func (f *failoverSim) unsettled() string {
 	m := f.c.newestMap()
 	for _, g := range m.Groups {
 		for _, id := range g.Replicas {
-			if r := f.c.node(id).set.Get(g.Shard); r == nil || r.IsNewcomer() {
+			if r := f.c.node(id).set.Get(g.Shard); r == nil || r.MustCatchUp() {
 				return fmt.Sprintf("%s does not vote in shard %d", id, g.Shard)
 			}
 		}
@@ -98,7 +98,7 @@ func (f *failoverSim) missedMove(s sharding.Shard) {
 	steps := []raft.ConfigurationChangeCommand{raft.AddNonvoter, raft.AddVoter, raft.RemoveServer}
 	f.note("a voter misses a move", nodes[0].id)
 	f.moveUntil(s, nodes[1], steps[f.rng.IntN(len(steps))], func(*probedNode) { f.c.connect(nodes[0], false) })
-	f.c.settle(nodes[0])
+	f.c.finishMoves(nodes[0])
 }
 
 // metaForgetsAMove moves the meta group without one voter. Then the new voter loses the map in a crash, and the

@@ -113,8 +113,8 @@ func (c *probedCluster) without(lost *probedNode, missing func() string) {
 	})
 }
 
-// settle lets the controller finish its work, without one node if lost is not nil.
-func (c *probedCluster) settle(lost *probedNode) {
+// finishMoves lets the controller finish its work, without one node if lost is not nil.
+func (c *probedCluster) finishMoves(lost *probedNode) {
 	c.t.Helper()
 	c.stepsHeld.Store(false)
 	c.without(lost, c.todo)

@@ -197,8 +197,8 @@ func (c *probedCluster) describe() (text string) {
 		for _, shard := range slices.Sorted(maps.Keys(n.set.All())) {
 			r := n.set.Get(shard)
 			s := r.Status()
-			text += fmt.Sprintf("%s, shard %d: %s %s in term %d, newcomer: %t, voters %s; snapshot %d, applied %d, committed %d, last %d\n",
-				r.Server(), shard, s.Role, s.Reason, s.Term, r.IsNewcomer(), r.Voters(), s.Snapshot, s.Applied, s.Commit, s.Last)
+			text += fmt.Sprintf("%s, shard %d: %s %s in term %d, joining: %t, voters %s; snapshot %d, applied %d, committed %d, last %d\n",
+				r.Server(), shard, s.Role, s.Reason, s.Term, r.MustCatchUp(), r.Voters(), s.Snapshot, s.Applied, s.Commit, s.Last)
 		}
 	}
 	return text

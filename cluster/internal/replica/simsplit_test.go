@@ -233,7 +233,7 @@ func (x *splitSim) replace(lost *probedNode) {
 func (x *splitSim) survives(g *sharding.Group, lost *probedNode) bool {
 	return !slices.ContainsFunc(g.Replicas, func(id sharding.NodeID) bool {
 		r := x.c.node(id).set.Get(g.Shard)
-		return id != lost.id && (r == nil || r.IsNewcomer())
+		return id != lost.id && (r == nil || r.MustCatchUp())
 	})
 }
 

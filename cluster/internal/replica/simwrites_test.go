@@ -99,7 +99,7 @@ func (c *probedCluster) check(clients []*counters) {
 			for _, id := range m.Group(s).Replicas {
 				n := c.node(id)
 				r := n.set.Get(s)
-				if r == nil || r.Raft() == nil || r.IsNewcomer() {
+				if r == nil || r.Raft() == nil || r.MustCatchUp() {
 					return fmt.Sprintf("%s has no full replica of shard %d", n.id, s)
 				}
 				if got, want := r.Data().Slots(), m.Group(s).Range; got != want {

@@ -109,7 +109,7 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 			failures[i] = fmt.Errorf("%w for %s: %w", errSplitWaits, s.ID, failures[i])
 			continue
 		}
-		if s.Suffrage != raft.Voter || progress[i].Newcomer {
+		if s.Suffrage != raft.Voter || progress[i].Joining {
 			return nil, fmt.Errorf("%w until %s votes", errSplitWaits, s.ID)
 		}
 		err := r.MayCountOn(s.ID, progress[i])

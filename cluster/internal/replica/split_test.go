@@ -281,7 +281,7 @@ func TestAChildIsCreatedOnce(t *testing.T) {
 func (c *probedCluster) caughtUp(s *replica.Set, shard sharding.Shard) {
 	c.t.Helper()
 	c.eventually(func() string {
-		if r := s.Get(shard); r == nil || r.IsNewcomer() {
+		if r := s.Get(shard); r == nil || r.MustCatchUp() {
 			return fmt.Sprintf("no full replica of shard %d", shard)
 		}
 		return ""
@@ -296,7 +296,7 @@ func TestSplitWithAReplacedNode(t *testing.T) {
 		c.underWrites(func() {
 			c.begin()
 			c.replace(followers[0]).opened(parentShard)
-			c.settle(nil)
+			c.finishMoves(nil)
 		})
 	})
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// A replica that starts over drops its state and its log, and returns as a newcomer. Package space
+// A replica that starts over drops its state and its log, and returns as a joining replica. Package space
 // decides when that is worthwhile for lack of room, and this file whether it is safe. rebuild.go has
 // the conditions for a damaged replica, which cannot tell what it has.
 
@@ -153,11 +153,11 @@ func (r *Replica) otherServers(m *sharding.Map, nodes []sharding.NodeID) (server
 	return servers
 }
 
-// progressOf asks servers for their progress. It is nil for newcomers and for those that don't answer.
+// progressOf asks servers for their progress. It is nil for joining replicas and for those that don't answer.
 func (r *Replica) progressOf(ctx context.Context, servers []raft.ServerID) []*peer.Progress {
 	all := make([]*peer.Progress, len(servers))
 	wait.Each(slices.All(servers), func(i int, server raft.ServerID) {
-		if p, err := r.cfg.Peers.Progress(ctx, server, r.shard); err == nil && !p.Newcomer {
+		if p, err := r.cfg.Peers.Progress(ctx, server, r.shard); err == nil && !p.Joining {
 			all[i] = &p
 		}
 	})

@@ -33,11 +33,11 @@ func TestAReplicaStartsOverOnlyIfAMajorityHasItsEntries(t *testing.T) {
 		if !startOver() {
 			t.Fatalf("the replica has not started over\n%s", c.describe())
 		}
-		if r := full.set.Get(parentShard); !r.IsNewcomer() || r.Machine().Position().Index != 0 {
+		if r := full.set.Get(parentShard); !r.MustCatchUp() || r.Machine().Position().Index != 0 {
 			t.Fatalf("the replica should be empty, and have no vote\n%s", c.describe())
 		}
 		full.full.Store(false)
-		c.underWrites(func() {}) // checks that all replicas are equal, and that none is a newcomer
+		c.underWrites(func() {}) // checks that all replicas are equal, and that none is joining
 	})
 }
 

@@ -102,9 +102,9 @@ func (r *Replica) Voters() []raft.ServerID {
 	if v := r.voters.Load(); v != nil && v.group == group && v.term == term && v.configured == configured {
 		return v.ids
 	}
-	settled := group.State() == raft.Leader && group.CommitIndex() >= configured // Raft has certainly adopted a committed configuration
+	adopted := group.State() == raft.Leader && group.CommitIndex() >= configured // Raft has certainly adopted a committed configuration
 	ids := slices.Clip(r.serversWith(raft.Voter))
-	if settled {
+	if adopted {
 		r.voters.Store(&leadersVoters{group, term, configured, ids})
 	}
 	return ids
@@ -198,7 +198,7 @@ func (c condition) damageStatus() *coordinator.Damage {
 	switch {
 	case c.damage() != nil:
 		return &coordinator.Damage{Cause: c.damage().Error(), Waiting: c.waiting, Log: c.logDamage != nil}
-	case c.newcomer && c.rebuilding != "":
+	case c.joining && c.rebuilding != "":
 		return &coordinator.Damage{Cause: c.rebuilding, Rebuilding: true}
 	}
 	return nil

@@ -22,14 +22,14 @@ import (
 //
 //   - Dropping a replica keeps its term and vote: it never votes twice in a term, and never follows
 //     a leader of an older term.
-//   - A replica that starts with an empty log is a newcomer. It neither votes nor stands for
+//   - A replica that starts with an empty log is joining. It neither votes nor stands for
 //     election until its log has everything that was committed when it first asked, by a confirmed
 //     read of its leader. From then on it is equivalent to a replica that never lost anything.
 //
 // The servers with which a group began are exempt until they drop their replica, because they have lost nothing:
 // its founders, and the first voters of a child (child.go).
 
-// prepareVotingStatus determines whether the replica is a newcomer. A replica without a log, a term
+// prepareVotingStatus determines whether the replica is joining. A replica without a log, a term
 // and a first configuration becomes one before anything else is written.
 func (r *Replica) prepareVotingStatus() error {
 	t, err := datadir.ReadVotingStatus(r.votes)
@@ -42,15 +42,15 @@ func (r *Replica) prepareVotingStatus() error {
 			return err
 		}
 		if fresh {
-			t = datadir.VotingNewcomer
+			t = datadir.VotingJoining
 			if err := t.Record(r.votes); err != nil {
 				return err
 			}
 		}
 	}
-	r.founding = t != datadir.VotingNewcomer
+	r.founding = t != datadir.VotingJoining
 	cause, err := datadir.Rebuilding.Read(r.votes)
-	r.publish(func(c *condition) { c.newcomer, c.rebuilding = !r.founding, cause })
+	r.publish(func(c *condition) { c.joining, c.rebuilding = !r.founding, cause })
 	return err
 }
 
@@ -68,10 +68,10 @@ func (r *Replica) fresh() (bool, error) {
 }
 
 const (
-	// unlimitedTimeout is an election time-out that never expires: a newcomer waits for its leader,
+	// unlimitedTimeout is an election time-out that never expires: a joining replica waits for its leader,
 	// however long that takes.
 	unlimitedTimeout = 10 * 365 * 24 * time.Hour
-	// qualifyTick is how often a newcomer checks whether it has caught up, since the move of its
+	// qualifyTick is how often a joining replica checks whether it has caught up, since the move of its
 	// shard waits for that.
 	qualifyTick = 100 * time.Millisecond
 )
@@ -87,15 +87,15 @@ func (r *Replica) currentElectionTimeout() time.Duration {
 // attach connects the replica to its peers.
 func (r *Replica) attach() *raftnet.Group {
 	if !r.Can().Vote {
-		return r.net.Newcomer(uint32(r.shard))
+		return r.net.JoiningGroup(uint32(r.shard))
 	}
 	if r.newChild || r.newFounder {
-		return r.net.Newborn(uint32(r.shard))
+		return r.net.FirstStartGroup(uint32(r.shard))
 	}
 	return r.net.Group(uint32(r.shard))
 }
 
-// qualify waits until a newcomer has caught up, then lets it take part.
+// qualify waits until a joining replica has caught up, then lets it take part.
 func (r *Replica) qualify(ctx context.Context, group *raft.Raft, trans *raftnet.Group) {
 	for ready := false; !ready; ready = r.qualifies(ctx, group) {
 		if !wait.For(ctx, timescale.Of(qualifyTick)) {
@@ -105,7 +105,7 @@ func (r *Replica) qualify(ctx context.Context, group *raft.Raft, trans *raftnet.
 	if err := errors.Join(datadir.Rebuilding.Write(r.votes, ""), datadir.VotingFull.Record(r.votes)); err != nil {
 		return // the node is stopping after a failed write
 	}
-	r.publish(func(c *condition) { c.newcomer, c.rebuilding = false, "" })
+	r.publish(func(c *condition) { c.joining, c.rebuilding = false, "" })
 	trans.MayVote()
 	if err := r.reload(group); err != nil {
 		r.logger.Error("replica has caught up but cannot stand for election", "error", err)

@@ -23,7 +23,7 @@ func wantVotingStatus(t *testing.T, set *Set, s sharding.Shard, want datadir.Vot
 	}
 }
 
-// A dropped replica keeps its term and vote, and starts as a newcomer when it returns, even if the
+// A dropped replica keeps its term and vote, and starts as a joining replica when it returns, even if the
 // drop was interrupted.
 func TestDroppedReplicaComesBack(t *testing.T) {
 	t.Parallel()
@@ -40,7 +40,7 @@ func TestDroppedReplicaComesBack(t *testing.T) {
 	term, err := r.votes.GetUint64(datadir.CurrentTerm)
 	testkit.Must(t, err)
 	testkit.Must(t, set.drop(s))
-	wantVotingStatus(t, set, s, datadir.VotingNewcomer)
+	wantVotingStatus(t, set, s, datadir.VotingJoining)
 
 	comeBack := func() {
 		data, err := set.cfg.Store.Data(s)
@@ -56,8 +56,8 @@ func TestDroppedReplicaComesBack(t *testing.T) {
 		if got, err := r.votes.GetUint64(datadir.CurrentTerm); err != nil || got < term {
 			t.Errorf("term %d, %v: it has promised %d", got, err, term)
 		}
-		if !r.condition().newcomer || r.raft.Load().ReloadableConfig().ElectionTimeout != unlimitedTimeout {
-			t.Error("it is not a newcomer")
+		if !r.condition().joining || r.raft.Load().ReloadableConfig().ElectionTimeout != unlimitedTimeout {
+			t.Error("it is not joining")
 		}
 		stayedOut := set.Net.Stats().DroppedAbstained
 		r.trans.Load().Campaign()
@@ -83,14 +83,14 @@ func TestDroppedReplicaComesBack(t *testing.T) {
 			testkit.Must(t, log.Drop())
 		}
 		testkit.Must(t, set.open(&g))
-		wantVotingStatus(t, set, s, datadir.VotingNewcomer)
+		wantVotingStatus(t, set, s, datadir.VotingJoining)
 		testkit.Must(t, set.remove(s))
 		comeBack()
 	}
 }
 
-// Only a replica that has never written anything is a newcomer, not one that has lost its log.
-func TestWhoIsANewcomer(t *testing.T) {
+// Only a replica that has never written anything is joining, not one that has lost its log.
+func TestWhichReplicasAreJoining(t *testing.T) {
 	t.Parallel()
 	set := newSet(t)
 	s := sharding.Shard(80)
@@ -102,22 +102,22 @@ func TestWhoIsANewcomer(t *testing.T) {
 	}
 	r := fresh()
 	testkit.Must(t, errors.Join(r.prepareVotingStatus(), r.prepareLog()))
-	if !r.condition().newcomer {
-		t.Error("an empty replica is not a newcomer")
+	if !r.condition().joining {
+		t.Error("an empty replica is not joining")
 	}
 	testkit.Must(t, errors.Join(r.prepareVotingStatus(), r.prepareLog())) // and again after a restart
-	if !r.condition().newcomer {
-		t.Error("a newcomer is not one any more after a restart")
+	if !r.condition().joining {
+		t.Error("a replica is no longer joining after a restart")
 	}
 	r = fresh()
 	testkit.Must(t, r.votes.SetUint64(datadir.CurrentTerm, 4))
-	if err := errors.Join(r.prepareVotingStatus(), r.prepareLog()); r.condition().newcomer || !errors.Is(err, datadir.ErrQuarantined) {
-		t.Errorf("one that has a term and no log: newcomer %v, %v", r.condition().newcomer, err)
+	if err := errors.Join(r.prepareVotingStatus(), r.prepareLog()); r.condition().joining || !errors.Is(err, datadir.ErrQuarantined) {
+		t.Errorf("one that has a term and no log: joining %v, %v", r.condition().joining, err)
 	}
 	r = fresh()
 	testkit.Must(t, errors.Join(r.prepareVotingStatus(), datadir.VotingFull.Record(r.votes), r.votes.SetUint64(datadir.CurrentTerm, 4)))
-	if err := errors.Join(r.prepareVotingStatus(), r.prepareLog()); r.condition().newcomer || !errors.Is(err, datadir.ErrQuarantined) {
-		t.Errorf("one that was full and has lost its log: newcomer %v, %v", r.condition().newcomer, err)
+	if err := errors.Join(r.prepareVotingStatus(), r.prepareLog()); r.condition().joining || !errors.Is(err, datadir.ErrQuarantined) {
+		t.Errorf("one that was full and has lost its log: joining %v, %v", r.condition().joining, err)
 	}
 }
 
@@ -150,7 +150,7 @@ func TestSurplusReplicaThatIsPlacedHereAgain(t *testing.T) {
 	if done, err := set.DropSurplus(t.Context(), &outdated); !done || err != nil || len(set.All()) > 0 {
 		t.Errorf("got %v, %v and %d replicas, want that all are dropped", done, err, len(set.All()))
 	}
-	wantVotingStatus(t, set, s, datadir.VotingNewcomer)
+	wantVotingStatus(t, set, s, datadir.VotingJoining)
 }
 
 // A state without a log is surplus, too.
@@ -164,8 +164,8 @@ func TestSurplusWithoutALog(t *testing.T) {
 }
 
 // A follower learns of commits one message later than its leader. Under steady writes it never has
-// all entries, but it reaches the index that a newcomer has to reach.
-func TestANewcomerQualifiesUnderSteadyWrites(t *testing.T) {
+// all entries, but it reaches the index that a joining replica has to reach.
+func TestAJoiningReplicaQualifiesUnderSteadyWrites(t *testing.T) {
 	t.Parallel()
 	l := underLeader(t)
 	last := entryID{1, 1}

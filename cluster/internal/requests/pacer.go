@@ -16,8 +16,8 @@ import (
 const (
 	// maxUnpaced is the number of requests in progress up to which new ones begin at once.
 	maxUnpaced = 64
-	// turnsAtOnce is how many requests begin for each pass through the scheduler's queue.
-	turnsAtOnce = 16
+	// permitsAtOnce is how many requests begin for each pass through the scheduler's queue.
+	permitsAtOnce = 16
 )
 
 // errCallerLeft is the answer to a request that was dropped. Its code says that nothing was done.
@@ -25,8 +25,8 @@ var errCallerLeft = &transport.RemoteError{Code: transport.CodeRefused, Message:
 
 // pacer spreads out the start of a burst of requests.
 type pacer struct {
-	inside atomic.Int64  // requests between enter and leave
-	turns  chan struct{} // has a value for each request that waits in the scheduler's queue
+	inside  atomic.Int64  // requests between enter and leave
+	permits chan struct{} // has a value for each request that waits in the scheduler's queue
 }
 
 // enter waits until a request may begin. It returns errCallerLeft if ctx has ended by then;
@@ -34,9 +34,9 @@ type pacer struct {
 func (t *pacer) enter(ctx context.Context) error {
 	if t.inside.Add(1) > maxUnpaced {
 		select {
-		case t.turns <- struct{}{}:
+		case t.permits <- struct{}{}:
 			runtime.Gosched()
-			<-t.turns
+			<-t.permits
 		case <-ctx.Done():
 		}
 	}

@@ -15,7 +15,7 @@ import (
 func TestABurstOfRequestsDoesNotDelayOtherGoroutines(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	const requests = 5000
-	gate := pacer{turns: make(chan struct{}, turnsAtOnce)}
+	gate := pacer{permits: make(chan struct{}, permitsAtOnce)}
 	var begun atomic.Int64
 	var all sync.WaitGroup
 	answered := make(chan struct{})
@@ -34,7 +34,7 @@ func TestABurstOfRequestsDoesNotDelayOtherGoroutines(t *testing.T) {
 	}
 	close(answered)
 	all.Wait()
-	if want := requests / turnsAtOnce / 4; passes < want {
+	if want := requests / permitsAtOnce / 4; passes < want {
 		t.Errorf("another goroutine ran %d times while %d requests began, want at least %d", passes, requests, want)
 	}
 }

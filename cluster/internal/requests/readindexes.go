@@ -11,7 +11,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/internal/coalesce"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -35,7 +35,7 @@ type indexKey struct {
 }
 
 // indexRequests groups the requests for read indexes.
-type indexRequests = group.Group[indexKey, []sharding.Shard, []peer.ReadIndex]
+type indexRequests = coalesce.Group[indexKey, []sharding.Shard, []peer.ReadIndex]
 
 // askLeaders gets the read indexes of shards that other nodes lead.
 func (s *Server) askLeaders(ctx context.Context, following []*readPart, level kv.Level) {

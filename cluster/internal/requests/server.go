@@ -88,7 +88,7 @@ type Server struct {
 // New returns a Server. Run must be running while it serves requests.
 func New(cfg Config) *Server {
 	s := &Server{cfg: cfg, diskShare: (*fsm.Data).DiskShare, slow: rate.NewLimiter(slowPerSecond, slowAtOnce), watches: newWatchPace(), mapUpdated: cfg.Peers.Updates()}
-	s.pacer.turns = make(chan struct{}, turnsAtOnce)
+	s.pacer.permits = make(chan struct{}, permitsAtOnce)
 	s.indexes.Run = s.requestIndexes
 	s.indexes.AtOnce = 1
 	s.indexes.MaxWait = func(indexKey, int) time.Duration { return maxIndexWait }

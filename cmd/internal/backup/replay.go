@@ -12,7 +12,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/transfer"
-	"github.com/manykv/manykv/internal/cut"
+	"github.com/manykv/manykv/internal/chunk"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -171,7 +171,7 @@ func (s *restoreRun) sendMerged(merged map[uint64]map[string]*Change) error {
 		s.buckets[bucket].changed = true
 		all := slices.Collect(maps.Keys(byKey))
 		size := func(i int) (keys, bytes int) { return 1, len(all[i]) + len(byKey[all[i]].Value) }
-		for from, to := range cut.Slice(len(all), batchKeys, pageBytes, size) {
+		for from, to := range chunk.Slice(len(all), batchKeys, pageBytes, size) {
 			keys := all[from:to]
 			changes := make([]*Change, len(keys))
 			batch := transfer.Batch{Keys: keys, Write: func(ctx context.Context) error { return s.writeChanges(ctx, keys, changes, s.buckets[bucket]) }}

@@ -57,8 +57,8 @@ func (p *Plan) describe(s sharding.Shard, from *source) Shard {
 }
 
 // witness reports whether the replica's log has all entries that its server has ever acknowledged. That of a
-// newcomer may not, because the server may have had a replica before. The state doesn't matter.
-func (r *replica) witness() bool { return r.damage == nil && !r.stored.Newcomer }
+// joining replica may not, because the server may have had a replica before. The state doesn't matter.
+func (r *replica) witness() bool { return r.damage == nil && !r.stored.Joining }
 
 // newestWitness returns the witness with the most recent log. If no witness has any entry, it returns the
 // most recent other replica, which still tells how many voters there were.

@@ -106,7 +106,7 @@ func TestWhatIsComplete(t *testing.T) {
 			c.crash(false)
 			return c.dirs(n1, n2, n3)
 		}, shard: 1, complete: true, all: true},
-		{name: "a voter has dropped its replica, and is a newcomer", nodes: 4, tell: func(c *simCluster) []string {
+		{name: "a voter has dropped its replica, and is joining", nodes: 4, tell: func(c *simCluster) []string {
 			c.fill()
 			c.move(shard1, n2, n4, n1) // n4 replaces n2, and n1 misses that
 			c.write(shard1, n3, n4)

@@ -35,7 +35,7 @@ func (b *builder) reconcile() (err error) {
 	if err != nil {
 		return err
 	}
-	nameless, err := b.settleBuckets(found)
+	nameless, err := b.reconcileBuckets(found)
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func random() uint64 {
 // survey is what the data shards know about buckets, by ID.
 type survey struct {
 	filled  map[uint64]bool              // the buckets that have pairs in some shard
-	dropped map[uint64]bool              // the buckets that some shard has dropped; settleBuckets adds the other deleted ones
+	dropped map[uint64]bool              // the buckets that some shard has dropped; reconcileBuckets adds the other deleted ones
 	fences  []map[uint64]catalogue.Fence // the fences of each shard
 }
 
@@ -128,9 +128,9 @@ func (b *builder) surveyBuckets() (*survey, error) {
 	return found, nil
 }
 
-// settleBuckets compares the buckets in the data shards with the catalogue. It returns names for
+// reconcileBuckets compares the buckets in the data shards with the catalogue. It returns names for
 // those that are kept but have none, and adds those that were deleted to found.dropped.
-func (b *builder) settleBuckets(found *survey) (nameless map[uint64]string, err error) {
+func (b *builder) reconcileBuckets(found *survey) (nameless map[uint64]string, err error) {
 	lastBucket := b.catalog.LastBucket() // first, because the end of a switch raises it
 	if err := b.finishSwitch(); err != nil {
 		return nil, err

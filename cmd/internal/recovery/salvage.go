@@ -38,8 +38,8 @@ func (p *Plan) salvage(ctx context.Context, d *directory, s sharding.Shard) erro
 	if !p.salvaging || r.unreadable == nil || s == sharding.Meta {
 		return nil
 	}
-	stored, _ := d.node.Replica(s)           // an error is about the state
-	if stored.Newcomer || len(p.stops) > 0 { // a state at an unknown position may be from an earlier replica, or past a stop
+	stored, _ := d.node.Replica(s)          // an error is about the state
+	if stored.Joining || len(p.stops) > 0 { // a state at an unknown position may be from an earlier replica, or past a stop
 		stored.Snapshot = fsm.Position{}
 	}
 	slots := p.first.Group(s).Range

@@ -55,7 +55,7 @@ func (s *simShard) between(after, last uint64) []*raft.Log {
 type simNode struct {
 	*cluster.Member
 	dir      string
-	replicas map[sharding.Shard]*simReplica // a dropped replica is an empty newcomer
+	replicas map[sharding.Shard]*simReplica // a dropped replica is empty and joining
 }
 
 type simReplica struct {
@@ -63,7 +63,7 @@ type simReplica struct {
 	uncommitted     []*raft.Log // and then these
 	flushed         uint64
 	note            snapshotNote
-	newcomer        bool
+	joining         bool
 }
 
 func (r *simReplica) exists() bool { return r != nil && r.logged > 0 }
@@ -135,7 +135,7 @@ func (c *simCluster) catchUp(n int, s sharding.Shard) {
 	r := c.open(n, s)
 	r.logged = c.shards[s].end()
 	r.uncommitted = nil
-	r.newcomer = false
+	r.joining = false
 }
 
 // open returns a node's replica. A node without one applies the split if it can, or installs a snapshot.
@@ -184,7 +184,7 @@ func (c *simCluster) install(n int, s *simShard) {
 		return r.exists() && r.logged == s.end()
 	})]
 	c.flush(leader)
-	c.nodes[n].replicas[s.number] = &simReplica{newcomer: true}
+	c.nodes[n].replicas[s.number] = &simReplica{joining: true}
 	c.flush(n)
 	data, err := c.nodes[leader].Store.Data(s.number)
 	testkit.Must(c.t, err)
@@ -194,7 +194,7 @@ func (c *simCluster) install(n int, s *simShard) {
 	testkit.Must(c.t, err)
 	testkit.Must(c.t, stream.Close())
 	testkit.Must(c.t, c.nodes[n].Store.Restore(s.number))
-	c.nodes[n].replicas[s.number] = &simReplica{trimmed: s.end(), logged: s.end(), flushed: s.end(), note: c.note(s, s.end(), true), newcomer: true}
+	c.nodes[n].replicas[s.number] = &simReplica{trimmed: s.end(), logged: s.end(), flushed: s.end(), note: c.note(s, s.end(), true), joining: true}
 }
 
 // flush makes a node apply and store the committed entries of all its logs.
@@ -294,7 +294,7 @@ func without(nodes []int, n int) []int {
 func (c *simCluster) drop(n int, s sharding.Shard) {
 	c.flush(n)
 	testkit.Must(c.t, c.nodes[n].Store.Drop(s))
-	c.nodes[n].replicas[s] = &simReplica{newcomer: true}
+	c.nodes[n].replicas[s] = &simReplica{joining: true}
 }
 
 // rejoin lets a node that is no voter begin to catch up with shard 1 again, from the log.
@@ -335,7 +335,7 @@ func (c *simCluster) save(n *simNode) {
 			continue
 		}
 		status := uint64(0)
-		if r.newcomer {
+		if r.joining {
 			status = 1
 		}
 		testkit.Must(c.t, votes.Shard(uint32(s.number)).SetUint64([]byte("Tenure"), status))

@@ -214,7 +214,7 @@ func TestHowLongAStoppingPodServes(t *testing.T) {
 
 func TestAtMostOneRebuildingPodIsUnready(t *testing.T) {
 	receiving := func(c *podCluster) { c.answers[1].Status.Shards[1].Received = 1 << 20 }
-	newcomer := func(c *podCluster) { c.answers[1].Status.Shards[1].Voteless = true }
+	joining := func(c *podCluster) { c.answers[1].Status.Shards[1].Voteless = true }
 	behind := follower(1, coordinator.FollowerNeedsSnapshot)
 	for name, c := range map[string]struct {
 		changes []podChange
@@ -223,7 +223,7 @@ func TestAtMostOneRebuildingPodIsUnready(t *testing.T) {
 		"healthy":                     {nil, nil},
 		"one rebuilds":                {[]podChange{rebuilding(1)}, []int{1}},
 		"a voter receives a snapshot": {[]podChange{behind, receiving}, []int{1}},
-		"a move brings a new replica": {[]podChange{newcomer, receiving}, nil},
+		"a move brings a new replica": {[]podChange{joining, receiving}, nil},
 		"one only lags":               {[]podChange{behind}, nil},
 		"all rebuild":                 {[]podChange{rebuilding(0), rebuilding(1), rebuilding(2)}, []int{0}},
 		"another is down":             {[]podChange{rebuilding(1), down(2)}, nil},

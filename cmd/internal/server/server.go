@@ -83,14 +83,14 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	if err != nil {
 		return failed(err)
 	}
-	settled := s.limitMemory(c.node())
-	settled.Logger = s.Logger
-	settled.Version = s.Version
-	settled.Tracer = tracer
-	settled.Faults = s.faults
-	settled.Discover = pod.peers(cmp.Or(c.Advertise, c.Listen))
-	settled.SharesDisk = s.Host.nodes > 0
-	node, err := c.open(ctx, settled)
+	nodeConfig := s.limitMemory(c.node())
+	nodeConfig.Logger = s.Logger
+	nodeConfig.Version = s.Version
+	nodeConfig.Tracer = tracer
+	nodeConfig.Faults = s.faults
+	nodeConfig.Discover = pod.peers(cmp.Or(c.Advertise, c.Listen))
+	nodeConfig.SharesDisk = s.Host.nodes > 0
+	node, err := c.open(ctx, nodeConfig)
 	if err != nil {
 		return failed(err)
 	}
@@ -147,8 +147,8 @@ func retire(ctx context.Context, node *cluster.Node, stopGateways func(context.C
 
 // open opens the node, then writes its pid_file: until the node has locked its data directory,
 // another process may be running it.
-func (c *Config) open(ctx context.Context, settled cluster.Config) (*cluster.Node, error) {
-	node, err := cluster.Open(settled)
+func (c *Config) open(ctx context.Context, nodeConfig cluster.Config) (*cluster.Node, error) {
+	node, err := cluster.Open(nodeConfig)
 	if err != nil || c.PIDFile == "" {
 		return node, err
 	}

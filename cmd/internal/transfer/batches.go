@@ -4,7 +4,7 @@ import (
 	"iter"
 	"math"
 
-	"github.com/manykv/manykv/internal/cut"
+	"github.com/manykv/manykv/internal/chunk"
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
 )
@@ -23,7 +23,7 @@ const (
 // bytes; a larger item gets a batch of its own. It stops at the first error,
 // after yielding the items before it.
 func batches[T any](items iter.Seq2[T, error], size func(T) int64) iter.Seq2[[]T, error] {
-	return cut.Stream(items, batchKeys, batchBytes, math.MaxInt64, size)
+	return chunk.Stream(items, batchKeys, batchBytes, math.MaxInt64, size)
 }
 
 // Each returns a slice as an iterator without errors, for the functions of this package.

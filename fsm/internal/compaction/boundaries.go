@@ -14,17 +14,17 @@ import (
 
 // A compaction rewrites whole tables, and a table of an upper level takes along all those that it spans. So a range
 // whose garbage has been freed gets tables of its own, because it will probably have garbage again. All other buckets
-// share tables. A restart forgets the boundaries, and the first job in a space finds them again.
+// share tables. A restart forgets the boundaries, and the first job in a keyspace finds them again.
 
-// boundaries has the keys at which tables end within spaces.
+// boundaries has the keys at which tables end within keyspaces.
 type boundaries struct {
-	mu      sync.Mutex                  // guards bySpace; no other lock is taken inside it
-	bySpace map[sharding.Shard][][]byte // the most recently used first
+	mu         sync.Mutex                  // guards byKeyspace; no other lock is taken inside it
+	byKeyspace map[sharding.Shard][][]byte // the most recently used first
 }
 
 // isolate ends later tables at both ends of a job's ranges.
 func (b *boundaries) isolate(job *Job) {
-	whole := place{job.Space, AllBuckets}.keys()
+	whole := place{job.Keyspace, AllBuckets}.keys()
 	var keys [][]byte
 	for _, e := range job.extents {
 		keys = append(keys, e.keys.Start, e.keys.End)
@@ -33,26 +33,26 @@ func (b *boundaries) isolate(job *Job) {
 	if len(keys) == 0 {
 		return
 	}
-	keys = append(keys, place{job.Space, 0}.keys().End) // every write changes rows of bucket 0
+	keys = append(keys, place{job.Keyspace, 0}.keys().End) // every write changes rows of bucket 0
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var recent [][]byte
-	for _, key := range append(keys, b.bySpace[job.Space]...) {
+	for _, key := range append(keys, b.byKeyspace[job.Keyspace]...) {
 		if len(recent) <= 2*maxRanges && !slices.ContainsFunc(recent, func(known []byte) bool { return bytes.Equal(known, key) }) {
 			recent = append(recent, key)
 		}
 	}
-	if b.bySpace == nil {
-		b.bySpace = make(map[sharding.Shard][][]byte)
+	if b.byKeyspace == nil {
+		b.byKeyspace = make(map[sharding.Shard][][]byte)
 	}
-	b.bySpace[job.Space] = recent
+	b.byKeyspace[job.Keyspace] = recent
 }
 
-// first returns the first boundary between two keys of a space, or else end.
+// first returns the first boundary between two keys of a keyspace, or else end.
 func (b *boundaries) first(start, end []byte) []byte {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, key := range b.bySpace[sharding.Shard(binary.BigEndian.Uint32(start))] {
+	for _, key := range b.byKeyspace[sharding.Shard(binary.BigEndian.Uint32(start))] {
 		if bytes.Compare(start, key) < 0 && bytes.Compare(key, end) < 0 {
 			end = key
 		}
@@ -63,7 +63,7 @@ func (b *boundaries) first(start, end []byte) []byte {
 // tableEnd returns where a new table must end. That is at the latest where the rows or indexes of its shard end. Otherwise
 // compacting one shard rewrites parts of its neighbours, which doubles the bytes written, and a corrupt table damages them all.
 func (c *Compactor) tableEnd(start []byte) (_ pebble.SpanPolicy, end []byte, _ error) {
-	if len(start) < spaceBytes {
+	if len(start) < keyspaceBytes {
 		return pebble.SpanPolicy{}, nil, nil
 	}
 	return pebble.SpanPolicy{}, c.boundaries.first(start, pebblerow.Successor(c.cfg.TablePrefix(start))), nil

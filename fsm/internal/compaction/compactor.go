@@ -117,7 +117,7 @@ func (c *Compactor) Run(ctx context.Context, goal Goal, flush func(*Job) error) 
 	var jobs []*Job
 	for job, rest := s.next(goal); job != nil; job, rest = rest.next(goal) {
 		jobs = append(jobs, job)
-		if job.noted { // before the first flush, which writes tables for all spaces
+		if job.noted { // before the first flush, which writes tables for all keyspaces
 			c.boundaries.isolate(job)
 		}
 	}
@@ -137,7 +137,7 @@ func (c *Compactor) Run(ctx context.Context, goal Goal, flush func(*Job) error) 
 			}
 			freed += e.garbage
 			if job.noted {
-				c.Garbage.subtract(notes, job.Space, e.keys)
+				c.Garbage.subtract(notes, job.Keyspace, e.keys)
 			}
 		}
 	}

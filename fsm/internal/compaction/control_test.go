@@ -52,16 +52,16 @@ func TestAStepCanBeCancelledAfterPebbleHasPickedIt(t *testing.T) {
 		c.addLayers(t, 1, 2)
 		c.addLayers(t, 2, 2)
 		first := make(chan error, 1)
-		go func() { first <- c.step(t.Context(), spaceRows(1).Start, spaceRows(1).End) }()
+		go func() { first <- c.step(t.Context(), keyspaceRows(1).Start, keyspaceRows(1).End) }()
 		synctest.Wait()         // it waits for room
 		c.suspended.Store(true) // so the next one is picked, but must wait
 		ctx, cancel := context.WithTimeout(t.Context(), roomWait/4)
 		defer cancel()
-		if err := c.step(ctx, spaceRows(2).Start, spaceRows(2).End); !errors.Is(err, context.DeadlineExceeded) {
+		if err := c.step(ctx, keyspaceRows(2).Start, keyspaceRows(2).End); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("the second step got %v, want it to be cancelled", err)
 		}
 		c.suspended.Store(false)
-		third := c.step(t.Context(), spaceRows(2).Start, spaceRows(2).End)
+		third := c.step(t.Context(), keyspaceRows(2).Start, keyspaceRows(2).End)
 		if err := <-first; !pebblefs.IsNoRoom(err) || !pebblefs.IsNoRoom(third) {
 			t.Errorf("the other steps got %v and %v, want %v", err, third, pebblefs.ErrNoRoom)
 		}
@@ -84,7 +84,7 @@ func TestAShutdownDoesNotCancelAStepThatPebbleMayStillStart(t *testing.T) {
 		blocked.Store(true)
 		steps := make(chan error, 2)
 		for shard := range sharding.Shard(2) {
-			go func() { steps <- c.step(t.Context(), spaceRows(shard+1).Start, spaceRows(shard+1).End) }()
+			go func() { steps <- c.step(t.Context(), keyspaceRows(shard+1).Start, keyspaceRows(shard+1).End) }()
 			synctest.Wait()
 			c.suspended.Store(true) // so the second one is picked, but must wait
 		}
@@ -98,6 +98,6 @@ func TestAShutdownDoesNotCancelAStepThatPebbleMayStillStart(t *testing.T) {
 		c.suspended.Store(false)
 		time.AfterFunc(time.Second, func() { close(unblock) })
 		// A third step, which has not noticed the shutdown yet, makes Pebble start the one that it has picked.
-		testkit.Must(t, c.db.Compact(t.Context(), spaceRows(3).Start, spaceRows(3).End, false))
+		testkit.Must(t, c.db.Compact(t.Context(), keyspaceRows(3).Start, keyspaceRows(3).End, false))
 	})
 }

@@ -2,7 +2,7 @@
 // start by itself, and paces or suspends those that Pebble does start.
 //
 // It never changes what readers see. It avoids damaged tables, and on a full disk it needs room for only about two
-// tables. It knows nothing about commands, and of a key only that it begins with a space and a bucket.
+// tables. It knows nothing about commands, and of a key only that it begins with a keyspace and a bucket.
 //
 // # One run
 //

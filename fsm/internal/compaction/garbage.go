@@ -17,7 +17,7 @@ import (
 // The notes are estimates, and only in memory.
 
 const (
-	// AllBuckets stands for garbage that may be anywhere in a space.
+	// AllBuckets stands for garbage that may be anywhere in a keyspace.
 	AllBuckets = math.MaxUint64
 	// maxNotes limits the buckets with a note. Deletions in others count for AllBuckets.
 	maxNotes = 4096
@@ -33,25 +33,25 @@ type Garbage struct {
 type notes map[place]int64
 
 type place struct {
-	space  sharding.Shard
-	bucket uint64
+	keyspace sharding.Shard
+	bucket   uint64
 }
 
 func (p place) keys() pebble.KeyRange {
 	if p.bucket == AllBuckets {
-		return pebble.KeyRange{Start: pebblerow.AppendPrefix(nil, p.space, 0), End: pebblerow.AppendPrefix(nil, p.space, AllBuckets)}
+		return pebble.KeyRange{Start: pebblerow.AppendPrefix(nil, p.keyspace, 0), End: pebblerow.AppendPrefix(nil, p.keyspace, AllBuckets)}
 	}
-	return pebble.KeyRange{Start: pebblerow.AppendPrefix(nil, p.space, p.bucket), End: pebblerow.AppendPrefix(nil, p.space, p.bucket+1)}
+	return pebble.KeyRange{Start: pebblerow.AppendPrefix(nil, p.keyspace, p.bucket), End: pebblerow.AppendPrefix(nil, p.keyspace, p.bucket+1)}
 }
 
 // Add notes that bytes of a bucket have been deleted; negative bytes have been freed.
-func (g *Garbage) Add(space sharding.Shard, bucket uint64, bytes int64) {
+func (g *Garbage) Add(keyspace sharding.Shard, bucket uint64, bytes int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.notes == nil {
 		g.notes = make(notes)
 	}
-	at := place{space, bucket}
+	at := place{keyspace, bucket}
 	if _, noted := g.notes[at]; !noted && len(g.notes) >= maxNotes {
 		at.bucket = AllBuckets
 	}
@@ -68,10 +68,10 @@ func (g *Garbage) snapshot() notes {
 }
 
 // subtract removes the garbage that a compaction has freed: what was noted in its range before it began.
-func (g *Garbage) subtract(before notes, space sharding.Shard, r pebble.KeyRange) {
+func (g *Garbage) subtract(before notes, keyspace sharding.Shard, r pebble.KeyRange) {
 	for at, deleted := range before {
-		if at.space == space && at.within(r) {
-			g.Add(at.space, at.bucket, -deleted)
+		if at.keyspace == keyspace && at.within(r) {
+			g.Add(at.keyspace, at.bucket, -deleted)
 		}
 	}
 }

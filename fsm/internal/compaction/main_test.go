@@ -29,7 +29,7 @@ type testStore struct {
 func open(t *testing.T, fs vfs.FS) testStore {
 	done, cancel := context.WithCancelCause(t.Context())
 	never := func() bool { return false }
-	prefix := func(key []byte) []byte { return key[:spaceBytes] }
+	prefix := func(key []byte) []byte { return key[:keyspaceBytes] }
 	c := New(Config{
 		TableBytes: 1 << 20, Layers: 6, StopLayers: 24, AtOnce: 2, TablePrefix: prefix,
 		Gaps:    Gaps{Before: prefix, After: prefix, Cut: func(context.Context, []byte) error { return nil }},
@@ -65,9 +65,9 @@ func withRoomIf(hasRoom func() bool) vfs.FS {
 	})
 }
 
-func (c testStore) addLayers(t *testing.T, space sharding.Shard, layers int) {
+func (c testStore) addLayers(t *testing.T, keyspace sharding.Shard, layers int) {
 	for range layers {
-		testkit.Must(t, c.db.Set(pebblerow.AppendPrefix(nil, space, 1), []byte("value"), pebble.NoSync))
+		testkit.Must(t, c.db.Set(pebblerow.AppendPrefix(nil, keyspace, 1), []byte("value"), pebble.NoSync))
 		testkit.Must(t, c.db.Flush())
 	}
 }
@@ -77,4 +77,4 @@ func (c testStore) freeAll(ctx context.Context) error {
 	return err
 }
 
-func spaceRows(space sharding.Shard) pebble.KeyRange { return place{space, AllBuckets}.keys() }
+func keyspaceRows(keyspace sharding.Shard) pebble.KeyRange { return place{keyspace, AllBuckets}.keys() }

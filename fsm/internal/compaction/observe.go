@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// spaceBytes is the length of the space at the beginning of each key.
-	spaceBytes = 4
-	// measuredBuckets is how many buckets of a space are measured: those with the most garbage. Each costs several seeks.
+	// keyspaceBytes is the length of the keyspace at the beginning of each key.
+	keyspaceBytes = 4
+	// measuredBuckets is how many buckets of a keyspace are measured: those with the most garbage. Each costs several seeks.
 	measuredBuckets = 64
 	// garbagePause is how often garbage is freed while many writes continue, unless space is short.
 	garbagePause = 30 * time.Second
@@ -46,10 +46,10 @@ func (c *Compactor) observe(goal Goal, noted notes) (s state, err error) {
 	switch goal {
 	case FreeGarbage:
 		s.conditions = c.conditions()
-		s.spaces = c.measureGarbage(noted, &s)
+		s.keyspaces = c.measureGarbage(noted, &s)
 	case MergeLevels:
 		s.conditions = c.conditions()
-		s.spaces, err = c.measureLevels(s.DataSpaces)
+		s.keyspaces, err = c.measureLevels(s.DataKeyspaces)
 	case FreeAll, AvoidDamage: // their callers may hold locks that Config.Activity needs
 	}
 	return s, err
@@ -76,7 +76,7 @@ func (c *Compactor) tables(filter ...pebble.SSTablesOption) (upper []table, last
 	return upper, lastBytes, err
 }
 
-func (c *Compactor) measureLevels(numbers []sharding.Shard) (spaces []space, _ error) {
+func (c *Compactor) measureLevels(numbers []sharding.Shard) (keyspaces []keyspace, _ error) {
 	for _, number := range slices.Compact(slices.Sorted(slices.Values(numbers))) {
 		keys := place{number, AllBuckets}.keys()
 		upper, lastBytes, err := c.tables(pebble.WithKeyRangeFilter(keys.Start, keys.End))
@@ -84,18 +84,18 @@ func (c *Compactor) measureLevels(numbers []sharding.Shard) (spaces []space, _ e
 			return nil, err
 		}
 		upperBytes := total(upper).bytes
-		spaces = append(spaces, space{number: number, extent: extent{keys: keys, bytes: upperBytes + lastBytes}, upperBytes: upperBytes})
+		keyspaces = append(keyspaces, keyspace{number: number, extent: extent{keys: keys, bytes: upperBytes + lastBytes}, upperBytes: upperBytes})
 	}
-	return spaces, nil
+	return keyspaces, nil
 }
 
-// measureGarbage describes the spaces with enough garbage for a job.
-func (c *Compactor) measureGarbage(noted notes, s *state) (spaces []space) {
+// measureGarbage describes the keyspaces with enough garbage for a job.
+func (c *Compactor) measureGarbage(noted notes, s *state) (keyspaces []keyspace) {
 	garbage, buckets := make(map[sharding.Shard]int64), make(map[sharding.Shard][]place)
 	for at, deleted := range noted {
-		garbage[at.space] += deleted
+		garbage[at.keyspace] += deleted
 		if at.bucket != AllBuckets {
-			buckets[at.space] = append(buckets[at.space], at)
+			buckets[at.keyspace] = append(buckets[at.keyspace], at)
 		}
 	}
 	for _, number := range slices.Sorted(maps.Keys(garbage)) {
@@ -104,13 +104,13 @@ func (c *Compactor) measureGarbage(noted notes, s *state) (spaces []space) {
 		}
 		whole := c.measure(place{number, AllBuckets}.keys(), garbage[number])
 		if s.justifies(whole.garbage, min(whole.bytes, s.tableBytes)) {
-			spaces = append(spaces, space{number: number, extent: whole, parts: c.measureParts(whole.keys, buckets[number], noted)})
+			keyspaces = append(keyspaces, keyspace{number: number, extent: whole, parts: c.measureParts(whole.keys, buckets[number], noted)})
 		}
 	}
-	return spaces
+	return keyspaces
 }
 
-// measureParts divides a space into the buckets with the most garbage and the ranges between them.
+// measureParts divides a keyspace into the buckets with the most garbage and the ranges between them.
 func (c *Compactor) measureParts(whole pebble.KeyRange, buckets []place, noted notes) (parts []extent) {
 	byBucket := func(a, b place) int { return cmp.Compare(a.bucket, b.bucket) }
 	slices.SortFunc(buckets, func(a, b place) int { return cmp.Or(cmp.Compare(noted[b], noted[a]), byBucket(a, b)) })

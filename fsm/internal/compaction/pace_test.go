@@ -38,7 +38,7 @@ func TestFreeingGarbagePausesUnlessItIsUrgent(t *testing.T) {
 			}))
 			s.cfg.DiskLow = func() bool { return c.diskLow }
 			s.addLayers(t, 1, 2)
-			testkit.Must(t, s.execute(t.Context(), c.goal, withCuts, spaceRows(1)))
+			testkit.Must(t, s.execute(t.Context(), c.goal, withCuts, keyspaceRows(1)))
 			if got := paused.Load() > 0; got != c.pauses {
 				t.Errorf("%+v: the compaction paused for %v", c, time.Duration(paused.Load()))
 			}

@@ -35,7 +35,7 @@ const (
 
 // Job moves some ranges of keys to the last level.
 type Job struct {
-	Space sharding.Shard // where the ranges are; set if the job needs a flush
+	Keyspace sharding.Shard // where the ranges are; set if the job needs a flush
 
 	extents    []extent
 	method     method
@@ -53,11 +53,11 @@ const (
 
 // Activity is what else a store is doing.
 type Activity struct {
-	LongReaders bool             // a scan, a stream or a hash keeps replaced tables on the disk
-	Pins        bool             // a backup process has pinned old values
-	Stalled     bool             // Pebble blocks writes
-	CachedBytes int64            // the size of the value cache if that has room for more; otherwise 0
-	DataSpaces  []sharding.Shard // the spaces of the open data shards
+	LongReaders   bool             // a scan, a stream or a hash keeps replaced tables on the disk
+	Pins          bool             // a backup process has pinned old values
+	Stalled       bool             // Pebble blocks writes
+	CachedBytes   int64            // the size of the value cache if that has room for more; otherwise 0
+	DataKeyspaces []sharding.Shard // the keyspaces of the open data shards
 }
 
 // conditions decide whether this is a good time for a goal.
@@ -116,8 +116,8 @@ func total(tables []table) (sum extent) {
 	return sum
 }
 
-// space has the rows of a shard, or of several that were split.
-type space struct {
+// keyspace has the rows of a shard, or of several that were split.
+type keyspace struct {
 	extent
 	number     sharding.Shard
 	upperBytes int64    // for MergeLevels: how much of it is above the last level
@@ -131,7 +131,7 @@ type state struct {
 	layers, stopLayers    int
 	storeBytes, lastBytes int64 // the size of all files, and of the last level
 	upper                 []table
-	spaces                []space
+	keyspaces             []keyspace
 }
 
 // next returns the next job for a goal, or nil, and the state from which to choose the job after it.
@@ -157,11 +157,11 @@ func (s state) nextMerge() (*Job, state) {
 	if upperBytes := total(s.upper).bytes; upperBytes < minMergeBytes || s.CachedBytes >= upperBytes+s.lastBytes {
 		return nil, s
 	}
-	for len(s.spaces) > 0 {
-		sp := &s.spaces[0]
-		s.spaces = s.spaces[1:]
+	for len(s.keyspaces) > 0 {
+		sp := &s.keyspaces[0]
+		s.keyspaces = s.keyspaces[1:]
 		if sp.upperBytes*mergeShare > sp.bytes-sp.upperBytes {
-			return &Job{Space: sp.number, extents: []extent{sp.extent}, needsFlush: true}, s
+			return &Job{Keyspace: sp.number, extents: []extent{sp.extent}, needsFlush: true}, s
 		}
 	}
 	return nil, s

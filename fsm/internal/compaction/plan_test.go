@@ -24,8 +24,8 @@ func extentAt(i int, p part) extent {
 	return extent{pebble.KeyRange{Start: []byte{byte(i)}, End: []byte{byte(i + 1)}}, p.bytes << 10, p.garbage << 10}
 }
 
-// spaceOf returns a space whose i-th part has the keys from i to i+1.
-func spaceOf(parts ...part) (sp space) {
+// keyspaceOf returns a keyspace whose i-th part has the keys from i to i+1.
+func keyspaceOf(parts ...part) (sp keyspace) {
 	for i, p := range parts {
 		sp.parts = append(sp.parts, extentAt(i, p))
 		sp.extent = sp.add(sp.parts[i])
@@ -65,7 +65,7 @@ func TestWhichGarbageIsFreed(t *testing.T) {
 		"with pinned values":             {parts: []part{{500, 500}}, when: conditions{Activity: pinned}, want: "[]"},
 		"with pinned values, a low disk": {parts: []part{{500, 500}}, when: conditions{Activity: pinned, diskLow: true}, want: "[0-1]"},
 	} {
-		if got := rangesFor(FreeGarbage, state{conditions: c.when, spaces: []space{spaceOf(c.parts...)}}); got != c.want {
+		if got := rangesFor(FreeGarbage, state{conditions: c.when, keyspaces: []keyspace{keyspaceOf(c.parts...)}}); got != c.want {
 			t.Errorf("%s: got the ranges %s, want %s", name, got, c.want)
 		}
 	}
@@ -81,7 +81,7 @@ func TestJobsThatFollowFromTheTables(t *testing.T) {
 		{extent: extentAt(3, part{10_000, 0}), prefix: "c"},
 		{extent: extentAt(4, part{}), prefix: "c"},
 	}
-	spaces := []space{{extent: extentAt(0, part{100, 0}), upperBytes: 5 << 10}, {extent: extentAt(1, part{100, 0}), upperBytes: 50 << 10}}
+	keyspaces := []keyspace{{extent: extentAt(0, part{100, 0}), upperBytes: 5 << 10}, {extent: extentAt(1, part{100, 0}), upperBytes: 50 << 10}}
 	quiet, cached := conditions{quiet: true}, conditions{quiet: true, Activity: Activity{CachedBytes: 1 << 30}}
 	for name, c := range map[string]struct {
 		goal Goal
@@ -93,9 +93,9 @@ func TestJobsThatFollowFromTheTables(t *testing.T) {
 		"too few tombstones":         {FreeGarbage, state{storeBytes: 20_000 << 10}, "[]"},
 		"layers beside damage":       {AvoidDamage, state{layers: 2}, "[1-3]"},
 		"few layers beside damage":   {AvoidDamage, state{layers: 1}, "[]"},
-		"levels after writes":        {MergeLevels, state{conditions: quiet, spaces: spaces}, "[1-2]"},
-		"levels during writes":       {MergeLevels, state{spaces: spaces}, "[]"},
-		"levels that are all cached": {MergeLevels, state{conditions: cached, spaces: spaces}, "[]"},
+		"levels after writes":        {MergeLevels, state{conditions: quiet, keyspaces: keyspaces}, "[1-2]"},
+		"levels during writes":       {MergeLevels, state{keyspaces: keyspaces}, "[]"},
+		"levels that are all cached": {MergeLevels, state{conditions: cached, keyspaces: keyspaces}, "[]"},
 	} {
 		c.s.upper = upper
 		if got := rangesFor(c.goal, c.s); got != c.want {
@@ -104,12 +104,12 @@ func TestJobsThatFollowFromTheTables(t *testing.T) {
 	}
 }
 
-func TestASpaceKeepsOnlyItsRecentBoundaries(t *testing.T) {
+func TestAKeyspaceKeepsOnlyItsRecentBoundaries(t *testing.T) {
 	var b boundaries
 	for bucket := range uint64(100) {
-		b.isolate(&Job{Space: 1, extents: []extent{{keys: place{1, 2 + 2*bucket}.keys()}}})
+		b.isolate(&Job{Keyspace: 1, extents: []extent{{keys: place{1, 2 + 2*bucket}.keys()}}})
 	}
-	whole, oldest := spaceRows(1), place{1, 202 - 2*maxRanges}.keys()
+	whole, oldest := keyspaceRows(1), place{1, 202 - 2*maxRanges}.keys()
 	first := b.first(whole.Start, whole.End)
 	if second := b.first(first, whole.End); !slices.Equal(first, place{1, 0}.keys().End) || !slices.Equal(second, oldest.Start) {
 		t.Errorf("the first tables end at %x and %x, want the end of bucket 0 and %x", first, second, oldest.Start)

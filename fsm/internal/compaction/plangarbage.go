@@ -10,7 +10,7 @@ const (
 	garbageShare, eagerGarbageShare = 10, 100
 	// minGarbageBytes is too little to be worth a flush.
 	minGarbageBytes = 256 << 10
-	// maxRanges is how many ranges of a space get tables of their own. Each can add two files to every flush.
+	// maxRanges is how many ranges of a keyspace get tables of their own. Each can add two files to every flush.
 	maxRanges = 8
 )
 
@@ -29,9 +29,9 @@ func (s state) worthAJob(garbage, rewritten int64) bool {
 func (s state) nextForGarbage() (*Job, state) {
 	upper := s.upper
 	s.upper = nil // any job makes their estimates outdated
-	for len(s.spaces) > 0 {
-		job := s.garbageJob(&s.spaces[0])
-		s.spaces = s.spaces[1:]
+	for len(s.keyspaces) > 0 {
+		job := s.garbageJob(&s.keyspaces[0])
+		s.keyspaces = s.keyspaces[1:]
 		if len(job.extents) > 0 {
 			return job, s
 		}
@@ -44,21 +44,21 @@ func (s state) nextForGarbage() (*Job, state) {
 	return &Job{extents: []extent{tombstones}}, s
 }
 
-// garbageJob chooses the ranges of a space that are worth compacting. There may be none.
+// garbageJob chooses the ranges of a keyspace that are worth compacting. There may be none.
 //
 // A small range does not justify a job by itself, however cheap it is to compact: the flush adds a layer to all
-// other buckets that are written. So it waits until it has enough garbage for a whole table, or the space has.
-func (s state) garbageJob(sp *space) *Job {
-	job := &Job{Space: sp.number, needsFlush: true, noted: true}
-	spaceIsDue := s.worthAJob(sp.garbage, sp.bytes)
+// other buckets that are written. So it waits until it has enough garbage for a whole table, or the keyspace has.
+func (s state) garbageJob(sp *keyspace) *Job {
+	job := &Job{Keyspace: sp.number, needsFlush: true, noted: true}
+	keyspaceIsDue := s.worthAJob(sp.garbage, sp.bytes)
 	var chosen int64
 	for _, e := range s.garbageExtents(sp.parts) {
-		if len(job.extents) < maxRanges && (spaceIsDue || s.worthAJob(e.garbage, s.tableBytes)) {
+		if len(job.extents) < maxRanges && (keyspaceIsDue || s.worthAJob(e.garbage, s.tableBytes)) {
 			job.extents = append(job.extents, e)
 			chosen += e.garbage
 		}
 	}
-	if spaceIsDue && chosen < sp.garbage/2 { // it is scattered over many buckets
+	if keyspaceIsDue && chosen < sp.garbage/2 { // it is scattered over many buckets
 		job.extents = []extent{sp.extent}
 	}
 	return job

@@ -4,8 +4,8 @@
 // replacing a row touches only one cache line of slots and the row. Rows are never removed
 // individually. The hash is seeded, so nobody can choose keys that collide.
 //
-// Keys are disk keys of one shard. Their first four bytes name the shard or its space, and affect neither
-// hashes nor order: a restore may give a shard another space while a reader looks for a row.
+// Keys are disk keys of one shard. Their first four bytes name the shard or its keyspace, and affect neither
+// hashes nor order: a restore may give a shard another keyspace while a reader looks for a row.
 //
 // The package has no locks; fsm/buffer.go explains which ones guard a Table.
 package rowtable

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// prefixBytes is the size of the shard or space with which a key begins.
+	// prefixBytes is the size of the shard or keyspace with which a key begins.
 	prefixBytes = 4
 	// chunkBytes is the size of the chunks in which a table allocates memory for rows.
 	chunkBytes = 64 << 10

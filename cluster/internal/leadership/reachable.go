@@ -21,11 +21,11 @@ import (
 	"github.com/manykv/manykv/transport/raftnet"
 )
 
-// Leadership is transferred to settled nodes only. A node that returns with another address, as
+// Leadership is transferred to reachable nodes only. A node that returns with another address, as
 // pods do, could lead at once. But callers look up a leader's address in the map: until they have
 // the new one they would wait at the old one, which may not even refuse connections.
 //
-// A node is settled if it is alive, the map has its address, the other nodes have that map, and it
+// A node is reachable if it is alive, the map has its address, the other nodes have that map, and it
 // can reach them. Slow nodes don't count among the others, since they may not answer in time.
 
 // maxUnapplied is how many committed entries a node's replica may have yet to apply when the node takes over a
@@ -61,8 +61,8 @@ func (b *Balancer) hasMap(ctx context.Context, id sharding.NodeID, epoch uint64)
 	return err == nil && newer != nil
 }
 
-// settled returns why a server should not lead others yet, or nil.
-func (b *Balancer) settled(ctx context.Context, m *sharding.Map, server raft.ServerID, others []raft.ServerID) error {
+// checkReachable returns why a server should not lead others yet, or nil.
+func (b *Balancer) checkReachable(ctx context.Context, m *sharding.Map, server raft.ServerID, others []raft.ServerID) error {
 	if err := b.AddressKnown(ctx, m, server); err != nil {
 		return err
 	}

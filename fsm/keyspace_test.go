@@ -80,7 +80,7 @@ func checkRows(t tb, s *Store) {
 	want := uint64(0)
 	for _, r := range all {
 		want += hashOf(t, dataOf(t, s, r.shard)).Rows
-		if r.space != r.shard {
+		if r.keyspace != r.shard {
 			want++
 		}
 	}
@@ -166,7 +166,7 @@ func TestSplitAfterStaging(t *testing.T) {
 	checkNeighbour(t, s)
 }
 
-// TestReplayBesideChild: a shard that starts from scratch must not write to its former space while its child is still
+// TestReplayBesideChild: a shard that starts from scratch must not write to its former keyspace while its child is still
 // there.
 func TestReplayBesideChild(t *testing.T) {
 	fs := vfs.NewMem()
@@ -205,8 +205,8 @@ func TestRowsWithoutChild(t *testing.T) {
 	checkRows(t, s)
 }
 
-// TestSizesInSharedSpace: shards have parts of their space's size.
-func TestSizesInSharedSpace(t *testing.T) {
+// TestSizesInSharedKeyspace: shards have parts of their keyspace's size.
+func TestSizesInSharedKeyspace(t *testing.T) {
 	s := openMem(t)
 	d := leading(t, s, 1)
 	random := rand.New(rand.NewPCG(1, 2))

@@ -1,4 +1,4 @@
-// Package group runs small calls together: calls that arrive while others are running wait, and
+// Package coalesce runs small calls together: calls that arrive while others are running wait, and
 // then share a run. A run of ten calls often costs little more than a run of one.
 //
 // # Group
@@ -25,4 +25,4 @@
 // wave has ended and most of that one's callers have called again, but no later than after MaxWait.
 // A caller returns as soon as the runs with its own keys have ended, and never earlier, so runs may use
 // its memory. Their context is cancelled once the contexts of all remaining callers have ended.
-package group
+package coalesce

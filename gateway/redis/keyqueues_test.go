@@ -58,16 +58,16 @@ func touch(v *values.View) bool {
 	return true
 }
 
-// TestTurnsAreFair: clients of three nodes change the same key continuously. All make progress, although one node is
+// TestKeyQueuesAreFair: clients of three nodes change the same key continuously. All make progress, although one node is
 // always faster.
-func TestTurnsAreFair(t *testing.T) {
+func TestKeyQueuesAreFair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pair := &hotPair{version: 1}
 		var nodes [3]*Server
 		for i := range nodes {
 			away := time.Duration(i) * 500 * time.Microsecond
 			p := nearPair{pair, 200*time.Microsecond + away, 2*time.Millisecond + away}
-			nodes[i] = &Server{turns: newTurns(), cfg: Config{Limits: kv.Limits{}.WithDefaults(), Store: Store{State: p, Change: p}}}
+			nodes[i] = &Server{keyQueues: newKeyQueues(), cfg: Config{Limits: kv.Limits{}.WithDefaults(), Store: Store{State: p, Change: p}}}
 		}
 		const (
 			clients = 64
@@ -105,9 +105,9 @@ func TestTurnsAreFair(t *testing.T) {
 }
 
 // A call that gives up leaves the queue, and a call without competition never joins one.
-func TestTurnsEnd(t *testing.T) {
+func TestKeyQueuesEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		all := newTurns()
+		all := newKeyQueues()
 		one, two := all.of(1, []string{"a", "b", "a"}), all.of(1, []string{"b", "c"})
 		if two.all.contended(two.bucket, two.keys) || !one.take(t.Context()) || !two.all.contended(two.bucket, two.keys) {
 			t.Fatal("b is contended before another call has taken it, or is not afterwards")
@@ -118,7 +118,7 @@ func TestTurnsEnd(t *testing.T) {
 			t.Error("b was given to two calls")
 		}
 		if !one.awaitRetry(t.Context(), time.Millisecond) || one.awaitRetry(ctx, time.Second) || one.taken {
-			t.Error("a call that gave up has its turn")
+			t.Error("a call that gave up holds the queue")
 		}
 		began := time.Now()
 		if !one.take(t.Context()) || !one.awaitRetry(t.Context(), time.Hour) || time.Since(began) > longestPause {
@@ -126,7 +126,7 @@ func TestTurnsEnd(t *testing.T) {
 		}
 		one.end(false, 0)
 		p := nearPair{hotPair: &hotPair{version: 1}}
-		s := &Server{turns: all, cfg: Config{Limits: kv.Limits{}.WithDefaults(), Store: Store{State: p, Change: p}}}
+		s := &Server{keyQueues: all, cfg: Config{Limits: kv.Limits{}.WithDefaults(), Store: Store{State: p, Change: p}}}
 		for range 2 * lastBurst {
 			if err := s.atomically(t.Context(), 1, []string{"a"}, []string{"a"}, touch); err != nil {
 				t.Fatal(err)
@@ -141,10 +141,10 @@ func TestTurnsEnd(t *testing.T) {
 	})
 }
 
-// TestTurnsAreByKey: a call that holds its turn, for example because its shard is unavailable, does not delay calls
+// TestEachKeyHasItsOwnQueue: a call that holds a queue, for example because its shard is unavailable, does not delay calls
 // for other keys.
-func TestTurnsAreByKey(t *testing.T) {
-	all := newTurns()
+func TestEachKeyHasItsOwnQueue(t *testing.T) {
+	all := newKeyQueues()
 	held := all.of(1, []string{"held"})
 	if !held.take(t.Context()) {
 		t.Fatal("a free queue was not taken")

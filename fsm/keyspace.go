@@ -10,13 +10,13 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// The pairs and expiries of a shard are in a space: the rows with a certain prefix. A split copies
-// none of them: parent and child share the space, and each owns a range of its slots. The space of
+// The pairs and expiries of a shard are in a keyspace: the rows with a certain prefix. A split copies
+// none of them: parent and child share the keyspace, and each owns a range of its slots. The keyspace of
 // a shard that was never split has the shard's number.
 
 var allSlots = sharding.Range{Last: sharding.Slots - 1}
 
-// ownRows returns the range of a machine's own rows, which are not in a space: all of the
+// ownRows returns the range of a machine's own rows, which are not in a keyspace: all of the
 // catalogue's, and those of a data shard with smaller tags than expiries.
 func ownRows(shard sharding.Shard) pebble.KeyRange {
 	if shard == sharding.Meta {
@@ -25,15 +25,15 @@ func ownRows(shard sharding.Shard) pebble.KeyRange {
 	return pebble.KeyRange{Start: shardPrefix(shard), End: pebblerow.NumberedKey(shard, tagExpiry)}
 }
 
-// spaceRows returns the range of the expiries and pairs in a space.
-func spaceRows(space sharding.Shard) pebble.KeyRange {
-	return pebble.KeyRange{Start: pebblerow.NumberedKey(space, tagExpiry), End: shardPrefix(space + 1)}
+// keyspaceRows returns the range of the expiries and pairs in a keyspace.
+func keyspaceRows(keyspace sharding.Shard) pebble.KeyRange {
+	return pebble.KeyRange{Start: pebblerow.NumberedKey(keyspace, tagExpiry), End: shardPrefix(keyspace + 1)}
 }
 
 // area is where a shard's pairs and expiries are. It is replaced and never edited.
 type area struct {
-	space sharding.Shard
-	owned sharding.Range // all slots until the first lead entry
+	keyspace sharding.Shard
+	owned    sharding.Range // all slots until the first lead entry
 }
 
 // foreign returns the error for a key in a slot that the shard does not own.
@@ -43,7 +43,7 @@ func (a *area) foreign(shard sharding.Shard, slot uint16) error {
 
 // pairs returns the range of a bucket's pairs in the area.
 func (a *area) pairs(bucket uint64) (start, end []byte) {
-	prefix := pebblerow.AppendPrefix(nil, a.space, bucket)
+	prefix := pebblerow.AppendPrefix(nil, a.keyspace, bucket)
 	start = binary.BigEndian.AppendUint64(prefix[:len(prefix):len(prefix)], sharding.FirstHash(a.owned.First))
 	if next := a.owned.Next(); next != 0 {
 		return start, binary.BigEndian.AppendUint64(prefix, next)
@@ -87,7 +87,7 @@ func (a *area) skipForeign(it *pebble.Iterator) bool {
 		if owned || next == nil {
 			return owned
 		}
-		it.SeekGE(append(shardPrefix(a.space), next...))
+		it.SeekGE(append(shardPrefix(a.keyspace), next...))
 	}
 	return false
 }
@@ -100,22 +100,22 @@ func (a *area) owns(bucket uint64, key []byte) bool {
 // Slots returns the slots that the shard owns. Until its first lead entry, it may own any.
 func (d *Data) Slots() sharding.Range { return d.area.Load().owned }
 
-// space returns the space of the shard's pairs and expiries.
-func (d *Data) space() sharding.Shard { return d.area.Load().space }
+// keyspace returns the keyspace of the shard's pairs and expiries.
+func (d *Data) keyspace() sharding.Shard { return d.area.Load().keyspace }
 
 // own gives the shard its slots, or fewer. It is called before the batch is committed: a reader
 // opens its state first and checks the slots afterwards, so it never mistakes a pair that another
 // shard has written since for its own.
 func (d *Data) own(r sharding.Range) {
 	d.rec.owns, d.rec.owned = true, r
-	d.area.Store(&area{space: d.space(), owned: r})
+	d.area.Store(&area{keyspace: d.keyspace(), owned: r})
 	d.reviewIndexes()
 }
 
 // readArea returns the area of a shard with the given record.
 func readArea(from pebble.Reader, shard sharding.Shard, rec *record) (*area, error) {
-	a := &area{space: shard, owned: rec.slots()}
-	b, err := pebblerow.Get(from, localKey(shard, localSpace))
+	a := &area{keyspace: shard, owned: rec.slots()}
+	b, err := pebblerow.Get(from, localKey(shard, localKeyspace))
 	if err != nil || b == nil {
 		return a, err
 	}
@@ -123,12 +123,12 @@ func readArea(from pebble.Reader, shard sharding.Shard, rec *record) (*area, err
 	if err != nil {
 		return nil, fmt.Errorf("fsm: shard %d: %w", shard, err)
 	}
-	a.space = r.space
+	a.keyspace = r.keyspace
 	return a, nil
 }
 
 // locate finds the shard's area after its rows were replaced. An error stops the store, because readers would
-// look for pairs in the wrong space, and take them for missing.
+// look for pairs in the wrong keyspace, and take them for missing.
 func (d *Data) locate() error {
 	var a *area
 	rec, err := readRecord(d.store.db, d.shard)

@@ -23,7 +23,7 @@ const (
 	firstBurst = 4
 	lastBurst  = 16
 	// alonePause and sharedPause are how long a queue pauses, as a multiple of the duration of its last commit: long
-	// enough to notice other nodes, or to let them have a burst of their own. Measured in TestTurnsAreFair.
+	// enough to notice other nodes, or to let them have a burst of their own. Measured in TestKeyQueuesAreFair.
 	alonePause  = 2
 	sharedPause = 8
 	// longestPause limits all pauses. Without it, a commit that waited for an election would cause an equally long
@@ -31,12 +31,12 @@ const (
 	longestPause = 100 * time.Millisecond
 )
 
-// turns queues calls that read and then write the same keys, because only one of them can commit at a time. No call
+// keyQueues orders calls that read and then write the same keys, because only one of them can commit at a time. No call
 // waits for a key until a commit has failed because of it. From then on, one call of each node competes with those of
 // the other nodes.
 //
 // Each key has its own queue, because a call may hold it for as long as a shard is unavailable.
-type turns struct {
+type keyQueues struct {
 	seed maphash.Seed
 
 	mu     sync.Mutex // guards the fields below
@@ -53,7 +53,7 @@ type queueKey struct {
 type queue struct {
 	key   queueKey
 	taken chan struct{} // capacity 1: the call that fills it holds the queue. Go serves waiting senders in order
-	calls int           // guarded by turns.mu
+	calls int           // guarded by keyQueues.mu
 }
 
 // pace controls when the queues of some keys pause. It outlives them, because a key is often contended again soon.
@@ -63,33 +63,33 @@ type pace struct {
 	contended bool // whether another node was faster since the last pause
 }
 
-func newTurns() *turns {
-	t := &turns{seed: maphash.MakeSeed(), queues: make(map[queueKey]*queue)}
+func newKeyQueues() *keyQueues {
+	t := &keyQueues{seed: maphash.MakeSeed(), queues: make(map[queueKey]*queue)}
 	for i := range t.paces {
 		t.paces[i].burst = firstBurst
 	}
 	return t
 }
 
-// turn is a call's place in the queues of its keys. Without keys, it never waits for other calls.
-type turn struct {
-	all    *turns
+// ticket is a call's place in the queues of its keys. Without keys, it never waits for other calls.
+type ticket struct {
+	all    *keyQueues
 	bucket uint64
 	keys   []string // sorted, because all calls take queues in the same order
 	queues []*queue // held by the call
 	taken  bool
 }
 
-func (t *turns) of(bucket uint64, keys []string) turn {
+func (t *keyQueues) of(bucket uint64, keys []string) ticket {
 	if len(keys) > 1 {
 		keys = slices.Compact(slices.Sorted(slices.Values(keys)))
 		keys = keys[:min(len(keys), maxQueues)]
 	}
-	return turn{all: t, bucket: bucket, keys: keys}
+	return ticket{all: t, bucket: bucket, keys: keys}
 }
 
 // join returns the queue of a key. The caller must leave it.
-func (t *turns) join(key queueKey) *queue {
+func (t *keyQueues) join(key queueKey) *queue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	q := t.queues[key]
@@ -101,7 +101,7 @@ func (t *turns) join(key queueKey) *queue {
 	return q
 }
 
-func (t *turns) leave(q *queue) {
+func (t *keyQueues) leave(q *queue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	q.calls--
@@ -111,19 +111,19 @@ func (t *turns) leave(q *queue) {
 }
 
 // pace returns the pace of a queue. The caller holds mu.
-func (t *turns) pace(q *queue) *pace {
+func (t *keyQueues) pace(q *queue) *pace {
 	return &t.paces[(maphash.String(t.seed, q.key.key)+q.key.bucket)%paceCount]
 }
 
 // contended reports whether calls hold or wait for the queue of one of the keys.
-func (t *turns) contended(bucket uint64, keys []string) bool {
+func (t *keyQueues) contended(bucket uint64, keys []string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.ContainsFunc(keys, func(key string) bool { return t.queues[queueKey{bucket, key}] != nil })
 }
 
 // take waits for the queues. It returns false if ctx ends first.
-func (t *turn) take(ctx context.Context) bool {
+func (t *ticket) take(ctx context.Context) bool {
 	for _, key := range t.keys {
 		q := t.all.join(queueKey{t.bucket, key})
 		select {
@@ -140,7 +140,7 @@ func (t *turn) take(ctx context.Context) bool {
 }
 
 // leave releases the queues.
-func (t *turn) leave() {
+func (t *ticket) leave() {
 	for _, q := range t.queues {
 		<-q.taken
 		t.all.leave(q)
@@ -150,7 +150,7 @@ func (t *turn) leave() {
 
 // awaitRetry waits until a call may retry after a failed commit, given how long the attempt took. If ctx ends first, it
 // releases the queues and returns false.
-func (t *turn) awaitRetry(ctx context.Context, took time.Duration) bool {
+func (t *ticket) awaitRetry(ctx context.Context, took time.Duration) bool {
 	if !t.taken {
 		return t.take(ctx)
 	}
@@ -163,7 +163,7 @@ func (t *turn) awaitRetry(ctx context.Context, took time.Duration) bool {
 }
 
 // noteContention records that another node was faster.
-func (t *turn) noteContention() {
+func (t *ticket) noteContention() {
 	t.all.mu.Lock()
 	defer t.all.mu.Unlock()
 	for _, q := range t.queues {
@@ -173,7 +173,7 @@ func (t *turn) noteContention() {
 }
 
 // end releases the queues, after a pause if one is due.
-func (t *turn) end(committed bool, took time.Duration) {
+func (t *ticket) end(committed bool, took time.Duration) {
 	if !t.taken {
 		return
 	}
@@ -192,7 +192,7 @@ func (t *turn) end(committed bool, took time.Duration) {
 }
 
 // committed returns how long the queues must pause now, as a multiple of a commit's duration.
-func (t *turn) committed() (pause time.Duration) {
+func (t *ticket) committed() (pause time.Duration) {
 	t.all.mu.Lock()
 	defer t.all.mu.Unlock()
 	for _, q := range t.queues {

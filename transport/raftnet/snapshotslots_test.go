@@ -114,7 +114,7 @@ func TestOneSnapshotOfAReplicaAtATime(t *testing.T) {
 }
 
 // Waiting for a slot ends when there is a free slot, the time is up, or the group ends.
-func TestSnapshotsWaitForTheirTurn(t *testing.T) {
+func TestSnapshotsWaitForASlot(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		for range snapshotsOut {
 			p.n1.sending <- struct{}{}
@@ -127,7 +127,7 @@ func TestSnapshotsWaitForTheirTurn(t *testing.T) {
 		}
 		time.AfterFunc(snapshotSlotTimeout/2, func() { <-p.n1.sending })
 		if _, err := p.install(strings.NewReader("x")); err != nil {
-			t.Errorf("with a turn in time: %v", err)
+			t.Errorf("with a slot in time: %v", err)
 		}
 		p.n1.sending <- struct{}{}
 		time.AfterFunc(time.Second, func() { p.g1.Close() })
@@ -139,7 +139,7 @@ func TestSnapshotsWaitForTheirTurn(t *testing.T) {
 	})
 }
 
-func TestUnreachableFollowerTakesNoTurn(t *testing.T) {
+func TestUnreachableFollowerTakesNoSlot(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		p.isolate("n2", cut)
 		done := make(chan error, 2*snapshotsOut)
@@ -152,7 +152,7 @@ func TestUnreachableFollowerTakesNoTurn(t *testing.T) {
 		}
 		synctest.Wait()
 		if got := len(p.n1.sending); got != 0 {
-			t.Errorf("%d turns are taken, want none", got)
+			t.Errorf("%d slots are taken, want none", got)
 		}
 		for range cap(done) {
 			if err := <-done; !errors.Is(err, transport.ErrNotSent) {

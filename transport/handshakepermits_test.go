@@ -12,22 +12,22 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 )
 
-// takeAllTurns makes all handshakes that take turns wait until release is called. The turns belong to the whole
+// takeAllPermits makes all handshakes that need permits wait until release is called. The permits belong to the whole
 // process, so tests that use it cannot run in parallel.
-func takeAllTurns(t *testing.T) (release func()) {
-	for range cap(handshakeTurns) {
-		handshakeTurns <- struct{}{}
+func takeAllPermits(t *testing.T) (release func()) {
+	for range cap(handshakePermits) {
+		handshakePermits <- struct{}{}
 	}
 	release = sync.OnceFunc(func() {
-		for range cap(handshakeTurns) {
-			<-handshakeTurns
+		for range cap(handshakePermits) {
+			<-handshakePermits
 		}
 	})
 	t.Cleanup(release)
 	return release
 }
 
-func TestOnlyNewClientConnectionsWaitForATurn(t *testing.T) {
+func TestOnlyNewClientConnectionsWaitForAPermit(t *testing.T) {
 	if *carrier == string(CarrierQUIC) {
 		t.Skip("TCP only")
 	}
@@ -39,7 +39,7 @@ func TestOnlyNewClientConnectionsWaitForATurn(t *testing.T) {
 	connect(t, connected, "n1")
 	l, err := connected.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
-	release := takeAllTurns(t)
+	release := takeAllPermits(t)
 
 	connect(t, n2, "n1")
 	if !l.up().session.responds(testContext(t)) {
@@ -52,12 +52,12 @@ func TestOnlyNewClientConnectionsWaitForATurn(t *testing.T) {
 		return ctx
 	}
 	config := c.certs.Current().ClientTLS([]string{protoClient}, "n1")
-	withoutTurns := tls.Dialer{Config: config} // only the node can make it wait
-	if _, err := withoutTurns.DialContext(briefly(), "tcp", n1.Addr().String()); !errors.Is(err, context.DeadlineExceeded) {
+	withoutPermits := tls.Dialer{Config: config} // only the node can make it wait
+	if _, err := withoutPermits.DialContext(briefly(), "tcp", n1.Addr().String()); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("the node's side of a handshake: got %v, want a time-out", err)
 	}
 	here, _ := net.Pipe()
-	raw := &gatherConn{Conn: watchedConn{here, func() { t.Error("a client begins its handshake without a turn") }}}
+	raw := &gatherConn{Conn: watchedConn{here, func() { t.Error("a client begins its handshake without a permit") }}}
 	if _, err := handshake(briefly(), raw, config); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("the client's side of a handshake: got %v, want a time-out", err)
 	}
@@ -72,18 +72,18 @@ func TestAClientQueuesBeforeItDialsAndOnlyForAnAddressThatItNeeds(t *testing.T) 
 	w := newSteadyCluster(t, "a")
 	nodes := []*Transport{w.node("n1"), w.node("n2"), w.node("n3")}
 	c := w.client("c", func(cfg *Config) { cfg.ConnectWait = time.Millisecond })
-	release := takeAllTurns(t)
+	release := takeAllPermits(t)
 	var links []*link
 	for _, n := range nodes {
 		if _, _, err := c.CallAddr(testContext(t), n.Addr().String(), 1, nil); !errors.Is(err, ErrNotSent) {
-			t.Fatalf("a call without a turn: got %v, want %v", err, ErrNotSent)
+			t.Fatalf("a call without a permit: got %v, want %v", err, ErrNotSent)
 		}
 		l, err := c.linkAt(forRequests, n.Addr().String())
 		testkit.Must(t, err)
 		links = append(links, l)
 	}
 	if dials := c.stats.dials.Load(); dials != 0 {
-		t.Fatalf("%d attempts have begun without a turn, want 0", dials)
+		t.Fatalf("%d attempts have begun without a permit, want 0", dials)
 	}
 
 	for i, l := range links {
@@ -122,26 +122,26 @@ func (c watchedConn) Write(b []byte) (int, error) {
 }
 
 // Otherwise a caller that stalls in its handshake would keep all clients out.
-func TestNoTurnIsKeptWhileWaitingForThePeer(t *testing.T) {
-	var c turnConn
+func TestNoPermitIsKeptWhileWaitingForThePeer(t *testing.T) {
+	var c limitedConn
 	c.Conn = watchedConn{waits: func() {
-		if c.hasTurn {
-			t.Error("a handshake keeps its turn while it waits")
+		if c.hasPermit {
+			t.Error("a handshake keeps its permit while it waits")
 		}
 	}}
-	read := func(wantTurn bool) {
+	read := func(wantPermit bool) {
 		t.Helper()
 		_, err := c.Read(make([]byte, 1))
 		testkit.Must(t, err)
-		if c.hasTurn != wantTurn {
-			t.Errorf("after a read, hasTurn = %v, want %v", c.hasTurn, wantTurn)
+		if c.hasPermit != wantPermit {
+			t.Errorf("after a read, hasPermit = %v, want %v", c.hasPermit, wantPermit)
 		}
 	}
-	testkit.Must(t, c.startTurns(t.Context()))
+	testkit.Must(t, c.startLimiting(t.Context()))
 	read(true)
 	_, err := c.Write([]byte{1})
 	testkit.Must(t, err)
 	read(true)
-	c.stopTurns()
+	c.stopLimiting()
 	read(false)
 }

@@ -6,10 +6,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestSpaceLeftWhileStaging: a shard returns to a node that still has its child. Its first entries are applied while a
-// snapshot is staged. Restore must not leave rows in the space that the shard had until then, because newSpace may
+// TestKeyspaceLeftWhileStaging: a shard returns to a node that still has its child. Its first entries are applied while a
+// snapshot is staged. Restore must not leave rows in the keyspace that the shard had until then, because newKeyspace may
 // return its number again after a restart.
-func TestSpaceLeftWhileStaging(t *testing.T) {
+func TestKeyspaceLeftWhileStaging(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openOn(t, fs)
 	d := leading(t, s, 1)
@@ -23,7 +23,7 @@ func TestSpaceLeftWhileStaging(t *testing.T) {
 	}
 
 	drop()
-	dataOf(t, s, 1) // a newcomer: it has no rows yet
+	dataOf(t, s, 1) // a joining replica: it has no rows yet
 	if err := stage(t, s, 1, state); err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,7 @@ func TestLeadersStayUntilTheClusterIsCalm(t *testing.T) {
 		"elections for 7 seconds":            {elections(8), 7 * time.Second},
 		"elections for a minute":             {elections(60), maxCalm},
 	} {
-		u, now := unrest{seen: make(map[sharding.Shard]termLeader)}, time.Now()
+		u, now := electionChurn{seen: make(map[sharding.Shard]termLeader)}, time.Now()
 		u.observe(now, 1, termLeader{term: 1, leader: "other"}, "preferred")
 		for _, r := range c.leaders {
 			now = now.Add(time.Second)

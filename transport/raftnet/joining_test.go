@@ -8,11 +8,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A newcomer gets its leader's messages, but no requests for its vote.
-func TestNewcomerAbstains(t *testing.T) {
+// A joining replica gets its leader's messages, but no requests for its vote.
+func TestAJoiningReplicaAbstains(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		p.g2.Close()
-		p.g2 = p.n2.Newcomer(1)
+		p.g2 = p.n2.JoiningGroup(1)
 		answerAll(p.g2, follower("n2"))
 		if _, err := p.append(entries("n1", span{prev: 4, count: 3, size: 10})); err != nil {
 			t.Errorf("AppendEntries: %v", err)
