@@ -35,6 +35,7 @@ type cli struct {
 	client  atomic.Pointer[client.Client] // the connection; nil until a node has answered
 	dialed  atomic.Pointer[client.Config] // the connection's configuration; nil until a node has answered
 
+	forgotten string        // what forgottenBucket says about the arguments of a command that has --create
 	spaceWait time.Duration // how long bulk writes wait if disks are full
 	limits    kv.Limits     // the limits of the cluster that was opened last, to which bulk writes go
 }
@@ -48,6 +49,7 @@ func (t *cli) connects(cmd *cobra.Command) *cobra.Command {
 // creates adds the flag --create.
 func (t *cli) creates(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&t.create, "create", false, "create the bucket if it does not exist")
+	cmd.PreRun = func(cmd *cobra.Command, _ []string) { t.forgotten = forgottenBucket(cmd) }
 }
 
 // dial connects to the cluster that the flags select, for a command that handles no keys. It does not
@@ -149,6 +151,7 @@ func (t *cli) connect(ctx context.Context, use func(*client.Client) error) (err 
 // bucket calls use with a bucket of the cluster. With --create, it creates a missing one.
 func (t *cli) bucket(ctx context.Context, name string, use func(*client.Bucket) error) error {
 	return t.connect(ctx, func(c *client.Client) error {
+		t.warnForgotten(ctx, c, name)
 		b, err := openBucket(ctx, c, name, t.create, t.created)
 		if err != nil {
 			return err

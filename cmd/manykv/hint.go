@@ -113,6 +113,9 @@ func bucketHint(cmd *cobra.Command) string {
 	if kv.CheckBucketName(name) != nil {
 		return "" // no such bucket can exist
 	}
+	if question := forgottenBucket(cmd); question != "" {
+		return question
+	}
 	// The --create of copy is for its second bucket.
 	if cmd.Flags().Lookup("create") == nil || cmd.Flags().Changed("verify-only") || cmd.Name() == "copy" {
 		return "'manykv bucket list' lists the buckets"

@@ -29,6 +29,7 @@ func (r *importRun) replace(ctx context.Context, c *client.Client) error {
 	target, err := c.Bucket(ctx, r.bucket)
 	switch {
 	case errors.Is(err, kv.ErrNoSuchStore) && r.cli.create:
+		r.cli.warnForgotten(ctx, c, r.bucket)
 	case err != nil:
 		return err
 	case transfer.BucketID(target) == state.BucketID:

@@ -47,6 +47,7 @@ func (t *cli) transferConfig() transfer.Config {
 // the batches cannot be divided between old and new contents.
 func (t *cli) target(ctx context.Context, name string, checkInput func() error, use func(*client.Bucket) error) error {
 	return t.connect(ctx, func(c *client.Client) error {
+		t.warnForgotten(ctx, c, name) // first, because checkInput may wait for standard input
 		if t.create && checkInput != nil {
 			if err := checkInput(); err != nil {
 				return err

@@ -44,6 +44,7 @@ func TestALocalCluster(t *testing.T) {
 		{"events", testWatchEvents},
 		{"export and import", testExportAndImport},
 		{"bad input", testBadInput},
+		{"a forgotten bucket", testForgottenBucket},
 		{"the same directory and port twice", testTwice},
 		{"import", testImport},
 		{"bench and status", testBenchAndStatus},
