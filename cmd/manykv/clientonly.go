@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"runtime"
 
 	"github.com/spf13/cobra"
 )
@@ -17,14 +16,6 @@ save them as a context:
 
   manykv context add prod C:\certs\client.toml --use
   manykv set files readme.txt "hello" --create` + rootExitsHelp
-
-// firstStep says what to do without a cluster.
-func firstStep() string {
-	if runtime.GOOS == "windows" {
-		return "'manykv context add' saves one"
-	}
-	return "'manykv up' starts a cluster"
-}
 
 // clientOnly replaces the commands that run nodes or read their data with an explanation, and omits them from
 // help texts.

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"time"
 
@@ -26,6 +27,8 @@ const (
 	clientFile = local.ClientFile
 	// defaultDir is where `up` creates a cluster and data commands look for one.
 	defaultDir = local.DefaultDir
+	// packagedFile is the configuration of a node that the packages' systemd unit runs.
+	packagedFile = "/etc/manykv/manykv.toml"
 	// defaultTimeout of a call is long enough for an election and the retries
 	// after it.
 	defaultTimeout = 10 * time.Second
@@ -48,6 +51,8 @@ type connection struct {
 	key        string
 	timeout    time.Duration
 	timeoutSet bool // --timeout was set: wait for a cluster that is starting
+
+	packagedFile string // the constant of that name, except in tests
 }
 
 // exitsHelp ends the help of data commands.
@@ -212,12 +217,25 @@ func (c *connection) read(lookupEnv func(string) (string, bool), addressed bool)
 	case known.Current != "":
 		return readContext(known.Current, lookupEnv)
 	case !addressed:
-		return nil, exitcode.Usagef("no cluster selected: there is no %s here, and none of --config, --context, MANYKV_CONFIG and --addr was given; %s", file, firstStep())
+		return nil, exitcode.Usagef("no cluster selected: there is no %s here, and none of --config, --context, MANYKV_CONFIG and --addr was given; %s", file, c.firstStep())
 	case c.ca == "" || c.cert == "" || c.key == "":
 		return nil, exitcode.Usagef("--addr needs --ca-file, --cert-file and --key-file, because there is no %s here that provides them", file)
 	default:
 		return new(configuration), nil
 	}
+}
+
+// firstStep says what to do if no cluster is selected. A packaged node's configuration is only suggested, because its
+// certificate has full access.
+func (c *connection) firstStep() string {
+	if runtime.GOOS == "windows" {
+		return "'manykv context add' saves one"
+	}
+	// Ordinary users may not look into the file's directory.
+	if _, err := os.Stat(c.packagedFile); err == nil || errors.Is(err, fs.ErrPermission) {
+		return "to reach this machine's node, run the command as root with --config " + c.packagedFile
+	}
+	return "'manykv up' starts a cluster"
 }
 
 // readFile reads the configuration file of a client or a node. On a node's host, or in its pod, commands can use the

@@ -24,5 +24,6 @@ func main() {
 		account: kube.AccountDir,
 		windows: runtime.GOOS == "windows",
 	}
+	p.conn.packagedFile = packagedFile
 	os.Exit(p.run(p.hangups(ctx), os.Args[1:]))
 }
