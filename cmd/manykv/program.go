@@ -132,8 +132,8 @@ func (p *program) root() *cobra.Command {
 		SilenceUsage:  true,
 	}
 	root.AddGroup(
-		&cobra.Group{ID: "cluster", Title: "Clusters:"},
 		&cobra.Group{ID: "data", Title: "Data:"},
+		&cobra.Group{ID: "cluster", Title: "Clusters:"},
 	)
 	for section, commands := range p.commands() {
 		for _, c := range commands {

@@ -255,6 +255,14 @@ func TestHelpAndVersionExitWith0(t *testing.T) {
 	}
 }
 
+func TestHelpListsDataCommandsFirst(t *testing.T) {
+	help := runHere(t, nil, "--help").stdout
+	data, clusters := strings.Index(help, "\nData:\n"), strings.Index(help, "\nClusters:\n")
+	if data < 0 || clusters < data {
+		t.Errorf("got\n%s\nwant the data commands before those for clusters", help)
+	}
+}
+
 func TestTheBuildIsDescribedAsItWasStamped(t *testing.T) {
 	built := " " + runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH
 	stamped := &debug.BuildInfo{Main: debug.Module{Version: "v1.2.3"}}
