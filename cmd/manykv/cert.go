@@ -126,6 +126,9 @@ files that the node needs.`,
 					return shared
 				}
 				err := ca.IssueNode(to, args[0], hosts)
+				if errors.Is(err, fs.ErrExist) && len(hosts) > 0 {
+					return exitcode.Hint(err, fmt.Sprintf("to add hosts to that certificate, use --host with 'manykv cert renew %s'", args[0]))
+				}
 				if err == nil && shared != nil {
 					t.Err.Printf("no gossip.key in %[1]s, and every node needs it: run 'manykv cert gossip-key --dir %[1]s' to create one for all nodes\n", from.Dir)
 				}
@@ -217,6 +220,7 @@ func makes(t *terminal.Terminal, dir string, files []string, work func() error) 
 
 func certRenewCommand(t *terminal.Terminal) *cobra.Command {
 	var from signing
+	var hosts []string
 	var out string
 	cmd := &cobra.Command{
 		Use:   "renew [NAME...]",
@@ -227,9 +231,15 @@ replaced atomically: readers see either the old pair or the new one, even after 
 Certificates that were not created for manykv, or whose CA is not in ca.crt, are reported
 and left unchanged.
 
+--host adds a DNS name or IP address to the certificate of one node. With TLS, most HTTP and
+Redis clients check these names; nodes and manykv's own clients do not.
+
 Nodes and clients load the new files within a minute. To change the CA, first add the new
 CA to ca.crt on every machine, then pass it with --ca-cert and --ca-key.`,
 		RunE: func(_ *cobra.Command, args []string) error {
+			if len(hosts) > 0 && len(args) != 1 {
+				return exitcode.Usagef("--host needs exactly one NAME, got %d", len(args))
+			}
 			ca, err := from.open(t)
 			if err != nil {
 				return err
@@ -246,7 +256,7 @@ CA to ca.crt on every machine, then pass it with --ca-cert and --ca-key.`,
 			}
 			to := cmp.Or(out, from.Dir)
 			for _, pair := range pairs {
-				if err := ca.Renew(pair, to); err != nil {
+				if err := ca.Renew(pair, to, hosts...); err != nil {
 					return err
 				}
 				t.Out.Printf("%s\n%s\n", filepath.Join(to, pair.Name+".crt"), filepath.Join(to, pair.Name+".key"))
@@ -254,6 +264,7 @@ CA to ca.crt on every machine, then pass it with --ca-cert and --ca-key.`,
 			return nil
 		},
 	}
+	cmd.Flags().StringArrayVar(&hosts, "host", nil, "DNS name or IP address to add to a node's certificate; repeatable")
 	cmd.Flags().StringVar(&out, "out", "", "`directory` to write the new pairs to, without overwriting files there; the old ones are kept")
 	return from.flags(cmd)
 }

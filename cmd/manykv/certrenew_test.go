@@ -1,7 +1,9 @@
 package main
 
 import (
+	"crypto/tls"
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -51,6 +53,32 @@ func TestRenewedCertificates(t *testing.T) {
 	r = commands(t, "cert renew")
 	if want := "certs/n1.crt\ncerts/n1.key\ncerts/n2.crt\ncerts/n2.key\n"; r.stdout != want || !strings.HasPrefix(r.stderr, "left unchanged: pki: certs/web.crt") {
 		t.Errorf("got %q and %q, want %q, and web.crt to be named", r.stdout, r.stderr, want)
+	}
+}
+
+func TestRenewalAddsHosts(t *testing.T) {
+	t.Chdir(t.TempDir())
+	commands(t, "cert ca --cluster prod", "cert node n1 --host old.example --host 10.0.0.1", "cert client app --addr n1:7400")
+	for _, c := range []struct {
+		line string
+		code int
+		says string
+	}{
+		{"cert node n1 --host new.example", exitcode.Failed, "use --host with 'manykv cert renew n1'"},
+		{"cert renew --host all.example", exitcode.Misused, "--host needs exactly one NAME, got 0"},
+		{"cert renew n1 app --host both.example", exitcode.Misused, "--host needs exactly one NAME, got 2"},
+		{"cert renew app --host app.example", exitcode.Failed, "certs/app.crt is a client's certificate"},
+	} {
+		runHere(t, nil, strings.Fields(c.line)...).mustFail(t, c.code, c.says)
+	}
+	commands(t, "cert renew n1 --host new.example --host old.example --host 10.0.0.1 --host fd00::1", "cert renew")
+	pair, err := tls.LoadX509KeyPair("certs/n1.crt", "certs/n1.key")
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := fmt.Sprint(pair.Leaf.URIs, pair.Leaf.DNSNames, pair.Leaf.IPAddresses)
+	if want := "[manykv://prod/node/n1] [old.example new.example] [10.0.0.1 fd00::1]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 

@@ -30,8 +30,10 @@ manykv bench --keys 5000000 --no-fill --ops get-many,half`,
 	"cert client": `
 manykv cert client --dir certs app --addr 10.0.0.1:7400,10.0.0.2:7400
 manykv cert client --dir certs laptop --addr 10.0.0.1:7400 --out laptop/`,
-	"cert renew": `manykv cert renew --dir certs n1`,
-	"cert list":  `manykv cert list --dir certs`,
+	"cert renew": `
+manykv cert renew --dir certs n1
+manykv cert renew n1 --host n1.example --host 10.0.0.1`,
+	"cert list": `manykv cert list --dir certs`,
 
 	"context add": `
 manykv context add prod certs/client.toml

@@ -211,14 +211,20 @@ func (ca *CA) template(role, name string, hosts []string) *x509.Certificate {
 		template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	}
 	template.URIs = []*url.URL{{Scheme: scheme, Host: ca.cluster, Path: "/" + role + "/" + name}}
-	for _, host := range hosts {
-		if ip := net.ParseIP(host); ip != nil {
-			template.IPAddresses = append(template.IPAddresses, ip)
-			continue
-		}
-		template.DNSNames = append(template.DNSNames, host)
-	}
+	addHosts(template, hosts)
 	return template
+}
+
+// addHosts adds the DNS names and IP addresses that a template lacks.
+func addHosts(template *x509.Certificate, hosts []string) {
+	for _, host := range hosts {
+		switch ip := net.ParseIP(host); {
+		case ip == nil && !slices.Contains(template.DNSNames, host):
+			template.DNSNames = append(template.DNSNames, host)
+		case ip != nil && !slices.ContainsFunc(template.IPAddresses, ip.Equal):
+			template.IPAddresses = append(template.IPAddresses, ip)
+		}
+	}
 }
 
 // sign makes a key and a certificate, and checks that the certificate will be trusted.

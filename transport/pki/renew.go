@@ -47,6 +47,7 @@ func identify(cert *x509.Certificate) (identity, error) {
 // Pair is a manykv certificate and its key, in files of the same name.
 type Pair struct {
 	Dir, Name string // the files are Dir/Name.crt and Dir/Name.key
+	role      string
 	leaf      *x509.Certificate
 }
 
@@ -114,7 +115,7 @@ func (ca *CA) pair(dir, name string, known []*x509.Certificate) (*Pair, error) {
 			return nil, fmt.Errorf("pki: %s is a link to %s: renew it there", filepath.Join(dir, name+suffix), to)
 		}
 	}
-	return &Pair{Dir: dir, Name: name, leaf: leaf}, nil
+	return &Pair{Dir: dir, Name: name, role: id.role, leaf: leaf}, nil
 }
 
 // anchor returns the CA that signed the first certificate of a chain, directly or through the
@@ -141,17 +142,21 @@ func due(leaf *x509.Certificate) bool {
 
 // Renew makes a new key, and a certificate for the same identity, hosts and usages that is valid
 // for a year. In the pair's own directory they replace the old ones; in another directory nothing
-// is overwritten.
-func (ca *CA) Renew(p *Pair, dir string) error {
+// is overwritten. moreHosts are added to a node's certificate, as by IssueNode.
+func (ca *CA) Renew(p *Pair, dir string, moreHosts ...string) error {
+	if len(moreHosts) > 0 && p.role != roleNode {
+		return fmt.Errorf("pki: %s is a client's certificate, and only a node's has hosts", filepath.Join(p.Dir, p.Name+certSuffix))
+	}
 	template := newTemplate(leafLife)
 	template.RawSubject = p.leaf.RawSubject
 	template.KeyUsage = p.leaf.KeyUsage
 	template.ExtKeyUsage = p.leaf.ExtKeyUsage
 	template.UnknownExtKeyUsage = p.leaf.UnknownExtKeyUsage
 	template.URIs = p.leaf.URIs
-	template.DNSNames = p.leaf.DNSNames
-	template.IPAddresses = p.leaf.IPAddresses
+	template.DNSNames = slices.Clone(p.leaf.DNSNames)
+	template.IPAddresses = slices.Clone(p.leaf.IPAddresses)
 	template.EmailAddresses = p.leaf.EmailAddresses
+	addHosts(template, moreHosts)
 	if filepath.Clean(dir) != filepath.Clean(p.Dir) {
 		return ca.write(dir, p.Name, template)
 	}
