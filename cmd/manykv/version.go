@@ -20,21 +20,22 @@ func versionCommand(t *terminal.Terminal) *cobra.Command {
 	}
 }
 
-// release is the version of a package or image, set by the linker flag -X, because the
-// version that Go records depends on the clone it builds in.
-var release string
+// release is the version of this source. tools/scripts/version.sh reads it, and packages and images
+// add their commit with the linker flag -X. The version that Go records would not do, because it
+// depends on the tags of the clone. RELEASING.md says when to change it.
+var release = "v1.4.0-dev"
 
-// buildInfo returns what the Go toolchain recorded, with the version replaced by release
-// if set. It may be nil.
+// buildInfo returns what the Go toolchain recorded, with the version replaced by release.
+// It may be nil.
 func buildInfo() *debug.BuildInfo {
 	info, ok := debug.ReadBuildInfo()
-	if ok && release != "" {
+	if ok {
 		info.Main.Version = release
 	}
 	return info
 }
 
-// version returns the version of the release or of the module.
+// version returns the version without the commit and the platform.
 func version() string { return versionOf(buildInfo()) }
 
 // versionOf returns "(devel)" if no version was recorded; info may be nil.

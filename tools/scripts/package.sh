@@ -71,11 +71,11 @@ packages() { # platform, whose archive's files are there
 	cat NOTICE LICENSE "$common/LICENSES-OF-LIBRARIES" >"$files/copyright"
 	install deploy/package/* "$files"
 	dated "$files"
-	for format in deb rpm; do
-		(cd "$files" && ARCH=${1#*-} VERSION=${VERSION/-/\~} "$nfpm" package --config nfpm.yaml --packager $format --target "$into" >/dev/null)
+	for format in deb rpm; do # for both, 1.3.0~dev is older than 1.3.0, and 1.3.0~rc.2~dev is older than 1.3.0~rc.2
+		(cd "$files" && ARCH=${1#*-} VERSION=${VERSION//-/\~} "$nfpm" package --config nfpm.yaml --packager $format --target "$into" >/dev/null)
 	done
 	for file in "$into"/*~*; do # GitHub would rename it, and checksums would name another file
-		[[ ! -e $file ]] || mv "$file" "${file/\~/-}"
+		[[ ! -e $file ]] || mv "$file" "$into/$(basename "$file" | tr '~' -)"
 	done
 }
 

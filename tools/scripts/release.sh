@@ -37,26 +37,19 @@ check_source() {
 	tagged=$(git rev-parse --quiet --verify "refs/tags/v$VERSION^{commit}" || git rev-parse HEAD)
 	[[ $tagged == "$(git rev-parse HEAD)" ]] ||
 		fail "the tag v$VERSION names another commit" "Check it out, or choose the next version: published versions never change."
-	[[ -n $(section "$VERSION") ]] ||
+	[[ -n $(notes "$VERSION") ]] ||
 		fail "CHANGELOG.md has no section '## $VERSION'" "Put this heading above the entries of this release, and commit."
-	[[ -z $(section Unreleased) ]] ||
+	[[ -z $(notes Unreleased) ]] ||
 		fail "CHANGELOG.md has entries under 'Unreleased'" "They are part of this commit: move them to '## $VERSION', and commit."
+	[[ $(tools/scripts/version.sh) == "$VERSION" ]] ||
+		fail "the source has the version $(tools/scripts/version.sh)" "Set release in cmd/manykv/version.go to v$VERSION, and commit."
 	[[ $(grep -cFx -e "version: $VERSION" -e "appVersion: $VERSION" deploy/helm/manykv/Chart.yaml) == 2 ]] ||
 		fail "the chart has another version" "Set version and appVersion in deploy/helm/manykv/Chart.yaml to $VERSION, run 'make manifests', and commit."
 	! git grep -nE 'no (published )?(release|version) yet' -- '*.md' ':!RELEASING.md' ||
 		fail "these pages say that nothing is published" "Say how to get a release instead, and commit."
 }
 
-section() { awk -v title="## $1" '/^## / { inside = $0 == title; next } inside && NF { text = 1 } inside && text' CHANGELOG.md; }
-
-# The section of the changelog as GitHub shows it right on the page of a release, where line breaks count and relative
-# links lead nowhere.
-notes() {
-	local source
-	source=https://$(go list -m)/blob/v$VERSION
-	section "$VERSION" | sed -E "s,\]\(([^):]+)\),](${source}/\1),g" |
-		awk '/^ +[^- ]/ && line { sub(/^ +/, ""); line = line " " $0; next } { if (NR > 1) print line; line = $0 } END { print line }'
-}
+notes() { tools/scripts/notes.sh "$1" "https://$(go list -m)/blob/v$VERSION" <CHANGELOG.md; } # heading
 
 downloads() {
 	local published=
@@ -85,7 +78,7 @@ clone() { # directory
 
 build() { # clone, directory for the products
 	mkdir "$work/$2"
-	{ notes && downloads; } >"$work/$2/RELEASE_NOTES.md"
+	{ notes "$VERSION" && downloads; } >"$work/$2/RELEASE_NOTES.md"
 	cd "$work/$1"
 	make package PLATFORMS="${platforms[*]}"
 	cp bin/packages/* "$work/$2"

@@ -44,7 +44,7 @@ if [[ -z ${MANYKV_PACKAGE_INSIDE:-} ]]; then
 		make -s -C "$work/last" package VERSION="${last#v}" PLATFORMS="linux-$arch"
 		mkdir "$work/packages"
 		mv "$work/last/bin/packages" "$work/packages/old"
-	else # there is none: this one under an older version
+	else # the clone has no tags: this one under an older version
 		package 0.0.0 packages/old
 	fi
 	if [[ -n $given ]]; then
@@ -82,6 +82,8 @@ cd /packages
 version_of() { dpkg-deb --field "$1" Version | tr '~' -; }
 old=$(version_of old/*.deb)
 new=$(version_of current/*.deb)
+dpkg --compare-versions "$(dpkg-deb --field old/*.deb Version)" lt "$(dpkg-deb --field current/*.deb Version)" || fail "apt would not upgrade $old to $new"
+[[ $new != *-* ]] || dpkg --compare-versions "$(dpkg-deb --field current/*.deb Version)" lt "${new%-*}" || fail "apt would not upgrade $new to ${new%-*}"
 rm -f /etc/dpkg/dpkg.cfg.d/* # small images install no manuals
 rm -f /var/lib/man-db/auto-update # an index of all manuals takes a third of the time
 unit=/lib/systemd/system/manykv.service

@@ -1,13 +1,21 @@
 #!/usr/bin/env bash
-# Prints the version of this commit as packages have it: 1.2.3 at the tag v1.2.3,
-# 1.2.3+5.g0123456789ab five commits later; without any tag 0.0.0+TIME.gCOMMIT. That of a tree with changes ends in ".modified".
+# Prints the version that packages and images of this source have. It is the one in cmd/manykv/version.go, such as 1.2.3
+# or 1.3.0-dev. A clone that is not a release adds the commit, so that packages of later commits count as upgrades:
+# 1.3.0-dev+TIME.gCOMMIT, followed by ".modified" if there are uncommitted changes.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
-if version=$(git describe --tags --long --abbrev=12 --match 'v[0-9]*' 2>/dev/null); then
-	version=$(sed -E 's/^v//; s/-0-g[0-9a-f]+$//; s/-([0-9]+)-(g[0-9a-f]+)$/+\1.\2/' <<<"$version")
-else
-	version=$(TZ=UTC git log -1 --abbrev=12 --date=format-local:%Y%m%d%H%M%S --format=0.0.0+%cd.g%h)
+version=$(sed -n 's/^var release = "v\(.*\)"$/\1/p' cmd/manykv/version.go)
+: "${version:?cmd/manykv/version.go does not set the variable release}"
+
+if [[ -e .git ]]; then # a source archive has no commit, even if it was unpacked in another repository
+	build=$(TZ=UTC git log -1 --abbrev=12 --date=format-local:%Y%m%d%H%M%S --format=%cd.g%h)
+	head=$(git rev-parse HEAD)
+	tagged=$(git rev-parse --quiet --verify "refs/tags/v$version^{commit}" || echo "$head")
+	if ! git diff --quiet HEAD; then
+		version+=+$build.modified
+	elif [[ $version == *-dev || $tagged != "$head" ]]; then
+		version+=+$build
+	fi
 fi
-git diff --quiet HEAD || version+=.modified
 echo "$version"

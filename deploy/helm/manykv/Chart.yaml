@@ -2,7 +2,7 @@ apiVersion: v2
 name: manykv
 description: A replicated, sharded key-value store for many keys in one call
 type: application
-# Both are the version of manykv. Between releases, they are the next one with -dev: see RELEASING.md.
+# Both repeat the version in cmd/manykv/version.go. Between releases, it is the next one with -dev: see RELEASING.md.
 version: 1.4.0-dev
 appVersion: 1.4.0-dev
 kubeVersion: ">=1.25.0-0"
