@@ -6,13 +6,13 @@ PLATFORMS := $(ARCHS:%=linux-%)
 RELEASED  := $(PLATFORMS) darwin-amd64 darwin-arm64 windows-amd64
 VERSION   ?= $(shell tools/scripts/version.sh)
 IMAGE     ?= manykv:latest
-# The time of the commit is that of all files, so that the same commit gives the same bytes.
-package images: export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct)
+# The time of the commit is that of all files, so that the same commit gives the same bytes. A source archive has it as the time of its files.
+package images: export SOURCE_DATE_EPOCH ?= $(shell $(if $(wildcard .git),git log -1 --format=%ct,date -r go.mod +%s))
 
 .PHONY: FORCE
 bin/%/manykv: FORCE
-	@version=$(VERSION); CGO_ENABLED=0 GOFLAGS= GOOS=$(firstword $(subst -, ,$*)) GOARCH=$(lastword $(subst -, ,$*)) \
-		go build -trimpath -buildvcs=false -ldflags "-w -X main.release=$${version:+v$$version}" -o $@ ./cmd/manykv
+	@CGO_ENABLED=0 GOFLAGS= GOOS=$(firstword $(subst -, ,$*)) GOARCH=$(lastword $(subst -, ,$*)) \
+		go build -trimpath -buildvcs=false -ldflags "-w -X main.release=v$(or $(VERSION),$(error VERSION is empty))" -o $@ ./cmd/manykv
 
 .PHONY: check-platforms
 check-platforms: $(RELEASED:%=bin/%/manykv) ## build the program for every platform of a release
@@ -55,8 +55,8 @@ test-pods: build ## start, update, scale, pause, restore and recover the chart's
 
 .PHONY: test-restarts
 RESTARTS ?= 50
-test-restarts: build ## restart pods RESTARTS (50) times under load, upgrade them, renew certificates: no call is slow (22 minutes; root, TUN, nft)
-	go test ./jepsen/pods -vet=off -run '^(TestRestarts|TestUpgrade|TestRotation)$$' -count=1 -v -timeout 60m -args -pods "$(CURDIR)/bin/manykv" -restarts $(RESTARTS) -upgrade -limits
+test-restarts: build ## restart pods RESTARTS (50) times under load, upgrade them, renew certificates: no call is slow (23 minutes; root, TUN, nft)
+	go test ./jepsen/pods -vet=off -run '^(TestRestarts|TestUpgrade|TestUpgradeScript|TestRotation)$$' -count=1 -v -timeout 60m -args -pods "$(CURDIR)/bin/manykv" -restarts $(RESTARTS) -upgrade -limits
 
 .PHONY: test-chart
 test-chart: ## render the Helm chart and check the result, its alerts with promtool; HELM=4 uses Helm 4

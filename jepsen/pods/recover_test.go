@@ -42,7 +42,7 @@ func TestRecover(t *testing.T) {
 			k.exec(k.pods[0], "status", "--wait=1m") // until every replica has the key
 			k.loseVolumes(lost)
 
-			out := k.paste(strings.Replace(string(block), " 0 2 ", " "+survivors+" ", 1), "\nrecover\n")
+			out := k.paste(strings.Replace(string(block), " 0 2 ", " "+survivors+" ", 1), "\nrecover\n", (&tools{kubernetes: k}).answer)
 			if !strings.HasSuffix(out, "\nfiles\n") {
 				t.Errorf("the commands printed\n%s\nwant the bucket at the end", out)
 			}
@@ -115,8 +115,8 @@ func forwardTool(socket string) (exitCode int) {
 	return 0
 }
 
-// paste runs commands in the repository's root, and returns their output.
-func (k *kubernetes) paste(commands, input string) string {
+// paste runs commands in the repository's root, and returns their output. answer simulates kubectl and helm.
+func (k *kubernetes) paste(commands, input string, answer func(toolCall) string) string {
 	dir, err := os.MkdirTemp("", "tools") // the path of a socket must be short
 	testkit.Must(k.t, err)
 	defer os.RemoveAll(dir)
@@ -140,7 +140,7 @@ func (k *kubernetes) paste(commands, input string) string {
 		ended <- cmd.Run()
 		l.Close()
 	}()
-	for api := (&tools{kubernetes: k}); ; {
+	for {
 		conn, err := l.Accept()
 		if err != nil {
 			break
@@ -149,7 +149,7 @@ func (k *kubernetes) paste(commands, input string) string {
 			defer conn.Close()
 			var call toolCall
 			testkit.Must(k.t, json.NewDecoder(conn).Decode(&call))
-			fmt.Fprint(conn, api.answer(call))
+			fmt.Fprint(conn, answer(call))
 		}()
 	}
 	if err := <-ended; err != nil {

@@ -18,6 +18,8 @@ spec:
   {{- if and (eq ($strategy.type | default "") "RollingUpdate") (not $strategy.rollingUpdate) }}
   {{- $_ := set $strategy "rollingUpdate" (dict "partition" 0) }}
   # Without a partition, a pod that is deleted during a rollout could return with the old template.
+  {{- else if eq ($strategy.type | default "") "OnDelete" }}
+  {{- $_ := unset $strategy "rollingUpdate" }}{{/* Kubernetes refuses it with this type. */}}
   {{- end }}
   updateStrategy:
     {{- toYaml $strategy | nindent 4 }}
