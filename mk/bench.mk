@@ -21,11 +21,11 @@
 #: wasm          wasm serve against a release, and the calls of guests (5 minutes; node)
 
 BENCHMARKS    := compare memory growth baseline mixes expiry redis pipelines import replace follow overload slow slow-etcd false-alarms
-BENCH_RELEASE := 6c56f53a
+BENCH_RELEASE := 1.2.0
 # The manykv program to compare with. bench-growth and bench-mixes also need tools/bench/load, at this path plus -load.
 BASELINE      ?= bin/manykv-$(BENCH_RELEASE)
 # bench-growth, bench-mixes and bench-expiry compare with a later release, unless BASELINE is given.
-MIXES_RELEASE  := af73156a
+MIXES_RELEASE  := 1.3.0
 MIXES_BASELINE := $(if $(filter file,$(origin BASELINE)),bin/manykv-$(MIXES_RELEASE),$(BASELINE))
 WASM_GUESTS   ?= examples/visitors-rust/visitors.wasm bin/guests/visitors-js.wasm
 
@@ -65,9 +65,10 @@ bin/etcd: tools/bench/etcd/go.mod
 	CGO_ENABLED=0 go build -C tools/bench/etcd -trimpath -o ../../../$@ go.etcd.io/etcd/server/v3
 
 # A release is measured with its own Go client, so its load program is built against its source.
+# The changelog's table of releases has the commit.
 bin/manykv-$(BENCH_RELEASE) bin/manykv-$(MIXES_RELEASE): bin/manykv-%: $(wildcard tools/bench/mix/*.go tools/bench/load/*.go tools/bench/adapter/*.go)
 	@release=$$(mktemp -d); trap 'rm -rf "$$release"' EXIT; export CGO_ENABLED=0; \
-	git archive $* | tar -x -C $$release; \
+	git archive "$$(awk -F '`' 'index($$0, "| [$*](") == 1 { print $$2 }' CHANGELOG.md)" | tar -x -C $$release; \
 	cp -r tools/bench/mix tools/bench/load tools/bench/adapter $$release/tools/bench; \
 	go build -C $$release/tools/bench -tags release -trimpath -o $(CURDIR)/$@-load ./load; \
-	go build -C $$release -trimpath -o $(CURDIR)/$@ ./cmd/manykv
+	go build -C $$release -trimpath -ldflags '-w -X main.release=v$*' -o $(CURDIR)/$@ ./cmd/manykv

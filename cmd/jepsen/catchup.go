@@ -53,7 +53,7 @@ func catchUpCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringVar(&cfg.Program.Path, "binary", "", "path of the `program` manykv, or a release to build (default: build this version)")
-	f.StringVar(&cfg.Baseline.Path, "baseline", "6c56f53a", "path or release of the `program` with which distance compares it")
+	f.StringVar(&cfg.Baseline.Path, "baseline", "1.2.0", "path or release of the `program` with which distance compares it")
 	f.DurationVar(&cfg.Timeout, "timeout", 5*time.Minute, "limit for each wait")
 	f.IntVar(&cfg.JournalMiB, "journal-mib", 0, "the nodes' journal_bytes in MiB (default: theirs, but 8 in transfer)")
 	f.IntVar(&cfg.DataMB, "data-mb", 3000, "restart: size of the data")
@@ -111,15 +111,17 @@ func measureCatchUp(ctx context.Context, cfg catchup.Config, chosen []string) er
 	return os.RemoveAll(dir)
 }
 
-// programOf returns the program at a path. For the name of a release, or "" for this version, it builds one in dir.
+// programOf returns the program at a path. For the number or commit of a release, or "" for this version, it builds one in dir.
 func programOf(ctx context.Context, name, dir string) (testbed.Program, error) {
-	switch {
-	case name == "":
+	if name == "" {
 		fmt.Fprintln(os.Stderr, "building manykv")
 		return testbed.Build(ctx, dir, "", false)
-	case slices.Contains(testbed.Releases, name):
-		fmt.Fprintln(os.Stderr, "building manykv of", name)
-		return testbed.BuildRelease(ctx, name, dir, "", false)
+	}
+	for _, release := range testbed.Releases {
+		if name == release || name == testbed.ReleaseNumber(release) {
+			fmt.Fprintln(os.Stderr, "building manykv of", name)
+			return testbed.BuildRelease(ctx, release, dir, "", false)
+		}
 	}
 	return testbed.Program{Path: name}, nil
 }

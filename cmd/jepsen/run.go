@@ -143,7 +143,7 @@ func (o *options) buildReleases(ctx context.Context, progress io.Writer) error {
 		return nil
 	}
 	for _, release := range testbed.Releases {
-		fmt.Fprintln(progress, "building release", release)
+		fmt.Fprintln(progress, "building release", testbed.ReleaseNumber(release))
 		p, err := testbed.BuildRelease(ctx, release, o.dir, faultTags, o.Clock)
 		if err != nil {
 			return err

@@ -26,7 +26,9 @@ type Program struct {
 	Points []string
 }
 
-func (p Program) String() string { return "manykv of " + cmp.Or(p.Release, "this version") }
+func (p Program) String() string {
+	return "manykv of " + cmp.Or(ReleaseNumber(p.Release), "this version")
+}
 
 // Build builds manykv from this module for a run, into a folder, as `make build` does.
 // With clock, faults can change the program's clocks (clock.go).

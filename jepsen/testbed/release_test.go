@@ -58,3 +58,17 @@ func TestSource(t *testing.T) {
 		t.Errorf("a shallow clone: got %v, want the command that fetches the release", err)
 	}
 }
+
+func TestReleasesHaveTheNumbersOfTheChangelog(t *testing.T) {
+	changelog, err := os.ReadFile("../../CHANGELOG.md")
+	testkit.Must(t, err)
+	for _, release := range Releases {
+		number := ReleaseNumber(release)
+		row := "\n| [" + number + "](#" + strings.ReplaceAll(number, ".", "") + ") | `" + release + "` |"
+		for _, want := range []string{row, "\n## " + number + "\n"} {
+			if !strings.Contains(string(changelog), want) {
+				t.Errorf("CHANGELOG.md lacks %q", want)
+			}
+		}
+	}
+}

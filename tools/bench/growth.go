@@ -108,6 +108,9 @@ func runGrowth(ctx context.Context, o *options, about *report) (err error) {
 	}
 	o.withMemory("1GiB")
 	about.addVersion(manykvVersion(ctx, o.manykv))
+	if o.growth.beside.has(released) {
+		about.addVersion(manykvVersion(ctx, o.release))
+	}
 	if o.growth.beside.has(valkey) {
 		about.addVersion(redisVersion(ctx, o.valkey))
 	}

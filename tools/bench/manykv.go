@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -171,8 +172,12 @@ func connectManykv(ctx context.Context, p *processes, o *options) (*running, err
 	return &running{store: b, version: manykvVersion(ctx, o.manykv), close: c.Close}, nil
 }
 
+// commitOfBuild matches the commit in the output of `manykv version`.
+var commitOfBuild = regexp.MustCompile(`\+\S+| \(commit [^)]*\)`)
+
+// manykvVersion describes a program for a caption. It omits the commit, because readers know releases by their numbers.
 func manykvVersion(ctx context.Context, program string) string {
-	return "manykv " + strings.TrimPrefix(output(ctx, program, "version"), "manykv ")
+	return "manykv " + strings.TrimPrefix(commitOfBuild.ReplaceAllString(output(ctx, program, "version"), ""), "manykv ")
 }
 
 // memoryNote describes the memory setting of manykv's nodes.

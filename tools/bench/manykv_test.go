@@ -38,3 +38,15 @@ func TestAClusterCanBeStoppedAtOnce(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestCaptionsNameTheReleaseWithoutItsCommit(t *testing.T) {
+	for _, printed := range []string{"v1.4.0-dev", "v1.4.0-dev (commit c0ffee, modified)", "v1.4.0-dev+20270102030405.gc0ffee"} {
+		program := filepath.Join(t.TempDir(), "manykv")
+		if err := os.WriteFile(program, []byte("#!/bin/sh\necho 'manykv "+printed+" go1.26.8 linux/amd64'\n"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := manykvVersion(t.Context(), program), "manykv v1.4.0-dev go1.26.8 linux/amd64"; got != want {
+			t.Errorf("%s: got %q, want %q", printed, got, want)
+		}
+	}
+}
