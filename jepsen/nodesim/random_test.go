@@ -41,7 +41,7 @@ func TestSimNodes(t *testing.T) {
 // So that they last longer, they get no zones or large clusters, and keep their number of replicas during the faults.
 var revealingSeeds = []uint64{4, 9, 30, 26, 52}
 
-// TestOverlappingFaults is the part of TestSimNodes that fits into `make test`.
+// TestOverlappingFaults is the part of TestSimNodes that fits into `make test-slow`.
 func TestOverlappingFaults(t *testing.T) {
 	testkit.SkipIfShort(t)
 	sim.Run(t, 2, nil, simulateSeed)

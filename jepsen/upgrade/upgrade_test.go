@@ -50,7 +50,7 @@ func TestReleases(t *testing.T) {
 	testkit.Must(t, err)
 	for _, release := range testbed.Releases {
 		newest := release == testbed.Releases[len(testbed.Releases)-1]
-		t.Run(release, func(t *testing.T) {
+		t.Run(testbed.ReleaseNumber(release), func(t *testing.T) {
 			if testing.Short() && !newest && release != testbed.Releases[0] {
 				t.Skip("the short test has only the first and the newest release")
 			}

@@ -146,7 +146,7 @@ func slowTable(results []slowResult) string {
 		rows += fmt.Sprintf("| %s | %s | %s |\n", f.String(), cells["manykv"], cells["etcd"])
 	}
 	return strings.Join(captions, "") +
-		"\n| fault | `get-many` | `set-many` | leads nothing after | etcd `get-many` | etcd `set-many` |\n" +
+		"\n| fault | `get-many` | `set-many` | time until its leaderships have moved | etcd `get-many` | etcd `set-many` |\n" +
 		"|---|--:|--:|--:|--:|--:|\n" + rows
 }
 

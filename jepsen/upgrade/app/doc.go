@@ -1,5 +1,5 @@
 // Command app is an example of a user's program for the packages client, cluster, kv, wasi
-// and wasi/cgi of any release since 3fd9016. `make test-upgrade` builds it with each release's
+// and wasi/cgi of any release since 0.1.0. `make test-upgrade` builds it with each release's
 // packages and with the current ones, and runs both.
 //
 //	app load CONFIG BUCKET                  writes until its standard input ends, then reads all of it back
