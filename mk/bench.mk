@@ -11,7 +11,7 @@
 #: redis *       the Redis port against Redis (6 minutes)
 #: pipelines *   common pipelines against Redis (a minute)
 #: import        import and restore, and small writes beside them (half an hour, 30 GB of disk)
-#: replace       reads while a bucket of 5 million pairs is replaced (10 minutes, 16 GiB of memory, 20 GB of disk)
+#: replace       reads while a bucket of 5 million pairs is replaced (10 minutes, 20 GiB of memory, 20 GB of disk)
 #: follow        a continuous backup: its cost, gaps, size and replay (10 minutes, 20 GB of disk)
 #: overload      three times the best rate of writes, and small changes beside large ones (2 minutes)
 #: slow *        the cost of one slow node (7 minutes; root, TUN, FUSE)

@@ -214,7 +214,7 @@ func (o *options) parse(args []string) error {
 	case "expiry":
 		o.rows, o.stores, o.rounds, o.settle = expiryRows, expiryStores, 1, 10*time.Minute
 	case "replace":
-		o.rows, o.stores, o.rounds = list{"both", "one"}, replaceStores, 1
+		o.rows, o.stores, o.rounds = list{"both", "one", "compacted"}, replaceStores, 1
 	case "baseline":
 		o.writeDuration = time.Minute // a journal fills in about half of that
 	}

@@ -19,7 +19,7 @@ const (
 	// cachedOverhead is what the value cache needs for a pair besides its value: the key, headers and the index.
 	cachedOverhead = 64
 	// otherMemory is a node's memory besides its value cache.
-	otherMemory = 1536 << 20
+	otherMemory = 1600 << 20
 	// Reads have recovered once every rateWindow seconds have recoveredShare of their former rate. Single seconds vary too much.
 	rateWindow, recoveredShare = 3, 0.8
 	// markerKey has the name under which a bucket was loaded.
@@ -27,19 +27,27 @@ const (
 	nextBucket = bucketName + "-next"
 )
 
-var replaceRows, replaceStores = list{"both", "one", "kept"}, list{"manykv"}
+var replaceRows, replaceStores = list{"both", "one", "compacted", "kept"}, list{"manykv"}
 
-// replaceScenarios has the size of the value cache for each row, in generations. docs/benchmarks.md describes the rows.
-var replaceScenarios = map[string]struct {
-	generations float64
+// replaceScenario is one row. docs/benchmarks.md describes them.
+type replaceScenario struct {
+	generations float64 // the size of the value cache
 	keepAs      string
-}{"both": {2.4, ""}, "one": {1.2, ""}, "kept": {1.2, bucketName + "-previous"}}
+	compacted   bool // the switch waits until the nodes have compacted the load
+}
+
+var replaceScenarios = map[string]replaceScenario{
+	"both":      {generations: 2.4},
+	"one":       {generations: 1.2},
+	"compacted": {generations: 1.2, compacted: true},
+	"kept":      {generations: 1.2, keepAs: bucketName + "-previous"},
+}
 
 // replaceRun is the measurement of one row.
 type replaceRun struct {
 	*deployment
+	replaceScenario
 	o      options
-	keepAs string
 	record recorder
 	client *client.Client
 }
@@ -52,7 +60,7 @@ func runReplace(ctx context.Context, o *options, about *report) (failed error) {
 	t := newTally(about)
 	for _, name := range inTurn(o.rounds, o.rows) {
 		s := replaceScenarios[name]
-		r := &replaceRun{o: *o, keepAs: s.keepAs, record: t.recorder(name, "manykv")}
+		r := &replaceRun{o: *o, replaceScenario: s, record: t.recorder(name, "manykv")}
 		r.o.valueCache = max(minCacheBytes, int(s.generations*float64(o.keys*(o.value+cachedOverhead))))
 		r.o.withMemory(fmt.Sprint(r.o.valueCache + otherMemory))
 		err := withDeployment(ctx, &r.o, about, "manykv", nodes, func(d *deployment) error {
@@ -93,6 +101,13 @@ func (r *replaceRun) measure(ctx context.Context) error {
 	if err := r.recordCached(ctx, "after the load"); err != nil {
 		return err
 	}
+	if r.compacted {
+		began := time.Now()
+		if err := r.awaitIdle(ctx); err != nil {
+			return err
+		}
+		r.record("the wait for compactions, s", time.Since(began).Seconds())
+	}
 	if err := r.readAcrossSwitch(ctx, bucket, before.KeysPerSec); err != nil {
 		return err
 	}
@@ -115,7 +130,7 @@ func (r *replaceRun) fill(ctx context.Context, name string) (*client.Bucket, err
 	return bucket, errors.Join(load.Fill(ctx, new(benchload.Seen)), bucket.Set(ctx, markerKey, []byte(name)))
 }
 
-// awaitIdle waits for the compactions of the first load, which would lower the rate that reads must regain.
+// awaitIdle waits for the compactions of a load. Those of the first would lower the rate that reads must regain.
 func (r *replaceRun) awaitIdle(ctx context.Context) error {
 	const period, idleCores = 2 * time.Second, 0.25
 	for start := time.Now(); time.Since(start) < r.o.settle; {
