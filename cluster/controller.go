@@ -177,6 +177,10 @@ func (n *Node) serveFence(ctx context.Context, request []byte) ([]byte, error) {
 	if r == nil {
 		return n.peers.Answer(s, "", peer.ErrNotLeader)
 	}
+	// In a slow shard, each new entry could take longer than the caller waits, and the switch would never end.
+	if r.Data().CheckHandle(fence.Handle) == nil {
+		return n.peers.Answer(s, "", nil)
+	}
 	return n.peers.Answer(s, "", waitingReplica{r}.apply(ctx, fsm.AppendFence(nil, fence)))
 }
 
