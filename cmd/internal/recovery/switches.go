@@ -66,6 +66,13 @@ func (s *survey) generations(id uint64) (lowest, highest uint8) {
 	return lowest, highest
 }
 
+// isReplaced reports whether a shard knows that a bucket was replaced when it got a generation.
+func (s *survey) isReplaced(id uint64, generation uint8) bool {
+	return slices.ContainsFunc(s.fences, func(fences map[uint64]catalogue.Fence) bool {
+		return fences[id].Replaced && bucketid.Generation(fences[id].Handle) == generation
+	})
+}
+
 // neededPredecessors returns the replaced buckets whose successors may be incomplete. A successor's fence follows
 // all writes of its load, so a shard that has the fence has those too.
 func (s *survey) neededPredecessors(names map[string]catalogue.Binding) map[uint64]bool {
@@ -101,7 +108,11 @@ func (b *builder) rebind(nameless map[uint64]string, found *survey) error {
 		}
 		renames := []catalogue.Rename{r}
 		if load := staging.Parse(name); load != nil {
-			if renames, err = b.publish(r, load.Target(), recoveredName(old.ID(), names), found); err != nil {
+			target := load.Target()
+			if found.isReplaced(old.ID(), highest) { // loads may be published in another order than they began
+				target = ""
+			}
+			if renames, err = b.publish(r, target, recoveredName(old.ID(), names), found); err != nil {
 				return err
 			}
 		}

@@ -53,6 +53,30 @@ func TestShardsDisagreeAboutASwitch(t *testing.T) {
 	}
 }
 
+// The catalogue knows two loads. The shards know that the later one was published first, and then replaced by the earlier one.
+func TestASupersededLoadDoesNotGetTheName(t *testing.T) {
+	t.Parallel()
+	const loading, dropped = 4, 6 // as in TestShardsDisagreeAboutASwitch
+	b := builderAmidSwitch(t, [3]int{loading, dropped, dropped})
+	extend := func(s sharding.Shard, commands ...[]byte) {
+		for _, command := range commands {
+			last := &b.plan.Shards[s].Last
+			last.Index++
+			testkit.Must(t, apply(b.at[s].Store, s, fsm.Entry{Index: last.Index, Term: 1, Command: command}))
+		}
+	}
+	extend(sharding.Meta, catalogue.AppendCreateBucket(nil, "prices.load-20270102T040405Z-0123abcd"))
+	for s := sharding.Shard(1); s <= 2; s++ {
+		extend(s, kv.AppendSet(nil, kv.Origin{}, 3, pairs(1, "superseded")),
+			fsm.AppendFence(nil, catalogue.Fence{Handle: bucketid.Handle(3, 3), Replaced: true}))
+	}
+	testkit.Must(t, b.reconcile())
+	want := map[string]uint64{"prices": 2, "recovered-3": 3}
+	if got, err := b.catalog.BucketIDs(); err != nil || !maps.Equal(got, want) {
+		t.Fatalf("got the buckets %v, %v, want %v", got, err, want)
+	}
+}
+
 // builderAmidSwitch returns a builder whose shards have applied the first entries of a replacement.
 func builderAmidSwitch(t *testing.T, ends [3]int) *builder {
 	m, err := cluster.CreateMember(filepath.Join(t.TempDir(), "n1"), "n1", "127.0.0.1:7400")
