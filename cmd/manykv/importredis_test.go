@@ -55,6 +55,15 @@ func TestImportFromRedis(t *testing.T) {
 		t.Errorf("got %s, want only the keys of Redis", got)
 	}
 
+	// A state file that outlives its switch must not turn the next load into a success that does nothing.
+	resume := []string{"import", "copied", "--from", from, "--replace", "--resume", "state"}
+	s.must("", "bucket", "set", "copied", "--quota", "1KiB")
+	s.must("", "set", "redis", "large", strings.Repeat("v", 4096))
+	s.run("", resume...).mustSay(t, exitcode.Failed, "quota")
+	s.must("", "bucket", "set", "copied", "--quota", "1GiB")
+	s.must("", "bucket", "replace", "copied", "--with", s.unfinishedLoads()[0].Bucket)
+	s.run("", resume...).mustSay(t, exitcode.Failed, "has already replaced", "remove the state file")
+
 	for _, wrong := range []struct {
 		args []string
 		says string

@@ -71,8 +71,8 @@ func (c Config) ImportRedis(ctx context.Context, from *Redis, name func(key []by
 	if err != nil {
 		return nil, err
 	}
-	if mark.published { // another scan would write to the bucket in service
-		return &RedisFigures{}, nil
+	if mark.published { // another scan would write to the bucket in service, and success could hide a newer source
+		return nil, fmt.Errorf("%s may have changed since: remove the state file %s to load it again", from.name, mark.file)
 	}
 	id, err := from.runID(mark)
 	if err != nil {
