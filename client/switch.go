@@ -7,8 +7,8 @@ import (
 )
 
 // ReplaceBucket gives the bucket called name the contents of the bucket called with, whose name becomes free. It copies no
-// pairs. Readers see the old contents or the new, and open Buckets follow the name. Writes to the old contents are
-// replaced with them. The name keeps its grants and its quota; if it does not exist yet, the other bucket is only renamed.
+// pairs. Readers see the old contents or the new, and open Buckets follow the name. Writes to the old contents do not
+// carry over. The name keeps its grants and its quota; if it does not exist yet, the other bucket is only renamed.
 //
 // It needs the role admin for all names, and every shard must be available. It refuses new contents that are empty, exceed
 // the quota, or lack an option of the old ones. After kv.ErrUnknown, the switch either has not begun or

@@ -47,6 +47,10 @@ func testBackup(t *testing.T, s *site) {
 	if ttl := s.must("", "get", "yesterday", "soon", "--with-ttl"); !strings.Contains(ttl, `"ttl":3`) {
 		t.Errorf("got %s, want what is left of an hour", ttl)
 	}
+	s.must("", "set", "kept", "later", "added")
+	s.run("", "restore", "backups/", "--bucket", "kept", "--replace", "--at", "10m ago").mustFail(t, exitcode.Failed, "omit --at")
+	s.run("", "restore", "backups/", "--bucket", "kept", "--replace").mustSay(t, 0, "3 pairs before, 2 pairs after")
+	s.expect(0, "today's", "get", "kept", "k")
 
 	text, err := os.ReadFile(filepath.Join(s.dir, "one.backup"))
 	if err != nil {

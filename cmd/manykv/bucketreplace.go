@@ -12,7 +12,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-const replacedWritesHelp = `Writes to the old contents are replaced with them: whatever programs write to the bucket
+const replacedWritesHelp = `Writes to the old contents do not carry over: whatever programs write to the bucket
 before the switch, even during the load, is not in the new contents.`
 
 const bucketReplaceHelp = `Give bucket NAME the contents of the bucket in --with, whose own name becomes free. No pairs

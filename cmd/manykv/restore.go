@@ -89,6 +89,9 @@ func restoreCommand(t *cli) *cobra.Command {
 					return restore(ctx, t, c, at, o)
 				}
 				a, err := at.Archive(ctx)
+				if errors.Is(err, backup.ErrNone) {
+					return exitcode.Hint(err, "to restore a single backup, omit --at and --latest-per-shard")
+				}
 				if err != nil {
 					return err
 				}

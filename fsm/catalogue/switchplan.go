@@ -79,7 +79,7 @@ func (n switchNames) check(q SwitchRequest) error {
 // CheckKeepAs refuses to delete an unrelated bucket to make room for the old contents. kept is the binding of q.KeepAs.
 func (q SwitchRequest) CheckKeepAs(kept Binding) error {
 	if kept.Handle != 0 && kept.KeptFrom != q.To {
-		return fmt.Errorf("%w: bucket %q does not have earlier contents of %q; delete it, or choose another name",
+		return fmt.Errorf("%w: bucket %q does not have earlier contents of %q; choose another name for the kept contents",
 			kv.ErrExists, q.KeepAs, q.To)
 	}
 	return nil

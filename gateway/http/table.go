@@ -219,7 +219,7 @@ var table = map[string]map[string]*operation{
 	},
 	bucketPath + ":replace": {
 		http.MethodPost: {
-			id: "replaceBucket", summary: "Gives a bucket the contents of another one, whose name becomes free. Writes to the old contents are replaced with them.",
+			id: "replaceBucket", summary: "Gives a bucket the contents of another one, whose name becomes free. Writes to the old contents do not carry over.",
 			role: kv.RoleAdmin, action: "bucket replace", run: replaceBucket, switches: replacement, params: []*parameter{
 				{name: "with", required: true, kind: reflect.String, says: "The bucket that has the new contents."},
 				{name: "keep_as", kind: reflect.String, says: "A name for the old contents, which are otherwise deleted."},

@@ -53,7 +53,7 @@ func (s *Summary) Print(w *terminal.Output) {
 	}
 	w.Printf("replaced bucket %q: %s before, %s after\n", s.Bucket, s.Before, s.After)
 	if s.KeptAs != "" {
-		w.Printf("the old contents are in bucket %q. To bring them back:\n", s.KeptAs)
+		w.Printf("the replaced contents are in bucket %q. To bring them back, and delete the new ones:\n", s.KeptAs)
 		printCommand(w, s.Undo)
 	}
 }

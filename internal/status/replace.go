@@ -22,11 +22,11 @@ func (v *View) storageFindings(selected func(*Node) bool) []console.Alert {
 		a := console.Alert{
 			Text:    fmt.Sprintf("node %s runs at %s, but with another data directory", n.Node, n.Addr),
 			Detail:  v.describeOutage(n, &found),
-			Help:    "If its own is lost for good, run:",
+			Help:    "If its original directory is lost for good, run:",
 			Command: fmt.Sprintf("manykv node replace %s %s", n.Node, quoteAddr(n.Addr)),
 		}
 		if v.lacksMajority() { // a replacement needs one
-			a.Help, a.Command = "Start it with its own, then wait:", waitCommand
+			a.Help, a.Command = "Start it with its original directory, then wait:", waitCommand
 		}
 		found.add(n.Node, a)
 	}
