@@ -7,12 +7,15 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/internal/durable"
 )
 
-// RemoveLeftovers removes the tables that a closed store does not use, such as those of a flush that filled the disk.
-// Open does so too, but only after it has written a new manifest. RemoveLeftovers needs no free space.
+// RemoveLeftovers removes the tables that a closed store does not use, such as those of a flush that filled the disk,
+// and its earlier manifests. Open makes room only after it has written a new manifest. RemoveLeftovers needs no free space.
 func RemoveLeftovers(dir string) (err error) {
 	s, err := Open(Config{Dir: dir, ReadOnly: true, Fatal: func(error) {}})
 	if err != nil {
@@ -37,7 +40,7 @@ func RemoveLeftovers(dir string) (err error) {
 		return err
 	}
 	for _, name := range names { // the last process may have died before it synced the change that made a table obsolete
-		if strings.HasPrefix(name, "MANIFEST-") {
+		if _, isManifest := manifestNumber(name); isManifest {
 			err = errors.Join(err, durable.Sync(filepath.Join(dir, name)))
 		}
 	}
@@ -50,5 +53,26 @@ func RemoveLeftovers(dir string) (err error) {
 			err = errors.Join(err, s.fs.Remove(filepath.Join(dir, name)))
 		}
 	}
+	return errors.Join(err, removeEarlierManifests(s.fs, dir, names))
+}
+
+// removeEarlierManifests removes the manifests that Pebble keeps for debugging. The current one must be durable.
+func removeEarlierManifests(fs vfs.FS, dir string, names []string) error {
+	store, err := pebble.Peek(dir, fs)
+	if err != nil {
+		return err
+	}
+	current, _ := manifestNumber(fs.PathBase(store.ManifestFilename))
+	for _, name := range names {
+		if number, ok := manifestNumber(name); ok && number < current {
+			err = errors.Join(err, fs.Remove(filepath.Join(dir, name)))
+		}
+	}
 	return err
+}
+
+func manifestNumber(name string) (number uint64, ok bool) {
+	digits, isManifest := strings.CutPrefix(name, "MANIFEST-")
+	number, err := strconv.ParseUint(digits, 10, 64)
+	return number, isManifest && err == nil
 }

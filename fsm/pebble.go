@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -262,5 +263,11 @@ func (l pebbleLog) Errorf(format string, args ...any) {
 // Fatalf returns if Config.Fatal does. Pebble then continues as if nothing had happened, so every
 // writer checks afterwards whether the store has failed.
 func (l pebbleLog) Fatalf(format string, args ...any) {
+	endsWithValue := strings.HasSuffix(format, "%v") || strings.HasSuffix(format, "%s")
+	if len(args) > 0 && endsWithValue {
+		if _, isError := args[len(args)-1].(error); isError { // callers must be able to recognise a full disk
+			format = format[:len(format)-1] + "w"
+		}
+	}
 	l.fatal(fmt.Errorf(format, args...))
 }
