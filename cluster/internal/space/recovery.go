@@ -34,15 +34,15 @@ import (
 //	EndTransfers     CompactAll or Reclaim ran out of space
 //	StartOver        replicas have lacked room for 20 s; then every 10 s, also during a compaction
 //
-// A node that starts with less free space than a quarter of its margin plus its logs
+// A node that starts with less free space than 3/8 of its margin plus its logs
 // might fail while it applies them. It keeps its data shards closed, and goes through these states:
 //
 //	state       step                 until                                      next state
 //	starting    TruncateJournal                                                 compacting
 //	compacting  CompactUntilFree     the logs plus half the margin fit
 //	                                 or nothing is gained, and
-//	                                 - a quarter of the margin is free, and
-//	                                   compactions have room                    serving
+//	                                 - the logs plus 3/8 of the margin fit,
+//	                                   and compactions have room                serving
 //	                                 - the cluster has fewer than three nodes   serving
 //	                                 - otherwise                                dropping
 //	dropping    StartOver, every 1 s a replica was dropped                      dropped
@@ -81,8 +81,6 @@ const (
 	// free.
 	startOverEvery = 10 * time.Second
 
-	// minFreeShare is the fraction of the margin below which even small compactions may not fit.
-	minFreeShare = 4
 	// compactTimeout is how long a starting node compacts before it checks whether that helps.
 	compactTimeout = 20 * time.Second
 	// majorityWait is how long a starting node waits for a majority that can replace a replica, and
@@ -205,7 +203,7 @@ func (r Recovery) Next(f Facts) (Recovery, Step) {
 func (r Recovery) nextStarting(f Facts) (state, Step) {
 	switch r.state {
 	case starting:
-		if r.freeAtOpen < r.margin/minFreeShare+f.LogBytes {
+		if r.freeAtOpen < r.neededToApply(f) {
 			return compacting, Step{Action: TruncateJournal}
 		}
 	case compacting:
@@ -214,7 +212,7 @@ func (r Recovery) nextStarting(f Facts) (state, Step) {
 		switch {
 		case f.Free < wanted && helps:
 			return compacting, Step{Action: CompactUntilFree, Bytes: wanted, Duration: compactTimeout}
-		case f.Nodes >= minNodes && (f.Free < r.margin/minFreeShare || f.Free < wanted && f.Cramped):
+		case f.Nodes >= minNodes && (f.Free < r.neededToApply(f) || f.Free < wanted && f.Cramped):
 			return dropping, Step{Action: StartOver}
 		}
 	case dropping, voting:
@@ -231,6 +229,11 @@ func (r Recovery) nextStarting(f Facts) (state, Step) {
 	}
 	return serving, Step{Action: OpenShards}
 }
+
+// neededToApply returns the free space below which a node may get stuck while it applies its logs. They may all be
+// new data. Beside them, new TTLs and the compaction that frees their old copies need six tables, and the
+// margin of a small disk has room for sixteen.
+func (r Recovery) neededToApply(f Facts) int64 { return f.LogBytes + r.margin*6/16 }
 
 // Votes reports whether a voting node opens its replica of a shard. Exactly one replica stays closed.
 func Votes(g *sharding.Group, node sharding.NodeID) bool {

@@ -43,7 +43,7 @@ func TestStepsOfAStartWithoutRoom(t *testing.T) {
 		"compactions continue until the logs fit": {
 			{want: CompactUntilFree}, {freed: 8, want: CompactUntilFree}, {freed: 1, want: OpenShards},
 		},
-		"a quarter of the margin spares the replicas": {{freed: 3, want: CompactUntilFree}, {want: OpenShards}},
+		"room to apply the logs spares the replicas": {{freed: 7, want: CompactUntilFree}, {want: OpenShards}},
 		"only one replica starts over": {
 			{want: CompactUntilFree}, {want: StartOver}, {want: Wait}, {want: StartOver},
 			{outcome: Freed, want: CompactUntilFree}, {want: OpenShards},
@@ -58,7 +58,7 @@ func TestStepsOfAStartWithoutRoom(t *testing.T) {
 			{want: StartOver}, {outcome: Freed, want: CompactUntilFree}, {want: OpenShards},
 		},
 		"free space that no compaction fits into spares no replica": {
-			{freed: 6, want: CompactUntilFree}, {change: func(f *Facts) { f.Cramped = true }, want: StartOver},
+			{freed: 7, want: CompactUntilFree}, {change: func(f *Facts) { f.Cramped = true }, want: StartOver},
 		},
 		"two nodes have no replica to spare": {
 			{want: CompactUntilFree}, {change: func(f *Facts) { f.Nodes = 2 }, want: OpenShards},
@@ -108,7 +108,7 @@ func TestStepsWhileServing(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			play(t, Facts{Disk: coordinator.DiskOK, Free: 4 * mib}, append([]turn{{want: OpenShards}}, turns...))
+			play(t, Facts{Disk: coordinator.DiskOK, Free: 6 * mib}, append([]turn{{want: OpenShards}}, turns...))
 		})
 	}
 }
@@ -139,10 +139,13 @@ func TestWhichReplicasStartOver(t *testing.T) {
 	}
 }
 
+// If the logs took most of the free space, new TTLs would leave no room for the compaction that frees their old copies.
 func TestAStartMakesRoomForLongLogs(t *testing.T) {
 	for _, free := range []int64{5 * mib, 11 * mib} {
-		play(t, Facts{Free: free, LogBytes: 8 * mib, Nodes: 3}, []turn{
-			{want: TruncateJournal}, {want: CompactUntilFree}, {want: OpenShards},
+		f := Facts{Free: free, LogBytes: 8 * mib, Nodes: 3}
+		play(t, f, []turn{{want: TruncateJournal}, {want: CompactUntilFree}, {want: StartOver}})
+		play(t, f, []turn{
+			{want: TruncateJournal}, {want: CompactUntilFree}, {freed: 14 - free/mib, want: CompactUntilFree}, {want: OpenShards},
 		})
 	}
 }
