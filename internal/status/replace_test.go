@@ -46,7 +46,7 @@ func TestNoNodeIsReplacedWithoutAMajority(t *testing.T) {
 			a[1].Status.Shards[i].Role, a[1].Status.Shards[i].Leader = "candidate", ""
 		}
 	})
-	if got := printed(v, false); strings.Contains(got, "node replace") || !strings.Contains(got, "Start it with its own") {
+	if got := printed(v, false); strings.Contains(got, "node replace") || !strings.Contains(got, "Start it with its original directory") {
 		t.Errorf("got\n%s\nwant the advice to start the nodes with their data", got)
 	}
 }
