@@ -31,11 +31,11 @@ CLUSTER_TESTS := TestKillAll|TestKillUnderLoad
 SIM_TESTS     := TestClustersOfEverySizeKeepTheirCopysets|TestMessagesOfABatch
 
 .PHONY: test
-test: ## test the batch calls on real nodes, from Go and a guest and with killed nodes, and the core packages (a minute)
+test: ## test the batch calls on real nodes, from Go and a guest and with killed nodes, and the core packages (half a minute, once compiled)
 	@tools/scripts/test.sh core '$(GUEST_TESTS)|$(CLUSTER_TESTS)'
 
 .PHONY: test-all
-test-all: ## test all packages, except slow scenarios; AFTER_TEST=1 leaves out what make test runs (4 minutes)
+test-all: ## test all packages, except slow scenarios; AFTER_TEST=1 leaves out what make test runs (3 minutes, once compiled)
 	@tools/scripts/test.sh $(if $(AFTER_TEST),rest,all) '$(GUEST_TESTS)|$(CLUSTER_TESTS)'
 
 # A test builds this guest. It should find the compiled packages in the cache, since clusters are running by then.
