@@ -181,6 +181,17 @@ func (c *Catalogue) BucketName(handle uint64) (string, error) {
 	return readSnapshot(c, func(from pebble.Reader) (string, error) { return catalogue.BucketName(from, handle) })
 }
 
+// Refuses reports whether shards refuse a handle; see catalogue.Refuses.
+func (c *Catalogue) Refuses(handle uint64) (bool, error) {
+	return readSnapshot(c, func(from pebble.Reader) (bool, error) {
+		rec, err := readRecord(from, c.shard) // the published state may be older or newer than the rows
+		if err != nil {
+			return false, err
+		}
+		return catalogue.Refuses(from, rec.lastBucket, handle)
+	})
+}
+
 // LookUp returns the binding of a name and the pending switch. Each is the zero value if there is none.
 func (c *Catalogue) LookUp(name string) (b catalogue.Binding, pending catalogue.Switch, err error) {
 	pending, err = readSnapshot(c, func(from pebble.Reader) (catalogue.Switch, error) {

@@ -30,6 +30,27 @@ func BucketName(from pebble.Reader, handle uint64) (string, error) {
 	return string(name), err
 }
 
+// Refuses reports whether shards refuse a handle, because its bucket was dropped, renamed or replaced. It returns false for a
+// handle that is newer than the catalogue, whose newest bucket is lastBucket. So a replica that lags is right too, except
+// about the plain handle of contents that have returned to their name.
+func Refuses(from pebble.Reader, lastBucket, handle uint64) (bool, error) {
+	id := bucketid.Of(handle)
+	if version, err := readVersion(from); err != nil || version < kv.ChangesVersion || id&^sharding.HashTags > lastBucket {
+		return false, err
+	}
+	if name, err := pebblerow.Get(from, bucketNameKey(id)); err != nil || name == nil {
+		return err == nil, err
+	}
+	switch b, err := readBinding(from, id); {
+	case err != nil:
+		return false, err
+	case handle == id:
+		return !b.Fence().AllowPlain, nil
+	default:
+		return bucketid.Generation(handle) < bucketid.Generation(b.Handle), nil
+	}
+}
+
 // nameBucket records the name of a new bucket, unless the cluster has an older version: then other
 // replicas may run a program that does not record it.
 func (s *State) nameBucket(b *pebble.Batch, id uint64, name string) error {

@@ -145,8 +145,8 @@ func (c *Checker) bucketName(ctx context.Context, id, since uint64) (string, err
 	if cached, _ := c.names.get(id); cached.name != "" && cached.since >= since {
 		return cached.name, nil
 	}
-	name, err := c.localName(id, since)
-	if err != nil || name == "" { // this node's catalogue may be behind or damaged
+	name, known, err := c.localName(id, since)
+	if err != nil || !known { // this node's catalogue may be behind or damaged
 		name, err = c.askName(ctx, id, since)
 		if err != nil {
 			err = fmt.Errorf("%w: the name of bucket %d: %w", kv.ErrUnavailable, id, err)
@@ -191,25 +191,35 @@ func (c *Checker) askName(ctx context.Context, id, since uint64) (string, error)
 	return *name.Load(), nil
 }
 
-// localName finds a name in this node's catalogue, which has no rows by ID during the upgrade from an early format.
-func (c *Checker) localName(id, since uint64) (string, error) {
+// localName finds a name in this node's catalogue, which has no rows by ID during the upgrade from an early format. An
+// outdated handle is known to have none, so that stale reads learn of a replacement without a quorum.
+func (c *Checker) localName(id, since uint64) (name string, known bool, err error) {
 	if c.cfg.Catalogue.Users().Version < since {
-		return "", nil
+		return "", false, nil
 	}
-	if c.cfg.Catalogue.Version() >= kv.ChangesVersion {
-		return c.cfg.Catalogue.BucketName(id)
-	}
-	ids, err := c.cfg.Catalogue.BucketIDs()
-	for name := range ids {
-		if ids[name] == id {
-			return name, nil
+	if c.cfg.Catalogue.Version() < kv.ChangesVersion {
+		ids, err := c.cfg.Catalogue.BucketIDs()
+		for name := range ids {
+			if ids[name] == id {
+				return name, true, nil
+			}
 		}
+		return "", false, err
 	}
-	return "", err
+	name, err = c.cfg.Catalogue.BucketName(id)
+	// The plain handle of kept contents has their new name, for which its user may have no rights. Only a check of
+	// rights denies that handle, because since then rules out a catalogue from before the contents returned.
+	if err != nil || name != "" && since == 0 {
+		return name, err == nil, err
+	}
+	if refused, err := c.cfg.Catalogue.Refuses(id); err != nil || refused {
+		return "", refused, err
+	}
+	return name, name != "", nil
 }
 
-// ServeBucketName serves bucketName. Any replica of the meta group can name a bucket, but only its leader can tell that
-// there is none. It then returns "".
+// ServeBucketName serves bucketName. It returns "" if the handle has no name. Any replica of the meta group can answer,
+// but only its leader can deny a handle that is newer than its catalogue.
 //
 //	version u8 · meta shard u32 · handle u64 · the oldest acceptable version of the users u64, unless it is 0
 func (c *Checker) ServeBucketName(ctx context.Context, request []byte) (name string, err error) {
@@ -222,11 +232,11 @@ func (c *Checker) ServeBucketName(ctx context.Context, request []byte) (name str
 	if err := d.Finish(); err != nil {
 		return "", err
 	}
-	if name, err = c.localName(id, since); err == nil && name != "" {
+	if name, known, err := c.localName(id, since); err == nil && known {
 		return name, nil
 	}
 	err = c.cfg.Confirmed(ctx, func() error {
-		name, err = c.localName(id, 0)
+		name, _, err = c.localName(id, min(since, c.cfg.Catalogue.Users().Version))
 		return err
 	})
 	return name, err
