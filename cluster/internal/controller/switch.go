@@ -53,7 +53,21 @@ func (c *Controller) switchBucket(ctx context.Context, r wire.BucketRequest) err
 			return err
 		}
 	}
-	return c.awaitSwitch(ctx, q)
+	if err := c.awaitSwitch(ctx, q); err != nil {
+		return err
+	}
+	c.spreadSwitch(ctx, m, bucketid.Of(q.Source))
+	return nil
+}
+
+// spreadSwitch commits an entry without effect in every group, which tells the followers that the last entries of a switch
+// are committed. In an idle group, they would learn that only after up to a second. If the quorum were lost meanwhile,
+// they would refuse both the old and the new handle, even for stale reads. Errors are ignored: the switch is complete.
+func (c *Controller) spreadSwitch(ctx context.Context, m *sharding.Map, bucket uint64) {
+	ctx, cancel := context.WithTimeout(ctx, fenceTimeout)
+	defer cancel()
+	_, _ = c.decide(ctx, catalogue.AppendEndSwitch(nil, catalogue.Switch{}))
+	_, _ = c.probeShards(ctx, m, bucket)
 }
 
 // checkBeforeLoad makes those checks of a replacement that do not need the new contents.
