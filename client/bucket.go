@@ -13,6 +13,7 @@ import (
 //
 // It follows Client.ReplaceBucket: each call uses either the old contents or the new (see ErrBucketReplaced).
 // Once the bucket is deleted or renamed, calls fail with kv.ErrNoSuchStore, even if another one gets its name.
+// They work again if the rename is reversed.
 //
 // All methods return errors of package kv. Reads are linearizable per key unless Config.Read or
 // Reading selects another level. Keys are UTF-8 of at most 4 KiB and may be empty; Config.Limits
@@ -56,7 +57,7 @@ func (b *Bucket) Get(ctx context.Context, key string) (value []byte, found bool,
 func (b *Bucket) GetVersion(ctx context.Context, key string) (value []byte, version uint64, found bool, err error) {
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	err = b.do(ctx, func(handle uint64) (err error) {
+	err = b.do(ctx, b.level, func(handle uint64) (err error) {
 		value, version, found, err = b.reads.GetVersion(ctx, handle, key)
 		return err
 	})
@@ -85,7 +86,7 @@ func (b *Bucket) Increment(ctx context.Context, key string, delta int64) (int64,
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
 	if b.ttl == 0 || kv.CheckTTL(b.ttl) != nil || b.conn.supports(ctx, kv.IncrementForVersion) {
-		return withHandle(ctx, b, func(handle uint64) (int64, error) {
+		return withHandle(ctx, b, kv.Linearizable, func(handle uint64) (int64, error) {
 			return b.conn.write.IncrementFor(ctx, handle, key, delta, b.ttl)
 		})
 	}
@@ -100,11 +101,11 @@ func (b *Bucket) CompareAndSwap(ctx context.Context, key string, version uint64,
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
 	if b.ttl != 0 {
-		return withHandle(ctx, b, func(handle uint64) (uint64, error) {
+		return withHandle(ctx, b, kv.Linearizable, func(handle uint64) (uint64, error) {
 			return b.conn.write.Change(ctx, handle, []kv.Change{{Key: key, Check: true, Version: version, Do: kv.ChangeSet, Value: value, TTL: b.ttl}})
 		})
 	}
-	return withHandle(ctx, b, func(handle uint64) (uint64, error) {
+	return withHandle(ctx, b, kv.Linearizable, func(handle uint64) (uint64, error) {
 		return b.conn.write.CompareAndSwap(ctx, handle, version, kv.Pair{Key: key, Value: value})
 	})
 }
@@ -122,7 +123,7 @@ func (b *Bucket) Exists(ctx context.Context, key string) (bool, error) {
 func (b *Bucket) ExistsMany(ctx context.Context, keys []string) ([]bool, error) {
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return withHandle(ctx, b, func(handle uint64) ([]bool, error) {
+	return withHandle(ctx, b, b.level, func(handle uint64) ([]bool, error) {
 		return b.reads.Exists(ctx, handle, keys)
 	})
 }
@@ -136,7 +137,7 @@ func (b *Bucket) GetMany(ctx context.Context, keys []string) ([]*kv.Pair, error)
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	pairs, err := withHandle(ctx, b, func(handle uint64) ([]*kv.Pair, error) {
+	pairs, err := withHandle(ctx, b, b.level, func(handle uint64) ([]*kv.Pair, error) {
 		return b.reads.GetMany(ctx, handle, keys)
 	})
 	if exceedsLimit(err, len(keys)) && b.c.bulkLimits().CheckKeys(keys) == nil {
@@ -155,7 +156,7 @@ func (b *Bucket) GetManyAge(ctx context.Context, keys []string) (pairs []*kv.Pai
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
 	from := b.conn.reading(b.level, func(a time.Duration) { age = max(age, a) })
-	pairs, err = withHandle(ctx, b, func(handle uint64) ([]*kv.Pair, error) {
+	pairs, err = withHandle(ctx, b, b.level, func(handle uint64) ([]*kv.Pair, error) {
 		age = 0
 		return from.GetMany(ctx, handle, keys)
 	})
@@ -172,7 +173,7 @@ func (b *Bucket) SetMany(ctx context.Context, pairs []kv.Pair) error {
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	err := b.do(ctx, func(handle uint64) error {
+	err := b.do(ctx, kv.Linearizable, func(handle uint64) error {
 		return b.conn.write.SetManyFor(ctx, handle, pairs, b.ttl) // continues in coordinator/write.go
 	})
 	if exceedsLimit(err, len(pairs)) && b.c.bulkLimits().CheckPairs(pairs) == nil {
@@ -188,7 +189,7 @@ func (b *Bucket) DeleteMany(ctx context.Context, keys []string) error {
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	err := b.do(ctx, func(handle uint64) error {
+	err := b.do(ctx, kv.Linearizable, func(handle uint64) error {
 		return b.conn.write.DeleteMany(ctx, handle, keys)
 	})
 	if exceedsLimit(err, len(keys)) && b.c.bulkLimits().CheckKeys(keys) == nil {

@@ -131,15 +131,16 @@ func (c *Client) ListBuckets(ctx context.Context) ([]string, error) {
 	return c.conn().store.ListBuckets(ctx)
 }
 
-// Bucket opens a bucket. It returns kv.ErrNoSuchStore if the bucket does not exist.
+// Bucket opens a bucket. It returns kv.ErrNoSuchStore if the bucket does not exist. It needs a quorum unless
+// Config.Read is kv.Stale.
 func (c *Client) Bucket(ctx context.Context, name string) (*Bucket, error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
 	conn := c.conn()
-	handle, origin, err := conn.openBucket(ctx, name)
+	ref, err := conn.openBucket(ctx, name)
 	if errors.Is(err, ErrClusterReplaced) {
 		conn = c.conn()
-		handle, origin, err = conn.openBucket(ctx, name)
+		ref, err = conn.openBucket(ctx, name)
 	}
 	switch {
 	case errors.Is(err, kv.ErrNoSuchStore):
@@ -147,7 +148,7 @@ func (c *Client) Bucket(ctx context.Context, name string) (*Bucket, error) {
 	case err != nil:
 		return nil, fmt.Errorf("bucket %q: %w", name, err)
 	}
-	return (&Bucket{c: c, conn: conn, name: name, ref: conn.newRef(name, handle, origin)}).Reading(c.cfg.Read), nil
+	return (&Bucket{c: c, conn: conn, name: name, ref: ref}).Reading(c.cfg.Read), nil
 }
 
 // EnsureBucket opens a bucket, and creates it with the given options if it is missing. An existing
@@ -203,7 +204,7 @@ func (c *Client) Retry(ctx context.Context, failed error) (value int64, err erro
 	defer cancel()
 	value, err = c.retry(ctx, failed)
 	if sent, ok := errors.AsType[handleError](failed); ok {
-		err = noteHandle(sent.ref.Explain(ctx, sent.handle, err), sent.ref, sent.handle)
+		err = noteHandle(sent.ref.Explain(ctx, kv.Linearizable, sent.handle, err), sent.ref, sent.handle)
 	}
 	if first, ok := errors.AsType[*kv.BatchError](failed); ok {
 		err = withOp(err, first.Op)

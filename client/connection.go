@@ -119,23 +119,6 @@ func connect(ctx context.Context, client *Client) (_ *connection, err error) {
 	return c, nil
 }
 
-// majorityWait is how long a client with stale reads waits for a majority to look up a bucket.
-// After that, any node may answer from its own state.
-const majorityWait = time.Second
-
-func (c *connection) openBucket(ctx context.Context, name string) (handle, origin uint64, err error) {
-	if c.cfg.Read != kv.Stale {
-		return c.store.LookUp(ctx, wire.BucketOpen, name)
-	}
-	confirmed, cancel := context.WithTimeout(ctx, majorityWait)
-	defer cancel()
-	handle, origin, err = c.store.LookUp(confirmed, wire.BucketOpen, name)
-	if errors.Is(err, kv.ErrUnavailable) && ctx.Err() == nil {
-		return c.store.LookUp(ctx, wire.BucketFind, name)
-	}
-	return handle, origin, err
-}
-
 func (c *connection) isConnected(node sharding.NodeID) bool {
 	return c.trans.CarrierTo(string(node)) != ""
 }

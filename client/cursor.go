@@ -29,7 +29,22 @@ func (b *Bucket) cursors() cursorFormat {
 	if !b.ref.IsReplacement(handle) {
 		return cursorFormat{handle: handle}
 	}
-	return cursorFormat{handle: handle, mask: tagMask, tag: 1 + sharding.Hash(handle, []byte{bucketid.Generation(handle)})%tagMask}
+	return cursorFormat{handle: handle, mask: tagMask, tag: tagOf(handle)}
+}
+
+func tagOf(handle uint64) uint64 {
+	return 1 + sharding.Hash(handle, []byte{bucketid.Generation(handle)})%tagMask
+}
+
+// hashOf returns the hash at which an accepted cursor starts. After a rename is reversed, new cursors have no tag, but
+// those from before it may have one. Read as part of a hash, it could skip the page's first key.
+func (f cursorFormat) hashOf(cursor uint64) uint64 {
+	for generation := uint8(bucketid.FirstGeneration); generation < bucketid.Generation(f.handle); generation++ {
+		if cursor&tagMask == tagOf(bucketid.Handle(f.handle, generation)) {
+			return cursor &^ tagMask
+		}
+	}
+	return cursor &^ f.mask
 }
 
 func (f cursorFormat) ofHash(hash uint64) uint64 { return hash&^f.mask | f.tag }
@@ -56,12 +71,12 @@ func (b *Bucket) Cursor(key string) uint64 { return b.cursors().ofKey(key) }
 // firstHash returns the hash at which a cursor starts in a pinned bucket.
 func (b *Bucket) firstHash(ctx context.Context, cursor uint64) (uint64, error) {
 	if f := b.cursors(); cursor == 0 || cursor&f.mask == f.tag {
-		return cursor &^ f.mask, nil
+		return f.hashOf(cursor), nil
 	}
 	// The cursor may be newer than the handle. The caller starts over if the lookup finds other contents.
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	if _, err := b.ref.Follow(ctx, b.pinned); err != nil && !errors.Is(err, kv.ErrNoSuchStore) {
+	if err := b.ref.Refresh(ctx, b.level, b.pinned); err != nil && !errors.Is(err, kv.ErrNoSuchStore) {
 		return 0, err
 	}
 	return 0, fmt.Errorf("%w: cursor %d is not from the current contents of %q; list them from the start", ErrBucketReplaced, cursor, b.name)
@@ -73,11 +88,14 @@ func (b *Bucket) listPage(ctx context.Context, cursor uint64) (Page, error) {
 	if err != nil {
 		return Page{}, err
 	}
-	keys, next, err := b.reads.List(ctx, b.pinned, from)
+	found, err := withHandle(ctx, b, b.level, func(handle uint64) (Page, error) {
+		keys, next, err := b.reads.List(ctx, handle, from)
+		return Page{Keys: keys, Next: next}, err
+	})
 	if err != nil {
-		return Page{}, b.ref.Explain(ctx, b.pinned, err)
+		return Page{}, err
 	}
-	page, rest := b.cursors().page(keys, next)
+	page, rest := b.cursors().page(found.Keys, found.Next)
 	if len(page.Keys) == 0 && len(rest) > 0 {
 		return Page{}, fmt.Errorf("%w: more keys than fit in a page have nearly the same hash", kv.ErrTooLarge)
 	}

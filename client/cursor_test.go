@@ -1,17 +1,22 @@
 package client
 
 import (
+	"context"
 	"reflect"
 	"testing"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/names"
+	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
 func pinnedBucket(handle, origin uint64) *Bucket {
-	return &Bucket{pinned: handle, ref: names.NewRef(handle, origin, nil, nil)}
+	lookUp := func(context.Context, wire.BucketOp) (uint64, uint64, error) { return handle, origin, nil }
+	ref, _ := names.Open(context.Background(), kv.Linearizable, lookUp, new(connection).hasGenerations)
+	return &Bucket{pinned: handle, ref: ref}
 }
 
 func TestCursorsAreHashesUntilTheFirstReplacement(t *testing.T) {
@@ -46,9 +51,9 @@ func TestKeysAtTheNextCursorMoveToTheNextPage(t *testing.T) {
 }
 
 func TestFollowingAllocatesNothing(t *testing.T) {
-	b, ctx := &Bucket{ref: names.NewRef(7, 7, nil, new(connection).hasGenerations)}, t.Context()
+	b, ctx := &Bucket{ref: pinnedBucket(7, 7).ref}, t.Context()
 	allocs := testing.AllocsPerRun(1000, func() {
-		withHandle(ctx, b, func(handle uint64) (uint64, error) { return handle + b.pinned, nil })
+		withHandle(ctx, b, kv.Linearizable, func(handle uint64) (uint64, error) { return handle + b.pinned, nil })
 	})
 	if allocs != 0 {
 		t.Errorf("got %v allocations for a call, want 0", allocs)

@@ -32,7 +32,7 @@ func (b *Bucket) Items(ctx context.Context, keys []string) ([]*kv.Item, error) {
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return withHandle(ctx, b, func(handle uint64) ([]*kv.Item, error) {
+	return withHandle(ctx, b, b.level, func(handle uint64) ([]*kv.Item, error) {
 		return b.reads.Items(ctx, handle, keys)
 	})
 }
@@ -59,7 +59,7 @@ func (b *Bucket) Change(ctx context.Context, changes ...kv.Change) (uint64, erro
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return withHandle(ctx, b, func(handle uint64) (uint64, error) {
+	return withHandle(ctx, b, kv.Linearizable, func(handle uint64) (uint64, error) {
 		return b.conn.write.Change(ctx, handle, changes)
 	})
 }
@@ -81,7 +81,7 @@ func (b *Bucket) ChangeMany(ctx context.Context, changes []kv.Change) error {
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return b.do(ctx, func(handle uint64) error {
+	return b.do(ctx, kv.Linearizable, func(handle uint64) error {
 		return b.conn.write.ChangeMany(ctx, handle, changes)
 	})
 }

@@ -37,27 +37,34 @@ func (b *Bucket) handle() uint64 {
 	return b.ref.Handle()
 }
 
-// newRef returns the Ref of a bucket that has just been looked up.
-func (c *connection) newRef(name string, handle, origin uint64) *names.Ref {
-	if bucketid.Generation(handle) != 0 {
-		c.format.raise(kv.SwitchVersion)
+// openBucket looks a name up at the level of Config.Read.
+func (c *connection) openBucket(ctx context.Context, name string) (*names.Ref, error) {
+	lookUp := func(ctx context.Context, op wire.BucketOp) (handle, origin uint64, err error) {
+		handle, origin, err = c.store.LookUp(ctx, op, name)
+		if bucketid.Generation(handle) != 0 {
+			c.format.raise(kv.SwitchVersion)
+		}
+		return handle, origin, err
 	}
-	lookUp := func(ctx context.Context) (uint64, uint64, error) { return c.store.LookUp(ctx, wire.BucketOpen, name) }
-	return names.NewRef(handle, origin, lookUp, c.hasGenerations)
+	return names.Open(ctx, c.cfg.Read, lookUp, c.hasGenerations)
 }
 
-// do runs a call with the bucket's handle, and again if the bucket was replaced before the call had any effect.
-func (b *Bucket) do(ctx context.Context, call func(handle uint64) error) error {
+// do runs a call with the bucket's handle, and again if the bucket was replaced before the call had any effect. The
+// level of a write is kv.Linearizable.
+func (b *Bucket) do(ctx context.Context, level kv.Level, call func(handle uint64) error) error {
 	attempt := func(handle uint64) error { return noteHandle(call(handle), b.ref, handle) }
-	if b.pinned != 0 {
-		return b.ref.Explain(ctx, b.pinned, attempt(b.pinned))
+	if b.pinned == 0 {
+		return b.ref.Do(ctx, level, attempt)
 	}
-	return b.ref.Do(ctx, attempt)
+	if _, err := b.ref.Confirm(ctx, level); err != nil { // if the bucket still exists, shards refuse its earlier contents
+		return err
+	}
+	return b.ref.Explain(ctx, level, b.pinned, attempt(b.pinned))
 }
 
 // withHandle is Bucket.do for a call with a result.
-func withHandle[T any](ctx context.Context, b *Bucket, call func(handle uint64) (T, error)) (result T, err error) {
-	err = b.do(ctx, func(handle uint64) (err error) {
+func withHandle[T any](ctx context.Context, b *Bucket, level kv.Level, call func(handle uint64) (T, error)) (result T, err error) {
+	err = b.do(ctx, level, func(handle uint64) (err error) {
 		result, err = call(handle)
 		return err
 	})

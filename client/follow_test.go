@@ -216,6 +216,34 @@ func TestOnlyReplacementsAreFollowed(t *testing.T) {
 	})
 }
 
+func TestReversingARenameHealsOpenBuckets(t *testing.T) {
+	withReloader(t, 1, func(t *testing.T, r *reloader) {
+		r.replace()
+		ctx, b, idle := t.Context(), r.open(), r.open()
+		token := pullWatch(t, b, "").expectReset("2")
+		testkit.Must(t, r.admin.RenameBucket(ctx, t.Name(), t.Name()+".wrong"))
+		expectError(t, "renamed", errorOf(b.Get(ctx, "a")), kv.ErrNoSuchStore)
+		keys := r.keys
+		r.keys = strings.Fields("a b c d e f g h i j k l m n o p")
+		var cursors []uint64
+		for _, key := range r.keys {
+			cursors = append(cursors, b.Cursor(key))
+		}
+		testkit.Must(t, r.admin.RenameBucket(ctx, t.Name()+".wrong", t.Name()))
+		expectEqual(t, "reversed", string(must(b.GetMany(ctx, keys))[0].Value), "2")
+		pullWatch(t, b, token).expectReset("2")
+		testkit.Must(t, b.SetMany(ctx, r.pairs("x")))
+		for i, cursor := range cursors {
+			expectEqual(t, "the key at an earlier cursor", collect(t, b.Pages(ctx, "", cursor))[0].Keys[0], r.keys[i])
+		}
+
+		r.replace()
+		for _, b := range []*client.Bucket{b, idle} {
+			expectEqual(t, "replaced afterwards", string(must(b.GetMany(ctx, r.keys))[0].Value), "3")
+		}
+	})
+}
+
 func TestBulkCallsDoNotMix(t *testing.T) {
 	withReloader(t, 250, func(t *testing.T, r *reloader) {
 		ctx, b := t.Context(), r.open()

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/manykv/manykv/kv"
 )
@@ -24,9 +25,12 @@ func (b *Bucket) CompareAndSwapMany(ctx context.Context, swaps []kv.Swap) ([]kv.
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	results, err := withHandle(ctx, b, func(handle uint64) ([]kv.SwapResult, error) {
+	results, err := withHandle(ctx, b, kv.Linearizable, func(handle uint64) ([]kv.SwapResult, error) {
 		return b.conn.write.CompareAndSwapMany(ctx, handle, changes)
 	})
+	if results == nil { // the lookup has failed
+		return slices.Repeat([]kv.SwapResult{{Err: err}}, len(swaps)), err
+	}
 	for i := 0; err != nil && i < len(results); i++ {
 		results[i].Err = explainResult(results[i].Err, err)
 	}
@@ -43,9 +47,12 @@ func (b *Bucket) IncrementMany(ctx context.Context, increments []kv.Increment) (
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	results, err := withHandle(ctx, b, func(handle uint64) ([]kv.IncrementResult, error) {
+	results, err := withHandle(ctx, b, kv.Linearizable, func(handle uint64) ([]kv.IncrementResult, error) {
 		return b.conn.write.IncrementMany(ctx, handle, increments, b.ttl)
 	})
+	if results == nil { // the lookup has failed
+		return slices.Repeat([]kv.IncrementResult{{Err: err}}, len(increments)), err
+	}
 	for i := 0; err != nil && i < len(results); i++ {
 		results[i].Err = explainResult(results[i].Err, err)
 	}

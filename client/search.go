@@ -111,7 +111,7 @@ func (b *Bucket) searchShard(ctx context.Context, s *shardRange, f coordinator.F
 func (b *Bucket) list(ctx context.Context, cursor uint64, f coordinator.Filter) (coordinator.Page, error) {
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return withHandle(ctx, b, func(handle uint64) (coordinator.Page, error) {
+	return withHandle(ctx, b, b.level, func(handle uint64) (coordinator.Page, error) {
 		return b.reads.ListFiltered(ctx, handle, cursor, f)
 	})
 }

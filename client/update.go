@@ -47,7 +47,7 @@ func (b *Bucket) update(ctx context.Context, op, key string, modify func([]byte,
 	from := b.conn.reading(kv.Linearizable, nil) // an outdated replica would make every swap conflict
 	for pause := time.Millisecond; ; pause = min(2*pause, maxConflictPause) {
 		read := *b // pinned to the contents that were read, so that the swap goes to no others
-		items, err := withHandle(ctx, b, func(handle uint64) ([]*kv.Item, error) {
+		items, err := withHandle(ctx, b, kv.Linearizable, func(handle uint64) ([]*kv.Item, error) {
 			read.pinned = handle
 			return from.Items(ctx, handle, []string{key})
 		})
@@ -63,7 +63,7 @@ func (b *Bucket) update(ctx context.Context, op, key string, modify func([]byte,
 		if change.Value, err = modify(change.Value, old != nil); err != nil {
 			return err
 		}
-		_, err = withHandle(ctx, &read, func(handle uint64) (uint64, error) {
+		_, err = withHandle(ctx, &read, kv.Linearizable, func(handle uint64) (uint64, error) {
 			return b.conn.write.Change(ctx, handle, []kv.Change{change})
 		})
 		if kv.CodeOf(err) != kv.CodeConflict { // unlike errors.Is, CodeOf ranks an unknown outcome first

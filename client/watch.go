@@ -7,7 +7,9 @@ import (
 	"iter"
 	"strings"
 
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/watch"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -74,11 +76,27 @@ func (b *Bucket) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Event, err
 // errStopped means that the caller wants no more events.
 var errStopped = errors.New("stopped")
 
+// awaitConfirmed waits for a quorum if the bucket was looked up without one.
+func (b *Bucket) awaitConfirmed(ctx context.Context) error {
+	for {
+		_, err := b.ref.Confirm(ctx, kv.Linearizable)
+		if !route.Passes(err) {
+			return err
+		}
+		if !wait.For(ctx, retryPause) {
+			return context.Cause(ctx)
+		}
+	}
+}
+
 func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, error) bool) error {
 	if !b.c.watches.TryAcquire(1) {
 		return errTooManyWatches
 	}
 	defer b.c.watches.Release(1)
+	if err := b.awaitConfirmed(ctx); err != nil {
+		return err
+	}
 	options := watch.Options{Bucket: b.pinned, Prefix: o.Prefix, KeysOnly: o.KeysOnly, Token: o.From}
 	if b.pinned == 0 {
 		options.Ref = b.ref
@@ -137,7 +155,7 @@ func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, e
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case b.pinned != 0:
-		return b.ref.Explain(ctx, b.pinned, err)
+		return b.ref.Explain(ctx, kv.Linearizable, b.pinned, err)
 	}
 	return err
 }

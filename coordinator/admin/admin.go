@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"slices"
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
@@ -93,16 +95,19 @@ func (c *Admin) ServeBuckets(ctx context.Context, request []byte) ([]byte, error
 	return a.Append(nil), nil
 }
 
-// anyBuckets asks the nodes of the meta group, one after the other, until one answers.
+// anyBuckets asks the nodes of the meta group, one after the other, until one answers. Their order is random, so that a
+// caller who asks again gets past a replica that lags.
 func (c *Admin) anyBuckets(ctx context.Context, r wire.BucketRequest) (wire.BucketAnswer, error) {
 	t, err := c.router.Table(ctx)
 	if err != nil {
 		return wire.BucketAnswer{}, err
 	}
+	nodes := slices.Clone(t.Map.Meta.Nodes())
+	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	var backoff route.Backoff
 	for {
 		var refused, last error // a node may refuse because it does not know the newest buckets yet
-		for _, node := range c.router.ExcludedLast(t.Map.Meta.Nodes()) {
+		for _, node := range c.router.ExcludedLast(nodes) {
 			a, err := c.bucketsOf(ctx, node, r)
 			switch {
 			case err == nil:

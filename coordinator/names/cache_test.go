@@ -7,6 +7,7 @@ import (
 
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/kv"
 )
 
 func TestACacheSavesLookupsWithinItsLimit(t *testing.T) {
@@ -17,13 +18,13 @@ func TestACacheSavesLookupsWithinItsLimit(t *testing.T) {
 		return 7, nil
 	}
 	for _, want := range []uint64{7, bucketid.Handle(7, bucketid.FirstGeneration)} {
-		if got, err := c.Handle(t.Context(), "first"); got != want || err != nil || lookups != 1 {
+		if got, err := c.Handle(t.Context(), kv.Linearizable, "first"); got != want || err != nil || lookups != 1 {
 			t.Errorf("got %x, %v after %d lookups, want %x after one", got, err, lookups, want)
 		}
 		upgraded = true
 	}
 	for i := range maxCached {
-		_, err := c.Handle(t.Context(), strconv.Itoa(i))
+		_, err := c.Handle(t.Context(), kv.Linearizable, strconv.Itoa(i))
 		testkit.Must(t, err)
 	}
 	if _, ok := c.Known("first"); ok {

@@ -4,6 +4,9 @@
 // One attempt of a call uses one handle, so it never mixes the old contents with the new. A write is repeated only
 // if none of it was applied.
 //
+// A lookup has the level of its call, so a stale read needs no quorum. A handle that no quorum has confirmed serves only
+// stale reads: any other call looks the name up again first.
+//
 // This package is not meant for users: only what the public packages expose of it stays compatible.
 package names
 
@@ -13,93 +16,138 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/cause"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
 // Ref has the current handle for one name. It is safe for concurrent use.
 type Ref struct {
-	resolve        func(context.Context) (handle uint64, err error)
+	lookUp         LookUp
 	hasGenerations func() bool
-	origin         uint64 // the first contents under the name; 0 in a Cache, which follows any bucket
-	handle         atomic.Uint64
-	resolving      chan struct{} // 1 slot, so that callers share a lookup
+	current        atomic.Pointer[binding]
+	// Each has 1 slot, so that callers share a lookup. Stale reads have their own, because other lookups wait for a quorum.
+	resolving, resolvingStale chan struct{}
 }
 
-// NewRef returns a Ref that follows only replacements. It does not lead to a bucket that has got the name after a
-// deletion or a rename. lookUp is like admin.Buckets.LookUp, and has returned handle and origin. hasGenerations
-// reports, without waiting, whether the cluster is known to have kv.SwitchVersion.
-func NewRef(handle, origin uint64, lookUp func(context.Context) (handle, origin uint64, err error), hasGenerations func() bool) *Ref {
-	r := newRef(handle, sameOrigin(origin, lookUp), hasGenerations)
-	r.origin = origin
-	return r
-}
-
-// newRef returns a Ref that starts with a handle. resolve looks the name up linearizably, and returns
-// kv.ErrNoSuchStore if there is nothing to follow.
-func newRef(handle uint64, resolve func(context.Context) (uint64, error), hasGenerations func() bool) *Ref {
-	r := &Ref{resolve: resolve, hasGenerations: hasGenerations, resolving: make(chan struct{}, 1)}
-	r.handle.Store(handle)
-	return r
-}
-
-func sameOrigin(origin uint64, lookUp func(context.Context) (handle, origin uint64, err error)) func(context.Context) (uint64, error) {
-	return func(ctx context.Context) (uint64, error) {
-		handle, found, err := lookUp(ctx)
-		if err == nil && found != origin {
-			return 0, fmt.Errorf("%w: it was deleted or renamed, and another bucket has its name", kv.ErrNoSuchStore)
-		}
-		return handle, err
+// Open looks a name up, and returns a Ref that follows only replacements and renames that are reversed. It does not
+// lead to another bucket that has got the name after a deletion or a rename. hasGenerations reports, without
+// waiting, whether the cluster is known to have kv.SwitchVersion.
+func Open(ctx context.Context, level kv.Level, lookUp LookUp, hasGenerations func() bool) (*Ref, error) {
+	found, err := lookUp.at(ctx, level)
+	if err != nil {
+		return nil, err
 	}
+	r := &Ref{lookUp: lookUp, hasGenerations: hasGenerations, resolving: make(chan struct{}, 1), resolvingStale: make(chan struct{}, 1)}
+	r.current.Store(found)
+	return r, nil
 }
 
 // IsReplacement reports whether one of the Ref's handles has replaced other contents. The generation does not
 // tell, because a rename raises it too, and a restore renames its buckets.
-func (r *Ref) IsReplacement(handle uint64) bool { return bucketid.Stable(handle) != r.origin }
-
-// Handle returns the newest known handle. A plain one, from before an upgrade, would stay with its contents when
-// they are renamed, so it gets a generation as soon as the cluster allows that.
-func (r *Ref) Handle() uint64 {
-	if handle := r.handle.Load(); bucketid.Generation(handle) == 0 && r.hasGenerations() {
-		r.handle.CompareAndSwap(handle, bucketid.Handle(handle, bucketid.FirstGeneration))
-	}
-	return r.handle.Load()
+func (r *Ref) IsReplacement(handle uint64) bool {
+	return bucketid.Stable(handle) != r.current.Load().origin
 }
 
-// Follow returns the successor of a handle that a shard has refused, or kv.ErrNoSuchStore if it has none.
-func (r *Ref) Follow(ctx context.Context, refused uint64) (uint64, error) {
-	select {
-	case r.resolving <- struct{}{}:
-		defer func() { <-r.resolving }()
-	case <-ctx.Done():
-		return 0, fmt.Errorf("%w: looking up the bucket again: %w", kv.ErrUnavailable, cause.Of(ctx))
+// Handle returns the newest known handle. Only stale reads may use it without Confirm.
+func (r *Ref) Handle() uint64 { return r.load().handle }
+
+// load returns the current binding. A plain handle, from before an upgrade, would stay with its contents when
+// they are renamed, so it gets a generation as soon as the cluster allows that.
+func (r *Ref) load() *binding {
+	if known := r.current.Load(); bucketid.Generation(known.handle) == 0 && r.hasGenerations() {
+		upgraded := *known
+		upgraded.handle = bucketid.Handle(known.handle, bucketid.FirstGeneration)
+		r.current.CompareAndSwap(known, &upgraded)
 	}
-	if known := r.handle.Load(); bucketid.Stable(known) != bucketid.Stable(refused) {
-		return known, nil
+	return r.current.Load()
+}
+
+// Confirm returns the newest known handle that a call at a level may use. It looks the name up only if a stale read
+// has done so without a quorum.
+func (r *Ref) Confirm(ctx context.Context, level kv.Level) (uint64, error) {
+	if known := r.load(); known.serves(level) {
+		return known.handle, nil
 	}
-	next, err := r.resolve(ctx)
-	if err != nil {
+	if _, err := r.renew(ctx, level, 0); err != nil {
 		return 0, err
 	}
-	if bucketid.Stable(next) == bucketid.Stable(refused) {
-		return 0, fmt.Errorf("%w: a shard refuses bucket %d", kv.ErrNoSuchStore, bucketid.Of(refused))
+	return r.Confirm(ctx, level)
+}
+
+// Refresh looks the name up, unless the Ref has already moved on from a handle.
+func (r *Ref) Refresh(ctx context.Context, level kv.Level, handle uint64) error {
+	_, err := r.renew(ctx, level, handle)
+	return err
+}
+
+// renew is Refresh, and returns what it has found.
+func (r *Ref) renew(ctx context.Context, level kv.Level, handle uint64) (*binding, error) {
+	slot := r.resolving
+	if level == kv.Stale {
+		slot = r.resolvingStale
 	}
-	r.handle.Store(next)
-	return next, nil
+	select {
+	case slot <- struct{}{}:
+		defer func() { <-slot }()
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: looking up the bucket again: %w", kv.ErrUnavailable, cause.Of(ctx))
+	}
+	for {
+		known := r.current.Load()
+		if known.serves(level) && bucketid.Stable(known.handle) != bucketid.Stable(handle) {
+			return known, nil
+		}
+		switch found, err := r.lookUp.at(ctx, level); {
+		case err != nil:
+			return nil, err
+		case !found.continues(known):
+			return nil, fmt.Errorf("%w: it was deleted or renamed, and another bucket has its name", kv.ErrNoSuchStore)
+		case found.lags(known.handle), r.current.CompareAndSwap(known, found): // a concurrent lookup may be newer
+			return found, nil
+		}
+	}
+}
+
+// lagPause separates the lookups of a stale read while the replicas of the catalogue lag behind a shard.
+const lagPause = 100 * time.Millisecond
+
+// Follow returns the successor of a handle that a shard has refused, or kv.ErrNoSuchStore if it has none.
+func (r *Ref) Follow(ctx context.Context, level kv.Level, refused uint64) (uint64, error) {
+	for lagging := false; ; lagging = true {
+		switch next, err := r.renew(ctx, level, refused); {
+		case lagging && errors.Is(err, kv.ErrUnavailable):
+			return 0, errLagging
+		case err != nil:
+			return 0, err
+		case next.lags(refused):
+			if !wait.For(ctx, lagPause) {
+				return 0, errLagging
+			}
+		case bucketid.Stable(next.handle) == bucketid.Stable(refused):
+			return 0, fmt.Errorf("%w: a shard refuses bucket %d", kv.ErrNoSuchStore, bucketid.Of(refused))
+		default:
+			return next.handle, nil
+		}
+	}
 }
 
 // Do runs a call with the current handle, and again with its successor if the handle was refused. A write that
 // may have taken effect must say so with a *kv.BatchError or kv.ErrUnknown, and is then not repeated.
-func (r *Ref) Do(ctx context.Context, call func(handle uint64) error) error {
+func (r *Ref) Do(ctx context.Context, level kv.Level, call func(handle uint64) error) error {
 	for {
-		handle := r.Handle()
-		err := call(handle)
+		handle, err := r.Confirm(ctx, level)
+		if err != nil {
+			return err
+		}
+		err = call(handle)
 		if !isRefusal(err) {
 			return err
 		}
-		err = r.Explain(ctx, handle, err)
+		err = r.Explain(ctx, level, handle, err)
 		if !CanRepeat(err) {
 			return err
 		}
@@ -108,19 +156,21 @@ func (r *Ref) Do(ctx context.Context, call func(handle uint64) error) error {
 
 // Explain returns the error for a call that must stay with one handle. If that handle was refused and has a
 // successor, the Ref moves on, and the cause becomes ErrReplaced or ErrInterrupted. A write keeps its outcomes.
-func (r *Ref) Explain(ctx context.Context, handle uint64, failed error) error {
+func (r *Ref) Explain(ctx context.Context, level kv.Level, handle uint64, failed error) error {
 	if !isRefusal(failed) {
 		return failed
 	}
-	switch _, err := r.Follow(ctx, handle); {
+	switch next, err := r.Follow(ctx, level, handle); {
 	case errors.Is(err, kv.ErrNoSuchStore):
 		return failed
 	case err != nil:
 		return withCause(failed, err)
-	case tookEffect(failed):
-		return withCause(failed, ErrInterrupted)
+	case !tookEffect(failed):
+		return withCause(failed, ErrReplaced)
+	case bucketid.Of(next) == bucketid.Of(handle): // the contents have returned, with the part that was applied
+		return failed
 	}
-	return withCause(failed, ErrReplaced)
+	return withCause(failed, ErrInterrupted)
 }
 
 var (

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
 )
@@ -19,16 +20,22 @@ var (
 
 func upgraded() bool { return true }
 
-func resolvesTo(handle uint64, err error) func(context.Context) (uint64, error) {
-	return func(context.Context) (uint64, error) { return handle, err }
+func resolvesTo(handle, origin uint64, err error) LookUp {
+	return func(context.Context, wire.BucketOp) (uint64, uint64, error) { return handle, origin, err }
+}
+
+// newRef returns a Ref with a confirmed handle of the origin 7.
+func newRef(handle uint64, lookUp LookUp, hasGenerations func() bool) *Ref {
+	r, _ := Open(context.Background(), kv.Linearizable, resolvesTo(handle, 7, nil), hasGenerations)
+	r.lookUp = lookUp
+	return r
 }
 
 func TestDoRepeatsOnlyRefusedCallsWithoutEffect(t *testing.T) {
 	refused := func(outcomes ...kv.Outcome) error { return &kv.BatchError{Outcomes: outcomes, Err: kv.ErrNoSuchStore} }
-	lookUp := func(context.Context) (uint64, uint64, error) { return newHandle, 7, nil }
-	replaced := sameOrigin(7, lookUp)
+	replaced, returned := resolvesTo(newHandle, 7, nil), resolvesTo(bucketid.Handle(7, 3), bucketid.Handle(7, 3), nil)
 	for name, c := range map[string]struct {
-		resolve     func(context.Context) (uint64, error)
+		resolve     LookUp
 		first, want error // the call is repeated if want is nil
 	}{
 		"a read":             {replaced, kv.ErrNoSuchStore, nil},
@@ -37,13 +44,14 @@ func TestDoRepeatsOnlyRefusedCallsWithoutEffect(t *testing.T) {
 		"an unknown outcome": {replaced, errors.Join(kv.ErrUnknown, kv.ErrNoSuchStore), kv.ErrUnknown},
 		"another error":      {replaced, kv.ErrBusy, kv.ErrBusy},
 		"an old cursor":      {replaced, ErrReplaced, ErrReplaced},
-		"a deleted bucket":   {resolvesTo(0, kv.ErrNoSuchStore), refused(kv.OutcomeNotApplied, kv.OutcomeApplied), kv.ErrNoSuchStore},
-		"a recreated bucket": {sameOrigin(6, lookUp), kv.ErrNoSuchStore, kv.ErrNoSuchStore},
-		"the same handle":    {resolvesTo(oldHandle, nil), kv.ErrNoSuchStore, kv.ErrNoSuchStore},
-		"a failed lookup":    {resolvesTo(0, kv.ErrUnavailable), refused(kv.OutcomeNotApplied, kv.OutcomeApplied), kv.ErrUnavailable},
+		"a deleted bucket":   {resolvesTo(0, 0, kv.ErrNoSuchStore), refused(kv.OutcomeNotApplied, kv.OutcomeApplied), kv.ErrNoSuchStore},
+		"a recreated bucket": {resolvesTo(newHandle, newHandle, nil), kv.ErrNoSuchStore, kv.ErrNoSuchStore},
+		"the same handle":    {resolvesTo(oldHandle, 7, nil), kv.ErrNoSuchStore, kv.ErrNoSuchStore},
+		"the same contents":  {returned, refused(kv.OutcomeNotApplied, kv.OutcomeApplied), kv.ErrNoSuchStore},
+		"a failed lookup":    {resolvesTo(0, 0, kv.ErrUnavailable), refused(kv.OutcomeNotApplied, kv.OutcomeApplied), kv.ErrUnavailable},
 	} {
 		var used []uint64
-		err := newRef(oldHandle, c.resolve, upgraded).Do(t.Context(), func(handle uint64) error {
+		err := newRef(oldHandle, c.resolve, upgraded).Do(t.Context(), kv.Linearizable, func(handle uint64) error {
 			used = append(used, handle)
 			if len(used) == 1 {
 				return c.first
@@ -66,15 +74,15 @@ func TestDoRepeatsOnlyRefusedCallsWithoutEffect(t *testing.T) {
 func TestCallersShareALookup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lookups, answer := 0, make(chan struct{})
-		r := newRef(oldHandle, func(context.Context) (uint64, error) {
+		r := newRef(oldHandle, func(context.Context, wire.BucketOp) (uint64, uint64, error) {
 			lookups++
 			<-answer
-			return newHandle, nil
+			return newHandle, 7, nil
 		}, upgraded)
 		var callers sync.WaitGroup
 		for range 10 {
 			callers.Go(func() {
-				if got, err := r.Follow(t.Context(), oldHandle); got != newHandle || err != nil {
+				if got, err := r.Follow(t.Context(), kv.Linearizable, oldHandle); got != newHandle || err != nil {
 					t.Errorf("got %x, %v, want %x", got, err, newHandle)
 				}
 			})
@@ -82,7 +90,7 @@ func TestCallersShareALookup(t *testing.T) {
 		synctest.Wait()
 		ended, cancel := context.WithCancelCause(t.Context())
 		cancel(kv.ErrUnknown) // the error of another call, as in an errgroup
-		if _, err := r.Follow(ended, oldHandle); kv.CodeOf(err) != kv.CodeUnavailable {
+		if _, err := r.Follow(ended, kv.Linearizable, oldHandle); kv.CodeOf(err) != kv.CodeUnavailable {
 			t.Errorf("a caller that has left got %v, want %v", err, kv.ErrUnavailable)
 		}
 		close(answer)
@@ -95,13 +103,13 @@ func TestCallersShareALookup(t *testing.T) {
 
 func TestPlainHandleGetsAGenerationAfterTheUpgrade(t *testing.T) {
 	hasGenerations := false
-	r := newRef(7, resolvesTo(newHandle, nil), func() bool { return hasGenerations })
+	r := newRef(7, resolvesTo(newHandle, 7, nil), func() bool { return hasGenerations })
 	before := r.Handle()
 	hasGenerations = true
 	if after := r.Handle(); before != 7 || after != oldHandle {
 		t.Errorf("got %x and then %x, want 7 and %x", before, after, oldHandle)
 	}
-	if got, err := r.Follow(t.Context(), before); got != newHandle || err != nil {
+	if got, err := r.Follow(t.Context(), kv.Linearizable, before); got != newHandle || err != nil {
 		t.Errorf("the successor of the plain handle is %x, %v, want %x", got, err, newHandle)
 	}
 }

@@ -48,7 +48,7 @@ func (w *Watcher) findSuccessor(ctx context.Context) (found bool, err error) {
 		return false, nil
 	}
 	err = untilServed(ctx, func(ctx context.Context) error {
-		_, err := w.options.Ref.Follow(ctx, w.options.Bucket)
+		_, err := w.options.Ref.Follow(ctx, kv.Linearizable, w.options.Bucket)
 		return err
 	})
 	if errors.Is(err, kv.ErrNoSuchStore) {
@@ -67,6 +67,9 @@ func (w *Watcher) matchToken(ctx context.Context, bucket uint64) error {
 			w.useNewestHandle()
 		case w.options.Ref != nil && w.options.Ref.IsReplacement(w.options.Bucket):
 			// The catalogue does not list a name's earlier contents, but a reset is safe after any token.
+			w.replaced = true
+			return nil
+		case w.options.Ref != nil && bucketid.Of(bucket) == bucketid.Of(w.options.Bucket): // a rename was reversed
 			w.replaced = true
 			return nil
 		default:

@@ -110,14 +110,10 @@ func (w *watchResponse) open() (err error) {
 // watchedName returns a Ref that follows only replacements, unlike the cached ones: a deletion must end a watch.
 func (c *request) watchedName(ctx context.Context) (*names.Ref, error) {
 	store := &c.h.cfg.Store
-	lookUp := func(ctx context.Context) (handle, origin uint64, err error) {
-		return store.Buckets.LookUp(ctx, wire.BucketOpen, c.bucket)
+	lookUp := func(ctx context.Context, op wire.BucketOp) (handle, origin uint64, err error) {
+		return store.Buckets.LookUp(ctx, op, c.bucket)
 	}
-	handle, origin, err := lookUp(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return names.NewRef(handle, origin, lookUp, store.HasGenerations), nil
+	return names.Open(ctx, c.level, lookUp, store.HasGenerations)
 }
 
 // beginStream sends the header of a stream of server-sent events.

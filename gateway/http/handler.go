@@ -53,7 +53,8 @@ func New(cfg Config) (*Handler, error) {
 		h.sending = &memory.Budget{MaxBytes: max(cfg.RequestBytes, int64(cfg.Limits.AnswerBytes))}
 	}
 	open := func(ctx context.Context, name string) (uint64, error) { return cfg.Store.Buckets.OpenBucket(ctx, name) }
-	h.names = &names.Cache{Open: open, HasGenerations: cfg.Store.HasGenerations, Timeout: cfg.Timeout}
+	find := func(ctx context.Context, name string) (uint64, error) { return cfg.Store.Buckets.FindBucket(ctx, name) }
+	h.names = &names.Cache{Open: open, Find: find, HasGenerations: cfg.Store.HasGenerations, Timeout: cfg.Timeout}
 	h.document = describe(cfg.Version)
 	h.late = fmt.Errorf("%w: it took longer than %v", context.DeadlineExceeded, cfg.Timeout)
 	h.ctx, h.stop = context.WithCancelCause(context.Background())

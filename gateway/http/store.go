@@ -57,6 +57,7 @@ type updates interface {
 
 type buckets interface {
 	OpenBucket(ctx context.Context, name string) (id uint64, err error)
+	FindBucket(ctx context.Context, name string) (id uint64, err error)
 	LookUp(ctx context.Context, op wire.BucketOp, name string) (handle, origin uint64, err error)
 	CreateBucketWith(ctx context.Context, name string, o kv.BucketOptions) error
 	BucketInfo(ctx context.Context, name string) (kv.BucketInfo, error)
@@ -143,9 +144,9 @@ func (c *request) inBucket(do func(ctx context.Context, bucket uint64) error) er
 	case c.restartable:
 		return do(ctx, c.handle)
 	case c.handle != 0:
-		return c.h.names.Explain(ctx, c.bucket, c.handle, do(ctx, c.handle))
+		return c.h.names.Explain(ctx, c.level, c.bucket, c.handle, do(ctx, c.handle))
 	}
-	return c.h.names.Do(ctx, c.bucket, func(handle uint64) error {
+	return c.h.names.Do(ctx, c.level, c.bucket, func(handle uint64) error {
 		err := do(ctx, handle)
 		if err == nil {
 			c.handle = handle
@@ -176,9 +177,9 @@ func (c *request) nextHandle() (err error) {
 	ctx, cancel := c.context()
 	defer cancel()
 	if c.handle == 0 {
-		c.handle, err = c.h.names.Handle(ctx, c.bucket)
+		c.handle, err = c.h.names.Handle(ctx, c.level, c.bucket)
 	} else {
-		c.handle, err = c.h.names.Follow(ctx, c.bucket, c.handle)
+		c.handle, err = c.h.names.Follow(ctx, c.level, c.bucket, c.handle)
 	}
 	return err
 }

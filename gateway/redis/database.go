@@ -34,7 +34,7 @@ func (s *Server) bucket(ctx context.Context, db int) (uint64, error) {
 
 // openBucket returns the handle of a database's bucket, or kv.ErrNoSuchStore.
 func (s *Server) openBucket(ctx context.Context, db int) (uint64, error) {
-	return s.names.Handle(ctx, s.cfg.Databases[db])
+	return s.names.Handle(ctx, kv.Linearizable, s.cfg.Databases[db])
 }
 
 // lookUp asks the catalogue for the handle of a database's bucket.

@@ -170,7 +170,7 @@ func (f *feed) report(ctx context.Context, handle uint64, after []coordinator.Wa
 		if after, err = changes.Positions(ctx); err != nil {
 			return err
 		}
-		if handle, err = f.s.names.Follow(ctx, f.bucket, handle); err != nil {
+		if handle, err = f.s.names.Follow(ctx, kv.Linearizable, f.bucket, handle); err != nil {
 			return err
 		}
 		if recreated := bucketid.Generation(handle) <= bucketid.FirstGeneration; recreated || !f.isComplete() {

@@ -23,7 +23,7 @@ func (s *Server) successor(ctx context.Context, db int, refused uint64) (uint64,
 		return s.bucket(ctx, db)
 	}
 	name := s.cfg.Databases[db]
-	next, err := s.names.Follow(ctx, name, refused)
+	next, err := s.names.Follow(ctx, kv.Linearizable, name, refused)
 	if known, _ := s.names.Known(name); errors.Is(err, kv.ErrNoSuchStore) && known != refused {
 		return missingBucket | uint64(db), nil
 	}
