@@ -53,9 +53,14 @@ func (n *Node) openDisk(kept *raftlog.Kept) (err error) {
 	return nil
 }
 
-// keepDisk starts the goroutines that measure the disk and truncate the journal. They do not wait
-// for the cluster.
+// keepDisk starts the goroutines that measure the disk, truncate the journal and sync the record of applied
+// entries. They do not wait for the cluster.
 func (n *Node) keepDisk() {
+	n.control.Go(func() {
+		if err := n.progress.Run(n.ctx); err != nil {
+			n.failDisk(err)
+		}
+	})
 	n.control.Go(func() { n.disk.Run(n.ctx, n.diskUse) })
 	n.background(n.disks.Run, n.replicas.Compact)
 	n.background(func(ctx context.Context) { n.replicas.CheckVoters(ctx, n.disks.Exhausted) })

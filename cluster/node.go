@@ -48,6 +48,7 @@ type Node struct {
 	processes *datadir.Processes
 	logs      *raftlog.Log
 	votes     *raftlog.Votes
+	progress  *datadir.Applied
 	store     *fsm.Store
 	catalog   *fsm.Catalogue // the meta group's state machine
 

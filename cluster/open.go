@@ -57,6 +57,9 @@ func (n *Node) open() error {
 	if err := n.member.LoadFence(); err != nil {
 		return err
 	}
+	if err := n.replicas.ReplayCatalogue(); err != nil { // before anybody can ask for the map, a name or a user
+		return err
+	}
 	return n.connect()
 }
 
@@ -107,6 +110,10 @@ func (n *Node) openStores() (err error) {
 		return err
 	}
 	n.closers = append(n.closers, n.votes.Close)
+	if n.progress, err = n.dir.OpenApplied(n.simulatedDisk()); err != nil {
+		return err
+	}
+	n.closers = append(n.closers, n.progress.Close)
 	n.store, err = fsm.Open(fsm.Config{
 		Dir: n.dir.Path(datadir.StoreDir), Memory: n.cfg.Memory, CacheBytes: n.cfg.CacheBytes, ValueCacheBytes: n.cfg.ValueCacheBytes,
 		MaxLoanBytes: n.maxLoan(), BlocksYield: n.maxLoan() > 0 && n.explicit.CacheBytes == 0,
@@ -144,7 +151,7 @@ func (n *Node) build() (err error) {
 	n.controller = n.newController()
 	n.access = access.New(access.Config{
 		Catalogue: n.catalog, Confirmed: n.controller.Confirmed, HearsLeader: n.receivesMaps, Peers: n.peers, Dir: n.dir,
-		HasPairs: n.hasPairs, Version: n.controller.Version,
+		Applied: n.progress, HasPairs: n.hasPairs, Version: n.controller.Version, Fatal: n.failDisk,
 		Caller: func(state *tls.ConnectionState) (certs.Identity, error) { return n.trans.Caller(state) },
 		Logger: n.cfg.Logger,
 	})
@@ -156,8 +163,8 @@ func (n *Node) build() (err error) {
 	n.confirm.Slow = func(id raft.ServerID) bool { return n.isSlow(datadir.NodeOf(id)) }
 	n.confirm.NetworkRoundTrip = func(id raft.ServerID) time.Duration { return n.trans.RoundTripTo(string(datadir.NodeOf(id))) }
 	n.replicas, err = replica.NewSet(probed(n, replica.Config{
-		Catalogue: n.catalog, Store: n.store, Logs: n.logs, Votes: n.votes, JournalBytes: n.cfg.JournalBytes, Writes: &n.writes,
-		Free: n.freeDisk, DiskLow: n.diskLow, CheckCopies: n.checkCopies,
+		Catalogue: n.catalog, Store: n.store, Logs: n.logs, Votes: n.votes, Applied: n.progress,
+		JournalBytes: n.cfg.JournalBytes, Writes: &n.writes, Free: n.freeDisk, DiskLow: n.diskLow, CheckCopies: n.checkCopies,
 		Successor: func(ctx context.Context, leader *replica.Replica, minCommit uint64) raft.ServerID {
 			return n.leadership.Successor(ctx, leader, minCommit)
 		},

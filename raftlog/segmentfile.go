@@ -6,6 +6,8 @@ import (
 	"syscall"
 
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/manykv/manykv/internal/durable"
 )
 
 // aheadBytes is how far ahead of the records zeros are written. The first write to a pre-allocated
@@ -98,7 +100,7 @@ func (f *segmentFile) WriteAt(p []byte, at int64) (int, error) {
 // avoids relying on that.
 func (f *segmentFile) Sync() error {
 	if f.fullySynced {
-		return syncData(f.WritableFile)
+		return durable.SyncData(f.WritableFile)
 	}
 	if err := f.WritableFile.Sync(); err != nil {
 		return err

@@ -40,6 +40,8 @@ type Config struct {
 	HearsLeader func() bool
 	Peers       peers
 	Dir         directory
+	Applied     usersRecord
+	Fatal       func(error) // stops the node after a failed write
 	// Caller returns the identity in the certificate of a connection, unless its CA is no longer
 	// trusted.
 	Caller func(*tls.ConnectionState) (certs.Identity, error)
@@ -58,7 +60,12 @@ type peers interface {
 type directory interface {
 	Version() int // the newest format version to which the cluster may have upgraded
 	HasUsers() bool
-	NoteUsers() error
+}
+
+// usersRecord remembers durably the version of the newest table that the node has used.
+type usersRecord interface {
+	UsersVersion() uint64
+	NoteUsers(version uint64) error
 }
 
 // Checker checks the calls of clients.

@@ -49,6 +49,32 @@ func TestUsersAfterAStart(t *testing.T) {
 	}
 }
 
+// A node whose own catalogue lags has learned of a new user from others. After a restart without a quorum, it does
+// not return to its own table, but takes one from any node that is new enough.
+func TestUsersNeverGoBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, lagging, dir := newMetaGroup(t), newMetaGroup(t), newDir(kv.NewestVersion, false)
+		for _, group := range []*metaGroup{g, lagging} {
+			group.add("root", kv.RoleAdmin, kv.AllBuckets)
+		}
+		g.add("ann", kv.RoleAdmin, kv.AllBuckets)
+		node, stop := g.startWith(lagging.catalogue, dir)
+		testkit.Must(t, mayList(node, "ann"))
+		stop()
+
+		g.cut.Store(true)
+		g.noQuorum.Store(true)
+		node, stop = g.startWith(lagging.catalogue, dir)
+		defer stop()
+		time.Sleep(time.Minute)
+		if err := mayList(node, "root"); !errors.Is(err, kv.ErrUnavailable) {
+			t.Errorf("with only an older table: %v, want %v", err, kv.ErrUnavailable)
+		}
+		g.cut.Store(false)
+		testkit.Must(t, mayList(node, "ann"))
+	})
+}
+
 // A node admits everybody while its cluster cannot have users yet, and asks for them as soon as it
 // can.
 func TestUsersAfterAnUpgrade(t *testing.T) {

@@ -12,6 +12,7 @@
 //   - After a start, a node only uses a table that the leader of the meta group has confirmed.
 //     Otherwise a node that was down while the first user was added would admit everybody. The
 //     exception is a meta group without a majority, which must not stop the shards that have one.
+//   - A node never uses an older table than it has used before, even after a power cut.
 //   - A change takes effect before it is acknowledged, or within a second on a node that misses its
 //     announcement. A new user is admitted at once.
 //   - No client reaches a shard with a bucket ID from another cluster or a lost history, even without users.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -29,12 +30,14 @@ type metaGroup struct {
 	control   *Checker
 	applied   uint64
 	cut       atomic.Bool // the group cannot be reached
+	noQuorum  atomic.Bool // its node answers, but confirms nothing
 }
 
 // testDir is a node's data directory.
 type testDir struct {
 	version atomic.Int64
 	users   atomic.Bool
+	used    atomic.Uint64
 }
 
 func newDir(version int, users bool) *testDir {
@@ -44,9 +47,15 @@ func newDir(version int, users bool) *testDir {
 	return d
 }
 
-func (d *testDir) Version() int     { return int(d.version.Load()) }
-func (d *testDir) HasUsers() bool   { return d.users.Load() }
-func (d *testDir) NoteUsers() error { d.users.Store(true); return nil }
+func (d *testDir) Version() int         { return int(d.version.Load()) }
+func (d *testDir) HasUsers() bool       { return d.users.Load() }
+func (d *testDir) UsersVersion() uint64 { return d.used.Load() }
+
+func (d *testDir) NoteUsers(version uint64) error {
+	d.users.Store(true)
+	d.used.Store(max(d.used.Load(), version))
+	return nil
+}
 
 func newCatalogue(t testing.TB) *fsm.Catalogue {
 	t.Helper()
@@ -91,8 +100,13 @@ func (g *metaGroup) add(name string, role kv.Role, bucket string) {
 // except that of the group.
 func (g *metaGroup) config(own *fsm.Catalogue, dir *testDir) Config {
 	return Config{
-		Catalogue: own, Peers: g, Dir: dir, Logger: slog.New(slog.DiscardHandler),
-		Confirmed:   func(_ context.Context, read func() error) error { return read() },
+		Catalogue: own, Peers: g, Dir: dir, Applied: dir, Fatal: func(err error) { g.t.Error(err) }, Logger: slog.New(slog.DiscardHandler),
+		Confirmed: func(_ context.Context, read func() error) error {
+			if g.noQuorum.Load() {
+				return errors.New("no quorum")
+			}
+			return read()
+		},
 		HearsLeader: func() bool { return false },
 		Caller: func(s *tls.ConnectionState) (certs.Identity, error) {
 			if s.ServerName == "" {
@@ -106,13 +120,17 @@ func (g *metaGroup) config(own *fsm.Catalogue, dir *testDir) Config {
 
 // start starts a node without a replica of the group.
 func (g *metaGroup) start(dir *testDir) (_ *Checker, stop func()) {
-	c := New(g.config(newCatalogue(g.t), dir))
+	return g.startWith(newCatalogue(g.t), dir)
+}
+
+func (g *metaGroup) startWith(own *fsm.Catalogue, dir *testDir) (_ *Checker, stop func()) {
+	c := New(g.config(own, dir))
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error)
-	go func() { ended <- c.Run(ctx) }()
+	var running sync.WaitGroup
+	running.Go(func() { c.Run(ctx) })
 	return c, func() {
 		cancel()
-		testkit.Must(g.t, <-ended)
+		running.Wait()
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
@@ -23,14 +24,14 @@ const (
 	usersTick = 500 * time.Millisecond
 	// usersRetry is the pause between attempts to get the first table after a start.
 	usersRetry = 50 * time.Millisecond
-	// usersGrace is how long a node tries to get that table before it uses the one on its disk.
+	// usersGrace is how long a node tries to get that table before it uses one that is not confirmed.
 	usersGrace = 2 * time.Second
 	// rechecksPerSecond limits how often a node asks for a newer table before it refuses a call.
 	rechecksPerSecond = 10
 	// usersPoll is how often a waiting call checks whether its node knows the users.
 	usersPoll = 5 * time.Millisecond
 	// maxUsersWait is how long such a call waits.
-	maxUsersWait = usersGrace + usersTick
+	maxUsersWait = usersGrace + 2*usersTick
 )
 
 // errNoUsers means that this node does not know the users yet.
@@ -80,6 +81,12 @@ func (c *Checker) use(u *catalogue.Users, confirmed bool) {
 		if old == nil && !confirmed || old != nil && old.Version >= u.Version {
 			return
 		}
+		if u.Len() > 0 { // first, so that no crash undoes a change that has taken effect
+			if err := c.cfg.Applied.NoteUsers(u.Version); err != nil {
+				c.cfg.Fatal(fmt.Errorf("record the version of the users: %w", err))
+				return
+			}
+		}
 		if c.users.CompareAndSwap(old, u) {
 			break
 		}
@@ -98,9 +105,8 @@ func (c *Checker) Upgrading(before, version int) {
 	}
 }
 
-// Run keeps the table of users up to date until ctx ends. An error means that the data directory cannot be
-// written.
-func (c *Checker) Run(ctx context.Context) error {
+// Run keeps the table of users up to date until ctx ends.
+func (c *Checker) Run(ctx context.Context) {
 	unknown := time.Now() // when the users became unknown, if they are
 	for {
 		pause := usersTick
@@ -111,33 +117,47 @@ func (c *Checker) Run(ctx context.Context) error {
 			unknown = time.Now()
 			c.fetchNewerUsers(ctx)
 		}
-		if u := c.users.Load(); u != nil && u.Len() > 0 {
-			if err := c.cfg.Dir.NoteUsers(); err != nil {
-				return err
-			}
-		}
 		select {
 		case <-c.due:
 		case <-time.After(pause):
 		case <-ctx.Done():
-			return nil
+			return
 		}
 	}
 }
 
-// fetchFirstUsers asks the leader of the meta group for the first table. After some time without an
-// answer it uses the one on disk, unless this node has none although there are users.
+// fetchFirstUsers asks the leader of the meta group for the first table. After some time without an answer it uses the
+// newest one that it can get, unless that is older than one that the node has used before.
 func (c *Checker) fetchFirstUsers(ctx context.Context, since time.Time) {
-	ctx, cancel := context.WithTimeout(ctx, usersGrace)
+	confirming, cancel := context.WithTimeout(ctx, usersGrace)
 	defer cancel()
-	err := c.confirm(ctx, &catalogue.Users{})
+	err := c.confirm(confirming, &catalogue.Users{})
 	if err == nil {
 		return
 	}
 	c.cfg.Logger.Debug("the users are not known yet", "error", err)
-	if own := c.cfg.Catalogue.Users(); time.Since(since) >= usersGrace && (own.Len() > 0 || !c.cfg.Dir.HasUsers()) {
-		c.use(own, true)
+	if time.Since(since) < usersGrace {
+		return
 	}
+	newest := c.newestUnconfirmed(ctx)
+	if newest.Version >= c.cfg.Applied.UsersVersion() && (newest.Len() > 0 || !c.cfg.Dir.HasUsers()) {
+		c.use(newest, true)
+	}
+}
+
+// newestUnconfirmed returns the table of this node's catalogue, or a newer one from a node of the meta group.
+func (c *Checker) newestUnconfirmed(ctx context.Context) *catalogue.Users {
+	own := c.cfg.Catalogue.Users()
+	var mu sync.Mutex
+	newest := own
+	c.askMetaGroup(ctx, own, func(u *catalogue.Users) {
+		mu.Lock()
+		defer mu.Unlock()
+		if u.Version > newest.Version {
+			newest = u
+		}
+	})
+	return newest
 }
 
 // confirm gets the newest table from the leader of the meta group, unless it is the known one.
@@ -169,22 +189,29 @@ func (c *Checker) newerUsers(ctx context.Context, known *catalogue.Users) *catal
 	return known
 }
 
-// fetchNewerUsers asks all nodes of the meta group for a newer table, since one of them may be cut off
-// from the others. It does nothing if this node receives changes without asking.
+// fetchNewerUsers does nothing if this node receives changes without asking.
 func (c *Checker) fetchNewerUsers(ctx context.Context) {
-	m, known := c.cfg.Peers.Map(), c.users.Load()
-	if m == nil || known == nil || c.cfg.HearsLeader() || c.cfg.Dir.Version() < kv.ChangesVersion {
+	if known := c.users.Load(); known != nil && !c.cfg.HearsLeader() {
+		c.askMetaGroup(ctx, known, c.Use)
+	}
+}
+
+// askMetaGroup asks all nodes of the meta group for a newer table, since one of them may be cut off
+// from the others. It calls found for each, concurrently.
+func (c *Checker) askMetaGroup(ctx context.Context, known *catalogue.Users, found func(*catalogue.Users)) {
+	m := c.cfg.Peers.Map()
+	if m == nil || c.cfg.Dir.Version() < kv.ChangesVersion {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, usersTick)
 	defer cancel()
 	wait.Each(slices.All(m.Meta.Nodes()), func(_ int, id sharding.NodeID) {
-		_ = c.fetchFrom(ctx, id, known) // the next tick tries again
+		_ = c.fetchFrom(ctx, id, known, found) // the next tick tries again
 	})
 }
 
-// fetchFrom gets the table of a node of the meta group, if it is newer than the known one.
-func (c *Checker) fetchFrom(ctx context.Context, node sharding.NodeID, known *catalogue.Users) error {
+// fetchFrom calls found with the table of a node of the meta group, if it is newer than the known one.
+func (c *Checker) fetchFrom(ctx context.Context, node sharding.NodeID, known *catalogue.Users, found func(*catalogue.Users)) error {
 	answer, err := c.cfg.Peers.Call(ctx, node, peer.MethodUserTable, appendTableRequest(false, known.Version))
 	if err != nil {
 		return err
@@ -200,7 +227,7 @@ func (c *Checker) fetchFrom(ctx context.Context, node sharding.NodeID, known *ca
 	}
 	users, err := catalogue.DecodeUsers([]byte(reply.Text))
 	if err == nil {
-		c.use(users, false)
+		found(users)
 	}
 	return err
 }
@@ -214,7 +241,7 @@ func (c *Checker) ServeUsersChanged(ctx context.Context, from sharding.NodeID) e
 	if m := c.cfg.Peers.Map(); m == nil || !m.Meta.Holds(from) { // either the map or the caller is outdated
 		return c.confirm(ctx, known)
 	}
-	return c.fetchFrom(ctx, from, known)
+	return c.fetchFrom(ctx, from, known, c.Use)
 }
 
 // appendTableRequest encodes a request for the table of users. If it must be confirmed, the leader

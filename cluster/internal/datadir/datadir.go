@@ -57,6 +57,7 @@ const (
 	identityFile = "identity.json"
 	processFile  = "processes.json"
 	crashFile    = "crashes"
+	appliedFile  = "applied"
 	journalDir   = "journal" // created by package raftlog
 	VotesFile    = "votes.db"
 	fenceFile    = "FENCED"
@@ -203,15 +204,19 @@ func (d *Dir) saveJSON(name string, v any) error {
 		return err
 	}
 	b = append(b, checksumLine(b)...)
-	if d.MakeRoom != nil {
-		d.MakeRoom(int64(len(b)))
-	}
+	d.makeRoom(int64(len(b)))
 	return durable.Replace(d.Path(name), d.Path(name+".tmp"), b, 0o600)
+}
+
+func (d *Dir) makeRoom(bytes int64) {
+	if d.MakeRoom != nil {
+		d.MakeRoom(bytes)
+	}
 }
 
 // checksumLine returns the line that follows the JSON in a file.
 func checksumLine(body []byte) string {
-	return fmt.Sprintf("\ncrc32c %08x\n", crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli)))
+	return fmt.Sprintf("\ncrc32c %08x\n", crc32.Checksum(body, castagnoli))
 }
 
 // trailer is the length of "\ncrc32c 01234567\n".

@@ -13,6 +13,7 @@
 // Dir is the directory of a running node, StoppedNode that of a stopped one, and NewDir one that recovery fills.
 // StoppedStore is for tools that need only the state machines. Processes records which processes
 // have used this directory and those of other nodes, so that package membership can detect copies.
+// Applied records how far the node has come, so that a crash does not take it back.
 //
 // The notes that are stored with a replica's votes (its snapshot and its voting status) are encoded
 // here, because recovery also reads and writes them. Packages snapshot and replica explain their

@@ -26,7 +26,7 @@ import (
 //	open    Raft starts with an empty log
 //
 // Writes of the child's keys wait for these steps and for its first election. That is why the votes are
-// cast in advance, and why the state is not flushed (replay.go). After a crash before the note, either the
+// cast in advance, and why the state is not flushed (replaysplit.go). After a crash before the note, either the
 // parent's log repeats the entry, or the child has a state without a note, and the next start continues
 // there.
 //

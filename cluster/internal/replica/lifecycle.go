@@ -5,6 +5,8 @@ import "cmp"
 // A replica is always in one phase, and the table below says what it may do there. No other code
 // combines the facts from which the phase follows.
 //
+//	                      replaying
+//	                          ▼
 //	joining ──caught up──► serving ◄──snapshot── empty
 //	   ▲                   │  ▲
 //	   │            damage ▼  │ data reads correctly, or is replaced (repairplan.go)
@@ -16,6 +18,7 @@ type phase int
 const (
 	serving      phase = iota
 	joining            // it began with an empty log, and is catching up (votingstatus.go)
+	replaying          // it applies the entries that it had applied before a crash (replay.go)
 	empty              // it is a first voter of a child, and waits for the child's state (child.go)
 	passive            // the disk has no room to apply its log (passive.go)
 	stateDamaged       // its state is unreadable or missing, but its log is intact
@@ -38,6 +41,7 @@ type Abilities struct {
 var abilities = [...]Abilities{
 	serving:      {Store: true, Apply: true, Vote: true, Count: true, Serve: true, Lead: true},
 	joining:      {Store: true, Apply: true},
+	replaying:    {Store: true, Apply: true, Vote: true, Count: true, Lead: true},
 	empty:        {Store: true, Apply: true, Vote: true},
 	passive:      {Store: true, Vote: true, Count: true},
 	stateDamaged: {Store: true, Vote: true},
@@ -48,6 +52,7 @@ var abilities = [...]Abilities{
 // condition is what is known about a replica at one moment.
 type condition struct {
 	joining     bool // it began with an empty log and has yet to catch up, even if it is stalled
+	replaying   bool
 	empty       bool
 	passive     bool
 	logDamage   error
@@ -71,6 +76,8 @@ func (c condition) phase() phase {
 		return passive
 	case c.empty:
 		return empty
+	case c.replaying:
+		return replaying
 	}
 	return serving
 }
@@ -95,7 +102,9 @@ func (r *Replica) condition() (c condition) {
 		c = *published
 	}
 	c.stateDamage = r.machine.Damage()
-	c.empty = r.group.Born > 0 && r.machine.Position().Index == 0 && len(r.servers.Servers) == 0
+	applied := r.machine.Position().Index
+	c.replaying = applied < r.reached.Load()
+	c.empty = r.group.Born > 0 && applied == 0 && len(r.servers.Servers) == 0
 	return c
 }
 

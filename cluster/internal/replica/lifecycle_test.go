@@ -13,10 +13,10 @@ import (
 )
 
 func allConditions(yield func(condition) bool) {
-	for flags := range 8 {
+	for flags := range 16 {
 		for _, log := range []error{nil, datadir.ErrQuarantined, raftlog.ErrLost} {
 			for _, state := range []error{nil, fsm.ErrDamaged, fsm.ErrStateLost} {
-				if !yield(condition{joining: flags&1 != 0, empty: flags&2 != 0, passive: flags&4 != 0, logDamage: log, stateDamage: state}) {
+				if !yield(condition{joining: flags&1 != 0, empty: flags&2 != 0, passive: flags&4 != 0, replaying: flags&8 != 0, logDamage: log, stateDamage: state}) {
 					return
 				}
 			}
@@ -32,8 +32,8 @@ func TestAbilitiesInEveryCondition(t *testing.T) {
 			"only an intact log is used":                 can.Store == (c.logDamage == nil),
 			"a halted replica applies nothing":           can.Apply == (c.halted() == nil),
 			"only a replica with data is a copy":         can.Count == hasData,
-			"only a copy that applies serves":            can.Serve == (hasData && can.Apply),
-			"only a replica that serves leads":           can.Lead == can.Serve,
+			"only a copy that applies leads":             can.Lead == (hasData && can.Apply),
+			"such a copy serves after its replay":        can.Serve == (can.Lead && !c.replaying),
 		} {
 			if !holds {
 				t.Errorf("%+v can %+v, but %s", c, can, rule)

@@ -80,6 +80,7 @@ type Replica struct {
 	clock        atomic.Pointer[shardClock]      // set when this replica last became the leader
 	started      time.Time
 	target       atomic.Uint64 // see catchUpTarget; 0: not known yet
+	reached      atomic.Uint64 // the index that the machine had reached before this start; see replay.go
 	received     atomic.Int64  // when the newest command or snapshot arrived: nanoseconds after started
 	sweeping     atomic.Bool
 	sweeper      termSweeper
@@ -120,7 +121,7 @@ type Replica struct {
 	asyncLog *raftlog.AsyncLog // the log of the current raft
 	running  context.Context   // ends with the current raft
 	stop     context.CancelFunc
-	leading  sync.WaitGroup // the goroutines of the current raft: lead, qualify
+	leading  sync.WaitGroup // the goroutines of the current raft: lead, qualify, replay
 }
 
 // Open starts Raft with the replica's log. A replica with a damaged log stays stopped: it
@@ -160,6 +161,10 @@ func (r *Replica) start() error {
 	if err := r.prepareLog(); err != nil {
 		return fmt.Errorf("shard %d: %w", r.shard, err)
 	}
+	replayTo, err := r.prepareReplay()
+	if err != nil {
+		return fmt.Errorf("shard %d: %w", r.shard, err)
+	}
 	trans := r.attach()
 	r.trans.Store(trans) // before Raft reads the log: see isolate
 	log := raftlog.NewAsyncLog(r.snapshots.Log(), r.leadsOthers, trans.Unsynced)
@@ -183,6 +188,9 @@ func (r *Replica) start() error {
 	})
 	if r.condition().joining {
 		r.leading.Go(func() { r.qualify(ctx, group, trans) })
+	}
+	if replayTo > 0 {
+		r.leading.Go(func() { r.replay(ctx, group, replayTo) })
 	}
 	return nil
 }

@@ -36,6 +36,7 @@ type Config struct {
 	Store     *fsm.Store
 	Logs      *raftlog.Log
 	Votes     *raftlog.Votes
+	Applied   *datadir.Applied
 	Net       raftnet.Config // without Holds, Covered, Stage, KeepCopy and LogState
 
 	JournalBytes int64          // size of the log at which the replicas take snapshots
@@ -361,6 +362,9 @@ func (s *Set) remove(shard sharding.Shard) error {
 // applyUnlessHalted applies entries. Those that it refuses have an unknown outcome.
 func (s *Set) applyUnlessHalted(r *Replica, entries []fsm.Entry) []fsm.Result {
 	err := r.condition().halted()
+	if err == nil {
+		err = r.noteApplying(&entries[len(entries)-1])
+	}
 	if err == nil {
 		s.countKeys(entries)
 		return s.apply(r.machine, entries)

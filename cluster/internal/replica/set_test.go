@@ -90,6 +90,12 @@ func newSet(t *testing.T) *Set {
 	t.Cleanup(func() { testkit.Must(t, store.Close()) })
 	catalogue, err := store.Catalogue()
 	testkit.Must(t, err)
+	directory, err := datadir.Open(t.TempDir(), self.ID)
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, directory.Close()) })
+	applied, err := directory.OpenApplied(nil)
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, applied.Close()) })
 	first := &datadir.Founding{Cluster: 1, Nodes: []sharding.Node{self}, Shards: 1, Replicas: 1}
 	m, err := first.FirstMap()
 	testkit.Must(t, err)
@@ -98,7 +104,7 @@ func newSet(t *testing.T) *Set {
 	confirmer := readindex.New(datadir.ServerOf(self), nil)
 	t.Cleanup(confirmer.Close)
 	s, err := NewSet(Config{
-		Catalogue: catalogue, Store: store, Logs: logs, Votes: votes, JournalBytes: 1 << 30, Writes: &memory.Budget{MaxBytes: 1 << 20},
+		Catalogue: catalogue, Store: store, Logs: logs, Votes: votes, Applied: applied, JournalBytes: 1 << 30, Writes: &memory.Budget{MaxBytes: 1 << 20},
 		Net:   raftnet.Config{Self: raft.ServerAddress(datadir.ServerOf(self)), Sender: nobody{}, DialBulk: nobody{}.DialBulk},
 		Peers: peers, Confirmer: confirmer, Founded: func() *datadir.Founding { return first }, MetaApplied: func() {},
 		Supports:      func(int) error { return nil },

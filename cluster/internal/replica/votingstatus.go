@@ -102,6 +102,10 @@ func (r *Replica) qualify(ctx context.Context, group *raft.Raft, trans *raftnet.
 			return
 		}
 	}
+	if err := r.cfg.Applied.Sync(); err != nil { // or it could serve a state from before it caught up, after a power cut
+		r.cfg.Fatal(err)
+		return
+	}
 	if err := errors.Join(datadir.Rebuilding.Write(r.votes, ""), datadir.VotingFull.Record(r.votes)); err != nil {
 		return // the node is stopping after a failed write
 	}

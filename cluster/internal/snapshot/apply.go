@@ -25,6 +25,14 @@ func (s *Store) FSM(restoring, applied func()) raft.BatchingFSM {
 	return applier{s, restoring, applied}
 }
 
+// BesideRaft calls step while Raft changes nothing in the machine. step may use its argument to apply committed entries
+// that Raft has not passed on yet. The machine skips them later.
+func (s *Store) BesideRaft(step func(apply func([]fsm.Entry) []fsm.Result) error) error {
+	s.applying.Lock()
+	defer s.applying.Unlock()
+	return step(s.cfg.Apply)
+}
+
 // Apply is never called, since Raft prefers ApplyBatch.
 func (a applier) Apply(l *raft.Log) any { return a.ApplyBatch([]*raft.Log{l})[0] }
 
@@ -34,7 +42,9 @@ func (a applier) ApplyBatch(logs []*raft.Log) []any {
 	for i, l := range logs {
 		entries[i] = datadir.EntryOf(l)
 	}
+	a.s.applying.Lock()
 	results := a.s.cfg.Apply(entries)
+	a.s.applying.Unlock()
 	responses := make([]any, len(results))
 	for i := range results {
 		responses[i] = results[i]
@@ -52,7 +62,9 @@ func (a applier) Snapshot() (raft.FSMSnapshot, error) {
 // continue with a machine in an unknown state.
 func (a applier) Restore(staged io.ReadCloser) error {
 	a.restoring()
+	a.s.applying.Lock()
 	err := a.s.restore()
+	a.s.applying.Unlock()
 	a.applied()
 	return errors.Join(err, staged.Close())
 }

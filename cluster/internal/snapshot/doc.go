@@ -17,6 +17,6 @@
 // The package has no goroutines, except while Take waits for Raft. Raft calls the Store in its main
 // goroutine and in that of its state machine.
 //
-// Lock order: Store.inRaft, while Raft takes or installs a snapshot, then Store.noting, while a
-// note is written.
+// Lock order: Store.inRaft, while Raft takes or installs a snapshot, then Store.applying, while the
+// machine changes, then Store.noting, while a note is written.
 package snapshot

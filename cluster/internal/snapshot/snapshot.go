@@ -67,6 +67,8 @@ type Store struct {
 	// inRaft is held while Raft takes or installs a snapshot. Raft does these in two goroutines,
 	// and its record of the last snapshot could go back.
 	inRaft wait.Mutex
+	// applying is held while entries or a snapshot change the machine.
+	applying wait.Mutex
 	// noting is held while a note is written, together with the changes that belong to it.
 	noting wait.Mutex
 

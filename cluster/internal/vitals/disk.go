@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/manykv/manykv/internal/durable"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/wait"
 )
@@ -68,7 +69,7 @@ func SyncFile(path string) error {
 		return err
 	}
 	if _, err = f.Write(make([]byte, probeBytes)); err == nil {
-		err = syncData(f)
+		err = durable.SyncData(f) // as the journal does
 	}
 	return errors.Join(err, f.Close())
 }

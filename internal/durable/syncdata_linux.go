@@ -1,16 +1,16 @@
-package raftlog
+package durable
 
 import (
 	"errors"
 	"os"
 	"syscall"
 
-	"github.com/hashicorp/raft-wal/types"
 	"golang.org/x/sys/unix"
 )
 
-// syncData makes written data durable, including all metadata needed to read it but not timestamps.
-func syncData(f types.WritableFile) error {
+// SyncData makes written data durable, including all metadata needed to read it but not timestamps,
+// which would wait for other files' changes.
+func SyncData(f interface{ Sync() error }) error {
 	file, ok := f.(syscall.Conn)
 	if !ok {
 		return f.Sync()
