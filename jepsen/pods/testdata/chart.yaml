@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-1.4.0-dev
+    helm.sh/chart: manykv-1.5.0-dev
     app.kubernetes.io/component: backup
 spec:
   schedule: "0 3 * * *"
@@ -89,7 +89,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-1.4.0-dev
+    helm.sh/chart: manykv-1.5.0-dev
     app.kubernetes.io/component: certificates
 spec:
   schedule: "17 3 * * *"
@@ -155,7 +155,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-1.4.0-dev
+    helm.sh/chart: manykv-1.5.0-dev
     app.kubernetes.io/component: certificates
 spec:
   backoffLimit: 20
@@ -213,7 +213,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-1.4.0-dev
+    helm.sh/chart: manykv-1.5.0-dev
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -224,7 +224,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-1.4.0-dev
+    helm.sh/chart: manykv-1.5.0-dev
 rules:
   - apiGroups: [""]
     resources: [secrets]
@@ -243,7 +243,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-1.4.0-dev
+    helm.sh/chart: manykv-1.5.0-dev
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -262,7 +262,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-1.4.0-dev
+    helm.sh/chart: manykv-1.5.0-dev
     app.kubernetes.io/component: commands
 spec:
   replicas: 1
@@ -339,7 +339,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-1.4.0-dev
+    helm.sh/chart: manykv-1.5.0-dev
 spec:
   podSelector:
     matchLabels:
@@ -382,7 +382,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-1.4.0-dev
+    helm.sh/chart: manykv-1.5.0-dev
 spec:
   maxUnavailable: 1
   selector:
@@ -400,7 +400,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-1.4.0-dev
+    helm.sh/chart: manykv-1.5.0-dev
 ---
 # A stopping pod reads its StatefulSet, to see whether it will return or must leave the cluster. A starting pod finds the others
 # by the endpoints of the headless Service, because DNS may not have them yet. These also say which pods are ready or terminating.
@@ -413,7 +413,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-1.4.0-dev
+    helm.sh/chart: manykv-1.5.0-dev
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -432,7 +432,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-1.4.0-dev
+    helm.sh/chart: manykv-1.5.0-dev
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -451,7 +451,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-1.4.0-dev
+    helm.sh/chart: manykv-1.5.0-dev
     app.kubernetes.io/component: node
 spec:
   clusterIP: None
@@ -478,7 +478,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-1.4.0-dev
+    helm.sh/chart: manykv-1.5.0-dev
 spec:
   type: ClusterIP
   selector:
@@ -505,7 +505,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-1.4.0-dev
+    helm.sh/chart: manykv-1.5.0-dev
 spec:
   replicas: 3
   serviceName: manykv-headless
@@ -688,7 +688,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: manykv
     app.kubernetes.io/version: latest
-    helm.sh/chart: manykv-1.4.0-dev
+    helm.sh/chart: manykv-1.5.0-dev
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
