@@ -241,8 +241,8 @@ func (c *table) checkEnd() error {
 	case exported && short:
 		return fmt.Errorf("the file is truncated: its last row has %d of %d cells", len(c.ends), len(c.named))
 	case exported, short:
-		c.asked.warnf("line %d: the file may be truncated: it ends in column %d of %d, without a line break",
-			c.line, len(c.ends), c.columns)
+		sign := fmt.Sprintf("the file may be truncated: it ends in column %d of %d, without a line break", len(c.ends), c.columns)
+		return c.asked.incomplete(c.line, sign, "add the line break")
 	}
 	return nil
 }

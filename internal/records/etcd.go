@@ -30,12 +30,18 @@ func (r *jsonReader) endEtcdPage(o *object) error {
 		}
 		page.count, _ = strconv.Atoi(string(count.text)) // 0 means unknown
 	}
+	const remedy = "import the output of jq 'del(.more, .count)' FILE"
 	// A page may begin with the last key of the previous one.
 	if left := r.page.count - r.page.pairs; r.page.more && page.count != left && page.count != left+1 {
-		r.asked.warnf("line %d: %v, and the next response does not seem to continue it", r.page.line, r.page)
+		sign := r.page.String() + ", and the next response does not seem to continue it"
+		if err := r.asked.incomplete(r.page.line, sign, remedy); err != nil {
+			return r.t.errorAt(r.page.line, "%w", err)
+		}
 	}
 	if !page.more && page.pairs < page.count { // the user may have filtered it on purpose
-		r.asked.warnf("line %d: %v", page.line, page)
+		if err := r.asked.incomplete(page.line, page.String(), remedy); err != nil {
+			return r.t.errorAt(page.line, "%w", err)
+		}
 	}
 	r.page = page
 	return nil

@@ -88,7 +88,10 @@ func (r *reader) propertyLine() (line []byte, number int, err error) {
 		at := r.t.line
 		next, ok, err := r.t.nextLine()
 		if err == nil && !ok && line != nil {
-			r.asked.warnf("line %d: the file may be truncated: a backslash continues its last line", number)
+			const sign = "the file may be truncated: a backslash continues its last line"
+			if err := r.asked.incomplete(number, sign, "remove the backslash"); err != nil {
+				return nil, number, r.t.errorAt(number, "%w", err)
+			}
 		}
 		if err != nil || !ok {
 			return line, number, err

@@ -95,6 +95,8 @@ type Options struct {
 	IgnoreExpiry bool
 	// NoFlags keeps flags of commands out of the errors about JSON lines.
 	NoFlags bool
+	// Complete turns the warnings that pairs may be missing or truncated into errors.
+	Complete bool
 	// Warn is told what is left out of the input, or looks like a mistake, once for each cause. It may be nil.
 	Warn func(text string)
 
@@ -107,6 +109,16 @@ func (o *Options) warnf(format string, args ...any) {
 	if o.Warn != nil {
 		o.Warn(fmt.Sprintf(format, args...))
 	}
+}
+
+// incomplete reports a sign of missing input in a line. With Complete, it returns an error, which lacks the line and says
+// how to accept such an input. Otherwise it warns.
+func (o *Options) incomplete(line int, sign, remedy string) error {
+	if o.Complete {
+		return fmt.Errorf("%s; if nothing is missing, %s", sign, remedy)
+	}
+	o.warnf("line %d: %s", line, sign)
+	return nil
 }
 
 // Pairs yields the pairs of an input in order. It stops at the first error.

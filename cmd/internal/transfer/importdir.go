@@ -43,8 +43,21 @@ func (c Config) ImportDir(ctx context.Context, dir string, to setter, state Stat
 		return nil, mark.stopped(ctx, err)
 	}
 	sum := t.figures()
-	sum.Earlier = earlier
+	sum.Earlier, sum.complete = earlier, c.Input.Complete
+	if sum.complete && t.after != nil { // the state file does not record what earlier runs have left out
+		if sum.LeftOut, err = t.allLeftOut(ctx); err != nil {
+			return nil, mark.stopped(ctx, err)
+		}
+	}
 	return sum, mark.finished()
+}
+
+// allLeftOut returns the links and devices that an import of the whole tree omits.
+func (t *tree) allLeftOut(ctx context.Context) (Remarks, error) {
+	whole := t.again()
+	whole.after = nil
+	err := forEach(whole.walk(ctx), func(file) error { return nil })
+	return whole.leftOut, err
 }
 
 // findFile skips to the point at which an earlier import stopped, if there was one.

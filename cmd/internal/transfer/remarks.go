@@ -89,10 +89,13 @@ func (f *FileFigures) Remarks() string {
 	return text
 }
 
-// Failure reports whether files were skipped, or everything was omitted.
+// Failure reports whether files were skipped, or everything was omitted, or anything from a source that must be complete.
 func (f *FileFigures) Failure() error {
 	if f.Skipped.Count == 0 && f.Files+f.Earlier == 0 && f.LeftOut.Count > 0 {
 		return OnlyLinks{fmt.Errorf("only %s", count(f.LeftOut.Count, "link or device", "links and devices"))}
+	}
+	if f.Skipped.Count == 0 && f.complete {
+		return f.LeftOut.failure("link or device was left out", "links and devices were left out")
 	}
 	return f.Skipped.failure("file was skipped", "files were skipped")
 }

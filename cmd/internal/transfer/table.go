@@ -39,7 +39,7 @@ func (f *PairsFile) openTable(follow bool) (err error) {
 	if err != nil {
 		return err
 	}
-	parts, warnings, err := f.parts.listParts()
+	parts, warnings, err := f.parts.listParts(f.input.Complete)
 	if err != nil {
 		return err
 	}
@@ -62,8 +62,9 @@ func (f *PairsFile) openTable(follow bool) (err error) {
 	return nil
 }
 
-// listParts returns the parts of a table by their paths. It fails rather than omit what may be a part.
-func (t *tree) listParts() (parts map[string]file, warnings []string, err error) {
+// listParts returns the parts of a table by their paths. It fails rather than omit what may be a part. If the table
+// must be complete, it also fails rather than warn.
+func (t *tree) listParts(complete bool) (parts map[string]file, warnings []string, err error) {
 	parts = make(map[string]file)
 	var empty, running, other string // the first path of each kind
 	for f, err := range t.walk(context.Background()) {
@@ -96,6 +97,10 @@ func (t *tree) listParts() (parts map[string]file, warnings []string, err error)
 		return nil, nil, ErrNoTable
 	case other != "":
 		return nil, nil, fmt.Errorf("%s is not a readable Parquet file: move it away, or begin its name with '_'", other)
+	case complete && running != "":
+		return nil, nil, fmt.Errorf("%s shows that a job is still writing the table, or has failed; if no rows are missing, remove it", running)
+	case complete && empty != "":
+		return nil, nil, fmt.Errorf("%s is empty, so rows may be missing; if it is not a part, move it away, or begin its name with '_'", empty)
 	}
 	if empty != "" {
 		warnings = append(warnings, "ignoring empty files, such as "+empty)
