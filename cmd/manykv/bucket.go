@@ -57,6 +57,10 @@ little slower. 'manykv bucket set' changes this option later.` + exitsHelp,
 	return t.connects(cmd)
 }
 
+func errNoHashTags(name string) error {
+	return fmt.Errorf("bucket %q exists without hash tags, which can only be set when a bucket is created", name)
+}
+
 // checkOptions returns an error if the existing bucket lacks a requested option.
 func checkOptions(ctx context.Context, c *client.Client, name string, o kv.BucketOptions) error {
 	if o == (kv.BucketOptions{}) {
@@ -66,7 +70,7 @@ func checkOptions(ctx context.Context, c *client.Client, name string, o kv.Bucke
 	case err != nil:
 		return err
 	case o.HashTags && !has.HashTags:
-		return fmt.Errorf("bucket %q exists without hash tags, which can only be set when a bucket is created", name)
+		return errNoHashTags(name)
 	case o.Ordered && !has.Ordered:
 		return exitcode.Hint(fmt.Errorf("bucket %q exists, but is not ordered", name), orderHint(name))
 	}

@@ -27,6 +27,7 @@ contents that an earlier replacement of NAME has kept, which are then deleted.
 
 The command needs the role admin for all of these names, and every shard must be available.
 It refuses new contents that are empty, exceed the quota, or lack an option of the old ones.
+With --min-pairs, it also refuses those that have fewer pairs than that.
 A failure changes nothing, unless the error says that the outcome is unknown: a switch that
 has begun finishes by itself.
 
@@ -67,9 +68,14 @@ func addReplaceOptions(cmd *cobra.Command, o *kv.ReplaceOptions) {
 	cmd.Flags().BoolVar(&o.AllowEmpty, "allow-empty", false, "replace the bucket even if the new contents have no pairs")
 }
 
+func addMinPairs(cmd *cobra.Command, to *staging.MinPairs) {
+	cmd.Flags().Var(&parsed{kind: "number|percent", set: parseTo(to, staging.ParseMinPairs)}, "min-pairs",
+		"refuse new contents with fewer pairs than a number, such as 5000, or a share of the old pairs, such as 90%")
+}
+
 func bucketReplaceCommand(t *cli) *cobra.Command {
 	var with string
-	var o kv.ReplaceOptions
+	var o staging.Options
 	cmd := &cobra.Command{
 		Use:   "replace NAME",
 		Short: "Replace a whole bucket with another one while programs read it",
@@ -78,6 +84,7 @@ func bucketReplaceCommand(t *cli) *cobra.Command {
 			if with == "" {
 				return exitcode.Usagef("--with is missing, want the bucket that has the new contents")
 			}
+			t.printsCommands()
 			return t.connect(cmd.Context(), func(c *client.Client) error {
 				sum, err := staging.Replace(cmd.Context(), c, args[0], with, o)
 				if err != nil {
@@ -86,14 +93,14 @@ func bucketReplaceCommand(t *cli) *cobra.Command {
 				if t.AsJSON {
 					return t.Out.JSON(sum)
 				}
-				t.Out.Typed = t.Err.Typed // the summary has a command
 				sum.Print(t.Out)
 				return nil
 			})
 		},
 	}
 	cmd.Flags().StringVar(&with, "with", "", "the `bucket` that has the new contents (required)")
-	addReplaceOptions(cmd, &o)
+	addReplaceOptions(cmd, &o.ReplaceOptions)
+	addMinPairs(cmd, &o.MinPairs)
 	cmd.Flags().BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")
 	return t.connects(cmd)
 }
@@ -104,6 +111,7 @@ func bucketRenameCommand(t *cli) *cobra.Command {
 		Short: "Give a bucket another name",
 		Long:  bucketRenameHelp,
 		RunE: t.connected(func(ctx context.Context, c *client.Client, args []string) error {
+			t.printsCommands()
 			return staging.Rename(ctx, c, args[0], args[1])
 		}),
 	})

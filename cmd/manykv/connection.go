@@ -19,6 +19,7 @@ import (
 	"github.com/manykv/manykv/cmd/internal/server"
 	"github.com/manykv/manykv/internal/config"
 	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -109,6 +110,24 @@ func (t *cli) connectionFlags(of *pflag.FlagSet) {
 		flag.Annotations = map[string][]string{isGlobal: nil}
 		of.AddFlag(flag)
 	})
+}
+
+// printsCommands prepares the outputs for commands that users paste, which must reach the same program and cluster.
+func (t *cli) printsCommands() {
+	c, flags := &t.conn, ""
+	for _, f := range [][2]string{
+		{"config", c.config}, {"context", c.context}, {"addr", strings.Join(c.addrs, ",")},
+		{"ca-file", c.ca}, {"cert-file", c.cert}, {"key-file", c.key},
+	} {
+		if f[1] != "" {
+			flags += " --" + f[0] + " " + terminal.ShellWord(f[1])
+		}
+	}
+	if c.through {
+		flags += " --through"
+	}
+	t.Out.Typed = t.Err.Typed // the output of other commands may be data
+	t.Out.ClusterFlags, t.Err.ClusterFlags = flags, flags
 }
 
 // configuration is a client's configuration and its source.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -15,6 +16,9 @@ import (
 	"github.com/manykv/manykv/internal/status"
 	"github.com/manykv/manykv/kv"
 )
+
+// commandLine matches a command that has a line of a hint to itself.
+var commandLine = regexp.MustCompile(`\n  manykv .*`)
 
 // makeRoom returns the way out of kv.ErrNoSpace. Full disks and quotas share that class.
 func makeRoom(err error) string {
@@ -30,7 +34,9 @@ func (t *cli) hint(cmd *cobra.Command, err error) string {
 		return "the work so far belongs to the old contents: discard any output, cursor or state file, and start over"
 	}
 	if h, ok := errors.AsType[exitcode.Hinted](err); ok {
-		h.Hint = strings.ReplaceAll(h.Hint, "\n  manykv ", "\n  "+t.Err.Command()+" ")
+		h.Hint = commandLine.ReplaceAllStringFunc(h.Hint, func(line string) string {
+			return "\n  " + t.Err.Pasteable(strings.TrimPrefix(line, "\n  "))
+		})
 		if errors.Is(err, kv.ErrNoSpace) { // repeating the command cannot help before that
 			return makeRoom(err) + ". Then: " + h.Hint
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/records"
+	"github.com/manykv/manykv/internal/staging"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -92,9 +93,13 @@ fails if there is nothing to compare.
 --replace imports into a new bucket with BUCKET's options, called BUCKET.load-TIME-RANDOM,
 which takes BUCKET's name once it is complete and, with --verify, compared. Readers see the
 old contents or the new. The disks need room for both. If the import fails, skips anything,
-or finds no pairs without --allow-empty, BUCKET stays unchanged. --resume continues such a
-load, but the pairs already sent, or a directory of plain files, must not have changed.
+sees a sign of missing input, finds no pairs without --allow-empty, or finds fewer than
+--min-pairs, BUCKET stays unchanged. --resume continues an interrupted load, but the pairs
+already sent, or a directory of plain files, must not have changed.
+
 The old contents are deleted unless you use --keep-as; see 'manykv bucket replace --help'.
+Without --keep-as and --min-pairs, an import with less than half of the old pairs warns, and
+keeps them as BUCKET.load-safety-copy. A nightly job should use --min-pairs.
 
 ` + replacedWritesHelp + exitsHelp
 
@@ -105,6 +110,8 @@ type importOptions struct {
 	input                      pairsFlags
 	parallel                   int
 	lasts                      ttl
+	hashTags                   bool
+	minPairs                   staging.MinPairs
 	replaceFlags
 }
 
@@ -116,9 +123,10 @@ func importCommand(t *cli) *cobra.Command {
 		Short: "Import the files in a directory, the pairs in a file, or a Redis database",
 		Long:  fmt.Sprintf(importHelp, limits.ValueBytes, limits.KeyBytes, records.MaxRecord>>20, strings.Join(formatNames(), ", ")),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := o.replaceFlags.check(); err != nil {
+			if err := o.checkTarget(t.create); err != nil {
 				return err
 			}
+			t.created.HashTags = o.hashTags
 			switch given := len(args) > 1; {
 			case given && o.from != "":
 				return exitcode.Usagef("want either SOURCE or --from")
@@ -151,7 +159,9 @@ func importCommand(t *cli) *cobra.Command {
 	f := cmd.Flags()
 	t.creates(cmd)
 	t.waitsForSpace(cmd)
+	f.BoolVar(&o.hashTags, "hash-tags", false, "with --create or --replace, give the new bucket hash tags; see 'manykv bucket create --help'")
 	o.add(cmd)
+	addMinPairs(cmd, &o.minPairs)
 	f.StringVar(&o.from, "from", "", "`URL` of a Redis server, such as redis://host:6379/0, instead of SOURCE")
 	f.BoolVar(&o.verify, "verify", false, "read everything back after the import and compare it")
 	f.BoolVar(&o.verifyOnly, "verify-only", false, "do not import; only read everything back and compare")
@@ -163,6 +173,17 @@ func importCommand(t *cli) *cobra.Command {
 	f.StringVar(&o.resume, "resume", "", "`STATE-FILE` that records the progress, to resume from after a failure")
 	f.BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")
 	return t.connects(cmd)
+}
+
+// checkTarget checks the flags that say what becomes of the bucket.
+func (o *importOptions) checkTarget(create bool) error {
+	switch {
+	case o.minPairs.IsSet() && !o.replace:
+		return exitcode.Usagef("--min-pairs needs --replace")
+	case o.hashTags && !create && !o.replace:
+		return exitcode.Usagef("--hash-tags needs --create or --replace, because only a new bucket can get hash tags")
+	}
+	return o.replaceFlags.check()
 }
 
 func (o *importOptions) check(source string) error {

@@ -33,11 +33,14 @@ func (r *importRun) replace(ctx context.Context, c *client.Client) error {
 	case err != nil:
 		return err
 	case transfer.BucketID(target) == state.BucketID:
-		return r.confirmPublished(ctx, target.Pinned(), state)
+		return r.confirmPublished(ctx, c, target.Pinned(), state)
 	}
 	load, err := r.openLoad(ctx, c, state, target == nil)
 	if err != nil {
 		return err
+	}
+	if err := r.options.checkHashTags(load.Bucket); err != nil { // it was begun without the flag
+		return load.Suspend(err, state.Name)
 	}
 	warnUntagged(r.cli, r.bucket, load.Bucket)
 	state.Bucket, state.BucketID = load.Bucket.Name(), transfer.BucketID(load.Bucket)
@@ -55,7 +58,8 @@ func (r *importRun) replace(ctx context.Context, c *client.Client) error {
 
 // openLoad returns the load in a state file, or begins one. isNew means that the bucket to replace does not exist.
 func (r *importRun) openLoad(ctx context.Context, c *client.Client, state transfer.StateFile, isNew bool) (*staging.Load, error) {
-	plan := staging.Plan{Target: r.bucket, Replace: true, ReplaceOptions: r.options.ReplaceOptions}
+	plan := staging.Plan{Target: r.bucket, Replace: true, ReplaceOptions: r.options.ReplaceOptions, MinPairs: r.options.minPairs, Note: r.cli.note}
+	plan.Options.HashTags = r.options.hashTags
 	if state.Bucket != "" {
 		b, err := c.Bucket(ctx, state.Bucket)
 		if errors.Is(err, kv.ErrNoSuchStore) {
@@ -80,7 +84,7 @@ func (r *importRun) openLoad(ctx context.Context, c *client.Client, state transf
 func (r *importRun) publish(ctx context.Context, load *staging.Load, state transfer.StateFile) error {
 	sum, err := load.Publish(ctx)
 	switch {
-	case errors.Is(err, staging.ErrEmpty):
+	case errors.Is(err, staging.ErrEmpty), errors.Is(err, staging.ErrTooFew):
 		return errors.Join(err, state.Remove())
 	case errors.Is(err, kv.ErrUnknown) && state.Exists():
 		return exitcode.Hint(err, "run the same command again: it replaces the bucket unless that has happened already")
@@ -91,19 +95,20 @@ func (r *importRun) publish(ctx context.Context, load *staging.Load, state trans
 	}
 	r.summary["replace"] = sum
 	if !r.cli.AsJSON {
-		r.cli.Out.Typed = r.cli.Err.Typed // the summary has a command
 		sum.Print(r.cli.Out)
 	}
+	sum.PrintWarning(r.cli.Err)
 	return errors.Join(r.printJSON(), state.Remove())
 }
 
 // confirmPublished ends an import that was interrupted after its switch had begun. Loading again would overwrite the
 // contents that --keep-as has kept. It still reads the source, because success would be wrong for a newer one.
-func (r *importRun) confirmPublished(ctx context.Context, target *client.Bucket, state transfer.StateFile) error {
+func (r *importRun) confirmPublished(ctx context.Context, c *client.Client, target *client.Bucket, state transfer.StateFile) error {
 	state.Published = true
 	if _, err := r.load(r.options.config(r.cli, r.cli.client.Load()), target, state); err != nil {
 		return fmt.Errorf("an earlier run has already replaced bucket %q: %w", r.bucket, err)
 	}
+	staging.WarnOfCopy(ctx, c, r.bucket, r.cli.Err) // the earlier run may have ended before its warning
 	err := r.cli.Result(map[string]bool{"already_replaced": true}, "an earlier run has already replaced bucket %q with this source\n", r.bucket)
 	return errors.Join(err, state.Remove())
 }

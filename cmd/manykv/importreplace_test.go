@@ -33,11 +33,17 @@ func TestReplacingBuckets(t *testing.T) {
 		{"resuming around the switch", testResumeAroundTheSwitch},
 		{"concurrent imports", testConcurrentImports},
 		{"replaced during a read", testReplacedDuringARead},
+		{"missing input", testMissingInput},
+		{"a minimum of pairs", testMinPairs},
+		{"the safety copy", testSafetyCopy},
+		{"leftovers", testLeftovers},
+		{"hash tags", testImportWithHashTags},
 		{"rights", testRightsOfLoads},
 	} {
 		t.Run(step.name, func(t *testing.T) {
 			s := &site{t: t, dir: s.dir}
-			s.must(rowsOf("old", 3), "import", "prices", "-", "--replace", "--create")
+			s.must(rowsOf("old", 3), "import", "prices", "-", "--replace", "--create", "--min-pairs", "0")
+			s.run("", "bucket", "delete", safetyCopy, "--yes") // an earlier step may have left one
 			step.run(t, s)
 			states, _ := filepath.Glob(filepath.Join(s.dir, "state*"))
 			if loads := s.unfinishedLoads(); len(loads)+len(states) > 0 {
@@ -256,5 +262,9 @@ func testRightsOfLoads(t *testing.T, s *site) {
 	}
 	s.must("", strings.Fields("user set loader "+strings.ReplaceAll(needed, "'", ""))...)
 	s.must(rowsOf("new", 2), load...)
+	s.expectRows("prices", rowsOf("new", 2))
+
+	empty := s.run("", "import", "prices", "-", "--replace", "--allow-empty", "--config", filepath.Join("loader", clientFile))
+	s.paste(empty.stderr, "bucket replace") // the same grants cover the safety copy
 	s.expectRows("prices", rowsOf("new", 2))
 }

@@ -48,7 +48,7 @@ func importFile(ctx context.Context, t *cli, bucket, name string, o *importOptio
 	r := importRun{cli: t, options: o, bucket: bucket, field: "lines"}
 	r.checkInput = func() error {
 		err := in.CheckFirst(t.limits)
-		t.created.HashTags = in.IsRedisDump() // as with --from
+		t.created.HashTags = o.hashTags || in.IsRedisDump() // as with --from
 		return err
 	}
 	r.load = func(cfg transfer.Config, to *client.Bucket, state transfer.StateFile) (transfer.Figures, error) {
@@ -79,10 +79,14 @@ func (r *importRun) run(ctx context.Context) error {
 	t, o := r.cli, r.options
 	r.summary = make(map[string]any)
 	if o.replace {
+		t.printsCommands()
 		return t.connect(ctx, func(c *client.Client) error { return r.replace(ctx, c) })
 	}
 	t.create = t.create && !o.verifyOnly
 	return t.target(ctx, r.bucket, r.checkInput, func(b *client.Bucket) error {
+		if err := o.checkHashTags(b); err != nil {
+			return err
+		}
 		if !o.verifyOnly {
 			warnUntagged(t, r.bucket, b)
 		}
@@ -139,8 +143,17 @@ func (o *importOptions) config(t *cli, c *client.Client) transfer.Config {
 	cfg.Parallel = o.parallel
 	cfg.Follow = o.follow
 	cfg.Input = o.input.Options
+	cfg.Input.Complete = o.replace // what is missing from the input would be deleted from the bucket
 	cfg.Stdin = t.In
 	return cfg
+}
+
+// checkHashTags returns an error if --hash-tags asks for what an existing bucket lacks.
+func (o *importOptions) checkHashTags(b *client.Bucket) error {
+	if _, id := b.ID(); o.hashTags && id&sharding.HashTags == 0 {
+		return errNoHashTags(b.Name())
+	}
+	return nil
 }
 
 func (o *importOptions) state(b *client.Bucket) transfer.StateFile {

@@ -78,6 +78,7 @@ func restoreCommand(t *cli) *cobra.Command {
 				return exitcode.Usagef("--latest-per-shard cannot be used with a time in --at")
 			}
 			moment.warn(t)
+			t.printsCommands()
 			continuous := cmd.Flags().Changed("at") || o.LatestPerShard
 			at, err := t.openPlace(ctx, args[0], continuous, keyFiles)
 			if err != nil {

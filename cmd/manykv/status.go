@@ -31,7 +31,8 @@ it holds and leads, and the size of its log, data and memory. Each shard has a r
 its slots, leader, term, the leader's commit index and last snapshot index, and how many
 entries each replica is behind the leader. +n4=7 marks a replica that does not vote: it
 is still catching up, or has moved to another node and is about to be removed. Below the
-tables are replicas being moved, unfinished loads, and other work. -o json shows more.
+tables are replicas being moved, unfinished loads, safety copies of imports, and other
+work. -o json shows more.
 
 With more than 16 nodes or 48 shards, that table is replaced by a summary and up to 12 rows
 that need attention, the most urgent first. --all and -o json show every row.
@@ -77,7 +78,7 @@ func statusCommand(t *cli) *cobra.Command {
 				return err
 			}
 			defer func() { err = errors.Join(err, c.Close()) }()
-			t.Out.Typed = t.Err.Typed // this output has hints; that of other commands may be data
+			t.printsCommands()
 			if watch > 0 {
 				return status.Watch(ctx, c, c.BucketSizes, c.ListBuckets, watch, all, t.Terminal)
 			}

@@ -4,8 +4,10 @@
 // "prices.load-20270102T030405Z-9f3c01ab". Each load has its own, so two loads never mix, and the target
 // changes only when one is published.
 //
-// The cluster knows nothing of this convention. So nobody can tell a running load from an abandoned one, and
-// only its own command ever removes a load. The exception is a restore, which removes those of earlier restores.
+// The cluster knows nothing of this convention. So nobody can be sure whether a load is running or abandoned. A restore
+// removes the loads of earlier restores, and an import those of earlier imports that it has reason to (leftovers.go).
+//
+// MinPairs refuses contents that are too small. Without it, an import keeps a safety copy (safetycopy.go).
 //
 // The client belongs to the caller. Errors have hints for the command line (package exitcode).
 package staging

@@ -25,6 +25,8 @@ type Plan struct {
 	Replace bool             // the load may displace a bucket; otherwise the name must be free
 	Restore bool             // the load cannot be resumed, so the next restore of the target removes it
 	kv.ReplaceOptions
+	MinPairs MinPairs          // only with Replace
+	Note     func(text string) // is told of the earlier loads that an import deletes; may be nil
 }
 
 // Load is a bucket that is being filled. It ends with Publish, Suspend or Discard.
@@ -36,7 +38,7 @@ type Load struct {
 }
 
 // Begin creates the bucket for a load. It first checks that the user could publish it, so that a missing right does not
-// waste hours. After ErrOldCluster and kv.ErrAccessDenied, it has created nothing.
+// waste hours. After ErrOldCluster and kv.ErrAccessDenied, it has created nothing. An import also deletes abandoned loads.
 func Begin(ctx context.Context, c *client.Client, p Plan) (*Load, error) {
 	name := newName(p.Target, time.Now())
 	if p.Restore {
@@ -60,7 +62,11 @@ func Begin(ctx context.Context, c *client.Client, p Plan) (*Load, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create bucket %q: %w", name, err)
 	}
-	return &Load{Bucket: b, client: c, plan: p}, nil
+	load := &Load{Bucket: b, client: c, plan: p}
+	if !p.Restore {
+		load.removeAbandoned(ctx)
+	}
+	return load, nil
 }
 
 // Resume continues the load in a bucket that Begin has created.
@@ -99,26 +105,36 @@ func (p Plan) check(ctx context.Context, c *client.Client, load string) error {
 }
 
 // Publish gives the load its target's name. If that fails, the load stays, and the hint says how to publish or remove it.
-// Only a load that is refused with ErrEmpty is discarded.
+// Only a load that is refused with ErrEmpty or ErrTooFew is discarded.
 func (l *Load) Publish(ctx context.Context) (sum *Summary, err error) {
-	name := l.Bucket.Name()
+	name, o := l.Bucket.Name(), Options{l.plan.ReplaceOptions, l.plan.MinPairs}
 	if l.plan.Replace {
-		sum, err = Replace(ctx, l.client, l.plan.Target, name, l.plan.ReplaceOptions)
+		sum, err = replace(ctx, l.client, l.plan.Target, name, o, !l.plan.Restore && o.KeepAs == "")
 	} else {
 		sum, err = l.takeFreeName(ctx)
 	}
 	if err == nil {
 		return sum, nil
 	}
-	if errors.Is(err, ErrEmpty) {
+	if errors.Is(err, ErrEmpty) || errors.Is(err, ErrTooFew) {
 		return nil, l.Discard(ctx, err)
+	}
+	if errors.Is(err, kv.ErrTooLarge) && !l.plan.Restore {
+		l.removeOverQuota(ctx)
+	}
+	switch { // the command in the hint must protect the old contents as the import would have
+	case l.plan.Restore || o.KeepAs != "" || o.MinPairs.IsSet():
+	case sum == nil: // the counts are unknown
+		o.MinPairs, _ = ParseMinPairs("50%") // it is valid
+	case sum.action == makeCopy:
+		o.KeepAs = sum.KeptAs
 	}
 	state := fmt.Sprintf("bucket %q is unchanged, and the load is complete. Publish", l.plan.Target)
 	if errors.Is(err, kv.ErrUnknown) {
 		state = unknownHint + "If 'manykv bucket list' still shows the load once all shards are available, publish"
 	}
 	return nil, exitcode.Hint(err, fmt.Sprintf("%s or remove it:\n  %s\n  %s",
-		state, replaceCommand(l.plan.Target, name, l.plan.ReplaceOptions), deleteCommand(name)))
+		state, replaceCommand(l.plan.Target, name, o), deleteCommand(name)))
 }
 
 func (l *Load) takeFreeName(ctx context.Context) (*Summary, error) {

@@ -9,7 +9,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/manykv/manykv/internal/terminal"
-	"github.com/manykv/manykv/kv"
 )
 
 const (
@@ -20,8 +19,9 @@ const (
 )
 
 var (
-	loadName  = regexp.MustCompile(`.\.load-(\d{8}T\d{6}Z)-[0-9a-fr][0-9a-f]{7}$`)
-	plainWord = regexp.MustCompile(`^[\w./-]+$`)
+	loadName          = regexp.MustCompile(`.\.load-(\d{8}T\d{6}Z)-[0-9a-fr][0-9a-f]{7}$`)
+	shortenedCopyName = regexp.MustCompile(`.\.load-[0-9a-f]{8}-` + copySuffix + `$`)
+	plainWord         = regexp.MustCompile(`^[\w./-]+$`)
 )
 
 // namePrefix returns what the names of all loads for a target begin with.
@@ -62,10 +62,14 @@ func (u *Unfinished) Target() string {
 	return target
 }
 
+// Prefix returns what the names of all loads for the same target begin with.
+func (u *Unfinished) Prefix() string {
+	return u.Bucket[:strings.LastIndex(u.Bucket, marker)+len(marker)]
+}
+
 // Restores reports whether a restore has begun the load for a target.
 func (u *Unfinished) Restores(target string) bool {
-	prefix := u.Bucket[:strings.LastIndex(u.Bucket, marker)+len(marker)]
-	return prefix == namePrefix(target) && markRestore(u.Bucket) == u.Bucket
+	return u.Prefix() == namePrefix(target) && markRestore(u.Bucket) == u.Bucket
 }
 
 // markRestore returns a load's name with an "r" as the first character of its random part.
@@ -93,20 +97,23 @@ func PrintUnfinished(w *terminal.Output, loads []Unfinished) {
 	}
 }
 
-// printCommand prints a command on a line of its own, with the program's name as the user types it.
+// printCommand prints a command on a line of its own, with the program's name and the cluster as the user has given them.
 func printCommand(w *terminal.Output, command string) {
-	w.Printf("  %s%s\n", w.Command(), strings.TrimPrefix(command, "manykv"))
+	w.Printf("  %s\n", w.Pasteable(command))
 }
 
 func deleteCommand(name string) string { return bucketCommand("delete", name, "--yes") }
 
-func replaceCommand(name, with string, o kv.ReplaceOptions) string {
+func replaceCommand(name, with string, o Options) string {
 	flags := "--with " + quote(with)
 	if o.KeepAs != "" {
 		flags += " --keep-as " + quote(o.KeepAs)
 	}
 	if o.AllowEmpty {
 		flags += " --allow-empty"
+	}
+	if o.MinPairs.IsSet() {
+		flags += " --min-pairs " + o.MinPairs.text
 	}
 	return bucketCommand("replace", name, flags)
 }

@@ -23,6 +23,12 @@ const unknownHint = "the switch either has not begun, or finishes by itself. "
 // ErrEmpty means that the cluster has refused a replacement without pairs.
 var ErrEmpty = errors.New("the new contents are empty")
 
+// Options are the options of a replacement, including those that the command checks itself.
+type Options struct {
+	kv.ReplaceOptions
+	MinPairs MinPairs
+}
+
 // Count is the number of pairs in a bucket.
 type Count struct {
 	Pairs     int64 `json:"pairs"`
@@ -43,6 +49,11 @@ type Summary struct {
 	After  *Count `json:"after"`
 	KeptAs string `json:"kept_as,omitempty"`
 	Undo   string `json:"undo,omitempty"` // the command that brings the old contents back
+	// SafetyCopy is set if the bucket has one after an import, whether this import or an earlier one has made it.
+	SafetyCopy *SafetyCopy `json:"safety_copy,omitempty"`
+
+	action  copyAction
+	earlier *Count // the safety copy before the replacement; nil if there was none
 }
 
 // Print prints the summary as text.
@@ -52,18 +63,36 @@ func (s *Summary) Print(w *terminal.Output) {
 		return
 	}
 	w.Printf("replaced bucket %q: %s before, %s after\n", s.Bucket, s.Before, s.After)
-	if s.KeptAs != "" {
+	if s.KeptAs != "" && s.action != makeCopy { // see PrintWarning
 		w.Printf("the replaced contents are in bucket %q. To bring them back, and delete the new ones:\n", s.KeptAs)
 		printCommand(w, s.Undo)
 	}
 }
 
-// Replace is client.Client.ReplaceBucket with a summary.
-func Replace(ctx context.Context, c *client.Client, name, with string, o kv.ReplaceOptions) (*Summary, error) {
+// Replace is client.Client.ReplaceBucket with a summary and a minimum size.
+func Replace(ctx context.Context, c *client.Client, name, with string, o Options) (*Summary, error) {
+	return replace(ctx, c, name, with, o, false)
+}
+
+// replace is Replace with a safety copy, if protect is set. If the switch fails, it still returns what was planned.
+func replace(ctx context.Context, c *client.Client, name, with string, o Options, protect bool) (*Summary, error) {
 	sum, err := summarize(ctx, c, name, with, o.KeepAs)
-	if err == nil {
-		err = c.ReplaceBucket(ctx, name, with, o)
+	switch {
+	case err != nil:
+	case o.MinPairs.IsSet():
+		if err = sum.refine(ctx, c, with); err == nil {
+			err = o.MinPairs.check(sum)
+		}
+	case protect && sum.Before != nil:
+		err = planCopy(ctx, c, sum, with)
 	}
+	if errors.Is(err, ErrTooFew) {
+		return nil, err
+	}
+	if err != nil {
+		return nil, fmt.Errorf("replace bucket %q: %w", name, err)
+	}
+	err = replaceWithCopy(ctx, c, sum, with, o.ReplaceOptions)
 	if err == nil {
 		return sum, nil
 	}
@@ -71,7 +100,7 @@ func Replace(ctx context.Context, c *client.Client, name, with string, o kv.Repl
 	if errors.Is(err, kv.ErrInvalid) && strings.Contains(err.Error(), fmt.Sprintf("bucket %q is empty", with)) {
 		return nil, exitcode.Hint(ErrEmpty, "use --allow-empty to replace the bucket anyway")
 	}
-	return nil, hintSwitch(fmt.Errorf("replace bucket %q: %w", name, err), with, o.KeepAs == with)
+	return sum, hintSwitch(fmt.Errorf("replace bucket %q: %w", name, err), with, o.KeepAs == with)
 }
 
 // Rename is client.Client.RenameBucket with hints.
@@ -82,7 +111,7 @@ func Rename(ctx context.Context, c *client.Client, from, to string) error {
 	}
 	err = fmt.Errorf("rename bucket %q: %w", from, err)
 	if errors.Is(err, kv.ErrExists) && !errors.Is(err, kv.ErrUnknown) && from != to {
-		return exitcode.Hint(err, "to replace that bucket and delete its pairs, run:\n  "+replaceCommand(to, from, kv.ReplaceOptions{}))
+		return exitcode.Hint(err, "to replace that bucket and delete its pairs, run:\n  "+replaceCommand(to, from, Options{}))
 	}
 	return hintSwitch(err, from, false)
 }
@@ -114,9 +143,33 @@ func summarize(ctx context.Context, c *client.Client, name, with, keepAs string)
 		return nil, beforeErr
 	case keepAs != "":
 		sum.KeptAs = keepAs
-		sum.Undo = replaceCommand(name, keepAs, kv.ReplaceOptions{AllowEmpty: sum.Before.Pairs == 0})
+		sum.Undo = replaceCommand(name, keepAs, Options{ReplaceOptions: kv.ReplaceOptions{AllowEmpty: sum.Before.Pairs == 0}})
 	}
 	return sum, nil
+}
+
+// refine replaces estimates by exact counts, because a decision depends on them. with has the new contents.
+func (s *Summary) refine(ctx context.Context, c *client.Client, with string) (err error) {
+	if s.Before != nil && s.Before.Estimated {
+		s.Before, err = countExactly(ctx, c, s.Bucket)
+	}
+	if err == nil && s.After.Estimated {
+		s.After, err = countExactly(ctx, c, with)
+	}
+	return err
+}
+
+// countExactly counts a bucket's pairs, however long that takes.
+func countExactly(ctx context.Context, c *client.Client, name string) (*Count, error) {
+	b, err := c.Bucket(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	pairs, err := b.Reading(kv.Linearizable).Count(ctx, "")
+	if err != nil {
+		return nil, fmt.Errorf("count the pairs of %q: %w", name, err)
+	}
+	return &Count{Pairs: int64(pairs)}, nil
 }
 
 // countPairs counts a bucket's pairs or, if that fails or takes too long, returns the cluster's estimate.

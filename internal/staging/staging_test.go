@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -41,6 +42,16 @@ func TestCommandsQuoteNames(t *testing.T) {
 		if got := deleteCommand(name); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
+	}
+}
+
+func TestPrintedCommandsSelectTheCluster(t *testing.T) {
+	var got strings.Builder
+	w := &terminal.Output{Writer: &got, Typed: "./kv", ClusterFlags: " --context prod"}
+	printCommand(w, deleteCommand("a"))
+	printCommand(w, deleteCommand("-a"))
+	if want := "  ./kv bucket delete a --yes --context prod\n  ./kv --context prod bucket delete --yes -- -a\n"; got.String() != want {
+		t.Errorf("got %q, want %q", &got, want)
 	}
 }
 

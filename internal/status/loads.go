@@ -2,15 +2,18 @@ package status
 
 import (
 	"context"
+	"fmt"
+	"maps"
+	"slices"
 
+	"github.com/manykv/manykv/gateway/console"
 	"github.com/manykv/manykv/internal/staging"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
-// FindLoads adds the unfinished loads among the buckets that the user may read. They never change the verdict,
-// because a load that is still running looks the same as an abandoned one.
+// FindLoads adds the unfinished loads and the safety copies among the buckets that the user may read.
 func (v *View) FindLoads(ctx context.Context, list func(context.Context) ([]string, error)) {
 	if meta := v.shard(sharding.Meta); meta == nil || meta.Leader == "" || v.ClusterVersion < kv.SwitchVersion {
 		return
@@ -18,8 +21,27 @@ func (v *View) FindLoads(ctx context.Context, list func(context.Context) ([]stri
 	ctx, cancel := context.WithTimeout(ctx, sizesTime)
 	defer cancel()
 	if buckets, err := list(ctx); err == nil { // the status is useful without them
-		v.Loads = staging.Find(buckets)
+		v.Loads, v.SafetyCopies = staging.Find(buckets), staging.FindCopies(buckets)
+		v.addVerdict()
 	}
+}
+
+// loadWarnings reports the buckets that have several unfinished loads. A single one may simply be running.
+func (v *View) loadWarnings() []console.Alert {
+	counts := make(map[string]int)
+	for _, load := range v.Loads {
+		counts[load.Prefix()]++
+	}
+	maps.DeleteFunc(counts, func(_ string, loads int) bool { return loads == 1 })
+	if len(counts) == 0 {
+		return nil
+	}
+	first := slices.Min(slices.Collect(maps.Keys(counts)))
+	text := fmt.Sprintf("%d unfinished loads named %q take up disk space", counts[first], first+"*")
+	if len(counts) > 1 {
+		text += ", and so do those of " + terminal.Count(len(counts)-1, "other bucket", "other buckets")
+	}
+	return plain(text + ". Check whether imports keep failing; 'manykv bucket list' shows the commands that remove the loads")
 }
 
 func (v *View) printLoads(w *terminal.Output) {
@@ -29,5 +51,12 @@ func (v *View) printLoads(w *terminal.Output) {
 	case len(v.Loads) > 0:
 		w.Printf("\n")
 		staging.PrintUnfinished(w, v.Loads)
+	}
+	for _, kept := range v.SafetyCopies[:min(len(v.SafetyCopies), maxNames)] {
+		w.Printf("\n")
+		kept.Print(w)
+	}
+	if more := len(v.SafetyCopies) - maxNames; more > 0 {
+		w.Printf("\n-o json shows %s\n", terminal.Count(more, "more safety copy", "more safety copies"))
 	}
 }

@@ -30,7 +30,8 @@ type View struct {
 
 	Verdict Verdict `json:"verdict"`
 
-	Loads []staging.Unfinished `json:"unfinished_loads,omitempty"` // set by FindLoads
+	Loads        []staging.Unfinished `json:"unfinished_loads,omitempty"` // set by FindLoads
+	SafetyCopies []staging.SafetyCopy `json:"safety_copies,omitempty"`    // set by FindLoads
 
 	health health.View    // the newest view that a node has reported
 	m      *sharding.Map  // nil: unknown

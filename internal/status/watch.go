@@ -53,7 +53,7 @@ func Watch(
 // draw shows a view, or the error, in one write, so that the screen does not flicker.
 func draw(to *terminal.Output, v *View, failed error, all, first bool) error {
 	var text strings.Builder
-	out := &terminal.Output{Writer: &text, Width: to.Width, Typed: to.Typed}
+	out := &terminal.Output{Writer: &text, Width: to.Width, Typed: to.Typed, ClusterFlags: to.ClusterFlags}
 	out.Printf("%s\n\n", time.Now().Format(time.TimeOnly))
 	if failed != nil {
 		out.Printf("%v\n", failed)

@@ -16,6 +16,8 @@ type Output struct {
 	Writer io.Writer
 	Width  int    // the terminal's width; 0: not a terminal
 	Typed  string // how users start this program; "": manykv
+	// ClusterFlags are the flags that have selected the cluster, each after a space, for commands that users paste.
+	ClusterFlags string
 
 	mu  sync.Mutex // one line at a time: progress is printed concurrently
 	err error      // guarded by mu
@@ -50,6 +52,15 @@ func (o *Output) Printf(format string, args ...any) {
 
 // Command returns how users start this program.
 func (o *Output) Command() string { return cmp.Or(o.Typed, "manykv") }
+
+// Pasteable returns a command that begins with "manykv" as the user must type it to reach the same cluster.
+func (o *Output) Pasteable(command string) string {
+	args := strings.TrimPrefix(command, "manykv")
+	if strings.Contains(args, " -- ") { // no flag may follow
+		return o.Command() + o.ClusterFlags + args
+	}
+	return o.Command() + args + o.ClusterFlags
+}
 
 // Buffered returns an output whose text is printed by flush.
 func (o *Output) Buffered() (out *Output, flush func() error) {

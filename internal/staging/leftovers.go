@@ -1,0 +1,88 @@
+package staging
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/kv"
+)
+
+// Nobody can know that a load is abandoned. So an import deletes another's load only if it is idle, a newer one
+// remains, and there is a further reason: its age, or that the quota would refuse it.
+
+const (
+	// abandonedAge spares imports that merely overlap, however many there are.
+	abandonedAge = time.Hour
+	// idleTime is how long a load must keep its number of pairs to count as idle.
+	idleTime = 3 * time.Second
+)
+
+// removeAbandoned deletes the old loads of the target, except the newest of the others, which may still be resumed.
+func (l *Load) removeAbandoned(ctx context.Context) {
+	earlier := l.earlierLoads(ctx)
+	old := slices.DeleteFunc(earlier[:max(0, len(earlier)-1)], func(u Unfinished) bool { return time.Since(u.Began) < abandonedAge })
+	l.removeIdle(ctx, old, "it is idle, and two newer imports have begun")
+}
+
+// removeOverQuota deletes the earlier loads that exceed the target's quota, after that has refused this one.
+func (l *Load) removeOverQuota(ctx context.Context) {
+	target, err := l.client.BucketSize(ctx, l.plan.Target)
+	if err != nil || target.Quota == 0 {
+		return
+	}
+	earlier := l.earlierLoads(ctx)
+	if len(earlier) == 0 || !wait.For(ctx, countTimeout) { // the sizes then include the end of the previous load
+		return
+	}
+	tooLarge := slices.DeleteFunc(earlier, func(u Unfinished) bool {
+		size, err := l.client.BucketSize(ctx, u.Bucket)
+		return err != nil || size.Bytes <= target.Quota
+	})
+	l.removeIdle(ctx, tooLarge, "it exceeds the quota too")
+}
+
+// earlierLoads returns the loads that earlier imports have begun for the target, oldest first. It finds none
+// if the target's name was shortened, because they could belong to another bucket.
+func (l *Load) earlierLoads(ctx context.Context) []Unfinished {
+	names, err := l.client.ListBuckets(ctx)
+	if err != nil { // the next import tries again
+		return nil
+	}
+	own := Parse(l.Bucket.Name())
+	return slices.DeleteFunc(Find(slices.Sorted(slices.Values(names))), func(u Unfinished) bool {
+		return u.Target() != l.plan.Target || u.Restores(l.plan.Target) || u.Bucket == own.Bucket || u.Began.After(own.Began)
+	})
+}
+
+// removeIdle deletes those of the loads that nobody is filling. It never fails the import.
+func (l *Load) removeIdle(ctx context.Context, loads []Unfinished, why string) {
+	first := make(map[string]*Count)
+	for _, u := range loads {
+		first[u.Bucket], _ = countExactly(ctx, l.client, u.Bucket) // a load without a count stays
+	}
+	if len(loads) == 0 || !wait.For(ctx, idleTime) {
+		return
+	}
+	for _, u := range loads {
+		second, err := countExactly(ctx, l.client, u.Bucket)
+		if err != nil || first[u.Bucket] == nil || *second != *first[u.Bucket] {
+			continue
+		}
+		switch err := l.client.DeleteBucket(ctx, u.Bucket); {
+		case err == nil:
+			l.note(fmt.Sprintf("deleted the unfinished load %q: %s", u.Bucket, why))
+		case !errors.Is(err, kv.ErrNoSuchStore):
+			l.note(fmt.Sprintf("warning: cannot delete the unfinished load %q: %v", u.Bucket, err))
+		}
+	}
+}
+
+func (l *Load) note(text string) {
+	if l.plan.Note != nil {
+		l.plan.Note(text)
+	}
+}
