@@ -1,5 +1,5 @@
 // Package records reads pairs and lists of keys from files, and writes pairs as
-// JSON and CSV. Package parquet, below it, does both for Parquet.
+// JSON and CSV. Package parquet, below it, does both for Parquet. Elements reads the batches of the HTTP API.
 //
 // It returns every pair exactly as it is in the file, or an error that names the line: it never
 // silently guesses, replaces or drops anything. The longest record bounds the memory, not the file.

@@ -22,8 +22,7 @@ const maxWindow = 128 << 20
 // open returns an input as UTF-8 text. It detects compression and encoding from the first bytes, not the
 // file's name.
 func open(r io.Reader) (*text, error) {
-	t := &text{source: &source{r: r}, line: 1, afterCR: -1, plain: true, close: func() {}}
-	b := bufio.NewReader(t.source)
+	t, b := newText(r)
 	switch head := peek(b); {
 	case bytes.HasPrefix(head, []byte("\x1f\x8b")):
 		z, err := gzip.NewReader(b)
@@ -40,6 +39,20 @@ func open(r io.Reader) (*text, error) {
 		t.plain = false
 		t.close = z.Close
 	}
+	return decode(t, b)
+}
+
+// openUncompressed is open for input that must not expand.
+func openUncompressed(r io.Reader) (*text, error) { return decode(newText(r)) }
+
+// newText returns a text that cannot be read yet, and its bytes.
+func newText(r io.Reader) (*text, *bufio.Reader) {
+	t := &text{source: &source{r: r}, line: 1, afterCR: -1, plain: true, close: func() {}}
+	return t, bufio.NewReader(t.source)
+}
+
+// decode detects the encoding of b, and makes t read it as UTF-8.
+func decode(t *text, b *bufio.Reader) (*text, error) {
 	head := peek(b)
 	if len(head) < peekBytes && isFailure(t.source.err) { // too little to detect the encoding
 		t.close()

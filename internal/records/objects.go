@@ -2,7 +2,6 @@ package records
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -96,22 +95,30 @@ type jsonReader struct {
 
 // read reads a sequence of objects or of arrays of objects.
 func (r *jsonReader) read() error {
+	if err := r.t.sequence(r.entry); err != nil {
+		return err
+	}
+	return r.checkLastEtcdPage()
+}
+
+// sequence reads values and arrays of values up to the end of the input. each must read one value; top is false within an array.
+func (t *text) sequence(each func(top bool) error) error {
 	for {
-		r.t.begin()
-		c := r.t.space()
-		switch seen := r.t.ahead(len(byteOrderMark)); {
+		t.begin()
+		c := t.space()
+		switch seen := t.ahead(len(byteOrderMark)); {
 		case bytes.HasPrefix(seen, []byte(byteOrderMark)): // another file begins here
-			r.t.use(len(byteOrderMark))
+			t.use(len(byteOrderMark))
 			continue
-		case len(seen) == 0, len(seen) < len(byteOrderMark) && r.t.broken():
-			r.t.use(len(seen))
-			return cmp.Or(r.t.failure(), r.checkLastEtcdPage())
+		case len(seen) == 0, len(seen) < len(byteOrderMark) && t.broken():
+			t.use(len(seen))
+			return t.failure()
 		}
 		var err error
 		if c == '[' {
-			err = r.t.elements(func(int) error { return r.entry(false) })
+			err = t.elements(func(int) error { return each(false) })
 		} else {
-			err = r.entry(true)
+			err = each(true)
 		}
 		if err != nil {
 			return err
@@ -165,19 +172,28 @@ func (r *jsonReader) object(top bool) error {
 	if o.twice != nil {
 		return r.t.errorAt(o.twice.line, "duplicate field %q in an object", o.twice.name)
 	}
-	key, value, err := r.pair(&o)
+	record, err := r.record(&o)
 	if err != nil {
 		return r.t.errorAt(o.line, "%w", err)
 	}
-	expiry, err := r.expiry(&o)
+	return r.give(record, top && format == NDJSON)
+}
+
+// record converts an object to a pair with its type and expiry.
+func (r *jsonReader) record(o *object) (Record, error) {
+	key, value, err := r.pair(o)
 	if err != nil {
-		return r.t.errorAt(o.line, "key %q: %w", key, err)
+		return Record{}, err
 	}
-	record := Record{Pair: kv.Pair{Key: key, Value: value}, Type: r.typeOf(&o), Expiry: expiry, Line: o.line, Metadata: r.hasMetadata(&o)}
+	expiry, err := r.expiry(o)
+	if err != nil {
+		return Record{}, fmt.Errorf("key %q: %w", key, err)
+	}
+	record := Record{Pair: kv.Pair{Key: key, Value: value}, Type: r.typeOf(o), Expiry: expiry, Line: o.line, Metadata: r.hasMetadata(o)}
 	record.Relative = !expiry.IsZero() && slices.ContainsFunc(o.fields, func(f field) bool {
 		return f.kind != 'n' && (f.name == ttlField || f.name == expirationTTLField)
 	})
-	return r.give(record, top && format == NDJSON)
+	return record, nil
 }
 
 // member reads a name and its value.

@@ -18,6 +18,8 @@ const (
 	MaxText = kv.MaxValueBytes/3*4 + 4 + len(`""`)
 	// readSize is the size of a read.
 	readSize = 64 << 10
+	// shortReadSize is the size of the first read of an input that is probably short.
+	shortReadSize = 2 << 10
 )
 
 // text is a forward reader that tracks the current line.
@@ -33,6 +35,7 @@ type text struct {
 	afterCR int64 // the offset after the last carriage return
 	lineEnd byte  // LF or CR, as on the first line; 0 while unknown
 	plain   bool  // offsets are those of the original input
+	short   bool  // the input is probably short, so a full buffer would cost more than parsing it
 	close   func()
 }
 
@@ -55,8 +58,12 @@ func (t *text) fill() bool {
 		t.end = fmt.Errorf("%w: a record of more than %d MiB", kv.ErrTooLarge, MaxRecord>>20)
 		return false
 	}
-	if cap(t.buf)-len(t.buf) < readSize/2 {
-		t.buf = append(make([]byte, 0, 2*len(t.buf)+readSize), t.buf...)
+	size := readSize
+	if t.short && t.base+int64(len(t.buf)) < shortReadSize/2 {
+		size = shortReadSize
+	}
+	if cap(t.buf)-len(t.buf) < size/2 {
+		t.buf = append(make([]byte, 0, 2*len(t.buf)+size), t.buf...)
 	}
 	for range 100 {
 		n, err := t.r.Read(t.buf[len(t.buf):cap(t.buf)])
