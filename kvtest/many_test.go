@@ -142,7 +142,7 @@ func TestHTTPBatchesApplyOnce(t *testing.T) {
 	post("increment-many", "4", times(10_001, `{"key":"n"}`), 413, "at most 10000")
 	post("compare-and-swap-many", "5", `[{"key":"n","value":"x"}]`, 400, "if_version")
 	for i, body := range []string{
-		`null`, `{"key":"n"}`, `[null]`, `[{"key":"n"}`, `[{"key":"n"}][]`, `[{"key":"n","ttl":1}]`,
+		`null`, `"n"`, `[null]`, `[{"key":"n"}`, `[{"key":"n"}]]`, `[{"key":"n","ttl":1}]`,
 		`[{"key":"n","delta":1.5}]`, `[{"key":"n","delta":9223372036854775808}]`,
 	} {
 		post("increment-many", fmt.Sprint("bad", i), body, 400, "invalid")

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/manykv/manykv/coordinator"
@@ -44,30 +45,49 @@ func getMany(c *request) error {
 func readMany[T any](c *request, detail coordinator.Detail, atOnce int, element func(key string, item *kv.Item) *T) error {
 	b := c.body(int64(c.h.cfg.Limits.BatchBytes))
 	defer b.done()
-	keys, err := b.keys()
+	keys, err := b.keys(true)
 	if err != nil {
 		return err
 	}
 	return c.readWhole(func() error {
-		out := &list{c: c, lines: strings.Contains(c.r.Header.Get("Accept"), lines), left: len(keys)}
+		out := &list{c: c, lines: strings.Contains(c.r.Header.Get("Accept"), lines), left: keys.count}
 		defer out.release()
-		send := func(keys []string, states []coordinator.KeyState) error {
-			return out.add(len(keys), func(i int) any {
-				if states[i].Version == 0 {
-					return nil
-				}
-				return element(keys[i], &states[i].Item)
-			})
+		chunks := keys.chunks(min(atOnce, c.h.cfg.Limits.BatchKeys))
+		if keys.count == 0 { // the bucket must still exist
+			chunks = slices.Values([][]string{nil})
 		}
-		for rest := keys; len(rest) > 0 || !c.begun; {
-			some := rest[:min(len(rest), atOnce, c.h.cfg.Limits.BatchKeys)]
-			if err := c.getSome(some, detail, out, send); err != nil {
+		for some := range chunks {
+			unsent := some
+			send := func(_ []string, states []coordinator.KeyState) error {
+				sent := unsent[:len(states)]
+				unsent = unsent[len(states):]
+				return out.add(len(sent), func(i int) any {
+					if states[i].Version == 0 || sent[i] == nullKey {
+						return nil
+					}
+					return element(sent[i], &states[i].Item)
+				})
+			}
+			if err := c.getSome(withoutNulls(some), detail, out, send); err != nil {
 				return err
 			}
-			rest = rest[len(some):]
 		}
 		return out.end()
 	})
+}
+
+// withoutNulls returns keys with the empty key in place of each nullKey, which the store would refuse.
+func withoutNulls(keys []string) []string {
+	if !slices.Contains(keys, nullKey) {
+		return keys
+	}
+	keys = slices.Clone(keys)
+	for i := range keys {
+		if keys[i] == nullKey {
+			keys[i] = ""
+		}
+	}
+	return keys
 }
 
 // getSome reads keys, and keeps memory reserved for their values until use returns. It waits while there is too little.

@@ -51,12 +51,12 @@ func TestWrongBatches(t *testing.T) {
 		says       string
 	}{
 		{"get-many", ``, 400, "the body is empty"},
-		{"get-many", `["a",1]`, 400, "number"},
-		{"get-many", `["a"`, 400, "unexpected EOF"},
-		{"get-many", `["a"] "b"`, 400, "more after the JSON value"},
-		{"get-many", "[\"a\xff\"]", 400, "not valid UTF-8"},
-		{"get-many", `["\ud800"]`, 400, "not valid UTF-8"},
-		{"get-many", `["\ud83dx"]`, 400, "not valid UTF-8"},
+		{"get-many", `["a",1]`, 400, "element 2, line 1: got 1, want an object, or a key"},
+		{"get-many", `["a"`, 400, "unexpected end of input"},
+		{"get-many", `["a"] "b"`, 400, "element 2, line 1: got b"},
+		{"get-many", "[\"a\xff\"]", 400, "not UTF-8"},
+		{"get-many", `["\ud800"]`, 400, "digits of a character"},
+		{"get-many", `["\ud83dx"]`, 400, "digits of a character"},
 		{"get-many", "\x1f\x8b123", 415, "compressed"},
 		{"set-many", `{"key":"a"}`, 400, "line 1"},
 		{"set-many", `{"key":"a","value":"1","vlaue":"2"}`, 400, `unknown field \"vlaue\", want \"key\" and \"value\" or \"value_base64\""`}, // no word of flags
@@ -64,7 +64,7 @@ func TestWrongBatches(t *testing.T) {
 		{"get-many", `{"key":"a","value":"1"}` + "\n" + `{"name":"a"}`, 400, `or \"value_base64\""`},
 		{"set-many", `["a"]`, 400, "want a pair"},
 		{"set-many", "a,b\n1,2", 400, ""},
-		{"get-many", `["a","` + strings.Repeat("k", 4097) + `"]`, 413, "key 2 of 2"},
+		{"get-many", `["a","` + strings.Repeat("k", 4097) + `"]`, 413, "element 2, line 1: too large"},
 		{"delete-many", "[\"" + strings.Repeat("k", 4097) + "\"]", 413, "at most 4096 are allowed"},
 	} {
 		s.expect("POST", b+":"+c.verb, c.body, c.status, c.says)

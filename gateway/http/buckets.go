@@ -104,7 +104,8 @@ func showBucket(c *request) error {
 	return c.ok(b)
 }
 
-// createBucket creates a bucket. It succeeds if the bucket exists with the requested options.
+// createBucket creates a bucket. It succeeds if the bucket exists with the requested options, unless the
+// request has If-None-Match.
 func createBucket(c *request) error {
 	tags, ordered := c.flag("hash_tags"), c.flag("ordered")
 	ctx, cancel := c.context()
@@ -116,6 +117,9 @@ func createBucket(c *request) error {
 	err = store.CreateBucketWith(ctx, c.bucket, kv.BucketOptions{HashTags: tags, Ordered: ordered})
 	if !errors.Is(err, kv.ErrExists) {
 		return c.empty(http.StatusCreated, err)
+	}
+	if c.onlyIfAbsent() {
+		return newProblem(http.StatusPreconditionFailed, "exists", "bucket %q already exists", c.bucket)
 	}
 	has, err := c.h.cfg.Store.Buckets.BucketInfo(ctx, c.bucket)
 	switch {
@@ -135,7 +139,7 @@ func createBucket(c *request) error {
 func changeBucket(c *request) error {
 	quota, ordered := c.query.Get("quota"), c.query.Get("ordered")
 	if quota == "" && ordered == "" {
-		return fmt.Errorf("%w: nothing to change, want ?ordered=true, ?ordered=false or ?quota=SIZE in the URL", kv.ErrInvalid)
+		return fmt.Errorf("%w: nothing to change, want ?ordered=true, ?ordered=false or ?quota=SIZE", kv.ErrInvalid)
 	}
 	ctx, cancel := c.context()
 	defer cancel()

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/manykv/manykv/internal/ordinal"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -24,17 +23,23 @@ type Sum struct {
 }
 
 func increment(c *request) error {
-	var q Increment
-	if err := c.decode(&q); err != nil {
-		return err
-	}
-	key, n, err := q.parse()
+	b := c.body(int64(c.h.cfg.Limits.BatchBytes))
+	defer b.done()
+	_, increments, err := readObjects(b, c.h.cfg.Limits.BatchKeys, (*Increment).parse)
 	if err != nil {
 		return err
 	}
+	if len(increments) != 1 {
+		return fmt.Errorf("%w: the body has %d increments, want one; :increment-many takes any number", kv.ErrInvalid, len(increments))
+	}
+	key, delta := increments[0].Key, increments[0].Delta
 	var sum int64
 	err = c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
-		sum, err = c.writes().Increment(ctx, bucket, key, n.Delta)
+		if c.ttl == 0 { // such increments can share a call
+			sum, err = c.writes().Increment(ctx, bucket, key, delta)
+		} else {
+			sum, err = c.updates().IncrementFor(ctx, bucket, key, delta, c.ttl)
+		}
 		return err
 	})
 	if err != nil {
@@ -45,23 +50,12 @@ func increment(c *request) error {
 }
 
 // errNoKey: a JSON object lacks the field "key".
-var errNoKey = fmt.Errorf(`%w: an object without "key"`, kv.ErrInvalid)
-
-// decode reads a body that is a single JSON value.
-func (c *request) decode(into any) error {
-	b := c.body(int64(c.h.cfg.Limits.BatchBytes))
-	defer b.done()
-	in, err := b.open()
-	if err != nil {
-		return err
-	}
-	return in.decode(into)
-}
+var errNoKey = errors.New(`an object without "key"`)
 
 // Change is one element of :change. It checks, sets or deletes a key, or sets its expiry.
 type Change struct {
 	Key     *string  `json:"key"`
-	Version *uint64  `json:"if_version,omitempty" doc:"Make all changes only if the key has this version; 0: only if the key does not exist."`
+	Version *uint64  `json:"if_version,omitempty" doc:"Make all changes only if the key has this version; 0: only if the key does not exist. It may also be a string of digits."`
 	Value   *string  `json:"value,omitempty" doc:"Set this value."`
 	Base64  *string  `json:"value_base64,omitempty" doc:"Set this value, given in base64."`
 	Delete  bool     `json:"delete,omitempty" doc:"Delete the key, if it exists."`
@@ -77,17 +71,20 @@ type Changed struct {
 
 // change applies several changes atomically.
 func change(c *request) error {
-	var asked []Change
-	if err := c.decode(&asked); err != nil {
+	b := c.body(int64(c.h.cfg.Limits.BatchBytes))
+	defer b.done()
+	_, changes, err := readObjects(b, c.h.cfg.Limits.BatchKeys, func(q *Change) (string, kv.Change, error) {
+		key, change, err := q.parse()
+		if change.Do == kv.ChangeSet && q.TTL == nil && !q.KeepTTL {
+			change.TTL = c.ttl
+		}
+		return key, change, err
+	})
+	if err != nil {
 		return err
 	}
-	changes := make([]kv.Change, len(asked))
 	deletes, sets := true, false
-	for i := range asked {
-		var err error
-		if changes[i], err = asked[i].parse(); err != nil {
-			return ordinal.Wrap(err, "change", i, len(asked))
-		}
+	for i := range changes {
 		deletes = deletes && changes[i].Do == kv.ChangeDelete
 		sets = sets || changes[i].Do == kv.ChangeSet || changes[i].Do == kv.ChangeTTL
 	}
@@ -95,7 +92,7 @@ func change(c *request) error {
 		return c.ok(Changed{})
 	}
 	var result uint64
-	err := c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
+	err = c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
 		result, err = c.changes().Change(ctx, bucket, changes)
 		return err
 	})
@@ -114,9 +111,9 @@ func change(c *request) error {
 	}
 }
 
-func (q *Change) parse() (out kv.Change, err error) {
+func (q *Change) parse() (key string, out kv.Change, err error) {
 	if q.Key == nil {
-		return out, errNoKey
+		return "", out, errNoKey
 	}
 	out = kv.Change{Key: *q.Key}
 	if q.Version != nil {
@@ -131,7 +128,7 @@ func (q *Change) parse() (out kv.Change, err error) {
 		does++
 		out.Do = kv.ChangeSet
 		if out.Value, err = base64.StdEncoding.DecodeString(*q.Base64); err != nil {
-			return out, fmt.Errorf("%w: value_base64: %w", kv.ErrInvalid, err)
+			return "", out, fmt.Errorf("value_base64: %w", err)
 		}
 	}
 	if q.Delete {
@@ -140,7 +137,7 @@ func (q *Change) parse() (out kv.Change, err error) {
 	}
 	if q.TTL != nil {
 		if !(*q.TTL >= 0 && *q.TTL <= kv.MaxTTL.Seconds()) {
-			return out, fmt.Errorf("%w: ttl %g, want seconds: 0 for no expiry, at most %.0f (100 years)", kv.ErrInvalid, *q.TTL, kv.MaxTTL.Seconds())
+			return "", out, fmt.Errorf("ttl %g, want seconds: 0 for no expiry, at most %.0f (100 years)", *q.TTL, kv.MaxTTL.Seconds())
 		}
 		out.TTL = time.Duration(*q.TTL * float64(time.Second))
 		if out.Do == kv.ChangeNothing {
@@ -152,11 +149,11 @@ func (q *Change) parse() (out kv.Change, err error) {
 	}
 	switch {
 	case does > 1:
-		return out, fmt.Errorf("%w: want only one of value, value_base64 and delete", kv.ErrInvalid)
+		return "", out, errors.New("want only one of value, value_base64 and delete")
 	case out.Do == kv.ChangeNothing && !out.Check:
-		return out, fmt.Errorf("%w: want a value, delete, ttl or if_version", kv.ErrInvalid)
+		return "", out, errors.New("want a value, delete, ttl or if_version")
 	case q.Delete && q.TTL != nil, q.KeepTTL && (out.Do != kv.ChangeSet || q.TTL != nil):
-		return out, fmt.Errorf("%w: ttl needs a value or no other change, keep_ttl needs a value", kv.ErrInvalid)
+		return "", out, errors.New("ttl needs a value or no other change, keep_ttl needs a value")
 	}
-	return out, nil
+	return out.Key, out, nil
 }

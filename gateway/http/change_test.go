@@ -39,7 +39,7 @@ func TestChange(t *testing.T) {
 	s.expect("POST", b+":change", `[]`, 200, "{}\n")
 	for body, says := range map[string]string{
 		`[{"key":"a","value":"1"},{"key":"b","value":"1"}]`: "need a common hash tag",
-		`[{"value":"1"},{"key":"a","value":"1"}]`:           "change 1 of 2",
+		`[{"value":"1"},{"key":"a","value":"1"}]`:           "element 1, line 1",
 		`[{"key":"a"}]`: "want a value, delete, ttl or if_version",
 		`[{"key":"a","value":"1","delete":true}]`: "want only one",
 		`[{"key":"a","value_base64":"?"}]`:        "value_base64",
@@ -47,7 +47,7 @@ func TestChange(t *testing.T) {
 		`[{"key":"a","delete":true,"ttl":1}]`:     "ttl needs a value or no other change",
 		`[{"key":"a","keep_ttl":true}]`:           "want a value",
 		`[{"key":"a","ttl":1,"keep_ttl":true}]`:   "keep_ttl needs a value",
-		`{"key":"a"}`:                             "cannot unmarshal object",
+		`{"key":"a"}`:                             "want a value",
 	} {
 		s.expect("POST", b+":change", body, 400, says)
 	}

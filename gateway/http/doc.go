@@ -7,6 +7,7 @@
 //     any shards.
 //   - A 2xx response to a write means that a majority has all of it on disk. Any other response says for each key
 //     whether it was applied, was not applied, or may have been.
+//   - A request fails if it has an option that it would otherwise ignore (options.go).
 //   - If a bucket is replaced, each request uses either the old contents or the new.
 //   - Browsers never execute stored values, and pages of other sites can neither read nor write.
 //   - The OpenAPI document is generated from the table that dispatches requests (table.go).

@@ -22,3 +22,15 @@ func Operations() (all []string) {
 	}
 	return all
 }
+
+// Headers returns the names of the headers in the table of an operation, given as by Operations.
+func Headers(operation string) (names []string) {
+	method, path, _ := strings.Cut(operation, " ")
+	at, _ := locate(path)
+	for _, p := range table[at.path][method].params {
+		if p.header {
+			names = append(names, p.name)
+		}
+	}
+	return names
+}

@@ -85,9 +85,11 @@ type request struct {
 	limits *http.ResponseController // sets deadlines
 	access Access
 
+	operation *operation
 	target
 	query url.Values
-	level kv.Level // the consistency level of reads
+	level kv.Level      // the consistency level of reads
+	ttl   time.Duration // from the header Manykv-TTL; 0: none
 	age   age
 	long  bool // without a time limit
 	begun bool // the response has begun, so an error can no longer be sent
@@ -157,7 +159,7 @@ func (c *request) serve() error {
 	if err != nil {
 		return err
 	}
-	c.long = operation.long
+	c.operation, c.long = operation, operation.long
 	if c.long {
 		_ = c.limits.SetWriteDeadline(time.Time{})
 	}

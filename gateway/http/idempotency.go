@@ -140,7 +140,7 @@ func (c *request) beginAttempt(operation *operation, key string, body []byte) (e
 		return c.h.cfg.Store.Buckets.OpenBucket(ctx, c.bucket) // not the cached ID: a call's number fits only one bucket
 	}
 	receipts, fingerprint := c.h.cfg.Store.Receipts, c.fingerprint(body)
-	if operation.perKey {
+	if operation.perKey || operation.role == kv.RoleWrite && c.onlyIfAbsent() {
 		receipts = receipts.WithResults(min(maxElements(body), c.h.cfg.Limits.BatchKeys))
 	}
 	for {

@@ -60,15 +60,8 @@ var (
 )
 
 // put sets a value if the request's conditions hold.
-func put(c *request) error {
-	change := kv.Change{Key: c.key, Do: kv.ChangeSet}
-	var err error
-	if change.TTL, err = parseTTL(c.r.Header.Get(ttlHeader)); err != nil {
-		return err
-	}
-	if c.r.Header.Get(typeHeader) != "" { // a client that sends back what it got must not lose the type
-		return fmt.Errorf("%w: PUT sets a string and takes no %s; set-many sets hashes", kv.ErrInvalid, typeHeader)
-	}
+func put(c *request) (err error) {
+	change := kv.Change{Key: c.key, Do: kv.ChangeSet, TTL: c.ttl}
 	if err := c.h.cfg.Limits.CheckKey(c.key); err != nil { // before receiving the value
 		return err
 	}

@@ -3,19 +3,15 @@ package httpapi
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"time"
 
-	"github.com/manykv/manykv/internal/ordinal"
 	"github.com/manykv/manykv/kv"
 )
 
 // Swap is one element of :compare-and-swap-many.
 type Swap struct {
 	Key     *string  `json:"key"`
-	Version *uint64  `json:"if_version" doc:"Set the value only if the key has this version; 0: only if the key does not exist."`
+	Version *uint64  `json:"if_version" doc:"Set the value only if the key has this version; 0: only if the key does not exist. It may also be a string of digits."`
 	Value   *string  `json:"value,omitempty" doc:"The new value."`
 	Base64  *string  `json:"value_base64,omitempty" doc:"The new value, given in base64."`
 	TTL     *float64 `json:"ttl,omitempty" doc:"The seconds until the pair expires. The header Manykv-TTL overrides it."`
@@ -36,14 +32,14 @@ type Result struct {
 // maxElements returns an upper bound for the elements of such a batch, without parsing it. The bound should be
 // close: a node gives up its oldest unfinished requests when their results fill its sessions.
 func maxElements(body []byte) int {
-	return min(bytes.Count(body, []byte("{")), len(body)/len(`{"key":""},`))
+	return min(bytes.Count(body, []byte("{")), len(body)/len(`{"key":""}`))
 }
 
 func compareAndSwapMany(c *request) error {
-	return writeEach(c, (*Swap).parse, func(ctx context.Context, bucket uint64, changes []kv.Change, ttl time.Duration, out []Result) error {
-		if ttl != 0 {
+	return writeEach(c, (*Swap).parse, func(ctx context.Context, bucket uint64, changes []kv.Change, out []Result) error {
+		if c.ttl != 0 {
 			for i := range changes {
-				changes[i].TTL = ttl
+				changes[i].TTL = c.ttl
 			}
 		}
 		results, err := c.updates().CompareAndSwapMany(ctx, bucket, changes)
@@ -57,15 +53,14 @@ func compareAndSwapMany(c *request) error {
 
 func (q *Swap) parse() (key string, change kv.Change, err error) {
 	if q.Version == nil || (q.Value == nil) == (q.Base64 == nil) {
-		return "", change, fmt.Errorf("%w: want if_version, and either value or value_base64", kv.ErrInvalid)
+		return "", change, errors.New("want if_version, and either value or value_base64")
 	}
-	change, err = (&Change{Key: q.Key, Version: q.Version, Value: q.Value, Base64: q.Base64, TTL: q.TTL}).parse()
-	return change.Key, change, err
+	return (&Change{Key: q.Key, Version: q.Version, Value: q.Value, Base64: q.Base64, TTL: q.TTL}).parse()
 }
 
 func incrementMany(c *request) error {
-	return writeEach(c, (*Increment).parse, func(ctx context.Context, bucket uint64, increments []kv.Increment, ttl time.Duration, out []Result) error {
-		results, err := c.updates().IncrementMany(ctx, bucket, increments, ttl)
+	return writeEach(c, (*Increment).parse, func(ctx context.Context, bucket uint64, increments []kv.Increment, out []Result) error {
+		results, err := c.updates().IncrementMany(ctx, bucket, increments, c.ttl)
 		for i, r := range results {
 			out[i] = Result{Code: kinds[kv.CodeOf(r.Err)].code}
 			if r.Err == nil {
@@ -92,28 +87,18 @@ func (q *Increment) parse() (key string, increment kv.Increment, err error) {
 func writeEach[Element, Item any](
 	c *request,
 	parse func(*Element) (key string, item Item, err error),
-	write func(ctx context.Context, bucket uint64, items []Item, ttl time.Duration, out []Result) error,
+	write func(ctx context.Context, bucket uint64, items []Item, out []Result) error,
 ) error {
-	ttl, err := parseTTL(c.r.Header.Get(ttlHeader))
-	if err != nil {
-		return err
-	}
 	b := c.body(int64(c.h.cfg.Limits.BatchBytes))
 	defer b.done()
-	elements, err := decodeElements[Element](b, c.h.cfg.Limits.BatchKeys)
+	keys, items, err := readObjects(b, c.h.cfg.Limits.BatchKeys, parse)
 	if err != nil {
 		return err
-	}
-	keys, items := make([]string, len(elements)), make([]Item, len(elements))
-	for i := range elements {
-		if keys[i], items[i], err = parse(&elements[i]); err != nil {
-			return ordinal.Wrap(err, "element", i, len(elements))
-		}
 	}
 	var results []Result // nil if the bucket cannot be opened
 	err = c.inBucket(func(ctx context.Context, bucket uint64) error {
 		results = make([]Result, len(items))
-		return write(ctx, bucket, items, ttl, results)
+		return write(ctx, bucket, items, results)
 	})
 	if err != nil {
 		p := batchProblem(err, 0, keys, len(keys), false)
@@ -123,39 +108,4 @@ func writeEach[Element, Item any](
 		return p
 	}
 	return c.ok(Results{results})
-}
-
-// decodeElements reads a body that is a JSON array of at most limit elements.
-func decodeElements[Element any](b *body, limit int) (elements []Element, err error) {
-	in, err := b.open()
-	if err != nil {
-		return nil, err
-	}
-	err = in.decode(&boundedArray[Element]{&elements, limit})
-	return elements, err
-}
-
-// boundedArray decodes a JSON array, and stops at its limit: elements take far more memory than their text.
-type boundedArray[Element any] struct {
-	elements *[]Element
-	limit    int
-}
-
-func (a *boundedArray[Element]) UnmarshalJSON(text []byte) error {
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.DisallowUnknownFields()
-	if first, err := d.Token(); err != nil || first != json.Delim('[') {
-		return errors.New("want a JSON array")
-	}
-	for d.More() {
-		if len(*a.elements) == a.limit {
-			return problemOf(fmt.Errorf("%w: a batch may have at most %d keys", kv.ErrTooLarge, a.limit))
-		}
-		var element Element
-		if err := d.Decode(&element); err != nil {
-			return err
-		}
-		*a.elements = append(*a.elements, element)
-	}
-	return nil
 }

@@ -89,6 +89,11 @@ func (on *conditions) hold(version uint64) bool {
 	return (!on.match.given || on.match.match(version)) && !on.none.match(version)
 }
 
+// onlyIfAbsent reports whether the request may only create its keys or its bucket.
+func (c *request) onlyIfAbsent() bool {
+	return c.r.Header[ifAbsent.name] != nil && slices.Contains(c.operation.params, ifAbsent)
+}
+
 // knows reports whether the client already has this version of the value. It returns an error if If-Match excludes it.
 func (c *request) knows(version uint64) (bool, error) {
 	match, err := parseTags(c.r.Header.Values("If-Match"))

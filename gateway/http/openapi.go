@@ -77,6 +77,9 @@ func (s schemas) operation(path string, o *operation) object {
 	}
 	if o.body != nil {
 		described["requestBody"] = object{"required": true, "content": s.content(o.body)}
+	} else if slices.ContainsFunc(o.params, func(p *parameter) bool { return !p.header && p != named }) {
+		// As a requestBody, this would add an argument to the methods of generated clients.
+		described["description"] = "The query parameters may also be fields of a JSON object in the body."
 	}
 	return described
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
+	"strings"
 
 	"github.com/manykv/manykv/kv"
 )
@@ -73,7 +75,28 @@ func problemOf(err error) *Problem {
 	}
 	code := kv.CodeOf(err)
 	kind := kinds[code]
-	return newProblem(kind.status, kind.code, "%s", kv.Detail(code.Err(""), err.Error()))
+	return newProblem(kind.status, kind.code, "%s", detailOf(code, err))
+}
+
+// detailOf returns the text of an error without its class. Errors about a bucket's name need the class to make sense, so
+// it turns them into sentences.
+func detailOf(code kv.Code, err error) string {
+	detail := kv.Detail(code.Err(""), err.Error())
+	if detail == err.Error() {
+		return detail
+	}
+	name, _ := strconv.QuotedPrefix(strings.TrimPrefix(detail, "bucket ")) // "" if there is none
+	switch {
+	case code == kv.CodeExists && name != "":
+		return "bucket " + name + " already exists"
+	case code != kv.CodeNoSuchStore:
+		return detail
+	case name == "":
+		return "the bucket does not exist: " + detail
+	case strings.HasPrefix(detail, name+" was "):
+		return "bucket " + detail
+	}
+	return "bucket " + name + " does not exist"
 }
 
 // fail responds with an error. If the response has already begun, it closes the connection, so that the client does

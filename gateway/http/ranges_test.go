@@ -22,7 +22,7 @@ func TestOrderedOption(t *testing.T) {
 	s.expect("PUT", b, "", 204, "")
 	s.expect("PUT", b+"?ordered=false", "", 409, "PATCH changes that")
 	s.expect("GET", b, "", 200, `{"name":"option","hash_tags":false,"ordered":true…`)
-	s.expect("PATCH", b, `{"ordered":false}`, 400, "nothing to change")
+	s.expect("PATCH", b, `{}`, 400, "nothing to change")
 	s.expect("PATCH", b+"?ordered=false", "", 204, "")
 	s.expect("GET", b, "", 200, `{"name":"option","hash_tags":false}`+"\n")
 	s.expect("DELETE", b, "", 204, "")

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -137,20 +136,6 @@ func (c *request) readQuery(o *operation) (err error) {
 		}
 	}
 	return nil
-}
-
-// readOptions checks the flags and required parameters that the operation has in the table, and reads the consistency level.
-func (c *request) readOptions(o *operation) (err error) {
-	for _, p := range o.params {
-		if p.required && c.query.Get(p.name) == "" {
-			return fmt.Errorf("%w: the URL lacks the parameter %q", kv.ErrInvalid, p.name)
-		}
-		if text := c.query.Get(p.name); p.kind == reflect.Bool && text != "" && text != "true" && text != "false" {
-			return fmt.Errorf("%w: %s=%.40q, want true or false", kv.ErrInvalid, p.name, text)
-		}
-	}
-	c.level, err = kv.ParseLevel(c.query.Get("read"))
-	return err
 }
 
 // flag returns the value of a boolean query parameter.

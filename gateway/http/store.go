@@ -51,6 +51,7 @@ type changes interface {
 }
 
 type updates interface {
+	IncrementFor(ctx context.Context, bucket uint64, key string, delta int64, ttl time.Duration) (int64, error)
 	CompareAndSwapMany(ctx context.Context, bucket uint64, changes []kv.Change) ([]kv.SwapResult, error)
 	IncrementMany(ctx context.Context, bucket uint64, increments []kv.Increment, ttl time.Duration) ([]kv.IncrementResult, error)
 }
@@ -119,7 +120,7 @@ func (c *request) changes() changes {
 	return c.h.cfg.Store.Change
 }
 
-// updates returns where the request's batch of swaps or increments goes.
+// updates returns where the request's swaps, batches of increments, and increments with a TTL go.
 func (c *request) updates() updates {
 	if c.attempt != nil {
 		return c.attempt

@@ -19,10 +19,11 @@ type operation struct {
 	role    kv.Role // the role that the client needs for the bucket; 0: run checks access itself
 	action  string  // its name in the audit trail; empty: it is not audited
 	public  bool
-	long    bool // has no overall time limit
-	perKey  bool // is a write with a result for each key
-	params  []*parameter
-	body    any // a value of the JSON body's type; []byte: raw bytes; nil: no body
+	long    bool         // has no overall time limit
+	perKey  bool         // is a write with a result for each key
+	deletes bool         // only deletes, so a TTL has nothing to apply to
+	params  []*parameter // the query parameters and headers that it obeys; options.go refuses others
+	body    any          // a value of the JSON body's type; []byte: raw bytes; nil: at most an object of the query parameters
 	answers []answer
 	run     func(c *request) error
 	// switches is set if the operation gives a bucket another name. It returns what the client asks for.
@@ -59,6 +60,10 @@ var (
 		says: "Change the key only if it has one of these versions; * stands for any. Otherwise the status is 412."}
 	ifNone = &parameter{name: "If-None-Match", header: true, kind: reflect.String,
 		says: "Change the key only if it has none of these versions; with *: only if it does not exist. Otherwise the status is 412."}
+	ifAbsent = &parameter{name: "If-None-Match", header: true, kind: reflect.String, enum: []any{"*"},
+		says: "Only create: leave existing keys, or an existing bucket, unchanged. If there are any, the status is 412."}
+	ifExists = &parameter{name: "If-Match", header: true, kind: reflect.String, enum: []any{"*"},
+		says: "The bucket must exist, as it must without this header. Otherwise the status is 404."}
 	idempotent = &parameter{name: idempotencyHeader, header: true, kind: reflect.String,
 		says: "A unique text, such as a UUID. For an hour, repetitions of the request are applied once and get the first response."}
 	named = &parameter{name: keyParameter, kind: reflect.String,
@@ -90,7 +95,7 @@ var table = map[string]map[string]*operation{
 			answers: []answer{{status: http.StatusNoContent, says: "The value is set.", headers: []*parameter{version}}},
 		},
 		http.MethodDelete: {
-			id: "delete", summary: "Deletes a key, if it exists.", role: kv.RoleWrite, run: remove, params: []*parameter{named, ifMatch, ifNone, idempotent},
+			id: "delete", summary: "Deletes a key, if it exists.", role: kv.RoleWrite, run: remove, deletes: true, params: []*parameter{named, ifMatch, ifNone, idempotent},
 			answers: []answer{{status: http.StatusNoContent, says: "The key no longer exists."}},
 		},
 	},
@@ -110,19 +115,21 @@ var table = map[string]map[string]*operation{
 	},
 	bucketPath + ":set-many": {
 		http.MethodPost: {
-			id: "setMany", summary: "Sets many keys, not atomically.", role: kv.RoleWrite, run: setMany, long: true, params: []*parameter{ttl, idempotent}, body: []Pair{},
+			id: "setMany", summary: "Sets many keys, not atomically.", role: kv.RoleWrite, run: setMany, long: true, params: []*parameter{ttl, ifAbsent, idempotent}, body: []Pair{},
 			answers: []answer{{status: http.StatusOK, says: "All are set.", body: Written{}}},
 		},
 	},
 	bucketPath + ":delete-many": {
 		http.MethodPost: {
-			id: "deleteMany", summary: "Deletes many keys, not atomically.", role: kv.RoleWrite, run: deleteMany, params: []*parameter{idempotent}, long: true, body: []string{},
+			id: "deleteMany", summary: "Deletes many keys, not atomically.", role: kv.RoleWrite, run: deleteMany, deletes: true,
+			params: []*parameter{idempotent}, long: true, body: []string{},
 			answers: []answer{{status: http.StatusOK, says: "None of the keys exists any longer.", body: Written{}}},
 		},
 	},
 	bucketPath + ":increment": {
 		http.MethodPost: {
-			id: "increment", summary: "Adds to the number stored in a key. A missing key counts as 0.", role: kv.RoleWrite, run: increment, params: []*parameter{idempotent}, body: Increment{},
+			id: "increment", summary: "Adds to the number stored in a key. A missing key counts as 0, and only such a key gets the TTL.",
+			role: kv.RoleWrite, run: increment, params: []*parameter{ttl, idempotent}, body: Increment{},
 			answers: []answer{{status: http.StatusOK, says: "The sum.", body: Sum{}}},
 		},
 	},
@@ -142,8 +149,9 @@ var table = map[string]map[string]*operation{
 	},
 	bucketPath + ":change": {
 		http.MethodPost: {
-			id: "change", summary: "Applies several changes atomically. If a key has another version, nothing changes and the status is 412. The keys must share a slot.",
-			role: kv.RoleWrite, run: change, params: []*parameter{idempotent}, body: []Change{},
+			id: "change", summary: "Applies several changes atomically. If a key has another version, nothing changes and the status is 412. The keys must share a slot. " +
+				"The header Manykv-TTL applies to values without ttl or keep_ttl.",
+			role: kv.RoleWrite, run: change, params: []*parameter{ttl, idempotent}, body: []Change{},
 			answers: []answer{{status: http.StatusOK, says: "All changes were applied.", body: Changed{}}},
 		},
 	},
@@ -203,17 +211,18 @@ var table = map[string]map[string]*operation{
 		},
 		http.MethodPut: {
 			id: "createBucket", summary: "Creates a bucket, unless it exists.", role: kv.RoleAdmin, action: "bucket create", run: createBucket,
-			params:  []*parameter{hashTags, withOrder, idempotent},
+			params:  []*parameter{hashTags, withOrder, ifAbsent, idempotent},
 			answers: []answer{{status: http.StatusCreated, says: "The bucket is created."}, {status: http.StatusNoContent, says: "The bucket existed already."}},
 		},
 		http.MethodPatch: {
 			id: "changeBucket", summary: "Changes whether a bucket is ordered, or its quota.", role: kv.RoleAdmin, action: "bucket set", run: changeBucket,
-			params: []*parameter{withOrder, idempotent, {name: "quota", kind: reflect.String,
+			params: []*parameter{withOrder, ifExists, idempotent, {name: "quota", kind: reflect.String,
 				says: "The size from which writes that add data are refused, such as 1000000 or 10GiB; 0 removes it. Only for admins of all buckets."}},
 			answers: []answer{{status: http.StatusNoContent, says: "The options are set. The nodes build or remove the index in the background."}},
 		},
 		http.MethodDelete: {
-			id: "deleteBucket", summary: "Deletes a bucket with all its keys.", role: kv.RoleAdmin, action: "bucket delete", run: deleteBucket, params: []*parameter{idempotent},
+			id: "deleteBucket", summary: "Deletes a bucket with all its keys.", role: kv.RoleAdmin, action: "bucket delete", run: deleteBucket, deletes: true,
+			params:  []*parameter{ifExists, idempotent},
 			answers: []answer{{status: http.StatusNoContent, says: "The bucket is deleted."}},
 		},
 	},
@@ -231,7 +240,7 @@ var table = map[string]map[string]*operation{
 	bucketPath + ":rename": {
 		http.MethodPost: {
 			id: "renameBucket", summary: "Gives a bucket another name.", role: kv.RoleAdmin, action: "bucket rename", run: renameBucket, switches: renaming,
-			params:  []*parameter{{name: "to", required: true, kind: reflect.String, says: "The new name, which must be free."}, idempotent},
+			params:  []*parameter{{name: "to", required: true, kind: reflect.String, says: "The new name, which must be free."}, ifExists, idempotent},
 			answers: []answer{{status: http.StatusNoContent, says: "The bucket has the new name."}},
 		},
 	},

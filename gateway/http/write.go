@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"net/http"
 	"slices"
 	"time"
 
@@ -38,18 +39,13 @@ const fullBatchBytes = 4 << 20
 // setMany writes pairs in batches, until one fails. If the body is within the limit for one batch, it checks all
 // pairs before it writes any. Otherwise, or if the size is unknown, it writes them as they arrive.
 func setMany(c *request) error {
-	ttl, err := parseTTL(c.r.Header.Get(ttlHeader))
-	if err != nil {
-		return err
-	}
 	b := c.body(maxStream)
 	defer b.done()
-	var in io.Reader
-	in, err = b.open()
+	in, err := b.open()
 	if err != nil {
 		return err
 	}
-	u := upload{c: c, body: b, ttl: ttl}
+	u := upload{c: c, body: b}
 	if size := c.r.ContentLength; size > 0 && size <= int64(c.h.cfg.Limits.BatchBytes) {
 		u.whole, err = io.ReadAll(in)
 		if err != nil {
@@ -91,8 +87,7 @@ const maxStream = 1 << 40
 type upload struct {
 	c     *request
 	body  *body
-	ttl   time.Duration // TTL of all pairs; 0: each has its own
-	whole []byte        // the body, if it is in memory; as pairs, it would take several times its share of the budget
+	whole []byte // the body, if it is in memory; as pairs, it would take several times its share of the budget
 
 	total   int  // pairs that have been read
 	counted bool // total includes all pairs
@@ -106,15 +101,26 @@ type upload struct {
 func (u *upload) pairs(in io.Reader) iter.Seq2[records.Record, error] {
 	return func(yield func(records.Record, error) bool) {
 		n := 0
-		for record, err := range records.Pairs(in, records.Options{Format: records.NDJSON, NoFlags: true, IgnoreExpiry: u.ttl != 0}) {
+		for e, err := range records.Elements(in, false) {
 			if err != nil {
-				yield(record, u.body.explain(err))
+				yield(records.Record{}, u.body.explain(err))
 				return
+			}
+			if e.Null {
+				continue
+			}
+			record, err := e.Pair()
+			if err != nil {
+				yield(records.Record{}, u.body.explain(e.Wrap(err)))
+				return
+			}
+			if u.c.ttl != 0 {
+				record.Expiry = time.Time{}
 			}
 			n++
 			u.total = max(u.total, n)
 			if err = u.c.h.cfg.Limits.CheckPairs([]kv.Pair{record.Pair}); err != nil {
-				err = fmt.Errorf("line %d: %w", record.Line, err)
+				err = e.Wrap(err)
 			}
 			if !yield(record, err) {
 				return
@@ -161,7 +167,7 @@ func (u *upload) changes(in io.Reader) iter.Seq2[kv.Change, error] {
 				return
 			}
 			change := record.Change()
-			change.TTL = u.ttl
+			change.TTL = u.c.ttl
 			expires := !record.Expiry.IsZero()
 			if expires {
 				change.TTL = max(time.Until(record.Expiry), time.Millisecond)
@@ -195,19 +201,11 @@ func changeSize(c kv.Change) int64 { return int64(len(c.Key) + len(c.Value)) }
 
 // write writes a batch.
 func (u *upload) write(batch []kv.Change) error {
-	// SetManyFor is cheaper, but sets only strings, all with the same TTL.
-	mixed := slices.ContainsFunc(batch, func(c kv.Change) bool { return c.Type != kv.TypeString || c.TTL != u.ttl })
-	err := u.c.inBucket(func(ctx context.Context, bucket uint64) error {
-		if mixed {
-			return u.c.changes().ChangeMany(ctx, bucket, batch)
-		}
-		pairs := make([]kv.Pair, len(batch))
-		for i := range batch {
-			pairs[i] = kv.Pair{Key: batch[i].Key, Value: batch[i].Value}
-		}
-		return u.c.writes().SetManyFor(ctx, bucket, pairs, u.ttl)
-	})
-	if err != nil {
+	set := u.set
+	if u.c.onlyIfAbsent() {
+		set = u.setAbsent
+	}
+	if err := set(batch); err != nil {
 		return err
 	}
 	u.c.countChanges(batch, nil)
@@ -216,26 +214,66 @@ func (u *upload) write(batch []kv.Change) error {
 	return nil
 }
 
+func (u *upload) set(batch []kv.Change) error {
+	// SetManyFor is cheaper, but sets only strings, all with the same TTL.
+	mixed := slices.ContainsFunc(batch, func(c kv.Change) bool { return c.Type != kv.TypeString || c.TTL != u.c.ttl })
+	return u.c.inBucket(func(ctx context.Context, bucket uint64) error {
+		if mixed {
+			return u.c.changes().ChangeMany(ctx, bucket, batch)
+		}
+		pairs := make([]kv.Pair, len(batch))
+		for i := range batch {
+			pairs[i] = kv.Pair{Key: batch[i].Key, Value: batch[i].Value}
+		}
+		return u.c.writes().SetManyFor(ctx, bucket, pairs, u.c.ttl)
+	})
+}
+
+// setAbsent sets the keys that do not exist. It fails if any exists, so that status 200 still means that all are set.
+func (u *upload) setAbsent(batch []kv.Change) error {
+	for i := range batch {
+		batch[i].Check = true
+	}
+	var results []kv.SwapResult
+	err := u.c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
+		results, err = u.c.updates().CompareAndSwapMany(ctx, bucket, batch)
+		return err
+	})
+	if err != nil || !slices.ContainsFunc(results, func(r kv.SwapResult) bool { return r.Err != nil }) {
+		return err
+	}
+	u.c.countChanges(batch, nil)
+	outcomes := make([]kv.Outcome, len(results))
+	for i, r := range results {
+		outcomes[i] = kv.OutcomeApplied
+		if r.Err != nil {
+			outcomes[i] = kv.OutcomeNotApplied
+		}
+	}
+	exist := newProblem(http.StatusPreconditionFailed, "conflict", "the keys in failed already exist")
+	return &kv.BatchError{Op: "set-many", Outcomes: outcomes, Err: exist}
+}
+
 // deleteMany deletes keys, after checking all of them.
 func deleteMany(c *request) error {
 	b := c.body(int64(c.h.cfg.Limits.BatchBytes))
 	defer b.done()
-	keys, err := b.keys()
+	keys, err := b.keys(false)
 	if err == nil {
-		err = c.checkOneCall(len(keys))
+		err = c.checkOneCall(keys.count)
 	}
 	if err != nil {
 		return err
 	}
 	done, removed := 0, 0
-	for some := range slices.Chunk(keys, c.h.cfg.Limits.BatchKeys) {
+	for some := range keys.chunks(c.h.cfg.Limits.BatchKeys) {
 		err := c.inBucket(func(ctx context.Context, bucket uint64) error {
 			n, err := c.writes().Remove(ctx, bucket, some)
 			removed += n
 			return err
 		})
 		if err != nil {
-			return batchProblem(err, done, some, len(keys), false)
+			return batchProblem(err, done, some, keys.count, false)
 		}
 		for _, key := range some {
 			c.countKey(key, true, 0)

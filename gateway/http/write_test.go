@@ -44,7 +44,7 @@ func TestOneInvalidKeyRefusesTheWholeBatch(t *testing.T) {
 	s.expect("POST", b+":set-many", valid+`{"key":"h","fields":{}}`, 400, `"applied":0,"not_applied":15000,"unknown":0,"unread":true}`)
 	s.expect("GET", b+":count", "", 200, `{"count":0}`+"\n")
 	s.stream(b+":set-many", valid+long, `"applied":10000,"not_applied":5001,"unknown":0,"unread":true}`)
-	s.expect("POST", b+":delete-many", valid+long, 413, "key 15001 of 15001")
+	s.expect("POST", b+":delete-many", valid+long, 413, "element 15001, line 15001: too large")
 	s.expect("GET", b+":count", "", 200, `{"count":10000}`+"\n")
 }
 
