@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 )
@@ -24,6 +25,9 @@ var serverCommands = []command{
 		{name: "config|get", arity: -3, run: configGet, summary: "Returns the settings that tools commonly read."},
 		{name: "config|set", arity: -4, run: thenOK(configSet), summary: "Accepts notify-keyspace-events, without effect: all subscribers are notified."},
 	}, summary: "A container for commands about settings."},
+	{name: "memory", arity: -2, parts: []command{
+		{name: "memory|usage", arity: -3, keys: subcommandKey, needs: coordinator.WithValue, act: values.MemoryUsage, summary: "Returns the bytes of a key and its value."},
+	}, summary: "A container for commands about sizes."},
 	{name: "info", arity: -1, run: info, summary: "Describes the server."},
 	{name: "time", arity: 1, run: returning(currentTime), summary: "Returns the node's Unix time as seconds and microseconds."},
 	{name: "wait", arity: 3, run: countReplicas, summary: "Returns how many other replicas have all previous writes."},

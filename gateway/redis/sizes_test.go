@@ -137,3 +137,14 @@ func TestShortCommandsCannotBuildLargeStates(t *testing.T) {
 	w.expect(encode(append([]string{"hset", "h"}, numbered("", 400, "")[1:]...)...), ":400")
 	w.expect("multi\r\n"+strings.Repeat("hvals h\r\n", 5)+"exec\r\n", "+OK", "+QUEUED", "+QUEUED", "+QUEUED", "+QUEUED", "+QUEUED", tooMuch)
 }
+
+func TestMemoryUsageCountsTheKeyAndTheValue(t *testing.T) {
+	t.Parallel()
+	w := dial(t, serve(t, redis.Config{Store: newMemoryStore().store()}).Addr().String())
+	w.expect("set key value\r\nmemory usage key\r\nMEMORY USAGE key SAMPLES 0\r\nmemory usage none\r\n", "+OK", ":8", ":8", "$-1")
+	w.expect("hset h f v\r\nmemory usage h\r\n", ":1", ":19")
+	w.expect("multi\r\nhset h g w\r\nmemory usage h\r\nexec\r\n", "+OK", "+QUEUED", "+QUEUED", "*2\r\n:1\r\n:33")
+	w.expect("memory usage key samples\r\nmemory usage key samples -1\r\nmemory usage key samples x\r\n",
+		"-ERR syntax error", "-ERR syntax error", "-ERR value is not an integer or out of range")
+	w.expect("command getkeys memory usage key\r\n", "*1\r\n$3\r\nkey")
+}

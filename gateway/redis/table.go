@@ -78,6 +78,8 @@ var (
 	twoKeys  = keyPlace{first: 1, last: 2, step: 1}
 	allKeys  = keyPlace{first: 1, last: -1, step: 1}
 	keyPairs = keyPlace{first: 1, last: -1, step: 2}
+	// subcommandKey follows the name of a subcommand.
+	subcommandKey = keyPlace{first: 2, last: 2, step: 1}
 	// scriptKeys is for scripts.
 	scriptKeys = keyPlace{counter: 2, step: 1}
 	// countedPairs is for MSETEX.

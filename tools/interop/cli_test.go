@@ -69,6 +69,9 @@ func checkCLI(t *testing.T, c *cluster) {
 	if out := printed(t, "", "redis-cli", append(port(1), "--bigkeys")...); !strings.Contains(out, "Biggest string found") {
 		t.Errorf("--bigkeys: got %s", out)
 	}
+	if out := printed(t, "", "redis-cli", append(port(1), "--memkeys")...); !strings.Contains(out, "Biggest string found") {
+		t.Errorf("--memkeys: got %s", out)
+	}
 }
 
 // checkSubscription has redis-cli print what happens to a key.

@@ -33,6 +33,27 @@ func TypeOf(p []*Pair, _ [][]byte, out *resp.Writer) error {
 	return nil
 }
 
+// MemoryUsage implements MEMORY USAGE. It counts the key and the whole value, so SAMPLES has no effect.
+func MemoryUsage(p []*Pair, args [][]byte, out *resp.Writer) error {
+	for options := args[3:]; len(options) > 0; options = options[2:] {
+		if len(options) == 1 || Lower(options[0]) != "samples" {
+			return ErrSyntax
+		}
+		switch n, ok := resp.ParseInteger(options[1]); {
+		case !ok:
+			return ErrNotInteger
+		case n < 0:
+			return ErrSyntax
+		}
+	}
+	if p[0].exists() {
+		out.Integer(int64(len(args[2]) + len(p[0].Item().Value)))
+	} else {
+		out.Null()
+	}
+	return nil
+}
+
 // Rename implements RENAME.
 func Rename(p []*Pair, _ [][]byte, out *resp.Writer) error {
 	from, to := p[0], p[1]
