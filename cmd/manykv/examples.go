@@ -127,7 +127,8 @@ manykv expire sessions ann 2h
 manykv expire sessions ann --never`,
 	"incr": `
 manykv incr stats visits
-manykv incr stats visits -5`,
+manykv incr stats visits -5
+manykv incr stats logins:ann --ttl 1m`,
 	"cas": `
 manykv cas locks leader me --absent --ttl 30s
 manykv cas locks leader you --version 17`,

@@ -68,6 +68,11 @@ func testExpiry(t *testing.T, s *site) {
 	if got := ttlOf("get", "sessions", "ann", "--with-ttl"); got != 0 {
 		t.Errorf("after expire --never: got %v s", got)
 	}
+	s.expect(0, "-2\n", "incr", "sessions", "logins", "-2", "--ttl", "30m")
+	s.expect(0, "-1\n", "incr", "sessions", "logins", "--ttl", "7d")
+	if got := ttlOf("get", "sessions", "logins", "--with-ttl"); !about(got, 1800) {
+		t.Errorf("after incr --ttl 30m and --ttl 7d: got %v s, want almost 1800", got)
+	}
 	s.must("", "cas", "sessions", "lock", "me", "--absent", "--ttl", "0.5")
 	testkit.Await(t, "a lock of half a second expires", func() bool { return s.exec("", "exists", "sessions", "lock").code != 0 })
 	gone := `{"key":"a","value":"1","expires":"2020-02-03T04:05:06Z"}` + "\n" + `{"key":"b","value":"2"}`

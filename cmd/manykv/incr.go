@@ -18,9 +18,13 @@ A key without a value counts as 0. Numbers are stored as decimal text, as writte
 'manykv set stats visits 7', and range from -9223372036854775808 to 9223372036854775807.
 If the value is not such a number, or the result would be out of range, the command
 fails and changes nothing. If it fails with an unknown outcome, DELTA may have been
-added once; running the command again adds it again.` + exitsHelp
+added once; running the command again adds it again.
+
+With --ttl, a key that the command creates expires after that time. An existing key keeps
+its expiry, so a rate limit resets at the end of its window.` + exitsHelp
 
 func incrCommand(t *cli) *cobra.Command {
+	var lasts ttl
 	cmd := &cobra.Command{
 		Use:   "incr BUCKET KEY [DELTA]",
 		Short: "Add to the number stored in a key, and print the result",
@@ -34,7 +38,7 @@ func incrCommand(t *cli) *cobra.Command {
 				}
 			}
 			return t.bucket(cmd.Context(), args[0], func(b *client.Bucket) error {
-				sum, err := b.Increment(cmd.Context(), args[1], delta)
+				sum, err := lasts.of(b).Increment(cmd.Context(), args[1], delta)
 				if err == nil {
 					t.Out.Printf("%d\n", sum)
 				}
@@ -42,6 +46,7 @@ func incrCommand(t *cli) *cobra.Command {
 			})
 		},
 	}
+	lasts.add(cmd.Flags(), "a new key")
 	t.creates(cmd)
 	return t.connects(cmd)
 }
