@@ -55,8 +55,7 @@ func TestAKeyBelongsToOneRequest(t *testing.T) {
 	s.expect("PUT", b+"/keys/k", "2", 422, "key-reused", key)
 	s.expect("PUT", b+"/keys/other", "1", 422, "key-reused", key)
 	s.expect("PUT", b+"/keys/k", "1", 422, "key-reused", key, "Manykv-TTL: 5")
-	s.expect("PUT", b+"/keys/empty", "", 204, "", keyed(t, "method"))
-	s.expect("DELETE", b+"/keys/empty", "", 422, "key-reused", keyed(t, "method"))
+	s.expect("DELETE", b+"/keys/k", "1", 422, "key-reused", key)
 	s.expect("GET", b+"/keys/k", "", 200, "1", key)
 
 	s.expect("PUT", b+"/keys/k", "2", 400, "1 to 255 bytes", `Idempotency-Key: ""`)

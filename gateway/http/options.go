@@ -142,7 +142,7 @@ func (c *request) readBodyParameters(o *operation) error {
 		return err
 	}
 	c.r.Body = io.NopCloser(bytes.NewReader(text)) // for the fingerprint of a write with an Idempotency-Key
-	if string(bytes.TrimSpace(text)) == `""` {     // some libraries send an empty body as an empty string
+	if c.harmlessBody(text) {
 		return nil
 	}
 	if c.query == nil {
@@ -169,6 +169,15 @@ func (c *request) readBodyParameters(o *operation) error {
 		}
 	}
 	return nil
+}
+
+// harmlessBody reports whether an unexpected body asks for nothing. Some clients send the same text with every request
+// about a key. A change to a bucket is stricter, because the text could be a list of the only keys to delete.
+func (c *request) harmlessBody(text []byte) bool {
+	if c.path == keyPath || c.r.Method == http.MethodGet || c.r.Method == http.MethodHead {
+		return !bytes.ContainsAny(text, "{[=") // neither JSON with fields nor a form
+	}
+	return string(bytes.TrimSpace(text)) == `""` // how some libraries encode an empty body
 }
 
 // addParameter adds a field of the body to the query. The body may repeat what the URL says, but not contradict it.

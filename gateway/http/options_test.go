@@ -44,6 +44,7 @@ func TestOrdinaryHeadersAreAccepted(t *testing.T) {
 	s.expect("PUT", b+"/keys/k", "abc", 204, "", "If-Match: *", "If-Unmodified-Since: "+date)
 	reads := append(always, "Range: bytes=0-", `If-Range: "1"`, `If-None-Match: "1"`, "If-Match: *", "Idempotency-Key: 1")
 	s.expect("GET", b+"/keys/k", "", 200, "abc", reads...)
+	s.expect("GET", b+"/keys/k", "stray text", 200, "abc")
 	s.expect("GET", b+":count", "", 200, `{"count":1}`+"\n", reads...)
 	s.expect("POST", b+":get-many", "k", 200, `[{"key":"k","value":"abc"}]`+"\n", reads...)
 	s.expect("POST", b+":delete-many", "k", 200, `{"applied":1,"removed":1}`+"\n", always...)
@@ -116,6 +117,8 @@ func TestParametersInTheBody(t *testing.T) {
 		{"PUT", "?ordered=true", `{"ordered":false}`, "false in the body, but"},
 		{"PUT", "", `ordered=true`, "must be empty, or a JSON object"},
 		{"GET", "/keys", `{"prefix":["a"]}`, "want a single value"},
+		{"GET", "/keys", `prefix=a`, "must be empty, or a JSON object"},
+		{"DELETE", "", `k`, "must be empty, or a JSON object"},
 		{"DELETE", "", `["k"]`, "must be empty, or a JSON object"},
 		{"DELETE", "", `{"name":"other"}`, "in the body, but"},
 		{"DELETE", "/keys/k", `{"key":"other"}`, "in the body, but"},
