@@ -24,6 +24,8 @@ type Status struct {
 
 	// Relayed means that the node has answered through one of Config.Addrs, and not at Addr.
 	Relayed bool `json:",omitempty"`
+	// DirectFailed is Relayed without Config.Through: the client needs Addr for its batches, but cannot reach it.
+	DirectFailed bool `json:",omitempty"`
 	// Unknown means that Err says nothing about the node: the client has no route to the advertised addresses, and
 	// no node has relayed the call.
 	Unknown bool `json:",omitempty"`
@@ -136,6 +138,7 @@ func (c *connection) nodeStatus(ctx context.Context, n sharding.Node) Status {
 		s.Status, s.Err = nil, err
 	}
 	s.Relayed = relayed && err == nil
+	s.DirectFailed = s.Relayed && !c.cfg.Through
 	return s
 }
 

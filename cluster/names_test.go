@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim/dns"
+	"github.com/manykv/manykv/kv"
 )
 
 // nameServer answers all queries of this process; see TestMain. Each test uses names of its own.
@@ -150,6 +152,28 @@ func TestANodeWaitsForItsOwnName(t *testing.T) {
 	}
 	nameServer.Set("n1.example", "127.0.0.1")
 	bucket(t, c.Client(c.ClientConfig()), "files")
+}
+
+// A name server still has the old address of a new pod. The refusal is one after which `node add` tries again.
+func TestANodeIsAddedOnceItsNameLeadsToIt(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1)
+	i := c.join("n2")
+	c.Stop(i)
+	addr := c.Configs[i].Listen
+	_, port, err := net.SplitHostPort(addr)
+	testkit.Must(t, err)
+	c.Configs[i].Advertise = "late.example:" + port
+	nameServer.Set("late.example", "127.0.0.9")
+	c.Start(i)
+	waits(t, c.Nodes[i], "cannot reach node n2 at its advertised address", "setting advertise")
+	err = c.Nodes[0].addNode(t.Context(), addr)
+	if !errors.Is(err, kv.ErrNoNode) || !strings.Contains(err.Error(), "setting advertise") {
+		t.Fatalf("got %v, want a kv.ErrNoNode that names the setting", err)
+	}
+	nameServer.Set("late.example", "127.0.0.1")
+	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, addr) })
+	c.ready(i)
 }
 
 // TestGossipFollowsAName changes the address of a node's name while the node runs.

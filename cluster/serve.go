@@ -236,6 +236,8 @@ func (n *Node) serveClusterWide(ctx context.Context, from sharding.NodeID, metho
 		return n.serveSizes(request)
 	case peer.MethodNotice:
 		return nil, n.controller.ServeNotice(request)
+	case peer.MethodCallBack:
+		return n.member.ServeCallBack(ctx, from, request)
 	case peer.MethodReach:
 		return n.leadership.ServeReach(ctx, request)
 	default:

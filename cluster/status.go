@@ -65,6 +65,8 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 		s.Zones = n.catalog.Zones()
 	}
 	s.Health = n.peers.Health()
+	addr := n.peers.AddrCheck()
+	s.AddrPending, s.AddrProblem = addr.Pending, addr.Problem
 	s.Crashes, s.JustRestarted = n.lastStart.status()
 	s.HealAfter, s.KeepSlowNodes = int64(max(n.cfg.HealAfter, 0).Seconds()), n.cfg.KeepSlowNodes
 	s.MaxKeyBytes, s.MaxValueBytes = n.cfg.Limits.KeyBytes, n.cfg.Limits.ValueBytes

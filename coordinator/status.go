@@ -55,6 +55,11 @@ type NodeStatus struct {
 	HealAfter     int64       `json:"heal_after_seconds,omitempty"` // the node's setting; 0: off, or an older program
 	KeepSlowNodes bool        `json:"keep_slow_nodes,omitempty"`    // whether the node's setting avoid_slow_nodes is off
 
+	// AddrProblem is what other nodes find at Addr instead of this node. It is empty if they reach it there, or cannot tell.
+	AddrProblem string `json:"addr_problem,omitempty"`
+	// AddrPending means that the node has just started, and other nodes are still trying Addr.
+	AddrPending bool `json:"addr_pending,omitempty"`
+
 	// Crashes is the length of the node's crash loop. It is 0 once the node has stayed up for long enough.
 	Crashes int `json:"crashes,omitempty"`
 	// JustRestarted means that the node has returned too recently to get new replicas.

@@ -36,7 +36,8 @@ const startsHelp = `
 
 If no node answers at ADDR yet, the command waits for it for up to 2 minutes, or for
 --timeout if that is given. If the host name in ADDR begins with the node's name, as for a
-pod, the node is found even before DNS has its address.`
+pod, the node is found even before DNS has its address. The node must also answer at the
+address in its setting advertise. If that is a name, the command waits for it likewise.`
 
 // waiting holds the flags of commands that change the membership.
 type waiting struct {

@@ -20,8 +20,8 @@ const (
 	watchCommand  = "manykv status --watch"
 )
 
-// Problems describes what makes data unavailable: nodes that do not answer, shards
-// without a leader or without disk space.
+// Problems describes what makes data unavailable: nodes that do not answer, or not at their
+// advertised addresses, and shards without a leader or without disk space.
 func (v *View) Problems() []string { return texts(v.alerts(nil)) }
 
 func texts(alerts []console.Alert) (out []string) {
@@ -47,11 +47,15 @@ func (v *View) alerts(dead map[sharding.NodeID]bool) (out []console.Alert) {
 			} else if v.dataRebuilt(&n) {
 				a.Help, a.Command = "Start it again. If it will not return, run:", fmt.Sprintf("manykv node remove %s", n.Node)
 			}
+			if shared, ok := v.sharedAddrAlert(&n); ok {
+				a = shared
+			}
 			down.add(n.Node, a)
 		}
 	}
 	moved := func(n *Node) bool { return v.hasOtherAddr(n) && !dead[n.Node] }
-	out = slices.Concat(v.unknownAlerts(), down.grouped("%d nodes are unreachable (%s)"), v.storageFindings(moved), v.spaceAlerts())
+	out = slices.Concat(v.unknownAlerts(), down.grouped("%d nodes are unreachable (%s)"), v.addressAlerts(),
+		v.storageFindings(moved), v.spaceAlerts())
 	if len(v.Shards) < minShards {
 		out = append(out, console.Alert{Text: "no node reports any shard", Help: "The cluster may still be forming. To see what it is waiting for:", Command: "manykv node list"})
 	}
@@ -174,6 +178,9 @@ func (v *View) unhealthy(dead map[sharding.NodeID]bool, before *View) []string {
 		}
 		if n.State == serving && n.Health.IsDown() && !dead[n.Node] {
 			out = append(out, fmt.Sprintf("the cluster counts node %s as down", n.Node))
+		}
+		if n.State == serving && n.report.AddrPending {
+			out = append(out, fmt.Sprintf("other nodes are trying to reach node %s at %s, its setting advertise", n.Node, n.Addr))
 		}
 	}
 	away := v.Unreachable() // reported once, not for each shard

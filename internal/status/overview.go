@@ -32,6 +32,7 @@ var (
 		{Unreachable, func(n *Node) bool { return n.State == Unreachable }},
 		{unknown, func(n *Node) bool { return n.State == unknown }},
 		{"not serving", func(n *Node) bool { return !n.silent() && !n.working() }},
+		{"not at the advertised address", func(n *Node) bool { return n.misaddressed }},
 		{"slow", func(n *Node) bool { return n.Health.IsSlow() }},
 		{"drained", func(n *Node) bool { return n.Health.IsDrained() }},
 		{"with replicas that know no leader", func(n *Node) bool { return n.NoLeader > 0 }},

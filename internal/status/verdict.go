@@ -36,7 +36,7 @@ type Level string
 const (
 	Healthy  Level = "healthy"
 	Warning  Level = "warning"  // there are findings
-	Critical Level = "critical" // a shard lacks a leader, a healthy majority or disk space
+	Critical Level = "critical" // a shard lacks a reachable leader, a healthy majority or disk space
 )
 
 // addVerdict fills in the verdict from the rest of the view.
@@ -44,9 +44,9 @@ func (v *View) addVerdict() {
 	findings := append([]console.Alert{}, slices.Concat(v.alerts(nil), v.warnings())...)
 	spare, broken := v.redundancy()
 	level := Healthy
-	unasked := len(v.unknownNodes())
+	unasked, cutOff := len(v.unknownNodes()), v.misaddressedLeads()
 	switch {
-	case broken > 0 || spare < 0 && unasked == 0 || len(v.spaceAlerts()) > 0:
+	case broken > 0 || spare < 0 && unasked == 0 || len(v.spaceAlerts()) > 0 || cutOff > 0:
 		level = Critical
 	case unasked > 0:
 		level = unknown
@@ -57,6 +57,8 @@ func (v *View) addVerdict() {
 	switch {
 	case broken > 0:
 		margin = terminal.Count(broken, "shard lacks", "shards lack") + " a leader or a healthy majority"
+	case cutOff > 0:
+		margin = terminal.Count(cutOff, "shard has", "shards have") + " a leader that clients cannot reach"
 	case unasked > 0:
 		margin = terminal.Count(unasked, "node", "nodes") + " could not be asked"
 	case spare < 0:

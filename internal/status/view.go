@@ -83,6 +83,8 @@ type Node struct {
 	relayed bool                    // it has answered through a relay
 	unasked bool                    // the client could not ask it
 
+	directFailed, misaddressed bool // see client.Status, and addMisaddressed
+
 	certificates
 }
 
@@ -175,6 +177,7 @@ func NewView(answers []client.Status, m *sharding.Map) *View {
 	v.addZones()
 	v.addHealth()
 	v.addUnknown()
+	v.addMisaddressed()
 	v.addVerdict()
 	return v
 }
@@ -261,7 +264,7 @@ func (v *View) Node(id sharding.NodeID) *Node {
 }
 
 func newNode(s *client.Status, m *sharding.Map) Node {
-	n := Node{Node: s.Node, Addr: s.Addr, State: Unreachable, report: s.Status, relayed: s.Relayed, unasked: s.Unknown}
+	n := Node{Node: s.Node, Addr: s.Addr, State: Unreachable, report: s.Status, relayed: s.Relayed, directFailed: s.DirectFailed, unasked: s.Unknown}
 	if m != nil {
 		if known, ok := m.Node(s.Node); ok {
 			n.Leaving = known.Leaving

@@ -48,6 +48,8 @@ type Balancer struct {
 	excludedSince map[sharding.Shard]time.Time
 	// evacuateAfter has the end of the pause after a shard's last failed evacuation.
 	evacuateAfter map[sharding.Shard]time.Time
+	// yieldAfter is the end of the pause after this node, being misaddressed, has found no successor for a shard.
+	yieldAfter time.Time
 
 	postponed  postponements
 	redirected atomic.Int64 // when this node last redirected a caller to another leader, in Unix nanoseconds
@@ -86,7 +88,7 @@ type ledShard struct {
 }
 
 // TransferLeadership moves leaderships to where they belong, and waits for the transfers. Shards
-// that this node has paused, or that an excluded node leads, come first, and all at once.
+// that this node has paused, or that a misaddressed or excluded node leads, come first, and all at once.
 func (b *Balancer) TransferLeadership(ctx context.Context) {
 	m := b.cfg.Peers.Map()
 	if m == nil || b.stopping.Load() {
@@ -96,6 +98,7 @@ func (b *Balancer) TransferLeadership(ctx context.Context) {
 		return
 	}
 	preferred := preferredLeaders(m, b.cfg.Peers.Health())
+	b.yield(ctx, m)
 	b.evacuate(ctx, m, preferred)
 	b.takeOver(ctx, m)
 	b.balance(ctx, m, preferred)

@@ -54,6 +54,9 @@ func (b *Balancer) askCandidates(
 	wait.Each(slices.All(candidates), func(i int, _ candidate) {
 		c := &candidates[i]
 		c.unreachable = checkReachable(c.id)
+		if errors.Is(c.unreachable, errMisaddressed) {
+			c.unreachable, c.misaddressed = nil, true
+		}
 		switch {
 		case c.unreachable != nil && h.objection(*c) != nil: // a second timeout would only delay the others
 		case c.slow && h.reason == stopping:
@@ -86,6 +89,7 @@ func (b *Balancer) bestSuccessor(ctx context.Context, m *sharding.Map, r leading
 		}
 		return b.checkReachable(ctx, m, id, r.Voters())
 	}
+	h.misaddressed = b.misaddressed()
 	ids, err := rankSuccessors(h, b.askCandidates(ctx, m, r, h, checkReachable))
 	if err != nil {
 		return "", err

@@ -6,6 +6,7 @@
 //   - A leader that can go on serving hands over only to a voter that has caught up, whose address the others
 //     know, and which can reach them (reachable.go).
 //   - A slow or drained node keeps only the shards that no other node can lead (excluded.go).
+//   - So does a node that cannot be reached at its advertised address (misaddressed.go).
 //   - Leaders are not balanced while elections keep happening (churn.go).
 //   - A fit leader keeps a shard while it sends a snapshot of it, for up to an hour (postpone.go).
 //   - A group changes by one server at a time, and never without a majority that can commit the

@@ -97,5 +97,5 @@ func (b *Balancer) takeOver(ctx context.Context, m *sharding.Map) {
 // mayDepose reports whether a leader is excluded, and this node's replica could replace it.
 func (b *Balancer) mayDepose(m *sharding.Map, r *replica.Replica, leader sharding.NodeID) bool {
 	return b.isExcluded(leader) && b.fitness(m, b.self(), r.Shard()) == fit &&
-		r.Can().Lead && b.mayElect() == nil
+		r.Can().Lead && b.mayElect() == nil && !b.misaddressed()
 }

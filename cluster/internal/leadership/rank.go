@@ -15,6 +15,7 @@ type reason uint8
 const (
 	balancing    reason = iota // the map prefers another leader
 	evacuating                 // this node is slow or drained
+	yielding                   // clients cannot reach this node
 	leaving                    // a move removes this replica
 	steppingDown               // this replica cannot serve: it is damaged, passive, or no longer in the map
 	pausing                    // this node's disk has no room for the shard's writes
@@ -27,6 +28,8 @@ type handover struct {
 	preferred raft.ServerID   // the server that should lead, if that matters
 	staying   []raft.ServerID // for leaving: the servers that the move keeps
 	minCommit uint64          // for steppingDown: the commit index that a successor needs
+
+	misaddressed bool // clients cannot reach this node
 }
 
 // candidate is what a leader knows about another voter.
@@ -42,6 +45,8 @@ type candidate struct {
 	halted      bool  // its replica is damaged or passive
 	lagging     error // why it has not caught up, or has not answered
 	unreachable error // why callers or other voters may not reach it (reachable.go)
+
+	misaddressed bool // it is reachable, but not at its advertised address (misaddressed.go)
 }
 
 var errNoSuccessor = errors.New("no other voter may lead")
@@ -89,6 +94,8 @@ func (h handover) objection(c candidate) error {
 		return fmt.Errorf("the replica of %s is damaged or passive", c.id)
 	case h.reason == pausing:
 		return nil
+	case c.misaddressed && !h.acceptsMisaddressed():
+		return fmt.Errorf("%s: %w", c.id, errMisaddressed)
 	case h.reason != steppingDown: // this leader still serves, so it can wait
 		return cmp.Or(c.unreachable, c.lagging)
 	case !c.voting || c.commit < h.minCommit:
@@ -97,11 +104,18 @@ func (h handover) objection(c candidate) error {
 	return nil
 }
 
+// acceptsMisaddressed reports whether a misaddressed voter may be the last resort: this node cannot keep the shard, or
+// is no better.
+func (h handover) acceptsMisaddressed() bool {
+	return h.reason >= leaving || h.misaddressed && h.reason != yielding
+}
+
 // compare puts the better successor first.
 func (h handover) compare(x, y candidate) int {
 	return cmp.Or(
 		falseFirst(x.halted, y.halted),
 		falseFirst(x.unreachable != nil, y.unreachable != nil),
+		falseFirst(x.misaddressed, y.misaddressed),
 		falseFirst(x.lagging != nil || x.slow, y.lagging != nil || y.slow),
 		cmp.Compare(x.fitness, y.fitness),
 		falseFirst(x.id != h.preferred, y.id != h.preferred),

@@ -83,6 +83,8 @@ func (b *Balancer) checkReachable(ctx context.Context, m *sharding.Map, server r
 // support the method is assumed to reach them, and gossip has its address.
 //
 //	answer: version u8 · address string
+//
+// A misaddressed node sends an empty address, so that older leaders give it no shards either.
 func (b *Balancer) callReach(ctx context.Context, id sharding.NodeID, others []sharding.NodeID) (addr string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, peer.ConfirmTimeout)
 	defer cancel()
@@ -97,7 +99,10 @@ func (b *Balancer) callReach(ctx context.Context, id sharding.NodeID, others []s
 	}
 	d := peer.NewDecoder(answer)
 	addr = d.String()
-	return addr, d.Finish()
+	if err := d.Finish(); err != nil || addr != "" {
+		return addr, err
+	}
+	return "", errMisaddressed
 }
 
 // appendNodeIDs encodes the request of callReach:
@@ -131,6 +136,9 @@ func (b *Balancer) mayElect() error {
 	if b.cfg.Exhausted(b.cfg.Peers.Self().Name) {
 		return errors.New("the node's disk is exhausted")
 	}
+	if b.cfg.Peers.AddrCheck().Pending {
+		return errors.New("the node's advertised address has not been tried yet")
+	}
 	for _, r := range b.cfg.Replicas.All() {
 		if time.Since(r.Started()) < timescale.Of(raftnet.PromiseTime) { // see raftnet.Group.Promise
 			return errors.New("the node has just started")
@@ -156,5 +164,9 @@ func (b *Balancer) ServeReach(ctx context.Context, request []byte) ([]byte, erro
 	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
 		return nil, fmt.Errorf("node %s does not reach %s: %w", b.cfg.Peers.Self().Name, others[i], errs[i])
 	}
-	return kv.AppendString([]byte{peer.WireVersion}, b.cfg.Peers.Self().Addr), nil
+	addr := b.cfg.Peers.Self().Addr
+	if b.misaddressed() {
+		addr = ""
+	}
+	return kv.AppendString([]byte{peer.WireVersion}, addr), nil
 }

@@ -17,8 +17,8 @@ import (
 // lead to its previous process.
 const helloTries = 3
 
-// JoinableNode returns the node at an address if it can join this cluster. It refuses a node of another cluster, and a
-// name that resolves to several nodes.
+// JoinableNode returns the node at an address if it can join this cluster. It refuses a node of another cluster, a
+// name that resolves to several nodes, and a node that does not answer at its advertised address.
 func (n *Member) JoinableNode(ctx context.Context, addr string) (sharding.Node, error) {
 	around := newSearch(n)
 	var met []discoveredNode
@@ -42,7 +42,24 @@ func (n *Member) JoinableNode(ctx context.Context, addr string) (sharding.Node, 
 		return sharding.Node{}, fmt.Errorf("%w: node %s at %s belongs to cluster %s, this is cluster %s",
 			kv.ErrInvalid, h.Node.ID, addr, datadir.FormatID(h.Founded.Cluster), datadir.FormatID(own.Cluster))
 	}
-	return h.Node, nil
+	return h.Node, n.checkAdvertised(ctx, h)
+}
+
+// checkAdvertised returns an error unless a node answers at its advertised address. For a name, that is a kv.ErrNoNode,
+// so that the caller tries again: name servers may be out of date.
+func (n *Member) checkAdvertised(ctx context.Context, h discoveredNode) error {
+	if h.at == h.Node.Addr {
+		return nil
+	}
+	found := n.tryAddr(ctx, h.Node)
+	if found == "" {
+		return nil
+	}
+	if _, err := netip.ParseAddrPort(h.Node.Addr); err != nil {
+		return fmt.Errorf("%w, which node %s advertises: %s", kv.NoNodeError(h.Node.Addr, found), h.Node.ID, addrAdvice)
+	}
+	return fmt.Errorf("%w: node %s answers at %s, but not at its advertised address %s (%s): %s",
+		kv.ErrInvalid, h.Node.ID, h.at, h.Node.Addr, found, addrAdvice)
 }
 
 // nodeOfHost returns the name of the node after which a host is named, as for pods: the first part

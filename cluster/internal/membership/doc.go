@@ -10,6 +10,7 @@
 //   - A process stops if another one runs with a copy of its data directory, or if another node
 //     knows a later state of that directory. It neither votes nor acknowledges anything to a node
 //     before that node has checked both (duplicate.go, announce.go; decision 0039 has the limits).
+//   - A node that others cannot reach at its advertised address neither founds nor joins a cluster (address.go).
 //   - A node does not leave if too few others would remain.
 //
 // The map decides which nodes are members. Gossip and name servers only provide addresses to ask.
@@ -19,7 +20,7 @@
 //	     └─ a node has one ── join: wait until its map has this node, or ask to be added
 //	Member.Greet    after a restart instead of Form: tells the others where this node is
 //	Member.Announce has the others accept this process, and tells them how far its journal is
-//	Member.Run      reports address and zone; asks to be added again after a removal
+//	Member.Run      reports address and zone; has the address tried; asks to be added again after a removal
 //	Member.Leave    has its replicas moved to others, and the node removed
 //
 // The functions run in their callers' goroutines and return when their context ends. Member.asking

@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
 )
 
 // Founding a cluster. Every node says hello to its configured addresses and to the nodes that
@@ -62,6 +63,7 @@ func (n *Member) formOnce(ctx context.Context, around *search) (missing *Outside
 	self := n.self()
 	met = slices.DeleteFunc(met, func(h discoveredNode) bool { return h.Node.ID == self.Name })
 	reason := ""
+	var trial addrTrial
 	for _, h := range met {
 		if h.Founded == nil {
 			continue
@@ -69,7 +71,7 @@ func (n *Member) formOnce(ctx context.Context, around *search) (missing *Outside
 		if known, ok := h.Founded.Node(self.Name); ok && known.Storage == self.Storage {
 			return nil, n.found(h.Founded) // safe, since the founding needed this node's promise
 		}
-		if reason, err = n.join(ctx, around, h, met); reason == "" || err != nil {
+		if reason, err = n.join(ctx, around, h, met, &trial); reason == "" || err != nil {
 			return nil, err
 		}
 	}
@@ -83,6 +85,10 @@ func (n *Member) formOnce(ctx context.Context, around *search) (missing *Outside
 		return &Outside{Reason: refused.Error()}, nil
 	}
 	nodes, reason := n.founders(around, met)
+	if len(nodes) > 1 { // all founders are here
+		witness := met[slices.IndexFunc(met, func(h discoveredNode) bool { return h.Expect != 0 })]
+		reason = cmp.Or(n.checkAddrWith(ctx, witness), reason)
+	}
 	if reason == "" {
 		reason, err = n.propose(ctx, nodes)
 	}
@@ -92,8 +98,8 @@ func (n *Member) formOnce(ctx context.Context, around *search) (missing *Outside
 	return &Outside{Reason: reason}, nil
 }
 
-// founders returns the nodes that can found a cluster now if this node proposes it, or what is
-// missing.
+// founders returns the nodes that can found a cluster, once all are here, and what is missing before
+// this node proposes it.
 func (n *Member) founders(around *search, met []discoveredNode) (nodes []sharding.Node, missing string) {
 	if n.cfg.Expect == 0 {
 		return nil, "no cluster found at the addresses to join, and " + n.cfg.ExpectSetting + " is 0"
@@ -116,7 +122,7 @@ func (n *Member) founders(around *search, met []discoveredNode) (nodes []shardin
 	at := make(map[string]sharding.NodeID)
 	for _, node := range nodes { // a name that resolves to all nodes cannot be the address of each
 		if other, ok := at[node.Addr]; ok {
-			return nil, fmt.Sprintf("nodes %s and %s both advertise %s: each needs an address of its own", other, node.ID, node.Addr)
+			return nil, fmt.Sprintf("nodes %s and %s both advertise %s: each needs an address of its own in the setting advertise", other, node.ID, node.Addr)
 		}
 		at[node.Addr] = node.ID
 	}
@@ -132,7 +138,7 @@ func (n *Member) founders(around *search, met []discoveredNode) (nodes []shardin
 		return nil, fmt.Sprintf("too many founders: %[1]d nodes are here, %[2]s is %[3]d. "+
 			"Restart all with %[2]s %[1]d, or all but %[3]d without it", len(nodes), n.cfg.ExpectSetting, n.cfg.Expect)
 	case nodes[0].ID != n.self().Name:
-		return nil, fmt.Sprintf("waiting for %s to found the cluster", nodes[0].ID)
+		return nodes, fmt.Sprintf("waiting for %s to found the cluster", nodes[0].ID)
 	}
 	return nodes, n.stillListening(around)
 }
@@ -159,7 +165,11 @@ func (n *Member) propose(ctx context.Context, nodes []sharding.Node) (missing st
 	request := f.Append(nil)
 	refusals := make([]error, len(nodes))
 	wait.Each(slices.All(nodes[1:]), func(i int, node sharding.Node) {
-		if _, err := n.callAt(ctx, helloTimeout, node.ID, node.Addr, peer.MethodPromise, request); err != nil {
+		_, err := n.callAt(ctx, helloTimeout, node.ID, node.Addr, peer.MethodPromise, request)
+		switch {
+		case errors.Is(err, transport.ErrNotSent):
+			refusals[i] = fmt.Errorf("node %s did not promise: %w; %s", node.ID, err, addrAdvice)
+		case err != nil:
 			refusals[i] = fmt.Errorf("node %s did not promise: %w", node.ID, err)
 		}
 	})

@@ -46,6 +46,20 @@ func FuzzHello(f *testing.F) {
 	})
 }
 
+func FuzzCallBack(f *testing.F) {
+	f.Add(appendCallBack(nil, twoNodes.Nodes[0], true))
+	f.Add(appendCallBack(nil, twoNodes.Nodes[1], false))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		node, member, err := decodeCallBack(b)
+		if err != nil {
+			return
+		}
+		if n, m, err := decodeCallBack(appendCallBack(nil, node, member)); err != nil || n != node || m != member {
+			t.Errorf("got %v, %v, %v; want %v, %v", n, m, err, node, member)
+		}
+	})
+}
+
 func FuzzAnnouncement(f *testing.F) {
 	f.Add(appendAnnouncement(nil, 5, datadir.Lineage{{Number: 1, ID: 7, Record: 128}, {Number: 2, ID: 8}}))
 	f.Add(appendAnnouncement(nil, 5, nil))

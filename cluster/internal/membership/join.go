@@ -30,7 +30,7 @@ const nodeChangeTimeout = 3 * time.Second
 
 // join joins the cluster of another node if its map contains this one, and returns what is missing. met
 // has all other nodes that answer.
-func (n *Member) join(ctx context.Context, around *search, h discoveredNode, met []discoveredNode) (missing string, err error) {
+func (n *Member) join(ctx context.Context, around *search, h discoveredNode, met []discoveredNode, trial *addrTrial) (missing string, err error) {
 	m, err := n.mapFrom(ctx, h)
 	if err != nil {
 		return fmt.Sprintf("no map from node %s: %v", h.Node.ID, err), nil
@@ -40,12 +40,18 @@ func (n *Member) join(ctx context.Context, around *search, h discoveredNode, met
 	}
 	switch known, ok := m.Node(n.self().Name); {
 	case !ok:
+		if why := trial.ask(ctx, n, h); why != "" {
+			return why, nil
+		}
 		missing, _ = n.requestJoin(ctx, m)
 		return missing, nil
 	case known.Storage != n.self().Storage:
 		if around.answers(ctx, known) {
 			n.silentSince = time.Time{}
 			return nameTaken(known), nil
+		}
+		if why := trial.ask(ctx, n, h); why != "" {
+			return why, nil
 		}
 		return n.requestReplace(ctx, m, known, met), nil
 	}
@@ -220,6 +226,7 @@ func (n *Member) rejoin(ctx context.Context) {
 		case ok && (!known.Leaving || known.Storage != n.self().Storage):
 			return
 		case ok, n.cfg.Held() > 0: // it must drop its replicas first
+		case n.cfg.Peers.AddrCheck() != peer.AddrCheck{}: // watchAddr logs the problem
 		default:
 			why, added := n.requestJoin(ctx, m)
 			if trouble.Due(why) {

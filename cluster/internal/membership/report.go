@@ -21,10 +21,11 @@ const (
 	reportTick = 500 * time.Millisecond
 )
 
-// Run reports this node's address and zone to the meta group. With AutoJoin, it also has the node
-// added again if it was removed while it was down. It returns when ctx ends.
+// Run reports this node's address and zone to the meta group, and has other nodes try the address. With
+// AutoJoin, it also has the node added again if it was removed while it was down. It returns when ctx ends.
 func (n *Member) Run(ctx context.Context) {
 	var all sync.WaitGroup
+	all.Go(func() { n.watchAddr(ctx) })
 	if n.cfg.AutoJoin {
 		all.Go(func() { n.rejoin(ctx) })
 	}

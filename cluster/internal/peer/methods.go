@@ -91,6 +91,9 @@ const (
 
 	// Older nodes do not support this. Of their calls, only wire.MethodStatus is relayed.
 	MethodRelayed byte = 110 // RelayedCall → the answer to the client's call
+
+	// Older nodes do not support this, and trust every advertised address.
+	MethodCallBack byte = 111 // the caller and its address → what answers there instead; empty: the caller does
 )
 
 // WireVersion is the first byte of every message between nodes.

@@ -76,6 +76,7 @@ type Nodes struct {
 	updated []signal.Flag                // raised when the map is replaced
 	history mapHistory
 	settled settledView
+	addr    atomic.Pointer[AddrCheck]
 	support [MethodCopy - MethodLease + 1]route.MethodSupport // nodes that support the newer methods
 }
 
@@ -85,6 +86,23 @@ func New(cfg Config) *Nodes { return &Nodes{cfg: cfg, Behind: signal.NewFlag()} 
 // Advertise sets the address of this node, since the transport may have chosen its port. Call it
 // before the node serves.
 func (n *Nodes) Advertise(addr string) { n.cfg.Self.Addr = addr }
+
+// AddrCheck is what other nodes have found at this node's advertised address. The zero value means no objection.
+type AddrCheck struct {
+	Pending bool   // the first check since the start has no result yet
+	Problem string // what they have found instead of this node
+}
+
+// AddrCheck returns the latest result.
+func (n *Nodes) AddrCheck() AddrCheck {
+	if check := n.addr.Load(); check != nil {
+		return *check
+	}
+	return AddrCheck{}
+}
+
+// SetAddrCheck records a result.
+func (n *Nodes) SetAddrCheck(check AddrCheck) { n.addr.Store(&check) }
 
 // Self returns the identity of this node.
 func (n *Nodes) Self() Self { return n.cfg.Self }

@@ -137,7 +137,7 @@ var help = map[string]string{
 	"data_dir":            "directory for all data of the node; created if it does not exist",
 	"pid_file":            "file to write the process ID to; removed when the node stops (default: none)",
 	"listen":              "address to listen on, `host:port`; the node uses both the TCP and the UDP port of this number (default 0.0.0.0:" + cluster.DefaultPort + ")",
-	"advertise":           "`host:port` at which nodes and clients reach this node; they use no other address (default: listen, if it names a host)",
+	"advertise":           "`host:port` at which nodes and clients reach this node. Clients use no other address, so a node that its peers cannot reach there does not join, and hands over the shards that it leads (default: listen, if it names a host)",
 	"carrier":             "transport to other nodes: auto (default) uses TCP and falls back to QUIC where TCP is blocked; tcp and quic use only that one",
 	"ca_file":             "CA certificate of the cluster",
 	"cert_file":           "certificate of the node",
