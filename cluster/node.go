@@ -19,6 +19,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/history"
 	"github.com/manykv/manykv/cluster/internal/leadership"
 	"github.com/manykv/manykv/cluster/internal/membership"
+	"github.com/manykv/manykv/cluster/internal/oldbackup"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/cluster/internal/replica"
@@ -66,6 +67,7 @@ type Node struct {
 	access     *access.Checker
 	checker    *scrub.Checker
 	requests   *requests.Server
+	oldBackups *oldbackup.Guard
 	trans      *transport.Transport
 
 	writes     memory.Budget // writes in progress

@@ -188,6 +188,7 @@ func (n *Node) build() (err error) {
 		Gone: func(ctx context.Context, node string) bool { return n.trans.Gone(ctx, node) },
 	}))
 	n.requests = n.newRequests()
+	n.oldBackups = n.newOldBackups()
 	n.closers = append(n.closers, withoutError(n.requests.Close))
 	n.member = probed(n, n.newMember())
 	n.checker = n.newChecker()

@@ -111,9 +111,7 @@ func (n *Node) serve(ctx context.Context, from certs.Identity, method byte, requ
 	case wire.MethodWatch:
 		return n.requests.Serve(ctx, method, request)
 	case wire.MethodBackup:
-		return n.requests.ServeBackup(ctx, request, func(q *wire.BackupRequest) (*wire.BackupAnswer, error) {
-			return n.controller.ServeBackup(ctx, from, q)
-		})
+		return n.serveBackup(ctx, from, request)
 	case wire.MethodBuckets:
 		return n.controller.ServeBuckets(ctx, request)
 	case wire.MethodForwardBuckets:
@@ -222,6 +220,8 @@ func (n *Node) serveClusterWide(ctx context.Context, from sharding.NodeID, metho
 		return nil, n.access.ServeUsersChanged(ctx, from)
 	case peer.MethodBucketName:
 		return n.answerMeta(n.access.ServeBucketName(ctx, request))
+	case peer.MethodOldBackups:
+		return n.oldBackups.ServeReports(request)
 	case peer.MethodScripts:
 		return n.requests.ServeScripts(request)
 	case peer.MethodRedisAddr:

@@ -71,6 +71,7 @@ func TestReleases(t *testing.T) {
 			}
 			if release == "af73156a" { // the last one whose clients don't follow a replaced bucket
 				t.Run("Replace", p.replace)
+				t.Run("BackupDuringSwitch", p.backUpDuringSwitch)
 			}
 			if newest || release == smallIDs {
 				t.Run("Recoveries", p.recoveries)
