@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/manykv/manykv/kv"
 )
 
 // TestGetAllocations checks that the number of Get's allocations does not depend on the number of
@@ -28,7 +30,7 @@ func TestGetAllocations(t *testing.T) {
 				names = append(names, fmt.Sprintf("key-%d", i))
 				kvs = append(kvs, names[i], strings.Repeat("v", 256))
 			}
-			apply(t, d, set(2, 1, kvs...))
+			mustApply(t, d, set(2, 1, kvs...))
 			visit := func(i int, p Pair) error {
 				if !p.Found() {
 					return fmt.Errorf("key %d is missing", i)
@@ -48,6 +50,31 @@ func TestGetAllocations(t *testing.T) {
 				if err := s.Flush(); err != nil {
 					t.Fatalf("flush: %v", err)
 				}
+			}
+		})
+	}
+}
+
+// TestApplyAllocations holds the allocations of an entry with 100 keys, whose pairs are in memory.
+func TestApplyAllocations(t *testing.T) {
+	const keys, runs = 100, 200
+	pairs := make([]kv.Pair, keys)
+	for i := range pairs {
+		pairs[i] = kv.Pair{Key: fmt.Sprintf("key-%d", i), Value: make([]byte, 256)}
+	}
+	for name, maxAllocs := range map[string]float64{"set": 8, "set-for": 8, "increment-many": 115, "bundle": 709} {
+		t.Run(name, func(t *testing.T) {
+			d := leading(t, openMem(t), 1)
+			entries := make([]Entry, runs+1)
+			for i := range entries {
+				entries[i] = Entry{Index: uint64(i + 2), Term: 1, Command: writeCommands[name](nextCall(i), pairs)}
+			}
+			n := testing.AllocsPerRun(runs, func() {
+				mustApply(t, d, entries[:1]...)
+				entries = entries[1:]
+			})
+			if n > maxAllocs {
+				t.Errorf("%v allocations for %d keys, want at most %v", n, keys, maxAllocs)
 			}
 		})
 	}

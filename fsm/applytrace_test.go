@@ -28,7 +28,7 @@ func (d interrupted) command(b *rowBatch, e *Entry) (Result, error) {
 
 func TestAnyKeyCanBeSet(t *testing.T) {
 	d := leading(t, openMem(t), 1)
-	apply(t, d, set(2, 1, "poison", "v"))
+	mustApply(t, d, set(2, 1, "poison", "v"))
 	if got := look(t, d, 1, "poison"); !slices.Equal(got, []string{"v@2"}) {
 		t.Errorf("got %q, want v@2", got)
 	}

@@ -40,7 +40,7 @@ func TestShardsShareTheBacklog(t *testing.T) {
 	first, second := leading(t, s, 1), leading(t, s, 2)
 	write := func(d *Data, n int) {
 		for range n {
-			apply(t, d, set(d.Position().Index+1, 1, "k", strings.Repeat("v", 8000)))
+			mustApply(t, d, set(d.Position().Index+1, 1, "k", strings.Repeat("v", 8000)))
 		}
 	}
 	want := func(d *Data, kept bool) {
@@ -79,10 +79,10 @@ func TestLargeValuesStayUntilAllArchivesHaveThem(t *testing.T) {
 	d := leading(t, s, 1)
 	large := func(letter string) string { return strings.Repeat(letter, 100<<10) }
 	s.KeepChanges(1, nil)
-	apply(t, d, set(2, 1, "k", large("a")), set(3, 1, "k", large("b")))
+	mustApply(t, d, set(2, 1, "k", large("a")), set(3, 1, "k", large("b")))
 	run1(t, d, changeAll([]string{"k", "k"}, kv.Change{Do: kv.ChangeTTL, TTL: time.Hour}))
-	apply(t, d, set(5, 1, "k", large("c")))
-	apply(t, d, del(6, 1, "k"))
+	mustApply(t, d, set(5, 1, "k", large("c")))
+	mustApply(t, d, del(6, 1, "k"))
 	want := func(after uint64, changes ...string) {
 		t.Helper()
 		got, err := changesAfter(d, after)
@@ -99,7 +99,7 @@ func TestLargeValuesStayUntilAllArchivesHaveThem(t *testing.T) {
 	s.KeepChanges(1, nil)
 	want(4)
 	diskLow.Store(false)
-	apply(t, d, set(7, 1, "k", large("d")))
+	mustApply(t, d, set(7, 1, "k", large("d")))
 }
 
 func TestReclaimWaitsUntilPinnedValuesAreArchived(t *testing.T) {

@@ -2,7 +2,9 @@ package fsm
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -51,22 +53,57 @@ func benchStore(b *testing.B, cache int64) (*Store, *Data) {
 	}
 	b.Cleanup(func() { closeStore(b, s) })
 	d := dataOf(b, s, 1)
-	apply(b, d, Entry{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots-1)})
+	mustApply(b, d, Entry{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots-1)})
 	return s, d
 }
 
-func BenchmarkApply(b *testing.B) {
-	commands, _ := benchCommands()
-	_, d := benchStore(b, 0)
-	entries := make([]Entry, 1)
-	b.ReportAllocs()
-	for i := 0; b.Loop(); i++ {
-		entries[0] = Entry{Index: uint64(i + 2), Term: 1, Command: commands[i%len(commands)]}
-		if err := d.Apply(entries)[0].Err; err != nil {
-			b.Fatal(err)
+// writeCommands has a function for each common kind of write. It returns a command for some pairs.
+var writeCommands = map[string]func(o kv.Origin, pairs []kv.Pair) []byte{
+	"set":     func(o kv.Origin, pairs []kv.Pair) []byte { return kv.AppendSet(nil, o, 1, pairs) },
+	"set-for": func(o kv.Origin, pairs []kv.Pair) []byte { return kv.AppendSetFor(nil, o, 1, time.Hour, pairs) },
+	"increment-many": func(o kv.Origin, pairs []kv.Pair) []byte {
+		keys := make([]string, len(pairs))
+		for i := range pairs {
+			keys[i] = pairs[i].Key
 		}
+		return kv.AppendIncrementMany(nil, o, 1, 0, keys, make([]int64, len(keys)), firstPositions(len(keys)))
+	},
+	"bundle": func(o kv.Origin, pairs []kv.Pair) []byte {
+		commands := make([][]byte, len(pairs))
+		for i := range pairs {
+			o.Client = uint64(i + 1)
+			commands[i] = kv.AppendIncrement(nil, o, 1, pairs[i].Key, 1)
+		}
+		return kv.AppendBundle(nil, commands)
+	},
+}
+
+// nextCall returns the origin of a client's n-th call, which acknowledges all earlier ones.
+func nextCall(n int) kv.Origin { return kv.Origin{Client: 1, Seq: uint64(n + 1), Acked: uint64(n)} }
+
+// BenchmarkApply includes the encoding of each command, because a session applies a call only once.
+func BenchmarkApply(b *testing.B) {
+	value := make([]byte, benchValue)
+	rand.NewChaCha8([32]byte{}).Read(value)
+	pairs := make([]kv.Pair, benchKeys)
+	for i := range pairs {
+		pairs[i] = kv.Pair{Key: benchKey(i), Value: value}
 	}
-	b.ReportMetric(float64(b.N)*benchBatch/b.Elapsed().Seconds(), "keys/s")
+	for _, name := range slices.Sorted(maps.Keys(writeCommands)) {
+		b.Run(name, func(b *testing.B) {
+			_, d := benchStore(b, 0)
+			entries := make([]Entry, 1)
+			b.ReportAllocs()
+			for i := 0; b.Loop(); i++ {
+				command := writeCommands[name](nextCall(i), pairs[i*benchBatch%benchKeys:][:benchBatch])
+				entries[0] = Entry{Index: uint64(i + 2), Term: 1, Command: command}
+				if err := d.Apply(entries)[0].Err; err != nil {
+					b.Fatal(err)
+				}
+			}
+			b.ReportMetric(float64(b.N)*benchBatch/b.Elapsed().Seconds(), "keys/s")
+		})
+	}
 }
 
 func BenchmarkGet(b *testing.B) {
@@ -75,7 +112,7 @@ func BenchmarkGet(b *testing.B) {
 		b.Run(where, func(b *testing.B) {
 			s, d := benchStore(b, cache)
 			for i, command := range commands {
-				apply(b, d, Entry{Index: uint64(i + 2), Term: 1, Command: command})
+				mustApply(b, d, Entry{Index: uint64(i + 2), Term: 1, Command: command})
 			}
 			if where == "tables" {
 				if err := s.Flush(); err != nil {

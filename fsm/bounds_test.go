@@ -60,7 +60,7 @@ func TestWorkOfChangesIsBounded(t *testing.T) {
 			newTTL, {Do: kv.ChangeTTL}, {Do: kv.ChangeTTL, TTL: kv.MaxTTL}, {Check: true, Do: kv.ChangeTTL}, {Do: kv.ChangeDelete}, {Do: kv.ChangeSet, TTL: kv.KeepTTL},
 		}).Draw(t, "change")
 		if c.Check {
-			apply(t, d, Entry{Index: d.Position().Index + 1, Term: 1, Command: changeAll(keys, kv.Change{Do: kv.ChangeTTL})})
+			mustApply(t, d, Entry{Index: d.Position().Index + 1, Term: 1, Command: changeAll(keys, kv.Change{Do: kv.ChangeTTL})})
 			c.Version = d.Position().Index
 		}
 		command := changeAll(keys, c)
@@ -206,7 +206,7 @@ func leaveCallsOpen(t tb, d *Data, clients, calls int) {
 		command := kv.AppendPiece(nil, by(1+i/uint64(calls), 1+i%uint64(calls), 0), 1, 0, kv.Pair{Key: "k", Value: []byte("v")})
 		entries = append(entries, Entry{Index: d.Position().Index + 1 + i, Term: 1, Command: command})
 	}
-	apply(t, d, entries...)
+	mustApply(t, d, entries...)
 }
 
 // lastPiece is the highest number that a piece of a value can have.
@@ -220,7 +220,7 @@ func storeAllPiecesButLast(t tb, d *Data) kv.Pair {
 		command := kv.AppendPiece(nil, by(1, 1, uint32(i)), 1, i*kv.MinPieceBytes, piece)
 		entries = append(entries, Entry{Index: d.Position().Index + 1 + i, Term: 1, Command: command})
 	}
-	apply(t, d, entries...)
+	mustApply(t, d, entries...)
 	return piece
 }
 
@@ -294,7 +294,7 @@ func TestWorkOfAddingUsersIsBounded(t *testing.T) {
 	c := catalogueOf(t, m.Store)
 	commands := addAdmins(t, 1000)
 	for _, command := range commands[:len(commands)-1] {
-		apply(t, c, Entry{Index: c.Position().Index + 1, Term: 1, Command: command})
+		mustApply(t, c, Entry{Index: c.Position().Index + 1, Term: 1, Command: command})
 	}
 	got := m.measure(t, sharding.Meta, 0, commands[len(commands)-1])
 	t.Log(got)

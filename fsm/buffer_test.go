@@ -49,7 +49,7 @@ func TestRowsWaitInTheBuffer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := openMem(t)
 			d := leading(t, s, 1)
-			apply(t, d, set(2, 1, "k", "v"))
+			mustApply(t, d, set(2, 1, "k", "v"))
 			if pebbleHas(t, s, d, "k") {
 				t.Error("the row was not buffered")
 			}
@@ -87,7 +87,7 @@ func TestBuffersAreBounded(t *testing.T) {
 	moved := false
 	for index := uint64(2); index <= last; index++ {
 		for _, d := range all {
-			apply(t, d, set(index, 1, fmt.Sprint("k", index), value))
+			mustApply(t, d, set(index, 1, fmt.Sprint("k", index), value))
 			moved = moved || pebbleHas(t, s, d, "k2")
 		}
 		if got := s.Stats().BufferBytes; got > 2*bound {
@@ -120,7 +120,7 @@ func TestRowsMoveBeforeTheBufferIsFull(t *testing.T) {
 	d := leading(t, s, 1)
 	value := strings.Repeat("v", 1000)
 	for index := uint64(2); !d.shouldDrain(); index++ {
-		apply(t, d, set(index, 1, fmt.Sprint("k", index), value))
+		mustApply(t, d, set(index, 1, fmt.Sprint("k", index), value))
 	}
 	testkit.Await(t, "the rows have moved to Pebble", func() bool { return s.Stats().BufferMoves > 0 })
 	if got := look(t, d, 1, "k2"); got[0] != value+"@2" {
@@ -136,7 +136,7 @@ func TestAShardThatWaitsForItsMoveUsesFreeMemory(t *testing.T) {
 	defer s.buffers.draining.Unlock()
 	for want, d := range []*Data{first, second} { // the second finds no free memory
 		for index := uint64(2); index < 120; index++ {
-			apply(t, d, set(index, 1, fmt.Sprint("k", index), strings.Repeat("v", 1000)))
+			mustApply(t, d, set(index, 1, fmt.Sprint("k", index), strings.Repeat("v", 1000)))
 		}
 		if got := s.Stats().BufferMoves; got != uint64(want) {
 			t.Errorf("shard %d has waited for %d moves, want %d", d.shard, got, want)
@@ -151,7 +151,7 @@ func TestCloseWaitsForMoves(t *testing.T) {
 		s := openWith(t, vfs.NewMem(), Config{ValueCacheBytes: 1, WriteBufferBytes: 100 << 10})
 		d := leading(t, s, 1)
 		for index := uint64(2); !d.buffer.soon.Load(); index++ {
-			apply(t, d, set(index, 1, fmt.Sprint("k", index), value))
+			mustApply(t, d, set(index, 1, fmt.Sprint("k", index), value))
 		}
 		closeStore(t, s)
 		if d.buffer.soon.Load() {
@@ -170,7 +170,7 @@ func TestLargeMoves(t *testing.T) {
 	keys, pairs := numberedPairs(largeBatchBytes/20_000+1, strings.Repeat("v", 20_000))
 	for index := uint64(2); index <= 3; index++ {
 		for some := range slices.Chunk(pairs, 200) {
-			apply(t, d, set(d.Position().Index+1, index, some...))
+			mustApply(t, d, set(d.Position().Index+1, index, some...))
 		}
 		if err := d.Drain(); err != nil {
 			t.Fatal(err)
@@ -197,7 +197,7 @@ func TestOneStateWhileRestoring(t *testing.T) {
 	large := func(value string) string { return strings.Repeat(value, 4<<10) } // not cached
 	var streams [][]byte
 	for i, value := range []string{"1", "2"} {
-		apply(t, d, set(uint64(2+i), 1, "a", value, "b", large(value)))
+		mustApply(t, d, set(uint64(2+i), 1, "a", value, "b", large(value)))
 		streams = append(streams, streamed(t, d))
 	}
 	var stop atomic.Bool

@@ -62,11 +62,11 @@ func TestCommandsOfABundle(t *testing.T) {
 func TestIncrementsOfABundle(t *testing.T) {
 	s := openMem(t)
 	d := leading(t, s, 1)
-	apply(t, d, set(2, 1, "stored", "10", "buffered", "1", "deleted", "1", "text", "a"))
+	mustApply(t, d, set(2, 1, "stored", "10", "buffered", "1", "deleted", "1", "text", "a"))
 	if err := d.Drain(); err != nil {
 		t.Fatal(err)
 	}
-	apply(t, d, set(3, 1, "buffered", "20", "new", "30"), del(4, 1, "deleted"))
+	mustApply(t, d, set(3, 1, "buffered", "20", "new", "30"), del(4, 1, "deleted"))
 	var commands [][]byte
 	for i, key := range []string{"stored", "buffered", "deleted", "text", "stored", "missing"} {
 		commands = append(commands, kv.AppendIncrement(nil, by(7, 1, uint32(i)), 1, key, 2))

@@ -49,16 +49,16 @@ func TestValueCacheFollowsTheRows(t *testing.T) {
 			t.Errorf("%s: %d misses in two reads, want %d", what, got, misses)
 		}
 	}
-	apply(t, d, set(2, 1, "a", "1", "b", "1", "c", "1"), set(3, 2, "a", "other bucket"))
+	mustApply(t, d, set(2, 1, "a", "1", "b", "1", "c", "1"), set(3, 2, "a", "other bucket"))
 	want("written", 0, "1@2", "1@2", "1@2")
-	apply(t, d, set(4, 1, "a", "2"), del(5, 1, "b"))
+	mustApply(t, d, set(4, 1, "a", "2"), del(5, 1, "b"))
 	want("changed", 2, "2@4", "-", "1@2")
 	large := strings.Repeat("L", 100<<10)
-	apply(t, d, set(6, 1, "b", "small"), set(7, 1, "c", large))
+	mustApply(t, d, set(6, 1, "b", "small"), set(7, 1, "c", large))
 	want("too large", 2, "2@4", "small@6", large+"@7")
-	apply(t, d, set(8, 1, "c", "1"))
+	mustApply(t, d, set(8, 1, "c", "1"))
 	stream := streamed(t, d)
-	apply(t, d, set(9, 1, "a", "3", "b", "3", "c", "3"))
+	mustApply(t, d, set(9, 1, "a", "3", "b", "3", "c", "3"))
 	want("ahead", 0, "3@9", "3@9", "3@9")
 	install(t, s, 1, stream)
 	want("restored", 3, "2@4", "small@6", "1@8")
@@ -67,22 +67,22 @@ func TestValueCacheFollowsTheRows(t *testing.T) {
 // A reader that has found a row in Pebble must not cache it if the key was written meanwhile.
 func TestOutdatedRowsAreNotCached(t *testing.T) {
 	for name, meanwhile := range map[string]func(s *Store, d *Data){
-		"buffered": func(_ *Store, d *Data) { apply(t, d, del(3, 1, "k")) },
+		"buffered": func(_ *Store, d *Data) { mustApply(t, d, del(3, 1, "k")) },
 		"moved": func(_ *Store, d *Data) {
-			apply(t, d, del(3, 1, "k"))
+			mustApply(t, d, del(3, 1, "k"))
 			if d.Drain() != nil {
 				t.Fatal("not drained")
 			}
 		},
 		"bypassed": func(_ *Store, d *Data) {
-			apply(t, d, del(3, 1, "k"), set(4, 1, "large", strings.Repeat("v", rowtable.MaxRowBytes)))
+			mustApply(t, d, del(3, 1, "k"), set(4, 1, "large", strings.Repeat("v", rowtable.MaxRowBytes)))
 		},
 		"restored": func(s *Store, _ *Data) { install(t, s, 1, streamed(t, leading(t, openMem(t), 1))) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := openMem(t)
 			d := leading(t, s, 1)
-			apply(t, d, set(2, 1, "k", "old"))
+			mustApply(t, d, set(2, 1, "k", "old"))
 			if d.Drain() != nil {
 				t.Fatal("not drained")
 			}
@@ -106,7 +106,7 @@ func TestOneStateWithASmallCache(t *testing.T) {
 	s := openCached(t, 48<<10, 400<<10)
 	d := leading(t, s, 1)
 	keys, pairs := numberedPairs(200, strings.Repeat("v", 200))
-	apply(t, d, set(2, 1, pairs...))
+	mustApply(t, d, set(2, 1, pairs...))
 	var stop atomic.Bool
 	var all sync.WaitGroup
 	all.Go(func() {
@@ -145,7 +145,7 @@ func TestOneStateWithASmallCache(t *testing.T) {
 		if index%5 == 0 {
 			written = append(slices.Clone(pairs), "large", strings.Repeat("v", rowtable.MaxRowBytes))
 		}
-		apply(t, d, set(index, 1, written...))
+		mustApply(t, d, set(index, 1, written...))
 		if index%2 == 0 && d.Drain() != nil {
 			t.Error("not drained")
 		}
@@ -159,7 +159,7 @@ func TestTheCacheIsWarmedAndPurged(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openOn(t, fs)
 	keys, pairs := numberedPairs(n, strings.Repeat("v", 100))
-	apply(t, leading(t, s, 1), set(2, 1, pairs...), set(3, 2, pairs...))
+	mustApply(t, leading(t, s, 1), set(2, 1, pairs...), set(3, 2, pairs...))
 	closeStore(t, s)
 	s = openOn(t, fs)
 	defer func() { closeStore(t, s) }()
@@ -176,7 +176,7 @@ func TestTheCacheIsWarmedAndPurged(t *testing.T) {
 		}
 	}
 	d := dataOf(t, s, 1)
-	apply(t, d, del(4, 1, keys[0])) // only in the buffer
+	mustApply(t, d, del(4, 1, keys[0])) // only in the buffer
 	want("after a start", 2*n-1)
 	if got := look(t, d, 1, keys...); got[0] != "-" || !strings.HasSuffix(got[1], "v@2") || s.Stats().ValueMisses > 0 {
 		t.Errorf("read %.10q with %d misses", got[:2], s.Stats().ValueMisses)
@@ -199,7 +199,7 @@ func TestWarmingEndsWhenTheCacheIsFull(t *testing.T) {
 	s := openCached(t, 100<<10, 1)
 	d := leading(t, s, 1)
 	_, pairs := numberedPairs(2000, strings.Repeat("v", 200))
-	apply(t, d, set(2, 1, pairs...))
+	mustApply(t, d, set(2, 1, pairs...))
 	d.cached.Clear()
 	tend(t, s)
 	if got := s.Stats(); got.ValueBytes > got.ValueLimit || got.ValueBytes < got.ValueLimit*3/4 || d.warming.next == "" {

@@ -22,7 +22,7 @@ func storeToCheck(t testing.TB, pairs int) (*Store, []Table) {
 	for _, d := range []*Data{leading(t, s, 1), leading(t, s, 2)} {
 		for i := range pairs {
 			value := strings.Repeat(rand.Text()+rand.Text()+rand.Text()+rand.Text()+rand.Text(), 2)
-			apply(t, d, set(uint64(2+i), 1, fmt.Sprint(i), value))
+			mustApply(t, d, set(uint64(2+i), 1, fmt.Sprint(i), value))
 		}
 	}
 	testkit.Must(t, s.Flush())

@@ -37,12 +37,12 @@ func newRotting(t *testing.T) *rotting {
 	r := &rotting{fs: vfs.NewCrashableMem()}
 	s := openWith(t, r.fs, Config{ValueCacheBytes: 1})
 	defer closeStore(t, s)
-	apply(t, machineOf(t, s, sharding.Meta), Entry{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, 0)})
+	mustApply(t, machineOf(t, s, sharding.Meta), Entry{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, 0)})
 	for shard := sharding.Shard(1); shard <= 3; shard++ {
 		d := leading(t, s, shard)
 		testkit.Must(t, run1(t, d, order(1, 1, true)).Err)
 		for _, key := range keysOf(allSlots, 300) {
-			apply(t, d, set(d.Position().Index+1, 1, key, "7"))
+			mustApply(t, d, set(d.Position().Index+1, 1, key, "7"))
 		}
 	}
 	split(t, dataOf(t, s, 2), 4, sharding.Slots/2)

@@ -19,7 +19,7 @@ import (
 
 func TestSetGetDelete(t *testing.T) {
 	d := leading(t, openMem(t), 1)
-	apply(t, d,
+	mustApply(t, d,
 		set(2, 7, "a", "1", "b", "2", "", "empty key", "none", ""),
 		set(3, 7, "b", "first", "b", "last"),
 		set(4, 8, "a", "another bucket"),
@@ -57,9 +57,9 @@ func TestVisitErrorEndsGet(t *testing.T) {
 func TestReplayIsSkipped(t *testing.T) {
 	d := leading(t, openMem(t), 1)
 	log := []Entry{set(2, 1, "a", "old"), set(5, 1, "a", "new"), {Index: 6, Term: 3}, del(8, 1, "b")}
-	apply(t, d, log...)
-	apply(t, d, log...)
-	apply(t, d, set(4, 1, "a", "late"), set(9, 1, "c", "next"), set(9, 1, "c", "again"))
+	mustApply(t, d, log...)
+	mustApply(t, d, log...)
+	mustApply(t, d, set(4, 1, "a", "late"), set(9, 1, "c", "next"), set(9, 1, "c", "again"))
 	if got, want := look(t, d, 1, "a", "c"), []string{"new@5", "next@9"}; !slices.Equal(got, want) {
 		t.Errorf("after a replay %q, want %q", got, want)
 	}
@@ -71,7 +71,7 @@ func TestReplayIsSkipped(t *testing.T) {
 func TestConfigurationEntryMovesThePosition(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openOn(t, fs)
-	apply(t, dataOf(t, s, 1), Entry{Index: 3, Term: 2}, Entry{Index: 4, Term: 2, Command: []byte{}})
+	mustApply(t, dataOf(t, s, 1), Entry{Index: 3, Term: 2}, Entry{Index: 4, Term: 2, Command: []byte{}})
 	closeStore(t, s)
 	s = openOn(t, fs)
 	defer closeStore(t, s)
@@ -90,7 +90,7 @@ func TestLeadFixesTheRangeOnce(t *testing.T) {
 	if err := d.Apply([]Entry{set(1, 1, "a", "1")})[0].Err; !errors.Is(err, ErrNotOwner) {
 		t.Errorf("a write before the first lead entry: %v, want %v", err, ErrNotOwner)
 	}
-	apply(t, d,
+	mustApply(t, d,
 		Entry{Index: 2, Term: 4, Command: kv.AppendLead(nil, 10, 20)},
 		Entry{Index: 3, Term: 6, Command: kv.AppendLead(nil, 0, 16383)})
 	closeStore(t, s)
@@ -110,7 +110,7 @@ func TestLeadFixesTheRangeOnce(t *testing.T) {
 // nothing, the others of the same Apply are applied.
 func TestNotOwnerIsIsolated(t *testing.T) {
 	d := dataOf(t, openMem(t), 1)
-	apply(t, d, Entry{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots/2-1)})
+	mustApply(t, d, Entry{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots/2-1)})
 	var own, foreign []string
 	for i := 0; len(own) < 3 || len(foreign) < 2; i++ {
 		key := fmt.Sprintf("key-%d", i)
@@ -285,14 +285,14 @@ func TestLargeBatch(t *testing.T) {
 		kvs[i].Key = fmt.Sprintf("%d", i)
 	}
 	long := strings.Repeat("k", 1<<20)
-	apply(t, d, Entry{Index: 2, Term: 1, Command: kv.AppendSet(nil, kv.Origin{}, 1, kvs)}, set(3, 1, "7", "newer", long, "long"))
+	mustApply(t, d, Entry{Index: 2, Term: 1, Command: kv.AppendSet(nil, kv.Origin{}, 1, kvs)}, set(3, 1, "7", "newer", long, "long"))
 	if m := s.db.Metrics(); m.MemTable.Count+m.Flush.Count < 2 {
 		t.Errorf("%d memtables and %d flushes: the batch was not a large one", m.MemTable.Count, m.Flush.Count)
 	}
 	if err := s.Flush(); err != nil {
 		t.Fatalf("flush: %v", err)
 	}
-	apply(t, d, set(4, 1, "8", "lost"))
+	mustApply(t, d, set(4, 1, "8", "lost"))
 	crashed := fs.CrashClone(vfs.CrashCloneCfg{})
 	closeStore(t, s)
 

@@ -55,7 +55,7 @@ func TestADropLeavesNoRows(t *testing.T) {
 				}
 			}
 			at := w.d.Position().Index
-			apply(t, w.d, Entry{Index: at + 1, Term: 1, Command: c.before}, Entry{Index: at + 2, Term: 1, Command: kv.AppendDrop(nil, 2)})
+			mustApply(t, w.d, Entry{Index: at + 1, Term: 1, Command: c.before}, Entry{Index: at + 2, Term: 1, Command: kv.AppendDrop(nil, 2)})
 			if err := errors.Join(w.d.Drain(), s.Flush()); err != nil {
 				t.Fatal(err)
 			}
@@ -82,9 +82,9 @@ func TestChangedOrdersAreFound(t *testing.T) {
 // TestPublishedOrdersStayTheSame: readers hold them without a lock.
 func TestPublishedOrdersStayTheSame(t *testing.T) {
 	d := leading(t, openMem(t), 1)
-	apply(t, d, Entry{Index: 2, Term: 1, Command: order(1, 1, true)}, Entry{Index: 3, Term: 1, Command: order(2, 1, true)})
+	mustApply(t, d, Entry{Index: 2, Term: 1, Command: order(1, 1, true)}, Entry{Index: 3, Term: 1, Command: order(2, 1, true)})
 	held := d.orders.Load()
-	apply(t, d, Entry{Index: 4, Term: 1, Command: kv.AppendDrop(nil, 1)}, Entry{Index: 5, Term: 1, Command: order(2, 2, false)})
+	mustApply(t, d, Entry{Index: 4, Term: 1, Command: kv.AppendDrop(nil, 1)}, Entry{Index: 5, Term: 1, Command: order(2, 2, false)})
 	if want := (orders{{Bucket: 1, Since: 1, Ordered: true}, {Bucket: 2, Since: 1, Ordered: true}}); !slices.Equal(*held, want) {
 		t.Errorf("a reader has %v, want %v", *held, want)
 	}

@@ -49,11 +49,11 @@ func TestDiskErrorIsFatal(t *testing.T) {
 				t.Fatal(err)
 			}
 			d := leading(t, s, 1)
-			apply(t, d, set(2, 1, "k", "kept"))
+			mustApply(t, d, set(2, 1, "k", "kept"))
 			if err := s.Flush(); err != nil {
 				t.Fatal(err)
 			}
-			apply(t, d, set(3, 1, "k", "lost"))
+			mustApply(t, d, set(3, 1, "k", "lost"))
 			failing.Store(true)
 			checkFailed(t, s, d)
 			if err := s.Close(); err == nil {

@@ -51,7 +51,7 @@ func TestAShardAcceptsOneGeneration(t *testing.T) {
 	install(t, other, 1, streamed(t, d))
 	wantHandles(t, "in a snapshot", copied, nil, gone, gone, nil)
 
-	apply(t, d, splitAt(d.Position().Index+1, sharding.Slots/2))
+	mustApply(t, d, splitAt(d.Position().Index+1, sharding.Slots/2))
 	closeStore(t, s)
 	s = openOn(t, fs)
 	defer closeStore(t, s)
@@ -92,7 +92,7 @@ func TestAFenceEndsAWatch(t *testing.T) {
 func TestReplacedContentsLeaveTheCache(t *testing.T) {
 	s := openCached(t, 16<<20, 1<<20)
 	d := leading(t, s, 1)
-	apply(t, d, set(2, 1, "k", "old"), set(3, 2, "k", "new"))
+	mustApply(t, d, set(2, 1, "k", "old"), set(3, 2, "k", "new"))
 	testkit.Must(t, s.Flush())
 	for _, step := range []struct {
 		fence  []byte

@@ -136,8 +136,8 @@ func TestFlushShardLeavesOtherBuffersAlone(t *testing.T) {
 	s := openOn(t, fs)
 	defer closeStore(t, s)
 	flushed, other := leading(t, s, 1), leading(t, s, 2)
-	apply(t, flushed, set(2, 1, "k", "v"))
-	apply(t, other, set(2, 1, "k", "v"))
+	mustApply(t, flushed, set(2, 1, "k", "v"))
+	mustApply(t, other, set(2, 1, "k", "v"))
 	testkit.Must(t, s.FlushShard(1))
 	if other.buffer.size() == 0 {
 		t.Error("the buffer of another shard has moved")

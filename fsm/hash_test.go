@@ -87,8 +87,8 @@ func TestEventsAndSnapshotsHaveTheType(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	apply(t, d, set(2, 1, "k", someHash))
-	apply(t, d, Entry{Index: 3, Term: 1, Command: setHash(time.Hour)})
+	mustApply(t, d, set(2, 1, "k", someHash))
+	mustApply(t, d, Entry{Index: 3, Term: 1, Command: setHash(time.Hour)})
 	events, _, err := f.End()
 	if err != nil || len(events) != 2 || events[0].Type != kv.TypeString || events[1].Type != kv.TypeHash || events[1].Version != 3 {
 		t.Errorf("got %+v, %v, want a string, and a hash with version 3", events, err)

@@ -36,8 +36,8 @@ func TestHashAtEndsABatchAtItsIndex(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				idle, busy := leading(t, openMem(t), 1), leading(t, openCached(t, 0, buffer), 1)
 				result := hashLater(t.Context(), busy, index)
-				apply(t, busy, entries...)
-				apply(t, idle, entries[:applied]...)
+				mustApply(t, busy, entries...)
+				mustApply(t, idle, entries[:applied]...)
 				want := hashOf(t, idle)
 				if got, err := result(); got != want || err != nil {
 					t.Errorf("index %d: got %+v, %v, want %+v", index, got, err, want)
@@ -45,7 +45,7 @@ func TestHashAtEndsABatchAtItsIndex(t *testing.T) {
 				if got, err := idle.HashAt(t.Context(), want.Index, 0); got != want || err != nil {
 					t.Errorf("idle at index %d: got %+v, %v, want %+v", want.Index, got, err, want)
 				}
-				apply(t, idle, entries[applied:]...)
+				mustApply(t, idle, entries[applied:]...)
 				if got, want := hashOf(t, busy), hashOf(t, idle); got != want {
 					t.Errorf("after index %d: got %+v, want %+v", index, got, want)
 				}
@@ -58,7 +58,7 @@ func TestHashAtEndsWithoutItsIndex(t *testing.T) {
 	restore := func(entries ...Entry) func(*testing.T, *Store, context.CancelFunc) {
 		return func(t *testing.T, s *Store, _ context.CancelFunc) {
 			leader := leading(t, openMem(t), 1)
-			apply(t, leader, entries...)
+			mustApply(t, leader, entries...)
 			testkit.Must(t, stage(t, s, 1, streamed(t, leader)))
 			testkit.Must(t, s.Restore(1))
 		}

@@ -69,24 +69,24 @@ func TestKeyFiltersStayWithinTheirMemory(t *testing.T) {
 func TestAKeyFilterHidesNoPair(t *testing.T) {
 	keys, pairs := numberedPairs(100, "v")
 	for name, write := range map[string]func(t *testing.T, d *Data){
-		"buffered": func(t *testing.T, d *Data) { apply(t, d, set(3, 1, pairs...)) },
+		"buffered": func(t *testing.T, d *Data) { mustApply(t, d, set(3, 1, pairs...)) },
 		"moved": func(t *testing.T, d *Data) {
-			apply(t, d, set(3, 1, pairs...))
+			mustApply(t, d, set(3, 1, pairs...))
 			testkit.Must(t, d.Drain())
 		},
 		"with a large value": func(t *testing.T, d *Data) {
-			apply(t, d, set(3, 1, append(slices.Clone(pairs), "large", strings.Repeat("v", rowtable.MaxRowBytes))...))
+			mustApply(t, d, set(3, 1, append(slices.Clone(pairs), "large", strings.Repeat("v", rowtable.MaxRowBytes))...))
 		},
 		"restored": func(t *testing.T, d *Data) {
 			leader := leading(t, openMem(t), 1)
-			apply(t, leader, set(3, 1, pairs...))
+			mustApply(t, leader, set(3, 1, pairs...))
 			install(t, d.store, 1, streamed(t, leader))
 		},
 	} {
 		for when, scanned := range map[string]int{"before the scan": 0, "during the scan": 1, "after the scan": warmStepBytes} {
 			t.Run(name+" "+when, func(t *testing.T) {
 				d := leading(t, openCached(t, 1, 1<<20), 1)
-				apply(t, d, set(2, 2, pairs...))
+				mustApply(t, d, set(2, 2, pairs...))
 				testkit.Must(t, d.Drain())
 				d.beginKeyFilter(minFilterKeys, 1<<10)
 				if scanned > 0 {
@@ -106,7 +106,7 @@ func TestKeyFiltersOfSplitShardsHideNoPair(t *testing.T) {
 	s := openCached(t, 1, 1<<20)
 	keys, pairs := numberedPairs(100, "v")
 	parent := leading(t, s, 1)
-	apply(t, parent, set(2, 1, pairs...), set(3, 2, pairs...))
+	mustApply(t, parent, set(2, 1, pairs...), set(3, 2, pairs...))
 	split(t, parent, 2, sharding.Slots/2)
 	for _, d := range []*Data{parent, dataOf(t, s, 2)} {
 		d.beginKeyFilter(minFilterKeys, 1<<10)
@@ -123,7 +123,7 @@ func TestAKeyFilterIsIgnoredDuringARestore(t *testing.T) {
 	s, leader := openMem(t), leading(t, openMem(t), 1)
 	d := leading(t, s, 1)
 	d.beginKeyFilter(minFilterKeys, 1<<10)
-	apply(t, leader, set(2, 1, "k", "v"))
+	mustApply(t, leader, set(2, 1, "k", "v"))
 	_, err := s.Stage(1, strings.NewReader(string(streamed(t, leader))))
 	testkit.Must(t, errors.Join(err, d.Drain(), d.filterStep(warmStepBytes)))
 	testkit.Must(t, s.replace(1, s.staged(1).tables.Paths, shardSpan(1)))

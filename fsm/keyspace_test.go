@@ -19,7 +19,7 @@ import (
 // split gives the slots from first on to a new shard, as the next entry.
 func split(t tb, d *Data, child sharding.Shard, first uint16) *Data {
 	t.Helper()
-	apply(t, d, Entry{Index: d.Position().Index + 1, Term: 1, Command: kv.AppendSplit(nil, uint32(child), first, nil)})
+	mustApply(t, d, Entry{Index: d.Position().Index + 1, Term: 1, Command: kv.AppendSplit(nil, uint32(child), first, nil)})
 	return dataOf(t, d.store, child)
 }
 
@@ -177,7 +177,7 @@ func TestReplayBesideChild(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := leading(t, s, 1)
-	apply(t, d, set(2, 1, neighbourKey, "of an earlier time"))
+	mustApply(t, d, set(2, 1, neighbourKey, "of an earlier time"))
 	for range 2 {
 		if got := look(t, dataOf(t, s, 1), 1, neighbourKey); got[0] != "of an earlier time@2" {
 			t.Errorf("the shard has %q", got)
@@ -195,7 +195,7 @@ func TestRowsWithoutChild(t *testing.T) {
 	s := openOn(t, fs)
 	e := splitAt(30, half)
 	e.Childless = true
-	apply(t, oldFlushed(t, s), e)
+	mustApply(t, oldFlushed(t, s), e)
 	closeStore(t, s)
 	s = openOn(t, fs)
 	defer closeStore(t, s)
@@ -211,7 +211,7 @@ func TestSizesInSharedKeyspace(t *testing.T) {
 	d := leading(t, s, 1)
 	random := rand.New(rand.NewPCG(1, 2))
 	for i := range uint64(300) {
-		apply(t, d, set(2+i, 1, fmt.Sprint(i), fmt.Sprint(random.Perm(1000)))) // does not compress well
+		mustApply(t, d, set(2+i, 1, fmt.Sprint(i), fmt.Sprint(random.Perm(1000)))) // does not compress well
 	}
 	size := func(shard sharding.Shard) uint64 {
 		t.Helper()

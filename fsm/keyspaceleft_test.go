@@ -13,7 +13,7 @@ func TestKeyspaceLeftWhileStaging(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openOn(t, fs)
 	d := leading(t, s, 1)
-	apply(t, d, set(2, 1, lower[0], "deleted later"), splitAt(3, half), del(4, 1, lower[0]), set(5, 1, lower[1], "v"))
+	mustApply(t, d, set(2, 1, lower[0], "deleted later"), splitAt(3, half), del(4, 1, lower[0]), set(5, 1, lower[1], "v"))
 	state, want := streamed(t, d), hashOf(t, d)
 	drop := func() {
 		t.Helper()
@@ -27,7 +27,7 @@ func TestKeyspaceLeftWhileStaging(t *testing.T) {
 	if err := stage(t, s, 1, state); err != nil {
 		t.Fatal(err)
 	}
-	apply(t, leading(t, s, 1), set(2, 1, lower[0], "deleted later"))
+	mustApply(t, leading(t, s, 1), set(2, 1, lower[0], "deleted later"))
 	if err := s.Restore(1); err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,7 @@ func TestGoldenRows(t *testing.T) {
 			t.Fatalf("command %d: %v", i, r.Err)
 		}
 	}
-	apply(t, dataOf(t, s, 0x01020304),
+	mustApply(t, dataOf(t, s, 0x01020304),
 		Entry{Index: 5, Term: 3, Command: kv.AppendLead(nil, 0, 0x3fff)},
 		Entry{Index: 6, Term: 4, Command: kv.AppendSet(nil, kv.Origin{}, 9, []kv.Pair{{Key: "key", Value: []byte("value")}, {Key: ""}})},
 		Entry{Index: 7, Term: 4, Time: 0x0a0b, Command: kv.AppendPiece(nil, kv.Origin{Client: 0x21, Seq: 0x32, Acked: 0x31}, 9, 0, kv.Pair{Key: "key", Value: []byte("aside")})},

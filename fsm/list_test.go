@@ -70,8 +70,8 @@ func TestList(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := openMem(t)
 			d := leading(t, s, 1)
-			apply(t, d, set(2, 2, "another bucket", ""))
-			apply(t, leading(t, s, 2), set(2, 1, "another shard", ""))
+			mustApply(t, d, set(2, 2, "another bucket", ""))
+			mustApply(t, leading(t, s, 2), set(2, 1, "another shard", ""))
 			crafted(t, s, c.rows)
 			keys, next, err := listed(d, Listing{Bucket: 1, Cursor: c.cursor, MaxKeys: c.maxKeys, MaxBytes: c.maxBytes})
 			if got := strings.Join(keys, " "); got != c.keys || next != c.next || !errors.Is(err, c.err) {
@@ -158,14 +158,14 @@ func TestListingUnderChurn(t *testing.T) {
 		churn := func() {
 			for _, key := range rapid.SliceOfN(rapid.SampledFrom(names), 0, 5).Draw(t, "churn") {
 				if rapid.Bool().Draw(t, "comes") {
-					apply(t, d, set(d.Position().Index+1, 1, key, "v"))
+					mustApply(t, d, set(d.Position().Index+1, 1, key, "v"))
 				} else if !slices.Contains(unchanged, key) {
-					apply(t, d, del(d.Position().Index+1, 1, key))
+					mustApply(t, d, del(d.Position().Index+1, 1, key))
 				}
 			}
 		}
 		for _, key := range unchanged {
-			apply(t, d, set(d.Position().Index+1, 1, key, "v"))
+			mustApply(t, d, set(d.Position().Index+1, 1, key, "v"))
 		}
 		churn()
 		seen := make(map[string]int)

@@ -16,7 +16,7 @@ func TestTheCacheFillsALoanWithoutReaders(t *testing.T) {
 	d := leading(t, s, 1)
 	tend(t, s)
 	_, all := numberedPairs(pairs, strings.Repeat("v", 200))
-	apply(t, d, set(2, 1, all...))
+	mustApply(t, d, set(2, 1, all...))
 	testkit.Must(t, d.Drain())
 	for round := range 2 { // first the pairs that had no room, then those that were evicted
 		if got := s.Stats(); got.ValueBytes > own || got.ValueLimit != own {

@@ -61,7 +61,7 @@ func TestLookupsBesideLargeValuesReadLittle(t *testing.T) {
 				u.wantReads("deleting missing keys", 4*valueBytes, u.changing(missing, kv.Change{Do: kv.ChangeDelete}))
 				u.wantReads("checking missing keys", 4*valueBytes, u.changing(missing, kv.Change{Check: true}))
 				u.wantReads("writing tombstones", 4*valueBytes, func() {
-					apply(t, u, del(u.Position().Index+1, 1, missing...))
+					mustApply(t, u, del(u.Position().Index+1, 1, missing...))
 					testkit.Must(t, u.drain())
 				})
 

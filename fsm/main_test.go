@@ -90,14 +90,14 @@ func dataOf(t tb, s *Store, shard sharding.Shard) *Data {
 func leading(t tb, s *Store, shard sharding.Shard) *Data {
 	t.Helper()
 	d := dataOf(t, s, shard)
-	apply(t, d, Entry{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots-1)})
+	mustApply(t, d, Entry{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots-1)})
 	return d
 }
 
 type applier interface{ Apply([]Entry) []Result }
 
-// apply applies entries that must all succeed.
-func apply(t tb, m applier, entries ...Entry) []Result {
+// mustApply applies entries that must all succeed.
+func mustApply(t tb, m applier, entries ...Entry) []Result {
 	t.Helper()
 	results := m.Apply(entries)
 	if len(results) != len(entries) {

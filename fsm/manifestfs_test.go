@@ -15,7 +15,7 @@ import (
 func TestAPowerCutWhileTheManifestIsReplaced(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := openOn(t, fs)
-	apply(t, leading(t, s, 1), set(2, 1, "k", "v"))
+	mustApply(t, leading(t, s, 1), set(2, 1, "k", "v"))
 	closeStore(t, s)
 	var cuts []*vfs.MemFS
 	var marked atomic.Bool
@@ -27,7 +27,7 @@ func TestAPowerCutWhileTheManifestIsReplaced(t *testing.T) {
 		}
 		return nil
 	})))
-	apply(t, dataOf(t, s, 1), set(3, 1, "other", "v"))
+	mustApply(t, dataOf(t, s, 1), set(3, 1, "other", "v"))
 	closeStore(t, s)
 	if len(cuts) == 0 {
 		t.Fatal("the manifest was not replaced")

@@ -22,7 +22,7 @@ func TestWritesWaitForReadsThatOutlastFlushes(t *testing.T) {
 			write := func() time.Duration {
 				began := time.Now()
 				index++
-				apply(t, d, set(index, 1, "key", "v"))
+				mustApply(t, d, set(index, 1, "key", "v"))
 				if err := s.Flush(); err != nil {
 					t.Fatal(err)
 				}
@@ -64,7 +64,7 @@ func TestLargeBlocksLimitReadsOfSmallRows(t *testing.T) {
 			}
 			return disk.peak.Load()
 		}
-		apply(t, all[0], set(3, 2, "large", strings.Repeat("v", 8<<20)))
+		mustApply(t, all[0], set(3, 2, "large", strings.Repeat("v", 8<<20)))
 		if got := readAll(keys[:2*minDiskPermits]); got != minReaders {
 			t.Errorf("%d reads at once after a large value, want %d", got, minReaders)
 		}

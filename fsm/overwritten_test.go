@@ -84,7 +84,7 @@ func TestOverwrittenValuesAreNotReported(t *testing.T) {
 			for i, command := range c.commands {
 				entries = append(entries, Entry{Index: uint64(2 + i), Term: 1, Command: command})
 			}
-			apply(t, d, entries...)
+			mustApply(t, d, entries...)
 			awaited, _, err := waiting.End()
 			if err != nil {
 				t.Fatal(err)

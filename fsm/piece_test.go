@@ -142,7 +142,7 @@ func checkPieces(t *testing.T, cut string, steps []pieceStep, left string, aside
 	s := openOn(t, fs)
 	defer func() { closeStore(t, s) }()
 	d := leading(t, s, 1)
-	apply(t, d, set(2, 1, "k", "before"))
+	mustApply(t, d, set(2, 1, "k", "before"))
 	var results []Result
 	entries := make([]Entry, len(steps))
 	for i := range steps {

@@ -48,7 +48,7 @@ func coldShards(t *testing.T, disk *slowTables, shards, pairs int) (s *Store, al
 	keys, written := numberedPairs(pairs, strings.Repeat("v", tableBlock))
 	for i := range shards {
 		all = append(all, leading(t, s, sharding.Shard(i+1)))
-		apply(t, all[i], set(2, 1, written...))
+		mustApply(t, all[i], set(2, 1, written...))
 	}
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
@@ -93,7 +93,7 @@ func TestReadsOfTheDiskAreBounded(t *testing.T) {
 		disk := new(slowTables)
 		_, all, keys := coldShards(t, disk, 1, 1+readers*each+1)
 		d := all[0]
-		apply(t, d, set(3, 1, "buffered", "v"))
+		mustApply(t, d, set(3, 1, "buffered", "v"))
 		var reading sync.WaitGroup
 		for some := range slices.Chunk(keys[1:], each) {
 			reading.Go(func() {
@@ -208,7 +208,7 @@ func TestAReadCopiesNotMuch(t *testing.T) {
 	s := openCached(t, 1, 0)
 	d := leading(t, s, 1)
 	value := strings.Repeat("v", rowtable.MaxRowBytes-100)
-	apply(t, d, set(2, 1, "large", value))
+	mustApply(t, d, set(2, 1, "large", value))
 	large := slices.Repeat([]string{"large"}, 2*MaxReadBytes/len(value))
 	for _, c := range []struct {
 		keys     []string
@@ -258,7 +258,7 @@ func TestFiltersAreUsedOnlyIfTheyFit(t *testing.T) {
 		d := leading(t, s, 1)
 		_, pairs := numberedPairs(600, "v")
 		for bucket, want := range []bool{true, false} {
-			apply(t, d, set(uint64(2+bucket), uint64(1+bucket), pairs...))
+			mustApply(t, d, set(uint64(2+bucket), uint64(1+bucket), pairs...))
 			if s.Flush() != nil {
 				t.Fatal("not flushed")
 			}

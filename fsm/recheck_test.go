@@ -126,7 +126,7 @@ func TestARestoreAfterDropStateSparesTheFormerKeyspace(t *testing.T) {
 	_, err := s.Stage(4, bytes.NewReader(r.streams[4]))
 	testkit.Must(t, errors.Join(err, s.DropState(2), s.DropState(4)))
 	parent := leading(t, s, 2)
-	apply(t, parent, set(parent.Position().Index+1, 1, "k", "v"))
+	mustApply(t, parent, set(parent.Position().Index+1, 1, "k", "v"))
 	before := hashOf(t, parent)
 	testkit.Must(t, s.Restore(4))
 	if after := hashOf(t, parent); after != before {

@@ -287,7 +287,7 @@ func TestOpenReturnsOnAFullDisk(t *testing.T) {
 	}
 	mem := vfs.NewCrashableMem()
 	s := openOn(t, mem)
-	apply(t, leading(t, s, 1), set(2, 1, "k", "kept"))
+	mustApply(t, leading(t, s, 1), set(2, 1, "k", "kept"))
 	closeStore(t, s)
 	for allowed, opened := int64(0), false; !opened; allowed++ {
 		var writes atomic.Int64

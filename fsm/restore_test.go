@@ -95,10 +95,10 @@ func TestRestoreOnBrokenDisk(t *testing.T) {
 func TestARestoreThatDropsABucket(t *testing.T) {
 	from := openMem(t)
 	source := leading(t, from, 1)
-	apply(t, source, set(2, 7, "key", "value"), Entry{Index: 3, Term: 1, Command: kv.AppendDrop(nil, 7)})
+	mustApply(t, source, set(2, 7, "key", "value"), Entry{Index: 3, Term: 1, Command: kv.AppendDrop(nil, 7)})
 	s := openMem(t)
 	d := leading(t, s, 1)
-	apply(t, d, set(2, 7, "key", "value"))
+	mustApply(t, d, set(2, 7, "key", "value"))
 	if err := stage(t, s, 1, streamed(t, source)); err != nil {
 		t.Fatalf("stage: %v", err)
 	}
@@ -134,7 +134,7 @@ func TestShardsOfTheStore(t *testing.T) {
 		}
 	}
 	want()
-	apply(t, leading(t, s, 70000), set(2, 1, "a", "b", "c", "d"))
+	mustApply(t, leading(t, s, 70000), set(2, 1, "a", "b", "c", "d"))
 	leading(t, s, 3)
 	want(3, 70000)
 	if err := s.Drop(3); err != nil {

@@ -27,7 +27,7 @@ func newState(t tb, s *Store) *Data {
 	t.Helper()
 	d := leading(t, s, 1)
 	for i := range uint64(20) {
-		apply(t, d, set(2+i, 1, fmt.Sprintf("new-%d", i), fmt.Sprintf("%01000d", i)))
+		mustApply(t, d, set(2+i, 1, fmt.Sprintf("new-%d", i), fmt.Sprintf("%01000d", i)))
 	}
 	return d
 }
@@ -38,13 +38,13 @@ func oldFlushed(t tb, s *Store) *Data {
 	t.Helper()
 	d := leading(t, s, 1)
 	for i := range uint64(20) {
-		apply(t, d, set(2+i, 1, fmt.Sprintf("old-%d", i), fmt.Sprintf("%0900d", i)))
+		mustApply(t, d, set(2+i, 1, fmt.Sprintf("old-%d", i), fmt.Sprintf("%0900d", i)))
 	}
 	setFor(t, d, 0, time.Hour, "old-3", "expires")
 	return d
 }
 
-func oldApplied(t tb, d *Data) { apply(t, d, set(30, 1, "old-3", "newer", "old-99", "newest")) }
+func oldApplied(t tb, d *Data) { mustApply(t, d, set(30, 1, "old-3", "newer", "old-99", "newest")) }
 
 // crashing is a file system that is cloned, as a crash would leave it, before
 // each change.

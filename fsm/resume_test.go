@@ -24,7 +24,7 @@ func largeSource(t *testing.T) *Data {
 	value := make([]byte, 16<<10)
 	for i := range uint64(256) {
 		_, _ = random.Read(value)
-		apply(t, d, set(2+i, 1, fmt.Sprint("key-", i), string(value)))
+		mustApply(t, d, set(2+i, 1, fmt.Sprint("key-", i), string(value)))
 	}
 	setFor(t, d, 0, time.Hour, "key-3", "expires")
 	return d
@@ -58,7 +58,7 @@ func TestAnInterruptedTransferContinues(t *testing.T) {
 			stream, err := source.Stream()
 			testkit.Must(t, err)
 			defer stream.Close()
-			apply(t, source, set(1000, 1, "key-1", "too late for the stream"))
+			mustApply(t, source, set(1000, 1, "key-1", "too late for the stream"))
 			s := openResuming(t, fs)
 			oldFlushed(t, s)
 			for range 2 {
@@ -96,7 +96,7 @@ func TestLargeValuesGetCheckpoints(t *testing.T) {
 	value := make([]byte, 600<<10)
 	for i := range uint64(5) {
 		_, _ = random.Read(value)
-		apply(t, d, set(2+i, 1, fmt.Sprint("key-", i), string(value)))
+		mustApply(t, d, set(2+i, 1, fmt.Sprint("key-", i), string(value)))
 	}
 	stream, err := d.Stream()
 	testkit.Must(t, err)
@@ -119,7 +119,7 @@ func TestAStreamContinuesOnlyItsOwnCheckpoint(t *testing.T) {
 	if got := s.Staged(1); got != second {
 		t.Errorf("the refused stream left %+v, want %+v", got, second)
 	}
-	apply(t, source, set(1000, 1, "key-1", "newer"))
+	mustApply(t, source, set(1000, 1, "key-1", "newer"))
 	newer, err := source.Stream()
 	testkit.Must(t, err)
 	defer newer.Close()

@@ -169,7 +169,7 @@ func TestACrashBetweenStepsLosesNothing(t *testing.T) {
 	}
 	crashes = nil
 	entry := Entry{Index: version + 1, Term: 1, Command: changeAll(keys, kv.Change{Check: true, Version: version, Do: kv.ChangeTTL, TTL: time.Hour})}
-	apply(t, d, entry)
+	mustApply(t, d, entry)
 	want, interrupted := hashOf(t, d), 0
 	for _, crashed := range crashes {
 		stopped := openWith(t, crashed, Config{ReadOnly: true})
@@ -181,7 +181,7 @@ func TestACrashBetweenStepsLosesNothing(t *testing.T) {
 		closeStore(t, stopped)
 		restarted := openOn(t, crashed)
 		for name, s := range map[string]*Store{"restarted": restarted, "recovered": recovered} {
-			apply(t, dataOf(t, s, 1), entry) // the log repeats it
+			mustApply(t, dataOf(t, s, 1), entry) // the log repeats it
 			if got := hashOf(t, dataOf(t, s, 1)); got != want {
 				t.Errorf("a %s store has the hash %+v, want %+v", name, got, want)
 			}

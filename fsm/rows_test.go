@@ -38,7 +38,7 @@ func TestScansLeaveTheBuffer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := openMem(t)
 			d := leading(t, s, 1)
-			apply(t, d, set(2, 1, "k", "v"))
+			mustApply(t, d, set(2, 1, "k", "v"))
 			before := s.Stats()
 			if err := read(d); err != nil {
 				t.Fatal(err)
@@ -66,7 +66,7 @@ func TestCopiesAreBounded(t *testing.T) {
 	for i := range 30 {
 		key := fmt.Sprintf("k%02d", i)
 		value := strings.Repeat("v", 1000)
-		apply(t, d, set(uint64(2+i), 1, key, value))
+		mustApply(t, d, set(uint64(2+i), 1, key, value))
 		want = append(want, "1/"+key+"="+value)
 	}
 	for i, moves := range []uint64{0, 1, 1} {
@@ -100,11 +100,11 @@ func TestScansMerge(t *testing.T) {
 				}
 				fallthrough
 			case 1:
-				apply(t, d, del(index, 1, key))
+				mustApply(t, d, del(index, 1, key))
 				delete(pairs, "1/"+key)
 			default:
 				value := strings.Repeat("v", rapid.IntRange(0, 3).Draw(t, "length")) + fmt.Sprint(i)
-				apply(t, d, set(index, 1, key, value))
+				mustApply(t, d, set(index, 1, key, value))
 				pairs["1/"+key] = value
 			}
 		}

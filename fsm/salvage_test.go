@@ -210,7 +210,7 @@ func TestSalvageFinishesAnInterruptedEntry(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openOn(t, fs)
 	d := leading(t, s, 1)
-	apply(t, d, set(2, 1, "k", "v"))
+	mustApply(t, d, set(2, 1, "k", "v"))
 	testkit.Must(t, s.Flush())
 	rec, head := d.rec, make([]byte, versionBytes+expiryBytes)
 	putPairHead(head, 3, 500)

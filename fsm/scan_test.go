@@ -60,14 +60,14 @@ func TestScanStaysAtItsMoment(t *testing.T) {
 	if got := read(t, begin(t, d), 10); len(got) != 0 {
 		t.Errorf("got %q of an empty shard", got)
 	}
-	apply(t, d, set(2, 1, "a", "1", "b", "2", "c", "3"), set(3, 1<<63, "{x}", "4"), set(4, 9, "old", "5"),
+	mustApply(t, d, set(2, 1, "a", "1", "b", "2", "c", "3"), set(3, 1<<63, "{x}", "4"), set(4, 9, "old", "5"),
 		Entry{Index: 5, Term: 1, Command: kv.AppendDrop(nil, 9)})
 	if r := runAt(t, d, 1000, kv.AppendSetFor(nil, kv.Origin{}, 1, 1e9, []kv.Pair{{Key: "ends", Value: []byte("6")}})); r.Err != nil {
 		t.Fatal(r.Err)
 	}
 	scan := begin(t, d)
 	want := []string{"1/a=1", "1/b=2", "1/c=3", "1/ends=6", "9223372036854775808/{x}=4"}
-	apply(t, d, set(7, 1, "a", "new", "d", "new"), del(8, 1, "b"), Entry{Index: 9, Term: 1, Command: kv.AppendDrop(nil, 1<<63)},
+	mustApply(t, d, set(7, 1, "a", "new", "d", "new"), del(8, 1, "b"), Entry{Index: 9, Term: 1, Command: kv.AppendDrop(nil, 1<<63)},
 		Entry{Index: 10, Term: 1, Time: 5000, Command: kv.AppendSweep(nil, 10)})
 	if scan.Position().Index != 6 {
 		t.Errorf("got position %d, want 6", scan.Position().Index)
@@ -91,7 +91,7 @@ func TestScanStaysAtItsMoment(t *testing.T) {
 func TestScanRefuses(t *testing.T) {
 	s := openMem(t)
 	d := leading(t, s, 5)
-	apply(t, d, set(2, 1, "a", "1"))
+	mustApply(t, d, set(2, 1, "a", "1"))
 	visit := func(uint64, []byte, Pair) bool { return true }
 	scan := begin(t, d)
 	for _, at := range []Place{"x", Place(make([]byte, 100)), string([]byte{0, 0, 0, 0, 0, 0, 0, 1})} {
@@ -122,7 +122,7 @@ func TestScanGivesWay(t *testing.T) {
 	s := openWith(t, vfs.NewMem(), Config{measure: func(string) (diskspace.Usage, error) { return diskspace.Usage{Free: free.Load()}, nil }})
 	t.Cleanup(func() { closeStore(t, s) })
 	d := leading(t, s, 1)
-	apply(t, d, set(2, 1, "a", "old"))
+	mustApply(t, d, set(2, 1, "a", "old"))
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
 	}
@@ -130,7 +130,7 @@ func TestScanGivesWay(t *testing.T) {
 	if got := read(t, scan, 1); !slices.Equal(got, []string{"1/a=old"}) {
 		t.Errorf("on a full disk: got %q", got)
 	}
-	apply(t, d, set(3, 1, "a", "new"))
+	mustApply(t, d, set(3, 1, "a", "new"))
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
 	}

@@ -66,7 +66,7 @@ func TestTheShardHasRoomForSoManySessions(t *testing.T) {
 	for i := range fill {
 		fill[i] = Entry{Index: uint64(i + 2), Term: 1, Time: 1000, Command: kv.AppendSet(nil, by(uint64(i+1), 1, 0), 1, nil)}
 	}
-	apply(t, d, fill...)
+	mustApply(t, d, fill...)
 	wantResult(t, "a session that is there", runAt(t, d, 1000, add(by(1, 1, 1), 1)), 1, nil)
 	late := 999 + retryWindow
 	wantResult(t, "a new client", runAt(t, d, late, add(by(maxSessions+1, 1, 0), 1)), 0, kv.ErrBusy)

@@ -38,7 +38,7 @@ func TestASpilledSessionAppliesNothingTwice(t *testing.T) {
 	} {
 		t.Run(where, func(t *testing.T) {
 			d := leading(t, openMem(t), 1)
-			apply(t, d, nextEntries(d, add(by(1, 1, 0), 1), add(by(2, 1, 0), 1), add(by(3, 1, 0), 1),
+			mustApply(t, d, nextEntries(d, add(by(1, 1, 0), 1), add(by(2, 1, 0), 1), add(by(3, 1, 0), 1),
 				add(kv.Origin{Client: 3, Seq: 2, Acked: 1}, 1), AppendSpill(nil))...)
 			d = move(t, d)
 			if n := len(d.sessions.byClient); n != 0 {
@@ -107,5 +107,5 @@ func addClients(t tb, d *Data) {
 	for i := range commands {
 		commands[i] = kv.AppendSet(nil, by(d.Position().Index+uint64(i), 1, 0), 1, nil)
 	}
-	apply(t, d, nextEntries(d, commands...)...)
+	mustApply(t, d, nextEntries(d, commands...)...)
 }

@@ -128,7 +128,7 @@ const goldenStream = "6d6b7673" + "01" + "00000005" + "0000000000000002" + "0000
 
 func goldenShard(t tb, s *Store) *Data {
 	d := leading(t, s, 5)
-	apply(t, d, set(2, 7, "key", "value"))
+	mustApply(t, d, set(2, 7, "key", "value"))
 	return d
 }
 
@@ -157,7 +157,7 @@ func filled(t tb, s *Store, shard sharding.Shard) *Data {
 		pairs = append(pairs, fmt.Sprintf("key-%d", i), strings.Repeat("v", i%700))
 	}
 	large := strings.Repeat("L", 2*blockBytes)
-	apply(t, d, set(2, 1, pairs...), set(3, 2, "large", large, "small", "s"), set(4, 1<<63, "", ""))
+	mustApply(t, d, set(2, 1, pairs...), set(3, 2, "large", large, "small", "s"), set(4, 1<<63, "", ""))
 	return d
 }
 
@@ -167,7 +167,7 @@ func TestStreamIsOneState(t *testing.T) {
 	s := openMem(t)
 	d := filled(t, s, 1)
 	other := leading(t, openMem(t), 1)
-	apply(t, other, set(9, 1, "other", "state"))
+	mustApply(t, other, set(9, 1, "other", "state"))
 	want, otherStream := streamed(t, d), streamed(t, other)
 	st, err := d.Stream()
 	if err != nil {
@@ -180,7 +180,7 @@ func TestStreamIsOneState(t *testing.T) {
 	for step := 0; ; step++ {
 		switch step {
 		case 1:
-			apply(t, d, set(5, 1, "key-0", "new", "key-1", "new"), del(6, 1, "key-2"))
+			mustApply(t, d, set(5, 1, "key-0", "new", "key-1", "new"), del(6, 1, "key-2"))
 		case 2:
 			install(t, s, 1, otherStream)
 		case 3:
@@ -212,7 +212,7 @@ func TestStreamIsBounded(t *testing.T) {
 	testkit.SkipIfShort(t)
 	s := openMem(t)
 	d, maxBytes := filled(t, s, 1), kv.Limits{}.WithDefaults().ValueBytes
-	apply(t, d, set(5, 2, "large", strings.Repeat("L", maxBytes)))
+	mustApply(t, d, set(5, 2, "large", strings.Repeat("L", maxBytes)))
 	st, err := d.Stream()
 	if err != nil {
 		t.Fatal(err)
@@ -249,13 +249,13 @@ func TestHash(t *testing.T) {
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	apply(t, d, set(2, 7, "key", "value"))
+	mustApply(t, d, set(2, 7, "key", "value"))
 	if got := hashOf(t, d); got != golden {
 		t.Errorf("hash %+v, want %+v", got, golden)
 	}
 	for _, e := range []Entry{set(2, 7, "key", "valuE"), set(2, 7, "keY", "value"), set(3, 7, "key", "value"), del(2, 7, "key")} {
 		other := leading(t, openMem(t), 5)
-		apply(t, other, e)
+		mustApply(t, other, e)
 		if got := hashOf(t, other); got.Hash == golden.Hash {
 			t.Errorf("entry %d has the same hash", e.Index)
 		}

@@ -45,7 +45,7 @@ func TestAChildsStateIsSorted(t *testing.T) {
 			run1(t, parent, set(0, 1, key, "x").Command)
 		}
 	}
-	apply(t, parent, splitAt(parent.Position().Index+1, half))
+	mustApply(t, parent, splitAt(parent.Position().Index+1, half))
 	child := dataOf(t, s, 2)
 	for i, key := range keys {
 		if i%2 == 1 {
@@ -67,9 +67,9 @@ func TestSplitAndCrash(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := openOn(t, fs)
 	parent := leading(t, s, 1)
-	apply(t, parent, set(2, 1, lower[0], "a", upper[0], "b"))
+	mustApply(t, parent, set(2, 1, lower[0], "a", upper[0], "b"))
 	before := fs.CrashClone(vfs.CrashCloneCfg{})
-	apply(t, parent, splitAt(3, half))
+	mustApply(t, parent, splitAt(3, half))
 	unflushed := fs.CrashClone(vfs.CrashCloneCfg{})
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
@@ -107,7 +107,7 @@ func TestChildlessSplit(t *testing.T) {
 		parent := leading(t, s, 1)
 		e := splitAt(3, half)
 		e.Childless = childless
-		apply(t, parent, set(2, 1, lower[0], "a", upper[0], "b"), e)
+		mustApply(t, parent, set(2, 1, lower[0], "a", upper[0], "b"), e)
 		if here, err := s.Holds(2); err != nil || here == childless {
 			t.Errorf("childless: %v, and the child is there: %v, %v", childless, here, err)
 		}
@@ -132,7 +132,7 @@ func TestSweepsIgnoreTheSibling(t *testing.T) {
 			setFor(t, parent, 5000, time.Duration(2*i+1)*time.Second, lower[i], "v")
 			setFor(t, parent, 5000, time.Duration(2*i+2)*time.Second, upper[i], "v")
 		}
-		apply(t, parent, splitAt(parent.Position().Index+1, half))
+		mustApply(t, parent, splitAt(parent.Position().Index+1, half))
 		if siblingSweeps {
 			runAt(t, dataOf(t, s, 2), 60_000, kv.AppendSweep(nil, 100))
 		}
@@ -160,7 +160,7 @@ func BenchmarkSplitWithClients(b *testing.B) {
 	for b.Loop() {
 		child++
 		first := uint16(sharding.Slots >> (child - 1))
-		apply(b, d, Entry{Index: d.Position().Index + 1, Term: 1, Command: kv.AppendSplit(nil, child, first, []byte("servers"))})
+		mustApply(b, d, Entry{Index: d.Position().Index + 1, Term: 1, Command: kv.AppendSplit(nil, child, first, []byte("servers"))})
 		if _, err := s.Data(sharding.Shard(child)); err != nil {
 			b.Fatal(err)
 		}

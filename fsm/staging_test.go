@@ -23,7 +23,7 @@ func TestDropShard(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := openOn(t, fs)
 	d := filled(t, s, 1)
-	apply(t, leading(t, s, 2), set(2, 1, "k", "kept"))
+	mustApply(t, leading(t, s, 2), set(2, 1, "k", "kept"))
 	stream := streamed(t, d)
 	if err := stage(t, s, 1, stream); err != nil {
 		t.Fatal(err)
@@ -235,7 +235,7 @@ func TestManyTables(t *testing.T) {
 		value[i] = byte(rng.Uint32())
 	}
 	for i := range uint64(10) {
-		apply(t, from, set(2+i, 1, fmt.Sprint("key-", i), string(value)))
+		mustApply(t, from, set(2+i, 1, fmt.Sprint("key-", i), string(value)))
 	}
 	s, err := Open(Config{Dir: testDir, FS: vfs.NewMem(), tableBytes: 1 << 20})
 	if err != nil {

@@ -58,7 +58,7 @@ func TestRealFiles(t *testing.T) {
 		if got := d.Position().Index; got != i {
 			t.Errorf("position %d, want %d", got, i)
 		}
-		apply(t, d, Entry{Index: i + 1, Term: 1})
+		mustApply(t, d, Entry{Index: i + 1, Term: 1})
 		closeStore(t, s)
 	}
 }
@@ -98,7 +98,7 @@ func TestClosed(t *testing.T) {
 func TestCloseWaitsForReaders(t *testing.T) {
 	s := openOn(t, vfs.NewMem())
 	d := leading(t, s, 1)
-	apply(t, d, set(2, 1, "a", "1", "b", "2"))
+	mustApply(t, d, set(2, 1, "a", "1", "b", "2"))
 	closed := make(chan error, 1)
 	var seen []string
 	err := d.Get(1, []string{"a", "b"}, func(_ int, p Pair) error {
@@ -174,7 +174,7 @@ func TestFlushesAreShared(t *testing.T) {
 	flushed := make(chan error, callers+1)
 	go func() { flushed <- s.Flush() }()
 	<-blocked
-	apply(t, d, set(2, 1, "k", "late"))
+	mustApply(t, d, set(2, 1, "k", "late"))
 	for range callers {
 		go func() { flushed <- s.Flush() }()
 	}

@@ -35,10 +35,10 @@ func TestStreamRestore(t *testing.T) {
 			fs := vfs.NewMem()
 			s := openOn(t, fs)
 			d := leading(t, s, 2)
-			apply(t, d, set(2, 1, "key-1", "old", "gone", "old"), set(3, 1, "more", "old"))
+			mustApply(t, d, set(2, 1, "key-1", "old", "gone", "old"), set(3, 1, "more", "old"))
 			neighbours := map[sharding.Shard][]string{}
 			for _, shard := range []sharding.Shard{1, 3} {
-				apply(t, leading(t, s, shard), set(2, 1, "a", "neighbour"))
+				mustApply(t, leading(t, s, shard), set(2, 1, "a", "neighbour"))
 				neighbours[shard] = dumpShard(t, s, shard)
 			}
 			if at, err := s.Stage(2, cut(bytes.NewReader(stream))); err != nil || at != from.Position() {
@@ -68,7 +68,7 @@ func TestStreamRestore(t *testing.T) {
 						t.Errorf("shard %d holds %q, want %q", shard, got, want)
 					}
 				}
-				apply(t, d, set(3, 1, "key-1", "the log again"))
+				mustApply(t, d, set(3, 1, "key-1", "the log again"))
 				closeStore(t, s)
 				s = openOn(t, fs)
 			}
@@ -81,13 +81,13 @@ func TestStreamRestore(t *testing.T) {
 func TestCatalogueMoves(t *testing.T) {
 	from := catalogueOf(t, openMem(t))
 	m := testMap(t)
-	apply(t, from, Entry{Index: 1, Term: 1, Command: catalogue.AppendInit(nil, m)}, Entry{Index: 2, Term: 1, Command: catalogue.AppendCreateBucket(nil, "users")},
+	mustApply(t, from, Entry{Index: 1, Term: 1, Command: catalogue.AppendInit(nil, m)}, Entry{Index: 2, Term: 1, Command: catalogue.AppendCreateBucket(nil, "users")},
 		Entry{Index: 3, Term: 1, Command: catalogue.AppendCreateBucket(nil, "deleted")}, Entry{Index: 4, Term: 1, Command: catalogue.AppendDeleteBucket(nil, "deleted", 0)})
 	stream := streamed(t, from)
 	s := openMem(t)
 	leading(t, s, 1)
 	c := catalogueOf(t, s)
-	apply(t, c, Entry{Index: 1, Term: 1, Command: catalogue.AppendCreateBucket(nil, "other")})
+	mustApply(t, c, Entry{Index: 1, Term: 1, Command: catalogue.AppendCreateBucket(nil, "other")})
 	install(t, s, sharding.Meta, stream)
 	if c.Map() == nil || c.Map().Epoch != m.Epoch || c.Position() != from.Position() {
 		t.Errorf("restored: map %+v at %+v", c.Map(), c.Position())
@@ -107,7 +107,7 @@ func TestCatalogueMoves(t *testing.T) {
 	if c != catalogueOf(t, s) || c.Map() != nil || c.Position() != (Position{}) || len(dumpShard(t, s, sharding.Meta)) != 0 {
 		t.Errorf("dropped: map %+v at %+v, rows %q", c.Map(), c.Position(), dumpShard(t, s, sharding.Meta))
 	}
-	if got := apply(t, c, Entry{Index: 1, Term: 1, Command: catalogue.AppendCreateBucket(nil, "again")}); got[0].Value != 1 {
+	if got := mustApply(t, c, Entry{Index: 1, Term: 1, Command: catalogue.AppendCreateBucket(nil, "again")}); got[0].Value != 1 {
 		t.Errorf("a bucket of the new catalogue got id %d, want 1", got[0].Value)
 	}
 }
@@ -119,7 +119,7 @@ func TestEmptyStream(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := openOn(t, fs)
 	d := leading(t, s, 1)
-	apply(t, leading(t, s, 2), set(2, 1, "k", "kept"))
+	mustApply(t, leading(t, s, 2), set(2, 1, "k", "kept"))
 	install(t, s, 1, empty)
 	if d.rec.owns || d.Position() != (Position{}) || look(t, d, 1, "k")[0] != "-" {
 		t.Errorf("after an empty stream the shard is at %+v", d.Position())
@@ -132,7 +132,7 @@ func TestEmptyStream(t *testing.T) {
 		t.Errorf("after a crash the other shard holds %q", got)
 	}
 	closeStore(t, crashed)
-	apply(t, leading(t, s, 1), set(2, 1, "k", "v"))
+	mustApply(t, leading(t, s, 1), set(2, 1, "k", "v"))
 	closeStore(t, s)
 }
 
@@ -174,7 +174,7 @@ func readWhileRestoring(t *testing.T, shares bool) {
 	for i := range streams {
 		from := leading(t, openMem(t), 1)
 		v := fmt.Sprint("state", i)
-		apply(t, from, set(2, 1, "a", v, "b", v, "c", v))
+		mustApply(t, from, set(2, 1, "a", v, "b", v, "c", v))
 		streams[i] = streamed(t, from)
 	}
 	install(t, s, 1, streams[0])
@@ -201,7 +201,7 @@ func readWhileRestoring(t *testing.T, shares bool) {
 		}
 	}()
 	for i := 0; i < 20 || reads.Load() < 20; i++ {
-		apply(t, d, set(uint64(3+i%7), 1, "other", "x")) // so that the memtable overlaps, or not
+		mustApply(t, d, set(uint64(3+i%7), 1, "other", "x")) // so that the memtable overlaps, or not
 		install(t, s, 1, streams[i%2])
 	}
 	close(stop)

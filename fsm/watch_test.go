@@ -134,7 +134,7 @@ func TestOldEventsAreForgotten(t *testing.T) {
 	value := strings.Repeat("v", 1000)
 	last := uint64(1)
 	for ; last < 300; last++ {
-		apply(t, d, set(last+1, 1, "a", value))
+		mustApply(t, d, set(last+1, 1, "a", value))
 	}
 	if _, _, err := eventsNow(d, &Watch{Bucket: 1, After: 1, MaxBytes: 1}); !errors.Is(err, ErrEventsGone) {
 		t.Errorf("after %d events of 1 KB the first gives %v, want %v", last, err, ErrEventsGone)
@@ -224,11 +224,11 @@ func TestWatchersWait(t *testing.T) {
 	s := openMem(t)
 	d := leading(t, s, 1)
 	all, anns := watch(t, d, ""), watch(t, d, "ann/")
-	apply(t, d, set(2, 1, "bob/1", "x"))
+	mustApply(t, d, set(2, 1, "bob/1", "x"))
 	anns.end(t, ending{woken: 0, urgent: 0, next: 2})
 	anns, late := watch(t, d, "ann/"), watch(t, d, "")
-	apply(t, d, set(3, 2, "ann/1", "x"), set(4, 1, "ann", ""))
-	apply(t, d, set(5, 1, "ann/1", "y"), del(6, 1, "ann/1"))
+	mustApply(t, d, set(3, 2, "ann/1", "x"), set(4, 1, "ann", ""))
+	mustApply(t, d, set(5, 1, "ann/1", "y"), del(6, 1, "ann/1"))
 	all.end(t, ending{woken: 1, urgent: 0, next: 6, events: []string{"2 bob/1=x", "4 ann=", "5 ann/1=y", "6 ann/1="}})
 	late.end(t, ending{woken: 1, urgent: 0, next: 6, events: []string{"4 ann=", "5 ann/1=y", "6 ann/1="}})
 	anns.end(t, ending{woken: 1, urgent: 0, next: 6, events: []string{"5 ann/1=y", "6 ann/1="}})
@@ -238,7 +238,7 @@ func TestWatchersWait(t *testing.T) {
 	all.end(t, ending{woken: 0, urgent: 1, next: 6})
 
 	all = watch(t, d, "")
-	apply(t, d, Entry{Index: 7, Term: 1, Command: kv.AppendDrop(nil, 1)})
+	mustApply(t, d, Entry{Index: 7, Term: 1, Command: kv.AppendDrop(nil, 1)})
 	all.end(t, ending{woken: 0, urgent: 1, next: 7})
 	if _, err := d.Watch(&Watch{Bucket: 1, After: 7}, nil); !errors.Is(err, kv.ErrNoSuchStore) {
 		t.Errorf("events of a dropped bucket: %v", err)
@@ -261,7 +261,7 @@ func TestWatchersHaveEnough(t *testing.T) {
 		if last > 100 {
 			t.Fatal("100 events of 10 KB did not wake the watcher")
 		}
-		apply(t, d, set(last+1, 1, "a", value))
+		mustApply(t, d, set(last+1, 1, "a", value))
 	}
 	events, next, err := started.End()
 	if err != nil || next != last-1 || len(events) != int(next)-1 {

@@ -53,7 +53,7 @@ func TestIncrement(t *testing.T) {
 			d := leading(t, openMem(t), 1)
 			before := "-"
 			if c.value != "-" {
-				apply(t, d, set(2, 1, "n", c.value))
+				mustApply(t, d, set(2, 1, "n", c.value))
 				before = c.value + "@2"
 			}
 			r := run1(t, d, add(kv.Origin{}, c.delta))
@@ -77,7 +77,7 @@ func TestIncrement(t *testing.T) {
 // TestMinusIsNotANumber: the lone minus is what TestIncrement calls no value at all.
 func TestMinusIsNotANumber(t *testing.T) {
 	d := leading(t, openMem(t), 1)
-	apply(t, d, set(2, 1, "n", "-"))
+	mustApply(t, d, set(2, 1, "n", "-"))
 	wantResult(t, "an increment", run1(t, d, add(kv.Origin{}, 1)), 0, kv.ErrInvalid)
 }
 
@@ -145,9 +145,9 @@ func TestDropBucket(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openOn(t, fs)
 	d := leading(t, s, 1)
-	apply(t, d, set(2, 7, "a", "1", "b", "2"), set(3, 6, "a", "3"), set(4, 8, "a", "4"), set(5, math.MaxUint64, "a", "5"))
+	mustApply(t, d, set(2, 7, "a", "1", "b", "2"), set(3, 6, "a", "3"), set(4, 8, "a", "4"), set(5, math.MaxUint64, "a", "5"))
 	other := leading(t, s, 2)
-	apply(t, other, set(2, 7, "a", "other"))
+	mustApply(t, other, set(2, 7, "a", "other"))
 	for _, bucket := range []uint64{7, math.MaxUint64, 7} {
 		wantResult(t, "a drop", run1(t, d, kv.AppendDrop(nil, bucket)), 0, nil)
 	}
@@ -202,7 +202,7 @@ func TestADropIsSeenAsAWhole(t *testing.T) {
 	const buckets = 100
 	d := leading(t, openMem(t), 1)
 	for bucket := uint64(1); bucket <= buckets; bucket++ {
-		apply(t, d, set(d.Position().Index+1, bucket, "a", "1"))
+		mustApply(t, d, set(d.Position().Index+1, bucket, "a", "1"))
 		var readers sync.WaitGroup
 		begun := make(chan struct{})
 		readers.Go(func() {
