@@ -191,7 +191,7 @@ func (d *Data) putBuffered(b *rowBatch) {
 func (d *Data) putDirectly(b *rowBatch) error {
 	var deleted [][]byte
 	for _, r := range b.rows {
-		d.store.readLimit.largeBlock.note(len(r.Value))
+		d.store.permits.NoteBlock(len(r.Value))
 		if isPairDeletion(r.Key, r.Value) {
 			deleted = append(deleted, r.Key)
 		}

@@ -110,7 +110,7 @@
 //
 //	Read.Get              read.go
 //	├ inMemory            read.go      looks in the value cache (cache.go), the write buffer and the key filter (keyfilter.go)
-//	├ pin                 readdisk.go  if keys are left: acquires disk permits (diskpermits.go), opens an iterator
+//	├ pin                 readdisk.go  if keys are left: acquires disk permits (internal/permits), opens an iterator
 //	└ fromPebble          readdisk.go  reads them, in parallel once it waits for the disk (readahead.go)
 //
 // Listings start in list.go, watches in watch.go, snapshots in snapshot.go, stage.go and restore.go.
@@ -153,7 +153,7 @@
 // Locks are taken in this order: lifecycle.gate, Store.relocating, view.mu or staging.mu, registry.mu,
 // bufferLimits.draining, writeBuffer.pebbleMu, bufferLimits.largeBatches and largeMove, writeBuffer.mu, the value
 // cache's locks, Data.ingesting, copyBudget.rewriting, copyBudget.mu. Nobody waits for
-// readLimiter.permits with any of them except the gate.
+// permits with any of them except the gate.
 //
 // # Layout
 //

@@ -88,15 +88,11 @@ func (d *Data) List(ctx context.Context, l *Listing) (found Page, err error) {
 	if err := d.drain(); err != nil {
 		return Page{}, err
 	}
-	permits := d.store.readLimit.listPermits()
-	if err := d.awaitPermits(ctx, nil, d.store.readLimit.listings, permits); err != nil {
+	release, err := d.admitListing(ctx)
+	if err != nil {
 		return Page{}, err
 	}
-	defer d.store.readLimit.listings.Release(permits)
-	if err := d.awaitPermits(ctx, nil, d.store.readLimit.permits, permits); err != nil {
-		return Page{}, err
-	}
-	defer d.store.readLimit.permits.Release(permits)
+	defer release()
 	it, a, err := d.iterate(nil)
 	if err != nil {
 		return Page{}, err
@@ -253,4 +249,14 @@ func (s *search) add(key []byte, expiry uint64) {
 		s.found.Expiring++
 		s.found.TTLs += expiry - s.now
 	}
+}
+
+// admitListing waits for the permits of a listing, and for the shard's rows.
+func (d *Data) admitListing(ctx context.Context) (release func(), err error) {
+	ctx, cancel := d.store.untilClosed(ctx)
+	defer cancel()
+	if release, err = d.store.permits.AdmitListing(ctx, d.awaitRows); err != nil {
+		return nil, d.noPermit(ctx)
+	}
+	return release, nil
 }

@@ -14,6 +14,8 @@ import (
 const (
 	// filterShare is the fraction of the block cache that filters may use.
 	filterShare = 3
+	// creditBuckets is the number of a store's credits. A bucket uses the one at its id modulo this number.
+	creditBuckets = 256
 	// maxRememberedBytes limits the values that a batch remembers. It cannot copy more anyway.
 	maxRememberedBytes = maxCopiedBytes
 )
@@ -135,7 +137,7 @@ func (s *Store) lookupPair(from pebble.Reader, at []byte, visit func(row []byte)
 type filterUse struct {
 	bytes   atomic.Int64 // the size of all filters
 	fit     atomic.Bool  // the filters of all tables fit into the block cache
-	credits [largeRowBuckets]pebblerow.FilterCredit
+	credits [creditBuckets]pebblerow.FilterCredit
 }
 
 // credit returns the credit for lookups in a bucket, or nil if all lookups use the filters.
@@ -143,7 +145,7 @@ func (f *filterUse) credit(bucket uint64) *pebblerow.FilterCredit {
 	if f.fit.Load() {
 		return nil
 	}
-	return &f.credits[bucket%largeRowBuckets]
+	return &f.credits[bucket%creditBuckets]
 }
 
 // reviewFilters finds out whether the filters of all tables fit into the block cache.

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/internal/openreads"
+	"github.com/manykv/manykv/fsm/internal/permits"
 	"github.com/manykv/manykv/internal/testkit"
 )
 
@@ -50,7 +51,7 @@ func TestLargeBlocksLimitReadsOfSmallRows(t *testing.T) {
 	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		disk := new(slowTables)
-		s, all, keys := coldShards(t, disk, 1, 1+4*minDiskPermits)
+		_, all, keys := coldShards(t, disk, 1, 1+4*permits.Min)
 		readAll := func(keys []string) int64 {
 			disk.peak.Store(0)
 			done := make(chan error)
@@ -65,12 +66,8 @@ func TestLargeBlocksLimitReadsOfSmallRows(t *testing.T) {
 			return disk.peak.Load()
 		}
 		mustApply(t, all[0], set(3, 2, "large", strings.Repeat("v", 8<<20)))
-		if got := readAll(keys[:2*minDiskPermits]); got != minReaders {
-			t.Errorf("%d reads at once after a large value, want %d", got, minReaders)
-		}
-		time.Sleep(largeBlockMemory)
-		if got := s.readLimit.seekPermits(); got != 1 {
-			t.Errorf("a read takes %d permits a minute later, want 1", got)
+		if got := readAll(keys[:2*permits.Min]); got != permits.MinReaders {
+			t.Errorf("%d reads at once after a large value, want %d", got, permits.MinReaders)
 		}
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/permits"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/wait"
@@ -68,18 +69,16 @@ func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
 	r := newPartRead(q.Parts[part], q.Bucket)
 	defer r.end()
 	r.noValues, r.gone = q.NoValues, q.Gone
+	r.claim = d.store.permits.Claim(q.Bucket, len(r.Keys))
 	for {
 		if !q.expiredToo {
 			r.now = d.Time() // first: a later time could expire a pair that was extended meanwhile
 		}
 		switch err := r.inMemory(func() error { return r.visitOrPin(visit) }); {
 		case errors.Is(err, errNoPermit):
-			d.store.readLimit.permits.Release(r.permits)
-			r.permits = 0
-			if err := d.awaitPermits(ctx, r.queue(), d.store.readLimit.permits, r.wanted); err != nil {
+			if err := r.awaitPermits(ctx); err != nil {
 				return err
 			}
-			r.permits = r.wanted
 		case err != nil || r.it == nil: // without an iterator, all keys were in memory and have been visited
 			return err
 		default:
@@ -102,15 +101,14 @@ type partRead struct {
 	keys    pairKeys
 
 	// These fields are set only if some keys are not in memory.
-	it      *pebblerow.Cursor // the state below the write buffer
-	epoch   uint64            // the write buffer's epoch when the iterator was opened
-	since   uint64            // the result of openreads.Tracker.Begin
-	count   int               // keys to visit: all, unless their values exceed MaxReadBytes
-	permits int64             // permits that the read holds; see diskPermits
-	wanted  int64             // permits to wait for
-	copies  []byte            // memory for rows
-	items   []valuecache.Item
-	credit  *pebblerow.FilterCredit
+	it     *pebblerow.Cursor // the state below the write buffer
+	epoch  uint64            // the write buffer's epoch when the iterator was opened
+	since  uint64            // the result of openreads.Tracker.Begin
+	count  int               // keys to visit: all, unless their values exceed MaxReadBytes
+	claim  permits.Claim
+	copies []byte // memory for rows
+	items  []valuecache.Item
+	credit *pebblerow.FilterCredit
 
 	touched uint64 // receives what Touch reads, so that the compiler keeps the reads
 }
@@ -148,9 +146,7 @@ func (r *partRead) end() {
 		r.it.Close()
 		r.Data.store.reads.End(r.since)
 	}
-	if r.permits > 0 {
-		r.Data.store.readLimit.permits.Release(r.permits)
-	}
+	r.claim.Release()
 	if len(r.rows) > pooledKeys || cap(r.copies) > pooledBytes {
 		return
 	}

@@ -3,7 +3,6 @@ package fsm
 import (
 	"bytes"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
@@ -15,13 +14,9 @@ import (
 // of all its parts read in parallel. That only brings their blocks into Pebble's cache: the Read then
 // continues as before, so reading ahead cannot affect what it returns.
 
-const (
-	// A Read reads ahead after minSlowSeeks keys for which it has waited for the disk, if they
-	// are at least one in slowShare. A single read may just have been interrupted.
-	minSlowSeeks, slowShare = 2, 16
-	// maxAheadPermits is how many permits a Read takes for reading ahead. It leaves at least half to other reads.
-	maxAheadPermits = minDiskPermits / 2
-)
+// A Read reads ahead after minSlowSeeks keys for which it has waited for the disk, if they
+// are at least one in slowShare. A single read may just have been interrupted.
+const minSlowSeeks, slowShare = 2, 16
 
 // pace describes how the keys of a Read have come from Pebble so far.
 type pace struct {
@@ -55,7 +50,7 @@ func (r *partRead) readAhead(q *Read, part int) {
 		})
 		later.end()
 	}
-	r.Data.store.prefetch(keys, r.credit, min(len(keys)-1, MaxReadBytes/max(1, int(r.largeRow().Load()))))
+	r.Data.store.prefetch(keys, r.credit, min(len(keys)-1, MaxReadBytes/max(1, r.claim.LargeRow())))
 }
 
 // appendUnknown appends the disk keys of the pairs that are not known yet.
@@ -86,16 +81,5 @@ func (s *Store) prefetch(keys [][]byte, credit *pebblerow.FilterCredit, helpers 
 			loaded.Add(int64(len(row)))
 		}
 	}
-	var all sync.WaitGroup
-	started, permits := 0, s.readLimit.seekPermits()
-	for ; started < min(helpers, maxAheadPermits/int(permits)) && s.readLimit.permits.TryAcquire(permits); started++ {
-		all.Go(func() {
-			defer s.readLimit.permits.Release(permits)
-			work()
-		})
-	}
-	if started > 0 { // alone, it would only read everything twice
-		work()
-	}
-	all.Wait()
+	s.permits.ReadAhead(helpers, work)
 }

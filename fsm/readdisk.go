@@ -2,14 +2,37 @@ package fsm
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/permits"
 	"github.com/manykv/manykv/fsm/valuecache"
 )
+
+// errNoPermit means that a read could not acquire its permits at once. It must release its locks, wait for the
+// permits and try again.
+var errNoPermit = errors.New("the disk is busy")
+
+// awaitPermits waits until the shard's rows can be read, and then for the permits that pin has estimated.
+func (r *partRead) awaitPermits(ctx context.Context) error {
+	r.claim.Release()
+	ctx, cancel := r.Data.store.untilClosed(ctx)
+	defer cancel()
+	if r.Data.awaitRows(ctx) != nil || r.claim.Wait(ctx) != nil {
+		return r.Data.noPermit(ctx)
+	}
+	return nil
+}
+
+// noPermit returns the error of a read whose context has ended while it waited.
+func (d *Data) noPermit(ctx context.Context) error {
+	return fmt.Errorf("fsm: reading shard %d: %w: %w", d.shard, errNoPermit, context.Cause(ctx))
+}
 
 // pin copies the rows that were found in memory, and opens an iterator for the others. The shard is
 // locked, so together they are one state. It returns the shard's area in that state.
@@ -21,16 +44,13 @@ func (r *partRead) pin() (a *area, err error) {
 		values += max(0, len(row)-versionBytes-expiryBytes)
 	}
 	d := r.Data
-	r.wanted = r.permitsWanted(bytes)
+	r.claim.Estimate(bytes)
 	if !d.ingesting.TryRLock() { // waiting for a restore with permits would stop the reads of other shards
 		return nil, errNoPermit
 	}
 	d.ingesting.RUnlock()
-	if r.permits == 0 || int64(bytes) > r.permits*permitBytes {
-		if r.wanted > r.permits && !d.store.readLimit.permits.TryAcquire(r.wanted-r.permits) {
-			return nil, errNoPermit
-		}
-		r.permits = max(r.permits, r.wanted)
+	if !r.claim.TryAcquire(bytes) {
+		return nil, errNoPermit
 	}
 	r.copies = slices.Grow(r.copies, bytes)
 	for i, row := range r.rows[:r.count] {
@@ -73,8 +93,8 @@ func (r *partRead) copy(b []byte) []byte {
 func (r *partRead) fromPebble(q *Read, part int, visit Visit) error {
 	r.unknown = slices.DeleteFunc(r.unknown, func(l lookup) bool { return l.index >= r.count })
 	slices.SortFunc(r.unknown, func(a, b lookup) int { return cmp.Compare(r.hashes[b.index], r.hashes[a.index]) })
-	r.largeRow().decay()
-	limit := len(r.copies) + permitBytes
+	r.claim.DecayLargeRow()
+	limit := len(r.copies) + permits.Bytes
 	for _, l := range r.unknown {
 		row, err := r.seek(q, part, l.index)
 		if err != nil {
@@ -137,7 +157,7 @@ func (r *partRead) seek(q *Read, part, i int) ([]byte, error) {
 		return nil, fmt.Errorf("fsm: reading shard %d: %w", r.Data.shard, err)
 	}
 	q.pace.note(disk.Waited(before, r.it.ReadTime(), slowShare))
-	r.largeRow().note(len(row))
+	r.claim.NoteRow(len(row))
 	if row == nil {
 		r.Data.noteFutileLookup()
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/manykv/manykv/fsm/internal/permits"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
@@ -89,7 +90,7 @@ func TestAReadWaitsForTheDiskInParallel(t *testing.T) {
 func TestReadsOfTheDiskAreBounded(t *testing.T) {
 	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
-		const readers, each = 2 * minDiskPermits, 5
+		const readers, each = 2 * permits.Min, 5
 		disk := new(slowTables)
 		_, all, keys := coldShards(t, disk, 1, 1+readers*each+1)
 		d := all[0]
@@ -113,21 +114,10 @@ func TestReadsOfTheDiskAreBounded(t *testing.T) {
 			t.Errorf("a read that cannot wait for its permit: %v", err)
 		}
 		reading.Wait()
-		if disk.peak.Load() != minDiskPermits {
-			t.Errorf("%d reads at once, want %d", disk.peak.Load(), minDiskPermits)
+		if disk.peak.Load() != permits.Min {
+			t.Errorf("%d reads at once, want %d", disk.peak.Load(), permits.Min)
 		}
 	})
-}
-
-func TestDiskPermitsFollowTheMachine(t *testing.T) {
-	for _, c := range []struct {
-		processors int
-		gib, want  int64
-	}{{2, 256, 64}, {32, 0, 64}, {32, 2, 64}, {32, 8, 256}, {32, 256, 512}, {192, 1024, 1024}} {
-		if got := (Config{Memory: c.gib << 30}).withDefaults().diskPermits(c.processors); got != c.want {
-			t.Errorf("%d processors and %d GiB: got %d permits, want %d", c.processors, c.gib, got, c.want)
-		}
-	}
 }
 
 func TestALargeNodeReadsMoreAtOnce(t *testing.T) {
@@ -154,7 +144,7 @@ func TestALargeNodeReadsMoreAtOnce(t *testing.T) {
 func TestListingsLeavePermitsToReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, all, keys := coldShards(t, new(slowTables), 1, 20)
-		s.readLimit.largeBlock.note(minDiskPermits * permitBytes) // a listing takes as many permits as it may
+		s.permits.NoteBlock(permits.Min * permits.Bytes) // a listing takes as many permits as it may
 		count := &Listing{Bucket: 1, Count: true}
 		var listing sync.WaitGroup
 		defer listing.Wait()
@@ -182,7 +172,7 @@ func TestLargeReadsDoNotStarveOthers(t *testing.T) {
 			s := openOn(t, vfs.NewMem())
 			defer closeStore(t, s)
 			d := leading(t, s, 1)
-			s.readLimit.largeRows[1].note(minDiskPermits * permitBytes)
+			new(s.permits.Claim(1, 1)).NoteRow(permits.Min * permits.Bytes)
 			var large sync.WaitGroup
 			defer large.Wait()
 			for range 100 {
@@ -238,7 +228,8 @@ func TestCloseEndsReadsThatWaitForAPermit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openOn(t, vfs.NewMem())
 		d := leading(t, s, 1)
-		s.readLimit.permits.TryAcquire(minDiskPermits)
+		_, err := s.permits.Narrow(t.Context(), 0)
+		testkit.Must(t, err)
 		failed := make(chan error)
 		go func() {
 			failed <- (&Read{Bucket: 1, Parts: []Part{{d, []string{"missing"}}}}).Get(t.Context(), 0, ignore)

@@ -22,6 +22,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/compaction"
 	"github.com/manykv/manykv/fsm/internal/openreads"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
+	"github.com/manykv/manykv/fsm/internal/permits"
 	"github.com/manykv/manykv/fsm/internal/timestamp"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/signal"
@@ -51,7 +52,7 @@ type Store struct {
 	values    *valuecache.Cache
 	blocks    *blockcache.Cache // buffers.largeMove guards its spare room
 	filters   filterUse
-	readLimit readLimiter
+	permits   *permits.Limiter
 	readStats readStats
 	reads     openreads.Tracker
 	views     viewSet
@@ -89,7 +90,7 @@ func newStore(cfg Config) *Store {
 		registry:  registry{data: make(map[sharding.Shard]*Data), stagings: make(map[sharding.Shard]*staging)},
 		cfg:       cfg,
 		due:       dueWork{cache: signal.NewFlag(), indexes: signal.NewFlag(), samples: signal.NewFlag()},
-		readLimit: newReadLimiter(cfg.diskPermits(runtime.GOMAXPROCS(0))),
+		permits:   permits.New(cfg.Memory, runtime.GOMAXPROCS(0), tableBlock),
 		views:     viewSet{open: make(map[*view]struct{})},
 		hashing:   make(chan struct{}, 1),
 		buffers:   bufferLimits{largeMove: make(chan struct{}, 1), maxCopied: cfg.WriteBufferBytes / 2},
@@ -105,7 +106,7 @@ func newStore(cfg Config) *Store {
 	s.flushes.shared.Run = func(_ context.Context, _ struct{}, shards []sharding.Shard, _ bool) ([]struct{}, error) {
 		return make([]struct{}, len(shards)), s.flushShards(shards)
 	}
-	s.readStats.disk.OnRead = s.readLimit.largeBlock.note
+	s.readStats.disk.OnRead = s.permits.NoteBlock
 	s.filters.fit.Store(true)
 	return s
 }

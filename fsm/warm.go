@@ -92,11 +92,12 @@ func (s *Store) warm(ctx context.Context) error {
 // no processor time, and so prolong their own misses. The round therefore takes most of their permits,
 // and leaves them half of the processors.
 func (s *Store) warmRound(ctx context.Context, machines []*Data, busy bool) error {
-	if permits := s.readLimit.total - int64(runtime.GOMAXPROCS(0)+1)/2; busy && permits > 0 {
-		if err := s.readLimit.permits.Acquire(ctx, permits); err != nil {
+	if busy {
+		restore, err := s.permits.Narrow(ctx, int64(runtime.GOMAXPROCS(0)+1)/2)
+		if err != nil {
 			return err
 		}
-		defer s.readLimit.permits.Release(permits)
+		defer restore()
 	}
 	var round errgroup.Group
 	for _, d := range machines {
