@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/compaction"
+	"github.com/manykv/manykv/fsm/internal/diskroom"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -66,11 +67,11 @@ func (s *Store) awaitViews(ctx context.Context) error {
 	if s.cfg.DiskLow() {
 		s.backlog.unpinAll()
 	}
-	for waited := time.Duration(0); s.cfg.DiskLow() && s.views.any(); waited += roomPoll {
+	for waited := time.Duration(0); s.cfg.DiskLow() && s.views.any(); waited += diskroom.Poll {
 		if waited >= viewWait {
 			return compaction.ErrReaders
 		}
-		if !wait.For(ctx, roomPoll) {
+		if !wait.For(ctx, diskroom.Poll) {
 			return context.Cause(ctx)
 		}
 	}
@@ -83,12 +84,14 @@ func (s *Store) CompactionsLackRoom() bool { return s.compactions.LackRoom() }
 // Reclaim frees the disk space of deleted pairs; see compaction.FreeGarbage. On a low disk it returns ErrNoRoom if scans
 // or streams stay open. It returns how much it expects to have freed. Only one goroutine may call it.
 func (s *Store) Reclaim(ctx context.Context) (freed int64, err error) {
-	if err := s.acquire(); err != nil {
-		return 0, err
-	}
-	defer s.release()
-	ctx, cancel := s.untilClosed(ctx)
-	defer cancel()
+	err = s.whileOpen(ctx, func(ctx context.Context) error {
+		freed, err = s.reclaim(ctx)
+		return err
+	})
+	return freed, err
+}
+
+func (s *Store) reclaim(ctx context.Context) (freed int64, err error) {
 	if !s.compactions.Allows(compaction.FreeGarbage) {
 		return 0, nil
 	}
@@ -108,13 +111,9 @@ func (s *Store) Reclaim(ctx context.Context) (freed int64, err error) {
 }
 
 // CompactAll frees the space of every deleted or overwritten row; see compaction.FreeAll.
-func (s *Store) CompactAll(ctx context.Context) error {
-	if err := s.acquire(); err != nil {
-		return err
-	}
-	defer s.release()
-	ctx, cancel := s.untilClosed(ctx)
-	defer cancel()
+func (s *Store) CompactAll(ctx context.Context) error { return s.whileOpen(ctx, s.compactAll) }
+
+func (s *Store) compactAll(ctx context.Context) error {
 	if err := s.compactUpperLevels(ctx); err != nil { // first, because it makes room for the flush
 		return err
 	}
@@ -141,14 +140,10 @@ func (s *Store) compactAroundDamage() {
 // CompactUntilFree compacts the store until the disk has so many bytes free, nothing more can be
 // freed, or ctx ends. It ends open scans and streams.
 func (s *Store) CompactUntilFree(ctx context.Context, bytes int64) error {
-	if err := s.acquire(); err != nil {
-		return err
-	}
-	defer s.release()
-	ctx, cancel := s.untilClosed(ctx)
-	defer cancel()
-	s.compactUntilFree(ctx, bytes)
-	return nil
+	return s.whileOpen(ctx, func(ctx context.Context) error {
+		s.compactUntilFree(ctx, bytes)
+		return nil
+	})
 }
 
 func (s *Store) compactUntilFree(ctx context.Context, bytes int64) {
@@ -158,20 +153,20 @@ func (s *Store) compactUntilFree(ctx context.Context, bytes int64) {
 	defer cancel()
 	watching.Go(func() {
 		defer cancel()
-		for s.room.free(assumePlenty) < bytes {
+		for s.room.Free(diskroom.AssumePlenty) < bytes {
 			_ = s.views.endAll() // they keep the old tables, and their readers can start again
-			if !wait.For(ctx, roomPoll) {
+			if !wait.For(ctx, diskroom.Poll) {
 				return
 			}
 		}
 	})
 	for {
-		before := s.room.free(assumePlenty)
+		before := s.room.Free(diskroom.AssumePlenty)
 		err := s.compactUpperLevels(ctx)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		if s.room.free(assumePlenty) <= before { // otherwise the steps that had no room may have it now
+		if s.room.Free(diskroom.AssumePlenty) <= before { // otherwise the steps that had no room may have it now
 			s.cfg.Logger.Warn("a compaction could not free disk space", "error", err)
 			return
 		}

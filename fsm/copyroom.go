@@ -6,6 +6,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/manykv/manykv/fsm/internal/compaction"
+	"github.com/manykv/manykv/fsm/internal/diskroom"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -40,7 +41,7 @@ func (s *Store) admitCopy(bytes int) bool {
 	s.copies.credit -= int64(bytes)
 	if s.copies.credit < 0 {
 		needed := s.roomForCopies(bytes) + s.unflushedBytes(s.db.Metrics()) // in the order in which rows move
-		spare := s.room.free(assumePlenty) - needed
+		spare := s.room.Free(diskroom.AssumePlenty) - needed
 		if spare < 0 {
 			return false
 		}
@@ -73,10 +74,10 @@ func (s *Store) makeRoomForStep(bytes int) {
 	}
 	s.copies.unchecked = 0
 	needed := s.roomForCopies(bytes)
-	if needed+int64(s.db.Metrics().MemTable.Size) <= s.room.free(assumePlenty) {
+	if needed+int64(s.db.Metrics().MemTable.Size) <= s.room.Free(diskroom.AssumePlenty) {
 		return
 	}
-	if s.flushMemTables() != nil || s.room.free(assumePlenty) >= needed { // after an error, the commit fails too
+	if s.flushMemTables() != nil || s.room.Free(diskroom.AssumePlenty) >= needed { // after an error, the commit fails too
 		return
 	}
 	s.copies.warnings.Do(func() { s.cfg.Logger.Warn("new TTLs wait for a compaction, because the disk is full") })

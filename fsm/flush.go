@@ -5,11 +5,10 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync/atomic"
 	"time"
 
-	"github.com/manykv/manykv/fsm/internal/timestamp"
-	"github.com/manykv/manykv/internal/coalesce"
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -21,48 +20,13 @@ const flushTimeout = 2 * time.Minute
 // allShards asks a flush for the write buffers of all shards.
 const allShards sharding.Shard = math.MaxUint32
 
-// flushState tracks the rows between Pebble's memtables and its tables.
-type flushState struct {
-	shared coalesce.Group[struct{}, sharding.Shard, struct{}] // lets callers share a flush
-
-	committed atomic.Int64 // bytes of the batches that Pebble has taken
-	flushed   atomic.Int64 // about how many of them are in tables
-	writing   atomic.Int64 // bytes that the running flush has written
-	needed    atomic.Int64 // the most that a failed attempt at that flush has tried to write
-
-	wrote   timestamp.Last // when a flush last wrote to a table, or tried to
-	failed  timestamp.Last // when a flush last lacked room
-	waiting timestamp.Last // since when all flushes have lacked room
-}
-
-// pending returns about how many bytes of the memtables are not on disk yet.
-func (f *flushState) pending() int64 {
-	return max(f.committed.Load()-f.writing.Load()-f.flushed.Load(), 0)
-}
-
-// ended records the outcome of a flush.
-func (f *flushState) ended(err error) {
-	defer f.writing.Store(0)
-	if !IsNoRoom(err) {
-		f.flushed.Add(f.writing.Load())
-		f.needed.Store(0)
-		f.waiting.Clear()
-		return
-	}
-	f.needed.Store(max(f.needed.Load(), f.writing.Load()))
-	f.failed.Set()
-	if !f.waiting.IsSet() {
-		f.waiting.Set()
-	}
-}
-
 // flushLackedRoom lets Pebble retry a flush: its rows are still in the memtables and in the
 // journal. The store fails instead if the wait would block its Open or a shutdown.
 func (s *Store) flushLackedRoom(err error) {
 	switch {
 	case !s.ready.Load(), s.done.Err() != nil, s.cfg.Stopping():
 		s.fatal(fmt.Errorf("flushing: %w", err))
-	case s.flushes.waiting.OlderThan(flushTimeout):
+	case s.room.Flushes.LackedRoomFor(flushTimeout):
 		s.fatal(fmt.Errorf("a flush has waited more than %v for disk space: %w", flushTimeout, err))
 	default:
 		s.background.Go(func() { // the caller holds Pebble's lock
@@ -91,7 +55,7 @@ func (s *Store) FlushShard(shard sharding.Shard) error {
 // sharedFlush needs the gate. A caller that finds a flush running waits for the next one, because
 // the running one may have begun before the caller's rows were applied.
 func (s *Store) sharedFlush(shard sharding.Shard) error {
-	_, err := s.flushes.shared.Do(context.Background(), struct{}{}, shard, 0) // ends when flushShards does
+	_, err := s.flushes.Do(context.Background(), struct{}{}, shard, 0) // ends when flushShards does
 	return err
 }
 
@@ -119,14 +83,14 @@ func (s *Store) flush() error {
 
 // flushMemTables is flush without the write buffers.
 func (s *Store) flushMemTables() error {
-	committed := s.flushes.committed.Load()
+	committed := s.room.Flushes.Committed()
 	flushed, err := s.db.AsyncFlush()
 	if err != nil {
 		return fmt.Errorf("fsm: flushing: %w", err)
 	}
 	select {
 	case <-flushed:
-		s.flushes.flushed.Store(committed)
+		s.room.Flushes.NoteFlushed(committed)
 		return nil
 	case <-s.failed.Done():
 		return context.Cause(s.failed)
@@ -139,4 +103,14 @@ func (s *Store) startFlush() {
 		defer s.release()
 		_, _ = s.db.AsyncFlush() // a failure reaches backgroundError
 	}
+}
+
+// commitTo writes a batch to Pebble, not durably.
+func (s *Store) commitTo(b *pebble.Batch) error {
+	size := int64(b.Len())
+	if err := b.Commit(pebble.NoSync); err != nil {
+		return err
+	}
+	s.room.Flushes.NoteCommitted(size)
+	return context.Cause(s.failed) // the commit may have failed without an error: see pebbleLog
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/manykv/manykv/fsm/internal/diskroom"
 	"github.com/manykv/manykv/internal/testkit"
 )
 
@@ -31,7 +32,7 @@ func startFlush(t *testing.T, s *Store) <-chan error {
 	t.Helper()
 	flushed := make(chan error, 1)
 	go func() { flushed <- s.Flush() }()
-	time.Sleep(2*hungDisk + roomPoll/2) // ends between two attempts
+	time.Sleep(2*hungDisk + diskroom.Poll/2) // ends between two attempts
 	if len(flushed) > 0 {
 		t.Error("a flush without room has returned")
 	}
@@ -101,7 +102,7 @@ func TestAWaitingFlushLeavesTheFreeSpaceToTheJournal(t *testing.T) {
 			t.Errorf("%d bytes are free and %d unflushed, want %d and %d", disk.free(), use.Unflushed, free, unflushed)
 		}
 		retrying.Store(true)
-		time.Sleep(2 * roomWait)
+		time.Sleep(2 * diskroom.Wait)
 		retrying.Store(false)
 		disk.size.Add(unflushed)
 		testkit.Must(t, <-flushed)
@@ -109,7 +110,7 @@ func TestAWaitingFlushLeavesTheFreeSpaceToTheJournal(t *testing.T) {
 }
 
 func TestAFlushDoesNotWaitForever(t *testing.T) {
-	for stops, limit := range map[bool]time.Duration{true: roomWait, false: flushTimeout} {
+	for stops, limit := range map[bool]time.Duration{true: diskroom.Wait, false: flushTimeout} {
 		synctest.Test(t, func(t *testing.T) {
 			var full, stopping atomic.Bool
 			fs := failingTables(vfs.NewMem(), errorfs.OpFileWrite, &full)

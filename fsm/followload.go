@@ -48,14 +48,10 @@ func (s *Store) keepMerged(ctx context.Context) {
 }
 
 func (s *Store) mergeLevels(ctx context.Context) error {
-	if err := s.acquire(); err != nil {
+	return s.whileOpen(ctx, func(ctx context.Context) error {
+		_, err := s.compactions.Run(ctx, compaction.MergeLevels, s.flushKeyspaceOf)
 		return err
-	}
-	defer s.release()
-	ctx, cancel := s.untilClosed(ctx)
-	defer cancel()
-	_, err := s.compactions.Run(ctx, compaction.MergeLevels, s.flushKeyspaceOf)
-	return err
+	})
 }
 
 // flushKeyspaceOf flushes the shards in a job's keyspace, which also frees their write buffers for the value cache.

@@ -53,7 +53,7 @@ func (s *Store) cutTables(ctx context.Context, gap []byte) error {
 	if err != nil || len(gap) == 0 || len(slices.Concat(levels[:len(levels)-1]...)) == 0 {
 		return err
 	}
-	s.room.admitManifest()
+	s.room.AdmitManifest()
 	return errors.Join(s.db.Excise(ctx, span), context.Cause(s.failed)) // see pebbleLog
 }
 
@@ -63,7 +63,7 @@ func (s *Store) deleteGaps(ctx context.Context, before, after []byte) error {
 		return err
 	}
 	path := s.stagePath(fmt.Sprintf("gaps-%d.sst", s.gapTables.Add(1))) // after a crash, Open removes it
-	f, err := pebblefs.Chunked(s.fs, s.room.admitStep).Create(path, vfs.WriteCategoryUnspecified)
+	f, err := pebblefs.Chunked(s.fs, s.room.AdmitStep).Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}

@@ -85,3 +85,14 @@ func (l *lifecycle) untilClosed(ctx context.Context) (context.Context, context.C
 		cancel(nil)
 	}
 }
+
+// whileOpen runs a long operation with the store acquired. Its context also ends with the store.
+func (l *lifecycle) whileOpen(ctx context.Context, run func(context.Context) error) error {
+	if err := l.acquire(); err != nil {
+		return err
+	}
+	defer l.release()
+	ctx, cancel := l.untilClosed(ctx)
+	defer cancel()
+	return run(ctx)
+}

@@ -98,14 +98,14 @@ const (
 
 func (s *Store) options() *pebble.Options {
 	_, baseBytes := s.cfg.topLevels()
-	fs := pebblefs.Chunked(pebblefs.SyncedManifest(pebblefs.Timed(s.fs, &s.readStats.disk)), s.admit)
+	fs := pebblefs.Chunked(pebblefs.SyncedManifest(pebblefs.Timed(s.fs, &s.readStats.disk)), s.room.Admit)
 	o := &pebble.Options{
 		Cache:                       s.blocks.Cache,
 		ReadOnly:                    s.cfg.ReadOnly,
 		DisableConsistencyCheck:     s.cfg.ReadOnly, // see damaged
 		DisableWAL:                  true,
 		FormatMajorVersion:          storeFormat,
-		FS:                          pebblefs.BeforeTables(pebblefs.Checked(fs), s.backOff),
+		FS:                          pebblefs.BeforeTables(pebblefs.Checked(fs), s.room.BackOff),
 		LBaseMaxBytes:               baseBytes,
 		MemTableSize:                memTableBytes,
 		MemTableStopWritesThreshold: max(memTables, 1+s.cfg.largestMove()/memTableBytes),
@@ -136,7 +136,7 @@ func (s *Store) listener() *pebble.EventListener {
 		BackgroundError:  s.backgroundError,
 		TableStatsLoaded: func(pebble.TableStatsInfo) { s.due.cache.Raise() }, // for reviewFilters
 		FlushEnd: func(info pebble.FlushInfo) {
-			s.flushes.ended(info.Err)
+			s.room.Flushes.Ended(info.Err)
 			if IsNoRoom(info.Err) {
 				s.flushLackedRoom(info.Err)
 			} else {
@@ -149,7 +149,7 @@ func (s *Store) listener() *pebble.EventListener {
 		},
 		CompactionBegin: func(pebble.CompactionInfo) {
 			s.compactions.Began()
-			s.room.admitManifest()
+			s.room.AdmitManifest()
 		},
 		CompactionEnd: func(info pebble.CompactionInfo) {
 			s.compactions.Ended(info.Err)
@@ -169,12 +169,12 @@ func (s *Store) listener() *pebble.EventListener {
 // compaction without room, not even deletions can help.
 func (s *Store) backgroundError(err error) {
 	if IsNoRoom(err) {
-		work, flushWaits := "compactions", s.flushes.waiting.IsSet()
+		work, flushWaits := "compactions", s.room.Flushes.LackRoom()
 		if flushWaits {
 			work = "flushes"
 		}
-		s.room.warnings.Do(func() { s.cfg.Logger.Warn(work + " wait for free disk space") })
-		flushing := flushWaits || s.flushes.wrote.Within(s.cfg.hungDisk) // writes may be waiting for that instead
+		s.roomWarnings.Do(func() { s.cfg.Logger.Warn(work + " wait for free disk space") })
+		flushing := flushWaits || s.room.Flushes.WroteWithin(s.cfg.hungDisk) // writes may be waiting for that instead
 		if !flushing && s.stalled.OlderThan(s.cfg.hungDisk) {
 			s.fatal(fmt.Errorf("writes have waited more than %v for a compaction: %w", s.cfg.hungDisk, err))
 		}

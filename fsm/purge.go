@@ -111,7 +111,7 @@ func (s *Store) erase(shards []sharding.Shard, regions []region) error {
 		return err
 	}
 	for _, r := range regions {
-		s.room.admitManifest()
+		s.room.AdmitManifest()
 		if err := s.db.Excise(context.Background(), r.KeyRange); err != nil {
 			return err
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/manykv/manykv/fsm/internal/compaction"
+	"github.com/manykv/manykv/fsm/internal/diskroom"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -196,7 +197,7 @@ func TestAStallWithoutRoomIsFatal(t *testing.T) {
 			t.Errorf("the store has failed with %v, want %v", err, ErrNoRoom)
 		}
 		room.Store(true) // a real process would end
-		time.Sleep(roomWait)
+		time.Sleep(diskroom.Wait)
 		_ = s.Close() // returns the failure
 	})
 }

@@ -229,7 +229,7 @@ func (s *Store) saveRegions(regions []region) error {
 	if len(regions) == 0 {
 		return errors.Join(s.fs.RemoveAll(path), s.syncStoreDir())
 	}
-	s.room.admitManifest()
+	s.room.AdmitManifest()
 	f, err := s.fs.Create(path+".new", vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err

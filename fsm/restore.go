@@ -123,7 +123,7 @@ func (s *Store) replace(shard sharding.Shard, tables []string, rows pebble.KeyRa
 	if d != nil {
 		d.ingesting.Lock()
 	}
-	s.room.admitManifest()
+	s.room.AdmitManifest()
 	_, err := s.db.IngestAndExcise(context.Background(), tables, nil, nil, rows)
 	if d != nil {
 		if err == nil {

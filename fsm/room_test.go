@@ -48,19 +48,6 @@ func withFree(bytes int64) func(string) (diskspace.Usage, error) {
 	return func(string) (diskspace.Usage, error) { return diskspace.Usage{Size: 1 << 30, Free: bytes}, nil }
 }
 
-func TestTablesLeaveClaimedSpaceToTheJournal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		for claimed, want := range map[int64]error{0: nil, 800 << 10: ErrNoRoom} {
-			room := diskRoom{done: t.Context(), cfg: &Config{
-				measure: withFree(1 << 20), UseDisk: func(int64) bool { return false }, ClaimedDisk: func() int64 { return claimed },
-			}}
-			if step, flush := room.admitStep(256<<10, false), room.admitFlush(256<<10); !errors.Is(step, want) || !errors.Is(flush, want) {
-				t.Errorf("with %d bytes claimed, a step got %v and a flush %v, want %v", claimed, step, flush, want)
-			}
-		}
-	})
-}
-
 // Each write of a flush waits for compactions that keep starting and failing. Writes then wait for that flush.
 func TestOnlyAStallWithoutAFlushIsFatal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -74,7 +61,7 @@ func TestOnlyAStallWithoutAFlushIsFatal(t *testing.T) {
 		w := &shardWriter{t: t, d: leading(t, s, 1)}
 		w.fill(1, "k", 32, 64<<10, 0)
 		failStep := func() {
-			testkit.Must(t, s.room.admitStep(1, false))
+			testkit.Must(t, s.room.AdmitStep(1, false))
 			time.Sleep(time.Second)
 			s.backgroundError(ErrNoRoom)
 		}

@@ -82,7 +82,7 @@ func (s *Store) Stage(shard sharding.Shard, from io.Reader) (Position, error) {
 func (s *Store) newStaging(shard sharding.Shard, residents func() ([]resident, error)) *staging {
 	old, _ := s.shardBytes(shard, residents) // damaged rows must not prevent their replacement
 	return &staging{store: s, shard: shard, replaces: int64(old), tables: sstwriter.Writer{
-		FS: pebblefs.Chunked(s.fs, s.room.account), Dir: s.stagePath(strconv.FormatUint(uint64(shard), 10)),
+		FS: pebblefs.Chunked(s.fs, s.room.Account), Dir: s.stagePath(strconv.FormatUint(uint64(shard), 10)),
 		Options: s.tableOptions, MaxBytes: s.cfg.tableBytes,
 	}}
 }
@@ -119,7 +119,7 @@ func (s *Store) beginStaging(shard sharding.Shard) (*staging, error) {
 func (st *staging) write(p *parser) error {
 	p.row = st.add
 	err := p.body(func(block func() error) error {
-		if err := st.store.room.admitOptional(p.piece.Len()); err != nil {
+		if err := st.store.room.AdmitOptional(p.piece.Len()); err != nil {
 			return err
 		}
 		return st.locked(func() error {

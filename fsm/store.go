@@ -20,11 +20,13 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/blockcache"
 	"github.com/manykv/manykv/fsm/internal/compaction"
+	"github.com/manykv/manykv/fsm/internal/diskroom"
 	"github.com/manykv/manykv/fsm/internal/openreads"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/fsm/internal/permits"
 	"github.com/manykv/manykv/fsm/internal/timestamp"
 	"github.com/manykv/manykv/fsm/valuecache"
+	"github.com/manykv/manykv/internal/coalesce"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
@@ -63,8 +65,8 @@ type Store struct {
 
 	// Writing.
 	buffers      bufferLimits
-	flushes      flushState
-	stalled      timestamp.Last // since when Pebble has blocked writes
+	flushes      coalesce.Group[struct{}, sharding.Shard, struct{}] // lets callers share a flush
+	stalled      timestamp.Last                                     // since when Pebble has blocked writes
 	trace        applyTrace
 	knownKeys    func() *knownKeys
 	lastKeyspace atomic.Uint32 // the newest number that newKeyspace returned
@@ -74,7 +76,8 @@ type Store struct {
 	relocating wait.RWMutex // held for reading while a shard changes or leaves its keyspace, and for writing by a purge
 
 	// Disk space.
-	room           diskRoom
+	room           *diskroom.Room
+	roomWarnings   rate.Sometimes // about writers without room
 	compactions    *compaction.Compactor
 	gapTables      atomic.Int64  // numbers the tables of deleteGaps
 	rangeDeletions atomic.Uint64 // counted since Open
@@ -101,9 +104,10 @@ func newStore(cfg Config) *Store {
 	s.buffers.largeBatches = semaphore.NewWeighted(cfg.largeBatchLimit())
 	s.regions.reported = make(map[[2]string]bool)
 	s.compactions = s.newCompactor()
-	s.room = diskRoom{cfg: &s.cfg, done: s.done, warnings: rate.Sometimes{Interval: time.Minute}}
-	s.flushes.shared.AtOnce = 1
-	s.flushes.shared.Run = func(_ context.Context, _ struct{}, shards []sharding.Shard, _ bool) ([]struct{}, error) {
+	s.room = s.newRoom()
+	s.roomWarnings.Interval = time.Minute
+	s.flushes.AtOnce = 1
+	s.flushes.Run = func(_ context.Context, _ struct{}, shards []sharding.Shard, _ bool) ([]struct{}, error) {
 		return make([]struct{}, len(shards)), s.flushShards(shards)
 	}
 	s.readStats.disk.OnRead = s.permits.NoteBlock
@@ -197,7 +201,7 @@ func (s *Store) Close() error {
 		} else if !s.cfg.ReadOnly {
 			err = errors.Join(err, s.flush())
 		}
-		s.room.admitManifest() // Pebble also writes a few bytes when it closes
+		s.room.AdmitManifest() // Pebble also writes a few bytes when it closes
 		if closeErr := s.db.Close(); closeErr != nil {
 			err = errors.Join(err, fmt.Errorf("fsm: closing Pebble: %w", closeErr))
 		}

@@ -3,7 +3,6 @@ package fsm
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -245,16 +244,6 @@ func (s *Store) tidy(keyspace sharding.Shard, all []resident) (err error) {
 		ok = it.Next()
 	}
 	return errors.Join(err, s.commitTo(b))
-}
-
-// commitTo writes a batch to Pebble, not durably.
-func (s *Store) commitTo(b *pebble.Batch) error {
-	size := int64(b.Len())
-	if err := b.Commit(pebble.NoSync); err != nil {
-		return err
-	}
-	s.flushes.committed.Add(size)
-	return context.Cause(s.failed) // the commit may have failed without an error: see pebbleLog
 }
 
 // unowned returns the slots that no resident of a keyspace owns. All ranges are from one state: a shard may be split

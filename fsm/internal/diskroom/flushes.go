@@ -1,0 +1,60 @@
+package diskroom
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/manykv/manykv/fsm/internal/pebblefs"
+	"github.com/manykv/manykv/fsm/internal/timestamp"
+)
+
+// Flushes tracks the rows between Pebble's memtables and its tables.
+type Flushes struct {
+	committed atomic.Int64 // bytes of the batches that Pebble has taken
+	flushed   atomic.Int64 // about how many of them are in tables
+	writing   atomic.Int64 // bytes that the running flush has written
+	needed    atomic.Int64 // the most that a failed attempt at that flush has tried to write
+
+	wrote   timestamp.Last // when a flush last wrote to a table, or tried to
+	failed  timestamp.Last // when a flush last lacked room
+	waiting timestamp.Last // since when all flushes have lacked room
+}
+
+// NoteCommitted counts a batch that Pebble has taken.
+func (f *Flushes) NoteCommitted(bytes int64) { f.committed.Add(bytes) }
+
+// Committed returns the bytes of all those batches.
+func (f *Flushes) Committed() int64 { return f.committed.Load() }
+
+// NoteFlushed records that everything up to an earlier result of Committed is in tables.
+func (f *Flushes) NoteFlushed(committed int64) { f.flushed.Store(committed) }
+
+// Pending returns about how many bytes of the memtables are not on disk yet.
+func (f *Flushes) Pending() int64 {
+	return max(f.committed.Load()-f.writing.Load()-f.flushed.Load(), 0)
+}
+
+// Ended records the outcome of a flush.
+func (f *Flushes) Ended(err error) {
+	defer f.writing.Store(0)
+	if !pebblefs.IsNoRoom(err) {
+		f.flushed.Add(f.writing.Load())
+		f.needed.Store(0)
+		f.waiting.Clear()
+		return
+	}
+	f.needed.Store(max(f.needed.Load(), f.writing.Load()))
+	f.failed.Set()
+	if !f.waiting.IsSet() {
+		f.waiting.Set()
+	}
+}
+
+// LackRoom reports whether the last flush has failed for lack of room.
+func (f *Flushes) LackRoom() bool { return f.waiting.IsSet() }
+
+// LackedRoomFor reports whether all flushes have done so for longer than a period.
+func (f *Flushes) LackedRoomFor(period time.Duration) bool { return f.waiting.OlderThan(period) }
+
+// WroteWithin reports whether a flush has written to a table, or tried to, within a period.
+func (f *Flushes) WroteWithin(period time.Duration) bool { return f.wrote.Within(period) }
