@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -206,7 +207,7 @@ func (d *Data) readPinned(e *Event, visit func(Pair) error) (err error) {
 	if err != nil {
 		return err
 	}
-	p, err := splitPair(row)
+	p, err := layout.SplitPair(row)
 	if err != nil {
 		return err
 	}

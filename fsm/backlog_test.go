@@ -64,8 +64,8 @@ func TestShardsShareTheBacklog(t *testing.T) {
 	want(second, false)
 	for range 60_000 { // entries without events
 		batch := first.events.Begin(first.events.Newest())
-		first.rec.time++
-		batch.Mark(Mark{Index: first.rec.Index, Time: first.rec.time})
+		first.rec.Time++
+		batch.Mark(Mark{Index: first.rec.Index, Time: first.rec.Time})
 		batch.CommitAll(0)
 	}
 	s.trimBacklog()

@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -315,7 +316,7 @@ func TestSessionBytesFollowTheRows(t *testing.T) {
 		t.Errorf("got %d bytes, and %d after a restore, want %d", got, loaded, want)
 	}
 	runAt(t, d, sessionTTL, set(0, 1, "k", "v").Command)
-	if got, pieces := d.SessionBytes(), rowsOf(t, s, 1, tagPiece); got != 0 || len(pieces) > 0 {
+	if got, pieces := d.SessionBytes(), rowsOf(t, s, 1, layout.TagPiece); got != 0 || len(pieces) > 0 {
 		t.Errorf("after all sessions have expired, got %d bytes and the pieces %q, want none", got, pieces)
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/sizesample"
 	"github.com/manykv/manykv/sharding"
 )
@@ -110,7 +110,7 @@ func (d *Data) sampleStep(widen bool) (worked bool, err error) {
 }
 
 // plan chooses the scans of a step, and begins to note the writes to their buckets.
-func (s *bucketSamples) plan(widen bool) (a *area, listed bool, scans []bucketScan) {
+func (s *bucketSamples) plan(widen bool) (a *layout.Area, listed bool, scans []bucketScan) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -189,7 +189,7 @@ func (s *bucketSamples) endScans() {
 
 // readBuffer gives each scan the buffered rows in its range, and returns the buckets in the write buffer.
 // It lets writes through meanwhile, and returns nil if rows have left the buffer.
-func (d *Data) readBuffer(a *area, scans []bucketScan) (buckets map[uint64]*bucketScan) {
+func (d *Data) readBuffer(a *layout.Area, scans []bucketScan) (buckets map[uint64]*bucketScan) {
 	buckets = make(map[uint64]*bucketScan)
 	for i := range scans {
 		buckets[scans[i].bucket] = &scans[i]
@@ -202,13 +202,13 @@ func (d *Data) readBuffer(a *area, scans []bucketScan) (buckets map[uint64]*buck
 	var scan *bucketScan // that of the last bucket, or nil
 	for _, table := range slices.Backward(tables[:]) {
 		for key, value := range table.All() {
-			bucket := keyspaceBucketOf(key).bucket
+			bucket := layout.BucketOf(key)
 			if bucket != 0 && bucket != last {
 				last, scan = bucket, buckets[bucket]
 				buckets[bucket] = scan
 			}
 			if bucket != 0 && scan != nil {
-				scan.noteBuffered(a.sampled(key, value))
+				scan.noteBuffered(sampledPair(a, key, value))
 			}
 			rows++
 			if rows%rowsPerLock == 0 && w.yield() != epoch {
@@ -220,9 +220,9 @@ func (d *Data) readBuffer(a *area, scans []bucketScan) (buckets map[uint64]*buck
 }
 
 // listBuckets adds an entry to found for each bucket of an area's keyspace.
-func listBuckets(it *pebble.Iterator, a *area, found map[uint64]*bucketScan) {
-	first := pebblerow.AppendPrefix(nil, a.keyspace, 1)
-	it.SetBounds(first, keyspaceRows(a.keyspace).End)
+func listBuckets(it *pebble.Iterator, a *layout.Area, found map[uint64]*bucketScan) {
+	first := layout.AppendPrefix(nil, a.Keyspace, 1)
+	it.SetBounds(first, keyspaceRows(a.Keyspace).End)
 	for ok := it.First(); ok; {
 		at := keyspaceBucketOf(it.Key())
 		found[at.bucket] = nil
@@ -241,27 +241,27 @@ func (c *bucketScan) noteBuffered(pair sizesample.Pair) {
 }
 
 // read collects the pairs. An error ends it early, and stays in the iterator.
-func (c *bucketScan) read(it *pebble.Iterator, a *area) {
+func (c *bucketScan) read(it *pebble.Iterator, a *layout.Area) {
 	if it.Error() != nil { // a seek would clear it
 		return
 	}
 	slices.Sort(c.deleted)
-	start, end := a.pairs(c.bucket)
+	start, end := a.Pairs(c.bucket)
 	it.SetBounds(start, end)
 	seek := func(hash uint64) bool {
-		return it.SeekGE(binary.BigEndian.AppendUint64(start[:bucketBytes:bucketBytes], hash))
+		return it.SeekGE(binary.BigEndian.AppendUint64(start[:layout.BucketBytes:layout.BucketBytes], hash))
 	}
-	slots, bytes, passed := a.stratumSlots(c.bucket), 0, 0
+	slots, bytes, passed := stratumSlots(a, c.bucket), 0, 0
 	skipped := c.from * slots * rankHashes
-	for ok := seek(sharding.FirstHash(a.owned.First) + skipped); ok; {
-		pair := a.sampled(it.Key(), it.Value())
-		stratum := a.stratum(c.bucket, binary.BigEndian.Uint64(it.Key()[bucketBytes:]))
+	for ok := seek(sharding.FirstHash(a.Owned.First) + skipped); ok; {
+		pair := sampledPair(a, it.Key(), it.Value())
+		stratum := stratum(a, c.bucket, layout.HashOf(it.Key()))
 		_, deleted := slices.BinarySearch(c.deleted, sizesample.Deleted(pair.Rank()))
 		switch {
 		case pair.Rank() < c.from:
 			ok = seek(stratum + skipped)
 		case pair.Rank() >= c.end:
-			ok = uint64(sharding.SlotOf(stratum))+slots <= uint64(a.owned.Last) && seek(stratum+slotHashes+skipped)
+			ok = uint64(sharding.SlotOf(stratum))+slots <= uint64(a.Owned.Last) && seek(stratum+slotHashes+skipped)
 		case deleted && passed < c.maxBytes:
 			passed += pair.Weight() + scanRowBytes
 			ok = it.Next()
@@ -290,7 +290,7 @@ func (c *bucketScan) cut() (bytes int) {
 }
 
 // merge adds the results of a step to the samples, unless they were reset meanwhile.
-func (s *bucketSamples) merge(a *area, scans []bucketScan, buckets map[uint64]*bucketScan, dropped func(bucket uint64) bool) {
+func (s *bucketSamples) merge(a *layout.Area, scans []bucketScan, buckets map[uint64]*bucketScan, dropped func(bucket uint64) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.area != a {

@@ -5,6 +5,7 @@ import (
 	"math"
 	"sync"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/sizesample"
 	"github.com/manykv/manykv/sharding"
 )
@@ -32,8 +33,8 @@ type BucketSize struct {
 
 // bucketSamples has the samples of a shard's buckets.
 type bucketSamples struct {
-	mu       sync.Mutex // guards the fields below; no other lock is taken inside it
-	area     *area      // the area that they describe
+	mu       sync.Mutex   // guards the fields below; no other lock is taken inside it
+	area     *layout.Area // the area that they describe
 	byBucket map[uint64]*sizesample.Sample
 	listed   bool                         // byBucket has all buckets of the shard, so one without a sample is empty
 	due      map[uint64]struct{}          // buckets whose samples may have too few pairs
@@ -58,7 +59,7 @@ func (d *Data) resetSamples() {
 func (s *bucketSamples) size(bucket uint64) int {
 	size := samplePairs * fullSamples / max(len(s.byBucket), fullSamples)
 	if bucket&sharding.HashTags == 0 { // otherwise one shard may have all keys
-		size = size * s.area.owned.Slots() / sharding.Slots
+		size = size * s.area.Owned.Slots() / sharding.Slots
 	}
 	return max(size, minSamplePairs)
 }
@@ -105,7 +106,7 @@ func (d *Data) sampleRows(b *rowBatch) {
 			size = s.size(id)
 			_, scanning = s.written[id]
 		}
-		pair := s.area.sampled(r.Key, r.Value)
+		pair := sampledPair(s.area, r.Key, r.Value)
 		if sample.Write(pair, size) && !sample.Exact() {
 			s.due[id] = struct{}{}
 		}
@@ -128,30 +129,30 @@ var (
 )
 
 // stratumSlots returns the number of slots in each stratum of a bucket.
-func (a *area) stratumSlots(bucket uint64) uint64 {
+func stratumSlots(a *layout.Area, bucket uint64) uint64 {
 	if bucket&sharding.HashTags != 0 {
 		return 1
 	}
-	return uint64(a.owned.Slots())
+	return uint64(a.Owned.Slots())
 }
 
 // stratum returns the first hash of the stratum that has a hash.
-func (a *area) stratum(bucket, hash uint64) uint64 {
+func stratum(a *layout.Area, bucket, hash uint64) uint64 {
 	if bucket&sharding.HashTags != 0 {
 		return sharding.FirstHash(sharding.SlotOf(hash))
 	}
-	return sharding.FirstHash(a.owned.First)
+	return sharding.FirstHash(a.Owned.First)
 }
 
-// sampled returns what a sample needs to know of a pair's row. value is nil if the row is deleted.
-func (a *area) sampled(key, value []byte) sizesample.Pair {
-	bucket, hash := keyspaceBucketOf(key).bucket, binary.BigEndian.Uint64(key[bucketBytes:])
-	rank := (hash - a.stratum(bucket, hash)) / (a.stratumSlots(bucket) * rankHashes)
-	if len(value) < versionBytes {
+// sampledPair returns what a sample needs to know of a pair's row. value is nil if the row is deleted.
+func sampledPair(a *layout.Area, key, value []byte) sizesample.Pair {
+	bucket, hash := layout.BucketOf(key), layout.HashOf(key)
+	rank := (hash - stratum(a, bucket, hash)) / (stratumSlots(a, bucket) * rankHashes)
+	if len(value) < layout.VersionBytes {
 		return sizesample.Deleted(rank)
 	}
-	head := pairRowBytes(binary.BigEndian.Uint64(value) & expiryMark)
-	return sizesample.Stored(rank, len(key)-pairBytes+max(len(value)-head, 0))
+	head := layout.HeadBytes(binary.BigEndian.Uint64(value) & layout.ExpiryMark)
+	return sizesample.Stored(rank, len(key)-layout.PairBytes+max(len(value)-head, 0))
 }
 
 // AddSizes adds the shard's part of some buckets to sizes; of all buckets if only is nil. It returns the slots
@@ -187,5 +188,5 @@ func (d *Data) AddSizes(sizes map[uint64]BucketSize, only []uint64) (slots shard
 		sum.Early = sum.Early || !sample.WasWide
 		sizes[bucket] = sum
 	}
-	return s.area.owned, true
+	return s.area.Owned, true
 }

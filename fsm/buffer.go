@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 )
 
@@ -192,7 +193,7 @@ func (d *Data) putDirectly(b *rowBatch) error {
 	var deleted [][]byte
 	for _, r := range b.rows {
 		d.store.permits.NoteBlock(len(r.Value))
-		if isPairDeletion(r.Key, r.Value) {
+		if layout.IsPairDeletion(r.Key, r.Value) {
 			deleted = append(deleted, r.Key)
 		}
 	}
@@ -216,7 +217,7 @@ func (d *Data) putDirectly(b *rowBatch) error {
 
 // commitDirectly commits a batch that bypasses the write buffer, and rewrites the pairs that did not fit into it.
 func (d *Data) commitDirectly(b *rowBatch) error {
-	unfinished := d.rec.unfinished != ""
+	unfinished := d.rec.Unfinished != ""
 	d.buffer.pebbleMu.Lock()
 	if unfinished {
 		d.buffer.mu.Lock() // so that no read of pairs waits for the steps while it holds mu (partRead.pin)

@@ -1,10 +1,10 @@
 package fsm
 
 import (
-	"encoding/binary"
-
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/valuecache"
+	"github.com/manykv/manykv/sharding"
 )
 
 // Pebble takes several microseconds to find a key, even if everything is in memory. The value cache
@@ -29,7 +29,7 @@ const DefaultValueCacheBytes = 32 << 20
 
 // cacheItem returns the item for the row of a pair; at is its disk key.
 func cacheItem(at, row []byte) valuecache.Item {
-	return valuecache.Item{Bucket: binary.BigEndian.Uint64(at[shardBytes:]), Key: at[pairBytes:], Row: row}
+	return valuecache.Item{Bucket: layout.BucketOf(at), Key: at[layout.PairBytes:], Row: row}
 }
 
 // writeThrough updates the cache with the pairs of a batch or, with remove, takes them out of it. The
@@ -38,7 +38,7 @@ func (d *Data) writeThrough(b *rowBatch, remove bool) {
 	items := b.items[:0]
 	for i := range b.rows {
 		key, row := b.rows[i].Key, b.rows[i].Value
-		if binary.BigEndian.Uint64(key[shardBytes:]) == 0 { // the machine's own rows
+		if layout.BucketOf(key) == 0 { // the machine's own rows
 			continue
 		}
 		if remove || b.rows[i].HeadOnly {
@@ -89,4 +89,15 @@ func (d *Data) cacheRows(items []valuecache.Item, keys *pairKeys, epoch uint64, 
 	}
 	add(newest)
 	return true
+}
+
+// pairKeys builds the disk keys of pairs in a keyspace, in a buffer that each call overwrites.
+type pairKeys struct {
+	keyspace sharding.Shard
+	buffer   []byte
+}
+
+func (k *pairKeys) of(item valuecache.Item) []byte {
+	k.buffer = layout.AppendPairKey(k.buffer[:0], k.keyspace, item.Bucket, sharding.Hash(item.Bucket, item.Key), item.Key)
+	return k.buffer
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/fsm/internal/events"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/kv"
@@ -47,15 +48,15 @@ func (c *Catalogue) load() (err error) {
 	if c.next, err = catalogue.Load(c.store.db); err != nil {
 		return err
 	}
-	c.next.LastBucket, c.next.LastClient = c.rec.lastBucket, c.rec.lastClient
-	c.events.Restart(c.rec.Index, c.rec.time)
+	c.next.LastBucket, c.next.LastClient = c.rec.LastBucket, c.rec.LastClient
+	c.events.Restart(c.rec.Index, c.rec.Time)
 	c.publish()
 	c.publishPosition()
 	return nil
 }
 
 func (c *Catalogue) loadEmpty() {
-	c.rec = record{}
+	c.rec = layout.Record{}
 	c.next = catalogue.State{Version: kv.FirstVersion, Users: new(catalogue.Users)}
 	c.events.Restart(0, 0)
 	c.publish()
@@ -90,7 +91,7 @@ func (c *Catalogue) command(b *rowBatch, e *Entry) (Result, error) {
 func (c *Catalogue) addEvents(e *Entry, undo [][]byte) {
 	batch := c.events.Begin(e.Index)
 	defer batch.Commit(undoBytes)
-	batch.Mark(e.mark(c.rec.time))
+	batch.Mark(e.mark(c.rec.Time))
 	for _, record := range undo {
 		batch.Add(&events.Event{Index: e.Index, Row: record})
 	}
@@ -108,7 +109,7 @@ func (c *Catalogue) lead(body *kv.Decoder, term uint64) error {
 }
 
 func (c *Catalogue) finish(*rowBatch) error {
-	c.rec.lastBucket, c.rec.lastClient = c.next.LastBucket, c.next.LastClient
+	c.rec.LastBucket, c.rec.LastClient = c.next.LastBucket, c.next.LastClient
 	return nil
 }
 
@@ -188,7 +189,7 @@ func (c *Catalogue) Refuses(handle uint64) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		return catalogue.Refuses(from, rec.lastBucket, handle)
+		return catalogue.Refuses(from, rec.LastBucket, handle)
 	})
 }
 

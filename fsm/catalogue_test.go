@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/catalogue"
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -129,7 +129,7 @@ func TestNewerEntriesStopTheStore(t *testing.T) {
 // does not know must not be opened by it.
 func TestNewerCatalogueIsRefused(t *testing.T) {
 	s := openMem(t)
-	if err := s.db.Set(pebblerow.Key(sharding.Meta, tagVersion, ""), []byte{kv.NewestVersion + 1}, pebble.NoSync); err != nil {
+	if err := s.db.Set(layout.Key(sharding.Meta, tagVersion, ""), []byte{kv.NewestVersion + 1}, pebble.NoSync); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := s.Catalogue(); !errors.Is(err, kv.ErrNewer) || !strings.Contains(err.Error(), "it has format version 20") {
@@ -148,7 +148,7 @@ func TestUnreadableDroppingRows(t *testing.T) {
 		"\x00\x00\x00\x00\x00\x00\x00":         goldenDroppingRow,
 		"\x00\x00\x00\x00\x00\x00\x00\x03\x00": goldenDroppingRow,
 	} {
-		key := pebblerow.Key(sharding.Meta, tagDropping, name)
+		key := layout.Key(sharding.Meta, tagDropping, name)
 		if err := s.db.Set(key, unhex(t, row), pebble.NoSync); err != nil {
 			t.Fatal(err)
 		}

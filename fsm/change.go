@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 )
@@ -69,7 +70,7 @@ func (d *Data) setFor(b *rowBatch, e *Entry, w *kv.Write, key, at []byte, p Pair
 	}
 	stamp := kv.Stamp(numbering.Version(w.Bucket, e.Index), p.Type)
 	if w.TTL == kv.KeepTTL {
-		return write(b, at, stamp, p.storedExpiry(), p.Value)
+		return write(b, at, stamp, layout.StoredExpiry(&p), p.Value)
 	}
 	expiry := d.expiryAfter(w.TTL)
 	if err := write(b, at, stamp, kv.JoinRemainder(expiry, w.Remainder), p.Value); err != nil || expiry == 0 {

@@ -17,7 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -155,7 +155,7 @@ func TestNoRowHasTheKeyOfAGap(t *testing.T) {
 	d := manyKeys(t, s, 1)
 	run1(t, d, kv.AppendSetFor(nil, by(1, 1, 0), 1, time.Hour, []kv.Pair{{Key: "\x00", Value: []byte("v")}}))
 	buildAll(t, s)
-	keys := [][]byte{[]byte(string(shardPrefix(sharding.Meta)) + recordKey), indexPrefix(1, 1), appendPairKey(nil, 1, 1, math.MaxUint64, "")}
+	keys := [][]byte{[]byte(string(layout.ShardPrefix(sharding.Meta)) + layout.RecordKey), indexPrefix(1, 1), layout.AppendPairKey(nil, 1, 1, math.MaxUint64, "")}
 	for _, row := range dump(t, s) {
 		var key []byte
 		if _, err := fmt.Sscanf(row, "%x", &key); err != nil {
@@ -289,7 +289,7 @@ func TestOnlyLeftoversAreRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	(&shardWriter{t: t, d: leading(t, s, 1)}).fill(1, "k", 64, 1<<10, 0)
-	if err := errors.Join(s.Flush(), s.cutTables(t.Context(), pebblerow.AppendPrefix(nil, 1, 1))); err != nil { // parts have numbers without files
+	if err := errors.Join(s.Flush(), s.cutTables(t.Context(), layout.AppendPrefix(nil, 1, 1))); err != nil { // parts have numbers without files
 		t.Fatal(err)
 	}
 	want, leftover := dump(t, s), filepath.Join(dir, "009999.sst")

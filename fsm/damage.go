@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -100,7 +101,7 @@ func (m *machine) Damage() error {
 // currentKeyspace returns the keyspace with the machine's pairs, or its shard if it has no area.
 func (m *machine) currentKeyspace() sharding.Shard {
 	if a := m.area.Load(); a != nil {
-		return a.keyspace
+		return a.Keyspace
 	}
 	return m.shard
 }
@@ -153,8 +154,8 @@ func (s *Store) storedDamage(shard sharding.Shard) error {
 
 // storedKeyspace returns the keyspace that a shard's rows name, or the shard if they are in a damaged region.
 func (s *Store) storedKeyspace(shard sharding.Shard) sharding.Shard {
-	if a, err := readArea(s.db, shard, &record{}); err == nil {
-		return a.keyspace
+	if a, err := readArea(s.db, shard, &layout.Record{}); err == nil {
+		return a.Keyspace
 	}
 	return shard
 }

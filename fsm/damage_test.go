@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -41,7 +42,7 @@ func newRotting(t *testing.T) *rotting {
 	for shard := sharding.Shard(1); shard <= 3; shard++ {
 		d := leading(t, s, shard)
 		testkit.Must(t, run1(t, d, order(1, 1, true)).Err)
-		for _, key := range keysOf(allSlots, 300) {
+		for _, key := range keysOf(layout.AllSlots, 300) {
 			mustApply(t, d, set(d.Position().Index+1, 1, key, "7"))
 		}
 	}
@@ -70,7 +71,7 @@ func tablePath(table *pebble.SSTableInfo) string {
 
 func (r *rotting) tableOf(shard sharding.Shard) *pebble.SSTableInfo {
 	return &r.tables[slices.IndexFunc(r.tables, func(t pebble.SSTableInfo) bool {
-		return bytes.HasPrefix(t.Smallest.UserKey, shardPrefix(shard))
+		return bytes.HasPrefix(t.Smallest.UserKey, layout.ShardPrefix(shard))
 	})]
 }
 
@@ -108,7 +109,7 @@ func (r *rotting) use(t *testing.T, s *Store, shard sharding.Shard, rng *rand.Ra
 		return err
 	}}
 	if d, ok := m.(*Data); ok {
-		keys := slices.DeleteFunc(keysOf(allSlots, 300), func(k string) bool { return !d.area.Load().owns(1, []byte(k)) })
+		keys := slices.DeleteFunc(keysOf(layout.AllSlots, 300), func(k string) bool { return !d.area.Load().Owns(1, []byte(k)) })
 		reads = append(reads, func() error {
 			return d.Get(1, keys, func(i int, p Pair) error {
 				if string(p.Value) != "7" {
@@ -221,7 +222,7 @@ func TestAnEntryThatMeetsDamageHasNoOutcome(t *testing.T) {
 	testkit.Must(t, d.Damage())
 	waited := make(chan error)
 	go func() { waited <- d.Wait(t.Context(), 1<<40) }()
-	for _, key := range keysOf(allSlots, 300) {
+	for _, key := range keysOf(layout.AllSlots, 300) {
 		before := d.Position()
 		switch got := run1(t, d, kv.AppendIncrement(nil, kv.Origin{}, 1, key, 1)); {
 		case d.Damage() == nil:
@@ -264,7 +265,7 @@ func TestACorruptTableStallsNoWrites(t *testing.T) {
 				testkit.Must(t, s.Flush())
 				synctest.Wait() // it would hang if Pebble kept retrying
 				if round == corrupted {
-					levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(shardPrefix(1), shardPrefix(2)))
+					levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(layout.ShardPrefix(1), layout.ShardPrefix(2)))
 					testkit.Must(t, err)
 					flipBit(t, fs, &slices.Concat(levels...)[0], 80)
 				}

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/events"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/valuecache"
@@ -67,11 +68,11 @@ func (d *Data) load() error {
 	if err != nil {
 		return err
 	}
-	sessions, err := loadSessions(d.store.db, d.shard, rec.time, rec.Index)
+	sessions, err := loadSessions(d.store.db, d.shard, rec.Time, rec.Index)
 	if err != nil {
 		return err
 	}
-	dropped, err := pebblerow.Load(d.store.db, d.shard, "dropped buckets", pebblerow.NumberedKey(d.shard, tagDropped), decodeNumber)
+	dropped, err := pebblerow.Load(d.store.db, d.shard, "dropped buckets", layout.NumberedKey(d.shard, layout.TagDropped), layout.DecodeNumber)
 	if err != nil {
 		return err
 	}
@@ -80,7 +81,7 @@ func (d *Data) load() error {
 		return err
 	}
 	d.unnamed = false
-	if rec.Index == 0 && a.keyspace == d.shard { // others may have the keyspace already
+	if rec.Index == 0 && a.Keyspace == d.shard { // others may have the keyspace already
 		if err := d.findKeyspace(a); err != nil {
 			return err
 		}
@@ -114,16 +115,16 @@ func (d *Data) load() error {
 }
 
 func (d *Data) loadEmpty() {
-	d.rec = record{}
+	d.rec = layout.Record{}
 	d.sessions = &sessions{shard: d.shard}
 	d.nextDue = NoEnd
 	d.nextOrders = new(orders)
 	d.nextFences = &fences{}
-	d.publishLoaded(&area{keyspace: unused, owned: allSlots}, nil, nil)
+	d.publishLoaded(&layout.Area{Keyspace: unused, Owned: layout.AllSlots}, nil, nil)
 }
 
 // publishLoaded shows readers a state that has just been loaded.
-func (d *Data) publishLoaded(a *area, children []Child, dropped []uint64) {
+func (d *Data) publishLoaded(a *layout.Area, children []Child, dropped []uint64) {
 	d.sessions.readRow = d.ownRow
 	d.orders.Store(d.nextOrders)
 	d.children.Store(&children)
@@ -131,7 +132,7 @@ func (d *Data) publishLoaded(a *area, children []Child, dropped []uint64) {
 	d.due.Store(d.nextDue)
 	d.activity.restart(d.nextDue)
 	d.publishSessions()
-	d.events.Restart(d.rec.Index, d.rec.time)
+	d.events.Restart(d.rec.Index, d.rec.Time)
 	d.removals.restart(d.rec.Index)
 	d.droppedIDs.Store(&dropped)
 	d.fences.Store(d.nextFences)
@@ -167,10 +168,10 @@ func (d *Data) newBatch(entries []Entry) (*rowBatch, error) {
 
 func (d *Data) finish(b *rowBatch) error {
 	d.removals.note(b.rows, d.rec.Index)
-	d.rec.unfinished = encodeHeads(b.heads)
+	d.rec.Unfinished = layout.EncodeHeads(b.heads)
 	if d.unnamed {
 		d.unnamed = false
-		if err := b.Set(localKey(d.shard, localKeyspace), residence{keyspace: d.keyspace()}.append(nil), nil); err != nil {
+		if err := b.Set(layout.LocalKey(d.shard, layout.LocalKeyspace), layout.Residence{Keyspace: d.keyspace()}.Append(nil), nil); err != nil {
 			return err
 		}
 	}
@@ -185,7 +186,7 @@ func (d *Data) publish() {
 }
 
 func (d *Data) command(b *rowBatch, e *Entry) (Result, error) {
-	if err := d.sessions.expire(b, d.rec.time); err != nil {
+	if err := d.sessions.expire(b, d.rec.Time); err != nil {
 		return Result{}, err
 	}
 	switch kv.KindOf(e.Command) {
@@ -202,7 +203,7 @@ func (d *Data) command(b *rowBatch, e *Entry) (Result, error) {
 	case kv.KindSplit:
 		return d.split(b, e)
 	case kv.KindSpill:
-		return d.sessions.spill(b, e, d.rec.time)
+		return d.sessions.spill(b, e, d.rec.Time)
 	case kv.KindOrder:
 		return d.order(b, e)
 	case kv.KindFence:
@@ -229,7 +230,7 @@ func (d *Data) lead(e *Entry) error {
 	if r.First > r.Last || r.Last >= sharding.Slots {
 		return fmt.Errorf("%w: a shard of slots %d to %d, want some of 0 to %d", kv.ErrInvalid, r.First, r.Last, sharding.Slots-1)
 	}
-	if !d.rec.owns {
+	if !d.rec.Owns {
 		d.own(r)
 	}
 	d.rec.LeadTerm = e.Term
@@ -255,11 +256,11 @@ func (d *Data) drop(b *rowBatch, e *Entry) (Result, error) {
 	}
 	ids = slices.Insert(slices.Clip(ids), at, bucket) // into a new array
 	d.droppedIDs.Store(&ids)
-	start, end := d.area.Load().pairs(bucket)
+	start, end := d.area.Load().Pairs(bucket)
 	if err := errors.Join(b.dropPairs(bucket, pebble.KeyRange{Start: start, End: end}), d.forgetOrder(b, bucket), d.forgetFence(b, bucket)); err != nil {
 		return Result{}, err
 	}
-	return Result{}, b.Set(pebblerow.NumberedKey(d.shard, tagDropped, bucket), nil, nil)
+	return Result{}, b.Set(layout.NumberedKey(d.shard, layout.TagDropped, bucket), nil, nil)
 }
 
 // exists returns kv.ErrNoSuchStore if a bucket was dropped, or is bucket 0, which has the machine's
@@ -280,7 +281,7 @@ func (d *Data) isDropped(bucket uint64) bool {
 // tell which buckets were dropped.
 func (d *Data) existsForReader(bucket uint64) error {
 	if d.replacing.Load() {
-		dropped, err := pebblerow.Get(d.store.db, pebblerow.NumberedKey(d.shard, tagDropped, bucket))
+		dropped, err := pebblerow.Get(d.store.db, layout.NumberedKey(d.shard, layout.TagDropped, bucket))
 		if err != nil {
 			return err
 		}

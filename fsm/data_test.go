@@ -84,8 +84,8 @@ func TestLeadFixesTheRangeOnce(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openOn(t, fs)
 	d := dataOf(t, s, 3)
-	if d.rec.owns {
-		t.Errorf("owns %v before its first lead entry", d.rec.owned)
+	if d.rec.Owns {
+		t.Errorf("owns %v before its first lead entry", d.rec.Owned)
 	}
 	if err := d.Apply([]Entry{set(1, 1, "a", "1")})[0].Err; !errors.Is(err, ErrNotOwner) {
 		t.Errorf("a write before the first lead entry: %v, want %v", err, ErrNotOwner)
@@ -98,8 +98,8 @@ func TestLeadFixesTheRangeOnce(t *testing.T) {
 	s = openOn(t, fs)
 	defer closeStore(t, s)
 	d = dataOf(t, s, 3)
-	if r := d.rec; !r.owns || r.owned != (sharding.Range{First: 10, Last: 20}) {
-		t.Errorf("owns %v (%v), want 10 to 20", r.owned, r.owns)
+	if r := d.rec; !r.Owns || r.Owned != (sharding.Range{First: 10, Last: 20}) {
+		t.Errorf("owns %v (%v), want 10 to 20", r.Owned, r.Owns)
 	}
 	if got, want := d.Position(), (Position{Index: 3, Term: 6, LeadTerm: 6}); got != want {
 		t.Errorf("position %+v, want %+v", got, want)

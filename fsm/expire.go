@@ -5,6 +5,7 @@ import (
 	"math/bits"
 	"slices"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -14,14 +15,14 @@ import (
 // harmless, because each replica decides by its own pairs. Rows of the same bucket should be adjacent.
 //
 //	expire  any number of (bucket u64 · count varint · count × (due varint · key bytes))
-func appendExpire(dst []byte, rows []filedExpiry) []byte {
+func appendExpire(dst []byte, rows []layout.ExpiryRow) []byte {
 	dst = kv.AppendHeader(dst, kv.KindExpire)
 	for len(rows) > 0 {
 		run := sameBucket(rows)
-		dst = binary.BigEndian.AppendUint64(dst, run[0].bucket)
+		dst = binary.BigEndian.AppendUint64(dst, run[0].Bucket)
 		dst = binary.AppendUvarint(dst, uint64(len(run)))
 		for i := range run {
-			dst = kv.AppendBytes(binary.AppendUvarint(dst, run[i].due), run[i].key)
+			dst = kv.AppendBytes(binary.AppendUvarint(dst, run[i].Due), run[i].Key)
 		}
 		rows = rows[len(run):]
 	}
@@ -29,24 +30,24 @@ func appendExpire(dst []byte, rows []filedExpiry) []byte {
 }
 
 // sameBucket returns the first rows, as far as they belong to one bucket.
-func sameBucket(rows []filedExpiry) []filedExpiry {
+func sameBucket(rows []layout.ExpiryRow) []layout.ExpiryRow {
 	n := 1
-	for n < len(rows) && rows[n].bucket == rows[0].bucket {
+	for n < len(rows) && rows[n].Bucket == rows[0].Bucket {
 		n++
 	}
 	return rows[:n]
 }
 
-func keysOfRows(rows []filedExpiry) []string {
+func keysOfRows(rows []layout.ExpiryRow) []string {
 	keys := make([]string, len(rows))
 	for i := range rows {
-		keys[i] = string(rows[i].key)
+		keys[i] = string(rows[i].Key)
 	}
 	return keys
 }
 
 // decodeExpire returns the rows that a command names, without their expiries.
-func decodeExpire(body *kv.Decoder) (rows []filedExpiry, err error) {
+func decodeExpire(body *kv.Decoder) (rows []layout.ExpiryRow, err error) {
 	for body.Err() == nil && body.Left() > 0 {
 		bucket, count := body.U64(), body.Count(2)
 		if bucket == 0 || len(rows)+count > maxExpireRows {
@@ -55,7 +56,7 @@ func decodeExpire(body *kv.Decoder) (rows []filedExpiry, err error) {
 		}
 		rows = slices.Grow(rows, count)
 		for range count {
-			rows = append(rows, filedExpiry{bucket: bucket, due: body.Uvarint(), key: body.Bytes()})
+			rows = append(rows, layout.ExpiryRow{Bucket: bucket, Due: body.Uvarint(), Key: body.Bytes()})
 		}
 	}
 	return rows, body.Finish()
@@ -73,22 +74,22 @@ func (d *Data) expire(b *rowBatch, e *Entry) (Result, error) {
 	starts := make([][]byte, 0, len(rows))
 	for len(starts) < len(rows) {
 		run := sameBucket(rows[len(starts):])
-		starts = append(starts, d.rowStarts(run[0].bucket, keysOfRows(run))...)
+		starts = append(starts, d.rowStarts(run[0].Bucket, keysOfRows(run))...)
 	}
 	filed := ownRowReader{d: d}
 	defer filed.close()
 	a, garbage := d.area.Load(), 0
 	for i := range rows {
 		f := &rows[i]
-		if !d.rec.owns || !a.owns(f.bucket, f.key) { // the shard has split since the leader read the row
+		if !d.rec.Owns || !a.Owns(f.Bucket, f.Key) { // the shard has split since the leader read the row
 			continue
 		}
 		expired := b.expiredPairs
 		if err := d.expireRow(b, f, starts[i], &filed); err != nil {
 			return Result{}, err
 		}
-		if f.due > d.rec.time || b.expiredPairs > expired { // other rows are replaced, like overwritten pairs
-			garbage += f.size()
+		if f.Due > d.rec.Time || b.expiredPairs > expired { // other rows are replaced, like overwritten pairs
+			garbage += f.Size()
 		}
 	}
 	d.noteDeletedExpiries(garbage)
@@ -96,27 +97,27 @@ func (d *Data) expire(b *rowBatch, e *Entry) (Result, error) {
 }
 
 // expireRow deletes an expiry row. It removes the row's pair if that has expired, and files the row again if the pair still needs it.
-func (d *Data) expireRow(b *rowBatch, f *filedExpiry, start []byte, filed *ownRowReader) error {
-	at, row := d.pairKey(f.bucket, f.key), expiryKey(d.keyspace(), f.due, f.bucket, f.key)
+func (d *Data) expireRow(b *rowBatch, f *layout.ExpiryRow, start []byte, filed *ownRowReader) error {
+	at, row := d.pairKey(f.Bucket, f.Key), layout.ExpiryKey(d.keyspace(), f.Due, f.Bucket, f.Key)
 	expiry, err := d.expiryOf(b, at, start)
 	if err != nil {
 		return err
 	}
 	needed := false
 	// A write may have stored another expiry in the row since the leader read it.
-	if expiry > d.rec.time && mayBeFiledAt(expiry, f.due, sharding.Hash(f.bucket, f.key)) {
+	if expiry > d.rec.Time && mayBeFiledAt(expiry, f.Due, sharding.Hash(f.Bucket, f.Key)) {
 		stored, err := filed.get(b, row)
 		if err != nil {
 			return err
 		}
-		needed = len(stored) == expiryBytes && binary.BigEndian.Uint64(stored) == expiry
+		needed = len(stored) == layout.ExpiryBytes && binary.BigEndian.Uint64(stored) == expiry
 	}
 	switch err := b.Delete(row, nil); {
 	case err != nil:
 		return err
 	case needed:
-		return d.fileExpiry(b, f.bucket, f.key, expiry, expiry)
-	case expiry != 0 && expiry <= d.rec.time:
+		return d.fileExpiry(b, f.Bucket, f.Key, expiry, expiry)
+	case expiry != 0 && expiry <= d.rec.Time:
 		return b.expire(at)
 	default:
 		return nil
@@ -125,7 +126,7 @@ func (d *Data) expireRow(b *rowBatch, f *filedExpiry, start []byte, filed *ownRo
 
 // expiryOf returns the expiry of a pair, even if that has passed; 0 if the pair is missing or has none.
 func (d *Data) expiryOf(b *rowBatch, at, start []byte) (uint64, error) {
-	if d.isDropped(keyspaceBucketOf(at).bucket) { // the value cache may still have its pairs
+	if d.isDropped(layout.BucketOf(at)) { // the value cache may still have its pairs
 		return 0, nil
 	}
 	p, err := d.pairAfter(b, at, start, false)

@@ -10,8 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -55,7 +55,7 @@ func (d *Data) expiryAfter(ttl time.Duration) uint64 {
 	if ttl == 0 {
 		return 0
 	}
-	return d.rec.time + uint64(ttl.Milliseconds()) + 1
+	return d.rec.Time + uint64(ttl.Milliseconds()) + 1
 }
 
 // TimeLeft returns the remaining TTL, in ms, of a pair at a given time of its shard; 0 if the pair
@@ -71,7 +71,7 @@ func TimeLeft(now, expiry uint64) uint64 {
 // putExpiry stores the expiry of a pair that is written now, for sweeps.
 func (d *Data) putExpiry(b *rowBatch, bucket uint64, key []byte, expiry uint64) error {
 	b.expiries++
-	return d.fileExpiry(b, bucket, key, expiry, periodBefore(expiry, expiry-d.rec.time, sharding.Hash(bucket, key)))
+	return d.fileExpiry(b, bucket, key, expiry, periodBefore(expiry, expiry-d.rec.Time, sharding.Hash(bucket, key)))
 }
 
 // periodBefore returns the beginning of the period that an expiry is in, for a pair whose TTL is
@@ -88,22 +88,10 @@ func periodBefore(expiry, ttl, hash uint64) uint64 {
 func (d *Data) fileExpiry(b *rowBatch, bucket uint64, key []byte, expiry, due uint64) error {
 	d.nextDue = min(d.nextDue, due)
 	b.firstDue, b.lastDue = min(cmp.Or(b.firstDue, NoEnd), due), max(b.lastDue, due)
-	op := b.SetDeferred(expiryKeyBytes+len(key), expiryBytes)
-	appendExpiryKey(op.Key[:0], d.keyspace(), due, bucket, key)
+	op := b.SetDeferred(layout.ExpiryKeyBytes+len(key), layout.ExpiryBytes)
+	layout.AppendExpiryKey(op.Key[:0], d.keyspace(), due, bucket, key)
 	binary.BigEndian.PutUint64(op.Value, expiry)
 	return b.finish(op, true)
-}
-
-// expiryKey returns the key of the row that stores the expiry of a pair.
-func expiryKey(keyspace sharding.Shard, due, bucket uint64, key []byte) []byte {
-	return appendExpiryKey(make([]byte, 0, expiryKeyBytes+len(key)), keyspace, due, bucket, key)
-}
-
-func appendExpiryKey(dst []byte, keyspace sharding.Shard, due, bucket uint64, key []byte) []byte {
-	dst = append(pebblerow.AppendPrefix(dst, keyspace, 0), tagExpiry)
-	dst = binary.BigEndian.AppendUint64(dst, due)
-	dst = binary.BigEndian.AppendUint64(dst, bucket)
-	return append(dst, key...)
 }
 
 // sweep removes expired pairs: those of the first rows that are due.
@@ -113,25 +101,25 @@ func (d *Data) sweep(b *rowBatch, e *Entry) (r Result, err error) {
 	if err := body.Finish(); err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}
-	if d.nextDue > d.rec.time {
+	if d.nextDue > d.rec.Time {
 		return Result{}, nil
 	}
 	a := d.area.Load()
-	it, err := b.NewIter(a.expiries(d.nextDue))
+	it, err := b.NewIter(expiriesFrom(a, d.nextDue))
 	if err != nil {
 		return Result{}, err
 	}
 	defer func() { err = cmp.Or(err, it.Close()) }() // includes the iterator's own error
 	d.nextDue = NoEnd
 	for it.First(); it.Valid(); it.Next() {
-		f, err := decodeFiled(it.Key(), it.Value())
+		f, err := layout.DecodeExpiry(it.Key(), it.Value())
 		if err != nil {
 			return Result{}, err
 		}
-		if f.due > d.rec.time || rows == 0 {
+		if f.Due > d.rec.Time || rows == 0 {
 			break
 		}
-		if !a.owns(f.bucket, f.key) {
+		if !a.Owns(f.Bucket, f.Key) {
 			continue
 		}
 		rows--
@@ -147,65 +135,36 @@ func (d *Data) sweep(b *rowBatch, e *Entry) (r Result, err error) {
 	return r, err
 }
 
-// expiries returns iterator bounds for the expiries in the area's keyspace that are due at a time or later.
-func (a *area) expiries(due uint64) *pebble.IterOptions {
-	return &pebble.IterOptions{LowerBound: pebblerow.NumberedKey(a.keyspace, tagExpiry, due), UpperBound: pebblerow.Successor(pebblerow.NumberedKey(a.keyspace, tagExpiry))}
-}
-
-// filedExpiry is a row that stores the expiry of a pair.
-type filedExpiry struct {
-	due, bucket uint64
-	key         []byte
-	expiry      uint64
-}
-
-const expiryKeyBytes = rowBytes + 16 // what precedes the pair's key in the key of an expiry
-
-// size returns the bytes of the row.
-func (f *filedExpiry) size() int { return expiryKeyBytes + len(f.key) + expiryBytes }
-
-func decodeFiled(key, row []byte) (filedExpiry, error) {
-	if len(key) < expiryKeyBytes || len(row) != 8 {
-		return filedExpiry{}, fmt.Errorf("an expiry row has %d bytes and is named by %d, want 8 and at least %d", len(row), len(key), expiryKeyBytes)
-	}
-	return filedExpiry{
-		due:    binary.BigEndian.Uint64(key[rowBytes:]),
-		bucket: binary.BigEndian.Uint64(key[rowBytes+8:]),
-		key:    key[expiryKeyBytes:],
-		expiry: binary.BigEndian.Uint64(row),
-	}, nil
-}
-
 // sweepRow removes the pair of an expiry that is due, or files the expiry again. If the pair has
 // another expiry by now, that one has its own row.
-func (d *Data) sweepRow(b *rowBatch, f *filedExpiry) error {
-	at := d.pairKey(f.bucket, f.key)
+func (d *Data) sweepRow(b *rowBatch, f *layout.ExpiryRow) error {
+	at := d.pairKey(f.Bucket, f.Key)
 	var p Pair
 	err := d.store.lookupPair(b, at, func(stored []byte) (err error) {
 		if stored != nil {
-			p, err = splitPair(stored)
+			p, err = layout.SplitPair(stored)
 			p.Value = nil // it belongs to Pebble
 		}
 		return err
 	})
 	switch {
-	case err != nil || !p.Found() || p.End != f.expiry:
+	case err != nil || !p.Found() || p.End != f.Expiry:
 		return err
-	case p.expiredBy(d.rec.time):
-		d.noteDeletedExpiries(f.size())
+	case layout.ExpiredBy(&p, d.rec.Time):
+		d.noteDeletedExpiries(f.Size())
 		return b.expire(at)
 	default:
-		return d.fileExpiry(b, f.bucket, f.key, f.expiry, f.expiry)
+		return d.fileExpiry(b, f.Bucket, f.Key, f.Expiry, f.Expiry)
 	}
 }
 
 // ownDue returns when the next expiry of an area is due, from the iterator's position on. Shards of a keyspace share
 // its expiries. After many of other shards, ownDue returns the time of the next one: a sweep then continues there.
-func ownDue(it *pebble.Iterator, a *area) (uint64, error) {
+func ownDue(it *pebble.Iterator, a *layout.Area) (uint64, error) {
 	for foreign := 0; it.Valid(); it.Next() {
-		f, err := decodeFiled(it.Key(), it.Value())
-		if err != nil || foreign == maxForeign || a.owns(f.bucket, f.key) {
-			return f.due, err
+		f, err := layout.DecodeExpiry(it.Key(), it.Value())
+		if err != nil || foreign == maxForeign || a.Owns(f.Bucket, f.Key) {
+			return f.Due, err
 		}
 		foreign++
 	}
@@ -213,15 +172,15 @@ func ownDue(it *pebble.Iterator, a *area) (uint64, error) {
 }
 
 // firstDue returns when the first sweep of an area is due.
-func firstDue(from pebble.Reader, a *area) (uint64, error) {
-	it, err := from.NewIter(a.expiries(0))
+func firstDue(from pebble.Reader, a *layout.Area) (uint64, error) {
+	it, err := from.NewIter(expiriesFrom(a, 0))
 	if err != nil {
 		return 0, err
 	}
 	it.First()
 	due, err := ownDue(it, a)
 	if err := cmp.Or(err, it.Close()); err != nil { // includes the iterator's own error
-		return 0, fmt.Errorf("fsm: the expiries of keyspace %d: %w", a.keyspace, err)
+		return 0, fmt.Errorf("fsm: the expiries of keyspace %d: %w", a.Keyspace, err)
 	}
 	return due, nil
 }

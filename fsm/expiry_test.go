@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -116,7 +117,7 @@ func TestProlongedPairsLeaveFewRows(t *testing.T) {
 			runAt(t, d, now, kv.AppendSweep(nil, 100))
 		}
 		if now%60_000 == 0 {
-			maxRows = max(maxRows, len(rowsOf(t, s, 1, tagExpiry)))
+			maxRows = max(maxRows, len(rowsOf(t, s, 1, layout.TagExpiry)))
 		}
 	}
 	if maxRows > 20 {

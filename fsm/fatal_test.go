@@ -13,6 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/manykv/manykv/fsm/internal/layout"
 )
 
 // TestDiskErrorIsFatal breaks the disk during a flush: the store reports it once, refuses all work,
@@ -198,7 +200,7 @@ func TestUnreadableKeyspaceIsFatal(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := leading(t, s, 1)
-	if err := errors.Join(d.Drain(), s.db.Set(localKey(1, localKeyspace), []byte("?"), pebble.NoSync)); err != nil {
+	if err := errors.Join(d.Drain(), s.db.Set(layout.LocalKey(1, layout.LocalKeyspace), []byte("?"), pebble.NoSync)); err != nil {
 		t.Fatal(err)
 	}
 	broken := d.locate()

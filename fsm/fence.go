@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/bucketid"
@@ -23,7 +24,7 @@ import (
 type fences map[uint64]catalogue.Fence
 
 func fenceKey(shard sharding.Shard, bucket uint64) []byte {
-	return pebblerow.NumberedKey(shard, tagFence, bucket)
+	return layout.NumberedKey(shard, layout.TagFence, bucket)
 }
 
 func putFence(b *rowBatch, shard sharding.Shard, f catalogue.Fence) error {
@@ -31,7 +32,7 @@ func putFence(b *rowBatch, shard sharding.Shard, f catalogue.Fence) error {
 }
 
 func loadFences(from pebble.Reader, shard sharding.Shard) (fences, error) {
-	rows, err := pebblerow.Load(from, shard, "fences", pebblerow.NumberedKey(shard, tagFence), func(_, row []byte) (catalogue.Fence, error) {
+	rows, err := pebblerow.Load(from, shard, "fences", layout.NumberedKey(shard, layout.TagFence), func(_, row []byte) (catalogue.Fence, error) {
 		d := kv.NewDecoder(row)
 		return catalogue.DecodeFence(d), d.Finish()
 	})

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -61,7 +62,7 @@ func TestAShardAcceptsOneGeneration(t *testing.T) {
 
 	run1(t, d, kv.AppendDrop(nil, 1))
 	run1(t, d, fenceAt(4, true))
-	if rows, err := rowsOf(t, s, 1, tagFence), d.CheckHandle(bucketid.Handle(1, 3)); len(rows) != 0 || !errors.Is(err, gone) {
+	if rows, err := rowsOf(t, s, 1, layout.TagFence), d.CheckHandle(bucketid.Handle(1, 3)); len(rows) != 0 || !errors.Is(err, gone) {
 		t.Errorf("a dropped bucket has the fences %q and the error %v", rows, err)
 	}
 }

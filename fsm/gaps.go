@@ -11,8 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -20,16 +20,16 @@ import (
 
 // gapBefore returns the longest prefix of a key that is too short to be the key of any row.
 func gapBefore(key []byte) []byte {
-	shortest := rowBytes
+	shortest := layout.NameOffset
 	switch {
-	case len(key) < rowBytes:
+	case len(key) < layout.NameOffset:
 	case keyspaceBucketOf(key).keyspace == sharding.Meta:
 	case keyspaceBucketOf(key).keyspace == indexKeyspace:
 		shortest = indexBytes
-	case keyspaceBucketOf(key).bucket != 0:
-		shortest = pairBytes
-	case key[bucketBytes] == tagExpiry:
-		shortest = expiryKeyBytes
+	case layout.BucketOf(key) != 0:
+		shortest = layout.PairBytes
+	case key[layout.BucketBytes] == layout.TagExpiry:
+		shortest = layout.ExpiryKeyBytes
 	}
 	return key[:min(len(key), shortest-1)]
 }
@@ -40,15 +40,15 @@ func gapAfter(key []byte) []byte {
 	if len(gap) == len(key) {
 		return gap
 	}
-	if at := keyspaceBucketOf(key); at.keyspace != indexKeyspace && at.bucket == 0 && key[bucketBytes] < tagExpiry {
+	if at := keyspaceBucketOf(key); at.keyspace != indexKeyspace && at.bucket == 0 && key[layout.BucketBytes] < layout.TagExpiry {
 		return ownRows(at.keyspace).End // before the expiries, which may be many
 	}
-	return gapBefore(pebblerow.Successor(gap))
+	return gapBefore(layout.Successor(gap))
 }
 
 // cutTables divides the tables of the upper levels that span a gap between rows.
 func (s *Store) cutTables(ctx context.Context, gap []byte) error {
-	span := pebble.KeyRange{Start: gap, End: pebblerow.After(gap)}
+	span := pebble.KeyRange{Start: gap, End: layout.After(gap)}
 	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(span.Start, span.End))
 	if err != nil || len(gap) == 0 || len(slices.Concat(levels[:len(levels)-1]...)) == 0 {
 		return err

@@ -6,7 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/compaction"
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -31,17 +31,12 @@ type keyspaceBucket struct {
 
 // keyspaceBucketOf returns the place of a disk key.
 func keyspaceBucketOf(key []byte) keyspaceBucket {
-	return keyspaceBucket{sharding.Shard(binary.BigEndian.Uint32(key)), binary.BigEndian.Uint64(key[shardBytes:])}
+	return keyspaceBucket{sharding.Shard(binary.BigEndian.Uint32(key)), layout.BucketOf(key)}
 }
 
 func (p keyspaceBucket) rows() pebble.KeyRange {
-	prefix := pebblerow.AppendPrefix(nil, p.keyspace, p.bucket)
-	return pebble.KeyRange{Start: prefix, End: pebblerow.Successor(prefix)}
-}
-
-// isPairDeletion reports whether a row of a batch deletes a pair.
-func isPairDeletion(key, value []byte) bool {
-	return value == nil && binary.BigEndian.Uint64(key[shardBytes:]) != 0
+	prefix := layout.AppendPrefix(nil, p.keyspace, p.bucket)
+	return pebble.KeyRange{Start: prefix, End: layout.Successor(prefix)}
 }
 
 // noteDeleted notes the sizes of pairs whose tombstones are about to be written to Pebble. It reads a sample.

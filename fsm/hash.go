@@ -53,7 +53,7 @@ func (m *machine) hashNow(ctx context.Context, begin func() (*rows, error)) (Sta
 }
 
 func (m *machine) hash(ctx context.Context, r *rows) (StateHash, error) {
-	if r.record.unfinished != "" {
+	if r.record.Unfinished != "" {
 		return StateHash{}, fmt.Errorf("the node stopped in the middle of entry %d, and finishes it when it starts", r.record.Index)
 	}
 	h := StateHash{Position: r.record.Position}

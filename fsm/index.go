@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -29,21 +30,21 @@ import (
 const indexKeyspace = firstKeyspace - 1
 
 // indexBytes is the size of what precedes the pair's key in the key of an index row.
-const indexBytes = shardBytes + bucketBytes
+const indexBytes = layout.ShardBytes + layout.BucketBytes
 
 // indexPrefix returns the common prefix of the rows of an index.
 func indexPrefix(shard sharding.Shard, bucket uint64) []byte {
-	return pebblerow.AppendPrefix(shardPrefix(indexKeyspace), shard, bucket)
+	return layout.AppendPrefix(layout.ShardPrefix(indexKeyspace), shard, bucket)
 }
 
 // indexSpan returns the range of all indexes of a shard.
 func indexSpan(shard sharding.Shard) pebble.KeyRange {
-	const n = 2 * shardBytes
+	const n = 2 * layout.ShardBytes
 	return pebble.KeyRange{Start: indexPrefix(shard, 0)[:n], End: indexPrefix(shard+1, 0)[:n]}
 }
 
 func markKey(shard sharding.Shard, bucket uint64) []byte {
-	return binary.BigEndian.AppendUint64(localKey(shard, localMark), bucket)
+	return binary.BigEndian.AppendUint64(layout.LocalKey(shard, layout.LocalMark), bucket)
 }
 
 // indexMark is the state of an index: first slot u16 · last slot u16 · complete u8 · next u64.
@@ -65,7 +66,7 @@ func decodeMark(b []byte) (indexMark, error) {
 }
 
 // covers reports whether the index has exactly the keys of an area.
-func (m indexMark) covers(a *area) bool { return m.complete && m.slots == a.owned }
+func (m indexMark) covers(a *layout.Area) bool { return m.complete && m.slots == a.Owned }
 
 // index is an index with a mark.
 type index struct {
@@ -83,8 +84,8 @@ func (d *Data) loadIndexes() error {
 	d.buffer.pebbleMu.Lock()
 	defer d.buffer.pebbleMu.Unlock()
 	d.forgetIndexes()
-	err := pebblerow.Each(d.store.db, localKey(d.shard, localMark), func(name, row []byte) error {
-		bucket, err := decodeNumber(name, row)
+	err := pebblerow.Each(d.store.db, layout.LocalKey(d.shard, layout.LocalMark), func(name, row []byte) error {
+		bucket, err := layout.DecodeNumber(name, row)
 		if err != nil {
 			return err
 		}
@@ -115,7 +116,7 @@ func (s *Store) removeIndexes(shard sharding.Shard) error {
 		defer d.buffer.pebbleMu.Unlock()
 		d.forgetIndexes()
 	}
-	marks := pebblerow.Span(localKey(shard, localMark))
+	marks := pebblerow.Span(layout.LocalKey(shard, layout.LocalMark))
 	it, err := s.db.NewIter(marks)
 	if err != nil {
 		return err

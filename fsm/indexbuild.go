@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/sharding"
 )
@@ -107,7 +108,7 @@ func (d *Data) buildStep(onlyRemove bool) (worked bool, err error) {
 	a := d.area.Load()
 	w := &d.indexWork
 	cost := 0
-	d.findIndexWork(all, a.owned)
+	d.findIndexWork(all, a.Owned)
 	if !onlyRemove {
 		w.unchecked, w.postponed = append(w.unchecked, w.postponed...), nil
 	}
@@ -138,8 +139,8 @@ func (d *Data) buildStep(onlyRemove bool) (worked bool, err error) {
 
 // checkIndex removes a bucket's index if it is unwanted or has the wrong slots, and begins one that is missing. It
 // returns the cost in pairs.
-func (d *Data) checkIndex(bucket uint64, ordered, onlyRemove bool, a *area) (cost int, err error) {
-	if ix := d.indexes[bucket]; ix != nil && (!ordered || ix.slots != a.owned) {
+func (d *Data) checkIndex(bucket uint64, ordered, onlyRemove bool, a *layout.Area) (cost int, err error) {
+	if ix := d.indexes[bucket]; ix != nil && (!ordered || ix.slots != a.Owned) {
 		cost, err = indexCost, d.removeIndex(bucket)
 	}
 	if err != nil || !ordered || onlyRemove || d.indexes[bucket] != nil {
@@ -176,23 +177,23 @@ func (s *Store) deleteRows(b *pebble.Batch, bounds *pebble.IterOptions) error {
 }
 
 // beginIndex begins an index from nothing, and returns how many pairs it added.
-func (d *Data) beginIndex(bucket uint64, a *area) (added int, err error) {
+func (d *Data) beginIndex(bucket uint64, a *layout.Area) (added int, err error) {
 	if err := d.drainLocked(); err != nil { // a mark must not reach the disk before the shard's record
 		return 0, err
 	}
 	if err := d.removeIndex(bucket); err != nil { // rows without a mark may be outdated
 		return 0, err
 	}
-	ix := newIndex(d.shard, bucket, indexMark{slots: a.owned, next: sharding.FirstHash(a.owned.First)})
+	ix := newIndex(d.shard, bucket, indexMark{slots: a.Owned, next: sharding.FirstHash(a.Owned.First)})
 	d.indexes[bucket] = ix
 	return d.extendIndex(bucket, ix, a)
 }
 
 // extendIndex adds the next pairs in Pebble to an index, and returns their number. Buffered pairs get their
 // rows when they move.
-func (d *Data) extendIndex(bucket uint64, ix *index, a *area) (added int, err error) {
-	start, end := a.pairs(bucket)
-	it, _, err := d.iterate(&pebble.IterOptions{LowerBound: binary.BigEndian.AppendUint64(start[:bucketBytes], ix.next), UpperBound: end})
+func (d *Data) extendIndex(bucket uint64, ix *index, a *layout.Area) (added int, err error) {
+	start, end := a.Pairs(bucket)
+	it, _, err := d.iterate(&pebble.IterOptions{LowerBound: binary.BigEndian.AppendUint64(start[:layout.BucketBytes], ix.next), UpperBound: end})
 	if err != nil {
 		return 0, err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -17,7 +18,7 @@ import (
 // Listings of ordered buckets.
 
 // hasIndex reports whether the iterator's state has the complete index of the bucket for an area.
-func (d *Data) hasIndex(it *pebble.Iterator, a *area, bucket uint64) (bool, error) {
+func (d *Data) hasIndex(it *pebble.Iterator, a *layout.Area, bucket uint64) (bool, error) {
 	mark := pebblerow.Span(markKey(d.shard, bucket))
 	it.SetBounds(mark.LowerBound, mark.UpperBound)
 	if !it.First() {
@@ -34,7 +35,7 @@ func (d *Data) hasIndex(it *pebble.Iterator, a *area, bucket uint64) (bool, erro
 // eachIndexed visits the keys of the index that are in the listing's range, in order, until visit returns false.
 func (s *search) eachIndexed(it *pebble.Iterator, shard sharding.Shard, visit func(key []byte, hash, expiry uint64) bool) error {
 	rowOf := func(key string) []byte { return append(indexPrefix(shard, s.Bucket), key...) }
-	start, end := rowOf(max(s.Prefix, s.From)), pebblerow.Successor(rowOf(s.Prefix))
+	start, end := rowOf(max(s.Prefix, s.From)), layout.Successor(rowOf(s.Prefix))
 	if to := rowOf(s.To); s.To != "" && bytes.Compare(to, end) < 0 {
 		end = to
 	}
@@ -48,7 +49,7 @@ func (s *search) eachIndexed(it *pebble.Iterator, shard sharding.Shard, visit fu
 			return err
 		}
 		key, expiry := it.Key()[indexBytes:], uint64(0)
-		if len(value) == expiryBytes {
+		if len(value) == layout.ExpiryBytes {
 			expiry, _ = kv.SplitRemainder(binary.BigEndian.Uint64(value))
 		}
 		if !visit(key, sharding.Hash(s.Bucket, key), expiry) {
@@ -121,7 +122,7 @@ func (s *search) byHashIndexed(it *pebble.Iterator, shard sharding.Shard) (done 
 
 // byKeyUnindexed fills a sorted page without the index. It examines as many pairs as a listing by hash would,
 // and keeps the smallest keys. The page then covers only the hashes of these pairs.
-func (s *search) byKeyUnindexed(it *pebble.Iterator, a *area, expiries bool) error {
+func (s *search) byKeyUnindexed(it *pebble.Iterator, a *layout.Area, expiries bool) error {
 	s.found.Sorted = true
 	err := s.eachPair(it, a, expiries, func(hash uint64, key []byte, size int, expiry uint64) (bool, error) {
 		if !s.inSpan(hash) || hash != s.hash && s.examinedEnough() {
@@ -162,8 +163,8 @@ func (s *search) keepSmallest() {
 
 // splitPairKey decodes the disk key of a pair.
 func splitPairKey(at []byte) (hash uint64, key []byte, err error) {
-	if len(at) < pairBytes {
-		return 0, nil, fmt.Errorf("a pair's key of %d bytes on disk, want at least %d", len(at), pairBytes)
+	if len(at) < layout.PairBytes {
+		return 0, nil, fmt.Errorf("a pair's key of %d bytes on disk, want at least %d", len(at), layout.PairBytes)
 	}
-	return binary.BigEndian.Uint64(at[bucketBytes:]), at[pairBytes:], nil
+	return layout.HashOf(at), at[layout.PairBytes:], nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/sharding"
 )
@@ -72,13 +73,13 @@ type indexOrder struct {
 // derive adds the change of an index that a row needs, if any; value is nil if the row is deleted. The
 // caller holds pebbleMu.
 func (r *indexRows) derive(d *Data, at, value []byte) {
-	if bucket := binary.BigEndian.Uint64(at[shardBytes:]); bucket != r.bucket {
+	if bucket := layout.BucketOf(at); bucket != r.bucket {
 		r.bucket, r.index = bucket, d.indexes[bucket]
 	}
 	if r.index == nil {
 		return
 	}
-	hash, key := binary.BigEndian.Uint64(at[bucketBytes:]), at[pairBytes:]
+	hash, key := layout.HashOf(at), at[layout.PairBytes:]
 	if !r.index.slots.Contains(sharding.SlotOf(hash)) {
 		return
 	}
@@ -97,10 +98,10 @@ func (r *indexRows) add(ix *index, key, value []byte) {
 
 // expiryIn returns the part of a pair's row that has its expiry, or nil.
 func expiryIn(row []byte) []byte {
-	if len(row) < versionBytes+expiryBytes || binary.BigEndian.Uint64(row)&expiryMark == 0 {
+	if len(row) < layout.VersionBytes+layout.ExpiryBytes || binary.BigEndian.Uint64(row)&layout.ExpiryMark == 0 {
 		return nil
 	}
-	return row[versionBytes:][:expiryBytes]
+	return row[layout.VersionBytes:][:layout.ExpiryBytes]
 }
 
 // writeTo adds the rows to a batch and forgets them. Pebble inserts sorted rows several times faster. Changes of
@@ -168,7 +169,7 @@ func (d *Data) writeIndexed(t *rowtable.Table, b *pebble.Batch) (deleted [][]byt
 	defer indexRowLists.Put(rows)
 	err = t.AddTo(b, func(key, value []byte) {
 		d.keyFilters.add(key, value)
-		if isPairDeletion(key, value) {
+		if layout.IsPairDeletion(key, value) {
 			deleted = append(deleted, key)
 		}
 		if len(d.indexes) > 0 {

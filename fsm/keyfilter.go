@@ -1,10 +1,10 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"sync/atomic"
 
 	"github.com/manykv/manykv/fsm/internal/bloom"
+	"github.com/manykv/manykv/fsm/internal/layout"
 )
 
 // A key that is not in memory may be on disk or missing, and Pebble takes ten times as long to tell as the value cache
@@ -45,8 +45,8 @@ func (k *keyFilters) bytes() int64 {
 // add adds the key of a row that is about to be written to Pebble. The caller holds the buffer's pebbleMu.
 func (k *keyFilters) add(key, value []byte) {
 	for _, f := range [...]*bloom.Filter{k.current.Load(), k.next.Load()} {
-		if f != nil && value != nil && keyspaceBucketOf(key).bucket != 0 {
-			f.Add(binary.BigEndian.Uint64(key[bucketBytes:]))
+		if f != nil && value != nil && layout.BucketOf(key) != 0 {
+			f.Add(layout.HashOf(key))
 		}
 	}
 }

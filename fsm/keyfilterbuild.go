@@ -2,13 +2,13 @@ package fsm
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/bloom"
+	"github.com/manykv/manykv/fsm/internal/layout"
 )
 
 // Building a key filter reads the whole shard, so the futile lookups must first have cost a part of that.
@@ -135,18 +135,18 @@ func (d *Data) filterStep(maxBytes int) error {
 }
 
 // addKeys adds the keys of an area's pairs from a place on. It returns where to continue, or "" after the last pair.
-func addKeys(f *bloom.Filter, it *pebble.Iterator, a *area, from Place, maxBytes int) (Place, error) {
-	it.SetBounds(shardPrefix(a.keyspace), keyspaceRows(a.keyspace).End)
+func addKeys(f *bloom.Filter, it *pebble.Iterator, a *layout.Area, from Place, maxBytes int) (Place, error) {
+	it.SetBounds(layout.ShardPrefix(a.Keyspace), keyspaceRows(a.Keyspace).End)
 	read := 0
-	for it.SeekGE(append(shardPrefix(a.keyspace), from...)); a.skipForeign(it); it.Next() {
+	for it.SeekGE(append(layout.ShardPrefix(a.Keyspace), from...)); skipForeign(a, it); it.Next() {
 		at := it.Key()
-		if len(at) < pairBytes {
-			return "", fmt.Errorf("key %x of a pair has %d bytes, want at least %d", at, len(at), pairBytes)
+		if len(at) < layout.PairBytes {
+			return "", fmt.Errorf("key %x of a pair has %d bytes, want at least %d", at, len(at), layout.PairBytes)
 		}
 		if read >= maxBytes {
-			return string(at[shardBytes:]), nil
+			return string(at[layout.ShardBytes:]), nil
 		}
-		f.Add(binary.BigEndian.Uint64(at[bucketBytes:]))
+		f.Add(layout.HashOf(at))
 		read += len(at) + len(it.Value()) + scanRowBytes
 	}
 	return "", it.Error()

@@ -1,11 +1,11 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/sharding"
 )
@@ -14,123 +14,71 @@ import (
 // none of them: parent and child share the keyspace, and each owns a range of its slots. The keyspace of
 // a shard that was never split has the shard's number.
 
-var allSlots = sharding.Range{Last: sharding.Slots - 1}
-
 // ownRows returns the range of a machine's own rows, which are not in a keyspace: all of the
 // catalogue's, and those of a data shard with smaller tags than expiries.
 func ownRows(shard sharding.Shard) pebble.KeyRange {
 	if shard == sharding.Meta {
 		return shardSpan(shard)
 	}
-	return pebble.KeyRange{Start: shardPrefix(shard), End: pebblerow.NumberedKey(shard, tagExpiry)}
+	return pebble.KeyRange{Start: layout.ShardPrefix(shard), End: layout.NumberedKey(shard, layout.TagExpiry)}
 }
 
 // keyspaceRows returns the range of the expiries and pairs in a keyspace.
 func keyspaceRows(keyspace sharding.Shard) pebble.KeyRange {
-	return pebble.KeyRange{Start: pebblerow.NumberedKey(keyspace, tagExpiry), End: shardPrefix(keyspace + 1)}
+	return pebble.KeyRange{Start: layout.NumberedKey(keyspace, layout.TagExpiry), End: layout.ShardPrefix(keyspace + 1)}
 }
 
-// area is where a shard's pairs and expiries are. It is replaced and never edited.
-type area struct {
-	keyspace sharding.Shard
-	owned    sharding.Range // all slots until the first lead entry
-}
-
-// foreign returns the error for a key in a slot that the shard does not own.
-func (a *area) foreign(shard sharding.Shard, slot uint16) error {
-	return fmt.Errorf("%w: shard %d owns %d to %d, a key is in %d", ErrNotOwner, shard, a.owned.First, a.owned.Last, slot)
-}
-
-// pairs returns the range of a bucket's pairs in the area.
-func (a *area) pairs(bucket uint64) (start, end []byte) {
-	prefix := pebblerow.AppendPrefix(nil, a.keyspace, bucket)
-	start = binary.BigEndian.AppendUint64(prefix[:len(prefix):len(prefix)], sharding.FirstHash(a.owned.First))
-	if next := a.owned.Next(); next != 0 {
-		return start, binary.BigEndian.AppendUint64(prefix, next)
-	}
-	return start, pebblerow.Successor(prefix)
-}
-
-// find reports whether a row, whose key is given without its prefix, belongs to the state of the
-// area's shard. If a pair does not, next is where the next one that does may be.
-func (a *area) find(key []byte) (next []byte, owned bool) {
-	if len(key) < rowBytes-shardBytes {
-		return nil, true // malformed, as whoever reads it will notice
-	}
-	const filed = expiryKeyBytes - shardBytes
-	bucket := binary.BigEndian.Uint64(key)
-	switch {
-	case bucket == 0 && key[8] == tagRecord:
-		return nil, string(key) == recordKey
-	case bucket == 0 && key[8] == tagExpiry && len(key) >= filed:
-		return nil, a.owns(binary.BigEndian.Uint64(key[filed-8:]), key[filed:])
-	case bucket == 0 || len(key) < placeBytes:
-		return nil, true
-	}
-	switch slot := sharding.SlotOf(binary.BigEndian.Uint64(key[8:])); {
-	case a.owned.Contains(slot):
-		return nil, true
-	case slot > a.owned.Last:
-		bucket++
-		if bucket == 0 { // no bucket follows
-			return nil, false
-		}
-	}
-	start, _ := a.pairs(bucket)
-	return start[shardBytes:], false
+// notOwned returns the error for a key in a slot that the shard does not own.
+func notOwned(a *layout.Area, shard sharding.Shard, slot uint16) error {
+	return fmt.Errorf("%w: shard %d owns %d to %d, a key is in %d", ErrNotOwner, shard, a.Owned.First, a.Owned.Last, slot)
 }
 
 // skipForeign moves an iterator over pairs to the first one that the area owns. It returns false if none is left.
-func (a *area) skipForeign(it *pebble.Iterator) bool {
+func skipForeign(a *layout.Area, it *pebble.Iterator) bool {
 	for it.Valid() {
-		next, owned := a.find(it.Key()[shardBytes:])
+		next, owned := a.Find(it.Key()[layout.ShardBytes:])
 		if owned || next == nil {
 			return owned
 		}
-		it.SeekGE(append(shardPrefix(a.keyspace), next...))
+		it.SeekGE(append(layout.ShardPrefix(a.Keyspace), next...))
 	}
 	return false
 }
 
-// owns reports whether a key of a bucket is in the area.
-func (a *area) owns(bucket uint64, key []byte) bool {
-	return a.owned.Contains(sharding.SlotOf(sharding.Hash(bucket, key)))
-}
-
 // Slots returns the slots that the shard owns. Until its first lead entry, it may own any.
-func (d *Data) Slots() sharding.Range { return d.area.Load().owned }
+func (d *Data) Slots() sharding.Range { return d.area.Load().Owned }
 
 // keyspace returns the keyspace of the shard's pairs and expiries.
-func (d *Data) keyspace() sharding.Shard { return d.area.Load().keyspace }
+func (d *Data) keyspace() sharding.Shard { return d.area.Load().Keyspace }
 
 // own gives the shard its slots, or fewer. It is called before the batch is committed: a reader
 // opens its state first and checks the slots afterwards, so it never mistakes a pair that another
 // shard has written since for its own.
 func (d *Data) own(r sharding.Range) {
-	d.rec.owns, d.rec.owned = true, r
-	d.area.Store(&area{keyspace: d.keyspace(), owned: r})
+	d.rec.Owns, d.rec.Owned = true, r
+	d.area.Store(&layout.Area{Keyspace: d.keyspace(), Owned: r})
 	d.reviewIndexes()
 }
 
 // readArea returns the area of a shard with the given record.
-func readArea(from pebble.Reader, shard sharding.Shard, rec *record) (*area, error) {
-	a := &area{keyspace: shard, owned: rec.slots()}
-	b, err := pebblerow.Get(from, localKey(shard, localKeyspace))
+func readArea(from pebble.Reader, shard sharding.Shard, rec *layout.Record) (*layout.Area, error) {
+	a := &layout.Area{Keyspace: shard, Owned: rec.Slots()}
+	b, err := pebblerow.Get(from, layout.LocalKey(shard, layout.LocalKeyspace))
 	if err != nil || b == nil {
 		return a, err
 	}
-	r, err := decodeResidence(b)
+	r, err := layout.DecodeResidence(b)
 	if err != nil {
 		return nil, fmt.Errorf("fsm: shard %d: %w", shard, err)
 	}
-	a.keyspace = r.keyspace
+	a.Keyspace = r.Keyspace
 	return a, nil
 }
 
 // locate finds the shard's area after its rows were replaced. An error stops the store, because readers would
 // look for pairs in the wrong keyspace, and take them for missing.
 func (d *Data) locate() error {
-	var a *area
+	var a *layout.Area
 	rec, err := readRecord(d.store.db, d.shard)
 	if err == nil {
 		a, err = readArea(d.store.db, d.shard, &rec)
@@ -140,4 +88,10 @@ func (d *Data) locate() error {
 	}
 	d.area.Store(a)
 	return nil
+}
+
+// expiriesFrom returns iterator bounds for the expiries in an area's keyspace that are due at a time or later.
+func expiriesFrom(a *layout.Area, due uint64) *pebble.IterOptions {
+	start, end := a.Expiries(due)
+	return &pebble.IterOptions{LowerBound: start, UpperBound: end}
 }

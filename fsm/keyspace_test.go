@@ -80,7 +80,7 @@ func checkRows(t tb, s *Store) {
 	want := uint64(0)
 	for _, r := range all {
 		want += hashOf(t, dataOf(t, s, r.shard)).Rows
-		if r.keyspace != r.shard {
+		if r.Keyspace != r.shard {
 			want++
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/catalogue"
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -64,50 +64,6 @@ const (
 	goldenHashKey   = "4646c7d8d37d437b"
 )
 
-var goldenRecord = record{
-	Position:   Position{Index: 0x0102, Term: 3, LeadTerm: 2},
-	time:       0x5005,
-	owns:       true,
-	owned:      sharding.Range{First: 0x10, Last: 0x2000},
-	lastBucket: 7,
-	lastClient: 0x0809,
-}
-
-const goldenRecordBytes = "01" + "0000000000000102" + "0000000000000003" + "0000000000000002" + "0000000000005005" + "01" + "0010" + "2000" + "0000000000000007" + "0000000000000809"
-
-func TestGoldenRecord(t *testing.T) {
-	if got := hex.EncodeToString(goldenRecord.append(nil)); got != goldenRecordBytes {
-		t.Errorf("the record is %s, want %s", got, goldenRecordBytes)
-	}
-	b, err := hex.DecodeString(goldenRecordBytes)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, err := decodeRecord(b); err != nil || got != goldenRecord {
-		t.Errorf("decoded %+v (%v), want %+v", got, err, goldenRecord)
-	}
-}
-
-func FuzzDecodeRecord(f *testing.F) {
-	good := goldenRecord.append(nil)
-	f.Add(good)
-	f.Add(good[:len(good)-1])
-	f.Add(append([]byte{recordFormat + 1}, good[1:]...))
-	f.Add([]byte(nil))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		r, err := decodeRecord(b)
-		if err != nil {
-			if !errors.Is(err, kv.ErrMalformed) {
-				t.Errorf("got %v, want %v", err, kv.ErrMalformed)
-			}
-			return
-		}
-		if again := r.append(nil); !slices.Equal(again, b) {
-			t.Errorf("%x decodes to what encodes as %x", b, again)
-		}
-	})
-}
-
 // TestUnreadableRows: rows that no version has written make opening a machine, or a read, fail, and
 // are not misinterpreted.
 func TestUnreadableRows(t *testing.T) {
@@ -118,33 +74,33 @@ func TestUnreadableRows(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	put(pebblerow.Key(7, tagRecord, ""), []byte{recordFormat + 1})
+	put(layout.Key(7, layout.TagRecord, ""), []byte{layout.RecordFormat + 1})
 	if _, err := s.Data(7); !errors.Is(err, kv.ErrMalformed) {
 		t.Errorf("a record of another format: %v, want %v", err, kv.ErrMalformed)
 	}
-	put(pebblerow.Key(sharding.Meta, tagMap, ""), []byte{99})
+	put(layout.Key(sharding.Meta, tagMap, ""), []byte{99})
 	if _, err := s.Catalogue(); !errors.Is(err, kv.ErrMalformed) {
 		t.Errorf("a map of another format: %v, want %v", err, kv.ErrMalformed)
 	}
-	put(pebblerow.Key(sharding.Meta, tagMap, ""), testMap(t).Append(nil))
-	put(pebblerow.Key(sharding.Meta, tagBucket, "short"), []byte{1})
+	put(layout.Key(sharding.Meta, tagMap, ""), testMap(t).Append(nil))
+	put(layout.Key(sharding.Meta, tagBucket, "short"), []byte{1})
 	if id, ok, err := catalogueOf(t, s).Bucket("short"); err == nil {
 		t.Errorf("a short bucket row is id %d, %v", id, ok)
 	}
-	put(pebblerow.NumberedKey(8, tagDropped, 5)[:rowBytes+7], nil)
+	put(layout.NumberedKey(8, layout.TagDropped, 5)[:layout.NameOffset+7], nil)
 	if _, err := s.Data(8); err == nil {
 		t.Error("a dropped bucket of seven bytes was read")
 	}
-	put(pebblerow.NumberedKey(9, tagSession, 5)[:rowBytes+7], new(session).append(nil))
+	put(layout.NumberedKey(9, layout.TagSession, 5)[:layout.NameOffset+7], new(session).append(nil))
 	if _, err := s.Data(9); err == nil {
 		t.Error("a session of a client of seven bytes was read")
 	}
 	dataOf(t, s, 1) // first, because a new shard avoids a keyspace that has rows
-	put(append(pebblerow.AppendPrefix(nil, 1, 2), 1), nil)
+	put(append(layout.AppendPrefix(nil, 1, 2), 1), nil)
 	if keys, _, err := listed(dataOf(t, s, 1), Listing{Bucket: 2, MaxKeys: 10, MaxBytes: 10}); err == nil {
 		t.Errorf("a pair without a hash was listed as %q", keys)
 	}
-	put(appendPairKey(nil, 1, 1, sharding.HashString(1, "k"), "k"), []byte("short"))
+	put(layout.AppendPairKey(nil, 1, 1, sharding.HashString(1, "k"), "k"), []byte("short"))
 	err := dataOf(t, s, 1).Get(1, []string{"k"}, func(_ int, p Pair) error {
 		t.Errorf("a short pair is %q", p.Value)
 		return nil

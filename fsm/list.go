@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -109,8 +110,8 @@ func (d *Data) List(ctx context.Context, l *Listing) (found Page, err error) {
 	if err := d.readable(l.Bucket); err != nil { // not earlier: see drop
 		return Page{}, err
 	}
-	if slot := sharding.SlotOf(l.Cursor); slot > a.owned.Last {
-		return Page{}, a.foreign(d.shard, slot)
+	if slot := sharding.SlotOf(l.Cursor); slot > a.Owned.Last {
+		return Page{}, notOwned(a, d.shard, slot)
 	}
 	ordered := d.Order(l.Bucket).Ordered
 	if l.Order == ByKey && !ordered {
@@ -123,13 +124,13 @@ func (d *Data) List(ctx context.Context, l *Listing) (found Page, err error) {
 		return Page{}, fmt.Errorf("fsm: listing shard %d: %w", d.shard, err)
 	}
 	if s.found.Next == 0 && len(d.Children()) > 0 {
-		s.found.Next = a.owned.Next()
+		s.found.Next = a.Owned.Next()
 	}
 	return s.found, nil
 }
 
 // fill fills a page, from the index if that helps. expiries means that pairs may have an expiry.
-func (d *Data) fill(s *search, it *pebble.Iterator, a *area, ordered, expiries bool) (err error) {
+func (d *Data) fill(s *search, it *pebble.Iterator, a *layout.Area, ordered, expiries bool) (err error) {
 	indexed := false
 	if ordered {
 		if indexed, err = d.hasIndex(it, a, s.Bucket); err != nil {
@@ -150,10 +151,10 @@ func (d *Data) fill(s *search, it *pebble.Iterator, a *area, ordered, expiries b
 }
 
 // eachPair calls look for the pairs from the cursor on. If look returns true, the page ends before that hash.
-func (s *search) eachPair(it *pebble.Iterator, a *area, expiries bool, look func(hash uint64, key []byte, size int, expiry uint64) (bool, error)) error {
-	start, end := a.pairs(s.Bucket)
+func (s *search) eachPair(it *pebble.Iterator, a *layout.Area, expiries bool, look func(hash uint64, key []byte, size int, expiry uint64) (bool, error)) error {
+	start, end := a.Pairs(s.Bucket)
 	it.SetBounds(start, end)
-	for it.SeekGE(binary.BigEndian.AppendUint64(start[:bucketBytes], s.Cursor)); it.Valid(); it.Next() {
+	for it.SeekGE(binary.BigEndian.AppendUint64(start[:layout.BucketBytes], s.Cursor)); it.Valid(); it.Next() {
 		hash, key, err := splitPairKey(it.Key())
 		if err != nil {
 			return err
@@ -165,7 +166,7 @@ func (s *search) eachPair(it *pebble.Iterator, a *area, expiries bool, look func
 				return err
 			}
 		}
-		if full, err := look(hash, key, pairBytes+len(key)+value.Len(), expiry); full || err != nil {
+		if full, err := look(hash, key, layout.PairBytes+len(key)+value.Len(), expiry); full || err != nil {
 			s.found.Next = hash
 			return err
 		}
@@ -179,7 +180,7 @@ func expiryOfRow(value *pebble.LazyValue) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	p, err := splitPair(row)
+	p, err := layout.SplitPair(row)
 	return p.End, err
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -25,7 +26,7 @@ func crafted(t tb, s *Store, hashes map[uint64][]string) {
 	for hash, keys := range hashes {
 		for _, key := range keys {
 			row := binary.BigEndian.AppendUint64(nil, 1)
-			if err := s.db.Set(appendPairKey(nil, 1, 1, hash, key), row, pebble.NoSync); err != nil {
+			if err := s.db.Set(layout.AppendPairKey(nil, 1, 1, hash, key), row, pebble.NoSync); err != nil {
 				t.Fatalf("%v", err)
 			}
 		}
@@ -90,7 +91,7 @@ func listed(d *Data, l Listing) (keys []string, next uint64, err error) {
 // Keys with a prefix are found, or counted, by looking at a few pairs at a time.
 func TestListingsAreFiltered(t *testing.T) {
 	rows := map[uint64][]string{3: {"a/1"}, 5: {"b/1", "a/2"}, 7: {"b/2"}, 9: {"a"}, 11: {"b/3"}, 13: {"a/3"}}
-	const size = pairBytes + 3 + versionBytes // size of a pair
+	const size = layout.PairBytes + 3 + layout.VersionBytes // size of a pair
 	for _, c := range []struct {
 		name string
 		Listing
@@ -130,9 +131,9 @@ func TestExpiringKeysAreCounted(t *testing.T) {
 	const now = 1000
 	d.time.Store(now)
 	for hash, end := range map[uint64]uint64{5: now + 100, 7: now + 300, 9: now} {
-		row := binary.BigEndian.AppendUint64(nil, 1|expiryMark)
+		row := binary.BigEndian.AppendUint64(nil, 1|layout.ExpiryMark)
 		row = binary.BigEndian.AppendUint64(row, end)
-		if err := s.db.Set(appendPairKey(nil, 1, 1, hash, "k"), row, pebble.NoSync); err != nil {
+		if err := s.db.Set(layout.AppendPairKey(nil, 1, 1, hash, "k"), row, pebble.NoSync); err != nil {
 			t.Fatal(err)
 		}
 	}

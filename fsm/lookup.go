@@ -1,12 +1,12 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"slices"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 )
@@ -36,7 +36,7 @@ func (s *storedRows) remember(at, row []byte) {
 	if s.byKey == nil {
 		s.byKey = make(map[string]storedRow)
 	}
-	const headBytes = versionBytes + expiryBytes
+	const headBytes = layout.VersionBytes + layout.ExpiryBytes
 	if len(row) > headBytes && s.bytes+len(row) > maxRememberedBytes {
 		s.byKey[string(at)] = storedRow{row: slices.Clone(row[:headBytes]), headOnly: true}
 		return
@@ -52,12 +52,12 @@ func (d *Data) readPair(b *rowBatch, at []byte, needsValue bool) (Pair, error) {
 	if err != nil || row == nil {
 		return Pair{}, err
 	}
-	p, err := splitPair(row)
-	return p.seenAt(d.rec.time), err
+	p, err := layout.SplitPair(row)
+	return layout.SeenAt(p, d.rec.Time), err
 }
 
 // rowStartBytes is enough of a pair's row to tell its version, its expiry, and which number it holds, if any.
-const rowStartBytes = versionBytes + expiryBytes + maxNumber + 1
+const rowStartBytes = layout.VersionBytes + layout.ExpiryBytes + maxNumber + 1
 
 // rowStarts returns the beginnings of the rows that some keys had before the current batch. An element is empty if the
 // pair is missing, and nil if only Pebble can tell. Looking the keys up together overlaps their misses in the processor's caches.
@@ -89,7 +89,7 @@ func (d *Data) pairAfter(b *rowBatch, at, start []byte, needsNumber bool) (_ Pai
 	if err != nil || len(row) == 0 {
 		return Pair{}, err
 	}
-	return splitPair(row)
+	return layout.SplitPair(row)
 }
 
 // currentRow returns the row of a pair from the batch, memory or Pebble; nil if there is none. It
@@ -101,8 +101,8 @@ func (d *Data) currentRow(b *rowBatch, at []byte, needsValue bool) (row []byte, 
 	if known, found := b.stored.byKey[string(at)]; found && (!known.headOnly || !needsValue) {
 		return known.row, nil
 	}
-	keys := [...]string{string(at[pairBytes:])}
-	r := newPartRead(Part{d, keys[:]}, binary.BigEndian.Uint64(at[shardBytes:]))
+	keys := [...]string{string(at[layout.PairBytes:])}
+	r := newPartRead(Part{d, keys[:]}, layout.BucketOf(at))
 	defer r.end()
 	r.noValues = !needsValue
 	err = r.inMemory(func() error {
@@ -130,7 +130,7 @@ func (d *Data) currentRow(b *rowBatch, at []byte, needsValue bool) (row []byte, 
 
 // lookupPair is pebblerow.Lookup for a pair.
 func (s *Store) lookupPair(from pebble.Reader, at []byte, visit func(row []byte) error) error {
-	return pebblerow.Lookup(from, at, s.filters.credit(keyspaceBucketOf(at).bucket), visit)
+	return pebblerow.Lookup(from, at, s.filters.credit(layout.BucketOf(at)), visit)
 }
 
 // filterUse decides which lookups read Bloom filters.

@@ -3,7 +3,6 @@ package fsm
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/failpoint"
@@ -83,14 +83,14 @@ type machine struct {
 	progress
 	time atomic.Uint64 // what Time returns
 
-	area     atomic.Pointer[area]  // where a data shard's pairs are; nil for the catalogue
-	damage   atomic.Pointer[error] // what Damage returns; nil while the machine is intact
-	required atomic.Uint64         // what Required returns
+	area     atomic.Pointer[layout.Area] // where a data shard's pairs are; nil for the catalogue
+	damage   atomic.Pointer[error]       // what Damage returns; nil while the machine is intact
+	required atomic.Uint64               // what Required returns
 
 	request atomic.Pointer[scanRequest] // set while HashAt waits for its index
 
-	rec     record      // only for the apply goroutine: ahead of progress while it fills a batch
-	dropped atomic.Bool // the shard was dropped or revived, and may have a new machine
+	rec     layout.Record // only for the apply goroutine: ahead of progress while it fills a batch
+	dropped atomic.Bool   // the shard was dropped or revived, and may have a new machine
 
 	// These fields are only for the apply goroutine; see applytrace.go.
 	entryIndex uint64    // the index of the entry that is being applied
@@ -122,24 +122,16 @@ type state interface {
 	stop(cause error) error
 }
 
-// decodeNumber returns the number by which a row is named.
-func decodeNumber(name, _ []byte) (uint64, error) {
-	if len(name) != 8 {
-		return 0, fmt.Errorf("a name of %d bytes, want 8", len(name))
-	}
-	return binary.BigEndian.Uint64(name), nil
-}
-
 // readRecord reads a machine's record. It returns the zero record if the machine has applied
 // nothing.
-func readRecord(from pebble.Reader, shard sharding.Shard) (record, error) {
-	b, err := pebblerow.Get(from, pebblerow.Key(shard, tagRecord, ""))
+func readRecord(from pebble.Reader, shard sharding.Shard) (layout.Record, error) {
+	b, err := pebblerow.Get(from, layout.Key(shard, layout.TagRecord, ""))
 	if err != nil || b == nil {
-		return record{}, err
+		return layout.Record{}, err
 	}
-	rec, err := decodeRecord(b)
+	rec, err := layout.DecodeRecord(b)
 	if err != nil {
-		return record{}, fmt.Errorf("fsm: the record of shard %d: %w", shard, err)
+		return layout.Record{}, fmt.Errorf("fsm: the record of shard %d: %w", shard, err)
 	}
 	return rec, nil
 }
@@ -147,7 +139,7 @@ func readRecord(from pebble.Reader, shard sharding.Shard) (record, error) {
 // publishPosition publishes the record's time and position. It comes after all other changes of a batch, so
 // that a reader who sees the position also sees the rest.
 func (m *machine) publishPosition() {
-	m.time.Store(m.rec.time)
+	m.time.Store(m.rec.Time)
 	m.advance(m.rec.Position)
 }
 
@@ -218,12 +210,12 @@ func (m *machine) fillAndCommit(st state, entries []Entry, results []Result) (n 
 		}
 		m.rec.Index = e.Index
 		m.rec.Term = e.Term
-		m.rec.time = max(m.rec.time, e.Time)
+		m.rec.Time = max(m.rec.Time, e.Time)
 		if len(e.Command) == 0 {
 			continue
 		}
 		m.enterEntry(e)
-		b.begin(e, m.rec.time)
+		b.begin(e, m.rec.Time)
 		if err := kv.CheckKnown(e.Command); err != nil {
 			return n, err
 		}
@@ -259,7 +251,7 @@ func (m *machine) commit(st state, b *rowBatch) error {
 	if err := cmp.Or(st.finish(b), m.Damage()); err != nil {
 		return err
 	}
-	if err := b.Set(pebblerow.Key(m.shard, tagRecord, ""), m.rec.append(nil), nil); err != nil {
+	if err := b.Set(layout.Key(m.shard, layout.TagRecord, ""), m.rec.Append(nil), nil); err != nil {
 		return err
 	}
 	failpoint.Point("fsm.apply.before")

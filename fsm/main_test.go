@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/goleak"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -156,7 +156,7 @@ func add(o kv.Origin, delta int64) []byte { return kv.AppendIncrement(nil, o, 1,
 // rowsOf returns the rows of a tag in a data shard, as dump does.
 func rowsOf(t tb, s *Store, shard sharding.Shard, tag byte) []string {
 	t.Helper()
-	prefix := fmt.Sprintf("%x", pebblerow.NumberedKey(shard, tag))
+	prefix := fmt.Sprintf("%x", layout.NumberedKey(shard, tag))
 	return slices.DeleteFunc(dump(t, s), func(row string) bool { return !strings.HasPrefix(row, prefix) })
 }
 

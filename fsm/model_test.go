@@ -61,8 +61,8 @@ func (r *replica) check(t *rapid.T) {
 	if got := r.d.Position(); got != want.position {
 		t.Fatalf("shard %d is at %+v, want %+v", r.shard, got, want.position)
 	}
-	if rec := r.d.rec; rec.owns != want.owns || rec.owns && rec.owned != r.owned {
-		t.Fatalf("shard %d owns %v (%v), want %v (%v)", r.shard, rec.owned, rec.owns, r.owned, want.owns)
+	if rec := r.d.rec; rec.Owns != want.owns || rec.Owns && rec.Owned != r.owned {
+		t.Fatalf("shard %d owns %v (%v), want %v (%v)", r.shard, rec.Owned, rec.Owns, r.owned, want.owns)
 	}
 	if got := r.d.Time(); got != want.time {
 		t.Fatalf("the time of shard %d is %d, want %d", r.shard, got, want.time)

@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -82,9 +83,9 @@ func (r *replica) drawCommand(t *rapid.T, now expected) []byte {
 	case "sweep":
 		return kv.AppendSweep(nil, rapid.Uint32Range(0, 3).Draw(t, "rows"))
 	case "expire":
-		var rows []filedExpiry
+		var rows []layout.ExpiryRow
 		for _, key := range keys {
-			rows = append(rows, filedExpiry{bucket: bucket, key: []byte(key), due: now.time})
+			rows = append(rows, layout.ExpiryRow{Bucket: bucket, Key: []byte(key), Due: now.time})
 		}
 		return appendExpire(nil, rows)
 	case "set":

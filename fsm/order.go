@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
@@ -17,7 +18,7 @@ import (
 // through its own log. The index that follows from it is not (index.go).
 
 func orderKey(shard sharding.Shard, bucket uint64) []byte {
-	return pebblerow.NumberedKey(shard, tagOrder, bucket)
+	return layout.NumberedKey(shard, layout.TagOrder, bucket)
 }
 
 func putOrder(b *rowBatch, shard sharding.Shard, o catalogue.Order) error {
@@ -28,7 +29,7 @@ func putOrder(b *rowBatch, shard sharding.Shard, o catalogue.Order) error {
 type orders []catalogue.Order
 
 func loadOrders(from pebble.Reader, shard sharding.Shard) (orders, error) {
-	return pebblerow.Load(from, shard, "ordered buckets", pebblerow.NumberedKey(shard, tagOrder), catalogue.DecodeOrderRow)
+	return pebblerow.Load(from, shard, "ordered buckets", layout.NumberedKey(shard, layout.TagOrder), catalogue.DecodeOrderRow)
 }
 
 func (all orders) find(bucket uint64) (at int, found bool) {

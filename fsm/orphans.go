@@ -3,6 +3,7 @@ package fsm
 import (
 	"context"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -29,13 +30,13 @@ const (
 // orphanSearch is a Sweeper's pass over the rows that are not due soon.
 type orphanSearch struct {
 	running bool
-	next    filedExpiry // the first row that it has not read
-	rich    bool        // the last rows had many orphans
-	futile  int64       // the lookups that it has spent on other rows; large values count as several
-	ended   uint64      // the time at which the last search ended; 0 before the first
+	next    layout.ExpiryRow // the first row that it has not read
+	rich    bool             // the last rows had many orphans
+	futile  int64            // the lookups that it has spent on other rows; large values count as several
+	ended   uint64           // the time at which the last search ended; 0 before the first
 
-	skipped    *filedExpiry // where the last stride began; nil unless the search has just taken a long one
-	shortUntil uint64       // the search takes short strides among the rows that are due before this time
+	skipped    *layout.ExpiryRow // where the last stride began; nil unless the search has just taken a long one
+	shortUntil uint64            // the search takes short strides among the rows that are due before this time
 }
 
 // due reports whether a search is running or should begin.
@@ -53,7 +54,7 @@ func (o *orphanSearch) due(activity *expiryActivity, now uint64) bool {
 // step examines the next rows, and adds the orphans among them to a round if there are enough.
 func (o *orphanSearch) step(ctx context.Context, d *Data, now uint64, r *sweepRound) (err error) {
 	if !o.running {
-		*o = orphanSearch{running: true, next: filedExpiry{due: now + maxHeld}}
+		*o = orphanSearch{running: true, next: layout.ExpiryRow{Due: now + maxHeld}}
 		d.activity.deletions.Store(0)
 		d.activity.dropped.Store(false)
 		d.activity.removed.Store(false)
@@ -65,7 +66,7 @@ func (o *orphanSearch) step(ctx context.Context, d *Data, now uint64, r *sweepRo
 	if o.rich {
 		page.maxRows = max(r.maxRows-len(r.rows), sampleRows)
 	}
-	o.next, err = d.readExpiries(o.next, func(f filedExpiry) bool {
+	o.next, err = d.readExpiries(o.next, func(f layout.ExpiryRow) bool {
 		if page.full() {
 			return false
 		}
@@ -82,8 +83,8 @@ func (o *orphanSearch) step(ctx context.Context, d *Data, now uint64, r *sweepRo
 	o.skipped = nil
 	switch {
 	case o.rich && skipped != nil: // the stride has landed among orphans, and passed over the first ones
-		o.next, o.shortUntil, o.rich = *skipped, page.rows[0].due, false
-	case o.next.due == NoEnd:
+		o.next, o.shortUntil, o.rich = *skipped, page.rows[0].Due, false
+	case o.next.Due == NoEnd:
 		o.running, o.ended = false, now
 	case !o.rich:
 		o.stride(now)
@@ -93,26 +94,26 @@ func (o *orphanSearch) step(ctx context.Context, d *Data, now uint64, r *sweepRo
 
 // stride moves on to the next sample.
 func (o *orphanSearch) stride(now uint64) {
-	length := (max(o.next.due, now+maxHeld) - now) / sampleStride
-	if o.next.due <= o.shortUntil {
+	length := (max(o.next.Due, now+maxHeld) - now) / sampleStride
+	if o.next.Due <= o.shortUntil {
 		length /= sampleStride
 	} else {
 		o.skipped = new(o.next)
 	}
-	o.next = filedExpiry{due: o.next.due + length}
+	o.next = layout.ExpiryRow{Due: o.next.Due + length}
 }
 
 // examine looks up the pairs of some rows, and ignores those after the first megabytes of values. Rows that are due wait meanwhile.
-func (o *orphanSearch) examine(ctx context.Context, d *Data, rows []filedExpiry, r *sweepRound) error {
+func (o *orphanSearch) examine(ctx context.Context, d *Data, rows []layout.ExpiryRow, r *sweepRound) error {
 	sortByBucket(rows)
-	var orphans []filedExpiry
+	var orphans []layout.ExpiryRow
 	var allBytes, orphanBytes, lookups int
 	_, err := d.readPairsOf(ctx, rows, kv.MaxValueBytes, func(i int, p Pair) {
-		allBytes += rows[i].size()
+		allBytes += rows[i].Size()
 		lookups += 1 + len(p.Value)/tableBlock
 		if p.End == 0 {
 			orphans = append(orphans, rows[i])
-			orphanBytes += rows[i].size()
+			orphanBytes += rows[i].Size()
 		}
 	})
 	o.rich = len(orphans) > 0 && orphanBytes*orphanShare >= allBytes

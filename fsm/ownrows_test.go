@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/testkit"
 )
 
@@ -13,7 +14,7 @@ func TestAReaderOfOwnRowsFindsThoseThatLeaveTheBuffer(t *testing.T) {
 	reader, batch := ownRowReader{d: s.d}, new(rowBatch)
 	defer reader.close()
 	found := func(key string) bool {
-		row, err := reader.get(batch, expiryKey(s.d.keyspace(), s.d.Due(), 1, []byte(key)))
+		row, err := reader.get(batch, layout.ExpiryKey(s.d.keyspace(), s.d.Due(), 1, []byte(key)))
 		testkit.Must(t, err)
 		return row != nil
 	}

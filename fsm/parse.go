@@ -11,6 +11,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -153,13 +154,13 @@ func (p *parser) check(key, value []byte) error {
 		}
 		return err
 	}
-	if err := checkRow(key, value); err != nil {
+	if err := layout.CheckRow(key, value); err != nil {
 		return err
 	}
 	if string(key) <= string(p.last) {
 		return fmt.Errorf("key %.32x after %.32x, want them in order", key, p.last)
 	}
-	if strings.HasPrefix(string(key), recordKey) {
+	if strings.HasPrefix(string(key), layout.RecordKey) {
 		return fmt.Errorf("key %.32x is only for another store", key)
 	}
 	return nil

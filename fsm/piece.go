@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
@@ -37,7 +38,7 @@ func (d *Data) applyPiece(b *rowBatch, e *Entry, w *kv.Write, c *call, refusal e
 	}
 	if w.Kind == kv.KindPiece && len(part) > 0 {
 		c.pieceBytes, c.hash = c.pieceBytes+uint64(len(part)), hash
-		return r, b.Set(pebblerow.NumberedKey(d.shard, tagPiece, w.Origin.Client, c.seq, w.Offset), part, nil)
+		return r, b.Set(layout.NumberedKey(d.shard, layout.TagPiece, w.Origin.Client, c.seq, w.Offset), part, nil)
 	}
 	return r, nil
 }
@@ -86,7 +87,7 @@ func (d *Data) completeValue(b *rowBatch, e *Entry, w *kv.Write, c *call, key, r
 func (d *Data) takePieces(b *rowBatch, client uint64, c *call, dst []byte) ([]byte, error) {
 	err := d.eachPiece(b, client, c, func(offset uint64, part []byte) error {
 		dst = append(dst, part...)
-		return b.Delete(pebblerow.NumberedKey(d.shard, tagPiece, client, c.seq, offset), nil)
+		return b.Delete(layout.NumberedKey(d.shard, layout.TagPiece, client, c.seq, offset), nil)
 	})
 	if err != nil {
 		return nil, err
@@ -98,7 +99,7 @@ func (d *Data) takePieces(b *rowBatch, client uint64, c *call, dst []byte) ([]by
 // eachPiece visits the stored pieces of a call's value in order.
 func (d *Data) eachPiece(b *rowBatch, client uint64, c *call, visit func(offset uint64, part []byte) error) error {
 	for offset := uint64(0); offset < c.pieceBytes; {
-		part, err := pebblerow.Get(b, pebblerow.NumberedKey(d.shard, tagPiece, client, c.seq, offset))
+		part, err := pebblerow.Get(b, layout.NumberedKey(d.shard, layout.TagPiece, client, c.seq, offset))
 		if err != nil {
 			return err
 		}

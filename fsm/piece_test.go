@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -169,7 +169,7 @@ func checkPieces(t *testing.T, cut string, steps []pieceStep, left string, aside
 	if got := look(t, d, 1, "k")[0]; got != left {
 		t.Errorf("%s: the key is %s, want %s", cut, got, left)
 	}
-	if got := rowsOf(t, s, 1, tagPiece); len(got) != aside {
+	if got := rowsOf(t, s, 1, layout.TagPiece); len(got) != aside {
 		t.Errorf("%s: %d pieces are aside, want %d: %q", cut, len(got), aside, got)
 	}
 }
@@ -182,7 +182,7 @@ func TestPiecesExpireWithTheirSession(t *testing.T) {
 	wantResult(t, "of another call", runAt(t, d, 10, piece(by(1, 2, 0), 0, "cd")), 0, nil)
 	wantResult(t, "of another client", runAt(t, d, 11, piece(by(2, 1, 0), 0, "ef")), 0, nil)
 	wantResult(t, "its last, too late", runAt(t, d, 10+sessionTTL, last(by(1, 1, 1), 2, "c")), 0, ErrOutOfOrder)
-	if got := rowsOf(t, s, 1, tagPiece); len(got) != 1 || !strings.HasSuffix(got[0], "6566") {
+	if got := rowsOf(t, s, 1, layout.TagPiece); len(got) != 1 || !strings.HasSuffix(got[0], "6566") {
 		t.Errorf("the pieces %q are left, want those of client 2", got)
 	}
 	wantResult(t, "the last of the other client", run1(t, d, last(by(2, 1, 1), 2, "g")), 0, nil)
@@ -252,7 +252,7 @@ func TestTheLargestValues(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-		if got := rowsOf(t, s, 1, tagPiece); len(got) != 0 {
+		if got := rowsOf(t, s, 1, layout.TagPiece); len(got) != 0 {
 			t.Errorf("%d pieces are left", len(got))
 		}
 		closeStore(t, s)
@@ -267,13 +267,13 @@ func TestTheLargestValues(t *testing.T) {
 func TestAMissingPieceIsFatal(t *testing.T) {
 	for name, damage := range map[string]func(*pebble.DB) error{
 		"missing": func(db *pebble.DB) error {
-			return db.Delete(pebblerow.NumberedKey(1, tagPiece, 1, 1, 2), pebble.NoSync)
+			return db.Delete(layout.NumberedKey(1, layout.TagPiece, 1, 1, 2), pebble.NoSync)
 		},
 		"empty": func(db *pebble.DB) error {
-			return db.Set(pebblerow.NumberedKey(1, tagPiece, 1, 1, 2), nil, pebble.NoSync)
+			return db.Set(layout.NumberedKey(1, layout.TagPiece, 1, 1, 2), nil, pebble.NoSync)
 		},
 		"too long": func(db *pebble.DB) error {
-			return db.Set(pebblerow.NumberedKey(1, tagPiece, 1, 1, 2), []byte("cde"), pebble.NoSync)
+			return db.Set(layout.NumberedKey(1, layout.TagPiece, 1, 1, 2), []byte("cde"), pebble.NoSync)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -10,12 +10,6 @@ import (
 	"sync/atomic"
 )
 
-// Position tells how far a machine has applied its log.
-type Position struct {
-	Index, Term uint64 // index and term of the newest entry applied
-	LeadTerm    uint64 // term of the newest lead entry applied
-}
-
 // progress is a machine's published position, and the callers that wait for a later one.
 type progress struct {
 	position atomic.Pointer[Position]

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -81,11 +82,11 @@ func unlessDamage(err error) error {
 func (s *Store) owners() ([]resident, error) {
 	all, err := s.residents()
 	for _, d := range s.machinesOfData() {
-		open := resident{shard: d.shard, residence: residence{keyspace: d.keyspace()}}
+		open := resident{shard: d.shard, Residence: layout.Residence{Keyspace: d.keyspace()}}
 		switch i := slices.IndexFunc(all, func(r resident) bool { return r.shard == d.shard }); {
 		case i < 0:
 			all = append(all, open)
-		case all[i].record == nil && open.keyspace != unused:
+		case all[i].record == nil && open.Keyspace != unused:
 			all[i] = open
 		}
 	}
@@ -150,7 +151,7 @@ func (s *Store) storedKeyspaces() (keyspaces []sharding.Shard, err error) {
 	levels, err := s.db.SSTables()
 	for _, t := range slices.Concat(levels...) {
 		for _, key := range [][]byte{t.Smallest.UserKey, t.Largest.UserKey} {
-			if len(key) > shardBytes {
+			if len(key) > layout.ShardBytes {
 				keyspaces = append(keyspaces, sharding.Shard(binary.BigEndian.Uint32(key)))
 			}
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/permits"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
@@ -163,7 +164,7 @@ func (r *partRead) end() {
 
 // diskKey returns the disk key of the i-th key. It is valid until the next call.
 func (r *partRead) diskKey(i int) []byte {
-	r.keys.buffer = appendPairKey(r.keys.buffer[:0], r.keys.keyspace, r.bucket, r.hashes[i], r.Keys[i])
+	r.keys.buffer = layout.AppendPairKey(r.keys.buffer[:0], r.keys.keyspace, r.bucket, r.hashes[i], r.Keys[i])
 	return r.keys.buffer
 }
 
@@ -236,8 +237,8 @@ func (r *partRead) visitOrPin(visit Visit) error {
 		return err
 	}
 	for _, hash := range r.hashes { // another shard may have newer pairs
-		if slot := sharding.SlotOf(hash); !a.owned.Contains(slot) {
-			return a.foreign(d.shard, slot)
+		if slot := sharding.SlotOf(hash); !a.Owned.Contains(slot) {
+			return notOwned(a, d.shard, slot)
 		}
 	}
 	d.store.readStats.hits.Add(uint64(len(r.rows) - len(r.unknown)))
@@ -260,11 +261,11 @@ func (r *partRead) visit(i int, row []byte, visit Visit) error {
 	if len(row) == 0 {
 		return visit(i, Pair{})
 	}
-	p, err := splitPair(row)
+	p, err := layout.SplitPair(row)
 	if err != nil {
 		return fmt.Errorf("fsm: reading shard %d: %w", r.Data.shard, err)
 	}
-	return visit(i, p.seenAt(r.now))
+	return visit(i, layout.SeenAt(p, r.now))
 }
 
 // readable returns an error if a bucket cannot be read. The caller must already hold the state that
@@ -296,7 +297,7 @@ func (d *Data) awaitRows(ctx context.Context) error {
 // iterate opens an iterator, and returns the shard's area in that state. It waits while Pebble replaces the
 // shard's rows: an iterator that is opened just then may have neither the old rows, which are cut out already,
 // nor the new ones, which are not visible yet. It also waits while an entry is written in steps (rewrite.go).
-func (d *Data) iterate(o *pebble.IterOptions) (*pebble.Iterator, *area, error) {
+func (d *Data) iterate(o *pebble.IterOptions) (*pebble.Iterator, *layout.Area, error) {
 	d.ingesting.RLock()
 	defer d.ingesting.RUnlock()
 	if d.store.failed.Err() != nil { // see locate

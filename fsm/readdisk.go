@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/permits"
 	"github.com/manykv/manykv/fsm/valuecache"
@@ -36,12 +37,12 @@ func (d *Data) noPermit(ctx context.Context) error {
 
 // pin copies the rows that were found in memory, and opens an iterator for the others. The shard is
 // locked, so together they are one state. It returns the shard's area in that state.
-func (r *partRead) pin() (a *area, err error) {
+func (r *partRead) pin() (a *layout.Area, err error) {
 	bytes, values := 0, 0
 	for r.count = 0; r.count < len(r.rows) && values <= MaxReadBytes; r.count++ {
 		row := r.needed(r.rows[r.count])
 		bytes += len(row)
-		values += max(0, len(row)-versionBytes-expiryBytes)
+		values += max(0, len(row)-layout.VersionBytes-layout.ExpiryBytes)
 	}
 	d := r.Data
 	r.claim.Estimate(bytes)
@@ -66,7 +67,7 @@ func (r *partRead) pin() (a *area, err error) {
 		return it, err
 	})
 	if err == nil {
-		r.keys.keyspace, r.since = a.keyspace, d.store.reads.Begin()
+		r.keys.keyspace, r.since = a.Keyspace, d.store.reads.Begin()
 	}
 	return a, err
 }
@@ -74,7 +75,7 @@ func (r *partRead) pin() (a *area, err error) {
 // needed returns the part of a row that the caller wants.
 func (r *partRead) needed(row []byte) []byte {
 	if r.noValues {
-		return row[:min(len(row), versionBytes+expiryBytes)]
+		return row[:min(len(row), layout.VersionBytes+layout.ExpiryBytes)]
 	}
 	return row
 }
@@ -106,7 +107,7 @@ func (r *partRead) fromPebble(q *Read, part int, visit Visit) error {
 		r.rows[l.index] = missingRow
 		if len(row) > 0 {
 			r.rows[l.index] = r.copy(row)
-			r.items = append(r.items, valuecache.Item{Bucket: r.bucket, Key: r.copy(r.keys.buffer[pairBytes:]), Row: r.rows[l.index]})
+			r.items = append(r.items, valuecache.Item{Bucket: r.bucket, Key: r.copy(r.keys.buffer[layout.PairBytes:]), Row: r.rows[l.index]})
 		}
 	}
 	r.offer(r.items)
@@ -151,7 +152,7 @@ func (r *partRead) seek(q *Read, part, i int) ([]byte, error) {
 	before := disk.Mark()
 	row, err := r.it.Seek(r.diskKey(i))
 	if err == nil && row != nil && len(row) == 0 { // it would pass for a missing pair
-		_, err = splitPair(row)
+		_, err = layout.SplitPair(row)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("fsm: reading shard %d: %w", r.Data.shard, err)

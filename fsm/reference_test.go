@@ -362,7 +362,7 @@ func checkSessions(t tb, d *Data) {
 	if err := d.drain(); err != nil {
 		t.Fatalf("shard %d: %v", d.shard, err)
 	}
-	stored, err := loadSessions(d.store.db, d.shard, d.rec.time, d.rec.Index)
+	stored, err := loadSessions(d.store.db, d.shard, d.rec.Time, d.rec.Index)
 	if err != nil {
 		t.Fatalf("shard %d: %v", d.shard, err)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -31,9 +31,9 @@ type region struct {
 
 // tablePrefix returns the prefix that a key shares with all others in its table.
 func tablePrefix(key []byte) []byte {
-	n := shardBytes
-	if bytes.HasPrefix(key, shardPrefix(indexKeyspace)) {
-		n += shardBytes
+	n := layout.ShardBytes
+	if bytes.HasPrefix(key, layout.ShardPrefix(indexKeyspace)) {
+		n += layout.ShardBytes
 	}
 	return key[:min(n, len(key))]
 }
@@ -42,7 +42,7 @@ func tablePrefix(key []byte) []byte {
 func regionAround(first, last []byte, includesLast bool) pebble.KeyRange {
 	end := bytes.Clone(tablePrefix(last))
 	if includesLast || len(end) < len(last) {
-		end = pebblerow.Successor(end)
+		end = layout.Successor(end)
 	}
 	return pebble.KeyRange{Start: bytes.Clone(tablePrefix(first)), End: end}
 }
@@ -60,10 +60,10 @@ func (r region) touches(shard, keyspace sharding.Shard) bool {
 // shardsAmong returns those of the owners that may have rows in the region. An unknown keyspace is
 // that of an ancestor, which has a lower number, or one that newKeyspace has chosen.
 func (r region) shardsAmong(owners []resident) (shards []sharding.Shard) {
-	chosen := pebble.KeyRange{Start: shardPrefix(firstKeyspace), End: shardPrefix(unused)}
+	chosen := pebble.KeyRange{Start: layout.ShardPrefix(firstKeyspace), End: layout.ShardPrefix(unused)}
 	for _, o := range owners {
-		inherited := pebble.KeyRange{Start: shardPrefix(1), End: shardPrefix(o.shard + 1)}
-		if r.touches(o.shard, o.keyspace) || o.keyspaceUnknown() && (r.overlaps(inherited) || r.overlaps(chosen)) {
+		inherited := pebble.KeyRange{Start: layout.ShardPrefix(1), End: layout.ShardPrefix(o.shard + 1)}
+		if r.touches(o.shard, o.Keyspace) || o.keyspaceUnknown() && (r.overlaps(inherited) || r.overlaps(chosen)) {
 			shards = append(shards, o.shard)
 		}
 	}
@@ -217,7 +217,7 @@ func (s *Store) findCorruptProperties() {
 	levels, _ := s.db.SSTables() // see TableDamaged
 	for _, t := range slices.Concat(levels...) {
 		first := t.Smallest.UserKey
-		_, err := s.db.SSTables(pebble.WithProperties(), pebble.WithKeyRangeFilter(first, pebblerow.After(first)))
+		_, err := s.db.SSTables(pebble.WithProperties(), pebble.WithKeyRangeFilter(first, layout.After(first)))
 		if IsDamage(err) {
 			s.addRegion(regionOf(&t), fmt.Sprintf("a table is corrupt: %v", err))
 		}

@@ -1,9 +1,9 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"sync/atomic"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 )
 
@@ -29,8 +29,8 @@ func (r *removals) restart(index uint64) {
 // note records the removals in a batch that ends with an index.
 func (r *removals) note(rows []rowtable.Write, index uint64) {
 	for i := range rows {
-		if key := rows[i].Key; isPairDeletion(key, rows[i].Value) {
-			r[binary.BigEndian.Uint64(key[bucketBytes:])%removalCells].Store(index)
+		if key := rows[i].Key; layout.IsPairDeletion(key, rows[i].Value) {
+			r[layout.HashOf(key)%removalCells].Store(index)
 		}
 	}
 }

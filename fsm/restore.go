@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/sharding"
 )
@@ -64,9 +65,9 @@ func (s *Store) restore(shard sharding.Shard) error {
 	rows := ownRows(shard)
 	own := slices.IndexFunc(all, func(r resident) bool { return r.shard == shard })
 	switch {
-	case st.keyspace == shard && alone(all, shard):
+	case st.Keyspace == shard && alone(all, shard):
 		rows = shardSpan(shard)
-	case st.keyspace == shard || own >= 0 && all[own].keyspace != st.left: // the shard has split, or begun, since it was staged
+	case st.Keyspace == shard || own >= 0 && all[own].Keyspace != st.Left: // the shard has split, or begun, since it was staged
 		if err := st.move(all); err != nil {
 			return err
 		}
@@ -82,10 +83,10 @@ func (s *Store) restore(shard sharding.Shard) error {
 	if err := s.reload(shard); err != nil {
 		return err
 	}
-	if own < 0 && st.left != 0 { // DropState has tidied that keyspace, and another shard may have taken it since
-		err = s.recordTidied(shard, st.residence)
+	if own < 0 && st.Left != 0 { // DropState has tidied that keyspace, and another shard may have taken it since
+		err = s.recordTidied(shard, st.Residence)
 	} else {
-		err = s.leave(shard, st.residence, others)
+		err = s.leave(shard, st.Residence, others)
 	}
 	if err != nil {
 		return err
@@ -115,7 +116,7 @@ func (s *Store) replace(shard sharding.Shard, tables []string, rows pebble.KeyRa
 	}
 	// Pebble reads the tables that it has to cut. If one is corrupt, that must fail this call, and not
 	// the flush behind which the excise would otherwise be queued.
-	if len(rows.End) > shardBytes {
+	if len(rows.End) > layout.ShardBytes {
 		if err := s.flushMemTables(); err != nil {
 			return err
 		}
@@ -240,9 +241,9 @@ func (s *Store) remove(shard sharding.Shard) error {
 	if err := s.removeIndexes(shard); err != nil {
 		return err
 	}
-	r := residence{keyspace: shard, left: all[i].keyspace}
+	r := layout.Residence{Keyspace: shard, Left: all[i].Keyspace}
 	b, rows := s.db.NewBatch(), ownRows(shard)
-	err = errors.Join(b.DeleteRange(rows.Start, rows.End, nil), b.Set(localKey(shard, localKeyspace), r.append(nil), nil), s.commitTo(b))
+	err = errors.Join(b.DeleteRange(rows.Start, rows.End, nil), b.Set(layout.LocalKey(shard, layout.LocalKeyspace), r.Append(nil), nil), s.commitTo(b))
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -43,7 +44,7 @@ type Checkpoint struct {
 
 // Append encodes a checkpoint:  position · key string
 func (c Checkpoint) Append(dst []byte) []byte {
-	return kv.AppendString(appendPosition(dst, c.Position), c.Key)
+	return kv.AppendString(layout.AppendPosition(dst, c.Position), c.Key)
 }
 
 // DecodeCheckpoint reads what Append wrote.
@@ -54,7 +55,7 @@ func DecodeCheckpoint(d *kv.Decoder) Checkpoint {
 // savedStaging is what a staging needs to continue.
 type savedStaging struct {
 	Checkpoint
-	residence
+	layout.Residence
 	prefix sharding.Shard // the prefix of the last row
 	tables int
 	bytes  int64 // the size of the tables
@@ -62,7 +63,7 @@ type savedStaging struct {
 
 // append encodes it:  checkpoint · keyspace u32 · left u32 · prefix u32 · tables u32 · bytes u64 · crc u32
 func (s *savedStaging) append(dst []byte) []byte {
-	dst = s.residence.append(s.Append(dst))
+	dst = s.Residence.Append(s.Checkpoint.Append(dst))
 	dst = binary.BigEndian.AppendUint32(dst, uint32(s.prefix))
 	dst = binary.BigEndian.AppendUint32(dst, uint32(s.tables))
 	dst = binary.BigEndian.AppendUint64(dst, uint64(s.bytes))
@@ -71,7 +72,7 @@ func (s *savedStaging) append(dst []byte) []byte {
 
 func decodeSavedStaging(b []byte) (*savedStaging, error) {
 	d := kv.NewDecoder(b)
-	s := &savedStaging{Checkpoint: DecodeCheckpoint(d), residence: residence{sharding.Shard(d.U32()), sharding.Shard(d.U32())}}
+	s := &savedStaging{Checkpoint: DecodeCheckpoint(d), Residence: layout.Residence{Keyspace: sharding.Shard(d.U32()), Left: sharding.Shard(d.U32())}}
 	s.prefix = sharding.Shard(d.U32())
 	s.tables = int(d.U32())
 	s.bytes = int64(d.U64())
@@ -148,7 +149,7 @@ func (st *staging) save(at Position) error {
 		return err
 	}
 	saved := &savedStaging{
-		Checkpoint: Checkpoint{at, string(st.key[shardBytes:])}, residence: st.residence,
+		Checkpoint: Checkpoint{at, string(st.key[layout.ShardBytes:])}, Residence: st.Residence,
 		prefix: sharding.Shard(binary.BigEndian.Uint32(st.key)), tables: len(st.tables.Paths), bytes: st.tables.Written(),
 	}
 	path := st.checkpointPath()
@@ -190,7 +191,7 @@ func (st *staging) interrupt() error {
 	if got := st.tables.Written(); got != saved.bytes {
 		return fmt.Errorf("the staged tables have %d bytes, want %d", got, saved.bytes)
 	}
-	st.residence, st.key = saved.residence, append(shardPrefix(saved.prefix), saved.Key...)
+	st.Residence, st.key = saved.Residence, append(layout.ShardPrefix(saved.prefix), saved.Key...)
 	st.expiry = time.AfterFunc(KeepInterrupted, func() {
 		_ = st.locked(func() error { return st.remove(fs.ErrClosed) }) // after an error, the next start removes it
 	})
@@ -244,7 +245,7 @@ func (s *Store) loadStaging(name string) error {
 	if err := st.locked(st.interrupt); err != nil {
 		return err
 	}
-	s.lastKeyspace.Store(max(s.lastKeyspace.Load(), uint32(saved.keyspace))) // no other shard may get that keyspace
+	s.lastKeyspace.Store(max(s.lastKeyspace.Load(), uint32(saved.Keyspace))) // no other shard may get that keyspace
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stagings[st.shard] = st

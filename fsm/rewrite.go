@@ -1,15 +1,12 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/kv"
@@ -41,40 +38,17 @@ func (s *Store) rewritePair(b *rowBatch, at []byte, stamp, expiry uint64, value 
 		b.heads = make(map[string][]byte)
 	}
 	b.deferred += len(value)
-	head := make([]byte, versionBytes+expiryBytes) // the length that events expect
-	putPairHead(head, stamp, expiry)
-	b.heads[string(at)] = head[:pairRowBytes(expiry)]
+	head := make([]byte, layout.VersionBytes+layout.ExpiryBytes) // the length that events expect
+	layout.PutHead(head, stamp, expiry)
+	b.heads[string(at)] = head[:layout.HeadBytes(expiry)]
 	b.rows = append(b.rows, rowtable.Write{Key: at, Value: head, HeadOnly: true})
 	return nil
-}
-
-// encodeHeads encodes new heads for a record, in the order of their keys:
-//
-//	n × (disk key without the keyspace string · head string)
-func encodeHeads(heads map[string][]byte) string {
-	if len(heads) == 0 {
-		return ""
-	}
-	var b []byte
-	for _, at := range slices.Sorted(maps.Keys(heads)) {
-		b = kv.AppendBytes(kv.AppendString(b, at[shardBytes:]), heads[at])
-	}
-	return string(b)
-}
-
-// decodeHead reads the next head of a record's list.
-func decodeHead(list *kv.Decoder) (key, head []byte) {
-	key, head = list.Bytes(), list.Bytes()
-	if p, err := splitPair(head); err != nil || len(p.Value) > 0 || len(key) < pairBytes-shardBytes || binary.BigEndian.Uint64(key) == 0 {
-		list.Fail("the head %.32x for the key %.32x, want those of a pair", head, key)
-	}
-	return key, head
 }
 
 // finishEntries finishes the entries that were interrupted by a crash. No machine may be open.
 func (s *Store) finishEntries(all []resident) (err error) {
 	for _, r := range all {
-		if len(r.record) > 0 && r.record[0] == unfinishedRecordFormat && s.storedDamage(r.shard) == nil {
+		if len(r.record) > 0 && r.record[0] == layout.UnfinishedRecordFormat && s.storedDamage(r.shard) == nil {
 			err = errors.Join(err, unlessDamage(s.finishStoredEntry(r.shard)))
 		}
 	}
@@ -84,13 +58,13 @@ func (s *Store) finishEntries(all []resident) (err error) {
 // finishStoredEntry is finishEntry for a shard that nobody reads.
 func (s *Store) finishStoredEntry(shard sharding.Shard) error {
 	rec, err := readRecord(s.db, shard)
-	if err != nil || rec.unfinished == "" {
+	if err != nil || rec.Unfinished == "" {
 		return err
 	}
 	s.cfg.Logger.Info("finishing an entry that was interrupted", "shard", shard, "index", rec.Index)
 	a, err := readArea(s.db, shard, &rec)
 	if err == nil {
-		err = s.finishEntry(shard, a.keyspace, &rec)
+		err = s.finishEntry(shard, a.Keyspace, &rec)
 	}
 	if err == nil {
 		err = s.flushMemTables() // so that an older program can open the store, however soon this one ends
@@ -102,8 +76,8 @@ func (s *Store) finishStoredEntry(shard sharding.Shard) error {
 }
 
 // finishEntry rewrites the pairs that a shard's record lists. The shard's write buffer must be empty.
-func (s *Store) finishEntry(shard, keyspace sharding.Shard, rec *record) error {
-	for rec.unfinished != "" {
+func (s *Store) finishEntry(shard, keyspace sharding.Shard, rec *layout.Record) error {
+	for rec.Unfinished != "" {
 		failpoint.Point("fsm.rewrite.step")
 		if err := s.rewriteNext(shard, keyspace, rec); err != nil {
 			return err
@@ -114,20 +88,20 @@ func (s *Store) finishEntry(shard, keyspace sharding.Shard, rec *record) error {
 
 // rewriteNext rewrites the first pairs of the list in one batch. Shards take turns, so that a store needs memory
 // for only one such batch.
-func (s *Store) rewriteNext(shard, keyspace sharding.Shard, rec *record) error {
+func (s *Store) rewriteNext(shard, keyspace sharding.Shard, rec *layout.Record) error {
 	s.copies.rewriting.Lock()
 	defer s.copies.rewriting.Unlock()
 	// A batch that grows by doubling would allocate four times what it holds.
-	b := s.db.NewBatchWithSize(s.cfg.maxCopiedBytes + s.cfg.maxCopiedBytes/4 + len(rec.unfinished))
-	list := kv.NewDecoder([]byte(rec.unfinished))
+	b := s.db.NewBatchWithSize(s.cfg.maxCopiedBytes + s.cfg.maxCopiedBytes/4 + len(rec.Unfinished))
+	list := kv.NewDecoder([]byte(rec.Unfinished))
 	for more := true; more; more = list.Left() > 0 && b.Len() < s.cfg.maxCopiedBytes {
-		key, head := decodeHead(list) // decodeRecord has checked the list, unless this process made it
-		if err := s.replaceHead(b, append(shardPrefix(keyspace), key...), head); err != nil {
+		key, head := layout.DecodeHead(list) // decodeRecord has checked the list, unless this process made it
+		if err := s.replaceHead(b, append(layout.ShardPrefix(keyspace), key...), head); err != nil {
 			return err
 		}
 	}
-	rec.unfinished = rec.unfinished[len(rec.unfinished)-list.Left():]
-	if err := b.Set(pebblerow.Key(shard, tagRecord, ""), rec.append(nil), nil); err != nil {
+	rec.Unfinished = rec.Unfinished[len(rec.Unfinished)-list.Left():]
+	if err := b.Set(layout.Key(shard, layout.TagRecord, ""), rec.Append(nil), nil); err != nil {
 		return err
 	}
 	s.makeRoomForStep(b.Len())
@@ -141,7 +115,7 @@ func (s *Store) rewriteNext(shard, keyspace sharding.Shard, rec *record) error {
 // replaceHead adds a stored pair to a batch, with another head.
 func (s *Store) replaceHead(b *pebble.Batch, at, head []byte) error {
 	return s.lookupPair(s.db, at, func(stored []byte) error {
-		p, err := splitPair(stored) // also fails if the pair is missing
+		p, err := layout.SplitPair(stored) // also fails if the pair is missing
 		if err != nil {
 			return fmt.Errorf("reading pair %.64x: %w", at, err)
 		}

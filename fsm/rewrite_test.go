@@ -17,7 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -256,19 +256,19 @@ func TestNewTTLsThatFitDoNotWaitForCompactions(t *testing.T) {
 }
 
 func TestARecordWithMalformedHeadsIsRefused(t *testing.T) {
-	at := string(appendPairKey(nil, 1, 1, 7, "k"))
+	at := string(layout.AppendPairKey(nil, 1, 1, 7, "k"))
 	for name, c := range map[string]struct {
 		heads map[string][]byte
 		valid bool
 	}{
-		"a pair":           {map[string][]byte{at: make([]byte, versionBytes)}, true},
+		"a pair":           {map[string][]byte{at: make([]byte, layout.VersionBytes)}, true},
 		"a short head":     {map[string][]byte{at: {1}}, false},
-		"a long head":      {map[string][]byte{at: make([]byte, versionBytes+1)}, false},
-		"a short key":      {map[string][]byte{at[:pairBytes-1]: make([]byte, versionBytes)}, false},
-		"a row of a shard": {map[string][]byte{string(pebblerow.NumberedKey(sharding.Shard(1), tagSession, 1)): make([]byte, versionBytes)}, false},
+		"a long head":      {map[string][]byte{at: make([]byte, layout.VersionBytes+1)}, false},
+		"a short key":      {map[string][]byte{at[:layout.PairBytes-1]: make([]byte, layout.VersionBytes)}, false},
+		"a row of a shard": {map[string][]byte{string(layout.NumberedKey(sharding.Shard(1), layout.TagSession, 1)): make([]byte, layout.VersionBytes)}, false},
 	} {
-		want := record{Position: Position{Index: 2}, unfinished: encodeHeads(c.heads)}
-		if got, err := decodeRecord(want.append(nil)); (err == nil) != c.valid || c.valid && got != want {
+		want := layout.Record{Position: Position{Index: 2}, Unfinished: layout.EncodeHeads(c.heads)}
+		if got, err := layout.DecodeRecord(want.Append(nil)); (err == nil) != c.valid || c.valid && got != want {
 			t.Errorf("%s: got %+v, %v, want it valid: %v", name, got, err, c.valid)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/valuecache"
 )
@@ -121,7 +122,7 @@ func (b *rowBatch) finish(op *pebble.DeferredBatchOp, set bool) error {
 	if set {
 		r.Value = op.Value[:len(op.Value):len(op.Value)]
 	}
-	if isPairDeletion(r.Key, r.Value) {
+	if layout.IsPairDeletion(r.Key, r.Value) {
 		b.deletedPairs++
 	}
 	b.rows = append(b.rows, r)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/sharding"
 )
@@ -23,8 +24,8 @@ import (
 type rows struct {
 	store  *Store
 	shard  sharding.Shard
-	record record // the record of that state
-	area   area   // the area of that state; only for data shards
+	record layout.Record // the record of that state
+	area   layout.Area   // the area of that state; only for data shards
 
 	part      pebble.KeyRange  // the rows that are being read: the machine's own, or its keyspace
 	below     *pebble.Iterator // Pebble's rows
@@ -149,7 +150,7 @@ func (r *rows) begin() error {
 		return err
 	}
 	r.record, err = firstRecord(r.key(), value)
-	r.area.owned = r.record.slots()
+	r.area.Owned = r.record.Slots()
 	return err
 }
 
@@ -158,11 +159,11 @@ func (r *rows) enter(part pebble.KeyRange, key string) {
 	r.part = part
 	r.below.SetBounds(part.Start, part.End)
 	// The copy is sorted without regard to prefixes: all its rows are this machine's, and its own ones come first.
-	r.next, r.end = max(r.sorted.Before(part.Start[shardBytes:]), r.sorted.Before([]byte(key))), r.sorted.Len()
-	if len(part.End) > shardBytes {
-		r.end = r.sorted.Before(part.End[shardBytes:])
+	r.next, r.end = max(r.sorted.Before(part.Start[layout.ShardBytes:]), r.sorted.Before([]byte(key))), r.sorted.Len()
+	if len(part.End) > layout.ShardBytes {
+		r.end = r.sorted.Before(part.End[layout.ShardBytes:])
 	}
-	r.below.SeekGE(append(part.Start[:shardBytes:shardBytes], key...))
+	r.below.SeekGE(append(part.Start[:layout.ShardBytes:layout.ShardBytes], key...))
 	r.findNextRow()
 }
 
@@ -209,8 +210,8 @@ func (r *rows) step() {
 
 // seekPair moves to the first pair whose key, without the keyspace, is at least key.
 func (r *rows) seekPair(key string) {
-	if r.record != (record{}) { // otherwise the machine has no rows
-		r.enter(keyspaceRows(r.area.keyspace), key)
+	if r.record != (layout.Record{}) { // otherwise the machine has no rows
+		r.enter(keyspaceRows(r.area.Keyspace), key)
 		r.skip()
 	}
 }
@@ -218,8 +219,8 @@ func (r *rows) seekPair(key string) {
 // seekAfter moves to the first row whose key, without its shard or keyspace, is greater than key.
 func (r *rows) seekAfter(key string) {
 	part := ownRows(r.shard)
-	if r.shard != sharding.Meta && key >= firstExpiry {
-		part = keyspaceRows(r.area.keyspace)
+	if r.shard != sharding.Meta && key >= layout.FirstExpiry {
+		part = keyspaceRows(r.area.Keyspace)
 	}
 	r.enter(part, key+"\x00")
 	r.skip()
@@ -230,7 +231,7 @@ func (r *rows) seekAfter(key string) {
 func (r *rows) skip() {
 	for r.shard != sharding.Meta {
 		if !r.valid() {
-			keyspace := keyspaceRows(r.area.keyspace)
+			keyspace := keyspaceRows(r.area.Keyspace)
 			if r.below.Error() != nil || bytes.Equal(r.part.Start, keyspace.Start) {
 				return
 			}
@@ -238,7 +239,7 @@ func (r *rows) skip() {
 			continue
 		}
 		key := r.key()
-		switch next, owned := r.area.find(key); {
+		switch next, owned := r.area.Find(key); {
 		case owned:
 			return
 		case next != nil:
@@ -252,9 +253,9 @@ func (r *rows) skip() {
 // key returns the current row's key, without its shard or keyspace. It is valid until the scan continues.
 func (r *rows) key() []byte {
 	if r.top != nil {
-		return r.top.Key()[shardBytes:]
+		return r.top.Key()[layout.ShardBytes:]
 	}
-	return r.below.Key()[shardBytes:]
+	return r.below.Key()[layout.ShardBytes:]
 }
 
 func (r *rows) value() ([]byte, error) {

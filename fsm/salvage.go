@@ -11,8 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/salvage"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -37,7 +37,7 @@ var ErrUnsalvageable = errors.New("nothing can be salvaged")
 // Salvage is what is left of a data shard's damaged state. It is valid while its store is open.
 type Salvage struct {
 	shard      sharding.Shard
-	record     record
+	record     layout.Record
 	recordLost bool // the rows may be from a later position than record
 	keyspace   sharding.Shard
 	own, pairs *salvage.Tables   // the tables with the shard's own rows, and those with its keyspace
@@ -56,7 +56,7 @@ func (s *Store) Salvage(ctx context.Context, shard sharding.Shard, snapshot Posi
 	if err != nil {
 		return nil, err
 	}
-	v := &Salvage{shard: shard, own: own, pairs: own, record: record{Position: snapshot, owns: true, owned: slots}}
+	v := &Salvage{shard: shard, own: own, pairs: own, record: layout.Record{Position: snapshot, Owns: true, Owned: slots}}
 	if err := v.findRecord(ctx); err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func (s *Store) salvageTables(ctx context.Context, prefix sharding.Shard) (*salv
 }
 
 func (v *Salvage) findRecord(ctx context.Context) error {
-	row, err := v.own.Get(ctx, pebblerow.Key(v.shard, tagRecord, ""))
+	row, err := v.own.Get(ctx, layout.Key(v.shard, layout.TagRecord, ""))
 	switch {
 	case err != nil:
 		return err
@@ -98,32 +98,32 @@ func (v *Salvage) findRecord(ctx context.Context) error {
 	case !row.Found:
 		return fmt.Errorf("%w, because the store has no state of the shard", ErrUnsalvageable)
 	}
-	if v.record, err = decodeRecord(row.Value); err != nil {
+	if v.record, err = layout.DecodeRecord(row.Value); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnsalvageable, err)
 	}
 	v.heads = make(map[string][]byte)
-	for list := kv.NewDecoder([]byte(v.record.unfinished)); list.Left() > 0; {
-		key, head := decodeHead(list)
+	for list := kv.NewDecoder([]byte(v.record.Unfinished)); list.Left() > 0; {
+		key, head := layout.DecodeHead(list)
 		v.heads[string(key)] = head
 	}
-	v.record.unfinished = ""
+	v.record.Unfinished = ""
 	return nil
 }
 
 // findKeyspace never guesses, because a keyspace that the shard has left may still have its old pairs.
 func (v *Salvage) findKeyspace(ctx context.Context) (sharding.Shard, error) {
-	key := localKey(v.shard, localKeyspace)
+	key := layout.LocalKey(v.shard, layout.LocalKeyspace)
 	row, err := v.own.Get(ctx, key)
 	if err != nil || row.Certain && !row.Found {
 		return v.shard, err
 	}
 	if row.Certain {
-		r, err := decodeResidence(row.Value)
-		return r.keyspace, err
+		r, err := layout.DecodeResidence(row.Value)
+		return r.Keyspace, err
 	}
-	a, inUse := area{keyspace: v.shard, owned: v.Slots()}, false
+	a, inUse := layout.Area{Keyspace: v.shard, Owned: v.Slots()}, false
 	err = v.own.AfterGapsAt(key).Scan(ctx, keyspaceRows(v.shard), func(row salvage.Row) error {
-		_, owned := a.find(row.Key[shardBytes:])
+		_, owned := a.Find(row.Key[layout.ShardBytes:])
 		inUse = inUse || owned
 		return nil
 	})
@@ -137,7 +137,7 @@ func (v *Salvage) findKeyspace(ctx context.Context) (sharding.Shard, error) {
 func (v *Salvage) Position() Position { return v.record.Position }
 
 // Slots returns the slots that the shard owns at that position.
-func (v *Salvage) Slots() sharding.Range { return v.record.slots() }
+func (v *Salvage) Slots() sharding.Range { return v.record.Slots() }
 
 // TableBytes returns the size of the tables with the shard's pairs, which other shards may share.
 func (v *Salvage) TableBytes() uint64 { return v.pairs.Bytes() }
@@ -149,13 +149,13 @@ func (v *Salvage) Lossless() bool {
 
 // Affects reports whether pairs of a bucket in some slots may be lost.
 func (v *Salvage) Affects(bucket uint64, slots sharding.Range) bool {
-	start, end := (&area{keyspace: v.keyspace, owned: slots}).pairs(bucket)
+	start, end := (&layout.Area{Keyspace: v.keyspace, Owned: slots}).Pairs(bucket)
 	return v.sessionsLost() || v.pairs.HasGap(pebble.KeyRange{Start: start, End: end})
 }
 
 // sessionsLost reports whether rows are lost that decide if a command is applied.
 func (v *Salvage) sessionsLost() bool {
-	return v.recordLost || v.own.HasGap(pebble.KeyRange{Start: pebblerow.NumberedKey(v.shard, tagFence), End: ownRows(v.shard).End})
+	return v.recordLost || v.own.HasGap(pebble.KeyRange{Start: layout.NumberedKey(v.shard, layout.TagFence), End: ownRows(v.shard).End})
 }
 
 // SalvageCount says how many pairs a Salvage keeps. It loses at most Withheld + Unreadable, and
@@ -172,7 +172,7 @@ func (v *Salvage) Count(ctx context.Context, slots sharding.Range) (c SalvageCou
 	c.Unreadable, c.UncountedBytes = v.pairs.Unreadable(func(gap pebble.KeyRange) bool { return v.mayHavePairs(gap, slots) })
 	err = v.eachPair(ctx, slots, func(row salvage.Row, p Pair) error {
 		switch {
-		case p.expiredBy(v.record.time) || keyspaceBucketOf(row.Key).bucket == kv.ReceiptsBucket:
+		case layout.ExpiredBy(&p, v.record.Time) || keyspaceBucketOf(row.Key).bucket == kv.ReceiptsBucket:
 		case row.Certain:
 			c.Kept++
 		default:
@@ -186,28 +186,28 @@ func (v *Salvage) Count(ctx context.Context, slots sharding.Range) (c SalvageCou
 // mayHavePairs reports whether a range of keys may contain pairs in some slots.
 func (v *Salvage) mayHavePairs(keys pebble.KeyRange, slots sharding.Range) bool {
 	pairs := v.pairRows()
-	inOneBucket := len(keys.Start) >= bucketBytes && bytes.HasPrefix(keys.End, keys.Start[:bucketBytes])
+	inOneBucket := len(keys.Start) >= layout.BucketBytes && bytes.HasPrefix(keys.End, keys.Start[:layout.BucketBytes])
 	if inOneBucket && keyspaceBucketOf(keys.Start).bucket != 0 {
-		pairs.Start, pairs.End = (&area{keyspace: v.keyspace, owned: slots}).pairs(keyspaceBucketOf(keys.Start).bucket)
+		pairs.Start, pairs.End = (&layout.Area{Keyspace: v.keyspace, Owned: slots}).Pairs(keyspaceBucketOf(keys.Start).bucket)
 	}
 	return pairs.OverlapsKeyRange(bytes.Compare, keys)
 }
 
 func (v *Salvage) pairRows() pebble.KeyRange {
-	return pebble.KeyRange{Start: pebblerow.AppendPrefix(nil, v.keyspace, 1), End: keyspaceRows(v.keyspace).End}
+	return pebble.KeyRange{Start: layout.AppendPrefix(nil, v.keyspace, 1), End: keyspaceRows(v.keyspace).End}
 }
 
 // eachPair visits the readable pairs in some slots.
 func (v *Salvage) eachPair(ctx context.Context, slots sharding.Range, visit func(salvage.Row, Pair) error) error {
-	a := area{keyspace: v.keyspace, owned: slots}
+	a := layout.Area{Keyspace: v.keyspace, Owned: slots}
 	return v.pairs.Scan(ctx, v.pairRows(), func(row salvage.Row) error {
-		if _, owned := a.find(row.Key[shardBytes:]); !owned {
+		if _, owned := a.Find(row.Key[layout.ShardBytes:]); !owned {
 			return nil
 		}
-		p, err := splitPair(row.Value)
-		if head := v.heads[string(row.Key[shardBytes:])]; err == nil && head != nil {
+		p, err := layout.SplitPair(row.Value)
+		if head := v.heads[string(row.Key[layout.ShardBytes:])]; err == nil && head != nil {
 			row.Value = slices.Concat(head, p.Value)
-			p, err = splitPair(row.Value)
+			p, err = layout.SplitPair(row.Value)
 		}
 		if err != nil {
 			return err
@@ -251,19 +251,19 @@ func (v *Salvage) CopyTo(ctx context.Context, to *Store) (*Replay, error) {
 
 // stage writes the certain rows, except for expiries.
 func (v *Salvage) stage(ctx context.Context, st *staging) error {
-	if err := st.add([]byte(recordKey), v.record.append(nil)); err != nil {
+	if err := st.add([]byte(layout.RecordKey), v.record.Append(nil)); err != nil {
 		return err
 	}
 	add := func(row salvage.Row) error {
 		if !row.Certain {
 			return nil
 		}
-		return st.add(row.Key[shardBytes:], row.Value)
+		return st.add(row.Key[layout.ShardBytes:], row.Value)
 	}
 	sessionsLost := v.sessionsLost()
 	err := v.own.Scan(ctx, ownRows(v.shard), func(row salvage.Row) error {
-		tag := row.Key[bucketBytes]
-		if tag == tagRecord || sessionsLost && (tag == tagSpilled || tag == tagSession || tag == tagPiece) {
+		tag := row.Key[layout.BucketBytes]
+		if tag == layout.TagRecord || sessionsLost && (tag == layout.TagSpilled || tag == layout.TagSession || tag == layout.TagPiece) {
 			return nil
 		}
 		return add(row)
@@ -298,7 +298,7 @@ func (v *Salvage) fileExpiries(ctx context.Context, to *Store) error {
 			}
 			b = to.db.NewBatch()
 		}
-		key := expiryKey(a.keyspace, p.End, keyspaceBucketOf(row.Key).bucket, row.Key[pairBytes:])
+		key := layout.ExpiryKey(a.Keyspace, p.End, keyspaceBucketOf(row.Key).bucket, row.Key[layout.PairBytes:])
 		return b.Set(key, binary.BigEndian.AppendUint64(nil, p.End), nil)
 	})
 	if err := errors.Join(err, to.commitTo(b)); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -33,7 +34,7 @@ func newLastCopy(t *testing.T, seed uint64) *lastCopy {
 	fs := vfs.NewCrashableMem()
 	s := openOn(t, fs)
 	t.Cleanup(func() { closeStore(t, s) })
-	c := &lastCopy{t: t, rng: rand.New(rand.NewPCG(seed, 0)), d: leading(t, s, 1), keys: keysOf(allSlots, 600)}
+	c := &lastCopy{t: t, rng: rand.New(rand.NewPCG(seed, 0)), d: leading(t, s, 1), keys: keysOf(layout.AllSlots, 600)}
 	c.run(order(1, 1, true))
 	c.write(600)
 	buildAll(t, s)
@@ -180,7 +181,7 @@ func checkSweptAndIndexed(t *testing.T, d *Data) {
 	run1(t, d, order(1, 2, true))
 	buildAll(t, d.store)
 	testkit.Must(t, d.drain())
-	start, end := d.area.Load().pairs(1)
+	start, end := d.area.Load().Pairs(1)
 	stored, indexed := storedIn(t, d.store, pebble.KeyRange{Start: start, End: end}), storedIn(t, d.store, indexSpan(d.shard))
 	if want := len(visiblePairs(t, d)); stored != want || indexed != want {
 		t.Fatalf("%d pairs are stored and %d indexed, want %d", stored, indexed, want)
@@ -212,15 +213,15 @@ func TestSalvageFinishesAnInterruptedEntry(t *testing.T) {
 	d := leading(t, s, 1)
 	mustApply(t, d, set(2, 1, "k", "v"))
 	testkit.Must(t, s.Flush())
-	rec, head := d.rec, make([]byte, versionBytes+expiryBytes)
-	putPairHead(head, 3, 500)
-	rec.Index, rec.unfinished = 3, encodeHeads(map[string][]byte{string(d.pairKey(1, []byte("k"))): head})
-	testkit.Must(t, s.db.Set(localKey(1, ""), rec.append(nil), pebble.NoSync))
+	rec, head := d.rec, make([]byte, layout.VersionBytes+layout.ExpiryBytes)
+	layout.PutHead(head, 3, 500)
+	rec.Index, rec.Unfinished = 3, layout.EncodeHeads(map[string][]byte{string(d.pairKey(1, []byte("k"))): head})
+	testkit.Must(t, s.db.Set(layout.LocalKey(1, ""), rec.Append(nil), pebble.NoSync))
 	closeStore(t, s)
 
 	from, to := openWith(t, fs, Config{ReadOnly: true}), openMem(t)
 	defer closeStore(t, from)
-	v, err := from.Salvage(t.Context(), 1, Position{}, allSlots)
+	v, err := from.Salvage(t.Context(), 1, Position{}, layout.AllSlots)
 	testkit.Must(t, err)
 	_, err = v.CopyTo(t.Context(), to)
 	testkit.Must(t, err)

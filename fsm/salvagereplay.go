@@ -7,7 +7,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -88,8 +88,8 @@ func (r *Replay) isLost(d *Data, b *rowBatch, at []byte) (bool, error) {
 	if i, bit := removedBit(at); len(r.removed) > 0 && r.removed[i]&bit != 0 {
 		return true, nil
 	}
-	key := append(shardPrefix(r.from.keyspace), at[shardBytes:]...)
-	if !r.from.pairs.HasGap(pebble.KeyRange{Start: key, End: pebblerow.After(key)}) {
+	key := append(layout.ShardPrefix(r.from.keyspace), at[layout.ShardBytes:]...)
+	if !r.from.pairs.HasGap(pebble.KeyRange{Start: key, End: layout.After(key)}) {
 		return false, nil
 	}
 	row, err := r.from.pairs.Get(context.Background(), key)
@@ -107,7 +107,7 @@ func (r *Replay) removeWritten(d *Data, b *rowBatch, e *Entry) error {
 	}
 	for key, _, ok := w.Next(); ok; key, _, ok = w.Next() {
 		slot := sharding.SlotOf(sharding.Hash(w.Bucket, key))
-		if !d.rec.slots().Contains(slot) || w.Kind == kv.KindChange && w.Do == kv.ChangeNothing {
+		if !d.rec.Slots().Contains(slot) || w.Kind == kv.KindChange && w.Do == kv.ChangeNothing {
 			continue
 		}
 		at := d.pairKey(w.Bucket, key)
@@ -123,6 +123,6 @@ func (r *Replay) removeWritten(d *Data, b *rowBatch, e *Entry) error {
 
 // removedBit returns the place of a pair in Replay.removed.
 func removedBit(at []byte) (index uint64, bit byte) {
-	hash := xxhash.Sum64(at[shardBytes:]) % removedBits
+	hash := xxhash.Sum64(at[layout.ShardBytes:]) % removedBits
 	return hash / 8, 1 << (hash % 8)
 }

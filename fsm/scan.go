@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -29,13 +29,13 @@ func (d *Data) Scan() (*Scan, error) {
 }
 
 // Slots returns the slots that the shard owned at the beginning of the scan.
-func (s *Scan) Slots() sharding.Range { return s.record.owned }
+func (s *Scan) Slots() sharding.Range { return s.record.Owned }
 
 // Place is where a scan continues: a pair's key on disk without its shard. "" is the first pair,
 // and also what follows the last one.
 type Place = string
 
-const placeBytes = pairBytes - shardBytes // and the key
+const placeBytes = layout.PairBytes - layout.ShardBytes // and the key
 
 // firstPlace is after the machine's own rows, which are in bucket 0.
 var firstPlace = string(binary.BigEndian.AppendUint64(nil, 1))
@@ -70,7 +70,7 @@ func (s *Scan) From(at Place, visit func(bucket uint64, key []byte, p Pair) bool
 	}
 	for ; r.valid(); r.advance() {
 		if bytes.HasPrefix(r.key(), receiptsPrefix) {
-			r.seekPair(string(pebblerow.Successor(receiptsPrefix)))
+			r.seekPair(string(layout.Successor(receiptsPrefix)))
 			if !r.valid() {
 				break
 			}
@@ -78,16 +78,16 @@ func (s *Scan) From(at Place, visit func(bucket uint64, key []byte, p Pair) bool
 		key := r.key()
 		value, err := r.value()
 		if err == nil {
-			err = checkRow(key, value)
+			err = layout.CheckRow(key, value)
 		}
 		if err != nil {
 			return "", fmt.Errorf("fsm: reading shard %d: %w", s.machine.shard, err)
 		}
-		p, err := splitPair(value)
+		p, err := layout.SplitPair(value)
 		if err != nil {
 			return "", fmt.Errorf("fsm: reading shard %d: %w", s.machine.shard, err)
 		}
-		if !p.expiredBy(s.record.time) && !visit(binary.BigEndian.Uint64(key), key[placeBytes:], p) {
+		if !layout.ExpiredBy(&p, s.record.Time) && !visit(binary.BigEndian.Uint64(key), key[placeBytes:], p) {
 			return string(key), nil
 		}
 	}

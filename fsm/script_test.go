@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -69,7 +70,7 @@ func (s *script) run(t *testing.T, td *datadriven.TestData) string {
 			fmt.Fprintf(&out, "child=%d slots=%d-%d born=%d servers=%s\n", c.Shard, c.Slots.First, c.Slots.Last, c.Born, c.Servers)
 		}
 	case "sessions":
-		err := errors.Join(d.Drain(), pebblerow.Each(s.store.db, pebblerow.NumberedKey(shard, tagSession), func(client, row []byte) error {
+		err := errors.Join(d.Drain(), pebblerow.Each(s.store.db, layout.NumberedKey(shard, layout.TagSession), func(client, row []byte) error {
 			stored, err := decodeSession(row)
 			fmt.Fprintf(&out, "client=%d time=%d index=%d acked=%d open-calls=%d\n",
 				binary.BigEndian.Uint64(client), stored.last, stored.index, stored.acked, len(stored.calls))

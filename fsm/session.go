@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -151,8 +152,8 @@ func (ss *sessions) dropPieces(b *rowBatch, client uint64, c *call) error {
 		return nil
 	}
 	c.pieceBytes, c.hash = 0, 0
-	pieces := pebblerow.NumberedKey(ss.shard, tagPiece, client, c.seq)
-	return b.DeleteRange(pieces, pebblerow.Successor(pieces), nil)
+	pieces := layout.NumberedKey(ss.shard, layout.TagPiece, client, c.seq)
+	return b.DeleteRange(pieces, layout.Successor(pieces), nil)
 }
 
 // dropPiecesOfAll deletes the stored pieces of consecutive calls that are being forgotten. It uses a single
@@ -161,8 +162,8 @@ func (ss *sessions) dropPiecesOfAll(b *rowBatch, client uint64, calls []call) er
 	if !hasPieces(calls) {
 		return nil
 	}
-	first, last := pebblerow.NumberedKey(ss.shard, tagPiece, client, calls[0].seq), pebblerow.NumberedKey(ss.shard, tagPiece, client, calls[len(calls)-1].seq)
-	return b.DeleteRange(first, pebblerow.Successor(last), nil)
+	first, last := layout.NumberedKey(ss.shard, layout.TagPiece, client, calls[0].seq), layout.NumberedKey(ss.shard, layout.TagPiece, client, calls[len(calls)-1].seq)
+	return b.DeleteRange(first, layout.Successor(last), nil)
 }
 
 // add appends a session to the order.
@@ -233,7 +234,7 @@ func (ss *sessions) forget(b *rowBatch, s *session) error {
 	if err := ss.dropPiecesOfAll(b, s.client, s.calls); err != nil {
 		return err
 	}
-	return b.Delete(pebblerow.NumberedKey(ss.shard, tagSession, s.client), nil)
+	return b.Delete(layout.NumberedKey(ss.shard, layout.TagSession, s.client), nil)
 }
 
 // finish writes the sessions that the entries of a batch have changed.
@@ -246,7 +247,7 @@ func (ss *sessions) finish(b *rowBatch) error {
 		ss.row = s.append(ss.row[:0])
 		ss.bytes += len(ss.row) - s.rowBytes
 		s.rowBytes = len(ss.row)
-		if err := b.Set(pebblerow.NumberedKey(ss.shard, tagSession, s.client), ss.row, nil); err != nil {
+		if err := b.Set(layout.NumberedKey(ss.shard, layout.TagSession, s.client), ss.row, nil); err != nil {
 			return err
 		}
 	}
@@ -257,12 +258,12 @@ func (ss *sessions) finish(b *rowBatch) error {
 
 // loadSessions reads a shard's sessions; now and index are those of its record.
 func loadSessions(from pebble.Reader, shard sharding.Shard, now, index uint64) (*sessions, error) {
-	all, err := pebblerow.Load(from, shard, "sessions", pebblerow.NumberedKey(shard, tagSession), func(name, row []byte) (*session, error) {
+	all, err := pebblerow.Load(from, shard, "sessions", layout.NumberedKey(shard, layout.TagSession), func(name, row []byte) (*session, error) {
 		s, err := decodeSession(row)
 		if err != nil {
 			return nil, err
 		}
-		if s.client, err = decodeNumber(name, row); err != nil {
+		if s.client, err = layout.DecodeNumber(name, row); err != nil {
 			return nil, err
 		}
 		if s.last > now || s.index > index {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -77,7 +77,7 @@ func TestTheShardHasRoomForSoManySessions(t *testing.T) {
 		t.Errorf("%d sessions, want %d and that of client 2, who was heard of before all others, forgotten", len(d.sessions.byClient), maxSessions)
 	}
 	wantResult(t, "client 1", runAt(t, d, 0, add(by(1, 1, 1), 1)), 1, nil)
-	if got := len(rowsOf(t, s, 1, tagSession)); got != maxSessions {
+	if got := len(rowsOf(t, s, 1, layout.TagSession)); got != maxSessions {
 		t.Errorf("%d rows of sessions, want %d", got, maxSessions)
 	}
 }
@@ -154,10 +154,10 @@ func TestUnreadableSessions(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := openMem(t)
-			rec := record{Position: Position{Index: 3}, time: 10}
+			rec := layout.Record{Position: Position{Index: 3}, Time: 10}
 			for at, row := range map[string][]byte{
-				string(pebblerow.Key(1, tagRecord, "")):          rec.append(nil),
-				string(pebblerow.NumberedKey(1, tagSession, 77)): c.row,
+				string(layout.Key(1, layout.TagRecord, "")):          rec.Append(nil),
+				string(layout.NumberedKey(1, layout.TagSession, 77)): c.row,
 			} {
 				if err := s.db.Set([]byte(at), row, pebble.NoSync); err != nil {
 					t.Fatal(err)

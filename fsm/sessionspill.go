@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
@@ -36,7 +37,7 @@ const (
 	keptPeriods = 2
 	// spilledKeyBytes is the size of a spilled session's key. It counts towards SessionBytes, which
 	// thereby also bounds the number of rows that a split copies.
-	spilledKeyBytes = rowBytes + 8 + 8
+	spilledKeyBytes = layout.NameOffset + 8 + 8
 )
 
 // spillPeriod describes the sessions that were spilled in one period.
@@ -80,7 +81,7 @@ func (ss *sessions) spill(b *rowBatch, e *Entry, now uint64) (Result, error) {
 			continue
 		}
 		ss.row = s.append(ss.row[:0])
-		key := pebblerow.NumberedKey(ss.shard, tagSpilled, period, s.client)
+		key := layout.NumberedKey(ss.shard, layout.TagSpilled, period, s.client)
 		if err := errors.Join(b.Set(key, ss.row, nil), ss.forget(b, s)); err != nil {
 			return Result{}, err
 		}
@@ -106,7 +107,7 @@ func (ss *sessions) find(b *rowBatch, client uint64) (*session, error) {
 		return s, nil
 	}
 	for i, p := range ss.spilled {
-		key := pebblerow.NumberedKey(ss.shard, tagSpilled, p.number, client)
+		key := layout.NumberedKey(ss.shard, layout.TagSpilled, p.number, client)
 		row, err := ss.readRow(b, key)
 		if err != nil {
 			return nil, err
@@ -128,8 +129,8 @@ func (ss *sessions) find(b *rowBatch, client uint64) (*session, error) {
 // expireSpilled deletes the sessions of the periods that are no longer kept.
 func (ss *sessions) expireSpilled(b *rowBatch, now uint64) error {
 	for len(ss.spilled) > 0 && ss.spilled[0].number+keptPeriods <= now/retryWindow {
-		prefix := pebblerow.NumberedKey(ss.shard, tagSpilled, ss.spilled[0].number)
-		if err := b.DeleteRange(prefix, pebblerow.Successor(prefix), nil); err != nil {
+		prefix := layout.NumberedKey(ss.shard, layout.TagSpilled, ss.spilled[0].number)
+		if err := b.DeleteRange(prefix, layout.Successor(prefix), nil); err != nil {
 			return err
 		}
 		ss.spilled = ss.spilled[1:]
@@ -139,7 +140,7 @@ func (ss *sessions) expireSpilled(b *rowBatch, now uint64) error {
 
 // eachSpilled visits the spilled sessions, oldest period first. A row is valid during its visit.
 func (ss *sessions) eachSpilled(from pebble.Reader, visit func(period uint64, s session, row []byte) error) error {
-	err := pebblerow.Each(from, pebblerow.NumberedKey(ss.shard, tagSpilled), func(name, row []byte) error {
+	err := pebblerow.Each(from, layout.NumberedKey(ss.shard, layout.TagSpilled), func(name, row []byte) error {
 		s, err := decodeSession(row)
 		numbers := kv.NewDecoder(name)
 		period := numbers.U64()
@@ -167,6 +168,6 @@ func (d *Data) childSpilled(b *rowBatch, child sharding.Shard, slots sharding.Ra
 		}
 		row = s.append(row[:0])
 		// A split bypasses the write buffer, so listing these rows in b would only cost memory.
-		return b.Batch.Set(pebblerow.NumberedKey(child, tagSpilled, period, s.client), row, nil)
+		return b.Batch.Set(layout.NumberedKey(child, layout.TagSpilled, period, s.client), row, nil)
 	})
 }

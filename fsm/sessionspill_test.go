@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"testing"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -51,7 +52,7 @@ func TestASpilledSessionAppliesNothingTwice(t *testing.T) {
 			if got, want := d.sessions.inherited(new(by(1, 1, 0))), where == "child"; got != want {
 				t.Errorf("the first command is inherited: got %v, want %v", got, want)
 			}
-			if rows := rowsOf(t, d.store, d.shard, tagSpilled); len(rows) > 0 || d.SessionBytes() != d.sessions.bytes {
+			if rows := rowsOf(t, d.store, d.shard, layout.TagSpilled); len(rows) > 0 || d.SessionBytes() != d.sessions.bytes {
 				t.Errorf("still spilled: %q, counted as %v", rows, d.sessions.spilled)
 			}
 		})
@@ -86,10 +87,10 @@ func TestSpilledSessionsOutlastTheRetryWindow(t *testing.T) {
 	}
 	wantResult(t, "a late copy", runAt(t, d, lastMoment+retryWindow, add(by(1, 1, 0), 1)), 1, nil)
 	runAt(t, d, 2*retryWindow, add(kv.Origin{}, 1))
-	if rows := rowsOf(t, s, 1, tagSpilled); len(rows) > 0 || d.SessionBytes() != d.sessions.bytes {
+	if rows := rowsOf(t, s, 1, layout.TagSpilled); len(rows) > 0 || d.SessionBytes() != d.sessions.bytes {
 		t.Errorf("still spilled: %q, counted as %v", rows, d.sessions.spilled)
 	}
-	if len(rowsOf(t, s, 1, tagPiece)) != 1 || d.sessions.byClient[3] == nil {
+	if len(rowsOf(t, s, 1, layout.TagPiece)) != 1 || d.sessions.byClient[3] == nil {
 		t.Error("the session with an unfinished value is lost")
 	}
 }

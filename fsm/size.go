@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -82,14 +81,14 @@ func (s *Store) shardBytes(shard sharding.Shard, residents func() ([]resident, e
 	if err != nil {
 		return 0, err
 	}
-	if a.keyspace == shard && len(children) == 0 {
+	if a.Keyspace == shard && len(children) == 0 {
 		return s.db.EstimateDiskUsage(whole.Start, whole.End)
 	}
 	all, err := residents()
 	if err != nil {
 		return 0, err
 	}
-	gaps, err := unowned(all, a.keyspace)
+	gaps, err := unowned(all, a.Keyspace)
 	if err != nil {
 		return 0, err
 	}
@@ -106,7 +105,7 @@ func (s *Store) shardBytes(shard sharding.Shard, residents func() ([]resident, e
 		return 0, err
 	}
 	restBytes, err := s.diskUsage(rest)
-	return ownBytes + restBytes*uint64(a.owned.Slots())/uint64(max(shared, 1)), err
+	return ownBytes + restBytes*uint64(a.Owned.Slots())/uint64(max(shared, 1)), err
 }
 
 // sizedBuckets is how many buckets of a shared keyspace are measured one by one. Each costs a seek, and counts as at
@@ -116,23 +115,23 @@ const sizedBuckets = 256
 // sizedRanges returns the ranges of a keyspace that have only an area's pairs, and those of which it has a share in
 // proportion to its slots: the expiries, and the buckets after sizedBuckets. A share is less exact, because the rows
 // of a shard that has moved away take space until they are compacted.
-func (s *Store) sizedRanges(a *area) (own, rest []pebble.KeyRange, err error) {
-	rows, first := keyspaceRows(a.keyspace), pebblerow.AppendPrefix(nil, a.keyspace, 1)
+func (s *Store) sizedRanges(a *layout.Area) (own, rest []pebble.KeyRange, err error) {
+	rows, first := keyspaceRows(a.Keyspace), layout.AppendPrefix(nil, a.Keyspace, 1)
 	rest = []pebble.KeyRange{{Start: rows.Start, End: first}}
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: first, UpperBound: rows.End})
 	if err != nil {
 		return nil, nil, err
 	}
 	for ok := it.First(); ok; {
-		bucket := binary.BigEndian.Uint64(it.Key()[shardBytes:])
-		prefix := pebblerow.AppendPrefix(nil, a.keyspace, bucket)
+		bucket := layout.BucketOf(it.Key())
+		prefix := layout.AppendPrefix(nil, a.Keyspace, bucket)
 		if len(own) == sizedBuckets {
 			rest = append(rest, pebble.KeyRange{Start: prefix, End: rows.End})
 			break
 		}
-		start, end := a.pairs(bucket)
+		start, end := a.Pairs(bucket)
 		own = append(own, pebble.KeyRange{Start: start, End: end})
-		ok = it.SeekGE(pebblerow.Successor(prefix))
+		ok = it.SeekGE(layout.Successor(prefix))
 	}
 	return own, rest, it.Close()
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -62,40 +62,23 @@ func appendCRC(dst []byte, of []byte) []byte {
 	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(of, castagnoli))
 }
 
-func appendPosition(dst []byte, p Position) []byte {
-	dst = binary.BigEndian.AppendUint64(dst, p.Index)
-	dst = binary.BigEndian.AppendUint64(dst, p.Term)
-	return binary.BigEndian.AppendUint64(dst, p.LeadTerm)
-}
-
-// shardPrefix returns the common prefix of all keys of a shard.
-func shardPrefix(shard sharding.Shard) []byte {
-	return binary.BigEndian.AppendUint32(make([]byte, 0, shardBytes), uint32(shard))
-}
-
 // shardSpan returns the range of a shard's rows. The number after the shard's cannot overflow,
 // because clusters have far fewer shards.
 func shardSpan(shard sharding.Shard) pebble.KeyRange {
-	return pebble.KeyRange{Start: shardPrefix(shard), End: shardPrefix(shard + 1)}
+	return pebble.KeyRange{Start: layout.ShardPrefix(shard), End: layout.ShardPrefix(shard + 1)}
 }
 
 // firstRecord decodes the first row of a state, which must be the record.
-func firstRecord(key, value []byte) (record, error) {
-	if string(key) != recordKey {
-		return record{}, fmt.Errorf("the first row is %.32x, want the record", key)
+func firstRecord(key, value []byte) (layout.Record, error) {
+	if string(key) != layout.RecordKey {
+		return layout.Record{}, fmt.Errorf("the first row is %.32x, want the record", key)
 	}
-	rec, err := decodeRecord(value)
+	rec, err := layout.DecodeRecord(value)
 	if err != nil {
-		return record{}, fmt.Errorf("the record: %w", err)
+		return layout.Record{}, fmt.Errorf("the record: %w", err)
 	}
 	return rec, nil
 }
-
-// recordKey is the record's key without its shard: the smallest key of all.
-var recordKey = string(pebblerow.Key(sharding.Meta, tagRecord, "")[shardBytes:])
-
-// firstExpiry is the smallest key, without its keyspace, that an expiry or pair can have.
-var firstExpiry = string(pebblerow.Key(sharding.Meta, tagExpiry, "")[shardBytes:])
 
 // Stream is a snapshot of a machine's whole state, which another node reads with Stage. Close it
 // soon: while it is open, Pebble keeps the files and memtables of that state.
@@ -160,7 +143,7 @@ func (s *Stream) begin(after string) {
 	}
 	header := append(binary.BigEndian.AppendUint32(nil, streamMagic), version)
 	header = binary.BigEndian.AppendUint32(header, uint32(s.machine.shard))
-	header = appendPosition(header, s.record.Position)
+	header = layout.AppendPosition(header, s.record.Position)
 	header = appendCRC(header, header)
 	s.sum.Write(header)
 	if after != "" {

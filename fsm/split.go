@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
@@ -22,41 +23,8 @@ import (
 // A parent remembers its children. A repeated command changes nothing, and a node that stops before
 // the child's replica has started finds here what is missing (package replica).
 
-// Child is a shard that was split off another one.
-type Child struct {
-	Shard   sharding.Shard
-	Slots   sharding.Range // the slots with which it began
-	Born    uint64         // index of the entry in the parent's log with which it began
-	Servers []byte         // its first voters, as in the entry
-}
-
-// append encodes a child's row: first slot u16 · last slot u16 · born u64 · servers string.
-func (c *Child) append(dst []byte) []byte {
-	dst = binary.BigEndian.AppendUint16(dst, c.Slots.First)
-	dst = binary.BigEndian.AppendUint16(dst, c.Slots.Last)
-	dst = binary.BigEndian.AppendUint64(dst, c.Born)
-	return kv.AppendBytes(dst, c.Servers)
-}
-
-func decodeChild(name, row []byte) (Child, error) {
-	if len(name) != shardBytes {
-		return Child{}, fmt.Errorf("a name of %d bytes, want %d", len(name), shardBytes)
-	}
-	d := kv.NewDecoder(row)
-	c := Child{
-		Shard: sharding.Shard(binary.BigEndian.Uint32(name)),
-		Slots: sharding.Range{First: d.U16(), Last: d.U16()}, Born: d.U64(), Servers: slices.Clone(d.Bytes()),
-	}
-	return c, d.Finish()
-}
-
-// childKey returns the key of a child's row, which belongs to the parent.
-func childKey(parent, child sharding.Shard) []byte {
-	return pebblerow.Key(parent, tagChild, string(shardPrefix(child)))
-}
-
 func loadChildren(from pebble.Reader, shard sharding.Shard) ([]Child, error) {
-	return pebblerow.Load(from, shard, "children", pebblerow.Key(shard, tagChild, ""), decodeChild)
+	return pebblerow.Load(from, shard, "children", layout.Key(shard, layout.TagChild, ""), layout.DecodeChild)
 }
 
 // Children returns the shards that were split off this one, by number. A state that includes an entry
@@ -70,7 +38,7 @@ func (s *Store) Holds(shard sharding.Shard) (bool, error) {
 		return false, err
 	}
 	defer s.release()
-	b, err := pebblerow.Get(s.db, pebblerow.Key(shard, tagRecord, ""))
+	b, err := pebblerow.Get(s.db, layout.Key(shard, layout.TagRecord, ""))
 	return b != nil || IsDamage(err), s.unlessRepairable(err)
 }
 
@@ -81,12 +49,12 @@ func (s *Store) Child(parent, child sharding.Shard) (*Child, error) {
 		return nil, err
 	}
 	defer s.release()
-	name := childKey(parent, child)
+	name := layout.ChildKey(parent, child)
 	b, err := pebblerow.Get(s.db, name) // a split is never buffered
 	if err != nil || b == nil {
 		return nil, s.unlessRepairable(err)
 	}
-	c, err := decodeChild(name[rowBytes:], b)
+	c, err := layout.DecodeChild(name[layout.NameOffset:], b)
 	if err != nil {
 		return nil, fmt.Errorf("fsm: child %d of shard %d: %w", child, parent, err)
 	}
@@ -100,7 +68,7 @@ func (d *Data) split(b *rowBatch, e *Entry) (Result, error) {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}
 	c := Child{
-		Shard: sharding.Shard(child), Slots: sharding.Range{First: first, Last: d.rec.owned.Last},
+		Shard: sharding.Shard(child), Slots: sharding.Range{First: first, Last: d.rec.Owned.Last},
 		Born: e.Index, Servers: slices.Clone(servers),
 	}
 	known := d.Children()
@@ -108,10 +76,10 @@ func (d *Data) split(b *rowBatch, e *Entry) (Result, error) {
 	if found {
 		return Result{Value: known[at].Born}, nil
 	}
-	rest := sharding.Range{First: d.rec.owned.First, Last: c.Slots.First - 1}
-	if !d.rec.owns || c.Slots.First <= d.rec.owned.First || c.Slots.First > d.rec.owned.Last || c.Shard == sharding.Meta || c.Shard == d.shard {
+	rest := sharding.Range{First: d.rec.Owned.First, Last: c.Slots.First - 1}
+	if !d.rec.Owns || c.Slots.First <= d.rec.Owned.First || c.Slots.First > d.rec.Owned.Last || c.Shard == sharding.Meta || c.Shard == d.shard {
 		return Result{Err: fmt.Errorf("%w: shard %d, which owns %d to %d, cannot split at %d into shard %d",
-			kv.ErrInvalid, d.shard, d.rec.owned.First, d.rec.owned.Last, c.Slots.First, c.Shard)}, nil
+			kv.ErrInvalid, d.shard, d.rec.Owned.First, d.rec.Owned.Last, c.Slots.First, c.Shard)}, nil
 	}
 	if refusal := d.childRefusal(c.Slots); refusal != nil {
 		return Result{Err: refusal}, nil
@@ -124,7 +92,7 @@ func (d *Data) split(b *rowBatch, e *Entry) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	if err := b.Set(childKey(d.shard, c.Shard), c.append(nil), nil); err != nil {
+	if err := b.Set(layout.ChildKey(d.shard, c.Shard), layout.AppendChild(nil, &c), nil); err != nil {
 		return Result{}, err
 	}
 	known = slices.Insert(slices.Clip(known), at, c) // into a new array
@@ -164,15 +132,15 @@ func (c *call) hasPieceIn(slots sharding.Range) bool {
 // pieces of unfinished values of its keys. The batch must be indexed, so that it is written to
 // Pebble and not to this shard's buffer. The caller then reduces this shard's slots with own.
 func (d *Data) childRows(b *rowBatch, child sharding.Shard, slots sharding.Range) error {
-	rec := record{Position: Position{Index: d.rec.Index, Term: 1}, time: d.rec.time, owns: true, owned: slots}
-	if err := b.Set(pebblerow.Key(child, tagRecord, ""), rec.append(nil), nil); err != nil {
+	rec := layout.Record{Position: Position{Index: d.rec.Index, Term: 1}, Time: d.rec.Time, Owns: true, Owned: slots}
+	if err := b.Set(layout.Key(child, layout.TagRecord, ""), rec.Append(nil), nil); err != nil {
 		return err
 	}
-	if err := b.Set(localKey(child, localKeyspace), residence{keyspace: d.keyspace()}.append(nil), nil); err != nil {
+	if err := b.Set(layout.LocalKey(child, layout.LocalKeyspace), layout.Residence{Keyspace: d.keyspace()}.Append(nil), nil); err != nil {
 		return err
 	}
 	for _, id := range *d.droppedIDs.Load() {
-		if err := b.Set(pebblerow.NumberedKey(child, tagDropped, id), nil, nil); err != nil {
+		if err := b.Set(layout.NumberedKey(child, layout.TagDropped, id), nil, nil); err != nil {
 			return err
 		}
 	}
@@ -198,14 +166,14 @@ func (d *Data) childSessions(b *rowBatch, child sharding.Shard, slots sharding.R
 	b.rows = slices.Grow(b.rows, len(clients)+1)
 	var copied session
 	var row []byte
-	key := pebblerow.NumberedKey(child, tagSession, 0)
+	key := layout.NumberedKey(child, layout.TagSession, 0)
 	for _, client := range clients {
 		s := d.sessions.byClient[client]
 		copied = session{client: client, last: s.last, index: s.index, acked: s.acked, calls: append(copied.calls[:0], s.calls...)}
 		if err := d.inheritCalls(b, child, &copied, slots); err != nil {
 			return err
 		}
-		binary.BigEndian.PutUint64(key[rowBytes:], client)
+		binary.BigEndian.PutUint64(key[layout.NameOffset:], client)
 		row = copied.append(row[:0])
 		if err := b.Set(key, row, nil); err != nil {
 			return err
@@ -224,7 +192,7 @@ func (d *Data) inheritCalls(b *rowBatch, child sharding.Shard, s *session, slots
 			continue
 		}
 		err := d.eachPiece(b, s.client, c, func(offset uint64, part []byte) error {
-			return b.Set(pebblerow.NumberedKey(child, tagPiece, s.client, c.seq, offset), part, nil)
+			return b.Set(layout.NumberedKey(child, layout.TagPiece, s.client, c.seq, offset), part, nil)
 		})
 		if err != nil {
 			return err

@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/fsm/internal/sstwriter"
 	"github.com/manykv/manykv/internal/failpoint"
@@ -42,14 +43,14 @@ type staging struct {
 	replaces int64                        // the size of the shard's rows when the staging began
 	saved    atomic.Pointer[savedStaging] // the last checkpoint; nil if there is none
 
-	mu        sync.Mutex // guards the fields below; taken inside store.gate
-	residence            // where the shard's rows will be after the restore
-	tables    sstwriter.Writer
-	key       []byte // disk key of the newest row; its prefix is the shard at first, and later the keyspace
-	position  Position
-	complete  bool        // Restore may use it
-	removed   error       // why it was removed; nil while it exists
-	expiry    *time.Timer // set while it is interrupted; see resume.go
+	mu               sync.Mutex // guards the fields below; taken inside store.gate
+	layout.Residence            // where the shard's rows will be after the restore
+	tables           sstwriter.Writer
+	key              []byte // disk key of the newest row; its prefix is the shard at first, and later the keyspace
+	position         Position
+	complete         bool        // Restore may use it
+	removed          error       // why it was removed; nil while it exists
+	expiry           *time.Timer // set while it is interrupted; see resume.go
 }
 
 // Stage reads a stream to its end, verifies it, and keeps its rows for Restore. It returns the
@@ -161,29 +162,29 @@ func (st *staging) checkpointDue() bool {
 
 // chooseKeyspace chooses the keyspace of the restored state, given the residents of the store.
 func (st *staging) chooseKeyspace(all []resident) {
-	st.key = shardPrefix(st.shard)
-	st.residence = (residence{keyspace: st.shard})
+	st.key = layout.ShardPrefix(st.shard)
+	st.Residence = (layout.Residence{Keyspace: st.shard})
 	if alone(all, st.shard) {
 		return
 	}
-	st.keyspace = st.store.newKeyspace(all)
+	st.Keyspace = st.store.newKeyspace(all)
 	if i := slices.IndexFunc(all, func(r resident) bool { return r.shard == st.shard }); i >= 0 {
-		st.left = all[i].keyspace
+		st.Left = all[i].Keyspace
 	}
 }
 
 // add writes a row of the stream and, after the record, the row that names the keyspace.
 func (st *staging) add(key, value []byte) error {
-	if st.keyspace != st.shard && string(key) >= firstExpiry && binary.BigEndian.Uint32(st.key) != uint32(st.keyspace) {
+	if st.Keyspace != st.shard && string(key) >= layout.FirstExpiry && binary.BigEndian.Uint32(st.key) != uint32(st.Keyspace) {
 		if err := st.tables.Finish(); err != nil { // so that no table has the rows of shards in between
 			return err
 		}
-		st.key = shardPrefix(st.keyspace)
+		st.key = layout.ShardPrefix(st.Keyspace)
 	}
-	st.key = append(st.key[:shardBytes], key...)
+	st.key = append(st.key[:layout.ShardBytes], key...)
 	err := st.tables.Add(st.key, value)
-	if err == nil && st.keyspace != st.shard && string(key) == recordKey {
-		err = st.tables.Add(localKey(st.shard, localKeyspace), st.append(nil))
+	if err == nil && st.Keyspace != st.shard && string(key) == layout.RecordKey {
+		err = st.tables.Add(layout.LocalKey(st.shard, layout.LocalKeyspace), st.Append(nil))
 	}
 	return err
 }
@@ -211,10 +212,10 @@ func (st *staging) move(all []resident) (err error) {
 	defer func() { err = errors.Join(err, it.Close()) }() // includes the iterator's own error
 	st.chooseKeyspace(all)
 	for it.First(); it.Valid(); it.Next() {
-		if bytes.Equal(it.Key(), localKey(st.shard, localKeyspace)) { // add writes another one
+		if bytes.Equal(it.Key(), layout.LocalKey(st.shard, layout.LocalKeyspace)) { // add writes another one
 			continue
 		}
-		if err := st.add(it.Key()[shardBytes:], it.Value()); err != nil {
+		if err := st.add(it.Key()[layout.ShardBytes:], it.Value()); err != nil {
 			return err
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -162,11 +163,11 @@ func TestStageRefuses(t *testing.T) {
 	s := openMem(t)
 	good := streamed(t, goldenShard(t, s))
 	header := good[:headerBytes]
-	rec := record{Position: Position{Index: 2, Term: 1, LeadTerm: 1}, owns: true, owned: sharding.Range{Last: sharding.Slots - 1}}
-	recordRow := appendRow(nil, []byte(recordKey), rec.append(nil))
+	rec := layout.Record{Position: Position{Index: 2, Term: 1, LeadTerm: 1}, Owns: true, Owned: sharding.Range{Last: sharding.Slots - 1}}
+	recordRow := appendRow(nil, []byte(layout.RecordKey), rec.Append(nil))
 	pair := func(bucket uint64, key, value string) []byte {
-		k := appendPairKey(nil, 5, bucket, sharding.HashString(bucket, key), key)
-		return appendRow(nil, k[shardBytes:], []byte(value))
+		k := layout.AppendPairKey(nil, 5, bucket, sharding.HashString(bucket, key), key)
+		return appendRow(nil, k[layout.ShardBytes:], []byte(value))
 	}
 	rows := func(rows ...[]byte) []byte {
 		return append(slices.Clone(header), reseal(frameBlock, bytes.Join(rows, nil))...)
@@ -196,11 +197,11 @@ func TestStageRefuses(t *testing.T) {
 		{"an empty block", append(slices.Clone(header), reseal(frameBlock, nil)...), "with 0 bytes"},
 		{"a block too large", append(slices.Clone(header), frameBlock, 1, 0, 0, 1), "with 16777217 bytes"},
 		{"no record first", rows(pair(1, "k", "version-1")), "want the record"},
-		{"a record that does not decode", rows(appendRow(nil, []byte(recordKey), []byte("x"))), "record"},
-		{"a record of another position", rows(appendRow(nil, []byte(recordKey), elsewhere.append(nil))), "header says"},
+		{"a record that does not decode", rows(appendRow(nil, []byte(layout.RecordKey), []byte("x"))), "record"},
+		{"a record of another position", rows(appendRow(nil, []byte(layout.RecordKey), elsewhere.Append(nil))), "header says"},
 		{"rows out of order", rows(recordRow, pair(2, "k", "version-2"), pair(1, "k", "version-1")), "in order"},
 		{"a row twice", rows(recordRow, pair(2, "k", "version-2"), pair(2, "k", "version-2")), "in order"},
-		{"a row that is only for another store", rows(recordRow, appendRow(nil, []byte(recordKey+localKeyspace), zero)), "only for another store"},
+		{"a row that is only for another store", rows(recordRow, appendRow(nil, []byte(layout.RecordKey+layout.LocalKeyspace), zero)), "only for another store"},
 		{"a short key", rows(recordRow, appendRow(nil, []byte("\x00\x00\x00\x01"), nil)), "at least 9"},
 		{"a short key of a pair", rows(recordRow, appendRow(nil, []byte("\x00\x00\x00\x00\x00\x00\x00\x01\x02"), nil)), "at least 16"},
 		{"a pair without a version", rows(recordRow, pair(1, "k", "short")), "at least 8"},

@@ -121,7 +121,7 @@ func TestEmptyStream(t *testing.T) {
 	d := leading(t, s, 1)
 	mustApply(t, leading(t, s, 2), set(2, 1, "k", "kept"))
 	install(t, s, 1, empty)
-	if d.rec.owns || d.Position() != (Position{}) || look(t, d, 1, "k")[0] != "-" {
+	if d.rec.Owns || d.Position() != (Position{}) || look(t, d, 1, "k")[0] != "-" {
 		t.Errorf("after an empty stream the shard is at %+v", d.Position())
 	}
 	crashed := openOn(t, fs.CrashClone(vfs.CrashCloneCfg{}))

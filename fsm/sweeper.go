@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -84,7 +85,7 @@ type Sweeper struct {
 	SmallRounds bool // keeps the waits of other calls short; rounds still grow with the writes
 
 	d           *Data
-	next        filedExpiry // the first row in Pebble that it has not read; due is NoEnd if there is none
+	next        layout.ExpiryRow // the first row in Pebble that it has not read; due is NoEnd if there is none
 	held        heldRows
 	heldBytes   int
 	orphans     orphanSearch
@@ -96,12 +97,12 @@ type Sweeper struct {
 func (d *Data) NewSweeper() *Sweeper {
 	d.activity.lowerDue(d.Due())
 	d.activity.dropped.Store(true) // earlier leaders and programs may have left orphans
-	return &Sweeper{d: d, next: filedExpiry{due: NoEnd}}
+	return &Sweeper{d: d, next: layout.ExpiryRow{Due: NoEnd}}
 }
 
 // firstDeadline returns when the next row needs attention, or NoEnd if the shard has no rows.
 func (s *Sweeper) firstDeadline() uint64 {
-	first := min(s.next.due, s.d.activity.firstDue.Load())
+	first := min(s.next.Due, s.d.activity.firstDue.Load())
 	if len(s.held) > 0 {
 		return min(first, s.held[0].until)
 	}
@@ -127,10 +128,10 @@ func (s *Sweeper) Next(ctx context.Context, now uint64, maxBytes int) ([][]byte,
 		r.maxRows += rowsPerWrite * int(written)
 	}
 	for a := s.d.area.Load(); len(s.held) > 0 && s.held[0].until <= now && !r.full(); {
-		f := s.held[0].filedExpiry
+		f := s.held[0].ExpiryRow
 		heap.Pop(&s.held)
-		s.heldBytes -= heldRowBytes + len(f.key)
-		if a.owns(f.bucket, f.key) {
+		s.heldBytes -= heldRowBytes + len(f.Key)
+		if a.Owns(f.Bucket, f.Key) {
 			r.add(f)
 		}
 	}
@@ -160,25 +161,25 @@ func (s *Sweeper) Next(ctx context.Context, now uint64, maxBytes int) ([][]byte,
 func (s *Sweeper) readDue(now uint64, r *sweepRound) (err error) {
 	if s.d.activity.firstDue.Load() <= now {
 		// Rows that are filed after the swap lower the time again, and the drain moves all others.
-		if due := s.d.activity.firstDue.Swap(NoEnd); due <= s.next.due {
-			s.next = filedExpiry{due: due}
+		if due := s.d.activity.firstDue.Swap(NoEnd); due <= s.next.Due {
+			s.next = layout.ExpiryRow{Due: due}
 		}
 		if err := s.d.Drain(); err != nil {
 			return err
 		}
 	}
-	if s.next.due > now {
+	if s.next.Due > now {
 		return nil
 	}
 	maxBytes := s.d.store.bufferShare() / heldShare
-	s.next, err = s.d.readExpiries(s.next, func(f filedExpiry) bool {
+	s.next, err = s.d.readExpiries(s.next, func(f layout.ExpiryRow) bool {
 		switch {
-		case f.due > now || r.full():
+		case f.Due > now || r.full():
 			return false
-		case f.expiry <= now || s.heldBytes >= maxBytes:
+		case f.Expiry <= now || s.heldBytes >= maxBytes:
 			r.add(f)
-		case f.expiry <= now+maxHeld:
-			s.hold(f, f.expiry)
+		case f.Expiry <= now+maxHeld:
+			s.hold(f, f.Expiry)
 		default:
 			s.hold(f, now-now%refileEvery+refileEvery)
 		}
@@ -187,63 +188,63 @@ func (s *Sweeper) readDue(now uint64, r *sweepRound) (err error) {
 	return err
 }
 
-func (s *Sweeper) hold(f filedExpiry, until uint64) {
-	s.heldBytes += heldRowBytes + len(f.key)
+func (s *Sweeper) hold(f layout.ExpiryRow, until uint64) {
+	s.heldBytes += heldRowBytes + len(f.Key)
 	heap.Push(&s.held, heldRow{f, until})
 }
 
 // sweepRound collects the rows for the commands of one round.
 type sweepRound struct {
-	rows              []filedExpiry
+	rows              []layout.ExpiryRow
 	bytes             int
 	maxRows, maxBytes int
 }
 
-func (r *sweepRound) add(f filedExpiry) {
+func (r *sweepRound) add(f layout.ExpiryRow) {
 	r.rows = append(r.rows, f)
-	r.bytes += heldRowBytes + len(f.key)
+	r.bytes += heldRowBytes + len(f.Key)
 }
 
 func (r *sweepRound) full() bool { return len(r.rows) >= r.maxRows || r.bytes >= r.maxBytes }
 
 // readExpiries passes the shard's expiry rows in Pebble to take, from a position on, until it refuses one. It returns where to
 // continue, which is due at NoEnd after the last row. It also stops after many rows of other shards.
-func (d *Data) readExpiries(from filedExpiry, take func(filedExpiry) bool) (next filedExpiry, err error) {
+func (d *Data) readExpiries(from layout.ExpiryRow, take func(layout.ExpiryRow) bool) (next layout.ExpiryRow, err error) {
 	if err := d.store.acquire(); err != nil {
 		return from, err
 	}
 	defer d.store.release()
-	it, a, err := d.iterate(d.area.Load().expiries(from.due))
+	it, a, err := d.iterate(expiriesFrom(d.area.Load(), from.Due))
 	if err != nil {
 		return from, err
 	}
 	defer func() { err = cmp.Or(err, it.Close()) }() // includes the iterator's own error
 	foreign := 0
-	for it.SeekGE(expiryKey(a.keyspace, from.due, from.bucket, from.key)); it.Valid(); it.Next() {
-		f, err := decodeFiled(it.Key(), it.Value())
+	for it.SeekGE(layout.ExpiryKey(a.Keyspace, from.Due, from.Bucket, from.Key)); it.Valid(); it.Next() {
+		f, err := layout.DecodeExpiry(it.Key(), it.Value())
 		if err != nil {
 			return from, err
 		}
-		owned := a.owns(f.bucket, f.key)
+		owned := a.Owns(f.Bucket, f.Key)
 		if !owned && foreign < maxForeign {
 			foreign++
 			continue
 		}
-		f.key = bytes.Clone(f.key)
+		f.Key = bytes.Clone(f.Key)
 		if !owned || !take(f) {
 			return f, nil
 		}
 		foreign = 0
 	}
-	return filedExpiry{due: NoEnd}, nil
+	return layout.ExpiryRow{Due: NoEnd}, nil
 }
 
 // expireCommands divides rows into commands.
-func expireCommands(rows []filedExpiry) (commands [][]byte) {
+func expireCommands(rows []layout.ExpiryRow) (commands [][]byte) {
 	for len(rows) > 0 {
 		n, keyBytes := 0, 0
 		for ; n < min(len(rows), maxExpireRows) && keyBytes < maxExpireBytes; n++ {
-			keyBytes += len(rows[n].key)
+			keyBytes += len(rows[n].Key)
 		}
 		commands = append(commands, appendExpire(make([]byte, 0, keyBytes+8*n), rows[:n]))
 		rows = rows[n:]
@@ -252,26 +253,26 @@ func expireCommands(rows []filedExpiry) (commands [][]byte) {
 }
 
 // sortByBucket groups rows by bucket, and puts those of each bucket into their order on disk.
-func sortByBucket(rows []filedExpiry) {
-	slices.SortFunc(rows, func(a, b filedExpiry) int {
-		if order := cmp.Or(cmp.Compare(a.bucket, b.bucket), cmp.Compare(a.due, b.due)); order != 0 {
+func sortByBucket(rows []layout.ExpiryRow) {
+	slices.SortFunc(rows, func(a, b layout.ExpiryRow) int {
+		if order := cmp.Or(cmp.Compare(a.Bucket, b.Bucket), cmp.Compare(a.Due, b.Due)); order != 0 {
 			return order
 		}
-		return bytes.Compare(a.key, b.key)
+		return bytes.Compare(a.Key, b.Key)
 	})
 }
 
 // readForApply returns how many of the rows one round may name. If their pairs had to come from Pebble, it keeps their heads
 // for Apply, which would otherwise read them again. As for the value cache, they are current unless the buffer
 // has a newer row or its epoch has changed.
-func (d *Data) readForApply(ctx context.Context, rows []filedExpiry) (int, error) {
+func (d *Data) readForApply(ctx context.Context, rows []layout.ExpiryRow) (int, error) {
 	w := &d.buffer
 	w.mu.RLock()
 	epoch, misses := w.epoch, d.store.readStats.misses.Load()
 	w.mu.RUnlock()
 	found := make([]struct{ stamp, expiry uint64 }, len(rows))
 	n, err := d.readPairsOf(ctx, rows, kv.MaxTouchedBytes, func(i int, p Pair) {
-		found[i].stamp, found[i].expiry = p.Stamp(), p.storedExpiry()
+		found[i].stamp, found[i].expiry = p.Stamp(), layout.StoredExpiry(&p)
 	})
 	if err != nil || d.store.readStats.misses.Load()-misses <= uint64(n/2) {
 		return n, err
@@ -279,9 +280,9 @@ func (d *Data) readForApply(ctx context.Context, rows []filedExpiry) (int, error
 	heads := make(map[string][]byte, n)
 	for i, p := range found[:n] {
 		if p.stamp != 0 {
-			head := make([]byte, pairRowBytes(p.expiry))
-			putPairHead(head, p.stamp, p.expiry)
-			heads[string(d.pairKey(rows[i].bucket, rows[i].key))] = head
+			head := make([]byte, layout.HeadBytes(p.expiry))
+			layout.PutHead(head, p.stamp, p.expiry)
+			heads[string(d.pairKey(rows[i].Bucket, rows[i].Key))] = head
 		}
 	}
 	w.mu.Lock()
@@ -294,12 +295,12 @@ func (d *Data) readForApply(ctx context.Context, rows []filedExpiry) (int, error
 
 // readPairsOf visits the pairs of the first rows, including expired ones, as far as their values are within maxBytes. It
 // returns the number of these rows. The pairs of dropped buckets are missing.
-func (d *Data) readPairsOf(ctx context.Context, rows []filedExpiry, maxBytes int, visit func(i int, p Pair)) (n int, err error) {
+func (d *Data) readPairsOf(ctx context.Context, rows []layout.ExpiryRow, maxBytes int, visit func(i int, p Pair)) (n int, err error) {
 	total := 0
 	for n < len(rows) {
 		run := sameBucket(rows[n:min(n+rowsPerRead, len(rows))])
 		end := n + len(run)
-		err := d.measure(ctx, run[0].bucket, keysOfRows(run), &total, maxBytes, func(p Pair) {
+		err := d.measure(ctx, run[0].Bucket, keysOfRows(run), &total, maxBytes, func(p Pair) {
 			visit(n, p)
 			n++
 		})
@@ -318,7 +319,7 @@ func (d *Data) readPairsOf(ctx context.Context, rows []filedExpiry, maxBytes int
 
 // heldRow is a row that the Sweeper names at a later time.
 type heldRow struct {
-	filedExpiry
+	layout.ExpiryRow
 	until uint64
 }
 

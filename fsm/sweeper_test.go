@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -74,14 +75,14 @@ func (s *sweptShard) stored() (pairs map[string]uint64, expiryRows int) {
 	s.must(err)
 	pairs = make(map[string]uint64)
 	for ; r.valid(); r.advance() {
-		key := append(make([]byte, shardBytes), r.key()...)
-		if bucket := keyspaceBucketOf(key).bucket; bucket != 0 {
+		key := append(make([]byte, layout.ShardBytes), r.key()...)
+		if bucket := layout.BucketOf(key); bucket != 0 {
 			row, err := r.value()
 			s.must(err)
-			p, err := splitPair(row)
+			p, err := layout.SplitPair(row)
 			s.must(err)
-			pairs[pairName(bucket, string(key[pairBytes:]))] = p.End
-		} else if key[bucketBytes] == tagExpiry {
+			pairs[pairName(bucket, string(key[layout.PairBytes:]))] = p.End
+		} else if key[layout.BucketBytes] == layout.TagExpiry {
 			expiryRows++
 		}
 	}
@@ -119,7 +120,7 @@ func TestSweeperModel(t *testing.T) {
 			s.sweep()
 			got, _ := s.stored()
 			for n, expiry := range want {
-				alive := (expiry == 0 || expiry > s.now) && !s.d.isDropped(n.bucket) && s.d.area.Load().owns(n.bucket, []byte(n.key))
+				alive := (expiry == 0 || expiry > s.now) && !s.d.isDropped(n.bucket) && s.d.area.Load().Owns(n.bucket, []byte(n.key))
 				if _, found := got[pairName(n.bucket, n.key)]; found != alive {
 					t.Fatalf("at %d, %v with expiry %d is stored: %t", s.now, n, expiry, found)
 				}
@@ -144,8 +145,8 @@ func TestSweeperModel(t *testing.T) {
 			"sweep": check,
 			"name all rows": func(*rapid.T) {
 				s.must(s.d.Drain())
-				_, err := s.d.readExpiries(filedExpiry{}, func(f filedExpiry) bool {
-					inFlight = append(inFlight, appendExpire(nil, []filedExpiry{f}))
+				_, err := s.d.readExpiries(layout.ExpiryRow{}, func(f layout.ExpiryRow) bool {
+					inFlight = append(inFlight, appendExpire(nil, []layout.ExpiryRow{f}))
 					return true
 				})
 				s.must(err)
@@ -315,7 +316,7 @@ func TestARoundFitsIntoTheFreeSpace(t *testing.T) {
 }
 
 func TestExpireCommand(t *testing.T) {
-	command := appendExpire(nil, []filedExpiry{{due: 300, bucket: 1, key: []byte("a")}, {due: 5, bucket: 1}, {due: 6, bucket: 2, key: []byte("bc")}})
+	command := appendExpire(nil, []layout.ExpiryRow{{Due: 300, Bucket: 1, Key: []byte("a")}, {Due: 5, Bucket: 1}, {Due: 6, Bucket: 2, Key: []byte("bc")}})
 	const want = "0231" + "0000000000000001" + "02" + "ac020161" + "0500" + "0000000000000002" + "01" + "06026263"
 	if got := hex.EncodeToString(command); got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -323,8 +324,8 @@ func TestExpireCommand(t *testing.T) {
 	s := newSweptShard(t, openMem(t))
 	for name, bad := range map[string][]byte{
 		"cut short":     command[:len(command)-1],
-		"bucket 0":      appendExpire(nil, []filedExpiry{{}}),
-		"too many rows": appendExpire(nil, slices.Repeat([]filedExpiry{{bucket: 1}}, maxExpireRows+1)),
+		"bucket 0":      appendExpire(nil, []layout.ExpiryRow{{}}),
+		"too many rows": appendExpire(nil, slices.Repeat([]layout.ExpiryRow{{Bucket: 1}}, maxExpireRows+1)),
 	} {
 		if err := s.run(bad); !errors.Is(err, kv.ErrInvalid) {
 			t.Errorf("%s: got %v, want %v", name, err, kv.ErrInvalid)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/sharding"
 )
@@ -28,27 +28,10 @@ const (
 	unused sharding.Shard = 1<<32 - 2
 )
 
-// residence is the row that names a shard's keyspace.
-type residence struct {
-	keyspace sharding.Shard
-	left     sharding.Shard // a keyspace with rows that the shard has left behind; 0 if there is none
-}
-
-func (r residence) append(dst []byte) []byte {
-	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(dst, uint32(r.keyspace)), uint32(r.left))
-}
-
-func decodeResidence(b []byte) (residence, error) {
-	if len(b) != 8 {
-		return residence{}, fmt.Errorf("the row that names its keyspace has %d bytes, want 8", len(b))
-	}
-	return residence{sharding.Shard(binary.BigEndian.Uint32(b)), sharding.Shard(binary.BigEndian.Uint32(b[4:]))}, nil
-}
-
 // resident is a shard with own rows in the store.
 type resident struct {
 	shard sharding.Shard
-	residence
+	layout.Residence
 	record     []byte // nil if it was dropped, but has yet to be tidied
 	unreadable bool   // its own rows are damaged, so only its number is known
 }
@@ -61,7 +44,7 @@ func (r resident) keyspaceUnknown() bool { return r.unreadable && r.shard != sha
 // giveUp notes that the shard's keyspace has rows that no shard owns from now on. The next start removes them.
 func (d *Data) giveUp(b *rowBatch) error {
 	d.unnamed = false
-	return b.Set(localKey(d.shard, localKeyspace), residence{keyspace: d.keyspace(), left: d.keyspace()}.append(nil), nil)
+	return b.Set(layout.LocalKey(d.shard, layout.LocalKeyspace), layout.Residence{Keyspace: d.keyspace(), Left: d.keyspace()}.Append(nil), nil)
 }
 
 // residents returns the shards with own rows in Pebble, sorted. It costs a seek for each of them.
@@ -78,10 +61,10 @@ func (s *Store) residents() ([]resident, error) {
 	}
 	var all []resident
 	for shard := range sharding.Shard(sharding.ShardLimit + 1) { // bounds keep each seek out of other shards' tables
-		rows := &pebble.IterOptions{LowerBound: shardPrefix(shard), UpperBound: localKey(shard, localMark)}
+		rows := &pebble.IterOptions{LowerBound: layout.ShardPrefix(shard), UpperBound: layout.LocalKey(shard, layout.LocalMark)}
 		found, err := residentsIn(state.Clone(pebble.CloneOptions{IterOptions: rows}))
 		if IsDamage(err) {
-			found = []resident{{shard: shard, residence: residence{keyspace: shard}, unreadable: true}}
+			found = []resident{{shard: shard, Residence: layout.Residence{Keyspace: shard}, unreadable: true}}
 		} else if err != nil {
 			return nil, errors.Join(err, state.Close())
 		}
@@ -101,25 +84,25 @@ func residentsIn(it *pebble.Iterator, openErr error) (all []resident, err error)
 		}
 	}()
 	for ok := it.First(); ok; {
-		if len(it.Key()) < shardBytes {
-			return nil, fmt.Errorf("a key of %d bytes, want at least %d", len(it.Key()), shardBytes)
+		if len(it.Key()) < layout.ShardBytes {
+			return nil, fmt.Errorf("a key of %d bytes, want at least %d", len(it.Key()), layout.ShardBytes)
 		}
 		r := resident{shard: sharding.Shard(binary.BigEndian.Uint32(it.Key()))}
-		r.keyspace = r.shard
-		if string(it.Key()[shardBytes:]) == recordKey {
+		r.Keyspace = r.shard
+		if string(it.Key()[layout.ShardBytes:]) == layout.RecordKey {
 			r.record = bytes.Clone(it.Value())
 			it.Next()
 		}
-		named := it.Valid() && bytes.Equal(it.Key(), localKey(r.shard, localKeyspace))
+		named := it.Valid() && bytes.Equal(it.Key(), layout.LocalKey(r.shard, layout.LocalKeyspace))
 		if named {
-			if r.residence, err = decodeResidence(it.Value()); err != nil {
+			if r.Residence, err = layout.DecodeResidence(it.Value()); err != nil {
 				return nil, fmt.Errorf("shard %d: %w", r.shard, err)
 			}
 		}
 		if r.record != nil || named {
 			all = append(all, r)
 		}
-		ok = it.Error() == nil && it.SeekGE(shardPrefix(r.shard+1)) // a seek would clear the error
+		ok = it.Error() == nil && it.SeekGE(layout.ShardPrefix(r.shard+1)) // a seek would clear the error
 	}
 	return all, nil
 }
@@ -129,16 +112,16 @@ func residentsIn(it *pebble.Iterator, openErr error) (all []resident, err error)
 func alone(all []resident, shard sharding.Shard) bool {
 	return shard == sharding.Meta || !slices.ContainsFunc(all, func(r resident) bool {
 		if r.shard == shard {
-			return r.keyspace != shard
+			return r.Keyspace != shard
 		}
-		return r.keyspace == shard || r.left == shard || r.keyspaceUnknown() && r.shard > shard
+		return r.Keyspace == shard || r.Left == shard || r.keyspaceUnknown() && r.shard > shard
 	})
 }
 
 // findKeyspace gives a shard without any rows a keyspace that no other shard has.
-func (d *Data) findKeyspace(a *area) error {
+func (d *Data) findKeyspace(a *layout.Area) error {
 	if d.store.cfg.ReadOnly {
-		a.keyspace = unused
+		a.Keyspace = unused
 		return nil
 	}
 	all, err := d.store.residents()
@@ -147,7 +130,7 @@ func (d *Data) findKeyspace(a *area) error {
 	}
 	d.unnamed = !alone(all, d.shard) || !d.store.keyspaceIsEmpty(d.shard) // see purge.go
 	if d.unnamed {
-		a.keyspace = d.store.newKeyspace(all)
+		a.Keyspace = d.store.newKeyspace(all)
 	}
 	return nil
 }
@@ -156,7 +139,7 @@ func (d *Data) findKeyspace(a *area) error {
 func (s *Store) newKeyspace(all []resident) sharding.Shard {
 	last := firstKeyspace - 1
 	for _, r := range all {
-		last = max(last, r.keyspace, r.left)
+		last = max(last, r.Keyspace, r.Left)
 	}
 	for {
 		before := s.lastKeyspace.Load()
@@ -170,7 +153,7 @@ func (s *Store) newKeyspace(all []resident) sharding.Shard {
 // tidyLeft removes what is still left behind when the store is opened.
 func (s *Store) tidyLeft(all []resident) error {
 	for _, r := range all {
-		if err := s.leave(r.shard, r.residence, all); err != nil {
+		if err := s.leave(r.shard, r.Residence, all); err != nil {
 			return err
 		}
 	}
@@ -178,25 +161,25 @@ func (s *Store) tidyLeft(all []resident) error {
 }
 
 // leave removes what a shard has left behind, except for the rows of the given residents, and records that.
-func (s *Store) leave(shard sharding.Shard, r residence, all []resident) error {
-	if r.left == 0 {
+func (s *Store) leave(shard sharding.Shard, r layout.Residence, all []resident) error {
+	if r.Left == 0 {
 		return nil
 	}
 	failpoint.Point("fsm.tidy.before")
-	if err := s.tidy(r.left, all); err != nil {
-		return unlessDamage(fmt.Errorf("fsm: tidying keyspace %d: %w", r.left, err)) // the purge tidies, too
+	if err := s.tidy(r.Left, all); err != nil {
+		return unlessDamage(fmt.Errorf("fsm: tidying keyspace %d: %w", r.Left, err)) // the purge tidies, too
 	}
 	failpoint.Point("fsm.tidy.after")
 	return s.recordTidied(shard, r)
 }
 
 // recordTidied records that a shard has nothing left in its former keyspace.
-func (s *Store) recordTidied(shard sharding.Shard, r residence) error {
-	r.left = 0
-	if r.keyspace == shard {
-		return s.db.Delete(localKey(shard, localKeyspace), pebble.NoSync)
+func (s *Store) recordTidied(shard sharding.Shard, r layout.Residence) error {
+	r.Left = 0
+	if r.Keyspace == shard {
+		return s.db.Delete(layout.LocalKey(shard, layout.LocalKeyspace), pebble.NoSync)
 	}
-	return s.db.Set(localKey(shard, localKeyspace), r.append(nil), pebble.NoSync)
+	return s.db.Set(layout.LocalKey(shard, layout.LocalKeyspace), r.Append(nil), pebble.NoSync)
 }
 
 // tidy removes the rows of a keyspace that none of the given residents owns.
@@ -209,7 +192,7 @@ func (s *Store) tidy(keyspace sharding.Shard, all []resident) (err error) {
 		return err
 	}
 	b, rows := s.db.NewBatch(), keyspaceRows(keyspace)
-	if len(gaps) == 1 && gaps[0] == allSlots {
+	if len(gaps) == 1 && gaps[0] == layout.AllSlots {
 		s.noteDeletedRange(rows.Start, rows.End)
 		return errors.Join(b.DeleteRange(rows.Start, rows.End, nil), s.commitTo(b))
 	}
@@ -225,20 +208,20 @@ func (s *Store) tidy(keyspace sharding.Shard, all []resident) (err error) {
 			}
 			b = s.db.NewBatch()
 		}
-		if bucket := binary.BigEndian.Uint64(it.Key()[shardBytes:]); bucket != 0 {
+		if bucket := layout.BucketOf(it.Key()); bucket != 0 {
 			for _, gap := range gaps {
-				start, end := (&area{keyspace: keyspace, owned: gap}).pairs(bucket)
+				start, end := (&layout.Area{Keyspace: keyspace, Owned: gap}).Pairs(bucket)
 				s.noteDeletedRange(start, end)
 				err = errors.Join(err, b.DeleteRange(start, end, nil))
 			}
-			ok = it.SeekGE(pebblerow.Successor(pebblerow.AppendPrefix(nil, keyspace, bucket)))
+			ok = it.SeekGE(layout.Successor(layout.AppendPrefix(nil, keyspace, bucket)))
 			continue
 		}
-		f, decodeErr := decodeFiled(it.Key(), it.Value())
+		f, decodeErr := layout.DecodeExpiry(it.Key(), it.Value())
 		if err = decodeErr; err == nil && slices.ContainsFunc(gaps, func(gap sharding.Range) bool {
-			return gap.Contains(sharding.SlotOf(sharding.Hash(f.bucket, f.key)))
+			return gap.Contains(sharding.SlotOf(sharding.Hash(f.Bucket, f.Key)))
 		}) {
-			s.compactions.Garbage.Add(keyspace, 0, int64(f.size()))
+			s.compactions.Garbage.Add(keyspace, 0, int64(f.Size()))
 			err = b.Delete(it.Key(), nil)
 		}
 		ok = it.Next()
@@ -251,14 +234,14 @@ func (s *Store) tidy(keyspace sharding.Shard, all []resident) (err error) {
 func unowned(all []resident, keyspace sharding.Shard) (gaps []sharding.Range, err error) {
 	var owned []sharding.Range
 	for _, r := range all {
-		if r.keyspace != keyspace || r.record == nil {
+		if r.Keyspace != keyspace || r.record == nil {
 			continue
 		}
-		rec, err := decodeRecord(r.record)
+		rec, err := layout.DecodeRecord(r.record)
 		if err != nil {
 			return nil, fmt.Errorf("the record of shard %d: %w", r.shard, err)
 		}
-		owned = append(owned, rec.slots())
+		owned = append(owned, rec.Slots())
 	}
 	slices.SortFunc(owned, func(a, b sharding.Range) int { return cmp.Compare(a.First, b.First) })
 	next := uint16(0)

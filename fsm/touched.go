@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -19,7 +20,7 @@ const (
 	// maxSweptKeyBytes limits the keys of a sweep, each of which it writes up to three times.
 	maxSweptKeyBytes = 1 << 20
 	// ttlRowBytes is the size of the two rows that a new TTL writes, without their keys and the value.
-	ttlRowBytes = pairBytes + versionBytes + expiryBytes + expiryKeyBytes + expiryBytes
+	ttlRowBytes = layout.PairBytes + layout.VersionBytes + layout.ExpiryBytes + layout.ExpiryKeyBytes + layout.ExpiryBytes
 )
 
 // errMeasured ends a read that has exceeded its limit.
@@ -139,14 +140,14 @@ func (d *Data) SweepRows(ctx context.Context, now uint64, maxRows int) (int, err
 	if err := d.Drain(); err != nil {
 		return 0, err
 	}
-	var due []filedExpiry
+	var due []layout.ExpiryRow
 	keyBytes := 0
-	_, err := d.readExpiries(filedExpiry{due: d.Due()}, func(f filedExpiry) bool {
-		if f.due > now || len(due) == maxRows || keyBytes >= maxSweptKeyBytes {
+	_, err := d.readExpiries(layout.ExpiryRow{Due: d.Due()}, func(f layout.ExpiryRow) bool {
+		if f.Due > now || len(due) == maxRows || keyBytes >= maxSweptKeyBytes {
 			return false
 		}
 		due = append(due, f)
-		keyBytes += len(f.key)
+		keyBytes += len(f.Key)
 		return true
 	})
 	if err != nil {

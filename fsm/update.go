@@ -6,10 +6,10 @@ import (
 	"math"
 	"strconv"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/keyresult"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/sharding"
 )
 
 // The commands in this file read a pair before they write it.
@@ -52,7 +52,7 @@ func (d *Data) addTo(b *rowBatch, e *Entry, w *kv.Write, key, at []byte, old Pai
 		return keyresult.Result{Status: keyresult.Overflow}, nil
 	}
 	n += w.Delta
-	expiry := old.storedExpiry()
+	expiry := layout.StoredExpiry(&old)
 	if !old.Found() && w.TTL != 0 {
 		expiry = d.expiryAfter(w.TTL)
 		if err := d.putExpiry(b, w.Bucket, key, expiry); err != nil {
@@ -85,17 +85,15 @@ func (d *Data) expect(b *rowBatch, at []byte, want uint64) (Result, error) {
 
 // pairKey returns the disk key of a pair.
 func (d *Data) pairKey(bucket uint64, key []byte) []byte {
-	at := make([]byte, pairBytes+len(key))
-	putPairKey(at, d.keyspace(), bucket, sharding.Hash(bucket, key), key)
-	return at
+	return layout.PairKey(d.keyspace(), bucket, key)
 }
 
 // setPair writes a pair. The caller must also store a new expiry (putExpiry).
 func setPair(b *rowBatch, at []byte, stamp, expiry uint64, value []byte) error {
-	head := pairRowBytes(expiry)
+	head := layout.HeadBytes(expiry)
 	op := b.SetDeferred(len(at), head+len(value))
 	copy(op.Key, at)
-	putPairHead(op.Value, stamp, expiry)
+	layout.PutHead(op.Value, stamp, expiry)
 	copy(op.Value[head:], value)
 	return b.finish(op, true)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/keyresult"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
@@ -36,8 +37,7 @@ func (d *Data) updateMany(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 			results.Add(w.Position, keyresult.Result{Status: keyresult.Mismatch})
 			continue
 		}
-		at = slices.Grow(at[:0], pairBytes+len(key))[:pairBytes+len(key)]
-		putPairKey(at, d.keyspace(), w.Bucket, sharding.Hash(w.Bucket, key), key)
+		at = layout.AppendPairKey(slices.Grow(at[:0], layout.PairBytes+len(key)), d.keyspace(), w.Bucket, sharding.Hash(w.Bucket, key), key)
 		r, err := d.updateOne(b, e, w, at, start, value)
 		if err != nil {
 			return Result{}, err
@@ -69,7 +69,7 @@ func keysOfCommand(command []byte) ([]string, error) {
 
 // updateOne decides the key whose disk key is at. The result is missing only if a recovery has lost the pair.
 func (d *Data) updateOne(b *rowBatch, e *Entry, w *kv.Write, at, start, value []byte) (keyresult.Result, error) {
-	key := at[pairBytes:]
+	key := at[layout.PairBytes:]
 	if d.replay != nil { // a lost pair must not cost the other keys of the command
 		alone := Entry{Command: kv.AppendIncrement(nil, w.Origin, w.Bucket, string(key), 0)}
 		if leftOut, err := d.replay.intercept(d, b, &alone, nil); leftOut || err != nil {
@@ -80,7 +80,7 @@ func (d *Data) updateOne(b *rowBatch, e *Entry, w *kv.Write, at, start, value []
 	if err != nil {
 		return keyresult.Result{}, err
 	}
-	old = old.seenAt(d.rec.time)
+	old = layout.SeenAt(old, d.rec.Time)
 	if w.Kind.Increments() {
 		return d.addTo(b, e, w, key, at, old)
 	}

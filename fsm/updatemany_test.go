@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/keyresult"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -137,8 +138,8 @@ func TestAReplayedBatchLosesOnlyItsLostKeys(t *testing.T) {
 			runAt(t, d, 1000, nil) // an expired pair is known to be absent
 			command := updateAll(kind, by(1, 1, 0), []string{"a", "lost", "b"})
 			testkit.Must(t, replay.Apply(s, 1, nextEntries(d, command)[0]))
-			if got := visiblePairs(t, d); len(got) != 2 || got["lost"] != "" || replay.LeftOut(allSlots) != 1 {
-				t.Errorf("got %v with %d writes left out, want a and b, and 1", got, replay.LeftOut(allSlots))
+			if got := visiblePairs(t, d); len(got) != 2 || got["lost"] != "" || replay.LeftOut(layout.AllSlots) != 1 {
+				t.Errorf("got %v with %d writes left out, want a and b, and 1", got, replay.LeftOut(layout.AllSlots))
 			}
 			if got := run1(t, d, command); !errors.Is(got.Err, kv.ErrUnknown) {
 				t.Errorf("the repeated command returned %+v, want %v", got, kv.ErrUnknown)

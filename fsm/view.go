@@ -6,12 +6,14 @@ import (
 	"maps"
 	"slices"
 	"sync"
+
+	"github.com/manykv/manykv/fsm/internal/layout"
 )
 
 // view is one state of a shard that is open for reading. Closing the store ends it.
 type view struct {
 	machine *machine
-	record  record // the record of that state
+	record  layout.Record // the record of that state
 
 	mu   sync.Mutex // guards rows; taken inside store.gate
 	rows *rows      // nil once closed

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/valuecache"
 )
 
@@ -162,7 +163,7 @@ func (d *Data) purge() error {
 	defer d.store.release()
 	a, fenced := d.area.Load(), *d.fences.Load()
 	d.cached.Purge(func(bucket uint64, key []byte) bool {
-		return d.isDropped(bucket) || fenced.isReplaced(bucket) || !a.owns(bucket, key)
+		return d.isDropped(bucket) || fenced.isReplaced(bucket) || !a.Owns(bucket, key)
 	})
 	return nil
 }
@@ -197,11 +198,11 @@ func (d *Data) warmStep() error {
 }
 
 // warmFrom reads one step. It ends early if the iterator's rows may be outdated.
-func (d *Data) warmFrom(it *pebble.Iterator, a *area, epoch uint64) error {
-	w, keys := &d.warming, pairKeys{keyspace: a.keyspace}
+func (d *Data) warmFrom(it *pebble.Iterator, a *layout.Area, epoch uint64) error {
+	w, keys := &d.warming, pairKeys{keyspace: a.Keyspace}
 	var batch warmBatch
-	it.SetBounds(shardPrefix(a.keyspace), keyspaceRows(a.keyspace).End)
-	it.SeekGE(append(shardPrefix(a.keyspace), w.next...))
+	it.SetBounds(layout.ShardPrefix(a.Keyspace), keyspaceRows(a.Keyspace).End)
+	it.SeekGE(append(layout.ShardPrefix(a.Keyspace), w.next...))
 	for read := 0; w.next != "" && read < warmStepBytes && d.store.values.HasRoom(); read += batch.read {
 		next, err := batch.collect(it, a, *d.fences.Load(), d.store.values)
 		if err != nil {
@@ -228,27 +229,27 @@ type warmBatch struct {
 }
 
 // collect replaces the batch with the area's next pairs, and returns the place after them.
-func (b *warmBatch) collect(it *pebble.Iterator, a *area, fenced fences, cache *valuecache.Cache) (next Place, err error) {
+func (b *warmBatch) collect(it *pebble.Iterator, a *layout.Area, fenced fences, cache *valuecache.Cache) (next Place, err error) {
 	*b = warmBatch{items: b.items[:0], copies: b.copies[:0]}
-	for a.skipForeign(it) {
+	for skipForeign(a, it) {
 		at := it.Key()
 		if b.read >= warmBatchBytes {
-			return string(at[shardBytes:]), nil
+			return string(at[layout.ShardBytes:]), nil
 		}
 		row, err := it.ValueAndErr()
 		if err == nil {
-			err = checkRow(at[shardBytes:], row)
+			err = layout.CheckRow(at[layout.ShardBytes:], row)
 		}
 		if err != nil {
 			return "", err
 		}
-		if bucket := keyspaceBucketOf(at).bucket; fenced.isReplaced(bucket) {
-			_, end := a.pairs(bucket)
+		if bucket := layout.BucketOf(at); fenced.isReplaced(bucket) {
+			_, end := a.Pairs(bucket)
 			it.SeekGE(end)
 			continue
 		}
 		b.read += len(at) + len(row)
-		if cache.Fits(len(at) - pairBytes + len(row)) {
+		if cache.Fits(len(at) - layout.PairBytes + len(row)) {
 			start := len(b.copies)
 			b.copies = append(append(b.copies, at...), row...) // earlier items keep the old array if it grows
 			b.items = append(b.items, cacheItem(b.copies[start:][:len(at)], b.copies[start+len(at):]))

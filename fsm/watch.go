@@ -2,12 +2,12 @@ package fsm
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/manykv/manykv/fsm/internal/events"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/internal/bucketid"
 )
@@ -103,12 +103,12 @@ func (b *rowBatch) addTo(batch events.Batch, omit func(*rowtable.Write) bool) {
 			e.Index = entries[0].Index
 		}
 		r := &b.rows[i]
-		e.Bucket = binary.BigEndian.Uint64(r.Key[shardBytes:])
+		e.Bucket = layout.BucketOf(r.Key)
 		if e.Bucket == 0 { // the machine's own rows
 			continue
 		}
 		e.Kind = events.Set
-		e.Key = r.Key[pairBytes:]
+		e.Key = r.Key[layout.PairBytes:]
 		e.Row = r.Value
 		switch {
 		case r.Expired:
@@ -118,7 +118,7 @@ func (b *rowBatch) addTo(batch events.Batch, omit func(*rowtable.Write) bool) {
 		case r.HeadOnly && !b.isFinal(r): // an entry with such rows is the last of its batch
 			e.Kind = events.Replaced
 		case r.HeadOnly || omit(r):
-			e.Kind, e.Row = events.SetLarge, r.Value[:versionBytes+expiryBytes] // may include some of the value, which does no harm
+			e.Kind, e.Row = events.SetLarge, r.Value[:layout.VersionBytes+layout.ExpiryBytes] // may include some of the value, which does no harm
 		}
 		batch.Add(&e)
 	}
@@ -199,7 +199,7 @@ func eventOf(from events.Event) (e Event, err error) {
 	e.replaced = from.Kind == events.Replaced
 	e.Large = from.Kind == events.SetLarge || e.replaced
 	if from.Kind == events.Set || e.Large {
-		e.Pair, err = splitPair(from.Row)
+		e.Pair, err = layout.SplitPair(from.Row)
 	}
 	if e.Large {
 		e.Value = nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/numbering"
@@ -53,7 +54,7 @@ func (d *Data) write(b *rowBatch, e *Entry) (Result, error) {
 	if w.Origin.Client == 0 {
 		return d.perform(b, e, nil, refusal)
 	}
-	c, r, err := d.sessions.deduplicate(b, &w.Origin, d.rec.time, e.Index)
+	c, r, err := d.sessions.deduplicate(b, &w.Origin, d.rec.Time, e.Index)
 	if c == nil && r.Value != 0 && d.sessions.inherited(&w.Origin) && kv.CountsDeleted(e.Command) {
 		r.Value = 0 // the parent tells how many pairs it deleted
 	}
@@ -142,17 +143,17 @@ func (d *Data) check(w *kv.Write) error {
 		if !ok {
 			break
 		}
-		if slot := sharding.SlotOf(sharding.Hash(w.Bucket, key)); foreign < 0 && !d.rec.owned.Contains(slot) {
+		if slot := sharding.SlotOf(sharding.Hash(w.Bucket, key)); foreign < 0 && !d.rec.Owned.Contains(slot) {
 			foreign = int(slot)
 		}
 	}
 	switch err := w.Err(); {
 	case err != nil:
 		return logentry.Invalid(err)
-	case !d.rec.owns:
+	case !d.rec.Owns:
 		return fmt.Errorf("%w: shard %d owns none yet", ErrNotOwner, d.shard)
 	case foreign >= 0:
-		return d.area.Load().foreign(d.shard, uint16(foreign))
+		return notOwned(d.area.Load(), d.shard, uint16(foreign))
 	default:
 		return cmp.Or(d.exists(id), d.nextFences.check(w.Bucket))
 	}
@@ -215,7 +216,7 @@ func (d *Data) setOrDelete(b *rowBatch, e *Entry, w *kv.Write) error {
 	sets := w.Kind != kv.KindDelete
 	expiry := d.expiryAfter(w.TTL)
 	keyspace := d.keyspace()
-	head := pairRowBytes(expiry)
+	head := layout.HeadBytes(expiry)
 	for {
 		key, value, ok := w.Next()
 		if !ok {
@@ -223,13 +224,13 @@ func (d *Data) setOrDelete(b *rowBatch, e *Entry, w *kv.Write) error {
 		}
 		var op *pebble.DeferredBatchOp
 		if sets {
-			op = b.SetDeferred(pairBytes+len(key), head+len(value))
-			putPairHead(op.Value, numbering.Version(w.Bucket, e.Index), expiry)
+			op = b.SetDeferred(layout.PairBytes+len(key), head+len(value))
+			layout.PutHead(op.Value, numbering.Version(w.Bucket, e.Index), expiry)
 			copy(op.Value[head:], value)
 		} else {
-			op = b.DeleteDeferred(pairBytes + len(key))
+			op = b.DeleteDeferred(layout.PairBytes + len(key))
 		}
-		putPairKey(op.Key, keyspace, w.Bucket, sharding.Hash(w.Bucket, key), key)
+		layout.AppendPairKey(op.Key[:0], keyspace, w.Bucket, sharding.Hash(w.Bucket, key), key)
 		if err := b.finish(op, sets); err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -186,7 +187,7 @@ func TestDropBucket(t *testing.T) {
 		if got := look(t, dataOf(t, s, 2), 7, "a")[0]; got != "other@2" {
 			t.Errorf("the other shard: %s, want other@2", got)
 		}
-		if got := len(rowsOf(t, s, 1, tagDropped)); got != 2 {
+		if got := len(rowsOf(t, s, 1, layout.TagDropped)); got != 2 {
 			t.Errorf("%d dropped buckets on disk, want 2", got)
 		}
 		closeStore(t, s)

@@ -10,8 +10,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -50,7 +50,7 @@ func AddUsersCommands(accounts map[string]*Account) (commands [][]byte, err erro
 }
 
 func usersPieceKey(number uint8) []byte {
-	return pebblerow.NumberedKey(sharding.Meta, tagUsersPiece, uint64(number))
+	return layout.NumberedKey(sharding.Meta, tagUsersPiece, uint64(number))
 }
 
 func storeUsersPiece(b *pebble.Batch, body *kv.Decoder) (Result, error) {

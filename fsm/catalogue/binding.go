@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
@@ -48,7 +49,7 @@ func decodeBinding(d *kv.Decoder) Binding {
 	return Binding{Handle: d.U64(), Origin: d.U64(), Predecessor: d.U64(), KeptFrom: d.String(), LostName: d.String()}
 }
 
-func bindingKey(id uint64) []byte { return pebblerow.NumberedKey(sharding.Meta, tagBinding, id) }
+func bindingKey(id uint64) []byte { return layout.NumberedKey(sharding.Meta, tagBinding, id) }
 
 func readBinding(from pebble.Reader, id uint64) (Binding, error) {
 	row, err := pebblerow.Get(from, bindingKey(id))
@@ -74,19 +75,7 @@ func BindingOf(from pebble.Reader, name string) (Binding, error) {
 }
 
 // Fence tells a data shard which handles of a bucket to accept.
-type Fence struct {
-	Handle     uint64 // the only handle with a generation
-	AllowPlain bool   // whether the plain handle is accepted too
-	Replaced   bool   // the contents are out of service, and not worth caching
-}
+type Fence = layout.Fence
 
-// Append encodes a fence: handle u64 · allow plain u8 · replaced u8.
-func (f Fence) Append(dst []byte) []byte {
-	dst = binary.BigEndian.AppendUint64(dst, f.Handle)
-	return kv.AppendBool(kv.AppendBool(dst, f.AllowPlain), f.Replaced)
-}
-
-// DecodeFence reads what Append has encoded.
-func DecodeFence(d *kv.Decoder) Fence {
-	return Fence{Handle: d.U64(), AllowPlain: d.Bool(), Replaced: d.Bool()}
-}
+// DecodeFence reads what Fence.Append has encoded.
+func DecodeFence(d *kv.Decoder) Fence { return layout.DecodeFence(d) }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
@@ -15,7 +16,7 @@ import (
 // the catalogue also has a row with the name of each id. If the bucket is deleted, the row stays
 // until the last shard has dropped it, because until then the bucket can be read.
 
-func bucketNameKey(id uint64) []byte { return pebblerow.NumberedKey(sharding.Meta, tagBucketName, id) }
+func bucketNameKey(id uint64) []byte { return layout.NumberedKey(sharding.Meta, tagBucketName, id) }
 
 // BucketName returns the name that belongs to a handle; only that of a plain handle can change. It returns "" if
 // the handle is not current, if there was no such bucket, or if it was deleted and every shard has dropped it.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
@@ -61,7 +62,7 @@ func DroppingBucket(from pebble.Reader, id uint64) (Dropping, error) {
 	if err != nil || value == nil {
 		return Dropping{}, err
 	}
-	return decodeDropping(string(key[pebblerow.NameOffset:]), value)
+	return decodeDropping(string(key[layout.NameOffset:]), value)
 }
 
 // AllDropping returns the deleted buckets that some shards have not dropped yet, sorted by id.
@@ -80,7 +81,7 @@ func AllDropping(from pebble.Reader) (all []Dropping, err error) {
 // The row of a bucket that is being dropped is named by its id (u64) and contains
 //
 //	name string · count varint · count × shard u32
-func droppingKey(id uint64) []byte { return pebblerow.NumberedKey(sharding.Meta, tagDropping, id) }
+func droppingKey(id uint64) []byte { return layout.NumberedKey(sharding.Meta, tagDropping, id) }
 
 func (d *Dropping) append(dst []byte) []byte {
 	dst = kv.AppendString(dst, d.Name)
@@ -180,7 +181,7 @@ func (s *State) createBucket(b *pebble.Batch, kind kv.Kind, body *kv.Decoder) (R
 		return Result{}, err
 	}
 	if kind == kv.KindMakeOrdered {
-		if err := (Order{Bucket: id, Since: s.index, Ordered: true}).put(b); err != nil {
+		if err := putOrder(b, Order{Bucket: id, Since: s.index, Ordered: true}); err != nil {
 			return Result{}, err
 		}
 	}

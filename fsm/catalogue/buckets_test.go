@@ -15,7 +15,7 @@ import (
 
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/fsm/catalogue"
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -260,8 +260,8 @@ func FuzzDecodeDropping(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if key := catalogue.DroppingKey(d.Bucket); string(key[pebblerow.NameOffset:]) != id {
-			t.Errorf("the row of bucket %d is named %x, was %x", d.Bucket, key[pebblerow.NameOffset:], id)
+		if key := catalogue.DroppingKey(d.Bucket); string(key[layout.NameOffset:]) != id {
+			t.Errorf("the row of bucket %d is named %x, was %x", d.Bucket, key[layout.NameOffset:], id)
 		}
 		again, err := catalogue.DecodeDropping(id, d.Row())
 		if err != nil || !reflect.DeepEqual(again, d) || 4*len(d.Shards) > len(row) {

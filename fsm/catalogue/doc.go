@@ -10,7 +10,7 @@
 //
 // The package has no files, goroutines or locks. fsm.Catalogue owns a State, passes it the entries of the log, commits
 // their rows and publishes a copy of the State to readers. So fsm imports this package, and never the reverse.
-// fsm/doc.go has the layout of the rows, and the most work that each command may take.
+// Package layout lists the rows, and fsm/doc.go has the most work that each command may take.
 //
 // # Files
 //

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
@@ -76,7 +77,7 @@ func storeResult(b *pebble.Batch, hash []byte, result Result) error {
 			return fmt.Errorf("fsm: the position of the next result: %w", err)
 		}
 	}
-	ringKey := pebblerow.NumberedKey(sharding.Meta, tagResultRing, position)
+	ringKey := layout.NumberedKey(sharding.Meta, tagResultRing, position)
 	oldest, err := pebblerow.Get(b, ringKey)
 	if err == nil && oldest != nil {
 		err = b.Delete(resultKey(oldest), nil)

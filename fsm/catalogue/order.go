@@ -1,48 +1,32 @@
 package catalogue
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
-// Order is a decision on whether a bucket is ordered. Buckets without one are not.
-type Order struct {
-	Bucket uint64
-	// Since is the index of the decision in the log of the meta group. Shards keep the latest decision,
-	// so a delayed command of a former leader does no harm.
-	Since   uint64
-	Ordered bool
-}
+// Order is a decision on whether a bucket is ordered. Data shards store it too.
+type Order = layout.Order
+
+// DecodeOrder reads what Order.Append has encoded.
+func DecodeOrder(d *kv.Decoder) Order { return layout.DecodeOrder(d) }
+
+// DecodeOrderRow decodes a row with an Order.
+func DecodeOrderRow(name, row []byte) (Order, error) { return layout.DecodeOrderRow(name, row) }
 
 // OrderBytes is the size of an encoded Order.
 const OrderBytes = 8 + 8 + 1
 
-// Append encodes an order: bucket u64 · since u64 · ordered u8.
-func (o Order) Append(dst []byte) []byte {
-	return kv.AppendBool(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, o.Bucket), o.Since), o.Ordered)
-}
+func orderKey(bucket uint64) []byte { return layout.NumberedKey(sharding.Meta, tagOrder, bucket) }
 
-// DecodeOrder reads what Append has encoded.
-func DecodeOrder(d *kv.Decoder) Order {
-	return Order{Bucket: d.U64(), Since: d.U64(), Ordered: d.Bool()}
-}
-
-// DecodeOrderRow decodes a row with an Order. The catalogue and the data shards store it in the same format.
-func DecodeOrderRow(_, row []byte) (Order, error) {
-	d := kv.NewDecoder(row)
-	return DecodeOrder(d), d.Finish()
-}
-
-func orderKey(bucket uint64) []byte { return pebblerow.NumberedKey(sharding.Meta, tagOrder, bucket) }
-
-func (o Order) put(b *pebble.Batch) error { return b.Set(orderKey(o.Bucket), o.Append(nil), nil) }
+func putOrder(b *pebble.Batch, o Order) error { return b.Set(orderKey(o.Bucket), o.Append(nil), nil) }
 
 // Orders returns the decisions on the existing buckets, sorted by id.
 func Orders(from pebble.Reader) ([]Order, error) {
@@ -81,7 +65,7 @@ func (s *State) orderBucket(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 	if err := s.noteBucket(b, name, id); err != nil {
 		return Result{}, err
 	}
-	return Result{Value: id}, Order{Bucket: id, Since: s.index, Ordered: ordered}.put(b)
+	return Result{Value: id}, putOrder(b, Order{Bucket: id, Since: s.index, Ordered: ordered})
 }
 
 // renewOrders dates all decisions to an index of the log. After a recovery, shards may have later decisions
@@ -90,7 +74,7 @@ func renewOrders(b *pebble.Batch, since uint64) error {
 	all, err := Orders(b)
 	for _, o := range all {
 		o.Since = max(o.Since, since)
-		err = errors.Join(err, o.put(b))
+		err = errors.Join(err, putOrder(b, o))
 	}
 	return err
 }

@@ -6,13 +6,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
 // The row of a quota is named by the bucket's id (u64), and contains the bytes (u64).
-func quotaKey(bucket uint64) []byte { return pebblerow.NumberedKey(sharding.Meta, tagQuota, bucket) }
+func quotaKey(bucket uint64) []byte { return layout.NumberedKey(sharding.Meta, tagQuota, bucket) }
 
 // Quotas returns the quotas of the buckets that have one, in bytes by id.
 func Quotas(from pebble.Reader) (map[uint64]int64, error) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/health"
@@ -36,7 +37,7 @@ const (
 )
 
 // metaKey returns the disk key of a row of the catalogue.
-func metaKey(tag byte, name string) []byte { return pebblerow.Key(sharding.Meta, tag, name) }
+func metaKey(tag byte, name string) []byte { return layout.Key(sharding.Meta, tag, name) }
 
 // walkRows visits the rows of a tag in the order of their names.
 func walkRows(from pebble.Reader, tag byte, visit func(name string, value []byte) error) error {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -66,5 +66,5 @@ func (c *Compactor) tableEnd(start []byte) (_ pebble.SpanPolicy, end []byte, _ e
 	if len(start) < keyspaceBytes {
 		return pebble.SpanPolicy{}, nil, nil
 	}
-	return pebble.SpanPolicy{}, c.boundaries.first(start, pebblerow.Successor(c.cfg.TablePrefix(start))), nil
+	return pebble.SpanPolicy{}, c.boundaries.first(start, layout.Successor(c.cfg.TablePrefix(start))), nil
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -39,9 +39,9 @@ type place struct {
 
 func (p place) keys() pebble.KeyRange {
 	if p.bucket == AllBuckets {
-		return pebble.KeyRange{Start: pebblerow.AppendPrefix(nil, p.keyspace, 0), End: pebblerow.AppendPrefix(nil, p.keyspace, AllBuckets)}
+		return pebble.KeyRange{Start: layout.AppendPrefix(nil, p.keyspace, 0), End: layout.AppendPrefix(nil, p.keyspace, AllBuckets)}
 	}
-	return pebble.KeyRange{Start: pebblerow.AppendPrefix(nil, p.keyspace, p.bucket), End: pebblerow.AppendPrefix(nil, p.keyspace, p.bucket+1)}
+	return pebble.KeyRange{Start: layout.AppendPrefix(nil, p.keyspace, p.bucket), End: layout.AppendPrefix(nil, p.keyspace, p.bucket+1)}
 }
 
 // Add notes that bytes of a bucket have been deleted; negative bytes have been freed.

@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
@@ -67,7 +67,7 @@ func withRoomIf(hasRoom func() bool) vfs.FS {
 
 func (c testStore) addLayers(t *testing.T, keyspace sharding.Shard, layers int) {
 	for range layers {
-		testkit.Must(t, c.db.Set(pebblerow.AppendPrefix(nil, keyspace, 1), []byte("value"), pebble.NoSync))
+		testkit.Must(t, c.db.Set(layout.AppendPrefix(nil, keyspace, 1), []byte("value"), pebble.NoSync))
 		testkit.Must(t, c.db.Flush())
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -65,7 +65,7 @@ func (c *Compactor) tables(filter ...pebble.SSTablesOption) (upper []table, last
 				lastBytes += int64(t.Size)
 				continue
 			}
-			keys := pebble.KeyRange{Start: t.Smallest.UserKey, End: pebblerow.After(t.Largest.UserKey)}
+			keys := pebble.KeyRange{Start: t.Smallest.UserKey, End: layout.After(t.Largest.UserKey)}
 			deleted := t.TableStats.PointDeletionsBytesEstimate + t.TableStats.RangeDeletionsBytesEstimate
 			upper = append(upper, table{
 				extent: extent{keys: keys, bytes: int64(t.Size), garbage: int64(deleted)},

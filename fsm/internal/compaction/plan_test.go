@@ -12,8 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/testkit"
 )
 
@@ -120,7 +120,7 @@ func TestARangeWithoutRoomBlocksNoOther(t *testing.T) {
 	c := open(t, vfs.NewMem())
 	idle := make([]byte, 2*minGarbageBytes)
 	_, _ = rand.Read(idle) // never fails
-	testkit.Must(t, errors.Join(c.db.Set(pebblerow.AppendPrefix(nil, 1, 3), idle, pebble.NoSync), c.db.Flush()))
+	testkit.Must(t, errors.Join(c.db.Set(layout.AppendPrefix(nil, 1, 3), idle, pebble.NoSync), c.db.Flush()))
 	c.Garbage.Add(1, 1, 2<<20)
 	c.Garbage.Add(1, 5, 1<<20)
 	c.cfg.AwaitReaders = func(context.Context) error {

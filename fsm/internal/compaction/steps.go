@@ -8,8 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
 )
 
 // A compaction takes whole tables, and all tables that overlap them. A table of an upper level spans many of
@@ -61,8 +61,8 @@ func (c *Compactor) compactSteps(ctx context.Context, r pebble.KeyRange, alwaysC
 		if bytes.Compare(start, end) >= 0 {
 			continue
 		}
-		if c.cfg.Damaged(pebble.KeyRange{Start: start, End: pebblerow.After(end)}) {
-			start, before = pebblerow.After(end), c.cfg.Gaps.After(end)
+		if c.cfg.Damaged(pebble.KeyRange{Start: start, End: layout.After(end)}) {
+			start, before = layout.After(end), c.cfg.Gaps.After(end)
 			continue
 		}
 		if err := c.cfg.AwaitReaders(ctx); err != nil {
@@ -81,7 +81,7 @@ func (c *Compactor) compactSteps(ctx context.Context, r pebble.KeyRange, alwaysC
 		case err != nil:
 			return err
 		}
-		start, before = pebblerow.After(end), after
+		start, before = layout.After(end), after
 	}
 	return skipped
 }
@@ -118,7 +118,7 @@ func (c *Compactor) cutAndCompact(ctx context.Context, step pebble.KeyRange, bef
 	if err := c.isolatedStep(ctx, step, before, after); err != nil {
 		return err
 	}
-	return c.rewriteParts(ctx, pebble.WithKeyRangeFilter(step.Start, pebblerow.After(step.End)))
+	return c.rewriteParts(ctx, pebble.WithKeyRangeFilter(step.Start, layout.After(step.End)))
 }
 
 // isolatedStep cuts the tables at some gaps, and runs a step. It tries again if the step has lacked room for an avoidable
@@ -141,7 +141,7 @@ func (c *Compactor) isolatedStep(ctx context.Context, step pebble.KeyRange, gaps
 
 // isSpanned reports whether an upper table spans a gap.
 func (c *Compactor) isSpanned(gap []byte) bool {
-	upper, _, err := c.tables(pebble.WithKeyRangeFilter(gap, pebblerow.After(gap)))
+	upper, _, err := c.tables(pebble.WithKeyRangeFilter(gap, layout.After(gap)))
 	return err == nil && len(upper) > 0
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -40,4 +41,9 @@ func Load[T any](from pebble.Reader, shard sharding.Shard, what string, prefix [
 		return nil, fmt.Errorf("fsm: the %s of shard %d: %w", what, shard, err)
 	}
 	return all, nil
+}
+
+// Span returns iterator bounds for all keys that begin with prefix.
+func Span(prefix []byte) *pebble.IterOptions {
+	return &pebble.IterOptions{LowerBound: prefix, UpperBound: layout.Successor(prefix)}
 }

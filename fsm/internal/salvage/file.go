@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
 )
 
 // allKeys contains the key of every row.
@@ -194,7 +194,7 @@ func (r *reader) surveyFrom(ctx context.Context, from []byte) ([]byte, error) {
 		return nil, err
 	}
 	if last != nil { // the bad block may have only older versions of this key
-		return pebblerow.After(last), nil
+		return layout.After(last), nil
 	}
 	end, err := r.endOfGap(from, r.file.lastRead)
 	r.damage.gaps = append(r.damage.gaps, pebble.KeyRange{Start: from, End: end})
@@ -222,7 +222,7 @@ func (r *reader) endOfGap(start []byte, block int64) (end []byte, err error) {
 	for len(last) <= maxKeyBytes {
 		next := sort.Search(1<<8, func(b int) bool { return beyond(append(slices.Clip(last), byte(b))) })
 		if next == 0 || err != nil {
-			return pebblerow.After(last), err
+			return layout.After(last), err
 		}
 		last = append(last, byte(next-1))
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 )
 
 // Row is the newest readable version of a row.
@@ -219,7 +219,7 @@ func (c *cursor) skip(key []byte) error {
 		row = c.it.Next()
 	}
 	if row == nil { // the seek tells a gap from the end and from a new error
-		return c.seek(pebblerow.After(key))
+		return c.seek(layout.After(key))
 	}
 	return c.moveTo(row.K, row.Value)
 }

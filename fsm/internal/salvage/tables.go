@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -78,7 +78,7 @@ func tablesOf(db *pebble.DB) (all []table) {
 		for _, t := range slices.Backward(slices.Collect(level.All())) { // L0 is sorted by age
 			keys := pebble.KeyRange{Start: t.Smallest().UserKey, End: t.Largest().UserKey}
 			if !t.Largest().IsExclusiveSentinel() {
-				keys.End = pebblerow.After(keys.End)
+				keys.End = layout.After(keys.End)
 			}
 			all = append(all, table{
 				file: t.TableBacking.DiskFileNum.String() + ".sst", keys: keys, bytes: t.Size, rank: len(all),
@@ -175,4 +175,4 @@ func (ts *Tables) AfterGapsAt(key []byte) *Tables {
 }
 
 // only returns the range with a single key.
-func only(key []byte) pebble.KeyRange { return pebble.KeyRange{Start: key, End: pebblerow.After(key)} }
+func only(key []byte) pebble.KeyRange { return pebble.KeyRange{Start: key, End: layout.After(key)} }

@@ -1,4 +1,4 @@
-package pebblerow
+package layout
 
 import "testing"
 
