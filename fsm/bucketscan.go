@@ -20,8 +20,6 @@ import (
 const (
 	// scansAtOnce is how many buckets share a step, and so a pass over the write buffer.
 	scansAtOnce = 64
-	// rowsPerLock is how many buffered rows are read before a waiting write may go first.
-	rowsPerLock = 2048
 	// scanStep is the time after which a step begins no further bucket.
 	scanStep = 20 * time.Millisecond
 	// minScanBytes and maxScanBytes limit what a step reads of one bucket.
@@ -194,27 +192,20 @@ func (d *Data) readBuffer(a *layout.Area, scans []bucketScan) (buckets map[uint6
 	for i := range scans {
 		buckets[scans[i].bucket] = &scans[i]
 	}
-	w := &d.buffer
-	w.mu.RLock()
-	defer w.mu.RUnlock()
-	tables, epoch, rows := w.tables(), w.epoch, 0
 	var last uint64
 	var scan *bucketScan // that of the last bucket, or nil
-	for _, table := range slices.Backward(tables[:]) {
-		for key, value := range table.All() {
-			bucket := layout.BucketOf(key)
-			if bucket != 0 && bucket != last {
-				last, scan = bucket, buckets[bucket]
-				buckets[bucket] = scan
-			}
-			if bucket != 0 && scan != nil {
-				scan.noteBuffered(sampledPair(a, key, value))
-			}
-			rows++
-			if rows%rowsPerLock == 0 && w.yield() != epoch {
-				return nil
-			}
+	complete := d.memory.EachBuffered(func(key, value []byte) {
+		bucket := layout.BucketOf(key)
+		if bucket != 0 && bucket != last {
+			last, scan = bucket, buckets[bucket]
+			buckets[bucket] = scan
 		}
+		if bucket != 0 && scan != nil {
+			scan.noteBuffered(sampledPair(a, key, value))
+		}
+	})
+	if !complete {
+		return nil
 	}
 	return buckets
 }

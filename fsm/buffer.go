@@ -25,10 +25,7 @@ import (
 // Pebble: lists, restores, sweeps and large values. Reads of pairs by key, also those of commands,
 // check the buffer first. Readers of a whole shard (rows) copy the buffer.
 //
-// mu makes the buffer and Pebble one consistent state: an iterator that is opened under mu has
-// everything that is older than the buffer. While rows move, they are in moving and possibly also
-// in Pebble, which makes no difference to readers. The same lock keeps the value cache
-// consistent; see cache.go.
+// Package shardmem has the rows. This file decides where a batch goes, and buffer_drain.go moves rows to Pebble.
 
 // DefaultWriteBufferBytes is the default total size of a node's write buffers: room for about
 // 120,000 pairs of 256 bytes.
@@ -64,59 +61,13 @@ func (l *bufferLimits) reserveCopy(bytes int) bool {
 
 func (l *bufferLimits) releaseCopy(bytes int) { l.copied.Add(-int64(bytes)) }
 
-// writeBuffer is the write buffer of one shard.
+// writeBuffer is what the store keeps beside the buffered rows of one shard.
 type writeBuffer struct {
-	pebbleMu sync.Mutex // held while rows are moved, and while pairs or indexes are written to Pebble; taken before mu
-
-	mu     sync.RWMutex    // guards the fields below
-	rows   *rowtable.Table // the newest rows, which the apply goroutine changes; nil if there are none
-	moving *rowtable.Table // rows on their way to Pebble, which no longer change; nil if there are none
-
-	// An iterator has the newest row of every key that is not in the buffer as long as epoch stays the
-	// same and bypassed is false.
-	epoch    uint64 // changes when rows have left the buffer or bypassed it
-	bypassed bool   // Pebble's rows are being changed without the buffer
-	// heads has, by disk key, the beginnings of rows that were read in this epoch; see Data.readForApply.
-	heads map[string][]byte
+	// pebbleMu is held while rows are moved, while pairs or indexes are written to Pebble, and while the key filters change.
+	pebbleMu sync.Mutex
 
 	soon         atomic.Bool // a background move is about to start or in progress
 	hasDeletions atomic.Bool // pairs were deleted since the last Reclaim
-}
-
-// tables returns the tables, newest first; either may be nil. The caller holds mu.
-func (w *writeBuffer) tables() [2]*rowtable.Table { return [...]*rowtable.Table{w.rows, w.moving} }
-
-// row returns the newest row with a key, or nil. The caller holds mu.
-func (w *writeBuffer) row(hash uint32, key []byte) rowtable.Row {
-	for _, t := range w.tables() {
-		if t == nil {
-			continue
-		}
-		if r := t.Find(hash, key); r != nil {
-			return r
-		}
-	}
-	return nil
-}
-
-// endEpoch is called when rows have left the buffer or bypassed it. The caller holds mu.
-func (w *writeBuffer) endEpoch() {
-	w.epoch++
-	w.heads = nil
-}
-
-// yield lets a waiting writer go first, and returns the epoch. The caller holds mu for reading.
-func (w *writeBuffer) yield() uint64 {
-	w.mu.RUnlock()
-	w.mu.RLock()
-	return w.epoch
-}
-
-// size returns the memory of the rows that are not being moved.
-func (w *writeBuffer) size() int {
-	w.mu.RLock()
-	defer w.mu.RUnlock()
-	return w.rows.Size()
 }
 
 // buffered returns the memory that the buffers of all shards use.
@@ -168,24 +119,15 @@ func (d *Data) hasRoom(bytes, share int) bool {
 	if s.buffers.bytes.Load()+int64(bytes) <= s.cfg.WriteBufferBytes {
 		limit = min(share+share/2, s.cfg.largestMove())
 	}
-	return d.buffer.size()+bytes <= limit
+	return d.memory.Size()+bytes <= limit
 }
 
 // putBuffered writes a batch to the buffer and the value cache in one step.
 func (d *Data) putBuffered(b *rowBatch) {
-	w := &d.buffer
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.rows == nil {
-		w.rows = rowtable.New()
-	}
-	before := w.rows.Size()
-	w.rows.PutAll(b.rows)
-	d.store.buffers.bytes.Add(int64(w.rows.Size() - before))
+	d.memory.Put(b.rows)
 	if b.deletedPairs > 0 {
-		w.hasDeletions.Store(true)
+		d.buffer.hasDeletions.Store(true)
 	}
-	d.writeThrough(b, false)
 }
 
 // putDirectly writes a batch to Pebble. The buffer must be empty.
@@ -204,11 +146,11 @@ func (d *Data) putDirectly(b *rowBatch) error {
 		}
 	}
 	d.store.reads.AwaitOld()
-	d.bypass(func() { d.writeThrough(b, true) })
+	d.memory.BeginBypass(b.rows)
 	if err := d.commitDirectly(b); err != nil {
 		return err
 	}
-	d.endBypass(func() { d.writeThrough(b, false) })
+	d.memory.EndBypass(b.rows)
 	if len(b.dropped) > 0 || b.split {
 		d.schedulePurge()
 	}
@@ -220,9 +162,9 @@ func (d *Data) commitDirectly(b *rowBatch) error {
 	unfinished := d.rec.Unfinished != ""
 	d.buffer.pebbleMu.Lock()
 	if unfinished {
-		d.buffer.mu.Lock() // so that no read of pairs waits for the steps while it holds mu (partRead.pin)
-		d.ingesting.Lock() // not deferred: readers must not see a part of the entry after a panic either
-		d.buffer.mu.Unlock()
+		// Between reads, so that none waits for the steps while it has locked the rows in memory (partRead.pin).
+		// The unlock is not deferred: readers must not see a part of the entry after a panic either.
+		d.memory.BetweenReads(d.ingesting.Lock)
 	}
 	err := errors.Join(d.commitIndexed(b), context.Cause(d.store.failed)) // see pebbleLog
 	d.buffer.pebbleMu.Unlock()

@@ -94,13 +94,9 @@ func TestBuffersAreBounded(t *testing.T) {
 			t.Fatalf("%d bytes are buffered at %d, want at most %d", got, index, 2*bound)
 		}
 		for _, d := range all {
-			d.buffer.mu.RLock()
-			for _, table := range d.buffer.tables() {
-				if table.Size() > bound/shards*3/2 {
-					t.Errorf("a table takes %d bytes, want at most %d", table.Size(), bound/shards*3/2)
-				}
+			if size := d.memory.Size(); size > bound/shards*3/2 { // a table that moves had this size before
+				t.Errorf("a table takes %d bytes, want at most %d", size, bound/shards*3/2)
 			}
-			d.buffer.mu.RUnlock()
 		}
 	}
 	if !moved {

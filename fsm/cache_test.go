@@ -12,7 +12,9 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
+	"github.com/manykv/manykv/fsm/internal/shardmem"
 	"github.com/manykv/manykv/fsm/valuecache"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -86,13 +88,13 @@ func TestOutdatedRowsAreNotCached(t *testing.T) {
 			if d.Drain() != nil {
 				t.Fatal("not drained")
 			}
-			at, epoch := d.pairKey(1, []byte("k")), d.buffer.epoch
+			at, epoch := d.pairKey(1, []byte("k")), d.memory.Epoch()
 			old, err := pebblerow.Get(s.db, at)
 			if err != nil {
 				t.Fatal(err)
 			}
 			meanwhile(s, d)
-			d.cacheRows([]valuecache.Item{cacheItem(at, old)}, &pairKeys{keyspace: d.keyspace()}, epoch, d.cached.Add)
+			d.memory.Offer([]valuecache.Item{shardmem.Item(at, old)}, &shardmem.Source{Keyspace: d.keyspace(), Epoch: epoch})
 			if got := look(t, d, 1, "k"); got[0] != "-" {
 				t.Errorf("read %s, want nothing", got[0])
 			}
@@ -111,7 +113,7 @@ func TestOneStateWithASmallCache(t *testing.T) {
 	var all sync.WaitGroup
 	all.Go(func() {
 		for !stop.Load() {
-			d.cached.Clear()
+			clearCache(d)
 			d.cold.Store(true)
 			if err := s.TendCache(t.Context()); err != nil {
 				t.Error(err)
@@ -200,9 +202,22 @@ func TestWarmingEndsWhenTheCacheIsFull(t *testing.T) {
 	d := leading(t, s, 1)
 	_, pairs := numberedPairs(2000, strings.Repeat("v", 200))
 	mustApply(t, d, set(2, 1, pairs...))
-	d.cached.Clear()
+	clearCache(d)
 	tend(t, s)
 	if got := s.Stats(); got.ValueBytes > got.ValueLimit || got.ValueBytes < got.ValueLimit*3/4 || d.warming.next == "" {
 		t.Errorf("%d of %d bytes are used, and warming would continue at %x", got.ValueBytes, got.ValueLimit, d.warming.next)
 	}
+}
+
+func clearCache(d *Data) { d.memory.Purge(func(uint64, []byte) bool { return true }) }
+
+// inMemory looks a key up without Pebble. It returns the pair's row, and the head that the shard remembers.
+func inMemory(t testing.TB, d *Data, bucket uint64, key string) (row, head []byte) {
+	var l shardmem.Lookup
+	l.Begin(bucket, []string{key})
+	testkit.Must(t, d.memory.Read(&l, func() error {
+		row, head = slices.Clone(l.Rows[0]), l.Head(l.DiskKey(0))
+		return nil
+	}))
+	return row, head
 }

@@ -125,8 +125,10 @@ func TestAColdPairThatIsWrittenAgainDoesNotExpire(t *testing.T) {
 		s.must(s.set(1, time.Second, "kept", "expired"))
 		s.now += 2000
 		commands := s.round()
-		if len(s.d.buffer.heads) != 2 {
-			t.Fatalf("the leader remembers %d pairs, want 2", len(s.d.buffer.heads))
+		for _, key := range []string{"kept", "expired"} {
+			if _, head := inMemory(t, s.d, 1, key); head == nil {
+				t.Fatalf("the leader does not remember the pair %q", key)
+			}
 		}
 		s.must(s.run(kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: "kept", Value: make([]byte, c.valueBytes)}})))
 		if c.drain {

@@ -18,6 +18,10 @@ import (
 // ten million keys.
 const DefaultCacheBytes = 64 << 20
 
+// DefaultValueCacheBytes is the default size of a node's value cache: room for about 100,000 pairs
+// of 256 bytes.
+const DefaultValueCacheBytes = 32 << 20
+
 // defaultMemory is about what a node needs with the default sizes.
 const defaultMemory = 1 << 30
 

@@ -13,7 +13,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
-	"github.com/manykv/manykv/fsm/valuecache"
+	"github.com/manykv/manykv/fsm/internal/shardmem"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -24,6 +24,7 @@ type Data struct {
 	machine
 	unnamed  bool      // the row that names its keyspace is not written yet; only the apply goroutine
 	sessions *sessions // only the apply goroutine
+	memory   *shardmem.Rows
 	buffer   writeBuffer
 	batch    rowBatch // only the apply goroutine
 	replay   *Replay  // set while a recovery applies entries to a salvaged state; only the apply goroutine
@@ -51,13 +52,12 @@ type Data struct {
 	complete   sync.Map          // the indexMark of each bucket with a complete index, for Indexed, which must not wait for pebbleMu
 	unreviewed atomic.Bool       // BuildIndexes may have something to do
 
-	cached   *valuecache.Table // see cache.go
-	unpurged atomic.Bool       // cached may have pairs that the shard no longer has
-	cold     atomic.Bool       // TendCache must warm the cache from the shard's first pair
+	unpurged atomic.Bool // the cache may have pairs that the shard no longer has
+	cold     atomic.Bool // TendCache must warm the cache from the shard's first pair
 	warming  warming
 
-	keyFilters keyFilters
-	samples    bucketSamples
+	filterBuilds filterBuilds
+	samples      bucketSamples
 }
 
 // load builds everything that is kept in memory from the rows, and publishes it to readers. If it
@@ -138,7 +138,7 @@ func (d *Data) publishLoaded(a *layout.Area, children []Child, dropped []uint64)
 	d.fences.Store(d.nextFences)
 	d.replacing.Store(false)
 	d.discardKeyFilters()
-	d.endBypass(d.cached.Clear)
+	d.memory.EndReplace()
 	d.cold.Store(true)
 	d.store.due.cache.Raise()
 	d.reviewIndexes()
@@ -153,7 +153,7 @@ func (d *Data) Apply(entries []Entry) []Result { return d.apply(d, entries) }
 // newBatch returns an indexed batch only if an entry needs one, because the write buffer must be
 // emptied for it, and the index costs a write for each key.
 func (d *Data) newBatch(entries []Entry) (*rowBatch, error) {
-	d.batch = rowBatch{rows: d.batch.rows[:0], entries: d.batch.entries[:0], items: d.batch.items[:0], newest: d.batch.newest}
+	d.batch = rowBatch{rows: d.batch.rows[:0], entries: d.batch.entries[:0], newest: d.batch.newest}
 	d.batch.maxCopied = d.store.cfg.maxCopiedBytes
 	if !slices.ContainsFunc(entries, readsPebble) {
 		d.batch.Batch = d.store.db.NewBatch()

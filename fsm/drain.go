@@ -13,7 +13,7 @@ import (
 func (c Config) largeBatchLimit() int64 { return min(c.WriteBufferBytes, 2*maxShareBytes) }
 
 // shouldDrain reports whether rows should move soon.
-func (d *Data) shouldDrain() bool { return d.buffer.size() > d.store.bufferShare()/8*moveAt }
+func (d *Data) shouldDrain() bool { return d.memory.Size() > d.store.bufferShare()/8*moveAt }
 
 // drainInBackground moves rows in the background. It moves the rows of one shard at a time unless another
 // shard fills up meanwhile: shards fill at the same rate, and moving needs as much memory again.
@@ -54,14 +54,10 @@ func (d *Data) drain() error {
 
 // drainLocked is drain for a caller that holds pebbleMu.
 func (d *Data) drainLocked() error {
-	w := &d.buffer
 	if err := context.Cause(d.store.failed); err != nil {
-		return err // the rows of the failed move are still in moving
+		return err // the rows of the failed move are still in the buffer
 	}
-	w.mu.Lock()
-	t := w.rows
-	w.rows, w.moving = nil, t
-	w.mu.Unlock()
+	t := d.memory.BeginMove()
 	if t == nil {
 		return nil
 	}
@@ -69,13 +65,8 @@ func (d *Data) drainLocked() error {
 		d.store.fatal(fmt.Errorf("moving the buffered rows of shard %d to Pebble: %w", d.shard, err))
 		return context.Cause(d.store.failed)
 	}
-	w.mu.Lock()
-	w.moving = nil
-	w.endEpoch()
-	w.mu.Unlock()
+	d.memory.EndMove()
 	d.store.buffers.moves.Add(1)
-	d.store.buffers.bytes.Add(-int64(t.Size()))
-	t.Release()
 	return nil
 }
 

@@ -102,9 +102,8 @@ func TestReplacedContentsLeaveTheCache(t *testing.T) {
 		run1(t, d, step.fence)
 		tend(t, s)
 		for bucket, want := range map[uint64]bool{1: step.cached, 2: true} {
-			rows := make([][]byte, 1)
-			testkit.Must(t, d.cached.Read(bucket, []string{"k"}, rows, func() error { return nil }))
-			if got := rows[0] != nil; got != want {
+			row, _ := inMemory(t, d, bucket, "k") // the write buffer is empty
+			if got := row != nil; got != want {
 				t.Errorf("after the fence %x, bucket %d is cached: %v, want %v", step.fence, bucket, got, want)
 			}
 		}

@@ -140,7 +140,7 @@ func TestFlushShardLeavesOtherBuffersAlone(t *testing.T) {
 	mustApply(t, flushed, set(2, 1, "k", "v"))
 	mustApply(t, other, set(2, 1, "k", "v"))
 	testkit.Must(t, s.FlushShard(1))
-	if other.buffer.size() == 0 {
+	if other.memory.Size() == 0 {
 		t.Error("the buffer of another shard has moved")
 	}
 	crashed := openOn(t, fs.CrashClone(vfs.CrashCloneCfg{}))

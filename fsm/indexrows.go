@@ -168,7 +168,7 @@ func (d *Data) writeIndexed(t *rowtable.Table, b *pebble.Batch) (deleted [][]byt
 	rows := indexRowLists.Get().(*indexRows)
 	defer indexRowLists.Put(rows)
 	err = t.AddTo(b, func(key, value []byte) {
-		d.keyFilters.add(key, value)
+		d.memory.AddToFilters(key, value)
 		if layout.IsPairDeletion(key, value) {
 			deleted = append(deleted, key)
 		}
@@ -182,7 +182,7 @@ func (d *Data) writeIndexed(t *rowtable.Table, b *pebble.Batch) (deleted [][]byt
 // commitIndexed commits a batch that bypasses the write buffer, with its index rows. The caller holds pebbleMu.
 func (d *Data) commitIndexed(b *rowBatch) error {
 	for i := range b.rows {
-		d.keyFilters.add(b.rows[i].Key, b.rows[i].Value)
+		d.memory.AddToFilters(b.rows[i].Key, b.rows[i].Value)
 	}
 	if len(d.indexes) > 0 {
 		rows := indexRowLists.Get().(*indexRows)

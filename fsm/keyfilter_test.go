@@ -40,7 +40,7 @@ func TestMissingKeysStopReachingPebble(t *testing.T) {
 		}
 	}
 	testkit.Must(t, errors.Join(shard.set(1, 0, stored...), d.Drain()))
-	if lookups(t, d, stored) > 0 || d.keyFilters.current.Load() != nil {
+	if lookups(t, d, stored) > 0 || d.keyFilterSize() > 0 {
 		t.Error("reads of stored keys have caused lookups or a filter")
 	}
 	want("missing keys", missing)
@@ -59,7 +59,7 @@ func TestKeyFiltersStayWithinTheirMemory(t *testing.T) {
 		s.cfg.Memory = 2 * keyFilterShare * maxBytes
 		tend(t, s)
 		lookups(t, d, keysNamed("missing", reviewLookups))
-		if f := d.keyFilters.current.Load(); (f == nil) != (maxBytes == 0) || f != nil && f.Bytes() != maxBytes {
+		if d.keyFilterSize() != maxBytes {
 			t.Errorf("the filter does not have %d bytes", maxBytes)
 		}
 	}

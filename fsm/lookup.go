@@ -66,7 +66,7 @@ func (d *Data) rowStarts(bucket uint64, keys []string) [][]byte {
 	r := newPartRead(Part{d, keys}, bucket)
 	defer r.end()
 	_ = r.inMemory(func() error { // it only returns this function's error
-		for i, row := range r.rows {
+		for i, row := range r.Rows {
 			if row != nil {
 				memory = append(memory[len(memory):], row[:min(len(row), rowStartBytes)]...)
 				starts[i] = memory
@@ -106,13 +106,13 @@ func (d *Data) currentRow(b *rowBatch, at []byte, needsValue bool) (row []byte, 
 	defer r.end()
 	r.noValues = !needsValue
 	err = r.inMemory(func() error {
-		row = append(row, r.needed(r.rows[0])...)
-		if len(r.unknown) > 0 && !needsValue {
-			row = d.buffer.heads[string(at)]
+		row = append(row, r.needed(r.Rows[0])...)
+		if len(r.Unknown) > 0 && !needsValue {
+			row = r.Head(at)
 		}
 		return nil
 	})
-	onDisk := len(r.unknown) > 0 && row == nil
+	onDisk := len(r.Unknown) > 0 && row == nil
 	if onDisk {
 		err = d.store.lookupPair(d.store.db, at, func(stored []byte) error {
 			if stored == nil {

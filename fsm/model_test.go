@@ -242,7 +242,7 @@ func TestModel(t *testing.T) {
 			},
 			"filter": func(t *rapid.T) {
 				for _, r := range replicas {
-					if r.d.keyFilters.next.Load() == nil {
+					if _, next := r.d.memory.Filters(); next == nil {
 						r.d.beginKeyFilter(minFilterKeys, 1<<10)
 					}
 					if err := r.d.filterStep(rapid.SampledFrom([]int{1, warmStepBytes}).Draw(t, "step")); err != nil {

@@ -1,10 +1,9 @@
 package fsm
 
 import (
-	"slices"
-
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
+	"github.com/manykv/manykv/fsm/internal/shardmem"
 )
 
 // ownRow returns one of the machine's own rows from the batch, the write buffer or Pebble; nil if
@@ -17,18 +16,12 @@ func (d *Data) ownRow(b *rowBatch, key []byte) ([]byte, error) {
 }
 
 // ownRowInMemory looks for a row in the batch and the write buffer. If neither has it, it returns the buffer's epoch.
-func (d *Data) ownRowInMemory(b *rowBatch, key []byte) (value []byte, found bool, epoch uint64) {
+func (d *Data) ownRowInMemory(b *rowBatch, key []byte) (value []byte, found bool, epoch shardmem.Epoch) {
 	hash := rowtable.Hash(key)
 	if value, found := b.find(hash, key); found {
-		return value, true, 0
+		return value, true, epoch
 	}
-	d.buffer.mu.RLock()
-	defer d.buffer.mu.RUnlock()
-	row := d.buffer.row(hash, key)
-	if row != nil && !row.Deleted() {
-		value = slices.Clone(row.Value())
-	}
-	return value, row != nil, d.buffer.epoch
+	return d.memory.Buffered(hash, key)
 }
 
 // ownRowReader is Data.ownRow for the many rows of one command. It keeps its iterator, which is much faster
@@ -36,7 +29,7 @@ func (d *Data) ownRowInMemory(b *rowBatch, key []byte) (value []byte, found bool
 type ownRowReader struct {
 	d      *Data
 	cursor *pebblerow.Cursor // nil until a row is not in memory
-	epoch  uint64            // the write buffer's epoch before the cursor was opened
+	epoch  shardmem.Epoch    // the write buffer's epoch before the cursor was opened
 }
 
 // get returns a row, which is valid until the next call.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -13,7 +12,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/permits"
-	"github.com/manykv/manykv/fsm/internal/rowtable"
+	"github.com/manykv/manykv/fsm/internal/shardmem"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
@@ -90,39 +89,21 @@ func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
 
 // partRead is the state of reading one part.
 type partRead struct {
-	Part
-	bucket   uint64
+	shardmem.Lookup
+	Data     *Data
 	now      uint64 // the shard's time
 	noValues bool
 	gone     bool
 
-	rows    [][]byte // the row of each key: nil if unknown, empty if the pair is missing
-	hashes  []uint64 // the hash of each key
-	unknown []lookup // the keys that are not in memory
-	keys    pairKeys
-
-	// These fields are set only if some keys are not in memory.
+	// These fields are needed only if some keys are not in memory.
+	claim  permits.Claim
 	it     *pebblerow.Cursor // the state below the write buffer
-	epoch  uint64            // the write buffer's epoch when the iterator was opened
 	since  uint64            // the result of openreads.Tracker.Begin
 	count  int               // keys to visit: all, unless their values exceed MaxReadBytes
-	claim  permits.Claim
-	copies []byte // memory for rows
+	copies []byte            // memory for rows
 	items  []valuecache.Item
 	credit *pebblerow.FilterCredit
-
-	touched uint64 // receives what Touch reads, so that the compiler keeps the reads
 }
-
-// lookup is a key that the value cache does not have.
-type lookup struct {
-	index   int    // position in the part's keys
-	rowHash uint32 // see rowtable.Hash
-	first   uint64 // see rowtable.Table.First
-}
-
-// missingRow stands for a pair that is known to be missing.
-var missingRow = []byte{}
 
 const (
 	// pooledKeys and pooledBytes limit the memory of a partRead that is kept for reuse.
@@ -134,11 +115,8 @@ var partReads = sync.Pool{New: func() any { return new(partRead) }}
 
 func newPartRead(p Part, bucket uint64) *partRead {
 	r := partReads.Get().(*partRead)
-	r.Part, r.bucket = p, bucket
-	r.rows = slices.Grow(r.rows, len(p.Keys))[:len(p.Keys)]
-	for _, key := range p.Keys {
-		r.hashes = append(r.hashes, sharding.HashString(bucket, key))
-	}
+	r.Data = p.Data
+	r.Begin(bucket, p.Keys)
 	return r
 }
 
@@ -148,78 +126,18 @@ func (r *partRead) end() {
 		r.Data.store.reads.End(r.since)
 	}
 	r.claim.Release()
-	if len(r.rows) > pooledKeys || cap(r.copies) > pooledBytes {
+	if len(r.Rows) > pooledKeys || cap(r.copies) > pooledBytes {
 		return
 	}
-	clear(r.rows)
 	if r.it != nil { // otherwise a lookup of one key would pay for the items of an earlier, large read
 		clear(r.items[:cap(r.items)])
 	}
-	*r = partRead{
-		rows: r.rows[:0], hashes: r.hashes[:0], unknown: r.unknown[:0], keys: pairKeys{buffer: r.keys.buffer},
-		copies: r.copies[:0], items: r.items[:0],
-	}
+	*r = partRead{Lookup: r.Cleared(), copies: r.copies[:0], items: r.items[:0]}
 	partReads.Put(r)
 }
 
-// diskKey returns the disk key of the i-th key. It is valid until the next call.
-func (r *partRead) diskKey(i int) []byte {
-	r.keys.buffer = layout.AppendPairKey(r.keys.buffer[:0], r.keys.keyspace, r.bucket, r.hashes[i], r.Keys[i])
-	return r.keys.buffer
-}
-
-// inMemory looks up all keys in the value cache and the write buffer, and calls use while both are
-// locked. The rows point into their memory.
-func (r *partRead) inMemory(use func() error) error {
-	d := r.Data
-	d.buffer.mu.RLock()
-	defer d.buffer.mu.RUnlock()
-	return d.cached.Read(r.bucket, r.Keys, r.rows, func() error {
-		r.unknown, r.keys.keyspace = r.unknown[:0], d.keyspace()
-		for i, row := range r.rows {
-			if row == nil {
-				r.unknown = append(r.unknown, lookup{index: i})
-			}
-		}
-		if len(r.unknown) > 0 {
-			r.inBuffer()
-			r.ruleOutMissing()
-		}
-		return use()
-	})
-}
-
-// inBuffer looks up the unknown keys in the write buffer. It touches their places first; see rowtable.Table.First.
-func (r *partRead) inBuffer() {
-	hashed := false
-	for _, t := range r.Data.buffer.tables() {
-		if t == nil {
-			continue
-		}
-		for i := 0; i < len(r.unknown) && !hashed; i++ {
-			r.unknown[i].rowHash = rowtable.Hash(r.diskKey(r.unknown[i].index))
-		}
-		hashed = true
-		for i := range r.unknown {
-			r.unknown[i].first = t.First(r.unknown[i].rowHash)
-		}
-		for i := range r.unknown {
-			r.touched += t.Touch(r.unknown[i].first)
-		}
-		r.unknown = slices.DeleteFunc(r.unknown, func(l lookup) bool {
-			row := t.Find(l.rowHash, r.diskKey(l.index))
-			switch {
-			case row == nil:
-				return false
-			case row.Deleted():
-				r.rows[l.index] = missingRow
-			default:
-				r.rows[l.index] = row.Value()
-			}
-			return true
-		})
-	}
-}
+// inMemory looks up all keys in memory, and calls use while the shard is locked.
+func (r *partRead) inMemory(use func() error) error { return r.Data.memory.Read(&r.Lookup, use) }
 
 // visitOrPin runs while the shard is locked. If all keys were in memory, it visits them. Otherwise it
 // pins this state of the shard for fromPebble.
@@ -227,26 +145,26 @@ func (r *partRead) visitOrPin(visit Visit) error {
 	d := r.Data
 	// Splits and drops are published before their rows change, so they are checked after the lookup.
 	a := d.area.Load()
-	if len(r.unknown) > 0 {
+	if len(r.Unknown) > 0 {
 		var err error
 		if a, err = r.pin(); err != nil {
 			return err
 		}
 	}
-	if err := d.readable(r.bucket); err != nil {
+	if err := d.readable(r.Bucket); err != nil {
 		return err
 	}
-	for _, hash := range r.hashes { // another shard may have newer pairs
+	for _, hash := range r.Hashes { // another shard may have newer pairs
 		if slot := sharding.SlotOf(hash); !a.Owned.Contains(slot) {
 			return notOwned(a, d.shard, slot)
 		}
 	}
-	d.store.readStats.hits.Add(uint64(len(r.rows) - len(r.unknown)))
-	if len(r.unknown) > 0 {
-		d.store.readStats.misses.Add(uint64(len(r.unknown)))
+	d.store.readStats.hits.Add(uint64(len(r.Rows) - len(r.Unknown)))
+	if len(r.Unknown) > 0 {
+		d.store.readStats.misses.Add(uint64(len(r.Unknown)))
 		return nil
 	}
-	for i, row := range r.rows {
+	for i, row := range r.Rows {
 		if err := r.visit(i, row, visit); err != nil {
 			return err
 		}
@@ -256,7 +174,7 @@ func (r *partRead) visitOrPin(visit Visit) error {
 
 func (r *partRead) visit(i int, row []byte, visit Visit) error {
 	if len(row) == 0 && r.gone {
-		return visit(i, Pair{Gone: r.Data.goneSince(r.hashes[i])})
+		return visit(i, Pair{Gone: r.Data.goneSince(r.Hashes[i])})
 	}
 	if len(row) == 0 {
 		return visit(i, Pair{})

@@ -55,9 +55,9 @@ func (r *partRead) readAhead(q *Read, part int) {
 
 // appendUnknown appends the disk keys of the pairs that are not known yet.
 func (r *partRead) appendUnknown(keys [][]byte) [][]byte {
-	for i, row := range r.rows {
+	for i, row := range r.Rows {
 		if row == nil {
-			keys = append(keys, slices.Clone(r.diskKey(i)))
+			keys = append(keys, slices.Clone(r.DiskKey(i)))
 		}
 	}
 	return keys

@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/permits"
+	"github.com/manykv/manykv/fsm/internal/shardmem"
 	"github.com/manykv/manykv/fsm/valuecache"
 )
 
@@ -39,8 +40,8 @@ func (d *Data) noPermit(ctx context.Context) error {
 // locked, so together they are one state. It returns the shard's area in that state.
 func (r *partRead) pin() (a *layout.Area, err error) {
 	bytes, values := 0, 0
-	for r.count = 0; r.count < len(r.rows) && values <= MaxReadBytes; r.count++ {
-		row := r.needed(r.rows[r.count])
+	for r.count = 0; r.count < len(r.Rows) && values <= MaxReadBytes; r.count++ {
+		row := r.needed(r.Rows[r.count])
 		bytes += len(row)
 		values += max(0, len(row)-layout.VersionBytes-layout.ExpiryBytes)
 	}
@@ -54,20 +55,19 @@ func (r *partRead) pin() (a *layout.Area, err error) {
 		return nil, errNoPermit
 	}
 	r.copies = slices.Grow(r.copies, bytes)
-	for i, row := range r.rows[:r.count] {
+	for i, row := range r.Rows[:r.count] {
 		if len(row) > 0 {
-			r.rows[i] = r.copy(r.needed(row))
+			r.Rows[i] = r.copy(r.needed(row))
 		}
 	}
-	clear(r.rows[r.count:])
-	r.epoch = d.buffer.epoch
-	r.credit = d.store.filters.credit(r.bucket)
+	clear(r.Rows[r.count:])
+	r.credit = d.store.filters.credit(r.Bucket)
 	r.it, err = pebblerow.NewCursor(r.credit, func(options *pebble.IterOptions) (it *pebble.Iterator, err error) {
 		it, a, err = d.iterate(options)
 		return it, err
 	})
 	if err == nil {
-		r.keys.keyspace, r.since = a.Keyspace, d.store.reads.Begin()
+		r.Source.Keyspace, r.since = a.Keyspace, d.store.reads.Begin()
 	}
 	return a, err
 }
@@ -92,34 +92,34 @@ func (r *partRead) copy(b []byte) []byte {
 // The order is descending, because before a seek forwards Pebble tries a few steps, which often load
 // the next block in vain.
 func (r *partRead) fromPebble(q *Read, part int, visit Visit) error {
-	r.unknown = slices.DeleteFunc(r.unknown, func(l lookup) bool { return l.index >= r.count })
-	slices.SortFunc(r.unknown, func(a, b lookup) int { return cmp.Compare(r.hashes[b.index], r.hashes[a.index]) })
+	r.Unknown = slices.DeleteFunc(r.Unknown, func(l shardmem.UnknownKey) bool { return l.Index >= r.count })
+	slices.SortFunc(r.Unknown, func(a, b shardmem.UnknownKey) int { return cmp.Compare(r.Hashes[b.Index], r.Hashes[a.Index]) })
 	r.claim.DecayLargeRow()
 	limit := len(r.copies) + permits.Bytes
-	for _, l := range r.unknown {
-		row, err := r.seek(q, part, l.index)
+	for _, l := range r.Unknown {
+		row, err := r.seek(q, part, l.Index)
 		if err != nil {
 			return err
 		}
 		if len(r.copies)+len(row) > limit {
 			break
 		}
-		r.rows[l.index] = missingRow
+		r.Rows[l.Index] = shardmem.Missing
 		if len(row) > 0 {
-			r.rows[l.index] = r.copy(row)
-			r.items = append(r.items, valuecache.Item{Bucket: r.bucket, Key: r.copy(r.keys.buffer[layout.PairBytes:]), Row: r.rows[l.index]})
+			r.Rows[l.Index] = r.copy(row)
+			r.items = append(r.items, valuecache.Item{Bucket: r.Bucket, Key: r.copy(r.it.Key()[layout.PairBytes:]), Row: r.Rows[l.Index]})
 		}
 	}
 	r.offer(r.items)
-	for i, row := range r.rows[:r.count] {
+	for i, row := range r.Rows[:r.count] {
 		if row == nil {
 			var err error
 			if row, err = r.seek(q, part, i); err != nil {
 				return err
 			}
-			r.rows[i] = missingRow
+			r.Rows[i] = shardmem.Missing
 			if len(row) > 0 { // readAhead skips keys that are not nil
-				r.items = append(r.items[:0], cacheItem(r.it.Key(), row))
+				r.items = append(r.items[:0], shardmem.Item(r.it.Key(), row))
 				r.offer(r.items)
 			}
 		}
@@ -127,7 +127,7 @@ func (r *partRead) fromPebble(q *Read, part int, visit Visit) error {
 			return err
 		}
 	}
-	if r.count < len(r.rows) {
+	if r.count < len(r.Rows) {
 		return ErrReadLimit
 	}
 	return nil
@@ -138,7 +138,7 @@ func (r *partRead) offer(items []valuecache.Item) {
 	d := r.Data
 	items = d.store.values.Admit(items)
 	if len(items) > 0 {
-		d.cacheRows(items, &r.keys, r.epoch, d.cached.Add)
+		d.memory.Offer(items, &r.Source)
 	}
 }
 
@@ -150,7 +150,7 @@ func (r *partRead) seek(q *Read, part, i int) ([]byte, error) {
 	}
 	disk := &r.Data.store.readStats.disk
 	before := disk.Mark()
-	row, err := r.it.Seek(r.diskKey(i))
+	row, err := r.it.Seek(r.DiskKey(i))
 	if err == nil && row != nil && len(row) == 0 { // it would pass for a missing pair
 		_, err = layout.SplitPair(row)
 	}

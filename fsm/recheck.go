@@ -166,7 +166,7 @@ func (s *Store) Revive(shard sharding.Shard) error {
 	if err := s.finishStoredEntry(shard); err != nil {
 		return unlessDamage(err) // the stopped machine stays
 	}
-	d.bypass(d.cached.Clear)
+	d.memory.BeginReplace()
 	s.forgetData(shard)
 	return nil
 }

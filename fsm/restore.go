@@ -109,7 +109,7 @@ func (s *Store) replace(shard sharding.Shard, tables []string, rows pebble.KeyRa
 	d := s.opened(shard)
 	if d != nil {
 		d.replacing.Store(true)
-		d.bypass(d.cached.Clear)
+		d.memory.BeginReplace()
 	}
 	if err := s.removeIndexes(shard); err != nil {
 		return err

@@ -8,7 +8,6 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
-	"github.com/manykv/manykv/fsm/valuecache"
 )
 
 // maxBatchRows is the maximum length of a list of rows that is kept for the next batch.
@@ -35,8 +34,6 @@ type rowBatch struct {
 	deferred  int               // size of the stored values that are rewritten after the batch
 	heads     map[string][]byte // new heads, by disk key, of pairs that are rewritten after the batch; usually nil
 	stored    storedRows        // the rows that commands have looked up
-
-	items []valuecache.Item // memory for calls of the value cache
 
 	newest map[uint32]int // the last of rows[:hashed] with each hash; only filled when a command reads
 	hashed int
@@ -175,11 +172,9 @@ func (b *rowBatch) bufferable(share int) bool {
 // forgetRows releases the memory of the rows, and keeps part of the list for the next batch.
 func (b *rowBatch) forgetRows() {
 	b.heads, b.stored = nil, storedRows{}
-	clear(b.items)
 	clear(b.rows)
 	if cap(b.rows) > maxBatchRows {
 		b.rows = nil
-		b.items = nil
 		b.newest = nil
 	}
 	if b.hashed > 0 {

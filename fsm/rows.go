@@ -96,25 +96,26 @@ func (r *rows) openBelow(d *Data) error {
 // openBoth copies the write buffer and opens the iterator below it, unless copies already use too
 // much memory.
 func (r *rows) openBoth(d *Data) (copied bool, err error) {
-	w := &d.buffer
-	w.pebbleMu.Lock() // so that no rows are moving
-	defer w.pebbleMu.Unlock()
+	d.buffer.pebbleMu.Lock() // so that no rows are moving
+	defer d.buffer.pebbleMu.Unlock()
 	if err := context.Cause(r.store.failed); err != nil {
-		return false, err // some rows are still in moving
+		return false, err // a move has not ended
 	}
-	w.mu.RLock()
-	defer w.mu.RUnlock()
-	if w.rows != nil {
-		if !r.store.buffers.reserveCopy(w.rows.Size()) {
-			return false, nil
+	err = d.memory.WithBuffer(func(buffered *rowtable.Table) error {
+		if buffered != nil {
+			if !r.store.buffers.reserveCopy(buffered.Size()) {
+				return nil
+			}
+			r.above = rowtable.Copy(buffered)
 		}
-		r.above = rowtable.Copy(w.rows)
-	}
-	if err := r.openBelow(d); err != nil {
-		r.release()
-		return false, err
-	}
-	return true, nil
+		if err := r.openBelow(d); err != nil {
+			r.release()
+			return err
+		}
+		copied = true
+		return nil
+	})
+	return copied, err
 }
 
 // release returns the memory of the copy.

@@ -24,6 +24,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/openreads"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/fsm/internal/permits"
+	"github.com/manykv/manykv/fsm/internal/shardmem"
 	"github.com/manykv/manykv/fsm/internal/timestamp"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/coalesce"
@@ -290,7 +291,8 @@ func (s *Store) Data(shard sharding.Shard) (*Data, error) {
 	if d := s.data[shard]; d != nil {
 		return d, nil
 	}
-	d := &Data{machine: machine{store: s, shard: shard}, cached: s.values.NewTable()}
+	d := &Data{machine: machine{store: s, shard: shard}}
+	d.memory = shardmem.New(s.values, d.keyspace, &s.buffers.bytes)
 	if err := s.loadOrStop(d); err != nil {
 		return nil, err
 	}

@@ -266,10 +266,7 @@ func sortByBucket(rows []layout.ExpiryRow) {
 // for Apply, which would otherwise read them again. As for the value cache, they are current unless the buffer
 // has a newer row or its epoch has changed.
 func (d *Data) readForApply(ctx context.Context, rows []layout.ExpiryRow) (int, error) {
-	w := &d.buffer
-	w.mu.RLock()
-	epoch, misses := w.epoch, d.store.readStats.misses.Load()
-	w.mu.RUnlock()
+	epoch, misses := d.memory.Epoch(), d.store.readStats.misses.Load()
 	found := make([]struct{ stamp, expiry uint64 }, len(rows))
 	n, err := d.readPairsOf(ctx, rows, kv.MaxTouchedBytes, func(i int, p Pair) {
 		found[i].stamp, found[i].expiry = p.Stamp(), layout.StoredExpiry(&p)
@@ -285,11 +282,7 @@ func (d *Data) readForApply(ctx context.Context, rows []layout.ExpiryRow) (int, 
 			heads[string(d.pairKey(rows[i].Bucket, rows[i].Key))] = head
 		}
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.epoch == epoch {
-		w.heads = heads
-	}
+	d.memory.RememberHeads(epoch, heads)
 	return n, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/fsm/internal/shardmem"
 	"github.com/manykv/manykv/fsm/valuecache"
 )
 
@@ -112,7 +113,7 @@ func (s *Store) toWarm() []*Data {
 	size := s.valueLimit()
 	roomy := size-s.values.Bytes() > size/rewarmShare
 	return slices.DeleteFunc(s.intactData(), func(d *Data) bool {
-		if d.cold.Swap(false) || roomy && d.warming.next == "" && d.cached.TakeIncomplete() {
+		if d.cold.Swap(false) || roomy && d.warming.next == "" && d.memory.TakeIncomplete() {
 			d.warming = warming{next: firstPlace}
 		}
 		return d.warming.next == "" || d.replacing.Load() || !s.values.HasRoom()
@@ -162,7 +163,7 @@ func (d *Data) purge() error {
 	}
 	defer d.store.release()
 	a, fenced := d.area.Load(), *d.fences.Load()
-	d.cached.Purge(func(bucket uint64, key []byte) bool {
+	d.memory.Purge(func(bucket uint64, key []byte) bool {
 		return d.isDropped(bucket) || fenced.isReplaced(bucket) || !a.Owns(bucket, key)
 	})
 	return nil
@@ -174,9 +175,7 @@ func (d *Data) warmStep() error {
 		return err
 	}
 	defer d.store.release()
-	d.buffer.mu.RLock()
-	epoch := d.buffer.epoch // may be older than the iterator, which only keeps its rows out of the cache
-	d.buffer.mu.RUnlock()
+	epoch := d.memory.Epoch()
 	it, a, err := d.iterate(nil)
 	if err != nil {
 		return unlessDamage(err)
@@ -198,8 +197,8 @@ func (d *Data) warmStep() error {
 }
 
 // warmFrom reads one step. It ends early if the iterator's rows may be outdated.
-func (d *Data) warmFrom(it *pebble.Iterator, a *layout.Area, epoch uint64) error {
-	w, keys := &d.warming, pairKeys{keyspace: a.Keyspace}
+func (d *Data) warmFrom(it *pebble.Iterator, a *layout.Area, epoch shardmem.Epoch) error {
+	w, source := &d.warming, shardmem.Source{Keyspace: a.Keyspace, Epoch: epoch}
 	var batch warmBatch
 	it.SetBounds(layout.ShardPrefix(a.Keyspace), keyspaceRows(a.Keyspace).End)
 	it.SeekGE(append(layout.ShardPrefix(a.Keyspace), w.next...))
@@ -208,7 +207,7 @@ func (d *Data) warmFrom(it *pebble.Iterator, a *layout.Area, epoch uint64) error
 		if err != nil {
 			return err
 		}
-		current := d.cacheRows(batch.items, &keys, epoch, d.cached.Write)
+		current := d.memory.Warm(batch.items, &source)
 		w.refused++
 		if current || w.refused > maxRefused {
 			*w = warming{next: next, skipped: w.skipped + batch.skipped}
@@ -252,7 +251,7 @@ func (b *warmBatch) collect(it *pebble.Iterator, a *layout.Area, fenced fences, 
 		if cache.Fits(len(at) - layout.PairBytes + len(row)) {
 			start := len(b.copies)
 			b.copies = append(append(b.copies, at...), row...) // earlier items keep the old array if it grows
-			b.items = append(b.items, cacheItem(b.copies[start:][:len(at)], b.copies[start+len(at):]))
+			b.items = append(b.items, shardmem.Item(b.copies[start:][:len(at)], b.copies[start+len(at):]))
 		} else {
 			b.skipped += int64(len(row))
 		}
