@@ -195,7 +195,7 @@ func (d *Data) readPinned(e *Event, visit func(Pair) error) (err error) {
 		return err
 	}
 	defer d.store.release()
-	it, err := d.store.backlog.open(d, e.Index, d.pairKey(e.Bucket, e.Key))
+	it, err := d.store.backlog.open(d, e.Index, layout.PairKey(d.keyspace(), e.Bucket, e.Key))
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -257,8 +258,8 @@ var worstEntries = map[string]struct {
 		storeValues(t, d, strings.Repeat("k", 4000), 5000, nil)
 		return kv.AppendDrop(nil, 1)
 	}, work{memory: 4 * mib, written: mib, allocated: 8 * mib}},
-	"expiry of all sessions": {sessionTTL, func(t tb, d *Data) []byte {
-		leaveCallsOpen(t, d, maxSessions, 3)
+	"expiry of all sessions": {apply.SessionTTL, func(t tb, d *Data) []byte {
+		leaveCallsOpen(t, d, apply.MaxSessions, 3)
 		return set(0, 1, "k", "v").Command
 	}, work{memory: 32 * mib, written: 8 * mib, allocated: 128 * mib}},
 	"spill": {0, func(t tb, d *Data) []byte {
@@ -273,7 +274,7 @@ var worstEntries = map[string]struct {
 		return kv.AppendSplit(nil, 2, 1, nil)
 	}, work{memory: 96 * mib, written: 48 * mib, allocated: 320 * mib}},
 	"split": {0, func(t tb, d *Data) []byte {
-		leaveCallsOpen(t, d, maxSessions, 1)
+		leaveCallsOpen(t, d, apply.MaxSessions, 1)
 		return kv.AppendSplit(nil, 2, 1, nil)
 	}, work{memory: 64 * mib, written: 32 * mib, allocated: 192 * mib}},
 }
@@ -306,16 +307,13 @@ func TestSessionBytesFollowTheRows(t *testing.T) {
 	s := openMem(t)
 	d := leading(t, s, 1)
 	leaveCallsOpen(t, d, 3, 5)
-	want := 0
-	for _, session := range d.sessions.byClient {
-		want += len(session.append(nil))
-	}
+	want := sessionBytesInMemory(d)
 	restored := openMem(t)
 	install(t, restored, 1, streamed(t, d))
 	if got, loaded := d.SessionBytes(), dataOf(t, restored, 1).SessionBytes(); got != want || loaded != want {
 		t.Errorf("got %d bytes, and %d after a restore, want %d", got, loaded, want)
 	}
-	runAt(t, d, sessionTTL, set(0, 1, "k", "v").Command)
+	runAt(t, d, apply.SessionTTL, set(0, 1, "k", "v").Command)
 	if got, pieces := d.SessionBytes(), rowsOf(t, s, 1, layout.TagPiece); got != 0 || len(pieces) > 0 {
 		t.Errorf("after all sessions have expired, got %d bytes and the pieces %q, want none", got, pieces)
 	}
@@ -339,7 +337,8 @@ func TestExpireCommandsAreDivided(t *testing.T) {
 			var got []int
 			for s := (&sweptShard{t: t, sweeper: d.NewSweeper(), now: 100}); s.sweeper.Due(s.now); {
 				for _, command := range s.round() {
-					rows, _ := decodeExpire((&Entry{Command: command}).body())
+					_, body, _ := kv.Header(command)
+					rows, _ := apply.DecodeExpire(body)
 					got = append(got, len(rows))
 					m.measure(t, 1, s.now, command).within(t, work{memory: 32 * mib, written: 4 * mib, allocated: 16*mib + kv.MaxTouchedBytes})
 				}

@@ -103,7 +103,7 @@ func (d *Data) sampleStep(widen bool) (worked bool, err error) {
 	if err := errors.Join(it.Error(), it.Close()); err != nil {
 		return false, err
 	}
-	s.merge(a, scans, buckets, d.isDropped)
+	s.merge(a, scans, buckets, d.state.IsDropped)
 	return true, nil
 }
 

@@ -47,7 +47,7 @@ func (d *Data) resetSamples() {
 	s := &d.samples
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.area = d.area.Load()
+	s.area = d.state.Area()
 	s.byBucket = make(map[uint64]*sizesample.Sample)
 	s.due = make(map[uint64]struct{})
 	s.listed = false
@@ -84,7 +84,7 @@ func (s *bucketSamples) of(bucket uint64) *sizesample.Sample {
 // relies on that.
 func (d *Data) sampleRows(b *rowBatch) {
 	s := &d.samples
-	if s.area != d.area.Load() { // only this goroutine changes either
+	if s.area != d.state.Area() { // only this goroutine changes either
 		d.resetSamples()
 		return
 	}

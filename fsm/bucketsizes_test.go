@@ -167,7 +167,7 @@ func TestScansDoNotLoseConcurrentWrites(t *testing.T) {
 	defer closeStore(t, s)
 	b := newSizedBucket(&shardWriter{t: t, d: leading(t, s, 1)}, 1)
 	for round := range 40 {
-		b.d.area.Store(new(*b.d.area.Load()))
+		b.d.state.Relocate(new(*b.d.state.Area()))
 		b.d.resetSamples()
 		var scanner sync.WaitGroup
 		scanner.Go(func() { sampleAll(t, s) })

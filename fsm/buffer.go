@@ -151,7 +151,7 @@ func (d *Data) putDirectly(b *rowBatch) error {
 		return err
 	}
 	d.memory.EndBypass(b.rows)
-	if len(b.dropped) > 0 || b.split {
+	if len(b.dropped) > 0 || b.commands.Split {
 		d.schedulePurge()
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/internal/testkit"
@@ -20,7 +21,7 @@ import (
 // pebbleHas reports whether Pebble itself has a pair of bucket 1.
 func pebbleHas(t *testing.T, s *Store, d *Data, key string) bool {
 	t.Helper()
-	value, err := pebblerow.Get(s.db, d.pairKey(1, []byte(key)))
+	value, err := pebblerow.Get(s.db, layout.PairKey(d.keyspace(), 1, []byte(key)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -115,7 +115,7 @@ func TestMalformedBundles(t *testing.T) {
 			t.Errorf("%s: %+v, want %v", name, r, kv.ErrInvalid)
 		}
 	}
-	if got := look(t, d, 1, "a"); got[0] != "-" || len(d.sessions.byClient) != 0 {
-		t.Errorf("applied %q, with %d sessions", got, len(d.sessions.byClient))
+	if got := look(t, d, 1, "a"); got[0] != "-" || len(d.state.Sessions()) != 0 {
+		t.Errorf("applied %q, with %d sessions", got, len(d.state.Sessions()))
 	}
 }

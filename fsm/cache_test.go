@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/internal/shardmem"
@@ -88,7 +89,7 @@ func TestOutdatedRowsAreNotCached(t *testing.T) {
 			if d.Drain() != nil {
 				t.Fatal("not drained")
 			}
-			at, epoch := d.pairKey(1, []byte("k")), d.memory.Epoch()
+			at, epoch := layout.PairKey(d.keyspace(), 1, []byte("k")), d.memory.Epoch()
 			old, err := pebblerow.Get(s.db, at)
 			if err != nil {
 				t.Fatal(err)

@@ -67,9 +67,9 @@ func (c *Catalogue) loadEmpty() {
 func (c *Catalogue) Apply(entries []Entry) []Result { return c.apply(c, entries) }
 
 // newBatch returns an indexed batch, because commands read what earlier ones of the same batch have written.
-func (c *Catalogue) newBatch([]Entry) (*rowBatch, error) {
-	return &rowBatch{Batch: c.store.db.NewIndexedBatch()}, nil
-}
+func (c *Catalogue) newBatch([]Entry) (*rowBatch, error) { return c.indexedBatch(), nil }
+
+func (c *Catalogue) indexedBatch() *rowBatch { return &rowBatch{Batch: c.store.db.NewIndexedBatch()} }
 
 func (c *Catalogue) command(b *rowBatch, e *Entry) (Result, error) {
 	kind, body, err := kv.Header(e.Command)
@@ -91,7 +91,7 @@ func (c *Catalogue) command(b *rowBatch, e *Entry) (Result, error) {
 func (c *Catalogue) addEvents(e *Entry, undo [][]byte) {
 	batch := c.events.Begin(e.Index)
 	defer batch.Commit(undoBytes)
-	batch.Mark(e.mark(c.rec.Time))
+	batch.Mark(markOf(e, c.rec.Time))
 	for _, record := range undo {
 		batch.Add(&events.Event{Index: e.Index, Row: record})
 	}

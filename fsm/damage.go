@@ -100,10 +100,10 @@ func (m *machine) Damage() error {
 
 // currentKeyspace returns the keyspace with the machine's pairs, or its shard if it has no area.
 func (m *machine) currentKeyspace() sharding.Shard {
-	if a := m.area.Load(); a != nil {
-		return a.Keyspace
+	if m.area == nil || m.area() == nil {
+		return m.shard
 	}
-	return m.shard
+	return m.area().Keyspace
 }
 
 // stop makes the machine damaged, and returns the first cause.

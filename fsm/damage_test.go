@@ -109,7 +109,7 @@ func (r *rotting) use(t *testing.T, s *Store, shard sharding.Shard, rng *rand.Ra
 		return err
 	}}
 	if d, ok := m.(*Data); ok {
-		keys := slices.DeleteFunc(keysOf(layout.AllSlots, 300), func(k string) bool { return !d.area.Load().Owns(1, []byte(k)) })
+		keys := slices.DeleteFunc(keysOf(layout.AllSlots, 300), func(k string) bool { return !d.state.Area().Owns(1, []byte(k)) })
 		reads = append(reads, func() error {
 			return d.Get(1, keys, func(i int, p Pair) error {
 				if string(p.Value) != "7" {

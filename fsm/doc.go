@@ -92,20 +92,6 @@
 // listing needs them there. The other commands are in update.go, updatemany.go, change.go, piece.go, expiry.go, expire.go, order.go, fence.go and split.go.
 // Catalogue (catalogue.go) passes its commands to package catalogue.
 //
-// # A new kind of log entry
-//
-// A new command for data shards touches three files:
-//
-//  1. kv/kind.go gets its kind and its name. The numbers up to lastDataKind are taken, so use one after
-//     KindEndSwitch, and add it to CheckKnown.
-//  2. A file of this package gets the functions that encode and apply it. The end of order.go is an example.
-//  3. data.go gets a case in Data.command. If the command reads rows from Pebble, readsPebble must say so.
-//
-// Add its cost to the table above. A command that clients send, and that sessions must apply only once, is encoded in
-// kv/command.go, decoded in kv/write.go and applied in write.go instead. Nodes stop at a kind that they do not know, so
-// a leader may propose it only once the cluster has a format version that includes it (kv/version.go).
-// catalogue/doc.go has the same list for the commands of shard 0.
-//
 // # One read
 //
 //	Read.Get              read.go

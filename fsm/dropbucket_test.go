@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -71,24 +72,16 @@ func TestADropLeavesNoRows(t *testing.T) {
 	}
 }
 
-func TestChangedOrdersAreFound(t *testing.T) {
-	before := orders{{Bucket: 1, Since: 1, Ordered: true}, {Bucket: 2, Since: 1, Ordered: true}, {Bucket: 4, Since: 1, Ordered: true}, {Bucket: 6, Since: 1, Ordered: true}}
-	now := orders{{Bucket: 2, Since: 1, Ordered: true}, {Bucket: 3, Since: 2, Ordered: true}, {Bucket: 4, Since: 2, Ordered: false}, {Bucket: 7, Since: 2, Ordered: true}}
-	if got, want := now.appendChanged(nil, before), []uint64{1, 3, 4, 6, 7}; !slices.Equal(got, want) {
-		t.Errorf("got the buckets %v, want %v", got, want)
-	}
-}
-
 // TestPublishedOrdersStayTheSame: readers hold them without a lock.
 func TestPublishedOrdersStayTheSame(t *testing.T) {
 	d := leading(t, openMem(t), 1)
 	mustApply(t, d, Entry{Index: 2, Term: 1, Command: order(1, 1, true)}, Entry{Index: 3, Term: 1, Command: order(2, 1, true)})
-	held := d.orders.Load()
+	held := d.state.Orders()
 	mustApply(t, d, Entry{Index: 4, Term: 1, Command: kv.AppendDrop(nil, 1)}, Entry{Index: 5, Term: 1, Command: order(2, 2, false)})
-	if want := (orders{{Bucket: 1, Since: 1, Ordered: true}, {Bucket: 2, Since: 1, Ordered: true}}); !slices.Equal(*held, want) {
+	if want := (apply.Orders{{Bucket: 1, Since: 1, Ordered: true}, {Bucket: 2, Since: 1, Ordered: true}}); !slices.Equal(*held, want) {
 		t.Errorf("a reader has %v, want %v", *held, want)
 	}
-	if got, want := *d.orders.Load(), (orders{{Bucket: 2, Since: 2, Ordered: false}}); !slices.Equal(got, want) {
+	if got, want := *d.state.Orders(), (apply.Orders{{Bucket: 2, Since: 2, Ordered: false}}); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

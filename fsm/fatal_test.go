@@ -204,8 +204,8 @@ func TestUnreadableKeyspaceIsFatal(t *testing.T) {
 		t.Fatal(err)
 	}
 	broken := d.locate()
-	if _, _, err := d.iterate(nil); broken == nil || !errors.Is(err, broken) || d.area.Load() == nil {
-		t.Fatalf("got %v with the area %v, want the error of locate (%v) and the old area", err, d.area.Load(), broken)
+	if _, _, err := d.iterate(nil); broken == nil || !errors.Is(err, broken) || d.state.Area() == nil {
+		t.Fatalf("got %v with the area %v, want the error of locate (%v) and the old area", err, d.state.Area(), broken)
 	}
 	if err := s.Close(); !errors.Is(err, broken) {
 		t.Errorf("close: %v, want %v", err, broken)

@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -70,7 +71,7 @@ func FuzzApply(f *testing.F) {
 		addMany(by(1, 1, 0), 2, -1),
 		kv.AppendSwapMany(nil, by(1, 1, 0), 1, []kv.Change{{Key: "a", Check: true, Do: kv.ChangeSet, TTL: time.Second}}, []int{0, 0}),
 		kv.AppendSweep(nil, 3),
-		appendExpire(nil, []layout.ExpiryRow{{Due: 5, Bucket: 1, Key: []byte("a")}}),
+		apply.AppendExpire(nil, []layout.ExpiryRow{{Due: 5, Bucket: 1, Key: []byte("a")}}),
 		catalogue.AppendMakeBucket(nil, "tagged", kv.BucketOptions{HashTags: true}),
 		catalogue.AppendMakeBucket(nil, "ordered", kv.BucketOptions{Ordered: true}),
 		catalogue.AppendOrderBucket(nil, "users", true),
@@ -103,7 +104,7 @@ func FuzzApply(f *testing.F) {
 	} {
 		f.Add(seed, set, uint64(0))
 		f.Add(catalogue.AppendInit(nil, m), seed, uint64(5))
-		f.Add(piece(by(1, 1, 0), 0, "ab"), seed, sessionTTL)
+		f.Add(piece(by(1, 1, 0), 0, "ab"), seed, apply.SessionTTL)
 	}
 	f.Fuzz(func(t *testing.T, one, two []byte, time uint64) {
 		if newer(one) || newer(two) {

@@ -97,15 +97,15 @@ func (s *Store) noteRange(start, end []byte) (bytes uint64) {
 	return bytes
 }
 
-// deleteDropped completes rowBatch.dropPairs. It deletes the pairs of a small bucket one by one, because thousands
+// deleteDropped completes rowBatch.DropPairs. It deletes the pairs of a small bucket one by one, because thousands
 // of range deletions slow down reads and compactions. The shard's write buffer must be empty.
 func (s *Store) deleteDropped(b *rowBatch, rows pebble.KeyRange) error {
 	large := s.noteRange(rows.Start, rows.End) > maxListedBytes
-	if !large && !b.Indexed() && !b.writesTo(rows) {
+	if !large && !b.Batch.Indexed() && !b.writesTo(rows) {
 		return s.deleteRows(b.Batch, &pebble.IterOptions{LowerBound: rows.Start, UpperBound: rows.End})
 	}
 	s.countRangeDeletion()
-	if b.Indexed() { // it already has the range deletion
+	if b.Batch.Indexed() { // it already has the range deletion
 		return nil
 	}
 	return b.Batch.DeleteRange(rows.Start, rows.End, nil)

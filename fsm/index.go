@@ -84,7 +84,7 @@ func (d *Data) loadIndexes() error {
 	d.buffer.pebbleMu.Lock()
 	defer d.buffer.pebbleMu.Unlock()
 	d.forgetIndexes()
-	err := pebblerow.Each(d.store.db, layout.LocalKey(d.shard, layout.LocalMark), func(name, row []byte) error {
+	err := layout.Each(pebblerow.Scan(d.store.db), layout.LocalKey(d.shard, layout.LocalMark), func(name, row []byte) error {
 		bucket, err := layout.DecodeNumber(name, row)
 		if err != nil {
 			return err

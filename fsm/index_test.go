@@ -210,7 +210,7 @@ func (m *indexModel) crash() {
 // check compares all kinds of listings with one that examines every pair.
 func (m *indexModel) check(d *Data) {
 	bucket := m.bucket()
-	if d.exists(bucket) != nil {
+	if d.state.Exists(bucket) != nil {
 		return
 	}
 	all, _ := followPages(m, d, Listing{Bucket: bucket, MaxKeys: 1000, MaxBytes: 1 << 20})

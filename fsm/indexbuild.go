@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/sharding"
@@ -69,7 +70,7 @@ func (s *Store) BuildIndexes(onlyRemove bool) (worked bool, err error) {
 
 // indexWork is what BuildIndexes has left to do for a shard. It saves a step from examining every index.
 type indexWork struct {
-	orders *orders        // the decisions that the last step saw; nil before the first step
+	orders *apply.Orders  // the decisions that the last step saw; nil before the first step
 	slots  sharding.Range // the slots that it saw
 
 	unchecked  []uint64 // buckets whose index may have to be removed or begun
@@ -78,13 +79,13 @@ type indexWork struct {
 }
 
 // findIndexWork adds the buckets that have changed since the last step. The caller holds pebbleMu.
-func (d *Data) findIndexWork(all *orders, slots sharding.Range) {
+func (d *Data) findIndexWork(all *apply.Orders, slots sharding.Range) {
 	w := &d.indexWork
 	switch {
 	case w.orders == nil || w.slots != slots:
-		*w = indexWork{unchecked: all.appendChanged(slices.Collect(maps.Keys(d.indexes)), nil)}
+		*w = indexWork{unchecked: all.AppendChanged(slices.Collect(maps.Keys(d.indexes)), nil)}
 	case w.orders != all:
-		w.unchecked = all.appendChanged(w.unchecked, *w.orders)
+		w.unchecked = all.AppendChanged(w.unchecked, *w.orders)
 	default:
 		return
 	}
@@ -104,8 +105,8 @@ func (d *Data) buildStep(onlyRemove bool) (worked bool, err error) {
 	if d.replacing.Load() || d.dropped.Load() {
 		return false, nil // load asks for another review
 	}
-	all := d.orders.Load()
-	a := d.area.Load()
+	all := d.state.Orders()
+	a := d.state.Area()
 	w := &d.indexWork
 	cost := 0
 	d.findIndexWork(all, a.Owned)
@@ -114,14 +115,14 @@ func (d *Data) buildStep(onlyRemove bool) (worked bool, err error) {
 	}
 	for len(w.unchecked) > 0 && cost < d.store.cfg.indexStepRows { // first, because a new bucket must not wait for a large one
 		bucket := w.unchecked[0]
-		spent, err := d.checkIndex(bucket, all.of(bucket).Ordered, onlyRemove, a)
+		spent, err := d.checkIndex(bucket, all.Of(bucket).Ordered, onlyRemove, a)
 		if err != nil {
 			return true, err
 		}
 		w.unchecked, cost = w.unchecked[1:], cost+spent
 		if ix := d.indexes[bucket]; ix != nil && !ix.complete {
 			w.incomplete = append(w.incomplete, bucket)
-		} else if ix == nil && all.of(bucket).Ordered {
+		} else if ix == nil && all.Of(bucket).Ordered {
 			w.postponed = append(w.postponed, bucket)
 		}
 	}
@@ -230,13 +231,13 @@ func (d *Data) extendIndex(bucket uint64, ix *index, a *layout.Area) (added int,
 // Indexed reports whether this store has the complete index of a bucket for the shard.
 func (d *Data) Indexed(bucket uint64) bool {
 	m, ok := d.complete.Load(bucket)
-	return ok && m.(indexMark).covers(d.area.Load())
+	return ok && m.(indexMark).covers(d.state.Area())
 }
 
 // incompleteIndexes returns the number of indexes that BuildIndexes has yet to complete.
 func (s *Store) incompleteIndexes() (n uint64) {
 	for _, d := range s.machinesOfData() {
-		for _, o := range *d.orders.Load() {
+		for _, o := range *d.state.Orders() {
 			if o.Ordered && !d.Indexed(o.Bucket) {
 				n++
 			}

@@ -111,7 +111,7 @@ func TestKeyFiltersOfSplitShardsHideNoPair(t *testing.T) {
 	for _, d := range []*Data{parent, dataOf(t, s, 2)} {
 		d.beginKeyFilter(minFilterKeys, 1<<10)
 		testkit.Must(t, d.filterStep(warmStepBytes))
-		own := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !d.area.Load().Owns(2, []byte(key)) })
+		own := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !d.state.Area().Owns(2, []byte(key)) })
 		if got := look(t, d, 2, own...); slices.Contains(got, "-") {
 			t.Errorf("shard %d lacks pairs: %s", d.shard, got)
 		}

@@ -28,11 +28,6 @@ func keyspaceRows(keyspace sharding.Shard) pebble.KeyRange {
 	return pebble.KeyRange{Start: layout.NumberedKey(keyspace, layout.TagExpiry), End: layout.ShardPrefix(keyspace + 1)}
 }
 
-// notOwned returns the error for a key in a slot that the shard does not own.
-func notOwned(a *layout.Area, shard sharding.Shard, slot uint16) error {
-	return fmt.Errorf("%w: shard %d owns %d to %d, a key is in %d", ErrNotOwner, shard, a.Owned.First, a.Owned.Last, slot)
-}
-
 // skipForeign moves an iterator over pairs to the first one that the area owns. It returns false if none is left.
 func skipForeign(a *layout.Area, it *pebble.Iterator) bool {
 	for it.Valid() {
@@ -46,19 +41,10 @@ func skipForeign(a *layout.Area, it *pebble.Iterator) bool {
 }
 
 // Slots returns the slots that the shard owns. Until its first lead entry, it may own any.
-func (d *Data) Slots() sharding.Range { return d.area.Load().Owned }
+func (d *Data) Slots() sharding.Range { return d.state.Area().Owned }
 
 // keyspace returns the keyspace of the shard's pairs and expiries.
-func (d *Data) keyspace() sharding.Shard { return d.area.Load().Keyspace }
-
-// own gives the shard its slots, or fewer. It is called before the batch is committed: a reader
-// opens its state first and checks the slots afterwards, so it never mistakes a pair that another
-// shard has written since for its own.
-func (d *Data) own(r sharding.Range) {
-	d.rec.Owns, d.rec.Owned = true, r
-	d.area.Store(&layout.Area{Keyspace: d.keyspace(), Owned: r})
-	d.reviewIndexes()
-}
+func (d *Data) keyspace() sharding.Shard { return d.state.Area().Keyspace }
 
 // readArea returns the area of a shard with the given record.
 func readArea(from pebble.Reader, shard sharding.Shard, rec *layout.Record) (*layout.Area, error) {
@@ -86,7 +72,7 @@ func (d *Data) locate() error {
 	if err != nil {
 		return d.broken(err)
 	}
-	d.area.Store(a)
+	d.state.Relocate(a)
 	return nil
 }
 

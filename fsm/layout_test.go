@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -91,7 +92,7 @@ func TestUnreadableRows(t *testing.T) {
 	if _, err := s.Data(8); err == nil {
 		t.Error("a dropped bucket of seven bytes was read")
 	}
-	put(layout.NumberedKey(9, layout.TagSession, 5)[:layout.NameOffset+7], new(session).append(nil))
+	put(layout.NumberedKey(9, layout.TagSession, 5)[:layout.NameOffset+7], new(apply.Session).Append(nil))
 	if _, err := s.Data(9); err == nil {
 		t.Error("a session of a client of seven bytes was read")
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -111,7 +112,7 @@ func (d *Data) List(ctx context.Context, l *Listing) (found Page, err error) {
 		return Page{}, err
 	}
 	if slot := sharding.SlotOf(l.Cursor); slot > a.Owned.Last {
-		return Page{}, notOwned(a, d.shard, slot)
+		return Page{}, apply.NotOwned(a, d.shard, slot)
 	}
 	ordered := d.Order(l.Bucket).Ordered
 	if l.Order == ByKey && !ordered {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -129,7 +130,7 @@ func TestExpiringKeysAreCounted(t *testing.T) {
 	d := leading(t, s, 1)
 	crafted(t, s, map[uint64][]string{3: {"a"}})
 	const now = 1000
-	d.time.Store(now)
+	runAt(t, d, now, kv.AppendSetFor(nil, kv.Origin{}, 2, time.Hour, []kv.Pair{{Key: "makes a sweep due"}}))
 	for hash, end := range map[uint64]uint64{5: now + 100, 7: now + 300, 9: now} {
 		row := binary.BigEndian.AppendUint64(nil, 1|layout.ExpiryMark)
 		row = binary.BigEndian.AppendUint64(row, end)
@@ -137,7 +138,6 @@ func TestExpiringKeysAreCounted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	d.due.Store(now)
 	p, err := d.List(t.Context(), &Listing{Bucket: 1, Count: true, Expiring: true})
 	if err != nil || p.Count != 3 || p.Expiring != 2 || p.TTLs != 400 {
 		t.Errorf("got %+v, %v, want 3 keys of which 2 expire, in 400 ms together", p, err)

@@ -2,23 +2,14 @@ package fsm
 
 import (
 	"slices"
-	"sync/atomic"
-
-	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 )
 
-const (
-	// filterShare is the fraction of the block cache that filters may use.
-	filterShare = 3
-	// creditBuckets is the number of a store's credits. A bucket uses the one at its id modulo this number.
-	creditBuckets = 256
-	// maxRememberedBytes limits the values that a batch remembers. It cannot copy more anyway.
-	maxRememberedBytes = maxCopiedBytes
-)
+// maxRememberedBytes limits the values that a batch remembers. It cannot copy more anyway.
+const maxRememberedBytes = maxCopiedBytes
 
 // storedRows remembers the rows that a batch has looked up, as they were before the batch. A command may
 // check a key and then change it, or name it thousands of times.
@@ -45,30 +36,15 @@ func (s *storedRows) remember(at, row []byte) {
 	s.bytes += len(row)
 }
 
-// readPair reads a pair, including the changes of the batch. Unless needsValue is set, the value
-// may be cut short.
-func (d *Data) readPair(b *rowBatch, at []byte, needsValue bool) (Pair, error) {
-	row, err := d.currentRow(b, at, needsValue)
-	if err != nil || row == nil {
-		return Pair{}, err
-	}
-	p, err := layout.SplitPair(row)
-	return layout.SeenAt(p, d.rec.Time), err
-}
-
-// rowStartBytes is enough of a pair's row to tell its version, its expiry, and which number it holds, if any.
-const rowStartBytes = layout.VersionBytes + layout.ExpiryBytes + maxNumber + 1
-
-// rowStarts returns the beginnings of the rows that some keys had before the current batch. An element is empty if the
-// pair is missing, and nil if only Pebble can tell. Looking the keys up together overlaps their misses in the processor's caches.
-func (d *Data) rowStarts(bucket uint64, keys []string) [][]byte {
-	starts, memory := make([][]byte, len(keys)), make([]byte, 0, len(keys)*rowStartBytes)
-	r := newPartRead(Part{d, keys}, bucket)
+// PairStarts looks the keys up together, which overlaps their misses in the processor's caches.
+func (b *rowBatch) PairStarts(bucket uint64, keys []string, bytes int) [][]byte {
+	starts, memory := make([][]byte, len(keys)), make([]byte, 0, len(keys)*bytes)
+	r := newPartRead(Part{b.data, keys}, bucket)
 	defer r.end()
 	_ = r.inMemory(func() error { // it only returns this function's error
 		for i, row := range r.Rows {
 			if row != nil {
-				memory = append(memory[len(memory):], row[:min(len(row), rowStartBytes)]...)
+				memory = append(memory[len(memory):], row[:min(len(row), bytes)]...)
 				starts[i] = memory
 			}
 		}
@@ -77,25 +53,13 @@ func (d *Data) rowStarts(bucket uint64, keys []string) [][]byte {
 	return starts
 }
 
-// pairAfter returns a pair, including the changes of the batch, even if it has expired. start is from rowStarts.
-// The value may be cut short, but with needsNumber only if it is too long for a number.
-func (d *Data) pairAfter(b *rowBatch, at, start []byte, needsNumber bool) (_ Pair, err error) {
-	row := start
-	if start == nil {
-		row, err = d.currentRow(b, at, needsNumber)
-	} else if written, found := b.find(rowtable.Hash(at), at); found {
-		row = written
-	}
-	if err != nil || len(row) == 0 {
-		return Pair{}, err
-	}
-	return layout.SplitPair(row)
-}
+// Written returns the row that the batch has given a pair.
+func (b *rowBatch) Written(at []byte) (row []byte, found bool) { return b.find(rowtable.Hash(at), at) }
 
-// currentRow returns the row of a pair from the batch, memory or Pebble; nil if there is none. It
-// ignores ranges that the batch deletes, because no command reads a bucket that has been dropped.
-func (d *Data) currentRow(b *rowBatch, at []byte, needsValue bool) (row []byte, err error) {
-	if value, found := b.find(rowtable.Hash(at), at); found {
+// Pair returns the row of a pair from the batch, memory or Pebble.
+func (b *rowBatch) Pair(at []byte, needsValue bool) (row []byte, err error) {
+	d := b.data
+	if value, found := b.Written(at); found {
 		return value, nil
 	}
 	if known, found := b.stored.byKey[string(at)]; found && (!known.headOnly || !needsValue) {
@@ -128,41 +92,47 @@ func (d *Data) currentRow(b *rowBatch, at []byte, needsValue bool) (row []byte, 
 	return row, err
 }
 
-// lookupPair is pebblerow.Lookup for a pair.
-func (s *Store) lookupPair(from pebble.Reader, at []byte, visit func(row []byte) error) error {
-	return pebblerow.Lookup(from, at, s.filters.credit(layout.BucketOf(at)), visit)
-}
-
-// filterUse decides which lookups read Bloom filters.
-type filterUse struct {
-	bytes   atomic.Int64 // the size of all filters
-	fit     atomic.Bool  // the filters of all tables fit into the block cache
-	credits [creditBuckets]pebblerow.FilterCredit
-}
-
-// credit returns the credit for lookups in a bucket, or nil if all lookups use the filters.
-func (f *filterUse) credit(bucket uint64) *pebblerow.FilterCredit {
-	if f.fit.Load() {
-		return nil
+// Own returns a row from the batch, the write buffer or Pebble. It keeps its iterator until the command ends, which is much
+// faster for many rows in order.
+func (b *rowBatch) Own(key []byte) (_ []byte, err error) {
+	hash := rowtable.Hash(key)
+	if value, found := b.find(hash, key); found {
+		return value, nil
 	}
-	return &f.credits[bucket%creditBuckets]
-}
-
-// reviewFilters finds out whether the filters of all tables fit into the block cache.
-func (s *Store) reviewFilters() error {
-	if err := s.acquire(); err != nil {
-		return err
+	value, found, epoch := b.data.memory.Buffered(hash, key)
+	if found {
+		return value, nil
 	}
-	defer s.release()
-	levels, err := s.db.SSTables()
-	var rows uint64
-	for _, level := range levels {
-		for i := range level {
-			rows += level[i].TableStats.NumEntries
+	if b.cursor == nil || b.cursorEpoch != epoch { // an older iterator lacks the rows that have left the buffer
+		b.closeCursor()
+		if b.cursor, err = pebblerow.NewCursor(nil, b.data.store.db.NewIter); err != nil {
+			return nil, err
 		}
+		b.cursorEpoch = epoch
 	}
-	bytes := int64(rows * filterBits / 8)
-	s.filters.bytes.Store(bytes)
-	s.filters.fit.Store(bytes <= s.cfg.CacheBytes/filterShare)
-	return err
+	return b.cursor.Seek(key)
+}
+
+func (b *rowBatch) closeCursor() {
+	if b.cursor != nil {
+		b.cursor.Close()
+		b.cursor = nil
+	}
+}
+
+// Scan reads an indexed batch, and Pebble below it.
+func (b *rowBatch) Scan(start, end []byte, visit func(key, value []byte) (more bool, err error)) error {
+	return pebblerow.Scan(b.Batch)(start, end, visit)
+}
+
+// Head reads an indexed batch, and Pebble below it.
+func (b *rowBatch) Head(at []byte) (p Pair, err error) {
+	err = b.data.store.lookupPair(b.Batch, at, func(stored []byte) (err error) {
+		if stored != nil {
+			p, err = layout.SplitPair(stored)
+			p.Value = nil // it belongs to Pebble
+		}
+		return err
+	})
+	return p, err
 }

@@ -3,13 +3,13 @@ package fsm
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
@@ -19,32 +19,17 @@ import (
 )
 
 var (
-	// ErrNotOwner means that the shard does not own the slot of one of the keys. Nothing of a
-	// command was applied, and the client's session has no record of it.
-	ErrNotOwner = errors.New("the shard does not own the slot")
-	// ErrForgotten means that the client has already acknowledged the entry's call. Nothing was
-	// applied this time; whether it was applied before is no longer known, so the outcome is
-	// unknown.
-	ErrForgotten = errors.New("the call was acknowledged and is forgotten")
-	// ErrOutOfOrder means that an earlier entry of the same call has not been applied yet. Nothing
-	// was applied or recorded: send the call's entries again, starting with the first one of
-	// unknown outcome.
-	ErrOutOfOrder = errors.New("an earlier entry of the call is missing")
+	// ErrNotOwner means that the shard does not own the slot of one of the keys. Nothing was applied.
+	ErrNotOwner = apply.ErrNotOwner
+	// ErrForgotten means that the client has already acknowledged the entry's call, whose outcome is no longer known.
+	ErrForgotten = apply.ErrForgotten
+	// ErrOutOfOrder means that an earlier entry of the same call has not been applied yet. Nothing was applied.
+	ErrOutOfOrder = apply.ErrOutOfOrder
 )
 
 // Entry is one committed log entry. An entry without a Command, such as a configuration change,
 // only advances the position.
-type Entry struct {
-	Index, Term uint64
-	// Time is the leader's shard time, in ms, when it proposed the entry; 0 if the leader set none.
-	// A shard's time is the latest one in its entries, so it never goes back and does not depend on
-	// wall clocks.
-	Time    uint64
-	Command []byte
-	// Childless means that a split must not create the child's state in this store, for example because the
-	// child already has, or had, a replica here.
-	Childless bool
-}
+type Entry = apply.Entry
 
 // Result is the outcome of one entry. A nil Err means that the entry was applied, now or before.
 //
@@ -83,9 +68,9 @@ type machine struct {
 	progress
 	time atomic.Uint64 // what Time returns
 
-	area     atomic.Pointer[layout.Area] // where a data shard's pairs are; nil for the catalogue
-	damage   atomic.Pointer[error]       // what Damage returns; nil while the machine is intact
-	required atomic.Uint64               // what Required returns
+	area     func() *layout.Area   // returns where a data shard's pairs are; nil for the catalogue
+	damage   atomic.Pointer[error] // what Damage returns; nil while the machine is intact
+	required atomic.Uint64         // what Required returns
 
 	request atomic.Pointer[scanRequest] // set while HashAt waits for its index
 
@@ -224,7 +209,7 @@ func (m *machine) fillAndCommit(st state, entries []Entry, results []Result) (n 
 		}
 	}
 	if m.rec.Index == before {
-		return n, b.Close()
+		return n, b.Batch.Close()
 	}
 	if err := m.commit(st, b); err != nil {
 		return n, err
@@ -251,7 +236,7 @@ func (m *machine) commit(st state, b *rowBatch) error {
 	if err := cmp.Or(st.finish(b), m.Damage()); err != nil {
 		return err
 	}
-	if err := b.Set(layout.Key(m.shard, layout.TagRecord, ""), m.rec.Append(nil), nil); err != nil {
+	if err := apply.Set(b, layout.Key(m.shard, layout.TagRecord, ""), m.rec.Append(nil)); err != nil {
 		return err
 	}
 	failpoint.Point("fsm.apply.before")
@@ -262,5 +247,5 @@ func (m *machine) commit(st state, b *rowBatch) error {
 	if err := context.Cause(m.store.failed); err != nil {
 		return err // the commit may have failed without an error: see pebbleLog
 	}
-	return b.Close()
+	return b.Batch.Close()
 }

@@ -153,7 +153,7 @@ func (m *meter) measure(t tb, shard sharding.Shard, now uint64, command []byte) 
 	m.applying = false
 	var want error
 	if kv.KindOf(command) == kv.KindCancel {
-		want = errCancelled
+		want = kv.ErrNoSpace
 	}
 	if !errors.Is(r.Err, want) {
 		t.Fatalf("%s: got %v, want %v", kv.KindOf(command), r.Err, want)

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -73,11 +74,11 @@ func (r *replica) check(t *rapid.T) {
 	if !r.unlisted { // reading rows moves what is buffered
 		checkSessions(t, r.d)
 	}
-	if got := len(r.d.sessions.byClient); got != len(want.sessions) {
+	if got := len(r.d.state.Sessions()); got != len(want.sessions) {
 		t.Fatalf("shard %d has %d sessions, want %d", r.shard, got, len(want.sessions))
 	}
 	for client, wanted := range want.sessions {
-		wanted.check(t, r.d.sessions.byClient[client])
+		wanted.check(t, sessionOf(r.d, client))
 	}
 }
 
@@ -129,21 +130,21 @@ func (r *replica) checkBucket(t *rapid.T, want expected, bucket uint64) {
 }
 
 // check compares a session.
-func (want *refSession) check(t *rapid.T, s *session) {
+func (want *refSession) check(t *rapid.T, s *apply.Session) {
 	switch {
 	case s == nil:
 		t.Fatalf("a session is missing, want %+v", want)
-	case s.last != want.last || s.index != want.index || s.acked != want.acked || len(s.calls) != len(want.calls):
+	case s.Last != want.last || s.Index != want.index || s.Acked != want.acked || len(s.Calls) != len(want.calls):
 		t.Fatalf("session %+v, want %+v", s, want)
 	}
-	for _, c := range s.calls {
-		wanted := want.calls[c.seq]
-		if wanted == nil || c.next != uint64(len(wanted.results)) || c.pieceBytes != uint64(len(wanted.aside)) {
+	for _, c := range s.Calls {
+		wanted := want.calls[c.Seq]
+		if wanted == nil || c.Next != uint64(len(wanted.results)) || c.PieceBytes != uint64(len(wanted.aside)) {
 			t.Fatalf("call %+v, want %+v", c, wanted)
 		}
 		for i, r := range wanted.results {
-			if got := c.recall(uint64(i)); !r.is(got) {
-				t.Fatalf("entry %d of call %d is remembered as %+v, want %+v", i, c.seq, got, r)
+			if got := c.Recall(uint64(i)); !r.is(got) {
+				t.Fatalf("entry %d of call %d is remembered as %+v, want %+v", i, c.Seq, got, r)
 			}
 		}
 	}

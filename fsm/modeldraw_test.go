@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 )
@@ -19,7 +20,7 @@ func (r *replica) draw(t *rapid.T) {
 		Term:  last.Term + rapid.Uint64Range(0, 1).Draw(t, "terms"),
 	}
 	now := r.upTo(e.Index)
-	steps := []uint64{0, 0, 0, 0, 1, 2, 100, 1000, 5000, sessionTTL / 2, sessionTTL - 1, sessionTTL}
+	steps := []uint64{0, 0, 0, 0, 1, 2, 100, 1000, 5000, apply.SessionTTL / 2, apply.SessionTTL - 1, apply.SessionTTL}
 	if rapid.Bool().Draw(t, "tells a time") {
 		e.Time = max(now.time, 1) + rapid.SampledFrom(steps).Draw(t, "passed") - 1
 	}
@@ -69,7 +70,7 @@ func (r *replica) drawCommand(t *rapid.T, now expected) []byte {
 			bucket, pair.Key = c.bucket, c.key
 		}
 	}
-	ttl := rapid.SampledFrom([]time.Duration{0, 1, 2, 1000, 5000, time.Duration(sessionTTL) / 3}).Draw(t, "ttl") * time.Millisecond
+	ttl := rapid.SampledFrom([]time.Duration{0, 1, 2, 1000, 5000, time.Duration(apply.SessionTTL) / 3}).Draw(t, "ttl") * time.Millisecond
 	switch rapid.SampledFrom(modelCommands).Draw(t, "command") {
 	case "set for":
 		return kv.AppendSetFor(nil, o, bucket, ttl, pairs)
@@ -87,7 +88,7 @@ func (r *replica) drawCommand(t *rapid.T, now expected) []byte {
 		for _, key := range keys {
 			rows = append(rows, layout.ExpiryRow{Bucket: bucket, Key: []byte(key), Due: now.time})
 		}
-		return appendExpire(nil, rows)
+		return apply.AppendExpire(nil, rows)
 	case "set":
 		return kv.AppendSet(nil, o, bucket, pairs)
 	case "delete":

@@ -29,7 +29,7 @@ func (e *expected) checkEvents(t tb, d *Data) {
 	t.Helper()
 	index := e.position.Index
 	for _, bucket := range modelBuckets {
-		if d.exists(bucket) != nil {
+		if d.state.Exists(bucket) != nil {
 			continue
 		}
 		var got, want []string

@@ -11,10 +11,10 @@ import (
 func TestAReaderOfOwnRowsFindsThoseThatLeaveTheBuffer(t *testing.T) {
 	s := newSweptShard(t, openMem(t))
 	testkit.Must(t, s.set(1, time.Second, "a"))
-	reader, batch := ownRowReader{d: s.d}, new(rowBatch)
-	defer reader.close()
+	batch := &rowBatch{data: s.d}
+	defer batch.closeCursor()
 	found := func(key string) bool {
-		row, err := reader.get(batch, layout.ExpiryKey(s.d.keyspace(), s.d.Due(), 1, []byte(key)))
+		row, err := batch.Own(layout.ExpiryKey(s.d.keyspace(), s.d.Due(), 1, []byte(key)))
 		testkit.Must(t, err)
 		return row != nil
 	}

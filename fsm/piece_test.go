@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -181,7 +182,7 @@ func TestPiecesExpireWithTheirSession(t *testing.T) {
 	wantResult(t, "a piece", runAt(t, d, 10, piece(by(1, 1, 0), 0, "ab")), 0, nil)
 	wantResult(t, "of another call", runAt(t, d, 10, piece(by(1, 2, 0), 0, "cd")), 0, nil)
 	wantResult(t, "of another client", runAt(t, d, 11, piece(by(2, 1, 0), 0, "ef")), 0, nil)
-	wantResult(t, "its last, too late", runAt(t, d, 10+sessionTTL, last(by(1, 1, 1), 2, "c")), 0, ErrOutOfOrder)
+	wantResult(t, "its last, too late", runAt(t, d, 10+apply.SessionTTL, last(by(1, 1, 1), 2, "c")), 0, ErrOutOfOrder)
 	if got := rowsOf(t, s, 1, layout.TagPiece); len(got) != 1 || !strings.HasSuffix(got[0], "6566") {
 		t.Errorf("the pieces %q are left, want those of client 2", got)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/permits"
@@ -144,7 +145,7 @@ func (r *partRead) inMemory(use func() error) error { return r.Data.memory.Read(
 func (r *partRead) visitOrPin(visit Visit) error {
 	d := r.Data
 	// Splits and drops are published before their rows change, so they are checked after the lookup.
-	a := d.area.Load()
+	a := d.state.Area()
 	if len(r.Unknown) > 0 {
 		var err error
 		if a, err = r.pin(); err != nil {
@@ -156,7 +157,7 @@ func (r *partRead) visitOrPin(visit Visit) error {
 	}
 	for _, hash := range r.Hashes { // another shard may have newer pairs
 		if slot := sharding.SlotOf(hash); !a.Owned.Contains(slot) {
-			return notOwned(a, d.shard, slot)
+			return apply.NotOwned(a, d.shard, slot)
 		}
 	}
 	d.store.readStats.hits.Add(uint64(len(r.Rows) - len(r.Unknown)))
@@ -228,5 +229,5 @@ func (d *Data) iterate(o *pebble.IterOptions) (*pebble.Iterator, *layout.Area, e
 	if err != nil {
 		return nil, nil, fmt.Errorf("fsm: reading shard %d: %w", d.shard, err)
 	}
-	return it, d.area.Load(), nil // not earlier: see own
+	return it, d.state.Area(), nil // not earlier: see own
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -118,7 +120,7 @@ func (e *expected) apply(owned sharding.Range, entry Entry) refResult {
 		return refResult{}
 	}
 	for client, s := range e.sessions {
-		if e.time-s.last >= sessionTTL {
+		if e.time-s.last >= apply.SessionTTL {
 			delete(e.sessions, client)
 		}
 	}
@@ -362,19 +364,20 @@ func checkSessions(t tb, d *Data) {
 	if err := d.drain(); err != nil {
 		t.Fatalf("shard %d: %v", d.shard, err)
 	}
-	stored, err := loadSessions(d.store.db, d.shard, d.rec.Time, d.rec.Index)
+	stored, err := apply.Load(pebblerow.Scan(d.store.db), d.shard, &d.rec, d.state.Area(), false)
 	if err != nil {
 		t.Fatalf("shard %d: %v", d.shard, err)
 	}
-	if got, want := describe(d.sessions), describe(stored); !slices.Equal(got, want) {
+	loaded := apply.New(d.shard, &d.rec)
+	loaded.Reset(stored)
+	if got, want := describe(d.state), describe(loaded); !slices.Equal(got, want) {
 		t.Fatalf("shard %d has the sessions\n%q, on disk are\n%q", d.shard, got, want)
 	}
 }
 
-func describe(ss *sessions) (all []string) {
-	for el := ss.order.Front(); el != nil; el = el.Next() {
-		s := el.Value.(*session)
-		all = append(all, fmt.Sprintf("%d: %x", s.client, s.append(nil)))
+func describe(state *apply.State) (all []string) {
+	for _, s := range state.Sessions() {
+		all = append(all, fmt.Sprintf("%d: %x", s.Client, s.Append(nil)))
 	}
 	return all
 }

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -35,11 +34,11 @@ func (d *Data) Buckets() (filled, dropped []uint64, err error) {
 	if err := r.close(); err != nil { // includes the scan's own error
 		return nil, nil, fmt.Errorf("fsm: the buckets of shard %d: %w", d.shard, err)
 	}
-	return filled, slices.Clone(*d.droppedIDs.Load()), nil
+	return filled, slices.Clone(d.state.Dropped()), nil
 }
 
 // Fences returns the fences of renamed buckets, by ID. Do not modify the map.
-func (d *Data) Fences() map[uint64]catalogue.Fence { return *d.fences.Load() }
+func (d *Data) Fences() map[uint64]catalogue.Fence { return d.state.Fences() }
 
 // SetFences overwrites the fences of some buckets. Unlike a log entry, it can also lower a generation.
 func (d *Data) SetFences(byID map[uint64]catalogue.Fence) error {
@@ -54,13 +53,9 @@ func (d *Data) SetFences(byID map[uint64]catalogue.Fence) error {
 	if err != nil {
 		return err
 	}
-	for _, f := range byID {
-		err = errors.Join(err, putFence(b, d.shard, f))
-	}
-	if err := errors.Join(err, d.commit(d, b)); err != nil {
+	if err := errors.Join(d.state.SetFences(&b.commands, byID), d.commit(d, b)); err != nil {
 		return d.broken(err)
 	}
-	maps.Copy(d.editFences(), byID)
 	d.publish()
 	return nil
 }
@@ -80,7 +75,7 @@ func (c *Catalogue) edit(change func(*pebble.Batch) error) error {
 		return err
 	}
 	defer c.store.release()
-	b := &rowBatch{Batch: c.store.db.NewIndexedBatch()}
+	b := c.indexedBatch()
 	if err := change(b.Batch); err != nil {
 		return c.broken(err)
 	}

@@ -1,11 +1,14 @@
 package fsm
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -62,4 +65,34 @@ func (r *registry) replacedBytes() (sum int64) {
 		sum += min(st.tables.Written(), st.replaces)
 	}
 	return sum
+}
+
+// Holds reports whether the store has the state of a data shard whose machine is not open. An
+// unreadable state counts.
+func (s *Store) Holds(shard sharding.Shard) (bool, error) {
+	if err := s.acquire(); err != nil {
+		return false, err
+	}
+	defer s.release()
+	b, err := pebblerow.Get(s.db, layout.Key(shard, layout.TagRecord, ""))
+	return b != nil || IsDamage(err), s.unlessRepairable(err)
+}
+
+// Child returns what the rows of a parent say about one of its children, or nil if they don't mention it. The
+// parent's machine need not be open. A damaged row counts as missing.
+func (s *Store) Child(parent, child sharding.Shard) (*Child, error) {
+	if err := s.acquire(); err != nil {
+		return nil, err
+	}
+	defer s.release()
+	name := layout.ChildKey(parent, child)
+	b, err := pebblerow.Get(s.db, name) // a split is never buffered
+	if err != nil || b == nil {
+		return nil, s.unlessRepairable(err)
+	}
+	c, err := layout.DecodeChild(name[layout.NameOffset:], b)
+	if err != nil {
+		return nil, fmt.Errorf("fsm: child %d of shard %d: %w", child, parent, err)
+	}
+	return &c, nil
 }

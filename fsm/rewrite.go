@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/internal/failpoint"
@@ -27,12 +28,12 @@ import (
 // one value. On a small disk it is one table, or two batches could take the room of the compaction that frees them.
 const maxCopiedBytes = 4 << 20
 
-// rewritePair is setPair for a value that is already stored.
-func (s *Store) rewritePair(b *rowBatch, at []byte, stamp, expiry uint64, value []byte) error {
+// Rewrite is apply.SetPair for a value that is already stored.
+func (b *rowBatch) Rewrite(at []byte, stamp, expiry uint64, value []byte) error {
 	// A batch that has begun to list heads copies no more: for a listed pair, it has returned only the head.
-	if b.heads == nil && b.copied+len(value) <= b.maxCopied && s.admitCopy(len(value)) {
+	if b.heads == nil && b.copied+len(value) <= b.maxCopied && b.data.store.admitCopy(len(value)) {
 		b.copied += len(value)
-		return setPair(b, at, stamp, expiry, value)
+		return apply.SetPair(b, at, stamp, expiry, value)
 	}
 	if b.heads == nil {
 		b.heads = make(map[string][]byte)

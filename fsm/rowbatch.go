@@ -6,28 +6,36 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
+	"github.com/manykv/manykv/fsm/internal/shardmem"
 )
 
 // maxBatchRows is the maximum length of a list of rows that is kept for the next batch.
 const maxBatchRows = 4096
 
 // rowBatch is a Pebble batch that also lists its rows for the write buffer and the value cache,
-// because decoding them from the batch would take longer.
+// because decoding them from the batch would take longer. That of a data shard is the apply.Rows of its commands:
+// this file has the writes, and batch_read.go the reads.
 type rowBatch struct {
-	*pebble.Batch
+	Batch    *pebble.Batch
+	data     *Data       // nil for the catalogue
+	commands apply.Batch // what the commands get, and what they report
+
 	rows    []rowtable.Write // the rows in order; their bytes are in Batch
 	ranges  bool             // it also deletes ranges
 	entries []batchEntry
 	dropped []droppedPairs
-	later   int  // estimated size of the rows that finish will add
-	split   bool // it gives slots to another shard
 
-	expiries          int    // the number of expiries that clients write
-	firstDue, lastDue uint64 // the range of the times of its expiry rows; 0 if it has none
-	deletedPairs      int    // includes expiredPairs
-	expiredPairs      int
+	reserved     *pebble.DeferredBatchOp // the row that Add completes
+	deletes      bool                    // whether that row is a deletion
+	deletedPairs int                     // includes expiredPairs
+	expiredPairs int
+
+	cursor      *pebblerow.Cursor // for Own; nil until a row is not in memory
+	cursorEpoch shardmem.Epoch    // from before the cursor was opened
 
 	copied    int               // size of the stored values that it writes again; see rewrite.go
 	maxCopied int               // the limit of copied
@@ -56,10 +64,10 @@ func (b *rowBatch) begin(e *Entry, shardTime uint64) {
 	if len(b.stored.byKey) > maxBatchRows { // entries that write nothing never fill the batch
 		b.stored = storedRows{}
 	}
-	b.entries = append(b.entries, batchEntry{e.mark(shardTime), len(b.rows)})
+	b.entries = append(b.entries, batchEntry{markOf(e, shardTime), len(b.rows)})
 }
 
-func (e *Entry) mark(shardTime uint64) Mark {
+func markOf(e *Entry, shardTime uint64) Mark {
 	mark := Mark{Index: e.Index, Time: shardTime}
 	if e.Time != 0 {
 		mark.Term = e.Term
@@ -67,56 +75,23 @@ func (e *Entry) mark(shardTime uint64) Mark {
 	return mark
 }
 
-// Set writes a row.
-func (b *rowBatch) Set(key, value []byte, _ *pebble.WriteOptions) error {
-	op := b.SetDeferred(len(key), len(value))
-	copy(op.Key, key)
-	copy(op.Value, value)
-	return b.finish(op, true)
+// Reserve returns the memory for a row that is set.
+func (b *rowBatch) Reserve(keyBytes, valueBytes int) (key, value []byte) {
+	b.reserved, b.deletes = b.Batch.SetDeferred(keyBytes, valueBytes), false
+	return b.reserved.Key, b.reserved.Value
 }
 
-// Delete deletes a row.
-func (b *rowBatch) Delete(key []byte, _ *pebble.WriteOptions) error {
-	op := b.DeleteDeferred(len(key))
-	copy(op.Key, key)
-	return b.finish(op, false)
+// ReserveDeletion returns the memory for the key of a row that is deleted.
+func (b *rowBatch) ReserveDeletion(keyBytes int) (key []byte) {
+	b.reserved, b.deletes = b.Batch.DeleteDeferred(keyBytes), true
+	return b.reserved.Key
 }
 
-// expire deletes the row of a pair that has expired.
-func (b *rowBatch) expire(key []byte) error {
-	err := b.Delete(key, nil)
-	b.rows[len(b.rows)-1].Expired = true
-	b.expiredPairs++
-	return err
-}
-
-// DeleteRange deletes some of the machine's own rows.
-func (b *rowBatch) DeleteRange(start, end []byte, o *pebble.WriteOptions) error {
-	b.ranges = true
-	return b.Batch.DeleteRange(start, end, o)
-}
-
-// dropPairs deletes the pairs of a bucket. An indexed batch deletes them at once, because later commands read
-// it. Others leave that to Store.deleteDropped, which runs when the write buffer is empty.
-func (b *rowBatch) dropPairs(bucket uint64, rows pebble.KeyRange) error {
-	b.ranges, b.dropped = true, append(b.dropped, droppedPairs{bucket, rows})
-	if !b.Indexed() {
-		return nil
-	}
-	return b.Batch.DeleteRange(rows.Start, rows.End, nil)
-}
-
-// writesTo reports whether the batch has a row in a range.
-func (b *rowBatch) writesTo(rows pebble.KeyRange) bool {
-	return slices.ContainsFunc(b.rows, func(r rowtable.Write) bool {
-		return bytes.Compare(r.Key, rows.Start) >= 0 && bytes.Compare(r.Key, rows.End) < 0
-	})
-}
-
-// finish completes a row whose key, and value if it is set, have been filled in.
-func (b *rowBatch) finish(op *pebble.DeferredBatchOp, set bool) error {
+// Add completes the row whose memory has been filled.
+func (b *rowBatch) Add() error {
+	op := b.reserved
 	r := rowtable.Write{Key: op.Key}
-	if set {
+	if !b.deletes {
 		r.Value = op.Value[:len(op.Value):len(op.Value)]
 	}
 	if layout.IsPairDeletion(r.Key, r.Value) {
@@ -129,10 +104,45 @@ func (b *rowBatch) finish(op *pebble.DeferredBatchOp, set bool) error {
 	return op.Finish() // updates the index of an indexed batch
 }
 
+// Expire deletes the row of a pair that has expired.
+func (b *rowBatch) Expire(at []byte) error {
+	copy(b.ReserveDeletion(len(at)), at)
+	err := b.Add()
+	b.rows[len(b.rows)-1].Expired = true
+	b.expiredPairs++
+	return err
+}
+
+// SetForChild does not list the row. A split bypasses the write buffer, so that would only cost memory.
+func (b *rowBatch) SetForChild(key, value []byte) error { return b.Batch.Set(key, value, nil) }
+
+// DeleteOwn deletes some of the machine's own rows.
+func (b *rowBatch) DeleteOwn(start, end []byte) error {
+	b.ranges = true
+	return b.Batch.DeleteRange(start, end, nil)
+}
+
+// DropPairs deletes the pairs of a bucket. An indexed batch deletes them at once, because later commands read
+// it. Others leave that to Store.deleteDropped, which runs when the write buffer is empty.
+func (b *rowBatch) DropPairs(bucket uint64, start, end []byte) error {
+	b.ranges, b.dropped = true, append(b.dropped, droppedPairs{bucket, pebble.KeyRange{Start: start, End: end}})
+	if !b.Batch.Indexed() {
+		return nil
+	}
+	return b.Batch.DeleteRange(start, end, nil)
+}
+
+// writesTo reports whether the batch has a row in a range.
+func (b *rowBatch) writesTo(rows pebble.KeyRange) bool {
+	return slices.ContainsFunc(b.rows, func(r rowtable.Write) bool {
+		return bytes.Compare(r.Key, rows.Start) >= 0 && bytes.Compare(r.Key, rows.End) < 0
+	})
+}
+
 // full reports whether the batch must end before an entry with a command of the given size. That leaves each
 // entry most of what a batch may copy.
 func (b *rowBatch) full(command int) bool {
-	return b.Len()+b.later+command > commitBytes || b.heads != nil || b.copied > b.maxCopied/4
+	return b.Batch.Len()+b.commands.LaterBytes+command > commitBytes || b.heads != nil || b.copied > b.maxCopied/4
 }
 
 // find returns the value that the batch gives a row, which is nil if it deletes the row.
@@ -156,7 +166,7 @@ func (b *rowBatch) find(hash uint32, key []byte) (value []byte, found bool) {
 // none of them large. An indexed batch cannot, because the next one like it would have to
 // move the rows to Pebble.
 func (b *rowBatch) bufferable(share int) bool {
-	if b.Indexed() || b.ranges || b.heads != nil || b.Len() > share/2 || rowtable.SizeOf(b.rows) > share {
+	if b.Batch.Indexed() || b.ranges || b.heads != nil || b.Batch.Len() > share/2 || rowtable.SizeOf(b.rows) > share {
 		return false
 	}
 	for i := range b.rows {

@@ -181,7 +181,7 @@ func checkSweptAndIndexed(t *testing.T, d *Data) {
 	run1(t, d, order(1, 2, true))
 	buildAll(t, d.store)
 	testkit.Must(t, d.drain())
-	start, end := d.area.Load().Pairs(1)
+	start, end := d.state.Area().Pairs(1)
 	stored, indexed := storedIn(t, d.store, pebble.KeyRange{Start: start, End: end}), storedIn(t, d.store, indexSpan(d.shard))
 	if want := len(visiblePairs(t, d)); stored != want || indexed != want {
 		t.Fatalf("%d pairs are stored and %d indexed, want %d", stored, indexed, want)
@@ -215,7 +215,7 @@ func TestSalvageFinishesAnInterruptedEntry(t *testing.T) {
 	testkit.Must(t, s.Flush())
 	rec, head := d.rec, make([]byte, layout.VersionBytes+layout.ExpiryBytes)
 	layout.PutHead(head, 3, 500)
-	rec.Index, rec.Unfinished = 3, layout.EncodeHeads(map[string][]byte{string(d.pairKey(1, []byte("k"))): head})
+	rec.Index, rec.Unfinished = 3, layout.EncodeHeads(map[string][]byte{string(layout.PairKey(d.keyspace(), 1, []byte("k"))): head})
 	testkit.Must(t, s.db.Set(layout.LocalKey(1, ""), rec.Append(nil), pebble.NoSync))
 	closeStore(t, s)
 

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
@@ -70,10 +71,10 @@ func (s *script) run(t *testing.T, td *datadriven.TestData) string {
 			fmt.Fprintf(&out, "child=%d slots=%d-%d born=%d servers=%s\n", c.Shard, c.Slots.First, c.Slots.Last, c.Born, c.Servers)
 		}
 	case "sessions":
-		err := errors.Join(d.Drain(), pebblerow.Each(s.store.db, layout.NumberedKey(shard, layout.TagSession), func(client, row []byte) error {
-			stored, err := decodeSession(row)
+		err := errors.Join(d.Drain(), layout.Each(pebblerow.Scan(s.store.db), layout.NumberedKey(shard, layout.TagSession), func(client, row []byte) error {
+			stored, err := apply.DecodeSession(row)
 			fmt.Fprintf(&out, "client=%d time=%d index=%d acked=%d open-calls=%d\n",
-				binary.BigEndian.Uint64(client), stored.last, stored.index, stored.acked, len(stored.calls))
+				binary.BigEndian.Uint64(client), stored.Last, stored.Index, stored.Acked, len(stored.Calls))
 			return err
 		}))
 		if err != nil {

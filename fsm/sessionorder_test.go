@@ -13,8 +13,8 @@ import (
 func TestSessionsOfOneEntryKeepTheirOrderAfterARestart(t *testing.T) {
 	fs := vfs.NewMem()
 	order := func(d *Data) (clients []uint64) {
-		for el := d.sessions.order.Front(); el != nil; el = el.Next() {
-			clients = append(clients, el.Value.(*session).client)
+		for _, s := range d.state.Sessions() {
+			clients = append(clients, s.Client)
 		}
 		return clients
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"testing"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -42,18 +43,18 @@ func TestASpilledSessionAppliesNothingTwice(t *testing.T) {
 			mustApply(t, d, nextEntries(d, add(by(1, 1, 0), 1), add(by(2, 1, 0), 1), add(by(3, 1, 0), 1),
 				add(kv.Origin{Client: 3, Seq: 2, Acked: 1}, 1), AppendSpill(nil))...)
 			d = move(t, d)
-			if n := len(d.sessions.byClient); n != 0 {
+			if n := len(d.state.Sessions()); n != 0 {
 				t.Fatalf("%d sessions are in memory, want none", n)
 			}
 			wantResult(t, "a late copy", run1(t, d, add(by(1, 1, 0), 1)), 1, nil)
 			wantResult(t, "a call's next command", run1(t, d, add(by(2, 1, 1), 1)), 5, nil)
 			wantResult(t, "an acknowledged call", run1(t, d, add(by(3, 1, 0), 1)), 0, ErrForgotten)
 			wantResult(t, "a new client", run1(t, d, add(by(4, 1, 0), 1)), 6, nil)
-			if got, want := d.sessions.inherited(new(by(1, 1, 0))), where == "child"; got != want {
+			if got, want := sessionOf(d, 1).Calls[0].Inherited > 0, where == "child"; got != want {
 				t.Errorf("the first command is inherited: got %v, want %v", got, want)
 			}
-			if rows := rowsOf(t, d.store, d.shard, layout.TagSpilled); len(rows) > 0 || d.SessionBytes() != d.sessions.bytes {
-				t.Errorf("still spilled: %q, counted as %v", rows, d.sessions.spilled)
+			if rows := rowsOf(t, d.store, d.shard, layout.TagSpilled); len(rows) > 0 || d.SessionBytes() != sessionBytesInMemory(d) {
+				t.Errorf("still spilled: %q, counted as %d bytes", rows, d.SessionBytes()-sessionBytesInMemory(d))
 			}
 		})
 	}
@@ -67,7 +68,7 @@ func TestSpillsDoNotDependOnBatches(t *testing.T) {
 	}
 	entries := nextEntries(together, commands...)
 	for i := range entries {
-		entries[i].Time = uint64(i) * retryWindow / 10
+		entries[i].Time = uint64(i) * apply.RetryWindow / 10
 	}
 	for i, got := range together.Apply(entries) {
 		wantResult(t, "in one batch", got, apart.Apply(entries[i : i+1])[0].Value, nil)
@@ -80,17 +81,17 @@ func TestSpillsDoNotDependOnBatches(t *testing.T) {
 func TestSpilledSessionsOutlastTheRetryWindow(t *testing.T) {
 	s := openMem(t)
 	d := leading(t, s, 1)
-	const lastMoment = retryWindow - 1 // the end of the first period
+	const lastMoment = apply.RetryWindow - 1 // the end of the first period
 	piece := kv.AppendPiece(nil, by(3, 1, 0), 1, 0, kv.Pair{Key: "k", Value: []byte("v")})
 	for _, command := range [][]byte{piece, add(by(1, 1, 0), 1), add(by(2, 1, 0), 1), AppendSpill(nil)} {
 		testkit.Must(t, runAt(t, d, lastMoment, command).Err)
 	}
-	wantResult(t, "a late copy", runAt(t, d, lastMoment+retryWindow, add(by(1, 1, 0), 1)), 1, nil)
-	runAt(t, d, 2*retryWindow, add(kv.Origin{}, 1))
-	if rows := rowsOf(t, s, 1, layout.TagSpilled); len(rows) > 0 || d.SessionBytes() != d.sessions.bytes {
-		t.Errorf("still spilled: %q, counted as %v", rows, d.sessions.spilled)
+	wantResult(t, "a late copy", runAt(t, d, lastMoment+apply.RetryWindow, add(by(1, 1, 0), 1)), 1, nil)
+	runAt(t, d, 2*apply.RetryWindow, add(kv.Origin{}, 1))
+	if rows := rowsOf(t, s, 1, layout.TagSpilled); len(rows) > 0 || d.SessionBytes() != sessionBytesInMemory(d) {
+		t.Errorf("still spilled: %q, counted as %d bytes", rows, d.SessionBytes()-sessionBytesInMemory(d))
 	}
-	if len(rowsOf(t, s, 1, layout.TagPiece)) != 1 || d.sessions.byClient[3] == nil {
+	if len(rowsOf(t, s, 1, layout.TagPiece)) != 1 || sessionOf(d, 3) == nil {
 		t.Error("the session with an unfinished value is lost")
 	}
 }
@@ -104,7 +105,7 @@ func TestSpillCommand(t *testing.T) {
 
 // addClients lets spillSessions new clients write once.
 func addClients(t tb, d *Data) {
-	commands := make([][]byte, spillSessions)
+	commands := make([][]byte, apply.SpillSessions)
 	for i := range commands {
 		commands[i] = kv.AppendSet(nil, by(d.Position().Index+uint64(i), 1, 0), 1, nil)
 	}

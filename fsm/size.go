@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -77,7 +78,7 @@ func (s *Store) shardBytes(shard sharding.Shard, residents func() ([]resident, e
 	if err != nil {
 		return 0, err
 	}
-	children, err := loadChildren(s.db, shard)
+	children, err := layout.LoadChildren(pebblerow.Scan(s.db), shard)
 	if err != nil {
 		return 0, err
 	}

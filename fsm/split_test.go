@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -153,7 +154,7 @@ func TestSweepsIgnoreTheSibling(t *testing.T) {
 func BenchmarkSplitWithClients(b *testing.B) {
 	s := openMem(b)
 	d := leading(b, s, 1)
-	for client := range uint64(maxSessions) {
+	for client := range uint64(apply.MaxSessions) {
 		run1(b, d, kv.AppendSet(nil, by((client+1)*0x9e3779b97f4a7c15, 1, 0), 1, []kv.Pair{{Key: "k", Value: []byte("v")}})) // ids are in no order
 	}
 	child := uint32(1)

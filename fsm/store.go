@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/blockcache"
 	"github.com/manykv/manykv/fsm/internal/compaction"
 	"github.com/manykv/manykv/fsm/internal/diskroom"
@@ -292,6 +293,8 @@ func (s *Store) Data(shard sharding.Shard) (*Data, error) {
 		return d, nil
 	}
 	d := &Data{machine: machine{store: s, shard: shard}}
+	d.state = apply.New(shard, &d.rec)
+	d.area = d.state.Area
 	d.memory = shardmem.New(s.values, d.keyspace, &s.buffers.bytes)
 	if err := s.loadOrStop(d); err != nil {
 		return nil, err

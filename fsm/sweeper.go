@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 )
@@ -51,10 +52,10 @@ type expiryActivity struct {
 
 // note records the changes of a batch that has been written.
 func (a *expiryActivity) note(b *rowBatch) {
-	if b.lastDue > 0 {
-		a.written.Add(int64(b.expiries))
-		a.lowerDue(b.firstDue)
-		a.lastDue.Store(max(a.lastDue.Load(), b.lastDue))
+	if b.commands.LastDue > 0 {
+		a.written.Add(int64(b.commands.Expiries))
+		a.lowerDue(b.commands.FirstDue)
+		a.lastDue.Store(max(a.lastDue.Load(), b.commands.LastDue))
 	}
 	if b.deletedPairs > 0 {
 		a.deletions.Add(int64(b.deletedPairs - b.expiredPairs))
@@ -120,14 +121,14 @@ func (s *Sweeper) Due(now uint64) bool {
 // Next returns the commands of one round, which may be applied in any order. There may be none, even though more is due.
 // Their size exceeds maxBytes by one row at most.
 func (s *Sweeper) Next(ctx context.Context, now uint64, maxBytes int) ([][]byte, error) {
-	r := &sweepRound{maxRows: maxExpireRows, maxBytes: max(min(maxBytes, maxRoundBytes), 1)}
+	r := &sweepRound{maxRows: apply.MaxExpireRows, maxBytes: max(min(maxBytes, maxRoundBytes), 1)}
 	if s.SmallRounds {
 		r.maxRows = smallRoundRows
 	}
 	if written := s.d.activity.written.Swap(0); s.behind {
 		r.maxRows += rowsPerWrite * int(written)
 	}
-	for a := s.d.area.Load(); len(s.held) > 0 && s.held[0].until <= now && !r.full(); {
+	for a := s.d.state.Area(); len(s.held) > 0 && s.held[0].until <= now && !r.full(); {
 		f := s.held[0].ExpiryRow
 		heap.Pop(&s.held)
 		s.heldBytes -= heldRowBytes + len(f.Key)
@@ -214,7 +215,7 @@ func (d *Data) readExpiries(from layout.ExpiryRow, take func(layout.ExpiryRow) b
 		return from, err
 	}
 	defer d.store.release()
-	it, a, err := d.iterate(expiriesFrom(d.area.Load(), from.Due))
+	it, a, err := d.iterate(expiriesFrom(d.state.Area(), from.Due))
 	if err != nil {
 		return from, err
 	}
@@ -226,7 +227,7 @@ func (d *Data) readExpiries(from layout.ExpiryRow, take func(layout.ExpiryRow) b
 			return from, err
 		}
 		owned := a.Owns(f.Bucket, f.Key)
-		if !owned && foreign < maxForeign {
+		if !owned && foreign < apply.MaxForeign {
 			foreign++
 			continue
 		}
@@ -243,10 +244,10 @@ func (d *Data) readExpiries(from layout.ExpiryRow, take func(layout.ExpiryRow) b
 func expireCommands(rows []layout.ExpiryRow) (commands [][]byte) {
 	for len(rows) > 0 {
 		n, keyBytes := 0, 0
-		for ; n < min(len(rows), maxExpireRows) && keyBytes < maxExpireBytes; n++ {
+		for ; n < min(len(rows), apply.MaxExpireRows) && keyBytes < maxExpireBytes; n++ {
 			keyBytes += len(rows[n].Key)
 		}
-		commands = append(commands, appendExpire(make([]byte, 0, keyBytes+8*n), rows[:n]))
+		commands = append(commands, apply.AppendExpire(make([]byte, 0, keyBytes+8*n), rows[:n]))
 		rows = rows[n:]
 	}
 	return commands
@@ -279,7 +280,7 @@ func (d *Data) readForApply(ctx context.Context, rows []layout.ExpiryRow) (int, 
 		if p.stamp != 0 {
 			head := make([]byte, layout.HeadBytes(p.expiry))
 			layout.PutHead(head, p.stamp, p.expiry)
-			heads[string(d.pairKey(rows[i].Bucket, rows[i].Key))] = head
+			heads[string(layout.PairKey(d.keyspace(), rows[i].Bucket, rows[i].Key))] = head
 		}
 	}
 	d.memory.RememberHeads(epoch, heads)
@@ -291,9 +292,9 @@ func (d *Data) readForApply(ctx context.Context, rows []layout.ExpiryRow) (int, 
 func (d *Data) readPairsOf(ctx context.Context, rows []layout.ExpiryRow, maxBytes int, visit func(i int, p Pair)) (n int, err error) {
 	total := 0
 	for n < len(rows) {
-		run := sameBucket(rows[n:min(n+rowsPerRead, len(rows))])
+		run := apply.SameBucket(rows[n:min(n+rowsPerRead, len(rows))])
 		end := n + len(run)
-		err := d.measure(ctx, run[0].Bucket, keysOfRows(run), &total, maxBytes, func(p Pair) {
+		err := d.measure(ctx, run[0].Bucket, apply.KeysOf(run), &total, maxBytes, func(p Pair) {
 			visit(n, p)
 			n++
 		})

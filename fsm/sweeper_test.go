@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 )
@@ -120,7 +121,7 @@ func TestSweeperModel(t *testing.T) {
 			s.sweep()
 			got, _ := s.stored()
 			for n, expiry := range want {
-				alive := (expiry == 0 || expiry > s.now) && !s.d.isDropped(n.bucket) && s.d.area.Load().Owns(n.bucket, []byte(n.key))
+				alive := (expiry == 0 || expiry > s.now) && !s.d.state.IsDropped(n.bucket) && s.d.state.Area().Owns(n.bucket, []byte(n.key))
 				if _, found := got[pairName(n.bucket, n.key)]; found != alive {
 					t.Fatalf("at %d, %v with expiry %d is stored: %t", s.now, n, expiry, found)
 				}
@@ -130,7 +131,10 @@ func TestSweeperModel(t *testing.T) {
 			"set": func(t *rapid.T) {
 				n, ttl := draw(), rapid.SampledFrom(ttls).Draw(t, "ttl")
 				if s.set(n.bucket, ttl, n.key) == nil {
-					want[n] = s.d.expiryAfter(ttl)
+					want[n] = 0
+					if ttl > 0 {
+						want[n] = s.d.Time() + uint64(ttl.Milliseconds()) + 1
+					}
 				}
 			},
 			"delete": func(*rapid.T) {
@@ -146,7 +150,7 @@ func TestSweeperModel(t *testing.T) {
 			"name all rows": func(*rapid.T) {
 				s.must(s.d.Drain())
 				_, err := s.d.readExpiries(layout.ExpiryRow{}, func(f layout.ExpiryRow) bool {
-					inFlight = append(inFlight, appendExpire(nil, []layout.ExpiryRow{f}))
+					inFlight = append(inFlight, apply.AppendExpire(nil, []layout.ExpiryRow{f}))
 					return true
 				})
 				s.must(err)
@@ -293,7 +297,7 @@ func TestATrickleNeedsFewEntriesAndDrains(t *testing.T) {
 func TestSweepsKeepUpWithLargeBatches(t *testing.T) {
 	s := newSweptShard(t, openMem(t))
 	s.sweeper.SmallRounds = true
-	const batch = 5 * maxExpireRows
+	const batch = 5 * apply.MaxExpireRows
 	for i := range 10 {
 		s.must(s.set(1, time.Millisecond, keysNamed(fmt.Sprint(i, "-"), batch)...))
 		s.now += 10
@@ -316,7 +320,7 @@ func TestARoundFitsIntoTheFreeSpace(t *testing.T) {
 }
 
 func TestExpireCommand(t *testing.T) {
-	command := appendExpire(nil, []layout.ExpiryRow{{Due: 300, Bucket: 1, Key: []byte("a")}, {Due: 5, Bucket: 1}, {Due: 6, Bucket: 2, Key: []byte("bc")}})
+	command := apply.AppendExpire(nil, []layout.ExpiryRow{{Due: 300, Bucket: 1, Key: []byte("a")}, {Due: 5, Bucket: 1}, {Due: 6, Bucket: 2, Key: []byte("bc")}})
 	const want = "0231" + "0000000000000001" + "02" + "ac020161" + "0500" + "0000000000000002" + "01" + "06026263"
 	if got := hex.EncodeToString(command); got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -324,8 +328,8 @@ func TestExpireCommand(t *testing.T) {
 	s := newSweptShard(t, openMem(t))
 	for name, bad := range map[string][]byte{
 		"cut short":     command[:len(command)-1],
-		"bucket 0":      appendExpire(nil, []layout.ExpiryRow{{}}),
-		"too many rows": appendExpire(nil, slices.Repeat([]layout.ExpiryRow{{Bucket: 1}}, maxExpireRows+1)),
+		"bucket 0":      apply.AppendExpire(nil, []layout.ExpiryRow{{}}),
+		"too many rows": apply.AppendExpire(nil, slices.Repeat([]layout.ExpiryRow{{Bucket: 1}}, apply.MaxExpireRows+1)),
 	} {
 		if err := s.run(bad); !errors.Is(err, kv.ErrInvalid) {
 			t.Errorf("%s: got %v, want %v", name, err, kv.ErrInvalid)

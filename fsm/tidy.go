@@ -41,12 +41,6 @@ func (r resident) present() bool { return r.record != nil || r.unreadable }
 
 func (r resident) keyspaceUnknown() bool { return r.unreadable && r.shard != sharding.Meta }
 
-// giveUp notes that the shard's keyspace has rows that no shard owns from now on. The next start removes them.
-func (d *Data) giveUp(b *rowBatch) error {
-	d.unnamed = false
-	return b.Set(layout.LocalKey(d.shard, layout.LocalKeyspace), layout.Residence{Keyspace: d.keyspace(), Left: d.keyspace()}.Append(nil), nil)
-}
-
 // residents returns the shards with own rows in Pebble, sorted. It costs a seek for each of them.
 func (s *Store) residents() ([]resident, error) {
 	if !s.HasDamage() {
@@ -118,21 +112,21 @@ func alone(all []resident, shard sharding.Shard) bool {
 	})
 }
 
-// findKeyspace gives a shard without any rows a keyspace that no other shard has.
-func (d *Data) findKeyspace(a *layout.Area) error {
+// findKeyspace gives a shard without any rows a keyspace that no other shard has. unnamed is set if a row must name it.
+func (d *Data) findKeyspace(a *layout.Area) (unnamed bool, err error) {
 	if d.store.cfg.ReadOnly {
 		a.Keyspace = unused
-		return nil
+		return false, nil
 	}
 	all, err := d.store.residents()
 	if err != nil {
-		return err
+		return false, err
 	}
-	d.unnamed = !alone(all, d.shard) || !d.store.keyspaceIsEmpty(d.shard) // see purge.go
-	if d.unnamed {
+	unnamed = !alone(all, d.shard) || !d.store.keyspaceIsEmpty(d.shard) // see purge.go
+	if unnamed {
 		a.Keyspace = d.store.newKeyspace(all)
 	}
-	return nil
+	return unnamed, nil
 }
 
 // newKeyspace returns a number that no shard has or had as its keyspace since the store was opened.

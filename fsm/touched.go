@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/kv"
 )
@@ -57,7 +58,7 @@ func touchedKeys(commands [][]byte) (onlyRead, rewritten map[uint64][]string) {
 		if kind := kv.KindOf(command); kind != kv.KindChange && kind != kv.KindSwapMany && !kind.Increments() {
 			continue
 		}
-		w, err := decodeWrite(command)
+		w, err := apply.DecodeWrite(command)
 		if err != nil {
 			continue // applying it reads nothing
 		}
@@ -115,7 +116,7 @@ func (d *Data) measure(ctx context.Context, bucket uint64, keys []string, total 
 // ShrinksHashes reports whether a command only replaces hashes of a known version with smaller ones, as the deletion
 // of fields does.
 func (d *Data) ShrinksHashes(ctx context.Context, command []byte) bool {
-	w, err := decodeWrite(command)
+	w, err := apply.DecodeWrite(command)
 	if err != nil || w.Kind != kv.KindChange {
 		return false
 	}
@@ -156,6 +157,3 @@ func (d *Data) SweepRows(ctx context.Context, now uint64, maxRows int) (int, err
 	rows, err := d.readPairsOf(ctx, due, kv.MaxTouchedBytes, func(int, Pair) {})
 	return max(rows, 1), err
 }
-
-// SessionBytes returns the size of the rows in which the shard remembers its clients.
-func (d *Data) SessionBytes() int { return int(d.sessionBytes.Load()) }

@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/keyresult"
 	"github.com/manykv/manykv/internal/testkit"
@@ -103,11 +104,11 @@ func TestKeyResultsAreBounded(t *testing.T) {
 		seq++
 		err = run1(t, d, addMany(by(1, seq, 0), 10_000, 1)).Err
 	}
-	if !errors.Is(err, kv.ErrTooLarge) || d.SessionBytes() > maxKeyResultBytes {
+	if !errors.Is(err, kv.ErrTooLarge) || d.SessionBytes() > apply.MaxKeyResultBytes {
 		t.Fatalf("got %v with a session of %d bytes, want a refusal", err, d.SessionBytes())
 	}
 	testkit.Must(t, run1(t, d, addMany(kv.Origin{Client: 1, Seq: seq + 1, Acked: seq}, 10_000, 1)).Err)
-	for client := uint64(2); d.SessionBytes() <= spillAboveBytes; client++ {
+	for client := uint64(2); d.SessionBytes() <= apply.SpillAboveBytes; client++ {
 		testkit.Must(t, run1(t, d, addMany(by(client, 1, 0), 10_000, 1)).Err)
 	}
 	if !d.SpillDue() {
@@ -132,7 +133,7 @@ func TestAReplayedBatchLosesOnlyItsLostKeys(t *testing.T) {
 
 			s, replay := openMem(t), &Replay{from: new(Salvage), removed: make([]byte, removedBits/8)}
 			d := leading(t, s, 1)
-			i, bit := removedBit(d.pairKey(1, []byte("lost")))
+			i, bit := removedBit(layout.PairKey(d.keyspace(), 1, []byte("lost")))
 			replay.removed[i] |= bit
 			run1(t, d, kv.AppendSetFor(nil, kv.Origin{}, 1, time.Millisecond, []kv.Pair{{Key: "a"}, {Key: "b"}}))
 			runAt(t, d, 1000, nil) // an expired pair is known to be absent

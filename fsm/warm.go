@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/shardmem"
 	"github.com/manykv/manykv/fsm/valuecache"
@@ -162,9 +163,9 @@ func (d *Data) purge() error {
 		return err
 	}
 	defer d.store.release()
-	a, fenced := d.area.Load(), *d.fences.Load()
+	a, fenced := d.state.Area(), d.state.Fences()
 	d.memory.Purge(func(bucket uint64, key []byte) bool {
-		return d.isDropped(bucket) || fenced.isReplaced(bucket) || !a.Owns(bucket, key)
+		return d.state.IsDropped(bucket) || fenced.IsReplaced(bucket) || !a.Owns(bucket, key)
 	})
 	return nil
 }
@@ -203,7 +204,7 @@ func (d *Data) warmFrom(it *pebble.Iterator, a *layout.Area, epoch shardmem.Epoc
 	it.SetBounds(layout.ShardPrefix(a.Keyspace), keyspaceRows(a.Keyspace).End)
 	it.SeekGE(append(layout.ShardPrefix(a.Keyspace), w.next...))
 	for read := 0; w.next != "" && read < warmStepBytes && d.store.values.HasRoom(); read += batch.read {
-		next, err := batch.collect(it, a, *d.fences.Load(), d.store.values)
+		next, err := batch.collect(it, a, d.state.Fences(), d.store.values)
 		if err != nil {
 			return err
 		}
@@ -228,7 +229,7 @@ type warmBatch struct {
 }
 
 // collect replaces the batch with the area's next pairs, and returns the place after them.
-func (b *warmBatch) collect(it *pebble.Iterator, a *layout.Area, fenced fences, cache *valuecache.Cache) (next Place, err error) {
+func (b *warmBatch) collect(it *pebble.Iterator, a *layout.Area, fenced apply.Fences, cache *valuecache.Cache) (next Place, err error) {
 	*b = warmBatch{items: b.items[:0], copies: b.copies[:0]}
 	for skipForeign(a, it) {
 		at := it.Key()
@@ -242,7 +243,7 @@ func (b *warmBatch) collect(it *pebble.Iterator, a *layout.Area, fenced fences, 
 		if err != nil {
 			return "", err
 		}
-		if bucket := layout.BucketOf(at); fenced.isReplaced(bucket) {
+		if bucket := layout.BucketOf(at); fenced.IsReplaced(bucket) {
 			_, end := a.Pairs(bucket)
 			it.SeekGE(end)
 			continue
@@ -258,4 +259,18 @@ func (b *warmBatch) collect(it *pebble.Iterator, a *layout.Area, fenced fences, 
 		it.Next()
 	}
 	return "", it.Error()
+}
+
+// reviewCached makes the value cache give up replaced contents, and fetch those that have returned to service.
+func (d *Data) reviewCached(before apply.Fences) {
+	now := d.state.Fences()
+	for id := range now {
+		switch was, is := before.IsReplaced(id), now.IsReplaced(id); {
+		case is && !was:
+			d.schedulePurge()
+		case was && !is:
+			d.cold.Store(true)
+			d.store.due.cache.Raise()
+		}
+	}
 }

@@ -63,7 +63,7 @@ func (d *Data) addEvents(b *rowBatch) {
 	// Only values that are in Pebble after the batch can be pinned.
 	maxValueBytes := max(d.store.backlogBytes()/backlogValues, rowtable.MaxRowBytes)
 	omit := func(r *rowtable.Write) bool {
-		return len(r.Value) > maxValueBytes && len(b.dropped) == 0 && !b.split && b.isFinal(r)
+		return len(r.Value) > maxValueBytes && len(b.dropped) == 0 && !b.commands.Split && b.isFinal(r)
 	}
 	omitted := b.deferred
 	for i := range b.rows {
@@ -151,7 +151,7 @@ type Watcher struct {
 
 // CheckWatch is CheckHandle for a watch, and also refuses a dropped bucket.
 func (d *Data) CheckWatch(watch *Watch) error {
-	return cmp.Or(d.exists(bucketid.Of(watch.Bucket)), d.CheckHandle(watch.Bucket))
+	return cmp.Or(d.state.Exists(bucketid.Of(watch.Bucket)), d.CheckHandle(watch.Bucket))
 }
 
 // Watch starts to collect events. It calls wake when there are some; now is true if no more will

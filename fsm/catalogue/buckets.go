@@ -28,7 +28,7 @@ func BucketID(from pebble.Reader, name string) (id uint64, ok bool, err error) {
 }
 
 func countBuckets(from pebble.Reader) (n int, err error) {
-	err = pebblerow.Each(from, metaKey(tagBucket, ""), func(_, _ []byte) error {
+	err = layout.Each(pebblerow.Scan(from), metaKey(tagBucket, ""), func(_, _ []byte) error {
 		n++
 		return nil
 	})

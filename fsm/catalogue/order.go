@@ -30,7 +30,7 @@ func putOrder(b *pebble.Batch, o Order) error { return b.Set(orderKey(o.Bucket),
 
 // Orders returns the decisions on the existing buckets, sorted by id.
 func Orders(from pebble.Reader) ([]Order, error) {
-	return pebblerow.Load(from, sharding.Meta, "ordered buckets", metaKey(tagOrder, ""), DecodeOrderRow)
+	return layout.Load(pebblerow.Scan(from), sharding.Meta, "ordered buckets", metaKey(tagOrder, ""), DecodeOrderRow)
 }
 
 // BucketOrder returns the decision on a bucket, or the zero value.

@@ -41,7 +41,7 @@ func metaKey(tag byte, name string) []byte { return layout.Key(sharding.Meta, ta
 
 // walkRows visits the rows of a tag in the order of their names.
 func walkRows(from pebble.Reader, tag byte, visit func(name string, value []byte) error) error {
-	err := pebblerow.Each(from, metaKey(tag, ""), func(name, value []byte) error { return visit(string(name), value) })
+	err := layout.Each(pebblerow.Scan(from), metaKey(tag, ""), func(name, value []byte) error { return visit(string(name), value) })
 	if err != nil {
 		return fmt.Errorf("fsm: listing rows of tag %d: %w", tag, err)
 	}

@@ -42,3 +42,8 @@ func DecodeChild(name, row []byte) (Child, error) {
 func ChildKey(parent, child sharding.Shard) []byte {
 	return Key(parent, TagChild, string(ShardPrefix(child)))
 }
+
+// LoadChildren reads the children of a shard, by number.
+func LoadChildren(scan Scan, shard sharding.Shard) ([]Child, error) {
+	return Load(scan, shard, "children", Key(shard, TagChild, ""), DecodeChild)
+}

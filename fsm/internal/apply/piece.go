@@ -1,10 +1,9 @@
-package fsm
+package apply
 
 import (
 	"fmt"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -12,14 +11,14 @@ import (
 
 // applyPiece applies a piece or last command. If the command is refused, the whole value is: the pieces
 // stored so far are dropped.
-func (d *Data) applyPiece(b *rowBatch, e *Entry, w *kv.Write, c *call, refusal error) (Result, error) {
+func (st *State) applyPiece(b *Batch, e *Entry, w *kv.Write, c *Call, refusal error) (Result, error) {
 	if c == nil {
 		return Result{Err: fmt.Errorf("%w: a piece of a value without a session", kv.ErrInvalid)}, nil
 	}
 	key, part, _ := w.Next() // nil for a malformed command, which was refused
 	hash := sharding.Hash(w.Bucket, key)
 	if w.Offset == 0 { // another value starts
-		if err := d.sessions.dropPieces(b, w.Origin.Client, c); err != nil {
+		if err := st.sessions.dropPieces(b, w.Origin.Client, c); err != nil {
 			return Result{}, err
 		}
 	}
@@ -29,26 +28,26 @@ func (d *Data) applyPiece(b *rowBatch, e *Entry, w *kv.Write, c *call, refusal e
 	r := Result{Err: refusal}
 	var err error
 	if refusal == nil && w.Completes() {
-		if r, err = d.completeValue(b, e, w, c, key, part); err != nil {
+		if r, err = st.completeValue(b, e, w, c, key, part); err != nil {
 			return Result{}, err
 		}
 	}
 	if r.Err != nil {
-		return r, d.sessions.dropPieces(b, w.Origin.Client, c)
+		return r, st.sessions.dropPieces(b, w.Origin.Client, c)
 	}
 	if w.Kind == kv.KindPiece && len(part) > 0 {
-		c.pieceBytes, c.hash = c.pieceBytes+uint64(len(part)), hash
-		return r, b.Set(layout.NumberedKey(d.shard, layout.TagPiece, w.Origin.Client, c.seq, w.Offset), part, nil)
+		c.PieceBytes, c.hash = c.PieceBytes+uint64(len(part)), hash
+		return r, b.set(layout.NumberedKey(st.shard, layout.TagPiece, w.Origin.Client, c.Seq, w.Offset), part)
 	}
 	return r, nil
 }
 
 // checkContinues returns an error if a part of a value does not continue the pieces stored so far.
-func (c *call) checkContinues(offset, hash uint64, size int) error {
+func (c *Call) checkContinues(offset, hash uint64, size int) error {
 	switch {
-	case offset != c.pieceBytes:
-		return fmt.Errorf("%w: a piece at byte %d of a value, of which %d bytes are stored", kv.ErrInvalid, offset, c.pieceBytes)
-	case c.pieceBytes > 0 && hash != c.hash:
+	case offset != c.PieceBytes:
+		return fmt.Errorf("%w: a piece at byte %d of a value, of which %d bytes are stored", kv.ErrInvalid, offset, c.PieceBytes)
+	case c.PieceBytes > 0 && hash != c.hash:
 		return fmt.Errorf("%w: a piece at byte %d of another key's value", kv.ErrInvalid, offset)
 	case offset+uint64(size) > kv.MaxValueBytes:
 		return fmt.Errorf("%w: a value of %d bytes, at most %d are allowed", kv.ErrTooLarge, offset+uint64(size), kv.MaxValueBytes)
@@ -58,53 +57,53 @@ func (c *call) checkContinues(offset, hash uint64, size int) error {
 }
 
 // completeValue makes a value visible, which consists of the stored pieces followed by rest.
-func (d *Data) completeValue(b *rowBatch, e *Entry, w *kv.Write, c *call, key, rest []byte) (Result, error) {
-	at := d.pairKey(w.Bucket, key)
+func (st *State) completeValue(b *Batch, e *Entry, w *kv.Write, c *Call, key, rest []byte) (Result, error) {
+	at := st.pairKey(w.Bucket, key)
 	var r Result
 	if w.Swaps {
-		if conflict, err := d.expect(b, at, w.Version); conflict.Err != nil || err != nil {
+		if conflict, err := st.expect(b, at, w.Version); conflict.Err != nil || err != nil {
 			return conflict, err
 		}
 		r.Value = numbering.Version(w.Bucket, e.Index)
 	}
-	var old Pair
+	var old layout.Pair
 	if w.TTL == kv.KeepTTL {
 		var err error
-		if old, err = d.readPair(b, at, false); err != nil {
+		if old, err = st.readPair(b, at, false); err != nil {
 			return Result{}, err
 		}
 	}
-	value, err := d.takePieces(b, w.Origin.Client, c, make([]byte, 0, int(c.pieceBytes)+len(rest)))
+	value, err := st.takePieces(b, w.Origin.Client, c, make([]byte, 0, int(c.PieceBytes)+len(rest)))
 	if err != nil {
 		return Result{}, err
 	}
-	return r, d.setFor(b, e, w, key, at, Pair{Value: append(value, rest...), Type: w.Type, End: old.End, Remainder: old.Remainder})
+	return r, st.setFor(b, e, w, key, at, layout.Pair{Value: append(value, rest...), Type: w.Type, End: old.End, Remainder: old.Remainder})
 }
 
 // takePieces appends the stored pieces of a call's value and deletes their rows. It deletes them one
 // by one: after each new range tombstone, Pebble has to fragment all range tombstones of the
 // memtable again, and every large value ends this way.
-func (d *Data) takePieces(b *rowBatch, client uint64, c *call, dst []byte) ([]byte, error) {
-	err := d.eachPiece(b, client, c, func(offset uint64, part []byte) error {
+func (st *State) takePieces(b *Batch, client uint64, c *Call, dst []byte) ([]byte, error) {
+	err := st.eachPiece(b, client, c, func(offset uint64, part []byte) error {
 		dst = append(dst, part...)
-		return b.Delete(layout.NumberedKey(d.shard, layout.TagPiece, client, c.seq, offset), nil)
+		return b.delete(layout.NumberedKey(st.shard, layout.TagPiece, client, c.Seq, offset))
 	})
 	if err != nil {
 		return nil, err
 	}
-	c.pieceBytes, c.hash = 0, 0
+	c.PieceBytes, c.hash = 0, 0
 	return dst, nil
 }
 
 // eachPiece visits the stored pieces of a call's value in order.
-func (d *Data) eachPiece(b *rowBatch, client uint64, c *call, visit func(offset uint64, part []byte) error) error {
-	for offset := uint64(0); offset < c.pieceBytes; {
-		part, err := pebblerow.Get(b, layout.NumberedKey(d.shard, layout.TagPiece, client, c.seq, offset))
+func (st *State) eachPiece(b *Batch, client uint64, c *Call, visit func(offset uint64, part []byte) error) error {
+	for offset := uint64(0); offset < c.PieceBytes; {
+		part, err := b.Own(layout.NumberedKey(st.shard, layout.TagPiece, client, c.Seq, offset))
 		if err != nil {
 			return err
 		}
-		if len(part) == 0 || uint64(len(part)) > c.pieceBytes-offset {
-			return fmt.Errorf("the piece of client %d, call %d, byte %d has %d bytes, want 1 to %d", client, c.seq, offset, len(part), c.pieceBytes-offset)
+		if len(part) == 0 || uint64(len(part)) > c.PieceBytes-offset {
+			return fmt.Errorf("the piece of client %d, call %d, byte %d has %d bytes, want 1 to %d", client, c.Seq, offset, len(part), c.PieceBytes-offset)
 		}
 		if err := visit(offset, part); err != nil {
 			return err

@@ -1,7 +1,6 @@
-package fsm
+package apply
 
 import (
-	"encoding/binary"
 	"fmt"
 	"slices"
 
@@ -12,14 +11,14 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// maxKeyResultBytes limits the results of single keys that one session stores. Coordinators stay
+// MaxKeyResultBytes limits the results of single keys that one session stores. Coordinators stay
 // below it (decision 0059).
-const maxKeyResultBytes = 1 << 20
+const MaxKeyResultBytes = 1 << 20
 
 // updateMany applies a swap-many or increment-many command, each key on its own.
-func (d *Data) updateMany(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
-	if s := d.sessions.byClient[w.Origin.Client]; s != nil && s.keyResultBytes()+w.Count*keyresult.MaxBytes > maxKeyResultBytes {
-		return Result{Err: fmt.Errorf("%w: the unacknowledged results of a session may have at most %d bytes", kv.ErrTooLarge, maxKeyResultBytes)}, nil
+func (st *State) updateMany(b *Batch, e *Entry, w *kv.Write) (Result, error) {
+	if s := st.sessions.byClient[w.Origin.Client]; s != nil && s.keyResultBytes()+w.Count*keyresult.MaxBytes > MaxKeyResultBytes {
+		return Result{Err: fmt.Errorf("%w: the unacknowledged results of a session may have at most %d bytes", kv.ErrTooLarge, MaxKeyResultBytes)}, nil
 	}
 	keys, err := keysOfCommand(e.Command)
 	if err != nil {
@@ -31,14 +30,14 @@ func (d *Data) updateMany(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 	// misses values that were still in its log, so a repeated key must not be read again.
 	notNumbers := make(map[string]bool)
 	complete := true
-	for _, start := range d.rowStarts(w.Bucket, keys) {
+	for _, start := range b.PairStarts(w.Bucket, keys, rowStartBytes) {
 		key, value, _ := w.Next()
 		if notNumbers[string(key)] {
 			results.Add(w.Position, keyresult.Result{Status: keyresult.Mismatch})
 			continue
 		}
-		at = layout.AppendPairKey(slices.Grow(at[:0], layout.PairBytes+len(key)), d.keyspace(), w.Bucket, sharding.Hash(w.Bucket, key), key)
-		r, err := d.updateOne(b, e, w, at, start, value)
+		at = layout.AppendPairKey(slices.Grow(at[:0], layout.PairBytes+len(key)), st.keyspace(), w.Bucket, sharding.Hash(w.Bucket, key), key)
+		r, err := st.updateOne(b, e, w, at, start, value)
 		if err != nil {
 			return Result{}, err
 		}
@@ -56,7 +55,7 @@ func (d *Data) updateMany(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 
 // keysOfCommand returns the keys of a client's command.
 func keysOfCommand(command []byte) ([]string, error) {
-	w, err := decodeWrite(command)
+	w, err := DecodeWrite(command)
 	if err != nil {
 		return nil, err
 	}
@@ -68,52 +67,34 @@ func keysOfCommand(command []byte) ([]string, error) {
 }
 
 // updateOne decides the key whose disk key is at. The result is missing only if a recovery has lost the pair.
-func (d *Data) updateOne(b *rowBatch, e *Entry, w *kv.Write, at, start, value []byte) (keyresult.Result, error) {
+func (st *State) updateOne(b *Batch, e *Entry, w *kv.Write, at, start, value []byte) (keyresult.Result, error) {
 	key := at[layout.PairBytes:]
-	if d.replay != nil { // a lost pair must not cost the other keys of the command
+	if st.Recovery != nil { // a lost pair must not cost the other keys of the command
 		alone := Entry{Command: kv.AppendIncrement(nil, w.Origin, w.Bucket, string(key), 0)}
-		if leftOut, err := d.replay.intercept(d, b, &alone, nil); leftOut || err != nil {
+		if leftOut, err := st.leaveOutIfLost(b, &alone, nil); leftOut || err != nil {
 			return keyresult.Result{}, err
 		}
 	}
-	old, err := d.pairAfter(b, at, start, w.Kind.Increments())
+	old, err := b.pairAfter(at, start, w.Kind.Increments())
 	if err != nil {
 		return keyresult.Result{}, err
 	}
-	old = layout.SeenAt(old, d.rec.Time)
+	old = layout.SeenAt(old, st.rec.Time)
 	if w.Kind.Increments() {
-		return d.addTo(b, e, w, key, at, old)
+		return st.addTo(b, e, w, key, at, old)
 	}
 	// Nobody has read a value that this entry wrote. Replacing it would give two values the same version.
 	version := numbering.Version(w.Bucket, e.Index)
 	if old.Version != w.Version || old.Version == version {
 		return keyresult.Result{Status: keyresult.Mismatch}, nil
 	}
-	err = d.setFor(b, e, w, key, at, Pair{Value: value, Type: w.Type, End: old.End, Remainder: old.Remainder})
+	err = st.setFor(b, e, w, key, at, layout.Pair{Value: value, Type: w.Type, End: old.End, Remainder: old.Remainder})
 	return keyresult.Result{Status: keyresult.Written, Value: version}, err
 }
 
-func (s *session) keyResultBytes() (size int) {
-	for i := range s.calls {
-		size += len(s.calls[i].keyResults)
+func (s *Session) keyResultBytes() (size int) {
+	for i := range s.Calls {
+		size += len(s.Calls[i].keyResults)
 	}
 	return size
-}
-
-// rememberKeys stores the results of an entry's keys, if it has any.
-func (c *call) rememberKeys(entry uint64, results []byte) {
-	if len(results) > 0 {
-		c.keyResults = slices.Grow(c.keyResults, 2*binary.MaxVarintLen32+len(results))
-		c.keyResults = kv.AppendBytes(binary.AppendUvarint(c.keyResults, entry), results)
-	}
-}
-
-// recallKeys returns what rememberKeys has stored for an entry. Those bytes never change.
-func (c *call) recallKeys(entry uint64) []byte {
-	for d := kv.NewDecoder(c.keyResults); d.Left() > 0 && d.Err() == nil; {
-		if number, results := d.Uvarint(), d.Bytes(); number == entry {
-			return results
-		}
-	}
-	return nil
 }

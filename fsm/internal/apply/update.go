@@ -1,4 +1,4 @@
-package fsm
+package apply
 
 import (
 	"bytes"
@@ -18,14 +18,14 @@ import (
 const maxNumber = len("-9223372036854775808")
 
 // increment adds to a number, which must be in canonical decimal form. An existing pair keeps its expiry.
-func (d *Data) increment(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
+func (st *State) increment(b *Batch, e *Entry, w *kv.Write) (Result, error) {
 	key, _, _ := w.Next()
-	at := d.pairKey(w.Bucket, key)
-	old, err := d.readPair(b, at, true)
+	at := st.pairKey(w.Bucket, key)
+	old, err := st.readPair(b, at, true)
 	if err != nil {
 		return Result{}, err
 	}
-	r, err := d.addTo(b, e, w, key, at, old)
+	r, err := st.addTo(b, e, w, key, at, old)
 	switch r.Status {
 	case keyresult.Mismatch:
 		return Result{Err: fmt.Errorf("%w: a value of %d bytes is not a decimal number of 64 bits", kv.ErrInvalid, len(old.Value))}, nil
@@ -37,7 +37,7 @@ func (d *Data) increment(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 }
 
 // addTo adds w.Delta to the pair old, which has the disk key at.
-func (d *Data) addTo(b *rowBatch, e *Entry, w *kv.Write, key, at []byte, old Pair) (_ keyresult.Result, err error) {
+func (st *State) addTo(b *Batch, e *Entry, w *kv.Write, key, at []byte, old layout.Pair) (_ keyresult.Result, err error) {
 	var n int64
 	var digits [maxNumber]byte
 	if old.Found() {
@@ -54,46 +54,31 @@ func (d *Data) addTo(b *rowBatch, e *Entry, w *kv.Write, key, at []byte, old Pai
 	n += w.Delta
 	expiry := layout.StoredExpiry(&old)
 	if !old.Found() && w.TTL != 0 {
-		expiry = d.expiryAfter(w.TTL)
-		if err := d.putExpiry(b, w.Bucket, key, expiry); err != nil {
+		expiry = st.expiryAfter(w)
+		if err := st.putExpiry(b, w.Bucket, key, expiry); err != nil {
 			return keyresult.Result{}, err
 		}
 	}
-	err = setPair(b, at, numbering.Version(w.Bucket, e.Index), expiry, strconv.AppendInt(digits[:0], n, 10))
+	err = SetPair(b.Rows, at, numbering.Version(w.Bucket, e.Index), expiry, strconv.AppendInt(digits[:0], n, 10))
 	return keyresult.Result{Status: keyresult.Written, Value: uint64(n)}, err
 }
 
-func (d *Data) swap(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
+func (st *State) swap(b *Batch, e *Entry, w *kv.Write) (Result, error) {
 	key, value, _ := w.Next()
-	at := d.pairKey(w.Bucket, key)
-	if conflict, err := d.expect(b, at, w.Version); conflict.Err != nil || err != nil {
+	at := st.pairKey(w.Bucket, key)
+	if conflict, err := st.expect(b, at, w.Version); conflict.Err != nil || err != nil {
 		return conflict, err
 	}
 	version := numbering.Version(w.Bucket, e.Index)
-	return Result{Value: version}, setPair(b, at, version, 0, value)
+	return Result{Value: version}, SetPair(b.Rows, at, version, 0, value)
 }
 
 // expect returns kv.ErrConflict and the current version if the pair at a disk key does not have the
 // version want.
-func (d *Data) expect(b *rowBatch, at []byte, want uint64) (Result, error) {
-	p, err := d.readPair(b, at, false)
+func (st *State) expect(b *Batch, at []byte, want uint64) (Result, error) {
+	p, err := st.readPair(b, at, false)
 	if err != nil || p.Version == want || p.Stamp() == want { // released clients take a stamp for the version
 		return Result{}, err
 	}
 	return Result{Value: p.Version, Err: fmt.Errorf("%w: the key has version %d, want %d", kv.ErrConflict, p.Version, want)}, nil
-}
-
-// pairKey returns the disk key of a pair.
-func (d *Data) pairKey(bucket uint64, key []byte) []byte {
-	return layout.PairKey(d.keyspace(), bucket, key)
-}
-
-// setPair writes a pair. The caller must also store a new expiry (putExpiry).
-func setPair(b *rowBatch, at []byte, stamp, expiry uint64, value []byte) error {
-	head := layout.HeadBytes(expiry)
-	op := b.SetDeferred(len(at), head+len(value))
-	copy(op.Key, at)
-	layout.PutHead(op.Value, stamp, expiry)
-	copy(op.Value[head:], value)
-	return b.finish(op, true)
 }

@@ -1,4 +1,4 @@
-package fsm
+package apply
 
 import (
 	"github.com/manykv/manykv/fsm/internal/layout"
@@ -8,7 +8,7 @@ import (
 
 // change applies a change command. It checks every key before it writes anything. The result is the
 // new version of the pairs that it sets or, if it only deletes, the number of deleted pairs.
-func (d *Data) change(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
+func (st *State) change(b *Batch, e *Entry, w *kv.Write) (Result, error) {
 	checking, err := kv.DecodeWrite(e.Command)
 	if err != nil { // cannot happen: check has decoded it
 		return Result{}, err
@@ -17,13 +17,13 @@ func (d *Data) change(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 		if !checking.Swaps {
 			continue
 		}
-		if conflict, err := d.expect(b, d.pairKey(w.Bucket, key), checking.Version); conflict.Err != nil || err != nil {
+		if conflict, err := st.expect(b, st.pairKey(w.Bucket, key), checking.Version); conflict.Err != nil || err != nil {
 			return conflict, err
 		}
 	}
 	deleted, deletes := uint64(0), true
 	for key, value, ok := w.Next(); ok; key, value, ok = w.Next() {
-		found, err := d.changeOne(b, e, w, key, value)
+		found, err := st.changeOne(b, e, w, key, value)
 		if err != nil {
 			return Result{}, err
 		}
@@ -39,42 +39,42 @@ func (d *Data) change(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 }
 
 // changeOne applies the change of one key and reports whether the pair existed.
-func (d *Data) changeOne(b *rowBatch, e *Entry, w *kv.Write, key, value []byte) (found bool, err error) {
+func (st *State) changeOne(b *Batch, e *Entry, w *kv.Write, key, value []byte) (found bool, err error) {
 	if w.Do == kv.ChangeNothing {
 		return false, nil
 	}
-	at := d.pairKey(w.Bucket, key)
-	var old Pair
+	at := st.pairKey(w.Bucket, key)
+	var old layout.Pair
 	if w.Do == kv.ChangeTTL || w.Do == kv.ChangeDelete || w.TTL == kv.KeepTTL {
-		if old, err = d.readPair(b, at, w.Do == kv.ChangeTTL); err != nil {
+		if old, err = st.readPair(b, at, w.Do == kv.ChangeTTL); err != nil {
 			return false, err
 		}
 	}
 	switch {
 	case w.Do == kv.ChangeSet:
-		return old.Found(), d.setFor(b, e, w, key, at, Pair{Value: value, Type: w.Type, End: old.End, Remainder: old.Remainder})
+		return old.Found(), st.setFor(b, e, w, key, at, layout.Pair{Value: value, Type: w.Type, End: old.End, Remainder: old.Remainder})
 	case !old.Found():
 		return false, nil
 	case w.Do == kv.ChangeDelete:
-		return true, b.Delete(at, nil)
+		return true, b.delete(at)
 	default:
-		return true, d.setFor(b, e, w, key, at, old)
+		return true, st.setFor(b, e, w, key, at, old)
 	}
 }
 
 // setFor writes a pair with the entry's version and the expiry that the command sets, which may be p.End.
-func (d *Data) setFor(b *rowBatch, e *Entry, w *kv.Write, key, at []byte, p Pair) error {
-	write := setPair
+func (st *State) setFor(b *Batch, e *Entry, w *kv.Write, key, at []byte, p layout.Pair) error {
+	write := SetPair
 	if w.Do == kv.ChangeTTL {
-		write = d.store.rewritePair
+		write = Rows.Rewrite
 	}
 	stamp := kv.Stamp(numbering.Version(w.Bucket, e.Index), p.Type)
 	if w.TTL == kv.KeepTTL {
-		return write(b, at, stamp, layout.StoredExpiry(&p), p.Value)
+		return write(b.Rows, at, stamp, layout.StoredExpiry(&p), p.Value)
 	}
-	expiry := d.expiryAfter(w.TTL)
-	if err := write(b, at, stamp, kv.JoinRemainder(expiry, w.Remainder), p.Value); err != nil || expiry == 0 {
+	expiry := st.expiryAfter(w)
+	if err := write(b.Rows, at, stamp, kv.JoinRemainder(expiry, w.Remainder), p.Value); err != nil || expiry == 0 {
 		return err
 	}
-	return d.putExpiry(b, w.Bucket, key, expiry)
+	return st.putExpiry(b, w.Bucket, key, expiry)
 }

@@ -1,4 +1,4 @@
-package fsm
+package apply
 
 import (
 	"encoding/binary"
@@ -11,14 +11,14 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// appendExpire appends a command that examines expiry rows, whether they are due or not. Any list is
+// AppendExpire appends a command that examines expiry rows, whether they are due or not. Any list is
 // harmless, because each replica decides by its own pairs. Rows of the same bucket should be adjacent.
 //
 //	expire  any number of (bucket u64 · count varint · count × (due varint · key bytes))
-func appendExpire(dst []byte, rows []layout.ExpiryRow) []byte {
+func AppendExpire(dst []byte, rows []layout.ExpiryRow) []byte {
 	dst = kv.AppendHeader(dst, kv.KindExpire)
 	for len(rows) > 0 {
-		run := sameBucket(rows)
+		run := SameBucket(rows)
 		dst = binary.BigEndian.AppendUint64(dst, run[0].Bucket)
 		dst = binary.AppendUvarint(dst, uint64(len(run)))
 		for i := range run {
@@ -29,8 +29,8 @@ func appendExpire(dst []byte, rows []layout.ExpiryRow) []byte {
 	return dst
 }
 
-// sameBucket returns the first rows, as far as they belong to one bucket.
-func sameBucket(rows []layout.ExpiryRow) []layout.ExpiryRow {
+// SameBucket returns the first rows, as far as they belong to one bucket.
+func SameBucket(rows []layout.ExpiryRow) []layout.ExpiryRow {
 	n := 1
 	for n < len(rows) && rows[n].Bucket == rows[0].Bucket {
 		n++
@@ -38,7 +38,8 @@ func sameBucket(rows []layout.ExpiryRow) []layout.ExpiryRow {
 	return rows[:n]
 }
 
-func keysOfRows(rows []layout.ExpiryRow) []string {
+// KeysOf returns the keys of the rows' pairs.
+func KeysOf(rows []layout.ExpiryRow) []string {
 	keys := make([]string, len(rows))
 	for i := range rows {
 		keys[i] = string(rows[i].Key)
@@ -46,12 +47,12 @@ func keysOfRows(rows []layout.ExpiryRow) []string {
 	return keys
 }
 
-// decodeExpire returns the rows that a command names, without their expiries.
-func decodeExpire(body *kv.Decoder) (rows []layout.ExpiryRow, err error) {
+// DecodeExpire returns the rows that a command names, without their expiries.
+func DecodeExpire(body *kv.Decoder) (rows []layout.ExpiryRow, err error) {
 	for body.Err() == nil && body.Left() > 0 {
 		bucket, count := body.U64(), body.Count(2)
-		if bucket == 0 || len(rows)+count > maxExpireRows {
-			body.Fail("%d rows and bucket %d, want at most %d rows and a bucket above 0", len(rows)+count, bucket, maxExpireRows)
+		if bucket == 0 || len(rows)+count > MaxExpireRows {
+			body.Fail("%d rows and bucket %d, want at most %d rows and a bucket above 0", len(rows)+count, bucket, MaxExpireRows)
 			break
 		}
 		rows = slices.Grow(rows, count)
@@ -62,74 +63,71 @@ func decodeExpire(body *kv.Decoder) (rows []layout.ExpiryRow, err error) {
 	return rows, body.Finish()
 }
 
-// maxExpireRows is the most rows that a command may name. They take a few milliseconds, for which writes wait.
+// MaxExpireRows is the most rows that a command may name. They take a few milliseconds, for which writes wait.
 // Replicas refuse more, so the number is part of the format.
-const maxExpireRows = 1000
+const MaxExpireRows = 1000
 
-func (d *Data) expire(b *rowBatch, e *Entry) (Result, error) {
-	rows, err := decodeExpire(e.body())
+func (st *State) expire(b *Batch, e *Entry) (Result, error) {
+	rows, err := DecodeExpire(e.body())
 	if err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}
 	starts := make([][]byte, 0, len(rows))
 	for len(starts) < len(rows) {
-		run := sameBucket(rows[len(starts):])
-		starts = append(starts, d.rowStarts(run[0].Bucket, keysOfRows(run))...)
+		run := SameBucket(rows[len(starts):])
+		starts = append(starts, b.PairStarts(run[0].Bucket, KeysOf(run), rowStartBytes)...)
 	}
-	filed := ownRowReader{d: d}
-	defer filed.close()
-	a, garbage := d.area.Load(), 0
+	a := st.area.Load()
 	for i := range rows {
 		f := &rows[i]
-		if !d.rec.Owns || !a.Owns(f.Bucket, f.Key) { // the shard has split since the leader read the row
+		if !st.rec.Owns || !a.Owns(f.Bucket, f.Key) { // the shard has split since the leader read the row
 			continue
 		}
-		expired := b.expiredPairs
-		if err := d.expireRow(b, f, starts[i], &filed); err != nil {
+		removed, err := st.expireRow(b, f, starts[i])
+		if err != nil {
 			return Result{}, err
 		}
-		if f.Due > d.rec.Time || b.expiredPairs > expired { // other rows are replaced, like overwritten pairs
-			garbage += f.Size()
+		if f.Due > st.rec.Time || removed { // other rows are replaced, like overwritten pairs
+			b.DeletedExpiryBytes += f.Size()
 		}
 	}
-	d.noteDeletedExpiries(garbage)
 	return Result{}, nil
 }
 
 // expireRow deletes an expiry row. It removes the row's pair if that has expired, and files the row again if the pair still needs it.
-func (d *Data) expireRow(b *rowBatch, f *layout.ExpiryRow, start []byte, filed *ownRowReader) error {
-	at, row := d.pairKey(f.Bucket, f.Key), layout.ExpiryKey(d.keyspace(), f.Due, f.Bucket, f.Key)
-	expiry, err := d.expiryOf(b, at, start)
+func (st *State) expireRow(b *Batch, f *layout.ExpiryRow, start []byte) (removed bool, err error) {
+	at, row := st.pairKey(f.Bucket, f.Key), layout.ExpiryKey(st.keyspace(), f.Due, f.Bucket, f.Key)
+	expiry, err := st.expiryOf(b, at, start)
 	if err != nil {
-		return err
+		return false, err
 	}
 	needed := false
 	// A write may have stored another expiry in the row since the leader read it.
-	if expiry > d.rec.Time && mayBeFiledAt(expiry, f.Due, sharding.Hash(f.Bucket, f.Key)) {
-		stored, err := filed.get(b, row)
+	if expiry > st.rec.Time && mayBeFiledAt(expiry, f.Due, sharding.Hash(f.Bucket, f.Key)) {
+		stored, err := b.Own(row)
 		if err != nil {
-			return err
+			return false, err
 		}
 		needed = len(stored) == layout.ExpiryBytes && binary.BigEndian.Uint64(stored) == expiry
 	}
-	switch err := b.Delete(row, nil); {
+	switch err := b.delete(row); {
 	case err != nil:
-		return err
+		return false, err
 	case needed:
-		return d.fileExpiry(b, f.Bucket, f.Key, expiry, expiry)
-	case expiry != 0 && expiry <= d.rec.Time:
-		return b.expire(at)
+		return false, st.fileExpiry(b, f.Bucket, f.Key, expiry, expiry)
+	case expiry != 0 && expiry <= st.rec.Time:
+		return true, b.Expire(at)
 	default:
-		return nil
+		return false, nil
 	}
 }
 
 // expiryOf returns the expiry of a pair, even if that has passed; 0 if the pair is missing or has none.
-func (d *Data) expiryOf(b *rowBatch, at, start []byte) (uint64, error) {
-	if d.isDropped(layout.BucketOf(at)) { // the value cache may still have its pairs
+func (st *State) expiryOf(b *Batch, at, start []byte) (uint64, error) {
+	if st.IsDropped(layout.BucketOf(at)) { // the value cache may still have its pairs
 		return 0, nil
 	}
-	p, err := d.pairAfter(b, at, start, false)
+	p, err := b.pairAfter(at, start, false)
 	return p.End, err
 }
 

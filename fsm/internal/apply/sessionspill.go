@@ -1,20 +1,17 @@
-package fsm
+package apply
 
 import (
 	"encoding/binary"
 	"errors"
 	"fmt"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
-// A shard must remember every client for retryWindow, even one that has closed, because a copy of
+// A shard must remember every client for RetryWindow, even one that has closed, because a copy of
 // its last command may still be on its way. But it need not do so in memory. Before the table of
 // sessions is full, the leader proposes a spill, which moves the least recently used ones to rows
 // that are only on disk. A client's next command brings its session back.
@@ -25,15 +22,15 @@ import (
 const (
 	// spillAbove is the number of sessions in memory above which a spill is due. The rest of the
 	// table is for the clients that arrive until the spill is applied.
-	spillAbove = maxSessions - 2*spillSessions
-	// spillAboveBytes does the same for the size of their rows, which the results of large batches dominate.
-	spillAboveBytes = 16 << 20
-	// spillSessions and spillBytes limit one spill to a few milliseconds, for which writes wait.
+	spillAbove = MaxSessions - 2*SpillSessions
+	// SpillAboveBytes does the same for the size of their rows, which the results of large batches dominate.
+	SpillAboveBytes = 16 << 20
+	// SpillSessions and spillBytes limit one spill to a few milliseconds, for which writes wait.
 	// They are part of the command, so that replicas of all versions move the same sessions.
-	spillSessions = 4096
+	SpillSessions = 4096
 	spillBytes    = 1 << 20
-	// keptPeriods is how many periods, each of retryWindow, have rows: the current one and the one
-	// before it. A session is therefore kept for at least retryWindow after it was spilled.
+	// keptPeriods is how many periods, each of RetryWindow, have rows: the current one and the one
+	// before it. A session is therefore kept for at least RetryWindow after it was spilled.
 	keptPeriods = 2
 	// spilledKeyBytes is the size of a spilled session's key. It counts towards SessionBytes, which
 	// thereby also bounds the number of rows that a split copies.
@@ -42,47 +39,50 @@ const (
 
 // spillPeriod describes the sessions that were spilled in one period.
 type spillPeriod struct {
-	number uint64 // shard time divided by retryWindow
+	number uint64 // shard time divided by RetryWindow
 	bytes  int    // the size of their keys and rows
 }
 
 // AppendSpill appends a spill command: maximum sessions u32 · maximum bytes u32.
 func AppendSpill(dst []byte) []byte {
-	dst = binary.BigEndian.AppendUint32(kv.AppendHeader(dst, kv.KindSpill), spillSessions)
+	dst = binary.BigEndian.AppendUint32(kv.AppendHeader(dst, kv.KindSpill), SpillSessions)
 	return binary.BigEndian.AppendUint32(dst, spillBytes)
 }
 
 // SpillDue reports whether the leader should propose a spill, so that no new client is refused.
-func (d *Data) SpillDue() bool { return d.spillDue.Load() }
+func (st *State) SpillDue() bool { return st.spillDue.Load() }
+
+// SessionBytes returns the size of the rows in which the shard remembers its clients.
+func (st *State) SessionBytes() int { return int(st.sessionBytes.Load()) }
 
 // publishSessions updates SessionBytes and SpillDue.
-func (d *Data) publishSessions() {
-	bytes := d.sessions.bytes
-	for _, p := range d.sessions.spilled {
+func (st *State) publishSessions() {
+	bytes := st.sessions.bytes
+	for _, p := range st.sessions.spilled {
 		bytes += p.bytes
 	}
-	d.sessionBytes.Store(int64(bytes))
-	d.spillDue.Store(len(d.sessions.byClient) > spillAbove || d.sessions.bytes > spillAboveBytes)
+	st.sessionBytes.Store(int64(bytes))
+	st.spillDue.Store(len(st.sessions.byClient) > spillAbove || st.sessions.bytes > SpillAboveBytes)
 }
 
 // spill applies a spill command. Sessions with pieces of a value stay in memory, because the end of
 // their period would leave the pieces behind.
-func (ss *sessions) spill(b *rowBatch, e *Entry, now uint64) (Result, error) {
+func (ss *sessions) spill(b *Batch, e *Entry, now uint64) (Result, error) {
 	body := e.body()
 	sessionsLeft, bytesLeft := body.U32(), int64(body.U32())
 	if err := body.Finish(); err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}
-	period := now / retryWindow
+	period := now / RetryWindow
 	for next := ss.order.Front(); next != nil && sessionsLeft > 0 && bytesLeft > 0; {
-		s := next.Value.(*session)
+		s := next.Value.(*Session)
 		next = next.Next()
-		if hasPieces(s.calls) {
+		if hasPieces(s.Calls) {
 			continue
 		}
-		ss.row = s.append(ss.row[:0])
-		key := layout.NumberedKey(ss.shard, layout.TagSpilled, period, s.client)
-		if err := errors.Join(b.Set(key, ss.row, nil), ss.forget(b, s)); err != nil {
+		ss.row = s.Append(ss.row[:0])
+		key := layout.NumberedKey(ss.shard, layout.TagSpilled, period, s.Client)
+		if err := errors.Join(b.set(key, ss.row), ss.forget(b, s)); err != nil {
 			return Result{}, err
 		}
 		ss.countSpilled(period, ss.row)
@@ -102,35 +102,35 @@ func (ss *sessions) countSpilled(period uint64, row []byte) {
 
 // find returns a client's session, or nil if it has none. A spilled one returns to memory, even if
 // the table is full, and the caller must touch it.
-func (ss *sessions) find(b *rowBatch, client uint64) (*session, error) {
+func (ss *sessions) find(b *Batch, client uint64) (*Session, error) {
 	if s := ss.byClient[client]; s != nil {
 		return s, nil
 	}
 	for i, p := range ss.spilled {
 		key := layout.NumberedKey(ss.shard, layout.TagSpilled, p.number, client)
-		row, err := ss.readRow(b, key)
+		row, err := b.Own(key)
 		if err != nil {
 			return nil, err
 		}
 		if row == nil {
 			continue
 		}
-		s, err := decodeSession(row)
+		s, err := DecodeSession(row)
 		if err != nil {
 			return nil, fmt.Errorf("a spilled session: %w", err)
 		}
-		s.client, s.rowBytes = client, len(row)
+		s.Client, s.rowBytes = client, len(row)
 		ss.spilled[i].bytes -= spilledKeyBytes + len(row)
-		return ss.add(&s), b.Delete(key, nil)
+		return ss.add(&s), b.delete(key)
 	}
 	return nil, nil
 }
 
 // expireSpilled deletes the sessions of the periods that are no longer kept.
-func (ss *sessions) expireSpilled(b *rowBatch, now uint64) error {
-	for len(ss.spilled) > 0 && ss.spilled[0].number+keptPeriods <= now/retryWindow {
+func (ss *sessions) expireSpilled(b *Batch, now uint64) error {
+	for len(ss.spilled) > 0 && ss.spilled[0].number+keptPeriods <= now/RetryWindow {
 		prefix := layout.NumberedKey(ss.shard, layout.TagSpilled, ss.spilled[0].number)
-		if err := b.DeleteRange(prefix, layout.Successor(prefix), nil); err != nil {
+		if err := b.DeleteOwn(prefix, layout.Successor(prefix)); err != nil {
 			return err
 		}
 		ss.spilled = ss.spilled[1:]
@@ -139,12 +139,12 @@ func (ss *sessions) expireSpilled(b *rowBatch, now uint64) error {
 }
 
 // eachSpilled visits the spilled sessions, oldest period first. A row is valid during its visit.
-func (ss *sessions) eachSpilled(from pebble.Reader, visit func(period uint64, s session, row []byte) error) error {
-	err := pebblerow.Each(from, layout.NumberedKey(ss.shard, layout.TagSpilled), func(name, row []byte) error {
-		s, err := decodeSession(row)
+func (ss *sessions) eachSpilled(scan layout.Scan, visit func(period uint64, s Session, row []byte) error) error {
+	err := layout.Each(scan, layout.NumberedKey(ss.shard, layout.TagSpilled), func(name, row []byte) error {
+		s, err := DecodeSession(row)
 		numbers := kv.NewDecoder(name)
 		period := numbers.U64()
-		s.client = numbers.U64()
+		s.Client = numbers.U64()
 		if err := errors.Join(err, numbers.Finish()); err != nil {
 			return err
 		}
@@ -157,17 +157,16 @@ func (ss *sessions) eachSpilled(from pebble.Reader, visit func(period uint64, s 
 }
 
 // childSpilled copies the spilled sessions to a shard that is split off.
-func (d *Data) childSpilled(b *rowBatch, child sharding.Shard, slots sharding.Range) error {
-	if len(d.sessions.spilled) == 0 {
+func (st *State) childSpilled(b *Batch, child sharding.Shard, slots sharding.Range) error {
+	if len(st.sessions.spilled) == 0 {
 		return nil
 	}
 	var row []byte
-	return d.sessions.eachSpilled(b.Batch, func(period uint64, s session, _ []byte) error {
-		if err := d.inheritCalls(b, child, &s, slots); err != nil {
+	return st.sessions.eachSpilled(b.Scan, func(period uint64, s Session, _ []byte) error {
+		if err := st.inheritCalls(b, child, &s, slots); err != nil {
 			return err
 		}
-		row = s.append(row[:0])
-		// A split bypasses the write buffer, so listing these rows in b would only cost memory.
-		return b.Batch.Set(layout.NumberedKey(child, layout.TagSpilled, period, s.client), row, nil)
+		row = s.Append(row[:0])
+		return b.SetForChild(layout.NumberedKey(child, layout.TagSpilled, period, s.Client), row)
 	})
 }
