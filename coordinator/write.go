@@ -50,7 +50,7 @@ func (w *writes) SetManyFor(ctx context.Context, bucket uint64, pairs []kv.Pair,
 
 // start executes a new call. Each of its commands carries the call's Origin: the client's ID, the call's
 // number (Seq), and the number up to which the client's calls have ended (Acked). A shard remembers the
-// results of later calls, and answers a repeated command with its first result (fsm/write.go).
+// results of later calls, and answers a repeated command with its first result (fsm/internal/apply/write.go).
 func (s *Session) start(ctx context.Context, w *writeCall) (value uint64, err error) {
 	w.size = w.Size()
 	if w.size == 0 {

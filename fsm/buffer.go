@@ -152,7 +152,7 @@ func (d *Data) putDirectly(b *rowBatch) error {
 	}
 	d.memory.EndBypass(b.rows)
 	if len(b.dropped) > 0 || b.commands.Split {
-		d.schedulePurge()
+		d.schedulePrune()
 	}
 	return nil
 }

@@ -157,7 +157,7 @@ func TestOneStateWithASmallCache(t *testing.T) {
 	all.Wait()
 }
 
-func TestTheCacheIsWarmedAndPurged(t *testing.T) {
+func TestTheCacheIsWarmedAndPruned(t *testing.T) {
 	const n = 1000
 	fs := vfs.NewMem()
 	s := openOn(t, fs)
@@ -210,7 +210,7 @@ func TestWarmingEndsWhenTheCacheIsFull(t *testing.T) {
 	}
 }
 
-func clearCache(d *Data) { d.memory.Purge(func(uint64, []byte) bool { return true }) }
+func clearCache(d *Data) { d.memory.Prune(func(uint64, []byte) bool { return true }) }
 
 // inMemory looks a key up without Pebble. It returns the pair's row, and the head that the shard remembers.
 func inMemory(t testing.TB, d *Data, bucket uint64, key string) (row, head []byte) {

@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/fsm/internal/apply"
+	"github.com/manykv/manykv/fsm/internal/layout"
 )
 
 // Package apply has the commands of data shards. This file has what leaders need to propose them, and what
@@ -41,6 +42,9 @@ func (d *Data) Order(bucket uint64) catalogue.Order { return d.state.Orders().Of
 // CheckHandle returns kv.ErrNoSuchStore if a bucket no longer has the name for which a handle was issued. It returns
 // kv.ErrUnavailable if the replica has not applied that name yet, and so may lack some of the bucket's pairs.
 func (d *Data) CheckHandle(handle uint64) error { return d.state.CheckHandle(handle) }
+
+// Child is a shard that was split off another one.
+type Child = layout.Child
 
 // Children returns the shards that were split off this one, by number. A state that includes an entry
 // with which the shard has split is never seen before its child is here. The caller must not change them.

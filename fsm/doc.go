@@ -28,13 +28,13 @@
 // never a mixture. A stream is verified to its end before it is used, and cannot write outside its
 // shard. Replicas at the same position have the same Hash, and HashAt finds that position under writes.
 //
-// A corrupt table stops only the machines with rows in it, until it reads correctly or they are dropped (damage.go).
+// A corrupt table stops only the machines with rows in it, until it reads correctly or they are dropped (repair_damage.go).
 //
 // No replicated state depends on a clock, the network or randomness; clocks only pace the disk and decide
 // how long events are kept for an idle watcher. A store has no write-ahead log of its own, because
 // the Raft log is one. It does not check who may read, but refuses keys that a shard does not own.
 // It keeps 65,536 clients of each shard in memory. Leaders make room by spilling the idle ones to disk,
-// where they stay for 10 to 20 minutes (sessionspill.go). If the table fills anyway, a new client replaces
+// where they stay for 10 to 20 minutes (apply/sessionspill.go). If the table fills anyway, a new client replaces
 // one that was silent for ten minutes, or is refused (kv.ErrBusy): the others might send an entry again.
 //
 // # The work of an entry
@@ -43,7 +43,7 @@
 // The table has the most that each kind takes, with any data within the limits. Memory is what the entry holds
 // besides the store's caches, buffers and memtables. Disk is what it writes before compactions, including index
 // rows. Time grows with the bytes that it reads and writes. A lookup reads one block of each table that may
-// have the key, and a command looks each key up once (lookup.go). Only new TTLs for more than 4 MiB of values
+// have the key, and a command looks each key up once (batch_read.go). Only new TTLs for more than 4 MiB of values
 // read them as often as three times. Sizes are in MiB.
 //
 //	entry                       memory  disk  reads                      bounded by
@@ -51,7 +51,7 @@
 //	increment, increment-for, swap  16     1  one value                  kv.MaxValueBytes
 //	swap-many, increment-many       32     8  values of 128 MiB          TouchedBytes
 //	change: checks, deletes         32     8  values of 128 MiB          TouchedBytes
-//	change: new TTLs                32   136  values of 128 MiB          TouchedBytes; steps of 12 MiB (rewrite.go)
+//	change: new TTLs                32   136  values of 128 MiB          TouchedBytes; steps of 12 MiB (batch_rewrite.go)
 //	cancel                           1     1  nothing                    kv.MaxCommandBytes
 //	piece                            1     1  nothing                    kv.MaxCommandBytes
 //	last piece                      32     9  8,192 pieces, one value    kv.MinPieceBytes
@@ -74,59 +74,77 @@
 // The upgrade to format version 3 writes a row for each bucket.
 //
 // TouchedBytes, SweepRows and SessionBytes are for the leader, which proposes only what is within the bounds
-// (touched.go). Replicas refuse nothing for its size, so they agree with those of other versions. If an older
+// (commands_measure.go). Replicas refuse nothing for its size, so they agree with those of other versions. If an older
 // leader has committed a larger change, it takes more time, but no more memory, and on a full disk no more space.
 //
-// An entry that stops the store anyway is named in the error (applytrace.go).
+// An entry that stops the store anyway is named in the error (machine_trace.go).
 //
 // # One write
 //
-//	Data.Apply            data.go
-//	└ applyBatch          machine.go  collects the rows of several entries in a rowBatch
-//	  ├ Data.command      data.go     chooses by the kind of command
-//	  │ └ Data.write      write.go    checks slots and bucket, asks the session, adds the rows
-//	  ├ Data.put          buffer.go   writes the batch to the write buffer and the value cache, then adds its events
-//	  └ publishPosition   machine.go  wakes the callers of Wait
+//	Data.Apply               machine_data.go
+//	└ applyBatch             machine.go      collects the rows of several entries in a rowBatch (batch.go)
+//	  ├ apply.State.Apply    apply/state.go  chooses by the kind of command
+//	  │ └ write              apply/write.go  checks slots and bucket, asks the session, adds the rows
+//	  ├ Data.put             buffer.go       writes the batch to the write buffer and the value cache, then adds its events
+//	  └ publishPosition      machine.go      wakes the callers of Wait
 //
 // Later, all buffered rows of the shard move to Pebble in one batch: when there are many, or when a flush or a
-// listing needs them there. The other commands are in update.go, updatemany.go, change.go, piece.go, expiry.go, expire.go, order.go, fence.go and split.go.
-// Catalogue (catalogue.go) passes its commands to package catalogue.
+// listing needs them there. Catalogue passes its commands to package catalogue.
 //
 // # One read
 //
-//	Read.Get              read.go
-//	├ inMemory            read.go      looks in the value cache (cache.go), the write buffer and the key filter (keyfilter.go)
-//	├ pin                 readdisk.go  if keys are left: acquires disk permits (internal/permits), opens an iterator
-//	└ fromPebble          readdisk.go  reads them, in parallel once it waits for the disk (readahead.go)
+//	Read.Get                 read.go
+//	├ shardmem.Rows.Read     shardmem/lookup.go  looks in the value cache, the write buffer and the key filter
+//	├ pin                    read_disk.go        if keys are left: acquires permits, opens an iterator
+//	└ fromPebble             read_disk.go        reads them, in parallel once it waits for the disk (read_ahead.go)
 //
-// Listings start in list.go, watches in watch.go, snapshots in snapshot.go, stage.go and restore.go.
-// changes.go and backlog.go serve a backup process.
+// # Files
 //
-// # Mechanisms
+// The files of a group share a prefix. The store's owner runs the background work, which is in parentheses.
 //
-// Apart from catalogue, the packages below fsm know nothing about commands:
+//	store      opening and closing Pebble; the open machines
+//	machine    Data and Catalogue; applying entries in batches; positions
+//	commands   what leaders need to propose commands, and to bound their work
+//	batch      the rows that commands read and write; large changes of TTLs
+//	buffer     where a batch goes; moves to Pebble; flushes
+//	read       reads by key, and listings
+//	cache      warming the value cache, and building key filters (TendCache)
+//	expiry     how a leader finds expired pairs (Sweeper)
+//	index      the indexes of ordered buckets (BuildIndexes)
+//	size       the sizes of shards and buckets (SampleBuckets)
+//	disk       what to compact, to free space (Reclaim) or when writes end (FollowLoad)
+//	keyspace   the rows that shards share after a split
+//	scan       one state of a whole shard, for backups, hashes and snapshots
+//	staging    receiving a snapshot, and replacing or dropping a shard
+//	repair     corrupt tables, and what a recovery salvages from them
+//	watch      recent changes, for watchers and backup processes
+//
+// # Packages
+//
+// These packages each enforce a rule:
+//
+//	internal/apply       turns entries into rows and results, without a clock, Pebble or a cache
+//	internal/layout      encodes rows, without Pebble
+//	internal/shardmem    has a shard's write buffer, cached pairs and key filter under one lock
+//	internal/permits     admits reads from the disk
+//	internal/diskroom    admits the writes of tables, so compactions wait there
+//
+// The others are mechanisms that know nothing about commands:
 //
 //	valuecache           pairs in memory, outside Go's heap
-//	internal/pebblerow   builds the keys of rows and reads rows, also for catalogue
+//	internal/pebblerow   reads rows, also for catalogue
 //	internal/logentry    the result of an entry, also for catalogue
 //	internal/rowtable    the hash tables of the write buffer
-//	internal/compaction  chooses, runs and paces compactions
+//	internal/compaction  chooses and runs compactions, and computes their pace
 //	internal/bloom       the filter that rules out missing keys
 //	internal/sizesample  the sample from which a bucket's size is estimated
 //	internal/events      the recent changes from which watchers resume
 //	internal/sstwriter   the tables of a staging
-//	internal/salvage     reads damaged tables for a recovery (salvage.go)
+//	internal/salvage     reads damaged tables for a recovery
 //	internal/pebblefs    the file systems between Pebble and the disk
 //	internal/blockcache  Pebble's block cache, with room for a large batch
 //	internal/openreads   delays writes while slow reads keep old memtables
 //	internal/timestamp   when something last happened
-//
-// The store's owner runs the background work. FollowLoad merges tables when writes end (followload.go).
-// TendCache fills the value cache (warm.go) and builds key filters. BuildIndexes derives an
-// index of each ordered bucket from the store's own pairs (index.go); listings find the same keys with and
-// without it. SampleBuckets reads the pairs from which the buckets' sizes are estimated (bucketsizes.go).
-// Reclaim frees the disk space of deleted pairs (compact.go). Compactions leave the last free space
-// to flushes and the journal (room.go), and proceed in small steps on a full disk.
 //
 // # Ownership and locks
 //
@@ -137,7 +155,7 @@
 // them; closing the store ends those that are still open.
 //
 // Locks are taken in this order: lifecycle.gate, Store.relocating, view.mu or staging.mu, registry.mu,
-// bufferLimits.draining, writeBuffer.pebbleMu, bufferLimits.largeBatches and largeMove, writeBuffer.mu, the value
+// bufferLimits.draining, writeBuffer.pebbleMu, bufferLimits.largeBatches and largeMove, shardmem.Rows.mu, the value
 // cache's locks, Data.ingesting, copyBudget.rewriting, copyBudget.mu. Nobody waits for
 // permits with any of them except the gate.
 //
@@ -145,7 +163,7 @@
 //
 // Package layout has the keys and values of all rows.
 // Next to Pebble's files, the directory stage/<shard> has the staging of a shard: its rows in
-// tables 000000.sst, 000001.sst and so on. It survives a restart only up to its checkpoint (resume.go).
-// The format of a stream is in snapshot.go. The file APPLYING is described in applytrace.go, and
-// DAMAGED in regions.go.
+// tables 000000.sst, 000001.sst and so on. It survives a restart only up to its checkpoint (staging_resume.go).
+// The format of a stream is in scan_stream.go. The file APPLYING is described in machine_trace.go, and
+// DAMAGED in repair_regions.go.
 package fsm

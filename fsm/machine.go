@@ -77,7 +77,7 @@ type machine struct {
 	rec     layout.Record // only for the apply goroutine: ahead of progress while it fills a batch
 	dropped atomic.Bool   // the shard was dropped or revived, and may have a new machine
 
-	// These fields are only for the apply goroutine; see applytrace.go.
+	// These fields are only for the apply goroutine; see machine_trace.go.
 	entryIndex uint64    // the index of the entry that is being applied
 	entryKind  kv.Kind   // the kind of that entry
 	traceUntil time.Time // until when entries are recorded in the trace file; zero before the first one

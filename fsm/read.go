@@ -43,6 +43,9 @@ type Part struct {
 	Keys []string
 }
 
+// Pair is a stored pair; the zero value stands for a missing key.
+type Pair = layout.Pair
+
 // Visit receives the pair of the i-th key.
 type Visit = func(i int, p Pair) error
 
@@ -215,7 +218,7 @@ func (d *Data) awaitRows(ctx context.Context) error {
 
 // iterate opens an iterator, and returns the shard's area in that state. It waits while Pebble replaces the
 // shard's rows: an iterator that is opened just then may have neither the old rows, which are cut out already,
-// nor the new ones, which are not visible yet. It also waits while an entry is written in steps (rewrite.go).
+// nor the new ones, which are not visible yet. It also waits while an entry is written in steps (batch_rewrite.go).
 func (d *Data) iterate(o *pebble.IterOptions) (*pebble.Iterator, *layout.Area, error) {
 	d.ingesting.RLock()
 	defer d.ingesting.RUnlock()

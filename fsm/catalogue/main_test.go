@@ -137,7 +137,7 @@ func copyOf(t testing.TB, c *fsm.Catalogue) *fsm.Store {
 }
 
 // dump returns the rows of a store's catalogue as "key = value", in hex. The first one is the record. It takes them
-// from a snapshot, whose format is in fsm/snapshot.go.
+// from a snapshot, whose format is in fsm/scan_stream.go.
 func dump(t testing.TB, s *fsm.Store) (rows []string) {
 	t.Helper()
 	const (

@@ -132,11 +132,11 @@ func (t *Table) Purge(stale func(bucket uint64, key []byte) bool) {
 	chunks := slices.Clone(t.chunks)
 	t.mu.RUnlock()
 	for _, id := range chunks {
-		t.purge(id, stale)
+		t.pruneChunk(id, stale)
 	}
 }
 
-func (t *Table) purge(id int32, stale func(bucket uint64, key []byte) bool) {
+func (t *Table) pruneChunk(id int32, stale func(bucket uint64, key []byte) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := &t.cache.chunks[id]

@@ -12,7 +12,7 @@
 // for another round (CLOCK). A cache that shrinks evicts in the same order.
 //
 // The package knows nothing about the store. Its user decides when a row is current enough to be
-// added; see fsm/cache.go.
+// added; see fsm/internal/shardmem/cache.go.
 //
 // A Cache divides its memory into chunks and lends them to Tables, one for each shard. A Table
 // appends entries to its newest chunk, overwrites them in place if they fit, and finds them through

@@ -15,7 +15,7 @@
 //	Faults: kill a leader, pause a leader
 //	Checks: counters, registers
 //
-//	--- fsm/write.go
+//	--- fsm/internal/apply/write.go
 //	@@
 //	+	case entry < next && mutant == "no-dedupe":
 //	+		s.calls[at].next = entry

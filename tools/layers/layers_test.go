@@ -76,6 +76,14 @@ func TestRules(t *testing.T) {
 		{"cmd/manykv", "testing", false},
 		{"fsm/internal/new", "github.com/cockroachdb/pebble/v2/vfs", true},
 		{"client", "github.com/cockroachdb/pebble/v2/vfs", false},
+		{"fsm/internal/apply", module + "fsm/internal/layout", true},
+		{"fsm/internal/apply", "time", false},
+		{"fsm/internal/apply", "math/rand/v2", false},
+		{"fsm/internal/apply", module + "fsm/valuecache", false},
+		{"fsm/internal/apply", module + "fsm/internal/pebblerow", false},
+		{"fsm/internal/layout", "os", false},
+		{"fsm/internal/layout", "github.com/cockroachdb/pebble/v2", false},
+		{"fsm/internal/logentry", "github.com/cockroachdb/pebble/v2", false},
 		{"cluster", "github.com/hashicorp/raft", true},
 		{"cluster", "github.com/hashicorp/raft-wal", false},
 	} {
@@ -89,6 +97,7 @@ func TestRules(t *testing.T) {
 type rules struct {
 	layers    []*layer            // from top to bottom
 	libraries map[string][]string // for each library, the directories that may import it
+	confined  map[string][]string // for some packages, everything that they may import
 }
 
 type layer struct {
@@ -112,6 +121,9 @@ func (r *rules) check(dir, imported string) error {
 		}
 	}
 	target, ours := strings.CutPrefix(imported, module)
+	if allowed, confined := r.confined[dir]; confined && !slices.Contains(allowed, target) {
+		return fmt.Errorf("%s may only import %s", dir, strings.Join(allowed, ", "))
+	}
 	if !ours {
 		return nil
 	}
@@ -141,7 +153,7 @@ func (r *rules) find(dir string) (*layer, int) {
 func within(name, dir string) bool { return name == dir || strings.HasPrefix(name, dir+"/") }
 
 func readRules(t *testing.T) *rules {
-	r := &rules{libraries: make(map[string][]string)}
+	r := &rules{libraries: make(map[string][]string), confined: make(map[string][]string)}
 	lower := make(map[string]*layer)
 	for _, row := range slices.Backward(table(t, "| layer | directories | builds on |")) {
 		l := &layer{name: row[0], dirs: list(row[1])}
@@ -162,6 +174,11 @@ func readRules(t *testing.T) *rules {
 	for _, row := range table(t, "| library | only in |") {
 		for _, library := range list(row[0]) {
 			r.libraries[library] = list(row[1])
+		}
+	}
+	for _, row := range table(t, "| package | may only import |") {
+		for _, dir := range list(row[0]) {
+			r.confined[dir] = list(row[1])
 		}
 	}
 	for _, l := range r.layers {

@@ -18,7 +18,7 @@ import (
 )
 
 // A shard, the parent, splits with an entry of its log. A replica that applies the entry also creates
-// the state of the new shard, its child (fsm/split.go). The child's replica then begins like one that
+// the state of the new shard, its child (fsm/internal/apply/split.go). The child's replica then begins like one that
 // has just installed a snapshot up to this entry:
 //
 //	note    one write stores the state as the replica's snapshot, of term 1, and a vote in term 2 for the

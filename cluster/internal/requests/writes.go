@@ -15,7 +15,7 @@ import (
 
 // serveWrites serves the parts of a write, once the user's rights and the map's epoch have been checked. It
 // proposes the commands of every part (replica/propose.go), then waits until they are on a majority's disks and
-// applied here (fsm/write.go). The answer has a result for each proposed command, or names the leader.
+// applied here (fsm/internal/apply/write.go). The answer has a result for each proposed command, or names the leader.
 func (s *Server) serveWrites(ctx context.Context, q *wire.Request, t *timing) []byte {
 	answers := make([]wire.PartAnswer, len(q.Parts))
 	proposals := make([]struct {

@@ -15,7 +15,7 @@ import (
 )
 
 // Raft opens the snapshot anew for each attempt to send it. After an attempt has failed, its stream stays open
-// here, and the next attempt continues after what the follower has staged (fsm/resume.go).
+// here, and the next attempt continues after what the follower has staged (fsm/staging_resume.go).
 
 // keptAfter is how much of a stream must have been sent for it to be kept. An open stream keeps old tables
 // from being deleted.

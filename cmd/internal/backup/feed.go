@@ -19,7 +19,7 @@ import (
 // every change, and knows on which side of the moment each belongs.
 //
 // Every change. The calls make all replicas, not only leaders, keep the changes that the archive lacks
-// (fsm/backlog.go). A shard's leader says how far its log goes. If it lacks changes up to there, for
+// (fsm/watch_backlog.go). A shard's leader says how far its log goes. If it lacks changes up to there, for
 // example because it has restarted, any other replica supplies them (client.ReadChanges). An entry
 // that exceeds a page continues in the next one.
 //

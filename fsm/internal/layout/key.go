@@ -37,7 +37,7 @@ const (
 // Names of rows that are only for this store. No stream or hash has them.
 const (
 	LocalKeyspace = "\x01"
-	LocalMark     = "\x02" // and a bucket: see index.go
+	LocalMark     = "\x02" // and a bucket: see fsm/index.go
 )
 
 // LocalKey returns the disk key of a row that is only for this store.

@@ -41,7 +41,7 @@ type Record struct {
 	Owned      sharding.Range // slots of the shard
 	LastBucket uint64         // the newest bucket id that was assigned (catalogue)
 	LastClient uint64         // the newest client id that was assigned (catalogue)
-	Unfinished string         // the heads that the last entry has yet to write; see fsm/rewrite.go
+	Unfinished string         // the heads that the last entry has yet to write; see fsm/batch_rewrite.go
 }
 
 // Slots returns the slots that the shard owns. Until the first lead entry, it may be any.

@@ -85,8 +85,8 @@ func (s *Source) diskKey(bucket, hash uint64, key []byte) []byte {
 	return s.key
 }
 
-// Purge removes pairs from the cache. That is always safe, so it needs no lock.
-func (r *Rows) Purge(remove func(bucket uint64, key []byte) bool) { r.cached.Purge(remove) }
+// Prune removes pairs from the cache. That is always safe, so it needs no lock.
+func (r *Rows) Prune(remove func(bucket uint64, key []byte) bool) { r.cached.Purge(remove) }
 
 // TakeIncomplete reports whether the cache has left out or evicted some of the shard's pairs since the last call.
 func (r *Rows) TakeIncomplete() bool { return r.cached.TakeIncomplete() }

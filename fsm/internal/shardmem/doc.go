@@ -18,7 +18,7 @@
 //     the write buffer doesn't have the key, and the Epoch is the same as when the iterator
 //     was opened: no rows have left the buffer or bypassed it since.
 //
-// Pairs of dropped buckets and of slots that were split off stay cached until Purge removes them.
+// Pairs of dropped buckets and of slots that were split off stay cached until Prune removes them.
 // Readers never see them, because they check bucket and slots.
 //
 // The package has no goroutines, and decides nothing: package fsm says when rows move and what is warmed. Rows.mu is

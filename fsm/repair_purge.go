@@ -12,7 +12,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// This file removes damaged shards without reading their rows; see damage.go. The regions stay on
+// This file removes damaged shards without reading their rows; see repair_damage.go. The regions stay on
 // record until the last step, so after a crash each shard is still damaged, or has no own rows.
 //
 // The row that names a shard's keyspace may be unreadable, so its pairs are found as those that nobody

@@ -33,7 +33,7 @@ type Data struct {
 	complete   sync.Map          // the indexMark of each bucket with a complete index, for Indexed, which must not wait for pebbleMu
 	unreviewed atomic.Bool       // BuildIndexes may have something to do
 
-	unpurged atomic.Bool // the cache may have pairs that the shard no longer has
+	unpruned atomic.Bool // the cache may have pairs that the shard no longer has
 	cold     atomic.Bool // TendCache must warm the cache from the shard's first pair
 	warming  warming
 

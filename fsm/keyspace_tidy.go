@@ -122,7 +122,7 @@ func (d *Data) findKeyspace(a *layout.Area) (unnamed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	unnamed = !alone(all, d.shard) || !d.store.keyspaceIsEmpty(d.shard) // see purge.go
+	unnamed = !alone(all, d.shard) || !d.store.keyspaceIsEmpty(d.shard) // see repair_purge.go
 	if unnamed {
 		a.Keyspace = d.store.newKeyspace(all)
 	}

@@ -57,7 +57,7 @@ func (s *Store) TendCache(ctx context.Context) error {
 	if err := s.reviewFilters(); err != nil {
 		return err
 	}
-	if err := s.purgeCache(); err != nil {
+	if err := s.pruneCache(); err != nil {
 		return err
 	}
 	defer s.sizeBlockCache(false)
@@ -82,7 +82,7 @@ func (s *Store) warm(ctx context.Context) error {
 			}
 			busy = (s.readStats.disk.Waits.Load()-waits)*slowShare < s.readStats.misses.Load()-misses
 		}
-		if err := s.purgeCache(); err != nil { // the shards drop a bucket one after the other
+		if err := s.pruneCache(); err != nil { // the shards drop a bucket one after the other
 			return err
 		}
 	}
@@ -140,23 +140,23 @@ func (s *Store) sizeBlockCache(warming bool) {
 	s.blocks.Withhold(s.cfg.CacheBytes - size)
 }
 
-// schedulePurge makes TendCache remove the pairs of dropped or replaced buckets, and of other shards.
-func (d *Data) schedulePurge() {
-	d.unpurged.Store(true)
+// schedulePrune makes TendCache remove the pairs of dropped or replaced buckets, and of other shards.
+func (d *Data) schedulePrune() {
+	d.unpruned.Store(true)
 	d.store.due.cache.Raise()
 }
 
-func (s *Store) purgeCache() error {
+func (s *Store) pruneCache() error {
 	for _, d := range s.machinesOfData() {
-		if err := d.purge(); err != nil {
+		if err := d.prune(); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (d *Data) purge() error {
-	if !d.unpurged.Swap(false) {
+func (d *Data) prune() error {
+	if !d.unpruned.Swap(false) {
 		return nil
 	}
 	if err := d.store.acquire(); err != nil {
@@ -164,7 +164,7 @@ func (d *Data) purge() error {
 	}
 	defer d.store.release()
 	a, fenced := d.state.Area(), d.state.Fences()
-	d.memory.Purge(func(bucket uint64, key []byte) bool {
+	d.memory.Prune(func(bucket uint64, key []byte) bool {
 		return d.state.IsDropped(bucket) || fenced.IsReplaced(bucket) || !a.Owns(bucket, key)
 	})
 	return nil
@@ -267,7 +267,7 @@ func (d *Data) reviewCached(before apply.Fences) {
 	for id := range now {
 		switch was, is := before.IsReplaced(id), now.IsReplaced(id); {
 		case is && !was:
-			d.schedulePurge()
+			d.schedulePrune()
 		case was && !is:
 			d.cold.Store(true)
 			d.store.due.cache.Raise()

@@ -11,7 +11,7 @@ import (
 )
 
 // Writes don't read old values, so they cannot keep a count of a bucket's keys and bytes. Instead, each replica keeps
-// a sample of every bucket in memory, which follows the applied rows (decision 0047). bucketscan.go fills the samples
+// a sample of every bucket in memory, which follows the applied rows (decision 0047). size_scan.go fills the samples
 // after a start, and after deletions have thinned them out.
 
 const (

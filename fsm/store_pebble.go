@@ -58,7 +58,7 @@ const (
 
 	// layersL0 is the number of layers in L0 at which a compaction starts. It rewrites the level below,
 	// so more layers mean fewer bytes written. A read checks the filter of each, so the store merges them
-	// when writes end (followload.go).
+	// when writes end (disk_merge.go).
 	layersL0 = 6
 
 	// stopL0 is the number of layers at which Apply waits. Beyond that, reads would cost more than waiting.

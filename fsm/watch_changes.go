@@ -24,7 +24,7 @@ type Changes struct {
 	data  *Data // the machine that has the large values; nil for the catalogue
 }
 
-// Changes returns the events after an index. The store then keeps more of them: see backlog.go.
+// Changes returns the events after an index. The store then keeps more of them: see watch_backlog.go.
 func (d *Data) Changes(after uint64) *Changes {
 	d.store.backlog.extend()
 	c := changesIn(&d.events, after, func(from events.Event) Event {

@@ -50,12 +50,12 @@ type staging struct {
 	position         Position
 	complete         bool        // Restore may use it
 	removed          error       // why it was removed; nil while it exists
-	expiry           *time.Timer // set while it is interrupted; see resume.go
+	expiry           *time.Timer // set while it is interrupted; see staging_resume.go
 }
 
 // Stage reads a stream to its end, verifies it, and keeps its rows for Restore. It returns the
 // position of the streamed state. If the stream breaks off, the rows up to the last checkpoint are kept
-// for KeepInterrupted, even across a restart (resume.go). After other errors, nothing is kept. A new stream
+// for KeepInterrupted, even across a restart (staging_resume.go). After other errors, nothing is kept. A new stream
 // replaces a complete or interrupted staging of the shard, but not one that is still being written.
 //
 // A complete staging does not outlive the store. Dropping the shard also removes its staging; a Stage

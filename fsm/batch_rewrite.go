@@ -16,13 +16,13 @@ import (
 
 // A row begins with the pair's head, which is its version and expiry, and Pebble cannot change part of a row.
 // So a new TTL writes the value again, and a command of a few kilobytes can name gigabytes of values. Leaders
-// limit that (touched.go), but a replica must also apply what an older program has committed.
+// limit that (commands_measure.go), but a replica must also apply what an older program has committed.
 //
 // A batch therefore copies only a few MiB of values. For the other pairs, it lists the new heads in the shard's
 // record, and so decides the whole entry at once. Further batches then rewrite these pairs, and each removes
 // its own from the list. Readers wait until the list is empty. After a crash, Open continues with the rest.
 // The resulting rows are the same as those of a single batch. On a full disk, compactions remove the old copies
-// between the batches (copyroom.go).
+// between the batches (batch_copyroom.go).
 
 // maxCopiedBytes is how much of the stored values a batch may copy. A batch of finishEntry exceeds it by at most
 // one value. On a small disk it is one table, or two batches could take the room of the compaction that frees them.

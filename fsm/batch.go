@@ -37,7 +37,7 @@ type rowBatch struct {
 	cursor      *pebblerow.Cursor // for Own; nil until a row is not in memory
 	cursorEpoch shardmem.Epoch    // from before the cursor was opened
 
-	copied    int               // size of the stored values that it writes again; see rewrite.go
+	copied    int               // size of the stored values that it writes again; see batch_rewrite.go
 	maxCopied int               // the limit of copied
 	deferred  int               // size of the stored values that are rewritten after the batch
 	heads     map[string][]byte // new heads, by disk key, of pairs that are rewritten after the batch; usually nil

@@ -16,16 +16,16 @@ import (
 // repaired (repairplan.go there).
 //
 // Pebble reports the table before the read returns, and the store records its range of keys as a
-// damaged region (regions.go). A shard is damaged if a region has its own rows, its keyspace or its
+// damaged region (repair_regions.go). A shard is damaged if a region has its own rows, its keyspace or its
 // indexes. Shards that share a keyspace are damaged together, whatever their slots: a seek opens the
 // next table of each level, even if that has only a neighbour's pairs.
 //
-// A damaged machine applies and reads nothing, and stays so until it is revived (recheck.go) or
+// A damaged machine applies and reads nothing, and stays so until it is revived (repair_recheck.go) or
 // dropped. It can still be opened, if necessary as an empty one, because its replica has to vote.
 //
 // Nothing is removed from a region until all of its shards have been dropped. So the rows remain
 // for a recovery, and a program that lacks the list of regions finds the same corrupt table again,
-// never a gap. Then the region is excised, which deletes its tables unread (purge.go). Meanwhile
+// never a gap. Then the region is excised, which deletes its tables unread (repair_purge.go). Meanwhile
 // Pebble must neither spin on the table nor make writes wait for it (package compaction).
 
 // ErrDamaged means that a shard's state cannot be trusted. It says nothing about the outcome of an

@@ -20,7 +20,7 @@ import (
 
 // If the last copy of a data shard is damaged, a recovery can keep the rows that package salvage calls
 // certain. Each pair is then either right or missing, and stays so while the log is applied
-// (salvagereplay.go). The other rows may be lost, too:
+// (repair_replay.go). The other rows may be lost, too:
 //
 //	record           the last snapshot stands in for it. The shard's time is unknown, so pairs with a TTL are left out.
 //	keyspace         nothing is salvaged, unless newer pairs show that the shard has its own keyspace

@@ -8,7 +8,12 @@ import (
 	"math"
 	"sync"
 	"sync/atomic"
+
+	"github.com/manykv/manykv/fsm/internal/layout"
 )
+
+// Position tells how far a machine has applied its log.
+type Position = layout.Position
 
 // progress is a machine's published position, and the callers that wait for a later one.
 type progress struct {
