@@ -1,12 +1,14 @@
 package replica
 
 import (
+	"context"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/raftlog"
@@ -22,6 +24,19 @@ import (
 // machine's time, and adds only real time that has passed since it stored the newest command of its
 // log. That includes commands that it has not applied yet: they may be committed, and may have been
 // written after an outage for which shard time stood still.
+//
+// A replica that restarts or installs a snapshot knows only the time of the last entry. If it then leads, keys last
+// longer by the time that it has missed. So an idle shard with keys that expire records its time at intervals, and
+// before a handover.
+
+const (
+	// recordEvery is the interval, in ms, at which such a shard records its time.
+	recordEvery = 5000
+	// recordIdle is how long, in ms, a shard must have been without entries to need one that only records its time.
+	recordIdle = 250
+	// recordTimeout limits how long that entry delays a handover.
+	recordTimeout = peer.ElectionTimeout / 4
+)
 
 // shardClock is the starting point of a leader's shard time.
 type shardClock struct {
@@ -126,6 +141,23 @@ func (r *Replica) Now() uint64 {
 		now = max(now, c.base+uint64(passed.Milliseconds()))
 	}
 	return now
+}
+
+// recordDue reports whether this leader's shard was idle when the current interval began, and has been since. The
+// intervals follow the wall clock only so that the entries of all shards share a sync.
+func (r *Replica) recordDue() bool {
+	sinceBegin := uint64(time.Now().UnixMilli()) % recordEvery
+	return r.Now() >= r.machine.Time()+sinceBegin+recordIdle
+}
+
+// recordTime commits an entry with the current time, if this leader's shard is idle and has keys that expire.
+func (r *Replica) recordTime(ctx context.Context, group *raft.Raft) {
+	if r.data == nil || r.data.Due() == fsm.NoEnd || r.Now() < r.machine.Time()+recordIdle {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	defer cancel()
+	_ = r.announce(ctx, group) // without it, keys last at most recordEvery longer
 }
 
 // Clocks reads the clock of the last term that each replica has led. A backup process dates that

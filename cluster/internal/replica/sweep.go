@@ -34,11 +34,8 @@ const (
 	// sweepDiskShare is the fraction of the free disk space that the commands of one round may take. A leader
 	// steps down if its entries do not fit.
 	sweepDiskShare = 128
-	// longestEntryPause, in ms, is the maximum time between entries in a shard with keys that expire. If the
-	// next leader has restarted since the last entry, keys may last longer by that much.
-	longestEntryPause = uint64(time.Hour / time.Millisecond)
-	// sessionEntryPause is that time in a shard whose sessions prevent a split: they, too, only
-	// expire with an entry.
+	// sessionEntryPause, in ms, is the maximum time between entries in a shard whose sessions prevent a split:
+	// they, too, only expire with an entry.
 	sessionEntryPause = uint64(time.Minute / time.Millisecond)
 )
 
@@ -100,7 +97,7 @@ func (r *Replica) entryDue(hasExpiries bool) bool {
 	if r.manySessions() && r.cfg.Supports(kv.GrowthVersion) == nil && r.Now() >= r.machine.Time()+sessionEntryPause {
 		return true
 	}
-	return hasExpiries && r.Now() >= r.machine.Time()+longestEntryPause
+	return hasExpiries && r.recordDue()
 }
 
 // needsSpill reports whether the shard is running out of room for new clients, and can make some.
