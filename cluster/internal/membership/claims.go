@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,8 +10,11 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/logging"
+	"github.com/manykv/manykv/coordinator/route"
+	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -18,6 +22,9 @@ import (
 // the others return, they claim the founders as members. The leftover nodes of a cluster that was
 // restored at the same addresses do exactly the same, and must not stop the new one. So a node yields
 // only to a cluster that is alive and larger than its own, and reports all other claims (decision 0056).
+//
+// A node that has just restarted may know only an outdated map, on either side. A fence outlasts the replay of the
+// logs, so it needs maps that the meta groups have confirmed, unless the claiming group can never do that.
 
 const (
 	// claimPause separates the checks of a claim that does not stop the node.
@@ -26,6 +33,7 @@ const (
 	// cannot call it if its own address has changed, as that of a pod does.
 	joinPause = 5 * time.Second
 	// oldMapWait is how long nodes with an outdated map get to fetch the current one, which may not have this node.
+	// It also lets all nodes of a second cluster confirm their own map, before the first of them yields.
 	oldMapWait = 5 * time.Second
 )
 
@@ -36,7 +44,9 @@ type claim struct {
 	// unlisted counts those that the map lacks. Nodes that restart without a majority cannot replay their log, and may
 	// know only an early map.
 	unlisted int
-	since    time.Time // when this node first found the claim
+	since    time.Time        // when the latest of the nodes in seen first answered
+	seen     []string         // the nodes that have answered since this node first found the claim
+	answered []discoveredNode // the same nodes as in nodes
 }
 
 func (c *claim) String() string {
@@ -78,6 +88,7 @@ func (n *Member) setFence(reason string) {
 // data directory cannot be written.
 func (n *Member) WatchClaims(ctx context.Context) error {
 	own, trouble := n.cfg.Dir.Founded(), &logging.Reminder{}
+	replayed := n.foundedHere // whether this node's map is known to be no older than its process
 	for ctx.Err() == nil {
 		var poll <-chan time.Time
 		if n.foundedHere || n.claim.Load() != nil {
@@ -90,7 +101,10 @@ func (n *Member) WatchClaims(ctx context.Context) error {
 			return nil
 		}
 		c := n.findClaim(ctx, own.Cluster)
-		if c != nil && n.mustYield(c) {
+		if c != nil && !replayed {
+			replayed = n.confirmOwnMap(ctx)
+		}
+		if c != nil && replayed && n.mustYield(c) && n.isCurrent(ctx, c) {
 			return n.yield(c)
 		}
 		n.claim.Store(c)
@@ -109,10 +123,58 @@ func (n *Member) mustYield(c *claim) bool {
 	if own == nil || own.Epoch >= numbering.Leap || n.cfg.Expect == 0 {
 		return false
 	}
-	if (c.unlisted > 0 || c.m.Epoch == 1) && time.Since(c.since) < oldMapWait {
+	if time.Since(c.since) < oldMapWait {
 		return false
 	}
 	return len(c.nodes) > len(own.Nodes) && 2*len(c.nodes) > len(c.m.Nodes)+c.unlisted
+}
+
+// confirmOwnMap fetches the current map of this node's cluster, and reports whether it has succeeded.
+func (n *Member) confirmOwnMap(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
+	defer cancel()
+	_, err := n.cfg.Peers.ConfirmedMap(ctx)
+	return err == nil
+}
+
+// isCurrent reports whether the claiming cluster confirms that it counts this node as a member, or can never confirm
+// anything.
+func (n *Member) isCurrent(ctx context.Context, c *claim) bool {
+	confirmed, errs := make([]*sharding.Map, len(c.answered)), make([]error, len(c.answered))
+	wait.Each(slices.All(c.answered), func(i int, h discoveredNode) { confirmed[i], errs[i] = n.confirmedMapFrom(ctx, h, c.m) })
+	for _, m := range confirmed {
+		if m != nil {
+			claimed, _ := c.m.Node(n.self().Name)
+			listed, ok := m.Node(n.self().Name)
+			return ok && !listed.Leaving && listed.Storage == claimed.Storage
+		}
+	}
+	own := n.cfg.Peers.Map()
+	displaced := count(c.m.Meta.Replicas, func(id sharding.NodeID) bool {
+		_, isOwn := own.Node(id)
+		return isOwn && !slices.Contains(c.nodes, string(id))
+	})
+	allTooOld := !slices.ContainsFunc(errs, func(err error) bool { return !route.CannotRead(err) })
+	return 2*displaced >= len(c.m.Meta.Replicas) || allTooOld
+}
+
+// confirmedMapFrom asks a node for a map that its meta group has confirmed, which may be the known one. It returns nil
+// if there is none.
+func (n *Member) confirmedMapFrom(ctx context.Context, h discoveredNode, known *sharding.Map) (*sharding.Map, error) {
+	request := append(binary.BigEndian.AppendUint64(nil, known.Epoch), wire.WholeMap, wire.ConfirmMap)
+	b, err := n.callAt(ctx, helloTimeout, h.Node.ID, h.at, wire.MethodMap, request)
+	if err != nil {
+		return nil, err
+	}
+	d := kv.NewDecoder(b)
+	confirmed, newer := d.Bool(), d.Rest()
+	switch err := d.Finish(); {
+	case err != nil || !confirmed:
+		return nil, err
+	case len(newer) == 0:
+		return known, nil
+	}
+	return sharding.DecodeMap(newer)
 }
 
 // yield fences the node.
@@ -156,9 +218,9 @@ func (n *Member) claimOf(ctx context.Context, around *search, nodes []discovered
 	if err != nil { // never: decodeHello has checked it
 		return nil
 	}
-	c := claim{m: first, since: time.Now()}
+	c := claim{m: first, answered: nodes}
 	if last := n.claim.Load(); last != nil && last.m.Cluster == first.Cluster {
-		c.since = last.since
+		c.since, c.seen = last.since, slices.Clone(last.seen)
 	}
 	for _, m := range found {
 		if m != nil && m.Epoch > c.m.Epoch {
@@ -169,7 +231,11 @@ func (n *Member) claimOf(ctx context.Context, around *search, nodes []discovered
 		return nil
 	}
 	for _, h := range nodes {
-		c.nodes = append(c.nodes, string(h.Node.ID))
+		name := string(h.Node.ID)
+		c.nodes = append(c.nodes, name)
+		if !slices.Contains(c.seen, name) {
+			c.since, c.seen = time.Now(), append(c.seen, name)
+		}
 		if listed, ok := c.m.Node(h.Node.ID); !ok || listed.Storage != h.Node.Storage {
 			c.unlisted++
 		}
