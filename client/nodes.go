@@ -60,7 +60,8 @@ func NodeMissing(err error) bool {
 }
 
 // RemoveNode removes a node from the cluster. Its replicas move to other nodes after RemoveNode
-// returns; then the node disappears from Nodes. Errors are as for AddNode.
+// returns; then the node disappears from Nodes. It fails with kv.ErrInvalid if the node is down and one
+// of its shards has no quorum. Other errors are as for AddNode.
 func (c *Client) RemoveNode(ctx context.Context, name string) error {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
@@ -69,7 +70,7 @@ func (c *Client) RemoveNode(ctx context.Context, name string) error {
 
 // ReplaceNode replaces the named node with the node at addr, which is either the same node with an
 // empty data directory or another one. Its replicas are rebuilt after ReplaceNode returns. Errors
-// are as for AddNode.
+// are as for RemoveNode.
 func (c *Client) ReplaceNode(ctx context.Context, name, addr string) error {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
@@ -109,7 +110,8 @@ func (c *Client) Regroup(ctx context.Context) error {
 }
 
 // SetReplicas sets the number of replicas of each data shard. Replicas are added or removed after it returns; Nodes
-// shows the progress. It is safe to repeat, and may be called with another number at any time.
+// shows the progress. It is safe to repeat, and may be called with another number before the change is complete.
+// While a shard has no quorum, a lower number fails with kv.ErrInvalid, unless some shard has no more replicas than that.
 //
 // It returns kv.ErrInvalid if the cluster has fewer than count nodes. Unlike `manykv shard replicas`, it does not
 // check zones and disks in advance: a replica for which no node has room waits until one has.

@@ -140,7 +140,7 @@ func (p *plan) movable(g *Group) bool { return g.Child == Meta && !p.moving[g.Sh
 func (m *Map) Plan(now Situation) []Move {
 	p := newPlan(m, now)
 	if now.Degraded || len(now.Stuck) > 0 {
-		p.repair(p.rebuild, p.keepingCopies(p.evacuate), p.keepingCopies(p.leave))
+		p.repair(p.rebuild, p.keepingCopies(p.evacuate), p.keepingCopies(p.leave), p.grow)
 		return p.moves
 	}
 	p.homes, p.shares = newHomes(p), p.fairShares()

@@ -17,7 +17,8 @@ type Situation struct {
 	// Stuck shards cannot change their replicas now. If one is moving, its nodes are free for other moves.
 	Stuck []Shard
 	// Degraded means that some shards have fewer copies than the map shows, which Stuck implies. Then
-	// replicas move only off lost and leaving nodes, and no working one goes without a replacement.
+	// replicas move only off lost and leaving nodes, and no working one goes without a replacement. Data shards
+	// with too few replicas still get more.
 	Degraded bool
 	// BeforeHeal is the map from before the replicas of lost nodes were rebuilt, or nil. It must have the same nodes.
 	// If the shards are Gathered, a node that is no longer lost gets exactly these replicas back.
@@ -30,6 +31,22 @@ func (p *plan) keepingCopies(rule func(*Group) (Move, bool)) func(*Group) (Move,
 		mv, ok := rule(g)
 		return mv, ok && (mv.Adding != "" || p.isAway(mv.Removing) > 0)
 	}
+}
+
+// grow adds a missing replica to a data shard of a degraded cluster. It waits for no node, because the outage may
+// last: the receiver and a majority of the shard's nodes must be up.
+func (p *plan) grow(g *Group) (Move, bool) {
+	if g.Shard == Meta || len(g.Replicas) >= p.wanted(g) {
+		return Move{}, false
+	}
+	strict := *p
+	strict.away = slices.Concat(p.away, p.down)
+	absent := 0
+	for _, id := range g.Replicas {
+		absent += strict.isAway(id)
+	}
+	mv, ok := strict.resize(g)
+	return mv, ok && 2*absent < len(g.Replicas) && strict.isAway(mv.Adding) == 0
 }
 
 func (p *plan) isLost(id NodeID) bool { return slices.Contains(p.lost, id) }

@@ -77,3 +77,26 @@ func TestFewerReplicasKeepThoseThatWork(t *testing.T) {
 		}
 	}
 }
+
+func TestADegradedClusterAddsReplicasOnlyWhereNodesWork(t *testing.T) {
+	m := validMap(t)(found(t, 4, 4, 1).WithReplicas(3))
+	down := m.Group(1).Replicas
+	now := sharding.Situation{Degraded: true, Down: down}
+	for moves := m.Plan(now); len(moves) > 0; moves = m.Plan(now) {
+		for _, mv := range moves {
+			m = validMap(t)(validMap(t)(m.WithMove(mv)).WithMoved(mv.Shard))
+		}
+	}
+	for _, g := range m.Groups {
+		want := 3
+		if g.Holds(down[0]) {
+			want = 1
+		}
+		if len(g.Replicas) != want {
+			t.Errorf("without %s, shard %d is on %v, want %d replicas", down[0], g.Shard, g.Replicas, want)
+		}
+	}
+	if moves := validMap(t)(m.WithReplicas(1)).Plan(now); len(moves) > 0 {
+		t.Errorf("with a lower number: got %v, want no moves", moves)
+	}
+}

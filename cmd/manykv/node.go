@@ -133,9 +133,10 @@ func nodeRemoveCommand(t *cli) *cobra.Command {
 		Use:   "remove NAME",
 		Short: "Move a node's replicas to other nodes and remove it from the cluster",
 		Long: `Move a node's replicas to the other nodes, then remove the node from the cluster. No shard
-has fewer replicas in the meantime. The node may be down: the data is copied from the other
-replicas. Stop the node afterwards; while it is running, 'manykv node list' shows it as
-waiting. To reuse its certificate, start with an empty data directory.
+has fewer replicas in the meantime. The node may be down if its shards still have a quorum:
+the data is copied from the other replicas. Stop the node afterwards; while it is running,
+'manykv node list' shows it as waiting. To reuse its certificate, start with an empty data
+directory.
 
 If too few nodes remain for the cluster's number of replicas, --yes is required:
 each shard has one replica less afterwards.` + waitsHelp,
@@ -163,7 +164,8 @@ func nodeReplaceCommand(t *cli) *cobra.Command {
 		Long: `Replace the node NAME with the one at ADDR (host:port), which must have been started with
 an empty data directory. This can be NAME itself, after it lost its disk, or a node with
 another name, which joins the cluster while NAME leaves it. The new node copies its data
-from the other replicas. The old data directory becomes invalid: never start it again.
+from the other replicas, which must have a quorum. The old data directory becomes invalid:
+never start it again.
 
   mv /var/lib/manykv /var/lib/manykv.old && manykv server --config n3.toml
   manykv node replace n3 10.0.0.3:7400

@@ -19,7 +19,8 @@ and writes while they gain or lose one replica at a time.
 
 The command first shows how much data it will copy and how many nodes may fail afterwards,
 and asks for confirmation. It refuses a higher number if too few nodes work, if a disk
-would get too full, or if the cluster would no longer survive the loss of a zone.
+would get too full, or if the cluster would no longer survive the loss of a zone. It refuses
+a lower number while a shard has no quorum, because that cannot restore it.
 
 To reverse a change, even halfway, run the command with the old number. The setting
 'replicas' only applies to new clusters, so it never undoes a change. The command needs

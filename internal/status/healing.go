@@ -85,9 +85,11 @@ func (v *View) healingObstacle(id sharding.NodeID) string {
 	moves, _ := v.plannedMoves(v.m, v.zones, lost)
 	away := append(v.Unreachable(), id)
 	running := slices.DeleteFunc(v.m.Active(), func(n sharding.NodeID) bool { return slices.Contains(away, n) })
+	// The meta group's seat matters only if the node holds nothing else.
+	holdsData := slices.ContainsFunc(v.m.Groups, func(g sharding.Group) bool { return g.Holds(id) })
 	led, vacancy := false, false
 	for _, s := range v.Shards {
-		if g := v.m.Group(s.Shard); g != nil && g.Holds(id) && s.Leader != "" {
+		if g := v.m.Group(s.Shard); g != nil && g.Holds(id) && s.Leader != "" && (s.Shard != sharding.Meta || !holdsData) {
 			led = true
 			vacancy = vacancy || slices.ContainsFunc(running, func(n sharding.NodeID) bool { return !g.Holds(n) })
 		}
@@ -95,12 +97,16 @@ func (v *View) healingObstacle(id sharding.NodeID) string {
 	// The meta group moves first and needs no room, so its move would hide that the data does not fit.
 	dataMoves, full := v.plannedMoves(v.m, v.zones, lost, sharding.Meta)
 	switch {
+	case !led && slices.ContainsFunc(v.m.Groups, func(g sharding.Group) bool { return slices.Equal(g.Nodes(), []sharding.NodeID{id}) }):
+		return "it has the only copies of its shards"
 	case !led:
 		return "their shards have no leader"
 	case len(full) > 0 && len(dataMoves) == 0:
 		return fmt.Sprintf("there is too little disk space on %s. Make room, or use 'manykv node add'", names(full))
 	case slices.ContainsFunc(moves, func(mv sharding.Move) bool { return mv.Removing == id }):
 		return ""
+	case !vacancy && len(v.leaderlessOn(id)) > 0:
+		return fmt.Sprintf("some of its shards have no leader (%s), and all running nodes already hold the others", names(v.leaderlessOn(id)))
 	case !vacancy:
 		return "all running nodes already hold these shards. 'manykv node add' adds a node"
 	case len(moves) > 0 || v.m.Moving() != nil: // the receivers may only be busy

@@ -18,7 +18,7 @@ import (
 
 // DescribeReplicaChange says what it costs to give each data shard count replicas, and which failures the cluster
 // survives afterwards. It returns an error if the nodes, their zones or their disks cannot hold that many. A lower
-// number needs no healthy nodes or free space, so that a change that is stuck can be reversed.
+// number needs a majority in every shard, but no free space. A change that is stuck can always be reversed.
 func (v *View) DescribeReplicaChange(count int) (string, error) {
 	if v.ClusterVersion < kv.ReplicasVersion {
 		return "", fmt.Errorf("that needs format version %d, which waits for %s", kv.ReplicasVersion,
@@ -43,12 +43,7 @@ func (v *View) DescribeReplicaChange(count int) (string, error) {
 		}
 	}
 	after := v.forecastFrom(start)
-	if count > v.m.Replicas {
-		err = cmp.Or(v.checkReceivers(count), v.checkRoom(after.m), v.checkZones(after.m))
-	} else {
-		err = v.checkOutagesAreKnown()
-	}
-	if err != nil {
+	if err := v.checkReplicaChange(after.m); err != nil {
 		return "", err
 	}
 	lines := []string{
@@ -57,6 +52,25 @@ func (v *View) DescribeReplicaChange(count int) (string, error) {
 		fmt.Sprintf("Nodes that may fail: %d now, %d afterwards.", v.Verdict.MayFail, v.mayFailIn(after.m)),
 	}
 	return strings.Join(append(lines, v.replicaCaveats(after.m)...), "\n"), nil
+}
+
+// checkReplicaChange returns why the cluster should not change to the map after, which has another number of replicas.
+func (v *View) checkReplicaChange(after *sharding.Map) error {
+	count, raises := after.Replicas, after.Replicas > v.m.Replicas
+	reverses := slices.ContainsFunc(v.m.Groups, func(g sharding.Group) bool { // some shard has not followed the last change
+		return raises && len(g.Replicas) >= count || !raises && len(g.Replicas) <= count
+	})
+	switch outage := v.lacksMajority(); {
+	case raises && reverses:
+		return nil
+	case raises && outage: // the nodes that are down get their replicas when they return
+		return cmp.Or(v.checkRoom(after), v.checkZones(after))
+	case raises:
+		return cmp.Or(v.checkReceivers(count), v.checkRoom(after), v.checkZones(after))
+	case outage && !reverses:
+		return errors.New("a shard has lost its majority, and fewer replicas cannot restore it; see 'manykv status'")
+	}
+	return v.checkOutagesAreKnown()
 }
 
 // checkOutagesAreKnown returns an error if a node has only just failed. The cluster could then keep that node's
@@ -76,14 +90,11 @@ func (v *View) canReceive(id sharding.NodeID) bool {
 	return n != nil && n.working() && n.DiskFailing == ""
 }
 
-// checkReceivers returns an error if fewer than count nodes can take replicas, or if the shards cannot send them.
+// checkReceivers returns an error if fewer than count nodes can take replicas.
 func (v *View) checkReceivers(count int) error {
 	unfit := slices.DeleteFunc(v.m.Active(), v.canReceive)
 	if fit := len(v.m.Active()) - len(unfit); fit < count {
 		return fmt.Errorf("that needs %d working nodes, but some are down or have a failing disk (%s)", count, names(unfit))
-	}
-	if v.lacksMajority() {
-		return errors.New("a shard has lost its majority; see 'manykv status'")
 	}
 	return nil
 }
@@ -182,6 +193,9 @@ func (v *View) replicaCaveats(after *sharding.Map) (lines []string) {
 	}
 	if len(v.AtRisk) == 0 && len(after.AtRisk(v.zones)) > 0 {
 		lines = append(lines, "The cluster will no longer survive the loss of a zone.")
+	}
+	if v.lacksMajority() {
+		lines = append(lines, "A shard has lost its majority. Until it has one again, only the other shards gain replicas, and none are removed.")
 	}
 	return lines
 }

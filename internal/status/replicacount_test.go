@@ -115,3 +115,39 @@ func TestAShardNeedsItsSecondReplicaBeforeItVotes(t *testing.T) {
 		t.Errorf("the shards %v need n2 and %v need n3, want only n2 to be needed", receiver, other)
 	}
 }
+
+func TestChangesOfReplicasWithoutAMajority(t *testing.T) {
+	outage := func(a []client.Status) {
+		statustest.Silence(a[1:3])
+		down := health.Node{Down: health.Outage{Since: time.Now(), For: time.Minute}}
+		a[0].Status.Health = health.View{Version: 1}.With("n2", down).With("n3", down)
+		a[0].Status.Shards[1].Role, a[0].Status.Shards[1].Leader = "follower", ""
+	}
+	const accepted, refused = "only the other shards gain replicas", "fewer replicas cannot restore it"
+	for _, c := range []struct {
+		set, count int // the shard still has three replicas
+		want       string
+	}{{3, 1, refused}, {5, 2, refused}, {1, 3, accepted}, {5, 3, accepted}, {3, 5, accepted}} {
+		m := statustest.Valid(sharding.Found(1, founded(5).Nodes, 1, 3))
+		m.Groups[0].Replicas = m.Active()[:3]
+		got, err := changedView(statustest.Valid(m.WithReplicas(c.set)), outage).DescribeReplicaChange(c.count)
+		if err != nil {
+			got = err.Error()
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("from %d to %d: got %q, want %q", c.set, c.count, got, c.want)
+		}
+	}
+}
+
+func TestTheMetaGroupIsNoCopyOfTheData(t *testing.T) {
+	for replicas, want := range map[int]string{1: "it has the only copies of its shards", 2: "their shards have no leader"} {
+		m := statustest.EvenMap(3, 1)
+		m.Replicas, m.Groups[0].Replicas = replicas, []sharding.NodeID{"n003", "n001"}[:replicas]
+		noLeader := everyNode(func(s *coordinator.NodeStatus) { s.Shards = s.Shards[:1] })
+		v := changedView(m, thirdIs(downNode), thirdIsSilent, noLeader)
+		if got := v.describeHealing(v.Node("n003")); !strings.Contains(got, want) {
+			t.Errorf("%d replicas: got %q, want %q", replicas, got, want)
+		}
+	}
+}

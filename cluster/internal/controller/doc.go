@@ -16,6 +16,8 @@
 //     minutes at most. No node gets a replica for which it has no room (room.go). One shard splits at a time, while others move.
 //   - No move waits for one that waits for it (unblock.go). A split cannot be cancelled, so it begins only
 //     on healthy replicas, and then needs only a majority of them.
+//   - While a shard has no quorum, no shard begins to drop a working replica, and no request gives up a data
+//     directory that the shard needs (quorum.go).
 //
 // regroup.go decides when a cluster begins to use copysets.
 //

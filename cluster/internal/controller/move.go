@@ -21,7 +21,15 @@ func (p *placer) beginMoves(ctx context.Context, m *sharding.Map) (began bool, w
 	if !parallel && m.Moving() != nil {
 		return false, nil
 	}
-	moves, waits := p.nextMoves(ctx, m)
+	moves, waits := p.nextMoves(ctx, m, p.situation)
+	if !p.situation.Degraded && slices.ContainsFunc(moves, dropsCopy) {
+		if outage := p.c.checkQuorums(ctx, m.Groups, ""); outage != nil {
+			degraded := p.situation
+			degraded.Degraded = true
+			moves, _ = p.nextMoves(ctx, m, degraded)
+			waits = fmt.Errorf("keeping surplus replicas: %w", outage)
+		}
+	}
 	if len(moves) == 0 {
 		return false, waits
 	}
@@ -50,6 +58,9 @@ func (p *placer) beginMoves(ctx context.Context, m *sharding.Map) (began bool, w
 	}
 	return began, err
 }
+
+// dropsCopy reports whether a move removes a replica without adding another.
+func dropsCopy(mv sharding.Move) bool { return mv.Adding == "" }
 
 // rebuilds reports whether a move replaces a replica of a lost node.
 func (p *placer) rebuilds(mv sharding.Move) bool {

@@ -39,13 +39,25 @@ func (c *Controller) ServeNodes(ctx context.Context, from sharding.NodeID, reque
 			err = nil // a node repeats its request until it sees the result
 		}
 	default:
-		err = c.decideNodes(ctx, catalogue.AppendRemoveNode(nil, q.Node, q.Heir))
+		err = c.removeNode(ctx, q.Node, q.Heir)
 	}
 	var a wire.NodeAnswer
 	if err != nil {
 		a.Verdict = c.refusal(err)
 	}
 	return a.Append(nil), nil
+}
+
+// removeNode marks a node as leaving.
+func (c *Controller) removeNode(ctx context.Context, id, heir sharding.NodeID) error {
+	m, err := c.confirmedMap(ctx)
+	if err != nil {
+		return err
+	}
+	if err := c.checkRemoval(ctx, m, id); err != nil {
+		return err
+	}
+	return c.decideNodes(ctx, catalogue.AppendRemoveNode(nil, id, heir))
 }
 
 // admitNode adds the node at an address to the cluster, or lets it replace a lost one.
@@ -81,6 +93,9 @@ func (c *Controller) replaceNode(ctx context.Context, id sharding.NodeID, addr s
 		return fmt.Errorf("%w: the node at %s is node %s with its current data directory: %w",
 			kv.ErrInvalid, addr, id, errNothingToReplace)
 	case node.ID == id:
+		if err := c.checkDispensable(ctx, m, id); err != nil {
+			return err
+		}
 		commands := [][]byte{catalogue.AppendReplaceNode(nil, id, node.Storage, node.Addr)}
 		if c.lostExcept(id) {
 			commands = append(commands, resumeGathering(m)...)
@@ -89,6 +104,9 @@ func (c *Controller) replaceNode(ctx context.Context, id sharding.NodeID, addr s
 	case m.HoldsAny(node.ID):
 		return fmt.Errorf("%w: the node at %s is node %s, which already holds shards of the cluster; `manykv node remove %s` moves the shards of %s to the others",
 			kv.ErrInvalid, addr, node.ID, id, id)
+	}
+	if err := c.checkRemoval(ctx, m, id); err != nil {
+		return err
 	}
 	commands := [][]byte{catalogue.AppendAddNode(nil, node), catalogue.AppendRemoveNode(nil, id, node.ID)}
 	if c.cfg.Catalogue.BeforeHeal() == nil && !c.lostExcept(id) && c.mayEndGathering(m) { // the heir takes its place in the sets

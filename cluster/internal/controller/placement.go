@@ -30,6 +30,9 @@ const (
 	// abandonAfter is how long a node must be unreachable before moves stop waiting for it: longer
 	// than a restart takes.
 	abandonAfter = 3 * time.Minute
+	// growAfter is how long a degraded cluster waits before it adds missing replicas, for which it ignores copysets.
+	// Every inspection makes a cluster look degraded for a moment.
+	growAfter = 10 * time.Second
 )
 
 // placer decides which shards move, while this node leads the meta group. Each shard that differs from the
@@ -42,6 +45,7 @@ type placer struct {
 	// Only the placer's own goroutine uses these fields.
 	plannedEpoch uint64 // epoch at which there was nothing to begin
 	inspectedAt  time.Time
+	intactAt     time.Time                     // when the situation was last not degraded
 	logged       string                        // why the last step had to wait
 	situation    sharding.Situation            // the situation at the last step
 	unfit        map[sharding.NodeID]unfitDisk // nodes whose disks recently could not take a replica
@@ -123,7 +127,7 @@ func (c *Controller) foundCluster(ctx context.Context, first *sharding.Map, need
 func (c *Controller) placeWhileLeading(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	p := &placer{
-		c: c, requests: make(chan struct{}, maxRequests), inspectedAt: time.Now(),
+		c: c, requests: make(chan struct{}, maxRequests), inspectedAt: time.Now(), intactAt: time.Now(),
 		unfit: make(map[sharding.NodeID]unfitDisk), stillUnfit: make(map[sharding.NodeID]unfitDisk),
 		driven: make(map[sharding.Shard]bool), matched: make(map[sharding.Shard]uint64),
 		led: make(map[sharding.Shard]bool), stalled: make(map[sharding.Shard]bool),
@@ -158,7 +162,11 @@ func (p *placer) step(ctx context.Context) {
 	if !observed { // replicas could move to a lost or drained node
 		return
 	}
-	urgent := slices.ContainsFunc(now.Lost, m.HoldsAny) || len(m.Active()) < len(m.Nodes)
+	if !now.Degraded {
+		p.intactAt = time.Now()
+	}
+	urgent := slices.ContainsFunc(now.Lost, m.HoldsAny) || len(m.Active()) < len(m.Nodes) ||
+		lacksReplicas(m) && time.Since(p.intactAt) > growAfter
 	if now.Degraded && !urgent || m.Epoch == p.plannedEpoch {
 		return
 	}

@@ -25,11 +25,11 @@ type unfitDisk struct {
 
 // nextMoves returns the moves that can begin, and why others must wait. Nodes with unfit disks count as away, so
 // that other nodes get their replicas if possible.
-func (p *placer) nextMoves(ctx context.Context, m *sharding.Map) (moves []sharding.Move, waits error) {
+func (p *placer) nextMoves(ctx context.Context, m *sharding.Map, situation sharding.Situation) (moves []sharding.Move, waits error) {
 	p.recheckDisks(ctx, m)
 	for known := -1; known < len(p.unfit); {
 		known, moves = len(p.unfit), nil
-		now := p.situation
+		now := situation
 		now.BeforeHeal = p.c.cfg.Catalogue.BeforeHeal()
 		now.Away = slices.AppendSeq(slices.Clone(now.Away), maps.Keys(p.unfit))
 		now.Drained = slices.AppendSeq(slices.Clone(now.Drained), maps.Keys(p.stillUnfit))

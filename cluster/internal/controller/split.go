@@ -90,13 +90,20 @@ func (c *Controller) maySplit(ctx context.Context, m *sharding.Map, g *sharding.
 	return nil
 }
 
-// askReplicas is checkReplicas with the current status of a shard's nodes.
+// askReplicas is checkReplicas with the current status of a shard's nodes. It also requires a quorum.
 func (c *Controller) askReplicas(ctx context.Context, s sharding.Shard) error {
 	m := c.cfg.Catalogue.Map()
 	if m == nil || m.Group(s) == nil || !c.leads() {
 		return nil
 	}
-	return checkReplicas(m.Group(s), c.statuses(ctx, m.Group(s).Nodes()))
+	g := m.Group(s)
+	if err := checkReplicas(g, c.statuses(ctx, g.Nodes())); err != nil {
+		return err
+	}
+	if c.checkQuorums(ctx, []sharding.Group{*g}, "") != nil {
+		return fmt.Errorf("%w: shard %d has no quorum", kv.ErrUnavailable, s)
+	}
+	return nil
 }
 
 // checkReplicas returns an error if a replica reports something for which a split might wait indefinitely.
