@@ -36,6 +36,7 @@ func TestSmallFilesUseTheReserve(t *testing.T) {
 			return n.processes.Save()
 		},
 		"identity.json":          func(n *Node) error { return n.dir.NoteUsers() },
+		"applied":                func(n *Node) error { return errors.Join(n.progress.NoteEntry(900, 1, 1), n.progress.NoteUsers(1)) },
 		"the store's last bytes": func(n *Node) error { return n.store.Close() },
 		"votes.db":               func(n *Node) error { return n.votes.Shard(9).Set(datadir.KeySnapshot, make([]byte, 60<<10)) },
 		"the journal's next file": func(n *Node) error {

@@ -81,17 +81,26 @@ func (c *Checker) use(u *catalogue.Users, confirmed bool) {
 		if old == nil && !confirmed || old != nil && old.Version >= u.Version {
 			return
 		}
-		if u.Len() > 0 { // first, so that no crash undoes a change that has taken effect
-			if err := c.cfg.Applied.NoteUsers(u.Version); err != nil {
-				c.cfg.Fatal(fmt.Errorf("record the version of the users: %w", err))
-				return
-			}
+		if !c.record(u) { // first, so that no crash undoes a change that has taken effect
+			return
 		}
 		if c.users.CompareAndSwap(old, u) {
 			break
 		}
 	}
 	c.due.Raise()
+}
+
+// record stores the version of a table. It returns false if the disk has failed.
+func (c *Checker) record(u *catalogue.Users) bool {
+	if u.Len() == 0 {
+		return true
+	}
+	err := c.cfg.Applied.NoteUsers(u.Version)
+	if err != nil {
+		c.cfg.Fatal(fmt.Errorf("record the version of the users: %w", err))
+	}
+	return err == nil
 }
 
 // Upgrading is called when the cluster may have a newer format version. If that is the first one
@@ -116,6 +125,9 @@ func (c *Checker) Run(ctx context.Context) {
 		} else {
 			unknown = time.Now()
 			c.fetchNewerUsers(ctx)
+		}
+		if u := c.users.Load(); u != nil {
+			c.record(u) // in case the disk was full
 		}
 		select {
 		case <-c.due:

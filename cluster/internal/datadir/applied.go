@@ -121,7 +121,8 @@ func (a *Applied) UsersVersion() uint64 {
 }
 
 // NoteUsers durably records that the cluster has users, and the version of their table. The entries that were noted
-// before become durable too, so the catalogue can return to that version.
+// before become durable too, so the catalogue can return to that version. A disk without any space may record
+// nothing, so the caller repeats the call from time to time.
 func (a *Applied) NoteUsers(version uint64) error {
 	a.notingUsers.Lock()
 	defer a.notingUsers.Unlock()
@@ -130,9 +131,9 @@ func (a *Applied) NoteUsers(version uint64) error {
 	}
 	a.dir.makeRoom(appliedSlotBytes)
 	if _, err := a.raise(usersSlot, version, 0); err != nil {
-		return err
+		return unlessFull(err)
 	}
-	return a.sync()
+	return a.Sync()
 }
 
 // Sync makes the entries that were noted before durable.
