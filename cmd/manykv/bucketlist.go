@@ -15,7 +15,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/bytesize"
-	"github.com/manykv/manykv/internal/staging"
+	"github.com/manykv/manykv/internal/loadname"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
 )
@@ -71,8 +71,8 @@ func listBuckets(ctx context.Context, t *terminal.Terminal, c *client.Client, or
 	if err != nil {
 		return err
 	}
-	if loads := staging.Find(names); len(loads) > 0 {
-		defer staging.PrintUnfinished(t.Err, loads) // below the list
+	if loads := loadname.Find(names); len(loads) > 0 {
+		defer loadname.PrintUnfinished(t.Err, loads) // below the list
 	}
 	switch {
 	case long:
@@ -117,7 +117,7 @@ type bucketRow struct {
 	Indexing       int    `json:"indexing"`
 	*kv.BucketSize        // nil if it is unknown
 
-	Load *staging.Unfinished `json:"load,omitempty"`
+	Load *loadname.Unfinished `json:"load,omitempty"`
 }
 
 func (b bucketRow) cells() []string {
@@ -172,7 +172,7 @@ func describeBuckets(ctx context.Context, t *terminal.Terminal, c *client.Client
 	for i, info := range infos {
 		if info != nil {
 			row := bucketRow{Name: names[i], HashTags: info.HashTags, Ordered: info.Ordered, Indexing: info.Indexing}
-			row.Load = staging.Parse(row.Name)
+			row.Load = loadname.Parse(row.Name)
 			if sizes != nil {
 				row.BucketSize = &sizes[i]
 			}

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/staging"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -68,14 +68,14 @@ func addReplaceOptions(cmd *cobra.Command, o *kv.ReplaceOptions) {
 	cmd.Flags().BoolVar(&o.AllowEmpty, "allow-empty", false, "replace the bucket even if the new contents have no pairs")
 }
 
-func addMinPairs(cmd *cobra.Command, to *staging.MinPairs) {
-	cmd.Flags().Var(&parsed{kind: "number|percent", set: parseTo(to, staging.ParseMinPairs)}, "min-pairs",
+func addMinPairs(cmd *cobra.Command, to *loads.MinPairs) {
+	cmd.Flags().Var(&parsed{kind: "number|percent", set: parseTo(to, loads.ParseMinPairs)}, "min-pairs",
 		"refuse new contents with fewer pairs than a number, such as 5000, or a share of the old pairs, such as 90%")
 }
 
 func bucketReplaceCommand(t *cli) *cobra.Command {
 	var with string
-	var o staging.Options
+	var o loads.Options
 	cmd := &cobra.Command{
 		Use:   "replace NAME",
 		Short: "Replace a whole bucket with another one while programs read it",
@@ -86,7 +86,7 @@ func bucketReplaceCommand(t *cli) *cobra.Command {
 			}
 			t.printsCommands()
 			return t.connect(cmd.Context(), func(c *client.Client) error {
-				sum, err := staging.Replace(cmd.Context(), c, args[0], with, o)
+				sum, err := loads.Replace(cmd.Context(), c, args[0], with, o)
 				if err != nil {
 					return err
 				}
@@ -112,7 +112,7 @@ func bucketRenameCommand(t *cli) *cobra.Command {
 		Long:  bucketRenameHelp,
 		RunE: t.connected(func(ctx context.Context, c *client.Client, args []string) error {
 			t.printsCommands()
-			return staging.Rename(ctx, c, args[0], args[1])
+			return loads.Rename(ctx, c, args[0], args[1])
 		}),
 	})
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/cmd/internal/address"
+	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/records"
-	"github.com/manykv/manykv/internal/staging"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -111,7 +111,7 @@ type importOptions struct {
 	parallel                   int
 	lasts                      ttl
 	hashTags                   bool
-	minPairs                   staging.MinPairs
+	minPairs                   loads.MinPairs
 	replaceFlags
 }
 

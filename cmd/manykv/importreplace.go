@@ -6,10 +6,10 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/staging"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -57,8 +57,8 @@ func (r *importRun) replace(ctx context.Context, c *client.Client) error {
 }
 
 // openLoad returns the load in a state file, or begins one. isNew means that the bucket to replace does not exist.
-func (r *importRun) openLoad(ctx context.Context, c *client.Client, state transfer.StateFile, isNew bool) (*staging.Load, error) {
-	plan := staging.Plan{Target: r.bucket, Replace: true, ReplaceOptions: r.options.ReplaceOptions, MinPairs: r.options.minPairs, Note: r.cli.note}
+func (r *importRun) openLoad(ctx context.Context, c *client.Client, state transfer.StateFile, isNew bool) (*loads.Load, error) {
+	plan := loads.Plan{Target: r.bucket, Replace: true, ReplaceOptions: r.options.ReplaceOptions, MinPairs: r.options.minPairs, Note: r.cli.note}
 	plan.Options.HashTags = r.options.hashTags
 	if state.Bucket != "" {
 		b, err := c.Bucket(ctx, state.Bucket)
@@ -68,7 +68,7 @@ func (r *importRun) openLoad(ctx context.Context, c *client.Client, state transf
 		if err != nil {
 			return nil, err
 		}
-		return staging.Resume(ctx, c, plan, b)
+		return loads.Resume(ctx, c, plan, b)
 	}
 	if isNew && r.checkInput != nil { // it also finds the options that the input needs
 		if err := r.checkInput(); err != nil {
@@ -78,13 +78,13 @@ func (r *importRun) openLoad(ctx context.Context, c *client.Client, state transf
 	if isNew {
 		plan.Options.HashTags = r.cli.created.HashTags || redis.DefaultDatabase(r.bucket) >= 0
 	}
-	return staging.Begin(ctx, c, plan)
+	return loads.Begin(ctx, c, plan)
 }
 
-func (r *importRun) publish(ctx context.Context, load *staging.Load, state transfer.StateFile) error {
+func (r *importRun) publish(ctx context.Context, load *loads.Load, state transfer.StateFile) error {
 	sum, err := load.Publish(ctx)
 	switch {
-	case errors.Is(err, staging.ErrEmpty), errors.Is(err, staging.ErrTooFew):
+	case errors.Is(err, loads.ErrEmpty), errors.Is(err, loads.ErrTooFew):
 		return errors.Join(err, state.Remove())
 	case errors.Is(err, kv.ErrUnknown) && state.Exists():
 		return exitcode.Hint(err, "run the same command again: it replaces the bucket unless that has happened already")
@@ -108,7 +108,7 @@ func (r *importRun) confirmPublished(ctx context.Context, c *client.Client, targ
 	if _, err := r.load(r.options.config(r.cli, r.cli.client.Load()), target, state); err != nil {
 		return fmt.Errorf("an earlier run has already replaced bucket %q: %w", r.bucket, err)
 	}
-	staging.WarnOfCopy(ctx, c, r.bucket, r.cli.Err) // the earlier run may have ended before its warning
+	loads.WarnOfCopy(ctx, c, r.bucket, r.cli.Err) // the earlier run may have ended before its warning
 	err := r.cli.Result(map[string]bool{"already_replaced": true}, "an earlier run has already replaced bucket %q with this source\n", r.bucket)
 	return errors.Join(err, state.Remove())
 }

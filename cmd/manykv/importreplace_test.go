@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/staging"
+	"github.com/manykv/manykv/internal/loadname"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -69,8 +69,8 @@ func (s *site) expectRows(bucket, want string) {
 	}
 }
 
-func (s *site) unfinishedLoads() []staging.Unfinished {
-	return staging.Find(strings.Fields(s.must("", "bucket", "list")))
+func (s *site) unfinishedLoads() []loadname.Unfinished {
+	return loadname.Find(strings.Fields(s.must("", "bucket", "list")))
 }
 
 // mustSay checks the exit code, and that either output has each text.

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/gateway/console"
-	"github.com/manykv/manykv/internal/staging"
+	"github.com/manykv/manykv/internal/loadname"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -21,7 +21,7 @@ func (v *View) FindLoads(ctx context.Context, list func(context.Context) ([]stri
 	ctx, cancel := context.WithTimeout(ctx, sizesTime)
 	defer cancel()
 	if buckets, err := list(ctx); err == nil { // the status is useful without them
-		v.Loads, v.SafetyCopies = staging.Find(buckets), staging.FindCopies(buckets)
+		v.Loads, v.SafetyCopies = loadname.Find(buckets), loadname.FindCopies(buckets)
 		v.addVerdict()
 	}
 }
@@ -50,7 +50,7 @@ func (v *View) printLoads(w *terminal.Output) {
 		w.Printf("\n%d loads are unfinished; 'manykv bucket list' shows the commands that remove them\n", len(v.Loads))
 	case len(v.Loads) > 0:
 		w.Printf("\n")
-		staging.PrintUnfinished(w, v.Loads)
+		loadname.PrintUnfinished(w, v.Loads)
 	}
 	for _, kept := range v.SafetyCopies[:min(len(v.SafetyCopies), maxNames)] {
 		w.Printf("\n")

@@ -13,7 +13,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/health"
-	"github.com/manykv/manykv/internal/staging"
+	"github.com/manykv/manykv/internal/loadname"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -30,8 +30,8 @@ type View struct {
 
 	Verdict Verdict `json:"verdict"`
 
-	Loads        []staging.Unfinished `json:"unfinished_loads,omitempty"` // set by FindLoads
-	SafetyCopies []staging.SafetyCopy `json:"safety_copies,omitempty"`    // set by FindLoads
+	Loads        []loadname.Unfinished `json:"unfinished_loads,omitempty"` // set by FindLoads
+	SafetyCopies []loadname.SafetyCopy `json:"safety_copies,omitempty"`    // set by FindLoads
 
 	health health.View    // the newest view that a node has reported
 	m      *sharding.Map  // nil: unknown

@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/internal/bucketid"
-	"github.com/manykv/manykv/internal/staging"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -63,7 +63,7 @@ type Restored struct {
 	UsersOmitted []string `json:"users_omitted,omitempty"`
 	Seconds      float64  `json:"seconds"`
 	// Replaced is set with RestoreOptions.Replace.
-	Replaced *staging.Summary `json:"replaced,omitempty"`
+	Replaced *loads.Summary `json:"replaced,omitempty"`
 
 	// The remaining fields are for archives, where Pairs is what the buckets have afterwards.
 	At          time.Time `json:"at,omitzero"`
@@ -93,7 +93,7 @@ type restoreRun struct {
 	skips     func(bucket uint64, key []byte) bool // whether another file has the key; may be nil
 	quotas    []Bucket                             // the buckets that get their quotas at the end
 	lifted    []Bucket                             // those of them that had it before
-	replaced  *staging.Summary                     // the result of RestoreOptions.Replace
+	replaced  *loads.Summary                       // the result of RestoreOptions.Replace
 
 	sender                *transfer.Sender
 	pairs, bytes, expired atomic.Int64
@@ -106,7 +106,7 @@ type restoreRun struct {
 type destination struct {
 	name     string
 	bucket   *client.Bucket // the open bucket; nil in a dry run
-	load     *staging.Load  // nil if the bucket is filled under its own name
+	load     *loads.Load    // nil if the bucket is filled under its own name
 	existed  bool           // whether the bucket was there before the restore
 	original bool           // whether the backup was made from this very bucket
 	changed  bool           // whether changes from an archive were written

@@ -7,14 +7,15 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/staging"
+	"github.com/manykv/manykv/internal/loadname"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
-// A restore fills a new bucket as a load (package staging), and publishes its name last. So readers never get an
+// A restore fills a new bucket as a load (package loads), and publishes its name last. So readers never get an
 // answer that lacks keys.
 
 // The cluster runs one switch at a time, and each takes several syncs on every shard. That would dominate a restore of
@@ -29,7 +30,7 @@ const (
 func (c Config) withoutLoads(all []Bucket) []Bucket {
 	var skipped []string
 	kept := slices.DeleteFunc(slices.Clone(all), func(b Bucket) bool {
-		isLoad := staging.Parse(b.Name) != nil
+		isLoad := loadname.Parse(b.Name) != nil
 		if isLoad {
 			skipped = append(skipped, b.Name)
 		}
@@ -44,7 +45,7 @@ func (c Config) withoutLoads(all []Bucket) []Bucket {
 // splitAbandoned separates the loads that earlier restores of the chosen buckets have left from the other names.
 func splitAbandoned(names []string, chosen []Bucket) (others, abandoned []string) {
 	for _, name := range names {
-		load := staging.Parse(name)
+		load := loadname.Parse(name)
 		if load != nil && slices.ContainsFunc(chosen, func(b Bucket) bool { return load.Restores(b.Name) }) {
 			abandoned = append(abandoned, name)
 		} else {
@@ -60,7 +61,7 @@ func (s *restoreRun) removeLoads(ctx context.Context, names []string) {
 	wait.EachLimited(len(names), bucketsAtOnce, func(i int) { errs[i] = s.to.DeleteBucket(ctx, names[i]) })
 	for i, err := range errs {
 		if err != nil && !errors.Is(err, kv.ErrNoSuchStore) {
-			s.Note(fmt.Sprintf("warning: an unfinished load may remain (%v). To remove it: %s", err, staging.Parse(names[i]).Remove))
+			s.Note(fmt.Sprintf("warning: an unfinished load may remain (%v). To remove it: %s", err, loadname.Parse(names[i]).Remove))
 		}
 	}
 }
@@ -90,11 +91,11 @@ func chooseLoads(missing []Bucket) map[uint64]bool {
 
 // createMissing creates a load or the bucket itself for each missing bucket.
 func (s *restoreRun) createMissing(ctx context.Context, missing []Bucket, o RestoreOptions) error {
-	loads := chooseLoads(missing)
+	asLoad := chooseLoads(missing)
 	err := s.openAll(ctx, missing, func(b *Bucket) (*destination, error) {
-		if loads[b.ID] || o.Replace {
+		if asLoad[b.ID] || o.Replace {
 			to, err := s.beginLoad(ctx, b, o)
-			impossible := errors.Is(err, staging.ErrOldCluster) || errors.Is(err, kv.ErrAccessDenied)
+			impossible := errors.Is(err, loads.ErrOldCluster) || errors.Is(err, kv.ErrAccessDenied)
 			if o.Replace || !impossible {
 				return to, err
 			}
@@ -112,13 +113,13 @@ func (s *restoreRun) createMissing(ctx context.Context, missing []Bucket, o Rest
 }
 
 func (s *restoreRun) beginLoad(ctx context.Context, b *Bucket, o RestoreOptions) (*destination, error) {
-	plan := staging.Plan{
+	plan := loads.Plan{
 		Target: b.Name, Options: kv.BucketOptions{HashTags: b.HashTags, Ordered: b.Ordered},
 		Restore: true, Replace: o.Replace, ReplaceOptions: o.ReplaceOptions,
 	}
-	var load *staging.Load
+	var load *loads.Load
 	err := transfer.Retry(ctx, s.Timeout, func(ctx context.Context) (err error) {
-		load, err = staging.Begin(ctx, s.to, plan)
+		load, err = loads.Begin(ctx, s.to, plan)
 		return err
 	})
 	if err != nil {
@@ -189,11 +190,11 @@ func (s *restoreRun) writeAgain(ctx context.Context, taken []Bucket, write func(
 		return hintReplace(err)
 	}
 	s.Note("writing the pairs again, into the buckets that a client has created meanwhile: " + abbreviate(namesOf(taken)))
-	var loads []string
+	var names []string
 	for id, to := range again.buckets {
-		loads = append(loads, s.buckets[id].bucket.Name())
+		names = append(names, s.buckets[id].bucket.Name())
 		s.buckets[id] = to
 	}
-	s.removeLoads(ctx, loads)
+	s.removeLoads(ctx, names)
 	return write(again)
 }

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/cmd/internal/transfer"
-	"github.com/manykv/manykv/internal/staging"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -190,7 +190,7 @@ func TestARestoreReplacesABucket(t *testing.T) {
 	wantError(t, err, context.Canceled, "no bucket was changed")
 	empty := RestoreOptions{Bucket: "empty", As: "b", Replace: true}
 	_, err = Config{}.Restore(ctx, r, s.client, empty)
-	wantError(t, err, staging.ErrEmpty, "unchanged")
+	wantError(t, err, loads.ErrEmpty, "unchanged")
 	wantBuckets(t, s.client, "b", "empty")
 
 	done, err := Config{}.Restore(ctx, r, s.client, o)
@@ -210,7 +210,7 @@ func TestARestorePublishesTheNameLast(t *testing.T) {
 	t.Parallel()
 	s, ctx := newSite(t), t.Context()
 	content := s.fill(s.bucket, "v")
-	running, err := staging.Begin(ctx, s.client, staging.Plan{Target: "b", Replace: true})
+	running, err := loads.Begin(ctx, s.client, loads.Plan{Target: "b", Replace: true})
 	testkit.Must(t, err)
 	r := backUp(t, s.client)
 	clientCreates := func() { testkit.Must(t, s.create("b").Set(ctx, "session", nil)) }

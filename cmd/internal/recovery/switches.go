@@ -7,7 +7,7 @@ import (
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/bucketid"
-	"github.com/manykv/manykv/internal/staging"
+	"github.com/manykv/manykv/internal/loadname"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -107,7 +107,7 @@ func (b *builder) rebind(nameless map[uint64]string, found *survey) error {
 			r.Origin = r.Handle
 		}
 		renames := []catalogue.Rename{r}
-		if load := staging.Parse(name); load != nil {
+		if load := loadname.Parse(name); load != nil {
 			target := load.Target()
 			if found.isReplaced(old.ID(), highest) { // loads may be published in another order than they began
 				target = ""

@@ -1,6 +1,6 @@
 package transfer
 
-// An import that replaces a bucket fills a load (package staging). Resuming it has stricter rules, because the
+// An import that replaces a bucket fills a load (package loads). Resuming it has stricter rules, because the
 // load must end up with the pairs of exactly one source. A killed import has written more than its saved progress, so
 // the state file also records what is about to be sent, and none of that may change.
 

@@ -24,9 +24,9 @@ var (
 	auxiliary = regexp.MustCompile(`(^|/)(\.|_[^/=]*/|_[^/]*$)|(\.crc|\.tmp|\.inprogress|\._COPYING_|_\$folder\$)$`)
 	// tableLog matches the metadata of Delta Lake, Hudi and Iceberg, whose directories also hold deleted and replaced rows.
 	tableLog = regexp.MustCompile(`(^|/)(_delta_log/|\.hoodie/|metadata/[^/]*\.metadata\.json$)`)
-	// staging matches the directories in which Spark and Hive keep the output of a running or failed job.
-	staging = regexp.MustCompile(`(^|/)(_temporary|\.spark-staging[^/]*|\.hive-staging[^/]*)/`)
-	digits  = regexp.MustCompile(`\d+`)
+	// jobDirectory matches the directories in which Spark and Hive keep the output of a running or failed job.
+	jobDirectory = regexp.MustCompile(`(^|/)(_temporary|\.spark-staging[^/]*|\.hive-staging[^/]*)/`)
+	digits       = regexp.MustCompile(`\d+`)
 )
 
 // openTable opens the source as a directory of Parquet files. Parts are recognised by their content, because those of
@@ -74,7 +74,7 @@ func (t *tree) listParts(complete bool) (parts map[string]file, warnings []strin
 		case tableLog.MatchString(f.key):
 			return nil, nil, fmt.Errorf("%s belongs to a Delta Lake, Hudi or Iceberg table, whose files may hold deleted rows: export it as plain Parquet", f.key)
 		case auxiliary.MatchString(f.key):
-			running = cmp.Or(running, strings.Trim(staging.FindString(f.key), "/"))
+			running = cmp.Or(running, strings.Trim(jobDirectory.FindString(f.key), "/"))
 		case f.size == 0:
 			empty = cmp.Or(empty, f.key)
 		case strings.HasSuffix(f.key, ".parquet") || t.isParquet(f):

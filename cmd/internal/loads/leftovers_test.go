@@ -1,4 +1,4 @@
-package staging
+package loads
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/loadname"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
@@ -24,7 +25,7 @@ func startCluster(t *testing.T) *client.Client {
 func TestAnOldLoadThatGrowsIsSpared(t *testing.T) {
 	c, ctx := startCluster(t), t.Context()
 	create := func(days time.Duration) *client.Bucket {
-		b, err := c.EnsureBucket(ctx, newName("prices", time.Now().Add(-days*24*time.Hour)), kv.BucketOptions{})
+		b, err := c.EnsureBucket(ctx, loadname.New("prices", time.Now().Add(-days*24*time.Hour)), kv.BucketOptions{})
 		testkit.Must(t, err)
 		return b
 	}

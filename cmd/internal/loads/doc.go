@@ -1,8 +1,7 @@
-// Package staging fills a bucket out of its readers' sight, and then gives it the name that they use.
+// Package loads fills a bucket out of its readers' sight, and then gives it the name that they use.
 //
-// A load is an ordinary bucket whose name is derived from its target's, such as
-// "prices.load-20270102T030405Z-9f3c01ab". Each load has its own, so two loads never mix, and the target
-// changes only when one is published.
+// A load is an ordinary bucket whose name is derived from its target's (package loadname). Each load has its own,
+// so two loads never mix, and the target changes only when one is published.
 //
 // The cluster knows nothing of this convention. So nobody can be sure whether a load is running or abandoned. A restore
 // removes the loads of earlier restores, and an import those of earlier imports that it has reason to (leftovers.go).
@@ -10,4 +9,4 @@
 // MinPairs refuses contents that are too small. Without it, an import keeps a safety copy (safetycopy.go).
 //
 // The client belongs to the caller. Errors have hints for the command line (package exitcode).
-package staging
+package loads

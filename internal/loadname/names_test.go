@@ -1,12 +1,11 @@
-package staging
+package loadname
 
 import (
-	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
 )
@@ -20,7 +19,7 @@ func FuzzLoadNames(f *testing.F) {
 		if kv.CheckBucketName(target) != nil {
 			return
 		}
-		name := newName(target, began)
+		name := New(target, began)
 		if load := Parse(name); load == nil || !load.Began.Equal(began) || kv.CheckBucketName(name) != nil {
 			t.Errorf("%q: got %+v, want a valid name of a load that began at %v", name, load, began)
 		}
@@ -39,7 +38,7 @@ func TestCommandsQuoteNames(t *testing.T) {
 		"it's $x": `manykv bucket delete 'it'\''s $x' --yes`,
 		"-a":      "manykv bucket delete --yes -- -a",
 	} {
-		if got := deleteCommand(name); got != want {
+		if got := DeleteCommand(name); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
@@ -48,18 +47,28 @@ func TestCommandsQuoteNames(t *testing.T) {
 func TestPrintedCommandsSelectTheCluster(t *testing.T) {
 	var got strings.Builder
 	w := &terminal.Output{Writer: &got, Typed: "./kv", ClusterFlags: " --context prod"}
-	printCommand(w, deleteCommand("a"))
-	printCommand(w, deleteCommand("-a"))
+	PrintCommand(w, DeleteCommand("a"))
+	PrintCommand(w, DeleteCommand("-a"))
 	if want := "  ./kv bucket delete a --yes --context prod\n  ./kv --context prod bucket delete --yes -- -a\n"; got.String() != want {
 		t.Errorf("got %q, want %q", &got, want)
 	}
 }
 
-func TestAnUnknownSwapIsNotSimplyRepeated(t *testing.T) {
-	for swaps, want := range map[bool]string{false: "Repeat the command", true: "could swap them back"} {
-		got, _ := errors.AsType[exitcode.Hinted](hintSwitch(kv.ErrUnknown, "next", swaps))
-		if !strings.Contains(got.Hint, want) {
-			t.Errorf("got the hint %q, want %q", got.Hint, want)
+func TestNamesOfSafetyCopies(t *testing.T) {
+	long := strings.Repeat("x", maxTargetBytes)
+	targets := []string{"prices", "-a", long, long + "a", long + "b", strings.Repeat("x", 255), strings.Repeat("€", 85)}
+	var names []string
+	var want []SafetyCopy
+	for _, target := range targets {
+		name := CopyName(target)
+		if kv.CheckBucketName(name) != nil || !strings.HasPrefix(name, Prefix(target)) || Parse(name) != nil || slices.Contains(names, name) {
+			t.Errorf("got %q, want a valid and unique name that the grant for loads covers, but not that of a load", name)
 		}
+		names, want = append(names, target, name), append(want, *CopyOf(target))
+	}
+	orphan := CopyName(long + "deleted")
+	names, want = append(names, orphan), append(want, SafetyCopy{Bucket: orphan, Remove: DeleteCommand(orphan)})
+	if got := FindCopies(names); !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

@@ -1,89 +1,28 @@
-package staging
+package loads
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
-
-	"github.com/cespare/xxhash/v2"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/loadname"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
 )
 
 // A well-formed file can still be the wrong one, such as a downloaded error message. Unless the user has chosen another
 // protection, an import that shrinks a bucket to less than half keeps the old contents as the bucket's safety copy.
-//
-// The copy has a fixed name, so there is at most one. Grants for loads cover that name, but Parse does not match it. So
-// every version of restore treats the copy as data, and none deletes it.
 
-const (
-	copySuffix = "safety-copy"
-	// recoveredPercent is the share of a safety copy's pairs from which newer contents make it obsolete. Half would
-	// not do, because a second truncated file easily has that many.
-	recoveredPercent = 90
-)
-
-// SafetyCopy is a bucket with contents that a much smaller import has replaced.
-type SafetyCopy struct {
-	Bucket string `json:"bucket"`
-	Undo   string `json:"undo,omitempty"` // the command that brings the contents back; "" if their name is unknown
-	Remove string `json:"remove"`         // the command that deletes them
-}
-
-// copyName returns the name of a target's safety copy.
-func copyName(target string) string {
-	if len(target) > maxTargetBytes { // other targets may have the same prefix
-		return fmt.Sprintf("%s%08x-%s", namePrefix(target), uint32(xxhash.Sum64String(target)), copySuffix)
-	}
-	return namePrefix(target) + copySuffix
-}
-
-func copyOf(target string) *SafetyCopy {
-	name := copyName(target)
-	return &SafetyCopy{Bucket: name, Undo: replaceCommand(target, name, Options{}), Remove: deleteCommand(name)}
-}
-
-// FindCopies returns the safety copies among the names of buckets.
-func FindCopies(names []string) (copies []SafetyCopy) {
-	shortened := make(map[string]string) // targets by the names of their copies
-	for _, name := range names {
-		if len(name) > maxTargetBytes {
-			shortened[copyName(name)] = name
-		}
-	}
-	for _, name := range names {
-		target, isCopy := strings.CutSuffix(name, marker+copySuffix)
-		switch {
-		case isCopy && target != "" && copyName(target) == name:
-			copies = append(copies, *copyOf(target))
-		case shortened[name] != "":
-			copies = append(copies, *copyOf(shortened[name]))
-		case shortenedCopyName.MatchString(name):
-			copies = append(copies, SafetyCopy{Bucket: name, Remove: deleteCommand(name)})
-		}
-	}
-	return copies
-}
-
-// Print prints what the copy is, and the commands for it.
-func (s *SafetyCopy) Print(w *terminal.Output) {
-	w.Printf("bucket %q has the contents from before a much smaller import.\n", s.Bucket)
-	if s.Undo != "" {
-		w.Printf("To bring them back, and delete the current ones:\n")
-		printCommand(w, s.Undo)
-	}
-	w.Printf("To delete the copy:\n")
-	printCommand(w, s.Remove)
-}
+// recoveredPercent is the share of a safety copy's pairs from which newer contents make it obsolete. Half would
+// not do, because a second truncated file easily has that many.
+const recoveredPercent = 90
 
 // WarnOfCopy prints a warning if a bucket has a safety copy.
 func WarnOfCopy(ctx context.Context, c *client.Client, target string, w *terminal.Output) {
-	if _, err := c.Bucket(ctx, copyName(target)); err == nil {
+	if _, err := c.Bucket(ctx, loadname.CopyName(target)); err == nil {
 		w.Printf("warning: ")
-		copyOf(target).Print(w)
+		loadname.CopyOf(target).Print(w)
 	}
 }
 
@@ -113,7 +52,7 @@ func chooseAction(before, after int64, earlier *Count) copyAction {
 
 // planCopy decides what a replacement does with the safety copy, and records that in its summary.
 func planCopy(ctx context.Context, c *client.Client, sum *Summary, with string) error {
-	earlier, err := countExactly(ctx, c, copyName(sum.Bucket))
+	earlier, err := countExactly(ctx, c, loadname.CopyName(sum.Bucket))
 	if err != nil && !errors.Is(err, kv.ErrNoSuchStore) && !errors.Is(err, kv.ErrAccessDenied) {
 		return err
 	}
@@ -125,7 +64,7 @@ func planCopy(ctx context.Context, c *client.Client, sum *Summary, with string) 
 	}
 	sum.action, sum.earlier = chooseAction(sum.Before.Pairs, sum.After.Pairs, earlier), earlier
 	if sum.action != noCopy {
-		sum.SafetyCopy = copyOf(sum.Bucket)
+		sum.SafetyCopy = loadname.CopyOf(sum.Bucket)
 	}
 	if sum.action == makeCopy {
 		sum.KeptAs, sum.Undo = sum.SafetyCopy.Bucket, sum.SafetyCopy.Undo
@@ -161,7 +100,7 @@ func (s *Summary) PrintWarning(w *terminal.Output) {
 	case s.action == noCopy:
 		return
 	case s.SafetyCopy == nil:
-		w.Printf("deleted the safety copy %q, because bucket %q has regained its size\n", copyName(s.Bucket), s.Bucket)
+		w.Printf("deleted the safety copy %q, because bucket %q has regained its size\n", loadname.CopyName(s.Bucket), s.Bucket)
 		return
 	case s.action == makeCopy:
 		w.Printf("warning: bucket %q has shrunk from %s to %d, so the old contents were kept. To refuse such imports, use --min-pairs\n",

@@ -1,4 +1,4 @@
-package staging
+package loads
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/manykv/manykv/internal/loadname"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -24,7 +25,9 @@ const (
 // removeAbandoned deletes the old loads of the target, except the newest of the others, which may still be resumed.
 func (l *Load) removeAbandoned(ctx context.Context) {
 	earlier := l.earlierLoads(ctx)
-	old := slices.DeleteFunc(earlier[:max(0, len(earlier)-1)], func(u Unfinished) bool { return time.Since(u.Began) < abandonedAge })
+	old := slices.DeleteFunc(earlier[:max(0, len(earlier)-1)], func(u loadname.Unfinished) bool {
+		return time.Since(u.Began) < abandonedAge
+	})
 	l.removeIdle(ctx, old, "it is idle, and two newer imports have begun")
 }
 
@@ -38,7 +41,7 @@ func (l *Load) removeOverQuota(ctx context.Context) {
 	if len(earlier) == 0 || !wait.For(ctx, countTimeout) { // the sizes then include the end of the previous load
 		return
 	}
-	tooLarge := slices.DeleteFunc(earlier, func(u Unfinished) bool {
+	tooLarge := slices.DeleteFunc(earlier, func(u loadname.Unfinished) bool {
 		size, err := l.client.BucketSize(ctx, u.Bucket)
 		return err != nil || size.Bytes <= target.Quota
 	})
@@ -47,19 +50,19 @@ func (l *Load) removeOverQuota(ctx context.Context) {
 
 // earlierLoads returns the loads that earlier imports have begun for the target, oldest first. It finds none
 // if the target's name was shortened, because they could belong to another bucket.
-func (l *Load) earlierLoads(ctx context.Context) []Unfinished {
+func (l *Load) earlierLoads(ctx context.Context) []loadname.Unfinished {
 	names, err := l.client.ListBuckets(ctx)
 	if err != nil { // the next import tries again
 		return nil
 	}
-	own := Parse(l.Bucket.Name())
-	return slices.DeleteFunc(Find(slices.Sorted(slices.Values(names))), func(u Unfinished) bool {
+	own := loadname.Parse(l.Bucket.Name())
+	return slices.DeleteFunc(loadname.Find(slices.Sorted(slices.Values(names))), func(u loadname.Unfinished) bool {
 		return u.Target() != l.plan.Target || u.Restores(l.plan.Target) || u.Bucket == own.Bucket || u.Began.After(own.Began)
 	})
 }
 
 // removeIdle deletes those of the loads that nobody is filling. It never fails the import.
-func (l *Load) removeIdle(ctx context.Context, loads []Unfinished, why string) {
+func (l *Load) removeIdle(ctx context.Context, loads []loadname.Unfinished, why string) {
 	first := make(map[string]*Count)
 	for _, u := range loads {
 		first[u.Bucket], _ = countExactly(ctx, l.client, u.Bucket) // a load without a count stays

@@ -1,4 +1,4 @@
-package staging
+package loadname
 
 import (
 	"fmt"
@@ -21,16 +21,16 @@ const (
 var (
 	loadName          = regexp.MustCompile(`.\.load-(\d{8}T\d{6}Z)-[0-9a-fr][0-9a-f]{7}$`)
 	shortenedCopyName = regexp.MustCompile(`.\.load-[0-9a-f]{8}-` + copySuffix + `$`)
-	plainWord         = regexp.MustCompile(`^[\w./-]+$`)
 )
 
-// namePrefix returns what the names of all loads for a target begin with.
-func namePrefix(target string) string {
+// Prefix returns what the names of all loads for a target begin with.
+func Prefix(target string) string {
 	return strings.ToValidUTF8(target[:min(len(target), maxTargetBytes)], "") + marker
 }
 
-func newName(target string, now time.Time) string {
-	return fmt.Sprintf("%s%s-%08x", namePrefix(target), now.UTC().Format(timeLayout), rand.Uint32())
+// New returns a unique name for a load that begins now.
+func New(target string, now time.Time) string {
+	return fmt.Sprintf("%s%s-%08x", Prefix(target), now.UTC().Format(timeLayout), rand.Uint32())
 }
 
 // Unfinished is a load that is still running, or was abandoned.
@@ -50,7 +50,7 @@ func Parse(name string) *Unfinished {
 	if err != nil {
 		return nil
 	}
-	return &Unfinished{Bucket: name, Began: began, Remove: deleteCommand(name)}
+	return &Unfinished{Bucket: name, Began: began, Remove: DeleteCommand(name)}
 }
 
 // Target returns the name for which the load is meant, or "" if that may have been shortened.
@@ -69,11 +69,11 @@ func (u *Unfinished) Prefix() string {
 
 // Restores reports whether a restore has begun the load for a target.
 func (u *Unfinished) Restores(target string) bool {
-	return u.Prefix() == namePrefix(target) && markRestore(u.Bucket) == u.Bucket
+	return u.Prefix() == Prefix(target) && MarkRestore(u.Bucket) == u.Bucket
 }
 
-// markRestore returns a load's name with an "r" as the first character of its random part.
-func markRestore(name string) string {
+// MarkRestore returns a load's name with an "r" as the first character of its random part.
+func MarkRestore(name string) string {
 	random := strings.LastIndexByte(name, '-') + 1
 	return name[:random] + "r" + name[random+1:]
 }
@@ -93,42 +93,6 @@ func PrintUnfinished(w *terminal.Output, loads []Unfinished) {
 	w.Printf("%s unfinished, and may still be running. To remove one that was abandoned:\n",
 		terminal.Count(len(loads), "load is", "loads are"))
 	for _, load := range loads {
-		printCommand(w, load.Remove)
+		PrintCommand(w, load.Remove)
 	}
-}
-
-// printCommand prints a command on a line of its own, with the program's name and the cluster as the user has given them.
-func printCommand(w *terminal.Output, command string) {
-	w.Printf("  %s\n", w.Pasteable(command))
-}
-
-func deleteCommand(name string) string { return bucketCommand("delete", name, "--yes") }
-
-func replaceCommand(name, with string, o Options) string {
-	flags := "--with " + quote(with)
-	if o.KeepAs != "" {
-		flags += " --keep-as " + quote(o.KeepAs)
-	}
-	if o.AllowEmpty {
-		flags += " --allow-empty"
-	}
-	if o.MinPairs.IsSet() {
-		flags += " --min-pairs " + o.MinPairs.text
-	}
-	return bucketCommand("replace", name, flags)
-}
-
-func bucketCommand(verb, name, flags string) string {
-	if strings.HasPrefix(name, "-") { // it would be read as a flag
-		return fmt.Sprintf("manykv bucket %s %s -- %s", verb, flags, quote(name))
-	}
-	return fmt.Sprintf("manykv bucket %s %s %s", verb, quote(name), flags)
-}
-
-// quote quotes a name if a shell needs that.
-func quote(name string) string {
-	if plainWord.MatchString(name) {
-		return name
-	}
-	return terminal.ShellWord(name)
 }

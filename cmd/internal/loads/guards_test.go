@@ -1,10 +1,11 @@
-package staging
+package loads
 
 import (
-	"slices"
+	"errors"
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -56,21 +57,11 @@ func TestWhatBecomesOfTheSafetyCopy(t *testing.T) {
 	}
 }
 
-func TestNamesOfSafetyCopies(t *testing.T) {
-	long := strings.Repeat("x", maxTargetBytes)
-	targets := []string{"prices", "-a", long, long + "a", long + "b", strings.Repeat("x", 255), strings.Repeat("€", 85)}
-	var names []string
-	var want []SafetyCopy
-	for _, target := range targets {
-		name := copyName(target)
-		if kv.CheckBucketName(name) != nil || !strings.HasPrefix(name, namePrefix(target)) || Parse(name) != nil || slices.Contains(names, name) {
-			t.Errorf("got %q, want a valid and unique name that the grant for loads covers, but not that of a load", name)
+func TestAnUnknownSwapIsNotSimplyRepeated(t *testing.T) {
+	for swaps, want := range map[bool]string{false: "Repeat the command", true: "could swap them back"} {
+		got, _ := errors.AsType[exitcode.Hinted](hintSwitch(kv.ErrUnknown, "next", swaps))
+		if !strings.Contains(got.Hint, want) {
+			t.Errorf("got the hint %q, want %q", got.Hint, want)
 		}
-		names, want = append(names, target, name), append(want, *copyOf(target))
-	}
-	orphan := copyName(long + "deleted")
-	names, want = append(names, orphan), append(want, SafetyCopy{Bucket: orphan, Remove: deleteCommand(orphan)})
-	if got := FindCopies(names); !slices.Equal(got, want) {
-		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

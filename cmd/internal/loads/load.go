@@ -1,4 +1,4 @@
-package staging
+package loads
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/loadname"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -40,9 +41,9 @@ type Load struct {
 // Begin creates the bucket for a load. It first checks that the user could publish it, so that a missing right does not
 // waste hours. After ErrOldCluster and kv.ErrAccessDenied, it has created nothing. An import also deletes abandoned loads.
 func Begin(ctx context.Context, c *client.Client, p Plan) (*Load, error) {
-	name := newName(p.Target, time.Now())
+	name := loadname.New(p.Target, time.Now())
 	if p.Restore {
-		name = markRestore(name)
+		name = loadname.MarkRestore(name)
 	}
 	if err := p.check(ctx, c, name); err != nil {
 		return nil, err
@@ -71,7 +72,7 @@ func Begin(ctx context.Context, c *client.Client, p Plan) (*Load, error) {
 
 // Resume continues the load in a bucket that Begin has created.
 func Resume(ctx context.Context, c *client.Client, p Plan, b *client.Bucket) (*Load, error) {
-	if Parse(b.Name()) == nil { // Discard must never delete another bucket
+	if loadname.Parse(b.Name()) == nil { // Discard must never delete another bucket
 		return nil, fmt.Errorf("%w: bucket %q is not a load", kv.ErrInvalid, b.Name())
 	}
 	if err := p.check(ctx, c, b.Name()); err != nil {
@@ -94,9 +95,9 @@ func (p Plan) check(ctx context.Context, c *client.Client, load string) error {
 		return fmt.Errorf("%w: %w", ErrOldCluster, err)
 	case errors.Is(err, kv.ErrAccessDenied):
 		hint := "a load needs these grants, which 'manykv user set' gives:"
-		for _, name := range []string{p.Target, namePrefix(p.Target) + "*", p.KeepAs} {
+		for _, name := range []string{p.Target, loadname.Prefix(p.Target) + "*", p.KeepAs} {
 			if name != "" {
-				hint += " --role admin --bucket " + quote(name)
+				hint += " --role admin --bucket " + loadname.Quote(name)
 			}
 		}
 		return exitcode.Hint(err, hint)
@@ -134,7 +135,7 @@ func (l *Load) Publish(ctx context.Context) (sum *Summary, err error) {
 		state = unknownHint + "If 'manykv bucket list' still shows the load once all shards are available, publish"
 	}
 	return nil, exitcode.Hint(err, fmt.Sprintf("%s or remove it:\n  %s\n  %s",
-		state, replaceCommand(l.plan.Target, name, o), deleteCommand(name)))
+		state, replaceCommand(l.plan.Target, name, o), loadname.DeleteCommand(name)))
 }
 
 func (l *Load) takeFreeName(ctx context.Context) (*Summary, error) {
@@ -148,7 +149,7 @@ func (l *Load) takeFreeName(ctx context.Context) (*Summary, error) {
 // Suspend leaves a failed load for Resume. It returns the cause, with advice on how to continue or give up.
 func (l *Load) Suspend(cause error, stateFile string) error {
 	hint := fmt.Sprintf("run the same command again to continue. To give up or start over, remove %s and the load:\n  %s",
-		stateFile, deleteCommand(l.Bucket.Name()))
+		stateFile, loadname.DeleteCommand(l.Bucket.Name()))
 	return exitcode.Hint(fmt.Errorf("bucket %q is unchanged: %w", l.plan.Target, cause), hint)
 }
 
@@ -160,7 +161,7 @@ func (l *Load) Discard(ctx context.Context, cause error) error {
 		return exitcode.Hint(cause, fmt.Sprintf("somebody has deleted or renamed the load %q while it ran", l.Bucket.Name()))
 	}
 	if err != nil {
-		return exitcode.Hint(cause, fmt.Sprintf("the unfinished load may remain (%v). To remove it:\n  %s", err, deleteCommand(l.Bucket.Name())))
+		return exitcode.Hint(cause, fmt.Sprintf("the unfinished load may remain (%v). To remove it:\n  %s", err, loadname.DeleteCommand(l.Bucket.Name())))
 	}
 	return cause
 }

@@ -1,4 +1,4 @@
-package staging
+package loads
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/loadname"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
 )
@@ -50,7 +51,7 @@ type Summary struct {
 	KeptAs string `json:"kept_as,omitempty"`
 	Undo   string `json:"undo,omitempty"` // the command that brings the old contents back
 	// SafetyCopy is set if the bucket has one after an import, whether this import or an earlier one has made it.
-	SafetyCopy *SafetyCopy `json:"safety_copy,omitempty"`
+	SafetyCopy *loadname.SafetyCopy `json:"safety_copy,omitempty"`
 
 	action  copyAction
 	earlier *Count // the safety copy before the replacement; nil if there was none
@@ -65,7 +66,7 @@ func (s *Summary) Print(w *terminal.Output) {
 	w.Printf("replaced bucket %q: %s before, %s after\n", s.Bucket, s.Before, s.After)
 	if s.KeptAs != "" && s.action != makeCopy { // see PrintWarning
 		w.Printf("the replaced contents are in bucket %q. To bring them back, and delete the new ones:\n", s.KeptAs)
-		printCommand(w, s.Undo)
+		loadname.PrintCommand(w, s.Undo)
 	}
 }
 
@@ -114,6 +115,21 @@ func Rename(ctx context.Context, c *client.Client, from, to string) error {
 		return exitcode.Hint(err, "to replace that bucket and delete its pairs, run:\n  "+replaceCommand(to, from, Options{}))
 	}
 	return hintSwitch(err, from, false)
+}
+
+// replaceCommand returns the command that makes a replacement with these options.
+func replaceCommand(name, with string, o Options) string {
+	var flags []string
+	if o.KeepAs != "" {
+		flags = append(flags, "--keep-as", loadname.Quote(o.KeepAs))
+	}
+	if o.AllowEmpty {
+		flags = append(flags, "--allow-empty")
+	}
+	if o.MinPairs.IsSet() {
+		flags = append(flags, "--min-pairs", o.MinPairs.text)
+	}
+	return loadname.ReplaceCommand(name, with, flags...)
 }
 
 // hintSwitch says how to settle a switch whose outcome is unknown.
