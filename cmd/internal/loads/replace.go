@@ -1,10 +1,10 @@
 package loads
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
@@ -97,11 +97,31 @@ func replace(ctx context.Context, c *client.Client, name, with string, o Options
 	if err == nil {
 		return sum, nil
 	}
-	// The refusal has no class of its own.
-	if errors.Is(err, kv.ErrInvalid) && strings.Contains(err.Error(), fmt.Sprintf("bucket %q is empty", with)) {
+	if errors.Is(err, kv.ErrInvalid) && refusedAsEmpty(ctx, c, name, with, o.ReplaceOptions) {
 		return nil, exitcode.Hint(ErrEmpty, "use --allow-empty to replace the bucket anyway")
 	}
 	return sum, hintSwitch(fmt.Errorf("replace bucket %q: %w", name, err), with, o.KeepAs == with)
+}
+
+// refusedAsEmpty reports whether the cluster has answered a replacement with kv.ErrInvalid because the new contents are
+// empty. That refusal has no class of its own, so this rules out the mistakes that the cluster checks first.
+func refusedAsEmpty(ctx context.Context, c *client.Client, name, with string, o kv.ReplaceOptions) bool {
+	if o.AllowEmpty || name == with || name == o.KeepAs {
+		return false
+	}
+	if kv.CheckBucketName(cmp.Or(o.KeepAs, name)) != nil || c.CheckReplace(ctx, name, with, o) != nil {
+		return false
+	}
+	target, err := c.BucketInfo(ctx, name)
+	if err != nil {
+		return false
+	}
+	source, err := c.BucketInfo(ctx, with)
+	if err != nil || target.Ordered && !source.Ordered || target.HashTags && !source.HashTags {
+		return false
+	}
+	count, err := countPairs(ctx, c, with) // the summary's count may be outdated
+	return err == nil && count.Pairs == 0
 }
 
 // Rename is client.Client.RenameBucket with hints.
