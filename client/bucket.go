@@ -25,8 +25,8 @@ type Bucket struct {
 	c      *Client
 	conn   *connection
 	name   string
-	ref    *names.Ref // the current handle, which all copies of the Bucket share (follow.go)
-	pinned uint64     // the only handle that this copy uses; 0 if it follows ref
+	ref    *names.Ref // the current handle, which all copies of the Bucket share (rebind.go)
+	pinned uint64     // the only handle that this copy uses; 0 if it uses that of ref
 	level  kv.Level
 	reads  reads         // a coordinator.Reader at that level (coordinator/read.go), or a Through
 	ttl    time.Duration // TTL of the pairs that it writes; 0: they never expire

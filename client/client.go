@@ -21,7 +21,7 @@ type Client struct {
 	ctx  context.Context // ended by Close
 	stop context.CancelFunc
 
-	current atomic.Pointer[connection] // changes only if the cluster is replaced (replaced.go)
+	current atomic.Pointer[connection] // changes only if the cluster is replaced (replacedcluster.go)
 	first   *connection                // backups use only this one, so that they do not continue in an unrelated cluster
 
 	mu    sync.Mutex    // guards conns

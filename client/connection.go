@@ -67,7 +67,7 @@ type connection struct {
 	reachability reachability
 	format       knownFormat
 
-	// These fields belong to replaced.go.
+	// These fields belong to replacedcluster.go.
 	replaced   atomic.Pointer[string] // why the cluster counts as replaced; nil if it does not
 	rolledBack atomic.Bool            // the map is from a lost history, so the cluster cannot return
 	unchecked  atomic.Bool            // no check has succeeded since the last outage

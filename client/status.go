@@ -96,7 +96,7 @@ func (c *connection) statusOfAll(ctx context.Context, m *sharding.Map, known map
 			out[i] = c.nodeStatus(ctx, n)
 		}
 		if out[i].Err == nil {
-			search.follow(searching, out[i].Status.Members)
+			search.extend(searching, out[i].Status.Members)
 		}
 	})
 	if !slices.ContainsFunc(out, func(s Status) bool { return s.Err != nil }) {
@@ -155,8 +155,8 @@ type addressSearch struct {
 	waiting map[sharding.NodeID]Status
 }
 
-// follow begins to ask at the new addresses among the members that a node has reported.
-func (s *addressSearch) follow(ctx context.Context, members []coordinator.MemberStatus) {
+// extend begins to ask at the new addresses among the members that a node has reported.
+func (s *addressSearch) extend(ctx context.Context, members []coordinator.MemberStatus) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, seen := range members {

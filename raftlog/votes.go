@@ -190,9 +190,9 @@ type ShardVotes struct {
 	votes *Votes
 	shard uint32
 
-	mu     sync.Mutex // guards the fields below; held during writes, to keep their order
-	term   uint64     // a LastVoteTerm whose LastVoteCand has not arrived yet
-	staged bool
+	mu      sync.Mutex // guards the fields below; held during writes, to keep their order
+	term    uint64     // a LastVoteTerm whose LastVoteCand has not arrived yet
+	pending bool
 }
 
 var _ raft.StableStore = (*ShardVotes)(nil)
@@ -204,10 +204,10 @@ func (s *ShardVotes) Set(key, value []byte) error {
 	if string(key) != keyLastVoteCand {
 		return s.votes.set(s.key(string(key)), value)
 	}
-	if !s.staged {
+	if !s.pending {
 		return fmt.Errorf("raftlog: votes of shard %d: got %s, want %s before it", s.shard, keyLastVoteCand, keyLastVoteTerm)
 	}
-	s.staged = false
+	s.pending = false
 	vote := votePayload(s.term, value)
 	if stored, err := s.get(keyVote); err == nil && bytes.Equal(stored, vote) {
 		return s.votes.fail.failure()
@@ -241,7 +241,7 @@ func (s *ShardVotes) SetUint64(key []byte, value uint64) error {
 	defer s.mu.Unlock()
 	switch string(key) {
 	case keyLastVoteTerm:
-		s.term, s.staged = value, true
+		s.term, s.pending = value, true
 		return s.votes.fail.failure()
 	case keyCurrentTerm:
 		stored, err := s.GetUint64(key)

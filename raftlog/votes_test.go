@@ -229,10 +229,10 @@ func TestVotesPoison(t *testing.T) {
 	m.write = nil
 	writes := m.writes
 	for name, change := range map[string]func() error{
-		"staging a term": func() error { return s.SetUint64([]byte(keyLastVoteTerm), 5) },
-		"same term":      func() error { return s.SetUint64([]byte(keyCurrentTerm), 4) },
-		"new term":       func() error { return s.SetUint64([]byte(keyCurrentTerm), 6) },
-		"other shard":    func() error { return v.Shard(2).Set([]byte("k"), []byte("v")) },
+		"setting a pending term": func() error { return s.SetUint64([]byte(keyLastVoteTerm), 5) },
+		"same term":              func() error { return s.SetUint64([]byte(keyCurrentTerm), 4) },
+		"new term":               func() error { return s.SetUint64([]byte(keyCurrentTerm), 6) },
+		"other shard":            func() error { return v.Shard(2).Set([]byte("k"), []byte("v")) },
 	} {
 		if err := change(); !errors.Is(err, errDisk) {
 			t.Errorf("%s: got %v, want errDisk", name, err)
@@ -346,7 +346,7 @@ func TestVotesModel(t *testing.T) {
 				mustVote(rt, v.Shard(n), c.term, c.candidate)
 				votes[n] = c
 			},
-			"stage": func(rt *rapid.T) {
+			"set a pending term": func(rt *rapid.T) {
 				if err := v.Shard(shard.Draw(rt, "shard")).SetUint64([]byte(keyLastVoteTerm), 77); err != nil {
 					rt.Fatal(err)
 				}

@@ -23,7 +23,7 @@ func (b betweenPages) ListKeys(ctx context.Context, cursor uint64) ([]string, ui
 	return b.Bucket.ListKeys(ctx, cursor)
 }
 
-func TestGuestFollowsAReplacedBucket(t *testing.T) {
+func TestGuestRebindsToAReplacedBucket(t *testing.T) {
 	ctx, c := t.Context(), startCluster(t, 1)
 	for name, keys := range map[string]int{"first": 1500, "second": 1500, "third": 1} {
 		b, err := c.EnsureBucket(ctx, name, kv.BucketOptions{})

@@ -162,7 +162,7 @@ func (r *checkReport) await(ctx context.Context, t *cli, c checkedCluster) error
 		for i := range r.Nodes {
 			n := &r.Nodes[i]
 			if n.awaited != 0 {
-				n.follow(all, t.conn.timeout)
+				n.trackProgress(all, t.conn.timeout)
 			}
 			newest := cmp.Or(n.Running, n.Last)
 			sum.Bytes += newest.Bytes
@@ -173,8 +173,8 @@ func (r *checkReport) await(ctx context.Context, t *cli, c checkedCluster) error
 	return nil
 }
 
-// follow updates a node whose check is awaited.
-func (n *nodeCheck) follow(all []client.Status, timeout time.Duration) {
+// trackProgress records the progress of a node whose check is awaited.
+func (n *nodeCheck) trackProgress(all []client.Status, timeout time.Duration) {
 	i := slices.IndexFunc(all, func(s client.Status) bool { return s.Node == n.Node })
 	if i < 0 {
 		n.awaited, n.Problem = 0, "it has left the cluster"

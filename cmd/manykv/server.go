@@ -71,7 +71,7 @@ func serverCommand(t *cli, until *service, account string) *cobra.Command {
 			Kube:   func() (*kube.Client, error) { return kube.InPod(t.lookupEnv, account) },
 		}
 		if *faults {
-			if err := s.FollowFaults(cmd.Context(), t.In); err != nil {
+			if err := s.ReceiveFaults(cmd.Context(), t.In); err != nil {
 				return err
 			}
 		}

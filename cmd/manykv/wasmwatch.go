@@ -77,6 +77,6 @@ func (w *wasmWatch) run(ctx context.Context, t *cli, file string, chosen bool) e
 		if err != nil {
 			return err
 		}
-		return ownExit(follow(ctx, b, w.watch, func(e *client.Event) error { return in.Tell(ctx, w.id, &e.Event) }))
+		return ownExit(watchChanges(ctx, b, w.watch, func(e *client.Event) error { return in.Tell(ctx, w.id, &e.Event) }))
 	})
 }

@@ -38,7 +38,7 @@ func watchCommand(t *cli) *cobra.Command {
 		Short: "Print the changes of a bucket as they happen",
 		Long:  watchHelp,
 		RunE: t.inBucket(func(ctx context.Context, b *client.Bucket, _ []string) error {
-			return follow(ctx, b, o, func(e *client.Event) error { return t.Out.JSON(lineOfEvent(e)) })
+			return watchChanges(ctx, b, o, func(e *client.Event) error { return t.Out.JSON(lineOfEvent(e)) })
 		}),
 	}
 	watchFlags(cmd, &o, "continue after this `token`, printed by an earlier watch; if empty, start from now")
@@ -62,8 +62,8 @@ type eventLine struct {
 	Token   string  `json:"token,omitempty"`
 }
 
-// follow calls handle for each change until Ctrl-C. Its errors say how to continue from there.
-func follow(ctx context.Context, b *client.Bucket, o client.WatchOptions, handle func(*client.Event) error) error {
+// watchChanges calls handle for each change until Ctrl-C. Its errors say how to continue from there.
+func watchChanges(ctx context.Context, b *client.Bucket, o client.WatchOptions, handle func(*client.Event) error) error {
 	token := o.From
 	for e, err := range b.Watch(ctx, o) {
 		switch {

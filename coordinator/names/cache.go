@@ -15,7 +15,7 @@ import (
 // maxCached limits the names in a Cache to a few MiB.
 const maxCached = 10_000
 
-// Cache has the Refs of a gateway, whose clients name a bucket in each request. It always follows a name, even
+// Cache has the Refs of a gateway, whose clients name a bucket in each request. It always rebinds a name, even
 // to a bucket that was created after a deletion. Its entries need no expiry, because shards refuse outdated handles.
 // It is safe for concurrent use.
 type Cache struct {

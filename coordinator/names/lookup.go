@@ -17,7 +17,7 @@ type LookUp func(ctx context.Context, op wire.BucketOp) (handle, origin uint64, 
 // binding is the result of a lookup.
 type binding struct {
 	handle uint64
-	origin uint64 // the first contents under the name; 0 in a Cache, which follows any bucket
+	origin uint64 // the first contents under the name; 0 in a Cache, which rebinds to any bucket
 	// confirmed is set if a quorum has answered. Shards fence off replaced contents, but they drop a deleted bucket
 	// one by one, so only the catalogue knows that an unconfirmed handle is not that of a deleted bucket.
 	confirmed bool

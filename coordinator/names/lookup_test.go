@@ -49,7 +49,7 @@ func use(r *Ref, level kv.Level, timeout time.Duration) (used uint64, err error)
 	return used, err
 }
 
-func TestStaleReadsFollowWithoutAQuorum(t *testing.T) {
+func TestStaleReadsRebindWithoutAQuorum(t *testing.T) {
 	for name, test := range map[string]struct {
 		catalogue
 		timeout time.Duration
@@ -118,7 +118,7 @@ func TestOnlyStaleReadsUseAnUnconfirmedHandle(t *testing.T) {
 	})
 }
 
-func TestContentsThatReturnToTheirNameAreFollowed(t *testing.T) {
+func TestContentsThatReturnToTheirNameAreFound(t *testing.T) {
 	returned := bucketid.Handle(7, 3)
 	for name, lookups := range map[string][]binding{
 		"returned":                  {{handle: returned, origin: returned}},

@@ -1,5 +1,5 @@
 // Package names resolves the names of buckets to handles, and resolves them again when shards refuse a handle. The
-// Go client and the gateways all use it, so they all follow a bucket that is replaced (decision 0063).
+// Go client and the gateways all use it, so they all rebind when a bucket is replaced (decision 0063).
 //
 // One attempt of a call uses one handle, so it never mixes the old contents with the new. A write is repeated only
 // if none of it was applied.
@@ -33,7 +33,7 @@ type Ref struct {
 	resolving, resolvingStale chan struct{}
 }
 
-// Open looks a name up, and returns a Ref that follows only replacements and renames that are reversed. It does not
+// Open looks a name up, and returns a Ref that rebinds only after replacements and renames that are reversed. It does not
 // lead to another bucket that has got the name after a deletion or a rename. hasGenerations reports, without
 // waiting, whether the cluster is known to have kv.SwitchVersion.
 func Open(ctx context.Context, level kv.Level, lookUp LookUp, hasGenerations func() bool) (*Ref, error) {

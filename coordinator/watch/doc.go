@@ -1,4 +1,4 @@
-// Package watch follows the changes in a bucket.
+// Package watch reports the changes in a bucket.
 //
 // This package is not meant for users: only what the public packages expose of it stays compatible.
 //

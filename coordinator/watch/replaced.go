@@ -30,8 +30,8 @@ func (w *Watcher) upgradeHandle() {
 	}
 }
 
-// followIfRefused reports whether an error means that the bucket was replaced. Otherwise it returns the error.
-func (w *Watcher) followIfRefused(ctx context.Context, failed error) (replaced bool, err error) {
+// rebindIfRefused reports whether an error means that the bucket was replaced. Otherwise it returns the error.
+func (w *Watcher) rebindIfRefused(ctx context.Context, failed error) (replaced bool, err error) {
 	if !errors.Is(failed, kv.ErrNoSuchStore) {
 		return false, failed
 	}

@@ -42,7 +42,7 @@ func (w *Watcher) Reset(ctx context.Context, reads PresentReads, tell func(event
 			return err
 		}
 		gone, err := w.present(ctx, reads, tell)
-		replaced, err := w.followIfRefused(ctx, err)
+		replaced, err := w.rebindIfRefused(ctx, err)
 		if err != nil {
 			return err
 		}

@@ -28,7 +28,7 @@ const (
 // Options selects the events of a Watcher.
 type Options struct {
 	Bucket uint64 // a handle; ignored if Ref is set
-	// Ref makes the Watcher follow a bucket that is replaced: Next reports that events are gone, and Reset
+	// Ref makes the Watcher rebind when its bucket is replaced: Next reports that events are gone, and Reset
 	// continues with the new contents. Without it, the watch ends with kv.ErrNoSuchStore.
 	Ref      *names.Ref
 	Prefix   string // prefix of the keys
@@ -39,7 +39,7 @@ type Options struct {
 	Reserve func() Reservation
 }
 
-// Watcher follows the changes in a bucket. Only one goroutine at a time may use it.
+// Watcher reports the changes in a bucket. Only one goroutine at a time may use it.
 type Watcher struct {
 	options     Options
 	path        path
@@ -145,7 +145,7 @@ func (w *Watcher) Begin(ctx context.Context) error { return w.begin(ctx, false) 
 // begin is Begin; with all, it waits for every shard.
 func (w *Watcher) begin(ctx context.Context, all bool) error {
 	for {
-		again, err := w.followIfRefused(ctx, w.beginOnce(ctx, all))
+		again, err := w.rebindIfRefused(ctx, w.beginOnce(ctx, all))
 		if !again {
 			return err
 		}
@@ -181,7 +181,7 @@ func (w *Watcher) Next(ctx context.Context) (events []kv.Event, gone bool, err e
 		return nil, true, nil
 	}
 	events, gone, err = w.next(ctx)
-	w.replaced, err = w.followIfRefused(ctx, err)
+	w.replaced, err = w.rebindIfRefused(ctx, err)
 	return events, gone || w.replaced, err
 }
 

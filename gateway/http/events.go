@@ -107,7 +107,7 @@ func (w *watchResponse) open() (err error) {
 	return err
 }
 
-// watchedName returns a Ref that follows only replacements, unlike the cached ones: a deletion must end a watch.
+// watchedName returns a Ref that rebinds only after replacements, unlike the cached ones: a deletion must end a watch.
 func (c *request) watchedName(ctx context.Context) (*names.Ref, error) {
 	store := &c.h.cfg.Store
 	lookUp := func(ctx context.Context, op wire.BucketOp) (handle, origin uint64, err error) {

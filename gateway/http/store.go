@@ -136,7 +136,7 @@ func (c *request) buckets() (buckets, error) {
 	return c.h.cfg.Store.Buckets, nil
 }
 
-// inBucket makes one call of the store. The request's first call follows the bucket's name. Later ones, and those with
+// inBucket makes one call of the store. The request's first call may rebind the bucket's name. Later ones, and those with
 // an Idempotency-Key, keep their handle, so that no request uses both the old and the new contents of a bucket.
 func (c *request) inBucket(do func(ctx context.Context, bucket uint64) error) error {
 	ctx, cancel := c.context()

@@ -60,8 +60,8 @@ type conn struct {
 	watch       watchedKeys
 
 	box     outbox
-	follows map[int]*feed // feeds that notify the client, by database
-	listens bool          // it has followed a feed
+	feeds   map[int]*feed // feeds that notify the client, by database
+	listens bool          // it has joined a feed
 	caching caching
 	subs    subscriptions
 	// switched is the last +switch-master message that the connection has seen; may be nil.
@@ -104,7 +104,7 @@ const maxBatchLines = 1 << 20
 // serve processes commands until the client or the server closes the connection.
 func (c *conn) serve() {
 	defer func() {
-		c.unfollow()
+		c.leaveFeeds()
 		c.endTransaction()
 		c.in.Close()
 	}()

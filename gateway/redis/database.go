@@ -74,7 +74,7 @@ func (s *Server) createBucket(ctx context.Context, db int) error {
 }
 
 // lazyStore handles databases whose buckets do not exist yet: reads find nothing, and the first write creates the
-// bucket. From then on, calls are refused like those with any outdated handle, and their commands run again (follow.go).
+// bucket. From then on, calls are refused like those with any outdated handle, and their commands run again (rebind.go).
 type lazyStore struct {
 	s  *Server
 	to Store

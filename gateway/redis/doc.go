@@ -8,7 +8,7 @@
 //     key is atomic, and so are MSETNX, RENAME, COPY and transactions, whose keys must share a slot: put the same
 //     {tag} in each. Other transactions may be executed like MGET or MSET: see Multi.
 //   - The commands of a pipeline keep the order that plan.go states.
-//   - If a bucket is replaced, each command, transaction and script uses either the old contents or the new (follow.go).
+//   - If a bucket is replaced, each command, transaction and script uses either the old contents or the new (rebind.go).
 //   - After a successful reply, a majority has the write on disk. An error says if the write may have been applied
 //     nevertheless.
 //   - A Lua script (script_run.go) is atomic, like a transaction, and clients can run it through any node.

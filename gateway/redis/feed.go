@@ -24,12 +24,12 @@ const (
 	// repeats. Shards without changes report every 5 s.
 	maxShardSilence = 10 * time.Second
 	// readyWait is how long a client that tracks keys waits for the feed. It can proceed without, but will be told to
-	// drop everything later. It is also how long a feed that follows only some shards waits for the rest before
-	// clients can subscribe, because they are disconnected when another shard is followed later.
+	// drop everything later. It is also how long a feed that watches only some shards waits for the rest before
+	// clients can subscribe, because they are disconnected when another shard is reached later.
 	readyWait = time.Second
 )
 
-// feed follows the changes of a database for all clients of this node that want notifications.
+// feed watches the changes of a database for all clients of this node that want notifications.
 type feed struct {
 	s       *Server
 	db      int
@@ -40,9 +40,9 @@ type feed struct {
 
 	mu          sync.Mutex // guards the fields below; locked before a client's outbox
 	lastReport  map[sharding.Shard]time.Time
-	complete    bool          // all shards are followed
+	complete    bool          // all shards are watched
 	ready       chan struct{} // closed while complete is set
-	partly      chan struct{} // closed readyWait after the first shard was followed
+	partly      chan struct{} // closed readyWait after the first shard was reached
 	lastDrop    time.Time     // when the feed started, or last told clients to drop everything
 	caches      caches
 	subscribers listeners
@@ -54,13 +54,13 @@ type feeds struct {
 	by map[int]*feed
 }
 
-// follow registers the connection as a client of a database's feed, and returns the feed.
-func (c *conn) follow(db int) *feed {
-	if f := c.follows[db]; f != nil {
+// joinFeed registers the connection as a client of a database's feed, and returns the feed.
+func (c *conn) joinFeed(db int) *feed {
+	if f := c.feeds[db]; f != nil {
 		return f
 	}
-	if len(c.follows) == 0 {
-		c.follows, c.listens = make(map[int]*feed), true
+	if len(c.feeds) == 0 {
+		c.feeds, c.listens = make(map[int]*feed), true
 		c.box.use(c.reader())
 	}
 	all := &c.s.feeds
@@ -72,25 +72,25 @@ func (c *conn) follow(db int) *feed {
 		all.by[db] = f
 	}
 	f.clients++
-	c.follows[db] = f
+	c.feeds[db] = f
 	return f
 }
 
-// unfollow ends all notifications of the connection.
-func (c *conn) unfollow() {
-	for _, f := range c.follows {
+// leaveFeeds ends all notifications of the connection.
+func (c *conn) leaveFeeds() {
+	for _, f := range c.feeds {
 		f.leave(c)
 	}
-	c.follows = nil
+	c.feeds = nil
 	c.caching = caching{}
 	c.subs = subscriptions{}
 	c.answerMessages()
 }
 
-// unfollowUnused calls unfollow unless the client tracks keys or has subscriptions.
-func (c *conn) unfollowUnused() {
+// leaveUnusedFeeds calls leaveFeeds unless the client tracks keys or has subscriptions.
+func (c *conn) leaveUnusedFeeds() {
 	if c.subs.count() == 0 && !c.caching.on {
-		c.unfollow()
+		c.leaveFeeds()
 	}
 }
 
@@ -135,7 +135,7 @@ func newFeed(s *Server, db int) *feed {
 	return f
 }
 
-// run follows the bucket. If the bucket is deleted, it follows the next one with the same name.
+// run watches the bucket. If the bucket is deleted, it watches the next one with the same name.
 func (f *feed) run(ctx context.Context) {
 	for {
 		id, after, err := f.find(ctx)
@@ -274,7 +274,7 @@ func (f *feed) tell(n watch.ShardEvents) {
 	}
 }
 
-// restart resets the feed, because it will miss changes until it follows all shards again.
+// restart resets the feed, because it will miss changes until it watches all shards again.
 func (f *feed) restart() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -53,7 +53,7 @@ func quit(c *conn, _ [][]byte) error {
 }
 
 func resetConn(c *conn, _ [][]byte) error {
-	c.unfollow()
+	c.leaveFeeds()
 	c.endTransaction()
 	c.db = 0
 	c.unselected = false

@@ -158,7 +158,7 @@ func (p *pipeline) execute() {
 	p.attempt(nil)
 	for p.refused && p.c.broken == nil {
 		p.refused = false
-		p.attempt(p.follow())
+		p.attempt(p.rebind())
 	}
 	p.reply()
 }

@@ -16,10 +16,10 @@ import (
 )
 
 var searchCommands = []command{
-	{name: "scan", arity: -2, stores: true, alone: true, run: following(scanKeys), summary: "Returns a page of keys, and the cursor of the next one."},
-	{name: "keys", arity: 2, stores: true, alone: true, run: following(listKeys), summary: "Returns all keys that match a pattern."},
-	{name: "dbsize", arity: 1, stores: true, alone: true, run: following(countKeys), summary: "Returns the number of keys."},
-	{name: "randomkey", arity: 1, stores: true, alone: true, run: following(randomKey), summary: "Returns a random key."},
+	{name: "scan", arity: -2, stores: true, alone: true, run: rebinding(scanKeys), summary: "Returns a page of keys, and the cursor of the next one."},
+	{name: "keys", arity: 2, stores: true, alone: true, run: rebinding(listKeys), summary: "Returns all keys that match a pattern."},
+	{name: "dbsize", arity: 1, stores: true, alone: true, run: rebinding(countKeys), summary: "Returns the number of keys."},
+	{name: "randomkey", arity: 1, stores: true, alone: true, run: rebinding(randomKey), summary: "Returns a random key."},
 	{name: "flushdb", arity: -1, stores: true, writes: true, alone: true, run: thenOK(flushDatabase), summary: "Deletes all keys, not atomically."},
 	{name: "flushall", arity: -1, writes: true, alone: true, run: thenOK(flushAll), summary: "Deletes the keys of all databases that the client may write."},
 }

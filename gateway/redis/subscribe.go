@@ -36,7 +36,7 @@ func ofKind(kind int, run func(c *conn, args [][]byte, kind int) error) func(c *
 
 const (
 	errManySubscriptions = resp.Error("ERR too large: more subscriptions than a batch may have keys")
-	errNotFollowed       = resp.Error("TRYAGAIN no shard is reachable, so changes cannot be followed; nothing was subscribed to")
+	errNoFeed            = resp.Error("TRYAGAIN no shard is reachable, so changes cannot be followed; nothing was subscribed to")
 )
 
 // errChannel refuses a channel or pattern that would never receive a message.
@@ -69,7 +69,7 @@ func subscribe(c *conn, args [][]byte, kind int) error {
 	if c.subs.count()+len(args) > c.s.cfg.Limits.BatchKeys {
 		return errManySubscriptions
 	}
-	defer c.unfollowUnused() // has an effect only if subscribing fails
+	defer c.leaveUnusedFeeds() // has an effect only if subscribing fails
 	ctx, cancel := c.context()
 	defer cancel()
 	about := make([][]int, len(args))
@@ -84,7 +84,7 @@ func subscribe(c *conn, args [][]byte, kind int) error {
 			return errChannel(name)
 		}
 		var err error
-		if about[i], err = c.followAll(ctx, all); err != nil {
+		if about[i], err = c.joinFeeds(ctx, all); err != nil {
 			return err
 		}
 	}
@@ -94,16 +94,16 @@ func subscribe(c *conn, args [][]byte, kind int) error {
 	for i, name := range args[1:] {
 		c.subs[kind][string(name)] = struct{}{}
 		for _, db := range about[i] {
-			c.follow(db).subscribe(c, string(name), kind)
+			c.joinFeed(db).subscribe(c, string(name), kind)
 		}
 		c.answerSubscription(args[0], string(name))
 	}
 	return nil
 }
 
-// followAll waits until the changes of some databases are reported, and returns the databases that the client may
+// joinFeeds waits until the changes of some databases are reported, and returns the databases that the client may
 // read. It fails if there are none.
-func (c *conn) followAll(ctx context.Context, dbs []int) (followed []int, err error) {
+func (c *conn) joinFeeds(ctx context.Context, dbs []int) (joined []int, err error) {
 	var refused error
 	for _, db := range dbs {
 		err := c.mayUse(db, false)
@@ -116,18 +116,18 @@ func (c *conn) followAll(ctx context.Context, dbs []int) (followed []int, err er
 			refused = cmp.Or(refused, err)
 			continue
 		}
-		c.follow(db)
-		followed = append(followed, db)
+		c.joinFeed(db)
+		joined = append(joined, db)
 	}
-	if len(followed) == 0 {
+	if len(joined) == 0 {
 		return nil, refused
 	}
-	for _, db := range followed {
-		if !c.follow(db).await(ctx) {
-			return nil, errNotFollowed
+	for _, db := range joined {
+		if !c.joinFeed(db).await(ctx) {
+			return nil, errNoFeed
 		}
 	}
-	return followed, nil
+	return joined, nil
 }
 
 // answerSubscription sends a subscription command's reply for one channel.
@@ -147,7 +147,7 @@ func unsubscribe(c *conn, args [][]byte, kind int) error {
 		names = slices.Sorted(maps.Keys(c.subs[kind]))
 	}
 	for _, name := range names {
-		for _, f := range c.follows {
+		for _, f := range c.feeds {
 			f.unsubscribe(c, name, kind)
 		}
 	}
@@ -159,7 +159,7 @@ func unsubscribe(c *conn, args [][]byte, kind int) error {
 	if len(names) == 0 {
 		c.answerSubscription(args[0], nil)
 	}
-	c.unfollowUnused()
+	c.leaveUnusedFeeds()
 	return nil
 }
 

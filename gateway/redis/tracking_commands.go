@@ -37,7 +37,7 @@ func (c *conn) remember(keys []string) {
 	if len(keys) == 0 {
 		return
 	}
-	f := c.follows[c.db]
+	f := c.feeds[c.db]
 	if f == nil {
 		f = c.awaitReady(c.db)
 	}
@@ -83,7 +83,7 @@ func (c *conn) wrote(keys []string, keep bool) {
 	if len(keys) == 0 || !c.caching.on || c.caching.noLoop {
 		return
 	}
-	for _, f := range c.follows {
+	for _, f := range c.feeds {
 		if f.bucket == c.s.cfg.Databases[c.db] { // several databases may share it
 			c.push(f.wrote(c, keys, keep))
 		}
@@ -164,7 +164,7 @@ func (c *conn) broadcast(db int) error {
 func (c *conn) awaitReady(db int) *feed {
 	ctx, cancel := context.WithTimeout(c.s.ctx, readyWait)
 	defer cancel()
-	f := c.follow(db)
+	f := c.joinFeed(db)
 	f.await(ctx)
 	return f
 }
@@ -224,10 +224,10 @@ func (c *conn) endTracking() {
 		return
 	}
 	if c.subs.count() == 0 {
-		c.unfollow()
+		c.leaveFeeds()
 		return
 	}
-	for _, f := range c.follows {
+	for _, f := range c.feeds {
 		f.endTracking(c)
 	}
 	c.caching = caching{}

@@ -30,7 +30,7 @@ func changed(keys ...string) string {
 	return b.String()
 }
 
-// awaitFeed makes a server follow the changes of a database until the test ends. Tracking clients wait only a second
+// awaitFeed makes a server watch the changes of a database until the test ends. Tracking clients wait only a second
 // for that, and are then told to drop everything.
 func awaitFeed(t *testing.T, addr string, db int) {
 	t.Helper()
@@ -173,7 +173,7 @@ func TestBroadcast(t *testing.T) {
 
 // No cache keeps an old value, however reads and changes interleave. Each round changes all keys twice, so that the
 // second change meets clients that read again because of the first.
-func TestCachesFollow(t *testing.T) {
+func TestCachesAreInvalidated(t *testing.T) {
 	t.Parallel()
 	store := node(t)
 	const (

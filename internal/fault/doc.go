@@ -2,7 +2,7 @@
 // `manykv up --faults`. Callers get only outcomes that production can also give them.
 //
 // A State lists the faults in force, and an Injector applies it to the nodes of one process. kvtest
-// sets the state directly. `up` writes it to the standard input of its child processes (Follow).
+// sets the state directly. `up` writes it to the standard input of its child processes (Receive).
 // Nothing here accepts commands from a network. Stopping or pausing a node is up to whoever started it.
 //
 // A node consults its Injector in these places:

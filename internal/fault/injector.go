@@ -24,7 +24,7 @@ type State struct {
 	Lose         Message                  // all writes lose this message; 0: none do
 	DisksFull    bool
 	// BreakNext makes the next write lose its answer, and its Redis client the connection. It works only through
-	// Follow. If all writes did so, a client that retries would end with an error, and not hide the doubled write.
+	// Receive. If all writes did so, a client that retries would end with an error, and not hide the doubled write.
 	BreakNext bool
 }
 
@@ -38,7 +38,7 @@ func (s *State) condition(p path) netfault.Condition {
 	}
 }
 
-// Send writes the state for Follow.
+// Send writes the state for Receive.
 func (s *State) Send(w io.Writer) error { return json.NewEncoder(w).Encode(s) }
 
 // path has the addresses of a node that dials and of the node that it dials.
@@ -128,8 +128,8 @@ func (in *Injector) replace(next State) {
 	}
 }
 
-// Follow applies each state that is sent to r. When r ends, so do the faults.
-func (in *Injector) Follow(r io.Reader) error {
+// Receive applies each state that is sent to r. When r ends, so do the faults.
+func (in *Injector) Receive(r io.Reader) error {
 	defer in.Heal()
 	for states := json.NewDecoder(r); ; {
 		var next State

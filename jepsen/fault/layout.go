@@ -32,7 +32,7 @@ const (
 func (j *injection) splitShard() error {
 	g, err := j.reserve(func(*sharding.Group) bool { return true })
 	if g != nil {
-		j.follow(func(m *sharding.Map) bool { return m.Group(g.Shard).Range != g.Range })
+		j.awaitChange(func(m *sharding.Map) bool { return m.Group(g.Shard).Range != g.Range })
 	}
 	return err
 }
@@ -135,7 +135,7 @@ func (j *injection) addNode() error {
 		return err
 	}
 	j.accepted(sharding.Meta)
-	j.follow(func(m *sharding.Map) bool { return holdsData(m, node) && testbed.Settled(m) == nil })
+	j.awaitChange(func(m *sharding.Map) bool { return holdsData(m, node) && testbed.Settled(m) == nil })
 	return nil
 }
 
@@ -194,7 +194,7 @@ func (j *injection) removeNode() error {
 		return err
 	}
 	j.accepted(sharding.Meta)
-	j.follow(func(m *sharding.Map) bool { return !member(m, node) })
+	j.awaitChange(func(m *sharding.Map) bool { return !member(m, node) })
 	return nil
 }
 
@@ -215,8 +215,8 @@ func (j *injection) accepted(targets ...sharding.Shard) {
 	j.release()
 }
 
-// follow waits until a change is complete, but no longer than other faults last.
-func (j *injection) follow(complete func(*sharding.Map) bool) {
+// awaitChange waits until a change is complete, but no longer than other faults last.
+func (j *injection) awaitChange(complete func(*sharding.Map) bool) {
 	for end := time.Now().Add(longestCut); time.Now().Before(end) && wait.For(j.ctx, ask/4); {
 		if m, err := j.layout(); err == nil && complete(m) {
 			return

@@ -47,7 +47,7 @@ func (p *pair) largeChanges(t *testing.T) {
 	for _, after := range []time.Duration{50 * time.Millisecond, 200 * time.Millisecond, 500 * time.Millisecond, time.Second} {
 		testkit.Must(t, testbed.Update(updated, p.today, false))
 		whole(t, asking)
-		v.follow(old)
+		v.refresh(old)
 		changes, killed := v.changes(len(v.keys)), make(chan error, 1)
 		time.AfterFunc(after, func() { killed <- testbed.KillNodes(updated) })
 		err := v.apply(changes)
@@ -103,8 +103,8 @@ func (v *slotValues) storeAt(leader *testbed.Node) {
 	v.keys, v.ttls = storeLarge(v.t, v.bucket, tag, values), make([]time.Duration, values)
 }
 
-// follow stores the values again if a node has lost the leadership of their shard.
-func (v *slotValues) follow(leader *testbed.Node) {
+// refresh stores the values again if a node has lost the leadership of their shard.
+func (v *slotValues) refresh(leader *testbed.Node) {
 	if v.leaderOf(v.keys[0]) != leader.Name {
 		v.storeAt(leader)
 	}
@@ -114,7 +114,7 @@ func (v *slotValues) follow(leader *testbed.Node) {
 func (v *slotValues) expireAt(leader *testbed.Node, n int) error {
 	const attempts = 5 // leaderships move after restarts
 	for range attempts {
-		v.follow(leader)
+		v.refresh(leader)
 		err := v.apply(v.changes(n))
 		stayed := v.leaderOf(v.keys[0]) == leader.Name && !errors.Is(err, kv.ErrUnknown)
 		v.check()

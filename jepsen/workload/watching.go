@@ -121,7 +121,7 @@ func (w *Watching) write(ctx, running context.Context, c *caller, id int) error 
 	})
 }
 
-// watch follows all chains, with one client after the other.
+// watch reads all chains, with one client after the other.
 func (w *Watching) watch(ctx, running context.Context, c *caller, copied *chains) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -129,7 +129,7 @@ func (w *Watching) watch(ctx, running context.Context, c *caller, copied *chains
 	token := ""
 	for ctx.Err() == nil {
 		err := c.callWithin(ctx, time.Duration(c.rand.Int64N(int64(2*watchTime))), true, func(ctx context.Context, b *client.Bucket) (err error) {
-			token, err = w.follow(ctx, b, copied, token)
+			token, err = w.watchFrom(ctx, b, copied, token)
 			return err
 		})
 		if err != nil && !tolerated(err) && !errors.Is(err, context.Canceled) {
@@ -139,8 +139,8 @@ func (w *Watching) watch(ctx, running context.Context, c *caller, copied *chains
 	return nil
 }
 
-// follow watches until ctx ends, and returns the token to continue from.
-func (w *Watching) follow(ctx context.Context, b *client.Bucket, copied *chains, token string) (string, error) {
+// watchFrom watches until ctx ends, and returns the token to continue from.
+func (w *Watching) watchFrom(ctx context.Context, b *client.Bucket, copied *chains, token string) (string, error) {
 	for e, err := range b.Watch(ctx, client.WatchOptions{From: token, Present: token == ""}) {
 		if err != nil {
 			return token, err

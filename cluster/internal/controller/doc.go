@@ -21,6 +21,11 @@
 //
 // regroup.go decides when a cluster begins to use copysets.
 //
+// A switch replaces or renames a bucket. switch.go checks it and records it in the catalogue, and switchfence.go
+// fences every data shard before the names change.
+//
+// sizes.go measures the buckets, and quotas.go tells all nodes which of them have reached their quota.
+//
 // It also owns the view of the nodes' health (health.go), from which the placer learns which nodes
 // are down or lost.
 //
@@ -28,8 +33,8 @@
 // a line to placer.advance.
 //
 // The node calls Run in its own goroutine; Run upgrades the format version, and starts one each for
-// placement, outages, slow nodes, automatic splits, deleted buckets and ordered buckets. The placer
-// starts one for each shard that has steps to take.
+// placement, outages, slow nodes, automatic splits, deleted buckets, ordered buckets, switches, and
+// sizes with quotas. The placer starts one for each shard that has steps to take.
 //
 // Lock order: holdVersion, which prevents upgrades while a node is being added; holdMap; placer.mu.
 package controller

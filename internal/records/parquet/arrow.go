@@ -48,7 +48,7 @@ func arrowHints(encoded string) map[string][]hint {
 	message := strings.TrimPrefix(string(b), "\xff\xff\xff\xff") // older writers omit this marker
 	f := flatBuffer{data: message[min(4, len(message)):], left: len(message) / 4}
 	hints := make(map[string][]hint)
-	for _, field := range f.tables(f.child(f.follow(0), messageHeader), schemaFields) {
+	for _, field := range f.tables(f.child(f.deref(0), messageHeader), schemaFields) {
 		hints[f.string(field, fieldName)] = f.appendHints(nil, field, hint{}, 0)
 	}
 	if f.invalid {
@@ -110,7 +110,7 @@ func (f *flatBuffer) uint(at, size int) (n int) {
 	return n
 }
 
-func (f *flatBuffer) follow(at int) int { return at + f.uint(at, 4) }
+func (f *flatBuffer) deref(at int) int { return at + f.uint(at, 4) }
 
 // field returns the offset of a table's field, or 0.
 func (f *flatBuffer) field(table, position int) int {
@@ -134,7 +134,7 @@ func (f *flatBuffer) number(table, position, size, absent int) int {
 // child returns the offset of the table, string or vector in a field, or 0.
 func (f *flatBuffer) child(table, position int) int {
 	if at := f.field(table, position); at != 0 {
-		return f.follow(at)
+		return f.deref(at)
 	}
 	return 0
 }
@@ -166,7 +166,7 @@ func (f *flatBuffer) tables(table, position int) (tables []int) {
 		return nil
 	}
 	for i := range n {
-		tables = append(tables, f.follow(at+4*i))
+		tables = append(tables, f.deref(at+4*i))
 	}
 	return tables
 }

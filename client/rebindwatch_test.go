@@ -50,7 +50,7 @@ func (w pulledWatch) expectEnd(want error) {
 	expectError(w.t, "the end of the watch", err, want)
 }
 
-func TestWatchesFollow(t *testing.T) {
+func TestWatchesRebind(t *testing.T) {
 	withReloader(t, 1, func(t *testing.T, r *reloader) {
 		ctx := t.Context()
 		idle := []*client.Bucket{r.open(), r.open(), r.open(), r.open().Pinned()}
@@ -86,7 +86,7 @@ func TestWatchesFollow(t *testing.T) {
 	})
 }
 
-func TestBucketsFromBeforeTheUpgradeFollow(t *testing.T) {
+func TestBucketsFromBeforeTheUpgradeRebind(t *testing.T) {
 	testkit.Slow(t)
 	c := testcluster.New(t, cluster.Open, 1, func(_ int, cfg *cluster.Config) { cfg.ClusterVersion = kv.SwitchVersion - 1 })
 	c.StartAll()

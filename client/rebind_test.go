@@ -130,7 +130,7 @@ func errorOf(results ...any) error {
 	return err
 }
 
-func TestEveryCallFollows(t *testing.T) {
+func TestEveryCallRebinds(t *testing.T) {
 	withReloader(t, 10, func(t *testing.T, r *reloader) {
 		var opened []*client.Bucket
 		for range 40 {
@@ -192,7 +192,7 @@ func TestEveryCallFollows(t *testing.T) {
 	})
 }
 
-func TestOnlyReplacementsAreFollowed(t *testing.T) {
+func TestOnlyReplacementsRebind(t *testing.T) {
 	withReloader(t, 1, func(t *testing.T, r *reloader) {
 		ctx, renamed := t.Context(), r.open()
 		testkit.Must(t, r.admin.RenameBucket(ctx, t.Name(), r.keptName()))

@@ -12,7 +12,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-func TestStaleReadsFollowWithoutAQuorum(t *testing.T) {
+func TestStaleReadsRebindWithoutAQuorum(t *testing.T) {
 	testkit.Slow(t)
 	c := testcluster.New(t, cluster.Open, 3, nil)
 	c.StartAll()

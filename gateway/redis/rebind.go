@@ -12,7 +12,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// A database follows the name of its bucket, which may be created, replaced, renamed or deleted at any time (decision 0063).
+// A database rebinds the name of its bucket, which may be created, replaced, renamed or deleted at any time (decision 0063).
 // Each attempt at a command uses one handle. If that is refused and nothing was changed, the whole command runs again.
 // Repeating only the refused call of the store would be simpler, but could commit to the new contents what was computed
 // from the old.
@@ -42,8 +42,8 @@ func (s *Server) inBucket(ctx context.Context, db int, run func(bucket uint64) e
 	return err
 }
 
-// following makes a command that uses the selected database. run must not reply before its last call of the store.
-func following(run func(c *conn, bucket uint64, args [][]byte) error) func(c *conn, args [][]byte) error {
+// rebinding makes a command that uses the selected database. run must not reply before its last call of the store.
+func rebinding(run func(c *conn, bucket uint64, args [][]byte) error) func(c *conn, args [][]byte) error {
 	return func(c *conn, args [][]byte) error {
 		return c.s.inBucket(c.ctx, c.db, func(bucket uint64) error { return run(c, bucket, args) })
 	}
@@ -52,9 +52,9 @@ func following(run func(c *conn, bucket uint64, args [][]byte) error) func(c *co
 // isRefused reports whether an operation waits for another handle.
 func isRefused(o *operation) bool { return !o.done && o.err != nil }
 
-// follow moves the remaining operations to the successor of a refused handle. No step has begun since the
+// rebind moves the remaining operations to the successor of a refused handle. No step has begun since the
 // refusal, so a new plan keeps their order.
-func (p *pipeline) follow() error {
+func (p *pipeline) rebind() error {
 	next, err := p.c.s.successor(p.c.ctx, p.c.db, p.bucket)
 	if err != nil {
 		return err
@@ -62,7 +62,7 @@ func (p *pipeline) follow() error {
 	for i := p.replied; i < len(p.ops); i++ {
 		switch o := &p.ops[i]; {
 		case o.role == assembly:
-			p.followDivided(i)
+			p.rebindDivided(i)
 		case o.done:
 		case slices.ContainsFunc(o.watched, func(w watchedKey) bool { return w.replacedBy(next) }):
 			o.finish(values.ErrWatched)
@@ -79,9 +79,9 @@ func (w watchedKey) replacedBy(bucket uint64) bool {
 	return !isMissing(w.bucket) && bucketid.Stable(w.bucket) != bucketid.Stable(bucket)
 }
 
-// followDivided keeps the parts of a transaction in the same contents, given the index of its assembly. If only
+// rebindDivided keeps the parts of a transaction in the same contents, given the index of its assembly. If only
 // some are done, either these run again or the others fail.
-func (p *pipeline) followDivided(at int) {
+func (p *pipeline) rebindDivided(at int) {
 	first := at - len(p.ops[at].divided.parts)
 	parts := p.ops[first:at]
 	done, written := 0, false
