@@ -16,7 +16,7 @@ const controlTick = 500 * time.Millisecond
 // run is the control goroutine: it waits for a valid certificate, founds or rejoins the cluster,
 // opens the replicas that the map places on this node, and keeps leaders where they belong.
 func (n *Node) run() {
-	if n.member.Fenced() != "" {
+	if n.member.Yielded() != "" {
 		return
 	}
 	n.background(n.member.SaveAnnounced)

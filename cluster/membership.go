@@ -40,25 +40,25 @@ func (n *Node) newMember() *membership.Member {
 	}))
 }
 
-// checkFence returns an error once the node has yielded to another cluster. It then neither serves nor sends requests.
-func (n *Node) checkFence() error {
-	if reason := n.member.Fenced(); reason != "" {
+// checkYielded returns an error once the node has yielded to another cluster. It then neither serves nor sends requests.
+func (n *Node) checkYielded() error {
+	if reason := n.member.Yielded(); reason != "" {
 		return fmt.Errorf("node %s serves nothing: %s", n.self.Name, reason)
 	}
 	return nil
 }
 
-// serveFenced answers like a node that is not a member: it only says who it is, and why it does not serve.
-func (n *Node) serveFenced(ctx context.Context, from certs.Identity, method byte, request []byte) ([]byte, error) {
+// serveYielded answers like a node that is not a member: it only says who it is, and why it does not serve.
+func (n *Node) serveYielded(ctx context.Context, from certs.Identity, method byte, request []byte) ([]byte, error) {
 	if method == wire.MethodStatus || method == peer.MethodHello && from.Role == certs.RoleNode {
 		return n.serve(ctx, from, method, request)
 	}
-	return access.Refuse(method, request, fmt.Errorf("%w: %w", kv.ErrUnavailable, n.checkFence()))
+	return access.Refuse(method, request, fmt.Errorf("%w: %w", kv.ErrUnavailable, n.checkYielded()))
 }
 
 // clusterID returns the ID of the cluster for which the node serves, or 0.
 func (n *Node) clusterID() uint64 {
-	if f := n.dir.Founded(); f != nil && n.member.Fenced() == "" {
+	if f := n.dir.Founded(); f != nil && n.member.Yielded() == "" {
 		return f.Cluster
 	}
 	return 0

@@ -54,7 +54,7 @@ func (n *Node) open() error {
 	if err := n.build(); err != nil {
 		return err
 	}
-	if err := n.member.LoadFence(); err != nil {
+	if err := n.member.LoadYielded(); err != nil {
 		return err
 	}
 	if err := n.replicas.ReplayCatalogue(); err != nil { // before anybody can ask for the map, a name or a user
@@ -300,7 +300,7 @@ func (n *Node) advertised() (string, error) {
 type network struct{ n *Node }
 
 func (t network) Call(ctx context.Context, to sharding.NodeID, method byte, request []byte) ([]byte, error) {
-	if err := t.n.checkFence(); err != nil {
+	if err := t.n.checkYielded(); err != nil {
 		return nil, fmt.Errorf("%w: %w: %w", transport.ErrNotSent, transport.ErrReplaced, err)
 	}
 	return t.n.trans.Call(ctx, string(to), method, request)
@@ -316,14 +316,14 @@ func (t network) Lookup(ctx context.Context, addr string) ([]netip.AddrPort, err
 
 // Send carries Raft's messages, which include all votes and acknowledgements.
 func (t network) Send(to string, queue transport.Queue, msg []byte) error {
-	if !t.n.member.AcceptedBy(sharding.NodeID(to)) || t.n.member.Fenced() != "" {
+	if !t.n.member.AcceptedBy(sharding.NodeID(to)) || t.n.member.Yielded() != "" {
 		return errNotAccepted
 	}
 	return t.n.trans.Send(to, queue, msg)
 }
 
 func (t network) DialBulk(ctx context.Context, node string) (net.Conn, error) {
-	if err := t.n.checkFence(); err != nil {
+	if err := t.n.checkYielded(); err != nil {
 		return nil, err
 	}
 	return t.n.trans.DialBulk(ctx, node)

@@ -38,8 +38,8 @@ func (n *Node) handle(ctx context.Context, from certs.Identity, method byte, req
 	switch {
 	case method == peer.MethodRelayed: // the other cases apply to the call that it contains
 		serve = n.serveRelayed
-	case n.member.Fenced() != "":
-		serve = n.serveFenced
+	case n.member.Yielded() != "":
+		serve = n.serveYielded
 	case from.Role != certs.RoleNode:
 		serve = n.serveClient
 	}
@@ -252,8 +252,8 @@ func (n *Node) answerMeta(text string, err error) ([]byte, error) {
 
 // serveData serves a request that this node's coordinator sends to the node itself.
 func (n *Node) serveData(ctx context.Context, method byte, request []byte) ([]byte, error) {
-	if n.member.Fenced() != "" {
-		return n.serveFenced(ctx, n.trans.Self(), method, request)
+	if n.member.Yielded() != "" {
+		return n.serveYielded(ctx, n.trans.Self(), method, request)
 	}
 	return n.requests.Serve(ctx, method, request)
 }

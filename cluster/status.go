@@ -57,7 +57,7 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 	if n.leadership.Stopping() {
 		s.State = "stopping"
 	}
-	if n.member.Fenced() != "" { // its map and shards would be taken for those of the other cluster
+	if n.member.Yielded() != "" { // its map and shards would be taken for those of the other cluster
 		s.Epoch = 0
 		return s
 	}

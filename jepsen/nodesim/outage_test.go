@@ -189,7 +189,7 @@ func killForgetfully(c *Cluster, n *Node) {
 }
 
 // The nodes of its former cluster restart, and cannot replay the removal while they are cut off from each other.
-func TestAnOutdatedClaimFencesNoNode(t *testing.T) {
+func TestNoNodeYieldsToAnOutdatedClaim(t *testing.T) {
 	testkit.Slow(t)
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		former, removed := c.Nodes()[:2], c.Node("n3")
@@ -212,7 +212,7 @@ func TestAnOutdatedClaimFencesNoNode(t *testing.T) {
 }
 
 // A founder restarts before the nodes that it has added, and may know only the map in which it is alone.
-func TestAnOutdatedOwnMapFencesNoNode(t *testing.T) {
+func TestNoNodeYieldsOnItsOutdatedMap(t *testing.T) {
 	testkit.Slow(t)
 	Run(t, Config{Nodes: 1}, func(_ *testing.T, c *Cluster) {
 		founders, leftovers := growTo(c, 3)

@@ -60,7 +60,7 @@ const (
 	appliedFile  = "applied"
 	journalDir   = "journal" // created by package raftlog
 	VotesFile    = "votes.db"
-	fenceFile    = "FENCED"
+	yieldedFile  = "FENCED"
 	CheckFile    = "check.json"
 	StoreDir     = "store"
 	ReserveFile  = "reserve" // see package space

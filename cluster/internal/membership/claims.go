@@ -23,7 +23,7 @@ import (
 // restored at the same addresses do exactly the same, and must not stop the new one. So a node yields
 // only to a cluster that is alive and larger than its own, and reports all other claims (decision 0056).
 //
-// A node that has just restarted may know only an outdated map, on either side. A fence outlasts the replay of the
+// A node that has just restarted may know only an outdated map, on either side. Yielding outlasts the replay of the
 // logs, so it needs maps that the meta groups have confirmed, unless the claiming group can never do that.
 
 const (
@@ -62,29 +62,29 @@ func (n *Member) Claimed() string {
 	return ""
 }
 
-// Fenced returns why this node has yielded to another cluster and must serve nothing, or "".
-func (n *Member) Fenced() string {
-	if out := n.fence.Load(); out != nil {
+// Yielded returns why this node has yielded to another cluster and must serve nothing, or "".
+func (n *Member) Yielded() string {
+	if out := n.yielded.Load(); out != nil {
 		return out.Reason
 	}
 	return ""
 }
 
-// LoadFence fences the node if an earlier process was fenced. Call it before the node serves.
-func (n *Member) LoadFence() error {
-	reason, err := n.cfg.Dir.Fenced()
+// LoadYielded makes the node yield if an earlier process has yielded. Call it before the node serves.
+func (n *Member) LoadYielded() error {
+	reason, err := n.cfg.Dir.Yielded()
 	if reason != "" {
-		n.setFence(reason)
+		n.setYielded(reason)
 	}
 	return err
 }
 
-func (n *Member) setFence(reason string) {
-	n.fence.Store(&Outside{Reason: reason, Waiting: true})
+func (n *Member) setYielded(reason string) {
+	n.yielded.Store(&Outside{Reason: reason, Waiting: true})
 	n.cfg.Logger.Error("the node serves nothing", "because", reason)
 }
 
-// WatchClaims checks the claims of other clusters until ctx ends or the node is fenced. An error means that the
+// WatchClaims checks the claims of other clusters until ctx ends or the node yields. An error means that the
 // data directory cannot be written.
 func (n *Member) WatchClaims(ctx context.Context) error {
 	own, trouble := n.cfg.Dir.Founded(), &logging.Reminder{}
@@ -177,15 +177,15 @@ func (n *Member) confirmedMapFrom(ctx context.Context, h discoveredNode, known *
 	return sharding.DecodeMap(newer)
 }
 
-// yield fences the node.
+// yield stops the node from serving, even after a restart.
 func (n *Member) yield(c *claim) error {
 	self := n.self()
 	reason := fmt.Sprintf("%s. This directory belongs to a second cluster, %s, whose writes the first one lacks. "+
 		"Stop the node, move the directory away, start the node, and run `manykv node replace %s %s`",
 		c, datadir.FormatID(n.cfg.Dir.Founded().Cluster), self.Name, self.Addr)
-	n.setFence(reason)
+	n.setYielded(reason)
 	n.cfg.SetCluster(0) // ends the calls in progress, and lets `manykv status` of either cluster get the reason
-	return n.cfg.Dir.Fence(reason)
+	return n.cfg.Dir.MarkYielded(reason)
 }
 
 // findClaim asks recent callers and the nodes to join, and returns the claim that most of them support, or nil.

@@ -114,7 +114,7 @@ func TestGreet(t *testing.T) {
 		if took := time.Since(began); took < membership.GreetFor {
 			t.Errorf("it stopped searching for n3 after %v", took)
 		}
-		if n3.member.Fenced() == "" {
+		if n3.member.Yielded() == "" {
 			t.Error("n3 has not yielded to its former cluster")
 		}
 		n3.Kill()

@@ -68,7 +68,7 @@ type Member struct {
 	foundedHere bool // this process has founded the cluster; set by Form
 	strangers   strangers
 	claim       atomic.Pointer[claim]   // the claim of another cluster to which the node has not yielded; nil if there is none
-	fence       atomic.Pointer[Outside] // set once the node has yielded to one
+	yielded     atomic.Pointer[Outside] // set once the node has yielded to one
 
 	approvals approvals // which nodes have accepted this process
 	heard     sync.Map  // raft.ServerID → time.Time of the last announcement that this node accepted
@@ -99,7 +99,7 @@ func New(cfg Config) *Member {
 }
 
 // Outside returns why this node is not part of a cluster, or nil if it is.
-func (n *Member) Outside() *Outside { return cmp.Or(n.fence.Load(), n.outside.Load()) }
+func (n *Member) Outside() *Outside { return cmp.Or(n.yielded.Load(), n.outside.Load()) }
 
 // SetWaiting sets what this node waits for to become part of a cluster, or "" once it is.
 func (n *Member) SetWaiting(reason string) {
