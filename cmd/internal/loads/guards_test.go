@@ -48,6 +48,7 @@ func TestWhatBecomesOfTheSafetyCopy(t *testing.T) {
 		{"a worse file", 40, 1, &Count{Pairs: 100}, leaveCopy},
 		{"a less truncated file", 1, 89, &Count{Pairs: 100}, leaveCopy},
 		{"a good file", 1, 90, &Count{Pairs: 100}, deleteCopy},
+		{"a bad file, after the bucket has shrunk a little for good", 88, 1, &Count{Pairs: 100}, makeCopy},
 		{"a bad file, and an outdated copy", 95, 1, &Count{Pairs: 100}, makeCopy},
 		{"a bad file that exceeds an outdated copy", 1000, 200, &Count{Pairs: 100}, makeCopy},
 	} {

@@ -16,8 +16,8 @@ import (
 // remains, and there is a further reason: its age, or that the quota would refuse it.
 
 const (
-	// abandonedAge spares imports that merely overlap, however many there are.
-	abandonedAge = time.Hour
+	// abandonedAge spares imports that merely overlap, even one whose load is idle during a long --verify.
+	abandonedAge = 12 * time.Hour
 	// idleTime is how long a load must keep its number of pairs to count as idle.
 	idleTime = 3 * time.Second
 )

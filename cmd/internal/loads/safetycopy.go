@@ -38,13 +38,14 @@ const (
 
 // chooseAction decides from the numbers of pairs. earlier is nil if there is no copy yet.
 func chooseAction(before, after int64, earlier *Count) copyAction {
-	supersedes := func(pairs int64) bool { return earlier == nil || 100*pairs >= recoveredPercent*earlier.Pairs }
+	// Contents with half of the copy's pairs could have replaced it without a warning, so they count as good.
+	goodBefore := earlier == nil || 2*before >= earlier.Pairs
 	switch {
-	case 2*after < before && supersedes(before):
+	case 2*after < before && goodBefore:
 		return makeCopy
 	case earlier == nil:
 		return noCopy
-	case supersedes(after):
+	case 100*after >= recoveredPercent*earlier.Pairs:
 		return deleteCopy
 	}
 	return leaveCopy
