@@ -5,6 +5,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/oldbackup"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 	"github.com/manykv/manykv/transport/certs"
 )
@@ -36,5 +37,6 @@ func (n *Node) newOldBackups() *oldbackup.Guard {
 		}
 		return a.Buckets, nil
 	}
-	return oldbackup.New(oldbackup.Config{Buckets: buckets, OpenBucket: n.coord.OpenBucket, Peers: n.peers})
+	alive := func(node sharding.NodeID) bool { return n.gossip.Alive(node) }
+	return oldbackup.New(oldbackup.Config{Buckets: buckets, OpenBucket: n.coord.OpenBucket, Peers: n.peers, Alive: alive})
 }

@@ -222,6 +222,8 @@ func (n *Node) serveClusterWide(ctx context.Context, from sharding.NodeID, metho
 		return n.answerMeta(n.access.ServeBucketName(ctx, request))
 	case peer.MethodOldBackups:
 		return n.oldBackups.ServeReports(request)
+	case peer.MethodOldFollower:
+		return n.oldBackups.ServeFollowed(), nil
 	case peer.MethodScripts:
 		return n.requests.ServeScripts(request)
 	case peer.MethodRedisAddr:

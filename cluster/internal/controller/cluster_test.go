@@ -114,7 +114,7 @@ func (c *testCluster) config() Config {
 	return Config{
 		Self: "n1", Catalogue: c.catalogue, Replica: c.replica, HearsLeader: func() bool { return true }, Stopping: func() bool { return false },
 		Peers: c, Alive: c.alive, Connected: c.alive, Exhausted: c.exhausted, JoinableNode: c.joinableNode, Dir: c.dir, AllowedVersion: c.allowed, AutoSplit: c.autoSplit,
-		HasMap: c.hasMap, Process: c.process,
+		HasMap: c.hasMap, Process: c.process, DelaySwitch: func(context.Context) error { return nil },
 		Upgrading: func(int, int) {}, RequirePeers: func(int) error { return nil }, Logger: slog.New(slog.DiscardHandler),
 	}
 }

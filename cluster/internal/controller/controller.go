@@ -44,6 +44,8 @@ type Config struct {
 	Exhausted func(sharding.NodeID) bool
 	// JoinableNode returns the node at an address if it can join this cluster.
 	JoinableNode func(ctx context.Context, addr string) (sharding.Node, error)
+	// DelaySwitch waits until continuous backups can tell that a switch follows the writes before the call.
+	DelaySwitch func(ctx context.Context) error
 
 	AutoSplit     bool          // whether this node's setting allows automatic splits
 	HealAfter     time.Duration // the downtime after which a node is lost; 0 means never

@@ -27,6 +27,9 @@ import (
 func (c *Controller) switchBucket(ctx context.Context, r wire.BucketRequest) error {
 	ctx, done := peer.WithReplyMargin(ctx)
 	defer done()
+	if err := c.cfg.DelaySwitch(ctx); err != nil { // first, so that the checks are fresh
+		return err
+	}
 	m, err := c.confirmedMap(ctx)
 	if err != nil {
 		return err

@@ -116,6 +116,16 @@ func TestASwitchIsRefusedBeforeItChangesAnything(t *testing.T) {
 	})
 }
 
+func TestASwitchBeginsOnlyAfterItsDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startFencing(t)
+		c.controller.cfg.DelaySwitch = func(context.Context) error { return kv.ErrBusy }
+		c.want(kv.ErrBusy, c.replacing(kv.ReplaceOptions{}))
+		time.Sleep(time.Minute)
+		c.wantFences(0, 0)
+	})
+}
+
 func TestTheNextLeaderFinishesASwitch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startFencing(t)

@@ -23,6 +23,8 @@ type Config struct {
 	Buckets    func(ctx context.Context) ([]wire.StoredBucket, error)
 	OpenBucket func(ctx context.Context, name string) (handle uint64, err error)
 	Peers      peers
+	// Alive reports whether another node seems reachable.
+	Alive func(sharding.NodeID) bool
 }
 
 // peers are the other nodes. Calls to this node take the same path.
@@ -35,8 +37,9 @@ type peers interface {
 type Guard struct {
 	cfg Config
 
-	mu      sync.Mutex // guards records and their fields
-	records []*record  // the most recently used one is last
+	mu       sync.Mutex // guards the fields below, and those of the records
+	records  []*record  // the most recently used one is last
+	followed time.Time  // the time of the last request of a continuous backup
 }
 
 // New returns a Guard.

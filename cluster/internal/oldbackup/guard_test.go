@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/testkit"
@@ -25,16 +26,19 @@ func newCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, nodes: make(map[sharding.NodeID]*Guard), handles: map[string]uint64{"prices": bucketid.Handle(1, 2)}}
 	open := func(_ context.Context, name string) (uint64, error) { return c.handles[name], nil }
 	for _, node := range []sharding.NodeID{"n1", "n2", "n3"} {
-		c.nodes[node] = New(Config{Buckets: c.buckets, OpenBucket: open, Peers: c})
+		c.nodes[node] = New(Config{Buckets: c.buckets, OpenBucket: open, Peers: c, Alive: func(sharding.NodeID) bool { return true }})
 	}
 	return c
 }
 
 func (c *cluster) Known() []sharding.NodeID { return slices.Collect(maps.Keys(c.nodes)) }
 
-func (c *cluster) Call(_ context.Context, node sharding.NodeID, _ byte, request []byte) ([]byte, error) {
+func (c *cluster) Call(_ context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
 	if c.nodes[node] == nil {
 		return nil, kv.ErrUnavailable
+	}
+	if method == peer.MethodOldFollower {
+		return c.nodes[node].ServeFollowed(), nil
 	}
 	return c.nodes[node].ServeReports(request)
 }

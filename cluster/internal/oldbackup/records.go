@@ -66,6 +66,7 @@ func (g *Guard) note(from Caller, q *wire.BackupRequest) bool {
 	case q.Op == wire.BackupKeep, q.Op == wire.BackupChanges, q.Op == wire.BackupUndo,
 		q.Op == wire.BackupCatalogue && (q.From != "" || q.Scan&wire.BeginsFollowing != 0):
 		g.recordOf(from).continuous = true
+		g.followed = time.Now()
 	}
 	return !slices.ContainsFunc(g.records, func(r *record) bool { return r.Caller == from && r.continuous })
 }

@@ -89,8 +89,9 @@ const (
 	MethodPrepareSwitch byte = 103 // shard, bucket → Reply: the shard commits entries; whether it has pairs of the bucket
 	MethodFence         byte = 104 // shard, fence → Reply: applied
 
-	// Older nodes do not support this, and do not check the backups of older programs.
-	MethodOldBackups byte = 105 // user, buckets → what that user's older programs have scanned; see package oldbackup
+	// Older nodes do not support these, and do not check the backups of older programs.
+	MethodOldBackups  byte = 105 // user, buckets → what that user's older programs have scanned; see package oldbackup
+	MethodOldFollower byte = 106 // → u8: whether an older program makes a continuous backup through this node
 
 	// Older nodes do not support this. Of their calls, only wire.MethodStatus is relayed.
 	MethodRelayed byte = 110 // RelayedCall → the answer to the client's call

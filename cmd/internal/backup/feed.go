@@ -223,7 +223,9 @@ func (f *follower) addChanges(p *Position, page *wire.ChangePage, changes []wire
 				at = max(at, f.timing.created[changes[end].Bucket])
 			}
 			if j > 0 || p.Skip == 0 { // otherwise the previous page has dated the entry
-				p.Last = max(at, f.date(p.Shard, s))
+				dated := f.date(p.Shard, s)
+				f.noteWrite(s.earliest, dated)
+				p.Last = max(at, dated)
 			}
 			// No pair may expire early. Last is in the future while the clock is behind the archive.
 			ttlFrom = max(min(p.Last, f.clock.at(page.Received)), s.latest)

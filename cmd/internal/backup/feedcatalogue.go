@@ -125,13 +125,15 @@ func (f *follower) addPoll(poll *cataloguePoll) {
 	c.Meta.Until = c.CatalogueUntil
 	f.catalogueBytes = poll.state.bytes
 	maps.DeleteFunc(f.timing.created, func(_ uint64, at Moment) bool { return at <= c.Until })
+	f.timing.forgetUntil(c.Until)
 	switch {
 	case len(poll.steps) > 0 && bytes.Equal(poll.before.digest, c.CatalogueDigest):
 		f.catalogue = poll.before.Catalogue
 		f.addSteps(poll)
 	case !bytes.Equal(poll.state.digest, c.CatalogueDigest): // only the two polls bound the time
 		changed := bounds{c.CatalogueUntil, f.clock.at(poll.received)}
-		f.addState(poll.state.Catalogue, changed, hasRenames(f.catalogue, poll.state.Catalogue))
+		canSwitch := poll.page != nil && c.CatalogueUntil > 0 // not on older nodes, or before the archive's first poll
+		f.addState(poll.state.Catalogue, changed, canSwitch && mayHaveSwitched(f.catalogue, poll.state.Catalogue))
 	}
 	f.catalogue, c.CatalogueDigest = poll.state.Catalogue, poll.state.digest
 	c.Meta.Index = poll.index
@@ -157,13 +159,17 @@ func (g stepGroup) hasSwitch() bool {
 	return false
 }
 
-// hasRenames reports whether a bucket has different names in two catalogues. The first may be nil.
-func hasRenames(before, after *client.Catalogue) bool {
+// mayHaveSwitched reports whether a switch may lie between two catalogues. The first is nil if it is unknown. A new
+// bucket counts too, because it may have been a load that no poll has seen.
+func mayHaveSwitched(before, after *client.Catalogue) bool {
+	if before == nil {
+		return true
+	}
 	names := make(map[uint64]string)
-	for _, b := range cmp.Or(before, after).Buckets {
+	for _, b := range before.Buckets {
 		names[b.ID] = b.Name
 	}
-	return slices.ContainsFunc(after.Buckets, func(b coordinator.StoredBucket) bool { return cmp.Or(names[b.ID], b.Name) != b.Name })
+	return slices.ContainsFunc(after.Buckets, func(b coordinator.StoredBucket) bool { return names[b.ID] != b.Name })
 }
 
 // addSteps adds the state after each entry. If that would take too much space, entries share a state
@@ -202,6 +208,7 @@ func (f *follower) groupSteps(poll *cataloguePoll, window Moment) (groups []step
 func (f *follower) addState(next *client.Catalogue, changed bounds, hasSwitch bool) {
 	if hasSwitch {
 		f.catalogueChanged = max(f.dateSwitch(changed), f.catalogueChanged)
+		f.noteSwitch(f.catalogueChanged)
 	} else {
 		f.catalogueChanged = max(f.date(sharding.Meta, changed), f.catalogueChanged)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -32,6 +33,8 @@ type timing struct {
 	awaitedTerm  map[sharding.Shard]uint64            // the newest term whose clock has not arrived in time
 	created      map[uint64]Moment                    // the creation of each recent bucket, by ID
 	newestBucket uint64                               // the highest bucketNumber that needs no wait for the catalogue
+	switches     []Moment                             // the moments of recent switches
+	lateWrites   []bounds                             // for recent writes that may be dated late: the earliest possible moment, and the given one
 	catalogueDue signal.Flag                          // a request to poll the catalogue now
 }
 
@@ -204,6 +207,46 @@ func (f *follower) dateSwitch(s bounds) Moment {
 		f.reportGap(s.earliest, CauseUndated, fmt.Sprintf("a bucket was replaced or renamed before %s", at))
 	}
 	return at
+}
+
+// noteSwitch records the moment of a switch. A write with an uncertain time may get a later moment although it belongs
+// to the load, so the moments between the two are a gap. Either may be read first. The caller holds mu.
+func (f *follower) noteSwitch(at Moment) {
+	f.timing.switches = append(f.timing.switches, at)
+	for _, write := range f.timing.lateWrites {
+		f.excludeOverlap(at, write)
+	}
+}
+
+// noteWrite is noteSwitch for a write that may have happened at earliest, and has got a moment. The caller holds mu.
+func (f *follower) noteWrite(earliest, at Moment) {
+	if at <= earliest+1 || at <= f.chain.Until {
+		return
+	}
+	write := bounds{earliest, at}
+	f.timing.lateWrites = append(f.timing.lateWrites, write)
+	for _, switched := range f.timing.switches {
+		f.excludeOverlap(switched, write)
+	}
+}
+
+func (f *follower) excludeOverlap(switched Moment, write bounds) {
+	if switched <= write.earliest || switched >= write.latest {
+		return
+	}
+	gaps := f.chain.Gaps
+	if n := len(gaps); n > 0 && !gaps[n-1].isOpen() && gaps[n-1].contains(switched) {
+		gaps[n-1].To = max(gaps[n-1].To, write.latest)
+		return
+	}
+	f.chain.Gaps = append(gaps, Gap{From: switched - 1, To: write.latest, Cause: CauseUndated})
+	f.reportGap(switched-1, CauseUndated, "a bucket was replaced or renamed close to writes with uncertain times")
+}
+
+// forgetUntil drops the switches and writes up to a moment for which the archive is complete.
+func (t *timing) forgetUntil(until Moment) {
+	t.switches = slices.DeleteFunc(t.switches, func(at Moment) bool { return at <= until })
+	t.lateWrites = slices.DeleteFunc(t.lateWrites, func(write bounds) bool { return write.latest <= until })
 }
 
 // momentIn returns the moment of a change that happened at some time in a span. That is the first
