@@ -201,7 +201,7 @@ func bucketsError(op wire.BucketOp, err error) error {
 	case op < wire.BucketSizes:
 		return route.ErrNoOrder
 	case op.Switches(), op == wire.BucketCheckReplace:
-		return fmt.Errorf("%w: replacing and renaming buckets need format version %d: update all nodes", kv.ErrInvalid, kv.SwitchVersion)
+		return errUnreadableSwitch
 	}
 	return fmt.Errorf("%w: sizes and quotas need format version %d, which a node's program does not support: update all nodes",
 		kv.ErrInvalid, kv.QuotasVersion)

@@ -75,7 +75,7 @@ func InfoOf(id uint64) kv.BucketInfo {
 // A BucketRequest goes to the leader of the meta group:
 //
 //	version u8 · op u8 · name string · id u64 · switch, to replace or rename · token u64, unless it is 0
-//	switch  source string · keep as string · allow empty u8
+//	switch  source string · keep as string · flags u8 · target u64, if it is conditional
 type BucketRequest struct {
 	Op   BucketOp
 	Name string // empty for list and for a new client
@@ -86,7 +86,17 @@ type BucketRequest struct {
 
 	Source string // switches: the present name of the bucket that takes Name
 	kv.ReplaceOptions
+
+	// Conditional makes a switch fail with kv.ErrConflict unless Name has the handle Target, or is free if that is 0.
+	Conditional bool
+	Target      uint64
 }
+
+// The flags of a switch.
+const (
+	switchAllowsEmpty   = 1
+	switchIsConditional = 2 // nodes of 1.4.0 refuse such a request as malformed
+)
 
 // DecodeBucketRequest reads a bucket request.
 func DecodeBucketRequest(b []byte) (BucketRequest, error) {
@@ -94,7 +104,15 @@ func DecodeBucketRequest(b []byte) (BucketRequest, error) {
 	r := BucketRequest{Op: BucketOp(d.U8()), Name: d.String(), ID: d.U64()}
 	if r.Op.hasSource() {
 		r.Source = d.String()
-		r.ReplaceOptions = kv.ReplaceOptions{KeepAs: d.String(), AllowEmpty: d.Bool()}
+		r.KeepAs = d.String()
+		flags := d.U8()
+		if flags > switchAllowsEmpty|switchIsConditional {
+			d.Fail("flags %d of a switch", flags)
+		}
+		r.AllowEmpty, r.Conditional = flags&switchAllowsEmpty != 0, flags&switchIsConditional != 0
+		if r.Conditional {
+			r.Target = d.U64()
+		}
 	}
 	if d.Left() > 0 {
 		r.Token = d.U64()
@@ -113,7 +131,10 @@ func (r BucketRequest) Append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(kv.AppendString(append(dst, Version, byte(r.Op)), r.Name), r.ID)
 	if r.Op.hasSource() {
 		dst = kv.AppendString(kv.AppendString(dst, r.Source), r.KeepAs)
-		dst = kv.AppendBool(dst, r.AllowEmpty)
+		dst = append(dst, flagIf(r.AllowEmpty, switchAllowsEmpty)|flagIf(r.Conditional, switchIsConditional))
+		if r.Conditional {
+			dst = binary.BigEndian.AppendUint64(dst, r.Target)
+		}
 	}
 	if r.Token != 0 {
 		dst = binary.BigEndian.AppendUint64(dst, r.Token)

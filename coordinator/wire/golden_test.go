@@ -76,6 +76,7 @@ func messages(t testing.TB) []message {
 	open := BucketRequest{Op: BucketOpen, Name: "files"}
 	remove := BucketRequest{Op: BucketDelete, Name: "files", ID: 258}
 	switching := BucketRequest{Op: BucketReplace, Name: "a", ID: 258, Source: "b", ReplaceOptions: kv.ReplaceOptions{KeepAs: "c", AllowEmpty: true}}
+	conditional := BucketRequest{Op: BucketReplace, Name: "a", ID: 258, Source: "b", Conditional: true, Target: 259}
 	buckets := BucketAnswer{Verdict: Verdict{Status: StatusRefused, Leader: "n1", Code: kv.CodeExists, Detail: "it"}, ID: 258, Names: []string{"a", "bc"}}
 	origin := kv.Origin{Client: 3, Seq: 258, Acked: 255}
 	batch := func(name, bytes string, r *BatchRequest) message {
@@ -139,6 +140,10 @@ func messages(t testing.TB) []message {
 		{
 			"replace a bucket", "01 0d 01 61 0000000000000102 01 62 01 63 01",
 			switching, func() []byte { return switching.Append(nil) }, decodeBucketRequest,
+		},
+		{
+			"replace certain contents", "01 0d 01 61 0000000000000102 01 62 00 02 0000000000000103",
+			conditional, func() []byte { return conditional.Append(nil) }, decodeBucketRequest,
 		},
 		batch("batch that reads", "01 01 0000000000000007 02 01 61 00", &BatchRequest{Op: OpGet, Bucket: 7, Keys: []string{"a", ""}}),
 		batch("batch that lists", "01 07 0000000000000007 0000000000000102", &BatchRequest{Op: OpList, Bucket: 7, Cursor: 258}),

@@ -49,6 +49,8 @@ func (c *Controller) switchBucket(ctx context.Context, r wire.BucketRequest) err
 	case q.IsDoneBy(target), pending.Source().To == q.To && q.IsDoneBy(pending.Source().Binding):
 	case pending.Renames != nil:
 		return pending.Busy()
+	case r.Conditional && target.Handle != r.Target: // the entry that begins the switch checks q.Target again
+		return fmt.Errorf("%w: bucket %q was created, replaced or deleted meanwhile", kv.ErrConflict, r.Name)
 	case r.Op == wire.BucketRename && target.Handle != 0:
 		return fmt.Errorf("%w: bucket %q", kv.ErrExists, r.Name)
 	default:

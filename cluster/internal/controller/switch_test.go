@@ -126,6 +126,21 @@ func TestASwitchBeginsOnlyAfterItsDelay(t *testing.T) {
 	})
 }
 
+func TestAConditionalReplacementNeedsItsTarget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startFencing(t)
+		q := c.replacing(kv.ReplaceOptions{})
+		q.Conditional = true
+		for _, q.Target = range []uint64{0, c.next, bucketid.Handle(c.live, 2)} {
+			c.want(kv.ErrConflict, q)
+		}
+		c.wantFences(0, 0)
+		q.Target = c.live
+		c.want(nil, q)
+		c.want(nil, q) // after a lost answer
+	})
+}
+
 func TestTheNextLeaderFinishesASwitch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startFencing(t)

@@ -19,6 +19,9 @@ import (
 // estimates may be a second old, so after this time they include the end of a load.
 const countTimeout = 2 * time.Second
 
+// maxPlans limits how often other replacements of the same bucket may come first.
+const maxPlans = 100
+
 const unknownHint = "the switch either has not begun, or finishes by itself. "
 
 // ErrEmpty means that the cluster has refused a replacement without pairs.
@@ -55,6 +58,9 @@ type Summary struct {
 
 	action  copyAction
 	earlier *Count // the safety copy before the replacement; nil if there was none
+
+	conditional      bool           // the counts have decided something, so the switch must displace old
+	old, earlierCopy *client.Bucket // the contents that were counted, pinned; nil if there were none
 }
 
 // Print prints the summary as text.
@@ -77,6 +83,19 @@ func Replace(ctx context.Context, c *client.Client, name, with string, o Options
 
 // replace is Replace with a safety copy, if protect is set. If the switch fails, it still returns what was planned.
 func replace(ctx context.Context, c *client.Client, name, with string, o Options, protect bool) (*Summary, error) {
+	sum, err := planReplacement(ctx, c, name, with, o, protect)
+	if err != nil {
+		return nil, err
+	}
+	return carryOut(ctx, c, sum, with, o, protect)
+}
+
+// planReplacement counts both buckets, checks the minimum, and decides on the safety copy.
+func planReplacement(ctx context.Context, c *client.Client, name, with string, o Options, protect bool) (*Summary, error) {
+	old, err := pin(ctx, c, name) // before the counts, so that the switch fails if they are of newer contents
+	if err != nil {
+		return nil, fmt.Errorf("replace bucket %q: %w", name, err)
+	}
 	sum, err := summarize(ctx, c, name, with, o.KeepAs)
 	switch {
 	case err != nil:
@@ -93,9 +112,38 @@ func replace(ctx context.Context, c *client.Client, name, with string, o Options
 	if err != nil {
 		return nil, fmt.Errorf("replace bucket %q: %w", name, err)
 	}
-	err = replaceWithCopy(ctx, c, sum, with, o.ReplaceOptions)
+	sum.old, sum.conditional = old, protect || o.MinPairs.IsSet()
+	return sum, nil
+}
+
+// pin returns the current contents of a bucket, or nil if it does not exist.
+func pin(ctx context.Context, c *client.Client, name string) (*client.Bucket, error) {
+	b, err := c.Bucket(ctx, name)
+	switch {
+	case errors.Is(err, kv.ErrNoSuchStore):
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	return b.Pinned(), nil
+}
+
+// carryOut makes a planned replacement. It plans again whenever another replacement has come first.
+func carryOut(ctx context.Context, c *client.Client, sum *Summary, with string, o Options, protect bool) (*Summary, error) {
+	name := sum.Bucket
+	err := replaceWithCopy(ctx, c, sum, with, o.ReplaceOptions)
+	for plans := 1; plans < maxPlans && errors.Is(err, kv.ErrConflict) && !errors.Is(err, kv.ErrUnknown); plans++ {
+		if sum, err = planReplacement(ctx, c, name, with, o, protect); err != nil {
+			return nil, err
+		}
+		err = replaceWithCopy(ctx, c, sum, with, o.ReplaceOptions)
+	}
 	if err == nil {
+		deleteObsoleteCopy(ctx, c, sum)
 		return sum, nil
+	}
+	if errors.Is(err, kv.ErrConflict) { // the plan is outdated
+		sum = nil
 	}
 	if errors.Is(err, kv.ErrInvalid) && refusedAsEmpty(ctx, c, name, with, o.ReplaceOptions) {
 		return nil, exitcode.Hint(ErrEmpty, "use --allow-empty to replace the bucket anyway")

@@ -13,6 +13,9 @@ import (
 
 // A well-formed file can still be the wrong one, such as a downloaded error message. Unless the user has chosen another
 // protection, an import that shrinks a bucket to less than half keeps the old contents as the bucket's safety copy.
+//
+// Imports may finish at the same time. So the switch and the deletion of a copy apply only to the contents that were
+// counted. A new copy always comes with a switch, so the condition on the bucket also protects the copy.
 
 // recoveredPercent is the share of a safety copy's pairs from which newer contents make it obsolete. Half would
 // not do, because a second truncated file easily has that many.
@@ -53,7 +56,11 @@ func chooseAction(before, after int64, earlier *Count) copyAction {
 
 // planCopy decides what a replacement does with the safety copy, and records that in its summary.
 func planCopy(ctx context.Context, c *client.Client, sum *Summary, with string) error {
-	earlier, err := countExactly(ctx, c, loadname.CopyName(sum.Bucket))
+	var earlier *Count
+	earlierCopy, err := pin(ctx, c, loadname.CopyName(sum.Bucket))
+	if earlierCopy != nil {
+		earlier, err = countExactly(ctx, c, earlierCopy.Name())
+	}
 	if err != nil && !errors.Is(err, kv.ErrNoSuchStore) && !errors.Is(err, kv.ErrAccessDenied) {
 		return err
 	}
@@ -64,6 +71,7 @@ func planCopy(ctx context.Context, c *client.Client, sum *Summary, with string) 
 		}
 	}
 	sum.action, sum.earlier = chooseAction(sum.Before.Pairs, sum.After.Pairs, earlier), earlier
+	sum.earlierCopy = earlierCopy
 	if sum.action != noCopy {
 		sum.SafetyCopy = loadname.CopyOf(sum.Bucket)
 	}
@@ -73,26 +81,31 @@ func planCopy(ctx context.Context, c *client.Client, sum *Summary, with string) 
 	return nil
 }
 
-// replaceWithCopy makes a replacement that does with the safety copy what planCopy has decided.
+// replaceWithCopy makes the switch, and the safety copy if planCopy has decided so. It returns kv.ErrConflict if the plan is outdated.
 func replaceWithCopy(ctx context.Context, c *client.Client, sum *Summary, with string, o kv.ReplaceOptions) error {
+	if !sum.conditional {
+		return c.ReplaceBucket(ctx, sum.Bucket, with, o)
+	}
 	if sum.action == makeCopy {
 		o.KeepAs = sum.SafetyCopy.Bucket
 	}
-	err := c.ReplaceBucket(ctx, sum.Bucket, with, o)
-	switch {
-	case sum.action == makeCopy && sum.earlier != nil && errors.Is(err, kv.ErrExists) && !errors.Is(err, kv.ErrUnknown):
-		// A restore has made the obsolete copy an ordinary bucket, which no switch deletes.
-		if err := c.DeleteBucket(ctx, o.KeepAs); err != nil {
-			return fmt.Errorf("delete the earlier safety copy: %w", err)
-		}
-		return c.ReplaceBucket(ctx, sum.Bucket, with, o)
-	case sum.action == deleteCopy && err == nil:
-		// The import has succeeded either way. If the copy remains, the summary has the command that deletes it.
-		if c.DeleteBucket(ctx, sum.SafetyCopy.Bucket) == nil {
-			sum.SafetyCopy = nil
-		}
+	err := c.ReplaceIfUnchanged(ctx, sum.Bucket, sum.old, with, o)
+	if sum.action != makeCopy || sum.earlier == nil || !errors.Is(err, kv.ErrExists) || errors.Is(err, kv.ErrUnknown) {
+		return err
 	}
-	return err
+	// A restore has made the obsolete copy an ordinary bucket, which no switch deletes.
+	if err := c.DeleteIfUnchanged(ctx, sum.earlierCopy); err != nil {
+		return fmt.Errorf("delete the earlier safety copy: %w", err)
+	}
+	return c.ReplaceIfUnchanged(ctx, sum.Bucket, sum.old, with, o)
+}
+
+// deleteObsoleteCopy deletes the safety copy after the switch, if planCopy has decided so. The import has succeeded
+// either way. If a copy remains, the summary has the command that deletes it.
+func deleteObsoleteCopy(ctx context.Context, c *client.Client, sum *Summary) {
+	if sum.action == deleteCopy && c.DeleteIfUnchanged(ctx, sum.earlierCopy) == nil {
+		sum.SafetyCopy = nil
+	}
 }
 
 // PrintWarning prints what an import has done with the safety copy, if anything.
