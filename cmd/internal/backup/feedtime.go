@@ -239,7 +239,7 @@ func (f *follower) excludeOverlap(switched Moment, write bounds) {
 		gaps[n-1].To = max(gaps[n-1].To, write.latest)
 		return
 	}
-	f.chain.Gaps = append(gaps, Gap{From: switched - 1, To: write.latest, Cause: CauseUndated})
+	f.chain.Gaps = append(f.chain.Gaps, Gap{From: switched - 1, To: write.latest, Cause: CauseUndated})
 	f.reportGap(switched-1, CauseUndated, "a bucket was replaced or renamed close to writes with uncertain times")
 }
 

@@ -62,8 +62,9 @@ func SeenAt(p Pair, now uint64) Pair {
 
 const (
 	// ExpiryMark is set in the stamp of a pair if an expiry follows.
-	ExpiryMark  = 1 << 63
-	ExpiryBytes = 8 // size of an expiry
+	ExpiryMark = 1 << 63
+	// ExpiryBytes is the size of an expiry.
+	ExpiryBytes = 8
 )
 
 // HeadBytes returns the size of what precedes a pair's value.
