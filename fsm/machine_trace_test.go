@@ -43,7 +43,7 @@ func TestAPanicNamesItsEntry(t *testing.T) {
 	defer s.Close()
 	d := leading(t, s, 7)
 	results := d.apply(interrupted{d, 3, func() { panic("a bug") }}, []Entry{set(2, 1, "a", "1"), del(3, 1, "a"), set(4, 1, "b", "2")})
-	for _, want := range []string{"shard 7: entry 3 (delete): panic: a bug", "manykv recover --stop-before 7:3", "applytrace_test.go"} {
+	for _, want := range []string{"shard 7: entry 3 (delete): panic: a bug", "manykv recover --stop-before 7:3", "machine_trace_test.go"} {
 		if fatal == nil || !strings.Contains(fatal.Error(), want) {
 			t.Errorf("the store stopped with %v, want %q in it", fatal, want)
 		}
