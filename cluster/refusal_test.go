@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
@@ -187,7 +188,15 @@ func TestOneNodeOfAnotherClusterEndsNobody(t *testing.T) {
 	c.awaitLogged(0, "node belongs to another cluster", "node=n3")
 	c.ready(0)
 	testkit.Must(t, c.Nodes[0].Err())
-	testkit.Must(t, b.SetMany(t.Context(), somePairs(10, "without n3")))
+	// If the others took seconds to start, the client has turned to n3's cluster, and returns once its own has a majority.
+	testkit.Eventually(t, func() string {
+		err := b.SetMany(t.Context(), somePairs(10, "without n3"))
+		if errors.Is(err, client.ErrClusterReplaced) {
+			return err.Error()
+		}
+		testkit.Must(t, err)
+		return ""
+	})
 }
 
 // Nodes reject a node whose certificate is from another CA.

@@ -2,6 +2,8 @@ package replica_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -101,7 +103,7 @@ func (f *failoverSim) missedMove(s sharding.Shard) {
 	f.c.finishMoves(nodes[0])
 }
 
-// metaForgetsAMove moves the meta group without one voter. Then the new voter loses the map in a crash, and the
+// metaForgetsAMove moves the meta group without one voter. Then the new voter loses the map in a power cut, and the
 // third one is disconnected. The two others must elect a leader before either of them gets a newer map.
 func (f *failoverSim) metaForgetsAMove() {
 	added := f.c.spare(sharding.Meta)
@@ -110,6 +112,12 @@ func (f *failoverSim) metaForgetsAMove() {
 		f.c.connect(n, n == added || !f.c.connected(n.id))
 	}
 	f.note("a new voter loses its map", added.id)
+	added.kill()
+	time.Sleep(time.Millisecond) // as in crash
+	// A power cut can undo the last changes to this record.
+	if err := os.Remove(filepath.Join(added.host.Disk.Dir(), "applied")); err != nil {
+		f.c.t.Error(err)
+	}
 	f.c.crash(added)
 	if m := f.c.node(added.id).peers.Map(); m != nil && m.Meta.Holds(added.id) {
 		f.c.t.Error("the new voter has kept its map: the test shows nothing")
