@@ -238,6 +238,12 @@ func (n *Node) serveClusterWide(ctx context.Context, from sharding.NodeID, metho
 		return n.serveSizes(request)
 	case peer.MethodNotice:
 		return nil, n.controller.ServeNotice(request)
+	case peer.MethodDemand:
+		return nil, n.serveDemand(request)
+	case peer.MethodWarm:
+		return nil, n.serveWarm(ctx, request)
+	case peer.MethodWarming:
+		return n.serveWarming(), nil
 	case peer.MethodCallBack:
 		return n.member.ServeCallBack(ctx, from, request)
 	case peer.MethodReach:

@@ -17,8 +17,6 @@ const (
 	stepPause = 2
 	// sampleEvery is how often the node looks for samples that deletions have thinned out.
 	sampleEvery = 500 * time.Millisecond
-	// tendPause lets many deleted buckets share one pass over the value cache.
-	tendPause = time.Second
 )
 
 // buildIndexes builds the indexes of this node's replicas until ctx ends.
@@ -76,20 +74,5 @@ func (n *Node) maxLoan() int64 {
 func (n *Node) lendMemory(ctx context.Context) {
 	if n.maxLoan() > 0 {
 		memory.Lend(ctx, n.store)
-	}
-}
-
-// tendCache warms the store's value cache and frees the memory of deleted buckets, until ctx ends.
-func (n *Node) tendCache(ctx context.Context) {
-	for {
-		select {
-		case <-n.store.CacheDue():
-		case <-ctx.Done():
-			return
-		}
-		// An error means that the node is stopping, or that the store has reported its failure.
-		if n.store.TendCache(ctx) != nil || !wait.For(ctx, tendPause) {
-			return
-		}
 	}
 }

@@ -205,8 +205,8 @@ func TestWarmingEndsWhenTheCacheIsFull(t *testing.T) {
 	mustApply(t, d, set(2, 1, pairs...))
 	clearCache(d)
 	tend(t, s)
-	if got := s.Stats(); got.ValueBytes > got.ValueLimit || got.ValueBytes < got.ValueLimit*3/4 || d.warming.next == "" {
-		t.Errorf("%d of %d bytes are used, and warming would continue at %x", got.ValueBytes, got.ValueLimit, d.warming.next)
+	if got := s.Stats(); got.ValueBytes > got.ValueLimit || got.ValueBytes < got.ValueLimit*3/4 || d.warming.whole.next == "" {
+		t.Errorf("%d of %d bytes are used, and warming would continue at %x", got.ValueBytes, got.ValueLimit, d.warming.whole.next)
 	}
 }
 

@@ -16,9 +16,8 @@ import (
 )
 
 // Filling the cache by misses would take minutes: each is a random read, and the last pairs are
-// missed rarely. Reading a shard in order is ten times cheaper. So a store warms its cache with every
-// shard that it opens or restores, until the cache is full. Warming evicts nothing. When a cache that
-// was full has room again, warming continues, or starts over. It skips the kept contents of a replaced
+// missed rarely. Reading a shard in order is ten times cheaper, and one read of the disk then replaces hundreds.
+// So a store warms its cache, in the order that cache_plan.go chooses. It skips the kept contents of a replaced
 // bucket, which would take the room of the new ones.
 
 const (
@@ -29,23 +28,17 @@ const (
 	warmBatchBytes = 256 << 10
 	// maxRefused is how often a batch is read again before it is left to readers.
 	maxRefused = 8
-	// rewarmShare is the fraction of the cache that must be free for a shard to be read again. Readers fill less room.
-	rewarmShare = 16
 	// maxWarmers is how many shards are read at once: about what a fast disk delivers.
 	maxWarmers = 4
+	// narrowedShare is the fraction of the usual readers that may use the disk while their buckets are warmed. That still
+	// saturates a volume with a limit on its operations, but its queue stays short.
+	narrowedShare = 8
 	// During warming, the block cache has room for the filters of all tables, for their indexes, which are
 	// about 1/indexShare of their size, and for at least minPinnedBytes.
 	indexShare, minPinnedBytes = 200, 16 << 20
 	// dataBlockShare is the fraction of the block cache that stays for reading ahead and for large values.
 	dataBlockShare = 4
 )
-
-// warming is the progress of warming the cache with a shard. Only TendCache uses it.
-type warming struct {
-	next    Place // "" if the shard is done
-	skipped int64 // bytes of pairs that were too large for the cache
-	refused int   // how often in a row the pairs at next were outdated before they could be added
-}
 
 // CacheDue receives a value when TendCache may have something to do.
 func (s *Store) CacheDue() <-chan struct{} { return s.due.cache }
@@ -68,19 +61,21 @@ func (s *Store) TendCache(ctx context.Context) error {
 }
 
 func (s *Store) warm(ctx context.Context) error {
-	machines := s.toWarm()
+	machines, rank := s.toWarm()
 	if len(machines) == 0 {
 		return nil
 	}
 	s.sizeBlockCache(true)
-	busy := false
-	for ; len(machines) > 0; machines = s.toWarm() { // in turns, so that the shards share a cache that is too small
+	defer s.permits.Widen()
+	cpuBound := false
+	for ; len(machines) > 0; machines, rank = s.toWarm() { // in turns, so that the shards share a cache that is too small
 		for some := range slices.Chunk(machines, min(runtime.GOMAXPROCS(0), maxWarmers)) {
+			s.narrowReads(rank, cpuBound)
 			misses, waits := s.readStats.misses.Load(), s.readStats.disk.Waits.Load()
-			if err := s.warmRound(ctx, some, busy); err != nil {
+			if err := warmRound(ctx, some); err != nil {
 				return err
 			}
-			busy = (s.readStats.disk.Waits.Load()-waits)*slowShare < s.readStats.misses.Load()-misses
+			cpuBound = (s.readStats.disk.Waits.Load()-waits)*slowShare < s.readStats.misses.Load()-misses
 		}
 		if err := s.pruneCache(); err != nil { // the shards drop a bucket one after the other
 			return err
@@ -89,36 +84,27 @@ func (s *Store) warm(ctx context.Context) error {
 	return nil
 }
 
-// warmRound takes one step for each machine, in parallel.
-//
-// busy means that readers miss the cache but rarely wait for the disk. Such readers would leave warming
-// no processor time, and so prolong their own misses. The round therefore takes most of their permits,
-// and leaves them half of the processors.
-func (s *Store) warmRound(ctx context.Context, machines []*Data, busy bool) error {
-	if busy {
-		restore, err := s.permits.Narrow(ctx, int64(runtime.GOMAXPROCS(0)+1)/2)
-		if err != nil {
-			return err
-		}
-		defer restore()
+// narrowReads lets warming go first while it reads what readers miss. Otherwise they would leave it too little of
+// the disk, and so prolong their own misses. Readers that rarely wait for the disk are cpuBound, and keep only half
+// of the processors.
+func (s *Store) narrowReads(rank valuecache.Rank, cpuBound bool) {
+	switch {
+	case rank != valuecache.Read:
+		s.permits.Widen()
+	case cpuBound:
+		s.permits.Narrow(int64(runtime.GOMAXPROCS(0)+1) / 2)
+	default:
+		s.permits.Narrow(s.permits.Total() / narrowedShare)
 	}
+}
+
+// warmRound takes one step for each machine, in parallel.
+func warmRound(ctx context.Context, machines []*Data) error {
 	var round errgroup.Group
 	for _, d := range machines {
 		round.Go(d.warmStep)
 	}
 	return errors.Join(round.Wait(), ctx.Err())
-}
-
-// toWarm returns the machines that have pairs left for the cache.
-func (s *Store) toWarm() []*Data {
-	size := s.valueLimit()
-	roomy := size-s.values.Bytes() > size/rewarmShare
-	return slices.DeleteFunc(s.intactData(), func(d *Data) bool {
-		if d.cold.Swap(false) || roomy && d.warming.next == "" && d.memory.TakeIncomplete() {
-			d.warming = warming{next: firstPlace}
-		}
-		return d.warming.next == "" || d.replacing.Load() || !s.values.HasRoom()
-	})
 }
 
 // sizeBlockCache limits the block cache to what is useful beside the value cache. Warming would fill it
@@ -164,60 +150,81 @@ func (d *Data) prune() error {
 	}
 	defer d.store.release()
 	a, fenced := d.state.Area(), d.state.Fences()
-	d.memory.Prune(func(bucket uint64, key []byte) bool {
-		return d.state.IsDropped(bucket) || fenced.IsReplaced(bucket) || !a.Owns(bucket, key)
-	})
+	gone := func(bucket uint64) bool { return d.state.IsDropped(bucket) || fenced.IsReplaced(bucket) }
+	d.memory.Prune(func(bucket uint64, key []byte) bool { return gone(bucket) || !a.Owns(bucket, key) })
+	d.warming.forget(gone)
 	return nil
 }
 
-// warmStep caches the next pairs of the shard.
+// warmStep caches the next pairs of the shard's first passes, as far as those have the same rank.
 func (d *Data) warmStep() error {
 	if err := d.store.acquire(); err != nil {
 		return err
 	}
 	defer d.store.release()
-	epoch := d.memory.Epoch()
-	it, a, err := d.iterate(nil)
-	if err != nil {
-		return unlessDamage(err)
-	}
-	if d.dropped.Load() {
-		d.warming.next = ""
-	} else if d.store.values.HasRoom() {
-		err = d.warmFrom(it, a, epoch)
-	}
-	if err = errors.Join(err, it.Close()); err != nil { // includes the iterator's own error
-		d.store.cfg.Logger.Warn("a shard could not be read into the value cache", "shard", d.shard, "error", err)
-		d.warming.next = ""
-	}
-	// Otherwise a shard of large values would be read completely, however large it is.
-	if d.warming.skipped > d.store.valueLimit()/max(1, d.store.machines.Load()) {
-		d.warming.next = ""
+	queue, left := d.warming.queue, warmStepBytes
+	for i, rank := 0, queue[0].rank; i < len(queue) && queue[i].rank == rank && left > 0 && d.store.values.MakeRoom(rank, nil); i++ {
+		read, err := d.continuePass(queue[i], left)
+		if err != nil {
+			return err
+		}
+		left -= max(read, warmBatchBytes) // even an empty bucket needs a seek
 	}
 	return nil
 }
 
-// warmFrom reads one step. It ends early if the iterator's rows may be outdated.
-func (d *Data) warmFrom(it *pebble.Iterator, a *layout.Area, epoch shardmem.Epoch) error {
-	w, source := &d.warming, shardmem.Source{Keyspace: a.Keyspace, Epoch: epoch}
+// continuePass reads about maxBytes at most. It ends a pass that fails, and leaves those pairs to the readers.
+func (d *Data) continuePass(p *pass, maxBytes int) (read int, err error) {
+	epoch, skipped := d.memory.Epoch(), d.warming.skipped
+	it, a, err := d.iterate(nil)
+	if err != nil {
+		return maxBytes, unlessDamage(err)
+	}
+	if d.dropped.Load() {
+		p.next = ""
+	} else {
+		read, err = d.warmFrom(it, a, epoch, p, maxBytes)
+	}
+	if err = errors.Join(err, it.Close()); err != nil { // includes the iterator's own error
+		d.store.cfg.Logger.Warn("a shard could not be read into the value cache", "shard", d.shard, "error", err)
+		p.next = ""
+	}
+	// Otherwise large values would be read completely, however many there are.
+	if d.warming.skipped > max(skipped, d.store.valueLimit()/max(1, d.store.machines.Load())) {
+		p.next = ""
+	}
+	return read, nil
+}
+
+// warmFrom continues a pass with an iterator. It ends early if the iterator's rows may be outdated.
+func (d *Data) warmFrom(it *pebble.Iterator, a *layout.Area, epoch shardmem.Epoch, p *pass, maxBytes int) (read int, err error) {
+	prefix, end := layout.ShardPrefix(a.Keyspace), keyspaceRows(a.Keyspace).End
+	if p.bucket != 0 {
+		_, end = a.Pairs(p.bucket)
+	}
+	it.SetBounds(prefix, end)
+	it.SeekGE(append(layout.ShardPrefix(a.Keyspace), p.next...))
+	fenced, source := d.state.Fences(), shardmem.Source{Keyspace: a.Keyspace, Epoch: epoch}
+	skip := func(bucket uint64) bool { return fenced.IsReplaced(bucket) || d.warming.hasFinished(bucket) }
 	var batch warmBatch
-	it.SetBounds(layout.ShardPrefix(a.Keyspace), keyspaceRows(a.Keyspace).End)
-	it.SeekGE(append(layout.ShardPrefix(a.Keyspace), w.next...))
-	for read := 0; w.next != "" && read < warmStepBytes && d.store.values.HasRoom(); read += batch.read {
-		next, err := batch.collect(it, a, d.state.Fences(), d.store.values)
+	for p.next != "" && read < maxBytes && d.store.values.MakeRoom(p.rank, nil) {
+		next, err := batch.collect(it, a, skip, d.store.values)
 		if err != nil {
-			return err
+			return read, err
 		}
+		read += batch.read
+		d.store.values.MakeRoom(p.rank, batch.items)
 		current := d.memory.Warm(batch.items, &source)
-		w.refused++
-		if current || w.refused > maxRefused {
-			*w = warming{next: next, skipped: w.skipped + batch.skipped}
+		p.refused++
+		if current || p.refused > maxRefused {
+			p.next, p.read, p.refused = next, p.read+int64(batch.read), 0
+			d.warming.skipped += batch.skipped
 		}
 		if !current {
 			break
 		}
 	}
-	return nil
+	return read, nil
 }
 
 // warmBatch has copies of consecutive pairs.
@@ -229,8 +236,9 @@ type warmBatch struct {
 }
 
 // collect replaces the batch with the area's next pairs, and returns the place after them.
-func (b *warmBatch) collect(it *pebble.Iterator, a *layout.Area, fenced apply.Fences, cache *valuecache.Cache) (next Place, err error) {
+func (b *warmBatch) collect(it *pebble.Iterator, a *layout.Area, skip func(bucket uint64) bool, cache *valuecache.Cache) (next Place, err error) {
 	*b = warmBatch{items: b.items[:0], copies: b.copies[:0]}
+	wanted := uint64(0) // the last bucket that skip has let through
 	for skipForeign(a, it) {
 		at := it.Key()
 		if b.read >= warmBatchBytes {
@@ -243,11 +251,13 @@ func (b *warmBatch) collect(it *pebble.Iterator, a *layout.Area, fenced apply.Fe
 		if err != nil {
 			return "", err
 		}
-		if bucket := layout.BucketOf(at); fenced.IsReplaced(bucket) {
+		bucket := layout.BucketOf(at)
+		if bucket != wanted && skip(bucket) {
 			_, end := a.Pairs(bucket)
 			it.SeekGE(end)
 			continue
 		}
+		wanted = bucket
 		b.read += len(at) + len(row)
 		if cache.Fits(len(at) - layout.PairBytes + len(row)) {
 			start := len(b.copies)

@@ -31,7 +31,7 @@ var errMeasured = errors.New("enough was measured")
 // bytes their new TTLs would write. It returns kv.ErrTooLarge as soon as the first exceeds maxBytes. It leaves out
 // commands that read one value at most, don't write it again, and have an entry of their own.
 func (d *Data) TouchedBytes(ctx context.Context, commands [][]byte, maxBytes int) (touched, copied int, err error) {
-	onlyRead, rewritten := touchedKeys(commands)
+	onlyRead, rewritten := d.touchedKeys(commands)
 	err = d.measureAll(ctx, rewritten, &touched, maxBytes)
 	copied = touched
 	for _, keys := range rewritten {
@@ -53,7 +53,8 @@ func (d *Data) TouchedBytes(ctx context.Context, commands [][]byte, maxBytes int
 }
 
 // touchedKeys returns the keys that TouchedBytes counts, by bucket. For most commands, both maps are nil.
-func touchedKeys(commands [][]byte) (onlyRead, rewritten map[uint64][]string) {
+// It counts increments and batches of swaps as reads, because their buckets need the cache just as much.
+func (d *Data) touchedKeys(commands [][]byte) (onlyRead, rewritten map[uint64][]string) {
 	for _, command := range commands {
 		if kind := kv.KindOf(command); kind != kv.KindChange && kind != kv.KindSwapMany && !kind.Increments() {
 			continue
@@ -61,6 +62,9 @@ func touchedKeys(commands [][]byte) (onlyRead, rewritten map[uint64][]string) {
 		w, err := apply.DecodeWrite(command)
 		if err != nil {
 			continue // applying it reads nothing
+		}
+		if w.Kind != kv.KindChange {
+			d.store.noteDemand(w.Bucket, w.Count)
 		}
 		for key, _, ok := w.Next(); ok; key, _, ok = w.Next() {
 			switch reads := w.Swaps || w.Do == kv.ChangeDelete || w.TTL == kv.KeepTTL; {

@@ -108,7 +108,7 @@
 //	batch      the rows that commands read and write; large changes of TTLs
 //	buffer     where a batch goes; moves to Pebble; flushes
 //	read       reads by key, and listings
-//	cache      warming the value cache, and building key filters (TendCache)
+//	cache      what the value cache holds; warming it, and building key filters (TendCache)
 //	expiry     how a leader finds expired pairs (Sweeper)
 //	index      the indexes of ordered buckets (BuildIndexes)
 //	size       the sizes of shards and buckets (SampleBuckets)
@@ -132,6 +132,7 @@
 // The others are mechanisms that know nothing about commands:
 //
 //	valuecache           pairs in memory, outside Go's heap
+//	internal/demand      ranks buckets by their reads, for that cache
 //	internal/pebblerow   reads rows, also for catalogue
 //	internal/logentry    the result of an entry, also for catalogue
 //	internal/rowtable    the hash tables of the write buffer

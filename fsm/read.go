@@ -62,8 +62,8 @@ func (d *Data) Get(bucket uint64, keys []string, visit Visit) error {
 //
 // The first error of visit ends Get and is returned. visit must be quick and must not call the store,
 // because the shard may be locked. Before any visit, Get returns kv.ErrNoSuchStore if the bucket was
-// dropped, ErrNotOwner if the shard does not own all keys, and the cause of ctx if that ends while
-// the disk is busy with other reads.
+// dropped, ErrNotOwner if the shard does not own all keys, and kv.ErrBusy if the disk is overloaded. At any time,
+// it returns the cause of ctx if that ends while it waits for the disk.
 func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
 	d := q.Parts[part].Data
 	if err := d.store.acquire(); err != nil {
@@ -74,6 +74,9 @@ func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
 	defer r.end()
 	r.noValues, r.gone = q.NoValues, q.Gone
 	r.claim = d.store.permits.Claim(q.Bucket, len(r.Keys))
+	if !q.expiredToo { // the store's own reads, such as those of expiry, rank no bucket
+		d.store.noteDemand(q.Bucket, len(r.Keys))
+	}
 	for {
 		if !q.expiredToo {
 			r.now = d.Time() // first: a later time could expire a pair that was extended meanwhile
@@ -86,7 +89,7 @@ func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
 		case err != nil || r.it == nil: // without an iterator, all keys were in memory and have been visited
 			return err
 		default:
-			return r.fromPebble(q, part, visit)
+			return r.fromPebble(ctx, q, part, visit)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"context"
 	"slices"
 	"sync/atomic"
 
@@ -36,7 +37,7 @@ func (p *pace) shouldReadAhead() bool {
 }
 
 // readAhead loads the blocks of the keys that this part and the later ones have yet to read from Pebble.
-func (r *partRead) readAhead(q *Read, part int) {
+func (r *partRead) readAhead(ctx context.Context, q *Read, part int) {
 	q.pace.readAhead = true
 	keys := r.appendUnknown(nil)
 	for _, p := range q.Parts[part+1:] {
@@ -50,7 +51,7 @@ func (r *partRead) readAhead(q *Read, part int) {
 		})
 		later.end()
 	}
-	r.Data.store.prefetch(keys, r.credit, min(len(keys)-1, MaxReadBytes/max(1, r.claim.LargeRow())))
+	r.Data.store.prefetch(ctx, keys, r.credit, min(len(keys)-1, MaxReadBytes/max(1, r.claim.LargeRow())))
 }
 
 // appendUnknown appends the disk keys of the pairs that are not known yet.
@@ -64,8 +65,8 @@ func (r *partRead) appendUnknown(keys [][]byte) [][]byte {
 }
 
 // prefetch reads keys and discards the rows, with the caller's permit and with as many others as are free, up to a
-// limit. It stops after as many bytes as a read returns. The caller meets any errors itself.
-func (s *Store) prefetch(keys [][]byte, credit *pebblerow.FilterCredit, helpers int) {
+// limit. It stops after as many bytes as a read returns, or when ctx ends. The caller meets any errors itself.
+func (s *Store) prefetch(ctx context.Context, keys [][]byte, credit *pebblerow.FilterCredit, helpers int) {
 	slices.SortFunc(keys, func(a, b []byte) int { return bytes.Compare(b, a) }) // see fromPebble
 	s.readStats.disk.ReadingAhead.Add(1)
 	defer s.readStats.disk.ReadingAhead.Add(-1)
@@ -76,7 +77,7 @@ func (s *Store) prefetch(keys [][]byte, credit *pebblerow.FilterCredit, helpers 
 			return
 		}
 		defer it.Close()
-		for i := next.Add(1) - 1; i < int64(len(keys)) && loaded.Load() <= MaxReadBytes; i = next.Add(1) - 1 {
+		for i := next.Add(1) - 1; i < int64(len(keys)) && loaded.Load() <= MaxReadBytes && ctx.Err() == nil; i = next.Add(1) - 1 {
 			row, _ := it.Seek(keys[i])
 			loaded.Add(int64(len(row)))
 		}

@@ -25,14 +25,21 @@ func (r *partRead) awaitPermits(ctx context.Context) error {
 	r.claim.Release()
 	ctx, cancel := r.Data.store.untilClosed(ctx)
 	defer cancel()
-	if r.Data.awaitRows(ctx) != nil || r.claim.Wait(ctx) != nil {
-		return r.Data.noPermit(ctx)
+	err := r.Data.awaitRows(ctx)
+	if err == nil {
+		err = r.claim.Wait(ctx)
+	}
+	if err != nil {
+		return r.Data.noPermit(ctx, err)
 	}
 	return nil
 }
 
-// noPermit returns the error of a read whose context has ended while it waited.
-func (d *Data) noPermit(ctx context.Context) error {
+// noPermit returns the error of a read whose wait has ended with err.
+func (d *Data) noPermit(ctx context.Context, err error) error {
+	if errors.Is(err, permits.ErrOverloaded) {
+		return fmt.Errorf("fsm: reading shard %d: %w", d.shard, err)
+	}
 	return fmt.Errorf("fsm: reading shard %d: %w: %w", d.shard, errNoPermit, context.Cause(ctx))
 }
 
@@ -91,13 +98,13 @@ func (r *partRead) copy(b []byte) []byte {
 // each table only once, as long as their copies fit into one permit's memory. It reads the rest when it visits them.
 // The order is descending, because before a seek forwards Pebble tries a few steps, which often load
 // the next block in vain.
-func (r *partRead) fromPebble(q *Read, part int, visit Visit) error {
+func (r *partRead) fromPebble(ctx context.Context, q *Read, part int, visit Visit) error {
 	r.Unknown = slices.DeleteFunc(r.Unknown, func(l shardmem.UnknownKey) bool { return l.Index >= r.count })
 	slices.SortFunc(r.Unknown, func(a, b shardmem.UnknownKey) int { return cmp.Compare(r.Hashes[b.Index], r.Hashes[a.Index]) })
 	r.claim.DecayLargeRow()
 	limit := len(r.copies) + permits.Bytes
 	for _, l := range r.Unknown {
-		row, err := r.seek(q, part, l.Index)
+		row, err := r.seek(ctx, q, part, l.Index)
 		if err != nil {
 			return err
 		}
@@ -114,7 +121,7 @@ func (r *partRead) fromPebble(q *Read, part int, visit Visit) error {
 	for i, row := range r.Rows[:r.count] {
 		if row == nil {
 			var err error
-			if row, err = r.seek(q, part, i); err != nil {
+			if row, err = r.seek(ctx, q, part, i); err != nil {
 				return err
 			}
 			r.Rows[i] = shardmem.Missing
@@ -136,7 +143,7 @@ func (r *partRead) fromPebble(q *Read, part int, visit Visit) error {
 // offer offers pairs that were read to the value cache.
 func (r *partRead) offer(items []valuecache.Item) {
 	d := r.Data
-	items = d.store.values.Admit(items)
+	items = d.memory.Room().Admit(items)
 	if len(items) > 0 {
 		d.memory.Offer(items, &r.Source)
 	}
@@ -144,9 +151,12 @@ func (r *partRead) offer(items []valuecache.Item) {
 
 // seek returns the row of the i-th key, which is valid until the next call, or nil. If the reads
 // before it had to wait for the disk, it first reads the remaining keys ahead.
-func (r *partRead) seek(q *Read, part, i int) ([]byte, error) {
+func (r *partRead) seek(ctx context.Context, q *Read, part, i int) ([]byte, error) {
+	if q.pace.slow > 0 && ctx.Err() != nil { // the caller has left, and other reads need the disk
+		return nil, r.Data.noPermit(ctx, ctx.Err())
+	}
 	if q.pace.shouldReadAhead() {
-		r.readAhead(q, part)
+		r.readAhead(ctx, q, part)
 	}
 	disk := &r.Data.store.readStats.disk
 	before := disk.Mark()

@@ -19,6 +19,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/permits"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -110,8 +111,8 @@ func TestReadsOfTheDiskAreBounded(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Microsecond)
 		defer cancel()
-		if err := (&Read{Bucket: 1, Parts: []Part{{d, keys[:1]}}}).Get(ctx, 0, ignore); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a read that cannot wait for its permit: %v", err)
+		if err := (&Read{Bucket: 1, Parts: []Part{{d, keys[:1]}}}).Get(ctx, 0, ignore); !errors.Is(err, kv.ErrBusy) || ctx.Err() != nil {
+			t.Errorf("a read that cannot wait for its permit: got %v, want ErrBusy before its deadline", err)
 		}
 		reading.Wait()
 		if disk.peak.Load() != permits.Min {
@@ -228,8 +229,7 @@ func TestCloseEndsReadsThatWaitForAPermit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openOn(t, vfs.NewMem())
 		d := leading(t, s, 1)
-		_, err := s.permits.Narrow(t.Context(), 0)
-		testkit.Must(t, err)
+		s.permits.Narrow(0)
 		failed := make(chan error)
 		go func() {
 			failed <- (&Read{Bucket: 1, Parts: []Part{{d, []string{"missing"}}}}).Get(t.Context(), 0, ignore)

@@ -258,7 +258,7 @@ func (d *Data) admitListing(ctx context.Context) (release func(), err error) {
 	ctx, cancel := d.store.untilClosed(ctx)
 	defer cancel()
 	if release, err = d.store.permits.AdmitListing(ctx, d.awaitRows); err != nil {
-		return nil, d.noPermit(ctx)
+		return nil, d.noPermit(ctx, err)
 	}
 	return release, nil
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/blockcache"
 	"github.com/manykv/manykv/fsm/internal/compaction"
+	"github.com/manykv/manykv/fsm/internal/demand"
 	"github.com/manykv/manykv/fsm/internal/diskroom"
 	"github.com/manykv/manykv/fsm/internal/openreads"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
@@ -58,6 +59,9 @@ type Store struct {
 	filters   filterUse
 	permits   *permits.Limiter
 	readStats readStats
+	demand    demand.Tracker
+	warmed    atomic.Pointer[demand.Ranking] // the newest ranking whose buckets are cached as far as they fit
+	warming   atomic.Bool                    // see Warming
 	reads     openreads.Tracker
 	views     viewSet
 	backlog   backlog

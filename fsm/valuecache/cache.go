@@ -40,6 +40,7 @@ type Cache struct {
 
 	evicting sync.Mutex // guards the fields below
 	hand     int        // the chunk to evict next
+	turn     int        // the chunk whose table has last displaced pairs for freeBelow
 	missed   []byte     // fingerprints of keys that were not admitted
 
 	mu       sync.Mutex // guards the fields below
@@ -55,6 +56,7 @@ type chunk struct {
 	position int                   // the chunk's position in its owner's list
 	filled   int                   // bytes of entries
 	dead     int                   // bytes of entries that were removed or replaced
+	majority majority
 }
 
 // New returns an empty cache of the given size in bytes. It reserves address space; the operating
@@ -91,7 +93,7 @@ func (c *Cache) Pairs() int64 { return c.pairs.Load() }
 // Fits reports whether a pair whose key and row have this many bytes is small enough to be cached.
 func (c *Cache) Fits(bytes int) bool { return entrySize(bytes) < c.chunkBytes/2 }
 
-// HasRoom reports whether Table.Write still adds new pairs.
+// HasRoom reports whether Table.Write still adds new pairs without displacing others.
 func (c *Cache) HasRoom() bool { return c.freeChunks() > reservedChunks }
 
 // freeChunks returns how many more chunks fit into the size.

@@ -46,7 +46,7 @@ func readThrough(table *Table, keys []string, row []byte) (hits int) {
 			missed = append(missed, Item{1, []byte(keys[i]), row})
 		}
 	}
-	table.Add(table.cache.Admit(slices.Clone(missed)))
+	table.Add(table.Admit(slices.Clone(missed)))
 	return len(keys) - len(missed)
 }
 
@@ -179,6 +179,8 @@ func (m *model) step() {
 	case op < 8 && !m.lossless:
 		m.cache.Resize(m.cache.maxSize/2 + m.random.Int64N(m.cache.maxSize))
 		audit(m.t, m.cache, m.tables[:]...)
+	case op < 12:
+		table.SetRanks(Ranks{bucket: Read, 1 + m.random.Uint64N(3): Rank(m.random.IntN(3))})
 	case op < 90:
 		items := make([]Item, m.random.IntN(2*window))
 		for i := range items {

@@ -35,16 +35,27 @@ func (t *Table) growHead(size int) bool {
 	}
 	c := &t.cache.chunks[id]
 	c.position = len(t.chunks)
-	c.filled = 0
 	c.dead = 0
 	c.owner.Store(t)
-	t.chunks, t.head = append(t.chunks, id), id
+	t.chunks = append(t.chunks, id)
+	t.beginHead(id)
 	return true
 }
 
+// beginHead makes a chunk the head, and fills it from its start.
+func (t *Table) beginHead(id int32) {
+	if t.head != noChunk {
+		t.lowest.Store(min(t.lowest.Load(), int32(t.rankOfChunk(t.head))))
+	}
+	c := &t.cache.chunks[id]
+	c.filled, c.majority = 0, majority{}
+	t.head = id
+}
+
 // claim returns the offset for a new entry in the head, which must have room for it.
-func (t *Table) claim(size int) int {
+func (t *Table) claim(size int, bucket uint64) int {
 	c := &t.cache.chunks[t.head]
+	c.majority.vote(bucket, size)
 	c.filled += size
 	return t.cache.start(t.head) + c.filled - size
 }
@@ -75,8 +86,8 @@ func (t *Table) entries(id int32) iter.Seq2[int, entry] {
 }
 
 // clean moves the live entries of a chunk to the head, and releases the chunk. If the head fills up,
-// the chunk becomes the head instead.
-func (t *Table) clean(id int32, keep survivors) {
+// the chunk becomes the head instead. It removes the pairs that keep does not spare, and all below a rank.
+func (t *Table) clean(id int32, keep survivors, below Rank) {
 	if t.head == id {
 		t.head = noChunk
 	}
@@ -85,17 +96,19 @@ func (t *Table) clean(id int32, keep survivors) {
 		hash := hashBytes(e.bucket(), e.key())
 		x := t.indexOf(hash)
 		at := x.locate(hash, offset)
-		if keep != keepAll {
-			if keep == keepNone || x.slots[at]&readBit == 0 {
-				t.remove(hash, at)
-				continue
-			}
+		spared := keep == keepAll || keep == keepRead && x.slots[at]&readBit != 0
+		if !spared || below > Unread && t.ranks.of(e.bucket()) < below {
+			t.lost.note(e.bucket(), len(e))
+			t.remove(hash, at)
+			continue
+		}
+		if keep == keepRead {
 			x.slots[at] &^= readBit
 		}
 		if !t.fitsHead(len(e)) {
-			t.head, c.filled = id, 0
+			t.beginHead(id)
 		}
-		to := t.claim(len(e))
+		to := t.claim(len(e), e.bucket())
 		copy(t.entryAt(to), e)
 		x.slots[at] = withOffset(x.slots[at], to)
 	}
@@ -111,8 +124,7 @@ func (t *Table) evict(id int32, keep survivors) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.cache.chunks[id].owner.Load() == t { // it may have been released while the caller waited
-		t.clean(id, keep)
-		t.incomplete.Store(true)
+		t.clean(id, keep, Unread)
 	}
 }
 
@@ -121,7 +133,7 @@ func (t *Table) compact() {
 	for t.dead >= t.cache.chunkBytes && t.dead*deadShare > len(t.chunks)*t.cache.chunkBytes {
 		t.clean(slices.MaxFunc(t.chunks, func(a, b int32) int {
 			return cmp.Compare(t.cache.chunks[a].dead, t.cache.chunks[b].dead)
-		}), keepAll)
+		}), keepAll, Unread)
 	}
 }
 
@@ -150,6 +162,6 @@ func (t *Table) pruneChunk(id int32, stale func(bucket uint64, key []byte) bool)
 		}
 	}
 	if c.dead*deadShare > c.filled {
-		t.clean(id, keepAll)
+		t.clean(id, keepAll, Unread)
 	}
 }

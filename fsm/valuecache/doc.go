@@ -9,7 +9,10 @@
 // Writes replace cached pairs, but add pairs only while there is room, so an import evicts nothing.
 // In a full cache, a reader's pair is admitted only if it was missed recently, so reading everything once
 // evicts almost nothing either. Pairs that were read since the last pass of the eviction hand stay
-// for another round (CLOCK). A cache that shrinks evicts in the same order.
+// for another round (CLOCK).
+//
+// That holds among buckets of the same Rank. A new pair displaces those of a lower rank at once, however it arrives, so a bucket that
+// nobody reads keeps no other out. A cache that shrinks evicts the lowest rank first, and then in the order of CLOCK.
 //
 // The package knows nothing about the store. Its user decides when a row is current enough to be
 // added; see fsm/internal/shardmem/cache.go.

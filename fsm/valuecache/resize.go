@@ -16,6 +16,7 @@ func (c *Cache) Resize(size int64) {
 	}
 	c.evicting.Lock()
 	defer c.evicting.Unlock()
+	c.freeBelow(Read, 0)
 	first, window := c.hand, searchShare*-c.freeChunks()
 	for range 2 { // the second pass spares only the pairs that were read since the first
 		c.shrink(first, window, keepRead)

@@ -27,8 +27,8 @@ type Item struct {
 
 // Table holds the cached pairs of one shard.
 type Table struct {
-	cache      *Cache
-	incomplete atomic.Bool // see TakeIncomplete
+	cache  *Cache
+	lowest atomic.Int32 // no chunk but the head has a lower Rank; changed only under mu
 
 	mu      sync.RWMutex // guards the fields below, and the table's chunks
 	index   [indexes]index
@@ -36,13 +36,18 @@ type Table struct {
 	head    int32         // the chunk that gets new entries, or noChunk
 	dead    int           // bytes of dead entries in all chunks
 	touched atomic.Uint64 // receives what prefetch reads, so that the compiler keeps the reads
+
+	ranks Ranks
+	hand  int // the position in chunks where displace has last stopped
+	lost  losses
 }
 
 // NewTable returns an empty table. Clear it when it is no longer needed.
-func (c *Cache) NewTable() *Table { return &Table{cache: c, head: noChunk} }
-
-// TakeIncomplete reports whether a pair was evicted, or not added for lack of room, since the last call.
-func (t *Table) TakeIncomplete() bool { return t.incomplete.Swap(false) }
+func (c *Cache) NewTable() *Table {
+	t := &Table{cache: c, head: noChunk}
+	t.SetRanks(nil)
+	return t
+}
 
 func (t *Table) indexOf(hash uint64) *index { return &t.index[hash%indexes] }
 
@@ -124,10 +129,10 @@ func find[K string | []byte](t *Table, hash, bucket uint64, key K) (at int, e en
 }
 
 // Write replaces or removes the items that are cached, in order, and adds the others while the cache
-// has room. It evicts nothing.
+// has room, or they can displace pairs of a lower rank.
 func (t *Table) Write(items []Item) { t.write(items, false) }
 
-// Add is Write for items that Cache.Admit has made room for.
+// Add is Write for items that Admit has made room for.
 func (t *Table) Add(items []Item) { t.write(items, true) }
 
 func (t *Table) write(items []Item, admitted bool) {
@@ -155,8 +160,8 @@ func (t *Table) put(hash uint64, item *Item, admitted bool) {
 	at, old := find(t, hash, item.Bucket, item.Key)
 	switch {
 	case old == nil:
-		if !admitted && !t.cache.HasRoom() {
-			t.incomplete.Store(true)
+		if cacheable && !t.cache.HasRoom() && !t.makeRoom(size, item.Bucket) && !admitted {
+			t.lost.note(item.Bucket, size)
 			return
 		}
 	case cacheable && size <= old.size() && 2*size > old.size():
@@ -165,27 +170,30 @@ func (t *Table) put(hash uint64, item *Item, admitted bool) {
 	default:
 		slot = t.indexOf(hash).slots[at] // with its read bit
 		t.remove(hash, at)
+		if cacheable && !t.cache.HasRoom() {
+			t.makeRoom(size, item.Bucket)
+		}
 	}
-	if !cacheable || !t.growIndex(t.indexOf(hash)) || !t.growHead(size) {
+	if !cacheable || !t.growIndex(t.indexOf(hash), item.Bucket) || !t.growHead(size) {
 		return
 	}
-	offset := t.claim(size)
+	offset := t.claim(size, item.Bucket)
 	t.entryAt(offset).fill(size, item)
 	t.indexOf(hash).insert(withOffset(slot, offset))
 	t.cache.pairs.Add(1)
 }
 
-// growIndex makes room for another slot, if the cache has the memory. Growing by half keeps an index
-// two thirds full on average.
-func (t *Table) growIndex(x *index) bool {
-	if !x.overloaded() {
-		return true
+// growIndex makes room for another slot, if the cache has the memory or a pair of the bucket can displace others.
+// Growing by half keeps an index two thirds full on average.
+func (t *Table) growIndex(x *index, bucket uint64) bool {
+	for displaced := 0; x.overloaded(); displaced++ {
+		slots := max(minSlots, len(x.slots)/2*3)
+		if t.cache.reserveIndex((slots - len(x.slots)) * slotBytes) {
+			x.resize(slots)
+		} else if displaced == maxDisplaced || !t.displace(t.ranks.of(bucket)) {
+			return false
+		}
 	}
-	slots := max(minSlots, len(x.slots)/2*3)
-	if !t.cache.reserveIndex((slots - len(x.slots)) * slotBytes) {
-		return false
-	}
-	x.resize(slots)
 	return true
 }
 

@@ -30,6 +30,7 @@ func (c *Controller) switchBucket(ctx context.Context, r wire.BucketRequest) err
 	if err := c.cfg.DelaySwitch(ctx); err != nil { // first, so that the checks are fresh
 		return err
 	}
+	c.warmReplacement(ctx, r)
 	m, err := c.confirmedMap(ctx)
 	if err != nil {
 		return err

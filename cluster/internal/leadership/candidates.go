@@ -62,7 +62,10 @@ func (b *Balancer) askCandidates(
 		case c.slow && h.reason == stopping:
 			c.lagging = errNotAsked
 		default:
+			warming := make(chan bool)
+			go func() { warming <- b.cfg.Peers.Warming(ctx, datadir.NodeOf(c.id)) }()
 			b.askProgress(ctx, r, c)
+			c.warming = <-warming
 		}
 	})
 	return candidates

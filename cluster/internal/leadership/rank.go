@@ -47,6 +47,7 @@ type candidate struct {
 	unreachable error // why callers or other voters may not reach it (reachable.go)
 
 	misaddressed bool // it is reachable, but not at its advertised address (misaddressed.go)
+	warming      bool // its node has just started, and is filling its cache
 }
 
 var errNoSuccessor = errors.New("no other voter may lead")
@@ -96,6 +97,8 @@ func (h handover) objection(c candidate) error {
 		return nil
 	case c.misaddressed && !h.acceptsMisaddressed():
 		return fmt.Errorf("%s: %w", c.id, errMisaddressed)
+	case c.warming && h.reason == balancing:
+		return fmt.Errorf("%s is warming its cache", c.id)
 	case h.reason != steppingDown: // this leader still serves, so it can wait
 		return cmp.Or(c.unreachable, c.lagging)
 	case !c.voting || c.commit < h.minCommit:
@@ -118,6 +121,7 @@ func (h handover) compare(x, y candidate) int {
 		falseFirst(x.misaddressed, y.misaddressed),
 		falseFirst(x.lagging != nil || x.slow, y.lagging != nil || y.slow),
 		cmp.Compare(x.fitness, y.fitness),
+		falseFirst(x.warming, y.warming),
 		falseFirst(x.id != h.preferred, y.id != h.preferred),
 		h.compareLogs(x, y),
 		cmp.Compare(x.place, y.place),

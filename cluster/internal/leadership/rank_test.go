@@ -23,6 +23,7 @@ func TestRankSuccessors(t *testing.T) {
 		{"drained", func(a *candidate, _ *handover) { a.fitness = excluded }, byReason{"", "b", "ba", "ba", "ba", "ba", "ba"}},
 		{"misaddressed", func(a *candidate, _ *handover) { a.misaddressed = true }, byReason{"", "b", "b", "ba", "ba", "ba", "ba"}},
 		{"misaddressed, like the leader", func(a *candidate, h *handover) { a.misaddressed, h.misaddressed = true, true }, byReason{"a", "ba", "b", "ba", "ba", "ba", "ba"}},
+		{"warming", func(a *candidate, _ *handover) { a.warming = true }, byReason{"", "ba", "ba", "ba", "ba", "ba", "ba"}},
 		{"absent", func(a *candidate, _ *handover) { a.fitness = absent }, byReason{"", "b", "b", "b", "ba", "b", "b"}},
 		{"silent", func(a *candidate, _ *handover) { a.voting, a.lagging = false, flaw }, byReason{"", "b", "b", "b", "b", "ba", "ba"}},
 		{"not preferred", func(_ *candidate, h *handover) { h.preferred = "b" }, byReason{"b", "ba", "ba", "ba", "ba", "ba", "ba"}},

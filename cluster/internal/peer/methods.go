@@ -98,6 +98,11 @@ const (
 
 	// Older nodes do not support this, and trust every advertised address.
 	MethodCallBack byte = 111 // the caller and its address → what answers there instead; empty: the caller does
+
+	// Older nodes do not support these, and cache pairs regardless of demand.
+	MethodDemand  byte = 112 // the keys that the caller's clients have read, by bucket → empty
+	MethodWarm    byte = 113 // a bucket, and the one that it will replace → empty: it is cached as far as it fits
+	MethodWarming byte = 114 // empty → flag: the node has just started, and is filling its cache
 )
 
 // WireVersion is the first byte of every message between nodes.

@@ -3,6 +3,7 @@ package peer
 import (
 	"bytes"
 	"encoding/hex"
+	"maps"
 	"testing"
 )
 
@@ -30,6 +31,8 @@ func FuzzWire(f *testing.F) {
 	f.Add(Reply{ReplyWait, "why"}.Append(nil))
 	f.Add(AppendLeaderRequest(nil, 1, 2))
 	f.Add(appendProgressRequest(nil, "n1@0000000000000001", 1))
+	f.Add(AppendDemand(nil, map[uint64]int64{1: 2}))
+	f.Add(AppendWarm(nil, 1, 2))
 	f.Add(Progress{Commit: 1}.Append(nil))
 	f.Add(Progress{Passive: true}.Append(nil))
 	f.Add(append(Progress{}.Append(nil), 0))
@@ -42,6 +45,14 @@ func FuzzWire(f *testing.F) {
 		}
 		if s, number, err := DecodeLeaderRequest(b); err == nil && !bytes.Equal(AppendLeaderRequest(nil, s, number), b) {
 			t.Errorf("leader request %x is shard %d, %d", b, s, number)
+		}
+		if keys, err := DecodeDemand(b); err == nil {
+			if again, err := DecodeDemand(AppendDemand(nil, keys)); err != nil || !maps.Equal(again, keys) {
+				t.Errorf("demand %v became %v, %v", keys, again, err)
+			}
+		}
+		if bucket, replaced, err := DecodeWarm(b); err == nil && !bytes.Equal(AppendWarm(nil, bucket, replaced), b) {
+			t.Errorf("%x asks to warm %d for %d", b, bucket, replaced)
 		}
 		if p, err := decodeProgress(b); err == nil && !bytes.Equal(p.Append(nil), b) {
 			t.Errorf("progress %x is %+v", b, p)

@@ -32,7 +32,11 @@ func (c *Claim) TryAcquire(copied int) bool {
 	if c.held > 0 && int64(copied) <= c.held*Bytes {
 		return true
 	}
-	if c.wanted > c.held && !c.limiter.permits.TryAcquire(c.wanted-c.held) {
+	more := share{permits: c.wanted - c.held}
+	if c.held == 0 {
+		more.readers = 1
+	}
+	if more.permits > 0 && !c.limiter.permits.tryAcquire(more) {
 		return false
 	}
 	c.held = max(c.held, c.wanted)
@@ -47,7 +51,7 @@ func (c *Claim) Wait(ctx context.Context) error {
 		}
 		defer queue.Release(1)
 	}
-	if err := c.limiter.permits.Acquire(ctx, c.wanted); err != nil {
+	if err := c.limiter.permits.acquire(ctx, c.wanted); err != nil {
 		return err
 	}
 	c.held = c.wanted
@@ -69,7 +73,7 @@ func (c *Claim) queue() *semaphore.Weighted {
 // Release returns the permits that the claim holds, if any.
 func (c *Claim) Release() {
 	if c.held > 0 {
-		c.limiter.permits.Release(c.held)
+		c.limiter.permits.release(c.held)
 		c.held = 0
 	}
 }

@@ -27,8 +27,8 @@ const (
 
 // Limiter has the permits of a store, and the estimates of how many a read needs.
 type Limiter struct {
-	total                int64 // the size of permits
-	permits              *semaphore.Weighted
+	total                int64 // the number of permits
+	permits              *gate
 	listings             *semaphore.Weighted // half as large, because a page takes long; acquired before permits
 	keyQueue, batchQueue *semaphore.Weighted // held while a large read waits for permits
 
@@ -41,7 +41,7 @@ type Limiter struct {
 func New(memory int64, processors int, blockBytes int64) *Limiter {
 	total := max(Min, min(int64(processors)*perProcessor, memory/memoryShare/Bytes, maxPermits))
 	return &Limiter{
-		total: total, permits: semaphore.NewWeighted(total), listings: semaphore.NewWeighted(total / 2),
+		total: total, permits: &gate{limit: share{permits: total, readers: total}}, listings: semaphore.NewWeighted(total / 2),
 		keyQueue: semaphore.NewWeighted(1), batchQueue: semaphore.NewWeighted(1), blockBytes: blockBytes,
 	}
 }
@@ -50,21 +50,21 @@ func New(memory int64, processors int, blockBytes int64) *Limiter {
 // ready, which may wait for other things. Unless it fails, the caller must call release.
 func (l *Limiter) AdmitListing(ctx context.Context, ready func(context.Context) error) (release func(), err error) {
 	n := min(typicalVersions*l.largeBlock.permits(), l.total/2)
-	acquire := func(from *semaphore.Weighted) error {
-		if err := ready(ctx); err != nil {
-			return err
-		}
-		return from.Acquire(ctx, n)
-	}
-	if err := acquire(l.listings); err != nil {
+	if err := ready(ctx); err != nil {
 		return nil, err
 	}
-	if err := acquire(l.permits); err != nil {
+	if err := l.listings.Acquire(ctx, n); err != nil {
+		return nil, err
+	}
+	if err = ready(ctx); err == nil {
+		err = l.permits.acquire(ctx, n)
+	}
+	if err != nil {
 		l.listings.Release(n)
 		return nil, err
 	}
 	return func() {
-		l.permits.Release(n)
+		l.permits.release(n)
 		l.listings.Release(n)
 	}, nil
 }
@@ -74,9 +74,9 @@ func (l *Limiter) AdmitListing(ctx context.Context, ready func(context.Context) 
 func (l *Limiter) ReadAhead(maxHelpers int, work func()) {
 	var all sync.WaitGroup
 	started, n := 0, l.seekPermits()
-	for ; started < min(maxHelpers, maxAhead/int(n)) && l.permits.TryAcquire(n); started++ {
+	for ; started < min(maxHelpers, maxAhead/int(n)) && l.permits.tryAcquire(reader(n)); started++ {
 		all.Go(func() {
-			defer l.permits.Release(n)
+			defer l.permits.release(n)
 			work()
 		})
 	}
@@ -86,14 +86,11 @@ func (l *Limiter) ReadAhead(maxHelpers int, work func()) {
 	all.Wait()
 }
 
-// Narrow leaves only so many permits to reads, until the caller calls restore.
-func (l *Limiter) Narrow(ctx context.Context, left int64) (restore func(), err error) {
-	n := l.total - left
-	if n <= 0 {
-		return func() {}, nil
-	}
-	if err := l.permits.Acquire(ctx, n); err != nil {
-		return nil, err
-	}
-	return func() { l.permits.Release(n) }, nil
-}
+// Total returns the number of permits.
+func (l *Limiter) Total() int64 { return l.total }
+
+// Narrow admits only so many readers at once, until the next call of Narrow or Widen.
+func (l *Limiter) Narrow(readers int64) { l.permits.limitReaders(readers) }
+
+// Widen admits as many readers as there are permits.
+func (l *Limiter) Widen() { l.Narrow(l.total) }

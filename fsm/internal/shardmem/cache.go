@@ -48,13 +48,13 @@ type Source struct {
 	key []byte // memory for disk keys
 }
 
-// Offer caches those of the admitted items (valuecache.Cache.Admit) that are still current. It reorders items, and returns false if the
+// Offer caches those of the admitted items (Room.Admit) that are still current. It reorders items, and returns false if the
 // whole iterator may be outdated.
 func (r *Rows) Offer(items []valuecache.Item, from *Source) bool {
 	return r.addCurrent(items, from, r.cached.Add)
 }
 
-// Warm is Offer for items that are not admitted. It only uses free room.
+// Warm is Offer for items that are not admitted. It uses free room, and that of lower ranks.
 func (r *Rows) Warm(items []valuecache.Item, from *Source) bool {
 	return r.addCurrent(items, from, r.cached.Write)
 }
@@ -88,5 +88,13 @@ func (s *Source) diskKey(bucket, hash uint64, key []byte) []byte {
 // Prune removes pairs from the cache. That is always safe, so it needs no lock.
 func (r *Rows) Prune(remove func(bucket uint64, key []byte) bool) { r.cached.Purge(remove) }
 
-// TakeIncomplete reports whether the cache has left out or evicted some of the shard's pairs since the last call.
-func (r *Rows) TakeIncomplete() bool { return r.cached.TakeIncomplete() }
+// Room is the part of a shard's cache that decides which pairs are worth keeping. It cannot add any.
+type Room interface {
+	Admit(items []valuecache.Item) []valuecache.Item
+	SetRanks(ranks valuecache.Ranks)
+	Displaceable(rank valuecache.Rank) (bytes int64)
+	TakeLost() map[uint64]int64
+}
+
+// Room returns that part. It needs no lock.
+func (r *Rows) Room() Room { return r.cached }

@@ -1,0 +1,92 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// This file keeps the store's value cache filled with what the cluster's clients read.
+
+const (
+	// After tending the cache, a node pauses for tendPause times as long, within these limits. So many deleted
+	// buckets share one pass over the cache, and a store with little to do reacts quickly.
+	tendPause                  = 4
+	minTendPause, maxTendPause = 100 * time.Millisecond, time.Second
+	// demandEvery is how often a node that serves reads tells the other replicas of its shards.
+	demandEvery = 2 * time.Second
+	// maxColdStart is how long after its start a node may decline leaderships because it is warming its cache.
+	maxColdStart = 5 * time.Minute
+)
+
+// tendCache warms the store's value cache and frees the memory of deleted buckets, until ctx ends.
+func (n *Node) tendCache(ctx context.Context) {
+	for {
+		select {
+		case <-n.store.CacheDue():
+		case <-ctx.Done():
+			return
+		}
+		began := time.Now()
+		if n.store.TendCache(ctx) != nil { // the node is stopping, or the store has reported its failure
+			return
+		}
+		wait.For(ctx, min(max(tendPause*time.Since(began), minTendPause), maxTendPause))
+	}
+}
+
+// shareDemand tells the other replicas which buckets are being read from this node, until ctx ends.
+func (n *Node) shareDemand(ctx context.Context) {
+	for wait.For(ctx, demandEvery) {
+		keys := n.store.TakeDemand()
+		if len(keys) == 0 {
+			continue
+		}
+		request := peer.AppendDemand(nil, keys)
+		sending, cancel := context.WithTimeout(ctx, peer.ConfirmTimeout)
+		wait.Each(slices.All(n.fellowReplicas()), func(_ int, node sharding.NodeID) {
+			_, _ = n.peers.Call(sending, node, peer.MethodDemand, request) // the next report is as good as this one
+		})
+		cancel()
+	}
+}
+
+// fellowReplicas returns the other live nodes that share a data shard with this one.
+func (n *Node) fellowReplicas() (nodes []sharding.NodeID) {
+	m := n.peers.Map()
+	if m == nil {
+		return nil
+	}
+	for i := range m.Groups {
+		if members := m.Groups[i].Nodes(); slices.Contains(members, n.self.Name) {
+			nodes = append(nodes, members...)
+		}
+	}
+	slices.Sort(nodes)
+	return slices.DeleteFunc(slices.Compact(nodes), func(node sharding.NodeID) bool { return node == n.self.Name || !n.gossip.Alive(node) })
+}
+
+func (n *Node) serveDemand(request []byte) error {
+	keys, err := peer.DecodeDemand(request)
+	if err == nil {
+		n.store.AddDemand(keys)
+	}
+	return err
+}
+
+func (n *Node) serveWarm(ctx context.Context, request []byte) error {
+	bucket, replaced, err := peer.DecodeWarm(request)
+	if err == nil {
+		n.store.WarmReplacement(ctx, bucket, replaced)
+	}
+	return err
+}
+
+func (n *Node) serveWarming() []byte {
+	return kv.AppendBool([]byte{peer.WireVersion}, time.Since(n.began) < maxColdStart && n.store.Warming())
+}

@@ -1,0 +1,165 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+
+	"github.com/manykv/manykv/fsm/internal/demand"
+	"github.com/manykv/manykv/fsm/valuecache"
+)
+
+// This file decides what a shard reads into the cache next; cache_warm.go reads it.
+//
+// Buckets that are being read come first, and then those that are about to replace one. Each has a pass of its own,
+// which may displace lower ranks. After a start or a restore, a pass over the whole shard fills the room that is left.
+// A pass that runs out of room continues when there is more. A finished one starts over only if the cache has lost
+// a share of its pairs, and has room for many.
+
+const (
+	// rewarmShare is the fraction of the cache that must be available for a pass to start over. Readers fill less room.
+	rewarmShare = 16
+	// lostShare is the fraction of a pass that must have been lost. Otherwise a growing bucket would be read again and again.
+	lostShare = 32
+)
+
+// warming is the progress of warming the cache with a shard. Only TendCache uses it.
+type warming struct {
+	ranking *demand.Ranking  // the one that the shard's cache has
+	whole   pass             // it skips the buckets whose own pass has finished
+	passes  map[uint64]*pass // by bucket
+	lost    map[uint64]int64 // the bytes that each bucket has lost since its last pass began
+	skipped int64            // bytes of pairs that were too large for the cache, since the queue was last empty
+	queue   []*pass          // the passes that can continue, in order
+}
+
+// pass is a scan of one bucket, or of the whole shard.
+type pass struct {
+	bucket  uint64 // 0 for the whole shard
+	rank    valuecache.Rank
+	next    Place // "" if it has finished
+	read    int64 // bytes so far
+	refused int   // how often in a row the pairs at next were outdated before they could be added
+}
+
+// placeOf returns the place before the first pair of a bucket.
+func placeOf(bucket uint64) Place { return string(binary.BigEndian.AppendUint64(nil, bucket)) }
+
+func (w *warming) startOver() {
+	w.whole, w.passes, w.lost = pass{next: firstPlace}, make(map[uint64]*pass), make(map[uint64]int64)
+}
+
+// forget drops what is known about some buckets.
+func (w *warming) forget(gone func(bucket uint64) bool) {
+	maps.DeleteFunc(w.passes, func(bucket uint64, _ *pass) bool { return gone(bucket) })
+	maps.DeleteFunc(w.lost, func(bucket uint64, _ int64) bool { return gone(bucket) })
+}
+
+// hasFinished reports whether a bucket's own pass has read all of it.
+func (w *warming) hasFinished(bucket uint64) bool {
+	p := w.passes[bucket]
+	return p != nil && p.next == ""
+}
+
+// cacheRoom says how much of the cache a rank can get.
+type cacheRoom struct {
+	some bool // the cache takes more pairs now
+	much bool // it will take enough for a pass to start over
+}
+
+// roomByRank has an element for each valuecache.Rank.
+type roomByRank [valuecache.Read + 1]cacheRoom
+
+// toWarm returns the machines that have pairs left for the cache. While some have pairs of ranked buckets, it
+// leaves out the others. rank is the highest of these buckets.
+func (s *Store) toWarm() (machines []*Data, rank valuecache.Rank) {
+	ranking, all := s.demand.Rank(), s.intactData()
+	for _, d := range all {
+		d.updateWarming(ranking)
+	}
+	room, settled := s.measureCacheRoom(all), true
+	for _, d := range all {
+		if d.replacing.Load() {
+			continue
+		}
+		settled = d.warming.plan(&room) && settled
+		if queue := d.warming.queue; len(queue) > 0 {
+			machines, rank = append(machines, d), max(rank, queue[0].rank)
+		}
+	}
+	s.warming.Store(rank == valuecache.Read || len(machines) > 0 && len(ranking.Order) == 0)
+	if settled {
+		s.warmed.Store(ranking)
+	}
+	return slices.DeleteFunc(machines, func(d *Data) bool { return d.warming.queue[0].rank < rank }), rank
+}
+
+// updateWarming gives the shard's cache the ranks, and learns what it has lost.
+func (d *Data) updateWarming(ranking *demand.Ranking) {
+	w, room := &d.warming, d.memory.Room()
+	if w.ranking != ranking {
+		w.ranking = ranking
+		room.SetRanks(ranking.Ranks)
+	}
+	if d.cold.Swap(false) {
+		w.startOver()
+	}
+	for bucket, bytes := range room.TakeLost() {
+		w.lost[bucket] += bytes
+	}
+}
+
+func (s *Store) measureCacheRoom(machines []*Data) (room roomByRank) {
+	size := s.valueLimit()
+	for rank := range valuecache.Rank(len(room)) {
+		var displaceable int64
+		for _, d := range machines {
+			displaceable += d.memory.Room().Displaceable(rank)
+		}
+		room[rank] = cacheRoom{some: s.values.HasRoom() || displaceable > 0, much: size-s.values.Bytes()+displaceable > size/rewarmShare}
+	}
+	return room
+}
+
+// plan fills the queue. It reports whether the ranked buckets are cached as far as they fit.
+func (w *warming) plan(room *roomByRank) (settled bool) {
+	if len(w.ranking.Order) == 0 && w.whole.next == "" && len(w.lost) > 0 && room[valuecache.Unread].much {
+		w.startOver() // nothing has been read yet, so any bucket may be needed
+	}
+	w.queue, settled = w.queue[:0], true
+	for _, bucket := range w.ranking.Order {
+		rank := w.ranking.Ranks[bucket]
+		p := w.unfinishedPass(bucket, room[rank].much)
+		if p == nil {
+			continue
+		}
+		p.rank = rank
+		if room[rank].some {
+			w.queue = append(w.queue, p)
+		}
+		settled = settled && room[rank] == cacheRoom{}
+	}
+	if w.whole.next != "" && room[valuecache.Unread].some {
+		w.queue = append(w.queue, &w.whole)
+	}
+	if len(w.queue) == 0 {
+		w.skipped = 0
+	}
+	return settled
+}
+
+// unfinishedPass returns the pass of a bucket, and begins one if that is due. It returns nil if there is nothing to read.
+func (w *warming) unfinishedPass(bucket uint64, mayStartOver bool) *pass {
+	p := w.passes[bucket]
+	if p != nil && p.next != "" {
+		return p
+	}
+	neverRead := p == nil && w.whole.next != "" && w.whole.next < placeOf(bucket+1)
+	hasLost := w.lost[bucket] > 0 && (p == nil || w.lost[bucket] >= p.read/lostShare)
+	if neverRead || hasLost && mayStartOver {
+		delete(w.lost, bucket)
+		w.passes[bucket] = &pass{bucket: bucket, next: placeOf(bucket)}
+		return w.passes[bucket]
+	}
+	return nil
+}
