@@ -12,6 +12,7 @@
 #: pipelines *   common pipelines against Redis (a minute)
 #: import        import and restore, and small writes beside them (half an hour, 30 GB of disk)
 #: replace       reads while a bucket of 5 million pairs is replaced (10 minutes, 20 GiB of memory, 20 GB of disk)
+#: steady        a light service beside bulk work on a cloud volume, against Valkey (15 minutes, 12 GiB of memory; root, FUSE, loop devices)
 #: follow        a continuous backup: its cost, gaps, size and replay (10 minutes, 20 GB of disk)
 #: overload      three times the best rate of writes, and small changes beside large ones (2 minutes)
 #: slow *        the cost of one slow node (7 minutes; root, TUN, FUSE)
@@ -20,7 +21,7 @@
 #: catchup       how nodes catch up (7 minutes, or 22 with BENCHFLAGS=maintenance; 30 GB of disk; root, TUN)
 #: wasm          wasm serve against a release, and the calls of guests (5 minutes; node)
 
-BENCHMARKS    := compare memory growth baseline mixes expiry redis pipelines import replace follow overload slow slow-etcd false-alarms
+BENCHMARKS    := compare memory growth baseline mixes expiry redis pipelines import replace steady follow overload slow slow-etcd false-alarms
 BENCH_RELEASE := 1.2.0
 # The manykv program to compare with. bench-growth and bench-mixes also need tools/bench/load, at this path plus -load.
 BASELINE      ?= bin/manykv-$(BENCH_RELEASE)
@@ -33,7 +34,7 @@ WASM_GUESTS   ?= examples/visitors-rust/visitors.wasm bin/guests/visitors-js.was
 bench: ## list the benchmarks; bench-NAME runs one
 	@sed -n 's/^#: \{0,1\}//p' mk/bench.mk
 
-bench-smoke: build bin/bench bin/etcd $(BASELINE) ## run every benchmark at a tiny size (12 minutes; root, TUN, FUSE, Redis, Valkey, Kvrocks)
+bench-smoke: build bin/bench bin/etcd $(BASELINE) ## run every benchmark at a tiny size (14 minutes; root, TUN, FUSE, loop devices, Redis, Valkey, Kvrocks)
 	tools/bench/smoke.sh $(BASELINE) $(or $(ONLY),$(BENCHMARKS) catchup wasm)
 
 $(BENCHMARKS:%=bench-%): bench-%: build bin/bench
@@ -43,7 +44,7 @@ bench-compare bench-slow-etcd: bin/etcd
 bench-baseline: $(BASELINE)
 bench-growth bench-mixes bench-expiry: $(MIXES_BASELINE)
 bench-growth bench-mixes bench-expiry: BASELINE := $(MIXES_BASELINE)
-bench-mixes bench-expiry bench-replace: BENCH_OUTPUT := --dir bin/results
+bench-mixes bench-expiry bench-replace bench-steady: BENCH_OUTPUT := --dir bin/results
 bench-compare bench-memory bench-growth: BENCH_OUTPUT := --into docs/performance.md
 bench-slow bench-slow-etcd: BENCH_OUTPUT := --into docs/performance.md --dir bin/slow
 bench-redis bench-pipelines: BENCH_OUTPUT := --into docs/benchmarks.md

@@ -42,4 +42,6 @@
 //
 // This process may read and write files below its own mount with ordinary calls. It
 // must not map them: a page fault would block the Go runtime that has to serve it.
+//
+// [ServeImage] is separate from a Disk. It imitates a cloud volume, with limits but without faults.
 package disk

@@ -31,6 +31,22 @@ func Reexec() (child bool, code int, err error) {
 	if err := possible(); err != nil {
 		return false, 1, err
 	}
+	return runChild(&syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET})
+}
+
+// ReexecWithOwnMounts is like Reexec, but the child has a private mount namespace instead, so its mounts end with it.
+func ReexecWithOwnMounts() (child bool, code int, err error) {
+	if Apart() {
+		return true, 0, os.Unsetenv(reexecEnv)
+	}
+	if os.Geteuid() != 0 {
+		return false, 1, errors.New("vnet: mount namespaces need root")
+	}
+	return runChild(&syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS}) // unlike Cloneflags, this makes mounts private
+}
+
+// runChild is the parent's part of Reexec.
+func runChild(attr *syscall.SysProcAttr) (child bool, code int, err error) {
 	runtime.LockOSThread() // the child dies with this thread
 	defer runtime.UnlockOSThread()
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
@@ -38,12 +54,13 @@ func Reexec() (child bool, code int, err error) {
 	cmd.Env = append(os.Environ(), reexecEnv+"=1")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	// A group of its own: a terminal's Ctrl-C reaches it once, by us.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL, Setpgid: true}
+	attr.Pdeathsig, attr.Setpgid = syscall.SIGKILL, true
+	cmd.SysProcAttr = attr
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, syscall.SIGHUP)
 	defer signal.Stop(signals)
 	if err := cmd.Start(); err != nil {
-		return false, 1, fmt.Errorf("vnet: run in a network of its own: %w", err)
+		return false, 1, fmt.Errorf("vnet: run in a namespace of its own: %w", err)
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()

@@ -20,7 +20,7 @@ import (
 
 const zoneCount = 3
 
-// deployment is a cluster of manykv or Valkey for bench-growth, bench-mixes, bench-expiry or bench-replace.
+// deployment is a cluster of manykv or Valkey for bench-growth, bench-mixes, bench-expiry, bench-replace or bench-steady.
 type deployment struct {
 	*processes
 	program string // the nodes' program
@@ -29,6 +29,8 @@ type deployment struct {
 	protocol string
 	zones    bool
 	crowded  bool // dozens of nodes share the disk, so they get small reserves, and with them small journals and tables
+	// databases has the bucket of each Redis database; nil: only bucketName.
+	databases []string
 	// The nodes' addresses for the Go client, for Redis clients and for HTTP.
 	addrs, redis, http []string
 }
@@ -146,7 +148,7 @@ func (d *deployment) startNode(ctx context.Context, o *options, flags ...string)
 		"server", "--data-dir", name, "--listen", d.addrs[i], "--join", strings.Join(d.addrs, ","),
 		"--ca-file", "certs/ca.crt", "--gossip-key-file", "certs/gossip.key",
 		"--cert-file", "certs/" + name + ".crt", "--key-file", "certs/" + name + ".key",
-		"--http", d.http[i], "--pprof", "--redis", d.redis[i], "--redis-databases", "0=" + bucketName,
+		"--http", d.http[i], "--pprof", "--redis", d.redis[i], "--redis-databases", d.redisDatabases(),
 	}
 	if d.crowded {
 		args = append(args, "--disk-reserve-bytes", "64MiB")
@@ -161,6 +163,18 @@ func (d *deployment) startNode(ctx context.Context, o *options, flags ...string)
 		args = append(args, "--zone", zoneName(i))
 	}
 	return d.run(d.program, append(args, flags...)...)
+}
+
+// redisDatabases returns the setting redis_databases.
+func (d *deployment) redisDatabases() string {
+	if d.databases == nil {
+		return "0=" + bucketName
+	}
+	var all []string
+	for i, bucket := range d.databases {
+		all = append(all, fmt.Sprint(i, "=", bucket))
+	}
+	return strings.Join(all, ",")
 }
 
 // fatalPairs returns the number of pairs of nodes whose loss stops a data shard.

@@ -35,6 +35,7 @@ type options struct {
 	guests        list
 	slow          slowOptions
 	growth        growthOptions
+	steady        steadyOptions
 	duration      time.Duration
 	writeDuration time.Duration
 	warmUp        time.Duration
@@ -118,22 +119,22 @@ func newOptions() *options {
 	}
 	flag.StringVar(&o.manykv, "manykv", "bin/manykv", "path of the `program` manykv")
 	flag.Var(&o.parts, "parts", "parts of the comparison: three (nodes), one (node), large-values (one node with values of 6 KiB)")
-	flag.Var(&o.stores, "stores", "stores to measure, out of "+allStores.String()+"; with three nodes, redis replaces a missing valkey; in mixes, "+mixStores.String()+"; in expiry, "+expiryStores.String())
-	flag.Var(&o.rows, "rows", "rows to measure in the parts that have them, out of "+strings.Join(allRows, ",")+"; in mixes, "+mixRows.String()+"; in expiry, "+expiryRows.String()+"; in replace, "+replaceRows.String())
+	flag.Var(&o.stores, "stores", "stores to measure, out of "+allStores.String()+"; with three nodes, redis replaces a missing valkey; in mixes and steady, "+mixStores.String()+"; in expiry, "+expiryStores.String())
+	flag.Var(&o.rows, "rows", "rows to measure in the parts that have them, out of "+strings.Join(allRows, ",")+"; in mixes, "+mixRows.String()+"; in expiry, "+expiryRows.String()+"; in replace, "+replaceRows.String()+"; in steady, "+steadyRows.String())
 	flag.Var(&o.callers, "callers", "numbers of calls in flight with three nodes or in wasm, separated by commas")
-	flag.StringVar(&o.memory, "memory", "", "the setting memory of each manykv node, a `size` or \""+defaultMemory+"\" (default: "+threeNodesMemory+" with three nodes)")
+	flag.StringVar(&o.memory, "memory", "", "the setting memory of each manykv node, a `size` or \""+defaultMemory+"\" (default: "+threeNodesMemory+" with three nodes, 1GiB in steady)")
 	flag.StringVar(&o.keep, "keep", "", "`directory` in which to keep the stores' data, so that the next run need not load it")
 	flag.Var(&o.steps, "steps", "sizes of the data at which memory measures, in GiB, separated by commas")
 	flag.Float64Var(&o.ampleStep, "ample-step", 0.33, "the step at which memory also measures a node with 4 GiB")
 	flag.Float64Var(&o.zipfStep, "zipf-step", 2.5, "the step at which memory also measures Zipf-distributed keys")
 	flag.DurationVar(&o.settle, "settle", 3*time.Minute, "how long to wait at most for a store to finish its background work")
-	flag.DurationVar(&o.ttl, "ttl", 0, "in the rows at-once and cold of expiry, the time from the first write to the common deadline (default: chosen from the rate of loading)")
+	flag.DurationVar(&o.ttl, "ttl", 0, "in the rows at-once and cold of expiry, and in steady, the time from the first write to the common deadline (default: chosen from the rate of loading)")
 	flag.IntVar(&o.batch, "batch", 100, "keys per batch")
 	flag.IntVar(&o.value, "value-size", 256, "size of a value in bytes")
 	flag.IntVar(&o.keys, "keys", 0, "number of keys in the key space (default: depends on the benchmark); in growth, for every three nodes")
 	flag.IntVar(&o.shards, "shards", 0, "number of manykv's shards; 0 means the default, two per node")
 	flag.Var(&o.guests, "guests", "`files` that wasm serves, separated by commas: builds of the visitors examples")
-	flag.StringVar(&o.release, "release", "", "the manykv `program` with which baseline, growth, mixes, expiry and wasm compare")
+	flag.StringVar(&o.release, "release", "", "the manykv `program` with which baseline, growth, mixes, expiry, steady and wasm compare")
 	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: depends on the benchmark)")
 	flag.DurationVar(&o.writeDuration, "write-duration", 30*time.Second, "how long the comparison measures writes; half as long with large values or three nodes, where set-many also lasts for twice as many overwrites as there are keys")
 	flag.DurationVar(&o.warmUp, "warm-up", 5*time.Second, "how long to read before measuring reads; in baseline, also how long to write before each round")
@@ -147,17 +148,33 @@ func newOptions() *options {
 	flag.StringVar(&o.into, "into", "", "Markdown `file` in which to put the tables, between markers such as <!-- compare --> and <!-- /compare -->; the plot is written next to it")
 	o.slow.flags()
 	o.growth.flags()
+	o.steady.flags()
 	return o
 }
 
 func main() {
+	work := func(ctx context.Context) error { return runJob(ctx, os.Getenv(jobEnv)) }
+	if os.Getenv(jobEnv) == "" {
+		o := configure()
+		work = func(ctx context.Context) error { return run(ctx, o) }
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if err := work(ctx); err != nil {
+		fmt.Fprintln(os.Stderr, "bench:", err)
+		os.Exit(1)
+	}
+}
+
+// configure reads the command line. If the benchmark needs a namespace, it returns only in the child that has one.
+func configure() *options {
 	o := newOptions()
 	if err := o.parse(os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(2)
 	}
-	if benchmarks[o.name].ownNetwork {
-		child, code, err := vnet.Reexec()
+	if reexec := benchmarks[o.name].reexec; reexec != nil {
+		child, code, err := reexec()
 		if err != nil {
 			fmt.Fprintln(os.Stderr, "bench:", err)
 			os.Exit(1)
@@ -166,20 +183,15 @@ func main() {
 			os.Exit(code)
 		}
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx, o); err != nil {
-		fmt.Fprintln(os.Stderr, "bench:", err)
-		os.Exit(1)
-	}
+	return o
 }
 
 // benchmarks has each benchmark, with its defaults for --keys and --duration. mk/bench.mk describes them.
 var benchmarks = map[string]struct {
-	run        func(context.Context, *options, *report) error
-	keys       int
-	duration   time.Duration
-	ownNetwork bool // set if it runs in a network namespace
+	run      func(context.Context, *options, *report) error
+	keys     int
+	duration time.Duration
+	reexec   func() (child bool, code int, err error) // set if it runs in a namespace of its own
 }{
 	"compare":      {run: runCompare, keys: 5_000_000, duration: 2 * time.Second},
 	"baseline":     {run: runBaseline, keys: 3_000_000, duration: 3 * time.Second},
@@ -188,15 +200,16 @@ var benchmarks = map[string]struct {
 	"mixes":        {run: runMixes, keys: 2_000_000, duration: 20 * time.Second},
 	"expiry":       {run: runExpiry, keys: 5_000_000, duration: time.Minute},
 	"replace":      {run: runReplace, keys: 5_000_000, duration: 10 * time.Second},
+	"steady":       {run: runSteady, keys: 1_000_000, duration: 15 * time.Second, reexec: vnet.ReexecWithOwnMounts},
 	"redis":        {run: runRedisPort, keys: 100_000, duration: 5 * time.Second},
 	"pipelines":    {run: runPipelines, keys: 10_000, duration: 5 * time.Second},
 	"import":       {run: runImport, keys: 5_000_000, duration: 5 * time.Second},
 	"follow":       {run: runFollow, keys: 5_000_000, duration: 20 * time.Second},
 	"overload":     {run: runOverload, keys: 100_000, duration: 5 * time.Second},
 	"wasm":         {run: runWasm, duration: 2 * time.Second},
-	"slow":         {run: runSlow, keys: 100_000, duration: 10 * time.Second, ownNetwork: true},
-	slowEtcd:       {run: runSlow, keys: 10_000, duration: 8 * time.Second, ownNetwork: true},
-	"false-alarms": {run: runFalseAlarms, keys: 100_000, duration: 10 * time.Minute, ownNetwork: true},
+	"slow":         {run: runSlow, keys: 100_000, duration: 10 * time.Second, reexec: vnet.Reexec},
+	slowEtcd:       {run: runSlow, keys: 10_000, duration: 8 * time.Second, reexec: vnet.Reexec},
+	"false-alarms": {run: runFalseAlarms, keys: 100_000, duration: 10 * time.Minute, reexec: vnet.Reexec},
 }
 
 // parse reads a benchmark's name and the flags that follow it.
@@ -215,6 +228,8 @@ func (o *options) parse(args []string) error {
 		o.rows, o.stores, o.rounds, o.settle = expiryRows, expiryStores, 1, 10*time.Minute
 	case "replace":
 		o.rows, o.stores, o.rounds = list{"both", "one", "compacted"}, replaceStores, 1
+	case "steady":
+		o.rows, o.stores, o.rounds, o.settle, o.warmUp = steadyRows, steadyStores, 1, 45*time.Second, 3*time.Second
 	case "baseline":
 		o.writeDuration = time.Minute // a journal fills in about half of that
 	}
@@ -301,7 +316,11 @@ func command(name string) string {
 	var flags []string
 	flag.Visit(func(f *flag.Flag) {
 		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "dir", "into", "release", "profiles", "guests"}, f.Name) {
-			flags = append(flags, "--"+f.Name+" "+f.Value.String())
+			separator := " "
+			if _, isBool := f.Value.(interface{ IsBoolFlag() bool }); isBool {
+				separator = "="
+			}
+			flags = append(flags, "--"+f.Name+separator+f.Value.String())
 		}
 	})
 	if len(flags) == 0 {

@@ -86,6 +86,24 @@ func (p *processes) kill(i int) error {
 	return err
 }
 
+// restart stops the i-th process, and starts it again with the same arguments and log. No process may have been killed.
+func (p *processes) restart(i int) error {
+	node := p.all[i]
+	if err := node.Stop(stopTime); err != nil {
+		return err
+	}
+	log, err := os.OpenFile(p.logs[i], os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = log.Close() }() // the child has it
+	old := node.Command()
+	cmd := exec.Command(old.Path, old.Args[1:]...)
+	cmd.Stdout, cmd.Stderr, cmd.Dir = log, log, p.dir
+	node.Command = func() *exec.Cmd { return cmd }
+	return node.Start()
+}
+
 // pids returns the process IDs. Each is also the ID of a process group.
 func (p *processes) pids() (pids []int) {
 	for _, node := range p.all {

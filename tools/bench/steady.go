@@ -1,0 +1,244 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/manykv/manykv/jepsen/throttle"
+)
+
+// bench-steady measures a light service while bulk work runs in its store, on imitated cloud volumes.
+// docs/benchmarks.md describes its rows.
+
+const archiveRow, rollingRow = "archive", "rolling"
+
+var (
+	// sharedRows use one node, one after the other.
+	sharedRows   = list{"load", "writers", "backup", "replace", "own", "expiry", "restart"}
+	steadyRows   = slices.Concat(sharedRows, list{archiveRow, rollingRow})
+	steadyStores = list{"manykv", valkey}
+)
+
+type steadyOptions struct {
+	rate                  float64
+	gib, mibs, operations float64
+	latency               time.Duration
+	pageCache, realTime   bool
+}
+
+func (s *steadyOptions) flags() {
+	gp3 := throttle.GP3()
+	flag.Float64Var(&s.rate, "service-rate", 300, "calls per second of the service of bench-steady; every tenth is a write")
+	flag.Float64Var(&s.gib, "volume-gib", 100, "size of each volume of bench-steady in GiB; only its files use memory")
+	flag.Float64Var(&s.mibs, "volume-mibs", gp3.BytesPerSecond/(1<<20), "MiB per second that a volume reads and writes; 0: no limit")
+	flag.Float64Var(&s.operations, "volume-iops", gp3.OperationsPerSecond, "operations per second of a volume; 0: no limit")
+	flag.DurationVar(&s.latency, "volume-latency", gp3.Latency, "time that each operation of a volume takes")
+	flag.BoolVar(&s.pageCache, "page-cache", false, "in bench-steady, leave tables in the page cache instead of evicting them every second")
+	flag.BoolVar(&s.realTime, "real-time", true, "in bench-steady, give the service and the volumes real-time priority")
+}
+
+func (s *steadyOptions) check() error {
+	if s.rate < 1 || s.gib <= 0 || min(s.mibs, s.operations) < 0 || s.latency < 0 {
+		return errors.New("--service-rate must be at least 1, --volume-gib more than 0, and the volume's limits at least 0")
+	}
+	return nil
+}
+
+func (s *steadyOptions) limits() throttle.Limits {
+	return throttle.Limits{BytesPerSecond: s.mibs * (1 << 20), OperationsPerSecond: s.operations, Latency: s.latency}
+}
+
+// urgent returns the policy of processes that must not wait for the store's use of the processors.
+func (s *steadyOptions) urgent() policy {
+	if s.realTime {
+		return realTimePolicy
+	}
+	return normalPolicy
+}
+
+func runSteady(ctx context.Context, o *options, about *report) (failed error) {
+	tools := []string{"chrt", "mkfs.ext4", "fstrim"}
+	if err := errors.Join(o.checkMixFlags(steadyRows, mixStores), o.checkMode(o.name, tools), o.steady.check()); err != nil {
+		return err
+	}
+	o.withMemory("1GiB")
+	s := &o.steady
+	about.Disk = fmt.Sprintf("ext4 on imitated volumes of %g GiB with %g MiB/s, %s operations/s and a latency of %v", s.gib, s.mibs, thousands(s.operations), s.latency)
+	t := newTally(about)
+	for _, store := range inTurn(o.rounds, o.stores) {
+		for _, rows := range steadyGroups(o.rows, store) {
+			if ctx.Err() != nil {
+				break
+			}
+			r := &steadyRun{o: o, tally: t, store: store, rows: rows, keys: o.keys}
+			failed = errors.Join(failed, failureOf(rows.String(), store, r.run(ctx)))
+		}
+	}
+	text := fmt.Sprintf("%s%s pairs of %d bytes; %g batches of %d keys a second. %s\n\n%s",
+		about.heading(), thousands(float64(o.keys)), o.value, s.rate, o.batch, o.memoryNote(), t.table(o.stores))
+	fmt.Print(text)
+	return errors.Join(failed, ctx.Err(), o.save(about, o.name, text, steadyPlot(about.Figures, o.stores)))
+}
+
+// steadyGroups returns the rows that a store has, grouped by the deployment that they share.
+func steadyGroups(rows list, store string) (groups []list) {
+	if shared := slices.DeleteFunc(slices.Clone(rows), func(row string) bool { return !sharedRows.has(row) }); len(shared) > 0 {
+		groups = append(groups, shared)
+	}
+	if rows.has(archiveRow) {
+		groups = append(groups, list{archiveRow})
+	}
+	if rows.has(rollingRow) && !usesRedis(store) { // Redis clients would need a load balancer
+		groups = append(groups, list{rollingRow})
+	}
+	return groups
+}
+
+func usesRedis(store string) bool { return store == valkey || strings.HasSuffix(store, "-redis") }
+
+// steadyRun is one deployment, and the rows that are measured on it.
+type steadyRun struct {
+	o     *options
+	tally *tally
+	store string
+	rows  list
+	keys  int // the size of the service's data
+
+	*deployment
+	volumes []*volume
+	service *service // nil until it starts
+
+	alone      bulkResult    // the first load, which has no service beside it
+	loadTime   time.Duration // how long a load beside the service is expected to take
+	quiet      serviceCalls  // the service's calls without an event
+	quietCores float64       // the servers' use of processors meanwhile
+}
+
+func (r *steadyRun) run(ctx context.Context) (err error) {
+	p, err := newProcesses(r.store)
+	if err != nil {
+		return err
+	}
+	r.deployment = &deployment{processes: p, program: r.o.mixProgram(r.store), databases: steadyBuckets}
+	defer func() { err = errors.Join(p.withLogs(err), r.close()) }()
+	if err := r.start(ctx); err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	all, ctx := errgroup.WithContext(ctx)
+	if !r.o.steady.pageCache {
+		all.Go(func() error { return evictTables(ctx, r.dir) })
+	}
+	all.Go(func() error {
+		defer stop()
+		return r.measureRows(ctx)
+	})
+	return all.Wait()
+}
+
+// start starts the store with a volume for each node, and creates its buckets.
+func (r *steadyRun) start(ctx context.Context) error {
+	dirs := []string{"n1"}
+	if r.store == valkey {
+		dirs = []string{"r0"}
+	} else if r.rows.has(rollingRow) {
+		dirs = []string{"n1", "n2", "n3"}
+	}
+	for _, dir := range dirs {
+		v, err := mountVolume(ctx, filepath.Join(r.dir, dir), &r.o.steady)
+		if err != nil {
+			return err
+		}
+		r.volumes = append(r.volumes, v)
+	}
+	if r.store == valkey {
+		r.tally.about.addVersion(redisVersion(ctx, r.program))
+		return r.startValkey(ctx, 1)
+	}
+	r.tally.about.addVersion(manykvVersion(ctx, r.program))
+	if err := r.found(ctx, r.o, len(dirs)); err != nil {
+		return err
+	}
+	progress("%-13s has the configuration %s, and metrics and profiles at %v", r.store, r.config(), r.http)
+	for _, name := range steadyBuckets[1:] {
+		if err := r.do(ctx, []string{"bucket", "create", name}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *steadyRun) close() (err error) {
+	if r.service != nil {
+		r.service.stop()
+	}
+	for len(r.all) > 0 {
+		err = errors.Join(err, r.kill(0))
+	}
+	for _, v := range slices.Backward(r.volumes) {
+		err = errors.Join(err, v.close())
+	}
+	return errors.Join(err, r.saveLogs(), r.remove())
+}
+
+// saveLogs copies the servers' logs to --dir.
+func (r *steadyRun) saveLogs() error {
+	if r.o.dir == "" {
+		return nil
+	}
+	errs := []error{os.MkdirAll(r.o.dir, 0o755)}
+	for i, log := range r.logs {
+		text, err := os.ReadFile(log)
+		name := fmt.Sprintf("steady-%s-%s-n%d.log", r.store, r.rows[0], i+1)
+		errs = append(errs, err, os.WriteFile(filepath.Join(r.o.dir, name), text, 0o644))
+	}
+	return errors.Join(errs...)
+}
+
+// evictTables drops the tables below dir from the page cache every second, until ctx ends. That imitates a
+// container whose limit is the node's memory, although a real one keeps somewhat more.
+func evictTables(ctx context.Context, dir string) error {
+	for pause(ctx, time.Second) == nil {
+		if err := eachTable(dir, evictFile); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// steadyPlot draws a bar for the p99 of each store's reads in each row, on a logarithmic axis; "" if there is none.
+func steadyPlot(figures []figure, stores list) string {
+	figures = slices.DeleteFunc(slices.Clone(figures), func(f figure) bool { return !strings.HasSuffix(f.Label, readsLabel) })
+	if len(figures) == 0 {
+		return ""
+	}
+	times := logTicks([]float64{1, serviceTimeout.Seconds() * 1000})
+	y := logScale(1, slices.Max(times), plotBottom, plotTop)
+	var b strings.Builder
+	beginPlot(&b, "The service's "+readsLabel, stores)
+	for _, ms := range times {
+		gridLine(&b, thousands(ms), y(ms))
+	}
+	width := (plotRight - plotLeft) / float64(len(figures))
+	for at, f := range figures {
+		left, bar := plotLeft+float64(at)*width, width/float64(len(stores)+1)
+		name, _, _ := strings.Cut(f.Label, ":")
+		fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="middle">%s</text>`+"\n", left+width/2, plotBottom+20, name)
+		for i, store := range stores {
+			top := y(max(f.Values[store], 1))
+			fmt.Fprintf(&b, `<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"/>`+"\n",
+				left+bar*(float64(i)+0.5), top, bar, plotBottom-top, colours[i%len(colours)])
+		}
+	}
+	return b.String() + "</svg>\n"
+}
