@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/jepsen/throttle"
 )
 
 const (
@@ -30,6 +31,7 @@ type Disk struct {
 	used       int64 // the bytes of the node, when they were measured
 	measured   time.Time
 	syncTime   time.Duration
+	queue      *throttle.Queue // nil: no limits
 	readFaults map[*readFault]struct{}
 	unsynced   []*unsyncedFile
 	stalls     map[Files]time.Time // until when the syncs of such files wait
@@ -110,6 +112,16 @@ func (d *Disk) SlowDown(syncTime time.Duration) {
 	d.syncTime = syncTime
 }
 
+// Throttle gives the disk the limits of a cloud volume. A file's writes count when it is synced, and reads of tables
+// and of the journal count as if there were no page cache. Only the syncs of those files wait, though. Reads
+// just delay later syncs, because the store reads while it holds a sync.Mutex, so waiting would stop virtual time.
+func (d *Disk) Throttle(limits throttle.Limits) {
+	d.node.c.Notef("the disk of %s gets the limits %+v", d.node, limits)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.queue = throttle.NewQueue(limits)
+}
+
 // mount is the simhost.Disk of one process. A dead process meets no faults, so that it can shut down.
 type mount struct {
 	disk    *Disk
@@ -144,9 +156,22 @@ func (m mount) BeforeSync() {
 	if !m.process.dead.Load() {
 		time.Sleep(syncTime)
 	}
+	time.Sleep(m.request(0))
+}
+
+// request counts a request against the disk's limits, and returns how long it takes.
+func (m mount) request(bytes int) time.Duration {
+	m.disk.mu.Lock()
+	queue := m.disk.queue
+	m.disk.mu.Unlock()
+	if queue == nil || m.process.dead.Load() {
+		return 0
+	}
+	return queue.Add(time.Now(), bytes)
 }
 
 func (m mount) BeforeRead(path string, offset int64, bytes int) error {
+	m.request(bytes) // see Throttle
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
 	for f := range m.disk.readFaults {

@@ -27,7 +27,7 @@
 // durable at once, so a missing sync goes unnoticed there: the creation, renaming and removal of files,
 // bbolt's files (votes, the list of segments, a boltdb journal), the journal's watermark, and the node's
 // small files, such as its identity. Package jepsen/disk covers those. A process ends only while all
-// its goroutines wait, which they do inside a sync only after Disk.StallSyncs.
+// its goroutines wait, which they do inside a sync only after Disk.StallSyncs or Disk.Throttle.
 //
 // Virtual time stands still while a goroutine waits for a sync.Mutex. If a run stalls, look for such a
 // goroutine in its stacks, and make that lock a wait.Mutex.

@@ -189,7 +189,7 @@ func (n *Node) Kill() {
 }
 
 // CutPower is Kill, after which the disk loses some or all of what is not synced. That includes the
-// writes of earlier processes. Syncs take no time, so only Disk.StallSyncs lets it interrupt one.
+// writes of earlier processes. It can interrupt a sync only after Disk.StallSyncs or Disk.Throttle.
 func (n *Node) CutPower(rng *rand.Rand) {
 	n.changing.Lock()
 	defer n.changing.Unlock()

@@ -20,6 +20,7 @@ type unsyncedFile struct {
 	file        *os.File    // follows renames, and prevents the reuse of the inode
 	info        fs.FileInfo // identifies the file
 	syncedBytes int64
+	dirtyBytes  int      // written, and not yet passed to the disk's queue
 	overwritten []extent // what the writes have replaced, oldest first
 }
 
@@ -139,6 +140,7 @@ func (d *Disk) recordWrite(path string, offset, length int64) error {
 		d.unsynced = append(d.unsynced, f)
 	}
 	f := d.unsynced[i]
+	f.dirtyBytes += int(length)
 	if offset >= f.syncedBytes {
 		return nil
 	}
@@ -148,13 +150,30 @@ func (d *Disk) recordWrite(path string, offset, length int64) error {
 	return err
 }
 
+// takeDirtyBytes returns how much a sync of a file must write.
+func (d *Disk) takeDirtyBytes(path string) (bytes int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if i := d.findUnsynced(path); i >= 0 {
+		bytes, d.unsynced[i].dirtyBytes = d.unsynced[i].dirtyBytes, 0
+	}
+	return bytes
+}
+
 func (m mount) SyncFile(path string, sync func() error) error {
 	d := m.disk
+	files := Files(filepath.Ext(path))
 	d.mu.Lock()
-	stallEnd := d.stalls[Files(filepath.Ext(path))]
+	stallEnd := d.stalls[files]
 	d.mu.Unlock()
 	if !m.process.dead.Load() {
 		time.Sleep(time.Until(stallEnd))
+	}
+	if bytes := d.takeDirtyBytes(path); bytes > 0 {
+		took := m.request(bytes)
+		if files == Journal || files == Tables {
+			time.Sleep(took)
+		}
 	}
 	if err := sync(); err != nil {
 		return err
