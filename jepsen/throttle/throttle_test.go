@@ -10,7 +10,7 @@ func TestTheTighterLimitDelaysRequests(t *testing.T) {
 		name         string
 		limits       Limits
 		count, bytes int
-		want         time.Duration // of the last request
+		want         time.Duration // the delay of the last request
 	}{
 		{"no limits", Limits{}, 1000, 1 << 20, 0},
 		{"within the burst", GP3(), 100, 4096, 500 * time.Microsecond},

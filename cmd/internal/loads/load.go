@@ -27,7 +27,7 @@ type Plan struct {
 	Restore bool             // the load cannot be resumed, so the next restore of the target removes it
 	kv.ReplaceOptions
 	MinPairs MinPairs          // only with Replace
-	Note     func(text string) // is told of the earlier loads that an import deletes; may be nil
+	Note     func(text string) // reports each earlier load that an import deletes; may be nil
 }
 
 // Load is a bucket that is being filled. It ends with Publish, Suspend or Discard.

@@ -22,7 +22,7 @@ var minPairsSyntax = regexp.MustCompile(`^(?:(\d{1,18})|(\d{1,3})(?:\.(\d{1,2}))
 type MinPairs struct {
 	text  string
 	pairs int64
-	share int64 // of the old pairs, in hundredths of a percent
+	share int64 // the required share of the old pairs, in hundredths of a percent
 }
 
 // ParseMinPairs parses a number of pairs, or a percentage of the old pairs.

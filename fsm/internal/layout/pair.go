@@ -36,7 +36,7 @@ type Pair struct {
 	Version   uint64 // follows from the index of the entry that wrote it; never 0
 	End       uint64 // the shard's time from which on the pair has expired; 0 means never
 	Type      kv.Type
-	Remainder uint16 // of the deadline from which End was computed, or 0
+	Remainder uint16 // the remainder of the deadline from which End was computed, or 0
 	Gone      uint64 // for a missing key, if fsm.Read.Gone is set: an index after which no entry has removed it; 0 if unknown
 }
 

@@ -11,7 +11,7 @@
 // estimates without a lock, and one may overwrite the update of another. That is harmless: the next read of a
 // large row raises the estimate again.
 //
-// The semaphore serves reads in order, so hundreds of large reads would delay all others for seconds. They therefore
+// The semaphore usually serves reads in order, so hundreds of large reads would delay all others for seconds. They therefore
 // wait in queues, and only the first of each queue waits for permits. Single keys and batches have separate queues,
 // because the estimate cannot tell the small and the large values of one bucket apart.
 //
