@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/manykv/manykv/fsm/internal/shardmem"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/wait"
 )
@@ -16,6 +17,12 @@ const warmedPoll = 10 * time.Millisecond
 
 func (s *Store) noteDemand(bucket uint64, keys int) {
 	if s.demand.Note(bucket, keys) {
+		s.due.cache.Raise()
+	}
+}
+
+func (s *Store) noteLookups(l *shardmem.Lookup) {
+	if s.demand.NoteLookups(l.Bucket, len(l.Keys)-len(l.Unknown), len(l.Unknown)) {
 		s.due.cache.Raise()
 	}
 }

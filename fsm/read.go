@@ -74,14 +74,15 @@ func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
 	defer r.end()
 	r.noValues, r.gone = q.NoValues, q.Gone
 	r.claim = d.store.permits.Claim(q.Bucket, len(r.Keys))
-	if !q.expiredToo { // the store's own reads, such as those of expiry, rank no bucket
-		d.store.noteDemand(q.Bucket, len(r.Keys))
-	}
-	for {
+	for first := true; ; first = false {
 		if !q.expiredToo {
 			r.now = d.Time() // first: a later time could expire a pair that was extended meanwhile
 		}
-		switch err := r.inMemory(func() error { return r.visitOrPin(visit) }); {
+		err := r.inMemory(func() error { return r.visitOrPin(visit) })
+		if first && !q.expiredToo { // the store's own reads, such as those of expiry, rank no bucket
+			d.store.noteLookups(&r.Lookup)
+		}
+		switch {
 		case errors.Is(err, errNoPermit):
 			if err := r.awaitPermits(ctx); err != nil {
 				return err

@@ -54,11 +54,30 @@ type Tracker struct {
 type counts struct {
 	recent     atomic.Int64
 	unreported atomic.Int64 // read from this node since the last Report
+
+	hits, misses atomic.Uint64 // see Lookups
 }
 
 // Note counts keys that a client reads from this node. It reports whether the ranking may have changed.
 func (t *Tracker) Note(bucket uint64, keys int) (review bool) {
+	return t.note(t.countsOf(bucket), keys)
+}
+
+// NoteLookups is Note for keys that were looked up in memory.
+func (t *Tracker) NoteLookups(bucket uint64, hits, misses int) (review bool) {
 	c := t.countsOf(bucket)
+	c.hits.Add(uint64(hits))
+	c.misses.Add(uint64(misses))
+	return t.note(c, hits+misses)
+}
+
+// Lookups returns the sums of NoteLookups. They restart at zero when aging has made the tracker forget the bucket.
+func (t *Tracker) Lookups(bucket uint64) (hits, misses uint64) {
+	c := t.countsOf(bucket)
+	return c.hits.Load(), c.misses.Load()
+}
+
+func (t *Tracker) note(c *counts, keys int) (review bool) {
 	c.unreported.Add(int64(keys))
 	return t.count(c, int64(keys))
 }
@@ -128,7 +147,7 @@ func (t *Tracker) Rank() *Ranking {
 	defer t.ranker.Unlock()
 	now := time.Now()
 	t.age(now)
-	r := &Ranking{Ranks: make(valuecache.Ranks), Order: t.read()}
+	r := &Ranking{Ranks: make(valuecache.Ranks), Order: t.Busiest()}
 	for _, bucket := range r.Order {
 		r.Ranks[bucket] = valuecache.Read
 	}
@@ -156,8 +175,8 @@ func (t *Tracker) age(now time.Time) {
 	maps.DeleteFunc(t.buckets, func(_ uint64, c *counts) bool { return c.recent.Add(-(c.recent.Load()+1)/2) == 0 })
 }
 
-// read returns the buckets that are being read, the busiest first.
-func (t *Tracker) read() (order []uint64) {
+// Busiest returns the buckets that are being read, the busiest first.
+func (t *Tracker) Busiest() (order []uint64) {
 	all, total := t.recentCounts()
 	slices.SortFunc(all, func(a, b recentCount) int {
 		return cmp.Or(cmp.Compare(a.keys, b.keys), cmp.Compare(b.bucket, a.bucket))

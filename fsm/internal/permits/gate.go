@@ -26,6 +26,7 @@ type gate struct {
 	used    share
 	waiting list.List // of *waiter, oldest first
 	refused time.Time // when the last waiter was refused
+	queued  streak    // of readers that had to wait
 }
 
 // share is a part of what a gate limits. Permits stand for memory, and readers for requests to the disk.
@@ -73,6 +74,9 @@ func (g *gate) acquire(ctx context.Context, permits int64) error {
 	g.mu.Lock()
 	place := g.waiting.PushBack(w)
 	g.grant()
+	if g.waiting.Len() > 0 {
+		g.queued.extend(time.Now())
+	}
 	g.mu.Unlock()
 	select {
 	case <-w.granted:

@@ -99,3 +99,19 @@ func TestACallerThatLeavesBlocksNobody(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyALastingQueueSaturatesTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &Limiter{permits: &gate{limit: reader(1)}}
+		for _, c := range []struct {
+			reads int
+			every time.Duration
+			want  bool
+		}{{50, time.Microsecond, false}, {1200, readTime / 2, true}, {300, 2 * readTime, false}} {
+			arrive(t, l.permits, c.reads, c.every)
+			if got := l.Saturated(); got != c.want {
+				t.Errorf("after %d reads, one every %v: got %v, want %v", c.reads, c.every, got, c.want)
+			}
+		}
+	})
+}
