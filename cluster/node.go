@@ -29,6 +29,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/vitals"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/raftlog"
@@ -77,6 +78,7 @@ type Node struct {
 	recent     recentReads   // counts from which the value cache's hit rate is computed
 	meter      *meter
 	vitals     vitals.Monitor
+	budget     background.Budget // disk and processor time for background work
 	traffic    trafficState
 	audit      *audit.Trail
 	collectors []prometheus.Collector // the meter's metrics
@@ -117,7 +119,7 @@ func Open(cfg Config) (*Node, error) {
 	n.control.Go(n.run)
 	n.keepDisk()
 	n.background(n.checker.Run, n.lendMemory)
-	n.background(n.replicas.SampleLoad)
+	n.background(n.replicas.SampleLoad, n.budget.Run)
 	return n, nil
 }
 

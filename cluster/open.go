@@ -119,7 +119,7 @@ func (n *Node) openStores() (err error) {
 		MaxLoanBytes: n.maxLoan(), BlocksYield: n.maxLoan() > 0 && n.explicit.CacheBytes == 0,
 		WriteBufferBytes: n.cfg.WriteBufferBytes, EventBytes: n.cfg.EventBytes, WorkBytes: n.margin, UseDisk: n.disk.Use,
 		DiskLow: n.diskLow, Stopping: func() bool { return n.ctx.Err() != nil }, Fatal: n.failDisk, Logger: n.cfg.Logger,
-		ClaimedDisk: n.disk.Claimed, Simulated: n.simulatedDisk(),
+		ClaimedDisk: n.disk.Claimed, SpareDisk: func() int64 { return n.disk.Status().Room }, Budget: &n.budget, Simulated: n.simulatedDisk(),
 	})
 	if err != nil {
 		return err
@@ -163,7 +163,7 @@ func (n *Node) build() (err error) {
 	n.confirm.Slow = func(id raft.ServerID) bool { return n.isSlow(datadir.NodeOf(id)) }
 	n.confirm.NetworkRoundTrip = func(id raft.ServerID) time.Duration { return n.trans.RoundTripTo(string(datadir.NodeOf(id))) }
 	n.replicas, err = replica.NewSet(probed(n, replica.Config{
-		Catalogue: n.catalog, Store: n.store, Logs: n.logs, Votes: n.votes, Applied: n.progress,
+		Catalogue: n.catalog, Store: n.store, Logs: n.logs, Votes: n.votes, Applied: n.progress, Budget: &n.budget,
 		JournalBytes: n.cfg.JournalBytes, Writes: &n.writes, Free: n.freeDisk, DiskLow: n.diskLow, CheckCopies: n.checkCopies,
 		Successor: func(ctx context.Context, leader *replica.Replica, minCommit uint64) raft.ServerID {
 			return n.leadership.Successor(ctx, leader, minCommit)

@@ -33,7 +33,7 @@ func (n *Node) newRequests() *requests.Server {
 		},
 		Peers: n.peers, Confirmer: n.confirm, Coordinator: n.coord, Supports: n.controller.Supports, CheckRoom: n.checkWrite,
 		Store: n.store, Clocks: func() []wire.TermClock { return n.replicas.Clocks() },
-		Redirected: func() { n.leadership.Redirected() }, Faults: n.cfg.Faults,
+		Redirected: func() { n.leadership.Redirected() }, Served: n.noteLatency, Faults: n.cfg.Faults,
 	})
 }
 

@@ -40,7 +40,7 @@ func (c *Coordinator) admit(ctx context.Context, w *writeCall) error {
 	}
 	sizes := w.bytesByShard(c.Map()) // there is a map, since writes have been sent
 	var backoff route.Backoff
-	for retries := 0; c.throttled(sizes, retries == 0); retries++ {
+	for retries := 0; c.throttled(w.Bucket, sizes, retries == 0); retries++ {
 		if retries == throttledRetries || !backoff.Wait(ctx, false) {
 			return errThrottled
 		}
@@ -50,9 +50,9 @@ func (c *Coordinator) admit(ctx context.Context, w *writeCall) error {
 
 // throttled reports whether the throttle refuses any part of a write. It asks about all of them,
 // because each shard counts its refusals.
-func (c *Coordinator) throttled(bytesByShard []int64, first bool) (refused bool) {
+func (c *Coordinator) throttled(bucket uint64, bytesByShard []int64, first bool) (refused bool) {
 	for shard, bytes := range bytesByShard {
-		if bytes > 0 && !c.throttle.Admits(sharding.Shard(shard), admission.ClassOf(bytes, 1), first) {
+		if bytes > 0 && !c.throttle.Admits(sharding.Shard(shard), bucket, admission.ClassOf(bytes, 1), first) {
 			refused = true
 		}
 	}
@@ -98,7 +98,7 @@ func (b *writeBatch) openTickets(parts []*part) {
 			bytes += int64(len(c.bytes))
 		}
 		class := b.call.classOf(p, bytes)
-		b.tickets[i] = admission.Ticket{Shard: p.shard, Class: class, Bytes: bytes, Began: now}
+		b.tickets[i] = admission.Ticket{Shard: p.shard, Bucket: b.call.Bucket, Class: class, Bytes: bytes, Began: now}
 		p.ticket = &b.tickets[i]
 	}
 	b.c.throttle.Begin(b.tickets)

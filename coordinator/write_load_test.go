@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/admission"
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -57,7 +58,7 @@ func (d *slowDisk) Append(commands [][]byte) (int, func(func(wire.Result))) {
 
 // writerTo returns a function that writes to a disk through a coordinator and an admission queue.
 func writerTo(t *testing.T, disk *slowDisk) func(value []byte) error {
-	queue := admission.NewScheduler(&memory.Budget{MaxBytes: 32 << 20}).NewQueue(disk)
+	queue := admission.NewScheduler(&memory.Budget{MaxBytes: 32 << 20}, new(background.Budget)).NewQueue(disk)
 	f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 	cfg := f.config("")
 	cfg.Call = func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
@@ -173,3 +174,5 @@ func TestExcessChangesOfLargeValuesEndAsBusy(t *testing.T) {
 		callers.Wait()
 	})
 }
+
+func (*slowDisk) Pressure() admission.Pressure { return admission.Pressure{} }

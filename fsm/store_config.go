@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/internal/simhost"
 )
@@ -46,6 +47,8 @@ type Config struct {
 	// WorkBytes is the free disk space that compactions can count on. With less than about 1.5 GiB, the
 	// store has smaller tables and levels. 0 means plenty.
 	WorkBytes int64
+	// SpareDisk returns the space that data may still use. Compactions count on half of it too. It must not call the store. nil means none.
+	SpareDisk func() int64
 	// UseDisk is called before bytes are written to a table. While it returns false, compactions and
 	// stagings fail and flushes continue. It must not call the store. nil always allows the write.
 	UseDisk func(bytes int64) (hasRoom bool)
@@ -53,6 +56,8 @@ type Config struct {
 	ClaimedDisk func() int64
 	// DiskLow reports whether free space is short; see Reclaim. nil means never.
 	DiskLow func() bool
+	// Budget paces the background work. nil means that nothing pauses.
+	Budget *background.Budget
 	// Stopping reports whether the owner is shutting down. A flush without room is then fatal,
 	// because its callers would keep the owner from calling Close. nil means never.
 	Stopping func() bool
@@ -100,6 +105,9 @@ func (c Config) withDefaults() Config {
 	if c.ClaimedDisk == nil {
 		c.ClaimedDisk = func() int64 { return 0 }
 	}
+	if c.SpareDisk == nil {
+		c.SpareDisk = func() int64 { return 0 }
+	}
 	if c.DiskLow == nil {
 		c.DiskLow = func() bool { return false }
 	}
@@ -110,6 +118,7 @@ func (c Config) withDefaults() Config {
 		c.Fatal = func(err error) { panic(err) }
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	c.Budget = cmp.Or(c.Budget, new(background.Budget))
 	c.FS = cmp.Or(c.FS, vfs.Default)
 	if c.Simulated != nil {
 		c.FS = pebblefs.Simulated(c.FS, c.Simulated)

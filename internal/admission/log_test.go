@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 )
@@ -24,7 +25,7 @@ type fakeNode struct {
 
 // newNode returns a node that must have released everything when the test ends.
 func newNode(t *testing.T, roundTrip time.Duration) *fakeNode {
-	n := &fakeNode{Scheduler: NewScheduler(&memory.Budget{MaxBytes: 40 << 20}), t: t, roundTrip: roundTrip}
+	n := &fakeNode{Scheduler: NewScheduler(&memory.Budget{MaxBytes: 40 << 20}, new(background.Budget)), t: t, roundTrip: roundTrip}
 	t.Cleanup(func() {
 		time.Sleep(time.Minute)
 		if n.budget.Used() != 0 || n.sharers.Load() != 0 || len(n.turns) != 0 {
@@ -39,6 +40,7 @@ type fakeShard struct {
 	node     *fakeNode
 	stuck    bool // it answers nothing until the test ends
 	accepts  int  // how many more commands Raft takes
+	pressure Pressure
 	proposed [][]byte
 	measured int // calls of Touched
 	maxRound int // the most bytes that a round has touched
@@ -75,6 +77,18 @@ func (s *fakeShard) Touched(_ context.Context, commands [][]byte, maxBytes int) 
 		return bytes, nil
 	}
 	return 0, kv.ErrTooLarge
+}
+
+func (s *fakeShard) Pressure() Pressure {
+	s.node.mu.Lock()
+	defer s.node.mu.Unlock()
+	return s.pressure
+}
+
+func (s *fakeShard) press(p Pressure) {
+	s.node.mu.Lock()
+	defer s.node.mu.Unlock()
+	s.pressure = p
 }
 
 // Append answers each command with its length.

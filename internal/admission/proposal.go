@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"container/list"
 	"context"
 	"slices"
 	"time"
@@ -9,6 +8,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -21,8 +21,8 @@ const (
 	deferredRounds = 3
 )
 
-// state says how far a proposal has come. It only moves forward. Before dequeued, the proposal is
-// in the list of its class; while measuring or started, it is the first there.
+// state says how far a proposal has come. It only moves forward. Before dequeued, the proposal
+// waits in its class; while measuring or started, it is the first of its flow.
 type state uint8
 
 const (
@@ -40,11 +40,17 @@ type proposal struct {
 	commands [][]byte
 	carried  int64
 	touched  int64
+	keys     int
 	class    Class
+	flow     flowID
 	arrived  time.Time
 
+	// Its place among the waiting proposals; see order.go.
+	tag          int64
+	index        int
+	older, newer *proposal
+
 	state   state
-	element *list.Element
 	queued  int64         // the cost of the commands that still wait
 	taken   int           // commands[:taken] may have reached Raft
 	pending int           // how many of those Raft has yet to answer
@@ -60,11 +66,27 @@ func newProposal(ctx context.Context, commands [][]byte) *proposal {
 	p.results = slices.Repeat([]wire.Result{{Outcome: kv.OutcomeUnknown, Code: kv.CodeUnknown}}, len(commands))
 	for _, c := range commands {
 		p.carried += int64(len(c))
+		w, _ := kv.DecodeWrite(c) // other commands count as one key of bucket 0
+		p.keys += max(w.Count, 1)
+		p.flow.bucket = bucketid.Of(w.Bucket)
 	}
 	return p
 }
 
 func (p *proposal) cost() int64 { return p.carried + p.touched }
+
+func (p *proposal) keysPerCommand() int { return p.keys / len(p.commands) }
+
+// work estimates how long a replica takes to store p.
+func (p *proposal) work() time.Duration {
+	return time.Duration(p.cost())*workPerByte + time.Duration(p.keys)*workPerKey
+}
+
+// hasUsed reports whether p has waited for more than a fraction of its request's time.
+func (p *proposal) hasUsed(now time.Time, share time.Duration) bool {
+	deadline, ok := p.ctx.Deadline()
+	return ok && now.Sub(p.arrived) > deadline.Sub(p.arrived)/share
+}
 
 // nextStep returns how many commands enter Raft together next, and their cost. Touched values are
 // measured for all commands at once, so such a proposal is not divided.

@@ -2,7 +2,6 @@ package admission
 
 import (
 	"cmp"
-	"container/list"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +21,8 @@ const (
 	// A shard takes proposals until it holds this many times the free memory. Large ones stop
 	// earlier, so that they don't lock out small ones.
 	smallCap, largeCap = 8, 6
+	// bulkCap replaces both for bulk writes beside a service.
+	bulkCap = 2
 )
 
 var (
@@ -42,6 +43,8 @@ type Log interface {
 	// Append proposes the first n commands. await must be called once, and delivers their results in
 	// order. It may block forever (hashicorp/raft#498).
 	Append(commands [][]byte) (n int, await func(deliver func(wire.Result)))
+	// Pressure is called often, and with the queue locked.
+	Pressure() Pressure
 }
 
 // Queue holds the proposals of one shard. It is safe for concurrent use.
@@ -55,34 +58,13 @@ type Queue struct {
 	partial    int   // partial rounds in Raft
 	commit     recentMin[time.Duration]
 	stall      stallClock
+	holding    holding
 	knownLarge commandSet // commands that touch large values, so that resent copies need not read them
 	appending  bool       // a goroutine is responsible for appending the next round
 	sharing    bool       // counted in Scheduler.sharers
 	inLine     bool       // listed in Scheduler.turns
 	timerSet   bool       // yieldIfOverdue will run
 	closed     bool
-}
-
-// classQueue holds a shard's proposals of one class.
-type classQueue struct {
-	waiting   list.List     // the waiting proposals (*proposal), oldest first
-	queued    int64         // the cost that waits
-	inFlight  int64         // the cost that is in Raft
-	lastRound time.Duration // how long the last successful round took
-}
-
-func (c *classQueue) idle() bool { return c.queued+c.inFlight == 0 }
-
-// first returns the oldest waiting proposal, or nil.
-func (c *classQueue) first() *proposal {
-	if e := c.waiting.Front(); e != nil {
-		return e.Value.(*proposal)
-	}
-	return nil
-}
-
-func (c *classQueue) hasBacklog() bool {
-	return c.waiting.Len() > 0 && c.queued-c.first().queued > backlogBytes
 }
 
 // NewQueue returns the queue in front of a shard's log.
@@ -140,31 +122,41 @@ func (q *Queue) enqueue(p *proposal) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	p.arrived = time.Now()
+	p.flow.bulk = q.scheduler.IsBulk(p.flow.bucket, p.keysPerCommand())
+	if p.class == deferred { // they are measured in the order of arrival
+		p.flow = flowID{}
+	}
 	c := &q.classes[p.class]
 	switch {
 	case q.closed:
 		return errClosed
 	case p.class != Small && q.overdueAtCap(p.arrived):
 		return errOverdue
-	case p.state == unmeasured && c.waiting.Len() > 0 && CombinesCalls(p.commands):
+	case p.state == unmeasured && c.first() != nil && CombinesCalls(p.commands):
 		return errCombined
-	case q.atCap(p.class) || !q.scheduler.budget.TakeOrExceed(p.carried):
+	case q.atCap(p) || !q.scheduler.budget.TakeOrExceed(p.carried):
 		return errMemory
 	}
 	if p.state == unmeasured && len(p.commands) == 1 {
 		q.knownLarge.add(p.commands[0])
 	}
 	q.held += p.carried
-	p.element = c.waiting.PushBack(p)
+	if p.class != deferred {
+		q.scheduler.usages.noteWrite(p)
+	}
+	c.add(p)
 	q.setQueued(p, p.cost())
 	q.schedule()
 	return nil
 }
 
 // atCap reports whether the shard holds its share of the memory for writes. The caller holds mu.
-func (q *Queue) atCap(class Class) bool {
+func (q *Queue) atCap(p *proposal) bool {
 	factor := int64(largeCap)
-	if class == Small {
+	switch {
+	case p.flow.bulk && q.scheduler.background.Protecting():
+		factor = bulkCap
+	case p.class == Small:
 		factor = smallCap
 	}
 	return q.held > 0 && q.held >= factor*q.scheduler.budget.Free()
@@ -218,13 +210,16 @@ func (q *Queue) wait(ctx context.Context, p *proposal) []wire.Result {
 // setQueued sets the cost of a proposal's waiting commands. The caller holds mu.
 func (q *Queue) setQueued(p *proposal, cost int64) {
 	q.classes[p.class].queued += cost - p.queued
+	if p.flow.bulk {
+		q.scheduler.bulkQueued.Add(cost - p.queued)
+	}
 	p.queued = cost
 }
 
 // dequeue ensures that no more commands of a proposal are taken. The caller holds mu.
 func (q *Queue) dequeue(p *proposal) {
 	if p.state < dequeued {
-		q.classes[p.class].waiting.Remove(p.element)
+		q.classes[p.class].remove(p)
 		q.setQueued(p, 0)
 		p.state = dequeued
 	}

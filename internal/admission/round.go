@@ -20,6 +20,10 @@ type round struct {
 	cost     int64
 	cheapest int64 // the lowest cost per command among its proposals
 	began    time.Time
+
+	// The part of the round that is bulk writes.
+	bulkCost int64
+	bulkWork time.Duration
 }
 
 // owner says where the result of a command belongs.
@@ -61,30 +65,44 @@ func (q *Queue) due(now time.Time) (class Class, ok bool) {
 	return deferred, q.next(now, deferred) != nil
 }
 
-// next returns the first proposal of a class if its next step fits the window, or else nil. On the
-// way, it removes those that are abandoned or late. The caller holds mu.
+// next returns the proposal of a class whose next step may enter Raft, or nil. The caller holds mu.
 func (q *Queue) next(now time.Time, class Class) *proposal {
 	c := &q.classes[class]
-	for p := c.first(); p != nil; p = c.first() {
-		switch _, cost := p.nextStep(); {
+	q.dropHopeless(now, class, &c.light)
+	q.dropHopeless(now, class, &c.bulk)
+	p := c.first()
+	if p != nil && p.flow.bulk && q.holds(now, p) {
+		p = c.light.first()
+	}
+	if p == nil || !p.flow.bulk && q.holds(now, p) {
+		if class == Large && c.inFlight == 0 {
+			q.leaveLine() // other shards can use the turn
+		}
+		return nil
+	}
+	if p.state == unmeasured {
+		p.state = measuring
+		close(p.first)
+	}
+	if _, cost := p.nextStep(); p.state == measuring || !q.fits(now, class, cost) {
+		return nil
+	}
+	return p
+}
+
+// dropHopeless removes the first proposals as long as they are abandoned or late. The caller holds mu.
+func (q *Queue) dropHopeless(now time.Time, class Class, waiting *byTag) {
+	c := &q.classes[class]
+	for p := waiting.first(); p != nil; p = waiting.first() {
+		switch {
 		case p.ctx.Err() != nil:
-			q.dequeue(p)
 		case (class == deferred || c.hasBacklog()) && p.late(now, c.lastRound):
 			p.refusal = errBacklog
-			q.dequeue(p)
-		case p.state == unmeasured:
-			p.state = measuring
-			close(p.first)
-			return nil
-		case p.state == measuring:
-			return nil
-		case !q.fits(now, class, cost):
-			return nil
 		default:
-			return p
+			return
 		}
+		q.dequeue(p)
 	}
-	return nil
 }
 
 // run runs rounds until none is due, or another goroutine has claimed the next one.
@@ -128,6 +146,7 @@ func (q *Queue) take() *round {
 		q.partial++
 	}
 	q.stall.start(r.began)
+	q.chargeBulk(r)
 	return r
 }
 
@@ -143,7 +162,14 @@ func (q *Queue) takeStep(r *round, p *proposal) {
 	r.cheapest = min(r.cheapest, p.cost()/int64(len(p.commands)))
 	p.state = started
 	p.pending += n
-	q.classes[p.class].inFlight += cost
+	c := &q.classes[p.class]
+	c.inFlight += cost
+	c.served = max(c.served, p.tag)
+	if p.flow.bulk {
+		q.holding.bulkInFlight += cost
+		r.bulkCost += cost
+		r.bulkWork += p.work() * time.Duration(n) / time.Duration(len(p.commands))
+	}
 	q.setQueued(p, p.queued-cost)
 	if p.taken == len(p.commands) {
 		q.dequeue(p)
@@ -180,6 +206,7 @@ func (q *Queue) end(r *round, applied bool) (more bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.classes[r.class].inFlight -= r.cost
+	q.holding.bulkInFlight -= r.bulkCost
 	if r.partial() {
 		q.partial--
 	}

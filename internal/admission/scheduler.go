@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/memory"
 )
 
@@ -59,8 +60,11 @@ func ClassOf(cost int64, commands int) Class {
 // Scheduler divides a node's capacity for writes among the queues of its shards. It is safe for
 // concurrent use.
 type Scheduler struct {
-	budget  *memory.Budget
-	sharers atomic.Int64 // queues that have large proposals
+	budget     *memory.Budget
+	background *background.Budget
+	usages     usages
+	sharers    atomic.Int64 // queues that have large proposals
+	bulkQueued atomic.Int64 // the cost of the bulk proposals that wait
 
 	mu          sync.Mutex
 	largeWindow recentMin[int64]
@@ -68,9 +72,12 @@ type Scheduler struct {
 	granted     int    // turns[:granted] have begun
 }
 
-// NewScheduler returns a scheduler whose proposals take their memory from budget.
-func NewScheduler(budget *memory.Budget) *Scheduler {
-	return &Scheduler{budget: budget, largeWindow: recentMin[int64]{period: windowPeriod}}
+// NewScheduler returns a scheduler whose proposals take their memory from budget, and whose bulk writes are a task of work.
+func NewScheduler(budget *memory.Budget, work *background.Budget) *Scheduler {
+	return &Scheduler{
+		budget: budget, background: work, usages: usages{byBucket: make(map[uint64]*usage)},
+		largeWindow: recentMin[int64]{period: windowPeriod},
+	}
 }
 
 // noteWrite narrows the window for large proposals to what a write of this cost tolerates.

@@ -121,8 +121,8 @@ func (q *Queue) yieldIfOverdue() {
 	defer q.mu.Unlock()
 	now := time.Now()
 	for class := Large; class < classes; class++ {
-		for c := &q.classes[class]; c.waiting.Len() > 0 && q.overdueAtCap(now); {
-			p := c.waiting.Back().Value.(*proposal)
+		for c := &q.classes[class]; c.first() != nil && q.overdueAtCap(now); {
+			p := c.last()
 			if p.taken == 0 {
 				p.refusal = errOverdue
 			}

@@ -42,8 +42,9 @@ type shardLoad struct {
 
 // flow is the writes of one class to one shard.
 type flow struct {
-	open  list.List // the open tickets (*Ticket), oldest first
-	bytes int64     // total size of the open tickets
+	open    list.List      // the open tickets (*Ticket), oldest first
+	bytes   int64          // total size of the open tickets
+	buckets map[uint64]int // how many of them each bucket has
 
 	writes int64     // unfinished writes with a ticket here, even a closed one: their callers will return
 	limit  int64     // the number of writes at which a delayed backlog admits no more
@@ -61,6 +62,12 @@ func (f *flow) trackPeak(now time.Time) {
 	}
 	needed := f.writes + f.writes/headroomShare
 	f.limit, f.peak = max(f.limit, needed), max(f.peak, needed)
+}
+
+// isLight reports whether a bucket has less than half of an equal share of the open tickets, and no backlog of its own.
+// Leaders serve its writes first.
+func (f *flow) isLight(bucket uint64) bool {
+	return f.buckets[bucket] < min(f.open.Len()/(2*len(f.buckets)), backlogWrites)
 }
 
 func (f *flow) hasBacklog() bool { return f.open.Len() > backlogWrites && f.bytes > backlogBytes }
@@ -86,11 +93,11 @@ func (t *Throttle) Active() bool { return t.backlogs.Load() > 0 }
 
 // Admits reports whether a new write may be sent to a shard. Writes that have begun don't ask.
 // Only a write's first attempt lowers the limit.
-func (t *Throttle) Admits(shard sharding.Shard, class Class, first bool) bool {
+func (t *Throttle) Admits(shard sharding.Shard, bucket uint64, class Class, first bool) bool {
 	s := t.lock(shard)
 	defer s.mu.Unlock()
 	f := &s.flows[class]
-	if !f.delayed(time.Now()) || f.writes < f.limit {
+	if !f.delayed(time.Now()) || f.writes < f.limit || f.isLight(bucket) {
 		return true
 	}
 	if first { // the load grows regardless of the answers, so let the backlog drain
@@ -101,10 +108,11 @@ func (t *Throttle) Admits(shard sharding.Shard, class Class, first bool) bool {
 
 // Ticket stands for the commands of one write for one shard, through all attempts and pauses.
 type Ticket struct {
-	Shard sharding.Shard
-	Class Class
-	Bytes int64
-	Began time.Time
+	Shard  sharding.Shard
+	Bucket uint64
+	Class  Class
+	Bytes  int64
+	Began  time.Time
 
 	element *list.Element // nil unless it is open
 }
@@ -138,6 +146,10 @@ func (t *Throttle) open(k *Ticket) {
 	had := f.hasBacklog()
 	k.element = f.open.PushBack(k)
 	f.bytes += k.Bytes
+	if f.buckets == nil {
+		f.buckets = make(map[uint64]int)
+	}
+	f.buckets[k.Bucket]++
 	if !had && f.hasBacklog() {
 		t.backlogs.Add(1)
 	}
@@ -155,6 +167,10 @@ func (t *Throttle) Close(k *Ticket) {
 	f.open.Remove(k.element)
 	k.element = nil
 	f.bytes -= k.Bytes
+	f.buckets[k.Bucket]--
+	if f.buckets[k.Bucket] == 0 {
+		delete(f.buckets, k.Bucket)
+	}
 	if had && !f.hasBacklog() {
 		t.backlogs.Add(-1)
 	}

@@ -30,7 +30,7 @@ func TestAPeakExpires(t *testing.T) {
 			beginWrites(th, 1, 600)
 			time.Sleep(2 * maxDelay)
 			beginWrites(th, 1, 40)
-			if th.Admits(1, Small, true) {
+			if th.Admits(1, 0, Small, true) {
 				t.Error("an old burst lets the backlog grow")
 			}
 		})
@@ -43,14 +43,14 @@ func TestAFlowCountsItsOwnWrites(t *testing.T) {
 		beginWrites(th, 1, 600)
 		time.Sleep(2 * maxDelay)
 		beginWrites(th, 2, 40)
-		if !th.Admits(1, Small, true) {
+		if !th.Admits(1, 0, Small, true) {
 			t.Error("writes to another shard count")
 		}
 		for range 40 {
 			th.Close(&beginWrites(th, 1, 1)[0]) // the write is still unfinished
 		}
 		for refused := range int64(1000) {
-			if th.Admits(1, Small, true) || th.Admits(1, Small, false) {
+			if th.Admits(1, 0, Small, true) || th.Admits(1, 0, Small, false) {
 				t.Fatal("a write is admitted beyond the limit")
 			}
 			s := th.lock(1)

@@ -22,6 +22,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/admission"
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/wait"
@@ -39,10 +40,11 @@ type Config struct {
 	Applied   *datadir.Applied
 	Net       raftnet.Config // without Holds, Covered, Stage, KeepCopy and LogState
 
-	JournalBytes int64          // size of the log at which the replicas take snapshots
-	Writes       *memory.Budget // for writes in progress
-	Free         func() int64   // returns the free disk space; may be nil
-	DiskLow      func() bool    // may be nil
+	JournalBytes int64              // size of the log at which the replicas take snapshots
+	Writes       *memory.Budget     // for writes in progress
+	Budget       *background.Budget // paces bulk writes and expiry; may be nil
+	Free         func() int64       // returns the free disk space; may be nil
+	DiskLow      func() bool        // may be nil
 	// CheckCopies returns why a shard has no disk space to write so many bytes for new TTLs. It may be nil.
 	CheckCopies func(s sharding.Shard, bytes int64) error
 	// Successor returns the voter that should replace a leader that cannot serve its shard, or "". The voter
@@ -81,10 +83,10 @@ type Peers interface {
 // Set holds the replicas of a node. The node's control goroutine opens, restarts and drops them. Those of
 // children of a split are opened by goroutines of the set.
 type Set struct {
-	Net *raftnet.Net // connects the replicas with those of other nodes
+	Net    *raftnet.Net         // connects the replicas with those of other nodes
+	Writes *admission.Scheduler // admits the writes of the data shards
 
 	cfg      Config
-	writes   *admission.Scheduler
 	firstMap func() (*sharding.Map, error)               // computed once: for a recovered cluster it repeats all splits
 	replicas atomic.Pointer[map[sharding.Shard]*Replica] // replaced, never edited
 
@@ -100,7 +102,8 @@ type Set struct {
 
 // NewSet returns the set without replicas.
 func NewSet(cfg Config) (*Set, error) {
-	s := &Set{cfg: cfg, writes: admission.NewScheduler(cfg.Writes), locks: newShardLocks()}
+	cfg.Budget = cmp.Or(cfg.Budget, new(background.Budget))
+	s := &Set{cfg: cfg, Writes: admission.NewScheduler(cfg.Writes, cfg.Budget), locks: newShardLocks()}
 	s.firstMap = sync.OnceValues(func() (*sharding.Map, error) { return cfg.Founded().FirstMap() })
 	s.replicas.Store(&map[sharding.Shard]*Replica{})
 	cfg.Net.Holds = s.holds
@@ -268,7 +271,7 @@ func (s *Set) openAs(g *sharding.Group, c condition) error {
 	if g.Shard == sharding.Meta {
 		r := s.newReplica(g, s.cfg.Catalogue)
 		r.applied = s.cfg.MetaApplied
-		r.scheduler = admission.NewScheduler(s.cfg.Writes) // its housekeeping must not slow down imports
+		r.scheduler = admission.NewScheduler(s.cfg.Writes, new(background.Budget)) // its housekeeping must not slow down imports
 		return s.add(r)
 	}
 	bootstrapped, err := s.bootstrapChild(g)
@@ -298,7 +301,7 @@ func (s *Set) openAs(g *sharding.Group, c condition) error {
 
 func (s *Set) newReplica(g *sharding.Group, m fsm.Machine) *Replica {
 	r := &Replica{
-		cfg: &s.cfg, net: s.Net, scheduler: s.writes, self: s.cfg.Peers.Self().Server,
+		cfg: &s.cfg, net: s.Net, scheduler: s.Writes, self: s.cfg.Peers.Self().Server,
 		shard: g.Shard, group: *g, servers: s.firstServers(g.Shard), machine: m, applied: func() {},
 		logs:   s.cfg.Logs.Shard(uint32(g.Shard)),
 		votes:  s.cfg.Votes.Shard(uint32(g.Shard)),

@@ -27,6 +27,7 @@ func (s *Server) serveParts(ctx context.Context, level kv.Level, f wire.Filter, 
 	t := s.begin(ctx, q)
 	answer = s.serveRequest(t.ctx, q, t)
 	s.end(t, len(request), len(answer))
+	s.reportLatency(q, t)
 	return answer, t.age, nil
 }
 

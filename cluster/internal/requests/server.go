@@ -43,6 +43,8 @@ type Config struct {
 	// CheckRoom returns why a shard that this node leads has no disk space or quota for commands, or nil.
 	CheckRoom  func(s sharding.Shard, commands [][]byte) error
 	Redirected func() // called when a caller is redirected to another node
+	// Served reports the latency of a read or write of pairs, which had so many keys for each part or command. It may be nil.
+	Served func(q *wire.Request, keys int, took time.Duration)
 }
 
 // Replica is this node's replica of a shard.

@@ -160,6 +160,20 @@ func (s *Server) end(t *timing, request, answer int) {
 	s.cfg.Logger.Warn("slow call", args...)
 }
 
+// reportLatency calls Config.Served. It leaves out listings, which are mostly bulk work, and requests that went to the wrong node.
+func (s *Server) reportLatency(q *wire.Request, t *timing) {
+	if s.cfg.Served == nil || t.outcome == OutcomeRedirected {
+		return
+	}
+	pieces := 0
+	for i := range q.Parts {
+		pieces += len(q.Parts[i].Commands) + min(len(q.Parts[i].Keys), 1)
+	}
+	if pieces > 0 {
+		s.cfg.Served(q, t.asked/pieces, time.Since(t.began))
+	}
+}
+
 // Meter counts served requests.
 type Meter interface {
 	// Parts counts a request for parts.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/admission"
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -41,7 +42,7 @@ func TestAStuckShardDoesNotBlockTheRestOfARequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const healthy, stuck = 1, 2
 		s, fake := serving(t, nil)
-		scheduler := admission.NewScheduler(&memory.Budget{MaxBytes: 128 << 20})
+		scheduler := admission.NewScheduler(&memory.Budget{MaxBytes: 128 << 20}, new(background.Budget))
 		replicas := map[sharding.Shard]*queuedReplica{
 			healthy: {fakeReplica: fake, commit: func() { time.Sleep(time.Millisecond) }},
 			stuck:   {fakeReplica: fake, commit: func() { <-t.Context().Done() }},
@@ -71,3 +72,5 @@ func TestAStuckShardDoesNotBlockTheRestOfARequest(t *testing.T) {
 		}
 	})
 }
+
+func (*queuedReplica) Pressure() admission.Pressure { return admission.Pressure{} }
