@@ -1,10 +1,6 @@
 package permits
 
-import (
-	"context"
-
-	"golang.org/x/sync/semaphore"
-)
+import "context"
 
 // Claim has the permits of one read of a bucket's keys. The zero value holds none, and can only be released.
 type Claim struct {
@@ -46,10 +42,10 @@ func (c *Claim) TryAcquire(copied int) bool {
 // Wait waits for the estimated permits. The claim must hold none, or two reads could wait for each other.
 func (c *Claim) Wait(ctx context.Context) error {
 	if queue := c.queue(); queue != nil {
-		if err := queue.Acquire(ctx, 1); err != nil {
+		if err := queue.acquire(ctx, 1); err != nil {
 			return err
 		}
-		defer queue.Release(1)
+		defer queue.release(1)
 	}
 	if err := c.limiter.permits.acquire(ctx, c.wanted); err != nil {
 		return err
@@ -59,7 +55,7 @@ func (c *Claim) Wait(ctx context.Context) error {
 }
 
 // queue returns where the read waits before it waits for permits, or nil if it is small.
-func (c *Claim) queue() *semaphore.Weighted {
+func (c *Claim) queue() *gate {
 	switch l := c.limiter; {
 	case c.wanted <= l.total/MinReaders:
 		return nil

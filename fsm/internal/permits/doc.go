@@ -15,8 +15,7 @@
 // wait in queues, and only the first of each queue waits for permits. Single keys and batches have separate queues,
 // because the estimate cannot tell the small and the large values of one bucket apart.
 //
-// If more reads arrive than the disk can serve, the newest go first, and the others are refused while their callers
-// can still act on that (gate.go).
+// If more reads arrive than the disk can serve, the newest go first, and the others are refused quickly (overload.go).
 //
 // Only this package touches the semaphore. A caller that waits must hold no permits and no locks of the store.
 package permits

@@ -11,22 +11,20 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// overloadLasts is how long after a refusal a gate serves the newest waiter first.
-const overloadLasts = time.Second
-
-// ErrOverloaded refuses a read that has waited for half of its time.
+// ErrOverloaded refuses a read that the disk cannot serve in time.
 var ErrOverloaded = fmt.Errorf("%w: reads that miss the cache arrive faster than the disk can serve them", kv.ErrBusy)
 
 // gate is a weighted semaphore that recovers from overload. It serves waiters in order, as long as they get through
-// in time. Otherwise the disk would work only for callers that are about to give up. So it refuses a waiter that
-// has used half of its time, and then serves the newest first.
+// in time; overload.go says what happens otherwise.
 type gate struct {
-	mu      sync.Mutex
-	limit   share
-	used    share
-	waiting list.List // of *waiter, oldest first
-	refused time.Time // when the last waiter was refused
-	queued  streak    // of readers that had to wait
+	mu       sync.Mutex
+	limit    share
+	used     share
+	waiting  list.List // of *waiter, in the order in which they will be served
+	wanted   int64     // the permits of all waiters
+	progress progress
+	overload overload
+	queued   streak // of readers that had to wait
 }
 
 // share is a part of what a gate limits. Permits stand for memory, and readers for requests to the disk.
@@ -38,8 +36,13 @@ func reader(permits int64) share { return share{permits: permits, readers: 1} }
 func (s share) plus(t share) share { return share{s.permits + t.permits, s.readers + t.readers} }
 
 type waiter struct {
-	permits int64
-	granted chan struct{} // closed under gate.mu
+	permits   int64
+	granted   chan struct{} // closed under gate.mu
+	wentFirst bool          // it arrived during an overload
+
+	// These fields are 0 if the caller has no deadline.
+	patience time.Duration // how long the caller can afford to wait
+	maxWait  time.Duration // when it is refused
 }
 
 // take adds a share to what is used, if it fits. The caller holds mu.
@@ -64,20 +67,17 @@ func (g *gate) acquire(ctx context.Context, permits int64) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	var late <-chan time.Time
+	w := &waiter{permits: permits, granted: make(chan struct{})}
 	if deadline, ok := ctx.Deadline(); ok {
-		timer := time.NewTimer(time.Until(deadline) / 2)
+		w.patience = patienceUntil(deadline)
+	}
+	place := g.enter(w)
+	var late <-chan time.Time
+	if w.maxWait > 0 {
+		timer := time.NewTimer(w.maxWait)
 		defer timer.Stop()
 		late = timer.C
 	}
-	w := &waiter{permits, make(chan struct{})}
-	g.mu.Lock()
-	place := g.waiting.PushBack(w)
-	g.grant()
-	if g.waiting.Len() > 0 {
-		g.queued.extend(time.Now())
-	}
-	g.mu.Unlock()
 	select {
 	case <-w.granted:
 		return nil
@@ -88,18 +88,46 @@ func (g *gate) acquire(ctx context.Context, permits int64) error {
 	}
 }
 
+// enter adds a waiter, and sets its maxWait.
+func (g *gate) enter(w *waiter) *list.Element {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now := time.Now()
+	if g.waiting.Len() == 0 {
+		g.progress = progress{since: now}
+	}
+	if w.patience > 0 && g.progress.timeFor(now, g.wanted, g.used.permits) > w.patience {
+		g.overload.confirm(now, w.patience)
+	}
+	place := g.waiting.PushBack(w)
+	g.wanted += w.permits
+	w.maxWait = w.patience
+	w.wentFirst = g.overload.affects(now, w.patience)
+	if w.wentFirst {
+		g.waiting.MoveToFront(place)
+		w.maxWait = g.overload.maxWait(now, w.patience)
+	}
+	g.grant()
+	if g.waiting.Len() > 0 {
+		g.queued.extend(now)
+	}
+	return place
+}
+
 // leave removes a waiter and returns why. It returns nil if the waiter has got its permits meanwhile.
 func (g *gate) leave(place *list.Element, why error) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	w := place.Value.(*waiter)
 	select {
-	case <-place.Value.(*waiter).granted:
+	case <-w.granted:
 		return nil
 	default:
 	}
 	g.waiting.Remove(place)
+	g.wanted -= w.permits
 	if errors.Is(why, ErrOverloaded) {
-		g.refused = time.Now()
+		g.overload.noteRefusal(time.Now(), w)
 	}
 	g.grant()
 	return why
@@ -125,14 +153,13 @@ func (g *gate) limitReaders(readers int64) {
 func (g *gate) grant() {
 	for g.waiting.Len() > 0 {
 		next := g.waiting.Front()
-		if time.Since(g.refused) < overloadLasts {
-			next = g.waiting.Back()
-		}
 		w := next.Value.(*waiter)
 		if !g.take(reader(w.permits)) {
 			return
 		}
 		g.waiting.Remove(next)
+		g.wanted -= w.permits
+		g.progress.permits += w.permits
 		close(w.granted)
 	}
 }

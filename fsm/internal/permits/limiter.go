@@ -30,7 +30,7 @@ type Limiter struct {
 	total                int64 // the number of permits
 	permits              *gate
 	listings             *semaphore.Weighted // half as large, because a page takes long; acquired before permits
-	keyQueue, batchQueue *semaphore.Weighted // held while a large read waits for permits
+	keyQueue, batchQueue *gate               // held while a large read waits for permits
 
 	blockBytes int64 // the usual size of a block
 	largeBlock largeBlock
@@ -42,7 +42,7 @@ func New(memory int64, processors int, blockBytes int64) *Limiter {
 	total := max(Min, min(int64(processors)*perProcessor, memory/memoryShare/Bytes, maxPermits))
 	return &Limiter{
 		total: total, permits: &gate{limit: share{permits: total, readers: total}}, listings: semaphore.NewWeighted(total / 2),
-		keyQueue: semaphore.NewWeighted(1), batchQueue: semaphore.NewWeighted(1), blockBytes: blockBytes,
+		keyQueue: &gate{limit: reader(1)}, batchQueue: &gate{limit: reader(1)}, blockBytes: blockBytes,
 	}
 }
 
