@@ -393,3 +393,8 @@ func (c *testCluster) placed() string {
 	}
 	return ""
 }
+
+func (c *testCluster) CallNewer(ctx context.Context, node sharding.NodeID, method byte, request []byte) (answer []byte, known bool, err error) {
+	answer, err = c.Call(ctx, node, method, request)
+	return answer, true, err
+}

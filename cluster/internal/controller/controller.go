@@ -77,6 +77,7 @@ type peers interface {
 	Leader(sharding.Shard) sharding.NodeID // or a node that may know the leader
 	NotLeader(sharding.Shard) peer.Reply   // names the leader, if this node's replica knows it
 	Call(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
+	CallNewer(ctx context.Context, node sharding.NodeID, method byte, request []byte) (answer []byte, known bool, err error)
 	CallLeader(ctx context.Context, s sharding.Shard, method byte, request []byte) (peer.Reply, error)
 }
 

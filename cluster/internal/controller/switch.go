@@ -38,23 +38,11 @@ func (c *Controller) switchBucket(ctx context.Context, r wire.BucketRequest) err
 	if err := c.requireVersion(ctx, m, "replacing and renaming buckets", kv.SwitchVersion); err != nil {
 		return err
 	}
-	target, pending, err := c.cfg.Catalogue.LookUp(r.Name)
+	q, begun, err := c.resolveSwitch(r)
 	if err != nil {
 		return err
 	}
-	q := catalogue.SwitchRequest{From: r.Source, To: r.Name, KeepAs: r.KeepAs, Source: r.ID, Target: target.Handle}
-	if bucketid.Generation(q.Source) == 0 { // it was opened before the upgrade
-		q.Source = bucketid.Handle(q.Source, bucketid.FirstGeneration)
-	}
-	switch {
-	case q.IsDoneBy(target), pending.Source().To == q.To && q.IsDoneBy(pending.Source().Binding):
-	case pending.Renames != nil:
-		return pending.Busy()
-	case r.Conditional && target.Handle != r.Target: // the entry that begins the switch checks q.Target again
-		return fmt.Errorf("%w: bucket %q was created, replaced or deleted meanwhile", kv.ErrConflict, r.Name)
-	case r.Op == wire.BucketRename && target.Handle != 0:
-		return fmt.Errorf("%w: bucket %q", kv.ErrExists, r.Name)
-	default:
+	if !begun {
 		if err := c.beginSwitch(ctx, m, q, r.AllowEmpty); err != nil {
 			return err
 		}
@@ -64,6 +52,29 @@ func (c *Controller) switchBucket(ctx context.Context, r wire.BucketRequest) err
 	}
 	c.spreadSwitch(ctx, m, bucketid.Of(q.Source))
 	return nil
+}
+
+// resolveSwitch compares a request with the catalogue. begun means that an earlier call has recorded the same switch.
+func (c *Controller) resolveSwitch(r wire.BucketRequest) (q catalogue.SwitchRequest, begun bool, err error) {
+	target, pending, err := c.cfg.Catalogue.LookUp(r.Name)
+	if err != nil {
+		return q, false, err
+	}
+	q = catalogue.SwitchRequest{From: r.Source, To: r.Name, KeepAs: r.KeepAs, Source: r.ID, Target: target.Handle}
+	if bucketid.Generation(q.Source) == 0 { // it was opened before the upgrade
+		q.Source = bucketid.Handle(q.Source, bucketid.FirstGeneration)
+	}
+	switch {
+	case q.IsDoneBy(target), pending.Source().To == q.To && q.IsDoneBy(pending.Source().Binding):
+		begun = true
+	case pending.Renames != nil:
+		err = pending.Busy()
+	case r.Conditional && target.Handle != r.Target: // the entry that begins the switch checks q.Target again
+		err = fmt.Errorf("%w: bucket %q was created, replaced or deleted meanwhile", kv.ErrConflict, r.Name)
+	case r.Op == wire.BucketRename && target.Handle != 0:
+		err = fmt.Errorf("%w: bucket %q", kv.ErrExists, r.Name)
+	}
+	return q, begun, err
 }
 
 // spreadSwitch commits an entry without effect in every group, which tells the followers that the last entries of a switch

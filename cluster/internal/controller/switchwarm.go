@@ -23,13 +23,11 @@ const (
 // go to the disk after the switch. It takes at most half of the caller's time, and the switch proceeds whatever they answer.
 func (c *Controller) warmReplacement(ctx context.Context, r wire.BucketRequest) {
 	m := c.cfg.Peers.Map()
-	target, pending, err := c.cfg.Catalogue.LookUp(r.Name)
-	if err != nil || r.Op != wire.BucketReplace || m == nil || !c.leads() {
+	q, begun, err := c.resolveSwitch(r)
+	if err != nil || begun || q.Target == 0 || m == nil || !c.leads() {
 		return
 	}
-	source, replaced := bucketid.Of(r.ID), bucketid.Of(target.Handle)
-	refused := pending.Renames != nil || r.Conditional && target.Handle != r.Target
-	if refused || replaced == 0 || replaced == source {
+	if c.cfg.Catalogue.CheckSwitch(q) != nil { // beginSwitch reports that
 		return
 	}
 	limit := maxWarming
@@ -42,10 +40,10 @@ func (c *Controller) warmReplacement(ctx context.Context, r wire.BucketRequest) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	request := peer.AppendWarm(nil, source, replaced)
+	request := peer.AppendWarm(nil, bucketid.Of(q.Source), bucketid.Of(q.Target))
 	wait.Each(slices.All(m.Nodes), func(_ int, node sharding.Node) {
 		if node.ID == c.cfg.Self || c.cfg.Alive(node.ID) {
-			_, _ = c.cfg.Peers.Call(ctx, node.ID, peer.MethodWarm, request)
+			_, _, _ = c.cfg.Peers.CallNewer(ctx, node.ID, peer.MethodWarm, request)
 		}
 	})
 }

@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"fmt"
+	"math"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -77,7 +78,7 @@ type Nodes struct {
 	history mapHistory
 	settled settledView
 	addr    atomic.Pointer[AddrCheck]
-	support [MethodCopy - MethodLease + 1]route.MethodSupport // nodes that support the newer methods
+	support [math.MaxUint8 - MethodLease + 1]route.MethodSupport // nodes that support the newer methods
 }
 
 // New returns Nodes without a map.
