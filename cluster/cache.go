@@ -14,31 +14,11 @@ import (
 // This file keeps the store's value cache filled with what the cluster's clients read.
 
 const (
-	// After tending the cache, a node pauses for tendPause times as long, within these limits. So many deleted
-	// buckets share one pass over the cache, and a store with little to do reacts quickly.
-	tendPause                  = 4
-	minTendPause, maxTendPause = 100 * time.Millisecond, time.Second
 	// demandEvery is how often a node that serves reads tells the other replicas of its shards.
 	demandEvery = 2 * time.Second
 	// maxColdStart is how long after its start a node may decline leaderships because it is warming its cache.
 	maxColdStart = 5 * time.Minute
 )
-
-// tendCache warms the store's value cache and frees the memory of deleted buckets, until ctx ends.
-func (n *Node) tendCache(ctx context.Context) {
-	for {
-		select {
-		case <-n.store.CacheDue():
-		case <-ctx.Done():
-			return
-		}
-		began := time.Now()
-		if n.store.TendCache(ctx) != nil { // the node is stopping, or the store has reported its failure
-			return
-		}
-		wait.For(ctx, min(max(tendPause*time.Since(began), minTendPause), maxTendPause))
-	}
-}
 
 // shareDemand tells the other replicas which buckets are being read from this node, until ctx ends.
 func (n *Node) shareDemand(ctx context.Context) {
@@ -50,7 +30,7 @@ func (n *Node) shareDemand(ctx context.Context) {
 		request := peer.AppendDemand(nil, keys)
 		sending, cancel := context.WithTimeout(ctx, peer.ConfirmTimeout)
 		wait.Each(slices.All(n.fellowReplicas()), func(_ int, node sharding.NodeID) {
-			_, _ = n.peers.Call(sending, node, peer.MethodDemand, request) // the next report is as good as this one
+			_, _, _ = n.peers.CallNewer(sending, node, peer.MethodDemand, request) // the next report is as good as this one
 		})
 		cancel()
 	}

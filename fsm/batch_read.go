@@ -80,7 +80,7 @@ func (b *rowBatch) Pair(at []byte, needsValue bool) (row []byte, err error) {
 	if onDisk {
 		err = d.store.lookupPair(d.store.db, at, func(stored []byte) error {
 			if stored == nil {
-				d.noteFutileLookup()
+				d.noteFutileLookup(r.Bucket)
 			}
 			row = slices.Clone(stored)
 			return nil

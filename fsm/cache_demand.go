@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/fsm/internal/shardmem"
-	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -45,11 +44,11 @@ func (s *Store) WarmReplacement(ctx context.Context, bucket, replaced uint64) {
 	}
 	s.due.cache.Raise()
 	for s.done.Err() == nil {
-		if r := s.warmed.Load(); r != nil && r.Ranks[bucket] != valuecache.Unread || !wait.For(ctx, warmedPoll) {
+		if r := s.tending.warmed.Load(); r != nil && r.Expected[bucket] || !wait.For(ctx, warmedPoll) {
 			return
 		}
 	}
 }
 
 // Warming reports whether the store is reading pairs into its cache that clients need, as far as it knows.
-func (s *Store) Warming() bool { return s.warming.Load() }
+func (s *Store) Warming() bool { return s.tending.warming.Load() }

@@ -49,7 +49,7 @@ func (c crowdedStore) uncached(bucket uint64) int {
 			missing--
 		}
 		return false
-	})
+	}, nil)
 	return missing
 }
 

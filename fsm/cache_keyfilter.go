@@ -3,185 +3,217 @@ package fsm
 import (
 	"context"
 	"errors"
-	"fmt"
-	"sync/atomic"
+	"maps"
+	"slices"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/bloom"
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/background"
 )
 
-// A shard whose callers often ask for missing keys gets a key filter (shardmem/filter.go). A filter cannot forget deleted
-// keys or grow, so this file also replaces it when that pays. Building one reads the whole shard, so the futile lookups
-// must first have cost a part of that.
+// A bucket in which callers often ask for missing keys gets a key filter (shardmem/filter.go). A filter cannot forget
+// deleted keys, so this file also replaces it when that pays. Building one reads the shard's part of the bucket, so the
+// futile lookups in that bucket must first have cost a part of that.
 
 const (
-	// reviewLookups is the number of futile lookups after which a shard asks TendCache whether it needs a new filter.
+	// reviewLookups is the number of futile lookups after which a shard asks whether it needs new filters.
 	reviewLookups = 1024
-	// keyFilterShare is the fraction of a node's memory that the filters of all shards may use.
-	keyFilterShare = 32
-	// keyFilterBytes is the size of a new filter for each key, which leaves room for as many again.
-	keyFilterBytes = 3
-	// minFilterKeys keeps a small shard from outgrowing its filter again and again.
-	minFilterKeys = 1 << 14
+	// minLookups is how many of them a bucket needs, however small it is.
+	minLookups = 32
 	// lookupBytes is how much a scan reads in the time of a futile lookup.
 	lookupBytes = 1 << 10
-	// eagerBuild is how much sooner a shard gets a filter if it has none, or has outgrown it. Otherwise
-	// a new one may gain nothing.
+	// eagerBuild is how much sooner a bucket gets its first filter. A later one may gain nothing.
 	eagerBuild = 32
-	// filterStepsPerCall limits how long other work of TendCache waits: for about a second.
-	filterStepsPerCall = 32
+	// keyFilterShare is the fraction of a node's memory that the filters of all shards may use.
+	keyFilterShare = 32
+	// keyFilterBytes is the size of a new filter for each key, which leaves room for a third more.
+	keyFilterBytes = bloom.KeyBytes + 1
+	// minFilterKeys keeps the filter of a new bucket from growing in tiny segments.
+	minFilterKeys = 256
 )
 
-// filterBuilds is the state from which a shard's next filter is planned and built.
-type filterBuilds struct {
-	futile atomic.Int64 // the lookups in Pebble that have found nothing since the last build
-
-	// Only TendCache uses these fields.
-	scanned  Place // where the scan for the successor continues
-	reviewed int64 // the value of futile at the last review
-	capacity int64 // the number of keys for which the newest filter was made
-}
-
-// keyFilterSize returns the size of the current filter.
-func (d *Data) keyFilterSize() int64 {
-	if f, _ := d.memory.Filters(); f != nil {
-		return f.Bytes()
-	}
-	return 0
-}
-
-func (d *Data) discardKeyFilters() {
-	d.buffer.pebbleMu.Lock()
-	defer d.buffer.pebbleMu.Unlock()
-	d.memory.DiscardFilters()
+// futileLookups counts the lookups in Pebble that have found nothing.
+type futileLookups struct {
+	mu       sync.Mutex
+	total    int64
+	byBucket map[uint64]int64 // since the bucket's last build
 }
 
 // noteFutileLookup is called when Pebble did not have a pair.
-func (d *Data) noteFutileLookup() {
-	if d.filterBuilds.futile.Add(1)%reviewLookups == 0 {
-		d.store.due.cache.Raise()
+func (d *Data) noteFutileLookup(bucket uint64) {
+	f := &d.futile
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.byBucket == nil {
+		f.byBucket = make(map[uint64]int64)
+	}
+	f.byBucket[bucket]++
+	f.total++
+	if f.total%reviewLookups == 0 {
+		d.store.due.keyFilters.Raise()
 	}
 }
 
-// tendKeyFilters builds the filters that are worth it, one after the other.
-func (s *Store) tendKeyFilters(ctx context.Context) error {
-	for range filterStepsPerCall {
-		d := s.toFilter()
-		if d == nil {
-			return nil
-		}
-		s.sizeBlockCache(true)
-		if err := errors.Join(d.filterStep(warmStepBytes), ctx.Err()); err != nil {
-			return err
-		}
-	}
-	s.due.cache.Raise()
-	return nil
+// frequent returns the counts of at least minLookups.
+func (f *futileLookups) frequent() map[uint64]int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	counts := maps.Clone(f.byBucket)
+	maps.DeleteFunc(counts, func(_ uint64, count int64) bool { return count < minLookups })
+	return counts
 }
 
-// toFilter returns the machine whose filter is being built, or begins one. It returns nil if none needs a filter.
-func (s *Store) toFilter() *Data {
+func (f *futileLookups) forget(which func(bucket uint64) bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.DeleteFunc(f.byBucket, func(bucket uint64, _ int64) bool { return which(bucket) })
+}
+
+func everyBucket(uint64) bool { return true }
+
+func (d *Data) discardKeyFilters(which func(bucket uint64) bool) {
+	d.buffer.pebbleMu.Lock()
+	defer d.buffer.pebbleMu.Unlock()
+	d.memory.DiscardFilters(which)
+}
+
+// buildKeyFilters builds the filters that are worth it, one after the other.
+func (s *Store) buildKeyFilters(ctx context.Context) error {
 	machines := s.intactData()
-	maxBytes := s.cfg.Memory / keyFilterShare / int64(len(machines)+1) // one of them may have two
-	excess := -maxBytes * int64(len(machines))
+	maxBytes := s.cfg.Memory / keyFilterShare / int64(len(machines)+1) // one share is for the filter being built
+	var builds []*filterBuild
+	var backlog int64
 	for _, d := range machines {
-		excess += d.keyFilterSize()
-	}
-	for _, d := range machines {
-		if bytes := d.keyFilterSize(); excess > 0 && bytes > maxBytes { // the node has gained shards
-			excess -= bytes
-			d.discardKeyFilters()
-		}
-		if _, next := d.memory.Filters(); next != nil {
-			return d
+		d.limitKeyFilters(maxBytes)
+		for _, b := range d.dueKeyFilters(maxBytes) {
+			builds = append(builds, b)
+			backlog += b.size.Bytes
 		}
 	}
-	for _, d := range machines {
-		if keys, due := d.keyFilterDue(); due && keys <= maxBytes { // less than a byte for each key would rule out too few
-			d.beginKeyFilter(2*keys, min(keys*keyFilterBytes, maxBytes))
-			return d
+	if len(builds) == 0 {
+		return nil
+	}
+	defer s.beginCacheScan()()
+	defer s.cfg.Budget.SetBacklog(background.KeyFilters, 0)
+	for _, b := range builds {
+		s.cfg.Budget.SetBacklog(background.KeyFilters, backlog)
+		for b.begin(); b.next != ""; {
+			if err := b.step(ctx, warmStepBytes); err != nil {
+				return err
+			}
 		}
+		backlog -= b.size.Bytes
 	}
 	return nil
 }
 
-// keyFilterDue reports whether a new filter would pay, and how many keys to expect.
-func (d *Data) keyFilterDue() (keys int64, due bool) {
-	k := &d.filterBuilds
-	futile := k.futile.Load()
-	if futile < max(reviewLookups, k.reviewed+k.reviewed/4) { // with many buckets, a review delays writes
-		return 0, false
+// limitKeyFilters discards filters if the shard's share has shrunk, because the node has gained shards.
+func (d *Data) limitKeyFilters(maxBytes int64) {
+	d.memory.LimitFilters(maxBytes)
+	if d.memory.FilterBytes() > maxBytes {
+		d.discardKeyFilters(func(uint64) bool { return d.memory.FilterBytes() > maxBytes })
 	}
-	k.reviewed = futile
-	sizes := make(map[uint64]BucketSize)
-	if _, ok := d.AddSizes(sizes, nil); !ok {
-		return 0, false
-	}
-	var bytes int64
-	for _, size := range sizes {
-		keys += size.Keys
-		bytes += size.Bytes + size.Keys*scanRowBytes
-	}
-	if f, _ := d.memory.Filters(); f == nil || f.Count() > k.capacity {
-		futile *= eagerBuild
-	}
-	return max(keys, minFilterKeys), futile*lookupBytes >= bytes
 }
 
-func (d *Data) beginKeyFilter(capacity, bytes int64) {
-	k, f := &d.filterBuilds, bloom.New(bytes)
-	k.scanned, k.capacity = firstPlace, capacity
-	d.buffer.pebbleMu.Lock()
-	defer d.buffer.pebbleMu.Unlock()
-	d.memory.BeginFilter(f)
-}
-
-// filterStep adds the next pairs to the filter that is being built, and puts it into service after the last one.
-func (d *Data) filterStep(maxBytes int) error {
-	if err := d.store.acquire(); err != nil {
-		return err
-	}
-	defer d.store.release()
-	k := &d.filterBuilds
-	_, f := d.memory.Filters()
-	if f == nil {
+// dueKeyFilters returns the builds that would pay, and that fit into the shard's share.
+func (d *Data) dueKeyFilters(maxBytes int64) (builds []*filterBuild) {
+	futile := d.futile.frequent()
+	if len(futile) == 0 {
 		return nil
 	}
-	it, a, err := d.iterate(nil)
-	if err == nil {
-		k.scanned, err = addKeys(f, it, a, k.scanned, maxBytes)
-		err = errors.Join(err, it.Close()) // includes the iterator's own error
-	}
-	if err == nil && k.scanned != "" {
+	buckets, sizes := slices.Sorted(maps.Keys(futile)), make(map[uint64]BucketSize)
+	if _, ok := d.AddSizes(sizes, buckets); !ok {
 		return nil
 	}
-	if err != nil {
-		d.store.cfg.Logger.Warn("the keys of a shard could not be read into a filter", "shard", d.shard, "error", err)
+	free := maxBytes - d.memory.FilterBytes()
+	for _, bucket := range buckets {
+		size, wasted, room := sizes[bucket], futile[bucket]*lookupBytes, free
+		if old := d.memory.Filter(bucket); old != nil {
+			room += old.Bytes()
+		} else {
+			wasted *= eagerBuild
+		}
+		keys := max(size.Keys, minFilterKeys)
+		if wasted < size.Bytes+size.Keys*scanRowBytes || room < keys { // less than a byte for each key would rule out too few
+			continue
+		}
+		bytes := min(keys*keyFilterBytes, room)
+		builds = append(builds, &filterBuild{data: d, bucket: bucket, size: size, bytes: bytes})
+		free = room - bytes
 	}
-	k.futile.Store(0)
-	k.reviewed = 0
-	d.buffer.pebbleMu.Lock()
-	defer d.buffer.pebbleMu.Unlock()
-	d.memory.EndFilter(f, err == nil)
-	return nil
+	return builds
 }
 
-// addKeys adds the keys of an area's pairs from a place on. It returns where to continue, or "" after the last pair.
-func addKeys(f *bloom.Filter, it *pebble.Iterator, a *layout.Area, from Place, maxBytes int) (Place, error) {
-	it.SetBounds(layout.ShardPrefix(a.Keyspace), keyspaceRows(a.Keyspace).End)
-	read := 0
-	for it.SeekGE(append(layout.ShardPrefix(a.Keyspace), from...)); skipForeign(a, it); it.Next() {
+// filterBuild is the scan that fills a bucket's next filter.
+type filterBuild struct {
+	data   *Data
+	bucket uint64
+	size   BucketSize
+	bytes  int64 // the initial size of the filter
+
+	filter *bloom.Filter
+	next   Place // where the scan continues; "" if it has ended
+}
+
+func (b *filterBuild) begin() {
+	b.filter, b.next = bloom.New(b.bytes), placeOf(b.bucket)
+	b.data.buffer.pebbleMu.Lock()
+	defer b.data.buffer.pebbleMu.Unlock()
+	b.data.memory.BeginFilter(b.bucket, b.filter)
+}
+
+// step adds the next keys to the filter, and puts it into service after the last one.
+func (b *filterBuild) step(ctx context.Context, maxBytes int) error {
+	d := b.data
+	return d.store.whileOpen(ctx, func(ctx context.Context) error {
+		it, a, err := d.iterate(nil)
+		if err == nil {
+			b.next, err = b.addKeys(ctx, it, a, maxBytes)
+			err = errors.Join(err, it.Close()) // includes the iterator's own error
+		}
+		if err != nil {
+			d.store.cfg.Logger.Warn("the keys of a bucket could not be read into a filter", "shard", d.shard, "bucket", b.bucket, "error", err)
+			b.next = ""
+		}
+		if b.next == "" {
+			b.end(err == nil)
+		}
+		return ctx.Err()
+	})
+}
+
+func (b *filterBuild) end(complete bool) {
+	d := b.data
+	d.buffer.pebbleMu.Lock()
+	defer d.buffer.pebbleMu.Unlock()
+	d.memory.EndFilter(b.filter, complete && !d.state.IsDropped(b.bucket))
+	d.futile.forget(func(bucket uint64) bool { return bucket == b.bucket })
+}
+
+// addKeys returns where to continue, or "" after the last pair.
+func (b *filterBuild) addKeys(ctx context.Context, it *pebble.Iterator, a *layout.Area, maxBytes int) (Place, error) {
+	pacer := b.data.store.newPacer(background.KeyFilters)
+	defer pacer.spend(ctx)
+	it.SetBounds(a.Pairs(b.bucket))
+	read, paid := 0, 0
+	for it.SeekGE(append(layout.ShardPrefix(a.Keyspace), b.next...)); it.Valid(); it.Next() {
 		at := it.Key()
-		if len(at) < layout.PairBytes {
-			return "", fmt.Errorf("key %x of a pair has %d bytes, want at least %d", at, len(at), layout.PairBytes)
+		hash, _, err := splitPairKey(at)
+		if err != nil {
+			return "", err
 		}
-		if read >= maxBytes {
+		if read >= maxBytes || pacer.overdue() {
 			return string(at[layout.ShardBytes:]), nil
 		}
-		f.Add(layout.HashOf(at))
+		b.filter.Add(hash)
 		read += len(at) + len(it.Value()) + scanRowBytes
+		if read-paid >= warmBatchBytes {
+			pacer.spend(ctx)
+			paid = read
+		}
 	}
 	return "", it.Error()
 }

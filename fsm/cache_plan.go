@@ -1,9 +1,9 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/manykv/manykv/fsm/internal/demand"
 	"github.com/manykv/manykv/fsm/valuecache"
@@ -23,7 +23,7 @@ const (
 	lostShare = 32
 )
 
-// warming is the progress of warming the cache with a shard. Only TendCache uses it.
+// warming is the progress of warming the cache with a shard. Only warmCache uses it.
 type warming struct {
 	ranking *demand.Ranking  // the one that the shard's cache has
 	whole   pass             // it skips the buckets whose own pass has finished
@@ -31,22 +31,30 @@ type warming struct {
 	lost    map[uint64]int64 // the bytes that each bucket has lost since its last pass began
 	skipped int64            // bytes of pairs that were too large for the cache, since the queue was last empty
 	queue   []*pass          // the passes that can continue, in order
+	missed  time.Time        // when readers were last seen to miss keys of their buckets
 }
 
 // pass is a scan of one bucket, or of the whole shard.
 type pass struct {
 	bucket  uint64 // 0 for the whole shard
 	rank    valuecache.Rank
-	next    Place // "" if it has finished
-	read    int64 // bytes so far
-	refused int   // how often in a row the pairs at next were outdated before they could be added
+	next    Place  // "" if it has finished
+	read    int64  // bytes so far
+	refused int    // how often in a row the pairs at next were outdated before they could be added
+	misses  uint64 // the bucket's count of misses at the last look
 }
-
-// placeOf returns the place before the first pair of a bucket.
-func placeOf(bucket uint64) Place { return string(binary.BigEndian.AppendUint64(nil, bucket)) }
 
 func (w *warming) startOver() {
 	w.whole, w.passes, w.lost = pass{next: firstPlace}, make(map[uint64]*pass), make(map[uint64]int64)
+}
+
+// readAgain schedules a bucket whose pairs were pruned.
+func (w *warming) readAgain(bucket uint64) {
+	start := placeOf(bucket)
+	w.passes[bucket] = &pass{bucket: bucket, next: start}
+	if w.ranking.Ranks[bucket] == valuecache.Unread && (w.whole.next == "" || w.whole.next > start) {
+		w.whole.next = start
+	}
 }
 
 // forget drops what is known about some buckets.
@@ -71,27 +79,44 @@ type cacheRoom struct {
 type roomByRank [valuecache.Read + 1]cacheRoom
 
 // toWarm returns the machines that have pairs left for the cache. While some have pairs of ranked buckets, it
-// leaves out the others. rank is the highest of these buckets.
-func (s *Store) toWarm() (machines []*Data, rank valuecache.Rank) {
+// leaves out the others. ranking is the one on which their plans are based.
+func (s *Store) toWarm() (machines []*Data, ranking *demand.Ranking) {
 	ranking, all := s.demand.Rank(), s.intactData()
 	for _, d := range all {
 		d.updateWarming(ranking)
 	}
-	room, settled := s.measureCacheRoom(all), true
+	room, rank := s.measureCacheRoom(all), valuecache.Unread
+	var unfinished [valuecache.Read + 1]bool
 	for _, d := range all {
 		if d.replacing.Load() {
 			continue
 		}
-		settled = d.warming.plan(&room) && settled
+		for _, p := range d.warming.plan(&room, d.isRetired) {
+			unfinished[p.rank] = true
+		}
 		if queue := d.warming.queue; len(queue) > 0 {
 			machines, rank = append(machines, d), max(rank, queue[0].rank)
 		}
 	}
-	s.warming.Store(rank == valuecache.Read || len(machines) > 0 && len(ranking.Order) == 0)
-	if settled {
-		s.warmed.Store(ranking)
+	awaits := func(rank valuecache.Rank) bool { return unfinished[rank] && room[rank] != cacheRoom{} }
+	s.tending.needed.Store(unfinished[valuecache.Read])
+	s.tending.warming.Store(awaits(valuecache.Read) || len(machines) > 0 && len(ranking.Order) == 0)
+	if !awaits(valuecache.Read) && !awaits(valuecache.Expected) {
+		s.tending.warmed.Store(ranking)
 	}
-	return slices.DeleteFunc(machines, func(d *Data) bool { return d.warming.queue[0].rank < rank }), rank
+	return slices.DeleteFunc(machines, func(d *Data) bool { return d.warming.queue[0].rank < rank }), ranking
+}
+
+// warmingBacklog estimates how many bytes the machines will read for their first passes.
+func (s *Store) warmingBacklog(machines []*Data) (bytes int64) {
+	for _, d := range machines {
+		p, sizes := d.warming.queue[0], make(map[uint64]BucketSize)
+		if _, known := d.AddSizes(sizes, []uint64{p.bucket}); !known || p.bucket == 0 {
+			return max(s.valueLimit()-s.values.Bytes(), 0)
+		}
+		bytes += max(sizes[p.bucket].Bytes-p.read, 0)
+	}
+	return min(bytes, s.valueLimit())
 }
 
 // updateWarming gives the shard's cache the ranks, and learns what it has lost.
@@ -107,6 +132,8 @@ func (d *Data) updateWarming(ranking *demand.Ranking) {
 	for bucket, bytes := range room.TakeLost() {
 		w.lost[bucket] += bytes
 	}
+	d.reviewKept()
+	w.forget(d.isRetired)
 }
 
 func (s *Store) measureCacheRoom(machines []*Data) (room roomByRank) {
@@ -121,23 +148,23 @@ func (s *Store) measureCacheRoom(machines []*Data) (room roomByRank) {
 	return room
 }
 
-// plan fills the queue. It reports whether the ranked buckets are cached as far as they fit.
-func (w *warming) plan(room *roomByRank) (settled bool) {
+// plan fills the queue. It returns the unfinished passes of the ranked buckets, including those without room.
+func (w *warming) plan(room *roomByRank, retired func(bucket uint64) bool) (unfinished []*pass) {
 	if len(w.ranking.Order) == 0 && w.whole.next == "" && len(w.lost) > 0 && room[valuecache.Unread].much {
 		w.startOver() // nothing has been read yet, so any bucket may be needed
 	}
-	w.queue, settled = w.queue[:0], true
+	w.queue = w.queue[:0]
 	for _, bucket := range w.ranking.Order {
 		rank := w.ranking.Ranks[bucket]
 		p := w.unfinishedPass(bucket, room[rank].much)
-		if p == nil {
+		if p == nil || retired(bucket) {
 			continue
 		}
 		p.rank = rank
 		if room[rank].some {
 			w.queue = append(w.queue, p)
 		}
-		settled = settled && room[rank] == cacheRoom{}
+		unfinished = append(unfinished, p)
 	}
 	if w.whole.next != "" && room[valuecache.Unread].some {
 		w.queue = append(w.queue, &w.whole)
@@ -145,7 +172,7 @@ func (w *warming) plan(room *roomByRank) (settled bool) {
 	if len(w.queue) == 0 {
 		w.skipped = 0
 	}
-	return settled
+	return unfinished
 }
 
 // unfinishedPass returns the pass of a bucket, and begins one if that is due. It returns nil if there is nothing to read.

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -29,9 +31,14 @@ func numberedPairs(n int, value string) (keys, keysAndValues []string) {
 	return keys, keysAndValues
 }
 
+// tendOnce runs the tasks of RunCache in turn. Warming decides what is pruned, and then uses the room.
+func tendOnce(ctx context.Context, s *Store) error {
+	return errors.Join(s.warmCache(ctx), s.pruneCache(ctx), s.warmCache(ctx), s.buildKeyFilters(ctx))
+}
+
 func tend(t *testing.T, s *Store) {
 	t.Helper()
-	if err := s.TendCache(t.Context()); err != nil {
+	if err := tendOnce(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -116,7 +123,7 @@ func TestOneStateWithASmallCache(t *testing.T) {
 		for !stop.Load() {
 			clearCache(d)
 			d.cold.Store(true)
-			if err := s.TendCache(t.Context()); err != nil {
+			if err := tendOnce(t.Context(), s); err != nil {
 				t.Error(err)
 			}
 		}
@@ -169,9 +176,10 @@ func TestTheCacheIsWarmedAndPruned(t *testing.T) {
 	want := func(when string, pairs uint64) {
 		t.Helper()
 		select {
-		case <-s.CacheDue():
+		case <-s.due.cache:
+		case <-s.due.pruning:
 		default:
-			t.Errorf("%s: TendCache is not due", when)
+			t.Errorf("%s: no task is due", when)
 		}
 		tend(t, s)
 		if s.Stats().ValuePairs != pairs {
@@ -210,7 +218,7 @@ func TestWarmingEndsWhenTheCacheIsFull(t *testing.T) {
 	}
 }
 
-func clearCache(d *Data) { d.memory.Prune(func(uint64, []byte) bool { return true }) }
+func clearCache(d *Data) { d.memory.Prune(func(uint64, []byte) bool { return true }, nil) }
 
 // inMemory looks a key up without Pebble. It returns the pair's row, and the head that the shard remembers.
 func inMemory(t testing.TB, d *Data, bucket uint64, key string) (row, head []byte) {

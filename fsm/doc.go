@@ -108,7 +108,7 @@
 //	batch      the rows that commands read and write; large changes of TTLs
 //	buffer     where a batch goes; moves to Pebble; flushes
 //	read       reads by key, and listings
-//	cache      what the value cache holds; warming it, and building key filters (TendCache)
+//	cache      what the value cache holds; warming and pruning it, and building key filters (RunCache)
 //	expiry     how a leader finds expired pairs (Sweeper)
 //	index      the indexes of ordered buckets (BuildIndexes)
 //	size       the sizes of shards and buckets (SampleBuckets)

@@ -33,12 +33,13 @@ type Data struct {
 	complete   sync.Map          // the indexMark of each bucket with a complete index, for Indexed, which must not wait for pebbleMu
 	unreviewed atomic.Bool       // BuildIndexes may have something to do
 
-	unpruned atomic.Bool // the cache may have pairs that the shard no longer has
-	cold     atomic.Bool // TendCache must warm the cache from the shard's first pair
+	unpruned atomic.Bool                     // the cache may have pairs that the shard no longer has
+	cold     atomic.Bool                     // warming must restart at the shard's first pair
+	kept     atomic.Pointer[map[uint64]bool] // the replaced buckets that are not about to return
 	warming  warming
 
-	filterBuilds filterBuilds
-	samples      bucketSamples
+	futile  futileLookups
+	samples bucketSamples
 }
 
 // load builds everything that is kept in memory from the rows, and publishes it to readers. If it
@@ -82,7 +83,7 @@ func (d *Data) publishLoaded(rec layout.Record, stored *apply.Stored) {
 	d.events.Restart(d.rec.Index, d.rec.Time)
 	d.removals.restart(d.rec.Index)
 	d.replacing.Store(false)
-	d.discardKeyFilters()
+	d.discardKeyFilters(everyBucket)
 	d.memory.EndReplace()
 	d.cold.Store(true)
 	d.store.due.cache.Raise()
@@ -130,9 +131,9 @@ func (d *Data) publish() {
 	if changes.Slots || changes.Orders {
 		d.reviewIndexes()
 	}
-	if changes.OldFences != nil {
+	if changes.Fences {
 		d.WakeWatchers()
-		d.reviewCached(*changes.OldFences)
+		d.store.due.cache.Raise() // for reviewKept
 	}
 }
 

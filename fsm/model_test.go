@@ -222,6 +222,7 @@ func TestModel(t *testing.T) {
 		}
 		closeStore(t, s)
 		reopen(fs)
+		builds := make(map[*Data]*filterBuild)
 		t.Repeat(map[string]func(*rapid.T){
 			"apply": func(t *rapid.T) {
 				r := rapid.SampledFrom(replicas).Draw(t, "replica")
@@ -237,16 +238,16 @@ func TestModel(t *testing.T) {
 				flushed()
 			},
 			"tend": func(t *rapid.T) {
-				if err := s.TendCache(t.Context()); err != nil {
+				if err := tendOnce(t.Context(), s); err != nil {
 					t.Fatalf("tend: %v", err)
 				}
 			},
 			"filter": func(t *rapid.T) {
 				for _, r := range replicas {
-					if _, next := r.d.memory.Filters(); next == nil {
-						r.d.beginKeyFilter(minFilterKeys, 1<<10)
+					if b := builds[r.d]; b == nil || b.next == "" {
+						builds[r.d] = beginTinyFilter(r.d, rapid.SampledFrom(modelBuckets).Draw(t, "bucket"))
 					}
-					if err := r.d.filterStep(rapid.SampledFrom([]int{1, warmStepBytes}).Draw(t, "step")); err != nil {
+					if err := builds[r.d].step(t.Context(), rapid.SampledFrom([]int{1, warmStepBytes}).Draw(t, "step")); err != nil {
 						t.Fatalf("filter: %v", err)
 					}
 				}

@@ -170,7 +170,7 @@ func (r *partRead) seek(ctx context.Context, q *Read, part, i int) ([]byte, erro
 	q.pace.note(disk.Waited(before, r.it.ReadTime(), slowShare))
 	r.claim.NoteRow(len(row))
 	if row == nil {
-		r.Data.noteFutileLookup()
+		r.Data.noteFutileLookup(r.Bucket)
 	}
 	return row, nil
 }

@@ -38,7 +38,10 @@ type Place = string
 const placeBytes = layout.PairBytes - layout.ShardBytes // and the key
 
 // firstPlace is after the machine's own rows, which are in bucket 0.
-var firstPlace = string(binary.BigEndian.AppendUint64(nil, 1))
+var firstPlace = placeOf(1)
+
+// placeOf returns the place before the first pair of a bucket.
+func placeOf(bucket uint64) Place { return string(binary.BigEndian.AppendUint64(nil, bucket)) }
 
 // receiptsPrefix begins the places of receipts, which mean nothing to another cluster.
 var receiptsPrefix = binary.BigEndian.AppendUint64(nil, kv.ReceiptsBucket)

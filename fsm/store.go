@@ -60,8 +60,7 @@ type Store struct {
 	permits   *permits.Limiter
 	readStats readStats
 	demand    demand.Tracker
-	warmed    atomic.Pointer[demand.Ranking] // the newest ranking whose buckets are cached as far as they fit
-	warming   atomic.Bool                    // see Warming
+	tending   tending
 	reads     openreads.Tracker
 	views     viewSet
 	backlog   backlog
@@ -91,14 +90,14 @@ type Store struct {
 }
 
 // dueWork tells the store's owner which background work is waiting.
-type dueWork struct{ cache, indexes, samples signal.Flag }
+type dueWork struct{ cache, pruning, keyFilters, indexes, samples signal.Flag }
 
 // newStore returns a store without files and caches.
 func newStore(cfg Config) *Store {
 	s := &Store{
 		registry:  registry{data: make(map[sharding.Shard]*Data), stagings: make(map[sharding.Shard]*staging)},
 		cfg:       cfg,
-		due:       dueWork{cache: signal.NewFlag(), indexes: signal.NewFlag(), samples: signal.NewFlag()},
+		due:       dueWork{cache: signal.NewFlag(), pruning: signal.NewFlag(), keyFilters: signal.NewFlag(), indexes: signal.NewFlag(), samples: signal.NewFlag()},
 		permits:   permits.New(cfg.Memory, runtime.GOMAXPROCS(0), tableBlock),
 		views:     viewSet{open: make(map[*view]struct{})},
 		hashing:   make(chan struct{}, 1),
@@ -304,7 +303,8 @@ func (s *Store) Data(shard sharding.Shard) (*Data, error) {
 		return nil, err
 	}
 	s.data[shard] = d
-	s.due.cache.Raise() // TendCache may have run after load, and before it could find the machine
+	s.due.cache.Raise()      // warming may have run after load, and before it could find the machine
+	s.due.keyFilters.Raise() // each shard has a smaller share now
 	s.machines.Store(int64(len(s.data)))
 	for _, other := range s.data {
 		if other.shouldDrain() { // its share has become smaller

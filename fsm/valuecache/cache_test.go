@@ -170,7 +170,7 @@ func (m *model) step() {
 		table.Clear()
 		clear(want)
 	case op < 3:
-		table.Purge(func(b uint64, _ []byte) bool { return b == bucket })
+		table.Purge(func(b uint64, _ []byte) bool { return b == bucket }, nil)
 		for n := range want {
 			if n.bucket == bucket {
 				delete(want, n)
@@ -229,7 +229,7 @@ func TestAPairCostsLittleMoreThanItsBytes(t *testing.T) {
 	if live := int64(pairs / 2 * (entrySize(14+264) + entrySize(14+500))); c.Pairs() != pairs || c.Bytes() > live*14/10 {
 		t.Errorf("after values grew, %d pairs take %d bytes, want %d in at most 1.4 times %d", c.Pairs(), c.Bytes(), pairs, live)
 	}
-	table.Purge(func(uint64, []byte) bool { return true })
+	table.Purge(func(uint64, []byte) bool { return true }, nil)
 	audit(t, c, table)
 	if c.Pairs() != 0 || len(table.chunks) > 0 {
 		t.Errorf("after a purge, %d pairs in %d chunks", c.Pairs(), len(table.chunks))
@@ -295,7 +295,7 @@ func TestConcurrentTables(t *testing.T) {
 				}
 				switch round % 100 {
 				case 50:
-					table.Purge(func(_ uint64, key []byte) bool { return key[len(key)-1] < '5' })
+					table.Purge(func(_ uint64, key []byte) bool { return key[len(key)-1] < '5' }, nil)
 				case 70:
 					table.Clear()
 				}

@@ -139,12 +139,16 @@ func (t *Table) compact() {
 
 // Purge frees the memory of pairs that nobody will read again. It locks the table for one chunk at a
 // time, so it can miss a few pairs that move meanwhile; eviction removes those. stale must not call the cache.
-func (t *Table) Purge(stale func(bucket uint64, key []byte) bool) {
+// Unless proceed is nil, Purge calls it after each chunk, without a lock, and stops if it returns false.
+func (t *Table) Purge(stale func(bucket uint64, key []byte) bool, proceed func() bool) {
 	t.mu.RLock()
 	chunks := slices.Clone(t.chunks)
 	t.mu.RUnlock()
 	for _, id := range chunks {
 		t.pruneChunk(id, stale)
+		if proceed != nil && !proceed() {
+			return
+		}
 	}
 }
 

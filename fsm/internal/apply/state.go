@@ -103,8 +103,7 @@ func (st *State) nameKeyspace(b *Batch, r layout.Residence) error {
 
 // Changes are what Publish has shown to readers.
 type Changes struct {
-	Slots, Orders bool
-	OldFences     *Fences // nil if the fences are the same
+	Slots, Orders, Fences bool
 }
 
 // Publish shows readers the changes of the batches whose rows have been written.
@@ -117,9 +116,9 @@ func (st *State) Publish() Changes {
 		st.orders.Store(st.nextOrders)
 		c.Orders = true
 	}
-	if old := st.fences.Load(); old != st.nextFences {
+	if st.fences.Load() != st.nextFences {
 		st.fences.Store(st.nextFences)
-		c.OldFences = old
+		c.Fences = true
 	}
 	return c
 }

@@ -33,8 +33,9 @@ const (
 
 // Ranking is a state of the demand. It never changes.
 type Ranking struct {
-	Ranks valuecache.Ranks
-	Order []uint64 // the buckets in Ranks, the most important first
+	Ranks    valuecache.Ranks
+	Order    []uint64        // the buckets in Ranks, the most important first
+	Expected map[uint64]bool // the buckets that are about to replace another, whatever their rank
 }
 
 // Tracker counts reads by bucket. The zero value is ready, and safe for concurrent use.
@@ -127,13 +128,17 @@ func (t *Tracker) count(c *counts, keys int64) (review bool) {
 	return bits.Len64(uint64(recent)) != bits.Len64(uint64(recent-keys)) || all/agingKeys != (all-keys)/agingKeys
 }
 
-// Expect announces that a bucket will replace another. It returns false, and does nothing, unless that is being read.
+// Expect announces that a bucket will replace another, and reports whether that is being read. Only then is the bucket
+// expected. Its earlier reads stop counting: before an undo, they would make it look as urgent as the contents in service.
 func (t *Tracker) Expect(bucket, replaced uint64) bool {
-	if t.Rank().Ranks[replaced] != valuecache.Read {
-		return false
-	}
+	isRead := t.Rank().Ranks[replaced] == valuecache.Read
 	t.ranker.Lock()
 	defer t.ranker.Unlock()
+	delete(t.expected, replaced)
+	if !isRead {
+		return false
+	}
+	t.countsOf(bucket).recent.Store(0)
 	if t.expected == nil {
 		t.expected = make(map[uint64]time.Time)
 	}
@@ -141,23 +146,24 @@ func (t *Tracker) Expect(bucket, replaced uint64) bool {
 	return true
 }
 
-// Rank returns the current ranking. That is the previous result as long as all ranks are the same.
+// Rank returns the current ranking. That is the previous result as long as only the order has changed.
 func (t *Tracker) Rank() *Ranking {
 	t.ranker.Lock()
 	defer t.ranker.Unlock()
 	now := time.Now()
 	t.age(now)
-	r := &Ranking{Ranks: make(valuecache.Ranks), Order: t.Busiest()}
+	r := &Ranking{Ranks: make(valuecache.Ranks), Order: t.Busiest(), Expected: make(map[uint64]bool)}
 	for _, bucket := range r.Order {
 		r.Ranks[bucket] = valuecache.Read
 	}
 	maps.DeleteFunc(t.expected, func(_ uint64, until time.Time) bool { return now.After(until) })
 	for _, bucket := range slices.Sorted(maps.Keys(t.expected)) {
+		r.Expected[bucket] = true
 		if r.Ranks[bucket] == valuecache.Unread {
 			r.Ranks[bucket], r.Order = valuecache.Expected, append(r.Order, bucket)
 		}
 	}
-	if t.ranking == nil || !maps.Equal(r.Ranks, t.ranking.Ranks) {
+	if t.ranking == nil || !maps.Equal(r.Ranks, t.ranking.Ranks) || !maps.Equal(r.Expected, t.ranking.Expected) {
 		t.ranking = r
 	}
 	return t.ranking

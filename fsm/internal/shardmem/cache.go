@@ -85,8 +85,10 @@ func (s *Source) diskKey(bucket, hash uint64, key []byte) []byte {
 	return s.key
 }
 
-// Prune removes pairs from the cache. That is always safe, so it needs no lock.
-func (r *Rows) Prune(remove func(bucket uint64, key []byte) bool) { r.cached.Purge(remove) }
+// Prune removes pairs from the cache; see valuecache.Table.Purge. That is always safe, so it needs no lock.
+func (r *Rows) Prune(remove func(bucket uint64, key []byte) bool, proceed func() bool) {
+	r.cached.Purge(remove, proceed)
+}
 
 // Room is the part of a shard's cache that decides which pairs are worth keeping. It cannot add any.
 type Room interface {

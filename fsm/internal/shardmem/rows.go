@@ -29,7 +29,7 @@ type Rows struct {
 	cached *valuecache.Table
 	items  []valuecache.Item // memory for writeThrough
 
-	filter, nextFilter atomic.Pointer[bloom.Filter] // see filter.go
+	filters filters // has its own rules
 }
 
 // Epoch changes whenever rows have left the buffer or bypassed it.
@@ -38,7 +38,7 @@ type Epoch struct{ number uint64 }
 // New returns the rows of a shard, which own a new table of the cache. keyspace returns that of the shard's pairs.
 // The memory of the buffer is added to total.
 func New(cache *valuecache.Cache, keyspace func() sharding.Shard, total *atomic.Int64) *Rows {
-	return &Rows{cached: cache.NewTable(), keyspace: keyspace, total: total}
+	return &Rows{cached: cache.NewTable(), keyspace: keyspace, total: total, filters: filters{byBucket: make(map[uint64]*bloom.Filter)}}
 }
 
 // Epoch returns the current epoch. An iterator that is opened later may be newer, which only keeps its rows out of the cache.
