@@ -42,7 +42,7 @@ var runKinds = []runKind{
 	}},
 	{"power cuts", func(o *options) { o.Faults = []string{fault.PowerAll} }},
 	{"disks", func(o *options) {
-		o.Faults, o.AtOnce = []string{fault.PowerAll, fault.PowerOne, fault.PowerSlow, fault.WriteError, fault.SyncError, fault.DiskFull, fault.AllFill, fault.SlowSync, fault.HungSync, fault.FlippedBits}, 2
+		o.Faults, o.AtOnce = []string{fault.PowerAll, fault.PowerOne, fault.PowerSlow, fault.WriteError, fault.SyncError, fault.DiskFull, fault.AllFill, fault.SlowSync, fault.Throttled, fault.HungSync, fault.FlippedBits}, 2
 	}},
 	{"limits", func(o *options) {
 		o.Faults = []string{fault.CrashAtLimits, fault.OneFullAtLimits, fault.AllFullAtLimits, fault.KillLeader, fault.PowerAll, fault.Isolate}

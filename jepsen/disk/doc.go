@@ -1,6 +1,6 @@
 // Package disk is a file system for fault tests that can lose unsynced data. A
 // program under test has its data directory on it. The test can cut the disk's power,
-// make it fail, stall or run full, and flip bits in its files. This process serves
+// throttle it, make it fail, stall or run full, and flip bits in its files. This process serves
 // the file system through FUSE, which needs Linux, root and /dev/fuse.
 //
 // This package is for manykv's own tests, and is not part of its public API.

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/manykv/manykv/jepsen/throttle"
 )
 
 // On is a set of kinds of operations that a fault affects.
@@ -35,7 +37,7 @@ const (
 )
 
 // Fault is a fault of the disk, which lasts until ClearFaults. It first delays an
-// operation by Delay, then blocks it if Hang is set, then makes it fail with Err.
+// operation by Delay and Throttle, then blocks it if Hang is set, then makes it fail with Err.
 //
 // After a failed sync, the file's data behaves as on Linux ("fsyncgate"): readers see it,
 // but it is not durable, and later syncs succeed without making it durable. Blocks that are
@@ -51,6 +53,9 @@ type Fault struct {
 	First int
 
 	Delay time.Duration
+	// Throttle makes the affected operations share the limits of a volume. A read counts with its size, and a
+	// sync with the file's unsynced blocks. Other operations transfer no bytes.
+	Throttle throttle.Limits
 	// Hang blocks operations until ClearFaults, when they continue, or until PowerCut or
 	// Close, when they fail. Signals do not interrupt them, not even SIGKILL: a killed
 	// process stays until then.
@@ -68,8 +73,8 @@ func (f *Fault) validate() error {
 		return fmt.Errorf("disk: fault on the first %d operations, want 0 (all) or more", f.First)
 	case f.Delay < 0:
 		return fmt.Errorf("disk: fault with a delay of %s, want 0 or more", f.Delay)
-	case f.Delay == 0 && !f.Hang && f.Err == 0:
-		return errors.New("disk: fault without Delay, Hang or Err")
+	case f.Delay == 0 && f.Throttle == throttle.Limits{} && !f.Hang && f.Err == 0:
+		return errors.New("disk: fault without Delay, Throttle, Hang or Err")
 	}
 	return checkPattern(f.Match)
 }
@@ -112,7 +117,8 @@ type faultSet struct {
 // setFault is a fault, with the number of operations that it may still affect.
 type setFault struct {
 	Fault
-	left atomic.Int64 // used if First > 0
+	left  atomic.Int64 // used if First > 0
+	queue *throttle.Queue
 }
 
 // init makes the set empty.
@@ -124,7 +130,7 @@ func (f *faults) init() {
 func (f *faults) add(fault Fault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	s := &setFault{Fault: fault}
+	s := &setFault{Fault: fault, queue: throttle.NewQueue(fault.Throttle)}
 	s.left.Store(int64(fault.First))
 	old := f.now.Load()
 	list := append(append([]*setFault(nil), old.list...), s)
@@ -164,7 +170,7 @@ func (f *faults) resume() {
 
 // strike applies the faults to an operation, which may block it, and returns its error. It calls
 // path only if there are faults.
-func (f *faults) strike(on On, path func() string) syscall.Errno {
+func (f *faults) strike(on On, bytes int, path func() string) syscall.Errno {
 	set := f.now.Load()
 	if len(set.list) == 0 {
 		return 0
@@ -175,7 +181,7 @@ func (f *faults) strike(on On, path func() string) syscall.Errno {
 			continue
 		}
 		f.hit.Add(1)
-		if errno := s.strike(set); errno != 0 {
+		if errno := s.strike(set, bytes); errno != 0 {
 			return errno
 		}
 	}
@@ -183,9 +189,9 @@ func (f *faults) strike(on On, path func() string) syscall.Errno {
 }
 
 // strike applies the fault to an operation.
-func (s *setFault) strike(set *faultSet) syscall.Errno {
-	if s.Delay > 0 {
-		timer := time.NewTimer(s.Delay)
+func (s *setFault) strike(set *faultSet, bytes int) syscall.Errno {
+	if delay := s.Delay + s.queue.Add(time.Now(), bytes); delay > 0 {
+		timer := time.NewTimer(delay)
 		defer timer.Stop()
 		select {
 		case <-timer.C:

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/jepsen/throttle"
 )
 
 // use is what a program does with a disk that has a file f and a directory d.
@@ -134,7 +135,7 @@ func TestFaultRefused(t *testing.T) {
 	}{
 		{Fault{Err: syscall.EIO}, "kinds of operations 0b0"},
 		{Fault{On: 1 << 7, Err: syscall.EIO}, "0b10000000"},
-		{Fault{On: OnSync}, "without Delay, Hang or Err"},
+		{Fault{On: OnSync}, "without Delay, Throttle, Hang or Err"},
 		{Fault{On: OnSync, Err: syscall.EIO, First: -1}, "first -1"},
 		{Fault{On: OnSync, Delay: -1}, "-1ns"},
 		{Fault{On: OnSync, Err: syscall.EIO, Match: "["}, "syntax error in pattern"},
@@ -229,6 +230,31 @@ func TestDelay(t *testing.T) {
 	testkit.Await(t, "the sync waits", func() bool { return d.Stats().Faults == 2 })
 	d.ClearFaults()
 	testkit.Must(t, result(t, "the sync ends", done))
+}
+
+// TestThrottle: reads and syncs join the queue with their bytes, and leave it when the faults are cleared.
+func TestThrottle(t *testing.T) {
+	for _, u := range uses {
+		if u.name != "read" && u.name != "fsync" {
+			continue
+		}
+		t.Run(u.name, func(t *testing.T) {
+			d := openDisk(t, Config{})
+			f := d.create("f", "data")
+			testkit.Must(t, d.SetFault(Fault{On: u.on, Throttle: throttle.Limits{BytesPerSecond: 1}}))
+			done := make(chan error, 1)
+			go func() { done <- u.do(d, f) }()
+			queue := d.faults.now.Load().list[0].queue
+			testkit.Await(t, "a block is queued", func() bool { return queue.Add(time.Now(), 0) > time.Hour })
+			select {
+			case err := <-done:
+				t.Fatalf("the operation did not wait: %v", err)
+			default:
+			}
+			d.ClearFaults()
+			testkit.Must(t, result(t, "the operation ends", done))
+		})
+	}
 }
 
 // TestFull: a full disk takes what fits, and more when there is room again.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/bits"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -216,6 +217,16 @@ func (f *file) allocate(off, end int64, mode uint32) error {
 	}
 	f.markDirty(off, end)
 	return nil
+}
+
+// dirtyBytes returns how much the next sync writes.
+func (f *file) dirtyBytes() (bytes int) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	for _, word := range f.dirty {
+		bytes += bits.OnesCount64(word) * blockSize
+	}
+	return bytes
 }
 
 func (f *file) sync() error {

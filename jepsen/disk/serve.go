@@ -50,7 +50,12 @@ func status(err error) fuse.Status {
 
 // strike applies the faults to an operation on ino, or on a name in it.
 func (s *serving) strike(on On, ino uint64, name string) fuse.Status {
-	return fuse.Status(s.d.faults.strike(on, func() string { return path.Join(s.v.path(ino), name) }))
+	return fuse.Status(s.d.faults.strike(on, 0, func() string { return path.Join(s.v.path(ino), name) }))
+}
+
+// strikeTransfer is strike for an operation that moves a file's data to or from the disk.
+func (s *serving) strikeTransfer(on On, ino uint64, bytes int) fuse.Status {
+	return fuse.Status(s.d.faults.strike(on, bytes, func() string { return s.v.path(ino) }))
 }
 
 // fillAttr describes a node. The caller holds volume.mu.

@@ -110,7 +110,7 @@ func (s *serving) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 
 func (s *serving) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
 	n := s.v.get(in.NodeId)
-	if st := s.strike(OnRead, in.NodeId, ""); st != fuse.OK {
+	if st := s.strikeTransfer(OnRead, in.NodeId, len(buf)); st != fuse.OK {
 		return nil, st
 	}
 	got, err := n.file.read(buf, int64(in.Offset))
@@ -131,7 +131,7 @@ func (s *serving) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint3
 
 func (s *serving) Fsync(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	n := s.v.get(in.NodeId)
-	if st := s.strike(OnSync, in.NodeId, ""); st != fuse.OK {
+	if st := s.strikeTransfer(OnSync, in.NodeId, n.file.dirtyBytes()); st != fuse.OK {
 		n.file.failSync()
 		return st
 	}

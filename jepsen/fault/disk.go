@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/jepsen/disk"
 	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/jepsen/throttle"
 )
 
 func (j *injection) powerOne() error { return j.powerCut(j.node()) }
@@ -165,11 +166,13 @@ func (j *injection) slowSyncs(nodes []*testbed.Node, shortest, longest time.Dura
 	for _, node := range nodes {
 		err = errors.Join(err, node.Disk.SetFault(disk.Fault{On: disk.OnSync, Delay: delay}))
 	}
-	return func() {
-		for _, node := range nodes {
-			node.Disk.ClearFaults()
-		}
-	}, err
+	return func() { clearFaults(nodes) }, err
+}
+
+func clearFaults(nodes []*testbed.Node) {
+	for _, node := range nodes {
+		node.Disk.ClearFaults()
+	}
 }
 
 // slowSync makes each sync of a node take long, but not so long that it gives up.
@@ -185,6 +188,29 @@ func (j *injection) slowSync() error {
 		return err
 	}
 	j.wait(shortestCut, longestCut)
+	return nil
+}
+
+// throttled limits the bytes and operations of some disks, or of all. A run would hardly reach the limits of a
+// real volume, so they get a fraction of them.
+func (j *injection) throttled() error {
+	const minDivisor, maxDivisor = 8, 64
+	nodes := j.some(1 + j.rand.IntN(len(j.n.Nodes)))
+	if err := j.holdEach(diskOf, nodes); err != nil {
+		return err
+	}
+	j.names(nodes...)
+	limits := throttle.GP3()
+	limits.BytesPerSecond /= float64(minDivisor + j.rand.IntN(maxDivisor-minDivisor))
+	limits.OperationsPerSecond /= float64(minDivisor + j.rand.IntN(maxDivisor-minDivisor))
+	j.detail("%.1f MiB and %.0f operations a second", limits.BytesPerSecond/(1<<20), limits.OperationsPerSecond)
+	defer clearFaults(nodes)
+	for _, node := range nodes {
+		if err := node.Disk.SetFault(disk.Fault{On: disk.OnRead | disk.OnSync, Throttle: limits}); err != nil {
+			return err
+		}
+	}
+	j.wait(longestCut/2, longestCut) // a backlog needs time to build up
 	return nil
 }
 

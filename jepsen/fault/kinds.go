@@ -55,6 +55,7 @@ const (
 	AllFill     = "disk: all fill"
 	SlowSync    = "disk: slow sync"
 	SlowKill    = "disk: slow syncs and a killed leader"
+	Throttled   = "disk: throttled"
 	HungSync    = "disk: hung sync"
 	FlippedBits = "disk: flipped bits"
 
@@ -178,6 +179,7 @@ func kinds() []kind {
 		{AllFill, needsDisks, 3, (*injection).allFill},
 		{SlowSync, needsDisks, 3, (*injection).slowSync},
 		{SlowKill, needsDisks, 3, (*injection).killOnSlowDisks},
+		{Throttled, needsDisks, 5, (*injection).throttled},
 		{HungSync, needsDisks, 2, (*injection).hungSync},
 		{FlippedBits, needsDisks, 2, (*injection).flippedBits},
 
