@@ -129,7 +129,7 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 		reads: c.n.confirm.Stats(), store: c.n.store.Stats(), sizes: labelledSizes(c.n.controller.Sizes()),
 	}
 	g.bucketTraffic, g.userTraffic = c.n.traffic.sampler.Counters()
-	c.n.shardSizes(g.status.Shards)
+	c.n.sizes.fill(g.status.Shards, c.n.store.ShardSizes)
 	for i := range statusMetrics {
 		for _, s := range statusMetrics[i].read(g) {
 			to <- prometheus.MustNewConstMetric(c.descs[i], statusMetrics[i].kind, s.value, s.labels...)

@@ -76,6 +76,7 @@ type Node struct {
 	collected  memory.Budget // responses that this node's coordinator collects for other callers
 	relays     atomic.Int64  // calls of clients that are being relayed to peers
 	recent     recentReads   // counts from which the value cache's hit rate is computed
+	sizes      shardSizes
 	meter      *meter
 	vitals     vitals.Monitor
 	budget     background.Budget // disk and processor time for background work

@@ -26,7 +26,7 @@ func (n *Node) Status() coordinator.NodeStatus {
 	s.Cache = coordinator.CacheStatus{
 		Bytes: store.ValueBytes, Limit: store.ValueLimit, Pairs: store.ValuePairs, RecentHits: recent.hits, RecentMisses: recent.misses,
 	}
-	n.shardSizes(s.Shards)
+	n.sizes.fill(s.Shards, n.store.ShardSizes)
 	s.MemoryBytes, s.MemoryLimit = residentBytes(), uint64(n.cfg.Memory)
 	s.Goroutines = runtime.NumGoroutine()
 	s.OpenFiles = openFiles()
@@ -90,18 +90,6 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 	slices.SortFunc(s.Shards, func(a, b coordinator.ShardStatus) int { return int(a.Shard) - int(b.Shard) })
 	slices.SortFunc(s.Members, func(a, b coordinator.MemberStatus) int { return strings.Compare(string(a.Node), string(b.Node)) })
 	return s
-}
-
-// shardSizes sets the sizes of replicas.
-func (n *Node) shardSizes(replicas []coordinator.ShardStatus) {
-	shards := make([]sharding.Shard, len(replicas))
-	for i := range replicas {
-		shards[i] = replicas[i].Shard
-	}
-	sizes, _ := n.store.ShardSizes(shards) // a size that cannot be read stays 0
-	for i, bytes := range sizes {
-		replicas[i].Bytes = bytes
-	}
 }
 
 // residentBytes returns the resident memory of this process.

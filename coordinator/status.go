@@ -181,7 +181,7 @@ type ShardStatus struct {
 	First    uint16            `json:"first_slot"` // a data shard's first slot
 	LastSlot uint16            `json:"last_slot"`
 
-	Bytes     uint64            `json:"bytes,omitempty"`     // estimated size of its data on disk
+	Bytes     uint64            `json:"bytes,omitempty"`     // estimated size of its data on disk; may be 10 s old
 	FirstLog  uint64            `json:"first_log"`           // first log index that is kept
 	Snapshot  uint64            `json:"snapshot"`            // index of the last snapshot
 	Nonvoters []sharding.NodeID `json:"nonvoters,omitempty"` // replicas that are still being filled

@@ -1,0 +1,72 @@
+package cluster
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/sharding"
+)
+
+const (
+	// sizesReuse is how many times longer sizes are reused than it took to measure them.
+	sizesReuse = 50
+	// maxSizesAge limits that time, because one measurement may have waited for a stalled disk.
+	maxSizesAge = 10 * time.Second
+)
+
+// shardSizes remembers the sizes of the node's replicas. A shard that has split is measured by reading
+// blocks of every bucket. That is too costly for each status, which every client with a zone requests when it connects.
+type shardSizes struct {
+	mu        sync.Mutex // guards the fields below
+	replicas  []sizedReplica
+	bytes     []uint64 // the size of each of replicas
+	expires   time.Time
+	measuring int // the number of measurements in progress
+}
+
+// sizedReplica includes the slots, because the size from before a split would cause another split.
+type sizedReplica struct {
+	shard sharding.Shard
+	slots sharding.Range
+}
+
+// fill sets the sizes of replicas. A size that cannot be read stays 0.
+func (s *shardSizes) fill(statuses []coordinator.ShardStatus, measure func([]sharding.Shard) ([]uint64, error)) {
+	shards, replicas := make([]sharding.Shard, len(statuses)), make([]sizedReplica, len(statuses))
+	for i := range statuses {
+		status := &statuses[i]
+		shards[i] = status.Shard
+		replicas[i] = sizedReplica{status.Shard, sharding.Range{First: status.First, Last: status.LastSlot}}
+	}
+	sizes, reused := s.reuseOrBegin(replicas)
+	if !reused {
+		began := time.Now()
+		sizes, _ = measure(shards)
+		s.finish(replicas, sizes, time.Since(began))
+	}
+	for i, bytes := range sizes {
+		statuses[i].Bytes = bytes
+	}
+}
+
+// reuseOrBegin returns the last sizes if they are recent, or are being renewed. Otherwise the caller must
+// measure them and call finish.
+func (s *shardSizes) reuseOrBegin(replicas []sizedReplica) (sizes []uint64, reused bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if slices.Equal(replicas, s.replicas) && (s.measuring > 0 || time.Now().Before(s.expires)) {
+		return s.bytes, true
+	}
+	s.measuring++
+	return nil, false
+}
+
+func (s *shardSizes) finish(replicas []sizedReplica, sizes []uint64, took time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.measuring--
+	s.replicas, s.bytes = replicas, sizes
+	s.expires = time.Now().Add(min(sizesReuse*took, maxSizesAge))
+}
