@@ -135,6 +135,20 @@ func (l *Log) commitLoop() {
 // shards arrive in one request or frame, and their callers are then about to submit, too.
 const wakeYields = 3
 
+// maxYieldTime ends those yields early. On a node that is short of processor time, each one waits for all
+// runnable goroutines, which takes far longer than the sync that it might save.
+const maxYieldTime = 2 * time.Millisecond
+
+func yieldAfterWaking(yield func()) {
+	began := time.Now()
+	for range wakeYields {
+		yield()
+		if time.Since(began) > maxYieldTime {
+			return
+		}
+	}
+}
+
 // next takes the first record of the queue; it returns nil if the log is closed. Callers woken by
 // the previous commit tend to submit again immediately, and a commit without them costs one more
 // sync. So next waits for them, but only until the given time, and not at all for a single caller.
@@ -162,9 +176,7 @@ func (l *Log) next(previousCallers int, until time.Time) *pendingRecord {
 			return nil
 		}
 		<-l.wake
-		for range wakeYields {
-			runtime.Gosched()
-		}
+		yieldAfterWaking(runtime.Gosched)
 	}
 }
 

@@ -1,12 +1,14 @@
 package raftlog
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/internal/failpoint"
 )
@@ -258,26 +260,23 @@ func (s *Shard) has(m carriedEntry) bool {
 }
 
 // carryAll writes the entries of load that are still live. It waits until they are durable, to keep
-// the queue short.
-func (l *Log) carryAll(load map[*Shard][]carriedEntry) (carried int64, err error) {
-	shards := slices.SortedFunc(maps.Keys(load), func(a, b *Shard) int {
-		return cmp.Compare(a.replica.shard, b.replica.shard)
-	})
-	var last *pendingRecord
-	for _, s := range shards {
-		b, n, err := s.enqueueCarry(load[s])
-		if err != nil {
-			return 0, err
-		}
-		if b != nil {
-			last = b
-			carried += n
-		}
+// the queue short. A busy shard is locked during each of its commits, so taking the shards in turn would
+// cost up to one commit for each.
+func (l *Log) carryAll(load map[*Shard][]carriedEntry) (int64, error) {
+	var carried atomic.Int64
+	var shards errgroup.Group
+	for s, entries := range load {
+		shards.Go(func() error {
+			b, n, err := s.enqueueCarry(entries)
+			if err != nil || b == nil {
+				return err
+			}
+			carried.Add(n)
+			return l.await(b)
+		})
 	}
-	if last == nil {
-		return 0, nil
-	}
-	return carried, l.await(last)
+	err := shards.Wait()
+	return carried.Load(), err
 }
 
 // enqueueCarry queues the entries that are still at the same position, and returns nil if there are
