@@ -67,6 +67,7 @@ func (r *run) checkFinalState(ctx context.Context) {
 			err = errors.Join(err, r.registers.ReadAll(ctx, route))
 		}
 		r.check("registers: final reads", err, "every key was read on every route")
+		r.checkBatches()
 	}
 	for name, task := range r.tasks {
 		routes, err := r.routes(ctx, name)
@@ -75,6 +76,20 @@ func (r *run) checkFinalState(ctx context.Context) {
 		}
 		r.check(name+": final state", err, task.String())
 	}
+}
+
+// checkBatches checks that enough batches of swaps and increments have succeeded, if the cluster had them.
+func (r *run) checkBatches() {
+	const minInLongRun = 100
+	if r.registers.OldFormat.Load() {
+		return
+	}
+	minOK := 0
+	if r.cfg.Length >= longRun && r.cfg.Pace >= runPace {
+		minOK = minInLongRun
+	}
+	summary, err := r.tally.CheckBatches(minOK)
+	r.check("registers: enough batches", err, summary)
 }
 
 // judge stops the nodes, judges the history, and completes the result.

@@ -35,6 +35,9 @@ func (r *run) upgrade(ctx context.Context, asking *client.Client, nodes []*testb
 	if err := testbed.Poll(ctx, func() error { return r.createBuckets(ctx, asking, true) }); err != nil {
 		return err
 	}
+	if r.registers != nil {
+		r.registers.OldFormat.Store(false)
+	}
 	r.endUpgrade()
 	return nil
 }
@@ -124,6 +127,7 @@ func (r *run) addTask(ctx context.Context, name string) error {
 // addRegisters creates the task registers.
 func (r *run) addRegisters(ctx context.Context, name string) error {
 	r.registers = &workload.Registers{History: r.history, Tally: r.tally, Seed: r.cfg.Seed, Pace: r.cfg.Pace}
+	r.registers.OldFormat.Store(r.cfg.Releases != nil)
 	shared, err := r.zoneRoutes(ctx, name)
 	if err != nil {
 		return err

@@ -11,6 +11,9 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
+// The names of these batches in a Tally.
+const swapManyCall, incrementManyCall = "swap-many", "incr-many"
+
 // updates has the batches with a result for each key, which the Redis protocol lacks.
 type updates interface {
 	CompareAndSwapMany(ctx context.Context, swaps []kv.Swap) ([]kv.SwapResult, error)
@@ -22,6 +25,41 @@ func (r Route) updates() updates {
 		return r.http
 	}
 	return r.Bucket
+}
+
+// sendsUpdates decides whether a call is such a batch. A cluster with an old format gets only a few, to test that it refuses them.
+func (w *worker) sendsUpdates(via Route) bool {
+	const rarely = 10
+	return via.redis == nil && (!w.oldFormat.Load() || w.rand.IntN(rarely) == 0)
+}
+
+// tallyName keeps the batches that must be refused apart from those that should succeed.
+func (w *worker) tallyName(name string) string {
+	if w.oldFormat.Load() {
+		return "too early"
+	}
+	return name
+}
+
+// CheckBatches returns an error unless at least minOK batches of swaps, and as many of increments, have succeeded.
+// Their rate of success must also be at least 3/4 of that of set-many, which meets the same faults.
+func (t *Tally) CheckBatches(minOK int) (summary string, err error) {
+	const minSample = 200 // a single outage can fail fewer calls
+	setsOK, sets := t.successes("set-many")
+	var parts []string
+	for _, name := range []string{swapManyCall, incrementManyCall} {
+		ok, calls := t.successes(name)
+		want := minOK
+		if calls >= minSample {
+			want = max(want, calls*setsOK/max(sets, 1)*3/4)
+		}
+		part := fmt.Sprintf("%d of %d %s calls succeeded", ok, calls, name)
+		if ok < want {
+			return "", fmt.Errorf("%w: %s, want at least %d", errVacuous, part, want)
+		}
+		parts = append(parts, part)
+	}
+	return strings.Join(parts, ", and "), nil
 }
 
 // swapMany reads the versions of keys, and replaces their values with one batch.
@@ -43,7 +81,7 @@ func (w *worker) swapMany(ctx context.Context, via Route, keys []string) error {
 			operations[i].Kind = check.Conflict
 		}
 	}
-	return unlessTooOld(w.hasWritten("swap-many", via, call, err, operations))
+	return unlessTooOld(w.hasWritten(w.tallyName(swapManyCall), via, call, err, operations))
 }
 
 // incrementMany increments counters with one batch.
@@ -62,7 +100,7 @@ func (w *worker) incrementMany(ctx context.Context, via Route, keys []string) er
 			return fmt.Errorf("increment-many of %s: %w", keys[i], r.Err)
 		}
 	}
-	return unlessTooOld(w.hasWritten("incr-many", via, call, err, operations))
+	return unlessTooOld(w.hasWritten(w.tallyName(incrementManyCall), via, call, err, operations))
 }
 
 // unlessTooOld returns the error of a batch, unless a node's program or the cluster's format lacks such batches.

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/jepsen/check"
@@ -42,6 +43,8 @@ type worker struct {
 	rand     *rand.Rand
 	written  int       // number of values so far, which makes each one unique
 	readers  []*worker // the processes of getTogether
+
+	oldFormat *atomic.Bool // Registers.OldFormat
 }
 
 func (w *worker) run(ctx context.Context, permits <-chan struct{}) (err error) {
@@ -90,11 +93,11 @@ func (w *worker) call(ctx context.Context, route Route) error {
 		return w.set(ctx, route, many)
 	case n < 83:
 		return w.delete(ctx, route, many)
-	case n < 86 && route.redis == nil:
+	case n < 86 && w.sendsUpdates(route):
 		return w.swapMany(ctx, route, many)
 	case n < 91:
 		return w.swap(ctx, route, one[0])
-	case n < 94 && route.redis == nil:
+	case n < 94 && w.sendsUpdates(route):
 		return w.incrementMany(ctx, route, w.counters.pick(w.rand, counterCount/2))
 	default:
 		return w.count(ctx, route, w.counters.pick(w.rand, 1)[0])
@@ -326,6 +329,20 @@ func (t *Tally) count(name string, r result) {
 		t.calls[name] = new([resultCount]int)
 	}
 	t.calls[name][r]++
+}
+
+// successes returns how many calls with a name have succeeded, and how many there were.
+func (t *Tally) successes(name string) (ok, calls int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	counts := t.calls[name]
+	if counts == nil {
+		return 0, 0
+	}
+	for _, n := range counts {
+		calls += n
+	}
+	return counts[resultOK], calls
 }
 
 // String returns a table of the counts.
