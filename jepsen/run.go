@@ -187,7 +187,7 @@ func (r *run) prepare(ctx context.Context) error {
 		Nodes: r.cluster.Nodes, Spares: slices.Clone(r.cluster.Spares), Net: r.cluster.Net, Certificates: r.cluster.Certificates,
 		Admin: asking, Leaders: testbed.LeadersBy(asking), Replace: r.cluster.Replace, Recovered: r.prober.Await, Now: r.history.Now,
 		Releases: r.cfg.Releases, Clock: r.cfg.Clock, Seed: r.cfg.Seed, Kinds: r.cfg.Faults, AtOnce: r.cfg.AtOnce, First: r.cfg.First,
-		Health: r.cfg.healthFaults(),
+		Health: r.cfg.healthFaults(), AwaitQuick: r.prober.AwaitQuick,
 	}
 	if limits, ok := r.tasks[limitsTask].(*workload.Sessions); ok {
 		r.nemesis.Burst = limits.Burst

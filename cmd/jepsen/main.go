@@ -27,6 +27,9 @@ func main() {
 		if err := testbed.Modules(context.Background()); err != nil {
 			fmt.Fprintln(os.Stderr, "jepsen:", err, "\njepsen: continuing with the cached modules")
 		}
+		if err := vnet.RaisePriority(); err != nil {
+			fmt.Fprintln(os.Stderr, "jepsen: other programs may starve the nodes, whose priority cannot be raised:", err)
+		}
 	}
 	child, code, err := vnet.Reexec()
 	if err != nil {

@@ -53,6 +53,9 @@ type Nemesis struct {
 	// Recovered waits until every shard accepts writes. When its context ends, it returns why
 	// they do not. If nil, the nemesis never waits for this.
 	Recovered func(ctx context.Context) error
+	// AwaitQuick, if not nil, then waits until writes are quick again, or until its context ends. Otherwise the
+	// next round could begin first, and the reported time of the recovery would include its faults.
+	AwaitQuick func(ctx context.Context)
 	// Burst makes clients store data at the documented limits, and calls stored. The clients then change and delete
 	// that data. It fails if they see a wrong result or cannot delete. It needs Recovered; if nil, no fault uses it.
 	Burst func(ctx context.Context, stored func() error) error
@@ -151,6 +154,9 @@ func (n *Nemesis) recovered(ctx context.Context) error {
 	before := testbed.CPUTimeNow()
 	if err := n.Recovered(within); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("%v after all faults were undone%s: %w", stuckTime, testbed.CPUTimeNow().StealSince(before), err)
+	}
+	if n.AwaitQuick != nil {
+		n.AwaitQuick(within)
 	}
 	return nil
 }

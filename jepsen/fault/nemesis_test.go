@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/jepsen/disk"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/sharding"
@@ -39,6 +40,21 @@ func TestPlansComeFromTheSeed(t *testing.T) {
 			t.Errorf("%s was planned, which is impossible without a network, disks and crash points", name)
 		}
 	}
+}
+
+func TestTheNextRoundWaitsForQuickWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for slowFor, want := range map[time.Duration]time.Duration{time.Second: time.Second, time.Hour: stuckTime} {
+			n := &Nemesis{
+				Recovered:  func(context.Context) error { return nil },
+				AwaitQuick: func(ctx context.Context) { wait.For(ctx, slowFor) },
+			}
+			began := time.Now()
+			if err := n.recovered(t.Context()); err != nil || time.Since(began) != want {
+				t.Errorf("writes are slow for %v: got %v after %v, want no error after %v", slowFor, err, time.Since(began), want)
+			}
+		}
+	})
 }
 
 func TestFaultsAreKnown(t *testing.T) {

@@ -59,7 +59,7 @@ func (r *Run) Recovery() []Recovery {
 const severalFaults = "several faults"
 
 // overlap reports whether an earlier fault may still have had an effect when the next one began.
-// The nemesis may have waited in between: it accepts a slow write, but only quick ones count as probes.
+// The nemesis may have waited in between: it goes on after a while if writes succeed, but stay slow.
 func (r *Run) overlap(earlier, next fault.Record) bool {
 	return earlier.Round == next.Round || earlier.End+int64(recovered(r.Probes, earlier.End)) > next.Begin
 }

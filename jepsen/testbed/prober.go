@@ -73,6 +73,22 @@ func (p *Prober) Await(ctx context.Context) error {
 	}
 }
 
+// AwaitQuick waits until Run has completed a probe that began after the call, or until ctx ends.
+func (p *Prober) AwaitQuick(ctx context.Context) {
+	want := p.successes() + 2 // the next one may have begun already
+	for p.successes() < want {
+		if !wait.For(ctx, probePause) {
+			return
+		}
+	}
+}
+
+func (p *Prober) successes() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.succeeded)
+}
+
 func (p *Prober) probe(ctx context.Context, within time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()

@@ -4,6 +4,7 @@ package testbed
 
 import (
 	"fmt"
+	"os"
 
 	"github.com/prometheus/procfs"
 )
@@ -11,7 +12,7 @@ import (
 // notableSteal is the share of stolen CPU time above which a run reports it.
 const notableSteal = 0.1
 
-// CPUTime is the machine's CPU seconds since boot, and how many of them a hypervisor gave to other machines. A run
+// CPUTime is the machine's CPU seconds since boot, and how many of them went to other programs or virtual machines. A run
 // needs nearly two cores, so it may miss its time limits while much is stolen.
 type CPUTime struct{ total, stolen float64 }
 
@@ -26,7 +27,20 @@ func CPUTimeNow() CPUTime {
 		return CPUTime{}
 	}
 	c := stat.CPUTotal
-	return CPUTime{total: c.User + c.Nice + c.System + c.Idle + c.Iowait + c.IRQ + c.SoftIRQ + c.Steal, stolen: c.Steal}
+	programs := c.User + c.Nice + c.System
+	return CPUTime{total: programs + c.Idle + c.Iowait + c.IRQ + c.SoftIRQ + c.Steal, stolen: programs - ownCPUTime(fs) + c.Steal}
+}
+
+// ownCPUTime returns the CPU seconds of this process and its children. It may miss a child that exits meanwhile.
+func ownCPUTime(fs procfs.FS) (seconds float64) {
+	const ticksPerSecond = 100
+	all, _ := fs.AllProcs() // the caller has just read the same file system
+	for _, p := range all {
+		if s, err := p.Stat(); err == nil && (s.PID == os.Getpid() || s.PPID == os.Getpid()) {
+			seconds += s.CPUTime() + float64(s.CUTime+s.CSTime)/ticksPerSecond
+		}
+	}
+	return seconds
 }
 
 // StealSince returns a remark to append to a message, or "" if little has been stolen since before.
@@ -35,5 +49,5 @@ func (now CPUTime) StealSince(before CPUTime) string {
 	if total <= 0 || stolen < notableSteal*total {
 		return ""
 	}
-	return fmt.Sprintf(" (other virtual machines took %.0f %% of the CPU time)", 100*stolen/total)
+	return fmt.Sprintf(" (other programs or virtual machines took %.0f %% of the CPU time)", 100*stolen/total)
 }

@@ -10,7 +10,7 @@ func TestStealIsReportedIfItMatters(t *testing.T) {
 		{}:                         "",
 		before:                     "",
 		{total: 1020, stolen: 501}: "",
-		{total: 1020, stolen: 509}: " (other virtual machines took 45 % of the CPU time)",
+		{total: 1020, stolen: 509}: " (other programs or virtual machines took 45 % of the CPU time)",
 	} {
 		if got := now.StealSince(before); got != want {
 			t.Errorf("from %+v to %+v: got %q, want %q", before, now, got, want)

@@ -19,6 +19,8 @@ const (
 	// queuePackets is the length of a device's queue of packets to route: several bursts
 	// of every connection.
 	queuePackets = 5000
+	// nodeNice gives a node's threads a third of the weight of the router's.
+	nodeNice = 5
 )
 
 // openDevice creates a TUN device in the calling thread's network namespace.
@@ -95,8 +97,17 @@ type thread struct {
 
 // lowerPriority lets this process go before those that the calling thread starts. Otherwise, many busy nodes would
 // starve the router, and links that should be healthy would delay and lose packets.
-func lowerPriority() error {
-	const steps = 5                                         // a third of the weight
+func lowerPriority() error { return addNice(nodeNice) }
+
+// RaisePriority makes up for the lower priority of nodes, so that they compete with the machine's other
+// programs as equals. Call it before Reexec, on the same goroutine, which it locks to its thread.
+func RaisePriority() error {
+	runtime.LockOSThread()
+	return addNice(-nodeNice)
+}
+
+// addNice changes the nice value of the calling thread.
+func addNice(steps int) error {
 	inverted, err := unix.Getpriority(unix.PRIO_PROCESS, 0) // Linux returns 20 minus the thread's nice value
 	if err != nil {
 		return err
