@@ -36,7 +36,9 @@ type metricsSnapshot struct {
 	store     fsm.Stats
 
 	bucketTraffic, userTraffic map[string]traffic.Counts
+	cacheReads                 map[string]traffic.Counts
 	sizes                      []kv.BucketSize
+	heldBack                   []kv.HeldBack
 }
 
 // sample is a value with its label values.
@@ -58,7 +60,7 @@ const (
 )
 
 // statusMetrics is the table of these metrics.
-var statusMetrics = slices.Concat(shardMetrics, healthMetrics, requestMetrics, trafficMetrics, storageMetrics, networkMetrics, vitalsMetrics)
+var statusMetrics = slices.Concat(shardMetrics, healthMetrics, requestMetrics, trafficMetrics, storageMetrics, pacingMetrics, networkMetrics, vitalsMetrics)
 
 func flag(b bool) uint64 {
 	if b {
@@ -130,6 +132,8 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 	}
 	g.bucketTraffic, g.userTraffic = c.n.traffic.sampler.Counters()
 	c.n.sizes.fill(g.status.Shards, c.n.store.ShardSizes)
+	g.cacheReads = c.n.traffic.storage.TotalReads()
+	g.heldBack = c.n.traffic.storage.HeldBack()
 	for i := range statusMetrics {
 		for _, s := range statusMetrics[i].read(g) {
 			to <- prometheus.MustNewConstMetric(c.descs[i], statusMetrics[i].kind, s.value, s.labels...)

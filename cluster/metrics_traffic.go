@@ -22,6 +22,12 @@ var trafficMetrics = []metric{
 	{family{"manykv_user_traffic_bytes_total", "Bytes of the keys and values that clients of this node have read and written, by user.", []string{"user"}}, counter, func(g *metricsSnapshot) []sample {
 		return byteSamples(g.userTraffic)
 	}},
+	{family{"manykv_bucket_cache_reads_total", "Keys read from this node's busiest buckets, by result: a hit in memory, or a miss. At most 50 buckets have series of their own.", []string{"bucket", "result"}}, counter, func(g *metricsSnapshot) (all []sample) {
+		for label, c := range g.cacheReads {
+			all = append(all, sample{c.Reads - c.Misses, []string{label, "hit"}}, sample{c.Misses, []string{label, "miss"}})
+		}
+		return all
+	}},
 	{family{"manykv_bucket_keys", "Keys in the buckets of manykv_bucket_bytes.", []string{"bucket"}}, gauge, perBucket(func(s kv.BucketSize) int64 { return s.Keys })},
 	{family{"manykv_bucket_bytes", "Size of the keys and values in the 50 largest buckets and the 50 closest to their quota. The rest is summed as \"other\". Only the leader of the meta group reports sizes.", []string{"bucket"}}, gauge, perBucket(func(s kv.BucketSize) int64 { return s.Bytes })},
 	{family{"manykv_bucket_quota_bytes", "Quota of the buckets of manykv_bucket_bytes; 0 if there is none, and for \"other\".", []string{"bucket"}}, gauge, perBucket(func(s kv.BucketSize) int64 { return s.Quota })},

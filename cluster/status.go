@@ -25,8 +25,10 @@ func (n *Node) Status() coordinator.NodeStatus {
 	recent := n.recent.since(cacheReads{store.ValueHits, store.ValueMisses})
 	s.Cache = coordinator.CacheStatus{
 		Bytes: store.ValueBytes, Limit: store.ValueLimit, Pairs: store.ValuePairs, RecentHits: recent.hits, RecentMisses: recent.misses,
+		Shortfall: uint64(n.store.CacheReport().MissingBytes),
 	}
 	n.sizes.fill(s.Shards, n.store.ShardSizes)
+	s.HeldBack = len(n.traffic.storage.HeldBack())
 	s.MemoryBytes, s.MemoryLimit = residentBytes(), uint64(n.cfg.Memory)
 	s.Goroutines = runtime.NumGoroutine()
 	s.OpenFiles = openFiles()
@@ -71,6 +73,7 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 	s.HealAfter, s.KeepSlowNodes = int64(max(n.cfg.HealAfter, 0).Seconds()), n.cfg.KeepSlowNodes
 	s.MaxKeyBytes, s.MaxValueBytes = n.cfg.Limits.KeyBytes, n.cfg.Limits.ValueBytes
 	s.Disk = n.disk.Status()
+	s.Background = n.backgroundStatus()
 	s.Repairs = n.replicas.Repairs()
 	s.DiskFailing = n.replicas.DiskFailing()
 	s.BackupAge = int64(n.controller.BackupAge().Seconds())
@@ -89,6 +92,17 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 	}
 	slices.SortFunc(s.Shards, func(a, b coordinator.ShardStatus) int { return int(a.Shard) - int(b.Shard) })
 	slices.SortFunc(s.Members, func(a, b coordinator.MemberStatus) int { return strings.Compare(string(a.Node), string(b.Node)) })
+	return s
+}
+
+func (n *Node) backgroundStatus() coordinator.BackgroundStatus {
+	stats := n.budget.Stats()
+	s := coordinator.BackgroundStatus{Limiting: stats.Limiting, Limit: stats.Limit}
+	for _, t := range stats.Tasks {
+		s.Tasks = append(s.Tasks, coordinator.TaskStatus{
+			Name: t.Task.String(), Share: t.Share, Backlog: t.Backlog, Working: t.Worked.Seconds(), Waiting: t.Waited.Seconds(),
+		})
+	}
 	return s
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/traffic"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -28,18 +29,27 @@ const (
 	reportAgePerNode = 100 * time.Millisecond
 	// maxTrafficNames limits the cached names of buckets to some MiB.
 	maxTrafficNames = 10_000
+	// plainNameAge is how long the name of a plain bucket ID is cached. Unlike that of a handle, it changes with a rename.
+	plainNameAge = 3 * time.Second
 )
 
 // trafficState is what a node keeps for Top.
 type trafficState struct {
 	sampler *traffic.Sampler
-	cluster traffic.Cache     // the merged reports of all nodes
-	names   map[uint64]string // of buckets, by ID; only for sampleTraffic
+	storage *traffic.Storage
+	cluster traffic.Cache         // the merged reports of all nodes
+	names   map[uint64]cachedName // of buckets, by handle; only for sampleTraffic
+}
+
+type cachedName struct {
+	name  string
+	found time.Time
 }
 
 func (n *Node) openTraffic() {
 	n.traffic.sampler = traffic.NewSampler()
-	n.traffic.names = make(map[uint64]string)
+	n.traffic.names = make(map[uint64]cachedName)
+	n.traffic.storage = traffic.NewStorage()
 	n.background(n.sampleTraffic)
 }
 
@@ -54,29 +64,48 @@ func (n *Node) sampleTraffic(ctx context.Context) {
 	for range wait.Every(ctx, traffic.Interval) {
 		now := time.Now()
 		naming, cancel := context.WithTimeout(ctx, traffic.Interval/2)
-		n.traffic.sampler.Advance(now.Sub(last), func(id uint64) string { return n.trafficName(naming, id) })
+		name := func(id uint64) string { return n.trafficName(naming, id) }
+		n.traffic.sampler.Advance(now.Sub(last), name)
+		n.sampleStorage(now.Sub(last), name)
 		cancel()
 		last = now
 	}
 }
 
+// sampleStorage notes how this node's replicas have served each bucket.
+func (n *Node) sampleStorage(elapsed time.Duration, bucketName func(id uint64) string) {
+	reads := make(map[uint64]traffic.Counts)
+	for _, b := range n.store.CacheReport().Buckets {
+		reads[b.Bucket] = traffic.Counts{Reads: float64(b.Hits + b.Misses), Misses: float64(b.Misses)}
+	}
+	n.traffic.storage.AddReads(elapsed, reads, bucketName)
+
+	var held []kv.HeldBack
+	for _, b := range n.replicas.Writes.HeldBack() {
+		held = append(held, kv.HeldBack{Bucket: bucketName(b.Bucket), Nodes: []string{string(n.self.Name)}, Bytes: b.Rate, Waiting: b.Share})
+	}
+	n.traffic.storage.SetHeldBack(held)
+}
+
 // trafficName returns the name of a bucket, or "" if it is unknown for now.
 func (n *Node) trafficName(ctx context.Context, id uint64) string {
 	names := n.traffic.names
-	if name := names[id]; name != "" || ctx.Err() != nil {
-		return name
+	cached, known := names[id]
+	current := known && (bucketid.Generation(id) > 0 || time.Since(cached.found) < plainNameAge)
+	if current || ctx.Err() != nil {
+		return cached.name
 	}
 	name, err := n.catalog.BucketName(id)
 	if err == nil && name == "" {
 		name, err = n.peers.AskLeader(ctx, sharding.Meta, peer.MethodBucketName, peer.AppendLeaderRequest(nil, sharding.Meta, id))
 	}
 	if err != nil || name == "" {
-		return ""
+		return cached.name
 	}
 	if len(names) >= maxTrafficNames {
 		clear(names)
 	}
-	names[id] = name
+	names[id] = cachedName{name, time.Now()}
 	return name
 }
 
@@ -133,7 +162,10 @@ func (n *Node) collectTraffic(nodes []sharding.NodeID) traffic.Report {
 // serveTop serves wire.MethodTop.
 func (n *Node) serveTop(ctx context.Context, from certs.Identity, request []byte) ([]byte, error) {
 	if from.Role == certs.RoleNode && len(request) == 0 {
-		return json.Marshal(n.traffic.sampler.Report())
+		report := n.traffic.sampler.Report()
+		report.Cache = n.traffic.storage.RecentReads()
+		report.HeldBack = n.traffic.storage.HeldBack()
+		return json.Marshal(report)
 	}
 	q, err := wire.DecodeTopRequest(request)
 	if err != nil {

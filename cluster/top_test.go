@@ -88,7 +88,7 @@ func TestTop(t *testing.T) {
 			t.Errorf("ann got %+v", row)
 		}
 	}
-	if top, err := ann.Top(ctx, "secret", 10); err != nil || len(top.Buckets)+len(top.Users)+len(top.Keys)+len(top.Values) > 0 {
+	if top, err := ann.Top(ctx, "secret", 10); err != nil || len(top.Buckets)+len(top.Users)+len(top.Keys)+len(top.Values)+len(top.Cache) > 0 {
 		t.Errorf("ann got %+v, %v for a bucket that she may not read", top, err)
 	}
 	if _, err := c.as("eve", false).Top(ctx, "", 10); !errors.Is(err, kv.ErrAccessDenied) {
@@ -101,6 +101,30 @@ func TestTop(t *testing.T) {
 		}
 		return ""
 	})
+}
+
+func TestCacheHitsFollowARenamedBucket(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1)
+	cl := c.Client(c.ClientConfig())
+	pairs := somePairs(300, "first")
+	testkit.Must(t, bucket(t, cl, "before").SetMany(t.Context(), pairs))
+	awaitHits := func(name string) {
+		b, err := cl.Bucket(t.Context(), name)
+		testkit.Must(t, err)
+		testkit.Await(t, "hits of "+name, func() bool {
+			expect(t, name, b, pairs)
+			top, err := cl.Top(t.Context(), name, 1)
+			testkit.Must(t, err)
+			return len(top.Cache) == 1 && top.Cache[0].Hits > 0
+		})
+		if c.sum(t, "manykv_bucket_cache_reads_total", "bucket="+name, "result=hit") == 0 {
+			t.Errorf("the metrics have no hits of %q", name)
+		}
+	}
+	awaitHits("before")
+	testkit.Must(t, cl.RenameBucket(t.Context(), "before", "after"))
+	awaitHits("after")
 }
 
 func TestSizesHaveABoundedNumberOfSeries(t *testing.T) {

@@ -69,6 +69,11 @@ type NodeStatus struct {
 	Cache       CacheStatus `json:"cache,omitzero"`               // zero from programs that do not report it
 	Disk        DiskStatus  `json:"disk,omitzero"`                // likewise
 
+	// Background is zero from programs that have no budget for background work.
+	Background BackgroundStatus `json:"background,omitzero"`
+	// HeldBack is the number of buckets whose writes this node is slowing down. kv.Top has their names.
+	HeldBack int `json:"buckets_held_back,omitempty"`
+
 	// OverQuota is the number of buckets that refuse new data because they have reached their quotas.
 	OverQuota int `json:"buckets_over_quota,omitempty"`
 
@@ -122,6 +127,27 @@ type CacheStatus struct {
 	// and that were not.
 	RecentHits   uint64 `json:"recent_hits"`
 	RecentMisses uint64 `json:"recent_misses"`
+	// Shortfall estimates how many more bytes the cache needs to hold the buckets that are being read. It is 0
+	// unless reads have been queueing for the disk.
+	Shortfall uint64 `json:"shortfall_bytes,omitempty"`
+}
+
+// BackgroundStatus is the state of the budget that a node's background tasks share.
+type BackgroundStatus struct {
+	Limiting bool         `json:"limiting"`        // whether tasks are being slowed down in favour of clients
+	Limit    float64      `json:"limit,omitempty"` // the share that the tasks may have together; 0: unlimited
+	Tasks    []TaskStatus `json:"tasks"`
+}
+
+// TaskStatus describes one kind of background work, such as compactions.
+type TaskStatus struct {
+	Name    string  `json:"name"`
+	Share   float64 `json:"share"`         // the share of the last few seconds in which it was working; above 1 if it works in parallel
+	Backlog int64   `json:"backlog_bytes"` // an estimate of the remaining work
+
+	// These are totals since the node's start.
+	Working float64 `json:"working_seconds"`
+	Waiting float64 `json:"waiting_seconds"` // for the budget
 }
 
 // AutoSplitOff is the value of NodeStatus.AutoSplit on a node that prevents automatic splits.

@@ -14,6 +14,11 @@ type Top struct {
 	Keys    []Traffic `json:"keys"`
 	// Values has the largest values that were read or written in the last minute or two, the largest first.
 	Values []LargeValue `json:"largest_values"`
+
+	// Cache has the buckets that were read, beginning with the most misses. HeldBack has those whose writes are being
+	// slowed down, beginning with the longest wait. Nodes before 1.5.0 report neither.
+	Cache    []CacheReads `json:"cache_reads,omitempty"`
+	HeldBack []HeldBack   `json:"held_back,omitempty"`
 }
 
 // Traffic is the load of a bucket, a user or a key.
@@ -34,4 +39,19 @@ type LargeValue struct {
 	Key    string `json:"key"`
 	User   string `json:"user,omitempty"`
 	Bytes  int64  `json:"bytes"`
+}
+
+// CacheReads counts the keys of a bucket that were read from memory (hits) and from the tables on disk (misses).
+type CacheReads struct {
+	Bucket string  `json:"bucket"`
+	Hits   float64 `json:"hits_per_second"`
+	Misses float64 `json:"misses_per_second"`
+}
+
+// HeldBack is a bucket whose writes have to wait, so that its replicas keep up and other clients stay fast.
+type HeldBack struct {
+	Bucket  string   `json:"bucket"`
+	Nodes   []string `json:"nodes"`                     // the leaders that hold its writes back
+	Bytes   float64  `json:"admitted_bytes_per_second"` // the rate that these nodes admit together
+	Waiting float64  `json:"waiting_share"`             // the share of the time that writes wait on the worst node, from 0 to 1
 }

@@ -103,7 +103,10 @@ func (r *importRun) run(ctx context.Context) error {
 func (r *importRun) fill(ctx context.Context, b *client.Bucket, state transfer.StateFile) (incomplete, err error) {
 	t, o := r.cli, r.options
 	if !o.verifyOnly {
-		sum, err := r.load(o.config(t, t.client.Load()), b, state)
+		c := t.client.Load()
+		stop := noteHeldBack(ctx, t.Terminal, c, b.Name())
+		sum, err := r.load(o.config(t, c), b, state)
+		stop()
 		if err != nil {
 			return nil, err
 		}

@@ -38,9 +38,11 @@ var metricLabels = []struct{ name, help string }{
 	{"peer", "the name of the node that this one has probed"},
 	{"reason", "why a message was dropped. `queue full`, `expired`, `unsent`: this node did not send it. Any other reason: this node received it and ignored it. Raft repeats messages, so a few are harmless"},
 	{"resource", "`processor` or `disk`"},
+	{"result", "`hit` or `miss`"},
 	{"role", "`node` for the node's certificate, `ca` for that of its CA"},
 	{"shard", "number of the shard; 0 is the meta group, which stores the nodes, buckets and users"},
 	{"state", "`alive` or `gone`"},
+	{"task", "a kind of [background work](troubleshooting.md#why-is-a-node-slow), such as `compaction`"},
 	{"what", "`requests` being received or served, `writes` in progress, `answers` being built"},
 }
 

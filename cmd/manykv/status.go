@@ -36,6 +36,10 @@ is still catching up, or has moved to another node and is about to be removed. B
 tables are replicas being moved, unfinished loads, safety copies of imports, and other
 work. -o json shows more.
 
+A busy cluster has up to three more tables: the cache's hits by bucket, the buckets whose
+writes are held back, and the share and backlog of each background task. You see only the
+buckets that you may read. Such pacing is normal, and does not affect the verdict.
+
 With more than 16 nodes or 48 shards, that table is replaced by a summary and up to 12 rows
 that need attention, the most urgent first. --all and -o json show every row.
 
@@ -82,7 +86,7 @@ func statusCommand(t *cli) *cobra.Command {
 			defer func() { err = errors.Join(err, c.Close()) }()
 			t.printsCommands()
 			if watch > 0 {
-				return status.Watch(ctx, c, c.BucketSizes, c.ListBuckets, watch, all, t.Terminal)
+				return status.Watch(ctx, c, c, watch, all, t.Terminal)
 			}
 			var v *status.View
 			if wait > 0 {
@@ -96,8 +100,7 @@ func statusCommand(t *cli) *cobra.Command {
 			if note := v.RelayNote(); note != "" && !t.dialed.Load().Through {
 				defer t.Err.Printf("note: %s\n", note)
 			}
-			v.NameBuckets(ctx, c.BucketSizes)
-			v.FindLoads(ctx, c.ListBuckets)
+			v.AddBuckets(ctx, c)
 			if t.AsJSON {
 				return errors.Join(err, t.Out.JSON(v))
 			}
@@ -109,7 +112,7 @@ func statusCommand(t *cli) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&t.AsJSON, "json", false, "print the status as JSON")
-	cmd.Flags().BoolVar(&all, "all", false, "show every node and shard, even in a large cluster")
+	cmd.Flags().BoolVar(&all, "all", false, "show every node, shard and background task, even in a large cluster")
 	cmd.Flags().DurationVar(&wait, "wait", 0, "wait until the cluster has settled, for at most this long")
 	cmd.Flags().DurationVar(&watch, "watch", 0, "refresh the output until Ctrl-C, at this `interval`, such as --watch=5s")
 	cmd.Flags().Lookup("watch").NoOptDefVal = watchEvery.String()

@@ -133,7 +133,7 @@ func printTop(out *terminal.Output, top *kv.Top) {
 	}
 	values := [][]string{{"LARGEST VALUE", "BUCKET", "USER", "SIZE"}}
 	for _, v := range top.Values {
-		values = append(values, []string{cmp.Or(plainName(v.Key), `""`), plainName(v.Bucket), cmp.Or(plainName(v.User), "-"), bytesize.Rough(v.Bytes)})
+		values = append(values, []string{cmp.Or(terminal.PlainName(v.Key), `""`), terminal.PlainName(v.Bucket), cmp.Or(terminal.PlainName(v.User), "-"), bytesize.Rough(v.Bytes)})
 	}
 	for _, table := range [][][]string{buckets, users, keys, values} {
 		if len(table) > 1 {
@@ -146,7 +146,7 @@ func printTop(out *terminal.Output, top *kv.Top) {
 // withRates returns the cells of a row: its names, followed by its rates.
 func withRates(r kv.Traffic, names ...string) (cells []string) {
 	for _, name := range names {
-		cells = append(cells, cmp.Or(plainName(name), "-"))
+		cells = append(cells, cmp.Or(terminal.PlainName(name), "-"))
 	}
 	for _, rate := range []float64{r.Reads, r.Writes} {
 		decimals := 0
@@ -156,12 +156,4 @@ func withRates(r kv.Traffic, names ...string) (cells []string) {
 		cells = append(cells, strconv.FormatFloat(rate, 'f', decimals, 64))
 	}
 	return append(cells, bytesize.Rough(int64(r.Bytes)))
-}
-
-// plainName quotes a name if a terminal could obey it, or a reader could mistake it for another cell.
-func plainName(name string) string {
-	if name == "-" || strings.ContainsFunc(name, func(r rune) bool { return r == ' ' || r == '"' || r == unicode.ReplacementChar || !unicode.IsPrint(r) }) {
-		return strconv.Quote(name)
-	}
-	return name
 }

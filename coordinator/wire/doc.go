@@ -6,6 +6,9 @@
 // golden bytes in the tests verify. Later versions add methods and operations, or use values that
 // older versions refuse. Every message begins with Version, and nothing follows its last field.
 //
+// The answers of MethodStatus and MethodTop are JSON, whose readers ignore unknown fields. So figures
+// for operators are added there, and an absent field must mean that the node does not report it.
+//
 // Decoders check counts before they allocate, and return kv.ErrMalformed for anything unknown.
 // Decoded requests share the memory of the encoded ones. Package coordinator decides how callers
 // react to an answer.

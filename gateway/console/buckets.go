@@ -31,6 +31,14 @@ type bucketRow struct {
 	kv.BucketSize
 	Sized bool // the size is known
 	Load  kv.Traffic
+	Cache kv.CacheReads
+}
+
+// bucketLoads is a kv.Top of all buckets, indexed by their names.
+type bucketLoads struct {
+	traffic  map[string]kv.Traffic
+	cache    map[string]kv.CacheReads
+	heldBack []kv.HeldBack
 }
 
 // Used returns the percentage of its quota that the bucket uses, or -1 if it has none.
@@ -50,13 +58,14 @@ var bucketOrders = map[string]func(r *bucketRow) float64{
 	"reads":  func(r *bucketRow) float64 { return r.Load.Reads },
 	"writes": func(r *bucketRow) float64 { return r.Load.Writes },
 	"rate":   func(r *bucketRow) float64 { return r.Load.Bytes },
+	"misses": func(r *bucketRow) float64 { return r.Cache.Misses },
 }
 
-// readableBuckets returns the buckets that the user may read, sorted by name, and notes in p what is missing. The names
-// are fetched on their own, because sizes are older, and unavailable more often.
+// readableBuckets returns the buckets that the user may read, sorted by name, and notes in p what is missing or held back.
+// The names are fetched on their own, because sizes are older, and unavailable more often.
 func (h *Handler) readableBuckets(ctx context.Context, access httpapi.Access, p *bucketPage) []bucketRow {
 	var sizes map[string]kv.BucketSize
-	var load map[string]kv.Traffic
+	var load bucketLoads
 	var fetching sync.WaitGroup
 	fetching.Go(func() { sizes, p.SizesFailure = h.sizes.get(ctx, h.fetchSizes) })
 	fetching.Go(func() { load, p.LoadFailure = h.load.get(ctx, h.fetchLoad) })
@@ -64,14 +73,19 @@ func (h *Handler) readableBuckets(ctx context.Context, access httpapi.Access, p 
 	fetching.Wait()
 	p.Failure = failure
 	if p.LoadFailure != "" {
-		load = nil // unlike an old size, an old rate is of no use
+		load = bucketLoads{} // unlike an old size, an old rate is of no use
+	}
+	for _, held := range load.heldBack {
+		if len(p.HeldBack) < pageBuckets && access.May(kv.RoleRead, held.Bucket) {
+			p.HeldBack = append(p.HeldBack, held)
+		}
 	}
 	rows := make([]bucketRow, 0, len(names))
 	for _, name := range names {
 		if access.May(kv.RoleRead, name) {
 			size, sized := sizes[name]
 			size.Name = name
-			rows = append(rows, bucketRow{size, sized, load[name]})
+			rows = append(rows, bucketRow{size, sized, load.traffic[name], load.cache[name]})
 		}
 	}
 	return rows
@@ -92,13 +106,16 @@ func (h *Handler) fetchSizes(ctx context.Context) (map[string]kv.BucketSize, tim
 	return byName, reuseFigures, err
 }
 
-func (h *Handler) fetchLoad(ctx context.Context) (map[string]kv.Traffic, time.Duration, error) {
+func (h *Handler) fetchLoad(ctx context.Context) (bucketLoads, time.Duration, error) {
 	top, err := h.cfg.Top(ctx, "", kv.MaxTopRows, func(string) bool { return true }) // all users share the result
-	byName := make(map[string]kv.Traffic, len(top.Buckets))
+	loads := bucketLoads{traffic: make(map[string]kv.Traffic), cache: make(map[string]kv.CacheReads), heldBack: top.HeldBack}
 	for _, load := range top.Buckets {
-		byName[load.Bucket] = load
+		loads.traffic[load.Bucket] = load
 	}
-	return byName, reuseFigures, err
+	for _, reads := range top.Cache {
+		loads.cache[reads.Bucket] = reads
+	}
+	return loads, reuseFigures, err
 }
 
 // Largest returns a sentence that names the three largest buckets, or "" if all are empty. It reorders sizes.
@@ -143,6 +160,8 @@ type bucketPage struct {
 	Rows    []*bucketRow
 	Matches int // on all pages
 
+	HeldBack []kv.HeldBack // regardless of the search
+
 	// Why the names, sizes and load are missing or out of date.
 	Failure, SizesFailure, LoadFailure string
 }
@@ -151,7 +170,7 @@ type bucketPage struct {
 func parseBucketPage(query url.Values) (bucketPage, error) {
 	p := bucketPage{Search: query.Get("search"), Sort: cmp.Or(query.Get("sort"), "name"), Number: 1}
 	if _, ok := bucketOrders[p.Sort]; !ok {
-		return p, fmt.Errorf("sort=%.40q, want name, keys, bytes, quota, reads, writes or rate", p.Sort)
+		return p, fmt.Errorf("sort=%.40q, want name, keys, bytes, quota, reads, writes, rate or misses", p.Sort)
 	}
 	if text := query.Get("page"); text != "" {
 		var err error

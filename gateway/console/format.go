@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/manykv/manykv/kv"
 )
 
 // grouped formats a number with thousands separators.
@@ -22,6 +24,14 @@ func rate(n float64) string {
 		return "<1"
 	}
 	return grouped(int64(n + 0.5))
+}
+
+// HitRate formats the share of a bucket's reads that hit the cache. It rounds down, so that 100% means no misses.
+func HitRate(r kv.CacheReads) string {
+	if r.Hits+r.Misses == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%d%%", int(r.Hits/(r.Hits+r.Misses)*100))
 }
 
 // shown returns a name or a key as text that cannot affect its neighbours. Like its namesake in api.js, it replaces

@@ -48,7 +48,7 @@ type Handler struct {
 	cfg     Config
 	names   cache[[]string]
 	sizes   cache[map[string]kv.BucketSize]
-	load    cache[map[string]kv.Traffic]
+	load    cache[bucketLoads]
 	actions cache[[]kv.Action]
 }
 

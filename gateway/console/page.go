@@ -24,12 +24,15 @@ type Cluster struct {
 	Alerts []Alert // reasons why data is unavailable
 	Notes  []Alert // less urgent information
 	Nodes  []Node
+	Tasks  []Task
 	Shards []Shard
 
 	// ShardSummary is set if there are too many shards to show. Then Shards has those that need attention most, and
 	// MoreShards counts the others that do.
 	ShardSummary string
 	MoreShards   int
+
+	MoreTasks int // busy tasks that Tasks omits
 }
 
 // Alert is a message with a suggestion.
@@ -51,6 +54,13 @@ type Node struct {
 	Cache, Hits                      string // size of the value cache, and its recent hit rate
 	Leads                            int
 	Bad                              bool // not serving
+}
+
+// Task is a row in the table of background work.
+type Task struct {
+	Node, Name     string
+	Share, Backlog string
+	Limit          string // the limit that all tasks of the node share
 }
 
 // Shard is a row in the table of shards.
@@ -143,7 +153,9 @@ var (
 		"script": func() template.HTML { return template.HTML("<script>" + script + "</script>") },
 		"plots":  func() string { return plotsURL },
 		"shown":  shown, "rate": rate, "count": grouped[int64], "size": bytesize.Rough,
-		"flow": func(bytes float64) string { return bytesize.Rough(int64(bytes)) },
+		"hits": HitRate, "join": strings.Join,
+		"percent": func(share float64) string { return fmt.Sprintf("%.0f%%", 100*share) },
+		"flow":    func(bytes float64) string { return bytesize.Rough(int64(bytes)) },
 	}).Parse(markup + usageMarkup))
 
 	// policy allows only the page's own script and what it loads, and connections to the same node.

@@ -1,6 +1,6 @@
 
 // Replaces only what has changed, to preserve focus, scroll positions and selections.
-const parts = ['summary', 'at', 'alerts', 'pages', 'buckets', 'nodes', 'shard-summary', 'shards', 'more-shards', 'actions', 'events',
+const parts = ['summary', 'at', 'alerts', 'pages', 'buckets', 'nodes', 'pacing', 'shard-summary', 'shards', 'more-shards', 'actions', 'events',
   'sample', 'missing', 'top-buckets', 'top-users', 'top-keys', 'top-values']
 let timer, newest = 0
 async function refresh() {

@@ -20,6 +20,7 @@ const (
 func usedCluster(t *testing.T, users bool) console.Config {
 	c := oneNode()
 	c.Notes = []console.Alert{{Text: "a move"}, {Text: "the disk is low", Disk: true}, {Text: "over quota", Quota: true}}
+	c.Tasks = []console.Task{{Node: "n1", Name: "compaction", Share: "60%", Backlog: "900 MB"}}
 	cfg := newConfig(t, users, c, "hers", "new", "others", "small")
 	cfg.Sizes = func(context.Context) ([]kv.BucketSize, error) {
 		return []kv.BucketSize{
@@ -32,7 +33,10 @@ func usedCluster(t *testing.T, users bool) console.Config {
 		load := slices.DeleteFunc([]kv.Traffic{
 			{Bucket: "others", Key: hostile, User: hostile, Writes: 1234}, {Bucket: "hers", Key: "her-key", Reads: 7},
 		}, func(l kv.Traffic) bool { return !mayRead(l.Bucket) })
-		return kv.Top{Buckets: load, Keys: load}, nil
+		return kv.Top{
+			Buckets: load, Keys: load, Cache: []kv.CacheReads{{Bucket: "small", Hits: 999, Misses: 1}},
+			HeldBack: []kv.HeldBack{{Bucket: "others" + hostile, Waiting: 0.9}, {Bucket: "hers", Nodes: []string{"n1", "n2"}, Waiting: 0.4}},
+		}, nil
 	}
 	cfg.Actions = func(context.Context) []kv.Action {
 		deletion := kv.Action{Interface: "http", Name: "delete prefix", Object: "others", Detail: hostile}
@@ -43,7 +47,7 @@ func usedCluster(t *testing.T, users bool) console.Config {
 
 func TestBucketsAreSorted(t *testing.T) {
 	h := console.New(usedCluster(t, false))
-	for order, want := range map[string]string{"keys": "hers", "bytes": "others", "quota": "small", "reads": "hers", "writes": "others"} {
+	for order, want := range map[string]string{"keys": "hers", "bytes": "others", "quota": "small", "reads": "hers", "writes": "others", "misses": "small"} {
 		_, page := answer(h, local("GET", "/?sort="+order))
 		if links := bucketLink.FindAllStringSubmatch(page, -1); len(links) != 4 || links[0][1] != want {
 			t.Errorf("by %s: got %q, want 4 buckets from %s", order, links, want)
@@ -65,6 +69,8 @@ func TestUsersSeeOnlyTheUseOfTheirBuckets(t *testing.T) {
 		{everyone, "/", []string{"the disk is low; largest buckets: &#34;others&#34; (about 3 GiB), &#34;hers&#34; (2 KiB), &#34;small&#34; (9 B)<"}}, // only once
 		{everyone, "/", []string{"over quota</p><p>&#34;small&#34; has 9 B of 9 B.</p>"}},
 		{restricted, "/", []string{"over quota</p></div>"}},
+		{everyone, "/", []string{"<td>1</td><td>99%</td>", ">90%<", ">compaction<", ">60%<", ">900 MB<"}},
+		{restricted, "/", []string{">n1, n2<", ">40%<", ">compaction<"}},
 		{everyone, "/top", []string{`key">` + hostileShown, "her-key"}},
 		{everyone, "/activity", []string{hostileShown, "node start"}},
 		{restricted, "/", []string{"the disk is low; largest buckets: &#34;hers&#34; (2 KiB)<", "node start"}},

@@ -12,8 +12,8 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// Print prints the verdict, tables of nodes, disks, caches and shards, and notes below them. Unless
-// all is set, a long table is replaced by a summary and the rows that need attention.
+// Print prints the verdict, tables of nodes, disks, caches, current work and shards, and notes below them.
+// Unless all is set, a long table is replaced by a summary and the rows that need attention.
 func (v *View) Print(w *terminal.Output, all bool) {
 	v.Verdict.print(w)
 	w.Printf("\n")
@@ -30,6 +30,8 @@ func (v *View) printTables(w *terminal.Output, all bool) {
 			w.Table(false, rows)
 		}
 	}
+	v.printBucketUse(w, all)
+	printFirstRows(w, taskTable(v.tasks(all)), maxRows, all)
 	w.Printf("\n")
 	v.shardExcerpt(all).print(w, shardTable, "shard list")
 	for _, note := range v.routineNotes() {
@@ -157,6 +159,9 @@ func (v *View) Console() console.Cluster {
 			slices.DeleteFunc(slices.Clone(c.Nodes), func(n console.Node) bool { return !n.Bad }),
 			slices.DeleteFunc(c.Nodes, func(n console.Node) bool { return n.Bad }))
 	}
+	tasks := v.tasks(false)
+	c.Tasks = tasks[:min(len(tasks), maxRows)]
+	c.MoreTasks = len(tasks) - len(c.Tasks)
 	shards := v.shardExcerpt(false)
 	c.ShardSummary, c.MoreShards = shards.summary, shards.more
 	for _, s := range shards.rows {

@@ -32,6 +32,8 @@ type View struct {
 
 	Loads        []loadname.Unfinished `json:"unfinished_loads,omitempty"` // set by FindLoads
 	SafetyCopies []loadname.SafetyCopy `json:"safety_copies,omitempty"`    // set by FindLoads
+	HeldBack     []kv.HeldBack         `json:"held_back,omitempty"`        // set by AddBuckets
+	CacheReads   []kv.CacheReads       `json:"cache_reads,omitempty"`      // set by AddBuckets
 
 	health health.View    // the newest view that a node has reported
 	m      *sharding.Map  // nil: unknown
@@ -68,6 +70,8 @@ type Node struct {
 	Disk   coordinator.DiskStatus  `json:"disk,omitzero"`
 	Check  coordinator.CheckStatus `json:"check,omitzero"`
 	Health health.Node             `json:"health,omitzero"` // the node's entry in the cluster's view of health
+
+	Background coordinator.BackgroundStatus `json:"background,omitzero"`
 
 	DiskFailing string `json:"disk_failing,omitempty"` // why its disk counts as failing
 
@@ -290,6 +294,7 @@ func newNode(s *client.Status, m *sharding.Map) Node {
 		n.MemoryBytes = is.MemoryBytes
 		n.MemoryLimit = is.MemoryLimit
 		n.Cache = newCache(is.Cache)
+		n.Background = is.Background
 		n.Disk = is.Disk
 		n.DiskFailing = is.DiskFailing
 		n.Check = is.Check

@@ -7,7 +7,6 @@ import (
 
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/kv"
 )
 
 const (
@@ -18,17 +17,12 @@ const (
 )
 
 // Watch shows the cluster until ctx ends, even if no node answers for a while. On a terminal it updates the view in
-// place; elsewhere it prints one view after the other. sizes is as for View.NameBuckets, list as for View.FindLoads,
-// and all as for View.Print.
-func Watch(
-	ctx context.Context, c Cluster, sizes func(context.Context) ([]kv.BucketSize, error), list func(context.Context) ([]string, error),
-	every time.Duration, all bool, t *terminal.Terminal,
-) error {
+// place; elsewhere it prints one view after the other. all is as for View.Print.
+func Watch(ctx context.Context, c Cluster, buckets bucketSource, every time.Duration, all bool, t *terminal.Terminal) error {
 	for first := true; ; first = false {
 		v, err := Take(ctx, c)
 		if err == nil {
-			v.NameBuckets(ctx, sizes)
-			v.FindLoads(ctx, list)
+			v.AddBuckets(ctx, buckets)
 		}
 		switch {
 		case ctx.Err() != nil:

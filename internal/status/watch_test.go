@@ -26,7 +26,7 @@ func watched(t *testing.T, to *terminal.Terminal) (stdout, stderr *bytes.Buffer)
 		to.Err = &terminal.Output{Writer: stderr}
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		if err := Watch(ctx, c, nil, noBuckets, 2*time.Second, false, to); err != nil {
+		if err := Watch(ctx, c, fakeBuckets{}, 2*time.Second, false, to); err != nil {
 			t.Errorf("got %v, want no error when it is interrupted", err)
 		}
 	})
@@ -78,10 +78,8 @@ func TestAWatchEndsWhenItCannotPrint(t *testing.T) {
 		nowhere, w := io.Pipe()
 		_ = nowhere.Close() // always nil
 		to := &terminal.Terminal{Out: &terminal.Output{Writer: w}, AsJSON: asJSON}
-		if err := Watch(t.Context(), c, nil, noBuckets, time.Hour, false, to); !errors.Is(err, io.ErrClosedPipe) {
+		if err := Watch(t.Context(), c, fakeBuckets{}, time.Hour, false, to); !errors.Is(err, io.ErrClosedPipe) {
 			t.Errorf("got %v, want %v", err, io.ErrClosedPipe)
 		}
 	}
 }
-
-func noBuckets(context.Context) ([]string, error) { return nil, nil }

@@ -6,7 +6,8 @@
 // too low unless it is among the busiest.
 //
 // The samples of a second form a slice. Sampler.Advance closes it, names its buckets, and adds it to the window
-// that Sampler.Report describes and to the counters for metrics.
+// that Sampler.Report describes and to the counters for metrics. Storage does the same for the cache's hits by bucket,
+// and knows which buckets' writes are held back.
 //
 // The package starts no goroutines. Only Cache holds a lock while it calls other code.
 package traffic

@@ -1,6 +1,7 @@
 package traffic
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -15,11 +16,15 @@ type Report struct {
 	Flows   []*Row   // by bucket and user
 	Keys    []*Row
 	Values  []*Row
+
+	Cache    []*Row        `json:",omitempty"` // from Storage.RecentReads
+	HeldBack []kv.HeldBack `json:",omitempty"`
 }
 
 // Merge returns the sum of reports, with the rows in the order that Top needs.
 func Merge(reports []Report) (sum Report) {
 	flows, keys, values := table{}, table{}, table{}
+	cache := table{}
 	for i := range reports {
 		one := &reports[i]
 		sum.Seconds = max(sum.Seconds, one.Seconds)
@@ -33,10 +38,17 @@ func Merge(reports []Report) (sum Report) {
 		for _, r := range one.Values {
 			values.add(r.Key, r, 1)
 		}
+		for _, r := range one.Cache {
+			cache.add("", r, 1)
+		}
+		sum.HeldBack = append(sum.HeldBack, one.HeldBack...)
 	}
 	sum.Flows = flows.sorted((*Row).load)
 	sum.Keys = keys.sorted((*Row).load)
 	sum.Values = values.sorted((*Row).largest)
+	sum.Cache = cache.sorted((*Row).load)
+	slices.SortStableFunc(sum.Cache, func(a, b *Row) int { return cmp.Compare(b.Misses, a.Misses) })
+	sum.HeldBack = mergeHeldBack(sum.HeldBack)
 	return sum
 }
 
@@ -79,6 +91,7 @@ func (r Report) Top(rows int, shown func(bucket string) bool) kv.Top {
 			top.Values = append(top.Values, kv.LargeValue{Bucket: row.Bucket, Key: row.Key, User: row.User, Bytes: int64(row.Largest)})
 		}
 	}
+	r.addStorage(&top, rows, visible)
 	return top
 }
 

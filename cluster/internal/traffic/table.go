@@ -10,12 +10,16 @@ import (
 const bytesPerKey = 4 << 10
 
 // Counts is an amount of traffic, or a rate per second.
-type Counts struct{ Reads, Writes, Bytes float64 }
+type Counts struct {
+	Reads, Writes, Bytes float64
+	Misses               float64 `json:",omitempty"` // the Reads that missed the cache; only Storage counts them
+}
 
 func (c *Counts) add(more Counts, factor float64) {
 	c.Reads += more.Reads * factor
 	c.Writes += more.Writes * factor
 	c.Bytes += more.Bytes * factor
+	c.Misses += more.Misses * factor
 }
 
 func (c *Counts) load() float64 { return c.Reads + c.Writes + c.Bytes/bytesPerKey }

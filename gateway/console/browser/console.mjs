@@ -70,6 +70,11 @@ class Cluster {
 		return stdout
 	}
 
+	// spawn starts a command on the cluster, and returns its process.
+	spawn(...args) {
+		return spawn(manykv, [...args, '--config', join(this.#dir, 'client.toml')])
+	}
+
 	// fill creates a bucket with pairs in the format of set-many.
 	async fill(bucket, pairs) {
 		const api = `${this.url()}/v1/buckets/${encodeURIComponent(bucket)}`

@@ -64,6 +64,15 @@ test('the Top view refreshes itself, and shows keys as text', async t => {
 	await page.waitForSelector('#buckets tbody tr:first-child:has-text("onerror") td:last-child:has-text("iB")')
 })
 
+test('buckets show their cache hits', async t => {
+	const page = await cluster.open(t, '/?sort=misses', narrow)
+	read(t)
+	await page.waitForSelector('#buckets tr:has-text("many") td:text-is("100%")')
+	assert.equal((await cellsOf(page, '#buckets tr:has-text("many")'))[(await cellsOf(page, '#buckets tr')).indexOf('Misses/s')], '0')
+	assert.match(await cluster.manykv('status'), /^many +\d+ +100% +0$/m)
+	assert.equal(await overflows(page), false)
+})
+
 test('only admins see who deleted a bucket, and users see only their buckets', async t => {
 	read(t)
 	const add = async (name, ...roles) => ({ httpCredentials: { username: name, password: /mkv_\S+/.exec(await cluster.manykv('user', 'add', name, '--secret', ...roles))[0] } })
