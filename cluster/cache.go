@@ -68,5 +68,8 @@ func (n *Node) serveWarm(ctx context.Context, request []byte) error {
 }
 
 func (n *Node) serveWarming() []byte {
-	return kv.AppendBool([]byte{peer.WireVersion}, time.Since(n.began) < maxColdStart && n.store.Warming())
+	return kv.AppendBool([]byte{peer.WireVersion}, n.warming())
 }
+
+// warming reports whether the node has just started, and is filling its cache.
+func (n *Node) warming() bool { return time.Since(n.began) < maxColdStart && n.store.Warming() }

@@ -70,6 +70,7 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 	addr := n.peers.AddrCheck()
 	s.AddrPending, s.AddrProblem = addr.Pending, addr.Problem
 	s.Crashes, s.JustRestarted = n.lastStart.status()
+	s.Warming = n.warming()
 	s.HealAfter, s.KeepSlowNodes = int64(max(n.cfg.HealAfter, 0).Seconds()), n.cfg.KeepSlowNodes
 	s.MaxKeyBytes, s.MaxValueBytes = n.cfg.Limits.KeyBytes, n.cfg.Limits.ValueBytes
 	s.Disk = n.disk.Status()

@@ -64,6 +64,8 @@ type NodeStatus struct {
 	Crashes int `json:"crashes,omitempty"`
 	// JustRestarted means that the node has returned too recently to get new replicas.
 	JustRestarted bool `json:"just_restarted,omitempty"`
+	// Warming means that the node has started in the last few minutes, and is filling its cache.
+	Warming bool `json:"warming,omitempty"`
 
 	MemoryLimit uint64      `json:"memory_limit_bytes,omitempty"` // memory that the node may use; 0: unlimited or not reported
 	Cache       CacheStatus `json:"cache,omitzero"`               // zero from programs that do not report it

@@ -47,7 +47,7 @@ that need attention, the most urgent first. --all and -o json show every row.
 up and has applied the entries committed shortly before, and no shard moves or splits, or
 is about to because nodes were added or removed. On timeout it fails and reports what is
 missing. It always waits for at least one response, which a hanging node may delay by a
-few seconds.
+few seconds. While time remains, it also waits for restarted nodes to fill their caches.
 
 --watch refreshes the output until Ctrl-C, then exits with code 0. The interval is 2s,
 or as given by --watch=5s. On a terminal the output is updated in place; elsewhere each
@@ -90,7 +90,7 @@ func statusCommand(t *cli) *cobra.Command {
 			}
 			var v *status.View
 			if wait > 0 {
-				v, err = status.AwaitHealthy(ctx, wait-time.Since(start), c, nil)
+				v, err = status.AwaitWarm(ctx, wait-time.Since(start), c)
 			} else {
 				v, err = status.Check(ctx, c)
 			}

@@ -244,3 +244,17 @@ func TestWaitingForNobodyEndsInTime(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitingIncludesColdCachesButDoesNotFailForThem(t *testing.T) {
+	warm := statustest.NodesSay(t, statustest.WholeN1, statustest.WholeN2)
+	cold := statustest.NodesSay(t, statustest.WholeN1, statustest.WholeN2)
+	cold[1].Status.Warming = true
+	for want, answers := range map[time.Duration][][]client.Status{2 * pollEvery: {cold, cold, warm}, time.Second + pollEvery: {cold}} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			if _, err := AwaitWarm(t.Context(), firstAnswer+time.Second, &statustest.Scripted{Answers: answers}); err != nil || time.Since(start) != want {
+				t.Errorf("got %v after %v, want no error after %v", err, time.Since(start), want)
+			}
+		})
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -77,6 +78,22 @@ func AwaitHealthy(ctx context.Context, within time.Duration, c Cluster, dead fun
 				return nil, fmt.Errorf("the cluster is not healthy: no node responded in time: %w", context.Cause(waiting))
 			}
 			return last, fmt.Errorf("the cluster is not healthy: %s", abridged(missing, "; ", maxNames))
+		}
+	}
+}
+
+// AwaitWarm is AwaitHealthy that also waits for restarted nodes to fill their caches. Otherwise a rolling restart
+// could leave only cold nodes. A cold cache is no error, even when the time is up.
+func AwaitWarm(ctx context.Context, within time.Duration, c Cluster) (*View, error) {
+	deadline := time.Now().Add(within)
+	warming := func(n Node) bool { return n.State == serving && n.report.Warming }
+	for {
+		v, err := AwaitHealthy(ctx, time.Until(deadline), c, nil)
+		if err != nil || !slices.ContainsFunc(v.Nodes, warming) {
+			return v, err
+		}
+		if time.Until(deadline) < firstAnswer || !wait.For(ctx, PauseAfter(v)) { // another check needs time for several views
+			return v, ctx.Err()
 		}
 	}
 }
