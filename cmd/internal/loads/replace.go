@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -18,6 +19,10 @@ import (
 // countTimeout limits an exact count, so that undoing a bad load is quick at any size. The cluster's
 // estimates may be a second old, so after this time they include the end of a load.
 const countTimeout = 2 * time.Second
+
+// A bucket of more than largeBytes is not counted just for a summary while a node has read serviceKeys in the last minute. The
+// count would take all of a cloud volume's bandwidth for a second or more.
+const largeBytes, serviceKeys = 128 << 20, 10_000
 
 // maxPlans limits how often other replacements of the same bucket may come first.
 const maxPlans = 100
@@ -256,7 +261,7 @@ func countExactly(ctx context.Context, c *client.Client, name string) (*Count, e
 	return &Count{Pairs: int64(pairs)}, nil
 }
 
-// countPairs counts a bucket's pairs or, if that fails or takes too long, returns the cluster's estimate.
+// countPairs counts a bucket's pairs or, if that fails, takes too long or would slow down a service, returns the cluster's estimate.
 func countPairs(ctx context.Context, c *client.Client, name string) (*Count, error) {
 	b, err := c.Bucket(ctx, name)
 	if err != nil {
@@ -264,7 +269,9 @@ func countPairs(ctx context.Context, c *client.Client, name string) (*Count, err
 	}
 	counting, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
-	if pairs, err := b.Reading(kv.Linearizable).Count(counting, ""); err == nil {
+	if countDisturbs(counting, c, name) {
+		<-counting.Done() // for a fresh estimate
+	} else if pairs, err := b.Reading(kv.Linearizable).Count(counting, ""); err == nil {
 		return &Count{Pairs: int64(pairs)}, nil
 	}
 	size, err := c.BucketSize(ctx, name)
@@ -272,4 +279,23 @@ func countPairs(ctx context.Context, c *client.Client, name string) (*Count, err
 		return nil, fmt.Errorf("count the pairs of %q: %w", name, err)
 	}
 	return &Count{Pairs: size.Keys, Estimated: size.Estimated}, nil
+}
+
+// observer is the part of a client that countDisturbs needs.
+type observer interface {
+	BucketSize(ctx context.Context, name string) (kv.BucketSize, error)
+	Status(ctx context.Context) ([]client.Status, error)
+}
+
+// countDisturbs reports whether a bucket is large and the cluster is serving reads. It returns false if that is unknown.
+func countDisturbs(ctx context.Context, c observer, name string) bool {
+	ctx, cancel := context.WithTimeout(ctx, countTimeout/4) // the rest is for the count
+	defer cancel()
+	if size, err := c.BucketSize(ctx, name); err != nil || size.Bytes <= largeBytes {
+		return false
+	}
+	nodes, err := c.Status(ctx)
+	return err == nil && slices.ContainsFunc(nodes, func(n client.Status) bool {
+		return n.Status != nil && n.Status.Cache.RecentHits+n.Status.Cache.RecentMisses >= serviceKeys
+	})
 }
