@@ -164,3 +164,16 @@ func TestABucketIsReadAgainOnlyAfterALargeLoss(t *testing.T) {
 		}
 	}
 }
+
+func TestWarmingIncludesTheWriteBuffer(t *testing.T) {
+	c := openCrowded(t)
+	_, pairs := numberedPairs(servicePairs, "buffered")
+	index := c.d.Position().Index
+	mustApply(t, c.d, set(index+1, serviceBucket, append(pairs, "deleted", "v")...), del(index+2, serviceBucket, "deleted"))
+	c.serve()
+	testkit.Must(t, c.d.Drain())
+	c.wantCached("after the pairs have left the buffer", serviceBucket)
+	if got := look(t, c.d, serviceBucket, "key-1000", "deleted"); !strings.HasPrefix(got[0], "buffered@") || got[1] != "-" {
+		t.Errorf("read %q, want the buffered value and nothing", got)
+	}
+}

@@ -38,6 +38,7 @@ type warming struct {
 type pass struct {
 	bucket  uint64 // 0 for the whole shard
 	rank    valuecache.Rank
+	begun   bool   // the bucket's buffered pairs have been cached
 	next    Place  // "" if it has finished
 	read    int64  // bytes so far
 	refused int    // how often in a row the pairs at next were outdated before they could be added

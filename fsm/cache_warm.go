@@ -115,6 +115,7 @@ func (d *Data) warmStep(ctx context.Context) error {
 		pacer.spend(ctx)
 		return !pacer.overdue()
 	}
+	d.beginPasses()
 	for _, p := range queue {
 		if p.rank != queue[0].rank || left <= 0 || pacer.overdue() || !d.store.values.MakeRoom(p.rank, nil) {
 			break
@@ -126,6 +127,20 @@ func (d *Data) warmStep(ctx context.Context) error {
 		left -= max(read, warmBatchBytes) // even an empty bucket needs a seek
 	}
 	return nil
+}
+
+// beginPasses caches what the write buffer has of the buckets whose passes are new. The cache may have had no room for
+// these pairs, and the passes read only Pebble.
+func (d *Data) beginPasses() {
+	buckets := make(map[uint64]bool)
+	for _, p := range d.warming.queue {
+		if p.bucket != 0 && !p.begun {
+			buckets[p.bucket], p.begun = true, true
+		}
+	}
+	if len(buckets) > 0 {
+		d.memory.WarmBuffered(buckets)
+	}
 }
 
 // continuePass reads about maxBytes at most, and asks proceed after each batch. It ends a pass that fails, and

@@ -59,6 +59,24 @@ func (r *Rows) Warm(items []valuecache.Item, from *Source) bool {
 	return r.addCurrent(items, from, r.cached.Write)
 }
 
+// WarmBuffered caches the buffered pairs of some buckets, unless they reach Pebble meanwhile. So it must precede the
+// iterator that warms these buckets.
+func (r *Rows) WarmBuffered(buckets map[uint64]bool) {
+	var items [1]valuecache.Item
+	warm := func(key, _ []byte) {
+		if !buckets[layout.BucketOf(key)] {
+			return
+		}
+		if newest := r.find(rowtable.Hash(key), key); !newest.Deleted() {
+			items[0] = Item(key, newest.Value())
+			r.cached.Write(items[:])
+		}
+	}
+	if !r.EachBuffered(warm) { // one of the buffer's two tables has left it
+		r.EachBuffered(warm)
+	}
+}
+
 func (r *Rows) addCurrent(items []valuecache.Item, from *Source, add func([]valuecache.Item)) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()

@@ -11,7 +11,7 @@
 // makes no difference to readers. Whoever holds the lock finds in the cache only rows that are the shard's newest.
 // Three rules ensure that, and no other package can reach the cache to break them:
 //
-//   - Put changes buffer and cache in one step under the lock.
+//   - Put changes buffer and cache in one step under the lock. WarmBuffered copies a key's newest row under it.
 //   - Writes that bypass the buffer don't hold the lock while Pebble works. They first remove their
 //     rows from the cache, and nothing is added until they are done (BeginBypass).
 //   - A row that was read from Pebble is added only if it is still the newest (Offer). Then
