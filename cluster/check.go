@@ -10,7 +10,7 @@ import (
 
 func (n *Node) newChecker() *scrub.Checker {
 	return scrub.New(scrub.Config{
-		Path: n.dir.Path(datadir.CheckFile), Store: n.store, Journal: n.logs, Logger: n.cfg.Logger,
+		Path: n.dir.Path(datadir.CheckFile), Store: n.store, Journal: n.logs, Budget: &n.budget, Logger: n.cfg.Logger,
 	})
 }
 

@@ -230,6 +230,8 @@ func (n *Node) serveClusterWide(ctx context.Context, from sharding.NodeID, metho
 		return n.serveRedisAddr(), nil
 	case peer.MethodDisk:
 		return nil, n.disks.ServeReport(from, request)
+	case peer.MethodPressure:
+		return nil, n.servePressure(from, request)
 	case peer.MethodProbe:
 		return vitals.ServeProbe(request, n.trans.PacketsWith(string(from)))
 	case peer.MethodVitals:

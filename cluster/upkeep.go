@@ -5,21 +5,17 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 )
 
-// This file paces the store's background work.
+// This file runs the store's background work within the node's budget.
 
-const (
-	// stepPause is how many times as long as a step took indexing and sampling pause after it, so that each uses a third of a
-	// core at most, and less of a busy disk.
-	stepPause = 2
-	// sampleEvery is how often the node looks for samples that deletions have thinned out.
-	sampleEvery = 500 * time.Millisecond
-)
+// sampleEvery is how often the node looks for samples that deletions have thinned out.
+const sampleEvery = 500 * time.Millisecond
 
 // noteLatency tells the budget about a request that this node has served.
 func (n *Node) noteLatency(q *wire.Request, keys int, took time.Duration) {
@@ -39,7 +35,7 @@ func (n *Node) buildIndexes(ctx context.Context) {
 		case err != nil: // the store is closed, or has reported its failure
 			return
 		case worked:
-			wait.For(ctx, stepPause*time.Since(began))
+			n.budget.Spend(ctx, background.Indexes, began)
 		case full:
 			wait.For(ctx, time.Second)
 		default:
@@ -56,15 +52,16 @@ func (n *Node) sampleBuckets(ctx context.Context) {
 	paused := time.NewTimer(sampleEvery)
 	defer paused.Stop()
 	for ctx.Err() == nil {
-		began, pause := time.Now(), timescale.Of(sampleEvery)
+		began := time.Now()
 		worked, err := n.store.SampleBuckets()
-		if worked {
-			pause = stepPause * time.Since(began)
-		}
 		if err != nil { // the store is closed, or has reported its failure
 			return
 		}
-		paused.Reset(pause)
+		if worked {
+			n.budget.Spend(ctx, background.Sizes, began)
+			continue
+		}
+		paused.Reset(timescale.Of(sampleEvery))
 		select {
 		case <-n.store.SamplesDue():
 		case <-paused.C:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -12,6 +11,9 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
+	"github.com/manykv/manykv/fsm/internal/timestamp"
+	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // Finding a row's place in Pebble's memtable, among the rows of all shards, takes about 2 µs;
@@ -41,12 +43,14 @@ const (
 
 // bufferLimits bounds the memory that moves and copies of all write buffers take.
 type bufferLimits struct {
-	draining     sync.Mutex          // held during a background move; taken before writeBuffer.pebbleMu
+	draining     chan struct{}       // holds one token during a background move; taken before writeBuffer.pebbleMu
 	largeBatches *semaphore.Weighted // the memory of large moves, from their start until they are flushed
 	largeMove    chan struct{}       // holds one token from the commit of a large move until it is flushed
 	bytes        atomic.Int64        // the memory of all rows, including those that are moving
 	moves        atomic.Uint64       // how often a shard's rows were moved to Pebble
 	copied       atomic.Int64        // bytes that open scans have copied
+	waiters      atomic.Int64        // callers that are waiting for a move or a flush
+	tight        timestamp.Last      // when a buffer was last about to fill up
 	maxCopied    int64
 }
 
@@ -64,9 +68,10 @@ func (l *bufferLimits) releaseCopy(bytes int) { l.copied.Add(-int64(bytes)) }
 // writeBuffer is what the store keeps beside the buffered rows of one shard.
 type writeBuffer struct {
 	// pebbleMu is held while rows are moved, while pairs or indexes are written to Pebble, and while the key filters change.
-	pebbleMu sync.Mutex
+	pebbleMu wait.Mutex
 
 	soon         atomic.Bool // a background move is about to start or in progress
+	hurry        signal.Flag // that move must not wait for those of other shards
 	hasDeletions atomic.Bool // pairs were deleted since the last Reclaim
 }
 
@@ -107,19 +112,12 @@ func (d *Data) put(b *rowBatch) error {
 	d.activity.note(b)
 	if d.shouldDrain() {
 		d.drainInBackground()
+		if d.bufferIsTight(share) {
+			d.store.buffers.tight.Set()
+			d.buffer.hurry.Raise()
+		}
 	}
 	return nil
-}
-
-// hasRoom reports whether the buffer can take more bytes. Shards fill up together and move one by one,
-// so the last ones may exceed their share by half, with the memory that the first ones have freed.
-func (d *Data) hasRoom(bytes, share int) bool {
-	s := d.store
-	limit := share
-	if s.buffers.bytes.Load()+int64(bytes) <= s.cfg.WriteBufferBytes {
-		limit = min(share+share/2, s.cfg.largestMove())
-	}
-	return d.memory.Size()+bytes <= limit
 }
 
 // putBuffered writes a batch to the buffer and the value cache in one step.

@@ -3,8 +3,10 @@ package fsm
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/manykv/manykv/fsm/internal/rowtable"
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/sharding"
 )
@@ -22,17 +24,40 @@ func (d *Data) drainInBackground() {
 		return
 	}
 	d.store.background.Go(func() {
-		defer d.buffer.soon.Store(false)
-		if d.store.acquire() != nil { // Close has moved them, or the store has failed
-			return
-		}
-		defer d.store.release()
-		d.store.buffers.draining.Lock()
-		defer d.store.buffers.draining.Unlock()
-		if d.shouldDrain() { // not moved meanwhile
-			_ = d.drain() // an error has already stopped the store
+		err := d.drainInTurn() // an error means that the store is closed or has stopped
+		d.buffer.soon.Store(false)
+		if err == nil && d.shouldDrain() { // its leader may be holding back the write that would start the next move
+			d.drainInBackground()
 		}
 	})
+}
+
+func (d *Data) drainInTurn() error {
+	s := d.store
+	if err := s.acquire(); err != nil {
+		return err
+	}
+	defer s.release()
+	for d.shouldDrain() && !d.bufferIsTight(s.bufferShare()) {
+		select {
+		case s.buffers.draining <- struct{}{}:
+			err := d.drainIfDue()
+			<-s.buffers.draining
+			return err
+		case <-d.buffer.hurry:
+		}
+	}
+	return d.drainIfDue()
+}
+
+// drainIfDue is drain, unless the rows have moved meanwhile.
+func (d *Data) drainIfDue() error {
+	d.buffer.pebbleMu.Lock()
+	defer d.buffer.pebbleMu.Unlock()
+	if !d.shouldDrain() {
+		return nil
+	}
+	return d.drainLocked()
 }
 
 // Drain empties the write buffer, while entries can still be applied. It makes nothing durable.
@@ -47,6 +72,8 @@ func (d *Data) Drain() error {
 // drain moves everything that was applied before the call from the buffer to Pebble. A failure
 // stops the store, because the applied rows would never become durable.
 func (d *Data) drain() error {
+	d.store.buffers.waiters.Add(1)
+	defer d.store.buffers.waiters.Add(-1)
 	d.buffer.pebbleMu.Lock()
 	defer d.buffer.pebbleMu.Unlock()
 	return d.drainLocked()
@@ -82,12 +109,14 @@ func (d *Data) move(t *rowtable.Table) error {
 			return err
 		}
 	}
+	began := time.Now()
 	b := s.db.NewBatchWithSize(t.Size())
 	deleted, err := d.writeIndexed(t, b)
 	if err != nil {
 		return err // the store fails, which ends all waits for largeBatches
 	}
 	s.noteDeleted(deleted)
+	s.cfg.Budget.Charge(background.Flush, time.Since(began))
 	if large {
 		s.buffers.largeMove <- struct{}{}
 		defer s.endLargeMove(weight)

@@ -83,6 +83,8 @@ func (s *Store) flush() error {
 
 // flushMemTables is flush without the write buffers.
 func (s *Store) flushMemTables() error {
+	s.buffers.waiters.Add(1)
+	defer s.buffers.waiters.Add(-1)
 	committed := s.room.Flushes.Committed()
 	flushed, err := s.db.AsyncFlush()
 	if err != nil {

@@ -125,22 +125,6 @@ func TestRowsMoveBeforeTheBufferIsFull(t *testing.T) {
 	}
 }
 
-func TestAShardThatWaitsForItsMoveUsesFreeMemory(t *testing.T) {
-	const share = 100 << 10
-	s := openCached(t, 1, 2*share)
-	first, second := leading(t, s, 1), leading(t, s, 2)
-	s.buffers.draining.Lock() // as during the move of another shard
-	defer s.buffers.draining.Unlock()
-	for want, d := range []*Data{first, second} { // the second finds no free memory
-		for index := uint64(2); index < 120; index++ {
-			mustApply(t, d, set(index, 1, fmt.Sprint("k", index), strings.Repeat("v", 1000)))
-		}
-		if got := s.Stats().BufferMoves; got != uint64(want) {
-			t.Errorf("shard %d has waited for %d moves, want %d", d.shard, got, want)
-		}
-	}
-}
-
 // Close waits for a move in the background, also for one that has not begun.
 func TestCloseWaitsForMoves(t *testing.T) {
 	value := strings.Repeat("v", 1000)

@@ -158,6 +158,6 @@ func (d *Data) SweepRows(ctx context.Context, now uint64, maxRows int) (int, err
 	if err != nil {
 		return 0, err
 	}
-	rows, err := d.readPairsOf(ctx, due, kv.MaxTouchedBytes, func(int, Pair) {})
+	rows, err := d.readPairsOf(ctx, due, kv.MaxTouchedBytes, 0, func(int, Pair) {})
 	return max(rows, 1), err
 }

@@ -20,14 +20,12 @@ import (
 const viewWait = 10 * time.Second
 
 func (s *Store) newCompactor() *compaction.Compactor {
-	layers, _ := s.cfg.topLevels()
 	return compaction.New(compaction.Config{
 		TableBytes:   s.cfg.tableSize(compactedTableBytes),
 		MaxRowBytes:  maxRowBytes,
-		Layers:       layers,
+		Shape:        s.cfg.shape,
 		StopLayers:   stopL0,
 		AtOnce:       s.cfg.maxCompactions(runtime.GOMAXPROCS(0)),
-		SmallDisk:    layers < layersL0,
 		TablePrefix:  tablePrefix,
 		Gaps:         compaction.Gaps{Before: gapBefore, After: gapAfter, Cut: s.cutTables, Delete: s.deleteGaps},
 		DiskLow:      s.cfg.DiskLow,
@@ -44,7 +42,7 @@ func (s *Store) newCompactor() *compaction.Compactor {
 // and serving. Each needs disk space and memory, so a node with little of either runs only two.
 func (c Config) maxCompactions(cores int) int {
 	const few = 2
-	if layers, _ := c.topLevels(); layers < layersL0 {
+	if c.layersWithin(c.WorkBytes) < layersL0 {
 		return few
 	}
 	return max(min(cores/2, 2*layersL0, int(c.WriteBufferBytes/memTableBytes)), few)

@@ -12,8 +12,8 @@ import (
 // mergeEvery is how often a quiet store looks for levels to merge, because slow writes add up too.
 const mergeEvery = time.Minute
 
-// FollowLoad adapts compactions to the rate of writes, until ctx ends. When writes end, compactions stop
-// pausing, and the store merges its levels. Only one goroutine may call it.
+// FollowLoad measures the writes and the backlogs, until ctx ends. When writes end, the
+// store merges its levels. Only one goroutine may call it.
 func (s *Store) FollowLoad(ctx context.Context) {
 	for s.awaitMerging(ctx, true) {
 		var merging sync.WaitGroup
@@ -29,6 +29,7 @@ func (s *Store) FollowLoad(ctx context.Context) {
 func (s *Store) awaitMerging(ctx context.Context, allowed bool) bool {
 	for wait.For(ctx, time.Second) {
 		s.compactions.EndSecond()
+		s.measureBacklogs()
 		if s.compactions.Allows(compaction.MergeLevels) == allowed {
 			return true
 		}

@@ -1,14 +1,17 @@
 package fsm
 
 import (
+	"math"
+
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/compaction"
 	"github.com/manykv/manykv/fsm/internal/diskroom"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/internal/diskspace"
 )
 
-// A store sizes its tables and levels such that any compaction fits into Config.WorkBytes; see package diskroom.
+// A store sizes its tables and levels such that any compaction fits into the free space; see package diskroom.
 
 const (
 	// workTables is how many tables must fit into Config.WorkBytes. A compaction rewrites about eleven.
@@ -25,12 +28,21 @@ func (c Config) tableSize(usual int64) int64 {
 	return min(usual, max(c.WorkBytes/workTables, minTableBytes))
 }
 
-// topLevels returns the number of layers in L0 at which a compaction starts, and the size of the level
-// below. That compaction may rewrite both.
-func (c Config) topLevels() (layers int, baseBytes int64) {
-	layer := min(max(c.WriteBufferBytes, memTableBytes), maxLayerBytes, c.WorkBytes/2)
-	layers = int(min(max(c.WorkBytes/2/layer, 1), layersL0))
-	return layers, int64(layers) * layer
+// shape returns how much the first levels may hold now. Besides WorkBytes, it counts on half of the spare space, because
+// writes continue during a compaction.
+func (c Config) shape() compaction.Shape {
+	spare := min(max(c.SpareDisk(), 0)/2, math.MaxInt64-c.WorkBytes)
+	layers := c.layersWithin(c.WorkBytes + spare)
+	return compaction.Shape{Layers: layers, LayerBytes: c.layerBytes(), Cramped: layers < layersL0 && spare < c.WorkBytes}
+}
+
+func (c Config) layerBytes() int64 {
+	return min(max(c.WriteBufferBytes, memTableBytes), maxLayerBytes, c.WorkBytes/2)
+}
+
+// layersWithin returns the number of layers in L0 that a compaction can rewrite in some space, together with the level below.
+func (c Config) layersWithin(bytes int64) int {
+	return int(min(max(bytes/2/c.layerBytes(), 1), layersL0))
 }
 
 // IsNoRoom reports whether a write has failed for lack of space.

@@ -108,7 +108,7 @@ func (o *orphanSearch) examine(ctx context.Context, d *Data, rows []layout.Expir
 	sortByBucket(rows)
 	var orphans []layout.ExpiryRow
 	var allBytes, orphanBytes, lookups int
-	_, err := d.readPairsOf(ctx, rows, kv.MaxValueBytes, func(i int, p Pair) {
+	_, err := d.readPairsOf(ctx, rows, kv.MaxValueBytes, 0, func(i int, p Pair) {
 		allBytes += rows[i].Size()
 		lookups += 1 + len(p.Value)/tableBlock
 		if p.End == 0 {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
@@ -34,6 +35,11 @@ const (
 	// rowsPerRead keeps iterators short-lived. One that outlasts a flush keeps the old memtables, which Pebble subtracts
 	// from the block cache. On a small node that leaves none, so each remaining lookup loads all filters again.
 	rowsPerRead = 128
+	// Beside a service, a small round reads pairs only for briefRead, plus readPerRow for each row that new writes add, up
+	// to maxBriefRead. Followers repeat those reads while they apply the round, and so delay their shard's clients.
+	briefRead, readPerRow, maxBriefRead = 2 * time.Millisecond, 5 * time.Microsecond, 20 * time.Millisecond
+	// rowsPerBriefRead then replaces rowsPerRead. They are read in parallel, and a sync of the journal may queue behind them.
+	rowsPerBriefRead = 16
 	// maxRoundBytes limits the memory of a round.
 	maxRoundBytes = 8 << 20
 	// maxExpireBytes is the size of its keys at which a command is full, like a client's.
@@ -48,6 +54,8 @@ type expiryActivity struct {
 	deletions atomic.Int64  // the pairs that clients have deleted since the last search for orphans
 	removed   atomic.Bool   // a pair was deleted or has expired since then
 	dropped   atomic.Bool   // a bucket was dropped since then
+
+	lateFrom atomic.Pointer[[]byte] // from the Sweeper: the key of the first row that a round has left although it was due
 }
 
 // note records the changes of a batch that has been written.
@@ -85,13 +93,14 @@ func (a *expiryActivity) lowerDue(due uint64) {
 type Sweeper struct {
 	SmallRounds bool // keeps the waits of other calls short; rounds still grow with the writes
 
-	d           *Data
-	next        layout.ExpiryRow // the first row in Pebble that it has not read; due is NoEnd if there is none
-	held        heldRows
-	heldBytes   int
-	orphans     orphanSearch
-	searchWaits bool // the last round has skipped the search for orphans
-	behind      bool // the last round has left work for the next one
+	d            *Data
+	next         layout.ExpiryRow // the first row in Pebble that it has not read; due is NoEnd if there is none
+	held         heldRows
+	heldBytes    int
+	orphans      orphanSearch
+	searchWaits  bool // the last round has skipped the search for orphans
+	behind       bool // the last round has left work for the next one
+	backlogShare float64
 }
 
 // NewSweeper returns a Sweeper that begins with the shard's first row.
@@ -125,8 +134,9 @@ func (s *Sweeper) Next(ctx context.Context, now uint64, maxBytes int) ([][]byte,
 	if s.SmallRounds {
 		r.maxRows = smallRoundRows
 	}
-	if written := s.d.activity.written.Swap(0); s.behind {
-		r.maxRows += rowsPerWrite * int(written)
+	forWrites := rowsPerWrite * int(s.d.activity.written.Swap(0))
+	if s.behind {
+		r.maxRows += forWrites
 	}
 	for a := s.d.state.Area(); len(s.held) > 0 && s.held[0].until <= now && !r.full(); {
 		f := s.held[0].ExpiryRow
@@ -148,15 +158,31 @@ func (s *Sweeper) Next(ctx context.Context, now uint64, maxBytes int) ([][]byte,
 	}
 	s.behind = r.full() || s.orphans.running && s.orphans.rich
 	sortByBucket(r.rows)
-	n, err := s.d.readForApply(ctx, r.rows)
+	n, err := s.d.readForApply(ctx, r.rows, s.readLimit(forWrites))
 	if err != nil {
 		return nil, err
 	}
-	for _, f := range r.rows[n:] { // their values are too large for one round
+	for _, f := range r.rows[n:] { // their pairs are too much for one round
 		s.hold(f, now)
+	}
+	s.backlogShare = 1 - float64(min(forWrites, n))/float64(max(n, 1))
+	if s.next.Due <= now {
+		s.d.activity.lateFrom.Store(new(layout.ExpiryKey(s.d.keyspace(), s.next.Due, s.next.Bucket, s.next.Key)))
 	}
 	return expireCommands(r.rows[:n]), nil
 }
+
+// readLimit returns how long a round may read pairs, or 0 for no limit.
+func (s *Sweeper) readLimit(forWrites int) time.Duration {
+	if !s.SmallRounds || !s.d.store.cfg.Budget.Protecting() {
+		return 0
+	}
+	return min(briefRead+time.Duration(forWrites)*readPerRow, maxBriefRead)
+}
+
+// BacklogShare returns the fraction of the last round that reduced the backlog. The rest only kept up with new writes, so
+// pausing for it would let the backlog grow without limit.
+func (s *Sweeper) BacklogShare() float64 { return s.backlogShare }
 
 // readDue reads rows that are due, and holds them or adds them to a round.
 func (s *Sweeper) readDue(now uint64, r *sweepRound) (err error) {
@@ -266,10 +292,10 @@ func sortByBucket(rows []layout.ExpiryRow) {
 // readForApply returns how many of the rows one round may name. If their pairs had to come from Pebble, it keeps their heads
 // for Apply, which would otherwise read them again. As for the value cache, they are current unless the buffer
 // has a newer row or its epoch has changed.
-func (d *Data) readForApply(ctx context.Context, rows []layout.ExpiryRow) (int, error) {
+func (d *Data) readForApply(ctx context.Context, rows []layout.ExpiryRow, limit time.Duration) (int, error) {
 	epoch, misses := d.memory.Epoch(), d.store.readStats.misses.Load()
 	found := make([]struct{ stamp, expiry uint64 }, len(rows))
-	n, err := d.readPairsOf(ctx, rows, kv.MaxTouchedBytes, func(i int, p Pair) {
+	n, err := d.readPairsOf(ctx, rows, kv.MaxTouchedBytes, limit, func(i int, p Pair) {
 		found[i].stamp, found[i].expiry = p.Stamp(), layout.StoredExpiry(&p)
 	})
 	if err != nil || d.store.readStats.misses.Load()-misses <= uint64(n/2) {
@@ -287,12 +313,15 @@ func (d *Data) readForApply(ctx context.Context, rows []layout.ExpiryRow) (int, 
 	return n, nil
 }
 
-// readPairsOf visits the pairs of the first rows, including expired ones, as far as their values are within maxBytes. It
-// returns the number of these rows. The pairs of dropped buckets are missing.
-func (d *Data) readPairsOf(ctx context.Context, rows []layout.ExpiryRow, maxBytes int, visit func(i int, p Pair)) (n int, err error) {
-	total := 0
-	for n < len(rows) {
-		run := apply.SameBucket(rows[n:min(n+rowsPerRead, len(rows))])
+// readPairsOf visits the pairs of the first rows, including expired ones, as far as their values are within maxBytes, and
+// until a time limit unless that is 0. It returns the number of these rows. The pairs of dropped buckets are missing.
+func (d *Data) readPairsOf(ctx context.Context, rows []layout.ExpiryRow, maxBytes int, limit time.Duration, visit func(i int, p Pair)) (n int, err error) {
+	total, step, began := 0, rowsPerRead, time.Now()
+	if limit > 0 {
+		step = rowsPerBriefRead
+	}
+	for n < len(rows) && (n == 0 || limit == 0 || time.Since(began) < limit) {
+		run := apply.SameBucket(rows[n:min(n+step, len(rows))])
 		end := n + len(run)
 		err := d.measure(ctx, run[0].Bucket, apply.KeysOf(run), &total, maxBytes, func(p Pair) {
 			visit(n, p)

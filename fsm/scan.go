@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"time"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -21,7 +23,7 @@ type Scan struct{ *view }
 
 // Scan begins a scan.
 func (d *Data) Scan() (*Scan, error) {
-	v, err := d.view()
+	v, err := d.view(background.Backup)
 	if err != nil {
 		return nil, err
 	}
@@ -49,6 +51,7 @@ var receiptsPrefix = binary.BigEndian.AppendUint64(nil, kv.ReceiptsBucket)
 // From calls visit for the pairs from a place on until visit returns false, and returns the place
 // of that pair. Key and value are valid only until visit returns. Expired pairs and receipts are omitted.
 func (s *Scan) From(at Place, visit func(bucket uint64, key []byte, p Pair) bool) (next Place, err error) {
+	defer s.spend(time.Now())
 	if err := s.machine.store.acquire(); err != nil {
 		return "", err
 	}

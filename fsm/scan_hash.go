@@ -5,8 +5,12 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"golang.org/x/time/rate"
+
+	"github.com/manykv/manykv/internal/background"
 )
 
 // StateHash tells whether two replicas at the same index have the same state.
@@ -16,7 +20,7 @@ type StateHash struct {
 	Rows     uint64
 }
 
-// hashStride is the number of rows after which a scan checks whether it should end.
+// hashStride is the number of rows after which a scan may pause, and checks whether it should end.
 const hashStride = 256
 
 // Hash hashes the machine's whole state, as a snapshot. A store runs one such scan at a time, and
@@ -64,8 +68,13 @@ func (m *machine) hash(ctx context.Context, r *rows) (StateHash, error) {
 		sum.Write(length[:])
 		sum.Write(b)
 	}
-	for ; r.valid(); r.advance() {
+	budget, measure := m.store.cfg.Budget, rate.Sometimes{Interval: time.Second}
+	defer budget.SetBacklog(background.Hashing, 0)
+	for began := time.Now(); r.valid(); r.advance() {
 		if h.Rows%hashStride == 0 {
+			measure.Do(func() { budget.SetBacklog(background.Hashing, r.unread()) })
+			budget.Spend(ctx, background.Hashing, began)
+			began = time.Now()
 			if err := m.interrupted(ctx); err != nil {
 				return StateHash{}, err
 			}

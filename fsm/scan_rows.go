@@ -265,3 +265,11 @@ func (r *rows) value() ([]byte, error) {
 	}
 	return r.below.ValueAndErr()
 }
+
+// unread returns about how many bytes of tables follow the current row.
+func (r *rows) unread() int64 {
+	if !r.below.Valid() {
+		return 0
+	}
+	return r.store.estimate(r.below.Key(), r.part.End)
+}

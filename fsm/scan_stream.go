@@ -6,11 +6,13 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -97,7 +99,7 @@ type Stream struct {
 
 // Stream starts a stream of the machine's state.
 func (m *machine) Stream() (*Stream, error) {
-	v, err := m.view()
+	v, err := m.view(background.Transfer)
 	if err != nil {
 		return nil, err
 	}
@@ -108,6 +110,7 @@ func (m *machine) Stream() (*Stream, error) {
 
 // Read reads the next bytes of the stream; it returns io.EOF at the end.
 func (s *Stream) Read(p []byte) (int, error) {
+	defer s.spend(time.Now())
 	if err := s.machine.store.acquire(); err != nil {
 		return 0, err
 	}

@@ -6,20 +6,25 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/background"
 )
 
 // view is one state of a shard that is open for reading. Closing the store ends it.
 type view struct {
 	machine *machine
-	record  layout.Record // the record of that state
+	task    background.Task // the work that reads it
+	record  layout.Record   // the record of that state
+	unread  atomic.Int64    // the last result of backlog
 
 	mu   sync.Mutex // guards rows; taken inside store.gate
 	rows *rows      // nil once closed
 }
 
-func (m *machine) view() (*view, error) {
+func (m *machine) view(task background.Task) (*view, error) {
 	if err := m.store.acquire(); err != nil {
 		return nil, err
 	}
@@ -28,13 +33,32 @@ func (m *machine) view() (*view, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := &view{machine: m, record: r.record, rows: r}
+	v := &view{machine: m, task: task, record: r.record, rows: r}
 	m.store.views.add(v)
 	return v, nil
 }
 
 // Position returns the position of the state that is read.
 func (v *view) Position() Position { return v.record.Position }
+
+// spend accounts for a read that began at the given time, and pauses. The caller holds neither mu nor the gate.
+func (v *view) spend(began time.Time) {
+	s := v.machine.store
+	s.cfg.Budget.Spend(s.done, v.task, began)
+}
+
+// backlog returns about how many bytes are left to read. The caller holds the gate.
+func (v *view) backlog() int64 {
+	if !v.mu.TryLock() { // the reader may be waiting for the disk
+		return v.unread.Load()
+	}
+	defer v.mu.Unlock()
+	if v.rows == nil {
+		return 0
+	}
+	v.unread.Store(v.rows.unread())
+	return v.unread.Load()
+}
 
 // Close releases the state. Only the first call has an effect.
 func (v *view) Close() error {
@@ -81,6 +105,12 @@ func (s *viewSet) remove(v *view) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.open, v)
+}
+
+func (s *viewSet) all() []*view {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.open))
 }
 
 // any reports whether a scan or a stream is open.

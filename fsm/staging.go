@@ -19,6 +19,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/fsm/internal/sstwriter"
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -123,6 +124,7 @@ func (st *staging) write(p *parser) error {
 		if err := st.store.room.AdmitOptional(p.piece.Len()); err != nil {
 			return err
 		}
+		defer st.store.cfg.Budget.Spend(st.store.done, background.Transfer, time.Now())
 		return st.locked(func() error {
 			if err := block(); err != nil || !st.checkpointDue() {
 				return err

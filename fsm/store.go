@@ -101,7 +101,7 @@ func newStore(cfg Config) *Store {
 		permits:   permits.New(cfg.Memory, runtime.GOMAXPROCS(0), tableBlock),
 		views:     viewSet{open: make(map[*view]struct{})},
 		hashing:   make(chan struct{}, 1),
-		buffers:   bufferLimits{largeMove: make(chan struct{}, 1), maxCopied: cfg.WriteBufferBytes / 2},
+		buffers:   bufferLimits{draining: make(chan struct{}, 1), largeMove: make(chan struct{}, 1), maxCopied: cfg.WriteBufferBytes / 2},
 		knownKeys: sync.OnceValue(func() *knownKeys { return new(knownKeys) }),
 		copies:    copyBudget{credit: minCopyCredit, warnings: rate.Sometimes{Interval: time.Minute}},
 	}
@@ -295,7 +295,7 @@ func (s *Store) Data(shard sharding.Shard) (*Data, error) {
 	if d := s.data[shard]; d != nil {
 		return d, nil
 	}
-	d := &Data{machine: machine{store: s, shard: shard}}
+	d := &Data{machine: machine{store: s, shard: shard}, buffer: writeBuffer{hurry: signal.NewFlag()}}
 	d.state = apply.New(shard, &d.rec)
 	d.area = d.state.Area
 	d.memory = shardmem.New(s.values, d.keyspace, &s.buffers.bytes)

@@ -97,8 +97,8 @@ const (
 )
 
 func (s *Store) options() *pebble.Options {
-	_, baseBytes := s.cfg.topLevels()
-	fs := pebblefs.Chunked(pebblefs.SyncedManifest(pebblefs.Timed(s.fs, &s.readStats.disk)), s.room.Admit)
+	fs := pebblefs.SyncedManifest(pebblefs.Timed(s.fs, &s.readStats.disk))
+	fs = pebblefs.Chunked(pebblefs.Paced(fs, s.tablePacer()), s.room.Admit)
 	o := &pebble.Options{
 		Cache:                       s.blocks.Cache,
 		ReadOnly:                    s.cfg.ReadOnly,
@@ -106,7 +106,6 @@ func (s *Store) options() *pebble.Options {
 		DisableWAL:                  true,
 		FormatMajorVersion:          storeFormat,
 		FS:                          pebblefs.BeforeTables(pebblefs.Checked(fs), s.room.BackOff),
-		LBaseMaxBytes:               baseBytes,
 		MemTableSize:                memTableBytes,
 		MemTableStopWritesThreshold: max(memTables, 1+s.cfg.largestMove()/memTableBytes),
 		MaxOpenFiles:                s.cfg.maxOpenTables(openfiles.Current().Tables),
@@ -135,6 +134,7 @@ func (s *Store) listener() *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError:  s.backgroundError,
 		TableStatsLoaded: func(pebble.TableStatsInfo) { s.due.cache.Raise() }, // for reviewFilters
+		FlushBegin:       func(pebble.FlushInfo) { s.room.Flushes.Began() },
 		FlushEnd: func(info pebble.FlushInfo) {
 			s.room.Flushes.Ended(info.Err)
 			if IsNoRoom(info.Err) {
@@ -158,7 +158,7 @@ func (s *Store) listener() *pebble.EventListener {
 		DataCorruption: s.corruptionFound,
 		WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
 			s.stalled.Set()
-			s.cfg.Logger.Warn("applying waits for Pebble", "reason", info.Reason)
+			s.cfg.Logger.Info("new rows wait for Pebble", "reason", info.Reason) // usually in the write buffers, where they delay nobody
 		},
 		WriteStallEnd: s.stalled.Clear,
 	}

@@ -15,7 +15,7 @@ const (
 	// Storing a write takes about workPerByte and workPerKey of a worker (package background), before its flush.
 	workPerByte, workPerKey = 10 * time.Nanosecond, 2 * time.Microsecond
 	// usagePeriod is the time constant with which past writes fade.
-	usagePeriod = 2 * time.Second
+	usagePeriod = time.Second
 	// rankEvery is how often the heavy buckets are chosen, and a choice holds for rankLasts.
 	rankEvery, rankLasts = 20 * time.Millisecond, time.Second
 	// heavyWork is the recent work of all buckets from which some are heavy: about 13,000 pairs of 256 bytes a second.

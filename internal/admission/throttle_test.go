@@ -62,3 +62,15 @@ func TestAFlowCountsItsOwnWrites(t *testing.T) {
 		}
 	})
 }
+
+func TestABacklogRefusesOnlyItsBucket(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		th := new(Throttle)
+		beginWrites(th, 1, 600)
+		time.Sleep(2 * maxDelay)
+		beginWrites(th, 1, 40)
+		if own, other := th.Admits(1, 0, Small, true), th.Admits(1, 7, Small, true); own || !other {
+			t.Errorf("the backlog's bucket is admitted: %v; another one: %v", own, other)
+		}
+	})
+}

@@ -86,9 +86,16 @@ func (b *Budget) Charge(t Task, took time.Duration) time.Duration {
 	return pause
 }
 
-// paces reports whether a task is subject to the limit. The caller holds mu.
+// Paces reports whether a task is subject to the limit now.
+func (b *Budget) Paces(t Task) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.paces(t)
+}
+
+// paces is Paces for a caller that holds mu.
 func (b *Budget) paces(t Task) bool {
-	if t == Flush || b.tasks[t].urgency >= 1 {
+	if b.tasks[t].urgency >= 1 {
 		return false
 	}
 	return b.limiter.hasService() || b.limiter.hasBulk() && policies[t].deferrable
@@ -102,7 +109,11 @@ func (b *Budget) workers(t Task, now time.Time) float64 {
 			total += policies[other].weight
 		}
 	}
-	return max(b.limiter.limit()*policies[t].weight/total, policies[t].minWorkers)
+	limit := b.limiter.limit()
+	if policies[t].deferrable {
+		limit = min(limit, b.limiter.cores*deferrableShare)
+	}
+	return max(limit*policies[t].weight/total, policies[t].minWorkers)
 }
 
 // SetUrgency shortens a task's pauses by a fraction. From 1 on, the task does not pause.

@@ -17,8 +17,8 @@
 // # Shares
 //
 // The tasks that are working divide the limit by their weights, and each has a minimum (task.go). A task whose backlog
-// becomes dangerous says so with Budget.SetUrgency, which shortens its pauses and finally ends them. Flushes never
-// pause, and take most of the limit from the others while they run.
+// becomes dangerous says so with Budget.SetUrgency, which shortens its pauses and finally ends them. Flushes have
+// the highest weight, and are urgent as soon as anything waits for them.
 //
 // # Ownership
 //

@@ -14,11 +14,14 @@ const (
 	// bulkShare is the fraction of the cores that is the limit beside bulk writers. All replicas compact at the
 	// same time, so without a limit, writes would alternate between fast and slow.
 	bulkShare = 0.25
+	// deferrableShare is the fraction of the cores that deferrable tasks never exceed beside a service. While all cores are busy,
+	// requests wait in their sockets, where the node cannot measure it.
+	deferrableShare = 0.5
 
 	// startWorkers is the limit with which work begins beside a service, and minWorkers is the lowest.
 	startWorkers, minWorkers = 0.4, 0.1
-	// The factors by which an interval changes the limit. They balance when one interval in eight has slow calls.
-	decrease, increase = 0.8, 1.03
+	// The factors by which an interval changes the limit. They balance when one interval in twelve has slow calls.
+	decrease, increase = 0.8, 1.02
 	// fastIncrease applies while the service hardly notices the work.
 	fastIncrease = 1.1
 )

@@ -29,10 +29,10 @@ type policy struct {
 	deferrable bool // nobody is waiting for the result, so the task also yields to bulk writers
 }
 
-// Transfers and hashes have the highest minimums, because a shard may lack a copy until they end.
+// The highest minimums are for flushes, which writes need, and for the tasks that give a shard another copy.
 var policies = [taskCount]policy{
-	Flush:      {name: "flush", weight: 8},
-	BulkWrites: {name: "bulk-writes", weight: 4, minWorkers: 0.04},
+	Flush:      {name: "flush", weight: 10, minWorkers: 0.25},
+	BulkWrites: {name: "bulk-writes", weight: 8, minWorkers: 0.04},
 	Compaction: {name: "compaction", weight: 4, minWorkers: 0.05, deferrable: true},
 	Expiry:     {name: "expiry", weight: 4, minWorkers: 0.05, deferrable: true},
 	Warming:    {name: "warming", weight: 4, minWorkers: 0.1},

@@ -103,6 +103,9 @@ const (
 	MethodDemand  byte = 112 // the keys that the caller's clients have read, by bucket → empty
 	MethodWarm    byte = 113 // a bucket, and the one that it will replace → empty: it is cached as far as it fits
 	MethodWarming byte = 114 // empty → flag: the node has just started, and is filling its cache
+
+	// Older nodes do not support this, and don't wait for followers.
+	MethodPressure byte = 115 // shards whose bulk writes the caller cannot store as fast as they arrive → empty
 )
 
 // WireVersion is the first byte of every message between nodes.

@@ -74,4 +74,4 @@ func (r *Replica) SkipTime(d time.Duration) {
 }
 
 // Sweep sweeps as if the node had only this replica.
-func (r *Replica) Sweep(ctx context.Context) { setOf(r).sweep(ctx, r) }
+func (r *Replica) Sweep(ctx context.Context) { r.sweep(ctx) }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/internal/admission"
 	"github.com/manykv/manykv/internal/failpoint"
 )
 
@@ -72,9 +71,6 @@ func (p proposer) Append(commands [][]byte) (n int, await func(deliver func(wire
 		}
 	}
 }
-
-// Pressure describes the stores of the shard's replicas.
-func (proposer) Pressure() admission.Pressure { return admission.Pressure{} }
 
 // claimDisk sets space aside for a leader's new entries, as the transport does for a follower's. They fitted when
 // they were proposed, but a compaction may have taken the space since. An error only makes Raft give up the

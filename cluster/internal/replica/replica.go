@@ -71,24 +71,25 @@ type Replica struct {
 
 	published atomic.Pointer[condition] // see lifecycle.go; replaced, never edited
 
-	snapshots    *snapshot.Store
-	promises     readindex.Promises              // the voters' promises, while this replica leads
-	raft         atomic.Pointer[raft.Raft]       // replaced by restart; nil while closed, or if the log is damaged
-	lastRaft     atomic.Pointer[raft.Raft]       // the newest raft, even after Close; nil while one is starting
-	queue        atomic.Pointer[admission.Queue] // for that raft; nil while there is none
-	trans        atomic.Pointer[raftnet.Group]   // the connection of the newest raft to its peers
-	clock        atomic.Pointer[shardClock]      // set when this replica last became the leader
-	started      time.Time
-	target       atomic.Uint64 // see catchUpTarget; 0: not known yet
-	reached      atomic.Uint64 // the index that the machine had reached before this start; see replay.go
-	received     atomic.Int64  // when the newest command or snapshot arrived: nanoseconds after started
-	sweeping     atomic.Bool
-	sweeper      termSweeper
-	children     atomic.Int64 // number of children at the last call of watchChildren
-	firstStart   bool         // Raft has yet to run for this shard in this process
-	newChild     bool         // a child that has never run: it has made no promise
-	newFounder   bool         // the same for a replica that founds its group
-	skippedSplit bool         // a child that has never run, and whose split this voter has skipped
+	snapshots        *snapshot.Store
+	promises         readindex.Promises              // the voters' promises, while this replica leads
+	raft             atomic.Pointer[raft.Raft]       // replaced by restart; nil while closed, or if the log is damaged
+	lastRaft         atomic.Pointer[raft.Raft]       // the newest raft, even after Close; nil while one is starting
+	queue            atomic.Pointer[admission.Queue] // for that raft; nil while there is none
+	followerPressure atomic.Pointer[time.Time]       // when a follower last reported pressure
+	trans            atomic.Pointer[raftnet.Group]   // the connection of the newest raft to its peers
+	clock            atomic.Pointer[shardClock]      // set when this replica last became the leader
+	started          time.Time
+	target           atomic.Uint64 // see catchUpTarget; 0: not known yet
+	reached          atomic.Uint64 // the index that the machine had reached before this start; see replay.go
+	received         atomic.Int64  // when the newest command or snapshot arrived: nanoseconds after started
+	sweeping         atomic.Bool
+	sweeper          termSweeper
+	children         atomic.Int64 // number of children at the last call of watchChildren
+	firstStart       bool         // Raft has yet to run for this shard in this process
+	newChild         bool         // a child that has never run: it has made no promise
+	newFounder       bool         // the same for a replica that founds its group
+	skippedSplit     bool         // a child that has never run, and whose split this voter has skipped
 
 	pending      atomic.Int64 // proposals in progress
 	handovers    atomic.Int32 // calls of HandOver in progress

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"math"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -25,9 +25,10 @@ const (
 	// sweepEvery is how often leaders check whether an expiry is due. Keys expire at most that much
 	// late, plus the time that an entry takes.
 	sweepEvery = 50 * time.Millisecond
-	// backlogAfter is how long a leader sweeps at full speed. What is still due then is a backlog, whose rounds
-	// keep only 1/backlogShare of the node's cores busy while clients use it.
-	backlogAfter, backlogShare = 2 * sweepEvery, 8
+	// backlogAfter is how long a leader sweeps at full speed beside bulk writers. What is still due then is a backlog.
+	backlogAfter = 2 * sweepEvery
+	// admissionPoll is how often a backlog asks whether the shard has room again.
+	admissionPoll = 5 * time.Millisecond
 	// maxSweepRows is how many rows a command of kv.KindSweep handles if their values are small. It takes a few
 	// milliseconds, for which writes wait.
 	maxSweepRows = 1000
@@ -50,7 +51,7 @@ func (s *Set) Sweep(ctx context.Context) {
 				r.sweeping.Store(true)
 				sweeps.Go(func() {
 					defer r.sweeping.Store(false)
-					s.sweep(ctx, r)
+					r.sweep(ctx)
 				})
 			}
 		}
@@ -107,7 +108,7 @@ func (r *Replica) needsSpill() bool {
 
 // sweep proposes sweeps until none is due. Spills take turns with them, but do not keep the loop
 // going, because a spill may find no session that it can move.
-func (s *Set) sweep(ctx context.Context, r *Replica) {
+func (r *Replica) sweep(ctx context.Context) {
 	for first := time.Now(); ctx.Err() == nil; {
 		if r.needsSpill() && r.sweepOnce(ctx, fsm.AppendSpill(nil)) != nil {
 			return
@@ -115,35 +116,58 @@ func (s *Set) sweep(ctx context.Context, r *Replica) {
 		if !r.sweepDue() {
 			return
 		}
-		began, index, pause := time.Now(), r.machine.Position().Index, 0.0
-		if began.Sub(first) > backlogAfter && r.currentSweeper() != nil { // in older formats, rounds don't grow with the writes
-			pause = s.backlogPause()
+		began, paced := time.Now(), r.pacesSweeps(first)
+		err := r.sweepRound(ctx, paced)
+		if s := r.sweeper.Sweeper; err == nil && s != nil { // in older formats, rounds don't grow with the writes
+			pause := r.cfg.Budget.Charge(background.Expiry, time.Duration(float64(time.Since(began))*s.BacklogShare()))
+			if paced {
+				err = r.awaitSweepTurn(ctx, time.Now().Add(pause))
+			}
 		}
-		if r.sweepRound(ctx, pause > 0) != nil {
+		if err != nil {
 			r.sweeper = termSweeper{} // the next check of the shard reads the rows again
 			return
-		}
-		// Other keys expire on time only if entries keep advancing the shard's time.
-		if took := time.Since(began); pause > 0 && took < sweepEvery && r.machine.Position().Index > index {
-			wait.For(ctx, min(time.Duration(pause*float64(took)), sweepEvery-took))
 		}
 	}
 }
 
-// backlogPause returns the pause after a round of a backlog, as a multiple of the round's duration.
-func (s *Set) backlogPause() float64 {
-	sweeping, serving := 0, false
-	for _, r := range s.All() {
-		if r.sweeping.Load() {
-			sweeping++
+// pacesSweeps reports whether sweeps that have been due since the given time are bulk work.
+func (r *Replica) pacesSweeps(since time.Time) bool {
+	if r.cfg.DiskLow != nil && r.cfg.DiskLow() { // operators set TTLs to free space
+		return false
+	}
+	return r.cfg.Budget.Protecting() || time.Since(since) > backlogAfter && r.cfg.Budget.Paces(background.Expiry)
+}
+
+// awaitSweepTurn waits until the given time, and until the shard admits bulk work. Meanwhile, it keeps the shard's time advancing, so
+// that other keys expire on time.
+func (r *Replica) awaitSweepTurn(ctx context.Context, due time.Time) error {
+	for {
+		q := r.queue.Load()
+		if q == nil || !r.Leads() {
+			return peer.ErrNotLeader
 		}
-		read, written := r.load.rates()
-		serving = serving || read+written > 0
+		pause := min(time.Until(due), sweepEvery/2)
+		if pause <= 0 {
+			if q.AdmitsBulk() || r.needsSpill() {
+				return nil
+			}
+			pause = admissionPoll
+		}
+		if !wait.For(ctx, pause) {
+			return ctx.Err()
+		}
+		if r.Now() >= r.machine.Time()+uint64(sweepEvery.Milliseconds()) {
+			if err := r.proposeTime(ctx); err != nil {
+				return err
+			}
+		}
 	}
-	if !serving || s.cfg.DiskLow != nil && s.cfg.DiskLow() { // operators set TTLs to free space
-		return 0
-	}
-	return max(float64(backlogShare*sweeping)/float64(runtime.GOMAXPROCS(0))-1, 0)
+}
+
+// proposeTime proposes an entry that only advances the shard's time.
+func (r *Replica) proposeTime(ctx context.Context) error {
+	return r.sweepOnce(ctx, kv.AppendHeader(nil, kv.KindExpire))
 }
 
 // sweepRound proposes the next sweeps, and waits until they are applied.
@@ -156,8 +180,8 @@ func (r *Replica) sweepRound(ctx context.Context, small bool) error {
 		}
 		return r.sweepOnce(ctx, kv.AppendSweep(nil, uint32(rows)))
 	}
-	if !s.Due(now) { // the entry only records the time
-		return r.sweepOnce(ctx, kv.AppendHeader(nil, kv.KindExpire))
+	if !s.Due(now) {
+		return r.proposeTime(ctx)
 	}
 	maxBytes := int64(math.MaxInt32)
 	if r.cfg.Free != nil {

@@ -8,7 +8,7 @@
 //
 // A check begins every three days and takes at most about as long, so everything is read within a
 // week. It works for 1% of the time, including its waits for the disk, and for more only if it would
-// otherwise be late. A check that an operator has requested works for a third of the time.
+// otherwise be late. A check that an operator has requested works as fast as the node's background budget allows.
 //
 // Records and tables are numbered in the order of their creation, so two numbers say how far a check
 // has come. They are saved, and a restarted node continues from there. If that file is lost or

@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/background"
 )
 
 const (
 	// stepTime is how long a check works between pauses. Shorter steps would waste time on timers.
 	stepTime = 5 * time.Millisecond
-	// backgroundPause and shortestPause are how many times as long as a step its pause is.
-	backgroundPause, shortestPause = 99, 2
+	// maxSpread is how many times as long as a step a periodic check waits at most to spread its reads over the period.
+	maxSpread = 99
 	// longestPause keeps a disk's stall, or a suspended machine, from delaying a check much further.
 	longestPause = time.Minute
 	// saveEvery limits the progress that a crash can undo.
@@ -38,6 +39,7 @@ type pass struct {
 // run reads what the check has yet to read. A part that it cannot read does not keep it from the others.
 func (p *pass) run(ctx context.Context) error {
 	cfg := &p.checker.cfg
+	defer cfg.Budget.SetBacklog(background.Scrubbing, 0)
 	tables, err := cfg.Store.Tables()
 	if err != nil {
 		return err
@@ -109,22 +111,24 @@ func (p *pass) pace(ctx context.Context, bytes int64) error {
 		p.checker.save()
 		p.saved = time.Now()
 	}
-	p.checker.sleep(ctx, p.pause(took))
+	budget := p.checker.cfg.Budget
+	budget.SetBacklog(background.Scrubbing, p.Running.Total-p.Running.Bytes)
+	p.checker.sleep(ctx, max(budget.Charge(background.Scrubbing, took), p.untilNextStep(took)))
 	p.resumed, p.stepBytes = time.Now(), 0
 	return ctx.Err()
 }
 
-// pause returns how long to pause after a step. The step and its pause may take the same share of
+// untilNextStep returns when the next step is due. The step and its pause may take the same share of
 // the period as the step's bytes have of the total. That does not apply to the journal, which is
 // small but may be slow to read.
-func (p *pass) pause(took time.Duration) time.Duration {
-	pause := backgroundPause * took
+func (p *pass) untilNextStep(took time.Duration) time.Duration {
+	pause := maxSpread * took
 	switch {
 	case p.Running.Requested:
-		pause = shortestPause * took
+		pause = 0
 	case p.inTables:
 		share := float64(p.stepBytes) / float64(max(p.Running.Total, p.stepBytes, 1))
-		pause = max(shortestPause*took, min(pause, time.Duration(share*float64(period))-took))
+		pause = min(pause, time.Duration(share*float64(period))-took)
 	}
 	return min(pause, longestPause)
 }

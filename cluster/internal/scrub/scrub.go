@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/raftlog"
 )
@@ -38,6 +39,7 @@ type Config struct {
 	Path    string // the file in which progress is saved
 	Store   store
 	Journal journal
+	Budget  *background.Budget
 	Logger  *slog.Logger
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/raftlog"
 )
@@ -70,7 +71,7 @@ func newDisk(t *testing.T, tables int) (*fakeDisk, Config) {
 	for range 1 + tables {
 		d.read = append(d.read, time.Now())
 	}
-	return d, Config{Path: filepath.Join(t.TempDir(), "check"), Store: d, Journal: d, Logger: slog.New(slog.DiscardHandler)}
+	return d, Config{Path: filepath.Join(t.TempDir(), "check"), Store: d, Journal: d, Budget: new(background.Budget), Logger: slog.New(slog.DiscardHandler)}
 }
 
 func runFor(c *Checker, d time.Duration) *Checker {
@@ -111,7 +112,7 @@ func TestRequestReplacesABackgroundCheckAndSurvivesARestart(t *testing.T) {
 		for _, after := range []time.Duration{0, time.Second} {
 			time.AfterFunc(2*startDelay+after, func() { c.Request() })
 		}
-		if got := runFor(c, 2*startDelay+time.Minute).Status().Running; got.Bytes == 0 || got.Bytes >= got.Total {
+		if got := runFor(c, 2*startDelay+time.Minute/3).Status().Running; got.Bytes == 0 || got.Bytes >= got.Total {
 			t.Errorf("got %+v, want a check in progress", got)
 		}
 		got := runFor(New(cfg), 2*time.Minute).Status().Last

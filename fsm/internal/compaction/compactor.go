@@ -21,16 +21,15 @@ var ErrReaders = fmt.Errorf("%w while a backup or a snapshot reads the store", p
 type Config struct {
 	TableBytes  int64 // the size of the tables below L0
 	MaxRowBytes int64
-	Layers      int  // the number of layers in L0 at which Pebble starts a compaction
-	StopLayers  int  // the number at which writes wait
-	AtOnce      int  // the most compactions that may run; at least 2
-	SmallDisk   bool // the disk has no room for further layers, so no work may be put off
+	StopLayers  int // the number of layers in L0 at which writes wait
+	AtOnce      int // the most compactions that may run; at least 2
 
 	// TablePrefix returns the prefix that a key shares with all others in its table.
 	TablePrefix func(key []byte) []byte
 	Gaps        Gaps
 
 	// Pebble may hold its locks while these are called.
+	Shape     func() Shape
 	DiskLow   func() bool
 	HasDamage func() bool
 	Damaged   func(pebble.KeyRange) bool
@@ -56,14 +55,14 @@ type Compactor struct {
 
 	cfg        Config
 	db         *pebble.DB
-	attached   atomic.Bool // db is set
 	scheduler  *scheduler
-	pace       pace
+	writes     writeRate
+	layers     atomic.Int64 // the number in L0, as last noted
 	boundaries boundaries
 
 	options   atomic.Pointer[pebble.Options] // those that Pebble reads; nil if they are unknown
 	manual    atomic.Int64                   // calls that are compacting in steps
-	unhurried atomic.Int64                   // how many of them may pause: the one that frees garbage
+	unhurried atomic.Int64                   // how many of them may pause: those that free garbage or merge levels
 	suspended atomic.Bool
 	stepping  atomic.Bool
 	metDamage atomic.Bool // a compaction has met a corrupt table since the last flush
@@ -78,13 +77,11 @@ func New(cfg Config) *Compactor { return &Compactor{cfg: cfg, scheduler: newSche
 
 // Configure sets the options that decide when compactions run, and where tables end.
 func (c *Compactor) Configure(o *pebble.Options) {
-	o.L0CompactionThreshold = 2 * c.cfg.Layers // Pebble compacts at half of it
+	c.applyShape(o)
 	o.L0StopWritesThreshold = c.cfg.StopLayers
 	o.CompactionConcurrencyRange = c.concurrency
 	// Pebble counts all of the first two levels as debt, which would always allow a second compaction.
 	o.Experimental.CompactionDebtConcurrency = math.MaxInt64
-	// More compactions run as more layers wait: all of them at twice as many layers as start one.
-	o.Experimental.L0CompactionConcurrency = max(2*c.cfg.Layers/(c.cfg.AtOnce-1), 1)
 	o.Experimental.CompactionScheduler = c.scheduler
 	o.Experimental.SpanPolicyFunc = c.tableEnd
 }
@@ -92,7 +89,6 @@ func (c *Compactor) Configure(o *pebble.Options) {
 // Attach connects the Compactor to an open Pebble.
 func (c *Compactor) Attach(db *pebble.DB) {
 	c.db = db
-	c.attached.Store(true)
 	o := optionsOf(db)
 	if o == nil {
 		c.cfg.Logger.Warn("this version of Pebble cannot suspend compactions: a full disk may need more space to recover")
@@ -145,7 +141,7 @@ func (c *Compactor) Run(ctx context.Context, goal Goal, flush func(*Job) error) 
 }
 
 func (c *Compactor) execute(ctx context.Context, goal Goal, how method, r pebble.KeyRange) error {
-	if goal == FreeGarbage {
+	if goal == FreeGarbage || goal == MergeLevels {
 		c.unhurried.Add(1)
 		defer c.unhurried.Add(-1)
 	}

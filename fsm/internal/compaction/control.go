@@ -85,13 +85,14 @@ func (c *Compactor) Ended(err error) {
 	c.update()
 }
 
-// update suspends or resumes Pebble's own compactions. Pebble calls it before it chooses the next
+// update suspends or resumes Pebble's own compactions, and adapts them to the free space. Pebble calls it before it chooses the next
 // one, and holds the lock under which it reads these options.
 func (c *Compactor) update() {
 	o := c.options.Load()
 	if o == nil {
 		return
 	}
+	c.applyShape(o)
 	c.suspended.Store(true) // before manual is read, so that endManual cannot miss it
 	suspend := c.manual.Load() > 0 && c.LackRoom()
 	c.suspended.Store(suspend)

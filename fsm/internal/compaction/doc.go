@@ -1,5 +1,5 @@
 // Package compaction owns the compactions of a store: it chooses and runs those that Pebble would not
-// start by itself, and paces or suspends those that Pebble does start.
+// start by itself, and shapes or suspends those that Pebble does start.
 //
 // It never changes what readers see. It avoids damaged tables, and on a full disk it needs room for only about two
 // tables. It knows nothing about commands, and of a key only that it begins with a keyspace and a bucket.
@@ -12,7 +12,7 @@
 //	└ Compact       steps.go      divides each range of the job into steps
 //	  └ step        control.go    has Pebble compact a step, ahead of its own compactions if they lack room
 //
-// Pebble's own compactions, and those that free garbage, pause in proportion to their work (pace.go). scheduler.go starts
+// Compactions pause as the node's background budget requires, unless layers.go says that they are urgent. scheduler.go starts
 // all compactions, and boundaries.go decides where their tables end.
 //
 // # Ownership

@@ -31,7 +31,7 @@ func open(t *testing.T, fs vfs.FS) testStore {
 	never := func() bool { return false }
 	prefix := func(key []byte) []byte { return key[:keyspaceBytes] }
 	c := New(Config{
-		TableBytes: 1 << 20, Layers: 6, StopLayers: 24, AtOnce: 2, TablePrefix: prefix,
+		TableBytes: 1 << 20, Shape: func() Shape { return Shape{Layers: 6, LayerBytes: 10 << 20} }, StopLayers: 24, AtOnce: 2, TablePrefix: prefix,
 		Gaps:    Gaps{Before: prefix, After: prefix, Cut: func(context.Context, []byte) error { return nil }},
 		DiskLow: never, HasDamage: never, Damaged: func(pebble.KeyRange) bool { return false },
 		Activity: func() Activity { return Activity{} }, AwaitReaders: context.Cause,

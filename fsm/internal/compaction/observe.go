@@ -25,8 +25,8 @@ const (
 func (c *Compactor) conditions() conditions {
 	return conditions{
 		Activity: c.cfg.Activity(),
-		diskLow:  c.cfg.DiskLow(), smallDisk: c.cfg.SmallDisk, lackRoom: c.LackRoom(), damaged: c.cfg.HasDamage(),
-		quiet: c.pace.quiet(), busy: c.pace.busy.Load(), freedRecently: c.freed.Within(garbagePause),
+		diskLow:  c.cfg.DiskLow(), smallDisk: c.cfg.Shape().Cramped, lackRoom: c.LackRoom(), damaged: c.cfg.HasDamage(),
+		quiet: c.writes.quiet(), busy: c.writes.busy.Load(), freedRecently: c.freed.Within(garbagePause),
 	}
 }
 

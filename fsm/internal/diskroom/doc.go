@@ -1,9 +1,8 @@
-// Package diskroom admits the writes of tables. It is where a compaction, a flush or a staging waits: for its
-// pace, and for free space.
+// Package diskroom admits the writes of tables. It is where a compaction, a flush or a staging waits for free space.
 //
 // A compaction needs free space for its output until it ends, and only compactions free the space
 // of deleted rows. So a store sizes its tables and levels such that any compaction fits into
-// fsm.Config.WorkBytes. If the disk fills anyway, writers of tables give up in this order:
+// the free space. If the disk fills anyway, writers of tables give up in this order:
 //
 //	writer                           fails with pebblefs.ErrNoRoom when
 //	Pebble's compactions, stagings   Config.UseDisk has refused for Wait

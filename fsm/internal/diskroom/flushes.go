@@ -12,6 +12,7 @@ import (
 type Flushes struct {
 	committed atomic.Int64 // bytes of the batches that Pebble has taken
 	flushed   atomic.Int64 // about how many of them are in tables
+	inFlush   atomic.Int64 // committed when the running flush began; 0 if none is running
 	writing   atomic.Int64 // bytes that the running flush has written
 	needed    atomic.Int64 // the most that a failed attempt at that flush has tried to write
 
@@ -34,12 +35,24 @@ func (f *Flushes) Pending() int64 {
 	return max(f.committed.Load()-f.writing.Load()-f.flushed.Load(), 0)
 }
 
+// Began records the beginning of a flush.
+func (f *Flushes) Began() { f.inFlush.Store(f.committed.Load()) }
+
+// Following returns the bytes that Pebble has taken since the running flush began.
+func (f *Flushes) Following() int64 {
+	if before := f.inFlush.Load(); before > 0 {
+		return f.committed.Load() - before
+	}
+	return 0
+}
+
 // Ended records the outcome of a flush.
 func (f *Flushes) Ended(err error) {
 	defer f.writing.Store(0)
 	if !pebblefs.IsNoRoom(err) {
 		f.flushed.Add(f.writing.Load())
 		f.needed.Store(0)
+		f.inFlush.Store(0)
 		f.waiting.Clear()
 		return
 	}

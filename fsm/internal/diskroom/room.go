@@ -38,7 +38,6 @@ type Config struct {
 // compactor is a *compaction.Compactor.
 type compactor interface {
 	Stepping() bool
-	Pace()
 	OverflowedWithin(time.Duration) bool
 }
 
@@ -66,7 +65,6 @@ func (r *Room) Admit(bytes int, forFlush bool) error {
 	case r.cfg.Compactions.Stepping():
 		return r.AdmitStep(bytes, false)
 	default:
-		r.cfg.Compactions.Pace()
 		return r.AdmitOptional(bytes)
 	}
 }

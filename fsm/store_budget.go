@@ -1,0 +1,94 @@
+package fsm
+
+import (
+	"time"
+
+	"github.com/manykv/manykv/fsm/internal/pebblefs"
+	"github.com/manykv/manykv/internal/background"
+)
+
+// This file connects Pebble's work to Config.Budget, and estimates the backlogs of the store's tasks.
+
+func (s *Store) tablePacer() pebblefs.Pacer {
+	budget := s.cfg.Budget
+	return pebblefs.Pacer{
+		ShortQueue: budget.Protecting,
+		Spend: func(began time.Time, forFlush bool) {
+			task, urgency := background.Flush, s.flushUrgency
+			if !forFlush {
+				task, urgency = background.Compaction, s.compactions.Urgency
+			}
+			budget.SetUrgency(task, urgency())
+			budget.Spend(s.done, task, began)
+		},
+	}
+}
+
+// flushUrgency is 1 if anything waits for a flush, or soon will.
+func (s *Store) flushUrgency() float64 {
+	if s.buffers.waiters.Load() > 0 || s.buffers.tight.Within(time.Second) || s.stalled.IsSet() || s.cfg.DiskLow() {
+		return 1
+	}
+	return 0
+}
+
+// measureBacklogs is called once a second. It reads nothing from the disk unless a task is behind.
+func (s *Store) measureBacklogs() {
+	if s.acquire() != nil {
+		return
+	}
+	defer s.release()
+	m := s.db.Metrics()
+	s.compactions.NoteLayers(int(m.Levels[0].Sublevels))
+	backlogs := map[background.Task]int64{
+		background.Flush: 0, background.Compaction: 0,
+		background.Expiry: 0, background.Indexes: 0, background.Transfer: 0, background.Backup: 0,
+	}
+	if m.Flush.NumInProgress > 0 {
+		backlogs[background.Flush] = s.unflushedBytes(m)
+	}
+	if m.Compact.NumInProgress > 0 { // otherwise, the debt is what Pebble leaves in the first levels for good
+		backlogs[background.Compaction] = int64(m.Compact.EstimatedDebt)
+	}
+	for _, d := range s.intactData() {
+		backlogs[background.Expiry] += d.expiryBacklog()
+		backlogs[background.Indexes] += d.indexBacklog()
+	}
+	for _, v := range s.views.all() {
+		backlogs[v.task] += v.backlog()
+	}
+	for task, bytes := range backlogs {
+		s.cfg.Budget.SetBacklog(task, bytes)
+	}
+}
+
+// expiryBacklog returns the size of the expiry rows that the shard's Sweeper is late for.
+func (d *Data) expiryBacklog() int64 {
+	next := d.activity.lateFrom.Swap(nil)
+	if next == nil {
+		return 0
+	}
+	end, _ := d.state.Area().Expiries(d.Time() + 1)
+	return d.store.estimate(*next, end)
+}
+
+// indexBacklog returns the size of the buckets whose index is incomplete, or that of the first few.
+func (d *Data) indexBacklog() (bytes int64) {
+	if !d.unreviewed.Load() {
+		return 0
+	}
+	left := 16 // each costs several seeks
+	for _, o := range *d.state.Orders() {
+		if left > 0 && o.Ordered && !d.Indexed(o.Bucket) {
+			bytes += d.store.estimate(d.state.Area().Pairs(o.Bucket))
+			left--
+		}
+	}
+	return bytes
+}
+
+// estimate returns about how many bytes the tables have between two keys.
+func (s *Store) estimate(start, end []byte) int64 {
+	bytes, _ := s.db.EstimateDiskUsage(start, end) // the task itself meets and reports any error
+	return int64(bytes)
+}
