@@ -102,11 +102,11 @@
 //
 // The files of a group share a prefix. The store's owner runs the background work, which is in parentheses.
 //
-//	store      opening and closing Pebble; the open machines
+//	store      opening and closing Pebble; the open machines; the pace of flushes and compactions
 //	machine    Data and Catalogue; applying entries in batches; positions
 //	commands   what leaders need to propose commands, and to bound their work
 //	batch      the rows that commands read and write; large changes of TTLs
-//	buffer     where a batch goes; moves to Pebble; flushes
+//	buffer     where a batch goes; moves to Pebble; flushes; when leaders should hold writes back
 //	read       reads by key, and listings
 //	cache      what the value cache holds; warming and pruning it, and building key filters (RunCache)
 //	expiry     how a leader finds expired pairs (Sweeper)
@@ -136,7 +136,7 @@
 //	internal/pebblerow   reads rows, also for catalogue
 //	internal/logentry    the result of an entry, also for catalogue
 //	internal/rowtable    the hash tables of the write buffer
-//	internal/compaction  chooses and runs compactions, and computes their pace
+//	internal/compaction  chooses and runs compactions, and says how urgent they are
 //	internal/bloom       the filter that rules out missing keys
 //	internal/sizesample  the sample from which a bucket's size is estimated
 //	internal/events      the recent changes from which watchers resume

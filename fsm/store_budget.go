@@ -9,6 +9,9 @@ import (
 
 // This file connects Pebble's work to Config.Budget, and estimates the backlogs of the store's tasks.
 
+// urgencyPoll is how often a pausing flush or compaction checks whether it has become urgent.
+const urgencyPoll = 5 * time.Millisecond
+
 func (s *Store) tablePacer() pebblefs.Pacer {
 	budget := s.cfg.Budget
 	return pebblefs.Pacer{
@@ -19,7 +22,10 @@ func (s *Store) tablePacer() pebblefs.Pacer {
 				task, urgency = background.Compaction, s.compactions.Urgency
 			}
 			budget.SetUrgency(task, urgency())
-			budget.Spend(s.done, task, began)
+			due := time.Now().Add(budget.Charge(task, time.Since(began)))
+			for time.Now().Before(due) && urgency() < 1 && s.done.Err() == nil {
+				time.Sleep(min(time.Until(due), urgencyPoll))
+			}
 		},
 	}
 }

@@ -24,7 +24,7 @@ import (
 
 const checkHelp = `Check the data of all nodes for damage. Each node reads its journal and its tables from the
 disk, verifies their checksums, and repairs what it can. Nodes do this slowly by themselves
-every three days; on request, they use up to a third of a core and of the disk's time.
+every three days; on request, they read as fast as their clients' latency allows.
 Checks do not cover the votes, the store's manifest or the journal's list of segments, which
 a node verifies when it starts. They bypass the page cache only on Linux.
 

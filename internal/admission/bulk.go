@@ -30,6 +30,7 @@ const (
 
 // usage is what one bucket has recently written through this node's leaders. Its sums fade with usagePeriod.
 type usage struct {
+	heavy    bool
 	work     float64 // in nanoseconds
 	bytes    float64
 	keys     float64   // the average per command, weighted by work
@@ -68,7 +69,7 @@ func (all *usages) noteWrite(p *proposal) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	all.rank(p.arrived)
-	u, work := all.of(p.flow.bucket), float64(p.work())
+	u, work := all.of(p.bucket), float64(p.work())
 	u.work += work
 	u.bytes += float64(p.carried)
 	u.keys += (float64(p.keysPerCommand()) - u.keys) * work / u.work
@@ -112,14 +113,12 @@ func (all *usages) rank(now time.Time) {
 			delete(all.byBucket, bucket)
 		}
 	}
-	if total < heavyWork {
-		all.ranking.Store(nil)
-		return
-	}
 	r := &ranking{lightKeys: make(map[uint64]int), at: now}
 	for bucket, u := range all.byBucket {
+		// A workload near the threshold would otherwise alternate, and be held back for its own sake.
+		u.heavy = u.work >= heaviest/2 && (total >= heavyWork || u.heavy && total >= heavyWork/2)
 		switch {
-		case u.work < heaviest/2:
+		case !u.heavy:
 		case u.keys >= loadKeys:
 			r.lightKeys[bucket] = int(u.keys / lightShare)
 		default:

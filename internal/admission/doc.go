@@ -14,12 +14,17 @@
 // plus those of the stored values that it touches: a new TTL for a value of 8 MiB costs 8 MiB. It
 // is large if it costs at least 32 KiB per command, so small calls that share a request stay small.
 //
+// A bucket is heavy if the node's leaders get many writes, and it has at least half as many as the
+// heaviest one. Its calls are bulk work, except those that are much smaller than its usual writes.
+// All other calls are light, and a steady stream of them is a service (package background).
+//
 // A shard is overdue if Raft has had its writes for 200 ms and has answered none. After 5 s, which
-// is longer than an election takes, it is stalled.
+// is longer than an election takes, it is stalled. The same goes for writes that wait for a full store.
 //
 // # When a write waits
 //
-// Small and large proposals wait separately, each in the order of arrival, and small ones go first.
+// Small and large proposals wait separately, and small ones go first. Within a class, buckets get
+// equal shares, and a light proposal does not wait behind its bucket's bulk work (order.go).
 // Each class has a window: the cost that it may have in Raft. A proposal waits while that is full.
 // An empty window admits any cost, so no class can starve another.
 //
@@ -36,11 +41,21 @@
 //
 // Measuring reads the stored values, so on arrival it stops after 1 MiB. Large proposals that touch
 // more are deferred: they wait as a third class, with a window of the same size, and are measured
-// one at a time. They take no turns. Refusing them at once would not help: their callers would
+// one at a time. They are bulk work, and take no turns.
+// Refusing them at once would not help: their callers would
 // return with new ones, and the disk would do nothing but measure.
 //
 // All windows grow with the duration of the fastest recent commit, because distant followers need
 // more in flight. Per shard, none exceeds 16 MiB, or a quarter of the node's memory for writes.
+//
+// Whatever the windows allow, writes also wait for the stores (hold.go). Otherwise they would wait
+// while they are applied, and all reads of the shard with them.
+//
+//   - Bulk writes slow down or stop while the leader's store is under Pressure. Light ones stop only
+//     when it is full.
+//   - Beside a service, bulk writes have a window of 128 KiB and draw on the node's background budget.
+//     They also wait for a follower under pressure, but for at most half of the time. A write that
+//     has used a quarter of its time skips both waits, and after half of it also that window.
 //
 // # When a leader refuses a write
 //
@@ -51,7 +66,7 @@
 //     free: kv.ErrUnavailable. A shard that becomes overdue also drops its newest large proposals
 //     down to that cap, so n stuck shards leave 1/(n+1) of the memory.
 //  3. That memory is used up, or the shard holds six times what is free (eight times if the proposal
-//     is small): kv.ErrBusy.
+//     is small, and twice for bulk work beside a service): kv.ErrBusy.
 //  4. It combines several calls, and would wait behind other deferred proposals: kv.ErrTooLarge.
 //     Coordinators then resend each call alone, which frees the small ones.
 //
@@ -85,7 +100,8 @@
 //     the count is 1/16 above its peak in the 10 to 20 s before that. A new write then fails whole
 //     with kv.ErrBusy after about 20 ms, before it is encoded. Each write that is held back lowers
 //     that limit by one, down to 256, so the backlog drains. A fixed set of callers that write to
-//     the same shards and await their answers never reaches it.
+//     the same shards and await their answers never reaches it. Buckets with few of the
+//     waiting writes are exempt.
 //  8. On a node, calls of 32 KiB or more that wait only for stalled shards share a budget, an eighth
 //     of request_bytes. One that does not fit fails with kv.ErrUnavailable.
 //
@@ -106,5 +122,6 @@
 // # Goroutines and locks
 //
 // Each round has a goroutine, which ends when Raft has answered. Only one per shard appends at a
-// time, which keeps commands in order. Queue.mu is taken before Scheduler.mu and the budget's lock.
+// time, which keeps commands in order. Queue.mu is taken before Scheduler.mu and the locks of the
+// budgets, of the buckets' usage and of Log.Pressure.
 package admission

@@ -34,6 +34,7 @@ type holding struct {
 	storeDue     time.Time // when Pressure.BulkRate allows the next ones
 	budgetDue    time.Time // when the background budget does
 	followerAt   time.Time // when the last wait for a follower began
+	full         bool      // Pressure.Full has started the stall clock
 	polling      bool      // poll will run
 }
 
@@ -44,14 +45,18 @@ func (q *Queue) holds(now time.Time, p *proposal) bool {
 	if p.flow.bulk && !held {
 		held = pressure.Tight || now.Before(h.storeDue) || q.paces(now, p, pressure)
 	}
-	if held && !h.polling {
-		h.polling = true
-		time.AfterFunc(holdPoll, q.poll)
-		if p.flow.bulk {
-			q.scheduler.usages.noteHeld(p.flow.bucket, now, now.Add(2*holdPoll)) // timers fire late
-		}
+	if !held {
+		return false
 	}
-	return held
+	if pressure.Full {
+		h.full = true
+		q.stall.start(now)
+	}
+	if p.flow.bulk && !h.polling {
+		q.scheduler.usages.noteHeld(p.bucket, now, now.Add(2*holdPoll)) // timers fire late
+	}
+	q.pollSoon()
+	return true
 }
 
 // paces reports whether a bulk proposal must wait for the sake of a service. The caller holds mu.
@@ -73,11 +78,27 @@ func (h *holding) awaitsFollower(now time.Time, pressure Pressure) bool {
 	return pressure.FollowerTight && now.Sub(h.followerAt) < followerHold
 }
 
+// pollSoon needs mu.
+func (q *Queue) pollSoon() {
+	if !q.holding.polling && !q.closed {
+		q.holding.polling = true
+		time.AfterFunc(holdPoll, q.poll)
+	}
+}
+
 func (q *Queue) poll() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.holding.polling = false
+	h := &q.holding
+	h.polling = false
+	if h.full && !q.log.Pressure().Full {
+		h.full = false
+		q.resetStallIfIdle()
+	}
 	q.schedule()
+	if h.full { // a stalled queue gets no proposal that would notice the end
+		q.pollSoon()
+	}
 }
 
 // chargeBulk delays the bulk writes after a round, according to those in it. The caller holds mu.

@@ -95,8 +95,21 @@ func TestAFullStoreGetsNoEntries(t *testing.T) {
 		if results, err := s.results(time.Second, carrying(1)); len(results)+len(s.commands()) > 0 || err != nil {
 			t.Errorf("got %v and %v, want that nothing is proposed", results, err)
 		}
-		time.AfterFunc(time.Second, func() { s.press(Pressure{}) })
+		time.Sleep(StallTime)
+		wantError(t, "after the stall time", s.write(carrying(1)), errStalled)
+		s.press(Pressure{})
+		time.Sleep(2 * holdPoll)
 		s.timed(carrying(1))
+	})
+}
+
+func TestChangesOfLargeValuesAreBulkWork(t *testing.T) {
+	onNode(t, func(t *testing.T, _ *fakeNode, s *fakeShard) {
+		s.press(Pressure{Tight: true})
+		time.AfterFunc(time.Second, func() { s.press(Pressure{}) })
+		if took := s.timed(touching(1, kv.MaxValueBytes)); took < time.Second {
+			t.Errorf("the change took %v, so it did not wait for the store", took)
+		}
 	})
 }
 

@@ -40,6 +40,7 @@ type proposal struct {
 	commands [][]byte
 	carried  int64
 	touched  int64
+	bucket   uint64
 	keys     int
 	class    Class
 	flow     flowID
@@ -68,7 +69,7 @@ func newProposal(ctx context.Context, commands [][]byte) *proposal {
 		p.carried += int64(len(c))
 		w, _ := kv.DecodeWrite(c) // other commands count as one key of bucket 0
 		p.keys += max(w.Count, 1)
-		p.flow.bucket = bucketid.Of(w.Bucket)
+		p.bucket = bucketid.Of(w.Bucket)
 	}
 	return p
 }

@@ -122,9 +122,9 @@ func (q *Queue) enqueue(p *proposal) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	p.arrived = time.Now()
-	p.flow.bulk = q.scheduler.IsBulk(p.flow.bucket, p.keysPerCommand())
+	p.flow = flowID{bucket: p.bucket, bulk: q.scheduler.IsBulk(p.bucket, p.keysPerCommand())}
 	if p.class == deferred { // they are measured in the order of arrival
-		p.flow = flowID{}
+		p.flow = flowID{bulk: true}
 	}
 	c := &q.classes[p.class]
 	switch {
@@ -141,9 +141,7 @@ func (q *Queue) enqueue(p *proposal) error {
 		q.knownLarge.add(p.commands[0])
 	}
 	q.held += p.carried
-	if p.class != deferred {
-		q.scheduler.usages.noteWrite(p)
-	}
+	q.scheduler.usages.noteWrite(p)
 	c.add(p)
 	q.setQueued(p, p.cost())
 	q.schedule()

@@ -213,9 +213,7 @@ func (q *Queue) end(r *round, applied bool) (more bool) {
 	if r.class == Large {
 		q.leaveLine()
 	}
-	if q.classes[Small].inFlight+q.classes[Large].inFlight+q.classes[deferred].inFlight == 0 {
-		q.stall.reset()
-	}
+	q.resetStallIfIdle()
 	if applied {
 		now := time.Now()
 		q.classes[r.class].lastRound = now.Sub(r.began)
@@ -223,4 +221,11 @@ func (q *Queue) end(r *round, applied bool) (more bool) {
 		q.scheduler.noteWrite(now, r.cheapest, q.commit.get(now))
 	}
 	return q.claimRound()
+}
+
+// resetStallIfIdle stops the stall clock unless Raft has writes to answer. The caller holds mu.
+func (q *Queue) resetStallIfIdle() {
+	if q.classes[Small].inFlight+q.classes[Large].inFlight+q.classes[deferred].inFlight == 0 {
+		q.stall.reset()
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,9 +16,9 @@ import (
 )
 
 // loadBesideService loads a bucket for 9 s, during which one node's flushes do not end. It fails if a light service notices
-// that, or if a node counts as slow. It returns in how many of the last 16 quarters of a second the load made progress.
-func loadBesideService(c *Cluster, stalled *Node) (quarters int) {
-	const length = 9 * time.Second
+// that, or if a node counts as slow. It returns the load's final rate as a fraction of its first.
+func loadBesideService(c *Cluster, stalled *Node) float64 {
+	const length, period = 9 * time.Second, 2 * time.Second
 	ctx := c.t.Context()
 	service, err := c.Admin.EnsureBucket(ctx, "service", kv.BucketOptions{})
 	c.Must(err)
@@ -37,28 +38,41 @@ func loadBesideService(c *Cluster, stalled *Node) (quarters int) {
 			}
 		}
 	})
-	time.Sleep(3 * time.Second)
-	stalled.Disk.StallSyncs(Tables, length)
-	progress, pairs, value := make(map[time.Duration]bool), make([]kv.Pair, 16), make([]byte, 16<<10)
-	for n, end := 0, time.Now().Add(length); time.Now().Before(end); n++ {
+	var batches atomic.Int64
+	write := func() {
+		n, pairs, value := batches.Add(1), make([]kv.Pair, 8), make([]byte, 16<<10)
 		for i := range pairs {
 			pairs[i] = kv.Pair{Key: fmt.Sprint(n, "/", i), Value: value}
 		}
 		c.Must(load.SetMany(ctx, pairs))
-		if left := time.Until(end); left > 0 && left < 4*time.Second {
-			progress[left/(time.Second/4)] = true
-			time.Sleep(50 * time.Millisecond) // more data would only take longer to simulate
-		}
 	}
+	for range 120 { // nearly fills the write buffer
+		write()
+	}
+	stalled.Disk.StallSyncs(Tables, length)
+	var first, last atomic.Int64
+	end := time.Now().Add(length)
+	wait.EachLimited(3, 3, func(int) {
+		for time.Now().Before(end) {
+			write()
+			switch left := time.Until(end); {
+			case left > length-period:
+				first.Add(1)
+			case left > 0 && left < period:
+				last.Add(1)
+			}
+		}
+	})
+	stop()
 	time.Sleep(3 * time.Second) // a follower catches up
 	v, err := c.Status()
 	c.Must(err)
 	c.Must(atRest(v))
-	return len(progress)
+	return float64(last.Load()) / float64(first.Load())
 }
 
 func withLargeBuffers(n *Node) {
-	n.Config.WriteBufferBytes, n.Config.JournalBytes, n.Config.DiskReserveBytes = 24<<20, 1<<30, 2<<30
+	n.Config.WriteBufferBytes, n.Config.JournalBytes, n.Config.DiskReserveBytes = 19<<20, 1<<30, 2<<30
 	n.Disk.Resize(100 << 30)
 	n.Disk.Throttle(throttle.GP3())
 }
@@ -67,7 +81,7 @@ func TestAStalledLeaderHoldsBackOnlyTheLoad(t *testing.T) {
 	testkit.Slow(t)
 	Run(t, Config{Nodes: 1, Replicas: 1, Shards: 1, Prepare: withLargeBuffers}, func(_ *testing.T, c *Cluster) {
 		if got := loadBesideService(c, c.Leader(1)); got != 0 {
-			c.Fatalf("the load made progress in %d of 16 periods, want none", got)
+			c.Fatalf("the load has %.2f of its rate, want none", got)
 		}
 	})
 }
@@ -78,8 +92,8 @@ func TestAStalledFollowerSlowsTheLoadUpToALimit(t *testing.T) {
 		c.AwaitHealthy()
 		leader := c.Leader(1)
 		followers := slices.DeleteFunc(c.Nodes(), func(n *Node) bool { return n == leader })
-		if got := loadBesideService(c, followers[0]); got < 8 || got > 12 {
-			c.Fatalf("the load made progress in %d of 16 periods, want about half", got)
+		if got := loadBesideService(c, followers[0]); got < 0.4 || got > 0.65 {
+			c.Fatalf("the load has %.2f of its rate, want about half", got)
 		}
 	})
 }

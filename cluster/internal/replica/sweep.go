@@ -27,8 +27,10 @@ const (
 	sweepEvery = 50 * time.Millisecond
 	// backlogAfter is how long a leader sweeps at full speed beside bulk writers. What is still due then is a backlog.
 	backlogAfter = 2 * sweepEvery
-	// admissionPoll is how often a backlog asks whether the shard has room again.
-	admissionPoll = 5 * time.Millisecond
+	// turnPoll is how often a waiting backlog checks the shard's room and its time.
+	turnPoll = 5 * time.Millisecond
+	// maxCommandWork is how much of a command's time counts as work. The rest is spent waiting for distant followers or other writes.
+	maxCommandWork = 5 * time.Millisecond
 	// maxSweepRows is how many rows a command of kv.KindSweep handles if their values are small. It takes a few
 	// milliseconds, for which writes wait.
 	maxSweepRows = 1000
@@ -116,15 +118,7 @@ func (r *Replica) sweep(ctx context.Context) {
 		if !r.sweepDue() {
 			return
 		}
-		began, paced := time.Now(), r.pacesSweeps(first)
-		err := r.sweepRound(ctx, paced)
-		if s := r.sweeper.Sweeper; err == nil && s != nil { // in older formats, rounds don't grow with the writes
-			pause := r.cfg.Budget.Charge(background.Expiry, time.Duration(float64(time.Since(began))*s.BacklogShare()))
-			if paced {
-				err = r.awaitSweepTurn(ctx, time.Now().Add(pause))
-			}
-		}
-		if err != nil {
+		if r.sweepRound(ctx, r.pacesSweeps(first)) != nil {
 			r.sweeper = termSweeper{} // the next check of the shard reads the rows again
 			return
 		}
@@ -147,12 +141,12 @@ func (r *Replica) awaitSweepTurn(ctx context.Context, due time.Time) error {
 		if q == nil || !r.Leads() {
 			return peer.ErrNotLeader
 		}
-		pause := min(time.Until(due), sweepEvery/2)
+		pause := min(time.Until(due), turnPoll)
 		if pause <= 0 {
 			if q.AdmitsBulk() || r.needsSpill() {
 				return nil
 			}
-			pause = admissionPoll
+			pause = turnPoll
 		}
 		if !wait.For(ctx, pause) {
 			return ctx.Err()
@@ -170,10 +164,10 @@ func (r *Replica) proposeTime(ctx context.Context) error {
 	return r.sweepOnce(ctx, kv.AppendHeader(nil, kv.KindExpire))
 }
 
-// sweepRound proposes the next sweeps, and waits until they are applied.
-func (r *Replica) sweepRound(ctx context.Context, small bool) error {
+// sweepRound proposes the next sweeps, and waits until they are applied. If it is paced, it also waits until the next round may begin.
+func (r *Replica) sweepRound(ctx context.Context, paced bool) error {
 	s, now := r.currentSweeper(), r.Now()
-	if s == nil {
+	if s == nil { // these rounds don't grow with the writes, so they must not pause
 		rows, err := r.data.SweepRows(ctx, now, maxSweepRows)
 		if err != nil {
 			return err
@@ -187,14 +181,21 @@ func (r *Replica) sweepRound(ctx context.Context, small bool) error {
 	if r.cfg.Free != nil {
 		maxBytes = min(maxBytes, r.cfg.Free()/sweepDiskShare)
 	}
-	s.SmallRounds = small
+	s.SmallRounds = paced
+	began := time.Now()
 	commands, err := s.Next(ctx, now, int(maxBytes))
 	if err != nil {
 		return err
 	}
+	maxWork := time.Since(began) + time.Duration(len(commands))*maxCommandWork
 	errs := make([]error, len(commands))
 	wait.Each(slices.All(commands), func(i int, command []byte) { errs[i] = r.sweepOnce(ctx, command) })
-	return cmp.Or(errs...)
+	work := float64(min(time.Since(began), maxWork)) * s.BacklogShare()
+	pause := r.cfg.Budget.Charge(background.Expiry, time.Duration(work))
+	if err := cmp.Or(errs...); err != nil || !paced {
+		return err
+	}
+	return r.awaitSweepTurn(ctx, time.Now().Add(pause))
 }
 
 func (r *Replica) sweepOnce(ctx context.Context, command []byte) error {

@@ -104,14 +104,26 @@ func (g *gate) enter(w *waiter) *list.Element {
 	w.maxWait = w.patience
 	w.wentFirst = g.overload.affects(now, w.patience)
 	if w.wentFirst {
-		g.waiting.MoveToFront(place)
 		w.maxWait = g.overload.maxWait(now, w.patience)
+	}
+	if w.wentFirst || w.patience == 0 && now.Before(g.overload.until) {
+		g.overtake(place)
 	}
 	g.grant()
 	if g.waiting.Len() > 0 {
 		g.queued.extend(now)
 	}
 	return place
+}
+
+// overtake moves the last waiter ahead of all that have a deadline. The others are the store's own reads, such as those
+// of expiry. They are few, and nobody would repeat them. The caller holds mu.
+func (g *gate) overtake(place *list.Element) {
+	first := g.waiting.Front()
+	for first != place && first.Value.(*waiter).patience == 0 {
+		first = first.Next()
+	}
+	g.waiting.MoveBefore(place, first)
 }
 
 // leave removes a waiter and returns why. It returns nil if the waiter has got its permits meanwhile.

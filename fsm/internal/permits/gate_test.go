@@ -69,6 +69,20 @@ func TestAnOverloadedGateServesTheNewest(t *testing.T) {
 	})
 }
 
+func TestAnOverloadDoesNotStopTheStoresOwnReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := &gate{limit: reader(1)}
+		time.AfterFunc(2*time.Second, func() {
+			began := time.Now()
+			if err := g.acquire(t.Context(), 1); err != nil || time.Since(began) > readTime {
+				t.Errorf("got %v after %v", err, time.Since(began))
+			}
+			g.release(1)
+		})
+		arrive(t, g, 3000, readTime/3)
+	})
+}
+
 func TestANarrowGateAdmitsSmallReadsBesideALargeOne(t *testing.T) {
 	g := &gate{limit: share{permits: 64, readers: 64}}
 	g.limitReaders(2)
