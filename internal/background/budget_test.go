@@ -134,6 +134,16 @@ func TestEveryTaskKeepsItsMinimum(t *testing.T) {
 	})
 }
 
+func TestAnUnusedLimitDoesNotRise(t *testing.T) {
+	var l limiter
+	for range time.Minute / interval {
+		l.add(sample{reads: time.Millisecond, workers: 1, paused: true, cores: 32})
+	}
+	if l.limit() > 2.5 {
+		t.Errorf("one worker has raised the limit to %v", l.limit())
+	}
+}
+
 func TestCallsThatStaySlowDoNotStarveTasks(t *testing.T) {
 	var l limiter
 	run := func(d, latency time.Duration) {

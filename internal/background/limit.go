@@ -22,8 +22,9 @@ const (
 	startWorkers, minWorkers = 0.4, 0.1
 	// The factors by which an interval changes the limit. They balance when one interval in twelve has slow calls.
 	decrease, increase = 0.8, 1.02
-	// fastIncrease applies while the service hardly notices the work.
-	fastIncrease = 1.1
+	// fastIncrease applies below lowStrain, where the service hardly notices the work. From highStrain on, the limit stops rising.
+	fastIncrease          = 1.1
+	lowStrain, highStrain = 0.5, 0.75
 )
 
 // sample is what happened in one interval.
@@ -75,11 +76,11 @@ func (l *limiter) add(s sample) {
 	switch {
 	case strain > 1 && !idle:
 		l.workers = max(l.workers*decrease, minWorkers)
-	case !s.paused && l.workers > startWorkers: // a limit that nothing has reached says little about the next task
+	case (!s.paused || s.workers < l.workers/2) && l.workers > startWorkers: // a limit that nothing has reached says little about the next task
 		l.workers /= increase
-	case strain < 0.5 && s.paused:
+	case strain < lowStrain && s.paused:
 		l.workers = min(l.workers*fastIncrease, 2*l.cores)
-	default:
+	case strain < highStrain:
 		l.workers = min(l.workers*increase, 2*l.cores)
 	}
 }

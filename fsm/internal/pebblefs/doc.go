@@ -2,6 +2,7 @@
 // another one, and none changes the contents of a file.
 //
 //   - Chunked writes tables in aligned chunks, and asks for disk space before each.
+//   - Paced lets flushes and compactions pause, and keeps the disk's queue short.
 //   - Timed notices which reads wait for the disk, and lets reads ahead overlap.
 //   - SyncedManifest keeps a power cut from losing a new manifest.
 //   - Checked reports a corrupt large block at once.

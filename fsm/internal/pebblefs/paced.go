@@ -1,27 +1,35 @@
 package pebblefs
 
 import (
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Pacer paces the writers of tables.
+// compactionStart is the offset before which only compactions begin to read a table sequentially. Pebble lets other
+// readers do so only after they have read several times as much in order.
+const compactionStart = 64 << 10
+
+// Pacer paces flushes and compactions.
 type Pacer struct {
-	// Spend is called after each write, with the time at which the writer began to prepare it.
+	// Spend is called after each of their steps, with the time at which it began.
 	Spend func(began time.Time, forFlush bool)
-	// ShortQueue reports whether each write should wait until the previous one has reached the disk. A sync of the
+	// ShortQueue reports whether each writer and sequential reader should keep only one chunk in the disk's queue. A sync of the
 	// journal then finds little ahead of it, however slow the volume is.
 	ShortQueue func() bool
 }
 
-// Paced reports the writes to tables to a Pacer. It belongs below Chunked.
-func Paced(fs vfs.FS, pacer Pacer) vfs.FS { return &pacedFS{fs, pacer} }
+// Paced reports the writes to tables to a Pacer. While the queue should be short, it also reports the reads of compactions,
+// because one that drops a deleted bucket writes nothing. It belongs below Chunked.
+func Paced(fs vfs.FS, pacer Pacer) vfs.FS { return &pacedFS{FS: fs, pacer: pacer} }
 
 type pacedFS struct {
 	vfs.FS
-	pacer Pacer
+	pacer       Pacer
+	readResumed atomic.Pointer[time.Time] // when a compaction last continued after a read
 }
 
 func (fs *pacedFS) Unwrap() vfs.FS { return fs.FS }
@@ -31,27 +39,62 @@ func (fs *pacedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File
 	if err != nil || !strings.HasSuffix(name, ".sst") {
 		return f, err
 	}
-	return &pacedFile{File: f, pacer: fs.pacer, forFlush: category == flushCategory, resumed: time.Now()}, nil
+	return &pacedWriter{File: f, fs: fs, forFlush: category == flushCategory, resumed: time.Now()}, nil
 }
 
-// pacedFile is a table that is being written, by one goroutine at a time.
-type pacedFile struct {
+func (fs *pacedFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
+	if !slices.Contains(options, vfs.SequentialReadsOption) || !fs.pacer.ShortQueue() {
+		return fs.FS.Open(name, options...)
+	}
+	f, err := fs.FS.Open(name, vfs.RandomReadsOption) // the kernel would read ahead in all tables of a compaction at once
+	if err != nil {
+		return nil, err
+	}
+	return &pacedReader{File: f, fs: fs}, nil
+}
+
+// pacedWriter is a table that is being written, by one goroutine at a time.
+type pacedWriter struct {
 	vfs.File
-	pacer    Pacer
+	fs       *pacedFS
 	forFlush bool
 	written  int64
 	resumed  time.Time
 }
 
-func (f *pacedFile) Write(b []byte) (int, error) {
+func (f *pacedWriter) Write(b []byte) (int, error) {
+	began := f.resumed
+	if read := f.fs.readResumed.Load(); !f.forFlush && read != nil && read.After(began) { // its pause was no work
+		began = *read
+	}
 	n, err := f.File.Write(b)
 	f.written += int64(n)
-	if err == nil && n == tableChunk && f.pacer.ShortQueue() { // a full sync follows the last, shorter chunk
+	if err == nil && n == tableChunk && f.fs.pacer.ShortQueue() { // a full sync follows the last, shorter chunk
 		_, err = f.SyncTo(f.written)
 	}
 	if err == nil {
-		f.pacer.Spend(f.resumed, f.forFlush)
+		f.fs.pacer.Spend(began, f.forFlush)
 		f.resumed = time.Now()
+	}
+	return n, err
+}
+
+// pacedReader is a table that one goroutine reads in order.
+type pacedReader struct {
+	vfs.File
+	fs                   *pacedFS
+	begun, forCompaction bool
+}
+
+func (f *pacedReader) ReadAt(b []byte, offset int64) (int, error) {
+	if !f.begun {
+		f.begun, f.forCompaction = true, offset < compactionStart
+	}
+	began := time.Now()
+	n, err := f.File.ReadAt(b, offset)
+	if f.forCompaction {
+		f.fs.pacer.Spend(began, false)
+		f.fs.readResumed.Store(new(time.Now()))
 	}
 	return n, err
 }
