@@ -41,8 +41,8 @@ type waiter struct {
 	wentFirst bool          // it arrived during an overload
 
 	// These fields are 0 if the caller has no deadline.
-	patience time.Duration // how long the caller can afford to wait
-	maxWait  time.Duration // when it is refused
+	timeout time.Duration // how long the caller can afford to wait
+	maxWait time.Duration // when it is refused
 }
 
 // take adds a share to what is used, if it fits. The caller holds mu.
@@ -69,7 +69,7 @@ func (g *gate) acquire(ctx context.Context, permits int64) error {
 	}
 	w := &waiter{permits: permits, granted: make(chan struct{})}
 	if deadline, ok := ctx.Deadline(); ok {
-		w.patience = patienceUntil(deadline)
+		w.timeout = timeoutUntil(deadline)
 	}
 	place := g.enter(w)
 	var late <-chan time.Time
@@ -96,17 +96,17 @@ func (g *gate) enter(w *waiter) *list.Element {
 	if g.waiting.Len() == 0 {
 		g.progress = progress{since: now}
 	}
-	if w.patience > 0 && g.progress.timeFor(now, g.wanted, g.used.permits) > w.patience {
-		g.overload.confirm(now, w.patience)
+	if w.timeout > 0 && g.progress.timeFor(now, g.wanted, g.used.permits) > w.timeout {
+		g.overload.confirm(now, w.timeout)
 	}
 	place := g.waiting.PushBack(w)
 	g.wanted += w.permits
-	w.maxWait = w.patience
-	w.wentFirst = g.overload.affects(now, w.patience)
+	w.maxWait = w.timeout
+	w.wentFirst = g.overload.affects(now, w.timeout)
 	if w.wentFirst {
-		w.maxWait = g.overload.maxWait(now, w.patience)
+		w.maxWait = g.overload.maxWait(now, w.timeout)
 	}
-	if w.wentFirst || w.patience == 0 && now.Before(g.overload.until) {
+	if w.wentFirst || w.timeout == 0 && now.Before(g.overload.until) {
 		g.overtake(place)
 	}
 	g.grant()
@@ -120,7 +120,7 @@ func (g *gate) enter(w *waiter) *list.Element {
 // of expiry. They are few, and nobody would repeat them. The caller holds mu.
 func (g *gate) overtake(place *list.Element) {
 	first := g.waiting.Front()
-	for first != place && first.Value.(*waiter).patience == 0 {
+	for first != place && first.Value.(*waiter).timeout == 0 {
 		first = first.Next()
 	}
 	g.waiting.MoveBefore(place, first)
