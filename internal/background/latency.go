@@ -14,7 +14,7 @@ const (
 	tailShare = 50
 
 	// Calls are slow if their tail latency exceeds the usual one by both slowFactor and slowMargin.
-	slowFactor, slowMargin = 6, 5 * time.Millisecond
+	slowFactor, slowMargin = 6, 7 * time.Millisecond
 	// The usual latency is the median of the last baselineSamples calm intervals. Until there are
 	// minSamples, every interval counts.
 	baselineSamples, minSamples = 32, 4
