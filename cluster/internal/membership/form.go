@@ -85,9 +85,11 @@ func (n *Member) formOnce(ctx context.Context, around *search) (missing *Outside
 		return &Outside{Reason: refused.Error()}, nil
 	}
 	nodes, reason := n.founders(around, met)
-	if len(nodes) > 1 { // all founders are here
+	if len(nodes) > 1 && !n.calledBack { // all founders are here
 		witness := met[slices.IndexFunc(met, func(h discoveredNode) bool { return h.Expect != 0 })]
-		reason = cmp.Or(n.checkAddrWith(ctx, witness), reason)
+		objection := n.checkAddrWith(ctx, witness)
+		n.calledBack = objection == ""
+		reason = cmp.Or(objection, reason)
 	}
 	if reason == "" {
 		reason, err = n.propose(ctx, nodes)

@@ -76,6 +76,7 @@ type Member struct {
 	formerMap atomic.Pointer[sharding.Map] // the first map that had another address for this node; nil if none had
 
 	silentSince time.Time // since when nobody answers at the address of the node's old directory; only Form uses it
+	calledBack  bool      // another founder has reached the advertised address; only Form uses it
 
 	asking  wait.Mutex // held during a request to join; guards the fields below
 	leaving bool       // no more requests are sent
