@@ -32,6 +32,9 @@ func (c Config) tableSize(usual int64) int64 {
 // writes continue during a compaction.
 func (c Config) shape() compaction.Shape {
 	spare := min(max(c.SpareDisk(), 0)/2, math.MaxInt64-c.WorkBytes)
+	if c.layerBytes() < memTableBytes { // if another program took the spare space, so small a margin could hardly merge more layers
+		spare = 0
+	}
 	layers := c.layersWithin(c.WorkBytes + spare)
 	return compaction.Shape{Layers: layers, LayerBytes: c.layerBytes(), Cramped: layers < layersL0 && spare < c.WorkBytes}
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/fsm/internal/timestamp"
 	"github.com/manykv/manykv/internal/diskspace"
-	"github.com/manykv/manykv/internal/wait"
 )
 
 const (
@@ -101,9 +100,10 @@ func (r *Room) Account(bytes int, _ bool) error {
 
 func (r *Room) await(limit time.Duration, hasRoom func() bool) error {
 	for waited := time.Duration(0); !hasRoom(); waited += Poll {
-		if waited >= limit || !wait.For(r.cfg.Done, Poll) {
+		if waited >= limit || waited > 0 && r.cfg.Done.Err() != nil {
 			return pebblefs.ErrNoRoom
 		}
+		time.Sleep(Poll) // at least once after a fatal error too, or Pebble would spin
 	}
 	r.admitted.Set()
 	return nil

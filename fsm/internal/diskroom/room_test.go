@@ -1,9 +1,11 @@
 package diskroom
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/internal/diskspace"
@@ -19,6 +21,17 @@ func TestTablesLeaveClaimedSpaceToTheJournal(t *testing.T) {
 			if step, flush := room.AdmitStep(256<<10, false), room.admitFlush(256<<10); !errors.Is(step, want) || !errors.Is(flush, want) {
 				t.Errorf("with %d bytes claimed, a step got %v and a flush %v, want %v", claimed, step, flush, want)
 			}
+		}
+	})
+}
+
+func TestAStoppedStoreRetriesCompactionsSlowly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		done, stop := context.WithCancel(t.Context())
+		stop()
+		room, began := New(Config{UseDisk: func(int64) bool { return false }, Done: done}), time.Now()
+		if err := room.AdmitOptional(1); !errors.Is(err, pebblefs.ErrNoRoom) || time.Since(began) != Poll {
+			t.Errorf("got %v after %v, want ErrNoRoom after %v", err, time.Since(began), Poll)
 		}
 	})
 }
