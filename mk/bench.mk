@@ -6,7 +6,7 @@
 #: memory *      get-many against Kvrocks as the data outgrows memory (25 minutes, 40 GB of disk)
 #: growth *      the capacity of 3 to 24 nodes, against three nodes and Valkey (25 minutes, 12 GiB of memory)
 #: baseline      reads against Valkey, and sustained writes against a release (10 minutes, 16 GiB of memory)
-#: mixes         shapes of production workloads, against Valkey and a release (an hour, 16 GiB of memory)
+#: mixes         shapes of production workloads and cached reads, against Valkey and a release (90 minutes, 16 GiB of memory)
 #: expiry        the cost of TTLs in time and space, against a release (45 minutes, 16 GiB of memory)
 #: redis *       the Redis port against Redis (6 minutes)
 #: pipelines *   common pipelines against Redis (a minute)
@@ -25,9 +25,11 @@ BENCHMARKS    := compare memory growth baseline mixes expiry redis pipelines imp
 BENCH_RELEASE := 1.2.0
 # The manykv program to compare with. bench-growth and bench-mixes also need tools/bench/load, at this path plus -load.
 BASELINE      ?= bin/manykv-$(BENCH_RELEASE)
-# bench-growth, bench-mixes and bench-expiry compare with a later release, unless BASELINE is given.
-MIXES_RELEASE  := 1.3.0
-MIXES_BASELINE := $(if $(filter file,$(origin BASELINE)),bin/manykv-$(MIXES_RELEASE),$(BASELINE))
+# bench-growth, bench-expiry and bench-mixes compare with later releases, unless BASELINE is given.
+GROWTH_RELEASE  := 1.3.0
+GROWTH_BASELINE := $(if $(filter file,$(origin BASELINE)),bin/manykv-$(GROWTH_RELEASE),$(BASELINE))
+MIXES_RELEASE   := 1.4.0
+MIXES_BASELINE  := $(if $(filter file,$(origin BASELINE)),bin/manykv-$(MIXES_RELEASE),$(BASELINE))
 WASM_GUESTS   ?= examples/visitors-rust/visitors.wasm bin/guests/visitors-js.wasm
 
 .PHONY: bench bench-smoke bench-catchup bench-wasm $(BENCHMARKS:%=bench-%) bin/bench
@@ -42,8 +44,10 @@ $(BENCHMARKS:%=bench-%): bench-%: build bin/bench
 
 bench-compare bench-slow-etcd: bin/etcd
 bench-baseline: $(BASELINE)
-bench-growth bench-mixes bench-expiry: $(MIXES_BASELINE)
-bench-growth bench-mixes bench-expiry: BASELINE := $(MIXES_BASELINE)
+bench-growth bench-expiry: $(GROWTH_BASELINE)
+bench-growth bench-expiry: BASELINE := $(GROWTH_BASELINE)
+bench-mixes: $(MIXES_BASELINE)
+bench-mixes: BASELINE := $(MIXES_BASELINE)
 bench-mixes bench-expiry bench-replace bench-steady: BENCH_OUTPUT := --dir bin/results
 bench-compare bench-memory bench-growth: BENCH_OUTPUT := --into docs/performance.md
 bench-slow bench-slow-etcd: BENCH_OUTPUT := --into docs/performance.md --dir bin/slow
@@ -67,9 +71,11 @@ bin/etcd: tools/bench/etcd/go.mod
 
 # A release is measured with its own Go client, so its load program is built against its source.
 # The changelog's table of releases has the commit.
-bin/manykv-$(BENCH_RELEASE) bin/manykv-$(MIXES_RELEASE): bin/manykv-%: $(wildcard tools/bench/mix/*.go tools/bench/load/*.go tools/bench/adapter/*.go)
+bin/manykv-$(BENCH_RELEASE) bin/manykv-$(GROWTH_RELEASE): LOAD_TAGS := singleupdates
+bin/manykv-$(BENCH_RELEASE) bin/manykv-$(GROWTH_RELEASE) bin/manykv-$(MIXES_RELEASE): bin/manykv-%: $(wildcard tools/bench/mix/*.go tools/bench/load/*.go tools/bench/adapter/*.go)
 	@release=$$(mktemp -d); trap 'rm -rf "$$release"' EXIT; export CGO_ENABLED=0; \
 	git archive "$$(awk -F '`' 'index($$0, "| [$*](") == 1 { print $$2 }' CHANGELOG.md)" | tar -x -C $$release; \
+	rm -rf $$release/tools/bench/mix $$release/tools/bench/load $$release/tools/bench/adapter; \
 	cp -r tools/bench/mix tools/bench/load tools/bench/adapter $$release/tools/bench; \
-	go build -C $$release/tools/bench -tags release -trimpath -o $(CURDIR)/$@-load ./load; \
+	go build -C $$release/tools/bench -tags '$(LOAD_TAGS)' -trimpath -o $(CURDIR)/$@-load ./load; \
 	go build -C $$release -trimpath -ldflags '-w -X main.release=v$*' -o $(CURDIR)/$@ ./cmd/manykv

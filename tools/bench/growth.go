@@ -46,7 +46,7 @@ func (g *growthOptions) flags() {
 	flag.Var(&g.layouts, "layouts", "numbers of nodes of bench-growth; the suffix -zones spreads them over three zones, and -founded starts them together instead of adding them one by one")
 	flag.Var(&g.workloads, "workloads", "workloads of bench-growth, out of "+new(workloadNames()).String()+" (default: depends on the layout)")
 	flag.Var(&g.beside, "beside", "what bench-growth compares with: separate (clusters of three, the baseline of gains), release (in the same layout), valkey, or none")
-	flag.StringVar(&g.profiles, "profiles", "", "`directory` in which bench-growth and bench-steady write CPU profiles of each node and one client, from an additional round")
+	flag.StringVar(&g.profiles, "profiles", "", "`directory` in which bench-growth and bench-steady write CPU profiles of each node and one client, from an additional round; bench-mixes profiles the nodes while it measures")
 }
 
 func workloadNames() (names list) {

@@ -36,6 +36,7 @@ type options struct {
 	slow          slowOptions
 	growth        growthOptions
 	steady        steadyOptions
+	mixes         mixOptions
 	duration      time.Duration
 	writeDuration time.Duration
 	warmUp        time.Duration
@@ -149,6 +150,7 @@ func newOptions() *options {
 	o.slow.flags()
 	o.growth.flags()
 	o.steady.flags()
+	o.mixes.flags()
 	return o
 }
 
@@ -197,7 +199,7 @@ var benchmarks = map[string]struct {
 	"baseline":     {run: runBaseline, keys: 3_000_000, duration: 3 * time.Second},
 	"memory":       {run: runMemory, keys: 100_000, duration: 2 * time.Second},
 	"growth":       {run: runGrowth, keys: 75_000, duration: 2 * time.Second},
-	"mixes":        {run: runMixes, keys: 2_000_000, duration: 20 * time.Second},
+	"mixes":        {run: runMixes, keys: 1_000_000, duration: time.Minute},
 	"expiry":       {run: runExpiry, keys: 5_000_000, duration: time.Minute},
 	"replace":      {run: runReplace, keys: 5_000_000, duration: 10 * time.Second},
 	"steady":       {run: runSteady, keys: 1_000_000, duration: 15 * time.Second, reexec: vnet.ReexecWithOwnMounts},
@@ -223,7 +225,7 @@ func (o *options) parse(args []string) error {
 	case "pipelines":
 		o.value, o.rounds = 100, 21 // a pipeline takes milliseconds, so single times vary widely
 	case "mixes":
-		o.rows, o.stores, o.rounds = mixRows, mixStores, 1
+		o.rows, o.stores, o.rounds, o.warmUp = slices.Concat(cachedReads, productionMixes), mixStores, 1, time.Second
 	case "expiry":
 		o.rows, o.stores, o.rounds, o.settle = expiryRows, expiryStores, 1, 10*time.Minute
 	case "replace":

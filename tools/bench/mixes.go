@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -11,19 +10,20 @@ import (
 	"strings"
 	"time"
 
-	"github.com/manykv/manykv/internal/benchload"
 	"github.com/manykv/manykv/tools/bench/mix"
 )
 
 const (
 	day         = 24 * time.Hour
-	maxMixBytes = 600e6 // limits the loaded pairs of a mix with large values
+	maxMixBytes = 600e6   // limits the loaded pairs of a mix with large values
+	cachedPairs = 100_000 // limits the pairs of cachedReads, so that every node caches them all
 	idleCores   = "idle-cores"
 )
 
 var (
-	productionMixes = list{"19", "27", "52", "45", "22", "32", "13"}
-	mixRows         = slices.Concat(productionMixes, list{"get", "miss-10", "miss-100", "set", "half", "sizes", "arrivals", idleCores})
+	productionMixes = list{"19", "27", "52", "45", "22", "32", "13", "48", "46", "23", "10"}
+	cachedReads     = list{"mget-1", "mget-50", "get-many"}
+	mixRows         = slices.Concat(cachedReads, productionMixes, list{"get", "miss-10", "miss-100", "set", "half", "sizes", "arrivals", idleCores})
 	mixStores       = list{"manykv", "manykv-redis", released, released + "-redis", valkey}
 )
 
@@ -38,6 +38,14 @@ var mixShapes = map[string]mix.Shape{
 	"22": {Key: 54, Value: 4, Missing: 87, Zipf: 0.76, TTL: day, Ops: mix.Ops{"get": 72, "incr": 18, "set": 10}},
 	"32": {Key: 41, Value: 138, TTL: 4 * time.Second, Ops: mix.Ops{"get": 2, "new": 98}},
 	"13": {Key: 44, Value: 4266, Missing: 53, Zipf: 0.46, TTL: 4 * time.Second, Ops: mix.Ops{"get": 38, "new": 62}},
+	"48": {Key: 44, Value: 70, Missing: 23, Zipf: 0.82, TTL: day, Ops: mix.Ops{"get": 65, "set": 19, "new": 16}},
+	"46": {Key: 44, Value: 928, Missing: 69, TTL: 12 * time.Hour, Ops: mix.Ops{"get": 68, "set": 32}},
+	"23": {Key: 35, Value: 224, Missing: 3, Zipf: 0.27, TTL: 4 * time.Second, Ops: mix.Ops{"get": 37, "new": 31, "incr": 30, "delete": 2}},
+	"10": {Key: 22, Value: 2333, Missing: 99, TTL: 2 * time.Hour, Ops: mix.Ops{"get": 50, "add": 50}},
+
+	"mget-1":   {Ops: mix.Ops{"get": 100}, Callers: 1},
+	"mget-50":  {Ops: mix.Ops{"get": 100}, Callers: 50},
+	"get-many": {Ops: mix.Ops{"get": 100}},
 
 	"get":      {Ops: mix.Ops{"get": 100}},
 	"miss-10":  {Ops: mix.Ops{"get": 100}, Missing: 10},
@@ -121,71 +129,64 @@ func (d *deployment) cpuSeconds(work func() error) (float64, error) {
 
 // runMixes measures the workloads. If a measurement fails, it continues with the next.
 func runMixes(ctx context.Context, o *options, about *report) (failed error) {
-	if err := o.checkMixFlags(mixRows, mixStores); err != nil {
+	if err := errors.Join(o.checkMixFlags(mixRows, mixStores), o.mixes.check()); err != nil {
 		return err
 	}
 	o.withMemory(threeNodesMemory)
 	t := newTally(about)
-	for _, name := range o.rows {
-		count := nodes
-		if name == idleCores {
-			count = 1
+	for i, name := range o.rows {
+		run := &mixRun{o: o, name: name, shape: o.mixShape(name), tally: t}
+		groups := run.groups()
+		if i%2 == 1 {
+			slices.Reverse(groups) // so that no store is always first
 		}
-		for _, store := range inTurn(o.rounds, o.stores) {
-			if ctx.Err() != nil {
-				break
+		for _, stores := range inTurn(o.rounds, groups) {
+			if ctx.Err() == nil {
+				failed = errors.Join(failed, run.measureGroup(ctx, stores))
 			}
-			err := withDeployment(ctx, o, about, store, count, func(d *deployment) error {
-				return d.measureMix(ctx, o, store, mixShapes[name], t.recorder(name, store))
-			})
-			failed = errors.Join(failed, failureOf(name, store, err))
 		}
 	}
-	t.addGeometricMean(o)
-	text := fmt.Sprintf("%sUp to %s pairs; medians of %d alternating rounds of %v, after %v of warm-up. %s\n\n%s",
-		about.heading(), thousands(float64(o.keys)), o.rounds, o.duration, o.warmUp, o.memoryNote(), t.table(o.stores))
+	text, err := t.saveMixes(o)
 	fmt.Print(text)
-	return errors.Join(failed, ctx.Err(), o.save(about, o.name, text, t.mixesPlot(o)))
+	return errors.Join(failed, ctx.Err(), err)
 }
 
-func (d *deployment) measureMix(ctx context.Context, o *options, store string, shape mix.Shape, record recorder) (err error) {
-	shape = o.shape(shape, o.keys)
-	shape.Pairs = min(shape.Pairs, maxMixBytes/(shape.Key+shape.Value))
-	text, err := json.Marshal(shape)
-	if err != nil {
-		return err
+// mixShape returns the shape of a row.
+func (o *options) mixShape(name string) mix.Shape {
+	s := o.shape(mixShapes[name], o.keys)
+	s.Pairs = min(s.Pairs, maxMixBytes/(s.Key+s.Value))
+	if cachedReads.has(name) {
+		s.Pairs = min(s.Pairs, cachedPairs)
 	}
-	_, protocol, _ := strings.Cut(store, "-")
-	p, err := startLoad(d.loadCommand(ctx, o, cmp.Or(protocol, "go"),
-		"--mix", string(text), "--mix-warm-up", o.warmUp.String(), fmt.Sprint("--wait=", store == valkey && len(d.all) > 1)))
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, p.in.Close(), p.Wait()) }()
-	if _, err := p.out.ReadString('\n'); err != nil {
-		return fmt.Errorf("wait for the client to warm up: %w", err)
-	}
-	results := make([]benchload.Result, 1)
-	cpu, err := d.cpuSeconds(func() error { return collect([]*loadProcess{p}, results) })
-	if err != nil {
-		return err
-	}
-	if shape.Every > 0 {
-		record("p50, ms", results[0].P50)
-	}
-	return record.result("", results[0], cpu)
+	return s
 }
 
-// addGeometricMean adds the mean rate of the selected production mixes, for each store that has completed them all.
-func (t *tally) addGeometricMean(o *options) {
-	rows := slices.DeleteFunc(slices.Clone(o.rows), func(name string) bool { return !productionMixes.has(name) })
-	for _, store := range o.stores {
-		product := 1.0
-		for _, name := range rows {
-			product *= t.rate(name, store)
-		}
-		if len(rows) > 1 && product > 0 {
-			t.recorder("geometric mean of "+strings.Join(rows, ", "), store)(rateLabel, math.Pow(product, 1/float64(len(rows))))
+// saveMixes writes the results so far to --dir, and returns their table.
+func (t *tally) saveMixes(o *options) (string, error) {
+	about := *t.about // the means go into a copy, because later results change them
+	about.Figures = slices.Clone(about.Figures)
+	t.addGeometricMeans(o, &about)
+	text := fmt.Sprintf("%sUp to %s pairs; medians of %d alternating rounds of %v to %v, or of %v for Valkey and cached reads. %s\n\n%s",
+		about.heading(), thousands(float64(o.keys)), o.rounds, o.duration, max(o.duration, o.mixes.maxDuration), o.shortDuration(),
+		o.memoryNote(), newTally(&about).table(o.stores))
+	return text, o.save(&about, o.name, text, t.mixesPlot(o))
+}
+
+// addGeometricMeans adds the mean rate and CPU time of the production mixes that all stores have completed.
+func (t *tally) addGeometricMeans(o *options, about *report) {
+	rows := slices.DeleteFunc(slices.Clone(o.rows), func(name string) bool {
+		return !productionMixes.has(name) || slices.ContainsFunc(o.stores, func(store string) bool { return t.rate(name, store) == 0 })
+	})
+	if len(rows) < 2 {
+		return
+	}
+	for _, label := range []string{rateLabel, costLabel} {
+		for _, store := range o.stores {
+			product := 1.0
+			for _, name := range rows {
+				product *= t.median(name, label, store)
+			}
+			about.setFigure("geometric mean of "+strings.Join(rows, ", ")+": "+label, store, math.Pow(product, 1/float64(len(rows))))
 		}
 	}
 }

@@ -116,29 +116,38 @@ func (s *subject) awaitIdle(ctx context.Context) error { return s.awaitQuiet(ctx
 
 // awaitQuiet waits until the store has been quiet for d, or until --settle has passed.
 func (s *subject) awaitQuiet(ctx context.Context, d time.Duration) error {
+	_, quiet, err := s.cpuUntilQuiet(ctx, d, s.o.settle)
+	if err == nil && !quiet {
+		progress("%-7s is still busy after %v and may disturb the next measurement: raise --settle", s.name, s.o.settle)
+	}
+	return err
+}
+
+// cpuUntilQuiet waits until the processes have been quiet for d, or until they have been busy for limit. It returns
+// the CPU time that they and their children had used when they were last busy.
+func (p *processes) cpuUntilQuiet(ctx context.Context, d, limit time.Duration) (used time.Duration, quiet bool, err error) {
 	var lastCPU, busyFor time.Duration
 	var lastWritten float64
-	for start, first := time.Now(), true; busyFor < s.o.settle; first = false {
-		cpu, _, err := cpuTime(statGroup, s.pids()...)
+	for start, first := time.Now(), true; ; first = false {
+		cpu, _, err := cpuTime(statGroup, p.pids()...)
 		if err != nil {
-			return err
+			return 0, false, err
 		}
-		written, err := s.bytes("io", "write_bytes")
+		written, err := p.bytes("io", "write_bytes")
 		if err != nil {
-			return err
+			return 0, false, err
 		}
-		if first || (cpu-lastCPU).Abs() >= quietCPU*time.Duration(len(s.all)) || written-lastWritten >= quietBytes {
-			busyFor = time.Since(start)
-		} else if time.Since(start)-busyFor >= d {
-			return nil
+		if first || (cpu-lastCPU).Abs() >= quietCPU*time.Duration(len(p.all)) || written-lastWritten >= quietBytes {
+			busyFor, used = time.Since(start), cpu
+		}
+		if quiet = time.Since(start)-busyFor >= d; quiet || busyFor >= limit {
+			return used, quiet, nil
 		}
 		lastCPU, lastWritten = cpu, written
 		if err := pause(ctx, quietTime); err != nil {
-			return err
+			return 0, false, err
 		}
 	}
-	progress("%-7s is still busy after %v and may disturb the next measurement: raise --settle", s.name, s.o.settle)
-	return nil
 }
 
 // eachTable calls do with each table file of Pebble or RocksDB below dir. It skips files that a

@@ -34,8 +34,8 @@ smoke() { # name
 	growth) bench growth --keys 2000 --layouts 3,4 --beside separate,release,valkey ;;
 	baseline) bench baseline --keys 2000 --settle 1ns ;;
 	mixes)
-		bench mixes --keys 2000 --stores manykv --rows 13,52,sizes,arrivals,idle-cores &&
-			bench mixes --keys 2000 --rows 22 --dir $logs
+		bench mixes --keys 2000 --max-duration 400ms --settle 1ns --stores manykv --rows 13,23,52,sizes,arrivals,idle-cores &&
+			bench mixes --keys 2000 --max-duration 400ms --rows 22,mget-1 --dir $logs
 		;;
 	expiry) bench expiry --keys 20000 --duration 1s --settle 1m --stores manykv ;;
 	replace) bench replace --keys 20000 --duration 1s --recovery 1s --rows one ;;

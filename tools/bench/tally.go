@@ -9,7 +9,7 @@ import (
 	"github.com/manykv/manykv/internal/benchload"
 )
 
-const rateLabel, failedLabel = "keys/s", "failed calls"
+const rateLabel, costLabel, failedLabel = "keys/s", "servers' CPU time per key, µs", "failed calls"
 
 // tally collects the figures of several rounds, and keeps their medians in a report. It sums failed calls instead.
 type tally struct {
@@ -46,7 +46,7 @@ func (record recorder) result(prefix string, r benchload.Result, cpu float64) er
 		return errors.New("no call succeeded")
 	}
 	record(prefix+rateLabel, r.KeysPerSec)
-	record(prefix+"servers' CPU time per key, µs", cpu*1e6/float64(r.Keys))
+	record(prefix+costLabel, cpu*1e6/float64(r.Keys))
 	record(prefix+"p99, ms", r.P99)
 	return nil
 }
@@ -68,8 +68,11 @@ func failureOf(name, store string, err error) error {
 }
 
 // rate returns the median keys per second; 0 if they were not measured.
-func (t *tally) rate(name, store string) float64 {
-	if all := t.rounds[[3]string{name, rateLabel, store}]; len(all) > 0 {
+func (t *tally) rate(name, store string) float64 { return t.median(name, rateLabel, store) }
+
+// median returns the median of a figure; 0 if it was not measured.
+func (t *tally) median(name, label, store string) float64 {
+	if all := t.rounds[[3]string{name, label, store}]; len(all) > 0 {
 		return median(all)
 	}
 	return 0

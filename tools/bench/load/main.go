@@ -40,9 +40,10 @@ type options struct {
 	benchload.Load
 	protocol, addrs, config, bucket, read, zone, op, profile string
 
-	mix       string
-	mixWarmUp time.Duration
-	wait      bool
+	mix            string
+	mixWarmUp      time.Duration
+	mixMaxDuration time.Duration
+	wait           bool
 }
 
 func main() {
@@ -63,6 +64,7 @@ func main() {
 	flag.DurationVar(&o.Duration, "duration", time.Second, "how long to measure")
 	flag.StringVar(&o.mix, "mix", "", "a mix.Shape as JSON, to load and measure instead of --op")
 	flag.DurationVar(&o.mixWarmUp, "mix-warm-up", warmUpTime, "how long to run --mix before measuring it")
+	flag.DurationVar(&o.mixMaxDuration, "mix-max-duration", 0, "how long to measure --mix at most, if its rate is not steady after --duration")
 	flag.BoolVar(&o.wait, "wait", false, "send WAIT 1 after the Redis writes of --mix")
 	flag.Parse()
 	if err := o.run(context.Background()); err != nil {

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"fmt"
+	"os"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -26,7 +28,13 @@ func (o *options) runMix(ctx context.Context) error {
 	if err := g.Fill(ctx); err != nil {
 		return err
 	}
-	return measureOnRequest(g.Measure(ctx, o.mixWarmUp), func() (benchload.Result, error) { return g.Measure(ctx, o.Duration), nil })
+	return measureOnRequest(g.Measure(ctx, o.mixWarmUp), func() (benchload.Result, error) {
+		r, steady := g.MeasureSteady(ctx, o.Duration, o.mixMaxDuration)
+		if !steady {
+			fmt.Fprintf(os.Stderr, "load: the rate is not steady after %.0f s\n", r.Seconds)
+		}
+		return r, nil
+	})
 }
 
 func (o *options) openForMix(ctx context.Context) (mix.Store, error) {

@@ -29,6 +29,7 @@ import (
 //	new     sets keys that were never used
 //	add     does the same, on the condition that they are absent
 //	incr    increments counters
+//	delete  deletes the newest keys of new and add
 type Ops map[string]int
 
 // Shape describes a workload.
@@ -46,6 +47,7 @@ type Shape struct {
 	Independent bool // set if arrivals are a Poisson process, in which Every is the mean
 	MixedSizes  bool // set if batches have all sizes up to Batch, and a few values are large
 	RandomKeys  bool // set if keys look like random tokens, of at most 64 bytes
+	Loaded      bool // set if an earlier run has loaded the pairs, and has used new keys of its own
 }
 
 const (
@@ -53,6 +55,7 @@ const (
 	noiseBytes             = 64 << 20        // enough that no table block has the same value twice
 	sampledRanks           = 1 << 21
 	firstNumber            = 10_000_000 // gives the numbers of keys eight digits
+	earlierNewKeys         = 40_000_000 // more than the earlier run of Shape.Loaded creates
 	loadBytes, loadCallers = 256 << 10, 8
 )
 
@@ -64,7 +67,8 @@ type Generator struct {
 	ranks   []int32 // a sample of the Zipf distribution, because drawing from it for each key is slow
 	noise   []byte
 	padding string
-	created atomic.Int64
+	created atomic.Int64 // the number of the newest key
+	done    atomic.Int64 // the keys of successful calls
 }
 
 // New returns a generator. It raises the number of pairs to at least two batches.
@@ -72,6 +76,9 @@ func New(s Shape, store Store) *Generator {
 	s.Pairs = max(s.Pairs, 2*s.Batch)
 	g := &Generator{Shape: s, store: store, noise: make([]byte, noiseBytes), padding: strings.Repeat("k", max(0, s.Key-len("p10000000")))}
 	_, _ = rand.NewChaCha8([32]byte{}).Read(g.noise) // it never fails
+	if s.Loaded {
+		g.created.Store(earlierNewKeys)
+	}
 	for op, share := range s.Ops {
 		g.ops = append(g.ops, slices.Repeat([]string{op}, share)...)
 	}
@@ -108,8 +115,11 @@ func (g *Generator) lastingTTL() time.Duration {
 	return max(g.TTL, time.Hour)
 }
 
-// Fill loads the pairs.
+// Fill loads the pairs, unless they are loaded.
 func (g *Generator) Fill(ctx context.Context) error {
+	if g.Loaded {
+		return nil
+	}
 	return g.ForAll(ctx, "set", min(1000, 1+loadBytes/(g.Key+g.Value)), func(int) time.Duration { return g.lastingTTL() })
 }
 
@@ -166,12 +176,15 @@ func (g *Generator) call(ctx context.Context, due time.Time) Call {
 		}
 	}
 	pairs, missing := make([]kv.Pair, size), size*g.Missing/100
+	newest := int(g.created.Load())
 	for i := range pairs {
 		switch {
 		case op == "get" && i < missing:
 			pairs[i] = g.pair("m", rand.IntN(8*firstNumber))
 		case op == "new" || op == "add":
 			pairs[i] = g.pair("n", int(g.created.Add(1)))
+		case op == "delete":
+			pairs[i] = g.pair("n", newest-i)
 		case op == "incr":
 			pairs[i] = g.pair("c", popular())
 		default:
@@ -192,6 +205,9 @@ func (g *Generator) Run(ctx context.Context) (calls []Call) {
 	lasting := context.WithoutCancel(ctx)
 	record := func(due time.Time) {
 		c := g.call(lasting, due)
+		if c.err == nil {
+			g.done.Add(int64(c.keys))
+		}
 		mu.Lock()
 		defer mu.Unlock()
 		calls = append(calls, c)
@@ -245,6 +261,7 @@ func Summarize(calls []Call, from, to time.Time) benchload.Result {
 		}
 		times = append(times, float64(c.took)/float64(time.Millisecond))
 		if c.err == nil {
+			r.Calls++
 			r.Keys += int64(c.keys)
 			continue
 		}

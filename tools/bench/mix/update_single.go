@@ -1,4 +1,4 @@
-//go:build release
+//go:build singleupdates
 
 package mix
 
@@ -11,7 +11,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// update makes concurrent calls for "add" or "incr", because released clients have no batches of these.
+// update makes concurrent calls for "add" or "incr", because clients before 1.4.0 have no batches of these.
 func update(ctx context.Context, b *client.Bucket, op string, pairs []kv.Pair) error {
 	var calls errgroup.Group
 	for _, p := range pairs {
