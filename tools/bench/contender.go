@@ -277,17 +277,19 @@ func (c *contender) outcomeOf(results []benchload.Result, nodeCPU, clientCPU []t
 	return s, nil
 }
 
-// profileNodes writes a CPU profile of every node, because clients may leave some of them idle.
+// profileNodes writes profiles of every node's CPU time and allocations, because clients may leave some nodes idle.
 func (d *deployment) profileNodes(ctx context.Context, prefix string, duration time.Duration) error {
 	var all errgroup.Group
 	for i, addr := range d.http {
-		all.Go(func() error {
-			profile, err := httpGet(ctx, fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", addr, max(1, int(duration.Seconds()))))
-			if err != nil {
-				return err
-			}
-			return os.WriteFile(fmt.Sprintf("%s-n%d.prof", prefix, i+1), []byte(profile), 0o644)
-		})
+		for kind, extension := range map[string]string{"profile": "prof", "allocs": "allocs"} {
+			all.Go(func() error {
+				profile, err := httpGet(ctx, fmt.Sprintf("http://%s/debug/pprof/%s?seconds=%d", addr, kind, max(1, int(duration.Seconds()))))
+				if err != nil {
+					return err
+				}
+				return os.WriteFile(fmt.Sprintf("%s-n%d.%s", prefix, i+1, extension), []byte(profile), 0o644)
+			})
+		}
 	}
 	return all.Wait()
 }
