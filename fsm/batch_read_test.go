@@ -25,7 +25,7 @@ func withUncachedShard(t *testing.T, filtersFit bool, test func(t *testing.T, u 
 	synctest.Test(t, func(t *testing.T) {
 		u := &uncachedShard{t: t}
 		disk := &pebblefs.Activity{OnRead: func(bytes int) { u.read.Add(int64(bytes)) }}
-		s := openWith(t, pebblefs.Timed(vfs.NewMem(), disk), Config{ValueCacheBytes: 1})
+		s := openWith(t, pebblefs.Timed(vfs.NewMem(), disk), Config{ValueCacheBytes: 1, keyFilterBytes: 1})
 		defer closeStore(t, s)
 		defer s.blocks.Reserve(int(s.blocks.MaxSize()))()
 		s.filters.fit.Store(filtersFit)

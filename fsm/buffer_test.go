@@ -58,8 +58,8 @@ func TestRowsWaitInTheBuffer(t *testing.T) {
 			if got := look(t, d, 1, "k", "missing"); !slices.Equal(got, []string{"v@2", "-"}) {
 				t.Errorf("read %q", got)
 			}
-			if after := s.Stats(); after.ValueHits-before.ValueHits != 1 || after.ValueMisses-before.ValueMisses != 1 {
-				t.Errorf("%d hits and %d misses, want 1 and 1", after.ValueHits-before.ValueHits, after.ValueMisses-before.ValueMisses)
+			if after := s.Stats(); after.ValueHits-before.ValueHits != 2 || after.ValueMisses != before.ValueMisses {
+				t.Errorf("%d hits and %d misses, want 2 and 0", after.ValueHits-before.ValueHits, after.ValueMisses-before.ValueMisses)
 			}
 			if err := read(s, d); err != nil {
 				t.Fatal(err)

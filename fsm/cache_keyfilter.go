@@ -2,218 +2,248 @@ package fsm
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
-	"maps"
-	"slices"
-	"sync"
+	"math"
+	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/fsm/internal/bloom"
+	"github.com/manykv/manykv/fsm/internal/keyfilter"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/background"
+	"github.com/manykv/manykv/sharding"
 )
 
-// A bucket in which callers often ask for missing keys gets a key filter (shardmem/filter.go). A filter cannot forget
-// deleted keys, so this file also replaces it when that pays. Building one reads the shard's part of the bucket, so the
-// futile lookups in that bucket must first have cost a part of that.
+// Writes and warming fill the key filters (package keyfilter), so most need no scan of their own. This file has the two
+// exceptions: warming has stopped before the end of a bucket, or a filter has too many deleted keys. Either scan
+// reads values, so it happens only for a bucket whose missing keys are asked for, and in proportion to what it saves.
 
 const (
-	// reviewLookups is the number of futile lookups after which a shard asks whether it needs new filters.
-	reviewLookups = 1024
-	// minLookups is how many of them a bucket needs, however small it is.
-	minLookups = 32
-	// lookupBytes is how much a scan reads in the time of a futile lookup.
-	lookupBytes = 1 << 10
-	// eagerBuild is how much sooner a bucket gets its first filter. A later one may gain nothing.
-	eagerBuild = 32
 	// keyFilterShare is the fraction of a node's memory that the filters of all shards may use.
 	keyFilterShare = 32
-	// keyFilterBytes is the size of a new filter for each key, which leaves room for a third more.
-	keyFilterBytes = bloom.KeyBytes + 1
-	// minFilterKeys keeps the filter of a new bucket from growing in tiny segments.
-	minFilterKeys = 256
+	// bitsPerKey is the size of a restarted filter, which leaves room for a third more keys. With less than
+	// minBitsPerKey, it would rule out too few.
+	bitsPerKey, minBitsPerKey = 32, 12
+	// A filter is bloated if it has bloatFactor times as many keys as its bucket, and bloatKeys more.
+	bloatFactor, bloatKeys = 3, 4096
+	// keyFilterPeriod is about how long a filter stays in use after it was last needed.
+	keyFilterPeriod = time.Minute
+
+	// futileSample is how many futile lookups, which found nothing in Pebble, the last of them stands for.
+	futileSample = 256
+	// lookupBytes is how much a scan reads in the time of a futile lookup.
+	lookupBytes = 1 << 10
+	// eagerFill is how much more a scan may read for a filter that is incomplete. A replacement may gain nothing.
+	eagerFill = 32
+	// maxFilterReviews is the length of the queue of reviews. A filter that finds it full asks again later.
+	maxFilterReviews = 256
 )
 
-// futileLookups counts the lookups in Pebble that have found nothing.
-type futileLookups struct {
-	mu       sync.Mutex
-	total    int64
-	byBucket map[uint64]int64 // since the bucket's last build
+// filterReview asks whether the filter of a bucket needs a scan.
+type filterReview struct {
+	shard  sharding.Shard
+	bucket uint64
+}
+
+// filterReviews is the work of reviewKeyFilters.
+type filterReviews struct {
+	futile atomic.Int64 // the futile lookups of all shards
+	// full has the filters that need more memory, and sampled has one for every futileSample lookups.
+	full, sampled chan filterReview
+	aged          time.Time // when the current keyFilterPeriod began; only for reviewKeyFilters
+}
+
+func newFilterReviews() *filterReviews {
+	return &filterReviews{full: make(chan filterReview, maxFilterReviews), sampled: make(chan filterReview, maxFilterReviews), aged: time.Now()}
+}
+
+func (d *Data) newKeyFilters() *keyfilter.Set {
+	return keyfilter.New(d.store.keyFilterLimit, func(bucket uint64) { d.askForReview(d.store.tending.filterReviews.full, bucket) })
+}
+
+// keyFilterLimit returns the memory for the filters of one shard. One more share is for the copy of a filter that grows.
+func (s *Store) keyFilterLimit() int64 {
+	return s.cfg.keyFilterBytes / (s.machines.Load() + 1)
+}
+
+// resetKeyFilters is called when the shard has other rows. empty says that it has none.
+func (d *Data) resetKeyFilters(empty bool) {
+	d.buffer.pebbleMu.Lock()
+	defer d.buffer.pebbleMu.Unlock()
+	d.memory.Filters().Reset(empty)
 }
 
 // noteFutileLookup is called when Pebble did not have a pair.
 func (d *Data) noteFutileLookup(bucket uint64) {
-	f := &d.futile
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.byBucket == nil {
-		f.byBucket = make(map[uint64]int64)
-	}
-	f.byBucket[bucket]++
-	f.total++
-	if f.total%reviewLookups == 0 {
-		d.store.due.keyFilters.Raise()
+	if reviews := d.store.tending.filterReviews; reviews.futile.Add(1)%futileSample == 0 {
+		d.askForReview(reviews.sampled, bucket)
 	}
 }
 
-// frequent returns the counts of at least minLookups.
-func (f *futileLookups) frequent() map[uint64]int64 {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	counts := maps.Clone(f.byBucket)
-	maps.DeleteFunc(counts, func(_ uint64, count int64) bool { return count < minLookups })
-	return counts
+func (d *Data) askForReview(queue chan<- filterReview, bucket uint64) {
+	select {
+	case queue <- filterReview{d.shard, bucket}:
+	default:
+	}
+	d.store.due.keyFilters.Raise()
 }
 
-func (f *futileLookups) forget(which func(bucket uint64) bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	maps.DeleteFunc(f.byBucket, func(bucket uint64, _ int64) bool { return which(bucket) })
+// take empties the queues, and returns the futile lookups of each review.
+func (r *filterReviews) take() map[filterReview]int64 {
+	futile := make(map[filterReview]int64)
+	for range len(r.full) {
+		futile[<-r.full] = 0
+	}
+	for range len(r.sampled) {
+		futile[<-r.sampled] += futileSample
+	}
+	return futile
 }
 
-func everyBucket(uint64) bool { return true }
-
-func (d *Data) discardKeyFilters(which func(bucket uint64) bool) {
-	d.buffer.pebbleMu.Lock()
-	defer d.buffer.pebbleMu.Unlock()
-	d.memory.DiscardFilters(which)
-}
-
-// buildKeyFilters builds the filters that are worth it, one after the other.
-func (s *Store) buildKeyFilters(ctx context.Context) error {
-	machines := s.intactData()
-	maxBytes := s.cfg.Memory / keyFilterShare / int64(len(machines)+1) // one share is for the filter being built
-	var builds []*filterBuild
-	var backlog int64
-	for _, d := range machines {
-		d.limitKeyFilters(maxBytes)
-		for _, b := range d.dueKeyFilters(maxBytes) {
-			builds = append(builds, b)
-			backlog += b.size.Bytes
+// reviewKeyFilters keeps the filters within their memory, and runs the scans that are worth it, one after the other.
+func (s *Store) reviewKeyFilters(ctx context.Context) error {
+	reviews := s.tending.filterReviews
+	aging := time.Since(reviews.aged) >= keyFilterPeriod
+	if aging {
+		reviews.aged = time.Now()
+	}
+	for _, d := range s.machinesOfData() {
+		if aging {
+			d.memory.Filters().Age()
 		}
+		d.memory.Filters().MakeRoom(0) // its share shrinks when the node gains shards
 	}
-	if len(builds) == 0 {
-		return nil
-	}
-	defer s.beginCacheScan()()
-	defer s.cfg.Budget.SetBacklog(background.KeyFilters, 0)
-	for _, b := range builds {
-		s.cfg.Budget.SetBacklog(background.KeyFilters, backlog)
-		for b.begin(); b.next != ""; {
-			if err := b.step(ctx, warmStepBytes); err != nil {
-				return err
-			}
+	for review, futile := range reviews.take() {
+		d := s.opened(review.shard)
+		if d == nil || d.Damage() != nil || d.state.IsDropped(review.bucket) {
+			continue
 		}
-		backlog -= b.size.Bytes
+		if err := d.fillKeyFilter(ctx, review.bucket, d.planKeyFilter(review.bucket, futile)); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-// limitKeyFilters discards filters if the shard's share has shrunk, because the node has gained shards.
-func (d *Data) limitKeyFilters(maxBytes int64) {
-	d.memory.LimitFilters(maxBytes)
-	if d.memory.FilterBytes() > maxBytes {
-		d.discardKeyFilters(func(uint64) bool { return d.memory.FilterBytes() > maxBytes })
+// planKeyFilter discards or restarts the filter of a bucket if that is due. It returns how many bytes a scan may read for it now.
+func (d *Data) planKeyFilter(bucket uint64, futile int64) (scanBytes int64) {
+	filters, sizes := d.memory.Filters(), make(map[uint64]BucketSize)
+	if futile > 0 {
+		filters.NoteFutile(bucket, futile)
 	}
-}
-
-// dueKeyFilters returns the builds that would pay, and that fit into the shard's share.
-func (d *Data) dueKeyFilters(maxBytes int64) (builds []*filterBuild) {
-	futile := d.futile.frequent()
-	if len(futile) == 0 {
-		return nil
+	if _, known := d.AddSizes(sizes, []uint64{bucket}); !known {
+		return 0
 	}
-	buckets, sizes := slices.Sorted(maps.Keys(futile)), make(map[uint64]BucketSize)
-	if _, ok := d.AddSizes(sizes, buckets); !ok {
-		return nil
+	size, f := sizes[bucket], filters.Status(bucket)
+	bloated := f.Keys > bloatFactor*size.Keys+bloatKeys
+	if futile == 0 && !f.InUse {
+		if bloated {
+			filters.Discard(bucket)
+		}
+		return 0
 	}
-	free := maxBytes - d.memory.FilterBytes()
-	for _, bucket := range buckets {
-		size, wasted, room := sizes[bucket], futile[bucket]*lookupBytes, free
-		if old := d.memory.Filter(bucket); old != nil {
-			room += old.Bytes()
-		} else {
-			wasted *= eagerBuild
-		}
-		keys := max(size.Keys, minFilterKeys)
-		if wasted < size.Bytes+size.Keys*scanRowBytes || room < keys { // less than a byte for each key would rule out too few
-			continue
-		}
-		bytes := min(keys*keyFilterBytes, room)
-		builds = append(builds, &filterBuild{data: d, bucket: bucket, size: size, bytes: bytes})
-		free = room - bytes
+	wanted := keyfilter.MinBytes + size.Keys*bitsPerKey/8
+	bytes := min(wanted, filters.MakeRoom(wanted)+f.Bytes)
+	switch {
+	case bytes < keyfilter.MinBytes+size.Keys*minBitsPerKey/8:
+		return 0
+	case bloated, f.Futile*lookupBytes > size.Bytes+f.Keys*scanRowBytes:
+		d.restartKeyFilter(bucket, bytes)
+		return 2 * (size.Bytes + (size.Keys+1)*scanRowBytes) // the size is only an estimate
+	case f.Complete, d.store.tending.scans.Load() > 0: // warming may be about to read the same pairs
+		return 0
+	case f.Bytes == 0:
+		d.restartKeyFilter(bucket, bytes)
 	}
-	return builds
+	return futile * lookupBytes * eagerFill
 }
 
-// filterBuild is the scan that fills a bucket's next filter.
-type filterBuild struct {
-	data   *Data
-	bucket uint64
-	size   BucketSize
-	bytes  int64 // the initial size of the filter
-
-	filter *bloom.Filter
-	next   Place // where the scan continues; "" if it has ended
-}
-
-func (b *filterBuild) begin() {
-	b.filter, b.next = bloom.New(b.bytes), placeOf(b.bucket)
-	b.data.buffer.pebbleMu.Lock()
-	defer b.data.buffer.pebbleMu.Unlock()
-	b.data.memory.BeginFilter(b.bucket, b.filter)
-}
-
-// step adds the next keys to the filter, and puts it into service after the last one.
-func (b *filterBuild) step(ctx context.Context, maxBytes int) error {
-	d := b.data
-	return d.store.whileOpen(ctx, func(ctx context.Context) error {
-		it, a, err := d.iterate(nil)
-		if err == nil {
-			b.next, err = b.addKeys(ctx, it, a, maxBytes)
-			err = errors.Join(err, it.Close()) // includes the iterator's own error
-		}
-		if err != nil {
-			d.store.cfg.Logger.Warn("the keys of a bucket could not be read into a filter", "shard", d.shard, "bucket", b.bucket, "error", err)
-			b.next = ""
-		}
-		if b.next == "" {
-			b.end(err == nil)
-		}
-		return ctx.Err()
-	})
-}
-
-func (b *filterBuild) end(complete bool) {
-	d := b.data
+func (d *Data) restartKeyFilter(bucket uint64, bytes int64) {
 	d.buffer.pebbleMu.Lock()
 	defer d.buffer.pebbleMu.Unlock()
-	d.memory.EndFilter(b.filter, complete && !d.state.IsDropped(b.bucket))
-	d.futile.forget(func(bucket uint64) bool { return bucket == b.bucket })
+	d.memory.Filters().Restart(bucket, bytes)
 }
 
-// addKeys returns where to continue, or "" after the last pair.
-func (b *filterBuild) addKeys(ctx context.Context, it *pebble.Iterator, a *layout.Area, maxBytes int) (Place, error) {
-	pacer := b.data.store.newPacer(background.KeyFilters)
+// fillKeyFilter continues the scan for a bucket's filter, until that is complete or the scan has read about maxBytes.
+func (d *Data) fillKeyFilter(ctx context.Context, bucket uint64, maxBytes int64) error {
+	if maxBytes <= 0 {
+		return nil
+	}
+	s := d.store
+	defer s.beginCacheScan()()
+	defer s.cfg.Budget.SetBacklog(background.KeyFilters, 0)
+	step := func(ctx context.Context) error {
+		read, err := d.keyFilterStep(ctx, bucket, int(min(maxBytes, warmStepBytes)))
+		if err != nil {
+			s.cfg.Logger.Warn("the keys of a bucket could not be read into a filter", "shard", d.shard, "bucket", bucket, "error", err)
+		}
+		maxBytes -= int64(read)
+		if err != nil || read == 0 {
+			maxBytes = 0
+		}
+		return ctx.Err()
+	}
+	for maxBytes > 0 {
+		s.cfg.Budget.SetBacklog(background.KeyFilters, maxBytes)
+		if err := s.whileOpen(ctx, step); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keyFilterStep reads with one iterator. It reads nothing if the bucket's filter is complete or has been discarded.
+func (d *Data) keyFilterStep(ctx context.Context, bucket uint64, maxBytes int) (read int, err error) {
+	f := d.memory.Filters().Status(bucket)
+	if f.Complete || f.Bytes == 0 {
+		return 0, nil
+	}
+	scan := d.memory.Filters().Scan()
+	it, a, err := d.iterate(nil)
+	if err != nil {
+		return 0, err
+	}
+	it.SetBounds(a.Pairs(bucket))
+	it.SeekGE(binary.BigEndian.AppendUint64(layout.AppendPrefix(nil, a.Keyspace, bucket), f.Scanned))
+	scan.Seek(bucket, f.Scanned)
+	read, err = d.store.scanKeys(ctx, it, scan, maxBytes)
+	return read, errors.Join(err, it.Close()) // includes the iterator's own error
+}
+
+// scanKeys passes the next pairs of one bucket to a scan.
+func (s *Store) scanKeys(ctx context.Context, it *pebble.Iterator, scan *keyfilter.Scan, maxBytes int) (read int, err error) {
+	pacer := s.newPacer(background.KeyFilters)
 	defer pacer.spend(ctx)
-	it.SetBounds(a.Pairs(b.bucket))
-	read, paid := 0, 0
-	for it.SeekGE(append(layout.ShardPrefix(a.Keyspace), b.next...)); it.Valid(); it.Next() {
+	paid, first := 0, uint64(math.MaxUint64)
+	for ; it.Valid(); it.Next() {
 		at := it.Key()
 		hash, _, err := splitPairKey(at)
 		if err != nil {
-			return "", err
+			return read, err
 		}
-		if read >= maxBytes || pacer.overdue() {
-			return string(at[layout.ShardBytes:]), nil
+		scan.Add(layout.BucketOf(at), hash)
+		first = min(first, hash)
+		if hash > first && (read >= maxBytes || pacer.overdue()) { // the next step starts at a hash, so it needs a greater one
+			scan.Flush()
+			return read, nil
 		}
-		b.filter.Add(hash)
 		read += len(at) + len(it.Value()) + scanRowBytes
 		if read-paid >= warmBatchBytes {
 			pacer.spend(ctx)
 			paid = read
 		}
 	}
-	return "", it.Error()
+	if it.Error() == nil {
+		scan.EndBucket()
+	}
+	return read, nil
+}
+
+// hashAt returns the bucket of a place, and the first hash that can follow it.
+func hashAt(p Place) (bucket, hash uint64) {
+	var start [placeBytes]byte
+	copy(start[:], p)
+	return binary.BigEndian.Uint64(start[:]), binary.BigEndian.Uint64(start[placeBytes/2:])
 }

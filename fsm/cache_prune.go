@@ -50,10 +50,7 @@ func (d *Data) prune(ctx context.Context) error {
 		a, freed = d.state.Area(), false
 		return ctx.Err() == nil
 	})
-	d.futile.forget(d.isRetired)
-	if d.memory.FilterBytes() > 0 {
-		d.discardKeyFilters(d.isRetired)
-	}
+	d.memory.Filters().Forget(d.state.IsDropped)
 	return ctx.Err()
 }
 

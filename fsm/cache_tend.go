@@ -12,7 +12,7 @@ import (
 	"github.com/manykv/manykv/internal/wait"
 )
 
-// Three tasks tend what a store has in memory: warming, pruning and building key filters. Each has its own goroutine
+// Three tasks tend what a store has in memory: warming, pruning and reviewing key filters. Each has its own goroutine
 // and its own share of the background budget, so urgent warming never waits for the pauses of the others.
 
 const (
@@ -33,11 +33,13 @@ type tending struct {
 	warming atomic.Bool                    // see Warming
 	needed  atomic.Bool                    // a bucket that is being read has pairs left to warm, whether or not they fit
 
+	filterReviews *filterReviews
+
 	scans  atomic.Int32 // the number of tasks that are reading tables
 	sizing sync.Mutex   // held while the block cache is resized
 }
 
-// RunCache warms the value cache, removes the pairs that no shard can read any more, and builds key filters. It returns
+// RunCache warms the value cache, removes the pairs that no shard can read any more, and reviews key filters. It returns
 // when ctx ends, or when the store has failed or was closed. Only one goroutine may call it.
 func (s *Store) RunCache(ctx context.Context) {
 	ctx, cancel := s.untilClosed(ctx)
@@ -45,7 +47,7 @@ func (s *Store) RunCache(ctx context.Context) {
 	var tasks sync.WaitGroup
 	tasks.Go(func() { whenDue(ctx, s.due.cache, s.warmCache) })
 	tasks.Go(func() { whenDue(ctx, s.due.pruning, s.pruneCache) })
-	tasks.Go(func() { whenDue(ctx, s.due.keyFilters, s.buildKeyFilters) })
+	tasks.Go(func() { whenDue(ctx, s.due.keyFilters, s.reviewKeyFilters) })
 	tasks.Wait()
 }
 

@@ -33,7 +33,7 @@ func numberedPairs(n int, value string) (keys, keysAndValues []string) {
 
 // tendOnce runs the tasks of RunCache in turn. Warming decides what is pruned, and then uses the room.
 func tendOnce(ctx context.Context, s *Store) error {
-	return errors.Join(s.warmCache(ctx), s.pruneCache(ctx), s.warmCache(ctx), s.buildKeyFilters(ctx))
+	return errors.Join(s.warmCache(ctx), s.pruneCache(ctx), s.warmCache(ctx), s.reviewKeyFilters(ctx))
 }
 
 func tend(t *testing.T, s *Store) {

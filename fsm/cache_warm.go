@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/manykv/manykv/fsm/internal/keyfilter"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/shardmem"
 	"github.com/manykv/manykv/fsm/valuecache"
@@ -19,7 +20,7 @@ import (
 // Filling the cache by misses would take minutes: each is a random read, and the last pairs are
 // missed rarely. Reading a shard in order is ten times cheaper, and one read of the disk then replaces hundreds.
 // So a store warms its cache, in the order that cache_plan.go chooses. It skips the kept contents of a replaced
-// bucket, which would take the room of the new ones.
+// bucket, which would take the room of the new ones. The same scan fills the key filters.
 
 const (
 	// warmStepBytes is how much one iterator reads: enough for the disk to read ahead, and little
@@ -147,6 +148,7 @@ func (d *Data) beginPasses() {
 // leaves those pairs to the readers.
 func (d *Data) continuePass(p *pass, maxBytes int, proceed func() bool) (read int, err error) {
 	epoch, skipped := d.memory.Epoch(), d.warming.skipped
+	batch := warmBatch{keys: d.memory.Filters().Scan()}
 	it, a, err := d.iterate(nil)
 	if err != nil {
 		return maxBytes, unlessDamage(err)
@@ -154,7 +156,7 @@ func (d *Data) continuePass(p *pass, maxBytes int, proceed func() bool) (read in
 	if d.dropped.Load() {
 		p.next = ""
 	} else {
-		read, err = d.warmFrom(it, a, epoch, p, maxBytes, proceed)
+		read, err = d.warmFrom(it, a, epoch, &batch, p, maxBytes, proceed)
 	}
 	if err = errors.Join(err, it.Close()); err != nil { // includes the iterator's own error
 		d.store.cfg.Logger.Warn("a shard could not be read into the value cache", "shard", d.shard, "error", err)
@@ -168,16 +170,16 @@ func (d *Data) continuePass(p *pass, maxBytes int, proceed func() bool) (read in
 }
 
 // warmFrom continues a pass with an iterator. It ends early if the iterator's rows may be outdated.
-func (d *Data) warmFrom(it *pebble.Iterator, a *layout.Area, epoch shardmem.Epoch, p *pass, maxBytes int, proceed func() bool) (read int, err error) {
+func (d *Data) warmFrom(it *pebble.Iterator, a *layout.Area, epoch shardmem.Epoch, batch *warmBatch, p *pass, maxBytes int, proceed func() bool) (read int, err error) {
 	prefix, end := layout.ShardPrefix(a.Keyspace), keyspaceRows(a.Keyspace).End
 	if p.bucket != 0 {
 		_, end = a.Pairs(p.bucket)
 	}
 	it.SetBounds(prefix, end)
 	it.SeekGE(append(layout.ShardPrefix(a.Keyspace), p.next...))
+	batch.keys.Seek(hashAt(p.next))
 	source := shardmem.Source{Keyspace: a.Keyspace, Epoch: epoch}
 	skip := func(bucket uint64) bool { return d.isRetired(bucket) || d.warming.hasFinished(bucket) }
-	var batch warmBatch
 	for p.next != "" && read < maxBytes && d.store.values.MakeRoom(p.rank, nil) {
 		next, err := batch.collect(it, a, skip, d.store.values)
 		if err != nil {
@@ -200,6 +202,7 @@ func (d *Data) warmFrom(it *pebble.Iterator, a *layout.Area, epoch shardmem.Epoc
 
 // warmBatch has copies of consecutive pairs.
 type warmBatch struct {
+	keys    *keyfilter.Scan // gets all pairs, including those that the cache refuses
 	items   []valuecache.Item
 	copies  []byte
 	read    int   // bytes of all pairs
@@ -208,13 +211,10 @@ type warmBatch struct {
 
 // collect replaces the batch with the area's next pairs, and returns the place after them.
 func (b *warmBatch) collect(it *pebble.Iterator, a *layout.Area, skip func(bucket uint64) bool, cache *valuecache.Cache) (next Place, err error) {
-	*b = warmBatch{items: b.items[:0], copies: b.copies[:0]}
+	*b = warmBatch{keys: b.keys, items: b.items[:0], copies: b.copies[:0]}
 	wanted := uint64(0) // the last bucket that skip has let through
 	for skipForeign(a, it) {
 		at := it.Key()
-		if b.read >= warmBatchBytes {
-			return string(at[layout.ShardBytes:]), nil
-		}
 		row, err := it.ValueAndErr()
 		if err == nil {
 			err = layout.CheckRow(at[layout.ShardBytes:], row)
@@ -224,11 +224,17 @@ func (b *warmBatch) collect(it *pebble.Iterator, a *layout.Area, skip func(bucke
 		}
 		bucket := layout.BucketOf(at)
 		if bucket != wanted && skip(bucket) {
+			b.keys.Skip(bucket)
 			_, end := a.Pairs(bucket)
 			it.SeekGE(end)
 			continue
 		}
 		wanted = bucket
+		b.keys.Add(bucket, layout.HashOf(at))
+		if b.read >= warmBatchBytes {
+			b.keys.Flush()
+			return string(at[layout.ShardBytes:]), nil
+		}
 		b.read += len(at) + len(row)
 		if cache.Fits(len(at) - layout.PairBytes + len(row)) {
 			start := len(b.copies)
@@ -239,5 +245,9 @@ func (b *warmBatch) collect(it *pebble.Iterator, a *layout.Area, skip func(bucke
 		}
 		it.Next()
 	}
-	return "", it.Error()
+	if err := it.Error(); err != nil {
+		return "", err
+	}
+	b.keys.EndBucket()
+	return "", nil
 }

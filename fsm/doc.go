@@ -108,7 +108,7 @@
 //	batch      the rows that commands read and write; large changes of TTLs
 //	buffer     where a batch goes; moves to Pebble; flushes; when leaders should hold writes back
 //	read       reads by key, and listings
-//	cache      what the value cache holds; warming and pruning it, and building key filters (RunCache)
+//	cache      what the value cache holds; warming and pruning it, and keeping key filters useful (RunCache)
 //	expiry     how a leader finds expired pairs (Sweeper)
 //	index      the indexes of ordered buckets (BuildIndexes)
 //	size       the sizes of shards and buckets (SampleBuckets)
@@ -137,7 +137,7 @@
 //	internal/logentry    the result of an entry, also for catalogue
 //	internal/rowtable    the hash tables of the write buffer
 //	internal/compaction  chooses and runs compactions, and says how urgent they are
-//	internal/bloom       the filter that rules out missing keys
+//	internal/keyfilter   the filters that rule out missing keys
 //	internal/sizesample  the sample from which a bucket's size is estimated
 //	internal/events      the recent changes from which watchers resume
 //	internal/sstwriter   the tables of a staging
@@ -157,7 +157,7 @@
 //
 // Locks are taken in this order: lifecycle.gate, Store.relocating, view.mu or staging.mu, registry.mu,
 // bufferLimits.draining, writeBuffer.pebbleMu, bufferLimits.largeBatches and largeMove, shardmem.Rows.mu, the value
-// cache's locks, Data.ingesting, copyBudget.rewriting, copyBudget.mu. Nobody waits for
+// cache's locks, those of keyfilter.Set, Data.ingesting, copyBudget.rewriting, copyBudget.mu. Nobody waits for
 // permits with any of them except the gate.
 //
 // # Files on disk

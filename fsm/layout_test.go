@@ -96,7 +96,7 @@ func TestUnreadableRows(t *testing.T) {
 	if _, err := s.Data(9); err == nil {
 		t.Error("a session of a client of seven bytes was read")
 	}
-	dataOf(t, s, 1) // first, because a new shard avoids a keyspace that has rows
+	dataOf(t, s, 1).resetKeyFilters(false) // first, because a new shard avoids a keyspace that has rows
 	put(append(layout.AppendPrefix(nil, 1, 2), 1), nil)
 	if keys, _, err := listed(dataOf(t, s, 1), Listing{Bucket: 2, MaxKeys: 10, MaxBytes: 10}); err == nil {
 		t.Errorf("a pair without a hash was listed as %q", keys)

@@ -38,7 +38,6 @@ type Data struct {
 	kept     atomic.Pointer[map[uint64]bool] // the replaced buckets that are not about to return
 	warming  warming
 
-	futile  futileLookups
 	samples bucketSamples
 }
 
@@ -54,8 +53,8 @@ func (d *Data) load() error {
 	if err != nil {
 		return err
 	}
-	unnamed := false
-	if rec.Index == 0 && a.Keyspace == d.shard { // others may have the keyspace already
+	empty, unnamed := rec.Index == 0 && a.Keyspace == d.shard, false
+	if empty { // others may have the keyspace already
 		if unnamed, err = d.findKeyspace(a); err != nil {
 			return err
 		}
@@ -67,23 +66,23 @@ func (d *Data) load() error {
 	if err := d.loadIndexes(); err != nil {
 		return err
 	}
-	d.publishLoaded(rec, stored)
+	d.publishLoaded(rec, stored, empty)
 	return nil
 }
 
 func (d *Data) loadEmpty() {
-	d.publishLoaded(layout.Record{}, apply.Empty(d.shard, &layout.Area{Keyspace: unused, Owned: layout.AllSlots}))
+	d.publishLoaded(layout.Record{}, apply.Empty(d.shard, &layout.Area{Keyspace: unused, Owned: layout.AllSlots}), false)
 }
 
-// publishLoaded shows readers a state that has just been loaded.
-func (d *Data) publishLoaded(rec layout.Record, stored *apply.Stored) {
+// publishLoaded shows readers a state that has just been loaded. empty says that it certainly has no pairs.
+func (d *Data) publishLoaded(rec layout.Record, stored *apply.Stored, empty bool) {
 	d.rec = rec
 	d.state.Reset(stored)
 	d.activity.restart(d.state.Due())
 	d.events.Restart(d.rec.Index, d.rec.Time)
 	d.removals.restart(d.rec.Index)
 	d.replacing.Store(false)
-	d.discardKeyFilters(everyBucket)
+	d.resetKeyFilters(empty)
 	d.memory.EndReplace()
 	d.cold.Store(true)
 	d.store.due.cache.Raise()

@@ -198,6 +198,8 @@ func TestModel(t *testing.T) {
 		sizes := Config{
 			WriteBufferBytes: rapid.SampledFrom([]int64{1, 1500, 6000, 0}).Draw(t, "write buffer"),
 			ValueCacheBytes:  rapid.SampledFrom([]int64{1, 24 << 10, 0}).Draw(t, "value cache"),
+			// Too little for any filter, enough for one in each shard, enough for all.
+			keyFilterBytes: rapid.SampledFrom([]int64{1, 1 << 10, 0, 0}).Draw(t, "key filters"),
 		}
 		s := openWith(t, fs, sizes)
 		defer func() { closeStore(t, s) }()
@@ -222,7 +224,6 @@ func TestModel(t *testing.T) {
 		}
 		closeStore(t, s)
 		reopen(fs)
-		builds := make(map[*Data]*filterBuild)
 		t.Repeat(map[string]func(*rapid.T){
 			"apply": func(t *rapid.T) {
 				r := rapid.SampledFrom(replicas).Draw(t, "replica")
@@ -244,12 +245,7 @@ func TestModel(t *testing.T) {
 			},
 			"filter": func(t *rapid.T) {
 				for _, r := range replicas {
-					if b := builds[r.d]; b == nil || b.next == "" {
-						builds[r.d] = beginTinyFilter(r.d, rapid.SampledFrom(modelBuckets).Draw(t, "bucket"))
-					}
-					if err := builds[r.d].step(t.Context(), rapid.SampledFrom([]int{1, warmStepBytes}).Draw(t, "step")); err != nil {
-						t.Fatalf("filter: %v", err)
-					}
+					changeKeyFilter(t, r.d)
 				}
 			},
 			"restore": func(t *rapid.T) {

@@ -200,6 +200,7 @@ func TestAReadCopiesNotMuch(t *testing.T) {
 	d := leading(t, s, 1)
 	value := strings.Repeat("v", rowtable.MaxRowBytes-100)
 	mustApply(t, d, set(2, 1, "large", value))
+	d.resetKeyFilters(false) // so that the missing key needs Pebble
 	large := slices.Repeat([]string{"large"}, 2*MaxReadBytes/len(value))
 	for _, c := range []struct {
 		keys     []string
@@ -229,6 +230,7 @@ func TestCloseEndsReadsThatWaitForAPermit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openOn(t, vfs.NewMem())
 		d := leading(t, s, 1)
+		d.resetKeyFilters(false) // so that the missing key needs Pebble
 		s.permits.Narrow(0)
 		failed := make(chan error)
 		go func() {

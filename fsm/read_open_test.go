@@ -16,7 +16,7 @@ import (
 func TestWritesWaitForReadsThatOutlastFlushes(t *testing.T) {
 	for _, c := range []struct{ read, want time.Duration }{{time.Second, time.Second}, {time.Hour, openreads.MaxWait}} {
 		synctest.Test(t, func(t *testing.T) {
-			s := openWith(t, vfs.NewMem(), Config{ValueCacheBytes: 1})
+			s := openWith(t, vfs.NewMem(), Config{ValueCacheBytes: 1, keyFilterBytes: 1})
 			defer closeStore(t, s)
 			d := leading(t, s, 1)
 			index := uint64(1)

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -81,6 +82,7 @@ func (d *Data) sampleStep(widen bool) (worked bool, err error) {
 	if buckets == nil {
 		return true, nil // the next step tries again
 	}
+	ticket := d.memory.Filters().Ticket()
 	it, current, err := d.iterate(nil)
 	if err != nil {
 		return false, err
@@ -102,6 +104,9 @@ func (d *Data) sampleStep(widen bool) (worked bool, err error) {
 	}
 	if err := errors.Join(it.Error(), it.Close()); err != nil {
 		return false, err
+	}
+	if !listed { // the key filters need the same list
+		d.memory.Filters().List(ticket, maps.Keys(buckets))
 	}
 	s.merge(a, scans, buckets, d.state.IsDropped)
 	return true, nil

@@ -97,6 +97,7 @@ func newStore(cfg Config) *Store {
 	s := &Store{
 		registry:  registry{data: make(map[sharding.Shard]*Data), stagings: make(map[sharding.Shard]*staging)},
 		cfg:       cfg,
+		tending:   tending{filterReviews: newFilterReviews()},
 		due:       dueWork{cache: signal.NewFlag(), pruning: signal.NewFlag(), keyFilters: signal.NewFlag(), indexes: signal.NewFlag(), samples: signal.NewFlag()},
 		permits:   permits.New(cfg.Memory, runtime.GOMAXPROCS(0), tableBlock),
 		views:     viewSet{open: make(map[*view]struct{})},
@@ -298,7 +299,7 @@ func (s *Store) Data(shard sharding.Shard) (*Data, error) {
 	d := &Data{machine: machine{store: s, shard: shard}, buffer: writeBuffer{hurry: signal.NewFlag()}}
 	d.state = apply.New(shard, &d.rec)
 	d.area = d.state.Area
-	d.memory = shardmem.New(s.values, d.keyspace, &s.buffers.bytes)
+	d.memory = shardmem.New(s.values, d.newKeyFilters(), d.keyspace, &s.buffers.bytes)
 	if err := s.loadOrStop(d); err != nil {
 		return nil, err
 	}

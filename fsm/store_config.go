@@ -88,6 +88,7 @@ type Config struct {
 	tableBytes         int
 	indexStepRows      int
 	maxCopiedBytes     int
+	keyFilterBytes     int64
 }
 
 // withDefaults returns the effective configuration. The sizes come from cluster.Config, which
@@ -129,5 +130,6 @@ func (c Config) withDefaults() Config {
 	c.slowDisk, c.hungDisk = cmp.Or(c.slowDisk, slowDisk), cmp.Or(c.hungDisk, hungDisk)
 	c.tableBytes, c.indexStepRows = cmp.Or(c.tableBytes, int(c.tableSize(tableBytes))), cmp.Or(c.indexStepRows, indexStepRows)
 	c.maxCopiedBytes = cmp.Or(c.maxCopiedBytes, int(c.tableSize(maxCopiedBytes)))
+	c.keyFilterBytes = cmp.Or(c.keyFilterBytes, c.Memory/keyFilterShare)
 	return c
 }

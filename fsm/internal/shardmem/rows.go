@@ -5,7 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/manykv/manykv/fsm/internal/bloom"
+	"github.com/manykv/manykv/fsm/internal/keyfilter"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/sharding"
@@ -37,8 +37,8 @@ type Epoch struct{ number uint64 }
 
 // New returns the rows of a shard, which own a new table of the cache. keyspace returns that of the shard's pairs.
 // The memory of the buffer is added to total.
-func New(cache *valuecache.Cache, keyspace func() sharding.Shard, total *atomic.Int64) *Rows {
-	return &Rows{cached: cache.NewTable(), keyspace: keyspace, total: total, filters: filters{byBucket: make(map[uint64]*bloom.Filter)}}
+func New(cache *valuecache.Cache, keys *keyfilter.Set, keyspace func() sharding.Shard, total *atomic.Int64) *Rows {
+	return &Rows{cached: cache.NewTable(), keyspace: keyspace, total: total, filters: filters{set: keys}}
 }
 
 // Epoch returns the current epoch. An iterator that is opened later may be newer, which only keeps its rows out of the cache.
