@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/manykv/manykv/kv"
 )
@@ -62,7 +63,7 @@ func TestApplyAllocations(t *testing.T) {
 	for i := range pairs {
 		pairs[i] = kv.Pair{Key: fmt.Sprintf("key-%d", i), Value: make([]byte, 256)}
 	}
-	for name, maxAllocs := range map[string]float64{"set": 8, "set-for": 8, "increment-many": 115, "bundle": 709} {
+	for name, maxAllocs := range map[string]float64{"set": 8, "set-for": 8, "increment-many": 15, "bundle": 609} {
 		t.Run(name, func(t *testing.T) {
 			d := leading(t, openMem(t), 1)
 			entries := make([]Entry, runs+1)
@@ -77,5 +78,24 @@ func TestApplyAllocations(t *testing.T) {
 				t.Errorf("%v allocations for %d keys, want at most %v", n, keys, maxAllocs)
 			}
 		})
+	}
+}
+
+// TestExpireAllocations holds the allocations of a command that removes 100 expired pairs.
+func TestExpireAllocations(t *testing.T) {
+	const keys, runs, maxAllocs = 100, 50, 10
+	s := newSweptShard(t, openMem(t))
+	var commands [][]byte
+	for i := range runs + 1 {
+		s.must(s.set(1, time.Second, keysNamed(fmt.Sprint(i, "-"), keys)...))
+		s.now += 2000
+		commands = append(commands, s.round()...)
+	}
+	n := testing.AllocsPerRun(runs, func() {
+		s.must(s.run(commands[0]))
+		commands = commands[1:]
+	})
+	if pairs, _ := s.stored(); n > maxAllocs || len(pairs) > 0 {
+		t.Errorf("%v allocations for %d keys have left %d pairs, want at most %v and none", n, keys, len(pairs), maxAllocs)
 	}
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/manykv/manykv/fsm/internal/shardmem"
 )
 
-// maxBatchRows is the maximum length of a list of rows that is kept for the next batch.
+// maxBatchRows is the maximum length of a list of rows that is kept for the next batch. A batch takes no further
+// entry once it has half as many, so the list rarely outgrows that, and the rows stay in the processor's cache.
 const maxBatchRows = 4096
 
 // rowBatch is a Pebble batch that also lists its rows for the write buffer and the value cache,
@@ -43,8 +44,8 @@ type rowBatch struct {
 	heads     map[string][]byte // new heads, by disk key, of pairs that are rewritten after the batch; usually nil
 	stored    storedRows        // the rows that commands have looked up
 
-	newest map[uint32]int // the last of rows[:hashed] with each hash; only filled when a command reads
-	hashed int
+	index  rowtable.Index // finds rows; only filled when a command reads
+	lookup startsLookup   // memory for PairStarts
 }
 
 // droppedPairs is a shard's part of a bucket that a batch drops.
@@ -90,7 +91,7 @@ func (b *rowBatch) ReserveDeletion(keyBytes int) (key []byte) {
 // Add completes the row whose memory has been filled.
 func (b *rowBatch) Add() error {
 	op := b.reserved
-	r := rowtable.Write{Key: op.Key}
+	r := rowtable.Write{Key: op.Key, Hash: rowtable.Hash(op.Key)}
 	if !b.deletes {
 		r.Value = op.Value[:len(op.Value):len(op.Value)]
 	}
@@ -142,22 +143,16 @@ func (b *rowBatch) writesTo(rows pebble.KeyRange) bool {
 // full reports whether the batch must end before an entry with a command of the given size. That leaves each
 // entry most of what a batch may copy.
 func (b *rowBatch) full(command int) bool {
-	return b.Batch.Len()+b.commands.LaterBytes+command > commitBytes || b.heads != nil || b.copied > b.maxCopied/4
+	if len(b.rows) >= maxBatchRows/2 || b.heads != nil || b.copied > b.maxCopied/4 {
+		return true
+	}
+	return b.Batch.Len()+b.commands.LaterBytes+command > commitBytes
 }
 
 // find returns the value that the batch gives a row, which is nil if it deletes the row.
 func (b *rowBatch) find(hash uint32, key []byte) (value []byte, found bool) {
-	if b.newest == nil {
-		b.newest = make(map[uint32]int)
-	}
-	for ; b.hashed < len(b.rows); b.hashed++ {
-		b.newest[rowtable.Hash(b.rows[b.hashed].Key)] = b.hashed
-	}
-	last, ok := b.newest[hash]
-	for i := last; ok && i >= 0; i-- { // continues only if two keys have the same hash
-		if bytes.Equal(b.rows[i].Key, key) {
-			return b.rows[i].Value, true
-		}
+	if r := b.index.Last(b.rows, hash, key); r != nil {
+		return r.Value, true
 	}
 	return nil, false
 }
@@ -170,11 +165,9 @@ func (b *rowBatch) bufferable(share int) bool {
 		return false
 	}
 	for i := range b.rows {
-		r := &b.rows[i]
-		if len(r.Key)+len(r.Value) > rowtable.MaxRowBytes {
+		if r := &b.rows[i]; len(r.Key)+len(r.Value) > rowtable.MaxRowBytes {
 			return false
 		}
-		r.Hash = rowtable.Hash(r.Key)
 	}
 	return true
 }
@@ -184,12 +177,8 @@ func (b *rowBatch) forgetRows() {
 	b.heads, b.stored = nil, storedRows{}
 	clear(b.rows)
 	if cap(b.rows) > maxBatchRows {
-		b.rows = nil
-		b.newest = nil
+		b.rows, b.index, b.lookup = nil, rowtable.Index{}, startsLookup{}
 	}
-	if b.hashed > 0 {
-		clear(b.newest)
-		b.hashed = 0
-	}
+	b.index.Reset()
 	b.rows, b.entries = b.rows[:0], b.entries[:0]
 }

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
@@ -36,21 +37,52 @@ func (s *storedRows) remember(at, row []byte) {
 	s.bytes += len(row)
 }
 
+// startsLookup is the memory that calls of PairStarts reuse.
+type startsLookup struct {
+	keys   []string
+	starts [][]byte
+	bytes  []byte
+}
+
 // PairStarts looks the keys up together, which overlaps their misses in the processor's caches.
-func (b *rowBatch) PairStarts(bucket uint64, keys []string, bytes int) [][]byte {
-	starts, memory := make([][]byte, len(keys)), make([]byte, 0, len(keys)*bytes)
-	r := newPartRead(Part{b.data, keys}, bucket)
+func (b *rowBatch) PairStarts(bucket uint64, keys [][]byte, bytes int) [][]byte {
+	l := &b.lookup
+	if len(keys) > maxBatchRows {
+		l = new(startsLookup)
+	}
+	l.keys = appendStrings(l.keys[:0], keys)
+	defer clear(l.keys)
+	l.starts, l.bytes = l.starts[:0], slices.Grow(l.bytes[:0], len(keys)*bytes)
+	r := newPartRead(Part{b.data, l.keys}, bucket)
 	defer r.end()
 	_ = r.inMemory(func() error { // it only returns this function's error
-		for i, row := range r.Rows {
+		free := l.bytes
+		for _, row := range r.Rows {
 			if row != nil {
-				memory = append(memory[len(memory):], row[:min(len(row), bytes)]...)
-				starts[i] = memory
+				row = append(free, row[:min(len(row), bytes)]...)
+				free = row[len(row):]
 			}
+			l.starts = append(l.starts, row)
 		}
 		return nil
 	})
-	return starts
+	return l.starts
+}
+
+// appendStrings appends keys as the strings that reads take. They share one allocation.
+func appendStrings(dst []string, keys [][]byte) []string {
+	size := 0
+	for _, key := range keys {
+		size += len(key)
+	}
+	var text strings.Builder
+	text.Grow(size)
+	dst = slices.Grow(dst, len(keys))
+	for _, key := range keys {
+		text.Write(key)
+		dst = append(dst, text.String()[text.Len()-len(key):])
+	}
+	return dst
 }
 
 // Written returns the row that the batch has given a pair.

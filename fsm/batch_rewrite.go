@@ -42,7 +42,7 @@ func (b *rowBatch) Rewrite(at []byte, stamp, expiry uint64, value []byte) error 
 	head := make([]byte, layout.VersionBytes+layout.ExpiryBytes) // the length that events expect
 	layout.PutHead(head, stamp, expiry)
 	b.heads[string(at)] = head[:layout.HeadBytes(expiry)]
-	b.rows = append(b.rows, rowtable.Write{Key: at, Value: head, HeadOnly: true})
+	b.rows = append(b.rows, rowtable.Write{Key: at, Value: head, Hash: rowtable.Hash(at), HeadOnly: true})
 	return nil
 }
 

@@ -88,7 +88,7 @@ func TestIncrementsOfABundle(t *testing.T) {
 
 // Rows of a batch whose keys have the same hash are told apart.
 func TestRowsOfABatchWithOneHash(t *testing.T) {
-	b := rowBatch{rows: []rowtable.Write{{Key: []byte("____a"), Value: []byte("1")}, {Key: []byte("____b"), Value: []byte("2")}}, hashed: 2, newest: map[uint32]int{7: 1}}
+	b := rowBatch{rows: []rowtable.Write{{Key: []byte("____a"), Value: []byte("1"), Hash: 7}, {Key: []byte("____b"), Value: []byte("2"), Hash: 7}}}
 	for key, want := range map[string]string{"____a": "1", "____b": "2", "____c": ""} {
 		if value, found := b.find(7, []byte(key)); string(value) != want || found != (want != "") {
 			t.Errorf("%s: %q, %v, want %q", key, value, found, want)

@@ -54,7 +54,7 @@ func (d *Data) TouchedBytes(ctx context.Context, commands [][]byte, maxBytes int
 
 // touchedKeys returns the keys that TouchedBytes counts, by bucket. For most commands, both maps are nil.
 // It counts increments and batches of swaps as reads, because their buckets need the cache just as much.
-func (d *Data) touchedKeys(commands [][]byte) (onlyRead, rewritten map[uint64][]string) {
+func (d *Data) touchedKeys(commands [][]byte) (onlyRead, rewritten map[uint64][][]byte) {
 	for _, command := range commands {
 		if kind := kv.KindOf(command); kind != kv.KindChange && kind != kv.KindSwapMany && !kind.Increments() {
 			continue
@@ -69,25 +69,30 @@ func (d *Data) touchedKeys(commands [][]byte) (onlyRead, rewritten map[uint64][]
 		for key, _, ok := w.Next(); ok; key, _, ok = w.Next() {
 			switch reads := w.Swaps || w.Do == kv.ChangeDelete || w.TTL == kv.KeepTTL; {
 			case w.Do == kv.ChangeTTL:
-				rewritten = withKey(rewritten, w.Bucket, key)
+				rewritten = withKey(rewritten, &w, key)
 			case w.Kind.Increments(), w.Kind == kv.KindSwapMany, reads && w.Count > 1:
-				onlyRead = withKey(onlyRead, w.Bucket, key)
+				onlyRead = withKey(onlyRead, &w, key)
 			}
 		}
 	}
 	return onlyRead, rewritten
 }
 
-func withKey(keys map[uint64][]string, bucket uint64, key []byte) map[uint64][]string {
-	if keys == nil {
-		keys = make(map[uint64][]string)
+// withKey adds a key of a command to those of its bucket.
+func withKey(byBucket map[uint64][][]byte, w *kv.Write, key []byte) map[uint64][][]byte {
+	if byBucket == nil {
+		byBucket = make(map[uint64][][]byte)
 	}
-	keys[bucket] = append(keys[bucket], string(key))
-	return keys
+	keys := byBucket[w.Bucket]
+	if keys == nil {
+		keys = make([][]byte, 0, w.Count)
+	}
+	byBucket[w.Bucket] = append(keys, key)
+	return byBucket
 }
 
 // measureAll is measure for keys of several buckets.
-func (d *Data) measureAll(ctx context.Context, byBucket map[uint64][]string, total *int, maxBytes int) error {
+func (d *Data) measureAll(ctx context.Context, byBucket map[uint64][][]byte, total *int, maxBytes int) error {
 	for bucket, keys := range byBucket {
 		err := d.measure(ctx, bucket, keys, total, maxBytes, func(Pair) {})
 		if err != nil && !errors.Is(err, kv.ErrNoSuchStore) { // a dropped bucket has no values
@@ -99,9 +104,10 @@ func (d *Data) measureAll(ctx context.Context, byBucket map[uint64][]string, tot
 
 // measure adds the sizes of stored values, including expired ones, to total. It returns errMeasured at the first
 // key that takes total beyond maxBytes, and visits the pairs before it.
-func (d *Data) measure(ctx context.Context, bucket uint64, keys []string, total *int, maxBytes int, visit func(Pair)) error {
+func (d *Data) measure(ctx context.Context, bucket uint64, keys [][]byte, total *int, maxBytes int, visit func(Pair)) error {
+	names := appendStrings(nil, keys)
 	for measured := 0; ; {
-		q := Read{Bucket: bucket, Parts: []Part{{d, keys[measured:]}}, expiredToo: true}
+		q := Read{Bucket: bucket, Parts: []Part{{d, names[measured:]}}, expiredToo: true}
 		err := q.Get(ctx, 0, func(_ int, p Pair) error {
 			*total += len(p.Value)
 			if *total > maxBytes {
@@ -132,7 +138,7 @@ func (d *Data) ShrinksHashes(ctx context.Context, command []byte) bool {
 			return false
 		}
 		stored := 0
-		if err := d.measure(ctx, w.Bucket, []string{string(key)}, &stored, kv.MaxTouchedBytes, func(Pair) {}); err != nil || len(value) >= stored {
+		if err := d.measure(ctx, w.Bucket, [][]byte{key}, &stored, kv.MaxTouchedBytes, func(Pair) {}); err != nil || len(value) >= stored {
 			return false
 		}
 	}

@@ -98,7 +98,7 @@ func (d *Data) Apply(entries []Entry) []Result { return d.apply(d, entries) }
 // newBatch returns an indexed batch only if an entry needs one, because the write buffer must be
 // emptied for it, and the index costs a write for each key.
 func (d *Data) newBatch(entries []Entry) (*rowBatch, error) {
-	d.batch = rowBatch{rows: d.batch.rows[:0], entries: d.batch.entries[:0], newest: d.batch.newest}
+	d.batch = rowBatch{rows: d.batch.rows[:0], entries: d.batch.entries[:0], index: d.batch.index, lookup: d.batch.lookup}
 	d.batch.data = d
 	d.batch.commands.Rows = &d.batch
 	d.batch.maxCopied = d.store.cfg.maxCopiedBytes

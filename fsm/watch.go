@@ -87,7 +87,7 @@ func (d *Data) addEvents(b *rowBatch) {
 
 // isFinal reports whether a row that sets a value is the batch's last one with its key.
 func (b *rowBatch) isFinal(r *rowtable.Write) bool {
-	last, _ := b.find(rowtable.Hash(r.Key), r.Key)
+	last, _ := b.find(r.Hash, r.Key)
 	return len(last) > 0 && &last[0] == &r.Value[0]
 }
 

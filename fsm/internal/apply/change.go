@@ -52,18 +52,18 @@ func (st *State) changeOne(b *Batch, e *Entry, w *kv.Write, key, value []byte) (
 	}
 	switch {
 	case w.Do == kv.ChangeSet:
-		return old.Found(), st.setFor(b, e, w, key, at, layout.Pair{Value: value, Type: w.Type, End: old.End, Remainder: old.Remainder})
+		return old.Found(), st.setFor(b, e, w, at, layout.Pair{Value: value, Type: w.Type, End: old.End, Remainder: old.Remainder})
 	case !old.Found():
 		return false, nil
 	case w.Do == kv.ChangeDelete:
 		return true, b.delete(at)
 	default:
-		return true, st.setFor(b, e, w, key, at, old)
+		return true, st.setFor(b, e, w, at, old)
 	}
 }
 
 // setFor writes a pair with the entry's version and the expiry that the command sets, which may be p.End.
-func (st *State) setFor(b *Batch, e *Entry, w *kv.Write, key, at []byte, p layout.Pair) error {
+func (st *State) setFor(b *Batch, e *Entry, w *kv.Write, at []byte, p layout.Pair) error {
 	write := SetPair
 	if w.Do == kv.ChangeTTL {
 		write = Rows.Rewrite
@@ -76,5 +76,5 @@ func (st *State) setFor(b *Batch, e *Entry, w *kv.Write, key, at []byte, p layou
 	if err := write(b.Rows, at, stamp, kv.JoinRemainder(expiry, w.Remainder), p.Value); err != nil || expiry == 0 {
 		return err
 	}
-	return st.putExpiry(b, w.Bucket, key, expiry)
+	return st.putExpiry(b, w.Bucket, at, expiry)
 }

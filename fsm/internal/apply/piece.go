@@ -77,7 +77,7 @@ func (st *State) completeValue(b *Batch, e *Entry, w *kv.Write, c *Call, key, re
 	if err != nil {
 		return Result{}, err
 	}
-	return r, st.setFor(b, e, w, key, at, layout.Pair{Value: append(value, rest...), Type: w.Type, End: old.End, Remainder: old.Remainder})
+	return r, st.setFor(b, e, w, at, layout.Pair{Value: append(value, rest...), Type: w.Type, End: old.End, Remainder: old.Remainder})
 }
 
 // takePieces appends the stored pieces of a call's value and deletes their rows. It deletes them one

@@ -24,8 +24,8 @@ type Rows interface {
 	// DropPairs, so commands must not ask for a dropped bucket.
 	Pair(at []byte, needsValue bool) ([]byte, error)
 	// PairStarts returns the first bytes of the rows that some keys had before the batch, as far as memory has them.
-	// An element is empty if the pair is missing, and nil if only Pair can tell.
-	PairStarts(bucket uint64, keys []string, bytes int) [][]byte
+	// An element is empty if the pair is missing, and nil if only Pair can tell. They are valid until the next call.
+	PairStarts(bucket uint64, keys [][]byte, bytes int) [][]byte
 	// Written returns the row that the batch has given a pair, which is nil if it deletes the pair.
 	Written(at []byte) (row []byte, found bool)
 	// Own returns a row that is not a pair, or nil. It is valid until the next call, and ignores DeleteOwn.
@@ -91,6 +91,12 @@ func (st *State) readPair(b *Batch, at []byte, needsValue bool) (layout.Pair, er
 	}
 	p, err := layout.SplitPair(row)
 	return layout.SeenAt(p, st.rec.Time), err
+}
+
+// borrowPairKey is pairKey for a caller that is done with the key before the next call.
+func (st *State) borrowPairKey(bucket, hash uint64, key []byte) []byte {
+	st.keys.pair = layout.AppendPairKey(st.keys.pair[:0], st.keyspace(), bucket, hash, key)
+	return st.keys.pair
 }
 
 // rowStartBytes is enough of a pair's row to tell its version, its expiry, and which number it holds, if any.

@@ -10,6 +10,7 @@ import (
 	"github.com/manykv/manykv/internal/keyresult"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 // The commands in this file read a pair before they write it.
@@ -20,12 +21,12 @@ const maxNumber = len("-9223372036854775808")
 // increment adds to a number, which must be in canonical decimal form. An existing pair keeps its expiry.
 func (st *State) increment(b *Batch, e *Entry, w *kv.Write) (Result, error) {
 	key, _, _ := w.Next()
-	at := st.pairKey(w.Bucket, key)
+	at := st.borrowPairKey(w.Bucket, sharding.Hash(w.Bucket, key), key)
 	old, err := st.readPair(b, at, true)
 	if err != nil {
 		return Result{}, err
 	}
-	r, err := st.addTo(b, e, w, key, at, old)
+	r, err := st.addTo(b, e, w, at, old)
 	switch r.Status {
 	case keyresult.Mismatch:
 		return Result{Err: fmt.Errorf("%w: a value of %d bytes is not a decimal number of 64 bits", kv.ErrInvalid, len(old.Value))}, nil
@@ -37,7 +38,7 @@ func (st *State) increment(b *Batch, e *Entry, w *kv.Write) (Result, error) {
 }
 
 // addTo adds w.Delta to the pair old, which has the disk key at.
-func (st *State) addTo(b *Batch, e *Entry, w *kv.Write, key, at []byte, old layout.Pair) (_ keyresult.Result, err error) {
+func (st *State) addTo(b *Batch, e *Entry, w *kv.Write, at []byte, old layout.Pair) (_ keyresult.Result, err error) {
 	var n int64
 	var digits [maxNumber]byte
 	if old.Found() {
@@ -55,7 +56,7 @@ func (st *State) addTo(b *Batch, e *Entry, w *kv.Write, key, at []byte, old layo
 	expiry := layout.StoredExpiry(&old)
 	if !old.Found() && w.TTL != 0 {
 		expiry = st.expiryAfter(w)
-		if err := st.putExpiry(b, w.Bucket, key, expiry); err != nil {
+		if err := st.putExpiry(b, w.Bucket, at, expiry); err != nil {
 			return keyresult.Result{}, err
 		}
 	}
@@ -65,7 +66,7 @@ func (st *State) addTo(b *Batch, e *Entry, w *kv.Write, key, at []byte, old layo
 
 func (st *State) swap(b *Batch, e *Entry, w *kv.Write) (Result, error) {
 	key, value, _ := w.Next()
-	at := st.pairKey(w.Bucket, key)
+	at := st.borrowPairKey(w.Bucket, sharding.Hash(w.Bucket, key), key)
 	if conflict, err := st.expect(b, at, w.Version); conflict.Err != nil || err != nil {
 		return conflict, err
 	}

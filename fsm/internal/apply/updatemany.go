@@ -2,7 +2,6 @@ package apply
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/keyresult"
@@ -25,7 +24,6 @@ func (st *State) updateMany(b *Batch, e *Entry, w *kv.Write) (Result, error) {
 		return Result{}, err
 	}
 	results := keyresult.List{Bytes: make([]byte, 0, keyresult.MaxBytes+3*w.Count)} // enough for most
-	var at []byte
 	// An increment reads the whole value, and a batch remembers only a few large ones. The leader's limit
 	// misses values that were still in its log, so a repeated key must not be read again.
 	notNumbers := make(map[string]bool)
@@ -36,7 +34,7 @@ func (st *State) updateMany(b *Batch, e *Entry, w *kv.Write) (Result, error) {
 			results.Add(w.Position, keyresult.Result{Status: keyresult.Mismatch})
 			continue
 		}
-		at = layout.AppendPairKey(slices.Grow(at[:0], layout.PairBytes+len(key)), st.keyspace(), w.Bucket, sharding.Hash(w.Bucket, key), key)
+		at := st.borrowPairKey(w.Bucket, sharding.Hash(w.Bucket, key), key)
 		r, err := st.updateOne(b, e, w, at, start, value)
 		if err != nil {
 			return Result{}, err
@@ -54,23 +52,22 @@ func (st *State) updateMany(b *Batch, e *Entry, w *kv.Write) (Result, error) {
 }
 
 // keysOfCommand returns the keys of a client's command.
-func keysOfCommand(command []byte) ([]string, error) {
+func keysOfCommand(command []byte) ([][]byte, error) {
 	w, err := DecodeWrite(command)
 	if err != nil {
 		return nil, err
 	}
-	keys := make([]string, 0, w.Count)
+	keys := make([][]byte, 0, w.Count)
 	for key, _, ok := w.Next(); ok; key, _, ok = w.Next() {
-		keys = append(keys, string(key))
+		keys = append(keys, key)
 	}
 	return keys, w.Err()
 }
 
 // updateOne decides the key whose disk key is at. The result is missing only if a recovery has lost the pair.
 func (st *State) updateOne(b *Batch, e *Entry, w *kv.Write, at, start, value []byte) (keyresult.Result, error) {
-	key := at[layout.PairBytes:]
 	if st.Recovery != nil { // a lost pair must not cost the other keys of the command
-		alone := Entry{Command: kv.AppendIncrement(nil, w.Origin, w.Bucket, string(key), 0)}
+		alone := Entry{Command: kv.AppendIncrement(nil, w.Origin, w.Bucket, string(at[layout.PairBytes:]), 0)}
 		if leftOut, err := st.leaveOutIfLost(b, &alone, nil); leftOut || err != nil {
 			return keyresult.Result{}, err
 		}
@@ -81,14 +78,14 @@ func (st *State) updateOne(b *Batch, e *Entry, w *kv.Write, at, start, value []b
 	}
 	old = layout.SeenAt(old, st.rec.Time)
 	if w.Kind.Increments() {
-		return st.addTo(b, e, w, key, at, old)
+		return st.addTo(b, e, w, at, old)
 	}
 	// Nobody has read a value that this entry wrote. Replacing it would give two values the same version.
 	version := numbering.Version(w.Bucket, e.Index)
 	if old.Version != w.Version || old.Version == version {
 		return keyresult.Result{Status: keyresult.Mismatch}, nil
 	}
-	err = st.setFor(b, e, w, key, at, layout.Pair{Value: value, Type: w.Type, End: old.End, Remainder: old.Remainder})
+	err = st.setFor(b, e, w, at, layout.Pair{Value: value, Type: w.Type, End: old.End, Remainder: old.Remainder})
 	return keyresult.Result{Status: keyresult.Written, Value: version}, err
 }
 

@@ -173,7 +173,7 @@ func (st *State) setOrDelete(b *Batch, e *Entry, w *kv.Write) error {
 			return err
 		}
 		if expiry != 0 {
-			if err := st.putExpiry(b, w.Bucket, key, expiry); err != nil {
+			if err := st.putExpiry(b, w.Bucket, at, expiry); err != nil {
 				return err
 			}
 		}

@@ -122,3 +122,20 @@ func TestSizeCoversTheMemory(t *testing.T) {
 		}
 	}
 }
+
+func TestAnIndexFindsTheLastWriteOfAKey(t *testing.T) {
+	var x Index
+	for _, length := range []int{5000, 3, 300} {
+		var rows []Write
+		last := make(map[string]int)
+		for i := range length {
+			key := fmt.Appendf(nil, "____%d", i*i%1009)
+			want, known := last[string(key)]
+			if got := x.Last(rows, Hash(key), key); known && got != &rows[want] || !known && got != nil {
+				t.Fatalf("row %d of %d: got %v, want row %d (%t)", i, length, got, want, known)
+			}
+			rows, last[string(key)] = append(rows, Write{Key: key, Hash: Hash(key)}), i
+		}
+		x.Reset()
+	}
+}
