@@ -123,6 +123,7 @@ func TestAColdPairThatIsWrittenAgainDoesNotExpire(t *testing.T) {
 	}{"buffered": {1, false}, "moved": {1, true}, "bypassed": {64 << 10, false}} {
 		s := newSweptShard(t, openCached(t, 1, 1<<20))
 		s.must(s.set(1, time.Second, "kept", "expired"))
+		s.must(s.d.Drain())
 		s.now += 2000
 		commands := s.round()
 		for _, key := range []string{"kept", "expired"} {

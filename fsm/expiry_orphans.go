@@ -20,7 +20,7 @@ const (
 	orphanShare = 4
 	// deletionsPerLookup is how many pairs must be deleted for each futile lookup before the next search.
 	deletionsPerLookup = 4
-	// searchPause, in ms, separates searches, each of which empties the write buffer. Each futile lookup adds 1 ms.
+	// searchPause, in ms, separates searches, each of which may empty the write buffer. Each futile lookup adds 1 ms.
 	searchPause = 1000
 	// longPauses is the number of such pauses after which a single removal is enough. A pair that expires leaves
 	// an orphan only if its TTL was shortened.
@@ -58,8 +58,10 @@ func (o *orphanSearch) step(ctx context.Context, d *Data, now uint64, r *sweepRo
 		d.activity.deletions.Store(0)
 		d.activity.dropped.Store(false)
 		d.activity.removed.Store(false)
-		if err := d.Drain(); err != nil {
-			return err
+		if d.activity.distant.Swap(false) {
+			if err := d.Drain(); err != nil {
+				return err
+			}
 		}
 	}
 	page := sweepRound{maxRows: sampleRows, maxBytes: r.maxBytes - r.bytes}
@@ -121,6 +123,7 @@ func (o *orphanSearch) examine(ctx context.Context, d *Data, rows []layout.Expir
 		o.futile += int64(lookups)
 		return err
 	}
+	d.activity.distant.Store(true) // or the next search would find them in Pebble again
 	for _, f := range orphans {
 		r.add(f)
 	}

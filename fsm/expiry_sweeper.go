@@ -16,7 +16,7 @@ import (
 )
 
 // The simplest sweeper would empty the write buffer, read the expiry rows that are due, and name them all.
-// This one empties the buffer only when it may have such a row. And it holds back rows whose period has
+// This one copies such rows from the buffer instead (expiry_buffered.go). And it holds back rows whose period has
 // begun before their expiry, because only a real expiry must be punctual. Decision 0057 has the design.
 
 const (
@@ -24,7 +24,7 @@ const (
 	refileEvery = 4000
 	// maxHeld, in ms, is how far away an expiry may be for its row to wait in memory instead.
 	maxHeld = 2 * refileEvery
-	// heldShare is the fraction of a shard's write buffer that held rows may take in addition.
+	// heldShare is the fraction of a shard's write buffer that held and copied rows may take in addition.
 	heldShare = 4
 	// heldRowBytes is the memory of a held row without its key.
 	heldRowBytes = 64
@@ -54,12 +54,16 @@ type expiryActivity struct {
 	deletions atomic.Int64  // the pairs that clients have deleted since the last search for orphans
 	removed   atomic.Bool   // a pair was deleted or has expired since then
 	dropped   atomic.Bool   // a bucket was dropped since then
+	distant   atomic.Bool   // rows that the search would read have changed since then, so the buffer may have some
 
 	lateFrom atomic.Pointer[[]byte] // from the Sweeper: the key of the first row that a round has left although it was due
 }
 
-// note records the changes of a batch that has been written.
-func (a *expiryActivity) note(b *rowBatch) {
+// note records the changes of a batch that has been written at a time of the shard.
+func (a *expiryActivity) note(b *rowBatch, now uint64) {
+	if b.commands.LastDue > now+maxHeld {
+		a.distant.Store(true)
+	}
 	if b.commands.LastDue > 0 {
 		a.written.Add(int64(b.commands.Expiries))
 		a.lowerDue(b.commands.FirstDue)
@@ -95,6 +99,7 @@ type Sweeper struct {
 
 	d            *Data
 	next         layout.ExpiryRow // the first row in Pebble that it has not read; due is NoEnd if there is none
+	buffered     bufferedRows
 	held         heldRows
 	heldBytes    int
 	orphans      orphanSearch
@@ -107,12 +112,13 @@ type Sweeper struct {
 func (d *Data) NewSweeper() *Sweeper {
 	d.activity.lowerDue(d.Due())
 	d.activity.dropped.Store(true) // earlier leaders and programs may have left orphans
+	d.activity.distant.Store(true)
 	return &Sweeper{d: d, next: layout.ExpiryRow{Due: NoEnd}}
 }
 
 // firstDeadline returns when the next row needs attention, or NoEnd if the shard has no rows.
 func (s *Sweeper) firstDeadline() uint64 {
-	first := min(s.next.Due, s.d.activity.firstDue.Load())
+	first := min(s.next.Due, s.buffered.firstDue(), s.d.activity.firstDue.Load())
 	if len(s.held) > 0 {
 		return min(first, s.held[0].until)
 	}
@@ -186,24 +192,17 @@ func (s *Sweeper) BacklogShare() float64 { return s.backlogShare }
 
 // readDue reads rows that are due, and holds them or adds them to a round.
 func (s *Sweeper) readDue(now uint64, r *sweepRound) (err error) {
-	if s.d.activity.firstDue.Load() <= now {
-		// Rows that are filed after the swap lower the time again, and the drain moves all others.
-		if due := s.d.activity.firstDue.Swap(NoEnd); due <= s.next.Due {
-			s.next = layout.ExpiryRow{Due: due}
-		}
-		if err := s.d.Drain(); err != nil {
-			return err
-		}
-	}
-	if s.next.Due > now {
-		return nil
-	}
 	maxBytes := s.d.store.bufferShare() / heldShare
-	s.next, err = s.d.readExpiries(s.next, func(f layout.ExpiryRow) bool {
+	if err := s.noticeNewRows(now, maxBytes-s.heldBytes); err != nil {
+		return err
+	}
+	area := s.d.state.Area()
+	take := func(f layout.ExpiryRow) bool {
 		switch {
 		case f.Due > now || r.full():
 			return false
-		case f.Expiry <= now || s.heldBytes >= maxBytes:
+		case !area.Owns(f.Bucket, f.Key): // the shard has split since the row was copied
+		case f.Expiry <= now || s.heldBytes+s.buffered.bytes > maxBytes:
 			r.add(f)
 		case f.Expiry <= now+maxHeld:
 			s.hold(f, f.Expiry)
@@ -211,8 +210,32 @@ func (s *Sweeper) readDue(now uint64, r *sweepRound) (err error) {
 			s.hold(f, now-now%refileEvery+refileEvery)
 		}
 		return true
-	})
+	}
+	if s.next.Due <= now {
+		s.next, err = s.d.readExpiries(s.next, func(f layout.ExpiryRow) bool {
+			reached, found := s.buffered.takeUpTo(&f, take)
+			return reached && (found || take(f))
+		})
+	}
+	if s.next.Due > now { // otherwise the next round continues with both
+		s.buffered.takeUpTo(&layout.ExpiryRow{Due: now + 1}, take)
+	}
 	return err
+}
+
+// noticeNewRows makes the Sweeper read the rows that were filed since its last copy of the buffer, once the first is due.
+func (s *Sweeper) noticeNewRows(now uint64, maxBytes int) error {
+	if s.d.activity.firstDue.Load() > now {
+		return nil
+	}
+	// Rows that are filed after the swap lower the time again. All others are in Pebble, or in the new copy.
+	if due := s.d.activity.firstDue.Swap(NoEnd); due <= s.next.Due {
+		s.next = layout.ExpiryRow{Due: due}
+	}
+	if unread := s.buffered.rows; len(unread) > 0 && compareRows(&unread[0], &s.next) < 0 {
+		s.next = unread[0]
+	}
+	return s.buffered.refresh(s.d, s.next, now, maxBytes)
 }
 
 func (s *Sweeper) hold(f layout.ExpiryRow, until uint64) {

@@ -145,6 +145,7 @@ func TestSweeperModel(t *testing.T) {
 			"wait": func(t *rapid.T) {
 				s.now += rapid.SampledFrom([]uint64{1, 50, 999, 2900, 4000, 58_000, 560_000}).Draw(t, "ms")
 			},
+			"move":  func(*rapid.T) { s.must(s.d.Drain()) },
 			"plan":  func(*rapid.T) { inFlight = append(inFlight, s.round()...) },
 			"sweep": check,
 			"name all rows": func(*rapid.T) {

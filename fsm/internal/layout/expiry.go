@@ -25,12 +25,26 @@ func DecodeExpiry(key, row []byte) (ExpiryRow, error) {
 	if len(key) < ExpiryKeyBytes || len(row) != 8 {
 		return ExpiryRow{}, fmt.Errorf("an expiry row has %d bytes and is named by %d, want 8 and at least %d", len(row), len(key), ExpiryKeyBytes)
 	}
-	return ExpiryRow{
+	return ExpiryRowOf(key, row, 0), nil
+}
+
+// IsExpiry reports whether a disk key is that of an expiry row.
+func IsExpiry(key []byte) bool {
+	return len(key) >= ExpiryKeyBytes && BucketOf(key) == 0 && key[BucketBytes] == TagExpiry
+}
+
+// ExpiryRowOf is DecodeExpiry for a row that this process has built. If the row is nil, the result has the expiry ifDeleted.
+func ExpiryRowOf(key, row []byte, ifDeleted uint64) ExpiryRow {
+	f := ExpiryRow{
 		Due:    binary.BigEndian.Uint64(key[NameOffset:]),
 		Bucket: binary.BigEndian.Uint64(key[NameOffset+8:]),
 		Key:    key[ExpiryKeyBytes:],
-		Expiry: binary.BigEndian.Uint64(row),
-	}, nil
+		Expiry: ifDeleted,
+	}
+	if row != nil {
+		f.Expiry = binary.BigEndian.Uint64(row)
+	}
+	return f
 }
 
 // ExpiryKey returns the key of the row that stores the expiry of a pair.

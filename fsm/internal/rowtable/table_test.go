@@ -102,7 +102,7 @@ func TestBatchesAreCountedAsPebbleDoes(t *testing.T) {
 	defer db.Close()
 	b := db.NewBatch()
 	defer b.Close()
-	if err := table.AddTo(b, func(_, _ []byte) {}); err != nil {
+	if err := table.AddTo(b, func(Row) bool { return true }, func(_, _ []byte) {}); err != nil {
 		t.Fatal(err)
 	}
 	counted := int(reflect.ValueOf(b).Elem().FieldByName("memTableSize").Uint())

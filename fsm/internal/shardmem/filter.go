@@ -66,3 +66,10 @@ func (r *Rows) ruleOutMissing(l *Lookup) {
 	}
 	l.Unknown = unknown
 }
+
+// MayBeStored reports whether Pebble may have the pair with a disk key. The caller excludes other writers to Pebble.
+func (r *Rows) MayBeStored(at []byte) bool {
+	filter := r.filters.set.Read(layout.BucketOf(at))
+	defer filter.Close()
+	return !filter.RulesOut(layout.HashOf(at))
+}
