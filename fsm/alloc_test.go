@@ -63,7 +63,7 @@ func TestApplyAllocations(t *testing.T) {
 	for i := range pairs {
 		pairs[i] = kv.Pair{Key: fmt.Sprintf("key-%d", i), Value: make([]byte, 256)}
 	}
-	for name, maxAllocs := range map[string]float64{"set": 8, "set-for": 8, "increment-many": 15, "bundle": 609} {
+	for name, maxAllocs := range map[string]float64{"set": 5, "set-for": 5, "increment-many": 10, "bundle": 606} {
 		t.Run(name, func(t *testing.T) {
 			d := leading(t, openMem(t), 1)
 			entries := make([]Entry, runs+1)
@@ -83,8 +83,9 @@ func TestApplyAllocations(t *testing.T) {
 
 // TestExpireAllocations holds the allocations of a command that removes 100 expired pairs.
 func TestExpireAllocations(t *testing.T) {
-	const keys, runs, maxAllocs = 100, 50, 10
+	const keys, runs, lasting, maxAllocs = 100, 50, 20_000, 9
 	s := newSweptShard(t, openMem(t))
+	s.must(s.set(2, 0, keysNamed("lasting", lasting)...)) // or the index of the cache would allocate as it shrinks
 	var commands [][]byte
 	for i := range runs + 1 {
 		s.must(s.set(1, time.Second, keysNamed(fmt.Sprint(i, "-"), keys)...))
@@ -95,7 +96,7 @@ func TestExpireAllocations(t *testing.T) {
 		s.must(s.run(commands[0]))
 		commands = commands[1:]
 	})
-	if pairs, _ := s.stored(); n > maxAllocs || len(pairs) > 0 {
-		t.Errorf("%v allocations for %d keys have left %d pairs, want at most %v and none", n, keys, len(pairs), maxAllocs)
+	if pairs, _ := s.stored(); n > maxAllocs || len(pairs) != lasting {
+		t.Errorf("%v allocations for %d keys have left %d pairs, want at most %d and %d", n, keys, len(pairs), maxAllocs, lasting)
 	}
 }

@@ -74,8 +74,9 @@ type machine struct {
 
 	request atomic.Pointer[scanRequest] // set while HashAt waits for its index
 
-	rec     layout.Record // only for the apply goroutine: ahead of progress while it fills a batch
-	dropped atomic.Bool   // the shard was dropped or revived, and may have a new machine
+	rec       layout.Record // only for the apply goroutine: ahead of progress while it fills a batch
+	recordRow []byte        // only for the apply goroutine: memory for the encoded rec
+	dropped   atomic.Bool   // the shard was dropped or revived, and may have a new machine
 
 	// These fields are only for the apply goroutine; see machine_trace.go.
 	entryIndex uint64    // the index of the entry that is being applied
@@ -236,8 +237,12 @@ func (m *machine) commit(st state, b *rowBatch) error {
 	if err := cmp.Or(st.finish(b), m.Damage()); err != nil {
 		return err
 	}
-	if err := apply.Set(b, layout.Key(m.shard, layout.TagRecord, ""), m.rec.Append(nil)); err != nil {
+	m.recordRow = m.rec.Append(m.recordRow[:0])
+	if err := apply.Set(b, layout.Key(m.shard, layout.TagRecord, ""), m.recordRow); err != nil {
 		return err
+	}
+	if m.rec.Unfinished != "" { // such a record can have megabytes
+		m.recordRow = nil
 	}
 	failpoint.Point("fsm.apply.before")
 	if err := st.put(b); err != nil {
