@@ -140,7 +140,8 @@ func (p *processes) cpuUntilQuiet(ctx context.Context, d, limit time.Duration) (
 		if first || (cpu-lastCPU).Abs() >= quietCPU*time.Duration(len(p.all)) || written-lastWritten >= quietBytes {
 			busyFor, used = time.Since(start), cpu
 		}
-		if quiet = time.Since(start)-busyFor >= d; quiet || busyFor >= limit {
+		quiet = time.Since(start)-busyFor >= d
+		if quiet || busyFor >= limit {
 			return used, quiet, nil
 		}
 		lastCPU, lastWritten = cpu, written
