@@ -109,7 +109,8 @@ type walDisk struct {
 // then fails. The successor answers others based on that data, so it must be made durable first
 // (rewrite). This function does so for file names and metadata, because raft-wal syncs the directory
 // only when it creates a segment itself; repairTail does so for records.
-func openWAL(dir string, disk walDisk, watermark uint64, segmentBytes int, logger *slog.Logger) (*wal.WAL, error) {
+func openWAL(dir string, disk walDisk, watermark uint64, segmentBytes int, logger *slog.Logger) (*walJournal, error) {
+	j := new(walJournal)
 	w, err := func() (*wal.WAL, error) {
 		state, err := disk.meta.Load(dir)
 		if err != nil {
@@ -125,13 +126,15 @@ func openWAL(dir string, disk walDisk, watermark uint64, segmentBytes int, logge
 		if err != nil {
 			return nil, err
 		}
-		return wal.Open(dir, wal.WithMetaStore(disk.meta), wal.WithSegmentFiler(tableFiler{dir, files, disk.table}),
+		filer := exchangingFiler{tableFiler{dir, files, disk.table}, j}
+		return wal.Open(dir, wal.WithMetaStore(disk.meta), wal.WithSegmentFiler(filer),
 			wal.WithSegmentSize(segmentBytes), wal.WithLogger(errorsOnly(logger)))
 	}()
 	if err != nil {
 		return nil, errors.Join(err, disk.meta.Close())
 	}
-	return w, nil
+	j.WAL = w
+	return j, nil
 }
 
 // errorsOnly returns a logger that passes only raft-wal's errors. Some of them, such as a failed
