@@ -319,7 +319,7 @@ func (t network) Send(to string, queue transport.Queue, msg []byte) error {
 	if !t.n.member.AcceptedBy(sharding.NodeID(to)) || t.n.member.Yielded() != "" {
 		return errNotAccepted
 	}
-	return t.n.trans.Send(to, queue, msg)
+	return t.n.trans.SendAndRecycle(to, queue, msg)
 }
 
 func (t network) DialBulk(ctx context.Context, node string) (net.Conn, error) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/cause"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/transport/certs"
 )
 
@@ -329,7 +330,17 @@ func (d *dialledConn) reason(err error) error {
 // full or there is no connection yet, which it then starts to dial. nil does not mean that the
 // message will arrive. msg must not be changed afterwards.
 func (t *Transport) Send(to string, queue Queue, msg []byte) error {
-	err := t.send(to, queue, msg)
+	return t.sendOrRefuse(to, queue, msg, nil)
+}
+
+// SendAndRecycle is Send, but passes msg to memory.Recycle once it has been written or dropped. After an error, msg
+// still belongs to the caller.
+func (t *Transport) SendAndRecycle(to string, queue Queue, msg []byte) error {
+	return t.sendOrRefuse(to, queue, msg, func(_ byte, body []byte) { memory.Recycle(body) })
+}
+
+func (t *Transport) sendOrRefuse(to string, queue Queue, msg []byte, release func(byte, []byte)) error {
+	err := t.send(to, queue, msg, release)
 	if err != nil {
 		t.stats.refusedSends.Add(1)
 		return notSent("node "+to, err)
@@ -337,7 +348,7 @@ func (t *Transport) Send(to string, queue Queue, msg []byte) error {
 	return nil
 }
 
-func (t *Transport) send(to string, queue Queue, msg []byte) error {
+func (t *Transport) send(to string, queue Queue, msg []byte, release func(byte, []byte)) error {
 	if !t.cfg.Accept {
 		return errors.New("only nodes that accept connections send one-way messages")
 	}
@@ -355,6 +366,6 @@ func (t *Transport) send(to string, queue Queue, msg []byte) error {
 	if conn == nil {
 		return errors.New("not connected yet")
 	}
-	m := &outMessage{header: header{kind: frameOneWay, total: uint32(len(msg))}, body: msg}
+	m := &outMessage{header: header{kind: frameOneWay, total: uint32(len(msg))}, body: msg, release: release}
 	return conn.oneWay.tryPush(m)
 }

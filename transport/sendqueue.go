@@ -36,8 +36,9 @@ type outMessage struct {
 	header header // the first frame's header, without the length
 	body   []byte
 	held   int64 // bytes to return to the gate when the message is gone
-	// release, if set, is then called, so that the body can be reused.
-	release func()
+	// release, if set, is then called with the method of the answered request, so that the body can be reused.
+	release func(method byte, body []byte)
+	method  byte
 	// alone means that no other request is in progress on the stream, so no message is about to share its write.
 	alone bool
 
@@ -119,7 +120,7 @@ func (q *sendQueue) removeWaiting(i int) {
 	q.admitWaiting() // a smaller message behind it may fit
 }
 
-// tryPush queues m, or fails at once.
+// tryPush queues m, or fails at once. Then it does not release the body, which the caller may send again.
 func (q *sendQueue) tryPush(m *outMessage) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -127,6 +128,7 @@ func (q *sendQueue) tryPush(m *outMessage) error {
 		q.enqueue(m)
 		return nil
 	}
+	m.release = nil
 	if err := q.closedFor(m); err != nil {
 		return err
 	}
@@ -177,13 +179,13 @@ func (q *sendQueue) end(m *outMessage) {
 		return
 	}
 	m.gone = true
-	m.body = nil
 	if m.held > 0 {
 		q.answers.Give(m.held)
 	}
 	if m.release != nil {
-		m.release()
+		m.release(m.method, m.body)
 	}
+	m.body = nil
 }
 
 // abandon withdraws a queued message whose caller has given up. If any part of it may have been

@@ -293,3 +293,21 @@ func TestSendQueueReportsAStall(t *testing.T) {
 		t.Fatalf("got code %d, want %d", code, codeClosed)
 	}
 }
+
+func TestOnlyAnAcceptedMessageIsReleased(t *testing.T) {
+	q := newSendQueue(1<<20, 1<<20, true, nil, new(counters))
+	released := 0
+	push := func(id uint64, size uint32) error {
+		m := message(header{id: id, total: size})
+		m.release = func(byte, []byte) { released++ }
+		return q.tryPush(m)
+	}
+	testkit.Must(t, push(1, 900<<10))
+	if err := push(2, 900<<10); err == nil || released != 0 {
+		t.Fatalf("a full queue: got %v and %d releases, want an error and none", err, released)
+	}
+	flush(t, q)
+	if err := push(3, 10); err == nil || released != 1 {
+		t.Errorf("an ended queue: got %v and %d releases, want an error and one for the written message", err, released)
+	}
+}

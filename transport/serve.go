@@ -206,8 +206,8 @@ func (s *requestServer) handle(ctx context.Context, h header, request *servedReq
 	request.cancel()
 	// The answer is counted before the request is released, and until it is written.
 	m := answerMessage(h.id, answer, err, t.cfg.MaxMessageBytes)
-	if m.header.kind == frameResponse && t.cfg.Release != nil {
-		m.release = func() { t.cfg.Release(h.method, answer) }
+	if m.header.kind == frameResponse {
+		m.release, m.method = t.cfg.Release, h.method
 	}
 	m.held = int64(len(m.body))
 	t.gate.answers.Charge(m.held)
