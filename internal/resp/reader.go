@@ -65,7 +65,8 @@ type Reader struct {
 	spans []span   // the arguments so far
 	taken [][]byte // backing array for the arguments of commands since the last wait
 
-	filled bool // the last read filled the buffer
+	filled   bool     // the last read filled the buffer
+	replaced [][]byte // earlier buffers, which the commands since the last wait may alias
 
 	refused error // reason for skipping the current command
 	skip    int   // bytes to skip

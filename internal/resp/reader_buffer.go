@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/manykv/manykv/internal/memory"
 )
 
 // fill waits for more bytes. It invalidates the commands returned earlier.
@@ -20,6 +22,11 @@ func (r *Reader) fill() error {
 	for !r.makeRoom() {
 		r.skipRest(ErrBusy)
 	}
+	for _, b := range r.replaced {
+		memory.Recycle(b)
+	}
+	clear(r.replaced)
+	r.replaced = r.replaced[:0]
 	n, err := r.Source.Read(r.buf[len(r.buf):cap(r.buf)])
 	r.buf = r.buf[:len(r.buf)+n]
 	r.filled = len(r.buf) == cap(r.buf)
@@ -69,13 +76,21 @@ func (r *Reader) shift(to []byte) {
 	r.at, r.begin = r.at-r.begin, 0
 }
 
-// move replaces the buffer with a new one, whose memory must be reserved already. Aliases of the old buffer stay valid.
+// move replaces the buffer with a new one, whose memory must be reserved already. Aliases of the old buffer stay valid
+// until the next fill.
 func (r *Reader) move(size int) {
 	old := cap(r.buf)
-	r.shift(make([]byte, 0, size))
+	r.shift(r.nextBuffer(size))
 	if old > freeBuffer {
 		r.Memory.Give(int64(old))
 	}
+}
+
+// nextBuffer returns the buffer that replaces the current one. Buffers are reused, because each long pipeline of a
+// client grows its buffer again.
+func (r *Reader) nextBuffer(size int) []byte {
+	r.replaced = append(r.replaced, r.buf)
+	return memory.Buffer(size)[:0:size]
 }
 
 // grow doubles the buffer. It returns false if reserve finds no memory for it.
@@ -87,7 +102,7 @@ func (r *Reader) grow(reserve func(bytes int64) bool) bool {
 	if size > freeBuffer && !reserve(int64(size)) {
 		return false
 	}
-	b := append(make([]byte, 0, size), r.buf...) // earlier commands count until they are executed
+	b := append(r.nextBuffer(size), r.buf...) // earlier commands count until they are executed
 	r.dropBuffer()
 	r.buf = b
 	return true
@@ -160,6 +175,7 @@ func (r *Reader) DropAll(src io.Reader) {
 				r.skipRest(r.overflow)
 			}
 			r.move(freeBuffer)
+			r.replaced = nil // fill must not let others reuse them
 			shared = false
 		case r.fill() != nil:
 			return

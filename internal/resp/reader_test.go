@@ -124,6 +124,44 @@ func TestReaderGrowsForPipelines(t *testing.T) {
 	}
 }
 
+// gather waits for a command, receives everything that follows, and returns the complete commands, as a server does.
+func gather(t *testing.T, r *Reader) (all []Request) {
+	t.Helper()
+	q, ok, err := r.Next(true)
+	for more := true; more; {
+		more, _ = r.ReadMore(r.Source, GatherBytes) // the source ends
+	}
+	for ; ok; q, ok, err = r.Next(false) {
+		all = append(all, q)
+	}
+	testkit.Must(t, err)
+	return all
+}
+
+// TestOtherReadersNeverOverwriteCommands: readers share their buffers, but only after the commands in them are invalid.
+func TestOtherReadersNeverOverwriteCommands(t *testing.T) {
+	pipeline := func(letter string) io.Reader {
+		return strings.NewReader(strings.Repeat(encode("SET", "a", strings.Repeat(letter, 2000)), 100))
+	}
+	for name, meanwhile := range map[string]func(*Reader){
+		"the buffer has grown":          func(*Reader) {},
+		"the reader reads ahead":        func(r *Reader) { _ = r.ReadAhead(pipeline("z")) }, // the source ends
+		"the reader drops what follows": func(r *Reader) { r.DropAll(pipeline("z")) },
+	} {
+		r := newReader(pipeline("x"), true)
+		commands := gather(t, r)
+		meanwhile(r)
+		for range 8 { // they take all buffers that were released
+			gather(t, newReader(pipeline("y"), true))
+		}
+		for i, q := range commands {
+			if string(q.Args[2]) != strings.Repeat("x", 2000) {
+				t.Fatalf("%s: command %d has the value %.10q", name, i, q.Args[2])
+			}
+		}
+	}
+}
+
 // TestReaderOverBudget: without memory, a command is refused, and the next one works.
 func TestReaderOverBudget(t *testing.T) {
 	r := newReader(strings.NewReader(encode("SET", "a", strings.Repeat("x", 1<<20))+encode("PING")), true)

@@ -20,7 +20,14 @@ func ErrArity(name string) error {
 }
 
 // Lower returns an argument in lower case, in which options are compared.
-func Lower(b []byte) string { return string(bytes.ToLower(b)) }
+func Lower(b []byte) string {
+	for _, option := range [...]string{"ex", "px", "nx", "xx"} { // pipelines have one in every SET, so they allocate nothing
+		if len(b) == len(option) && bytes.EqualFold(b, []byte(option)) {
+			return option
+		}
+	}
+	return string(bytes.ToLower(b))
+}
 
 // Clip returns as much of an argument as Redis quotes in an error: up to maxBytes, or to the first zero byte.
 func Clip(b []byte, maxBytes int) string {
