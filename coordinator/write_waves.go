@@ -23,6 +23,9 @@ const (
 	fewWriters = 3
 	// maxWaveWait is the longest that a write waits for others.
 	maxWaveWait = 5 * time.Millisecond
+	// ownCallKeys is the number of keys for each shard from which a set is a call of its own. A wave would save it
+	// few commands, and would cost a request for each shard instead of one for each node.
+	ownCallKeys = 8
 	// maxIncrements is how many increments one call may have, because a shard remembers only so many
 	// results of a call.
 	maxIncrements = kv.MaxCallResults
@@ -63,7 +66,7 @@ func (g *GatewayWriter) SetManyFor(ctx context.Context, bucket uint64, pairs []k
 		size += len(pairs[i].Key) + len(pairs[i].Value)
 	}
 	valid := len(pairs) > 0 && g.c.cfg.Limits.CheckPairs(pairs) == nil && (ttl == 0 || kv.CheckTTL(ttl) == nil)
-	if !valid || size > maxSharedWriteBytes || !g.mayWait(ctx) {
+	if !valid || size > maxSharedWriteBytes || !g.mayWait(ctx) || len(pairs) >= ownCallKeys*len(g.c.Map().Groups) {
 		alone()
 		return err
 	}

@@ -65,6 +65,24 @@ func TestSingleWritesBecomeOneCommandForEachShard(t *testing.T) {
 	})
 }
 
+func TestASetOfManyKeysSendsOneRequestToEachNode(t *testing.T) {
+	within(t, func(t *testing.T, ctx context.Context) {
+		const shards = 6
+		for keys, want := range map[int]int{ownCallKeys*shards - 1: shards, ownCallKeys * shards: 1} {
+			f := newFake(clusterSize{nodes: 1, shards: shards, replicas: 1})
+			g := f.gateway(kv.Limits{})
+			pairs := make([]kv.Pair, keys)
+			for i := range pairs {
+				pairs[i].Key = fmt.Sprint("key", i)
+			}
+			callers(ctx, 1, func(ctx context.Context, _ int) { testkit.Must(t, g.SetManyFor(ctx, testBucket, pairs, 0)) })
+			if got := len(f.seenBy("")); got != want {
+				t.Errorf("%d keys: got %d requests, want %d", keys, got, want)
+			}
+		}
+	})
+}
+
 func TestSharedCallsKeepTheLimits(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
