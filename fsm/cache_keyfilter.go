@@ -241,9 +241,12 @@ func (s *Store) scanKeys(ctx context.Context, it *pebble.Iterator, scan *keyfilt
 	return read, nil
 }
 
-// hashAt returns the bucket of a place, and the first hash that can follow it.
+// hashAt returns the bucket and the hash of a place. The hash is 0 only before a bucket's first pair, because a scan
+// from there counts as complete.
 func hashAt(p Place) (bucket, hash uint64) {
-	var start [placeBytes]byte
-	copy(start[:], p)
-	return binary.BigEndian.Uint64(start[:]), binary.BigEndian.Uint64(start[placeBytes/2:])
+	at := append(layout.ShardPrefix(0), p...)
+	if len(at) < layout.PairBytes {
+		return layout.BucketOf(at), 0
+	}
+	return layout.BucketOf(at), max(layout.HashOf(at), 1)
 }

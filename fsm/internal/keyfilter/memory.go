@@ -33,6 +33,20 @@ func (s *Set) size() int64 { return s.bytes + bucketBytes*int64(len(s.byBucket)+
 
 func (s *Set) free() int64 { return s.maxBytes() - s.size() }
 
+// limitBuckets makes the set sparse if tracking all buckets takes half of its memory. The caller holds both locks.
+func (s *Set) limitBuckets() {
+	if s.sparse || s.size()-s.bytes <= s.maxBytes()/2 {
+		return
+	}
+	filters := make(map[uint64]*filter) // a new map, because maps never shrink
+	for bucket, f := range s.byBucket {
+		if f != nil {
+			filters[bucket] = f
+		}
+	}
+	s.byBucket, s.stored, s.sparse = filters, nil, true
+}
+
 // Age begins a new period. A filter is idle if no caller has asked for its bucket's missing keys in this period or the last.
 func (s *Set) Age() { s.period.Add(1) }
 
@@ -84,6 +98,9 @@ func (s *Set) NoteFutile(bucket uint64, lookups int64) {
 func (s *Set) MakeRoom(bytes int64) (free int64) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
+	s.mu.Lock()
+	s.limitBuckets() // the limit may have shrunk
+	s.mu.Unlock()
 	s.discardUntil(bytes, s.isIdle)
 	s.discardUntil(0, func(*filter) bool { return true })
 	return s.free()

@@ -18,7 +18,7 @@ func (s *Set) Ticket() Ticket {
 // filters need no scan.
 func (s *Set) List(ticket Ticket, found iter.Seq[uint64]) {
 	defer s.lock()()
-	if ticket.before(s.reset) {
+	if ticket.before(s.reset) || s.sparse {
 		return
 	}
 	s.stored = make(map[uint64]bool)
@@ -31,6 +31,7 @@ func (s *Set) List(ticket Ticket, found iter.Seq[uint64]) {
 		}
 		delete(s.stored, bucket)
 	}
+	s.limitBuckets()
 }
 
 // finish marks a filter as complete. The caller holds both locks.

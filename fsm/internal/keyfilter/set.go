@@ -20,6 +20,8 @@ type Set struct {
 	byBucket map[uint64]*filter
 	// stored has the other buckets with pairs on disk. It is nil while they are unknown.
 	stored map[uint64]bool
+	// sparse is set if there was no room to track all buckets. byBucket then has only filters, and only Restart adds one.
+	sparse bool
 	bytes  int64  // the size of the filters
 	now    Ticket // advances with each Reset and Restart
 	reset  Ticket // its value after the last Reset
@@ -60,7 +62,8 @@ func (s *Set) lock() (unlock func()) {
 // Reset discards all filters, because the shard has other pairs now. empty says that it has none.
 func (s *Set) Reset(empty bool) {
 	defer s.lock()()
-	s.byBucket, s.stored, s.bytes = make(map[uint64]*filter), nil, 0
+	s.byBucket, s.bytes = make(map[uint64]*filter), 0
+	s.stored, s.sparse = nil, false
 	if empty {
 		s.stored = make(map[uint64]bool)
 	}
@@ -127,7 +130,7 @@ func (s *Set) Add(bucket uint64, hashes []uint64) {
 // is as good as if it had started then. The caller holds changing.
 func (s *Set) open(bucket uint64) *filter {
 	f, known := s.byBucket[bucket]
-	if known {
+	if known || s.sparse {
 		return f
 	}
 	if s.free() >= bucketBytes+MinBytes {
@@ -138,6 +141,7 @@ func (s *Set) open(bucket uint64) *filter {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.put(bucket, f)
+	s.limitBuckets()
 	return f
 }
 
@@ -146,6 +150,9 @@ func (s *Set) put(bucket uint64, f *filter) {
 	s.bytes += f.size() - s.byBucket[bucket].size()
 	s.byBucket[bucket] = f
 	delete(s.stored, bucket)
+	if f == nil && s.sparse {
+		delete(s.byBucket, bucket)
+	}
 }
 
 // add grows the filter as needed, and discards it if that is impossible for too long. The caller holds changing.

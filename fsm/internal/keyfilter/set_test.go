@@ -104,7 +104,7 @@ func TestSetModel(t *testing.T) {
 			"restart": func(t *rapid.T) { s.Restart(anyBucket(t), MinBytes) },
 			"discard": func(t *rapid.T) { s.Discard(anyBucket(t)) },
 			"limit": func(t *rapid.T) {
-				maxBytes = rapid.SampledFrom([]int64{100, 600, 3000, 1 << 20}).Draw(t, "limit")
+				maxBytes = rapid.SampledFrom([]int64{0, 100, 600, 3000, 1 << 20}).Draw(t, "limit")
 				if s.MakeRoom(0) < 0 {
 					t.Fatalf("the set has %d of %d bytes", s.Bytes(), maxBytes)
 				}
@@ -135,7 +135,7 @@ func heapBytes() int64 {
 func TestManyBucketsStayWithinTheLimit(t *testing.T) {
 	const buckets = 10_000
 	stored, missing := hashesOf(1, 10), hashesOf(2, 100)
-	for maxBytes, minFiltered := range map[int64]int{500_000: 1000, 2_000_000: buckets} {
+	for maxBytes, minFiltered := range map[int64]int{50_000: 100, 700_000: 1000, 2_000_000: buckets} {
 		before, s, filtered := heapBytes(), emptySet(maxBytes), 0
 		for bucket := range uint64(buckets) {
 			s.Add(bucket+1, stored)
@@ -151,6 +151,11 @@ func TestManyBucketsStayWithinTheLimit(t *testing.T) {
 		}
 		if heap := heapBytes() - before; s.Bytes() > maxBytes || heap > maxBytes*11/10 || filtered < minFiltered {
 			t.Errorf("%d filters count as %d bytes and take %d, want at least %d in %d bytes", filtered, s.Bytes(), heap, minFiltered, maxBytes)
+		}
+		s.Age()
+		s.Age()
+		if free := s.MakeRoom(maxBytes); free < maxBytes/2 {
+			t.Errorf("idle buckets leave only %d of %d bytes to one that needs them", free, maxBytes)
 		}
 	}
 }
