@@ -12,5 +12,7 @@
 // data (loan.go). A large reservation waits until the cache has freed enough, and Go's memory limit
 // moves with the loan.
 //
+// Buffer and Recycle reuse the memory of messages (buffer.go). They reserve nothing: a buffer's user does.
+//
 // Reservation.mu is taken before Budget.mu.
 package memory
