@@ -25,11 +25,16 @@ func NewDecoder(b []byte) *Decoder { return &Decoder{b: b} }
 // NewVersioned returns a decoder for a message whose first byte must be want. The error names the
 // format as what.
 func NewVersioned(b []byte, what string, want uint8) *Decoder {
-	d := NewDecoder(b)
+	d := Decoder{b: b}
+	d.checkVersion(what, want)
+	return &d
+}
+
+// checkVersion is separate so that NewVersioned is inlined, and its decoder stays on the caller's stack.
+func (d *Decoder) checkVersion(what string, want uint8) {
 	if v := d.U8(); v != want {
 		d.Fail("%s version %d, want %d", what, v, want)
 	}
-	return d
 }
 
 // Err returns the first error.

@@ -93,6 +93,10 @@ func (m *Map) GroupOf(slot uint16) *Group {
 
 // placeOf returns the index in Groups of the shard that owns slot.
 func (m *Map) placeOf(slot uint16) int {
+	// Shards usually have equal sizes. A search would mispredict several branches for each key of a batch.
+	if guess := int(slot) * len(m.Groups) / Slots; guess < len(m.Groups) && m.Groups[guess].Range.Contains(slot) {
+		return guess
+	}
 	return sort.Search(len(m.Groups), func(i int) bool { return m.Groups[i].Range.Last >= slot })
 }
 
