@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -122,10 +123,13 @@ func ExchangeWithPeers(nodes *peer.Nodes, self raft.ServerID, accepted func(shar
 		var answer []byte
 		var known bool
 		if node := datadir.NodeOf(server); accepted(node) {
-			own := appendTermChecks(nil, server, checks, peer.MethodLease)
-			request := make([]byte, 0, 1+binary.MaxVarintLen32+len(own)+maxChecksBytes(self, terms))
-			request = kv.AppendBytes(append(request, peer.WireVersion), own)
-			answer, known, err = nodes.CallNewer(ctx, node, peer.MethodExchangeTerms, appendTermChecks(request, self, terms, peer.MethodConfirm))
+			own := appendTermChecks(make([]byte, 0, 256), server, checks, peer.MethodLease) // usually on the stack
+			request := memory.Buffer(1 + binary.MaxVarintLen32 + len(own) + maxChecksBytes(self, terms))
+			request = appendTermChecks(kv.AppendBytes(append(request, peer.WireVersion), own), self, terms, peer.MethodConfirm)
+			answer, known, err = nodes.CallNewer(ctx, node, peer.MethodExchangeTerms, request)
+			if known && err == nil { // otherwise it may still be queued
+				memory.Recycle(request)
+			}
 		}
 		if !known && len(checks) > 0 {
 			answers, err = onlyChecks(ctx, server, checks)

@@ -30,6 +30,22 @@ type peerQueue struct {
 	hurried time.Time // when it was last asked without a delay
 	sent    time.Time // when it was last asked
 	timer   *time.Timer
+	limit   context.Context // see timeLimit
+	renewed time.Time       // when limit was made
+}
+
+// limitReuse is how long messages share a context. It shortens their time by as much.
+const limitReuse = peer.ConfirmTimeout / 32
+
+// timeLimit returns the context of a message that is sent now. Messages in quick succession share one, because its timer
+// would be a large part of their cost.
+func (p *peerQueue) timeLimit(parent context.Context) context.Context {
+	if p.limit == nil || p.sent.Sub(p.renewed) > limitReuse {
+		limit, cancel := context.WithTimeout(parent, peer.ConfirmTimeout)
+		_ = cancel // messages may use the context until it expires, which frees it
+		p.limit, p.renewed = limit, p.sent
+	}
+	return p.limit
 }
 
 // queue returns a peer's queue. The first call starts its goroutine.
@@ -73,14 +89,15 @@ func (c *Confirmer) serve(ctx context.Context, p *peerQueue) {
 		}
 		p.sent = time.Now()
 		m.sent = p.sent
+		limit := p.timeLimit(c.ctx)
 		if p.distance.get() == 0 {
-			c.ask(p, m)
+			c.ask(limit, p, m)
 			continue
 		}
 		overlapping := m
 		m = new(inquiry)
 		c.all.Go(func() {
-			c.ask(p, overlapping)
+			c.ask(limit, p, overlapping)
 			p.changed.Raise()
 		})
 	}
@@ -119,11 +136,9 @@ func (c *Confirmer) waitToSend(p *peerQueue) (standby bool) {
 }
 
 // ask sends a message and handles its answer.
-func (c *Confirmer) ask(p *peerQueue, m *inquiry) {
+func (c *Confirmer) ask(ctx context.Context, p *peerQueue, m *inquiry) {
 	failpoint.Point("cluster.confirm.sealed")
-	ctx, cancel := context.WithTimeout(c.ctx, peer.ConfirmTimeout)
 	answers, indexes, err := c.send(ctx, p.id, m)
-	cancel()
 	failpoint.Point("cluster.confirm.answered")
 	if err != nil {
 		answers = nil

@@ -51,15 +51,15 @@ type Confirmation struct {
 	r      Leader
 	voters []raft.ServerID // servers that are asked
 	leader raft.ServerID   // for a follower: the server that is asked instead
-	paired bool            // for a follower: it and the leader are a majority, as far as it knows
-	leased bool            // a lease has answered the read
 	c      *Confirmer
 	ended  atomic.Bool
+	paired bool // for a follower: it and the leader are a majority, as far as it knows
+	leased bool // a lease has answered the read
 
 	// Confirmer.mu guards the fields below until ended is set.
-	done    chan struct{} // closed at the end; only made for a read that has to wait
 	sealed  bool          // accepts no more reads; term, index and promise are final
 	promise bool          // also request promises
+	done    chan struct{} // closed at the end; only made for a read that has to wait
 	since   time.Duration // a time before the promises were requested, by Confirmer.clock
 	term    uint64
 	index   uint64
