@@ -276,3 +276,19 @@ func TestClosedClients(t *testing.T) {
 		}
 	})
 }
+
+// read implements coordinator.Config.Read.
+func (n *node) read(ctx context.Context, q *wire.Request, into *wire.Answer) (answer []byte, age time.Duration, err error) {
+	if q.Filter.IsZero() {
+		answer, err = n.serveParts(ctx, q.Append(nil))
+	} else {
+		r := wire.FilteredRequest{Level: q.Level, Method: wire.MethodParts, Filter: q.Filter, Inner: q.Append(nil)}
+		if answer, err = n.serveList(ctx, r.Append(nil)); err == nil {
+			age, answer, err = wire.DecodeAge(answer)
+		}
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	return answer, age, into.Decode(answer)
+}

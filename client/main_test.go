@@ -163,12 +163,8 @@ func (w *fakeCluster) node(name string) *node {
 	n := &node{cluster: w, name: name, hang: func(byte) {}, late: func(byte) {}}
 	var err error
 	n.coord, err = coordinator.New(coordinator.Config{
-		Self: sharding.NodeID(name), Limits: w.limits, Serve: func(ctx context.Context, method byte, request []byte) ([]byte, error) {
-			if method == wire.MethodList {
-				return n.serveList(ctx, request)
-			}
-			return n.serveParts(ctx, request)
-		},
+		Self: sharding.NodeID(name), Limits: w.limits, Read: n.read,
+		Serve:    func(ctx context.Context, _ byte, request []byte) ([]byte, error) { return n.serveParts(ctx, request) },
 		Call:     func(context.Context, sharding.NodeID, byte, []byte) ([]byte, error) { return nil, transport.ErrNotSent },
 		FetchMap: func(context.Context, uint64) (*sharding.Map, error) { return w.currentMap(), nil },
 	})

@@ -41,10 +41,11 @@ func (n *Node) Audit(a kv.Action, err error) {
 
 // auditCall begins the line for a native call. It returns a function that logs it, or nil if the call gets no line.
 func (n *Node) auditCall(ctx context.Context, from certs.Identity, method byte, request []byte) func(answer []byte, err error) {
-	a := audit.Describe(method, request)
-	if a.Name == "" {
+	described := audit.Describe(method, request)
+	if described.Name == "" {
 		return nil
 	}
+	a := described // only this copy is on the heap, so other calls allocate nothing
 	addr, isNode := transport.CallerAddr(ctx)
 	if isNode && method != wire.MethodNodes { // nodes ask to join and leave by themselves; all else they only forward
 		return nil

@@ -134,7 +134,7 @@ func (n *Node) openStores() (err error) {
 func (n *Node) build() (err error) {
 	checkFormat := func(version int) error { return n.controller.Supports(version) }
 	n.coord, err = coordinator.New(coordinator.Config{
-		Self: n.self.Name, Nearby: true, Zone: n.cfg.Zone, Serve: n.serveData, Call: network{n}.Call,
+		Self: n.self.Name, Nearby: true, Zone: n.cfg.Zone, Serve: n.serveData, Read: n.readData, Call: network{n}.Call,
 		FetchMap: func(ctx context.Context, epoch uint64) (*sharding.Map, error) { return n.peers.FetchMap(ctx, epoch) },
 		Limits:   n.cfg.Limits, CheckFormat: checkFormat, Applied: n.applied,
 		Reserve: n.reserveCollected, Release: n.collected.Give, Copies: &memory.Budget{MaxBytes: n.cfg.RequestBytes}, Tracer: n.cfg.Tracer,
@@ -240,7 +240,7 @@ func (n *Node) connect() error {
 	n.trans, err = transport.Open(n.withFaults(probed(n, transport.Config{
 		Listen: n.cfg.Listen, Carrier: transport.Carrier(n.cfg.Carrier), Cluster: n.clusterID(), Stranger: n.member.NoteStranger,
 		CAFile: n.cfg.CAFile, CertFile: n.cfg.CertFile, KeyFile: n.cfg.KeyFile,
-		Accept: true, Fatal: n.fail, Handle: n.handle, Quick: n.answersAtOnce, LongPoll: isLongPoll, Release: n.requests.Release,
+		Accept: true, Fatal: n.fail, Handle: n.handle, Quick: n.answersAtOnce, Borrows: n.borrowsRequest, LongPoll: isLongPoll, Release: n.requests.Release,
 		Receive: n.replicas.Net.Receive, Bulk: n.replicas.Net.ReceiveBulk, BulkRate: n.cfg.TransferRateBytes, Lost: n.connectionLost,
 		Resolve:     func(node string) (string, bool) { return n.peers.Addr(sharding.NodeID(node)) },
 		OtherAddrs:  func(node string) []string { return n.gossip.Addrs(sharding.NodeID(node)) },

@@ -15,7 +15,7 @@ func TestReadsAreDated(t *testing.T) {
 	n, b := c.Nodes[0], bucket(t, writer, "b")
 	id, err := n.coord.OpenBucket(t.Context(), "b")
 	testkit.Must(t, err)
-	remote, err := coordinator.New(coordinator.Config{Self: n.self.Name, Serve: n.serveData, Call: network{n}.Call, CheckFormat: n.controller.Supports})
+	remote, err := coordinator.New(coordinator.Config{Self: n.self.Name, Serve: n.serveData, Read: n.readData, Call: network{n}.Call, CheckFormat: n.controller.Supports})
 	testkit.Must(t, err) // it knows positions only from answers, like a node without replicas
 	remote.UseMap(n.coord.Map())
 	reader := coordinator.NewGatewayReader(remote.Reader)
@@ -25,7 +25,7 @@ func TestReadsAreDated(t *testing.T) {
 	} {
 		testkit.Must(t, write())
 		for _, want := range []coordinator.Recency{coordinator.Recent, coordinator.Settled} {
-			states, err := reader.States(t.Context(), id, []string{"k"}, coordinator.WithValue)
+			states, err := reader.States(t.Context(), id, []string{"k"}, coordinator.WithValue, nil)
 			testkit.Must(t, err)
 			if states[0].Recency != want {
 				t.Errorf("got %+v, want recency %d", states[0], want)

@@ -14,8 +14,8 @@ func TestAllocations(t *testing.T) {
 		do        func() error
 		maxAllocs float64
 	}{
-		{"get-many", get, 50}, // measured: 42
-		{"get-many of 64 shards", wideGet, 50},
+		{"get-many", get, 38}, // measured: 33
+		{"get-many of 64 shards", wideGet, 38},
 		{"set-many", set, 100}, // measured: 86
 	} {
 		n := testing.AllocsPerRun(50, func() {

@@ -115,7 +115,10 @@ type exchange struct {
 	parts  []*part
 	caller *coalesce.Caller // the same for all exchanges of the round
 
+	read readRequest // set for a read
+
 	answer          *wire.Answer
+	call            *readCall // has the answer to a read; may be nil
 	err             error
 	rushed          bool          // the caller left the node too little time, so a failure says nothing about the node
 	refusedTogether bool          // another write in the same request may have caused a final refusal
@@ -136,7 +139,20 @@ func upTo(n int) []int {
 // returns a key's shard or lane, and describe completes a part. Keys keep their order. All parts share their
 // memory, so that more shards need no more allocations.
 func divideKeys(positions []int, n int, placeOf func(i int) int, describe func(p *part, place int)) []*part {
-	memory := make([]int, n+2*len(positions))
+	return new(division).divide(positions, n, placeOf, describe)
+}
+
+// division is the memory of the parts of a batch. Reads reuse it.
+type division struct {
+	numbers []int
+	all     []part
+	parts   []*part
+}
+
+// divide is divideKeys. It overwrites the parts of its last call.
+func (d *division) divide(positions []int, n int, placeOf func(i int) int, describe func(p *part, place int)) []*part {
+	d.numbers = zeroed(d.numbers, n+2*len(positions))
+	memory := d.numbers
 	counts := memory[:n]
 	places := memory[n : n+len(positions)]
 	sorted := memory[n+len(positions):]
@@ -148,7 +164,8 @@ func divideKeys(positions []int, n int, placeOf func(i int) int, describe func(p
 			used++
 		}
 	}
-	all, parts := make([]part, used), make([]*part, 0, used)
+	d.all, d.parts = zeroed(d.all, used), zeroed(d.parts, used)
+	all, parts := d.all, d.parts[:0]
 	for k, i := range positions {
 		place := places[k]
 		if count := counts[place]; count > 0 { // from now on, counts has the part's index, complemented
@@ -161,6 +178,15 @@ func divideKeys(positions []int, n int, placeOf func(i int) int, describe func(p
 		p.positions = append(p.positions, i)
 	}
 	return parts
+}
+
+// zeroed returns n zero values, in the memory of s if that is large enough.
+func zeroed[T any](s []T, n int) []T {
+	if s == nil || cap(s) < n {
+		return make([]T, n)
+	}
+	clear(s[:n])
+	return s[:n]
 }
 
 // byNode groups parts into an exchange for each node. A batch involves few nodes, so a search is faster than a map.

@@ -27,10 +27,12 @@ type Config struct {
 	Nearby bool
 	// Zone is the caller's zone, whose nodes it prefers for reads; empty: it has none.
 	Zone string
-	// Serve handles a request to this node itself, with MethodParts, MethodRead, MethodList or
-	// MethodWatch. Required with Self. It may reserve memory for a large answer from
-	// transport.MemoryOf.
+	// Serve handles a write (MethodParts) or a watch that is for this node itself. Required with Self. It may reserve
+	// memory for a large answer from transport.MemoryOf.
 	Serve func(ctx context.Context, method byte, request []byte) ([]byte, error)
+	// Read is Serve for reads and lists, without any encoding. It fills into, and returns the buffer that has its items,
+	// which then belongs to the caller. It keeps no reference to q. age is that of a stale read. Required with Self.
+	Read route.ReadFunc
 	// Call sends a request to a node. Its errors are those of package transport.
 	Call func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
 	// FetchMap returns a map newer than epoch, or nil if there is none.
@@ -110,7 +112,7 @@ func New(cfg Config) (*Coordinator, error) {
 	}
 	cfg.AttemptTimeout = cmp.Or(cfg.AttemptTimeout, 2*time.Second)
 	router := &route.Router{Config: route.Config{
-		Self: cfg.Self, Zone: cfg.Zone, Serve: cfg.Serve, Call: cfg.Call, FetchMap: cfg.FetchMap,
+		Self: cfg.Self, Zone: cfg.Zone, Serve: cfg.Serve, Read: cfg.Read, Call: cfg.Call, FetchMap: cfg.FetchMap,
 		AskHealth: cfg.AskHealth, AttemptTimeout: cfg.AttemptTimeout,
 	}}
 	c := &Coordinator{routing: router, administration: admin.New(router), watches: watch.New(router, cfg.Limits), cfg: cfg, router: router}
@@ -129,34 +131,11 @@ func (c *Coordinator) newClient(ctx context.Context) (uint64, error) {
 	return admin.NewClient(ctx, c.Buckets)
 }
 
-// ask sends a request for parts and returns its answer.
+// ask sends the parts of a write, and returns the answer.
 func (c *Coordinator) ask(ctx context.Context, node sharding.NodeID, request []byte) (*wire.Answer, error) {
 	b, err := c.router.Send(ctx, node, wire.MethodParts, request)
 	if err != nil {
 		return nil, err
 	}
 	return wire.DecodeAnswer(b)
-}
-
-// askAt sends a read at a consistency level. A node that does not support levels gets it without one.
-func (c *Coordinator) askAt(ctx context.Context, node sharding.NodeID, request []byte, level kv.Level) (r reply, err error) {
-	if level == kv.Linearizable {
-		r.Answer, err = c.ask(ctx, node, request)
-		return r, err
-	}
-	b, known, err := c.levels.Call(node, func() ([]byte, error) {
-		return c.router.Send(ctx, node, wire.MethodRead, wire.AppendRead(level, wire.MethodParts, request))
-	})
-	if !known {
-		r.plain = true
-		r.Answer, err = c.ask(ctx, node, request)
-		return r, err
-	}
-	if err == nil {
-		r.age, b, err = wire.DecodeAge(b)
-	}
-	if err == nil {
-		r.Answer, err = wire.DecodeAnswer(b)
-	}
-	return r, err
 }

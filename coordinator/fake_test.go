@@ -114,14 +114,10 @@ func foundMap(epoch uint64, size clusterSize) *sharding.Map {
 }
 
 func (f *fakeCluster) config(self sharding.NodeID) Config {
-	return Config{
-		Self: self,
-		Serve: func(ctx context.Context, method byte, request []byte) ([]byte, error) {
-			return f.call(ctx, self, method, request)
-		},
-		Call:     f.call,
-		FetchMap: f.fetch,
+	serve := func(ctx context.Context, method byte, request []byte) ([]byte, error) {
+		return f.call(ctx, self, method, request)
 	}
+	return Config{Self: self, Serve: serve, Read: readVia(serve), Call: f.call, FetchMap: f.fetch}
 }
 
 // user is a client's access to a cluster: a reader and a session.

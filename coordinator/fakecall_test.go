@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -45,7 +46,9 @@ func (f *fakeCluster) call(ctx context.Context, node sharding.NodeID, method byt
 		return nil, f.problem(fmt.Errorf("method %d: %w", method, err))
 	}
 	if c, shown := f.relays(node, q); c != nil {
-		answer, _ := c.Relay(ctx, shown, q)
+		var w wire.AnswerWriter
+		c.Relay(ctx, shown, q, &w)
+		answer := w.Bytes()
 		return answer, nil
 	}
 	f.mu.Lock()
@@ -186,4 +189,29 @@ func (f *fakeCluster) other(s sharding.Shard, not ...sharding.NodeID) sharding.N
 		}
 	}
 	return ""
+}
+
+// ownRead marks the context of a node's read from itself.
+type ownRead struct{}
+
+// readVia returns a Config.Read that sends a fake node the request that another node would get.
+func readVia(serve func(ctx context.Context, method byte, request []byte) ([]byte, error)) route.ReadFunc {
+	return func(ctx context.Context, q *wire.Request, into *wire.Answer) (answer []byte, age time.Duration, err error) {
+		switch request := q.Append(nil); {
+		case !q.Filter.IsZero():
+			r := wire.FilteredRequest{Level: q.Level, Method: wire.MethodParts, Filter: q.Filter, Inner: request}
+			answer, err = serve(context.WithValue(ctx, ownRead{}, true), wire.MethodList, r.Append(nil))
+		case q.Level != kv.Linearizable:
+			answer, err = serve(ctx, wire.MethodRead, wire.AppendRead(q.Level, wire.MethodParts, request))
+		default:
+			answer, err = serve(ctx, wire.MethodParts, request)
+		}
+		if err == nil && (!q.Filter.IsZero() || q.Level != kv.Linearizable) {
+			age, answer, err = wire.DecodeAge(answer)
+		}
+		if err != nil {
+			return nil, 0, err
+		}
+		return answer, age, into.Decode(answer)
+	}
 }

@@ -27,7 +27,7 @@ func lacks(method byte) error {
 func (f *fakeCluster) filteredCall(ctx context.Context, node sharding.NodeID, request []byte) ([]byte, error) {
 	r, err := wire.DecodeFilteredRequest(request)
 	switch {
-	case f.old[node]:
+	case f.old[node] && ctx.Value(ownRead{}) == nil: // a node supports its own filters
 		return nil, lacks(wire.MethodList)
 	case err != nil || r.Method != wire.MethodParts:
 		return nil, f.problem(fmt.Errorf("a filter of method %d: %w", r.Method, err))

@@ -3,9 +3,9 @@ package coordinator
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -20,8 +20,8 @@ import (
 )
 
 // The path of a read, from top to bottom: GetMany checks the limits and prepares the results, and
-// readBatch.read has batch.run (batch.go) repeat next, split, send and merge. A node serves each request in
-// cluster/internal/requests/reads.go.
+// readBatch.read has batch.run (batch.go) repeat next, split, send and merge. Each request is a readCall
+// (read_call.go), which a node serves in cluster/internal/requests/reads.go.
 
 // Without a zone, a caller asks no follower on another node if a batch or its cluster exceeds these limits.
 const (
@@ -54,7 +54,14 @@ func getPairs(ctx context.Context, r keyReader, bucket uint64, keys []string) ([
 
 // get reads keys.
 func (r *Reader) get(ctx context.Context, op wire.Op, bucket uint64, keys []string, found func(i int, value []byte, stamp uint64)) error {
-	return r.newBatch(op, bucket, keys, found).read(ctx)
+	return r.getInto(ctx, nil, op, bucket, keys, found)
+}
+
+// getInto is get with values that are valid until buffers are released. If that is nil, they belong to the caller.
+func (r *Reader) getInto(ctx context.Context, buffers *Buffers, op wire.Op, bucket uint64, keys []string, found func(i int, value []byte, stamp uint64)) error {
+	b := r.newBatch(op, bucket, keys, found)
+	b.buffers = buffers
+	return b.read(ctx)
 }
 
 // readBatch is a read of keys, or of one page of a list, in progress.
@@ -65,6 +72,8 @@ type readBatch struct {
 	found   func(i int, value []byte, stamp uint64) // called for each key that has a value
 	list    *listing                                // set instead of keys and found for a list
 	recency *recencyTracker                         // set if the read asks for log positions
+	buffers *Buffers                                // keeps the answers; nil if the values belong to the caller
+	scratch *readScratch
 
 	ranking         route.Ranking // chooses the nodes of this round
 	tries           route.Tries   // the replicas that earlier rounds asked in vain
@@ -98,7 +107,8 @@ func partsLevel(level kv.Level) kv.Level {
 
 // read executes the read. If it reads only some of the keys, it returns an *UnreadError.
 func (b *readBatch) read(ctx context.Context) error {
-	b.pending = upTo(b.size)
+	b.takeScratch()
+	defer b.returnScratch()
 	traced, span := b.begin(ctx)
 	b.run(traced, b)
 	span.end(b.ended(len(b.pending) == 0))
@@ -122,7 +132,7 @@ func (b *readBatch) unread(err error) error {
 	if b.list != nil {
 		return err
 	}
-	return &UnreadError{b.pending, err}
+	return &UnreadError{slices.Clone(b.pending), err}
 }
 
 // errOneRound is the cause of a read that may not be repeated (Reader.once).
@@ -191,13 +201,14 @@ func (b *readBatch) ownReplica(x *exchange) bool {
 // split groups the keys without an answer by shard, and the shards by node.
 func (b *readBatch) split(t *route.Table) []*exchange {
 	m := t.Map
-	parts := divideKeys(b.pending, len(m.Groups)+1, func(i int) int { return int(b.shard(m, i)) }, func(p *part, shard int) {
+	parts := b.scratch.divide(b.pending, len(m.Groups)+1, func(i int) int { return int(b.shard(m, i)) }, func(p *part, shard int) {
 		p.shard, p.slots = sharding.Shard(shard), m.Group(sharding.Shard(shard)).Range
 	})
 	b.ranking = b.c.router.Rank(t, b.scope(m), b.tries)
 	exchanges := byNode(parts, b.ranking.Pick)
+	b.prepareRequests(exchanges, len(parts))
 	if b.recency != nil && b.recency.known == nil {
-		b.recency.begin(b.c, exchanges)
+		b.recency.begin(b.c, exchanges, &b.scratch.known)
 	}
 	return exchanges
 }
@@ -215,44 +226,36 @@ func (b *readBatch) send(ctx context.Context, x *exchange, span trace.SpanContex
 		node: x.node, level: b.level, epoch: x.epoch, bucket: b.bucket, op: b.op, splits: x.splits, positions: b.recency != nil,
 		nearby: b.nearby(x), anyReplica: b.ownReplica(x) || b.leaderUnreached && !b.needsLeader(),
 	}
-	read := b.encode(&key, x)
-	if b.op == wire.OpList && !b.list.filter.IsZero() {
-		if a, known, err := b.askFiltered(ctx, x, wire.AppendTrace(read.whole, span)); known {
+	if b.list != nil && !b.list.filter.IsZero() {
+		if a, known, err := b.askFiltered(ctx, x, key.request(x.read.parts, span)); known {
 			return a, err
 		}
 	}
-	r, err := b.ask(ctx, x, key, read, span) // perhaps together with other reads (read_share.go)
-	x.age, x.plain = r.age, r.plain
+	r, err := b.ask(ctx, x, key, span) // perhaps together with other reads (read_share.go)
+	x.call, x.age, x.plain = r.call, r.age, r.plain
 	return r.Answer, err
 }
 
-// encode encodes the request to one node.
-func (b *readBatch) encode(key *shareKey, x *exchange) readRequest {
-	size, keys := wire.HeaderBytes, 0
-	for _, p := range x.parts {
-		size += wire.PartHeaderBytes
-		keys += len(p.positions)
-		for _, i := range p.positions {
-			if b.list == nil {
-				size += binary.MaxVarintLen16 + len(b.keys[i])
+// prepareRequests lists the keys that each exchange asks for. They have so many parts in all.
+func (b *readBatch) prepareRequests(exchanges []*exchange, count int) {
+	s := b.scratch
+	s.keys, s.asked = zeroed(s.keys, len(b.pending)), zeroed(s.asked, count)
+	keys, asked := s.keys, s.asked
+	for _, x := range exchanges {
+		x.read = readRequest{parts: asked[:len(x.parts)], reuse: b.buffers != nil}
+		for n, p := range x.parts {
+			x.read.keys += len(p.positions)
+			if b.list != nil {
+				asked[n] = wire.Part{Shard: p.shard, Cursor: b.list.cursor, Max: b.list.maxKeys}
+				continue
 			}
+			for k, i := range p.positions {
+				keys[k] = b.keys[i]
+			}
+			asked[n], keys = wire.Part{Shard: p.shard, Keys: keys[:len(p.positions)]}, keys[len(p.positions):]
 		}
+		asked = asked[len(x.parts):]
 	}
-	req := key.appendHeader(make([]byte, 0, size), len(x.parts))
-	partsAt := len(req)
-	for _, p := range x.parts {
-		if b.op == wire.OpList {
-			req = binary.BigEndian.AppendUint32(req, uint32(p.shard))
-			req = binary.BigEndian.AppendUint64(req, b.list.cursor)
-			req = binary.AppendUvarint(req, uint64(b.list.maxKeys))
-			continue
-		}
-		req = wire.AppendPartHeader(req, p.shard, len(p.positions))
-		for _, i := range p.positions {
-			req = kv.AppendString(req, b.keys[i])
-		}
-	}
-	return readRequest{whole: req, partsAt: partsAt, parts: len(x.parts), keys: keys}
 }
 
 // merge passes each value to found, with the position of its key. Other keys are left for the next round.
@@ -267,6 +270,7 @@ func (b *readBatch) merge(t *route.Table, exchanges []*exchange) {
 		} else {
 			b.takeAnswer(t, x)
 		}
+		b.finishExchange(x)
 		b.age = max(b.age, x.age)
 		if x.plain {
 			b.level = kv.Linearizable

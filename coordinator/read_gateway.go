@@ -15,8 +15,9 @@ type GatewayReader struct{ *Reader }
 func NewGatewayReader(r *Reader) *GatewayReader { return &GatewayReader{r} }
 
 // States returns the state of each key. Several keys may be read at different moments, unless they are Settled.
-func (g *GatewayReader) States(ctx context.Context, bucket uint64, keys []string, detail Detail) ([]KeyState, error) {
-	return g.states(ctx, bucket, keys, detail)
+// The result is in buffers, or belongs to the caller if that is nil.
+func (g *GatewayReader) States(ctx context.Context, bucket uint64, keys []string, detail Detail, buffers *Buffers) ([]KeyState, error) {
+	return g.states(ctx, bucket, keys, detail, buffers)
 }
 
 // Items is Reader.Items with the errors of a GatewayReader.
@@ -24,7 +25,7 @@ func (g *GatewayReader) Items(ctx context.Context, bucket uint64, keys []string)
 	if len(keys) != 1 {
 		return getItems(ctx, g.Reader, bucket, keys)
 	}
-	states, err := g.States(ctx, bucket, keys, WithTTL) // only states have the exact deadline
+	states, err := g.States(ctx, bucket, keys, WithTTL, nil) // only states have the exact deadline
 	if len(states) == 0 || states[0].Version == 0 {
 		return make([]*kv.Item, len(states)), err
 	}

@@ -92,8 +92,13 @@ func (r *Reader) listShard(ctx context.Context, bucket uint64, l *listing) (wire
 }
 
 // askFiltered sends a filtered list to a node. known is false if the node does not support filters.
-func (b *readBatch) askFiltered(ctx context.Context, x *exchange, request []byte) (a *wire.Answer, known bool, err error) {
-	r := wire.FilteredRequest{Level: b.level, Method: wire.MethodParts, Filter: b.list.filter, Inner: request}
+func (b *readBatch) askFiltered(ctx context.Context, x *exchange, q wire.Request) (a *wire.Answer, known bool, err error) {
+	if x.node == b.c.cfg.Self {
+		q.Filter, a, b.list.unfiltered = b.list.filter, new(wire.Answer), false
+		_, x.age, err = b.c.router.ReadOwn(ctx, &q, a)
+		return a, true, err
+	}
+	r := wire.FilteredRequest{Level: b.level, Method: wire.MethodParts, Filter: b.list.filter, Inner: q.Append(nil)}
 	answer, known, err := b.c.filters.Call(x.node, func() ([]byte, error) {
 		return b.c.router.Send(ctx, x.node, wire.MethodList, r.Append(nil))
 	})

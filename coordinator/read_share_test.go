@@ -157,7 +157,7 @@ func TestUnavailableShardsDelayOnlyTheirReads(t *testing.T) {
 
 // pairs reads keys with States, and returns the pairs of those that exist.
 func (g *GatewayReader) pairs(ctx context.Context, bucket uint64, keys []string) ([]*kv.Pair, error) {
-	states, err := g.States(ctx, bucket, keys, WithValue)
+	states, err := g.States(ctx, bucket, keys, WithValue, nil)
 	var found []*kv.Pair
 	for i, s := range states {
 		found = append(found, nil)

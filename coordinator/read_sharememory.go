@@ -1,8 +1,6 @@
 package coordinator
 
 import (
-	"bytes"
-	"sync"
 	"sync/atomic"
 
 	"github.com/manykv/manykv/coordinator/wire"
@@ -17,46 +15,11 @@ const (
 )
 
 // sharedAnswer is the transport.Memory for the answer to a shared read, which no single caller can reserve.
-type sharedAnswer struct {
-	taken  atomic.Int64
-	buffer []byte
-	items  [][]byte // scratch space for copyOut
-}
-
-var sharedAnswers = sync.Pool{New: func() any { return new(sharedAnswer) }}
+type sharedAnswer struct{ taken atomic.Int64 }
 
 func (s *sharedAnswer) Take(size int) bool { return s.taken.Add(int64(size)) <= maxSharedAnswerBytes }
 func (s *sharedAnswer) Give(size int)      { s.taken.Add(-int64(size)) }
 func (s *sharedAnswer) Held() int          { return 0 }
-
-// Buffer returns the memory into which the transport receives the answer.
-func (s *sharedAnswer) Buffer(size int) []byte {
-	if cap(s.buffer) < size {
-		s.buffer = make([]byte, 0, size+size/2) // the next answer may be a little larger
-	}
-	return s.buffer
-}
-
-// copyOut gives the items of one read their own memory. A program may keep a value for long, which must not keep
-// those of other callers in memory.
-func (s *sharedAnswer) copyOut(parts []wire.PartAnswer) {
-	for i := range parts {
-		s.items = append(s.items, parts[i].Items)
-	}
-	own := bytes.Join(s.items, nil)
-	for i := range parts {
-		size := len(parts[i].Items)
-		parts[i].Items, own = own[:size:size], own[size:]
-	}
-	clear(s.items)
-	s.items = s.items[:0]
-}
-
-// recycle makes the memory available to another request, after a complete answer.
-func (s *sharedAnswer) recycle() {
-	s.taken.Store(0)
-	sharedAnswers.Put(s)
-}
 
 // valueSizes estimates the size of answers. Without it, most reads in a bucket of large values would not fit into their
 // shared answer, and be sent twice. Buckets may share a place, which only makes the estimate worse. The zero value is

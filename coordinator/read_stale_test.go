@@ -24,9 +24,9 @@ func (f *fakeCluster) staleReader(t *testing.T, self sharding.NodeID, fault func
 		}
 		return call(ctx, node, method, request)
 	}
-	cfg.Serve = func(ctx context.Context, method byte, request []byte) ([]byte, error) {
+	cfg.Read = readVia(func(ctx context.Context, method byte, request []byte) ([]byte, error) {
 		return cfg.Call(ctx, self, method, request)
-	}
+	})
 	c, err := New(cfg)
 	testkit.Must(t, err)
 	c.UseMap(f.m)

@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"context"
-	"slices"
 	"sync"
 
 	"github.com/manykv/manykv/coordinator/wire"
@@ -45,12 +44,12 @@ type KeyState struct {
 	Recency Recency
 }
 
-// states returns the state of each key. With an *UnreadError, it returns those that it has read.
-func (r *Reader) states(ctx context.Context, bucket uint64, keys []string, detail Detail) ([]KeyState, error) {
+// states returns the state of each key. With an *UnreadError, it returns those that it has read. buffers may be nil.
+func (r *Reader) states(ctx context.Context, bucket uint64, keys []string, detail Detail, buffers *Buffers) ([]KeyState, error) {
 	if err := r.limits().CheckKeys(keys); err != nil {
 		return nil, err
 	}
-	states := make([]KeyState, len(keys))
+	states := buffers.newStates(len(keys))
 	b := r.newBatch(detailOps[detail], bucket, keys, func(i int, value []byte, stamp uint64) {
 		if detail == WithTTL {
 			states[i].Item = *wire.DecodeItem(value, stamp)
@@ -59,6 +58,7 @@ func (r *Reader) states(ctx context.Context, bucket uint64, keys []string, detai
 		states[i].Value = value
 		states[i].Version, states[i].Type = kv.SplitStamp(stamp)
 	})
+	b.buffers = buffers
 	if r.c.Supports(kv.PositionsVersion) && r.level != kv.Stale {
 		b.recency = &recencyTracker{states: states}
 	}
@@ -72,8 +72,9 @@ type recencyTracker struct {
 }
 
 // begin looks up the positions of the shards in the first round of a read, before it sends anything.
-func (r *recencyTracker) begin(c *Coordinator, exchanges []*exchange) {
-	r.known = c.positions.all()
+// It keeps them in the memory of buffer.
+func (r *recencyTracker) begin(c *Coordinator, exchanges []*exchange, buffer *[]uint64) {
+	r.known = c.positions.appendTo((*buffer)[:0])
 	for _, x := range exchanges {
 		for _, p := range x.parts {
 			for len(r.known) <= int(p.shard) {
@@ -84,6 +85,7 @@ func (r *recencyTracker) begin(c *Coordinator, exchanges []*exchange) {
 			}
 		}
 	}
+	*buffer = r.known
 }
 
 // note records the index of a key's last change in a shard; 0 if it is unknown.
@@ -116,10 +118,10 @@ type logPositions struct {
 	byShard []uint64
 }
 
-func (p *logPositions) all() []uint64 {
+func (p *logPositions) appendTo(dst []uint64) []uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.Clone(p.byShard)
+	return append(dst, p.byShard...)
 }
 
 func (p *logPositions) raise(shard sharding.Shard, index uint64) {

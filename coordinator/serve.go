@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/keyresult"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -22,26 +23,29 @@ func (c *Coordinator) ServeBatchAt(ctx context.Context, reads *Reader, request [
 	if !r.Op.Reads() {
 		return c.serveWrite(ctx, r), nil
 	}
-	var items []byte
+	var answer []byte
 	if r.Op == wire.OpList {
-		var keys []string
-		var next uint64
-		keys, next, err = reads.List(ctx, r.Bucket, r.Cursor)
-		items = binary.BigEndian.AppendUint64(kv.AppendKeys(nil, keys), next)
+		answer, err = reads.serveList(ctx, r)
 	} else {
-		items, err = reads.serveGet(ctx, r)
+		answer, err = reads.serveGet(ctx, r)
 	}
 	if err != nil {
-		items = nil
+		return wire.AppendFailure(nil, err), nil
 	}
-	return append(wire.AppendFailure(make([]byte, 0, len(items)+16), err), items...), nil
+	return answer, nil
+}
+
+// serveList lists keys, and returns the answer.
+func (s *Reader) serveList(ctx context.Context, r *wire.BatchRequest) ([]byte, error) {
+	keys, next, err := s.List(ctx, r.Bucket, r.Cursor)
+	return binary.BigEndian.AppendUint64(kv.AppendKeys(wire.AppendFailure(nil, nil), keys), next), err
 }
 
 // collectedBytes returns the memory to reserve for a value: once as received, and once in the answer.
 // Like Limits.AnswerBytes, it ignores an item's TTL, or the largest allowed answer would never fit.
 func collectedBytes(op wire.Op, value []byte) int64 { return 2 * int64(op.ValueBytes(value)) }
 
-// serveGet reads keys and encodes the values found.
+// serveGet reads keys, and returns the answer.
 func (s *Reader) serveGet(ctx context.Context, r *wire.BatchRequest) ([]byte, error) {
 	if err := s.c.cfg.Limits.CheckKeys(r.Keys); err != nil {
 		return nil, err
@@ -56,7 +60,9 @@ func (s *Reader) serveGet(ctx context.Context, r *wire.BatchRequest) ([]byte, er
 	held := int64(0)
 	fits := true
 	defer func() { s.c.cfg.Release(held) }()
-	err := s.get(ctx, r.Op, r.Bucket, r.Keys, func(i int, value []byte, version uint64) {
+	var buffers Buffers
+	defer buffers.Release()
+	err := s.getInto(ctx, &buffers, r.Op, r.Bucket, r.Keys, func(i int, value []byte, version uint64) {
 		need := collectedBytes(r.Op, value)
 		fits = fits && s.c.cfg.Reserve(held, need)
 		if !fits {
@@ -73,7 +79,7 @@ func (s *Reader) serveGet(ctx context.Context, r *wire.BatchRequest) ([]byte, er
 		return nil, fmt.Errorf("%w: the answers in progress on this node take too much memory", kv.ErrBusy)
 	}
 	const overhead = 1 + 8 + binary.MaxVarintLen32
-	items := make([]byte, 0, size+overhead*len(each))
+	items := wire.AppendFailure(memory.Buffer(size+overhead*(1+len(each))), nil)
 	for i := range each {
 		items = kv.AppendBool(items, each[i].found)
 		if each[i].found && r.Op != wire.OpExists {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/manykv/manykv/coordinator/route"
@@ -22,8 +23,8 @@ import (
 // same keys in every shard, so nothing is applied twice.
 
 // Relay serves a request whose parts have keys of several shards. m is the node's map, which has the same
-// shards as that of the request. age is that of a stale read.
-func (c *Coordinator) Relay(ctx context.Context, m *sharding.Map, q *wire.Request) (answer []byte, age time.Duration) {
+// shards as that of the request. It writes the answer to w, and returns the age of a stale read.
+func (c *Coordinator) Relay(ctx context.Context, m *sharding.Map, q *wire.Request, w *wire.AnswerWriter) (age time.Duration) {
 	t, err := c.router.Table(ctx)
 	ranges := make([]sharding.Range, len(q.Parts)) // the shards' slots in the caller's map
 	for i := 0; i < len(q.Parts) && err == nil; i++ {
@@ -41,7 +42,7 @@ func (c *Coordinator) Relay(ctx context.Context, m *sharding.Map, q *wire.Reques
 			ranges[i] = m.Lane(int(s) - 1)
 		}
 	}
-	w := wire.NewAnswer(nil, nil, len(q.Parts))
+	w.Begin(nil, nil, len(q.Parts))
 	switch {
 	case err != nil:
 		for i := range q.Parts {
@@ -54,7 +55,7 @@ func (c *Coordinator) Relay(ctx context.Context, m *sharding.Map, q *wire.Reques
 	default:
 		c.relayWrites(ctx, t, ranges, q, w)
 	}
-	return w.Bytes(), age
+	return age
 }
 
 // relayLevel is the inverse of partsLevel: what only a leader may serve is relayed only to leaders.
@@ -74,14 +75,18 @@ func (c *Coordinator) relayReads(ctx context.Context, q *wire.Request, w *wire.A
 	}
 	var keys []string
 	for i := range q.Parts {
-		keys = append(keys, q.Parts[i].Keys...)
+		for _, key := range q.Parts[i].Keys {
+			keys = append(keys, strings.Clone(key)) // a shared request may outlive this one, whose memory is reused
+		}
 	}
 	items, held := make([]*item, len(keys)), int64(0)
 	defer func() { c.cfg.Release(held) }()
 	reads := c.Reading(relayLevel(q), func(a time.Duration) { age = max(age, a) })
 	reads.once, reads.onePage = true, true
 	outOfMemory := false
-	err := reads.get(ctx, q.Op, q.Bucket, keys, func(i int, value []byte, version uint64) {
+	var buffers Buffers
+	defer buffers.Release()
+	err := reads.getInto(ctx, &buffers, q.Op, q.Bucket, keys, func(i int, value []byte, version uint64) {
 		need := collectedBytes(q.Op, value)
 		outOfMemory = outOfMemory || !c.cfg.Reserve(held, need)
 		if !outOfMemory {

@@ -358,13 +358,13 @@ func TestAShardThatHangsOnThisNodeCostsOtherReadsNoRound(t *testing.T) {
 		f := newFake(clusterSize{nodes: 1, shards: 2, replicas: 1})
 		f.slowly = time.Millisecond
 		cfg, keys := f.config("n1"), f.keysOf(1, 2)
-		cfg.Serve = func(ctx context.Context, method byte, request []byte) ([]byte, error) {
+		cfg.Read = readVia(func(ctx context.Context, method byte, request []byte) ([]byte, error) {
 			if answer, err := f.call(ctx, "n1", method, request); err == nil {
 				return answer, nil
 			}
 			q, err := wire.DecodeRequest(request)
 			return wire.RefuseParts(nil, q, nil, wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeUnavailable}), err
-		}
+		})
 		c, err := New(cfg)
 		testkit.Must(t, err)
 		_, err = c.GetMany(t.Context(), testBucket, keys)

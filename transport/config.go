@@ -135,13 +135,17 @@ type Config struct {
 	Fatal func(error)
 
 	// Handle answers a request, in its own goroutine. ctx ends with the connection, when the caller
-	// gives up, and at the caller's deadline. req belongs to the handler; the answer must not
+	// gives up, and at the caller's deadline. req belongs to the handler, unless it Borrows it; the answer must not
 	// change after Handle has returned it. If nil, requests are denied. Method 255 is reserved.
 	Handle func(ctx context.Context, from certs.Identity, method byte, req []byte) ([]byte, error)
 
 	// Quick, if set, reports whether Handle answers a node's request for a method without waiting for anything. Handle
-	// then runs in the goroutine that reads the stream, which saves waking another.
+	// then runs in the goroutine that reads the stream, which saves waking another. Its context has no deadline.
 	Quick func(method byte) bool
+
+	// Borrows, if set, reports whether nothing refers to a request once Handle has returned, not even the answer. The
+	// transport then reuses its buffer. head is the beginning of the request, and may be empty.
+	Borrows func(method byte, head []byte) bool
 
 	// LongPoll, if set, reports whether requests for a method mostly wait. They have their own limit on
 	// each connection, and their own budget, a quarter the size of InflightBytes.

@@ -49,6 +49,7 @@ type frameReader struct {
 	stats      *counters
 
 	open    map[uint64]*partial
+	single  partial // the current message, if it has only one frame
 	scratch [firstHeader]byte
 }
 
@@ -99,7 +100,9 @@ func (in *frameReader) next() (header, []byte, error) {
 		}
 		if len(p.body) == int(p.header.total) {
 			delete(in.open, h.id)
-			return p.header, p.body, nil
+			body := p.body
+			p.body = nil
+			return p.header, body, nil
 		}
 	}
 }
@@ -164,15 +167,22 @@ func (in *frameReader) place(h header) (*partial, error) {
 	if !ok {
 		return nil, nil
 	}
-	p = &partial{header: h}
+	p = &in.single
+	if h.length < h.total {
+		p = &partial{since: time.Now()}
+		in.open[h.id] = p
+	}
+	p.header = h
 	if in.buffer != nil {
 		p.body = in.buffer(h)
 	}
-	if h.length < h.total {
-		p.since = time.Now()
-		in.open[h.id] = p
-	}
 	return p, nil
+}
+
+// arrived returns as many of the next n bytes as are buffered. They are valid until the next read.
+func (in *frameReader) arrived(n int) []byte {
+	head, _ := in.r.Peek(min(n, in.r.Buffered())) // cannot fail, because it reads nothing
+	return head
 }
 
 // readInto reads n more bytes of p. The buffer grows by a frame or doubles, so that a caller cannot

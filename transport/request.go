@@ -89,6 +89,8 @@ type requestStream struct {
 	out     *sendQueue
 	greeted bool // the welcome has already been read
 
+	outcomes sync.Pool // of empty channels; not global, because a simulation owns the channels that it makes
+
 	mu         sync.Mutex
 	lastID     uint64
 	aloneID    uint64 // the last request that began while no other was in progress
@@ -122,12 +124,14 @@ func newRequestStream(d *dialledConn, s stream, greeted bool) *requestStream {
 }
 
 func (s *requestStream) roundTrip(ctx context.Context, method byte, req []byte) (answer []byte, err error) {
-	peer := s.conn.peer.String()
 	deadline, err := deadlineMS(ctx)
 	if err != nil {
-		return nil, notSent(peer, err)
+		return nil, notSent(s.conn.peer.String(), err)
 	}
-	done := make(chan outcome, 1)
+	done, ok := s.outcomes.Get().(chan outcome)
+	if !ok {
+		done = make(chan outcome, 1)
+	}
 	memory, taken := memoryOfRequest(ctx)
 	defer func() {
 		if err != nil && memory != nil && *taken > 0 {
@@ -143,12 +147,13 @@ func (s *requestStream) roundTrip(ctx context.Context, method byte, req []byte) 
 	if err := s.send(ctx, m, drained); err != nil {
 		s.forget(id)
 		if ctx.Err() != nil {
-			return nil, notSent(peer, err)
+			return nil, notSent(s.conn.peer.String(), err)
 		}
 		return nil, errUnsent
 	}
 	select {
 	case o := <-done:
+		s.outcomes.Put(done) // a request gets only one outcome
 		if errors.Is(o.err, ErrNoMemory) {
 			s.out.abandon(m) // the rest of the answer is not needed
 		}
@@ -159,9 +164,9 @@ func (s *requestStream) roundTrip(ctx context.Context, method byte, req []byte) 
 		return s.conclude(m, <-done) // the outcome was decided while ctx ended
 	}
 	if s.out.abandon(m) {
-		return nil, lost(peer, cause.Of(ctx))
+		return nil, lost(s.conn.peer.String(), cause.Of(ctx))
 	}
-	return nil, notSent(peer, cause.Of(ctx))
+	return nil, notSent(s.conn.peer.String(), cause.Of(ctx))
 }
 
 // send queues a request. It writes a small one itself if that cannot block, which saves waking the writer: an empty TCP

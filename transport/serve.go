@@ -28,7 +28,8 @@ type servedRequest struct {
 	allowance *allowance
 	reserved  int64              // bytes of the allowance's budget for the request
 	deadline  time.Time          // zero: none
-	cancel    context.CancelFunc // nil while the request is being received
+	cancel    context.CancelFunc // nil while the request is being received, or handled by the stream's reader
+	borrowed  bool               // its buffer is recycled when the handler returns
 	unwanted  atomic.Bool        // the caller has given up
 }
 
@@ -61,6 +62,7 @@ func (a *acceptedConn) serveRequests(stream stream) error {
 
 func (s *requestServer) read(stream stream) error {
 	in := newFrameReader(stream, &s.conn.t.stats, s.admit, frameRequest)
+	in.buffer = func(h header) []byte { return s.buffer(h, in.arrived(int(h.length))) }
 	for {
 		h, req, err := in.next()
 		if err != nil {
@@ -118,6 +120,18 @@ func (s *requestServer) admit(h header) (bool, error) {
 	return true, nil
 }
 
+// buffer returns a reused buffer for an admitted request that begins with head, or nil. Requests of several frames get
+// none, because they grow as they arrive.
+func (s *requestServer) buffer(h header, head []byte) []byte {
+	if borrows := s.conn.t.cfg.Borrows; borrows == nil || h.length < h.total || !borrows(h.method, head) {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.requests[h.id].borrowed = true
+	return memory.Buffer(int(h.total))
+}
+
 func (t *Transport) overBudget(a *allowance) *RemoteError {
 	if t.gate.closed() {
 		return errShuttingDown
@@ -139,20 +153,23 @@ func (s *requestServer) dispatch(h header, req []byte) {
 	}
 	s.mu.Lock()
 	request := s.requests[h.id] // exists: admit added it, and until now only this goroutine can remove it
+	t.stats.served.Add(1)
+	if s.conn.node && t.cfg.Quick != nil && t.cfg.Quick(h.method) { // it never waits, so it needs no timer
+		s.mu.Unlock()
+		s.serve(s.ctx, h, request, req)
+		return
+	}
 	ctx := request.begin(s.ctx)
 	s.mu.Unlock()
-	t.stats.served.Add(1)
-	serve := func() {
-		claimed := s.handle(ctx, h, request, req)
-		t.gate.finish()
-		if claimed { // after finish, so that a caller that does not read cannot delay Close
-			s.out.writeClaimed()
-		}
-	}
-	if s.conn.node && t.cfg.Quick != nil && t.cfg.Quick(h.method) {
-		serve()
-	} else {
-		t.work(serve)
+	t.work(func() { s.serve(ctx, h, request, req) })
+}
+
+// serve handles a request, and writes its answer if no other goroutine is writing.
+func (s *requestServer) serve(ctx context.Context, h header, request *servedRequest, req []byte) {
+	claimed := s.handle(ctx, h, request, req)
+	s.conn.t.gate.finish()
+	if claimed { // after finish, so that a caller that does not read cannot delay Close
+		s.out.writeClaimed()
 	}
 }
 
@@ -203,7 +220,12 @@ func (s *requestServer) handle(ctx context.Context, h header, request *servedReq
 	t := s.conn.t
 	defer request.allowance.active.Add(-1)
 	answer, err := t.cfg.Handle(ctx, s.conn.peer, h.method, req)
-	request.cancel()
+	if request.cancel != nil {
+		request.cancel()
+	}
+	if request.borrowed {
+		memory.Recycle(req)
+	}
 	// The answer is counted before the request is released, and until it is written.
 	m := answerMessage(h.id, answer, err, t.cfg.MaxMessageBytes)
 	if m.header.kind == frameResponse {

@@ -15,11 +15,15 @@ import (
 // CallFunc sends a request to a node and returns its answer.
 type CallFunc = func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
 
+// ReadFunc serves a read from this node's own replicas; see coordinator.Config.Read.
+type ReadFunc = func(ctx context.Context, q *wire.Request, into *wire.Answer) (buffer []byte, age time.Duration, err error)
+
 // Config configures a Router. See coordinator.Config for the fields.
 type Config struct {
 	Self           sharding.NodeID
 	Zone           string
 	Serve          func(ctx context.Context, method byte, request []byte) ([]byte, error)
+	Read           ReadFunc
 	Call           CallFunc
 	FetchMap       func(ctx context.Context, epoch uint64) (*sharding.Map, error)
 	AskHealth      func(ctx context.Context, request []byte) ([]byte, error)
@@ -88,14 +92,23 @@ func (r *Router) UseChild(m *sharding.Map, splitIndex uint64) {
 	}
 }
 
-// Send sends a request to a node. It serves a request for this node's own replicas with a function call.
+// Send sends a request to a node. It serves a write or a watch of this node's own replicas with a function call.
 func (r *Router) Send(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
-	if node == r.Self && (method == wire.MethodParts || method == wire.MethodRead || method == wire.MethodList || method == wire.MethodWatch) {
-		return r.serveOwn(ctx, method, request)
+	if node == r.Self && (method == wire.MethodParts || method == wire.MethodWatch) {
+		return serveOwn(ctx, func(ctx context.Context) ([]byte, error) { return r.Serve(ctx, method, request) })
 	}
 	answer, err := r.Call(ctx, node, method, request)
 	r.noteUnreached(ctx, err)
 	return answer, err
+}
+
+// ReadOwn calls Config.Read.
+func (r *Router) ReadOwn(ctx context.Context, q *wire.Request, into *wire.Answer) (buffer []byte, age time.Duration, err error) {
+	buffer, err = serveOwn(ctx, func(ctx context.Context) (buffer []byte, err error) {
+		buffer, age, err = r.Read(ctx, q, into)
+		return buffer, err
+	})
+	return buffer, age, err
 }
 
 // ownMemory is the memory for this node's answer to itself. Only the goroutine that builds the
@@ -116,13 +129,13 @@ func (m *ownMemory) Take(bytes int) bool {
 }
 
 // serveOwn serves a request to this node. The answer needs memory like those of other nodes.
-func (r *Router) serveOwn(ctx context.Context, method byte, request []byte) ([]byte, error) {
+func serveOwn(ctx context.Context, serve func(context.Context) ([]byte, error)) ([]byte, error) {
 	from := transport.MemoryOf(ctx)
 	if from == nil {
-		return r.Serve(ctx, method, request)
+		return serve(ctx)
 	}
 	m := &ownMemory{Memory: from}
-	answer, err := r.Serve(transport.WithMemory(ctx, m), method, request)
+	answer, err := serve(transport.WithMemory(ctx, m))
 	if err == nil && !m.refused && len(answer) > max(transport.LargeAnswer, m.taken) {
 		m.Take(len(answer) - m.taken)
 	}

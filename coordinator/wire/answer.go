@@ -59,26 +59,38 @@ type Result struct {
 
 // DecodeAnswer reads an answer.
 func DecodeAnswer(b []byte) (*Answer, error) {
+	a := new(Answer)
+	return a, a.Decode(b)
+}
+
+// Decode replaces a with the answer in b, and reuses the memory of its parts. Their items alias b.
+func (a *Answer) Decode(b []byte) (err error) {
 	d := NewDecoder(b)
-	a := &Answer{}
+	a.Map = nil
 	if m := d.Bytes(); len(m) > 0 {
-		var err error
 		if a.Map, err = sharding.DecodeMap(m); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	parts, results := maxParts, maxItems
-	a.Parts = make([]PartAnswer, countUpTo(d, &parts, 13, "parts"))
-	var leader sharding.NodeID
+	a.Parts = resize(a.Parts, countUpTo(d, &parts, 13, "parts"))
+	var names nameCache
 	for i := range a.Parts {
 		p := &a.Parts[i]
 		p.Shard = sharding.Shard(d.U32())
-		p.Verdict = decodeVerdict(d, leader)
-		leader = p.Leader
+		p.Verdict = decodeVerdict(d, &names)
 		p.Results = decodeResults(d, &results)
 		p.Items = d.Take32()
 	}
-	return a, d.Finish()
+	return d.Finish()
+}
+
+// resize returns n elements, in the memory of s if that is large enough. The caller overwrites them.
+func resize[T any](s []T, n int) []T {
+	if s == nil || cap(s) < n {
+		return make([]T, n)
+	}
+	return s[:n]
 }
 
 // resultBytes is the minimum size of a result on the wire.
@@ -100,123 +112,12 @@ func decodeResults(d *kv.Decoder, allowed *int) []Result {
 	return results
 }
 
-// AnswerWriter builds an Answer in one buffer, so that values are copied only once, from the store
-// into the message.
-type AnswerWriter struct {
-	buf    []byte
-	itemAt int // offset of the length of the current part's items
-	items  int // number of items of the current part
-}
-
-// NewAnswer begins an answer of n parts and reuses the memory of buf. m is nil unless it is newer
-// than the request's map.
-func NewAnswer(buf []byte, m *sharding.Map, n int) *AnswerWriter {
-	w := &AnswerWriter{buf: append(buf[:0], Version)}
-	if m == nil {
-		w.buf = append(w.buf, 0)
-	} else {
-		w.buf = kv.AppendBytes(w.buf, m.Append(nil))
-	}
-	w.buf = binary.AppendUvarint(w.buf, uint64(n))
-	return w
-}
-
-// RefuseParts returns an answer that gives every part of a request the same verdict. buf and m are as in NewAnswer.
-func RefuseParts(buf []byte, q *Request, m *sharding.Map, v Verdict) []byte {
-	w := NewAnswer(buf, m, len(q.Parts))
-	for i := range q.Parts {
-		w.Part(&PartAnswer{Shard: q.Parts[i].Shard, Verdict: v})
-	}
-	return w.Bytes()
-}
-
-// Part appends a part without items.
-func (w *AnswerWriter) Part(p *PartAnswer) {
-	w.OpenPart(p)
-	w.ClosePart()
-}
-
-// OpenPart begins a part with items. For a read, call Missing or Found for the first key and for
-// any number of the following ones; for a list, call Page. ClosePart ends the part.
-func (w *AnswerWriter) OpenPart(p *PartAnswer) {
-	b := p.appendVerdict(binary.BigEndian.AppendUint32(w.buf, uint32(p.Shard)))
-	b = binary.AppendUvarint(b, uint64(len(p.Results)))
-	for i := range p.Results {
-		r := &p.Results[i]
-		b = append(kv.AppendBool(append(b, byte(r.Outcome)), r.Forgotten), byte(r.Code))
-		b = kv.AppendString(binary.BigEndian.AppendUint64(b, r.Value), r.Detail)
-	}
-	w.itemAt, w.items = len(b), 0
-	w.buf = binary.BigEndian.AppendUint32(b, 0) // placeholder for ClosePart
-}
-
-// ClosePart ends a part.
-func (w *AnswerWriter) ClosePart() {
-	binary.BigEndian.PutUint32(w.buf[w.itemAt:], uint32(len(w.buf)-w.itemAt-4))
-	if w.items > 0 {
-		binary.BigEndian.PutUint32(w.buf[w.itemAt+4:], uint32(w.items))
-	}
-}
-
-// Missing appends the item of a key that has no value.
-func (w *AnswerWriter) Missing() {
-	w.item()
-	w.buf = append(w.buf, itemMissing)
-}
-
-// MissingSince is Missing for a key that no entry after index has removed. The index must be 0, which means
-// unknown, unless the request asks for positions.
-func (w *AnswerWriter) MissingSince(index uint64) {
-	w.Missing()
-	if index != 0 {
-		w.buf[len(w.buf)-1] = itemGone
-		w.buf = binary.BigEndian.AppendUint64(w.buf, index)
-	}
-}
-
-// Position follows the items of a part with the index up to which the shard has applied its log.
-func (w *AnswerWriter) Position(index uint64) {
-	if w.items > 0 {
-		w.buf = binary.BigEndian.AppendUint64(w.buf, index)
-	}
-}
-
 // The first bytes of items.
 const (
 	itemMissing = 0
 	itemFound   = 1
 	itemGone    = 2
 )
-
-// Found appends the item of a key that has a value.
-func (w *AnswerWriter) Found(stamp uint64, value []byte) {
-	w.item()
-	w.buf = append(w.buf, itemFound)
-	w.buf = binary.BigEndian.AppendUint64(w.buf, stamp)
-	w.buf = kv.AppendBytes(w.buf, value)
-}
-
-// item counts an item. Before the first one it reserves space for their number, which ClosePart
-// writes.
-func (w *AnswerWriter) item() {
-	if w.items == 0 {
-		w.buf = binary.BigEndian.AppendUint32(w.buf, 0)
-	}
-	w.items++
-}
-
-// Page appends the items of a list.
-func (w *AnswerWriter) Page(p *Page, f Filter) { w.buf = AppendPage(w.buf, p, f) }
-
-// Len returns the current size of the answer in bytes.
-func (w *AnswerWriter) Len() int { return len(w.buf) }
-
-// Truncate removes everything that was appended since Len returned n. No part may have been open at
-// that time.
-func (w *AnswerWriter) Truncate(n int) { w.buf = w.buf[:n] }
-
-// Bytes returns the answer.
-func (w *AnswerWriter) Bytes() []byte { return w.buf }
 
 // ItemReader reads the items of a served read, in the order of its keys.
 type ItemReader struct {
@@ -272,14 +173,6 @@ func (r *ItemReader) Finish() error { return r.d.Finish() }
 // ttlBytes is the size of the TTL before the value of an item: the remaining time in ms, or 0 if
 // the key does not expire. With Request.Positions, it includes a remainder (kv.JoinRemainder).
 const ttlBytes = 8
-
-// Item appends the item of a key for OpItems.
-func (w *AnswerWriter) Item(stamp, ttl uint64, value []byte) {
-	w.item()
-	w.buf = binary.BigEndian.AppendUint64(append(w.buf, itemFound), stamp)
-	w.buf = binary.AppendUvarint(w.buf, uint64(ttlBytes+len(value)))
-	w.buf = append(binary.BigEndian.AppendUint64(w.buf, ttl), value...)
-}
 
 // ValueBytes returns the size of the value in an item of this operation, without the TTL that may precede it.
 func (op Op) ValueBytes(item []byte) int {

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -17,7 +18,7 @@ import (
 
 // AppendRead encodes a request at a level.
 func AppendRead(level kv.Level, method byte, request []byte) []byte {
-	return append(append(make([]byte, 0, 3+len(request)), Version, byte(level), method), request...)
+	return append(append(memory.Buffer(3+len(request)), Version, byte(level), method), request...)
 }
 
 // DecodeRead decodes what AppendRead encoded.
@@ -36,7 +37,7 @@ func DecodeRead(b []byte) (level kv.Level, method byte, request []byte, err erro
 
 // AppendAge encodes an answer with its age.
 func AppendAge(age time.Duration, answer []byte) []byte {
-	b := make([]byte, 0, 1+binary.MaxVarintLen64+len(answer))
+	b := memory.Buffer(1 + binary.MaxVarintLen64 + len(answer))
 	return append(binary.AppendUvarint(append(b, Version), uint64(age.Microseconds())), answer...)
 }
 

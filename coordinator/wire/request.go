@@ -3,6 +3,8 @@ package wire
 import (
 	"encoding/binary"
 	"slices"
+	"strings"
+	"unsafe"
 
 	"go.opentelemetry.io/otel/trace"
 
@@ -52,10 +54,42 @@ const (
 	nearby      = 8
 )
 
-// DecodeRequest reads a request.
+// DecodeRequest reads a request. The commands of a write alias b, but the keys of a read don't.
 func DecodeRequest(b []byte) (*Request, error) {
-	d := NewDecoder(b)
-	r := &Request{Epoch: d.U64(), Op: Op(d.U8())}
+	r, err := new(RequestDecoder).Decode(b)
+	if err != nil || !r.Op.Reads() {
+		return r, err
+	}
+	var text strings.Builder
+	text.Grow(len(b))
+	for _, p := range r.Parts {
+		for i, key := range p.Keys {
+			text.WriteString(key)
+			p.Keys[i] = text.String()[text.Len()-len(key):]
+		}
+	}
+	return r, nil
+}
+
+// RequestDecoder decodes one request after the other into the same memory.
+type RequestDecoder struct {
+	request Request
+	keys    []string // memory for those of all parts
+}
+
+// Reset ends the use of the last request, and returns how many keys and parts the decoder has memory for.
+func (rd *RequestDecoder) Reset() (capacity int) {
+	clear(rd.keys)
+	clear(rd.request.Parts)
+	rd.keys, rd.request = rd.keys[:0], Request{Parts: rd.request.Parts[:0]}
+	return cap(rd.keys) + cap(rd.request.Parts)
+}
+
+// Decode reads a request, which is valid until Reset. Its keys alias b although they are strings, so b must not change
+// while anything refers to them.
+func (rd *RequestDecoder) Decode(b []byte) (*Request, error) {
+	d, r := NewDecoder(b), &rd.request
+	r.Epoch, r.Op = d.U64(), Op(d.U8())
 	flags := d.U8()
 	r.AnyReplica = flags&anyReplica != 0
 	r.KnowsSplits = flags&knowsSplits != 0
@@ -69,14 +103,14 @@ func DecodeRequest(b []byte) (*Request, error) {
 		d.Fail("operation %d", r.Op)
 	}
 	parts := maxParts
-	r.Parts = make([]Part, countUpTo(d, &parts, 5, "parts"))
+	r.Parts = resize(r.Parts, countUpTo(d, &parts, 5, "parts"))
 	switch {
 	case r.Op == OpList:
 		for i := range r.Parts {
 			r.Parts[i] = Part{Shard: sharding.Shard(d.U32()), Cursor: d.U64(), Max: decodeMax(d)}
 		}
 	case r.Op.Reads():
-		decodeReadParts(d, b, r.Parts)
+		rd.decodeReadParts(d)
 	default:
 		left := maxItems
 		for i := range r.Parts {
@@ -91,31 +125,31 @@ func DecodeRequest(b []byte) (*Request, error) {
 	return r, d.Finish()
 }
 
-// decodeReadParts reads the parts of a read from d, which decodes b. It counts their keys first, so that all
-// parts share two allocations.
-func decodeReadParts(d *kv.Decoder, b []byte, parts []Part) {
-	ahead, left := *d, maxItems
-	for range parts {
-		ahead.U32()
-		for range countUpTo(&ahead, &left, 1, "keys") {
-			ahead.Bytes()
-		}
-	}
-	if ahead.Err() != nil {
-		*d = ahead
-		return
-	}
-	text, keys := string(b), make([]string, 0, maxItems-left)
-	for i := range parts {
-		p, from := &parts[i], len(keys)
+func (rd *RequestDecoder) decodeReadParts(d *kv.Decoder) {
+	left := maxItems
+	for i := range rd.request.Parts {
+		p := &rd.request.Parts[i]
 		p.Shard = sharding.Shard(d.U32())
-		for range d.Uvarint() {
-			size := len(d.Bytes())
-			end := len(b) - d.Left()
-			keys = append(keys, text[end-size:end])
-			p.Keys = slices.Clip(keys[from:])
+		from, n := len(rd.keys), countUpTo(d, &left, 1, "keys")
+		rd.keys = slices.Grow(rd.keys, n) // earlier parts keep the old array
+		for range n {
+			key := d.Bytes()
+			rd.keys = append(rd.keys, unsafe.String(unsafe.SliceData(key), len(key)))
+		}
+		if n > 0 {
+			p.Keys = slices.Clip(rd.keys[from:])
 		}
 	}
+}
+
+// IsRead reports whether a request reads parts of a batch. It needs only the first bytes of the request, and returns
+// false if they are too few.
+func IsRead(method byte, head []byte) bool {
+	const levelBytes, opAt = 3, 1 + 8
+	if method == MethodRead && len(head) >= levelBytes {
+		method, head = head[levelBytes-1], head[levelBytes:]
+	}
+	return method == MethodParts && len(head) > opAt && Op(head[opAt]).Reads()
 }
 
 // decodeMax reads the maximum number of keys of a list.
@@ -136,6 +170,18 @@ func (r *Request) AppendHeader(dst []byte, n int) []byte {
 	dst = append(dst, byte(r.Op), flags)
 	dst = binary.BigEndian.AppendUint64(dst, r.Bucket)
 	return binary.AppendUvarint(dst, uint64(n))
+}
+
+// ReadSize returns the approximate size of a read's encoding. It is enough unless keys have 16 KiB or more.
+func (r *Request) ReadSize() int {
+	size := HeaderBytes
+	for i := range r.Parts {
+		size += PartHeaderBytes
+		for _, key := range r.Parts[i].Keys {
+			size += 2 + len(key)
+		}
+	}
+	return size
 }
 
 // Append appends the request's encoding.

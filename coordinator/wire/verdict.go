@@ -23,14 +23,25 @@ func (v *Verdict) appendVerdict(dst []byte) []byte {
 	return kv.AppendString(append(dst, byte(v.Code)), v.Detail)
 }
 
+// nameCache has the first names of nodes in a message, so that each is allocated only once.
+type nameCache [4]sharding.NodeID
+
+func (c *nameCache) intern(name []byte) sharding.NodeID {
+	for i := range c {
+		if c[i] == "" {
+			c[i] = sharding.NodeID(name)
+		}
+		if string(c[i]) == string(name) {
+			return c[i]
+		}
+	}
+	return sharding.NodeID(name)
+}
+
 // decodeVerdict refuses an unknown status: if callers took it for "not proposed", they would send a
 // write again.
-// If the leader is the likely one, its name is not allocated again.
-func decodeVerdict(d *kv.Decoder, likely sharding.NodeID) Verdict {
-	v := Verdict{Status: Status(d.U8()), Leader: likely}
-	if leader := d.Bytes(); string(leader) != string(likely) {
-		v.Leader = sharding.NodeID(leader)
-	}
+func decodeVerdict(d *kv.Decoder, names *nameCache) Verdict {
+	v := Verdict{Status: Status(d.U8()), Leader: names.intern(d.Bytes())}
 	v.Code, v.Detail = kv.Code(d.U8()), d.String()
 	if v.Status > StatusRefused || v.Status == StatusRefused && v.Code == kv.CodeOK {
 		d.Fail("status %d with code %d", v.Status, v.Code)
@@ -40,7 +51,7 @@ func decodeVerdict(d *kv.Decoder, likely sharding.NodeID) Verdict {
 
 // decodeMetaVerdict also refuses StatusStaleMap, which is only for parts of batches.
 func decodeMetaVerdict(d *kv.Decoder) Verdict {
-	v := decodeVerdict(d, "")
+	v := decodeVerdict(d, new(nameCache))
 	if v.Status == StatusStaleMap {
 		d.Fail("status %d of the meta group", v.Status)
 	}

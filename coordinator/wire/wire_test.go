@@ -81,7 +81,7 @@ func TestAnswerWriterTakesBack(t *testing.T) {
 	before := w.Len()
 	w.OpenPart(&PartAnswer{Shard: 2})
 	w.Found(6, []byte("too large"))
-	w.Truncate(before)
+	w.DropPart()
 	if w.Len() != before || len(w.Bytes()) != before {
 		t.Fatalf("%d bytes are left of %d", w.Len(), before)
 	}

@@ -90,14 +90,17 @@ func withoutNulls(keys []string) []string {
 	return keys
 }
 
-// getSome reads keys, and keeps memory reserved for their values until use returns. It waits while there is too little.
+// getSome reads keys, whose values are valid until use returns. It reserves memory for them, and waits while there is too little.
 // If the values are too large for one response, it splits the keys in half and retries. out may be nil.
 func (c *request) getSome(keys []string, detail coordinator.Detail, out *list, use func(keys []string, states []coordinator.KeyState) error) error {
 	room := &memory.Reservation{Budget: c.h.sending}
 	defer room.Close()
+	var buffers coordinator.Buffers
+	defer buffers.Release()
 	var states []coordinator.KeyState
 	discard := func() {
 		states = nil
+		buffers.Release()
 		if out != nil && out.withheldBytes > 0 { // the request must not wait for its own memory
 			out.begin()
 		}
@@ -106,7 +109,8 @@ func (c *request) getSome(keys []string, detail coordinator.Detail, out *list, u
 	defer cancel()
 	err := admission.Read(wait, room, func() (size int, err error) {
 		err = c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
-			states, err = c.reads().States(coordinator.WithMemory(ctx, room), bucket, keys, detail)
+			buffers.Release() // of an attempt with an outdated handle
+			states, err = c.reads().States(coordinator.WithMemory(ctx, room), bucket, keys, detail, &buffers)
 			return err
 		})
 		for i := range states {

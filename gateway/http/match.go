@@ -142,7 +142,7 @@ func (c *request) change(change kv.Change) (version uint64, err error) {
 func (c *request) changeIf(ctx context.Context, bucket uint64, change kv.Change, on *conditions) (version uint64, err error) {
 	reads := c.h.cfg.Store.Reading(kv.Linearizable, nil)
 	for {
-		states, err := reads.States(ctx, bucket, []string{change.Key}, coordinator.WithTTL)
+		states, err := reads.States(ctx, bucket, []string{change.Key}, coordinator.WithTTL, nil)
 		if c.attempt != nil && errors.Is(err, kv.ErrNoSuchStore) { // an earlier attempt may have preceded the deletion
 			return c.changeOnce(ctx, bucket, change, on)
 		}

@@ -34,7 +34,7 @@ type Store struct {
 
 // Reads are reads at one consistency level.
 type Reads interface {
-	States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail) ([]coordinator.KeyState, error)
+	States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail, buffers *coordinator.Buffers) ([]coordinator.KeyState, error)
 	Items(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error)
 	ListFiltered(ctx context.Context, bucket, cursor uint64, f coordinator.Filter) (coordinator.Page, error)
 }

@@ -130,10 +130,10 @@ func readKeys[T any](ctx context.Context, l *lazyStore, bucket uint64, keys []st
 	return found, err
 }
 
-func (l *lazyStore) States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail) ([]coordinator.KeyState, error) {
+func (l *lazyStore) States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail, buffers *coordinator.Buffers) ([]coordinator.KeyState, error) {
 	missing := coordinator.KeyState{Recency: coordinator.Settled}
 	return readKeys(ctx, l, bucket, keys, missing, func(ctx context.Context, bucket uint64, keys []string) ([]coordinator.KeyState, error) {
-		return l.to.Read.States(ctx, bucket, keys, detail)
+		return l.to.Read.States(ctx, bucket, keys, detail, buffers)
 	})
 }
 

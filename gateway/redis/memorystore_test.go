@@ -119,7 +119,7 @@ func (m *memoryStore) Versions(ctx context.Context, bucket uint64, keys []string
 	return out, err
 }
 
-func (m *memoryStore) States(ctx context.Context, bucket uint64, keys []string, _ coordinator.Detail) ([]coordinator.KeyState, error) {
+func (m *memoryStore) States(ctx context.Context, bucket uint64, keys []string, _ coordinator.Detail, _ *coordinator.Buffers) ([]coordinator.KeyState, error) {
 	items, err := m.Items(ctx, bucket, keys)
 	out := make([]coordinator.KeyState, len(items))
 	for i, item := range items {

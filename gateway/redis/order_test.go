@@ -29,12 +29,12 @@ func spyOn(t *testing.T) (s *spy, spied, other *wire) {
 	return s, dial(t, serve(t, redis.Config{Store: store}).Addr().String()), dial(t, serve(t, redis.Config{Store: s.Store}).Addr().String())
 }
 
-func (s *spy) States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail) ([]coordinator.KeyState, error) {
+func (s *spy) States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail, buffers *coordinator.Buffers) ([]coordinator.KeyState, error) {
 	s.reads.Add(1)
-	states, err := s.Read.States(ctx, bucket, keys, detail)
+	states, err := s.Read.States(ctx, bucket, keys, detail, buffers)
 	if during := s.during.Swap(nil); during != nil && err == nil {
 		(*during)()
-		late, err := s.Read.States(ctx, bucket, keys[:1], detail)
+		late, err := s.Read.States(ctx, bucket, keys[:1], detail, nil)
 		if err == nil && late[0].Version != states[0].Version {
 			states[0] = coordinator.KeyState{Item: late[0].Item, Recency: coordinator.Recent}
 		}

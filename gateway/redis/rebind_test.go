@@ -99,9 +99,9 @@ func (s *switchingStore) due() bool {
 	return due && s.partly
 }
 
-func (s *switchingStore) States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail) ([]coordinator.KeyState, error) {
+func (s *switchingStore) States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail, buffers *coordinator.Buffers) ([]coordinator.KeyState, error) {
 	partly := s.due()
-	states, err := coordinator.NewGatewayReader(s.r.c.Reading(kv.Linearizable, nil)).States(ctx, bucket, keys, detail)
+	states, err := coordinator.NewGatewayReader(s.r.c.Reading(kv.Linearizable, nil)).States(ctx, bucket, keys, detail, buffers)
 	if err != nil || !partly {
 		for i := range states {
 			states[i].Recency = coordinator.Recent // so that each command needs its own round

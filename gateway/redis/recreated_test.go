@@ -21,11 +21,11 @@ func (s *recreatedStore) OpenBucket(context.Context, string) (uint64, error) {
 	return bucketID + s.recreated.Load(), nil
 }
 
-func (s *recreatedStore) States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail) ([]coordinator.KeyState, error) {
+func (s *recreatedStore) States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail, buffers *coordinator.Buffers) ([]coordinator.KeyState, error) {
 	if bucket != bucketID+s.recreated.Load() {
 		return nil, kv.ErrNoSuchStore
 	}
-	return s.memoryStore.States(ctx, bucket, keys, detail)
+	return s.memoryStore.States(ctx, bucket, keys, detail, buffers)
 }
 
 func TestWatchNoticesANewBucket(t *testing.T) {

@@ -89,11 +89,12 @@ func (r *scriptRun) atomically() error {
 
 // sendAnswer adds a complete reply. A large reply is sent immediately, while its memory is reserved.
 func (c *conn) sendAnswer(answer []byte) {
-	if len(c.out.Buf)+len(answer) > resp.FlushBytes {
-		c.spill(answer)
+	if len(answer) == 0 { // most replies are already in the buffer
 		return
 	}
-	c.out.Buf = append(c.out.Buf, answer...)
+	c.out.Spill = c.spiller
+	c.out.Raw(answer)
+	c.out.Spill = nil
 }
 
 // scriptFailure describes why a script was interrupted. It returns nil if the script completed.

@@ -66,7 +66,7 @@ func (c *conn) withType(bucket uint64, keys [][]byte, name string) (kept [][]byt
 	defer cancel()
 	stored := c.s.appendKeys(nil, keys, 1)
 	for from, to := range c.s.batches(len(stored), func(i int) int { return len(stored[i]) }) {
-		states, err := c.s.cfg.Store.Read.States(ctx, bucket, stored[from:to], coordinator.WithVersion)
+		states, err := c.s.cfg.Store.Read.States(ctx, bucket, stored[from:to], coordinator.WithVersion, nil)
 		if err != nil {
 			return nil, err
 		}

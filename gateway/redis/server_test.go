@@ -194,7 +194,7 @@ func TestTooManyClients(t *testing.T) {
 // hanging is a store whose reads wait for their context.
 type hanging struct{ *memoryStore }
 
-func (hanging) States(ctx context.Context, _ uint64, _ []string, _ coordinator.Detail) ([]coordinator.KeyState, error) {
+func (hanging) States(ctx context.Context, _ uint64, _ []string, _ coordinator.Detail, _ *coordinator.Buffers) ([]coordinator.KeyState, error) {
 	<-ctx.Done()
 	return nil, fmt.Errorf("%w: %w", kv.ErrUnavailable, context.Cause(ctx))
 }

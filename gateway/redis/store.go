@@ -30,7 +30,7 @@ type Store struct {
 }
 
 type reads interface {
-	States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail) ([]coordinator.KeyState, error)
+	States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail, buffers *coordinator.Buffers) ([]coordinator.KeyState, error)
 }
 
 // states reads the data that changes depend on.

@@ -128,6 +128,9 @@ func keyPrefix(prefix []byte) string {
 
 // isPlain reports whether a key's stored form has the same bytes.
 func isPlain(key []byte) bool {
+	if bytes.IndexByte(key, 0xee) < 0 { // faster than the two searches below
+		return utf8.Valid(key)
+	}
 	return utf8.Valid(key) && !bytes.Contains(key, []byte("\xee\x82")) && !bytes.Contains(key, []byte("\xee\x83"))
 }
 

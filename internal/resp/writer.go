@@ -9,7 +9,7 @@ const FlushBytes = 64 << 10
 type Writer struct {
 	Buf []byte
 	V3  bool
-	// Spill sends the replies so far, and then a large value; nil: the reply may still be discarded.
+	// Spill sends the replies so far, and then a large value, if any; nil: the reply may still be discarded.
 	Spill func(value []byte)
 	// Keep counts the bytes of a value that waits in Buf. If it returns false, the value is left out, and the caller must
 	// discard the reply. nil: values are sent soon.
@@ -62,12 +62,30 @@ func (w *Writer) Bulk(b []byte) {
 		return // the reply will be an error
 	}
 	w.number('$', int64(len(b)))
-	if w.Spill != nil && len(w.Buf)+len(b) > FlushBytes {
-		w.Spill(b) // avoids a copy
-	} else {
-		w.Buf = append(w.Buf, b...)
-	}
+	w.Raw(b)
 	w.Buf = append(w.Buf, '\r', '\n')
+}
+
+const (
+	// spareBytes is the room that Raw leaves for the short replies after a value.
+	spareBytes = 256
+	// maxCopied is the size above which copying a value costs more than sending it on its own.
+	maxCopied = 16 << 10
+)
+
+// Raw appends encoded bytes. With Spill, it keeps the buffer within KeptBuffer, so that its connection can reuse it.
+func (w *Writer) Raw(b []byte) {
+	if w.Spill != nil && len(w.Buf)+len(b)+spareBytes > KeptBuffer {
+		if len(b) > maxCopied {
+			w.Spill(b)
+			return
+		}
+		w.Spill(nil)
+	}
+	if need := len(w.Buf) + len(b) + spareBytes; w.Spill != nil && need > cap(w.Buf) {
+		w.Buf = append(make([]byte, 0, min(max(need, 2*cap(w.Buf)), KeptBuffer)), w.Buf...)
+	}
+	w.Buf = append(w.Buf, b...)
 }
 
 // Text appends a short bulk string, for which neither Keep nor Spill is called.

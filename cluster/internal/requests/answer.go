@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
@@ -170,16 +169,5 @@ func (p *page) list(ctx context.Context, rd *readPart, q *wire.Request) error {
 	return err
 }
 
-// answers holds the buffers of sent answers to requests for parts, for reuse. Without them, reads
-// would allocate several times their size, as each answer grows.
-var answers sync.Pool
-
-// maxAnswerBuffer is the capacity of the largest buffer that is kept.
-const maxAnswerBuffer = 1 << 20
-
-func takeAnswerBuffer() []byte {
-	if b, ok := answers.Get().(*[]byte); ok {
-		return *b
-	}
-	return nil
-}
+// takeAnswerBuffer returns a buffer for an answer of unknown size. Most such answers fit.
+func takeAnswerBuffer() []byte { return memory.Buffer(1 << 10) }

@@ -39,7 +39,7 @@ func TestChildIsServedThroughParent(t *testing.T) {
 	testkit.Must(t, err)
 	s.cfg.Replica = func(shard sharding.Shard) Replica { return map[sharding.Shard]Replica{1: parent, 2: child}[shard] }
 	s.cfg.Coordinator, err = coordinator.New(coordinator.Config{
-		Self: "n1", Serve: s.Serve,
+		Self: "n1", Serve: s.Serve, Read: s.Read,
 		FetchMap: func(context.Context, uint64) (*sharding.Map, error) { return nil, nil },
 	})
 	testkit.Must(t, err)

@@ -15,12 +15,16 @@
 //
 // The path of a request for parts:
 //
-//	Server.Serve ─ serveParts ─ serveRequest: is the caller's map as new as ours?
+//	Server.Serve ─ serveParts: decodes the request of another process, or a write of this node
+//	Server.Read: takes a read of this node as it is
+//	  serveRequest: is the caller's map as new as ours?
 //	    ├─ writes.go  check the commands, propose those of all parts, then wait for their results
 //	    └─ reads.go   confirm all parts at once, wait until each is applied, copy the values into the answer
 //
 // Whole batches, from clients that cannot reach all nodes, go to package coordinator, which sends
 // this node's parts back here.
+//
+// The keys of a read point into its request, whose memory is reused: nothing may keep them (decision 0068).
 //
 // Requests are served in their callers' goroutines. Server.Run keeps the ages of the replicas'
 // states up to date in one goroutine, and wakes watches after a split in another. A timer ends scans

@@ -4,18 +4,36 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 )
 
-// serveParts serves this node's parts of a batch. An error means that the request was malformed and
-// nothing was done. age is the age of a stale read.
+// requestDecoders has the decoders of reads. Writes don't use them, because their commands may outlive the request.
+var requestDecoders = sync.Pool{New: func() any { return new(wire.RequestDecoder) }}
+
+// maxPooled is the most keys and parts for which pooled state keeps memory.
+const maxPooled = 4096
+
+// serveParts serves this node's parts of a batch, and encodes the answer. An error means that the request was malformed
+// and nothing was done. age is the age of a stale read. Nothing refers to the request of a read afterwards.
 func (s *Server) serveParts(ctx context.Context, level kv.Level, f wire.Filter, request []byte) (answer []byte, age time.Duration, err error) {
-	q, err := wire.DecodeRequest(request)
+	decode := wire.DecodeRequest
+	if wire.IsRead(wire.MethodParts, request) {
+		d := requestDecoders.Get().(*wire.RequestDecoder)
+		decode = d.Decode
+		defer func() {
+			if d.Reset() <= maxPooled {
+				requestDecoders.Put(d)
+			}
+		}()
+	}
+	q, err := decode(request)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -24,14 +42,32 @@ func (s *Server) serveParts(ctx context.Context, level kv.Level, f wire.Filter, 
 	if level != kv.Linearizable && !q.Op.Reads() {
 		return nil, 0, fmt.Errorf("%w: %s cannot have a consistency level of reads", kv.ErrMalformed, q.Op)
 	}
-	t := s.begin(ctx, q)
-	answer = s.serveRequest(t.ctx, q, t)
-	s.end(t, len(request), len(answer))
-	s.reportLatency(q, t)
-	return answer, t.age, nil
+	answer, age = s.serveTimed(ctx, q, len(request), nil)
+	return answer, age, nil
 }
 
-func (s *Server) serveRequest(ctx context.Context, q *wire.Request, t *timing) []byte {
+// Read serves a read of this node's own coordinator (coordinator.Config.Read). It takes the same path as those of other
+// processes, but neither the request nor the answer is encoded.
+func (s *Server) Read(ctx context.Context, q *wire.Request, into *wire.Answer) (buffer []byte, age time.Duration, err error) {
+	if err := s.pacer.enter(ctx); err != nil {
+		return nil, 0, err
+	}
+	defer s.pacer.leave()
+	buffer, age = s.serveTimed(ctx, q, q.ReadSize(), into)
+	return buffer, age, nil
+}
+
+// serveTimed serves a request of some size, and records its metrics. It returns the buffer of the answer, which is encoded
+// unless local is set.
+func (s *Server) serveTimed(ctx context.Context, q *wire.Request, size int, local *wire.Answer) (answer []byte, age time.Duration) {
+	t := s.begin(ctx, q)
+	answer = s.serveRequest(t.ctx, q, &wire.AnswerWriter{Local: local}, t)
+	s.end(t, size, len(answer))
+	s.reportLatency(q, t)
+	return answer, t.age
+}
+
+func (s *Server) serveRequest(ctx context.Context, q *wire.Request, w *wire.AnswerWriter, t *timing) []byte {
 	m := s.cfg.Peers.Map()
 	if m == nil || m.Epoch < q.Epoch {
 		m = s.cfg.Peers.CatchUp(ctx, q.Epoch)
@@ -40,23 +76,23 @@ func (s *Server) serveRequest(ctx context.Context, q *wire.Request, t *timing) [
 	switch {
 	case m == nil:
 		t.record(OutcomeUnavailable)
-		return wire.RefuseParts(takeAnswerBuffer(), q, nil, wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeUnavailable, Detail: "node " + string(s.cfg.Name) + " has no map of that epoch yet"})
+		w.Refuse(takeAnswerBuffer(), q, nil, wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeUnavailable, Detail: "node " + string(s.cfg.Name) + " has no map of that epoch yet"})
 	case m.Epoch > q.Epoch && !s.routedRight(q):
 		t.record(OutcomeRedirected)
 		if !q.KnowsSplits {
 			m = m.View()
 		}
-		return wire.RefuseParts(takeAnswerBuffer(), q, m, wire.Verdict{Status: wire.StatusStaleMap})
+		w.Refuse(takeAnswerBuffer(), q, m, wire.Verdict{Status: wire.StatusStaleMap})
 	case m.Lanes > 0 && (!q.KnowsSplits || s.ownedByChild(m, q)):
-		answer, age := s.cfg.Coordinator.Relay(ctx, m, q)
-		t.age = age
-		return answer
+		t.age = s.cfg.Coordinator.Relay(ctx, m, q, w)
+	case q.Op.Reads():
+		s.awaitLeaders(ctx, q)
+		s.serveReads(ctx, q, w, t)
+	default:
+		s.awaitLeaders(ctx, q)
+		return s.serveWrites(ctx, q, t)
 	}
-	s.awaitLeaders(ctx, q)
-	if q.Op.Reads() {
-		return s.serveReads(ctx, q, t)
-	}
-	return s.serveWrites(ctx, q, t)
+	return w.Bytes()
 }
 
 // routedRight reports whether a request by an older map can be served anyway: since then only replicas have
@@ -69,18 +105,18 @@ func (s *Server) routedRight(q *wire.Request) bool {
 	})
 }
 
-// readBuffer returns a buffer for the answer to a read, with room for values like those of the last one. Answers to
-// this node's own gateways, which come with their client's memory, are never recycled.
-func (s *Server) readBuffer(q *wire.Request, keys int, client transport.Memory) (b []byte) {
-	if client == nil {
-		b = takeAnswerBuffer()
+// readBuffer returns a buffer for the answer to a read, with room for values like those of the last one. A large buffer
+// needs a reservation, for which a mere estimate is enough only while the budget is mostly free.
+func (s *Server) readBuffer(q *wire.Request, keys int, reserved *memory.Reservation) []byte {
+	if q.Op != wire.OpGet {
+		return takeAnswerBuffer()
 	}
 	size := keys * int(s.bytesPerKey.Load())
-	size = min(size+size/8, transport.LargeAnswer) // more would need a reservation
-	if q.Op == wire.OpGet && cap(b) < size {
-		return make([]byte, 0, size)
+	size = min(size+size/8, memory.MaxBuffer)
+	if budget := s.cfg.Answers; size > transport.LargeAnswer && (budget.Free()-int64(size) < budget.MaxBytes/2 || !growTo(reserved, size)) {
+		size = transport.LargeAnswer
 	}
-	return b
+	return memory.Buffer(size)
 }
 
 // noteAnswerSize remembers the size of an answer for readBuffer.
@@ -92,10 +128,10 @@ func (s *Server) noteAnswerSize(q *wire.Request, size, keys int) {
 
 // Release recycles the buffer of an answer that the transport has sent (transport.Config.Release).
 func (s *Server) Release(method byte, answer []byte) {
-	switch {
-	case method == wire.MethodParts && cap(answer) <= maxAnswerBuffer:
-		answers.Put(&answer)
-	case method == wire.MethodBackup:
+	switch method {
+	case wire.MethodParts, wire.MethodRead, wire.MethodBatch:
+		memory.Recycle(answer)
+	case wire.MethodBackup:
 		returnScanBuffer(answer)
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -57,6 +58,7 @@ func (s *Server) serveAged(ctx context.Context, r *wire.FilteredRequest, serve b
 	if err != nil {
 		return nil, err
 	}
+	defer memory.Recycle(answer)
 	return wire.AppendAge(age, answer), nil
 }
 

@@ -165,8 +165,10 @@ func TestAnswersArePages(t *testing.T) {
 	q.Level = kv.Stale // needs no confirmation, so only the wait for memory meets the deadline
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	if got, err := wire.DecodeAnswer(s.serveReads(ctx, &q, s.begin(ctx, &q))); err != nil || got.Parts[0].Code != kv.CodeBusy {
-		t.Errorf("over the budget until the deadline: %+v, %v", got, err)
+	var got wire.Answer
+	s.serveTimed(ctx, &q, 0, &got)
+	if got.Parts[0].Code != kv.CodeBusy {
+		t.Errorf("over the budget until the deadline: %+v", got)
 	}
 	go func() {
 		for s.cfg.Answers.TakeInTurn(0) && t.Context().Err() == nil { // until the read waits

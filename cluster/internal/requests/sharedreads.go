@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/sharding"
 )
@@ -41,8 +42,8 @@ func callsIn(q *wire.Request) int {
 	return int(calls)
 }
 
-// readShared returns the answer to a shared request. It reads parts in turn until that proves slow.
-func (s *Server) readShared(ctx context.Context, reads []readPart, q *wire.Request, p *page, t *timing) []byte {
+// readShared answers a shared request. It reads parts in turn until that proves slow.
+func (s *Server) readShared(ctx context.Context, reads []readPart, q *wire.Request, p *page, t *timing) {
 	p.sharedLimit = sharedPageBytes
 	began := time.Now()
 	for left := t.asked; len(reads) > 1 && left >= 2*minSectionKeys; {
@@ -56,18 +57,17 @@ func (s *Server) readShared(ctx context.Context, reads []readPart, q *wire.Reque
 		expected := took / time.Duration(max(t.asked-left, 1)) * time.Duration(left)
 		idle := runtime.GOMAXPROCS(0) - int(s.readers.Load())
 		if n := min(1+idle, len(reads), left/minSectionKeys, int(expected/minSectionTime)); n > 1 {
-			return s.readSections(ctx, divideReads(reads, left, n), q, p, t)
+			s.readSections(ctx, divideReads(reads, left, n), q, p, t)
+			return
 		}
 	}
 	s.readAll(ctx, reads, q, p, t)
-	return p.Bytes()
 }
 
 // section is a run of parts that one goroutine reads.
 type section struct {
 	reads  []readPart
 	page   page
-	header int    // the size of the page before its first part
 	timing timing // only its outcome and age are used
 }
 
@@ -86,22 +86,21 @@ func divideReads(reads []readPart, keys, n int) []section {
 	return sections
 }
 
-// readSections reads sections in parallel, and returns the page followed by their parts. Each section gets an equal
+// readSections reads sections in parallel, and appends their parts to the page. Each section gets an equal
 // share of the page's remaining space, and holds its own reservation until the answer is complete.
-func (s *Server) readSections(ctx context.Context, sections []section, q *wire.Request, p *page, t *timing) []byte {
+func (s *Server) readSections(ctx context.Context, sections []section, q *wire.Request, p *page, t *timing) {
 	s.readers.Add(int32(len(sections) - 1)) // this goroutine only waits
 	var all sync.WaitGroup
 	for i := range sections {
 		c := &sections[i]
 		c.page = page{
-			AnswerWriter: wire.NewAnswer(takeAnswerBuffer(), nil, 0),
-			read:         storeRead(q, c.reads),
+			AnswerWriter: p.Section(),
+			read:         storeRead(q, c.reads, make([]fsm.Part, len(c.reads))),
 			reserved:     memory.Reservation{Budget: s.cfg.Answers},
 			waited:       true, // it must not wait for memory that the other sections hold
 			sharedLimit:  max((p.sharedLimit-p.Len())/len(sections), 1),
 		}
 		defer c.page.reserved.Close()
-		c.header = c.page.Len()
 		all.Go(func() {
 			defer s.readers.Add(-1)
 			s.readAll(ctx, c.reads, q, &c.page, &c.timing)
@@ -109,14 +108,11 @@ func (s *Server) readSections(ctx context.Context, sections []section, q *wire.R
 	}
 	all.Wait()
 	s.readers.Add(1)
-	answer := p.Bytes()
 	for i := range sections {
 		c := &sections[i]
-		answer = append(answer, c.page.Bytes()[c.header:]...)
-		s.Release(wire.MethodParts, c.page.Bytes())
+		p.Append(c.page.AnswerWriter)
 		p.keys += c.page.keys
 		t.record(c.timing.outcome)
 		t.age = max(t.age, c.timing.age)
 	}
-	return answer
 }

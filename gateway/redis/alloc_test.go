@@ -1,0 +1,90 @@
+//go:build !race
+
+package redis_test
+
+import (
+	"math"
+	"runtime"
+	"testing"
+
+	"github.com/manykv/manykv/coordinator"
+	protocol "github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport"
+)
+
+// TestCachedReadsAllocateLittle holds what all three nodes allocate for a read of 25 KB. Most of it is for the read's
+// confirmation, which concurrent reads would share.
+func TestCachedReadsAllocateLittle(t *testing.T) {
+	c := startCachedKeys(t)
+	for _, read := range []struct {
+		name                string
+		do                  func()
+		maxAllocs, maxBytes uint64
+	}{
+		{"MGET", c.mget(t), 85, 7100},              // measured: 75 and 6,700
+		{"get-many", c.servedGetMany(t), 80, 5500}, // measured: 69 and 4,750
+	} {
+		allocs, bytes := allocated(read.do)
+		t.Logf("%s: %d allocations, %d bytes", read.name, allocs, bytes)
+		if allocs > read.maxAllocs || bytes > read.maxBytes {
+			t.Errorf("%s: %d allocations and %d bytes, want at most %d and %d", read.name, allocs, bytes, read.maxAllocs, read.maxBytes)
+		}
+	}
+}
+
+// allocated returns what the process allocates for one call of do. It takes the best of many short runs, because the
+// nodes' background work allocates too.
+func allocated(do func()) (allocs, bytes uint64) {
+	const runs, calls = 50, 64
+	allocs, bytes = math.MaxUint64, math.MaxUint64
+	var before, after runtime.MemStats
+	for range runs {
+		runtime.ReadMemStats(&before)
+		for range calls {
+			do()
+		}
+		runtime.ReadMemStats(&after)
+		allocs, bytes = min(allocs, (after.Mallocs-before.Mallocs)/calls), min(bytes, (after.TotalAlloc-before.TotalAlloc)/calls)
+	}
+	return allocs, bytes
+}
+
+// oneBuffer is a transport.Memory that receives all answers into the same buffer.
+type oneBuffer struct {
+	transport.Memory
+	buffer []byte
+}
+
+func (b *oneBuffer) Buffer(int) []byte { return b.buffer }
+
+// servedGetMany returns a function that sends the first node a Go client's request for all keys. Unlike that client, it
+// allocates nothing for the values.
+func (c *cachedKeys) servedGetMany(t *testing.T) func() {
+	node, cfg := c.Nodes[0].Coordinator(), c.ClientConfig(0)
+	bucket, err := node.OpenBucket(t.Context(), redis.DefaultBucket(0))
+	testkit.Must(t, err)
+	m := node.Map()
+	q := protocol.Request{Op: protocol.OpGet, Epoch: m.Epoch, Bucket: bucket, Nearby: true, Parts: make([]protocol.Part, len(m.Groups))}
+	for i := range q.Parts {
+		q.Parts[i].Shard = m.Groups[i].Shard
+		for _, key := range c.keys {
+			if m.ShardOfKey(bucket, key) == q.Parts[i].Shard {
+				q.Parts[i].Keys = append(q.Parts[i].Keys, key)
+			}
+		}
+	}
+	client, err := transport.Open(transport.Config{CAFile: cfg.CAFile, CertFile: cfg.CertFile, KeyFile: cfg.KeyFile})
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, client.Close()) })
+	ctx := coordinator.WithMemory(t.Context(), &oneBuffer{buffer: make([]byte, 0, transport.LargeAnswer)})
+	request := q.Append(nil)
+	return func() {
+		answer, _, err := client.CallAddr(ctx, cfg.Addrs[0], protocol.MethodParts, request)
+		testkit.Must(t, err)
+		if len(answer) < len(c.reply) {
+			t.Fatalf("an answer of %d bytes lacks values", len(answer))
+		}
+	}
+}

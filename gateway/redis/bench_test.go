@@ -1,0 +1,99 @@
+package redis_test
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"testing"
+
+	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/resp"
+	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
+	"github.com/manykv/manykv/kv"
+)
+
+// cachedKeys is a cluster of three nodes with 100 cached values of 250 bytes, and a Redis server on its first node.
+type cachedKeys struct {
+	*testcluster.Cluster[cluster.Config, *cluster.Node]
+	server *redis.Server
+	keys   []string
+	reply  []byte // to MGET of all keys
+}
+
+func startCachedKeys(t testing.TB) *cachedKeys {
+	t.Helper()
+	c := &cachedKeys{Cluster: testcluster.New(t, cluster.Open, 3, func(_ int, cfg *cluster.Config) { cfg.ClusterVersion = kv.NewestVersion })}
+	c.StartAll()
+	for _, n := range c.Nodes {
+		testcluster.AwaitReady(t, n)
+	}
+	testkit.Eventually(t, func() string {
+		if !c.Nodes[0].Coordinator().Supports(kv.NewestVersion) {
+			return "the cluster has not reached its format version"
+		}
+		return ""
+	})
+	c.server = serve(t, redis.Config{Store: redis.Over(c.Nodes[0].Coordinator(), kv.Linearizable)})
+	set, reply := []string{"MSET"}, resp.Writer{}
+	reply.Array(100)
+	for i := range 100 {
+		key, value := fmt.Sprintf("key:%012d", i), fmt.Sprintf("%0250d", i)
+		c.keys, set = append(c.keys, key), append(set, key, value)
+		reply.Text(value)
+	}
+	c.reply = reply.Buf
+	w := dial(t, c.server.Addr().String())
+	w.send(string(resp.AppendCommand(nil, set...)))
+	if got := w.answer(); got != "+OK\r\n" {
+		t.Fatalf("MSET: %q", got)
+	}
+	return c
+}
+
+// mget opens a connection, and returns a function that reads all keys over it without allocating.
+func (c *cachedKeys) mget(t testing.TB) func() {
+	w := dial(t, c.server.Addr().String())
+	command, got := resp.AppendCommand(nil, append([]string{"MGET"}, c.keys...)...), make([]byte, len(c.reply))
+	return func() {
+		_, err := w.Write(command)
+		if err == nil {
+			_, err = io.ReadFull(w.Conn, got)
+		}
+		if err != nil || !bytes.Equal(got, c.reply) {
+			t.Errorf("MGET: %.40q, %v", got, err)
+		}
+	}
+}
+
+// BenchmarkCachedRead reads the same keys with MGET and with the Go client, to profile the whole path in one process.
+func BenchmarkCachedRead(b *testing.B) {
+	c := startCachedKeys(b)
+	bucket, err := c.Client(c.ClientConfig()).Bucket(b.Context(), redis.DefaultBucket(0))
+	testkit.Must(b, err)
+	getMany := func(t testing.TB) func() {
+		return func() {
+			if _, err := bucket.GetMany(t.Context(), c.keys); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+	for name, open := range map[string]func(testing.TB) func(){"MGET": c.mget, "get-many": getMany} {
+		b.Run(name+"/alone", func(b *testing.B) {
+			b.ReportAllocs()
+			for read := open(b); b.Loop(); {
+				read()
+			}
+		})
+		b.Run(name+"/parallel", func(b *testing.B) {
+			b.ReportAllocs()
+			b.SetParallelism(25) // × GOMAXPROCS
+			b.RunParallel(func(pb *testing.PB) {
+				for read := open(b); pb.Next(); {
+					read()
+				}
+			})
+		})
+	}
+}
