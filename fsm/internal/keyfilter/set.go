@@ -91,6 +91,15 @@ func (s *Set) Read(bucket uint64) Reader {
 // Close ends the lookups.
 func (r Reader) Close() { r.set.mu.RUnlock() }
 
+// Touch reads the memory that RulesOut needs for a hash. A loop of these calls overlaps their cache misses, if the caller keeps the results.
+func (r Reader) Touch(hash uint64) uint64 {
+	if r.filter == nil {
+		return 0
+	}
+	b, _ := r.filter.locate(hash)
+	return uint64(b[0])
+}
+
 // RulesOut reports whether the bucket certainly has no pair with this hash on disk.
 func (r Reader) RulesOut(hash uint64) bool {
 	f := r.filter

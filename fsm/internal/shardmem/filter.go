@@ -56,6 +56,9 @@ func (r *Rows) ruleOutMissing(l *Lookup) {
 	}
 	filter := r.filters.set.Read(l.Bucket)
 	defer filter.Close()
+	for _, u := range l.Unknown {
+		l.touched += filter.Touch(l.Hashes[u.Index])
+	}
 	unknown := l.Unknown[:0]
 	for _, u := range l.Unknown {
 		if filter.RulesOut(l.Hashes[u.Index]) {
