@@ -191,7 +191,10 @@ func (r *partRead) visit(i int, row []byte, visit Visit) error {
 	if err != nil {
 		return fmt.Errorf("fsm: reading shard %d: %w", r.Data.shard, err)
 	}
-	return visit(i, layout.SeenAt(p, r.now))
+	if layout.ExpiredBy(&p, r.now) { // SeenAt would copy the pair twice, which is measurable here
+		return visit(i, Pair{})
+	}
+	return visit(i, p)
 }
 
 // readable returns an error if a bucket cannot be read. The caller must already hold the state that

@@ -106,8 +106,8 @@ func (l Limits) CheckKeys(keys []string) error {
 	}
 	total := 0
 	for i, key := range keys {
-		if err := l.CheckKey(key); err != nil {
-			return ordinal.Wrap(err, "key", i, len(keys))
+		if len(key) > l.KeyBytes || !utf8.ValidString(key) { // saves a call and a copy of l for each key
+			return ordinal.Wrap(l.CheckKey(key), "key", i, len(keys))
 		}
 		total += len(key)
 	}

@@ -54,20 +54,33 @@ func startCachedKeys(t testing.TB) *cachedKeys {
 
 // mget opens a connection, and returns a function that reads all keys over it without allocating.
 func (c *cachedKeys) mget(t testing.TB) func() {
-	w := dial(t, c.server.Addr().String())
-	command, got := resp.AppendCommand(nil, append([]string{"MGET"}, c.keys...)...), make([]byte, len(c.reply))
+	return c.repeat(t, resp.AppendCommand(nil, append([]string{"MGET"}, c.keys...)...), c.reply)
+}
+
+// pipelinedGets is mget with a pipeline of GET.
+func (c *cachedKeys) pipelinedGets(t testing.TB) func() {
+	var commands []byte
+	for _, key := range c.keys {
+		commands = resp.AppendCommand(commands, "GET", key)
+	}
+	_, replies, _ := bytes.Cut(c.reply, []byte("\n"))
+	return c.repeat(t, commands, replies)
+}
+
+func (c *cachedKeys) repeat(t testing.TB, command, want []byte) func() {
+	w, got := dial(t, c.server.Addr().String()), make([]byte, len(want))
 	return func() {
 		_, err := w.Write(command)
 		if err == nil {
 			_, err = io.ReadFull(w.Conn, got)
 		}
-		if err != nil || !bytes.Equal(got, c.reply) {
-			t.Errorf("MGET: %.40q, %v", got, err)
+		if err != nil || !bytes.Equal(got, want) {
+			t.Errorf("got %.40q, %v", got, err)
 		}
 	}
 }
 
-// BenchmarkCachedRead reads the same keys with MGET and with the Go client, to profile the whole path in one process.
+// BenchmarkCachedRead reads the same keys with MGET, with a pipeline of GET and with the Go client, to profile the whole path in one process.
 func BenchmarkCachedRead(b *testing.B) {
 	c := startCachedKeys(b)
 	bucket, err := c.Client(c.ClientConfig()).Bucket(b.Context(), redis.DefaultBucket(0))
@@ -79,7 +92,7 @@ func BenchmarkCachedRead(b *testing.B) {
 			}
 		}
 	}
-	for name, open := range map[string]func(testing.TB) func(){"MGET": c.mget, "get-many": getMany} {
+	for name, open := range map[string]func(testing.TB) func(){"MGET": c.mget, "GET": c.pipelinedGets, "get-many": getMany} {
 		b.Run(name+"/alone", func(b *testing.B) {
 			b.ReportAllocs()
 			for read := open(b); b.Loop(); {

@@ -13,29 +13,52 @@ import (
 type round struct {
 	keys  []string
 	pairs []values.Pair
-	uses  []*values.Pair // one for each key of each operation, followed by those that a bulk wants
+	uses  []*values.Pair          // one for each key of each operation, followed by those that a bulk wants
+	index map[string]*values.Pair // the pairs by key, if addDistinct has many uses
 
 	// Replies are copies, so most rounds reuse their memory once they have answered.
 	buffers  coordinator.Buffers
 	scripted bool // scripts keep their pairs, so nothing is reused
 }
 
-var rounds = sync.Pool{New: func() any { return new(round) }}
+var rounds = sync.Pool{New: func() any { return &round{index: make(map[string]*values.Pair)} }}
 
 // maxPooledUses is the size of the largest round whose memory is reused.
 const maxPooledUses = 2048
 
-// newRound returns a round with empty pairs. places has the index in keys of each use; nil: each key is used once.
-func newRound(keys []string, places []int) *round {
+// newRound returns a round with room for some uses.
+func newRound(uses int) *round {
 	r := rounds.Get().(*round)
-	r.keys, r.pairs = keys, slices.Grow(r.pairs, len(keys))[:len(keys)]
-	for _, place := range places {
-		r.uses = append(r.uses, &r.pairs[place])
-	}
-	for i := 0; places == nil && i < len(keys); i++ {
+	r.keys, r.pairs, r.uses = slices.Grow(r.keys, uses), slices.Grow(r.pairs, uses), slices.Grow(r.uses, uses)
+	return r
+}
+
+// add adds a use of a new pair for each key.
+func (r *round) add(keys ...string) {
+	from := len(r.keys)
+	r.keys = append(r.keys, keys...)
+	r.pairs = r.pairs[:len(r.keys)]
+	for i := from; i < len(r.keys); i++ {
 		r.uses = append(r.uses, &r.pairs[i])
 	}
-	return r
+}
+
+// addDistinct adds a use of a key, which shares the pair of its earlier uses. The round will have so many uses in all.
+func (r *round) addDistinct(key string, uses int) {
+	var known *values.Pair
+	if uses > fewKeys {
+		known = r.index[key]
+	} else if i := slices.Index(r.keys, key); i >= 0 {
+		known = &r.pairs[i]
+	}
+	if known != nil {
+		r.uses = append(r.uses, known)
+		return
+	}
+	r.add(key)
+	if uses > fewKeys {
+		r.index[key] = &r.pairs[len(r.pairs)-1]
+	}
 }
 
 // end recycles a round, which may be nil.
@@ -49,7 +72,9 @@ func (r *round) end() {
 	}
 	clear(r.pairs)
 	clear(r.uses)
-	r.keys, r.pairs, r.uses = nil, r.pairs[:0], r.uses[:0]
+	clear(r.keys)
+	clear(r.index)
+	r.keys, r.pairs, r.uses = r.keys[:0], r.pairs[:0], r.uses[:0]
 	rounds.Put(r)
 }
 
