@@ -194,6 +194,11 @@ func metric(ctx context.Context, url, name string) (sum float64, err error) {
 	if err != nil {
 		return 0, err
 	}
+	return metricIn(text, name)
+}
+
+// metricIn is metric for the text of a node's metrics.
+func metricIn(text, name string) (sum float64, err error) {
 	for line := range strings.Lines(text) {
 		if strings.HasPrefix(line, name+" ") || strings.HasPrefix(line, name+"{") {
 			value, err := strconv.ParseFloat(strings.TrimSpace(line[strings.LastIndexByte(line, ' '):]), 64)

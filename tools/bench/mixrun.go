@@ -212,9 +212,10 @@ func (r *mixRun) awaitIdle(ctx context.Context, d *deployment, store string) (ti
 // allocated returns the bytes and objects that all manykv nodes have allocated on Go's heap so far.
 func (d *deployment) allocated(ctx context.Context) (bytes, objects float64, err error) {
 	for _, addr := range d.http {
-		b, errBytes := metric(ctx, "http://"+addr, "go_memstats_alloc_bytes_total")
-		n, errObjects := metric(ctx, "http://"+addr, "go_memstats_mallocs_total")
-		bytes, objects, err = bytes+b, objects+n, errors.Join(err, errBytes, errObjects)
+		text, errText := httpGet(ctx, "http://"+addr+"/metrics") // only once, because the answer allocates too
+		b, errBytes := metricIn(text, "go_memstats_alloc_bytes_total")
+		n, errObjects := metricIn(text, "go_memstats_mallocs_total")
+		bytes, objects, err = bytes+b, objects+n, errors.Join(err, errText, errBytes, errObjects)
 	}
 	return bytes, objects, err
 }
