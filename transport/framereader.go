@@ -17,6 +17,9 @@ const (
 	// expectedBytes is how much is allocated for a message before its bytes arrive, unless it is a
 	// request. It spares a batch of 100 values of some KiB from being copied as it grows.
 	expectedBytes = 1 << 20
+	// growthFactor is how much a message's buffer grows at a time. A request of 256 KiB then needs one more buffer
+	// after that of its first frame. With doubling, it would allocate twice its size, and be copied once more.
+	growthFactor = 8
 	// frameWait is how long the next bytes of an unfinished message may take, since it occupies a
 	// budget that others need. It is longer than any pause of a living peer, which the idle timeout
 	// of the connection limits.
@@ -185,15 +188,15 @@ func (in *frameReader) arrived(n int) []byte {
 	return head
 }
 
-// readInto reads n more bytes of p. The buffer grows by a frame or doubles, so that a caller cannot
-// make a node allocate memory for bytes that were only announced.
+// readInto reads n more bytes of p. The buffer grows in proportion to what has arrived, so that a caller
+// cannot make a node allocate memory just by announcing bytes.
 func (in *frameReader) readInto(p *partial, n int) error {
 	have := len(p.body)
 	if need := have + n; need > cap(p.body) {
 		if p.header.kind != frameRequest { // only nodes send these, one at a time or when we have asked
 			need = max(need, expectedBytes)
 		}
-		room := min(int(p.header.total), max(need, 2*have))
+		room := min(int(p.header.total), max(need, growthFactor*have))
 		p.body = slices.Grow(p.body, room-have)
 	}
 	p.body = p.body[:have+n]
