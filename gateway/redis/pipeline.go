@@ -3,6 +3,7 @@ package redis
 import (
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +21,8 @@ const (
 	budgetStep = 256 << 10
 	// quietSteps is how many steps a pipeline may take before each further one sends the replies so far.
 	quietSteps = 4
+	// maxKeyText is the size up to which the keys of several commands share an allocation.
+	maxKeyText = 4 << 10
 )
 
 // pipeline collects the commands that arrive together, executes them in the steps that plan chooses, and replies in
@@ -42,6 +45,8 @@ type window struct {
 	text    []byte   // replies that needed no keys
 	bytes   int      // total size of the arguments
 	replied int      // how many operations have had their turn to reply
+
+	keyText strings.Builder // the text of the latest keys; never reused, because keys may outlive the window
 
 	executed     int  // number of steps so far
 	cached       bool // the client may cache some of the replies
@@ -119,7 +124,7 @@ func (p *pipeline) add(cmd *command, args [][]byte) {
 
 func (p *pipeline) addCall(cmd *command, args [][]byte) {
 	from := len(p.keys)
-	p.keys = p.c.s.appendKeys(p.keys, cmd.keys.of(args), cmd.keys.step)
+	p.keys = p.c.s.appendKeysIn(&p.keyText, min(2*p.keyText.Cap(), maxKeyText), p.keys, cmd.keys.of(args), cmd.keys.step)
 	p.sizes = append(p.sizes, make([]int, len(p.keys)-from)...)
 	p.calls = append(p.calls, call{
 		cmd: cmd, args: args, keys: slices.Clip(p.keys[from:]), sizes: p.sizes[from:], blind: cmd.blindWrite(args), cached: p.c.caching.wants(cmd),

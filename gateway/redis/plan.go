@@ -66,7 +66,7 @@ func countDeletes(tasks []*task) (n int) {
 // plan assigns each task to a step, and returns the number of steps. bulkDeletion says that the tasks are all or part
 // of a pipeline with more than maxOrderedDeletes; it does not apply with fullOrder.
 func plan(bucket uint64, tasks []*task, fullOrder, bulkDeletion bool) (steps int) {
-	p := planner{bucket: bucket, fullOrder: fullOrder, tags: make(map[string]tagUse, len(tasks)/2)}
+	p := planner{bucket: bucket, fullOrder: fullOrder, tags: make(map[string]tagUse, len(tasks))}
 	left := countDeletes(tasks)
 	for i, t := range tasks {
 		does := effectAt(tasks, i)

@@ -53,6 +53,9 @@ func (s *step) execute(ops []*operation) {
 		case s.overtakes(o):
 			o.finish(errAfterUnknown)
 		case o.effect != 0 || o.combined:
+			if changing == nil {
+				changing = make([]*operation, 0, len(ops)-i)
+			}
 			changing = append(changing, o)
 		case len(reads) == i:
 			reads = ops[: i+1 : i+1]
@@ -117,15 +120,16 @@ func unitsOf(ops []*operation) []*unit {
 	if len(ops) == 1 {
 		return []*unit{{ops: ops}}
 	}
-	var units []*unit
-	byTag := make(map[string]*unit, len(ops)/2)
-	for _, o := range ops {
-		u := byTag[o.tag] // nil for a solo operation, which shares no tag with other writes of its step
-		if u == nil {
-			u = new(unit)
-			units, byTag[o.tag] = append(units, u), u
+	all, units := make([]unit, len(ops)), make([]*unit, 0, len(ops))
+	byTag := make(map[string]*unit, len(ops))
+	for i, o := range ops {
+		if u := byTag[o.tag]; u != nil { // nil for a solo operation, which shares no tag with other writes of its step
+			u.ops = append(u.ops, o)
+			continue
 		}
-		u.ops = append(u.ops, o)
+		u := &all[len(units)]
+		u.ops = ops[i : i+1 : i+1] // most units have one operation
+		units, byTag[o.tag] = append(units, u), u
 	}
 	return units
 }

@@ -137,11 +137,20 @@ func isPlain(key []byte) bool {
 // appendKeys appends the stored form of every step-th argument. Their text shares one allocation.
 func (s *Server) appendKeys(dst []string, args [][]byte, step int) []string {
 	var text strings.Builder
+	return s.appendKeysIn(&text, 0, dst, args, step)
+}
+
+// appendKeysIn is appendKeys, but puts the keys' text into the spare capacity of text. If that is too small, it begins
+// a new text, with room for at least minBytes.
+func (s *Server) appendKeysIn(text *strings.Builder, minBytes int, dst []string, args [][]byte, step int) []string {
 	size := 0
 	for i := 0; i < len(args); i += step {
 		size += len(args[i])
 	}
-	text.Grow(size)
+	if text.Cap()-text.Len() < size {
+		text.Reset() // the earlier keys keep their memory
+		text.Grow(max(size, minBytes))
+	}
 	for i := 0; i < len(args); i += step {
 		key := args[i]
 		if !isPlain(key) {

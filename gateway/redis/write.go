@@ -14,6 +14,9 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
+// usualSumBytes is the size of the reply to an increment whose sum has five digits.
+const usualSumBytes = len(":12345\r\n")
+
 func integerReply(n int64) []byte {
 	var out resp.Writer
 	out.Integer(n)
@@ -162,6 +165,7 @@ func (s *step) increment(units []*unit) {
 	defer cancel()
 	s.c.s.cfg.Store.Write.IncrementEach(ctx, s.bucket, each)
 	var refused []*unit
+	replies := resp.Writer{Buf: make([]byte, 0, len(units)*usualSumBytes)}
 	for i, u := range units {
 		sum, err := each[i].Sum-each[i].Delta, each[i].Err
 		// Not a number, an overflow, or an invalid key: reading the value tells which, and for which commands.
@@ -171,7 +175,9 @@ func (s *step) increment(units []*unit) {
 		}
 		for _, o := range u.ops {
 			sum += o.calls[0].blind.Delta
-			o.calls[0].reply = integerReply(sum)
+			from := len(replies.Buf)
+			replies.Integer(sum)
+			o.calls[0].reply = slices.Clip(replies.Buf[from:])
 			o.finish(err)
 		}
 	}
