@@ -195,7 +195,7 @@ func (r *mixRun) collect(ctx context.Context, d *deployment, store string, p *lo
 
 // awaitIdle waits until the servers have finished their background work, and returns their CPU time up to its end.
 func (r *mixRun) awaitIdle(ctx context.Context, d *deployment, store string) (time.Duration, error) {
-	period := quietAfterWrites - quietTime // it still outlasts the delay of compactions, and every run waits twice
+	period := quietAfterWrites
 	if store == valkey {
 		period = quietTime
 	}

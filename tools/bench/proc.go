@@ -107,7 +107,7 @@ const (
 	quietTime  = time.Second
 	quietCPU   = quietTime / 10
 	quietBytes = 1 << 20
-	// quietAfterWrites outlasts the 3 s after which an idle manykv node starts to compact.
+	// quietAfterWrites outlasts the 3 to 4 s after which an idle manykv node starts to compact.
 	quietAfterWrites = 5 * quietTime
 )
 
