@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/testkit"
 )
 
@@ -22,5 +23,19 @@ func TestLongPipelinesReuseTheirBuffers(t *testing.T) {
 	})
 	if want := len(pipeline) / 8; got > want {
 		t.Errorf("got %d bytes for a pipeline of %d, want at most %d", got, len(pipeline), want)
+	}
+}
+
+// A client that does not read its replies makes the buffer grow many times before anything is parsed.
+func TestReadingAheadKeepsNoLargeBufferThatItHasLeft(t *testing.T) {
+	r := newReader(strings.NewReader(""), true)
+	r.MaxBytes = 16 << 20
+	_ = r.ReadAhead(strings.NewReader(strings.Repeat("PING\r\n", 2<<20))) // it ends with the source
+	kept := 0
+	for _, b := range r.replaced {
+		kept += cap(b)
+	}
+	if len(r.buf) < 8<<20 || kept > 2*memory.MaxBuffer {
+		t.Errorf("after %d bytes, earlier buffers of %d bytes are kept, want at most %d", len(r.buf), kept, 2*memory.MaxBuffer)
 	}
 }

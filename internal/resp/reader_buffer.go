@@ -89,7 +89,9 @@ func (r *Reader) move(size int) {
 // nextBuffer returns the buffer that replaces the current one. Buffers are reused, because each long pipeline of a
 // client grows its buffer again.
 func (r *Reader) nextBuffer(size int) []byte {
-	r.replaced = append(r.replaced, r.buf)
+	if cap(r.buf) <= memory.MaxBuffer { // a larger one is not reused, and its reservation ends now
+		r.replaced = append(r.replaced, r.buf)
+	}
 	return memory.Buffer(size)[:0:size]
 }
 
