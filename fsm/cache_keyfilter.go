@@ -144,12 +144,16 @@ func (d *Data) planKeyFilter(bucket uint64, futile int64) (scanBytes int64) {
 		}
 		return 0
 	}
-	wanted := keyfilter.MinBytes + size.Keys*bitsPerKey/8
+	least, wanted := keyfilter.MinBytes+size.Keys*minBitsPerKey/8, keyfilter.MinBytes+size.Keys*bitsPerKey/8
+	stale := bloated || f.Futile*lookupBytes > size.Bytes+f.Keys*scanRowBytes
+	if least > d.store.keyFilterLimit() || futile > 0 && f.Complete && !stale { // discarding other filters would gain nothing
+		return 0
+	}
 	bytes := min(wanted, filters.MakeRoom(wanted)+f.Bytes)
 	switch {
-	case bytes < keyfilter.MinBytes+size.Keys*minBitsPerKey/8:
+	case bytes < least:
 		return 0
-	case bloated, f.Futile*lookupBytes > size.Bytes+f.Keys*scanRowBytes:
+	case stale:
 		d.restartKeyFilter(bucket, bytes)
 		return 2 * (size.Bytes + (size.Keys+1)*scanRowBytes) // the size is only an estimate
 	case f.Complete, d.store.tending.scans.Load() > 0: // warming may be about to read the same pairs

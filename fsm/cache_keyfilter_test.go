@@ -229,3 +229,17 @@ func TestKeyFiltersShareTheirMemory(t *testing.T) {
 		wantBytes("beside another shard", 0, 2*share/3)
 	})
 }
+
+func TestABucketTooLargeForAFilterDisplacesNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const share = 10_000
+		s := openWith(t, vfs.NewMem(), Config{ValueCacheBytes: 1, keyFilterBytes: 2 * share})
+		defer closeStore(t, s)
+		d, small := leading(t, s, 1), keysNamed("small", 200)
+		storeKeys(t, d, 1, small, "v")
+		storeKeys(t, d, 2, keysNamed("large", 2*share), "v")
+		futileReads(t, d, 2, keysNamed("missing", 2000))
+		blocksForFilters(t, s)
+		wantFiltered(t, "beside a large bucket", d, 1, small)
+	})
+}
