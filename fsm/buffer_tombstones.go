@@ -26,7 +26,8 @@ func (t *tombstones) needed(r rowtable.Row) bool {
 	key := r.Key()
 	switch {
 	case layout.BucketOf(key) != 0:
-		return t.d.memory.MayBeStored(key)
+		// A drop is published before the buffer is emptied for it, and may end the filter at once. A split empties it first.
+		return t.d.memory.MayBeStored(key) || t.d.state.IsDropped(layout.BucketOf(key))
 	case !layout.IsExpiry(key) || !r.WasSet(): // other expiry rows are nearly always stored, and possibly not in memory
 		return true
 	case t.storesExpiry(key):
@@ -63,10 +64,10 @@ func (t *tombstones) closeIterator() {
 	}
 }
 
-// close ends the move. Apply has counted all deleted expiry rows as garbage, so it takes the spared ones back.
+// close ends the move. Apply has counted some deleted expiry rows as garbage, so it takes the spared ones back.
 func (t *tombstones) close() {
 	t.closeIterator()
-	if t.spared > 0 {
-		t.d.store.compactions.Garbage.Add(t.d.keyspace(), 0, -int64(t.spared))
+	if spared := min(int64(t.spared), t.d.buffer.deletedExpiryBytes.Swap(0)); spared > 0 {
+		t.d.store.compactions.Garbage.Add(t.d.keyspace(), 0, -spared)
 	}
 }

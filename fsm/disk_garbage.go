@@ -76,6 +76,7 @@ func (s *Store) noteEach(keys [][]byte, bytes int) {
 func (d *Data) noteDeletedExpiries(bytes int) {
 	if bytes > 0 {
 		d.store.compactions.Garbage.Add(d.keyspace(), 0, int64(bytes))
+		d.buffer.deletedExpiryBytes.Add(int64(bytes))
 		d.buffer.hasDeletions.Store(true)
 	}
 }

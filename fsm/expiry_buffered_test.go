@@ -1,7 +1,9 @@
 package fsm
 
 import (
+	"errors"
 	"fmt"
+	"runtime"
 	"testing"
 	"time"
 
@@ -116,5 +118,24 @@ func TestARowThatWasRewrittenKeepsItsTombstone(t *testing.T) {
 	s.must(s.d.Drain())
 	if pairs, rows := s.stored(); len(pairs)+rows > 0 {
 		t.Errorf("%d pairs and %d expiry rows have come back", len(pairs), rows)
+	}
+}
+
+// The cache is pruned between the publication of a drop and the move that precedes it.
+func TestADeletionBeforeADropKeepsItsTombstone(t *testing.T) {
+	s := newSweptShard(t, openMem(t))
+	s.must(errors.Join(s.set(1, 0, "k"), s.d.Drain(), s.run(kv.AppendDelete(nil, kv.Origin{}, 1, []string{"k"}))))
+	s.d.buffer.pebbleMu.Lock()
+	dropped := make(chan error)
+	go func() { dropped <- s.run(kv.AppendDrop(nil, 1)) }()
+	for !s.d.state.IsDropped(1) {
+		runtime.Gosched()
+	}
+	s.d.memory.Filters().Forget(s.d.state.IsDropped)
+	err := s.d.drainLocked()
+	cameBack := pebbleHas(t, s.d.store, s.d, "k")
+	s.d.buffer.pebbleMu.Unlock()
+	if err = errors.Join(err, <-dropped); err != nil || cameBack {
+		t.Errorf("got error %v, and the state before the drop has the deleted pair: %t", err, cameBack)
 	}
 }
