@@ -259,6 +259,10 @@ func (r *Reader) skipped() bool {
 // length parses a line with a type byte and a number up to limit.
 func (r *Reader) length(what string, limit int64) (n int, ok bool, err error) {
 	line := r.buf[r.at:]
+	if n, size := usualLength(line); size > 0 && int64(n) <= limit {
+		r.at += size
+		return n, true, nil
+	}
 	end := bytes.IndexByte(line[:min(len(line), maxLength)], '\n')
 	switch {
 	case end >= 0:
@@ -270,6 +274,20 @@ func (r *Reader) length(what string, limit int64) (n int, ok bool, err error) {
 		return 0, false, nil
 	}
 	return 0, false, invalidCommand("invalid " + what + " length")
+}
+
+// usualLength parses, in one pass, a line with a type byte, a positive number of a few digits and CRLF. It returns the
+// number and the size of the line, or zeros if b begins with anything else.
+func usualLength(b []byte) (n, size int) {
+	const maxDigits = 6
+	end := 1
+	for ; end < len(b) && end <= maxDigits && '0' <= b[end] && b[end] <= '9'; end++ {
+		n = n*10 + int(b[end]-'0')
+	}
+	if n == 0 || b[1] == '0' || end+2 > len(b) || b[end] != '\r' || b[end+1] != '\n' {
+		return 0, 0
+	}
+	return n, end + 2
 }
 
 // inline parses a command that is a line of words. An empty line is a command without arguments.

@@ -83,6 +83,48 @@ func TestReader(t *testing.T) {
 	}
 }
 
+// TestUsualLengthsAgreeWithParseInteger tries all short lines of digits, their neighbours in ASCII, and line ends.
+func TestUsualLengthsAgreeWithParseInteger(t *testing.T) {
+	var try func(line []byte)
+	try = func(line []byte) {
+		var want, wantSize int
+		if digits, _, complete := bytes.Cut(line[1:], []byte("\r\n")); complete {
+			if n, ok := ParseInteger(digits); ok && n > 0 {
+				want, wantSize = int(n), len("$\r\n")+len(digits)
+			}
+		}
+		if n, size := usualLength(line); n != want || size != wantSize {
+			t.Fatalf("%q: got %d in %d bytes, want %d in %d", line, n, size, want, wantSize)
+		}
+		if len(line) < 7 {
+			for _, c := range []byte("019/:-\r\n") {
+				try(append(line, c))
+			}
+		}
+	}
+	try([]byte("$"))
+}
+
+func BenchmarkManyKeys(b *testing.B) {
+	command := encode(slices.Repeat([]string{"key:000000012345"}, 100)...)
+	var src strings.Reader
+	r, value := newReader(&src, true), make([]byte, 250)
+	b.Run("parse", func(b *testing.B) {
+		for b.Loop() {
+			src.Reset(command)
+			_, _, err := r.Next(true)
+			testkit.Must(b, err)
+		}
+	})
+	b.Run("reply", func(b *testing.B) {
+		for w := new(Writer); b.Loop(); w.Buf = w.Buf[:0] {
+			for range 100 {
+				w.Bulk(value)
+			}
+		}
+	})
+}
+
 // TestReaderTakesWhatArrives: a reader's memory is limited by what has arrived, whatever is announced, and is released
 // afterwards.
 func TestReaderTakesWhatArrives(t *testing.T) {

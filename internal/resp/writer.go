@@ -29,8 +29,20 @@ func (w *Writer) line(kind byte, text string) {
 }
 
 func (w *Writer) number(kind byte, n int64) {
-	w.Buf = append(strconv.AppendInt(append(w.Buf, kind), n, 10), '\r', '\n')
+	switch u := uint64(n); { // most numbers are short lengths, for which strconv is several times slower
+	case u < 10:
+		w.Buf = append(w.Buf, kind, digit(u), '\r', '\n')
+	case u < 100:
+		w.Buf = append(w.Buf, kind, digit(u/10), digit(u), '\r', '\n')
+	case u < 1000:
+		w.Buf = append(w.Buf, kind, digit(u/100), digit(u/10), digit(u), '\r', '\n')
+	default:
+		w.Buf = append(strconv.AppendInt(append(w.Buf, kind), n, 10), '\r', '\n')
+	}
 }
+
+// digit returns the last decimal digit of n.
+func digit(n uint64) byte { return '0' + byte(n%10) }
 
 // OK appends the simple string OK.
 func (w *Writer) OK() { w.Buf = append(w.Buf, "+OK\r\n"...) }

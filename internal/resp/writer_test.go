@@ -2,6 +2,8 @@ package resp
 
 import (
 	"bytes"
+	"fmt"
+	"math"
 	"testing"
 )
 
@@ -21,6 +23,20 @@ func TestLongRepliesReuseOneBuffer(t *testing.T) {
 		w.Spill(nil)
 		if !bytes.Equal(sent, whole.Buf) || cap(w.Buf) > KeptBuffer {
 			t.Errorf("values of %d bytes: sent %d bytes from a buffer of %d, want the same %d as without Spill", size, len(sent), cap(w.Buf), len(whole.Buf))
+		}
+	}
+}
+
+func TestNumbersOfAllLengths(t *testing.T) {
+	numbers := []int64{math.MinInt64, math.MaxInt64}
+	for n := int64(-1100); n <= 11_000; n++ {
+		numbers = append(numbers, n)
+	}
+	for _, n := range numbers {
+		var w Writer
+		w.Integer(n)
+		if want := fmt.Sprintf(":%d\r\n", n); string(w.Buf) != want {
+			t.Fatalf("got %q, want %q", w.Buf, want)
 		}
 	}
 }
