@@ -62,9 +62,14 @@ func (d *Decoder) Fail(format string, args ...any) {
 	d.off = len(d.b)
 }
 
+// failShort records that a field of n bytes is cut short.
+func (d *Decoder) failShort(n int, what string) {
+	d.Fail("%s needs %d bytes, %d are left", what, n, d.Left())
+}
+
 func (d *Decoder) take(n int, what string) []byte {
 	if n > d.Left() {
-		d.Fail("%s needs %d bytes, %d are left", what, n, d.Left())
+		d.failShort(n, what)
 	}
 	if d.err != nil {
 		return nil
@@ -76,34 +81,42 @@ func (d *Decoder) take(n int, what string) []byte {
 
 // U8 reads one byte.
 func (d *Decoder) U8() uint8 {
-	if b := d.take(1, "u8"); b != nil {
-		return b[0]
+	if d.Left() < 1 {
+		d.failShort(1, "u8")
+		return 0
 	}
-	return 0
+	d.off++
+	return d.b[d.off-1]
 }
 
 // U16 reads two bytes.
 func (d *Decoder) U16() uint16 {
-	if b := d.take(2, "u16"); b != nil {
-		return binary.BigEndian.Uint16(b)
+	if d.Left() < 2 {
+		d.failShort(2, "u16")
+		return 0
 	}
-	return 0
+	d.off += 2
+	return binary.BigEndian.Uint16(d.b[d.off-2:])
 }
 
 // U32 reads four bytes.
 func (d *Decoder) U32() uint32 {
-	if b := d.take(4, "u32"); b != nil {
-		return binary.BigEndian.Uint32(b)
+	if d.Left() < 4 {
+		d.failShort(4, "u32")
+		return 0
 	}
-	return 0
+	d.off += 4
+	return binary.BigEndian.Uint32(d.b[d.off-4:])
 }
 
 // U64 reads eight bytes.
 func (d *Decoder) U64() uint64 {
-	if b := d.take(8, "u64"); b != nil {
-		return binary.BigEndian.Uint64(b)
+	if d.Left() < 8 {
+		d.failShort(8, "u64")
+		return 0
 	}
-	return 0
+	d.off += 8
+	return binary.BigEndian.Uint64(d.b[d.off-8:])
 }
 
 // Bool reads one byte that must be 0 or 1.
@@ -133,7 +146,12 @@ func (d *Decoder) Bytes() []byte {
 		d.Fail("a string of %d bytes, %d are left", n, d.Left())
 		return nil
 	}
-	return d.take(int(n), "string")
+	if d.err != nil {
+		return nil
+	}
+	from := d.off
+	d.off += int(n)
+	return d.b[from:d.off:d.off]
 }
 
 // String reads a length and that many bytes, and returns them as a copy.
