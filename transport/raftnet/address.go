@@ -31,8 +31,10 @@ func Node(addr raft.ServerAddress) (node string, ok bool) {
 	if !found || node == "" || len(node) > maxNodeName || len(storage) != storageDigits {
 		return "", false
 	}
-	if strings.Trim(storage, "0123456789abcdef") != "" {
-		return "", false
+	for _, c := range []byte(storage) { // every read looks up leaders, and strings.Trim would build a table each time
+		if (c < '0' || c > '9') && (c < 'a' || c > 'f') {
+			return "", false
+		}
 	}
 	return node, true
 }

@@ -27,6 +27,11 @@ func TestAddressOfServer(t *testing.T) {
 		"n1@00000000DEADBEEF":                     "",
 		"n1@00000000deadbeef0":                    "",
 		"n1@x@0000000deadbee":                     "",
+		"n1@0123456789abcdef":                     "n1",
+		"n1@0123456789abcde/":                     "",
+		"n1@:123456789abcdef":                     "",
+		"n1@0123456789`bcdef":                     "",
+		"n1@0123456789abcdeg":                     "",
 	} {
 		if got, ok := Node(addr); got != want || ok != (want != "") {
 			t.Errorf("Node(%q): got %q, %v; want %q", addr, got, ok, want)
