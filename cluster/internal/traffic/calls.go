@@ -2,6 +2,7 @@ package traffic
 
 import (
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 
 	"github.com/manykv/manykv/coordinator/wire"
@@ -57,12 +58,31 @@ func (c *call) narrow(bytes int) bool {
 	return rand.Float64()*before < c.chance
 }
 
+// answers has the memory for decoded answers. Those that many reads share are large, so most of them are decoded.
+var answers = sync.Pool{New: func() any { return new(wire.Answer) }}
+
+// maxPooledParts is the most parts for which an answer keeps memory.
+const maxPooledParts = 4096
+
+func recycle(a *wire.Answer) {
+	if cap(a.Parts) <= maxPooledParts {
+		clear(a.Parts)
+		*a = wire.Answer{Parts: a.Parts[:0]}
+		answers.Put(a)
+	}
+}
+
 func (c *call) parts(request, answer []byte) {
 	d := wire.NewDecoder(request)
 	d.U64() // the epoch
 	op := wire.Op(d.U8())
-	a, err := wire.DecodeAnswer(answer)
-	if err != nil || op == wire.OpList || op.Reads() && !c.narrow(largestValue(a)) {
+	a := answers.Get().(*wire.Answer)
+	defer recycle(a)
+	if op == wire.OpList || a.Decode(answer) != nil {
+		return
+	}
+	// No value is larger than its part, so the first step spares most calls the search for their largest value.
+	if op.Reads() && (!c.narrow(largestPart(a)) || !c.narrow(largestValue(a))) {
 		return
 	}
 	q, err := wire.DecodeRequest(request)
@@ -83,6 +103,13 @@ func (c *call) parts(request, answer []byte) {
 			}
 		}
 	}
+}
+
+func largestPart(a *wire.Answer) (bytes int) {
+	for i := range a.Parts {
+		bytes = max(bytes, len(a.Parts[i].Items))
+	}
+	return bytes
 }
 
 func largestValue(a *wire.Answer) (bytes int) {
