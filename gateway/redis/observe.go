@@ -23,6 +23,10 @@ func (c *conn) countKey(key string, write bool, valueBytes int) {
 
 // countCalls counts the keys of calls that have succeeded. It waits for that, because a call may be executed several times.
 func (c *conn) countCalls(calls []call) {
+	count, bucket := c.s.cfg.CountKey, c.s.cfg.Databases[c.db]
+	if count == nil {
+		return
+	}
 	for i := range calls {
 		one := &calls[i]
 		for k, key := range one.keys {
@@ -33,7 +37,7 @@ func (c *conn) countCalls(calls []call) {
 			case bytes == 0 && one.cmd.writes && one.cmd.family == "hash": // a changed hash has no size before it is committed
 				bytes = size(one.args[2:])
 			}
-			c.countKey(key, one.cmd.writes, bytes)
+			count(c.client.user, bucket, key, one.cmd.writes, bytes)
 		}
 	}
 }
