@@ -187,8 +187,8 @@ func (r *partRead) visit(i int, row []byte, visit Visit) error {
 	if len(row) == 0 {
 		return visit(i, Pair{})
 	}
-	p, err := layout.SplitPair(row)
-	if err != nil {
+	var p Pair
+	if err := layout.SplitPairInto(&p, row); err != nil {
 		return fmt.Errorf("fsm: reading shard %d: %w", r.Data.shard, err)
 	}
 	if layout.ExpiredBy(&p, r.now) { // SeenAt would copy the pair twice, which is measurable here

@@ -86,19 +86,25 @@ func PutHead(dst []byte, stamp, expiry uint64) {
 
 // SplitPair decodes the disk value of a pair.
 func SplitPair(row []byte) (p Pair, err error) {
+	err = SplitPairInto(&p, row)
+	return p, err
+}
+
+// SplitPairInto is SplitPair without a copy of the result. p must be zero, and stays so after an error.
+func SplitPairInto(p *Pair, row []byte) error {
 	if len(row) < VersionBytes {
-		return Pair{}, fmt.Errorf("a pair of %d bytes on disk, want at least %d", len(row), VersionBytes)
+		return fmt.Errorf("a pair of %d bytes on disk, want at least %d", len(row), VersionBytes)
 	}
-	p.Version, p.Type = kv.SplitStamp(binary.BigEndian.Uint64(row))
+	version, kind := kv.SplitStamp(binary.BigEndian.Uint64(row))
 	value := row[VersionBytes:]
-	if p.Version&ExpiryMark != 0 {
+	if version&ExpiryMark != 0 {
 		if len(value) < ExpiryBytes {
-			return Pair{}, fmt.Errorf("a pair of %d bytes on disk, want at least %d because it has an expiry", len(row), VersionBytes+ExpiryBytes)
+			return fmt.Errorf("a pair of %d bytes on disk, want at least %d because it has an expiry", len(row), VersionBytes+ExpiryBytes)
 		}
-		p.Version &^= ExpiryMark
 		p.End, p.Remainder = kv.SplitRemainder(binary.BigEndian.Uint64(value))
 		value = value[ExpiryBytes:]
 	}
+	p.Version, p.Type = version&^ExpiryMark, kind
 	p.Value = value[:len(value):len(value)]
-	return p, nil
+	return nil
 }
