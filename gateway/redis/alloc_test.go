@@ -23,9 +23,9 @@ func TestCachedReadsAllocateLittle(t *testing.T) {
 		do                  func()
 		maxAllocs, maxBytes uint64
 	}{
-		{"MGET", c.mget(t), 85, 7100},                        // measured: 75 and 6,700
-		{"a pipeline of GET", c.pipelinedGets(t), 185, 8000}, // measured: 174 and 7,400
-		{"get-many", c.servedGetMany(t), 80, 5500},           // measured: 69 and 4,750
+		{"MGET", c.mget(t), 84, 7100},                       // measured: 76 and 6,750
+		{"a pipeline of GET", c.pipelinedGets(t), 90, 8700}, // measured: 82 and 7,950
+		{"get-many", c.servedGetMany(t), 77, 5300},          // measured: 70 and 4,800
 	} {
 		allocs, bytes := allocated(read.do)
 		t.Logf("%s: %d allocations, %d bytes", read.name, allocs, bytes)
