@@ -1,8 +1,13 @@
 package sharding
 
 import (
+	"encoding/binary"
 	"strings"
 	"unsafe"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/manykv/manykv/internal/bucketid"
 )
 
 const (
@@ -50,6 +55,20 @@ func TagOf(bucket uint64, key string) string {
 func tagged(key, tag uint64) uint64 {
 	const rest = 1<<(64-slotBits) - 1
 	return tag&^rest | key&rest
+}
+
+// sum returns the xxhash64 of a bucket id and a text. Short texts are copied, which is faster than a Digest.
+func sum(bucket uint64, text string) uint64 {
+	var b [96]byte
+	binary.BigEndian.PutUint64(b[:], bucketid.Of(bucket))
+	if len(text) <= len(b)-8 {
+		return xxhash.Sum64(b[:8+copy(b[8:], text)])
+	}
+	var d xxhash.Digest
+	d.Reset()
+	d.Write(b[:8])
+	d.WriteString(text)
+	return d.Sum64()
 }
 
 // SlotOf returns the slot of a hash: its top 14 bits.
