@@ -144,14 +144,14 @@ func (d *Data) planKeyFilter(bucket uint64, futile int64) (scanBytes int64) {
 		}
 		return 0
 	}
-	least, wanted := keyfilter.MinBytes+size.Keys*minBitsPerKey/8, keyfilter.MinBytes+size.Keys*bitsPerKey/8
+	minBytes, wanted := keyfilter.MinBytes+size.Keys*minBitsPerKey/8, keyfilter.MinBytes+size.Keys*bitsPerKey/8
 	stale := bloated || f.Futile*lookupBytes > size.Bytes+f.Keys*scanRowBytes
-	if least > d.store.keyFilterLimit() || futile > 0 && f.Complete && !stale { // discarding other filters would gain nothing
+	if minBytes > d.store.keyFilterLimit() || futile > 0 && f.Complete && !stale { // discarding other filters would gain nothing
 		return 0
 	}
 	bytes := min(wanted, filters.MakeRoom(wanted)+f.Bytes)
 	switch {
-	case bytes < least:
+	case bytes < minBytes:
 		return 0
 	case stale:
 		d.restartKeyFilter(bucket, bytes)

@@ -175,7 +175,7 @@ func (s *Set) add(bucket uint64, f *filter, hashes []uint64) (kept bool) {
 		}
 		s.mu.Lock()
 		for ; len(hashes) > 0 && !f.holds(limit); hashes = hashes[1:] {
-			f.table.add(hashes[0])
+			f.add(hashes[0])
 		}
 		useless := f.holds(uselessKeys)
 		if useless {
