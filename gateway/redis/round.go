@@ -17,8 +17,8 @@ type round struct {
 	index map[string]*values.Pair // the pairs by key, if addDistinct has many uses
 
 	// Replies are copies, so most rounds reuse their memory once they have answered.
-	buffers  coordinator.Buffers
-	scripted bool // scripts keep their pairs, so nothing is reused
+	buffers coordinator.Buffers
+	kept    bool // scripts and the parts of transactions keep pairs or values for later, so nothing is reused
 }
 
 var rounds = sync.Pool{New: func() any { return &round{index: make(map[string]*values.Pair)} }}
@@ -67,7 +67,7 @@ func (r *round) end() {
 		return
 	}
 	r.buffers.Release()
-	if r.scripted || len(r.uses) > maxPooledUses {
+	if r.kept || len(r.uses) > maxPooledUses {
 		return
 	}
 	clear(r.pairs)

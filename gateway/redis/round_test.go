@@ -94,3 +94,25 @@ func TestConcurrentClientsGetOnlyTheirOwnValues(t *testing.T) {
 	}
 	all.Wait()
 }
+
+// The reply to MGET is assembled after all parts of the transaction, and the write needs further reads before that.
+func TestOtherReadsDoNotChangeTheValuesOfADividedTransaction(t *testing.T) {
+	direct := node(t)
+	store := direct
+	store.Change = readingWriter{direct, func(ctx context.Context, bucket uint64) {
+		var held coordinator.Buffers
+		defer held.Release()
+		for range 100 {
+			if _, err := direct.Read.States(ctx, bucket, []string{"other"}, coordinator.WithTTL, &held); err != nil {
+				t.Error(err)
+			}
+		}
+	}}
+	w := dial(t, serve(t, redis.Config{Store: store, Multi: redis.MultiEach}).Addr().String())
+	mine, theirs := strings.Repeat("m", 50), strings.Repeat("t", 100)
+	w.pipelined("MSET a " + mine + " b " + mine + " other " + theirs)
+	got := w.pipelined("MULTI", "MGET a b", "APPEND c x", "EXEC")[3]
+	if want := "*2\r\n*2\r\n" + bulkReply(mine) + bulkReply(mine) + ":1\r\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
