@@ -44,6 +44,7 @@ func Buffer(size int) []byte {
 // sure of this leaves b to the garbage collector. Recycle ignores slices whose capacity is not that of a class.
 func Recycle(b []byte) {
 	if class, capacity := classOf(cap(b)); cap(b) == capacity && capacity <= MaxBuffer {
+		spoil(b[:capacity])
 		buffers[class].Put(unsafe.SliceData(b))
 	}
 }

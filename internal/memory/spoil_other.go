@@ -1,0 +1,6 @@
+//go:build !race
+
+package memory
+
+// spoil has an effect only with the race detector.
+func spoil([]byte) {}
