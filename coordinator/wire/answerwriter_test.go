@@ -31,7 +31,7 @@ func TestALocalAnswerEqualsADecodedOne(t *testing.T) {
 			w.Append(section)
 			return w.Bytes()
 		}
-		local := &Answer{Parts: []PartAnswer{{Shard: 99}}} // of an earlier answer
+		local := &Answer{Parts: []PartAnswer{{Shard: 99}}} // an earlier answer has left this part
 		write(&AnswerWriter{Local: local})
 		decoded, err := DecodeAnswer(write(new(AnswerWriter)))
 		testkit.Must(t, err)

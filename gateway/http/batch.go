@@ -109,7 +109,7 @@ func (c *request) getSome(keys []string, detail coordinator.Detail, out *list, u
 	defer cancel()
 	err := admission.Read(wait, room, func() (size int, err error) {
 		err = c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
-			buffers.Release() // of an attempt with an outdated handle
+			buffers.Release() // an attempt with an outdated handle may have filled them
 			states, err = c.reads().States(coordinator.WithMemory(ctx, room), bucket, keys, detail, &buffers)
 			return err
 		})

@@ -16,7 +16,7 @@ type Set struct {
 	changing sync.Mutex
 	mu       sync.RWMutex
 
-	// byBucket has every bucket that was written or scanned since Reset. The filter is nil if there was no room for it.
+	// byBucket maps each bucket written or scanned since Reset to its filter, or to nil if the filter did not fit.
 	byBucket map[uint64]*filter
 	// stored has the other buckets with pairs on disk. It is nil while they are unknown.
 	stored map[uint64]bool
