@@ -10,7 +10,7 @@ import (
 )
 
 // A deletion needs a tombstone only if Pebble has the row. A pair with a short life often leaves the write buffer as two
-// deletions, its own and its expiry's, and flushing and compacting those would cost half as much as storing the pair.
+// deletions, its own and its expiry's, which Pebble would flush and compact in vain.
 // Replicas move their rows at different times, so a tombstone may be left out only if that certainly changes nothing.
 
 // tombstones decides which deletions of one move reach Pebble. Its user holds pebbleMu.

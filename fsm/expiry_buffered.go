@@ -12,7 +12,7 @@ import (
 // The write buffer has no order, and emptying it for a sweep would send pairs to Pebble that are about to be overwritten or
 // to expire. So a Sweeper copies the buffered expiry rows that are due soon, sorts them, and merges them with Pebble's.
 
-// maxCopies is how often a Sweeper searches the same buffer before it empties it. Searching costs about a fiftieth as much as
+// maxCopies is how often a Sweeper searches the same buffer before it empties it. Searching costs far less than
 // moving, but very short TTLs would repeat it many times a second.
 const maxCopies = 16
 
