@@ -72,7 +72,8 @@ func (r *sharingRig) keepReading(callers int, key string) {
 
 // hangWhenShared makes a shard stop answering, beginning with the first request that it shares with another shard.
 // Which calls share a request at a given time depends on the scheduler.
-func (r *sharingRig) hangWhenShared(shard, other sharding.Shard) {
+func (r *sharingRig) hangWhenShared(shard, other sharding.Shard) (hangs *atomic.Bool) {
+	hangs = new(atomic.Bool)
 	c := r.user.reader.(*Coordinator)
 	c.router.Call = func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
 		q, err := wire.DecodeRequest(request)
@@ -81,9 +82,11 @@ func (r *sharingRig) hangWhenShared(shard, other sharding.Shard) {
 		}
 		if err == nil && asks(shard) && asks(other) {
 			r.setDelay(time.Hour, shard)
+			hangs.Store(true)
 		}
 		return r.call(ctx, node, method, request)
 	}
+	return hangs
 }
 
 // slowReads reads keys repeatedly, and returns the times of the reads that exceeded a limit.
@@ -166,10 +169,19 @@ func TestAShardThatHangsDelaysOtherReadsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const delay = time.Millisecond
 		r := newSharingRig(t, delay)
-		r.hangWhenShared(4, 1)
+		hangs := r.hangWhenShared(4, 1)
 		r.keepReading(8, r.keys[3])
 		r.keepReading(2, r.keys[1])
-		slow := r.slowReads(2500, delay+briefWait, r.keys[0]) // beyond the others' first attempt
+		var slow []time.Duration
+		// Without varying pauses, the callers can settle into a rhythm in which these shards never share a request.
+		for pause := time.Duration(0); !hangs.Load(); pause += 7 * time.Microsecond {
+			if pause > 10*delay {
+				t.Fatal("the two shards never shared a request")
+			}
+			time.Sleep(pause)
+			slow = append(slow, r.slowReads(1, delay+briefWait, r.keys[0])...)
+		}
+		slow = append(slow, r.slowReads(2500, delay+briefWait, r.keys[0])...) // beyond the others' first attempt
 		if len(slow) != 1 || slow[0] > minReadTimeout+2*delay+briefWait {
 			t.Errorf("the slow reads of another shard took %v, want one of about %v", slow, minReadTimeout)
 		}
