@@ -7,7 +7,6 @@ PRECOMPILE := go list -export -test -f '{{""}}'
 compile: export GOGC := 400
 compile: ## compile what the later steps of .ci/run need (minutes if nothing is cached)
 	@tools/scripts/test.sh compile
-	$(LINTER) version
 	CGO_ENABLED=1 $(PRECOMPILE) -race $(RACE) ./cluster
 	$(PRECOMPILE) -tags crashpoints ./raftlog ./fsm ./cluster
 	go build -tags crashpoints ./cmd/jepsen ./cmd/manykv
@@ -22,7 +21,7 @@ test-upgrade-smoke: ## short form of test-upgrade (2 minutes)
 	$(MAKE) test-upgrade UPGRADEFLAGS=-short
 
 .PHONY: test-large
-test-large: ## grow a cluster to NODES (67) nodes, more than released clients can know, and use it with such a client (3 minutes)
+test-large: ## grow a cluster to NODES (67) nodes, more than clients of 0.3.0 can know, and use it with such a client (3 minutes)
 	go test ./jepsen/upgrade -vet=off -run '^TestLargeCluster$$' -count=1 -v -timeout 30m -args -nodes $(or $(NODES),67)
 
 .PHONY: test-memory
