@@ -132,7 +132,7 @@ func (b *readBatch) takePage(p *part, a *wire.PartAnswer) {
 		page.Next = afterSlot(p.slots.Last)
 	}
 	if l.unfiltered && l.filter.Expiring {
-		b.fail(fmt.Errorf("%w: a node of a released version does not count keys that expire", kv.ErrInvalid))
+		b.fail(fmt.Errorf("%w: a node of version 0.3.0 or older does not count keys that expire", kv.ErrInvalid))
 		return
 	}
 	if l.unfiltered {

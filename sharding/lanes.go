@@ -9,7 +9,7 @@ import (
 // into narrower ones, but lanes never change, so writes are numbered by them (kv.Origin). Each shard
 // belongs to one lane. The first shard of lane i has the number i+1.
 //
-// Released clients know only lanes, which they take for shards: see View.
+// Clients of 0.3.0 and older know only lanes, which they take for shards: see View.
 
 // Lane returns the slots of a lane. Lanes count from 0.
 func (m *Map) Lane(i int) Range {

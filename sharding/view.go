@@ -2,17 +2,17 @@ package sharding
 
 import "slices"
 
-// Released clients read only maps with at most MaxNodes nodes, one move and no split shards. They get a
+// Clients of 0.3.0 and older read only maps with at most MaxNodes nodes, one move and no split shards. They get a
 // view of every other map: it has a shard for each lane, and the map's epoch. So they number their writes
 // like all other clients. If the map has Lanes, every node relays their requests to the real shards.
 
-// viewMark is the range of the meta group in a view. Released clients ignore it.
+// viewMark is the range of the meta group in a view. Those clients ignore it.
 var viewMark = Range{First: 1, Last: 1}
 
 // IsView reports whether the map is a view, and not the whole map.
 func (m *Map) IsView() bool { return m.Meta.Range == viewMark }
 
-// View returns the map as released clients can read it. A lane is on the nodes of its first shard, as far
+// View returns the map as clients of 0.3.0 and older can read it. A lane is on the nodes of its first shard, as far
 // as the view has them. While any shard moves, so does one of the view, unless that has a single node.
 func (m *Map) View() *Map {
 	moves := m.Moves()
@@ -30,7 +30,7 @@ func (m *Map) View() *Map {
 	return view
 }
 
-// viewNodes returns the MaxNodes nodes that released clients need most, sorted: those of the meta group,
+// viewNodes returns the MaxNodes nodes that the readers of a view need most, sorted: those of the meta group,
 // those whose removal an operator may be waiting for, and the leaders of lanes.
 func (m *Map) viewNodes() []Node {
 	if len(m.Nodes) <= MaxNodes {
@@ -96,13 +96,13 @@ func (m *Map) showMove(whole *Map, mv Move) {
 }
 
 // SettledView is View, but if no shard of the map has to move, neither has any of the view: its lanes are
-// spread evenly over the nodes. Released versions of `manykv node add` and `remove` wait for that.
+// spread evenly over the nodes. In 0.3.0 and older, `manykv node add` and `remove` wait for that.
 func (m *Map) SettledView(zones Zones, away []NodeID) *Map {
 	view := m.View()
 	now := Situation{Zones: zones, Away: away}
-	released := *m
-	released.Meta.Range = Range{} // they don't wait for copysets, which may wait for a lost node
-	if m.Lanes == 0 || m.Moving() != nil || len(released.Plan(now)) > 0 {
+	plain := *m
+	plain.Meta.Range = Range{} // those commands don't wait for copysets, which may wait for a lost node
+	if m.Lanes == 0 || m.Moving() != nil || len(plain.Plan(now)) > 0 {
 		return view
 	}
 	for moves := view.Plan(now); len(moves) > 0; moves = view.Plan(now) {

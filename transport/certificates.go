@@ -8,8 +8,8 @@ import (
 	"github.com/manykv/manykv/transport/certs"
 )
 
-// Validity is the period in which a certificate is valid. It is declared here because released programs get it under
-// this name, from client.Client.Certificate and in the status of a node. An alias of certs.Validity would not do: the
+// Validity is the period in which a certificate is valid. It is declared here because programs written for 0.2.0 or later get it
+// under this name, from client.Client.Certificate and in the status of a node. An alias of certs.Validity would not do: the
 // comparison of APIs (jepsen/upgrade) takes that for another type.
 type Validity certs.Validity
 
@@ -17,8 +17,8 @@ type Validity certs.Validity
 // or, if it is valid for 90 days or less in total, within 7 days or 1 day.
 func (v Validity) EndsSoon(now time.Time) bool { return certs.Validity(v).EndsSoon(now) }
 
-// ErrExpired is an alias that keeps released programs compiling: the errors of client.Open wrap it. Other code uses
-// certs.ErrExpired.
+// ErrExpired is an alias that keeps programs written for 0.2.0 or later compiling: the errors of client.Open wrap it.
+// Other code uses certs.ErrExpired.
 var ErrExpired = certs.ErrExpired
 
 // loadCertificates reads the first credentials. A transport that only dials needs a valid

@@ -42,7 +42,7 @@ const (
 	CodeFailed Code = 3
 	// CodeNoMethod and CodeMalformed mean that the handler does not know the method, or cannot
 	// decode the request, and did nothing. A newer caller then sends a request that older versions
-	// support. Handlers of released versions return CodeFailed instead.
+	// support. Handlers of 0.3.0 and older return CodeFailed instead.
 	CodeNoMethod  Code = 4
 	CodeMalformed Code = 5
 )

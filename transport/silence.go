@@ -47,7 +47,7 @@ const (
 	ownLag = 100 * time.Millisecond
 )
 
-// methodPing is reserved for requests that the transport answers itself. Released versions refuse it,
+// methodPing is reserved for requests that the transport answers itself. 0.4.0 and older refuse it,
 // which also proves that they are alive.
 const methodPing byte = 255
 

@@ -14,11 +14,11 @@ import (
 )
 
 // Nodes of older versions lack some methods and operations. They refuse these, and then get a
-// request that they support. The refusal has an error code, except from the released versions
+// request that they support. The refusal has an error code, except from versions
 // 0.1.0, 0.2.0 and 0.3.0, which are recognised by the text of their errors. Nothing else in
 // this package depends on the text of a node's errors.
 
-// refusedAs reports whether a node refused a call with the given code or, as released versions do,
+// refusedAs reports whether a node refused a call with the given code or, as those three versions do,
 // with a matching text.
 func refusedAs(err error, code transport.Code, text func(message string) bool) bool {
 	remote, ok := errors.AsType[*transport.RemoteError](err)

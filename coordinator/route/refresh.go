@@ -124,7 +124,7 @@ func NewerMap(ctx context.Context, nodes []sharding.NodeID, epoch uint64, connec
 func AskMap(epoch uint64, call func(request []byte) ([]byte, error)) (*sharding.Map, error) {
 	request := binary.BigEndian.AppendUint64(nil, epoch)
 	b, err := call(append(slices.Clip(request), wire.WholeMap))
-	if CannotRead(err) { // a released version, which has only whole maps
+	if CannotRead(err) { // 0.3.0 and older have only whole maps
 		b, err = call(request)
 	}
 	if err != nil || len(b) == 0 {

@@ -42,7 +42,7 @@ const (
 type Filter struct {
 	Prefix string // prefix of the keys
 	Count  bool   // return only the number of keys
-	// Expiring, with Count, also returns how many of the keys expire. Nodes of released versions
+	// Expiring, with Count, also returns how many of the keys expire. Nodes of 0.3.0 and older
 	// refuse it with kv.ErrInvalid.
 	Expiring bool
 

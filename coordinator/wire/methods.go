@@ -33,7 +33,7 @@ const (
 )
 
 // WholeMap follows the epoch in a request for the map itself. Without it, the answer may be a view
-// (sharding.Map.View). Nodes of released versions need no views, and refuse this byte.
+// (sharding.Map.View). Nodes of 0.3.0 and older need no views, and refuse this byte.
 const WholeMap = 1
 
 // ConfirmMap may follow WholeMap. The node then tries to get the current map from the leader of the meta

@@ -27,7 +27,7 @@ type Request struct {
 	// Nearby is AnyReplica for a caller that can also reach the leader, so a follower may decline. Older nodes refuse it.
 	Nearby bool
 	// KnowsSplits means that the caller's map has split shards. Callers without it take lanes for
-	// shards (sharding.Map.View). It is never set in a cluster with nodes of released versions.
+	// shards (sharding.Map.View). It is never set in a cluster with nodes of 0.3.0 or older.
 	KnowsSplits bool
 	// Positions asks for log positions in the answer to a read of keys. It needs kv.PositionsVersion.
 	Positions bool

@@ -74,7 +74,7 @@ func (c *request) foreignCursor() error {
 
 // A cursor is the smallest hash of its page. Hashes depend on the bucket's ID, so in a replaced or recreated
 // bucket, the same cursor would skip keys. The cursors of newer buckets therefore end in a tag of that ID
-// instead of the hash's lowest bits. They cannot be longer, because released adapters for guests read them as 64 bits.
+// instead of the hash's lowest bits. They cannot be longer, because the adapter for guests reads them as 64 bits.
 
 // cursorTag returns the bits that the tag of a bucket's cursors takes, and their value.
 func cursorTag(bucket uint64) (mask, tag uint64) {

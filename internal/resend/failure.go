@@ -114,8 +114,8 @@ func Refused(failed, reason error) error {
 }
 
 // RefusedAgain returns the error for retrying the result of a refused retry, or nil if failed is
-// none. The outcomes stay unknown, but the error does not match kv.ErrUnknown: released programs
-// retry for as long as it does, and would never stop.
+// none. The outcomes stay unknown, but the error does not match kv.ErrUnknown: programs written for 1.1.0
+// or older retry for as long as it does, and would never stop.
 func RefusedAgain(failed error) error {
 	if refused, ok := errors.AsType[*refusedError](failed); ok {
 		return withCause(failed, fmt.Errorf("the outcome stays unknown: %w", refused.reason))

@@ -33,7 +33,7 @@ func (c *Controller) adoptsCopysets(m *sharding.Map) bool {
 
 // Heals and splits change the sets that a plan derives, although the nodes stay the same. So they end gathering if
 // it is complete. It resumes when the nodes or their zones change. It also resumes if an operator changes a healed
-// cluster, because released commands wait for an even load, and balancing would pause while a node is lost.
+// cluster, because commands of 1.3.0 and older wait for an even load, and balancing would pause while a node is lost.
 
 // mayEndGathering reports whether the data shards of a map are where they belong if all nodes are healthy.
 func (c *Controller) mayEndGathering(m *sharding.Map) bool {

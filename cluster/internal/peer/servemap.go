@@ -69,7 +69,7 @@ type settledView struct {
 	away  []sharding.NodeID
 }
 
-// viewOf returns the view of a map for released clients.
+// viewOf returns the view of a map for clients of 0.3.0 and older.
 func (n *Nodes) viewOf(ctx context.Context, m *sharding.Map) *sharding.Map {
 	if m.Lanes == 0 || m.Moving() != nil || m.Splitting() != nil {
 		return m.View()

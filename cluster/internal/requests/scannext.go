@@ -66,8 +66,8 @@ func (s *Server) readRange(ctx context.Context, q *wire.BackupRequest) (*wire.Ba
 	return a, err
 }
 
-// beginElsewhere begins a released client's scan of a lane whose first shard this node doesn't have. The
-// client's view of the map may have none of that shard's nodes.
+// beginElsewhere begins a scan of a lane whose first shard this node doesn't have. A client of 0.3.0
+// or older asks for that, because its view of the map may have none of that shard's nodes.
 func (s *Server) beginElsewhere(ctx context.Context, shard sharding.Shard, lane sharding.Range, knows uint64) (*wire.BackupAnswer, error) {
 	ctx, done := peer.WithReplyMargin(ctx)
 	defer done()

@@ -78,7 +78,7 @@ func (st *State) swap(b *Batch, e *Entry, w *kv.Write) (Result, error) {
 // version want.
 func (st *State) expect(b *Batch, at []byte, want uint64) (Result, error) {
 	p, err := st.readPair(b, at, false)
-	if err != nil || p.Version == want || p.Stamp() == want { // released clients take a stamp for the version
+	if err != nil || p.Version == want || p.Stamp() == want { // clients of 0.4.0 and older take a stamp for the version
 		return Result{}, err
 	}
 	return Result{Value: p.Version, Err: fmt.Errorf("%w: the key has version %d, want %d", kv.ErrConflict, p.Version, want)}, nil
