@@ -22,7 +22,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
-	"github.com/aws/aws-sdk-go-v2/service/sts"
 	"github.com/aws/smithy-go/encoding/httpbinding"
 )
 
@@ -30,7 +29,9 @@ import (
 type Config struct {
 	Bucket      string
 	Region      string                  // default: us-east-1
-	Endpoint    string                  // URL of a server other than Amazon's
+	Endpoint    string                  // URL of a server other than Amazon's; overrides FIPS and DualStack
+	FIPS        bool                    // use Amazon's endpoint with FIPS 140 validated TLS
+	DualStack   bool                    // use Amazon's endpoint that also has IPv6 addresses
 	Credentials aws.CredentialsProvider // asked before each request
 	TLS         *tls.Config             // default: trust the system's certificate authorities
 	PartSize    int                     // minimum size of an upload's parts; default 8 MiB; servers require 5 MiB
@@ -53,7 +54,11 @@ type Bucket struct {
 func Open(cfg Config) (*Bucket, error) {
 	cfg.Region = cmp.Or(cfg.Region, "us-east-1")
 	cfg.PartSize = cmp.Or(cfg.PartSize, minPart)
-	b := &Bucket{cfg: cfg, signer: v4.NewSigner(func(o *v4.SignerOptions) { o.DisableURIPathEscaping = true }), http: &http.Client{
+	base, err := cfg.bucketURL()
+	if err != nil {
+		return nil, err
+	}
+	b := &Bucket{cfg: cfg, base: base, signer: v4.NewSigner(func(o *v4.SignerOptions) { o.DisableURIPathEscaping = true }), http: &http.Client{
 		Transport: &http.Transport{
 			Proxy:               http.ProxyFromEnvironment,
 			DialContext:         dial,
@@ -65,37 +70,7 @@ func Open(cfg Config) (*Bucket, error) {
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // it would get our signature
 	}}
 	b.ReportOutages(func(string) {})
-	if cfg.Endpoint != "" {
-		at, err := url.Parse(strings.TrimSuffix(cfg.Endpoint, "/"))
-		if err != nil || at.Host == "" || at.Scheme != "http" && at.Scheme != "https" {
-			return nil, fmt.Errorf("endpoint %q of the S3 server, want a URL such as https://host:port", cfg.Endpoint)
-		}
-		b.base = at.JoinPath(cfg.Bucket)
-		return b, nil
-	}
-	host, err := amazonHost(cfg.Region)
-	if err != nil {
-		return nil, err
-	}
-	if strings.Contains(cfg.Bucket, ".") { // no certificate covers such a host name
-		b.base = &url.URL{Scheme: "https", Host: host, Path: "/" + cfg.Bucket}
-	} else {
-		b.base = &url.URL{Scheme: "https", Host: cfg.Bucket + "." + host, Path: "/"}
-	}
 	return b, nil
-}
-
-// amazonHost returns the host of Amazon S3 in a region. China and the sovereign clouds have their
-// own domains. The SDK exposes them only through the endpoints of its clients, of which the one
-// for STS is linked anyway. Resolving an endpoint sends nothing.
-func amazonHost(region string) (string, error) {
-	parameters := sts.EndpointParameters{Region: &region}
-	found, err := sts.NewDefaultEndpointResolverV2().ResolveEndpoint(context.Background(), parameters)
-	domain, ok := strings.CutPrefix(found.URI.Host, "sts.")
-	if err != nil || !ok || found.URI.Path != "" {
-		return "", fmt.Errorf("AWS region %q, want a name such as eu-central-1", region)
-	}
-	return "s3." + domain, nil
 }
 
 // Close closes idle connections.

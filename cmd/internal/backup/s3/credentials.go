@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,28 +31,9 @@ func FromEnvironment(ctx context.Context, bucket string) (Config, error) {
 	if c, ok := found.HTTPClient.(*awshttp.BuildableClient); ok {
 		cfg.TLS = c.GetTransport().TLSClientConfig
 	}
+	cfg.FIPS, cfg.DualStack = endpointVariant(&found)
 	cfg.Endpoint, err = endpoint(ctx, &found)
 	return cfg, err
-}
-
-// endpoint returns the S3 server's URL, or "" for Amazon's. As in the SDK's clients, the first of
-// these applies, unless configured endpoints are to be ignored: AWS_ENDPOINT_URL_S3,
-// AWS_ENDPOINT_URL, the profile's endpoint for S3, and its endpoint for all services.
-func endpoint(ctx context.Context, found *aws.Config) (string, error) {
-	if ignore, _, err := config.GetIgnoreConfiguredEndpoints(ctx, found.ConfigSources); ignore || err != nil {
-		return "", err
-	}
-	if url := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL")); url != "" {
-		return url, nil
-	}
-	for _, source := range found.ConfigSources {
-		if profile, ok := source.(config.SharedConfig); ok {
-			if url, ok, err := profile.GetServiceBaseEndpoint(ctx, "S3"); ok || err != nil {
-				return url, err
-			}
-		}
-	}
-	return aws.ToString(found.BaseEndpoint), nil
 }
 
 func load(ctx context.Context) (aws.Config, error) {

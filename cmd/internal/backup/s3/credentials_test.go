@@ -100,6 +100,13 @@ credential_source = Ec2InstanceMetadata
 [profile empty]
 region = eu-3
 
+[profile federal]
+region = us-west-2
+use_fips_endpoint = true
+use_dualstack_endpoint = true
+aws_access_key_id = f
+aws_secret_access_key = fs
+
 [profile lab]
 endpoint_url = http://profile
 services = lab

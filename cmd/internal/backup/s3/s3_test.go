@@ -246,23 +246,6 @@ func TestListsEnd(t *testing.T) {
 	}
 }
 
-// TestAmazonHosts sends no request.
-func TestAmazonHosts(t *testing.T) {
-	for region, want := range map[string]string{
-		"us-east-1":      "s3.us-east-1.amazonaws.com",
-		"eu-future-9":    "s3.eu-future-9.amazonaws.com",
-		"us-gov-west-1":  "s3.us-gov-west-1.amazonaws.com",
-		"cn-north-1":     "s3.cn-north-1.amazonaws.com.cn",
-		"cn-northwest-1": "s3.cn-northwest-1.amazonaws.com.cn",
-		"eusc-de-east-1": "s3.eusc-de-east-1.amazonaws.eu",
-		"EU (Frankfurt)": "",
-	} {
-		if got, err := amazonHost(region); got != want || (err != nil) != (want == "") {
-			t.Errorf("%s: got %q, %v, want %q", region, got, err, want)
-		}
-	}
-}
-
 // TestForbiddenOrMissing: under a prefix policy, only a listing tells the two apart.
 func TestForbiddenOrMissing(t *testing.T) {
 	s, b := start(t)
