@@ -27,13 +27,18 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("the S3 server answers %d %s", e.Status, text)
 }
 
+// permissions has the same list as docs/backup-storage.md. A backup also reads, because it looks
+// for an object before it creates one.
+const permissions = "backups need s3:PutObject, s3:AbortMultipartUpload, s3:GetObject and s3:ListBucket, " +
+	"--keep and --keep-for need s3:DeleteObject, and a KMS key needs kms:GenerateDataKey and kms:Decrypt"
+
 // hints tell operators how to react to common errors.
 var hints = map[string]string{
 	"NoSuchBucket":                 "create the bucket first",
 	"ExpiredToken":                 "the session has expired: get new credentials",
 	"InvalidAccessKeyId":           "the access key was deleted or is for another server: check AWS_ENDPOINT_URL",
 	"SignatureDoesNotMatch":        "the secret key does not belong to the access key",
-	"AccessDenied":                 "the credentials lack a permission: backups need s3:PutObject and s3:AbortMultipartUpload, restores s3:GetObject, directories s3:ListBucket, --keep s3:DeleteObject",
+	"AccessDenied":                 "the credentials lack a permission: " + permissions,
 	"RequestTimeTooSkewed":         "set this machine's clock",
 	"PermanentRedirect":            "the bucket is in another region: set AWS_REGION",
 	"AuthorizationHeaderMalformed": "the bucket is in another region: set AWS_REGION",

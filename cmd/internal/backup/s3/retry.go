@@ -76,6 +76,7 @@ var (
 	temporary = []string{
 		"InternalError", "ServiceUnavailable", "SlowDown", "RequestTimeout", "BadDigest", "IncompleteBody",
 		"ConditionalRequestConflict", "OperationAborted",
+		"ThrottlingException", "KMS.ThrottlingException", // the bucket's KMS key has reached its request quota
 	}
 	// lookups decides which errors of the AWS SDK may be temporary.
 	lookups = sdk.NewStandard()

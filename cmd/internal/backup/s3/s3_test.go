@@ -7,6 +7,8 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -94,6 +96,13 @@ func TestFaults(t *testing.T) {
 		"a part is damaged on its way": {func(_ *server, n int, kind string, w http.ResponseWriter) bool {
 			if n == 3 && kind == "PUT partNumber" {
 				refuse(w, 400, "BadDigest")
+				return true
+			}
+			return false
+		}, ""},
+		"KMS throttles a part": {func(_ *server, n int, kind string, w http.ResponseWriter) bool {
+			if n == 3 && kind == "PUT partNumber" {
+				refuse(w, 400, "ThrottlingException")
 				return true
 			}
 			return false
@@ -277,6 +286,25 @@ func TestForbiddenOrMissing(t *testing.T) {
 	wantDenied("ab")
 	forbidden = append(forbidden, "GET list-type")
 	wantDenied("a")
+}
+
+// TestAccessDeniedNamesThePermissions: without kms:Decrypt, Amazon starts an upload but refuses its parts.
+func TestAccessDeniedNamesThePermissions(t *testing.T) {
+	s, b := start(t)
+	s.fault = func(_ int, kind string, w http.ResponseWriter) bool {
+		if kind == "PUT partNumber" {
+			refuse(w, 403, "AccessDenied")
+		}
+		return kind == "PUT partNumber"
+	}
+	manual, err := os.ReadFile("../../../../docs/backup-storage.md")
+	testkit.Must(t, err)
+	permission := regexp.MustCompile(`\b(s3|kms):[A-Z]\w+`)
+	want := permission.FindAllString(string(manual), -1)
+	got := permission.FindAllString(fmt.Sprint(upload(t.Context(), b, "a", "text")), -1)
+	if !slices.Equal(got, want) || !slices.Contains(got, "kms:GenerateDataKey") || !slices.Contains(got, "kms:Decrypt") {
+		t.Errorf("the error names %q and the manual %q, want the same, with those for KMS", got, want)
+	}
 }
 
 func TestAMissingTokenFileIsNoMissingObject(t *testing.T) {
