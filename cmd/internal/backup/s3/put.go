@@ -14,6 +14,10 @@ import (
 // uploadHeader is metadata by which a writer recognizes its own object.
 const uploadHeader = "X-Amz-Meta-Upload"
 
+// codeConflict is the error code for a conditional write that has overlapped with another write or
+// a deletion of the same name.
+const codeConflict = "ConditionalRequestConflict"
+
 // errExists means that another writer has taken a name.
 var errExists = permanentError{fmt.Errorf("%w: it is not overwritten", fs.ErrExist)}
 
@@ -64,6 +68,9 @@ func (b *Bucket) publish(ctx context.Context, r *request, token string) error {
 			return err
 		}
 		_, _, err := b.doOnce(ctx, r)
+		if e, ok := errors.AsType[*Error](err); ok && e.Code == codeConflict && r.method == http.MethodPost {
+			return b.afterConflict(ctx, r.object, token, err)
+		}
 		return err
 	})
 	refused, ok := errors.AsType[*Error](err)
@@ -82,6 +89,20 @@ func (b *Bucket) publish(ctx context.Context, r *request, token string) error {
 		return errExists
 	}
 	return err
+}
+
+// afterConflict returns the result of a multipart upload whose completion has conflicted with
+// another request. Unlike a PUT, it cannot be repeated: Amazon requires a new upload. An Upload no
+// longer has its parts, so only the caller can start one.
+func (b *Bucket) afterConflict(ctx context.Context, name, token string, conflict error) error {
+	err := b.checkWriter(ctx, name, token) // the other request may be an earlier attempt
+	if errors.Is(err, fs.ErrNotExist) {
+		return permanentError{fmt.Errorf("it must start again, because another request has changed this name: %w", conflict)}
+	}
+	if err != nil {
+		return permanentError{err}
+	}
+	return nil
 }
 
 // checkWriter returns nil if an object exists and its uploadHeader is token.

@@ -79,6 +79,63 @@ func TestOneOfTwoWritersWins(t *testing.T) {
 	}
 }
 
+func TestAPutIsRepeatedAfterAConflict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, b := start(t)
+		s.fault = func(n int, kind string, w http.ResponseWriter) bool {
+			if kind == "PUT" && n == 1 {
+				refuse(w, 409, "ConditionalRequestConflict")
+				return true
+			}
+			return false
+		}
+		testkit.Must(t, put(t, b, "a", "text"))
+		if got := string(s.objects["a"].data); got != "text" {
+			t.Errorf("got %q, want the text", got)
+		}
+	})
+}
+
+// TestACompletionIsNotRepeatedAfterAConflict: Amazon requires a new upload, and may report the conflict after status 200.
+func TestACompletionIsNotRepeatedAfterAConflict(t *testing.T) {
+	const complete = "POST uploadId"
+	for _, status := range []int{409, 200} {
+		for rival, want := range map[string]string{
+			"a deletion":         "it must start again",
+			"another writer":     "it is not overwritten",
+			"an earlier attempt": "<nil>",
+		} {
+			synctest.Test(t, func(t *testing.T) {
+				s, b := start(t)
+				s.fault = func(_ int, kind string, w http.ResponseWriter) bool {
+					if kind != complete {
+						return false
+					}
+					switch rival {
+					case "another writer":
+						s.objects["a"] = &object{[]byte("other"), "other token"}
+					case "an earlier attempt":
+						s.objects["a"] = &object{[]byte("text"), s.uploads["u/1"].token}
+					}
+					refuse(w, status, "ConditionalRequestConflict")
+					return true
+				}
+				err := upload(t.Context(), b, "a", "text")
+				if !strings.Contains(fmt.Sprint(err), want) || s.counts[complete] != 1 {
+					t.Errorf("%s, status %d: got %v after %d completions, want %q after one", rival, status, err, s.counts[complete], want)
+				}
+				if err != nil && len(s.uploads) != 0 {
+					t.Errorf("%s, status %d: the failed upload's parts are left", rival, status)
+				}
+				if rival == "a deletion" {
+					s.fault = nil
+					testkit.Must(t, upload(t.Context(), b, "a", "text"))
+				}
+			})
+		}
+	}
+}
+
 func TestPutAfterARefusal(t *testing.T) {
 	for status, succeeds := range map[int]bool{408: true, 413: true, 500: true, 403: false, 507: false} {
 		synctest.Test(t, func(t *testing.T) {

@@ -75,7 +75,7 @@ var (
 	// when data was damaged in transit.
 	temporary = []string{
 		"InternalError", "ServiceUnavailable", "SlowDown", "RequestTimeout", "BadDigest", "IncompleteBody",
-		"ConditionalRequestConflict", "OperationAborted",
+		codeConflict, "OperationAborted",
 		"ThrottlingException", "KMS.ThrottlingException", // the bucket's KMS key has reached its request quota
 	}
 	// lookups decides which errors of the AWS SDK may be temporary.

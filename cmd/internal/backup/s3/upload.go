@@ -119,7 +119,7 @@ func (u *Upload) send() error {
 func (u *Upload) failure(err error) error { return fmt.Errorf("upload %s: %w", u.name, err) }
 
 // Commit sends the rest and creates the object, unless one of this name exists. If it fails, call
-// Abort.
+// Abort; another attempt needs a new Upload.
 func (u *Upload) Commit(ctx context.Context) error {
 	if len(u.part) > 0 || len(u.parts) == 0 {
 		if err := u.send(); err != nil {
