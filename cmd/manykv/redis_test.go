@@ -22,25 +22,7 @@ func TestClientsOfRedisAreUsers(t *testing.T) {
 	port := takePorts(t, 1)
 	s.background("up", "--nodes", "1", "--port", strconv.Itoa(takePorts(t, 1)), "--redis", strconv.Itoa(port)).says("The cluster is ready.")
 	s.awaitFormat()
-	dial := func() func(line string) string {
-		c, err := net.Dial("tcp", net.JoinHostPort(loopback, strconv.Itoa(port)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = c.Close() })
-		answers := bufio.NewReader(c)
-		return func(line string) string {
-			_ = c.SetDeadline(time.Now().Add(testkit.Limit))
-			if _, err := io.WriteString(c, line+"\r\n"); err != nil {
-				t.Fatal(err)
-			}
-			answer, err := answers.ReadString('\n')
-			if err != nil {
-				t.Fatalf("%s: %v", line, err)
-			}
-			return strings.TrimSpace(answer)
-		}
-	}
+	dial := func() func(line string) string { return dialRedis(t, net.JoinHostPort(loopback, strconv.Itoa(port))) }
 	expect := func(ask func(string) string, line, want string) {
 		t.Helper()
 		if got := ask(line); !strings.HasPrefix(got, want) {
@@ -61,4 +43,25 @@ func TestClientsOfRedisAreUsers(t *testing.T) {
 	s.must("", "user", "set", "default", "--secret")
 	expect(early, "get k", "-NOPERM")
 	expect(dial(), "auth client "+secret, "-WRONGPASS")
+}
+
+// dialRedis connects to a Redis port. ask sends a command, and returns the first line of the reply.
+func dialRedis(t *testing.T, addr string) (ask func(line string) string) {
+	c, err := net.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	answers := bufio.NewReader(c)
+	return func(line string) string {
+		_ = c.SetDeadline(time.Now().Add(testkit.Limit))
+		if _, err := io.WriteString(c, line+"\r\n"); err != nil {
+			t.Fatal(err)
+		}
+		answer, err := answers.ReadString('\n')
+		if err != nil {
+			t.Fatalf("%s: %v", line, err)
+		}
+		return strings.TrimSpace(answer)
+	}
 }
