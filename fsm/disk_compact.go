@@ -135,6 +135,22 @@ func (s *Store) compactAroundDamage() {
 	_, _ = s.compactions.Run(s.done, compaction.AvoidDamage, nil) // a failure reaches backgroundError
 }
 
+// compactOutOfStall compacts in small steps while writes wait for a compaction that does not fit. That cannot be left to
+// the caller of CompactAll, which may be resting, or waiting for the same stall.
+func (s *Store) compactOutOfStall() {
+	err := s.compactions.PreferSteps(func() error {
+		for s.stalled.IsSet() { // it would block the cuts, and ends when Pebble's compaction fails again
+			if !wait.For(s.done, diskroom.Poll) {
+				return context.Cause(s.done)
+			}
+		}
+		return s.compactUpperLevels(s.done)
+	})
+	if err != nil {
+		wait.For(s.done, 2*s.cfg.hungDisk) // each attempt interrupts the stall, which would then never become fatal
+	}
+}
+
 // CompactUntilFree compacts the store until the disk has so many bytes free, nothing more can be
 // freed, or ctx ends. It ends open scans and streams.
 func (s *Store) CompactUntilFree(ctx context.Context, bytes int64) error {

@@ -21,6 +21,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/compaction"
 	"github.com/manykv/manykv/fsm/internal/diskroom"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -185,13 +186,16 @@ func TestAStallWithoutRoomIsFatal(t *testing.T) {
 		}
 		d := leading(t, s, 1)
 		go func() {
-			for i := uint64(2); i < 2*stopL0 && s.Flush() == nil; i++ {
+			for i := uint64(2); s.Flush() == nil; i++ {
 				d.Apply([]Entry{set(i, 1, "k", "v")})
+				if i > stopL0 && !wait.For(s.failed, time.Second) { // writes continue while the store tries small steps
+					return
+				}
 			}
 		}()
 		select {
 		case err = <-failed:
-		case <-time.After(2 * hungDisk):
+		case <-time.After(3 * hungDisk):
 		}
 		if !errors.Is(err, ErrNoRoom) {
 			t.Errorf("the store has failed with %v, want %v", err, ErrNoRoom)

@@ -63,11 +63,11 @@ import (
 // worthwhile. The step drops the first for which it is also safe: a majority without it has
 // committed all that it has.
 //
-// Two things cannot wait for a step, because they happen inside a write to the store. An entry with
-// new TTLs runs CompactUntilFree itself if its copies do not fit. And a flush without room is
-// retried. The node stops if that takes 2 minutes, if writes wait 10 s for a compaction without
-// room, or if the journal or the store's manifest cannot be written. Its next start begins at the
-// table above.
+// Three things cannot wait for a step, because they happen inside a write to the store. An entry with
+// new TTLs runs CompactUntilFree itself if its copies do not fit. The store compacts in small steps
+// if writes wait for a compaction that does not fit. And a flush without room is retried. The node
+// stops if that takes 2 minutes, if writes wait 10 s for a compaction without room, or if the journal
+// or the store's manifest cannot be written. Its next start begins at the table above.
 
 const (
 	// RoundPause is the pause between two rounds of a serving node.

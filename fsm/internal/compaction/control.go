@@ -107,6 +107,14 @@ func (c *Compactor) update() {
 	}
 }
 
+// PreferSteps runs work that compacts in steps. Meanwhile, a compaction that lacks room suspends Pebble's own, and ends
+// a write stall.
+func (c *Compactor) PreferSteps(work func() error) error {
+	c.manual.Add(1)
+	defer c.endManual()
+	return work()
+}
+
 // endManual resumes Pebble's own compactions after the last call that compacts in steps.
 func (c *Compactor) endManual() {
 	if c.manual.Add(-1) == 0 && c.suspended.Load() {

@@ -148,9 +148,7 @@ func (c *Compactor) isSpanned(gap []byte) bool {
 // RewriteParts rewrites the parts of tables in the last level, each of which keeps a whole file. Cuts, restores
 // and drops leave them beside their ranges.
 func (c *Compactor) RewriteParts(ctx context.Context) error {
-	c.manual.Add(1)
-	defer c.endManual()
-	return c.rewriteParts(ctx)
+	return c.PreferSteps(func() error { return c.rewriteParts(ctx) })
 }
 
 func (c *Compactor) rewriteParts(ctx context.Context, filter ...pebble.SSTablesOption) error {
