@@ -32,20 +32,25 @@ type WatchOptions struct {
 // value share no memory with other events.
 type Event struct {
 	kv.Event
-	token string
+	token, before string
 }
 
 // newEvent copies an event out of its response. Callers keep some values for long, and each would
 // otherwise keep a whole response alive. The gateways only forward events, so package watch doesn't copy.
-func newEvent(e kv.Event, token string) Event {
+func newEvent(e kv.Event, before, token string) Event {
 	e.Key, e.Value = strings.Clone(e.Key), bytes.Clone(e.Value)
-	return Event{Event: e, token: token}
+	return Event{Event: e, token: token, before: before}
 }
 
 // Token returns a token for WatchOptions.From. A watch that resumes there may repeat some earlier
 // events, but misses none after this one. The token is empty between kv.EventReset and
 // kv.EventReady.
 func (e *Event) Token() string { return e.token }
+
+// TokenBefore returns a token for WatchOptions.From that misses neither this event nor a later one.
+// Use it to resume if you could not handle the first event, and so have no earlier Token. It is empty
+// for the events with which WatchOptions.Present starts: repeat that watch instead.
+func (e *Event) TokenBefore() string { return e.before }
 
 // Watch yields the changes of a bucket's keys until ctx ends or the caller stops. Each change of a
 // key is reported at least once, and in order, even when leaders change. Changes of different keys
@@ -110,10 +115,10 @@ func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, e
 	if b.level == kv.Leader { // a weaker level could miss a change that precedes the first event
 		existing.from = b.reads
 	}
-	reset := func() error {
+	reset := func(before string) error {
 		return w.Reset(ctx, existing, func(events []kv.Event) error {
 			for _, e := range events {
-				told := newEvent(e, "")
+				told := newEvent(e, before, "")
 				if e.Kind == kv.EventReady {
 					told.token = w.Token()
 				}
@@ -127,7 +132,7 @@ func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, e
 	switch {
 	case o.From != "":
 	case o.Present:
-		err = reset()
+		err = reset("")
 	default:
 		err = w.Begin(ctx)
 	}
@@ -141,12 +146,12 @@ func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, e
 			if i == len(events)-1 {
 				token = w.Token()
 			}
-			if !yield(newEvent(e, token), nil) {
+			if !yield(newEvent(e, before, token), nil) {
 				return nil
 			}
 		}
 		if err == nil && gone {
-			err = reset()
+			err = reset(before)
 		}
 	}
 	switch {

@@ -42,3 +42,33 @@ func TestAKeptEventDoesNotKeepOthersAlive(t *testing.T) {
 	})
 	runtime.KeepAlive(kept)
 }
+
+// A watch that resumes from before an event yields it again, even if it was the first one.
+func TestTokenBefore(t *testing.T) {
+	withReloader(t, 1, func(t *testing.T, r *reloader) {
+		next := func(w pulledWatch) client.Event {
+			e, err, _ := w.next()
+			testkit.Must(t, err)
+			return e
+		}
+		w := pullWatch(t, r.open(), "")
+		if e := next(w); e.TokenBefore() != "" {
+			t.Errorf("the start of Present has the token %q, which would skip the existing pairs", e.TokenBefore())
+		}
+		w.expect(kv.EventSet, "1")
+		w.expect(kv.EventReady, "")
+
+		testkit.Must(t, r.open().Set(t.Context(), "a", []byte("x")))
+		change := next(w)
+		again := pullWatch(t, r.open(), change.TokenBefore())
+		again.expect(kv.EventSet, "x")
+
+		r.replace()
+		w.expect(kv.EventReset, "")
+		pair := next(w)
+		if pair.TokenBefore() == "" {
+			t.Fatal("a pair of the new contents has no token before it")
+		}
+		pullWatch(t, r.open(), pair.TokenBefore()).expectReset("2")
+	})
+}

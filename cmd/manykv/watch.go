@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,6 +69,7 @@ func watchChanges(ctx context.Context, b *client.Bucket, o client.WatchOptions, 
 	for e, err := range b.Watch(ctx, o) {
 		switch {
 		case err == nil:
+			token = cmp.Or(token, e.TokenBefore())
 			err = handle(&e)
 		case errors.Is(err, kv.ErrNoSuchStore):
 			return exitcode.Hint(err, "the bucket was deleted or renamed while it was watched")
@@ -76,9 +78,7 @@ func watchChanges(ctx context.Context, b *client.Bucket, o client.WatchOptions, 
 		}
 		switch {
 		case err == nil:
-			if e.Token() != "" {
-				token = e.Token()
-			}
+			token = cmp.Or(e.Token(), token)
 		case ctx.Err() != nil: // Ctrl-C
 			return nil
 		case token != "":
