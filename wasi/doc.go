@@ -3,7 +3,7 @@
 // [Open] creates a [Host], which owns the compiled code. [Host.Compile] turns a core module or a component into a
 // [Guest], which can be instantiated any number of times, concurrently. An [Instance] has a guest's memory and handles,
 // for one goroutine at a time. A [Process] gives it buckets: those of a cluster with [Buckets], or those in memory with
-// [NewMemory].
+// [NewMemory]. A [Watcher] calls a guest for the changes of a bucket.
 //
 // To serve HTTP with a guest, use [github.com/manykv/manykv/wasi/web]. To write one in Go, use
 // [github.com/manykv/manykv/wasi/guest].

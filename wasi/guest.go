@@ -25,6 +25,7 @@ type Guest struct {
 	types    map[string]signature // types of a component's exports; nil: it is a core module
 	system   bool                 // it imports WASI 0.2
 	inGo     bool                 // it is written in Go
+	entry    entryPoints
 	// instances are the interfaces that a component exports.
 	instances []string
 	// abortsOnWriteErrors is set for JavaScript components: see discard.go.

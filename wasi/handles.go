@@ -47,7 +47,6 @@ type swap struct {
 // handles are the open handles of an instance.
 type handles struct {
 	table handle.Table[resource]
-	open  int // number of handles
 	held  int // total bytes of the values kept
 	keys  int // total bytes of the keys kept
 }
@@ -59,14 +58,16 @@ func (h *handles) room(value []byte) bool {
 
 // roomForKey reports whether there is room to keep the key of another cas.
 func (h *handles) roomForKey(key string) bool {
-	return h.keys+len(key) <= maxHeldKeys || h.open < minHandles
+	return h.keys+len(key) <= maxHeldKeys || h.table.Len() < minHandles
 }
+
+// halfFull reports whether the handles or their keys have reached half of their limit.
+func (h *handles) halfFull() bool { return h.table.Len() >= maxHandles/2 || h.keys >= maxHeldKeys/2 }
 
 // put returns a new handle; 0 if there are too many.
 func (h *handles) put(r resource) uint32 {
 	index := h.table.Add(r, maxHandles)
 	if index != 0 {
-		h.open++
 		h.keys += len(r.swap.key)
 		h.held += len(r.swap.value)
 	}
@@ -91,7 +92,6 @@ func (h *handles) take(index uint32, kind resourceKind) (*resource, error) {
 	r, err := h.at(index, kind)
 	if err == nil {
 		h.table.Remove(index)
-		h.open--
 		h.keys -= len(r.swap.key)
 		h.held -= len(r.swap.value)
 	}

@@ -7,38 +7,15 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/wasi/internal/preview2"
 )
 
-// Functions that a component exports as part of a WASI 0.2 interface.
-var (
-	cliRun      = regexp.MustCompile(`^wasi:cli/run@0\.2\.\d+#run$`)
-	httpHandler = regexp.MustCompile(`^wasi:http/incoming-handler@0\.2\.\d+#handle$`)
-)
-
-// exported returns the name of the core module's function for one of these, or "" if there is none. The core module
-// may also have functions that the component does not export.
-func (g *Guest) exported(function *regexp.Regexp) string {
-	for name := range g.code.ExportedFunctions() {
-		if !function.MatchString(name) {
-			continue
-		}
-		_, method, _ := strings.Cut(name, "#")
-		if g.types == nil || slices.ContainsFunc(g.instances, func(i string) bool { return function.MatchString(i + "#" + method) }) {
-			return name
-		}
-	}
-	return ""
-}
-
 // AnswersHTTP reports whether Instance.Answer can be used: the guest exports
 // wasi:http/incoming-handler.
-func (g *Guest) AnswersHTTP() bool { return g.exported(httpHandler) != "" }
+func (g *Guest) AnswersHTTP() bool { return g.entry.handleHTTP != "" }
 
 // StatusError is the error of a guest that set an error status and then failed, before any of its response was sent.
 // The client should receive that status.
@@ -62,8 +39,7 @@ const (
 // client has disconnected when it reads or writes a body, so it can finish the changes that it has begun. A JavaScript
 // guest cannot handle a failed write, so its response is discarded for 30 s before a write fails.
 func (in *Instance) Answer(ctx context.Context, w http.ResponseWriter, r *http.Request) (sent Progress, err error) {
-	name := in.guest.exported(httpHandler)
-	if name == "" || in.system == nil {
+	if !in.guest.AnswersHTTP() || in.system == nil {
 		return ResponseNone, fmt.Errorf("%w: the guest exports no wasi:http/incoming-handler", kv.ErrInvalid)
 	}
 	if err := in.initialize(ctx); err != nil {
@@ -82,7 +58,7 @@ func (in *Instance) Answer(ctx context.Context, w http.ResponseWriter, r *http.R
 	if err != nil {
 		return ResponseNone, err
 	}
-	_, err = in.run(ctx, in.module.ExportedFunction(name), uint64(request), uint64(response))
+	err = in.callExport(ctx, in.guest.entry.handleHTTP, nil, uint64(request), uint64(response))
 	if err == nil && in.guest.inGo {
 		// Handlers in Go often return with their body open, as componentize-go's example does, and wasmtime accepts
 		// that. It hides no failure, because a panic stops the guest. Other languages may return after an exception.

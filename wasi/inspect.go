@@ -129,6 +129,7 @@ func (h *Host) load(ctx context.Context, binary []byte) (*Guest, error) {
 		return nil, fmt.Errorf("wasi: %w", refusal(c.core, err))
 	}
 	g.resolve(foreign)
+	g.entry = g.findEntryPoints()
 	return g, nil
 }
 

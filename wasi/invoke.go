@@ -22,20 +22,22 @@ const maxResult = 16 << 20
 
 // Start runs a program (_start, or wasi:cli/run) to its end. It returns an *ExitError if the exit code is not 0.
 func (in *Instance) Start(ctx context.Context) error {
-	name := in.guest.program()
-	f := in.module.ExportedFunction(name)
-	if f == nil {
+	name := in.guest.entry.program
+	if name == "" {
 		return fmt.Errorf("%w: the guest is not a program: it exports no %s; functions that can be invoked: %v", kv.ErrInvalid, startName, in.guest.invocable())
 	}
-	var results []uint64
+	var failed bool // the result of wasi:cli/run
 	var err error
 	if name != startName { // _start initializes the guest itself
 		err = in.initialize(ctx)
 	}
 	if err == nil {
-		results, err = in.run(ctx, f)
+		err = in.callExport(ctx, name, func(results []uint64) error {
+			failed = len(results) > 0 && results[0] != 0
+			return nil
+		})
 	}
-	if len(results) > 0 && results[0] != 0 { // the result of wasi:cli/run
+	if failed {
 		return &ExitError{1}
 	}
 	if exit, ok := errors.AsType[*ExitError](err); ok && exit.Code == 0 {
@@ -62,8 +64,8 @@ const (
 
 // initialize calls _initialize once, before any other function except _start.
 func (in *Instance) initialize(ctx context.Context) error {
-	if f := in.module.ExportedFunction(initializeName); f != nil && !in.initialized {
-		if _, err := in.run(ctx, f); err != nil {
+	if !in.initialized && in.module.ExportedFunction(initializeName) != nil {
+		if err := in.callExport(ctx, initializeName, nil); err != nil {
 			return err
 		}
 	}
@@ -81,28 +83,28 @@ func (in *Instance) Invoke(ctx context.Context, name string, returns Returns) (s
 	if err := in.initialize(ctx); err != nil {
 		return "", err
 	}
-	results, err := in.run(ctx, in.module.ExportedFunction(name))
-	if err != nil || kind == resultNone {
+	if kind == resultNone {
+		return "", in.callExport(ctx, name, nil)
+	}
+	var text string
+	var failed bool
+	err = in.callExport(ctx, name, func(results []uint64) (err error) {
+		text, failed, err = in.result(uint32(results[0]), kind)
+		return err
+	})
+	switch {
+	case err != nil:
 		return "", err
+	case failed:
+		return "", &Failed{text}
 	}
-	at := uint32(results[0])
-	text, err := in.result(at, kind)
-	if _, failed := errors.AsType[*Failed](err); err != nil && !failed {
-		in.broken.Store(true)
-		return "", err
-	}
-	if post := in.module.ExportedFunction(postReturn + name); post != nil {
-		if _, err := in.run(ctx, post, uint64(at)); err != nil {
-			return "", err
-		}
-	}
-	return text, err
+	return text, nil
 }
 
-// result lifts the result at an address: a string or a result<string, string>.
-func (in *Instance) result(at uint32, kind resultKind) (string, error) {
+// result lifts the result at an address: a string or a result<string, string>, whose case is err if failed is set.
+func (in *Instance) result(at uint32, kind resultKind) (_ string, failed bool, _ error) {
 	if err := in.acquire(); err != nil {
-		return "", err
+		return "", false, err
 	}
 	defer in.release()
 	broken := func(format string, a ...any) error {
@@ -114,23 +116,23 @@ func (in *Instance) result(at uint32, kind resultKind) (string, error) {
 	}
 	area, ok := in.memory.Read(at, size)
 	if !ok || at%4 != 0 {
-		return "", broken("it is at %#x, want a multiple of 4 inside the memory", at)
+		return "", false, broken("it is at %#x, want a multiple of 4 inside the memory", at)
 	}
 	ptr, n := binary.LittleEndian.Uint32(area[text:]), binary.LittleEndian.Uint32(area[text+4:])
 	if n > maxResult {
-		return "", broken("a string of %d bytes, at most %d are allowed", n, maxResult)
+		return "", false, broken("a string of %d bytes, at most %d are allowed", n, maxResult)
 	}
 	b, ok := in.memory.Read(ptr, n)
 	if !ok || !utf8.Valid(b) {
-		return "", broken("a string of %d bytes at %#x is outside the memory, or not valid UTF-8", n, ptr)
+		return "", false, broken("a string of %d bytes at %#x is outside the memory, or not valid UTF-8", n, ptr)
 	}
 	switch {
 	case kind == resultString || area[0] == 0:
-		return string(b), nil
+		return string(b), false, nil
 	case area[0] == 1:
-		return "", &Failed{string(b)}
+		return string(b), true, nil
 	}
-	return "", broken("a result of case %d", area[0])
+	return "", false, broken("a result of case %d", area[0])
 }
 
 // returns returns the kind of a function's result, or an error if it cannot be invoked.

@@ -188,7 +188,7 @@ func TestClosedInstanceHasNoMemory(t *testing.T) {
 
 	_, filled := closed.run(t.Context(), fill, 2)
 	_, invoked := closed.Invoke(t.Context(), "open", ReturnsKnown)
-	_, read := closed.result(0, resultString)
+	_, _, read := closed.result(0, resultString)
 	_, written := closed.copyIn(t.Context(), []byte("key"))
 	for i, err := range []error{filled, invoked, read, written} {
 		if !errors.Is(err, errClosed) {

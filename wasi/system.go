@@ -144,12 +144,4 @@ func (in *Instance) allocate(ctx context.Context, size, align uint32) (uint32, e
 }
 
 // IsProgram reports whether Guest.Run can be used: the guest exports _start, or wasi:cli/run.
-func (g *Guest) IsProgram() bool { return g.program() != "" }
-
-// program returns the name of the function that runs the guest's program; "" if it has none.
-func (g *Guest) program() string {
-	if g.code.ExportedFunctions()[startName] != nil {
-		return startName
-	}
-	return g.exported(cliRun)
-}
+func (g *Guest) IsProgram() bool { return g.entry.program != "" }

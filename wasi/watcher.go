@@ -3,35 +3,81 @@ package wasi
 import (
 	"context"
 	"fmt"
-	"regexp"
 
 	"github.com/manykv/manykv/kv"
 )
 
-// The functions of wasi:keyvalue/watcher that a guest exports.
-var (
-	watcherOnSet    = regexp.MustCompile(`^wasi:keyvalue/watcher@0\.2\.0-draft2?#on-set$`)
-	watcherOnDelete = regexp.MustCompile(`^wasi:keyvalue/watcher@0\.2\.0-draft2?#on-delete$`)
-)
+var errNoWatcher = fmt.Errorf("%w: the guest exports no wasi:keyvalue/watcher", kv.ErrInvalid)
 
-// Watches reports whether Instance.Tell can be used: the guest exports wasi:keyvalue/watcher.
+// Watches reports whether NewWatcher and Instance.Tell can be used: the guest exports wasi:keyvalue/watcher.
 func (g *Guest) Watches() bool {
-	return g.exported(watcherOnSet) != "" && g.exported(watcherOnDelete) != ""
+	return g.entry.onSet != "" && g.entry.onDelete != ""
+}
+
+// Watcher passes any number of changes to a guest that exports wasi:keyvalue/watcher. It may be used by one goroutine
+// at a time. After an error it can only be closed.
+//
+// Each change gives the guest a handle. Languages such as JavaScript leave handles to a garbage collector, which may
+// never drop them. So when an instance has used half of a limit on handles, the Watcher replaces it before the next
+// change, and the guest's variables start afresh. A guest that drops its handles keeps its instance.
+type Watcher struct {
+	process Process
+	in      *Instance
+}
+
+// NewWatcher returns a Watcher, which must be closed.
+func (g *Guest) NewWatcher(ctx context.Context, p Process) (*Watcher, error) {
+	if !g.Watches() {
+		return nil, errNoWatcher
+	}
+	in, err := g.Instantiate(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	return &Watcher{process: p, in: in}, nil
+}
+
+// Tell passes a change to the guest, like Instance.Tell.
+func (w *Watcher) Tell(ctx context.Context, identifier string, e *kv.Event) error {
+	if old := w.in; old.needsRenewal() {
+		in, err := old.guest.Instantiate(ctx, w.process)
+		if err != nil {
+			return err
+		}
+		w.in = in
+		if err := old.Close(ctx); err != nil {
+			return err
+		}
+	}
+	return w.in.Tell(ctx, identifier, e)
+}
+
+// Close frees the current instance.
+func (w *Watcher) Close(ctx context.Context) error { return w.in.Close(ctx) }
+
+// needsRenewal reports whether a working instance has used half of a limit on handles. That leaves the other half for
+// a single change.
+func (in *Instance) needsRenewal() bool {
+	if in.broken.Load() || in.closed.Load() {
+		return false
+	}
+	return in.handles.halfFull() || in.system != nil && in.system.HalfFull()
 }
 
 // Tell calls the guest's on-set or on-delete for a change in the bucket that an identifier opens. It ignores events
-// without a key (kv.EventReset, kv.EventReady), which the interface does not have.
+// without a key (kv.EventReset, kv.EventReady), which the interface does not have. It fails when the guest has too
+// many open handles; a [Watcher] avoids that.
 func (in *Instance) Tell(ctx context.Context, identifier string, e *kv.Event) error {
-	function := watcherOnSet
+	function := in.guest.entry.onSet
 	switch e.Kind {
 	case kv.EventSet:
 	case kv.EventDelete:
-		function = watcherOnDelete
+		function = in.guest.entry.onDelete
 	default:
 		return nil
 	}
 	if !in.guest.Watches() {
-		return fmt.Errorf("%w: the guest exports no wasi:keyvalue/watcher", kv.ErrInvalid)
+		return errNoWatcher
 	}
 	if err := in.initialize(ctx); err != nil {
 		return err
@@ -55,8 +101,7 @@ func (in *Instance) Tell(ctx context.Context, identifier string, e *kv.Event) er
 	if bucket == 0 {
 		return fmt.Errorf("%w: the guest has too many open handles, at most %d are allowed", kv.ErrTooLarge, maxHandles)
 	}
-	_, err = in.run(ctx, in.module.ExportedFunction(in.guest.exported(function)), append([]uint64{uint64(bucket)}, args...)...)
-	return err
+	return in.callExport(ctx, function, nil, append([]uint64{uint64(bucket)}, args...)...)
 }
 
 // copyIn copies bytes into memory that the guest allocates and owns.

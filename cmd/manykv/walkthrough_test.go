@@ -42,6 +42,7 @@ func TestALocalCluster(t *testing.T) {
 		{"ranges", testRanges},
 		{"expiry", testExpiry},
 		{"events", testWatchEvents},
+		{"failing watchers", testFailingWatchers},
 		{"export and import", testExportAndImport},
 		{"bad input", testBadInput},
 		{"a forgotten bucket", testForgottenBucket},

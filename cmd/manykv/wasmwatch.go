@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -11,7 +10,6 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/wasi"
 )
 
@@ -20,12 +18,16 @@ wasi:keyvalue/watcher: the command calls its functions on-set and on-delete.
 
   manykv wasm watch index.wasm --bucket-map =files
 
-One instance of the guest receives the changes one after the other, each with the bucket.
+The guest receives the changes one after the other, each with the bucket.
 It receives each change of a key at least once, in order, including its own writes.
 Writes of a key that are applied together are one change, with the last value.
 
-If the guest fails, the command exits and prints a token. Pass it to --from to continue
-without missing a change.
+A guest that drops its handles keeps one instance. One that leaves them to a garbage collector,
+as JavaScript does, gets a new instance at least every 25,000 changes, and loses its variables.
+
+If the guest fails or exits, the command exits and prints a token. Pass it to --from to continue
+without missing a change. There is no token while --present reads the existing pairs: repeat
+the command instead.
 ` + guestHelp + exitsHelp
 
 // wasmWatch calls a guest for each change of a bucket.
@@ -65,18 +67,20 @@ func (w *wasmWatch) run(ctx context.Context, t *cli, file string, chosen bool) e
 		return exitcode.Usagef("--watch %q: no --bucket-map has this ID", w.id)
 	}
 	return w.start(ctx, ctx, t, file, nil, func(guest *wasi.Guest, process wasi.Process) (err error) {
-		if !guest.Watches() {
-			return fmt.Errorf("%w: the guest exports no wasi:keyvalue/watcher", kv.ErrInvalid)
-		}
-		in, err := guest.Instantiate(ctx, process)
+		watcher, err := guest.NewWatcher(ctx, process)
 		if err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, in.Close(context.WithoutCancel(ctx))) }()
+		defer func() { err = errors.Join(err, watcher.Close(context.WithoutCancel(ctx))) }()
 		b, err := t.client.Load().Bucket(ctx, names[w.id])
 		if err != nil {
 			return err
 		}
-		return ownExit(watchChanges(ctx, b, w.watch, func(e *client.Event) error { return in.Tell(ctx, w.id, &e.Event) }))
+		err = watchChanges(ctx, b, w.watch, func(e *client.Event) error { return watcher.Tell(ctx, w.id, &e.Event) })
+		_, exited := errors.AsType[*wasi.ExitError](err)
+		if hinted, ok := errors.AsType[exitcode.Hinted](err); ok && exited { // ownExit keeps only the code
+			t.Err.Printf("manykv: %v\nhint: %s\n", err, hinted.Hint)
+		}
+		return ownExit(err)
 	})
 }

@@ -36,6 +36,9 @@ func (h *Handles) Add(of *wit.Type, object any) (uint32, error) {
 	return index, nil
 }
 
+// HalfFull reports whether half of the allowed handles are open.
+func (h *Handles) HalfFull() bool { return h.table.Len() >= maxHandles/2 }
+
 // get returns the resource of a handle.
 func (h *Handles) get(index uint32, of *wit.Type) (any, error) {
 	r := h.table.Get(index)

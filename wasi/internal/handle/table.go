@@ -39,6 +39,9 @@ func (t *Table[T]) Remove(h uint32) {
 	t.free = append(t.free, h)
 }
 
+// Len returns the number of open handles.
+func (t *Table[T]) Len() int { return len(t.all) - len(t.free) }
+
 // All returns the resources of all open handles.
 func (t *Table[T]) All() []*T {
 	return slices.DeleteFunc(slices.Clone(t.all), func(resource *T) bool { return resource == nil })

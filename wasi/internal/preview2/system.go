@@ -68,6 +68,9 @@ func (s *System) Close() {
 	s.handles.Close()
 }
 
+// HalfFull reports whether the guest's handles, or the header fields that they hold, have reached half of their limit.
+func (s *System) HalfFull() bool { return s.handles.HalfFull() || s.fieldBytes >= maxFieldBytes/2 }
+
 func (s *System) reached(limit string) {
 	if s.cfg.LimitReached != nil {
 		s.cfg.LimitReached(limit)
