@@ -36,6 +36,7 @@ type component struct {
 	exports map[string]signature // functions the component itself exports; nil for a core module
 	imports []string             // names of its imports, except types, as written
 	spin    bool                 // set if it imports Spin's variant of get-many
+	named   map[string]string    // the interfaces of its named imports, by name
 	// instances are the names of the interfaces that it exports.
 	instances []string
 }
@@ -49,7 +50,9 @@ type component struct {
 func unwrap(binary []byte) (*component, error) {
 	switch {
 	case bytes.HasPrefix(binary, []byte(corePreamble)):
-		return &component{core: binary}, nil
+		c := componentReader{binary: binary, found: component{core: binary}}
+		c.readEmbeddedWorlds()
+		return &c.found, nil
 	case !bytes.HasPrefix(binary, []byte(componentPreamble)):
 		return nil, preambleError(binary)
 	}
@@ -102,6 +105,8 @@ type componentReader struct {
 	modules []coreModule
 	types   indexSpace[typeDef]
 	funcs   indexSpace[funcDef]
+	// batchTypes are the positions of the types that importInstance has read. Any number of imports may share one.
+	batchTypes map[int]bool
 }
 
 // indexSpace is one of a component's index spaces. The zero value of T is an unknown
@@ -212,7 +217,7 @@ func (c *componentReader) inner(s wasmSection, depth int) error {
 // importItem reads an import. The names omit imported types, because what they belong to
 // is imported, too.
 func (c *componentReader) importItem(r *wasmReader) {
-	name := r.externName()
+	name, implements := r.attributedName()
 	what := r.externType()
 	switch {
 	case r.err != nil:
@@ -226,8 +231,8 @@ func (c *componentReader) importItem(r *wasmReader) {
 		return
 	case what.sort == sortFunc:
 		c.funcs.add(funcDef{at: c.types.get(what.index).at})
-	case what.sort == sortInstance && name == draft2.module("batch"):
-		c.found.spin = c.returnsPairs(c.types.get(what.index).at)
+	case what.sort == sortInstance:
+		c.importInstance(name, implements, c.types.get(what.index).at)
 	}
 	c.found.imports = append(c.found.imports, name)
 }

@@ -167,6 +167,8 @@ func TestMainModule(t *testing.T) {
 func FuzzUnwrap(f *testing.F) {
 	f.Add(readComponent(f, "shop.wasm"))
 	f.Add(readComponent(f, "spin.wasm"))
+	f.Add(readComponent(f, "named.wasm"))
+	f.Add(readComponent(f, "named-module.wasm"))
 	f.Add(readComponent(f, "adapted.wasm"))
 	f.Add(readComponent(f, "greeter.wasm"))
 	f.Add(readComponent(f, "grammar.wasm"))

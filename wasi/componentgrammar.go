@@ -41,8 +41,12 @@ const (
 
 	canonLift = 0x00 // a canonical definition
 
-	declaresType  = 0x01 // in the type of a component or instance
-	declaresAlias = 0x02
+	declaresType   = 0x01 // in the type of a component or instance
+	declaresAlias  = 0x02
+	declaresImport = 0x03
+	declaresExport = 0x04
+
+	attributeImplements = 0x00 // of a name
 )
 
 // typeOperands describes what follows the opcode of a type, in the letters of skip.
@@ -189,18 +193,28 @@ func (r *wasmReader) sort() externSort {
 	return s
 }
 
-// externName reads the name of an import or export. The byte before it is 0, 1 (tools of
-// 2023), or 2 if attributes follow.
+// externName reads the name of an import or export.
 func (r *wasmReader) externName() string {
+	name, _ := r.attributedName()
+	return name
+}
+
+// attributedName is externName that also returns the interface of a named import. The byte
+// before the name is 0, 1 (tools of 2023), or 2 if attributes follow.
+func (r *wasmReader) attributedName() (name, implements string) {
 	form := r.byte()
 	if form > 2 {
 		r.fail("got %#02x before a name, want 0, 1 or 2", form)
 	}
-	name := r.name()
+	name = r.name()
 	if form == 2 {
-		r.skip("*bn")
+		r.each(func() {
+			if kind, value := r.byte(), r.bytes(); kind == attributeImplements {
+				implements = string(value)
+			}
+		})
 	}
-	return name
+	return name, implements
 }
 
 // externType is the type of an import or export.
@@ -278,7 +292,7 @@ func (r *wasmReader) skipDeclarator(depth int) {
 		r.skipType(depth + 1)
 	case declaresAlias:
 		r.alias()
-	case 0x03, 0x04: // import, export
+	case declaresImport, declaresExport:
 		r.externName()
 		r.externType()
 	default: // 0x00, a core type, does not occur in WIT

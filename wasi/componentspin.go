@@ -2,7 +2,8 @@ package wasi
 
 // Two interfaces have the name wasi:keyvalue/batch@0.2.0-draft2. Spin's get-many, which upstream
 // has adopted, returns a list<tuple<string, option<list<u8>>>>, the original one
-// a list<option<tuple<string, list<u8>>>>. Only the component's types tell them apart.
+// a list<option<tuple<string, list<u8>>>>. Only the types of a component or of an embedded world
+// tell them apart. A core module without a world gets the original one.
 
 // returnsPairs reports whether the get-many of an interface, whose type is defined at a
 // position in the binary, is Spin's.

@@ -22,6 +22,9 @@
 // instance's handles are freed with it. A guest sees the directories of Process.Dirs and no
 // other files.
 //
+// A named import, such as `import orders: wasi:keyvalue/store`, is the same as an import of
+// its interface: the name does not select a bucket.
+//
 // Spin's fermyon:spin/key-value@2.0.0 opens the same buckets, and its variables@2.0.0 reads the
 // configuration. Guests also have WASI preview 1 and 0.2, wasi:logging and wasi:config, with
 // the arguments, streams, directories, hosts, log and configuration that a Process gives them.

@@ -112,7 +112,11 @@ func (h *Host) load(ctx context.Context, binary []byte) (*Guest, error) {
 	if err != nil {
 		return nil, fmt.Errorf("wasi: %w", err)
 	}
-	core, foreign, err := interruptible(lazyTable(c.core))
+	core, err := c.resolveNames()
+	if err != nil {
+		return nil, fmt.Errorf("wasi: %w", refusal(c.core, err))
+	}
+	core, foreign, err := interruptible(lazyTable(core))
 	if err != nil {
 		return nil, fmt.Errorf("wasi: %w", refusal(c.core, err))
 	}
@@ -121,7 +125,7 @@ func (h *Host) load(ctx context.Context, binary []byte) (*Guest, error) {
 		g.newer = spin
 	}
 	if h.cfg.TrapUnknownImports {
-		if core, err = g.divert(core); err != nil {
+		if core, err = rewriteImports(core, g.divertImports); err != nil {
 			return nil, fmt.Errorf("wasi: %w", err)
 		}
 	}

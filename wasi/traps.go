@@ -22,14 +22,14 @@ const (
 	maxTraps = 2000
 )
 
-// divert returns a core module whose unknown functions are imported from trapModule, and lists them in g.trapped.
-func (g *Guest) divert(core []byte) ([]byte, error) {
+// rewriteImports returns a core module whose import section has been replaced by rewrite.
+func rewriteImports(core []byte, rewrite func(*wasmReader) []byte) ([]byte, error) {
 	out := append(make([]byte, 0, len(core)), corePreamble...)
 	r := wasmReader{data: core, at: preambleSize}
 	err := r.sections(func(s wasmSection) error {
 		body := s.body.data[s.body.at:]
 		if s.id == coreImportSection {
-			body = g.divertImports(s.body)
+			body = rewrite(s.body)
 		}
 		out = appendSection(out, s.id, body)
 		return s.body.err
@@ -37,7 +37,7 @@ func (g *Guest) divert(core []byte) ([]byte, error) {
 	return out, err
 }
 
-// divertImports returns the import section with the new names.
+// divertImports returns an import section whose unknown functions come from trapModule, and lists them in g.trapped.
 func (g *Guest) divertImports(r *wasmReader) []byte {
 	return r.renameImports(func(module, name string, kind byte) (string, string) {
 		if kind != coreFunc || g.provides(module, name) != nil {

@@ -16,20 +16,16 @@ import (
 // results that the canonical ABI derives from their types.
 func TestFunctionsAreThoseOfTheWIT(t *testing.T) {
 	for d := range dialect(dialects) {
-		names, err := filepath.Glob(filepath.Join("wit", [dialects]string{"draft", "draft2", "draft2", "spin"}[d], "*.wit"))
+		names, err := filepath.Glob(filepath.Join("wit", [dialects]string{"draft", "draft2-original", "draft2", "spin"}[d], "*.wit"))
 		testkit.Must(t, err)
 		var files []string
 		for _, name := range names {
-			if filepath.Base(name) == "world.wit" {
+			if base := filepath.Base(name); base == "world.wit" || base == "watcher.wit" { // guests export a watcher
 				continue
 			}
 			b, err := os.ReadFile(name)
 			testkit.Must(t, err)
-			text := string(b)
-			if d == spin {
-				text = strings.ReplaceAll(text, "list<option<tuple<string, list<u8>>>>", "list<tuple<string, option<list<u8>>>>")
-			}
-			files = append(files, text)
+			files = append(files, string(b))
 		}
 		p, err := wit.Read(files...)
 		testkit.Must(t, err)

@@ -22,7 +22,7 @@ function page(path) {
   const bucket = open('');
   const visitor = increment(bucket, path, 1n);
   const counts = getMany(bucket, pages); // one round trip, however many pages there are
-  const items = pages.map((name, i) => `<li><a href="${name}">${name}</a>: ${count(counts[i])}\n`);
+  const items = counts.map(([name, value]) => `<li><a href="${name}">${name}</a>: ${count(value)}\n`);
   return `<!DOCTYPE html>
 <html lang="en"><meta charset="utf-8"><title>Visitors</title>
 <h1>You are visitor ${visitor} of ${path}</h1>
@@ -31,7 +31,7 @@ ${items.join('')}</ul>
 `;
 }
 
-// count reads an answer of getMany: a key with its value, or nothing.
-function count(found) {
-  return found ? new TextDecoder().decode(found[1]) : 0;
+// count reads a value from getMany, which is undefined for a missing key.
+function count(value) {
+  return value ? new TextDecoder().decode(value) : 0;
 }

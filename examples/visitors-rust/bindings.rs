@@ -36,14 +36,14 @@ impl Bucket {
         Ok(i64::from(answer.0[2]) | i64::from(answer.0[3]) << 32)
     }
 
-    /// Returns an answer for each key: nothing for one that is missing.
-    pub fn get_many(&self, keys: &[&str]) -> Result<Vec<Option<(String, Vec<u8>)>>, Error> {
+    /// Returns each key with its value, or with nothing if it is missing.
+    pub fn get_many(&self, keys: &[&str]) -> Result<Vec<(String, Option<Vec<u8>>)>, Error> {
         let keys: Vec<[usize; 2]> = keys.iter().map(|key| [key.as_ptr() as usize, key.len()]).collect();
         let mut answer = Answer::default();
         unsafe { batch_get_many(self.0, keys.as_ptr(), keys.len(), &mut answer) };
         answer.check(1)?;
         let found: Vec<[u32; 5]> = unsafe { list(answer.0[1], answer.0[2]) };
-        let pair = |p: [u32; 5]| (p[0] as u8 != 0).then(|| unsafe { (text(p[1], p[2]), list(p[3], p[4])) });
+        let pair = |p: [u32; 5]| unsafe { (text(p[0], p[1]), (p[2] as u8 != 0).then(|| list(p[3], p[4]))) };
         Ok(found.into_iter().map(pair).collect())
     }
 }

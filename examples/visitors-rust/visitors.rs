@@ -28,11 +28,10 @@ fn page(path: &str) -> Result<String, Error> {
     log(Level::Info, &format!("visitor {visitor} of {path}"));
     let title = escape(config("title").as_deref().unwrap_or("Visitors"));
     let counts = bucket.get_many(&PAGES)?; // one round trip, however many pages there are
-    let items: String = PAGES
-        .iter()
-        .zip(counts)
+    let items: String = counts
+        .into_iter()
         .map(|(name, found)| {
-            let count = found.map_or("0".into(), |(_, value)| escape(&String::from_utf8_lossy(&value)));
+            let count = found.map_or("0".into(), |value| escape(&String::from_utf8_lossy(&value)));
             format!("<li><a href=\"{name}\">{name}</a>: {count}\n")
         })
         .collect();

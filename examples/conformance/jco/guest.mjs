@@ -31,7 +31,15 @@ const proposals = {
   'wasi:config/store': { get: () => undefined },
 };
 
-const start = () => instantiate(compile, { ...new WASIShim().getImportObject(), ...proposals, ...host.imports() });
+// These guests use the current get-many, which returns every key. host.mjs has the original one.
+function keyvalue() {
+  const imports = host.imports();
+  const batch = imports['wasi:keyvalue/batch'];
+  const getMany = (bucket, keys) => batch.getMany(bucket, keys).map((pair, i) => pair ?? [keys[i], undefined]);
+  return { ...imports, 'wasi:keyvalue/batch': { ...batch, getMany } };
+}
+
+const start = () => instantiate(compile, { ...new WASIShim().getImportObject(), ...proposals, ...keyvalue() });
 
 if (action === 'run') {
   console.log(start().run());

@@ -26,4 +26,11 @@ core adapter -Wl,--import-memory
 "$jco" embed --wit variables.wit "$tmp/variables.core.wasm" -o "$tmp/variables.embedded.wasm"
 "$jco" new "$tmp/variables.embedded.wasm" -o variables.wasm
 
+# These two use wasi/wit/draft2. Named imports need jco 1.42.0.
+for name in current named; do
+	"$jco" parse $name.wat -o "$tmp/$name.core.wasm"
+	"$jco" embed --wit $name "$tmp/$name.core.wasm" -o $name-module.wasm
+	"$jco" new $name-module.wasm -o $name.wasm
+done
+
 "$jco" parse grammar.wat -o grammar.wasm

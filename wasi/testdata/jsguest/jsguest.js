@@ -81,9 +81,9 @@ function batch(bucket) {
   const keys = ['a', 'b', 'c'].map((name) => prefix + name);
   const [a, b, c] = keys;
   setMany(bucket, [[a, encode('1')], [c, encode('2')], [a, encode('3')]]);
-  check('get-many', getMany(bucket, [c, b, a, c]), [[c, '2'], undefined, [a, '3'], [c, '2']]);
+  check('get-many', getMany(bucket, [c, b, a, c]), [[c, '2'], [b, undefined], [a, '3'], [c, '2']]);
   deleteMany(bucket, [b, c]);
-  check('get-many after delete-many', getMany(bucket, keys), [[a, '3'], undefined, undefined]);
+  check('get-many after delete-many', getMany(bucket, keys), [[a, '3'], [b, undefined], [c, undefined]]);
   check('get-many of nothing', getMany(bucket, []), []);
 
   const many = Array.from({ length: 2500 }, (_, i) => [`${prefix}many/${i}`, encode(`value ${i}`)]);
