@@ -25,7 +25,7 @@ $(JCO): examples/visitors-js/package.json
 jco: $(JCO) ## download the tools that build and run components in Node.js
 
 .PHONY: guests
-guests: $(patsubst %,bin/guests/%.wasm,jsguest orders visitors-js visitors-rust) ## build bin/guests: components in JavaScript and Rust (node, and Debian's rustc, libstd-rust-dev-wasm32 and lld)
+guests: $(patsubst %,bin/guests/%.wasm,jsguest orders validator-js visitors-js visitors-rust) ## build bin/guests: components in JavaScript and Rust (node, and Debian's rustc, libstd-rust-dev-wasm32 and lld)
 
 wit = $(wildcard $(1)/wit/*.wit $(1)/wit/deps/*.wit $(1)/wit/deps/*/*.wit)
 
@@ -33,6 +33,9 @@ bin/guests/jsguest.wasm: wasi/testdata/jsguest/jsguest.js $(call wit,wasi/testda
 	$(JCO) componentize $< --wit $(<D)/wit --out $@
 
 bin/guests/visitors-js.wasm: examples/visitors-js/app.js $(call wit,examples/visitors-js) $(JCO)
+	$(JCO) componentize $< --wit $(<D)/wit --out $@
+
+bin/guests/validator-js.wasm: examples/validator-js/validator.js $(call wit,examples/validator-js) $(JCO)
 	$(JCO) componentize $< --wit $(<D)/wit --out $@
 
 bin/guests/orders.wasm: wasi/web/testdata/orders/orders.js $(call wit,wasi/web/testdata/orders) $(JCO)
@@ -96,6 +99,10 @@ test-guests: build guests bin/guests/wasmtime ## run these guests with the in-me
 .PHONY: test-guests-smoke
 test-guests-smoke: build bin/guests/jsguest.wasm ## short form of test-guests (half a minute)
 	tools/scripts/test-guests.sh bin/manykv bin/guests smoke
+
+.PHONY: test-watcher
+test-watcher: build bin/guests/validator-js.wasm ## run a JavaScript watcher through a reload of 100,000 pairs (two minutes; node)
+	tools/scripts/test-watcher.sh bin/manykv bin/guests/validator-js.wasm
 
 .PHONY: c-guests
 c-guests: $(JCO) ## rebuild the guests in C and WAT that are in the repository (clang, lld, node)
