@@ -1,7 +1,10 @@
 package wasi
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -112,4 +115,36 @@ func BenchmarkBatchGain(b *testing.B) {
 	b.ReportMetric(many[median], "ms/get-many")
 	b.ReportMetric(each[median], "ms/100-gets")
 	b.ReportMetric(each[median]/many[median], "times-faster")
+}
+
+// BenchmarkCollectorDelay measures how long it takes to stop all goroutines, as the garbage collector does, beside a guest
+// that never returns.
+func BenchmarkCollectorDelay(b *testing.B) {
+	g := compile(b, openHost(b, Config{}), looping())
+	for _, name := range []string{"loop", "fill", "divide", "recurse"} {
+		b.Run(name, func(b *testing.B) {
+			ctx, stop := context.WithCancel(b.Context())
+			ended := make(chan error, 1)
+			go func() {
+				_, err := g.Invoke(ctx, Process{}, name, ReturnsKnown)
+				ended <- err
+			}()
+			var delays []time.Duration
+			var stats runtime.MemStats
+			for b.Loop() {
+				time.Sleep(time.Millisecond) // lets the guest continue
+				began := time.Now()
+				runtime.ReadMemStats(&stats)
+				delays = append(delays, time.Since(began))
+			}
+			stop()
+			if err := <-ended; !errors.Is(err, context.Canceled) {
+				b.Fatalf("got %v, want %v", err, context.Canceled)
+			}
+			slices.Sort(delays)
+			b.ReportMetric(0, "ns/op") // it includes the sleep
+			b.ReportMetric(delays[len(delays)/2].Seconds()*1e6, "µs/median")
+			b.ReportMetric(delays[len(delays)-1].Seconds()*1e6, "µs/max")
+		})
+	}
 }

@@ -16,7 +16,10 @@ const (
 	opBlock       = 0x02
 	opLoop        = 0x03
 	opIf          = 0x04
+	opElse        = 0x05
 	opEnd         = 0x0b
+	opBranch      = 0x0c
+	opBranchIf    = 0x0d
 	opCall        = 0x10
 	opCallTable   = 0x11
 	opDrop        = 0x1a
@@ -38,78 +41,51 @@ const (
 // interrupt.go.
 func (r *wasmReader) checked(dst []byte, c *checks) []byte {
 	r.locals()
-	extents := r.extents()
-	dst = c.heavy(append(dst, r.data[:r.at]...), r.left())
-	for r.left() > 0 && r.err == nil {
+	dst = append(append(dst, r.data[:r.at]...), c.check...)
+	s := stretch{open: make([]openBlock, 1, 16)}
+	for r.left() > 0 && r.err == nil && len(s.open) > 0 {
 		from := r.at
 		op := r.byte()
-		weighed := false
-		long := op == opCallTable
-		text := 0
-		switch op {
-		case opLoop:
-			long = true
-			text = extents[0]
-			extents = extents[1:]
-		case opGlobalGet, opGlobalSet:
-			if index := r.peekU32(); index >= c.globals { // the guest must not use the variables that were added
-				r.fail("global %d, there are %d", index, c.globals)
-			}
-		case opCall:
-			long = r.peekU32() < c.imports
-		case opBulk:
-			weighed = sized(r.peek())
-			long = weighed
+		if s.full(op) {
+			dst = append(dst, c.check...)
+			s.length = 0
 		}
+		before, after := c.around(op, r)
+		s.follow(op, *r)
 		r.immediates(op)
-		if weighed {
-			dst = append(dst, c.weigh...)
-		}
+		dst = append(dst, before...)
 		dst = append(dst, r.data[from:r.at]...)
-		if op == opMemoryGrow {
-			dst = append(dst, c.grown...)
-		}
-		if long {
-			dst = c.heavy(dst, text)
-		}
+		dst = append(dst, after...)
+	}
+	if r.err == nil && (len(s.open) > 0 || r.left() > 0) {
+		r.fail("a function whose blocks and ends do not match")
 	}
 	return dst
 }
 
-// extents returns the code size in bytes of each loop in the function that begins here, in
-// order.
-func (r *wasmReader) extents() (texts []int) {
-	type block struct {
-		loop  int // its index in texts; -1: not a loop
-		begin int
-	}
-	ahead := *r
-	open := []block{{-1, ahead.at}} // the function
-	for ahead.left() > 0 && ahead.err == nil && len(open) > 0 {
-		op := ahead.byte()
-		ahead.immediates(op)
-		switch op {
-		case opBlock, opIf:
-			open = append(open, block{-1, ahead.at})
-		case opLoop:
-			open = append(open, block{len(texts), ahead.at})
-			texts = append(texts, 0)
-		case opEnd:
-			last := open[len(open)-1]
-			open = open[:len(open)-1]
-			if last.loop >= 0 {
-				texts[last.loop] = ahead.at - last.begin
-			}
+// around returns the code to insert before and after an instruction. r is after its opcode, and stays there.
+func (c *checks) around(op byte, r *wasmReader) (before, after []byte) {
+	switch op {
+	case opLoop:
+		return nil, c.check
+	case opGlobalGet, opGlobalSet:
+		if index := r.peekU32(); index >= c.globals { // the guest must not use the variables that were added
+			r.fail("global %d, there are %d", index, c.globals)
 		}
+	case opCall:
+		if r.peekU32() < c.imports {
+			return c.stop, nil
+		}
+	case opCallTable:
+		return c.stop, nil
+	case opBulk:
+		if sized(r.peek()) {
+			return c.weigh, c.check
+		}
+	case opMemoryGrow:
+		return nil, c.grown
 	}
-	switch {
-	case ahead.err != nil:
-		r.note(ahead.unsupported)
-		r.err = ahead.err
-	case len(open) > 0 || ahead.left() > 0:
-		r.fail("a function whose blocks and ends do not match")
-	}
-	return texts
+	return nil, nil
 }
 
 // sized reports whether the top operand of an instruction that begins with 0xfc is a number
@@ -124,7 +100,7 @@ func (r *wasmReader) immediates(op byte) {
 	switch {
 	case op == opBlock, op == opLoop, op == opIf:
 		r.blockType()
-	case op == 0x0c, op == 0x0d, op == opCall, // br, br_if
+	case op == opBranch, op == opBranchIf, op == opCall,
 		op >= 0x20 && op <= 0x26,     // local.*, global.*, table.get, table.set
 		op == opI32Const, op == 0x42, // i64.const
 		op == 0xd2: // ref.func
@@ -151,7 +127,7 @@ func (r *wasmReader) immediates(op byte) {
 		r.bulk(r.secondOpcode())
 	case op == 0xfd:
 		r.vector(r.secondOpcode())
-	case op <= 0x01, op == 0x05, op == opEnd, op == 0x0f, op == 0x1a, op == 0x1b, op >= 0x45 && op <= 0xc4, op == 0xd1:
+	case op <= 0x01, op == opElse, op == opEnd, op == 0x0f, op == 0x1a, op == 0x1b, op >= 0x45 && op <= 0xc4, op == 0xd1:
 	default:
 		r.uses(instructionFeature(op))
 		r.fail("unknown instruction %#x", op)

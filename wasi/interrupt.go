@@ -10,23 +10,21 @@ import (
 // A guest must stop when its context ends, even in a loop without calls. And it must not delay Go's garbage collector,
 // which briefly stops all goroutines: Go cannot preempt compiled WebAssembly, so the whole process would wait. wazero
 // can ensure both (WithCloseOnContextDone), but then it returns to Go in every iteration of every loop, at 30 ns each.
-// So checks are inserted into the guest's code before compilation: at the beginning of each loop and function, and
-// after instructions that may take long:
+// So checks are inserted into the guest's code before compilation: at the beginning of each loop and function, in long
+// stretches without either (stretch.go), and after instructions that work on many bytes or elements:
 //
-//	turns = turns - weight
-//	if (turns | interrupt) <= 0 {
+//	turns = turns - 1
+//	if turns <= 0 {
 //		turns = turnsBetween
 //		memory.grow(0)                   // returns to Go and comes back
 //		if interrupt != 0 { unreachable }
 //	}
 //
-// `interrupt` and `turns` are global variables. `turns` measures work, like fuel in other runtimes. Making
-// `interrupt` negative stops the guest. The weight of a loop or function is proportional to its code size. Two kinds
-// of instructions may take long: those on many bytes or elements, whose number is first counted as turns, and calls
-// that may reach an import. So between two checks, only instructions of a single function run, and at most one of
-// them is long. (A guest may stop only at the check after the one that returns to Go, because the compiler does not
-// reload `interrupt` there.) A module's start function would run before it can be interrupted. So it is exported
-// instead, and called when the instance is complete.
+// `interrupt` and `turns` are global variables. `turns` measures work, like fuel in other runtimes, so the bytes or
+// elements of an instruction are also counted as turns. Setting `interrupt` stops the guest when it next returns to Go
+// (or the time after, because the compiler may have loaded the variable before). `interrupt` is also tested before each
+// call that may reach an import, so that a stopped guest has no more effects. A module's start function would run
+// before it can be interrupted. So it is exported instead, and called when the instance is complete.
 //
 // The code below reads a module's sections and instructions (core specification, §5) to
 // find the loops, and to make sure that nothing in it makes wazero allocate without limit
@@ -37,15 +35,11 @@ const (
 	// interruptName is the name of the variable's export, beginName that of the start function's.
 	interruptName = "manykv:interrupt"
 	beginName     = "manykv:start"
-	// turnsBetween is the number of iterations and calls between two returns to Go, which
-	// take 40 ns each: some microseconds of work.
+	// turnsBetween is the number of checks between two returns to Go, which take 40 ns each.
 	turnsBetween = 1000
 	// turnShift converts the size that an instruction fills or copies to turns: one for 64
 	// bytes or elements.
 	turnShift = 6
-	// textShift converts the code size of a loop or function to turns: one for 128 bytes,
-	// about forty instructions, so that small loops do not return to Go more often.
-	textShift = 7
 	// maxGrowth and minRoom limit the size of the code with checks: a multiple of the
 	// original size, or a number of bytes if that is more.
 	maxGrowth = 4
@@ -165,20 +159,14 @@ func (w *rewriter) variables(body []byte) []byte {
 type checks struct {
 	imports uint32 // number of imported functions, which have the first indices
 	globals uint32 // number of the module's own globals, which precede the added ones
-	// check is the code after the weight.
+	// check counts a turn.
 	check []byte
+	// stop ends a guest that has been interrupted.
+	stop []byte
 	// weigh counts the size in the top operand.
 	weigh []byte
 	// grown follows the guest's memory.grow.
 	grown []byte
-}
-
-// heavy appends the check for a code size in bytes.
-func (c *checks) heavy(dst []byte, text int) []byte {
-	turns := c.globals + 1
-	dst = appendS32(append(appendU32(append(dst, opGlobalGet), turns), opI32Const), int32(1+text>>textShift))
-	dst = append(dst, opI32Sub)
-	return append(appendU32(append(dst, opGlobalSet), turns), c.check...)
 }
 
 func (w *rewriter) checks() checks {
@@ -187,10 +175,13 @@ func (w *rewriter) checks() checks {
 	interrupt := w.globals
 	turns := w.globals + 1
 	size := w.globals + 2
-	check := append(get(get(nil, turns), interrupt), opI32Or, opI32Const, 0, opI32LeS, opIf, formEmpty)
+	stop := append(get(nil, interrupt), opIf, formEmpty, opUnreachable, opEnd)
+
+	check := set(append(get(nil, turns), opI32Const, 1, opI32Sub), turns)
+	check = append(get(check, turns), opI32Const, 0, opI32LeS, opIf, formEmpty)
 	check = set(appendS32(append(check, opI32Const), turnsBetween), turns)
 	check = append(check, opI32Const, 0, opMemoryGrow, 0, opDrop)
-	check = append(get(check, interrupt), opIf, formEmpty, opUnreachable, opEnd, opEnd)
+	check = append(append(check, stop...), opEnd)
 
 	weigh := get(set(nil, size), turns)
 	weigh = append(get(weigh, size), opI32Const, turnShift, opI32ShrU, opI32Sub)
@@ -199,7 +190,7 @@ func (w *rewriter) checks() checks {
 	if !w.ignoresGrowth {
 		grown = noteGrowth(size, w.globals+3)
 	}
-	return checks{w.functions, w.globals, check, weigh, grown}
+	return checks{w.functions, w.globals, check, stop, weigh, grown}
 }
 
 // exported returns the export section with the added exports.

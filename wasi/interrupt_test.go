@@ -73,7 +73,7 @@ func TestInstructions(t *testing.T) {
 		}
 	}
 
-	checks := &checks{imports: 0, globals: 1000, check: []byte{0xaa, 0xbb}, weigh: []byte{0xcc}}
+	checks := &checks{imports: 0, globals: 1000, check: []byte{0xaa, 0xbb}, stop: []byte{0xdd}, weigh: []byte{0xcc}}
 	locals := []byte{1, 1, i32}
 	for op, n := range follow {
 		instruction := slices.Concat([]byte(op), bytes.Repeat([]byte{opLoop}, n))
@@ -88,11 +88,11 @@ func TestInstructions(t *testing.T) {
 		var before, after []byte
 		switch op {
 		case "\x11": // call_indirect
-			after = checks.heavy(nil, 0)
+			before = checks.stop
 		case "\xfc\x08", "\xfc\x0a", "\xfc\x0b", "\xfc\x0c", "\xfc\x0e", "\xfc\x0f", "\xfc\x11": // see sized
-			before, after = checks.weigh, checks.heavy(nil, 0)
+			before, after = checks.weigh, checks.check
 		}
-		want := slices.Concat(locals, checks.heavy(nil, len(instruction)+len(ends)), before, instruction, after, ends)
+		want := slices.Concat(locals, checks.check, before, instruction, after, ends)
 		r := wasmReader{data: slices.Concat(locals, instruction, ends)}
 		if got := r.checked(nil, checks); r.err != nil || !bytes.Equal(got, want) {
 			t.Errorf("instruction % x with %d bytes: %v, % x, want % x", op, n, r.err, got, want)
@@ -105,8 +105,8 @@ func TestInstructions(t *testing.T) {
 	}
 	checks.imports = 2
 	loop := wasmReader{data: []byte{0, opLoop, formEmpty, opCall, 2, opCall, 1, opEnd, opEnd}}
-	want := slices.Concat([]byte{0}, checks.heavy(nil, 8), []byte{opLoop, formEmpty}, checks.heavy(nil, 5),
-		[]byte{opCall, 2, opCall, 1}, checks.heavy(nil, 0), []byte{opEnd, opEnd})
+	want := slices.Concat([]byte{0}, checks.check, []byte{opLoop, formEmpty}, checks.check,
+		[]byte{opCall, 2}, checks.stop, []byte{opCall, 1, opEnd, opEnd})
 	if got := loop.checked(nil, checks); !bytes.Equal(got, want) {
 		t.Errorf("a loop with a call of an import: % x, want % x", got, want)
 	}

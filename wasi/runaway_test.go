@@ -37,7 +37,7 @@ func looping() []byte {
 		opI32Const, 1, opI32Const, 0, opI32Const, 0, opI32Const, 0, opCall, 0})))
 	m.export("fill", coreFunc, m.define(m.typeOf(nil, nil), body([]byte{
 		opLoop, formEmpty, opI32Const, 0, opI32Const, 1, opI32Const, 0x80, 0x80, 0x04, opBulk, 11, 0, 0x0c, 0, opEnd})))
-	// Twenty thousand divisions a turn: a check must weigh them.
+	// Twenty thousand divisions a turn: checks must come between them.
 	m.export("divide", coreFunc, m.define(m.typeOf(nil, nil), body(slices.Concat([]byte{opLoop, formEmpty, 0x42, 1},
 		bytes.Repeat([]byte{0x42, 3, 0x80}, 20_000), []byte{opDrop, 0x0c, 0, opEnd}))))
 	m.export("knock", coreFunc, m.define(m.typeOf(nil, nil), body(bytes.Repeat([]byte{
