@@ -122,11 +122,11 @@ func (l Limits) CheckPairs(pairs []Pair) error {
 	total := 0
 	for i := range pairs {
 		p := &pairs[i]
-		err := l.CheckKey(p.Key)
-		if err == nil && len(p.Value) > l.ValueBytes {
-			err = fmt.Errorf("%w: the value of key %q has %d bytes, at most %d are allowed", ErrTooLarge, clip(p.Key), len(p.Value), l.ValueBytes)
+		if len(p.Key) > l.KeyBytes || !utf8.ValidString(p.Key) { // as in CheckKeys
+			return ordinal.Wrap(l.CheckKey(p.Key), "pair", i, len(pairs))
 		}
-		if err != nil {
+		if len(p.Value) > l.ValueBytes {
+			err := fmt.Errorf("%w: the value of key %q has %d bytes, at most %d are allowed", ErrTooLarge, clip(p.Key), len(p.Value), l.ValueBytes)
 			return ordinal.Wrap(err, "pair", i, len(pairs))
 		}
 		total += len(p.Key) + len(p.Value)

@@ -3,6 +3,7 @@ package wasi
 import (
 	"encoding/binary"
 	"fmt"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/manykv/manykv/kv"
@@ -20,23 +21,35 @@ const (
 	pairBytes   = 16 // two of them
 )
 
-// view returns n bytes of the guest's memory without copying.
-func (c *call) view(ptr, n uint32) ([]byte, error) {
-	b, ok := c.in.memory.Read(ptr, n)
-	if !ok {
-		return nil, fmt.Errorf("%d bytes at %#x are outside the memory of %d bytes", n, ptr, c.in.memory.Size())
+// guestMemory is a view of all of a guest's memory. It is valid until the guest runs again.
+type guestMemory []byte
+
+func (c *call) memory() guestMemory {
+	all, _ := c.in.memory.Read(0, c.in.memory.Size()) // cannot fail
+	return all
+}
+
+// view returns n bytes without copying.
+func (m guestMemory) view(ptr, n uint32) ([]byte, error) {
+	end := uint64(ptr) + uint64(n)
+	if end > uint64(len(m)) {
+		return nil, fmt.Errorf("%d bytes at %#x are outside the memory of %d bytes", n, ptr, len(m))
 	}
-	return b, nil
+	return m[ptr:end:end], nil
 }
 
 // text returns a view of a string.
-func (c *call) text(ptr, n uint32) ([]byte, error) {
-	b, err := c.view(ptr, n)
+func (m guestMemory) text(ptr, n uint32) ([]byte, error) {
+	b, err := m.view(ptr, n)
 	if err == nil && !utf8.Valid(b) {
 		err = fmt.Errorf("the string of %d bytes at %#x is not valid UTF-8", n, ptr)
 	}
 	return b, err
 }
+
+func (c *call) view(ptr, n uint32) ([]byte, error) { return c.memory().view(ptr, n) }
+
+func (c *call) text(ptr, n uint32) ([]byte, error) { return c.memory().text(ptr, n) }
 
 // span returns the address and the length in arguments i and i+1.
 func (c *call) span(i int) (ptr, n uint32) { return uint32(c.args[i]), uint32(c.args[i+1]) }
@@ -127,21 +140,24 @@ func (c *call) keyList(i int) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	joined := make([]byte, 0, total) // one allocation for all
+	memory := c.memory()
+	var joined strings.Builder // one allocation for all
+	joined.Grow(int(total))
+	keys := make([]string, n)
 	for at := range n {
-		b, err := c.text(word(view, stringBytes*at), word(view, stringBytes*at+4))
+		key, err := memory.text(word(view, stringBytes*at), word(view, stringBytes*at+4))
 		if err != nil {
 			c.trap(fmt.Errorf("key %d of %d: %w", at+1, n, err))
 		}
-		joined = append(joined, b...)
-	}
-	rest := string(joined)
-	keys := make([]string, n)
-	for at := range keys {
-		size := word(view, stringBytes*uint32(at)+4)
-		keys[at], rest = rest[:size], rest[size:]
+		keys[at] = appendKey(&joined, key)
 	}
 	return keys, nil
+}
+
+// appendKey appends a key to others, and returns it as a string that shares their memory.
+func appendKey(keys *strings.Builder, key []byte) string {
+	keys.Write(key)
+	return keys.String()[keys.Len()-len(key):]
 }
 
 // pairList lifts the list<tuple<string, list<u8>>> of arguments i and i+1.
@@ -150,21 +166,28 @@ func (c *call) pairList(i int) ([]kv.Pair, error) {
 	if err != nil {
 		return nil, err
 	}
+	memory := c.memory()
 	pairs := make([]kv.Pair, n)
-	values := make([]byte, 0, total)
+	keyBytes := 0
+	for at := range n {
+		keyBytes += int(word(view, pairBytes*at+4))
+	}
+	var keys strings.Builder // one allocation for all keys, and one for all values
+	keys.Grow(keyBytes)
+	values := make([]byte, 0, int(total)-keyBytes)
 	for at := range pairs {
 		element := view[pairBytes*at:]
-		key, err := c.text(word(element, 0), word(element, 4))
+		key, err := memory.text(word(element, 0), word(element, 4))
 		if err != nil {
 			c.trap(fmt.Errorf("key %d of %d: %w", at+1, n, err))
 		}
-		value, err := c.view(word(element, 8), word(element, 12))
+		value, err := memory.view(word(element, 8), word(element, 12))
 		if err != nil {
 			c.trap(fmt.Errorf("value %d of %d: %w", at+1, n, err))
 		}
 		from := len(values)
 		values = append(values, value...)
-		pairs[at] = kv.Pair{Key: string(key), Value: values[from:len(values):len(values)]}
+		pairs[at] = kv.Pair{Key: appendKey(&keys, key), Value: values[from:len(values):len(values)]}
 	}
 	return pairs, nil
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/manykv/manykv/kv"
@@ -132,6 +133,7 @@ func (a *answer) text(at int, s string) {
 // list writes a list of n elements at an offset and returns the offset of the elements in image.
 func (a *answer) list(at, n, element int) int {
 	a.word(at+4, uint32(n))
+	a.blocks = slices.Grow(a.blocks, 1+n*(element/stringBytes)) // for the list, and the strings that fit in its elements
 	a.blocks = append(a.blocks, block{slot: at, list: true})
 	from := len(a.image)
 	a.grow(n * element)
@@ -174,7 +176,7 @@ func (c *call) refuse(at int, err error) {
 // request writes the sizes and alignments of the blocks into the adapter's memory.
 func (c *call) request() error {
 	a := &c.answer
-	a.sizes = a.sizes[:0]
+	a.sizes = slices.Grow(a.sizes[:0], len(a.blocks)*blockBytes)
 	for i := range a.blocks {
 		b := &a.blocks[i]
 		a.sizes = binary.LittleEndian.AppendUint32(a.sizes, uint32(a.size(b)))
@@ -200,32 +202,28 @@ func (c *call) finish() error {
 	if !ok {
 		return errors.New("the adapter has no memory")
 	}
-	memory, list := c.in.memory, uint32(0)
+	memory, list := c.memory(), uint32(0)
 	for i := range a.blocks {
 		b := &a.blocks[i]
 		at := binary.LittleEndian.Uint32(addresses[i*blockBytes:])
 		if at%b.align() != 0 {
 			return fmt.Errorf("cabi_realloc returned %#x, want a multiple of %d", at, b.align())
 		}
-		if uint64(at)+uint64(a.size(b)) > uint64(memory.Size()) {
-			return fmt.Errorf("cabi_realloc returned %#x for %d bytes, outside the memory of %d bytes", at, a.size(b), memory.Size())
+		if uint64(at)+uint64(a.size(b)) > uint64(len(memory)) {
+			return fmt.Errorf("cabi_realloc returned %#x for %d bytes, outside the memory of %d bytes", at, a.size(b), len(memory))
 		}
 		a.word(b.slot, at)
-		switch { // cannot fail, because the address has been checked
+		switch {
 		case b.list:
 			list = at
 		case len(b.data) > 0:
-			memory.Write(at, b.data)
+			copy(memory[at:], b.data)
 		default:
-			memory.WriteString(at, b.text)
+			copy(memory[at:], b.text)
 		}
 	}
-	if elements := a.image[a.area.size:]; len(elements) > 0 {
-		memory.Write(list, elements)
-	}
-	if !memory.Write(a.ret, a.image[:a.area.size]) {
-		return errors.New("the result's area is gone") // memory never shrinks
-	}
+	copy(memory[list:], a.image[a.area.size:])
+	copy(memory[a.ret:], a.image[:a.area.size]) // begin has checked the address, and memory never shrinks
 	return nil
 }
 

@@ -1,13 +1,13 @@
 package wasi
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/cespare/xxhash/v2"
@@ -35,7 +35,7 @@ func (m *Memory) Bucket(name string) *MemoryBucket {
 	defer m.mu.Unlock()
 	b := m.buckets[name]
 	if b == nil {
-		b = &MemoryBucket{limits: m.limits, rows: make(map[string]row)}
+		b = &MemoryBucket{limits: m.limits, rows: make(map[string]*row)}
 		m.buckets[name] = b
 	}
 	return b
@@ -51,9 +51,9 @@ type MemoryBucket struct {
 	limits kv.Limits
 
 	mu      sync.RWMutex
-	rows    map[string]row // values are immutable
-	version uint64         // version of the last write
-	listed  []place        // all keys in the order of ListKeys; nil: outdated
+	rows    map[string]*row // values are immutable
+	version uint64          // version of the last write
+	listed  []place         // all keys in the order of ListKeys; nil: outdated
 }
 
 type row struct {
@@ -69,11 +69,14 @@ type place struct {
 
 // put writes a row. b.mu is held.
 func (b *MemoryBucket) put(key string, value []byte) uint64 {
-	if _, there := b.rows[key]; !there {
+	r := b.rows[key]
+	if r == nil {
+		r = new(row)
+		b.rows[strings.Clone(key)] = r // a copy, because the key may be part of a large buffer
 		b.listed = nil
 	}
 	b.version++
-	b.rows[key] = row{value, b.version}
+	*r = row{value, b.version}
 	return b.version
 }
 
@@ -99,8 +102,11 @@ func (b *MemoryBucket) GetVersion(_ context.Context, key string) (value []byte, 
 	}
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	r, found := b.rows[key]
-	return r.value, r.version, found, nil
+	r := b.rows[key]
+	if r == nil {
+		return nil, 0, false, nil
+	}
+	return r.value, r.version, true, nil
 }
 
 // Exists reports whether key exists.
@@ -146,7 +152,10 @@ func (b *MemoryBucket) SetMany(_ context.Context, pairs []kv.Pair) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range pairs {
-		b.put(p.Key, bytes.Clone(p.Value)) // a copy, because the value may be part of a large buffer
+		// The value may be part of a large buffer. bytes.Clone would take longer to copy it.
+		value := make([]byte, len(p.Value))
+		copy(value, p.Value)
+		b.put(p.Key, value)
 	}
 	return nil
 }
@@ -198,7 +207,11 @@ func (b *MemoryBucket) CompareAndSwap(_ context.Context, key string, version uin
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if has := b.rows[key].version; has != version {
+	var has uint64
+	if r, there := b.rows[key]; there {
+		has = r.version
+	}
+	if has != version {
 		return 0, fmt.Errorf("%w: the key has version %d, want %d", kv.ErrConflict, has, version)
 	}
 	return b.put(key, value), nil
