@@ -79,6 +79,7 @@ type Instance struct {
 func (g *Guest) Instantiate(ctx context.Context, p Process) (_ *Instance, err error) {
 	in := &Instance{guest: g, policy: p.Open, limits: limitReporter{to: p.LimitReached}}
 	in.call.in = in
+	in.call.answer = *idleAnswers.Get().(*answer)
 	if in.policy == nil {
 		in.policy = Nothing
 	}
@@ -195,8 +196,8 @@ func (in *Instance) Close(ctx context.Context) error {
 	return errors.Join(append(errs, in.releaseMemories())...)
 }
 
-// releaseMemories gives the memories of a closed instance back to the host. If a call is still in progress, it leaves
-// them to the garbage collector.
+// releaseMemories gives the memories and buffers of a closed instance back to the host. If a call is still in progress,
+// it leaves them to the garbage collector.
 func (in *Instance) releaseMemories() (err error) {
 	if !in.busy.CompareAndSwap(false, true) {
 		return nil
@@ -206,6 +207,7 @@ func (in *Instance) releaseMemories() (err error) {
 		err = errors.Join(err, in.guest.host.memories.release(m))
 	}
 	in.memories = nil
+	in.call.answer.recycle()
 	return err
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/manykv/manykv/kv"
 )
@@ -65,6 +66,9 @@ type answer struct {
 	blocks []block // to be allocated by the guest
 	sizes  []byte  // sizes and alignments of the blocks, on their way to the adapter
 }
+
+// idleAnswers has the buffers of closed instances, because most instances serve a single request.
+var idleAnswers = sync.Pool{New: func() any { return new(answer) }}
 
 // block is memory that the guest allocates. Its content is the part of image after the area
 // for a list, otherwise text or data.
@@ -227,6 +231,16 @@ func (c *call) finish() error {
 	return nil
 }
 
+// recycle gives the buffers to another instance.
+func (a *answer) recycle() {
+	a.release()
+	if a.image != nil {
+		idle := *a
+		idleAnswers.Put(&idle)
+	}
+	*a = answer{}
+}
+
 // largeImage limits the buffer that an instance keeps for its next answer.
 const largeImage = 1 << 20
 
@@ -234,6 +248,6 @@ const largeImage = 1 << 20
 func (a *answer) release() {
 	clear(a.blocks)
 	if cap(a.image) > largeImage {
-		a.image, a.blocks = nil, nil
+		a.image, a.blocks, a.sizes = nil, nil, nil
 	}
 }
