@@ -19,7 +19,8 @@
 #: slow-etcd *   the same for etcd, in the same table (2.5 minutes; root, TUN, FUSE)
 #: false-alarms  checks that full load makes no node count as slow (10 minutes; root, TUN)
 #: catchup       how nodes catch up (7 minutes, or 22 with BENCHFLAGS=maintenance; 30 GB of disk; root, TUN)
-#: wasm          wasm serve against a release, and the calls of guests (5 minutes; node)
+#: hosts         the CPU time of guests, against a release and wasmtime (5 minutes; gcc, and the tools of make guests)
+#: wasm          hosts, wasm serve against a release, and the calls of guests (10 minutes; the same tools)
 
 BENCHMARKS    := compare memory growth baseline mixes expiry redis pipelines import replace steady follow overload slow slow-etcd false-alarms
 BENCH_RELEASE := 1.2.0
@@ -30,14 +31,17 @@ GROWTH_RELEASE  := 1.3.0
 GROWTH_BASELINE := $(if $(filter file,$(origin BASELINE)),bin/manykv-$(GROWTH_RELEASE),$(BASELINE))
 MIXES_RELEASE   := 1.4.0
 MIXES_BASELINE  := $(if $(filter file,$(origin BASELINE)),bin/manykv-$(MIXES_RELEASE),$(BASELINE))
+HOSTS_RELEASE := 1.4.0
+HOSTS         := bin/manykv-host bin/manykv-$(HOSTS_RELEASE)-host bin/guests/wasmtime-host
+COST_GUESTS   := bin/guests/cost-rust.wasm bin/guests/cost-js.wasm
 WASM_GUESTS   ?= examples/visitors-rust/visitors.wasm bin/guests/visitors-js.wasm
 
-.PHONY: bench bench-smoke bench-catchup bench-wasm $(BENCHMARKS:%=bench-%) bin/bench
+.PHONY: bench bench-smoke bench-catchup bench-hosts bench-wasm $(BENCHMARKS:%=bench-%) bin/bench bin/manykv-host
 bench: ## list the benchmarks; bench-NAME runs one
 	@sed -n 's/^#: \{0,1\}//p' mk/bench.mk
 
-bench-smoke: build bin/bench bin/etcd $(BASELINE) ## run every benchmark at a tiny size (14 minutes; root, TUN, FUSE, loop devices, Redis, Valkey, Kvrocks)
-	tools/bench/smoke.sh $(BASELINE) $(or $(ONLY),$(BENCHMARKS) catchup wasm)
+bench-smoke: build bin/bench bin/etcd $(BASELINE) ## run every benchmark at a tiny size (16 minutes; root, TUN, FUSE, loop devices, Redis, Valkey, Kvrocks, the tools of make guests)
+	tools/bench/smoke.sh $(BASELINE) $(or $(ONLY),$(BENCHMARKS) catchup hosts wasm)
 
 $(BENCHMARKS:%=bench-%): bench-%: build bin/bench
 	bin/bench $* --etcd bin/etcd --release $(BASELINE) $(BENCH_OUTPUT) $(BENCHFLAGS)
@@ -56,9 +60,12 @@ bench-redis bench-pipelines: BENCH_OUTPUT := --into docs/benchmarks.md
 bench-catchup:
 	go run ./cmd/jepsen catchup $(BENCHFLAGS)
 
-bench-wasm: build bin/bench $(BASELINE) $(WASM_GUESTS)
+bench-hosts: bin/bench $(HOSTS) $(COST_GUESTS)
+	bin/bench hosts --hosts $$(echo $(HOSTS) | tr ' ' ,) --guests $$(echo $(COST_GUESTS) | tr ' ' ,) $(BENCHFLAGS)
+
+bench-wasm: bench-hosts build bin/bench $(BASELINE) $(WASM_GUESTS)
 	bin/bench wasm --guests $$(echo $(WASM_GUESTS) | tr ' ' ,) --release $(BASELINE) $(BENCHFLAGS)
-	go test ./wasi -run '^$$' -bench 'Guest|Instantiate|Cluster' -benchmem
+	go test ./wasi -run '^$$' -bench 'Guest|Instantiate|Cluster|CollectorDelay' -benchmem
 	go test ./wasi -run '^$$' -bench BatchGain -benchtime 500x
 	go test ./wasi/web -run '^$$' -bench Request -args -component $(abspath $(lastword $(WASM_GUESTS)))
 
@@ -79,3 +86,13 @@ bin/manykv-$(BENCH_RELEASE) bin/manykv-$(GROWTH_RELEASE) bin/manykv-$(MIXES_RELE
 	cp -r tools/bench/mix tools/bench/load tools/bench/adapter $$release/tools/bench; \
 	go build -C $$release/tools/bench -tags '$(LOAD_TAGS)' -trimpath -o $(CURDIR)/$@-load ./load; \
 	go build -C $$release -trimpath -ldflags '-w -X main.release=v$*' -o $(CURDIR)/$@ ./cmd/manykv
+
+bin/manykv-host:
+	CGO_ENABLED=0 go build -C tools/bench -trimpath -o ../../$@ ./host
+
+bin/manykv-$(HOSTS_RELEASE)-host: bin/manykv-%-host: tools/bench/host/main.go
+	@release=$$(mktemp -d); trap 'rm -rf "$$release"' EXIT; \
+	git archive "$$(awk -F '`' 'index($$0, "| [$*](") == 1 { print $$2 }' CHANGELOG.md)" | tar -x -C $$release; \
+	mkdir $$release/host; \
+	cp $< $$release/host; \
+	CGO_ENABLED=0 go build -C $$release -trimpath -o $(CURDIR)/$@ ./host

@@ -46,6 +46,22 @@ bin/guests/visitors-rust.wasm: $(wildcard examples/visitors-rust/*.rs) $(call wi
 	$(JCO) embed --wit examples/visitors-rust/wit $(@:.wasm=.core) -o $(@:.wasm=.embedded)
 	$(JCO) new $(@:.wasm=.embedded) -o $@
 
+# The guests and the second host of bench-hosts.
+COST := tools/bench/guests
+
+bin/guests/cost-js.wasm: $(COST)/cost.js $(call wit,$(COST)) $(JCO)
+	$(JCO) componentize $< --wit $(COST)/wit --disable random http fetch-event --out $@
+
+bin/guests/cost-rust.wasm: $(COST)/cost.rs $(call wit,$(COST)) $(JCO)
+	$(RUSTC) --edition 2021 --target wasm32-unknown-unknown --crate-type cdylib -O -C strip=symbols $< -o $(@:.wasm=.core)
+	$(JCO) embed --wit $(COST)/wit $(@:.wasm=.core) -o $(@:.wasm=.embedded)
+	$(JCO) new $(@:.wasm=.embedded) -o $@
+
+bin/guests/wasmtime-host: $(COST)/wasmtime.c
+	mkdir -p $(@D)
+	library=$$(go mod download -json $(WASMTIME) | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')/build; \
+	$(CC) -std=gnu11 -O2 -Wall -I$$library/include -o $@ $< $$library/linux-$$(uname -m)/libwasmtime.a -lm -ldl -lpthread
+
 .PHONY: example-guest
 example-guest: bin/guests/visitors-rust.wasm ## rebuild the guest that `manykv wasm example` writes (node, and Debian's rustc, libstd-rust-dev-wasm32 and lld)
 	cp $< examples/visitors-rust/visitors.wasm

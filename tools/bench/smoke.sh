@@ -45,6 +45,7 @@ smoke() { # name
 	slow-etcd) bench slow-etcd --keys 2000 --duration 1s --faults loss ;;
 	false-alarms) bench false-alarms --keys 2000 --duration 3s ;;
 	catchup) catchup ;;
+	hosts) make bench-hosts BENCHFLAGS='--rounds 1 --duration 20ms' ;;
 	wasm)
 		bench wasm --guests "$guest" &&
 			go test -trimpath -vet=off ./wasi -run '^$' -bench . -benchtime 1x &&
