@@ -1,10 +1,10 @@
 package wasi
 
 // A stretch is the instructions that run between two checks (interrupt.go). Every check counts as one turn, so no
-// stretch may be long. Checks are added where one would be, and so cost nothing in a branch that is not taken.
+// stretch may be long. Long code gets further checks inside it, so a branch that is not taken costs nothing.
 
 // maxStretch is the largest number of instructions in a stretch. With turnsBetween, it limits the work between two
-// returns to Go: about 50 µs for ordinary code, and a few milliseconds for the slowest instructions.
+// returns to Go to about 100,000 instructions.
 const maxStretch = 100
 
 // stretch follows the control flow of a function, and knows the longest path from a check to the current instruction.

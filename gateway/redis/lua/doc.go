@@ -4,7 +4,7 @@
 // This package is not meant for users: only what the public packages expose of it stays compatible.
 //
 // A script can neither harm the process nor see another one. It has no access to files, the network or Go, its run time
-// and memory are limited, and each run begins with the same memory. Loops return to Go every few microseconds, so that
+// and memory are limited, and each run begins with the same memory. Loops return to Go at short intervals, so that
 // the garbage collector does not wait for them (wasi/interrupt.go).
 //
 // The folder wasm has the functions of Redis's server that its scripting code calls, and what replaces longjmp and files.
