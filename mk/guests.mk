@@ -67,7 +67,7 @@ example-guest: bin/guests/visitors-rust.wasm ## rebuild the guest that `manykv w
 	cp $< examples/visitors-rust/visitors.wasm
 
 # wasi:keyvalue for other hosts than manykv: the objects in the order in which they are linked.
-ADAPTER := $(patsubst %,deploy/wasm/%.c,draft draft2 store ask http json memory)
+ADAPTER := $(patsubst %,deploy/wasm/%.c,draft draft2 store failover ask http settings json memory)
 
 # In Spin's draft2 get-many returns a list of keys with optional values.
 bin/guests/adapter/manykv-keyvalue-spin.wasm: SPIN := -DSPIN
@@ -108,7 +108,7 @@ bin/guests/wasmtime: deploy/wasm/test/wasmtime.c mk/guests.mk
 	$(CC) -std=gnu11 -O1 -Wall -Wextra -I$$library/include -o $@ $< $$library/linux-$$(uname -m)/libwasmtime.a -lm -ldl -lpthread
 
 .PHONY: test-guests
-test-guests: build guests bin/guests/wasmtime ## run these guests with the in-memory store, on a cluster and in Node.js, and wasi:keyvalue in Node.js and wasmtime (two minutes; gcc)
+test-guests: build guests bin/guests/wasmtime ## run these guests with the in-memory store, on a cluster and in Node.js, and wasi:keyvalue in Node.js and wasmtime (three minutes; gcc)
 	tools/scripts/test-guests.sh bin/manykv bin/guests
 	go test -count=1 -v -run '^TestOrders' ./wasi/web -args -orders $(CURDIR)/bin/guests/orders.wasm -cache $(CURDIR)/bin/guests/cache
 

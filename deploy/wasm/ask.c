@@ -1,10 +1,13 @@
-// Requests whose failures are told as the errors of wasi:keyvalue.
+// One attempt at a request, and what its response says about the outcome.
 
 #include "adapter.h"
 
-done_result not_understood(bool writes)
+done_result not_understood(response *r)
 {
-	return failure(writes ? UNKNOWN : text(""), text("the answer is not one of manykv, or broke off"), text(""));
+	r->broken = true;
+	if (r->timed_out)
+		return failure(text("no answer from manykv: timeout in the middle of the response"), text(""), text(""));
+	return failure(text("the answer is not one of manykv, or broke off"), text(""), text(""));
 }
 
 static bool is(bytes problem, bytes name, bytes want)
@@ -13,7 +16,23 @@ static bool is(bytes problem, bytes name, bytes want)
 	return field(problem, name, &json) && parse_string(json, &got) && bytes_equal(got, want);
 }
 
-// may_be_written tells whether a batch has keys of which manykv does not know what became.
+static bool contains(bytes s, bytes part)
+{
+	for (u32 i = 0; i < s.len; i++)
+		if (bytes_begin((bytes){s.ptr + i, s.len - i}, part))
+			return true;
+	return false;
+}
+
+// applied returns the number of keys that a batch has written.
+static u64 applied(bytes object)
+{
+	bytes json;
+	u64 count;
+	return field(object, text("applied"), &json) && parse_number(json, 10, &count) ? count : 0;
+}
+
+// may_be_written reports whether manykv does not know the outcome for some key.
 static bool may_be_written(bytes problem)
 {
 	bytes failed, one;
@@ -24,52 +43,67 @@ static bool may_be_written(bytes problem)
 	return unknown;
 }
 
-// explain makes an error of what manykv says. Of a batch, it may say how many keys were written.
-static done_result explain(bytes problem, request q, u32 status)
+// explain returns the outcome of an error response, which comes from manykv or from a proxy.
+static outcome explain(const response *r)
 {
-	bytes json, detail, applied;
-	if (is(problem, text("code"), text("no-such-bucket")))
-		return (done_result){true, {NO_SUCH_STORE, {0}}};
-	if (is(problem, text("code"), text("access-denied")) || is(problem, text("code"), text("unauthenticated")))
-		return denied;
-	if (!field(problem, text("detail"), &json) || !parse_string(json, &detail)) {
+	bytes problem = r->line, json, detail;
+	outcome o = {
+		.transient = r->status == 408 || (r->status >= 500 && r->status != 507),
+		.unknown = may_be_written(problem),
+		.applied = applied(problem),
+	};
+	if (is(problem, text("code"), text("no-such-bucket"))) {
+		o.result = (done_result){true, {NO_SUCH_STORE, {0}}};
+	} else if (is(problem, text("code"), text("access-denied")) || is(problem, text("code"), text("unauthenticated"))) {
+		o.result = denied;
+	} else if (field(problem, text("code"), &json) && field(problem, text("detail"), &json) && parse_string(json, &detail)) {
+		o.result = failure(detail, text(""), text(""));
+		// A key lowers the limits of a request, needs disk space, and needs a cluster without nodes of 1.0.0.
+		o.refused_key = r->status == 413 || r->status == 507 || contains(detail, text("needs format version 10,"));
+	} else {
 		buffer b = {0};
-		add_number(&b, false, status);
-		return failure(q.writes && status >= 500 ? UNKNOWN : text(""), text("HTTP status "), b.bytes);
+		add_number(&b, false, r->status);
+		o.result = failure(text("HTTP status "), b.bytes, text(""));
+		o.unknown = r->status >= 500;
 	}
-	buffer so_far = {0};
-	if (q.writes && may_be_written(problem))
-		add(&so_far, UNKNOWN);
-	if (field(problem, text("applied"), &applied) && !bytes_equal(applied, text("0"))) {
-		add(&so_far, text("keys written: "));
-		add(&so_far, applied);
-		add(&so_far, text("; "));
-	}
-	return failure(so_far.bytes, detail, text(""));
+	return o;
 }
 
-done_result ask(request q, bytes expected, response *r)
+// read_success reads a response with a status of 2xx. A batch has succeeded only if all its keys were written.
+static done_result read_success(const request *q, response *r)
 {
-	done_result sent = http_send(q, r);
-	if (sent.failed || r->status / 100 == 2 || r->status == 304)
-		return sent;
-	bytes problem;
-	if (!next_line(r, &problem))
-		problem = text("");
-	done_result d = is(problem, text("code"), expected) ? ok : explain(problem, q, r->status);
-	if (d.failed)
-		http_close(r);
-	return d;
+	if (q->read)
+		return q->read(r, q->into);
+	bool good = next_line(r, &r->line) && !q->if_absent; // manykv answers such a request with 304 or 404
+	if (q->field.len > 0)
+		good = good && field(r->line, q->field, &r->field);
+	if (q->count > 0)
+		good = good && applied(r->line) == q->count;
+	return good ? ok : not_understood(r);
 }
 
-done_result ask_field(request q, bytes expected, bytes name, response *r, bytes *json)
+static outcome read_response(const request *q, response *r)
 {
-	bytes line;
-	done_result d = ask(q, expected, r);
+	done_result d;
+	if (r->status / 100 == 2)
+		d = read_success(q, r);
+	else if (r->status == 304 && q->if_absent)
+		d = ok;
+	else if (!next_line(r, &r->line) && r->broken)
+		d = not_understood(r); // the problem might have said that some keys were written
+	else if (q->expected.len > 0 && is(r->line, text("code"), q->expected))
+		d = ok;
+	else
+		return explain(r);
+	return (outcome){d, .transient = r->broken, .unknown = r->broken};
+}
+
+outcome ask(const node *n, bytes token, const request *q, response *r)
+{
+	done_result d = http_send(n, token, q, r);
 	if (d.failed)
-		return d;
-	if (r->status / 100 == 2 && !(next_line(r, &line) && field(line, name, json)))
-		d = not_understood(q.writes);
+		return (outcome){d, .transient = true, .unknown = r->sent};
+	outcome o = read_response(q, r);
 	http_close(r);
-	return d;
+	return o;
 }

@@ -18,6 +18,7 @@
 	void OWN(id##_end)(const void *answer)                     \
 	{                                                          \
 		(void)answer;                                      \
+		end_deadline();                                    \
 		end_call();                                        \
 	}                                                          \
 	EXPORT(INTERFACE(interface) "#" name)                      \

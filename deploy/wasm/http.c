@@ -1,4 +1,5 @@
-// Requests by wasi:http, one at a time.
+// Requests by wasi:http, one at a time. Every wait also polls a clock: the timeouts of request-options are optional
+// for hosts, mean different things in each, and cover neither sending a body nor the request as a whole.
 
 #include "adapter.h"
 
@@ -19,7 +20,8 @@ LAYOUT(answer, 56, of.response, 16);
 
 #define FROM(interface, name) __attribute__((import_module("wasi:" interface "@0.2.0"), import_name(name)))
 
-FROM("cli/environment", "get-environment") void get_environment(pairs *);
+FROM("clocks/monotonic-clock", "now") u64 clock_now(void);
+FROM("clocks/monotonic-clock", "subscribe-duration") u32 clock_subscribe(u64);
 FROM("http/types", "[constructor]fields") u32 fields_new(void);
 FROM("http/types", "[method]fields.append") void fields_append(u32, const u8 *, u32, const u8 *, u32, u8 result[2]);
 FROM("http/types", "[constructor]outgoing-request") u32 request_new(u32 fields);
@@ -32,6 +34,8 @@ FROM("http/types", "[method]outgoing-request.body") void request_body(u32, made 
 FROM("http/types", "[method]outgoing-body.write") void body_write(u32, made *);
 FROM("http/types", "[static]outgoing-body.finish") void body_finish(u32, u32 some, u32 trailers, sent *);
 FROM("http/types", "[resource-drop]outgoing-body") void body_drop(u32);
+FROM("http/types", "[constructor]request-options") u32 options_new(void);
+FROM("http/types", "[method]request-options.set-connect-timeout") u32 set_connect_timeout(u32, u32 some, u64);
 FROM("http/outgoing-handler", "handle") void handle(u32 request, u32 some, u32 options, sent *);
 FROM("http/types", "[method]future-incoming-response.subscribe") u32 future_subscribe(u32);
 FROM("http/types", "[method]future-incoming-response.get") void future_get(u32, answer *);
@@ -45,38 +49,21 @@ FROM("io/streams", "[method]output-stream.check-write") void check_write(u32, pe
 FROM("io/streams", "[method]output-stream.write") void stream_write(u32, const u8 *, u32, written *);
 FROM("io/streams", "[method]output-stream.subscribe") u32 output_subscribe(u32);
 FROM("io/streams", "[resource-drop]output-stream") void output_drop(u32);
-FROM("io/streams", "[method]input-stream.blocking-read") void blocking_read(u32, u64 most, received *);
+FROM("io/streams", "[method]input-stream.read") void stream_read(u32, u64 most, received *);
+FROM("io/streams", "[method]input-stream.subscribe") u32 input_subscribe(u32);
 FROM("io/streams", "[resource-drop]input-stream") void input_drop(u32);
 FROM("io/error", "[resource-drop]error") void error_drop(u32);
 FROM("io/poll", "[method]pollable.block") void block(u32);
 FROM("io/poll", "poll") void poll(const u32 *pollables, u32 len, indexes *ready);
 FROM("io/poll", "[resource-drop]pollable") void pollable_drop(u32);
 
-bytes variable(bytes name)
-{
-	static pairs all;
-	if (!all.ptr) {
-		get_environment(&all);
-		for (u32 i = 0; i < all.len; i++) {
-			pair *p = (pair *)&all.ptr[i];
-			*p = (pair){copy(p->key), copy(p->value)};
-		}
-		if (all.len > 0)
-			keep(all.ptr);
-	}
-	for (u32 i = 0; i < all.len; i++)
-		if (bytes_equal(all.ptr[i].key, name))
-			return all.ptr[i].value;
-	return text("");
-}
+u64 now(void) { return clock_now(); }
 
-done_result failure(bytes first, bytes second, bytes third)
+void pause(u64 duration)
 {
-	buffer b = {0};
-	add(&b, first);
-	add(&b, second);
-	add(&b, third);
-	return (done_result){true, {OTHER, b.bytes}};
+	u32 timer = clock_subscribe(duration);
+	block(timer);
+	pollable_drop(timer);
 }
 
 // The error codes of wasi:http, in its order. Up to the last of UNSENT nothing has reached manykv.
@@ -99,19 +86,47 @@ static const bytes codes[] = {
 	text("loop-detected"), text("configuration-error"), text("internal-error"),
 };
 
-static done_result no_answer(bool writes, error_code e)
+static done_result no_answer(const node *n, bytes why)
 {
-	bool unknown = writes && e.kind > UNSENT && e.kind != DENIED;
-	bytes why = e.kind < sizeof codes / sizeof *codes ? codes[e.kind] : text("an unknown error of HTTP");
-	if (e.kind == INTERNAL && e.text.some)
-		why = e.text.value;
-	return failure(unknown ? UNKNOWN : text(""), text("no answer from manykv: "), why);
+	buffer where = {0};
+	add(&where, text(" at "));
+	add(&where, n->authority);
+	return failure(text("no answer from manykv: "), why, where.bytes);
 }
 
-static void wait(u32 pollable)
+static bytes describe(error_code e)
 {
-	block(pollable);
-	pollable_drop(pollable);
+	if (e.kind == INTERNAL && e.text.some)
+		return e.text.value;
+	return e.kind < sizeof codes / sizeof *codes ? codes[e.kind] : text("an unknown error of HTTP");
+}
+
+// time_left returns how long an attempt may wait from now on, and notes a timeout if that is 0.
+static u64 time_left(response *r)
+{
+	u64 at = now();
+	r->timed_out |= at >= r->deadline;
+	if (r->timed_out)
+		return 0;
+	return r->deadline - at < r->patience ? r->deadline - at : r->patience;
+}
+
+// await waits for one or two pollables, and drops them. It returns a bit for each that is ready, or 0 after a timeout.
+static u32 await(response *r, u32 count, const u32 *pollables)
+{
+	u32 all[3], bits = 0;
+	__builtin_memcpy(all, pollables, count * sizeof *all);
+	all[count] = clock_subscribe(time_left(r));
+	indexes ready;
+	poll(all, count + 1, &ready);
+	for (u32 i = 0; i < ready.len; i++)
+		if (ready.ptr[i] < count)
+			bits |= 1 << ready.ptr[i];
+	release(ready.ptr);
+	for (u32 i = 0; i <= count; i++)
+		pollable_drop(all[i]);
+	r->timed_out |= bits == 0;
+	return r->timed_out ? 0 : bits;
 }
 
 static void forget(stream_error e)
@@ -120,21 +135,8 @@ static void forget(stream_error e)
 		error_drop(e.error);
 }
 
-// answered waits until a stream takes more, or there is an answer.
-static bool answered(u32 stream, u32 future)
-{
-	u32 pollables[] = {output_subscribe(stream), future_subscribe(future)};
-	indexes ready;
-	poll(pollables, 2, &ready);
-	bool yes = ready.ptr[ready.len - 1] == 1;
-	release(ready.ptr);
-	pollable_drop(pollables[0]);
-	pollable_drop(pollables[1]);
-	return yes;
-}
-
-// send_body ends early if the server does not read on, because it has answered already.
-static void send_body(u32 body, bytes b, u32 future)
+// send_body ends early after a timeout, or if the server has answered without reading the rest.
+static void send_body(response *r, u32 body, bytes b, u32 future)
 {
 	made stream;
 	body_write(body, &stream);
@@ -148,7 +150,7 @@ static void send_body(u32 body, bytes b, u32 future)
 			forget(p.error);
 			whole = false;
 		} else if (p.bytes == 0) {
-			whole = !answered(stream.handle, future);
+			whole = await(r, 2, (u32[]){output_subscribe(stream.handle), future_subscribe(future)}) == 1;
 		} else {
 			u32 n = p.bytes < b.len ? p.bytes : b.len;
 			written w;
@@ -167,32 +169,40 @@ static void send_body(u32 body, bytes b, u32 future)
 		body_drop(body);
 }
 
-static void header(u32 fields, bytes name, bytes value)
+static bool header(u32 fields, bytes name, bytes value)
 {
 	u8 result[2];
 	fields_append(fields, name.ptr, name.len, value.ptr, value.len, result);
+	return result[0] == 0;
 }
 
-// compose makes a request of wasi:http; false if MANYKV_URL is none.
-static bool compose(request q, u32 *made)
+static bool set_target(u32 request, const node *n, bytes path)
 {
-	bytes url = variable(text("MANYKV_URL")), token = variable(text("MANYKV_TOKEN"));
-	bool tls = bytes_begin(url, text("https://"));
-	if (!tls && !bytes_begin(url, text("http://")))
-		return false;
-	u32 from = tls ? 8 : 7, to = from;
-	while (to < url.len && url.ptr[to] != '/')
-		to++;
-	while (url.len > to && url.ptr[url.len - 1] == '/')
-		url.len--;
+	return set_scheme(request, true, n->tls, 0, 0) == 0
+	       && set_authority(request, true, n->authority.ptr, n->authority.len) == 0
+	       && set_path(request, true, path.ptr, path.len) == 0;
+}
+
+bool http_accepts(const node *n)
+{
+	u32 request = request_new(fields_new());
+	bool valid = set_target(request, n, n->prefix.len > 0 ? n->prefix : text("/"));
+	request_drop(request);
+	return valid;
+}
+
+// compose makes a request of wasi:http. It returns false if the host refuses a part of it.
+static bool compose(const node *n, bytes token, const request *q, u32 *made)
+{
 	buffer path = {0};
-	add(&path, (bytes){url.ptr + to, url.len - to});
+	add(&path, n->prefix);
 	add(&path, text("/v1/buckets/"));
-	add(&path, q.path);
+	add(&path, q->bucket);
+	add(&path, q->rest);
 
 	u32 fields = fields_new();
 	header(fields, text("accept"), text("application/x-ndjson"));
-	if (q.if_absent)
+	if (q->if_absent)
 		header(fields, text("if-none-match"), text("*"));
 	if (token.len > 0) {
 		buffer bearer = {0};
@@ -200,45 +210,57 @@ static bool compose(request q, u32 *made)
 		add(&bearer, token);
 		header(fields, text("authorization"), bearer.bytes);
 	}
+	bool has_key = q->key.len == 0 || header(fields, text("idempotency-key"), q->key);
 	*made = request_new(fields);
-	if (set_method(*made, q.method, 0, 0) == 0 && set_scheme(*made, true, tls, 0, 0) == 0
-	    && set_authority(*made, true, url.ptr + from, to - from) == 0
-	    && set_path(*made, true, path.bytes.ptr, path.bytes.len) == 0)
+	if (has_key && set_method(*made, q->method, 0, 0) == 0 && set_target(*made, n, path.bytes))
 		return true;
 	request_drop(*made);
 	return false;
 }
 
-done_result http_send(request q, response *r)
+// options returns the options of a request. Node.js does not cancel an abandoned request, but it closes a connection
+// that has been idle for the connect timeout.
+static u32 options(response *r)
+{
+	u32 made = options_new();
+	set_connect_timeout(made, true, time_left(r) + SECOND);
+	return made;
+}
+
+done_result http_send(const node *n, bytes token, const request *q, response *r)
 {
 	u32 request;
-	if (!compose(q, &request))
-		return failure(text("MANYKV_URL is \""), variable(text("MANYKV_URL")), text("\", want http://HOST:PORT"));
+	if (!compose(n, token, q, &request))
+		return no_answer(n, text("the host refuses the request"));
 	made body;
 	request_body(request, &body);
 	if (body.failed)
 		__builtin_trap();
 	sent s;
-	handle(request, false, 0, &s);
+	handle(request, true, options(r), &s);
 	if (s.failed) {
 		body_drop(body.handle);
-		return no_answer(false, s.error);
+		return no_answer(n, describe(s.error));
 	}
-	send_body(body.handle, q.body, s.handle);
-	answer a;
-	do {
-		wait(future_subscribe(s.handle));
+	r->sent = true;
+	send_body(r, body.handle, q->body, s.handle);
+	answer a = {0};
+	while (!a.some && await(r, 1, (u32[]){future_subscribe(s.handle)}))
 		future_get(s.handle, &a);
-	} while (!a.some);
 	future_drop(s.handle);
+	if (!a.some)
+		return no_answer(n, text("timeout"));
 	if (a.of.taken)
 		__builtin_trap();
-	if (a.of.response.failed)
-		return no_answer(q.writes, a.of.response.error);
+	if (a.of.response.failed) {
+		error_code e = a.of.response.error;
+		r->sent = e.kind > UNSENT && e.kind != DENIED;
+		return no_answer(n, describe(e));
+	}
 
 	u32 response_handle = a.of.response.handle;
 	made incoming, stream;
-	*r = (response){.status = response_status(response_handle)};
+	r->status = response_status(response_handle);
 	response_consume(response_handle, &incoming);
 	if (incoming.failed)
 		__builtin_trap();
@@ -248,7 +270,7 @@ done_result http_send(request q, response *r)
 	response_drop(response_handle);
 	r->body = incoming.handle;
 	r->stream = stream.handle;
-	return (done_result){0};
+	return ok;
 }
 
 // receive adds what has come since; false at the end.
@@ -257,17 +279,23 @@ static bool receive(response *r)
 	enum { MOST = 1 << 20 };
 	if (r->ended)
 		return false;
+	if (time_left(r) == 0) {
+		r->ended = r->broken = true;
+		return false;
+	}
 	received got;
-	blocking_read(r->stream, MOST, &got);
+	stream_read(r->stream, MOST, &got);
 	if (got.failed) {
 		r->ended = true;
-		r->broken = got.error.kind == 0;
+		r->broken |= got.error.kind == 0;
 		forget(got.error);
 		return false;
 	}
 	add(&r->held, got.bytes);
 	if (got.bytes.len > 0)
 		release(got.bytes.ptr);
+	else
+		await(r, 1, (u32[]){input_subscribe(r->stream)});
 	return true;
 }
 
@@ -300,9 +328,10 @@ bool next_line(response *r, bytes *line)
 // A response that was read to its end leaves its connection to the next request. Its lines last on.
 void http_close(response *r)
 {
-	do
-		r->held = (buffer){0};
-	while (receive(r));
+	r->held = (buffer){0};
+	r->ended |= r->broken;
+	while (receive(r))
+		r->held.bytes.len = 0;
 	input_drop(r->stream);
 	incoming_drop(r->body);
 }

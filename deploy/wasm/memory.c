@@ -138,3 +138,12 @@ void add_number(buffer *b, bool negative, u64 magnitude)
 		*--at = '-';
 	add(b, (bytes){at, digits + sizeof digits - at});
 }
+
+done_result failure(bytes first, bytes second, bytes third)
+{
+	buffer b = {0};
+	add(&b, first);
+	add(&b, second);
+	add(&b, third);
+	return (done_result){true, {OTHER, b.bytes}};
+}

@@ -30,14 +30,6 @@ static done_result check_value(bytes value)
 	return value.len > MOST_VALUE ? too_large(text("a value of "), value.len, MOST_VALUE) : ok;
 }
 
-static bytes path_of(place *p, bytes rest)
-{
-	buffer path = {0};
-	add(&path, p->path);
-	add(&path, rest);
-	return path.bytes;
-}
-
 static void escape(buffer *path, bytes s)
 {
 	static const char digits[] = "0123456789ABCDEF";
@@ -50,36 +42,6 @@ static void escape(buffer *path, bytes s)
 	}
 }
 
-// cut returns what is before a character, and leaves what is behind it.
-static bytes cut(bytes *rest, u8 at)
-{
-	u32 i = 0;
-	while (i < rest->len && rest->ptr[i] != at)
-		i++;
-	bytes before = {rest->ptr, i};
-	u32 used = i < rest->len ? i + 1 : i;
-	*rest = (bytes){rest->ptr + used, rest->len - used};
-	return before;
-}
-
-// bucket_of finds the bucket of an identifier in MANYKV_BUCKETS, which is "ID=BUCKET,ID=BUCKET:read". Without
-// this variable, an identifier is the name of its bucket.
-static bytes bucket_of(bytes identifier, bool *read_only)
-{
-	bytes all = variable(text("MANYKV_BUCKETS"));
-	if (all.len == 0)
-		return identifier;
-	while (all.len > 0) {
-		bytes name = cut(&all, ',');
-		if (!bytes_equal(cut(&name, '='), identifier))
-			continue;
-		bytes bucket = cut(&name, ':'); // which no name of a bucket contains
-		*read_only = bytes_equal(name, text("read"));
-		return bucket;
-	}
-	return text("");
-}
-
 done_result store_find(bytes identifier, place **found)
 {
 	static place *opened;
@@ -88,15 +50,18 @@ done_result store_find(bytes identifier, place **found)
 			*found = p;
 			return ok;
 		}
+	const settings *s;
+	done_result d = read_settings(&s);
+	if (d.failed)
+		return d;
 	bool read_only = false;
-	bytes bucket = bucket_of(identifier, &read_only);
+	bytes bucket = bucket_of(s, identifier, &read_only);
 	if (bucket.len == 0)
 		return (done_result){true, {NO_SUCH_STORE, {0}}};
 	buffer path = {0};
 	escape(&path, bucket);
 	response r;
-	bytes json;
-	done_result d = ask_field((request){.method = GET, .path = path.bytes}, text(""), text("name"), &r, &json);
+	d = perform((request){.effect = OPENS, .bucket = path.bytes}, &r);
 	if (d.failed)
 		return d;
 	place *p = allocate(sizeof *p);
@@ -134,6 +99,38 @@ static done_result add_keys(buffer *body, keys k)
 	return ok;
 }
 
+// A lookup is the keys of a get-many, and the room for what it finds.
+typedef struct {
+	keys keys;
+	maybe_pair *found;
+	u64 *version; // of the last pair; null if it is not wanted
+} lookup;
+
+static done_result read_pairs(response *r, void *into)
+{
+	lookup *l = into;
+	done_result d = ok;
+	u32 size = 0, done = 0;
+	if (l->version)
+		*l->version = 0; // an earlier attempt may have set it
+	for (; done < l->keys.len && !d.failed; done++) {
+		maybe_pair *found = &l->found[done];
+		bytes line, json;
+		*found = (maybe_pair){0};
+		if (!next_line(r, &line) || !parse_found(line, l->keys.ptr[done], found))
+			d = not_understood(r);
+		else if (l->version && found->some && !(field(line, text("version"), &json) && parse_number(json, 10, l->version)))
+			d = not_understood(r);
+		else if ((size += found->pair.value.len) > MOST_ANSWER)
+			d = too_large(text("an answer of at least "), size, MOST_ANSWER);
+	}
+	r->ended |= d.failed; // do not wait for the rest
+	for (u32 i = 0; d.failed && i < done; i++) // the next attempt needs the memory
+		if (l->found[i].pair.value.ptr)
+			release(l->found[i].pair.value.ptr);
+	return d;
+}
+
 // get finds pairs and, if it is asked for, the version of the last.
 static done_result get(place *p, keys k, maybe_pair *found, u64 *version)
 {
@@ -142,23 +139,9 @@ static done_result get(place *p, keys k, maybe_pair *found, u64 *version)
 	if (d.failed || k.len == 0)
 		return d;
 	response r;
-	bytes path = path_of(p, version ? text(":get-many?details=true") : text(":get-many"));
-	d = ask((request){.method = POST, .path = path, .body = body.bytes}, text(""), &r);
-	if (d.failed)
-		return d;
-	u32 size = 0;
-	for (u32 i = 0; i < k.len && !d.failed; i++) {
-		bytes line, json;
-		if (!next_line(&r, &line) || !parse_found(line, k.ptr[i], &found[i]))
-			d = not_understood(false);
-		else if (version && found[i].some && !(field(line, text("version"), &json) && parse_number(json, 10, version)))
-			d = not_understood(false);
-		else if ((size += found[i].pair.value.len) > MOST_ANSWER)
-			d = too_large(text("an answer of at least "), size, MOST_ANSWER);
-	}
-	r.ended |= d.failed; // do not wait for the rest
-	http_close(&r);
-	return d;
+	lookup l = {k, found, version};
+	bytes rest = version ? text(":get-many?details=true") : text(":get-many");
+	return perform((request){POST, p->path, rest, body.bytes, .read = read_pairs, .into = &l}, &r);
 }
 
 many_result store_get_many(place *p, keys k)
@@ -184,33 +167,19 @@ get_result store_get(place *p, bytes key)
 exists_result store_exists(place *p, bytes key)
 {
 	buffer path = {0};
-	add(&path, path_of(p, text("/keys/")));
+	add(&path, text("/keys/"));
 	escape(&path, key);
-	if (path.bytes.len > MOST_PATH || bytes_equal(key, text(".")) || bytes_equal(key, text(".."))) {
+	if (p->path.len + path.bytes.len > MOST_PATH || bytes_equal(key, text(".")) || bytes_equal(key, text(".."))) {
 		get_result got = store_get(p, key);
 		return got.failed ? (exists_result){true, .error = got.error} : (exists_result){false, .yes = got.value.some};
 	}
 	response r;
 	done_result d = check_key(key);
 	if (!d.failed)
-		d = ask((request){.method = GET, .path = path.bytes, .if_absent = true}, text("no-such-key"), &r);
+		d = perform((request){GET, p->path, path.bytes, .if_absent = true, .expected = text("no-such-key")}, &r);
 	if (d.failed)
 		return (exists_result){true, .error = d.error};
-	http_close(&r);
 	return (exists_result){false, .yes = r.status == 304};
-}
-
-// write sends a batch of writes, and believes that it was done only if as many keys were written.
-static done_result write(place *p, bytes action, bytes body, u32 count)
-{
-	response r;
-	bytes json;
-	u64 applied;
-	request q = {.method = POST, .writes = true, .path = path_of(p, action), .body = body};
-	done_result d = ask_field(q, text(""), text("applied"), &r, &json);
-	if (!d.failed && !(parse_number(json, 10, &applied) && applied == count))
-		return not_understood(true);
-	return d;
 }
 
 done_result store_set_many(place *p, pairs all)
@@ -237,7 +206,8 @@ done_result store_set_many(place *p, pairs all)
 		add_base64(&body, all.ptr[i].value);
 		add(&body, text("\"}\n"));
 	}
-	return write(p, text(":set-many"), body.bytes, all.len);
+	response r;
+	return perform((request){POST, p->path, text(":set-many"), body.bytes, .effect = WRITES, .count = all.len}, &r);
 }
 
 done_result store_delete_many(place *p, keys k)
@@ -246,31 +216,31 @@ done_result store_delete_many(place *p, keys k)
 	done_result d = p->read_only ? denied : add_keys(&body, k);
 	if (d.failed || k.len == 0)
 		return d;
-	return write(p, text(":delete-many"), body.bytes, k.len);
+	response r;
+	return perform((request){POST, p->path, text(":delete-many"), body.bytes, .effect = DELETES, .count = k.len}, &r);
 }
 
 done_result store_list(place *p, u64 cursor, keys *found, u64 *next)
 {
 	buffer path = {0}, list = {0};
-	add(&path, path_of(p, text("/keys?cursor=")));
+	add(&path, text("/keys?cursor="));
 	for (u32 shift = 64; shift > 0; shift -= 4)
 		add(&path, (bytes){(const u8 *)&"0123456789abcdef"[cursor >> (shift - 4) & 15], 1});
 	response r;
-	bytes line, array, json, key;
-	done_result d = ask((request){.method = GET, .path = path.bytes}, text(""), &r);
+	done_result d = perform((request){GET, p->path, path.bytes, .field = text("keys")}, &r);
 	if (d.failed)
 		return d;
-	bool good = next_line(&r, &line) && field(line, text("keys"), &array);
+	bytes array = r.field, json, key;
+	bool good = true;
 	while (good && next_element(&array, &json)) {
 		good = parse_string(json, &key);
 		add(&list, (bytes){(const u8 *)&key, sizeof key});
 	}
 	*next = 0;
-	if (good && field(line, text("next"), &json))
+	if (good && field(r.line, text("next"), &json))
 		good = parse_string(json, &key) && parse_number(key, 16, next);
-	http_close(&r);
 	*found = (keys){(const bytes *)list.bytes.ptr, list.bytes.len / sizeof key};
-	return good ? ok : not_understood(false);
+	return good ? ok : not_understood(&r);
 }
 
 done_result store_increment(place *p, bytes key, s64 delta, s64 *sum)
@@ -285,15 +255,14 @@ done_result store_increment(place *p, bytes key, s64 delta, s64 *sum)
 	add_number(&body, delta < 0, delta < 0 ? -(u64)delta : (u64)delta);
 	add(&body, text("}"));
 	response r;
-	bytes json;
-	request q = {.method = POST, .writes = true, .path = path_of(p, text(":increment")), .body = body.bytes};
-	d = ask_field(q, text(""), text("value"), &r, &json);
+	d = perform((request){POST, p->path, text(":increment"), body.bytes, .effect = WRITES, .field = text("value")}, &r);
 	if (d.failed)
 		return d;
 	u64 magnitude;
+	bytes json = r.field;
 	bool negative = bytes_begin(json, text("-"));
 	if (!parse_number((bytes){json.ptr + negative, json.len - negative}, 10, &magnitude))
-		return not_understood(true);
+		return failure(UNKNOWN, not_understood(&r).error.text, text(""));
 	*sum = negative ? -magnitude : magnitude;
 	return ok;
 }
@@ -333,9 +302,10 @@ done_result store_swap(seen *s, bytes value, bool *lost)
 	add_base64(&body, value);
 	add(&body, text("\"}]"));
 	response r;
-	bytes json;
-	request q = {.method = POST, .writes = true, .path = path_of(s->place, text(":change")), .body = body.bytes};
-	d = ask_field(q, text("conflict"), text("version"), &r, &json);
+	request q = {POST, s->place->path, text(":change"), body.bytes, .effect = WRITES};
+	q.expected = text("conflict");
+	q.field = text("version");
+	d = perform(q, &r);
 	*lost = !d.failed && r.status / 100 != 2;
 	return d;
 }

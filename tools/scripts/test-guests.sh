@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Runs the guests that `make guests` builds on manykv with the store in memory, on manykv
 # with a cluster, and in node with jco. All must give the same answers. Then it runs those of
-# examples/conformance in node and in wasmtime, on the cluster through deploy/wasm/manykv-keyvalue.wasm.
-# With "smoke" it runs jsguest on the cluster, and the examples in node.
+# examples/conformance in node and in wasmtime, on the cluster through deploy/wasm/manykv-keyvalue.wasm,
+# and tests that adapter while nodes fail.
+# With "smoke" it runs jsguest on the cluster, and the examples and the adapter's failover in node.
 #
 # usage: tools/scripts/test-guests.sh [path of the manykv binary] [folder of the guests] [smoke]
 set -euo pipefail
@@ -95,4 +96,9 @@ MANYKV_TOKEN=$(admin user add guest --role write --bucket adapted --role read --
 export MANYKV_TOKEN MANYKV_URL=http://127.0.0.1:$http
 export MANYKV_BUCKETS='=adapted,readonly=adapted:read,forbidden=forbidden,nowhere=nowhere'
 timeout 5m node "$root/deploy/wasm/test/run.mjs" "$guests/adapted"
-[[ -n $smoke ]] || timeout 5m node "$root/deploy/wasm/test/wasmtime.mjs" "$guests"
+timeout 5m node "$root/deploy/wasm/test/failover.mjs" "$guests" node
+if [[ -z $smoke ]]; then
+	timeout 5m node "$root/deploy/wasm/test/wasmtime.mjs" "$guests"
+	timeout 5m node "$root/deploy/wasm/test/failover.mjs" "$guests" wasmtime
+	timeout 10m node "$root/deploy/wasm/test/cluster.mjs" "$guests" "$manykv" "$work/cluster"
+fi

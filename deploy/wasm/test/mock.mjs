@@ -1,5 +1,6 @@
 // A server that answers like manykv or, depending on the bucket, like something that went wrong. It runs in
-// a worker, because the adapter's callers wait for it.
+// a worker, because the adapter's callers wait for it. Like a node of 1.0.0, it knows no Idempotency-Key, so the
+// adapter reports the first failure of each write. failover.mjs tests repetitions.
 
 import { createServer } from 'node:http';
 import { parentPort } from 'node:worker_threads';
@@ -23,10 +24,11 @@ const buckets = {
   deleted: () => problem(404, 'no-such-bucket'),
 };
 
-let requests = 0;
+let requests = 0; // about keys, without repetitions after a timeout
+let last;
 
 const server = createServer(async (request, response) => {
-  requests++;
+  if (request.url.endsWith('?sizes=false')) return response.writeHead(400).end();
   const [name, action] = request.url.replace('/v1/buckets/', '').split(':');
   if (name === 'early' && action) { // answers, and does not read on
     const body = '{"code":"access-denied"}\n';
@@ -35,6 +37,8 @@ const server = createServer(async (request, response) => {
   let text = '';
   for await (const chunk of request) text += chunk;
   if (action === undefined) return response.end(`{"name":"${name}","hash_tags":false}\n`);
+  if (last !== action + text) requests++;
+  last = action + text;
   if (action === 'increment' && name === 'good') return response.end(`{"value":${requests}}\n`);
   const count = action === 'set-many' ? text.trim().split('\n').length : action === 'increment' ? 1 : JSON.parse(text).length;
   const answer = buckets[name](action, count);

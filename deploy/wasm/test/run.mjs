@@ -90,6 +90,6 @@ for (const draft of ['draft', 'draft2']) {
 }
 
 const { store } = await instance({});
-assert.match(get(() => store.open('good')), /^MANYKV_URL is "", want http:\/\/HOST:PORT$/);
+assert.match(get(() => store.open('good')), /^MANYKV_URL is "", want http:\/\/HOST:PORT, or several with commas$/);
 console.log('failures of the server are errors, and a batch is one request');
 process.exit();

@@ -8,11 +8,11 @@ import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { readFile, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
-import { connect, createServer } from 'node:net';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import { Worker } from 'node:worker_threads';
+import { proxy } from './hosts.mjs';
 
 const dir = resolve(process.argv[2]);
 const { parse, print } = await import(pathToFileURL(createRequire(`${dir}/`).resolve('@bytecodealliance/jco')));
@@ -33,25 +33,6 @@ async function plug(name, adapterPath, guestPath, functions) {
   await writeFile(`${dir}/${name}.plugged.wasm`, component);
 }
 
-// withHost returns the URL of a server that adds the header Host to the requests to another, because
-// wasmtime 48.0.0 leaves it out (bytecodealliance/wasmtime#14190). Each comes on a connection of its own.
-async function withHost(url) {
-  const { hostname: host, port } = new URL(url);
-  const server = createServer({ noDelay: true }, (from) => {
-    const to = connect({ host, port, noDelay: true });
-    from.once('data', (data) => {
-      const head = data.indexOf('\r\n') + 2;
-      to.write(Buffer.concat([data.subarray(0, head), Buffer.from(`Host: ${host}:${port}\r\n`), data.subarray(head)]));
-      from.pipe(to);
-    });
-    to.pipe(from);
-    from.on('error', () => to.destroy());
-    to.on('error', () => from.destroy());
-  });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  return `http://127.0.0.1:${server.address().port}`;
-}
-
 // call returns what functions of a guest print.
 async function call(name, env, ...functions) {
   const { stdout } = await promisify(execFile)(`${dir}/wasmtime`, [`${dir}/${name}.plugged.wasm`, ...functions], {
@@ -61,7 +42,7 @@ async function call(name, env, ...functions) {
   return stdout.trim();
 }
 
-const cluster = { MANYKV_URL: await withHost(process.env.MANYKV_URL) };
+const cluster = { MANYKV_URL: await proxy(process.env.MANYKV_URL) };
 for (const draft of ['draft', 'draft2']) {
   await plug(draft, '../manykv-keyvalue.wasm', `../../../examples/conformance/${draft}.wasm`, ['run', 'hello', 'clean']);
   const text = await call(draft, cluster, 'run', 'clean');
@@ -77,7 +58,7 @@ console.log('a guest for Spin in wasmtime: get-many has the type of Spin');
 
 const mock = new Worker(new URL('mock.mjs', import.meta.url));
 const [port] = await once(mock, 'message');
-const failing = await withHost(`http://127.0.0.1:${port}`);
+const failing = await proxy(`http://127.0.0.1:${port}`);
 const failures = {
   cut: /^other: outcome unknown: no answer from manykv: /,
   half: /^other: outcome unknown: the answer is not one of manykv, or broke off$/,
