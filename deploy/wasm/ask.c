@@ -104,6 +104,9 @@ outcome ask(const node *n, bytes token, const request *q, response *r)
 	if (d.failed)
 		return (outcome){d, .transient = true, .unknown = r->sent};
 	outcome o = read_response(q, r);
+	const u8 *held = r->held.bytes.ptr;
 	http_close(r);
+	if (o.transient && q->read && held) // it may hold a large value, and the next attempt needs the memory
+		release(held);
 	return o;
 }
