@@ -95,6 +95,22 @@ func TestMemoryOutsideTheHeapKeepsItsPeakForAWhile(t *testing.T) {
 	})
 }
 
+func TestMappedMemoryShrinksTheLoan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := openAccount(t, 800*mib)
+		account.Load().readHeap = func() heapUse { return heapUse{live: 128 * mib, mapped: 200 * mib} }
+		cache := new(greedy)
+		go Lend(t.Context(), cache)
+		for _, step := range []struct{ add, loan int64 }{{0, 608}, {32, 576}, {-32, 608}} {
+			AddOffHeap(step.add * mib)
+			time.Sleep(3 * peakLasts)
+			if cache.Load() != step.loan*mib || limit.Load() != 192*mib {
+				t.Errorf("after %+v, the loan has %d MiB and the heap %d", step, cache.Load()/mib, limit.Load()/mib)
+			}
+		}
+	})
+}
+
 func TestNothingIsLentThatTheHeapNeedsOrHolds(t *testing.T) {
 	const total = 800 * mib
 	random := rand.New(rand.NewPCG(1, 2))

@@ -10,7 +10,7 @@
 // Budgets are limits, and set no memory aside. A node's process has one Account, which sums up what they
 // have reserved, and lends the value cache whatever Go's heap does not need for that and for its live
 // data (loan.go). A large reservation waits until the cache has freed enough, and Go's memory limit
-// moves with the loan.
+// moves with the loan. Both leave room for other memory outside the heap (AddOffHeap).
 //
 // Buffer and Recycle reuse the memory of messages (buffer.go). They reserve nothing: a buffer's user does.
 //

@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -136,57 +135,6 @@ func (in *instance) reset() {
 	}
 	in.stack.Set(in.engine.stack)
 	in.ended, in.depth = nil, 0
-}
-
-// pool has an element for each script that may run at the same time: an idle instance, or nil. More scripts would
-// starve the node itself, whose followers start an election after a second without it.
-var pool = sync.OnceValue(func() chan *instance {
-	all := make(chan *instance, 2*runtime.GOMAXPROCS(0))
-	for range cap(all) {
-		all <- nil
-	}
-	return all
-})
-
-// idle returns an instance in its initial state. The caller must put it back.
-func idle(ctx context.Context) (*instance, error) {
-	if ctx.Err() != nil {
-		return nil, context.Cause(ctx)
-	}
-	e, err := newEngine()
-	if err != nil {
-		return nil, fmt.Errorf("lua: %w", err)
-	}
-	select {
-	case in := <-pool():
-		if in == nil {
-			if in, err = e.instantiate(); err != nil {
-				pool() <- nil
-				return nil, fmt.Errorf("lua: %w", err)
-			}
-		}
-		in.reset()
-		return in, nil
-	case <-ctx.Done():
-		if cause := context.Cause(ctx); !errors.Is(cause, context.DeadlineExceeded) {
-			return nil, cause
-		}
-		return nil, ErrBusy
-	}
-}
-
-// put makes room for the next script. An instance that has become large is closed.
-func (in *instance) put(reusable bool) {
-	// An idle instance keeps nothing of the caller.
-	in.Run = Run{}
-	in.taken = nil
-	in.reply = nil
-	in.memory.reserve = nil
-	if !reusable || in.module.Memory().Size() > uint32(in.engine.stack)+uint32(len(in.engine.image))+keptMemory {
-		in.close()
-		in = nil
-	}
-	pool() <- in
 }
 
 // errThrown ends a call in which Lua has raised an error.

@@ -20,8 +20,15 @@ type Script struct {
 	code        []byte
 }
 
-// maxSource is the longest script, in bytes.
-const maxSource = 512 << 10
+const (
+	// maxSource is the longest script, in bytes.
+	maxSource = 512 << 10
+	// longSource is the length above which compiling a script may need more than instanceBytes.
+	longSource = 16 << 10
+)
+
+// compilingLong admits one long script at a time, because no budget covers the megabytes that compiling it can take.
+var compilingLong = make(chan struct{}, 1)
 
 // Compile returns an Error with the text that Redis answers. A first line that begins with #! has
 // flags for the caller and is skipped.
@@ -37,6 +44,12 @@ func Compile(ctx context.Context, source []byte) (*Script, error) {
 			end = len(source)
 		}
 		source = source[end:]
+	}
+	if len(source) > longSource {
+		if err := acquire(ctx, compilingLong); err != nil {
+			return nil, err
+		}
+		defer func() { <-compilingLong }()
 	}
 	var err error
 	s.code, err = execute(ctx, Run{}, compileName, source)
@@ -112,7 +125,7 @@ func (r *Run) memory() int { return cmp.Or(r.Limits.Memory, DefaultMemory) }
 
 // execute calls a function of the module with the size of its input and other parameters, and returns its reply.
 func execute(ctx context.Context, r Run, function string, input []byte, params ...uint64) (reply []byte, err error) {
-	in, err := idle(ctx)
+	in, err := instances().get(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +140,7 @@ func execute(ctx context.Context, r Run, function string, input []byte, params .
 	_, err = in.functions[function].Call(context.WithValue(ctx, instanceKey{}, in), append([]uint64{uint64(len(input))}, params...)...)
 	running := stop()
 	reply, ended := in.reply, in.ended
-	in.put(running && (err == nil || ended != nil))
+	instances().put(in, running && (err == nil || ended != nil))
 	switch {
 	case ended != nil:
 		return nil, ended
