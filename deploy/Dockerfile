@@ -9,6 +9,8 @@ COPY --chown=65532:65532 data /data
 COPY manykv /manykv
 USER 65532:65532
 VOLUME /data
+# Where huge pages are always on, the kernel would otherwise refill memory that Go's heap has released.
+ENV GODEBUG=disablethp=1
 ENV MANYKV_DATA_DIR=/data \
     MANYKV_LISTEN=:7400 \
     MANYKV_HTTP=:9400 \

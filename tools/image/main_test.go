@@ -92,6 +92,9 @@ func checkConfig(t *testing.T, image v1.Image, arch string) {
 	if _, ok := c.Volumes["/data"]; !ok || !slices.Contains(c.Env, "MANYKV_DATA_DIR=/data") {
 		t.Errorf("volumes %v, variables %q", c.Volumes, c.Env)
 	}
+	if !slices.Contains(c.Env, "GODEBUG=disablethp=1") {
+		t.Errorf("the variables %q leave huge pages on for Go's heap", c.Env)
+	}
 	for _, port := range []string{"7400/tcp", "7400/udp", "9400/tcp"} {
 		if _, ok := c.ExposedPorts[port]; !ok {
 			t.Errorf("port %s is missing in %v", port, c.ExposedPorts)
