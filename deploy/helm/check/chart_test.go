@@ -173,7 +173,7 @@ func TestRefusedValues(t *testing.T) {
 	}
 }
 
-// TestFollowerSharesTheValuesOfTheCronJob: the two pods differ only in their arguments and the port for metrics.
+// TestFollowerSharesTheValuesOfTheCronJob: the two pods differ only in their arguments, their restarts and the port for metrics.
 func TestFollowerSharesTheValuesOfTheCronJob(t *testing.T) {
 	rendered, err := render("kv", "stores", `backup: {enabled: true, extraArgs: [--verify], follow: {enabled: true, extraArgs: [--rate=100MiB]},
   target: /backups/, encryptTo: [age1a, age1b], persistentVolumeClaim: backups, secret: s3, serviceAccount: backup, clientSecret: admin}`)
@@ -194,6 +194,7 @@ func TestFollowerSharesTheValuesOfTheCronJob(t *testing.T) {
 		t.Errorf("the follower has the ports %v, want http at 9400", c.Ports)
 	}
 	c.Args, c.Ports, follower.RestartPolicy = job.Containers[0].Args, nil, job.RestartPolicy
+	c.ResizePolicy = nil
 	if !reflect.DeepEqual(follower, job) {
 		t.Errorf("the follower's pod is\n%v\nwant that of the CronJob:\n%v", follower, job)
 	}

@@ -21,7 +21,9 @@ func render4(release, namespace, given string) (map[string]string, error) {
 	if err := yaml.UnmarshalStrict([]byte(given), &v); err != nil {
 		return nil, err
 	}
-	all, err := util.ToRenderValues(c, v, common.ReleaseOptions{Name: release, Namespace: namespace, IsInstall: true, Revision: 1}, nil)
+	cluster := common.DefaultCapabilities.Copy()
+	cluster.KubeVersion = common.KubeVersion{Version: kubeVersion}
+	all, err := util.ToRenderValues(c, v, common.ReleaseOptions{Name: release, Namespace: namespace, IsInstall: true, Revision: 1}, cluster)
 	if err != nil {
 		return nil, err
 	}

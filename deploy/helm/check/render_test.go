@@ -22,6 +22,8 @@ import (
 const (
 	chartDir = "../manykv"
 	manual   = "../../../docs/kubernetes.md"
+	// kubeVersion is the version of Kubernetes for which the chart is rendered, unless a test names another.
+	kubeVersion = "v1.35.0"
 )
 
 var update = flag.Bool("update", false, "write the files that are made from the chart")
@@ -58,6 +60,11 @@ func decode[T any](t *testing.T, text string) (decoded T) {
 
 // renderChart renders the chart in a directory or an archive.
 func renderChart(path, release, namespace, given string) (map[string]string, error) {
+	return renderFor(kubeVersion, path, release, namespace, given)
+}
+
+// renderFor is renderChart for a version of Kubernetes.
+func renderFor(version, path, release, namespace, given string) (map[string]string, error) {
 	c, err := loader.Load(path)
 	if err != nil {
 		return nil, err
@@ -66,7 +73,9 @@ func renderChart(path, release, namespace, given string) (map[string]string, err
 	if err := yaml.UnmarshalStrict([]byte(given), &v); err != nil {
 		return nil, err
 	}
-	all, err := chartutil.ToRenderValues(c, v, chartutil.ReleaseOptions{Name: release, Namespace: namespace, IsInstall: true, Revision: 1}, nil)
+	cluster := chartutil.DefaultCapabilities.Copy()
+	cluster.KubeVersion = chartutil.KubeVersion{Version: version}
+	all, err := chartutil.ToRenderValues(c, v, chartutil.ReleaseOptions{Name: release, Namespace: namespace, IsInstall: true, Revision: 1}, cluster)
 	if err != nil {
 		return nil, err
 	}

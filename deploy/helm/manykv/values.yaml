@@ -50,11 +50,12 @@ extraEnv: []
 persistence:
   # Size of each node's volume: see docs/production.md#size-a-node.
   size: 10Gi
-  # Empty: the cluster's default storage class.
+  # Empty: the cluster's default storage class, which may be too slow or missing (docs/kubernetes.md#volumes).
   storageClass: ""
   annotations: {}
 
-# Keep a memory limit: a node sizes its caches from it, and fills it as data arrives. In production, set the request to the limit.
+# Keep a memory limit: a node sizes its caches from it, and fills it as data arrives.
+# In production, set the request to the limit, as values-production.yaml does. Otherwise, the nodes are evicted first.
 resources: {requests: {cpu: 250m, memory: 512Mi}, limits: {memory: 1Gi}}
 
 # Zone of all pods; empty: each pod's label topology.kubernetes.io/zone.
@@ -63,6 +64,7 @@ zone: ""
 autoReplace: false
 
 # Time for a pod to move its replicas away when the cluster shrinks, or to wait while its stop would cost a shard its majority.
+# An autoscaler may allow only ten minutes (docs/kubernetes.md#how-pods-stop).
 terminationGracePeriodSeconds: 3600
 updateStrategy: {type: RollingUpdate}
 
@@ -76,9 +78,9 @@ tolerations: []
 # Further labels and annotations for the nodes' pods only, such as those that ask for scraping or a sidecar.
 nodePodLabels: {}
 nodePodAnnotations: {}
-# Affinity of the nodes' pods.
+# Affinity of the nodes' pods. The chart adds a preference for hosts without another node.
 affinity: {}
-# Constraints instead of an even spread over zones and hosts.
+# Constraints instead of an even spread over zones and hosts. The preference above still applies.
 topologySpreadConstraints: []
 podSecurityContext:
   {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}

@@ -46,6 +46,10 @@ containers:
     {{- end }}
     resources:
       {{- toYaml .resources | nindent 6 }}
+    {{- /* Kubernetes refuses the policy in the CronJob's pod, which never restarts and has no port. */}}
+    {{- with and $port (include "manykv.resizePolicy" $chart) }}
+    {{- . | nindent 4 }}
+    {{- end }}
     securityContext:
       {{- include "manykv.securityContext" $chart | nindent 6 }}
     volumeMounts:

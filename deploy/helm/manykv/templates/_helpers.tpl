@@ -102,6 +102,32 @@ tolerations:
 {{- end }}
 {{- end }}
 
+{{/*
+The user's affinity, plus a preference for hosts without another node. A spread constraint is not enough, because the
+scheduler ignores all of a pod's preferred constraints on a host that lacks the label of one, such as the zone.
+*/}}
+{{- define "manykv.affinity" -}}
+{{- $affinity := deepCopy (.Values.affinity | default dict) }}
+{{- $apart := $affinity.podAntiAffinity | default dict }}
+{{- $nodes := set (include "manykv.selector" . | fromYaml) "app.kubernetes.io/component" "node" }}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" $nodes) }}
+{{- $key := "preferredDuringSchedulingIgnoredDuringExecution" }}
+{{- $preferred := append (get $apart $key | default list) (dict "weight" 100 "podAffinityTerm" $term) }}
+{{- set $affinity "podAntiAffinity" (set $apart $key $preferred) | toYaml }}
+{{- end }}
+
+{{/*
+Restarts a container whose memory is resized in place, because the process reads its limit only when it starts.
+By default, Kubernetes before 1.33 refuses the field or drops it, which GitOps tools would report as a difference.
+*/}}
+{{- define "manykv.resizePolicy" -}}
+{{- if semverCompare ">=1.33.0-0" .Capabilities.KubeVersion.Version -}}
+resizePolicy:
+  - { resourceName: cpu, restartPolicy: NotRequired }
+  - { resourceName: memory, restartPolicy: RestartContainer }
+{{- end }}
+{{- end }}
+
 {{/* Of containers that run one command. All limits are there: quotas may ask for them. */}}
 {{- define "manykv.small" -}}
 requests: { cpu: 100m, memory: 64Mi }

@@ -44,6 +44,9 @@ spec:
           {{- end }}
           resources:
             {{- toYaml (.resources | default dict) | nindent 12 }}
+          {{- with include "manykv.resizePolicy" $ }}
+          {{- . | nindent 10 }}
+          {{- end }}
           securityContext:
             {{- include "manykv.securityContext" $ | nindent 12 }}
           volumeMounts:

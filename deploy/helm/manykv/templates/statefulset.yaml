@@ -34,10 +34,8 @@ spec:
       serviceAccountName: {{ $name }}
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
       {{- include "manykv.pod" . | nindent 6 }}
-      {{- with .Values.affinity }}
       affinity:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- include "manykv.affinity" . | nindent 8 }}
       topologySpreadConstraints:
         {{- with .Values.topologySpreadConstraints }}
         {{- toYaml . | nindent 8 }}
@@ -175,6 +173,9 @@ spec:
             failureThreshold: 2
           resources:
             {{- toYaml (.Values.resources | default dict) | nindent 12 }}
+          {{- with include "manykv.resizePolicy" . }}
+          {{- . | nindent 10 }}
+          {{- end }}
           securityContext:
             {{- include "manykv.securityContext" . | nindent 12 }}
           volumeMounts:
