@@ -3,8 +3,6 @@ package wasi
 import (
 	"context"
 	"fmt"
-
-	"github.com/manykv/manykv/kv"
 )
 
 // The functions of the interface batch. Each makes one call of the bucket.
@@ -40,11 +38,7 @@ func getMany(c *call) error {
 	return nil
 }
 
-func setMany(c *call) error {
-	_, copies := c.grant().Bucket.(*MemoryBucket) // other buckets may keep the values that they receive
-	lift := func(c *call, i int) ([]kv.Pair, error) { return c.pairList(i, copies) }
-	return writeMany(c, lift, Bucket.SetMany)
-}
+func setMany(c *call) error { return writeMany(c, (*call).pairList, Bucket.SetMany) }
 
 func deleteMany(c *call) error { return writeMany(c, (*call).keyList, Bucket.DeleteMany) }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// Lifting reads arguments from a guest's memory. Except for views, everything returned is a copy,
-// since the memory may move and the guest may change it. A guest that violates the canonical ABI
+// Lifting reads arguments from a guest's memory. Everything returned is a copy, since the
+// memory may move and the guest may change it. A guest that violates the canonical ABI
 // (https://github.com/WebAssembly/component-model/blob/main/design/mvp/CanonicalABI.md)
 // is stopped by a trap. Exceeding a limit is not a trap: a batch that is too large is
 // answered with an error, before anything is allocated for it.
@@ -160,8 +160,8 @@ func appendKey(keys *strings.Builder, key []byte) string {
 	return keys.String()[keys.Len()-len(key):]
 }
 
-// pairList lifts the list<tuple<string, list<u8>>> of arguments i and i+1. If borrow is set, the values are views.
-func (c *call) pairList(i int, borrow bool) ([]kv.Pair, error) {
+// pairList lifts the list<tuple<string, list<u8>>> of arguments i and i+1.
+func (c *call) pairList(i int) ([]kv.Pair, error) {
 	view, n, total, err := c.batch(i, pairBytes)
 	if err != nil {
 		return nil, err
@@ -174,10 +174,7 @@ func (c *call) pairList(i int, borrow bool) ([]kv.Pair, error) {
 	}
 	var keys strings.Builder // one allocation for all keys, and one for all values
 	keys.Grow(keyBytes)
-	var values []byte
-	if !borrow {
-		values = make([]byte, 0, int(total)-keyBytes)
-	}
+	values := make([]byte, 0, int(total)-keyBytes)
 	for at := range pairs {
 		element := view[pairBytes*at:]
 		key, err := memory.text(word(element, 0), word(element, 4))
@@ -188,12 +185,9 @@ func (c *call) pairList(i int, borrow bool) ([]kv.Pair, error) {
 		if err != nil {
 			c.trap(fmt.Errorf("value %d of %d: %w", at+1, n, err))
 		}
-		if !borrow {
-			from := len(values)
-			values = append(values, value...)
-			value = values[from:len(values):len(values)]
-		}
-		pairs[at] = kv.Pair{Key: appendKey(&keys, key), Value: value}
+		from := len(values)
+		values = append(values, value...)
+		pairs[at] = kv.Pair{Key: appendKey(&keys, key), Value: values[from:len(values):len(values)]}
 	}
 	return pairs, nil
 }

@@ -152,7 +152,7 @@ func (b *MemoryBucket) SetMany(_ context.Context, pairs []kv.Pair) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range pairs {
-		// The value may be part of a large buffer or of a guest's memory. bytes.Clone would take longer to copy it.
+		// The value may be part of a large buffer. bytes.Clone would take longer to copy it.
 		value := make([]byte, len(p.Value))
 		copy(value, p.Value)
 		b.put(p.Key, value)
