@@ -44,7 +44,7 @@ const (
 	// original size, or a number of bytes if that is more.
 	maxGrowth = 4
 	minRoom   = 16 << 20
-	// interrupted is the value of `interrupt` that stops the guest: the sign bit of an i32.
+	// interrupted is the value of `interrupt` that stops the guest.
 	interrupted = 1 << 31
 )
 

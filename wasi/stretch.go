@@ -1,10 +1,10 @@
 package wasi
 
 // A stretch is the instructions that run between two checks (interrupt.go). Every check counts as one turn, so no
-// stretch may be long. Long code gets further checks inside it, so a branch that is not taken costs nothing.
+// stretch may be long. Long code gets further checks, which cost nothing unless that code runs.
 
 // maxStretch is the largest number of instructions in a stretch. With turnsBetween, it limits the work between two
-// returns to Go to about 100,000 instructions.
+// returns to Go to about 200,000 instructions, except while a deep recursion returns (decision 0016).
 const maxStretch = 100
 
 // stretch follows the control flow of a function, and knows the longest path from a check to the current instruction.
@@ -59,7 +59,7 @@ func (s *stretch) follow(op byte, operands wasmReader) {
 		s.length = 0
 	case opReturn, opUnreachable:
 		s.length = 0
-	case opCall, opCallTable: // the callee begins with a check, or is in Go
+	case opCall, opCallTable: // the callee is in Go, or has its own checks
 		s.length = 0
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// Code for counting guests.
+// Code for guests that count their steps.
 var (
 	// step adds 1 to the word at address 0.
 	step = []byte{opI32Const, 0, opI32Const, 0, 0x28, 2, 0, opI32Const, 1, 0x6a, 0x36, 2, 0}

@@ -27,7 +27,7 @@ const (
 	compileName   = "compile"
 	runName       = "run"
 	protectedName = "protected"
-	// interruptName is a variable that stops it if it is negative: see wasi/interrupt.go.
+	// interruptName is a variable that stops it unless it is 0: see wasi/interrupt.go.
 	stackName, interruptName = "__stack_pointer", "manykv:interrupt"
 	interrupted              = 1 << 31
 )
