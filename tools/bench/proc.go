@@ -101,12 +101,13 @@ func (p *processes) bytes(file, name string) (sum float64, err error) {
 	return sum, nil
 }
 
-// A store is quiet when, in quietTime, it uses less than quietCPU for each node and writes less than
-// quietBytes. Idle nodes use a few percent of a core; a compaction that waits for the disk still writes.
+// A store is quiet when, in quietTime, each node uses less than quietCPU and writes less than quietBytes on average.
+// Idle nodes use a few percent of a core, and the kernel may count a megabyte for a few of their small writes. A
+// compaction that waits for the disk writes much more.
 const (
 	quietTime  = time.Second
 	quietCPU   = quietTime / 10
-	quietBytes = 1 << 20
+	quietBytes = 2 << 20
 	// quietAfterWrites outlasts the 3 to 4 s after which an idle manykv node starts to compact.
 	quietAfterWrites = 5 * quietTime
 )
@@ -137,7 +138,7 @@ func (p *processes) cpuUntilQuiet(ctx context.Context, d, limit time.Duration) (
 		if err != nil {
 			return 0, false, err
 		}
-		if first || (cpu-lastCPU).Abs() >= quietCPU*time.Duration(len(p.all)) || written-lastWritten >= quietBytes {
+		if first || (cpu-lastCPU).Abs() >= quietCPU*time.Duration(len(p.all)) || written-lastWritten >= quietBytes*float64(len(p.all)) {
 			busyFor, used = time.Since(start), cpu
 		}
 		quiet = time.Since(start)-busyFor >= d
