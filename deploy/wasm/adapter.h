@@ -139,7 +139,7 @@ void end_deadline(void); // the next request belongs to a new call
 
 // store.c
 
-// A place is an identifier that was opened, and what it stands for. There are as long as the instance.
+// A place is an identifier that was opened, and what it stands for. Places last as long as the instance.
 typedef struct place place;
 
 typedef struct {

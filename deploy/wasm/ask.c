@@ -43,6 +43,13 @@ static bool may_be_written(bytes problem)
 	return unknown;
 }
 
+// is_refusal reports whether a problem has one of the codes with which manykv declines a request for now.
+static bool is_refusal(bytes problem)
+{
+	bytes code = text("code");
+	return is(problem, code, text("busy")) || is(problem, code, text("unavailable")) || is(problem, code, text("no-space"));
+}
+
 // explain returns the outcome of an error response, which comes from manykv or from a proxy.
 static outcome explain(const response *r)
 {
@@ -58,6 +65,7 @@ static outcome explain(const response *r)
 		o.result = denied;
 	} else if (field(problem, text("code"), &json) && field(problem, text("detail"), &json) && parse_string(json, &detail)) {
 		o.result = failure(detail, text(""), text(""));
+		o.unknown |= r->status >= 500 && !is_refusal(problem); // a proxy's error can have the same fields
 		// A key lowers the limits of a request, needs disk space, and needs a cluster without nodes of 1.0.0.
 		o.refused_key = r->status == 413 || r->status == 507 || contains(detail, text("needs format version 10,"));
 	} else {

@@ -88,7 +88,9 @@ const tests = {
     assert.match(await run(['delete', 4000], [silent], short), /^outcome unknown: no answer from manykv: timeout/);
     for (const step of [silent, stall(200), trickle]) {
       assert.match(await run(get, [step], short), /^no answer from manykv: timeout/);
-      assert.match(await host(...increment), /^outcome unknown: no answer from manykv: timeout/);
+      let got = ''; // on a busy machine, the time may be up before the write is sent
+      for (let i = 0; i < 30 && !got.startsWith('outcome'); i++) got = await host(...increment);
+      assert.match(got, /^outcome unknown: no answer from manykv: timeout/);
     }
   },
 
@@ -147,8 +149,10 @@ const tests = {
     assert.deepEqual(keyed(), [false]);
     assert.match(await run(increment, [reset, sum], { MANYKV_URL: downgraded }), /^outcome unknown: .* is too old/);
     assert.deepEqual(keyed(), [true]);
-    assert.match(await run(['delete', 2100], [problem(504, 'unknown'), sum]), /^outcome unknown: so it is$/);
-    assert.deepEqual(keyed(), [false]);
+    for (const doubt of [problem(504, 'unknown'), problem(502, 'a proxy has lost the node')]) {
+      assert.match(await run(['delete', 2100], [doubt, sum]), /^outcome unknown: so it is$/);
+      assert.deepEqual(keyed(), [false]);
+    }
   },
 
   async 'a write that is refused for its key is sent without it'() {
