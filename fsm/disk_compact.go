@@ -135,22 +135,6 @@ func (s *Store) compactAroundDamage() {
 	_, _ = s.compactions.Run(s.done, compaction.AvoidDamage, nil) // a failure reaches backgroundError
 }
 
-// compactOutOfStall compacts in small steps while writes wait for a compaction that does not fit. That cannot be left to
-// the caller of CompactAll, which may be resting, or waiting for the same stall.
-func (s *Store) compactOutOfStall() {
-	err := s.compactions.PreferSteps(func() error {
-		for s.stalled.IsSet() { // it would block the cuts, and ends when Pebble's compaction fails again
-			if !wait.For(s.done, diskroom.Poll) {
-				return context.Cause(s.done)
-			}
-		}
-		return s.compactUpperLevels(s.done)
-	})
-	if err != nil {
-		wait.For(s.done, 2*s.cfg.hungDisk) // each attempt interrupts the stall, which would then never become fatal
-	}
-}
-
 // CompactUntilFree compacts the store until the disk has so many bytes free, nothing more can be
 // freed, or ctx ends. It ends open scans and streams.
 func (s *Store) CompactUntilFree(ctx context.Context, bytes int64) error {
@@ -161,13 +145,19 @@ func (s *Store) CompactUntilFree(ctx context.Context, bytes int64) error {
 }
 
 func (s *Store) compactUntilFree(ctx context.Context, bytes int64) {
+	s.compactUntil(ctx, func() bool { return s.room.Free(diskroom.AssumePlenty) >= bytes })
+}
+
+// compactUntil compacts the upper levels until enough is true or ctx ends, and ends scans and streams meanwhile. It
+// reports whether it has given up, because some steps still don't fit.
+func (s *Store) compactUntil(ctx context.Context, enough func() bool) (gaveUp bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer cancel()
 	watching.Go(func() {
 		defer cancel()
-		for s.room.Free(diskroom.AssumePlenty) < bytes {
+		for !enough() {
 			_ = s.views.endAll() // they keep the old tables, and their readers can start again
 			if !wait.For(ctx, diskroom.Poll) {
 				return
@@ -178,11 +168,11 @@ func (s *Store) compactUntilFree(ctx context.Context, bytes int64) {
 		before := s.room.Free(diskroom.AssumePlenty)
 		err := s.compactUpperLevels(ctx)
 		if err == nil || ctx.Err() != nil {
-			return
+			return false
 		}
 		if s.room.Free(diskroom.AssumePlenty) <= before { // otherwise the steps that had no room may have it now
 			s.cfg.Logger.Warn("a compaction could not free disk space", "error", err)
-			return
+			return true
 		}
 	}
 }

@@ -133,31 +133,6 @@ func TestAStoreCompactsItsWayOut(t *testing.T) {
 	}
 }
 
-// Layers pile up until Pebble blocks writes, and its own compaction of them is too large for the disk.
-func TestAStalledStoreCompactsWithoutBeingAsked(t *testing.T) {
-	testkit.Slow(t)
-	const values, valueBytes = 256, 32 << 10
-	synctest.Test(t, func(t *testing.T) {
-		disk := newSmallDisk(t)
-		s := disk.open(disk.use)
-		defer closeStore(t, s)
-		w := &shardWriter{t: t, d: leading(t, s, 1)}
-		for part := range 4 {
-			w.fill(1, fmt.Sprint(part, "/"), values, valueBytes, 0)
-		}
-		testkit.Must(t, s.CompactAll(t.Context()))
-		synctest.Wait()
-		disk.size.Store(disk.used() + 7<<19)
-		for range 2 * stopL0 {
-			w.fill(1, "small", 512, 10, 0) // spans all tables
-			testkit.Must(t, s.Flush())
-		}
-		if !s.CompactionsLackRoom() {
-			t.Error("no compaction has lacked room: the test shows nothing")
-		}
-	})
-}
-
 // A part of a table that overlaps nothing in the last level moves there without being rewritten.
 func TestCutTablesLeaveNoFilesBehind(t *testing.T) {
 	t.Parallel()

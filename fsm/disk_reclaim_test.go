@@ -19,9 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/manykv/manykv/fsm/internal/compaction"
-	"github.com/manykv/manykv/fsm/internal/diskroom"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -174,36 +172,6 @@ func TestACompactionWithoutRoomIsNotFatal(t *testing.T) {
 	if err := errors.Join(s.compactions.Compact(t.Context(), keyspaceRows(1)), s.Flush()); err != nil {
 		t.Errorf("a compaction with room: %v", err)
 	}
-}
-
-func TestAStallWithoutRoomIsFatal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var room atomic.Bool
-		failed := make(chan error, 1)
-		s, err := Open(Config{Dir: testDir, FS: vfs.NewMem(), UseDisk: func(int64) bool { return room.Load() }, Fatal: func(err error) { failed <- err }})
-		if err != nil {
-			t.Fatal(err)
-		}
-		d := leading(t, s, 1)
-		go func() {
-			for i := uint64(2); s.Flush() == nil; i++ {
-				d.Apply([]Entry{set(i, 1, "k", "v")})
-				if i > stopL0 && !wait.For(s.failed, time.Second) { // writes continue while the store tries small steps
-					return
-				}
-			}
-		}()
-		select {
-		case err = <-failed:
-		case <-time.After(3 * hungDisk):
-		}
-		if !errors.Is(err, ErrNoRoom) {
-			t.Errorf("the store has failed with %v, want %v", err, ErrNoRoom)
-		}
-		room.Store(true) // a real process would end
-		time.Sleep(diskroom.Wait)
-		_ = s.Close() // returns the failure
-	})
 }
 
 func TestReclaimWaitsForScansOnALowDisk(t *testing.T) {

@@ -71,8 +71,7 @@ type Store struct {
 	// Writing.
 	buffers      bufferLimits
 	flushes      coalesce.Group[struct{}, sharding.Shard, struct{}] // lets callers share a flush
-	stalled      timestamp.Last                                     // since when Pebble has blocked writes
-	unstalling   atomic.Bool                                        // set while compactOutOfStall runs
+	stalled      stall
 	trace        applyTrace
 	knownKeys    func() *knownKeys
 	lastKeyspace atomic.Uint32 // the newest number that newKeyspace returned

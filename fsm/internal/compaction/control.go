@@ -107,12 +107,11 @@ func (c *Compactor) update() {
 	}
 }
 
-// PreferSteps runs work that compacts in steps. Meanwhile, a compaction that lacks room suspends Pebble's own, and ends
-// a write stall.
-func (c *Compactor) PreferSteps(work func() error) error {
+// PreferSteps announces work that compacts in steps. Until the caller resumes, a compaction that lacks room suspends
+// Pebble's own, and ends a write stall.
+func (c *Compactor) PreferSteps() (resume func()) {
 	c.manual.Add(1)
-	defer c.endManual()
-	return work()
+	return c.endManual
 }
 
 // endManual resumes Pebble's own compactions after the last call that compacts in steps.

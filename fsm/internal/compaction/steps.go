@@ -54,8 +54,8 @@ func (c *Compactor) compactSteps(ctx context.Context, r pebble.KeyRange, alwaysC
 	if err != nil {
 		return err
 	}
-	c.manual.Add(1)
-	defer c.endManual()
+	resume := c.PreferSteps()
+	defer resume()
 	start, before, skipped := r.Start, c.cfg.Gaps.Before(r.Start), error(nil)
 	for _, end := range ends {
 		if bytes.Compare(start, end) >= 0 {
@@ -148,7 +148,9 @@ func (c *Compactor) isSpanned(gap []byte) bool {
 // RewriteParts rewrites the parts of tables in the last level, each of which keeps a whole file. Cuts, restores
 // and drops leave them beside their ranges.
 func (c *Compactor) RewriteParts(ctx context.Context) error {
-	return c.PreferSteps(func() error { return c.rewriteParts(ctx) })
+	resume := c.PreferSteps()
+	defer resume()
+	return c.rewriteParts(ctx)
 }
 
 func (c *Compactor) rewriteParts(ctx context.Context, filter ...pebble.SSTablesOption) error {
