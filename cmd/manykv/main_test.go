@@ -24,10 +24,16 @@ const beProgram = "BE_THE_PROGRAM"
 // askNames in the environment is the name server that the program uses.
 const askNames = "ASK_NAMES"
 
+// inShell in the environment says that a shell has started the program, so that its arguments lack the tests' --timeout.
+const inShell = "STARTED_IN_SHELL"
+
 func TestMain(m *testing.M) {
 	if os.Getenv(beProgram) != "" {
 		if server := os.Getenv(askNames); server != "" {
 			dns.Use(server)
+		}
+		if os.Getenv(inShell) != "" {
+			os.Args = append(os.Args[:1:1], withCallTimeout(os.Args[1:])...)
 		}
 		main()
 	}

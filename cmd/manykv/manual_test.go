@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -12,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
 )
@@ -116,53 +114,4 @@ func goCommand(t *testing.T, verb string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(t.Context(), "go", append([]string{verb}, args...)...)
 	cmd.Dir = repository
 	return cmd
-}
-
-var shellBlock = regexp.MustCompile("(?ms)^ *```(\\w*)\n(.*?)^ *```$")
-
-// shellBlocks returns a page's blocks of commands, which are those without a language.
-func shellBlocks(t *testing.T, page string) (blocks []string) {
-	t.Helper()
-	for _, found := range shellBlock.FindAllStringSubmatch(readInRepository(t, page), -1) {
-		if found[1] == "" {
-			blocks = append(blocks, strings.TrimSpace(found[2]))
-		}
-	}
-	return blocks
-}
-
-// shell returns a shell that runs a script in the site's directory, with the program in its PATH.
-func (s *site) shell(script string) *exec.Cmd {
-	s.t.Helper()
-	program := s.command(context.Background())
-	bin := s.t.TempDir()
-	// Like the site's other commands, those that connect get more time for their calls.
-	wrapper := fmt.Sprintf("#!/bin/sh\n[ \"$1\" = cert ] || set -- --timeout=%v \"$@\"\nexec '%s' \"$@\"\n", callTimeout, program.Path)
-	starting.Lock() // a process that starts meanwhile would keep the file open for writing, so that it cannot be executed
-	err := os.WriteFile(filepath.Join(bin, "manykv"), []byte(wrapper), 0o700)
-	starting.Unlock()
-	testkit.Must(s.t, err)
-	cmd := exec.Command("sh", "-ec", script)
-	cmd.Dir = s.dir
-	cmd.Env = append(program.Env, "PATH="+bin+string(os.PathListSeparator)+os.Getenv("PATH"))
-	cmd.WaitDelay = time.Second // a killed shell may leave a command that holds its output open
-	return cmd
-}
-
-// runBlock runs a block of the manual that must succeed, and returns what it prints.
-func (s *site) runBlock(block string) string {
-	s.t.Helper()
-	p := s.start(s.shell(block))
-	code := p.wait()
-	out, _ := p.out.read()
-	if code != 0 {
-		s.t.Fatalf("%s\nexits with %d:\n%s", block, code, out)
-	}
-	return out
-}
-
-// startBlock starts a single command of the manual. It replaces the shell, so that signals reach it.
-func (s *site) startBlock(command string) *process {
-	s.t.Helper()
-	return s.start(s.shell("exec env " + command))
 }

@@ -94,15 +94,20 @@ func (s *site) command(ctx context.Context, args ...string) *exec.Cmd {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	if c, _, err := printsTo(io.Discard).root().Find(args); err == nil && c.Flags().Lookup("through") != nil { // it connects
-		args = append([]string{"--timeout=" + callTimeout.String()}, args...)
-	}
-	cmd := exec.CommandContext(ctx, binary, args...)
+	cmd := exec.CommandContext(ctx, binary, withCallTimeout(args)...)
 	cmd.Args[0] = "manykv"
 	cmd.Dir = s.dir
 	cmd.Env = append(os.Environ(), beProgram+"=1", askNames+"="+s.names)
 	cmd.Env = append(cmd.Env, s.env...)
 	return cmd
+}
+
+// withCallTimeout adds --timeout to the arguments of a command that connects to a cluster.
+func withCallTimeout(args []string) []string {
+	if c, _, err := printsTo(io.Discard).root().Find(args); err != nil || c.Flags().Lookup("through") == nil {
+		return args
+	}
+	return append([]string{"--timeout=" + callTimeout.String()}, args...)
 }
 
 // starting is read-locked while a process is started. Until the new process executes its program, it shares all
