@@ -53,7 +53,11 @@ select_packages() { # mode
 slow_tests() { # directory
 	awk -F '[ (]' '
 		/^func / { name = $2 }
-		/testkit\.Slow\(/ && name ~ /^Test/ { printf "%s%s", separator, name; separator = "|" }
+		/testkit\.Slow\(/ && name !~ /^Test/ {
+			print FILENAME ":" FNR ": call testkit.Slow in the test itself, or make test-slow would leave the test out" >"/dev/stderr"
+			exit 1
+		}
+		/testkit\.Slow\(/ { printf "%s%s", separator, name; separator = "|" }
 	' "$1"/*_test.go
 }
 

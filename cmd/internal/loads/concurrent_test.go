@@ -61,6 +61,7 @@ func (m *imports) wantPairs(bucket string, want int64) {
 }
 
 func TestOverlappingImportsKeepTheGoodContents(t *testing.T) {
+	testkit.Slow(t)
 	c := startCluster(t)
 	for name, test := range map[string]struct{ earlier, meanwhile []int }{
 		"two bad imports":                {[]int{100}, []int{2}},
@@ -79,6 +80,7 @@ func TestOverlappingImportsKeepTheGoodContents(t *testing.T) {
 }
 
 func TestAGoodImportSparesANewerCopy(t *testing.T) {
+	testkit.Slow(t)
 	m := &imports{t: t, c: startCluster(t), target: "prices"}
 	m.run(95, 2)
 	good := m.plan(100, Options{})
@@ -89,6 +91,7 @@ func TestAGoodImportSparesANewerCopy(t *testing.T) {
 }
 
 func TestTheMinimumRefersToTheReplacedContents(t *testing.T) {
+	testkit.Slow(t)
 	m := &imports{t: t, c: startCluster(t), target: "prices"}
 	m.run(2)
 	minimum, err := ParseMinPairs("90%")

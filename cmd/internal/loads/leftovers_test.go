@@ -17,12 +17,12 @@ import (
 )
 
 func startCluster(t *testing.T) *client.Client {
-	testkit.Slow(t)
 	nodes := testcluster.StartSingle(t, cluster.Open, func(int, *cluster.Config) {})
 	return nodes.Client(nodes.ClientConfigAt(nodes.Nodes[0].Addr()))
 }
 
 func TestAnOldLoadThatGrowsIsSpared(t *testing.T) {
+	testkit.Slow(t)
 	c, ctx := startCluster(t), t.Context()
 	create := func(days time.Duration) *client.Bucket {
 		b, err := c.EnsureBucket(ctx, loadname.New("prices", time.Now().Add(-days*24*time.Hour)), kv.BucketOptions{})
@@ -48,6 +48,7 @@ func TestAnOldLoadThatGrowsIsSpared(t *testing.T) {
 }
 
 func TestEstimatesDoNotDecideOnTheSafetyCopy(t *testing.T) {
+	testkit.Slow(t)
 	c, ctx := startCluster(t), t.Context()
 	for name, pairs := range map[string]int{"prices": 5, "next": 2} {
 		b, err := c.EnsureBucket(ctx, name, kv.BucketOptions{})

@@ -9,6 +9,7 @@ import (
 )
 
 func TestEmptyContentsHideNoOtherRefusal(t *testing.T) {
+	testkit.Slow(t)
 	c, ctx := startCluster(t), t.Context()
 	for name, o := range map[string]kv.BucketOptions{"empty": {}, "plain": {}, "ordered": {Ordered: true}, "tagged": {HashTags: true}} {
 		_, err := c.EnsureBucket(ctx, name, o)
