@@ -44,6 +44,7 @@ install_basics() {
 	local missing=()
 	command -v gcc >/dev/null || missing+=(gcc libc6-dev)
 	command -v make >/dev/null || missing+=(make)
+	command -v jq >/dev/null || missing+=(jq)
 	command -v redis-cli >/dev/null || missing+=(redis-tools)
 	/usr/bin/python3 -c 'import redis' 2>/dev/null || missing+=(python3-redis)
 	((${#missing[@]} == 0)) || apt_install "${missing[@]}"
