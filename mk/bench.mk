@@ -5,7 +5,6 @@
 #: compare *     against Kvrocks, Valkey and etcd, with 5 million pairs (25 minutes, 24 GiB of memory)
 #: memory *      get-many against Kvrocks as the data outgrows memory (25 minutes, 40 GB of disk)
 #: growth *      the capacity of 3 to 24 nodes, against three nodes and Valkey (25 minutes, 12 GiB of memory)
-#: baseline      reads against Valkey, and sustained writes against a release (10 minutes, 16 GiB of memory)
 #: mixes         shapes of production workloads and cached reads, against Valkey and a release (90 minutes, 16 GiB of memory)
 #: expiry        the cost of TTLs in time and space, against a release (45 minutes, 16 GiB of memory)
 #: redis *       the Redis port against Redis (6 minutes)
@@ -22,17 +21,11 @@
 #: hosts         the CPU time of guests, against a release and wasmtime (5 minutes; gcc, and the tools of make guests)
 #: wasm          hosts, wasm serve against a release, and the calls of guests (10 minutes; the same tools)
 
-BENCHMARKS    := compare memory growth baseline mixes expiry redis pipelines import replace steady follow overload slow slow-etcd false-alarms
-BENCH_RELEASE := 1.2.0
+BENCHMARKS    := compare memory growth mixes expiry redis pipelines import replace steady follow overload slow slow-etcd false-alarms
+BENCH_RELEASE := 1.4.0
 # The manykv program to compare with. bench-growth and bench-mixes also need tools/bench/load, at this path plus -load.
 BASELINE      ?= bin/manykv-$(BENCH_RELEASE)
-# bench-growth, bench-expiry and bench-mixes compare with later releases, unless BASELINE is given.
-GROWTH_RELEASE  := 1.3.0
-GROWTH_BASELINE := $(if $(filter file,$(origin BASELINE)),bin/manykv-$(GROWTH_RELEASE),$(BASELINE))
-MIXES_RELEASE   := 1.4.0
-MIXES_BASELINE  := $(if $(filter file,$(origin BASELINE)),bin/manykv-$(MIXES_RELEASE),$(BASELINE))
-HOSTS_RELEASE := 1.4.0
-HOSTS         := bin/manykv-host bin/manykv-$(HOSTS_RELEASE)-host bin/guests/wasmtime-host
+HOSTS         := bin/manykv-host bin/manykv-$(BENCH_RELEASE)-host bin/guests/wasmtime-host
 COST_GUESTS   := bin/guests/cost-rust.wasm bin/guests/cost-js.wasm
 WASM_GUESTS   ?= examples/visitors-rust/visitors.wasm bin/guests/visitors-js.wasm
 
@@ -47,11 +40,7 @@ $(BENCHMARKS:%=bench-%): bench-%: build bin/bench
 	bin/bench $* --etcd bin/etcd --release $(BASELINE) $(BENCH_OUTPUT) $(BENCHFLAGS)
 
 bench-compare bench-slow-etcd: bin/etcd
-bench-baseline: $(BASELINE)
-bench-growth bench-expiry: $(GROWTH_BASELINE)
-bench-growth bench-expiry: BASELINE := $(GROWTH_BASELINE)
-bench-mixes: $(MIXES_BASELINE)
-bench-mixes: BASELINE := $(MIXES_BASELINE)
+bench-growth bench-expiry bench-mixes bench-steady: $(BASELINE)
 bench-mixes bench-expiry bench-replace bench-steady: BENCH_OUTPUT := --dir bin/results
 bench-compare bench-memory bench-growth: BENCH_OUTPUT := --into docs/performance.md
 bench-slow bench-slow-etcd: BENCH_OUTPUT := --into docs/performance.md --dir bin/slow
@@ -78,19 +67,18 @@ bin/etcd: tools/bench/etcd/go.mod
 
 # A release is measured with its own Go client, so its load program is built against its source.
 # The changelog's table of releases has the commit.
-bin/manykv-$(BENCH_RELEASE) bin/manykv-$(GROWTH_RELEASE): LOAD_TAGS := singleupdates
-bin/manykv-$(BENCH_RELEASE) bin/manykv-$(GROWTH_RELEASE) bin/manykv-$(MIXES_RELEASE): bin/manykv-%: $(wildcard tools/bench/mix/*.go tools/bench/load/*.go tools/bench/adapter/*.go)
+bin/manykv-$(BENCH_RELEASE): bin/manykv-%: $(wildcard tools/bench/mix/*.go tools/bench/load/*.go tools/bench/adapter/*.go)
 	@release=$$(mktemp -d); trap 'rm -rf "$$release"' EXIT; export CGO_ENABLED=0; \
 	git archive "$$(awk -F '`' 'index($$0, "| [$*](") == 1 { print $$2 }' CHANGELOG.md)" | tar -x -C $$release; \
 	rm -rf $$release/tools/bench/mix $$release/tools/bench/load $$release/tools/bench/adapter; \
 	cp -r tools/bench/mix tools/bench/load tools/bench/adapter $$release/tools/bench; \
-	go build -C $$release/tools/bench -tags '$(LOAD_TAGS)' -trimpath -o $(CURDIR)/$@-load ./load; \
+	go build -C $$release/tools/bench -trimpath -o $(CURDIR)/$@-load ./load; \
 	go build -C $$release -trimpath -ldflags '-w -X main.release=v$*' -o $(CURDIR)/$@ ./cmd/manykv
 
 bin/manykv-host:
 	CGO_ENABLED=0 go build -C tools/bench -trimpath -o ../../$@ ./host
 
-bin/manykv-$(HOSTS_RELEASE)-host: bin/manykv-%-host: tools/bench/host/main.go
+bin/manykv-$(BENCH_RELEASE)-host: bin/manykv-%-host: tools/bench/host/main.go
 	@release=$$(mktemp -d); trap 'rm -rf "$$release"' EXIT; \
 	git archive "$$(awk -F '`' 'index($$0, "| [$*](") == 1 { print $$2 }' CHANGELOG.md)" | tar -x -C $$release; \
 	mkdir $$release/host; \

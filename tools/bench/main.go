@@ -137,10 +137,10 @@ func newOptions() *options {
 	flag.IntVar(&o.shards, "shards", 0, "number of manykv's shards; 0 means the default, two per node")
 	flag.Var(&o.guests, "guests", "`files` of guests, separated by commas: in wasm, builds of the visitors examples; in hosts, builds of tools/bench/guests")
 	flag.Var(&o.hosts, "hosts", "three `programs` that hosts compares, separated by commas: tools/bench/host, the same for a release, and tools/bench/guests/wasmtime.c")
-	flag.StringVar(&o.release, "release", "", "the manykv `program` with which baseline, growth, mixes, expiry, steady and wasm compare")
+	flag.StringVar(&o.release, "release", "", "the manykv `program` with which growth, mixes, expiry, steady and wasm compare")
 	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: depends on the benchmark)")
 	flag.DurationVar(&o.writeDuration, "write-duration", 30*time.Second, "how long the comparison measures writes; half as long with large values or three nodes, where set-many also lasts for twice as many overwrites as there are keys")
-	flag.DurationVar(&o.warmUp, "warm-up", 5*time.Second, "how long to read before measuring reads; in baseline, also how long to write before each round")
+	flag.DurationVar(&o.warmUp, "warm-up", 5*time.Second, "how long to read before measuring reads")
 	flag.DurationVar(&o.recovery, "recovery", 30*time.Second, "how long the comparison reads after a restart or a change of leader; it measures the last third. In replace, the minimum time of reads after the switch")
 	flag.IntVar(&o.rounds, "rounds", 3, "number of rounds; the tables have medians")
 	flag.StringVar(&o.etcd, "etcd", "etcd", "path of the `program` etcd")
@@ -198,7 +198,6 @@ var benchmarks = map[string]struct {
 	reexec   func() (child bool, code int, err error) // set if it runs in a namespace of its own
 }{
 	"compare":      {run: runCompare, keys: 5_000_000, duration: 2 * time.Second},
-	"baseline":     {run: runBaseline, keys: 3_000_000, duration: 3 * time.Second},
 	"memory":       {run: runMemory, keys: 100_000, duration: 2 * time.Second},
 	"growth":       {run: runGrowth, keys: 75_000, duration: 2 * time.Second},
 	"mixes":        {run: runMixes, keys: 1_000_000, duration: time.Minute},
@@ -235,8 +234,6 @@ func (o *options) parse(args []string) error {
 		o.rows, o.stores, o.rounds = list{"both", "one", "compacted"}, replaceStores, 1
 	case "steady":
 		o.rows, o.stores, o.rounds, o.settle, o.warmUp = steadyRows, steadyStores, 1, 45*time.Second, 3*time.Second
-	case "baseline":
-		o.writeDuration = time.Minute // a journal fills in about half of that
 	}
 	if err := flag.CommandLine.Parse(args[1:]); err != nil || flag.NArg() > 0 {
 		return usage

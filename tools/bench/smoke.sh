@@ -32,7 +32,6 @@ smoke() { # name
 	compare) bench compare --keys 20000 --settle 1ns --recovery 4s --parts three,one,large-values ;;
 	memory) bench memory --settle 1ns --steps 0.002,0.004 --ample-step 0.002 --zipf-step 0.004 ;;
 	growth) bench growth --keys 2000 --layouts 3,4 --beside separate,release,valkey ;;
-	baseline) bench baseline --keys 2000 --settle 1ns ;;
 	mixes)
 		bench mixes --keys 2000 --max-duration 400ms --settle 1ns --stores manykv --rows 13,23,52,sizes,arrivals,idle-cores &&
 			bench mixes --keys 2000 --max-duration 400ms --rows 22,mget-1 --dir $logs

@@ -31,7 +31,7 @@ type subject struct {
 	*running // nil while the store is stopped
 
 	o           *options
-	name        string // the store, with a suffix such as "-baseline" if there are several of it
+	name        string // the store, with a suffix such as "-4GiB" if there are several of it
 	count       int    // number of nodes
 	smallCaches bool   // set to start the store with 128 MiB of cache
 	load        *benchload.Load

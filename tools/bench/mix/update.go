@@ -1,5 +1,3 @@
-//go:build !singleupdates
-
 package mix
 
 import (
