@@ -71,6 +71,9 @@ func TestOnlyAStallWithoutAFlushIsFatal(t *testing.T) {
 		began := time.Now()
 		for !flushed.Load() && s.failed.Err() == nil {
 			failStep()
+			if s.waitsForCompaction(time.Millisecond) && !flushed.Load() {
+				t.Fatal("the stall is blamed on a compaction while the flush waits for room")
+			}
 		}
 		if took := time.Since(began); s.failed.Err() != nil || took <= hungDisk {
 			t.Fatalf("after %v: got %v, want a slow flush that succeeds", took, context.Cause(s.failed))

@@ -8,9 +8,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/internal/diskroom"
+	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
 )
@@ -70,19 +73,37 @@ type stuckStore struct {
 	*Store
 	data   *Data
 	index  uint64
-	room   atomic.Bool
+	room   atomic.Bool  // Pebble's own compactions fit
+	free   atomic.Int64 // steps need only this
+	fs     vfs.FS
 	failed chan error
 }
 
 func openStuck(t *testing.T) *stuckStore {
-	s := &stuckStore{index: 1, failed: make(chan error, 1)}
-	var err error
-	s.Store, err = Open(Config{
-		Dir: testDir, FS: vfs.NewMem(), UseDisk: func(int64) bool { return s.room.Load() }, Fatal: func(err error) { s.failed <- err },
-	})
-	testkit.Must(t, err)
+	s := &stuckStore{index: 1, fs: vfs.NewMem(), failed: make(chan error, 1)}
+	s.free.Store(100 << 10)
+	testkit.Must(t, s.open())
 	s.data = leading(t, s.Store, 1)
 	return s
+}
+
+func (s *stuckStore) open() (err error) {
+	s.Store, err = Open(Config{
+		Dir: testDir, FS: s.fs, UseDisk: func(int64) bool { return s.room.Load() }, Fatal: func(err error) { s.failed <- err },
+		measure: func(string) (diskspace.Usage, error) { return diskspace.Usage{Size: 1 << 40, Free: s.free.Load()}, nil },
+	})
+	return err
+}
+
+// failSteps adds layers until writes stall, and waits until the steps have given up.
+func (s *stuckStore) failSteps(t *testing.T) {
+	for range stopL0 + 1 {
+		testkit.Must(t, s.addLayer())
+	}
+	time.Sleep(time.Minute)
+	if s.stepsMayFit() {
+		t.Error("the steps have not failed: the test shows nothing")
+	}
 }
 
 func (s *stuckStore) write() {
@@ -126,13 +147,7 @@ func TestAStallWithoutRoomIsFatal(t *testing.T) {
 func TestAStoreWithTooManyLayersCloses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openStuck(t)
-		for range stopL0 + 1 {
-			testkit.Must(t, s.addLayer())
-		}
-		time.Sleep(time.Minute)
-		if !s.stalled.stepsFailed.Load() {
-			t.Error("the steps have not failed: the test shows nothing")
-		}
+		s.failSteps(t)
 		s.write()
 		closed := make(chan error, 1)
 		go func() { closed <- s.Close() }()
@@ -144,5 +159,41 @@ func TestAStoreWithTooManyLayersCloses(t *testing.T) {
 			<-closed
 			t.Errorf("the store has failed while it was closing: %v", err)
 		}
+	})
+}
+
+func TestStepsAreRepeatedOnceTheDiskHasGainedSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openStuck(t)
+		s.failSteps(t)
+		s.free.Store(1 << 30)
+		testkit.Must(t, s.addLayer())
+		time.Sleep(time.Minute)
+		if layers := s.Stats().Layers; layers >= stopL0 {
+			t.Errorf("got %d layers, want fewer than %d", layers, stopL0)
+		}
+		testkit.Must(t, s.Close())
+	})
+}
+
+// Open flushes when it has finished an interrupted entry.
+func TestAStoreWithTooManyLayersOpens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openStuck(t)
+		s.failSteps(t)
+		rec, err := readRecord(s.db, 1)
+		testkit.Must(t, err)
+		head := make([]byte, layout.VersionBytes+layout.ExpiryBytes)
+		layout.PutHead(head, s.index, 0)
+		key := layout.PairKey(s.data.keyspace(), 1, []byte("k"))
+		rec.Unfinished = layout.EncodeHeads(map[string][]byte{string(key): head[:layout.HeadBytes(0)]})
+		testkit.Must(t, s.db.Set(layout.Key(1, layout.TagRecord, ""), rec.Append(nil), pebble.NoSync))
+		testkit.Must(t, s.Close())
+
+		testkit.Must(t, s.open())
+		if rec, err := readRecord(s.db, 1); err != nil || rec.Unfinished != "" {
+			t.Errorf("got the record %+v and %v, want a finished entry", rec, err)
+		}
+		testkit.Must(t, s.Close())
 	})
 }

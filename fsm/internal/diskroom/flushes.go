@@ -16,6 +16,7 @@ type Flushes struct {
 	writing   atomic.Int64 // bytes that the running flush has written
 	needed    atomic.Int64 // the most that a failed attempt at that flush has tried to write
 
+	running atomic.Bool
 	wrote   timestamp.Last // when a flush last wrote to a table, or tried to
 	failed  timestamp.Last // when a flush last lacked room
 	waiting timestamp.Last // since when all flushes have lacked room
@@ -36,7 +37,10 @@ func (f *Flushes) Pending() int64 {
 }
 
 // Began records the beginning of a flush.
-func (f *Flushes) Began() { f.inFlush.Store(f.committed.Load()) }
+func (f *Flushes) Began() {
+	f.running.Store(true)
+	f.inFlush.Store(f.committed.Load())
+}
 
 // Following returns the bytes that Pebble has taken since the running flush began.
 func (f *Flushes) Following() int64 {
@@ -48,6 +52,7 @@ func (f *Flushes) Following() int64 {
 
 // Ended records the outcome of a flush.
 func (f *Flushes) Ended(err error) {
+	defer f.running.Store(false)
 	defer f.writing.Store(0)
 	if !pebblefs.IsNoRoom(err) {
 		f.flushed.Add(f.writing.Load())
@@ -69,5 +74,8 @@ func (f *Flushes) LackRoom() bool { return f.waiting.IsSet() }
 // LackedRoomFor reports whether all flushes have done so for longer than a period.
 func (f *Flushes) LackedRoomFor(period time.Duration) bool { return f.waiting.OlderThan(period) }
 
-// WroteWithin reports whether a flush has written to a table, or tried to, within a period.
-func (f *Flushes) WroteWithin(period time.Duration) bool { return f.wrote.Within(period) }
+// ActiveWithin reports whether writes may be waiting for a flush: one is running, lacks room, or has written to a table
+// within a period.
+func (f *Flushes) ActiveWithin(period time.Duration) bool {
+	return f.running.Load() || f.LackRoom() || f.wrote.Within(period)
+}
