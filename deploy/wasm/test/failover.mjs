@@ -66,6 +66,20 @@ const [get, increment] = [['get', 'k'], ['increment', 'k']];
 const keys = () => requests.map(({ key }) => key);
 const keyed = () => keys().map(Boolean);
 
+let seed = Number(process.env.SEED ?? 1) % 2147483646 + 1;
+const randomBelow = (limit) => (seed = seed * 48271 % 2147483647) % limit;
+const randomText = (pieces) => Array.from({ length: 1 + randomBelow(5) }, () => pieces[randomBelow(pieces.length)]).join('');
+
+// expectedIncrement returns the result of opening the identifier b and incrementing a key, for a MANYKV_BUCKETS.
+function expectedIncrement(buckets) {
+  const entries = buckets.split(',').filter(Boolean);
+  const wrong = entries.find((entry) => !/^[^=]*=[^:]*(:read)?$/.test(entry));
+  if (wrong) return `MANYKV_BUCKETS has "${wrong}", want ID=BUCKET or ID=BUCKET:read`;
+  const [bucket, readOnly] = entries.find((entry) => entry.startsWith('b='))?.slice(2).split(':') ?? [];
+  if (!bucket) return 'no-such-store';
+  return readOnly ? 'access-denied' : '7';
+}
+
 const tests = {
   async 'wrong settings are errors'() {
     const open = (env) => host('open', 'b', { MANYKV_URL: two, ...env });
@@ -80,6 +94,19 @@ const tests = {
     }
     assert.equal(await run(increment, [sum], { MANYKV_BUCKETS: 'a:b=c,b=b:read,' }), 'access-denied');
     assert.deepEqual(requests, []);
+  },
+
+  async 'random settings grant only what they say'() {
+    const rounds = hostName === 'node' ? 40 : 2000; // Node.js never frees an instance
+    for (let round = 0; round < rounds; round++) {
+      const buckets = randomText(['b=c', 'b=c', 'a=c', ':read', ':read', ',', ',', ',', ':', '=', 'b', 'é', ' ']);
+      [script, requests] = [[sum], []];
+      const opened = await host('open', 'b', { MANYKV_URL: two, MANYKV_BUCKETS: buckets });
+      assert.equal(opened === 'ok' ? await host(...increment) : opened, expectedIncrement(buckets), buckets);
+
+      const urls = `${randomText(['http://', 'https://', '127.0.0.1', ':1', '/', ',', ' ', '[', '%', 'é'])},wrong`;
+      assert.match(await host('open', 'b', { MANYKV_URL: urls }), /^MANYKV_URL is /, urls);
+    }
   },
 
   async 'the timeout holds in every phase, and for each call'() {
