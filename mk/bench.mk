@@ -5,7 +5,7 @@
 #: compare *     against Kvrocks, Valkey and etcd, with 5 million pairs (25 minutes, 24 GiB of memory)
 #: memory *      get-many against Kvrocks as the data outgrows memory (25 minutes, 40 GB of disk)
 #: growth *      the capacity of 3 to 24 nodes, against three nodes and Valkey (25 minutes, 12 GiB of memory)
-#: mixes         shapes of production workloads and cached reads, against Valkey and a release (90 minutes, 16 GiB of memory)
+#: mixes         shapes of production workloads and cached reads, against Valkey and a release (2 hours, 16 GiB of memory)
 #: expiry        the cost of TTLs in time and space, against a release (45 minutes, 16 GiB of memory)
 #: redis *       the Redis port against Redis (6 minutes)
 #: pipelines *   common pipelines against Redis (a minute)
@@ -18,7 +18,7 @@
 #: slow-etcd *   the same for etcd, in the same table (2.5 minutes; root, TUN, FUSE)
 #: false-alarms  checks that full load makes no node count as slow (10 minutes; root, TUN)
 #: catchup       how nodes catch up (7 minutes, or 22 with BENCHFLAGS=maintenance; 30 GB of disk; root, TUN)
-#: hosts         the CPU time of guests, against a release and wasmtime (5 minutes; gcc, and the tools of make guests)
+#: hosts         the CPU time of guests, against a release and wasmtime (2 minutes; gcc, and the tools of make guests)
 #: wasm          hosts, wasm serve against a release, and the calls of guests (10 minutes; the same tools)
 
 BENCHMARKS    := compare memory growth mixes expiry redis pipelines import replace steady follow overload slow slow-etcd false-alarms
