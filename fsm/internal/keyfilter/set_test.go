@@ -132,16 +132,38 @@ func heapBytes() int64 {
 	return int64(stats.HeapAlloc)
 }
 
-func TestManyBucketsStayWithinTheLimit(t *testing.T) {
-	const buckets = 10_000
-	stored, missing := hashesOf(1, 10), hashesOf(2, 100)
-	for maxBytes, minFiltered := range map[int64]int{50_000: 100, 700_000: 1000, 2_000_000: buckets} {
-		before, s, filtered := heapBytes(), emptySet(maxBytes), 0
-		for bucket := range uint64(buckets) {
-			s.Add(bucket+1, stored)
+const manyBuckets = 10_000
+
+func setOfManyBuckets(maxBytes int64, hashes []uint64) *Set {
+	s := emptySet(maxBytes)
+	for bucket := range uint64(manyBuckets) {
+		s.Add(bucket+1, hashes)
+	}
+	s.MakeRoom(0)
+	return s
+}
+
+func TestSetsTakeLittleMoreMemoryThanTheirLimit(t *testing.T) {
+	// The runtime puts several kB on the heap whenever it starts a thread. Beside this many bytes of sets, they don't matter.
+	const totalBytes = 2_100_000
+	for _, maxBytes := range []int64{50_000, 700_000, 2_000_000} {
+		sets := make([]*Set, totalBytes/maxBytes)
+		before := heapBytes()
+		for i := range sets {
+			sets[i] = setOfManyBuckets(maxBytes, hashesOf(1, 10))
 		}
-		s.MakeRoom(0)
-		for bucket := range uint64(buckets) {
+		if each := (heapBytes() - before) / int64(len(sets)); each > maxBytes*11/10 {
+			t.Errorf("a set with a limit of %d bytes takes %d", maxBytes, each)
+		}
+		runtime.KeepAlive(sets)
+	}
+}
+
+func TestManyBucketsStayWithinTheLimit(t *testing.T) {
+	stored, missing := hashesOf(1, 10), hashesOf(2, 100)
+	for maxBytes, minFiltered := range map[int64]int{50_000: 100, 700_000: 1000, 2_000_000: manyBuckets} {
+		s, filtered := setOfManyBuckets(maxBytes, stored), 0
+		for bucket := range uint64(manyBuckets) {
 			if ruledOut(s, bucket+1, stored) > 0 {
 				t.Fatalf("bucket %d has lost keys", bucket+1)
 			}
@@ -149,8 +171,8 @@ func TestManyBucketsStayWithinTheLimit(t *testing.T) {
 				filtered++
 			}
 		}
-		if heap := heapBytes() - before; s.Bytes() > maxBytes || heap > maxBytes*11/10 || filtered < minFiltered {
-			t.Errorf("%d filters count as %d bytes and take %d, want at least %d in %d bytes", filtered, s.Bytes(), heap, minFiltered, maxBytes)
+		if s.Bytes() > maxBytes || filtered < minFiltered {
+			t.Errorf("%d filters count as %d bytes, want at least %d in %d bytes", filtered, s.Bytes(), minFiltered, maxBytes)
 		}
 		s.Age()
 		s.Age()

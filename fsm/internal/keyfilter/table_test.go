@@ -15,8 +15,15 @@ func hashesOf(seed uint64, n int) []uint64 {
 	return hashes
 }
 
+// seededTable has the same false positives in every run.
+func seededTable(bytes int64) table {
+	t := newTable(bytes)
+	t.seed = 1
+	return t
+}
+
 func grownTable(hashes []uint64) table {
-	t := newTable(0)
+	t := seededTable(0)
 	for _, hash := range hashes {
 		if t.holds(fullKeys) {
 			t = t.doubled()
@@ -53,9 +60,9 @@ func TestATableGrowsWithoutItsKeys(t *testing.T) {
 }
 
 func TestAnOverfullTableKeepsItsKeys(t *testing.T) {
-	const blocks = 300
+	const blocks = 3000 // with fewer, the share of false positives depends on the seed
 	for keysPerBlock, maxFalsePositives := range map[int]float64{32: 0.02, 43: 0.12, 1000: 1} {
-		hashes, full := hashesOf(1, keysPerBlock*blocks), newTable(blocks*blockBytes)
+		hashes, full := hashesOf(1, keysPerBlock*blocks), seededTable(blocks*blockBytes)
 		for _, hash := range hashes {
 			full.add(hash)
 		}
