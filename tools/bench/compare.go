@@ -32,8 +32,8 @@ const largeValueSize, largeValueShare = 6 << 10, 20
 // runCompare runs the parts of the comparison. It saves each part as soon as it has finished, and
 // continues with the next one if a part fails.
 func runCompare(ctx context.Context, o *options, about *report) error {
-	if o.into != "" && slices.ContainsFunc([]string{"rows", "stores", "keep"}, given) {
-		progress("--rows, --stores and --keep give incomplete tables: %s stays unchanged", o.into)
+	if o.into != "" && slices.ContainsFunc([]string{"rows", "stores"}, given) {
+		progress("--rows and --stores give incomplete tables: %s stays unchanged", o.into)
 		o.into = ""
 	}
 	if err := o.checkCompare(); err != nil {

@@ -39,12 +39,9 @@ const (
 	refileShare = 8
 )
 
-// chooseTTL returns --ttl, or a TTL that leaves time to load the pairs and to wait for calm before rows are filed again.
+// chooseTTL returns a TTL that leaves time to load the pairs and to wait for calm before rows are filed again.
 // It measures the rate of loading with a tenth of the pairs, in a cluster of its own.
 func (e *expiryRun) chooseTTL(ctx context.Context, shape mix.Shape, calm time.Duration) (ttl time.Duration, err error) {
-	if e.o.ttl > 0 {
-		return e.o.ttl, nil
-	}
 	const share, slowdown = 10, 2 // the full load also pays for flushes and compactions
 	shape.Pairs /= share
 	err = e.withCluster(ctx, func() error {

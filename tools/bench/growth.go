@@ -80,7 +80,7 @@ func (o *options) checkGrowth() (layouts []layout, err error) {
 		programs = append(programs, o.valkey)
 	}
 	errs := []error{
-		o.checkMode(growthMarker, programs, "keep", "dir", "callers", "rows", "shards"),
+		o.checkMode(growthMarker, programs, "dir", "callers", "rows", "shards"),
 		g.workloads.check("workloads", workloadNames()),
 		g.beside.check("beside", slices.Concat(comparisons, list{"none"})),
 	}

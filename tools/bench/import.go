@@ -10,14 +10,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	"golang.org/x/sync/errgroup"
-
-	"github.com/manykv/manykv/client"
 )
 
 // bench-import measures the commands import and restore, each into a new cluster.
@@ -49,7 +44,6 @@ func runImport(ctx context.Context, o *options, about *report) (err error) {
 		return err
 	}
 	imports, restores := &bulkRow{name: "import"}, &bulkRow{name: "restore"}
-	beside := []*besideRow{{imports: 1}, {imports: 4}}
 	for round := range o.rounds {
 		steps := []func(cluster) error{
 			func(c cluster) error {
@@ -60,9 +54,6 @@ func runImport(ctx context.Context, o *options, about *report) (err error) {
 				return err
 			},
 			func(c cluster) error { return b.measure(ctx, c, restores, b.backup, "--bucket", "pairs") },
-		}
-		for _, r := range beside {
-			steps = append(steps, func(c cluster) error { return b.measureBeside(ctx, c, r) })
 		}
 		for _, step := range steps {
 			if err := serve(ctx, o, about, step); err != nil {
@@ -75,7 +66,6 @@ func runImport(ctx context.Context, o *options, about *report) (err error) {
 	for _, r := range []*bulkRow{imports, restores} {
 		fmt.Printf("| %s | %s | %.1f µs | %.1f µs |\n", r.name, thousands(median(r.speed)), median(r.nodes), median(r.command))
 	}
-	printBeside(beside, median(imports.speed))
 	return nil
 }
 
@@ -135,77 +125,4 @@ func (b *importBench) run(ctx context.Context, c cluster, args ...string) (strin
 		return "", 0, fmt.Errorf("%s: %w: %s; %s", args[0], err, strings.TrimSpace(messages.String()), c.logTails())
 	}
 	return strings.TrimSpace(string(out)), cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(), nil
-}
-
-// bench-import also measures how much imports delay a light client, which sets one key at a time.
-
-const lightPause = 10 * time.Millisecond
-
-// besideRow holds the measurements with a number of concurrent imports, by round.
-type besideRow struct {
-	imports    int
-	idle, busy []float64 // 99th percentile of the light client's writes, in ms
-	speed      []float64 // pairs per second, of all imports together
-}
-
-func (b *importBench) measureBeside(ctx context.Context, c cluster, r *besideRow) (err error) {
-	one, err := c.openClient(ctx, 0)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, one.Close()) }()
-	light, err := one.Bucket(ctx, bucketName)
-	if err != nil {
-		return err
-	}
-	idle, err := writeLightly(ctx, light, time.After(b.duration))
-	if err != nil {
-		return err
-	}
-	began, ended := time.Now(), make(chan time.Time, 1)
-	var imports errgroup.Group
-	for i := range r.imports {
-		imports.Go(func() error {
-			_, _, err := b.run(ctx, c, "import", fmt.Sprint("pairs", i), b.file, "--create")
-			return err
-		})
-	}
-	go func() {
-		_ = imports.Wait() // read below
-		ended <- time.Now()
-	}()
-	busy, err := writeLightly(ctx, light, ended)
-	if err := errors.Join(err, imports.Wait()); err != nil {
-		return err
-	}
-	r.idle, r.busy = append(r.idle, idle), append(r.busy, busy)
-	r.speed = append(r.speed, float64(r.imports*b.keys)/time.Since(began).Seconds())
-	return nil
-}
-
-// writeLightly sets single keys until end, and returns the 99th percentile of their durations in ms. A call
-// that times out is an error.
-func writeLightly(ctx context.Context, b *client.Bucket, end <-chan time.Time) (float64, error) {
-	var took []time.Duration
-	for {
-		began := time.Now()
-		if err := b.Set(ctx, fmt.Sprint("light", len(took)), []byte("value")); err != nil {
-			return 0, fmt.Errorf("the light client: %w", err)
-		}
-		took = append(took, time.Since(began))
-		select {
-		case <-time.After(lightPause):
-		case <-end:
-			slices.Sort(took)
-			return took[len(took)*99/100].Seconds() * 1000, nil
-		}
-	}
-}
-
-// printBeside prints the rows. alone is the speed of one import without the light client.
-func printBeside(rows []*besideRow, alone float64) {
-	fmt.Println("\n| imports | p99 of a single write: idle | during the imports | their speed ÷ one import alone |\n|--:|--:|--:|--:|")
-	for _, r := range rows {
-		fmt.Printf("| %d | %.1f ms | %.1f ms | %.2f |\n", r.imports, median(r.idle), median(r.busy), median(r.speed)/alone)
-	}
 }

@@ -43,14 +43,12 @@ type options struct {
 	warmUp        time.Duration
 	recovery      time.Duration
 	settle        time.Duration
-	ttl           time.Duration
 	steps         list
 	ampleStep     float64
 	zipfStep      float64
 	release       string
 	memory        string
 	valueCache    int // bytes of the value cache in a deployment; 0: the default
-	keep          string
 	kvrocks       string
 	kvrocksCache  int // MiB of block cache; 0: the default
 	valkey        string
@@ -125,12 +123,10 @@ func newOptions() *options {
 	flag.Var(&o.rows, "rows", "rows to measure in the parts that have them, out of "+strings.Join(allRows, ",")+"; in mixes, "+mixRows.String()+"; in expiry, "+expiryRows.String()+"; in replace, "+replaceRows.String()+"; in steady, "+steadyRows.String())
 	flag.Var(&o.callers, "callers", "numbers of calls in flight with three nodes or in wasm, separated by commas")
 	flag.StringVar(&o.memory, "memory", "", "the setting memory of each manykv node, a `size` or \""+defaultMemory+"\" (default: "+threeNodesMemory+" with three nodes, 1GiB in steady)")
-	flag.StringVar(&o.keep, "keep", "", "`directory` in which to keep the stores' data, so that the next run need not load it")
 	flag.Var(&o.steps, "steps", "sizes of the data at which memory measures, in GiB, separated by commas")
 	flag.Float64Var(&o.ampleStep, "ample-step", 0.33, "the step at which memory also measures a node with 4 GiB")
 	flag.Float64Var(&o.zipfStep, "zipf-step", 2.5, "the step at which memory also measures Zipf-distributed keys")
 	flag.DurationVar(&o.settle, "settle", 3*time.Minute, "how long to wait at most for a store to finish its background work")
-	flag.DurationVar(&o.ttl, "ttl", 0, "in the rows at-once and cold of expiry, and in steady, the time from the first write to the common deadline (default: chosen from the rate of loading)")
 	flag.IntVar(&o.batch, "batch", 100, "keys per batch")
 	flag.IntVar(&o.value, "value-size", 256, "size of a value in bytes")
 	flag.IntVar(&o.keys, "keys", 0, "number of keys in the key space (default: depends on the benchmark); in growth, for every three nodes")
@@ -249,12 +245,7 @@ func run(ctx context.Context, o *options) error {
 	if min(o.duration, o.writeDuration, o.warmUp, o.recovery, o.settle) <= 0 {
 		return errors.New("--duration, --write-duration, --warm-up, --recovery and --settle must be more than 0")
 	}
-	if o.keep != "" {
-		if err := os.MkdirAll(o.keep, 0o755); err != nil {
-			return err
-		}
-	}
-	disk, err := diskOf(cmp.Or(o.keep, os.TempDir()))
+	disk, err := diskOf(os.TempDir())
 	if err != nil {
 		return err
 	}

@@ -41,7 +41,7 @@ type growth struct {
 // runMemory measures get-many on manykv and Kvrocks at each of --steps.
 func runMemory(ctx context.Context, o *options, about *report) (err error) {
 	steps, err := parseSteps(o.steps)
-	if err = errors.Join(err, o.checkMode(memoryMarker, []string{o.kvrocks}, "keep", "dir", "keys", "memory")); err != nil {
+	if err = errors.Join(err, o.checkMode(memoryMarker, []string{o.kvrocks}, "dir", "keys", "memory")); err != nil {
 		return err
 	}
 	o.memory, o.kvrocksCache = smallMemory, 512

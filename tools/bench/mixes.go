@@ -93,7 +93,7 @@ func (o *options) checkMixFlags(rows, stores list) error {
 			programs = appendNew(programs, o.mixClient(store))
 		}
 	}
-	return o.checkMode(o.name, programs, "keep", "into", "callers", "shards")
+	return o.checkMode(o.name, programs, "into", "callers", "shards")
 }
 
 // withDeployment calls use with a new cluster, so that no measurement inherits the background work of another.

@@ -98,17 +98,14 @@ func (c *oneNode) load(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		loaded, err := s.fill(ctx)
-		if err != nil {
+		if err := s.fill(ctx); err != nil {
 			return err
 		}
 		after, err := s.bytes("io", "write_bytes")
 		if err != nil {
 			return err
 		}
-		if loaded {
-			c.record("bytes written for each byte loaded", s, (after-before)/s.dataBytes())
-		}
+		c.record("bytes written for each byte loaded", s, (after-before)/s.dataBytes())
 	}
 	return nil
 }
@@ -307,11 +304,6 @@ func (c *oneNode) writes(op, label string) func(context.Context) error {
 				return err
 			}
 			c.record(label+", keys/s", s, r.KeysPerSec)
-			if op == "delete-many" && c.o.keep != "" {
-				if err := s.restore(ctx); err != nil {
-					return err
-				}
-			}
 		}
 		return nil
 	}

@@ -14,17 +14,13 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/manykv/manykv/internal/benchload"
 	"github.com/manykv/manykv/internal/freeport"
-	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/tools/bench/adapter"
 )
 
 // bench-redis compares the port for Redis clients with Redis itself. All servers run at the same time and are
 // measured in turn, because the machine's speed changes over minutes; idle ones use 2 % of the CPU time.
 //
-// redis-benchmark compares with a single Redis server without replicas and persistence, its fastest setup. Writes
-// are also compared with a primary that syncs each write and waits for a replica.
+// redis-benchmark compares with a single Redis server without replicas and persistence, its fastest setup.
 
 const (
 	benchmarkClients = 50
@@ -50,7 +46,6 @@ type portTargets struct {
 // The columns of the table.
 const (
 	redisAlone  = "Redis"
-	redisWait   = "Redis with WAIT 1"
 	manykvPort  = "manykv"
 	manykvLease = "manykv, lease reads"
 )
@@ -91,12 +86,7 @@ func runRedisPort(ctx context.Context, o *options, about *report) (err error) {
 	if err != nil {
 		return p.withLogs(err)
 	}
-	primary, err := startRedis(ctx, p, o.redis, nodes)
-	if err != nil {
-		return p.withLogs(err)
-	}
-	defer func() { err = errors.Join(err, primary.close()) }()
-	about.Versions = []string{manykvVersion(ctx, o.manykv), primary.version}
+	about.Versions = []string{manykvVersion(ctx, o.manykv), redisVersion(ctx, o.redis)}
 
 	rows := portRows(strings.Repeat("x", o.value))
 	for _, r := range rows {
@@ -104,12 +94,8 @@ func runRedisPort(ctx context.Context, o *options, about *report) (err error) {
 			return err
 		}
 	}
-	waiting, err := compareWithWait(ctx, o, primary.store, targets.ports[manykvPort])
-	if err != nil {
-		return err
-	}
-	text := fmt.Sprintf("%s%d connections, values of %d bytes, %d keys; %v of each store in turn, %d rounds. Requests per second, and medians of the ratios.\n\n%s\n%s",
-		about.heading(), benchmarkClients, o.value, o.keys, o.duration, o.rounds, portTable(rows), waiting)
+	text := fmt.Sprintf("%s%d connections, values of %d bytes, %d keys; %v of each store in turn, %d rounds. Requests per second, and medians of the ratios.\n\n%s",
+		about.heading(), benchmarkClients, o.value, o.keys, o.duration, o.rounds, portTable(rows))
 	return o.publish("redis", text)
 }
 
@@ -223,38 +209,6 @@ func (r *portRow) benchmark(ctx context.Context, o *options, port, requests int)
 		return 0, fmt.Errorf("redis-benchmark printed %.500q: %w", out, err)
 	}
 	return strconv.ParseFloat(lines[1][1], 64)
-}
-
-// compareWithWait compares writes through the port for Redis clients with those to a primary that waits for a replica, with
-// the same client.
-func compareWithWait(ctx context.Context, o *options, primary benchload.Store, port int) (string, error) {
-	c := redis.NewClient(&redis.Options{Addr: fmt.Sprintf("127.0.0.1:%d", port), PoolSize: 2 * benchmarkClients, ReadTimeout: callTimeout, WriteTimeout: callTimeout})
-	defer func() { _ = c.Close() }() // no calls are in progress
-	stores := map[string]benchload.Store{redisWait: primary, manykvPort: adapter.Redis{Client: c}}
-	var b strings.Builder
-	fmt.Fprintf(&b, "| writes by go-redis | %s | %s | ÷ |\n|---|--:|--:|--:|\n", redisWait, manykvPort)
-	for _, row := range []struct {
-		name, op string
-		batch    int
-	}{{"SET", "set", 1}, {"MSET of 10", "set-many", 10}, {"MSET of 100", "set-many", 100}} {
-		speed := make(map[string][]float64)
-		for round, name := range inTurn(o.rounds+1, []string{redisWait, manykvPort}) {
-			l := o.load(stores[name], benchmarkClients)
-			l.Batch = row.batch
-			if err := l.Check(kv.Limits{}.WithDefaults()); err != nil {
-				return "", err
-			}
-			got, err := measureOp(ctx, l, row.op)
-			if err != nil {
-				return "", fmt.Errorf("%s on %s: %w", row.name, name, err)
-			}
-			if round > 0 {
-				speed[name] = append(speed[name], got.KeysPerSec/float64(row.batch))
-			}
-		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", row.name, thousands(median(speed[redisWait])), thousands(median(speed[manykvPort])), ratioOf(speed[manykvPort], speed[redisWait]))
-	}
-	return b.String(), nil
 }
 
 func portTable(rows []*portRow) string {

@@ -115,7 +115,7 @@ type slowClient struct {
 
 // withSlowCluster starts and fills a cluster, calls use, and stops the cluster.
 func withSlowCluster(ctx context.Context, o *options, setup testbed.Setup, use func(*slowCluster) error) (err error) {
-	if setup.Dir, err = os.MkdirTemp(o.keep, "bench-slow-"); err != nil {
+	if setup.Dir, err = os.MkdirTemp("", "bench-slow-"); err != nil {
 		return err
 	}
 	if setup.Disks || setup.Network {
@@ -127,7 +127,7 @@ func withSlowCluster(ctx context.Context, o *options, setup testbed.Setup, use f
 		for _, stop := range slices.Backward(c.closers) {
 			err = errors.Join(err, stop())
 		}
-		if err != nil || o.keep != "" {
+		if err != nil {
 			progress("the logs are in %s", setup.Dir)
 			return
 		}

@@ -203,7 +203,7 @@ func (r *steadyRun) replace(ctx context.Context) error {
 // expiry loads pairs with a common deadline, and measures from then on. A late load stops at the deadline.
 func (r *steadyRun) expiry(ctx context.Context) error {
 	j := r.loadJob(expiringBucket)
-	j.Duration = cmp.Or(r.o.ttl, r.loadTime*5/4+r.o.duration) // the rest is for the load's compactions
+	j.Duration = r.loadTime*5/4 + r.o.duration // the rest is for the load's compactions
 	j.Expiry = time.Now().Add(j.Duration)
 	result, err := runBulk(ctx, j)
 	if err != nil {

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -21,8 +19,6 @@ const (
 	fillCallers = 64
 	// growBytes is the size of the batches with which a store grows.
 	growBytes = 512 << 10
-	// filledFile exists in a store's directory while the store holds the complete data set.
-	filledFile = "filled"
 )
 
 // subject is a store under measurement, with its processes and its data set.
@@ -37,19 +33,14 @@ type subject struct {
 	load        *benchload.Load
 }
 
-// openSubject starts a store, in a directory that is temporary unless --keep is set.
+// openSubject starts a store in a temporary directory.
 func openSubject(ctx context.Context, o *options, name string, count int) (s *subject, err error) {
 	s = &subject{processes: new(processes), o: o, name: name, count: count, load: o.load(nil, 1)}
 	s.load.KeySize, s.load.DeleteOnce = keySize, true
 	if err := s.load.Check(kv.Limits{}.WithDefaults()); err != nil {
 		return nil, err
 	}
-	if o.keep == "" {
-		s.dir, err = os.MkdirTemp("", "bench-"+name+"-")
-	} else if s.dir, err = filepath.Abs(filepath.Join(o.keep, fmt.Sprintf("%s-%dnodes-%dx%d", name, count, o.keys, o.value))); err == nil {
-		err = os.MkdirAll(s.dir, 0o755)
-	}
-	if err != nil {
+	if s.dir, err = os.MkdirTemp("", "bench-"+name+"-"); err != nil {
 		return nil, err
 	}
 	if err := s.start(ctx); err != nil {
@@ -106,12 +97,9 @@ func (s *subject) restart(ctx context.Context) (started time.Time, err error) {
 	return started, s.start(ctx)
 }
 
-// remove stops the store and deletes its directory, unless --keep is set.
+// remove stops the store and deletes its directory.
 func (s *subject) remove() error {
 	err := s.shutDown()
-	if s.o.keep != "" {
-		return err
-	}
 	return errors.Join(err, os.RemoveAll(s.dir))
 }
 
@@ -125,20 +113,15 @@ func (s *subject) dataBytes() float64 { return float64(s.load.Keys) * float64(ke
 // onDisk reports whether the store reads its data from files, and not only from memory.
 func (s *subject) onDisk() bool { return s.name != "valkey" && s.name != "redis" }
 
-// fill loads the data set, unless an earlier run has kept it, and lets the store settle.
-func (s *subject) fill(ctx context.Context) (loaded bool, err error) {
-	marker := filepath.Join(s.dir, filledFile)
-	if _, err := os.Stat(marker); !errors.Is(err, fs.ErrNotExist) {
-		progress("%-7s uses the data in %s", s.name, s.dir)
-		return false, errors.Join(err, s.awaitIdle(ctx))
-	}
+// fill loads the data set, and lets the store settle.
+func (s *subject) fill(ctx context.Context) error {
 	start := time.Now()
 	s.load.Callers = fillCallers
 	if err := s.load.Fill(ctx, new(benchload.Seen)); err != nil {
-		return false, s.failed("fill", err)
+		return s.failed("fill", err)
 	}
 	progress("%-7s loaded %d pairs of %d bytes: %.0f keys/s", s.name, s.o.keys, s.o.value, float64(s.o.keys)/time.Since(start).Seconds())
-	return true, errors.Join(os.WriteFile(marker, nil, 0o644), s.awaitIdle(ctx))
+	return s.awaitIdle(ctx)
 }
 
 // growBatch returns the number of keys in a batch of growBytes.
@@ -214,11 +197,6 @@ func (s *subject) measureWrites(ctx context.Context, op string, callers int) (be
 	case op == "delete-many" || !s.onDisk():
 		d /= 3 // deletions are small, and a store in memory has no compactions to wait for
 	}
-	if op == "delete-many" {
-		if err := os.Remove(filepath.Join(s.dir, filledFile)); err != nil {
-			return benchload.Result{}, err
-		}
-	}
 	r, err := s.measure(ctx, op, callers, d)
 	if err != nil {
 		return r, err
@@ -232,7 +210,7 @@ func (s *subject) restore(ctx context.Context) error {
 	if err := s.load.Restore(ctx, new(benchload.Seen)); err != nil {
 		return s.failed("restore deleted keys", err)
 	}
-	return errors.Join(os.WriteFile(filepath.Join(s.dir, filledFile), nil, 0o644), s.awaitIdle(ctx))
+	return s.awaitIdle(ctx)
 }
 
 // measureRecovery reads without a pause until --recovery has passed since an event, and returns the

@@ -61,7 +61,7 @@ func compareThreeNodes(ctx context.Context, o options, r *report) error {
 }
 
 func (s *subject) measureReplicated(ctx context.Context, r *report, callers []int) error {
-	if _, err := s.fill(ctx); err != nil {
+	if err := s.fill(ctx); err != nil {
 		return err
 	}
 	maxCallers := slices.Max(callers)
@@ -81,7 +81,7 @@ func (s *subject) measureReplicated(ctx context.Context, r *report, callers []in
 			if err := s.measureCell(ctx, r, op, n); err != nil {
 				return err
 			}
-			if op == "delete-many" && (i < len(callers)-1 || leader || s.o.keep != "") {
+			if op == "delete-many" && (i < len(callers)-1 || leader) {
 				if err := s.restore(ctx); err != nil {
 					return err
 				}
