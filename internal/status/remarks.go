@@ -151,7 +151,11 @@ func (v *View) zoneRemarks() (lines []string) {
 	if v.m == nil {
 		return lines
 	}
-	if unzoned := v.m.Unzoned(v.zones); len(unzoned) > 0 {
+	unzoned := slices.DeleteFunc(v.m.Unzoned(v.zones), func(id sharding.NodeID) bool {
+		// The meta group records a new node's zone a moment after the node reports it.
+		return slices.ContainsFunc(v.Nodes, func(n Node) bool { return n.Node == id && n.Zone != "" })
+	})
+	if len(unzoned) > 0 {
 		lines = append(lines, "replicas are spread across zones once every node has a zone; missing: "+names(unzoned))
 	}
 	return lines

@@ -48,6 +48,11 @@ func TestZonesAreShown(t *testing.T) {
 	if got, want := v.Remarks(), "replicas are spread across zones once every node has a zone; missing: n2, n3"; len(got) != 2 || got[1] != want {
 		t.Errorf("got %q, want %q last", got, want)
 	}
+
+	v = NewView(statustest.NodesSay(t, in("a", `{"n1":"a"}`, statustest.WholeN1), in("b", `{"n1":"a"}`, statustest.WholeN2)), m)
+	if got, want := v.Remarks(), "replicas are spread across zones once every node has a zone; missing: n3"; len(got) != 2 || got[1] != want {
+		t.Errorf("with a zone that is not recorded yet: got %q, want %q last", got, want)
+	}
 }
 
 func TestAClusterInOneZoneIsNotWarned(t *testing.T) {
