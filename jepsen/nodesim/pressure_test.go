@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/jepsen/throttle"
@@ -24,6 +25,11 @@ func loadBesideService(c *Cluster, stalled *Node) float64 {
 	c.Must(err)
 	load, err := c.Admin.EnsureBucket(ctx, "load", kv.BucketOptions{})
 	c.Must(err)
+	// A follower asks for an early hold only if it has a service itself, and Admin may choose to read elsewhere.
+	reader := c.NewClient(client.Config{Addrs: []string{stalled.Addr}, Through: true})
+	defer func() { c.Must(reader.Close()) }()
+	onStalled, err := reader.Bucket(ctx, "service")
+	c.Must(err)
 	var serving sync.WaitGroup
 	defer serving.Wait()
 	running, stop := context.WithCancel(ctx)
@@ -32,7 +38,7 @@ func loadBesideService(c *Cluster, stalled *Node) float64 {
 		for range wait.Every(running, 100*time.Millisecond) {
 			began := time.Now()
 			c.Must(service.Set(ctx, "key", []byte("value")))
-			_, err := service.GetMany(ctx, []string{"key"})
+			_, err := onStalled.GetMany(ctx, []string{"key"})
 			if took := time.Since(began); err != nil || took > 100*time.Millisecond {
 				c.Fatalf("a write and a read of the service took %v: %v", took, err)
 			}
