@@ -100,7 +100,14 @@ func (call adminCall) check(t *testing.T, metaHasQuorum bool) {
 	if !metaHasQuorum && !call.local {
 		want = kv.ErrUnavailable
 	}
-	if err := attempt(call.do); !errors.Is(err, want) {
+	err := attempt(call.do)
+	// The client repeats a refused call until its deadline. By chance, that may end an attempt, whose outcome is then unknown.
+	isRepeated := errors.Is(want, kv.ErrBusy) || errors.Is(want, kv.ErrUnavailable)
+	if isRepeated && errors.Is(err, kv.ErrUnknown) {
+		t.Logf("%s: %v; calling again", call.name, err)
+		err = attempt(call.do)
+	}
+	if !errors.Is(err, want) {
 		t.Errorf("%s: got %v, want %v", call.name, err, want)
 	}
 	if metaHasQuorum && call.undo != nil {
