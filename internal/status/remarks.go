@@ -153,7 +153,8 @@ func (v *View) zoneRemarks() (lines []string) {
 	}
 	unzoned := slices.DeleteFunc(v.m.Unzoned(v.zones), func(id sharding.NodeID) bool {
 		// The meta group records a new node's zone a moment after the node reports it.
-		return slices.ContainsFunc(v.Nodes, func(n Node) bool { return n.Node == id && n.Zone != "" })
+		n := v.Node(id)
+		return n != nil && n.Zone != ""
 	})
 	if len(unzoned) > 0 {
 		lines = append(lines, "replicas are spread across zones once every node has a zone; missing: "+names(unzoned))
