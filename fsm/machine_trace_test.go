@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"log/slog"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -62,7 +63,7 @@ func TestAKilledProcessNamesItsEntryAtALaterStart(t *testing.T) {
 		var out bytes.Buffer
 		s := openWith(t, fs, Config{Logger: slog.New(slog.NewTextHandler(&out, nil))})
 		defer closeStore(t, s)
-		kill := func() { left = killed(t, fs) }
+		kill := func() { left = killed(fs) }
 		d := leading(t, s, 7)
 		d.apply(interrupted{d, killedIn, kill}, []Entry{set(2, 1, "a", "1"), del(3, 1, "a"), set(4, 1, "b", "2")})
 		if killedIn == 0 {
@@ -70,7 +71,7 @@ func TestAKilledProcessNamesItsEntryAtALaterStart(t *testing.T) {
 		}
 		return out.String(), left
 	}
-	_, fs := run(vfs.NewMem(), 3)
+	_, fs := run(vfs.NewCrashableMem(), 3)
 	_, fs = run(fs, 3)
 	log, fs := run(fs, 0)
 	if want := `shard=7 index=3 kind=delete advice="if every start ends in this entry, see manykv recover --stop-before 7:3"`; !strings.Contains(log, want) {
@@ -86,11 +87,7 @@ func TestAKilledProcessNamesItsEntryAtALaterStart(t *testing.T) {
 }
 
 // killed returns the files that a killed process leaves: unlike a power cut, that keeps what was
-// not synced.
-func killed(t *testing.T, fs *vfs.MemFS) *vfs.MemFS {
-	left := vfs.NewMem()
-	if _, err := vfs.Clone(fs, left, testDir, testDir); err != nil {
-		t.Fatal(err)
-	}
-	return left
+// not synced. The copy is atomic, because compactions may be replacing tables.
+func killed(fs *vfs.MemFS) *vfs.MemFS {
+	return fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(0, 0))})
 }

@@ -52,7 +52,7 @@ func newLastCopy(t *testing.T, seed uint64) *lastCopy {
 		c.write(commands)
 		testkit.Must(t, s.Flush())
 	}
-	c.files = killed(t, fs)
+	c.files = killed(fs)
 	stopped := openWith(t, c.files, Config{ReadOnly: true})
 	defer closeStore(t, stopped)
 	levels, err := stopped.db.SSTables()
@@ -125,7 +125,7 @@ func visiblePairs(t *testing.T, d *Data) map[string]string {
 
 // salvage flips bits, salvages the shard, and compares it with the model. It returns the kind of loss.
 func (c *lastCopy) salvage(bits int) string {
-	t, fs := c.t, killed(c.t, c.files)
+	t, fs := c.t, killed(c.files)
 	for range bits {
 		table := &c.tables[c.rng.IntN(len(c.tables))]
 		info, err := fs.Stat(tablePath(table))
