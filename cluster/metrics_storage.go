@@ -23,7 +23,7 @@ var storageMetrics = []metric{
 	{family{"manykv_value_cache_limit_bytes", "Limit of the value cache: value_cache_bytes, or the memory that the rest of the node does not need at present.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.ValueLimit })},
 	{family{"manykv_value_cache_shortfall_bytes", "Estimated memory that the value cache lacks to hold the buckets that are being read; 0 unless reads are queueing for the disk.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.node.store.CacheReport().MissingBytes) })},
 	{family{"manykv_value_cache_pairs", "Pairs in the value cache.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.ValuePairs })},
-	{family{"manykv_store_buffer_bytes", "Bytes in the write buffers, limited by write_buffer_bytes.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.BufferBytes })},
+	{family{"manykv_store_buffer_bytes", "Bytes in the write buffers, at most twice write_buffer_bytes.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.BufferBytes })},
 	{family{"manykv_store_buffer_moves_total", "How often the write buffer of a shard was moved to the tables.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.store.BufferMoves })},
 	{family{"manykv_store_incomplete_indexes", "Indexes of ordered buckets that this node is still building, one for each bucket and shard.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.IncompleteIndexes })},
 	{family{"manykv_store_flushes_total", "Memtables written to disk.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.store.Flushes })},

@@ -5,7 +5,11 @@ package fsm
 
 const (
 	// The limits on the memory of all write buffers, in quarters of Config.WriteBufferBytes. They include the rows that are moving.
-	tightQuarters, fullQuarters = 5, 6
+	tightQuarters  = 5 // beyond this, buffers that should move take only light writes
+	fullQuarters   = 6 // beyond this, no buffer exceeds its share
+	scarceQuarters = 7 // beyond this, buffers that are moving take only light writes, however small they are
+	maxQuarters    = 8 // what the node's memory plan allows
+
 	// inFlightShare is the fraction of a buffer that is kept for the light writes that are already in Raft.
 	inFlightShare = 32
 	// tightMemTableBytes is how much may follow a running flush. After a whole memtable, Pebble may block writes.
@@ -30,9 +34,9 @@ func (d *Data) Pressure() (p Pressure) {
 	if s.cfg.Budget.Protecting() && s.room.Flushes.Following() > tightMemTableBytes {
 		p.Tight = true
 	}
-	if d.buffer.soon.Load() && d.shouldDrain() {
+	if d.buffer.soon.Load() {
 		share := s.bufferShare()
-		p.Tight = p.Tight || d.bufferIsTight(share)
+		p.Tight = p.Tight || s.roomUpTo(scarceQuarters) < 0 || d.shouldDrain() && d.bufferIsTight(share)
 		p.Full = !d.hasRoom(share/inFlightShare, share)
 	}
 	return p
@@ -41,17 +45,25 @@ func (d *Data) Pressure() (p Pressure) {
 // bufferIsTight reports whether a buffer that should move has used half of its remaining room.
 func (d *Data) bufferIsTight(share int) bool {
 	s := d.store
-	return s.buffers.bytes.Load() > s.cfg.WriteBufferBytes/4*tightQuarters || d.memory.Size() > (share/8*moveAt+s.largestBuffer(share))/2
+	return s.roomUpTo(tightQuarters) < 0 || d.memory.Size() > (share/8*moveAt+s.largestBuffer(share))/2
 }
 
 // hasRoom reports whether the buffer can take more bytes.
 func (d *Data) hasRoom(bytes, share int) bool {
 	s := d.store
+	if int64(bytes) > s.roomUpTo(maxQuarters) {
+		return false
+	}
 	limit := share
-	if s.buffers.bytes.Load()+int64(bytes) <= s.cfg.WriteBufferBytes/4*fullQuarters {
+	if int64(bytes) <= s.roomUpTo(fullQuarters) {
 		limit = s.largestBuffer(share)
 	}
 	return d.memory.Size()+bytes <= limit
+}
+
+// roomUpTo returns how many bytes all buffers together can take before they reach a limit. It is negative beyond the limit.
+func (s *Store) roomUpTo(quarters int64) int64 {
+	return s.cfg.WriteBufferBytes/4*quarters - s.buffers.bytes.Load()
 }
 
 // largestBuffer returns how large a buffer may grow while there is memory. Shards fill up together and move one by one, so the

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/compaction"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/sharding"
 )
 
 func TestPressureComesBeforeApplyWaits(t *testing.T) {
@@ -31,6 +32,41 @@ func TestPressureComesBeforeApplyWaits(t *testing.T) {
 		t.Errorf("the buffer took %d bulk writes and %d light ones, want at least its share and a fifth of it", free, tight)
 	}
 	testkit.Await(t, "the pressure has ended", func() bool { return w.d.Pressure() == Pressure{} })
+}
+
+// On a slow disk, the rows of all shards can be moving while new ones arrive. The node's memory plan allows for twice the buffers' size.
+func TestStalledMovesKeepTheBuffersWithinTwiceTheirSize(t *testing.T) {
+	const bound, shards = 1600 << 10, 4
+	s := openCached(t, 1, bound)
+	var writers []*shardWriter
+	for i := range shards {
+		w := &shardWriter{t: t, d: leading(t, s, sharding.Shard(i+1))}
+		writers = append(writers, w)
+	}
+	for _, w := range writers {
+		w.d.buffer.pebbleMu.Lock()
+		defer w.d.buffer.pebbleMu.Unlock()
+		w.fill(1, "moving/", 500, 1000, 0)
+		moving := w.d.memory.BeginMove()
+		defer func() {
+			testkit.Must(t, w.d.move(moving))
+			w.d.memory.EndMove()
+		}()
+	}
+	light := 0
+	for i := 0; !writers[i%shards].d.Pressure().Full; i++ {
+		w := writers[i%shards]
+		if w.d.Pressure().Tight {
+			light++
+		}
+		w.fill(1, fmt.Sprint(i, "/"), 1, 1000, 0)
+	}
+	if got := s.Stats().BufferBytes; got > 2*bound {
+		t.Errorf("%d bytes are buffered, want at most %d", got, 2*bound)
+	}
+	if light < 80*shards {
+		t.Errorf("the buffers took %d light writes after the last bulk write, want at least a fifth of their size", light)
+	}
 }
 
 func TestAShardWaitsForOtherMovesUntilItIsTight(t *testing.T) {
