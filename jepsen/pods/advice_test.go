@@ -21,9 +21,13 @@ func TestAdvice(t *testing.T) {
 		t.Run(file[strings.LastIndex(file, "/")+1:], func(t *testing.T) {
 			k := startCluster(t)
 			for _, args := range nodeCommands(t, file) {
-				if args[0] == "node" && args[1] == "replace" { // the guide shows it for pod 1
-					k.replaceFirstPod(strings.Fields(strings.ReplaceAll(strings.Join(args, " "), "manykv-1", "manykv-0")))
-				} else {
+				switch command := strings.Join(args, " "); {
+				case strings.HasPrefix(command, "node replace"): // the guide shows it for pod 1
+					k.replaceFirstPod(strings.Fields(strings.ReplaceAll(command, "manykv-1", "manykv-0")))
+				case strings.HasPrefix(command, "shard replicas 5"): // the guide says to scale first
+					k.scaleUpTo(5)
+					k.exec(k.pods[0], args...)
+				default:
 					k.exec(k.pods[0], args...)
 				}
 			}
@@ -52,7 +56,7 @@ func TestAdvice(t *testing.T) {
 }
 
 func startCluster(t *testing.T) *kubernetes {
-	k := open(t, "testdata/chart.yaml", 6)
+	k := open(t, "testdata/chart.yaml", 8)
 	t.Cleanup(k.end)
 	k.certificates()
 	k.api.Scale(k.set.Metadata.Name, k.set.Spec.Replicas)

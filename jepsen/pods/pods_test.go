@@ -101,13 +101,8 @@ func (k *kubernetes) scaleUpAndDown(l *load) {
 	k.t.Helper()
 	few := len(k.pods)
 	began := time.Now()
-	k.api.Scale(k.set.Metadata.Name, few+2)
 	seen := l.during(func() {
-		k.start(few)
-		k.start(few + 1)
-		k.publish()
-		k.await(k.pods[few:]...)
-		k.publish()
+		k.scaleUpTo(few + 2)
 		k.awaitBalance(l, few+2)
 	})
 	k.t.Logf("two pods added: ready after %s, balanced after %.1f s; %v", readyAfter(k.pods[few:]...), time.Since(began).Seconds(), seen)
@@ -121,6 +116,19 @@ func (k *kubernetes) scaleUpAndDown(l *load) {
 		k.awaitBalance(l, few)
 	})
 	k.t.Logf("two pods removed after %.1f s; %v", time.Since(began).Seconds(), seen)
+}
+
+// scaleUpTo adds pods, and waits until they are ready.
+func (k *kubernetes) scaleUpTo(pods int) {
+	k.t.Helper()
+	few := len(k.pods)
+	k.api.Scale(k.set.Metadata.Name, pods)
+	for ordinal := few; ordinal < pods; ordinal++ {
+		k.start(ordinal)
+	}
+	k.publish()
+	k.await(k.pods[few:]...)
+	k.publish()
 }
 
 // awaitBalance waits until the cluster has so many nodes and has moved all shards to their places.
