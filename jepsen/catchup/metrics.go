@@ -22,6 +22,7 @@ const (
 	snapshotBytesOut = `manykv_transport_bulk_bytes_total{direction="out"}`
 	snapshotsIn      = `manykv_raft_snapshots_total{direction="in"}`
 	truncatedBytes   = `manykv_log_reclaimed_bytes_total`
+	keptBytes        = `manykv_log_kept_bytes`
 	compactedBytes   = `manykv_store_compacted_bytes_total`
 
 	// These have a series for each shard.

@@ -25,9 +25,6 @@ const (
 	linkDelay = time.Second
 	// minPace is the share of the intended writes without which a measurement says nothing.
 	minPace = 0.9
-	// minTruncated is how many times its size a shard's log loses, so that sending the log would cost more than
-	// sending the shard.
-	minTruncated = 2
 	// outdateBlocks are written between two checks. They are few, because entries after the last truncation follow the
 	// snapshot. Config.Check ensures that a shard has this many.
 	outdateBlocks = callers
@@ -55,7 +52,7 @@ func (r *run) outdate(ctx context.Context, node *testbed.Node, senders ...*testb
 	if err != nil {
 		return nil, nil, err
 	}
-	err = r.await(ctx, "more log than the shard's size has been truncated", 0, func(ctx context.Context) error {
+	err = r.await(ctx, "more log than the shard's size has been deleted", 0, func(ctx context.Context) error {
 		if err := r.overwrite(ctx, data, outdateBlocks); err != nil {
 			return err
 		}
@@ -64,8 +61,8 @@ func (r *run) outdate(ctx context.Context, node *testbed.Node, senders ...*testb
 			if err != nil {
 				return err
 			}
-			if m[truncatedBytes] < minTruncated*data.bytes() {
-				return fmt.Errorf("%s has truncated %.0f MB", sender.Name, m[truncatedBytes]/mb)
+			if deleted := m[truncatedBytes] - m[keptBytes]; deleted < data.bytes() {
+				return fmt.Errorf("%s has deleted %.0f MB", sender.Name, deleted/mb)
 			}
 		}
 		return nil
