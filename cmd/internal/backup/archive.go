@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"slices"
 	"sort"
+	"strings"
 
 	"github.com/manykv/manykv/cmd/internal/backup/s3"
 )
@@ -53,7 +54,7 @@ func (p *Place) listArchive(ctx context.Context) (*Archive, error) {
 			continue
 		case isSegment:
 			a.segments = append(a.segments, number)
-		default:
+		case !strings.HasSuffix(name, markerSuffix):
 			a.bases = append(a.bases, name)
 		}
 		a.names = append(a.names, name)

@@ -66,7 +66,6 @@ type auditor struct {
 	files    int                  // the number of files in the last listing
 	outlines map[uint64]*outline  // the checked segments before bases, which need not be read again
 	verified map[string]error     // the result for each base that has been read whole
-	deleted  uint64               // the highest number of a file that retention has deleted
 	holds    map[string]time.Time // the time at which each hold was first seen
 }
 
@@ -123,9 +122,7 @@ func (u *auditor) audit(ctx context.Context) error {
 // publish makes findings take effect, and reports a new loss.
 func (u *auditor) publish(found *findings, loss error) {
 	before := u.found.Swap(found)
-	// The newest segment of a full target still offers the moments whose files retention has
-	// deleted.
-	if found.lost <= u.deleted || before != nil && before.lost == found.lost {
+	if found.lost == 0 || before != nil && before.lost == found.lost {
 		return
 	}
 	if found.needsBase(u.stored.Load()) {

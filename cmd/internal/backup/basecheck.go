@@ -24,8 +24,11 @@ func (f *Fingerprint) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// storeBase writes a base, and sets b.Encrypted.
+// storeBase writes a base and its marker, and sets b.Encrypted and b.Marked.
 func (p *Place) storeBase(ctx context.Context, b *Base, cluster string, write func(io.Writer) error) error {
+	if err := p.writeEmpty(ctx, markerName(*b)); err != nil {
+		return err
+	}
 	written := &Fingerprint{}
 	err := p.write(ctx, b.Name, &Manifest{Cluster: cluster}, func(to io.Writer) error {
 		if e, ok := to.(encrypted); ok {
@@ -33,8 +36,12 @@ func (p *Place) storeBase(ctx context.Context, b *Base, cluster string, write fu
 		}
 		return write(to)
 	})
-	b.Encrypted = *written
-	return err
+	if err != nil {
+		_ = p.removeMarker(ctx, *b) // it is harmless without its base
+		return err
+	}
+	b.Encrypted, b.Marked = *written, true
+	return nil
 }
 
 // checkBase looks for damage in a base without decrypting it. Unless whole is set, it reads only

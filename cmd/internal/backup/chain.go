@@ -15,15 +15,16 @@ import (
 
 // An archive is what a backup process writes into a directory (decision 0046):
 //
-//	follow-NUMBER.changes    a segment: the changes of all shards in some seconds
-//	follow-NUMBER-ID.base    a backup of all or some slots, to which the segments from NUMBER on apply
+//	follow-NUMBER.changes      a segment: the changes of all shards in some seconds
+//	follow-NUMBER-ID.base      a backup of all or some slots, to which the segments from NUMBER on apply
+//	follow-NUMBER-ID.marker    an empty file beside each base; see marker.go
 //
 // A base is no snapshot at one moment, and need not be. A change has the whole new pair, so replaying changes that
 // the base includes already does no harm. The changes only have to begin before the base, and end after it.
 
 const archivePrefix = "follow-"
 
-var archivePattern = regexp.MustCompile(`^` + archivePrefix + `(\d{12})(\.changes|-[0-9a-z]{8}\.base)$`)
+var archivePattern = regexp.MustCompile(`^` + archivePrefix + `(\d{12})(\.changes|-[0-9a-z]{8}\.(?:base|marker))$`)
 
 // segmentName has no random part, so that two backup processes of one directory collide.
 func segmentName(number uint64) string { return fmt.Sprintf("%s%012d.changes", archivePrefix, number) }
@@ -123,6 +124,7 @@ type Base struct {
 	Written int64            `json:"written"`         // Chain.Written when it began
 
 	Encrypted Fingerprint `json:"encrypted,omitzero"` // the file's fingerprint; zero if plain or from older programs
+	Marked    bool        `json:"marked,omitempty"`   // whether it was written with a marker; 1.4.0 writes none
 }
 
 // Position is how far a shard has been followed.

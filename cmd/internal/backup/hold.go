@@ -108,15 +108,22 @@ func (p *Place) writeHold(ctx context.Context, held string) (name string, err er
 	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
 	defer cancel()
 	name = holdName(held)
-	file, err := p.storage.create(ctx, name)
-	if err != nil {
-		return "", err
-	}
-	if err := file.Commit(ctx); err != nil {
-		file.Abort()
+	if err := p.writeEmpty(ctx, name); err != nil {
 		return "", err
 	}
 	return name, nil
+}
+
+func (p *Place) writeEmpty(ctx context.Context, name string) error {
+	file, err := p.storage.create(ctx, name)
+	if err != nil {
+		return err
+	}
+	if err := file.Commit(ctx); err != nil {
+		file.Abort()
+		return err
+	}
+	return nil
 }
 
 // removeHold removes a hold unless its name is empty, even if ctx has ended.

@@ -85,13 +85,25 @@ func (a *Archive) takeInventory(ctx context.Context) (*inventory, error) {
 	// The latest moment stays, however old it is.
 	inv.periods = inv.periodsFrom(min(inv.newest.Chain.keptFrom(), latestOf(inv.periodsFrom(1))))
 
-	if promised := inv.promised(); len(promised) > 0 {
-		if s := inv.spanFrom(MomentOf(promised[0].From)); s != nil {
-			inv.losses = slices.DeleteFunc(inv.losses, func(l loss) bool { return l.number < s.bases[0].Segment })
-		}
-	}
+	needed := a.firstUnexpired(inv)
+	inv.losses = slices.DeleteFunc(inv.losses, func(l loss) bool { return l.number < needed })
 	slices.SortStableFunc(inv.losses, func(a, b loss) int { return cmp.Compare(a.number, b.number) })
 	return inv, nil
+}
+
+// firstUnexpired returns a number below which files serve only expired moments, or 0.
+func (a *Archive) firstUnexpired(inv *inventory) (number uint64) {
+	if promised := inv.promised(); len(promised) > 0 {
+		if s := inv.spanFrom(MomentOf(promised[0].From)); s != nil {
+			number = s.bases[0].Segment
+		}
+	}
+	for _, s := range inv.spans {
+		if a.markerWasRemoved(s.bases[0]) {
+			number = max(number, s.bases[0].Segment)
+		}
+	}
+	return number
 }
 
 // addSpans adds the moments for which a run has all files, and the bases that it lacks.

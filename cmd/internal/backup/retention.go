@@ -19,7 +19,7 @@ import (
 // of them begins. After a delay, an audit deletes the files that only those moments need, unless a
 // restore holds them (hold.go). The delay protects readers that cannot write a hold, and lets the
 // user correct a period that is too short. A full target can take no segment, so there the files go
-// as soon as their moments expire.
+// as soon as their moments expire (marker.go).
 //
 // The running delays are stored in the archive, so that neither a restart nor another period cuts
 // them short. They count only the time for which a process runs, and so need no wall clock.
@@ -143,9 +143,13 @@ func (u *auditor) retain(ctx context.Context, a *Archive, inv *inventory, withdr
 	if err := a.verifyOnce(ctx, kept.bases[0]); err != nil {
 		return a.noteDamage(kept.bases[0].Name, err)
 	}
+	if full {
+		if err := u.to.removeMarker(ctx, kept.bases[0]); err != nil {
+			return err
+		}
+	}
 	deleted, err := u.deleteUnlessHeld(ctx, a.names[:n])
 	if deleted > 0 {
-		u.deleted, _ = parseArchiveName(a.names[deleted-1])
 		u.Note(fmt.Sprintf("deleted the files from %s to %s (%d in all), which no moment from %s on needs",
 			u.to.path(a.names[0]), a.names[deleted-1], deleted, limit))
 	}

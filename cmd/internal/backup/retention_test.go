@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"encoding/binary"
+	"maps"
 	"net/http"
 	"slices"
 	"syscall"
@@ -34,7 +35,7 @@ func TestRetentionWithdrawsMomentsLongBeforeItDeletes(t *testing.T) {
 		s.wantFile(first, true)
 		s.auditTo(11)
 		s.wantFile(first, false)
-		s.wantNote("deleted the files from shelf/" + first + " to " + segmentName(4) + " (4 in all)")
+		s.wantNote("deleted the files from shelf/" + first + " to " + segmentName(4) + " (5 in all)")
 		s.KeepFor = time.Hour
 		s.auditTo(12)
 		testkit.Must(s.t, s.wantPeriods(5, 12))
@@ -116,7 +117,41 @@ func testFullTarget(t *testing.T, full error) {
 		testkit.Must(s.t, s.audit(s.t.Context()))
 		s.wantFile(first, false)
 		s.wantFile(second, true)
+		testkit.Must(s.t, s.wantPeriods(5, 6))
+		testkit.Must(s.t, verifyArchive(s.t, s.to))
+		_, err := s.archive().plan(s.t.Context(), s.minute(4))
+		wantError(s.t, err, ErrNoMoment, "before the earliest moment")
 	})
+}
+
+func TestAFullTargetHidesNoLoss(t *testing.T) {
+	withTwoBases(t, func(s *script, _, _ string) {
+		time.Sleep(time.Hour)
+		s.noteIfFull(syscall.ENOSPC)
+		testkit.Must(s.t, s.audit(s.t.Context()))
+		s.KeepFor = 0 // so that no later segment withdraws the deleted moments
+		s.auditTo(9)
+		testkit.Must(s.t, s.wantPeriods(5, 9))
+		delete(s.shelf.files, segmentName(7))
+		wantError(s.t, s.wantPeriods(5, 6), ErrDamaged, segmentName(7))
+	})
+}
+
+func TestALifecycleRuleIsReportedAsDamage(t *testing.T) {
+	for _, marked := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newScriptKeeping(t, time.Hour)
+			s.baseAt(2)
+			second := s.baseAt(5)
+			if !marked {
+				s.chain.Bases[0].Marked = false
+				delete(s.shelf.files, markerName(s.chain.Bases[0]))
+			}
+			s.auditTo(6)
+			maps.DeleteFunc(s.shelf.files, func(name string, _ []byte) bool { return name < second })
+			wantError(t, s.wantPeriods(5, 6), ErrDamaged, segmentName(4))
+		})
+	}
 }
 
 func (s *script) holdMinute(minute int) (release func()) {
