@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,9 +29,29 @@ const (
 
 // findings is the result of an audit.
 type findings struct {
-	oldest Moment // the oldest moment whose files exist, even if it has expired, or 0
-	latest Moment // the latest moment that could be restored, or 0
-	lost   uint64 // the highest number of a lost file, or 0
+	oldest   Moment // the oldest moment whose files exist, even if it has expired, or 0
+	latest   Moment // the latest moment that could be restored, or 0
+	lost     uint64 // the highest number of a lost file, or 0
+	repaired Moment // when the first full base after that file was ready, or 0
+}
+
+func findingsOf(inv *inventory) *findings {
+	found := &findings{latest: latestOf(inv.periods), lost: inv.lastLoss().number}
+	if len(inv.spans) > 0 {
+		found.oldest = inv.spans[0].from
+	}
+	if i := slices.IndexFunc(inv.spans, func(s span) bool { return s.bases[0].Segment > found.lost }); i >= 0 {
+		found.repaired = inv.spans[i].from
+	}
+	return found
+}
+
+// intactFrom returns the moment from which no loss affects a chain, unless that needs a base.
+func (found *findings) intactFrom(c *Chain) Moment {
+	if found.lost == 0 {
+		return 0
+	}
+	return cmp.Or(found.repaired, c.Bases[0].Ready)
 }
 
 // needsBase reports whether a file has been lost since the newest full base of a chain began.
@@ -45,7 +66,7 @@ func (found *findings) latestIn(c *Chain) Moment {
 		return 0
 	}
 	at := latestOf(c.periods())
-	if at == 0 || found.needsBase(c) || found.lost > 0 && at < c.Bases[0].Ready {
+	if at == 0 || found.needsBase(c) || at < found.intactFrom(c) {
 		return found.latest
 	}
 	return at
@@ -107,11 +128,7 @@ func (u *auditor) audit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	found := &findings{latest: latestOf(inv.periods), lost: inv.lastLoss().number}
-	if len(inv.spans) > 0 {
-		found.oldest = inv.spans[0].from
-	}
-	u.publish(found, inv.lastLoss().err)
+	u.publish(findingsOf(inv), inv.lastLoss().err)
 	if err := u.retain(ctx, a, inv, deletable); err != nil && ctx.Err() == nil {
 		u.Note(fmt.Sprintf("cannot delete old files, and will try again: %v", err))
 	}

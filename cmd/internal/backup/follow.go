@@ -315,10 +315,7 @@ func (f *follower) noteStored(c *Chain, attempts int) {
 	if len(periods) == 0 || found.latestIn(c) != latestOf(periods) || found.needsBase(c) {
 		return
 	}
-	from := MomentOf(periods[len(periods)-1].From)
-	if found.lost > 0 {
-		from = max(from, c.Bases[0].Ready)
-	}
+	from := max(MomentOf(periods[len(periods)-1].From), found.intactFrom(c))
 	if f.announced < from && from <= latestOf(periods) {
 		f.Note(fmt.Sprintf("every moment from %s on can be restored", from))
 	}

@@ -64,6 +64,22 @@ func TestTheFilesDecideWhatCanBeRestored(t *testing.T) {
 	}
 }
 
+func TestANewBaseAfterARepairedLossKeepsTheAgeCurrent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScript(t)
+		s.baseAt(2)
+		s.baseAt(5)
+		delete(s.shelf.files, segmentName(3))
+		s.auditTo(6)
+		s.runTo(9)
+		s.chain.addBase(Base{Name: baseName(10), Segment: 10, Ready: s.minute(10) + tolerance})
+		s.runTo(10)
+		if got := MomentOf(s.latest()); got != s.minute(10) {
+			t.Errorf("the process reports %s as the latest moment, want %s", got, s.minute(10))
+		}
+	})
+}
+
 func TestAnOldForkStaysKnown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScript(t)

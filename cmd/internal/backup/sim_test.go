@@ -37,7 +37,7 @@ func TestSimBackup(t *testing.T) {
 	testkit.Slow(t)
 	const episodes = 8
 	node := startCluster(t)
-	sim.Run(t, 3, []uint64{1799076044}, func(t *testing.T, seed *sim.Seed) {
+	sim.Run(t, 3, []uint64{1799076044, 1799087013}, func(t *testing.T, seed *sim.Seed) {
 		simulate(t, node, seed.N, func(s *simulation) {
 			if seed.N%8 == 7 { // it is slow
 				s.encrypt()
