@@ -96,7 +96,9 @@ func (n *Nemesis) Run(ctx context.Context) ([]Record, error) {
 	n.own = n.Nodes[0].Program
 	n.founders = len(n.Nodes)
 	n.leaving = make(map[*testbed.Node]bool)
+	n.mu.Lock() // another goroutine may already be calling Progress
 	n.held, n.doing = make(map[string]bool), make(map[*injection]string)
+	n.mu.Unlock()
 	random := rand.New(rand.NewPCG(n.Seed, 0))
 	if err := n.choose(); err != nil {
 		return nil, err
