@@ -12,6 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/sstable/block"
+	"github.com/cockroachdb/pebble/v2/sstable/block/blockkind"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
@@ -144,7 +146,7 @@ func (s *Store) verifyTable(path string, source readSource, pace func(bytes int6
 	options.Filters = map[string]pebble.FilterPolicy{s.tableOptions.FilterPolicy.Name(): s.tableOptions.FilterPolicy}
 	r, damage := sstable.NewReader(context.Background(), readable, options.MakeReaderOptions())
 	if damage == nil {
-		damage = r.ValidateBlockChecksums()
+		damage = verifyBlocks(r)
 		err = r.Close()
 	} else {
 		err = f.Close()
@@ -153,6 +155,27 @@ func (s *Store) verifyTable(path string, source readSource, pace func(bytes int6
 		return nil, paced.interrupted
 	}
 	return damage, err
+}
+
+// verifyBlocks reads every block of a table. Pebble's validation skips the value blocks, which hold
+// the overwritten values that a snapshot has pinned.
+func verifyBlocks(r *sstable.Reader) error {
+	if err := r.ValidateBlockChecksums(); err != nil {
+		return err
+	}
+	blocks, err := r.Layout()
+	if err != nil {
+		return err
+	}
+	ignore := func(*block.Metadata, []byte) error { return nil }
+	for _, handle := range blocks.ValueBlock {
+		values, err := r.BlockReader().Read(context.Background(), block.NoReadEnv, nil, handle, blockkind.SSTableValue, ignore)
+		if err != nil {
+			return err
+		}
+		values.Release()
+	}
+	return nil
 }
 
 // pacedTable is a table that is being checked.

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/manykv/manykv/internal/testkit"
 )
 
@@ -64,6 +66,33 @@ func TestCheckFindsDamageThatCachesHide(t *testing.T) {
 	}
 	testkit.Await(t, "a mark on shard 1", func() bool { return s.Damage(1) != nil })
 	testkit.Must(t, s.Damage(2))
+}
+
+func TestCheckCoversEveryPartOfATable(t *testing.T) {
+	s, _ := storeToCheck(t, 0)
+	for range 3 {
+		testkit.Must(t, s.db.Set(shardSpan(3).Start, []byte(rand.Text()+rand.Text()), pebble.NoSync))
+		defer s.db.NewSnapshot().Close() // it pins the value, which moves to a value block
+	}
+	testkit.Must(t, s.db.Flush())
+	if levels := s.db.Metrics().Levels; levels[0].Additional.BytesWrittenValueBlocks == 0 {
+		t.Fatal("the table has no value block")
+	}
+	tables, err := s.Tables()
+	testkit.Must(t, err)
+	file := tables[len(tables)-1].File
+	testkit.Must(t, errors.Join(s.CheckTable(file, unpaced)))
+	content, err := os.ReadFile(filepath.Join(s.cfg.Dir, tableName(file)))
+	testkit.Must(t, err)
+	path := filepath.Join(t.TempDir(), "copy.sst")
+	for at := 0; at < len(content); at += 7 {
+		content[at] ^= 1
+		testkit.Must(t, os.WriteFile(path, content, 0o600))
+		if damage, err := s.verifyTable(path, fromPageCache, unpaced); damage == nil {
+			t.Errorf("byte %d of %d: got no damage, and the error %v", at, len(content), err)
+		}
+		content[at] ^= 1
+	}
 }
 
 func TestVerifyBypassesCaches(t *testing.T) {
