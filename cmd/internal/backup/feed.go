@@ -26,9 +26,10 @@ import (
 // Its moment. Each entry, also of the meta group, has the shard time at which it was appended: after
 // its call began, and before it was acknowledged. Within a term, shard time differs from the
 // process's clock by a constant offset. Polls measure it for the current term, and the calls for
-// terms that were too short for a poll. A change gets the earliest moment that the measurement allows,
-// so that a moment has what was acknowledged before it. But it never precedes an earlier change of
-// its shard, or the creation of its bucket.
+// terms that were too short for a poll. If a clock drifts, the readings before and after a change bound
+// its offset (readings.go). A change gets the earliest moment that the measurement allows, so that a
+// moment has what was acknowledged before it. But it never precedes an earlier change of its shard,
+// or the creation of its bucket.
 //
 // Where either fails, the archive records a gap with its Cause.
 

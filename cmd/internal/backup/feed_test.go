@@ -92,9 +92,10 @@ func TestDriftWhileTheFollowerIsAwayIsAGap(t *testing.T) {
 	if want := []Gap{{From: 106_999, To: 110_010, Cause: CauseUndated}, {From: 126_999, To: 130_010, Cause: CauseUndated}}; !slices.Equal(f.chain.Gaps, want) {
 		t.Errorf("got the gaps %#v, want %#v", f.chain.Gaps, want)
 	}
+	page.Now, page.Sent, page.Received = 66_000, Moment(162_000).Time(), Moment(162_010).Time()
 	f.addPage(0, page, nil)
-	if p := f.chain.Shards[0]; p.MaxOffset-p.MinOffset > 12 {
-		t.Errorf("after catching up, the offset is %d to %d, want that of the last request", p.MinOffset, p.MaxOffset)
+	if p := f.chain.Shards[0]; p.MinOffset != 95_999 || p.MaxOffset != 96_011 {
+		t.Errorf("after catching up, the offset is %d to %d, want that of the last requests", p.MinOffset, p.MaxOffset)
 	}
 }
 

@@ -23,46 +23,33 @@ const (
 	keepPause = 250 * time.Millisecond
 	// timingWait is how long a page may wait for a clock or a bucket that it needs.
 	timingWait = time.Second
-	// maxTerms bounds the clocks that are kept for a shard that cannot be read.
-	maxTerms = 64
+	// maxTerms and maxReadings bound the clocks that are kept for a shard that cannot be read. The
+	// readings of a drifting clock then cover two minutes.
+	maxTerms, maxReadings = 64, 480
+	// commitTime is how much older than a complete page, in ms, the next unread change is expected to be.
+	commitTime = 2000
 )
 
 // timing is what the pollers share to date changes. follower.mu guards it.
 type timing struct {
-	clocks       map[sharding.Shard]map[uint64]bounds // the offsets of terms, read since each shard's last complete page
-	awaitedTerm  map[sharding.Shard]uint64            // the newest term whose clock has not arrived in time
-	created      map[uint64]Moment                    // the creation of each recent bucket, by ID
-	newestBucket uint64                               // the highest bucketNumber that needs no wait for the catalogue
-	switches     []Moment                             // the moments of recent switches
-	lateWrites   []bounds                             // for recent writes that may be dated late: the earliest possible moment, and the given one
-	catalogueDue signal.Flag                          // a request to poll the catalogue now
+	clocks       map[sharding.Shard]map[uint64]readings // by term, for dating the unread changes
+	awaitedTerm  map[sharding.Shard]uint64              // the newest term whose clock has not arrived in time
+	created      map[uint64]Moment                      // the creation of each recent bucket, by ID
+	newestBucket uint64                                 // the highest bucketNumber that needs no wait for the catalogue
+	switches     []Moment                               // the moments of recent switches
+	lateWrites   []bounds                               // for recent writes that may be dated late: the earliest possible moment, and the given one
+	catalogueDue signal.Flag                            // a request to poll the catalogue now
 }
 
 func newTiming() timing {
 	return timing{
-		clocks: make(map[sharding.Shard]map[uint64]bounds), awaitedTerm: make(map[sharding.Shard]uint64),
+		clocks: make(map[sharding.Shard]map[uint64]readings), awaitedTerm: make(map[sharding.Shard]uint64),
 		created: make(map[uint64]Moment), catalogueDue: signal.NewFlag(),
 	}
 }
 
 // bucketNumber returns the part of an ID that grows with each new bucket.
 func bucketNumber(id uint64) uint64 { return id &^ sharding.HashTags }
-
-// bounds enclose a moment, or an offset: the difference between moments and shard time.
-type bounds struct{ earliest, latest Moment }
-
-func (s bounds) overlaps(other bounds) bool {
-	return s.earliest <= other.latest && other.earliest <= s.latest
-}
-
-// combine joins two readings of an offset, so that a quick one makes up for a slow one. If they
-// disagree, a clock has drifted or jumped, and a change may have any offset between them.
-func (s bounds) combine(other bounds) bounds {
-	if s.overlaps(other) {
-		return bounds{max(s.earliest, other.earliest), min(s.latest, other.latest)}
-	}
-	return bounds{min(s.earliest, other.earliest), max(s.latest, other.latest)}
-}
 
 // offsetOf returns the offset of a shard time that was read during a request. Both clocks round down.
 func (f *follower) offsetOf(now uint64, sent, received time.Time) bounds {
@@ -87,23 +74,24 @@ func (f *follower) callNodes(ctx context.Context) error {
 	return nil
 }
 
-// addClocks records a node's clocks. Of two readings that disagree, it keeps the first, which is
-// closer to the unread changes.
+// addClocks records a node's clocks.
 func (f *follower) addClocks(read *wire.TermClocks) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range read.Clocks {
-		if f.timing.clocks[c.Shard] == nil {
-			f.timing.clocks[c.Shard] = make(map[uint64]bounds)
-		}
-		terms, offset := f.timing.clocks[c.Shard], f.offsetOf(c.Now, read.Sent, read.Received)
-		switch first, known := terms[c.Term]; {
-		case known && first.overlaps(offset):
-			terms[c.Term] = first.combine(offset)
-		case !known && len(terms) < maxTerms:
-			terms[c.Term] = offset
+		terms := f.timing.termsOf(c.Shard)
+		if known := terms[c.Term]; len(known) < maxReadings && (known != nil || len(terms) < maxTerms) {
+			terms[c.Term] = known.with(reading{f.offsetOf(c.Now, read.Sent, read.Received), c.Now})
 		}
 	}
+}
+
+// termsOf returns the readings of a shard's terms, which the caller may change.
+func (t *timing) termsOf(shard sharding.Shard) map[uint64]readings {
+	if t.clocks[shard] == nil {
+		t.clocks[shard] = make(map[uint64]readings)
+	}
+	return t.clocks[shard]
 }
 
 // awaitTiming waits briefly for the clocks and the new buckets that date some changes, but only once
@@ -145,25 +133,34 @@ func (f *follower) awaitTiming(ctx context.Context, p Position, page *wire.Chang
 	}
 }
 
-// pageOffset returns the offset in a page's term. The caller holds mu.
-func (f *follower) pageOffset(p *Position, page *wire.ChangePage) bounds {
-	offset := f.offsetOf(page.Now, page.Sent, page.Received)
-	if page.Term == p.Term {
-		return offset.combine(bounds{p.MinOffset, p.MaxOffset})
+// readingsOf returns what a position, the calls to all nodes, and a page say about the offset in a term.
+// The caller holds mu.
+func (f *follower) readingsOf(term uint64, p *Position, page *wire.ChangePage) (all readings) {
+	if term == p.Term {
+		all = all.with(reading{offset: bounds{p.MinOffset, p.MaxOffset}})
 	}
-	if read, known := f.timing.clocks[p.Shard][page.Term]; known {
-		return offset.combine(read)
+	for _, r := range f.timing.clocks[p.Shard][term] {
+		all = all.with(r)
 	}
-	return offset
+	if term == page.Term {
+		all = all.with(reading{f.offsetOf(page.Now, page.Sent, page.Received), page.Now})
+	}
+	return all
 }
 
-// adoptTerm moves a position to a page's term. No changes of earlier terms may be left. The caller
-// holds mu.
+// adoptTerm moves a position to a page's term, and drops the readings that no unread change needs. No
+// changes of earlier terms may be left. The caller holds mu.
 func (f *follower) adoptTerm(p *Position, page *wire.ChangePage) {
-	offset := f.pageOffset(p, page)
+	unread := page.NextTime
+	if page.Complete {
+		unread = page.Now - min(page.Now, commitTime)
+	}
+	needed := f.readingsOf(page.Term, p, page).since(unread)
 	p.Term = page.Term
-	p.MinOffset, p.MaxOffset = offset.earliest, offset.latest
-	maps.DeleteFunc(f.timing.clocks[p.Shard], func(term uint64, _ bounds) bool { return term <= page.Term })
+	p.MinOffset, p.MaxOffset = needed[0].offset.earliest, needed[0].offset.latest
+	terms := f.timing.termsOf(p.Shard)
+	maps.DeleteFunc(terms, func(term uint64, _ readings) bool { return term < page.Term })
+	terms[page.Term] = needed
 }
 
 // boundsOf returns the earliest moment at which a change may have been acknowledged, and the latest at
@@ -172,17 +169,11 @@ func (f *follower) boundsOf(c *wire.ShardChange, p *Position, page *wire.ChangeP
 	if c.Term == 0 {
 		return bounds{p.Until, f.clock.at(page.Received)}
 	}
-	offset, previous := f.pageOffset(p, page), bounds{p.MinOffset, p.MaxOffset}
-	switch read, known := f.timing.clocks[p.Shard][c.Term]; {
-	case c.Term == page.Term:
-	case c.Term == p.Term && known:
-		offset = previous.combine(read)
-	case c.Term == p.Term:
-		offset = previous
-	case known:
-		offset = read
-	default: // shard time stands still between two leaders, so the offset grows from term to term
-		offset.earliest = previous.earliest
+	var offset bounds
+	if known := f.readingsOf(c.Term, p, page); len(known) > 0 {
+		offset = known.at(c.Time)
+	} else { // shard time stands still between two leaders, so the offset grows from term to term
+		offset = bounds{p.MinOffset, f.readingsOf(page.Term, p, page).at(c.Time).latest}
 	}
 	return bounds{max(Moment(c.Time)+offset.earliest, p.Until), Moment(c.Time) + offset.latest}
 }
