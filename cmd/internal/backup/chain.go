@@ -143,7 +143,7 @@ type Position struct {
 
 	Skip uint32 `json:"skip,omitempty"` // the number of changes read of an entry after Index that exceeds a page
 
-	// In this term, a moment is the shard time plus an offset within these bounds.
+	// In this term, a moment is the shard time plus an offset. These were its bounds before the unread changes.
 	Term      uint64 `json:"term"`
 	MinOffset Moment `json:"min_offset"`
 	MaxOffset Moment `json:"max_offset"`

@@ -291,11 +291,11 @@ func (f *follower) watchClock(ctx context.Context) error {
 func (f *follower) stepClock(by time.Duration, since Moment) {
 	c, step := f.chain, Moment(by.Milliseconds())
 	f.clock.adjust(by)
-	clear(f.timing.clocks)
 	c.Meta.shiftOffsets(step)
 	for i := range c.Shards {
 		c.Shards[i].shiftOffsets(step)
 	}
+	f.timing.resetClocks(c)
 	f.distrust(since, fmt.Sprintf("correcting the time by %v", by.Round(time.Second)))
 	if step < 0 { // the same period by the corrected clock
 		f.exclude(since+step, f.clock.now()+1)

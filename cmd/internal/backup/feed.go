@@ -27,7 +27,7 @@ import (
 // its call began, and before it was acknowledged. Within a term, shard time differs from the
 // process's clock by a constant offset. Polls measure it for the current term, and the calls for
 // terms that were too short for a poll. If a clock drifts, the readings before and after a change bound
-// its offset (readings.go). A change gets the earliest moment that the measurement allows, so that a
+// its offset (offsets.go). A change gets the earliest moment that the measurement allows, so that a
 // moment has what was acknowledged before it. But it never precedes an earlier change of its shard,
 // or the creation of its bucket.
 //
@@ -58,7 +58,7 @@ var ErrOtherCluster = errors.New("the directory has the archive of another clust
 func (f *follower) startFeed(ctx context.Context) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.timing = newTiming()
+	f.timing = newTiming(f.chain)
 	f.work.Go(func() error { return f.callNodes(ctx) })
 	f.work.Go(func() error { return f.followCatalogue(ctx) })
 	for i := range f.chain.Shards {
@@ -172,16 +172,19 @@ func pauseAfter(page *wire.ChangePage) time.Duration {
 // addPage adds the changes of a page to the open segment, and advances the shard's position. The caller holds mu.
 func (f *follower) addPage(i int, page *wire.ChangePage, changes []wire.ShardChange) {
 	p := &f.chain.Shards[i]
+	f.addPageClock(p.Shard, page)
 	cause := p.missed(page)
 	if cause == "" {
 		f.addChanges(p, page, changes)
 	} else {
 		f.noteGap(p, cause)
 	}
-	// The old offset stays while entries are left that it may apply to.
-	reachedTerm := page.Term != p.Term && len(changes) > 0 && changes[len(changes)-1].Term == page.Term
-	if cause != "" || page.Complete || reachedTerm {
-		f.adoptTerm(p, page)
+	// The position keeps its term while changes of an earlier term than the page's may be left.
+	switch {
+	case page.Complete:
+		f.adoptTerm(p, page.Term, page.Now)
+	case cause != "", len(changes) > 0 && changes[len(changes)-1].Term == page.Term:
+		f.adoptTerm(p, page.Term, page.NextTime)
 	}
 	p.Index, p.Time = page.Next, page.NextTime
 	if cause != "" || page.Complete || len(changes) > 0 { // a lagging replica may end before the divided entry

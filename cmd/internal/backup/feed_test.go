@@ -15,9 +15,10 @@ var allSlots = sharding.Range{Last: sharding.Slots - 1}
 // followerAt returns a follower that was complete at the moment 100,000, when its shard's time was 1,000 in term 2.
 func followerAt() *follower {
 	p := Position{Shard: 1, Slots: allSlots, Index: 10, Time: 900, Until: 100_000, Term: 2, MinOffset: 99_000, MaxOffset: 99_010}
+	chain := &Chain{Number: 5, Shards: []Position{p}}
 	return &follower{
-		Config: Config{}.withDefaults(), chain: &Chain{Number: 5, Shards: []Position{p}}, open: &segment{},
-		due: signal.NewFlag(), clock: &clock{}, timing: newTiming(),
+		Config: Config{}.withDefaults(), chain: chain, open: &segment{},
+		due: signal.NewFlag(), clock: &clock{}, timing: newTiming(chain),
 	}
 }
 
@@ -92,10 +93,8 @@ func TestDriftWhileTheFollowerIsAwayIsAGap(t *testing.T) {
 	if want := []Gap{{From: 106_999, To: 110_010, Cause: CauseUndated}, {From: 126_999, To: 130_010, Cause: CauseUndated}}; !slices.Equal(f.chain.Gaps, want) {
 		t.Errorf("got the gaps %#v, want %#v", f.chain.Gaps, want)
 	}
-	page.Now, page.Sent, page.Received = 66_000, Moment(162_000).Time(), Moment(162_010).Time()
-	f.addPage(0, page, nil)
 	if p := f.chain.Shards[0]; p.MinOffset != 95_999 || p.MaxOffset != 96_011 {
-		t.Errorf("after catching up, the offset is %d to %d, want that of the last requests", p.MinOffset, p.MaxOffset)
+		t.Errorf("after catching up, the offset is %d to %d, want that of the last request", p.MinOffset, p.MaxOffset)
 	}
 }
 

@@ -126,6 +126,9 @@ func (f *follower) addPoll(poll *cataloguePoll) {
 	f.catalogueBytes = poll.state.bytes
 	maps.DeleteFunc(f.timing.created, func(_ uint64, at Moment) bool { return at <= c.Until })
 	f.timing.forgetUntil(c.Until)
+	if poll.page != nil {
+		f.addPageClock(sharding.Meta, poll.page)
+	}
 	switch {
 	case len(poll.steps) > 0 && bytes.Equal(poll.before.digest, c.CatalogueDigest):
 		f.catalogue = poll.before.Catalogue
@@ -138,8 +141,12 @@ func (f *follower) addPoll(poll *cataloguePoll) {
 	f.catalogue, c.CatalogueDigest = poll.state.Catalogue, poll.state.digest
 	c.Meta.Index = poll.index
 	c.CatalogueUntil = max(c.CatalogueUntil, f.clock.at(poll.sent))
-	if poll.page != nil && (len(poll.later) == 0 || poll.later[0].change.Term == poll.page.Term) {
-		f.adoptTerm(&c.Meta, poll.page)
+	switch {
+	case poll.page == nil:
+	case len(poll.later) == 0:
+		f.adoptTerm(&c.Meta, poll.page.Term, poll.page.Now)
+	case poll.later[0].change.Term == poll.page.Term:
+		f.adoptTerm(&c.Meta, poll.page.Term, poll.later[0].change.Time)
 	}
 }
 

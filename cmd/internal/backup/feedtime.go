@@ -23,29 +23,27 @@ const (
 	keepPause = 250 * time.Millisecond
 	// timingWait is how long a page may wait for a clock or a bucket that it needs.
 	timingWait = time.Second
-	// maxTerms and maxReadings bound the clocks that are kept for a shard that cannot be read. The
-	// readings of a drifting clock then cover two minutes.
-	maxTerms, maxReadings = 64, 480
-	// commitTime is how much older than a complete page, in ms, the next unread change is expected to be.
-	commitTime = 2000
+	// maxTerms bounds the clocks that are kept for a shard that cannot be read.
+	maxTerms = 64
+	// maxCommitDelay is how much older than a complete page, in ms, a change that it lacks is expected to be.
+	maxCommitDelay = 2000
 )
 
 // timing is what the pollers share to date changes. follower.mu guards it.
 type timing struct {
-	clocks       map[sharding.Shard]map[uint64]readings // by term, for dating the unread changes
-	awaitedTerm  map[sharding.Shard]uint64              // the newest term whose clock has not arrived in time
-	created      map[uint64]Moment                      // the creation of each recent bucket, by ID
-	newestBucket uint64                                 // the highest bucketNumber that needs no wait for the catalogue
-	switches     []Moment                               // the moments of recent switches
-	lateWrites   []bounds                               // for recent writes that may be dated late: the earliest possible moment, and the given one
-	catalogueDue signal.Flag                            // a request to poll the catalogue now
+	clocks       map[sharding.Shard]map[uint64]offsetHistory // by term, for dating the unread changes
+	awaitedTerm  map[sharding.Shard]uint64                   // the newest term whose clock has not arrived in time
+	created      map[uint64]Moment                           // the creation of each recent bucket, by ID
+	newestBucket uint64                                      // the highest bucketNumber that needs no wait for the catalogue
+	switches     []Moment                                    // the moments of recent switches
+	lateWrites   []bounds                                    // for recent writes that may be dated late: the earliest possible moment, and the given one
+	catalogueDue signal.Flag                                 // a request to poll the catalogue now
 }
 
-func newTiming() timing {
-	return timing{
-		clocks: make(map[sharding.Shard]map[uint64]readings), awaitedTerm: make(map[sharding.Shard]uint64),
-		created: make(map[uint64]Moment), catalogueDue: signal.NewFlag(),
-	}
+func newTiming(c *Chain) timing {
+	t := timing{awaitedTerm: make(map[sharding.Shard]uint64), created: make(map[uint64]Moment), catalogueDue: signal.NewFlag()}
+	t.resetClocks(c)
+	return t
 }
 
 // bucketNumber returns the part of an ID that grows with each new bucket.
@@ -74,24 +72,42 @@ func (f *follower) callNodes(ctx context.Context) error {
 	return nil
 }
 
-// addClocks records a node's clocks.
+// addClocks records a node's clocks. A slow answer starts no stretch, because a quick one could narrow
+// that much later, and so hide the drift in between.
 func (f *follower) addClocks(read *wire.TermClocks) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range read.Clocks {
-		terms := f.timing.termsOf(c.Shard)
-		if known := terms[c.Term]; len(known) < maxReadings && (known != nil || len(terms) < maxTerms) {
-			terms[c.Term] = known.with(reading{f.offsetOf(c.Now, read.Sent, read.Received), c.Now})
+		terms, offset := f.timing.termsOf(c.Shard), f.offsetOf(c.Now, read.Sent, read.Received)
+		history, known := terms[c.Term]
+		if (known || len(terms) < maxTerms) && (offset.isQuick() || !history.contradicts(offset)) {
+			terms[c.Term] = history.add(offset, c.Now)
 		}
 	}
 }
 
-// termsOf returns the readings of a shard's terms, which the caller may change.
-func (t *timing) termsOf(shard sharding.Shard) map[uint64]readings {
+// addPageClock records the clock of a page's leader. It must precede the dating of the page. The caller holds mu.
+func (f *follower) addPageClock(shard sharding.Shard, page *wire.ChangePage) {
+	terms := f.timing.termsOf(shard)
+	terms[page.Term] = terms[page.Term].add(f.offsetOf(page.Now, page.Sent, page.Received), page.Now)
+}
+
+// termsOf returns the offsets of a shard's terms, which the caller may change.
+func (t *timing) termsOf(shard sharding.Shard) map[uint64]offsetHistory {
 	if t.clocks[shard] == nil {
-		t.clocks[shard] = make(map[uint64]readings)
+		t.clocks[shard] = make(map[uint64]offsetHistory)
 	}
 	return t.clocks[shard]
+}
+
+// resetClocks replaces all offsets with those of a chain's positions.
+func (t *timing) resetClocks(c *Chain) {
+	t.clocks = make(map[sharding.Shard]map[uint64]offsetHistory)
+	for _, p := range slices.Concat(c.Shards, []Position{c.Meta}) {
+		if p.Term != 0 {
+			t.termsOf(p.Shard)[p.Term] = offsetHistory{{offset: bounds{p.MinOffset, p.MaxOffset}}}
+		}
+	}
 }
 
 // awaitTiming waits briefly for the clocks and the new buckets that date some changes, but only once
@@ -133,34 +149,14 @@ func (f *follower) awaitTiming(ctx context.Context, p Position, page *wire.Chang
 	}
 }
 
-// readingsOf returns what a position, the calls to all nodes, and a page say about the offset in a term.
-// The caller holds mu.
-func (f *follower) readingsOf(term uint64, p *Position, page *wire.ChangePage) (all readings) {
-	if term == p.Term {
-		all = all.with(reading{offset: bounds{p.MinOffset, p.MaxOffset}})
-	}
-	for _, r := range f.timing.clocks[p.Shard][term] {
-		all = all.with(r)
-	}
-	if term == page.Term {
-		all = all.with(reading{f.offsetOf(page.Now, page.Sent, page.Received), page.Now})
-	}
-	return all
-}
-
-// adoptTerm moves a position to a page's term, and drops the readings that no unread change needs. No
-// changes of earlier terms may be left. The caller holds mu.
-func (f *follower) adoptTerm(p *Position, page *wire.ChangePage) {
-	unread := page.NextTime
-	if page.Complete {
-		unread = page.Now - min(page.Now, commitTime)
-	}
-	needed := f.readingsOf(page.Term, p, page).since(unread)
-	p.Term = page.Term
-	p.MinOffset, p.MaxOffset = needed[0].offset.earliest, needed[0].offset.latest
+// adoptTerm moves a position to a term, and drops the offsets that are too old for the unread
+// changes, which begin at about a shard time. None of earlier terms may be left. The caller holds mu.
+func (f *follower) adoptTerm(p *Position, term, unread uint64) {
 	terms := f.timing.termsOf(p.Shard)
-	maps.DeleteFunc(terms, func(term uint64, _ readings) bool { return term < page.Term })
-	terms[page.Term] = needed
+	maps.DeleteFunc(terms, func(other uint64, _ offsetHistory) bool { return other < term })
+	terms[term] = terms[term].since(unread - min(unread, maxCommitDelay))
+	offset := terms[term].since(unread)[0].offset
+	p.Term, p.MinOffset, p.MaxOffset = term, offset.earliest, offset.latest
 }
 
 // boundsOf returns the earliest moment at which a change may have been acknowledged, and the latest at
@@ -170,10 +166,11 @@ func (f *follower) boundsOf(c *wire.ShardChange, p *Position, page *wire.ChangeP
 		return bounds{p.Until, f.clock.at(page.Received)}
 	}
 	var offset bounds
-	if known := f.readingsOf(c.Term, p, page); len(known) > 0 {
-		offset = known.at(c.Time)
+	terms := f.timing.clocks[p.Shard]
+	if history, known := terms[c.Term]; known {
+		offset = history.at(c.Time)
 	} else { // shard time stands still between two leaders, so the offset grows from term to term
-		offset = bounds{p.MinOffset, f.readingsOf(page.Term, p, page).at(c.Time).latest}
+		offset = bounds{p.MinOffset, terms[page.Term].at(c.Time).latest}
 	}
 	return bounds{max(Moment(c.Time)+offset.earliest, p.Until), Moment(c.Time) + offset.latest}
 }
