@@ -172,7 +172,7 @@ func pauseAfter(page *wire.ChangePage) time.Duration {
 // addPage adds the changes of a page to the open segment, and advances the shard's position. The caller holds mu.
 func (f *follower) addPage(i int, page *wire.ChangePage, changes []wire.ShardChange) {
 	p := &f.chain.Shards[i]
-	f.addPageClock(p.Shard, page)
+	f.addPageClock(p, page)
 	cause := p.missed(page)
 	if cause == "" {
 		f.addChanges(p, page, changes)

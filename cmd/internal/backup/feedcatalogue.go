@@ -127,7 +127,7 @@ func (f *follower) addPoll(poll *cataloguePoll) {
 	maps.DeleteFunc(f.timing.created, func(_ uint64, at Moment) bool { return at <= c.Until })
 	f.timing.forgetUntil(c.Until)
 	if poll.page != nil {
-		f.addPageClock(sharding.Meta, poll.page)
+		f.addPageClock(&c.Meta, poll.page)
 	}
 	switch {
 	case len(poll.steps) > 0 && bytes.Equal(poll.before.digest, c.CatalogueDigest):

@@ -72,8 +72,8 @@ func (f *follower) callNodes(ctx context.Context) error {
 	return nil
 }
 
-// addClocks records a node's clocks. A slow answer starts no stretch, because a quick one could narrow
-// that much later, and so hide the drift in between.
+// addClocks records a node's clocks. It ignores a slow answer that disagrees with the earlier ones,
+// because a quick one could narrow it much later, and so hide the drift in between.
 func (f *follower) addClocks(read *wire.TermClocks) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -87,8 +87,11 @@ func (f *follower) addClocks(read *wire.TermClocks) {
 }
 
 // addPageClock records the clock of a page's leader. It must precede the dating of the page. The caller holds mu.
-func (f *follower) addPageClock(shard sharding.Shard, page *wire.ChangePage) {
-	terms := f.timing.termsOf(shard)
+func (f *follower) addPageClock(p *Position, page *wire.ChangePage) {
+	terms := f.timing.termsOf(p.Shard)
+	if page.Term < p.Term { // after a rollback, other leaders will use the numbers of the later terms
+		maps.DeleteFunc(terms, func(term uint64, _ offsetHistory) bool { return term > page.Term })
+	}
 	terms[page.Term] = terms[page.Term].add(f.offsetOf(page.Now, page.Sent, page.Received), page.Now)
 }
 
@@ -150,12 +153,12 @@ func (f *follower) awaitTiming(ctx context.Context, p Position, page *wire.Chang
 }
 
 // adoptTerm moves a position to a term, and drops the offsets that are too old for the unread
-// changes, which begin at about a shard time. None of earlier terms may be left. The caller holds mu.
-func (f *follower) adoptTerm(p *Position, term, unread uint64) {
+// changes, which begin at about a shard time. No changes of earlier terms may be left. The caller holds mu.
+func (f *follower) adoptTerm(p *Position, term, unreadFrom uint64) {
 	terms := f.timing.termsOf(p.Shard)
 	maps.DeleteFunc(terms, func(other uint64, _ offsetHistory) bool { return other < term })
-	terms[term] = terms[term].since(unread - min(unread, maxCommitDelay))
-	offset := terms[term].since(unread)[0].offset
+	terms[term] = terms[term].since(unreadFrom - min(unreadFrom, maxCommitDelay))
+	offset := terms[term].since(unreadFrom)[0].offset
 	p.Term, p.MinOffset, p.MaxOffset = term, offset.earliest, offset.latest
 }
 

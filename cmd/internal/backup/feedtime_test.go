@@ -134,6 +134,14 @@ func TestARollbackDiscardsLaterReadings(t *testing.T) {
 	})
 }
 
+func TestARollbackDiscardsLaterTerms(t *testing.T) {
+	s := &driftingShard{followerAt(), t, 0}
+	s.addPage(0, s.page(5, 9000, 110_000), nil)
+	s.addPage(0, s.page(4, 5000, 600_000), nil)
+	s.chain.Gaps = nil // that of the rollback
+	s.wantMoment(s.page(5, 6000, 602_200), 5, 5900, 602_100)
+}
+
 func TestTheOffsetsOfAnUnreadShardAreBounded(t *testing.T) {
 	forEachDrift(t, func(s *driftingShard) {
 		s.answerCalls(100_250, 400_000)

@@ -30,7 +30,7 @@ func (s bounds) combine(other bounds) bounds {
 // stretch is a range of shard time in which the readings of an offset agree.
 type stretch struct {
 	offset      bounds
-	first, last uint64 // the shard times of the first reading, and of the last quick one
+	first, last uint64 // the shard times of the first reading, and of the last quick one after it
 }
 
 // offsetHistory is the stretches of a term, in order. It has only one, unless a clock has drifted or jumped.
@@ -50,7 +50,7 @@ func (h offsetHistory) add(offset bounds, now uint64) offsetHistory {
 			return h
 		}
 		if newest.first < now && len(h) < maxStretches {
-			if newest.last >= now {
+			if newest.last >= now { // the stretch did not last as long as it seemed
 				newest.last = newest.first
 			}
 			break
@@ -65,15 +65,15 @@ func (h offsetHistory) contradicts(offset bounds) bool {
 }
 
 // since returns the stretches that are needed to date changes from a shard time on.
-func (h offsetHistory) since(time uint64) offsetHistory {
-	later := sort.Search(len(h), func(i int) bool { return h[i].first > time })
+func (h offsetHistory) since(shardTime uint64) offsetHistory {
+	later := sort.Search(len(h), func(i int) bool { return h[i].first > shardTime })
 	return h[max(later-1, 0):]
 }
 
 // at returns the offset at a shard time. The history must not be empty.
-func (h offsetHistory) at(time uint64) bounds {
-	h = h.since(time)
-	if len(h) == 1 || time <= h[0].last {
+func (h offsetHistory) at(shardTime uint64) bounds {
+	h = h.since(shardTime)
+	if len(h) == 1 || shardTime <= h[0].last {
 		return h[0].offset
 	}
 	return h[0].offset.combine(h[1].offset)
