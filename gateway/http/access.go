@@ -28,30 +28,55 @@ func (c *request) identify() error {
 		}
 		return err
 	}
-	if cfg.Authenticate == nil || cfg.Anonymous.May(kv.RoleRead, kv.AllBuckets) {
-		c.access = everything{}
-		if cfg.Anonymous != nil {
-			c.access = cfg.Anonymous
-		}
-		err := c.trusted()
-		if err != nil && cfg.Authenticate != nil && cfg.Store.Map() == nil {
-			return coordinator.ErrFormatUnknown // the cluster may have users, and this client may be one
-		}
+	if cfg.admitsAnonymous() {
+		return c.admitAnonymous()
+	}
+	err := c.authenticate(given)
+	if p, ok := errors.AsType[*Problem](err); !ok || p.Status != http.StatusUnauthorized {
 		return err
 	}
+	if cfg.admitsAnonymous() { // a node that has just started has learned meanwhile that there are no users
+		return c.admitAnonymous()
+	}
+	c.w.Header().Set("WWW-Authenticate", `Bearer realm="manykv"`)
+	return err
+}
+
+// admitsAnonymous reports whether clients may skip authentication.
+func (c *Config) admitsAnonymous() bool {
+	return c.Authenticate == nil || c.Anonymous.May(kv.RoleRead, kv.AllBuckets)
+}
+
+// admitAnonymous is identify while there are no users.
+func (c *request) admitAnonymous() error {
+	cfg := &c.h.cfg
+	c.access = everything{}
+	if cfg.Anonymous != nil {
+		c.access = cfg.Anonymous
+	}
+	err := c.trusted()
+	if err != nil && cfg.Authenticate != nil && cfg.Store.Map() == nil {
+		return coordinator.ErrFormatUnknown // the cluster may have users, and this client may be one
+	}
+	return err
+}
+
+// authenticate identifies the client by its Authorization header, which may be empty.
+func (c *request) authenticate(given string) error {
+	cfg := &c.h.cfg
 	ctx, cancel := c.context()
 	defer cancel()
 	if given != "" {
 		scheme, secret, _ := strings.Cut(given, " ")
 		if !strings.EqualFold(scheme, "Bearer") {
-			return c.unauthorized("the Authorization header has scheme %.20q, want Bearer and a user's secret", scheme)
+			return unauthorized("the Authorization header has scheme %.20q, want Bearer and a user's secret", scheme)
 		}
 		err := c.h.wrong.Check(ctx, c.r.RemoteAddr, secret, func() (err error) {
 			c.access, err = cfg.Authenticate(ctx, strings.TrimSpace(secret))
 			return err
 		})
 		if errors.Is(err, kv.ErrAccessDenied) {
-			return c.unauthorized("no user has this secret; 'manykv user set NAME --secret' creates a new one")
+			return unauthorized("no user has this secret; 'manykv user set NAME --secret' creates a new one")
 		}
 		return err
 	}
@@ -59,7 +84,7 @@ func (c *request) identify() error {
 	if errors.Is(c.refusal, kv.ErrUnavailable) {
 		return c.refusal // the node has just started and does not know yet whether there are users
 	}
-	return c.unauthorized("want the header 'Authorization: Bearer SECRET', with a user's secret")
+	return unauthorized("want the header 'Authorization: Bearer SECRET', with a user's secret")
 }
 
 // checkSite refuses cross-site requests. The browser may attach a client certificate to them, and without users any
@@ -77,8 +102,7 @@ func (c *request) checkSite() error {
 	return c.h.foreign.Check(&http.Request{Method: http.MethodPost, Host: c.r.Host, Header: head})
 }
 
-func (c *request) unauthorized(format string, args ...any) error {
-	c.w.Header().Set("WWW-Authenticate", `Bearer realm="manykv"`)
+func unauthorized(format string, args ...any) error {
 	return newProblem(http.StatusUnauthorized, "unauthenticated", format, args...)
 }
 

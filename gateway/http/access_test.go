@@ -101,6 +101,34 @@ func TestWithoutUsersOnlyThisMachineIsServed(t *testing.T) {
 	}
 }
 
+// learning is the access of clients at a node that learns, just after the first check, that there are no users.
+type learning struct {
+	roles
+	known bool
+}
+
+func (l *learning) May(kv.Role, string) bool {
+	knew := l.known
+	l.known = true
+	return knew
+}
+
+func (*learning) Needs(kv.Role, string) error { return nil }
+
+func TestAStartingNodeWithoutUsersAsksForNoSecret(t *testing.T) {
+	for from, want := range map[string]int{"127.0.0.1:9": 404, "10.0.0.2:9": 403} {
+		for _, given := range []string{"", "Bearer unused", "Basic unused"} {
+			cfg := apiOf(t)
+			cfg.Anonymous = &learning{}
+			cfg.Authenticate = func(context.Context, string) (httpapi.Access, error) { return nil, kv.ErrAccessDenied }
+			status, says := answer(t, cfg, from, "127.0.0.1:80", func(r *http.Request) { r.Header.Set("Authorization", given) })
+			if status != want {
+				t.Errorf("from %s with %q: got %d %s, want %d", from, given, status, says, want)
+			}
+		}
+	}
+}
+
 // anyone is the access of clients that are served without a secret, but have no roles.
 type anyone struct{ roles }
 
