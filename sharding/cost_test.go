@@ -129,6 +129,29 @@ func (all costs) measureReplicas(c *simCluster) {
 	}
 }
 
+// Uneven zones leave few nodes that can take a given replica.
+func TestRemovalsOverfillNoNode(t *testing.T) {
+	for _, cluster := range []struct {
+		nodes, replicas int
+		layout          string
+	}{
+		{6, 3, "ab"}, // too few nodes remain for copysets
+		{8, 4, "abc"},
+		{9, 3, "ab"},
+		{9, 3, "abcde"},
+	} {
+		t.Run(fmt.Sprint(cluster), func(t *testing.T) {
+			for seed := range uint64(3) {
+				base := foundSim(t, seed, cluster.nodes, cluster.replicas, cluster.layout, true)
+				for _, n := range base.m.Nodes {
+					c := base.fork()
+					make(costs).notePeak(c, "remove", func() { c.remove(n.ID, "") })
+				}
+			}
+		})
+	}
+}
+
 // With -v, this prints the table in docs/decisions/0055-copysets.md.
 func TestCostOfChanges(t *testing.T) {
 	all := make(costs)

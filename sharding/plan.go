@@ -127,7 +127,7 @@ func (p *plan) movable(g *Group) bool { return g.Child == Meta && !p.moving[g.Sh
 //     slots.
 //
 // No move takes a node for which a more urgent one waits, and the last three kinds begin only when no earlier
-// one waits. With copysets, there is one exception: a node that has more than its share gives replicas away before it
+// one waits. There is one exception: a node that has more than its share gives replicas away before it
 // takes another, unless that shard has an unavailable replica.
 //
 // Executed with WithMove and WithMoved, the moves terminate. Parallel ones have different shards and
@@ -272,8 +272,8 @@ func rankLast(nodes []NodeID, id NodeID) int {
 
 // receiver chooses the node that gets a replica of a group, among the staying nodes without one. It
 // prefers the places with the fewest replicas of the group; among their nodes the heir, then one of the group's
-// copyset, then the node with the fewest replicas, excluded ones last. If a replica is unavailable, copysets
-// don't count, so that many nodes can rebuild at once.
+// copyset that has room, then the node with the fewest replicas, excluded ones last. If a replica is unavailable,
+// copysets don't count, so that many nodes can rebuild at once.
 func (p *plan) receiver(g *Group, heir NodeID) (best NodeID) {
 	perPlace := p.countPlaces(g)
 	homeward := p.gathers() && !p.lacksCopy(g)
@@ -291,6 +291,9 @@ func (p *plan) receiver(g *Group, heir NodeID) (best NodeID) {
 		}
 		if homeward {
 			rank[4] = p.homes.rankStray(g.Shard, id)
+			if p.overfills(id, g) { // zones may leave only this node of the copyset, and balancing would make a stray anyway
+				rank[4] = 2
+			}
 		}
 		if best == "" || slices.Compare(rank[:], bestRank[:]) < 0 {
 			best, bestRank = id, rank

@@ -5,7 +5,8 @@ import (
 	"sort"
 )
 
-// A node gives before it takes: one that changes its copyset would otherwise hold the shards of both sets.
+// A node gives before it takes. Otherwise, one that changes its copyset would hold the shards of both sets, and one that
+// must take replicas for the sake of zones would hold them in addition to those that other nodes can take.
 
 // fairShares returns the weight that each staying node has if the load is as even as the zones allow.
 func (p *plan) fairShares() map[NodeID]int {
@@ -56,10 +57,21 @@ func (p *plan) countVacancies() map[NodeID]int {
 // excess returns by how much a node's weight exceeds its share; it is negative if the node has less.
 func (p *plan) excess(id NodeID) int { return p.held[id] - p.shares[id] }
 
+// overfills reports whether another replica would put a node more than a quarter, and more than that replica, above its share.
+func (p *plan) overfills(id NodeID, g *Group) bool {
+	return g.Shard != Meta && p.excess(id) > 0 && 4*(p.excess(id)+p.m.weight(g)) > p.shares[id]
+}
+
+// keepsShares reports whether moves may wait for room. Those of a heal or a replacement don't, and the shares are
+// not known while only some nodes have a zone.
+func (p *plan) keepsShares() bool {
+	return p.shares != nil && !p.m.Gathered() && len(p.lost) == 0 && !p.partlyZoned
+}
+
 // mustGiveFirst reports whether a move should wait until its receiver has given a replica away.
 func (p *plan) mustGiveFirst(mv Move) bool {
 	g := p.m.Group(mv.Shard)
-	if !p.gathers() || mv.Shard == Meta || mv.Adding == "" || p.lacksCopy(g) {
+	if !p.keepsShares() || mv.Shard == Meta || mv.Adding == "" || p.lacksCopy(g) {
 		return false
 	}
 	if mv.Removing == "" { // the shares include the missing replicas, so other nodes have more room
