@@ -13,6 +13,27 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
+// eventsBudget is the memory for answers in TestEventsShareMemory.
+const eventsBudget = 3 << 20
+
+// limitedReads refuses answers that exceed eventsBudget. A real budget is never smaller than the limit for answers, but
+// the shared node has the default limit.
+type limitedReads struct{ watch.PresentReads }
+
+func (r limitedReads) Items(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error) {
+	items, err := r.PresentReads.Items(ctx, bucket, keys)
+	size := 0
+	for _, item := range items {
+		if item != nil {
+			size += len(item.Value)
+		}
+	}
+	if size > eventsBudget {
+		return nil, kv.ErrTooLarge
+	}
+	return items, err
+}
+
 // valuesInUse counts the bytes of values that watches hold for their clients.
 type valuesInUse struct {
 	mu        sync.Mutex
@@ -55,7 +76,7 @@ func (w *countedWatcher) Next(ctx context.Context) ([]kv.Event, bool, error) {
 
 func (w *countedWatcher) Reset(ctx context.Context, reads watch.PresentReads, tell func([]kv.Event) error) error {
 	w.drop()
-	return w.Watcher.Reset(ctx, reads, func(events []kv.Event) error {
+	return w.Watcher.Reset(ctx, limitedReads{reads}, func(events []kv.Event) error {
 		size := sizeOf(events)
 		w.all.add(size)
 		defer w.all.add(-size)
@@ -72,12 +93,11 @@ func (w *countedWatcher) Close() {
 // client receives nothing.
 func TestEventsShareMemory(t *testing.T) {
 	const (
-		size     = 1 << 20
-		values   = 4
-		maxBytes = 3 << 20
+		size   = 1 << 20
+		values = 4
 	)
 	cfg, use := apiOf(t), new(valuesInUse)
-	cfg.Answers = &memory.Budget{MaxBytes: maxBytes}
+	cfg.Answers = &memory.Budget{MaxBytes: eventsBudget}
 	begin := cfg.Store.Watch
 	cfg.Store.Watch = func(ctx context.Context, o watch.Options) (httpapi.Watcher, error) {
 		w, err := begin(ctx, o)
@@ -98,7 +118,6 @@ func TestEventsShareMemory(t *testing.T) {
 		l.in.Buffer(nil, 2*size)
 		return l
 	}
-	slow := listen("/events", first.id)
 	all := func(l *listener) {
 		for got := make(map[string]bool); len(got) < values; {
 			kind, data, _ := strings.Cut(l.next(), " ")
@@ -111,6 +130,10 @@ func TestEventsShareMemory(t *testing.T) {
 			got[data[:len(`{"key":"0"`)]] = true
 		}
 	}
+	alone := listen("/events?present=true", "") // finds the whole budget free
+	all(alone)
+	alone.stop()
+	slow := listen("/events", first.id)
 	var others sync.WaitGroup
 	for i := range 8 {
 		l := listen("/events", first.id)
@@ -124,7 +147,7 @@ func TestEventsShareMemory(t *testing.T) {
 	all(slow)
 	use.mu.Lock()
 	defer use.mu.Unlock()
-	if use.peak > maxBytes || use.peak < size {
-		t.Errorf("watches had up to %d bytes of values, want at most %d", use.peak, maxBytes)
+	if use.peak > eventsBudget || use.peak < size {
+		t.Errorf("watches had up to %d bytes of values, want at most %d", use.peak, eventsBudget)
 	}
 }
