@@ -2,8 +2,10 @@ package kv_test
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 
@@ -67,6 +69,14 @@ func TestWritesComeBack(t *testing.T) {
 	})
 }
 
+// deadlineWith returns a deadline that has the given remainder.
+func deadlineWith(remainder uint16) int64 {
+	if remainder == 0 {
+		return 0
+	}
+	return math.MaxUint16 + int64(remainder) - 1
+}
+
 // again encodes what was decoded from a command.
 func again(w *kv.Write, pairs []kv.Pair, changes []kv.Change) []byte {
 	keys := make([]string, len(pairs))
@@ -89,9 +99,12 @@ func again(w *kv.Write, pairs []kv.Pair, changes []kv.Change) []byte {
 	case kv.KindPiece:
 		return kv.AppendPiece(nil, w.Origin, w.Bucket, w.Offset, pairs[0])
 	case kv.KindSetFor:
-		return kv.AppendSetFor(nil, w.Origin, w.Bucket, w.TTL, pairs)
+		command := kv.AppendSetFor(nil, w.Origin, w.Bucket, w.TTL, pairs)
+		ttl := command[len(kv.AppendSet(nil, w.Origin, w.Bucket, nil))-1:] // no encoder gives a set a deadline
+		binary.BigEndian.PutUint64(ttl, kv.JoinRemainder(binary.BigEndian.Uint64(ttl), w.Remainder))
+		return command
 	case kv.KindLastFor:
-		return kv.AppendLastFor(nil, w.Origin, w.Bucket, w.Offset, w.Swaps, w.Version, w.TTL, pairs[0])
+		return kv.AppendLastChange(nil, w.Origin, w.Bucket, w.Offset, changes[0])
 	case kv.KindChange:
 		return kv.AppendChange(nil, w.Origin, w.Bucket, changes)
 	default:
@@ -132,6 +145,7 @@ func FuzzCommand(f *testing.F) {
 	f.Add(golden(f, "02 01 "+originBytes+"ffffffffffffffffff01 00"))
 	f.Add(golden(f, "02 02 "+originBytes+"8100 8000")) // varints longer than need be
 	f.Add(golden(f, "02 06 "+originBytes+"ffffffffffffffff 00 00"))
+	f.Add(golden(f, "02 0a "+originBytes+"00cd0000000005e8 01 0161 0131")) // a set with a deadline
 	f.Fuzz(func(t *testing.T, command []byte) {
 		limits := kv.Limits{KeyBytes: 64, ValueBytes: 1 << 10, BatchKeys: 100}.WithDefaults()
 		w, err := limits.CheckWrite(slices.Clone(command))
@@ -151,7 +165,10 @@ func FuzzCommand(f *testing.F) {
 				t.Fatalf("a key of %d bytes and a value of %d at %d are past the limits", len(key), len(value), w.Offset)
 			}
 			pairs = append(pairs, kv.Pair{Key: string(key), Value: value})
-			changes = append(changes, kv.Change{Key: string(key), Check: w.Swaps, Version: w.Version, Do: w.Do, Value: value, TTL: w.TTL})
+			changes = append(changes, kv.Change{
+				Key: string(key), Check: w.Swaps, Version: w.Version, Do: w.Do, Value: value,
+				TTL: w.TTL, Type: w.Type, Deadline: deadlineWith(w.Remainder),
+			})
 		}
 		if len(pairs) != w.Count || w.Err() != nil {
 			t.Fatalf("a checked write gave %d of %d keys: %v", len(pairs), w.Count, w.Err())
