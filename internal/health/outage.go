@@ -1,6 +1,7 @@
 package health
 
 import (
+	"slices"
 	"time"
 
 	"github.com/manykv/manykv/sharding"
@@ -37,8 +38,11 @@ type watchedOutage struct {
 // Observation is what the leader of the meta group sees at one moment.
 type Observation struct {
 	Unreachable []sharding.NodeID
-	Now         time.Time     // the wall clock's time, for display only
-	Elapsed     time.Duration // the monotonic time since the previous observation
+	// Crashing are those of them that report a crash loop. They are down at once, because such a node may otherwise
+	// take over the meta group at each start, so that no leader observes it for long enough.
+	Crashing []sharding.NodeID
+	Now      time.Time     // the wall clock's time, for display only
+	Elapsed  time.Duration // the monotonic time since the previous observation
 }
 
 // Observe returns the saved view with up-to-date outages, and whether the difference is worth
@@ -60,8 +64,8 @@ func (o *Outages) Observe(saved View, seen Observation) (current View, save bool
 		}
 		w.Lost = o.HealAfter > 0 && w.For >= o.HealAfter
 		o.watched[id] = w
-		if w.For >= downAfter {
-			save = save || o.worthSaving(n.Down, w)
+		if w.For >= downAfter || slices.Contains(seen.Crashing, id) {
+			save = save || !n.IsDown() || o.worthSaving(n.Down, w)
 			n.Down = w.Outage
 			current = current.With(id, n)
 		}

@@ -80,6 +80,15 @@ func TestANodeInACrashLoopIsLost(t *testing.T) {
 	}
 }
 
+// Until it counts as down, such a node takes over the meta group at each start, so all terms are short.
+func TestAShortTermNoticesACrashLoop(t *testing.T) {
+	withCluster(t, 4, func(_ *testing.T, c *testCluster) {
+		c.nodes["n3"].crashes = 5
+		c.healFor(placeTick * 3 / 2)
+		c.expectNode("n3", health.Down, true)
+	})
+}
+
 func TestCrashesOfMostNodesAreBlamedOnNone(t *testing.T) {
 	withCluster(t, 3, func(_ *testing.T, c *testCluster) {
 		c.nodes["n2"].crashes, c.nodes["n3"].crashes = 5, 5

@@ -76,7 +76,8 @@ func (c *Controller) watchOutages(ctx context.Context) {
 	last := time.Now()
 	c.whileLeading(ctx, placeTick, func(m *sharding.Map, saved health.View) {
 		now := time.Now()
-		seen := health.Observation{Unreachable: roll.absentNodes(ctx, m, saved), Now: now, Elapsed: now.Sub(last)}
+		seen := health.Observation{Now: now, Elapsed: now.Sub(last)}
+		seen.Unreachable, seen.Crashing = roll.absentNodes(ctx, m, saved)
 		last = now
 		current, save := outages.Observe(saved, seen)
 		c.observed.Store(&current)

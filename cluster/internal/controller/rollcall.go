@@ -27,8 +27,8 @@ type presence struct {
 	process   uint64 // the process that has answered
 }
 
-// absentNodes returns the members whose downtime counts now.
-func (r *rollCall) absentNodes(ctx context.Context, m *sharding.Map, saved health.View) (absent []sharding.NodeID) {
+// absentNodes returns the members whose downtime counts now, and those of them that are in a crash loop.
+func (r *rollCall) absentNodes(ctx context.Context, m *sharding.Map, saved health.View) (absent, crashing []sharding.NodeID) {
 	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout)
 	defer cancel()
 	found := make([]presence, len(m.Nodes))
@@ -49,11 +49,15 @@ func (r *rollCall) absentNodes(ctx context.Context, m *sharding.Map, saved healt
 	r.last = make(map[sharding.NodeID]presence, len(m.Nodes))
 	for i, node := range m.Nodes {
 		r.last[node.ID] = found[i]
-		if excused := found[i].crashLoop && commonCause; found[i].absent && !excused {
-			absent = append(absent, node.ID)
+		if excused := found[i].crashLoop && commonCause; !found[i].absent || excused {
+			continue
+		}
+		absent = append(absent, node.ID)
+		if found[i].crashLoop {
+			crashing = append(crashing, node.ID)
 		}
 	}
-	return absent
+	return absent, crashing
 }
 
 func (r *rollCall) check(ctx context.Context, node sharding.Node, last presence) presence {
