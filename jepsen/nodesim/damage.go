@@ -49,7 +49,9 @@ func (d *Disk) FailSector(files Files, rng *rand.Rand) (heal func()) {
 	if path == "" {
 		return func() {}
 	}
-	return d.addReadFault(&readFault{filepath.Base(path), offset, offset + 1})
+	// The data directory may move, and a staged copy of a shard has tables with the same names as the store's.
+	suffix := filepath.Join(filepath.Base(filepath.Dir(path)), filepath.Base(path))
+	return d.addReadFault(&readFault{suffix, offset, offset + 1})
 }
 
 func (d *Disk) addReadFault(f *readFault) (heal func()) {
