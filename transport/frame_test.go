@@ -165,6 +165,20 @@ func TestFrameReaderAllocatesWhatArrived(t *testing.T) {
 	}
 }
 
+func TestTheBufferOfARequestFollowsWhatArrived(t *testing.T) {
+	wire := append(header{kind: frameRequest, length: 1, total: testLimit}.append(nil), 'x')
+	for len(wire) < testLimit/2 {
+		wire = append(header{kind: frameMore, length: framePayload}.append(wire), make([]byte, framePayload)...)
+		in := readerOf(wire)
+		if _, _, err := in.next(); err == nil {
+			t.Fatal("got a message, want its end to be missing")
+		}
+		if got, want := cap(in.open[0].body), 2*len(wire)+maxFrameBytes; got > want {
+			t.Fatalf("after %d bytes: got a buffer of %d, want at most %d", len(wire), got, want)
+		}
+	}
+}
+
 func TestFrameReaderGivesUpOnStalledMessages(t *testing.T) {
 	begin := append(header{kind: frameRequest, length: 1, total: 1 << 20}.append(nil), 'x')
 	for what, test := range map[string]struct {
@@ -259,6 +273,7 @@ func FuzzFrameReader(f *testing.F) {
 	f.Add(all)
 	two := append(header{kind: frameRequest, length: 1, total: 2, id: 1}.append(nil), 'x')
 	f.Add(append(header{kind: frameMore, length: 1, id: 1}.append(two), 'y'))
+	f.Add(header{kind: frameError, length: 1, total: testLimit}.append(nil))
 	f.Fuzz(func(t *testing.T, wire []byte) {
 		in := readerOf(wire)
 		var got int
@@ -273,7 +288,11 @@ func FuzzFrameReader(f *testing.F) {
 			got += len(body) + shortHeader
 		}
 		for _, p := range in.open {
-			if cap(p.body) > 2*len(wire)+maxFrameBytes {
+			limit := 2*len(wire) + maxFrameBytes
+			if p.header.kind != frameRequest {
+				limit = max(limit, expectedBytes)
+			}
+			if cap(p.body) > limit {
 				t.Fatalf("%d bytes kept for a message of which %d came", cap(p.body), len(wire))
 			}
 		}

@@ -17,9 +17,6 @@ const (
 	// expectedBytes is how much is allocated for a message before its bytes arrive, unless it is a
 	// request. It spares a batch of 100 values of some KiB from being copied as it grows.
 	expectedBytes = 1 << 20
-	// growthFactor is how much a message's buffer grows at a time. A request of 256 KiB then needs one more buffer
-	// after that of its first frame. With doubling, it would allocate twice its size, and be copied once more.
-	growthFactor = 8
 	// frameWait is how long the next bytes of an unfinished message may take, since it occupies a
 	// budget that others need. It is longer than any pause of a living peer, which the idle timeout
 	// of the connection limits.
@@ -193,11 +190,14 @@ func (in *frameReader) arrived(n int) []byte {
 func (in *frameReader) readInto(p *partial, n int) error {
 	have := len(p.body)
 	if need := have + n; need > cap(p.body) {
-		if p.header.kind != frameRequest { // only nodes send these, one at a time or when we have asked
-			need = max(need, expectedBytes)
+		room := max(need, 2*have)
+		switch {
+		case p.header.kind != frameRequest: // only nodes send these, one at a time or when we have asked
+			room = max(room, expectedBytes)
+		case have > 0: // saves the copies of several small steps
+			room = max(room, maxFrameBytes)
 		}
-		room := min(int(p.header.total), max(need, growthFactor*have))
-		p.body = slices.Grow(p.body, room-have)
+		p.body = append(make([]byte, 0, min(room, int(p.header.total))), p.body...)
 	}
 	p.body = p.body[:have+n]
 	if in.r.Buffered() < n {
