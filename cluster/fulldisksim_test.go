@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/jepsen/nodesim"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/raftlog"
 )
@@ -77,6 +79,45 @@ func TestAnExhaustedNodeRecoversAfterDeletions(t *testing.T) {
 			x.awaitRecovery()
 		})
 	})
+}
+
+// The second node is not even full, but it has no room for a snapshot, or for the shard if it started over.
+func TestAnExhaustedNodeStandsInForAVoterThatCannotCatchUp(t *testing.T) {
+	testkit.Slow(t)
+	testkit.SkipIfShort(t)
+	for _, restart := range []bool{false, true} { // after a restart, no replica knows what has been committed
+		t.Run(fmt.Sprint("restart=", restart), func(t *testing.T) {
+			sim.Run(t, 1, nil, func(t *testing.T, s *sim.Seed) {
+				const size = cluster.MinDiskReserveBytes + simRoom
+				inSimDisks(t, s, 1, []int64{size + simRoom, size, size + simRoom}, func(x *diskSim) {
+					exhausted, behind, leader := x.nodes[0], x.nodes[1], x.nodes[2]
+					behind.Stop()
+					x.writeMore(simRoom * 5 / 4)
+					x.emptyJournals([]*nodesim.Node{exhausted, leader})
+					x.occupy(exhausted, simRoom)
+					x.occupy(behind, simRoom*3/4)
+					behind.Start()
+					if restart {
+						for _, d := range x.nodes {
+							d.Kill()
+						}
+						for _, d := range x.nodes {
+							d.Start()
+						}
+					}
+					time.Sleep(time.Minute)
+					if exhausted.Running().Disk().Status().State != coordinator.DiskExhausted ||
+						behind.Running().Disk().Status().State.Full() || !behind.Running().Replica(1).SnapshotTooLarge() {
+						x.t.Fatalf("n1 should be exhausted, and n2 should only lack room for its snapshot\n%s", x.describe())
+					}
+					x.occupied = simRoom / 2
+					x.deleteEnough()
+					behind.Disk.Occupy(0)
+					x.awaitRecovery()
+				})
+			})
+		})
+	}
 }
 
 // A replica flushes its store before it installs a snapshot, so the snapshot must leave room for

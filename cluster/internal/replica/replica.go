@@ -102,7 +102,7 @@ type Replica struct {
 	failedHandover atomic.Uint64 // the last term in which a leadership transfer failed; see awaitSuccessor
 	lagWait        lagWait
 
-	failedChecks atomic.Pointer[map[raft.ServerID]int] // how many in a row, by voter; see CheckVoters
+	voterCheck atomic.Pointer[voterCheck] // nil unless a voter's disk is exhausted
 
 	configured atomic.Uint64 // the index of the configuration that was stored last
 	voters     atomic.Pointer[leadersVoters]
