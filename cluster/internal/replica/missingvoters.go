@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -25,8 +26,23 @@ const (
 
 // voterCheck is the result of a replica's last check of the other voters.
 type voterCheck struct {
-	failed    map[raft.ServerID]int // how many checks in a row each voter has failed
-	committed uint64                // the last entry known to be committed, which voters must reach by the next check
+	voters    map[raft.ServerID]voterRecord
+	committed uint64 // the last entry known to be committed
+}
+
+type voterRecord struct {
+	commit uint64 // the highest commit index that the voter has reported
+	failed int    // how many checks in a row it has failed
+}
+
+// after returns the record after a check. p is nil if the voter has no working replica. On slow disks, a voter always
+// learns of commits late, so being behind counts only if it does not advance either.
+func (v voterRecord) after(p *peer.Progress, committed uint64) voterRecord {
+	if p == nil || p.Commit < committed && p.Commit <= v.commit {
+		v.failed++
+		return v
+	}
+	return voterRecord{commit: max(v.commit, p.Commit)}
 }
 
 // CheckVoters keeps VoterIsMissing up to date for the shards that have a voter on an exhausted disk, until ctx ends.
@@ -47,11 +63,9 @@ func (s *Set) CheckVoters(ctx context.Context, exhausted func(sharding.NodeID) b
 func (r *Replica) checkVoters(ctx context.Context, voters []raft.ServerID) {
 	others := slices.DeleteFunc(slices.Clone(voters), func(id raft.ServerID) bool { return id == r.self })
 	last := r.lastVoterCheck()
-	next := voterCheck{failed: make(map[raft.ServerID]int), committed: r.machine.Position().Index}
+	next := voterCheck{voters: make(map[raft.ServerID]voterRecord), committed: r.machine.Position().Index}
 	for i, p := range r.progressOf(ctx, others) {
-		if p == nil || p.Commit < last.committed {
-			next.failed[others[i]] = last.failed[others[i]] + 1
-		}
+		next.voters[others[i]] = last.voters[others[i]].after(p, last.committed)
 		if p != nil {
 			next.committed = max(next.committed, p.Commit)
 		}
@@ -66,7 +80,7 @@ func (r *Replica) lastVoterCheck() voterCheck {
 	return voterCheck{}
 }
 
-// VoterIsMissing reports whether another voter's replica is known to be empty, not to be running, or to stay behind.
+// VoterIsMissing reports whether another voter's replica is known to be empty, not to be running, or to be stuck.
 func (r *Replica) VoterIsMissing(voter raft.ServerID) bool {
-	return r.lastVoterCheck().failed[voter] >= missingAfter
+	return r.lastVoterCheck().voters[voter].failed >= missingAfter
 }
