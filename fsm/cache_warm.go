@@ -118,7 +118,7 @@ func (d *Data) warmStep(ctx context.Context) error {
 	}
 	d.beginPasses()
 	for _, p := range queue {
-		if p.rank != queue[0].rank || left <= 0 || pacer.overdue() || !d.store.values.MakeRoom(p.rank, nil) {
+		if p.rank != queue[0].rank || left <= 0 || pacer.overdue() || !d.store.values.MakeRoom(p.rank) {
 			break
 		}
 		read, err := d.continuePass(p, left, proceed)
@@ -180,14 +180,15 @@ func (d *Data) warmFrom(it *pebble.Iterator, a *layout.Area, epoch shardmem.Epoc
 	batch.keys.Seek(hashAt(p.next))
 	source := shardmem.Source{Keyspace: a.Keyspace, Epoch: epoch}
 	skip := func(bucket uint64) bool { return d.isRetired(bucket) || d.warming.hasFinished(bucket) }
-	for p.next != "" && read < maxBytes && d.store.values.MakeRoom(p.rank, nil) {
+	for p.next != "" && read < maxBytes && d.store.values.MakeRoom(p.rank) {
 		next, err := batch.collect(it, a, skip, d.store.values)
 		if err != nil {
 			return read, err
 		}
 		read += batch.read
-		d.store.values.MakeRoom(p.rank, batch.items)
+		done := d.store.values.MakeRoomFor(p.rank, batch.items)
 		current := d.memory.Warm(batch.items, &source)
+		done()
 		p.refused++
 		if current || p.refused > maxRefused {
 			p.next, p.read, p.refused = next, p.read+int64(batch.read), 0

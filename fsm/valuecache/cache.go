@@ -38,6 +38,8 @@ type Cache struct {
 	used  atomic.Int64 // bytes of missed, of indexes, and of chunks that belong to a table
 	pairs atomic.Int64
 
+	promised atomic.Int64 // chunks that the callers of MakeRoomFor are about to fill
+
 	evicting sync.Mutex // guards the fields below
 	hand     int        // the chunk to evict next
 	turn     int        // the chunk whose table has last displaced pairs for freeBelow

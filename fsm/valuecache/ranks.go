@@ -131,19 +131,28 @@ func (t *Table) displace(rank Rank) bool {
 	return false
 }
 
-// MakeRoom displaces pairs below a rank from any table, until Table.Write can add some items or none are left. It
-// returns the result of HasRoom. The caller must not be inside Table.Read.
-func (c *Cache) MakeRoom(rank Rank, items []Item) bool {
-	bytes := 0
-	for _, item := range items {
-		bytes += entrySize(len(item.Key)+len(item.Row)) + growingSlotBytes
-	}
-	if want := reservedChunks + 1 + (bytes+c.chunkBytes-1)/c.chunkBytes; c.freeChunks() < want {
+// MakeRoom displaces pairs below a rank from any table, until the cache has room or none are left. It returns the
+// result of HasRoom. The caller must not be inside Table.Read.
+func (c *Cache) MakeRoom(rank Rank) bool {
+	if want := reservedChunks + 1 + int(c.promised.Load()); c.freeChunks() < want {
 		c.evicting.Lock()
 		defer c.evicting.Unlock()
 		c.freeBelow(rank, want)
 	}
 	return c.HasRoom()
+}
+
+// MakeRoomFor is MakeRoom for items that Table.Write is about to add. Other callers make their room in addition
+// to this one, until done is called.
+func (c *Cache) MakeRoomFor(rank Rank, items []Item) (done func()) {
+	bytes := 0
+	for _, item := range items {
+		bytes += entrySize(len(item.Key)+len(item.Row)) + growingSlotBytes
+	}
+	chunks := int64((bytes + c.chunkBytes - 1) / c.chunkBytes)
+	c.promised.Add(chunks)
+	c.MakeRoom(rank)
+	return func() { c.promised.Add(-chunks) }
 }
 
 // freeBelow tries to have a number of free chunks, by displacing pairs below a rank. The lowest rank goes first, and

@@ -104,3 +104,31 @@ func TestSmallPairsDisplaceLargeOnes(t *testing.T) {
 	}
 	audit(t, c, tables...)
 }
+
+// Shards are warmed in parallel, and new ones have no pairs of their own to displace.
+func TestTwoTablesDoNotCountOnTheSameRoom(t *testing.T) {
+	c := open(t, 1<<20)
+	old, first, second := c.NewTable(), c.NewTable(), c.NewTable()
+	writeAll(old, archive, names("k", 10_000), rowOf200)
+	old.SetRanks(Ranks{service: Read})
+	keys := names("k", 1000)
+	var items []Item
+	for _, key := range keys {
+		items = append(items, Item{service, []byte(key), rowOf200})
+	}
+
+	firstDone, secondDone := c.MakeRoomFor(Read, items), c.MakeRoomFor(Read, items)
+	first.Write(items)
+	firstDone()
+	second.Write(items)
+	secondDone()
+	if got := [...]int{cached(first, service, keys), cached(second, service, keys)}; got != [...]int{len(keys), len(keys)} {
+		t.Errorf("the tables have %d pairs, want %d each", got, len(keys))
+	}
+
+	before := c.Bytes()
+	c.MakeRoom(Read)
+	if freed := before - c.Bytes(); freed > 0 {
+		t.Errorf("another %d bytes were displaced after both writes had ended", freed)
+	}
+}
