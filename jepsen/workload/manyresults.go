@@ -12,7 +12,7 @@ import (
 )
 
 // The names of these batches in a Tally.
-const swapManyCall, incrementManyCall = "swap-many", "incr-many"
+const setManyCall, swapManyCall, incrementManyCall = "set-many", "swap-many", "incr-many"
 
 // updates has the batches with a result for each key, which the Redis protocol lacks.
 type updates interface {
@@ -33,19 +33,23 @@ func (w *worker) sendsUpdates(via Route) bool {
 	return via.redis == nil && (!w.oldFormat.Load() || w.rand.IntN(rarely) == 0)
 }
 
-// tallyName keeps the batches that must be refused apart from those that should succeed.
+// tallyName keeps the batches before the upgrade apart, so that CheckBatches compares calls of the same period.
 func (w *worker) tallyName(name string) string {
-	if w.oldFormat.Load() {
+	switch {
+	case !w.oldFormat.Load():
+		return name
+	case name == setManyCall:
+		return "old set-many"
+	default:
 		return "too early"
 	}
-	return name
 }
 
 // CheckBatches returns an error unless at least minOK batches of swaps, and as many of increments, have succeeded.
 // Their rate of success must also be at least 3/4 of that of set-many, which meets the same faults.
 func (t *Tally) CheckBatches(minOK int) (summary string, err error) {
 	const minSample = 200 // a single outage can fail fewer calls
-	setsOK, sets := t.successes("set-many")
+	setsOK, sets := t.successes(setManyCall)
 	var parts []string
 	for _, name := range []string{swapManyCall, incrementManyCall} {
 		ok, calls := t.successes(name)
@@ -62,17 +66,25 @@ func (t *Tally) CheckBatches(minOK int) (summary string, err error) {
 	return strings.Join(parts, ", and "), nil
 }
 
-// swapMany reads the versions of keys, and replaces their values with one batch.
-func (w *worker) swapMany(ctx context.Context, via Route, keys []string) error {
+// prepareSwaps reads the versions of keys, one after the other, and returns swaps that replace their values.
+func (w *worker) prepareSwaps(ctx context.Context, via Route, keys []string) ([]kv.Swap, []check.Operation, error) {
 	swaps, operations := make([]kv.Swap, len(keys)), make([]check.Operation, len(keys))
 	for i, key := range keys {
 		read, err := w.getVersion(ctx, via, key)
 		if err != nil {
-			return err
+			return nil, nil, err
 		}
 		operations[i] = check.Operation{Kind: check.Swap, Key: key, Found: read.Found, Expect: read.Value, Value: w.newValue()}
 		swaps[i] = kv.Swap{Key: key, Version: read.Version, Value: []byte(operations[i].Value)}
 	}
+	return swaps, operations, nil
+}
+
+// swapMany sends swaps as one batch. It has a timeout of its own, like set-many: on a busy cluster,
+// the reads before it would leave it too little time.
+func (w *worker) swapMany(ctx context.Context, via Route, swaps []kv.Swap, operations []check.Operation) error {
+	ctx, cancel := w.withTimeout(ctx)
+	defer cancel()
 	call := w.history.Now()
 	results, err := via.updates().CompareAndSwapMany(ctx, swaps)
 	for i, r := range results {

@@ -70,9 +70,14 @@ func (w *worker) run(ctx context.Context, permits <-chan struct{}) (err error) {
 	return nil
 }
 
+// withTimeout gives a call a random timeout.
+func (w *worker) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, shortestCall+time.Duration(w.rand.Int64N(int64(longestCall-shortestCall))))
+}
+
 // call makes one call of a random kind on random keys.
-func (w *worker) call(ctx context.Context, route Route) error {
-	ctx, cancel := context.WithTimeout(ctx, shortestCall+time.Duration(w.rand.Int64N(int64(longestCall-shortestCall))))
+func (w *worker) call(untimed context.Context, route Route) error {
+	ctx, cancel := w.withTimeout(untimed)
 	defer cancel()
 	one := w.keys.pick(w.rand, 1)
 	many := w.keys.pick(w.rand, minKeys+w.rand.IntN(maxKeys-minKeys+1))
@@ -94,7 +99,11 @@ func (w *worker) call(ctx context.Context, route Route) error {
 	case n < 83:
 		return w.delete(ctx, route, many)
 	case n < 86 && w.sendsUpdates(route):
-		return w.swapMany(ctx, route, many)
+		swaps, operations, err := w.prepareSwaps(ctx, route, many)
+		if err != nil {
+			return err
+		}
+		return w.swapMany(untimed, route, swaps, operations)
 	case n < 91:
 		return w.swap(ctx, route, one[0])
 	case n < 94 && w.sendsUpdates(route):
@@ -235,7 +244,7 @@ func (w *worker) set(ctx context.Context, route Route, keys []string) error {
 		return w.hasWritten("set", route, call, err, operations)
 	}
 	err := route.calls().SetMany(ctx, pairs)
-	return w.hasWritten("set-many", route, call, err, operations)
+	return w.hasWritten(w.tallyName(setManyCall), route, call, err, operations)
 }
 
 func (w *worker) delete(ctx context.Context, route Route, keys []string) error {
