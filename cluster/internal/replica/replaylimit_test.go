@@ -59,6 +59,9 @@ func TestManySmallEntriesTruncateAJournalThatIsNotFull(t *testing.T) {
 	s.cfg.JournalBytes = 16 << 20
 	withEmptyEntries(t, r, replayEntries)
 	testkit.Must(t, s.add(r))
+	// The limit is drawn below replayEntries, so a compactor that started earlier could act before the last entry.
+	awaitLeads(t, r)
+	testkit.Must(t, r.raft.Load().Barrier(0).Error())
 	var compactor sync.WaitGroup
 	defer compactor.Wait()
 	ctx, stop := context.WithCancel(t.Context())
