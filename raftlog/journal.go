@@ -212,7 +212,7 @@ func boltOptions() *bbolt.Options {
 
 // makeDir creates dir and makes its name, and its parent's, durable.
 func makeDir(dir string) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	parent := filepath.Dir(dir)

@@ -104,7 +104,7 @@ asked() { # what of systemctl, but for looking
 
 node=
 start() { # as systemd does: directory, user, command line
-	install -d -o "$(setting User)" -g "$(setting User)" "/var/lib/$(setting StateDirectory)"
+	install -d -m "$(setting StateDirectoryMode)" -o "$(setting User)" -g "$(setting User)" "/var/lib/$(setting StateDirectory)"
 	local command
 	read -ra command <<<"$(setting ExecStart)"
 	setpriv --reuid "$(setting User)" --regid "$(setting User)" --init-groups --no-new-privs "${command[@]}" 2>>node.log &
@@ -186,6 +186,7 @@ start
 manykv status --wait 10s --config /etc/manykv/manykv.toml
 manykv set files key value --create --config certs/client.toml
 reads
+! setpriv --reuid nobody --clear-groups ls /var/lib/manykv/journal 2>/dev/null || fail "everybody can read the node's data"
 
 heading "Upgrade under the running node"
 dpkg -i current/*.deb

@@ -27,7 +27,7 @@ func TestDataDirectory(t *testing.T) {
 		return nil
 	}))
 	testkit.Must(t, d.Close())
-	for _, name := range storeFiles {
+	for _, name := range []string{journalDir, VotesFile} {
 		testkit.Must(t, os.WriteFile(d.Path(name), nil, 0o600))
 	}
 	d, err = open()

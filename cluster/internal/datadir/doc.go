@@ -3,6 +3,7 @@
 //
 // It guarantees:
 //   - Only one process at a time uses a directory.
+//   - Opening a directory for writing closes its data to other users.
 //   - A change of the identity is durable before Dir.Update returns.
 //   - Damaged directories and those of newer versions are refused, with the reason.
 //   - Reading a stopped node's directory changes nothing in it.

@@ -26,6 +26,9 @@ func CreateNew(dir string, node sharding.NodeID, addr string) (*NewDir, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := locked.createStoreDir(); err != nil {
+		return nil, errors.Join(err, locked.Close())
+	}
 	n := &NewDir{Node: sharding.Node{ID: node, Storage: RandomID(), Addr: addr}, dir: locked}
 	n.Store, err = fsm.Open(fsm.Config{Dir: n.dir.Path(StoreDir), Fatal: func(error) {}}) // later calls return it, too
 	if err != nil {

@@ -60,7 +60,7 @@ type launch struct {
 // start starts the node, and sends it on ended when its process exits. On Linux the node dies with
 // the calling thread, which must outlive it.
 func (n *node) start(l launch, ended chan<- *node) error {
-	log, err := os.OpenFile(n.log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	log, err := os.OpenFile(n.log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600) // its audit lines name prefixes of keys
 	if err != nil {
 		return err
 	}
