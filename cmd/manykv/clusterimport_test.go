@@ -104,9 +104,9 @@ func testTwice(t *testing.T, s *site) {
 		args []string
 		says string
 	}{
-		{[]string{"--config", n1, "--http", ""}, "lock"},
-		{[]string{"--config", n1, "--http", "", "--data-dir", t.TempDir()}, "in use"},
-		{[]string{"--config", n1, "--http", "", "--name", "n9", "--data-dir", t.TempDir()}, `"n9"`},
+		{[]string{"--config", n1, "--http", "", "--api", loopback + ":0"}, "lock"},
+		{[]string{"--config", n1, "--http", "", "--api", loopback + ":0", "--data-dir", t.TempDir()}, "in use"},
+		{[]string{"--config", n1, "--http", "", "--api", loopback + ":0", "--name", "n9", "--data-dir", t.TempDir()}, `"n9"`},
 		{[]string{"--config", n1}, "http: listen tcp "},
 	} {
 		r := s.exec("", append([]string{"server"}, c.args...)...)

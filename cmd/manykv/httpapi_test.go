@@ -15,8 +15,7 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 )
 
-// TestHTTPAPI: on an address that only this machine can reach, the API shares the port of the metrics. It needs no
-// secret until there are users.
+// TestHTTPAPI: under `up`, the API shares the port of the metrics. It needs no secret until there are users.
 func TestHTTPAPI(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes")

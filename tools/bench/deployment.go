@@ -148,7 +148,7 @@ func (d *deployment) startNode(ctx context.Context, o *options, flags ...string)
 		"server", "--data-dir", name, "--listen", d.addrs[i], "--join", strings.Join(d.addrs, ","),
 		"--ca-file", "certs/ca.crt", "--gossip-key-file", "certs/gossip.key",
 		"--cert-file", "certs/" + name + ".crt", "--key-file", "certs/" + name + ".key",
-		"--http", d.http[i], "--pprof", "--redis", d.redis[i], "--redis-databases", d.redisDatabases(),
+		"--http", d.http[i], "--api", d.http[i], "--pprof", "--redis", d.redis[i], "--redis-databases", d.redisDatabases(),
 	}
 	if d.crowded {
 		args = append(args, "--disk-reserve-bytes", "64MiB")

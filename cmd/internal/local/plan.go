@@ -40,7 +40,7 @@ type Options struct {
 	Nodes  int
 	Shards int // 0 means two for each node
 	Port   int // the first node's port; the others get the next free ones
-	HTTP   int // port of the first node's metrics and health, the others get the next ones; 0 disables them
+	HTTP   int // port of the first node's API, metrics and health, the others get the next ones; 0 disables them
 	Redis  int // port of the first node for Redis clients, the others get the next ones; 0 disables it
 	// RedisMulti is the setting redis_multi; "" leaves it unchanged.
 	RedisMulti string
@@ -172,6 +172,7 @@ func (pl *plan) nodeConfig(i int) *server.Config {
 		Shards:          pl.Shards,
 		AutoSplit:       autoSplit,
 		HTTP:            nextPort(pl.HTTP, i),
+		API:             nextPort(pl.HTTP, i),
 		Redis:           nextPort(pl.Redis, i),
 		RedisMulti:      pl.RedisMulti,
 		Memory:          pl.Memory / int64(pl.Nodes),

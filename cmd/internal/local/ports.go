@@ -72,6 +72,11 @@ func (pl *plan) move(dir string, o *Options, given func(option string) bool) err
 		}
 		moved.Ports = ports
 	}
+	for i := range pl.Nodes {
+		if err := moveAPI(filepath.Join(dir, nodeName(i)+".toml"), nextPort(pl.HTTP, i), nextPort(moved.HTTP, i)); err != nil {
+			return err
+		}
+	}
 	if moved.HTTP == pl.HTTP && moved.Redis == pl.Redis && moved.RedisMulti == pl.RedisMulti && moved.Memory == pl.Memory && moved.Ports[0] == pl.Ports[0] {
 		return nil
 	}
@@ -102,6 +107,28 @@ func (pl *plan) move(dir string, o *Options, given func(option string) bool) err
 	}
 	*pl = moved
 	return writeTOML(filepath.Join(dir, PlanFile), pl) // last, so that a failed move is repeated
+}
+
+// moveAPI keeps a node's API on the address of --http, which changes from one value to another or
+// stays the same. It leaves the file alone if the user has given either setting another address.
+func moveAPI(file, from, to string) error {
+	if from == "" && to == "" {
+		return nil
+	}
+	text, err := config.ReadText(file)
+	var has struct {
+		HTTP string  `toml:"http"`
+		API  *string `toml:"api"`
+	}
+	if err != nil || toml.Unmarshal(text, &has) != nil {
+		return nil // the node reports what is wrong with its file
+	}
+	missing := has.API == nil && (has.HTTP == to || from != to)
+	follows := has.API != nil && *has.API == from && from != to
+	if !missing && !follows {
+		return nil
+	}
+	return editTOML(file, map[string]any{"api": to})
 }
 
 // editTOML changes settings in a file, in place or on a new line at the end. nil removes a setting.

@@ -6,7 +6,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pelletier/go-toml/v2"
+
+	"github.com/manykv/manykv/cmd/internal/server"
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestFilesWithCRKeepTheirSettingsWhenOneChanges(t *testing.T) {
@@ -41,5 +45,35 @@ func TestFilesWithCRKeepTheirSettingsWhenOneChanges(t *testing.T) {
 	}
 	if got := open(2e9); got != want {
 		t.Errorf("got\n%q\nwant\n%q", got, want)
+	}
+}
+
+func TestTheAPIFollowsTheHTTPFlag(t *testing.T) {
+	const first, next, own = "127.0.0.1:9400", "127.0.0.1:9500", "127.0.0.1:8400"
+	for _, c := range []struct {
+		name, settings string
+		flag           int
+		want           string
+	}{
+		{"no setting", "http = '" + first + "'", 9400, first},
+		{"no setting, and another port", "http = '" + first + "'", 9500, next},
+		{"another port", "http = '" + first + "'\napi = '" + first + "'", 9500, next},
+		{"no port", "http = '" + first + "'\napi = '" + first + "'", 0, ""},
+		{"the user's API", "http = '" + first + "'\napi = '" + own + "'", 9500, own},
+		{"the user's metrics", "http = ':9400'", 9400, ""},
+		{"turned off by the user", "http = '" + first + "'\napi = ''", 9400, ""},
+	} {
+		dir := t.TempDir()
+		writeFile(t, dir, "n1.toml", c.settings)
+		writeFile(t, dir, ClientFile, "addrs = []")
+		pl := &plan{Nodes: 1, Ports: []int{7400}, HTTP: 9400}
+		testkit.Must(t, pl.move(dir, &Options{HTTP: c.flag}, func(option string) bool { return option == "http" }))
+		text, err := os.ReadFile(filepath.Join(dir, "n1.toml"))
+		testkit.Must(t, err)
+		var got server.Config
+		testkit.Must(t, toml.Unmarshal(text, &got))
+		if got.API != c.want {
+			t.Errorf("%s: got api = %q, want %q", c.name, got.API, c.want)
+		}
 	}
 }

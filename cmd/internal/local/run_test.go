@@ -102,7 +102,7 @@ func TestANodesFileIsAConfiguration(t *testing.T) {
 	}
 	cfg, err := flags.Load(func(string) (string, bool) { return "", false })
 	if err != nil || cfg.Name != "n2" || cfg.BootstrapExpect != 2 || len(cfg.Join) != 2 || cfg.Shards != 5 ||
-		cfg.Listen != cfg.Join[1] || cfg.DataDir != filepath.Join(dir, "n2") || cfg.HTTP != "127.0.0.1:9401" {
+		cfg.Listen != cfg.Join[1] || cfg.DataDir != filepath.Join(dir, "n2") || cfg.HTTP != "127.0.0.1:9401" || cfg.API != cfg.HTTP {
 		t.Errorf("got %+v, %v, want that of n2", cfg, err)
 	}
 }

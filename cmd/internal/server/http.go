@@ -42,9 +42,9 @@ const apiPath = "/v1/"
 // monitor is the HTTP server for metrics and health. It starts before the node, which may
 // take long to open: an unanswered liveness probe would restart it.
 type monitor struct {
-	addr     *net.TCPAddr
+	addr     net.Addr
 	handler  atomic.Pointer[http.ServeMux]
-	hasAPI   bool                    // it serves the API and the console, too
+	hasAPI   bool                    // the setting api names the same address
 	api      atomic.Pointer[drainer] // nil until the node is open
 	profiles bool
 	stop     func() error
@@ -57,9 +57,7 @@ func (s *Server) listenHTTP(ctx context.Context) (*monitor, error) {
 	if l == nil || err != nil {
 		return nil, err
 	}
-	m := &monitor{profiles: c.PProf, addr: l.Addr().(*net.TCPAddr)}
-	// An address for metrics that other hosts can reach must not expose the data, too, unless api says so.
-	m.hasAPI = c.sharesHTTP() || c.API == "" && m.addr.IP.IsLoopback()
+	m := &monitor{profiles: c.PProf, addr: l.Addr(), hasAPI: c.sharesHTTP()}
 	m.handler.Store(monitorMux(nil, func(context.Context) error { return errOpening }, c.PProf))
 	s.Logger.Info("serving metrics and health endpoints", "http", l.Addr().String(), "pprof", c.PProf)
 	m.stop = serveHTTP(l, m, nil, s.Logger, "metrics and health endpoints stopped")

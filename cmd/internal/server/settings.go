@@ -168,7 +168,7 @@ var help = map[string]string{
 	"request_bytes":       fmt.Sprintf("size of each of a node's eight memory budgets for requests, writes and responses, including those of Redis and HTTP clients. Requests beyond a budget are refused as busy; at least %s; 0 means a share of memory", inUnits(cluster.MinRequestBytes)),
 	"http":                "TCP address, `host:port`, to serve /metrics, /healthz and /readyz on (default: not served); anyone who can reach it can read them",
 	"pprof":               "also serve Go profiles on the http address, under /debug/pprof/",
-	"api":                 "TCP address, `host:port`, of the HTTP API; may be the same as http (default: that of http if only this machine can reach it, otherwise not served)",
+	"api":                 "TCP address, `host:port`, of the HTTP API and the console; may be the same as http (default: not served)",
 	"api_tls":             "serve the HTTP API with TLS, using the node's certificate; needs another address in api than in http",
 	"api_open":            "serve the HTTP API to other machines even if the cluster has no users: anyone who reaches the port may then read and write. Otherwise only this machine has access until there is a user",
 	"api_hosts":           "host names allowed in URLs of the HTTP API while the cluster has no users, in addition to localhost and IP addresses; comma separated, such as kv.example.com or *.example.com",
