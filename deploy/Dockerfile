@@ -3,7 +3,7 @@
 #   make image        # as manykv:latest; make images: an archive for amd64 and arm64
 #
 # Set MANYKV_… variables and mount the certificates at /certs. The node listens on IPv4 and IPv6,
-# whichever exist. The binary includes the CA roots for an OpenTelemetry collector.
+# whichever exist. The binary knows the public CAs, and adds the .crt files in /usr/local/share/ca-certificates.
 FROM scratch
 COPY --chown=65532:65532 data /data
 COPY manykv /manykv

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/manykv/manykv/internal/publicca"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/wasi"
 )
@@ -26,6 +27,11 @@ func (g *guest) http(t *terminal.Terminal) func(host string) http.RoundTripper {
 			continue
 		}
 		hosts = append(hosts, host)
+	}
+	if len(hosts) > 0 {
+		if err := publicca.Trust(); err != nil {
+			t.Err.Printf("manykv: the guest's HTTPS requests will fail: %v\n", err)
+		}
 	}
 	allowed := wasi.AllowHTTP(hosts...)
 	var told sync.Once

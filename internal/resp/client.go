@@ -12,6 +12,8 @@ import (
 	"net"
 	"strconv"
 	"time"
+
+	"github.com/manykv/manykv/internal/publicca"
 )
 
 const (
@@ -45,6 +47,11 @@ func NewConn(conn io.ReadWriter, maxString int64) *Conn {
 // Dial connects to a Redis database. Strings of more than maxString bytes are returned as TooLarge. When
 // ctx ends, the connection is closed.
 func Dial(ctx context.Context, s Server, maxString int64) (c *Conn, err error) {
+	if s.TLS != nil {
+		if err := publicca.Trust(); err != nil {
+			return nil, err
+		}
+	}
 	d := &net.Dialer{Timeout: s.Timeout}
 	conn, err := d.DialContext(ctx, "tcp", s.Addr)
 	if err != nil {

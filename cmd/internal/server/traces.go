@@ -2,11 +2,9 @@ package server
 
 import (
 	"context"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/url"
-	"sync"
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
@@ -14,7 +12,8 @@ import (
 	"go.opentelemetry.io/otel/sdk/resource"
 	"go.opentelemetry.io/otel/sdk/trace"
 	api "go.opentelemetry.io/otel/trace"
-	"golang.org/x/crypto/x509roots/fallback/bundle"
+
+	"github.com/manykv/manykv/internal/publicca"
 )
 
 // tracerName is the scope of all spans.
@@ -35,10 +34,8 @@ func (s *Server) startTraces(ctx context.Context) (tracer api.Tracer, stop func(
 	if u.Path == "" || u.Path == "/" {
 		u = u.JoinPath("v1/traces") // specified for an endpoint of all signals
 	}
-	if u.Scheme == "https" {
-		if err := trustPublicRoots(); err != nil {
-			return nil, nil, err
-		}
+	if err := publicca.Trust(); err != nil {
+		return nil, nil, err
 	}
 	open := func(ctx context.Context) (trace.SpanExporter, error) {
 		return otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(u.String()))
@@ -77,25 +74,3 @@ func (r *reopeningExporter) ExportSpans(ctx context.Context, spans []trace.ReadO
 	}
 	return err
 }
-
-// trustPublicRoots lets this process verify public certificates on systems without CA
-// roots, such as a container with only this program. It uses Mozilla's list as of build
-// time; the system's roots, or those in SSL_CERT_FILE and SSL_CERT_DIR, take precedence.
-// Parsing the list takes milliseconds, so only code that connects to other servers than
-// manykv's by TLS calls it.
-var trustPublicRoots = sync.OnceValue(func() error {
-	roots := x509.NewCertPool()
-	for root := range bundle.Roots() {
-		cert, err := x509.ParseCertificate(root.Certificate)
-		if err != nil {
-			return fmt.Errorf("built-in CA roots: %w", err)
-		}
-		if root.Constraint != nil {
-			roots.AddCertWithConstraint(cert, root.Constraint)
-			continue
-		}
-		roots.AddCert(cert)
-	}
-	x509.SetFallbackRoots(roots)
-	return nil
-})

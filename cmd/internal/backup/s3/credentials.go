@@ -15,11 +15,16 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials/endpointcreds"
 	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 	"github.com/aws/smithy-go/logging"
+
+	"github.com/manykv/manykv/internal/publicca"
 )
 
 // FromEnvironment returns the configuration of a bucket according to the environment and the files
 // of the AWS tools. It does not connect to any server.
 func FromEnvironment(ctx context.Context, bucket string) (Config, error) {
+	if err := publicca.Trust(); err != nil { // for the store, and for the services that issue credentials
+		return Config{}, err
+	}
 	found, err := load(ctx)
 	if err != nil {
 		return Config{}, err
@@ -30,6 +35,7 @@ func FromEnvironment(ctx context.Context, bucket string) (Config, error) {
 	}
 	if c, ok := found.HTTPClient.(*awshttp.BuildableClient); ok {
 		cfg.TLS = c.GetTransport().TLSClientConfig
+		cfg.TLS.NextProtos = nil // the SDK offers HTTP/2, which a Bucket does not speak
 	}
 	cfg.FIPS, cfg.DualStack = endpointVariant(&found)
 	cfg.Endpoint, err = endpoint(ctx, &found)
