@@ -334,15 +334,13 @@ spec:
           type: RuntimeDefault
       affinity:
         podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-          - podAffinityTerm:
-              labelSelector:
-                matchLabels:
-                  app.kubernetes.io/component: node
-                  app.kubernetes.io/instance: manykv
-                  app.kubernetes.io/name: manykv
-              topologyKey: kubernetes.io/hostname
-            weight: 100
+          requiredDuringSchedulingIgnoredDuringExecution:
+          - labelSelector:
+              matchLabels:
+                app.kubernetes.io/component: node
+                app.kubernetes.io/instance: manykv
+                app.kubernetes.io/name: manykv
+            topologyKey: kubernetes.io/hostname
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
@@ -427,7 +425,6 @@ spec:
               memory: 1Gi
             requests:
               cpu: 250m
-              memory: 512Mi
           resizePolicy:
             - { resourceName: cpu, restartPolicy: NotRequired }
             - { resourceName: memory, restartPolicy: RestartContainer }

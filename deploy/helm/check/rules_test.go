@@ -71,7 +71,7 @@ func TestNamespaceWithAQuota(t *testing.T) {
 	}
 	for _, pod := range pods {
 		for _, c := range append(pod.InitContainers, pod.Containers...) {
-			for _, needs := range []corev1.ResourceList{c.Resources.Requests, c.Resources.Limits} {
+			for _, needs := range []corev1.ResourceList{requestsOf(c), c.Resources.Limits} {
 				if needs.Cpu().IsZero() || needs.Memory().IsZero() {
 					t.Errorf("the container %s says %v, want cpu and memory", c.Name, needs)
 				}
@@ -80,10 +80,10 @@ func TestNamespaceWithAQuota(t *testing.T) {
 	}
 }
 
-// TestFivePodsFitOnTwoMachines: three pods on one of two machines with 2 CPUs and 4 GiB each, beside what Kubernetes keeps for
+// TestATrialFitsOnOneMachine: three pods on a machine with 2 CPUs and 4 GiB, beside what Kubernetes keeps for
 // itself and the pods that run on every machine.
-func TestFivePodsFitOnTwoMachines(t *testing.T) {
-	rendered, err := render("kv", "stores", "replicas: 5")
+func TestATrialFitsOnOneMachine(t *testing.T) {
+	rendered, err := render("kv", "stores", read(t, trialValues))
 	if err != nil {
 		t.Fatal(err)
 	}

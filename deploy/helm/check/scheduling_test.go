@@ -1,9 +1,9 @@
 package check
 
 import (
+	"maps"
 	"reflect"
 	"slices"
-	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -13,7 +13,7 @@ import (
 
 const (
 	productionValues = chartDir + "/values-production.yaml"
-	evictionWarning  = "regardless of the disruption budget"
+	trialValues      = chartDir + "/values-trial.yaml"
 )
 
 // separatesNodes reports whether a term of an anti-affinity keeps the nodes, and no other pods, on different hosts.
@@ -31,16 +31,47 @@ func separatesNodes(t *testing.T, term corev1.PodAffinityTerm, pods []corev1.Pod
 	return term.TopologyKey == corev1.LabelHostname
 }
 
-// TestNodesPreferSeparateHosts: the scheduler ignores the spread constraints on machines without a zone label.
-func TestNodesPreferSeparateHosts(t *testing.T) {
-	for _, given := range []string{
-		"",
-		"affinity: null",
-		"topologySpreadConstraints: [{topologyKey: rack, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway}]",
-		"affinity: {nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [{weight: 1, preference: {}}]}}",
-		"affinity: {podAntiAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [{weight: 5, podAffinityTerm: {topologyKey: rack}}]}}",
-		labelledPods,
-	} {
+// placements are values that must not remove the chart's rule about hosts.
+var placements = []string{
+	"",
+	"affinity: null",
+	"topologySpreadConstraints: [{topologyKey: rack, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway}]",
+	"affinity: {nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [{weight: 1, preference: {}}]}}",
+	"affinity: {podAntiAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [{weight: 5, podAffinityTerm: {topologyKey: rack}}]}}",
+	labelledPods,
+}
+
+// usersAffinity returns the affinity in values.
+func usersAffinity(t *testing.T, given string) *corev1.Affinity {
+	t.Helper()
+	affinity := decode[struct{ Affinity corev1.Affinity }](t, given).Affinity
+	if affinity.PodAntiAffinity == nil {
+		affinity.PodAntiAffinity = new(corev1.PodAntiAffinity)
+	}
+	return &affinity
+}
+
+func TestNodesNeedSeparateHosts(t *testing.T) {
+	const reused = "shareMachines: null\nprivateCA: null" // as after `helm upgrade --reuse-values` from a chart without them
+	for _, given := range append([]string{reused}, placements...) {
+		pods := templatesOf(t, manifests(mustRender(t, given)))
+		got := statefulSetOf(t, given).Template.Spec.Affinity
+		required := &got.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution
+		last := len(*required) - 1
+		if last < 0 || !separatesNodes(t, (*required)[last], pods) {
+			t.Fatalf("%q: the nodes require %v, want separate hosts", given, *required)
+		}
+		*required = (*required)[:last]
+		if want := usersAffinity(t, given); got.String() != want.String() {
+			t.Errorf("%q: the other rules are %v, want %v", given, got, want)
+		}
+	}
+}
+
+// TestNodesOfATrialPreferSeparateHosts: the scheduler ignores the spread constraints on machines without a zone label.
+func TestNodesOfATrialPreferSeparateHosts(t *testing.T) {
+	for _, placement := range placements {
+		given := read(t, trialValues) + placement
 		pods := templatesOf(t, manifests(mustRender(t, given)))
 		got := statefulSetOf(t, given).Template.Spec.Affinity
 		if got == nil || got.PodAntiAffinity == nil {
@@ -56,12 +87,8 @@ func TestNodesPreferSeparateHosts(t *testing.T) {
 		}
 
 		// The rest must be the user's. In particular, the chart requires nothing, so that one machine is enough.
-		want := decode[struct{ Affinity corev1.Affinity }](t, given).Affinity
-		if want.PodAntiAffinity == nil {
-			want.PodAntiAffinity = new(corev1.PodAntiAffinity)
-		}
-		if got.String() != want.String() {
-			t.Errorf("%q: the other rules are %v, want %v", given, got, &want)
+		if want := usersAffinity(t, given); got.String() != want.String() {
+			t.Errorf("%q: the other rules are %v, want %v", given, got, want)
 		}
 	}
 }
@@ -70,12 +97,9 @@ func TestProductionValues(t *testing.T) {
 	given := read(t, productionValues)
 	rendered := mustRender(t, given)
 	conforms(t, manifests(rendered))
-	if strings.Contains(rendered[notes], "WARNING") {
-		t.Errorf("the notes warn:\n%s", rendered[notes])
-	}
 	node := statefulSetOf(t, given).Template.Spec
-	if r := node.Containers[0].Resources; r.Limits.Memory().IsZero() || !r.Requests.Memory().Equal(*r.Limits.Memory()) {
-		t.Errorf("a node requests %v of memory, want its limit of %v", r.Requests.Memory(), r.Limits.Memory())
+	if cpu := node.Containers[0].Resources.Requests.Cpu(); cpu.String() != "1" {
+		t.Errorf("a node requests %v cores, want 1", cpu)
 	}
 	required := node.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution
 	if len(required) != 1 || !separatesNodes(t, required[0], templatesOf(t, manifests(rendered))) {
@@ -83,43 +107,31 @@ func TestProductionValues(t *testing.T) {
 	}
 }
 
-func TestNotesWarnOfEviction(t *testing.T) {
-	for given, want := range map[string]bool{
-		"":                                     true,
-		"resources: {requests: {memory: 1Gi}}": false,
-		"resources: {requests: {memory: 1G}}":  true,
-		"resources: {requests: null}":          false, // Kubernetes then requests the limit
-		"resources: {limits: null}":            true,
-		"resources: null":                      true,
+// requestsOf returns what a container requests. Kubernetes takes the limit of a resource that has no request.
+func requestsOf(c corev1.Container) corev1.ResourceList {
+	all := corev1.ResourceList{}
+	maps.Copy(all, c.Resources.Limits)
+	maps.Copy(all, c.Resources.Requests)
+	return all
+}
 
-		"resources: {requests: {memory: 1024Mi}}":                       false,
-		"resources: {requests: {memory: 1073741824}}":                   false,
-		"resources: {requests: {memory: 1Gi}, limits: {memory: 1.5Gi}}": true,
-		"resources: {limits: null}\nsettings: {memory: 512MiB}":         false,
-		"resources: {limits: null}\nsettings: {memory: 2GiB}":           true,
-		"settings: {memory: 512MiB}":                                    true, // the page cache fills the rest
-	} {
-		if got := strings.Contains(mustRender(t, given)[notes], evictionWarning); got != want {
-			t.Errorf("%q: the notes warn: %t, want %t", given, got, want)
+// TestNodesRequestTheMemoryThatTheyFill: Kubernetes first evicts the pods that exceed their request.
+func TestNodesRequestTheMemoryThatTheyFill(t *testing.T) {
+	for given, want := range map[string]string{"": "1Gi", read(t, productionValues): "1Gi", "resources: {limits: {memory: 8Gi}}": "8Gi"} {
+		if got := requestsOf(statefulSetOf(t, given).Template.Spec.Containers[0])[corev1.ResourceMemory]; got.String() != want {
+			t.Errorf("%q: a node requests %v, want %s", given, &got, want)
 		}
-	}
-
-	const large = "resources: {limits: {memory: 8Gi}}"
-	command := find(t, `(helm .* --set resources\S+)`, mustRender(t, large)[notes])
-	after, _ := upgrade(t, large, command)
-	if got := statefulSetOf(t, after).Template.Spec.Containers[0].Resources.Requests.Memory().String(); got != "8Gi" {
-		t.Errorf("%s: a node requests %s, want 8Gi", command, got)
 	}
 }
 
-// TestUpgradeRequestsNoMore: a pod that no longer fits its machine would stay Pending, and the rollout with it.
-func TestUpgradeRequestsNoMore(t *testing.T) {
+// TestATrialRequestsNoMoreAfterAnUpgrade: a pod that no longer fits its machine would stay Pending, and the rollout with it.
+func TestATrialRequestsNoMoreAfterAnUpgrade(t *testing.T) {
 	rendered, err := renderChart(releasedChart(t), "kv", "stores", "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	released := podsOf(t, rendered[setFile])[0].Containers[0].Resources.Requests
-	for name, got := range statefulSetOf(t, "").Template.Spec.Containers[0].Resources.Requests {
+	for name, got := range requestsOf(statefulSetOf(t, read(t, trialValues)).Template.Spec.Containers[0]) {
 		if want := released[name]; got.Cmp(want) > 0 {
 			t.Errorf("a node requests %v of %s, want at most the release's %v", &got, name, &want)
 		}

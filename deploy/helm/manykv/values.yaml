@@ -40,6 +40,15 @@ tls:
     # Secret with client.toml and the files it names, for `helm test`; empty: manykv-client.
     client: ""
 
+# A CA that nodes, backups and commands trust besides the public ones, such as that of an object store or a collector.
+# It has no effect on the cluster's own certificates.
+privateCA:
+  # ConfigMap or Secret with the CA's certificates, in PEM format. Set one of them.
+  configMap: ""
+  secret: ""
+  # Key of the certificates. The other keys are not mounted.
+  key: ca.crt
+
 # Other settings of a node (docs/settings.md), such as `{journal_bytes: 1GiB}`. The chart sets addresses and files itself.
 settings: {}
 # Extra arguments of `manykv server`.
@@ -54,9 +63,11 @@ persistence:
   storageClass: ""
   annotations: {}
 
-# Keep a memory limit: a node sizes its caches from it, and fills it as data arrives.
-# In production, set the request to the limit, as values-production.yaml does. Otherwise, the nodes are evicted first.
-resources: {requests: {cpu: 250m, memory: 512Mi}, limits: {memory: 1Gi}}
+# A node sizes its caches from the memory limit, and fills it as data arrives. Kubernetes also takes the limit as the request.
+resources: {requests: {cpu: 250m}, limits: {memory: 1Gi}}
+
+# Let nodes share a machine, whose loss can then lose data. Only for trials: see values-trial.yaml.
+shareMachines: false
 
 # Zone of all pods; empty: each pod's label topology.kubernetes.io/zone.
 zone: ""
@@ -78,9 +89,9 @@ tolerations: []
 # Further labels and annotations for the nodes' pods only, such as those that ask for scraping or a sidecar.
 nodePodLabels: {}
 nodePodAnnotations: {}
-# Affinity of the nodes' pods. The chart adds a preference for hosts without another node.
+# Affinity of the nodes' pods. The chart adds the rule that gives each node its own machine.
 affinity: {}
-# Constraints instead of an even spread over zones and hosts. The preference above still applies.
+# Constraints instead of an even spread over zones and hosts. The rule above still applies.
 topologySpreadConstraints: []
 podSecurityContext:
   {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}

@@ -59,7 +59,13 @@ containers:
       - name: backups
         mountPath: /backups
       {{- end }}
+      {{- with include "manykv.caMount" $chart }}
+      {{- . | nindent 6 }}
+      {{- end }}
 volumes:
+  {{- with include "manykv.caVolume" $chart }}
+  {{- . | nindent 2 }}
+  {{- end }}
   {{- if .clientSecret }}
   - name: client
     secret: { secretName: {{ .clientSecret }}, defaultMode: 0440 }

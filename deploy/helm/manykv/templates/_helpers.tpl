@@ -103,17 +103,22 @@ tolerations:
 {{- end }}
 
 {{/*
-The user's affinity, plus a preference for hosts without another node. A spread constraint is not enough, because the
-scheduler ignores all of a pod's preferred constraints on a host that lacks the label of one, such as the zone.
+The user's affinity, plus the rule that gives each node its own machine. With shareMachines, it is only a preference.
+A spread constraint would not replace that, because the scheduler ignores all of a pod's preferred constraints on a host
+that lacks the label of one, such as the zone.
 */}}
 {{- define "manykv.affinity" -}}
 {{- $affinity := deepCopy (.Values.affinity | default dict) }}
 {{- $apart := $affinity.podAntiAffinity | default dict }}
 {{- $nodes := set (include "manykv.selector" . | fromYaml) "app.kubernetes.io/component" "node" }}
 {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" $nodes) }}
-{{- $key := "preferredDuringSchedulingIgnoredDuringExecution" }}
-{{- $preferred := append (get $apart $key | default list) (dict "weight" 100 "podAffinityTerm" $term) }}
-{{- set $affinity "podAntiAffinity" (set $apart $key $preferred) | toYaml }}
+{{- $key := "requiredDuringSchedulingIgnoredDuringExecution" }}
+{{- if .Values.shareMachines }}
+{{- $key = "preferredDuringSchedulingIgnoredDuringExecution" }}
+{{- $term = dict "weight" 100 "podAffinityTerm" $term }}
+{{- end }}
+{{- $terms := append (get $apart $key | default list) $term }}
+{{- set $affinity "podAntiAffinity" (set $apart $key $terms) | toYaml }}
 {{- end }}
 
 {{/*
@@ -177,4 +182,29 @@ capabilities:
       - configMap:
           name: {{ $name }}-client
       {{- end }}
+{{- end }}
+
+{{/* The volume with the private CA, if there is one. */}}
+{{- define "manykv.caVolume" -}}
+{{- with .Values.privateCA }}
+{{- if and .configMap .secret }}
+{{- fail "privateCA has both a configMap and a secret: set only one" }}
+{{- else if or .configMap .secret -}}
+- name: private-ca
+  projected:
+    sources:
+      - {{ empty .secret | ternary "configMap" "secret" }}:
+          name: {{ .secret | default .configMap | quote }}
+          items: [{ key: {{ .key | default "ca.crt" | quote }}, path: private.crt }]
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Its mount. The program adds the certificates in this directory to the public CAs. */}}
+{{- define "manykv.caMount" -}}
+{{- if include "manykv.caVolume" . -}}
+- name: private-ca
+  mountPath: /usr/local/share/ca-certificates
+  readOnly: true
+{{- end }}
 {{- end }}

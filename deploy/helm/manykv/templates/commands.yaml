@@ -58,7 +58,13 @@ spec:
             - name: identity
               mountPath: /identity
             {{- end }}
+            {{- with include "manykv.caMount" $ }}
+            {{- . | nindent 12 }}
+            {{- end }}
       volumes:
+        {{- with include "manykv.caVolume" $ }}
+        {{- . | nindent 8 }}
+        {{- end }}
         {{- with .identitySecret }}
         - name: identity
           secret: { secretName: {{ . }}, defaultMode: 0440 }

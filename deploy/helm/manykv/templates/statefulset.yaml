@@ -189,7 +189,13 @@ spec:
               mountPath: /gossip
               readOnly: true
             {{- end }}
+            {{- with include "manykv.caMount" . }}
+            {{- . | nindent 12 }}
+            {{- end }}
       volumes:
+        {{- with include "manykv.caVolume" . }}
+        {{- . | nindent 8 }}
+        {{- end }}
         - name: certs
           {{- if $csi }}
           {{- $issuer := .Values.tls.certManager.issuer }}
