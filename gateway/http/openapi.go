@@ -22,9 +22,11 @@ func describe(version string) []byte {
 	for path, byMethod := range table {
 		item := object{}
 		for method, o := range byMethod {
-			item[strings.ToLower(method)] = s.operation(path, o)
+			if !o.hidden {
+				item[strings.ToLower(method)] = s.operation(path, o)
+				paths[path] = item
+			}
 		}
-		paths[path] = item
 	}
 	doc := object{
 		"openapi": "3.1.0",

@@ -19,6 +19,7 @@ type operation struct {
 	role    kv.Role // the role that the client needs for the bucket; 0: run checks access itself
 	action  string  // its name in the audit trail; empty: it is not audited
 	public  bool
+	hidden  bool         // is only for the console, so the OpenAPI document omits it
 	long    bool         // has no overall time limit
 	perKey  bool         // is a write with a result for each key
 	deletes bool         // only deletes, so a TTL has nothing to apply to
@@ -112,6 +113,9 @@ var table = map[string]map[string]*operation{
 			params: []*parameter{readLevel}, body: []string{},
 			answers: []answer{{status: http.StatusOK, says: "The previews; null for a missing key.", body: []*Preview{}, headers: []*parameter{aged}}},
 		},
+	},
+	bucketPath + ":parse": {
+		http.MethodPost: {id: "parse", hidden: true, role: kv.RoleRead, run: parseBatch, long: true, params: []*parameter{asPairs}, body: []string{}},
 	},
 	bucketPath + ":set-many": {
 		http.MethodPost: {

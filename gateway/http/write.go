@@ -168,12 +168,10 @@ func (u *upload) changes(in io.Reader) iter.Seq2[kv.Change, error] {
 			}
 			change := record.Change()
 			change.TTL = u.c.ttl
-			expires := !record.Expiry.IsZero()
-			if expires {
+			if !record.Expiry.IsZero() {
 				change.TTL = max(time.Until(record.Expiry), time.Millisecond)
 			}
-			// A TTL counts from now by this node's clock, so it must not be compared with another node's.
-			if expires && !record.Relative && !record.Expiry.After(u.now()) {
+			if u.skips(&record) {
 				u.expired++
 			} else {
 				u.pending++
@@ -187,6 +185,12 @@ func (u *upload) changes(in io.Reader) iter.Seq2[kv.Change, error] {
 		}
 		u.counted = true
 	}
+}
+
+// skips reports whether a pair has already expired. A TTL counts from now by this node's clock, so it must not be
+// compared with another node's.
+func (u *upload) skips(record *records.Record) bool {
+	return !record.Expiry.IsZero() && !record.Relative && !record.Expiry.After(u.now())
 }
 
 // now returns the time by which pairs count as expired. All attempts at a request must skip the same ones.
@@ -304,6 +308,9 @@ func batchProblem(err error, applied int, next []string, total int, unread bool)
 	p.NotApplied = new(total - applied - unknown)
 	p.Unknown = &unknown
 	p.Unread = unread
+	if applied+unknown == 0 { // the counts would only hide the cause
+		return &p
+	}
 	rest := ""
 	if unread {
 		rest = ", and the rest of the body was not read"
