@@ -28,8 +28,9 @@ const plainly = {
 	unknown: 'The cluster did not confirm this change in time, so it may or may not have been applied. Check before you repeat it.',
 }
 
-// call is like ask, for JSON. With a body, it is a batch.
-const call = (path, body) => ask(path, body ? { method: 'POST', body: JSON.stringify(body) } : {}, answer => answer.json())
+// call is like ask, for JSON. With a body, it is a batch. JavaScript rounds numbers and reorders members, so values
+// and versions must never be parsed or encoded as JSON here.
+const call = (path, body) => ask(path, body === undefined ? {} : { method: 'POST', body }, answer => answer.json())
 
 // trouble shows an error, or hides the previous one.
 function trouble(err) {
@@ -68,6 +69,16 @@ function linkTo(key) {
 	return a
 }
 
+// tableRow returns a row with the nodes of its heading and of its cell.
+function tableRow(heading, content) {
+	const row = document.createElement('tr'), name = document.createElement('th'), cell = document.createElement('td')
+	name.scope = 'row'
+	name.append(...heading)
+	cell.append(...content)
+	row.append(name, cell)
+	return row
+}
+
 // textOf returns bytes as text, or undefined if they are not UTF-8.
 function textOf(bytes) {
 	try {
@@ -78,6 +89,7 @@ function textOf(bytes) {
 }
 
 const number = n => n.toLocaleString('en')
+const counted = (n, noun) => `${number(n)} ${noun}${n === 1 ? '' : 's'}`
 
 function size(bytes) {
 	if (bytes < 1024) return `${bytes} ${bytes === 1 ? 'byte' : 'bytes'}`

@@ -1,111 +1,97 @@
 
-// Changes or reads many keys with one call, and shows the outcome of each.
-const help = {
-	get: 'One key per line. Quote keys with special characters as in JSON: "a\\nb"',
-	set: 'One key, a space and its value per line, or a line from ‘manykv export’: {"key": "a b", "value": "1"}',
-	delete: 'One key per line. Quote keys with special characters as in JSON: "a\\nb"',
-}
+// Changes or reads many keys, and shows the outcome of each. The node gets the text as it was typed, and parses it as
+// it does for every other client.
+const keysHelp = 'One key per line. Quote keys with special characters as in JSON: "a\\nb"'
+const pairsHelp = 'One pair per line in JSON, as ‘manykv export’ writes it. A pair can have a "ttl" in seconds, and "value_base64" or a hash’s "fields" in place of "value".'
 const chosen = () => document.querySelector('[name=do]:checked').value
 
 function choose() {
 	const what = chosen()
-	byId('format').textContent = help[what]
-	byId('lines').placeholder = what === 'set' ? 'user:1 Ann\nuser:2 Ben' : 'user:1\nuser:2'
+	byId('format').textContent = what === 'set' ? pairsHelp : keysHelp
+	byId('lines').placeholder = what === 'set' ? '{"key": "user:1", "value": "Ann"}\n{"key": "user:2", "value": "Ben", "ttl": 3600}' : 'user:1\nuser:2'
 	byId('run').textContent = what[0].toUpperCase() + what.slice(1)
 	byId('run').classList.toggle('danger', what === 'delete')
 }
 
-// parse parses a line: a pair in JSON, or a key, which may be quoted, and its value.
-function parse(line, valued) {
-	if (line[0] === '{') { // could also be a key with a hash tag
-		try {
-			const pair = JSON.parse(line)
-			if (typeof pair.key === 'string') return pair
-		} catch {}
-	}
-	let key = valued ? line.split(/[ \t]/, 1)[0] : line
-	let rest = line.slice(key.length)
-	const quoted = /^"(?:[^"\\]|\\.)*"(?=[ \t]|$)/.exec(line)?.[0]
-	if (quoted && (valued || quoted === line)) {
-		try {
-			key = JSON.parse(quoted)
-			rest = line.slice(quoted.length)
-		} catch {}
-	}
-	if (valued && !rest) throw new Error('lacks a value: enter a key, a space and a value')
-	return { key, value: rest.slice(1) }
+// entriesOf returns the key of each element of a batch, and for pairs, whether each has already expired.
+async function entriesOf(text, pairs) {
+	byId('sum').textContent = 'Running…'
+	const entries = text.trim() ? await call(`:parse?pairs=${pairs}`, text).catch(err => {
+		if (!['invalid', 'too-large'].includes(err.code)) throw err
+		const hint = pairs && err.code === 'invalid' ? ' A pair looks like this: {"key": "user:1", "value": "Ann"}' : ''
+		throw new Error(`Nothing was done: ${err.detail.replace(/^element \d+, /, '')}.${hint}`)
+	}) : []
+	if (!entries.length) throw new Error(`Enter at least one ${pairs ? 'pair' : 'key'}.`)
+	return entries
 }
 
-function parseAll(what) {
-	const pairs = []
-	byId('lines').value.split('\n').forEach((line, i) => {
-		if (!line) return
-		try {
-			pairs.push(parse(line, what === 'set'))
-		} catch (err) {
-			throw new Error(`Line ${i + 1} ${err.message}. Nothing was done.`)
-		}
-	})
-	if (!pairs.length) throw new Error('Enter at least one line.')
-	return pairs
+const keysOf = entries => entries.map(entry => entry.key)
+const keyCount = n => counted(n, 'key')
+const skipped = 'skipped: already expired'
+
+// show shows a summary, and the nodes of each entry's outcome.
+function show(summary, entries, outcomes, bad = () => false) {
+	const rows = document.createDocumentFragment()
+	entries.forEach(({ key }, i) => rows.appendChild(tableRow([linkTo(key)], outcomes[i])).classList.toggle('bad', bad(i)))
+	document.querySelector('#outcomes tbody').replaceChildren(rows)
+	byId('outcomes').hidden = false
+	byId('sum').textContent = summary
 }
 
-// outcomesOf returns the outcome for each key of a failed batch of writes. The first keys were applied, except those
-// named in the error, and the rest was not touched.
-function outcomesOf(keys, err) {
+// showFailure shows the outcomes of a failed batch of writes. Apart from expired pairs, the first keys were applied,
+// except those named in the error, and the rest was not touched.
+function showFailure(entries, err) {
 	const failed = new Map()
 	for (const { key, outcome } of err.failed ?? []) failed.set(key, [...failed.get(key) ?? [], outcome])
-	const reached = err.applied + (err.failed?.length ?? 0)
-	return keys.map((key, i) => i < reached ? failed.get(key)?.shift() ?? 'applied' : 'not applied')
+	let reached = err.applied + (err.failed?.length ?? 0)
+	const outcomes = entries.map(({ key, expired }) => expired ? skipped : reached-- > 0 ? failed.get(key)?.shift() ?? 'applied' : 'not applied')
+	show(`${number(err.applied)} of ${keyCount(entries.length)} written`, entries, outcomes.map(outcome => [outcome]), i => outcomes[i] !== 'applied')
+	trouble(err)
 }
 
-// valueCell shows the beginning of a value.
+// write sends a batch of writes. It returns the response, or an error that accounts for the keys.
+const write = (path, text) => call(path, text).catch(err => {
+	if (err.applied === undefined) throw err
+	return err
+})
+
+async function getMany(text) {
+	const entries = await entriesOf(text, false), found = await previews(keysOf(entries))
+	const missing = found.filter(pair => !pair).length
+	const summary = keyCount(entries.length) + (missing ? `, ${number(missing)} of them missing` : '')
+	show(summary, entries, found.map(valueCell))
+}
+
 function valueCell(pair) {
 	if (!pair) return [mark('does not exist')]
-	if (pair.type) return [mark(pair.type), ' ', ...pair.fields ? valueCell({ value: JSON.stringify(pair.fields) }) : [mark('binary')]]
-	if (pair.value === undefined) return [mark(`binary, ${size(atob(pair.value_base64).length)}`)]
-	const some = pair.value.slice(0, 200)
-	return some === pair.value ? [some] : [some, mark(`… ${size(new TextEncoder().encode(pair.value).length)}`)]
+	return [...beginning(pair), ...pair.start?.truncated ? [mark(` ${size(pair.size)}`)] : []]
 }
 
-function show(keys, cells, bad = () => false) {
-	document.querySelector('#outcomes tbody').replaceChildren(...keys.map((key, i) => {
-		const row = document.createElement('tr'), name = document.createElement('th'), cell = document.createElement('td')
-		name.scope = 'row'
-		name.append(linkTo(key))
-		cell.append(...cells[i])
-		row.classList.toggle('bad', bad(i))
-		row.append(name, cell)
-		return row
-	}))
-	byId('outcomes').hidden = false
+async function setMany(text) {
+	let entries = await entriesOf(text, true)
+	const done = await write(':set-many', text)
+	if (done.expired > entries.filter(entry => entry.expired).length) entries = await entriesOf(text, true) // more have expired since
+	if (done instanceof Error) return showFailure(entries, done)
+	const summary = `${keyCount(done.applied)} set` + (done.expired ? `; ${number(done.expired)} had already expired` : '')
+	show(summary, entries, entries.map(entry => [entry.expired ? skipped : 'set']), i => entries[i].expired === true)
 }
 
-const count = n => `${number(n)} ${n === 1 ? 'key' : 'keys'}`
-
-async function run(what) {
-	const pairs = parseAll(what), keys = pairs.map(pair => pair.key)
-	if (what === 'delete' && !await confirmed([`Delete ${count(keys.length)}?`], 'Delete')) return
+// deleteMany looks the keys up first, because the response only counts those that existed.
+async function deleteMany(text) {
+	const entries = await entriesOf(text, false), keys = keysOf(entries)
+	byId('sum').textContent = ''
+	if (!await confirmed([`Delete ${keyCount(keys.length)}?`], 'Delete')) return
 	byId('sum').textContent = 'Running…'
-	if (what === 'get') {
-		const found = await call(':get-many', keys), missing = found.filter(pair => !pair).length
-		show(keys, found.map(valueCell))
-		byId('sum').textContent = count(keys.length) + (missing ? `, ${number(missing)} of them missing` : '')
-		return
-	}
-	try {
-		const done = await call(`:${what}-many`, what === 'set' ? pairs : keys)
-		show(keys, keys.map(() => [what === 'set' ? 'set' : 'deleted']))
-		byId('sum').textContent = what === 'set' ? `${count(done.applied)} set` : `${count(done.removed)} deleted${done.removed < keys.length ? '; the others did not exist' : ''}`
-		if (done.expired) byId('sum').textContent += `; ${number(done.expired)} had already expired`
-	} catch (err) {
-		if (err.applied === undefined) throw err
-		const outcomes = outcomesOf(keys, err)
-		show(keys, outcomes.map(outcome => [outcome]), i => outcomes[i] !== 'applied')
-		byId('sum').textContent = `${number(err.applied)} of ${count(keys.length)} written`
-		trouble(err)
-	}
+	const found = await previews(keys).catch(() => []) // a key that cannot be read must not keep the others from being deleted
+	const existing = new Set(keys.filter((_, i) => found[i]))
+	const done = await write(':delete-many', text)
+	if (done instanceof Error) return showFailure(entries, done)
+	const certain = existing.size === done.removed // otherwise the lookup has failed, or is out of date
+	const outcomes = keys.map(key => [!certain ? 'deleted, if it existed' : existing.delete(key) ? 'deleted' : mark('did not exist')])
+	show(`${keyCount(done.removed)} deleted${done.removed < keys.length ? '; the others did not exist' : ''}`, entries, outcomes)
 }
+
+const operations = { get: getMany, set: setMany, delete: deleteMany }
 
 let busy = false
 byId('batch').onsubmit = async event => {
@@ -116,7 +102,7 @@ byId('batch').onsubmit = async event => {
 	byId('sum').textContent = ''
 	byId('outcomes').hidden = true
 	try {
-		await run(chosen())
+		await operations[chosen()](byId('lines').value)
 	} catch (err) {
 		byId('sum').textContent = ''
 		trouble(err)

@@ -86,3 +86,16 @@ func TestALongListOfBucketsIsReused(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyAdminsAreToldToCreateABucket(t *testing.T) {
+	for users, want := range map[bool]string{
+		false: "There are no buckets yet. Create one: <code>manykv bucket create NAME",
+		true:  "There is no bucket that you may read. An admin can",
+	} {
+		r := local("GET", "/")
+		r.SetBasicAuth("ann", secret)
+		if _, page := answer(newConsole(t, users, oneNode()), r); !strings.Contains(page, want) {
+			t.Errorf("with users: %v: got no %q in\n%s", users, want, page)
+		}
+	}
+}

@@ -6,6 +6,7 @@
 //   - Only clients that may use the API can see the pages.
 //   - The first page works without scripts, and no page needs anything from outside the node.
 //   - Names, keys and values are shown as text, never as markup.
+//   - Values are shown and stored exactly: the API parses batches, and no script decodes and re-encodes a value as JSON.
 //   - The first page loads within seconds, even if most of the cluster is down.
 //   - Saving a value never overwrites a newer one that the user has not seen.
 //

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"html/template"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -193,6 +194,7 @@ func (h *Handler) fetchPage(ctx context.Context, access httpapi.Access, p *page)
 	parts.Wait()
 	p.Buckets.fill(buckets)
 	p.nameBuckets(buckets)
+	p.ReadOnly = len(buckets) > 0 && !slices.ContainsFunc(buckets, func(b bucketRow) bool { return access.May(kv.RoleWrite, b.Name) })
 }
 
 var errSlow = errors.New("no response in time")

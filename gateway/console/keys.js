@@ -32,7 +32,7 @@ async function showOrder() {
 // summary says which of the bucket's keys the page shows.
 function summary(count, first, next, sorted) {
 	if (!count) return next ? 'Searching…' : !first ? 'No more keys' : prefix ? 'No keys' : 'This bucket is empty'
-	const some = `${number(count)} ${count === 1 ? 'key' : 'keys'}`
+	const some = counted(count, 'key')
 	if (first && !next) return some
 	if (!next) return `The ${sorted ? 'last' : 'remaining'} ${some}`
 	if (sorted) return `The ${first ? 'first' : 'next'} ${some}`
@@ -70,7 +70,7 @@ async function preview() {
 	try {
 		while (pending.length && allowance > 0) {
 			const keys = pending.slice(0, previewKeys)
-			for (const [i, pair] of (await call(':preview', keys)).entries()) {
+			for (const [i, pair] of (await previews(keys)).entries()) {
 				describe(rows.get(keys[i]), pair)
 				allowance -= pair?.size ?? 0
 			}
@@ -88,15 +88,7 @@ function describe(row, pair) {
 	bytes.textContent = size(pair.size)
 	ttl.append(pair.ttl ? duration(pair.ttl) : mark('none'))
 	if (pair.ttl) ttl.title = `Expires ${new Date(Date.now() + pair.ttl * 1000).toLocaleString()}`
-	if (pair.start) return value.append(...pair.start.hex ? [mark('binary'), ' '] : [], ...excerpt(pair.start))
-	value.append(mark(`hash, ${number(pair.field_count)} ${pair.field_count === 1 ? 'field' : 'fields'}`))
-	pair.first_fields.forEach((field, i) => value.append(i ? ', ' : ' ', ...excerpt(field.name), ': ', ...excerpt(field.value)))
-	if (pair.field_count > pair.first_fields.length) value.append(mark(', …'))
-}
-
-function excerpt({ text, hex, truncated }) {
-	const start = hex ? [hex.match(/../g).join(' ')] : text ? shown(text) : [mark('(empty)')]
-	return truncated ? [...start, mark('…')] : start
+	value.append(...beginning(pair))
 }
 
 // duration formats seconds in their two largest units, such as "2 h 5 min".

@@ -80,11 +80,13 @@ type Replica struct {
 // page is the data for the template.
 type page struct {
 	Cluster
-	Path    string
-	At      string // time of day
-	Buckets *bucketPage
-	Admin   bool // the user may see users and their actions
-	Refused bool // the page has only a message
+	Path     string
+	At       string // time of day
+	Buckets  *bucketPage
+	User     string // who is signed in; empty: nobody
+	ReadOnly bool   // the user may write to none of the buckets
+	Admin    bool   // the user may see users and their actions
+	Refused  bool   // the page has only a message
 
 	Top    *kv.Top
 	Bucket string // the only bucket in Top; empty: all
@@ -93,7 +95,10 @@ type page struct {
 }
 
 func newPage(r *http.Request, access httpapi.Access) *page {
-	return &page{Path: r.URL.Path, At: time.Now().UTC().Format(time.TimeOnly), Admin: access.May(kv.RoleAdmin, kv.AllBuckets)}
+	return &page{
+		Path: r.URL.Path, At: time.Now().UTC().Format(time.TimeOnly),
+		User: access.User(), Admin: access.May(kv.RoleAdmin, kv.AllBuckets),
+	}
 }
 
 // nameBuckets adds the user's buckets to the first warning about a disk, and to the one about quotas.

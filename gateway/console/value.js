@@ -2,15 +2,16 @@
 // The page of one value, shown as text, JSON or hex. It never overwrites a change that its user has not seen.
 const most = 8 << 20 // maximum size of a value
 const shows = { text: 64 << 10, json: 64 << 10, hex: 16 << 10 } // more would make the page slow
+const maxFields = 1000, maxFieldBytes = 4 << 10 // shown of a hash, for the same reason
 const area = byId('value'), may = byId('save') !== null
 
 let key = asked.get('key') // null: a new key without a name
-let version = 0 // 0: the key does not exist
-let end = 0 // when the pair expires, in ms since 1970; 0: never
+let version = '' // '': the key does not exist
 let hash = false // the stored value is a hash, which this page cannot write
 let bytes = new Uint8Array() // the value, without unconverted input
 let typed = false // there is unconverted input
 let changed = false // there are unsaved changes
+let unconfirmed = [] // values that were sent since the last confirmed save, and may have been written
 let mode = 'text'
 let restore // converts the area's text to bytes
 
@@ -47,20 +48,25 @@ function become(own) {
 // know sets the type, version and expiry from a pair that was read; none if the key does not exist.
 function know(pair) {
 	hash = pair?.hash ?? false
-	version = pair?.version ?? 0
-	end = pair?.lasts ? Date.now() + pair.lasts : 0
+	version = pair?.version ?? ''
+	unconfirmed = []
+	if (pair) setEnd(pair.end)
 }
 
 // take shows a pair that was read; none if the key does not exist.
 function take(pair) {
 	know(pair)
-	put(pair?.bytes ?? new Uint8Array())
+	resetEnd(pair?.end ?? 0)
+	const fields = hash && fieldsOf(pair.bytes)
+	put(pair && !fields ? pair.bytes : new Uint8Array())
+	if (fields) showFields(fields)
 	changed = false
-	describe()
+	describe(pair?.bytes.length)
 }
 
 // put shows a new value, in the most suitable mode.
 function put(value) {
+	byId('content').classList.remove('fields')
 	bytes = value
 	const text = textOf(bytes)
 	mode = text === undefined ? 'hex' : 'text'
@@ -68,16 +74,32 @@ function put(value) {
 	show()
 }
 
-function describe() {
-	const when = end && new Date(end).toLocaleString()
-	byId('about').textContent = version ? `${hash ? 'hash · ' : ''}${size(bytes.length)} · version ${version} · ${end ? `expires ${when}` : 'never expires'}` : ''
-	if (!may) return
-	byId('ends').options[0].hidden = !end
-	byId('ends').options[0].textContent = `${when} (unchanged)`
-	byId('ends').value = end ? 'keep' : 'never'
-	byId('after').hidden = true
-	byId('delete').hidden = !version
+function describe(length) {
+	byId('about').textContent = version ? `${hash ? 'hash · ' : ''}${size(length)} · version ${version} · ${expiry(end)}` : ''
+	if (may) byId('delete').hidden = !version
 }
+
+const showsFields = () => byId('content').classList.contains('fields')
+
+// showFields shows the fields of a hash in place of the editor.
+function showFields(fields) {
+	const some = fields.slice(0, maxFields)
+	byId('fields').querySelector('tbody').replaceChildren(...some.map(([name, value]) => tableRow(fieldPart(name), fieldPart(value))))
+	byId('content').classList.add('fields')
+	byId('limit').textContent = `These are the first ${number(some.length)} of ${counted(fields.length, 'field')}. Download the hash to see the rest.`
+	byId('limit').hidden = some.length === fields.length
+}
+
+// fieldPart returns the name or the value of a field as nodes for the page.
+function fieldPart(part) {
+	if (!part.length) return [mark('(empty)')]
+	const binary = isBinary(part), limit = binary ? maxFieldBytes / 4 : maxFieldBytes
+	const start = binary ? [mark('binary'), ' ', toHex(part.subarray(0, limit), limit)] : shown(startOf(part, limit))
+	return part.length > limit ? [...start, mark(`… ${size(part.length)}`)] : start
+}
+
+// startOf returns the whole characters within the first bytes of a text.
+const startOf = (text, limit) => new TextDecoder('utf-8', { ignoreBOM: true }).decode(text.subarray(0, limit), { stream: true })
 
 // show puts the value into the area. It is editable only if its text converts back to exactly these bytes.
 function show() {
@@ -87,30 +109,32 @@ function show() {
 		input.disabled = input.value !== 'hex' && text === undefined
 	}
 	const perLine = innerWidth < 600 ? 8 : 16 // bytes per line of hex
-	const some = long ? bytes.subarray(0, shows[mode]) : bytes
+	let laid
 	let why = long ? `These are the first ${size(shows[mode])} of ${size(bytes.length)}. ${may ? 'To edit the value, download it and upload the changed file.' : 'Download it to see the rest.'}` : ''
 	if (mode === 'hex') {
-		area.value = toHex(some, perLine)
+		area.value = toHex(bytes.subarray(0, shows.hex), perLine)
 		area.cols = 3 * perLine - 1
 		restore = fromHex
 	} else {
-		const unix = (long ? new TextDecoder().decode(some, { stream: true }) : text).replaceAll('\r\n', '\n')
+		const unix = startOf(bytes, shows[mode]).replaceAll('\r\n', '\n')
 		const back = text.includes('\r\n') ? text => text.replaceAll('\n', '\r\n') : text => text
-		const laid = mode === 'json' && !long && !fault(unix) && !unix.trim().includes('\n')
-		area.value = laid ? layOut(unix, ' ', '  ') : unix
-		const gap = /": /.test(unix) ? ' ' : '', tail = unix.slice(unix.trimEnd().length)
-		restore = typed => new TextEncoder().encode(back(laid && !fault(typed) ? layOut(typed, gap, '') + tail : typed))
-		if (!long && !laid && back(area.value) !== text) why = 'A text field would change some line breaks or other characters of this value. Edit it as hex.'
+		laid = mode === 'json' && !long && indented(unix)
+		area.value = laid ? laid.text : unix
+		restore = typed => new TextEncoder().encode(back(laid ? laid.flatten(typed) : typed))
+		if (!long && !same(restore(area.value), bytes)) why = 'A text field would change some line breaks or other characters of this value. Edit it as hex.'
 	}
 	typed = false
 	area.readOnly = !may || why !== ''
 	area.dataset.mode = mode
 	byId('limit').textContent = why
 	byId('limit').hidden = !why
+	byId('indented').hidden = !laid
 	byId('remark').textContent = ''
 	if (!why) check()
 	beside()
 }
+
+const same = (a, b) => a.length === b.length && a.every((byte, i) => byte === b[i])
 
 // beside shows the printable characters next to each line of hex.
 function beside() {
@@ -145,51 +169,56 @@ function keep() {
 	typed = false
 }
 
-// lasting returns the pair's new TTL in ms; 0: no expiry.
-function lasting() {
-	const ends = byId('ends').value
-	if (ends !== 'after') return ends === 'keep' && end ? Math.max(end - Date.now(), 1) : 0
-	const [, count, unit] = /^\s*(\d+(?:\.\d+)?)\s*([smhd]?)\s*$/i.exec(byId('after').value) ?? []
-	const ms = count * { '': 1e3, s: 1e3, m: 60e3, h: 3600e3, d: 86400e3 }[unit?.toLowerCase()]
-	if (ms > 0) return ms
-	byId('after').focus()
-	throw new Error('Enter the time until the value expires, such as 90s, 15m, 2h or 7d.')
-}
-
 // save writes the value if the key still has the version that was read.
 async function save() {
+	if (showsFields()) return
 	byId('saved').textContent = ''
 	byId('conflict').hidden = true
 	if (typed && check()) return area.focus() // invalid JSON can be saved as text
-	if (hash && !await confirmed(['“', ...shown(key ?? byId('key').value), '” is a hash, and this page saves only strings. Replace the hash with a string?'], 'Replace')) return
+	const own = key ?? byId('key').value
+	if (key === null && !own.trim()) {
+		const question = own ? 'The key has only white space. Save the value under this key?' : 'The key has no name. Save the value under the empty key?'
+		if (!await confirmed([question], 'Save')) return byId('key').focus()
+	}
+	await saveAs(own)
+}
+
+async function saveAs(own) {
+	if (hash && !await confirmed(['“', ...shown(own), '” is a hash, and this page saves only strings. Replace the hash with a string?'], 'Replace')) return
+	if (!version && renewEnd()) throw new Error('The old expiry has passed. Check the new one, and save again.')
 	keep()
-	const lasts = lasting(), own = key ?? byId('key').value, value = bytes
+	const value = bytes, newEnd = chosenEnd()
 	byId('saved').textContent = 'Saving…'
 	try {
-		version = await write(own, { bytes, version, lasts })
+		version = await write(own, { bytes, version, end: newEnd })
 	} catch (err) {
 		byId('saved').textContent = ''
+		if (!err.code || err.code === 'unknown') unconfirmed.push({ own, value })
 		if (err.code !== 'conflict') throw err
-		return differ(own, save, 'Overwrite with mine')
+		const pair = await read(own)
+		// Browsers also repeat a request on their own if its connection breaks, so this attempt may have been applied too.
+		const sent = [...unconfirmed, ...keepsEnd() ? [{ own, value }] : []]
+		if (!pair || pair.hash || !sent.some(was => was.own === own && same(was.value, pair.bytes))) return differ(own, pair, save, 'Overwrite with mine')
+		know(pair)
+		return saveAs(own)
 	}
 	hash = false
-	if (byId('ends').value !== 'keep') end = lasts && Date.now() + lasts
+	unconfirmed = []
 	changed = typed || bytes !== value // changed again while saving
 	become(own)
-	describe()
+	resetEnd(newEnd)
+	describe(value.length)
 	byId('saved').textContent = 'Saved'
 }
 
-// differ shows another client's change of the key. The user can accept it, or repeat the operation on the new version.
-async function differ(own, again, label) {
-	const pair = await read(own), box = byId('conflict')
-	const now = !pair ? 'Someone else has deleted this key.' : version ? 'Someone else has changed this value. It is now:' : 'This key already exists. Its value:'
-	byId('changed').textContent = 'Nothing was changed. ' + now
+// differ shows what has become of the key. The user can accept that, or repeat the operation on the new version.
+function differ(own, pair, again, label) {
+	const box = byId('conflict')
+	byId('changed').textContent = 'Nothing was changed. ' + difference(pair)
 	byId('newer').hidden = !pair
-	if (pair) {
-		const text = textOf(pair.bytes), some = text === undefined ? toHex(pair.bytes.subarray(0, 256), 16) : text.slice(0, 4096)
-		byId('newer').textContent = some.length < text?.length || pair.bytes.length > 4096 ? some + '…' : some
-	}
+	if (pair) byId('newer').replaceChildren(...glimpse(pair))
+	if (!pair) renewEnd()
+	else if (key !== null) setEnd(pair.end) // a new key may still get another name
 	byId('take').textContent = pair ? 'Use this value' : 'Keep it deleted'
 	byId('take').onclick = () => {
 		box.hidden = true
@@ -199,31 +228,50 @@ async function differ(own, again, label) {
 	byId('again').textContent = pair ? label : 'Save my value'
 	byId('again').onclick = () => {
 		box.hidden = true
+		become(own)
 		know(pair)
-		attempt(pair ? again : save)
+		attempt(again)
 	}
 	box.hidden = false
 	byId('take').focus()
 }
 
+function difference(pair) {
+	if (pair) return `${version ? 'Someone else has changed this value' : 'This key already exists'}. It ${expiry(pair.end)}, and is now${pair.hash ? ' this hash' : ''}:`
+	return `${hasEnded() ? `This key expired on ${dateOf(end)}` : 'Someone else has deleted this key'}. Saving creates it again, with the expiry that is shown below.`
+}
+
+// glimpse returns the beginning of a pair's value as nodes for the page.
+function glimpse({ bytes, hash }) {
+	const fields = hash && fieldsOf(bytes)
+	if (fields) return [...fields.slice(0, 20).flatMap(([name, value]) => [...fieldPart(name), ': ', ...fieldPart(value), '\n']), fields.length > 20 ? '…' : '']
+	const binary = isBinary(bytes), limit = binary ? 256 : 4096
+	return [binary ? toHex(bytes.subarray(0, limit), 16) : startOf(bytes, limit), bytes.length > limit ? '…' : '']
+}
+
 async function remove() {
+	byId('conflict').hidden = true
 	try {
 		await write(key, { version })
 	} catch (err) {
 		if (err.code !== 'conflict') throw err
-		return differ(key, remove, 'Delete it')
+		const pair = await read(key) // none if it has expired, or an unconfirmed attempt has deleted it
+		if (pair) return differ(key, pair, remove, 'Delete it')
 	}
-	version = end = 0
+	const restorable = !hash && !showsFields()
+	if (showsFields()) take(null)
+	else know(null)
 	changed = false
 	describe()
 	byId('saved').textContent = ''
-	byId('about').textContent = hash ? 'Deleted.' : 'Deleted. To restore it, save it again.'
+	byId('about').textContent = restorable ? 'Deleted. To restore it, save it again.' : 'Deleted.'
 }
 
-function download() {
+async function download() {
 	keep()
+	const content = showsFields() ? await exported(key) : bytes
 	const a = document.createElement('a')
-	a.href = URL.createObjectURL(new Blob([bytes], { type: 'application/octet-stream' })) // without a type, the browser adds a file extension
+	a.href = URL.createObjectURL(new Blob([content], { type: 'application/octet-stream' })) // without a type, the browser adds a file extension
 	a.download = (key ?? '').split('/').pop() || 'value'
 	a.click()
 	setTimeout(() => URL.revokeObjectURL(a.href), 60_000) // the browser may ask where to put it
@@ -279,9 +327,9 @@ if (may) {
 		if (file) attempt(() => upload(file))
 		event.target.value = ''
 	}
-	byId('ends').onchange = () => {
-		byId('after').hidden = byId('ends').value !== 'after'
-		if (!byId('after').hidden) byId('after').focus()
+	byId('replace').onclick = () => {
+		put(new Uint8Array())
+		area.focus()
 	}
 	byId('key').oninput = () => byId('about').replaceChildren(...invisible.test(byId('key').value) ? shown(byId('key').value) : [])
 	byId('key').onkeydown = event => { // only Shift+Enter adds a line break to a key

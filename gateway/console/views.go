@@ -27,8 +27,9 @@ type viewData struct {
 	At     string // the path
 	Bucket string
 	Prefix string
-	Write  bool // the user may change pairs of the bucket
-	Admin  bool // the user may see users
+	User   string // who is signed in; empty: nobody
+	Write  bool   // the user may change pairs of the bucket
+	Admin  bool   // the user may see users
 	Users  []kv.User
 }
 
@@ -39,21 +40,25 @@ var (
 	viewsStyle string
 	//go:embed api.js
 	apiScript string
+	//go:embed preview.js
+	previewScript string
 	//go:embed keys.js
 	keysScript string
 	//go:embed pairs.js
 	pairsScript string
 	//go:embed formats.js
 	formatsScript string
+	//go:embed expiry.js
+	expiryScript string
 	//go:embed value.js
 	valueScript string
 	//go:embed batch.js
 	batchScript string
 
 	views = map[string]*view{
-		"/keys":  newView("keys", apiScript+keysScript, (*Handler).fillBucket),
-		"/value": newView("value", apiScript+pairsScript+formatsScript+valueScript, (*Handler).fillBucket),
-		"/batch": newView("batch", apiScript+batchScript, (*Handler).fillBucket),
+		"/keys":  newView("keys", apiScript+previewScript+keysScript, (*Handler).fillBucket),
+		"/value": newView("value", apiScript+pairsScript+formatsScript+expiryScript+valueScript, (*Handler).fillBucket),
+		"/batch": newView("batch", apiScript+previewScript+batchScript, (*Handler).fillBucket),
 		"/users": newView("users", "", (*Handler).fillUsers),
 	}
 )
@@ -64,6 +69,7 @@ func newView(name, script string, fill func(*Handler, context.Context, *viewData
 	all := template.Must(template.New("").Funcs(template.FuncMap{
 		"style":  func() template.HTML { return template.HTML("<style>" + css + "</style>") },
 		"script": func() template.HTML { return template.HTML(`<script type="module">` + script + "</script>") },
+		"shown":  shown,
 	}).Parse(viewsMarkup))
 	return &view{
 		layout: all.Lookup(name), fill: fill,
@@ -82,7 +88,10 @@ func Serves(path string) bool {
 // serve responds with the page for a user.
 func (v *view) serve(h *Handler, w http.ResponseWriter, r *http.Request, access httpapi.Access) {
 	query := r.URL.Query()
-	p := &viewData{access: access, At: r.URL.Path, Bucket: query.Get("bucket"), Prefix: query.Get("prefix"), Admin: access.May(kv.RoleAdmin, kv.AllBuckets)}
+	p := &viewData{
+		access: access, At: r.URL.Path, Bucket: query.Get("bucket"), Prefix: query.Get("prefix"),
+		User: access.User(), Admin: access.May(kv.RoleAdmin, kv.AllBuckets),
+	}
 	if problem := v.fill(h, r.Context(), p); problem != nil {
 		refuse(w, problem.Status, problem.Detail)
 		return

@@ -72,3 +72,20 @@ func TestViewsAreSmallAndStrict(t *testing.T) {
 		t.Error("the console serves other paths than its own")
 	}
 }
+
+func TestPagesSayWhoIsSignedIn(t *testing.T) {
+	const ann = "Signed in as <b><bdi>ann</bdi></b>"
+	for path, want := range map[string]string{
+		"/": ann + " (read-only)", "/top": ann + "<", "/activity": ann + "<",
+		"/keys?bucket=hers": ann + " (read-only in this bucket)", "/batch?bucket=hers": ann + " (read-only in this bucket)",
+	} {
+		r := local("GET", path)
+		r.SetBasicAuth("anyone", secret)
+		if _, page := answer(newConsole(t, true, oneNode(), "hers"), r); !strings.Contains(page, want) {
+			t.Errorf("%s lacks %q:\n%s", path, want, page)
+		}
+		if _, page := answer(newConsole(t, false, oneNode(), "hers"), local("GET", path)); strings.Contains(page, "Signed in") {
+			t.Errorf("%s names a user, although there are none:\n%s", path, page)
+		}
+	}
+}

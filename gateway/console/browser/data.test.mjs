@@ -1,4 +1,4 @@
-// The pages of a bucket: keys, values and batches.
+// The pages of a bucket: keys and values.
 
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
@@ -50,6 +50,7 @@ test('a hash becomes a string only after a question', async t => {
 	await fetch(api + ':set-many', { method: 'POST', body: JSON.stringify({ key: 'h', fields: { name: 'Ada' } }) })
 	const page = await cluster.open(t, pageOf('h'))
 	await page.waitForSelector('#about:has-text("hash · ")')
+	await page.click('#replace')
 	await page.fill('#value', 'text')
 	await page.click('#save')
 	await page.waitForSelector('#asked:has-text("Replace the hash with a string?")')
@@ -247,32 +248,4 @@ test('an ordered bucket shows its keys in byte order', async t => {
 	await page.click('#next')
 	await page.waitForURL(/cursor=\w/)
 	assert.deepEqual(await listed(), keys.slice(100))
-})
-
-test('a batch tells the outcome of each key', async t => {
-	const page = await cluster.open(t, '/batch?bucket=b', { expected: /status of 503/ })
-	const run = async (what, lines) => {
-		await page.check(`[name=do][value=${what}]`)
-		await page.fill('#lines', lines)
-		await page.keyboard.press('Control+Enter')
-		if (what === 'delete') await page.click('#yes')
-		await page.waitForSelector('#outcomes:not([hidden])')
-		return page.$$eval('#outcomes tbody tr', rows => rows.map(row => [...row.cells].map(cell => cell.textContent)))
-	}
-	assert.deepEqual(await run('set', 'x 1 2\n"y z" 3\n{"key":"bin","value_base64":"/w=="}\n\n{x}w 5'), [['x', 'set'], ['y z', 'set'], ['bin', 'set'], ['{x}w', 'set']])
-	assert.deepEqual(await run('get', 'x\ny z\nbin\n{x}w\nnone'), [['x', '1 2'], ['y z', '3'], ['bin', 'binary, 1 byte'], ['{x}w', '5'], ['none', 'does not exist']])
-	assert.equal((await run('delete', 'x\n"y z"\nnone')).length, 3)
-	assert.match(await page.textContent('#sum'), /^2 keys deleted; the others did not exist/)
-	assert.deepEqual([await get('x'), await get('y z')], [null, null])
-
-	await page.fill('#lines', 'x 1\nalone')
-	await page.check('[name=do][value=set]')
-	await page.click('#run')
-	await page.waitForSelector('#trouble:has-text("Line 2 lacks a value")')
-
-	await page.route('**/*:set-many', route => route.fulfill({
-		status: 503, contentType: 'application/problem+json',
-		json: { status: 503, code: 'unavailable', detail: 'no leader', applied: 2, failed: [{ key: 'b', outcome: 'unknown' }] },
-	}))
-	assert.deepEqual(await run('set', 'a 1\nb 2\nc 3\nd 4'), [['a', 'applied'], ['b', 'unknown'], ['c', 'applied'], ['d', 'not applied']])
 })

@@ -90,6 +90,8 @@ test('a killed node turns red', async t => {
 	assert.match(await page.textContent('#alerts'), /n3 is unreachable/)
 	assert.match(await page.title(), /^⚠/)
 	await page.waitForSelector('#alerts p:text-is("node n3 is unreachable: nothing is listening at its address")')
+	await page.waitForSelector('#alerts:has-text("already hold")')
+	assert.doesNotMatch(await page.textContent('#alerts'), /node add/)
 
 	await page.selectOption('#plotted', 'n3')
 	await page.waitForSelector('#plots h3:has-text("has not reported since")', { timeout: 60_000 })
@@ -111,4 +113,5 @@ test('without a majority, the pages explain what is wrong', async t => {
 	cluster.kill(1)
 	await page.waitForSelector('#lost')
 	assert.equal(await page.title(), '⚠ no response')
+	assert.equal(await page.textContent('#summary'), 'no response')
 })

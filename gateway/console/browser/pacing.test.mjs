@@ -33,6 +33,8 @@ test('an import beside a service is shown as held back, and says so', { timeout:
 
 	await page.waitForSelector('#held-back tr:has-text("nightly.load-"):has-text("n1")')
 	await page.waitForSelector('#tasks tr:has-text("bulk-writes")')
+	await page.waitForSelector('#pacing:has-text("This is normal")')
+	assert.equal(await page.locator('main > :last-child').getAttribute('id'), 'pacing', 'nothing moves when its height changes')
 	assert.equal(await overflows(page), false)
 	assert.match(await cluster.manykv('status'), /^n1 +bulk-writes +\d+%/m)
 	shown = true

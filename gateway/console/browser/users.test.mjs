@@ -30,6 +30,7 @@ test('a writer can edit a value', async t => {
 	await page.click('#save')
 	await page.waitForSelector('#saved:text-is("Saved")')
 	assert.equal(await cluster.manykv('get', 'hers', 'k'), 'new')
+	assert.equal(await page.textContent('#user'), 'Signed in as writer')
 	assert.equal(await page.locator('[href="/users"]').count(), 0)
 })
 
@@ -41,6 +42,7 @@ test('a reader sees no buttons for writing, and the node refuses writes', async 
 	await page.waitForSelector('#content:not([hidden])')
 	assert.equal(await page.locator('main :is(button, .button):visible').allTextContents().then(String), 'Download')
 	assert.equal(await page.isEditable('#value'), false)
+	assert.equal(await page.textContent('#user'), 'Signed in as reader (read-only in this bucket)')
 	const status = await page.evaluate(async () => {
 		const sent = { method: 'PUT', body: 'evil', headers: { 'Manykv-Console': '1' } }
 		return (await fetch('/v1/buckets/hers/keys/k', sent)).status
