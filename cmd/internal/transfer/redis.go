@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/internal/records"
-	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -21,50 +21,22 @@ type RedisFigures struct {
 	Skipped Remarks `json:"skipped"` // keys of other types, and keys or values that exceed the limits
 }
 
-// Redis is a connection to a Redis server.
-type Redis struct {
-	*resp.Conn
-	name string // without the password
-}
-
-// OpenRedis connects to a Redis server. The caller closes the connection.
-func (c Config) OpenRedis(ctx context.Context, server resp.Server) (*Redis, error) {
-	server.Timeout = c.withDefaults().Timeout
-	conn, err := resp.Dial(ctx, server, kv.MaxValueBytes)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", &server, err)
-	}
-	return &Redis{conn, server.String()}, nil
-}
-
-// receiveNumber receives the reply to a command that returns a number.
-func (r *Redis) receiveNumber(command string) (int64, error) {
-	answer, err := r.Receive()
-	if err != nil {
-		return 0, fmt.Errorf("%s: %w", command, err)
-	}
-	n, ok := answer.(int64)
-	if !ok {
-		return 0, fmt.Errorf("%s: got %.80v, want a number", command, answer)
-	}
-	return n, nil
-}
-
 // redisImport is an import in progress.
 type redisImport struct {
 	pairImport
-	from         *Redis
+	from         redisConn // to the primary that is being read
 	name         func(key []byte) string
 	limits       kv.Limits
 	ignoreExpiry bool // do not read the remaining TTLs of keys
 
-	listed  atomic.Int64
-	skipped Remarks // only for the goroutine that reads
+	listed      atomic.Int64
+	skipped     Remarks // only for the goroutine that reads
+	noFieldTTLs bool    // the primary has no TTLs for fields; only for the goroutine that reads
 }
 
-// ImportRedis imports the strings and hashes of a Redis server, with their remaining TTLs, while it
-// serves other clients. name returns the key under which a Redis key is stored. Keys that are written
-// meanwhile may have their old or new value.
+// ImportRedis imports the strings and hashes of a Redis server or cluster, with their remaining TTLs,
+// while it serves other clients. name returns the key under which a Redis key is stored. Keys that are
+// written meanwhile may have their old or new value.
 func (c Config) ImportRedis(ctx context.Context, from *Redis, name func(key []byte) string, to setter, state StateFile) (*RedisFigures, error) {
 	c = c.withDefaults()
 	mark, err := openBookmark(state, from.name)
@@ -79,65 +51,85 @@ func (c Config) ImportRedis(ctx context.Context, from *Redis, name func(key []by
 		return nil, fmt.Errorf("%s: %w", from.name, err)
 	}
 	i := &redisImport{
-		pairImport: c.newPairImport(ctx, mark, to), from: from, name: name,
+		pairImport: c.newPairImport(ctx, mark, to), name: name,
 		limits: c.Limits.WithDefaults(), ignoreExpiry: c.Input.IgnoreExpiry, skipped: mark.state.Skipped,
 	}
 	if i.earlier > 0 {
 		c.Note(fmt.Sprintf("resuming: %s imported before", count(i.earlier, "key was", "keys were")))
 	}
-	total, _ := from.Do("DBSIZE") // if this fails, there is no progress bar
-	all, _ := total.(int64)
+	var all int64
+	for _, p := range from.primaries {
+		all += p.keys
+	}
 	stop := c.Watch(func() Progress { return Progress{i.listed.Load(), all, "import: " + i.done.pairFigures().String()} })
-	err = i.run(id)
+	err = i.sender.Wait(i.run(ctx, from, id))
 	stop()
+	if errors.Is(err, errSlotsMoved) || isRefusal(err, "MOVED", "ASK") {
+		return nil, fmt.Errorf("%s: %w", from.name, errSlotsMoved) // not Stopped, because it cannot be resumed
+	}
 	if err != nil {
 		return nil, mark.stopped(ctx, fmt.Errorf("%s: %w", from.name, err))
 	}
 	return &RedisFigures{*i.figures(), i.skipped}, mark.finished()
 }
 
-// runID returns the server's run id if progress is saved. Cursors are valid only for one process
-// of the server, because each orders its keys differently.
-func (r *Redis) runID(mark *bookmark) (id string, err error) {
-	if mark.file == "" {
-		return "", nil
-	}
-	answer, err := r.Do("INFO", "server")
+// run reads one primary after the other, and then checks that none has changed.
+func (i *redisImport) run(ctx context.Context, from *Redis, id string) error {
+	first, cursor, err := parsePosition(i.mark.state.Cursor, len(from.primaries))
 	if err != nil {
-		return "", fmt.Errorf("INFO, which a resumable import needs: %w", err)
+		return fmt.Errorf("state file %s: %w", i.mark.file, err)
 	}
-	info, _ := answer.([]byte)
-	for line := range strings.Lines(string(info)) {
-		if found, ok := strings.CutPrefix(strings.TrimSpace(line), "run_id:"); ok {
-			id = found
+	for n := first; n < len(from.primaries); n++ {
+		if err := from.enter(ctx, &from.primaries[n]); err != nil {
+			return err
+		}
+		i.from, i.noFieldTTLs = from.conn, false
+		if err := i.readPrimary(n, cursor, id); err != nil {
+			return err
+		}
+		cursor = "0"
+	}
+	for n := range from.primaries {
+		if err := from.enter(ctx, &from.primaries[n]); err != nil {
+			return err
 		}
 	}
-	switch {
-	case id == "":
-		return "", errors.New("INFO shows no run_id, which a resumable import needs")
-	case mark.state.RunID != "" && mark.state.RunID != id:
-		return "", fmt.Errorf("it was restarted since the import began, and lists its keys in another order: remove the state file %s to start over", mark.file)
-	default:
-		return id, nil
-	}
+	return nil
 }
 
-// run reads page after page, and sets a few batches at a time. If SCAN returns a key twice that is
-// written meanwhile, either value may remain.
-func (i *redisImport) run(id string) (err error) {
+// formatPosition returns how a state file names a cursor of the nth primary, counted from 0.
+func formatPosition(n int, cursor string) string {
+	if n == 0 {
+		return cursor
+	}
+	return fmt.Sprintf("%s/%d", cursor, n)
+}
+
+// parsePosition reverses formatPosition. The empty text is the beginning.
+func parsePosition(text string, primaries int) (n int, cursor string, err error) {
+	cursor, number, _ := strings.Cut(text, "/")
+	if n, err = strconv.Atoi(cmp.Or(number, "0")); err != nil || n < 0 || n >= primaries {
+		return 0, "", fmt.Errorf("the cursor %q belongs to none of the %d primaries", text, primaries)
+	}
+	return n, cmp.Or(cursor, "0"), nil
+}
+
+// readPrimary reads page after page of the nth primary, and sets a few batches at a time. If SCAN returns
+// a key twice that is written meanwhile, either value may remain.
+func (i *redisImport) readPrimary(n int, cursor, id string) (err error) {
 	send := func(pairs []records.Record, cursor string) error {
 		skipped := i.skipped.clone()
 		return i.sender.Send(i.batch(pairs, i.setRecords, func(s *importState) {
 			s.Version = redisVersion
-			s.Cursor = cursor
+			s.Cursor = formatPosition(n, cursor)
 			s.RunID = id
 			s.Skipped = skipped
 		}))
 	}
-	for cursor, next := cmp.Or(i.mark.state.Cursor, "0"), ""; err == nil && next != "0"; cursor = next {
+	for next := ""; err == nil && next != "0"; cursor = next {
 		next, err = i.page(cursor, send)
 	}
-	return i.sender.Wait(err)
+	return err
 }
 
 // scan returns a page of keys and the cursor of the next one.
@@ -219,12 +211,6 @@ func (i *redisImport) sizes(keys []string) (sizes map[string]int64, others []str
 		}
 	}
 	return sizes, others, nil
-}
-
-// isOtherType reports whether a command failed because the key's value has another type.
-func isOtherType(err error) bool {
-	refused, ok := errors.AsType[resp.Error](err)
-	return ok && strings.HasPrefix(string(refused), "WRONGTYPE")
 }
 
 func (i *redisImport) skip(key, why string) {

@@ -19,6 +19,8 @@ const (
 	hashesAtOnce = 100
 	// firstFields and moreFields are about how many fields the first page and the others have.
 	firstFields, moreFields = 128, 1000
+	// heldBytes bounds the hashes that wait in memory for the TTLs of their fields. Others are read again, one by one.
+	heldBytes = 32 << 20
 )
 
 // redisHash is a hash that is being read.
@@ -35,37 +37,56 @@ type redisHash struct {
 
 func (h *redisHash) ended() bool { return h.cursor == "0" || h.gone || h.why != "" }
 
-// hashes yields the hashes that can be imported, and records why others cannot. It keeps only one in memory.
+// hashes yields the hashes that can be imported, and records why others cannot.
 func (i *redisImport) hashes(keys []string) iter.Seq2[records.Record, error] {
 	return func(yield func(records.Record, error) bool) {
-		give := func(h *redisHash, err error) bool {
+		give := func(hashes []*redisHash, err error) bool {
+			if err == nil {
+				err = i.checkFieldTTLs(hashes)
+			}
 			if err != nil {
 				yield(records.Record{}, err)
 				return false
 			}
-			r, ok := i.recordOf(h)
-			return !ok || yield(r, nil)
-		}
-		var long []string
-		for some := range slices.Chunk(keys, hashesAtOnce) {
-			for _, key := range some {
-				i.askFields(key, "0", firstFields)
+			for _, h := range hashes {
+				if r, ok := i.recordOf(h); ok && !yield(r, nil) {
+					return false
+				}
 			}
-			for _, key := range some {
-				h := &redisHash{key: key, names: make(map[string]bool)}
-				if err := i.receiveFields(h); err == nil && !h.ended() {
-					long = append(long, key)
-				} else if !give(h, err) {
+			return true
+		}
+		for some := range slices.Chunk(keys, hashesAtOnce) {
+			short, long, err := i.firstPages(some)
+			if !give(short, err) {
+				return
+			}
+			for _, key := range long {
+				if h, err := i.longHash(key); !give([]*redisHash{h}, err) {
 					return
 				}
 			}
 		}
-		for _, key := range long {
-			if !give(i.longHash(key)) {
-				return
-			}
+	}
+}
+
+// firstPages returns the hashes that end with their first page, and the keys of the others.
+func (i *redisImport) firstPages(keys []string) (short []*redisHash, long []string, err error) {
+	for _, key := range keys {
+		i.askFields(key, "0", firstFields)
+	}
+	held := 0
+	for _, key := range keys {
+		h := &redisHash{key: key, names: make(map[string]bool)}
+		if err := i.receiveFields(h); err != nil {
+			return nil, nil, err
+		}
+		if h.ended() && held < heldBytes {
+			short, held = append(short, h), held+h.bytes
+		} else {
+			long = append(long, key)
 		}
 	}
+	return short, long, nil
 }
 
 // longHash reads all pages of a hash.
@@ -121,6 +142,64 @@ func (h *redisHash) add(answer any, maxBytes int) error {
 		}
 	}
 	return nil
+}
+
+// checkFieldTTLs marks the hashes in which a field expires, because the bucket would keep that field for ever.
+func (i *redisImport) checkFieldTTLs(hashes []*redisHash) error {
+	if i.noFieldTTLs || i.ignoreExpiry {
+		return nil
+	}
+	hashes = slices.DeleteFunc(slices.Clone(hashes), func(h *redisHash) bool { return h.gone || h.why != "" })
+	for _, h := range hashes {
+		for fields := range slices.Chunk(h.fields, moreFields) {
+			command := []string{"HTTL", h.key, "FIELDS", strconv.Itoa(len(fields))}
+			for _, f := range fields {
+				command = append(command, string(f.Name))
+			}
+			i.from.Send(command...)
+		}
+	}
+	for _, h := range hashes {
+		var left []kv.Field
+		for fields := range slices.Chunk(h.fields, moreFields) {
+			existing, err := i.receiveFieldTTLs(h, fields)
+			if err != nil {
+				return fmt.Errorf("HTTL: %w", err)
+			}
+			left = append(left, existing...)
+		}
+		h.fields = left
+	}
+	return nil
+}
+
+// receiveFieldTTLs receives the reply to HTTL for some fields of a hash, and returns those that still exist. The others
+// may have expired since they were read.
+func (i *redisImport) receiveFieldTTLs(h *redisHash, fields []kv.Field) (existing []kv.Field, err error) {
+	answer, err := i.from.Receive()
+	ttls, _ := answer.([]any)
+	switch {
+	case isRefusal(err, "ERR"): // an unknown command, as before Redis 7.4
+		i.noFieldTTLs = true
+		return fields, nil
+	case isOtherType(err):
+		h.why = replaced
+		return nil, nil
+	case err != nil:
+		return nil, err
+	case len(ttls) != len(fields):
+		return nil, fmt.Errorf("got %.80v, want %d numbers", answer, len(fields))
+	}
+	for n, f := range fields {
+		switch ttls[n] {
+		case int64(-1):
+			existing = append(existing, f)
+		case int64(-2):
+		default:
+			h.why = fmt.Sprintf("its field %.60q has a TTL, and only whole keys can expire", f.Name)
+		}
+	}
+	return existing, nil
 }
 
 // recordOf returns the pair of a hash that has ended, or records why it is skipped.

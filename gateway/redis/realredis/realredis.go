@@ -21,8 +21,8 @@ const startTime = 2 * time.Minute
 
 // Start starts Debian's redis-server on a free port of this machine and returns its address. It uses the copy of the
 // program in the package redis-tools, because the package redis-server would also start a service. The test is skipped
-// if the program is missing.
-func Start(t *testing.T) (addr string) {
+// if the program is missing. options are further arguments of the server.
+func Start(t *testing.T, options ...string) (addr string) {
 	t.Helper()
 	path, err := exec.LookPath("redis-server")
 	if err != nil {
@@ -35,6 +35,7 @@ func Start(t *testing.T) (addr string) {
 	testkit.Must(t, err)
 	addr = fmt.Sprintf("127.0.0.1:%d", port)
 	cmd := exec.Command(path, "--port", strconv.Itoa(port), "--bind", "127.0.0.1", "--save", "", "--dir", t.TempDir())
+	cmd.Args = append(cmd.Args, options...)
 	cmd.Args[0] = "redis-server" // the program chooses its role by this name
 	var log bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &log, &log
