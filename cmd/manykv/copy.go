@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 const copyHelp = `Copy all key-value pairs of a bucket, or those whose keys begin with --prefix, to another
@@ -22,7 +23,7 @@ a key, the value from FROM wins. The copy is not a snapshot: a pair written whil
 runs may be copied with its old or new value, or not at all. After a failure, run the command
 again: it starts over. The copy fails if either bucket is replaced meanwhile.
 
---create does not copy the options of FROM. For an ordered bucket, create TO first.` + exitsHelp
+--create gives a new TO the hash tags and the order of FROM, but not its quota.` + exitsHelp
 
 func copyCommand(t *cli) *cobra.Command {
 	var prefix, toConfig string
@@ -39,7 +40,12 @@ func copyCommand(t *cli) *cobra.Command {
 				}
 				defer func() { err = errors.Join(err, c.Close()) }()
 			}
-			to, err := openBucket(ctx, c, args[1], create, kv.BucketOptions{})
+			ordered, err := t.ordered(ctx, from)
+			if err != nil {
+				return err
+			}
+			_, id := from.ID()
+			to, err := openBucket(ctx, c, args[1], create, kv.BucketOptions{HashTags: id&sharding.HashTags != 0, Ordered: ordered})
 			if errors.Is(err, kv.ErrNoSuchStore) {
 				return exitcode.Hint(err, "use --create to create it")
 			}
@@ -51,12 +57,8 @@ func copyCommand(t *cli) *cobra.Command {
 			}
 			cfg := t.transferConfig()
 			cfg.Prefix, cfg.Resend = prefix, c
-			keys := &source{Bucket: from.Pinned(), left: kv.Range{Prefix: prefix}}
-			if prefix != "" { // all values are read faster in the order in which they are stored
-				if keys.byKey, err = t.ordered(ctx, from); err != nil {
-					return err
-				}
-			}
+			// All values are read faster in the order in which they are stored.
+			keys := &source{Bucket: from.Pinned(), byKey: ordered && prefix != "", left: kv.Range{Prefix: prefix}}
 			copied, err := cfg.Copy(ctx, keys, to.Pinned())
 			if err != nil {
 				return fmt.Errorf("copy %q to %q: %w", from.Name(), to.Name(), err)

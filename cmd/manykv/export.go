@@ -18,7 +18,8 @@ import (
 
 const exportHelp = `Export all key-value pairs of a bucket to a file or a directory. Without FILE, or with
 "-", they are written to standard output. Pairs are ordered by the hash of their keys,
-which differs between buckets. 'manykv import' reads every export without loss.
+which differs between buckets. 'manykv import' reads every export without loss. Only you
+can read the files and directories that the command creates.
 
 The end of FILE's name selects the format: .csv, .tsv, .parquet, or otherwise ndjson.
 --format overrides it. An additional .gz or .zst compresses the file. In ndjson, each pair
@@ -61,10 +62,11 @@ to, but not including, the second. The nodes scan only these keys. Such an expor
 be resumed. With --prefix alone, they use the index in shards with at most 4,000 matches.
 
 If FILE is an existing directory or ends with '/', each value becomes a file whose path
-is the key. Expiry times are not kept. Nothing is written outside the directory, and
-existing files are never overwritten with different content. Hashes, and keys that cannot be
-file names ('../x', '/x', 'a' next to 'a/b'), are reported and skipped, and the exit code is
-1. To continue an incomplete export, run the same command again.
+is the key. Nothing is written outside the directory, and existing files are never
+overwritten with different content. Hashes, pairs that expire, and keys that cannot be file
+names ('../x', '/x', 'a' next to 'a/b') are reported and skipped, and the exit code is 1.
+--no-expiry writes pairs that expire, without their expiry times. To continue an
+incomplete export, run the same command again.
 
 If an export to standard output fails after several attempts, it prints a cursor. Use
 --cursor to continue from there, and keep the output printed so far. Parquet must start over.
@@ -103,6 +105,9 @@ func (o *exportOptions) chooseOutput(t *cli, name string) (err error) {
 			return exitcode.Usagef("--format is for a file of pairs, %s is a directory", name)
 		}
 		return nil
+	}
+	if o.output.NoExpiry {
+		return exitcode.Usagef("--no-expiry is for a directory: a file of pairs keeps the expiry times")
 	}
 	o.output, err = transfer.OutputFor(name, o.format)
 	switch {
@@ -161,6 +166,7 @@ func exportCommand(t *cli) *cobra.Command {
 	cmd.Flags().Uint64Var(&o.cursor, "cursor", 0, "start at this cursor, printed by an earlier export to standard output")
 	o.addFlags(cmd)
 	cmd.Flags().StringVar(&o.format, "format", "", "`format` to write: "+transfer.OutputFormats+" (default: by the name of FILE, otherwise ndjson)")
+	cmd.Flags().BoolVar(&o.output.NoExpiry, "no-expiry", false, "also write pairs that expire to a directory, which loses their expiry times")
 	cmd.Flags().BoolVar(&o.resume, "resume", false, "continue an incomplete export from its FILE.part")
 	cmd.Flags().BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")
 	return t.connects(cmd)

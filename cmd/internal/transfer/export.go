@@ -11,6 +11,9 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
+// Exports have the bucket's values, so only their owner may read them.
+const privateFile, privateDir = 0o600, 0o700
+
 // export is an export in progress.
 type export struct {
 	Config

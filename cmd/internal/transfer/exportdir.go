@@ -21,11 +21,11 @@ const unfinished = ".manykv-export.part"
 type ExportedFiles struct{ FileFigures }
 
 // ExportDir writes every value to a file below a directory, which it creates if necessary. The key
-// is the path. It skips hashes, keys that are not valid file paths, and keys whose file exists with
-// different content. It never writes outside the directory. To resume an interrupted export, run it
-// again. Files are not synced to disk.
+// is the path. It skips hashes, pairs that expire (see Output.NoExpiry), keys that are not valid file
+// paths, and keys whose file exists with different content. It never writes outside the directory.
+// To resume an interrupted export, run it again. Files are not synced to disk.
 func (c Config) ExportDir(ctx context.Context, from source, dir string) (*ExportedFiles, error) {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := os.MkdirAll(dir, privateDir); err != nil {
 		return nil, err
 	}
 	root, err := os.OpenRoot(dir)
@@ -33,7 +33,7 @@ func (c Config) ExportDir(ctx context.Context, from source, dir string) (*Export
 		return nil, err
 	}
 	defer func() { _ = root.Close() }() // the files are closed
-	out := &restored{root: root, done: newCounter()}
+	out := &restored{root: root, done: newCounter(), noExpiry: c.Output.NoExpiry}
 	if err := out.clean(); err != nil { // remains of a killed export
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func (c Config) ExportDir(ctx context.Context, from source, dir string) (*Export
 	if _, err := e.run(ctx, out.write, nothing); err != nil {
 		return nil, Stopped{err}
 	}
-	return &ExportedFiles{FileFigures{Files: out.done.keys.Load(), throughput: out.done.throughput(), Skipped: out.skipped, Expiring: out.expiring}}, nil
+	return &ExportedFiles{FileFigures{Files: out.done.keys.Load(), throughput: out.done.throughput(), Skipped: out.skipped}}, nil
 }
 
 // restored is the directory being written.
@@ -49,7 +49,7 @@ type restored struct {
 	root     *os.Root
 	done     *counter
 	skipped  Remarks
-	expiring int64  // files of pairs with an expiry
+	noExpiry bool   // see Output
 	made     string // the last directory created, to avoid creating it again
 }
 
@@ -59,6 +59,9 @@ func (r *restored) write(key string, item *kv.Item) error {
 	err := checkPath(key)
 	if item.Type == kv.TypeHash {
 		err = errors.New("a hash, which a directory cannot store; an export to a file of pairs can")
+	}
+	if err == nil && item.TTL != 0 && !r.noExpiry {
+		err = errors.New("it expires, which a directory cannot store; export to a file of pairs, or accept the loss with --no-expiry")
 	}
 	if err == nil {
 		err = r.writeFile(key, item.Value)
@@ -71,9 +74,6 @@ func (r *restored) write(key string, item *kv.Item) error {
 		return nil
 	}
 	r.done.add(1, int64(len(item.Value)))
-	if item.TTL != 0 {
-		r.expiring++
-	}
 	return nil
 }
 
@@ -104,7 +104,10 @@ func (r *restored) writeFile(name string, content []byte) error {
 	case err == nil && there.IsDir():
 		return errors.New("a directory of that name exists, for other keys")
 	case err == nil:
-		return r.sameAs(name, there, content)
+		if err = r.sameAs(name, there, content); err == nil && there.Mode().Perm()&^privateDir != 0 {
+			_ = r.root.Chmod(name, there.Mode().Perm()&privateDir) // see makePrivate
+		}
+		return err
 	case errors.Is(err, fs.ErrNotExist): // on Windows, it may also be ENOTDIR
 	case errors.Is(err, syscall.ENOTDIR):
 		return errors.New("a parent directory's name is taken by the file of another key")
@@ -112,12 +115,12 @@ func (r *restored) writeFile(name string, content []byte) error {
 		return err
 	}
 	if dir := path.Dir(name); dir != r.made {
-		if err := r.root.MkdirAll(dir, 0o755); err != nil {
+		if err := r.root.MkdirAll(dir, privateDir); err != nil {
 			return err
 		}
 		r.made = dir
 	}
-	f, err := r.root.OpenFile(unfinished, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	f, err := r.root.OpenFile(unfinished, os.O_WRONLY|os.O_CREATE|os.O_EXCL, privateFile)
 	if err != nil {
 		return err
 	}

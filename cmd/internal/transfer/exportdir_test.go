@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/manykv/manykv/cmd/internal/transfer/transfertest"
 	"github.com/manykv/manykv/kv"
@@ -113,5 +114,21 @@ func TestAFileThatCannotGetItsNameHoldsUpNoOther(t *testing.T) {
 	}
 	if r.done.keys.Load() != 1 || r.skipped.Count != 1 {
 		t.Errorf("wrote %d files and skipped %+v, want b and gone/a", r.done.keys.Load(), r.skipped)
+	}
+}
+
+func TestADirectoryGetsPairsThatExpireOnlyOnRequest(t *testing.T) {
+	m, dir := transfertest.New("expires", "stays"), t.TempDir()
+	m.TTL["expires"] = time.Hour
+	sum, err := Config{}.ExportDir(t.Context(), m, dir)
+	if err != nil || sum.Files != 1 || sum.Failure() == nil || !strings.Contains(sum.Remarks(), `"expires": it expires`) {
+		t.Errorf("got %+v, %v, want one file, and a failure that names the other key", sum, err)
+	}
+	if _, err := os.Stat(filepath.Join(dir, "expires")); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("got %v, want no file for the pair that expires", err)
+	}
+	sum, err = Config{Output: Output{NoExpiry: true}}.ExportDir(t.Context(), m, dir)
+	if err != nil || sum.Files != 2 || sum.Failure() != nil {
+		t.Errorf("with NoExpiry: got %+v, %v, want both files", sum, err)
 	}
 }

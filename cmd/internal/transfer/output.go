@@ -21,6 +21,9 @@ import (
 type Output struct {
 	format      string // a value of outputFormats
 	compression string // an extension, or ""
+
+	// NoExpiry makes ExportDir write pairs that expire, although files cannot store their expiry.
+	NoExpiry bool
 }
 
 // The formats of exports.

@@ -20,11 +20,12 @@ type partFile struct {
 
 // beginPart creates the partial file of an export, or truncates an existing one.
 func beginPart(final, prefix string) (*partFile, error) {
-	p, err := OpenPart(final, os.O_CREATE, 0o644)
+	p, err := OpenPart(final, os.O_CREATE, privateFile)
 	if err != nil {
 		return nil, err
 	}
 	f := &partFile{Part: p}
+	f.makePrivate()
 	if err := errors.Join(f.cut(0), f.savePrefix(prefix)); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
@@ -62,8 +63,13 @@ func resumePart(final, prefix string, hash func(key string) uint64) (*partFile, 
 	if err != nil {
 		return nil, 0, errors.Join(err, f.Close())
 	}
+	f.makePrivate()
 	return f, left.hash, nil
 }
+
+// makePrivate sets the mode of a file that may have existed. It ignores errors, because file systems
+// without modes, such as FAT, refuse the change.
+func (f *partFile) makePrivate() { _ = f.Chmod(privateFile) }
 
 // leftover describes the content of a partial file. Pairs with the last hash may be missing.
 type leftover struct {
@@ -132,7 +138,7 @@ func (f *partFile) prefixName() string { return f.Name() + ".prefix" }
 // savePrefix stores the prefix of an export that has no pairs yet.
 func (f *partFile) savePrefix(prefix string) error {
 	if prefix != "" {
-		return durable.Replace(f.prefixName(), f.prefixName()+".new", []byte(prefix), 0o644)
+		return durable.Replace(f.prefixName(), f.prefixName()+".new", []byte(prefix), privateFile)
 	}
 	return ignoreMissing(os.Remove(f.prefixName()))
 }
