@@ -76,6 +76,8 @@ func (t *cli) dialWith(
 	t.client.Store(cl)
 	if err == nil {
 		t.dialed.Store(&cfg.Config)
+	} else if ctx.Err() != nil && !errors.Is(err, ctx.Err()) { // explainOpen has dropped the cause
+		err = fmt.Errorf("%w (%w)", err, context.Cause(ctx))
 	}
 	return cl, err
 }

@@ -79,6 +79,8 @@ node. With the latter, commands use the node's address and certificate.
 Other flags override the configuration. --addr replaces the addresses, and so does
 MANYKV_ADDR unless --config or --context is given. Both accept several addresses,
 separated by commas. One reachable node is enough: the others are discovered from it.
+With addresses, --ca-file, --cert-file and --key-file, 3 to 5 are skipped. An empty
+MANYKV_CONFIG or MANYKV_ADDR is an error, because the next choice may be another cluster.
 
 Reads prefer the nodes in the client's zone: zone in FILE, or else MANYKV_ZONE. Their
 consistency level is the first of --read, MANYKV_READ and read in FILE that is set.`
@@ -187,7 +189,10 @@ func (c *connection) load(lookupEnv func(string) (string, bool)) (*configuration
 // environment do not apply if a flag selects the cluster.
 func (c *connection) givenAddrs(lookupEnv func(string) (string, bool)) ([]string, error) {
 	texts, from := c.addrs, "--addr "
-	if text, _ := lookupEnv("MANYKV_ADDR"); text != "" && len(texts) == 0 && c.config == "" && c.context == "" {
+	if text, set := lookupEnv("MANYKV_ADDR"); set && len(texts) == 0 && c.config == "" && c.context == "" {
+		if text == "" {
+			return nil, emptyVariable("MANYKV_ADDR")
+		}
 		texts, from = []string{text}, "MANYKV_ADDR="
 	}
 	addrs, err := address.Nodes(texts)
@@ -197,13 +202,15 @@ func (c *connection) givenAddrs(lookupEnv func(string) (string, bool)) ([]string
 	return addrs, nil
 }
 
+// emptyVariable is the error for a variable that should select the cluster, but is empty.
+func emptyVariable(name string) error {
+	return exitcode.Usagef("%s is empty; give it a value, or unset it", name)
+}
+
 // read returns the configuration that the other flags override. connectionHelp documents the order of the sources. If
 // addressed is set, the addresses are already known.
 func (c *connection) read(lookupEnv func(string) (string, bool), addressed bool) (*configuration, error) {
-	environment, _ := lookupEnv("MANYKV_CONFIG")
-	file := filepath.Join(defaultDir, clientFile)
-	_, err := os.Stat(file)
-	_, node := lookupEnv("MANYKV_CERT_FILE")
+	environment, set := lookupEnv("MANYKV_CONFIG")
 	switch {
 	case c.config != "" && c.context != "":
 		return nil, exitcode.Usagef("--config and --context cannot be combined")
@@ -221,6 +228,20 @@ func (c *connection) read(lookupEnv func(string) (string, bool), addressed bool)
 			return nil, fmt.Errorf("MANYKV_CONFIG: %w", err)
 		}
 		return cfg, nil
+	case addressed && c.ca != "" && c.cert != "" && c.key != "":
+		return new(configuration), nil // the search could fail, for example in another user's directory
+	case set:
+		return nil, emptyVariable("MANYKV_CONFIG")
+	default:
+		return c.search(lookupEnv, addressed)
+	}
+}
+
+// search is read if the user has named no configuration.
+func (c *connection) search(lookupEnv func(string) (string, bool), addressed bool) (*configuration, error) {
+	file := filepath.Join(defaultDir, clientFile)
+	_, node := lookupEnv("MANYKV_CERT_FILE")
+	switch _, err := os.Stat(file); {
 	case err == nil:
 		return readFile(file, lookupEnv)
 	case !errors.Is(err, fs.ErrNotExist):
@@ -237,10 +258,8 @@ func (c *connection) read(lookupEnv func(string) (string, bool), addressed bool)
 		return readContext(known.Current, lookupEnv)
 	case !addressed:
 		return nil, exitcode.Usagef("no cluster selected: there is no %s here, and none of --config, --context, MANYKV_CONFIG and --addr was given; %s", file, c.firstStep())
-	case c.ca == "" || c.cert == "" || c.key == "":
-		return nil, exitcode.Usagef("--addr needs --ca-file, --cert-file and --key-file, because there is no %s here that provides them", file)
 	default:
-		return new(configuration), nil
+		return nil, exitcode.Usagef("--addr needs --ca-file, --cert-file and --key-file, because there is no %s here that provides them", file)
 	}
 }
 
@@ -296,7 +315,7 @@ func (c *configuration) checkNode() error {
 
 // starter returns the command that starts the selected cluster, if 'up' created it on this machine; otherwise "".
 func (c *connection) starter(lookupEnv func(string) (string, bool)) string {
-	cfg, err := c.read(lookupEnv, true)
+	cfg, err := c.read(lookupEnv, false)
 	addrs, _ := c.givenAddrs(lookupEnv) // errors were already reported
 	if err != nil || cfg.file == "" || len(addrs) > 0 {
 		return ""

@@ -50,11 +50,14 @@ func deleteManyCommand(t *cli) *cobra.Command {
 			if err := keys.check(cmd); err != nil {
 				return err
 			}
-			if !keys.ranged && !cmd.Flags().Changed("prefix") {
+			if keys.Range == (kv.Range{}) {
 				return asUsed(cmd, args)
 			}
 			unmark(args)
-			return checkDeletion(cmd, args)
+			if len(args) != 1 {
+				return exitcode.Usagef("with --prefix, --from or --to, delete-many takes BUCKET alone, got %d arguments", len(args))
+			}
+			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
@@ -73,23 +76,6 @@ func deleteManyCommand(t *cli) *cobra.Command {
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation with --prefix, --from or --to")
 	cmd.Flags().BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")
 	return t.connects(cmd)
-}
-
-// checkDeletion checks a deletion by prefix or range. An empty flag is probably an unset variable of a script.
-func checkDeletion(cmd *cobra.Command, args []string) error {
-	for _, name := range []string{"prefix", "from", "to"} {
-		switch flag := cmd.Flags().Lookup(name); {
-		case !flag.Changed:
-		case len(args) != 1:
-			return exitcode.Usagef("delete-many --%s takes BUCKET alone, got %d arguments", name, len(args))
-		case flag.Value.String() != "":
-		case name == "prefix":
-			return exitcode.Usagef("--prefix is empty and matches every key; to delete them all, use 'manykv bucket delete'")
-		default:
-			return exitcode.Usagef("--%s is empty; to leave that end of the range open, omit it", name)
-		}
-	}
-	return nil
 }
 
 // deletedKeys describes how many keys were deleted and, if known, how many existed.

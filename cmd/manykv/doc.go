@@ -18,6 +18,6 @@
 // To add a command, add it to program.commands, and its examples to examples.go. cli.equip adds what all commands
 // share.
 //
-// A command owns what it opens until it returns. SIGINT and SIGTERM cancel the context, which ends every command. Only
-// main calls os.Exit.
+// A command owns what it opens until it returns. SIGINT and SIGTERM cancel the context, which ends every command
+// (signals.go). Only main ends the process.
 package main

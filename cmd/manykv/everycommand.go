@@ -41,7 +41,6 @@ func (t *cli) equip(cmd *cobra.Command) {
 	}
 	outputFlag(cmd)
 	durationFlags(cmd)
-	singleFlags(cmd)
 	t.completes(cmd)
 	for _, c := range cmd.Commands() {
 		t.equip(c)

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -49,41 +48,6 @@ func durationFlags(cmd *cobra.Command) {
 			}
 			return plain.Set(d.String())
 		}}
-	})
-}
-
-// selectors are the flags that select what a command works on. Users who repeat one expect all of
-// its values to count. For other flags the last value wins, so that scripts can override a default.
-var selectors = []string{
-	"as", "bucket", "file", "from", "invoke", "key-column", "lost-shards", "prefix", "shard", "to",
-	"to-config", "value-column", "watch",
-}
-
-// errRepeated is the error for a second value of a selector.
-var errRepeated = errors.New("the flag takes only one value")
-
-// single is the value of a flag that refuses a second, different value.
-type single struct {
-	pflag.Value
-	given *string
-}
-
-func (s *single) Set(text string) error {
-	if s.given != nil && *s.given != text {
-		return errRepeated
-	}
-	s.given = &text
-	return s.Value.Set(text)
-}
-
-// singleFlags makes the selectors of a command refuse a second value, unless they collect a list.
-func singleFlags(cmd *cobra.Command) {
-	cmd.Flags().VisitAll(func(flag *pflag.Flag) {
-		_, isList := flag.Value.(pflag.SliceValue)
-		isInterval := flag.Value.Type() == "duration" // as in status --watch
-		if !isList && !isInterval && slices.Contains(selectors, flag.Name) {
-			flag.Value = &single{Value: flag.Value}
-		}
 	})
 }
 
@@ -135,9 +99,6 @@ func flagMistake(cmd *cobra.Command, err error) error {
 	wrong, ok := errors.AsType[*pflag.InvalidValueError](err)
 	if !ok || errors.Is(err, strconv.ErrRange) {
 		return err
-	}
-	if errors.Is(err, errRepeated) { // the values are not shown, because a URL may have a password
-		return fmt.Errorf("--%s is repeated, but %w", wrong.GetFlag().Name, errRepeated)
 	}
 	switch wrong.GetFlag().Value.(type) {
 	case *config.Flag, *parsed: // their errors say what is allowed

@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -24,9 +23,6 @@ import (
 // system does when a window is closed or a connection is lost.
 func (s *site) inTerminal(args ...string) (p *process, closing func()) {
 	s.t.Helper()
-	if signal.Ignored(syscall.SIGHUP) { // the tests were started by nohup, which the process must not inherit
-		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
-	}
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		s.t.Skip("no terminals here: ", err)

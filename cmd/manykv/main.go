@@ -1,12 +1,9 @@
 package main
 
 import (
-	"context"
 	"os"
-	"os/signal"
 	"runtime"
 	"runtime/debug"
-	"syscall"
 
 	"github.com/manykv/manykv/internal/kube"
 	"github.com/manykv/manykv/internal/terminal"
@@ -17,13 +14,13 @@ func main() {
 		coarseTimers()
 	}
 	runtime.UnlockOSThread()
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	ctx, finish := handleSignals()
 	p := program{
 		cli:     &cli{Terminal: terminal.Standard(), lookupEnv: os.LookupEnv, setMemoryLimit: debug.SetMemoryLimit},
 		account: kube.AccountDir,
 		windows: runtime.GOOS == "windows",
 	}
 	p.conn.packagedFile = packagedFile
-	os.Exit(p.run(p.hangups(ctx), os.Args[1:]))
+	ctx = p.hangups(ctx)
+	os.Exit(finish(ctx, p.run(ctx, os.Args[1:])))
 }

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"io"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -36,6 +38,11 @@ func TestMain(m *testing.M) {
 			os.Args = append(os.Args[:1:1], withCallTimeout(os.Args[1:])...)
 		}
 		main()
+	}
+	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGHUP} {
+		if signal.Ignored(s) { // in a background job or under nohup; the tests' processes must not inherit that
+			signal.Notify(make(chan os.Signal, 1), s)
+		}
 	}
 	// memberlist's Shutdown does not wait for a probe in progress, which ends with its time-out.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))

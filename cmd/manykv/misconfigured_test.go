@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"net"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -33,7 +34,7 @@ func newHandmade(t *testing.T, nodes int) *handmade {
 // serve starts the i-th node with the certificate of the given name.
 func (h *handmade) serve(i int, name string, flags ...string) *process {
 	return h.background(append([]string{
-		"server", "--config=", "--data-dir", strconv.Itoa(i), "--listen", h.addrs[i], "--join", strings.Join(h.addrs, ","),
+		"server", "--config", os.DevNull, "--data-dir", strconv.Itoa(i), "--listen", h.addrs[i], "--join", strings.Join(h.addrs, ","),
 		"--ca-file=certs/ca.crt", "--gossip-key-file=certs/gossip.key",
 		"--cert-file=certs/" + name + ".crt", "--key-file=certs/" + name + ".key",
 	}, flags...)...)

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
@@ -323,11 +324,28 @@ func (p *process) signal(signal os.Signal) {
 	}
 }
 
-// ends sends a signal and waits until the process has ended.
+// ends sends a signal and waits until the process has ended. After SIGINT it must die of that signal, and so has no
+// exit code. The result is then 0 unless it has printed an error.
 func (p *process) ends(signal os.Signal) (code int) {
 	p.t.Helper()
 	p.signal(signal)
-	return p.wait()
+	if signal != os.Interrupt {
+		return p.wait()
+	}
+	p.diesOf(syscall.SIGINT)
+	if text, _ := p.out.read(); strings.Contains("\n"+text, "\nmanykv: ") {
+		return exitcode.Failed
+	}
+	return 0
+}
+
+// diesOf waits until the process ends, which the signal must have caused.
+func (p *process) diesOf(signal syscall.Signal) {
+	p.t.Helper()
+	p.wait()
+	if state := p.cmd.ProcessState; state.Sys().(syscall.WaitStatus).Signal() != signal {
+		p.t.Errorf("%v: got %v, want it to die of the signal %q:\n%s", p.cmd.Args, state, signal, p.out.tail())
+	}
 }
 
 // wait waits until the process ends.

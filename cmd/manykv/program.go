@@ -27,14 +27,27 @@ func (p *program) run(ctx context.Context, args []string) int {
 	root := p.root()
 	begun := false // the command line was valid
 	root.PersistentPreRun = func(*cobra.Command, []string) { begun = true }
-	root.SetArgs(markNegatives(root, args))
+	args = markNegatives(root, args)
+	root.SetArgs(args)
 	root.SetIn(p.In)
 	root.SetOut(p.Out)
 	root.SetErr(p.Err)
-	cmd, err := root.ExecuteContextC(ctx)
+	cmd, err := checkCommandLine(root, args)
+	if err == nil {
+		cmd, err = root.ExecuteContextC(ctx)
+	}
 	if err == nil {
 		err = p.Out.Failure()
 	}
+	code := p.report(cmd, err, begun)
+	if by, ok := errors.AsType[interruption](context.Cause(ctx)); ok && errors.Is(err, context.Canceled) {
+		return by.exitCode()
+	}
+	return code
+}
+
+// report prints the error of a command, if any, and returns its exit code.
+func (p *program) report(cmd *cobra.Command, err error, begun bool) int {
 	exit, decided := errors.AsType[exitcode.Exit](err)
 	switch {
 	case err == nil:
@@ -68,7 +81,14 @@ const rootExitsHelp = `
 
 Exit codes: 0 success; 1 failure, including an invalid bucket name, key or value; 2
 usage error: an unknown, missing or invalid command, flag, argument or setting. A
-command with other exit codes lists them in its help.`
+command with other exit codes lists them in its help.
+
+Empty flags and arguments are refused, because they usually come from unset variables.
+The exceptions are keys, values and the few flags for which empty has a meaning.
+
+After Ctrl-C, every command cleans up and then dies of SIGINT, so that the script around
+it stops too. SIGTERM and SIGHUP end unfinished work in the same way, but commands that
+run until they are stopped, such as server, then exit with 0.`
 
 // commands lists the commands by their section of the help text. Add new ones here.
 func (p *program) commands() map[string][]*cobra.Command {

@@ -76,7 +76,7 @@ func TestWrongUseExitsWith2AndAHelpfulLine(t *testing.T) {
 		{"export files a.csv --resume", "--resume is for uncompressed NDJSON"},
 		{"export files --format parquet --cursor 1", "--cursor cannot continue"},
 		{"export files . --format csv", "--format is for a file of pairs"},
-		{"import files program.go --value-column=", "want the name of a column"},
+		{"import files program.go --value-column=", "--value-column is empty"},
 		{"set-many files a=1 --key-column id", "are for standard input, not for KEY=VALUE arguments"},
 		{"import files program.go --format nonsense", `unknown format "nonsense"`},
 		{"import files . --resume state", "which is imported"},

@@ -19,7 +19,7 @@ import (
 // selection has the flags that select keys.
 type selection struct {
 	kv.Range
-	ranged bool // --from or --to is given, even if empty; set by check
+	ranged bool // --from or --to is given; set by check
 }
 
 func (s *selection) addFlags(cmd *cobra.Command) {
@@ -30,7 +30,7 @@ func (s *selection) addFlags(cmd *cobra.Command) {
 
 // check refuses bounds that are probably swapped, and a range together with one of the given flags.
 func (s *selection) check(cmd *cobra.Command, hashOrderFlags ...string) error {
-	s.ranged = cmd.Flags().Changed("from") || cmd.Flags().Changed("to")
+	s.ranged = s.From != "" || s.To != ""
 	if s.To != "" && s.From > s.To {
 		return exitcode.Usagef("--from %.60q is after --to %.60q; keys are compared as bytes", s.From, s.To)
 	}

@@ -42,7 +42,7 @@ func testRanges(t *testing.T, s *site) {
 	s.expect(0, lines(key, 105, 200), "keys", "ranges", "--prefix", "k01", "--from", "k0105", "--to", "k0300", "--through")
 	s.expect(0, lines(key, 1198, 1200), "keys", "ranges", "--from", "k1198", "--to", "k\xff")
 	s.expect(0, "", "keys", "ranges", "--from", "k0001", "--to", "k0001")
-	if got, want := s.run("", "keys", "ranges", "--from", "", "--limit", "1000"), (result{stdout: lines(key, 0, 1000), stderr: "continue with --from 'k1000'\n"}); got != want {
+	if got, want := s.run("", "keys", "ranges", "--sorted", "--limit", "1000"), (result{stdout: lines(key, 0, 1000), stderr: "continue with --from 'k1000'\n"}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	first := s.run("", "keys", "ranges", "--limit", "30")

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -14,8 +13,6 @@ import (
 // nohup, a command then ends as on SIGTERM, without leaving partial files or child processes.
 // Operators send it to make a server reload its certificates, which it does unless its
 // terminal is gone.
-
-var errHangup = errors.New("hangup: the terminal was closed")
 
 // service is a command that runs until a signal.
 type service struct {
@@ -37,7 +34,7 @@ func (s *service) hangups(ctx context.Context) context.Context {
 			case renew != nil && (staying || !attended || hasTerminal()):
 				(*renew)()
 			case !staying:
-				end(errHangup)
+				end(interruption(syscall.SIGHUP))
 			}
 		}
 	}()

@@ -49,9 +49,8 @@ is about to because nodes were added or removed. On timeout it fails and reports
 missing. It always waits for at least one response, which a hanging node may delay by a
 few seconds. While time remains, it also waits for restarted nodes to fill their caches.
 
---watch refreshes the output until Ctrl-C, then exits with code 0. The interval is 2s,
-or as given by --watch=5s. On a terminal the output is updated in place; elsewhere each
-refresh is appended.
+--watch refreshes the output until Ctrl-C. The interval is 2s, or as given by --watch=5s.
+On a terminal the output is updated in place; elsewhere each refresh is appended.
 
 Exit codes: 0 every node answers and every shard has a leader and room for data (with
 --wait: and the cluster has settled as described above); 1 otherwise; 2 usage error.
