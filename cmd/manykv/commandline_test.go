@@ -48,7 +48,8 @@ func TestEveryFlagRefusesAnEmptyValue(t *testing.T) {
 		"wasm run --deny", "wasm run --read-only", "wasm serve --deny", "wasm serve --read-only",
 		"wasm watch --deny", "wasm watch --from", "wasm watch --read-only", "wasm watch --watch", "watch --from",
 	}
-	if slices.Sort(accepted); !slices.Equal(accepted, want) {
+	slices.Sort(accepted)
+	if !slices.Equal(accepted, want) {
 		t.Errorf("these flags accept an empty value:\n%q, want\n%q", accepted, want)
 	}
 }

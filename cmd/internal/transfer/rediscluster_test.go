@@ -125,7 +125,8 @@ func TestARedisClusterIsImportedWhollyOrNotAtAll(t *testing.T) {
 		m, state := transfertest.New(), StateFile{Name: filepath.Join(t.TempDir(), "state"), Bucket: "files", BucketID: "1-1"}
 		written := 0
 		m.Before = func(_, keys int) error {
-			if written += keys; written > clusterKeys-batchKeys/10 {
+			written += keys
+			if written > clusterKeys-batchKeys/10 {
 				return kv.ErrNoSuchStore // which is final
 			}
 			return nil
