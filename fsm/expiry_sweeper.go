@@ -125,12 +125,12 @@ func (s *Sweeper) firstDeadline() uint64 {
 	return first
 }
 
-// HasExpiries reports whether the shard may have pairs that will expire.
-func (s *Sweeper) HasExpiries() bool { return s.firstDeadline() != NoEnd }
+// hasExpiries reports whether the shard may have pairs that will expire.
+func (s *Sweeper) hasExpiries() bool { return s.firstDeadline() != NoEnd }
 
 // Due reports whether Next has something to do at a time of the shard.
 func (s *Sweeper) Due(now uint64) bool {
-	return s.firstDeadline() <= now || s.HasExpiries() && s.orphans.due(&s.d.activity, now)
+	return s.firstDeadline() <= now || s.hasExpiries() && s.orphans.due(&s.d.activity, now)
 }
 
 // Next returns the commands of one round, which may be applied in any order. There may be none, even though more is due.
@@ -157,7 +157,7 @@ func (s *Sweeper) Next(ctx context.Context, now uint64, maxBytes int) ([][]byte,
 	}
 	// Rows that are due go first, but never twice in a row.
 	s.searchWaits = len(r.rows) > 0 && !s.searchWaits
-	if !r.full() && !s.searchWaits && s.HasExpiries() && s.orphans.due(&s.d.activity, now) {
+	if !r.full() && !s.searchWaits && s.hasExpiries() && s.orphans.due(&s.d.activity, now) {
 		if err := s.orphans.step(ctx, s.d, now, r); err != nil {
 			return nil, err
 		}

@@ -173,7 +173,7 @@ func TestSweeperModel(t *testing.T) {
 		s.checkFollower()
 		s.now += uint64(time.Hour.Milliseconds())
 		check(t)
-		if _, rows := s.stored(); rows > 0 || s.sweeper.HasExpiries() {
+		if _, rows := s.stored(); rows > 0 || s.sweeper.hasExpiries() {
 			t.Fatalf("%d expiry rows are left, or the sweeper expects some", rows)
 		}
 	})

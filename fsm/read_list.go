@@ -39,6 +39,11 @@ type Listing struct {
 	Expiring bool   // with Count: also counts keys that expire
 	Order    KeyOrder
 
+	// Now is the shard's time by a clock, which may be ahead of its entries. If a key has expired only by then,
+	// a Stale listing leaves it out, and any other returns ErrOverdue.
+	Now   uint64
+	Stale bool
+
 	// For sorted pages:
 	From, To string // as in kv.Range
 	Until    uint64 // selects only smaller hashes; 0 means no limit
@@ -63,6 +68,9 @@ type Page struct {
 	Sorted  bool
 	NextKey string
 }
+
+// ErrOverdue means that a pair has expired by the clock, but that no entry has said so yet.
+var ErrOverdue = errors.New("the expiry of a key has not been committed yet")
 
 // errUnordered is the error of a listing by key in other buckets.
 var errUnordered = fmt.Errorf("%w: the bucket is not ordered; only ordered buckets can be listed by range", kv.ErrInvalid)
@@ -119,10 +127,16 @@ func (d *Data) List(ctx context.Context, l *Listing) (found Page, err error) {
 		return Page{}, errUnordered
 	}
 	s := search{Listing: l, now: now}
+	if l.Stale {
+		s.now = max(now, l.Now)
+	}
 	if err := d.fill(&s, it, a, ordered, ends); errors.Is(err, kv.ErrTooLarge) {
 		return Page{}, err
 	} else if err != nil {
 		return Page{}, fmt.Errorf("fsm: listing shard %d: %w", d.shard, err)
+	}
+	if s.overdue {
+		return Page{}, ErrOverdue
 	}
 	if s.found.Next == 0 && len(d.Children()) > 0 {
 		s.found.Next = a.Owned.Next()
@@ -188,8 +202,9 @@ func expiryOfRow(value *pebble.LazyValue) (uint64, error) {
 // search collects a page.
 type search struct {
 	*Listing
-	now   uint64 // the shard's time
-	found Page
+	now     uint64 // the shard's time
+	found   Page
+	overdue bool // a pair has expired by Listing.Now, but not by now
 
 	hash       uint64 // hash of the last pair examined
 	rows, read int    // number and bytes of the pairs examined
@@ -233,7 +248,10 @@ func (s *search) examinedEnough() bool {
 	return s.MaxRows > 0 && s.rows >= s.MaxRows || s.MaxRead > 0 && s.read >= s.MaxRead
 }
 
-func (s *search) alive(expiry uint64) bool { return expiry == 0 || expiry > s.now }
+func (s *search) alive(expiry uint64) bool {
+	s.overdue = s.overdue || s.now < expiry && expiry <= s.Now
+	return expiry == 0 || expiry > s.now
+}
 
 func (s *search) hasPrefix(key []byte) bool {
 	return len(key) >= len(s.Prefix) && string(key[:len(s.Prefix)]) == s.Prefix

@@ -45,7 +45,7 @@ func (r *run) disturbances() (all []check.Disturbance) {
 			fault.CopiedDir, fault.PowerOne, fault.WriteError, fault.SyncError, fault.FlippedBits, fault.LastingDeath,
 			fault.Pause:
 			d.Effect = check.Failover
-		case fault.KillMajority, fault.KillAll, fault.PowerAll, fault.PowerSlow, fault.AllJournals, fault.CrashAtLimits,
+		case fault.KillMajority, fault.KillAll, fault.ClockOutage, fault.PowerAll, fault.PowerSlow, fault.AllJournals, fault.CrashAtLimits,
 			fault.DamagedJournals, fault.DamagedTables:
 			d.Effect = check.Outage
 		default:
@@ -75,7 +75,28 @@ func (r *run) checkFinalState(ctx context.Context) {
 			err = workload.Judge(ctx, task, routes)
 		}
 		r.check(name+": final state", err, task.String())
+		if expiry, ok := task.(*workload.Expiry); ok {
+			figures, err := expiry.CheckLateness(r.mayProlongTTLs)
+			r.check(name+": not late", err, figures)
+		}
 	}
+}
+
+// mayProlongTTLs reports whether the faults in a span of time can keep a shard from counting an outage. That takes a power
+// cut just after an election, or a wrong clock beside another fault, which keeps a third clock away.
+func (r *run) mayProlongTTLs(from, to time.Time) bool {
+	began := time.Now().Add(-time.Duration(r.history.Now()))
+	faults, suspect := 0, false
+	for _, f := range r.faults {
+		if began.Add(time.Duration(f.Begin)).Before(to) && began.Add(time.Duration(f.End)).After(from) {
+			faults++
+			suspect = suspect || slices.Contains([]string{fault.ClockJump, fault.ClockOutage, fault.PowerOne, fault.PowerAll}, f.Kind)
+			if f.Kind == fault.PowerSlow { // slow syncs cause elections
+				return true
+			}
+		}
+	}
+	return suspect && faults > 1
 }
 
 // checkBatches checks that enough batches of swaps and increments have succeeded, if the cluster had them.

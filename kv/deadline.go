@@ -9,7 +9,7 @@ import "time"
 const (
 	remainderShift = 44 // the lower bits have room for 557 years in ms
 	remainderMask  = 1<<16 - 1
-	// maxDeadlineDrift is how far a pair's real expiry may be from its deadline, for example after an outage, before
+	// maxDeadlineDrift is how far a pair's real expiry may be from its deadline, for example after a restore, before
 	// the deadline is no longer reported. It must be below half of remainderMask ms.
 	maxDeadlineDrift = 10 * time.Second
 )

@@ -41,7 +41,7 @@ func (p *Pair) String() string {
 }
 
 // after returns the pair as a full backup may have found it some time after its write. TTLs run by shard time, which
-// stands still without a leader, and is fast on some nodes.
+// can miss an outage during other faults, and is fast on some nodes.
 func (p *Pair) after(age time.Duration) *Pair {
 	if p == nil || p.Earliest.IsZero() {
 		return p

@@ -34,6 +34,7 @@ const (
 	netResource          = "net"
 	certificatesResource = "certificates"
 	burstResource        = "burst"
+	clockResource        = "clock"     // only one clock is wrong at a time, since two could end TTLs early
 	corruptionResource   = "corrupted" // only one fault at a time takes away copies of the data
 )
 

@@ -23,6 +23,7 @@ const (
 	ChangeCA     = "change the CA"
 	CrashPoint   = "crash at a point"
 	ClockJump    = "clock jump"
+	ClockOutage  = "outage with a wrong clock"
 	CopiedDir    = "start a copied data directory"
 
 	Split      = "split a shard"
@@ -147,6 +148,7 @@ func kinds() []kind {
 		{ChangeCA, needsCertificates, 2, (*injection).changeCA},
 		{CrashPoint, needsPoints, 8, (*injection).crashPoint},
 		{ClockJump, needsClock, 3, (*injection).clockJump},
+		{ClockOutage, needsClock, 3, (*injection).clockOutage},
 		{CopiedDir, needsProgram, 3, (*injection).copiedDir},
 
 		{AddNode, needsAdmin, 7, (*injection).addNode},

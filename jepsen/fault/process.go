@@ -151,23 +151,3 @@ func reached(node *testbed.Node) string {
 	}
 	return "did not reach it"
 }
-
-// clockJump sets a node's wall clock ahead or back, and later corrects it.
-func (j *injection) clockJump() error {
-	const furthest = 300 * 24 * time.Hour // certificates expire after a year
-	node := j.node()
-	if err := j.hold("clock " + node.Name); err != nil {
-		return err
-	}
-	j.names(node)
-	by := between(j.rand, -30*time.Minute, time.Hour) // certificates are valid from an hour before they were issued
-	if j.rand.IntN(2) == 0 {
-		by = between(j.rand, 0, furthest)
-	}
-	j.detail("by %v", by.Round(time.Second))
-	if err := node.SetClock(by); err != nil {
-		return err
-	}
-	j.wait(shortestCut, longestCut)
-	return node.SetClock(0)
-}

@@ -50,6 +50,8 @@ type Cluster struct {
 	net    *memnet.Network
 	failed atomic.Bool
 
+	powerCuts atomic.Int64 // how often a node has lost power
+
 	freezing wait.Mutex // held during synctest.Wait, which allows only one caller
 
 	mu    sync.Mutex // guards nodes

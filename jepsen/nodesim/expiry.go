@@ -24,14 +24,17 @@ const (
 	finalTTL = 3 * time.Second
 	// shardTick is the resolution of a shard's time.
 	shardTick = time.Millisecond
+	// maxLateness is how long a pair may outlive its TTL. Each election loses the latency of a message.
+	maxLateness = 2 * time.Second
 )
 
-// expiringPair is what the only writer of a key knows about it. Shard time stands still during
-// outages, so there is no time at which the pair must have expired.
+// expiringPair is what the only writer of a key knows about it.
 type expiringPair struct {
 	key       string
 	value     string    // empty if the pair is gone
 	safeUntil time.Time // the pair must not expire earlier
+	goneBy    time.Time // with a TTL, no read that begins later may find the pair
+	powerCuts int64     // Cluster.powerCuts before the change
 	hasTTL    bool
 	mayBeGone bool // the pair may have expired before its TTL was changed
 	// pending is the result of a change of unknown outcome. That may still be applied, so no other follows it.
@@ -43,6 +46,7 @@ func (p *expiringPair) after(change kv.Change, began, ended time.Time) *expiring
 	next := &expiringPair{
 		key: p.key, value: string(change.Value),
 		hasTTL: change.TTL > 0, safeUntil: began.Add(cmp.Or(change.TTL, kv.MaxTTL) - shardTick),
+		goneBy: ended.Add(change.TTL + maxLateness),
 	}
 	if change.Do == kv.ChangeTTL {
 		next.value, next.mayBeGone = p.value, p.mayBeMissing(ended)
@@ -74,6 +78,15 @@ func (p *expiringPair) observe(value string, now time.Time) error {
 	return nil
 }
 
+// checkNotLate checks a pair that a read has observed. A power cut just after an election can make a
+// replica forget the time, and then the outage does not count.
+func (p *expiringPair) checkNotLate(began time.Time, powerCuts int64) error {
+	if p.value != "" && p.hasTTL && p.pending == nil && began.After(p.goneBy) && powerCuts == p.powerCuts {
+		return fmt.Errorf("%s is served %v after its TTL", p.key, began.Sub(p.goneBy)+maxLateness)
+	}
+	return nil
+}
+
 // expiryCaller changes and reads pairs with TTLs, one call at a time.
 type expiryCaller struct {
 	c       *Cluster
@@ -88,7 +101,7 @@ type expiryCaller struct {
 }
 
 // UseTTLs adds a client that sets, extends and removes TTLs, and deletes their pairs. No pair may expire
-// early or come back, and Finish waits until all that have a TTL are gone. All shards must be serving.
+// early or late, or come back, and Finish waits until all that have a TTL are gone. All shards must be serving.
 func (w *Workload) UseTTLs(rng *rand.Rand) {
 	ctx, stop := context.WithCancel(context.Background())
 	bucket, err := w.c.NewClient(client.Config{Timeout: callTimeout}).EnsureBucket(ctx, "expiring", kv.BucketOptions{})
@@ -152,17 +165,20 @@ func (e *expiryCaller) change(pairs []*expiringPair, draw func(key string) kv.Ch
 	for _, p := range pairs {
 		changes = append(changes, draw(p.key))
 	}
-	began := time.Now()
+	began, powerCuts := time.Now(), e.c.powerCuts.Load()
 	err := e.bucket.ChangeMany(context.Background(), changes)
 	failure, hasOutcomes := errors.AsType[*kv.BatchError](err)
 	if err != nil && !hasOutcomes {
 		e.c.Fatalf("a change has failed without outcomes: %v", err)
 	}
 	for i, p := range pairs {
-		switch next := p.after(changes[i], began, time.Now()); {
+		next := p.after(changes[i], began, time.Now())
+		next.powerCuts = powerCuts
+		switch {
 		case err == nil || failure.Outcomes[i] == kv.OutcomeApplied:
 			*p = *next
 		case failure.Outcomes[i] == kv.OutcomeUnknown:
+			next.goneBy = next.goneBy.Add(kv.MaxTTL) // it may be applied at any time
 			p.pending = next
 		}
 	}
@@ -175,12 +191,14 @@ func (e *expiryCaller) read() error {
 	for _, p := range e.pairs {
 		keys = append(keys, p.key)
 	}
+	began := time.Now()
 	found, err := e.bucket.Reading(kv.Linearizable).GetMany(context.Background(), keys)
 	if err != nil {
 		return err
 	}
 	for i, p := range e.pairs {
 		e.c.Must(p.observe(string(cmp.Or(found[i], new(kv.Pair)).Value), time.Now()))
+		e.c.Must(p.checkNotLate(began, e.c.powerCuts.Load()))
 	}
 	return nil
 }

@@ -194,6 +194,7 @@ func (n *Node) CutPower(rng *rand.Rand) {
 	n.changing.Lock()
 	defer n.changing.Unlock()
 	n.c.Notef("%s loses power", n)
+	n.c.powerCuts.Add(1)
 	if p := n.process.Load(); p != nil {
 		n.abandon(p)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -247,13 +248,8 @@ func TestNoNodeYieldsOnItsOutdatedMap(t *testing.T) {
 
 func TestRollingRestartsHardlyExtendTTLs(t *testing.T) {
 	testkit.Slow(t)
-	for name, s := range map[string]struct {
-		end     func(*Node)
-		maxGain time.Duration
-	}{
-		"stop": {(*Node).Stop, time.Second},
-		"kill": {(*Node).Kill, 15 * time.Second}, // elections included
-	} {
+	const maxGain = 100 * time.Millisecond
+	for name, end := range map[string]func(*Node){"stop": (*Node).Stop, "kill": (*Node).Kill} {
 		t.Run(name, func(t *testing.T) {
 			Run(t, Config{}, func(t *testing.T, c *Cluster) {
 				b, expiry := bucketWith(c, c.Admin, "v"), time.Now().Add(time.Hour)
@@ -261,24 +257,21 @@ func TestRollingRestartsHardlyExtendTTLs(t *testing.T) {
 				time.Sleep(time.Second)
 				before := lastIndexes(c)
 				time.Sleep(time.Minute)
-				after, expiring, plain := lastIndexes(c), sharding.Shard(1), sharding.Shard(2)
-				if after[expiring] == before[expiring] {
-					expiring, plain = plain, expiring
+				if after := lastIndexes(c); !maps.Equal(after, before) {
+					t.Errorf("idle shards went from the entries %v to %v, want no new ones", before, after)
 				}
-				if with, without := after[expiring]-before[expiring], after[plain]-before[plain]; with != 12 || without != 0 {
-					t.Errorf("idle shards got %d entries in a minute with TTLs and %d without, want 12 and 0", with, without)
-				}
-				leader := c.Leader(expiring)
+				_, id := b.ID()
+				leader := c.Leader(c.Map().ShardOfKey(id, "k"))
 				followers := slices.DeleteFunc(c.Nodes(), func(n *Node) bool { return n == leader })
 				for _, n := range append(followers, leader) { // so that its successor has restarted
-					s.end(n)
+					end(n)
 					n.Start()
 					c.AwaitHealthy()
 				}
 				items, err := b.Items(t.Context(), []string{"k"})
 				c.Must(err)
-				if gain := items[0].TTL - time.Until(expiry); gain < 0 || gain > s.maxGain {
-					t.Errorf("the TTL has grown by %v, want at most %v", gain, s.maxGain)
+				if gain := items[0].TTL - time.Until(expiry); gain < 0 || gain > maxGain {
+					t.Errorf("the TTL has grown by %v, want at most %v", gain, maxGain)
 				}
 			})
 		})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,12 +14,22 @@ import (
 )
 
 // Expiry has callers set pairs with a TTL, prolong some, and read them through any node. No pair may expire
-// early, none may be seen again after it has expired, and none may be left in the end.
+// early or late, none may be seen again after it has expired, and none may be left in the end.
 type Expiry struct {
 	Access
 	Callers int
 
 	pairs, reads, expired atomic.Int64
+
+	mu   sync.Mutex
+	late []latePair
+}
+
+// latePair is a pair that a read has found after its TTL.
+type latePair struct {
+	key           string
+	written, seen time.Time
+	by            time.Duration
 }
 
 const (
@@ -26,8 +37,9 @@ const (
 	shortestTTL, longestTTL = 200 * time.Millisecond, 6 * time.Second
 	// expiryPace is how often a caller reads a pair.
 	expiryPace = 40 * time.Millisecond
-	// overdue is how long a caller waits for an overdue expiry: the time of a shard stands still
-	// while it has no leader.
+	// maxLateness is how long a pair may outlive its TTL. Each election loses the latency of a message.
+	maxLateness = 2 * time.Second
+	// overdue is how long a caller waits for an overdue expiry.
 	overdue = 10 * time.Second
 )
 
@@ -61,6 +73,8 @@ type shortPair struct {
 	routes   []Route
 	key      string
 	earliest time.Time // the pair must exist until then
+	written  time.Time
+	latest   time.Time // the pair's TTL ends by then
 	missing  int       // reads that did not find it
 }
 
@@ -73,7 +87,7 @@ func (p *shortPair) watch(ctx, running context.Context) error {
 		return err
 	}
 	prolong := time.Now().Add(time.Duration(p.c.rand.Int64N(int64(2 * ttl)))) // ignored if the pair has expired by then
-	for p.missing < seenGone && running.Err() == nil && ctx.Err() == nil && time.Since(p.earliest) < overdue {
+	for p.missing < seenGone && running.Err() == nil && ctx.Err() == nil && time.Since(p.latest) < overdue {
 		wait.For(running, expiryPace)
 		if time.Now().After(prolong) && p.missing == 0 {
 			if known, err := p.set(ctx, ttl); err != nil || !known {
@@ -110,6 +124,7 @@ func (p *shortPair) set(ctx context.Context, ttl time.Duration) (known bool, err
 	})
 	if known {
 		p.earliest = began.Add(ttl * 1024 / (1024 + testbed.MaxClockDrift)) // by the fastest clock of a node
+		p.written, p.latest = began, time.Now().Add(ttl)
 		p.e.pairs.Add(1)
 	}
 	return known, err
@@ -122,6 +137,7 @@ var (
 
 func (p *shortPair) read(ctx context.Context) error {
 	var there bool
+	began := time.Now()
 	known, err := p.call(ctx, func(ctx context.Context, b *client.Bucket) (err error) {
 		there, err = b.Exists(ctx, p.key)
 		return err
@@ -133,6 +149,10 @@ func (p *shortPair) read(ctx context.Context) error {
 	switch early := time.Until(p.earliest); {
 	case there && p.missing > 0:
 		return errReappeared
+	case there && began.Sub(p.latest) > maxLateness:
+		p.e.mu.Lock()
+		defer p.e.mu.Unlock()
+		p.e.late = append(p.e.late, latePair{p.key, p.written, began, began.Sub(p.latest)})
 	case there:
 	case early > 0:
 		return fmt.Errorf("%w, by %v or more", errEarly, early)
@@ -157,6 +177,18 @@ func (e *Expiry) Judge(ctx context.Context, route Route) error {
 				len(keys), keys[0], longestTTL+overdue, longestTTL)
 		}
 	}
+}
+
+// CheckLateness returns an error if a pair was served after its TTL, unless the faults since its write excuse that.
+func (e *Expiry) CheckLateness(excused func(from, to time.Time) bool) (figures string, err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, p := range e.late {
+		if !excused(p.written, p.seen) {
+			return "", fmt.Errorf("%s was served %v after its TTL, at %s", p.key, p.by.Round(time.Millisecond), p.seen.UTC().Format(time.TimeOnly))
+		}
+	}
+	return fmt.Sprintf("no read was more than %v late, except for %d after power cuts or wrong clocks beside other faults", maxLateness, len(e.late)), nil
 }
 
 // Done returns the number of pairs set and reads checked.

@@ -22,18 +22,19 @@ import (
 // After a crash, the store has an earlier state, and Raft applies nothing until a leader says what is
 // committed. So the node records how far it has come before anybody can see it, and returns there by itself.
 //
-// The file has a slot for the table of users, and then one for each shard:
+// The file has a slot for the table of users, one for each shard's entry, and one for each shard's Epoch:
 //
 //	index u64 · term u64 · crc32c of the storage ID, the slot's number and both fields u32 · zeros
 //
-// The slot of the users has the table's version as its index. A slot with a wrong checksum counts as empty,
-// and one that is too low is safe. So versions that ignore the file can run in between.
+// In place of an index, the slot of the users has the table's version, and that of an epoch its wall time. A slot with
+// a wrong checksum counts as empty, and an outdated one is safe. So versions that ignore the file can run in between.
 
 const (
 	// appliedSlotBytes divides a sector, so that a power cut cannot tear a slot.
 	appliedSlotBytes = 32
 	usersSlot        = 0
-	appliedSlots     = 1 + sharding.ShardLimit + 1
+	firstEpochSlot   = 1 + sharding.ShardLimit + 1
+	appliedSlots     = firstEpochSlot + sharding.ShardLimit + 1
 	// appliedSyncPause limits what a power cut can undo. A sync for each entry would double the latency of writes.
 	appliedSyncPause = 250 * time.Millisecond
 )
@@ -47,6 +48,7 @@ type Applied struct {
 	file      *os.File
 	simulated simhost.Disk // nil for a real disk
 	unsynced  signal.Flag
+	urgent    signal.Flag // ends the pause between two syncs
 
 	notingUsers wait.Mutex // held until the version of the users is durable
 	slots       [appliedSlots]appliedSlot
@@ -64,7 +66,7 @@ func (d *Dir) OpenApplied(simulated simhost.Disk) (*Applied, error) {
 	if err != nil {
 		return nil, fmt.Errorf("record of applied entries: %w", err)
 	}
-	a := &Applied{dir: d, file: file, simulated: simulated, unsynced: signal.NewFlag()}
+	a := &Applied{dir: d, file: file, simulated: simulated, unsynced: signal.NewFlag(), urgent: signal.NewFlag()}
 	if err := a.load(); err != nil {
 		return nil, errors.Join(fmt.Errorf("record of applied entries: %w", err), file.Close())
 	}
@@ -78,12 +80,7 @@ func (a *Applied) load() error {
 		return err
 	}
 	for number := range a.slots {
-		stored, slot := contents[number*appliedSlotBytes:][:appliedSlotBytes], &a.slots[number]
-		index, term := binary.BigEndian.Uint64(stored), binary.BigEndian.Uint64(stored[8:])
-		a.encode(&slot.encoded, number, index, term)
-		if slot.encoded == [appliedSlotBytes]byte(stored) {
-			slot.index, slot.term = index, term
-		}
+		a.slots[number].index, a.slots[number].term = decodeSlot(contents, a.dir.Identity().Storage, number)
 	}
 	if size < len(contents) { // later writes then need no free space
 		a.dir.makeRoom(int64(len(contents)))
@@ -92,10 +89,25 @@ func (a *Applied) load() error {
 	return unlessFull(errors.Join(err, a.sync())) // a killed process may not have synced what was just read
 }
 
-func (a *Applied) encode(into *[appliedSlotBytes]byte, number int, index, term uint64) {
+// decodeSlot returns the fields of a slot of the file, or zeros.
+func decodeSlot(contents []byte, storage uint64, number int) (index, term uint64) {
+	if len(contents) < (number+1)*appliedSlotBytes {
+		return 0, 0
+	}
+	var want [appliedSlotBytes]byte
+	stored := contents[number*appliedSlotBytes:]
+	index, term = binary.BigEndian.Uint64(stored), binary.BigEndian.Uint64(stored[8:])
+	encodeSlot(&want, storage, number, index, term)
+	if want != [appliedSlotBytes]byte(stored) {
+		return 0, 0
+	}
+	return index, term
+}
+
+func encodeSlot(into *[appliedSlotBytes]byte, storage uint64, number int, index, term uint64) {
 	binary.BigEndian.PutUint64(into[0:], index)
 	binary.BigEndian.PutUint64(into[8:], term)
-	binary.BigEndian.PutUint64(into[16:], a.dir.Identity().Storage)
+	binary.BigEndian.PutUint64(into[16:], storage)
 	binary.BigEndian.PutUint64(into[24:], uint64(number))
 	sum := crc32.Checksum(into[:], castagnoli)
 	clear(into[16:])
@@ -150,12 +162,16 @@ func (a *Applied) Run(ctx context.Context) error {
 		if err := a.Sync(); err != nil {
 			return err
 		}
-		wait.For(ctx, appliedSyncPause)
+		select {
+		case <-time.After(appliedSyncPause):
+		case <-a.urgent:
+		case <-ctx.Done():
+		}
 	}
 }
 
-// Close closes the file. It needs no sync, because a store that is closed keeps all its entries.
-func (a *Applied) Close() error { return a.file.Close() }
+// Close closes the file. It syncs the epochs, because the machine may be switched off next.
+func (a *Applied) Close() error { return errors.Join(a.Sync(), a.file.Close()) }
 
 func slotOf(shard sharding.Shard) int { return usersSlot + 1 + int(shard) }
 
@@ -174,12 +190,19 @@ func (a *Applied) raise(number int, index, term uint64) (raised bool, err error)
 	if index <= slot.index {
 		return false, nil
 	}
-	a.encode(&slot.encoded, number, index, term)
+	err = a.set(number, index, term)
+	return err == nil, err
+}
+
+// set writes a slot, whose mutex the caller holds.
+func (a *Applied) set(number int, index, term uint64) error {
+	slot := &a.slots[number]
+	encodeSlot(&slot.encoded, a.dir.Identity().Storage, number, index, term)
 	if err := a.write(slot.encoded[:], number*appliedSlotBytes); err != nil {
-		return false, err
+		return err
 	}
 	slot.index, slot.term = index, term
-	return true, nil
+	return nil
 }
 
 func (a *Applied) write(b []byte, offset int) error {

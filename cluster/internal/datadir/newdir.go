@@ -17,7 +17,10 @@ import (
 type NewDir struct {
 	Node  sharding.Node
 	Store *fsm.Store
-	dir   *Dir
+	// Epochs has, by shard, the epochs of the states in Store.
+	Epochs [sharding.ShardLimit + 1]Epoch
+
+	dir *Dir
 }
 
 // CreateNew creates the data directory for a node of a new cluster. dir must be empty or not exist.
@@ -61,7 +64,24 @@ func (n *NewDir) Complete(of *sharding.Map, founder sharding.Node, version int, 
 	if err == nil {
 		err = n.dir.save(id)
 	}
+	if err == nil {
+		err = n.saveEpochs()
+	}
 	return errors.Join(err, n.dir.Close())
+}
+
+// saveEpochs needs the identity, to which the checksums belong.
+func (n *NewDir) saveEpochs() error {
+	a, err := n.dir.OpenApplied(nil)
+	if err != nil {
+		return err
+	}
+	for shard, e := range n.Epochs {
+		if err == nil && e.Term > 0 {
+			err = a.NoteEpoch(sharding.Shard(shard), e)
+		}
+	}
+	return errors.Join(err, a.Close())
 }
 
 // complete writes what belongs to the store: an empty journal and, for each replica, a snapshot at

@@ -120,6 +120,7 @@ type StoppedNode struct {
 	First   *sharding.Map // the first map of its cluster; nil if it was never a member of one
 	Version int           // format version of its cluster, as far as it knew
 	Store   *fsm.Store
+	Epochs  [sharding.ShardLimit + 1]Epoch // by shard
 
 	// Unsure says why it is not known which entries the node had acknowledged and to which groups
 	// it belonged: its votes cannot be read. Its states and its log do not depend on the votes.
@@ -149,7 +150,7 @@ func OpenStopped(dir string) (n *StoppedNode, err error) {
 	if n.states, err = OpenStoppedStore(dir); err != nil {
 		return nil, err
 	}
-	n.Store = n.states.Store
+	n.Store, n.Epochs = n.states.Store, readEpochs(dir, id.Storage)
 	n.votes, n.Unsure = raftlog.ReadVotes(filepath.Join(dir, VotesFile))
 	n.processes, n.processesErr = readProcesses(dir, id.Storage)
 	return n, nil

@@ -14,7 +14,8 @@
 //   - A write is reported as not applied only if Raft can never commit it.
 //   - A replica that starts without a log takes no part in elections until it has caught up,
 //     unless its group began with it (votingstatus.go).
-//   - Shard time never runs faster than real time, so nothing expires early (shardtime.go).
+//   - Shard time never runs faster than real time, so nothing expires early (shardtime.go). It counts through
+//     outages, even if one wall clock is wrong (downtime.go).
 //   - A replica that lacks data serves nothing, and votes only if its log is intact (lifecycle.go).
 //   - A crash does not take a replica back: it serves nothing until it has replayed its log (replay.go).
 //   - A repair checks the damage again before it deletes anything, and keeps
@@ -33,5 +34,5 @@
 // Lock order: Replica.changing, during one step of a configuration change or a split; Set.locks,
 // a parent's before its child's; Set.editing or Replica.mu, for opening and closing;
 // Replica.reloading, while Raft's settings are replaced.
-// load.mu, lagWait.mu and Replica.stamping are held alone.
+// load.mu, lagWait.mu and Replica.stamping are held alone. Replica.savingEpoch precedes only wallClocks.mu.
 package replica

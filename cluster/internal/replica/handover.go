@@ -20,7 +20,6 @@ func (r *Replica) HandOver(ctx context.Context, to raft.ServerID) (err error) {
 	}
 	term := group.CurrentTerm()
 	if r.Can().Lead { // a halted leader has no writes to delay
-		r.recordTime(ctx, group)
 		err = r.awaitSuccessor(ctx, group, term, to)
 		if group.State() != raft.Leader { // an earlier transfer may have succeeded after all
 			return nil

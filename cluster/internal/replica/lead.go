@@ -27,9 +27,10 @@ func (r *Replica) lead(ctx context.Context, group *raft.Raft) {
 			return
 		}
 		r.logger.Info("leading", "term", group.CurrentTerm())
+		r.countDowntime(ctx, group)
 		r.termClock() // starts it
 		failpoint.Point("cluster.lead.elected")
-		for group.State() == raft.Leader && !r.announced(group) && r.Can().Lead {
+		for r.Leads() && !r.announced(group) {
 			if r.announce(ctx, group) == nil {
 				failpoint.Point("cluster.lead.announced")
 				r.setClock()

@@ -44,6 +44,10 @@ func (*fakePeers) Staged(context.Context, raft.ServerID, sharding.Shard) ([]byte
 	return nil, nil
 }
 
+func (*fakePeers) Clocks(context.Context, sharding.NodeID) ([]byte, error) {
+	return nil, errors.ErrUnsupported
+}
+
 func (p *fakePeers) Health() health.View { return health.View{} }
 
 func (*fakePeers) ReplicaStatus(context.Context, sharding.NodeID, sharding.Shard) (coordinator.ShardStatus, error) {

@@ -1,49 +1,42 @@
 package replica
 
 import (
-	"context"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
-	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/raftlog"
 )
 
 // Shard time determines the age of sessions, and when keys expire. A leader stamps each command with
-// its shard time when it appends the command to its log. Its clock is monotonic, and starts at the
-// time at which the previous leader was last heard. So shard time does not depend on wall clocks,
-// and stands still while there is no leader.
+// its shard time when it appends the command to its log. Its clock is monotonic, and continues the
+// clock of the previous leader. So the time without a leader counts too.
 //
 // Nothing expires early, because from any command to any later one, shard time advances by at most
-// the real time between them. Within a term, one clock ensures that. A new leader starts from its
-// machine's time, and adds only real time that has passed since it stored the newest command of its
-// log. That includes commands that it has not applied yet: they may be committed, and may have been
-// written after an outage for which shard time stood still.
+// the real time between them. Within a term, one clock ensures that. A new leader starts from a reading of
+// the clock that has stamped the newest command of its log, and adds the real time since that reading.
+// The clock of an earlier term would not do: it is ahead if a later leader could not count an outage.
 //
-// A replica that restarts or installs a snapshot knows only the time of the last entry. If it then leads, keys last
-// longer by the time that it has missed. So an idle shard with keys that expire records its time at intervals, and
-// before a handover.
+// A replica has two such readings. The newest stamp is always there, but it may have been old when it arrived.
+// So replicas also ask the leaders for their clocks (clockpoll.go). Only a restart needs wall clocks (downtime.go).
 
-const (
-	// recordEvery is the interval, in ms, at which such a shard records its time.
-	recordEvery = 5000
-	// recordIdle is how long, in ms, a shard must have been without entries to need one that only records its time.
-	recordIdle = 250
-	// recordTimeout limits how long that entry delays a handover.
-	recordTimeout = peer.ElectionTimeout / 4
-)
+// driftDivisor bounds how much faster one monotonic clock may run than another: by an eighth.
+const driftDivisor = 8
 
-// shardClock is the starting point of a leader's shard time.
+// shardClock is a reading of the clock of a term, from which that clock can be continued.
 type shardClock struct {
-	term  uint64    // in which this replica leads
+	term  uint64
 	base  uint64    // shard time in milliseconds
-	at    time.Time // when shard time was base; only the monotonic part is used
-	final bool      // whether setClock has run, after which the clock does not jump
+	at    time.Time // when shard time was base, or later; only the monotonic part is used
+	final bool      // for a leader's own clock: whether setClock has run, after which the clock does not jump
+}
+
+func (c *shardClock) now() uint64 {
+	passed := time.Since(c.at)
+	return c.base + uint64(passed.Milliseconds())
 }
 
 // stampingLog is a replica's log as Raft sees it. Stamping commands here, and not when they are
@@ -60,12 +53,15 @@ func (l stampingLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raf
 // the state machine later. A replica that is closing leaves them without a stamp, so they do not
 // advance shard time.
 func (l stampingLog) StoreLogs(entries []*raft.Log) error {
+	var newest *raft.Log
 	for _, e := range entries {
 		if e.Type == raft.LogConfiguration {
 			l.r.configured.Store(e.Index)
+		} else if isCommand(e) {
+			newest = e
 		}
 	}
-	if !slices.ContainsFunc(entries, isCommand) {
+	if newest == nil {
 		return l.AsyncLog.StoreLogs(entries)
 	}
 	release := func() {}
@@ -81,20 +77,57 @@ func (l stampingLog) StoreLogs(entries []*raft.Log) error {
 			}
 		}
 	}
-	l.r.noteReceived()
+	l.r.noteStamp(newest)
 	return l.StoreThen(entries, release)
 }
 
 func isCommand(e *raft.Log) bool { return e.Type == raft.LogCommand }
 
-// noteReceived records that commands or a snapshot have arrived. It must be called before they are
-// applied: a reader that combined the machine's new time with the older moment would count the time
-// in between twice.
-func (r *Replica) noteReceived() { r.received.Store(int64(time.Since(r.started))) }
+// noteStamp records the time of the command that is about to end the log.
+func (r *Replica) noteStamp(e *raft.Log) {
+	before := r.stamped.Swap(&shardClock{term: e.Term, base: datadir.ReadStamp(e.Extensions), at: time.Now()})
+	if before.term != e.Term {
+		r.saveEpoch()
+	}
+	if before.term != e.Term || r.epoch.Load() != nil {
+		r.wall.wanted.Raise()
+	}
+}
+
+// noteClock records a leader's answer about its clock.
+func (r *Replica) noteClock(c *shardClock) {
+	for {
+		old := r.polled.Load()
+		if c.term < r.inherited().term || old != nil && c.term < old.term {
+			return
+		}
+		if r.polled.CompareAndSwap(old, c) {
+			r.epoch.Store(nil)
+			return
+		}
+	}
+}
+
+// inherited returns the clock that this replica would continue as a new leader.
+func (r *Replica) inherited() shardClock {
+	c := *r.stamped.Load()
+	if term := r.machine.Position().Term; term > c.term { // it has installed a snapshot
+		c = shardClock{term: term, base: r.machine.Time(), at: time.Now()}
+	}
+	polled := r.polled.Load()
+	if polled == nil || polled.term != c.term {
+		return c
+	}
+	if older := c.at.Sub(polled.at); older > 0 { // if this node's clock is fast, that must not shorten the TTLs of later commands
+		c.base = max(c.base, polled.base+uint64((older-older/driftDivisor).Milliseconds()))
+		return c
+	}
+	return *polled
+}
 
 // termClock returns the clock of the current term; nil if this replica has not led in it. A new
 // leader's clock starts with its first use, because Raft accepts proposals before it reports the
-// election. The clock of an earlier term is ahead by all the time since in which the shard had no leader.
+// election.
 func (r *Replica) termClock() *shardClock {
 	group := r.raft.Load()
 	if group == nil {
@@ -105,22 +138,12 @@ func (r *Replica) termClock() *shardClock {
 		if c != nil && c.term == term {
 			return c
 		}
-		if group.State() != raft.Leader {
+		if group.State() != raft.Leader || r.epoch.Load() != nil {
 			return nil
 		}
-		r.clock.CompareAndSwap(c, &shardClock{term: term, base: r.lastContact(group), at: time.Now()})
+		previous := r.inherited()
+		r.clock.CompareAndSwap(c, &shardClock{term: term, base: max(previous.now(), r.machine.Time()), at: time.Now()})
 	}
-}
-
-// lastContact returns the shard time at which this follower last heard from the leader, or an
-// earlier one.
-func (r *Replica) lastContact(group *raft.Raft) uint64 {
-	now := r.machine.Time()
-	received := r.started.Add(time.Duration(r.received.Load()))
-	if silent := group.LastContact().Sub(received); silent > 0 { // not if it has never heard from one
-		now += uint64(silent.Milliseconds())
-	}
-	return now
 }
 
 // setClock sets the clock of a leader whose machine has applied everything of earlier terms. Before
@@ -129,35 +152,26 @@ func (r *Replica) setClock() {
 	r.stamping.Lock()
 	defer r.stamping.Unlock()
 	if c := r.termClock(); c != nil {
-		r.clock.CompareAndSwap(c, &shardClock{term: c.term, base: r.Now(), at: time.Now(), final: true})
+		final := &shardClock{term: c.term, base: r.Now(), at: time.Now(), final: true}
+		r.clock.CompareAndSwap(c, final)
+		r.noteClock(final)
 	}
 }
 
-// Now returns the current shard time by this leader's clock.
+// Now returns the current shard time. Unless this replica leads, that is an estimate, which may rest on
+// nothing but this node's wall clock.
 func (r *Replica) Now() uint64 {
 	now := r.machine.Time()
 	if c := r.termClock(); c != nil {
-		passed := time.Since(c.at)
-		now = max(now, c.base+uint64(passed.Milliseconds()))
+		return max(now, c.now())
 	}
-	return now
-}
-
-// recordDue reports whether this leader's shard was idle when the current interval began, and has been since. The
-// intervals follow the wall clock only so that the entries of all shards share a sync.
-func (r *Replica) recordDue() bool {
-	sinceBegin := uint64(time.Now().UnixMilli()) % recordEvery
-	return r.Now() >= r.machine.Time()+sinceBegin+recordIdle
-}
-
-// recordTime commits an entry with the current time, if this leader's shard is idle and has keys that expire.
-func (r *Replica) recordTime(ctx context.Context, group *raft.Raft) {
-	if r.data == nil || r.data.Due() == fsm.NoEnd || r.Now() < r.machine.Time()+recordIdle {
-		return
+	c := r.inherited()
+	if polled := r.polled.Load(); polled != nil && polled.term > c.term { // the replica is catching up
+		c = *polled
+	} else if epoch := r.epoch.Load(); epoch != nil && epoch.Term == c.term {
+		now = max(now, epoch.TimeAt(r.wall.now().earliest))
 	}
-	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
-	defer cancel()
-	_ = r.announce(ctx, group) // without it, keys last at most recordEvery longer
+	return max(now, c.now())
 }
 
 // Clocks reads the clock of the last term that each replica has led. A backup process dates that
@@ -165,18 +179,22 @@ func (r *Replica) recordTime(ctx context.Context, group *raft.Raft) {
 func (s *Set) Clocks() (all []wire.TermClock) {
 	for shard, r := range s.All() {
 		if c := r.clock.Load(); c != nil && c.final {
-			now := c.base + uint64(time.Since(c.at).Milliseconds())
-			all = append(all, wire.TermClock{Shard: shard, Term: c.term, Now: now})
+			all = append(all, wire.TermClock{Shard: shard, Term: c.term, Now: c.now()})
 		}
 	}
 	return all
 }
 
-// stamp returns the shard time for a command that is appended now.
+// stamp returns the shard time for a command that this leader appends now.
 func (r *Replica) stamp() []byte {
 	r.stamping.Lock()
 	defer r.stamping.Unlock()
-	return datadir.Stamp(r.Now())
+	r.epoch.Store(nil) // the clock must not jump after a command
+	now := r.machine.Time()
+	if c := r.termClock(); c != nil {
+		now = max(now, c.now())
+	}
+	return datadir.Stamp(now)
 }
 
 // Left returns the remaining TTL, in ms, of a key that expires at end, or 0 if the key does not
@@ -185,9 +203,5 @@ func (r *Replica) Left(end uint64) uint64 {
 	if end == 0 {
 		return 0
 	}
-	now := r.Now()
-	if group := r.raft.Load(); group != nil && group.State() != raft.Leader {
-		now = r.lastContact(group) // for a stale read: the clock is only right while this node leads
-	}
-	return fsm.TimeLeft(now, end)
+	return fsm.TimeLeft(r.Now(), end)
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // A key is written right after an outage, and its leader fails before the follower learns of any commit. The follower
-// must not count the outage towards the key's TTL.
+// must not count the outage twice.
 func TestOutageDoesNotShortenLaterKeys(t *testing.T) {
 	inSim(t, func(t *testing.T, c *probedCluster) {
 		c.delay(simLatency)

@@ -15,7 +15,7 @@ import (
 )
 
 // Leads reports whether this replica believes that it is the leader, and may act as one.
-func (r *Replica) Leads() bool { return r.raftLeads() && r.Can().Lead }
+func (r *Replica) Leads() bool { return r.raftLeads() && r.Can().Lead && r.epoch.Load() == nil }
 
 // raftLeads reports whether Raft believes that this replica is the leader, even if it is halted.
 func (r *Replica) raftLeads() bool {

@@ -115,6 +115,12 @@ func (p *page) await(ctx context.Context) bool {
 
 func (p *page) get(ctx context.Context, rd *readPart, q *wire.Request) error {
 	err := p.read.Get(ctx, rd.number, func(_ int, pair fsm.Pair) error {
+		if pair.End != 0 && pair.End <= rd.expiredBy(q.Level) {
+			if q.Level != kv.Stale {
+				return fsm.ErrOverdue
+			}
+			pair = fsm.Pair{}
+		}
 		if q.Op == wire.OpExists {
 			pair.Value = nil
 		}
@@ -159,7 +165,7 @@ func (p *page) list(ctx context.Context, rd *readPart, q *wire.Request) error {
 	f := &q.Filter
 	found, err := rd.r.Data().List(ctx, &fsm.Listing{
 		Bucket: bucketid.Of(q.Bucket), Cursor: rd.part.Cursor, Prefix: f.Prefix, Count: f.Count, Expiring: f.Expiring,
-		Order: fsm.KeyOrder(f.Order), From: f.From, To: f.To, Until: f.Until,
+		Order: fsm.KeyOrder(f.Order), From: f.From, To: f.To, Until: f.Until, Now: rd.expiredBy(q.Level), Stale: q.Level == kv.Stale,
 		MaxKeys: min(rd.part.Max, cmp.Or(f.Most, coordinator.PageKeys), coordinator.PageKeys), MaxBytes: pageBytes, MaxRows: listRows, MaxRead: listRead,
 	})
 	if err == nil {

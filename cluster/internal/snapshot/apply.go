@@ -14,15 +14,13 @@ import (
 // because then Raft also passes on configuration entries, and the machine's position follows the
 // commit index.
 type applier struct {
-	s         *Store
-	restoring func() // called before each restore
-	applied   func() // called after each batch and restore
+	s       *Store
+	applied func() // called after each batch and restore
 }
 
-// FSM returns the state machine for Raft. It calls restoring before it installs a snapshot, and
-// applied after that and after each batch of entries.
-func (s *Store) FSM(restoring, applied func()) raft.BatchingFSM {
-	return applier{s, restoring, applied}
+// FSM returns the state machine for Raft. It calls applied after each batch of entries and each snapshot.
+func (s *Store) FSM(applied func()) raft.BatchingFSM {
+	return applier{s, applied}
 }
 
 // BesideRaft calls step while Raft changes nothing in the machine. step may use its argument to apply committed entries
@@ -61,7 +59,6 @@ func (a applier) Snapshot() (raft.FSMSnapshot, error) {
 // Restore replaces the state by the staged one. An error is fatal to the node, since Raft would
 // continue with a machine in an unknown state.
 func (a applier) Restore(staged io.ReadCloser) error {
-	a.restoring()
 	a.s.applying.Lock()
 	err := a.s.restore()
 	a.s.applying.Unlock()

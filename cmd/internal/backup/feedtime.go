@@ -172,8 +172,9 @@ func (f *follower) boundsOf(c *wire.ShardChange, p *Position, page *wire.ChangeP
 	terms := f.timing.clocks[p.Shard]
 	if history, known := terms[c.Term]; known {
 		offset = history.at(c.Time)
-	} else { // shard time stands still between two leaders, so the offset grows from term to term
-		offset = bounds{p.MinOffset, terms[page.Term].at(c.Time).latest}
+	} else { // the offset grows if a leader cannot count an outage, and shrinks if wrong clocks overstate one
+		next := terms[page.Term].at(c.Time)
+		offset = bounds{min(p.MinOffset, next.earliest), max(p.MaxOffset, next.latest)}
 	}
 	return bounds{max(Moment(c.Time)+offset.earliest, p.Until), Moment(c.Time) + offset.latest}
 }

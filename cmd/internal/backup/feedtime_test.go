@@ -151,3 +151,19 @@ func TestTheOffsetsOfAnUnreadShardAreBounded(t *testing.T) {
 		}
 	})
 }
+
+// The process has missed a term. Wrong clocks may have advanced its shard time by more than the outage before it.
+func TestAMissedTermLiesBetweenItsNeighbours(t *testing.T) {
+	for name, jump := range map[string]Moment{"an outage was not counted": -60_000, "it was counted": 0, "it was overstated": 3_600_000} {
+		t.Run(name, func(t *testing.T) {
+			const changed, read = 200_000, 201_000
+			s := &driftingShard{followerAt(), t, 0}
+			page := s.page(4, s.timeAt(read+jump), read)
+			s.addPageClock(&s.chain.Shards[0], page)
+			got := s.boundsOf(&wire.ShardChange{Term: 3, Time: s.timeAt(changed + jump)}, &s.chain.Shards[0], page)
+			if got.earliest > changed || got.latest < changed || jump == 0 && got.latest-got.earliest > 100 {
+				t.Errorf("got the bounds %v for a change at %d", got, changed)
+			}
+		})
+	}
+}

@@ -133,16 +133,18 @@ func (s *simulation) failCluster() func() {
 	return func() { s.cluster.locked(func() { s.cluster.failing, s.cluster.silent = false, 0 }) }
 }
 
-// killShard leaves a shard without a leader. Its time stands still until the next term.
+// killShard leaves a shard without a leader. The next one counts the outage, or cannot.
 func (s *simulation) killShard() func() {
 	c := s.cluster
-	shard, died := &c.shards[s.rand.IntN(simShards)], c.now()
+	shard, died, counted := &c.shards[s.rand.IntN(simShards)], c.now(), s.rand.IntN(2) == 0
 	c.locked(func() { shard.dead = true })
 	return func() {
 		c.locked(func() {
 			shard.dead = false
 			shard.term++
-			shard.origin += c.now() - died
+			if !counted {
+				shard.origin += c.now() - died
+			}
 		})
 	}
 }

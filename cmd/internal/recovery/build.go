@@ -65,6 +65,7 @@ func (p *Plan) Build(ctx context.Context, t Target, copied *Progress) (err error
 	if err := b.reconcile(); err != nil {
 		return err
 	}
+	b.keepEpochs()
 	if err := t.writeFiles(); err != nil {
 		return err
 	}
@@ -219,6 +220,19 @@ func apply(store *fsm.Store, s sharding.Shard, entries ...fsm.Entry) error {
 		return results[last].Err
 	}
 	return nil
+}
+
+// keepEpochs lets TTLs count the time since the old cluster stopped. The latest epoch expires nothing early, and
+// that of an earlier term could.
+func (b *builder) keepEpochs() {
+	for i := range b.plan.Shards {
+		epoch := &b.at[i].Epochs[i]
+		for _, d := range b.plan.found {
+			if e := d.node.Epochs[i]; e.Term > 0 && e.Term >= b.plan.Shards[i].Last.Term {
+				epoch.Term, epoch.Wall = b.base.Term, max(epoch.Wall, e.Wall)
+			}
+		}
+	}
 }
 
 // complete makes the directories those of cluster members.

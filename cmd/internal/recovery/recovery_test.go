@@ -250,3 +250,25 @@ func TestShardsFromSeveralSurvivors(t *testing.T) {
 	waitForReplicas(t, cl, 2)
 	expect(t, b, late, nil)
 }
+
+func TestTTLsCountUntilTheRecovery(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3, nil)
+	tokens := create(t, c.client(), "tokens")
+	testkit.Must(t, tokens.Expiring(time.Hour).Set(t.Context(), "long", []byte("1")))
+	time.Sleep(time.Second) // the nodes compare their clocks
+	testkit.Must(t, tokens.Expiring(3*time.Second).Set(t.Context(), "short", []byte("1")))
+	expired := time.After(6 * time.Second)
+	c.caughtUp(0)
+	for i := range 3 {
+		c.Stop(i)
+	}
+	p := examine(t, c.dirs(0))
+	<-expired
+	b := bucket(t, build(t, p, testcluster.Name, []string{c.Configs[0].Listen}).client(), "tokens")
+	got, err := b.GetMany(t.Context(), []string{"short", "long"})
+	testkit.Must(t, err)
+	if got[0] != nil || got[1] == nil {
+		t.Errorf("got the pairs %v and %v, want only the second", got[0], got[1])
+	}
+}
