@@ -32,8 +32,7 @@ In JSON, that number is "indexing".
 
 A bucket called NAME.load-TIME-RANDOM is an unfinished load of an import or a restore, which
 may still be running. A note on standard error has the command that removes it, and so has
-"load" in the JSON of --long. NAME.load-safety-copy has the contents that a much smaller import
-has replaced; 'manykv status' shows the commands for it.` + exitsHelp
+"load" in the JSON of --long.` + exitsHelp
 
 // bucketOrders has the values of --sort.
 var bucketOrders = map[string]func(a, b kv.BucketSize) int{

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 
 	"github.com/spf13/cobra"
 
@@ -27,7 +26,8 @@ contents that an earlier replacement of NAME has kept, which are then deleted.
 
 The command needs the role admin for all of these names, and every shard must be available.
 It refuses new contents that are empty, exceed the quota, or lack an option of the old ones.
-With --min-pairs, it also refuses those that have fewer pairs than that.
+It also refuses those with less than 90% of the current pairs, unless --min-pairs sets another
+minimum, or they are contents that --keep-as has kept from NAME.
 A failure changes nothing, unless the error says that the outcome is unknown: a switch that
 has begun finishes by itself.
 
@@ -58,19 +58,13 @@ func (r *replaceFlags) check() error {
 }
 
 func addReplaceOptions(cmd *cobra.Command, o *kv.ReplaceOptions) {
-	cmd.Flags().Var(&parsed{kind: "name", set: func(name string) error {
-		if name == "" { // an unset variable in a script must not delete the old contents
-			return errors.New("want the name of a bucket")
-		}
-		o.KeepAs = name
-		return nil
-	}}, "keep-as", "keep the replaced contents under this name instead of deleting them")
+	cmd.Flags().StringVar(&o.KeepAs, "keep-as", "", "keep the replaced contents under this `name` instead of deleting them")
 	cmd.Flags().BoolVar(&o.AllowEmpty, "allow-empty", false, "replace the bucket even if the new contents have no pairs")
 }
 
 func addMinPairs(cmd *cobra.Command, to *loads.MinPairs) {
 	cmd.Flags().Var(&parsed{kind: "number|percent", set: parseTo(to, loads.ParseMinPairs)}, "min-pairs",
-		"refuse new contents with fewer pairs than a number, such as 5000, or a share of the old pairs, such as 90%")
+		"refuse new contents with fewer pairs than a number, such as 5000, or a share of the old pairs (default 90%)")
 }
 
 func bucketReplaceCommand(t *cli) *cobra.Command {

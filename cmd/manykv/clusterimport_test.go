@@ -129,8 +129,8 @@ func testImport(t *testing.T, s *site) {
 	large := strings.Repeat("large", 200_000)
 	writeFile(t, dir, "large", []byte(large))
 	writeFile(t, s.dir, "empty.ndjson", nil)
-	s.must("", "import", "tree", "empty.ndjson", "--create")
-	if r := s.run("", "import", "tree", "empty.ndjson", "--verify"); r.code != exitcode.Failed || lastLine(r.stderr) != "manykv: nothing to compare" {
+	s.must("", "import", "tree", "empty.ndjson", "--create", "--allow-empty")
+	if r := s.run("", "import", "tree", "empty.ndjson", "--verify", "--allow-empty"); r.code != exitcode.Failed || lastLine(r.stderr) != "manykv: nothing to compare" {
 		t.Errorf("got exit code %d and %q, want no agreement with nothing", r.code, r.stderr)
 	}
 	if got := s.must("", "import", "tree", "tree", "--create", "--verify"); !strings.Contains(got, "imported 1201 files") || !strings.Contains(got, ": 1201 files") {
@@ -181,7 +181,7 @@ func testImport(t *testing.T, s *site) {
 	}
 	writeFile(t, dir, "too-large", make([]byte, kv.MaxValueBytes+1))
 	r = s.run("", "import", "tree", "tree", "--verify")
-	if r.code != exitcode.Failed || !strings.Contains(r.stdout, "imported 1202 files") || !strings.Contains(r.stderr, "  too-large: ") || lastLine(r.stderr) != "manykv: 1 file was skipped" {
+	if r.code != exitcode.Failed || !strings.Contains(r.stdout, "stored only 1202 files") || !strings.Contains(r.stderr, "  too-large: ") || !strings.Contains(r.stderr, "manykv: 1 file was skipped\n") {
 		t.Errorf("got exit code %d,\n%s%s\nwant %d, and all but one imported", r.code, r.stdout, r.stderr, exitcode.Failed)
 	}
 	nobody := silence(t)

@@ -106,7 +106,7 @@ manykv bucket list --long`,
 	"bucket rename": `manykv bucket rename prices prices-2026`,
 	"bucket replace": `
 manykv bucket replace prices --with prices-next
-manykv bucket replace prices --with prices-next --min-pairs 90% --keep-as prices-old`,
+manykv bucket replace prices --with prices-next --min-pairs 50% --keep-as prices-old`,
 	"bucket set": `
 manykv bucket set files --ordered
 manykv bucket set files --ordered --wait 10m
@@ -167,9 +167,9 @@ manykv import files photos --create --verify
 manykv import files files.ndjson --resume state
 manykv import people people.csv --create --key-column id
 manykv import features features.parquet --create --key-column id --value-column score
-manykv import prices prices.parquet --key-column id --replace --min-pairs 90% --keep-as prices-old
+manykv import prices prices.parquet --key-column id --replace --keep-as prices-old
 manykv import files - < pairs.csv
-manykv import redis --from redis://127.0.0.1:6379/0 --create`,
+manykv import redis --from redis://127.0.0.1:6379/0 --create --replace`,
 	"export": `
 manykv export files files.ndjson
 manykv export files files.parquet

@@ -24,11 +24,10 @@ input. With --from, import the strings and hashes of a Redis server.
 
 Directory: each file becomes a pair. The key is the file's path relative to SOURCE, with
 '/' as separator, and the value is its content. Links to files inside SOURCE are followed.
-Other links, devices and pipes are skipped and reported; --follow follows all links. For
-a mounted Kubernetes ConfigMap or Secret, the keys are the names of its entries. Files are
-reported and skipped if they cannot be read, have a name that is not valid UTF-8, or exceed
-the cluster's limits: by default %[1]d bytes, and %[2]d for the name. The exit code is
-then 1, as it is if everything was skipped.
+--follow follows all links. For a mounted Kubernetes ConfigMap or Secret, the keys are the
+names of its entries. Other links, devices and pipes are skipped. So are files that cannot
+be read, have a name that is not valid UTF-8, or exceed the cluster's limits:
+by default %[1]d bytes, and %[2]d for the name.
 
 Directory of Parquet files: with --key-column, --value-column or --format parquet, it is one
 table, as Spark, Hive and DuckDB write it. Directories like year=2026 add columns. Names that
@@ -52,14 +51,17 @@ such references, say with --references whether to expand them.
 
 Redis: --from redis://[[user]:password@]host[:port][/database], or rediss:// for TLS. Keys
 keep their remaining time to live. Redis can stay in use, but a key written during the import
-may be copied with its old or new value: run the command again once nothing writes to Redis
-any more. Keys deleted from Redis since an earlier import stay in BUCKET. Types other than
-strings and hashes, and values that are too large, are skipped and reported, and the exit
-code is then 1. Expiry times of single fields (HEXPIRE) are not copied. To hide the password
-from other users of this machine, put it into the environment variable REDISCLI_AUTH.
---resume cannot continue after a restart of Redis.
+may be copied with its old or new value: repeat the import with --replace once nothing writes
+to Redis any more. Without --replace or --existing, BUCKET must be empty, because it would
+keep keys that Redis has deleted. Other types, hashes whose fields expire (HEXPIRE), and values
+that are too large are skipped. To hide the password from other users of this machine, put it
+into the environment variable REDISCLI_AUTH. --resume cannot continue after a restart of Redis.
 
-The import stops at the first invalid or oversized pair. All pairs before it are imported.
+The import stops at the first invalid or oversized pair, and at the first sign of missing or
+misread input, such as a cut row, a repeated key in chosen columns, or a row of totals. All
+pairs before it are stored. If files or Redis keys are skipped, the import stores the others,
+lists what it has skipped, and fails. An empty source is an error too. Each error names the
+flag that accepts its cause: --accept, --quotes, --format or --allow-empty.
 
 Pairs may have an expiry: "expires":"2026-12-31T23:59:59Z", or "ttl":90 in seconds from now.
 Pairs that have already expired are skipped and counted. --ttl applies to all pairs, and
@@ -92,14 +94,13 @@ fails if there is nothing to compare.
 
 --replace imports into a new bucket with BUCKET's options, called BUCKET.load-TIME-RANDOM,
 which takes BUCKET's name once it is complete and, with --verify, compared. Readers see the
-old contents or the new. The disks need room for both. If the import fails, skips anything,
-sees a sign of missing input, finds no pairs without --allow-empty, or finds fewer than
---min-pairs, BUCKET stays unchanged. --resume continues an interrupted load, but the pairs
-already sent, or a directory of plain files, must not have changed.
+old contents or the new. The disks need room for both. BUCKET stays unchanged if the import
+fails, or has less than 90%% of BUCKET's pairs; --min-pairs sets another minimum. A table, .env
+or .properties file without a final line break may have been cut short, so it must not shrink
+BUCKET at all. --resume continues an interrupted load, but the pairs already sent, or a
+directory of plain files, must not have changed.
 
 The old contents are deleted unless you use --keep-as; see 'manykv bucket replace --help'.
-Without --keep-as and --min-pairs, an import with less than half of the old pairs warns, and
-keeps them as BUCKET.load-safety-copy. A nightly job should use --min-pairs.
 
 ` + replacedWritesHelp + exitsHelp
 
@@ -110,7 +111,7 @@ type importOptions struct {
 	input                      pairsFlags
 	parallel                   int
 	lasts                      ttl
-	hashTags                   bool
+	hashTags, existing         bool
 	minPairs                   loads.MinPairs
 	replaceFlags
 }
@@ -161,7 +162,9 @@ func importCommand(t *cli) *cobra.Command {
 	t.waitsForSpace(cmd)
 	f.BoolVar(&o.hashTags, "hash-tags", false, "with --create or --replace, give the new bucket hash tags; see 'manykv bucket create --help'")
 	o.add(cmd)
+	f.Lookup("allow-empty").Usage = "accept a source without pairs"
 	addMinPairs(cmd, &o.minPairs)
+	f.BoolVar(&o.existing, "existing", false, "with --from, add to a bucket that has pairs, and keep those that Redis lacks")
 	f.StringVar(&o.from, "from", "", "`URL` of a Redis server, such as redis://host:6379/0, instead of SOURCE")
 	f.BoolVar(&o.verify, "verify", false, "read everything back after the import and compare it")
 	f.BoolVar(&o.verifyOnly, "verify-only", false, "do not import; only read everything back and compare")
@@ -182,8 +185,14 @@ func (o *importOptions) checkTarget(create bool) error {
 		return exitcode.Usagef("--min-pairs needs --replace")
 	case o.hashTags && !create && !o.replace:
 		return exitcode.Usagef("--hash-tags needs --create or --replace, because only a new bucket can get hash tags")
+	case o.KeepAs != "" && !o.replace:
+		return exitcode.Usagef("--keep-as needs --replace")
+	case o.existing && o.from == "":
+		return exitcode.Usagef("--existing needs --from; a SOURCE always adds to the bucket's pairs, unless you use --replace")
+	case o.existing && o.replace:
+		return exitcode.Usagef("use either --replace, which discards the bucket's pairs, or --existing, which adds to them")
 	}
-	return o.replaceFlags.check()
+	return nil
 }
 
 func (o *importOptions) check(source string) error {

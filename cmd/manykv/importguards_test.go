@@ -15,8 +15,6 @@ import (
 
 // These are steps of TestReplacingBuckets, which begins each with 3 pairs in "prices".
 
-const safetyCopy = "prices.load-safety-copy"
-
 // paste runs the printed command that contains a text.
 func (s *site) paste(output, text string) {
 	s.t.Helper()
@@ -29,25 +27,76 @@ func (s *site) paste(output, text string) {
 	s.t.Fatalf("got %s, want a command with %q", output, text)
 }
 
-func (s *site) expectNoCopy() {
-	s.t.Helper()
-	if got := s.must("", "bucket", "list"); strings.Contains(got, safetyCopy) {
-		s.t.Errorf("got the buckets %s, want no safety copy", got)
+// mustRefuse checks that a command fails with each text, and reports no success.
+func (r result) mustRefuse(t *testing.T, texts ...string) {
+	t.Helper()
+	r.mustSay(t, exitcode.Failed, texts...)
+	if strings.Contains(r.stdout+r.stderr, "imported") {
+		t.Errorf("got\n%s%s\nwant nothing about imported pairs", r.stdout, r.stderr)
 	}
 }
 
 func testMissingInput(t *testing.T, s *site) {
 	writeFile(t, s.dir, "cut.csv", []byte("key,value,note\na,1,x\nb,2,y\nc,3"))
+	writeFile(t, s.dir, "twice.csv", []byte("id,price\na,1\na,2\n"))
+	writeFile(t, s.dir, "stray.csv", []byte("key,value\na,\"1\nb,2\nc,3\"\n"))
+	writeFile(t, s.dir, "sum.csv", []byte("id,price\na,1\nb,2\nTotal,3\n"))
+	writeFile(t, s.dir, "nothing.csv", nil)
 	writeFile(t, s.dir, "linked/a", nil)
 	testkit.Must(t, os.Symlink("unmounted", filepath.Join(s.dir, "linked", "b")))
 	writeFile(t, s.dir, "table/part-1.parquet", nil)
 	s.must("", "export", "prices", "table/part-0.parquet")
-	for source, says := range map[string]string{
-		"cut.csv --key-column key": "may be truncated", "linked": "left out", "table --format parquet": "empty",
+	for _, c := range []struct{ source, says, flag string }{
+		{"cut.csv --key-column key", "line 4: the file may be truncated", "--accept truncated"},
+		{"twice.csv --key-column id", `line 3: the key "a" is in line 2 too`, "--accept repeated-keys"},
+		{"stray.csv", "line 2: ", "--quotes literal"},
+		{"sum.csv --key-column id", `line 4: the row "Total"`, "--accept totals"},
+		{"nothing.csv", "no pairs", "--allow-empty"},
+		{"linked", "b: a broken link", "--accept skipped"},
+		{"table --format parquet", "part-1.parquet is empty", "--accept skipped"},
 	} {
-		s.run("", strings.Fields("import prices --replace "+source)...).mustSay(t, exitcode.Failed, says)
-		s.run("", strings.Fields("import lenient --create "+source)...).mustSay(t, 0, says)
+		for _, target := range []string{"prices --replace ", "plain --create "} {
+			s.run("", strings.Fields("import "+target+c.source)...).mustRefuse(t, c.says, c.flag)
+		}
+		accepted := strings.Fields("import accepted --create --replace --min-pairs 0 --verify " + c.source + " " + c.flag + " --accept lossy")
+		s.run("", accepted...).mustSay(t, 0, "imported ")
 	}
+	s.expectRows("prices", rowsOf("old", 3))
+	s.run("id,price\nx,1\nx,2\n", "set-many", "plain", "--key-column", "id", "--value-column", "price").mustRefuse(t, "line 3", "--accept repeated-keys")
+	s.expect(0, "1", "get", "plain", "x")
+	s.run("", "import", "plain", "cut.csv", "--accept", "all").mustFail(t, exitcode.Misused, "repeated-keys")
+}
+
+func testShrinking(t *testing.T, s *site) {
+	night := func(rows string, flags ...string) result {
+		return s.run(rows, append([]string{"import", "prices", "-", "--replace", "--keep-as", "kept"}, flags...)...)
+	}
+	// Release 1.5.0 kept replaced contents under this name.
+	const safetyCopy = "prices.load-safety-copy"
+	s.must(rowsOf("new", 100), "import", "prices", "-", "--replace", "--keep-as", safetyCopy)
+
+	night(rowsOf("bad", 89)).mustRefuse(t, "89, want at least 90 (90% of 100)", "--min-pairs 89")
+	night(rowsOf("bad", 1), "--allow-empty").mustRefuse(t, "too few pairs")
+	expired := strings.ReplaceAll(rowsOf("late", 100), "}", `,"expires":"2020-01-01T00:00:00Z"}`)
+	night(expired+rowsOf("bad", 1)).mustRefuse(t, "too few pairs: 1,")
+	s.must(rowsOf("bad", 89), "import", "small", "-", "--create")
+	s.run("", "bucket", "replace", "prices", "--with", "small").mustRefuse(t, "--min-pairs 89")
+	s.expectRows("prices", rowsOf("new", 100))
+	s.expectRows("small", rowsOf("bad", 89))
+
+	table := func(rows int) string {
+		text := "key,value"
+		for i := range rows {
+			text += fmt.Sprintf("\nk%d,1", i)
+		}
+		return text
+	}
+	night(table(100)).mustSay(t, 0, "imported 100 pairs", "100 pairs after")
+	night(table(99), "--min-pairs", "90%").mustRefuse(t, "99 instead of 100", "line 100 of standard input has no line break", "--accept truncated")
+	night(table(99), "--accept", "truncated").mustSay(t, 0, "99 pairs after")
+	night(table(90)+"\n").mustSay(t, 0, "90 pairs after")
+
+	s.must("", "bucket", "replace", "prices", "--with", safetyCopy) // an undo
 	s.expectRows("prices", rowsOf("old", 3))
 }
 
@@ -62,7 +111,7 @@ func testMinPairs(t *testing.T, s *site) {
 		{"import absent - --replace --create --min-pairs 3", exitcode.Failed, "too few pairs: 2, want at least 3"},
 		{"bucket replace prices --with next --min-pairs 3", exitcode.Failed, "lower --min-pairs"},
 		{"import prices - --replace --min-pairs 0.9", exitcode.Misused, "such as 90%"},
-		{"import prices - --replace --min-pairs=", exitcode.Misused, "such as 90%"},
+		{"import prices - --replace --min-pairs=", exitcode.Misused, "--min-pairs is empty"},
 		{"import prices - --min-pairs 1", exitcode.Misused, "needs --replace"},
 	} {
 		s.run(rowsOf("new", 2), strings.Fields(c.args)...).mustSay(t, c.code, c.says)
@@ -70,40 +119,6 @@ func testMinPairs(t *testing.T, s *site) {
 	s.expectRows("prices", rowsOf("old", 3))
 	s.must("", "bucket", "replace", "prices", "--with", "next", "--min-pairs", "66%")
 	s.must("", "import", "prices", "-", "--replace", "--allow-empty", "--min-pairs", "0")
-	s.expectNoCopy()
-}
-
-func testSafetyCopy(t *testing.T, s *site) {
-	config := filepath.Join(defaultDir, clientFile)
-	night := func(rows string, flags ...string) result {
-		return s.run(rows, append([]string{"import", "prices", "-", "--replace"}, flags...)...)
-	}
-	good := rowsOf("good", 100)
-	night(good).mustSay(t, 0, "100 pairs after")
-	night(rowsOf("bad", 40), "--json").mustSay(t, 0, "warning", "from 100 pairs to 40", `"kept_as":"`+safetyCopy, `"safety_copy":{`)
-	second := night(rowsOf("worse", 1), "--config", config)
-	second.mustSay(t, 0, "warning", "100 pairs remains", "--yes --config ")
-	s.expectRows(safetyCopy, good)
-	for _, format := range []string{"table", "json"} {
-		s.runUntil(func(r result) bool { return strings.Contains(r.stdout, "bucket replace prices --with "+safetyCopy) }, "status", "-o", format)
-	}
-	s.paste(second.stderr, "bucket replace")
-	s.expectRows("prices", good)
-	s.expectNoCopy()
-
-	night(rowsOf("bad", 1)).mustSay(t, 0, "warning")
-	night(good).mustSay(t, 0, "deleted the safety copy")
-	s.expectNoCopy()
-
-	s.must(rowsOf("restored", 50), "import", safetyCopy, "-", "--create") // an ordinary bucket, as after a restore
-	bad := night(rowsOf("bad", 1))
-	s.expectRows(safetyCopy, good)
-	s.paste(bad.stderr, "bucket delete")
-	s.expectNoCopy()
-
-	night(good).mustSay(t, 0, "100 pairs after")
-	night(rowsOf("small", 1), "--keep-as", "kept").mustSay(t, 0, "1 pair after")
-	s.expectNoCopy()
 }
 
 func testLeftovers(t *testing.T, s *site) {

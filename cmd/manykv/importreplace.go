@@ -82,6 +82,7 @@ func (r *importRun) openLoad(ctx context.Context, c *client.Client, state transf
 }
 
 func (r *importRun) publish(ctx context.Context, load *loads.Load, state transfer.StateFile) error {
+	load.Unterminated = r.unterminated
 	sum, err := load.Publish(ctx)
 	switch {
 	case errors.Is(err, loads.ErrEmpty), errors.Is(err, loads.ErrTooFew):
@@ -94,10 +95,10 @@ func (r *importRun) publish(ctx context.Context, load *loads.Load, state transfe
 		return err
 	}
 	r.summary["replace"] = sum
+	r.printResults()
 	if !r.cli.AsJSON {
 		sum.Print(r.cli.Out)
 	}
-	sum.PrintWarning(r.cli.Err)
 	return errors.Join(r.printJSON(), state.Remove())
 }
 
@@ -108,7 +109,6 @@ func (r *importRun) confirmPublished(ctx context.Context, c *client.Client, targ
 	if _, err := r.load(r.options.config(r.cli, r.cli.client.Load()), target, state); err != nil {
 		return fmt.Errorf("an earlier run has already replaced bucket %q: %w", r.bucket, err)
 	}
-	loads.WarnOfCopy(ctx, c, r.bucket, r.cli.Err) // the earlier run may have ended before its warning
 	err := r.cli.Result(map[string]bool{"already_replaced": true}, "an earlier run has already replaced bucket %q with this source\n", r.bucket)
 	return errors.Join(err, state.Remove())
 }

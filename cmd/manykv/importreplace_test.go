@@ -35,7 +35,7 @@ func TestReplacingBuckets(t *testing.T) {
 		{"replaced during a read", testReplacedDuringARead},
 		{"missing input", testMissingInput},
 		{"a minimum of pairs", testMinPairs},
-		{"the safety copy", testSafetyCopy},
+		{"shrinking", testShrinking},
 		{"leftovers", testLeftovers},
 		{"hash tags", testImportWithHashTags},
 		{"rights", testRightsOfLoads},
@@ -43,7 +43,6 @@ func TestReplacingBuckets(t *testing.T) {
 		t.Run(step.name, func(t *testing.T) {
 			s := &site{t: t, dir: s.dir}
 			s.must(rowsOf("old", 3), "import", "prices", "-", "--replace", "--create", "--min-pairs", "0")
-			s.run("", "bucket", "delete", safetyCopy, "--yes") // an earlier step may have left one
 			step.run(t, s)
 			states, _ := filepath.Glob(filepath.Join(s.dir, "state*"))
 			if loads := s.unfinishedLoads(); len(loads)+len(states) > 0 {
@@ -102,7 +101,7 @@ func (s *site) stalledImport(flags ...string) (p *process, input io.Closer) {
 }
 
 func testReplaceAndUndo(t *testing.T, s *site) {
-	r := s.run(rowsOf("new", 2), "import", "prices", "-", "--replace", "--keep-as", "kept")
+	r := s.run(rowsOf("new", 2), "import", "prices", "-", "--replace", "--keep-as", "kept", "--min-pairs", "2")
 	r.mustSay(t, 0, "3 pairs before, 2 pairs after")
 	s.expectRows("prices", rowsOf("new", 2))
 	s.must("", strings.Fields(lastLine(r.stdout))[1:]...)
@@ -138,9 +137,9 @@ func testFailedLoads(t *testing.T, s *site) {
 		{"import typo bad --replace", exitcode.Failed, "use --create"},
 		{"import prices bad --replace --keep-as unrelated", exitcode.Failed, "does not have earlier contents"},
 		{"import prices bad --replace --keep-as prices", exitcode.Misused, "want another name"},
-		{"import prices bad --replace --keep-as=", exitcode.Misused, "want the name of a bucket"},
+		{"import prices bad --replace --keep-as=", exitcode.Misused, "--keep-as is empty"},
 		{"import prices bad --replace --verify-only", exitcode.Misused, "imports nothing"},
-		{"import prices bad --keep-as kept", exitcode.Misused, "need --replace"},
+		{"import prices bad --keep-as kept", exitcode.Misused, "needs --replace"},
 		{"bucket replace prices --with unrelated", exitcode.Failed, "use --allow-empty"},
 		{"bucket replace prices", exitcode.Misused, "--with is missing"},
 	} {
@@ -211,7 +210,7 @@ func testResumeAroundTheSwitch(t *testing.T, s *site) {
 
 func testConcurrentImports(t *testing.T, s *site) {
 	plain, input := s.stalledImport()
-	s.must(rowsOf("new", 2), "import", "prices", "-", "--replace")
+	s.must(rowsOf("new", 2), "import", "prices", "-", "--replace", "--min-pairs", "0")
 	testkit.Must(t, input.Close())
 	result{code: plain.wait(), stderr: plain.out.tail()}.mustFail(t, exitcode.Failed, "the bucket was replaced")
 	s.expectRows("prices", rowsOf("new", 2))
@@ -238,7 +237,7 @@ func testReplacedDuringARead(t *testing.T, s *site) {
 		testkit.Must(t, pipe.Close())
 		_, err = bufio.NewReader(output).ReadByte()
 		testkit.Must(t, err)
-		s.must(rowsOf("new", 2), "import", "prices", "-", "--replace")
+		s.must(rowsOf("new", 2), "import", "prices", "-", "--replace", "--min-pairs", "0")
 		_, err = io.Copy(io.Discard, output)
 		testkit.Must(t, err)
 		testkit.Must(t, output.Close())
@@ -261,10 +260,6 @@ func testRightsOfLoads(t *testing.T, s *site) {
 		s.run(rowsOf("new", 2), load...).mustFail(t, exitcode.Failed, needed)
 	}
 	s.must("", strings.Fields("user set loader "+strings.ReplaceAll(needed, "'", ""))...)
-	s.must(rowsOf("new", 2), load...)
-	s.expectRows("prices", rowsOf("new", 2))
-
-	empty := s.run("", "import", "prices", "-", "--replace", "--allow-empty", "--config", filepath.Join("loader", clientFile))
-	s.paste(empty.stderr, "bucket replace") // the same grants cover the safety copy
-	s.expectRows("prices", rowsOf("new", 2))
+	s.must(rowsOf("new", 3), load...)
+	s.expectRows("prices", rowsOf("new", 3))
 }

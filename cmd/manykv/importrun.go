@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -52,7 +54,11 @@ func importFile(ctx context.Context, t *cli, bucket, name string, o *importOptio
 		return err
 	}
 	r.load = func(cfg transfer.Config, to *client.Bucket, state transfer.StateFile) (transfer.Figures, error) {
-		return cfg.ImportFile(ctx, in, o.lasts.forAll(to), state)
+		sum, err := cfg.ImportFile(ctx, in, o.lasts.forAll(to), state)
+		if err == nil && !o.input.Accepts(records.Truncated) {
+			r.unterminated = sum.Unterminated
+		}
+		return sum, err
 	}
 	r.compare = func(cfg transfer.Config, from *client.Bucket) (transfer.Figures, error) {
 		return cfg.VerifyFile(ctx, name, from)
@@ -72,6 +78,9 @@ type importRun struct {
 
 	summary map[string]any // the output of --json
 	field   string         // the name of the import's figures in summary
+
+	results      []string // the lines of output so far; a load holds them back until it is published
+	unterminated string   // see loads.Load
 }
 
 // run imports, compares, or both.
@@ -90,12 +99,32 @@ func (r *importRun) run(ctx context.Context) error {
 		if !o.verifyOnly {
 			warnUntagged(t, r.bucket, b)
 		}
+		if o.from != "" && !o.existing && !o.state(b).Exists() {
+			if err := checkEmpty(ctx, b); err != nil {
+				return err
+			}
+		}
 		incomplete, err := r.fill(ctx, b, o.state(b))
 		if err != nil {
 			return o.resumable(err)
 		}
 		return errors.Join(incomplete, r.printJSON())
 	})
+}
+
+// checkEmpty refuses to import from Redis into a bucket that has pairs. Programs would find keys that Redis has deleted
+// since an earlier import, such as revoked sessions.
+func checkEmpty(ctx context.Context, b *client.Bucket) error {
+	for page, err := range transfer.Pages(ctx, b.Reading(kv.Linearizable), "", 0) {
+		if err != nil {
+			return err
+		}
+		if len(page.Keys) > 0 {
+			return exitcode.Hint(fmt.Errorf("bucket %q has pairs, and would keep those that Redis has deleted", b.Name()),
+				"use --replace to get exactly the keys of Redis, or --existing to add them to the bucket's pairs")
+		}
+	}
+	return nil
 }
 
 // fill imports into a bucket and compares it, as the flags ask. incomplete says that pairs were skipped or
@@ -111,7 +140,12 @@ func (r *importRun) fill(ctx context.Context, b *client.Bucket, state transfer.S
 			return nil, err
 		}
 		r.summary[r.field] = sum
-		incomplete = remark(t.Terminal, sum, "imported")
+		incomplete = o.unaccepted(sum.Failure())
+		if incomplete == nil {
+			r.report(sum, "imported")
+		} else {
+			r.report(sum, "stored only")
+		}
 	}
 	if o.verify || o.verifyOnly {
 		sum, through, err := o.compare(ctx, t, b.Name(), r.compare)
@@ -119,13 +153,45 @@ func (r *importRun) fill(ctx context.Context, b *client.Bucket, state transfer.S
 			return nil, err
 		}
 		r.summary["verify"] = sum
-		differs := remark(t.Terminal, sum, "compared through "+through+":")
+		r.report(sum, "compared through "+through+":")
+		differs := o.unaccepted(sum.Failure())
 		if o.replace && errors.Is(differs, transfer.ErrNothingToCompare) {
 			differs = nil // --allow-empty decides
 		}
 		incomplete = cmp.Or(differs, incomplete)
 	}
 	return incomplete, nil
+}
+
+// unaccepted returns the failure of a step with the flag that accepts it, or nil if that flag is given.
+func (o *importOptions) unaccepted(failure error) error {
+	_, skipped := errors.AsType[transfer.Incomplete](failure)
+	empty := errors.Is(failure, transfer.ErrNoInput)
+	switch {
+	case skipped && o.input.Accepts(records.Skipped), empty && o.AllowEmpty:
+		return nil
+	case skipped:
+		return exitcode.Hint(failure, "to do without what is listed above, use --accept "+string(records.Skipped))
+	case empty:
+		return exitcode.Hint(failure, "check the source; if it is complete, use --allow-empty")
+	}
+	return failure
+}
+
+// report prints the remarks of a step and, unless a load may still be refused, its result.
+func (r *importRun) report(sum transfer.Figures, did string) {
+	r.cli.Err.Printf("%s", sum.Remarks())
+	r.results = append(r.results, fmt.Sprintf("%s %s\n", did, sum))
+	if !r.options.replace {
+		r.printResults()
+	}
+}
+
+func (r *importRun) printResults() {
+	if !r.cli.AsJSON {
+		r.cli.Out.Printf("%s", strings.Join(r.results, ""))
+	}
+	r.results = nil
 }
 
 // printJSON prints the summary if --json asks for it.
@@ -146,7 +212,6 @@ func (o *importOptions) config(t *cli, c *client.Client) transfer.Config {
 	cfg.Parallel = o.parallel
 	cfg.Follow = o.follow
 	cfg.Input = o.input.Options
-	cfg.Input.Complete = o.replace // what is missing from the input would be deleted from the bucket
 	cfg.Stdin = t.In
 	return cfg
 }
@@ -166,7 +231,7 @@ func (o *importOptions) state(b *client.Bucket) transfer.StateFile {
 // resumable adds a hint on how to resume to the error of an interrupted import.
 func (o *importOptions) resumable(err error) error {
 	if o.resume == "" {
-		return hintStopped(err, "everything before that was imported; with --resume STATE-FILE, an import can continue where it stopped")
+		return hintStopped(err, "the pairs before that are stored; with --resume STATE-FILE, an import can continue where it stopped")
 	}
 	return hintStopped(err, "run the same command again to continue")
 }

@@ -22,6 +22,14 @@ func formatNames() (names []string) {
 	return names
 }
 
+func signNames() string {
+	var names []string
+	for _, sign := range records.Signs() {
+		names = append(names, string(sign))
+	}
+	return strings.Join(names, ", ")
+}
+
 // pairsFlags are the flags of commands that read pairs.
 type pairsFlags struct {
 	records.Options
@@ -36,7 +44,12 @@ func (p *pairsFlags) add(t *cli, f *pflag.FlagSet) {
 	f.Func("key-column", "`name` of the column or JSON field that holds the keys (default: key)", parseTo(&p.KeyColumn, parseColumn))
 	f.Func("value-column", "`name` of the column or JSON field that holds the values (default: value; with --key-column, a JSON object of all other columns)", parseTo(&p.ValueColumn, parseColumn))
 	f.Func("quotes", "`how` to read quotation marks in a table: as in \"csv\", or as \"literal\" text "+
-		"(default: csv, but ambiguous TSV is refused)", parseTo(&p.Quotes, records.ParseQuotes))
+		"(default: csv, but ambiguous rows are refused)", parseTo(&p.Quotes, records.ParseQuotes))
+	f.Func("accept", "`signs` of missing or misread input to accept, with commas between them: "+signNames(), func(list string) error {
+		signs, err := records.ParseSigns(list)
+		p.Accept = append(p.Accept, signs...) // each error names one sign, so users repeat the flag
+		return err
+	})
 	f.BoolVar(&p.noExpiry, "no-expiry", false, "ignore the expiry times in the input")
 	f.Func("references", "`how` to read ${NAME} in .env and .properties files: \"keep\" it as written, or \"expand\" it to the value of NAME on an earlier line (default: refuse it)",
 		parseTo(&p.References, records.ParseReferences))

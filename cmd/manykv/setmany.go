@@ -25,15 +25,17 @@ supports:
   {"key":"k","fields":{"name":"Ada"}}     a hash
 
 --key-column and --value-column select the columns of a table or the fields of JSON
-objects, as in 'manykv import'.
+objects. As in 'manykv import', a sign of missing or misread input is an error unless
+--accept names it.
 
 --ttl sets the expiry of all pairs. Without it, pairs on standard input may have their own:
 "ttl":90 in seconds, or "expires" with a time. Pairs that have already expired are skipped.
 
-If a key occurs more than once, the last value wins. Standard input may be of any
-length. It is sent in calls of at most 1,000 keys and 4 MiB, one after the other, until
-one fails. A batch is not atomic: after a failure, the command reports how many keys
-were applied, were not applied or have an unknown outcome, and names the first ones.
+If a key occurs more than once, the last value wins, but in chosen columns that is an error.
+Standard input may be of any length. It is sent in calls of at most 1,000 keys and 4 MiB,
+one after the other, until one fails. A batch is not atomic: after a failure, the command
+reports how many keys were applied, were not applied or have an unknown outcome, and names
+the first ones.
 If the cluster's disks are full, it waits for up to --space-wait; with KEY=VALUE arguments,
 only if that flag is given.` + exitsHelp
 

@@ -33,8 +33,7 @@ it holds and leads, and the size of its log, data and memory. Each shard has a r
 its slots, leader, term, the leader's commit index and last snapshot index, and how many
 entries each replica is behind the leader. +n4=7 marks a replica that does not vote: it
 is still catching up, or has moved to another node and is about to be removed. Below the
-tables are replicas being moved, unfinished loads, safety copies of imports, and other
-work. -o json shows more.
+tables are replicas being moved, unfinished loads, and other work. -o json shows more.
 
 A busy cluster has up to three more tables: the cache's hits by bucket, the buckets whose
 writes are held back, and the share and backlog of each background task. You see only the

@@ -18,10 +18,7 @@ const (
 	maxTargetBytes = 255 - len(marker+timeLayout+"-01234567")
 )
 
-var (
-	loadName          = regexp.MustCompile(`.\.load-(\d{8}T\d{6}Z)-[0-9a-fr][0-9a-f]{7}$`)
-	shortenedCopyName = regexp.MustCompile(`.\.load-[0-9a-f]{8}-` + copySuffix + `$`)
-)
+var loadName = regexp.MustCompile(`.\.load-(\d{8}T\d{6}Z)-[0-9a-fr][0-9a-f]{7}$`)
 
 // Prefix returns what the names of all loads for a target begin with.
 func Prefix(target string) string {

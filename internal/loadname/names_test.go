@@ -1,7 +1,6 @@
 package loadname
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -54,21 +53,9 @@ func TestPrintedCommandsSelectTheCluster(t *testing.T) {
 	}
 }
 
-func TestNamesOfSafetyCopies(t *testing.T) {
-	long := strings.Repeat("x", maxTargetBytes)
-	targets := []string{"prices", "-a", long, long + "a", long + "b", strings.Repeat("x", 255), strings.Repeat("€", 85)}
-	var names []string
-	var want []SafetyCopy
-	for _, target := range targets {
-		name := CopyName(target)
-		if kv.CheckBucketName(name) != nil || !strings.HasPrefix(name, Prefix(target)) || Parse(name) != nil || slices.Contains(names, name) {
-			t.Errorf("got %q, want a valid and unique name that the grant for loads covers, but not that of a load", name)
-		}
-		names, want = append(names, target, name), append(want, *CopyOf(target))
-	}
-	orphan := CopyName(long + "deleted")
-	names, want = append(names, orphan), append(want, SafetyCopy{Bucket: orphan, Remove: DeleteCommand(orphan)})
-	if got := FindCopies(names); !slices.Equal(got, want) {
-		t.Errorf("got %+v, want %+v", got, want)
+// Release 1.5.0 kept replaced contents under these names. Imports and restores would delete a load.
+func TestSafetyCopiesAreNotLoads(t *testing.T) {
+	if got := Find([]string{"prices.load-safety-copy", strings.Repeat("x", maxTargetBytes) + ".load-0123abcd-safety-copy"}); got != nil {
+		t.Errorf("got the loads %+v, want none", got)
 	}
 }

@@ -16,9 +16,9 @@ func TestNoRecordIsDroppedSilently(t *testing.T) {
 	)
 	literal, byID := Options{Quotes: LiteralQuotes}, Options{KeyColumn: "id"}
 	for _, c := range []struct {
-		text               string
-		o                  Options
-		want, warns, fails string
+		text        string
+		o           Options
+		want, fails string
 	}{
 		{text: tsv + stray, fails: "--quotes csv or --quotes literal"},
 		{text: strings.ReplaceAll(tsv+stray, "\n", "\r\n\r\n"), fails: "--quotes csv or"},
@@ -29,23 +29,23 @@ func TestNoRecordIsDroppedSilently(t *testing.T) {
 		{text: "\"key\"\t\"value\"\n" + stray, want: joined},
 		{text: tsv + "a\t\"x\" y\n", fails: "--quotes literal"},
 		{text: tsv + "a\t\"x\n", fails: "--quotes literal"},
-		{text: tsv + "a\t\"x\"\n", want: "a=x|", warns: "removing the quotation marks"},
-		{text: tsv + "a\t\"x\nb\nc\ty\"\n", want: "a=x\nb\nc\ty|", warns: "join 3 lines"},
+		{text: tsv + "a\t\"x\"\n", fails: `line 2: "x" needs no quotation marks`},
+		{text: tsv + "a\t\"x\"\n", o: Options{Quotes: CSVQuotes}, want: "a=x|"},
+		{text: tsv + "a\t\"x\nb\nc\ty\"\n", fails: "joins 3 lines"},
 		{text: tsv + "a\t\"x\ny\"\nb\t\"x\ty\"\n", want: "a=x\ny|b=x\ty|"},
-		{text: "key,value\na,\"x\nb,y\nc,z\"\n", want: "a=x\nb,y\nc,z|", warns: "join 3 lines"},
+		{text: "key,value\na,\"x\nb,y\nc,z\"\n", fails: "joins 3 lines into one row, but may be part of the text: choose with --quotes"},
+		{text: "key,value\na,\"x\nb,y\nc,z\"\n", o: Options{Quotes: CSVQuotes}, want: "a=x\nb,y\nc,z|"},
+		{text: "id;x;y\n0;a;b\n1;\"Ana;Lima\n2;Ben\";Rome\n", o: byID, want: `0={"x":"a","y":"b"}|`, fails: `line 3: the '"' before`},
+		{text: "key, value\na, \"x\nb, y\"\n", fails: "joins 2 lines"},
 		{text: "key\tvalue\tmanykv_encoding\na\t\"x\t\nb\ty\"\t\n", want: "a=x\t\nb\ty|"},
 		{text: "key\tvalue\tmanykv_encoding\n", o: literal, fails: "without --quotes"},
 
-		{text: "id,x,y\n1,a", o: byID, want: `1={"x":"a","y":""}|`, warns: "may be truncated"},
 		{text: "id,x,y\n1,a,b", o: byID, want: `1={"x":"a","y":"b"}|`},
 		{text: "key,value,expires,manykv_encoding\na,12", fails: "truncated"},
-		{text: "a.b=1,\\\n", want: "a.b=1,|", warns: "may be truncated"},
 
 		{text: etcd + `"more":true,"count":900}`, want: "a=1|", fails: "only 1 of 900 keys"},
 		{text: etcd + `"more":true}`, o: Options{Format: Etcd}, want: "a=1|", fails: "incomplete"},
-		{text: etcd + `"count":"2"}`, want: "a=1|", warns: "only 1 of 2 keys"},
 		{text: etcd + `"more":true,"count":2}` + etcd + `"more":false,"count":1}`, want: "a=1|a=1|"},
-		{text: etcd + `"more":true,"count":9}` + etcd + `"count":1}`, want: "a=1|a=1|", warns: "1 of 9 keys"},
 
 		{text: scan, fails: "jq '.Items' FILE"},
 		{text: scan, o: byID, fails: "jq '.Items' FILE"},
@@ -53,9 +53,9 @@ func TestNoRecordIsDroppedSilently(t *testing.T) {
 		{text: `{"links":[{}],"hits":{"total":1,"hits":[{"_id":1}]}}`, fails: "jq '.hits.hits' FILE"},
 		{text: `{"columns":["a"],"data":[[1]]}`, fails: "jq '.data' FILE"},
 		{text: `{"Items":[{"a":"` + strings.Repeat("x", MaxText) + `"}]}`, fails: "jq '.Items' FILE"},
-		{text: `{"all users":[{"id":1}]}`, want: `all users=[{"id":1}]|`, warns: `jq '."all users"' FILE`},
-		{text: `{"menu":{"items":[{"id":1}]}}`, want: `menu={"items":[{"id":1}]}|`, warns: "jq '.menu.items' FILE"},
-		{text: `{"data":{"a":"1"}}`, want: `data={"a":"1"}|`, warns: "jq '.data' FILE"},
+		{text: `{"all users":[{"id":1}]}`, fails: `jq '."all users"' FILE`},
+		{text: `{"menu":{"items":[{"id":1}]}}`, fails: "jq '.menu.items' FILE"},
+		{text: `{"data":{"a":"1"}}`, fails: "jq '.data' FILE"},
 		{text: `{"items":[1],"rows":[],"data":"[{","db":{"n":1}}`, want: `items=[1]|rows=[]|data=[{|db={"n":1}|`},
 		{text: `{"key":"a","value":[{"id":1}]}`, want: `a=[{"id":1}]|`},
 	} {
@@ -63,8 +63,8 @@ func TestNoRecordIsDroppedSilently(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%.200q: got %q, want %q", c.text, got, c.want)
 		}
-		if (warnings == "") != (c.warns == "") || !strings.Contains(warnings, c.warns) {
-			t.Errorf("%.200q: got the warnings %q, want %q", c.text, warnings, c.warns)
+		if warnings != "" {
+			t.Errorf("%.200q: got the warnings %q, want none", c.text, warnings)
 		}
 		if (err == nil) != (c.fails == "") || !strings.Contains(fmt.Sprint(err), c.fails) {
 			t.Errorf("%.200q: got the error %v, want %q", c.text, err, c.fails)

@@ -30,20 +30,16 @@ type table struct {
 	buf       []byte
 	ends      []int // ends of the row's cells in buf
 
-	quotedCell   int  // index of the row's first quoted cell; -1 if there is none
-	unterminated bool // the input ends in this row, without a line break
-
-	warnedOfLines, warnedOfQuotes bool // see checkQuotes
+	quotedCell int // index of the row's first quoted cell; -1 if there is none
 
 	layout
 	columns int             // the number of cells in the header
 	header  map[string]bool // the folded column names
 	named   []bool          // whether each column has a name, up to the last that does
-	// unnamed and total are true after a warning about a cell in a column without a name, and about a row of totals.
-	unnamed, total bool
-	numbered       bool // the previous key begins with a digit
-	padded         bool // a name in the header is surrounded by blanks
-	spaced         bool // a blank after a separator belongs to it, as in the header
+	above   tally           // see checkTotals
+	unnamed bool            // a warning has mentioned a column without a name
+	padded  bool            // a name in the header is surrounded by blanks
+	spaced  bool            // a blank after a separator belongs to it, as in the header
 }
 
 // encodedColumn is the name of a column or field that holds base64.
@@ -116,7 +112,7 @@ func (c *table) cell() (last bool, err error) {
 			if err := c.t.failure(); err != nil {
 				return false, err
 			}
-			c.unterminated = true
+			c.t.unterminated = true
 			return true, c.t.check(c.t.line, c.buf[begins:])
 		}
 		i := bytes.IndexAny(rest, stops)
@@ -227,7 +223,9 @@ func (c *table) record() (r Record, err error) {
 	if err != nil {
 		return r, err
 	}
-	c.noteTotal(r.Key)
+	if err := c.checkTotals(r.Key); err != nil {
+		return r, err
+	}
 	err = c.finish(&r, c.at)
 	return r, err
 }
@@ -236,51 +234,37 @@ func (c *table) record() (r Record, err error) {
 // line break or empty cells at the end of a row, but CSVWriter does neither.
 func (c *table) checkEnd() error {
 	exported, short := c.encoding >= 0, len(c.ends) < len(c.named)
-	switch {
-	case !c.unterminated:
-	case exported && short:
-		return fmt.Errorf("the file is truncated: its last row has %d of %d cells", len(c.ends), len(c.named))
-	case exported, short:
-		sign := fmt.Sprintf("the file may be truncated: it ends in column %d of %d, without a line break", len(c.ends), c.columns)
-		return c.asked.incomplete(c.line, sign, "add the line break")
+	if !c.t.unterminated || !exported && !short {
+		return nil
 	}
-	return nil
+	if exported && short { // the row cannot be decoded
+		return fmt.Errorf("the file is truncated: its last row has %d of %d cells", len(c.ends), len(c.named))
+	}
+	return c.asked.Refuse(Truncated, "the file may be truncated: it ends in column %d of %d, without a line break", len(c.ends), c.columns)
 }
 
 // checkUnnamed refuses a cell in a column without a name, unless it is a row number as pandas and R write it, or
-// the caller named columns.
+// the caller named the column of the values.
 func (c *table) checkUnnamed() error {
 	for i := range c.ends {
 		cell := c.at(i)
+		if len(cell) == 0 || i < len(c.named) && c.named[i] {
+			continue
+		}
+		isRowNumber := i == 0 && len(bytes.Trim(cell, "0123456789")) == 0
 		switch {
-		case len(cell) == 0 || i < len(c.named) && c.named[i]:
 		case i >= len(c.named):
 			return fmt.Errorf("%.40q in a column without a name; a cell that contains %q must be quoted", cell, c.separator)
-		case !c.asked.chosen() && (i > 0 || len(bytes.Trim(cell, "0123456789")) > 0):
+		case !c.asked.chosen() && !isRowNumber:
 			return fmt.Errorf("%.40q in a column without a name: remove column %d, or name it in the header", cell, i+1)
+		case c.value < 0 && !isRowNumber && !c.asked.Accepts(Skipped):
+			return c.asked.Refuse(Skipped, "%.40q would be left out, because column %d has no name in the header", cell, i+1)
 		case !c.unnamed:
 			c.unnamed = true
 			c.asked.warnf("line %d: ignoring column %d, which has no name", c.line, i+1)
 		}
 	}
 	return nil
-}
-
-// totals matches the label of a row that sums up others.
-var totals = regexp.MustCompile(`(?i)^((grand |sub-?)?totals?|sum):?$`)
-
-// noteTotal warns about the first row that has such a label and differs from the others: it follows a numeric key, or
-// has gaps.
-func (c *table) noteTotal(key string) {
-	afterNumber := c.numbered
-	c.numbered = key[0] >= '0' && key[0] <= '9'
-	if c.total || c.encoding >= 0 || len(key) > len("grand totals:") || !totals.MatchString(key) {
-		return
-	}
-	c.total = afterNumber || c.asked.chosen() && c.filled() < len(c.header)
-	if c.total {
-		c.asked.warnf("line %d: %q is imported as a key, but its row looks like the totals of a spreadsheet", c.line, key)
-	}
 }
 
 // object returns a JSON object of all columns except the key.

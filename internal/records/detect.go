@@ -2,6 +2,7 @@ package records
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"regexp"
 	"unicode/utf8"
@@ -36,7 +37,7 @@ func (r *reader) recognise() (Format, error) {
 		return lines, nil
 	}
 	line, number, err := firstLine(head)
-	switch {
+	switch err := cmp.Or(err, checkFirstLines(head)); {
 	case err != nil:
 		return "", err
 	case bytes.ContainsAny(line, separators):

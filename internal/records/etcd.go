@@ -30,16 +30,14 @@ func (r *jsonReader) endEtcdPage(o *object) error {
 		}
 		page.count, _ = strconv.Atoi(string(count.text)) // 0 means unknown
 	}
-	const remedy = "import the output of jq 'del(.more, .count)' FILE"
 	// A page may begin with the last key of the previous one.
 	if left := r.page.count - r.page.pairs; r.page.more && page.count != left && page.count != left+1 {
-		sign := r.page.String() + ", and the next response does not seem to continue it"
-		if err := r.asked.incomplete(r.page.line, sign, remedy); err != nil {
+		if err := r.asked.Refuse(Truncated, "%v, and the next response does not seem to continue it", r.page); err != nil {
 			return r.t.errorAt(r.page.line, "%w", err)
 		}
 	}
-	if !page.more && page.pairs < page.count { // the user may have filtered it on purpose
-		if err := r.asked.incomplete(page.line, page.String(), remedy); err != nil {
+	if !page.more && page.pairs < page.count {
+		if err := r.asked.Refuse(Truncated, "%v", page); err != nil {
 			return r.t.errorAt(page.line, "%w", err)
 		}
 	}
@@ -56,9 +54,8 @@ func (p etcdPage) String() string {
 
 // checkLastEtcdPage returns an error if the input has ended although etcd had more keys.
 func (r *jsonReader) checkLastEtcdPage() error {
-	if !r.page.more {
+	if !r.page.more || r.asked.Accepts(Truncated) {
 		return nil
 	}
-	return r.t.errorAt(r.page.line, "%v: export again without --limit; "+
-		"to accept this part, import the output of jq 'del(.more)' FILE", r.page)
+	return r.t.errorAt(r.page.line, "%w", r.asked.Refuse(Truncated, "%v: export again without --limit", r.page))
 }

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -59,24 +60,43 @@ func findSeparator(head []byte, asked Options) (found byte) {
 	return found
 }
 
-// readHeader reads the header. Rows above it are skipped if they have one cell, like a
-// title, or if the caller named columns.
-func (c *table) readHeader() error {
+// skipTitles reads up to the header. Rows above it are skipped if they have one cell, like a title. If the caller named
+// columns, they may have more, but rows of data can end up there too, as when the lines of a file are sorted.
+func (c *table) skipTitles() (found bool, err error) {
+	widest, widestLine := 0, 0 // among the rows since the last empty one
 	for {
 		if ok, err := c.next(); !ok || err != nil {
-			return err
+			return false, err
 		}
 		c.header = c.names()
 		if c.header != nil {
 			break
 		}
-		if c.filled() <= 1 {
-			continue
+		switch filled := c.filled(); {
+		case filled == 0:
+			widest = 0
+		case filled == 1:
+		case !c.asked.chosen():
+			return false, c.t.errorAt(c.line, "a row with several cells above the header with key and value: remove it, or the header if that is not one")
+		default:
+			c.asked.warnf("line %d: ignoring a row above the header", c.line)
+			if filled > widest {
+				widest, widestLine = filled, c.line
+			}
 		}
-		if !c.asked.chosen() {
-			return c.t.errorAt(c.line, "a row with several cells above the header with key and value: remove it, or the header if that is not one")
+	}
+	if widest >= c.filled() {
+		if err := c.asked.Refuse(Skipped, "a full row above the header in line %d would be left out", c.line); err != nil {
+			return false, c.t.errorAt(widestLine, "%w", err)
 		}
-		c.asked.warnf("line %d: ignoring a row above the header", c.line)
+	}
+	return true, nil
+}
+
+// readHeader reads the header, and the titles above it.
+func (c *table) readHeader() error {
+	if found, err := c.skipTitles(); !found {
+		return err
 	}
 	c.spaced = len(c.ends) > 1
 	var columns []column
@@ -164,9 +184,24 @@ func likelyHeader(head []byte) (names []string, line int) {
 	return names, line
 }
 
+// checkFirstLines returns an error if a line that could be the header is not UTF-8, which hides the header.
+func checkFirstLines(head []byte) error {
+	lines := lineText(head[:bytes.LastIndexAny(head, "\r\n")+1], 1) // the head may end within a character
+	for range maxTitles + 1 {
+		if _, _, err := lines.nextLine(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // noHeader returns the error about a table without the wanted columns.
 func (r *reader) noHeader() error {
-	names, line := likelyHeader(r.t.ahead(readSize))
+	head := r.t.ahead(readSize)
+	if err := checkFirstLines(head); err != nil {
+		return err
+	}
+	names, line := likelyHeader(head)
 	nameless := func(name string) bool { return !strings.ContainsFunc(name, unicode.IsLetter) }
 	key := r.asked.keyColumn()
 	switch {

@@ -58,6 +58,7 @@ func oddLine(line string) error {
 // their keys. It stops at the first error.
 func Keys(r io.Reader, o Options) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
+		o.Accept = []Sign{Totals, Lossy} // they concern the values
 		if o.Format != "" {
 			o.keysOnly, o.References = true, KeepReferences
 			for record, err := range Pairs(r, o) {

@@ -18,12 +18,10 @@ func TestNothingIsLeftOutSilently(t *testing.T) {
 		{Options{ValueColumn: "v"}, "{\"key\":1,\"v\":1,\"a\":1,\"TTL\":5}\n{\"key\":2,\"v\":1,\"a\":1,\"b\":1}", "line 1: ignoring the fields a|line 2: ignoring the fields b"},
 		{Options{KeyColumn: "id"}, "id,ttl\na,5\n", `"ttl" becomes a part of each value and sets no expiry; with --value-column it does`},
 		{Options{KeyColumn: "id"}, `{"id":1,"ttl":5} {"id":2,"ttl":5}`, `"ttl" becomes a part of each value and sets no expiry; with --value-column it does`},
-		{Options{KeyColumn: "id"}, "1,Ana\nid,name\n2,Ben\n", "line 1: ignoring a row above the header"},
-		{Options{KeyColumn: "id"}, "id,,name\n1,x,Ana\n2,y,Ben\n", "line 2: ignoring column 2, which has no name"},
+		{Options{KeyColumn: "id"}, "People,2026\n\nid,name\n2,Ben\n", "line 1: ignoring a row above the header"},
+		{Options{KeyColumn: "id", ValueColumn: "name"}, "id,,name\n1,x,Ana\n2,y,Ben\n", "line 2: ignoring column 2, which has no name"},
 		{Options{}, ",key,value\n0,a,1\n1,b,2\n", "line 2: ignoring column 1, which has no name"},
 		{Options{IgnoreExpiry: true}, "key,value,ttl\na,1,\nb,2,5\nc,3,5\n", "line 3: ignoring the expiry of this pair and of any later ones"},
-		{Options{KeyColumn: "id"}, "id,name,price\na,x,1\nTotal,,1\n", `line 3: "Total" is imported as a key, but its row looks like the totals of a spreadsheet`},
-		{Options{}, "key,value\n1001,5\nSUM,5\n", `line 3: "SUM" is imported as a key, but its row looks like the totals of a spreadsheet`},
 		{Options{}, "key,value\nused,5\ntotal,9\n", ""},
 	} {
 		var warnings []string

@@ -190,6 +190,11 @@ func (r *jsonReader) record(o *object) (Record, error) {
 		return Record{}, fmt.Errorf("key %q: %w", key, err)
 	}
 	record := Record{Pair: kv.Pair{Key: key, Value: value}, Type: r.typeOf(o), Expiry: expiry, Line: o.line, Metadata: r.hasMetadata(o)}
+	if record.Metadata {
+		if err := r.asked.Refuse(Lossy, "key %q has metadata or flags, which a pair cannot store", key); err != nil {
+			return Record{}, err
+		}
+	}
 	record.Relative = !expiry.IsZero() && slices.ContainsFunc(o.fields, func(f field) bool {
 		return f.kind != 'n' && (f.name == ttlField || f.name == expirationTTLField)
 	})

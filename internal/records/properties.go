@@ -88,8 +88,7 @@ func (r *reader) propertyLine() (line []byte, number int, err error) {
 		at := r.t.line
 		next, ok, err := r.t.nextLine()
 		if err == nil && !ok && line != nil {
-			const sign = "the file may be truncated: a backslash continues its last line"
-			if err := r.asked.incomplete(number, sign, "remove the backslash"); err != nil {
+			if err := r.asked.Refuse(Truncated, "the file may be truncated: a backslash continues its last line"); err != nil {
 				return nil, number, r.t.errorAt(number, "%w", err)
 			}
 		}

@@ -31,8 +31,7 @@ func (c *table) orLiteral() string {
 	return "; if the file does not quote its cells, use --quotes literal"
 }
 
-// checkQuotes refuses a row of TSV that has other cells without quoting and fits the header either
-// way. If there are only weaker signs that the file is unquoted, it warns once.
+// checkQuotes refuses a row whose quotation marks may be part of the text, unless the table is known to have quoting or not.
 func (c *table) checkQuotes() error {
 	if c.quotedCell < 0 || c.asked.Quotes != "" {
 		return nil
@@ -42,24 +41,38 @@ func (c *table) checkQuotes() error {
 	if bytes.IndexByte(c.buf, c.separator) >= 0 {
 		lines, fit = c.unquotedRows()
 	}
-	cell := c.at(c.quotedCell)
+	advice := "choose with --quotes csv or --quotes literal"
+	if c.asked.keysOnly {
+		advice = "list the keys one per line instead"
+	}
+	cell, joining := c.at(c.quotedCell), c.joiningCell()
 	switch {
+	case joining != nil && (isTSV || fit && !c.isQuotedText(joining)):
+		return fmt.Errorf(`the '"' before %.40q joins %d lines into one row, but may be part of the text: %s`, joining, lines, advice)
 	case isTSV && fit:
-		advice := "choose with --quotes csv or --quotes literal"
-		if c.asked.keysOnly {
-			advice = "list the keys one per line instead"
-		}
-		return fmt.Errorf(`the '"' before %.40q may begin a quoted cell with tabs, or be part of the text: %s`,
-			cell, advice)
-	case c.warnedOfLines:
-	case isTSV && lines > 1, fit && lines > 2: // two lines with a comma are common in addresses
-		c.warnedOfLines = true
-		c.asked.warnf("line %d: quotation marks join %d lines into one row%s", c.line, lines, c.orLiteral())
-	case isTSV && !c.warnedOfQuotes && len(cell) > 0 && !bytes.ContainsAny(cell, needQuotes):
-		c.warnedOfQuotes = true
-		c.asked.warnf("line %d: removing the quotation marks around %.40q%s", c.line, cell, c.orLiteral())
+		return fmt.Errorf(`the '"' before %.40q may begin a quoted cell with tabs, or be part of the text: %s`, cell, advice)
+	case isTSV && len(cell) > 0 && !bytes.ContainsAny(cell, needQuotes) && len(bytes.TrimSpace(cell)) == len(cell) &&
+		(!c.asked.keysOnly || c.quotedCell == c.key):
+		return fmt.Errorf("%.40q needs no quotation marks, so they may be part of the text: %s", cell, advice)
 	}
 	return nil
+}
+
+// joiningCell returns the row's first cell that has both a separator and a line break, as joined rows would, or nil.
+func (c *table) joiningCell() []byte {
+	for i := c.quotedCell; i < len(c.ends); i++ {
+		if cell := c.at(i); bytes.IndexByte(cell, c.separator) >= 0 && bytes.ContainsAny(cell, "\r\n") {
+			return cell
+		}
+	}
+	return nil
+}
+
+// isQuotedText reports whether a cell reads like text, and not like joined rows. Addresses and sentences have a blank
+// after each comma, and only a writer that quotes doubles the quotation marks in a cell.
+func (c *table) isQuotedText(cell []byte) bool {
+	prose := bytes.Count(cell, []byte{c.separator, ' '}) == bytes.Count(cell, []byte{c.separator})
+	return prose && !c.spaced || bytes.ContainsRune(cell, '"')
 }
 
 // unquotedRows counts the non-empty lines of the row, and reports whether each would have as many

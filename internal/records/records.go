@@ -25,6 +25,9 @@ type Record struct {
 	Relative bool
 	// Metadata reports whether the input has metadata for the pair, which is omitted.
 	Metadata bool
+	// Unterminated is set if the input ends in the pair's line, without a line break, so its value may have been cut short.
+	// JSON and Parquet mark the end of each value, and never set it.
+	Unterminated bool
 	// Offset is the byte offset of the next line in the input, or 0 if reading cannot resume there.
 	Offset int64
 }
@@ -93,11 +96,11 @@ type Options struct {
 	Quotes Quotes
 	// IgnoreExpiry ignores when pairs expire.
 	IgnoreExpiry bool
-	// NoFlags keeps flags of commands out of the errors about JSON lines.
+	// NoFlags keeps flags of commands out of the errors about JSON lines and signs.
 	NoFlags bool
-	// Complete turns the warnings that pairs may be missing or truncated into errors.
-	Complete bool
-	// Warn is told what is left out of the input, or looks like a mistake, once for each cause. It may be nil.
+	// Accept has the signs of missing or misread input that are not errors.
+	Accept []Sign
+	// Warn is told what the other options leave out of the input or convert, once for each cause. It may be nil.
 	Warn func(text string)
 
 	keysOnly      bool // set by Keys
@@ -109,16 +112,6 @@ func (o *Options) warnf(format string, args ...any) {
 	if o.Warn != nil {
 		o.Warn(fmt.Sprintf(format, args...))
 	}
-}
-
-// incomplete reports a sign of missing input in a line. With Complete, it returns an error, which lacks the line and says
-// how to accept such an input. Otherwise it warns.
-func (o *Options) incomplete(line int, sign, remedy string) error {
-	if o.Complete {
-		return fmt.Errorf("%s; if nothing is missing, %s", sign, remedy)
-	}
-	o.warnf("line %d: %s", line, sign)
-	return nil
 }
 
 // Pairs yields the pairs of an input in order. It stops at the first error.
@@ -194,7 +187,7 @@ func (r *reader) give(record Record, ownLine bool) error {
 	if len(record.Value) > kv.MaxValueBytes {
 		return r.t.errorAt(record.Line, "%w: a value of %d bytes, at most %d are allowed", kv.ErrTooLarge, len(record.Value), kv.MaxValueBytes)
 	}
-	record.Format = r.format
+	record.Format, record.Unterminated = r.format, r.t.unterminated
 	r.asked.override(&record)
 	if ownLine {
 		r.t.endLine()

@@ -52,7 +52,7 @@ var samples = []struct {
 	{"an object of keys and values", Object, "{\n  \"a\": \"1\",\n  \"b\": 2,\n  \"c\": {\"d\": 1}\n}\n", "2 a=1|3 b=2|4 c={\"d\":1}"},
 	{"a key twice", Object, `{"a": "1", "b": "", "a": "2"}`, "1 a=1|1 b=|1 a=2"},
 	{"a key like a field of etcd", Object, `{"header":"x"}`, "1 header=x"},
-	{"consul kv export", Consul, "[\n\t{\n\t\t\"key\": \"config/\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"\"\n\t},\n\t{\n\t\t\"key\": \"config/n\",\n\t\t\"flags\": 42,\n\t\t\"value\": \"aGk=\"\n\t}\n]\n",
+	{"consul kv export", Consul, "[\n\t{\n\t\t\"key\": \"config/\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"\"\n\t},\n\t{\n\t\t\"key\": \"config/n\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"aGk=\"\n\t}\n]\n",
 		"2 config/=|7 config/n=hi"},
 	{"Consul's API", Consul, `[{"LockIndex":0,"Key":"a","Flags":0,"Value":null,"CreateIndex":3,"ModifyIndex":3},{"LockIndex":0,"Key":"b","Flags":0,"Value":"aGk=","CreateIndex":3,"ModifyIndex":3}]`,
 		"1 a=|1 b=hi"},
@@ -64,7 +64,7 @@ var samples = []struct {
 		"1 a=text|2 b=é"},
 	{"redis-dump --base64", RedisDump, `{"db":0,"key":"a","ttl":-1,"type":"string","value":"dGV4\ndA==\n","size":4}`, "1 a=text"},
 	{"Workers KV", WorkersKV, "[\n{\"key\":\"a\",\"value\":\"1\"},\n{\"key\":\"b\",\"value\":\"/wA=\",\"base64\":true,\"expiration\":1999999999},\n" +
-		"{\"key\":\"c\",\"value\":\"/wA=\",\"base64\":false,\"expiration_ttl\":60,\"metadata\":{\"n\":1}}]", "2 a=1|3 b=\xff\x00|4 c=/wA="},
+		"{\"key\":\"c\",\"value\":\"/wA=\",\"base64\":false,\"expiration_ttl\":60,\"metadata\":null}]", "2 a=1|3 b=\xff\x00|4 c=/wA="},
 	{"CSV", CSV, "key,value\ncity,Lima\n\"a,b\",\"say \"\"hi\"\"\"\n", `2 city=Lima|3 a,b=say "hi"`},
 	{"CSV of a spreadsheet", CSV, "Settings 2026;;\r\n;;\r\nValue;KEY;\r\n1,5;rate;\r\n\"two\r\nlines\";text;\r\n;;\r\n;empty;\r\n", "4 rate=1,5|5 text=two\r\nlines|8 empty="},
 	{"CSV with a separator line", CSV, "sep=;\r\nkey;value\r\na;1\r\n", "3 a=1"},
@@ -340,7 +340,7 @@ func TestWhatHasMetadataIsKnown(t *testing.T) {
 		`{"key":"k","flags":0,"value":"aGk="}`:       false,
 		`{"flags":42}`:                               false, // a key
 	} {
-		for record, err := range Pairs(strings.NewReader(text), Options{}) {
+		for record, err := range Pairs(strings.NewReader(text), Options{Accept: []Sign{Lossy}}) {
 			if err != nil || record.Metadata != want {
 				t.Errorf("%s: got %v, %v, want %v", text, record.Metadata, err, want)
 			}

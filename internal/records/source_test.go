@@ -115,9 +115,8 @@ func TestAnExportTruncatedWithinARowIsReported(t *testing.T) {
 		testkit.Must(t, w.Flush())
 		text := file.String()
 		for n := strings.Index(text, "\n") + 1; n <= len(text); n++ {
-			_, warnings, err := pairsOf(strings.NewReader(text[:n]), Options{})
-			if reported := err != nil || warnings != ""; reported == (text[n-1] == '\n') {
-				t.Errorf("%q: got %v and the warnings %q", text[:n], err, warnings)
+			if _, _, err := pairsOf(strings.NewReader(text[:n]), Options{}); (err == nil) != (text[n-1] == '\n') {
+				t.Errorf("%q: got %v", text[:n], err)
 			}
 		}
 	}

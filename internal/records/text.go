@@ -37,6 +37,8 @@ type text struct {
 	plain   bool  // offsets are those of the original input
 	short   bool  // the input is probably short, so a full buffer would cost more than parsing it
 	close   func()
+
+	unterminated bool // the input has ended within a row or a line
 }
 
 // lineText returns a text of one line.
@@ -204,6 +206,7 @@ func (t *text) nextLine() (line []byte, ok bool, err error) {
 			if err := t.failure(); err != nil {
 				return nil, false, err
 			}
+			t.unterminated = ok
 			return line, ok, t.check(number, line)
 		}
 		ok = true

@@ -80,15 +80,11 @@ func (w wrapped) advice() string {
 	return fmt.Sprintf("if the records are inside %s, import the output of jq '%[1]s' FILE", w.path)
 }
 
-// checkWrapper refuses an object that is typical of an API's response, and warns about one that may
-// be either a response or keys and values.
+// checkWrapper refuses an object that may be an API's response.
 func (r *jsonReader) checkWrapper(o *object) error {
-	switch w := findWrapped(o.fields, 1, false); {
-	case w.typical:
-		return r.t.errorAt(o.line, "an object that wraps a list: %s; with --format %s every field is a key",
-			w.advice(), Object)
-	case w.path != "":
-		r.asked.warnf("line %d: each field of the object becomes one pair; %s", o.line, w.advice())
+	w := findWrapped(o.fields, 1, false)
+	if w.path == "" {
+		return nil
 	}
-	return nil
+	return r.t.errorAt(o.line, "an object that may wrap the records: %s; with --format %s every field is a key", w.advice(), Object)
 }

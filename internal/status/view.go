@@ -30,10 +30,9 @@ type View struct {
 
 	Verdict Verdict `json:"verdict"`
 
-	Loads        []loadname.Unfinished `json:"unfinished_loads,omitempty"` // set by FindLoads
-	SafetyCopies []loadname.SafetyCopy `json:"safety_copies,omitempty"`    // set by FindLoads
-	HeldBack     []kv.HeldBack         `json:"held_back,omitempty"`        // set by AddBuckets
-	CacheReads   []kv.CacheReads       `json:"cache_reads,omitempty"`      // set by AddBuckets
+	Loads      []loadname.Unfinished `json:"unfinished_loads,omitempty"` // set by FindLoads
+	HeldBack   []kv.HeldBack         `json:"held_back,omitempty"`        // set by AddBuckets
+	CacheReads []kv.CacheReads       `json:"cache_reads,omitempty"`      // set by AddBuckets
 
 	health health.View    // the newest view that a node has reported
 	m      *sharding.Map  // nil: unknown

@@ -192,7 +192,7 @@ func (r *steadyRun) replace(ctx context.Context) error {
 	}
 	return r.measure(ctx, "switch", func(recorder) error {
 		if r.store != valkey {
-			return r.idleCommand(ctx, "bucket", "replace", bucketName, "--with", nextBucket)
+			return r.idleCommand(ctx, "bucket", "replace", bucketName, "--with", nextBucket, "--min-pairs", "0") // no count, like SWAPDB
 		}
 		return r.withValkey(func(c *redis.Client) error {
 			return errors.Join(c.Do(ctx, "swapdb", 0, 1).Err(), c.FlushDBAsync(ctx).Err())

@@ -6,7 +6,7 @@
 // The cluster knows nothing of this convention. So nobody can be sure whether a load is running or abandoned. A restore
 // removes the loads of earlier restores, and an import those of earlier imports that it has reason to (leftovers.go).
 //
-// MinPairs refuses contents that are too small. Without it, an import keeps a safety copy (safetycopy.go).
+// A replacement is refused if the new contents have too few pairs, unless it is an undo or a restore (minpairs.go).
 //
 // The client belongs to the caller. Errors have hints for the command line (package exitcode).
 package loads

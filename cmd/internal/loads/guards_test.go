@@ -1,6 +1,7 @@
 package loads
 
 import (
+	"cmp"
 	"errors"
 	"strings"
 	"testing"
@@ -34,26 +35,33 @@ func FuzzParseMinPairs(f *testing.F) {
 	})
 }
 
-func TestWhatBecomesOfTheSafetyCopy(t *testing.T) {
+func TestWhichSizesAreRefused(t *testing.T) {
+	const cut = "line 9 of a.csv"
+	empty, half := kv.ReplaceOptions{AllowEmpty: true}, MinPairs{text: "50%", share: wholeShare / 2}
 	for _, c := range []struct {
-		name          string
 		before, after int64
-		earlier       *Count
-		want          copyAction
+		o             Options
+		want          error
+		hint          string
 	}{
-		{"exactly half", 100, 50, nil, noCopy},
-		{"less than half", 101, 50, nil, makeCopy},
-		{"an empty bucket", 0, 0, nil, noCopy},
-		{"the same bad file again", 1, 1, &Count{Pairs: 100}, leaveCopy},
-		{"a worse file", 40, 1, &Count{Pairs: 100}, leaveCopy},
-		{"a less truncated file", 1, 89, &Count{Pairs: 100}, leaveCopy},
-		{"a good file", 1, 90, &Count{Pairs: 100}, deleteCopy},
-		{"a bad file, after the bucket has shrunk a little for good", 88, 1, &Count{Pairs: 100}, makeCopy},
-		{"a bad file, and an outdated copy", 95, 1, &Count{Pairs: 100}, makeCopy},
-		{"a bad file that exceeds an outdated copy", 1000, 200, &Count{Pairs: 100}, makeCopy},
+		{1000, 900, Options{}, nil, ""},
+		{1000, 899, Options{}, ErrTooFew, "--min-pairs 899"},
+		{9, 8, Options{}, ErrTooFew, "--min-pairs 8"},
+		{1, 1, Options{}, nil, ""},
+		{0, 1, Options{}, nil, ""},
+		{1000, 500, Options{MinPairs: half}, nil, ""},
+		{1000, 0, Options{}, ErrEmpty, "--allow-empty to replace the bucket anyway"},
+		{1000, 0, Options{ReplaceOptions: empty}, nil, ""},
+		{1000, 1, Options{ReplaceOptions: empty}, ErrTooFew, "--min-pairs 1"},
+		{1000, 0, Options{ReplaceOptions: empty, MinPairs: half}, ErrTooFew, "--min-pairs 0"},
+		{1000, 1000, Options{unterminated: cut}, nil, ""},
+		{1000, 999, Options{unterminated: cut}, ErrTooFew, "use --accept truncated"},
+		{1000, 999, Options{unterminated: cut, MinPairs: half}, ErrTooFew, "use --accept truncated"},
+		{1000, 600, Options{unterminated: cut}, ErrTooFew, "use --accept truncated --min-pairs 600"},
 	} {
-		if got := chooseAction(c.before, c.after, c.earlier); got != c.want {
-			t.Errorf("%s: got action %d, want %d", c.name, got, c.want)
+		err := c.o.checkSize(cmp.Or(c.o.MinPairs, usualMinimum), &Summary{Before: &Count{Pairs: c.before}, After: &Count{Pairs: c.after}})
+		if hinted, _ := errors.AsType[exitcode.Hinted](err); !errors.Is(err, c.want) || !strings.HasSuffix(hinted.Hint, c.hint) {
+			t.Errorf("%d to %d pairs with %+v: got %v and the hint %q, want %v and %q", c.before, c.after, c.o, err, hinted.Hint, c.want, c.hint)
 		}
 	}
 }

@@ -46,20 +46,3 @@ func TestAnOldLoadThatGrowsIsSpared(t *testing.T) {
 		t.Errorf("got the buckets %q, %v, want %q", got, err, want)
 	}
 }
-
-func TestEstimatesDoNotDecideOnTheSafetyCopy(t *testing.T) {
-	testkit.Slow(t)
-	c, ctx := startCluster(t), t.Context()
-	for name, pairs := range map[string]int{"prices": 5, "next": 2} {
-		b, err := c.EnsureBucket(ctx, name, kv.BucketOptions{})
-		testkit.Must(t, err)
-		for i := range pairs {
-			testkit.Must(t, b.Set(ctx, fmt.Sprint(i), nil))
-		}
-	}
-	sum := &Summary{Bucket: "prices", Before: &Count{Pairs: 4, Estimated: true}, After: &Count{Pairs: 2, Estimated: true}}
-	testkit.Must(t, planCopy(ctx, c, sum, "next"))
-	if sum.action != makeCopy {
-		t.Errorf("got action %d for %s before and %s after, want a copy", sum.action, sum.Before, sum.After)
-	}
-}

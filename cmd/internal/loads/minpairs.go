@@ -1,22 +1,33 @@
 package loads
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
 
+	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/loadname"
+	"github.com/manykv/manykv/kv"
 )
 
-// ErrTooFew means that the new contents have fewer pairs than MinPairs allows.
+// ErrTooFew means that the new contents have fewer pairs than the replacement requires.
 var ErrTooFew = errors.New("the new contents have too few pairs")
 
 // wholeShare is 100%, in hundredths of a percent.
 const wholeShare = 100 * 100
 
 var minPairsSyntax = regexp.MustCompile(`^(?:(\d{1,18})|(\d{1,3})(?:\.(\d{1,2}))?%)$`)
+
+var (
+	// usualMinimum applies if the user has chosen none. A well-formed file can still be cut short, or be the wrong one.
+	usualMinimum = MinPairs{text: "90%", share: wholeShare * 9 / 10}
+	// noShrinking applies to a source that may have been cut in its last pair.
+	noShrinking = MinPairs{text: "100%", share: wholeShare}
+)
 
 // MinPairs is the smallest size that new contents may have. The zero value means that the user has chosen none.
 type MinPairs struct {
@@ -49,15 +60,49 @@ func (m MinPairs) required(old int64) int64 {
 	return max(m.pairs, (old*m.share+wholeShare-1)/wholeShare)
 }
 
-// check returns ErrTooFew if a replacement is below the minimum.
-func (m MinPairs) check(sum *Summary) error {
-	old, basis := int64(0), ""
-	if sum.Before != nil && m.share > 0 {
-		old, basis = sum.Before.Pairs, fmt.Sprintf(" (%s of %d)", m.text, sum.Before.Pairs)
+// minimum returns the size that the contents in the bucket with need to replace those of name.
+func (o Options) minimum(ctx context.Context, c *client.Client, name, with string) (MinPairs, error) {
+	if load := loadname.Parse(with); o.MinPairs.IsSet() || load != nil && load.Restores(name) {
+		return o.MinPairs, nil
 	}
-	if want := m.required(old); sum.After.Pairs < want {
-		err := fmt.Errorf("%w: %d, want at least %d%s", ErrTooFew, sum.After.Pairs, want, basis)
-		return exitcode.Hint(err, "check the source; if it is complete, lower --min-pairs")
+	// The cluster does not show where a bucket comes from, but only contents that were kept from name may swap with it.
+	switch err := c.CheckReplace(ctx, name, with, kv.ReplaceOptions{KeepAs: with}); {
+	case err == nil: // an undo, or name is free
+		return MinPairs{}, nil
+	case errors.Is(err, kv.ErrExists), errors.Is(err, kv.ErrInvalid): // the switch reports what is invalid
+		return usualMinimum, nil
+	default:
+		return MinPairs{}, err
+	}
+}
+
+// checkSize returns ErrTooFew or ErrEmpty if the exact counts of a replacement are below a minimum.
+func (o Options) checkSize(m MinPairs, sum *Summary) error {
+	before, after, basis := int64(0), sum.After.Pairs, ""
+	if sum.Before != nil {
+		before = sum.Before.Pairs
+	}
+	if after == 0 && before > 0 && !o.MinPairs.IsSet() {
+		if o.AllowEmpty {
+			return nil
+		}
+		return exitcode.Hint(ErrEmpty, emptyHint)
+	}
+	if m.share > 0 {
+		basis = fmt.Sprintf(" (%s of %d)", m.text, before)
+	}
+	want := m.required(before)
+	switch {
+	case o.unterminated != "" && after < before:
+		flags := "--accept truncated"
+		if after < want {
+			flags += fmt.Sprintf(" --min-pairs %d", after)
+		}
+		err := fmt.Errorf("%w: %d instead of %d, and %s has no line break, so the source may have been cut short", ErrTooFew, after, before, o.unterminated)
+		return exitcode.Hint(err, "check the source; if it is complete, use "+flags)
+	case after < want:
+		err := fmt.Errorf("%w: %d, want at least %d%s", ErrTooFew, after, want, basis)
+		return exitcode.Hint(err, fmt.Sprintf("check the source; if it is complete, lower --min-pairs, as in --min-pairs %d", after))
 	}
 	return nil
 }

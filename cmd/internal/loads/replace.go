@@ -27,15 +27,20 @@ const largeBytes, serviceKeys = 128 << 20, 10_000
 // maxPlans limits how often other replacements of the same bucket may come first.
 const maxPlans = 100
 
-const unknownHint = "the switch either has not begun, or finishes by itself. "
+const (
+	unknownHint = "the switch either has not begun, or finishes by itself. "
+	emptyHint   = "use --allow-empty to replace the bucket anyway"
+)
 
-// ErrEmpty means that the cluster has refused a replacement without pairs.
+// ErrEmpty means that a replacement without pairs was refused.
 var ErrEmpty = errors.New("the new contents are empty")
 
 // Options are the options of a replacement, including those that the command checks itself.
 type Options struct {
 	kv.ReplaceOptions
 	MinPairs MinPairs
+
+	unterminated string // see Load
 }
 
 // Count is the number of pairs in a bucket.
@@ -58,14 +63,9 @@ type Summary struct {
 	After  *Count `json:"after"`
 	KeptAs string `json:"kept_as,omitempty"`
 	Undo   string `json:"undo,omitempty"` // the command that brings the old contents back
-	// SafetyCopy is set if the bucket has one after an import, whether this import or an earlier one has made it.
-	SafetyCopy *loadname.SafetyCopy `json:"safety_copy,omitempty"`
 
-	action  copyAction
-	earlier *Count // the safety copy before the replacement; nil if there was none
-
-	conditional      bool           // the counts have decided something, so the switch must displace old
-	old, earlierCopy *client.Bucket // the contents that were counted, pinned; nil if there were none
+	conditional bool           // the counts have allowed the switch, so it must displace old
+	old         *client.Bucket // the contents that were counted, pinned; nil if there were none
 }
 
 // Print prints the summary as text.
@@ -75,7 +75,7 @@ func (s *Summary) Print(w *terminal.Output) {
 		return
 	}
 	w.Printf("replaced bucket %q: %s before, %s after\n", s.Bucket, s.Before, s.After)
-	if s.KeptAs != "" && s.action != makeCopy { // see PrintWarning
+	if s.KeptAs != "" {
 		w.Printf("the replaced contents are in bucket %q. To bring them back, and delete the new ones:\n", s.KeptAs)
 		loadname.PrintCommand(w, s.Undo)
 	}
@@ -83,42 +83,38 @@ func (s *Summary) Print(w *terminal.Output) {
 
 // Replace is client.Client.ReplaceBucket with a summary and a minimum size.
 func Replace(ctx context.Context, c *client.Client, name, with string, o Options) (*Summary, error) {
-	return replace(ctx, c, name, with, o, false)
-}
-
-// replace is Replace with a safety copy, if protect is set. If the switch fails, it still returns what was planned.
-func replace(ctx context.Context, c *client.Client, name, with string, o Options, protect bool) (*Summary, error) {
-	sum, err := planReplacement(ctx, c, name, with, o, protect)
+	sum, err := planReplacement(ctx, c, name, with, o)
 	if err != nil {
 		return nil, err
 	}
-	return carryOut(ctx, c, sum, with, o, protect)
+	return carryOut(ctx, c, sum, with, o)
 }
 
-// planReplacement counts both buckets, checks the minimum, and decides on the safety copy.
-func planReplacement(ctx context.Context, c *client.Client, name, with string, o Options, protect bool) (*Summary, error) {
+// planReplacement counts both buckets, and checks the minimum.
+func planReplacement(ctx context.Context, c *client.Client, name, with string, o Options) (*Summary, error) {
 	old, err := pin(ctx, c, name) // before the counts, so that the switch fails if they are of newer contents
 	if err != nil {
 		return nil, fmt.Errorf("replace bucket %q: %w", name, err)
 	}
-	sum, err := summarize(ctx, c, name, with, o.KeepAs)
-	switch {
-	case err != nil:
-	case o.MinPairs.IsSet():
-		if err = sum.refine(ctx, c, with); err == nil {
-			err = o.MinPairs.check(sum)
-		}
-	case protect && sum.Before != nil:
-		err = planCopy(ctx, c, sum, with)
-	}
-	if errors.Is(err, ErrTooFew) {
-		return nil, err
-	}
+	minimum, err := o.minimum(ctx, c, name, with)
 	if err != nil {
 		return nil, fmt.Errorf("replace bucket %q: %w", name, err)
 	}
-	sum.old, sum.conditional = old, protect || o.MinPairs.IsSet()
-	return sum, nil
+	// An estimate can be off by a fifth, which is more than the usual minimum allows.
+	guarded := minimum.pairs > 0 || old != nil && (minimum.share > 0 || o.unterminated != "")
+	count := countPairs
+	if guarded {
+		count = countExactly
+	}
+	sum, err := summarize(name, with, o.KeepAs, func(bucket string) (*Count, error) { return count(ctx, c, bucket) })
+	if err != nil {
+		return nil, fmt.Errorf("replace bucket %q: %w", name, err)
+	}
+	sum.old, sum.conditional = old, guarded || old == nil
+	if guarded {
+		err = o.checkSize(minimum, sum)
+	}
+	return sum, err
 }
 
 // pin returns the current contents of a bucket, or nil if it does not exist.
@@ -134,26 +130,30 @@ func pin(ctx context.Context, c *client.Client, name string) (*client.Bucket, er
 }
 
 // carryOut makes a planned replacement. It plans again whenever another replacement has come first.
-func carryOut(ctx context.Context, c *client.Client, sum *Summary, with string, o Options, protect bool) (*Summary, error) {
+func carryOut(ctx context.Context, c *client.Client, sum *Summary, with string, o Options) (*Summary, error) {
 	name := sum.Bucket
-	err := replaceWithCopy(ctx, c, sum, with, o.ReplaceOptions)
+	err := sum.switchTo(ctx, c, with, o.ReplaceOptions)
 	for plans := 1; plans < maxPlans && errors.Is(err, kv.ErrConflict) && !errors.Is(err, kv.ErrUnknown); plans++ {
-		if sum, err = planReplacement(ctx, c, name, with, o, protect); err != nil {
+		if sum, err = planReplacement(ctx, c, name, with, o); err != nil {
 			return nil, err
 		}
-		err = replaceWithCopy(ctx, c, sum, with, o.ReplaceOptions)
+		err = sum.switchTo(ctx, c, with, o.ReplaceOptions)
 	}
 	if err == nil {
-		deleteObsoleteCopy(ctx, c, sum)
 		return sum, nil
 	}
-	if errors.Is(err, kv.ErrConflict) { // the plan is outdated
-		sum = nil
-	}
 	if errors.Is(err, kv.ErrInvalid) && refusedAsEmpty(ctx, c, name, with, o.ReplaceOptions) {
-		return nil, exitcode.Hint(ErrEmpty, "use --allow-empty to replace the bucket anyway")
+		return nil, exitcode.Hint(ErrEmpty, emptyHint)
 	}
-	return sum, hintSwitch(fmt.Errorf("replace bucket %q: %w", name, err), with, o.KeepAs == with)
+	return nil, hintSwitch(fmt.Errorf("replace bucket %q: %w", name, err), with, o.KeepAs == with)
+}
+
+// switchTo makes the switch. It returns kv.ErrConflict if the plan is outdated.
+func (s *Summary) switchTo(ctx context.Context, c *client.Client, with string, o kv.ReplaceOptions) error {
+	if s.conditional {
+		return c.ReplaceIfUnchanged(ctx, s.Bucket, s.old, with, o)
+	}
+	return c.ReplaceBucket(ctx, s.Bucket, with, o)
 }
 
 // refusedAsEmpty reports whether the cluster has answered a replacement with kv.ErrInvalid because the new contents are
@@ -217,12 +217,12 @@ func hintSwitch(err error, source string, swaps bool) error {
 }
 
 // summarize describes a replacement in advance, because the old contents may be gone afterwards.
-func summarize(ctx context.Context, c *client.Client, name, with, keepAs string) (*Summary, error) {
+func summarize(name, with, keepAs string, count func(bucket string) (*Count, error)) (*Summary, error) {
 	sum := &Summary{Bucket: name}
 	var beforeErr, afterErr error
 	var counts sync.WaitGroup
-	counts.Go(func() { sum.Before, beforeErr = countPairs(ctx, c, name) })
-	sum.After, afterErr = countPairs(ctx, c, with)
+	counts.Go(func() { sum.Before, beforeErr = count(name) })
+	sum.After, afterErr = count(with)
 	counts.Wait()
 	switch {
 	case afterErr != nil:
@@ -235,17 +235,6 @@ func summarize(ctx context.Context, c *client.Client, name, with, keepAs string)
 		sum.Undo = replaceCommand(name, keepAs, Options{ReplaceOptions: kv.ReplaceOptions{AllowEmpty: sum.Before.Pairs == 0}})
 	}
 	return sum, nil
-}
-
-// refine replaces estimates by exact counts, because a decision depends on them. with has the new contents.
-func (s *Summary) refine(ctx context.Context, c *client.Client, with string) (err error) {
-	if s.Before != nil && s.Before.Estimated {
-		s.Before, err = countExactly(ctx, c, s.Bucket)
-	}
-	if err == nil && s.After.Estimated {
-		s.After, err = countExactly(ctx, c, with)
-	}
-	return err
 }
 
 // countExactly counts a bucket's pairs, however long that takes.

@@ -2,11 +2,49 @@ package loads
 
 import (
 	"errors"
+	"fmt"
 	"testing"
+	"time"
 
+	"github.com/manykv/manykv/internal/loadname"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
+
+func TestOnlyAnUndoOrARestoreShrinksABucket(t *testing.T) {
+	testkit.Slow(t)
+	c, ctx := startCluster(t), t.Context()
+	restored, imported := loadname.MarkRestore(loadname.New("prices", time.Now())), loadname.New("prices", time.Now())
+	for name, pairs := range map[string]int{"prices": 5, "large": 20, "other": 3, "other-next": 3, imported: 4, restored: 1} {
+		b, err := c.EnsureBucket(ctx, name, kv.BucketOptions{})
+		testkit.Must(t, err)
+		for i := range pairs {
+			testkit.Must(t, b.Set(ctx, fmt.Sprint(i), nil))
+		}
+	}
+	testkit.Must(t, c.ReplaceBucket(ctx, "other", "other-next", kv.ReplaceOptions{KeepAs: "other-old"}))
+	m := &imports{t: t, c: c}
+	for _, step := range []struct {
+		with, keepAs, minimum string
+		want                  error
+		pairs                 int64
+	}{
+		{"large", "old", "", nil, 20},
+		{"other", "old", "", ErrTooFew, 20},
+		{"other-old", "", "", ErrTooFew, 20},
+		{imported, "", "", ErrTooFew, 20},
+		{"old", "", "90%", ErrTooFew, 20},
+		{"old", "", "", nil, 5},
+		{restored, "", "", nil, 1},
+	} {
+		minimum, _ := ParseMinPairs(step.minimum) // "" gives the default
+		_, err := Replace(ctx, c, "prices", step.with, Options{ReplaceOptions: kv.ReplaceOptions{KeepAs: step.keepAs}, MinPairs: minimum})
+		if !errors.Is(err, step.want) {
+			t.Errorf("%+v: got %v", step, err)
+		}
+		m.wantPairs("prices", step.pairs)
+	}
+}
 
 func TestEmptyContentsHideNoOtherRefusal(t *testing.T) {
 	testkit.Slow(t)

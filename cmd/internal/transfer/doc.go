@@ -1,9 +1,10 @@
 // Package transfer moves pairs between files and a bucket: it imports directories and files of
 // pairs, exports them, and compares both. It also copies buckets and imports from Redis.
 //
-// It promises bounded memory, whatever the number of keys. Imports with a state file and exports to
-// an NDJSON file can be resumed, even after a crash, and an exported file gets its final name only when it
-// is complete. Everything skipped is counted, and the first few items are listed with the reason.
+// It promises bounded memory, except for a hash of each key in a column that must be unique (repeats.go).
+// Imports with a state file and exports to an NDJSON file can be resumed, even after a crash, and an
+// exported file gets its final name only when it is complete. Everything skipped is counted, and the
+// first few items are listed with the reason.
 // Nothing outside the directory is read or written unless Follow is set.
 //
 // Imports, copies and the restores of package backup write through a Sender, which keeps as many

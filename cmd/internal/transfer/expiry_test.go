@@ -67,7 +67,7 @@ func TestWhatHasExpiredIsLeftOut(t *testing.T) {
 // interruption.
 func TestAnImportThatGoesOnCountsWhatHadExpired(t *testing.T) {
 	m, state := transfertest.New(), filepath.Join(t.TempDir(), "state")
-	run := func(text string) (*PairFigures, error) {
+	run := func(text string) (*ImportedFile, error) {
 		return importFrom(t.Context(), Config{Stdin: strings.NewReader(text)}, "-", m, StateFile{Name: state, Bucket: "files", BucketID: "1-1"})
 	}
 	text := expiringLine("gone", -time.Second) + expiringLine("a", time.Hour)
@@ -126,12 +126,12 @@ func TestADirectoryTellsHowManyFilesExpire(t *testing.T) {
 
 func TestMetadataThatIsLeftOutIsCounted(t *testing.T) {
 	text := `[{"key":"page","value":"PHA+","base64":true,"expiration_ttl":3600,"metadata":{"type":"text/html"}}, {"key":"plain","value":"1"}]`
-	m := transfertest.New()
-	sum, err := importFrom(t.Context(), Config{Stdin: strings.NewReader(text)}, "-", m, StateFile{})
+	m, lossy := transfertest.New(), records.Options{Accept: []records.Sign{records.Lossy}}
+	sum, err := importFrom(t.Context(), Config{Stdin: strings.NewReader(text), Input: lossy}, "-", m, StateFile{})
 	if err != nil || string(m.Values["page"]) != "<p>" || !about(m.TTL["page"], time.Hour) || !strings.HasSuffix(sum.String(), "; the metadata of 1 pair was left out") {
 		t.Errorf("import: got %v, %v, %q until %v", sum, err, m.Values["page"], m.TTL["page"])
 	}
-	tally, err := (Config{}).SetAll(t.Context(), m, defaults.ReadPairs(strings.NewReader(text), records.Options{}))
+	tally, err := (Config{}).SetAll(t.Context(), m, defaults.ReadPairs(strings.NewReader(text), lossy))
 	if err != nil || tally.Applied != 2 || tally.Metadata != 1 {
 		t.Errorf("SetAll: got %+v, %v, want 2 pairs, one without its metadata", tally, err)
 	}

@@ -23,8 +23,6 @@ type FileFigures struct {
 	Skipped  Remarks `json:"skipped"`            // files that are unreadable or exceed the limits
 	LeftOut  Remarks `json:"left_out"`           // links, devices and other files that are not regular
 	Expiring int64   `json:"expiring,omitempty"` // exported files of pairs with an expiry, which files cannot store
-
-	complete bool // anything in LeftOut is a failure
 }
 
 func (f *FileFigures) String() string {

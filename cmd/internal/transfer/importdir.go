@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -31,8 +32,9 @@ func (c Config) ImportDir(ctx context.Context, dir string, to setter, state Stat
 	if err := c.findFile(t, mark); err != nil {
 		return nil, err
 	}
-	if c.Input.Warn != nil && t.again().looksLikeTable(ctx) {
-		c.Input.Warn(dir + " looks like a Parquet table, but each file becomes one pair; to import its rows, use --key-column NAME or --format parquet")
+	if !c.Input.Accepts(records.ParquetFiles) && t.again().looksLikeTable(ctx) {
+		return nil, c.Input.Refuse(records.ParquetFiles,
+			"%s looks like a Parquet table, but each file would become one pair: read its rows with --key-column NAME or --format parquet", dir)
 	}
 	earlier := mark.state.Keys
 	stop := c.watch(ctx, "import", t)
@@ -43,8 +45,8 @@ func (c Config) ImportDir(ctx context.Context, dir string, to setter, state Stat
 		return nil, mark.stopped(ctx, err)
 	}
 	sum := t.figures()
-	sum.Earlier, sum.complete = earlier, c.Input.Complete
-	if sum.complete && t.after != nil { // the state file does not record what earlier runs have left out
+	sum.Earlier = earlier
+	if t.after != nil { // the state file does not record what earlier runs have left out
 		if sum.LeftOut, err = t.allLeftOut(ctx); err != nil {
 			return nil, mark.stopped(ctx, err)
 		}
@@ -80,7 +82,7 @@ func (c Config) findFile(t *tree, mark *bookmark) error {
 	if err := mark.checkSame(last, info); err != nil {
 		return err
 	}
-	c.Note(fmt.Sprintf("resuming after %q: %s imported before", last, count(mark.state.Keys, "file was", "files were")))
+	c.Note(fmt.Sprintf("resuming after %q: %s stored before", last, count(mark.state.Keys, "file was", "files were")))
 	t.after, t.skipped = strings.Split(last, "/"), mark.state.Skipped
 	return nil
 }

@@ -3,9 +3,7 @@ package transfer
 import (
 	"context"
 	"fmt"
-	"hash/maphash"
 	"iter"
-	"slices"
 	"strings"
 	"time"
 
@@ -17,7 +15,7 @@ import (
 // ImportFile imports the pairs of a file. The last occurrence of a key wins. To resume, it
 // reads the file from the beginning and checks that the part already imported is
 // unchanged; the rest may have been edited.
-func (c Config) ImportFile(ctx context.Context, in *PairsFile, to setter, state StateFile) (*PairFigures, error) {
+func (c Config) ImportFile(ctx context.Context, in *PairsFile, to setter, state StateFile) (*ImportedFile, error) {
 	c = c.withDefaults()
 	mark, err := openBookmark(state, in.source)
 	if err != nil {
@@ -38,7 +36,7 @@ func (c Config) ImportFile(ctx context.Context, in *PairsFile, to setter, state 
 	if err != nil {
 		return nil, i.stopped(ctx, err)
 	}
-	sum := i.figures()
+	sum := &ImportedFile{*i.figures(), i.unterminated}
 	sum.Metadata = i.metadata
 	sum.Repeated = i.repeated.pairs
 	sum.RepeatedKeys = i.repeated.keys
@@ -48,11 +46,12 @@ func (c Config) ImportFile(ctx context.Context, in *PairsFile, to setter, state 
 // fileImport is an import of a file in progress.
 type fileImport struct {
 	pairImport
-	seen       *pairsHash // hash of all pairs that were sent, now or before the import was resumed
-	sent       int64      // the number of these pairs
-	metadata   int64      // pairs read so far that have metadata
-	repeated   *repeats
-	unfinished []stretch // what was sent, in order, from the first batch that failed on
+	seen         *pairsHash // hash of all pairs that were sent, now or before the import was resumed
+	sent         int64      // the number of these pairs
+	metadata     int64      // pairs read so far that have metadata
+	repeated     *repeats
+	unterminated string    // see ImportedFile
+	unfinished   []stretch // what was sent, in order, from the first batch that failed on
 }
 
 // send starts the batch for the next pairs of the file.
@@ -89,8 +88,11 @@ func (i *fileImport) afterMark(ctx context.Context, in *PairsFile, note func(str
 	return func(yield func(records.Record, error) bool) {
 		n := int64(0)
 		for record, err := range i.mark.checkSent(in.name, in.pairs(i.sender.cfg.Limits)) {
-			if err == nil {
+			if err == nil && !wantsUniqueKeys(&in.input) {
 				i.repeated.add(record.Key)
+			}
+			if record.Unterminated {
+				i.unterminated = span(&record, &record) + " of " + in.name
 			}
 			if record.Metadata {
 				i.metadata++
@@ -105,7 +107,7 @@ func (i *fileImport) afterMark(ctx context.Context, in *PairsFile, note func(str
 					continue
 				}
 				if err = i.mark.checkHash(in, record.Format.Unit(), i.seen); err == nil {
-					note(fmt.Sprintf("resuming after %s: %s imported before", span(&record, &record), count(n, "key was", "keys were")))
+					note(fmt.Sprintf("resuming after %s: %s stored before", span(&record, &record), count(n, "key was", "keys were")))
 					continue
 				}
 			}
@@ -188,38 +190,4 @@ func span(first, last *records.Record) string {
 // spanOf says where a batch is in its file.
 func spanOf(batch []records.Record) string {
 	return span(&batch[0], &batch[len(batch)-1])
-}
-
-const (
-	// maxKnown limits how many keys are remembered, in about 80 MB. Repetitions of later keys are not noticed.
-	maxKnown = 4 << 20
-	// maxRepeated limits how many repeated keys are named.
-	maxRepeated = 3
-)
-
-// repeats counts the pairs whose key has occurred before. It remembers 64-bit hashes, of which two among millions are
-// hardly ever equal.
-type repeats struct {
-	seed  maphash.Seed
-	known map[uint64]struct{}
-	pairs int64
-	keys  []string // the first repeated keys
-}
-
-func newRepeats() *repeats {
-	return &repeats{seed: maphash.MakeSeed(), known: make(map[uint64]struct{})}
-}
-
-func (r *repeats) add(key string) {
-	hash := maphash.String(r.seed, key)
-	if _, repeated := r.known[hash]; !repeated {
-		if len(r.known) < maxKnown {
-			r.known[hash] = struct{}{}
-		}
-		return
-	}
-	r.pairs++
-	if len(r.keys) < maxRepeated && !slices.Contains(r.keys, key) {
-		r.keys = append(r.keys, key)
-	}
 }

@@ -20,7 +20,7 @@ import (
 var defaults = Config{Limits: kv.Limits{}.WithDefaults()}
 
 // importFrom opens a file and imports it.
-func importFrom(ctx context.Context, c Config, name string, to setter, state StateFile) (*PairFigures, error) {
+func importFrom(ctx context.Context, c Config, name string, to setter, state StateFile) (*ImportedFile, error) {
 	in, err := c.OpenPairs(name)
 	if err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func pairLines(from, to int) string {
 // TestAnImportReportsRepeatedKeys, those from before it was resumed, too.
 func TestAnImportReportsRepeatedKeys(t *testing.T) {
 	m, state := transfertest.New(), StateFile{Name: filepath.Join(t.TempDir(), "state"), Bucket: "files", BucketID: "1-1"}
-	run := func(text string) (*PairFigures, error) {
+	run := func(text string) (*ImportedFile, error) {
 		return importFrom(t.Context(), Config{Stdin: strings.NewReader(text)}, "-", m, state)
 	}
 	text := pairLines(0, batchKeys) + pairLines(7, 9)
@@ -72,7 +72,7 @@ func TestAnImportGoesOnAfterALineWasMended(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, piped %t", c.name, piped), func(t *testing.T) {
 				dir := t.TempDir()
 				m, state := transfertest.New(), filepath.Join(dir, "state")
-				run := func(text string) (*PairFigures, error) {
+				run := func(text string) (*ImportedFile, error) {
 					source, cfg := "-", Config{Stdin: strings.NewReader(text)}
 					if !piped {
 						source = filepath.Join(dir, "source")

@@ -3,6 +3,7 @@ package transfer
 import (
 	"bytes"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"iter"
 	"os"
@@ -132,7 +133,8 @@ func (f *PairsFile) Close() {
 	}
 }
 
-// pairs yields the file's pairs up to the first that exceeds the limits. Errors name the file and the line.
+// pairs yields the file's pairs up to the first that exceeds the limits, or repeats a key that must be unique.
+// Errors name the file and the line.
 func (f *PairsFile) pairs(limits kv.Limits) iter.Seq2[records.Record, error] {
 	pairs := records.Pairs(f, f.input)
 	if f.table != nil {
@@ -140,9 +142,14 @@ func (f *PairsFile) pairs(limits kv.Limits) iter.Seq2[records.Record, error] {
 	}
 	return func(yield func(records.Record, error) bool) {
 		rows := 0.0
+		keys, unique := uniqueKeys{&f.input, maphash.MakeSeed(), make(map[uint64]int)}, wantsUniqueKeys(&f.input)
 		for record, err := range pairs {
 			if err == nil {
-				if err = checkPair(limits, record.Key, int64(len(record.Value))); err != nil {
+				err = checkPair(limits, record.Key, int64(len(record.Value)))
+				if err == nil && unique {
+					err = keys.add(&record)
+				}
+				if err != nil {
 					err = fmt.Errorf("%s: %w", span(&record, &record), err)
 				}
 			}

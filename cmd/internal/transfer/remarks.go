@@ -20,6 +20,12 @@ type Figures interface {
 // OnlyLinks is the error for a directory that has links or devices but no files.
 type OnlyLinks struct{ error }
 
+// Incomplete is the Failure of an import that has skipped files or keys, and has stored all the others.
+type Incomplete struct{ error }
+
+// ErrNoInput is the Failure of an import from an empty source.
+var ErrNoInput = errors.New("the source has no pairs")
+
 // ErrNothingToCompare is the Failure of a comparison with an empty source.
 var ErrNothingToCompare = errors.New("nothing to compare")
 
@@ -82,22 +88,22 @@ func (r *Remarks) failure(one, many string) error {
 
 // Remarks lists what was omitted.
 func (f *FileFigures) Remarks() string {
-	text := f.Skipped.list("file skipped", "files skipped") + f.LeftOut.list("link or device left out", "links and devices left out")
-	if text == "" && f.Files+f.Earlier == 0 {
-		return "no files found\n"
-	}
-	return text
+	return f.Skipped.list("file skipped", "files skipped") + f.LeftOut.list("link or device left out", "links and devices left out")
 }
 
-// Failure reports whether files were skipped, or everything was omitted, or anything from a source that must be complete.
+// Failure reports whether anything was omitted, or there were no files.
 func (f *FileFigures) Failure() error {
-	if f.Skipped.Count == 0 && f.Files+f.Earlier == 0 && f.LeftOut.Count > 0 {
+	switch none := f.Files+f.Earlier == 0; {
+	case f.Skipped.Count > 0:
+		return Incomplete{f.Skipped.failure("file was skipped", "files were skipped")}
+	case f.LeftOut.Count > 0 && none:
 		return OnlyLinks{fmt.Errorf("only %s", count(f.LeftOut.Count, "link or device", "links and devices"))}
+	case f.LeftOut.Count > 0:
+		return Incomplete{f.LeftOut.failure("link or device was left out", "links and devices were left out")}
+	case none:
+		return ErrNoInput
 	}
-	if f.Skipped.Count == 0 && f.complete {
-		return f.LeftOut.failure("link or device was left out", "links and devices were left out")
-	}
-	return f.Skipped.failure("file was skipped", "files were skipped")
+	return nil
 }
 
 // Remarks lists what differs or was omitted.
@@ -110,7 +116,7 @@ func (c *Comparison) Failure() error {
 	if err := c.Differing.failure("file differs", "files differ"); err != nil {
 		return err
 	}
-	if err := c.FileFigures.Failure(); err != nil || c.Files > 0 {
+	if err := c.FileFigures.Failure(); !errors.Is(err, ErrNoInput) {
 		return err
 	}
 	return ErrNothingToCompare
@@ -141,6 +147,26 @@ func (f *PairFigures) Remarks() string {
 // Failure returns nil: a transfer of pairs is complete, or ends with an error.
 func (f *PairFigures) Failure() error { return nil }
 
+// ImportedFile is the result of importing a file of pairs.
+type ImportedFile struct {
+	PairFigures
+	// Unterminated names the last line if it lacks its line break, so that its value may have been cut short.
+	Unterminated string `json:"-"`
+}
+
+// Remarks returns "": such an import omits nothing.
+func (f *ImportedFile) Remarks() string { return "" }
+
+// Failure reports whether the file had no pairs.
+func (f *ImportedFile) Failure() error { return noInput(&f.PairFigures) }
+
+func noInput(f *PairFigures) error {
+	if f.Keys+f.Earlier+f.Expired == 0 {
+		return ErrNoInput
+	}
+	return nil
+}
+
 // Remarks lists the keys whose values differ.
 func (c *PairComparison) Remarks() string {
 	return c.Differing.list("key differs", "keys differ") + c.PairFigures.Remarks()
@@ -155,11 +181,12 @@ func (c *PairComparison) Failure() error {
 }
 
 // Remarks lists the keys that were skipped.
-func (f *RedisFigures) Remarks() string {
-	return f.Skipped.list("key skipped", "keys skipped") + f.PairFigures.Remarks()
-}
+func (f *RedisFigures) Remarks() string { return f.Skipped.list("key skipped", "keys skipped") }
 
-// Failure reports whether keys were skipped.
+// Failure reports whether keys were skipped, or there were none.
 func (f *RedisFigures) Failure() error {
-	return f.Skipped.failure("key was skipped", "keys were skipped")
+	if err := f.Skipped.failure("key was skipped", "keys were skipped"); err != nil {
+		return Incomplete{err}
+	}
+	return noInput(&f.PairFigures)
 }

@@ -181,7 +181,7 @@ func lines(n int) string {
 }
 
 // importFile imports a file into a bucket with an ID, one batch at a time.
-func importFile(t *testing.T, m *transfertest.Memory, source, state, id string) (*PairFigures, error) {
+func importFile(t *testing.T, m *transfertest.Memory, source, state, id string) (*ImportedFile, error) {
 	t.Helper()
 	return importFrom(t.Context(), Config{Parallel: 1}, source, m, StateFile{Name: state, Bucket: "files", BucketID: id})
 }

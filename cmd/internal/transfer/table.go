@@ -39,7 +39,7 @@ func (f *PairsFile) openTable(follow bool) (err error) {
 	if err != nil {
 		return err
 	}
-	parts, warnings, err := f.parts.listParts(f.input.Complete)
+	parts, err := f.parts.listParts(&f.input)
 	if err != nil {
 		return err
 	}
@@ -53,26 +53,20 @@ func (f *PairsFile) openTable(follow bool) (err error) {
 	if err != nil {
 		return err
 	}
-	if f.input.Warn != nil {
-		for _, text := range warnings {
-			f.input.Warn(text)
-		}
-	}
 	f.table, f.rows = table.Pairs, table.Rows()
 	return nil
 }
 
-// listParts returns the parts of a table by their paths. It fails rather than omit what may be a part. If the table
-// must be complete, it also fails rather than warn.
-func (t *tree) listParts(complete bool) (parts map[string]file, warnings []string, err error) {
+// listParts returns the parts of a table by their paths. It fails rather than omit what may be a part.
+func (t *tree) listParts(o *records.Options) (parts map[string]file, err error) {
 	parts = make(map[string]file)
 	var empty, running, other string // the first path of each kind
 	for f, err := range t.walk(context.Background()) {
 		switch {
 		case err != nil:
-			return nil, nil, err
+			return nil, err
 		case tableLog.MatchString(f.key):
-			return nil, nil, fmt.Errorf("%s belongs to a Delta Lake, Hudi or Iceberg table, whose files may hold deleted rows: export it as plain Parquet", f.key)
+			return nil, fmt.Errorf("%s belongs to a Delta Lake, Hudi or Iceberg table, whose files may hold deleted rows: export it as plain Parquet", f.key)
 		case auxiliary.MatchString(f.key):
 			running = cmp.Or(running, strings.Trim(jobDirectory.FindString(f.key), "/"))
 		case f.size == 0:
@@ -89,26 +83,20 @@ func (t *tree) listParts(complete bool) (parts map[string]file, warnings []strin
 			if r.followable {
 				r.Why += "; --follow follows all links"
 			}
-			return nil, nil, fmt.Errorf("cannot read %s: %s", r.File, r.Why)
+			return nil, fmt.Errorf("cannot read %s: %s", r.File, r.Why)
 		}
 	}
 	switch {
 	case len(parts) == 0:
-		return nil, nil, ErrNoTable
+		return nil, ErrNoTable
 	case other != "":
-		return nil, nil, fmt.Errorf("%s is not a readable Parquet file: move it away, or begin its name with '_'", other)
-	case complete && running != "":
-		return nil, nil, fmt.Errorf("%s shows that a job is still writing the table, or has failed; if no rows are missing, remove it", running)
-	case complete && empty != "":
-		return nil, nil, fmt.Errorf("%s is empty, so rows may be missing; if it is not a part, move it away, or begin its name with '_'", empty)
+		return nil, fmt.Errorf("%s is not a readable Parquet file: move it away, or begin its name with '_'", other)
+	case running != "":
+		return parts, o.Refuse(records.Skipped, "%s shows that a job is still writing the table, or has failed, so rows may be missing", running)
+	case empty != "":
+		return parts, o.Refuse(records.Skipped, "%s is empty, so rows may be missing", empty)
 	}
-	if empty != "" {
-		warnings = append(warnings, "ignoring empty files, such as "+empty)
-	}
-	if running != "" {
-		warnings = append(warnings, "ignoring "+running+": a job is still writing the table, or has failed, so rows may be missing")
-	}
-	return parts, warnings, nil
+	return parts, nil
 }
 
 // inNaturalOrder sorts paths so that data_2 precedes data_10, as their writer has numbered them.

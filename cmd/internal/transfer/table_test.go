@@ -43,8 +43,8 @@ func writeParts(t *testing.T, dir string, files map[string]string) {
 }
 
 // readTable returns the pairs of a directory, and its warnings followed by its error.
-func readTable(dir, key string) (pairs, says []string) {
-	c := Config{Input: records.Options{KeyColumn: key, Warn: func(text string) { says = append(says, text) }}}
+func readTable(dir, key string, accept ...records.Sign) (pairs, says []string) {
+	c := Config{Input: records.Options{KeyColumn: key, Accept: accept, Warn: func(text string) { says = append(says, text) }}}
 	in, err := c.OpenPairs(dir)
 	if err == nil {
 		defer in.Close()
@@ -80,13 +80,7 @@ func TestADirectoryIsOneTable(t *testing.T) {
 	}{
 		{"order", files{"data_10.parquet": "a=10", "data_2.parquet": "a=2", "000000_0": "a=0"}, "", "a=0 a=2 a=10", nil},
 		{"markers", files{"p": "a=1", "_SUCCESS": "", "_metadata": "b=1", ".p.crc": "x", "q.tmp": "b=1", "q._COPYING_": "x", "d_$folder$": "", "_old/p": "b=1"}, "", "a=1", nil},
-		{"running", files{"p": "a=1", "q": "", "_temporary/0/p": "b=1"}, "", "a=1", []string{"empty files, such as q", "ignoring _temporary: a job"}},
-		{"partition as key", files{"_k%3A=50%/p": "old-lz4.parquet", "_k%3A=NULL/p": "old-lz4.parquet"}, "_k:", `50%={"id":"a","n":1} NULL={"id":"a","n":1}`,
-			[]string{`column "_k:": the partition NULL`}},
-		{"schemas", files{"a": "old-lz4.parquet", "b": "index-range.parquet", "c": "index-named.parquet"}, "id",
-			`a={"n":1,"v":null} 10={"n":null,"v":"a"} 5={"n":null,"v":"b"} 2026-12={"n":null,"v":"a"} 2027-01={"n":null,"v":"b"}`,
-			[]string{`column "id": its type differs`, `column "n": it is null`, `column "v": it is null`}},
-		{"no key", files{"a": "index-range.parquet", "b": "index-default.parquet"}, "id", `10={"v":"a"} 5={"v":"b"}`, []string{`column "id"`, `b: no column "id"`}},
+		{"no key", files{"a": "index-range.parquet", "b": "index-default.parquet"}, "id", `10={"v":"a"} 5={"v":"b"}`, []string{`b: no column "id"`}},
 		{"truncated", files{"a": "a=1", "b.parquet": "PAR1"}, "", "", []string{"b.parquet: the file does not end with PAR1"}},
 		{"stray file", files{"a": "a=1", "b.csv": "x"}, "", "", []string{"b.csv is not a readable Parquet file"}},
 		{"Delta Lake", files{"a": "a=1", "_delta_log/0.json": "{}"}, "", "", []string{"may hold deleted rows"}},
@@ -94,7 +88,7 @@ func TestADirectoryIsOneTable(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		writeParts(t, dir, c.files)
-		if got, says := readTable(dir, c.key); strings.Join(got, " ") != c.want || !slices.EqualFunc(says, c.says, strings.Contains) {
+		if got, says := readTable(dir, c.key, records.MixedSchemas); strings.Join(got, " ") != c.want || !slices.EqualFunc(says, c.says, strings.Contains) {
 			t.Errorf("%s: got %q, %q, want %s, %q", c.name, got, says, c.want, c.says)
 		}
 	}
@@ -154,13 +148,19 @@ func TestATableResumesUnlessImportedRowsChanged(t *testing.T) {
 	}
 }
 
-func TestATableAsPlainFilesWarns(t *testing.T) {
-	for content, want := range map[string]bool{"a=1": true, "text": false} {
-		dir, m, warned := t.TempDir(), transfertest.New(), false
+func TestATableIsNotTakenForPlainFiles(t *testing.T) {
+	for content, isTable := range map[string]bool{"a=1": true, "text": false} {
+		dir, m := t.TempDir(), transfertest.New()
 		writeParts(t, dir, map[string]string{"part": content, "_SUCCESS": "", ".part.crc": "x"})
-		c := Config{Input: records.Options{Warn: func(text string) { warned = strings.Contains(text, "--key-column") }}}
-		if _, err := c.ImportDir(t.Context(), dir, m, StateFile{}); err != nil || warned != want || len(m.Values) != 3 {
-			t.Errorf("%s: got %v, %d keys, a warning: %t", content, err, len(m.Values), warned)
+		_, err := Config{}.ImportDir(t.Context(), dir, m, StateFile{})
+		if isTable {
+			if !strings.Contains(fmt.Sprint(err), "--key-column") || len(m.Values) > 0 {
+				t.Errorf("got %v and %d keys, want a refusal", err, len(m.Values))
+			}
+			_, err = Config{Input: records.Options{Accept: []records.Sign{records.ParquetFiles}}}.ImportDir(t.Context(), dir, m, StateFile{})
+		}
+		if err != nil || len(m.Values) != 3 {
+			t.Errorf("%s: got %v and %d keys, want 3", content, err, len(m.Values))
 		}
 	}
 }

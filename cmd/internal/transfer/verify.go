@@ -5,8 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"maps"
-	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -87,74 +85,4 @@ func difference(content []byte, of kv.Type, stored *kv.Item) string {
 	}
 	return fmt.Sprintf("the file has %s and SHA-256 %x…, its value %s and %x…",
 		count(len(content), "byte", "bytes"), want[:8], count(len(stored.Value), "byte", "bytes"), got[:8])
-}
-
-// PairComparison is the result of comparing a file's pairs with a bucket.
-type PairComparison struct {
-	PairFigures
-	Through   string  `json:"through"` // address of the node that was read
-	Differing Remarks `json:"differing"`
-}
-
-// maxDiffering is the maximum number of differing keys that are kept in memory. They are kept
-// because only the last pair of a key counts, and it may still follow.
-const maxDiffering = 100_000
-
-var errManyDiffer = fmt.Errorf("more than %d keys differ: the rest was not compared", maxDiffering)
-
-// VerifyFile compares the types and values of a file's pairs with those of a bucket, except for pairs
-// that have expired. It does not compare expiries: an import may override them, and a TTL in the file
-// counts from the time of reading.
-func (c Config) VerifyFile(ctx context.Context, name string, from Getter) (*PairComparison, error) {
-	c = c.withDefaults()
-	in, err := c.OpenPairs(name)
-	if err != nil {
-		return nil, err
-	}
-	defer in.Close()
-	done, expired := newCounter(), int64(0)
-	defer c.Watch(func() Progress { return in.progress("verify", done) })()
-	type finding struct {
-		order int64
-		why   string
-	}
-	differing := make(map[string]finding)
-	for batch, err := range batches(in.pairs(c.Limits), recordSize) {
-		if err != nil {
-			return nil, err
-		}
-		err := eachValue(ctx, c.items(from), keysOf(batch, recordKey), func(i int, stored *kv.Item) error {
-			r := batch[i]
-			why := difference(r.Value, r.Type, stored)
-			if hasExpired(r) {
-				expired++
-				// It may have replaced an earlier pair of the file, but that explains no other value.
-				if stored == nil || why == "" {
-					delete(differing, r.Key)
-				}
-				return nil
-			}
-			done.add(1, recordSize(r))
-			if why != "" {
-				differing[r.Key] = finding{done.keys.Load(), spanOf(batch[i:i+1]) + ": " + why}
-			} else {
-				delete(differing, r.Key)
-			}
-			return nil
-		})
-		switch {
-		case ctx.Err() != nil:
-			return nil, context.Cause(ctx)
-		case err != nil:
-			return nil, fmt.Errorf("%s: %s: %w", name, spanOf(batch), err)
-		case len(differing) > maxDiffering:
-			return nil, errManyDiffer
-		}
-	}
-	sum := &PairComparison{Through: c.Through, PairFigures: *done.pairFigures()}
-	sum.Expired = expired
-	for _, key := range slices.SortedFunc(maps.Keys(differing), func(a, b string) int { return cmp.Compare(differing[a].order, differing[b].order) }) {
-		sum.Differing.addRemark(Remark{Key: key, Why: differing[key].why})
-	}
-	return sum, nil
 }

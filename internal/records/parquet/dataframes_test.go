@@ -19,9 +19,14 @@ import (
 	"github.com/manykv/manykv/internal/records"
 )
 
-// TestDataframesKeepTheirTypes reads the files of testdata/dataframes.py. says has the start of each warning, then of the error.
+// TestDataframesKeepTheirTypes reads the files of testdata/dataframes.py. says has the start of each warning, then of the
+// error. For the files in signs, the first of these is instead the error unless that sign is accepted.
 func TestDataframesKeepTheirTypes(t *testing.T) {
 	const paris = `column "paris": its times are stored in UTC, without the zone "Europe/Paris"`
+	signs := map[string]records.Sign{
+		"arrow id": records.Lossy, "duckdb-limits id": records.Lossy, "periods id": records.Lossy, "other-schema id": records.Lossy,
+		"index-stale v": records.Skipped,
+	}
 	for _, c := range []struct {
 		file, key, want string
 		says            []string
@@ -36,7 +41,7 @@ func TestDataframesKeepTheirTypes(t *testing.T) {
 			`"span":["P14M2DT3.5S","PT0S"],"place":"AQEAAAAAAAAAAADwPwAAAAAAAABA"}`, []string{`column "place": the type "geometry"`}},
 		{"periods", "id", `1={"Y":"1969","Q":"1969Q3","Q-MAR":"1970Q2","M":"1969-08","2M":"1969-08","W":"1969-08-11/1969-08-17","W-WED":"1969-08-14/1969-08-20",` +
 			`"D":"1969-08-14","h":"1969-08-14T10:00","min":"1969-08-14T10:20","s":"1969-08-14T10:20:30","ms":"1969-08-14T10:20:30.123",` +
-			`"ns":"1969-08-14T10:20:30.123456789"}`, []string{`column "Q-MAR": its periods`, `column "2M": its periods`}},
+			`"ns":"1969-08-14T10:20:30.123456789"}`, []string{`column "Q-MAR": its periods`}},
 		{"business-days", "id", "", []string{`column "day": a period of the frequency "B" is not supported: cast`}},
 		{"pandas", "id", `1={"interval":{"left":"PT0S","right":"PT90S","closed":"left"},"category":"x","nullable":null,"Name":"A","name":"a","ID":2}`, nil},
 		{"pandas", "ID", `2={"id":1,"interval":{"left":"PT0S","right":"PT90S","closed":"left"},"category":"x","nullable":null,"Name":"A","name":"a"}`, nil},
@@ -55,10 +60,17 @@ func TestDataframesKeepTheirTypes(t *testing.T) {
 		{"index-named", "id", `2026-12={"v":"a"} 2027-01={"v":"b"}`, nil},
 		{"index-levels", "id", `x={"v":"a","__index_level_1__":1,"n":3} y={"v":"b","__index_level_1__":2,"n":4}`, nil},
 		{"index-stale", "id", "", []string{`the index "id": pandas saved it as a range that does not match`}},
-		{"index-stale", "v", "b={}", []string{`ignoring the index "id"`}},
+		{"index-stale", "v", "b={}", []string{`the index "id" would be left out`}},
 	} {
 		var pairs, says []string
 		o := records.Options{KeyColumn: c.key, Warn: func(text string) { says = append(says, text) }}
+		if sign, ok := signs[c.file+" "+c.key]; ok {
+			all, err := readRecords(sample(t, c.file), o, testMemory)
+			if len(all) > 0 || err == nil || !strings.HasSuffix(err.Error(), "--accept "+string(sign)) {
+				t.Fatalf("%s: got %d pairs and %v, want only an error for %s", c.file, len(all), err, sign)
+			}
+			says, o.Accept = append(says, err.Error()), []records.Sign{sign}
+		}
 		all, err := readRecords(sample(t, c.file), o, testMemory)
 		for _, r := range all {
 			pairs = append(pairs, r.Key+"="+string(r.Value))

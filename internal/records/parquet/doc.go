@@ -4,7 +4,7 @@
 // It reads one page of each needed column at a time. A file that is damaged, or whose pages would need too much
 // memory, gets an error. Damage inside a page can only be found for certain if the file has checksums. Types that
 // Parquet lacks are taken from the metadata of Arrow, pandas and Spark (hints.go); a column whose text would lose
-// information gets a warning or an error.
+// information is an error, unless the caller accepts that.
 //
 // The library trusts the sizes in a file: a flipped bit can make it allocate gigabytes, or loop until memory runs out.
 // So it never reads the file. It gets a checked schema (footer.go) and checked pages (pages.go, encoded.go, stream.go),

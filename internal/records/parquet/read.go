@@ -81,7 +81,7 @@ func (f *File) Pairs(o records.Options) iter.Seq2[records.Record, error] {
 			r.rows, err = records.NewRows(names, o)
 		}
 		if err == nil {
-			err = r.read(names, o.Warn, yield)
+			err = r.read(names, &o, yield)
 		}
 		if err != nil && !errors.Is(err, errStopped) {
 			yield(records.Record{}, err)
@@ -117,7 +117,7 @@ func (f *File) names(o records.Options) (names []string, err error) {
 	case needed:
 		return nil, fmt.Errorf("the index %q: %w", x.name(), err)
 	default:
-		o.Warn(fmt.Sprintf("ignoring the index %q: %v", x.name(), err))
+		return names, o.Refuse(records.Skipped, "the index %q would be left out: %v", x.name(), err)
 	}
 	return names, nil
 }
@@ -149,9 +149,9 @@ type reader struct {
 }
 
 // read yields the pairs of a table whose columns have these names.
-func (r *reader) read(names []string, warn func(string), yield func(records.Record, error) bool) error {
+func (r *reader) read(names []string, o *records.Options, yield func(records.Record, error) bool) error {
 	defer r.close()
-	err := guard(func() error { return r.open(names, warn) })
+	err := guard(func() error { return r.open(names, o) })
 	for err == nil {
 		var record records.Record
 		err = guard(func() (err error) { record, err = r.next(); return err })
@@ -166,7 +166,7 @@ func (r *reader) read(names []string, warn func(string), yield func(records.Reco
 }
 
 // open finds the source of each needed column.
-func (r *reader) open(names []string, warn func(string)) (err error) {
+func (r *reader) open(names []string, o *records.Options) (err error) {
 	stored := make(map[string]*pq.Column)
 	for _, column := range r.file.Root().Columns() {
 		stored[column.Name()] = column
@@ -179,8 +179,7 @@ func (r *reader) open(names []string, warn func(string)) (err error) {
 		switch {
 		case !r.rows.Uses(i):
 		case stored[name] != nil: // it has a type, unlike a partition of the same name
-			warnOf := func(text string) { warn(fmt.Sprintf("column %q: %s", name, text)) }
-			r.columns[i], err = r.column(stored[name], hints[name], complete, warnOf)
+			r.columns[i], err = r.column(stored[name], hints[name], complete, o)
 			if err != nil {
 				return fmt.Errorf("column %q: %w", name, err)
 			}
@@ -199,15 +198,15 @@ func (r *reader) open(names []string, warn func(string)) (err error) {
 }
 
 // column returns the tree of a column, with the conversions of its leaves.
-func (f *File) column(column *pq.Column, hints []hint, complete bool, warn func(string)) (*node, error) {
+func (f *File) column(column *pq.Column, hints []hint, complete bool, o *records.Options) (*node, error) {
 	n, err := newNode(column)
 	if err != nil {
 		return nil, err
 	}
 	if len(hints) != len(n.leaves) {
 		hints = make([]hint, len(n.leaves))
-		if complete {
-			warn("the file's Arrow schema does not describe it, so a duration would be a number without its unit")
+		if complete && !o.Accepts(records.Lossy) {
+			return nil, o.Refuse(records.Lossy, "the file's Arrow schema does not describe it, so a duration would be a number without its unit")
 		}
 	}
 	for i, l := range n.leaves {
@@ -215,8 +214,11 @@ func (f *File) column(column *pq.Column, hints []hint, complete bool, warn func(
 		if err := l.chooseScalar(f); err != nil {
 			return nil, err
 		}
+		if l.loss != "" && !o.Accepts(records.Lossy) {
+			return nil, o.Refuse(records.Lossy, "%s", l.loss)
+		}
 		if l.warning != "" {
-			warn(l.warning)
+			o.Warn(fmt.Sprintf("column %q: %s", column.Name(), l.warning))
 		}
 	}
 	return n, nil
@@ -302,7 +304,8 @@ type leaf struct {
 	column  *pq.Column
 	hint    hint
 	scalar  scalar
-	warning string // what the scalar loses
+	warning string // how the scalar changes a value
+	loss    string // what it loses
 	closed  string // for a bound of an interval of pandas, the sides on which that is closed, as JSON
 
 	pages pq.Pages // nil between row groups

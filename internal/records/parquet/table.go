@@ -23,20 +23,18 @@ var canonicalInteger = regexp.MustCompile(`^(0|-?[1-9]\d{0,17})$`)
 // Table is a directory of Parquet files that form one table. Its columns are those of all parts, matched by name, and
 // those in the names of directories like year=2026.
 type Table struct {
-	parts    []string
-	with     func(part string, use func(*io.SectionReader) error) error
-	options  records.Options
-	names    []string
-	textual  map[string]bool // the partition columns that have a value other than an integer
-	warnings []string
-	rows     int64
+	parts   []string
+	with    func(part string, use func(*io.SectionReader) error) error
+	options records.Options
+	names   []string
+	textual map[string]bool // the partition columns that have a value other than an integer
+	rows    int64
 }
 
 // OpenTable reads the footers of the parts, which are paths with '/' below the table's directory. with opens a part for
 // the duration of a call.
 func OpenTable(parts []string, o records.Options, with func(part string, use func(*io.SectionReader) error) error) (*Table, error) {
 	t := &Table{parts: parts, with: with, options: o, textual: make(map[string]bool)}
-	t.options.Warn = once(func(text string) { t.warnings = append(t.warnings, text) })
 	types, occurs, filled := make(map[string]string), make(map[string]int), 0
 	for _, part := range parts {
 		err := t.open(part, func(f *File) error {
@@ -54,8 +52,8 @@ func OpenTable(parts []string, o records.Options, with func(part string, use fun
 		}
 	}
 	for _, name := range t.names {
-		if occurs[name] < filled {
-			t.options.Warn(fmt.Sprintf("column %q: it is null in the parts that lack it", name))
+		if occurs[name] < filled && !o.Accepts(records.MixedSchemas) {
+			return nil, o.Refuse(records.MixedSchemas, "only %d of %d parts have the column %q, so it would be null in the others", occurs[name], filled, name)
 		}
 	}
 	return t, nil
@@ -99,8 +97,8 @@ func (t *Table) add(f *File, part string, types map[string]string) ([]string, er
 			continue
 		}
 		names = append(names, name)
-		if value == "NULL" {
-			t.options.Warn(fmt.Sprintf(`column %q: the partition NULL is stored as the string "NULL", although some writers mean null`, name))
+		if value == "NULL" && !t.options.Accepts(records.Lossy) {
+			return nil, t.options.Refuse(records.Lossy, `column %q: the partition NULL would be the string "NULL", although some writers mean null`, name)
 		}
 	}
 	seen := make(map[string]bool)
@@ -118,8 +116,8 @@ func (t *Table) add(f *File, part string, types map[string]string) ([]string, er
 		case is == "" || f.Rows() == 0:
 		case types[name] == "":
 			types[name] = is
-		case types[name] != is:
-			t.options.Warn(fmt.Sprintf("column %q: its type differs between the parts, and each value keeps its own", name))
+		case types[name] != is && !t.options.Accepts(records.MixedSchemas):
+			return nil, t.options.Refuse(records.MixedSchemas, "the column %q has another type in an earlier part", name)
 		}
 	}
 	t.rows += f.Rows()
@@ -152,9 +150,6 @@ func (t *Table) Rows() int64 { return t.rows }
 func (t *Table) Pairs(o records.Options) iter.Seq2[records.Record, error] {
 	return func(yield func(records.Record, error) bool) {
 		o.Warn = once(o.Warn)
-		for _, text := range t.warnings {
-			o.Warn(text)
-		}
 		rows, err := records.NewRows(t.names, o)
 		for i := 0; err == nil && i < len(t.parts); i++ {
 			err = t.open(t.parts[i], func(f *File) error {
@@ -162,7 +157,7 @@ func (t *Table) Pairs(o records.Options) iter.Seq2[records.Record, error] {
 					return nil
 				}
 				r := reader{File: f, rows: rows, part: t.parts[i], constants: t.constants(t.parts[i])}
-				return r.read(t.names, o.Warn, yield)
+				return r.read(t.names, &o, yield)
 			})
 		}
 		if err != nil && !errors.Is(err, errStopped) {

@@ -24,7 +24,7 @@ func logical(t pq.Type) format.LogicalTypeValue {
 	return nil
 }
 
-// chooseScalar sets the conversion of a leaf. If that loses information, it also sets a warning.
+// chooseScalar sets the conversion of a leaf. If that changes or loses information, it also sets a warning or a loss.
 func (l *leaf) chooseScalar(f *File) (err error) {
 	h, e := &l.hint, f.elements[l.column.Index()]
 	if !slices.Contains(utcNames, h.zone) {
@@ -48,10 +48,10 @@ func (l *leaf) chooseScalar(f *File) (err error) {
 			return unsupported(fmt.Sprintf("a period of the frequency %.40q", frequency), "cast the column to a string")
 		}
 		if !exact {
-			l.warning = fmt.Sprintf("its periods are stored without their frequency %.40q", frequency)
+			l.loss = fmt.Sprintf("its periods would be stored without their frequency %.40q", frequency)
 		}
 	default:
-		l.warning = fmt.Sprintf("the type %.40q is not supported, so its underlying values are stored", h.extension)
+		l.loss = fmt.Sprintf("the type %.40q is not supported, so its underlying values would be stored", h.extension)
 	}
 	if l.scalar == nil {
 		l.scalar, err = l.hinted()
@@ -60,7 +60,7 @@ func (l *leaf) chooseScalar(f *File) (err error) {
 		l.scalar, err = l.annotated(e, f.meta.byDuckDB())
 	}
 	if f.unknown[e] {
-		l.warning = "its logical type is unknown, so its underlying values are stored"
+		l.loss = "its logical type is unknown, so its underlying values would be stored"
 	}
 	return err
 }
@@ -136,7 +136,7 @@ func (l *leaf) annotated(e *format.SchemaElement, duckDB bool) (scalar, error) {
 			return unsigned, nil
 		}
 	case *format.GeometryType, *format.GeographyType:
-		l.warning = "its shapes are stored as binary data (WKB), without their coordinate system"
+		l.loss = "its shapes would be stored as binary data (WKB), without their coordinate system"
 	case *format.BsonType:
 		l.warning = "its documents are stored as binary data (BSON)"
 	}
