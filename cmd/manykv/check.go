@@ -33,11 +33,10 @@ to wait for them, or use --status to see their progress and the last results.
 
 If no node has found damage, the command then compares the replicas of each shard, which
 reads all data again. Writes may continue. A shard cannot be compared if a replica lags far
-behind, or if it is being written to and one of its nodes runs an older version. Such
-shards are listed, and do not fail the command.
+behind, or if it is being written to and one of its nodes runs an older version.
 
 Exit codes: 0 no damage found; 1 damage found, even if it has been repaired, or replicas
-differ, or a node could not be checked; 2 usage error.`
+differ, or a node could not be checked or a shard compared; 2 usage error.`
 
 const (
 	// checkPoll is how often the command asks for the nodes' progress.
@@ -106,6 +105,10 @@ func checkData(ctx context.Context, t *cli, c checkedCluster, onlyStatus bool) e
 	err = r.problems()
 	if err == nil && !onlyStatus {
 		err = r.compare(ctx, t, c)
+	}
+	if len(r.Busy) > 0 {
+		err = errors.Join(err, exitcode.Hint(fmt.Errorf("shards %v were not compared, because their replicas were at different entries", r.Busy),
+			"check again once 'manykv status --wait 10m' succeeds"))
 	}
 	return errors.Join(err, r.print(t))
 }
@@ -246,9 +249,6 @@ func (r *checkReport) print(t *cli) error {
 	t.Out.Table(false, rows)
 	if len(r.Equal) > 0 {
 		t.Out.Printf("\nThe replicas of %s are equal.\n", terminal.Count(len(r.Equal), "shard", "shards"))
-	}
-	if len(r.Busy) > 0 {
-		t.Out.Printf("\nNot compared, because their replicas were at different entries: shards %v\n", r.Busy)
 	}
 	return nil
 }

@@ -57,7 +57,7 @@ func TestCheckSucceedsOnlyIfAllNodesAreIntact(t *testing.T) {
 		n2      state
 	}{
 		{says: "of 1 shard are equal", ok: true, final: afterCheck(clean)},
-		{says: "Not compared", ok: true, final: afterCheck(clean), n2: state{index: 1}},
+		{says: "shards [0] were not compared", final: afterCheck(clean), n2: state{index: 1}},
 		{says: "the replicas differ", final: afterCheck(clean), n2: state{hash: 1}},
 		{says: "no hash from n2", final: afterCheck(clean), n2: state{err: errors.New("silence")}},
 		{says: "n1: table 7", final: afterCheck(coordinator.Check{Number: 2, Damaged: 1, Damage: "table 7"})},
