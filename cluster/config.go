@@ -60,6 +60,13 @@ type Config struct {
 	// BootstrapExpect is the number of empty nodes that form a new cluster together. 0: this node
 	// never forms one.
 	BootstrapExpect int
+	// FoundedFile is a path on another volume than DataDir. A member with BootstrapExpect creates
+	// that file, and forms no cluster while it exists, for example after a start without its volume.
+	// Optional.
+	FoundedFile string
+	// Deployed returns the names of all nodes that an orchestrator runs. No cluster forms until all
+	// have answered, because any of them may have the data of an earlier one. Optional.
+	Deployed func(ctx context.Context) ([]string, error) `json:"-"`
 	// ExpectSetting is the name that messages use for BootstrapExpect, such as that of your own
 	// setting. Default: "bootstrap-expect".
 	ExpectSetting string

@@ -76,7 +76,7 @@ func (n *Member) formOnce(ctx context.Context, around *search) (missing *Outside
 		}
 	}
 	if reason == "" {
-		reason = cmp.Or(n.expectedElsewhere(n.promisedCluster()), n.cfg.Gossip.UnresolvedReason())
+		reason = cmp.Or(n.expectedElsewhere(n.promisedCluster()), n.formerMember(), n.cfg.Gossip.UnresolvedReason())
 	}
 	if reason != "" {
 		return &Outside{Reason: reason, Waiting: true}, nil
@@ -90,6 +90,9 @@ func (n *Member) formOnce(ctx context.Context, around *search) (missing *Outside
 		objection := n.checkAddrWith(ctx, witness)
 		n.calledBack = objection == ""
 		reason = cmp.Or(objection, reason)
+	}
+	if reason == "" {
+		reason = n.missingDeployed(ctx, met)
 	}
 	if reason == "" {
 		reason, err = n.propose(ctx, nodes)
@@ -220,7 +223,7 @@ func (n *Member) ServePromise(from sharding.NodeID, request []byte) error {
 		case own != nil && (own.Nodes[0].ID != f.Nodes[0].ID || own.Nodes[0].Storage != f.Nodes[0].Storage):
 			return n.promisedElsewhere(own)
 		}
-		if why := n.expectedElsewhere(f.Cluster); why != "" {
+		if why := cmp.Or(n.expectedElsewhere(f.Cluster), n.formerMember()); why != "" {
 			return errors.New(why)
 		}
 		id.Promise = f
