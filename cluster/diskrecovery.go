@@ -31,7 +31,7 @@ type diskRecovery struct {
 
 func (n *Node) newDiskRecovery() *diskRecovery {
 	return &diskRecovery{
-		Node: n, state: space.NewRecovery(n.margin, n.freeDisk()),
+		Node: n, state: space.NewRecovery(n.margin, n.disk.Free()),
 		tasks: make(chan func()), openShards: make(chan struct{}),
 	}
 }
@@ -91,7 +91,7 @@ func (d *diskRecovery) facts(last space.Outcome) space.Facts {
 	f.Cramped = d.store.CompactionsLackRoom()
 	var err error
 	if f.Free, err = d.disk.Unused(); err != nil {
-		f.Free = d.freeDisk() // the last measurement; Disk.Run reports the error
+		f.Free = d.disk.Free() // the last measurement; Disk.Run reports the error
 	}
 	for _, r := range d.replicas.All() {
 		f.Trouble = f.Trouble || d.condition(r).InTrouble()
@@ -225,7 +225,7 @@ func (n *Node) condition(r *replica.Replica) space.Condition {
 	switch {
 	case r.SnapshotTooLarge():
 		return space.SnapshotTooLarge
-	case n.paused(r.Shard()) != nil:
+	case n.room.Paused(r.Shard()) != nil:
 		return space.Paused
 	case r.Joining():
 		return space.Rebuilding

@@ -25,4 +25,6 @@ func (n *Node) Disk() *space.Disk                         { return n.disk }
 func (n *Node) DiskUse() space.Use                        { return n.diskUse() }
 func (n *Node) InTrouble(r *replica.Replica) bool         { return n.condition(r).InTrouble() }
 
-func (n *Node) CheckRoom(s sharding.Shard, commands [][]byte) error { return n.checkRoom(s, commands) }
+func (n *Node) CheckRoom(s sharding.Shard, commands [][]byte) error {
+	return n.room.checkDisks(s, commands)
+}

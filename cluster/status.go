@@ -88,7 +88,7 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 	}
 	for _, r := range n.replicas.All() {
 		shard := r.Status()
-		shard.NoSpace = r.Data() != nil && r.Leads() && n.disks.CheckRoom(n.voters(r.Shard())) != nil
+		shard.NoSpace = r.Data() != nil && r.Leads() && n.disks.CheckRoom(n.room.voters(r.Shard())) != nil
 		s.Shards = append(s.Shards, shard)
 	}
 	slices.SortFunc(s.Shards, func(a, b coordinator.ShardStatus) int { return int(a.Shard) - int(b.Shard) })

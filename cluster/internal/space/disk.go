@@ -112,6 +112,21 @@ func Open(cfg Config) (*Disk, error) {
 // Status returns the result of the last measurement.
 func (d *Disk) Status() coordinator.DiskStatus { return *d.status.Load() }
 
+// Low reports whether the disk was low or worse at the last measurement.
+func (d *Disk) Low() bool { return d.Status().State != coordinator.DiskOK }
+
+// unlimitedBytes is more than any disk has, and small enough that sums of sizes do not overflow.
+const unlimitedBytes = 1 << 56
+
+// Free returns the free space at the last measurement, including the reserve.
+func (d *Disk) Free() int64 {
+	s := d.Status()
+	if s.Size == 0 { // the file system does not tell
+		return unlimitedBytes
+	}
+	return s.Free + s.Reserve
+}
+
 // Deficit returns how many bytes an exhausted disk must lose to leave that state. It is negative if
 // the disk has more room than that.
 func (d *Disk) Deficit() int64 {
