@@ -21,12 +21,10 @@ type Config struct {
 	Replicas *replica.Set
 	Peers    *peer.Nodes
 	Members  Members
-	Gone     func(ctx context.Context, node string) bool // reports whether a node no longer accepts connections
-	// Exhausted reports whether a node's disk is too full for it to lead.
-	Exhausted func(sharding.NodeID) bool
-	// Paused returns why this node should leave a shard to its other replicas, or nil.
-	Paused func(sharding.Shard) error
-	Logger *slog.Logger
+	Network  network
+	Disks    disks
+	Room     room
+	Logger   *slog.Logger
 }
 
 // Members is what gossip knows about other nodes.
@@ -34,6 +32,21 @@ type Members interface {
 	Alive(sharding.NodeID) bool
 	Addr(sharding.NodeID) (addr string, alive bool)
 	MapEpoch(sharding.NodeID) (epoch uint64, alive bool)
+}
+
+type network interface {
+	// Gone reports whether a node no longer accepts connections.
+	Gone(ctx context.Context, node string) bool
+}
+
+type disks interface {
+	// Exhausted reports whether a node's disk is too full for it to lead.
+	Exhausted(sharding.NodeID) bool
+}
+
+type room interface {
+	// Paused returns why this node should leave a shard to its other replicas, or nil.
+	Paused(sharding.Shard) error
 }
 
 // Balancer keeps voters and leaders where the map wants them. It moves no data.

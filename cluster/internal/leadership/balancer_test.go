@@ -77,11 +77,13 @@ func newBalancerWith(t *testing.T, others fakeNodes, view health.View) (*Balance
 	nodes.UseMap(m)
 	m = m.WithAddr("n2", "h:2") // it has just moved
 	nodes.UseMap(m)
-	return New(Config{
-		Peers: nodes, Members: others,
-		Exhausted: func(sharding.NodeID) bool { return false }, Paused: func(sharding.Shard) error { return nil },
-	}), m
+	return New(Config{Peers: nodes, Members: others, Disks: emptyDisks{}, Room: emptyDisks{}}), m
 }
+
+type emptyDisks struct{}
+
+func (emptyDisks) Exhausted(sharding.NodeID) bool { return false }
+func (emptyDisks) Paused(sharding.Shard) error    { return nil }
 
 func serverOf(m *sharding.Map, id sharding.NodeID) raft.ServerID {
 	node, _ := m.Node(id)

@@ -25,13 +25,13 @@ const (
 // gossip, because the health view cannot change while the meta group has no leader.
 func (b *Balancer) fitness(m *sharding.Map, server raft.ServerID, s sharding.Shard) fitness {
 	switch node := datadir.NodeOf(server); {
-	case server == b.self() && b.cfg.Paused(s) != nil:
+	case server == b.self() && b.cfg.Room.Paused(s) != nil:
 		return paused
 	case m != nil && !b.present(m, server):
 		return absent
 	case b.cfg.Peers.Health().Condition(node) != health.Healthy:
 		return excluded
-	case b.cfg.Exhausted(node):
+	case b.cfg.Disks.Exhausted(node):
 		return exhausted
 	}
 	return fit

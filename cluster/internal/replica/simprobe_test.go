@@ -37,8 +37,7 @@ func (n *probedNode) probe(part any) {
 		cfg.Net.Refuses = network.refuses
 	case *leadership.Config:
 		n.set, n.peers = cfg.Replicas, cfg.Peers
-		// The balancer hands nothing over to exhausted nodes.
-		cfg.Exhausted = func(id sharding.NodeID) bool { return id != n.id && !n.c.balancing.Load() }
+		cfg.Disks = heldBalancing{n}
 	case *controller.Config:
 		cfg.Peers = heldSteps{cfg.Peers.(*peer.Nodes), n.c}
 		meta := cfg.Replica
@@ -126,6 +125,13 @@ func (c *breakingConn) Write(p []byte) (int, error) {
 		return 0, errors.Join(net.ErrClosed, c.Close())
 	}
 	return c.Conn.Write(p)
+}
+
+// heldBalancing makes a balancer obey probedCluster.balancing: it hands nothing over to exhausted nodes.
+type heldBalancing struct{ n *probedNode }
+
+func (h heldBalancing) Exhausted(id sharding.NodeID) bool {
+	return id != h.n.id && !h.n.c.balancing.Load()
 }
 
 // heldSteps makes a controller obey probedCluster.stepsHeld.

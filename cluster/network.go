@@ -1,0 +1,47 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+
+	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
+)
+
+// network gives the packages access to the transport, which is created after them.
+type network struct{ n *Node }
+
+func (t network) Call(ctx context.Context, to sharding.NodeID, method byte, request []byte) ([]byte, error) {
+	if err := t.n.checkYielded(); err != nil {
+		return nil, fmt.Errorf("%w: %w: %w", transport.ErrNotSent, transport.ErrReplaced, err)
+	}
+	return t.n.trans.Call(ctx, string(to), method, request)
+}
+
+func (t network) CallAddr(ctx context.Context, addr string, method byte, request []byte) ([]byte, certs.Identity, error) {
+	return t.n.trans.CallAddr(ctx, addr, method, request)
+}
+
+func (t network) Lookup(ctx context.Context, addr string) ([]netip.AddrPort, error) {
+	return t.n.trans.Lookup(ctx, addr)
+}
+
+// Send carries Raft's messages, which include all votes and acknowledgements.
+func (t network) Send(to string, queue transport.Queue, msg []byte) error {
+	if !t.n.member.AcceptedBy(sharding.NodeID(to)) || t.n.member.Yielded() != "" {
+		return errNotAccepted
+	}
+	return t.n.trans.SendAndRecycle(to, queue, msg)
+}
+
+func (t network) DialBulk(ctx context.Context, node string) (net.Conn, error) {
+	if err := t.n.checkYielded(); err != nil {
+		return nil, err
+	}
+	return t.n.trans.DialBulk(ctx, node)
+}
+
+func (t network) Gone(ctx context.Context, node string) bool { return t.n.trans.Gone(ctx, node) }
