@@ -78,9 +78,12 @@ func quantile(took *[history.DurationBuckets + 1]uint64, total uint64, q float64
 	return time.Duration(lower * float64(time.Second))
 }
 
-// served returns the load of this node since it started. It is called at every step of the history, so it also
+// loadMeter adds up the load of a node from its metrics and its stores.
+type loadMeter struct{ *Node }
+
+// Served returns the load of this node since it started. It is called at every step of the history, so it also
 // samples the reads for the recent hit rate.
-func (n *Node) served() (history.Load, error) {
+func (n loadMeter) Served() (history.Load, error) {
 	l, err := n.meter.served()
 	store := n.store.Stats()
 	n.recent.sample(cacheReads{store.ValueHits, store.ValueMisses})

@@ -34,7 +34,7 @@ type Config struct {
 	Peers     *peer.Nodes
 	Transport *transport.Transport
 	History   *history.Recorder
-	Served    func() (history.Load, error) // what this node has served since it started
+	Meter     history.Meter
 	Fatal     func(error)
 	Logger    *slog.Logger
 	Events    event.Recorder
@@ -269,7 +269,7 @@ func (a *Agent) announce(list *memberlist.Memberlist) {
 
 // reportLoad reports what this node serves to all nodes, until the node stops.
 func (a *Agent) reportLoad() {
-	a.cfg.History.Report(a.ctx, a.cfg.Peers.Self().Name, a.cfg.Served, a.sendToOthers, a.cfg.Logger)
+	a.cfg.History.Report(a.ctx, a.cfg.Peers.Self().Name, a.cfg.Meter, a.sendToOthers, a.cfg.Logger)
 }
 
 // sendToOthers sends a datagram to each of the other nodes.

@@ -96,7 +96,7 @@ func (c *simCluster) start(n int) {
 		peers := c.newPeers(node)
 		a.cfg = Config{
 			Peers: peers, Logger: slog.New(slog.DiscardHandler), History: history.NewRecorder(),
-			Served: func() (history.Load, error) { return history.Load{Nodes: 1, Disk: 1 << 37}, nil },
+			Meter: idleNode{},
 		}
 		a.changed = peers.Updates()
 		ring, _ := memberlist.NewKeyring(nil, make([]byte, 32)) // the size is right
@@ -120,6 +120,10 @@ func (c *simCluster) start(n int) {
 		c.agents = append(c.agents, a)
 	}
 }
+
+type idleNode struct{}
+
+func (idleNode) Served() (history.Load, error) { return history.Load{Nodes: 1, Disk: 1 << 37}, nil }
 
 func (c *simCluster) newPeers(node sharding.Node) *peer.Nodes {
 	router, err := coordinator.New(coordinator.Config{})

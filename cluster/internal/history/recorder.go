@@ -210,13 +210,19 @@ func (h *Recorder) Loads() (steps []Load, ended time.Time) {
 	return steps, ended
 }
 
+// Meter measures the load of this node.
+type Meter interface {
+	// Served returns the totals since the node started.
+	Served() (Load, error)
+}
+
 // Report records what a node serves, and passes a message for the other nodes to send after each step,
-// until ctx ends. served returns the totals since the node started.
-func (h *Recorder) Report(ctx context.Context, node sharding.NodeID, served func() (Load, error), send func(message []byte), logger *slog.Logger) {
+// until ctx ends.
+func (h *Recorder) Report(ctx context.Context, node sharding.NodeID, meter Meter, send func(message []byte), logger *slog.Logger) {
 	r := report{node: node}
 	var before Load
 	for range wait.Every(ctx, h.step) {
-		total, err := served()
+		total, err := meter.Served()
 		if err != nil {
 			logger.Debug("load not reported", "error", err)
 			continue
