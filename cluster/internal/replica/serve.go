@@ -9,7 +9,6 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/readindex"
-	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -56,17 +55,6 @@ func (s *Set) ServeStaged(request []byte) ([]byte, error) {
 		return nil, err
 	}
 	return s.cfg.Store.Staged(shard).Append([]byte{peer.WireVersion}), nil
-}
-
-// askStaged asks a follower how much of this replica's state it has received.
-func (r *Replica) askStaged(server raft.ServerID) (fsm.Checkpoint, error) {
-	answer, err := r.cfg.Peers.Staged(context.Background(), server, r.shard)
-	if err != nil || answer == nil {
-		return fsm.Checkpoint{}, err
-	}
-	d := peer.NewDecoder(answer)
-	staged := fsm.DecodeCheckpoint(d)
-	return staged, d.Finish()
 }
 
 // ServeReadIndexes confirms reads for replicas on other nodes.

@@ -28,7 +28,7 @@ func (s *Store) FSM(applied func()) raft.BatchingFSM {
 func (s *Store) BesideRaft(step func(apply func([]fsm.Entry) []fsm.Result) error) error {
 	s.applying.Lock()
 	defer s.applying.Unlock()
-	return step(s.cfg.Apply)
+	return step(s.cfg.Owner.Apply)
 }
 
 // Apply is never called, since Raft prefers ApplyBatch.
@@ -41,7 +41,7 @@ func (a applier) ApplyBatch(logs []*raft.Log) []any {
 		entries[i] = datadir.EntryOf(l)
 	}
 	a.s.applying.Lock()
-	results := a.s.cfg.Apply(entries)
+	results := a.s.cfg.Owner.Apply(entries)
 	a.s.applying.Unlock()
 	responses := make([]any, len(results))
 	for i := range results {
@@ -53,7 +53,7 @@ func (a applier) ApplyBatch(logs []*raft.Log) []any {
 
 // Snapshot returns a snapshot of the current state, which only needs a flush.
 func (a applier) Snapshot() (raft.FSMSnapshot, error) {
-	return flushedState{a.s.cfg.State, a.s.cfg.Shard}, a.s.cfg.Held()
+	return flushedState{a.s.cfg.State, a.s.cfg.Shard}, a.s.cfg.Owner.Held()
 }
 
 // Restore replaces the state by the staged one. An error is fatal to the node, since Raft would

@@ -26,7 +26,7 @@ func (s *Store) TrimThrough(index uint64) error {
 
 // cover takes a snapshot that includes an index, if that is necessary and possible.
 func (s *Store) cover(index uint64) error {
-	if covered, _ := s.Covered(); covered >= index || s.cfg.Machine.Position().Index < index || s.cfg.Held() != nil {
+	if covered, _ := s.Covered(); covered >= index || s.cfg.Machine.Position().Index < index || s.cfg.Owner.Held() != nil {
 		return nil
 	}
 	note, err := s.noteOfState()
@@ -34,7 +34,7 @@ func (s *Store) cover(index uint64) error {
 		return err
 	}
 	switch err := s.cfg.State.Flush(); {
-	case fsm.IsNoRoom(err), s.cfg.Held() != nil: // a machine that was damaged meanwhile may not be durable
+	case fsm.IsNoRoom(err), s.cfg.Owner.Held() != nil: // a machine that was damaged meanwhile may not be durable
 		return nil
 	case err != nil:
 		return err

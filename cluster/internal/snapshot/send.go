@@ -86,7 +86,7 @@ func (t *transfer) Begin() (*raft.SnapshotMeta, error) {
 // each attempt and keeps nothing. Its stream would always be open, and this node could not free deleted rows.
 func (t *transfer) Answered(target raft.ServerAddress, index uint64) {
 	if index == 0 {
-		staged, err := t.s.cfg.Staged(t.target)
+		staged, err := t.s.cfg.Owner.Staged(t.target)
 		t.final = err == nil && staged.Position != t.stream.Position()
 		return
 	}
@@ -131,7 +131,7 @@ func (t *transfer) resume() error {
 	if !t.s.hasInterrupted(t.target) {
 		return nil
 	}
-	staged, err := t.s.cfg.Staged(t.target)
+	staged, err := t.s.cfg.Owner.Staged(t.target)
 	if err != nil {
 		return fmt.Errorf("shard %d: ask how much of the snapshot has arrived: %w", t.s.cfg.Shard, err)
 	}

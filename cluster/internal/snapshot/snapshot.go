@@ -44,12 +44,18 @@ type Config struct {
 	Log     *raftlog.Shard
 	Votes   *raftlog.ShardVotes // the notes are stored with them
 	Fatal   func(error)         // stops the node
-	Held    func() error        // returns why no snapshot may be taken now, or nil
-	Free    func() int64        // returns the free disk space; may be nil
-	// Staged asks a server how much of a stream it has staged. Older servers have nothing.
-	Staged func(raft.ServerID) (fsm.Checkpoint, error)
-	// Apply applies entries to Machine, and decides for each split whether this node gets the child.
-	Apply func([]fsm.Entry) []fsm.Result
+	Owner   owner
+	Free    func() int64 // returns the free disk space; may be nil
+}
+
+// owner is the replica whose snapshots a Store takes and installs.
+type owner interface {
+	// Held returns why no snapshot may be taken now, or nil.
+	Held() error
+	// Staged asks a server how much of a stream it has staged.
+	Staged(raft.ServerID) (fsm.Checkpoint, error)
+	// Apply applies entries to Config.Machine, and decides for each split whether this node gets the child.
+	Apply([]fsm.Entry) []fsm.Result
 }
 
 // Store is the raft.SnapshotStore of one replica.
