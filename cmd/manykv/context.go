@@ -18,6 +18,7 @@ import (
 	"github.com/manykv/manykv/internal/config"
 	"github.com/manykv/manykv/internal/durable"
 	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/textfile"
 )
 
 // contexts is the content of contexts.toml: the saved clusters.
@@ -36,7 +37,7 @@ func loadContexts(lookupEnv func(string) (string, bool)) (*contexts, error) {
 		return known, nil
 	}
 	known.path = filepath.Join(dir, "contexts.toml")
-	text, err := config.ReadText(known.path)
+	text, err := textfile.Read(known.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return known, nil
 	}

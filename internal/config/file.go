@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
+
+	"github.com/manykv/manykv/internal/textfile"
 )
 
 // File is a parsed configuration file.
@@ -22,26 +21,9 @@ type File struct {
 	lines  map[string]int // by setting
 }
 
-// ReadText returns a file in the form that TOML requires: UTF-8 without a byte order mark, with lines that end in LF or CRLF.
-func ReadText(path string) ([]byte, error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	if text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	for i, b := range text {
-		if b == '\r' && !bytes.HasPrefix(text[i+1:], []byte("\n")) { // valid TOML has no such CR, even in strings
-			text[i] = '\n'
-		}
-	}
-	return text, nil
-}
-
 // Read parses a file without interpreting its settings.
 func Read(path string) (*File, error) {
-	text, err := ReadText(path)
+	text, err := textfile.Read(path)
 	if err != nil {
 		return nil, fmt.Errorf("configuration: %w", err)
 	}

@@ -6,7 +6,6 @@
 package publicca
 
 import (
-	"bytes"
 	"crypto/x509"
 	"fmt"
 	"io/fs"
@@ -14,6 +13,8 @@ import (
 	"sync"
 
 	"golang.org/x/crypto/x509roots/fallback/bundle"
+
+	"github.com/manykv/manykv/internal/textfile"
 )
 
 // privateDir is where Debian and Alpine expect private CAs, and where the Helm chart mounts one.
@@ -69,7 +70,7 @@ func addPrivate(roots *x509.CertPool, dir fs.FS) error {
 		if err != nil {
 			return err
 		}
-		if !roots.AppendCertsFromPEM(bytes.TrimPrefix(text, []byte("\uFEFF"))) {
+		if !roots.AppendCertsFromPEM(textfile.Decode(text)) {
 			return fmt.Errorf("%s has no certificate, want PEM text with -----BEGIN CERTIFICATE-----", name)
 		}
 	}

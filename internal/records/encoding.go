@@ -63,7 +63,7 @@ func decode(t *text, b *bufio.Reader) (*text, error) {
 	}
 	t.r = b
 	marks := 0
-	switch zeros := zerosIn(head); {
+	switch {
 	case bytes.HasPrefix(head, []byte(byteOrderMark)):
 		marks = len(byteOrderMark)
 		t.base, t.begun = int64(marks), int64(marks)
@@ -73,10 +73,8 @@ func decode(t *text, b *bufio.Reader) (*text, error) {
 	case bytes.HasPrefix(head, []byte("\xfe\xff")):
 		marks = 2
 		t.r, t.plain = utf16Reader{b, binary.BigEndian}, false
-	case zeros == "x0x0":
-		t.r, t.plain = utf16Reader{b, binary.LittleEndian}, false
-	case zeros == "0x0x":
-		t.r, t.plain = utf16Reader{b, binary.BigEndian}, false
+	case unmarkedUTF16.Match(head):
+		return nil, errors.New("the file looks like UTF-16 without a byte order mark; save it as UTF-8, or with that mark")
 	case isBinary(head):
 		return nil, errBinary
 	}
@@ -95,19 +93,8 @@ func peek(b *bufio.Reader) []byte {
 	return head
 }
 
-// zerosIn shows which of the first four bytes are 0. In UTF-16, that is every other byte of two
-// ASCII characters.
-func zerosIn(head []byte) string {
-	var shape []byte
-	for _, c := range head[:min(4, len(head))] {
-		if c == 0 {
-			shape = append(shape, '0')
-		} else {
-			shape = append(shape, 'x')
-		}
-	}
-	return string(shape)
-}
+// unmarkedUTF16 matches two ASCII characters in UTF-16. As UTF-8, such a file would yield keys with zero bytes.
+var unmarkedUTF16 = regexp.MustCompile(`^(([^\x00]\x00){2}|(\x00[^\x00]){2})`)
 
 // utf16Reader converts UTF-16 to UTF-8. golang.org/x/text is not used, because it would
 // replace invalid characters with U+FFFD.

@@ -116,8 +116,6 @@ var encodings = map[string]func(t *testing.T, text string) []byte{
 	"UTF-8 with a byte order mark": func(_ *testing.T, text string) []byte { return []byte("\ufeff" + text) },
 	"UTF-16 LE":                    func(_ *testing.T, text string) []byte { return utf16Of("\ufeff"+text, false) },
 	"UTF-16 BE":                    func(_ *testing.T, text string) []byte { return utf16Of("\ufeff"+text, true) },
-	"UTF-16 LE without a mark":     func(_ *testing.T, text string) []byte { return utf16Of(text, false) },
-	"UTF-16 BE without a mark":     func(_ *testing.T, text string) []byte { return utf16Of(text, true) },
 	"gzip": func(t *testing.T, text string) []byte {
 		var b bytes.Buffer
 		z := gzip.NewWriter(&b)
@@ -261,6 +259,8 @@ func TestWhatIsNotCertainIsRefused(t *testing.T) {
 		{"", "caf\xe9 cr\xe8me\n", "line 1: not UTF-8"},
 		{"", "PK\x03\x04....", "a workbook can be saved as CSV"},
 		{"", "\xff\xfe\x00\x00a\x00\x00\x00", "UTF-32"},
+		{"", string(utf16Of("a=1\n", false)), "UTF-16 without a byte order mark"},
+		{"", string(utf16Of("a=1\n", true)), "UTF-16 without a byte order mark"},
 		{"", "\xff\xfe{\x00\x00\xd8", "an incomplete character in UTF-16"},
 		{"", "\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff", "truncated"},
 	} {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/manykv/manykv/internal/textfile"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -61,7 +62,7 @@ func (s *Store) readCertFiles(ctx context.Context) (certFiles, error) {
 	var read certFiles
 	err := wait.Until(ctx, func() error {
 		ca, cert, key, err := s.source.read()
-		read = certFiles{string(ca), string(cert), string(key)}
+		read = certFiles{string(textfile.Decode(ca)), string(textfile.Decode(cert)), string(textfile.Decode(key))}
 		return err
 	})
 	if ctx.Err() != nil { // the goroutine may still write to read

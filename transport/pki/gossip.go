@@ -7,10 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/manykv/manykv/internal/textfile"
 )
 
 // gossipKeyBytes is the key size of AES-256, which memberlist uses, and of our HMAC.
@@ -66,7 +67,7 @@ func ShareGossipKey(from, to string) error {
 // NewGossipKey. While a cluster changes its key, there are two: nodes send with the first and
 // accept both.
 func ReadGossipKeys(file string) (keys [][]byte, err error) {
-	text, err := os.ReadFile(file)
+	text, err := textfile.Read(file)
 	if err != nil {
 		return nil, fmt.Errorf("pki: gossip key: %w", err)
 	}

@@ -1,7 +1,6 @@
 package pki
 
 import (
-	"bytes"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/x509"
@@ -10,6 +9,8 @@ import (
 	"fmt"
 	"os"
 	"strings"
+
+	"github.com/manykv/manykv/internal/textfile"
 )
 
 const (
@@ -84,7 +85,7 @@ func parseKey(block *pem.Block) (crypto.Signer, error) {
 // parse applies take to the blocks of a PEM file and returns the results, at least one. take
 // returns nil for other blocks; the error names the first of them.
 func parse[T comparable](text []byte, want string, take func(*pem.Block) (T, error)) (all []T, err error) {
-	text = bytes.TrimPrefix(text, []byte("\uFEFF"))
+	text = textfile.Decode(text)
 	others := ""
 	var none T
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {

@@ -11,7 +11,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/manykv/manykv/internal/config"
+	"github.com/manykv/manykv/internal/textfile"
 )
 
 // An encrypted file is an ordinary age file (age-encryption.org/v1), so `age --decrypt` turns it into a backup. Its
@@ -68,7 +68,7 @@ func (p *Place) checkEncryption(ctx context.Context, previous string) error {
 // DecryptWith makes the place decrypt with the private keys in some files.
 func (p *Place) DecryptWith(paths []string) error {
 	for _, path := range paths {
-		text, err := config.ReadText(path)
+		text, err := textfile.Read(path)
 		if err != nil {
 			return err
 		}

@@ -14,8 +14,8 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/server"
-	"github.com/manykv/manykv/internal/config"
 	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/textfile"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
 )
@@ -77,7 +77,7 @@ func (pl *plan) addrs() []string {
 // loadPlan returns the plan of an existing cluster, or nil if there is none.
 func loadPlan(dir string) (*plan, error) {
 	file := filepath.Join(dir, PlanFile)
-	b, err := config.ReadText(file)
+	b, err := textfile.Read(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

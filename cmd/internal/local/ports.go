@@ -14,8 +14,8 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"github.com/manykv/manykv/cmd/internal/address"
-	"github.com/manykv/manykv/internal/config"
 	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/textfile"
 )
 
 // freePorts returns n ports from base upwards that are free for both UDP and TCP.
@@ -115,7 +115,7 @@ func moveAPI(file, from, to string) error {
 	if from == "" && to == "" {
 		return nil
 	}
-	text, err := config.ReadText(file)
+	text, err := textfile.Read(file)
 	var has struct {
 		HTTP string  `toml:"http"`
 		API  *string `toml:"api"`
@@ -133,7 +133,7 @@ func moveAPI(file, from, to string) error {
 
 // editTOML changes settings in a file, in place or on a new line at the end. nil removes a setting.
 func editTOML(file string, settings map[string]any) error {
-	text, err := config.ReadText(file)
+	text, err := textfile.Read(file)
 	if err != nil {
 		return err
 	}
