@@ -1,6 +1,10 @@
 package transport
 
-import "time"
+import (
+	"time"
+
+	"github.com/manykv/manykv/internal/wait"
+)
 
 // QUIC is the fallback where TCP is blocked. But TCP also fails or is slow while a node is down or
 // overloaded, and each try over QUIC costs both sides as much as a handshake. If all clients kept
@@ -22,6 +26,7 @@ type fallback struct {
 	needed bool          // the last connection used QUIC
 	last   time.Time     // the last try, or when the first was wanted
 	pause  time.Duration // between that and the next try
+	pauses wait.Backoff
 }
 
 // due reports whether to try QUIC now, and if so records the try.
@@ -38,7 +43,7 @@ func (f *fallback) due(busy bool) bool {
 	if time.Since(f.last) < pause {
 		return false
 	}
-	f.last, f.pause = time.Now(), min(max(2*f.pause, dialWait), longestFallbackPause)
+	f.last, f.pause = time.Now(), f.pauses.Next(dialWait, longestFallbackPause)
 	return true
 }
 

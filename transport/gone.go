@@ -24,11 +24,12 @@ func (t *Transport) Gone(ctx context.Context, node string) bool {
 	ctx, cancel := context.WithTimeout(ctx, exitWait)
 	defer cancel()
 	// A process that is being killed may still accept connections after its existing ones have ended.
-	for pause := time.Millisecond; ; pause *= 2 {
+	var pauses wait.Backoff
+	for {
 		if t.refuses(ctx, addr) && t.CarrierTo(node) == "" {
 			return true
 		}
-		if !wait.For(ctx, pause) {
+		if !wait.For(ctx, pauses.Next(time.Millisecond, exitWait)) {
 			return false
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/cause"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // errLinkClosed means that the peer has another address now, and the caller must get its link
@@ -62,7 +63,7 @@ type link struct {
 	fallback   fallback      // paces the tries over QUIC
 	absent     time.Time     // when the connection ended or an attempt failed; zero after a success
 	failure    error         // why the last attempt has failed, or has not succeeded yet
-	backoff    time.Duration
+	backoff    wait.Backoff
 	next       time.Time          // earliest time of the next attempt
 	endAttempt context.CancelFunc // nil before the first attempt
 	tries      int                // selects one of several addresses of a host name

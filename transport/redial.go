@@ -114,8 +114,7 @@ func (l *link) begin(end context.CancelFunc) *attempt {
 func (l *link) attemptEnded(conn *dialledConn, err error) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.backoff = min(max(2*l.backoff, firstBackoff), lastBackoff)
-	l.next = time.Now().Add(wait.Jitter(l.backoff))
+	l.next = time.Now().Add(wait.Jitter(l.backoff.Next(firstBackoff, lastBackoff)))
 	if err == nil {
 		// The pause is kept until the connection has lasted (see lost): one that ends at once is a failure, too.
 		l.conn = conn
@@ -166,7 +165,7 @@ func (l *link) lost(conn *dialledConn) {
 	l.conn = nil
 	l.markAbsent()
 	if time.Since(conn.since) >= lastBackoff {
-		l.backoff, l.next = 0, time.Time{}
+		l.backoff, l.next = wait.Backoff{}, time.Time{}
 	}
 }
 

@@ -84,8 +84,9 @@ const (
 func (d *dialledConn) upgradeCarrier() {
 	l := d.link
 	better := l.carriers()[0]
-	for pause := minProbeInterval; ; pause = min(2*pause, maxProbeInterval) {
-		if !wait.For(d.session.Context(), wait.Jitter(pause)) || l.switchCarrier(d, better) {
+	var pauses wait.Backoff
+	for wait.For(d.session.Context(), wait.Jitter(pauses.Next(minProbeInterval, maxProbeInterval))) {
+		if l.switchCarrier(d, better) {
 			return
 		}
 	}

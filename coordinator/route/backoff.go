@@ -4,6 +4,8 @@ import (
 	"context"
 	"math/rand/v2"
 	"time"
+
+	"github.com/manykv/manykv/internal/wait"
 )
 
 const (
@@ -19,8 +21,8 @@ const (
 // Backoff chooses the pauses between the rounds of one call: none after the first few redirects,
 // then longer and longer ones. The zero value is ready for use.
 type Backoff struct {
-	pause time.Duration
-	hops  int // redirects followed at once
+	pauses wait.Backoff
+	hops   int // redirects followed at once
 }
 
 // Wait waits until the next round may begin. It returns false if ctx ended first.
@@ -41,8 +43,7 @@ func (p *Backoff) Next(redirected bool) time.Duration {
 		p.hops++
 		return 0
 	}
-	pause := max(p.pause, FirstBackoff)
-	p.pause = min(2*pause, LastBackoff)
+	pause := p.pauses.Next(FirstBackoff, LastBackoff)
 	return pause + rand.N(pause)
 }
 

@@ -103,7 +103,8 @@ func (t transient) Unwrap() error { return t.error }
 // call retries transient errors until ctx ends. body is nil for a read.
 func (c *Client) call(ctx context.Context, method, path string, body []byte) ([]byte, error) {
 	rejections := 0
-	for pause := firstPause; ; pause = min(2*pause, lastPause) {
+	var pauses wait.Backoff
+	for {
 		answer, err := c.attempt(ctx, method, path, body)
 		again, ok := errors.AsType[transient](err)
 		if !ok {
@@ -115,7 +116,7 @@ func (c *Client) call(ctx context.Context, method, path string, body []byte) ([]
 				return nil, again.error
 			}
 		}
-		if !wait.For(ctx, max(pause, again.after)) {
+		if !wait.For(ctx, max(pauses.Next(firstPause, lastPause), again.after)) {
 			return nil, fmt.Errorf("the Kubernetes API: %w; last error: %w", context.Cause(ctx), again.error)
 		}
 	}

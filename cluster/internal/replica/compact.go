@@ -38,7 +38,8 @@ func (s *Set) Compact(ctx context.Context) {
 	defer release.Stop()
 	count, limit := time.NewTimer(countEvery), s.drawReplayLimit()
 	defer count.Stop()
-	for pause := compactPause; ; {
+	var pauses wait.Backoff
+	for {
 		select {
 		case <-release.C:
 			s.releaseTransfers(ctx)
@@ -69,11 +70,11 @@ func (s *Set) Compact(ctx context.Context) {
 			return // the node is stopping after a failed write
 		}
 		if s.cfg.Logs.Stats().Journal <= s.cfg.JournalBytes {
-			pause, again = compactPause, nil
+			pauses.Reset()
+			again = nil
 			continue
 		}
-		again = time.After(pause)
-		pause = min(2*pause, longestCompactPause)
+		again = time.After(pauses.Next(compactPause, longestCompactPause))
 		if freed > 0 {
 			continue
 		}

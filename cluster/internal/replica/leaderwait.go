@@ -45,10 +45,11 @@ func (r *Replica) leaderKnown() bool {
 // AwaitLeader waits for at most leaderWait until the replica has a leader. It returns that leader,
 // or "" if there is none.
 func (r *Replica) AwaitLeader(ctx context.Context) sharding.NodeID {
-	for tick := firstLeaderTick; !r.leaderKnown(); tick = min(2*tick, lastLeaderTick) {
+	var ticks wait.Backoff
+	for !r.leaderKnown() {
 		now := time.Since(r.started)
 		r.leaderless.CompareAndSwap(0, int64(now))
-		if now-time.Duration(r.leaderless.Load()) >= leaderWait || !wait.For(ctx, tick) {
+		if now-time.Duration(r.leaderless.Load()) >= leaderWait || !wait.For(ctx, ticks.Next(firstLeaderTick, lastLeaderTick)) {
 			break
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -71,9 +72,10 @@ func (h *repairHistory) addPassed(shard sharding.Shard, cause error, transfers i
 // backoff returns the pause after a number of repairs. On a failing disk, transfers take at most
 // half of the time, however large the shard is.
 func backoff(repairs int, transfer time.Duration) time.Duration {
+	var pauses wait.Backoff
 	pause := firstBackoff
-	for range repairs - 1 {
-		pause = min(2*pause, maxBackoff)
+	for range repairs {
+		pause = pauses.Next(firstBackoff, maxBackoff)
 	}
 	if repairs >= failingRepairs {
 		return max(pause, transfer)

@@ -283,7 +283,8 @@ func (f *follower) awaitRoom(ctx context.Context) bool {
 func (f *follower) store(ctx context.Context, s *segment) error {
 	c := s.manifest.Chain
 	name := segmentName(c.Number)
-	for attempt, pause := 1, firstPause; ; attempt, pause = attempt+1, min(2*pause, DefaultInterval) {
+	var pauses wait.Backoff
+	for attempt := 1; ; attempt++ {
 		err := f.to.write(ctx, name, &s.manifest, s.writeTo)
 		if err != nil {
 			f.noteIfFull(err)
@@ -298,7 +299,7 @@ func (f *follower) store(ctx context.Context, s *segment) error {
 		case attempt == 1 && ctx.Err() == nil:
 			f.Note(fmt.Sprintf("cannot write %s, and will keep trying: %v", f.to.path(name), err))
 		}
-		if !wait.For(ctx, pause) {
+		if !wait.For(ctx, pauses.Next(firstPause, DefaultInterval)) {
 			return fmt.Errorf("the changes after %s are not in the archive: %w", f.stored.Load().Until, err)
 		}
 	}

@@ -246,7 +246,7 @@ func fromCatalogue(c *client.Catalogue) (buckets []Bucket, users []User) {
 
 // shard writes the i-th shard of the queue, and starts again if the node from which it is read becomes unavailable.
 func (m *backupRun) shard(ctx context.Context, i int, shard sharding.Shard) (Shard, error) {
-	pause := firstPause
+	var pauses wait.Backoff
 	for attempt := uint32(0); ; attempt++ {
 		s, buckets, err := m.attempt(ctx, i, shard, attempt)
 		if err == nil {
@@ -262,10 +262,9 @@ func (m *backupRun) shard(ctx context.Context, i int, shard sharding.Shard) (Sha
 			return s, fmt.Errorf("shard %d: %w", shard, err)
 		}
 		m.Note(fmt.Sprintf("reading shard %d from the beginning again: %v", shard, err))
-		if !wait.For(ctx, pause) {
+		if !wait.For(ctx, pauses.Next(firstPause, lastPause)) {
 			return s, context.Cause(ctx)
 		}
-		pause = min(2*pause, lastPause)
 		m.queue.requeue(i)
 	}
 }

@@ -66,16 +66,17 @@ func (f *follower) whoWrote(ctx context.Context, own *Chain, failure error) erro
 // overtake resumes after a rival's segments. Unlike a start, it waits for outages to end.
 func (f *follower) overtake(ctx context.Context) error {
 	permanent := []error{ErrOtherCluster, ErrNeedsEncryption, ErrDamaged, kv.ErrAccessDenied}
-	for pause := firstPause; ; pause = min(2*pause, DefaultInterval) {
+	var pauses wait.Backoff
+	for first := true; ; first = false {
 		err := f.resume(ctx)
 		if err == nil {
 			f.due.Raise() // before the rival writes again
 			return nil
 		}
-		if slices.ContainsFunc(permanent, func(e error) bool { return errors.Is(err, e) }) || !wait.For(ctx, pause) {
+		if slices.ContainsFunc(permanent, func(e error) bool { return errors.Is(err, e) }) || !wait.For(ctx, pauses.Next(firstPause, DefaultInterval)) {
 			return err
 		}
-		if pause == firstPause {
+		if first {
 			f.Note(fmt.Sprintf("cannot continue the archive, and will keep trying: %v", err))
 		}
 	}

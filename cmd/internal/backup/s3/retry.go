@@ -42,7 +42,8 @@ func (b *Bucket) retry(ctx context.Context, attempt func() error) error {
 	}
 	note := *b.note.Load()
 	reported := false
-	for pause := firstPause; err != nil && ctx.Err() == nil; pause = min(2*pause, lastPause) {
+	var pauses wait.Backoff
+	for err != nil && ctx.Err() == nil {
 		if !retryable(err) || !worked && isUnknownHost(err) {
 			break
 		}
@@ -55,7 +56,7 @@ func (b *Bucket) retry(ctx context.Context, attempt func() error) error {
 			reported = true
 			note(fmt.Sprintf("requests to S3 are failing; will keep trying for up to %v: %v", timeout, err))
 		}
-		if wait.For(ctx, wait.Jitter(pause)) {
+		if wait.For(ctx, wait.Jitter(pauses.Next(firstPause, lastPause))) {
 			err = attempt()
 		}
 	}
