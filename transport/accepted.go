@@ -60,8 +60,7 @@ func (t *Transport) noteRefusal(from net.Addr, reason error) {
 	if _, remote := alertOf(reason); remote {
 		what = "connection refused by peer"
 	}
-	if skipped, ok := t.refusals.allow(); ok {
-		t.cfg.Logger.Warn(what, "from", from.String(), "reason", reason, "skipped", skipped)
+	if t.warnOfRefusal(what, "from", from.String(), "reason", reason) {
 		t.certs.CheckSoon() // a new certificate or CA may exist that would have helped
 	}
 }
@@ -144,9 +143,7 @@ func (a *acceptedConn) serve(s stream) {
 		return
 	}
 	a.t.stats.badStreams.Add(1)
-	if skipped, ok := a.t.refusals.allow(); ok {
-		a.t.cfg.Logger.Warn("connection closed", "peer", a.peer.String(), "reason", err, "skipped", skipped)
-	}
+	a.t.warnOfRefusal("connection closed", "peer", a.peer.String(), "reason", err)
 	a.end(codeBadFrame, err.Error())
 }
 

@@ -57,8 +57,6 @@ func (t *Transport) refusesClient() bool {
 	if t.stats.accepted.Load() <= t.clients.connections {
 		return false
 	}
-	if skipped, ok := t.refusals.allow(); ok {
-		t.cfg.Logger.Warn("refusing clients", "because", t.clients.refusal, "skipped", skipped)
-	}
+	t.warnOfRefusal("refusing clients", "because", t.clients.refusal)
 	return true
 }

@@ -28,23 +28,12 @@ func (m *meter) exceeded() bool {
 // the port can cause them.
 const logEvery = time.Second
 
-// logLimiter allows one line per logEvery and counts the others, so that the log can say how many
-// were skipped.
-type logLimiter struct {
-	mu      sync.Mutex
-	last    time.Time
-	skipped int
-}
-
-func (l *logLimiter) allow() (skipped int, ok bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	now := time.Now()
-	if now.Sub(l.last) < logEvery {
-		l.skipped++
-		return 0, false
-	}
-	l.last = now
-	skipped, l.skipped = l.skipped, 0
-	return skipped, true
+// warnOfRefusal logs a line, unless one was logged within logEvery. It reports whether it did.
+func (t *Transport) warnOfRefusal(message string, attrs ...any) (logged bool) {
+	t.unlogged.Add(1)
+	t.refusals.Do(func() {
+		t.cfg.Logger.Warn(message, append(attrs, "skipped", t.unlogged.Swap(0)-1)...)
+		logged = true
+	})
+	return logged
 }

@@ -1,9 +1,15 @@
 package transport
 
 import (
+	"bytes"
+	"log/slog"
+	"regexp"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 func TestMeterCountsWithinASecond(t *testing.T) {
@@ -20,20 +26,17 @@ func TestMeterCountsWithinASecond(t *testing.T) {
 	})
 }
 
-func TestLogLimiterSaysHowManyItSkipped(t *testing.T) {
+func TestWarningsSayHowManyRefusalsTheySkipped(t *testing.T) {
+	var log bytes.Buffer
 	synctest.Test(t, func(t *testing.T) {
-		var l logLimiter
-		for i, want := range []struct {
-			skipped int
-			ok      bool
-		}{{0, true}, {0, false}, {0, false}} {
-			if skipped, ok := l.allow(); skipped != want.skipped || ok != want.ok {
-				t.Fatalf("line %d: got %d, %t, want %+v", i, skipped, ok, want)
-			}
+		trans := &Transport{cfg: Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}, refusals: rate.Sometimes{Interval: logEvery}}
+		for range 3 {
+			trans.warnOfRefusal("refused")
 		}
 		time.Sleep(logEvery) // fake time
-		if skipped, ok := l.allow(); skipped != 2 || !ok {
-			t.Fatalf("after a pause: got %d, %t, want 2, true", skipped, ok)
-		}
+		trans.warnOfRefusal("refused")
 	})
+	if got, want := regexp.MustCompile(`skipped=\d+`).FindAllString(log.String(), -1), []string{"skipped=0", "skipped=2"}; !slices.Equal(got, want) {
+		t.Errorf("got the lines %q, want %q", got, want)
+	}
 }

@@ -80,9 +80,7 @@ func (t *Transport) acceptTCP(p *tcpPort) {
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err != nil: // a temporary error, such as too many open files
-			if skipped, ok := t.refusals.allow(); ok {
-				t.cfg.Logger.Warn("cannot accept TCP connections", "reason", err, "skipped", skipped)
-			}
+			t.warnOfRefusal("cannot accept TCP connections", "reason", err)
 			wait.For(t.ctx, reopenEvery)
 			continue
 		}
@@ -170,9 +168,7 @@ func (t *Transport) admitsClient(conn net.Conn) bool {
 	if openfiles.Admits(conn) {
 		return true
 	}
-	if skipped, ok := t.refusals.allow(); ok {
-		t.cfg.Logger.Warn("refusing TCP clients", "because", openfiles.ErrReserved, "skipped", skipped)
-	}
+	t.warnOfRefusal("refusing TCP clients", "because", openfiles.ErrReserved)
 	return false
 }
 
