@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"regexp"
 	"strings"
 
 	"github.com/manykv/manykv/kv"
@@ -46,10 +47,25 @@ func oddLine(line string) error {
 		why = "null, which get-many prints for a missing key,"
 	case line == "[", line == "{", (line[0] == '[' || line[0] == '{') && json.Valid([]byte(line)):
 		why = "JSON that is not a pair"
+	case isDamagedJSON(line):
+		why = "a malformed or misplaced line of JSON"
 	default:
 		return nil
 	}
 	return fmt.Errorf("%s in place of a key; if it is part of the key, write that as a JSON string: %.60s", why, QuotedKey(line))
+}
+
+// startsPair matches the beginning of a pair, also as the first element of an array, and as Python prints it.
+var startsPair = regexp.MustCompile(`(?i)^\[?\s*\{\s*["'](` + strings.Join(pairFields, "|") + `)["']\s*:`)
+
+// isDamagedJSON reports whether a line begins like a pair, or is an array or object with text that was cut off. Keys with
+// hash tags, such as {"id":1}name, are neither.
+func isDamagedJSON(line string) bool {
+	line = strings.TrimSpace(line)
+	if !strings.HasPrefix(line, "{") && !strings.HasPrefix(line, "[") || !strings.ContainsAny(line, `"'`) {
+		return false
+	}
+	return startsPair.MatchString(line) || errors.Is(json.NewDecoder(strings.NewReader(line)).Decode(new(json.RawMessage)), io.ErrUnexpectedEOF)
 }
 
 // Keys reads a list of keys, one per line. A key is text, a JSON string, or a pair as printed by
