@@ -45,7 +45,7 @@ func (v *View) founderRemarks() []string {
 	if len(founders) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("the cluster has outgrown bootstrap_expect (foundingNodes in Helm): set it to 0 on %s, "+
+	return []string{fmt.Sprintf("the cluster has outgrown bootstrap_expect: set it to 0 on %s, "+
 		"or lost disks could lead to a second cluster", names(founders))}
 }
 

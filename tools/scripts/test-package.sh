@@ -104,7 +104,10 @@ asked() { # what of systemctl, but for looking
 
 node=
 start() { # as systemd does: directory, user, command line
-	install -d -m "$(setting StateDirectoryMode)" -o "$(setting User)" -g "$(setting User)" "/var/lib/$(setting StateDirectory)"
+	local state
+	for state in $(setting StateDirectory); do
+		install -d -m "$(setting StateDirectoryMode)" -o "$(setting User)" -g "$(setting User)" "/var/lib/$state"
+	done
 	local command
 	read -ra command <<<"$(setting ExecStart)"
 	setpriv --reuid "$(setting User)" --regid "$(setting User)" --init-groups --no-new-privs "${command[@]}" 2>>node.log &

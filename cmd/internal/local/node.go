@@ -68,7 +68,9 @@ func (n *node) start(l launch, ended chan<- *node) error {
 	if n.logStart, err = log.Seek(0, io.SeekEnd); err != nil {
 		return err
 	}
-	n.cmd = exec.Command(l.binary, "server", "--config", n.config, "--pid-file", n.pidFile) // older configurations lack it
+	n.cmd = exec.Command(l.binary, "server", "--config", n.config,
+		"--pid-file", n.pidFile, // older configurations lack it
+		"--founded-file", filepath.Join(n.data, "founded")) // whoever deletes all nodes' data here wants to start over
 	n.cmd.Stdout, n.cmd.Stderr = log, log
 	n.cmd.Env = append([]string{}, l.environ...) // nil would pass on the withheld variables
 	n.cmd.SysProcAttr = childAttr()

@@ -56,6 +56,9 @@ func (f *Flags) Load(lookupEnv LookupEnv) (*Config, error) {
 	if err := c.complete(); err != nil {
 		return nil, err
 	}
+	if c.FoundedFile == "" && file != "" && !strings.HasPrefix(file, "/dev/") { // not beside /dev/null or /dev/stdin
+		c.FoundedFile = file + ".founded"
+	}
 	if err := c.check(); err != nil {
 		if wrong, ok := errors.AsType[invalidError](err); ok && places[wrong.setting] != "" {
 			err = fmt.Errorf("%s: %w", places[wrong.setting], err)

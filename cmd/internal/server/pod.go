@@ -153,6 +153,15 @@ func (o *pod) peers(advertised string) func(ctx context.Context) ([]string, erro
 	}
 }
 
+// names returns the names of all pods that the StatefulSet should have, including those that are not running.
+func (o *pod) names(ctx context.Context) (names []string, err error) {
+	set, err := o.readSet(ctx)
+	for i := range set.Replicas {
+		names = append(names, o.set+"-"+strconv.Itoa(set.First+i))
+	}
+	return names, err
+}
+
 // ordinalIn returns the ordinal of the StatefulSet's pod with a name; false if the name is not that of a pod.
 func ordinalIn(set, name string) (int, bool) {
 	digits, ok := strings.CutPrefix(name, set+"-")

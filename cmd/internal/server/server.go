@@ -89,6 +89,9 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	nodeConfig.Tracer = tracer
 	nodeConfig.Faults = s.faults
 	nodeConfig.Discover = pod.peers(cmp.Or(c.Advertise, c.Listen))
+	if pod != nil {
+		nodeConfig.Deployed = pod.names
+	}
 	nodeConfig.SharesDisk = s.Host.nodes > 0
 	node, err := c.open(ctx, nodeConfig)
 	if err != nil {

@@ -25,6 +25,7 @@ type Config struct {
 	GossipKeyFile     string   `toml:"gossip_key_file,omitempty" required:"yes"`
 	Join              []string `toml:"join,omitempty"`
 	BootstrapExpect   int      `toml:"bootstrap_expect,omitempty"`
+	FoundedFile       string   `toml:"founded_file,omitempty"`
 	AutoJoin          bool     `toml:"auto_join,omitempty"`
 	AutoReplace       bool     `toml:"auto_replace,omitempty"`
 	StatefulSet       string   `toml:"stateful_set,omitempty"`
@@ -145,6 +146,7 @@ var help = map[string]string{
 	"gossip_key_file":     "gossip key of the cluster",
 	"join":                "`host:port` of other nodes, comma separated; the list may include this node, and one DNS name may resolve to all of them",
 	"bootstrap_expect":    "number of empty nodes that form a new cluster together; 0 means never",
+	"founded_file":        "file outside data_dir that a member with bootstrap_expect creates. While it exists, the node forms no new cluster, even if its disk is missing (default: the configuration file's name with .founded appended)",
 	"auto_join":           "join the cluster without 'manykv node add', as a new node with an empty data directory or after having left",
 	"auto_replace":        "replace the node's own lost data directory without 'manykv node replace'; the old directory becomes invalid and must never be started again",
 	"stateful_set":        "`name` of the Kubernetes StatefulSet that this pod belongs to. On scale-down the node leaves the cluster before the pod ends, if at least " + strconv.Itoa(cluster.MinStaying) + " nodes remain. Any other stop waits while it would cost a shard its majority. Only the first bootstrap_expect pods form a new cluster",

@@ -69,6 +69,7 @@ func TestAFlagWinsOverTheEnvironmentAndThatOverTheFile(t *testing.T) {
 		CertFile:        "/etc/n1.crt",
 		KeyFile:         "k.key", // from a flag: relative to the working directory
 		GossipKeyFile:   filepath.Join(dir, "gossip.key"),
+		FoundedFile:     filepath.Join(dir, "server.toml.founded"),
 		parsed:          parsed{databases: map[int]string{}},
 	}
 	if !reflect.DeepEqual(cfg, want) {

@@ -2,8 +2,7 @@
 # To survive the loss of two, install five or more nodes with `settings.replicas: 5`.
 # An existing cluster ignores that setting: run `manykv shard replicas 5` instead.
 replicas: 3
-# Number of pods that form a new cluster; all must be up. A cluster of one node needs 1.
-# Set it to 0 once the cluster has more pods, so that these cannot form a second one after losing their volumes.
+# Number of pods that form a new cluster, once all pods are up. A cluster of one node needs 1.
 foundingNodes: 3
 
 image:
