@@ -84,6 +84,7 @@ func testBackup(t *testing.T, s *site) {
 		{"backup x --keep 2", exitcode.Misused, "--keep is for a directory: end PLACE with '/'"},
 		{"backup gs://b/x", exitcode.Misused, "want a path or s3://BUCKET/NAME"},
 		{"restore x --as y", exitcode.Misused, "--as needs --bucket"},
+		{"restore x --bucket y --add-users", exitcode.Misused, "--add-users cannot be used with --bucket"},
 		{"restore x --replace", exitcode.Misused, "--replace needs --bucket"},
 		{"restore x --bucket y --replace --existing", exitcode.Misused, "use either --replace"},
 		{"restore x --bucket y --replace --skip-damaged", exitcode.Misused, "cannot be used with --skip-damaged"},

@@ -36,7 +36,8 @@ If some shards failed before others, the latest moment is that of the first fail
 --latest-per-shard restores each shard as far as the backup goes, and prints how far that is.
 
 Without --bucket, everything is restored: all buckets, then the users with their secrets.
-Existing users stay unchanged, and users that the same cluster has removed stay removed.
+Existing users stay unchanged. A cluster that has users may have revoked the others, so with
+--existing, or from its own backup, it gets them only if you pass --add-users.
 
 With --bucket, only this bucket is restored. --as gives it another name, for example to
 compare yesterday's state with today's:
@@ -107,6 +108,7 @@ func restoreCommand(t *cli) *cobra.Command {
 	f.StringVar(&o.Bucket, "bucket", "", "restore only this `bucket`")
 	f.StringVar(&o.As, "as", "", "restore the bucket under another `name`")
 	f.BoolVar(&o.Existing, "existing", false, "also write into existing buckets, and overwrite pairs with the same keys")
+	f.BoolVar(&o.AddUsers, "add-users", false, "restore missing users even if the cluster may have removed them on purpose")
 	f.BoolVar(&o.SkipDamaged, "skip-damaged", false, "restore what can be read of a damaged backup; exit code 1 if pairs are missing")
 	replace.add(cmd)
 	identityFlag(f, &keyFiles)
@@ -119,6 +121,8 @@ func checkRestoreFlags(o backup.RestoreOptions) error {
 	switch {
 	case o.As != "" && o.Bucket == "":
 		return exitcode.Usagef("--as needs --bucket: it is the new name of that bucket")
+	case o.AddUsers && o.Bucket != "":
+		return exitcode.Usagef("--add-users cannot be used with --bucket, which restores no users")
 	case o.Replace && o.Bucket == "":
 		return exitcode.Usagef("--replace needs --bucket, because it replaces one bucket at a time")
 	case o.Replace && o.Existing:
@@ -221,7 +225,7 @@ func printRestored(t *terminal.Terminal, sum *backup.Restored, text, user string
 		text += fmt.Sprintf("existing users keep their secrets and roles: %s\n", strings.Join(sum.UsersKept, ", "))
 	}
 	if len(sum.UsersOmitted) > 0 {
-		text += fmt.Sprintf("users that were removed stay removed: %s\n", strings.Join(sum.UsersOmitted, ", "))
+		text += fmt.Sprintf("not restored without --add-users, because they may have been revoked: %s\n", strings.Join(sum.UsersOmitted, ", "))
 	}
 	if sum.MoreExpired {
 		text += "at least "

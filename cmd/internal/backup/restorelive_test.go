@@ -73,8 +73,15 @@ func TestARestoreGivesNothingBackSilently(t *testing.T) {
 	restore(s.client, RestoreOptions{Existing: true})
 	wantQuota(t, s.client, "b", 1000)
 	testkit.Must(t, other.CreateBucketWith(ctx, "b", kv.BucketOptions{HashTags: true}))
-	restore(other, RestoreOptions{Existing: true}, "revoked: leaked, shop", "get the one in the backup: b")
+	done = restore(other, RestoreOptions{Existing: true}, "get the one in the backup: b")
 	wantQuota(t, other, "b", 1000)
+	if users, err := other.Users(ctx); err != nil || len(users) != 1 || !slices.Equal(done.UsersOmitted, []string{"leaked", "shop"}) {
+		t.Errorf("got %+v and the users %v, %v, want that the other cluster keeps its only user", done, users, err)
+	}
+	restore(other, RestoreOptions{Existing: true, AddUsers: true})
+	if users, err := other.Users(ctx); err != nil || len(users) != 3 {
+		t.Errorf("got the users %v, %v, want all three", users, err)
+	}
 }
 
 // archived stops the backup process once it has all writes, and returns the archive.

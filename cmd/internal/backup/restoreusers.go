@@ -13,13 +13,13 @@ import (
 // A restore never gives access silently.
 //
 // The cluster from which a backup was made knows better than the backup: a user, a quota or an
-// index that it lacks was removed on purpose, and stays removed. Any other cluster may lack them
-// because an earlier restore was interrupted, so it gets them, and the restore names the users and
-// quotas. Roles refer to the names of buckets and outlive them, so the restore also names those who
-// can use a bucket that it creates.
+// index that it lacks was removed on purpose, and stays removed. Any other cluster gets the quotas
+// and indexes, because an earlier restore may have been interrupted. But if it is in use and has
+// users, it may have revoked the others since it was recovered or restored. Roles refer to the names
+// of buckets and outlive them, so the restore names those who can use a bucket that it creates.
 
 // users adds the users of the backup that the cluster should have.
-func (s *restoreRun) users(ctx context.Context, all []User, done *Restored) error {
+func (s *restoreRun) users(ctx context.Context, all []User, o RestoreOptions, done *Restored) error {
 	if len(all) == 0 {
 		return nil
 	}
@@ -27,12 +27,13 @@ func (s *restoreRun) users(ctx context.Context, all []User, done *Restored) erro
 	if err != nil {
 		return err
 	}
+	mayBeRevoked := len(there.Users) > 0 && (s.ownBackup || o.Existing) // without users, everybody has access
 	var missing []coordinator.StoredUser
 	for _, u := range all {
 		switch {
 		case slices.ContainsFunc(there.Users, func(other coordinator.StoredUser) bool { return other.Name == u.Name }):
 			done.UsersKept = append(done.UsersKept, u.Name)
-		case s.ownBackup && len(there.Users) > 0: // without users, everybody has access
+		case mayBeRevoked && !o.AddUsers:
 			done.UsersOmitted = append(done.UsersOmitted, u.Name)
 		default:
 			missing = append(missing, coordinator.StoredUser(u))
@@ -40,10 +41,6 @@ func (s *restoreRun) users(ctx context.Context, all []User, done *Restored) erro
 		}
 	}
 	done.Users = len(missing)
-	if len(missing) > 0 && len(there.Users) > 0 { // before the call, whose outcome may stay unknown
-		s.Note("warning: adding users with their secrets and roles from the backup; remove any that were revoked: " +
-			strings.Join(done.UsersAdded, ", "))
-	}
 	return s.to.RestoreUsers(ctx, missing)
 }
 
