@@ -9,7 +9,12 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-func replaceBucket(c *request) error { return c.switchBucket(replacement(c)) }
+func replaceBucket(c *request) error {
+	if c.query.Has("keep_as") && c.query.Get("keep_as") == "" { // probably an unset variable
+		return fmt.Errorf("%w: keep_as is empty; give it a name, or omit it to delete the old contents", kv.ErrInvalid)
+	}
+	return c.switchBucket(replacement(c))
+}
 
 func renameBucket(c *request) error { return c.switchBucket(renaming(c)) }
 

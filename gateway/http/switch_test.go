@@ -61,6 +61,7 @@ func TestReplaceAndRename(t *testing.T) {
 	other.expect("POST", b+":replace?with=none", "", 404, "no-such-bucket")
 	other.expect("POST", b+":rename?to="+name+"-next", "", 409, "exists")
 	etag := s.expect("GET", b+"/keys/a", "", 200, "old").Header.Get("Etag")
+	other.expect("POST", b+":replace?with="+name+"-next&keep_as=", "", 400, "keep_as is empty")
 	other.expect("POST", b+":replace?with="+name+"-next&keep_as="+name+"-kept", "", 204, "")
 	s.expect("PUT", b+"/keys/a", "late", 412, "conflict", "If-Match: "+etag)
 	s.expect("GET", b+"/keys/a", "", 200, "new", "If-None-Match: "+etag)
