@@ -33,16 +33,6 @@ func (c *Client) ReplaceIfUnchanged(ctx context.Context, name string, old *Bucke
 	return c.conn().store.ReplaceIfUnchanged(ctx, name, target, with, o)
 }
 
-// DeleteIfUnchanged is DeleteBucket for the contents of b, which must be [Bucket.Pinned]. It never deletes other
-// contents that have taken the name, and returns kv.ErrConflict if a switch has renamed or replaced those of b.
-//
-// It is only for the `manykv` program.
-func (c *Client) DeleteIfUnchanged(ctx context.Context, b *Bucket) error {
-	ctx, cancel := c.deadline(ctx)
-	defer cancel()
-	return c.conn().store.DeleteIfUnchanged(ctx, b.Name(), b.handle())
-}
-
 // CheckReplace returns an error if ReplaceBucket would fail because of the user's rights, the cluster's format version
 // or a bucket called o.KeepAs. Call it before a long load. It changes nothing, and neither bucket needs to exist.
 func (c *Client) CheckReplace(ctx context.Context, name, with string, o kv.ReplaceOptions) error {

@@ -51,7 +51,7 @@ func TestImportFromRedis(t *testing.T) {
 	s.must("", "bucket", "create", "copied", "--hash-tags", "--if-missing") // as the port makes its own buckets
 
 	s.must("", "set", "copied", "gone", "1")
-	if got := s.must("", "import", "copied", "--from", from, "--replace"); !strings.HasSuffix(got, "4 pairs before, 3 pairs after\n") {
+	if got := s.must("", "import", "copied", "--from", from, "--replace", "--min-pairs", "3"); !strings.HasSuffix(got, "4 pairs before, 3 pairs after\n") {
 		t.Errorf("got %s, want only the keys of Redis", got)
 	}
 

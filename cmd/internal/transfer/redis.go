@@ -55,7 +55,7 @@ func (c Config) ImportRedis(ctx context.Context, from *Redis, name func(key []by
 		limits: c.Limits.WithDefaults(), ignoreExpiry: c.Input.IgnoreExpiry, skipped: mark.state.Skipped,
 	}
 	if i.earlier > 0 {
-		c.Note(fmt.Sprintf("resuming: %s imported before", count(i.earlier, "key was", "keys were")))
+		c.Note(fmt.Sprintf("resuming: %s stored before", count(i.earlier, "key was", "keys were")))
 	}
 	var all int64
 	for _, p := range from.primaries {
