@@ -27,10 +27,7 @@ const lanes = 2 * nodes
 // splitShards has a cluster of this version grow and split its shards underneath the release's programs, which take
 // lanes for shards.
 func (p *pair) splitShards(t *testing.T) {
-	shards := 24
-	if p.brief {
-		shards = 10
-	}
+	const shards = 24
 	app := build(t, p.release, "app")
 	c, config := p.form(t, p.today)
 	asking, spare := dial(t, c, testbed.AnyNode), c.Spares[0]

@@ -54,9 +54,6 @@ func (p *pair) update(t *testing.T) {
 		{node: 0, next: p.today, behind: true},
 		{node: 2, next: p.today},
 	} {
-		if p.brief && s.behind {
-			continue
-		}
 		if n, want := version(t, asking), formats[p.release.Release]; n != want {
 			t.Errorf("the cluster has version %d of formats while node n3 is of the release, want %d", n, want)
 		}
@@ -175,7 +172,7 @@ func version(t *testing.T, asking *client.Client) int {
 // formats are the newest version of the releases' formats.
 var formats = map[string]int{
 	"3fd9016": kv.FirstVersion, "28fa67f": 2, "3479519": 3, "f02c88c0": 6, "02f154fd": 9, "30afd3bc": 11, "6c56f53a": 13,
-	"af73156a": 14, "d3270611": 19,
+	"af73156a": 14, "d3270611": 19, "5171ab5a": 19,
 }
 
 // rise waits until the cluster has a version.

@@ -36,9 +36,6 @@ const (
 // pair is a release and this version.
 type pair struct {
 	release, today testbed.Program
-	// brief leaves out that nodes receive snapshots of the other version: their format is the same in all releases, and
-	// the newest one's test exchanges some. Fewer shards split, too.
-	brief bool
 }
 
 // TestReleases tries this version beside each release.
@@ -51,13 +48,13 @@ func TestReleases(t *testing.T) {
 	for _, release := range testbed.Releases {
 		newest := release == testbed.Releases[len(testbed.Releases)-1]
 		t.Run(testbed.ReleaseNumber(release), func(t *testing.T) {
-			if testing.Short() && !newest && release != testbed.Releases[0] {
-				t.Skip("the short test has only the first and the newest release")
+			if testing.Short() && !newest {
+				t.Skip("the short test has only the newest release; package stored opens the data of all")
 			}
 			t.Parallel()
 			old, err := testbed.BuildRelease(t.Context(), release, t.TempDir(), "", false)
 			testkit.Must(t, err)
-			p := &pair{release: old, today: today, brief: testing.Short() && !newest}
+			p := &pair{release: old, today: today}
 			t.Run("Update", p.update)
 			t.Run("Restart", p.restart)
 			t.Run("SplitShards", p.splitShards)
@@ -76,17 +73,17 @@ func TestReleases(t *testing.T) {
 			if newest || release == smallIDs {
 				t.Run("Recoveries", p.recoveries)
 			}
-			if release == "6c56f53a" && !testing.Short() { // the last one without copysets
+			if release == "6c56f53a" { // the last one without copysets
 				t.Run("Regroup", p.regroup)
 			}
-			if (release == testbed.Releases[0] || release == "af73156a") && !testing.Short() { // the first and last with a fixed number
+			if release == testbed.Releases[0] || release == "af73156a" { // the first and last with a fixed number
 				t.Run("Replicas", p.replicas)
 			}
 			if formats[release] >= formats[unbounded] && !testing.Short() {
 				t.Run("MixedFounders", p.mixedFounders)
 				t.Run("HeldFormat", p.heldFormat)
 			}
-			if release == unbounded && !testing.Short() {
+			if release == unbounded {
 				t.Run("Stuck", p.stuck)
 				t.Run("LargeChanges", p.largeChanges)
 			}
