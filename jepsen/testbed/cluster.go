@@ -88,6 +88,8 @@ type Setup struct {
 	Carrier string
 	// Env are additional environment variables for the nodes.
 	Env []string
+	// NodeEnv are further variables for some nodes, by the node's index.
+	NodeEnv map[int][]string
 }
 
 // valueCaches are the sizes that a node takes in turn with SmallCaches; "" is the default. A run has about 30 MiB of small pairs.
@@ -205,7 +207,7 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 	node.Process = &Process{Name: name, Command: func() *exec.Cmd {
 		starts++
 		cmd := exec.Command(node.Program.Path, args...)
-		cmd.Env = append(os.Environ(), s.Env...)
+		cmd.Env = slices.Concat(os.Environ(), s.Env, s.NodeEnv[i])
 		if held := c.setup.ClusterVersion; held != 0 { // s is a copy, which Upgrade does not change
 			cmd.Env = append(cmd.Env, fmt.Sprintf("MANYKV_CLUSTER_VERSION=%d", held))
 		}

@@ -44,6 +44,7 @@ select_packages() { # mode
 		all) [[ ! $directory =~ $harnesses ]] || continue ;;
 		core) [[ $directory =~ $core ]] || continue ;;
 		rest) [[ ! $directory =~ $harnesses && ! $directory =~ $core ]] || continue ;;
+		slow) [[ $directory != ./jepsen/stored ]] || continue ;; # make test-stored runs it
 		esac
 		echo "$group $directory"
 	done
