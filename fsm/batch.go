@@ -124,7 +124,7 @@ func (b *rowBatch) DeleteOwn(start, end []byte) error {
 }
 
 // DropPairs deletes the pairs of a bucket. An indexed batch deletes them at once, because later commands read
-// it. Others leave that to Store.deleteDropped, which runs when the write buffer is empty.
+// it. Others leave that to garbage.deleteDropped, which runs when the write buffer is empty.
 func (b *rowBatch) DropPairs(bucket uint64, start, end []byte) error {
 	b.ranges, b.dropped = true, append(b.dropped, droppedPairs{bucket, pebble.KeyRange{Start: start, End: end}})
 	if !b.Batch.Indexed() {

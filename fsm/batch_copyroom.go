@@ -35,51 +35,51 @@ type copyBudget struct {
 }
 
 // admitCopy reports whether a batch may copy a value. If so, the batch must call releaseCopies when it ends.
-func (s *Store) admitCopy(bytes int) bool {
-	s.copies.mu.Lock()
-	defer s.copies.mu.Unlock()
-	s.copies.credit -= int64(bytes)
-	if s.copies.credit < 0 {
-		needed := s.roomForCopies(bytes) + s.unflushedBytes(s.db.Metrics()) // in the order in which rows move
-		spare := s.room.Free(diskroom.AssumePlenty) - needed
+func (w *rewriter) admitCopy(bytes int) bool {
+	w.copies.mu.Lock()
+	defer w.copies.mu.Unlock()
+	w.copies.credit -= int64(bytes)
+	if w.copies.credit < 0 {
+		needed := w.roomForCopies(bytes) + w.unflushedBytes(w.db.Metrics()) // in the order in which rows move
+		spare := w.room.Free(diskroom.AssumePlenty) - needed
 		if spare < 0 {
 			return false
 		}
 		// Only half, because other writes need space, too.
-		s.copies.credit = min(spare/2, maxCopyCredit, s.cfg.WorkBytes/creditShare)
+		w.copies.credit = min(spare/2, maxCopyCredit, w.cfg.WorkBytes/creditShare)
 	}
-	s.copies.inBatches.Add(int64(bytes))
+	w.copies.inBatches.Add(int64(bytes))
 	return true
 }
 
-func (s *Store) releaseCopies(b *rowBatch) {
+func (w *rewriter) releaseCopies(b *rowBatch) {
 	if b.copied > 0 {
-		s.copies.inBatches.Add(-int64(b.copied))
+		w.copies.inBatches.Add(-int64(b.copied))
 	}
 }
 
 // roomForCopies returns the free space that copies need, together with the rows that have yet to reach Pebble, and one
 // step of a compaction. That step writes its tables, one of which may end with a value as large as these.
-func (s *Store) roomForCopies(bytes int) int64 {
-	pending := s.copies.inBatches.Load() + int64(s.buffered())
-	return pending + 2*int64(bytes) + (compaction.StepTables+1)*s.cfg.tableSize(compactedTableBytes)
+func (w *rewriter) roomForCopies(bytes int) int64 {
+	pending := w.copies.inBatches.Load() + w.buffers.bytes.Load()
+	return pending + 2*int64(bytes) + (compaction.StepTables+1)*w.cfg.tableSize(compactedTableBytes)
 }
 
 // makeRoomForStep is called before a step of finishEntry commits. If a compaction cannot make room,
 // something else has filled the disk, and the write goes ahead like any other.
-func (s *Store) makeRoomForStep(bytes int) {
-	s.copies.unchecked += bytes
-	if s.copies.unchecked <= minCopyCredit {
+func (w *rewriter) makeRoomForStep(bytes int) {
+	w.copies.unchecked += bytes
+	if w.copies.unchecked <= minCopyCredit {
 		return
 	}
-	s.copies.unchecked = 0
-	needed := s.roomForCopies(bytes)
-	if needed+int64(s.db.Metrics().MemTable.Size) <= s.room.Free(diskroom.AssumePlenty) {
+	w.copies.unchecked = 0
+	needed := w.roomForCopies(bytes)
+	if needed+int64(w.db.Metrics().MemTable.Size) <= w.room.Free(diskroom.AssumePlenty) {
 		return
 	}
-	if s.flushMemTables() != nil || s.room.Free(diskroom.AssumePlenty) >= needed { // after an error, the commit fails too
+	if w.flusher.flushMemTables() != nil || w.room.Free(diskroom.AssumePlenty) >= needed { // after an error, the commit fails too
 		return
 	}
-	s.copies.warnings.Do(func() { s.cfg.Logger.Warn("new TTLs wait for a compaction, because the disk is full") })
-	s.compactUntilFree(s.done, needed+min(s.cfg.WorkBytes/2, 2*maxCopyCredit))
+	w.copies.warnings.Do(func() { w.cfg.Logger.Warn("new TTLs wait for a compaction, because the disk is full") })
+	w.disk.compactUntilFree(w.done, needed+min(w.cfg.WorkBytes/2, 2*maxCopyCredit))
 }

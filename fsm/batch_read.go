@@ -110,7 +110,7 @@ func (b *rowBatch) Pair(at []byte, needsValue bool) (row []byte, err error) {
 	})
 	onDisk := len(r.Unknown) > 0 && row == nil
 	if onDisk {
-		err = d.store.lookupPair(d.store.db, at, func(stored []byte) error {
+		err = d.store.filters.lookupPair(d.store.db, at, func(stored []byte) error {
 			if stored == nil {
 				d.noteFutileLookup(r.Bucket)
 			}
@@ -159,7 +159,7 @@ func (b *rowBatch) Scan(start, end []byte, visit func(key, value []byte) (more b
 
 // Head reads an indexed batch, and Pebble below it.
 func (b *rowBatch) Head(at []byte) (p Pair, err error) {
-	err = b.data.store.lookupPair(b.Batch, at, func(stored []byte) (err error) {
+	err = b.data.store.filters.lookupPair(b.Batch, at, func(stored []byte) (err error) {
 		if stored != nil {
 			p, err = layout.SplitPair(stored)
 			p.Value = nil // it belongs to Pebble

@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/fsm/internal/openreads"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/kv"
@@ -28,10 +29,23 @@ import (
 // one value. On a small disk it is one table, or two batches could take the room of the compaction that frees them.
 const maxCopiedBytes = 4 << 20
 
+// rewriter finishes the entries whose values did not fit into one batch.
+type rewriter struct {
+	*engine
+	flusher *flusher
+	regions *regionSet
+	disk    *diskSpace
+	buffers *bufferLimits
+	filters *filterUse
+	reads   *openreads.Tracker
+
+	copies copyBudget
+}
+
 // Rewrite is apply.SetPair for a value that is already stored.
 func (b *rowBatch) Rewrite(at []byte, stamp, expiry uint64, value []byte) error {
 	// A batch that has begun to list heads copies no more: for a listed pair, it has returned only the head.
-	if b.heads == nil && b.copied+len(value) <= b.maxCopied && b.data.store.admitCopy(len(value)) {
+	if b.heads == nil && b.copied+len(value) <= b.maxCopied && b.data.store.rewriter.admitCopy(len(value)) {
 		b.copied += len(value)
 		return apply.SetPair(b, at, stamp, expiry, value)
 	}
@@ -47,28 +61,28 @@ func (b *rowBatch) Rewrite(at []byte, stamp, expiry uint64, value []byte) error 
 }
 
 // finishEntries finishes the entries that were interrupted by a crash. No machine may be open.
-func (s *Store) finishEntries(all []resident) (err error) {
+func (w *rewriter) finishEntries(all []resident) (err error) {
 	for _, r := range all {
-		if len(r.record) > 0 && r.record[0] == layout.UnfinishedRecordFormat && s.storedDamage(r.shard) == nil {
-			err = errors.Join(err, unlessDamage(s.finishStoredEntry(r.shard)))
+		if len(r.record) > 0 && r.record[0] == layout.UnfinishedRecordFormat && w.regions.storedDamage(r.shard) == nil {
+			err = errors.Join(err, unlessDamage(w.finishStoredEntry(r.shard)))
 		}
 	}
 	return err
 }
 
 // finishStoredEntry is finishEntry for a shard that nobody reads.
-func (s *Store) finishStoredEntry(shard sharding.Shard) error {
-	rec, err := readRecord(s.db, shard)
+func (w *rewriter) finishStoredEntry(shard sharding.Shard) error {
+	rec, err := readRecord(w.db, shard)
 	if err != nil || rec.Unfinished == "" {
 		return err
 	}
-	s.cfg.Logger.Info("finishing an entry that was interrupted", "shard", shard, "index", rec.Index)
-	a, err := readArea(s.db, shard, &rec)
+	w.cfg.Logger.Info("finishing an entry that was interrupted", "shard", shard, "index", rec.Index)
+	a, err := readArea(w.db, shard, &rec)
 	if err == nil {
-		err = s.finishEntry(shard, a.Keyspace, &rec)
+		err = w.finishEntry(shard, a.Keyspace, &rec)
 	}
 	if err == nil {
-		err = s.flushMemTables() // so that an older program can open the store, however soon this one ends
+		err = w.flusher.flushMemTables() // so that an older program can open the store, however soon this one ends
 	}
 	if err != nil {
 		return fmt.Errorf("fsm: finishing entry %d of shard %d: %w", rec.Index, shard, err)
@@ -77,10 +91,10 @@ func (s *Store) finishStoredEntry(shard sharding.Shard) error {
 }
 
 // finishEntry rewrites the pairs that a shard's record lists. The shard's write buffer must be empty.
-func (s *Store) finishEntry(shard, keyspace sharding.Shard, rec *layout.Record) error {
+func (w *rewriter) finishEntry(shard, keyspace sharding.Shard, rec *layout.Record) error {
 	for rec.Unfinished != "" {
 		failpoint.Point("fsm.rewrite.step")
-		if err := s.rewriteNext(shard, keyspace, rec); err != nil {
+		if err := w.rewriteNext(shard, keyspace, rec); err != nil {
 			return err
 		}
 	}
@@ -89,15 +103,15 @@ func (s *Store) finishEntry(shard, keyspace sharding.Shard, rec *layout.Record) 
 
 // rewriteNext rewrites the first pairs of the list in one batch. Shards take turns, so that a store needs memory
 // for only one such batch.
-func (s *Store) rewriteNext(shard, keyspace sharding.Shard, rec *layout.Record) error {
-	s.copies.rewriting.Lock()
-	defer s.copies.rewriting.Unlock()
+func (w *rewriter) rewriteNext(shard, keyspace sharding.Shard, rec *layout.Record) error {
+	w.copies.rewriting.Lock()
+	defer w.copies.rewriting.Unlock()
 	// A batch that grows by doubling would allocate four times what it holds.
-	b := s.db.NewBatchWithSize(s.cfg.maxCopiedBytes + s.cfg.maxCopiedBytes/4 + len(rec.Unfinished))
+	b := w.db.NewBatchWithSize(w.cfg.maxCopiedBytes + w.cfg.maxCopiedBytes/4 + len(rec.Unfinished))
 	list := kv.NewDecoder([]byte(rec.Unfinished))
-	for more := true; more; more = list.Left() > 0 && b.Len() < s.cfg.maxCopiedBytes {
+	for more := true; more; more = list.Left() > 0 && b.Len() < w.cfg.maxCopiedBytes {
 		key, head := layout.DecodeHead(list) // decodeRecord has checked the list, unless this process made it
-		if err := s.replaceHead(b, append(layout.ShardPrefix(keyspace), key...), head); err != nil {
+		if err := w.replaceHead(b, append(layout.ShardPrefix(keyspace), key...), head); err != nil {
 			return err
 		}
 	}
@@ -105,17 +119,17 @@ func (s *Store) rewriteNext(shard, keyspace sharding.Shard, rec *layout.Record) 
 	if err := b.Set(layout.Key(shard, layout.TagRecord, ""), rec.Append(nil), nil); err != nil {
 		return err
 	}
-	s.makeRoomForStep(b.Len())
-	s.reads.AwaitOld()
-	if err := s.commitTo(b); err != nil {
+	w.makeRoomForStep(b.Len())
+	w.reads.AwaitOld()
+	if err := w.commitTo(b); err != nil {
 		return err
 	}
 	return b.Close()
 }
 
 // replaceHead adds a stored pair to a batch, with another head.
-func (s *Store) replaceHead(b *pebble.Batch, at, head []byte) error {
-	return s.lookupPair(s.db, at, func(stored []byte) error {
+func (w *rewriter) replaceHead(b *pebble.Batch, at, head []byte) error {
+	return w.filters.lookupPair(w.db, at, func(stored []byte) error {
 		p, err := layout.SplitPair(stored) // also fails if the pair is missing
 		if err != nil {
 			return fmt.Errorf("reading pair %.64x: %w", at, err)

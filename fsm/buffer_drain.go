@@ -115,7 +115,7 @@ func (d *Data) move(t *rowtable.Table) error {
 	if err != nil {
 		return err // the store fails, which ends all waits for largeBatches
 	}
-	s.noteDeleted(deleted)
+	s.garbage.noteDeleted(deleted)
 	s.cfg.Budget.Charge(background.Flush, time.Since(began))
 	if large {
 		s.buffers.largeMove <- struct{}{}
@@ -164,8 +164,8 @@ func (s *Store) freeFlushedBatch() {
 }
 
 // drain moves the buffered rows of all shards to Pebble.
-func (s *Store) drain() error {
-	for _, d := range s.machinesOfData() {
+func (r *registry) drain() error {
+	for _, d := range r.machinesOfData() {
 		if err := d.drain(); err != nil {
 			return err
 		}
@@ -174,8 +174,8 @@ func (s *Store) drain() error {
 }
 
 // drainShard moves the buffered rows of one shard to Pebble.
-func (s *Store) drainShard(shard sharding.Shard) error {
-	if d := s.opened(shard); d != nil {
+func (r *registry) drainShard(shard sharding.Shard) error {
+	if d := r.opened(shard); d != nil {
 		return d.drain()
 	}
 	return nil

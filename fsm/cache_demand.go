@@ -14,41 +14,41 @@ import (
 // warmedPoll is how often WarmReplacement checks whether warming has finished.
 const warmedPoll = 10 * time.Millisecond
 
-func (s *Store) noteDemand(bucket uint64, keys int) {
-	if s.demand.Note(bucket, keys) {
-		s.due.cache.Raise()
+func (c *cache) noteDemand(bucket uint64, keys int) {
+	if c.demand.Note(bucket, keys) {
+		c.warmingDue.Raise()
 	}
 }
 
-func (s *Store) noteLookups(l *shardmem.Lookup) {
-	if s.demand.NoteLookups(l.Bucket, len(l.Keys)-len(l.Unknown), len(l.Unknown)) {
-		s.due.cache.Raise()
+func (c *cache) noteLookups(l *shardmem.Lookup) {
+	if c.demand.NoteLookups(l.Bucket, len(l.Keys)-len(l.Unknown), len(l.Unknown)) {
+		c.warmingDue.Raise()
 	}
 }
 
 // TakeDemand returns how many keys of each bucket clients have read from this store since the last call.
-func (s *Store) TakeDemand() map[uint64]int64 { return s.demand.Report() }
+func (c *cache) TakeDemand() map[uint64]int64 { return c.demand.Report() }
 
 // AddDemand counts the result of another store's TakeDemand.
-func (s *Store) AddDemand(keys map[uint64]int64) {
-	if s.demand.Merge(keys) {
-		s.due.cache.Raise()
+func (c *cache) AddDemand(keys map[uint64]int64) {
+	if c.demand.Merge(keys) {
+		c.warmingDue.Raise()
 	}
 }
 
 // WarmReplacement caches a bucket that will replace another, if that is being read. The new pairs displace only
 // those of unread buckets. It returns when no more of them fit, or when ctx ends; warming then continues.
-func (s *Store) WarmReplacement(ctx context.Context, bucket, replaced uint64) {
-	if !s.demand.Expect(bucket, replaced) {
+func (c *cache) WarmReplacement(ctx context.Context, bucket, replaced uint64) {
+	if !c.demand.Expect(bucket, replaced) {
 		return
 	}
-	s.due.cache.Raise()
-	for s.done.Err() == nil {
-		if r := s.tending.warmed.Load(); r != nil && r.Expected[bucket] || !wait.For(ctx, warmedPoll) {
+	c.warmingDue.Raise()
+	for c.done.Err() == nil {
+		if r := c.warmed.Load(); r != nil && r.Expected[bucket] || !wait.For(ctx, warmedPoll) {
 			return
 		}
 	}
 }
 
 // Warming reports whether the store is reading pairs into its cache that clients need, as far as it knows.
-func (s *Store) Warming() bool { return s.tending.warming.Load() }
+func (c *cache) Warming() bool { return c.warming.Load() }

@@ -60,12 +60,12 @@ func newFilterReviews() *filterReviews {
 }
 
 func (d *Data) newKeyFilters() *keyfilter.Set {
-	return keyfilter.New(d.store.keyFilterLimit, func(bucket uint64) { d.askForReview(d.store.tending.filterReviews.full, bucket) })
+	return keyfilter.New(d.cache.keyFilterLimit, func(bucket uint64) { d.askForReview(d.cache.filterReviews.full, bucket) })
 }
 
 // keyFilterLimit returns the memory for the filters of one shard. One more share is for the copy of a filter that grows.
-func (s *Store) keyFilterLimit() int64 {
-	return s.cfg.keyFilterBytes / (s.machines.Load() + 1)
+func (c *cache) keyFilterLimit() int64 {
+	return c.cfg.keyFilterBytes / (c.registry.machines.Load() + 1)
 }
 
 // resetKeyFilters is called when the shard has other rows. empty says that it has none.
@@ -77,7 +77,7 @@ func (d *Data) resetKeyFilters(empty bool) {
 
 // noteFutileLookup is called when Pebble did not have a pair.
 func (d *Data) noteFutileLookup(bucket uint64) {
-	if reviews := d.store.tending.filterReviews; reviews.futile.Add(1)%futileSample == 0 {
+	if reviews := d.cache.filterReviews; reviews.futile.Add(1)%futileSample == 0 {
 		d.askForReview(reviews.sampled, bucket)
 	}
 }
@@ -87,7 +87,7 @@ func (d *Data) askForReview(queue chan<- filterReview, bucket uint64) {
 	case queue <- filterReview{d.shard, bucket}:
 	default:
 	}
-	d.store.due.keyFilters.Raise()
+	d.cache.keyFiltersDue.Raise()
 }
 
 // take empties the queues, and returns the futile lookups of each review.
@@ -103,20 +103,20 @@ func (r *filterReviews) take() map[filterReview]int64 {
 }
 
 // reviewKeyFilters keeps the filters within their memory, and runs the scans that are worth it, one after the other.
-func (s *Store) reviewKeyFilters(ctx context.Context) error {
-	reviews := s.tending.filterReviews
+func (c *cache) reviewKeyFilters(ctx context.Context) error {
+	reviews := c.filterReviews
 	aging := time.Since(reviews.aged) >= keyFilterPeriod
 	if aging {
 		reviews.aged = time.Now()
 	}
-	for _, d := range s.machinesOfData() {
+	for _, d := range c.registry.machinesOfData() {
 		if aging {
 			d.memory.Filters().Age()
 		}
 		d.memory.Filters().MakeRoom(0) // its share shrinks when the node gains shards
 	}
 	for review, futile := range reviews.take() {
-		d := s.opened(review.shard)
+		d := c.registry.opened(review.shard)
 		if d == nil || d.Damage() != nil || d.state.IsDropped(review.bucket) {
 			continue
 		}
@@ -146,7 +146,7 @@ func (d *Data) planKeyFilter(bucket uint64, futile int64) (scanBytes int64) {
 	}
 	minBytes, wanted := keyfilter.MinBytes+size.Keys*minBitsPerKey/8, keyfilter.MinBytes+size.Keys*bitsPerKey/8
 	stale := bloated || f.Futile*lookupBytes > size.Bytes+f.Keys*scanRowBytes
-	if minBytes > d.store.keyFilterLimit() || futile > 0 && f.Complete && !stale { // discarding other filters would gain nothing
+	if minBytes > d.cache.keyFilterLimit() || futile > 0 && f.Complete && !stale { // discarding other filters would gain nothing
 		return 0
 	}
 	bytes := min(wanted, filters.MakeRoom(wanted)+f.Bytes)
@@ -156,7 +156,7 @@ func (d *Data) planKeyFilter(bucket uint64, futile int64) (scanBytes int64) {
 	case stale:
 		d.restartKeyFilter(bucket, bytes)
 		return 2 * (size.Bytes + (size.Keys+1)*scanRowBytes) // the size is only an estimate
-	case f.Complete, d.store.tending.scans.Load() > 0: // warming may be about to read the same pairs
+	case f.Complete, d.cache.scans.Load() > 0: // warming may be about to read the same pairs
 		return 0
 	case f.Bytes == 0:
 		d.restartKeyFilter(bucket, bytes)
@@ -175,13 +175,13 @@ func (d *Data) fillKeyFilter(ctx context.Context, bucket uint64, maxBytes int64)
 	if maxBytes <= 0 {
 		return nil
 	}
-	s := d.store
-	defer s.beginCacheScan()()
-	defer s.cfg.Budget.SetBacklog(background.KeyFilters, 0)
+	c := d.cache
+	defer c.beginCacheScan()()
+	defer c.cfg.Budget.SetBacklog(background.KeyFilters, 0)
 	step := func(ctx context.Context) error {
 		read, err := d.keyFilterStep(ctx, bucket, int(min(maxBytes, warmStepBytes)))
 		if err != nil {
-			s.cfg.Logger.Warn("the keys of a bucket could not be read into a filter", "shard", d.shard, "bucket", bucket, "error", err)
+			c.cfg.Logger.Warn("the keys of a bucket could not be read into a filter", "shard", d.shard, "bucket", bucket, "error", err)
 		}
 		maxBytes -= int64(read)
 		if err != nil || read == 0 {
@@ -190,8 +190,8 @@ func (d *Data) fillKeyFilter(ctx context.Context, bucket uint64, maxBytes int64)
 		return ctx.Err()
 	}
 	for maxBytes > 0 {
-		s.cfg.Budget.SetBacklog(background.KeyFilters, maxBytes)
-		if err := s.whileOpen(ctx, step); err != nil {
+		c.cfg.Budget.SetBacklog(background.KeyFilters, maxBytes)
+		if err := c.whileOpen(ctx, step); err != nil {
 			return err
 		}
 	}
@@ -212,13 +212,13 @@ func (d *Data) keyFilterStep(ctx context.Context, bucket uint64, maxBytes int) (
 	it.SetBounds(a.Pairs(bucket))
 	it.SeekGE(binary.BigEndian.AppendUint64(layout.AppendPrefix(nil, a.Keyspace, bucket), f.Scanned))
 	scan.Seek(bucket, f.Scanned)
-	read, err = d.store.scanKeys(ctx, it, scan, maxBytes)
+	read, err = d.cache.scanKeys(ctx, it, scan, maxBytes)
 	return read, errors.Join(err, it.Close()) // includes the iterator's own error
 }
 
 // scanKeys passes the next pairs of one bucket to a scan.
-func (s *Store) scanKeys(ctx context.Context, it *pebble.Iterator, scan *keyfilter.Scan, maxBytes int) (read int, err error) {
-	pacer := s.newPacer(background.KeyFilters)
+func (c *cache) scanKeys(ctx context.Context, it *pebble.Iterator, scan *keyfilter.Scan, maxBytes int) (read int, err error) {
+	pacer := c.newPacer(background.KeyFilters)
 	defer pacer.spend(ctx)
 	paid, first := 0, uint64(math.MaxUint64)
 	for ; it.Valid(); it.Next() {

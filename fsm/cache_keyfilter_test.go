@@ -17,9 +17,9 @@ import (
 
 // futileLookups returns how often Pebble is asked for a missing key while do runs.
 func futileLookups(s *Store, do func()) int {
-	before := s.tending.filterReviews.futile.Load()
+	before := s.filterReviews.futile.Load()
 	do()
-	return int(s.tending.filterReviews.futile.Load() - before)
+	return int(s.filterReviews.futile.Load() - before)
 }
 
 func futileReads(t *testing.T, d *Data, bucket uint64, keys []string) int {

@@ -81,12 +81,12 @@ type roomByRank [valuecache.Read + 1]cacheRoom
 
 // toWarm returns the machines that have pairs left for the cache. While some have pairs of ranked buckets, it
 // leaves out the others. ranking is the one on which their plans are based.
-func (s *Store) toWarm() (machines []*Data, ranking *demand.Ranking) {
-	ranking, all := s.demand.Rank(), s.intactData()
+func (c *cache) toWarm() (machines []*Data, ranking *demand.Ranking) {
+	ranking, all := c.demand.Rank(), c.registry.intactData()
 	for _, d := range all {
 		d.updateWarming(ranking)
 	}
-	room, rank := s.measureCacheRoom(all), valuecache.Unread
+	room, rank := c.measureCacheRoom(all), valuecache.Unread
 	var unfinished [valuecache.Read + 1]bool
 	for _, d := range all {
 		if d.replacing.Load() {
@@ -100,24 +100,24 @@ func (s *Store) toWarm() (machines []*Data, ranking *demand.Ranking) {
 		}
 	}
 	awaits := func(rank valuecache.Rank) bool { return unfinished[rank] && room[rank] != cacheRoom{} }
-	s.tending.needed.Store(unfinished[valuecache.Read])
-	s.tending.warming.Store(awaits(valuecache.Read) || len(machines) > 0 && len(ranking.Order) == 0)
+	c.needed.Store(unfinished[valuecache.Read])
+	c.warming.Store(awaits(valuecache.Read) || len(machines) > 0 && len(ranking.Order) == 0)
 	if !awaits(valuecache.Read) && !awaits(valuecache.Expected) {
-		s.tending.warmed.Store(ranking)
+		c.warmed.Store(ranking)
 	}
 	return slices.DeleteFunc(machines, func(d *Data) bool { return d.warming.queue[0].rank < rank }), ranking
 }
 
 // warmingBacklog estimates how many bytes the machines will read for their first passes.
-func (s *Store) warmingBacklog(machines []*Data) (bytes int64) {
+func (c *cache) warmingBacklog(machines []*Data) (bytes int64) {
 	for _, d := range machines {
 		p, sizes := d.warming.queue[0], make(map[uint64]BucketSize)
 		if _, known := d.AddSizes(sizes, []uint64{p.bucket}); !known || p.bucket == 0 {
-			return max(s.valueLimit()-s.values.Bytes(), 0)
+			return max(c.valueLimit()-c.values.Bytes(), 0)
 		}
 		bytes += max(sizes[p.bucket].Bytes-p.read, 0)
 	}
-	return min(bytes, s.valueLimit())
+	return min(bytes, c.valueLimit())
 }
 
 // updateWarming gives the shard's cache the ranks, and learns what it has lost.
@@ -137,14 +137,14 @@ func (d *Data) updateWarming(ranking *demand.Ranking) {
 	w.forget(d.isRetired)
 }
 
-func (s *Store) measureCacheRoom(machines []*Data) (room roomByRank) {
-	size := s.valueLimit()
+func (c *cache) measureCacheRoom(machines []*Data) (room roomByRank) {
+	size := c.valueLimit()
 	for rank := range valuecache.Rank(len(room)) {
 		var displaceable int64
 		for _, d := range machines {
 			displaceable += d.memory.Room().Displaceable(rank)
 		}
-		room[rank] = cacheRoom{some: s.values.HasRoom() || displaceable > 0, much: size-s.values.Bytes()+displaceable > size/rewarmShare}
+		room[rank] = cacheRoom{some: c.values.HasRoom() || displaceable > 0, much: size-c.values.Bytes()+displaceable > size/rewarmShare}
 	}
 	return room
 }

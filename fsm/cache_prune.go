@@ -9,22 +9,22 @@ import (
 // schedulePrune asks for the removal of the cached pairs of dropped or replaced buckets, and of other shards.
 func (d *Data) schedulePrune() {
 	d.unpruned.Store(true)
-	d.store.due.pruning.Raise()
+	d.cache.pruningDue.Raise()
 }
 
 // pruneCache makes one pass over the cache of each shard that has asked for it.
-func (s *Store) pruneCache(ctx context.Context) error {
+func (c *cache) pruneCache(ctx context.Context) error {
 	var due []*Data
-	machines := s.machinesOfData()
+	machines := c.registry.machinesOfData()
 	for _, d := range machines {
 		if d.unpruned.Load() {
 			due = append(due, d)
 		}
 	}
-	defer s.cfg.Budget.SetBacklog(background.Pruning, 0)
+	defer c.cfg.Budget.SetBacklog(background.Pruning, 0)
 	for i, d := range due {
-		s.cfg.Budget.SetBacklog(background.Pruning, s.values.Bytes()/int64(len(machines))*int64(len(due)-i))
-		if err := s.whileOpen(ctx, d.prune); err != nil {
+		c.cfg.Budget.SetBacklog(background.Pruning, c.values.Bytes()/int64(len(machines))*int64(len(due)-i))
+		if err := c.whileOpen(ctx, d.prune); err != nil {
 			return err
 		}
 	}
@@ -34,8 +34,8 @@ func (s *Store) pruneCache(ctx context.Context) error {
 // prune is urgent while it frees room that the buckets being read may need, as after a switch.
 func (d *Data) prune(ctx context.Context) error {
 	d.unpruned.Store(false)
-	s, a := d.store, d.state.Area()
-	pacer, freed := s.newPacer(background.Pruning), false
+	c, a := d.cache, d.state.Area()
+	pacer, freed := c.newPacer(background.Pruning), false
 	stale := func(bucket uint64, key []byte) bool {
 		remove := d.isRetired(bucket) || !a.Owns(bucket, key)
 		freed = freed || remove
@@ -43,9 +43,9 @@ func (d *Data) prune(ctx context.Context) error {
 	}
 	d.memory.Prune(stale, func() bool {
 		if freed {
-			s.due.cache.Raise()
+			c.warmingDue.Raise()
 		}
-		s.setUrgent(background.Pruning, freed && s.tending.needed.Load())
+		c.setUrgent(background.Pruning, freed && c.needed.Load())
 		pacer.spend(ctx)
 		a, freed = d.state.Area(), false
 		return ctx.Err() == nil

@@ -23,32 +23,32 @@ type BucketHits struct {
 }
 
 // CacheReport does not read the disk.
-func (s *Store) CacheReport() (report CacheReport) {
-	read := s.demand.Busiest()
+func (c *cache) CacheReport() (report CacheReport) {
+	read := c.demand.Busiest()
 	for _, bucket := range read[:min(len(read), maxReportedBuckets)] {
-		hits, misses := s.demand.Lookups(bucket)
+		hits, misses := c.demand.Lookups(bucket)
 		report.Buckets = append(report.Buckets, BucketHits{Bucket: bucket, Hits: hits, Misses: misses})
 	}
-	if s.permits.Saturated() && s.readStats.diskShare() > 0 {
-		report.MissingBytes = s.missingCacheBytes(read)
+	if c.permits.Saturated() && c.readStats.diskShare() > 0 {
+		report.MissingBytes = c.missingCacheBytes(read)
 	}
 	return report
 }
 
 // missingCacheBytes estimates by how much some buckets exceed the value cache.
-func (s *Store) missingCacheBytes(buckets []uint64) int64 {
+func (c *cache) missingCacheBytes(buckets []uint64) int64 {
 	if len(buckets) == 0 {
 		return 0
 	}
 	var needed int64
-	for _, d := range s.intactData() {
+	for _, d := range c.registry.intactData() {
 		sizes, fenced := make(map[uint64]BucketSize), d.state.Fences()
 		d.AddSizes(sizes, buckets)
 		for bucket, size := range sizes {
-			if size.Keys > 0 && !fenced.IsReplaced(bucket) && s.values.Fits(int(size.Bytes/size.Keys)) {
+			if size.Keys > 0 && !fenced.IsReplaced(bucket) && c.values.Fits(int(size.Bytes/size.Keys)) {
 				needed += size.Bytes + size.Keys*cachedPairBytes
 			}
 		}
 	}
-	return max(needed-s.valueLimit(), 0)
+	return max(needed-c.valueLimit(), 0)
 }

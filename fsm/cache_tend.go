@@ -3,10 +3,8 @@ package fsm
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/manykv/manykv/fsm/internal/demand"
 	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/wait"
@@ -27,27 +25,15 @@ const (
 	dataBlockShare = 4
 )
 
-// tending is the state that the tasks share.
-type tending struct {
-	warmed  atomic.Pointer[demand.Ranking] // the newest ranking whose buckets are cached as far as they fit
-	warming atomic.Bool                    // see Warming
-	needed  atomic.Bool                    // a bucket that is being read has pairs left to warm, whether or not they fit
-
-	filterReviews *filterReviews
-
-	scans  atomic.Int32 // the number of tasks that are reading tables
-	sizing sync.Mutex   // held while the block cache is resized
-}
-
 // RunCache warms the value cache, removes the pairs that no shard can read any more, and reviews key filters. It returns
 // when ctx ends, or when the store has failed or was closed. Only one goroutine may call it.
-func (s *Store) RunCache(ctx context.Context) {
-	ctx, cancel := s.untilClosed(ctx)
+func (c *cache) RunCache(ctx context.Context) {
+	ctx, cancel := c.untilClosed(ctx)
 	defer cancel()
 	var tasks sync.WaitGroup
-	tasks.Go(func() { whenDue(ctx, s.due.cache, s.warmCache) })
-	tasks.Go(func() { whenDue(ctx, s.due.pruning, s.pruneCache) })
-	tasks.Go(func() { whenDue(ctx, s.due.keyFilters, s.reviewKeyFilters) })
+	tasks.Go(func() { whenDue(ctx, c.warmingDue, c.warmCache) })
+	tasks.Go(func() { whenDue(ctx, c.pruningDue, c.pruneCache) })
+	tasks.Go(func() { whenDue(ctx, c.keyFiltersDue, c.reviewKeyFilters) })
 	tasks.Wait()
 }
 
@@ -73,9 +59,9 @@ type pacer struct {
 	began, resumed time.Time
 }
 
-func (s *Store) newPacer(task background.Task) *pacer {
+func (c *cache) newPacer(task background.Task) *pacer {
 	now := time.Now()
-	return &pacer{budget: s.cfg.Budget, task: task, began: now, resumed: now}
+	return &pacer{budget: c.cfg.Budget, task: task, began: now, resumed: now}
 }
 
 // spend accounts for the time since the last call, and may pause.
@@ -88,41 +74,41 @@ func (p *pacer) spend(ctx context.Context) {
 func (p *pacer) overdue() bool { return p.resumed.Sub(p.began) >= maxScanStep }
 
 // setUrgent says whether a task must work without pauses.
-func (s *Store) setUrgent(task background.Task, urgent bool) {
+func (c *cache) setUrgent(task background.Task, urgent bool) {
 	urgency := 0.0
 	if urgent {
 		urgency = 1
 	}
-	s.cfg.Budget.SetUrgency(task, urgency)
+	c.cfg.Budget.SetUrgency(task, urgency)
 }
 
 // beginCacheScan keeps the block cache from growing until end is called.
-func (s *Store) beginCacheScan() (end func()) {
-	s.tending.scans.Add(1)
-	s.sizeBlockCache()
+func (c *cache) beginCacheScan() (end func()) {
+	c.scans.Add(1)
+	c.sizeBlockCache()
 	return func() {
-		s.tending.scans.Add(-1)
-		s.sizeBlockCache()
+		c.scans.Add(-1)
+		c.sizeBlockCache()
 	}
 }
 
 // sizeBlockCache limits the block cache to what is useful beside the value cache. Warming would fill it
 // with blocks whose pairs are cached, so it does not grow then. And memory that holds one block for a hot
 // pair could hold a dozen such pairs, so it yields to a value cache that needs more.
-func (s *Store) sizeBlockCache() {
-	if s.acquire() != nil {
+func (c *cache) sizeBlockCache() {
+	if c.acquire() != nil {
 		return
 	}
-	defer s.release()
-	s.tending.sizing.Lock()
-	defer s.tending.sizing.Unlock()
-	size := s.cfg.CacheBytes
-	indexes := int64(s.db.Metrics().DiskSpaceUsage()/indexShare) + s.filters.bytes.Load()
-	if s.tending.scans.Load() > 0 {
-		size = min(size, max(s.blocks.Size(), indexes, minPinnedBytes))
+	defer c.release()
+	c.sizing.Lock()
+	defer c.sizing.Unlock()
+	size := c.cfg.CacheBytes
+	indexes := int64(c.db.Metrics().DiskSpaceUsage()/indexShare) + c.filters.bytes.Load()
+	if c.scans.Load() > 0 {
+		size = min(size, max(c.blocks.Size(), indexes, minPinnedBytes))
 	}
-	if s.cfg.BlocksYield && (s.Borrowed() > 0 || !s.values.HasRoom()) {
-		size = min(size, indexes+s.cfg.CacheBytes/dataBlockShare)
+	if c.cfg.BlocksYield && (c.Borrowed() > 0 || !c.values.HasRoom()) {
+		size = min(size, indexes+c.cfg.CacheBytes/dataBlockShare)
 	}
-	s.blocks.Withhold(s.cfg.CacheBytes - size)
+	c.blocks.Withhold(c.cfg.CacheBytes - size)
 }

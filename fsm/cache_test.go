@@ -176,8 +176,8 @@ func TestTheCacheIsWarmedAndPruned(t *testing.T) {
 	want := func(when string, pairs uint64) {
 		t.Helper()
 		select {
-		case <-s.due.cache:
-		case <-s.due.pruning:
+		case <-s.warmingDue:
+		case <-s.pruningDue:
 		default:
 			t.Errorf("%s: no task is due", when)
 		}

@@ -40,31 +40,31 @@ const (
 )
 
 // warmCache returns when nothing is left to read or the cache is full. It also adapts reads to what fits into the block cache.
-func (s *Store) warmCache(ctx context.Context) error {
-	if err := s.reviewFilters(); err != nil {
+func (c *cache) warmCache(ctx context.Context) error {
+	if err := c.reviewFilters(); err != nil {
 		return err
 	}
-	machines, ranking := s.toWarm()
+	machines, ranking := c.toWarm()
 	if len(machines) == 0 {
-		s.sizeBlockCache()
+		c.sizeBlockCache()
 		return nil
 	}
-	defer s.beginCacheScan()()
-	defer s.permits.Widen()
-	defer s.cfg.Budget.SetBacklog(background.Warming, 0)
+	defer c.beginCacheScan()()
+	defer c.permits.Widen()
+	defer c.cfg.Budget.SetBacklog(background.Warming, 0)
 	cpuBound := false
-	for ; len(machines) > 0; machines, ranking = s.toWarm() { // in turns, so that the shards share a cache that is too small
-		s.cfg.Budget.SetBacklog(background.Warming, s.warmingBacklog(machines))
+	for ; len(machines) > 0; machines, ranking = c.toWarm() { // in turns, so that the shards share a cache that is too small
+		c.cfg.Budget.SetBacklog(background.Warming, c.warmingBacklog(machines))
 		for some := range slices.Chunk(machines, min(runtime.GOMAXPROCS(0), maxWarmers)) {
 			urgent := slices.ContainsFunc(some, (*Data).readersMiss)
-			s.setUrgent(background.Warming, urgent)
-			s.narrowReads(urgent, cpuBound)
-			misses, waits := s.readStats.misses.Load(), s.readStats.disk.Waits.Load()
+			c.setUrgent(background.Warming, urgent)
+			c.narrowReads(urgent, cpuBound)
+			misses, waits := c.readStats.misses.Load(), c.readStats.disk.Waits.Load()
 			if err := warmRound(ctx, some); err != nil {
 				return err
 			}
-			cpuBound = (s.readStats.disk.Waits.Load()-waits)*slowShare < s.readStats.misses.Load()-misses
-			if s.demand.Rank() != ranking {
+			cpuBound = (c.readStats.disk.Waits.Load()-waits)*slowShare < c.readStats.misses.Load()-misses
+			if c.demand.Rank() != ranking {
 				break
 			}
 		}
@@ -79,7 +79,7 @@ func (d *Data) readersMiss() bool {
 		if p.rank != valuecache.Read {
 			break
 		}
-		if _, misses := d.store.demand.Lookups(p.bucket); misses != p.misses {
+		if _, misses := d.cache.demand.Lookups(p.bucket); misses != p.misses {
 			p.misses, w.missed = misses, time.Now()
 		}
 	}
@@ -89,14 +89,14 @@ func (d *Data) readersMiss() bool {
 // narrowReads lets warming go first while it reads what readers miss. Otherwise they would leave it too little of
 // the disk, and so prolong their own misses. Readers that rarely wait for the disk are cpuBound, and keep only half
 // of the processors.
-func (s *Store) narrowReads(urgent, cpuBound bool) {
+func (c *cache) narrowReads(urgent, cpuBound bool) {
 	switch {
 	case !urgent:
-		s.permits.Widen()
+		c.permits.Widen()
 	case cpuBound:
-		s.permits.Narrow(int64(runtime.GOMAXPROCS(0)+1) / 2)
+		c.permits.Narrow(int64(runtime.GOMAXPROCS(0)+1) / 2)
 	default:
-		s.permits.Narrow(s.permits.Total() / narrowedShare)
+		c.permits.Narrow(c.permits.Total() / narrowedShare)
 	}
 }
 
@@ -104,21 +104,21 @@ func (s *Store) narrowReads(urgent, cpuBound bool) {
 func warmRound(ctx context.Context, machines []*Data) error {
 	var round errgroup.Group
 	for _, d := range machines {
-		round.Go(func() error { return d.store.whileOpen(ctx, d.warmStep) })
+		round.Go(func() error { return d.cache.whileOpen(ctx, d.warmStep) })
 	}
 	return errors.Join(round.Wait(), ctx.Err())
 }
 
 // warmStep caches the next pairs of the shard's first passes, as far as those have the same rank.
 func (d *Data) warmStep(ctx context.Context) error {
-	queue, left, pacer := d.warming.queue, warmStepBytes, d.store.newPacer(background.Warming)
+	queue, left, pacer := d.warming.queue, warmStepBytes, d.cache.newPacer(background.Warming)
 	proceed := func() bool {
 		pacer.spend(ctx)
 		return !pacer.overdue()
 	}
 	d.beginPasses()
 	for _, p := range queue {
-		if p.rank != queue[0].rank || left <= 0 || pacer.overdue() || !d.store.values.MakeRoom(p.rank) {
+		if p.rank != queue[0].rank || left <= 0 || pacer.overdue() || !d.cache.values.MakeRoom(p.rank) {
 			break
 		}
 		read, err := d.continuePass(p, left, proceed)
@@ -159,11 +159,11 @@ func (d *Data) continuePass(p *pass, maxBytes int, proceed func() bool) (read in
 		read, err = d.warmFrom(it, a, epoch, &batch, p, maxBytes, proceed)
 	}
 	if err = errors.Join(err, it.Close()); err != nil { // includes the iterator's own error
-		d.store.cfg.Logger.Warn("a shard could not be read into the value cache", "shard", d.shard, "error", err)
+		d.cache.cfg.Logger.Warn("a shard could not be read into the value cache", "shard", d.shard, "error", err)
 		p.next = ""
 	}
 	// Otherwise large values would be read completely, however many there are.
-	if d.warming.skipped > max(skipped, d.store.valueLimit()/max(1, d.store.machines.Load())) {
+	if d.warming.skipped > max(skipped, d.cache.valueLimit()/max(1, d.cache.registry.machines.Load())) {
 		p.next = ""
 	}
 	return read, nil
@@ -180,13 +180,13 @@ func (d *Data) warmFrom(it *pebble.Iterator, a *layout.Area, epoch shardmem.Epoc
 	batch.keys.Seek(hashAt(p.next))
 	source := shardmem.Source{Keyspace: a.Keyspace, Epoch: epoch}
 	skip := func(bucket uint64) bool { return d.isRetired(bucket) || d.warming.hasFinished(bucket) }
-	for p.next != "" && read < maxBytes && d.store.values.MakeRoom(p.rank) {
-		next, err := batch.collect(it, a, skip, d.store.values)
+	for p.next != "" && read < maxBytes && d.cache.values.MakeRoom(p.rank) {
+		next, err := batch.collect(it, a, skip, d.cache.values)
 		if err != nil {
 			return read, err
 		}
 		read += batch.read
-		done := d.store.values.MakeRoomFor(p.rank, batch.items)
+		done := d.cache.values.MakeRoomFor(p.rank, batch.items)
 		current := d.memory.Warm(batch.items, &source)
 		done()
 		p.refused++

@@ -65,7 +65,7 @@ func TestADropLeavesNoRows(t *testing.T) {
 					t.Errorf("bucket %d has %d rows, want %d", bucket, got, want)
 				}
 			}
-			if got := s.rangeDeletions.Load(); got != c.ranges {
+			if got := s.garbage.rangeDeletions.Load(); got != c.ranges {
 				t.Errorf("%d range deletions, want %d", got, c.ranges)
 			}
 		})

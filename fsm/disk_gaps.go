@@ -47,29 +47,29 @@ func gapAfter(key []byte) []byte {
 }
 
 // cutTables divides the tables of the upper levels that span a gap between rows.
-func (s *Store) cutTables(ctx context.Context, gap []byte) error {
+func (ds *diskSpace) cutTables(ctx context.Context, gap []byte) error {
 	span := pebble.KeyRange{Start: gap, End: layout.After(gap)}
-	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(span.Start, span.End))
+	levels, err := ds.db.SSTables(pebble.WithKeyRangeFilter(span.Start, span.End))
 	if err != nil || len(gap) == 0 || len(slices.Concat(levels[:len(levels)-1]...)) == 0 {
 		return err
 	}
-	s.room.AdmitManifest()
-	return errors.Join(s.db.Excise(ctx, span), context.Cause(s.failed)) // see pebbleLog
+	ds.room.AdmitManifest()
+	return errors.Join(ds.db.Excise(ctx, span), context.Cause(ds.failed)) // see pebbleLog
 }
 
 // deleteGaps ingests a table with a tombstone in each of two gaps.
-func (s *Store) deleteGaps(ctx context.Context, before, after []byte) error {
-	if err := s.fs.MkdirAll(s.stagePath(), 0o755); err != nil {
+func (ds *diskSpace) deleteGaps(ctx context.Context, before, after []byte) error {
+	if err := ds.fs.MkdirAll(ds.stagePath(), 0o755); err != nil {
 		return err
 	}
-	path := s.stagePath(fmt.Sprintf("gaps-%d.sst", s.gapTables.Add(1))) // after a crash, Open removes it
-	f, err := pebblefs.Chunked(s.fs, s.room.AdmitStep).Create(path, vfs.WriteCategoryUnspecified)
+	path := ds.stagePath(fmt.Sprintf("gaps-%d.sst", ds.gapTables.Add(1))) // after a crash, Open removes it
+	f, err := pebblefs.Chunked(ds.fs, ds.room.AdmitStep).Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
-	w := sstable.NewWriter(objstorageprovider.NewFileWritable(f), s.tableOptions)
+	w := sstable.NewWriter(objstorageprovider.NewFileWritable(f), ds.tableOptions)
 	if err := errors.Join(w.Delete(before), w.Delete(after), w.Close()); err != nil {
-		return errors.Join(err, s.fs.Remove(path))
+		return errors.Join(err, ds.fs.Remove(path))
 	}
-	return errors.Join(s.db.Ingest(ctx, []string{path}), context.Cause(s.failed)) // see pebbleLog
+	return errors.Join(ds.db.Ingest(ctx, []string{path}), context.Cause(ds.failed)) // see pebbleLog
 }

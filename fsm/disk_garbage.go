@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"encoding/binary"
+	"errors"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -23,6 +25,15 @@ const (
 	maxListedBytes = 256 << 10
 )
 
+// garbage measures the rows that are deleted from Pebble.
+type garbage struct {
+	*engine
+	filters *filterUse
+	sizes   *compaction.Garbage
+
+	rangeDeletions atomic.Uint64 // counted since Open
+}
+
 // keyspaceBucket is the pairs of a bucket in a keyspace.
 type keyspaceBucket struct {
 	keyspace sharding.Shard
@@ -40,11 +51,11 @@ func (p keyspaceBucket) rows() pebble.KeyRange {
 }
 
 // noteDeleted notes the sizes of pairs whose tombstones are about to be written to Pebble. It reads a sample.
-func (s *Store) noteDeleted(keys [][]byte) {
+func (g *garbage) noteDeleted(keys [][]byte) {
 	stride, read := (len(keys)+maxSamples-1)/maxSamples, 0
 	for i := 0; i < len(keys); i += stride {
 		bytes := 0
-		err := s.lookupPair(s.db, keys[i], func(row []byte) error {
+		err := g.filters.lookupPair(g.db, keys[i], func(row []byte) error {
 			bytes = len(row)
 			return nil
 		})
@@ -56,18 +67,18 @@ func (s *Store) noteDeleted(keys [][]byte) {
 		if read > maxSampledBytes {
 			stride = len(keys) // the rest probably has rows like this one
 		}
-		s.noteEach(keys[i:min(i+stride, len(keys))], bytes)
+		g.noteEach(keys[i:min(i+stride, len(keys))], bytes)
 	}
 }
 
 // noteEach notes so many bytes for each key, in its own bucket.
-func (s *Store) noteEach(keys [][]byte, bytes int) {
+func (g *garbage) noteEach(keys [][]byte, bytes int) {
 	for len(keys) > 0 {
 		at, n := keyspaceBucketOf(keys[0]), 1
 		for n < len(keys) && keyspaceBucketOf(keys[n]) == at {
 			n++
 		}
-		s.compactions.Garbage.Add(at.keyspace, at.bucket, int64(n*bytes))
+		g.sizes.Add(at.keyspace, at.bucket, int64(n*bytes))
 		keys = keys[n:]
 	}
 }
@@ -82,30 +93,30 @@ func (d *Data) noteDeletedExpiries(bytes int) {
 }
 
 // noteDeletedRange notes a range of a keyspace that is about to get a range deletion.
-func (s *Store) noteDeletedRange(start, end []byte) {
-	s.noteRange(start, end)
-	s.countRangeDeletion()
+func (g *garbage) noteDeletedRange(start, end []byte) {
+	g.noteRange(start, end)
+	g.countRangeDeletion()
 }
 
 // noteRange notes the rows of a range as deleted, and returns their estimated size in tables.
-func (s *Store) noteRange(start, end []byte) (bytes uint64) {
-	bytes, _ = s.db.EstimateDiskUsage(start, end) // an error leaves 0
+func (g *garbage) noteRange(start, end []byte) (bytes uint64) {
+	bytes, _ = g.db.EstimateDiskUsage(start, end) // an error leaves 0
 	at := keyspaceBucketOf(start)
 	if at.bucket == 0 { // the range is a whole keyspace
 		at.bucket = compaction.AllBuckets
 	}
-	s.compactions.Garbage.Add(at.keyspace, at.bucket, max(int64(bytes)-2*tableBlock, 0)) // even an empty range touches blocks
+	g.sizes.Add(at.keyspace, at.bucket, max(int64(bytes)-2*tableBlock, 0)) // even an empty range touches blocks
 	return bytes
 }
 
 // deleteDropped completes rowBatch.DropPairs. It deletes the pairs of a small bucket one by one, because thousands
 // of range deletions slow down reads and compactions. The shard's write buffer must be empty.
-func (s *Store) deleteDropped(b *rowBatch, rows pebble.KeyRange) error {
-	large := s.noteRange(rows.Start, rows.End) > maxListedBytes
+func (g *garbage) deleteDropped(b *rowBatch, rows pebble.KeyRange) error {
+	large := g.noteRange(rows.Start, rows.End) > maxListedBytes
 	if !large && !b.Batch.Indexed() && !b.writesTo(rows) {
-		return s.deleteRows(b.Batch, &pebble.IterOptions{LowerBound: rows.Start, UpperBound: rows.End})
+		return g.deleteRows(b.Batch, &pebble.IterOptions{LowerBound: rows.Start, UpperBound: rows.End})
 	}
-	s.countRangeDeletion()
+	g.countRangeDeletion()
 	if b.Batch.Indexed() { // it already has the range deletion
 		return nil
 	}
@@ -113,8 +124,27 @@ func (s *Store) deleteDropped(b *rowBatch, rows pebble.KeyRange) error {
 }
 
 // countRangeDeletion starts a flush after every rangesPerFlush calls.
-func (s *Store) countRangeDeletion() {
-	if s.rangeDeletions.Add(1)%rangesPerFlush == 0 {
-		_, _ = s.db.AsyncFlush() // a failure reaches backgroundError
+func (g *garbage) countRangeDeletion() {
+	if g.rangeDeletions.Add(1)%rangesPerFlush == 0 {
+		_, _ = g.db.AsyncFlush() // a failure reaches backgroundError
 	}
+}
+
+// deleteRows deletes the rows within bounds. It uses a range deletion only if there are many, because each
+// one slows down all reads until the next flush.
+func (g *garbage) deleteRows(b *pebble.Batch, bounds *pebble.IterOptions) error {
+	it, err := g.db.NewIter(bounds)
+	if err != nil {
+		return err
+	}
+	it.First()
+	for n := 0; n < indexCost && it.Valid() && err == nil; n++ {
+		err = b.Delete(it.Key(), nil)
+		it.Next()
+	}
+	if it.Valid() && err == nil {
+		err = b.DeleteRange(bounds.LowerBound, bounds.UpperBound, nil)
+		g.noteDeletedRange(bounds.LowerBound, bounds.UpperBound)
+	}
+	return errors.Join(err, it.Close()) // includes the iterator's own error
 }

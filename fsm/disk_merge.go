@@ -14,33 +14,33 @@ const mergeEvery = time.Minute
 
 // FollowLoad measures the writes and the backlogs, until ctx ends. When writes end, the
 // store merges its levels. Only one goroutine may call it.
-func (s *Store) FollowLoad(ctx context.Context) {
-	for s.awaitMerging(ctx, true) {
+func (ds *diskSpace) FollowLoad(ctx context.Context) {
+	for ds.awaitMerging(ctx, true) {
 		var merging sync.WaitGroup
 		quiet, stop := context.WithCancel(ctx)
-		merging.Go(func() { s.keepMerged(quiet) })
-		s.awaitMerging(ctx, false)
+		merging.Go(func() { ds.keepMerged(quiet) })
+		ds.awaitMerging(ctx, false)
 		stop()
 		merging.Wait()
 	}
 }
 
 // awaitMerging measures the writes until merging is allowed, or until it is not. It returns false if ctx ends first.
-func (s *Store) awaitMerging(ctx context.Context, allowed bool) bool {
+func (ds *diskSpace) awaitMerging(ctx context.Context, allowed bool) bool {
 	for wait.For(ctx, time.Second) {
-		s.compactions.EndSecond()
-		s.measureBacklogs()
-		if s.compactions.Allows(compaction.MergeLevels) == allowed {
+		ds.compactions.EndSecond()
+		ds.measureBacklogs()
+		if ds.compactions.Allows(compaction.MergeLevels) == allowed {
 			return true
 		}
 	}
 	return false
 }
 
-func (s *Store) keepMerged(ctx context.Context) {
+func (ds *diskSpace) keepMerged(ctx context.Context) {
 	for {
-		if err := s.mergeLevels(ctx); err != nil && ctx.Err() == nil {
-			s.cfg.Logger.Warn("the store could not merge its tables", "error", err)
+		if err := ds.mergeLevels(ctx); err != nil && ctx.Err() == nil {
+			ds.cfg.Logger.Warn("the store could not merge its tables", "error", err)
 		}
 		if !wait.For(ctx, mergeEvery) {
 			return
@@ -48,20 +48,20 @@ func (s *Store) keepMerged(ctx context.Context) {
 	}
 }
 
-func (s *Store) mergeLevels(ctx context.Context) error {
-	return s.whileOpen(ctx, func(ctx context.Context) error {
-		_, err := s.compactions.Run(ctx, compaction.MergeLevels, s.flushKeyspaceOf)
+func (ds *diskSpace) mergeLevels(ctx context.Context) error {
+	return ds.whileOpen(ctx, func(ctx context.Context) error {
+		_, err := ds.compactions.Run(ctx, compaction.MergeLevels, ds.flushKeyspaceOf)
 		return err
 	})
 }
 
 // flushKeyspaceOf flushes the shards in a job's keyspace, which also frees their write buffers for the value cache.
-func (s *Store) flushKeyspaceOf(job *compaction.Job) error {
-	for _, d := range s.intactData() {
+func (ds *diskSpace) flushKeyspaceOf(job *compaction.Job) error {
+	for _, d := range ds.registry.intactData() {
 		if d.currentKeyspace() != job.Keyspace {
 			continue
 		}
-		if err := s.sharedFlush(d.shard); err != nil {
+		if err := ds.flusher.sharedFlush(d.shard); err != nil {
 			return err
 		}
 	}

@@ -1,9 +1,9 @@
 package fsm
 
 import (
+	"fmt"
 	"math"
-
-	"github.com/cockroachdb/pebble/v2"
+	"time"
 
 	"github.com/manykv/manykv/fsm/internal/compaction"
 	"github.com/manykv/manykv/fsm/internal/diskroom"
@@ -51,11 +51,11 @@ func (c Config) layersWithin(bytes int64) int {
 // IsNoRoom reports whether a write has failed for lack of space.
 func IsNoRoom(err error) bool { return pebblefs.IsNoRoom(err) }
 
-func (s *Store) newRoom() *diskroom.Room {
+func (ds *diskSpace) newRoom() *diskroom.Room {
 	return diskroom.New(diskroom.Config{
-		UseDisk: s.cfg.UseDisk, Claimed: s.cfg.ClaimedDisk, Compactions: s.compactions, Done: s.done,
-		Measure:    func() (diskspace.Usage, error) { return s.cfg.measure(s.cfg.Dir) },
-		TableBytes: s.cfg.tableSize(compactedTableBytes),
+		UseDisk: ds.cfg.UseDisk, Claimed: ds.cfg.ClaimedDisk, Compactions: ds.compactions, Done: ds.done,
+		Measure:    func() (diskspace.Usage, error) { return ds.cfg.measure(ds.cfg.Dir) },
+		TableBytes: ds.cfg.tableSize(compactedTableBytes),
 	})
 }
 
@@ -67,25 +67,43 @@ type DiskUse struct {
 }
 
 // DiskUse returns zeros once the store is closed.
-func (s *Store) DiskUse() DiskUse {
-	if s.acquire() != nil {
+func (ds *diskSpace) DiskUse() DiskUse {
+	if ds.acquire() != nil {
 		return DiskUse{}
 	}
-	defer s.release()
-	m := s.db.Metrics()
-	transient := m.Compact.InProgressBytes + int64(m.Table.ObsoleteSize) + s.replacedBytes()
+	defer ds.release()
+	m := ds.db.Metrics()
+	transient := m.Compact.InProgressBytes + int64(m.Table.ObsoleteSize) + ds.stagings.replacedBytes()
 	// A running compaction or read keeps the tables that other compactions replace meanwhile.
-	if !s.hasLongReaders() {
+	if !ds.hasLongReaders() {
 		transient += int64(m.Table.ZombieSize)
 	}
-	unflushed := s.unflushedBytes(m) + int64(s.buffered()) // in this order, or rows that move meanwhile count twice
+	unflushed := ds.unflushedBytes(m) + ds.buffers.bytes.Load() // in this order, or rows that move meanwhile count twice
 	return DiskUse{Files: int64(m.DiskSpaceUsage()), Transient: transient, Unflushed: unflushed}
 }
 
-// unflushedBytes returns about how much a flush of the memtables would write.
-func (s *Store) unflushedBytes(m *pebble.Metrics) int64 {
-	return min(int64(m.MemTable.Size), s.room.Flushes.Pending()) // even an empty memtable has its size
-}
-
 // hasLongReaders reports whether a scan, a stream or Hash keeps replaced tables on the disk.
-func (s *Store) hasLongReaders() bool { return s.views.any() || len(s.hashing) > 0 }
+func (ds *diskSpace) hasLongReaders() bool { return ds.views.any() || len(ds.hashing) > 0 }
+
+// flushTimeout is how long flushes may lack room before the store fails. Until one succeeds, Pebble
+// can neither drop a shard nor run a step that overlaps a memtable. A restart discards the
+// memtables, so it can free space that the running process cannot.
+const flushTimeout = 2 * time.Minute
+
+// flushLackedRoom lets Pebble retry a flush: its rows are still in the memtables and in the
+// journal. The store fails instead if the wait would block its Open or a shutdown.
+func (ds *diskSpace) flushLackedRoom(err error) {
+	switch {
+	case !ds.ready.Load(), ds.done.Err() != nil, ds.cfg.Stopping():
+		ds.fatal(fmt.Errorf("flushing: %w", err))
+	case ds.room.Flushes.LackedRoomFor(flushTimeout):
+		ds.fatal(fmt.Errorf("a flush has waited more than %v for disk space: %w", flushTimeout, err))
+	default:
+		ds.background.Go(func() { // the caller holds Pebble's lock
+			if ds.acquire() == nil {
+				defer ds.release()
+				_ = ds.views.endAll() // they keep old tables, and their readers can start again
+			}
+		})
+	}
+}

@@ -22,52 +22,52 @@ type stall struct {
 }
 
 // compactionEnded handles Pebble's CompactionEnd event.
-func (s *Store) compactionEnded(err error) {
+func (ds *diskSpace) compactionEnded(err error) {
 	if err == nil {
-		s.stalled.freeAtFailure.Store(nil)
+		ds.stalled.freeAtFailure.Store(nil)
 	}
-	stuck := IsNoRoom(err) && s.waitsForCompaction(diskroom.Wait)
+	stuck := IsNoRoom(err) && ds.waitsForCompaction(diskroom.Wait)
 	switch {
-	case stuck && s.done.Err() != nil:
-		s.compactions.PreferSteps() // never resumed, so that Close can flush
-	case stuck && s.stepsMayFit() && s.stalled.stepping.CompareAndSwap(false, true):
-		resume := s.compactions.PreferSteps()
-		defer s.background.Go(func() { s.stepOutOfStall(resume) }) // after Ended has noted the lack of room
+	case stuck && ds.done.Err() != nil:
+		ds.compactions.PreferSteps() // never resumed, so that Close can flush
+	case stuck && ds.stepsMayFit() && ds.stalled.stepping.CompareAndSwap(false, true):
+		resume := ds.compactions.PreferSteps()
+		defer ds.background.Go(func() { ds.stepOutOfStall(resume) }) // after Ended has noted the lack of room
 	}
-	s.compactions.Ended(err) // ends the stall if steps are preferred
+	ds.compactions.Ended(err) // ends the stall if steps are preferred
 }
 
 // waitsForCompaction reports whether writes are stalled, and no flush within a period can be the reason.
-func (s *Store) waitsForCompaction(period time.Duration) bool {
-	return s.stalled.IsSet() && !s.room.Flushes.ActiveWithin(period)
+func (ds *diskSpace) waitsForCompaction(period time.Duration) bool {
+	return ds.stalled.IsSet() && !ds.room.Flushes.ActiveWithin(period)
 }
 
 // stepsMayFit reports whether the steps have not failed, or the disk has gained space since.
-func (s *Store) stepsMayFit() bool {
-	then := s.stalled.freeAtFailure.Load()
-	return then == nil || s.room.Free(diskroom.AssumePlenty)-*then >= s.cfg.tableSize(compactedTableBytes)
+func (ds *diskSpace) stepsMayFit() bool {
+	then := ds.stalled.freeAtFailure.Load()
+	return then == nil || ds.room.Free(diskroom.AssumePlenty)-*then >= ds.cfg.tableSize(compactedTableBytes)
 }
 
 // stepOutOfStall compacts in steps until space is no longer short, and then resumes Pebble's own compactions.
-func (s *Store) stepOutOfStall(resume func()) {
-	if s.acquire() != nil {
+func (ds *diskSpace) stepOutOfStall(resume func()) {
+	if ds.acquire() != nil {
 		return
 	}
-	defer s.release()
-	hasRoom := func() bool { return !s.cfg.DiskLow() && !s.compactions.LackRoom() }
-	if gaveUp := s.compactUntil(s.done, hasRoom); gaveUp {
-		s.stalled.freeAtFailure.Store(new(s.room.Free(diskroom.AssumePlenty)))
+	defer ds.release()
+	hasRoom := func() bool { return !ds.cfg.DiskLow() && !ds.compactions.LackRoom() }
+	if gaveUp := ds.compactUntil(ds.done, hasRoom); gaveUp {
+		ds.stalled.freeAtFailure.Store(new(ds.room.Free(diskroom.AssumePlenty)))
 	}
-	s.stalled.stepping.Store(false)
+	ds.stalled.stepping.Store(false)
 	resume()
 }
 
 // failIfStalled stops the store if writes keep waiting for a compaction without room. Not even deletions could help then.
-func (s *Store) failIfStalled(compactionErr error) {
-	if s.compactions.Suspended() { // the stall is about to end
+func (ds *diskSpace) failIfStalled(compactionErr error) {
+	if ds.compactions.Suspended() { // the stall is about to end
 		return
 	}
-	if s.waitsForCompaction(s.cfg.hungDisk) && s.stalled.OlderThan(s.cfg.hungDisk) {
-		s.fatal(fmt.Errorf("writes have waited more than %v for a compaction: %w", s.cfg.hungDisk, compactionErr))
+	if ds.waitsForCompaction(ds.cfg.hungDisk) && ds.stalled.OlderThan(ds.cfg.hungDisk) {
+		ds.fatal(fmt.Errorf("writes have waited more than %v for a compaction: %w", ds.cfg.hungDisk, compactionErr))
 	}
 }

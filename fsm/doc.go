@@ -102,7 +102,7 @@
 //
 // The files of a group share a prefix. The store's owner runs the background work, which is in parentheses.
 //
-//	store      opening and closing Pebble; the open machines; the pace of flushes and compactions
+//	store      opening and closing Pebble; connecting the parts; the open machines; the pace of its work
 //	machine    Data and Catalogue; applying entries in batches; positions
 //	commands   what leaders need to propose commands, and to bound their work
 //	batch      the rows that commands read and write; large changes of TTLs
@@ -147,6 +147,26 @@
 //	internal/openreads   delays writes while slow reads keep old memtables
 //	internal/timestamp   when something last happened
 //
+// # Parts
+//
+// A Store consists of parts with their own state and locks, which store_parts.go connects. None has a pointer to the
+// Store. Each uses the engine, which is Pebble with its files, and otherwise only parts further down this table:
+//
+//	part         job                                       locks
+//	restorer     replaces or drops a shard's state
+//	repairer     checks tables, and ends their damage
+//	rewriter     finishes large changes of TTLs            copyBudget.rewriting, copyBudget.mu
+//	diskSpace    decides what to compact
+//	cache        decides what is in memory                 sizing
+//	stagingSet   receives snapshots                        mu, staging.mu
+//	keyspaceSet  numbers and tidies keyspaces              relocating
+//	garbage      measures deleted rows
+//	regionSet    records the damage                        mu
+//	flusher      makes applied entries durable
+//	registry     has the open machines                     mu
+//
+// The machines do point to the Store, because reads and applied entries need most of its parts.
+//
 // # Ownership and locks
 //
 // A Store owns the Pebble files and everything that Data and Catalogue keep there. For each
@@ -155,10 +175,10 @@
 // store and is valid only during the visit. Streams and scans belong to their callers, who close
 // them; closing the store ends those that are still open.
 //
-// Locks are taken in this order: lifecycle.gate, Store.relocating, view.mu or staging.mu, registry.mu,
+// Locks are taken in this order: lifecycle.gate, keyspaceSet.relocating, view.mu or staging.mu, registry.mu,
 // bufferLimits.draining, writeBuffer.pebbleMu, bufferLimits.largeBatches and largeMove, shardmem.Rows.mu, the value
-// cache's locks, those of keyfilter.Set, Data.ingesting, copyBudget.rewriting, copyBudget.mu. Nobody waits for
-// permits with any of them except the gate.
+// cache's locks, those of keyfilter.Set, Data.ingesting, copyBudget.rewriting, copyBudget.mu. None of these is taken
+// inside cache.sizing, stagingSet.mu or regionSet.mu. Nobody waits for permits with any lock except the gate.
 //
 // # Files on disk
 //

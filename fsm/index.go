@@ -110,14 +110,14 @@ func (d *Data) forgetIndexes() {
 
 // removeIndexes removes the indexes of a shard whose rows are about to be replaced or removed. An open machine
 // must be marked as replacing or dropped, so that BuildIndexes leaves it alone.
-func (s *Store) removeIndexes(shard sharding.Shard) error {
-	if d := s.opened(shard); d != nil {
+func (rt *restorer) removeIndexes(shard sharding.Shard) error {
+	if d := rt.registry.opened(shard); d != nil {
 		d.buffer.pebbleMu.Lock()
 		defer d.buffer.pebbleMu.Unlock()
 		d.forgetIndexes()
 	}
 	marks := pebblerow.Span(layout.LocalKey(shard, layout.LocalMark))
-	it, err := s.db.NewIter(marks)
+	it, err := rt.db.NewIter(marks)
 	if err != nil {
 		return err
 	}
@@ -125,10 +125,10 @@ func (s *Store) removeIndexes(shard sharding.Shard) error {
 	if err := it.Close(); err != nil || !some {
 		return err
 	}
-	b, rows := s.db.NewBatch(), indexSpan(shard)
+	b, rows := rt.db.NewBatch(), indexSpan(shard)
 	return errors.Join(
 		b.DeleteRange(marks.LowerBound, marks.UpperBound, nil),
 		b.DeleteRange(rows.Start, rows.End, nil),
-		s.commitTo(b),
+		rt.commitTo(b),
 	)
 }

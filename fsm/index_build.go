@@ -155,26 +155,7 @@ func (d *Data) removeIndex(bucket uint64) error {
 	delete(d.indexes, bucket)
 	d.complete.Delete(bucket)
 	b := d.store.db.NewBatch()
-	return errors.Join(b.Delete(markKey(d.shard, bucket), nil), d.store.deleteRows(b, pebblerow.Span(indexPrefix(d.shard, bucket))), d.store.commitTo(b))
-}
-
-// deleteRows deletes the rows within bounds. It uses a range deletion only if there are many, because each
-// one slows down all reads until the next flush.
-func (s *Store) deleteRows(b *pebble.Batch, bounds *pebble.IterOptions) error {
-	it, err := s.db.NewIter(bounds)
-	if err != nil {
-		return err
-	}
-	it.First()
-	for n := 0; n < indexCost && it.Valid() && err == nil; n++ {
-		err = b.Delete(it.Key(), nil)
-		it.Next()
-	}
-	if it.Valid() && err == nil {
-		err = b.DeleteRange(bounds.LowerBound, bounds.UpperBound, nil)
-		s.noteDeletedRange(bounds.LowerBound, bounds.UpperBound)
-	}
-	return errors.Join(err, it.Close()) // includes the iterator's own error
+	return errors.Join(b.Delete(markKey(d.shard, bucket), nil), d.store.garbage.deleteRows(b, pebblerow.Span(indexPrefix(d.shard, bucket))), d.store.commitTo(b))
 }
 
 // beginIndex begins an index from nothing, and returns how many pairs it added.

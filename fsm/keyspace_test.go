@@ -73,7 +73,7 @@ func (e expected) within(owned sharding.Range, at Position) expected {
 func checkRows(t tb, s *Store) {
 	t.Helper()
 	rows := dump(t, s) // first, because it drains the buffers
-	all, err := s.residents()
+	all, err := s.keyspaces.residents()
 	if err != nil {
 		t.Fatalf("residents: %v", err)
 	}

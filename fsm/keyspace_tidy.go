@@ -7,11 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -28,6 +30,17 @@ const (
 	unused sharding.Shard = 1<<32 - 2
 )
 
+// keyspaceSet finds the shards in each keyspace, numbers new keyspaces, and removes the rows that no shard owns.
+type keyspaceSet struct {
+	*engine
+	registry *registry
+	regions  *regionSet
+	garbage  *garbage
+
+	relocating   wait.RWMutex  // held for reading while a shard changes or leaves its keyspace, and for writing by a purge
+	lastKeyspace atomic.Uint32 // the newest number that newKeyspace returned
+}
+
 // resident is a shard with own rows in the store.
 type resident struct {
 	shard sharding.Shard
@@ -42,14 +55,14 @@ func (r resident) present() bool { return r.record != nil || r.unreadable }
 func (r resident) keyspaceUnknown() bool { return r.unreadable && r.shard != sharding.Meta }
 
 // residents returns the shards with own rows in Pebble, sorted. It costs a seek for each of them.
-func (s *Store) residents() ([]resident, error) {
-	if !s.HasDamage() {
-		all, err := residentsIn(s.db.NewIter(nil))
-		if !IsDamage(err) || s.cfg.ReadOnly {
+func (ks *keyspaceSet) residents() ([]resident, error) {
+	if !ks.regions.any() {
+		all, err := residentsIn(ks.db.NewIter(nil))
+		if !IsDamage(err) || ks.cfg.ReadOnly {
 			return all, err
 		}
 	}
-	state, err := s.db.NewIter(nil)
+	state, err := ks.db.NewIter(nil)
 	if err != nil {
 		return nil, err
 	}
@@ -118,36 +131,36 @@ func (d *Data) findKeyspace(a *layout.Area) (unnamed bool, err error) {
 		a.Keyspace = unused
 		return false, nil
 	}
-	all, err := d.store.residents()
+	all, err := d.store.keyspaces.residents()
 	if err != nil {
 		return false, err
 	}
-	unnamed = !alone(all, d.shard) || !d.store.keyspaceIsEmpty(d.shard) // see repair_purge.go
+	unnamed = !alone(all, d.shard) || !d.store.keyspaces.keyspaceIsEmpty(d.shard) // see repair_purge.go
 	if unnamed {
-		a.Keyspace = d.store.newKeyspace(all)
+		a.Keyspace = d.store.keyspaces.newKeyspace(all)
 	}
 	return unnamed, nil
 }
 
 // newKeyspace returns a number that no shard has or had as its keyspace since the store was opened.
-func (s *Store) newKeyspace(all []resident) sharding.Shard {
+func (ks *keyspaceSet) newKeyspace(all []resident) sharding.Shard {
 	last := firstKeyspace - 1
 	for _, r := range all {
 		last = max(last, r.Keyspace, r.Left)
 	}
 	for {
-		before := s.lastKeyspace.Load()
+		before := ks.lastKeyspace.Load()
 		next := max(before, uint32(last)) + 1
-		if s.lastKeyspace.CompareAndSwap(before, next) {
+		if ks.lastKeyspace.CompareAndSwap(before, next) {
 			return sharding.Shard(next)
 		}
 	}
 }
 
 // tidyLeft removes what is still left behind when the store is opened.
-func (s *Store) tidyLeft(all []resident) error {
+func (ks *keyspaceSet) tidyLeft(all []resident) error {
 	for _, r := range all {
-		if err := s.leave(r.shard, r.Residence, all); err != nil {
+		if err := ks.leave(r.shard, r.Residence, all); err != nil {
 			return err
 		}
 	}
@@ -155,29 +168,29 @@ func (s *Store) tidyLeft(all []resident) error {
 }
 
 // leave removes what a shard has left behind, except for the rows of the given residents, and records that.
-func (s *Store) leave(shard sharding.Shard, r layout.Residence, all []resident) error {
+func (ks *keyspaceSet) leave(shard sharding.Shard, r layout.Residence, all []resident) error {
 	if r.Left == 0 {
 		return nil
 	}
 	failpoint.Point("fsm.tidy.before")
-	if err := s.tidy(r.Left, all); err != nil {
+	if err := ks.tidy(r.Left, all); err != nil {
 		return unlessDamage(fmt.Errorf("fsm: tidying keyspace %d: %w", r.Left, err)) // the purge tidies, too
 	}
 	failpoint.Point("fsm.tidy.after")
-	return s.recordTidied(shard, r)
+	return ks.recordTidied(shard, r)
 }
 
 // recordTidied records that a shard has nothing left in its former keyspace.
-func (s *Store) recordTidied(shard sharding.Shard, r layout.Residence) error {
+func (ks *keyspaceSet) recordTidied(shard sharding.Shard, r layout.Residence) error {
 	r.Left = 0
 	if r.Keyspace == shard {
-		return s.db.Delete(layout.LocalKey(shard, layout.LocalKeyspace), pebble.NoSync)
+		return ks.db.Delete(layout.LocalKey(shard, layout.LocalKeyspace), pebble.NoSync)
 	}
-	return s.db.Set(layout.LocalKey(shard, layout.LocalKeyspace), r.Append(nil), pebble.NoSync)
+	return ks.db.Set(layout.LocalKey(shard, layout.LocalKeyspace), r.Append(nil), pebble.NoSync)
 }
 
 // tidy removes the rows of a keyspace that none of the given residents owns.
-func (s *Store) tidy(keyspace sharding.Shard, all []resident) (err error) {
+func (ks *keyspaceSet) tidy(keyspace sharding.Shard, all []resident) (err error) {
 	if slices.ContainsFunc(all, resident.keyspaceUnknown) {
 		return damageError("the rows may belong to a shard whose keyspace is unknown")
 	}
@@ -185,27 +198,27 @@ func (s *Store) tidy(keyspace sharding.Shard, all []resident) (err error) {
 	if err != nil || len(gaps) == 0 {
 		return err
 	}
-	b, rows := s.db.NewBatch(), keyspaceRows(keyspace)
+	b, rows := ks.db.NewBatch(), keyspaceRows(keyspace)
 	if len(gaps) == 1 && gaps[0] == layout.AllSlots {
-		s.noteDeletedRange(rows.Start, rows.End)
-		return errors.Join(b.DeleteRange(rows.Start, rows.End, nil), s.commitTo(b))
+		ks.garbage.noteDeletedRange(rows.Start, rows.End)
+		return errors.Join(b.DeleteRange(rows.Start, rows.End, nil), ks.commitTo(b))
 	}
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: rows.Start, UpperBound: rows.End})
+	it, err := ks.db.NewIter(&pebble.IterOptions{LowerBound: rows.Start, UpperBound: rows.End})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }() // includes the iterator's own error
 	for ok := it.First(); ok && err == nil; {
 		if b.Len() > commitBytes {
-			if err := s.commitTo(b); err != nil {
+			if err := ks.commitTo(b); err != nil {
 				return err
 			}
-			b = s.db.NewBatch()
+			b = ks.db.NewBatch()
 		}
 		if bucket := layout.BucketOf(it.Key()); bucket != 0 {
 			for _, gap := range gaps {
 				start, end := (&layout.Area{Keyspace: keyspace, Owned: gap}).Pairs(bucket)
-				s.noteDeletedRange(start, end)
+				ks.garbage.noteDeletedRange(start, end)
 				err = errors.Join(err, b.DeleteRange(start, end, nil))
 			}
 			ok = it.SeekGE(layout.Successor(layout.AppendPrefix(nil, keyspace, bucket)))
@@ -215,12 +228,12 @@ func (s *Store) tidy(keyspace sharding.Shard, all []resident) (err error) {
 		if err = decodeErr; err == nil && slices.ContainsFunc(gaps, func(gap sharding.Range) bool {
 			return gap.Contains(sharding.SlotOf(sharding.Hash(f.Bucket, f.Key)))
 		}) {
-			s.compactions.Garbage.Add(keyspace, 0, int64(f.Size()))
+			ks.garbage.sizes.Add(keyspace, 0, int64(f.Size()))
 			err = b.Delete(it.Key(), nil)
 		}
 		ok = it.Next()
 	}
-	return errors.Join(err, s.commitTo(b))
+	return errors.Join(err, ks.commitTo(b))
 }
 
 // unowned returns the slots that no resident of a keyspace owns. All ranges are from one state: a shard may be split
@@ -249,4 +262,61 @@ func unowned(all []resident, keyspace sharding.Shard) (gaps []sharding.Range, er
 		gaps = append(gaps, sharding.Range{First: next, Last: sharding.Slots - 1})
 	}
 	return gaps, nil
+}
+
+// tidyAll removes the pairs that no shard owns from all keyspaces. The caller holds relocating.
+func (ks *keyspaceSet) tidyAll() error {
+	keyspaces, err := ks.storedKeyspaces()
+	if err != nil {
+		return err
+	}
+	// A new shard may take an empty keyspace at any moment, so these are excluded before looking for owners.
+	keyspaces = slices.DeleteFunc(keyspaces, ks.keyspaceIsEmpty)
+	all, err := ks.residents()
+	if err != nil {
+		return err
+	}
+	for _, keyspace := range keyspaces {
+		if d := ks.registry.opened(keyspace); d != nil && !d.dropped.Load() && d.keyspace() == keyspace && len(d.Children()) == 0 {
+			continue // it was never shared
+		}
+		if err := unlessDamage(ks.tidy(keyspace, all)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// storedKeyspaces returns the keyspaces in which tables begin or end, sorted.
+func (ks *keyspaceSet) storedKeyspaces() (keyspaces []sharding.Shard, err error) {
+	levels, err := ks.db.SSTables()
+	for _, t := range slices.Concat(levels...) {
+		for _, key := range [][]byte{t.Smallest.UserKey, t.Largest.UserKey} {
+			if len(key) > layout.ShardBytes {
+				keyspaces = append(keyspaces, sharding.Shard(binary.BigEndian.Uint32(key)))
+			}
+		}
+	}
+	slices.Sort(keyspaces)
+	return without(slices.Compact(keyspaces), []sharding.Shard{sharding.Meta, indexKeyspace}), err
+}
+
+// keyspaceIsEmpty reports whether a keyspace certainly has no pairs and expiries.
+func (ks *keyspaceSet) keyspaceIsEmpty(keyspace sharding.Shard) bool {
+	rows := keyspaceRows(keyspace)
+	it, err := ks.db.NewIter(&pebble.IterOptions{LowerBound: rows.Start, UpperBound: rows.End})
+	if err != nil {
+		return false
+	}
+	some := it.First()
+	return it.Close() == nil && !some
+}
+
+// reserveKeyspaces keeps newKeyspace from choosing a keyspace that has rows, but no known owner.
+func (ks *keyspaceSet) reserveKeyspaces() error {
+	keyspaces, err := ks.storedKeyspaces()
+	if len(keyspaces) > 0 {
+		ks.lastKeyspace.Store(max(ks.lastKeyspace.Load(), uint32(keyspaces[len(keyspaces)-1])))
+	}
+	return err
 }

@@ -184,7 +184,7 @@ func (m *machine) fillAndCommit(st state, entries []Entry, results []Result) (n 
 	if err != nil {
 		return 0, err
 	}
-	defer m.store.releaseCopies(b)
+	defer m.store.rewriter.releaseCopies(b)
 	before, request := m.rec.Index, m.requestAhead()
 	for ; n < len(entries) && !request.isDue(m.rec.Position); n++ {
 		e := &entries[n]

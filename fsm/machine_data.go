@@ -18,6 +18,7 @@ type Data struct {
 	machine
 	state  *apply.State
 	memory *shardmem.Rows
+	cache  *cache
 	buffer writeBuffer
 	batch  rowBatch // only the apply goroutine
 
@@ -85,7 +86,7 @@ func (d *Data) publishLoaded(rec layout.Record, stored *apply.Stored, empty bool
 	d.resetKeyFilters(empty)
 	d.memory.EndReplace()
 	d.cold.Store(true)
-	d.store.due.cache.Raise()
+	d.cache.warmingDue.Raise()
 	d.reviewIndexes()
 	d.resetSamples()
 	d.publishPosition()
@@ -132,7 +133,7 @@ func (d *Data) publish() {
 	}
 	if changes.Fences {
 		d.WakeWatchers()
-		d.store.due.cache.Raise() // for reviewKept
+		d.cache.warmingDue.Raise() // for reviewKept
 	}
 }
 

@@ -17,8 +17,8 @@ const (
 )
 
 // lookupPair is pebblerow.Lookup for a pair.
-func (s *Store) lookupPair(from pebble.Reader, at []byte, visit func(row []byte) error) error {
-	return pebblerow.Lookup(from, at, s.filters.credit(layout.BucketOf(at)), visit)
+func (f *filterUse) lookupPair(from pebble.Reader, at []byte, visit func(row []byte) error) error {
+	return pebblerow.Lookup(from, at, f.credit(layout.BucketOf(at)), visit)
 }
 
 // filterUse decides which lookups read Bloom filters.
@@ -37,12 +37,12 @@ func (f *filterUse) credit(bucket uint64) *pebblerow.FilterCredit {
 }
 
 // reviewFilters finds out whether the filters of all tables fit into the block cache.
-func (s *Store) reviewFilters() error {
-	if err := s.acquire(); err != nil {
+func (c *cache) reviewFilters() error {
+	if err := c.acquire(); err != nil {
 		return err
 	}
-	defer s.release()
-	levels, err := s.db.SSTables()
+	defer c.release()
+	levels, err := c.db.SSTables()
 	var rows uint64
 	for _, level := range levels {
 		for i := range level {
@@ -50,7 +50,7 @@ func (s *Store) reviewFilters() error {
 		}
 	}
 	bytes := int64(rows * filterBits / 8)
-	s.filters.bytes.Store(bytes)
-	s.filters.fit.Store(bytes <= s.cfg.CacheBytes/filterShare)
+	c.filters.bytes.Store(bytes)
+	c.filters.fit.Store(bytes <= c.cfg.CacheBytes/filterShare)
 	return err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/block/blockkind"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/internal/uncached"
 	"github.com/manykv/manykv/sharding"
@@ -28,17 +29,17 @@ type Table struct {
 }
 
 // Tables returns the tables that are in use, the oldest first.
-func (s *Store) Tables() ([]Table, error) {
-	return s.tablesIn(func(region) bool { return true })
+func (rp *repairer) Tables() ([]Table, error) {
+	return rp.tablesIn(func(region) bool { return true })
 }
 
 // tablesIn is like Tables, but returns only those whose region is wanted.
-func (s *Store) tablesIn(wanted func(region) bool) ([]Table, error) {
-	if err := s.acquire(); err != nil {
+func (rp *repairer) tablesIn(wanted func(region) bool) ([]Table, error) {
+	if err := rp.acquire(); err != nil {
 		return nil, err
 	}
-	defer s.release()
-	levels, err := s.db.SSTables()
+	defer rp.release()
+	levels, err := rp.db.SSTables()
 	sizes := make(map[uint64]int64) // several virtual tables may share a file
 	for _, level := range levels {
 		for i := range level {
@@ -61,21 +62,21 @@ func (s *Store) tablesIn(wanted func(region) bool) ([]Table, error) {
 //
 // It calls pace after each block. pace may wait, because nothing is locked, or return an error to
 // end the check.
-func (s *Store) CheckTable(file uint64, pace func(bytes int64) error) (damage, err error) {
+func (rp *repairer) CheckTable(file uint64, pace func(bytes int64) error) (damage, err error) {
 	name := tableName(file)
-	path := s.fs.PathJoin(s.cfg.Dir, name)
-	damage, err = s.verifyTable(path, fromDisk, pace)
+	path := rp.fs.PathJoin(rp.cfg.Dir, name)
+	damage, err = rp.verifyTable(path, fromDisk, pace)
 	if damage != nil { // a failure that passes is no damage
-		damage, err = s.verifyTable(path, fromDisk, func(int64) error { return pace(0) })
+		damage, err = rp.verifyTable(path, fromDisk, func(int64) error { return pace(0) })
 	}
 	if damage == nil {
 		return nil, err
 	}
-	tables, err := s.Tables()
+	tables, err := rp.Tables()
 	if !slices.ContainsFunc(tables, func(t Table) bool { return t.File == file }) {
 		return nil, err
 	}
-	s.TableDamaged(file, damage)
+	rp.TableDamaged(file, damage)
 	return fmt.Errorf("table %s: %w", name, damage), nil
 }
 
@@ -99,8 +100,8 @@ func (m *machine) Verify(ctx context.Context) error {
 }
 
 // VerifyStaged reads the complete staging of a shard from the disk.
-func (s *Store) VerifyStaged(ctx context.Context, shard sharding.Shard) error {
-	st := s.staged(shard)
+func (rp *repairer) VerifyStaged(ctx context.Context, shard sharding.Shard) error {
+	st := rp.stagings.staged(shard)
 	if st == nil {
 		return fmt.Errorf("fsm: shard %d has no complete staging", shard)
 	}
@@ -108,7 +109,7 @@ func (s *Store) VerifyStaged(ctx context.Context, shard sharding.Shard) error {
 	paths := slices.Clone(st.tables.Paths)
 	st.mu.Unlock()
 	for _, path := range paths {
-		if err := s.readTable(ctx, path, fromDisk); err != nil {
+		if err := rp.readTable(ctx, path, fromDisk); err != nil {
 			return err
 		}
 	}
@@ -125,8 +126,8 @@ const (
 	fromPageCache
 )
 
-func (s *Store) verifyTable(path string, source readSource, pace func(bytes int64) error) (damage, err error) {
-	f, err := s.cfg.FS.Open(path)
+func (rp *repairer) verifyTable(path string, source readSource, pace func(bytes int64) error) (damage, err error) {
+	f, err := rp.cfg.FS.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return err, nil
 	}
@@ -143,7 +144,7 @@ func (s *Store) verifyTable(path string, source readSource, pace func(bytes int6
 	}
 	var options pebble.Options
 	options.EnsureDefaults()
-	options.Filters = map[string]pebble.FilterPolicy{s.tableOptions.FilterPolicy.Name(): s.tableOptions.FilterPolicy}
+	options.Filters = map[string]pebble.FilterPolicy{rp.tableOptions.FilterPolicy.Name(): rp.tableOptions.FilterPolicy}
 	r, damage := sstable.NewReader(context.Background(), readable, options.MakeReaderOptions())
 	if damage == nil {
 		damage = verifyBlocks(r)
@@ -195,4 +196,33 @@ func (t *pacedTable) ReadAt(p []byte, at int64) (int, error) {
 		t.interrupted = t.pace(int64(n))
 	}
 	return n, cmp.Or(t.interrupted, err)
+}
+
+// TableDamaged stops the shards with rows in a file that the caller has found corrupt. It does
+// nothing if the store no longer uses the file.
+func (rp *repairer) TableDamaged(file uint64, cause error) {
+	if rp.acquire() != nil {
+		return
+	}
+	defer rp.release()
+	levels, _ := rp.db.SSTables() // it fails only for missing files, with which Pebble does not open
+	for _, t := range slices.Concat(levels...) {
+		if uint64(t.BackingSSTNum) == file {
+			rp.regions.tableCorrupt(fileOf(&t), regionOf(&t), cause)
+		}
+	}
+}
+
+// findCorruptProperties looks for the one kind of corrupt block whose table Pebble does not report.
+func (rp *repairer) findCorruptProperties() {
+	rp.keyspaces.relocating.RLock() // so that the table is not purged before it is recorded
+	defer rp.keyspaces.relocating.RUnlock()
+	levels, _ := rp.db.SSTables() // see TableDamaged
+	for _, t := range slices.Concat(levels...) {
+		first := t.Smallest.UserKey
+		_, err := rp.db.SSTables(pebble.WithProperties(), pebble.WithKeyRangeFilter(first, layout.After(first)))
+		if IsDamage(err) {
+			rp.regions.addRegion(regionOf(&t), fmt.Sprintf("a table is corrupt: %v", err))
+		}
+	}
 }

@@ -73,8 +73,8 @@ func DescribeDamage(err error) string {
 }
 
 // unlessRepairable is unlessDamage, except in a read-only store, which has no other way to report damage.
-func (s *Store) unlessRepairable(err error) error {
-	if s.cfg.ReadOnly {
+func (e *engine) unlessRepairable(err error) error {
+	if e.cfg.ReadOnly {
 		return err
 	}
 	return unlessDamage(err)
@@ -120,10 +120,10 @@ func (m *machine) stop(cause error) error {
 }
 
 // loadOrStop loads a machine. If it is too damaged for that, it appears empty.
-func (s *Store) loadOrStop(st state) error {
+func (e *engine) loadOrStop(st state) error {
 	_ = st.Damage() // the machine must stay damaged even if its region is purged while it loads
 	err := st.load()
-	if err == nil || s.cfg.ReadOnly || st.Damage() == nil && !IsDamage(err) {
+	if err == nil || e.cfg.ReadOnly || st.Damage() == nil && !IsDamage(err) {
 		return err
 	}
 	_ = st.stop(err) // Damage returns it
@@ -132,49 +132,49 @@ func (s *Store) loadOrStop(st state) error {
 }
 
 // Damage returns ErrDamaged with the cause if a shard is damaged. Its machine need not be open.
-func (s *Store) Damage(shard sharding.Shard) error {
-	if st := s.machineOf(shard); st != nil {
+func (rp *repairer) Damage(shard sharding.Shard) error {
+	if st := rp.registry.machineOf(shard); st != nil {
 		return st.Damage()
 	}
-	if s.acquire() != nil {
+	if rp.acquire() != nil {
 		return nil
 	}
-	defer s.release()
-	return s.storedDamage(shard)
+	defer rp.release()
+	return rp.regions.storedDamage(shard)
 }
 
 // storedDamage is Damage by the regions alone. The caller holds the gate.
-func (s *Store) storedDamage(shard sharding.Shard) error {
-	if !s.HasDamage() {
+func (rs *regionSet) storedDamage(shard sharding.Shard) error {
+	if !rs.any() {
 		return nil
 	}
-	keyspace := s.storedKeyspace(shard) // first, because it may find damage
-	return s.regions.load().damage(shard, keyspace)
+	keyspace := rs.storedKeyspace(shard) // first, because it may find damage
+	return rs.load().damage(shard, keyspace)
 }
 
 // storedKeyspace returns the keyspace that a shard's rows name, or the shard if they are in a damaged region.
-func (s *Store) storedKeyspace(shard sharding.Shard) sharding.Shard {
-	if a, err := readArea(s.db, shard, &layout.Record{}); err == nil {
+func (e *engine) storedKeyspace(shard sharding.Shard) sharding.Shard {
+	if a, err := readArea(e.db, shard, &layout.Record{}); err == nil {
 		return a.Keyspace
 	}
 	return shard
 }
 
 // HasDamage reports whether the store has damaged regions.
-func (s *Store) HasDamage() bool { return s.regions.current.Load() != nil }
+func (rp *repairer) HasDamage() bool { return rp.regions.any() }
 
 // DamagedWith returns the shards that must all be dropped before a damaged one can be rebuilt,
 // including itself.
-func (s *Store) DamagedWith(shard sharding.Shard) ([]sharding.Shard, error) {
-	if err := s.acquire(); err != nil {
+func (rp *repairer) DamagedWith(shard sharding.Shard) ([]sharding.Shard, error) {
+	if err := rp.acquire(); err != nil {
 		return nil, err
 	}
-	defer s.release()
-	owners, err := s.owners()
+	defer rp.release()
+	owners, err := rp.owners()
 	if err != nil {
 		return nil, err
 	}
-	known, group := s.regions.load(), []sharding.Shard{shard}
+	known, group := rp.regions.load(), []sharding.Shard{shard}
 	for i := 0; i < len(group); i++ {
 		for _, r := range known.regions {
 			if shards := r.shardsAmong(owners); slices.Contains(shards, group[i]) {
@@ -189,9 +189,4 @@ func (s *Store) DamagedWith(shard sharding.Shard) ([]sharding.Shard, error) {
 // without returns the shards that are not among others.
 func without(shards, others []sharding.Shard) []sharding.Shard {
 	return slices.DeleteFunc(slices.Clone(shards), func(s sharding.Shard) bool { return slices.Contains(others, s) })
-}
-
-// intactData returns the open machines of the data shards that are not damaged.
-func (s *Store) intactData() []*Data {
-	return slices.DeleteFunc(s.machinesOfData(), func(d *Data) bool { return d.Damage() != nil })
 }

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"slices"
 
@@ -19,32 +18,32 @@ import (
 // owns. Until then they do no harm: see findKeyspace and reserveKeyspaces.
 
 // removeDamaged is remove for a damaged shard. Its rows stay while another shard needs their region.
-func (s *Store) removeDamaged(shard sharding.Shard) error {
-	s.editDamage(func(k *knownDamage) {
+func (rp *repairer) removeDamaged(shard sharding.Shard) error {
+	rp.regions.editDamage(func(k *knownDamage) {
 		if !slices.Contains(k.dropped, shard) {
 			k.dropped = append(k.dropped, shard)
 		}
 	})
-	if err := s.sharedFlush(allShards); err != nil { // the caller drops a log, on which a new child may depend
+	if err := rp.flusher.sharedFlush(allShards); err != nil { // the caller drops a log, on which a new child may depend
 		return err
 	}
-	return s.purgeDamaged()
+	return rp.purgeDamaged()
 }
 
 // PurgeDamaged removes the corrupt tables in which no shard has rows. Drop removes the others.
-func (s *Store) PurgeDamaged() error {
-	if err := s.acquire(); err != nil {
+func (rp *repairer) PurgeDamaged() error {
+	if err := rp.acquire(); err != nil {
 		return err
 	}
-	defer s.release()
-	return s.purgeDamaged()
+	defer rp.release()
+	return rp.purgeDamaged()
 }
 
-func (s *Store) purgeDamaged() error {
-	s.relocating.Lock()
-	defer s.relocating.Unlock()
-	known := s.regions.load() // first, so that a shard that arrives later finds itself damaged
-	owners, err := s.owners()
+func (rp *repairer) purgeDamaged() error {
+	rp.keyspaces.relocating.Lock()
+	defer rp.keyspaces.relocating.Unlock()
+	known := rp.regions.load() // first, so that a shard that arrives later finds itself damaged
+	owners, err := rp.owners()
 	if err != nil {
 		return err
 	}
@@ -60,10 +59,10 @@ func (s *Store) purgeDamaged() error {
 	if len(unneeded)+len(gone) == 0 {
 		return nil
 	}
-	if err := s.erase(gone, unneeded); err != nil {
+	if err := rp.erase(gone, unneeded); err != nil {
 		return unlessDamage(err) // the next call knows the new region, too
 	}
-	s.editDamage(func(k *knownDamage) {
+	rp.regions.editDamage(func(k *knownDamage) {
 		k.regions = slices.DeleteFunc(k.regions, func(r region) bool { return slices.ContainsFunc(unneeded, r.equal) })
 		k.dropped = without(k.dropped, gone)
 	})
@@ -79,9 +78,9 @@ func unlessDamage(err error) error {
 }
 
 // owners returns the residents, completed by what the open machines know.
-func (s *Store) owners() ([]resident, error) {
-	all, err := s.residents()
-	for _, d := range s.machinesOfData() {
+func (rp *repairer) owners() ([]resident, error) {
+	all, err := rp.keyspaces.residents()
+	for _, d := range rp.registry.machinesOfData() {
 		open := resident{shard: d.shard, Residence: layout.Residence{Keyspace: d.keyspace()}}
 		switch i := slices.IndexFunc(all, func(r resident) bool { return r.shard == d.shard }); {
 		case i < 0:
@@ -90,17 +89,17 @@ func (s *Store) owners() ([]resident, error) {
 			all[i] = open
 		}
 	}
-	return slices.DeleteFunc(all, func(r resident) bool { return !r.present() && s.opened(r.shard) == nil }), err
+	return slices.DeleteFunc(all, func(r resident) bool { return !r.present() && rp.registry.opened(r.shard) == nil }), err
 }
 
 // erase durably removes shards and regions.
-func (s *Store) erase(shards []sharding.Shard, regions []region) error {
+func (rp *repairer) erase(shards []sharding.Shard, regions []region) error {
 	for _, r := range regions {
-		if err := s.ignoreTables(r); err != nil {
+		if err := rp.regions.ignoreTables(r); err != nil {
 			return err
 		}
 	}
-	b := s.db.NewBatch()
+	b := rp.db.NewBatch()
 	for _, shard := range shards {
 		for _, rows := range []pebble.KeyRange{ownRows(shard), indexSpan(shard)} {
 			if err := b.DeleteRange(rows.Start, rows.End, nil); err != nil {
@@ -108,74 +107,17 @@ func (s *Store) erase(shards []sharding.Shard, regions []region) error {
 			}
 		}
 	}
-	if err := errors.Join(s.commitTo(b), s.sharedFlush(allShards)); err != nil {
+	if err := errors.Join(rp.commitTo(b), rp.flusher.sharedFlush(allShards)); err != nil {
 		return err
 	}
 	for _, r := range regions {
-		s.room.AdmitManifest()
-		if err := s.db.Excise(context.Background(), r.KeyRange); err != nil {
+		rp.room.AdmitManifest()
+		if err := rp.db.Excise(context.Background(), r.KeyRange); err != nil {
 			return err
 		}
 	}
-	if err := s.tidyAll(); err != nil {
+	if err := rp.keyspaces.tidyAll(); err != nil {
 		return err
 	}
-	return s.sharedFlush(allShards)
-}
-
-// tidyAll removes the pairs that no shard owns from all keyspaces. The caller holds relocating.
-func (s *Store) tidyAll() error {
-	keyspaces, err := s.storedKeyspaces()
-	if err != nil {
-		return err
-	}
-	// A new shard may take an empty keyspace at any moment, so these are excluded before looking for owners.
-	keyspaces = slices.DeleteFunc(keyspaces, s.keyspaceIsEmpty)
-	all, err := s.residents()
-	if err != nil {
-		return err
-	}
-	for _, keyspace := range keyspaces {
-		if d := s.opened(keyspace); d != nil && !d.dropped.Load() && d.keyspace() == keyspace && len(d.Children()) == 0 {
-			continue // it was never shared
-		}
-		if err := unlessDamage(s.tidy(keyspace, all)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// storedKeyspaces returns the keyspaces in which tables begin or end, sorted.
-func (s *Store) storedKeyspaces() (keyspaces []sharding.Shard, err error) {
-	levels, err := s.db.SSTables()
-	for _, t := range slices.Concat(levels...) {
-		for _, key := range [][]byte{t.Smallest.UserKey, t.Largest.UserKey} {
-			if len(key) > layout.ShardBytes {
-				keyspaces = append(keyspaces, sharding.Shard(binary.BigEndian.Uint32(key)))
-			}
-		}
-	}
-	slices.Sort(keyspaces)
-	return without(slices.Compact(keyspaces), []sharding.Shard{sharding.Meta, indexKeyspace}), err
-}
-
-// keyspaceIsEmpty reports whether a keyspace certainly has no pairs and expiries.
-func (s *Store) keyspaceIsEmpty(keyspace sharding.Shard) bool {
-	rows := keyspaceRows(keyspace)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: rows.Start, UpperBound: rows.End})
-	if err != nil {
-		return false
-	}
-	some := it.First()
-	return it.Close() == nil && !some
-}
-
-// reserveKeyspaces keeps newKeyspace from choosing a keyspace that has rows, but no known owner.
-func (s *Store) reserveKeyspaces() error {
-	keyspaces, err := s.storedKeyspaces()
-	if len(keyspaces) > 0 {
-		s.lastKeyspace.Store(max(s.lastKeyspace.Load(), uint32(keyspaces[len(keyspaces)-1])))
-	}
-	return err
+	return rp.flusher.sharedFlush(allShards)
 }

@@ -113,7 +113,7 @@ func TestATableThatIsGoneDamagesNothing(t *testing.T) {
 	r := newRotting(t)
 	s := openWith(t, r.fs, Config{ValueCacheBytes: 1})
 	defer closeStore(t, s)
-	s.tableCorrupt("999999.sst", regionOf(r.tableOf(1)), errors.New("a compaction has replaced it"))
+	s.regions.tableCorrupt("999999.sst", regionOf(r.tableOf(1)), errors.New("a compaction has replaced it"))
 	r.revive(t, s)
 }
 

@@ -96,17 +96,19 @@ func (k knownDamage) overlaps(keys pebble.KeyRange) bool {
 	return slices.ContainsFunc(k.regions, func(r region) bool { return r.overlaps(keys) })
 }
 
-// regionSet has the damaged regions of a store.
+// regionSet records the damaged regions of a store.
 type regionSet struct {
+	*engine
+
 	mu      sync.Mutex                  // held while current and the file change; no lock is taken inside it
 	current atomic.Pointer[knownDamage] // replaced, never edited; nil if there is no damage
 	// reported has the tables that are corrupt or were purged, each as its file's name and its region's
 	// start. An old iterator can still read one after its shards have been rebuilt. mu guards it.
 	reported map[[2]string]bool
-
-	searching atomic.Bool // set while findCorruptProperties runs
-	bypassing atomic.Bool // set while compactAroundDamage runs
 }
+
+// any reports whether there is any damage.
+func (rs *regionSet) any() bool { return rs.current.Load() != nil }
 
 func (rs *regionSet) load() knownDamage {
 	if k := rs.current.Load(); k != nil {
@@ -117,25 +119,25 @@ func (rs *regionSet) load() knownDamage {
 
 // editDamage publishes a change, and stores it if it adds or removes regions. Pebble may hold its
 // locks. A failure to store it is harmless: after a restart, the damage is found or repaired again.
-func (s *Store) editDamage(change func(*knownDamage)) {
-	s.regions.mu.Lock()
-	defer s.regions.mu.Unlock()
-	before := s.regions.load()
+func (rs *regionSet) editDamage(change func(*knownDamage)) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	before := rs.load()
 	next := &knownDamage{slices.Clone(before.regions), slices.Clone(before.dropped)}
 	change(next)
 	if len(next.regions)+len(next.dropped) == 0 {
-		s.regions.current.Store(nil)
+		rs.current.Store(nil)
 	} else {
-		s.regions.current.Store(next)
+		rs.current.Store(next)
 	}
 	if len(next.regions) == len(before.regions) {
 		return
 	}
-	if err := s.saveRegions(next.regions); err != nil {
-		s.cfg.Logger.Warn("could not store the list of damaged tables", "error", err)
+	if err := rs.saveRegions(next.regions); err != nil {
+		rs.cfg.Logger.Warn("could not store the list of damaged tables", "error", err)
 	}
-	if s.ready.Load() {
-		s.background.Go(s.startFlush) // the Compactor adapts Pebble's options after each flush
+	if rs.ready.Load() {
+		rs.background.Go(rs.startFlush) // the Compactor adapts Pebble's options after each flush
 	}
 }
 
@@ -147,58 +149,43 @@ func (k *knownDamage) add(r region) {
 	k.regions = append(k.regions, r)
 }
 
-func (s *Store) addRegion(keys pebble.KeyRange, cause string) {
-	if !s.cfg.ReadOnly {
-		s.editDamage(func(k *knownDamage) { k.add(region{KeyRange: keys, Cause: cause}) })
+func (rs *regionSet) addRegion(keys pebble.KeyRange, cause string) {
+	if !rs.cfg.ReadOnly {
+		rs.editDamage(func(k *knownDamage) { k.add(region{KeyRange: keys, Cause: cause}) })
 	}
 }
 
 // tableCorrupt records a corrupt table. In a read-only store, only the reads of its bad blocks fail,
 // so that the rest can be inspected and recovered.
-func (s *Store) tableCorrupt(name string, keys pebble.KeyRange, cause error) {
-	s.editDamage(func(k *knownDamage) {
+func (rs *regionSet) tableCorrupt(name string, keys pebble.KeyRange, cause error) {
+	rs.editDamage(func(k *knownDamage) {
 		table := [2]string{name, string(keys.Start)}
-		if s.regions.reported[table] {
+		if rs.reported[table] {
 			return
 		}
-		s.regions.reported[table] = true
-		s.cfg.Logger.Warn("the store is damaged", "table", name, "error", cause.Error())
-		if !s.cfg.ReadOnly {
+		rs.reported[table] = true
+		rs.cfg.Logger.Warn("the store is damaged", "table", name, "error", cause.Error())
+		if !rs.cfg.ReadOnly {
 			k.add(region{keys, fmt.Sprintf("table %s is corrupt: %v", name, cause), []string{name}})
 		}
 	})
 }
 
 // corruptionFound is called by Pebble, before the read that has failed returns.
-func (s *Store) corruptionFound(info pebble.DataCorruptionInfo) {
+func (rs *regionSet) corruptionFound(info pebble.DataCorruptionInfo) {
 	end := info.Bounds.End
 	keys := regionAround(info.Bounds.Start, end.Key, end.IsUpperBoundFor(bytes.Compare, end.Key))
-	s.tableCorrupt(s.fs.PathBase(info.Path), keys, info.Details)
-}
-
-// TableDamaged stops the shards with rows in a file that the caller has found corrupt. It does
-// nothing if the store no longer uses the file.
-func (s *Store) TableDamaged(file uint64, cause error) {
-	if s.acquire() != nil {
-		return
-	}
-	defer s.release()
-	levels, _ := s.db.SSTables() // it fails only for missing files, with which Pebble does not open
-	for _, t := range slices.Concat(levels...) {
-		if uint64(t.BackingSSTNum) == file {
-			s.tableCorrupt(fileOf(&t), regionOf(&t), cause)
-		}
-	}
+	rs.tableCorrupt(rs.fs.PathBase(info.Path), keys, info.Details)
 }
 
 // ignoreTables ignores later reports about the tables that a region has now.
-func (s *Store) ignoreTables(r region) error {
-	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(r.Start, r.End))
-	s.regions.mu.Lock()
-	defer s.regions.mu.Unlock()
+func (rs *regionSet) ignoreTables(r region) error {
+	levels, err := rs.db.SSTables(pebble.WithKeyRangeFilter(r.Start, r.End))
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
 	for _, t := range slices.Concat(levels...) {
 		if r.equal(region{KeyRange: regionOf(&t)}) {
-			s.regions.reported[[2]string{fileOf(&t), string(r.Start)}] = true
+			rs.reported[[2]string{fileOf(&t), string(r.Start)}] = true
 		}
 	}
 	return err
@@ -210,38 +197,24 @@ func regionOf(t *pebble.SSTableInfo) pebble.KeyRange {
 	return regionAround(t.Smallest.UserKey, t.Largest.UserKey, !t.Largest.IsExclusiveSentinel())
 }
 
-// findCorruptProperties looks for the one kind of corrupt block whose table Pebble does not report.
-func (s *Store) findCorruptProperties() {
-	s.relocating.RLock() // so that the table is not purged before it is recorded
-	defer s.relocating.RUnlock()
-	levels, _ := s.db.SSTables() // see TableDamaged
-	for _, t := range slices.Concat(levels...) {
-		first := t.Smallest.UserKey
-		_, err := s.db.SSTables(pebble.WithProperties(), pebble.WithKeyRangeFilter(first, layout.After(first)))
-		if IsDamage(err) {
-			s.addRegion(regionOf(&t), fmt.Sprintf("a table is corrupt: %v", err))
-		}
-	}
-}
-
-func (s *Store) saveRegions(regions []region) error {
-	path := s.fs.PathJoin(s.cfg.Dir, regionsFile)
+func (rs *regionSet) saveRegions(regions []region) error {
+	path := rs.fs.PathJoin(rs.cfg.Dir, regionsFile)
 	if len(regions) == 0 {
-		return errors.Join(s.fs.RemoveAll(path), s.syncStoreDir())
+		return errors.Join(rs.fs.RemoveAll(path), rs.syncStoreDir())
 	}
-	s.room.AdmitManifest()
-	f, err := s.fs.Create(path+".new", vfs.WriteCategoryUnspecified)
+	rs.room.AdmitManifest()
+	f, err := rs.fs.Create(path+".new", vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
 	if err := errors.Join(json.NewEncoder(f).Encode(regions), f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return errors.Join(s.fs.Rename(path+".new", path), s.syncStoreDir())
+	return errors.Join(rs.fs.Rename(path+".new", path), rs.syncStoreDir())
 }
 
-func (s *Store) syncStoreDir() error {
-	dir, err := s.fs.OpenDir(s.cfg.Dir)
+func (rs *regionSet) syncStoreDir() error {
+	dir, err := rs.fs.OpenDir(rs.cfg.Dir)
 	if err != nil {
 		return err
 	}
@@ -249,11 +222,11 @@ func (s *Store) syncStoreDir() error {
 }
 
 // loadRegions reads the list before Pebble is opened.
-func (s *Store) loadRegions() error {
-	if s.cfg.ReadOnly {
+func (rs *regionSet) loadRegions() error {
+	if rs.cfg.ReadOnly {
 		return nil
 	}
-	f, err := s.fs.Open(s.fs.PathJoin(s.cfg.Dir, regionsFile))
+	f, err := rs.fs.Open(rs.fs.PathJoin(rs.cfg.Dir, regionsFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -269,6 +242,6 @@ func (s *Store) loadRegions() error {
 	if len(regions) == 0 || slices.ContainsFunc(regions, invalid) {
 		return errors.New("it has no valid ranges of keys")
 	}
-	s.regions.current.Store(&knownDamage{regions: regions})
+	rs.current.Store(&knownDamage{regions: regions})
 	return nil
 }

@@ -47,12 +47,12 @@ type Salvage struct {
 // Salvage finds the damage of a data shard in a read-only store. snapshot and slots are used if the
 // state's position is unreadable. The state must have reached snapshot, which may be zero, and own
 // at least those slots.
-func (s *Store) Salvage(ctx context.Context, shard sharding.Shard, snapshot Position, slots sharding.Range) (*Salvage, error) {
-	if err := s.acquire(); err != nil {
+func (rp *repairer) Salvage(ctx context.Context, shard sharding.Shard, snapshot Position, slots sharding.Range) (*Salvage, error) {
+	if err := rp.acquire(); err != nil {
 		return nil, err
 	}
-	defer s.release()
-	own, err := s.salvageTables(ctx, shard)
+	defer rp.release()
+	own, err := rp.salvageTables(ctx, shard)
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func (s *Store) Salvage(ctx context.Context, shard sharding.Shard, snapshot Posi
 		return nil, err
 	}
 	if v.keyspace, err = v.findKeyspace(ctx); err == nil && v.keyspace != shard {
-		v.pairs, err = s.salvageTables(ctx, v.keyspace)
+		v.pairs, err = rp.salvageTables(ctx, v.keyspace)
 	}
 	if err != nil {
 		return nil, err
@@ -70,15 +70,13 @@ func (s *Store) Salvage(ctx context.Context, shard sharding.Shard, snapshot Posi
 }
 
 // salvageTables finds the damage in the tables of a shard or a keyspace.
-func (s *Store) salvageTables(ctx context.Context, prefix sharding.Shard) (*salvage.Tables, error) {
-	options := s.options()
-	options.EnsureDefaults()
-	cfg := salvage.Config{FS: s.cfg.FS, Dir: s.cfg.Dir, Options: options.MakeReaderOptions(), Cache: s.blocks.Cache}
-	tables, err := salvage.Open(ctx, cfg, s.db, shardSpan(prefix))
+func (rp *repairer) salvageTables(ctx context.Context, prefix sharding.Shard) (*salvage.Tables, error) {
+	cfg := salvage.Config{FS: rp.cfg.FS, Dir: rp.cfg.Dir, Options: rp.pebbleOptions.MakeReaderOptions(), Cache: rp.blocks.Cache}
+	tables, err := salvage.Open(ctx, cfg, rp.db, shardSpan(prefix))
 	if err != nil {
 		return nil, err
 	}
-	err = pebblefs.VerifyManifest(s.cfg.FS, s.cfg.Dir) // last, so that it also fails if the whole disk has
+	err = pebblefs.VerifyManifest(rp.cfg.FS, rp.cfg.Dir) // last, so that it also fails if the whole disk has
 	if _, ofSystem := errors.AsType[syscall.Errno](err); err != nil && !ofSystem {
 		return nil, fmt.Errorf("%w, because it is unknown which tables are current: %w", ErrUnsalvageable, err)
 	}

@@ -54,36 +54,36 @@ func (s *Store) ShardSizes(shards []sharding.Shard) ([]uint64, error) {
 		return nil, err
 	}
 	defer s.release()
-	sizes, residents := make([]uint64, len(shards)), sync.OnceValues(s.residents)
+	sizes, residents := make([]uint64, len(shards)), sync.OnceValues(s.keyspaces.residents)
 	var failed []error
 	for i, shard := range shards {
 		var err error
-		if sizes[i], err = s.shardBytes(shard, residents); err != nil {
+		if sizes[i], err = s.keyspaces.shardBytes(shard, residents); err != nil {
 			failed = append(failed, fmt.Errorf("fsm: the size of shard %d: %w", shard, err))
 		}
 	}
 	return sizes, errors.Join(failed...)
 }
 
-func (s *Store) shardBytes(shard sharding.Shard, residents func() ([]resident, error)) (uint64, error) {
+func (ks *keyspaceSet) shardBytes(shard sharding.Shard, residents func() ([]resident, error)) (uint64, error) {
 	whole := shardSpan(shard)
 	if shard == sharding.Meta { // its rows have other meanings than those of data shards
-		return s.db.EstimateDiskUsage(whole.Start, whole.End)
+		return ks.db.EstimateDiskUsage(whole.Start, whole.End)
 	}
-	rec, err := readRecord(s.db, shard)
+	rec, err := readRecord(ks.db, shard)
 	if err != nil {
 		return 0, err
 	}
-	a, err := readArea(s.db, shard, &rec)
+	a, err := readArea(ks.db, shard, &rec)
 	if err != nil {
 		return 0, err
 	}
-	children, err := layout.LoadChildren(pebblerow.Scan(s.db), shard)
+	children, err := layout.LoadChildren(pebblerow.Scan(ks.db), shard)
 	if err != nil {
 		return 0, err
 	}
 	if a.Keyspace == shard && len(children) == 0 {
-		return s.db.EstimateDiskUsage(whole.Start, whole.End)
+		return ks.db.EstimateDiskUsage(whole.Start, whole.End)
 	}
 	all, err := residents()
 	if err != nil {
@@ -97,15 +97,15 @@ func (s *Store) shardBytes(shard sharding.Shard, residents func() ([]resident, e
 	for _, gap := range gaps {
 		shared -= gap.Slots()
 	}
-	own, rest, err := s.sizedRanges(a)
+	own, rest, err := ks.sizedRanges(a)
 	if err != nil {
 		return 0, err
 	}
-	ownBytes, err := s.diskUsage(append(own, ownRows(shard)))
+	ownBytes, err := ks.diskUsage(append(own, ownRows(shard)))
 	if err != nil {
 		return 0, err
 	}
-	restBytes, err := s.diskUsage(rest)
+	restBytes, err := ks.diskUsage(rest)
 	return ownBytes + restBytes*uint64(a.Owned.Slots())/uint64(max(shared, 1)), err
 }
 
@@ -116,10 +116,10 @@ const sizedBuckets = 256
 // sizedRanges returns the ranges of a keyspace that have only an area's pairs, and those of which it has a share in
 // proportion to its slots: the expiries, and the buckets after sizedBuckets. A share is less exact, because the rows
 // of a shard that has moved away take space until they are compacted.
-func (s *Store) sizedRanges(a *layout.Area) (own, rest []pebble.KeyRange, err error) {
+func (ks *keyspaceSet) sizedRanges(a *layout.Area) (own, rest []pebble.KeyRange, err error) {
 	rows, first := keyspaceRows(a.Keyspace), layout.AppendPrefix(nil, a.Keyspace, 1)
 	rest = []pebble.KeyRange{{Start: rows.Start, End: first}}
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: first, UpperBound: rows.End})
+	it, err := ks.db.NewIter(&pebble.IterOptions{LowerBound: first, UpperBound: rows.End})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -137,9 +137,9 @@ func (s *Store) sizedRanges(a *layout.Area) (own, rest []pebble.KeyRange, err er
 	return own, rest, it.Close()
 }
 
-func (s *Store) diskUsage(ranges []pebble.KeyRange) (sum uint64, err error) {
+func (ks *keyspaceSet) diskUsage(ranges []pebble.KeyRange) (sum uint64, err error) {
 	for _, r := range ranges {
-		bytes, err := s.db.EstimateDiskUsage(r.Start, r.End)
+		bytes, err := ks.db.EstimateDiskUsage(r.Start, r.End)
 		if err != nil {
 			return 0, err
 		}

@@ -33,18 +33,28 @@ const stageDir = "stage"
 // tables in the last level, where they go.
 const tableBytes = 64 << 20
 
-func (s *Store) stagePath(elem ...string) string {
-	return s.fs.PathJoin(append([]string{s.cfg.Dir, stageDir}, elem...)...)
+func (e *engine) stagePath(elem ...string) string {
+	return e.fs.PathJoin(append([]string{e.cfg.Dir, stageDir}, elem...)...)
+}
+
+// stagingSet has the stagings of a store.
+type stagingSet struct {
+	*engine
+	registry  *registry
+	keyspaces *keyspaceSet
+
+	mu      sync.Mutex                  // guards byShard; no lock is taken inside it
+	byShard map[sharding.Shard]*staging // those that are neither restored nor discarded yet
 }
 
 // staging has the rows of a stream, stored next to Pebble, which does not use them until Restore.
 type staging struct {
-	store    *Store
+	set      *stagingSet
 	shard    sharding.Shard
 	replaces int64                        // the size of the shard's rows when the staging began
 	saved    atomic.Pointer[savedStaging] // the last checkpoint; nil if there is none
 
-	mu               sync.Mutex // guards the fields below; taken inside store.gate
+	mu               sync.Mutex // guards the fields below; taken inside the gate
 	layout.Residence            // where the shard's rows will be after the restore
 	tables           sstwriter.Writer
 	key              []byte // disk key of the newest row; its prefix is the shard at first, and later the keyspace
@@ -61,16 +71,16 @@ type staging struct {
 //
 // A complete staging does not outlive the store. Dropping the shard also removes its staging; a Stage
 // that is writing it then returns ErrDropped.
-func (s *Store) Stage(shard sharding.Shard, from io.Reader) (Position, error) {
+func (ss *stagingSet) Stage(shard sharding.Shard, from io.Reader) (Position, error) {
 	p := &parser{from: from, shard: shard}
 	var st *staging
 	err := p.header()
 	switch {
 	case err != nil:
 	case p.last != nil:
-		st, err = s.resumeStaging(shard, Checkpoint{p.position, string(p.last)})
+		st, err = ss.resumeStaging(shard, Checkpoint{p.position, string(p.last)})
 	default:
-		st, err = s.beginStaging(shard)
+		st, err = ss.beginStaging(shard)
 	}
 	if err == nil {
 		err = st.write(p)
@@ -81,39 +91,39 @@ func (s *Store) Stage(shard sharding.Shard, from io.Reader) (Position, error) {
 	return p.position, nil
 }
 
-func (s *Store) newStaging(shard sharding.Shard, residents func() ([]resident, error)) *staging {
-	old, _ := s.shardBytes(shard, residents) // damaged rows must not prevent their replacement
-	return &staging{store: s, shard: shard, replaces: int64(old), tables: sstwriter.Writer{
-		FS: pebblefs.Chunked(s.fs, s.room.Account), Dir: s.stagePath(strconv.FormatUint(uint64(shard), 10)),
-		Options: s.tableOptions, MaxBytes: s.cfg.tableBytes,
+func (ss *stagingSet) newStaging(shard sharding.Shard, residents func() ([]resident, error)) *staging {
+	old, _ := ss.keyspaces.shardBytes(shard, residents) // damaged rows must not prevent their replacement
+	return &staging{set: ss, shard: shard, replaces: int64(old), tables: sstwriter.Writer{
+		FS: pebblefs.Chunked(ss.fs, ss.room.Account), Dir: ss.stagePath(strconv.FormatUint(uint64(shard), 10)),
+		Options: ss.tableOptions, MaxBytes: ss.cfg.tableBytes,
 	}}
 }
 
-func (s *Store) beginStaging(shard sharding.Shard) (*staging, error) {
-	if err := s.acquire(); err != nil {
+func (ss *stagingSet) beginStaging(shard sharding.Shard) (*staging, error) {
+	if err := ss.acquire(); err != nil {
 		return nil, err
 	}
-	defer s.release()
-	if old := s.stagingOf(shard); old != nil && old.idle() {
+	defer ss.release()
+	if old := ss.stagingOf(shard); old != nil && old.idle() {
 		if err := old.discard(fs.ErrClosed); err != nil {
 			return nil, err
 		}
 	}
-	if err := s.drainShard(shard); err != nil {
+	if err := ss.registry.drainShard(shard); err != nil {
 		return nil, err
 	}
-	all, err := s.residents()
+	all, err := ss.keyspaces.residents()
 	if err != nil {
 		return nil, err
 	}
-	st := s.newStaging(shard, func() ([]resident, error) { return all, nil })
+	st := ss.newStaging(shard, func() ([]resident, error) { return all, nil })
 	st.chooseKeyspace(all)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.stagings[shard] != nil {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	if ss.byShard[shard] != nil {
 		return nil, errors.New("it is being staged already")
 	}
-	s.stagings[shard] = st
+	ss.byShard[shard] = st
 	return st, nil
 }
 
@@ -121,10 +131,10 @@ func (s *Store) beginStaging(shard sharding.Shard) (*staging, error) {
 func (st *staging) write(p *parser) error {
 	p.row = st.add
 	err := p.body(func(block func() error) error {
-		if err := st.store.room.AdmitOptional(p.piece.Len()); err != nil {
+		if err := st.set.room.AdmitOptional(p.piece.Len()); err != nil {
 			return err
 		}
-		defer st.store.cfg.Budget.Spend(st.store.done, background.Transfer, time.Now())
+		defer st.set.cfg.Budget.Spend(st.set.done, background.Transfer, time.Now())
 		return st.locked(func() error {
 			if err := block(); err != nil || !st.checkpointDue() {
 				return err
@@ -169,7 +179,7 @@ func (st *staging) chooseKeyspace(all []resident) {
 	if alone(all, st.shard) {
 		return
 	}
-	st.Keyspace = st.store.newKeyspace(all)
+	st.Keyspace = st.set.keyspaces.newKeyspace(all)
 	if i := slices.IndexFunc(all, func(r resident) bool { return r.shard == st.shard }); i >= 0 {
 		st.Left = all[i].Keyspace
 	}
@@ -196,7 +206,7 @@ func (st *staging) move(all []resident) (err error) {
 	staged := st.tables.Paths
 	var files []sstable.ReadableFile
 	for _, path := range staged {
-		f, err := st.store.fs.Open(path)
+		f, err := st.set.fs.Open(path)
 		if err != nil {
 			for _, opened := range files {
 				err = errors.Join(err, opened.Close())
@@ -205,9 +215,7 @@ func (st *staging) move(all []resident) (err error) {
 		}
 		files = append(files, f) // closed by the iterator
 	}
-	options := st.store.options()
-	options.EnsureDefaults()
-	it, err := pebble.NewExternalIter(options, nil, [][]sstable.ReadableFile{files})
+	it, err := pebble.NewExternalIter(st.set.pebbleOptions, nil, [][]sstable.ReadableFile{files})
 	if err != nil {
 		return err
 	}
@@ -228,10 +236,10 @@ func (st *staging) move(all []resident) (err error) {
 
 // locked calls change while holding the lock, unless the staging was removed.
 func (st *staging) locked(change func() error) error {
-	if err := st.store.acquire(); err != nil {
+	if err := st.set.acquire(); err != nil {
 		return err
 	}
-	defer st.store.release()
+	defer st.set.release()
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if st.removed != nil {
@@ -253,10 +261,10 @@ func (st *staging) discard(cause error) error {
 // remove is discard for a caller that holds mu.
 func (st *staging) remove(cause error) error {
 	st.end(cause)
-	err := errors.Join(st.forgetCheckpoint(), st.store.fs.RemoveAll(st.tables.Dir))
-	st.store.mu.Lock()
-	defer st.store.mu.Unlock()
-	delete(st.store.stagings, st.shard)
+	err := errors.Join(st.forgetCheckpoint(), st.set.fs.RemoveAll(st.tables.Dir))
+	st.set.mu.Lock()
+	defer st.set.mu.Unlock()
+	delete(st.set.byShard, st.shard)
 	return err
 }
 
@@ -277,15 +285,15 @@ func (st *staging) idle() bool {
 }
 
 // stagingOf returns the staging of a shard, or nil if there is none.
-func (s *Store) stagingOf(shard sharding.Shard) *staging {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.stagings[shard]
+func (ss *stagingSet) stagingOf(shard sharding.Shard) *staging {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	return ss.byShard[shard]
 }
 
 // staged returns the complete staging of a shard, or nil if there is none.
-func (s *Store) staged(shard sharding.Shard) *staging {
-	st := s.stagingOf(shard)
+func (ss *stagingSet) staged(shard sharding.Shard) *staging {
+	st := ss.stagingOf(shard)
 	if st == nil {
 		return nil
 	}
@@ -299,15 +307,26 @@ func (s *Store) staged(shard sharding.Shard) *staging {
 
 // DiscardStaged removes the complete staging of a shard, if any, but not one that is still being
 // written or is interrupted.
-func (s *Store) DiscardStaged(shard sharding.Shard) error {
-	if err := s.acquire(); err != nil {
+func (ss *stagingSet) DiscardStaged(shard sharding.Shard) error {
+	if err := ss.acquire(); err != nil {
 		return err
 	}
-	defer s.release()
-	if st := s.staged(shard); st != nil {
+	defer ss.release()
+	if st := ss.staged(shard); st != nil {
 		if err := st.discard(fs.ErrClosed); err != nil {
 			return fmt.Errorf("fsm: discarding the staging of shard %d: %w", shard, err)
 		}
 	}
 	return nil
+}
+
+// replacedBytes returns how much of the staged data only takes the place of its shards' current
+// rows.
+func (ss *stagingSet) replacedBytes() (sum int64) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	for _, st := range ss.byShard {
+		sum += min(st.tables.Written(), st.replaces)
+	}
+	return sum
 }

@@ -18,21 +18,33 @@ import (
 // ErrDropped means that the shard was dropped, and this machine with it.
 var ErrDropped = errors.New("the shard was dropped from the store")
 
+// restorer replaces or removes the whole state of a shard. It has no state of its own.
+type restorer struct {
+	*engine
+	registry  *registry
+	flusher   *flusher
+	regions   *regionSet
+	keyspaces *keyspaceSet
+	stagings  *stagingSet
+	rewriter  *rewriter
+	repairs   *repairer
+}
+
 // Restore replaces the whole state of a shard with its complete staging, and removes the staging.
 // Whatever happens, the shard has either its old state or the new one. Once Restore has returned
 // nil, the new one is durable. After an error, the staging may be incomplete and must be discarded.
 //
 // The shard's machine must not be applying. Reads are allowed, and see the old state or the new
 // one. The position may go back, which is for raft to decide.
-func (s *Store) Restore(shard sharding.Shard) error {
-	if err := s.acquire(); err != nil {
+func (rt *restorer) Restore(shard sharding.Shard) error {
+	if err := rt.acquire(); err != nil {
 		return err
 	}
-	defer s.release()
-	s.relocating.RLock()
-	defer s.relocating.RUnlock()
-	if err := s.restore(shard); err != nil {
-		if st := s.machineOf(shard); st != nil && IsDamage(err) { // it may be left between both states
+	defer rt.release()
+	rt.keyspaces.relocating.RLock()
+	defer rt.keyspaces.relocating.RUnlock()
+	if err := rt.restore(shard); err != nil {
+		if st := rt.registry.machineOf(shard); st != nil && IsDamage(err) { // it may be left between both states
 			err = st.stop(err)
 		}
 		return fmt.Errorf("fsm: restoring shard %d: %w", shard, err)
@@ -40,26 +52,26 @@ func (s *Store) Restore(shard sharding.Shard) error {
 	return nil
 }
 
-func (s *Store) restore(shard sharding.Shard) error {
-	st := s.staged(shard)
+func (rt *restorer) restore(shard sharding.Shard) error {
+	st := rt.stagings.staged(shard)
 	if st == nil {
 		return errors.New("no complete staging")
 	}
-	if err := s.drainShard(shard); err != nil {
+	if err := rt.registry.drainShard(shard); err != nil {
 		return err
 	}
-	before, err := readRecord(s.db, shard)
+	before, err := readRecord(rt.db, shard)
 	if err != nil {
 		return err
 	}
 	if to := st.position.Index; to < before.Index {
-		s.cfg.Logger.Warn("restore moves a shard to an earlier position", "shard", shard, "from", before.Index, "to", to)
+		rt.cfg.Logger.Warn("restore moves a shard to an earlier position", "shard", shard, "from", before.Index, "to", to)
 	}
-	all, err := s.residents()
+	all, err := rt.keyspaces.residents()
 	if err != nil {
 		return err
 	}
-	if err := s.storedDamage(shard); err != nil { // only Drop removes the corrupt table
+	if err := rt.regions.storedDamage(shard); err != nil { // only Drop removes the corrupt table
 		return err
 	}
 	rows := ownRows(shard)
@@ -74,19 +86,19 @@ func (s *Store) restore(shard sharding.Shard) error {
 	}
 	others := slices.DeleteFunc(all, func(r resident) bool { return r.shard == shard })
 	failpoint.Point("fsm.ingest.before")
-	if err := s.replace(shard, st.tables.Paths, rows); err != nil {
+	if err := rt.replace(shard, st.tables.Paths, rows); err != nil {
 		return err
 	}
-	if err := s.finishStoredEntry(shard); err != nil { // only the stream of a crashed node can have an unfinished one
+	if err := rt.rewriter.finishStoredEntry(shard); err != nil { // only the stream of a crashed node can have an unfinished one
 		return err
 	}
-	if err := s.reload(shard); err != nil {
+	if err := rt.reload(shard); err != nil {
 		return err
 	}
 	if own < 0 && st.Left != 0 { // DropState has tidied that keyspace, and another shard may have taken it since
-		err = s.recordTidied(shard, st.Residence)
+		err = rt.keyspaces.recordTidied(shard, st.Residence)
 	} else {
-		err = s.leave(shard, st.Residence, others)
+		err = rt.keyspaces.leave(shard, st.Residence, others)
 	}
 	if err != nil {
 		return err
@@ -105,27 +117,27 @@ func (s *Store) restore(shard sharding.Shard) error {
 // Pebble only queues the tables behind it, and without a write-ahead log a crash would then bring
 // the old state back. The tables become part of Pebble's manifest, all at once, when their turn to
 // be flushed comes.
-func (s *Store) replace(shard sharding.Shard, tables []string, rows pebble.KeyRange) error {
-	d := s.opened(shard)
+func (rt *restorer) replace(shard sharding.Shard, tables []string, rows pebble.KeyRange) error {
+	d := rt.registry.opened(shard)
 	if d != nil {
 		d.replacing.Store(true)
 		d.memory.BeginReplace()
 	}
-	if err := s.removeIndexes(shard); err != nil {
+	if err := rt.removeIndexes(shard); err != nil {
 		return err
 	}
 	// Pebble reads the tables that it has to cut. If one is corrupt, that must fail this call, and not
 	// the flush behind which the excise would otherwise be queued.
 	if len(rows.End) > layout.ShardBytes {
-		if err := s.flushMemTables(); err != nil {
+		if err := rt.flusher.flushMemTables(); err != nil {
 			return err
 		}
 	}
 	if d != nil {
 		d.ingesting.Lock()
 	}
-	s.room.AdmitManifest()
-	_, err := s.db.IngestAndExcise(context.Background(), tables, nil, nil, rows)
+	rt.room.AdmitManifest()
+	_, err := rt.db.IngestAndExcise(context.Background(), tables, nil, nil, rows)
 	if d != nil {
 		if err == nil {
 			err = d.locate()
@@ -133,13 +145,13 @@ func (s *Store) replace(shard sharding.Shard, tables []string, rows pebble.KeyRa
 		d.ingesting.Unlock()
 	}
 	if err == nil {
-		err = context.Cause(s.failed) // Pebble may have reported the error only there: see pebbleLog
+		err = context.Cause(rt.failed) // Pebble may have reported the error only there: see pebbleLog
 	}
 	if err != nil {
 		return err
 	}
 	failpoint.Point("fsm.ingest.after")
-	if err := s.sharedFlush(allShards); err != nil {
+	if err := rt.flusher.sharedFlush(allShards); err != nil {
 		return err
 	}
 	failpoint.Point("fsm.flush.after")
@@ -148,14 +160,14 @@ func (s *Store) replace(shard sharding.Shard, tables []string, rows pebble.KeyRa
 
 // reload makes the shard's machine, if it is open, read its rows again. An error is fatal, because
 // the machine would continue with the old state.
-func (s *Store) reload(shard sharding.Shard) error {
-	st := s.machineOf(shard)
+func (rt *restorer) reload(shard sharding.Shard) error {
+	st := rt.registry.machineOf(shard)
 	if st == nil {
 		return nil
 	}
-	if err := s.loadOrStop(st); err != nil {
-		s.fatal(err)
-		return context.Cause(s.failed)
+	if err := rt.loadOrStop(st); err != nil {
+		rt.fatal(err)
+		return context.Cause(rt.failed)
 	}
 	return nil
 }
@@ -167,17 +179,17 @@ func (s *Store) reload(shard sharding.Shard) error {
 // The machine of a data shard is closed: from now on it returns ErrDropped, and Data returns a new
 // one. The catalogue becomes empty in place, because others hold references to it. The machine must
 // not be applying.
-func (s *Store) Drop(shard sharding.Shard) error {
-	if err := s.acquire(); err != nil {
+func (rt *restorer) Drop(shard sharding.Shard) error {
+	if err := rt.acquire(); err != nil {
 		return err
 	}
-	defer s.release()
+	defer rt.release()
 	var err error
-	if st := s.stagingOf(shard); st != nil {
+	if st := rt.stagings.stagingOf(shard); st != nil {
 		err = st.discard(ErrDropped)
 	}
 	if err == nil {
-		err = s.drop(shard)
+		err = rt.drop(shard)
 	}
 	if err != nil {
 		return fmt.Errorf("fsm: dropping shard %d: %w", shard, err)
@@ -186,71 +198,71 @@ func (s *Store) Drop(shard sharding.Shard) error {
 }
 
 // DropState is Drop, but keeps the staging, so that Restore can replace a damaged state.
-func (s *Store) DropState(shard sharding.Shard) error {
-	if err := s.acquire(); err != nil {
+func (rt *restorer) DropState(shard sharding.Shard) error {
+	if err := rt.acquire(); err != nil {
 		return err
 	}
-	defer s.release()
-	if err := s.drop(shard); err != nil {
+	defer rt.release()
+	if err := rt.drop(shard); err != nil {
 		return fmt.Errorf("fsm: dropping the state of shard %d: %w", shard, err)
 	}
 	return nil
 }
 
-func (s *Store) drop(shard sharding.Shard) error {
-	if d := s.opened(shard); d != nil {
+func (rt *restorer) drop(shard sharding.Shard) error {
+	if d := rt.registry.opened(shard); d != nil {
 		d.dropped.Store(true)
 	}
-	if err := s.drainShard(shard); err != nil { // or a later Flush would write them again
+	if err := rt.registry.drainShard(shard); err != nil { // or a later Flush would write them again
 		return err
 	}
 	failpoint.Point("fsm.drop.before")
-	err := s.remove(shard)
+	err := rt.remove(shard)
 	if IsDamage(err) {
-		err = s.removeDamaged(shard)
+		err = rt.repairs.removeDamaged(shard)
 	}
 	if err != nil {
 		return err
 	}
-	if c, ok := s.machineOf(shard).(*Catalogue); ok {
+	if c, ok := rt.registry.machineOf(shard).(*Catalogue); ok {
 		c.damage.Store(nil)
 	}
-	if err := s.reload(shard); err != nil {
+	if err := rt.reload(shard); err != nil {
 		return err
 	}
-	s.forgetData(shard)
+	rt.registry.forgetData(shard)
 	failpoint.Point("fsm.drop.after")
 	return nil
 }
 
 // remove durably removes all rows of a shard.
-func (s *Store) remove(shard sharding.Shard) error {
-	s.relocating.RLock()
-	defer s.relocating.RUnlock()
-	all, err := s.residents()
-	if err := cmp.Or(err, s.storedDamage(shard)); err != nil {
+func (rt *restorer) remove(shard sharding.Shard) error {
+	rt.keyspaces.relocating.RLock()
+	defer rt.keyspaces.relocating.RUnlock()
+	all, err := rt.keyspaces.residents()
+	if err := cmp.Or(err, rt.regions.storedDamage(shard)); err != nil {
 		return err
 	}
 	if alone(all, shard) {
-		return s.replace(shard, nil, shardSpan(shard))
+		return rt.replace(shard, nil, shardSpan(shard))
 	}
 	i := slices.IndexFunc(all, func(r resident) bool { return r.shard == shard })
 	if i < 0 {
 		return nil
 	}
-	if err := s.removeIndexes(shard); err != nil {
+	if err := rt.removeIndexes(shard); err != nil {
 		return err
 	}
 	r := layout.Residence{Keyspace: shard, Left: all[i].Keyspace}
-	b, rows := s.db.NewBatch(), ownRows(shard)
-	err = errors.Join(b.DeleteRange(rows.Start, rows.End, nil), b.Set(layout.LocalKey(shard, layout.LocalKeyspace), r.Append(nil), nil), s.commitTo(b))
+	b, rows := rt.db.NewBatch(), ownRows(shard)
+	err = errors.Join(b.DeleteRange(rows.Start, rows.End, nil), b.Set(layout.LocalKey(shard, layout.LocalKeyspace), r.Append(nil), nil), rt.commitTo(b))
 	if err != nil {
 		return err
 	}
 	failpoint.Point("fsm.ingest.after")
-	if err := s.sharedFlush(allShards); err != nil {
+	if err := rt.flusher.sharedFlush(allShards); err != nil {
 		return err
 	}
 	failpoint.Point("fsm.flush.after")
-	return s.leave(shard, r, slices.Delete(all, i, i+1))
+	return rt.keyspaces.leave(shard, r, slices.Delete(all, i, i+1))
 }

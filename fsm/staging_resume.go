@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
+	"slices"
 	"strconv"
 	"time"
 
@@ -84,8 +86,8 @@ func decodeSavedStaging(b []byte) (*savedStaging, error) {
 }
 
 // StagedBytes returns the size on disk of a shard's staging, or 0 if there is none.
-func (s *Store) StagedBytes(shard sharding.Shard) int64 {
-	if st := s.stagingOf(shard); st != nil {
+func (ss *stagingSet) StagedBytes(shard sharding.Shard) int64 {
+	if st := ss.stagingOf(shard); st != nil {
 		return st.tables.Written()
 	}
 	return 0
@@ -93,8 +95,8 @@ func (s *Store) StagedBytes(shard sharding.Shard) int64 {
 
 // Staged tells a sender how far the staging of a shard has got. It keeps an interrupted staging for another
 // KeepInterrupted, since the sender may have to wait for other transfers.
-func (s *Store) Staged(shard sharding.Shard) (c Checkpoint) {
-	st := s.stagingOf(shard)
+func (ss *stagingSet) Staged(shard sharding.Shard) (c Checkpoint) {
+	st := ss.stagingOf(shard)
 	if st == nil {
 		return c
 	}
@@ -129,8 +131,8 @@ func (s *Stream) Resume(c Checkpoint) error {
 }
 
 // resumeStaging returns the interrupted staging that a stream continues.
-func (s *Store) resumeStaging(shard sharding.Shard, c Checkpoint) (*staging, error) {
-	st := s.stagingOf(shard)
+func (ss *stagingSet) resumeStaging(shard sharding.Shard, c Checkpoint) (*staging, error) {
+	st := ss.stagingOf(shard)
 	if st == nil {
 		return nil, errOtherCheckpoint
 	}
@@ -145,7 +147,7 @@ func (s *Store) resumeStaging(shard sharding.Shard, c Checkpoint) (*staging, err
 
 // save finishes the current table and records a checkpoint. The caller holds mu.
 func (st *staging) save(at Position) error {
-	if err := errors.Join(st.tables.Finish(), st.syncDir(st.store.cfg.Dir), st.syncDir(st.store.stagePath()), st.syncDir(st.tables.Dir)); err != nil {
+	if err := errors.Join(st.tables.Finish(), st.syncDir(st.set.cfg.Dir), st.syncDir(st.set.stagePath()), st.syncDir(st.tables.Dir)); err != nil {
 		return err
 	}
 	saved := &savedStaging{
@@ -153,7 +155,7 @@ func (st *staging) save(at Position) error {
 		prefix: sharding.Shard(binary.BigEndian.Uint32(st.key)), tables: len(st.tables.Paths), bytes: st.tables.Written(),
 	}
 	path := st.checkpointPath()
-	f, err := st.store.fs.Create(path+".new", vfs.WriteCategoryUnspecified)
+	f, err := st.set.fs.Create(path+".new", vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
@@ -161,7 +163,7 @@ func (st *staging) save(at Position) error {
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	if err := st.store.fs.Rename(path+".new", path); err != nil {
+	if err := st.set.fs.Rename(path+".new", path); err != nil {
 		return err
 	}
 	st.saved.Store(saved)
@@ -173,14 +175,14 @@ func (st *staging) forgetCheckpoint() error {
 	if st.saved.Swap(nil) == nil {
 		return nil
 	}
-	return errors.Join(st.store.fs.Remove(st.checkpointPath()), st.syncDir(st.tables.Dir))
+	return errors.Join(st.set.fs.Remove(st.checkpointPath()), st.syncDir(st.tables.Dir))
 }
 
 func (st *staging) checkpointPath() string {
-	return st.store.fs.PathJoin(st.tables.Dir, checkpointFile)
+	return st.set.fs.PathJoin(st.tables.Dir, checkpointFile)
 }
 
-func (st *staging) syncDir(path string) error { return pebblefs.SyncDir(st.store.fs, path) }
+func (st *staging) syncDir(path string) error { return pebblefs.SyncDir(st.set.fs, path) }
 
 // interrupt returns to the last checkpoint, and waits KeepInterrupted for the rest. The caller holds mu.
 func (st *staging) interrupt() error {
@@ -198,6 +200,17 @@ func (st *staging) interrupt() error {
 	return nil
 }
 
+// suspendAll ends all stagings when the store closes.
+func (ss *stagingSet) suspendAll() (err error) {
+	ss.mu.Lock()
+	all := slices.Collect(maps.Values(ss.byShard))
+	ss.mu.Unlock()
+	for _, st := range all {
+		err = errors.Join(err, st.suspend())
+	}
+	return err
+}
+
 // suspend ends a staging when the store closes. It keeps what a checkpoint covers.
 func (st *staging) suspend() error {
 	if st.saved.Load() == nil {
@@ -210,25 +223,25 @@ func (st *staging) suspend() error {
 }
 
 // loadStagings finds the interrupted stagings when the store opens, and removes all others.
-func (s *Store) loadStagings() error {
-	names, err := s.fs.List(s.stagePath())
+func (ss *stagingSet) loadStagings() error {
+	names, err := ss.fs.List(ss.stagePath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	for _, name := range names {
-		if s.loadStaging(name) != nil {
-			err = errors.Join(err, s.fs.RemoveAll(s.stagePath(name)))
+		if ss.loadStaging(name) != nil {
+			err = errors.Join(err, ss.fs.RemoveAll(ss.stagePath(name)))
 		}
 	}
 	return err
 }
 
-func (s *Store) loadStaging(name string) error {
+func (ss *stagingSet) loadStaging(name string) error {
 	shard, err := strconv.ParseUint(name, 10, 32)
 	if err != nil {
 		return err
 	}
-	f, err := s.fs.Open(s.stagePath(name, checkpointFile))
+	f, err := ss.fs.Open(ss.stagePath(name, checkpointFile))
 	if err != nil {
 		return err
 	}
@@ -240,14 +253,14 @@ func (s *Store) loadStaging(name string) error {
 	if err != nil {
 		return err
 	}
-	st := s.newStaging(sharding.Shard(shard), s.residents)
+	st := ss.newStaging(sharding.Shard(shard), ss.keyspaces.residents)
 	st.saved.Store(saved)
 	if err := st.locked(st.interrupt); err != nil {
 		return err
 	}
-	s.lastKeyspace.Store(max(s.lastKeyspace.Load(), uint32(saved.Keyspace))) // no other shard may get that keyspace
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.stagings[st.shard] = st
+	ss.keyspaces.lastKeyspace.Store(max(ss.keyspaces.lastKeyspace.Load(), uint32(saved.Keyspace))) // no other shard may get that keyspace
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	ss.byShard[st.shard] = st
 	return nil
 }

@@ -5,33 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"runtime"
 	"slices"
-	"sync"
-	"sync/atomic"
-	"time"
 
-	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"golang.org/x/sync/semaphore"
-	"golang.org/x/time/rate"
 
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/blockcache"
-	"github.com/manykv/manykv/fsm/internal/compaction"
-	"github.com/manykv/manykv/fsm/internal/demand"
-	"github.com/manykv/manykv/fsm/internal/diskroom"
 	"github.com/manykv/manykv/fsm/internal/openreads"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/fsm/internal/permits"
 	"github.com/manykv/manykv/fsm/internal/shardmem"
 	"github.com/manykv/manykv/fsm/internal/timestamp"
 	"github.com/manykv/manykv/fsm/valuecache"
-	"github.com/manykv/manykv/internal/coalesce"
 	"github.com/manykv/manykv/internal/signal"
-	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -40,86 +26,42 @@ var ErrClosed = errors.New("the store of the state machines is closed")
 
 // Store is the Pebble store that all state machines of a node share.
 type Store struct {
-	lifecycle
+	engine
 	registry
-	cfg Config
-	due dueWork
 
-	db           *pebble.DB
-	tableOptions sstable.WriterOptions // options for the tables that Pebble ingests
-	// fs reports slow operations of the file system. Pebble could do so itself, but leaks a
-	// goroutine if its Open fails.
-	fs      vfs.FS
+	// The parts are connected in store_parts.go. The embedded ones add their exported methods to the store's.
+	flusher
+	cache
+	diskSpace
+	stagingSet
+	repairer
+	restorer
+	regions   regionSet
+	garbage   garbage
+	keyspaces keyspaceSet
+	rewriter  rewriter
+
+	due     dueWork
 	closeFS io.Closer
 	slowAt  timestamp.Last // the first report of the latest slow operations of fs
 
 	// Reading.
-	values    *valuecache.Cache
-	blocks    *blockcache.Cache // buffers.largeMove guards its spare room
 	filters   filterUse
 	permits   *permits.Limiter
 	readStats readStats
-	demand    demand.Tracker
-	tending   tending
 	reads     openreads.Tracker
 	views     viewSet
 	backlog   backlog
 	hashing   chan struct{} // holds one token while a scan for Hash runs
 
-	loanAvailable atomic.Int64 // see SetLoan
-
 	// Writing.
-	buffers      bufferLimits
-	flushes      coalesce.Group[struct{}, sharding.Shard, struct{}] // lets callers share a flush
-	stalled      stall
-	trace        applyTrace
-	knownKeys    func() *knownKeys
-	lastKeyspace atomic.Uint32 // the newest number that newKeyspace returned
-
-	// Damage.
-	regions    regionSet
-	relocating wait.RWMutex // held for reading while a shard changes or leaves its keyspace, and for writing by a purge
-
-	// Disk space.
-	room           *diskroom.Room
-	roomWarnings   rate.Sometimes // about writers without room
-	compactions    *compaction.Compactor
-	gapTables      atomic.Int64  // numbers the tables of deleteGaps
-	rangeDeletions atomic.Uint64 // counted since Open
-	copies         copyBudget
+	buffers   bufferLimits
+	trace     applyTrace
+	knownKeys func() *knownKeys
 }
 
 // dueWork tells the store's owner which background work is waiting.
-type dueWork struct{ cache, pruning, keyFilters, indexes, samples signal.Flag }
-
-// newStore returns a store without files and caches.
-func newStore(cfg Config) *Store {
-	s := &Store{
-		registry:  registry{data: make(map[sharding.Shard]*Data), stagings: make(map[sharding.Shard]*staging)},
-		cfg:       cfg,
-		tending:   tending{filterReviews: newFilterReviews()},
-		due:       dueWork{cache: signal.NewFlag(), pruning: signal.NewFlag(), keyFilters: signal.NewFlag(), indexes: signal.NewFlag(), samples: signal.NewFlag()},
-		permits:   permits.New(cfg.Memory, runtime.GOMAXPROCS(0), tableBlock),
-		views:     viewSet{open: make(map[*view]struct{})},
-		hashing:   make(chan struct{}, 1),
-		buffers:   bufferLimits{draining: make(chan struct{}, 1), largeMove: make(chan struct{}, 1), maxCopied: cfg.WriteBufferBytes / 2},
-		knownKeys: sync.OnceValue(func() *knownKeys { return new(knownKeys) }),
-		copies:    copyBudget{credit: minCopyCredit, warnings: rate.Sometimes{Interval: time.Minute}},
-	}
-	s.begin(cfg.Fatal)
-	s.buffers.largeBatches = semaphore.NewWeighted(cfg.largeBatchLimit())
-	s.regions.reported = make(map[[2]string]bool)
-	s.compactions = s.newCompactor()
-	s.room = s.newRoom()
-	s.roomWarnings.Interval = time.Minute
-	s.flushes.AtOnce = 1
-	s.flushes.Run = func(_ context.Context, _ struct{}, shards []sharding.Shard, _ bool) ([]struct{}, error) {
-		return make([]struct{}, len(shards)), s.flushShards(shards)
-	}
-	s.readStats.disk.OnRead = s.permits.NoteBlock
-	s.filters.fit.Store(true)
-	return s
-}
+type dueWork struct{ indexes, samples signal.Flag }
 
 // Open opens the store of a node, and creates it if it does not exist. If it has called Config.Fatal, Pebble may
 // still hold the directory, and the process must end.
@@ -127,18 +69,19 @@ func Open(cfg Config) (*Store, error) {
 	if cfg.Dir == "" {
 		return nil, errors.New("fsm: no directory given")
 	}
-	s := newStore(cfg.withDefaults())
-	var err error
-	if s.values, err = valuecache.New(s.cfg.ValueCacheBytes + s.cfg.MaxLoanBytes); err != nil {
+	cfg = cfg.withDefaults()
+	values, err := valuecache.New(cfg.ValueCacheBytes + cfg.MaxLoanBytes)
+	if err != nil {
 		return nil, fmt.Errorf("fsm: %w", err)
 	}
-	s.values.Resize(s.cfg.ValueCacheBytes)
+	values.Resize(cfg.ValueCacheBytes)
+	s := newStore(cfg, values)
 	s.blocks = blockcache.New(s.cfg.CacheBytes+ResidentMemTableBytes, s.cfg.largestMove())
 	if s.cfg.ReadOnly {
 		s.cfg.FS = pebblefs.ReadOnly(s.cfg.FS)
 	}
 	s.fs, s.closeFS = vfs.WithDiskHealthChecks(s.cfg.FS, s.cfg.slowDisk, nil, s.slow)
-	if err := s.loadRegions(); err != nil { // the damage is found again
+	if err := s.regions.loadRegions(); err != nil { // the damage is found again
 		s.cfg.Logger.Warn("ignoring the list of damaged tables", "file", regionsFile, "error", err)
 	}
 	options := s.options()
@@ -147,7 +90,7 @@ func Open(cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("fsm: opening Pebble in %s: %w", cfg.Dir, err), s.free())
 	}
-	s.db = db
+	s.db, s.pebbleOptions = db, options
 	s.pebbleOpen.Store(true)
 	s.compactions.Attach(db)
 	s.tableOptions = options.MakeWriterOptions(len(options.Levels)-1, db.TableFormat())
@@ -158,7 +101,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := s.loadStagings(); err != nil {
 		return nil, errors.Join(fmt.Errorf("fsm: looking for stagings: %w", err), s.Close())
 	}
-	if err := errors.Join(s.reserveKeyspaces(), s.finishInterrupted()); err != nil {
+	if err := errors.Join(s.keyspaces.reserveKeyspaces(), s.finishInterrupted()); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	s.ready.Store(true)
@@ -170,14 +113,14 @@ func Open(cfg Config) (*Store, error) {
 
 // finishInterrupted completes the work that the previous process has left unfinished. No machine may be open.
 func (s *Store) finishInterrupted() error {
-	all, err := s.residents()
+	all, err := s.keyspaces.residents()
 	if err != nil {
 		return err
 	}
-	if err := s.finishEntries(all); err != nil {
+	if err := s.rewriter.finishEntries(all); err != nil {
 		return err
 	}
-	return s.tidyLeft(all) // it needs only the shards' keyspaces and slots, which finishEntries does not change
+	return s.keyspaces.tidyLeft(all) // it needs only the shards' keyspaces and slots, which finishEntries does not change
 }
 
 // slow is called for a file system operation that takes long, every 2 s until it ends, which also
@@ -230,13 +173,7 @@ func (s *Store) free() error {
 func (s *Store) endOpen() error {
 	s.backlog.unpinAll()
 	err := s.views.endAll() // before Pebble closes, because they have its iterators
-	s.mu.Lock()
-	stagings := slices.Collect(maps.Values(s.stagings))
-	s.mu.Unlock()
-	for _, st := range stagings {
-		err = errors.Join(err, st.suspend())
-	}
-	return err
+	return errors.Join(err, s.suspendAll())
 }
 
 // Stats has statistics of Pebble and the value cache. Counters start at Open.
@@ -291,12 +228,12 @@ func (s *Store) Data(shard sharding.Shard) (*Data, error) {
 		return nil, err
 	}
 	defer s.release()
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.registry.mu.Lock()
+	defer s.registry.mu.Unlock()
 	if d := s.data[shard]; d != nil {
 		return d, nil
 	}
-	d := &Data{machine: machine{store: s, shard: shard}, buffer: writeBuffer{hurry: signal.NewFlag()}}
+	d := &Data{machine: machine{store: s, shard: shard}, cache: &s.cache, buffer: writeBuffer{hurry: signal.NewFlag()}}
 	d.state = apply.New(shard, &d.rec)
 	d.area = d.state.Area
 	d.memory = shardmem.New(s.values, d.newKeyFilters(), d.keyspace, &s.buffers.bytes)
@@ -304,8 +241,8 @@ func (s *Store) Data(shard sharding.Shard) (*Data, error) {
 		return nil, err
 	}
 	s.data[shard] = d
-	s.due.cache.Raise()      // warming may have run after load, and before it could find the machine
-	s.due.keyFilters.Raise() // each shard has a smaller share now
+	s.warmingDue.Raise()    // warming may have run after load, and before it could find the machine
+	s.keyFiltersDue.Raise() // each shard has a smaller share now
 	s.machines.Store(int64(len(s.data)))
 	for _, other := range s.data {
 		if other.shouldDrain() { // its share has become smaller
@@ -321,8 +258,8 @@ func (s *Store) Catalogue() (*Catalogue, error) {
 		return nil, err
 	}
 	defer s.release()
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.registry.mu.Lock()
+	defer s.registry.mu.Unlock()
 	if s.catalogue == nil {
 		c := &Catalogue{machine: machine{store: s, shard: sharding.Meta}}
 		if err := s.loadOrStop(c); err != nil {
@@ -343,7 +280,7 @@ func (s *Store) Shards() (shards []sharding.Shard, err error) {
 	if err := s.drain(); err != nil {
 		return nil, err
 	}
-	all, err := s.residents()
+	all, err := s.keyspaces.residents()
 	for _, r := range all {
 		if r.present() && !slices.Contains(s.regions.load().dropped, r.shard) {
 			shards = append(shards, r.shard)

@@ -39,32 +39,32 @@ func (s *Store) flushUrgency() float64 {
 }
 
 // measureBacklogs is called once a second. It reads nothing from the disk unless a task is behind.
-func (s *Store) measureBacklogs() {
-	if s.acquire() != nil {
+func (ds *diskSpace) measureBacklogs() {
+	if ds.acquire() != nil {
 		return
 	}
-	defer s.release()
-	m := s.db.Metrics()
-	s.compactions.NoteLayers(int(m.Levels[0].Sublevels))
+	defer ds.release()
+	m := ds.db.Metrics()
+	ds.compactions.NoteLayers(int(m.Levels[0].Sublevels))
 	backlogs := map[background.Task]int64{
 		background.Flush: 0, background.Compaction: 0,
 		background.Expiry: 0, background.Indexes: 0, background.Transfer: 0, background.Backup: 0,
 	}
 	if m.Flush.NumInProgress > 0 {
-		backlogs[background.Flush] = s.unflushedBytes(m)
+		backlogs[background.Flush] = ds.unflushedBytes(m)
 	}
 	if m.Compact.NumInProgress > 0 { // otherwise, the debt is what Pebble leaves in the first levels for good
 		backlogs[background.Compaction] = int64(m.Compact.EstimatedDebt)
 	}
-	for _, d := range s.intactData() {
+	for _, d := range ds.registry.intactData() {
 		backlogs[background.Expiry] += d.expiryBacklog()
 		backlogs[background.Indexes] += d.indexBacklog()
 	}
-	for _, v := range s.views.all() {
+	for _, v := range ds.views.all() {
 		backlogs[v.task] += v.backlog()
 	}
 	for task, bytes := range backlogs {
-		s.cfg.Budget.SetBacklog(task, bytes)
+		ds.cfg.Budget.SetBacklog(task, bytes)
 	}
 }
 
@@ -91,10 +91,4 @@ func (d *Data) indexBacklog() (bytes int64) {
 		}
 	}
 	return bytes
-}
-
-// estimate returns about how many bytes the tables have between two keys.
-func (s *Store) estimate(start, end []byte) int64 {
-	bytes, _ := s.db.EstimateDiskUsage(start, end) // the task itself meets and reports any error
-	return int64(bytes)
 }

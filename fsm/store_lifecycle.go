@@ -21,7 +21,7 @@ type lifecycle struct {
 	closeOnce sync.Once   // only the first Close has an effect
 	closeErr  error       // what the first Close returned
 
-	pebbleOpen atomic.Bool // Store.db is set
+	pebbleOpen atomic.Bool // engine.db is set
 	ready      atomic.Bool // Open has succeeded
 
 	// gate is held for reading by every call that uses Pebble, and for writing by Close: Pebble

@@ -12,14 +12,13 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// registry has the open machines and the stagings of a store.
+// registry has the open machines of a store.
 type registry struct {
 	machines atomic.Int64 // the length of data, for callers without the lock
 
 	mu        sync.Mutex // guards the fields below; taken inside the gate, view.mu and staging.mu
 	data      map[sharding.Shard]*Data
 	catalogue *Catalogue
-	stagings  map[sharding.Shard]*staging // those that are neither restored nor discarded yet
 }
 
 func (r *registry) machinesOfData() []*Data {
@@ -56,17 +55,6 @@ func (r *registry) forgetData(shard sharding.Shard) {
 	r.machines.Store(int64(len(r.data)))
 }
 
-// replacedBytes returns how much of the staged data only takes the place of its shards' current
-// rows.
-func (r *registry) replacedBytes() (sum int64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, st := range r.stagings {
-		sum += min(st.tables.Written(), st.replaces)
-	}
-	return sum
-}
-
 // Holds reports whether the store has the state of a data shard whose machine is not open. An
 // unreadable state counts.
 func (s *Store) Holds(shard sharding.Shard) (bool, error) {
@@ -95,4 +83,9 @@ func (s *Store) Child(parent, child sharding.Shard) (*Child, error) {
 		return nil, fmt.Errorf("fsm: child %d of shard %d: %w", child, parent, err)
 	}
 	return &c, nil
+}
+
+// intactData returns the open machines of the data shards that are not damaged.
+func (r *registry) intactData() []*Data {
+	return slices.DeleteFunc(r.machinesOfData(), func(d *Data) bool { return d.Damage() != nil })
 }

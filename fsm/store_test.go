@@ -142,12 +142,12 @@ func TestPebbleLogsThroughSlog(t *testing.T) {
 	}
 }
 
-// waitingIn returns how many goroutines wait in a function of the store.
+// waitingIn returns how many goroutines wait in a method of flusher.
 func waitingIn(function string) (n int) {
 	buf := make([]byte, 1<<20)
 	for stack := range strings.SplitSeq(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
 		head, _, _ := strings.Cut(stack, "\n")
-		if strings.Contains(stack, "fsm.(*Store)."+function+"(") && strings.Contains(head, "[select") {
+		if strings.Contains(stack, "fsm.(*flusher)."+function+"(") && strings.Contains(head, "[select") {
 			n++
 		}
 	}
