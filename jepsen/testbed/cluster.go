@@ -111,8 +111,8 @@ type Cluster struct {
 	follower *Follower // nil without NewFollower
 }
 
-// Form starts new nodes and waits until they have formed a cluster.
-func Form(ctx context.Context, s Setup) (_ *Cluster, err error) {
+// Prepare creates the certificates, directories and addresses of new nodes, but starts none.
+func Prepare(ctx context.Context, s Setup) (_ *Cluster, err error) {
 	c := &Cluster{setup: s}
 	defer func() {
 		if err != nil {
@@ -147,12 +147,7 @@ func Form(ctx context.Context, s Setup) (_ *Cluster, err error) {
 		}
 	}
 	c.Nodes, c.Spares = slices.Clone(c.all[:s.Nodes]), slices.Clone(c.all[s.Nodes:])
-	if err := StartNodes(c.Nodes...); err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, CatchUpTime)
-	defer cancel()
-	return c, c.founded(ctx)
+	return c, nil
 }
 
 // addrs returns an address for each node: with the port if nodes have their own networks, otherwise with any free one.

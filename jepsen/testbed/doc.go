@@ -7,7 +7,7 @@
 // exit is reported. Each node can have a network, a disk and a clock of its own, but the
 // package injects no faults into them.
 //
-// Form (cluster.go) starts a Cluster. operator.go and certificates.go change it as an
+// Form (form.go) starts a Cluster. operator.go and certificates.go change it as an
 // operator would; converge.go and prober.go wait until it has recovered. follower.go runs a
 // continuous backup of it. Only one goroutine at a time may start, stop or signal a node.
 package testbed
