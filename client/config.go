@@ -81,7 +81,8 @@ var defaultFile = filepath.Join(".manykv", "client.toml")
 
 // LoadConfig reads a client.toml, which `manykv up` and `manykv cert client` write. If path is "",
 // it reads the file that the environment variable MANYKV_CONFIG names or, if that is not set,
-// .manykv/client.toml in the current directory.
+// .manykv/client.toml in the current directory. An empty variable is an error, because that
+// file may belong to another cluster.
 //
 // Relative file names in the file are relative to its directory, and ~/ is the home directory.
 // Errors name the line and what is allowed there.
@@ -89,8 +90,11 @@ func LoadConfig(path string) (Config, error) {
 	if path != "" {
 		return loadFile(path)
 	}
-	path = os.Getenv("MANYKV_CONFIG")
-	if path == "" {
+	path, set := os.LookupEnv("MANYKV_CONFIG")
+	if set && path == "" {
+		return Config{}, errors.New("MANYKV_CONFIG is empty; give it a value, or unset it")
+	}
+	if !set {
 		cfg, err := loadFile(defaultFile)
 		if errors.Is(err, fs.ErrNotExist) {
 			err = fmt.Errorf("%w; run `manykv up` in this directory, or name a client.toml in MANYKV_CONFIG", err)

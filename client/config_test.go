@@ -55,7 +55,8 @@ func TestLoadConfig(t *testing.T) {
 // Without a path, LoadConfig looks in the same places as the command line.
 func TestLoadConfigFindsTheFile(t *testing.T) {
 	t.Chdir(t.TempDir())
-	t.Setenv("MANYKV_CONFIG", "")
+	t.Setenv("MANYKV_CONFIG", "") // restores it afterwards
+	testkit.Must(t, os.Unsetenv("MANYKV_CONFIG"))
 	_, err := client.LoadConfig("")
 	if !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "manykv up") || !strings.Contains(err.Error(), "MANYKV_CONFIG") {
 		t.Errorf("no file: %v", err)
@@ -64,10 +65,16 @@ func TestLoadConfigFindsTheFile(t *testing.T) {
 	testkit.Must(t, client.Config{Addrs: []string{"here:1"}}.Save(filepath.Join(".manykv", "client.toml")))
 	testkit.Must(t, client.Config{Addrs: []string{"named:1"}}.Save("other.toml"))
 	for _, c := range []struct{ environment, want string }{{"", "here:1"}, {"other.toml", "named:1"}} {
-		t.Setenv("MANYKV_CONFIG", c.environment)
+		if c.environment != "" {
+			t.Setenv("MANYKV_CONFIG", c.environment)
+		}
 		if cfg, err := client.LoadConfig(""); err != nil || len(cfg.Addrs) != 1 || cfg.Addrs[0] != c.want {
 			t.Errorf("MANYKV_CONFIG=%s: got %v, %v, want %s", c.environment, cfg.Addrs, err, c.want)
 		}
+	}
+	t.Setenv("MANYKV_CONFIG", "")
+	if cfg, err := client.LoadConfig(""); err == nil || !strings.Contains(err.Error(), "MANYKV_CONFIG is empty") {
+		t.Errorf("it is empty: got %v, %v, want an error", cfg.Addrs, err)
 	}
 	t.Setenv("MANYKV_CONFIG", "none.toml")
 	if _, err := client.LoadConfig(""); !errors.Is(err, fs.ErrNotExist) || !strings.HasPrefix(err.Error(), "MANYKV_CONFIG: ") {

@@ -50,6 +50,7 @@ func environmentOf(variables map[string]string) func(string) (string, bool) {
 func TestAnEmptyVariableSelectsNoOtherCluster(t *testing.T) {
 	t.Chdir(t.TempDir())
 	writeFile(t, defaultDir, clientFile, []byte("addrs = ['127.0.0.1:1']\nca_file = 'ca'\ncert_file = 'c'\nkey_file = 'k'\n"))
+	runHere(t, map[string]string{"MANYKV_CONFIG": ""}, "server").mustFail(t, exitcode.Misused, "MANYKV_CONFIG is empty")
 	for _, name := range []string{"MANYKV_CONFIG", "MANYKV_ADDR"} {
 		environment := map[string]string{name: ""}
 		runHere(t, environment, "bucket", "delete", "users", "--yes").mustFail(t, exitcode.Misused, name+" is empty")

@@ -47,8 +47,8 @@ port number, TCP and UDP.
 Certificate files are checked for changes every minute, and immediately on SIGHUP. New
 connections use the changed files. Closing the terminal stops the node, as SIGTERM does.
 
-Exit codes: 0 stopped by a signal; 1 failed to start, or stopped because of an error; 2
-usage error, including an invalid setting.`
+Exit codes: 0 stopped by SIGTERM; 1 failed to start, or stopped because of an error; 2
+usage error, including an invalid setting. After Ctrl-C, the node stops and dies of SIGINT.`
 
 func serverCommand(t *cli, until *service, account string) *cobra.Command {
 	cmd := &cobra.Command{

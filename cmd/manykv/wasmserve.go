@@ -48,7 +48,7 @@ request, and 16 times that for all request bodies together, from 64 MiB to 1 GiB
 --request-timeout for receiving the body, and again for the guest; 16 KiB and 100 headers
 for the head of a request. When a limit is reached, the log names its flag.
 
-Exit codes: 0 stopped by a signal; 1 failure; 2 usage error.`
+Exit codes: 0 stopped by SIGTERM; 1 failure; 2 usage error.`
 
 // wasmServe is an HTTP server that runs a guest.
 type wasmServe struct {

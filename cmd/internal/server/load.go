@@ -46,8 +46,11 @@ func AddFlags(to *pflag.FlagSet) *Flags {
 // Load merges and validates the settings in flags, environment and file, in this order of precedence.
 func (f *Flags) Load(lookupEnv LookupEnv) (*Config, error) {
 	file := f.file
-	if !f.set.Changed("config") {
-		file, _ = lookupEnv("MANYKV_CONFIG")
+	if named, set := lookupEnv("MANYKV_CONFIG"); set && !f.set.Changed("config") {
+		if named == "" {
+			return nil, exitcode.Usagef("MANYKV_CONFIG is empty; give it a value, or unset it")
+		}
+		file = named
 	}
 	c, places, err := merge(f, lookupEnv, file)
 	if err != nil {

@@ -116,14 +116,6 @@ func TestACopyHasTheSameExpiry(t *testing.T) {
 	}
 }
 
-func TestADirectoryTellsHowManyFilesExpire(t *testing.T) {
-	m := transfertest.New("a", "b")
-	m.TTL["a"] = time.Hour
-	if sum, err := (Config{}).ExportDir(t.Context(), m, t.TempDir()); err != nil || sum.Files != 2 || sum.Expiring != 1 {
-		t.Errorf("got %+v, %v, want 2 files, one of a pair that expires", sum, err)
-	}
-}
-
 func TestMetadataThatIsLeftOutIsCounted(t *testing.T) {
 	text := `[{"key":"page","value":"PHA+","base64":true,"expiration_ttl":3600,"metadata":{"type":"text/html"}}, {"key":"plain","value":"1"}]`
 	m, lossy := transfertest.New(), records.Options{Accept: []records.Sign{records.Lossy}}

@@ -20,9 +20,8 @@ type throughput struct {
 type FileFigures struct {
 	Files int64 `json:"files"`
 	throughput
-	Skipped  Remarks `json:"skipped"`            // files that are unreadable or exceed the limits
-	LeftOut  Remarks `json:"left_out"`           // links, devices and other files that are not regular
-	Expiring int64   `json:"expiring,omitempty"` // exported files of pairs with an expiry, which files cannot store
+	Skipped Remarks `json:"skipped"`  // files that are unreadable or exceed the limits
+	LeftOut Remarks `json:"left_out"` // links, devices and other files that are not regular
 }
 
 func (f *FileFigures) String() string {

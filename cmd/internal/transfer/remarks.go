@@ -122,14 +122,8 @@ func (c *Comparison) Failure() error {
 	return ErrNothingToCompare
 }
 
-// Remarks lists the keys that could not be files, and counts the pairs that lost their expiry.
-func (e *ExportedFiles) Remarks() string {
-	text := e.Skipped.list("key skipped", "keys skipped")
-	if e.Expiring > 0 {
-		text += count(e.Expiring, "pair expires", "pairs expire") + ": directories cannot store the expiry; an export to a file of pairs can\n"
-	}
-	return text
-}
+// Remarks lists the keys that could not be files.
+func (e *ExportedFiles) Remarks() string { return e.Skipped.list("key skipped", "keys skipped") }
 
 // Failure reports whether keys were skipped.
 func (e *ExportedFiles) Failure() error {

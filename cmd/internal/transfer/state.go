@@ -312,7 +312,7 @@ func (m *bookmark) save() error {
 func (m *bookmark) write() error {
 	b, err := json.Marshal(&m.saved)
 	if err == nil {
-		err = durable.Replace(m.file, m.file+".new", append(b, '\n'), 0o644)
+		err = durable.Replace(m.file, m.file+".new", append(b, '\n'), privateFile) // it may name keys
 	}
 	if err != nil {
 		return fmt.Errorf("save the progress of the import: %w", err)
