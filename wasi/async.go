@@ -41,3 +41,10 @@ func (g *Guest) onlyAsync() bool {
 func (g *Guest) needsAsync() bool {
 	return g.onlyAsync() || slices.ContainsFunc(g.imports, func(i Import) bool { return i.Missing != "" && i.async() })
 }
+
+// namesAsync reports whether the name of an import or export is that of an asynchronous function.
+func (m coreModule) namesAsync() (found bool) {
+	m.imports(func(module, name []byte) { found = found || wasi03.Match(module) || asyncName.Match(name) })
+	m.exports(func(name []byte, _ byte) { found = found || asyncExport(string(name)) })
+	return found
+}

@@ -134,14 +134,15 @@ func (s *indexSpace[T]) get(index uint32) (item T) {
 
 // Sections of a component. Others define nothing that is used here.
 const (
-	sectionModule    = 1
-	sectionComponent = 4
-	sectionAlias     = 6
-	sectionType      = 7
-	sectionCanon     = 8
-	sectionImport    = 10
-	sectionExport    = 11
-	lastSection      = 12
+	sectionModule       = 1
+	sectionCoreInstance = 2
+	sectionComponent    = 4
+	sectionAlias        = 6
+	sectionType         = 7
+	sectionCanon        = 8
+	sectionImport       = 10
+	sectionExport       = 11
+	lastSection         = 12
 )
 
 func (c *componentReader) read(r *wasmReader) error {
@@ -284,21 +285,9 @@ func (c *componentReader) alias(r *wasmReader) {
 	}
 }
 
-// canon reads a canonical definition. Lifts define functions of the component, others
-// core functions.
+// canon reads a canonical definition.
 func (c *componentReader) canon(r *wasmReader) {
-	op := r.byte()
-	if op == canonLift {
-		r.skip("bu") // the sort "func", the core function
-		unlike := r.canonOptions()
-		if t := r.u32(); r.err == nil {
-			c.funcs.add(funcDef{at: c.types.get(t).at, unlike: unlike})
-		}
-		return
-	}
-	if operands, ok := canonOperands[op]; ok {
-		r.skip(operands)
-	} else {
-		r.fail("canonical definition %#02x is unknown", op)
+	if d := r.canonDef(); d.lift && r.err == nil {
+		c.funcs.add(funcDef{at: c.types.get(d.funcType).at, async: d.async})
 	}
 }

@@ -176,6 +176,9 @@ func FuzzUnwrap(f *testing.F) {
 	f.Fuzz(func(t *testing.T, binary []byte) {
 		before := allocated()
 		c, err := unwrap(binary)
+		if err == nil {
+			_ = c.checkABI(binary)
+		}
 		if grew := allocated() - before; grew > 64<<20+100*uint64(len(binary)) {
 			t.Errorf("%d bytes made it allocate %d", len(binary), grew)
 		}

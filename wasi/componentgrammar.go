@@ -39,7 +39,8 @@ const (
 	typeVariant   = 0x71
 	typeRecord    = 0x72
 
-	canonLift = 0x00 // a canonical definition
+	canonLift  = 0x00 // a canonical definition
+	canonLower = 0x01
 
 	declaresType   = 0x01 // in the type of a component or instance
 	declaresAlias  = 0x02
@@ -57,10 +58,9 @@ var typeOperands = map[byte]string{
 	typeVariant: "*n?vb", typeRecord: "p",
 }
 
-// canonOperands describes what follows the opcode of a canonical definition, in the
+// canonOperands describes what follows the opcode of other canonical definitions, in the
 // letters of skip.
 var canonOperands = map[byte]string{
-	0x01: "buo",                     // lower
 	0x02: "u", 0x03: "u", 0x04: "u", // resource.new, .drop, .rep
 	0x05: "", 0x06: "b", // task.cancel, subtask.cancel
 	0x09: "ro",             // task.return
@@ -145,32 +145,70 @@ func (r *wasmReader) resultList() (t valueType, there bool) {
 	return valueType{}, false
 }
 
-// canonOptions reads the options of a canonical definition. It returns the one that
-// distinguishes it from a plain lift or lower with UTF-8 strings.
-func (r *wasmReader) canonOptions() (unlike string) {
+// canonDef is a canonical definition. A lift defines a function of the component, and all others a core function.
+type canonDef struct {
+	lift     bool
+	funcType uint32 // of a lift
+	canonOptions
+}
+
+// canonOptions say how a function is passed its arguments.
+type canonOptions struct {
+	encoding        byte  // of strings
+	memory, realloc int64 // core indices, or none
+	async           bool
+}
+
+const (
+	encodingUTF8 = 0
+	none         = -1 // instead of an index
+)
+
+// canonDef reads a canonical definition. Only lifts and lowers keep their options.
+func (r *wasmReader) canonDef() canonDef {
+	op := r.byte()
+	if op == canonLift || op == canonLower {
+		r.skip("bu") // the sort "func", and the function
+		d := canonDef{lift: op == canonLift, canonOptions: r.canonOptions()}
+		if d.lift {
+			d.funcType = r.u32()
+		}
+		return d
+	}
+	operands, ok := canonOperands[op]
+	if !ok {
+		r.fail("canonical definition %#02x is unknown", op)
+	}
+	r.skip(operands)
+	return canonDef{canonOptions: canonOptions{memory: none, realloc: none}}
+}
+
+func (r *wasmReader) canonOptions() canonOptions {
+	o := canonOptions{memory: none, realloc: none}
 	r.each(func() {
 		switch option := r.byte(); option {
-		case 0x00: // string-encoding=utf8
-		case 0x01:
-			unlike = "string-encoding=utf16"
-		case 0x02:
-			unlike = "string-encoding=latin1+utf16"
-		case 0x03, 0x04, 0x05: // memory, realloc, post-return
+		case 0x00, 0x01, 0x02:
+			o.encoding = max(o.encoding, option)
+		case 0x03:
+			o.memory = int64(r.u32())
+		case 0x04:
+			o.realloc = int64(r.u32())
+		case 0x05: // post-return
 			r.u32()
 		case 0x06:
-			unlike = "async"
-		case 0x07:
+			o.async = true
+		case 0x07: // callback, only in an async lift
 			r.u32()
-			unlike = "async" // callback, only in an async lift
+			o.async = true
 		default:
 			r.fail("canonical option %#02x is unknown", option)
 		}
 	})
-	return unlike
+	return o
 }
 
 // externSort is the kind of a definition in a component. All core definitions are
-// sortCore, because none is used here.
+// sortCore.
 type externSort byte
 
 const (
@@ -247,19 +285,22 @@ func (r *wasmReader) externType() externType {
 // aliasDef is an alias of an instance's export, by name, or of a definition in an enclosing
 // scope, by index.
 type aliasDef struct {
-	of    externSort
-	name  string
-	outer bool
-	count uint32 // number of scopes outward
-	index uint32
+	of       externSort
+	coreKind byte // of sortCore, such as coreFunc
+	name     string
+	outer    bool
+	count    uint32 // number of scopes outward
+	index    uint32 // of the definition, or of the instance
 }
 
 func (r *wasmReader) alias() aliasDef {
 	a := aliasDef{of: r.sort()}
+	if a.of == sortCore && r.err == nil {
+		a.coreKind = r.data[r.at-1]
+	}
 	switch target := r.byte(); target {
 	case 0x00, 0x01: // export of an instance, of a core instance
-		r.u32()
-		a.name = r.name()
+		a.index, a.name = r.u32(), r.name()
 	case 0x02:
 		a.outer = true
 		a.count, a.index = r.u32(), r.u32()

@@ -69,8 +69,8 @@ func TestGrammar(t *testing.T) {
 		"string":   {1, resultStringOrString, "func(a: string) -> result<string, string>"},
 		"ascribed": {1, resultStringOrString, "func(a: string) -> result<string, string>"},
 		"async":    {1, resultOther, "async func(a: string) -> string, lifted with async"},
-		"utf16":    {1, resultOther, "func(a: string) -> string, lifted with string-encoding=utf16"},
-		"latin1":   {1, resultOther, "func(a: string) -> string, lifted with string-encoding=latin1+utf16"},
+		"utf16":    {1, resultString, "func(a: string) -> string"}, // checkABI refuses these two
+		"latin1":   {1, resultString, "func(a: string) -> string"},
 		"all": {8, resultNone,
 			"func(a: record, b: variant, c: flags, d: enum, e: list<record>, f: list<u8, 4>, g: tuple<u8, string>, h: option<string>)"},
 		"rest": {8, resultNone,

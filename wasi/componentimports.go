@@ -31,14 +31,21 @@ const worldSection = "component-type"
 
 // readEmbeddedWorlds reads the imports of a core module's worlds. It ignores a section that it does not understand.
 func (c *componentReader) readEmbeddedWorlds() {
-	coreModule{data: c.binary}.section(coreCustomSection, func(r *wasmReader) {
+	coreModule{data: c.binary}.worldSections(func(s wasmSection) {
+		if s.id == sectionType {
+			s.body.each(func() { c.worldType(s.body, 0) })
+		}
+	})
+}
+
+// worldSections calls visit for each section of a core module's worlds.
+func (m coreModule) worldSections(visit func(wasmSection)) {
+	m.section(coreCustomSection, func(r *wasmReader) {
 		if !bytes.HasPrefix(r.bytes(), []byte(worldSection)) || string(r.take(preambleSize)) != componentPreamble {
 			return
 		}
 		_ = r.sections(func(s wasmSection) error {
-			if s.id == sectionType {
-				s.body.each(func() { c.worldType(s.body, 0) })
-			}
+			visit(s)
 			return nil
 		})
 	})

@@ -43,8 +43,8 @@ type typeDef struct {
 
 // funcDef is a function in a component's index space.
 type funcDef struct {
-	at     int    // position of its type's definition in the binary; 0: unknown
-	unlike string // the option that makes its ABI unsupported
+	at    int  // position of its type's definition in the binary; 0: unknown
+	async bool // it is lifted with an ABI that the host lacks
 }
 
 // defineTypes reads a type section. It counts the items after one that is not understood,
@@ -78,7 +78,7 @@ func (c *componentReader) signature(f funcDef) signature {
 	for range s.params {
 		r.skip("nv")
 	}
-	if t, there := r.resultList(); f.unlike == "" {
+	if t, there := r.resultList(); !f.async {
 		s.result = c.resultKind(t, there)
 	}
 	return s
@@ -141,8 +141,8 @@ func (c *componentReader) spell(f funcDef) string {
 			t.value(result)
 		}
 	}
-	if f.unlike != "" {
-		t.add(", lifted with ", f.unlike)
+	if f.async {
+		t.add(", lifted with async")
 	}
 	return t.String()
 }

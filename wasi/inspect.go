@@ -34,7 +34,7 @@ type Export struct {
 }
 
 // Inspect returns a report on a binary. It returns an error if the binary cannot be compiled: it is not valid
-// WebAssembly, is a composed component, or uses a feature of WebAssembly that the host lacks.
+// WebAssembly, is a composed component, or uses a feature of WebAssembly or an ABI that the host lacks, such as UTF-16.
 func (h *Host) Inspect(ctx context.Context, binary []byte) (*Report, error) {
 	g, err := h.load(ctx, binary)
 	if err != nil {
@@ -109,6 +109,9 @@ func (g *Guest) invocable() []string {
 // load compiles a binary, even if it cannot run.
 func (h *Host) load(ctx context.Context, binary []byte) (*Guest, error) {
 	c, err := unwrap(binary)
+	if err == nil {
+		err = c.checkABI(binary)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("wasi: %w", err)
 	}
