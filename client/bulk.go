@@ -54,7 +54,7 @@ func (b *Bucket) getBatches(ctx context.Context, keys []string) ([]*kv.Pair, err
 // of later batches are not applied. Settle unknown outcomes with Client.Retry first, and then call
 // SetBulk with the result of kv.NotApplied. All batches go to the same contents; see ErrBucketReplaced.
 func (b *Bucket) SetBulk(ctx context.Context, pairs []kv.Pair) error {
-	if err := cmp.Or(b.c.checkOpen(), kv.CheckTTL(b.ttl), b.c.bulkLimits().CheckPairs(pairs)); err != nil {
+	if err := cmp.Or(b.c.checkOpen(), checkTTL(b.ttl), b.c.bulkLimits().CheckPairs(pairs)); err != nil {
 		return err
 	}
 	return b.writeBatches(resend.Write{

@@ -8,8 +8,15 @@ import (
 
 // prepareChanges returns a caller's changes with the bucket's TTL.
 func (b *Bucket) prepareChanges(changes []kv.Change) ([]kv.Change, error) {
-	if err := kv.CheckTTL(b.ttl); err != nil {
+	if err := checkTTL(b.ttl); err != nil {
 		return nil, err
+	}
+	for i := range changes {
+		if ttl := changes[i].TTL; ttl > 0 { // the coordinator checks the others
+			if err := checkTTL(ttl); err != nil {
+				return nil, err
+			}
+		}
 	}
 	if b.ttl == 0 {
 		return changes, nil

@@ -2,12 +2,13 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/manykv/manykv/kv"
 )
 
-// Expiring returns the same bucket with a TTL of at most kv.MaxTTL for every pair that Set,
+// Expiring returns the same bucket with a TTL from 1 ms to kv.MaxTTL for every pair that Set,
 // SetMany, CompareAndSwap, CompareAndSwapMany or a Writer writes.
 // Pairs expire up to 0.1 s late, never early. Time
 // without a leader (during an election, or while a majority is lost) does not count, and a crash
@@ -21,6 +22,15 @@ func (b *Bucket) Expiring(ttl time.Duration) *Bucket {
 	at := *b
 	at.ttl = ttl
 	return &at
+}
+
+// checkTTL is kv.CheckTTL, and also refuses what is probably a number without its unit, such as 3600. TTLs that are read
+// are whole milliseconds, so they pass.
+func checkTTL(ttl time.Duration) error {
+	if ttl > 0 && ttl < time.Millisecond {
+		return fmt.Errorf("%w: a TTL of %v, want at least 1ms; a time.Duration needs a unit, as in %d*time.Second", kv.ErrInvalid, ttl, int64(ttl))
+	}
+	return kv.CheckTTL(ttl)
 }
 
 // Items returns one element for each key, in the order of keys: the value with its version, type and

@@ -19,6 +19,9 @@ func (b *Bucket) CompareAndSwapMany(ctx context.Context, swaps []kv.Swap) ([]kv.
 	if len(swaps) == 0 {
 		return nil, b.c.checkOpen()
 	}
+	if err := checkTTL(b.ttl); err != nil {
+		return slices.Repeat([]kv.SwapResult{{Err: err}}, len(swaps)), err
+	}
 	changes := make([]kv.Change, len(swaps))
 	for i, s := range swaps {
 		changes[i] = kv.Change{Key: s.Key, Check: true, Version: s.Version, Do: kv.ChangeSet, Value: s.Value, TTL: b.ttl}
@@ -44,6 +47,9 @@ func (b *Bucket) CompareAndSwapMany(ctx context.Context, swaps []kv.Swap) ([]kv.
 func (b *Bucket) IncrementMany(ctx context.Context, increments []kv.Increment) ([]kv.IncrementResult, error) {
 	if len(increments) == 0 {
 		return nil, b.c.checkOpen()
+	}
+	if err := checkTTL(b.ttl); err != nil {
+		return slices.Repeat([]kv.IncrementResult{{Err: err}}, len(increments)), err
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()

@@ -29,7 +29,7 @@ const maxConflictPause = 250 * time.Millisecond
 // call Client.Retry instead. If that returns kv.ErrConflict, nothing was stored, and Update is safe
 // to call again.
 func (b *Bucket) Update(ctx context.Context, key string, modify func(value []byte, found bool) ([]byte, error)) error {
-	if err := cmp.Or(b.c.cfg.Limits.CheckKey(key), kv.CheckTTL(b.ttl)); err != nil {
+	if err := cmp.Or(b.c.cfg.Limits.CheckKey(key), checkTTL(b.ttl)); err != nil {
 		return err
 	}
 	ctx, cancel := b.c.deadline(ctx)

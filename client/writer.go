@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -108,10 +109,10 @@ func (b *Bucket) NewWriter(cfg WriterConfig) *Writer {
 }
 
 // Set copies value and queues the write. While the Writer is full, Set waits until ctx ends. It
-// returns an error, and does not queue the write, if the key or value is invalid, the Writer is
+// returns an error, and does not queue the write, if the key, value or TTL is invalid, the Writer is
 // closed, or 10,000 writes (or 64 MiB of them) have failed since the last Flush.
 func (w *Writer) Set(ctx context.Context, key string, value []byte) error {
-	if err := w.b.c.cfg.Limits.CheckPairs([]kv.Pair{{Key: key, Value: value}}); err != nil {
+	if err := cmp.Or(checkTTL(w.b.ttl), w.b.c.cfg.Limits.CheckPairs([]kv.Pair{{Key: key, Value: value}})); err != nil {
 		return err
 	}
 	value = slices.Clone(value)
