@@ -160,6 +160,7 @@ func (f *feed) report(ctx context.Context, handle uint64, after []coordinator.Wa
 		if after != nil && bucketid.Generation(handle) > bucketid.FirstGeneration { // its pairs have come without events
 			f.mu.Lock()
 			f.dropCaches()
+			f.subscribers.disconnect()
 			f.mu.Unlock()
 		}
 		err := changes.Follow(ctx, handle, after, f.tell)

@@ -213,12 +213,19 @@ func TestNotificationsContinueAfterASwitch(t *testing.T) {
 	t.Parallel()
 	r := newReloader(t, 1)
 	addr := r.serve()
-	caching, subscriber := tracker(t, addr, ""), dial(t, addr)
-	subscriber.run("subscribe __keyspace@0__:k")
+	caching := tracker(t, addr, "")
+	subscribe := func() *wire {
+		w := dial(t, addr)
+		w.run("subscribe __keyspace@0__:k")
+		return w
+	}
+	subscriber := subscribe()
 	for value := range 3 { // the first load takes a free name
 		caching.run("get a") // a client that has read nothing is not notified
 		r.reload(value)
 		caching.expect("", dropAll)
+		subscriber.ended() // it gets no events for the replacement
+		subscriber = subscribe()
 		caching.expect("get k\r\n", "_")
 		dial(t, addr).matches("set k 1", ".OK")
 		caching.expect("", changed("k"))
