@@ -32,25 +32,25 @@ type WatchOptions struct {
 // value share no memory with other events.
 type Event struct {
 	kv.Event
-	token, before string
+	before, after watch.Position
 }
 
 // newEvent copies an event out of its response. Callers keep some values for long, and each would
 // otherwise keep a whole response alive. The gateways only forward events, so package watch doesn't copy.
-func newEvent(e kv.Event, before, token string) Event {
+func newEvent(e kv.Event, before, after watch.Position) Event {
 	e.Key, e.Value = strings.Clone(e.Key), bytes.Clone(e.Value)
-	return Event{Event: e, token: token, before: before}
+	return Event{Event: e, before: before, after: after}
 }
 
-// Token returns a token for WatchOptions.From. A watch that resumes there may repeat some earlier
-// events, but misses none after this one. The token is empty between kv.EventReset and
-// kv.EventReady.
-func (e *Event) Token() string { return e.token }
+// Token returns a token for WatchOptions.From. A watch that resumes there misses no event after this one, and
+// rarely repeats earlier ones. After an event between kv.EventReset and kv.EventReady, it continues with the
+// remaining pairs, without another kv.EventReset. So save a token only together with the effects of all events up to it.
+func (e *Event) Token() string { return e.after.Token() }
 
 // TokenBefore returns a token for WatchOptions.From that misses neither this event nor a later one.
 // Use it to resume if you could not handle the first event, and so have no earlier Token. It is empty
-// for the events with which WatchOptions.Present starts: repeat that watch instead.
-func (e *Event) TokenBefore() string { return e.before }
+// for the kv.EventReset with which WatchOptions.Present starts: repeat that watch instead.
+func (e *Event) TokenBefore() string { return e.before.Token() }
 
 // Watch yields the changes of a bucket's keys until ctx ends or the caller stops. Each change of a
 // key is reported at least once, and in order, even when leaders change. Changes of different keys
@@ -115,43 +115,33 @@ func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, e
 	if b.level == kv.Leader { // a weaker level could miss a change that precedes the first event
 		existing.from = b.reads
 	}
-	reset := func(before string) error {
-		return w.Reset(ctx, existing, func(events []kv.Event) error {
-			for _, e := range events {
-				told := newEvent(e, before, "")
-				if e.Kind == kv.EventReady {
-					told.token = w.Token()
-				}
-				if !yield(told, nil) {
-					return errStopped
-				}
+	var before watch.Position
+	initial := o.Present && o.From == ""
+	tell := func(events []kv.Event) error {
+		for i, e := range events {
+			after := w.After(i)
+			e.Initial, initial = initial, false
+			if !yield(newEvent(e, before, after), nil) {
+				return errStopped
 			}
-			return nil
-		})
+			before = after
+		}
+		return nil
 	}
-	switch {
-	case o.From != "":
-	case o.Present:
-		err = reset("")
-	default:
+	if initial {
+		err = w.Reset(ctx, existing, tell)
+	} else if o.From == "" {
 		err = w.Begin(ctx)
 	}
 	for err == nil {
-		before := w.Token()
+		before = w.Position()
 		var events []kv.Event
 		var gone bool
-		events, gone, err = w.Next(ctx)
-		for i, e := range events {
-			token := before // until all of them were seen
-			if i == len(events)-1 {
-				token = w.Token()
-			}
-			if !yield(newEvent(e, before, token), nil) {
-				return nil
-			}
+		if events, gone, err = w.Next(ctx); err == nil {
+			err = tell(events)
 		}
 		if err == nil && gone {
-			err = reset(before)
+			err = w.Reset(ctx, existing, tell)
 		}
 	}
 	switch {

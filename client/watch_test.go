@@ -52,8 +52,8 @@ func TestTokenBefore(t *testing.T) {
 			return e
 		}
 		w := pullWatch(t, r.open(), "")
-		if e := next(w); e.TokenBefore() != "" {
-			t.Errorf("the start of Present has the token %q, which would skip the existing pairs", e.TokenBefore())
+		if e := next(w); e.TokenBefore() != "" || !e.Initial {
+			t.Errorf("Present starts with %+v after the token %q, want an initial reset after none", e.Event, e.TokenBefore())
 		}
 		w.expect(kv.EventSet, "1")
 		w.expect(kv.EventReady, "")
@@ -64,11 +64,14 @@ func TestTokenBefore(t *testing.T) {
 		again.expect(kv.EventSet, "x")
 
 		r.replace()
-		w.expect(kv.EventReset, "")
-		pair := next(w)
-		if pair.TokenBefore() == "" {
-			t.Fatal("a pair of the new contents has no token before it")
+		reset := next(w)
+		if reset.Kind != kv.EventReset || reset.Initial {
+			t.Errorf("got %+v, want a reset that is not initial", reset.Event)
 		}
-		pullWatch(t, r.open(), pair.TokenBefore()).expectReset("2")
+		pullWatch(t, r.open(), reset.TokenBefore()).expectReset("2")
+		pair := next(w)
+		again = pullWatch(t, r.open(), pair.TokenBefore())
+		again.expect(kv.EventSet, "2")
+		again.expect(kv.EventReady, "")
 	})
 }

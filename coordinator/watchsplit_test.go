@@ -251,3 +251,55 @@ func TestAWatchCatchesUpAcrossASplit(t *testing.T) {
 		}
 	})
 }
+
+// A watcher that stops after each change gets each once and in order, although its tokens are from within the answers
+// of several shards, and from before splits.
+func TestAWatchResumesWithinAnswers(t *testing.T) {
+	const keys, rounds = 12, 6
+	for _, page := range []int{0, 5} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newSplitLogs(t, clusterSize{nodes: 3, shards: 2, replicas: 2})
+			l.page = page
+			defer time.Sleep(time.Minute) // requests in the background end, too
+			c := l.nodes[l.m.Nodes[0].ID]
+			w, err := c.Watch(t.Context(), watch.Options{Bucket: testBucket})
+			testkit.Must(t, err)
+			testkit.Must(t, w.Begin(t.Context()))
+			token := w.Token()
+			w.Close()
+			seen := make(map[string]int)
+			takeOne := func() {
+				w, err := c.Watch(t.Context(), watch.Options{Bucket: testBucket, Token: token})
+				testkit.Must(t, err)
+				defer w.Close()
+				var events []kv.Event
+				for gone := false; len(events) == 0; {
+					if events, gone, err = w.Next(t.Context()); gone || err != nil {
+						t.Fatalf("gone: %v, %v", gone, err)
+					}
+				}
+				e := events[0]
+				seen[e.Key]++
+				if string(e.Value) != fmt.Sprint(seen[e.Key]) {
+					t.Fatalf("change %d of %s is %s", seen[e.Key], e.Key, e.Value)
+				}
+				token = w.After(0).Token()
+			}
+			for n := range keys * rounds {
+				l.set(fmt.Sprint("key ", n%keys))
+				if n%20 == 19 {
+					l.split(t)
+					for _, c := range l.nodes {
+						c.UseMap(l.m)
+					}
+				}
+				if n%2 == 1 {
+					takeOne()
+				}
+			}
+			for range keys * rounds / 2 {
+				takeOne()
+			}
+		})
+	}
+}

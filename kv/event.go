@@ -31,4 +31,7 @@ type Event struct {
 	Key     string
 	Item         // the item that an EventSet wrote
 	Expired bool // the pair of an EventDelete has expired
+	// Initial marks the EventReset with which a watch begins if it was asked for the existing pairs. Unlike other
+	// resets, it does not mean that changes were missed.
+	Initial bool
 }

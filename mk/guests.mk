@@ -117,7 +117,7 @@ test-guests-smoke: build bin/guests/jsguest.wasm ## short form of test-guests (h
 	tools/scripts/test-guests.sh bin/manykv bin/guests smoke
 
 .PHONY: test-watcher
-test-watcher: build bin/guests/validator-js.wasm ## run a JavaScript watcher through a reload of 100,000 pairs (two minutes; node)
+test-watcher: build bin/guests/validator-js.wasm ## run a JavaScript watcher through an import of 100,000 pairs (two minutes; node)
 	tools/scripts/test-watcher.sh bin/manykv bin/guests/validator-js.wasm
 
 .PHONY: c-guests

@@ -103,7 +103,7 @@ func TestGoWatcher(t *testing.T) {
 	}
 	testkit.Must(t, in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventSet, Key: "b", Item: kv.Item{Value: large}}))
 	testkit.Must(t, in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventSet}))
-	testkit.Must(t, in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventReset}))
+	testkit.Must(t, in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventReset, Initial: true}))
 	testkit.Must(t, in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventDelete, Key: "a"}))
 	pairs, err := b.GetMany(t.Context(), []string{"copy of a", "copy of b", "copy of "})
 	if err != nil || pairs[0] != nil || pairs[1] == nil || !bytes.Equal(pairs[1].Value, large) || pairs[2] == nil || len(pairs[2].Value) > 0 {

@@ -7,7 +7,10 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-var errNoWatcher = fmt.Errorf("%w: the guest exports no wasi:keyvalue/watcher", kv.ErrInvalid)
+var (
+	errNoWatcher     = fmt.Errorf("%w: the guest exports no wasi:keyvalue/watcher", kv.ErrInvalid)
+	errMissedChanges = fmt.Errorf("%w: the watch has missed changes, or the bucket was replaced, and the guest cannot be told which keys are gone", kv.ErrConflict)
+)
 
 // Watches reports whether NewWatcher and Instance.Tell can be used: the guest exports wasi:keyvalue/watcher.
 func (g *Guest) Watches() bool {
@@ -64,15 +67,23 @@ func (in *Instance) needsRenewal() bool {
 	return in.handles.halfFull() || in.system != nil && in.system.HalfFull()
 }
 
-// Tell calls the guest's on-set or on-delete for a change in the bucket that an identifier opens. It ignores events
-// without a key (kv.EventReset, kv.EventReady), which the interface does not have. It fails when the guest has too
-// many open handles; a [Watcher] avoids that.
+// Tell calls the guest's on-set or on-delete for a change in the bucket that an identifier opens. It fails when
+// the guest has too many open handles; a [Watcher] avoids that.
+//
+// The interface has no reset, so a guest would never learn of the keys that were deleted meanwhile. Tell therefore
+// returns kv.ErrConflict for a kv.EventReset that is not Initial: discard what the guest has derived from the bucket,
+// and start a new watch with the existing pairs. Tell ignores the initial reset and kv.EventReady.
 func (in *Instance) Tell(ctx context.Context, identifier string, e *kv.Event) error {
 	function := in.guest.entry.onSet
 	switch e.Kind {
 	case kv.EventSet:
 	case kv.EventDelete:
 		function = in.guest.entry.onDelete
+	case kv.EventReset:
+		if !e.Initial {
+			return errMissedChanges
+		}
+		return nil
 	default:
 		return nil
 	}

@@ -145,3 +145,18 @@ func TestWatcherRenewsInstancesThatKeepHandles(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyAnInitialResetIsIgnored(t *testing.T) {
+	var m countingGuest
+	m.add(onSetName, 5, nil)
+	m.add(onDeleteName, 3, nil)
+	ctx := t.Context()
+	w, err := m.compile(t).NewWatcher(ctx, Process{Open: NewMemory(kv.Limits{}).Open})
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, w.Close(ctx)) }()
+	testkit.Must(t, w.Tell(ctx, "", &kv.Event{Kind: kv.EventReset, Initial: true}))
+	testkit.Must(t, w.Tell(ctx, "", &kv.Event{Kind: kv.EventReady}))
+	if err := w.Tell(ctx, "", &kv.Event{Kind: kv.EventReset}); !errors.Is(err, kv.ErrConflict) {
+		t.Errorf("got %v for a later reset, want kv.ErrConflict", err)
+	}
+}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/wasi"
 )
 
@@ -25,9 +26,12 @@ Writes of a key that are applied together are one change, with the last value.
 A guest that drops its handles keeps one instance. One that leaves them to a garbage collector,
 as JavaScript does, gets a new instance at least every 25,000 changes, and loses its variables.
 
-If the guest fails or exits, the command exits and prints a token. Pass it to --from to continue
-without missing a change. There is no token while --present reads the existing pairs: repeat
-the command instead.
+If the guest fails or exits, or after Ctrl-C, the command prints a token. Pass it to --from to
+continue without missing a change.
+
+The command fails if the bucket is replaced, or if the nodes no longer have the changes that it
+needs, because the guest cannot be told which keys are gone. Discard what the guest has derived
+from the bucket, and start again with --present and without --from.
 ` + guestHelp + exitsHelp
 
 // wasmWatch calls a guest for each change of a bucket.
@@ -76,7 +80,16 @@ func (w *wasmWatch) run(ctx context.Context, t *cli, file string, chosen bool) e
 		if err != nil {
 			return err
 		}
-		err = watchChanges(ctx, b, w.watch, func(e *client.Event) error { return watcher.Tell(ctx, w.id, &e.Event) })
+		token, err := watchChanges(ctx, b, w.watch, func(e *client.Event) error {
+			err := watcher.Tell(ctx, w.id, &e.Event)
+			if err != nil && e.Kind == kv.EventReset { // every token would lead to this reset again
+				return exitcode.Hint(err, "discard what the guest has derived from the bucket, and start again with --present and without --from")
+			}
+			return err
+		})
+		if err == nil && token != "" {
+			t.Err.Printf("hint: %s\n", continueHint(token))
+		}
 		_, exited := errors.AsType[*wasi.ExitError](err)
 		if hinted, ok := errors.AsType[exitcode.Hinted](err); ok && exited { // ownExit keeps only the code
 			t.Err.Printf("manykv: %v\nhint: %s\n", err, hinted.Hint)

@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -51,4 +52,26 @@ func testFailingWatchers(t *testing.T, s *site) {
 		w.ends(os.Interrupt)
 		s.must("", "bucket", "delete", bucket, "--yes")
 	}
+	testResetStopsWatcher(t, s)
+}
+
+// testResetStopsWatcher checks that a guest does not continue after a replacement.
+func testResetStopsWatcher(t *testing.T, s *site) {
+	s.must("", "set", "reloaded", "gone", "1", "--create")
+	s.must("", "set", "reloaded-next", "new", "1", "--create")
+	watch := func(code string, flags ...string) []string {
+		return append([]string{"wasm", "watch", guestFile(t, watcherThat(code)), "--bucket-map", "=reloaded"}, flags...)
+	}
+	const trap, nothing = "\x00\x01\x01\x01", "\x01\x01\x01\x01"
+	r := s.exec("", watch(trap, "--present")...) // the guest gets past the initial reset, and fails at the pair
+	hint := regexp.MustCompile(`hint: continue with --from (\S+)`).FindStringSubmatch(r.stderr)
+	if hint == nil {
+		t.Fatalf("got %+v, want a token among the existing pairs", r)
+	}
+	s.must("", "bucket", "replace", "reloaded", "--with", "reloaded-next")
+	r = s.exec("", watch(nothing, "--present", "--from", hint[1])...)
+	if r.code != exitcode.Failed || !strings.Contains(r.stderr, "which keys are gone") || strings.Contains(r.stderr, "continue with") {
+		t.Errorf("after a replacement: got %+v, want a failure without a token", r)
+	}
+	s.must("", "bucket", "delete", "reloaded", "--yes")
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,13 +18,13 @@ const watchHelp = `Print the changes of a bucket as they happen, one line of JSO
 
   {"event":"set","key":"a","value":"1","version":71,"token":"AQ…"}
   {"event":"delete","key":"a","token":"AQ…"}     deleted, or expired
-  {"event":"reset"}                              changes were missed; all existing pairs follow
+  {"event":"reset","token":"AQ…"}                changes were missed; all existing pairs follow
   {"event":"ready","token":"AQ…"}                end of the existing pairs
 
 Binary values and hashes have the same form as in the output of get-many. Each change
 of a key is printed at least once, in order; changes of different keys may be reordered.
 Writes of a key that are applied together are one change, with the last value.
---from TOKEN continues after an earlier watch, whose last changes may be repeated. The nodes
+--from TOKEN continues after the line with that token, even among the existing pairs. The nodes
 keep only recent changes: after a long pause, a watch starts with "reset". It also gets one
 when the bucket is replaced.
 
@@ -39,7 +38,8 @@ func watchCommand(t *cli) *cobra.Command {
 		Short: "Print the changes of a bucket as they happen",
 		Long:  watchHelp,
 		RunE: t.inBucket(func(ctx context.Context, b *client.Bucket, _ []string) error {
-			return watchChanges(ctx, b, o, func(e *client.Event) error { return t.Out.JSON(lineOfEvent(e)) })
+			_, err := watchChanges(ctx, b, o, func(e *client.Event) error { return t.Out.JSON(lineOfEvent(e)) })
+			return err
 		}),
 	}
 	watchFlags(cmd, &o, "continue after this `token`, printed by an earlier watch; if empty, start from now")
@@ -63,32 +63,37 @@ type eventLine struct {
 	Token   string  `json:"token,omitempty"`
 }
 
-// watchChanges calls handle for each change until Ctrl-C. Its errors say how to continue from there.
-func watchChanges(ctx context.Context, b *client.Bucket, o client.WatchOptions, handle func(*client.Event) error) error {
-	token := o.From
+// watchChanges calls handle for each change until Ctrl-C, and returns the token from which to continue, if there is
+// one. Its errors say how to continue.
+func watchChanges(ctx context.Context, b *client.Bucket, o client.WatchOptions, handle func(*client.Event) error) (token string, _ error) {
+	var last client.Event // only the last token is needed, so it is encoded at the end
 	for e, err := range b.Watch(ctx, o) {
-		switch {
-		case err == nil:
-			token = cmp.Or(token, e.TokenBefore())
+		if err == nil {
 			err = handle(&e)
-		case errors.Is(err, kv.ErrNoSuchStore):
-			return exitcode.Hint(err, "the bucket was deleted or renamed while it was watched")
-		case o.From != "" && errors.Is(err, kv.ErrInvalid):
-			return exitcode.Hint(err, "without --from, a watch starts from now, or with --present at the existing pairs")
+			if err == nil {
+				last = e
+				continue
+			}
+		} else if errors.Is(err, kv.ErrNoSuchStore) {
+			return "", exitcode.Hint(err, "the bucket was deleted or renamed while it was watched")
+		} else if o.From != "" && errors.Is(err, kv.ErrInvalid) {
+			return "", exitcode.Hint(err, "without --from, a watch starts from now, or with --present at the existing pairs")
 		}
+		token = cmp.Or(e.TokenBefore(), last.Token(), o.From)
+		_, hinted := errors.AsType[exitcode.Hinted](err)
 		switch {
-		case err == nil:
-			token = cmp.Or(e.Token(), token)
 		case ctx.Err() != nil: // Ctrl-C
-			return nil
-		case token != "":
-			return exitcode.Hint(err, fmt.Sprintf("continue with --from %s", token))
+			return token, nil
+		case token == "" || hinted:
+			return token, err
 		default:
-			return err
+			return token, exitcode.Hint(err, continueHint(token))
 		}
 	}
-	return nil
+	return "", nil // not reached: a watch ends with an error
 }
+
+func continueHint(token string) string { return "continue with --from " + token }
 
 func lineOfEvent(e *client.Event) eventLine {
 	line := eventLine{Event: e.Kind.String(), Token: e.Token()}

@@ -12,7 +12,7 @@ import (
 func testWatchEvents(t *testing.T, s *site) {
 	s.must("", "set", "news", "before", "1", "--create")
 	w := s.background("watch", "news", "--present")
-	w.says(`{"event":"reset"}`)
+	w.says(`{"event":"reset","token":"`)
 	w.says(`{"event":"set","key":"before","value":"1"`)
 	w.says(`{"event":"ready","token":"`)
 	s.must("", "set", "news", "a", "2", "--ttl", "1h")

@@ -6,6 +6,8 @@
 // are events. The caller's position in a shard is the index of a log entry, which is the same on all
 // replicas. So a watch can resume from another leader, and in another process. Indexes repeat after
 // a rollback, so a position also has the shard time at its index, which the leader checks.
+// Each event has its own position (token.go), even within an answer (seen.go) or among the existing pairs, so a
+// caller that resumes always advances.
 //
 // A Watcher delivers the events of each key in order, or reports that some are gone; Reset then reports
 // the existing pairs. While its caller is busy, it reads ahead (readahead.go). A replaced bucket is

@@ -2,7 +2,7 @@ package watch
 
 import (
 	"context"
-	"sync/atomic"
+	"slices"
 	"time"
 
 	"github.com/manykv/manykv/coordinator/route"
@@ -25,10 +25,39 @@ const (
 
 // backlog holds results that the caller has not received yet.
 type backlog struct {
-	events []kv.Event
-	bytes  int
-	gone   bool
-	err    error
+	events   []kv.Event
+	progress []progress // after each event
+	steps    []step
+	bytes    int
+	gone     bool
+	err      error
+}
+
+// add appends the events of an answer, except for the first ones that the caller has seen.
+func (b *backlog) add(s step, events []kv.Event, dropped int) {
+	if len(events) == 0 {
+		for i, earlier := range slices.Backward(b.steps) {
+			if earlier.to.Shard == s.to.Shard { // otherwise the steps of a quiet shard would pile up
+				b.steps[i].to = s.to
+				return
+			}
+		}
+	}
+	b.events = append(b.events, events[dropped:]...)
+	b.progress = slices.Grow(b.progress, len(events)-dropped)
+	within := progress{steps: len(b.steps)}
+	for i := range events {
+		if i == len(events)-1 {
+			within = progress{steps: within.steps + 1}
+		} else {
+			within.seen = within.seen.and(&events[i])
+		}
+		if i >= dropped {
+			b.progress = append(b.progress, within)
+			b.bytes += eventOverhead + len(events[i].Key) + len(events[i].Value)
+		}
+	}
+	b.steps = append(b.steps, s)
 }
 
 func (b *backlog) empty() bool { return len(b.events) == 0 && !b.gone && b.err == nil }
@@ -36,8 +65,7 @@ func (b *backlog) empty() bool { return len(b.events) == 0 && !b.gone && b.err =
 // readAhead is the state of a Watcher's background goroutine.
 type readAhead struct {
 	backlog backlog
-	urgent  atomic.Bool // the backlog should be delivered soon, because reading ends or has ended
-	stop    func()      // ends the goroutine and waits for it; nil if none is scheduled
+	stop    func() // ends the goroutine and waits for it; nil if none is scheduled
 }
 
 // startReadAhead hands parts, asks and the backlog to a goroutine, until stopReadAhead is called.
@@ -73,18 +101,13 @@ func (w *Watcher) fillBacklog(ctx context.Context) {
 	for ctx.Err() == nil {
 		reserved := len(w.asks.taken) > 0 // asks.next would release this memory while it is in use
 		if reserved || b.bytes >= maxBytes || b.gone || b.err != nil {
-			w.ahead.urgent.Store(true)
 			return
 		}
-		events, gone, err := w.take(w.asks.next(ctx))
-		if ctx.Err() != nil && route.Passes(err) {
-			err = nil
+		answers, err := w.asks.next(ctx)
+		w.take(b, answers)
+		if ctx.Err() == nil || !route.Passes(err) {
+			b.err = err
 		}
-		b.events, b.gone, b.err = append(b.events, events...), gone, err
-		for i := range events {
-			b.bytes += eventOverhead + len(events[i].Key) + len(events[i].Value)
-		}
-		w.ahead.urgent.Store(b.bytes >= maxBytes/2)
 	}
 }
 
@@ -93,7 +116,6 @@ func (w *Watcher) takeBacklog() backlog {
 	w.stopReadAhead()
 	b := w.ahead.backlog
 	w.ahead.backlog = backlog{}
-	w.ahead.urgent.Store(false)
 	return b
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/coordinator/scan"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
@@ -153,8 +154,7 @@ func TestADeletionDoesNotOvertakeItsListedKey(t *testing.T) {
 		s, w := watchBusyShard(t, 1, 1)
 		w.options.KeysOnly = true
 		w.ahead.backlog.events = []kv.Event{{Kind: kv.EventDelete, Key: "k"}}
-		w.ahead.urgent.Store(true)
-		_, err := w.presentItems(t.Context(), s, []string{"k"}, func(events []kv.Event) error {
+		_, err := w.presentItems(t.Context(), s, []string{"k"}, func(int) scan.Rest { return scan.Rest{} }, func(events []kv.Event) error {
 			if events[0].Kind != kv.EventSet {
 				t.Errorf("got %+v before the listed key", events)
 			}

@@ -31,25 +31,47 @@ type PresentReads interface {
 // Reset reports all existing pairs, between kv.EventReset and kv.EventReady, together with changes
 // made meanwhile, so that nodes don't forget events before they are requested. It may report a pair
 // or a change twice. While nodes are unavailable or busy, or tell returns that it is busy, it waits
-// until ctx ends.
+// until ctx ends. A Watcher whose token is from an unfinished Reset continues that one, without
+// another kv.EventReset.
 func (w *Watcher) Reset(ctx context.Context, reads PresentReads, tell func(events []kv.Event) error) error {
 	w.reads = firstReads
 	for {
-		if err := w.begin(ctx, true); err != nil {
-			return err
+		gone, err := w.beginListing(ctx, tell)
+		if !gone && err == nil {
+			gone, err = w.present(ctx, reads, tell)
 		}
-		if err := tell([]kv.Event{{Kind: kv.EventReset}}); err != nil {
-			return err
-		}
-		gone, err := w.present(ctx, reads, tell)
 		replaced, err := w.rebindIfRefused(ctx, err)
 		if err != nil {
 			return err
 		}
+		w.listing = listing{}
 		if !gone && !replaced {
-			return tell([]kv.Event{{Kind: kv.EventReady}})
+			return w.announce(kv.EventReady, tell)
 		}
 	}
+}
+
+// beginListing reports kv.EventReset. If the listing has begun in an earlier Watcher, it reports the changes since then:
+// otherwise the positions of a caller that often stops early would grow old.
+func (w *Watcher) beginListing(ctx context.Context, tell func(events []kv.Event) error) (gone bool, err error) {
+	if w.listing.active {
+		changes, gone, err := w.next(ctx)
+		if err == nil {
+			err = w.tellChanges(ctx, changes, tell)
+		}
+		return gone, err
+	}
+	if err := w.begin(ctx, true); err != nil {
+		return false, err
+	}
+	w.listing = listing{active: true, rest: scan.Everything()}
+	return false, w.announce(kv.EventReset, tell)
+}
+
+// announce reports an event without a key.
+func (w *Watcher) announce(kind kv.EventKind, tell func(events []kv.Event) error) error {
+	w.after = func(int) Position { return w.Position() }
+	return tell([]kv.Event{{Kind: kind}})
 }
 
 func (w *Watcher) present(ctx context.Context, reads PresentReads, tell func(events []kv.Event) error) (gone bool, err error) {
@@ -57,25 +79,26 @@ func (w *Watcher) present(ctx context.Context, reads PresentReads, tell func(eve
 	if f.Prefix != "" || w.options.KeysOnly { // all values are read faster in the order in which they are stored
 		f.Order = wire.AnyOrder
 	}
-	walk := scan.NewWalk(func(ctx context.Context, cursor uint64, f wire.Filter) (wire.Page, error) {
+	walk := w.listing.rest.Walk(func(ctx context.Context, cursor uint64, f wire.Filter) (wire.Page, error) {
 		return reads.ListFiltered(ctx, w.options.Bucket, cursor, f)
-	}, f, 0, 0)
-	for {
+	}, f)
+	for !walk.Done() && !gone && err == nil {
 		var page wire.Page
-		err := untilServed(ctx, func(ctx context.Context) (err error) {
+		err = untilServed(ctx, func(ctx context.Context) (err error) {
 			page, err = walk.Next(ctx)
 			return err
 		})
 		if err != nil {
 			return false, err
 		}
-		if gone, err := w.presentItems(ctx, reads, page.Keys, tell); gone || err != nil {
+		restAfter := func(n int) scan.Rest { return walk.RestAfter(w.options.Bucket, &page, n) }
+		if gone, err := w.presentItems(ctx, reads, page.Keys, restAfter, tell); gone || err != nil {
 			return gone, err
 		}
-		if gone, err := w.tellArrived(ctx, tell); walk.Done() || gone || err != nil {
-			return gone, err
-		}
+		w.listing.rest = restAfter(len(page.Keys))
+		gone, err = w.tellArrived(ctx, tell)
 	}
+	return gone, err
 }
 
 // tellArrived reports the changes that have arrived, without waiting for any.
@@ -87,23 +110,25 @@ func (w *Watcher) tellArrived(ctx context.Context, tell func(events []kv.Event) 
 	return gone, err
 }
 
-// presentItems reports the pairs of listed keys.
-func (w *Watcher) presentItems(ctx context.Context, reads PresentReads, keys []string, tell func(events []kv.Event) error) (gone bool, err error) {
+// presentItems reports the pairs of a page's keys. restAfter returns what remains to be listed after n of them.
+func (w *Watcher) presentItems(
+	ctx context.Context, reads PresentReads, keys []string, restAfter func(n int) scan.Rest, tell func(events []kv.Event) error,
+) (gone bool, err error) {
 	var room Reservation
 	if w.options.Reserve != nil {
 		room = w.options.Reserve()
 		defer room.Close()
 	}
-	for len(keys) > 0 {
+	for done := 0; done < len(keys); {
 		// Keys without values are not read again, so a later deletion must not overtake them.
-		if !w.options.KeysOnly && w.ahead.urgent.Load() {
+		if !w.options.KeysOnly {
 			if gone, err := w.tellArrived(ctx, tell); gone || err != nil {
 				return gone, err
 			}
 		}
-		some := keys
+		some := keys[done:]
 		if !w.options.KeysOnly {
-			some = keys[:min(w.reads, len(keys))]
+			some = some[:min(w.reads, len(some))]
 		}
 		events, err := w.readPresent(ctx, reads, room, some)
 		if errors.Is(err, kv.ErrTooLarge) && len(some) > 1 {
@@ -117,14 +142,34 @@ func (w *Watcher) presentItems(ctx context.Context, reads PresentReads, keys []s
 			continue
 		}
 		if err == nil {
-			err = untilServed(ctx, func(context.Context) error { return tell(events) })
+			err = w.tellPairs(ctx, events, some, func(n int) scan.Rest { return restAfter(done + n) }, tell)
 		}
 		if err != nil {
 			return false, err
 		}
-		keys = keys[len(some):]
+		done += len(some)
 	}
 	return false, nil
+}
+
+// tellPairs reports the pairs of those keys that still exist.
+func (w *Watcher) tellPairs(
+	ctx context.Context, pairs []kv.Event, keys []string, restAfter func(n int) scan.Rest, tell func(events []kv.Event) error,
+) error {
+	listed := make([]int, 0, len(pairs)) // for each pair, the number of keys up to its own
+	for i, key := range keys {
+		if n := len(listed); n < len(pairs) && pairs[n].Key == key {
+			listed = append(listed, i+1)
+		}
+	}
+	w.after = func(i int) Position {
+		return Position{delivery: w.delivered, listing: listing{active: true, rest: restAfter(listed[i])}}
+	}
+	if err := untilServed(ctx, func(context.Context) error { return tell(pairs) }); err != nil {
+		return err
+	}
+	w.after, w.listing.rest = nil, restAfter(len(keys)) // after would keep the page alive
+	return nil
 }
 
 // readPresent returns an event for each of the keys that exists.

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"strings"
 	"testing"
@@ -40,6 +41,9 @@ func (s *site) listen(t *testing.T, path, after string) *listener {
 		_ = answer.Body.Close()
 	}}
 	t.Cleanup(l.stop)
+	if query := r.URL.Query(); after == "" && !query.Has("from") && !query.Has("present") {
+		l.expect("start {}") // from here on, every change causes an event
+	}
 	return l
 }
 
@@ -84,10 +88,6 @@ func TestEvents(t *testing.T) {
 	s, b := withBucket(t)
 	s.expect("PUT", b+"/keys/a1", "before", 204, "")
 	l := s.listen(t, b+"/events?prefix=a", "")
-	for l.id == "" { // from here on, every change causes an event
-		l.in.Scan()
-		l.id = strings.TrimPrefix(l.in.Text(), "id: ")
-	}
 	s.expect("PUT", b+"/keys/b", "other", 204, "")
 	s.expect("PUT", b+"/keys/a1", "line\nbreak", 204, "", "Manykv-TTL: 1000")
 	l.expect(`set {"key":"a1","value":"line\nbreak","version":`)
@@ -99,31 +99,48 @@ func TestEvents(t *testing.T) {
 	s.listen(t, b+"/events?prefix=a&from="+l.id, "").expect(`set {"key":"a2","value":"meanwhile"`)
 }
 
-// TestResumeAmongEvents: a client that is interrupted between events that arrived together receives the rest.
+// reconnecting reads events with a new connection for each, and returns how often each has arrived.
+func (s *site) reconnecting(t *testing.T, path, id string, events int) map[string]int {
+	t.Helper()
+	got := make(map[string]int)
+	for range events {
+		l := s.listen(t, path, id)
+		got[l.next()]++
+		l.stop()
+		id = l.id
+	}
+	return got
+}
+
+func (s *site) setKeys(b string, n int) (events map[string]int) {
+	var pairs strings.Builder
+	events = make(map[string]int)
+	for i := range n {
+		events[fmt.Sprintf(`set {"key":"%d"}`, i)] = 1
+		fmt.Fprintf(&pairs, `{"key":"%d","value":"v"}`, i)
+	}
+	s.expect("POST", b+":set-many", pairs.String(), 200, fmt.Sprintf(`{"applied":%d}`+"\n", n))
+	return events
+}
+
+// A client that is interrupted before its first change, and after each change of a batch, receives each once.
 func TestResumeAmongEvents(t *testing.T) {
 	s, b := withBucket(t)
-	l := s.listen(t, b+"/events", "")
-	for l.id == "" {
-		l.in.Scan()
-		l.id = strings.TrimPrefix(l.in.Text(), "id: ")
+	path := b + "/events?keys_only=true"
+	l := s.listen(t, path, "")
+	l.stop()
+	want := s.setKeys(b, 40)
+	if got := s.reconnecting(t, path, l.id, len(want)); !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
-	var pairs strings.Builder
-	want := make(map[string]bool)
-	for i := range 100 {
-		key := fmt.Sprint("key", i)
-		want[key] = true
-		fmt.Fprintf(&pairs, `{"key":%q,"value":"v"}`, key)
-	}
-	s.expect("POST", b+":set-many", pairs.String(), 200, `{"applied":100}`+"\n")
-	for interrupted := false; len(want) > 0; {
-		_, event, _ := strings.Cut(l.next(), `"key":"`)
-		key, _, _ := strings.Cut(event, `"`)
-		delete(want, key)
-		if len(want) == 50 && !interrupted {
-			interrupted = true
-			l.stop()
-			l = s.listen(t, b+"/events", l.id)
-		}
+}
+
+func TestResumeAmongExistingPairs(t *testing.T) {
+	s, b := withBucket(t)
+	want := s.setKeys(b, 40)
+	want["reset {}"], want["ready {}"] = 1, 1
+	if got := s.reconnecting(t, b+"/events?keys_only=true&present=true", "", len(want)); !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 
@@ -183,6 +200,9 @@ func TestEventSourcesConnectAgain(t *testing.T) {
 	if kind := s.expect("GET", path, "", 200, again, accept).Header.Get("Content-Type"); kind != "text/event-stream" {
 		t.Errorf("got Content-Type %q", kind)
 	}
+	// An event without an id would make a client that follows the specification forget its own.
+	s.expect("GET", path, "", 200, "retry: 2000\nevent: end\nid: AQ\ndata: {…", accept, "Last-Event-ID: AQ")
+	s.expect("GET", path+"?from=A%0Adata:x", "", 200, again, accept)
 	s.expect("GET", path, "", 503, "serves the maximum") // a client that is not an EventSource
 	h.Close()
 	s.expect("GET", path, "", 200, again, accept)
@@ -194,8 +214,7 @@ func TestEventSourcesConnectAgain(t *testing.T) {
 	s.expect("GET", path, "", 401, "no user has this secret", accept, "Authorization: Bearer wrong")
 }
 
-// TestEventsWithPresentPairs: a client that is interrupted while it receives the existing pairs receives all of them
-// again.
+// TestEventsWithPresentPairs: a client that a node of 1.5.0 has sent some of the existing pairs receives all of them again.
 func TestEventsWithPresentPairs(t *testing.T) {
 	s, b := withBucket(t)
 	var pairs strings.Builder
@@ -203,11 +222,7 @@ func TestEventsWithPresentPairs(t *testing.T) {
 		fmt.Fprintf(&pairs, `{"key":"%d","value":"%d"}`, i, i)
 	}
 	s.expect("POST", b+":set-many", pairs.String(), 200, `{"applied":1500}`+"\n")
-	interrupted := s.listen(t, b+"/events?present=true", "")
-	interrupted.expect("reset {}")
-	interrupted.expect("set ")
-	interrupted.stop()
-	l := s.listen(t, b+"/events", interrupted.id)
+	l := s.listen(t, b+"/events", "reset")
 	l.expect("reset {}")
 	for range 1500 {
 		l.expect("set ")

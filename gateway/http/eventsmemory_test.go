@@ -49,7 +49,7 @@ func (u *valuesInUse) add(bytes int) {
 
 // countedWatcher counts the bytes of one watch's values.
 type countedWatcher struct {
-	httpapi.Watcher
+	*watch.Watcher
 	all  *valuesInUse
 	held int // since the last Next
 }
@@ -101,14 +101,10 @@ func TestEventsShareMemory(t *testing.T) {
 	begin := cfg.Store.Watch
 	cfg.Store.Watch = func(ctx context.Context, o watch.Options) (httpapi.Watcher, error) {
 		w, err := begin(ctx, o)
-		return &countedWatcher{Watcher: w, all: use}, err
+		return &countedWatcher{Watcher: w.(*watch.Watcher), all: use}, err
 	}
 	s, b := serve(t, cfg), newBucket(t)
 	first := s.listen(t, b+"/events", "")
-	for first.id == "" {
-		first.in.Scan()
-		first.id = strings.TrimPrefix(first.in.Text(), "id: ")
-	}
 	first.stop()
 	for i := range values {
 		s.expect("PUT", fmt.Sprint(b, "/keys/", i), strings.Repeat("x", size), 204, "")

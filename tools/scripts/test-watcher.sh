@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs examples/validator-js on a cluster, through a reload with more pairs than an instance may have handles.
+# Runs examples/validator-js on a cluster, through an import of more pairs than an instance may have handles.
 #
 # usage: tools/scripts/test-watcher.sh [path of the manykv binary] [path of the guest]
 set -euo pipefail
@@ -37,7 +37,7 @@ await 0
 
 # Every hundredth product has no price.
 seq "$pairs" | awk '{ printf "{\"key\":\"p%d\",\"value\":\"{\\\"%s\\\":1}\"}\n", $1, $1 % 100 ? "price" : "name" }' >"$work/products.jsonl"
-run import products "$work/products.jsonl" --replace
+run import products "$work/products.jsonl"
 await $((pairs / 100))
 diff <(seq -f 'p%.0f' 100 100 "$pairs" | sort) <(run keys problems | sort)
 [[ $(run get problems p100) == 'no price' ]]

@@ -123,7 +123,7 @@ func tokenOf(t testing.TB, b *client.Bucket) string {
 	defer cancel()
 	for e, err := range b.Watch(ctx, client.WatchOptions{Present: true}) {
 		testkit.Must(t, err)
-		if e.Token() != "" {
+		if e.Kind == kv.EventReady {
 			return e.Token()
 		}
 	}
