@@ -202,5 +202,8 @@ func testWasmWatch(t *testing.T, s *site) {
 	if code := w.ends(os.Interrupt); code != 0 {
 		t.Errorf("interrupted, it ends with code %d, want 0", code)
 	}
+	if all, _ := w.out.read(); !strings.Contains(all, "hint: continue with --from A") {
+		t.Errorf("interrupted, it prints %q, want a token", all)
+	}
 	s.exec("", "wasm", "watch", conformanceGuest("draft2.wasm"), "--bucket-map", "=copied").mustFail(t, exitcode.Failed, "exports no wasi:keyvalue/watcher")
 }
