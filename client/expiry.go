@@ -10,9 +10,8 @@ import (
 
 // Expiring returns the same bucket with a TTL from 1 ms to kv.MaxTTL for every pair that Set,
 // SetMany, CompareAndSwap, CompareAndSwapMany or a Writer writes.
-// Pairs expire up to 0.1 s late, never early. Time
-// without a leader (during an election, or while a majority is lost) does not count, and a crash
-// of a leader or a restart of all replicas can add up to 5 s. A TTL of 0 means that pairs never expire.
+// Pairs expire up to 0.1 s late, never early, and the TTL also counts while the cluster is down.
+// A TTL of 0 means that pairs never expire.
 //
 // Increment, IncrementMany and Update use the TTL for a key that they create. Change and ChangeMany use it for each
 // kv.ChangeSet that has none of its own; a kv.ChangeTTL keeps its meaning.
