@@ -29,29 +29,29 @@ func TestCallsEndInTime(t *testing.T) {
 		resume := make(chan struct{})
 		defer close(resume)
 		n.hangs(func(byte) { <-resume })
-		check := func(what string, call func() error, want error) {
+		check := func(what string, want error, call func(context.Context) error) {
 			t.Helper()
-			took := elapsed(func() { err = call() })
-			if !errors.Is(err, want) || took > long/2 {
-				t.Errorf("%s: %v after %v, want %v", what, err, took, want)
+			err = unaided(t, call)
+			if !errors.Is(err, want) {
+				t.Errorf("%s: %v, want %v", what, err, want)
 			}
 		}
-		check("get", func() error {
+		get := func(ctx context.Context) error {
 			_, _, err := b.Get(ctx, "a")
 			return err
-		}, kv.ErrUnavailable)
-		check("set", func() error { return b.Set(ctx, "a", nil) }, kv.ErrUnknown)
+		}
+		check("get", kv.ErrUnavailable, get)
+		check("set", kv.ErrUnknown, func(ctx context.Context) error { return b.Set(ctx, "a", nil) })
 		var batch *kv.BatchError
 		if !errors.As(err, &batch) || !slices.Equal(batch.Outcomes, []kv.Outcome{kv.OutcomeUnknown}) {
 			t.Errorf("set: %v, want one unknown outcome", err)
 		}
-		check("create", func() error { return c.CreateBucket(ctx, "two") }, kv.ErrUnknown)
-		short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
-		defer cancel()
-		check("get in less", func() error {
-			_, _, err := b.Get(short, "a")
-			return err
-		}, context.DeadlineExceeded)
+		check("create", kv.ErrUnknown, func(ctx context.Context) error { return c.CreateBucket(ctx, "two") })
+		check("get in less", context.DeadlineExceeded, func(ctx context.Context) error {
+			short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
+			defer cancel()
+			return get(short)
+		})
 	})
 }
 
@@ -99,6 +99,7 @@ func TestTheContextsDeadlineCounts(t *testing.T) {
 func TestClose(t *testing.T) {
 	t.Parallel()
 	eachWay(t, func(t *testing.T, w *fakeCluster, _ *node, cfg client.Config) {
+		cfg.Timeout = forever
 		c, err := client.Open(t.Context(), cfg)
 		testkit.Must(t, err)
 		testkit.Must(t, c.CreateBucket(t.Context(), "files"))
@@ -106,9 +107,7 @@ func TestClose(t *testing.T) {
 		testkit.Must(t, err)
 		testkit.Must(t, c.Close())
 		testkit.Must(t, c.Close())
-		if took := elapsed(func() { err = b.Set(t.Context(), "a", nil) }); took > long/2 {
-			t.Errorf("a set after Close failed after %v", took)
-		}
+		err = unaided(t, func(ctx context.Context) error { return b.Set(ctx, "a", nil) })
 		var batch *kv.BatchError
 		if !errors.Is(err, kv.ErrUnavailable) || !errors.As(err, &batch) || batch.Outcomes[0] != kv.OutcomeNotApplied {
 			t.Errorf("a set after Close: %v, want it not applied", err)

@@ -33,13 +33,32 @@ func promptly(t *testing.T, within time.Duration, call func()) {
 	t.Errorf("each of %d calls took %v or more", tries, within)
 }
 
-// openFails opens a client, which must fail within its time-out.
-func openFails(t *testing.T, cfg client.Config, want error, within time.Duration) error {
+// forever is a time-out that no test outlasts. A call with this time-out can only end for another reason.
+const forever = 24 * time.Hour
+
+// unaided makes a call that must end by itself, and fails the test if it hangs. The call's context has no deadline,
+// because that would replace the client's time-out.
+func unaided(t *testing.T, call func(context.Context) error) error {
 	t.Helper()
-	var err error
-	took := elapsed(func() { _, err = client.Open(t.Context(), cfg) })
-	if !errors.Is(err, want) || took > within {
-		t.Fatalf("%v after %v, want %v within %v", err, took, want, within)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	defer time.AfterFunc(long, cancel).Stop()
+	err := call(ctx)
+	if ctx.Err() != nil {
+		t.Fatalf("the call ended only when it was canceled: %v", err)
+	}
+	return err
+}
+
+// openFails opens a client, which must fail.
+func openFails(t *testing.T, cfg client.Config, want error) error {
+	t.Helper()
+	err := unaided(t, func(ctx context.Context) error {
+		_, err := client.Open(ctx, cfg)
+		return err
+	})
+	if !errors.Is(err, want) {
+		t.Fatalf("got %v, want %v", err, want)
 	}
 	return err
 }
@@ -50,22 +69,22 @@ func TestOpenWithoutACluster(t *testing.T) {
 	nobody := silence(t)
 	cfg := w.config(nobody)
 	cfg.Timeout = 300 * time.Millisecond
-	if err := openFails(t, cfg, kv.ErrUnavailable, long); !strings.Contains(err.Error(), nobody) {
+	if err := openFails(t, cfg, kv.ErrUnavailable); !strings.Contains(err.Error(), nobody) {
 		t.Errorf("%v does not say who was asked", err)
 	}
 
 	cfg.Addrs = []string{nobody, silence(t)}
-	if err := openFails(t, cfg, kv.ErrUnavailable, long); !strings.Contains(err.Error(), "no node answers at "+strings.Join(cfg.Addrs, ", ")) {
+	if err := openFails(t, cfg, kv.ErrUnavailable); !strings.Contains(err.Error(), "no node answers at "+strings.Join(cfg.Addrs, ", ")) {
 		t.Errorf("%v does not say who was asked", err)
 	}
 
 	forming := w.node("n1")
 	forming.status = []byte(`{"reason":"no other node is here"}`)
 	for _, cfg.Addrs = range [][]string{{forming.addr}, {forming.addr, nobody}, {nobody, forming.addr}} {
-		err := openFails(t, cfg, kv.ErrUnavailable, long)
+		err := openFails(t, cfg, kv.ErrUnavailable)
 		for cfg.Timeout < long/4 && !strings.Contains(err.Error(), "node n1") { // on a busy machine the node may not answer in time
 			cfg.Timeout *= 2
-			err = openFails(t, cfg, kv.ErrUnavailable, long)
+			err = openFails(t, cfg, kv.ErrUnavailable)
 		}
 		if !strings.Contains(err.Error(), "node n1 is not a member of a cluster yet: no other node is here") {
 			t.Errorf("%v does not say what is missing", err)
@@ -86,8 +105,9 @@ func TestOpenWithTheWrongCertificate(t *testing.T) {
 	n := w.node("n1")
 	w.form(n)
 	for _, cluster := range []string{"test", "other"} {
-		stranger := newFakeCluster(t, cluster)
-		openFails(t, stranger.config(n.addr), kv.ErrAccessDenied, long/2)
+		cfg := newFakeCluster(t, cluster).config(n.addr)
+		cfg.Timeout = forever
+		openFails(t, cfg, kv.ErrAccessDenied)
 	}
 }
 
@@ -97,7 +117,9 @@ func TestOpenWithTheWrongCertificateAndASilentNode(t *testing.T) {
 	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
-	openFails(t, newFakeCluster(t, "test").config(n.addr, silence(t)), kv.ErrAccessDenied, long/2)
+	cfg := newFakeCluster(t, "test").config(n.addr, silence(t))
+	cfg.Timeout = forever
+	openFails(t, cfg, kv.ErrAccessDenied)
 }
 
 // A node of another cluster among the addresses does no harm while another node answers.

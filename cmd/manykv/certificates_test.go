@@ -63,11 +63,8 @@ func TestANodeWaitsForACertificate(t *testing.T) {
 	s.runUntil(func(r result) bool {
 		return r.code == exitcode.Failed && strings.Contains(r.stderr, ended) && strings.Contains(r.stderr, "manykv cert renew")
 	}, "health", "--http", http, "--ready")
-	start := time.Now()
-	s.run("", "status", "--config", "client.toml", "--timeout", testkit.Limit.String()).mustFail(t, exitcode.Failed, "that of manykv://lone/client/app "+ended)
-	if took := time.Since(start); took > testkit.Limit/2 {
-		t.Errorf("the client took %v to say that its certificate expired", took)
-	}
+	// With this time-out, the test would hang if the client retried with its expired certificate.
+	s.run("", "status", "--config", "client.toml", "--timeout", "24h").mustFail(t, exitcode.Failed, "that of manykv://lone/client/app "+ended)
 
 	certify("n1", "node/n1", 100)
 	certify("app", "client/app", 5)

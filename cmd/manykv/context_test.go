@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/cmd/internal/local"
 	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestWhichClusterIsUsed tests the order in 'manykv help connection', from last to first: each step overrides those before
@@ -146,10 +148,14 @@ func TestNobodyIsWaitedForLong(t *testing.T) {
 	writeFile(t, dir, local.PlanFile, nil)
 	p, _, stderr := newProgram("")
 	p.conn.timeoutSet, p.Attended = false, true
+	p.conn.timeout = 24 * time.Hour // only answerWait can end the wait
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	defer time.AfterFunc(testkit.Limit, cancel).Stop()
 	start := time.Now()
-	code := p.run(t.Context(), []string{"get", "files", "k", "--config", config})
+	code := p.run(ctx, []string{"get", "files", "k", "--config", config})
 	want := "manykv: unavailable: no node answers at " + addr + "\nhint: is the cluster running? 'manykv up --dir " + dir + "' starts it\n"
-	if took := time.Since(start); code != exitcode.Failed || !strings.HasSuffix(stderr.String(), want) || took < answerWait || took >= callTimeout {
+	if took := time.Since(start); code != exitcode.Failed || !strings.HasSuffix(stderr.String(), want) || took < answerWait || ctx.Err() != nil {
 		t.Errorf("got exit code %d after %v and\n%s\nwant %d after %v and\n%s", code, took, stderr, exitcode.Failed, answerWait, want)
 	}
 }

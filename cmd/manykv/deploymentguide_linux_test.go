@@ -70,8 +70,10 @@ func newDeployment(t *testing.T) *deployment {
 		adapted = append(adapted, name+":7400", d.addr(i))
 		testkit.Must(t, os.Mkdir(filepath.Join(dir, name), 0o700))
 	}
+	// On a busy machine, a node may count as slow, and status would print something else than the guide.
+	env := []string{"XDG_CONFIG_HOME=" + t.TempDir(), "MANYKV_AVOID_SLOW_NODES=false"}
 	d.reader = &reader{
-		site:      &site{t: t, dir: dir, env: []string{"XDG_CONFIG_HOME=" + t.TempDir()}},
+		site:      &site{t: t, dir: dir, env: env},
 		adapt:     strings.NewReplacer(adapted...),
 		functions: remoteCommands,
 	}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -112,10 +111,6 @@ func (r *reader) paste(page, beginning string) (output string) {
 	}
 	for _, step := range strings.Split("\n"+block, "\n"+prompt)[1:] {
 		command, shown, _ := strings.Cut(step, "\n")
-		if strings.HasPrefix(command, "manykv status") { // on a busy machine, it may warn of a slow node for a while
-			output += r.repeatUntilItPrints(command, shown)
-			continue
-		}
 		got := r.runBlock(r.functions + command)
 		if !hasLines(got, shown) {
 			r.t.Errorf("%s: %s\nprints\n%s\nbut the page shows\n%s", page, command, got, shown)
@@ -123,18 +118,6 @@ func (r *reader) paste(page, beginning string) (output string) {
 		output += got
 	}
 	return output
-}
-
-func (r *reader) repeatUntilItPrints(command, shown string) (got string) {
-	r.t.Helper()
-	testkit.Eventually(r.t, func() string {
-		got = r.runBlock(r.functions + command)
-		if !hasLines(got, shown) {
-			return fmt.Sprintf("%s\nprints\n%s\nbut the page shows\n%s", command, got, shown)
-		}
-		return ""
-	})
-	return got
 }
 
 // hasLines reports whether the output has all shown lines in their order, except ellipses. On a busy machine, commands

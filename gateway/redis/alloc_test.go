@@ -15,29 +15,56 @@ import (
 	"github.com/manykv/manykv/transport"
 )
 
-// TestCachedReadsAllocateLittle holds what all three nodes allocate for a read of 25 KB. Most of it is for the read's
+// cachedRead is a way to read 25 KB, with a budget for what all three nodes allocate. Most of that is for the read's
 // confirmation, which concurrent reads would share.
-func TestCachedReadsAllocateLittle(t *testing.T) {
-	c := startCachedKeys(t)
-	for _, read := range []struct {
-		name                string
-		open                func(testing.TB) (do func())
-		maxAllocs, maxBytes uint64
-	}{
+type cachedRead struct {
+	name                string
+	open                func(testing.TB) (do func())
+	maxAllocs, maxBytes uint64
+}
+
+func (c *cachedKeys) reads() []cachedRead {
+	return []cachedRead{
 		{"MGET", c.mget, 84, 7100},                       // measured: 76 and 6,750
 		{"a pipeline of GET", c.pipelinedGets, 90, 8700}, // measured: 82 and 7,950
 		{"get-many", c.servedGetMany, 77, 5300},          // measured: 70 and 4,800
-	} {
-		do := read.open(t)
-		// The nodes' background work allocates too, and a slow run includes more of it.
-		testkit.Eventually(t, func() string {
-			allocs, bytes := allocated(do)
-			if allocs > read.maxAllocs || bytes > read.maxBytes {
-				return fmt.Sprintf("%s: %d allocations and %d bytes, want at most %d and %d", read.name, allocs, bytes, read.maxAllocs, read.maxBytes)
+	}
+}
+
+// check fails unless the read stays within its budget, and returns what it allocates.
+func (r cachedRead) check(t testing.TB) (allocs, bytes uint64) {
+	do := r.open(t)
+	testkit.Eventually(t, func() string {
+		allocs, bytes = allocated(do)
+		if allocs > r.maxAllocs || bytes > r.maxBytes {
+			return fmt.Sprintf("%s: %d allocations and %d bytes, want at most %d and %d", r.name, allocs, bytes, r.maxAllocs, r.maxBytes)
+		}
+		return ""
+	})
+	return allocs, bytes
+}
+
+// BenchmarkAllocationBudgets enforces the budgets. It needs an idle machine, because the nodes' background work
+// allocates too, and a slow run includes more of it.
+func BenchmarkAllocationBudgets(b *testing.B) {
+	for _, read := range startCachedKeys(b).reads() {
+		b.Run(read.name, func(b *testing.B) {
+			for b.Loop() {
+				allocs, bytes := read.check(b)
+				b.ReportMetric(float64(allocs), "allocs/read")
+				b.ReportMetric(float64(bytes), "B/read")
 			}
-			t.Logf("%s: %d allocations, %d bytes", read.name, allocs, bytes)
-			return ""
 		})
+	}
+}
+
+// One allocation for each key, or one copy of the values, adds twice the margin that this test leaves for a busy machine.
+func TestCachedReadsAllocateNothingPerKey(t *testing.T) {
+	c := startCachedKeys(t)
+	for _, read := range c.reads() {
+		read.maxAllocs += uint64(len(c.keys) / 2)
+		read.maxBytes += uint64(len(c.reply) / 2)
+		read.check(t)
 	}
 }
 

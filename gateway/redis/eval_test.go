@@ -118,7 +118,7 @@ func TestScriptsOfReaders(t *testing.T) {
 // TestScriptsEnd: a script ends when its client disconnects or the server closes, and does not delay other commands.
 // It occupies all of the process's places for scripts, so it must not run in parallel.
 func TestScriptsEnd(t *testing.T) {
-	s := serve(t, redis.Config{Store: newMemoryStore().store()})
+	s := serve(t, redis.Config{Store: newMemoryStore().store(), Timeout: forever})
 	endless := encode("eval", "redis.call('set', KEYS[1], 'x') while true do end", "1", "a")
 	var busy []*wire
 	for range 2 * runtime.GOMAXPROCS(0) { // the maximum number of running scripts
@@ -128,17 +128,13 @@ func TestScriptsEnd(t *testing.T) {
 	}
 	w := dial(t, s.Addr().String())
 	w.expect("set b 1\r\nexists a\r\n", "+OK", ":0")
-	began := time.Now()
 	for _, w := range busy {
 		testkit.Must(t, w.Close())
 	}
 	w.expect(encode("eval", "return redis.call('get', KEYS[1])", "1", "b"), "$1\r\n1")
 	w.expect("exists a\r\n", ":0")
 	w.send(endless)
-	testkit.Must(t, s.Close())
-	if took := time.Since(began); took > startTime/2 {
-		t.Errorf("scripts have ended only after %v, want long before their limit of %v", took, startTime)
-	}
+	mustReturn(t, "Close", s.Close)
 }
 
 // meetings is a store whose reads return only when so many wait at the same time.

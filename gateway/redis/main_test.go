@@ -22,13 +22,29 @@ func TestMain(m *testing.M) {
 func serve(t testing.TB, cfg redis.Config) *redis.Server {
 	t.Helper()
 	cfg.Timeout = cmp.Or(cfg.Timeout, startTime)
-	cfg.SetScriptTime(startTime)
+	cfg.SetScriptTime(max(startTime, cfg.Timeout))
 	listen, err := net.Listen("tcp", "127.0.0.1:0")
 	testkit.Must(t, err)
 	s, err := redis.Open(cfg, listen)
 	testkit.Must(t, err)
 	t.Cleanup(func() { testkit.Must(t, s.Close()) })
 	return s
+}
+
+// forever is a time limit that no test outlasts. A wait with this limit can only end for another reason.
+const forever = 24 * time.Hour
+
+// mustReturn fails the test if a call fails or hangs.
+func mustReturn(t *testing.T, name string, call func() error) {
+	t.Helper()
+	done := make(chan error, 1)
+	go func() { done <- call() }()
+	select {
+	case err := <-done:
+		testkit.Must(t, err)
+	case <-time.After(testkit.Limit):
+		t.Fatalf("%s hangs", name)
+	}
 }
 
 // wire is a connection to which a test writes raw bytes.

@@ -167,16 +167,14 @@ func TestShutdownCountsThePipelinesTimeFromTheStop(t *testing.T) {
 
 func TestShutdownEndsWithItsContext(t *testing.T) {
 	t.Parallel()
-	s := serve(t, redis.Config{Store: newMemoryStore().store()})
+	cfg := redis.Config{Store: newMemoryStore().store()}
+	cfg.SetQuietTime(forever) // so that only the context can end the wait for the client
+	s := serve(t, cfg)
 	w := dial(t, s.Addr().String())
 	w.expect("ping\r\n*2\r\n$4\r\necho", "+PONG") // a command that never ends
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	began := time.Now()
-	shutDown(ctx, t, s)()
-	if took := time.Since(began); took > 4*time.Second {
-		t.Errorf("it took %v, as long as without a limit", took)
-	}
+	mustReturn(t, "Shutdown", func() error { return s.Shutdown(ctx) })
 }
 
 // A client that learned of another master too early would close the connection with the write, and resend it.
