@@ -105,7 +105,7 @@ func checkBenchmark(t *testing.T, c *cluster) {
 }
 
 // countCLI increments with one process after the other, as shell scripts do.
-func countCLI(t *testing.T, c *cluster, path, keys string) func() counted {
+func countCLI(t *testing.T, c *cluster, path, keys string, made *progress) func() counted {
 	var s sums
 	stop := make(chan struct{})
 	var worker sync.WaitGroup
@@ -122,6 +122,7 @@ func countCLI(t *testing.T, c *cluster, path, keys string) func() counted {
 				s.note(t, "redis-cli", errors.New(text))
 			} else {
 				s.note(t, "redis-cli", nil)
+				made.incr.Add(1)
 			}
 		}
 	})

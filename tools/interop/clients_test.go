@@ -1,6 +1,7 @@
 package interop
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/json"
@@ -9,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -26,8 +29,25 @@ type client interface {
 	// check does everything that the client is used for, with each version of the protocol.
 	check(t *testing.T, e endpoint)
 	// count increments counters, whose keys begin with a text, until stop is called. once says that
-	// it may not send a command again whose connection broke, as clients do by themselves.
-	count(t *testing.T, e endpoint, keys string, once bool) (stop func() counted)
+	// it may not send a command again whose connection broke, as clients do by themselves. It reports
+	// each increment to made.
+	count(t *testing.T, e endpoint, keys string, once bool, made *progress) (stop func() counted)
+}
+
+// progress is how many increments a running client has made so far.
+type progress struct{ incr, lock atomic.Int64 }
+
+// add counts an increment of the named kind, and reports whether that kind exists.
+func (p *progress) add(kind string) bool {
+	switch kind {
+	case "incr":
+		p.incr.Add(1)
+	case "lock":
+		p.lock.Add(1)
+	default:
+		return false
+	}
+	return true
 }
 
 // counted is how many increments a client made: by INCR, and under an optimistic lock.
@@ -130,21 +150,32 @@ func (s script) check(t *testing.T, e endpoint) {
 	t.Logf("%s", out)
 }
 
-func (s script) count(t *testing.T, e endpoint, keys string, once bool) func() counted {
+func (s script) count(t *testing.T, e endpoint, keys string, once bool, made *progress) func() counted {
 	env := []string{"REDIS_KEYS=" + keys}
 	if once {
 		env = append(env, "REDIS_ONCE=1")
 	}
 	cmd := s.command(t, e, "count", env...)
 	var out, log bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &log
+	cmd.Stderr = &log
 	stdin, err := cmd.StdinPipe()
 	must(t, err)
+	stdout, err := cmd.StdoutPipe()
+	must(t, err)
 	must(t, cmd.Start())
+	var reading sync.WaitGroup
+	reading.Go(func() {
+		for lines := bufio.NewScanner(stdout); lines.Scan(); {
+			if !made.add(lines.Text()) {
+				out.Write(lines.Bytes())
+			}
+		}
+	})
 	return func() (c counted) {
 		must(t, stdin.Close())
 		ending := time.AfterFunc(startTime, func() { _ = cmd.Process.Kill() })
 		defer ending.Stop()
+		reading.Wait()
 		if err := cmd.Wait(); err != nil {
 			t.Fatalf("%v\n%s", err, log.Bytes())
 		}

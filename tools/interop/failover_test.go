@@ -136,7 +136,7 @@ func (c *cluster) sentinelClients(t *testing.T, e endpoint, keys string, once bo
 	}
 	all := make(map[string]incrementer)
 	for name, library := range libraries {
-		stop := library.count(t, e, keys+":"+name, once)
+		stop := library.count(t, e, keys+":"+name, once, new(progress))
 		one := incrementer{key: counter(keys+":"+name, "incr", 0), stop: func() sums { return stop().Incr }}
 		for i := 1; i < counters; i++ {
 			one.other = append(one.other, counter(keys+":"+name, "incr", i))

@@ -142,7 +142,7 @@ func equal[T comparable](t *testing.T, what string, got, want T) {
 	}
 }
 
-func (g goRedis) count(t *testing.T, e endpoint, keys string, once bool) func() counted {
+func (g goRedis) count(t *testing.T, e endpoint, keys string, once bool, made *progress) func() counted {
 	var o redis.Options
 	if once {
 		o.MaxRetries = -1
@@ -162,6 +162,9 @@ func (g goRedis) count(t *testing.T, e endpoint, keys string, once bool) func() 
 			for n := 0; ctx.Err() == nil; n++ {
 				if err := increment(r, counter(keys, kind, n%counters)); !errors.Is(err, redis.TxFailedErr) {
 					s.note(t, "go-redis", err)
+					if err == nil {
+						made.add(kind)
+					}
 				} // else another client was faster
 				time.Sleep(2 * time.Millisecond)
 			}

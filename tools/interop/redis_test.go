@@ -51,7 +51,6 @@ func TestRedis(t *testing.T) {
 			c.kill(1)
 			time.Sleep(time.Second)
 			c.restart(1)
-			time.Sleep(3 * time.Second) // all have connected again
 		})
 	})
 	t.Run("caches", func(t *testing.T) { checkCaches(t, c) })
@@ -66,21 +65,21 @@ func counter(keys, kind string, i int) string { return fmt.Sprintf("%s:%s:%d", k
 // count lets all clients increment the same counters while faults are done. No increment is lost, and
 // none made twice.
 func count(t *testing.T, c *cluster, all map[string]client, keys string, once bool, faults func()) (total counted) {
-	stops := make(map[string]func() counted)
+	stops, made := make(map[string]func() counted), make(map[string]*progress)
 	for name, one := range all {
-		stops[name] = one.count(t, endpoint{addr: c.addr(1)}, keys, once)
+		made[name] = new(progress)
+		stops[name] = one.count(t, endpoint{addr: c.addr(1)}, keys, once, made[name])
 	}
 	if path, err := exec.LookPath("redis-cli"); err == nil {
-		stops["redis-cli"] = countCLI(t, c, path, keys)
+		made["redis-cli"] = new(progress)
+		stops["redis-cli"] = countCLI(t, c, path, keys, made["redis-cli"])
 	}
-	time.Sleep(2 * time.Second) // Node and Python have started
+	c.awaitIncrements(made)
 	faults()
+	c.awaitIncrements(made)
 	for _, name := range slices.Sorted(maps.Keys(stops)) {
 		got := stops[name]()
 		t.Logf("%s: %+v", name, got)
-		if got.Incr.Made < 10 || got.Lock.Made < 5 && name != "redis-cli" {
-			t.Errorf("%s has hardly counted", name)
-		}
 		total.Incr.add(got.Incr)
 		total.Lock.add(got.Lock)
 	}
@@ -96,6 +95,23 @@ func count(t *testing.T, c *cluster, all map[string]client, keys string, once bo
 		}
 	}
 	return total
+}
+
+// awaitIncrements waits until each client has made several more increments of each kind, and so is connected.
+func (c *cluster) awaitIncrements(made map[string]*progress) {
+	c.t.Helper()
+	for name, p := range made {
+		wantIncr, wantLock := p.incr.Load()+10, p.lock.Load()+5
+		if name == "redis-cli" { // it takes no locks
+			wantLock = 0
+		}
+		c.await(name+" counts", func() error {
+			if incr, lock := p.incr.Load(), p.lock.Load(); incr < wantIncr || lock < wantLock {
+				return fmt.Errorf("%d increments by INCR and %d under a lock, want %d and %d", incr, lock, wantIncr, wantLock)
+			}
+			return nil
+		})
+	}
 }
 
 // secretIn returns the secret that `manykv user add` has printed.

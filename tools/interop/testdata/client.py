@@ -138,7 +138,9 @@ def count():
         while not ended.is_set():
             n += 1
             try:
-                made[kind]["made"] += bool(increment(r, f"{os.environ['REDIS_KEYS']}:{kind}:{n % 12}"))
+                if increment(r, f"{os.environ['REDIS_KEYS']}:{kind}:{n % 12}"):
+                    made[kind]["made"] += 1
+                    os.write(1, f"{kind}\n".encode())  # print would buffer the line, or mix it with another thread's
             except redis.RedisError as err:
                 certain = isinstance(err, redis.BusyLoadingError) or any(word in str(err) for word in ("TRYAGAIN", "refused"))
                 made[kind]["failed" if certain else "unknown"] += 1

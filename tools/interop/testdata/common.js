@@ -2,7 +2,7 @@
 // node or several, the argument what to do.
 //
 //	check  everything that a client is used for, once with each version of the protocol
-//	count  increments until the standard input ends, then prints how many there were
+//	count  increments until the standard input ends, prints the kind of each increment, and then their sums
 
 exports.nodes = process.env.REDIS_ADDR.split(',').map(address => {
 	const [host, port] = address.split(':');
@@ -66,7 +66,10 @@ async function count({ open, close, once, swap }) {
 		const sums = made[kind] = { made: 0, unknown: 0, failed: 0 };
 		for (let n = 0; !ended; n++) {
 			try {
-				if (await increment(redis, `${process.env.REDIS_KEYS}:${kind}:${n % keys}`)) sums.made++;
+				if (await increment(redis, `${process.env.REDIS_KEYS}:${kind}:${n % keys}`)) {
+					sums.made++;
+					console.log(kind);
+				}
 			} catch (err) {
 				sums[certain(err) ? 'failed' : 'unknown']++;
 				if (said !== String(err)) console.error(`${kind}: ${said = String(err)}`);
