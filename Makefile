@@ -38,10 +38,8 @@ test: ## test the batch calls on real nodes, from Go and a guest and with killed
 test-all: ## test all packages, except slow scenarios; AFTER_TEST=1 leaves out what make test runs (3 minutes, once compiled)
 	@tools/scripts/test.sh $(if $(AFTER_TEST),rest,all) '$(GUEST_TESTS)|$(CLUSTER_TESTS)'
 
-# A test builds this guest. It should find the compiled packages in the cache, since clusters are running by then.
 .PHONY: test-slow
-test-slow: ## run the slow scenarios, the scenarios of nodesim, and the tests of our harnesses and tools (5 minutes)
-	GOOS=wasip1 GOARCH=wasm go build -buildmode=c-shared -o /dev/null ./wasi/testdata/goguest
+test-slow: compile-slow ## run the slow scenarios, the scenarios of nodesim, and the tests of our harnesses and tools (5 minutes)
 	@tools/scripts/test.sh slow '$(GUEST_TESTS)|$(CLUSTER_TESTS)|$(SIM_TESTS)'
 	go test -C tools/bench -vet=off ./...
 
@@ -58,10 +56,9 @@ test-race: ## run the tests in which goroutines share data with the race detecto
 	CGO_ENABLED=1 go test -race -vet=off -timeout 30m -short -parallel 5 -run '^Test($(RACE_CLUSTER))$$' ./cluster
 
 .PHONY: lint
-lint: ## check imports against the layers in ARCHITECTURE.md, check the style, and run golangci-lint and go vet
-	go test -vet=off ./tools/layers ./tools/style
-	$(LINTER) run
-	for module in tools/bench tools/image tools/interop; do go vet -C $$module ./...; done
+lint: check-style ## check imports against the layers in ARCHITECTURE.md, check the style, and run golangci-lint and go vet
+	GOGC=400 GOMEMLIMIT=4GiB $(LINTER) run
+	for module in tools/bench tools/image tools/interop; do GOGC=400 go vet -C $$module ./...; done
 
 .PHONY: docs
 docs: ## generate docs/commands.md, docs/metrics.md and docs/settings.md from the program

@@ -13,7 +13,7 @@ WASMTIME := github.com/bytecodealliance/wasmtime-go/v48@v48.0.0
 .PHONY: test-wasm
 test-wasm: ## run guests in Go and Rust with the in-memory store and a cluster; make test runs those in C (half a minute)
 	rust=$$(go mod download -json $(RUST_GUESTS) | sed -n 's/.*"Dir": "\(.*\)".*/\1/p'); \
-	go test -count=1 -v -run 'Go|Guestbook|Rust' ./wasi ./wasi/web -args -rust "$$rust/imports/wasip2/testdata"
+	go test -vet=off -count=1 -v -run 'Go|Guestbook|Rust' ./wasi ./wasi/web -args -rust "$$rust/imports/wasip2/testdata"
 
 $(JCO): examples/visitors-js/package.json
 	mkdir -p bin/guests

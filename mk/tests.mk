@@ -3,14 +3,36 @@
 # This compiles packages and their tests into the build cache, without linking them.
 PRECOMPILE := go list -export -test -f '{{""}}'
 
-.PHONY: compile
-compile: export GOGC := 400
-compile: ## compile what the later steps of .ci/run need (minutes if nothing is cached)
+# .ci/run runs these targets ahead of the steps that need them. Fewer garbage collections make the compiler faster.
+.PHONY: compile-tests compile-slow compile-crash compile-deploy compile-race
+compile-%: export GOGC := 400
+
+compile-tests:
 	@tools/scripts/test.sh compile
-	CGO_ENABLED=1 $(PRECOMPILE) -race $(RACE) ./cluster
+
+# Tests build this guest and this program. They should find the compiled packages in the cache, since clusters are running by then.
+compile-slow:
+	GOOS=wasip1 GOARCH=wasm go build -buildmode=c-shared -o /dev/null ./wasi/testdata/goguest
+	$(PRECOMPILE) -tags crashpoints -test=false ./cmd/manykv
+	cd tools/bench && $(PRECOMPILE) ./...
+
+compile-crash:
 	$(PRECOMPILE) -tags crashpoints ./raftlog ./fsm ./cluster
-	go build -tags crashpoints ./cmd/jepsen ./cmd/manykv
-	for module in deploy/helm/check tools/bench tools/image; do (cd $$module && $(PRECOMPILE) .); done
+	$(PRECOMPILE) -tags crashpoints -test=false ./cmd/jepsen ./cmd/manykv
+
+compile-deploy:
+	for module in deploy/helm/check tools/image; do (cd $$module && $(PRECOMPILE) .); done
+
+compile-race:
+	CGO_ENABLED=1 $(PRECOMPILE) -race $(RACE) ./cluster
+
+.PHONY: check-style
+check-style: ## check imports against the layers in ARCHITECTURE.md, and the style; part of make lint (seconds)
+	go test -vet=off ./tools/layers ./tools/style
+
+.PHONY: check-allocations
+check-allocations: ## check what cached reads allocate on three nodes (seconds; an idle machine)
+	go test ./gateway/redis -vet=off -run '^$$' -bench AllocationBudgets -benchtime 1x
 
 .PHONY: test-race-all
 test-race-all: ## run every test with the race detector (hours; gcc)

@@ -20,6 +20,8 @@ export GOGC=400 GODEBUG=madvdontneed=0
 
 # The tests in these directories check our harnesses and tools, or simulate whole clusters.
 export harnesses='[.]/(jepsen/|tools/|cmd/jepsen|internal/(testkit|seededbug|freeport|netfault))'
+# make test-stored and make check-style run these.
+elsewhere='^[.]/(jepsen/stored|tools/layers|tools/style)$'
 # These packages test the README's promises on real nodes, and the path of a batch. Compiling takes most of the time of a
 # first run, so the list is short.
 core='^[.]/(jepsen|client|wasi|coordinator|kv|sharding|raftlog)$'
@@ -40,11 +42,11 @@ list_packages() {
 select_packages() { # mode
 	local group directory
 	while read -r group directory; do
+		[[ ! $directory =~ $elsewhere ]] || continue
 		case $1 in
 		all) [[ ! $directory =~ $harnesses ]] || continue ;;
 		core) [[ $directory =~ $core ]] || continue ;;
 		rest) [[ ! $directory =~ $harnesses && ! $directory =~ $core ]] || continue ;;
-		slow) [[ $directory != ./jepsen/stored ]] || continue ;; # make test-stored runs it
 		esac
 		echo "$group $directory"
 	done
