@@ -15,6 +15,17 @@ concurrency:
 jobs:
   test:
     timeout-minutes: 80
+    strategy:
+      fail-fast: false
+      matrix:
+        # Steps that compile the same packages share a job. tools/style checks that each step of .ci/run is here.
+        steps:
+          - style lint
+          - test test-all test-wasm
+          - gateways console guests demo
+          - upgrade pods deploy
+          - test-slow crash jepsen
+          - test-race
     runs-on: ubuntu-24.04
     container: # the fault tests need root, namespaces, TUN and FUSE
       image: golang:1.26-bookworm
@@ -28,7 +39,23 @@ jobs:
         with:
           node-version: 20
       - run: git config --global --add safe.directory '*'
-      - run: .ci/run
+      - id: go
+        run: |
+          {
+            echo "version=$(go env GOVERSION)"
+            echo "modules=$(go env GOMODCACHE)"
+            echo "builds=$(go env GOCACHE)"
+          } >>"$GITHUB_OUTPUT"
+      # A cache is saved only when Go or a dependency changes. One for each commit would exceed the repository's quota.
+      - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
+        with:
+          key: ${{ matrix.steps }}-${{ steps.go.outputs.version }}-${{ hashFiles('**/go.sum', 'Makefile') }}
+          path: |
+            ${{ steps.go.outputs.modules }}
+            ${{ steps.go.outputs.builds }}
+            ~/.cache/golangci-lint
+      - run: go clean -testcache # the cache is for compiled packages, not for the results of tests
+      - run: .ci/run ${{ matrix.steps }}
 
   check:
     timeout-minutes: 30

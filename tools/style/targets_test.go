@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/manykv/manykv/internal/testkit"
@@ -43,5 +44,20 @@ func TestEveryCheckRunsSomewhere(t *testing.T) {
 		if !slices.Contains(targets, target) {
 			t.Errorf("a script in .ci runs make %s, which does not exist", target)
 		}
+	}
+}
+
+func TestEveryStepRunsInOneHostedJob(t *testing.T) {
+	words := func(pattern, file string) []string {
+		return slices.Sorted(strings.FieldsSeq(strings.Join(submatches(t, pattern, file), " ")))
+	}
+	want := words(`(?m)^step_(\S+)\(\)`, ".ci/run")
+	if got := words(`(?m)^steps=\((.*)\)`, ".ci/run"); !slices.Equal(got, want) {
+		t.Errorf(".ci/run lists the steps %q, but defines %q", got, want)
+	}
+	jobs := words(`(?m)^ {8}steps:\n((?: {10}- .*\n)+)`, ".github/workflows/change.yml")
+	jobs = slices.DeleteFunc(jobs, func(word string) bool { return word == "-" })
+	if !slices.Equal(jobs, want) {
+		t.Errorf("the jobs in change.yml run the steps %q, want %q", jobs, want)
 	}
 }
