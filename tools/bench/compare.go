@@ -131,11 +131,6 @@ func (o *options) callerCounts() (counts []int, err error) {
 	return counts, nil
 }
 
-// program returns the program of a store.
-func (o *options) program(store string) string {
-	return map[string]string{"manykv": o.manykv, "kvrocks": o.kvrocks, "etcd": o.etcd, "valkey": o.valkey, "redis": o.redis}[store]
-}
-
 func installed(program string) bool {
 	_, err := exec.LookPath(program)
 	return err == nil

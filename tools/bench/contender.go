@@ -49,10 +49,6 @@ func (c *contender) pids() (pids []int) {
 func (c *contender) keep(count int) (err error) {
 	count = min(count, len(c.clusters))
 	for _, d := range c.clusters[count:] {
-		// Nodes that are asked to stop would first hand over their leaderships.
-		for len(d.all) > 0 && err == nil {
-			err = d.kill(0)
-		}
 		err = errors.Join(err, d.remove())
 	}
 	c.clusters = c.clusters[:count]
@@ -144,7 +140,7 @@ func (d *deployment) loadCommand(ctx context.Context, o *options, protocol strin
 		"--keys", fmt.Sprint(o.keys * len(d.all) / nodes), "--key-size", fmt.Sprint(keySize), "--value-size", fmt.Sprint(o.value),
 		"--batch", fmt.Sprint(o.batch), "--duration", o.duration.String(),
 	}
-	cmd := exec.CommandContext(ctx, d.load, append(args, flags...)...)
+	cmd := exec.CommandContext(ctx, d.loader, append(args, flags...)...)
 	cmd.Stderr = os.Stderr
 	return cmd
 }

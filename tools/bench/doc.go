@@ -17,5 +17,5 @@
 // manykv uses TLS with certificates on both ends; the others use plain TCP.
 //
 // That is `bench compare`. The first argument names the benchmark: `make bench` lists the others, and smoke.sh runs
-// each at a tiny size.
+// each at a tiny size. All of them get their manykv nodes from package testbed.
 package main

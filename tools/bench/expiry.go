@@ -74,19 +74,11 @@ func runExpiry(ctx context.Context, o *options, about *report) (failed error) {
 // withCluster calls use while a new cluster with two empty buckets runs.
 func (e *expiryRun) withCluster(ctx context.Context, use func() error) error {
 	return withDeployment(ctx, &e.o, e.about, e.store, e.nodes, func(d *deployment) (err error) {
-		cfg, err := client.LoadConfig(d.config())
-		if err != nil {
-			return err
-		}
-		cfg.Timeout = callTimeout
-		if e.client, err = client.Open(ctx, cfg); err != nil {
+		var bucket *client.Bucket
+		if e.client, bucket, err = d.openBucket(ctx, callTimeout); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, e.client.Close()) }()
-		bucket, err := e.client.Bucket(ctx, bucketName)
-		if err != nil {
-			return err
-		}
 		other, err := e.client.EnsureBucket(ctx, "other", kv.BucketOptions{})
 		if err != nil {
 			return err
@@ -120,14 +112,12 @@ func (e *expiryRun) measureLoad(ctx context.Context, prefix string, g *mix.Gener
 
 // meanMetric returns the sum of some metrics, averaged over the nodes.
 func (e *expiryRun) meanMetric(ctx context.Context, names ...string) (mean float64, err error) {
-	for _, addr := range e.http {
-		for _, name := range names {
-			value, err := metric(ctx, "http://"+addr, name)
-			if err != nil {
-				return 0, err
-			}
-			mean += value / float64(e.nodes)
+	for _, name := range names {
+		sum, err := e.metricSum(ctx, name)
+		if err != nil {
+			return 0, err
 		}
+		mean += sum / float64(e.nodes)
 	}
 	return mean, nil
 }
@@ -187,8 +177,8 @@ const (
 // and the nodes' CPU seconds until then. Scans would disturb the removal, so it counts rows only once the log is quiet.
 func (e *expiryRun) awaitRemoval(ctx context.Context, writesPerSecond float64) (end time.Time, cpu float64, err error) {
 	const entries = "manykv_log_entries_total"
-	url, total, quiet := "http://"+e.http[0], 0.0, 0
-	last, err := metric(ctx, url, entries)
+	total, quiet := 0.0, 0
+	last, err := metric(ctx, e.http[0], entries)
 	if err != nil {
 		return end, 0, err
 	}
@@ -198,7 +188,7 @@ func (e *expiryRun) awaitRemoval(ctx context.Context, writesPerSecond float64) (
 			if err := pause(ctx, time.Second); err != nil {
 				return err
 			}
-			last, err = metric(ctx, url, entries)
+			last, err = metric(ctx, e.http[0], entries)
 			return err
 		})
 		if err != nil {

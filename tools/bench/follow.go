@@ -53,24 +53,24 @@ func runFollow(ctx context.Context, o *options, about *report) (err error) {
 	if err := b.writePairs(); err != nil {
 		return err
 	}
-	for _, step := range []func(cluster) error{
-		func(c cluster) (err error) {
-			b.alone, err = b.importPairs(ctx, c)
+	for _, step := range []func(*deployment) error{
+		func(d *deployment) (err error) {
+			b.alone, err = b.importPairs(ctx, d)
 			return err
 		},
-		func(c cluster) (err error) {
-			if b.followed, err = b.followImport(ctx, c, &b.imports); err != nil {
+		func(d *deployment) (err error) {
+			if b.followed, err = b.followImport(ctx, d, &b.imports); err != nil {
 				return err
 			}
-			return b.followSets(ctx, c)
+			return b.followSets(ctx, d)
 		},
-		func(c cluster) error { // at this rate, no later full backup is complete in time to shorten the replay
-			_, err := b.followImport(ctx, c, &followRow{}, "--rate", "4MiB")
+		func(d *deployment) error { // at this rate, no later full backup is complete in time to shorten the replay
+			_, err := b.followImport(ctx, d, &followRow{}, "--rate", "4MiB")
 			return err
 		},
-		func(c cluster) error { return b.replay(ctx, c) },
+		func(d *deployment) error { return b.replay(ctx, d) },
 	} {
-		if err := serve(ctx, o, about, step); err != nil {
+		if err := withDeployment(ctx, o, about, current, nodes, step); err != nil {
 			return err
 		}
 	}
@@ -78,9 +78,9 @@ func runFollow(ctx context.Context, o *options, about *report) (err error) {
 	return nil
 }
 
-func (b *followBench) importPairs(ctx context.Context, c cluster) (speed float64, err error) {
+func (b *followBench) importPairs(ctx context.Context, d *deployment) (speed float64, err error) {
 	began := time.Now()
-	if _, _, err = b.run(ctx, c, "import", bucketName, b.file); err != nil {
+	if err = d.do(ctx, "import", bucketName, b.file); err != nil {
 		return 0, err
 	}
 	speed = float64(b.keys) / time.Since(began).Seconds()
@@ -89,8 +89,8 @@ func (b *followBench) importPairs(ctx context.Context, c cluster) (speed float64
 }
 
 // followImport imports the pairs into an empty cluster, and ends when the archive has them all.
-func (b *followBench) followImport(ctx context.Context, c cluster, r *followRow, flags ...string) (speed float64, err error) {
-	err = b.follow(ctx, c, r, flags, func(f *follower) error {
+func (b *followBench) followImport(ctx context.Context, d *deployment, r *followRow, flags ...string) (speed float64, err error) {
+	err = b.follow(ctx, d, r, flags, func(f *follower) error {
 		if err := f.watch(ctx, func() bool { return !f.latest.IsZero() }); err != nil {
 			return err
 		}
@@ -98,7 +98,7 @@ func (b *followBench) followImport(ctx context.Context, c cluster, r *followRow,
 		var importing errgroup.Group
 		importing.Go(func() (err error) {
 			defer close(ended)
-			speed, err = b.importPairs(ctx, c)
+			speed, err = b.importPairs(ctx, d)
 			return err
 		})
 		err := f.watch(ctx, func() bool {
@@ -121,8 +121,13 @@ func (b *followBench) followImport(ctx context.Context, c cluster, r *followRow,
 
 // followSets starts and stops followers beside one load. The load never pauses, or compactions would catch up and
 // favour the next measurement.
-func (b *followBench) followSets(ctx context.Context, c cluster) (err error) {
-	l := b.load(c.store, followCallers)
+func (b *followBench) followSets(ctx context.Context, d *deployment) (err error) {
+	c, bucket, err := d.openBucket(ctx, callTimeout)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	l := b.load(bucket, followCallers)
 	l.KeySize, l.Duration = binaryKeyBytes, 24*time.Hour
 	var seen benchload.Seen
 	var writers errgroup.Group
@@ -133,7 +138,7 @@ func (b *followBench) followSets(ctx context.Context, c cluster) (err error) {
 	})
 	defer func() {
 		if failed := seen.Errors.Load(); failed > 0 {
-			err = errors.Join(err, c.withLogs(fmt.Errorf("%d calls of set-many failed", failed)))
+			err = errors.Join(err, fmt.Errorf("%d calls of set-many failed", failed))
 		}
 		stop()
 		err = errors.Join(err, writers.Wait())
@@ -160,7 +165,7 @@ func (b *followBench) followSets(ctx context.Context, c cluster) (err error) {
 	}
 	for _, phase := range inTurn(b.rounds, []func() error{
 		func() error { return measure("alone", &b.without, func() error { return pause(ctx, b.duration) }) },
-		func() error { return b.follow(ctx, c, &b.sets, nil, followed) },
+		func() error { return b.follow(ctx, d, &b.sets, nil, followed) },
 	}) {
 		if err := phase(); err != nil {
 			return err
@@ -169,8 +174,8 @@ func (b *followBench) followSets(ctx context.Context, c cluster) (err error) {
 	return nil
 }
 
-func (b *followBench) replay(ctx context.Context, c cluster) error {
-	out, _, err := b.run(ctx, c, "restore", b.backup, "--existing", "--json")
+func (b *followBench) replay(ctx context.Context, d *deployment) error {
+	out, _, err := d.command(ctx, "restore", b.backup, "--existing", "--json")
 	if err != nil {
 		return err
 	}
@@ -178,43 +183,42 @@ func (b *followBench) replay(ctx context.Context, c cluster) error {
 		Pairs            float64 `json:"full_backup_pairs"`
 		Changes, Seconds float64
 	}
-	if err := json.Unmarshal([]byte(out), &done); err != nil {
+	if err := json.Unmarshal(out, &done); err != nil {
 		return err
 	}
-	count, _, err := b.run(ctx, c, "count", bucketName)
-	if err == nil && (done.Pairs > 0 || count != fmt.Sprint(b.keys)) {
-		err = fmt.Errorf("restored %s pairs, %.0f of them from a full backup; want %d, all from changes", count, done.Pairs, b.keys)
+	if done.Pairs > 0 {
+		return fmt.Errorf("restored %.0f pairs from a full backup, want all from changes", done.Pairs)
 	}
 	b.replayed = done.Changes / done.Seconds
-	return err
+	return d.checkCount(ctx, bucketName, b.keys)
 }
 
 // follower is a running `manykv backup --follow`.
 type follower struct {
 	*processes
-	url    string
+	addr   string
 	row    *followRow
 	latest time.Time // the latest restorable moment; zero until the first full backup is complete
 }
 
 // follow begins a new archive, calls use, stops the follower, and adds its measurements to a row.
-func (b *followBench) follow(ctx context.Context, c cluster, r *followRow, flags []string, use func(*follower) error) (err error) {
+func (b *followBench) follow(ctx context.Context, d *deployment, r *followRow, flags []string, use func(*follower) error) (err error) {
 	addrs, err := freeport.Addrs(1)
 	if err = errors.Join(err, os.RemoveAll(b.backup)); err != nil {
 		return err
 	}
-	f := &follower{url: "http://" + addrs[0], row: r}
+	f := &follower{addr: addrs[0], row: r}
 	if f.processes, err = newProcesses("follower"); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(f.withLogs(err), f.remove()) }()
-	if err := f.run(b.manykv, append([]string{"backup", b.backup, "--follow", "--http", addrs[0], "--config", c.clientConfig()}, flags...)...); err != nil {
+	if err := f.run(b.manykv, append([]string{"backup", b.backup, "--follow", "--http", addrs[0], "--config", d.config()}, flags...)...); err != nil {
 		return err
 	}
 	if err := use(f); err != nil {
 		return err
 	}
-	gaps, err := metric(ctx, f.url, "manykv_backup_gaps_total")
+	gaps, err := metric(ctx, f.addr, "manykv_backup_gaps_total")
 	r.gaps += gaps
 	if err := errors.Join(err, f.stop()); err != nil {
 		return err
@@ -252,11 +256,11 @@ func (f *follower) watch(ctx context.Context, done func() bool) error {
 			continue
 		}
 		asked := time.Now()
-		age, err := metric(ctx, f.url, "manykv_backup_age_seconds")
+		age, err := metric(ctx, f.addr, "manykv_backup_age_seconds")
 		if err != nil {
 			return err
 		}
-		memory, err := metric(ctx, f.url, "process_resident_memory_bytes")
+		memory, err := metric(ctx, f.addr, "process_resident_memory_bytes")
 		if err != nil {
 			return err
 		}

@@ -72,9 +72,9 @@ func (o *options) checkGrowth() (layouts []layout, err error) {
 		progress("--layouts, --workloads and --beside give an incomplete table: %s stays unchanged", o.into)
 		o.into = ""
 	}
-	programs := []string{o.manykv, loadProgram(o.manykv)}
+	programs := []string{o.manykv, o.loader(current)}
 	if g.beside.has(released) {
-		programs = append(programs, o.release, loadProgram(o.release))
+		programs = append(programs, o.release, o.loader(released))
 	}
 	if g.beside.has(valkey) {
 		programs = append(programs, o.valkey)
@@ -98,6 +98,7 @@ func (o *options) checkGrowth() (layouts []layout, err error) {
 type growthRun struct {
 	o          *options
 	contenders map[string]*contender // by role
+	maxNodes   int                   // the size of the largest layout
 	results    []*layoutResult
 }
 
@@ -119,6 +120,9 @@ func runGrowth(ctx context.Context, o *options, about *report) (err error) {
 		c := &contender{role: role}
 		g.contenders[role] = c
 		defer func() { err = errors.Join(err, c.keep(0)) }()
+	}
+	for _, l := range layouts {
+		g.maxNodes = max(g.maxNodes, l.nodes)
 	}
 	var previous layout
 	for _, l := range layouts {
@@ -203,11 +207,13 @@ func (g *growthRun) choose(previous, l layout) (active []*contender, err error) 
 			return nil, err
 		}
 		for len(c.clusters) < wanted {
-			p, err := newProcesses(role)
+			d, err := newDeployment(g.o, role)
 			if err != nil {
 				return nil, err
 			}
-			c.clusters = append(c.clusters, &deployment{processes: p, crowded: true})
+			// Dozens of nodes share the disk, so they get small reserves, and with them small journals and tables.
+			d.settings = []string{"MANYKV_DISK_RESERVE_BYTES=64MiB"}
+			c.clusters = append(c.clusters, d)
 		}
 		if wanted > 0 {
 			active = append(active, c)
@@ -219,25 +225,18 @@ func (g *growthRun) choose(previous, l layout) (active []*contender, err error) 
 // deploy starts or grows a cluster, and fills it.
 func (g *growthRun) deploy(ctx context.Context, d *deployment, role string, l layout) (err error) {
 	o := g.o
-	d.program, d.load = o.manykv, loadProgram(o.manykv)
-	switch role {
-	case released:
-		d.program, d.load = o.release, loadProgram(o.release)
-	case valkey:
-		d.program = o.valkey
-	case separate:
+	if role == separate {
 		l = layout{nodes: nodes}
 	}
 	d.zones = l.zones
 	switch {
 	case len(d.all) == l.nodes:
 		return nil
-	case role == valkey:
-		err = d.startValkey(ctx, l.nodes)
-	case l.founded:
-		err = d.found(ctx, o, l.nodes)
+	case role == valkey || role == separate || l.founded:
+		err = d.start(ctx, o, l.nodes)
 	case len(d.all) == 0:
-		err = d.found(ctx, o, nodes)
+		d.spares = g.maxNodes - nodes
+		err = d.start(ctx, o, nodes)
 	}
 	if err == nil && len(d.all) < l.nodes {
 		err = d.growTo(ctx, o, l.nodes)

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -45,18 +44,18 @@ func runImport(ctx context.Context, o *options, about *report) (err error) {
 	}
 	imports, restores := &bulkRow{name: "import"}, &bulkRow{name: "restore"}
 	for round := range o.rounds {
-		steps := []func(cluster) error{
-			func(c cluster) error {
-				err := b.measure(ctx, c, imports, "pairs", b.file, "--create")
+		steps := []func(*deployment) error{
+			func(d *deployment) error {
+				err := b.measure(ctx, d, imports, "pairs", b.file, "--create")
 				if err == nil && round == 0 {
-					_, _, err = b.run(ctx, c, "backup", b.backup, "--rate", "1GiB")
+					err = d.do(ctx, "backup", b.backup, "--rate", "1GiB")
 				}
 				return err
 			},
-			func(c cluster) error { return b.measure(ctx, c, restores, b.backup, "--bucket", "pairs") },
+			func(d *deployment) error { return b.measure(ctx, d, restores, b.backup, "--bucket", "pairs") },
 		}
 		for _, step := range steps {
-			if err := serve(ctx, o, about, step); err != nil {
+			if err := withDeployment(ctx, o, about, current, nodes, step); err != nil {
 				return err
 			}
 		}
@@ -93,36 +92,29 @@ func (b *importBench) writePairs() (err error) {
 }
 
 // measure runs the command of a row, and checks that all pairs have arrived.
-func (b *importBench) measure(ctx context.Context, c cluster, r *bulkRow, args ...string) error {
+func (b *importBench) measure(ctx context.Context, d *deployment, r *bulkRow, args ...string) error {
 	var speed float64
 	var command time.Duration
-	nodes, err := c.cpuDuring(func() (err error) {
+	seconds, err := d.cpuSeconds(func() (err error) {
 		began := time.Now()
-		_, command, err = b.run(ctx, c, append([]string{r.name}, args...)...)
+		_, command, err = d.command(ctx, append([]string{r.name}, args...)...)
 		speed = float64(b.keys) / time.Since(began).Seconds()
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	perPair := func(d time.Duration) float64 { return float64(d.Microseconds()) / float64(b.keys) }
-	r.speed, r.nodes, r.command = append(r.speed, speed), append(r.nodes, perPair(nodes)), append(r.command, perPair(command))
+	perPair := func(seconds float64) float64 { return seconds * 1e6 / float64(b.keys) }
+	r.speed, r.nodes, r.command = append(r.speed, speed), append(r.nodes, perPair(seconds)), append(r.command, perPair(command.Seconds()))
 	fmt.Fprintf(os.Stderr, "%-7s %7.0f pairs/s\n", r.name, speed)
-	count, _, err := b.run(ctx, c, "count", "pairs")
-	if err == nil && count != strconv.Itoa(b.keys) {
-		err = fmt.Errorf("%s pairs after the %s, want %d", count, r.name, b.keys)
-	}
-	return err
+	return d.checkCount(ctx, "pairs", b.keys)
 }
 
-// run runs a command of manykv, and returns its output and its CPU time.
-func (b *importBench) run(ctx context.Context, c cluster, args ...string) (string, time.Duration, error) {
-	cmd := exec.CommandContext(ctx, b.manykv, append(args, "--config", c.clientConfig())...)
-	var messages strings.Builder
-	cmd.Stderr = &messages
-	out, err := cmd.Output()
-	if err != nil {
-		return "", 0, fmt.Errorf("%s: %w: %s; %s", args[0], err, strings.TrimSpace(messages.String()), c.logTails())
+// checkCount returns an error unless a bucket has this many pairs.
+func (d *deployment) checkCount(ctx context.Context, bucket string, want int) error {
+	out, _, err := d.command(ctx, "count", bucket)
+	if got := strings.TrimSpace(string(out)); err == nil && got != strconv.Itoa(want) {
+		err = fmt.Errorf("bucket %s has %s pairs, want %d", bucket, got, want)
 	}
-	return strings.TrimSpace(string(out)), cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(), nil
+	return err
 }

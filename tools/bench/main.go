@@ -122,7 +122,7 @@ func newOptions() *options {
 	flag.Var(&o.stores, "stores", "stores to measure, out of "+allStores.String()+"; with three nodes, redis replaces a missing valkey; in mixes and steady, "+mixStores.String()+"; in expiry, "+expiryStores.String())
 	flag.Var(&o.rows, "rows", "rows to measure in the parts that have them, out of "+strings.Join(allRows, ",")+"; in mixes, "+mixRows.String()+"; in expiry, "+expiryRows.String()+"; in replace, "+replaceRows.String()+"; in steady, "+steadyRows.String())
 	flag.Var(&o.callers, "callers", "numbers of calls in flight with three nodes or in wasm, separated by commas")
-	flag.StringVar(&o.memory, "memory", "", "the setting memory of each manykv node, a `size` or \""+defaultMemory+"\" (default: "+threeNodesMemory+" with three nodes, 1GiB in steady)")
+	flag.StringVar(&o.memory, "memory", "", "the setting memory of each manykv node, a `size`, or \""+defaultMemory+"\" for what 'manykv up' would give it (default: depends on the benchmark)")
 	flag.Var(&o.steps, "steps", "sizes of the data at which memory measures, in GiB, separated by commas")
 	flag.Float64Var(&o.ampleStep, "ample-step", 0.33, "the step at which memory also measures a node with 4 GiB")
 	flag.Float64Var(&o.zipfStep, "zipf-step", 2.5, "the step at which memory also measures Zipf-distributed keys")

@@ -1,175 +1,253 @@
 package main
 
 import (
-	"bytes"
-	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strconv"
+	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/internal/freeport"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/cgroup"
+	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/sharding"
 )
 
-// defaultMemory is the value of --memory that leaves the setting to the nodes.
-const defaultMemory = "default"
+const (
+	// bucketName is the bucket of all measurements.
+	bucketName = "bench"
+	// defaultMemory is the value of --memory that gives the nodes what `manykv up` would.
+	defaultMemory = "default"
+	zoneCount     = 3
+)
 
-// manykvPath returns the path of manykv's directory, or of a file in it.
-func (p *processes) manykvPath(file string) string { return filepath.Join(p.dir, "manykv", file) }
+var awaitSettled = []string{"status", "--wait", startTime.String(), "--timeout", callTimeout.String()}
 
-// clientConfig returns the path of the configuration for manykv's clients.
-func (p *processes) clientConfig() string { return p.manykvPath("client.toml") }
+func zoneName(i int) string { return testbed.ZoneName(i % zoneCount) }
 
-// up starts `manykv up`, with more flags if any are given, and waits until it reports that the cluster is ready. The
-// nodes serve before that, but `manykv up` fails if it is stopped then.
-func (p *processes) up(ctx context.Context, o *options, flags ...string) error {
-	if err := p.run(o.manykv, append([]string{"up", "--dir", p.manykvPath(""), "--shards", fmt.Sprint(o.shards)}, flags...)...); err != nil {
+// config returns the path of the configuration for manykv's clients.
+func (d *deployment) config() string { return filepath.Join(d.dir, "client.toml") }
+
+// found starts a new manykv cluster with empty buckets. It does not use testbed.Form, whose probes would
+// end up in backups and in counts of rows.
+func (d *deployment) found(ctx context.Context, o *options, count int) (err error) {
+	settings, err := o.clusterSettings(count)
+	if err != nil {
 		return err
 	}
-	return p.await(ctx, func(context.Context) error {
-		log, err := os.ReadFile(p.logs[len(p.logs)-1])
-		if err == nil && !bytes.Contains(log, []byte("The cluster is ready")) {
-			err = errors.New("manykv up has not reported that the cluster is ready")
-		}
+	d.settings = append(settings, d.settings...)
+	setup := testbed.Setup{Program: testbed.Program{Path: d.program}, Dir: d.dir, Nodes: count, Spares: d.spares}
+	if d.bed, err = testbed.Prepare(ctx, setup); err != nil {
 		return err
+	}
+	if err := d.bed.WriteClientConfig(d.config()); err != nil {
+		return err
+	}
+	for range count {
+		if err := d.startNode(); err != nil {
+			return err
+		}
+	}
+	err = d.do(ctx, awaitSettled...)
+	for i := 0; i < len(d.buckets) && err == nil; i++ {
+		err = d.do(ctx, "bucket", "create", d.buckets[i])
+	}
+	return err
+}
+
+// clusterSettings returns the variables that the flags give to each of count nodes.
+func (o *options) clusterSettings(count int) (env []string, err error) {
+	switch {
+	case o.memory != "" && o.memory != defaultMemory:
+		env = append(env, "MANYKV_MEMORY="+o.memory)
+	case count > 1:
+		share, err := memoryShare(count)
+		if err != nil {
+			return nil, err
+		}
+		env = append(env, fmt.Sprint("MANYKV_MEMORY=", share))
+	}
+	if o.valueCache > 0 {
+		env = append(env, fmt.Sprint("MANYKV_VALUE_CACHE_BYTES=", o.valueCache))
+	}
+	if o.shards > 0 {
+		env = append(env, fmt.Sprint("MANYKV_SHARDS=", o.shards))
+	}
+	if o.shards > 0 && o.shards < sharding.ShardsPerNode*count { // so few shards would be split at once
+		env = append(env, "MANYKV_AUTO_SPLIT=off")
+	}
+	return env, nil
+}
+
+// memoryShare divides a single node's default memory among count nodes, as `manykv up` does.
+func memoryShare(count int) (int64, error) {
+	const machineShare, minMemory = 4, 256 << 20
+	var info syscall.Sysinfo_t
+	if err := syscall.Sysinfo(&info); err != nil {
+		return 0, os.NewSyscallError("sysinfo", err)
+	}
+	machine := int64(info.Totalram) * int64(info.Unit)
+	total := machine / machineShare
+	if limit, err := cgroup.Memory(os.DirFS("/")); err == nil && limit > 0 && limit < machine { // nodes also ignore an unreadable limit
+		total = limit
+	}
+	return max(total/int64(count), minMemory), nil
+}
+
+// node returns the i-th founder or spare.
+func (d *deployment) node(i int) *testbed.Node { return slices.Concat(d.bed.Nodes, d.bed.Spares)[i] }
+
+// nodeSettings returns the variables of the i-th node. With testbed's own options, some would vary from start to start.
+func (d *deployment) nodeSettings(i int) []string {
+	var databases []string
+	for number, bucket := range d.buckets {
+		databases = append(databases, fmt.Sprint(number, "=", bucket))
+	}
+	node := d.node(i)
+	env := []string{
+		"MANYKV_HTTP=" + node.API, "MANYKV_API=" + node.API, "MANYKV_PPROF=true",
+		"MANYKV_REDIS=" + node.Redis, "MANYKV_REDIS_DATABASES=" + strings.Join(databases, ","),
+	}
+	if d.zones {
+		env = append(env, "MANYKV_ZONE="+zoneName(i))
+	}
+	return append(env, d.settings...)
+}
+
+// startNode starts the first node that is not running, with more variables if any are given.
+func (d *deployment) startNode(env ...string) error {
+	i := len(d.all)
+	node := d.node(i)
+	if err := node.StartWith(append(d.nodeSettings(i), env...)...); err != nil {
+		return err
+	}
+	d.all = append(d.all, node.Process)
+	if i == len(d.http) { // its first start
+		d.redis, d.http, d.logs = append(d.redis, node.Redis), append(d.http, node.API), append(d.logs, node.Dir+".log")
+	}
+	return nil
+}
+
+// ready returns an error until the i-th node serves requests.
+func (d *deployment) ready(ctx context.Context, i int) error {
+	_, err := httpGet(ctx, "http://"+d.http[i]+"/readyz")
+	return err
+}
+
+// growTo adds nodes one by one. Each waits for the splits and moves that the one before has caused.
+func (d *deployment) growTo(ctx context.Context, o *options, count int) error {
+	for i := len(d.all); i < count; i++ {
+		if err := d.startNode(); err != nil {
+			return err
+		}
+		if err := d.do(ctx, "node", "add", d.node(i).Addr, "--within", o.settle.String()); err != nil {
+			return err
+		}
+	}
+	return d.do(ctx, awaitSettled...)
+}
+
+// resume continues the suspended nodes of a manykv cluster, and waits until none is considered down or slow.
+func (d *deployment) resume(ctx context.Context) error {
+	const elections = 3 * time.Second // the nodes first elect and balance their leaders
+	if err := errors.Join(d.signal(syscall.SIGCONT), pause(ctx, elections)); err != nil {
+		return err
+	}
+	return d.await(ctx, func(ctx context.Context) error {
+		out, _, err := d.command(ctx, slices.Concat(awaitSettled, []string{"--json"})...)
+		if err != nil {
+			return err
+		}
+		var status struct {
+			Verdict struct{ Level, Summary string }
+		}
+		if err := json.Unmarshal(out, &status); err != nil {
+			return err
+		}
+		if status.Verdict.Level != "healthy" {
+			return fmt.Errorf("the cluster is not healthy after its suspension: %s", status.Verdict.Summary)
+		}
+		return nil
 	})
 }
 
-// cluster is three manykv nodes with default settings, for the modes that measure manykv alone.
-type cluster struct {
-	*processes
-	*running
+// command runs a command of manykv, and returns its standard output and its CPU time.
+func (d *deployment) command(ctx context.Context, args ...string) ([]byte, time.Duration, error) {
+	cmd := exec.CommandContext(ctx, d.program, append([]string{"--config", d.config()}, args...)...)
+	var messages strings.Builder
+	cmd.Stderr = &messages
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, 0, fmt.Errorf("%s: %w: %s", cmd, err, strings.TrimSpace(messages.String()))
+	}
+	return out, cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(), nil
 }
 
-// serve starts a cluster, calls use and stops the cluster.
-func serve(ctx context.Context, o *options, about *report, use func(cluster) error) (err error) {
-	p, err := newProcesses("manykv")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, p.remove()) }()
-	if err := p.up(ctx, o); err != nil {
-		return p.withLogs(err)
-	}
-	s, err := connectManykv(ctx, p, o)
-	if err != nil {
-		return p.withLogs(err)
-	}
-	defer func() { err = errors.Join(err, s.close()) }()
-	about.addVersion(s.version)
-	return use(cluster{p, s})
+// do runs a command of manykv.
+func (d *deployment) do(ctx context.Context, args ...string) error {
+	_, _, err := d.command(ctx, args...)
+	return err
 }
 
-// cpuDuring returns the CPU time that the nodes use while work runs.
-func (c cluster) cpuDuring(work func() error) (time.Duration, error) {
-	parent := c.all[0].Pid()
-	before, err := childrenCPU(parent)
+// openBucket opens a new client of manykv, and the benchmark's bucket. The caller must close the client.
+func (d *deployment) openBucket(ctx context.Context, timeout time.Duration) (*client.Client, *client.Bucket, error) {
+	c, err := d.bed.DialWithTimeout(ctx, testbed.AnyNode, timeout)
 	if err != nil {
-		return 0, err
+		return nil, nil, err
 	}
-	if err := work(); err != nil {
-		return 0, err
+	b, err := c.Bucket(ctx, bucketName)
+	if err != nil {
+		return nil, nil, errors.Join(err, c.Close())
 	}
-	after, err := childrenCPU(parent)
-	return after - before, err
+	return c, b, nil
 }
 
-// startServers starts each node with `manykv server`, so that it can have settings, and be restarted or killed.
-func startServers(ctx context.Context, p *processes, o *options, count int, smallCaches bool) (*running, error) {
-	if _, err := os.Stat(p.manykvPath("")); err != nil {
-		if err := createCluster(ctx, p, o, count); err != nil {
-			return nil, err
-		}
-	}
-	first, err := freeport.Row(count)
+// fatalPairs returns the number of pairs of nodes whose loss stops a data shard.
+func (d *deployment) fatalPairs(ctx context.Context) (int, error) {
+	shards, err := d.listShards(ctx)
+	return countFatalPairs(shards), err
+}
+
+func (d *deployment) listShards(ctx context.Context) ([]listedShard, error) {
+	out, _, err := d.command(ctx, "shard", "list", "--json")
 	if err != nil {
 		return nil, err
 	}
-	var urls []string
-	for i := range count {
-		addr := fmt.Sprintf("127.0.0.1:%d", first+i)
-		args := []string{"server", "--config", p.manykvPath(fmt.Sprintf("n%d.toml", i+1)), "--http", addr, "--pprof"}
-		if o.memory != defaultMemory {
-			args = append(args, "--memory", o.memory)
-		}
-		if smallCaches {
-			// Without writes, the block cache also gets the 64 MiB of the memtables.
-			args = append(args, "--cache-bytes", "48MiB", "--value-cache-bytes", "16MiB")
-		}
-		if err := p.run(o.manykv, args...); err != nil {
-			return nil, err
-		}
-		urls = append(urls, "http://"+addr)
+	var shards []listedShard
+	if err := json.Unmarshal(out, &shards); err != nil {
+		return nil, fmt.Errorf("shard list: %w", err)
 	}
-	for _, url := range urls {
-		if err := p.await(ctx, func(ctx context.Context) error {
-			_, err := httpGet(ctx, url+"/readyz")
-			return err
-		}); err != nil {
-			return nil, err
-		}
-	}
-	progress("manykv  has processes %v, with metrics and profiles at %v", p.pids(), urls)
-	r, err := connectManykv(ctx, p, o)
-	if err != nil {
-		return nil, err
-	}
-	r.urls = urls
-	return r, nil
+	return shards, nil
 }
 
-// createCluster runs `manykv up` until it has founded a cluster.
-func createCluster(ctx context.Context, p *processes, o *options, count int) error {
-	first, err := freeport.Row(count)
-	if err != nil {
-		return err
-	}
-	err = p.up(ctx, o, "--nodes", fmt.Sprint(count), "--port", fmt.Sprint(first))
-	return errors.Join(err, p.stop())
+// listedShard is a row of `manykv shard list`.
+type listedShard struct {
+	Shard    sharding.Shard `json:"shard"`
+	Replicas []string       `json:"replicas"`
 }
 
-// bucketName is the bucket of all measurements through the Go client.
-const bucketName = "bench"
-
-// openClient opens a manykv client. A timeout of 0 keeps that of the configuration.
-func (p *processes) openClient(ctx context.Context, timeout time.Duration) (*client.Client, error) {
-	cfg, err := client.LoadConfig(p.clientConfig())
-	if err != nil {
-		return nil, err
-	}
-	cfg.Timeout = cmp.Or(timeout, cfg.Timeout)
-	return client.Open(ctx, cfg)
-}
-
-// connectManykv opens the benchmark's bucket, and creates it if necessary.
-func connectManykv(ctx context.Context, p *processes, o *options) (*running, error) {
-	var c *client.Client
-	var b *client.Bucket
-	err := await(ctx, func(ctx context.Context) (err error) {
-		if c == nil {
-			if c, err = p.openClient(ctx, callTimeout); err != nil {
-				return err
+// countFatalPairs counts the pairs of nodes that share a data shard: any two are a majority of three replicas.
+func countFatalPairs(shards []listedShard) int {
+	pairs := make(map[[2]string]bool)
+	for _, s := range shards {
+		if s.Shard == sharding.Meta {
+			continue
+		}
+		names := slices.Sorted(slices.Values(s.Replicas))
+		for i, first := range names {
+			for _, second := range names[i+1:] {
+				pairs[[2]string{first, second}] = true
 			}
 		}
-		if err := c.CreateBucket(ctx, bucketName); err != nil && !errors.Is(err, kv.ErrExists) {
-			return err
-		}
-		b, err = c.Bucket(ctx, bucketName)
-		return err
-	})
-	if err != nil {
-		return nil, err
 	}
-	return &running{store: b, version: manykvVersion(ctx, o.manykv), close: c.Close}, nil
+	return len(pairs)
 }
 
 // commitOfBuild matches the commit in the output of `manykv version`.
@@ -186,43 +264,4 @@ func (o *options) memoryNote() string {
 		return "manykv has its default settings."
 	}
 	return fmt.Sprintf("Each manykv node has `memory = %q`.", o.memory)
-}
-
-// metric returns the sum of a node's series of one metric; 0 if it has none.
-func metric(ctx context.Context, url, name string) (sum float64, err error) {
-	text, err := httpGet(ctx, url+"/metrics")
-	if err != nil {
-		return 0, err
-	}
-	return metricIn(text, name)
-}
-
-// metricIn is metric for the text of a node's metrics.
-func metricIn(text, name string) (sum float64, err error) {
-	for line := range strings.Lines(text) {
-		if strings.HasPrefix(line, name+" ") || strings.HasPrefix(line, name+"{") {
-			value, err := strconv.ParseFloat(strings.TrimSpace(line[strings.LastIndexByte(line, ' '):]), 64)
-			if err != nil {
-				return 0, fmt.Errorf("metric %s: %w", name, err)
-			}
-			sum += value
-		}
-	}
-	return sum, nil
-}
-
-func httpGet(ctx context.Context, url string) (string, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return "", err
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return "", err
-	}
-	body, err := io.ReadAll(response.Body)
-	if response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %s: %s", url, response.Status, body)
-	}
-	return string(body), errors.Join(err, response.Body.Close())
 }

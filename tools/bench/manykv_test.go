@@ -1,41 +1,33 @@
 package main
 
 import (
-	"context"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
-// slowUp imitates `manykv up`, which fails if it is stopped before it has reported that the cluster is ready.
-const slowUp = `#!/bin/sh
-code=1
-trap 'exit $code' TERM
-: >started
-sleep 0.3
-code=0
-echo The cluster is ready
-while :; do sleep 0.05; done
-`
-
-func TestAClusterCanBeStoppedAtOnce(t *testing.T) {
-	p := &processes{dir: t.TempDir()}
-	o := &options{manykv: filepath.Join(p.dir, "up.sh")}
-	if err := os.WriteFile(o.manykv, []byte(slowUp), 0o700); err != nil {
+func TestFlagsBecomeTheNodesSettings(t *testing.T) {
+	share, err := memoryShare(3)
+	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.up(t.Context(), o); err != nil {
-		t.Error(err)
-	}
-	// Until the script has set its trap, the signal would kill it, which counts as a success.
-	if err := p.await(t.Context(), func(context.Context) error {
-		_, err := os.Stat(filepath.Join(p.dir, "started"))
-		return err
-	}); err != nil {
-		t.Error(err)
-	}
-	if err := p.stop(); err != nil {
-		t.Error(err)
+	for _, c := range []struct {
+		o     options
+		nodes int
+		want  string
+	}{
+		{options{memory: defaultMemory}, 1, ""},
+		{options{}, 3, fmt.Sprint("MANYKV_MEMORY=", share)},
+		{options{memory: "1GiB", valueCache: 4096}, 3, "MANYKV_MEMORY=1GiB MANYKV_VALUE_CACHE_BYTES=4096"},
+		{options{memory: "1GiB", shards: 6}, 3, "MANYKV_MEMORY=1GiB MANYKV_SHARDS=6"},
+		{options{memory: "1GiB", shards: 5}, 3, "MANYKV_MEMORY=1GiB MANYKV_SHARDS=5 MANYKV_AUTO_SPLIT=off"},
+	} {
+		env, err := c.o.clusterSettings(c.nodes)
+		if got := strings.Join(env, " "); got != c.want || err != nil {
+			t.Errorf("got %q, %v; want %q", got, err, c.want)
+		}
 	}
 }
 

@@ -65,19 +65,6 @@ func (o *options) shape(s mix.Shape, pairs int) mix.Shape {
 	return s
 }
 
-// mixProgram returns the server program of one of mixStores.
-func (o *options) mixProgram(store string) string {
-	return map[string]string{"manykv": o.manykv, released: o.release, valkey: o.valkey}[strings.TrimSuffix(store, "-redis")]
-}
-
-// mixClient returns the load program of one of mixStores.
-func (o *options) mixClient(store string) string {
-	if store == released {
-		return loadProgram(o.release)
-	}
-	return loadProgram(o.manykv)
-}
-
 // checkMixFlags checks the flags of bench-mixes or bench-expiry.
 func (o *options) checkMixFlags(rows, stores list) error {
 	if err := errors.Join(o.rows.check("rows", rows), o.stores.check("stores", stores)); err != nil {
@@ -88,43 +75,12 @@ func (o *options) checkMixFlags(rows, stores list) error {
 	}
 	var programs []string
 	for _, store := range o.stores {
-		programs = appendNew(programs, o.mixProgram(store))
+		programs = appendNew(programs, o.program(store))
 		if o.name == "mixes" {
-			programs = appendNew(programs, o.mixClient(store))
+			programs = appendNew(programs, o.loader(store))
 		}
 	}
 	return o.checkMode(o.name, programs, "into", "callers", "shards")
-}
-
-// withDeployment calls use with a new cluster, so that no measurement inherits the background work of another.
-func withDeployment(ctx context.Context, o *options, about *report, store string, count int, use func(*deployment) error) (err error) {
-	p, err := newProcesses(store)
-	if err != nil {
-		return err
-	}
-	d := &deployment{processes: p, program: o.mixProgram(store), load: o.mixClient(store)}
-	defer func() { err = errors.Join(p.withLogs(err), (&contender{clusters: []*deployment{d}}).keep(0)) }()
-	if store == valkey {
-		about.addVersion(redisVersion(ctx, d.program))
-		err = d.startValkey(ctx, count)
-	} else {
-		about.addVersion(manykvVersion(ctx, d.program))
-		err = d.found(ctx, o, count)
-	}
-	if err != nil {
-		return err
-	}
-	return use(d)
-}
-
-// cpuSeconds returns the CPU time that the servers and their children use while work runs.
-func (d *deployment) cpuSeconds(work func() error) (float64, error) {
-	before, _, err := cpuTime(statGroup, d.pids()...)
-	if err = errors.Join(err, work()); err != nil {
-		return 0, err
-	}
-	after, _, err := cpuTime(statGroup, d.pids()...)
-	return (after - before).Seconds(), err
 }
 
 // runMixes measures the workloads. If a measurement fails, it continues with the next.

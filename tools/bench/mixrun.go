@@ -108,9 +108,8 @@ func (r *mixRun) start(ctx context.Context, d *deployment, store string, loaded 
 		flags = append(flags, "--addrs", d.redis[0])
 	}
 	_, protocol, _ := strings.Cut(store, "-")
-	client := *d
-	client.load = r.o.mixClient(store)
-	return startLoad(client.loadCommand(ctx, r.o, cmp.Or(protocol, "go"), flags...))
+	d.loader = r.o.loader(store) // the two ports of a release have different ones
+	return startLoad(d.loadCommand(ctx, r.o, cmp.Or(protocol, "go"), flags...))
 }
 
 func (r *mixRun) durations(store string) (shortest, longest time.Duration) {
@@ -138,7 +137,7 @@ func (r *mixRun) measure(ctx context.Context, d *deployment, store string, loade
 	if err != nil {
 		return err
 	}
-	before, _, err := cpuTime(statGroup, d.pids()...)
+	before, err := cpuTime(d.pids())
 	if err != nil {
 		return err
 	}
@@ -146,7 +145,7 @@ func (r *mixRun) measure(ctx context.Context, d *deployment, store string, loade
 	if err != nil {
 		return err
 	}
-	stopped, _, err := cpuTime(statGroup, d.pids()...)
+	stopped, err := cpuTime(d.pids())
 	after := stopped
 	if err == nil && !cachedReads.has(r.name) {
 		after, err = r.awaitIdle(ctx, d, store)

@@ -186,8 +186,8 @@ func (c *oneNode) cacheSize(ctx context.Context) error {
 		return nil
 	}
 	s := c.all[0]
-	bytes, err := metric(ctx, s.urls[0], "manykv_value_cache_bytes")
-	pairs, unread := metric(ctx, s.urls[0], "manykv_value_cache_pairs")
+	bytes, err := metric(ctx, s.http[0], "manykv_value_cache_bytes")
+	pairs, unread := metric(ctx, s.http[0], "manykv_value_cache_pairs")
 	if err := errors.Join(err, unread, c.resident("resident memory ÷ bytes of keys and values, after the restart", 1)(ctx)); err != nil || pairs == 0 {
 		return err
 	}

@@ -125,24 +125,20 @@ func openLoop(ctx context.Context, perSecond float64, d time.Duration, call func
 }
 
 func runOverload(ctx context.Context, o *options, about *report) error {
-	return serve(ctx, o, about, func(c cluster) (err error) {
+	return withDeployment(ctx, o, about, current, nodes, func(d *deployment) (err error) {
 		var buckets []*client.Bucket
 		for range overloadClients {
-			one, openErr := c.openClient(ctx, overloadTimeout)
+			one, b, openErr := d.openBucket(ctx, overloadTimeout)
 			if openErr != nil {
 				return openErr
 			}
 			defer func() { err = errors.Join(err, one.Close()) }()
-			b, openErr := one.Bucket(ctx, bucketName)
-			if openErr != nil {
-				return openErr
-			}
 			buckets = append(buckets, b)
 		}
 		fmt.Printf("%s%d clients, set-many of %d values of %d bytes.\n\n| | result |\n|---|---|\n",
 			about.heading(), overloadClients, o.batch, o.value)
 		if err := measureOverload(ctx, o.duration, randomSets(ctx, o, buckets)); err != nil {
-			return c.withLogs(err)
+			return err
 		}
 		return measureSmallBesideLarge(ctx, 3*o.duration, buckets)
 	})

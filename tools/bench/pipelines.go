@@ -94,7 +94,7 @@ func writeIdioms(n int, value string) []*idiom {
 	}
 }
 
-// readIdioms read the keys that fill has set, and the hashes that setHashes has set.
+// readIdioms read the keys that fillPort has set, and the hashes that setHashes has set.
 func readIdioms(n int, value string) []*idiom {
 	mget := func(n int) *idiom {
 		return newIdiom("one `MGET` of "+thousands(float64(n))+" keys", nil, nil, 1, func(m *idiom, _ int) {
@@ -136,44 +136,35 @@ func setHashes(ctx context.Context, c *redis.Client, n int, value string) error 
 	return err
 }
 
-func runPipelines(ctx context.Context, o *options, about *report) (err error) {
+func runPipelines(ctx context.Context, o *options, about *report) error {
 	if o.keys < 10 || o.keys > bitmapBytes {
 		return fmt.Errorf("--keys %d, want 10 to %d", o.keys, bitmapBytes)
 	}
-	p, err := newProcesses("pipelines")
+	value := strings.Repeat("x", o.value)
+	writes, reads := writeIdioms(o.keys, value), readIdioms(o.keys, value)
+	err := withPortTargets(ctx, o, about, func(_ *deployment, t portTargets) error {
+		for name, c := range t {
+			if err := setHashes(ctx, c, o.keys/10, value); err != nil {
+				return fmt.Errorf("fill %s: %w", name, err)
+			}
+		}
+		// Writes go first: after CLIENT TRACKING, the node keeps watching all changes for a while, which slows them down.
+		if err := measureIdioms(ctx, writes, t, o.rounds); err != nil {
+			return err
+		}
+		return measureIdioms(ctx, reads, t, o.rounds)
+	})
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, p.remove()) }()
-	targets, err := startPortTargets(ctx, p, o)
-	if err != nil {
-		return p.withLogs(err)
-	}
-	value := strings.Repeat("x", o.value)
-	clients := make(map[string]*redis.Client)
-	for name, port := range targets.ports {
-		c := redis.NewClient(&redis.Options{Addr: fmt.Sprintf("127.0.0.1:%d", port), ReadTimeout: callTimeout})
-		defer func() { _ = c.Close() }() // no calls are in progress
-		if err := setHashes(ctx, c, o.keys/10, value); err != nil {
-			return fmt.Errorf("fill %s: %w", name, err)
-		}
-		clients[name] = c
-	}
-	// Writes go first: after CLIENT TRACKING, the node keeps watching all changes for a while, which slows them down.
-	writes, reads := writeIdioms(o.keys, value), readIdioms(o.keys, value)
-	for _, idioms := range [][]*idiom{writes, reads} {
-		if err := measureIdioms(ctx, idioms, targets.names, clients, o.rounds); err != nil {
-			return err
-		}
-	}
-	about.Versions = []string{manykvVersion(ctx, o.manykv), redisVersion(ctx, o.redis)}
 	text := fmt.Sprintf("%s%s keys, values of %d bytes; medians of %d rounds.\n\n%s",
 		about.heading(), thousands(float64(o.keys)), o.value, o.rounds, idiomTable(append(writes, reads...)))
 	return o.publish("pipelines", text)
 }
 
 // measureIdioms measures each idiom on each server in turn, because the machine's speed changes over time.
-func measureIdioms(ctx context.Context, idioms []*idiom, names []string, clients map[string]*redis.Client, rounds int) error {
+func measureIdioms(ctx context.Context, idioms []*idiom, clients portTargets, rounds int) error {
+	names := list{redisAlone, manykvPort}
 	for round := range rounds + 1 { // the first one is a warm-up
 		progress("round %d of %d", round, rounds)
 		for _, m := range idioms {

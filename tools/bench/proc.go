@@ -18,15 +18,15 @@ import (
 )
 
 // Fields of /proc/PID/stat, counted from the one after the name; see proc_pid_stat(5).
-const statParent, statGroup, statUserTime, statChildrenSystemTime = 1, 2, 11, 14
+const statGroup, statUserTime, statChildrenSystemTime = 2, 11, 14
 
-// cpuTime returns the CPU time and the number of the processes that have one of pids in a field of
-// /proc/PID/stat. The time includes finished children, such as those that rewrite Valkey's log.
-func cpuTime(field int, pids ...int) (total time.Duration, found int, err error) {
+// cpuTime returns the CPU time of some process groups. It includes finished children, such as those that rewrite
+// Valkey's log.
+func cpuTime(groups []int) (total time.Duration, err error) {
 	const tick = 10 * time.Millisecond // the unit of the times, whatever the kernel's own clock
 	files, err := filepath.Glob("/proc/[0-9]*/stat")
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 	for _, file := range files {
 		text, err := os.ReadFile(file)
@@ -34,31 +34,21 @@ func cpuTime(field int, pids ...int) (total time.Duration, found int, err error)
 			continue // it has ended
 		}
 		if err != nil {
-			return 0, 0, err
+			return 0, err
 		}
 		fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:])) // a name may have spaces
-		if !slices.ContainsFunc(pids, func(pid int) bool { return fields[field] == strconv.Itoa(pid) }) {
+		if !slices.ContainsFunc(groups, func(group int) bool { return fields[statGroup] == strconv.Itoa(group) }) {
 			continue
 		}
-		found++
 		for at := statUserTime; at <= statChildrenSystemTime; at++ {
 			ticks, err := strconv.Atoi(fields[at])
 			if err != nil {
-				return 0, 0, fmt.Errorf("%s: %w", file, err)
+				return 0, fmt.Errorf("%s: %w", file, err)
 			}
 			total += time.Duration(ticks) * tick
 		}
 	}
-	return total, found, nil
-}
-
-// childrenCPU returns the CPU time that the children of a process have used so far.
-func childrenCPU(parent int) (time.Duration, error) {
-	total, found, err := cpuTime(statParent, parent)
-	if err == nil && found != nodes {
-		err = fmt.Errorf("process %d has %d children, want %d nodes", parent, found, nodes)
-	}
-	return total, err
+	return total, nil
 }
 
 // processCPU returns the CPU time that each process has used so far. It is faster and more precise than
@@ -130,7 +120,7 @@ func (p *processes) cpuUntilQuiet(ctx context.Context, d, limit time.Duration) (
 	var lastCPU, busyFor time.Duration
 	var lastWritten float64
 	for start, first := time.Now(), true; ; first = false {
-		cpu, _, err := cpuTime(statGroup, p.pids()...)
+		cpu, err := cpuTime(p.pids())
 		if err != nil {
 			return 0, false, err
 		}

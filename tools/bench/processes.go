@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -23,9 +24,10 @@ const (
 
 // processes are the nodes of a store, with their directory.
 type processes struct {
-	dir  string
-	all  []*testbed.Process
-	logs []string
+	dir   string
+	all   []*testbed.Process
+	logs  []string
+	files []*os.File // the logs that run has opened
 }
 
 // run starts a process that writes its output to a log file. The program is searched in PATH.
@@ -42,10 +44,12 @@ func (p *processes) run(name string, args ...string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = log.Close() }() // the child has it
-	cmd := exec.Command(name, args...)
-	cmd.Stdout, cmd.Stderr, cmd.Dir = log, log, p.dir
-	node := &testbed.Process{Name: cmd.String(), Command: func() *exec.Cmd { return cmd }}
+	p.files = append(p.files, log)
+	node := &testbed.Process{Name: name + " " + strings.Join(args, " "), Command: func() *exec.Cmd {
+		cmd := exec.Command(name, args...)
+		cmd.Stdout, cmd.Stderr, cmd.Dir = log, log, p.dir
+		return cmd
+	}}
 	if err := node.Start(); err != nil {
 		return err
 	}
@@ -86,22 +90,14 @@ func (p *processes) kill(i int) error {
 	return err
 }
 
-// restart stops the i-th process, and starts it again with the same arguments and log. No process may have been killed.
-func (p *processes) restart(i int) error {
-	node := p.all[i]
-	if err := node.Stop(stopTime); err != nil {
-		return err
+// killAll kills all processes, and returns an error if one had exited before.
+func (p *processes) killAll() error {
+	errs := []error{testbed.Kill(p.all...)}
+	for _, node := range p.all {
+		errs = append(errs, node.Deaths())
 	}
-	log, err := os.OpenFile(p.logs[i], os.O_WRONLY|os.O_APPEND, 0)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = log.Close() }() // the child has it
-	old := node.Command()
-	cmd := exec.Command(old.Path, old.Args[1:]...)
-	cmd.Stdout, cmd.Stderr, cmd.Dir = log, log, p.dir
-	node.Command = func() *exec.Cmd { return cmd }
-	return node.Start()
+	p.all = nil
+	return errors.Join(errs...)
 }
 
 // pids returns the process IDs. Each is also the ID of a process group.
@@ -178,4 +174,10 @@ func newProcesses(name string) (*processes, error) {
 }
 
 // remove stops the processes and deletes their directory.
-func (p *processes) remove() error { return errors.Join(p.stop(), os.RemoveAll(p.dir)) }
+func (p *processes) remove() error {
+	err := p.stop()
+	for _, log := range p.files {
+		err = errors.Join(err, log.Close())
+	}
+	return errors.Join(err, os.RemoveAll(p.dir))
+}

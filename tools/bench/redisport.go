@@ -3,14 +3,12 @@ package main
 import (
 	"context"
 	"encoding/csv"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"github.com/redis/go-redis/v9"
 
@@ -37,11 +35,8 @@ type portRow struct {
 	speed    map[string][]float64 // requests per second, by target and round
 }
 
-// portTargets are the servers under test.
-type portTargets struct {
-	names []string
-	ports map[string]int
-}
+// portTargets has a client of each server under test, by its column.
+type portTargets map[string]*redis.Client
 
 // The columns of the table.
 const (
@@ -73,118 +68,81 @@ func portRows(value string) (rows []*portRow) {
 	return rows
 }
 
-func runRedisPort(ctx context.Context, o *options, about *report) (err error) {
-	p, err := newProcesses("redis")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, p.remove()) }()
-	targets, err := startPortTargets(ctx, p, o)
-	if err == nil {
-		err = targets.addLeaseNode(ctx, p, o)
-	}
-	if err != nil {
-		return p.withLogs(err)
-	}
-	about.Versions = []string{manykvVersion(ctx, o.manykv), redisVersion(ctx, o.redis)}
-
+func runRedisPort(ctx context.Context, o *options, about *report) error {
 	rows := portRows(strings.Repeat("x", o.value))
-	for _, r := range rows {
-		if err := r.measure(ctx, o, targets); err != nil {
+	err := withPortTargets(ctx, o, about, func(d *deployment, t portTargets) error {
+		if err := d.restartNode(1, "MANYKV_REDIS_READ=lease"); err != nil {
 			return err
 		}
+		err := d.do(ctx, awaitSettled...)
+		addrs := map[string]string{redisAlone: t[redisAlone].Options().Addr, manykvPort: d.redis[0], manykvLease: d.redis[1]}
+		for i := 0; i < len(rows) && err == nil; i++ {
+			err = rows[i].measure(ctx, o, addrs)
+		}
+		return err
+	})
+	if err != nil {
+		return err
 	}
 	text := fmt.Sprintf("%s%d connections, values of %d bytes, %d keys; %v of each store in turn, %d rounds. Requests per second, and medians of the ratios.\n\n%s",
 		about.heading(), benchmarkClients, o.value, o.keys, o.duration, o.rounds, portTable(rows))
 	return o.publish("redis", text)
 }
 
-// startPortTargets starts a cluster and a single Redis server, with the same data.
-func startPortTargets(ctx context.Context, p *processes, o *options) (*portTargets, error) {
-	alone, err := freeport.Row(1)
-	if err != nil {
-		return nil, err
-	}
-	if err := p.run(o.redis, "--port", fmt.Sprint(alone), "--bind", "127.0.0.1", "--save", "", "--dir", p.dir); err != nil {
-		return nil, err
-	}
-	first, err := freeport.Row(nodes)
-	if err != nil {
-		return nil, err
-	}
-	if err := p.up(ctx, o, "--redis", fmt.Sprint(first)); err != nil {
-		return nil, err
-	}
-	t := &portTargets{names: []string{redisAlone, manykvPort}, ports: map[string]int{redisAlone: alone, manykvPort: first}}
-	return t, t.fill(ctx, o)
-}
-
-// addLeaseNode restarts the second node with lease reads, and adds it as a target.
-func (t *portTargets) addLeaseNode(ctx context.Context, p *processes, o *options) error {
-	if err := endByPID(ctx, p.manykvPath("n2.pid")); err != nil {
-		return err
-	}
-	if err := p.run(o.manykv, "server", "--config", p.manykvPath("n2.toml"), "--redis-read", "lease"); err != nil {
-		return err
-	}
-	out, err := exec.CommandContext(ctx, o.manykv, "status", "--config", p.clientConfig(), "--wait", startTime.String()).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("status: %w: %s", err, out)
-	}
-	t.names, t.ports[manykvLease] = append(t.names, manykvLease), t.ports[manykvPort]+1
-	return nil
-}
-
-// endByPID stops a node as an operator does, and waits until it has exited.
-func endByPID(ctx context.Context, file string) error {
-	text, err := os.ReadFile(file)
+// withPortTargets calls use while a cluster and a single Redis server run, with the same data.
+func withPortTargets(ctx context.Context, o *options, about *report, use func(*deployment, portTargets) error) error {
+	d, err := newDeployment(o, current)
 	if err != nil {
 		return err
 	}
-	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	if err != nil {
-		return err
-	}
-	if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
-		return err
-	}
-	return await(ctx, func(context.Context) error {
-		if err := syscall.Kill(pid, 0); !errors.Is(err, syscall.ESRCH) {
-			return fmt.Errorf("process %d is still running: %w", pid, err)
+	d.buckets = nil // the first write creates one with hash tags, as Redis users get it
+	return d.serve(ctx, o, about, nodes, func(d *deployment) error {
+		about.addVersion(redisVersion(ctx, o.redis))
+		port, err := freeport.Row(1)
+		if err != nil {
+			return err
 		}
-		return nil
+		if err := d.run(o.redis, "--port", fmt.Sprint(port), "--bind", "127.0.0.1", "--save", "", "--dir", d.dir); err != nil {
+			return err
+		}
+		t := make(portTargets)
+		for name, addr := range map[string]string{redisAlone: fmt.Sprint("127.0.0.1:", port), manykvPort: d.redis[0]} {
+			if err := d.await(ctx, func(context.Context) error { return probe(addr) }); err != nil {
+				return err
+			}
+			c := redis.NewClient(&redis.Options{Addr: addr, ReadTimeout: callTimeout})
+			defer func() { _ = c.Close() }() // no calls are in progress
+			if err := fillPort(ctx, o, c); err != nil {
+				return fmt.Errorf("fill %s: %w", name, err)
+			}
+			t[name] = c
+		}
+		return use(d, t)
 	})
 }
 
-// fill sets every key that redis-benchmark reads.
-func (t *portTargets) fill(ctx context.Context, o *options) error {
+// fillPort sets every key that redis-benchmark reads.
+func fillPort(ctx context.Context, o *options, c *redis.Client) (err error) {
 	const page = 1000
 	value := strings.Repeat("x", o.value)
-	for _, name := range []string{redisAlone, manykvPort} {
-		c := redis.NewClient(&redis.Options{Addr: fmt.Sprintf("127.0.0.1:%d", t.ports[name]), ReadTimeout: callTimeout})
-		err := await(ctx, func(ctx context.Context) error { return c.Set(ctx, "ready", "", 0).Err() })
-		for from := 0; from < o.keys && err == nil; from += page {
-			var pairs []any
-			for i := from; i < min(from+page, o.keys); i++ {
-				pairs = append(pairs, portKey(i), value)
-			}
-			err = c.MSet(ctx, pairs...).Err()
+	for from := 0; from < o.keys && err == nil; from += page {
+		var pairs []any
+		for i := from; i < min(from+page, o.keys); i++ {
+			pairs = append(pairs, portKey(i), value)
 		}
-		if err := errors.Join(err, c.Close()); err != nil {
-			return fmt.Errorf("fill %s: %w", name, err)
-		}
+		err = c.MSet(ctx, pairs...).Err()
 	}
-	return nil
+	return err
 }
 
 // measure runs redis-benchmark with the command on each server in turn.
-func (r *portRow) measure(ctx context.Context, o *options, t *portTargets) error {
+func (r *portRow) measure(ctx context.Context, o *options, addrs map[string]string) error {
 	requests := make(map[string]int)
-	for round, name := range inTurn(o.rounds+1, t.names) { // the first round is a warm-up
+	for round, name := range inTurn(o.rounds+1, list{redisAlone, manykvPort, manykvLease}) { // the first round is a warm-up
 		if name == manykvLease && !r.reads {
 			continue
 		}
-		speed, err := r.benchmark(ctx, o, t.ports[name], max(firstRequests, requests[name]))
+		speed, err := r.benchmark(ctx, o, addrs[name], max(firstRequests, requests[name]))
 		if err != nil {
 			return fmt.Errorf("%s on %s: %w", r.name, name, err)
 		}
@@ -198,8 +156,9 @@ func (r *portRow) measure(ctx context.Context, o *options, t *portTargets) error
 }
 
 // benchmark returns the requests per second that redis-benchmark reports.
-func (r *portRow) benchmark(ctx context.Context, o *options, port, requests int) (float64, error) {
-	args := append([]string{"-p", fmt.Sprint(port), "-c", fmt.Sprint(benchmarkClients), "-P", fmt.Sprint(r.pipeline), "-n", fmt.Sprint(requests), "-r", fmt.Sprint(o.keys), "--csv"}, r.args...)
+func (r *portRow) benchmark(ctx context.Context, o *options, addr string, requests int) (float64, error) {
+	_, port, _ := strings.Cut(addr, ":")
+	args := append([]string{"-p", port, "-c", fmt.Sprint(benchmarkClients), "-P", fmt.Sprint(r.pipeline), "-n", fmt.Sprint(requests), "-r", fmt.Sprint(o.keys), "--csv"}, r.args...)
 	out, err := exec.CommandContext(ctx, "redis-benchmark", args...).Output()
 	if err != nil {
 		return 0, fmt.Errorf("redis-benchmark: %w: %.500s", err, out)

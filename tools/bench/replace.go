@@ -63,13 +63,8 @@ func runReplace(ctx context.Context, o *options, about *report) (failed error) {
 		r := &replaceRun{o: *o, replaceScenario: s, record: t.recorder(name, "manykv")}
 		r.o.valueCache = max(minCacheBytes, int(s.generations*float64(o.keys*(o.value+cachedOverhead))))
 		r.o.withMemory(fmt.Sprint(r.o.valueCache + otherMemory))
-		err := withDeployment(ctx, &r.o, about, "manykv", nodes, func(d *deployment) error {
-			cfg, err := client.LoadConfig(d.config())
-			if err != nil {
-				return err
-			}
-			cfg.Timeout = callTimeout
-			if r.client, err = client.Open(ctx, cfg); err != nil {
+		err := withDeployment(ctx, &r.o, about, "manykv", nodes, func(d *deployment) (err error) {
+			if r.client, _, err = d.openBucket(ctx, callTimeout); err != nil {
 				return err
 			}
 			r.deployment = d
@@ -144,7 +139,7 @@ func (r *replaceRun) awaitIdle(ctx context.Context) error {
 
 // recordCached records how much the first node caches, which shows whether the row has the memory that it claims.
 func (r *replaceRun) recordCached(ctx context.Context, when string) error {
-	pairs, err := metric(ctx, "http://"+r.http[0], "manykv_value_cache_pairs")
+	pairs, err := metric(ctx, r.http[0], "manykv_value_cache_pairs")
 	if err == nil {
 		r.record("cached generations "+when, pairs/float64(r.o.keys))
 	}

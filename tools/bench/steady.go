@@ -124,13 +124,12 @@ type steadyRun struct {
 }
 
 func (r *steadyRun) run(ctx context.Context) (err error) {
-	p, err := newProcesses(r.store)
-	if err != nil {
+	if r.deployment, err = newDeployment(r.o, r.store); err != nil {
 		return err
 	}
-	r.deployment = &deployment{processes: p, program: r.o.mixProgram(r.store), databases: steadyBuckets}
-	defer func() { err = errors.Join(p.withLogs(err), r.close()) }()
-	if err := r.start(ctx); err != nil {
+	r.buckets = steadyBuckets
+	defer func() { err = errors.Join(r.withLogs(err), r.close()) }()
+	if err := r.startOnVolumes(ctx); err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
@@ -146,8 +145,8 @@ func (r *steadyRun) run(ctx context.Context) (err error) {
 	return all.Wait()
 }
 
-// start starts the store with a volume for each node, and creates its buckets.
-func (r *steadyRun) start(ctx context.Context) error {
+// startOnVolumes starts the store with a volume for each node, and creates its buckets.
+func (r *steadyRun) startOnVolumes(ctx context.Context) error {
 	dirs := []string{"n1"}
 	if r.store == valkey {
 		dirs = []string{"r0"}
@@ -161,30 +160,19 @@ func (r *steadyRun) start(ctx context.Context) error {
 		}
 		r.volumes = append(r.volumes, v)
 	}
-	if r.store == valkey {
-		r.tally.about.addVersion(redisVersion(ctx, r.program))
-		return r.startValkey(ctx, 1)
+	r.tally.about.addVersion(r.programVersion(ctx))
+	err := r.start(ctx, r.o, len(dirs))
+	if err == nil && r.store != valkey {
+		progress("%-13s has the configuration %s, and metrics and profiles at %v", r.store, r.config(), r.http)
 	}
-	r.tally.about.addVersion(manykvVersion(ctx, r.program))
-	if err := r.found(ctx, r.o, len(dirs)); err != nil {
-		return err
-	}
-	progress("%-13s has the configuration %s, and metrics and profiles at %v", r.store, r.config(), r.http)
-	for _, name := range steadyBuckets[1:] {
-		if err := r.do(ctx, []string{"bucket", "create", name}); err != nil {
-			return err
-		}
-	}
-	return nil
+	return err
 }
 
 func (r *steadyRun) close() (err error) {
 	if r.service != nil {
 		r.service.stop()
 	}
-	for len(r.all) > 0 {
-		err = errors.Join(err, r.kill(0))
-	}
+	err = r.killAll()
 	for _, v := range slices.Backward(r.volumes) {
 		err = errors.Join(err, v.close())
 	}

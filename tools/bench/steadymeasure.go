@@ -32,7 +32,7 @@ func (r *steadyRun) usage() (c counters, err error) {
 		}
 	}
 	c.at, c.pid = time.Now(), r.all[0].Pid()
-	if c.cpu, _, err = cpuTime(statGroup, r.pids()...); err != nil {
+	if c.cpu, err = cpuTime(r.pids()); err != nil {
 		return c, err
 	}
 	c.diskTraffic, err = r.volumes[0].traffic()
@@ -46,7 +46,7 @@ func (r *steadyRun) counters(ctx context.Context) (counters, error) {
 	}
 	for name, value := range map[string]*float64{"hits_total": &c.hits, "misses_total": &c.misses, "bytes": &c.cacheBytes} {
 		if err == nil {
-			*value, err = metric(ctx, "http://"+r.http[0], "manykv_value_cache_"+name)
+			*value, err = metric(ctx, r.http[0], "manykv_value_cache_"+name)
 		}
 	}
 	return c, err

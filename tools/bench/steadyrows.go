@@ -222,10 +222,10 @@ func (r *steadyRun) expiry(ctx context.Context) error {
 func (r *steadyRun) restartAll(ctx context.Context, name string) error {
 	return r.measure(ctx, name, func(recorder) error {
 		for i := range r.all {
-			if err := r.restart(i); err != nil {
+			if err := r.restartNode(i); err != nil {
 				return err
 			}
-			if err := r.await(ctx, func(ctx context.Context) error { return r.ready(ctx, i) }); err != nil {
+			if err := r.await(ctx, func(ctx context.Context) error { return r.recovered(ctx, i) }); err != nil {
 				return err
 			}
 		}
@@ -233,15 +233,15 @@ func (r *steadyRun) restartAll(ctx context.Context, name string) error {
 	})
 }
 
-// ready returns an error until a restarted node serves and its cluster has settled.
-func (r *steadyRun) ready(ctx context.Context, node int) error {
+// recovered returns an error until a restarted node serves and its cluster has settled.
+func (r *steadyRun) recovered(ctx context.Context, node int) error {
 	if r.store == valkey {
 		if err := probe(r.redis[0]); err != nil {
 			return err
 		}
 		return r.withValkey(func(c *redis.Client) error { return c.DBSize(ctx).Err() })
 	}
-	if _, err := httpGet(ctx, "http://"+r.http[node]+"/readyz"); err != nil {
+	if err := r.ready(ctx, node); err != nil {
 		return err
 	}
 	return r.idleCommand(ctx, awaitSettled...)

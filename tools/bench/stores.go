@@ -27,7 +27,6 @@ type running struct {
 	version string
 	close   func() error // closes the client
 	addr    string       // the address of the primary, if the store speaks the Redis protocol
-	urls    []string     // the HTTP addresses of manykv's nodes, if startServers has started them
 }
 
 const nodes = 3

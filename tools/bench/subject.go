@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
@@ -21,9 +20,9 @@ const (
 	growBytes = 512 << 10
 )
 
-// subject is a store under measurement, with its processes and its data set.
+// subject is a store under measurement, with its client and its data set.
 type subject struct {
-	*processes
+	*deployment
 	*running // nil while the store is stopped
 
 	o           *options
@@ -35,12 +34,12 @@ type subject struct {
 
 // openSubject starts a store in a temporary directory.
 func openSubject(ctx context.Context, o *options, name string, count int) (s *subject, err error) {
-	s = &subject{processes: new(processes), o: o, name: name, count: count, load: o.load(nil, 1)}
+	s = &subject{o: o, name: name, count: count, load: o.load(nil, 1)}
 	s.load.KeySize, s.load.DeleteOnce = keySize, true
 	if err := s.load.Check(kv.Limits{}.WithDefaults()); err != nil {
 		return nil, err
 	}
-	if s.dir, err = os.MkdirTemp("", "bench-"+name+"-"); err != nil {
+	if s.deployment, err = newDeployment(o, name); err != nil {
 		return nil, err
 	}
 	if err := s.start(ctx); err != nil {
@@ -62,19 +61,48 @@ func openEmpty(ctx context.Context, o *options, name string, count int) (*subjec
 func (s *subject) start(ctx context.Context) (err error) {
 	switch store, _, _ := strings.Cut(s.name, "-"); store {
 	case "manykv":
-		s.running, err = startServers(ctx, s.processes, s.o, s.count, s.smallCaches)
+		s.running, err = s.startManykv(ctx)
 	case "kvrocks":
 		s.running, err = startKvrocks(ctx, s.processes, s.o, s.smallCaches)
 	case "etcd":
 		s.running, err = startEtcd(ctx, s.processes, s.o)
 	default:
-		s.running, err = startRedis(ctx, s.processes, s.o.program(s.name), s.count)
+		s.running, err = startRedis(ctx, s.processes, s.program, s.count)
 	}
 	if err != nil {
 		return s.failed("start", err)
 	}
 	s.load.Store = s.store
 	return nil
+}
+
+// startManykv founds a cluster, or starts its stopped nodes again, and connects to it.
+func (s *subject) startManykv(ctx context.Context) (r *running, err error) {
+	if s.bed == nil {
+		err = s.found(ctx, s.o, s.count)
+	}
+	var env []string
+	if s.smallCaches { // without writes, the block cache also gets the 64 MiB of the memtables
+		env = []string{"MANYKV_CACHE_BYTES=48MiB", "MANYKV_VALUE_CACHE_BYTES=16MiB"}
+	}
+	for len(s.all) < s.count && err == nil {
+		err = s.startNode(env...)
+	}
+	for i := 0; i < s.count && err == nil; i++ {
+		err = s.await(ctx, func(ctx context.Context) error { return s.ready(ctx, i) })
+	}
+	if err != nil {
+		return nil, err
+	}
+	progress("manykv  has processes %v, with metrics and profiles at %v", s.pids(), s.http)
+	err = s.await(ctx, func(ctx context.Context) error {
+		c, bucket, err := s.openBucket(ctx, callTimeout)
+		if err == nil {
+			r = &running{store: bucket, version: s.programVersion(ctx), close: c.Close}
+		}
+		return err
+	})
+	return r, err
 }
 
 // shutDown closes the client and stops the store.
@@ -100,7 +128,7 @@ func (s *subject) restart(ctx context.Context) (started time.Time, err error) {
 // remove stops the store and deletes its directory.
 func (s *subject) remove() error {
 	err := s.shutDown()
-	return errors.Join(err, os.RemoveAll(s.dir))
+	return errors.Join(err, s.deployment.remove())
 }
 
 func (s *subject) failed(what string, err error) error {
@@ -145,18 +173,6 @@ func (s *subject) grow(ctx context.Context, keys int) error {
 	progress("%-7s loaded %s pairs in %.1f s, then had %.0f s of background work",
 		s.name, thousands(added), loaded.Sub(start).Seconds(), max(0, time.Since(loaded)-quietAfterWrites).Seconds())
 	return nil
-}
-
-// metricSum returns the sum of a metric over manykv's nodes; 0 for other stores.
-func (s *subject) metricSum(ctx context.Context, name string) (sum float64, err error) {
-	for _, url := range s.urls {
-		value, err := metric(ctx, url, name)
-		if err != nil {
-			return 0, err
-		}
-		sum += value
-	}
-	return sum, nil
 }
 
 // measure measures one operation. Any failed call is an error.

@@ -127,9 +127,9 @@ func (s *subject) measureFailover(ctx context.Context, r *report, callers int) e
 	if err != nil {
 		return err
 	}
-	leads := make([]float64, len(s.urls))
-	for i, url := range s.urls {
-		if leads[i], err = metric(ctx, url, "manykv_shard_leader"); err != nil {
+	leads := make([]float64, len(s.http))
+	for i, addr := range s.http {
+		if leads[i], err = metric(ctx, addr, "manykv_shard_leader"); err != nil {
 			return err
 		}
 	}
