@@ -22,7 +22,8 @@
 #: wasm          hosts, wasm serve against a release, and the calls of guests (10 minutes; the same tools)
 
 BENCHMARKS    := compare memory growth mixes expiry redis pipelines import replace steady follow overload slow slow-etcd false-alarms
-BENCH_RELEASE := 1.4.0
+BENCH_RELEASE := 1.5.0
+BENCH_COMMIT  := 5171ab5a
 # The manykv program to compare with. bench-growth and bench-mixes also need tools/bench/load, at this path plus -load.
 BASELINE      ?= bin/manykv-$(BENCH_RELEASE)
 HOSTS         := bin/manykv-host bin/manykv-$(BENCH_RELEASE)-host bin/guests/wasmtime-host
@@ -66,10 +67,9 @@ bin/etcd: tools/bench/etcd/go.mod
 	CGO_ENABLED=0 go build -C tools/bench/etcd -trimpath -o ../../../$@ go.etcd.io/etcd/server/v3
 
 # A release is measured with its own Go client, so its load program is built against its source.
-# The changelog's table of releases has the commit.
 bin/manykv-$(BENCH_RELEASE): bin/manykv-%: $(wildcard tools/bench/mix/*.go tools/bench/load/*.go tools/bench/adapter/*.go)
 	@release=$$(mktemp -d); trap 'rm -rf "$$release"' EXIT; export CGO_ENABLED=0; \
-	git archive "$$(awk -F '`' 'index($$0, "| [$*](") == 1 { print $$2 }' CHANGELOG.md)" | tar -x -C $$release; \
+	git archive $(BENCH_COMMIT) | tar -x -C $$release; \
 	rm -rf $$release/tools/bench/mix $$release/tools/bench/load $$release/tools/bench/adapter; \
 	cp -r tools/bench/mix tools/bench/load tools/bench/adapter $$release/tools/bench; \
 	go build -C $$release/tools/bench -trimpath -o $(CURDIR)/$@-load ./load; \
@@ -78,9 +78,9 @@ bin/manykv-$(BENCH_RELEASE): bin/manykv-%: $(wildcard tools/bench/mix/*.go tools
 bin/manykv-host:
 	CGO_ENABLED=0 go build -C tools/bench -trimpath -o ../../$@ ./host
 
-bin/manykv-$(BENCH_RELEASE)-host: bin/manykv-%-host: tools/bench/host/main.go
+bin/manykv-$(BENCH_RELEASE)-host: tools/bench/host/main.go
 	@release=$$(mktemp -d); trap 'rm -rf "$$release"' EXIT; \
-	git archive "$$(awk -F '`' 'index($$0, "| [$*](") == 1 { print $$2 }' CHANGELOG.md)" | tar -x -C $$release; \
+	git archive $(BENCH_COMMIT) | tar -x -C $$release; \
 	mkdir $$release/host; \
 	cp $< $$release/host; \
 	CGO_ENABLED=0 go build -C $$release -trimpath -o $(CURDIR)/$@ ./host
