@@ -54,7 +54,9 @@ var runKinds = []runKind{
 	{"crashes", func(o *options) {
 		o.Faults = []string{fault.CrashPoint, fault.KillAll, fault.KillLeader, fault.Pause, fault.PauseTwo, fault.Rolling}
 	}},
-	{"clocks", func(o *options) { o.Faults = []string{fault.ClockJump, fault.ClockOutage, fault.KillAll, fault.KillLeader, fault.Pause} }},
+	{"clocks", func(o *options) {
+		o.Faults = []string{fault.ClockJump, fault.ClockOutage, fault.KillAll, fault.KillLeader, fault.Pause}
+	}},
 	{"one leader at a time", func(o *options) {
 		o.Faults, o.AtOnce = []string{fault.KillLeader, fault.Isolate}, 1
 	}},
