@@ -186,7 +186,7 @@ var table = map[string]map[string]*operation{
 				{name: "from", kind: reflect.String, says: "Resume after the event with this id, as with the header Last-Event-ID."},
 				{name: "Last-Event-ID", header: true, kind: reflect.String, says: "Resume after the event with this id."},
 			},
-			answers: []answer{{status: http.StatusOK, says: "Events until the client disconnects.", body: stream("Server-sent events: set, delete, reset, ready and end, each with a JSON object.")}},
+			answers: []answer{{status: http.StatusOK, says: "Events until the client disconnects.", body: stream("Server-sent events: start, set, delete, reset, ready and end, each with a JSON object.")}},
 		},
 	},
 	bucketsDir: {
