@@ -7,6 +7,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/compaction"
 	"github.com/manykv/manykv/fsm/internal/diskroom"
+	"github.com/manykv/manykv/internal/testhook/invariant"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -54,7 +55,10 @@ func (w *rewriter) admitCopy(bytes int) bool {
 
 func (w *rewriter) releaseCopies(b *rowBatch) {
 	if b.copied > 0 {
-		w.copies.inBatches.Add(-int64(b.copied))
+		left := w.copies.inBatches.Add(-int64(b.copied))
+		if invariant.Enabled && left < 0 {
+			invariant.Violated("batches have released %d more bytes than they have copied", -left)
+		}
 	}
 }
 

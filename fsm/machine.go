@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/testhook/invariant"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -219,8 +220,17 @@ func (m *machine) fillAndCommit(st state, entries []Entry, results []Result) (n 
 	if request.isDue(m.rec.Position) { // before its caller wakes up
 		m.serveScan(request)
 	}
+	m.checkAdvanced()
 	m.publishPosition()
 	return n, nil
+}
+
+// checkAdvanced asserts that a batch has advanced the position, and has not set the time back. Only a restore may do that.
+func (m *machine) checkAdvanced() {
+	if invariant.Enabled && (m.rec.Index <= m.Position().Index || m.rec.Time < m.Time()) {
+		invariant.Violated("shard %d goes from index %d at time %d to index %d at time %d",
+			m.shard, m.Position().Index, m.Time(), m.rec.Index, m.rec.Time)
+	}
 }
 
 // broken stops the machine if it has met damage, and otherwise the store. It returns the reason.

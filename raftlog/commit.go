@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/internal/testhook/invariant"
 )
 
 // pendingRecord is a record that is being built. Callers add to it under Log.mu while the previous one is
@@ -235,6 +237,9 @@ func (l *Log) account(b *pendingRecord, live int64) {
 	}
 	l.stats.Journal += int64(b.size)
 	l.stats.Live += live
+	if invariant.Enabled && l.stats.Live < 0 {
+		invariant.Violated("the journal has %d live bytes", l.stats.Live)
+	}
 	l.sizes = append(l.sizes, uint32(b.size))
 	l.signalFull()
 }

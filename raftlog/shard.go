@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/internal/testhook/invariant"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -259,11 +260,17 @@ func (s *Shard) placeMark(kind byte, index uint64) *pendingRecord {
 func (s *Shard) applied(f pendingFrame, seq uint64) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if invariant.Enabled && seq < s.latest {
+		invariant.Violated("shard %d gets record %d after record %d", s.replica.shard, seq, s.latest)
+	}
 	grown, err := s.apply(f.kind, f.index, position{record: seq, offset: f.offset, size: f.size}, true)
 	if err != nil {
 		// The same bounds were checked under s.write when the frame was placed, and cannot have
 		// changed since: only a bug can make memory and journal disagree.
 		panic(fmt.Sprintf("raftlog: shard %d: %v", s.replica.shard, err))
+	}
+	if invariant.Enabled && len(s.positions.runs) > 1 {
+		invariant.Violated("the log of shard %d has a gap after index %d", s.replica.shard, s.positions.runs[0].last())
 	}
 	return grown
 }

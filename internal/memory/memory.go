@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"sync"
+
+	"github.com/manykv/manykv/internal/testhook/invariant"
 )
 
 // Requests of largeBytes or more leave 1/smallShare of a budget free: room for hundreds of ordinary batches.
@@ -87,6 +89,9 @@ func (b *Budget) take(bytes int64) bool {
 // add changes what is taken. The caller holds mu.
 func (b *Budget) add(bytes int64) {
 	b.used += bytes
+	if invariant.Enabled && b.used < 0 {
+		invariant.Violated("a budget got back %d bytes, but only %d were taken", -bytes, b.used-bytes)
+	}
 	if !b.Temporary {
 		account.Load().reserve(bytes)
 	}

@@ -3,6 +3,8 @@ package events
 import (
 	"encoding/binary"
 	"sync"
+
+	"github.com/manykv/manykv/internal/testhook/invariant"
 )
 
 // ChunkBytes is the size of the chunks in which events are added and dropped.
@@ -131,6 +133,9 @@ type Batch struct{ log *Log }
 // Begin starts the batch of the entries up to an index. The log is locked until Commit.
 func (l *Log) Begin(to uint64) Batch {
 	l.mu.Lock()
+	if invariant.Enabled && to < l.to {
+		invariant.Violated("the events go back from index %d to %d", l.to, to)
+	}
 	l.to = to
 	return Batch{l}
 }
@@ -139,6 +144,9 @@ func (l *Log) Begin(to uint64) Batch {
 func (b Batch) Add(e *Event) {
 	l, size := b.log, HeadBytes+len(e.Key)+len(e.Row)
 	n := len(l.chunks)
+	if invariant.Enabled && (e.Index > l.to || n > 0 && e.Index < l.chunks[n-1].last) {
+		invariant.Violated("an event at index %d is out of order, in a batch up to %d", e.Index, l.to)
+	}
 	if n == 0 || cap(l.chunks[n-1].data)-len(l.chunks[n-1].data) < size {
 		l.chunks = append(l.chunks, newChunk(size))
 		l.bytes += cap(l.chunks[n].data)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/testhook/invariant"
 )
 
 const (
@@ -21,6 +22,7 @@ type Tracker struct {
 	flushes uint64
 	since   map[uint64]int // number of reads, by the value of flushes when they began
 	waiting []signal.Flag
+	open    int // all reads, including those that AwaitOld has forgotten; counted only for an invariant
 }
 
 // Begin records a read. Its result must be passed to End.
@@ -30,6 +32,9 @@ func (t *Tracker) Begin() (since uint64) {
 	if t.since == nil {
 		t.since = make(map[uint64]int)
 	}
+	if invariant.Enabled {
+		t.open++
+	}
 	t.since[t.flushes]++
 	return t.flushes
 }
@@ -38,6 +43,9 @@ func (t *Tracker) Begin() (since uint64) {
 func (t *Tracker) End(since uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if invariant.Enabled {
+		t.checkEnd(since)
+	}
 	t.since[since]--
 	if t.since[since] > 0 {
 		return
@@ -47,6 +55,15 @@ func (t *Tracker) End(since uint64) {
 		w.Raise()
 	}
 	t.waiting = nil
+}
+
+// checkEnd asserts that a read was open. Otherwise it would be counted as the end of another one.
+func (t *Tracker) checkEnd(since uint64) {
+	mayBeForgotten := since <= t.flushes && t.isOld(since)
+	if t.open == 0 || t.since[since] == 0 && !mayBeForgotten {
+		invariant.Violated("a read has ended that did not begin after %d flushes", since)
+	}
+	t.open--
 }
 
 // Flushed records a flush.

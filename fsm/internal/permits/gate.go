@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/manykv/manykv/internal/testhook/invariant"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -150,6 +151,9 @@ func (g *gate) release(permits int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.used = g.used.plus(share{permits: -permits, readers: -1})
+	if invariant.Enabled && (g.used.permits < 0 || g.used.readers < 0) {
+		invariant.Violated("more was released than acquired: %+v is in use", g.used)
+	}
 	g.grant()
 }
 

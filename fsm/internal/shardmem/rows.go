@@ -8,6 +8,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/keyfilter"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/valuecache"
+	"github.com/manykv/manykv/internal/testhook/invariant"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -95,6 +96,9 @@ func (r *Rows) Put(rows []rowtable.Write) {
 func (r *Rows) BeginMove() *rowtable.Table {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if invariant.Enabled && r.moving != nil {
+		invariant.Violated("a move would replace the %d bytes of another one", r.moving.Size())
+	}
 	r.newest, r.moving = nil, r.newest
 	return r.moving
 }
@@ -114,8 +118,17 @@ func (r *Rows) EndMove() {
 func (r *Rows) BeginBypass(rows []rowtable.Write) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.checkEmpty()
 	r.bypassed = true
 	r.writeThrough(rows, true)
+}
+
+// checkEmpty asserts that no rows are buffered. They would hide newer rows in Pebble, and later overwrite them.
+// The caller holds mu.
+func (r *Rows) checkEmpty() {
+	if invariant.Enabled && (r.newest != nil || r.moving != nil) {
+		invariant.Violated("rows bypass a write buffer that has %d bytes", r.newest.Size()+r.moving.Size())
+	}
 }
 
 // EndBypass follows BeginBypass when Pebble has the rows.
@@ -131,6 +144,7 @@ func (r *Rows) EndBypass(rows []rowtable.Write) {
 func (r *Rows) BeginReplace() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.checkEmpty()
 	r.bypassed = true
 	r.cached.Clear()
 }
