@@ -148,7 +148,7 @@ func (s *Scan) Close() {
 type Catalogue struct {
 	Buckets []coordinator.StoredBucket // sorted by name
 	Users   []coordinator.StoredUser   // sorted by name
-	// Revision grows with each new bucket and each change of users. It is 0 from older nodes.
+	// Revision grows with each new bucket and each change of users.
 	Revision uint64
 
 	index uint64 // the position in the meta group's log

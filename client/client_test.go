@@ -262,9 +262,6 @@ func TestNodes(t *testing.T) {
 		if index, term, hash, rows, err := c.Hash(ctx, "n1", 2); index != 1 || term != 2 || hash != 3 || rows != 2 || err != nil {
 			t.Errorf("hash %d, %d, %d, %d, %v", index, term, hash, rows, err)
 		}
-		if _, err := c.HashAt(ctx, "n1", wire.HashAtRequest{Shard: 2}); !errors.Is(err, errors.ErrUnsupported) {
-			t.Errorf("the hash at an index, from an older node: %v", err)
-		}
 		if _, _, _, _, err := c.Hash(ctx, "n9", 2); !errors.Is(err, kv.ErrUnavailable) {
 			t.Errorf("the hash of nobody: %v", err)
 		}

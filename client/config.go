@@ -42,7 +42,7 @@ type Config struct {
 	Through bool `toml:"through"`
 	// Carrier is the transport protocol: "auto" (default) uses TCP, or QUIC where TCP is blocked;
 	// "tcp" and "quic" use only that protocol.
-	Carrier string `toml:"carrier,omitempty"` // omitted by default: older programs reject it
+	Carrier string `toml:"carrier,omitempty"`
 	// Read is the consistency level of reads: kv.Linearizable (default), kv.Leader, kv.Lease or
 	// kv.Stale. Bucket.Reading selects another level for some calls.
 	Read kv.Level `toml:"read,omitempty"`

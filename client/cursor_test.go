@@ -15,7 +15,7 @@ import (
 
 func pinnedBucket(handle, origin uint64) *Bucket {
 	lookUp := func(context.Context, wire.BucketOp) (uint64, uint64, error) { return handle, origin, nil }
-	ref, _ := names.Open(context.Background(), kv.Linearizable, lookUp, new(connection).hasGenerations)
+	ref, _ := names.Open(context.Background(), kv.Linearizable, lookUp)
 	return &Bucket{pinned: handle, ref: ref}
 }
 

@@ -33,8 +33,7 @@ func checkTTL(ttl time.Duration) error {
 }
 
 // Items returns one element for each key, in the order of keys: the value with its version, type and
-// remaining TTL, or nil if the key does not exist. It returns kv.ErrInvalid if the nodes run a
-// version that does not support expiry.
+// remaining TTL, or nil if the key does not exist.
 func (b *Bucket) Items(ctx context.Context, keys []string) ([]*kv.Item, error) {
 	if err := b.c.checkOpen(); err != nil {
 		return nil, err

@@ -9,8 +9,8 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// NodeLimits asks one node for its limits of keys and values. The other fields are 0, and so are
-// these if the node's program is too old to report them. It does not change Config.Limits.
+// NodeLimits asks one node for its limits of keys and values. The other fields are 0.
+// It does not change Config.Limits.
 func (c *Client) NodeLimits(ctx context.Context) (kv.Limits, error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()

@@ -19,9 +19,6 @@ import (
 
 // serveList serves a list with a filter.
 func (n *node) serveList(ctx context.Context, request []byte) ([]byte, error) {
-	if n.old {
-		return nil, errors.New(wire.NoSuchMethod)
-	}
 	r, err := wire.DecodeFilteredRequest(request)
 	if err != nil {
 		return nil, err
@@ -58,7 +55,7 @@ func collect[T any](t *testing.T, all iter.Seq2[T, error]) (got []T) {
 	return got
 }
 
-// Keys and pairs with a prefix, in both orders, from nodes that filter and from older ones that do not.
+// Keys and pairs with a prefix, in both orders.
 func TestPrefixes(t *testing.T) {
 	t.Parallel()
 	testkit.SkipIfShort(t)
@@ -79,27 +76,24 @@ func TestPrefixes(t *testing.T) {
 			}
 		}
 		testkit.Must(t, writer.Close())
-		for _, old := range []bool{false, true} {
-			n.old = old
-			keys := collect(t, b.Keys(ctx, "some/"))
-			slices.Sort(keys)
-			if !slices.Equal(keys, some) {
-				t.Errorf("old %v: got %d keys, want %d", old, len(keys), len(some))
+		keys := collect(t, b.Keys(ctx, "some/"))
+		slices.Sort(keys)
+		if !slices.Equal(keys, some) {
+			t.Errorf("got %d keys, want %d", len(keys), len(some))
+		}
+		if keys := collect(t, b.SortedKeys(ctx, "some/")); !slices.Equal(keys, some) {
+			t.Errorf("got %q sorted", keys)
+		}
+		if pairs := collect(t, b.SortedPairs(ctx, "")); len(pairs) != 3100 || pairs[3000].Key != some[0] || string(pairs[3099].Value) != some[99] {
+			t.Errorf("got %d pairs", len(pairs))
+		}
+		for prefix, want := range map[string]int{"": 3100, "some/": 100, "other/1": 1111, "none": 0} {
+			if got, err := b.Count(ctx, prefix); got != want || err != nil {
+				t.Errorf("counted %d of %q, %v, want %d", got, prefix, err, want)
 			}
-			if keys := collect(t, b.SortedKeys(ctx, "some/")); !slices.Equal(keys, some) {
-				t.Errorf("old %v: got %q sorted", old, keys)
-			}
-			if pairs := collect(t, b.SortedPairs(ctx, "")); len(pairs) != 3100 || pairs[3000].Key != some[0] || string(pairs[3099].Value) != some[99] {
-				t.Errorf("old %v: got %d pairs", old, len(pairs))
-			}
-			for prefix, want := range map[string]int{"": 3100, "some/": 100, "other/1": 1111, "none": 0} {
-				if got, err := b.Count(ctx, prefix); got != want || err != nil {
-					t.Errorf("old %v: counted %d of %q, %v, want %d", old, got, prefix, err, want)
-				}
-			}
-			for range b.Pairs(ctx, "other/") { // the caller may stop early
-				break
-			}
+		}
+		for range b.Pairs(ctx, "other/") { // the caller may stop early
+			break
 		}
 		var paged []string
 		for cursor, more := uint64(0), true; more; more = cursor != 0 { // each time from where the first page ended

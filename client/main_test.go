@@ -120,7 +120,6 @@ type node struct {
 	closingFor atomic.Int64 // the number of batches that it still refuses, like a node that is shutting down
 
 	mu   sync.Mutex
-	old  bool              // it does not support ListFiltered
 	veto wire.Verdict      // if set, its answer for every shard
 	hang func(method byte) // called before a request is served
 	late func(method byte) // called after a request is served, before it is answered
@@ -239,13 +238,14 @@ func (n *node) handle(ctx context.Context, _ certs.Identity, method byte, reques
 	}
 	switch method {
 	case wire.MethodMap:
-		if len(request) > 9 { // like an older node, which lacks wire.ConfirmMap
-			return nil, &transport.RemoteError{Code: transport.CodeMalformed}
+		var answer []byte
+		if len(request) > 9 { // wire.ConfirmMap
+			answer = kv.AppendBool(nil, false)
 		}
 		if m := n.cluster.currentMap(); m != nil && m.Epoch > binary.BigEndian.Uint64(request) {
-			return m.Append(nil), nil
+			answer = m.Append(answer)
 		}
-		return nil, nil
+		return answer, nil
 	case wire.MethodParts:
 		return n.serveParts(ctx, request)
 	case wire.MethodBatch:

@@ -14,7 +14,7 @@ import (
 //
 // The error is nil if every swap has succeeded or met a conflict. Otherwise it is as for SetMany, and
 // conflicts count as not applied. If outcomes are unknown, pass it to Client.Retry, which updates those
-// results in the slice returned here. Before format version 17, the error is kv.ErrInvalid.
+// results in the slice returned here.
 func (b *Bucket) CompareAndSwapMany(ctx context.Context, swaps []kv.Swap) ([]kv.SwapResult, error) {
 	if len(swaps) == 0 {
 		return nil, b.c.checkOpen()

@@ -2,14 +2,11 @@ package client_test
 
 import (
 	"context"
-	"errors"
 	"iter"
 	"testing"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -84,36 +81,4 @@ func TestWatchesRebind(t *testing.T) {
 		testkit.Must(t, r.admin.RenameBucket(ctx, "renamed", t.Name()))
 		pullWatch(t, r.open(), after).expectEnd(kv.ErrInvalid)
 	})
-}
-
-func TestBucketsFromBeforeTheUpgradeRebind(t *testing.T) {
-	testkit.Slow(t)
-	c := testcluster.New(t, cluster.Open, 1, func(_ int, cfg *cluster.Config) { cfg.ClusterVersion = kv.SwitchVersion - 1 })
-	c.StartAll()
-	r := newReloader(t, c.ClientConfig(), false, 1)
-	ctx, b := t.Context(), r.open()
-	renamed := must(r.c.EnsureBucket(ctx, "before", kv.BucketOptions{}))
-	watch := pullWatch(t, b, "")
-	token := watch.expectReset("1")
-
-	c.Stop(0)
-	c.Configs[0].ClusterVersion = 0
-	c.Start(0)
-	testkit.Await(t, "the upgrade", func() bool { return r.admin.RenameBucket(ctx, "before", "after") == nil })
-	testkit.Await(t, "the client to learn of the upgrade", func() bool {
-		return errors.Is(errorOf(renamed.Exists(ctx, "a")), kv.ErrNoSuchStore)
-	})
-
-	// The restart may have cost the node its events, but the token must be accepted.
-	testkit.Must(t, b.Set(ctx, "a", []byte("x")))
-	_, err, _ := pullWatch(t, r.open(), token).next()
-	testkit.Must(t, err)
-
-	r.replace()
-	expectEqual(t, "the value", string(must(b.GetMany(ctx, r.keys))[0].Value), "2")
-	for value := ""; value != "2"; {
-		e, err, _ := watch.next()
-		testkit.Must(t, err)
-		value = string(e.Value)
-	}
 }

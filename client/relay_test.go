@@ -74,11 +74,17 @@ func TestStatusBehindANodeThatCannotRelay(t *testing.T) {
 		w := newFakeCluster(t, "test")
 		n := w.node("n1")
 		w.form(n, w.node("n2"))
+		n.relay.Store(new(func(r wire.RelayRequest) ([]byte, error) {
+			if r.Node == "n1" {
+				return []byte("{}"), nil
+			}
+			return nil, &transport.RemoteError{Code: wire.CodeRelayDeclined, Message: "no room to relay"}
+		}))
 		c := w.behind(n, through)
 		testkit.Eventually(t, func() string {
 			all, err := c.Status(t.Context())
 			testkit.Must(t, err)
-			if !all[0].Relayed || !all[1].Unknown || !strings.Contains(all[1].Err.Error(), "too old to relay") {
+			if !all[0].Relayed || !all[1].Unknown || !strings.Contains(all[1].Err.Error(), "no room to relay") {
 				return fmt.Sprintf("got %+v, want n1's status, and n2 to be unknown", all)
 			}
 			return ""

@@ -142,7 +142,7 @@ func (c *connection) findOwnMap(ctx context.Context, known *sharding.Map) (m *sh
 		switch {
 		case err != nil:
 			return nil, false, err
-		case m.Cluster != known.Cluster: // older nodes answer clients of any cluster
+		case m.Cluster != known.Cluster:
 			return nil, false, transport.ErrOtherCluster
 		case m.Epoch >= known.Epoch:
 			return m, true, nil

@@ -20,7 +20,7 @@ func (c *Client) ReplaceBucket(ctx context.Context, name, with string, o kv.Repl
 }
 
 // ReplaceIfUnchanged is ReplaceBucket, but returns kv.ErrConflict unless name still has the contents of old, which must be
-// [Bucket.Pinned]. If old is nil, the name must be free. The check is not atomic on nodes of 1.4.0.
+// [Bucket.Pinned]. If old is nil, the name must be free.
 //
 // It is only for the `manykv` program.
 func (c *Client) ReplaceIfUnchanged(ctx context.Context, name string, old *Bucket, with string, o kv.ReplaceOptions) error {
@@ -33,7 +33,7 @@ func (c *Client) ReplaceIfUnchanged(ctx context.Context, name string, old *Bucke
 	return c.conn().store.ReplaceIfUnchanged(ctx, name, target, with, o)
 }
 
-// CheckReplace returns an error if ReplaceBucket would fail because of the user's rights, the cluster's format version
+// CheckReplace returns an error if ReplaceBucket would fail because of the user's rights
 // or a bucket called o.KeepAs. Call it before a long load. It changes nothing, and neither bucket needs to exist.
 func (c *Client) CheckReplace(ctx context.Context, name, with string, o kv.ReplaceOptions) error {
 	ctx, cancel := c.deadline(ctx)

@@ -115,8 +115,7 @@ func (n *Node) Certified(state *tls.ConnectionState) (Access, error) {
 func (a Access) User() string { return a.client.User() }
 
 // May reports whether the client has a role for a bucket; for kv.AllBuckets, whether it has that
-// role for every bucket. Like Needs and Allows, it may wait a few seconds for the users when the cluster upgrades to
-// the first format version that has them.
+// role for every bucket.
 func (a Access) May(role kv.Role, bucket string) bool { return a.client.May(role, bucket) }
 
 // Needs returns an error unless the client has a role for a bucket. It counts and logs refusals.

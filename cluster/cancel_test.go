@@ -58,7 +58,7 @@ func writeInDoubt(t *testing.T, n *Node, bucket uint64, key string, delayed bool
 
 func TestWritesInDoubtAreSettledWithoutRoom(t *testing.T) {
 	t.Parallel()
-	c, cl := clusterAt(t, kv.CancelVersion)
+	c, cl := singleNode(t)
 	logs, ctx := bucket(t, cl, "logs"), t.Context()
 	testkit.Must(t, logs.Set(ctx, "filler", nil)) // waits for the leaders
 	_, id := logs.ID()
@@ -81,25 +81,10 @@ func TestWritesInDoubtAreSettledWithoutRoom(t *testing.T) {
 	}
 }
 
-func TestCancellingNeedsItsFormatVersion(t *testing.T) {
-	t.Parallel()
-	c, cl := clusterAt(t, kv.CancelVersion-1)
-	logs, ctx := bucket(t, cl, "logs"), t.Context()
-	testkit.Must(t, logs.Set(ctx, "filler", nil)) // waits for the leaders
-	_, id := logs.ID()
-	s, _, err := writeInDoubt(t, c.Nodes[0], id, "delayed", true)
-	removeQuota := reachQuota(t, cl, logs)
-	if _, err = s.Retry(ctx, err); !errors.Is(err, kv.ErrUnknown) || !strings.Contains(err.Error(), "its quota") {
-		t.Fatalf("a retry at the quota: %v, want an unknown outcome", err)
-	}
-	removeQuota()
-	testkit.Must(t, second(s.Retry(ctx, err)))
-}
-
 // Clients may repeat a request with an Idempotency-Key until there is room for it.
 func TestAttemptsAreNotCancelled(t *testing.T) {
 	t.Parallel()
-	c, cl := clusterAt(t, kv.CancelVersion)
+	c, cl := singleNode(t)
 	logs := bucket(t, cl, "logs")
 	_, id := logs.ID()
 	receipts := c.Nodes[0].Coordinator().NewReceipts()

@@ -12,7 +12,7 @@ import (
 func TestIgnoredFieldsOfChangesAreRefused(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	nodes, cl := clusterAt(t, kv.NewestVersion)
+	nodes, cl := singleNode(t)
 	b := bucket(t, cl, "b").Expiring(time.Hour)
 	coord := nodes.Nodes[0].Coordinator()
 	id, err := coord.OpenBucket(ctx, "b")

@@ -122,6 +122,9 @@ func (d *diskRecovery) execute(ctx context.Context, step space.Step) (freed bool
 		defer cancel()
 		err = d.store.CompactUntilFree(ctx, step.Bytes)
 	case space.OpenPassive:
+		if !d.awaitMigration(ctx) {
+			return false, nil
+		}
 		d.cfg.Logger.Warn("no majority can replace a replica yet: the node votes in some shards, but applies nothing")
 		d.onControl(ctx, func() { err = d.replicas.OpenPassive(d.peers.Map(), space.Votes) })
 	case space.OpenShards:

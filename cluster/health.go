@@ -32,6 +32,9 @@ func (n *Node) Ready(ctx context.Context) error {
 	if n.leadership.Stopping() {
 		return errors.New("the node is stopping")
 	}
+	if err := n.checkMigrated(); err != nil {
+		return err
+	}
 	if out := n.member.Outside(); out != nil && out.Waiting {
 		return errors.New(out.Reason)
 	} else if out != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -14,24 +13,10 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-func TestKeyResultsNeedTheirFormat(t *testing.T) {
-	t.Parallel()
-	c, cl := clusterAt(t, kv.KeyResultsVersion-1)
-	for _, b := range []*client.Bucket{bucket(t, cl, "b"), c.through(0, "b")} {
-		sums, added := b.IncrementMany(t.Context(), []kv.Increment{{Key: "a"}})
-		_, swapped := b.CompareAndSwapMany(t.Context(), []kv.Swap{{Key: "a", Value: make([]byte, kv.MaxCommandBytes)}})
-		for _, err := range []error{added, sums[0].Err, swapped} {
-			if kv.CodeOf(err) != kv.CodeInvalid || !strings.Contains(err.Error(), "needs format version 17") {
-				t.Errorf("got %v, want a refusal that names the format", err)
-			}
-		}
-	}
-}
-
 // The swaps read more than kv.MaxTouchedBytes, so the batch is divided.
 func TestKeyResultsOfADividedBatch(t *testing.T) {
 	t.Parallel()
-	c, cl := clusterAt(t, kv.KeyResultsVersion)
+	c, cl := singleNode(t)
 	for n, b := range []*client.Bucket{bucket(t, cl, "b"), c.through(0, "b")} {
 		testkit.Must(t, b.Set(t.Context(), "large", make([]byte, 1<<20)))
 		var swaps []kv.Swap
@@ -50,10 +35,9 @@ func TestKeyResultsOfADividedBatch(t *testing.T) {
 
 func TestKeyResultsSpareAGatewaysOtherKeys(t *testing.T) {
 	t.Parallel()
-	c, cl := clusterAt(t, kv.KeyResultsVersion)
+	c, cl := singleNode(t)
 	testkit.Must(t, bucket(t, cl, "b").Set(t.Context(), "0", []byte("text")))
 	node := c.Nodes[0].Coordinator()
-	testkit.Await(t, "the node knows the format", func() bool { return node.Supports(kv.KeyResultsVersion) })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	id, err := node.OpenBucket(ctx, "b")
@@ -78,7 +62,7 @@ func TestKeyResultsSpareAGatewaysOtherKeys(t *testing.T) {
 
 func TestKeyResultsBeyondAQuota(t *testing.T) {
 	t.Parallel()
-	c, cl := clusterAt(t, kv.KeyResultsVersion)
+	c, cl := singleNode(t)
 	ctx, direct := t.Context(), bucket(t, cl, "b")
 	testkit.Must(t, direct.Set(ctx, "n", []byte("1")))
 	testkit.Must(t, decided(nil, func() error { return cl.SetQuota(ctx, "b", 1) }))

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,30 +13,15 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
-// releasedClient returns the access of a client of a released version, which gets views of the map
-// and takes lanes for shards.
-func (c *testCluster) releasedClient(i int) *coordinator.Coordinator {
+// remoteClient returns a coordinator that, like a client's, has no replicas.
+func (c *testCluster) remoteClient(i int) *coordinator.Coordinator {
 	n := c.Nodes[i]
-	co, err := coordinator.New(coordinator.Config{
-		Call: n.peers.Call,
-		FetchMap: func(ctx context.Context, epoch uint64) (*sharding.Map, error) {
-			b, err := n.peers.Call(ctx, n.self.Name, wire.MethodMap, binary.BigEndian.AppendUint64(nil, epoch))
-			if err != nil || len(b) == 0 {
-				return nil, err
-			}
-			m, err := sharding.DecodeMap(b)
-			if err == nil {
-				m.Meta.Range = sharding.Range{} // which released clients ignore
-			}
-			return m, err
-		},
-	})
+	co, err := coordinator.New(coordinator.Config{Call: n.peers.Call, FetchMap: n.peers.FetchMap})
 	testkit.Must(c.t, err)
 	return co
 }
@@ -56,37 +40,36 @@ func TestMoreShardsThanLanes(t *testing.T) {
 	}
 	id, err := c.Nodes[0].coord.OpenBucket(t.Context(), "b")
 	testkit.Must(t, err)
-	id = bucketid.Of(id) // released clients have plain handles
-	released := c.releasedClient(0)
-	session := released.NewSessions()
+	remote := c.remoteClient(0)
+	session := remote.NewSessions()
 
 	pairs := somePairs(3000, "first")
 	pairs[7].Value = make([]byte, 1<<20) // several commands
 	testkit.Must(t, b.SetMany(t.Context(), pairs))
-	got, err := released.GetMany(t.Context(), id, keysOf(pairs))
+	got, err := remote.GetMany(t.Context(), id, keysOf(pairs))
 	testkit.Must(t, err)
 	for i, p := range got {
 		if p == nil || string(p.Value) != string(pairs[i].Value) {
-			t.Fatalf("a released client reads %.40v for %s", p, pairs[i].Key)
+			t.Fatalf("a remote client reads %.40v for %s", p, pairs[i].Key)
 		}
 	}
 	pairs = somePairs(3000, "second")
 	pairs[8].Value = make([]byte, 1<<20)
 	testkit.Must(t, session.SetMany(t.Context(), id, pairs))
-	expect(t, "a new client", b, pairs)
+	expect(t, "a client", b, pairs)
 	expect(t, "a client through a node", c.through(1, "b"), pairs)
 
-	if keys := listLanes(t, released, id); !slices.Equal(keys, keysOf(pairs)) {
-		t.Errorf("a released client lists %d keys, want %d", len(keys), len(pairs))
+	if keys := listLanes(t, remote, id); !slices.Equal(keys, keysOf(pairs)) {
+		t.Errorf("a remote client lists %d keys, want %d", len(keys), len(pairs))
 	}
 	nodes := 0
-	through := released.Through(func(ctx context.Context, method byte, request []byte) ([]byte, error) {
+	through := remote.Through(func(ctx context.Context, method byte, request []byte) ([]byte, error) {
 		nodes++ // as behind a load balancer
 		return c.Nodes[0].peers.Call(ctx, c.Nodes[nodes%3].self.Name, method, request)
 	})
-	watchLanes(t, id, released.Watch, session)
+	watchLanes(t, id, remote.Watch, session)
 	watchLanes(t, id, through.Watch, session)
-	scanned, err := c.scanLanes(t.Context(), released, id)
+	scanned, err := c.scanLanes(t.Context(), remote, id)
 	testkit.Must(t, err)
 	if len(scanned) != len(pairs) {
 		t.Errorf("scans of all lanes have %d pairs, want %d", len(scanned), len(pairs))
@@ -111,14 +94,14 @@ func TestMoreShardsThanLanes(t *testing.T) {
 	for n := range counters {
 		want = append(want, kv.Pair{Key: fmt.Sprint("counter ", n), Value: fmt.Append(nil, rounds)})
 	}
-	expect(t, "a new client", b, want)
+	expect(t, "a client", b, want)
 }
 
 // listLanes returns all keys of a bucket, sorted.
-func listLanes(t *testing.T, released *coordinator.Coordinator, bucket uint64) (keys []string) {
+func listLanes(t *testing.T, remote *coordinator.Coordinator, bucket uint64) (keys []string) {
 	t.Helper()
 	for cursor := uint64(0); ; {
-		page, next, err := released.List(t.Context(), bucket, cursor)
+		page, next, err := remote.List(t.Context(), bucket, cursor)
 		testkit.Must(t, err)
 		keys = append(keys, page...)
 		if next == 0 {
@@ -129,7 +112,7 @@ func listLanes(t *testing.T, released *coordinator.Coordinator, bucket uint64) (
 	}
 }
 
-// watchLanes checks that a released client's watch reports all changes, in order for each key, and
+// watchLanes checks that a remote client's watch reports all changes, in order for each key, and
 // resumes where it ended.
 func watchLanes(t *testing.T, bucket uint64, begin func(context.Context, watch.Options) (*watch.Watcher, error), session *coordinator.Sessions) {
 	t.Helper()
@@ -172,20 +155,20 @@ func watchLanes(t *testing.T, bucket uint64, begin func(context.Context, watch.O
 	w.Close()
 }
 
-// scanLanes returns the pairs of a bucket as a released client's backup reads them.
-func (c *testCluster) scanLanes(ctx context.Context, released *coordinator.Coordinator, bucket uint64) (got []kv.Pair, err error) {
+// scanLanes returns the pairs of a bucket as a remote client's backup reads them.
+func (c *testCluster) scanLanes(ctx context.Context, remote *coordinator.Coordinator, bucket uint64) (got []kv.Pair, err error) {
 	call := func(ctx context.Context, r *wire.BackupRequest) ([]byte, error) {
 		return c.Nodes[0].peers.Call(ctx, r.Node, wire.MethodBackup, r.Append(nil))
 	}
-	for lane := range released.Map().Groups {
+	for lane := range remote.Map().LaneCount() {
 		r := wire.BackupRequest{Op: wire.BackupBegin, Shard: sharding.Shard(lane + 1)}
-		node, a, err := released.Backup(ctx, r, call)
+		node, a, err := remote.Backup(ctx, r, call)
 		if err != nil {
 			return nil, err
 		}
 		r = wire.BackupRequest{Op: wire.BackupRead, Node: node, Shard: r.Shard, Scan: a.Scan, Most: 10_000}
 		for {
-			a, err := released.BackupFrom(ctx, r, call)
+			a, err := remote.BackupFrom(ctx, r, call)
 			if err != nil {
 				return nil, err
 			}
@@ -209,7 +192,7 @@ func (c *testCluster) scanLanes(ctx context.Context, released *coordinator.Coord
 	return got, nil
 }
 
-// TestClientsWhileShardsSplit: new and released clients write, count, remove, list, watch and scan while
+// TestClientsWhileShardsSplit: nodes and clients write, count, remove, list, watch and scan while
 // shards split. Nothing is lost, repeated or missing, and every call succeeds.
 func TestClientsWhileShardsSplit(t *testing.T) {
 	testkit.Slow(t)
@@ -221,13 +204,13 @@ func TestClientsWhileShardsSplit(t *testing.T) {
 	b := bucket(t, cl, "b")
 	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
 	_, id := b.ID()
-	released, own := c.releasedClient(0), c.Nodes[1].Coordinator()
+	remote, own := c.remoteClient(0), c.Nodes[1].Coordinator()
 	testkit.Must(t, b.SetMany(t.Context(), somePairs(keys, "steady")))
 
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	var all sync.WaitGroup
-	for name, co := range map[string]*coordinator.Coordinator{"released": released, "node": own} {
+	for name, co := range map[string]*coordinator.Coordinator{"remote": remote, "node": own} {
 		ready := make(chan struct{})
 		all.Go(func() {
 			if err := watchDuringSplits(ctx, co, id, name, ready); err != nil {
@@ -250,7 +233,7 @@ func TestClientsWhileShardsSplit(t *testing.T) {
 	}
 	all.Go(func() {
 		for ctx.Err() == nil {
-			pairs, err := c.scanLanes(t.Context(), released, id)
+			pairs, err := c.scanLanes(t.Context(), remote, id)
 			pairs = slices.DeleteFunc(pairs, func(p kv.Pair) bool { return !strings.HasPrefix(p.Key, "key-") })
 			if err != nil || len(pairs) != keys {
 				t.Errorf("a backup has %d pairs, want %d (%v)", len(pairs), keys, err)

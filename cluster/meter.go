@@ -20,8 +20,6 @@ type meter struct {
 	slow           prometheus.Counter
 	commitBytes    prometheus.Observer
 	commitSeconds  prometheus.Observer
-
-	refusedTransactions prometheus.Counter // see Node.CountRefusedTransaction
 }
 
 // Parts implements requests.Meter.

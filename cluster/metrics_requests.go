@@ -24,7 +24,7 @@ var eventMetrics = struct {
 	commitBytes:   family{"manykv_log_commit_bytes", "Size of records in the log. Entries that share a sync form one record.", nil},
 	commitSeconds: family{"manykv_log_commit_seconds", "Duration of writing and syncing a record of the log. Every write waits for it on a majority of the replicas.", nil},
 
-	// A node only counts calls of the deprecated CountRefusedTransaction. `manykv server` replaces this collector with that of its Redis gateway.
+	// `manykv server` replaces these collectors with those of its Redis gateway.
 	refusedTransactions: family{"manykv_redis_refused_transactions_total", "Redis transactions refused because their keys are in several slots. Libraries often hide this error.", nil},
 	// Only `manykv server` counts these, in the same way.
 	bulkDeletions: family{"manykv_redis_bulk_deletions_total", "Redis pipelines with so many deletes that these got the weaker order.", nil},
@@ -55,11 +55,11 @@ func newMeter() (*meter, []prometheus.Collector) {
 	commitBytes := eventMetrics.commitBytes.histogram(bytesBuckets)
 	commitSeconds := eventMetrics.commitSeconds.histogram(secondsBuckets)
 	refusedTransactions := eventMetrics.refusedTransactions.counter()
+	refusedTransactions.WithLabelValues() // shows it as 0
 	bulkDeletions := eventMetrics.bulkDeletions.counter()
 	bulkDeletions.WithLabelValues() // shows it as 0
 	m := &meter{
 		slow: slow.WithLabelValues(), commitBytes: commitBytes.WithLabelValues(), commitSeconds: commitSeconds.WithLabelValues(),
-		refusedTransactions: refusedTransactions.WithLabelValues(),
 	}
 	for op := wire.OpGet; op < wire.OpCount; op++ {
 		for o := range requests.OutcomeCount {

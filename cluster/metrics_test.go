@@ -172,16 +172,6 @@ func TestMetricsAreNamedAsPrometheusWants(t *testing.T) {
 	})
 }
 
-func TestTheDeprecatedCountOfRefusedTransactionsStillWorks(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, nil)
-	c.Start(0)
-	c.Nodes[0].CountRefusedTransaction()
-	if got := c.sum(t, "manykv_redis_refused_transactions_total"); got != 1 {
-		t.Errorf("got %v refused transactions, want 1", got)
-	}
-}
-
 // TestSlowCallsAreLogged sets SlowCall so low that every call is logged as slow.
 func TestSlowCallsAreLogged(t *testing.T) {
 	t.Parallel()

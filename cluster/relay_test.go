@@ -124,21 +124,17 @@ func TestWhatARelayRefuses(t *testing.T) {
 			giveUp()
 			<-served.Done()
 		}
-		if method == wire.MethodStatus {
-			return []byte("{}"), nil
-		}
-		return nil, errors.New(wire.NoSuchMethod)
+		return []byte("{}"), nil
 	}
-	older, err := transport.Open(cfg)
+	stub, err := transport.Open(cfg)
 	testkit.Must(t, err)
-	defer older.Close()
+	defer stub.Close()
 	testkit.Eventually(t, func() string {
 		if answer, err := relay.serveRelay(ctx, relay.trans.Self(), status.Append(nil)); string(answer) != "{}" {
-			return fmt.Sprintf("the status of an older node: got %q, %v", answer, err)
+			return fmt.Sprintf("the status of n2: got %q, %v", answer, err)
 		}
 		return ""
 	})
-	expect("client", wire.MethodRelay, wire.RelayRequest{Node: "n2", Method: wire.MethodUsers}.Append(nil), wire.CodeRelayDeclined)
 	_, err = relay.serveRelay(ctx, relay.trans.Self(), wire.RelayRequest{Node: "n2", Method: wire.MethodCheck}.Append(nil))
 	if remote, ok := errors.AsType[*transport.RemoteError](err); !ok || remote.Code != wire.CodeRelayLost {
 		t.Errorf("a call without an answer: got %v, want an unknown outcome", err)

@@ -5,17 +5,16 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 )
 
 // TestReadsAreDated: a key is settled only if its last change, which may be a removal, is known to precede the read.
 func TestReadsAreDated(t *testing.T) {
 	t.Parallel()
-	c, writer := clusterAt(t, kv.NewestVersion)
+	c, writer := singleNode(t)
 	n, b := c.Nodes[0], bucket(t, writer, "b")
 	id, err := n.coord.OpenBucket(t.Context(), "b")
 	testkit.Must(t, err)
-	remote, err := coordinator.New(coordinator.Config{Self: n.self.Name, Serve: n.serveData, Read: n.readData, Call: network{n}.Call, CheckFormat: n.controller.Supports})
+	remote, err := coordinator.New(coordinator.Config{Self: n.self.Name, Serve: n.serveData, Read: n.readData, Call: network{n}.Call})
 	testkit.Must(t, err) // it knows positions only from answers, like a node without replicas
 	remote.UseMap(n.coord.Map())
 	reader := coordinator.NewGatewayReader(remote.Reader)

@@ -56,6 +56,9 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 			s.State = "waiting"
 		}
 	}
+	if !n.controller.Migrated() {
+		s.State, s.Reason = "migrating", n.migrationAdvice()
+	}
 	if n.leadership.Stopping() {
 		s.State = "stopping"
 	}

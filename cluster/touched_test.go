@@ -97,7 +97,7 @@ func TestTheLargestChangeManyFitsIntoOneShard(t *testing.T) {
 	testkit.Slow(t)
 	testkit.SkipIfShort(t)
 	t.Parallel()
-	c, cl := clusterAt(t, kv.NewestVersion)
+	c, cl := singleNode(t)
 	testkit.Must(t, cl.CreateBucketWith(t.Context(), "files", kv.BucketOptions{HashTags: true}))
 	b, err := cl.Bucket(t.Context(), "files")
 	testkit.Must(t, err)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/coordinator/admin"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -40,10 +41,9 @@ func TestBackupAsksTheLeader(t *testing.T) {
 		err    error
 		want   error
 	}{
-		"denied":      {nil, &transport.RemoteError{Code: transport.CodeDenied}, kv.ErrAccessDenied},
-		"old version": {nil, &transport.RemoteError{Code: transport.CodeFailed, Message: wire.NoSuchMethod + ": 13"}, kv.ErrInvalid},
-		"refused":     {(&wire.BackupAnswer{Verdict: wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeInvalid}}).Append(nil), nil, kv.ErrInvalid},
-		"closed":      {nil, transport.ErrClosed, transport.ErrClosed},
+		"denied":  {nil, &transport.RemoteError{Code: transport.CodeDenied}, kv.ErrAccessDenied},
+		"refused": {(&wire.BackupAnswer{Verdict: wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeInvalid}}).Append(nil), nil, kv.ErrInvalid},
+		"closed":  {nil, transport.ErrClosed, transport.ErrClosed},
 	} {
 		calls := 0
 		_, _, err := c.Backup(t.Context(), wire.BackupRequest{Op: wire.BackupCatalogue}, func(context.Context, *wire.BackupRequest) ([]byte, error) {
@@ -74,8 +74,8 @@ func TestBackupReadsOneNode(t *testing.T) {
 	if a, err := c.BackupFrom(t.Context(), read, call); err != nil || a.Next != "x" {
 		t.Errorf("got %+v, %v, want the third answer", a, err)
 	}
-	if _, err := c.BackupFrom(t.Context(), read, call); !errors.Is(err, ErrScanGone) {
-		t.Errorf("got %v, want ErrScanGone", err)
+	if _, err := c.BackupFrom(t.Context(), read, call); !errors.Is(err, admin.ErrScanGone) {
+		t.Errorf("got %v, want admin.ErrScanGone", err)
 	}
 	if !slices.Equal(asked, []sharding.NodeID{"n2", "n2", "n2", "n2"}) {
 		t.Errorf("asked %v, want n2 each time", asked)
@@ -91,8 +91,8 @@ func TestBackupLeavesANodeThatIsGone(t *testing.T) {
 		_, err := c.BackupFrom(ctx, wire.BackupRequest{Op: wire.BackupRead, Node: "n2"}, func(context.Context, *wire.BackupRequest) ([]byte, error) {
 			return nil, notSentErr("n2", errNetwork)
 		})
-		if took := time.Since(began); !errors.Is(err, ErrScanGone) || took > 4*time.Second {
-			t.Errorf("got %v after %v, want ErrScanGone", err, took)
+		if took := time.Since(began); !errors.Is(err, admin.ErrScanGone) || took > 4*time.Second {
+			t.Errorf("got %v after %v, want admin.ErrScanGone", err, took)
 		}
 	})
 }

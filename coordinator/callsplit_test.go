@@ -18,18 +18,19 @@ func TestRelayedItemsAreOfOneMoment(t *testing.T) {
 	for name, split := range map[string]bool{"unsplit": false, "split": true} {
 		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		if split {
-			f.splitShard()
+			f.beginSplit()
+			f.hidesChild = true
 		}
 		f.pageKeys = 1
 		var keys []string
 		for i := 0; len(keys) < 3; i++ {
 			key := fmt.Sprint("key ", i)
-			if sharding.SlotOf(sharding.HashString(testBucket, key)) == 77 {
+			if sharding.SlotOf(sharding.HashString(testBucket, key)) == sharding.Slots-77 {
 				keys = append(keys, key)
 				f.data[key], f.versions[key] = "old", 5
 			}
 		}
-		u := f.released(kv.Limits{})
+		u := f.client(kv.Limits{})
 		f.enter = func(context.Context, sharding.NodeID) {
 			if len(f.requests) == 2 { // the first key has been read
 				for _, key := range keys {
@@ -52,14 +53,7 @@ func TestRelayedItemsAreOfOneMoment(t *testing.T) {
 	}
 }
 
-// TestRemovalsAreCountedOnceDespiteAView: a late view does not replace the whole map while keys are removed.
-func TestRemovalsAreCountedOnceDespiteAView(t *testing.T) {
-	for name, of := range map[string]func(*sharding.Map) *sharding.Map{"whole map": func(m *sharding.Map) *sharding.Map { return m }, "view": (*sharding.Map).View} {
-		t.Run(name, func(t *testing.T) { removeDespite(t, of) })
-	}
-}
-
-func removeDespite(t *testing.T, of func(*sharding.Map) *sharding.Map) {
+func TestRemovalsAreCountedOnceDespiteANewMap(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		f.splitShard()
@@ -73,9 +67,9 @@ func removeDespite(t *testing.T, of func(*sharding.Map) *sharding.Map) {
 			time.Sleep(time.Second) // shard 1 has removed its keys
 			f.mu.Lock()
 			f.change()
-			view := of(f.m)
+			newer := f.m
 			f.mu.Unlock()
-			c.UseMap(view)
+			c.UseMap(newer)
 			f.mu.Lock()
 			f.leaderless = nil
 			f.mu.Unlock()

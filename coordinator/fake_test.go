@@ -25,7 +25,6 @@ type fakeCluster struct {
 	newClient  func(ctx context.Context) error                                // called before a client gets its ID
 	deleted    func()                                                         // called after each deletion of a bucket; may be nil
 	pageKeys   int                                                            // most keys in the answer to a part; 0: all
-	old        map[sharding.NodeID]bool                                       // without filters; "": coordinating nodes
 	slowly     time.Duration                                                  // delay of each answer
 	slowUntil  time.Time                                                      // when that delay ends; zero: never
 	delays     map[sharding.Shard]time.Duration                               // a request with parts for these shards waits for the slowest
@@ -35,28 +34,29 @@ type fakeCluster struct {
 	noCancel   bool                                                           // the format version has no cancellations
 	hurry      int                                                            // requests between late copies; 0: none
 
-	mu       sync.Mutex
-	m        *sharding.Map
-	shown    *sharding.Map                    // without the child of a shard that has just been split; nil: m
-	relaying map[sharding.NodeID]*Coordinator // coordinators of nodes that have relayed requests of released clients
-	leads    int                              // which replica of each shard leads
-	data     map[string]string                // the pairs in testBucket
-	fates    map[sharding.NodeID][]fate       // fates of the next requests to each node
-	always   fate                             // after those in fates
-	requests []seen
-	machines map[machineKey]*machine
-	versions map[string]uint64 // version of each key in data; 0 for keys that a test has set directly
-	index    uint64            // index of the newest entry
-	applied  []write           // in order
-	exposed  map[string]bool   // keys that the caller must regard as possibly written
-	forgot   bool              // a state machine has reported a call as forgotten
-	healed   bool              // coordinating nodes don't fail any more
-	lossy    bool              // an answer of a coordinating node was lost, so any key may have been written
-	late     []copied          // commands in transit that arrive some time later
-	clients  uint64            // assigned client IDs
-	nodes    []wire.NodeRequest
-	buckets  []string // names; a bucket's ID is its position, beginning with 1
-	problems []error  // requests that a node must never receive
+	mu         sync.Mutex
+	m          *sharding.Map
+	shown      *sharding.Map                    // without the child of a shard that has just been split; nil: m
+	relaying   map[sharding.NodeID]*Coordinator // coordinators of nodes that have relayed requests
+	hidesChild bool                             // requests never make the map show a split
+	leads      int                              // which replica of each shard leads
+	data       map[string]string                // the pairs in testBucket
+	fates      map[sharding.NodeID][]fate       // fates of the next requests to each node
+	always     fate                             // after those in fates
+	requests   []seen
+	machines   map[machineKey]*machine
+	versions   map[string]uint64 // version of each key in data; 0 for keys that a test has set directly
+	index      uint64            // index of the newest entry
+	applied    []write           // in order
+	exposed    map[string]bool   // keys that the caller must regard as possibly written
+	forgot     bool              // a state machine has reported a call as forgotten
+	healed     bool              // coordinating nodes don't fail any more
+	lossy      bool              // an answer of a coordinating node was lost, so any key may have been written
+	late       []copied          // commands in transit that arrive some time later
+	clients    uint64            // assigned client IDs
+	nodes      []wire.NodeRequest
+	buckets    []string // names; a bucket's ID is its position, beginning with 1
+	problems   []error  // requests that a node must never receive
 }
 
 // seen is a request that arrived at a node.

@@ -55,7 +55,7 @@ func (f *fakeCluster) call(ctx context.Context, node sharding.NodeID, method byt
 	f.requests = append(f.requests, seen{node, time.Now(), q})
 	fate := f.next(node)
 	hurry := f.hurry > 0 && len(f.requests)%f.hurry == 0
-	if len(f.requests)%publishEvery == 0 {
+	if len(f.requests)%publishEvery == 0 && !f.hidesChild {
 		f.publish()
 	}
 	f.mu.Unlock()
@@ -191,16 +191,13 @@ func (f *fakeCluster) other(s sharding.Shard, not ...sharding.NodeID) sharding.N
 	return ""
 }
 
-// ownRead marks the context of a node's read from itself.
-type ownRead struct{}
-
 // readVia returns a Config.Read that sends a fake node the request that another node would get.
 func readVia(serve func(ctx context.Context, method byte, request []byte) ([]byte, error)) route.ReadFunc {
 	return func(ctx context.Context, q *wire.Request, into *wire.Answer) (answer []byte, age time.Duration, err error) {
 		switch request := q.Append(nil); {
 		case !q.Filter.IsZero():
 			r := wire.FilteredRequest{Level: q.Level, Method: wire.MethodParts, Filter: q.Filter, Inner: request}
-			answer, err = serve(context.WithValue(ctx, ownRead{}, true), wire.MethodList, r.Append(nil))
+			answer, err = serve(ctx, wire.MethodList, r.Append(nil))
 		case q.Level != kv.Linearizable:
 			answer, err = serve(ctx, wire.MethodRead, wire.AppendRead(q.Level, wire.MethodParts, request))
 		default:

@@ -110,11 +110,10 @@ func (f *fakeCluster) serve(node sharding.NodeID, q *wire.Request, fate fate) []
 	case fate == garbage:
 		return []byte("this is no answer")
 	case q.Epoch < f.m.Epoch && !fate.broken():
-		m := f.visible()
 		if !q.KnowsSplits {
-			m = m.View()
+			f.problems = append(f.problems, errors.New("a node of 1.5.0 would answer with a view"))
 		}
-		w := wire.NewAnswer(nil, m, len(q.Parts))
+		w := wire.NewAnswer(nil, f.visible(), len(q.Parts))
 		for i := range q.Parts {
 			w.Part(&wire.PartAnswer{Shard: q.Parts[i].Shard, Verdict: wire.Verdict{Status: wire.StatusStaleMap}})
 		}

@@ -15,21 +15,12 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
-	"github.com/manykv/manykv/transport"
 )
-
-// lacks is an old node's answer to a method that it does not support.
-func lacks(method byte) error {
-	return &transport.RemoteError{Code: transport.CodeFailed, Message: fmt.Sprint(wire.NoSuchMethod, ": ", method)}
-}
 
 // filteredCall is call for a list with a filter.
 func (f *fakeCluster) filteredCall(ctx context.Context, node sharding.NodeID, request []byte) ([]byte, error) {
 	r, err := wire.DecodeFilteredRequest(request)
-	switch {
-	case f.old[node] && ctx.Value(ownRead{}) == nil: // a node supports its own filters
-		return nil, lacks(wire.MethodList)
-	case err != nil || r.Method != wire.MethodParts:
+	if err != nil || r.Method != wire.MethodParts {
 		return nil, f.problem(fmt.Errorf("a filter of method %d: %w", r.Method, err))
 	}
 	answer, err := f.call(ctx, node, wire.MethodParts, r.Inner)
@@ -44,7 +35,10 @@ func (f *fakeCluster) filteredCall(ctx context.Context, node sharding.NodeID, re
 	if err != nil {
 		return nil, err
 	}
-	page = r.Filter.Apply(page)
+	page.Keys = slices.DeleteFunc(page.Keys, func(key string) bool { return !strings.HasPrefix(key, r.Filter.Prefix) })
+	if r.Filter.Count {
+		page.Keys, page.Count = nil, len(page.Keys)
+	}
 	w := wire.NewAnswer(nil, nil, 1)
 	w.OpenPart(&a.Parts[0])
 	w.Page(&page, r.Filter)
@@ -55,24 +49,19 @@ func (f *fakeCluster) filteredCall(ctx context.Context, node sharding.NodeID, re
 // filteredBatch is the same for a coordinating node.
 func (f *fakeCluster) filteredBatch(ctx context.Context, node *Coordinator, request []byte) ([]byte, error) {
 	r, err := wire.DecodeFilteredRequest(request)
-	if err != nil || f.old[""] {
-		return nil, errors.Join(err, lacks(wire.MethodList))
+	if err != nil {
+		return nil, err
 	}
 	answer, err := node.ServeFiltered(ctx, node.Reading(r.Level, nil), r)
 	return wire.AppendAge(0, answer), err
 }
 
-// Lists with a prefix return, or count, exactly the matching keys, from nodes with and without
-// filters, despite temporary faults.
+// Lists with a prefix return, or count, exactly the matching keys, despite temporary faults.
 func TestFilteredListsAreWhole(t *testing.T) {
 	inFakeTime(t, func(t *rapid.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 		defer cancel()
 		f, c := drawCluster(t, harmlessToReads, []fate{served}, 6)
-		f.old = make(map[sharding.NodeID]bool)
-		for _, node := range []sharding.NodeID{"", "n1", "n2", "n3", "n4"} {
-			f.old[node] = rapid.Bool().Draw(t, "old: "+string(node))
-		}
 		for _, key := range drawKeys(t) {
 			f.data[key] = "value"
 		}

@@ -8,12 +8,12 @@ import (
 
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
-	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // TestNodeStatusHasGoldenJSON: nodes and commands of other versions rely on these names.
 func TestNodeStatusHasGoldenJSON(t *testing.T) {
-	ends := transport.Validity{From: time.Unix(0, 0).UTC(), Until: time.Unix(1, 0).UTC()}
+	ends := certs.Validity{From: time.Unix(0, 0).UTC(), Until: time.Unix(1, 0).UTC()}
 	status := NodeStatus{
 		Node: "n1", Version: "v", Cluster: "c", Storage: "s", Addr: "a:1", State: "serving", Epoch: 2, Reason: "r",
 		Members: []MemberStatus{{Node: "n2", Addr: "b:1", Alive: true, Carrier: "tcp"}},

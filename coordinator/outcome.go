@@ -81,6 +81,5 @@ func finalCode(c kv.Code) bool {
 	}
 }
 
-// lacksOperation reports whether a node does not support an operation that was added after the
-// first release.
+// lacksOperation reports whether a node could not read an operation. All nodes can read those up to wire.OpList.
 func lacksOperation(op wire.Op, err error) bool { return op > wire.OpList && route.CannotRead(err) }

@@ -33,9 +33,7 @@ func drawCluster(t *rapid.T, fates, onTheWay []fate, each int) (*fakeCluster, us
 		id := sharding.NodeID(fmt.Sprintf("n%d", i+1))
 		f.will(id, rapid.SliceOfN(rapid.SampledFrom(fates), 0, each).Draw(t, "fates of "+string(id))...)
 	}
-	switch rapid.SampledFrom([]string{"client", "node", "through", "released client"}).Draw(t, "by") {
-	case "released client":
-		return f, f.released(smallEntries)
+	switch rapid.SampledFrom([]string{"client", "node", "through"}).Draw(t, "by") {
 	case "client":
 		return f, f.client(smallEntries)
 	case "node":

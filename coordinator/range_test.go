@@ -2,19 +2,15 @@ package coordinator
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
 
-	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/scan"
-	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
-	"github.com/manykv/manykv/transport"
 )
 
 // splitting serves sorted pages of any length, and splits its shards at any moment.
@@ -82,49 +78,5 @@ func TestRangesAndWalksSurviveSplits(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Errorf("seed %d: walked %q", seed, got)
 		}
-	}
-}
-
-// beforeOrders makes the calls of a Through fail as nodes before kv.OrderedVersion do.
-func beforeOrders(call func(context.Context, byte, []byte) ([]byte, error)) func(context.Context, byte, []byte) ([]byte, error) {
-	return func(ctx context.Context, method byte, request []byte) ([]byte, error) {
-		list, _ := wire.DecodeFilteredRequest(request)
-		bucket, _ := wire.DecodeBucketRequest(request)
-		switch {
-		case method == wire.MethodList && list.Filter.Order != ByHash, method == wire.MethodForwardBuckets && bucket.Op > wire.BucketMake:
-			return nil, &transport.RemoteError{Code: transport.CodeMalformed, Message: kv.ErrMalformed.Error()}
-		case method == wire.MethodForwardBuckets:
-			return wire.BucketAnswer{ID: testBucket | sharding.HashTags}.Append(nil), nil
-		}
-		return call(ctx, method, request)
-	}
-}
-
-func TestOlderNodesAndOrderedBuckets(t *testing.T) {
-	f, ctx := newFake(clusterSize{nodes: 3, shards: 2, replicas: 3}), t.Context()
-	f.data["key"] = "value"
-	through := f.coordinator(kv.Limits{}).Through(beforeOrders((&between{f: f, nodes: []*Coordinator{f.node("n1", kv.Limits{})}}).call))
-	list := func(ctx context.Context, cursor uint64, f Filter) (Page, error) {
-		return through.ListFiltered(ctx, testBucket, cursor, f)
-	}
-	var got []string
-	for walk := scan.NewWalk(list, Filter{Prefix: "k", Order: AnyOrder}, 0, 0); !walk.Done(); {
-		p, err := walk.Next(ctx)
-		if err != nil {
-			t.Fatal(err)
-		}
-		got = append(got, p.Keys...)
-	}
-	if !slices.Equal(got, []string{"key"}) {
-		t.Errorf("in any order: %q, want the key", got)
-	}
-	_, ranged := list(ctx, 0, scan.RangeFilter(kv.Range{}))
-	for i, err := range []error{ranged, through.SetOrdered(ctx, "b", true), through.CreateBucketWith(ctx, "b", kv.BucketOptions{Ordered: true})} {
-		if !errors.Is(err, route.ErrNoOrder) {
-			t.Errorf("call %d: %v, want %v", i, err, route.ErrNoOrder)
-		}
-	}
-	if info, err := through.BucketInfo(ctx, "b"); err != nil || info != (kv.BucketInfo{BucketOptions: kv.BucketOptions{HashTags: true}}) {
-		t.Errorf("got %+v, %v, want only hash tags", info, err)
 	}
 }

@@ -11,13 +11,11 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
-	"github.com/manykv/manykv/transport"
 )
 
-// levelled is three nodes with a replica of every shard, which may or may not support levels.
+// levelled is three nodes with a replica of every shard.
 type levelled struct {
 	*fakeCluster
-	old  bool // nodes of the first release
 	down map[sharding.NodeID]bool
 
 	noting sync.Mutex // guards asked
@@ -38,8 +36,6 @@ func (l *levelled) call(ctx context.Context, node sharding.NodeID, method byte, 
 	case method != wire.MethodRead:
 		l.note(string(node))
 		return l.fakeCluster.call(ctx, node, method, request)
-	case l.old:
-		return nil, &transport.RemoteError{Code: transport.CodeFailed, Message: fmt.Sprint(wire.NoSuchMethod, ": ", method)}
 	}
 	level, inner, request, err := wire.DecodeRead(request)
 	if err != nil || inner != wire.MethodParts {
@@ -122,21 +118,5 @@ func TestLeaseReadsAskLeaders(t *testing.T) {
 	slices.Sort(asked)
 	if want := []string{"n1 lease", "n2 lease", "n3 lease"}; !slices.Equal(asked, want) {
 		t.Errorf("asked: %q, want %q", asked, want)
-	}
-}
-
-// Nodes of the first release do not support levels, and give a stronger guarantee.
-func TestOldNodesReadWithoutLevels(t *testing.T) {
-	for _, level := range []kv.Level{kv.Lease, kv.Stale} {
-		l, c, _ := newLevelled(t)
-		l.old = true
-		r := c.Reading(level, nil)
-		l.data["a"] = "1"
-		for range 2 {
-			pairs, err := r.GetMany(t.Context(), testBucket, []string{"a"})
-			if err != nil || pairs[0] == nil || string(pairs[0].Value) != "1" {
-				t.Errorf("%s: read %v, %v", level, pairs, err)
-			}
-		}
 	}
 }

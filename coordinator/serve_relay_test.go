@@ -15,55 +15,11 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// released returns the access of a client of a released version, which knows only views of maps.
-func (f *fakeCluster) released(limits kv.Limits) user {
-	cfg := f.config("")
-	cfg.Limits = limits
-	fetch, call := cfg.FetchMap, cfg.Call
-	cfg.FetchMap = func(ctx context.Context, epoch uint64) (*sharding.Map, error) {
-		m, err := fetch(ctx, epoch)
-		return releasedView(m), err
-	}
-	cfg.Call = func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
-		b, err := call(ctx, node, method, request)
-		if err != nil || method != wire.MethodParts {
-			return b, err
-		}
-		a, err := wire.DecodeAnswer(b)
-		if err != nil || a.Map == nil {
-			return b, nil
-		}
-		if a.Map.Lanes > 0 {
-			f.problem(errors.New("a released client got a map with split shards"))
-		}
-		w := wire.NewAnswer(nil, releasedView(a.Map), len(a.Parts))
-		for i := range a.Parts {
-			w.Part(&a.Parts[i])
-		}
-		return w.Bytes(), nil
-	}
-	c, err := New(cfg)
-	if err != nil {
-		panic(err)
-	}
-	return user{c, c.NewSession()}
-}
-
-// releasedView returns a map as released clients read it: they ignore the mark of a view.
-func releasedView(m *sharding.Map) *sharding.Map {
-	if m == nil {
-		return nil
-	}
-	view := *m.View()
-	view.Meta.Range = sharding.Range{}
-	return &view
-}
-
 // relays returns the coordinator of a node that relays a request, and its map, or nil if it does not.
 func (f *fakeCluster) relays(node sharding.NodeID, q *wire.Request) (*Coordinator, *sharding.Map) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.m.Lanes == 0 || q.Epoch != f.m.Epoch || q.KnowsSplits && (f.shown == nil || !f.foreign(q)) {
+	if f.m.Lanes == 0 || q.Epoch != f.m.Epoch || f.shown == nil || !f.foreign(q) {
 		return nil, nil
 	}
 	f.lossy = true // a command may be applied in some of its shards only
@@ -104,9 +60,10 @@ func TestARelayPassesOnTheRefusalOfASharedRequest(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		const calls = 20
 		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
-		f.splitShard()
+		f.beginSplit()
+		f.hidesChild = true
 		f.separates, f.slowly = 2, 100*time.Millisecond
-		u, keys := f.released(kv.Limits{}), someKeys(10)
+		u, keys := f.client(kv.Limits{}), someKeys(10)
 		join(u)
 		var callers sync.WaitGroup
 		for i := range calls {
@@ -120,15 +77,14 @@ func TestARelayPassesOnTheRefusalOfASharedRequest(t *testing.T) {
 	})
 }
 
-// A released client's command may have keys of several shards. While one of them has no leader, the
+// A command may have keys of a shard and its new child. While one of them has no leader, the
 // outcome of the command is unknown. Later the command is completed, and nothing is applied twice.
 func TestRelayedCommandsAreAppliedInParts(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
-		for range 3 {
-			f.splitShard()
-		}
-		u := f.released(kv.Limits{})
+		f.beginSplit()
+		f.hidesChild = true
+		u := f.client(kv.Limits{})
 		keys := someKeys(40)
 		testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf(keys, "1")))
 		f.leaderless = map[sharding.Shard]bool{2: true}

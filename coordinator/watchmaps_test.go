@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"context"
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,7 +14,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// TestRefusedPositionIsNotTheFirst: n2, which has saved the position of a released client's watch, was restarted and
+// TestRefusedPositionIsNotTheFirst: n2, which has saved the position of a watch, was restarted and
 // lacks the newest map, so it refuses to tell the position. n1 must not take the refusal for position 0.
 func TestRefusedPositionIsNotTheFirst(t *testing.T) {
 	l := newSplitLogs(t, clusterSize{nodes: 2, shards: 1, replicas: 2})
@@ -31,8 +30,8 @@ func TestRefusedPositionIsNotTheFirst(t *testing.T) {
 	l.m, l.index[2] = m, l.index[parent]
 	l.nodes["n1"].UseMap(m)
 
-	savedByN2 := 0b10<<62 | sharding.HashString(0, "n2")>>42<<40 // see watch/lanes.go
-	q := &wire.WatchRequest{Bucket: testBucket, Most: 1 << 20, Parts: []wire.WatchPart{{Shard: 1, After: savedByN2 | 5}}}
+	savedByN2 := 0b10<<62 | sharding.HashString(0, "n2")>>42<<40 // see watch/saved.go
+	q := &wire.WatchRequest{Bucket: testBucket, Most: 1 << 20, Shards: 2, Parts: []wire.WatchPart{{Shard: 1, After: savedByN2 | 5}}}
 	b, err := l.nodes["n1"].ServeWatch(t.Context(), q)
 	testkit.Must(t, err)
 	parts, err := wire.DecodeWatchAnswer(b)
@@ -71,41 +70,23 @@ func TestTokenOfASplitInProgress(t *testing.T) {
 	})
 }
 
-// TestWatchSurvivesAView: a client sent a request by a map without splits, and gets the whole map of a split before the
-// answer. The answer has a view of a still newer map, which must not replace the whole one.
-func TestWatchSurvivesAView(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newSplitLogs(t, clusterSize{nodes: 3, shards: 2, replicas: 2})
-		c, err := New(Config{Call: l.call, FetchMap: func(ctx context.Context, epoch uint64) (*sharding.Map, error) {
-			time.Sleep(50 * time.Millisecond) // a round trip
-			return l.fetch(ctx, epoch)
-		}})
-		testkit.Must(t, err)
-		l.split(t)
-		c.UseMap(l.m)
-		w, err := c.Watch(t.Context(), watch.Options{Bucket: testBucket})
-		testkit.Must(t, err)
-		testkit.Must(t, w.Begin(t.Context()))
-
-		l.mu.Lock()
-		next := *l.m // any later change of the map
-		next.Epoch++
-		l.m = &next
-		l.mu.Unlock()
-		for _, n := range l.nodes {
-			n.UseMap(&next)
+// n2 runs 1.5.0, and has saved the positions of a lane's two shards.
+func TestASavedPositionIsResolvedByItsNode(t *testing.T) {
+	l := newSplitLogs(t, clusterSize{nodes: 2, shards: 1, replicas: 2})
+	l.split(t)
+	want := []wire.WatchedPart{{Shard: 1, Next: 7}, {Shard: 2, Next: 9}}
+	n1, err := New(Config{Self: "n1", Call: func(_ context.Context, node sharding.NodeID, _ byte, _ []byte) ([]byte, error) {
+		if node != "n2" {
+			t.Errorf("%s was asked, want n2", node)
 		}
-		c.UseMap(next.View()) // the late answer
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		for i := range 20 {
-			l.set(fmt.Sprint("key ", i))
-			if _, gone, err := w.Next(ctx); gone || err != nil {
-				t.Errorf("gone: %v, %v", gone, err)
-				break
-			}
-		}
-		w.Close()
-		time.Sleep(time.Minute)
-	})
+		return wire.AppendWatchAnswer(nil, want), nil
+	}})
+	testkit.Must(t, err)
+	n1.UseMap(l.m)
+	saved := 0b10<<62 | sharding.HashString(0, "n2")>>42<<40 | 5
+	q := &wire.WatchRequest{Bucket: testBucket, Shards: 2, Parts: []wire.WatchPart{{Shard: 1, After: saved}}}
+	got, err := n1.ServeWatch(t.Context(), q)
+	if !n1.Coordinates(q) || err != nil || string(got) != string(wire.AppendWatchAnswer(nil, want)) {
+		t.Errorf("got %x, %v, want the positions %+v", got, err, want)
+	}
 }

@@ -134,21 +134,15 @@ func (l *splitLogs) events(node sharding.NodeID, q *wire.WatchRequest) (parts []
 	return parts, some
 }
 
-// watchers returns the ways to watch: new and released clients, directly and through nodes.
+// watchers returns the ways to watch: directly and through nodes.
 func (l *splitLogs) watchers(t *testing.T) map[string]func(context.Context, watch.Options) (*watch.Watcher, error) {
-	nodes, all := l.m.Nodes, make(map[string]func(context.Context, watch.Options) (*watch.Watcher, error))
-	for name, view := range map[string]func(*sharding.Map) *sharding.Map{"new": func(m *sharding.Map) *sharding.Map { return m }, "released": releasedView} {
-		c, err := New(Config{Call: l.call, FetchMap: func(ctx context.Context, epoch uint64) (*sharding.Map, error) {
-			m, err := l.fetch(ctx, epoch)
-			return view(m), err
-		}})
-		testkit.Must(t, err)
-		through := c.Through(func(ctx context.Context, method byte, request []byte) ([]byte, error) {
-			return l.call(ctx, nodes[rand.N(len(nodes))].ID, method, request)
-		})
-		all[name], all[name+" through nodes"] = c.Watch, through.Watch
-	}
-	return all
+	nodes := l.m.Nodes
+	c, err := New(Config{Call: l.call, FetchMap: l.fetch})
+	testkit.Must(t, err)
+	through := c.Through(func(ctx context.Context, method byte, request []byte) ([]byte, error) {
+		return l.call(ctx, nodes[rand.N(len(nodes))].ID, method, request)
+	})
+	return map[string]func(context.Context, watch.Options) (*watch.Watcher, error){"direct": c.Watch, "through nodes": through.Watch}
 }
 
 // TestWatchesSurviveSplits: whoever watches gets every change of a key once and in order while shards

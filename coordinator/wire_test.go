@@ -38,6 +38,7 @@ func TestRequestsSentAreGolden(t *testing.T) {
 		write(wire.OpIncrement, "02 04 0000000000000001 0000000000000003 0000000000000002 00000000 0000000000000007 ffffffffffffffff 01 61"),
 		write(wire.OpSwap, "02 05 0000000000000001 0000000000000004 0000000000000003 00000000 0000000000000007 0000000000000003 01 61 01 76"),
 	} {
+		want.KnowsSplits = true
 		if got := f.seenBy("n1")[i].q; !reflect.DeepEqual(got, want) {
 			t.Errorf("sent %+v, want %+v", got, want)
 		}

@@ -33,7 +33,7 @@ func (b *writeBatch) setState(s sharding.Shard, state shardState) {
 func (b *writeBatch) cancel(s sharding.Shard, refusal error) {
 	b.settleCause = refusal
 	b.setState(s, shardCancelling)
-	b.alone = true // an older node refuses the whole part
+	b.alone = true // a refusal applies to the whole part
 }
 
 // replaceWithCancellations changes the parts of a request. The call keeps its own commands, because a Retry may find room.

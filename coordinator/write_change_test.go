@@ -15,15 +15,14 @@ import (
 	"github.com/manykv/manykv/transport"
 )
 
-// Nodes of the first release cannot decode requests of later operations. Callers learn at once that
-// nothing was done.
-func TestOldNodesLackOperations(t *testing.T) {
+// If a node cannot decode a request, its caller learns at once that nothing was done.
+func TestAnUnreadableWriteIsNotApplied(t *testing.T) {
 	f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
-	old := &transport.RemoteError{Code: transport.CodeFailed, Message: "malformed at byte 10 of 60: operation 9"}
+	unreadable := &transport.RemoteError{Code: transport.CodeMalformed, Message: "malformed at byte 10 of 60: operation 9"}
 	cfg := f.config("")
 	cfg.Call = func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
 		if method == wire.MethodParts {
-			return nil, old
+			return nil, unreadable
 		}
 		return f.call(ctx, node, method, request)
 	}
@@ -31,7 +30,7 @@ func TestOldNodesLackOperations(t *testing.T) {
 	testkit.Must(t, err)
 	through := c.Through(func(ctx context.Context, method byte, request []byte) ([]byte, error) {
 		if method == wire.MethodBatch {
-			return nil, old
+			return nil, unreadable
 		}
 		return c.ServeBuckets(ctx, request)
 	})

@@ -24,7 +24,6 @@ type changeClass struct {
 	checks  bool // may conflict
 	adds    bool // needs disk space
 	copies  bool // needs disk space for a while
-	hashes  bool // needs a newer format version
 	waiting int  // tells sets apart while there is no map
 }
 
@@ -74,7 +73,6 @@ func classOf(shard sharding.Shard, changes []kv.Change) changeClass {
 		class.checks = class.checks || c.Check
 		class.adds = class.adds || c.Do == kv.ChangeSet
 		class.copies = class.copies || c.Do == kv.ChangeTTL
-		class.hashes = class.hashes || c.Type == kv.TypeHash
 	}
 	return class
 }

@@ -162,37 +162,6 @@ func TestForeignKeysCannotBeMeasured(t *testing.T) {
 	}
 }
 
-func TestSweepsAreDivided(t *testing.T) {
-	testkit.Slow(t)
-	for name, c := range map[string]struct {
-		keys, keyBytes, valueBytes int
-		want                       []int
-	}{
-		"small pairs":  {keys: 1500, keyBytes: 1, valueBytes: 10, want: []int{1000, 500}},
-		"large values": {keys: 18, keyBytes: 1, valueBytes: kv.MaxValueBytes, want: []int{16, 2}},
-		"long keys":    {keys: 20, keyBytes: 64 << 10, valueBytes: 10, want: []int{16, 4}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			m := openMeter(t)
-			d := m.orderedShard(t)
-			keys := storeValues(t, d, strings.Repeat("k", c.keyBytes), c.keys, make([]byte, c.valueBytes))
-			run1(t, d, changeAll(keys, kv.Change{Do: kv.ChangeTTL, TTL: time.Millisecond}))
-			var got []int
-			for d.Due() != NoEnd {
-				rows, err := d.SweepRows(t.Context(), 100, 1000)
-				if err != nil {
-					t.Fatal(err)
-				}
-				got = append(got, rows)
-				m.measure(t, 1, 100, kv.AppendSweep(nil, uint32(rows))).within(t, work{memory: 16 * mib, written: 4 * mib, allocated: 16*mib + kv.MaxTouchedBytes})
-			}
-			if !slices.Equal(got, c.want) || pairsOf(t, d, keys[:1])[0].Found() {
-				t.Errorf("got sweeps of %v rows, want %v", got, c.want)
-			}
-		})
-	}
-}
-
 // tinyPairs returns distinct pairs that fill so many bytes of a command.
 func tinyPairs(bytes, from int) (pairs []kv.Pair) {
 	for i := from; len(pairs) < bytes/5; i++ {

@@ -62,7 +62,7 @@ func Run(ctx context.Context, cfg Config) (_ *report.Run, err error) {
 		return nil, err
 	}
 	if cfg.Releases != nil {
-		cfg.ClusterVersion = kv.FirstVersion // which releases read
+		cfg.ClusterVersion = kv.OldestVersion // which releases read
 	}
 	cfg.Zones = true
 	cfg.API = slices.Contains(cfg.Tasks, httpTask) || slices.Contains(cfg.Tasks, reloadsTask)

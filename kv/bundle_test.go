@@ -30,15 +30,10 @@ func TestWhatBundles(t *testing.T) {
 	one := everyKind(origin, bucket, kv.Pair{Key: "k"})
 	for a := range one {
 		for b := range one {
-			readsNothing := []kv.Kind{kv.KindSet, kv.KindDelete, kv.KindSetFor}
-			want := slices.Contains(readsNothing, a) && slices.Contains(readsNothing, b)
+			share := []kv.Kind{kv.KindSet, kv.KindDelete, kv.KindSetFor, kv.KindIncrement, kv.KindSwapMany, kv.KindIncrementMany}
+			want := slices.Contains(share, a) && slices.Contains(share, b)
 			if got := kv.BundlesWith(one[a], one[b]); got != want {
 				t.Errorf("kinds %d and %d: %v, want %v", a, b, got, want)
-			}
-			newer := slices.Concat(readsNothing, []kv.Kind{kv.KindIncrement, kv.KindSwapMany, kv.KindIncrementMany})
-			want = slices.Contains(newer, a) && slices.Contains(newer, b)
-			if got := kv.BundlesWithIncrements(one[a], one[b]); got != want {
-				t.Errorf("kinds %d and %d, with increments: %v, want %v", a, b, got, want)
 			}
 		}
 	}

@@ -17,12 +17,12 @@ func TestADeadlineIsRecoveredFromItsRemainder(t *testing.T) {
 	}
 }
 
-func TestADeadlineNeedsItsFormatVersion(t *testing.T) {
+func TestACommandHasTheRemainderOfADeadline(t *testing.T) {
 	t.Parallel()
 	changes := []Change{{Key: "a", Do: ChangeSet, Type: TypeHash}, {Key: "b", Do: ChangeTTL, TTL: MaxTTL, Deadline: remainderMask + 6}}
 	w, err := DecodeWrite(AppendChange(nil, Origin{}, 1, changes))
-	if err != nil || w.NeedsVersion() != DeadlinesVersion {
-		t.Fatalf("version %d, error %v; want %d", w.NeedsVersion(), err, DeadlinesVersion)
+	if err != nil {
+		t.Fatal(err)
 	}
 	w.Next()
 	w.Next()

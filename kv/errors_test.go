@@ -107,18 +107,6 @@ func TestErrorsDoNotRepeatTheirClass(t *testing.T) {
 	}
 }
 
-func TestOlderNodesAlsoSayBucket(t *testing.T) {
-	for detail, want := range map[string]string{
-		"no such store":                      "no such bucket",
-		"no such store: bucket 7 of shard 2": "no such bucket: bucket 7 of shard 2",
-		`no such bucket: "no such store"`:    `no such bucket: "no such store"`,
-	} {
-		if got := kv.CodeNoSuchStore.Err(detail); !errors.Is(got, kv.ErrNoSuchStore) || got.Error() != want {
-			t.Errorf("%q arrives as %q, want %q", detail, got, want)
-		}
-	}
-}
-
 func TestDetail(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{"busy: 3 waiting", "3 waiting"},

@@ -44,10 +44,9 @@ func TestCommandsCarryTheType(t *testing.T) {
 	for _, c := range []Change{hash, text} {
 		for _, command := range [][]byte{AppendChange(nil, Origin{}, 1, []Change{c}), AppendLastChange(nil, Origin{Client: 1, Seq: 1}, 1, 0, c)} {
 			w, err := Limits{}.WithDefaults().CheckWrite(command)
-			needs := w.NeedsVersion()
 			_, value, _ := w.Next()
-			if err != nil || w.Type != c.Type || !w.Swaps || w.Version != 5 || string(value) != goldenHash || (needs == HashesVersion) != (c.Type == TypeHash) {
-				t.Errorf("a %v is decoded as %+v for format %d, %v", c.Type, w, needs, err)
+			if err != nil || w.Type != c.Type || !w.Swaps || w.Version != 5 || string(value) != goldenHash {
+				t.Errorf("a %v is decoded as %+v, %v", c.Type, w, err)
 			}
 		}
 	}

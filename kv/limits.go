@@ -188,8 +188,8 @@ func clip(key string) string {
 // BucketOptions are properties of a bucket.
 type BucketOptions struct {
 	// HashTags lets keys share a slot, so that they can be changed together: if a key contains text
-	// in braces, as in "{user7}:name", only that text determines the slot. Clients of version 2 and
-	// older cannot use the bucket. It cannot change after the bucket's creation.
+	// in braces, as in "{user7}:name", only that text determines the slot.
+	// It cannot change after the bucket's creation.
 	HashTags bool
 	// Ordered makes each replica keep an index of the keys in byte order. Listings by prefix then
 	// examine only the matching keys, and ranges can be listed. Writing new keys costs more.

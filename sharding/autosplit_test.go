@@ -69,5 +69,5 @@ func TestSplitsEndAtTheLimit(t *testing.T) {
 	if _, err := m.WithSplit(m.Widest()); err == nil {
 		t.Error("another shard was split")
 	}
-	staysOnTheWire(t, found(t, 3, sharding.MaxShards, 1), m)
+	staysOnTheWire(t, m)
 }

@@ -341,7 +341,7 @@ func TestAForgottenNodeIsNobodysHeir(t *testing.T) {
 	if got, want := describe(m), "epoch 7: n00 leaving n01 leaving to n04 n02 n04; 012/1 0/1 1/1"; got != want {
 		t.Errorf("got\n%s, want\n%s", got, want)
 	}
-	if mv, ok := m.NextMove(); !ok || mv.Removing != "n00" {
+	if mv, ok := nextMove(m, nil, nil); !ok || mv.Removing != "n00" {
 		t.Errorf("the next move is %v, %v, want one off n00", mv, ok)
 	}
 }

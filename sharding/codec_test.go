@@ -85,7 +85,7 @@ func TestMapsComeBack(t *testing.T) {
 		if heir := rapid.SampledFrom([]sharding.NodeID{"", "n01"}).Draw(t, "heir"); len(m.Nodes) > 1 {
 			m = validMap(t)(m.WithLeaving("n00", heir))
 		}
-		if mv, ok := m.NextMove(); ok {
+		if mv, ok := nextMove(m, nil, nil); ok {
 			m = validMap(t)(m.WithMove(mv))
 		}
 		got, err := sharding.DecodeMap(m.Append(nil))

@@ -11,8 +11,8 @@ import (
 // The sets are not stored. Each plan derives them from where the replicas are, and keeps as many in
 // place as it can. See docs/decisions/0055-copysets.md.
 
-// The meta group owns no slots, and clients of 1.2.0 and older ignore its range, whereas they would refuse a new field.
-// So if a cluster uses copysets, that range begins at copysetsMark, and its end counts the moves since the nodes changed.
+// The meta group owns no slots, so its range is free for other uses.
+// If a cluster uses copysets, that range begins at copysetsMark, and its end counts the moves since the nodes changed.
 const copysetsMark = 2
 
 // gatherRounds limits gathering to that many moves for each replica; a full regrouping needs at most one. With
@@ -31,8 +31,7 @@ func (m *Map) WithCopysets() (*Map, error) {
 	return next.validated()
 }
 
-// gatheredCount is the count of moves in a map whose gathering has ended. Programs of 1.3.0 take it for a cluster
-// that has given up, and so wait only for an even load.
+// gatheredCount is the count of moves in a map whose gathering has ended.
 const gatheredCount = math.MaxUint16
 
 // Gathered reports whether gathering has been ended with WithGathered.

@@ -222,7 +222,7 @@ func TestAnyMapCanBeRegrouped(t *testing.T) {
 		m, zones := randomHistory(t, func(t *rapid.T) string { return rapid.SampledFrom(names).Draw(t, "zone") })
 		m = followThePlan(t, validMap(t)(m.WithCopysets()), zones)
 		settled(t, m)
-		if moves := withoutCopysets(m).NextMoves(zones, nil); len(moves) > 0 {
+		if moves := withoutCopysets(m).Plan(sharding.Situation{Zones: zones}); len(moves) > 0 {
 			t.Fatalf("released commands wait for %v: %v, %s", moves, zones, describe(m))
 		}
 	})
@@ -284,14 +284,14 @@ func TestGatheringGivesUp(t *testing.T) {
 	c := foundSim(t, 1, 3, 3, "", false)
 	c.growTo(9)
 	c.regroup()
-	mv, _ := c.m.NextMove()
+	mv, _ := nextMove(c.m, nil, nil)
 	for range 2 * 3 * (len(c.m.Groups) + 1) {
-		if _, ok := c.m.NextMove(); !ok {
+		if _, ok := nextMove(c.m, nil, nil); !ok {
 			t.Fatalf("gave up at epoch %d", c.m.Epoch)
 		}
 		c.m = validMap(t)(validMap(t)(c.m.WithMove(mv)).WithAbort(mv.Shard))
 	}
-	if mv, ok := c.m.NextMove(); ok {
+	if mv, ok := nextMove(c.m, nil, nil); ok {
 		t.Errorf("got %v, want no move after two for each replica", mv)
 	}
 	c.add(3)
@@ -317,20 +317,6 @@ func TestOnlyScatteredShardsWaitForTheOperator(t *testing.T) {
 	} {
 		if needs, scattered := want.m.NeedsCopysets(), want.m.Scattered(); needs != want.needs || scattered != want.scattered {
 			t.Errorf("%s: needs copysets: %t, scattered: %t; want %t and %t", name, needs, scattered, want.needs, want.scattered)
-		}
-	}
-}
-
-// The oldest commands see only a view, and wait until that needs no move.
-func TestReleasedCommandsFinishWhileGatheringWaitsForALostNode(t *testing.T) {
-	for seed := range uint64(8) {
-		c := foundSim(t, seed, 3, 3, "", true)
-		c.growTo(9)
-		c.now.Lost = []sharding.NodeID{c.anyNode()}
-		c.finishMoves()
-		c.add(1)
-		if mv, ok := c.m.SettledView(nil, c.now.Lost).NextMoveIn(nil, c.now.Lost); ok {
-			t.Errorf("seed %d: they wait for %v", seed, mv)
 		}
 	}
 }

@@ -23,7 +23,7 @@ func (p *plan) gathers() bool {
 
 // movesHome returns all the moves that bring stray replicas home.
 //
-// An even load comes first, also because commands of 1.2.0 and older wait until balance finds no move. Where whole
+// An even load comes first. Where whole
 // shards cannot even out the sets, balance therefore makes a few strays. So there are no moves unless they leave fewer
 // strays than balance alone.
 func (p *plan) movesHome() []Move {

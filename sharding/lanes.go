@@ -8,8 +8,6 @@ import (
 // A lane is the range of slots that a shard had when the cluster was founded. Shards can be split
 // into narrower ones, but lanes never change, so writes are numbered by them (kv.Origin). Each shard
 // belongs to one lane. The first shard of lane i has the number i+1.
-//
-// Clients of 0.3.0 and older know only lanes, which they take for shards: see View.
 
 // Lane returns the slots of a lane. Lanes count from 0.
 func (m *Map) Lane(i int) Range {

@@ -3,7 +3,6 @@ package sharding_test
 import (
 	"bytes"
 	"reflect"
-	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -48,19 +47,11 @@ func lanesStay(t fataler, first, m *sharding.Map) {
 	}
 }
 
-// staysOnTheWire checks that a map keeps everything on the wire. Released clients get a view, which has the
-// lanes as shards, in the format that they know.
-func staysOnTheWire(t fataler, first, m *sharding.Map) {
+// staysOnTheWire checks that a map keeps everything on the wire.
+func staysOnTheWire(t fataler, m *sharding.Map) {
 	t.Helper()
 	if got, err := sharding.DecodeMap(m.Append(nil)); err != nil || !reflect.DeepEqual(got, m) {
 		t.Fatalf("decoded %+v, %v, want %+v", got, err, m)
-	}
-	view := readableByReleases(t, m, m.View())
-	for i := range first.Groups {
-		got, want := &view.Groups[i], m.Group(sharding.Shard(i+1))
-		if got.Range != first.Groups[i].Range || slices.ContainsFunc(want.Nodes(), func(id sharding.NodeID) bool { return !slices.Contains(got.Nodes(), id) }) {
-			t.Fatalf("shard %d of the view is %+v, want the first range and the nodes of %+v", i+1, got, want)
-		}
 	}
 }
 

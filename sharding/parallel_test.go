@@ -13,7 +13,7 @@ import (
 // beginMoves begins all moves that can run beside those in progress, and checks that no node has two.
 func beginMoves(t fataler, m *sharding.Map, zones sharding.Zones, away ...sharding.NodeID) (next *sharding.Map, begun int) {
 	t.Helper()
-	moves := m.NextMoves(zones, away)
+	moves := m.Plan(sharding.Situation{Zones: zones, Away: away})
 	for _, mv := range moves {
 		m = validMap(t)(m.WithMove(mv))
 	}
@@ -121,4 +121,13 @@ func TestUrgentMovesAreNotOvertaken(t *testing.T) {
 		m = endMoves(t, m)
 	}
 	settled(t, m)
+}
+
+// nextMove returns the first move of a map's plan, or false if a move is in progress or none is needed.
+func nextMove(m *sharding.Map, zones sharding.Zones, away []sharding.NodeID) (sharding.Move, bool) {
+	moves := m.Plan(sharding.Situation{Zones: zones, Away: away})
+	if m.Moving() != nil || len(moves) == 0 {
+		return sharding.Move{}, false
+	}
+	return moves[0], true
 }

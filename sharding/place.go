@@ -20,9 +20,9 @@ const (
 	MaxLanes = MaxShards
 	// MaxReplicas is the maximum number of replicas of a shard.
 	MaxReplicas = MaxNodes
-	// MaxShards is the limit of clusters before format version 5, and of views. Others have ShardLimit.
+	// MaxShards is the limit of clusters before format version 5. Others have ShardLimit.
 	MaxShards = 256
-	// MaxNodes is the limit of clusters before format version 5, and of views. Others have NodeLimit.
+	// MaxNodes is the limit of clusters before format version 5. Others have NodeLimit.
 	MaxNodes = 64
 	// ReplicasPerShard is the default number of replicas of a shard, in clusters with at least as
 	// many nodes.

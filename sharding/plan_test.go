@@ -37,8 +37,8 @@ func copies(m *sharding.Map, g *sharding.Group) (n int) {
 // it had too many. ok is false at the plan's end.
 func step(t fataler, m *sharding.Map, zones sharding.Zones, away ...sharding.NodeID) (next *sharding.Map, mv sharding.Move, ok bool) {
 	t.Helper()
-	mv, ok = m.NextMoveIn(zones, away)
-	if again, okAgain := m.NextMoveIn(zones, away); again != mv || okAgain != ok {
+	mv, ok = nextMove(m, zones, away)
+	if again, okAgain := nextMove(m, zones, away); again != mv || okAgain != ok {
 		t.Fatalf("the next move is %v, then %v", mv, again)
 	}
 	if !ok {
@@ -54,7 +54,7 @@ func step(t fataler, m *sharding.Map, zones sharding.Zones, away ...sharding.Nod
 	}
 	before := clone(m)
 	begun := validMap(t)(m.WithMove(mv))
-	if other, ok := begun.NextMoveIn(zones, away); ok {
+	if other, ok := nextMove(begun, zones, away); ok {
 		t.Fatalf("a move %v while %v is under way", other, mv)
 	}
 	next = validMap(t)(begun.WithMoved(mv.Shard))
@@ -228,7 +228,7 @@ func randomHistory(t *rapid.T, draw func(*rapid.T) string) (*sharding.Map, shard
 				t.Fatal(err)
 			}
 			lanesStay(t, first, m)
-			staysOnTheWire(t, first, m)
+			staysOnTheWire(t, m)
 		},
 	})
 	return m, zones
@@ -242,7 +242,7 @@ func forgetLeaving(t fataler, m *sharding.Map, zones sharding.Zones) *sharding.M
 			m = validMap(t)(m.WithoutNode(n.ID))
 		}
 	}
-	if mv, ok := m.NextMoveIn(zones, nil); ok {
+	if mv, ok := nextMove(m, zones, nil); ok {
 		t.Fatalf("forgetting who left makes a move %v", mv)
 	}
 	return m
@@ -364,7 +364,7 @@ func TestPlansAreGolden(t *testing.T) {
 // stop the plan.
 func TestHeirsThatCannotInherit(t *testing.T) {
 	m := validMap(t)(found(t, 4, 2, 2).WithLeaving("n00", "n01")) // shard 1 is on n00 and n01
-	if mv, ok := m.NextMove(); !ok || mv != (sharding.Move{Shard: 1, Adding: "n02", Removing: "n00"}) {
+	if mv, ok := nextMove(m, nil, nil); !ok || mv != (sharding.Move{Shard: 1, Adding: "n02", Removing: "n00"}) {
 		t.Errorf("the heir holds shard 1, and the next move is %v, %v", mv, ok)
 	}
 	m = validMap(t)(m.WithLeaving("n01", ""))

@@ -13,7 +13,7 @@ import (
 func repaired(t *testing.T, random *rand.Rand, m *sharding.Map, zones sharding.Zones, lost []sharding.NodeID) *sharding.Map {
 	t.Helper()
 	for range 1000 {
-		for _, mv := range m.NextRepairs(zones, nil, lost) {
+		for _, mv := range m.Plan(sharding.Situation{Zones: zones, Lost: lost}) {
 			if slices.Contains(lost, mv.Adding) {
 				t.Fatalf("%v, but %v are lost", mv, lost)
 			}
@@ -90,7 +90,7 @@ func TestLosingOneOfThreeZonesMovesNoData(t *testing.T) {
 			zones[id] = fmt.Sprint("z", 3*i/size)
 		}
 		m = followThePlan(t, m, zones)
-		for _, mv := range m.NextRepairs(zones, nil, m.Active()[:size/3]) {
+		for _, mv := range m.Plan(sharding.Situation{Zones: zones, Lost: m.Active()[:size/3]}) {
 			if mv.Shard != sharding.Meta {
 				t.Errorf("%d nodes: got a move of %v", size, mv)
 			}

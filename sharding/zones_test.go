@@ -199,7 +199,7 @@ func TestZonesComeBeforeHeirs(t *testing.T) {
 		}
 		after := validMap(t)(m.WithMove(sharding.Move{Removing: "n01"})) // the meta group comes first, and has enough
 		after = validMap(t)(after.WithMoved(sharding.Meta))
-		if mv, ok := after.NextMoveIn(at, nil); !ok || mv != (sharding.Move{Shard: 1, Adding: want, Removing: "n01"}) {
+		if mv, ok := nextMove(after, at, nil); !ok || mv != (sharding.Move{Shard: 1, Adding: want, Removing: "n01"}) {
 			t.Errorf("zones %s: the next move is %v, want shard 1 from n01 to %s", zones, mv, want)
 		}
 	}

@@ -187,7 +187,7 @@ func (a *acceptedConn) readHello(s stream) (kind streamKind, cluster uint64, err
 	if kind, err = parseHello(hello); err != nil {
 		return 0, 0, badFrame("%w", err)
 	}
-	if cluster, err = readCluster(s, a.session); err != nil {
+	if cluster, err = readCluster(s); err != nil {
 		return 0, 0, badFrame("no cluster ID: %w", err)
 	}
 	return kind, cluster, s.SetReadDeadline(time.Time{})

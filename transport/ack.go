@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// protoAcks in a dialler's list of protocols says that it understands chunkAck, which older
-// versions take for a protocol error. It is never negotiated.
+// protoAcks in a dialler's list of protocols says that it understands chunkAck. Without it,
+// a node of 1.5.0 sends none. It is never negotiated.
 const protoAcks = "manykv-acks"
 
 // ackDelay is how long an acknowledgement waits for an answer that would make it unnecessary.

@@ -41,8 +41,7 @@ const (
 	// CodeFailed means that the handler ran and returned an error.
 	CodeFailed Code = 3
 	// CodeNoMethod and CodeMalformed mean that the handler does not know the method, or cannot
-	// decode the request, and did nothing. A newer caller then sends a request that older versions
-	// support. Handlers of 0.3.0 and older return CodeFailed instead.
+	// decode the request, and did nothing.
 	CodeNoMethod  Code = 4
 	CodeMalformed Code = 5
 )
@@ -71,7 +70,7 @@ func (e *RemoteError) Error() string { return e.Code.String() + ": " + e.Message
 
 // errShuttingDown is the refusal of a transport that is closing. Call reports it as ErrNotSent, so that
 // callers turn to another node instead of treating this one as overloaded. It has no code of its own,
-// because older callers assume that a request with an unknown code may have run. Don't change the text.
+// because callers of 1.5.0 assume that a request with an unknown code may have run. Don't change the text.
 var errShuttingDown = &RemoteError{Code: CodeRefused, Message: "shutting down"}
 
 func isRefusal(err error, refusal *RemoteError) bool {

@@ -27,7 +27,7 @@ const protoProbe = "manykv-probe"
 // needsPermits reports whether a handshake that offers these protocols needs permits. Nodes do not wait behind clients.
 // Neither do probes: a late one would end a connection, and so cause more handshakes.
 func needsPermits(protocols []string) bool {
-	return slices.ContainsFunc(protocols, isClientProtocol) && !slices.Contains(protocols, protoProbe)
+	return slices.Contains(protocols, protoClient) && !slices.Contains(protocols, protoProbe)
 }
 
 // queueHandshake waits behind the other new handshakes, without keeping a permit.

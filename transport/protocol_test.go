@@ -31,13 +31,13 @@ func TestRequiredPeers(t *testing.T) {
 	old, err := dialRaw(t, n1, creds.ClientTLS(peerProtocols[:1], "n1"))
 	testkit.Must(t, err)
 	testkit.Await(t, "the old node's connection is accepted", func() bool { return n1.Stats().Accepted == 3 })
-	if got, want := n1.offeredProtocols(), []string{"manykv-peer/19", "manykv-peer/18", "manykv-peer/17", "manykv-peer/16", "manykv-peer/15", "manykv-peer/14", "manykv-peer/13", "manykv-peer/12", "manykv-peer/11", "manykv-peer/10", "manykv-peer/9", "manykv-peer/8", "manykv-peer/7", "manykv-peer/6", "manykv-peer/5", "manykv-peer/4", "manykv-peer/3", "manykv-peer/2", "manykv-peer/1"}; !slices.Equal(got, want) {
+	if got, want := n1.offeredProtocols(), []string{"manykv-peer/20", "manykv-peer/19"}; !slices.Equal(got, want) {
 		t.Errorf("n1 speaks %q, want %q", got, want)
 	}
 
-	testkit.Must(t, n1.RequirePeers(2))
-	testkit.Must(t, n1.RequirePeers(1))
-	if got := n1.offeredProtocols(); !slices.Equal(got, []string{"manykv-peer/19", "manykv-peer/18", "manykv-peer/17", "manykv-peer/16", "manykv-peer/15", "manykv-peer/14", "manykv-peer/13", "manykv-peer/12", "manykv-peer/11", "manykv-peer/10", "manykv-peer/9", "manykv-peer/8", "manykv-peer/7", "manykv-peer/6", "manykv-peer/5", "manykv-peer/4", "manykv-peer/3", "manykv-peer/2"}) {
+	testkit.Must(t, n1.RequirePeers(firstPeer+1))
+	testkit.Must(t, n1.RequirePeers(firstPeer))
+	if got := n1.offeredProtocols(); !slices.Equal(got, []string{"manykv-peer/20"}) {
 		t.Errorf("n1 speaks %q, want the newer ones only, also after a lower version was required", got)
 	}
 	err = awaitSessionEnd(t, old)
@@ -47,7 +47,7 @@ func TestRequiredPeers(t *testing.T) {
 	again, err := dialRaw(t, n1, creds.ClientTLS(peerProtocols[:1], "n1"))
 	wantAlert(t, again, err, alertNoApplicationProtocol)
 	testkit.Must(t, errors.Join(call(n1, "n2"), call(n2, "n1"), call(client, "n1")))
-	if err := n1.RequirePeers(len(peerProtocols) + 1); err == nil {
+	if err := n1.RequirePeers(firstPeer + len(peerProtocols)); err == nil {
 		t.Error("a version that nobody knows was accepted")
 	}
 
@@ -56,7 +56,7 @@ func TestRequiredPeers(t *testing.T) {
 	testkit.Must(t, err)
 	qt := &quic.Transport{Conn: udp}
 	defer func() { testkit.Must(t, errors.Join(qt.Close(), udp.Close())) }()
-	_, err = qt.Listen(creds.ServerTLS([]string{"manykv-peer/1", protoClient}), acceptConfig())
+	_, err = qt.Listen(creds.ServerTLS([]string{peerProtocols[0], protoClient}), acceptConfig())
 	testkit.Must(t, err)
 	w.setAddr("old", udp.LocalAddr().String())
 	if err := call(n1, "old"); !errors.Is(err, ErrIdentity) || !strings.Contains(err.Error(), "speaks another version of the protocol") {

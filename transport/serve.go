@@ -47,7 +47,7 @@ func (a *acceptedConn) serveRequests(stream stream) error {
 	if draining {
 		s.out.finish() // drain has run before this stream was added, and has not ended it
 	}
-	if _, err := stream.Write(appendCluster(streamRequests.hello(), a.session, a.t.cluster.Load())); err != nil {
+	if _, err := stream.Write(appendCluster(streamRequests.hello(), a.t.cluster.Load())); err != nil {
 		return err
 	}
 	a.t.goroutines.Go(func() {

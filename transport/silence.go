@@ -23,9 +23,6 @@ import (
 // it has nothing else to send (ack.go). However slow the link or the handler is, a working stream
 // is never silent for long after a write, and one that is silent ends its session. Pings only
 // provide such writes while a call waits. Bulk and gossip streams have their own deadlines.
-//
-// Older versions don't acknowledge. Their request streams get much longer to answer a ping, and
-// their one-way streams are not watched.
 
 const (
 	// proofWait is how long a connection may stay silent if its peer may have moved: a living peer
@@ -40,15 +37,11 @@ const (
 	// deadTicks is how many whole trafficTicks a stream may be silent after a write. That exceeds
 	// ackDelay plus the kernel's idleWait, and leaves a call half of its default 10 s for a retry.
 	deadTicks = 4
-	// deadTicksWithoutAcks is that limit for a peer that only answers pings. In this time, a link
-	// of 10 Mbit/s empties the socket buffers of all request streams twice.
-	deadTicksWithoutAcks = 30
 	// ownLag is how late this process may notice a deadline before it counts as overloaded.
 	ownLag = 100 * time.Millisecond
 )
 
-// methodPing is reserved for requests that the transport answers itself. 0.4.0 and older refuse it,
-// which also proves that they are alive.
+// methodPing is reserved for requests that the transport answers itself.
 const methodPing byte = 255
 
 // noticedLate reports whether this process has overslept the deadline of ctx. Then a failure says
@@ -126,10 +119,7 @@ func (all silences) tick(s *tcpStream) bool {
 		now.ticks++
 	}
 	all[s] = now
-	if s.acknowledged.Load() {
-		return now.ticks > deadTicks
-	}
-	return now.ticks > deadTicksWithoutAcks
+	return now.ticks > deadTicks
 }
 
 // tcp returns the underlying stream, which must belong to a tcpSession.

@@ -114,12 +114,11 @@ func TestOnlySilenceAfterAWriteIsDeadly(t *testing.T) {
 		oneWay, acks, wrote, reads bool
 		want                       int // the tick at which the stream is dead; 0: never
 	}{
-		"idle":                           {acks: true},
-		"busy":                           {acks: true, wrote: true, reads: true},
-		"silent":                         {acks: true, wrote: true, want: 5},
-		"silent, one-way":                {oneWay: true, acks: true, wrote: true, want: 5},
-		"silent, older version":          {wrote: true, want: 31},
-		"silent, one-way, older version": {oneWay: true, wrote: true},
+		"idle":                          {acks: true},
+		"busy":                          {acks: true, wrote: true, reads: true},
+		"silent":                        {acks: true, wrote: true, want: 5},
+		"silent, one-way":               {oneWay: true, acks: true, wrote: true, want: 5},
+		"silent, one-way, not accepted": {oneWay: true, wrote: true},
 	} {
 		s, conn := &tcpStream{raw: new(gatherConn)}, new(dialledConn)
 		s.acknowledged.Store(c.acks)

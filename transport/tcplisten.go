@@ -186,7 +186,7 @@ func (t *Transport) join(p *tcpPort, id sessionID, home uint16, raw *gatherConn,
 	if err != nil {
 		return err
 	}
-	if isClientProtocol(state.NegotiatedProtocol) && !t.admitsClient(raw.Conn) { // it may have begun as a probe
+	if state.NegotiatedProtocol == protoClient && !t.admitsClient(raw.Conn) { // it may have begun as a probe
 		return errTooMany
 	}
 	key := sessionKey{id, peer}

@@ -33,7 +33,7 @@ to wait for them, or use --status to see their progress and the last results.
 
 If no node has found damage, the command then compares the replicas of each shard, which
 reads all data again. Writes may continue. A shard cannot be compared if a replica lags far
-behind, or if it is being written to and one of its nodes runs an older version.
+behind.
 
 Exit codes: 0 no damage found; 1 damage found, even if it has been repaired, or replicas
 differ, or a node could not be checked or a shard compared; 2 usage error.`

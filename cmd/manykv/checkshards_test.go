@@ -23,19 +23,19 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// olderNodes is a cluster whose nodes cannot hash at an index.
-type olderNodes struct{ *client.Client }
+// missingIndexes is a cluster whose replicas never hash at an index.
+type missingIndexes struct{ *client.Client }
 
-func (olderNodes) HashAt(context.Context, sharding.NodeID, wire.HashAtRequest) (wire.HashAtAnswer, error) {
-	return wire.HashAtAnswer{}, errors.ErrUnsupported
+func (missingIndexes) HashAt(context.Context, sharding.NodeID, wire.HashAtRequest) (wire.HashAtAnswer, error) {
+	return wire.HashAtAnswer{}, kv.ErrUnavailable
 }
 
 // Hash reaches one node late, so that the replicas of a shard under writes cannot be at the same index by chance.
-func (o olderNodes) Hash(ctx context.Context, node sharding.NodeID, shard sharding.Shard) (index, term, hash, rows uint64, err error) {
+func (m missingIndexes) Hash(ctx context.Context, node sharding.NodeID, shard sharding.Shard) (index, term, hash, rows uint64, err error) {
 	if node == "n1" {
 		time.Sleep(300 * time.Millisecond)
 	}
-	return o.Client.Hash(ctx, node, shard)
+	return m.Client.Hash(ctx, node, shard)
 }
 
 // changeStoredValue changes a value behind the back of a stopped node. All checksums remain valid.
@@ -87,8 +87,8 @@ func TestReplicasAreComparedUnderWrites(t *testing.T) {
 		if r, err := compare(c.Admin); len(r.Equal) != 3 || err != nil {
 			c.Fatalf("got %+v, %v, want three equal shards", r, err)
 		}
-		if r, err := compare(olderNodes{c.Admin}); !slices.Equal(r.Busy, []sharding.Shard{1, 2}) || len(r.Equal) != 1 || err != nil {
-			c.Fatalf("older nodes: got %+v, %v, want only the idle meta group compared", r, err)
+		if r, err := compare(missingIndexes{c.Admin}); !slices.Equal(r.Busy, []sharding.Shard{1, 2}) || len(r.Equal) != 1 || err != nil {
+			c.Fatalf("missed indexes: got %+v, %v, want only the idle meta group compared", r, err)
 		}
 
 		n := c.Node("n3")

@@ -119,8 +119,8 @@ log up to the same index must have the same hash.
   manykv debug hash --online                 all nodes of a running cluster, compared
 
 --online reads all data of every node once, one shard at a time. The replicas of a shard
-hash their state at the same index, even under writes. If one lags far behind or runs an
-older version, that may fail. 'manykv check' includes this comparison, and also verifies
+hash their state at the same index, even under writes. If one lags far behind,
+that may fail. 'manykv check' includes this comparison, and also verifies
 the disks.
 
 Exit codes: 0 success; 1 failure, or replicas differ or, with --online, could not be

@@ -17,7 +17,6 @@ func TestExportsAndCopiesLoseNothingSilently(t *testing.T) {
 	t.Parallel()
 	s := &site{t: t, dir: t.TempDir()}
 	s.background("up", "--nodes", "1", "--port", strconv.Itoa(takePorts(t, 1))).says("The cluster is ready.")
-	s.awaitFormat()
 	s.must("", "bucket", "create", "sessions", "--ordered", "--hash-tags")
 	s.must("", "set", "sessions", "ann", "token", "--ttl", "1h")
 	expires := func(bucket string) {

@@ -20,7 +20,6 @@ func TestFilesReachRedisClientsAndTables(t *testing.T) {
 	t.Parallel()
 	s, port := &site{t: t, dir: t.TempDir()}, strconv.Itoa(takePorts(t, 1))
 	s.background("up", "--nodes", "1", "--port", strconv.Itoa(takePorts(t, 1)), "--redis", port).says("The cluster is ready.")
-	s.awaitFormat()
 	const table = "key,value,ttl,note\na,=1,1000,x\n"
 	if r := s.run(table, "import", "redis-5", "-", "--create", "--value-column", "value"); r.code != 0 || r.stderr != "warning: ignoring the columns note\n" {
 		t.Errorf("got %+v, want one warning", r)

@@ -36,7 +36,6 @@ func TestGatewaysOnAFullDisk(t *testing.T) {
 	t.Cleanup(func() { _ = syscall.Unmount(s.dir, syscall.MNT_DETACH) }) // or else removing the directory fails
 	port := takePorts(t, 3)
 	s.background("up", "--nodes=1", fmt.Sprint("--port=", port), fmt.Sprint("--http=", port+1), fmt.Sprint("--redis=", port+2)).says("The cluster is ready.")
-	s.awaitFormat()
 	web, redis := expectOfHTTP(t, port+1), expectOfRedis(t, port+2)
 	redis("MSET a 1 b 2 c 3 d 4", `\+OK`)
 	input := t.TempDir()

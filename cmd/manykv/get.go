@@ -171,7 +171,7 @@ type getLines = func(ctx context.Context, keys []string) ([]any, error)
 
 func linesOf(from transfer.Getter, withTTL bool) getLines {
 	return func(ctx context.Context, keys []string) ([]any, error) {
-		items, err := transfer.Items(ctx, from, keys)
+		items, err := from.Items(ctx, keys)
 		lines := make([]any, len(items))
 		for i, item := range items {
 			if item == nil {

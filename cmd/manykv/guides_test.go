@@ -68,7 +68,6 @@ func TestTheBackupGuide(t *testing.T) {
 	places := []string{"/backups/", "backups/", "/tmp/try", "try", "7500", strconv.Itoa(port + 3)}
 	r := &reader{site: &site{t: t, dir: t.TempDir()}, adapt: strings.NewReplacer(places...)}
 	r.background("up", "--port", strconv.Itoa(port)).says("The cluster is ready.")
-	r.awaitFormat()
 	for _, bucket := range []string{"orders", "prices", "files"} {
 		r.must("", "set-many", bucket, "a=1", "b=2", "--create")
 	}

@@ -19,7 +19,6 @@ func TestHashesAreShownAndRestored(t *testing.T) {
 	t.Parallel()
 	s := &site{t: t, dir: t.TempDir()}
 	s.background("up", "--nodes", "1", "--port", strconv.Itoa(takePorts(t, 1))).says("The cluster is ready.")
-	s.awaitFormat()
 	const hash, encoded = `{"key":"h","type":"hash","fields":{"name":"Ada"}`, "*2\r\n$4\r\nname\r\n$3\r\nAda\r\n"
 	s.must(hash+"}", "import", "a", "-", "--create", "--ttl", "1h")
 	s.must(encoded, "set", "a", "s", "-")

@@ -14,7 +14,6 @@ func TestASecondImportFromRedisRevivesNoKey(t *testing.T) {
 	testkit.Slow(t)
 	s, port := &site{t: t, dir: t.TempDir()}, takePorts(t, 1)
 	s.background("up", "--nodes", "1", "--port", strconv.Itoa(takePorts(t, 1)), "--redis", strconv.Itoa(port)).says("The cluster is ready.")
-	s.awaitFormat()
 	from := func(flags ...string) result {
 		return s.run("", append([]string{"import", "copied", "--create", "--from", fmt.Sprintf("redis://%s:%d", loopback, port)}, flags...)...)
 	}

@@ -21,7 +21,6 @@ func TestImportFromRedis(t *testing.T) {
 	s := &site{t: t, dir: t.TempDir()}
 	port := takePorts(t, 1)
 	s.background("up", "--nodes", "1", "--port", strconv.Itoa(takePorts(t, 1)), "--redis", strconv.Itoa(port)).says("The cluster is ready.")
-	s.awaitFormat()
 	from := fmt.Sprintf("redis://%s:%d", loopback, port)
 	server, err := resp.ParseURL(from)
 	if err != nil {

@@ -22,7 +22,6 @@ func TestReplacingBuckets(t *testing.T) {
 	testkit.Slow(t)
 	s := &site{t: t, dir: t.TempDir()}
 	s.background("up", "--nodes", "1", "--port", strconv.Itoa(takePorts(t, 1))).says("The cluster is ready.")
-	s.awaitFormat()
 	for _, step := range []struct {
 		name string
 		run  func(*testing.T, *site)

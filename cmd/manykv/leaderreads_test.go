@@ -28,7 +28,6 @@ func TestLeaderReads(t *testing.T) {
 	httpPort, redisPort := takePorts(t, 3), takePorts(t, 3)
 	s.background("up", "--shards", "1", "--port", strconv.Itoa(takePorts(t, 3)),
 		"--http", strconv.Itoa(httpPort), "--redis", strconv.Itoa(redisPort)).says("The cluster is ready.")
-	s.awaitFormat()
 	s.must("", "set", "redis", "k", "v", "--create")
 	cfg, err := client.LoadConfig(filepath.Join(s.dir, defaultDir, clientFile))
 	testkit.Must(t, err)

@@ -24,7 +24,6 @@ func TestCommandsFollowTheClustersLimits(t *testing.T) {
 	lower := &site{t: t, dir: t.TempDir(), apart: true}
 	for _, s := range []*site{s, lower} {
 		s.background("up", "--nodes", "1", "--port", strconv.Itoa(takePorts(t, 1))).says("The cluster is ready.")
-		s.awaitFormat()
 	}
 	key := strings.Repeat("k", kv.MaxKeyBytes)
 	line := fmt.Sprintf(`{"key":%q,"value":%q}`+"\n", key, strings.Repeat("v", kv.MaxCommandBytes)) // in pieces

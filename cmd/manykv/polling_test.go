@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"path/filepath"
@@ -10,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/internal/status"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -57,16 +55,6 @@ func runOrConfirm(args []string, run func(args []string) result) result {
 		return run(append(slices.Clone(args), "--if-missing"))
 	}
 	return r
-}
-
-// awaitFormat waits until a new cluster has the format version that the Redis port needs. If a founder answers too
-// late, the cluster begins with the first version, and the upgrade may take longer than the port waits.
-func (s *site) awaitFormat() {
-	s.t.Helper()
-	s.runUntil(func(r result) bool {
-		var v status.View
-		return json.Unmarshal([]byte(r.stdout), &v) == nil && v.ClusterVersion >= kv.ChangesVersion
-	}, "status", "--json")
 }
 
 // firstAddr returns the address of the first node that 'up' started.

@@ -21,7 +21,6 @@ func TestClientsOfRedisAreUsers(t *testing.T) {
 	s := &site{t: t, dir: t.TempDir()}
 	port := takePorts(t, 1)
 	s.background("up", "--nodes", "1", "--port", strconv.Itoa(takePorts(t, 1)), "--redis", strconv.Itoa(port)).says("The cluster is ready.")
-	s.awaitFormat()
 	dial := func() func(line string) string { return dialRedis(t, net.JoinHostPort(loopback, strconv.Itoa(port))) }
 	expect := func(ask func(string) string, line, want string) {
 		t.Helper()

@@ -36,7 +36,6 @@ func TestARegionIsLost(t *testing.T) {
 
 	old := startRegion(t, store)
 	old.must("", "status", "--wait", testkit.Limit.String())
-	old.awaitFormat()
 	old.must("", "bucket", "create", "orders")
 	old.must("", "user", "add", "admin", "--role", "admin", "--bucket", "*")
 	secrets := map[string]string{"shop": old.addUser("shop"), "leaver": old.addUser("leaver")}
@@ -67,7 +66,6 @@ func TestARegionIsLost(t *testing.T) {
 
 	next := startRegion(t, store)
 	complete := slices.MinFunc(momentsAfter(t, "complete up to ", next.runBlock(restore)), time.Time.Compare)
-	next.awaitFormat()
 	next.startBlock(followNew).says("can be restored")
 	c, orders := next.openAsShop(issue)
 

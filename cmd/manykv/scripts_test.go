@@ -29,7 +29,6 @@ func TestScriptsCountThroughAllNodes(t *testing.T) {
 	const nodes, clients, rounds = 3, 64, 3
 	port := takePorts(t, nodes)
 	s.background("up", "--nodes", strconv.Itoa(nodes), "--port", strconv.Itoa(takePorts(t, nodes)), "--redis", strconv.Itoa(port)).says("The cluster is ready.")
-	s.awaitFormat()
 	send := func(c net.Conn, in *bufio.Reader, line string) string {
 		_ = c.SetDeadline(time.Now().Add(testkit.Limit))
 		if _, err := io.WriteString(c, line+"\r\n"); err != nil {

@@ -40,7 +40,7 @@ meta group, has no keys. The state can be
 
 REASON says why a shard splits: the cluster has fewer than two shards for each node, the
 shard is over 8 GiB and there are fewer than four for each node, or an operator requested
-it. Lines below the table say what prevents splits, such as a node with an older program.
+it. Lines below the table say what prevents splits, such as a node with auto_split off.
 With JSON they go to standard error.` + exitsHelp,
 		RunE: t.connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			v, err := t.takeView(ctx, c)

@@ -23,8 +23,7 @@ would get too full, or if the cluster would no longer survive the loss of a zone
 a lower number while a shard has no quorum, because that cannot restore it.
 
 To reverse a change, even halfway, run the command with the old number. The setting
-'replicas' only applies to new clusters, so it never undoes a change. The command needs
-format version 18.`
+'replicas' only applies to new clusters, so it never undoes a change.`
 
 func shardReplicasCommand(t *cli) *cobra.Command {
 	var w waiting

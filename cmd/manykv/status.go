@@ -24,7 +24,7 @@ verdict is everything that needs attention, with the cause and the next command.
 has the same under "verdict".
 
 Nodes that cannot be reached from here are asked through a configured address. If the node
-there is too old to relay calls, their state and the verdict are "unknown". The command fails
+there does not relay the call, their state and the verdict are "unknown". The command fails
 if a node is not at its advertised address: if its peers cannot reach it there or, without
 --through, if it needs such a relay while other nodes do not.
 

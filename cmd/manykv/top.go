@@ -114,7 +114,7 @@ func printTop(out *terminal.Output, top *kv.Top) {
 		out.Printf("Per second, over the last %.0f s:\n", top.Seconds)
 	}
 	if len(top.Missing) > 0 {
-		out.Printf("Without the clients of these nodes, which are unreachable or too old: %s\n", strings.Join(top.Missing, ", "))
+		out.Printf("Without the clients of these nodes, which are unreachable: %s\n", strings.Join(top.Missing, ", "))
 	}
 	buckets := [][]string{{"BUCKET", "USER", "READS", "WRITES", "BYTES"}}
 	for _, r := range top.Buckets {

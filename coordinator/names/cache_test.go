@@ -5,23 +5,22 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
 func TestACacheSavesLookupsWithinItsLimit(t *testing.T) {
-	lookups, upgraded := 0, false
-	c := Cache{Timeout: testkit.Limit, HasGenerations: func() bool { return upgraded }}
+	lookups := 0
+	c := Cache{Timeout: testkit.Limit}
 	c.Open = func(context.Context, string) (uint64, error) {
 		lookups++
 		return 7, nil
 	}
-	for _, want := range []uint64{7, bucketid.Handle(7, bucketid.FirstGeneration)} {
+	const want = 7
+	for range 2 {
 		if got, err := c.Handle(t.Context(), kv.Linearizable, "first"); got != want || err != nil || lookups != 1 {
 			t.Errorf("got %x, %v after %d lookups, want %x after one", got, err, lookups, want)
 		}
-		upgraded = true
 	}
 	for i := range maxCached {
 		_, err := c.Handle(t.Context(), kv.Linearizable, strconv.Itoa(i))

@@ -63,7 +63,7 @@ func TestStaleReadsRebindWithoutAQuorum(t *testing.T) {
 		"every replica lags": {catalogue{0, []uint64{oldHandle}}, time.Minute, 0, errLagging},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			got, err := use(newRef(oldHandle, test.lookUp, upgraded), kv.Stale, test.timeout)
+			got, err := use(newRef(oldHandle, test.lookUp), kv.Stale, test.timeout)
 			if got != test.want || !errors.Is(err, test.err) {
 				t.Errorf("%s: got %x, %v, want %x, %v", name, got, err, test.want, test.err)
 			}
@@ -73,7 +73,7 @@ func TestStaleReadsRebindWithoutAQuorum(t *testing.T) {
 
 func TestAStaleReadDoesNotWaitForOtherLookups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRef(oldHandle, (&catalogue{replicas: []uint64{newHandle}}).lookUp, upgraded)
+		r := newRef(oldHandle, (&catalogue{replicas: []uint64{newHandle}}).lookUp)
 		var write sync.WaitGroup
 		defer write.Wait()
 		write.Go(func() {
@@ -126,7 +126,7 @@ func TestContentsThatReturnToTheirNameAreFound(t *testing.T) {
 		"replaced before a lookup":  {{handle: newHandle, origin: returned}},
 		"returned by a replacement": {{handle: returned, origin: 9}},
 	} {
-		r := newRef(oldHandle, nil, upgraded)
+		r := newRef(oldHandle, nil)
 		for _, b := range lookups {
 			r.lookUp = resolvesTo(b.handle, b.origin, nil)
 			got, err := r.Follow(t.Context(), kv.Linearizable, r.Handle())

@@ -18,15 +18,13 @@ var (
 	newHandle = bucketid.Handle(8, 2)
 )
 
-func upgraded() bool { return true }
-
 func resolvesTo(handle, origin uint64, err error) LookUp {
 	return func(context.Context, wire.BucketOp) (uint64, uint64, error) { return handle, origin, err }
 }
 
 // newRef returns a Ref with a confirmed handle of the origin 7.
-func newRef(handle uint64, lookUp LookUp, hasGenerations func() bool) *Ref {
-	r, _ := Open(context.Background(), kv.Linearizable, resolvesTo(handle, 7, nil), hasGenerations)
+func newRef(handle uint64, lookUp LookUp) *Ref {
+	r, _ := Open(context.Background(), kv.Linearizable, resolvesTo(handle, 7, nil))
 	r.lookUp = lookUp
 	return r
 }
@@ -51,7 +49,7 @@ func TestDoRepeatsOnlyRefusedCallsWithoutEffect(t *testing.T) {
 		"a failed lookup":    {resolvesTo(0, 0, kv.ErrUnavailable), refused(kv.OutcomeNotApplied, kv.OutcomeApplied), kv.ErrUnavailable},
 	} {
 		var used []uint64
-		err := newRef(oldHandle, c.resolve, upgraded).Do(t.Context(), kv.Linearizable, func(handle uint64) error {
+		err := newRef(oldHandle, c.resolve).Do(t.Context(), kv.Linearizable, func(handle uint64) error {
 			used = append(used, handle)
 			if len(used) == 1 {
 				return c.first
@@ -78,7 +76,7 @@ func TestCallersShareALookup(t *testing.T) {
 			lookups++
 			<-answer
 			return newHandle, 7, nil
-		}, upgraded)
+		})
 		var callers sync.WaitGroup
 		for range 10 {
 			callers.Go(func() {
@@ -99,17 +97,4 @@ func TestCallersShareALookup(t *testing.T) {
 			t.Errorf("got %d lookups, want 1", lookups)
 		}
 	})
-}
-
-func TestPlainHandleGetsAGenerationAfterTheUpgrade(t *testing.T) {
-	hasGenerations := false
-	r := newRef(7, resolvesTo(newHandle, 7, nil), func() bool { return hasGenerations })
-	before := r.Handle()
-	hasGenerations = true
-	if after := r.Handle(); before != 7 || after != oldHandle {
-		t.Errorf("got %x and then %x, want 7 and %x", before, after, oldHandle)
-	}
-	if got, err := r.Follow(t.Context(), kv.Linearizable, before); got != newHandle || err != nil {
-		t.Errorf("the successor of the plain handle is %x, %v, want %x", got, err, newHandle)
-	}
 }

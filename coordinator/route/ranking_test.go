@@ -187,7 +187,7 @@ func TestRankingsDoNotAllocate(t *testing.T) {
 
 func TestANodeThatAnswersWithAnErrorIsReachable(t *testing.T) {
 	for code, want := range map[transport.Code]standing{
-		transport.CodeDenied: healthy, transport.CodeMalformed: lagging, transport.CodeRefused: refusing,
+		transport.CodeDenied: healthy, transport.CodeMalformed: refusing, transport.CodeRefused: refusing,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ranking := newRanking(newRouter(3, Config{}), HealthyReplicas)

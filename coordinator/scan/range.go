@@ -27,7 +27,7 @@ const (
 
 // Range yields the keys of an ordered bucket's range in byte order, in pages of 1 to PageKeys keys. It
 // stops after limit keys if that is positive, and after the first error. The error is kv.ErrInvalid if the bucket
-// is not ordered, or the nodes are too old for that.
+// is not ordered.
 //
 // A range is not a snapshot: it yields keys that are set or deleted meanwhile once or not at all, and all others
 // exactly once, even if shards split. m only says which requests can begin in parallel: it may be outdated or nil.

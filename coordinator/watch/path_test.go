@@ -1,13 +1,11 @@
 package watch
 
 import (
-	"errors"
 	"testing"
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
-	"github.com/manykv/manykv/transport"
 )
 
 // Shard numbers come from the network: from requests, and from nodes' answers.
@@ -22,16 +20,5 @@ func TestNobodyLeadsAShardThatDoesNotExist(t *testing.T) {
 		if redirected || err != nil {
 			t.Errorf("an answer for shard %d: %v, %v, want it ignored", s, redirected, err)
 		}
-	}
-}
-
-// A node that cannot read times would refuse the same request forever.
-func TestAReturnToAnOlderVersionEndsAWatch(t *testing.T) {
-	_, err := New(routerOf(1), kv.Limits{}).noteAnswer(&answer{
-		node: "n1", ask: &request{parts: []wire.WatchPart{{Shard: 1, After: 5, Time: 9}}},
-		err: &transport.RemoteError{Code: transport.CodeMalformed},
-	})
-	if !errors.Is(err, kv.ErrInvalid) {
-		t.Errorf("got %v, want %v", err, kv.ErrInvalid)
 	}
 }

@@ -89,6 +89,9 @@ func (s *oneShard) askNode(_ context.Context, _ sharding.NodeID, r *wire.WatchRe
 	default:
 		answer.Next = s.index.Add(1)
 		answer.Events = []kv.Event{{Kind: kv.EventSet, Key: "a/changed", Item: kv.Item{Value: fmt.Append(nil, answer.Next)}}}
+		if r.KeysOnly {
+			answer.Events[0].Item = kv.Item{}
+		}
 	}
 	return []wire.WatchedPart{answer}, nil
 }

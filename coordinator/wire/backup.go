@@ -41,7 +41,7 @@ type BackupRequest struct {
 	AgeSeconds int
 }
 
-// Flags in a request for the catalogue. Older nodes ignore those that they don't know.
+// Flags in a request for the catalogue. Without the first two, a node of 1.5.0 silently omits what they name.
 const (
 	KnowsOrder      = 1 // the caller can read which buckets are ordered
 	KnowsQuotas     = 2 // the caller can read the buckets' quotas
@@ -49,7 +49,7 @@ const (
 )
 
 // KnowsHashes, in a request that begins a scan, means that the caller can read the types of values.
-// Without it, the scan fails at the first hash.
+// Without it, a node of 1.5.0 fails the scan at the first hash.
 const KnowsHashes = 1
 
 // StoredUser is a user with the stored digest of its secret.

@@ -19,18 +19,12 @@ const (
 	BucketFind   BucketOp = 6 // like open, but answered by any replica of the meta group
 	BucketMake   BucketOp = 7 // create with options
 
-	// Since format version 6:
-
-	BucketMakeOrdered BucketOp = 8  // like make, whose flags older nodes don't check, for an ordered bucket
+	BucketMakeOrdered BucketOp = 8  // like make, for an ordered bucket
 	BucketOrder       BucketOp = 9  // make a bucket ordered, or not
 	BucketInfo        BucketOp = 10 // describe a bucket: see InfoID
 
-	// Since format version 10:
-
 	BucketSizes BucketOp = 11 // return the size and quota of a bucket or, without a name, of all buckets
 	BucketQuota BucketOp = 12 // set the quota of a bucket
-
-	// Since format version 19:
 
 	BucketReplace BucketOp = 13 // give the name to the source, unless it has taken it already
 	BucketRename  BucketOp = 14 // like replace, for a name that must be free
@@ -45,11 +39,10 @@ func (op BucketOp) hasSource() bool { return op.Switches() || op == BucketCheckR
 
 // Flags in the ID of a request.
 const (
-	// KnowsHashTags, in open and find, means that the caller supports buckets with hash tags. Other
-	// callers are refused access to these buckets, because they would look for keys in the wrong
-	// shards.
+	// KnowsHashTags, in open and find, means that the caller supports buckets with hash tags. A node of 1.5.0
+	// refuses other callers access to them.
 	KnowsHashTags = 1
-	// KnowsGenerations, in open and find, asks for a handle with a generation (package bucketid).
+	// KnowsGenerations, in open and find, asks a node of 1.5.0 for a handle with a generation (package bucketid).
 	KnowsGenerations = 2
 	// WithHashTags, in make, creates a bucket with hash tags.
 	WithHashTags = 1
@@ -95,7 +88,7 @@ type BucketRequest struct {
 // The flags of a switch.
 const (
 	switchAllowsEmpty   = 1
-	switchIsConditional = 2 // nodes of 1.4.0 refuse such a request as malformed
+	switchIsConditional = 2
 )
 
 // DecodeBucketRequest reads a bucket request.
@@ -184,7 +177,7 @@ func (a BucketAnswer) Append(dst []byte) []byte {
 	if a.Origin != 0 {
 		return binary.BigEndian.AppendUint64(append(dst, 0), a.Origin)
 	}
-	if len(a.Sizes) > 0 { // older callers never ask for sizes, and refuse further bytes
+	if len(a.Sizes) > 0 {
 		dst = binary.AppendUvarint(dst, uint64(len(a.Sizes)))
 	}
 	for _, s := range a.Sizes {

@@ -10,8 +10,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// A ChangeRequest asks for a ChangePage. Two of its fields travel in BackupRequest.From, which older
-// nodes ignore and older callers leave empty:
+// A ChangeRequest asks for a ChangePage. Two of its fields travel in BackupRequest.From:
 //
 //	skip u32 · last u64
 type ChangeRequest struct {
@@ -29,7 +28,7 @@ func (c ChangeRequest) Request() BackupRequest {
 	from := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(nil, c.Skip), c.Last)
 	r := BackupRequest{Op: BackupChanges, Shard: c.Shard, Scan: c.After, From: string(from), Most: c.MaxBytes}
 	if c.Shard == sharding.Meta {
-		r.Op = BackupUndo // older nodes would answer BackupChanges with redirects, forever
+		r.Op = BackupUndo
 	}
 	return r
 }

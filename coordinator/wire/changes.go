@@ -26,7 +26,7 @@ type ChangePage struct {
 	Children  []Child
 	Changes   []byte // whole log entries, apart from Partial and ChangeRequest.Skip; see ShardChanges
 
-	// Older callers would reject a longer page, so these two travel in BackupAnswer.Scan and Gone.
+	// These two travel in BackupAnswer.Scan and Gone.
 	Partial   uint32 // the number of events sent so far of an entry after Next that exceeds a page
 	Restarted bool   // set with Gone if the replica has started or installed a snapshot since the changes
 

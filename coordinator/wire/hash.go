@@ -52,7 +52,7 @@ func (a HashAnswer) Append(dst []byte) []byte {
 	return dst
 }
 
-// A HashAtRequest asks for the hash of a replica's state at a log index. Older nodes cannot read it.
+// A HashAtRequest asks for the hash of a replica's state at a log index.
 //
 //	version u8 · shard u32 · index u64 · timeout in ms u32
 type HashAtRequest struct {

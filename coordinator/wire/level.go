@@ -12,9 +12,6 @@ import (
 //
 //	request: version u8 · level u8 · method u8 · the method's request
 //	answer:  version u8 · age in µs varint · the method's answer
-//
-// Nodes of the first release do not support it. They get the inner request, which has stronger
-// guarantees. Nodes that lack the level kv.Leader refuse it as malformed.
 
 // AppendRead encodes a request at a level.
 func AppendRead(level kv.Level, method byte, request []byte) []byte {

@@ -32,12 +32,11 @@ const (
 	MethodCount = MethodRelay + 1
 )
 
-// WholeMap follows the epoch in a request for the map itself. Without it, the answer may be a view
-// (sharding.Map.View). Nodes of 0.3.0 and older need no views, and refuse this byte.
+// WholeMap follows the epoch in a request for the map. Without it, a node of 1.5.0 may answer with a map of lanes.
 const WholeMap = 1
 
 // ConfirmMap may follow WholeMap. The node then tries to get the current map from the leader of the meta
-// group, and begins its answer with a flag that says whether it did. Older nodes refuse this byte.
+// group, and begins its answer with a flag that says whether it did.
 const ConfirmMap = 1
 
 // Version is the first byte of every request and answer.

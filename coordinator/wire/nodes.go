@@ -15,10 +15,10 @@ const (
 	NodeAdd      NodeOp = 1 // add the node that answers at Addr
 	NodeRemove   NodeOp = 2 // remove Node, after its replicas have moved to others
 	NodeReplace  NodeOp = 3 // let the node that answers at Addr take the place of Node
-	NodeDrain    NodeOp = 4 // move leaders and clients away from Node; since format version 13
+	NodeDrain    NodeOp = 4 // move leaders and clients away from Node
 	NodeUndrain  NodeOp = 5 // undo NodeDrain
-	NodeRegroup  NodeOp = 6 // group the nodes in copysets; since format version 14
-	NodeReplicas NodeOp = 7 // set the number of replicas of each data shard; since format version 18
+	NodeRegroup  NodeOp = 6 // group the nodes in copysets
+	NodeReplicas NodeOp = 7 // set the number of replicas of each data shard
 )
 
 // A NodeRequest goes to the leader of the meta group:

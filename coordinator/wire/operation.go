@@ -15,19 +15,13 @@ const (
 	OpSwap      Op = 6 // set a pair if its key has the expected version
 	OpList      Op = 7 // list keys in the order of their hashes
 
-	// Since format version 3:
-
 	OpItems  Op = 8  // read values with versions and TTLs, from leaders
 	OpSetFor Op = 9  // set pairs that expire
 	OpChange Op = 10 // change keys of one slot if they have the expected versions
 	OpRemove Op = 11 // delete keys and count them
 	OpEach   Op = 12 // change keys independently
 
-	// Since format version 12:
-
 	OpIncrementFor Op = 13 // add to a number, which expires if it is new
-
-	// Since format version 17:
 
 	OpSwapMany      Op = 14 // set the pairs whose keys have the expected versions
 	OpIncrementMany Op = 15 // add to many numbers

@@ -24,12 +24,12 @@ type Request struct {
 	Epoch      uint64 // epoch of the map by which the batch was split
 	Op         Op
 	AnyReplica bool // a read that a follower may serve, after asking the leader for the read index
-	// Nearby is AnyReplica for a caller that can also reach the leader, so a follower may decline. Older nodes refuse it.
+	// Nearby is AnyReplica for a caller that can also reach the leader, so a follower may decline.
 	Nearby bool
-	// KnowsSplits means that the caller's map has split shards. Callers without it take lanes for
-	// shards (sharding.Map.View). It is never set in a cluster with nodes of 0.3.0 or older.
+	// KnowsSplits is always set, because a node of 1.5.0 otherwise answers with a map of lanes instead of shards. Callers of
+	// 1.5.0 set it only once their map has split shards.
 	KnowsSplits bool
-	// Positions asks for log positions in the answer to a read of keys. It needs kv.PositionsVersion.
+	// Positions asks for log positions in the answer to a read of keys.
 	Positions bool
 	Bucket    uint64 // a read's bucket; the commands of a write name their own
 	Parts     []Part

@@ -9,7 +9,7 @@ import (
 
 // CodeTimeUp tells a caller to treat a shard as if it had been retried until the deadline. Only nodes with
 // injected faults send it (package fault): with StatusNotLeader, with an unknown outcome, or for a whole
-// batch that they coordinate. Older callers ignore it, and keep trying.
+// batch that they coordinate.
 const CodeTimeUp kv.Code = 255
 
 // ErrTimeUp takes the place of the context's error in a call that has ended because of CodeTimeUp.

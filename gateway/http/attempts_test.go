@@ -34,17 +34,9 @@ func loseResponse(t *testing.T, name string, ahead time.Duration) {
 	testkit.Must(t, err)
 }
 
-// withNewestFormat is withBucket once the cluster has the newest format version.
-func withNewestFormat(t *testing.T) (s *site, bucket string) {
-	t.Helper()
-	s, bucket = withBucket(t)
-	testkit.Await(t, "the newest format", func() bool { return node.Coordinator().Supports(kv.NewestVersion) })
-	return s, bucket
-}
-
 func TestTTLsDoNotDependOnTheFirstNodesClock(t *testing.T) {
 	t.Parallel()
-	s, b := withNewestFormat(t)
+	s, b := withBucket(t)
 	s.expect("PUT", b+"/keys/filler", "value", 204, "")
 	s.expect("PATCH", b+"?quota=1", "", 204, "")
 	awaitStatus := func(status int) {
@@ -67,7 +59,7 @@ func TestTTLsDoNotDependOnTheFirstNodesClock(t *testing.T) {
 
 func TestUnfinishedChangesOfBucketsAreAppliedOnce(t *testing.T) {
 	t.Parallel()
-	s, b := withNewestFormat(t)
+	s, b := withBucket(t)
 	// repeat sends a request twice, around one that undoes it.
 	repeat := func(method, query string, status int, undo func()) {
 		t.Helper()
@@ -89,7 +81,7 @@ func TestUnfinishedChangesOfBucketsAreAppliedOnce(t *testing.T) {
 
 func TestAMissingBucketIsAFinalResponse(t *testing.T) {
 	t.Parallel()
-	s, b := withNewestFormat(t)
+	s, b := withBucket(t)
 	send := func() {
 		s.expect("PUT", b+"/keys/k", "v", 404, "no-such-bucket", keyed(t, "set"))
 		s.expect("DELETE", b, "", 404, "no-such-bucket", keyed(t, "delete"))
@@ -103,7 +95,7 @@ func TestAMissingBucketIsAFinalResponse(t *testing.T) {
 
 func TestAnAppliedWriteIsNotRefusedAfterItsBucketsDeletion(t *testing.T) {
 	t.Parallel()
-	s, b := withNewestFormat(t)
+	s, b := withBucket(t)
 	conditions := []string{"", "If-Match: *"}
 	for _, condition := range conditions {
 		serve(t, apiOf(t)).expect("PUT", b+"/keys/k", "v", 204, "", keyed(t, condition), condition)
@@ -119,7 +111,7 @@ func TestAnAppliedWriteIsNotRefusedAfterItsBucketsDeletion(t *testing.T) {
 
 func TestOverlappingAttemptsGetOneResponse(t *testing.T) {
 	t.Parallel()
-	s, b := withNewestFormat(t)
+	s, b := withBucket(t)
 	sites := []*site{s, serve(t, apiOf(t))}
 	for n, q := range []struct {
 		method, path, body, condition string
@@ -152,7 +144,7 @@ func TestOverlappingAttemptsGetOneResponse(t *testing.T) {
 
 func TestAReusedKeyIsAuditedAsInvalid(t *testing.T) {
 	t.Parallel()
-	s, b := withNewestFormat(t)
+	s, b := withBucket(t)
 	s.expect("PUT", b+"/keys/k", "v", 204, "", keyed(t, ""))
 	var trail record
 	cfg := apiOf(t)

@@ -96,7 +96,7 @@ func showBucket(c *request) error {
 	}
 	ctx, stop := context.WithTimeout(ctx, sizeTime)
 	defer stop()
-	if size, err := c.h.cfg.Store.Buckets.BucketSize(ctx, c.bucket); err == nil { // older nodes know no sizes
+	if size, err := c.h.cfg.Store.Buckets.BucketSize(ctx, c.bucket); err == nil {
 		b.Keys, b.Bytes = &size.Keys, &size.Bytes
 		b.Estimated = &size.Estimated
 		b.Quota = size.Quota

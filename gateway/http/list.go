@@ -78,7 +78,7 @@ func (c *request) foreignCursor() error {
 
 // cursorTag returns the bits that the tag of a bucket's cursors takes, and their value.
 func cursorTag(bucket uint64) (mask, tag uint64) {
-	if !numbering.IsTimed(bucket) && bucketid.Generation(bucket) <= bucketid.FirstGeneration { // an older node may be asked for the next page
+	if !numbering.IsTimed(bucket) && bucketid.Generation(bucket) <= bucketid.FirstGeneration { // counted buckets have always had cursors without a tag
 		return 0, 0
 	}
 	return math.MaxUint16, 1 + bucketid.Stable(bucket)%math.MaxUint16
@@ -140,7 +140,7 @@ func (p *hashPage) cut(limit int) (Keys, error) {
 const keyCursor = "k"
 
 // keyCursorSuffix returns the end of such cursors. Only contents that have had another name have
-// one, which is enough to tell them from their predecessors, and keeps the cursors of older nodes valid.
+// one, which is enough to tell them from their predecessors.
 func keyCursorSuffix(handle uint64) string {
 	if bucketid.Generation(handle) <= bucketid.FirstGeneration {
 		return ""

@@ -21,7 +21,7 @@ const loadedKeys = `["a","b","c","d","e","f"]`
 // withContents returns a bucket whose loadedKeys have the value "old". Its sibling with the suffix "-next" has "new".
 func withContents(t *testing.T) (s *site, bucket string) {
 	t.Helper()
-	s, bucket = withNewestFormat(t)
+	s, bucket = withBucket(t)
 	t.Cleanup(func() {
 		for _, suffix := range []string{"-next", "-kept"} {
 			_ = node.Coordinator().DeleteBucket(context.Background(), t.Name()+suffix) // it may not exist

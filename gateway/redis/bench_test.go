@@ -24,17 +24,11 @@ type cachedKeys struct {
 
 func startCachedKeys(t testing.TB) *cachedKeys {
 	t.Helper()
-	c := &cachedKeys{Cluster: testcluster.New(t, cluster.Open, 3, func(_ int, cfg *cluster.Config) { cfg.ClusterVersion = kv.NewestVersion })}
+	c := &cachedKeys{Cluster: testcluster.New(t, cluster.Open, 3, nil)}
 	c.StartAll()
 	for _, n := range c.Nodes {
 		testcluster.AwaitReady(t, n)
 	}
-	testkit.Eventually(t, func() string {
-		if !c.Nodes[0].Coordinator().Supports(kv.NewestVersion) {
-			return "the cluster has not reached its format version"
-		}
-		return ""
-	})
 	c.server = serve(t, redis.Config{Store: redis.Over(c.Nodes[0].Coordinator(), kv.Linearizable)})
 	set, reply := []string{"MSET"}, resp.Writer{}
 	reply.Array(100)

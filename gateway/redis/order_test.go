@@ -193,19 +193,3 @@ func TestAnExpiryThatPassesInAPipeline(t *testing.T) {
 	w.expect(fmt.Sprintf("get a\r\nappend a x\r\nset k new pxat %d\r\n", end.UnixMilli()), "$-1", ":1", "+OK")
 	w.expect("get k\r\n", "$-1")
 }
-
-// TestPipelinesDuringAnUpgrade: commands that the first format supports still work when a pipeline combines them.
-func TestPipelinesDuringAnUpgrade(t *testing.T) {
-	t.Parallel()
-	store := nodeWithFormat(t, kv.FirstVersion)
-	testkit.Must(t, store.Buckets.CreateBucketWith(t.Context(), "redis", kv.BucketOptions{}))
-	w := dial(t, serve(t, redis.Config{Store: store}).Addr().String())
-	w.expect("set a 1\r\nincr a\r\nget a\r\nmset a 5 b 6\r\nincr b\r\nget b\r\n", "+OK", ":2", "$1\r\n2", "+OK", ":7", "$1\r\n7")
-	var pipeline strings.Builder
-	var replies []string
-	for i := range 40 { // enough keys for a shared commit
-		fmt.Fprintf(&pipeline, "set k%d 1\r\nincr n%d\r\n", i, i)
-		replies = append(replies, "+OK", ":1")
-	}
-	w.expect(pipeline.String(), replies...)
-}

@@ -27,7 +27,6 @@ type reloader struct {
 func newReloader(t *testing.T, nodes int) reloader {
 	t.Helper()
 	c := startNodes(t, nodes).Nodes[0].Coordinator()
-	testkit.Await(t, "the newest format", func() bool { return c.Supports(kv.NewestVersion) })
 	return reloader{t, c}
 }
 

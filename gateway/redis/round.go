@@ -88,7 +88,7 @@ func (r *round) versions() *round {
 }
 
 // compareWith settles the keys that have not changed since the previous round, if any. For a missing key, that proves
-// nothing, because it may have existed in between. It is the best evidence while older nodes cannot date the key.
+// nothing, because it may have existed in between. It is the best evidence if the key cannot be dated.
 func (r *round) compareWith(previous *round) {
 	if previous == nil {
 		return

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/gateway/redis"
-	"github.com/manykv/manykv/kv"
 )
 
 func TestTime(t *testing.T) {
@@ -74,12 +73,4 @@ func TestExpireTimeReturnsTheTimeThatWasSet(t *testing.T) {
 	if _, err := fmt.Sscanf(w.answer(), ":%d", &got); err != nil || time.Until(time.UnixMilli(got)) > time.Minute {
 		t.Errorf("after a relative TTL of 5 s: %v, %v", time.UnixMilli(got), err)
 	}
-}
-
-func TestUnixTimesWorkBeforeTheFormatHasDeadlines(t *testing.T) {
-	t.Parallel()
-	w := dial(t, serve(t, redis.Config{Store: nodeWithFormat(t, kv.DeadlinesVersion-1)}).Addr().String())
-	at := time.Now().Unix() + 3600
-	w.expect(fmt.Sprintf("set k v exat %d\r\n", at), "+OK")
-	w.expect(fmt.Sprintf("expireat k %d gt\r\n", at+60), ":1")
 }

@@ -4,7 +4,7 @@
 // include it. A handle is the ID and a generation, which grows whenever the contents get another
 // name. So shards can refuse a caller that knows them by an earlier name (decision 0063).
 //
-// A plain handle is the ID alone. Programs and clusters from before format version 19 use only those.
+// A plain handle is the ID alone. Log entries and tokens from before format version 19 have only those.
 package bucketid
 
 const (

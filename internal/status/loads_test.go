@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/internal/status/statustest"
-	"github.com/manykv/manykv/kv"
 )
 
 func TestSeveralLoadsOfOneBucketAreAWarning(t *testing.T) {
@@ -17,7 +16,6 @@ func TestSeveralLoadsOfOneBucketAreAWarning(t *testing.T) {
 	} {
 		m := statustest.EvenMap(3, 3)
 		v := NewView(statustest.AnswersOf(m), m)
-		v.ClusterVersion = kv.SwitchVersion
 		v.FindLoads(t.Context(), func(context.Context) ([]string, error) { return strings.Fields(names), nil })
 		if v.Verdict.Level != want {
 			t.Errorf("%s: got %+v, want %s", names, v.Verdict, want)

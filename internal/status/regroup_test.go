@@ -33,7 +33,6 @@ Nodes that a large batch read asks: 3 now, 3 afterwards.
 Pairs of nodes that share a shard: 14 of 21 now, 9 afterwards.`, true},
 		{7, statustest.N2Down, "cannot regroup: some nodes are down (n2)", false},
 		{7, func(a []client.Status) { a[1].Status.DiskFailing = "three repairs" }, "cannot regroup: some nodes have a failing disk (n2)", false},
-		{7, statustest.N2Released, "cannot regroup: copysets need format version 14, which waits for n2 (its program reads formats up to version 3: update it)", false},
 	} {
 		m := founded(c.nodes)
 		answers := statustest.AnswersOf(m)

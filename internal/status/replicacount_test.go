@@ -64,7 +64,6 @@ Nodes that may fail: 1 now, 2 afterwards.`},
 		"each replica fits, but not all": {founded(5), withDiskRoom(1e9), 5, true, "n2 would get 655 MB and has 1.0 GB left"},
 		"a crowded zone":                 {lopsided, inZones("abcaa"), 5, true, "zone a would hold half or more"},
 		"four in three zones":            {founded(6), inZones("abcabc"), 4, true, "choose an odd number"},
-		"an old node":                    {founded(5), statustest.N2Released, 5, true, "format version 18, which waits for n2"},
 	} {
 		got, err := changedView(c.m, c.change).DescribeReplicaChange(c.count)
 		if err != nil {

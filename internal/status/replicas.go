@@ -40,7 +40,7 @@ func (v *View) replicaWarnings() []console.Alert {
 	return out
 }
 
-// damaged reports whether the replica is quarantined or being rebuilt. Older nodes report only a reason.
+// damaged reports whether the replica is quarantined or being rebuilt.
 func (r *Replica) damaged() bool { return r.Reason != "" || r.Damage != nil }
 
 // isCopy reports whether the replica is known to have the shard's data.

@@ -38,15 +38,6 @@ func TestShardListExplainsSplits(t *testing.T) {
 		},
 		{"splitting for its size", statustest.Reserved(enough, 1), firstOversized, "1 splitting into 1 and 9: over 8 GiB", "", true},
 		{"splitting by hand", statustest.Reserved(enough, 1), statustest.Healthy, "1 splitting into 1 and 9: " + requested, "", true},
-		{"before the upgrade", grown, statustest.NotUpgraded, "2 " + few, "", true},
-		{
-			"a released node", enough, statustest.N2Released, "",
-			"no shard can split: splits need format version 5, which waits for n002 (its program reads formats up to version 3: update it)", false,
-		},
-		{
-			"held back", grown, func(a []client.Status) { statustest.NotUpgraded(a); a[2].Status.AllowedVersion = 4 }, "2 " + few,
-			"no shard can split: splits need format version 5, which waits for n003 (its setting cluster_version is 4)", false,
-		},
 		{
 			"many clients", enough, func(a []client.Status) {
 				firstOversized(a)

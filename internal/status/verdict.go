@@ -15,7 +15,7 @@ import (
 //
 // It judges no node itself: conditions come from the newest health.View that a node reports, damage
 // from the replica's own node, and lag from its leader. It only adds who has answered just now, because
-// older nodes have no such view, and the view freezes when the meta group loses its majority.
+// the view freezes when the meta group loses its majority.
 //
 // Messages have three ranks. Alerts make the command fail. Warnings do not, because scripts must
 // keep working while a node is drained or slow. Both are findings, and a cluster with a finding is

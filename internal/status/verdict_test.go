@@ -198,7 +198,6 @@ func TestVerdictSaysWhenHealingBegins(t *testing.T) {
 		{healed, lostNode, unchanged, "Other nodes hold all replicas"},
 		{statustest.EvenMap(3, 1), downNode, unchanged, "all running nodes already hold these shards"},
 		{four, downNode, func(s *coordinator.NodeStatus) { s.HealAfter = 0 }, "heal_after is off on n001"},
-		{four, health.Node{}, func(s *coordinator.NodeStatus) { s.ClusterVersion = 11 }, "needs format version 13"},
 		{four, downNode, func(s *coordinator.NodeStatus) { s.Shards = nil }, "the meta group has no leader"},
 		{four, downNode, func(s *coordinator.NodeStatus) { s.Disk = coordinator.DiskStatus{Size: 10e9, Room: 2e9} }, "too little disk space on n004"},
 		{four, downNode, func(s *coordinator.NodeStatus) {
@@ -214,7 +213,6 @@ func TestVerdictSaysWhenHealingBegins(t *testing.T) {
 
 func TestVerdictNamesBucketsOverTheirQuotas(t *testing.T) {
 	counted := everyNode(func(s *coordinator.NodeStatus) { s.OverQuota = 2 })
-	released := everyNode(func(s *coordinator.NodeStatus) { s.ClusterVersion, s.NewestVersion = 11, 11 })
 	sizes := []kv.BucketSize{{Name: "a", Bytes: 5, Quota: 9}, {Name: "logs", Bytes: 2048, Quota: 1024}}
 	for _, c := range []struct {
 		nodes change
@@ -224,9 +222,6 @@ func TestVerdictNamesBucketsOverTheirQuotas(t *testing.T) {
 	}{
 		{counted, sizes, nil, "2 buckets are over their quotas, and refuse new data\n  \"logs\" has 2 KiB of 1 KiB.\n"},
 		{counted, nil, errors.New("denied"), "2 buckets are over their quotas, and refuse new data\n  Delete"},
-		{released, sizes, nil, "1 bucket is over its quota, and refuses new data\n  \"logs\""},
-		{released, sizes[:1], nil, "healthy: "},
-		{released, nil, errors.New("denied"), "quotas could not be checked: denied"},
 	} {
 		v := changedView(statustest.EvenMap(3, 1), c.nodes)
 		v.NameBuckets(t.Context(), func(context.Context) ([]kv.BucketSize, error) { return slices.Clone(c.sizes), c.err })

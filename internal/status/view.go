@@ -41,7 +41,6 @@ type View struct {
 	// NameBuckets sets these fields.
 	largest   string          // a sentence that names the largest buckets
 	overQuota []kv.BucketSize // the user's buckets that have reached their quotas
-	sizesErr  error           // the reason why the sizes of the buckets are unknown
 }
 
 // Node is the state of a node.

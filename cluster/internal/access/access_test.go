@@ -27,7 +27,7 @@ func TestUsersAfterAStart(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g := newMetaGroup(t)
 				g.cut.Store(true)
-				node, stop := g.start(newDir(kv.NewestVersion, users))
+				node, stop := g.start(newDir(users))
 				defer stop()
 				ctx, cancel := context.WithTimeout(t.Context(), usersGrace-time.Millisecond)
 				defer cancel()
@@ -53,7 +53,7 @@ func TestUsersAfterAStart(t *testing.T) {
 // not return to its own table, but takes one from any node that is new enough.
 func TestUsersNeverGoBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, lagging, dir := newMetaGroup(t), newMetaGroup(t), newDir(kv.NewestVersion, false)
+		g, lagging, dir := newMetaGroup(t), newMetaGroup(t), newDir(false)
 		for _, group := range []*metaGroup{g, lagging} {
 			group.add("root", kv.RoleAdmin, kv.AllBuckets)
 		}
@@ -75,70 +75,12 @@ func TestUsersNeverGoBack(t *testing.T) {
 	})
 }
 
-// A node admits everybody while its cluster cannot have users yet, and asks for them as soon as it
-// can.
-func TestUsersAfterAnUpgrade(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := newMetaGroup(t)
-		dir := newDir(kv.FirstVersion, false)
-		node, stop := g.start(dir)
-		defer stop()
-		testkit.Must(t, mayList(node, "ann"))
-		g.add("root", kv.RoleAdmin, kv.AllBuckets)
-		dir.version.Store(kv.NewestVersion)
-		node.Upgrading(kv.FirstVersion, kv.NewestVersion)
-		if err := mayList(node, "ann"); !errors.Is(err, kv.ErrAccessDenied) {
-			t.Errorf("after the upgrade: %v, want %v", err, kv.ErrAccessDenied)
-		}
-		synctest.Wait()
-		if !dir.HasUsers() {
-			t.Error("the node has not noted that there are users")
-		}
-	})
-}
-
-// A gateway that already serves does not refuse its clients while an upgrade makes the node ask for the users.
-func TestGatewayClientsWaitDuringAnUpgrade(t *testing.T) {
-	for name, c := range map[string]struct {
-		users, cut bool
-		want       error
-	}{
-		"no users":               {},
-		"users":                  {users: true, want: kv.ErrAccessDenied},
-		"users, but no majority": {users: true, cut: true, want: kv.ErrUnavailable},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				g := newMetaGroup(t)
-				if c.users {
-					g.add("root", kv.RoleAdmin, kv.AllBuckets)
-				}
-				node, stop := g.start(newDir(kv.FirstVersion, c.users))
-				defer stop()
-				testkit.Must(t, node.Anonymous().Needs(kv.RoleRead, "files"))
-				g.cut.Store(true)
-				node.Upgrading(kv.FirstVersion, kv.NewestVersion)
-				time.AfterFunc(time.Second, func() { g.cut.Store(c.cut) })
-				began := time.Now()
-				for range 2 { // only the first call waits
-					if err := node.Anonymous().Needs(kv.RoleRead, "files"); !errors.Is(err, c.want) {
-						t.Errorf("got %v, want %v", err, c.want)
-					}
-				}
-				if took := time.Since(began); took > maxUsersWait {
-					t.Errorf("the calls took %v, want at most %v", took, maxUsersWait)
-				}
-			})
-		})
-	}
-}
-
 // A change to users takes effect everywhere within a second, and a new user is admitted at once.
 func TestChangesAreFollowed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newMetaGroup(t)
 		g.add("root", kv.RoleAdmin, kv.AllBuckets)
-		node, stop := g.start(newDir(kv.NewestVersion, false))
+		node, stop := g.start(newDir(false))
 		defer stop()
 		testkit.Must(t, mayList(node, "root"))
 		g.add("ann", kv.RoleRead, "files")
@@ -160,7 +102,7 @@ func TestAnAnnouncedChangeAppliesAtOnce(t *testing.T) {
 	for _, from := range []sharding.NodeID{"n1", "not-in-the-map"} {
 		synctest.Test(t, func(t *testing.T) {
 			g := newMetaGroup(t)
-			node, stop := g.start(newDir(kv.NewestVersion, false))
+			node, stop := g.start(newDir(false))
 			defer stop()
 			testkit.Must(t, mayList(node, "eve"))
 			synctest.Wait()
@@ -187,7 +129,7 @@ func TestRolesForBuckets(t *testing.T) {
 			g.apply(catalogue.AppendDropped(nil, ids["gone"], group.Shard))
 		}
 		g.apply(catalogue.AppendCreateBucket(nil, "gone"))
-		node, stop := g.start(newDir(kv.NewestVersion, false))
+		node, stop := g.start(newDir(false))
 		defer stop()
 		admit := func(user string, op wire.Op, bucket uint64) error {
 			request := (&wire.BatchRequest{Op: op, Bucket: bucket}).Append(nil)
@@ -228,7 +170,7 @@ func TestRolesForBuckets(t *testing.T) {
 func TestAuthenticate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, ctx := newMetaGroup(t), t.Context()
-		node, stop := g.start(newDir(kv.NewestVersion, false))
+		node, stop := g.start(newDir(false))
 		defer stop()
 		nobody := node.Anonymous()
 		if _, err := node.Authenticate(ctx, "ann", "ann"); !errors.Is(err, ErrWrongSecret) || !nobody.May(kv.RoleAdmin, kv.AllBuckets) || nobody.Needs(kv.RoleWrite, "files") != nil {
@@ -273,7 +215,7 @@ func TestCertified(t *testing.T) {
 		g := newMetaGroup(t)
 		g.add("root", kv.RoleAdmin, kv.AllBuckets)
 		g.add("ann", kv.RoleWrite, "files")
-		node, stop := g.start(newDir(kv.NewestVersion, false))
+		node, stop := g.start(newDir(false))
 		defer stop()
 		synctest.Wait()
 		conn := &tls.ConnectionState{ServerName: "client/ann"}

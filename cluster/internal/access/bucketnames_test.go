@@ -11,39 +11,28 @@ import (
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/sharding"
 )
 
 func TestCheckBuckets(t *testing.T) {
 	const known, foreign = 1, 3
 	for name, test := range map[string]struct {
 		bucket               uint64
-		version              int
 		noMap, cut, hasPairs bool
-		uncommitted          bool
 		want                 error
 	}{
-		"a bucket":                               {bucket: known, version: kv.NewestVersion},
-		"a foreign ID":                           {bucket: foreign, version: kv.NewestVersion, want: kv.ErrNoSuchStore},
-		"a foreign ID with stray pairs":          {bucket: foreign, version: kv.NewestVersion, hasPairs: true, want: kv.ErrNoSuchStore},
-		"a recovered cluster of an older format": {bucket: foreign, version: kv.CopysetsVersion, want: kv.ErrNoSuchStore},
-		"before the founding":                    {bucket: foreign, version: kv.FirstVersion, noMap: true, want: kv.ErrUnavailable},
-		"no meta group":                          {bucket: foreign, version: kv.NewestVersion, cut: true, want: kv.ErrUnavailable},
-		"no meta group, but pairs":               {bucket: known, version: kv.NewestVersion, cut: true, hasPairs: true},
-		"an older leader during an upgrade":      {bucket: foreign, version: kv.CopysetsVersion, uncommitted: true},
-		"a new cluster":                          {bucket: foreign, version: kv.NewestVersion, uncommitted: true, want: kv.ErrNoSuchStore},
-		"the first format":                       {bucket: known, version: kv.FirstVersion, cut: true},
+		"a bucket":                      {bucket: known},
+		"a foreign ID":                  {bucket: foreign, want: kv.ErrNoSuchStore},
+		"a foreign ID with stray pairs": {bucket: foreign, hasPairs: true, want: kv.ErrNoSuchStore},
+		"before the founding":           {bucket: foreign, noMap: true, want: kv.ErrUnavailable},
+		"no meta group":                 {bucket: foreign, cut: true, want: kv.ErrUnavailable},
+		"no meta group, but pairs":      {bucket: known, cut: true, hasPairs: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			g := newMetaGroup(t)
 			g.cut.Store(test.cut)
-			cfg := g.config(newCatalogue(t), newDir(test.version, false))
+			cfg := g.config(newCatalogue(t), newDir(false))
 			cfg.HasPairs = func(context.Context, uint64) bool { return test.hasPairs }
-			cfg.Version = cfg.Dir.Version
-			if test.uncommitted {
-				cfg.Version = func() int { return kv.FirstVersion }
-			}
 			if test.noMap {
 				cfg.Peers = noMap{g}
 			}
@@ -52,34 +41,6 @@ func TestCheckBuckets(t *testing.T) {
 				t.Errorf("got %v, want %v", err, test.want)
 			}
 		})
-	}
-}
-
-// lateMap stands for the peers of a node that has just restarted.
-type lateMap struct {
-	peers
-	misses int
-}
-
-func (p *lateMap) Map() *sharding.Map {
-	if p.misses > 0 {
-		p.misses--
-		return nil
-	}
-	return p.peers.Map()
-}
-
-// A released leader of a cluster in the first format denies every ID.
-func TestARequestBeforeTheFirstMapOfAnOldCluster(t *testing.T) {
-	g := newMetaGroup(t)
-	for misses := range 4 {
-		cfg := g.config(newCatalogue(t), newDir(kv.FirstVersion, false))
-		cfg.Peers, cfg.Version = &lateMap{g, misses}, cfg.Dir.Version
-		cfg.HasPairs = func(context.Context, uint64) bool { return false }
-		request := wire.BatchRequest{Op: wire.OpDelete, Bucket: 3, Keys: []string{"k"}}
-		if err := New(cfg).CheckBuckets(t.Context(), wire.MethodBatch, request.Append(nil)); err != nil {
-			t.Errorf("with a map after %d looks: %v", misses, err)
-		}
 	}
 }
 
@@ -98,14 +59,14 @@ func TestOutdatedHandlesAreDeniedWithoutAQuorum(t *testing.T) {
 	g := newMetaGroup(t)
 	g.add("root", kv.RoleAdmin, kv.AllBuckets)
 	g.add("shop", kv.RoleWrite, "files")
-	cfg := g.config(g.catalogue, newDir(kv.NewestVersion, true))
+	cfg := g.config(g.catalogue, newDir(true))
 	cfg.Confirmed = func(context.Context, func() error) error { return kv.ErrUnavailable }
 	g.control = New(cfg)
 	expect := func(what string, handle uint64, want error) {
 		t.Helper()
 		request := wire.BatchRequest{Op: wire.OpDelete, Bucket: handle, Keys: []string{"k"}}
 		for _, own := range []*fsm.Catalogue{g.catalogue, newCatalogue(t)} { // with and without a replica
-			err := New(g.config(own, newDir(kv.NewestVersion, true))).permit(t.Context(), g.catalogue.Users(), "shop", wire.MethodBatch, request.Append(nil))
+			err := New(g.config(own, newDir(true))).permit(t.Context(), g.catalogue.Users(), "shop", wire.MethodBatch, request.Append(nil))
 			if !errors.Is(err, want) {
 				t.Errorf("%s: got %v, want %v", what, err, want)
 			}

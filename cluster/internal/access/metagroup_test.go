@@ -35,19 +35,16 @@ type metaGroup struct {
 
 // testDir is a node's data directory.
 type testDir struct {
-	version atomic.Int64
-	users   atomic.Bool
-	used    atomic.Uint64
+	users atomic.Bool
+	used  atomic.Uint64
 }
 
-func newDir(version int, users bool) *testDir {
+func newDir(users bool) *testDir {
 	d := &testDir{}
-	d.version.Store(int64(version))
 	d.users.Store(users)
 	return d
 }
 
-func (d *testDir) Version() int         { return int(d.version.Load()) }
 func (d *testDir) HasUsers() bool       { return d.users.Load() }
 func (d *testDir) UsersVersion() uint64 { return d.used.Load() }
 
@@ -79,7 +76,7 @@ func newMetaGroup(t testing.TB) *metaGroup {
 	}
 	g.apply(catalogue.AppendCreateBucket(nil, "files"))
 	g.apply(catalogue.AppendCreateBucket(nil, "old"))
-	g.control = New(g.config(g.catalogue, newDir(kv.NewestVersion, false)))
+	g.control = New(g.config(g.catalogue, newDir(false)))
 	return g
 }
 

@@ -42,7 +42,7 @@ func TestRightsFollowTheNewName(t *testing.T) {
 	g.add("root", kv.RoleAdmin, kv.AllBuckets)
 	g.add("loader", kv.RoleWrite, "files")
 	g.add("service", kv.RoleWrite, "live")
-	node := New(g.config(behind.catalogue, newDir(kv.NewestVersion, true)))
+	node := New(g.config(behind.catalogue, newDir(true)))
 	want := func(user string, generation uint8, class error) {
 		t.Helper()
 		q := wire.BatchRequest{Op: wire.OpDelete, Bucket: bucketid.Handle(1, generation), Keys: []string{"k"}}

@@ -88,26 +88,16 @@ func TestShardsGrowOnceEachNodeHasFour(t *testing.T) {
 	})
 }
 
-func TestWhatHoldsAutomaticSplitsBack(t *testing.T) {
-	for name, hold := range map[string]func(n *testNode, held bool){
-		"auto_split":      func(n *testNode, held bool) { n.autoSplit = map[bool]string{true: coordinator.AutoSplitOff}[held] },
-		"cluster_version": func(n *testNode, held bool) { n.allowed = map[bool]int{true: kv.SplitsVersion}[held] },
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c, controller := growing(t, func(c *testCluster) { hold(c.nodes["n3"], true) })
-				for i := 4; i <= 5; i++ {
-					testkit.Must(t, controller.addNode(t.Context(), c.newNode(i).Addr))
-				}
-				c.settlesWith(6)
-				if name == "cluster_version" && c.maxMoves != 1 {
-					t.Errorf("%d moves at a time, which older programs refuse", c.maxMoves)
-				}
-				c.set(func() { hold(c.nodes["n3"], false) })
-				c.settlesWith(10)
-			})
-		})
-	}
+func TestOneNodeHoldsAutomaticSplitsBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, controller := growing(t, func(c *testCluster) { c.nodes["n3"].autoSplit = coordinator.AutoSplitOff })
+		for i := 4; i <= 5; i++ {
+			testkit.Must(t, controller.addNode(t.Context(), c.newNode(i).Addr))
+		}
+		c.settlesWith(6)
+		c.set(func() { c.nodes["n3"].autoSplit = "" })
+		c.settlesWith(10)
+	})
 }
 
 // The setting counts even if the last survey was before the node restarted with it.

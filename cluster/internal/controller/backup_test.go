@@ -28,12 +28,11 @@ func (d *deposed) Propose(ctx context.Context, commands [][]byte) ([]wire.Result
 	return d.testCluster.Propose(ctx, commands[:min(d.commits, len(commands))])
 }
 
-// interruptRestore restores n readers and then the admins "other" and "caller" into a cluster with a
-// format version. The first attempt commits no entry, and each further one commits one more, until one
+// interruptRestore restores n readers and then the admins "other" and "caller".
+// The first attempt commits no entry, and each further one commits one more, until one
 // succeeds. It calls check after each attempt that fails, and returns their number.
-func interruptRestore(t *testing.T, version, n int, check func(c *testCluster)) (failed int) {
+func interruptRestore(t *testing.T, n int, check func(c *testCluster)) (failed int) {
 	c := startCluster(t, 3)
-	c.allowed, c.nodes["n1"].allowed = version, version
 	_, stop := c.founded()
 	stop()
 	leader, cfg := &deposed{testCluster: c}, c.config()
@@ -63,7 +62,7 @@ func interruptRestore(t *testing.T, version, n int, check func(c *testCluster)) 
 func TestAnInterruptedRestoreAddsNoUsers(t *testing.T) {
 	for users, entries := range map[int]int{10: 1, 3000: 3} {
 		synctest.Test(t, func(t *testing.T) {
-			failed := interruptRestore(t, kv.NewestVersion, users, func(c *testCluster) {
+			failed := interruptRestore(t, users, func(c *testCluster) {
 				if got := c.catalogue.Users().Len(); got != 0 {
 					t.Fatalf("the interrupted restore has left %d of %d users", got, users+2)
 				}
@@ -73,19 +72,4 @@ func TestAnInterruptedRestoreAddsNoUsers(t *testing.T) {
 			}
 		})
 	}
-}
-
-// An older format has an entry for each user. Whoever restores must be able to try again.
-func TestAnOlderClusterRestoresTheCallerFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		failed := interruptRestore(t, kv.OrderedVersion, 10, func(c *testCluster) {
-			users := c.catalogue.Users()
-			if users.Len() > 0 && users.Account("caller") == nil || users.Len() > 1 && users.Account("other") == nil {
-				t.Fatalf("the interrupted restore has left %v, want the caller first and then other admins", users.List())
-			}
-		})
-		if failed < 2 {
-			t.Error("the restore takes one entry, which older programs cannot apply")
-		}
-	})
 }

@@ -71,7 +71,7 @@ type testNode struct {
 	fills     bool   // whether the replicas that the node gains reduce the room on its disk
 }
 
-// startCluster founds a cluster of n nodes with format version 1.
+// startCluster prepares the founding of a cluster of n nodes.
 func startCluster(t *testing.T, n int) *testCluster {
 	t.Helper()
 	store, err := fsm.Open(fsm.Config{Dir: t.TempDir(), Fatal: func(err error) { t.Error(err) }})
@@ -104,7 +104,7 @@ func startCluster(t *testing.T, n int) *testCluster {
 
 // newNode returns a node that is not in a cluster.
 func (c *testCluster) newNode(i int) *testNode {
-	node := &testNode{Node: sharding.Node{ID: sharding.NodeID(fmt.Sprintf("n%d", i)), Storage: uint64(i), Addr: fmt.Sprintf("n%d:7700", i)}, version: 1}
+	node := &testNode{Node: sharding.Node{ID: sharding.NodeID(fmt.Sprintf("n%d", i)), Storage: uint64(i), Addr: fmt.Sprintf("n%d:7700", i)}, version: kv.OldestVersion}
 	c.joining[node.Addr] = node
 	return node
 }
@@ -114,8 +114,7 @@ func (c *testCluster) config() Config {
 	return Config{
 		Self: "n1", Catalogue: c.catalogue, Replica: c.replica, HearsLeader: func() bool { return true }, Stopping: func() bool { return false },
 		Peers: c, Alive: c.alive, Connected: c.alive, Exhausted: c.exhausted, JoinableNode: c.joinableNode, Dir: c.dir, AllowedVersion: c.allowed, AutoSplit: c.autoSplit,
-		HasMap: c.hasMap, Process: c.process, DelaySwitch: func(context.Context) error { return nil },
-		Upgrading: func(int, int) {}, RequirePeers: func(int) error { return nil }, Logger: slog.New(slog.DiscardHandler),
+		HasMap: c.hasMap, Process: c.process, RequirePeers: func(int) error { return nil }, Logger: slog.New(slog.DiscardHandler),
 	}
 }
 
@@ -172,7 +171,7 @@ func (c *testCluster) Propose(_ context.Context, commands [][]byte) ([]wire.Resu
 		c.applied++
 		r := c.catalogue.Apply([]fsm.Entry{{Index: c.applied, Term: 1, Command: command}})[0]
 		results[i] = wire.Result{Outcome: kv.OutcomeApplied, Value: r.Value}
-		if r.Err == nil && kv.KindOf(command) == kv.KindRise {
+		if r.Err == nil && kv.KindOf(command) == kv.KindRise && c.catalogue.Version() > kv.OldestVersion {
 			c.checkNoted()
 		}
 		if m := c.catalogue.Map(); m != nil {
@@ -253,7 +252,7 @@ func (c *testCluster) Call(_ context.Context, id sharding.NodeID, method byte, r
 	case method == wire.MethodStatus:
 		disk, stored := c.diskOf(node)
 		return json.Marshal(coordinator.NodeStatus{
-			Node: id, Storage: datadir.FormatID(node.Storage), ClusterVersion: c.catalogue.Version(), NewestVersion: kv.NewestVersion, AllowedVersion: node.allowed,
+			Node: id, Cluster: datadir.FormatID(c.first.Cluster), Storage: datadir.FormatID(node.Storage), ClusterVersion: c.catalogue.Version(), NewestVersion: kv.NewestVersion, AllowedVersion: node.allowed,
 			AutoSplit: node.autoSplit, Shards: c.replicasOn(id), Disk: disk, StoreBytes: stored,
 			Crashes: node.crashes, JustRestarted: node.restarted, DiskFailing: node.failing,
 		})
@@ -392,9 +391,4 @@ func (c *testCluster) placed() string {
 		}
 	}
 	return ""
-}
-
-func (c *testCluster) CallNewer(ctx context.Context, node sharding.NodeID, method byte, request []byte) (answer []byte, known bool, err error) {
-	answer, err = c.Call(ctx, node, method, request)
-	return answer, true, err
 }

@@ -32,9 +32,9 @@ func TestAClusterBeginsWithTheVersionThatAllFoundersSupport(t *testing.T) {
 		want    []int
 	}{
 		"all are new":     {want: []int{kv.NewestVersion}},
-		"one is pinned":   {allowed: kv.OrderedVersion, want: []int{kv.OrderedVersion, kv.NewestVersion}},
-		"one is far back": {allowed: kv.FirstVersion, want: []int{kv.FirstVersion, kv.NewestVersion}},
-		"one is down":     {silent: true, want: []int{kv.FirstVersion, kv.NewestVersion}},
+		"one is pinned":   {allowed: kv.OldestVersion, want: []int{kv.OldestVersion, kv.NewestVersion}},
+		"one is far back": {allowed: kv.FirstVersion, want: []int{kv.OldestVersion, kv.NewestVersion}},
+		"one is down":     {silent: true, want: []int{kv.OldestVersion, kv.NewestVersion}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, 3)
@@ -63,7 +63,7 @@ func TestAClusterBeginsWithTheVersionThatAllFoundersSupport(t *testing.T) {
 func TestOneNodeHoldsTheUpgradeBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3)
-		c.nodes["n2"].allowed = 1
+		c.nodes["n2"].allowed = kv.OldestVersion
 		controller, stop := c.founded()
 		defer stop()
 		held := func(why string) {
@@ -75,13 +75,13 @@ func TestOneNodeHoldsTheUpgradeBack(t *testing.T) {
 			c.set(func() {
 				c.nodes["n1"].version = c.dir.Identity().Version
 				for id, node := range c.nodes {
-					if node.version != 1 {
+					if node.version != kv.OldestVersion {
 						t.Errorf("%s has noted version %d before all support it", id, node.version)
 					}
 				}
 			})
 		}
-		held("node n2: its setting cluster_version is 1")
+		held("node n2: its setting cluster_version is ")
 		c.set(func() { c.nodes["n2"].allowed, c.nodes["n3"].silent = 0, true })
 		held("node n3: it does not answer")
 		c.set(func() { c.nodes["n3"].silent = false })
@@ -96,7 +96,7 @@ func TestOneNodeHoldsTheUpgradeBack(t *testing.T) {
 func TestNoNodeJoinsDuringAnUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3)
-		c.nodes["n2"].allowed = 1
+		c.nodes["n2"].allowed = kv.OldestVersion
 		controller, stop := c.founded()
 		defer stop()
 		fourth := c.newNode(4)
@@ -105,30 +105,12 @@ func TestNoNodeJoinsDuringAnUpgrade(t *testing.T) {
 		added, upgraded := make(chan error, 1), make(chan error, 1)
 		go func() { added <- controller.addNode(t.Context(), fourth.Addr) }()
 		synctest.Wait()
-		go func() { upgraded <- controller.commitUpgrade(t.Context(), 2, epoch) }()
+		go func() { upgraded <- controller.commitUpgrade(t.Context(), kv.NewestVersion, epoch) }()
 		synctest.Wait()
 		close(fourth.meeting)
 		testkit.Must(t, <-added)
-		if err := <-upgraded; !errors.Is(err, kv.ErrConflict) || c.catalogue.Version() != 1 {
-			t.Errorf("the upgrade that did not ask n4: %v, version %d; want %v and 1", err, c.catalogue.Version(), kv.ErrConflict)
-		}
-	})
-}
-
-func TestANewClusterWaitsForAFounderThatRestarts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t, 3)
-		c.nodes["n2"].silent = true
-		_, stop := c.runWith(c.config())
-		defer stop()
-		time.Sleep(founderWait / 2)
-		if c.catalogue.Map() != nil {
-			t.Fatalf("the cluster has begun with version %d", c.catalogue.Version())
-		}
-		c.set(func() { c.nodes["n2"].silent = false })
-		time.Sleep(founderWait / 3)
-		if got := c.catalogue.Version(); got != kv.NewestVersion {
-			t.Errorf("got version %d, want %d", got, kv.NewestVersion)
+		if err := <-upgraded; !errors.Is(err, kv.ErrConflict) || c.catalogue.Version() != kv.OldestVersion {
+			t.Errorf("the upgrade that did not ask n4: %v, version %d; want %v and no upgrade", err, c.catalogue.Version(), kv.ErrConflict)
 		}
 	})
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -44,27 +43,18 @@ func TestAReturningNodeUndoesItsHeal(t *testing.T) {
 	})
 }
 
-func TestSplitsEndGatheringOnlyInTheNewFormat(t *testing.T) {
-	for _, version := range []int{kv.GatheredVersion - 1, kv.GatheredVersion} {
-		synctest.Test(t, func(t *testing.T) {
-			c := startCluster(t, 7)
-			c.nodes["n2"].allowed = version
-			controller, stop := c.founded()
-			defer stop()
-			_, err := controller.SplitShard(t.Context(), 1)
-			testkit.Must(t, err)
-			time.Sleep(time.Minute)
-			m := c.catalogue.Map()
-			if m.Gathered() != (version == kv.GatheredVersion) {
-				t.Errorf("format version %d: gathered: %t", version, m.Gathered())
-			}
-			c.set(func() { c.nodes["n2"].allowed = 0 })
-			time.Sleep(10 * time.Minute)
-			if version, epoch := c.catalogue.Version(), c.catalogue.Map().Epoch; version != kv.NewestVersion || epoch != m.Epoch {
-				t.Errorf("got version %d and epoch %d, want an upgrade that keeps epoch %d", version, epoch, m.Epoch)
-			}
-		})
-	}
+func TestASplitEndsGathering(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, 7)
+		controller, stop := c.founded()
+		defer stop()
+		_, err := controller.SplitShard(t.Context(), 1)
+		testkit.Must(t, err)
+		time.Sleep(time.Minute)
+		if !c.catalogue.Map().Gathered() {
+			t.Error("the cluster is still gathering")
+		}
+	})
 }
 
 func TestAnHeirCausesNoGathering(t *testing.T) {

@@ -1,9 +1,7 @@
 package controller
 
 import (
-	"errors"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,7 +10,6 @@ import (
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -108,25 +105,6 @@ func TestAShardWithoutALeaderDelaysNoOtherRepair(t *testing.T) {
 			if g.Moving() || g.Holds("n3") != (g.Shard == c.leaderless) {
 				t.Errorf("shard %d has no leader, and there is %+v", c.leaderless, g)
 			}
-		}
-	})
-}
-
-func TestAnOlderFormatHasNoViewOfHealth(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t, 4)
-		c.nodes["n2"].allowed = kv.HealthVersion - 1
-		controller, stop := c.founded()
-		before := c.applied
-		err := controller.drainNode(t.Context(), "n3", true)
-		stop()
-		if !errors.Is(err, kv.ErrInvalid) || !strings.Contains(err.Error(), "node n2") {
-			t.Errorf("drain: got %v, want a refusal that names n2", err)
-		}
-		c.nodes["n3"].silent = true
-		c.healFor(2 * testHealAfter)
-		if c.applied != before {
-			t.Errorf("got %d log entries, want none", c.applied-before)
 		}
 	})
 }

@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"errors"
 	"maps"
 	"testing"
 	"testing/synctest"
@@ -45,15 +44,12 @@ func TestASmallClusterGrowsInCopysets(t *testing.T) {
 	})
 }
 
-func TestAnUpgradeAloneMovesNoData(t *testing.T) {
+func TestAMigrationAloneMovesNoData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 7)
-		c.nodes["n2"].allowed = kv.CopysetsVersion - 1
-		controller, stop := c.founded()
-		if err := controller.regroup(t.Context()); !errors.Is(err, kv.ErrInvalid) {
-			t.Errorf("before the upgrade: got %v, want %v", err, kv.ErrInvalid)
-		}
-		c.set(func() { c.nodes["n2"].allowed = 0 })
+		c.foundAt(kv.CopysetsVersion - 1)
+		testkit.Must(t, New(c.config()).Migrate(t.Context(), c.first))
+		_, stop := c.run()
 		time.Sleep(time.Hour)
 		stop()
 		if version, epoch := c.catalogue.Version(), c.catalogue.Map().Epoch; version < kv.CopysetsVersion || epoch != c.first.Epoch {

@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/certs"
@@ -35,7 +36,7 @@ func TestBucketIsDeletedFromAllShards(t *testing.T) {
 		if a := c.buckets(controller, wire.BucketRequest{Op: wire.BucketCreate, Name: "files"}); a.Status != wire.StatusServed {
 			t.Fatalf("creating it: %+v", a)
 		}
-		id := c.buckets(controller, wire.BucketRequest{Op: wire.BucketOpen, Name: "files"}).ID
+		id := bucketid.Of(c.buckets(controller, wire.BucketRequest{Op: wire.BucketOpen, Name: "files"}).ID)
 		c.set(func() { c.leaderless = 2 })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -139,7 +140,7 @@ func TestUsersAreRestored(t *testing.T) {
 		for range 2 { // the second time, all of them exist
 			testkit.Must(t, controller.restoreUsers(t.Context(), certs.Identity{}, users))
 		}
-		a, err := controller.backUp(t.Context(), true, "")
+		a, err := controller.backUp(t.Context(), "")
 		if err != nil || len(a.Users) != 3 || a.Users[0].Name != "ann" || a.Users[2].Name != "root" {
 			t.Errorf("the users are %+v, %v", a.Users, err)
 		}
@@ -162,7 +163,7 @@ func TestBucketsAreLimited(t *testing.T) {
 		create("b", kv.CodeOK)
 		create("c", kv.CodeTooLarge)
 		create("a", kv.CodeExists)
-		testkit.Must(t, controller.deleteBucket(t.Context(), "a", c.buckets(controller, wire.BucketRequest{Op: wire.BucketOpen, Name: "a"}).ID))
+		testkit.Must(t, controller.deleteBucket(t.Context(), "a", bucketid.Of(c.buckets(controller, wire.BucketRequest{Op: wire.BucketOpen, Name: "a"}).ID)))
 		create("c", kv.CodeOK)
 	})
 }
@@ -176,7 +177,7 @@ func TestUnfinishedDeletionsAreLimited(t *testing.T) {
 		ids := make(map[string]uint64)
 		for _, name := range []string{"a", "b", "c"} {
 			c.buckets(controller, wire.BucketRequest{Op: wire.BucketCreate, Name: name})
-			ids[name] = c.buckets(controller, wire.BucketRequest{Op: wire.BucketOpen, Name: name}).ID
+			ids[name] = bucketid.Of(c.buckets(controller, wire.BucketRequest{Op: wire.BucketOpen, Name: name}).ID)
 		}
 		remove := func(name string, want error) {
 			t.Helper()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/audit"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -29,7 +30,7 @@ func TestAResentDeletionSucceeds(t *testing.T) {
 		defer stop()
 		create := func() uint64 {
 			c.buckets(controller, wire.BucketRequest{Op: wire.BucketCreate, Name: "b"})
-			return c.buckets(controller, wire.BucketRequest{Op: wire.BucketOpen, Name: "b"}).ID
+			return bucketid.Of(c.buckets(controller, wire.BucketRequest{Op: wire.BucketOpen, Name: "b"}).ID)
 		}
 		remove := func(name string, id uint64, want string) {
 			t.Helper()

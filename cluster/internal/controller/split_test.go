@@ -9,7 +9,6 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -96,11 +95,10 @@ func TestAWaitingSplitDelaysNoMoves(t *testing.T) {
 	})
 }
 
-// A split does not begin before all nodes support it, and names the one that doesn't.
+// A split does not begin while a node of the shard is in trouble, and names that node.
 func TestSplitsWaitForAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3)
-		c.nodes["n2"].allowed = kv.ChangesVersion
 		controller, stop := c.founded()
 		defer stop()
 		refused := func(want string) {
@@ -110,11 +108,6 @@ func TestSplitsWaitForAllNodes(t *testing.T) {
 				t.Errorf("a split is refused with %v, want %s", err, want)
 			}
 		}
-		refused("node n2: its setting cluster_version is 3")
-		c.set(func() { c.nodes["n2"].allowed, c.nodes["n3"].silent = 0, true })
-		refused("node n3: it does not answer")
-		c.set(func() { c.nodes["n3"].silent = false })
-		time.Sleep(time.Minute)
 		c.set(func() { c.nodes["n3"].silent = true })
 		refused("node n3, which has shard 1, is unreachable")
 		c.set(func() { c.nodes["n3"].silent, c.nodes["n3"].disk.State = false, coordinator.DiskExhausted })

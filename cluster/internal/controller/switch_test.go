@@ -116,16 +116,6 @@ func TestASwitchIsRefusedBeforeItChangesAnything(t *testing.T) {
 	})
 }
 
-func TestASwitchBeginsOnlyAfterItsDelay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startFencing(t)
-		c.controller.cfg.DelaySwitch = func(context.Context) error { return kv.ErrBusy }
-		c.want(kv.ErrBusy, c.replacing(kv.ReplaceOptions{}))
-		time.Sleep(time.Minute)
-		c.wantFences(0, 0)
-	})
-}
-
 func TestAConditionalReplacementNeedsItsTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startFencing(t)
@@ -159,11 +149,5 @@ func TestTheNextLeaderFinishesASwitch(t *testing.T) {
 		}
 		c.wantFences(shards, shards)
 		c.want(nil, replace)
-
-		// Older clients can open the new contents, but not the kept ones.
-		if a := c.want(nil, wire.BucketRequest{Op: wire.BucketOpen, Name: "live"}); a.ID != bucketid.Of(c.next) || a.Origin != 0 {
-			t.Errorf("an older client gets %+v, want only the plain handle", a)
-		}
-		c.want(kv.ErrInvalid, wire.BucketRequest{Op: wire.BucketOpen, Name: "old"})
 	})
 }

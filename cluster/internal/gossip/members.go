@@ -210,7 +210,7 @@ func (d delegate) LocalState(join bool) []byte {
 
 // MergeRemoteState copies the history of another node if this one joins.
 func (d delegate) MergeRemoteState(b []byte, join bool) {
-	if !join || len(b) == 0 { // older nodes send none
+	if !join || len(b) == 0 {
 		return
 	}
 	if err := d.cfg.History.Import(b); err != nil {

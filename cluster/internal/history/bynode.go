@@ -9,7 +9,7 @@ import (
 )
 
 // The load of single nodes comes from the same reports as that of the cluster. It is not copied to
-// a node that starts, because 0.4.0 and older refuse a snapshot with additional fields.
+// a node that starts.
 
 // nodeStep is what one node served in one step.
 type nodeStep struct {

@@ -8,7 +8,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// report is a node's load, sent to the others. Older nodes ignore it.
+// report is a node's load, sent to the others.
 type report struct {
 	node   sharding.NodeID
 	newest uint64 // number of the newest step, by the node's own count

@@ -30,7 +30,6 @@ type Config struct {
 // Members is what gossip knows about other nodes.
 type Members interface {
 	Alive(sharding.NodeID) bool
-	Addr(sharding.NodeID) (addr string, alive bool)
 	MapEpoch(sharding.NodeID) (epoch uint64, alive bool)
 }
 

@@ -19,7 +19,6 @@ import (
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
-	"github.com/manykv/manykv/transport"
 )
 
 // fakeNode is n2 or n3 as n1 sees it.
@@ -110,10 +109,6 @@ func TestSettled(t *testing.T) {
 			n2.reach = errors.New("the node is stopping")
 			return m
 		}, "the node is stopping"},
-		{"an older version", func(n2, _ *fakeNode, m *sharding.Map) *sharding.Map {
-			n2.reach = &transport.RemoteError{Code: transport.CodeNoMethod}
-			return m
-		}, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			n2, n3 := new(fakeNode), new(fakeNode)

@@ -14,13 +14,10 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/nodesim"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/transport"
 )
 
 // nowhere is an address of the simulated network at which no node listens.
 const nowhere = "192.0.2.9:7070"
-
-var olderNode = answer{err: &transport.RemoteError{Code: transport.CodeNoMethod}}
 
 func TestAMisaddressedNodeIsNotAdmitted(t *testing.T) {
 	withMembers(t, 3, func(t *testing.T, nodes []*node) {
@@ -149,12 +146,10 @@ func TestAMisaddressedMemberGetsNoLeadership(t *testing.T) {
 	}
 }
 
-// Without witnesses, as with a firewall that blocks only clients, the client's own attempt decides.
+// If the witnesses find nothing, as with a firewall that blocks only clients, the client's own attempt decides.
 func TestStatusTriesTheAddressesItself(t *testing.T) {
 	withLeaders(t, func(t *testing.T, c *nodesim.Cluster, nodes []*node) {
-		for _, n := range nodes {
-			n.answers.Store(peer.MethodCallBack, olderNode)
-		}
+		ignore(peer.MethodCallBack, kv.AppendString([]byte{peer.WireVersion}, ""), nodes...)
 		nodes[2].restartAt(nowhere)
 		nodes[2].awaitLeading(true)
 		v, err := status.AwaitHealthy(t.Context(), 15*time.Second, c.NewClient(client.Config{}), nil)
@@ -204,26 +199,6 @@ func TestAWrongDiagnosisOfAllNodesChangesNothing(t *testing.T) {
 		testkit.Must(t, err)
 		if n3.Status().AddrProblem == "" || v.Verdict.Level != status.Healthy {
 			t.Errorf("n3 reports %q, and the verdict is %+v; want a problem, and a healthy cluster", n3.Status().AddrProblem, v.Verdict)
-		}
-	})
-}
-
-func TestOlderNodesAreNoWitnesses(t *testing.T) {
-	withFounders(t, 3, func(t *testing.T, nodes []*node) {
-		for _, n := range nodes {
-			n.answers.Store(peer.MethodCallBack, olderNode)
-		}
-		start(nodes...)
-		added := nodes[0].another()
-		added.Config.AutoJoin = true
-		nodes[0].awaitFounded()
-		added.Start()
-		added.awaitFounded()
-		time.Sleep(time.Second)
-		for _, n := range append(nodes, added) {
-			if check := n.cfg.Peers.AddrCheck(); check != (peer.AddrCheck{}) {
-				t.Errorf("%s: got %+v, want no objection", n, check)
-			}
 		}
 	})
 }

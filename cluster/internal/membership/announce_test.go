@@ -8,7 +8,6 @@ import (
 	"github.com/manykv/manykv/cluster/internal/membership"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/transport"
 )
 
 func TestASecondProcessIsRefused(t *testing.T) {
@@ -69,20 +68,6 @@ func TestAnOutdatedCopyIsRefused(t *testing.T) {
 		n2.Kill()
 		copied.startDoomed()
 		copied.wantExit(fmt.Sprintf("it lacks what node n2 wrote in its start 1, up to journal record %d.", record))
-	})
-}
-
-func TestAnOlderNodeAcceptsEveryProcess(t *testing.T) {
-	withMembers(t, 2, func(t *testing.T, nodes []*node) {
-		n1, n2 := nodes[0], nodes[1]
-		n1.answers.Store(peer.MethodAnnounce, answer{err: &transport.RemoteError{Code: transport.CodeNoMethod}})
-		copied := n2.clone()
-		n1.c.Cut(copied.Node, n2.Node)
-		copied.Start()
-		copied.awaitAcceptedBy(n1)
-		if h, err := membership.DecodeHello(copied.member.ServeHello(nil)); err != nil || h.Process != 0 {
-			t.Errorf("the hello for an older node is %+v, %v; want no process", h, err)
-		}
 	})
 }
 

@@ -17,7 +17,7 @@ import (
 // Two processes with copies of one data directory would both vote and acknowledge writes as the
 // same server, and the cluster would lose data. Their hellos differ in the process ID. A node looks
 // for such a duplicate before it accepts another node's new process (announce.go). A new process
-// also looks for its own, because its cluster may have no other nodes, or only older versions.
+// also looks for its own, because its cluster may have no other nodes.
 
 const (
 	// duplicateWait limits a search for a duplicate that delays a start. Old addresses are often

@@ -16,7 +16,7 @@ import (
 type Hello struct {
 	Node    sharding.Node
 	Expect  int
-	Process uint64            // the ID of the node's process; 0 if either side runs an older version
+	Process uint64            // the ID of the node's process
 	Founded *datadir.Founding // the node's cluster; nil if it has none
 }
 
@@ -26,16 +26,12 @@ const (
 	helloProcess
 )
 
-// helloRequest asks for a Hello with the process ID. Older nodes ignore it. They send an empty
-// request, and cannot decode that field.
+// helloRequest asks for a Hello. Without the byte, a node of 1.5.0 omits the process ID.
 func helloRequest() []byte { return []byte{peer.WireVersion} }
 
 // ServeHello answers with this node's Hello.
-func (n *Member) ServeHello(request []byte) []byte {
-	h := Hello{Node: n.self().Node(), Expect: n.cfg.Expect, Founded: n.cfg.Dir.Founded()}
-	if len(request) > 0 {
-		h.Process = n.cfg.Processes.ID()
-	}
+func (n *Member) ServeHello() []byte {
+	h := Hello{Node: n.self().Node(), Expect: n.cfg.Expect, Process: n.cfg.Processes.ID(), Founded: n.cfg.Dir.Founded()}
 	return h.Append(nil)
 }
 

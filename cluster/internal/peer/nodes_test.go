@@ -11,7 +11,6 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
-	"github.com/manykv/manykv/transport"
 )
 
 // fakeCluster holds the nodes' handlers. The nodes of a test are n1, n2 and n3; the test runs n1.
@@ -206,18 +205,4 @@ func TestCatchUp(t *testing.T) {
 			t.Errorf("nobody has the epoch, got %v", m)
 		}
 	})
-}
-
-func TestAnOlderNodeIsAskedOnlyOnceForEachNewerMethod(t *testing.T) {
-	calls := 0
-	n := fakeCluster{"n2": func(byte, []byte) ([]byte, error) {
-		calls++
-		return nil, &transport.RemoteError{Code: transport.CodeNoMethod}
-	}}.open(t, "n1")
-	for range 2 {
-		_, known, err := n.CallNewer(t.Context(), "n2", 255, nil)
-		if warming := n.Warming(t.Context(), "n2"); warming || known || err != nil || calls != 2 {
-			t.Errorf("got warming %v, known %v and the error %v after %d calls, want two calls", warming, known, err, calls)
-		}
-	}
 }

@@ -8,8 +8,6 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/jepsen/nodesim"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -153,23 +151,5 @@ func TestAChildIsOpenedWhileItsParentSplits(t *testing.T) {
 		if at := late.set.Get(childShard).Machine().Position().Index; status != datadir.VotingFull || at == 0 {
 			t.Errorf("the child has status %d and is at entry %d, want a voter with its parent's state", status, at)
 		}
-	})
-}
-
-// A split that began with format version 4 is completed as older programs would: they cannot replay it.
-func TestChildrenOfAnOlderFormatAreFlushed(t *testing.T) {
-	testkit.Slow(t)
-	older := nodesim.Config{Prepare: func(n *nodesim.Node) { n.Config.ClusterVersion = kv.SplitsVersion }}
-	inSimWith(t, older, func(t *testing.T, c *probedCluster) {
-		c.underWrites(func() {
-			c.split()
-			c.reached = func(n *probedNode, step string) {
-				if step == "cluster.birth.replayed" {
-					t.Errorf("%s had no state of the child", n.id)
-				}
-			}
-			c.crash(c.all()...)
-			c.leader(childShard)
-		})
 	})
 }

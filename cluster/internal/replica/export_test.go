@@ -19,7 +19,6 @@ const (
 	CampaignTick    = campaignTick
 	CommitTimeout   = commitTimeout
 	FirstElection   = firstElection
-	MaxSweepRows    = maxSweepRows
 	SuccessionDelay = successionDelay
 	SweepEvery      = sweepEvery
 )

@@ -45,7 +45,7 @@ func TestAbilitiesInEveryCondition(t *testing.T) {
 func allRepairFacts(c condition) iter.Seq[repairFacts] {
 	return func(yield func(repairFacts) bool) {
 		for last := range stepStartOver + 1 {
-			for outcome := range peersTooOld + 1 {
+			for outcome := range noRoom + 1 {
 				for flags := range 8 {
 					f := repairFacts{
 						condition: c, last: last, outcome: outcome,
@@ -71,7 +71,7 @@ func TestNoStepOfARepairDoesHarm(t *testing.T) {
 				"replaces data without checking it":      next == stepReplaceState && !failedAgain,
 				"replaces data without a copy":           next == stepReplaceState && !f.hasCopy,
 				"deletes data although a copy would fit": next == stepDiscardState && f.outcome != noRoom,
-				"gives up a vote":                        next == stepStartOver && c.logDamage == nil && f.outcome != peersTooOld,
+				"gives up a vote":                        next == stepStartOver && c.logDamage == nil,
 				"does not back off":                      next == stepFetchCopy && f.backingOff,
 				"does not try":                           next == stepPause && f.last == stepPause && c.damage() != nil && !f.backingOff,
 			} {

@@ -36,7 +36,7 @@ func TestCommandsShareEntries(t *testing.T) {
 		{"none", nil, nil},
 		{"one", [][]byte{small}, []int{1}},
 		{"several", [][]byte{small, del, small}, []int{3}},
-		{"what reads, between", [][]byte{small, small, incr, del, del, swap, swap, small}, []int{2, 1, 2, 1, 1, 1}},
+		{"what reads, between", [][]byte{small, small, incr, del, del, swap, swap, small}, []int{5, 1, 1, 1}},
 		{"two clients", [][]byte{small, del, other, other, del}, []int{2, 2, 1}},
 		{"as large as may be", [][]byte{half, half, half, whole, whole, small, small}, []int{2, 1, 1, 1, 2}},
 	} {
@@ -61,22 +61,18 @@ func TestCommandsShareEntries(t *testing.T) {
 	}
 }
 
-// Replicas of older versions would refuse a bundle with increments, and so end up with another state. No entry
-// increments a key twice.
-func TestIncrementsShareEntriesOnlyInNewClusters(t *testing.T) {
+func TestNoEntryIncrementsAKeyTwice(t *testing.T) {
 	var commands [][]byte
 	for _, key := range []string{"a", "b", "c", "b", "a"} {
 		commands = append(commands, kv.AppendIncrement(nil, kv.Origin{}, 1, key, 1))
 	}
-	for cluster, want := range map[int]int{kv.IncrementsVersion - 1: 5, kv.IncrementsVersion: 2} {
-		r := &Replica{cfg: &Config{Supports: func(version int) error { return supports(cluster, version) }}}
-		if got := len(bundled(commands, r.bundlingRule(commands))); got != want {
-			t.Errorf("version %d: %d entries, want %d", cluster, got, want)
-		}
+	r := &Replica{cfg: &Config{}}
+	if got := len(bundled(commands, r.bundlingRule(commands))); got != 2 {
+		t.Errorf("got %d entries, want 2", got)
 	}
 }
 
-// Clients share an entry only in new clusters, and only with different keys: watchers see the writes of each.
+// Clients share an entry only with different keys: watchers see the writes of each.
 func TestClientsShareEntries(t *testing.T) {
 	set := func(client uint64, keys ...string) []byte {
 		return kv.AppendDelete(nil, kv.Origin{Client: client, Seq: 1}, 1, keys)
@@ -87,16 +83,14 @@ func TestClientsShareEntries(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name     string
-		cluster  int
 		commands [][]byte
 		want     []int
 	}{
-		{"an older cluster", kv.SharedBundlesVersion - 1, [][]byte{set(1, "a"), set(1, "b"), set(2, "c")}, []int{2, 1}},
-		{"different keys", kv.SharedBundlesVersion, [][]byte{set(1, "a"), set(2, "b"), set(1, "a")}, []int{3}},
-		{"the same key", kv.SharedBundlesVersion, [][]byte{set(1, "a", "b"), set(1, "c"), set(2, "d", "b"), set(3, "a")}, []int{2, 2}},
-		{"too many clients", kv.SharedBundlesVersion, many, []int{64, 36}},
+		{"different keys", [][]byte{set(1, "a"), set(2, "b"), set(1, "a")}, []int{3}},
+		{"the same key", [][]byte{set(1, "a", "b"), set(1, "c"), set(2, "d", "b"), set(3, "a")}, []int{2, 2}},
+		{"too many clients", many, []int{64, 36}},
 	} {
-		r := &Replica{cfg: &Config{Supports: func(version int) error { return supports(c.cluster, version) }}}
+		r := &Replica{cfg: &Config{}}
 		var got []int
 		for _, e := range bundled(c.commands, r.bundlingRule(c.commands)) {
 			got = append(got, e.commands)

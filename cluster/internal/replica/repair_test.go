@@ -73,19 +73,6 @@ func (c *probedCluster) repairing(test func()) {
 	test()
 }
 
-// withBothRepairs runs a test with nodes that send copies, and with older ones, among which a replica starts over.
-func withBothRepairs(t *testing.T, nodes int, test func(t *testing.T, c *probedCluster)) {
-	t.Helper()
-	for name, old := range map[string]bool{"copies": false, "old peers": true} {
-		t.Run(name, func(t *testing.T) {
-			inSimWith(t, nodesim.Config{Nodes: nodes}, func(t *testing.T, c *probedCluster) {
-				c.oldPeers.Store(old)
-				test(t, c)
-			})
-		})
-	}
-}
-
 // repaired waits until no replica is damaged. Each shard must keep a majority of its votes meanwhile.
 func (c *probedCluster) repaired() {
 	c.t.Helper()
@@ -124,7 +111,7 @@ func TestShardsHealFromOneIntactReplica(t *testing.T) {
 	testkit.Slow(t)
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			withBothRepairs(t, 3, func(t *testing.T, c *probedCluster) {
+			inSim(t, func(t *testing.T, c *probedCluster) {
 				rng := rand.New(rand.NewPCG(seed, 0))
 				c.writeMiB(1)
 				if seed%2 == 1 {
@@ -153,7 +140,7 @@ func TestShardsHealFromOneIntactReplica(t *testing.T) {
 
 func TestDamagedReplicasPassOnTheEntriesThatOnlyTheyHave(t *testing.T) {
 	testkit.Slow(t)
-	withBothRepairs(t, 3, func(t *testing.T, c *probedCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		c.connect(c.node("n3"), false)
 		c.leader(parentShard)
 		c.writeMiB(1)
@@ -178,7 +165,6 @@ func TestAPostponedRepairVerifiesItsSourceOnce(t *testing.T) {
 		c.rot("n1")
 		c.notice("n1")
 		verified := make(map[sharding.NodeID]int)
-		c.oldPeers.Store(true)
 		c.verifying = func(leader sharding.NodeID, shard sharding.Shard) {
 			if shard != parentShard {
 				return
@@ -212,7 +198,6 @@ func TestTheLastIntactReplicaIsVerifiedAgain(t *testing.T) {
 			r.MarkVerified("n3")
 		}
 		c.rot("n3")
-		c.oldPeers.Store(true)
 		c.verifying = func(sharding.NodeID, sharding.Shard) { time.Sleep(10 * time.Second) } // n2 finds out late
 		c.noRepairs()
 	})
@@ -220,7 +205,7 @@ func TestTheLastIntactReplicaIsVerifiedAgain(t *testing.T) {
 
 func TestNothingIsDroppedIfAllReplicasAreDamaged(t *testing.T) {
 	testkit.Slow(t)
-	withBothRepairs(t, 3, func(t *testing.T, c *probedCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		c.writeMiB(1)
 		for _, n := range c.all() {
 			c.rot(n.id)
@@ -329,7 +314,7 @@ func TestAReplicaWithoutItsStateVotesAndIsRepaired(t *testing.T) {
 
 func TestRepairDuringAMove(t *testing.T) {
 	testkit.Slow(t)
-	withBothRepairs(t, 4, func(t *testing.T, c *probedCluster) {
+	inSimWith(t, nodesim.Config{Nodes: 4}, func(t *testing.T, c *probedCluster) {
 		c.leader(parentShard)
 		c.writeMiB(1)
 		replicas := slices.Clone(c.newestMap().Group(parentShard).Replicas)
@@ -360,7 +345,7 @@ func TestRepairDuringAMove(t *testing.T) {
 
 // Two of the child's three voters get the parent in a snapshot, and never apply the split.
 func TestRepairDuringASplit(t *testing.T) {
-	withBothRepairs(t, 3, func(t *testing.T, c *probedCluster) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
 		c.writeMiB(1)
 		c.trim(nil)
 		_, followers := c.others()

@@ -24,7 +24,7 @@ func replicaWith(t *testing.T, commands ...[]byte) *Replica {
 	for _, result := range data.Apply(entries) {
 		testkit.Must(t, result.Err)
 	}
-	return &Replica{cfg: &Config{Supports: func(int) error { return nil }, maxSessionBytes: 1000}, shard: 1, data: data}
+	return &Replica{cfg: &Config{maxSessionBytes: 1000}, shard: 1, data: data}
 }
 
 func TestLargeSessionsDoNotShareEntries(t *testing.T) {
@@ -49,25 +49,14 @@ func newClients(first, n uint64) []byte {
 	return kv.AppendBundle(nil, commands)
 }
 
-// Nodes of older versions would stop at the entry.
-func TestNoSpillBeforeItsFormatVersion(t *testing.T) {
+func TestManyClientsNeedASpill(t *testing.T) {
 	testkit.SkipIfShort(t)
 	var bundles [][]byte
 	for first := uint64(1); first < 60_000; first += 2000 {
 		bundles = append(bundles, newClients(first, 2000))
 	}
 	r := replicaWith(t, bundles...)
-	for format, want := range map[int]bool{kv.SpillVersion - 1: false, kv.SpillVersion: true} {
-		r.cfg.Supports = func(version int) error { return supports(format, version) }
-		if got := r.needsSpill(); got != want {
-			t.Errorf("format version %d: got %v, want %v", format, got, want)
-		}
+	if !r.needsSpill() {
+		t.Error("no spill is due")
 	}
-}
-
-func supports(cluster, version int) error {
-	if version > cluster {
-		return kv.ErrInvalid
-	}
-	return nil
 }

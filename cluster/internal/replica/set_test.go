@@ -19,7 +19,6 @@ import (
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -111,9 +110,7 @@ func newSet(t *testing.T) *Set {
 		Catalogue: catalogue, Store: store, Logs: logs, Votes: votes, Applied: applied, JournalBytes: 1 << 30, Writes: &memory.Budget{MaxBytes: 1 << 20},
 		Net:   raftnet.Config{Self: raft.ServerAddress(datadir.ServerOf(self)), Sender: nobody{}, DialBulk: nobody{}.DialBulk},
 		Peers: peers, Confirmer: confirmer, Founded: func() *datadir.Founding { return first }, MetaApplied: func() {},
-		Supports:      func(int) error { return nil },
-		FormatVersion: func() int { return kv.NewestVersion },
-		Fatal:         fatal, Logger: slog.New(slog.DiscardHandler),
+		Fatal: fatal, Logger: slog.New(slog.DiscardHandler),
 	})
 	testkit.Must(t, err)
 	t.Cleanup(func() { testkit.Must(t, s.Close()) })
@@ -154,8 +151,8 @@ func (*fakePeers) Entry(context.Context, sharding.NodeID, sharding.Shard, uint64
 	return nil, raft.ErrLogNotFound
 }
 
-func (*fakePeers) RequestCopy(context.Context, sharding.NodeID, sharding.Shard, uint64) (bool, error) {
-	return false, nil
+func (*fakePeers) RequestCopy(context.Context, sharding.NodeID, sharding.Shard, uint64) error {
+	return nil
 }
 
 // A node that has joined later loses its map in a crash. It opens its replica of the meta group if that

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -28,7 +27,7 @@ func TestOutageDoesNotShortenLaterKeys(t *testing.T) {
 		c.connect(c.node(second.Leader()), false)
 		c.connect(first, true)
 		c.leader(parentShard)
-		c.propose(parentShard, kv.AppendSweep(nil, replica.MaxSweepRows))
+		c.propose(parentShard, kv.AppendSweep(nil, 1))
 		l.check()
 	})
 }

@@ -35,7 +35,6 @@ type probedCluster struct {
 	balancing   atomic.Bool  // leaders move to where the map wants them
 	stepsHeld   atomic.Bool  // the controller takes no steps of splits and moves
 	repairsHeld atomic.Bool  // no node helps another with a repair
-	oldPeers    atomic.Bool  // no node knows peer.MethodCopy
 	bulkBytes   atomic.Int64 // how much of a snapshot a connection carries before it breaks; 0: all
 
 	reached   func(n *probedNode, step string)      // called at each step of a split or repair

@@ -66,8 +66,6 @@ func (n *probedNode) beforeCall(method byte, request []byte) error {
 	case method != peer.MethodCopy && method != peer.MethodVerify:
 	case c.repairsHeld.Load():
 		return errHeld
-	case method == peer.MethodCopy && c.oldPeers.Load():
-		return &transport.RemoteError{Code: transport.CodeNoMethod}
 	case method == peer.MethodVerify && c.verifying != nil:
 		shard, err := wire.DecodeShardRequest(request)
 		c.verifying(n.id, shard)

@@ -88,8 +88,8 @@ func (r *Replica) prepareSplit() error {
 
 // splittable returns the voters, this one first because it should also lead the child. This one and a majority must
 // be prepared, since writes wait until they have applied the split. The others may be absent: they vote in the
-// child however they catch up (child.go). Older programs vote only once they have caught up, so the
-// split waits up to maxLagWait for a voter that answers but lags.
+// child however they catch up (child.go). Still, the split
+// waits up to maxLagWait for a voter that answers but lags.
 func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Server, error) {
 	have := r.configuration()
 	if err := r.confirmServers(ctx, group, have); err != nil {
@@ -118,7 +118,7 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 			continue
 		}
 		failures[i] = fmt.Errorf("%w: %w", errSplitWaits, err)
-		slow := r.cfg.Peers.Health().Nodes[datadir.NodeOf(s.ID)].IsSlow() // older programs are never called slow
+		slow := r.cfg.Peers.Health().Nodes[datadir.NodeOf(s.ID)].IsSlow()
 		if !slow && r.lagWait.extend() {
 			return nil, failures[i]
 		}

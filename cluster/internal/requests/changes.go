@@ -82,7 +82,7 @@ type changePage struct {
 	wire.ChangePage
 	source       *fsm.Changes
 	size         watchAnswer
-	wholeEntries bool // set for an older caller, which cannot resume within an entry
+	wholeEntries bool // set for a caller that cannot resume within an entry
 }
 
 // openAsLeader confirms the leadership as a read does, so that a complete page proves that the caller

@@ -17,7 +17,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// With five replicas or an older leader, a follower's term is not enough, and the leader confirms the read itself.
+// With five replicas, a follower's term is not enough, and the leader confirms the read itself.
 //
 // A follower has one request for the read indexes of a set of shards in progress. Reads of the same shards
 // that arrive meanwhile share the next one. They never use the answer to the request in progress: a write

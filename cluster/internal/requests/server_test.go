@@ -113,7 +113,7 @@ func serving(t *testing.T, peers func(method byte) ([]byte, error)) (*Server, *f
 	s := New(Config{
 		Confirmer: readindex.New("n1", nil),
 		Name:      "n1", Limits: kv.Limits{}.WithDefaults(), Answers: &memory.Budget{MaxBytes: 64 << 20}, Logger: slog.New(slog.DiscardHandler),
-		Meter: &counts{}, Peers: nodes, Coordinator: router, Supports: func(int) error { return nil }, Redirected: func() {},
+		Meter: &counts{}, Peers: nodes, Coordinator: router, Redirected: func() {},
 		CheckRoom: func(sharding.Shard, [][]byte) error { return nil },
 		Replica: func(shard sharding.Shard) Replica {
 			if shard == 1 {

@@ -100,14 +100,10 @@ func TestAPositionIsCheckedOnceItIsApplied(t *testing.T) {
 	}
 }
 
-func TestOlderProgramsNeverSeeTimes(t *testing.T) {
+func TestTimesAreSentOnlyOnRequest(t *testing.T) {
 	s, r := serving(t, nil)
 	r.setAt(20)
 	if got := watchAt(t, s, 1, 0, false); got.NextTime != 0 {
-		t.Errorf("a released client: got %+v, want no time", got)
-	}
-	s.cfg.Supports = func(int) error { return kv.ErrUnavailable }
-	if got := watchAt(t, s, 1, 0, true); got.NextTime != 0 {
-		t.Errorf("during an upgrade: got %+v, want no time", got)
+		t.Errorf("got %+v, want no time", got)
 	}
 }

@@ -33,7 +33,7 @@ const (
 	// votePause is the time between two votes. Each asks all nodes for their status.
 	votePause = 10 * time.Second
 	// firstVoteAttempts is how often the first vote is tried while most nodes are silent. It is low,
-	// because nodes that are too old to relay calls never answer through one address.
+	// because the backup waits for that vote.
 	firstVoteAttempts = 3
 	// stepAfter is how many votes in a row the clock must lose before it steps.
 	stepAfter = 7

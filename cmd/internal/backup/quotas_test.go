@@ -45,34 +45,28 @@ func TestQuotasAreRestored(t *testing.T) {
 	restoreWithoutQuotas(t, r)
 }
 
-// restoreWithoutQuotas restores the buckets "b" and "copy" as a user who may not set quotas, and into an older cluster.
+// restoreWithoutQuotas restores the buckets "b" and "copy" as a user who may not set quotas.
 func restoreWithoutQuotas(t *testing.T, r *Reader) {
-	for why, version := range map[string]int{"access denied": 0, "version": kv.QuotasVersion - 1} {
-		c := testcluster.StartSingle(t, node.Open, func(_ int, cfg *node.Config) { cfg.ClusterVersion = version })
-		cfg := c.ClientConfigAt(c.Nodes[0].Addr())
-		object := kv.AllBuckets
-		if version == 0 {
-			root, dir := c.Client(cfg), testcluster.Certs(c.Dir)
-			for _, u := range []client.NewUser{
-				{Name: "client", Grants: kv.Grants{{Role: kv.RoleAdmin, Bucket: "*"}}},
-				{Name: "ann", Grants: kv.Grants{{Role: kv.RoleAdmin, Bucket: "b"}, {Role: kv.RoleAdmin, Bucket: "copy"}}},
-			} {
-				_, err := root.AddUser(t.Context(), u)
-				testkit.Must(t, err)
-			}
-			testkit.Must(t, pki.IssueClient(dir, "ann"))
-			cfg.CertFile, cfg.KeyFile = filepath.Join(dir, "ann.crt"), filepath.Join(dir, "ann.key")
-			object = "b"
-		}
-		var notes string
-		done, err := Config{Note: func(text string) { notes += text }}.Restore(t.Context(), r, c.Client(cfg), RestoreOptions{})
-		if err != nil || done.Pairs != 2 || !strings.Contains(notes, "quotas of b, copy were not restored") || !strings.Contains(notes, why) {
-			t.Errorf("got %+v, %v and the notes %q, want 2 pairs and a warning about %s", done, err, notes, why)
-		}
-		for _, outcome := range []string{kv.ActionStarted, kv.ActionOK} {
-			if lines := c.Logs[0].Lines("action=restore object=" + object + " outcome=" + outcome); len(lines) != 1 {
-				t.Errorf("got %q, want one line of the restore with the outcome %s", lines, outcome)
-			}
+	c := testcluster.StartSingle(t, node.Open, nil)
+	cfg := c.ClientConfigAt(c.Nodes[0].Addr())
+	root, dir := c.Client(cfg), testcluster.Certs(c.Dir)
+	for _, u := range []client.NewUser{
+		{Name: "client", Grants: kv.Grants{{Role: kv.RoleAdmin, Bucket: "*"}}},
+		{Name: "ann", Grants: kv.Grants{{Role: kv.RoleAdmin, Bucket: "b"}, {Role: kv.RoleAdmin, Bucket: "copy"}}},
+	} {
+		_, err := root.AddUser(t.Context(), u)
+		testkit.Must(t, err)
+	}
+	testkit.Must(t, pki.IssueClient(dir, "ann"))
+	cfg.CertFile, cfg.KeyFile = filepath.Join(dir, "ann.crt"), filepath.Join(dir, "ann.key")
+	var notes string
+	done, err := Config{Note: func(text string) { notes += text }}.Restore(t.Context(), r, c.Client(cfg), RestoreOptions{})
+	if err != nil || done.Pairs != 2 || !strings.Contains(notes, "quotas of b, copy were not restored") || !strings.Contains(notes, "access denied") {
+		t.Errorf("got %+v, %v and the notes %q, want 2 pairs and a warning about access", done, err, notes)
+	}
+	for _, outcome := range []string{kv.ActionStarted, kv.ActionOK} {
+		if lines := c.Logs[0].Lines("action=restore object=b outcome=" + outcome); len(lines) != 1 {
+			t.Errorf("got %q, want one line of the restore with the outcome %s", lines, outcome)
 		}
 	}
 }

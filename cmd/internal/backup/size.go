@@ -20,8 +20,7 @@ func expectedSize(ctx context.Context, from source) (int64, error) {
 	return maxSize(nodes, status), nil
 }
 
-// unknownSize is assumed if no node reports how much data it has, for example because they are
-// behind one address, and too old to relay calls.
+// unknownSize is assumed if no node reports how much data it has.
 const unknownSize = 640 << 30
 
 // maxSize returns a size that a backup is unlikely to exceed: twice the disk space of one copy of

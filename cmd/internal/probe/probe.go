@@ -9,7 +9,7 @@ import (
 )
 
 // nodeProtocol is the name by which clients ask for a node in a TLS handshake. A node logs handshakes without it.
-const nodeProtocol = "manykv-client/1"
+const nodeProtocol = "manykv-client/2"
 
 // Service returns what answers at an address: "HTTP", "HTTPS" or "Redis". It returns "" for anything else, such as a node, and
 // if ctx ends first.

@@ -197,9 +197,8 @@ func waitForReplicas(t testing.TB, cl *client.Client, want int) {
 func TestShardsFromSeveralSurvivors(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()
-	c := startCluster(t, 5, func(cfg *cluster.Config) { // an old one, with the other kind of log
+	c := startCluster(t, 5, func(cfg *cluster.Config) { // with the other kind of log
 		cfg.Shards = 5
-		cfg.ClusterVersion = kv.FirstVersion
 		cfg.LogStore = "boltdb"
 	})
 	cl := c.client()

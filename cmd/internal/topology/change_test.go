@@ -183,7 +183,6 @@ func TestAddingANodeSaysWhatWillHappenAndWaitsForIt(t *testing.T) {
 	}{
 		{"splits", statustest.Healthy, true, 8, []string{"2 shards will be split, and n004 will get replicas of about 75% of the data (1.2 GB)\n"}},
 		{"turned off", statustest.N2Off, false, 6, []string{"n004 will get replicas of about 67% of the data (1.1 GB)\nno shard splits automatically: auto_split is off on n002\n"}},
-		{"a released node", statustest.N2Released, false, 6, []string{"n004 will get", "update it)\n"}},
 		{"an unknown obstacle", statustest.Healthy, false, 6, []string{"2 shards will be split", "is due to split, but nothing has changed for 45s: not waiting for it\n"}},
 	} {
 		synctest.Test(t, func(t *testing.T) {

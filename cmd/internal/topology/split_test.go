@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/status/statustest"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -60,9 +59,8 @@ func TestASplitByHandBesideAutomaticOnes(t *testing.T) {
 func TestASplitByHandFailsAtOnceIfItCannotHappen(t *testing.T) {
 	const nodeCount, shardCount = 4, 8
 	m := statustest.EvenMap(nodeCount, shardCount)
-	for want, change := range map[string]func([]client.Status){"node n002 is unreachable": statustest.N2Down, "update it": statustest.N2Released} {
-		if _, err := beginSplit(t.Context(), &racing{Growing: statustest.Growing{Map: m, Change: change}}, m, 1); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %s", err, want)
-		}
+	const want = "node n002 is unreachable"
+	if _, err := beginSplit(t.Context(), &racing{Growing: statustest.Growing{Map: m, Change: statustest.N2Down}}, m, 1); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %s", err, want)
 	}
 }

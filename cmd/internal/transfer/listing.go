@@ -78,28 +78,11 @@ type source interface {
 	Getter
 }
 
-// Items reads keys with their types and TTLs. If the cluster does not support that, its values are strings that
-// never expire.
-func Items(ctx context.Context, from Getter, keys []string) ([]*kv.Item, error) {
-	items, err := from.Items(ctx, keys)
-	if !errors.Is(err, kv.ErrInvalid) {
-		return items, err
-	}
-	pairs, err := from.GetMany(ctx, keys) // fails, too, if a key is invalid
-	items = make([]*kv.Item, len(pairs))
-	for i, p := range pairs {
-		if p != nil {
-			items[i] = &kv.Item{Value: p.Value}
-		}
-	}
-	return items, err
-}
-
-// items returns a function that calls Items and retries transient errors.
+// items returns a function that reads keys with their types and TTLs, and retries transient errors.
 func (c Config) items(from Getter) func(context.Context, []string) ([]*kv.Item, error) {
 	return func(ctx context.Context, keys []string) (items []*kv.Item, err error) {
 		err = Retry(ctx, c.Timeout, func(ctx context.Context) error {
-			items, err = Items(ctx, from, keys)
+			items, err = from.Items(ctx, keys)
 			return err
 		})
 		return items, err

@@ -81,16 +81,3 @@ func N2Down(a []client.Status) { Silence(a[1:2]) }
 
 // N2Off turns automatic splits off on the second node.
 func N2Off(a []client.Status) { a[1].Status.AutoSplit = coordinator.AutoSplitOff }
-
-// NotUpgraded gives the cluster a format version without splits.
-func NotUpgraded(a []client.Status) {
-	for i := range a {
-		a[i].Status.ClusterVersion = kv.ChangesVersion
-	}
-}
-
-// N2Released is NotUpgraded, because the second node runs a release without splits.
-func N2Released(a []client.Status) {
-	NotUpgraded(a)
-	a[1].Status.NewestVersion = kv.ChangesVersion
-}
