@@ -46,7 +46,7 @@ func DecodeAuditRequest(b []byte) (AuditRequest, error) {
 	default:
 		r.Bucket, r.Detail = string(bucket), string(detail)
 	}
-	return r, d.Finish()
+	return r, finishWithExtensions(d)
 }
 
 // Append appends the request's encoding.

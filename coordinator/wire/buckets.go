@@ -109,14 +109,14 @@ func DecodeBucketRequest(b []byte) (BucketRequest, error) {
 	}
 	if d.Left() > 0 {
 		r.Token = d.U64()
-		if r.Token == 0 {
+		if r.Token == 0 && d.Left() == 0 {
 			d.Fail("token 0, want none")
 		}
 	}
 	if r.Op < BucketOpen || r.Op > BucketCheckReplace {
 		d.Fail("bucket operation %d", r.Op)
 	}
-	return r, d.Finish()
+	return r, finishWithExtensions(d)
 }
 
 // Append appends the request's encoding.
@@ -160,14 +160,14 @@ func DecodeBucketAnswer(b []byte) (BucketAnswer, error) {
 		if len(a.Sizes) == 0 {
 			a.Sizes, a.Origin = nil, d.U64()
 		}
-		if a.Sizes == nil && a.Origin == 0 {
+		if a.Sizes == nil && a.Origin == 0 && d.Left() == 0 {
 			d.Fail("neither sizes nor an origin, want the end of the answer")
 		}
 	}
 	for i := range a.Sizes {
 		a.Sizes[i] = kv.BucketSize{Name: d.String(), Keys: int64(d.U64()), Bytes: int64(d.U64()), Estimated: d.Bool(), Quota: int64(d.U64())}
 	}
-	return a, d.Finish()
+	return a, finishWithExtensions(d)
 }
 
 // Append appends the answer's encoding.

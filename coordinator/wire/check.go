@@ -13,5 +13,5 @@ func AppendCheckAnswer(dst []byte, number uint64) []byte {
 func DecodeCheckAnswer(b []byte) (number uint64, err error) {
 	d := NewDecoder(b)
 	number = d.U64()
-	return number, d.Finish()
+	return number, finishWithExtensions(d)
 }

@@ -4,7 +4,8 @@
 //
 // The encoding is stable: a byte that a released version reads or writes keeps its meaning, which
 // golden bytes in the tests verify. Later versions add methods and operations, or use values that
-// older versions refuse. Every message begins with Version, and nothing follows its last field.
+// older versions refuse. Every message begins with Version, and nothing follows its last field,
+// except for the extensions of administrative messages (extensions.go).
 //
 // The answers of MethodStatus and MethodTop are JSON, whose readers ignore unknown fields. So figures
 // for operators are added there, and an absent field must mean that the node does not report it.

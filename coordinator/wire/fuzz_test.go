@@ -135,10 +135,10 @@ func FuzzAudit(f *testing.F) {
 func FuzzHash(f *testing.F) {
 	seed(f)
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if s, err := DecodeShardRequest(b); err == nil && !bytes.Equal(AppendShardRequest(nil, s), b) {
+		if s, err := DecodeShardRequest(b); err == nil && !bytes.HasPrefix(b, AppendShardRequest(nil, s)) {
 			t.Errorf("%x reads as shard %d", b, s)
 		}
-		if a, err := DecodeHashAnswer(b); err == nil && !bytes.Equal(a.Append(nil), b) {
+		if a, err := DecodeHashAnswer(b); err == nil && !bytes.HasPrefix(b, a.Append(nil)) {
 			t.Errorf("%x reads as %+v", b, a)
 		}
 	})

@@ -19,7 +19,7 @@ func AppendShardRequest(dst []byte, s sharding.Shard) []byte {
 func DecodeShardRequest(b []byte) (sharding.Shard, error) {
 	d := NewDecoder(b)
 	s := sharding.Shard(d.U32())
-	return s, d.Finish()
+	return s, finishWithExtensions(d)
 }
 
 // A HashAnswer identifies the state of a replica. Replicas of a shard that have applied the same
@@ -36,7 +36,7 @@ type HashAnswer struct {
 func DecodeHashAnswer(b []byte) (HashAnswer, error) {
 	d := NewDecoder(b)
 	a := readHashAnswer(d)
-	return a, d.Finish()
+	return a, finishWithExtensions(d)
 }
 
 func readHashAnswer(d *kv.Decoder) HashAnswer {
@@ -65,7 +65,7 @@ type HashAtRequest struct {
 func DecodeHashAtRequest(b []byte) (HashAtRequest, error) {
 	d := NewDecoder(b)
 	r := HashAtRequest{Shard: sharding.Shard(d.U32()), Index: d.U64(), Timeout: time.Duration(d.U32()) * time.Millisecond}
-	return r, d.Finish()
+	return r, finishWithExtensions(d)
 }
 
 // Append appends the request's encoding.
@@ -88,7 +88,7 @@ type HashAtAnswer struct {
 func DecodeHashAtAnswer(b []byte) (HashAtAnswer, error) {
 	d := NewDecoder(b)
 	a := HashAtAnswer{HashAnswer: readHashAnswer(d), Missed: d.U8() != 0}
-	return a, d.Finish()
+	return a, finishWithExtensions(d)
 }
 
 // Append appends the answer's encoding.

@@ -49,7 +49,7 @@ func DecodeNodeRequest(b []byte) (NodeRequest, error) {
 	if len(r.Addr) > MaxAddr {
 		d.Fail("an address of %d bytes, at most %d are allowed", len(r.Addr), MaxAddr)
 	}
-	return r, d.Finish()
+	return r, finishWithExtensions(d)
 }
 
 // Append appends the request's encoding.
@@ -71,7 +71,7 @@ type NodeAnswer struct{ Verdict }
 func DecodeNodeAnswer(b []byte) (NodeAnswer, error) {
 	d := NewDecoder(b)
 	a := NodeAnswer{decodeMetaVerdict(d)}
-	return a, d.Finish()
+	return a, finishWithExtensions(d)
 }
 
 // Append appends the answer's encoding.
@@ -89,7 +89,7 @@ type SplitAnswer struct {
 func DecodeSplitAnswer(b []byte) (SplitAnswer, error) {
 	d := NewDecoder(b)
 	a := SplitAnswer{decodeMetaVerdict(d), sharding.Shard(d.U32())}
-	return a, d.Finish()
+	return a, finishWithExtensions(d)
 }
 
 // Append appends the answer's encoding.

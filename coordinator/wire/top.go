@@ -20,7 +20,7 @@ type TopRequest struct {
 func DecodeTopRequest(b []byte) (TopRequest, error) {
 	d := NewDecoder(b)
 	r := TopRequest{Bucket: d.String(), Rows: d.U32()}
-	return r, d.Finish()
+	return r, finishWithExtensions(d)
 }
 
 // Append appends the request's encoding.

@@ -48,7 +48,7 @@ func DecodeUserRequest(b []byte) (UserRequest, error) {
 	if r.Secret > SecretErased {
 		d.Fail("change %d of a secret", r.Secret)
 	}
-	return r, d.Finish()
+	return r, finishWithExtensions(d)
 }
 
 // Append appends the request's encoding.
@@ -77,7 +77,7 @@ func DecodeUserAnswer(b []byte) (UserAnswer, error) {
 	for i := range a.Users {
 		a.Users[i] = kv.User{Name: d.String(), Secret: d.Bool(), Grants: d.Grants()}
 	}
-	return a, d.Finish()
+	return a, finishWithExtensions(d)
 }
 
 // Append appends the answer's encoding.

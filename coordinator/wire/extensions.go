@@ -1,0 +1,25 @@
+package wire
+
+import "github.com/manykv/manykv/kv"
+
+// An administrative request or answer may end with a block of extensions, so that a new field needs no new method:
+//
+//	one or more × (tag varint · value bytes)
+//
+// A reader skips an unknown extension with an odd tag. An even tag means that the message would be misunderstood
+// without the extension, so a reader that does not know it refuses the message. If a message ends with an optional
+// field, the block needs that field to be present, as zeros.
+//
+// 1.5.0 refuses all extensions, so they may be sent only to later releases.
+
+// finishWithExtensions is Decoder.Finish for a message that may have extensions. This release knows none.
+func finishWithExtensions(d *kv.Decoder) error {
+	for d.Left() > 0 {
+		tag := d.Uvarint()
+		d.Bytes()
+		if tag%2 == 0 {
+			d.Fail("the required extension %d of a later release", tag)
+		}
+	}
+	return d.Err()
+}
