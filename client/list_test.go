@@ -176,7 +176,6 @@ func TestClosedClients(t *testing.T) {
 			}
 			return err
 		}
-		began := time.Now()
 		for name, call := range map[string]func() error{
 			"CreateBucket": func() error { return c.CreateBucket(ctx, "b") },
 			"DeleteBucket": func() error { return c.DeleteBucket(ctx, "files") },
@@ -265,8 +264,8 @@ func TestClosedClients(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		if took := time.Since(began); took > long/4 {
-			t.Errorf("that took %v", took)
+		if ctx.Err() != nil {
+			t.Error("a call waited until its context ended")
 		}
 	})
 }
