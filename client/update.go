@@ -45,7 +45,8 @@ func (b *Bucket) update(ctx context.Context, op, key string, modify func([]byte,
 	}
 	defer unlock()
 	from := b.conn.reading(kv.Linearizable, nil) // an outdated replica would make every swap conflict
-	for pause := time.Millisecond; ; pause = min(2*pause, maxConflictPause) {
+	var pauses wait.Backoff
+	for {
 		read := *b // pinned to the contents that were read, so that the swap goes to no others
 		items, err := withHandle(ctx, b, kv.Linearizable, func(handle uint64) ([]*kv.Item, error) {
 			read.pinned = handle
@@ -69,7 +70,7 @@ func (b *Bucket) update(ctx context.Context, op, key string, modify func([]byte,
 		if kv.CodeOf(err) != kv.CodeConflict { // unlike errors.Is, CodeOf ranks an unknown outcome first
 			return withOp(err, op)
 		}
-		if !wait.For(ctx, rand.N(pause)) {
+		if !wait.For(ctx, rand.N(pauses.Next(time.Millisecond, maxConflictPause))) {
 			return notApplied(op, key, fmt.Errorf("%w: others kept changing the key: %w", kv.ErrUnavailable, ctx.Err()))
 		}
 	}
