@@ -28,6 +28,11 @@ func TestASignIsAnErrorUnlessItIsAccepted(t *testing.T) {
 		{Totals, "", "", "key;value\na;1.000,5\nb;0,25 €\nSumme;1.000,75\n", 4, "a=1.000,5|b=0,25 €|", "a=1.000,5|b=0,25 €|Summe=1.000,75|"},
 		{Totals, "", "", "key;value\na;$1,000\nb;$0.5\nTotal:;$1,000.50\n", 4, "a=$1,000|b=$0.5|", "a=$1,000|b=$0.5|Total:=$1,000.50|"},
 		{Totals, "id", "price", "id,name,price\na,x,1\nTotal,,1\n,,\n", 3, "a=1|", "a=1|Total=1|"},
+		{Totals, "", "", "key,value\na,1\nb,2\nGesamtergebnis,3\n", 4, "a=1|b=2|", "a=1|b=2|Gesamtergebnis=3|"},
+		{Totals, "", "", "key,value\na,¥1\nb,¥2\n合計,¥3\n", 4, "a=¥1|b=¥2|", "a=¥1|b=¥2|合計=¥3|"},
+		{Totals, "", "", "key,value\na,1\nb,n/a\nc,2\nTotal (3),3\n", 5, "a=1|b=n/a|c=2|", "a=1|b=n/a|c=2|Total (3)=3|"},
+		{Totals, "", "", "key;value\na;1 000,5\nb;2\nTotal général;1 002,5\n", 4, "a=1 000,5|b=2|", "a=1 000,5|b=2|Total général=1 002,5|"},
+		{Totals, "id", "price", "name,id,price\nx,a,1\ny,b,2\nTotal,2,3\n", 4, "a=1|b=2|", "a=1|b=2|2=3|"},
 
 		{Skipped, "id", "name", "1,Ana\nid,name\n2,Ben\n", 1, "", "2=Ben|"},
 		{Skipped, "id", "", "id,,name\n1,,Ana\n2,y,Ben\n", 3, `1={"name":"Ana"}|`, `1={"name":"Ana"}|2={"name":"Ben"}|`},
