@@ -157,7 +157,7 @@ func (c *table) quoted() error {
 	for {
 		rest := c.t.rest()
 		if len(rest) == 0 {
-			return c.t.errorAt(line, `a cell that begins with '"' is not closed%s`, c.orLiteral())
+			return c.t.errorAt(line, `a cell that begins with '"' is not closed, so the file may be truncated%s`, c.orLiteral())
 		}
 		n := bytes.IndexByte(rest, '"')
 		if n < 0 {
@@ -228,19 +228,6 @@ func (c *table) record() (r Record, err error) {
 	}
 	err = c.finish(&r, c.at)
 	return r, err
-}
-
-// checkEnd looks for signs that the input was truncated in this row. Many programs omit the last
-// line break or empty cells at the end of a row, but CSVWriter does neither.
-func (c *table) checkEnd() error {
-	exported, short := c.encoding >= 0, len(c.ends) < len(c.named)
-	if !c.t.unterminated || !exported && !short {
-		return nil
-	}
-	if exported && short { // the row cannot be decoded
-		return fmt.Errorf("the file is truncated: its last row has %d of %d cells", len(c.ends), len(c.named))
-	}
-	return c.asked.Refuse(Truncated, "the file may be truncated: it ends in column %d of %d, without a line break", len(c.ends), c.columns)
 }
 
 // checkUnnamed refuses a cell in a column without a name, unless it is a row number as pandas and R write it, or
