@@ -75,11 +75,17 @@ func (c *table) isQuotedText(cell []byte) bool {
 	return prose && !c.spaced || bytes.ContainsRune(cell, '"')
 }
 
-// unquotedRows counts the non-empty lines of the row, and reports whether each would have as many
-// cells as the header if quotation marks were ordinary characters.
+// unquotedRows counts the non-empty lines of the row, and reports whether four in five would have as many cells as the
+// header if quotation marks were ordinary characters. One odd row among many joined ones must not hide them.
 func (c *table) unquotedRows() (lines int, fit bool) {
-	fit = true
-	cells := 0
+	cells, fitting := 0, 0
+	endLine := func() {
+		lines++
+		if cells == c.columns {
+			fitting++
+		}
+		cells = 1
+	}
 	for i := range c.ends {
 		cells++
 		empty := false
@@ -89,12 +95,11 @@ func (c *table) unquotedRows() (lines int, fit bool) {
 			}
 			lineBreak := b == '\n' || b == '\r'
 			if lineBreak && !empty {
-				lines++
-				fit = fit && cells == c.columns
-				cells = 1
+				endLine()
 			}
 			empty = lineBreak
 		}
 	}
-	return lines + 1, fit && cells == c.columns
+	endLine()
+	return lines, fitting*5 >= lines*4
 }

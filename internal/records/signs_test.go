@@ -127,3 +127,15 @@ func FuzzParseSigns(f *testing.F) {
 		}
 	})
 }
+
+func TestAShortRowDoesNotHideStrayQuotes(t *testing.T) {
+	const text = "id,name,price\n1,\"Bolt,5\n2,Nut\n3,Nail,1\n4,Hook,2\n5,Pipe 5\",6\n"
+	o := Options{KeyColumn: "id", ValueColumn: "price"}
+	if _, _, err := pairsOf(strings.NewReader(text), o); !strings.Contains(fmt.Sprint(err), "joins 5 lines") {
+		t.Errorf("got %v, want an error about 5 joined lines", err)
+	}
+	o.Quotes = LiteralQuotes
+	if got, _, err := pairsOf(strings.NewReader(text), o); got != "1=5|2=|3=1|4=2|5=6|" || err != nil {
+		t.Errorf("with literal quotes: got %q, %v, want 5 pairs", got, err)
+	}
+}
