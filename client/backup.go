@@ -190,7 +190,7 @@ func (c *Client) HasFirstName(ctx context.Context, name string, id uint64) (bool
 }
 
 // RestoreUsers adds users from a Catalogue, with their secrets. Existing users stay unchanged.
-// In a cluster with kv.AddUsersVersion, it adds all of them or none.
+// It adds all of them or none.
 //
 // It is only for `manykv restore`.
 func (c *Client) RestoreUsers(ctx context.Context, users []coordinator.StoredUser) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -177,7 +178,7 @@ func (c *testCluster) scanLanes(ctx context.Context, remote *coordinator.Coordin
 				return nil, err
 			}
 			for _, p := range pairs {
-				if p.Bucket == bucket {
+				if p.Bucket == bucketid.Of(bucket) {
 					got = append(got, kv.Pair{Key: string(p.Key), Value: p.Value})
 				}
 			}

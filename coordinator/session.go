@@ -106,8 +106,7 @@ func (w *writes) Increment(ctx context.Context, bucket uint64, key string, delta
 	return w.IncrementFor(ctx, bucket, key, delta, 0)
 }
 
-// IncrementFor is Increment with a TTL for a key that is missing; 0: it does not expire. Any other
-// TTL is kv.ErrInvalid before kv.IncrementForVersion.
+// IncrementFor is Increment with a TTL for a key that is missing; 0: it does not expire.
 func (w *writes) IncrementFor(ctx context.Context, bucket uint64, key string, delta int64, ttl time.Duration) (int64, error) {
 	q := wire.BatchRequest{Op: wire.OpIncrement, Bucket: bucket, Keys: []string{key}, Delta: delta, TTL: ttl}
 	if err := cmp.Or(w.path.limits().CheckKeys(q.Keys), kv.CheckTTL(ttl)); err != nil {

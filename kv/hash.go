@@ -14,7 +14,7 @@ type Type uint8
 const (
 	// TypeString is any sequence of bytes. Every write stores a string, unless it is a Change with another Type.
 	TypeString Type = 0
-	// TypeHash is a Redis hash, encoded by AppendHash. It needs HashesVersion.
+	// TypeHash is a Redis hash, encoded by AppendHash.
 	TypeHash Type = 1
 )
 

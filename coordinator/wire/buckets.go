@@ -74,7 +74,7 @@ type BucketRequest struct {
 	Name string // empty for list and for a new client
 	ID   uint64 // delete and switches: the bucket's handle, as its name may have been reused; quota: its bytes; other operations: the flags above
 	// Token identifies a request that creates a bucket or sets an option, so that its copies are
-	// applied once; 0: none. It needs kv.OnceVersion.
+	// applied once; 0: none.
 	Token uint64
 
 	Source string // switches: the present name of the bucket that takes Name

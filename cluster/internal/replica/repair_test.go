@@ -162,14 +162,15 @@ func TestAPostponedRepairVerifiesItsSourceOnce(t *testing.T) {
 	testkit.Slow(t)
 	inSim(t, func(t *testing.T, c *probedCluster) {
 		c.writeMiB(1)
-		c.rot("n1")
-		c.notice("n1")
+		damaged, cause := c.node("n1").set.Get(parentShard), errors.New("a flipped bit")
+		damaged.DamageLog(cause) // so it must start over
+		testkit.Must(t, datadir.MarkLogDamaged(damaged.Votes(), cause))
 		verified := make(map[sharding.NodeID]int)
 		c.verifying = func(leader sharding.NodeID, shard sharding.Shard) {
 			if shard != parentShard {
 				return
 			}
-			if len(verified) == 0 { // the shard needs the damaged replica's vote for a while
+			if len(verified) == 0 { // the shard has no majority for a while
 				third := c.node("n2")
 				if leader == "n2" {
 					third = c.node("n3")

@@ -198,7 +198,7 @@ func TestShardsFromSeveralSurvivors(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()
 	c := startCluster(t, 5, func(cfg *cluster.Config) { // with the other kind of log
-		cfg.Shards = 5
+		cfg.Shards, cfg.AutoSplit = 5, "off"
 		cfg.LogStore = "boltdb"
 	})
 	cl := c.client()
