@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/manykv/manykv/cluster/internal/membership"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
@@ -103,7 +104,8 @@ func TestACloneOfARunningNodeIsRefused(t *testing.T) {
 	testkit.Must(t, os.WriteFile(clone.dir.Path("processes.json"), b, 0o600))
 	clone.processes, err = clone.dir.StartProcess(math.MaxUint32, clone.failDisk) // the original never gets ahead
 	testkit.Must(t, err)
-	clone.member = clone.newMember()
+	clone.member = new(membership.Member)
+	clone.initMember()
 	close(clone.opened)
 	if l, last := clone.processes.Lineage(0), c.Nodes[0].processes.Accepted(original.self.Server); !l.Includes(last) {
 		t.Fatalf("the clone's lineage %v does not include %v", l, last)

@@ -37,7 +37,7 @@ func interruptRestore(t *testing.T, n int, check func(c *testCluster)) (failed i
 	stop()
 	leader, cfg := &deposed{testCluster: c}, c.config()
 	cfg.Replica = func() Replica { return leader }
-	controller := New(cfg)
+	controller := new(Controller).Init(cfg)
 	testkit.Must(t, controller.AdoptVersion(c.catalogue.Version()))
 
 	var users []wire.StoredUser

@@ -122,7 +122,7 @@ func (c *testCluster) config() Config {
 func (c *testCluster) run() (_ *Controller, stop func()) { return c.runWith(c.config()) }
 
 func (c *testCluster) runWith(cfg Config) (_ *Controller, stop func()) {
-	made := New(cfg)
+	made := new(Controller).Init(cfg)
 	c.set(func() { c.running = made })
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error)

@@ -30,7 +30,7 @@ func withCluster(t *testing.T, nodes int, test func(*testing.T, *testCluster)) {
 
 func (c *testCluster) decide(command []byte) {
 	c.t.Helper()
-	_, err := New(c.config()).decide(c.t.Context(), command)
+	_, err := new(Controller).Init(c.config()).decide(c.t.Context(), command)
 	testkit.Must(c.t, err)
 }
 
@@ -103,9 +103,11 @@ func TestNoOperationKeepsReplicasOnADeadNode(t *testing.T) {
 		"move":    func(c *testCluster) { c.beginMove() },
 		"remove":  func(c *testCluster) { c.decide(catalogue.AppendRemoveNode(nil, "n2", "")) },
 		"replace": func(c *testCluster) { c.decide(catalogue.AppendReplaceNode(nil, "n3", 33, "n3:7700")) },
-		"drain":   func(c *testCluster) { testkit.Must(c.t, New(c.config()).drainNode(c.t.Context(), "n4", true)) },
+		"drain": func(c *testCluster) {
+			testkit.Must(c.t, new(Controller).Init(c.config()).drainNode(c.t.Context(), "n4", true))
+		},
 		"split": func(c *testCluster) {
-			_, err := New(c.config()).SplitShard(c.t.Context(), 1)
+			_, err := new(Controller).Init(c.config()).SplitShard(c.t.Context(), 1)
 			testkit.Must(c.t, err)
 		},
 	}
@@ -173,7 +175,7 @@ func TestAMoveIsNotCancelledWhileItsReceiverIsNeeded(t *testing.T) {
 
 func TestHealingSparesADrainedNode(t *testing.T) {
 	withCluster(t, 6, func(t *testing.T, c *testCluster) {
-		testkit.Must(t, New(c.config()).drainNode(t.Context(), "n4", true))
+		testkit.Must(t, new(Controller).Init(c.config()).drainNode(t.Context(), "n4", true))
 		c.nodes["n3"].silent = true
 		c.healFor(2 * testHealAfter)
 		c.expectNode("n3", health.Lost, false)
@@ -222,7 +224,7 @@ func TestANewLeaderSplitsNoShardOfANodeInACrashLoop(t *testing.T) {
 		c.nodes["n3"].crashes = 5
 		c.healFor(time.Minute)
 		c.expectNode("n3", health.Down, true)
-		_, err := New(c.config()).SplitShard(t.Context(), 1)
+		_, err := new(Controller).Init(c.config()).SplitShard(t.Context(), 1)
 		if !errors.Is(err, kv.ErrUnavailable) || !strings.Contains(err.Error(), "counts as down") {
 			t.Errorf("the split returned %v, want that n3 counts as down", err)
 		}

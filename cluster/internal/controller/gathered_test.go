@@ -61,7 +61,7 @@ func TestAnHeirCausesNoGathering(t *testing.T) {
 	withCluster(t, 7, func(t *testing.T, c *testCluster) {
 		heir := c.newNode(8)
 		c.nodes[heir.ID] = heir
-		testkit.Must(t, New(c.config()).replaceNode(t.Context(), "n3", heir.Addr, heir.Node))
+		testkit.Must(t, new(Controller).Init(c.config()).replaceNode(t.Context(), "n3", heir.Addr, heir.Node))
 		c.healFor(time.Minute)
 		if m := c.catalogue.Map(); !m.Gathered() || m.HoldsAny("n3") || c.placed() != "" {
 			t.Errorf("got %+v, want a gathered map without n3", m)
@@ -73,13 +73,13 @@ func TestAnHeirCausesNoGathering(t *testing.T) {
 func TestChangesOfAHealedClusterEvenOutTheLoad(t *testing.T) {
 	for name, change := range map[string]func(*testing.T, *testCluster){
 		"split": func(t *testing.T, c *testCluster) {
-			_, err := New(c.config()).SplitShard(t.Context(), 1)
+			_, err := new(Controller).Init(c.config()).SplitShard(t.Context(), 1)
 			testkit.Must(t, err)
 		},
 		"replace": func(t *testing.T, c *testCluster) {
 			node := c.nodes["n2"]
 			node.Storage++
-			testkit.Must(t, New(c.config()).replaceNode(t.Context(), node.ID, node.Addr, node.Node))
+			testkit.Must(t, new(Controller).Init(c.config()).replaceNode(t.Context(), node.ID, node.Addr, node.Node))
 		},
 		"add": func(_ *testing.T, c *testCluster) { c.join(c.newNode(7)) },
 	} {

@@ -42,7 +42,7 @@ func TestALeaderMigratesWithoutAskingTheOtherNodes(t *testing.T) {
 		c := startCluster(t, 3)
 		c.foundAt(version)
 		c.nodes["n3"].silent = true
-		controller := New(c.config())
+		controller := new(Controller).Init(c.config())
 		if _, err := controller.decide(t.Context(), catalogue.AppendCreateBucket(nil, "b")); !errors.Is(err, peer.ErrNotReady) {
 			t.Errorf("a decision at version %d: got %v, want %v", version, err, peer.ErrNotReady)
 		}
@@ -59,7 +59,7 @@ func TestANodeWithoutAMajorityCanGoBack(t *testing.T) {
 	c.term = 0
 	cfg := c.config()
 	cfg.HearsLeader = func() bool { return false }
-	controller := New(cfg)
+	controller := new(Controller).Init(cfg)
 	testkit.Must(t, controller.Migrate(t.Context(), c.first))
 	if id := c.dir.Identity(); controller.Migrated() || id.Version != 9 {
 		t.Errorf("the directory has version %d, want 9", id.Version)
@@ -78,7 +78,7 @@ func TestALowPinIsRefusedOnlyForOldData(t *testing.T) {
 		c := startCluster(t, 3)
 		c.foundAt(version)
 		c.allowed = 9
-		if err := New(c.config()).MayMigrate(); (err != nil) != refused || refused && !strings.Contains(err.Error(), "remove the setting") {
+		if err := new(Controller).Init(c.config()).MayMigrate(); (err != nil) != refused || refused && !strings.Contains(err.Error(), "remove the setting") {
 			t.Errorf("data of version %d: got %v", version, err)
 		}
 	}

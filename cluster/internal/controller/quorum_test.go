@@ -50,7 +50,7 @@ func TestALowerNumberOfReplicasWaitsForTheEndOfAnOutage(t *testing.T) {
 func TestOnlyARunningNodeLeavesAShardWithoutAQuorum(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.nodes["n2"].silent, c.nodes["n3"].silent = true, true
-		controller := New(c.config())
+		controller := new(Controller).Init(c.config())
 		if err := controller.removeNode(t.Context(), "n2", ""); !errors.Is(err, kv.ErrBusy) {
 			t.Errorf("removing a silent node: got %v, want %v", err, kv.ErrBusy)
 		}

@@ -48,7 +48,7 @@ func TestAMigrationAloneMovesNoData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 7)
 		c.foundAt(kv.CopysetsVersion - 1)
-		testkit.Must(t, New(c.config()).Migrate(t.Context(), c.first))
+		testkit.Must(t, new(Controller).Init(c.config()).Migrate(t.Context(), c.first))
 		_, stop := c.run()
 		time.Sleep(time.Hour)
 		stop()
@@ -57,7 +57,7 @@ func TestAMigrationAloneMovesNoData(t *testing.T) {
 		}
 		c.join(c.newNode(8))
 		c.expectScattered("after a node has joined", true)
-		testkit.Must(t, New(c.config()).regroup(t.Context()))
+		testkit.Must(t, new(Controller).Init(c.config()).regroup(t.Context()))
 		c.healFor(time.Minute)
 		c.expectScattered("after regrouping", false)
 	})

@@ -122,7 +122,7 @@ func TestOnlyTheLeaderAnswers(t *testing.T) {
 func TestReplacementWithoutAMap(t *testing.T) {
 	c := startCluster(t, 3)
 	q := wire.NodeRequest{Op: wire.NodeReplace, Node: "n2", Addr: c.newNode(4).Addr}
-	if err := New(c.config()).admitNode(t.Context(), q); !errors.Is(err, peer.ErrNotLeader) {
+	if err := new(Controller).Init(c.config()).admitNode(t.Context(), q); !errors.Is(err, peer.ErrNotLeader) {
 		t.Errorf("got %v, want %v", err, peer.ErrNotLeader)
 	}
 }

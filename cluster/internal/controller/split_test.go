@@ -29,7 +29,7 @@ func TestTheNextLeaderFinishesASplit(t *testing.T) {
 		stop()
 		// Requests go to a controller that places no shards. One that runs could begin a move after the test has
 		// read the map, and then refuse the split.
-		controller := New(c.config())
+		controller := new(Controller).Init(c.config())
 		c.newNode(4)
 		testkit.Must(t, controller.addNode(t.Context(), "n4:7700"))
 		splits := []sharding.Shard{2, 7} // the second one splits the child of the first

@@ -53,7 +53,7 @@ func TestUsersAreAnnouncedBeforeTheDeadline(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
 				began := time.Now()
-				testkit.Must(t, change(ctx, New(cfg)))
+				testkit.Must(t, change(ctx, new(Controller).Init(cfg)))
 				if took := time.Since(began); took >= timeout || took > time.Second {
 					t.Errorf("%s took %v with a timeout of %v, want less than that, and at most a second", name, took, timeout)
 				}

@@ -68,13 +68,14 @@ type Balancer struct {
 	stopping   atomic.Bool
 }
 
-// New returns a balancer. It has no goroutines.
-func New(cfg Config) *Balancer {
-	return &Balancer{
+// Init prepares a zero Balancer, and returns it. A Balancer has no goroutines.
+func (b *Balancer) Init(cfg Config) *Balancer {
+	*b = Balancer{
 		cfg: cfg, led: make(map[sharding.Shard]ledShard), unreachable: make(map[raft.ServerID]time.Time),
 		churn: electionChurn{seen: make(map[sharding.Shard]termLeader)}, evacuateAfter: make(map[sharding.Shard]time.Time),
 		postponed: postponements{shards: make(map[sharding.Shard]postponement)},
 	}
+	return b
 }
 
 func (b *Balancer) self() raft.ServerID { return b.cfg.Peers.Self().Server }

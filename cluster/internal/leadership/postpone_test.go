@@ -8,7 +8,7 @@ import (
 
 func TestAPostponementEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := New(Config{})
+		b := new(Balancer).Init(Config{})
 		for range 2 { // a later move of the same shard waits as long
 			began := time.Now()
 			for b.postponed.extend(1) && time.Since(began) < 2*time.Hour {

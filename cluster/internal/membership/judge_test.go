@@ -62,7 +62,7 @@ func lone(t *testing.T, id sharding.NodeID, addr string, script hellos) *Member 
 		},
 		Serve: func(context.Context, byte, []byte) ([]byte, error) { return nil, nil },
 	})
-	return New(Config{
+	return new(Member).Init(Config{
 		Expect: 3, ExpectSetting: "bootstrap_expect", Replicas: 3,
 		Dir: dir, Processes: processes, Peers: peers, Network: script, Logger: slog.New(slog.DiscardHandler),
 	})

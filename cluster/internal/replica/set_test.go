@@ -106,7 +106,8 @@ func newSet(t *testing.T) *Set {
 	peers.m.Store(m)
 	confirmer := readindex.New(datadir.ServerOf(self), nil)
 	t.Cleanup(confirmer.Close)
-	s, err := NewSet(Config{
+	s := new(Set)
+	err = s.Init(Config{
 		Catalogue: catalogue, Store: store, Logs: logs, Votes: votes, Applied: applied, JournalBytes: 1 << 30, Writes: &memory.Budget{MaxBytes: 1 << 20},
 		Net:   raftnet.Config{Self: raft.ServerAddress(datadir.ServerOf(self)), Sender: nobody{}, DialBulk: nobody{}.DialBulk},
 		Peers: peers, Confirmer: confirmer, Founded: func() *datadir.Founding { return first }, MetaApplied: func() {},
