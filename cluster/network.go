@@ -21,6 +21,13 @@ func (t network) Call(ctx context.Context, to sharding.NodeID, method byte, requ
 	return t.n.trans.Call(ctx, string(to), method, request)
 }
 
+// Serve serves a call of this node to itself.
+func (t network) Serve(ctx context.Context, method byte, request []byte) ([]byte, error) {
+	return t.n.handle(ctx, t.n.trans.Self(), method, request)
+}
+
+func (t network) Connected(id sharding.NodeID) bool { return t.n.trans.CarrierTo(string(id)) != "" }
+
 func (t network) CallAddr(ctx context.Context, addr string, method byte, request []byte) ([]byte, certs.Identity, error) {
 	return t.n.trans.CallAddr(ctx, addr, method, request)
 }

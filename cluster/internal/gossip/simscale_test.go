@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -130,29 +131,38 @@ func (c *simCluster) newPeers(node sharding.Node) *peer.Nodes {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	meta := c.m.Meta
-	peers := peer.New(peer.Config{
-		Self: peer.Self{Name: node.ID, Addr: node.Addr}, Coordinator: router,
-		Connected: func(id sharding.NodeID) bool {
-			_, runs := c.peers.Load(id)
-			return runs
-		},
-		Call: func(ctx context.Context, id sharding.NodeID, _ byte, request []byte) ([]byte, error) {
-			time.Sleep(time.Millisecond)
-			other, runs := c.peers.Load(id)
-			if !runs {
-				return nil, fmt.Errorf("%s does not answer", id)
-			}
-			answer, err := other.(*peer.Nodes).ServeMap(ctx, request)
-			if meta.Holds(id) {
-				c.served.Add(int64(len(answer)))
-			}
-			return answer, err
-		},
-	})
+	peers := peer.New(peer.Config{Self: peer.Self{Name: node.ID, Addr: node.Addr}, Coordinator: router, Network: simPeers{c, c.m.Meta}})
 	peers.UseMap(c.m)
 	c.peers.Store(node.ID, peers)
 	return peers
+}
+
+// simPeers answers a node's requests for maps.
+type simPeers struct {
+	c    *simCluster
+	meta sharding.Group
+}
+
+func (p simPeers) Connected(id sharding.NodeID) bool {
+	_, runs := p.c.peers.Load(id)
+	return runs
+}
+
+func (p simPeers) Call(ctx context.Context, id sharding.NodeID, _ byte, request []byte) ([]byte, error) {
+	time.Sleep(time.Millisecond)
+	other, runs := p.c.peers.Load(id)
+	if !runs {
+		return nil, fmt.Errorf("%s does not answer", id)
+	}
+	answer, err := other.(*peer.Nodes).ServeMap(ctx, request)
+	if p.meta.Holds(id) {
+		p.c.served.Add(int64(len(answer)))
+	}
+	return answer, err
+}
+
+func (simPeers) Serve(context.Context, byte, []byte) ([]byte, error) {
+	return nil, errors.ErrUnsupported
 }
 
 // followMaps fetches maps like the control goroutine of a node outside the meta group.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/cluster/internal/peer/peertest"
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
@@ -40,6 +41,8 @@ func (f fakeNodes) Alive(id sharding.NodeID) bool { return !f[id].dead }
 func (f fakeNodes) Addr(id sharding.NodeID) (string, bool) { return "h:" + string(id[1:]), f.Alive(id) }
 
 func (f fakeNodes) MapEpoch(id sharding.NodeID) (uint64, bool) { return f[id].epoch, f.Alive(id) }
+
+func (fakeNodes) Ahead(uint64) []sharding.NodeID { return nil }
 
 func (f fakeNodes) call(_ context.Context, id sharding.NodeID, method byte, _ []byte) ([]byte, error) {
 	n := f[id]
@@ -72,7 +75,7 @@ func newBalancerWith(t *testing.T, others fakeNodes, view health.View) (*Balance
 		t.Fatal(err)
 	}
 	router.UseHealth(view)
-	nodes := peer.New(peer.Config{Self: peer.Self{Name: "n1", Server: serverOf(m, "n1"), Storage: 1}, Call: others.call, Hints: others, Coordinator: router})
+	nodes := peer.New(peer.Config{Self: peer.Self{Name: "n1", Server: serverOf(m, "n1"), Storage: 1}, Network: peertest.Network(others.call), Gossip: others, Coordinator: router})
 	nodes.UseMap(m)
 	m = m.WithAddr("n2", "h:2") // it has just moved
 	nodes.UseMap(m)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/cluster/internal/peer/peertest"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
@@ -56,11 +57,10 @@ func lone(t *testing.T, id sharding.NodeID, addr string, script hellos) *Member 
 	testkit.Must(t, err)
 	peers := peer.New(peer.Config{
 		Self: peer.Self{Name: id, Storage: dir.Identity().Storage, Addr: addr}, Coordinator: router,
-		Call: func(ctx context.Context, id sharding.NodeID, method byte, request []byte) ([]byte, error) {
+		Network: peertest.Network(func(ctx context.Context, id sharding.NodeID, method byte, request []byte) ([]byte, error) {
 			b, _, err := script.CallAddr(ctx, string(id), method, request)
 			return b, err
-		},
-		Serve: func(context.Context, byte, []byte) ([]byte, error) { return nil, nil },
+		}),
 	})
 	return new(Member).Init(Config{
 		Expect: 3, ExpectSetting: "bootstrap_expect", Replicas: 3,

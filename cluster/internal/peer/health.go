@@ -29,12 +29,11 @@ func (n *Nodes) ServeHealth(request []byte) ([]byte, error) {
 // each other too, because a slow node's own replica may be the last to learn that it is slow.
 func (n *Nodes) AskHealth(ctx context.Context, request []byte) ([]byte, error) {
 	m := n.Map()
-	if m == nil || n.cfg.Leader(sharding.Meta) == n.cfg.Self.Name {
+	if m == nil || n.cfg.Replicas.Leader(sharding.Meta) == n.cfg.Self.Name {
 		return nil, nil
 	}
 	others := slices.DeleteFunc(slices.Clone(m.Meta.Replicas), func(id sharding.NodeID) bool {
-		_, alive := n.cfg.Hints.Addr(id)
-		return id == n.cfg.Self.Name || !alive && !n.cfg.Connected(id)
+		return id == n.cfg.Self.Name || !n.Reachable(id)
 	})
 	if len(others) == 0 {
 		return nil, nil

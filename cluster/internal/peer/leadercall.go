@@ -78,12 +78,12 @@ func DecodeSplitRequest(b []byte) (s, child sharding.Shard, first uint16, err er
 
 // NotLeader returns the reply for a shard that this node does not lead.
 func (n *Nodes) NotLeader(s sharding.Shard) Reply {
-	return Reply{Kind: ReplyNotLeader, Text: string(n.cfg.Leader(s))}
+	return Reply{Kind: ReplyNotLeader, Text: string(n.cfg.Replicas.Leader(s))}
 }
 
 // CallLeader calls the leader of a shard, which it finds like Coordinator.AskLeaderOnce.
 func (n *Nodes) CallLeader(ctx context.Context, s sharding.Shard, method byte, request []byte) (v Reply, err error) {
-	err = n.cfg.Coordinator.AskLeaderOnce(ctx, s, n.cfg.Leader(s), func(ctx context.Context, node sharding.NodeID) (wire.Status, sharding.NodeID, error) {
+	err = n.cfg.Coordinator.AskLeaderOnce(ctx, s, n.cfg.Replicas.Leader(s), func(ctx context.Context, node sharding.NodeID) (wire.Status, sharding.NodeID, error) {
 		b, err := n.Call(ctx, node, method, request)
 		if err == nil {
 			v, err = DecodeReply(b)
@@ -115,7 +115,7 @@ func (n *Nodes) Answer(s sharding.Shard, text string, err error) ([]byte, error)
 	switch {
 	case errors.Is(err, kv.ErrMalformed):
 		return nil, err
-	case errors.Is(err, ErrNotLeader), err != nil && n.cfg.Leader(s) != n.cfg.Self.Name:
+	case errors.Is(err, ErrNotLeader), err != nil && n.cfg.Replicas.Leader(s) != n.cfg.Self.Name:
 		v = n.NotLeader(s)
 	case err != nil:
 		v = Reply{Kind: ReplyWait, Text: err.Error()}
@@ -125,5 +125,5 @@ func (n *Nodes) Answer(s sharding.Shard, text string, err error) ([]byte, error)
 
 // Leader returns the presumed leader of a shard, or a node that may know it.
 func (n *Nodes) Leader(s sharding.Shard) sharding.NodeID {
-	return cmp.Or(n.cfg.Leader(s), n.cfg.Coordinator.Leader(s))
+	return cmp.Or(n.cfg.Replicas.Leader(s), n.cfg.Coordinator.Leader(s))
 }

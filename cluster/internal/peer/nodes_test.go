@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
@@ -45,32 +46,41 @@ func (c fakeCluster) open(t *testing.T, leader sharding.NodeID) *Nodes {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n = New(Config{
-		Self: Self{Name: "n1"},
-		Call: func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
-			if node == "n1" {
-				t.Error("n1 called itself over the network")
-			}
-			return c.call(ctx, node, method, request)
-		},
-		Serve: func(ctx context.Context, method byte, request []byte) ([]byte, error) {
-			return c.call(ctx, "n1", method, request)
-		},
-		Connected: func(sharding.NodeID) bool { return true },
-		Leader:    func(sharding.Shard) sharding.NodeID { return leader },
-		Founders: func() []sharding.Node {
-			return []sharding.Node{{ID: "n1", Addr: "old:1"}, {ID: "n2", Addr: "old:2"}, {ID: "n3", Addr: "old:3"}}
-		},
-		Hints:       hints{"n2": "new:2"},
-		Coordinator: router,
-	})
+	self := fakeSelf{t, c, leader}
+	n = New(Config{Self: Self{Name: "n1"}, Network: self, Replicas: self, Dir: self, Gossip: hints{"n2": "new:2"}, Coordinator: router})
 	n.Advertise("h:1")
 	return n
+}
+
+// fakeSelf is the rest of node n1.
+type fakeSelf struct {
+	t       *testing.T
+	cluster fakeCluster
+	leader  sharding.NodeID
+}
+
+func (s fakeSelf) Call(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
+	if node == "n1" {
+		s.t.Error("n1 called itself over the network")
+	}
+	return s.cluster.call(ctx, node, method, request)
+}
+
+func (s fakeSelf) Serve(ctx context.Context, method byte, request []byte) ([]byte, error) {
+	return s.cluster.call(ctx, "n1", method, request)
+}
+
+func (fakeSelf) Connected(sharding.NodeID) bool          { return true }
+func (s fakeSelf) Leader(sharding.Shard) sharding.NodeID { return s.leader }
+
+func (fakeSelf) Founded() *datadir.Founding {
+	return &datadir.Founding{Nodes: []sharding.Node{{ID: "n1", Addr: "old:1"}, {ID: "n2", Addr: "old:2"}, {ID: "n3", Addr: "old:3"}}}
 }
 
 type hints map[sharding.NodeID]string
 
 func (h hints) Addr(id sharding.NodeID) (string, bool) { addr, ok := h[id]; return addr, ok }
+func (hints) Ahead(uint64) []sharding.NodeID           { return nil }
 
 // answers returns a handler that always gives the same reply, and records that it was asked.
 func answers(asked *[]sharding.NodeID, id sharding.NodeID, v Reply) func(byte, []byte) ([]byte, error) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/cluster/internal/peer/peertest"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -29,7 +30,7 @@ func TestReadsShareRequestsForIndexes(t *testing.T) {
 			time.Sleep(time.Millisecond)
 			return answer, d.Finish()
 		}
-		s := New(Config{Peers: peer.New(peer.Config{Self: peer.Self{Name: "n1"}, Call: leader})})
+		s := New(Config{Peers: peer.New(peer.Config{Self: peer.Self{Name: "n1"}, Network: peertest.Network(leader)})})
 		var all sync.WaitGroup
 		for i, request := range []uint64{1, 3, 2, 3} {
 			shard := []sharding.Shard{1, 1, 2, 1}[i]

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/cluster/internal/peer/peertest"
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
@@ -103,9 +104,9 @@ func serving(t *testing.T, peers func(method byte) ([]byte, error)) (*Server, *f
 	testkit.Must(t, err)
 	nodes := peer.New(peer.Config{
 		Self: peer.Self{Name: "n1"}, Coordinator: router,
-		Call: func(_ context.Context, _ sharding.NodeID, method byte, _ []byte) ([]byte, error) {
+		Network: peertest.Network(func(_ context.Context, _ sharding.NodeID, method byte, _ []byte) ([]byte, error) {
 			return peers(method)
-		},
+		}),
 	})
 	m, err := sharding.Found(1, []sharding.Node{{ID: "n1", Storage: 1, Addr: "h:1"}, {ID: "n2", Storage: 2, Addr: "h:2"}}, 1, 2)
 	testkit.Must(t, err)
