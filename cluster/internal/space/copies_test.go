@@ -28,7 +28,7 @@ func TestCopiesMayUseTheSpaceOfAFullDisk(t *testing.T) {
 		d := newTestDisk(t)
 		d.take(100, 100)
 		d.take(c.used, 100)
-		p := &Peers{Self: "n1", Disk: d.Disk, Alive: func(sharding.NodeID) bool { return true }}
+		p := &Peers{Self: "n1", Disk: d.Disk, Nodes: fakeNodes{}}
 		p.update(func(all map[sharding.NodeID]report) {
 			all["n2"] = report{state: c.others, at: time.Now()}
 			all["n3"] = all["n2"]

@@ -37,19 +37,23 @@ const (
 
 // Config is what a Disk needs from its node.
 type Config struct {
-	Path   string // the reserve file, in the data directory
-	Kept   int64  // the setting disk_reserve_bytes; 0: the default
-	Shared bool   // other nodes use the same disk, so the default of the reserve file is small
-	Logger *slog.Logger
-	Events event.Recorder
-	// Largest describes the largest buckets for the warnings of Run, or returns "". It may be nil.
-	Largest func() string
+	Path    string // the reserve file, in the data directory
+	Kept    int64  // the setting disk_reserve_bytes; 0: the default
+	Shared  bool   // other nodes use the same disk, so the default of the reserve file is small
+	Logger  *slog.Logger
+	Events  event.Recorder
+	Buckets buckets // for the warnings of Run; may be nil
 	// KeptLog takes space only while nothing else needs it; see keptlog.go. It may be nil.
 	KeptLog releasable
 	// Simulated is the disk of a simulated node; nil in production.
 	Simulated simhost.Disk
 
 	measure func(dir string) (diskspace.Usage, error) // for tests; nil: diskspace.Of
+}
+
+type buckets interface {
+	// LargestBuckets describes the largest buckets, or returns "".
+	LargestBuckets() string
 }
 
 // Use is what the node's stores need of the disk.
@@ -279,8 +283,8 @@ func (d *Disk) log() {
 		if s.State.Full() {
 			args = append(args, "to_free", inMiB(d.limits.hysteresis()-d.room))
 		}
-		if d.cfg.Largest != nil {
-			args = append(args, "largest_buckets", cmp.Or(d.cfg.Largest(), "unknown"))
+		if d.cfg.Buckets != nil {
+			args = append(args, "largest_buckets", cmp.Or(d.cfg.Buckets.LargestBuckets(), "unknown"))
 		}
 		d.cfg.Logger.Warn(stateMessages[s.State], args...)
 	}

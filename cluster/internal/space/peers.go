@@ -33,13 +33,17 @@ const MissingVoter sharding.NodeID = ""
 type Peers struct {
 	Self   sharding.NodeID
 	Disk   *Disk
-	Nodes  func() []sharding.NodeID   // returns the members of the cluster
-	Alive  func(sharding.NodeID) bool // reports whether another node is reachable
-	Tell   func(ctx context.Context, node sharding.NodeID, report []byte)
+	Nodes  nodes
 	Faults *fault.Injector // nil in production
 
 	mu      sync.Mutex                                 // held while reports is replaced
 	reports atomic.Pointer[map[sharding.NodeID]report] // reports from full nodes; nil if there are none
+}
+
+type nodes interface {
+	Known() []sharding.NodeID // the members of the cluster
+	Reachable(sharding.NodeID) bool
+	Call(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
 }
 
 // report is a node's account of its disk.
@@ -84,9 +88,9 @@ func (p *Peers) tellAll(ctx context.Context, s coordinator.DiskStatus) {
 	ctx, cancel := context.WithTimeout(ctx, reportEvery)
 	defer cancel()
 	b := binary.BigEndian.AppendUint64(kv.AppendString([]byte{peer.WireVersion}, string(s.State)), uint64(s.Free))
-	wait.Each(slices.All(p.Nodes()), func(_ int, node sharding.NodeID) {
+	wait.Each(slices.All(p.Nodes.Known()), func(_ int, node sharding.NodeID) {
 		if node != p.Self {
-			p.Tell(ctx, node, b)
+			_, _ = p.Nodes.Call(ctx, node, peer.MethodDisk, b) // Run repeats it
 		}
 	})
 }
@@ -140,7 +144,7 @@ func (p *Peers) Exhausted(node sharding.NodeID) bool {
 func (p *Peers) hasMajority(voters []sharding.NodeID, fit func(sharding.NodeID) bool) bool {
 	n := 0
 	for _, node := range voters {
-		if node != MissingVoter && fit(node) && (node == p.Self || p.Alive(node)) {
+		if node != MissingVoter && fit(node) && (node == p.Self || p.Nodes.Reachable(node)) {
 			n++
 		}
 	}

@@ -194,12 +194,14 @@ func TestAMajorityDecides(t *testing.T) {
 				d.take(ok, ok)
 				d.take(max(c.used[i], ok), ok)
 				nodes = append(nodes, &Peers{
-					Self: name, Disk: d.Disk, Nodes: voters,
-					Alive: func(id sharding.NodeID) bool { return c.used[slices.Index(names, id)] != down },
-					Tell: func(_ context.Context, to sharding.NodeID, report []byte) {
-						if err := nodes[slices.Index(names, to)].ServeReport(name, report); err != nil {
-							t.Error(err)
-						}
+					Self: name, Disk: d.Disk, Nodes: fakeNodes{
+						known: voters(),
+						down:  func(id sharding.NodeID) bool { return c.used[slices.Index(names, id)] == down },
+						tell: func(to sharding.NodeID, report []byte) {
+							if err := nodes[slices.Index(names, to)].ServeReport(name, report); err != nil {
+								t.Error(err)
+							}
+						},
 					},
 				})
 			}
@@ -235,12 +237,14 @@ func TestNodesLearnThatADiskHasRoomAgain(t *testing.T) {
 			var cutOff atomic.Bool
 			var sent atomic.Int64
 			follower := &Peers{
-				Self: "n2", Disk: d.Disk, Nodes: func() []sharding.NodeID { return []sharding.NodeID{"n1", "n2"} },
-				Tell: func(_ context.Context, _ sharding.NodeID, report []byte) {
-					sent.Add(1)
-					if !cutOff.Load() && leader.ServeReport("n2", report) != nil {
-						t.Error("the report is invalid")
-					}
+				Self: "n2", Disk: d.Disk, Nodes: fakeNodes{
+					known: []sharding.NodeID{"n1", "n2"},
+					tell: func(_ sharding.NodeID, report []byte) {
+						sent.Add(1)
+						if !cutOff.Load() && leader.ServeReport("n2", report) != nil {
+							t.Error("the report is invalid")
+						}
+					},
 				},
 			}
 			ctx, stop := context.WithCancel(t.Context())
@@ -283,7 +287,7 @@ func TestAnExhaustedNodeFollowsTheMap(t *testing.T) {
 	d := newTestDisk(t)
 	d.take(100, 100)
 	d.take(240, 100)
-	p := &Peers{Self: "n1", Disk: d.Disk, Alive: func(id sharding.NodeID) bool { return id != "n4" }}
+	p := &Peers{Self: "n1", Disk: d.Disk, Nodes: fakeNodes{down: func(id sharding.NodeID) bool { return id == "n4" }}}
 	voters := []sharding.NodeID{"n1", "n2", "n3"}
 	for _, c := range []struct {
 		g      sharding.Group
@@ -299,4 +303,18 @@ func TestAnExhaustedNodeFollowsTheMap(t *testing.T) {
 			t.Errorf("%+v: paused is %v", c.g, got)
 		}
 	}
+}
+
+type fakeNodes struct {
+	known []sharding.NodeID
+	down  func(sharding.NodeID) bool // nil: all are reachable
+	tell  func(to sharding.NodeID, report []byte)
+}
+
+func (f fakeNodes) Known() []sharding.NodeID          { return f.known }
+func (f fakeNodes) Reachable(id sharding.NodeID) bool { return f.down == nil || !f.down(id) }
+
+func (f fakeNodes) Call(_ context.Context, to sharding.NodeID, _ byte, report []byte) ([]byte, error) {
+	f.tell(to, report)
+	return nil, nil
 }
