@@ -22,7 +22,7 @@ func (g *metricsSnapshot) vitals() health.Report {
 func perLink(of func(health.Link) float64) func(*metricsSnapshot) []sample {
 	return func(g *metricsSnapshot) (all []sample) {
 		links := g.vitals().Links
-		for _, id := range append(g.node.probeTargets(), g.node.self.Name) { // so that a single node has the metric too
+		for _, id := range append(g.node.peers.ProbeTargets(), g.node.self.Name) { // so that a single node has the metric too
 			all = append(all, sample{of(links[id]), []string{string(id)}})
 		}
 		return all

@@ -40,3 +40,12 @@ func (n *Nodes) AskHealth(ctx context.Context, request []byte) ([]byte, error) {
 	}
 	return n.Call(ctx, others[rand.N(len(others))], wire.MethodHealth, request)
 }
+
+// ProbeTargets returns the peers whose links this node measures.
+func (n *Nodes) ProbeTargets() []sharding.NodeID {
+	m := n.Map()
+	if m == nil {
+		return nil
+	}
+	return health.ProbeTargets(m, n.Health(), n.cfg.Self.Name)
+}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/internal/durable"
 	"github.com/manykv/manykv/internal/health"
+	"github.com/manykv/manykv/internal/simhost"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -32,7 +33,7 @@ type diskProbe struct {
 	began   atomic.Pointer[time.Time] // the start of the sync in progress; nil if there is none
 }
 
-func (p *diskProbe) run(ctx context.Context, sync func() error) {
+func (p *diskProbe) run(ctx context.Context, d disk) {
 	for range wait.Every(ctx, health.SampleInterval) {
 		fastest, written := p.journal.take()
 		if !written {
@@ -41,7 +42,7 @@ func (p *diskProbe) run(ctx context.Context, sync func() error) {
 		for i := 0; i < syncAttempts && fastest > fastSync && ctx.Err() == nil; i++ {
 			began := time.Now()
 			p.began.Store(&began)
-			_ = sync() // the stores deal with a full or broken disk when their own writes fail
+			_ = d.Sync() // the stores deal with a full or broken disk when their own writes fail
 			fastest = min(fastest, time.Since(began))
 			if fastest > hangingSync { // the other attempts may take many samples
 				p.fastest.Store(int64(fastest))
@@ -62,9 +63,19 @@ func (p *diskProbe) delay() time.Duration {
 	return time.Duration(p.fastest.Load())
 }
 
-// SyncFile overwrites and syncs the first block of a file, which it creates if necessary.
-func SyncFile(path string) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+// ProbeFile is the file with which a node measures its disk.
+type ProbeFile struct {
+	Path      string
+	Simulated simhost.Disk // nil in production
+}
+
+// Sync overwrites and syncs the first block of the file, which it creates if necessary.
+func (p ProbeFile) Sync() error {
+	if p.Simulated != nil {
+		p.Simulated.BeforeSync()
+		return nil
+	}
+	f, err := os.OpenFile(p.Path, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}

@@ -17,15 +17,33 @@ import (
 
 // Config is what a Monitor needs from its node.
 type Config struct {
-	Sync    func() error             // writes a little to the disk, durably
-	Health  func() health.View       // returns the newest view
-	Targets func() []sharding.NodeID // returns the peers to probe
-	Call    func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
-	Packets func(node string) transport.PacketCounts
-	Traffic func() uint64                         // returns the bytes sent and received so far
-	Send    func(context.Context, *health.Report) // takes a report to the leader of the meta group
-	Root    fs.FS                                 // the root of the file system, for the CPU quota
-	Logger  *slog.Logger
+	Disk       disk
+	Peers      peers
+	Network    network
+	Controller controller
+	Root       fs.FS // the root of the file system, for the CPU quota
+	Logger     *slog.Logger
+}
+
+type disk interface {
+	// Sync writes a little to the disk, durably.
+	Sync() error
+}
+
+type peers interface {
+	Health() health.View
+	ProbeTargets() []sharding.NodeID
+	Call(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
+}
+
+type network interface {
+	PacketsWith(node string) transport.PacketCounts
+	Stats() transport.Stats
+}
+
+type controller interface {
+	// SendReport takes a report to the leader of the meta group.
+	SendReport(context.Context, *health.Report)
 }
 
 // Monitor measures a node. The zero value is ready to run.
@@ -47,9 +65,9 @@ func (m *Monitor) Run(ctx context.Context, cfg Config) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	all.Go(func() { m.watchTimer(ctx) })
-	all.Go(func() { m.disk.run(ctx, cfg.Sync) })
+	all.Go(func() { m.disk.run(ctx, cfg.Disk) })
 	reported := signal.NewFlag()
-	all.Go(func() { m.sendReports(ctx, reported, cfg.Send) })
+	all.Go(func() { m.sendReports(ctx, reported, cfg.Controller) })
 	var (
 		window  health.Window
 		padding health.Padding
@@ -63,7 +81,7 @@ func (m *Monitor) Run(ctx context.Context, cfg Config) {
 		if !fired || now.at.Sub(before.at) < health.SampleInterval/4 { // ticks bunch up after a pause
 			continue
 		}
-		bytes := padding.Next(sample, cfg.Health())
+		bytes := padding.Next(sample, cfg.Peers.Health())
 		sample = health.Sample{Processor: lateness, Disk: m.disk.delay(), Work: now.since(before)}
 		sample.Work.MaxCores = quota.maxCores()
 		sample.Probes = links.probeAll(ctx, bytes)
@@ -76,11 +94,11 @@ func (m *Monitor) Run(ctx context.Context, cfg Config) {
 }
 
 // sendReports sends one report at a time, and skips those that a congested link has made outdated.
-func (m *Monitor) sendReports(ctx context.Context, reported signal.Flag, send func(context.Context, *health.Report)) {
+func (m *Monitor) sendReports(ctx context.Context, reported signal.Flag, to controller) {
 	for {
 		select {
 		case <-reported:
-			send(ctx, m.Report())
+			to.SendReport(ctx, m.Report())
 		case <-ctx.Done():
 			return
 		}
@@ -110,7 +128,8 @@ type usage struct {
 }
 
 func readUsage(cfg Config) usage {
-	u := usage{at: time.Now(), netBytes: cfg.Traffic()}
+	s := cfg.Network.Stats()
+	u := usage{at: time.Now(), netBytes: s.BytesIn + s.BytesOut + s.BulkIn + s.BulkOut}
 	u.processor, u.diskBytes = processUsage()
 	return u
 }

@@ -3,6 +3,7 @@ package vitals
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"sync/atomic"
 	"testing"
 	"testing/fstest"
@@ -16,22 +17,38 @@ import (
 	"github.com/manykv/manykv/transport"
 )
 
+// fakeNode is the node that a monitor measures.
+type fakeNode struct {
+	root    fs.FS
+	view    health.View
+	targets []sharding.NodeID
+	sync    func() error
+	packets func(node string) transport.PacketCounts
+	call    func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
+	report  *health.Report // the last one that was sent
+}
+
+func (n *fakeNode) Sync() error                                    { return n.sync() }
+func (n *fakeNode) Health() health.View                            { return n.view }
+func (n *fakeNode) ProbeTargets() []sharding.NodeID                { return n.targets }
+func (n *fakeNode) PacketsWith(node string) transport.PacketCounts { return n.packets(node) }
+func (n *fakeNode) Stats() transport.Stats                         { return transport.Stats{} }
+func (n *fakeNode) SendReport(_ context.Context, r *health.Report) { n.report = r }
+
+func (n *fakeNode) Call(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
+	return n.call(ctx, node, method, request)
+}
+
 // measure runs a monitor for ten seconds of virtual time, and returns the last report that it sent.
-func measure(t *testing.T, edit func(context.Context, *Monitor, *Config)) (last *health.Report) {
+func measure(t *testing.T, edit func(context.Context, *Monitor, *fakeNode)) (last *health.Report) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second-time.Millisecond)
 		defer cancel()
-		cfg := Config{
-			Sync:    func() error { return nil },
-			Health:  func() health.View { return health.View{} },
-			Targets: func() []sharding.NodeID { return nil },
-			Traffic: func() uint64 { return 0 },
-			Send:    func(_ context.Context, r *health.Report) { last = r },
-			Root:    fstest.MapFS{},
-		}
+		node := &fakeNode{root: fstest.MapFS{}, sync: func() error { return nil }}
 		var m Monitor
-		edit(ctx, &m, &cfg)
-		m.Run(ctx, cfg)
+		edit(ctx, &m, node)
+		m.Run(ctx, Config{Disk: node, Peers: node, Network: node, Controller: node, Root: node.root})
+		last = node.report
 	})
 	return last
 }
@@ -48,9 +65,9 @@ func TestDisksAreJudgedByTheirFastestSyncs(t *testing.T) {
 		"no probe needed":     {journal: 2 * ms, probes: []time.Duration{ms}, want: 2 * ms},
 		"hanging":             {probes: []time.Duration{time.Hour}, want: 5 * time.Second},
 	} {
-		r := measure(t, func(ctx context.Context, m *Monitor, cfg *Config) {
+		r := measure(t, func(ctx context.Context, m *Monitor, n *fakeNode) {
 			calls := 0
-			cfg.Sync = func() error {
+			n.sync = func() error {
 				wait.For(ctx, c.probes[calls%len(c.probes)])
 				calls++
 				return nil
@@ -69,16 +86,16 @@ func TestDisksAreJudgedByTheirFastestSyncs(t *testing.T) {
 
 func TestProbesTellLinksApart(t *testing.T) {
 	var received atomic.Int64
-	r := measure(t, func(_ context.Context, _ *Monitor, cfg *Config) {
+	r := measure(t, func(_ context.Context, _ *Monitor, n *fakeNode) {
 		began := time.Now()
-		cfg.Targets = func() []sharding.NodeID { return []sharding.NodeID{"thin", "lossy", "distant", "congested", "cut"} }
-		cfg.Packets = func(node string) (c transport.PacketCounts) {
+		n.targets = []sharding.NodeID{"thin", "lossy", "distant", "congested", "cut"}
+		n.packets = func(node string) (c transport.PacketCounts) {
 			if node == "congested" {
 				c.Received = received.Add(1)
 			}
 			return c
 		}
-		cfg.Call = func(ctx context.Context, node sharding.NodeID, _ byte, request []byte) ([]byte, error) {
+		n.call = func(ctx context.Context, node sharding.NodeID, _ byte, request []byte) ([]byte, error) {
 			counts, took := transport.PacketCounts{Sent: time.Since(began).Truncate(time.Second).Milliseconds()}, time.Hour
 			switch node {
 			case "thin":
@@ -126,16 +143,16 @@ func TestALongerRouteReplacesTheKnownDistance(t *testing.T) {
 			if c.slow {
 				view = view.With("n2", health.Node{Slow: health.Slowness{Cause: health.Network}})
 			}
-			p := prober{cfg: Config{
-				Health:  func() health.View { return view },
-				Targets: func() []sharding.NodeID { return []sharding.NodeID{"n2"} },
-				Packets: func(string) transport.PacketCounts { return transport.PacketCounts{} },
-				Call: func(_ context.Context, _ sharding.NodeID, _ byte, request []byte) ([]byte, error) {
+			node := &fakeNode{
+				view: view, targets: []sharding.NodeID{"n2"},
+				packets: func(string) transport.PacketCounts { return transport.PacketCounts{} },
+				call: func(_ context.Context, _ sharding.NodeID, _ byte, request []byte) ([]byte, error) {
 					calls++
 					time.Sleep(roundTrips[calls%len(roundTrips)])
 					return ServeProbe(request, transport.PacketCounts{})
 				},
-			}}
+			}
+			p := prober{cfg: Config{Peers: node, Network: node}}
 			for range 60 {
 				p.probeAll(t.Context(), 0)
 			}

@@ -45,7 +45,7 @@ func (p *prober) probeAll(ctx context.Context, padding int) map[sharding.NodeID]
 	wait.For(ctx, rand.N(health.SampleInterval-probeTimeout)) // a periodic load must not make a queue look steady
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	targets := p.cfg.Targets()
+	targets := p.cfg.Peers.ProbeTargets()
 	links := make(map[sharding.NodeID]*link)
 	for _, id := range targets {
 		links[id] = p.links[id]
@@ -68,7 +68,7 @@ func (p *prober) probeAll(ctx context.Context, padding int) map[sharding.NodeID]
 // probe makes an empty call, and then a padded one. A timeout counts as a measurement if other data
 // arrives from the peer meanwhile: the link is then congested, not cut.
 func (p *prober) probe(ctx context.Context, id sharding.NodeID, padding int) (result health.Probe, alive bool) {
-	l, here := p.links[id], p.cfg.Packets(string(id))
+	l, here := p.links[id], p.cfg.Network.PacketsWith(string(id))
 	result.Out = increase(l.here, here)
 	l.here = here
 	began := time.Now()
@@ -78,7 +78,7 @@ func (p *prober) probe(ctx context.Context, id sharding.NodeID, padding int) (re
 		result.In = increase(l.there, there)
 		l.there = there
 		l.roundTrips = append(l.roundTrips[max(0, len(l.roundTrips)+1-keptRoundTrips):], result.RoundTrip)
-		if p.cfg.Health().Nodes[id].Slow.Cause != health.Network { // a full queue can be steady for a while, too
+		if p.cfg.Peers.Health().Nodes[id].Slow.Cause != health.Network { // a full queue can be steady for a while, too
 			l.forgetShorterRoute()
 		}
 	}
@@ -86,7 +86,7 @@ func (p *prober) probe(ctx context.Context, id sharding.NodeID, padding int) (re
 		result.Shortest = slices.Min(l.roundTrips)
 	}
 	if err != nil {
-		return result, ctx.Err() != nil && p.cfg.Packets(string(id)).Received > here.Received
+		return result, ctx.Err() != nil && p.cfg.Network.PacketsWith(string(id)).Received > here.Received
 	}
 	if padding > 0 {
 		result.Transfer, err = p.transfer(ctx, id, padding, result.Shortest)
@@ -128,7 +128,7 @@ func (p *prober) transfer(ctx context.Context, id sharding.NodeID, padding int, 
 		return probeTimeout, err
 	}
 	first := time.Since(began)
-	if first < roundTrip+health.MinDelay/2 || first > 4*health.MinDelay && p.cfg.Health().Nodes[id].IsSlow() {
+	if first < roundTrip+health.MinDelay/2 || first > 4*health.MinDelay && p.cfg.Peers.Health().Nodes[id].IsSlow() {
 		return first, nil
 	}
 	if _, err := p.call(ctx, id, padding); err != nil {
@@ -149,7 +149,7 @@ func increase(before, after transport.PacketCounts) health.Packets {
 // call returns the peer's counts of the packets that it has sent to this node.
 func (p *prober) call(ctx context.Context, id sharding.NodeID, padding int) (transport.PacketCounts, error) {
 	request := kv.AppendBytes([]byte{peer.WireVersion}, make([]byte, padding))
-	answer, err := p.cfg.Call(ctx, id, peer.MethodProbe, request)
+	answer, err := p.cfg.Peers.Call(ctx, id, peer.MethodProbe, request)
 	if err != nil {
 		return transport.PacketCounts{}, err
 	}

@@ -23,7 +23,7 @@ func container(cpuMax string) fstest.MapFS {
 func TestReportsHaveTheCPUQuota(t *testing.T) {
 	threads := float64(runtime.GOMAXPROCS(0))
 	for cpuMax, want := range map[string]float64{"50000 100000": 0.5, "max 100000": threads, "900000000 100000": threads} {
-		r := measure(t, func(_ context.Context, _ *Monitor, cfg *Config) { cfg.Root = container(cpuMax) })
+		r := measure(t, func(_ context.Context, _ *Monitor, n *fakeNode) { n.root = container(cpuMax) })
 		if r.Work.MaxCores != want {
 			t.Errorf("%s: got %v cores, want %v", cpuMax, r.Work.MaxCores, want)
 		}
