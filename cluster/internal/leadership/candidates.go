@@ -100,7 +100,8 @@ func (b *Balancer) bestSuccessor(ctx context.Context, m *sharding.Map, r leading
 	return ids[0], nil
 }
 
-// Successor implements replica.Config.Successor.
+// Successor returns the voter that should replace a leader that cannot serve its shard, or "". The voter must have
+// committed minCommit.
 func (b *Balancer) Successor(ctx context.Context, r *replica.Replica, minCommit uint64) raft.ServerID {
 	to, err := b.bestSuccessor(ctx, b.cfg.Peers.Map(), r, handover{reason: steppingDown, minCommit: minCommit})
 	if err != nil {

@@ -59,7 +59,7 @@ func (s *Set) leaveGroup(ctx context.Context, g *sharding.Group) bool {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	if r := s.Get(g.Shard); r != nil && r.leadsOthers() { // callers cannot find a leader that the map lacks
-		r.noteTransfer(r.HandOver(ctx, r.cfg.Successor(ctx, r, r.minSuccessorCommit()))) // the next call tries again
+		r.noteTransfer(r.HandOver(ctx, r.cfg.Leadership.Successor(ctx, r, r.minSuccessorCommit()))) // the next call tries again
 		return false
 	}
 	leader := s.leaderStatus(ctx, g) // a removed server may never receive its removal

@@ -41,8 +41,8 @@ func (p proposer) Touched(ctx context.Context, commands [][]byte, maxBytes int) 
 	if fsm.IsDamage(err) {
 		return 0, nil // Append takes no commands now, so the caller looks for another leader
 	}
-	if copied > 0 && p.r.cfg.CheckCopies != nil {
-		err = p.r.cfg.CheckCopies(p.r.shard, int64(copied))
+	if copied > 0 && p.r.cfg.Room != nil {
+		err = p.r.cfg.Room.CheckCopies(p.r.shard, int64(copied))
 	}
 	return touched, err
 }

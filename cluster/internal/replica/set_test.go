@@ -110,7 +110,7 @@ func newSet(t *testing.T) *Set {
 	err = s.Init(Config{
 		Catalogue: catalogue, Store: store, Logs: logs, Votes: votes, Applied: applied, JournalBytes: 1 << 30, Writes: &memory.Budget{MaxBytes: 1 << 20},
 		Net:   raftnet.Config{Self: raft.ServerAddress(datadir.ServerOf(self)), Sender: nobody{}, DialBulk: nobody{}.DialBulk},
-		Peers: peers, Confirmer: confirmer, Founded: func() *datadir.Founding { return first }, MetaApplied: func() {},
+		Peers: peers, Confirmer: confirmer, Dir: founded{first}, MetaApplied: func() {},
 		Fatal: fatal, Logger: slog.New(slog.DiscardHandler),
 	})
 	testkit.Must(t, err)
@@ -182,3 +182,7 @@ func TestMetaReplicaOpensWithoutAMap(t *testing.T) {
 	testkit.Must(t, s.drop(sharding.Meta))
 	opens("after a drop", false)
 }
+
+type founded struct{ first *datadir.Founding }
+
+func (f founded) Founded() *datadir.Founding { return f.first }

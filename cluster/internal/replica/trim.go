@@ -33,10 +33,10 @@ func (s *Set) TrimJournal() error {
 
 // maxCarried returns how many bytes of live entries the journal may write again in order to free older ones.
 func (s *Set) maxCarried() int64 {
-	if s.cfg.Free == nil {
+	if s.cfg.Disk == nil {
 		return math.MaxInt64
 	}
-	return s.cfg.Free() / carriedShare
+	return s.cfg.Disk.Free() / carriedShare
 }
 
 func (s *Set) trimLog(shard sharding.Shard) error {

@@ -95,7 +95,7 @@ func TestASnapshotThatDidNotFitIsNotReadAgainAtOnce(t *testing.T) {
 			read  bool
 		}{{0, 100, true}, {10 * time.Minute, 110, false}, {0, 200, true}, {0, 200, false}, {backoffFactor * time.Minute, 200, true}} {
 			time.Sleep(c.pause)
-			r.cfg.Free = func() int64 { return c.free }
+			r.cfg.Disk = freeBytes(c.free)
 			var stream tooLarge
 			if _, err := r.Receive(10, 2, &stream); !errors.Is(err, fsm.ErrNoRoom) || stream.begun != c.read {
 				t.Errorf("%+v: read: %v, error %v", c, stream.begun, err)
@@ -103,3 +103,7 @@ func TestASnapshotThatDidNotFitIsNotReadAgainAtOnce(t *testing.T) {
 		}
 	})
 }
+
+type freeBytes int64
+
+func (f freeBytes) Free() int64 { return int64(f) }

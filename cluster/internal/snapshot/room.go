@@ -31,8 +31,8 @@ func (s *Store) TooLarge() bool { return s.backoff.Load() != nil }
 // stageIfRoom is stage, unless the snapshot is unlikely to fit.
 func (s *Store) stageIfRoom(minIndex uint64, data io.Reader) (state uint64, err error) {
 	var free int64
-	if s.cfg.Free != nil {
-		free = s.cfg.Free()
+	if s.cfg.Disk != nil {
+		free = s.cfg.Disk.Free()
 	}
 	began := time.Now()
 	if c := s.backoff.Load(); c != nil && began.Before(c.until) && free <= c.free+c.free/retryGrowth {

@@ -45,7 +45,11 @@ type Config struct {
 	Votes   *raftlog.ShardVotes // the notes are stored with them
 	Fatal   func(error)         // stops the node
 	Owner   owner
-	Free    func() int64 // returns the free disk space; may be nil
+	Disk    disk // may be nil
+}
+
+type disk interface {
+	Free() int64
 }
 
 // owner is the replica whose snapshots a Store takes and installs.
