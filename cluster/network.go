@@ -52,3 +52,5 @@ func (t network) DialBulk(ctx context.Context, node string) (net.Conn, error) {
 }
 
 func (t network) Gone(ctx context.Context, node string) bool { return t.n.trans.Gone(ctx, node) }
+
+func (t network) SetCluster(id uint64) { t.n.trans.SetCluster(id) }

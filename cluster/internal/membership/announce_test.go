@@ -57,7 +57,7 @@ func (n *node) write(t *testing.T) (record uint64) {
 	t.Helper()
 	testkit.Must(t, n.c.Admin.CreateBucket(t.Context(), "new"))
 	time.Sleep(2*membership.AnnounceEvery + moment) // snapshots of disks may be only seconds apart
-	return n.cfg.LastRecord()
+	return n.cfg.Journal.LastRecord()
 }
 
 func TestAnOutdatedCopyIsRefused(t *testing.T) {

@@ -254,7 +254,7 @@ func (n *Member) found(f *datadir.Founding) error {
 		return err
 	}
 	n.foundedHere = true
-	n.cfg.SetCluster(f.Cluster)
+	n.cfg.Network.SetCluster(f.Cluster)
 	n.cfg.Logger.Info("cluster founded", "cluster", datadir.FormatID(f.Cluster), "nodes", f.Names())
 	return nil
 }

@@ -95,8 +95,7 @@ func TestLeave(t *testing.T) {
 		var undropped atomic.Int64 // in addition to its real replicas
 		undropped.Store(1)
 		n3.change = func(cfg *membership.Config) {
-			held := cfg.Held
-			cfg.Held = func() int { return held() + int(undropped.Load()) }
+			cfg.Held = moreReplicas{cfg.Held.Len, &undropped}
 		}
 		start(nodes...)
 		n3.c.Connect()
@@ -169,3 +168,10 @@ func TestReports(t *testing.T) {
 		}
 	})
 }
+
+type moreReplicas struct {
+	held  func() int
+	extra *atomic.Int64
+}
+
+func (r moreReplicas) Len() int { return r.held() + int(r.extra.Load()) }

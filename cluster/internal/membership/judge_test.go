@@ -45,6 +45,8 @@ func (hellos) Lookup(context.Context, string) ([]netip.AddrPort, error) {
 	return nil, errors.ErrUnsupported
 }
 
+func (hellos) SetCluster(uint64) {}
+
 // lone returns a Member with an empty directory.
 func lone(t *testing.T, id sharding.NodeID, addr string, script hellos) *Member {
 	t.Helper()

@@ -103,7 +103,7 @@ func (n *Member) leave(ctx context.Context, stays func(name string) bool) (left 
 	case ok && me.Storage != n.self().Storage:
 		return true, nil // another data directory has replaced this one
 	case !ok:
-		return n.cfg.Held() == 0, nil
+		return n.cfg.Held.Len() == 0, nil
 	case me.Leaving:
 		return false, errors.New("its replicas are being moved")
 	}
@@ -118,7 +118,7 @@ func (n *Member) takeOff(ctx context.Context, m *sharding.Map, id sharding.NodeI
 	}
 	ctx, cancel := context.WithTimeout(ctx, nodeChangeTimeout)
 	defer cancel()
-	return n.cfg.Remove(ctx, id)
+	return n.cfg.Coordinator.RemoveNode(ctx, id)
 }
 
 // Missing returns the names of members that are down and are not leaving.
