@@ -14,8 +14,8 @@ import (
 // errPaused is why a node with an exhausted disk refuses entries, snapshots and writes.
 var errPaused = fmt.Errorf("its disk is exhausted: %w", fsm.ErrNoRoom)
 
-// shardRoom decides whether a shard has room for more data. That depends on the disks of all its voters, so it
-// combines what packages space and replica know.
+// shardRoom decides whether a shard has room for more data. That depends on the disks of all its voters, and on
+// quotas, so it combines what packages space, replica and controller know.
 type shardRoom struct{ *Node }
 
 // voters returns a function that lists the voters of a shard, as this node's replica knows them.
@@ -87,6 +87,17 @@ func (r shardRoom) checkJournal(commands [][]byte) error {
 		return fmt.Errorf("%w: node %s cannot log the write: %w", kv.ErrUnavailable, r.self.Name, errPaused)
 	}
 	return nil
+}
+
+// CheckWrite is checkDisks that also enforces quotas.
+func (r shardRoom) CheckWrite(s sharding.Shard, commands [][]byte) error {
+	if err := r.checkDisks(s, commands); err != nil {
+		return err
+	}
+	return r.controller.CheckQuota(commands, func(command []byte) bool {
+		led := r.leading(s)
+		return led != nil && led.Data().ShrinksHashes(r.ctx, command)
+	})
 }
 
 // CheckCopies returns why a shard that this node leads must not write so many bytes for new TTLs, or nil.

@@ -4,9 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/background"
-	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
@@ -16,15 +14,6 @@ import (
 
 // sampleEvery is how often the node looks for samples that deletions have thinned out.
 const sampleEvery = 500 * time.Millisecond
-
-// noteLatency tells the budget about a request that this node has served.
-func (n *Node) noteLatency(q *wire.Request, keys int, took time.Duration) {
-	if n.replicas.Writes.IsBulk(bucketid.Of(q.Bucket), keys) {
-		n.budget.NoteBulkCall()
-	} else {
-		n.budget.NoteCall(!q.Op.Reads(), took)
-	}
-}
 
 // buildIndexes builds the indexes of this node's replicas until ctx ends.
 func (n *Node) buildIndexes(ctx context.Context) {

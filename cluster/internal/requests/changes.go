@@ -27,7 +27,7 @@ func (s *Server) keepChanges(request *wire.BackupRequest) (*wire.BackupAnswer, e
 		return nil, fmt.Errorf("%w: %w", kv.ErrInvalid, err)
 	}
 	s.cfg.Store.KeepChanges(q.Archive, q.Stored)
-	clocks := wire.TermClocks{Clocks: s.cfg.Clocks()}
+	clocks := wire.TermClocks{Clocks: s.cfg.Replicas.Clocks()}
 	a := &wire.BackupAnswer{Pairs: clocks.Append(nil)}
 	if m := s.cfg.Peers.Map(); m != nil {
 		a.Index = m.Epoch
@@ -41,7 +41,7 @@ func (s *Server) readChanges(ctx context.Context, request *wire.BackupRequest) (
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", kv.ErrInvalid, err)
 	}
-	r, m := s.cfg.Replica(q.Shard), s.cfg.Peers.Map()
+	r, m := s.cfg.Replicas.Serving(q.Shard), s.cfg.Peers.Map()
 	if r == nil || m == nil {
 		return nil, peer.ErrNotLeader
 	}

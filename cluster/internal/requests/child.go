@@ -16,7 +16,7 @@ func (s *Server) ownedByChild(m *sharding.Map, q *wire.Request) bool {
 		if g == nil || g.Child == sharding.Meta {
 			continue
 		}
-		r := s.cfg.Replica(g.Shard)
+		r := s.cfg.Replicas.Serving(g.Shard)
 		if r == nil || r.Data() == nil || !reaches(q, &q.Parts[i], g.ChildFirst) {
 			continue
 		}

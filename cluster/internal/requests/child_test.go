@@ -37,7 +37,7 @@ func TestChildIsServedThroughParent(t *testing.T) {
 	child := &fakeReplica{data: data, leader: "n1", index: parent.index}
 	_, err = child.Propose(t.Context(), [][]byte{kv.AppendLead(nil, half, sharding.Slots-1)})
 	testkit.Must(t, err)
-	s.cfg.Replica = func(shard sharding.Shard) Replica { return map[sharding.Shard]Replica{1: parent, 2: child}[shard] }
+	s.cfg.Replicas = fakeReplicas{1: parent, 2: child}
 	s.cfg.Coordinator, err = coordinator.New(coordinator.Config{
 		Self: "n1", Serve: s.Serve, Read: s.Read,
 		FetchMap: func(context.Context, uint64) (*sharding.Map, error) { return nil, nil },

@@ -40,12 +40,12 @@ func (s *Server) open() (reads []readPart) {
 		return nil
 	}
 	for i := range m.Groups {
-		if r := s.cfg.Replica(m.Groups[i].Shard); r != nil {
+		if r := s.cfg.Replicas.Serving(m.Groups[i].Shard); r != nil {
 			reads = append(reads, readPart{r: r, part: &wire.Part{Shard: r.Shard()}})
 		}
 	}
 	s.ages.Range(func(r, _ any) bool {
-		if r != any(s.cfg.Replica(r.(Replica).Shard())) {
+		if r != any(s.cfg.Replicas.Serving(r.(Replica).Shard())) {
 			s.ages.Delete(r)
 		}
 		return true

@@ -88,6 +88,17 @@ func (c *counts) Parts(_ wire.Op, o Outcome, _ time.Duration, size Size, slow bo
 }
 func (c *counts) Batch(wire.Op, Outcome, time.Duration) {}
 
+type fakeReplicas map[sharding.Shard]Replica
+
+func (f fakeReplicas) Serving(s sharding.Shard) Replica { return f[s] }
+func (fakeReplicas) Clocks() []wire.TermClock           { return nil }
+
+// idleNode has room for every write, and is not handing shards over.
+type idleNode struct{}
+
+func (idleNode) CheckWrite(sharding.Shard, [][]byte) error { return nil }
+func (idleNode) Redirected()                               {}
+
 // serving returns a server of node n1, whose replica of shard 1 is the leader. peers answers for
 // the other nodes.
 func serving(t *testing.T, peers func(method byte) ([]byte, error)) (*Server, *fakeReplica) {
@@ -114,14 +125,7 @@ func serving(t *testing.T, peers func(method byte) ([]byte, error)) (*Server, *f
 	s := New(Config{
 		Confirmer: readindex.New("n1", nil),
 		Name:      "n1", Limits: kv.Limits{}.WithDefaults(), Answers: &memory.Budget{MaxBytes: 64 << 20}, Logger: slog.New(slog.DiscardHandler),
-		Meter: &counts{}, Peers: nodes, Coordinator: router, Redirected: func() {},
-		CheckRoom: func(sharding.Shard, [][]byte) error { return nil },
-		Replica: func(shard sharding.Shard) Replica {
-			if shard == 1 {
-				return r
-			}
-			return nil
-		},
+		Meter: &counts{}, Peers: nodes, Coordinator: router, Replicas: fakeReplicas{1: r}, Room: idleNode{}, Leadership: idleNode{},
 	})
 	t.Cleanup(s.Close)
 	return s, r

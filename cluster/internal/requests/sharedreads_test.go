@@ -14,7 +14,6 @@ import (
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/sharding"
 )
 
 // askShared serves a request of several calls, checks their values, and returns how many items each has got.
@@ -83,7 +82,7 @@ func TestASlowSharedReadUsesIdleProcessors(t *testing.T) {
 	for _, size := range []int{10, 20_000} {
 		s, r := serving(t, nil)
 		slow := &slowReplica{fakeReplica: r, t: t, third: make(chan struct{})}
-		s.cfg.Replica = func(sharding.Shard) Replica { return slow }
+		s.cfg.Replicas = fakeReplicas{1: slow}
 		values, calls := make(map[string][]byte), make([][]string, 9)
 		for i := range calls {
 			key := fmt.Sprint(i)

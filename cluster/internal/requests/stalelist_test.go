@@ -42,9 +42,7 @@ func TestStaleListWhileAFollowerLags(t *testing.T) {
 			testkit.Must(t, err)
 			s.cfg.Peers.UseMap(m)
 			s2.cfg.Peers.UseMap(m)
-			s2.cfg.Replica = func(shard sharding.Shard) Replica {
-				return map[sharding.Shard]Replica{1: parent, 2: child}[shard]
-			}
+			s2.cfg.Replicas = fakeReplicas{1: parent, 2: child}
 			c, err := coordinator.New(coordinator.Config{
 				Call: func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
 					if node == "n2" {

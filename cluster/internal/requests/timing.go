@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -160,17 +161,22 @@ func (s *Server) end(t *timing, request, answer int) {
 	s.cfg.Logger.Warn("slow call", args...)
 }
 
-// reportLatency calls Config.Served. It leaves out listings, which are mostly bulk work, and requests that went to the wrong node.
+// reportLatency tells the budget of background work about a request.
+// It leaves out listings, which are mostly bulk work, and requests that went to the wrong node.
 func (s *Server) reportLatency(q *wire.Request, t *timing) {
-	if s.cfg.Served == nil || t.outcome == OutcomeRedirected {
+	if s.cfg.Budget == nil || t.outcome == OutcomeRedirected {
 		return
 	}
 	pieces := 0
 	for i := range q.Parts {
 		pieces += len(q.Parts[i].Commands) + min(len(q.Parts[i].Keys), 1)
 	}
-	if pieces > 0 {
-		s.cfg.Served(q, t.asked/pieces, time.Since(t.began))
+	switch {
+	case pieces == 0:
+	case s.cfg.Writes.IsBulk(bucketid.Of(q.Bucket), t.asked/pieces):
+		s.cfg.Budget.NoteBulkCall()
+	default:
+		s.cfg.Budget.NoteCall(!q.Op.Reads(), time.Since(t.began))
 	}
 }
 

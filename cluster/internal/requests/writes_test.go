@@ -47,10 +47,12 @@ func TestAStuckShardDoesNotBlockTheRestOfARequest(t *testing.T) {
 			healthy: {fakeReplica: fake, commit: func() { time.Sleep(time.Millisecond) }},
 			stuck:   {fakeReplica: fake, commit: func() { <-t.Context().Done() }},
 		}
-		for _, r := range replicas {
+		served := make(fakeReplicas)
+		for shard, r := range replicas {
 			r.queue = scheduler.NewQueue(r)
+			served[shard] = r
 		}
-		s.cfg.Replica = func(shard sharding.Shard) Replica { return replicas[shard] }
+		s.cfg.Replicas = served
 		ask(t, s, set(kv.Pair{Key: "narrows the window"}))
 		large := slices.Repeat(set(kv.Pair{Key: "k", Value: make([]byte, 128<<10)}).Parts[0].Commands, 3)
 		for range 100 {
