@@ -9,7 +9,6 @@ import (
 	"github.com/manykv/manykv/cluster/internal/audit"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 	"github.com/manykv/manykv/transport/certs"
@@ -49,19 +48,6 @@ func (n *Node) serveClient(ctx context.Context, from certs.Identity, method byte
 		return access.Visible(account, answer)
 	}
 	return answer, nil
-}
-
-// hasPairs reports whether one of the node's replicas has pairs of a bucket.
-func (n *Node) hasPairs(ctx context.Context, bucket uint64) bool {
-	for _, r := range n.replicas.All() {
-		if r.Data() == nil || !r.Can().Serve {
-			continue
-		}
-		if filled, err := n.shardHasPairs(ctx, r.Data(), bucket); err == nil && filled {
-			return true
-		}
-	}
-	return false
 }
 
 // DefaultUser is the user of clients that authenticate with a secret but no name.
@@ -127,9 +113,4 @@ func (a Access) Allows(bucket string, write bool) error {
 		return a.Needs(kv.RoleWrite, bucket)
 	}
 	return a.Needs(kv.RoleRead, bucket)
-}
-
-func (n *Node) shardHasPairs(ctx context.Context, shard *fsm.Data, bucket uint64) (bool, error) {
-	page, err := shard.List(ctx, &fsm.Listing{Bucket: bucket, MaxKeys: 1, MaxBytes: n.cfg.Limits.AnswerBytes})
-	return len(page.Keys) > 0, err
 }

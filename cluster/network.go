@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"net/netip"
@@ -54,3 +55,7 @@ func (t network) DialBulk(ctx context.Context, node string) (net.Conn, error) {
 func (t network) Gone(ctx context.Context, node string) bool { return t.n.trans.Gone(ctx, node) }
 
 func (t network) SetCluster(id uint64) { t.n.trans.SetCluster(id) }
+
+func (t network) Caller(state *tls.ConnectionState) (certs.Identity, error) {
+	return t.n.trans.Caller(state)
+}

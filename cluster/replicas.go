@@ -1,8 +1,11 @@
 package cluster
 
 import (
+	"context"
+
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/cluster/internal/requests"
+	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -19,4 +22,22 @@ func (l localReplicas) Serving(s sharding.Shard) requests.Replica {
 		return r
 	}
 	return nil
+}
+
+// HasPairs reports whether one of the node's replicas has pairs of a bucket.
+func (l localReplicas) HasPairs(ctx context.Context, bucket uint64) bool {
+	for _, r := range l.All() {
+		if r.Data() == nil || !r.Can().Serve {
+			continue
+		}
+		if filled, err := l.shardHasPairs(ctx, r.Data(), bucket); err == nil && filled {
+			return true
+		}
+	}
+	return false
+}
+
+func (l localReplicas) shardHasPairs(ctx context.Context, shard *fsm.Data, bucket uint64) (bool, error) {
+	page, err := shard.List(ctx, &fsm.Listing{Bucket: bucket, MaxKeys: 1, MaxBytes: l.limits.AnswerBytes})
+	return len(page.Keys) > 0, err
 }

@@ -32,7 +32,7 @@ func TestCheckBuckets(t *testing.T) {
 			g := newMetaGroup(t)
 			g.cut.Store(test.cut)
 			cfg := g.config(newCatalogue(t), newDir(false))
-			cfg.HasPairs = func(context.Context, uint64) bool { return test.hasPairs }
+			cfg.Replicas = fakeReplicas{test.hasPairs}
 			if test.noMap {
 				cfg.Peers = noMap{g}
 			}
@@ -60,7 +60,7 @@ func TestOutdatedHandlesAreDeniedWithoutAQuorum(t *testing.T) {
 	g.add("root", kv.RoleAdmin, kv.AllBuckets)
 	g.add("shop", kv.RoleWrite, "files")
 	cfg := g.config(g.catalogue, newDir(true))
-	cfg.Confirmed = func(context.Context, func() error) error { return kv.ErrUnavailable }
+	cfg.Controller = unconfirmed{}
 	g.control = New(cfg)
 	expect := func(what string, handle uint64, want error) {
 		t.Helper()
@@ -88,3 +88,7 @@ func TestOutdatedHandlesAreDeniedWithoutAQuorum(t *testing.T) {
 	}
 	expect("dropped contents", bucketid.Handle(2, 2), kv.ErrNoSuchStore)
 }
+
+type unconfirmed struct{}
+
+func (unconfirmed) Confirmed(context.Context, func() error) error { return kv.ErrUnavailable }

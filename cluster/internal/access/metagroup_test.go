@@ -98,22 +98,29 @@ func (g *metaGroup) add(name string, role kv.Role, bucket string) {
 func (g *metaGroup) config(own *fsm.Catalogue, dir *testDir) Config {
 	return Config{
 		Catalogue: own, Peers: g, Dir: dir, Applied: dir, Fatal: func(err error) { g.t.Error(err) }, Logger: slog.New(slog.DiscardHandler),
-		Confirmed: func(_ context.Context, read func() error) error {
-			if g.noQuorum.Load() {
-				return errors.New("no quorum")
-			}
-			return read()
-		},
-		HearsLeader: func() bool { return false },
-		Caller: func(s *tls.ConnectionState) (certs.Identity, error) {
-			if s.ServerName == "" {
-				return certs.Identity{}, errors.New("its CA was removed")
-			}
-			role, name, _ := strings.Cut(s.ServerName, "/")
-			return certs.Identity{Role: certs.Role(role), Name: name}, nil
-		},
+		Controller: g, Replicas: fakeReplicas{}, Network: g,
 	}
 }
+
+func (g *metaGroup) Confirmed(_ context.Context, read func() error) error {
+	if g.noQuorum.Load() {
+		return errors.New("no quorum")
+	}
+	return read()
+}
+
+func (g *metaGroup) Caller(s *tls.ConnectionState) (certs.Identity, error) {
+	if s.ServerName == "" {
+		return certs.Identity{}, errors.New("its CA was removed")
+	}
+	role, name, _ := strings.Cut(s.ServerName, "/")
+	return certs.Identity{Role: certs.Role(role), Name: name}, nil
+}
+
+type fakeReplicas struct{ hasPairs bool }
+
+func (f fakeReplicas) HasPairs(context.Context, uint64) bool { return f.hasPairs }
+func (fakeReplicas) HearsMetaLeader() bool                   { return false }
 
 // start starts a node without a replica of the group.
 func (g *metaGroup) start(dir *testDir) (_ *Checker, stop func()) {
