@@ -59,3 +59,5 @@ func (t network) SetCluster(id uint64) { t.n.trans.SetCluster(id) }
 func (t network) Caller(state *tls.ConnectionState) (certs.Identity, error) {
 	return t.n.trans.Caller(state)
 }
+
+func (t network) RequirePeers(version int) error { return t.n.trans.RequirePeers(version) }

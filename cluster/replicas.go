@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 
+	"github.com/manykv/manykv/cluster/internal/controller"
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/cluster/internal/requests"
 	"github.com/manykv/manykv/fsm"
@@ -20,6 +21,14 @@ type localReplicas struct {
 func (l localReplicas) Serving(s sharding.Shard) requests.Replica {
 	if r := l.Get(s); r != nil && r.Can().Serve {
 		return r
+	}
+	return nil
+}
+
+// Meta returns the replica of the meta group, or nil if the node has none.
+func (l localReplicas) Meta() controller.Replica {
+	if r := l.Get(sharding.Meta); r != nil {
+		return waitingReplica{r}
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func interruptRestore(t *testing.T, n int, check func(c *testCluster)) (failed i
 	_, stop := c.founded()
 	stop()
 	leader, cfg := &deposed{testCluster: c}, c.config()
-	cfg.Replica = func() Replica { return leader }
+	cfg.Replicas = fixedReplica{leader}
 	controller := new(Controller).Init(cfg)
 	testkit.Must(t, controller.AdoptVersion(c.catalogue.Version()))
 

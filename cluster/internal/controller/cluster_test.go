@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator"
@@ -112,9 +114,8 @@ func (c *testCluster) newNode(i int) *testNode {
 // config returns the configuration of a controller on n1.
 func (c *testCluster) config() Config {
 	return Config{
-		Self: "n1", Catalogue: c.catalogue, Replica: c.replica, HearsLeader: func() bool { return true }, Stopping: func() bool { return false },
-		Peers: c, Alive: c.alive, Connected: c.alive, Exhausted: c.exhausted, JoinableNode: c.joinableNode, Dir: c.dir, AllowedVersion: c.allowed, AutoSplit: c.autoSplit,
-		HasMap: c.hasMap, Process: c.process, RequirePeers: func(int) error { return nil }, Logger: slog.New(slog.DiscardHandler),
+		Self: "n1", Catalogue: c.catalogue, Replicas: c, Leadership: c, Peers: c, Gossip: c, Network: c, Processes: c, Disks: c, Member: c,
+		Dir: c.dir, AllowedVersion: c.allowed, AutoSplit: c.autoSplit, Logger: slog.New(slog.DiscardHandler),
 	}
 }
 
@@ -143,7 +144,7 @@ func (c *testCluster) Leads() bool {
 	return c.term > 0
 }
 
-func (c *testCluster) replica() Replica {
+func (c *testCluster) Meta() Replica {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.dropped {
@@ -151,6 +152,15 @@ func (c *testCluster) replica() Replica {
 	}
 	return c
 }
+
+func (c *testCluster) HearsMetaLeader() bool { return true }
+func (c *testCluster) Stopping() bool        { return false }
+
+// fixedReplica stands in for testCluster as the replica of the meta group.
+type fixedReplica struct{ meta Replica }
+
+func (f fixedReplica) Meta() Replica       { return f.meta }
+func (fixedReplica) HearsMetaLeader() bool { return true }
 
 func (c *testCluster) Confirmed(context.Context) (uint64, error) {
 	c.mu.Lock()
@@ -201,32 +211,35 @@ func (c *testCluster) Map() *sharding.Map                    { return c.catalogu
 func (c *testCluster) Leader(sharding.Shard) sharding.NodeID { return "n2" }
 func (c *testCluster) NotLeader(sharding.Shard) peer.Reply   { return peer.Reply{Text: "n3"} }
 
-func (c *testCluster) alive(id sharding.NodeID) bool {
+func (c *testCluster) Alive(id sharding.NodeID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !c.nodes[id].silent
 }
 
-func (c *testCluster) hasMap(id sharding.NodeID) bool {
+func (c *testCluster) Connected(id sharding.NodeID) bool { return c.Alive(id) }
+func (c *testCluster) RequirePeers(int) error            { return nil }
+
+func (c *testCluster) MapEpoch(id sharding.NodeID) (epoch uint64, alive bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	member, _ := c.catalogue.Map().Node(id)
-	return member.Storage == c.nodes[id].Storage
+	return 1, member.Storage == c.nodes[id].Storage
 }
 
-func (c *testCluster) process(node sharding.Node) uint64 {
+func (c *testCluster) Accepted(server raft.ServerID) datadir.Process {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return uint64(c.nodes[node.ID].crashes)
+	return datadir.Process{ID: uint64(c.nodes[datadir.NodeOf(server)].crashes)}
 }
 
-func (c *testCluster) exhausted(id sharding.NodeID) bool {
+func (c *testCluster) Exhausted(id sharding.NodeID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.nodes[id] != nil && c.nodes[id].disk.State == coordinator.DiskExhausted
 }
 
-func (c *testCluster) joinableNode(_ context.Context, addr string) (sharding.Node, error) {
+func (c *testCluster) JoinableNode(_ context.Context, addr string) (sharding.Node, error) {
 	node := c.joining[addr]
 	if node == nil {
 		return sharding.Node{}, fmt.Errorf("%w: no node at %s", kv.ErrInvalid, addr)

@@ -43,7 +43,7 @@ func TestAClusterBeginsWithTheVersionThatAllFoundersSupport(t *testing.T) {
 			var versions []int
 			meta := &proposals{c, func() { c.set(func() { versions = append(versions, c.catalogue.Version()) }) }}
 			cfg := c.config()
-			cfg.Replica = func() Replica { return meta }
+			cfg.Replicas = fixedReplica{meta}
 			_, stop := c.runWith(cfg)
 			time.Sleep(time.Minute)
 			if got := c.dir.Identity().Version; got != test.want[0] {

@@ -58,7 +58,7 @@ func TestANodeWithoutAMajorityCanGoBack(t *testing.T) {
 	c.foundAt(9)
 	c.term = 0
 	cfg := c.config()
-	cfg.HearsLeader = func() bool { return false }
+	cfg.Replicas = withoutLeader{c}
 	controller := new(Controller).Init(cfg)
 	testkit.Must(t, controller.Migrate(t.Context(), c.first))
 	if id := c.dir.Identity(); controller.Migrated() || id.Version != 9 {
@@ -99,3 +99,7 @@ func TestAnInterruptedFoundingIsCompleted(t *testing.T) {
 		}
 	})
 }
+
+type withoutLeader struct{ *testCluster }
+
+func (withoutLeader) HearsMetaLeader() bool { return false }

@@ -64,8 +64,9 @@ func (r *rollCall) check(ctx context.Context, node sharding.Node, last presence)
 	if !r.c.reachable(node.ID) {
 		return presence{absent: true}
 	}
-	process := r.c.cfg.Process(node)
-	hasMap := node.ID == r.c.cfg.Self || r.c.cfg.HasMap(node.ID) // another data directory gets none
+	process := r.c.cfg.Processes.Accepted(datadir.ServerOf(node)).ID
+	epoch, alive := r.c.cfg.Gossip.MapEpoch(node.ID)
+	hasMap := node.ID == r.c.cfg.Self || alive && epoch > 0 // another data directory gets none
 	if hasMap && last.confirmed && last.process == process {
 		return last
 	}

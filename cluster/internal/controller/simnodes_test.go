@@ -39,7 +39,7 @@ type simCounts struct {
 
 func (c *simNodes) config() Config {
 	cfg := c.testCluster.config()
-	cfg.Peers, cfg.Replica = c, func() Replica { return c }
+	cfg.Peers, cfg.Replicas = c, fixedReplica{c}
 	return cfg
 }
 

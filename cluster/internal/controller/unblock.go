@@ -59,7 +59,7 @@ func (c *Controller) whyCancel(m *sharding.Map, receiver sharding.NodeID, report
 	switch {
 	case c.abandoned(m, view, receiver):
 		return fmt.Sprintf("node %s is unreachable", receiver)
-	case c.cfg.Exhausted(receiver):
+	case c.cfg.Disks.Exhausted(receiver):
 		return fmt.Sprintf("the disk of node %s is full", receiver)
 	case slices.ContainsFunc(reports, func(n *coordinator.NodeStatus) bool { return n.Node == receiver && n.DiskFailing != "" }):
 		return fmt.Sprintf("the disk of node %s keeps failing", receiver)

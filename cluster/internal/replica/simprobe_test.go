@@ -40,13 +40,7 @@ func (n *probedNode) probe(part any) {
 		cfg.Disks = heldBalancing{n}
 	case *controller.Config:
 		cfg.Peers = heldSteps{cfg.Peers.(*peer.Nodes), n.c}
-		meta := cfg.Replica
-		cfg.Replica = func() controller.Replica {
-			if r := meta(); r != nil {
-				return withoutMoves{r}
-			}
-			return nil
-		}
+		cfg.Replicas = heldMoves{cfg.Replicas}
 	case *transport.Config:
 		handle := cfg.Handle
 		cfg.Handle = func(ctx context.Context, from certs.Identity, method byte, request []byte) ([]byte, error) {
@@ -143,6 +137,21 @@ func (h heldSteps) CallLeader(ctx context.Context, s sharding.Shard, method byte
 		return peer.Reply{}, errHeld
 	}
 	return h.Nodes.CallLeader(ctx, s, method, request)
+}
+
+type metaReplicas interface {
+	Meta() controller.Replica
+	HearsMetaLeader() bool
+}
+
+// heldMoves gives a controller a withoutMoves.
+type heldMoves struct{ metaReplicas }
+
+func (h heldMoves) Meta() controller.Replica {
+	if r := h.metaReplicas.Meta(); r != nil {
+		return withoutMoves{r}
+	}
+	return nil
 }
 
 // withoutMoves keeps a controller from beginning moves, which would undo those of the script.
