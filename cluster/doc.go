@@ -21,10 +21,10 @@
 //	keeping shards           leadership: who votes, who leads                       replica, readindex, snapshot
 //	below all                peer: the map and calls to other nodes                 datadir, logging
 //
-// A package imports only packages below it or to its right. open.go starts the parts of a node in
-// order, control.go has the goroutine that then follows the map, and serve.go the table of all
-// calls. The parts close in reverse order: gossip and transport, then the request handlers, the
-// replicas, and the stores.
+// A package imports only packages below it or to its right, and ARCHITECTURE.md lists the calls
+// in the other direction. open.go starts the parts of a node in order, control.go has the goroutine
+// that then follows the map, and serve.go the table of all calls. The parts close in reverse order:
+// gossip and transport, then the request handlers, the replicas, and the stores.
 //
 // Only the control goroutine opens, restarts and drops replicas. The set of replicas and the map
 // are replaced, never edited, so requests read them without a lock. This package has no locks. The

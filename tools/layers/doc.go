@@ -1,2 +1,3 @@
-// Package layers has only a test. It checks the imports of all packages against the tables in ARCHITECTURE.md.
+// Package layers has only tests. They check the imports of all packages, and the upcalls in a node,
+// against the tables in ARCHITECTURE.md.
 package layers
