@@ -120,8 +120,8 @@ func (s *Scan) Next(ctx context.Context, bytes int) ([]ScannedPair, error) {
 //
 // It is only for `manykv backup`.
 func (s *Scan) SkipTo(bucket uint64) bool {
-	relayed := s.next != "" && s.next < firstPlaceOf(1)
-	if relayed || s.next >= firstPlaceOf(bucket) {
+	rerouted := s.next != "" && s.next < firstPlaceOf(1)
+	if rerouted || s.next >= firstPlaceOf(bucket) {
 		return false
 	}
 	s.next = firstPlaceOf(bucket)

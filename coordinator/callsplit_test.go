@@ -12,9 +12,9 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// TestRelayedItemsAreOfOneMoment: keys of one slot are changed together while ItemsAtOnce reads them in several pages. It
-// must return kv.ErrConflict, or all keys as of one moment, also if a node relays the read.
-func TestRelayedItemsAreOfOneMoment(t *testing.T) {
+// TestReroutedItemsAreOfOneMoment: keys of one slot are changed together while ItemsAtOnce reads them in several pages. It
+// must return kv.ErrConflict, or all keys as of one moment, also if a node reroutes the read.
+func TestReroutedItemsAreOfOneMoment(t *testing.T) {
 	for name, split := range map[string]bool{"unsplit": false, "split": true} {
 		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		if split {

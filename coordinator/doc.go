@@ -16,7 +16,7 @@
 // A read reaches this node's replicas without being encoded (read_call.go), and reuses its memory (read_buffers.go).
 // Package admission explains when a write waits or is refused, here and on its leader.
 // Through (through.go) replaces a Coordinator in clients that let a node coordinate their batches, which the node
-// does in serve.go. serve_relay.go serves clients that don't know about split shards.
+// does in serve.go. serve_reroute.go serves clients that don't know about split shards.
 //
 // Everything else is in packages below this one: route finds nodes, wire defines the messages, and watch, scan
 // and admin have the calls that are not batches.

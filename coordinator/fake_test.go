@@ -37,7 +37,7 @@ type fakeCluster struct {
 	mu         sync.Mutex
 	m          *sharding.Map
 	shown      *sharding.Map                    // without the child of a shard that has just been split; nil: m
-	relaying   map[sharding.NodeID]*Coordinator // coordinators of nodes that have relayed requests
+	rerouting  map[sharding.NodeID]*Coordinator // coordinators of nodes that have rerouted requests
 	hidesChild bool                             // requests never make the map show a split
 	leads      int                              // which replica of each shard leads
 	data       map[string]string                // the pairs in testBucket

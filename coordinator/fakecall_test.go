@@ -45,9 +45,9 @@ func (f *fakeCluster) call(ctx context.Context, node sharding.NodeID, method byt
 	if err != nil {
 		return nil, f.problem(fmt.Errorf("method %d: %w", method, err))
 	}
-	if c, shown := f.relays(node, q); c != nil {
+	if c, shown := f.reroutes(node, q); c != nil {
 		var w wire.AnswerWriter
-		c.Relay(ctx, shown, q, &w)
+		c.Reroute(ctx, shown, q, &w)
 		answer := w.Bytes()
 		return answer, nil
 	}

@@ -276,7 +276,7 @@ func (f *fakeCluster) write(p *wire.Part, a *wire.PartAnswer, fate fate) {
 	case restNoReason:
 		applied = 1
 	case restNoStore:
-		applied, f.forgot = 1, f.forgot || f.relaying != nil // other shards may have applied their shares
+		applied, f.forgot = 1, f.forgot || f.rerouting != nil // other shards may have applied their shares
 	case restBusy:
 		applied, rest.Code = 1, kv.CodeBusy
 	case restUnknown, restLost, restLater:

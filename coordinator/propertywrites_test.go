@@ -96,7 +96,7 @@ func (f *fakeCluster) checkCalls(t *rapid.T, c user, calls []wrote) {
 		f.checkOutcomes(t, calls)
 	}
 	f.heal()
-	f.full = f.relaying == nil && rapid.Bool().Draw(t, "the disks are full") // released clients do not cancel
+	f.full = f.rerouting == nil && rapid.Bool().Draw(t, "the disks are full") // released clients do not cancel
 	for n := range calls {
 		f.retry(t, c, &calls[n])
 	}

@@ -80,7 +80,7 @@ func TestReusedMemoryShowsNoCallerAnothersBytes(t *testing.T) {
 }
 
 // The keys of a received request alias its buffer, which the transport reuses once the request is answered.
-func TestARelayedReadKeepsNoKeysOfItsRequest(t *testing.T) {
+func TestAReroutedReadKeepsNoKeysOfItsRequest(t *testing.T) {
 	f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 	cfg := f.config("n1")
 	var asked string
@@ -95,9 +95,9 @@ func TestARelayedReadKeepsNoKeysOfItsRequest(t *testing.T) {
 	buffer := sent.Append(nil)
 	q, err := new(wire.RequestDecoder).Decode(buffer)
 	testkit.Must(t, err)
-	c.Relay(t.Context(), f.m, q, new(wire.AnswerWriter))
+	c.Reroute(t.Context(), f.m, q, new(wire.AnswerWriter))
 	clear(buffer)
 	if asked != "key" {
-		t.Errorf("the relayed request has the key %q after its buffer was reused", asked)
+		t.Errorf("the rerouted request has the key %q after its buffer was reused", asked)
 	}
 }

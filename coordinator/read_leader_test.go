@@ -19,15 +19,15 @@ func TestLeaderReadsNeverFallBackOnFollowers(t *testing.T) {
 	})
 }
 
-// While a shard splits, its leader relays the child's keys. It may only be a follower of the child.
-func TestLeaderReadsAreRelayedToLeaders(t *testing.T) {
+// While a shard splits, its leader reroutes the child's keys. It may only be a follower of the child.
+func TestLeaderReadsAreReroutedToLeaders(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		f.beginSplit()
 		_, err := f.coordinator(kv.Limits{}).Reading(kv.Leader, nil).GetMany(ctx, testBucket, someKeys(20))
 		testkit.Must(t, err)
-		if len(f.relaying) == 0 {
-			t.Error("no request was relayed")
+		if len(f.rerouting) == 0 {
+			t.Error("no request was rerouted")
 		}
 		for _, s := range f.seenBy("") {
 			if s.q.AnyReplica || s.q.Nearby {

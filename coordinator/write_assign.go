@@ -63,7 +63,7 @@ func (w *writeCall) assign(m *sharding.Map) error {
 func (w *writeCall) restoreCounts(p, lane *part, before []*part) {
 	for _, old := range before {
 		// A count covers all slots that the shard had in our map: a node adds the count of a child that we
-		// don't know yet (serve_relay.go), and later children have none.
+		// don't know yet (serve_reroute.go), and later children have none.
 		if !old.slots.Contains(p.slots.First) {
 			continue
 		}

@@ -22,7 +22,7 @@ func TestAnOpenCallBoundsTheResultsOfItsSession(t *testing.T) {
 	}
 }
 
-func TestARelayJoinsTheResultsOfKeys(t *testing.T) {
+func TestReroutingJoinsTheResultsOfKeys(t *testing.T) {
 	var lane laneResult
 	lane.add(&wire.Result{Outcome: kv.OutcomeApplied, Detail: "\x02"})
 	lane.add(&wire.Result{Outcome: kv.OutcomeApplied, Detail: "\x06"})

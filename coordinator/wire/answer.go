@@ -158,7 +158,7 @@ func (r *ItemReader) Next() (value []byte, stamp uint64, found bool) {
 	return nil, stamp, false
 }
 
-// Position returns the position that follows the last item, or 0. A node that relays a part to other
+// Position returns the position that follows the last item, or 0. A node that reroutes a part to other
 // shards sends none.
 func (r *ItemReader) Position() uint64 {
 	if r.d.Left() == 0 {

@@ -15,25 +15,25 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// relays returns the coordinator of a node that relays a request, and its map, or nil if it does not.
-func (f *fakeCluster) relays(node sharding.NodeID, q *wire.Request) (*Coordinator, *sharding.Map) {
+// reroutes returns the coordinator of a node that reroutes a request, and its map, or nil if it does not.
+func (f *fakeCluster) reroutes(node sharding.NodeID, q *wire.Request) (*Coordinator, *sharding.Map) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.m.Lanes == 0 || q.Epoch != f.m.Epoch || f.shown == nil || !f.foreign(q) {
 		return nil, nil
 	}
 	f.lossy = true // a command may be applied in some of its shards only
-	if f.relaying == nil {
-		f.relaying = make(map[sharding.NodeID]*Coordinator)
+	if f.rerouting == nil {
+		f.rerouting = make(map[sharding.NodeID]*Coordinator)
 	}
-	if f.relaying[node] == nil {
-		f.relaying[node] = f.node(node, kv.Limits{})
+	if f.rerouting[node] == nil {
+		f.rerouting[node] = f.node(node, kv.Limits{})
 	}
-	f.relaying[node].UseMap(f.visible())
+	f.rerouting[node].UseMap(f.visible())
 	if f.shown != nil {
-		f.relaying[node].UseChild(f.shown, f.m.Groups[len(f.m.Groups)-1].Born)
+		f.rerouting[node].UseChild(f.shown, f.m.Groups[len(f.m.Groups)-1].Born)
 	}
-	return f.relaying[node], f.visible()
+	return f.rerouting[node], f.visible()
 }
 
 // foreign reports whether a request has keys that the addressed shards don't own.
@@ -56,7 +56,7 @@ func (f *fakeCluster) foreign(q *wire.Request) bool {
 	return false
 }
 
-func TestARelayPassesOnTheRefusalOfASharedRequest(t *testing.T) {
+func TestReroutingPassesOnTheRefusalOfASharedRequest(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		const calls = 20
 		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
@@ -79,7 +79,7 @@ func TestARelayPassesOnTheRefusalOfASharedRequest(t *testing.T) {
 
 // A command may have keys of a shard and its new child. While one of them has no leader, the
 // outcome of the command is unknown. Later the command is completed, and nothing is applied twice.
-func TestRelayedCommandsAreAppliedInParts(t *testing.T) {
+func TestReroutedCommandsAreAppliedInParts(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		f.beginSplit()

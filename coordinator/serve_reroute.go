@@ -17,13 +17,13 @@ import (
 )
 
 // While a shard splits, clients send requests for its child to the parent, until the map has the child. A node that
-// gets such requests relays them to the shards that the lane has now. It asks each of them once, and
+// gets such requests reroutes them to the shards that the lane has now. It asks each of them once, and
 // merges the answers. The clients repeat what was not served: the numbers of their writes mean the
 // same keys in every shard, so nothing is applied twice.
 
-// Relay serves a request whose parts have keys of several shards. m is the node's map, which has the same
+// Reroute serves a request whose parts have keys of several shards. m is the node's map, which has the same
 // shards as that of the request. It writes the answer to w, and returns the age of a stale read.
-func (c *Coordinator) Relay(ctx context.Context, m *sharding.Map, q *wire.Request, w *wire.AnswerWriter) (age time.Duration) {
+func (c *Coordinator) Reroute(ctx context.Context, m *sharding.Map, q *wire.Request, w *wire.AnswerWriter) (age time.Duration) {
 	t, err := c.router.Table(ctx)
 	ranges := make([]sharding.Range, len(q.Parts)) // the shards' slots in the caller's map
 	for i := 0; i < len(q.Parts) && err == nil; i++ {
@@ -45,26 +45,26 @@ func (c *Coordinator) Relay(ctx context.Context, m *sharding.Map, q *wire.Reques
 			w.Part(&wire.PartAnswer{Shard: q.Parts[i].Shard, Verdict: route.RefusedBecause(err)})
 		}
 	case q.Op == wire.OpList:
-		age = c.relayLists(ctx, ranges, q, w)
+		age = c.rerouteLists(ctx, ranges, q, w)
 	case q.Op.Reads():
-		age = c.relayReads(ctx, q, w)
+		age = c.rerouteReads(ctx, q, w)
 	default:
-		c.relayWrites(ctx, t, ranges, q, w)
+		c.rerouteWrites(ctx, t, ranges, q, w)
 	}
 	return age
 }
 
-// relayLevel is the inverse of partsLevel: what only a leader may serve is relayed only to leaders.
-func relayLevel(q *wire.Request) kv.Level {
+// rerouteLevel is the inverse of partsLevel: what only a leader may serve is rerouted only to leaders.
+func rerouteLevel(q *wire.Request) kv.Level {
 	if q.Level == kv.Linearizable && !q.AnyReplica && !q.Nearby {
 		return kv.Leader
 	}
 	return q.Level
 }
 
-// relayReads reads the keys of all parts at once. Each part is answered up to the first key that was
+// rerouteReads reads the keys of all parts at once. Each part is answered up to the first key that was
 // not read.
-func (c *Coordinator) relayReads(ctx context.Context, q *wire.Request, w *wire.AnswerWriter) (age time.Duration) {
+func (c *Coordinator) rerouteReads(ctx context.Context, q *wire.Request, w *wire.AnswerWriter) (age time.Duration) {
 	type item struct {
 		value   []byte
 		version uint64
@@ -77,7 +77,7 @@ func (c *Coordinator) relayReads(ctx context.Context, q *wire.Request, w *wire.A
 	}
 	items, held := make([]*item, len(keys)), int64(0)
 	defer func() { c.cfg.Release(held) }()
-	reads := c.Reading(relayLevel(q), func(a time.Duration) { age = max(age, a) })
+	reads := c.Reading(rerouteLevel(q), func(a time.Duration) { age = max(age, a) })
 	reads.once, reads.onePage = true, true
 	outOfMemory := false
 	var buffers Buffers
@@ -125,10 +125,10 @@ func (c *Coordinator) relayReads(ctx context.Context, q *wire.Request, w *wire.A
 	return age
 }
 
-// relayLists lists keys of the shard that owns the cursor of each part. A page ends with that shard;
+// rerouteLists lists keys of the shard that owns the cursor of each part. A page ends with that shard;
 // the client continues with the next one.
-func (c *Coordinator) relayLists(ctx context.Context, ranges []sharding.Range, q *wire.Request, w *wire.AnswerWriter) (age time.Duration) {
-	reads := c.Reading(relayLevel(q), func(a time.Duration) { age = max(age, a) })
+func (c *Coordinator) rerouteLists(ctx context.Context, ranges []sharding.Range, q *wire.Request, w *wire.AnswerWriter) (age time.Duration) {
+	reads := c.Reading(rerouteLevel(q), func(a time.Duration) { age = max(age, a) })
 	for i := range q.Parts {
 		p := &q.Parts[i]
 		page, err := reads.listShard(ctx, q.Bucket, &listing{filter: q.Filter, cursor: p.Cursor, maxKeys: p.Max})
@@ -146,8 +146,8 @@ func (c *Coordinator) relayLists(ctx context.Context, ranges []sharding.Range, q
 	return age
 }
 
-// relayWrites sends each shard its share of the commands, and merges the results.
-func (c *Coordinator) relayWrites(ctx context.Context, t *route.Table, ranges []sharding.Range, q *wire.Request, w *wire.AnswerWriter) {
+// rerouteWrites sends each shard its share of the commands, and merges the results.
+func (c *Coordinator) rerouteWrites(ctx context.Context, t *route.Table, ranges []sharding.Range, q *wire.Request, w *wire.AnswerWriter) {
 	results := make([][]laneResult, len(q.Parts))
 	verdicts := make([]wire.Verdict, len(q.Parts))
 	var shares []share
