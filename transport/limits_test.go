@@ -145,8 +145,7 @@ func openRawStream(t *testing.T, w *testCluster, to *Transport) (session, stream
 	testkit.Must(t, err)
 	s, err := caller.openStream(testContext(t))
 	testkit.Must(t, err)
-	hello := streamRequests.hello()
-	_, err = s.Write(hello[:])
+	_, err = s.Write(appendCluster(streamRequests.hello(), 0))
 	testkit.Must(t, err)
 	return caller, s
 }

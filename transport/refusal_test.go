@@ -214,8 +214,7 @@ func TestClientMayOnlyCall(t *testing.T) {
 		testkit.Must(t, err)
 		opened, err := s.openStream(testContext(t))
 		testkit.Must(t, err)
-		hello := kind.hello()
-		_, err = opened.Write(hello[:])
+		_, err = opened.Write(appendCluster(kind.hello(), 0))
 		testkit.Must(t, err)
 		wantBadFrame(t, s, `client "c1" opens a stream that only nodes may`)
 	}

@@ -148,7 +148,7 @@ func TestOnlyADiallerThatAsksGetsAcknowledgements(t *testing.T) {
 	t.Parallel()
 	w := newCluster(t, "a")
 	n1, creds := w.node("n1"), w.credentials("c1", certs.RoleClient)
-	const hello, ack = "\x01\x00\x00\x04mk\x01\x03", "\x06\x00\x00\x00"
+	const hello, ack = "\x01\x00\x00\x0cmk\x01\x03\x00\x00\x00\x00\x00\x00\x00\x00", "\x06\x00\x00\x00"
 	for want, protocols := range map[string][]string{hello: {protoClient}, ack: {protoClient, protoAcks}} {
 		conn, err := tls.Dial("tcp", n1.Addr().String(), creds.ClientTLS(protocols, "n1"))
 		testkit.Must(t, err)
