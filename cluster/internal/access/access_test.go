@@ -284,3 +284,18 @@ func TestOnlyDenialsAreFinal(t *testing.T) {
 		}
 	}
 }
+
+func TestGatewayClientsWaitForTheUsersOnlyOnANewNode(t *testing.T) {
+	for isNew, want := range map[bool]error{true: nil, false: kv.ErrUnavailable} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newMetaGroup(t)
+			cfg := g.config(newCatalogue(t), newDir(false))
+			cfg.IsNew = isNew
+			node := New(cfg)
+			defer time.AfterFunc(maxUsersWait/2, func() { node.users.Store(g.catalogue.Users()) }).Stop()
+			if err := node.Anonymous().Needs(kv.RoleRead, "files"); !errors.Is(err, want) {
+				t.Errorf("new: %t: got %v, want %v", isNew, err, want)
+			}
+		})
+	}
+}
