@@ -50,8 +50,8 @@ func (n *Node) serveClient(ctx context.Context, from certs.Identity, method byte
 	return answer, nil
 }
 
-// DefaultUser is the user of clients that authenticate with a secret but no name.
-const DefaultUser = "default"
+// defaultUser is the user of clients that authenticate with a secret but no name.
+const defaultUser = "default"
 
 // ErrWrongSecret is returned by Authenticate for an unknown user or a wrong secret. Callers should
 // slow down clients that cause many of these.
@@ -79,7 +79,7 @@ func (n *Node) Starting() bool { return n.access.Users() == nil }
 // ErrWrongSecret if they don't match, and kv.ErrUnavailable if the node has just started and does
 // not know the users yet. While the cluster has no users, every secret is wrong.
 func (n *Node) Authenticate(ctx context.Context, name, secret string) (Access, error) {
-	client, err := n.access.Authenticate(ctx, cmp.Or(name, DefaultUser), secret)
+	client, err := n.access.Authenticate(ctx, cmp.Or(name, defaultUser), secret)
 	return Access{client}, err
 }
 

@@ -164,14 +164,14 @@ const (
 	DefaultTransferRateBytes = transport.DefaultBulkRate
 	// MinTransferRateBytes keeps concurrent transfers far from their timeouts.
 	MinTransferRateBytes = transport.MinBulkRate
-	// DefaultRequestBytes has room for four of the largest batches at once, or thousands of
+	// defaultRequestBytes has room for four of the largest batches at once, or thousands of
 	// ordinary ones.
-	DefaultRequestBytes = 128 << 20
+	defaultRequestBytes = 128 << 20
 	// DefaultSlowCall is far longer than any call in a healthy cluster, and shorter than an
 	// election.
 	DefaultSlowCall = time.Second
-	// DefaultHealAfter is longer than it takes to reboot a machine or to move its volume.
-	DefaultHealAfter = 30 * time.Minute
+	// defaultHealAfter is longer than it takes to reboot a machine or to move its volume.
+	defaultHealAfter = 30 * time.Minute
 	// These sizes of caches and buffers apply if Config.Memory is 0. They suit a node with 512 MiB.
 	DefaultCacheBytes       = fsm.DefaultCacheBytes
 	DefaultValueCacheBytes  = fsm.DefaultValueCacheBytes
@@ -191,7 +191,7 @@ func (c Config) withDefaults() (Config, error) {
 	c.LogStore = cmp.Or(c.LogStore, "wal")
 	c.JournalBytes = cmp.Or(c.JournalBytes, DefaultJournalBytes)
 	c.SlowCall = cmp.Or(c.SlowCall, DefaultSlowCall)
-	c.HealAfter = cmp.Or(c.HealAfter, DefaultHealAfter)
+	c.HealAfter = cmp.Or(c.HealAfter, defaultHealAfter)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Limits = c.Limits.WithDefaults()
 	err := errors.Join(c.Limits.Validate(), c.readAddrs(), c.validate())

@@ -1,7 +1,8 @@
 // Package cluster runs a manykv node, also embedded in other programs: see Open. The packages in
 // cluster/internal do the work; a Node creates, connects and closes them.
 //
-// This package is part of manykv's public API, and stays compatible across releases.
+// Open, Config, and the methods Close, Name, Addr, Done and Err of Node are part of manykv's public API. The other
+// names are for manykv's own commands, and may change.
 //
 // It guarantees:
 //   - An acknowledged write is applied, and on the disks of a majority of its shard's replicas.

@@ -39,7 +39,7 @@ func shares(memory int64) MemoryPlan {
 		ValueCacheBytes:  max((memory-896*mib)/5*3, min(memory/16, DefaultValueCacheBytes)),
 		WriteBufferBytes: min(memory/16, gib),
 		EventBytes:       min(memory/64, 64*mib),
-		RequestBytes:     min(max(memory/32, minRequestShare), DefaultRequestBytes),
+		RequestBytes:     min(max(memory/32, minRequestShare), defaultRequestBytes),
 	}
 }
 
@@ -59,7 +59,7 @@ func (c Config) MemoryPlan() MemoryPlan {
 	memory := min(c.Memory, hugeBytes)
 	share := MemoryPlan{
 		CacheBytes: DefaultCacheBytes, ValueCacheBytes: DefaultValueCacheBytes, WriteBufferBytes: DefaultWriteBufferBytes,
-		EventBytes: DefaultEventBytes, RequestBytes: DefaultRequestBytes,
+		EventBytes: DefaultEventBytes, RequestBytes: defaultRequestBytes,
 	}
 	if memory > 0 {
 		share = shares(memory)

@@ -50,7 +50,7 @@ func TestExplicitSizesWin(t *testing.T) {
 
 func TestSizesAreFixedWithoutMemory(t *testing.T) {
 	t.Parallel()
-	want := MemoryPlan{DefaultCacheBytes, DefaultValueCacheBytes, DefaultWriteBufferBytes, DefaultEventBytes, DefaultRequestBytes, 0}
+	want := MemoryPlan{DefaultCacheBytes, DefaultValueCacheBytes, DefaultWriteBufferBytes, DefaultEventBytes, defaultRequestBytes, 0}
 	if got := (Config{}).MemoryPlan(); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

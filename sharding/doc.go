@@ -1,7 +1,7 @@
 // Package sharding maps keys to nodes (key → slot → shard → nodes) and plans which replicas move
 // when nodes join or leave, so that each shard lives within one copyset.
 //
-// This package is part of manykv's public API, and stays compatible across releases.
+// Only Shard, NodeID and Map, which packages client and kvtest return, are part of manykv's public API.
 //
 // It promises immutable values and pure functions, which depend on no clock, network, randomness or
 // map order. Nodes whose maps have the same epoch route every key alike, and plan the same next

@@ -87,13 +87,13 @@ func (p *ChangePage) Answer(buffer []byte) *BackupAnswer {
 
 // ChangePageOf is the inverse of ChangePage.Answer.
 func ChangePageOf(a *BackupAnswer) (*ChangePage, error) {
-	p, err := DecodeChangePage(a.Pairs)
+	p, err := decodeChangePage(a.Pairs)
 	p.Partial, p.Restarted = uint32(a.Scan), a.Gone
 	return p, err
 }
 
-// DecodeChangePage reads a page. It shares the memory of b.
-func DecodeChangePage(b []byte) (*ChangePage, error) {
+// decodeChangePage reads a page. It shares the memory of b.
+func decodeChangePage(b []byte) (*ChangePage, error) {
 	d := kv.NewDecoder(b)
 	p := &ChangePage{
 		Cluster: d.U64(), Term: d.U64(), Now: d.U64(), AfterTime: d.U64(), Next: d.U64(), NextTime: d.U64(),

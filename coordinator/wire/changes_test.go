@@ -16,7 +16,7 @@ func TestChangePageGolden(t *testing.T) {
 		Cluster: 1, Term: 2, Now: 3, AfterTime: 4, Next: 5, NextTime: 6, Complete: true,
 		Children: []Child{{Shard: 9, Slots: sharding.Range{First: 100, Last: 200}, Born: 5}}, Changes: change.Append(nil),
 	}
-	got, err := DecodeChangePage(golden(t, goldenChangePage))
+	got, err := decodeChangePage(golden(t, goldenChangePage))
 	if err != nil || !reflect.DeepEqual(got, want) || string(want.Append(nil)) != string(golden(t, goldenChangePage)) {
 		t.Fatalf("got %+v, %v and %x", got, err, want.Append(nil))
 	}
@@ -28,11 +28,11 @@ func TestChangePageGolden(t *testing.T) {
 func FuzzChangePage(f *testing.F) {
 	f.Add(golden(f, goldenChangePage))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		page, err := DecodeChangePage(b)
+		page, err := decodeChangePage(b)
 		if err != nil {
 			return
 		}
-		if again, err := DecodeChangePage(page.Append(nil)); err != nil || !reflect.DeepEqual(again, page) {
+		if again, err := decodeChangePage(page.Append(nil)); err != nil || !reflect.DeepEqual(again, page) {
 			t.Errorf("got %+v, %v, want %+v", again, err, page)
 		}
 		if changes, _ := ShardChanges(nil, page.Changes); len(changes) > len(b) {

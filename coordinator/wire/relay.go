@@ -5,8 +5,8 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// MaxRelayBytes limits a RelayRequest. The largest one, a user with kv.MaxGrants grants, is much smaller.
-const MaxRelayBytes = 128 << 10
+// maxRelayBytes limits a RelayRequest. The largest one, a user with kv.MaxGrants grants, is much smaller.
+const maxRelayBytes = 128 << 10
 
 // A relay adds these codes to those of transport.RemoteError. The numbers are part of the protocol.
 const (
@@ -45,8 +45,8 @@ func (r RelayRequest) Append(dst []byte) []byte {
 // DecodeRelayRequest reads a request for MethodRelay. The result refers to b.
 func DecodeRelayRequest(b []byte) (RelayRequest, error) {
 	d := NewDecoder(b)
-	if len(b) > MaxRelayBytes {
-		d.Fail("a relayed call of %d bytes, at most %d are allowed", len(b), MaxRelayBytes)
+	if len(b) > maxRelayBytes {
+		d.Fail("a relayed call of %d bytes, at most %d are allowed", len(b), maxRelayBytes)
 	}
 	r := RelayRequest{Node: sharding.NodeID(d.String()), Method: d.U8(), Request: d.Rest()}
 	if !CanRelay(r.Method) {

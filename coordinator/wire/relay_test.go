@@ -15,7 +15,7 @@ func TestRelayRequest(t *testing.T) {
 	if got := r.Append(nil); !bytes.Equal(got, golden(t, goldenRelay)) {
 		t.Errorf("got %x, want %s", got, goldenRelay)
 	}
-	r.Request = make([]byte, MaxRelayBytes)
+	r.Request = make([]byte, maxRelayBytes)
 	if _, err := DecodeRelayRequest(r.Append(nil)); !errors.Is(err, kv.ErrMalformed) {
 		t.Errorf("an oversized request: got %v, want %v", err, kv.ErrMalformed)
 	}

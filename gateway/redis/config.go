@@ -68,7 +68,7 @@ type Config struct {
 	TrackedBytes int64
 	// Timeout limits each command; default 10 s, enough for an election and the retries after it.
 	Timeout     time.Duration
-	scriptTime  time.Duration // limits each run of a script, longer in tests; 0: lua.DefaultTime
+	scriptTime  time.Duration // limits each run of a script, longer in tests; 0: the default of lua.Limits
 	stallTime   time.Duration // shorter in tests; 0: the constant
 	unreadyTime time.Duration // shorter in tests; 0: the constant
 	quietTime   time.Duration // longer in tests; 0: the constant

@@ -15,7 +15,7 @@ const (
 	// sharedMemory is more than what an instance has before it runs a script.
 	sharedMemory = 4 << 20
 	// maxMemory limits an instance: the values of a script, as much garbage, and what all scripts have.
-	maxMemory = 2*DefaultMemory + sharedMemory
+	maxMemory = 2*defaultMemory + sharedMemory
 )
 
 // ErrReserved is returned when the caller has no more memory for a script.

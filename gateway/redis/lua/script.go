@@ -92,14 +92,14 @@ type Run struct {
 
 // Limits bound a run of a script. Zero values stand for the defaults.
 type Limits struct {
-	Time   time.Duration // DefaultTime
-	Memory int           // bytes of the script's values, without garbage: DefaultMemory, which is also the maximum
+	Time   time.Duration // defaultTime
+	Memory int           // bytes of the script's values, without garbage: defaultMemory, which is also the maximum
 }
 
 // The defaults of Limits.
 const (
-	DefaultTime   = 5 * time.Second
-	DefaultMemory = 64 << 20
+	defaultTime   = 5 * time.Second
+	defaultMemory = 64 << 20
 )
 
 // LimitError says that a script was ended because it went over a limit.
@@ -121,7 +121,7 @@ func (s *Script) Run(ctx context.Context, r Run) (reply []byte, err error) {
 	return execute(ctx, r, runName, s.input(r), uint64(len(r.Keys)), uint64(len(r.Args)), uint64(r.Protocol), uint64(r.memory()))
 }
 
-func (r *Run) memory() int { return cmp.Or(r.Limits.Memory, DefaultMemory) }
+func (r *Run) memory() int { return cmp.Or(r.Limits.Memory, defaultMemory) }
 
 // execute calls a function of the module with the size of its input and other parameters, and returns its reply.
 func execute(ctx context.Context, r Run, function string, input []byte, params ...uint64) (reply []byte, err error) {
@@ -129,7 +129,7 @@ func execute(ctx context.Context, r Run, function string, input []byte, params .
 	if err != nil {
 		return nil, err
 	}
-	limit := cmp.Or(r.Limits.Time, DefaultTime)
+	limit := cmp.Or(r.Limits.Time, defaultTime)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, &LimitError{Limit: "time", Allowed: limit.String()})
 	defer cancel()
 	in.Run = r
