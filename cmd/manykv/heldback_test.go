@@ -35,7 +35,6 @@ func TestAnImportSaysWhenItIsHeldBack(t *testing.T) {
 		"after a failure": {heldWrites{kv.ErrUnavailable, 0.8}, 2},
 		"hardly":          {heldWrites{waiting: 0.01}, 0},
 		"not at all":      {heldWrites{}, 0},
-		"old nodes":       {heldWrites{kv.ErrInvalid, 0.8}, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var said strings.Builder

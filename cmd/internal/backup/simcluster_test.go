@@ -213,6 +213,10 @@ func (c *simCluster) ReadChanges(ctx context.Context, q wire.ChangeRequest) (*wi
 	const maxChanges = 8
 	page := &wire.ChangePage{Cluster: c.nodes.Cluster, Sent: time.Now()}
 	err := c.serve(ctx, q.Shard, func() {
+		if q.Shard == sharding.Meta { // it keeps no undo records
+			page.Term, page.Now, page.Gone = 1, uint64(c.now()), true
+			return
+		}
 		s := &c.shards[q.Shard-1]
 		last := uint64(len(s.log))
 		page.Term, page.Now = s.term, uint64(c.now()-s.origin)

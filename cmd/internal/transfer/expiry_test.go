@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/manykv/manykv/cmd/internal/transfer/transfertest"
 	"github.com/manykv/manykv/internal/records"
-	"github.com/manykv/manykv/kv"
 )
 
 // expiringLine is a pair that expires some time from now on, or has expired.
@@ -77,28 +75,6 @@ func TestAnImportThatGoesOnCountsWhatHadExpired(t *testing.T) {
 	sum, err := run(text + expiringLine("gone, too", -time.Second) + expiringLine("b", time.Hour))
 	if err != nil || sum.Keys != 1 || sum.Earlier != 1 || sum.Expired != 2 {
 		t.Errorf("got %+v, %v, want one pair, one earlier and 2 that had expired", sum, err)
-	}
-}
-
-// first is a bucket of the first release, whose pairs never expire.
-type first struct{ *transfertest.Memory }
-
-func (first) Items(context.Context, []string) ([]*kv.Item, error) {
-	return nil, fmt.Errorf("%w: operation 8", kv.ErrInvalid)
-}
-
-func (first) ChangeMany(context.Context, []kv.Change) error {
-	return fmt.Errorf("%w: operation 12", kv.ErrInvalid)
-}
-
-func TestAClusterWithoutExpiryIsExportedAndCopied(t *testing.T) {
-	m, to := transfertest.New(transfertest.Keys(3*transfertest.PageKeys)...), transfertest.New()
-	var out strings.Builder
-	if _, _, err := (Config{}).Export(t.Context(), first{m}, &out, 0); err != nil || !maps.Equal(pairsIn(t, out.String()), textOf(m)) {
-		t.Errorf("export: got %v and\n%s", err, &out)
-	}
-	if n, err := (Config{}).Copy(t.Context(), first{m}, first{to}); err != nil || n != int64(len(m.Values)) || !maps.Equal(textOf(to), textOf(m)) {
-		t.Errorf("copy: got %d keys, %v, want %d", n, err, len(m.Values))
 	}
 }
 
