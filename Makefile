@@ -83,7 +83,7 @@ jepsen: ## inject faults into a cluster of NODES (3), and check what clients saw
 	go run -tags crashpoints ./cmd/jepsen run --seed $(SEED) --nodes $(or $(NODES),3)
 
 .PHONY: test-upgrade
-test-upgrade: ## run this version together with released ones: rolling upgrades, old data, clients and programs (about 20 minutes)
+test-upgrade: ## run this version beside the previous release: a rolling upgrade, its clients and programs, and recoveries (about 10 minutes)
 	go test ./jepsen/upgrade -vet=off -run '^TestReleases$$' -count=1 -v -timeout 45m $(UPGRADEFLAGS) -args -releases
 
 include mk/*.mk

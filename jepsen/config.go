@@ -24,13 +24,12 @@ type Config struct {
 	AtOnce int
 	// First is the kind of the first fault; default any.
 	First string
-	// Tasks are the clients' tasks, some of TaskNames; default: all that the cluster supports. With Releases,
-	// those that need newer formats begin after the upgrade.
+	// Tasks are the clients' tasks, some of TaskNames; default: all.
 	Tasks []string
 	// Pace is the number of calls per second of the task registers; default 400. Its workers with
 	// leader reads make an eighth more.
 	Pace int
-	// Releases are builds of other versions, which nodes also run; only for the first third of a run that changes the layout.
+	// Releases are builds of other versions, which fault.Exchange gives to nodes during the first third of the run.
 	Releases []testbed.Program
 	// S3Server is the path of versitygw, to which the task backup then writes; default: it writes to a directory.
 	S3Server string
@@ -60,7 +59,10 @@ func (c Config) withDefaults() (Config, error) {
 	c.AtOnce = cmp.Or(c.AtOnce, 3)
 	c.Pace = cmp.Or(c.Pace, runPace)
 	if c.Tasks == nil {
-		c.Tasks = slices.DeleteFunc(slices.Clone(TaskNames), c.impossible)
+		c.Tasks = slices.Clone(TaskNames)
+	}
+	if c.Faults != nil && !slices.Contains(c.Faults, fault.Exchange) && c.First != fault.Exchange {
+		c.Releases = nil // no node would run them
 	}
 	if c.Progress == nil {
 		c.Progress = io.Discard
@@ -68,9 +70,6 @@ func (c Config) withDefaults() (Config, error) {
 	for _, name := range c.Tasks {
 		if !slices.Contains(TaskNames, name) {
 			return c, fmt.Errorf("jepsen: unknown task %q, want one of %q", name, TaskNames)
-		}
-		if c.impossible(name) {
-			return c, fmt.Errorf("jepsen: task %s needs a cluster without released versions, or faults that change the layout, for which it is upgraded", name)
 		}
 	}
 	if c.Length < 0 || c.AtOnce < 0 || c.Pace < 0 || c.Nodes < 1 {
@@ -85,18 +84,6 @@ var TaskNames = []string{
 	"ordered", "reindexing", limitsTask, backupTask, "writer", "retries", httpTask, importTask, "freshness", reloadsTask,
 }
 
-// needsNewest reports whether a task uses features that clusters with older formats lack.
-func needsNewest(task string) bool {
-	return slices.Contains([]string{
-		"expiry", "watching", redisTask, "ordered", "reindexing", limitsTask, backupTask, httpTask, importTask, reloadsTask,
-	}, task)
-}
-
-// upgrades reports whether a run begins with released versions and leaves them behind, for faults that need newer formats.
-func (c Config) upgrades() bool {
-	return c.Releases != nil && len(c.layoutFaults())+len(c.healthFaults()) > 0
-}
-
 // healthFaults returns the chosen kinds of faults that last until the cluster reacts.
 func (c Config) healthFaults() []string {
 	const minNodes = 3 // fewer can neither exclude a node nor repair two
@@ -106,12 +93,6 @@ func (c Config) healthFaults() []string {
 	}
 	return slices.DeleteFunc(append(chosen, c.First), func(kind string) bool { return !fault.TestsHealth(kind) })
 }
-
-// late reports whether a task must wait for that upgrade.
-func (c Config) late(task string) bool { return c.Releases != nil && needsNewest(task) }
-
-// impossible reports whether a task would wait forever.
-func (c Config) impossible(task string) bool { return c.late(task) && !c.upgrades() }
 
 // layoutFaults returns the chosen kinds of faults that change the layout.
 func (c Config) layoutFaults() []string {

@@ -83,9 +83,13 @@ func (r *run) checkFinalState(ctx context.Context) {
 }
 
 // mayProlongTTLs reports whether the faults in a span of time can keep a shard from counting an outage. That takes a power
-// cut just after an election, or a wrong clock beside another fault, which keeps a third clock away.
+// cut just after an election, or a wrong clock beside another fault, which keeps a third clock away. Release 1.5.0 counts no
+// outage at all.
 func (r *run) mayProlongTTLs(from, to time.Time) bool {
 	began := time.Now().Add(-time.Duration(r.history.Now()))
+	if besideRelease(r.faults, int64(from.Sub(began)), int64(to.Sub(began))) {
+		return true
+	}
 	faults, suspect := 0, false
 	for _, f := range r.faults {
 		if began.Add(time.Duration(f.Begin)).Before(to) && began.Add(time.Duration(f.End)).After(from) {
@@ -99,12 +103,20 @@ func (r *run) mayProlongTTLs(from, to time.Time) bool {
 	return suspect && faults > 1
 }
 
-// checkBatches checks that enough batches of swaps and increments have succeeded, if the cluster had them.
+// besideRelease reports whether a span of the history's time overlaps that in which nodes could run a release. It lasts
+// from the first exchange to the end of the last, which is the upgrade.
+func besideRelease(faults []fault.Record, from, to int64) bool {
+	exchanges := slices.DeleteFunc(slices.Clone(faults), func(f fault.Record) bool { return f.Kind != fault.Exchange })
+	if len(exchanges) == 0 {
+		return false
+	}
+	upgrade, earlier := exchanges[len(exchanges)-1], exchanges[:len(exchanges)-1]
+	return from < upgrade.End && slices.ContainsFunc(earlier, func(f fault.Record) bool { return f.Begin < to })
+}
+
+// checkBatches checks that enough batches of swaps and increments have succeeded.
 func (r *run) checkBatches() {
 	const minInLongRun = 100
-	if r.registers.OldFormat.Load() {
-		return
-	}
 	minOK := 0
 	if r.cfg.Length >= longRun && r.cfg.Pace >= runPace {
 		minOK = minInLongRun

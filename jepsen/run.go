@@ -42,9 +42,6 @@ type run struct {
 	faults    []fault.Record  // set when the nemesis has ended
 	growth    *fault.Growth   // nil if no fault changes the layout
 
-	upgraded   context.Context // ends when the late tasks can begin
-	endUpgrade context.CancelFunc
-
 	// broken is set if a fault could not be undone, or a node exited by itself: the run then ends
 	// early and is judged.
 	broken atomic.Bool
@@ -82,7 +79,6 @@ func Run(ctx context.Context, cfg Config) (_ *report.Run, err error) {
 	}
 	began := time.Now()
 	r := &run{cfg: cfg, history: check.NewHistory(), tally: workload.NewTally(), tasks: make(map[string]workload.Task)}
-	r.upgraded, r.endUpgrade = context.WithCancel(context.Background())
 	if r.cluster, err = testbed.Form(ctx, cfg.Setup); err != nil {
 		return nil, err
 	}
@@ -164,7 +160,7 @@ func (r *run) prepare(ctx context.Context) error {
 		return err
 	}
 	r.clients = append(r.clients, asking)
-	if err := r.createBuckets(ctx, asking, false); err != nil {
+	if err := r.createBuckets(ctx, asking); err != nil {
 		return err
 	}
 	for _, name := range r.cfg.Tasks {
@@ -192,9 +188,11 @@ func (r *run) prepare(ctx context.Context) error {
 	if limits, ok := r.tasks[limitsTask].(*workload.Sessions); ok {
 		r.nemesis.Burst = limits.Burst
 	}
-	if r.cfg.upgrades() {
+	if r.cfg.Releases != nil {
 		r.nemesis.UpgradeAfter = r.cfg.Length / 3
-		r.nemesis.Upgrade = func(ctx context.Context, nodes []*testbed.Node) error { return r.upgrade(ctx, asking, nodes) }
+		r.nemesis.Upgrade = func(ctx context.Context, nodes []*testbed.Node) error {
+			return r.cluster.Upgrade(ctx, asking, nodes, r.prober.Await)
+		}
 	}
 	return nil
 }
@@ -234,8 +232,8 @@ func (r *run) load(ctx context.Context) error {
 	if r.registers != nil {
 		all.Go(func() error { return judged("registers: calls", r.registers.Run(ctx, running)) })
 	}
-	for name := range r.tasks {
-		all.Go(func() error { return judged(name+": calls", r.runTask(ctx, running, name)) })
+	for name, task := range r.tasks {
+		all.Go(func() error { return judged(name+": calls", task.Run(ctx, running)) })
 	}
 	all.Go(func() error {
 		defer stopTasks()

@@ -13,47 +13,14 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// createBuckets creates the buckets of the late tasks, or of the others.
-func (r *run) createBuckets(ctx context.Context, asking *client.Client, late bool) error {
+// createBuckets creates the buckets of the tasks.
+func (r *run) createBuckets(ctx context.Context, asking *client.Client) error {
 	for _, name := range r.cfg.Tasks {
-		if r.cfg.late(name) != late {
-			continue
-		}
 		if err := testbed.CreateBucket(ctx, asking, name, kv.BucketOptions{HashTags: name == redisTask || name == limitsTask || name == backupTask}); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// upgrade gives the cluster the newest format version, and starts the late tasks.
-func (r *run) upgrade(ctx context.Context, asking *client.Client, nodes []*testbed.Node) error {
-	if err := r.cluster.Upgrade(ctx, asking, nodes, r.prober.Await); err != nil {
-		return err
-	}
-	// Nodes refuse calls for a moment after the upgrade, until they know the users.
-	if err := testbed.Poll(ctx, func() error { return r.createBuckets(ctx, asking, true) }); err != nil {
-		return err
-	}
-	if r.registers != nil {
-		r.registers.OldFormat.Store(false)
-	}
-	r.endUpgrade()
-	return nil
-}
-
-// runTask runs a task as soon as the cluster supports it.
-func (r *run) runTask(ctx, running context.Context, name string) error {
-	if r.cfg.late(name) {
-		select {
-		case <-r.upgraded.Done():
-		case <-running.Done():
-		}
-		if r.upgraded.Err() == nil { // the run is broken
-			return nil
-		}
-	}
-	return r.tasks[name].Run(ctx, running)
 }
 
 // addTask creates the task with a name, which is also that of its bucket.
@@ -127,7 +94,6 @@ func (r *run) addTask(ctx context.Context, name string) error {
 // addRegisters creates the task registers.
 func (r *run) addRegisters(ctx context.Context, name string) error {
 	r.registers = &workload.Registers{History: r.history, Tally: r.tally, Seed: r.cfg.Seed, Pace: r.cfg.Pace}
-	r.registers.OldFormat.Store(r.cfg.Releases != nil)
 	shared, err := r.zoneRoutes(ctx, name)
 	if err != nil {
 		return err
@@ -135,7 +101,7 @@ func (r *run) addRegisters(ctx context.Context, name string) error {
 	for i := range registerWorkers {
 		routes := shared
 		switch {
-		case i%3 == 2 && r.cfg.Releases == nil: // transactions and scripts need newer formats
+		case i%3 == 2:
 			r.registers.Workers = append(r.registers.Workers, r.redisRoutes())
 			continue
 		case i%2 == 1:

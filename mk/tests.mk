@@ -39,22 +39,18 @@ test-race-all: ## run every test with the race detector (hours; gcc)
 	CGO_ENABLED=1 go test -race -vet=off -p 1 -timeout 60m -run . ./...
 
 .PHONY: test-upgrade-smoke
-test-upgrade-smoke: ## short form of test-upgrade, with only the newest release (2 minutes)
+test-upgrade-smoke: ## short form of test-upgrade, with one recovery and no mixed founders (2 minutes)
 	$(MAKE) test-upgrade UPGRADEFLAGS=-short
 
 # Its clusters mostly wait for elections, so several share a core.
 .PHONY: test-stored
-test-stored: ## open the stored data directories of every release, and restore its backups (a minute)
+test-stored: ## migrate the stored data directories of every release, and restore its backups (2 minutes)
 	go test ./jepsen/stored -vet=off -count=1 -parallel 4 $(STOREDFLAGS)
 
 .PHONY: stored-data
-stored-data: ## add the data of a RELEASE, such as 1.5.0, to test-stored; FORMAT holds it at an older format, PROGRAM saves its build (2 minutes)
+stored-data: ## add the data of a RELEASE, such as 1.5.0, to test-stored; FORMAT holds it at an older format, VARIANT is outsider or oversized, PROGRAM saves its build (2 minutes)
 	go test ./jepsen/stored -vet=off -run '^TestGenerate$$' -count=1 -v -timeout 30m \
-		-args -release '$(or $(RELEASE),$(error name a release, as in RELEASE=1.5.0))' -format $(or $(FORMAT),0) -program '$(abspath $(PROGRAM))'
-
-.PHONY: test-large
-test-large: ## grow a cluster to NODES (67) nodes, more than clients of 0.3.0 can know, and use it with such a client (3 minutes)
-	go test ./jepsen/upgrade -vet=off -run '^TestLargeCluster$$' -count=1 -v -timeout 30m -args -nodes $(or $(NODES),67)
+		-args -release '$(or $(RELEASE),$(error name a release, as in RELEASE=1.5.0))' -format $(or $(FORMAT),0) -variant '$(VARIANT)' -program '$(abspath $(PROGRAM))'
 
 .PHONY: test-memory
 MEMORY_PAIRS ?= 2000000

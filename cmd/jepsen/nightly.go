@@ -31,14 +31,12 @@ var runKinds = []runKind{
 			fault.Split, fault.SplitCrash, fault.AddNode, fault.RemoveNode, fault.KillLeader, fault.KillAll, fault.Pause,
 			fault.Halves, fault.Isolate, fault.OneWay, fault.PowerOne, fault.PowerAll, fault.SlowSync, fault.FlippedBits,
 		}
-		o.Releases, o.noReleases = nil, true // they would delay splits, and rule out some tasks
 	}},
 	{"health", func(o *options) {
 		o.Faults = []string{
 			fault.SlowProcessor, fault.SlowDisk, fault.SlowLink, fault.Drain, fault.LastingDeath, fault.DamagedTables,
 			fault.DamagedJournals, fault.KillLeader, fault.Isolate, fault.PowerOne, fault.PowerAll,
 		}
-		o.Releases, o.noReleases = nil, true // they would delay these faults
 	}},
 	{"power cuts", func(o *options) { o.Faults = []string{fault.PowerAll} }},
 	{"disks", func(o *options) {
@@ -46,7 +44,6 @@ var runKinds = []runKind{
 	}},
 	{"limits", func(o *options) {
 		o.Faults = []string{fault.CrashAtLimits, fault.OneFullAtLimits, fault.AllFullAtLimits, fault.KillLeader, fault.PowerAll, fault.Isolate}
-		o.Releases, o.noReleases = nil, true // they rule out these faults
 	}},
 	{"network", func(o *options) {
 		o.Faults = []string{fault.Halves, fault.Isolate, fault.Bridge, fault.OneWay, fault.Flapping, fault.Latency, fault.Loss, fault.Reorder, fault.Corrupt, fault.SlowLinks}

@@ -24,7 +24,7 @@ import (
 // like a restored snapshot. The copy must stop by itself and say why, and the node must be unharmed.
 func (j *injection) copiedDir() (err error) {
 	node, beside := j.node(), j.rand.IntN(2) == 0
-	if j.n.Releases != nil || len(j.n.leaving) > 0 { // these nodes would not know that the copy is outdated
+	if len(j.n.leaving) > 0 { // these nodes would not know that the copy is outdated
 		return errTaken
 	}
 	if err := j.hold(corruptionResource, diskOf(node)); err != nil { // nor would a node whose directory is emptied

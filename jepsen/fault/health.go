@@ -22,8 +22,8 @@ import (
 // alone, so no other can take what it needs. It releases the others when the cluster has noticed
 // it, so that they hit the handover or the repair. It fails if a promised reaction does not follow.
 //
-// Each kind occurs once as soon as no released version runs. Repairs take long, so they are repeated
-// only if Nemesis.Kinds names them.
+// Each kind occurs once after the upgrade, because it would leave released versions little time. Repairs take
+// long, so they are repeated only if Nemesis.Kinds names them.
 
 const (
 	// HealAfter is the nodes' setting heal_after for LastingDeath. Most other outages are shorter.
@@ -152,7 +152,7 @@ func (j *injection) lastingDeath() error {
 
 // dataNodes returns random nodes that have data and are not leaving.
 func (j *injection) dataNodes(count int) (nodes []*testbed.Node, err error) {
-	if len(j.n.Nodes) < copies || j.n.Releases != nil {
+	if len(j.n.Nodes) < copies {
 		return nil, errTaken
 	}
 	nodes = j.some(len(j.n.Nodes))

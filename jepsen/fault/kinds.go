@@ -128,7 +128,7 @@ const (
 	needsFive              // at least five nodes
 	needsAdmin             // a client that changes the layout
 	needsProgram           // nodes that run manykv itself, which takes flags
-	needsBurst             // clients that work at the documented limits, and no released versions
+	needsBurst             // clients that work at the documented limits
 	needsHealth            // a place in Nemesis.Health, and no released versions
 	needsNaming            // a place in Nemesis.Kinds, because it takes minutes or only serves one test
 )

@@ -32,7 +32,7 @@ type Nemesis struct {
 	Admin *client.Client
 	// Health lists the allowed kinds of health.go. They need Admin, and the setting HealAfter.
 	Health []string
-	// Upgrade, if not nil, ends the time of Releases, which cannot split shards. It restarts the nodes, and returns when
+	// Upgrade, if not nil, ends the time of Releases. It restarts the nodes, and returns when
 	// the cluster has the newest format version. It is called once, between two rounds, after UpgradeAfter.
 	Upgrade      func(ctx context.Context, nodes []*testbed.Node) error
 	UpgradeAfter time.Duration
@@ -182,7 +182,7 @@ func (n *Nemesis) choose() error {
 func (n *Nemesis) findPossible() {
 	n.possible, n.owed = nil, nil
 	for _, k := range kinds() {
-		if !n.can(k.needs) || n.Kinds != nil && !slices.Contains(n.Kinds, k.name) || splits(k.name) && n.Releases != nil {
+		if !n.can(k.needs) || n.Kinds != nil && !slices.Contains(n.Kinds, k.name) {
 			continue
 		}
 		if TestsHealth(k.name) && !slices.Contains(n.Health, k.name) {
@@ -217,7 +217,7 @@ func (n *Nemesis) can(needs need) bool {
 		(needs&needsClock == 0 || n.Clock) &&
 		(needs&needsAdmin == 0 || n.Admin != nil) &&
 		(needs&needsProgram == 0 || n.Nodes[0].Program.Path != "") &&
-		(needs&needsBurst == 0 || n.Burst != nil && n.Releases == nil) &&
+		(needs&needsBurst == 0 || n.Burst != nil) &&
 		(needs&needsHealth == 0 || n.Releases == nil) &&
 		(needs&needsNaming == 0 || n.Kinds != nil) &&
 		(needs&needsFive == 0 || len(n.Nodes) >= five)
@@ -242,7 +242,7 @@ func (n *Nemesis) plan(random *rand.Rand, round int) []planned {
 			}
 		}
 	}
-	if len(n.possible) == 0 { // until the upgrade
+	if len(n.possible) == 0 { // only health faults are left, or only exchanges were chosen
 		return nil
 	}
 	first := draw(random, n.possible)

@@ -119,13 +119,13 @@ func TestChangesOfTheLayoutComeFirstAndNotAlone(t *testing.T) {
 				t.Errorf("round %d: %v", round, faults)
 			}
 		}
-		if firsts[0] != AddNode || releases == nil && firsts[1] != Split || releases != nil && slices.Contains(firsts, Split) {
+		if firsts[0] != AddNode || firsts[1] != Split {
 			t.Errorf("with releases %v, the rounds begin with %q", releases, firsts)
 		}
 	}
 }
 
-func TestBurstsComeFirstUnlessReleasesRun(t *testing.T) {
+func TestBurstsComeFirst(t *testing.T) {
 	want := []string{AllFullAtLimits, OneFullAtLimits, CrashAtLimits}
 	for _, releases := range [][]testbed.Program{nil, {{Release: "old"}}} {
 		n := &Nemesis{
@@ -137,7 +137,7 @@ func TestBurstsComeFirstUnlessReleasesRun(t *testing.T) {
 		}
 		random := rand.New(rand.NewPCG(1, 0))
 		for round, name := range want {
-			if got := n.plan(random, round)[0].kind.name; (got == name) != (releases == nil) {
+			if got := n.plan(random, round)[0].kind.name; got != name {
 				t.Errorf("with releases %v, round %d begins with %q", releases, round, got)
 			}
 		}

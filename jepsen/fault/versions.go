@@ -5,6 +5,7 @@ package fault
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/manykv/manykv/jepsen/testbed"
@@ -43,14 +44,14 @@ func (n *Nemesis) restoreVersions() error {
 	return errors.Join(errs...)
 }
 
-// upgrade restarts all nodes with their own version, which they keep from now on, so that shards can split.
+// upgrade restarts all nodes with their own version, which they keep from now on.
 func (n *Nemesis) upgrade(ctx context.Context, round int) error {
 	err := n.do(ctx, round, planned{kind: kind{name: Exchange, do: func(j *injection) error {
 		if err := j.holdNodes(n.Nodes...); err != nil {
 			return err
 		}
 		j.detail("all continue as %v, and the format version is upgraded", n.own)
-		for _, node := range n.Nodes {
+		for _, node := range slices.Concat(n.Nodes, n.Spares) {
 			node.Program = n.own
 		}
 		ctx, cancel := context.WithTimeout(j.uncancelled(), testbed.CatchUpTime+time.Duration(len(n.Nodes))*testbed.StopTime)

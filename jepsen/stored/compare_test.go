@@ -4,6 +4,7 @@ package stored
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"iter"
 	"maps"
@@ -22,21 +23,43 @@ import (
 type site struct {
 	*testbed.Cluster
 	client *client.Client
+	dir    string
 	began  time.Time // of the manifest
 }
 
 // form starts nodes in setup.Dir, on the data directories that are there, with new addresses and certificates.
 func form(t *testing.T, setup testbed.Setup, m *manifest) *site {
 	t.Helper()
+	s := prepare(t, setup, m)
+	s.start(t, s.Nodes...)
+	return s
+}
+
+// prepare is form without the start.
+func prepare(t *testing.T, setup testbed.Setup, m *manifest) *site {
+	t.Helper()
 	showLogsIfFailed(t, setup.Dir)
 	setup.API, setup.DiskReserveBytes = true, reserveBytes
-	c, err := testbed.Form(t.Context(), setup)
+	c, err := testbed.Prepare(t.Context(), setup)
 	testkit.Must(t, err)
 	t.Cleanup(func() { testkit.Must(t, c.Close()) })
-	one, err := c.DialWithTimeout(t.Context(), testbed.AnyNode, waitTime)
+	return &site{Cluster: c, dir: setup.Dir, began: m.Began}
+}
+
+// start starts nodes, and waits until every shard accepts writes.
+func (s *site) start(t *testing.T, nodes ...*testbed.Node) {
+	t.Helper()
+	testkit.Must(t, testbed.StartNodes(nodes...))
+	ctx, cancel := context.WithTimeout(t.Context(), waitTime)
+	defer cancel()
+	one, err := s.DialWithTimeout(ctx, testbed.AnyNode, waitTime)
 	testkit.Must(t, err)
 	t.Cleanup(func() { testkit.Must(t, one.Close()) })
-	return &site{Cluster: c, client: one, began: m.Began}
+	s.client = one
+	testkit.Must(t, testbed.CreateBucket(ctx, one, testbed.ProbeBucket, kv.BucketOptions{}))
+	probes, err := one.Bucket(ctx, testbed.ProbeBucket)
+	testkit.Must(t, err)
+	testkit.Must(t, (&testbed.Prober{Bucket: probes}).Await(ctx))
 }
 
 // compare checks that the cluster has exactly the buckets, pairs and users of want. It notes in want which unanswered
@@ -177,20 +200,29 @@ func (s *site) compareUsers(t *testing.T, want state) {
 // awaitAnswer tries a secret on the HTTP API. A node learns of users with a delay, and limits the rate of wrong secrets.
 func (s *site) awaitAnswer(t *testing.T, secret string, want int) {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+s.Nodes[0].API+"/v1/buckets", nil)
-	testkit.Must(t, err)
-	request.Close = true
-	request.Header.Set("Authorization", "Bearer "+secret)
 	testkit.Eventually(t, func() string {
-		response, err := new(http.Transport).RoundTrip(request)
-		if err != nil {
-			return err.Error()
-		}
-		defer response.Body.Close()
-		if response.StatusCode != want {
+		status, err := listBuckets(t.Context(), s.Nodes[0], secret)
+		if err != nil || status != want {
 			time.Sleep(250 * time.Millisecond)
-			return fmt.Sprintf("the secret %s gets %s, want %d", secret, response.Status, want)
+			return fmt.Sprintf("the secret %s gets %d, %v; want %d", secret, status, err, want)
 		}
 		return ""
 	})
+}
+
+// listBuckets calls a node's HTTP API with a secret, unless that is "", and returns the status.
+func listBuckets(ctx context.Context, node *testbed.Node, secret string) (int, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+node.API+"/v1/buckets", nil)
+	if err != nil {
+		return 0, err
+	}
+	request.Close = true
+	if secret != "" {
+		request.Header.Set("Authorization", "Bearer "+secret)
+	}
+	response, err := new(http.Transport).RoundTrip(request)
+	if err != nil {
+		return 0, err
+	}
+	return response.StatusCode, response.Body.Close()
 }

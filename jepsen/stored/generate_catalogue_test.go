@@ -119,14 +119,18 @@ func (g *generator) changeCatalogue(r round) {
 	g.changeBuckets(r)
 }
 
-// changeNodes moves replicas to the spare node and back, and drains a node for a moment.
-func (g *generator) changeNodes() {
-	spare := g.nodes[nodes]
-	testkit.Must(g.t, spare.Start())
+func (g *generator) addSpare() {
+	testkit.Must(g.t, g.nodes[nodes].Start())
 	g.await(func() error {
 		_, err := g.try("", "node", "add", address(nodes, nodePort))
 		return err
 	})
+}
+
+// changeNodes moves replicas to the spare node and back, and drains a node for a moment.
+func (g *generator) changeNodes() {
+	spare := g.nodes[nodes]
+	g.addSpare()
 	if g.format >= formatReplicas {
 		g.run("shard", "replicas", strconv.Itoa(nodes+1), "--yes")
 		g.run("shard", "replicas", strconv.Itoa(nodes), "--yes")

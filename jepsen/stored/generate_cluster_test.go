@@ -23,9 +23,9 @@ import (
 // generator uses loopback addresses that no other test has.
 const (
 	hostPattern = "127.84.0.%d:%d"
-	nodePort    = 27000
-	redisPort   = 27001
-	apiPort     = 27002
+	nodePort    = 29000
+	redisPort   = 29001
+	apiPort     = 29002
 )
 
 // waitTime limits each step of the generator, on a busy machine.
@@ -38,9 +38,10 @@ type generator struct {
 	t       *testing.T
 	program string
 	format  int
-	dir     string // what is stored
-	scratch string // certificates, logs and the spare node
-	nodes   []*testbed.Process
+	dir     string             // what is stored
+	scratch string             // certificates, logs and the spare node
+	nodes   []*testbed.Process // the founders and the spare node
+	members []*testbed.Process
 	state
 }
 
@@ -58,7 +59,10 @@ func (g *generator) form(format int) {
 		name := testbed.NodeName(i)
 		dir, expect := g.dir, nodes
 		if i == nodes {
-			dir, expect = g.scratch, 0
+			expect = 0
+		}
+		if i == nodes && *variant != outsider {
+			dir = g.scratch
 		}
 		g.run("cert", "node", name)
 		// A release ignores the variables of later ones.
@@ -71,12 +75,13 @@ func (g *generator) form(format int) {
 			"--ca-file", "certs/ca.crt", "--gossip-key-file", "certs/gossip.key",
 			"--cert-file", "certs/"+name+".crt", "--key-file", "certs/"+name+".key"))
 	}
+	g.members = g.nodes[:nodes]
 	g.start()
 }
 
 // start starts the members, and waits until the cluster is healthy.
 func (g *generator) start() {
-	for _, node := range g.nodes[:nodes] {
+	for _, node := range g.members {
 		testkit.Must(g.t, node.Start())
 	}
 	g.awaitHealth()
@@ -164,13 +169,20 @@ func (g *generator) refuse(args ...string) {
 	}
 }
 
-// post sends a write to the HTTP API. header has names and values in turn.
-func (g *generator) post(path, body string, header ...string) {
+// request returns a write for a node's HTTP API.
+func (g *generator) request(node int, path, body string) *http.Request {
 	g.t.Helper()
-	request, err := http.NewRequestWithContext(g.t.Context(), http.MethodPost, "http://"+address(0, apiPort)+"/v1/buckets/"+path, strings.NewReader(body))
+	request, err := http.NewRequestWithContext(g.t.Context(), http.MethodPost, "http://"+address(node, apiPort)+"/v1/buckets/"+path, strings.NewReader(body))
 	testkit.Must(g.t, err)
 	request.Close = true // the node restarts
 	request.Header.Set("Authorization", "Bearer "+g.Users[gatewayUser].Secret)
+	return request
+}
+
+// post sends such a write. header has names and values in turn.
+func (g *generator) post(node int, path, body string, header ...string) {
+	g.t.Helper()
+	request := g.request(node, path, body)
 	for i := 0; i < len(header); i += 2 {
 		request.Header.Set(header[i], header[i+1])
 	}

@@ -205,20 +205,20 @@ func (g *generator) writeByRedis(r round) {
 func (g *generator) writeByHTTP(r round) {
 	pairs := g.Buckets[redisBucket].Pairs
 	kept, gone := r.name("{tag}kept"), r.name("{tag}gone")
-	g.post(redisBucket+":change", fmt.Sprintf(`[{"key":%q,"value":"a","if_version":0},{"key":%q,"value":"b"}]`, kept, gone))
-	g.post(redisBucket+":change", fmt.Sprintf(`[{"key":%q,"value":"c"},{"key":%q,"delete":true}]`, kept, gone))
+	g.post(0, redisBucket+":change", fmt.Sprintf(`[{"key":%q,"value":"a","if_version":0},{"key":%q,"value":"b"}]`, kept, gone))
+	g.post(0, redisBucket+":change", fmt.Sprintf(`[{"key":%q,"value":"c"},{"key":%q,"delete":true}]`, kept, gone))
 	pairs[kept], pairs[gone] = &pair{Value: []byte("c")}, nil
 	if g.format >= formatReceipts {
 		for range 2 {
-			g.post(redisBucket+":increment", `{"key":"once"}`, "Idempotency-Key", r.name("request"))
+			g.post(0, redisBucket+":increment", `{"key":"once"}`, "Idempotency-Key", r.name("request"))
 		}
 		g.added(redisBucket, "once", 1)
 	}
 	if g.format >= formatKeyResults {
-		g.post(redisBucket+":increment-many", fmt.Sprintf(`[{"key":"many"},{"key":%q},{"key":"many","delta":5}]`, kept))
+		g.post(0, redisBucket+":increment-many", fmt.Sprintf(`[{"key":"many"},{"key":%q},{"key":"many","delta":5}]`, kept))
 		g.added(redisBucket, "many", 6)
 		key := r.name("swapped")
-		g.post(redisBucket+":compare-and-swap-many", fmt.Sprintf(`[{"key":%q,"if_version":0,"value":"d"},{"key":%q,"if_version":0,"value":"e"}]`, kept, key))
+		g.post(0, redisBucket+":compare-and-swap-many", fmt.Sprintf(`[{"key":%q,"if_version":0,"value":"d"},{"key":%q,"if_version":0,"value":"e"}]`, kept, key))
 		pairs[key] = &pair{Value: []byte("e")}
 	}
 }

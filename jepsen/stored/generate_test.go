@@ -3,7 +3,6 @@
 package stored
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"flag"
@@ -28,8 +27,9 @@ import (
 )
 
 var (
-	release        = flag.String("release", "", "add the data of this release, such as 1.5.0, to testdata")
+	releaseNumber  = flag.String("release", "", "add the data of this release, such as 1.5.0, to testdata")
 	heldFormat     = flag.Int("format", 0, "with -release, hold the cluster at this format version, and make no backups")
+	variant        = flag.String("variant", "", "with -release, "+outsider+" or "+oversized+"; it makes no backups")
 	releaseProgram = flag.String("program", "", "with -release, the absolute path of its program (default: build it)")
 )
 
@@ -39,9 +39,15 @@ const (
 	unansweredPrefix = "unanswered/"
 )
 
+// The variants of a release's data.
+const (
+	outsider  = "outsider"  // it keeps a fourth node, which is outside the meta group
+	oversized = "oversized" // a log ends in changes that exceed the limits of releases after 1.0.0
+)
+
 // TestGenerate is the generator.
 func TestGenerate(t *testing.T) {
-	if *release == "" {
+	if *releaseNumber == "" {
 		t.Skip("adds a file to testdata: make stored-data")
 	}
 	g, name := newGenerator(t)
@@ -56,39 +62,69 @@ func TestGenerate(t *testing.T) {
 	g.writePairs(flushed)
 	g.flush()
 
-	g.changeNodes()
+	if *variant == outsider {
+		g.addSpare()
+		g.members = g.nodes
+		g.awaitHealth()
+	} else {
+		g.changeNodes()
+	}
 	first, second := func() { g.changeCatalogue(logged) }, func() { g.writePairs(logged) }
-	if *heldFormat == 0 {
+	backsUp := *heldFormat == 0 && *variant == ""
+	if backsUp {
 		m.Backups = append(m.Backups, g.backUp())
 	}
-	if *heldFormat == 0 && g.format >= formatReceipts {
+	if backsUp && g.format >= formatReceipts {
 		m.Backups = append(m.Backups, g.archive(first, second)...)
 	} else {
 		first()
 		second()
 	}
 	g.verify()
-	g.killDuringWrites()
+	m.Survivor = g.busiestLeader()
+	g.killDuringWrites(m.Survivor)
 	m.Killed, m.Disks = g.state, g.readDisks()
 	pack(t, name, g.dir, m)
 }
 
-// newGenerator checks the flags, and also returns the name of the new file.
-func newGenerator(t *testing.T) (g *generator, name string) {
+// A release is a row of the changelog's table of releases.
+type release struct {
+	number, commit string
+	format         int
+}
+
+// releases returns that table, which begins with the newest.
+func releases(t *testing.T) (all []release) {
 	changelog, err := os.ReadFile("../../CHANGELOG.md")
 	testkit.Must(t, err)
-	row := regexp.MustCompile(`(?m)^\| \[` + regexp.QuoteMeta(*release) + `\].*\| (\d+) \|$`).FindSubmatch(changelog)
-	at := slices.IndexFunc(testbed.Releases, func(r string) bool { return testbed.ReleaseNumber(r) == *release })
-	if row == nil || at < 0 {
-		t.Fatalf("release %q, want a number such as 1.5.0 that both CHANGELOG.md and testbed.Releases list", *release)
+	for _, row := range regexp.MustCompile(`(?m)^\| \[(\d[^\]]*)\]\S* \| \x60(\S+)\x60 \| (\d+) \|$`).FindAllStringSubmatch(string(changelog), -1) {
+		format, _ := strconv.Atoi(row[3])
+		all = append(all, release{number: row[1], commit: row[2], format: format})
 	}
-	newest, _ := strconv.Atoi(string(row[1]))
+	return all
+}
+
+// newGenerator checks the flags, and also returns the name of the new file.
+func newGenerator(t *testing.T) (g *generator, name string) {
+	all := releases(t)
+	at := slices.IndexFunc(all, func(r release) bool { return r.number == *releaseNumber })
+	if at < 0 {
+		t.Fatalf("release %q, want a number such as 1.5.0 from the table in CHANGELOG.md", *releaseNumber)
+	}
+	newest := all[at].format
 	if *heldFormat < 0 || *heldFormat >= newest {
 		t.Fatalf("format %d, want one below the release's own, %d", *heldFormat, newest)
 	}
-	name = *release
+	name = *releaseNumber
 	if *heldFormat != 0 {
 		name += fmt.Sprint("-format", *heldFormat)
+	}
+	switch *variant {
+	case "":
+	case outsider, oversized:
+		name += "-" + *variant
+	default:
+		t.Fatalf("variant %q, want %s or %s", *variant, outsider, oversized)
 	}
 	if slices.Contains(storedNames(t), name) {
 		t.Fatalf("%s exists already", pathOf(name))
@@ -98,7 +134,7 @@ func newGenerator(t *testing.T) (g *generator, name string) {
 		state: state{Buckets: make(map[string]*bucket), Users: make(map[string]*user)},
 	}
 	if g.program == "" {
-		built, err := testbed.BuildRelease(t.Context(), testbed.Releases[at], t.TempDir(), "", false)
+		built, err := testbed.BuildRelease(t.Context(), all[at].commit, t.TempDir(), "", false)
 		testkit.Must(t, err)
 		g.program = built.Path
 	}
@@ -118,12 +154,8 @@ func showLogsIfFailed(t *testing.T, dir string) {
 func (g *generator) awaitFormat() {
 	for i := range nodes {
 		g.await(func() error {
-			text, err := os.ReadFile(filepath.Join(g.dir, testbed.NodeName(i), "identity.json"))
-			testkit.Must(g.t, err)
-			var identity struct{ Version int }
-			testkit.Must(g.t, json.NewDecoder(bytes.NewReader(text)).Decode(&identity)) // a checksum follows
-			if identity.Version != g.format {
-				return fmt.Errorf("%s has format %d, want %d", testbed.NodeName(i), identity.Version, g.format)
+			if got := formatOf(g.t, filepath.Join(g.dir, testbed.NodeName(i))); got != g.format {
+				return fmt.Errorf("%s has format %d, want %d", testbed.NodeName(i), got, g.format)
 			}
 			return nil
 		})
@@ -141,11 +173,11 @@ func (g *generator) flush() {
 		g.setMany("ballast", 0, ballast)
 	}
 	g.deleteBucket("ballast")
-	for _, node := range g.nodes[:nodes] {
+	for _, node := range g.members {
 		node.ExpectExit()
 		testkit.Must(g.t, node.Signal(syscall.SIGTERM))
 	}
-	for _, node := range g.nodes[:nodes] {
+	for _, node := range g.members {
 		testkit.Must(g.t, node.AwaitExit(waitTime))
 	}
 	g.start()
@@ -181,10 +213,9 @@ func (g *generator) verify() {
 	}
 }
 
-// killDuringWrites freezes two nodes, sends writes that the third can log but not commit, and kills all three.
-func (g *generator) killDuringWrites() {
+// killDuringWrites freezes all nodes but one, sends writes that it can log but not commit, and kills all.
+func (g *generator) killDuringWrites(survivor int) {
 	const writes = 32 // enough to reach every shard
-	survivor := g.busiestLeader()
 
 	// A client needs a quorum to get its session, so each begins before the freeze.
 	setMany := g.command("set-many", mainBucket, "--addr", address(survivor, nodePort))
@@ -205,13 +236,15 @@ func (g *generator) killDuringWrites() {
 		g.redis(counters[key], "INCRBY "+key+" 10")
 		g.added(redisBucket, key, 10)
 	}
+	sendOversized := g.prepareOversized(survivor)
 
-	for i, node := range g.nodes[:nodes] {
+	for i, node := range g.members {
 		if i != survivor {
 			testkit.Must(g.t, node.Signal(syscall.SIGSTOP))
 		}
 	}
 	time.Sleep(50 * time.Millisecond) // until all their threads have stopped
+	sendOversized()
 	for key, conn := range counters {
 		io.WriteString(conn, "INCR "+key+"\r\n")
 		g.Buckets[redisBucket].sent(key, g.Buckets[redisBucket].Pairs[key].plus(1))
@@ -223,8 +256,8 @@ func (g *generator) killDuringWrites() {
 	}
 	stdin.Close()
 	time.Sleep(time.Second) // readDisks checks that this was enough
-	testkit.Must(g.t, testbed.Kill(append(g.nodes[:nodes:nodes], writer)...))
-	for _, node := range g.nodes[:nodes] {
+	testkit.Must(g.t, testbed.Kill(append(slices.Clone(g.members), writer)...))
+	for _, node := range g.members {
 		testkit.Must(g.t, node.Deaths())
 	}
 }
@@ -257,7 +290,8 @@ func (g *generator) busiestLeader() int {
 }
 
 // readDisks reads the directories, and fails unless they have tables, entries that only the logs have, and unanswered writes.
-func (g *generator) readDisks() (disks [nodes]disk) {
+func (g *generator) readDisks() []disk {
+	disks := make([]disk, len(g.members))
 	logsWithUnanswered := 0
 	for i := range disks {
 		var lines []string
@@ -275,12 +309,14 @@ func (g *generator) readDisks() (disks [nodes]disk) {
 			testkit.Must(g.t, json.Unmarshal([]byte(lines[at]), &command))
 			kinds[command.Kind] = true
 			unanswered = unanswered || command.Kind == "set" && strings.Contains(lines[at], unansweredPrefix)
+			unanswered = unanswered || command.Kind == "change" && strings.Count(lines[at], oversizedPrefix) > 1
 		}
 		if unanswered {
 			logsWithUnanswered++
 		}
 		g.t.Logf("%s must replay: %s", testbed.NodeName(i), strings.Join(slices.Sorted(maps.Keys(kinds)), " "))
-		if tables[1].Rows == 0 || !kinds["set"] || !kinds["delete"] || !kinds["increment"] || !kinds["swap"] {
+		complete := tables[1].Rows > 0 && kinds["set"] && kinds["delete"] && kinds["increment"] && kinds["swap"]
+		if !complete && *variant == "" { // a variant has only some shards on each node, or fills the journal
 			g.t.Fatalf("%s has flushed everything or nothing (%+v): try again", testbed.NodeName(i), disks[i].Tables)
 		}
 	}

@@ -3,7 +3,9 @@
 package stored
 
 import (
+	"bytes"
 	"encoding/json"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -16,7 +18,8 @@ import (
 
 const (
 	manifestFile = "manifest.json"
-	nodes        = 3
+	// nodes is the number of founders. A spare node follows them.
+	nodes = 3
 	// boltNode keeps its log in boltdb, and the other nodes in the default engine.
 	boltNode = 2
 	// reserveBytes is the smallest disk reserve. The default takes gigabytes for each node.
@@ -29,7 +32,9 @@ type manifest struct {
 	// Began is a time before the first write.
 	Began time.Time
 	// Disks are the data directories, as the release reads them.
-	Disks [nodes]disk
+	Disks []disk
+	// Survivor is the node whose log has the unanswered writes. Only the files of variants record it.
+	Survivor int
 	// Killed is what the cluster contained when its nodes were killed.
 	Killed  state
 	Backups []backup
@@ -117,6 +122,16 @@ func readDisk(t *testing.T, program, dir string, node int) (d disk, lines []stri
 		lines = append(lines, line)
 	}
 	return d, lines
+}
+
+// formatOf returns the format version that a data directory records. No program with a lower one opens it.
+func formatOf(t *testing.T, dir string) int {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(dir, "identity.json"))
+	testkit.Must(t, err)
+	var identity struct{ Version int }
+	testkit.Must(t, json.NewDecoder(bytes.NewReader(text)).Decode(&identity)) // a checksum follows
+	return identity.Version
 }
 
 func logStore(node int) string {

@@ -14,10 +14,16 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
+// A release that is being published gets its data together with its place in testbed.Releases.
 func TestEveryReleaseHasData(t *testing.T) {
-	for _, release := range testbed.Releases {
-		if number := testbed.ReleaseNumber(release); !slices.Contains(storedNames(t), number) {
-			t.Errorf("testdata lacks release %s: run make stored-data RELEASE=%[1]s", number)
+	all, newest := releases(t), testbed.ReleaseNumber(testbed.Releases[len(testbed.Releases)-1])
+	at := slices.IndexFunc(all, func(r release) bool { return r.number == newest })
+	if at < 0 {
+		t.Fatalf("the table in CHANGELOG.md lacks release %s", newest)
+	}
+	for _, r := range all[at:] {
+		if !slices.Contains(storedNames(t), r.number) {
+			t.Errorf("testdata lacks release %s: run make stored-data RELEASE=%[1]s", r.number)
 		}
 	}
 }
@@ -26,6 +32,13 @@ func TestStoredData(t *testing.T) {
 	testkit.SkipIfShort(t)
 	program, err := testbed.Build(t.Context(), t.TempDir(), "", false)
 	testkit.Must(t, err)
+	for _, s := range scenarios {
+		t.Run(s.data+"-"+s.name, func(t *testing.T) {
+			t.Parallel()
+			dir, m := unpack(t, s.data)
+			s.run(t, setupOf(program, dir, m), m)
+		})
+	}
 	for _, name := range storedNames(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -44,12 +57,17 @@ func TestStoredData(t *testing.T) {
 	}
 }
 
+// setupOf describes the nodes whose directories are in dir.
+func setupOf(program testbed.Program, dir string, m *manifest) testbed.Setup {
+	boltdb := map[int][]string{boltNode: {"MANYKV_LOG_STORE=" + logStore(boltNode)}}
+	return testbed.Setup{Program: program, Dir: dir, Nodes: len(m.Disks), Zones: true, NodeEnv: boltdb}
+}
+
 // openDirectories starts the killed nodes together. After some writes, it kills and starts them once more, so that
 // they read what this version has made of their directories.
 func openDirectories(t *testing.T, program testbed.Program, dir string, m *manifest) {
 	compareDisks(t, program, dir, m)
-	boltdb := map[int][]string{boltNode: {"MANYKV_LOG_STORE=" + logStore(boltNode)}}
-	s := form(t, testbed.Setup{Program: program, Dir: dir, Nodes: nodes, Zones: true, NodeEnv: boltdb}, m)
+	s := form(t, setupOf(program, dir, m), m)
 	s.compare(t, m.Killed)
 	s.compareReplicas(t)
 	if t.Failed() {

@@ -77,16 +77,11 @@ func (c *Certificates) Renew(ctx context.Context, name string) error {
 	return c.command(ctx, "renew", "--dir", c.dir, name)
 }
 
-// ReloadCertificates makes nodes reload their certificates immediately. Released versions only read them at
-// the start.
+// ReloadCertificates makes nodes reload their certificates immediately.
 func ReloadCertificates(nodes ...*Node) error {
 	var errs []error
 	for _, node := range nodes {
-		if node.Program.Release == "" {
-			errs = append(errs, node.Ask(syscall.SIGHUP))
-		} else {
-			errs = append(errs, Update(node, node.Program, false))
-		}
+		errs = append(errs, node.Ask(syscall.SIGHUP))
 	}
 	return errors.Join(errs...)
 }

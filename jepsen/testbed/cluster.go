@@ -58,28 +58,27 @@ type Setup struct {
 	Links vnet.Link
 	// MTU is the size of the largest packet on the network; default 1500.
 	MTU uint32
-	// Zones gives each node a zone, unless it runs a released version.
+	// Zones gives each node a zone.
 	Zones bool
 	// Clock reports that Program was built with clocks that can be wrong (clock.go). The monotonic clock is then
 	// fast by up to a twelfth, which differs by node and start.
 	Clock bool
 	// JournalBytes is the nodes' setting; 0: their default.
 	JournalBytes int64
-	// DiskReserveBytes is the nodes' setting, unless they run a released version; 0: their default.
+	// DiskReserveBytes is the nodes' setting; 0: their default.
 	DiskReserveBytes int64
-	// EventBytes is the nodes' setting, unless they run a released version; 0: their default.
+	// EventBytes is the nodes' setting; 0: their default.
 	EventBytes int64
-	// HealAfter is the nodes' setting, unless they run a released version; 0: their default.
+	// HealAfter is the nodes' setting; 0: their default.
 	HealAfter time.Duration
 	// SmallCaches gives each node tiny caches and write buffers for three starts in four, so that reads hit,
-	// miss and evict. Released versions keep their defaults.
+	// miss and evict.
 	SmallCaches bool
-	// RedisDatabases, if not "", makes the nodes serve Redis clients with that setting, unless they run a
-	// released version.
+	// RedisDatabases, if not "", makes the nodes serve Redis clients with that setting.
 	RedisDatabases string
-	// API makes the nodes serve the HTTP API, unless they run a released version.
+	// API makes the nodes serve the HTTP API.
 	API bool
-	// Metrics makes the nodes serve metrics, unless they run a released version.
+	// Metrics makes the nodes serve metrics.
 	Metrics bool
 	// ClusterVersion is the nodes' setting: the highest format version that their cluster may
 	// upgrade to; 0: the newest.
@@ -206,9 +205,7 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 		if held := c.setup.ClusterVersion; held != 0 { // s is a copy, which Upgrade does not change
 			cmd.Env = append(cmd.Env, fmt.Sprintf("MANYKV_CLUSTER_VERSION=%d", held))
 		}
-		if node.Program.Release == "" {
-			cmd.Env = append(cmd.Env, s.newerSettings(node, i, starts)...)
-		}
+		cmd.Env = append(cmd.Env, s.settings(node, i, starts)...)
 		if s.Carrier != "" {
 			cmd.Env = append(cmd.Env, "MANYKV_CARRIER="+s.Carrier)
 		}
@@ -225,8 +222,8 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 	return nil
 }
 
-// newerSettings returns the variables that released versions don't get, for a start of the i-th node.
-func (s Setup) newerSettings(node *Node, i, starts int) (env []string) {
+// settings returns the variables for a start of the i-th node.
+func (s Setup) settings(node *Node, i, starts int) (env []string) {
 	if s.RedisDatabases != "" {
 		env = append(env, "MANYKV_REDIS="+node.Redis, "MANYKV_REDIS_OPEN=true", "MANYKV_REDIS_DATABASES="+s.RedisDatabases)
 		if starts > 1 && (i+starts)%3 == 0 { // most starts keep the default, which also tests followers
@@ -274,7 +271,7 @@ func (c *Cluster) founded(ctx context.Context) (err error) {
 	if err := (&Prober{Bucket: bucket}).Await(ctx); err != nil {
 		return err
 	}
-	if held := c.setup.ClusterVersion; !c.setup.Zones || held != 0 && held < kv.ZonesVersion {
+	if !c.setup.Zones {
 		return nil
 	}
 	return Poll(ctx, func() error { return zonesKnown(ctx, one) })

@@ -9,21 +9,18 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 )
 
-// Releases are the released versions that this one must be compatible with, as tags or commits
-// of this repository. `make test-upgrade` and fault.Exchange test each of them.
-var Releases = []string{"3fd9016", "28fa67f", "3479519", "f02c88c0", "02f154fd", "30afd3bc", "6c56f53a", "af73156a", "d3270611", "5171ab5a"}
+// Releases are the released versions whose nodes and clients work with this one's, as tags or commits of this
+// repository, beginning with kv.OldestRelease. `make test-upgrade` and fault.Exchange build them. Package stored has the
+// data of older ones.
+var Releases = []string{"5171ab5a"}
 
-// untagged has the numbers of the first Releases, which are commits. Later ones are tags.
-var untagged = []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "1.0.0", "1.1.0", "1.2.0", "1.3.0", "1.4.0", "1.5.0"}
-
-// ReleaseNumber returns the number by which users know one of Releases, such as 1.2.0.
+// ReleaseNumber returns the number by which users know one of Releases, such as 1.5.0.
 func ReleaseNumber(release string) string {
-	if i := slices.Index(Releases, release); i >= 0 && i < len(untagged) {
-		return untagged[i]
+	if release == "5171ab5a" { // the last release without a tag
+		return "1.5.0"
 	}
 	return strings.TrimPrefix(release, "v")
 }

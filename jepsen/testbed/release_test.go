@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/kv"
 )
 
 // extractRelease reads a release from a clone's history, even if another user owns the clone. For a
@@ -56,6 +57,12 @@ func TestSource(t *testing.T) {
 	t.Chdir(shallow)
 	if err := extractRelease(t.Context(), release, filepath.Join(dir, "none")); err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
 		t.Errorf("a shallow clone: got %v, want the command that fetches the release", err)
+	}
+}
+
+func TestReleasesBeginWithTheOldestSupportedOne(t *testing.T) {
+	if got := ReleaseNumber(Releases[0]); got != kv.OldestRelease {
+		t.Errorf("the first of Releases is %s, want kv.OldestRelease, which is %s", got, kv.OldestRelease)
 	}
 }
 

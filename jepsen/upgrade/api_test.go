@@ -14,29 +14,78 @@ import (
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
-// public are the packages that programs of users import, or whose types the others give
-// them.
-var public = []string{"client", "cluster", "kv", "kvtest", "sharding", "wasi", "wasi/cgi", "wasi/guest"}
+// A promise says which exported names of a package the release's manual documents. Each pattern matches a whole name,
+// such as Client or Client.Close. A type's members count as the type does, unless a pattern names them.
+type promise struct{ documented, except string }
 
-// moved are packages whose old names only have aliases, which apidiff takes for other types.
-// The program app is built with the old names.
-var moved = map[string]string{"wasi/cgi": "wasi/web"}
+var promises = map[string]promise{
+	// The manual refers to `go doc`, which sets some names apart.
+	"client": {documented: `.*`, except: `Scan|ScannedPair|ErrScanGone|Catalogue|Client\.(ScanShard|ScanShardOf|Catalogue|RestoreUsers|` +
+		`ReportRestore|ShardChanges|ReadChanges|KeepChanges|PollCatalogue|StartCheck|Hash|HashAt|(Delete|Replace)IfUnchanged)`},
+	"kv": {
+		documented: `Pair|Item|Change(Set|Delete|TTL)?|Range|Event(Set|Delete|Reset|Ready)?|Swap(Result)?|Increment(Result)?|` +
+			`Err\w+|BatchError|Outcome\w*|NotApplied|Unknown|(Bucket|Replace)Options|Level|Linearizable|Lease|Stale|Leader|Limits|` +
+			`Type\w*|Field|AppendHash|DecodeHash|User|Grant|Role\w*|BucketInfo|BucketSize|Top`,
+		except: `ErrMalformed|ErrNewer|\w+\.(Append|Decode)\w*`,
+	},
+	"cluster": {documented: `Open|Config|Node$|Node\.(Close|Name|Addr|Done|Err)`},
+	// The packages client and kvtest return these types.
+	"sharding":   {documented: `Shard$|NodeID$|Map$`},
+	"kvtest":     {documented: `.*`},
+	"wasi":       {documented: `.*`},
+	"wasi/guest": {documented: `.*`},
+	"wasi/web":   {documented: `.*`},
+}
 
-// newer is the only change that is meant: which formats a version reads.
-var newer = regexp.MustCompile(`(?m)^- NewestVersion: value changed from \d+ to \d+\n`)
+// movedValidity is a change that the changelog announces. It breaks only programs that import package transport, which
+// is not public.
+var movedValidity = regexp.MustCompile(`^- \(\*Client\)\.Certificate: changed from .*/transport\.Validity\) to .*/certs\.Validity\)`)
 
-// api compares what these packages export in the release and in this version: nothing that a
-// program may use is gone, or is another.
+// broken returns the lines of apidiff's report, such as "- (*Client).Close: removed", that concern documented names.
+func (p promise) broken(report string) (lines string) {
+	matches := func(pattern, name string) bool {
+		return regexp.MustCompile(`^(` + pattern + `)(\.|$)`).MatchString(name)
+	}
+	for line := range strings.Lines(report) {
+		name, _, _ := strings.Cut(strings.NewReplacer("- ", "", "(*", "", ")", "", ", method set", ":").Replace(line), ":")
+		if matches(p.documented, name) && !matches(p.except, name) && !movedValidity.MatchString(line) {
+			lines += line
+		}
+	}
+	return lines
+}
+
+func TestOnlyDocumentedNamesArePromised(t *testing.T) {
+	for _, c := range []struct {
+		pkg, change string
+		want        bool
+	}{
+		{"client", "(*Bucket).GetMany: removed", true},
+		{"client", "(*Client).Hash: removed", false},
+		{"client", "Scan.Rate: removed", false},
+		{"kv", "Pair.Key: changed from string to []byte", true},
+		{"kv", "(*BatchError).Unwrap, method set of *BatchError: removed", true},
+		{"kv", "Change.Append: removed", false},
+		{"kv", "ChangesVersion: removed", false},
+		{"cluster", "Config.Join: removed", true},
+		{"cluster", "Node: removed", true},
+		{"cluster", "(*Node).Close: removed", true},
+		{"cluster", "(*Node).CountRefusedTransaction: removed", false},
+	} {
+		if got := promises[c.pkg].broken("- "+c.change+"\n") != ""; got != c.want {
+			t.Errorf("%s: %q breaks a promise: got %v, want %v", c.pkg, c.change, got, c.want)
+		}
+	}
+}
+
+// api checks that no name which the release's manual documents is gone or has changed.
 func (p *pair) api(t *testing.T) {
 	apidiff := filepath.Join(t.TempDir(), "apidiff")
 	tool(t, p.today, "", "go", "build", "-modfile=tools/linter/go.mod", "-o", apidiff, "golang.org/x/exp/cmd/apidiff")
-	for _, name := range public {
+	for name, promised := range promises {
 		exported, pkg := filepath.Join(t.TempDir(), "exported"), "github.com/manykv/manykv/"+name
 		tool(t, p.release, name, apidiff, "-w", exported, pkg)
-		if to := moved[name]; to != "" {
-			pkg = "github.com/manykv/manykv/" + to
-		}
-		if changes := newer.ReplaceAllString(tool(t, p.today, name, apidiff, "-incompatible", exported, pkg), ""); changes != "" {
+		if changes := promised.broken(tool(t, p.today, name, apidiff, "-incompatible", exported, pkg)); changes != "" {
 			t.Errorf("programs that use package %s of %v may not compile any more:\n%s", name, p.release, changes)
 		}
 	}

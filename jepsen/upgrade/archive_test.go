@@ -20,9 +20,6 @@ import (
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
-// archivesSince is the first release whose archives are tested.
-const archivesSince = "30afd3bc"
-
 // archives has the backup processes of both versions take turns with one archive, beside the nodes
 // of either version. This version must restore the moments of all turns.
 func (p *pair) archives(t *testing.T) {

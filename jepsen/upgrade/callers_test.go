@@ -36,8 +36,6 @@ type caller struct {
 	name string
 	// reopen is the URL that makes a Go service drop its handles. Other callers name the bucket in each call.
 	reopen string
-	// released means that the service has the release's client.
-	released bool
 	// idle means that the service makes calls only when the test asks, so it does not notice the outage.
 	idle bool
 
@@ -51,7 +49,7 @@ func (s *site) startCallers() {
 	for version, program := range map[string]string{"current": s.currentService, "released": s.releasedService} {
 		for _, mode := range []string{"direct", "through"} {
 			for _, pace := range []string{"busy", "idle"} {
-				c := &caller{name: version + "-" + mode + "-" + pace, released: version == "released", idle: pace == "idle"}
+				c := &caller{name: version + "-" + mode + "-" + pace, idle: pace == "idle"}
 				url := s.serve(c.name, func(addr string) *exec.Cmd { return exec.Command(program, s.config, addr, mode) })
 				c.batcher, c.reopen = httpBatcher{s, url}, url+"/reopen"
 				s.callers = append(s.callers, c)
@@ -161,7 +159,7 @@ func (c *caller) fail(format string, args ...any) {
 // awaitRefusal checks that a service's handle is refused with the right error. Other errors may come first.
 func (c *caller) awaitRefusal(bucket string) {
 	want := kv.ErrNoSuchStore
-	if c.site.effect == restored && (!c.released || formats[c.site.release.Release] > formats[smallIDs]) {
+	if c.site.effect == restored {
 		want = client.ErrClusterReplaced
 	}
 	for _, call := range []func(string) error{c.write, c.read} {

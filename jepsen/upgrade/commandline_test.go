@@ -147,13 +147,9 @@ func (p *pair) settings(t *testing.T, flags []option) {
 
 // useCommands runs the commands of a program as a script does, which relies on what they print and on
 // their exit codes.
-func useCommands(t *testing.T, p testbed.Program, config, bucket string, except ...string) {
+func useCommands(t *testing.T, p testbed.Program, config, bucket string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "pairs.ndjson")
-	noBucket := "no such bucket"
-	if slices.Contains([]string{"3fd9016", "28fa67f", "3479519", "f02c88c0"}, p.Release) {
-		noBucket = "no such store"
-	}
 	for _, c := range []struct {
 		args string // $b is the bucket
 		code int
@@ -164,7 +160,7 @@ func useCommands(t *testing.T, p testbed.Program, config, bucket string, except 
 		{"set $b a 1", 0, ""},
 		{"get $b a", 0, "1"},
 		{"get $b none", 1, ""},
-		{"get none a", 1, noBucket},
+		{"get none a", 1, "no such bucket"},
 		{"set-many $b b=2 c=3", 0, ""},
 		{"get-many $b c none a", 0, `{"key":"c","value":"3"}` + "\nnull\n" + `{"key":"a","value":"1"}` + "\n"},
 		{"exists $b a", 0, "true"},
@@ -184,9 +180,6 @@ func useCommands(t *testing.T, p testbed.Program, config, bucket string, except 
 		{"bucket delete $b --yes", 0, ""},
 		{"bucket list", 0, ""},
 	} {
-		if slices.Contains(except, strings.Fields(c.args)[0]) {
-			continue
-		}
 		args := append(strings.Fields(strings.ReplaceAll(c.args, "$b", bucket)), "--config", config)
 		if out, code := try(t, p, args...); code != c.code || !strings.Contains(out, c.says) {
 			t.Errorf("%v: manykv %s: exit code %d, want %d, and says %q\n%s", p, strings.Join(args, " "), code, c.code, c.says, out)

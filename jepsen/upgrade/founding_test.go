@@ -3,10 +3,12 @@
 package upgrade
 
 import (
+	"context"
 	"testing"
 
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/kv"
 )
 
 // mixedFounders founds clusters in which the first or the last node runs the release.
@@ -20,7 +22,7 @@ func (p *pair) mixedFounders(t *testing.T) {
 
 // heldFormat founds a cluster of this version whose cluster_version is the release's format.
 func (p *pair) heldFormat(t *testing.T) {
-	p.foundAndDowngrade(t, testbed.Setup{ClusterVersion: formats[p.release.Release]})
+	p.foundAndDowngrade(t, testbed.Setup{ClusterVersion: kv.OldestVersion})
 }
 
 // foundAndDowngrade checks that a new cluster gets the release's format and no newer one, and that
@@ -30,10 +32,13 @@ func (p *pair) foundAndDowngrade(t *testing.T, setup testbed.Setup) {
 	setup.Dir = t.TempDir()
 	setup.Nodes = nodes
 	c := formIn(t, setup)
-	asking, want := dial(t, c, testbed.AnyNode), formats[p.release.Release]
+	asking, want := dial(t, c, testbed.AnyNode), kv.OldestVersion
 	rise(t, asking, want)
 	testkit.Must(t, testbed.Update(c.Nodes[1], p.release, false))
-	sameHashes(t, asking, c.Nodes[1].Process)
+	whole(t, asking)
+	ctx, cancel := context.WithTimeout(t.Context(), catchUpTime)
+	defer cancel()
+	testkit.Must(t, testbed.SameHashes(ctx, asking))
 	if got := version(t, asking); got != want {
 		t.Errorf("the cluster has format version %d, want %d", got, want)
 	}

@@ -24,14 +24,13 @@ import (
 
 const lanes = 2 * nodes
 
-// splitShards has a cluster of this version grow and split its shards underneath the release's programs, which take
-// lanes for shards.
+// splitShards has a cluster of this version grow and split its shards underneath the release's programs.
 func (p *pair) splitShards(t *testing.T) {
 	const shards = 24
 	app := build(t, p.release, "app")
 	c, config := p.form(t, p.today)
 	asking, spare := dial(t, c, testbed.AnyNode), c.Spares[0]
-	rise(t, asking, kv.GrowthVersion)
+	rise(t, asking, kv.NewestVersion)
 	load := startLoad(t, c, app, config)
 	load.await(someWrites)
 	testkit.Must(t, spare.Start())
@@ -43,19 +42,14 @@ func (p *pair) splitShards(t *testing.T) {
 	if m, err := asking.Nodes(t.Context()); err != nil || len(m.Groups) != shards || m.LaneCount() != lanes {
 		t.Fatalf("the map is %+v, %v, want %d shards on %d lanes", m, err, shards, lanes)
 	}
-	if formats[p.release.Release] >= watchesSince {
-		p.watchSplit(t, config)
-		p.backupSplit(t, config)
-	}
+	p.watchSplit(t, config)
+	p.backupSplit(t, config)
 	run(t, p.release, "node", "remove", spare.Name, "--config", config)
 	load.await(someWrites)
 	load.end()
 	useCommands(t, p.release, config, "commands")
 	whole(t, asking)
 }
-
-// watchesSince is the format version of the first release with watches, backups and filtered lists.
-const watchesSince = 3
 
 // addNode adds a node that is starting with a version's command.
 func addNode(t *testing.T, version testbed.Program, node *testbed.Node, config string, flags ...string) {
@@ -165,15 +159,13 @@ func (p *pair) watch(t *testing.T, config string, round int, flags ...string) (t
 	return token
 }
 
-// backupSplit makes a backup and restores a bucket from it, with the release's commands.
+// backupSplit makes a backup and restores the bucket of watchSplit from it, with the release's commands.
 func (p *pair) backupSplit(t *testing.T, config string) {
-	fillPrefixes(t, p.release, config)
-	checkPrefixes(t, p.release, config)
 	file := filepath.Join(t.TempDir(), "backup")
 	run(t, p.release, "backup", file, "--verify", "--config", config)
-	run(t, p.release, "restore", file, "--bucket", "prefixes", "--as", "restored", "--config", config)
+	run(t, p.release, "restore", file, "--bucket", "watched", "--as", "restored", "--config", config)
 	var exported []string
-	for _, bucket := range []string{"prefixes", "restored"} {
+	for _, bucket := range []string{"watched", "restored"} {
 		to := filepath.Join(t.TempDir(), bucket)
 		run(t, p.release, "export", bucket, to, "--config", config)
 		text, err := os.ReadFile(to)
@@ -182,7 +174,7 @@ func (p *pair) backupSplit(t *testing.T, config string) {
 		slices.Sort(lines)
 		exported = append(exported, strings.Join(lines, "\n"))
 	}
-	if n := strings.Count(exported[0], "\n") + 1; exported[0] != exported[1] || n < prefixes {
-		t.Errorf("%v: a bucket of %d pairs, want at least %d, is restored as\n%s", p.release, n, prefixes, exported[1])
+	if n := strings.Count(exported[0], "\n") + 1; exported[0] != exported[1] || n != watchedKeys {
+		t.Errorf("%v: a bucket of %d pairs, want %d, is restored as\n%s", p.release, n, watchedKeys, exported[1])
 	}
 }

@@ -16,9 +16,6 @@ import (
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
-// smallIDs is the last release whose bucket IDs count from 1, and whose clients don't name their cluster.
-const smallIDs = "af73156a"
-
 // An effect is what a recovery does to the cluster's identity and history.
 type effect int
 

@@ -66,7 +66,7 @@ func newSite(t *testing.T, built programs, r recovery) *site {
 		API: true, RedisDatabases: "0=sessions,1=orders,2=listed,3=kept",
 	}
 	if r.released {
-		setup.Program = testbed.Program{Path: s.release.Path} // the testbed gives no gateways to a named release
+		setup.Program = s.release
 	}
 	if r.grown {
 		setup.Nodes, setup.Spares = 1, nodes-1

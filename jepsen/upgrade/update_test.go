@@ -42,9 +42,8 @@ func (p *pair) update(t *testing.T) {
 	app := build(t, p.release, "app")
 	c, config := p.form(t, p.release)
 	asking := dial(t, c, testbed.AnyNode)
-	rise(t, asking, formats[p.release.Release])
+	rise(t, asking, kv.OldestVersion)
 	testkit.Must(t, asking.CreateBucket(t.Context(), "fill"))
-	fillPrefixes(t, p.release, config)
 	load := startLoad(t, c, app, config)
 	longest := make(map[bool]time.Duration)
 	for _, s := range []step{
@@ -54,13 +53,8 @@ func (p *pair) update(t *testing.T) {
 		{node: 0, next: p.today, behind: true},
 		{node: 2, next: p.today},
 	} {
-		if n, want := version(t, asking), formats[p.release.Release]; n != want {
+		if n, want := version(t, asking), kv.OldestVersion; n != want {
 			t.Errorf("the cluster has version %d of formats while node n3 is of the release, want %d", n, want)
-		}
-		checkPrefixes(t, p.today, config)
-		out := run(t, p.today, "shard", "list", "--config", config)
-		if want := formats[p.release.Release] < kv.GrowthVersion; want != (strings.Contains(out, "no shard can split") && strings.Contains(out, "n3 (its program")) {
-			t.Errorf("n3 prevents splits: %v, but shard list says:\n%s", want, out)
 		}
 		since := load.history.Now()
 		s.make(t, c, asking)
@@ -75,12 +69,9 @@ func (p *pair) update(t *testing.T) {
 	load.end()
 	t.Logf("longest pause of writes: %v when nodes are stopped, %v when one is killed", longest[false].Round(time.Millisecond), longest[true].Round(time.Millisecond))
 	whole(t, asking)
-	checkPrefixes(t, p.today, config)
 	useCommands(t, p.release, config, "release")
 	useCommands(t, p.today, config, "today")
-	if formats[p.release.Release] < kv.NewestVersion {
-		refuses(t, p.release, c.Nodes[0])
-	}
+	refuses(t, p.release, c.Nodes[0])
 }
 
 func (s step) String() string {
@@ -160,19 +151,13 @@ func version(t *testing.T, asking *client.Client) int {
 	t.Helper()
 	statuses, err := asking.Status(t.Context())
 	testkit.Must(t, err)
-	newest := kv.FirstVersion
+	newest := 0
 	for _, s := range statuses {
 		if s.Status != nil {
 			newest = max(newest, s.Status.ClusterVersion)
 		}
 	}
 	return newest
-}
-
-// formats are the newest version of the releases' formats.
-var formats = map[string]int{
-	"3fd9016": kv.FirstVersion, "28fa67f": 2, "3479519": 3, "f02c88c0": 6, "02f154fd": 9, "30afd3bc": 11, "6c56f53a": 13,
-	"af73156a": 14, "d3270611": 19, "5171ab5a": 19,
 }
 
 // rise waits until the cluster has a version.
@@ -192,17 +177,22 @@ func refuses(t *testing.T, release testbed.Program, node *testbed.Node) {
 	t.Helper()
 	testkit.Must(t, node.Stop(commandTime))
 	node.Program = release
+	if said, code := runNode(t, node); code != 1 || !strings.Contains(said, "identity.json") || !strings.Contains(said, "version") {
+		t.Errorf("%v with the data of a cluster that has risen: exit code %d, want 1 and the reason\n%s", release, code, said)
+	}
+}
+
+// runNode runs a node that must exit by itself, and returns what it prints, and its exit code.
+func runNode(t *testing.T, node *testbed.Node) (out string, code int) {
+	t.Helper()
 	cmd := node.Command()
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
 	testkit.Must(t, cmd.Start())
 	timer := time.AfterFunc(commandTime, func() { _ = cmd.Process.Kill() }) // which is gone, else
 	defer timer.Stop()
-	err := cmd.Wait()
-	if said := output.String(); cmd.ProcessState.ExitCode() != 1 || !strings.Contains(said, "identity.json") || !strings.Contains(said, "version") {
-		t.Errorf("%v with the data of a cluster that has risen: %v, want exit code 1 and the reason\n%s", release, err, said)
-	}
-	t.Logf("%v with the data of a cluster that has risen says: %s", release, output.String())
+	_ = cmd.Wait() // the caller checks the exit code
+	return output.String(), cmd.ProcessState.ExitCode()
 }
 
 func whole(t *testing.T, asking *client.Client) {

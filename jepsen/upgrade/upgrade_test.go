@@ -19,10 +19,7 @@ import (
 	"github.com/manykv/manykv/jepsen/workload"
 )
 
-var (
-	all   = flag.Bool("releases", false, "build each release, and test this version beside it")
-	large = flag.Int("nodes", 0, "grow a cluster to so many nodes, and use it with the newest release")
-)
+var all = flag.Bool("releases", false, "build each release, and test this version beside it")
 
 const (
 	nodes = 3
@@ -46,11 +43,7 @@ func TestReleases(t *testing.T) {
 	today, err := testbed.Build(t.Context(), t.TempDir(), "", false)
 	testkit.Must(t, err)
 	for _, release := range testbed.Releases {
-		newest := release == testbed.Releases[len(testbed.Releases)-1]
 		t.Run(testbed.ReleaseNumber(release), func(t *testing.T) {
-			if testing.Short() && !newest {
-				t.Skip("the short test has only the newest release; package stored opens the data of all")
-			}
 			t.Parallel()
 			old, err := testbed.BuildRelease(t.Context(), release, t.TempDir(), "", false)
 			testkit.Must(t, err)
@@ -59,33 +52,14 @@ func TestReleases(t *testing.T) {
 			t.Run("Restart", p.restart)
 			t.Run("SplitShards", p.splitShards)
 			t.Run("Packages", p.packages)
-			if formats[release] >= formats[archivesSince] {
-				t.Run("Archives", p.archives)
-			}
-			if newest { // which has all that those before it have
-				t.Run("API", p.api)
-				t.Run("CommandLine", p.commandLine)
-			}
-			if release == "af73156a" { // the last one whose clients don't follow a replaced bucket
-				t.Run("Replace", p.replace)
-				t.Run("BackupDuringSwitch", p.backUpDuringSwitch)
-			}
-			if newest || release == smallIDs {
-				t.Run("Recoveries", p.recoveries)
-			}
-			if release == "6c56f53a" { // the last one without copysets
-				t.Run("Regroup", p.regroup)
-			}
-			if release == testbed.Releases[0] || release == "af73156a" { // the first and last with a fixed number
-				t.Run("Replicas", p.replicas)
-			}
-			if formats[release] >= formats[unbounded] && !testing.Short() {
+			t.Run("Archives", p.archives)
+			t.Run("API", p.api)
+			t.Run("CommandLine", p.commandLine)
+			t.Run("Mistake", p.mistake)
+			t.Run("Recoveries", p.recoveries)
+			if !testing.Short() {
 				t.Run("MixedFounders", p.mixedFounders)
 				t.Run("HeldFormat", p.heldFormat)
-			}
-			if release == unbounded {
-				t.Run("Stuck", p.stuck)
-				t.Run("LargeChanges", p.largeChanges)
 			}
 		})
 	}

@@ -34,7 +34,6 @@ type Counters struct {
 	Pace time.Duration
 
 	begun, made, again atomic.Int64
-	hasBatches         atomic.Bool // an IncrementMany has succeeded
 }
 
 func counterKey(i int) string { return fmt.Sprintf("counter-%d", i) }
@@ -79,7 +78,7 @@ func (c *Counters) increment(ctx context.Context, one *caller, key string, inBat
 	defer cancel()
 	for settling.Err() == nil {
 		err := within(settling, counterCall, func(ctx context.Context) error {
-			return c.addOne(ctx, one, key, inBatch)
+			return addOne(ctx, one, key, inBatch)
 		})
 		for retryable(err) && settling.Err() == nil {
 			c.again.Add(1)

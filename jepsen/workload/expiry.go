@@ -188,7 +188,7 @@ func (e *Expiry) CheckLateness(excused func(from, to time.Time) bool) (figures s
 			return "", fmt.Errorf("%s was served %v after its TTL, at %s", p.key, p.by.Round(time.Millisecond), p.seen.UTC().Format(time.TimeOnly))
 		}
 	}
-	return fmt.Sprintf("no read was more than %v late, except for %d after power cuts or wrong clocks beside other faults", maxLateness, len(e.late)), nil
+	return fmt.Sprintf("no read was more than %v late, except for %d beside the release, or after power cuts or wrong clocks beside other faults", maxLateness, len(e.late)), nil
 }
 
 // Done returns the number of pairs set and reads checked.

@@ -27,24 +27,6 @@ func (r Route) updates() updates {
 	return r.Bucket
 }
 
-// sendsUpdates decides whether a call is such a batch. A cluster with an old format gets only a few, to test that it refuses them.
-func (w *worker) sendsUpdates(via Route) bool {
-	const rarely = 10
-	return via.redis == nil && (!w.oldFormat.Load() || w.rand.IntN(rarely) == 0)
-}
-
-// tallyName keeps the batches before the upgrade apart, so that CheckBatches compares calls of the same period.
-func (w *worker) tallyName(name string) string {
-	switch {
-	case !w.oldFormat.Load():
-		return name
-	case name == setManyCall:
-		return "old set-many"
-	default:
-		return "too early"
-	}
-}
-
 // CheckBatches returns an error unless at least minOK batches of swaps, and as many of increments, have succeeded.
 // Their rate of success must also be at least 3/4 of that of set-many, which meets the same faults.
 func (t *Tally) CheckBatches(minOK int) (summary string, err error) {
@@ -93,7 +75,7 @@ func (w *worker) swapMany(ctx context.Context, via Route, swaps []kv.Swap, opera
 			operations[i].Kind = check.Conflict
 		}
 	}
-	return unlessTooOld(w.hasWritten(w.tallyName(swapManyCall), via, call, err, operations))
+	return w.hasWritten(swapManyCall, via, call, err, operations)
 }
 
 // incrementMany increments counters with one batch.
@@ -112,32 +94,15 @@ func (w *worker) incrementMany(ctx context.Context, via Route, keys []string) er
 			return fmt.Errorf("increment-many of %s: %w", keys[i], r.Err)
 		}
 	}
-	return unlessTooOld(w.hasWritten(w.tallyName(incrementManyCall), via, call, err, operations))
+	return w.hasWritten(incrementManyCall, via, call, err, operations)
 }
 
-// unlessTooOld returns the error of a batch, unless a node's program or the cluster's format lacks such batches.
-func unlessTooOld(err error) error {
-	if !errors.Is(err, kv.ErrInvalid) {
-		return err
+// addOne starts an increment by 1. With inBatch, it uses a batch of two steps.
+func addOne(ctx context.Context, one *caller, key string, inBatch bool) (err error) {
+	if inBatch {
+		_, err = one.route.Bucket.IncrementMany(ctx, []kv.Increment{{Key: key, Delta: 3}, {Key: key, Delta: -2}})
+	} else {
+		_, err = one.route.Bucket.Increment(ctx, key, 1)
 	}
-	// A node that coordinates the batch passes on only the text of an older node's refusal.
-	if text := err.Error(); strings.Contains(text, kv.ErrMalformed.Error()) || strings.Contains(text, "needs format version") {
-		return nil
-	}
-	return err
-}
-
-// addOne starts an increment by 1. With inBatch, it uses a batch of two steps, if the cluster has batches.
-func (c *Counters) addOne(ctx context.Context, one *caller, key string, inBatch bool) (err error) {
-	switch b := one.route.Bucket; {
-	case inBatch && c.hasBatches.Load():
-		_, err = b.IncrementMany(ctx, []kv.Increment{{Key: key, Delta: 3}, {Key: key, Delta: -2}})
-		return err
-	case inBatch: // an older cluster cannot settle a batch whose refusal was lost, so this one adds nothing
-		if _, err := b.IncrementMany(ctx, []kv.Increment{{Key: key}}); err == nil {
-			c.hasBatches.Store(true)
-		}
-	}
-	_, err = one.route.Bucket.Increment(ctx, key, 1)
 	return err
 }

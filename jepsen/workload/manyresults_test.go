@@ -2,7 +2,6 @@ package workload
 
 import (
 	"errors"
-	"sync/atomic"
 	"testing"
 )
 
@@ -21,39 +20,6 @@ func TestEnoughBatchesMustSucceed(t *testing.T) {
 	} {
 		tally := &Tally{calls: map[string]*counts{"set-many": &good, swapManyCall: &c.swaps, incrementManyCall: &c.increments}}
 		if _, err := tally.CheckBatches(10); !errors.Is(err, c.want) {
-			t.Errorf("%s: got %v, want %v", c.name, err, c.want)
-		}
-	}
-}
-
-// The load and the faults change with the upgrade, so earlier calls are no measure of later ones.
-func TestBatchesAreComparedWithThoseOfTheSamePeriod(t *testing.T) {
-	for _, c := range []struct {
-		name                        string
-		earlySets, lateSets, others int // the percentages of calls that succeed
-		want                        error
-	}{
-		{"all calls slow down", 100, 60, 60, nil},
-		{"only swaps and increments fail", 40, 100, 60, errVacuous},
-	} {
-		w := &worker{tally: NewTally(), oldFormat: new(atomic.Bool)}
-		send := func(name string, calls, percentOK int) {
-			for i := range calls {
-				ended := resultUnknown
-				if i%100 < percentOK {
-					ended = resultOK
-				}
-				w.tally.count(w.tallyName(name), ended)
-			}
-		}
-		w.oldFormat.Store(true)
-		send(setManyCall, 5000, c.earlySets)
-		send(swapManyCall, 200, 0)
-		w.oldFormat.Store(false)
-		send(setManyCall, 1000, c.lateSets)
-		send(swapManyCall, 400, c.others)
-		send(incrementManyCall, 400, c.others)
-		if _, err := w.tally.CheckBatches(100); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", c.name, err, c.want)
 		}
 	}

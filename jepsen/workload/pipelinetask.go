@@ -128,7 +128,7 @@ func (c *pipelineCaller) send(ctx context.Context, turn int64, p *pipeline) (ans
 	return p.send(ctx, c.nodes[turn%int64(len(c.nodes))], &c.outcomeCounts)
 }
 
-// Judge reads all keys. It does not use finalReads, which needs the newest format version.
+// Judge reads all keys.
 func (t *Pipelines) Judge(ctx context.Context, route Route) error {
 	const page = 1000
 	var names []string

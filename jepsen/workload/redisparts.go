@@ -14,7 +14,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// NewRedis returns the task redis. Released versions have neither hashes nor its rules of order.
+// NewRedis returns the task redis.
 func NewRedis(addrs []string, seed uint64) Task {
 	return taskParts{
 		&redisIncrements{redisClients: redisClients{addrs: addrs, seed: seed}},

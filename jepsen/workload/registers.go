@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -90,8 +89,6 @@ type Registers struct {
 	Pace int
 	// Workers has the routes of each worker, which uses one at a time.
 	Workers [][]Route
-	// OldFormat is set while the cluster's format lacks batches of swaps and increments.
-	OldFormat atomic.Bool
 
 	prefix         string // begins each key, so that several Registers can share a history
 	backlog        int    // replaces maxBacklog, if not 0
@@ -123,7 +120,7 @@ func (w *Registers) Run(ctx, running context.Context) error {
 	for i, routes := range w.Workers {
 		one := &worker{
 			history: w.History, tally: w.Tally, keys: w.keys, counters: w.counters, routes: routes,
-			id: i, process: w.History.NewProcess(), oldFormat: &w.OldFormat,
+			id: i, process: w.History.NewProcess(),
 			rand: rand.New(rand.NewPCG(w.Seed, uint64(i)+1)),
 		}
 		g.Go(func() error { return one.run(ctx, permits) })

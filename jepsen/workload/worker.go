@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/jepsen/check"
@@ -43,8 +42,6 @@ type worker struct {
 	rand     *rand.Rand
 	written  int       // number of values so far, which makes each one unique
 	readers  []*worker // the processes of getTogether
-
-	oldFormat *atomic.Bool // Registers.OldFormat
 }
 
 func (w *worker) run(ctx context.Context, permits <-chan struct{}) (err error) {
@@ -98,7 +95,7 @@ func (w *worker) call(untimed context.Context, route Route) error {
 		return w.set(ctx, route, many)
 	case n < 83:
 		return w.delete(ctx, route, many)
-	case n < 86 && w.sendsUpdates(route):
+	case n < 86 && route.redis == nil:
 		swaps, operations, err := w.prepareSwaps(ctx, route, many)
 		if err != nil {
 			return err
@@ -106,7 +103,7 @@ func (w *worker) call(untimed context.Context, route Route) error {
 		return w.swapMany(untimed, route, swaps, operations)
 	case n < 91:
 		return w.swap(ctx, route, one[0])
-	case n < 94 && w.sendsUpdates(route):
+	case n < 94 && route.redis == nil:
 		return w.incrementMany(ctx, route, w.counters.pick(w.rand, counterCount/2))
 	default:
 		return w.count(ctx, route, w.counters.pick(w.rand, 1)[0])
@@ -244,7 +241,7 @@ func (w *worker) set(ctx context.Context, route Route, keys []string) error {
 		return w.hasWritten("set", route, call, err, operations)
 	}
 	err := route.calls().SetMany(ctx, pairs)
-	return w.hasWritten(w.tallyName(setManyCall), route, call, err, operations)
+	return w.hasWritten(setManyCall, route, call, err, operations)
 }
 
 func (w *worker) delete(ctx context.Context, route Route, keys []string) error {

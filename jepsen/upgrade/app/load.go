@@ -38,7 +38,7 @@ type loader struct {
 	slowest      atomic.Int64 // nanoseconds
 }
 
-// load writes and increments until input ends. It retries calls without a response.
+// load writes and increments until input ends. No batch may fail. Increments have a short timeout, and are retried.
 func load(ctx context.Context, config, name string, input io.Reader) (err error) {
 	cfg, err := client.LoadConfig(config)
 	if err != nil {
@@ -84,7 +84,7 @@ func (l *loader) write(ctx context.Context, writer int) error {
 			pairs[i] = kv.Pair{Key: key, Value: strconv.AppendInt(nil, int64(round), 10)}
 		}
 		began := time.Now()
-		if err := l.settle(ctx, longTimeout, func(ctx context.Context) error { return l.bucket.SetMany(ctx, pairs) }); err != nil {
+		if err := l.bucket.SetMany(ctx, pairs); err != nil {
 			return fmt.Errorf("batch %d of writer %d: %w", round, writer, err)
 		}
 		l.calls.Add(1)
@@ -117,7 +117,7 @@ func (l *loader) count(ctx context.Context) error {
 		return err
 	}
 	for !l.ended.Load() {
-		err := l.settle(ctx, shortTimeout, func(ctx context.Context) error {
+		err := l.settle(ctx, func(ctx context.Context) error {
 			_, err := l.bucket.Increment(ctx, key, 1)
 			return err
 		})
@@ -134,16 +134,16 @@ func (l *loader) count(ctx context.Context) error {
 	return err
 }
 
-// settle retries a write, with a timeout for each attempt, until it is known to be applied.
-func (l *loader) settle(ctx context.Context, each time.Duration, write func(context.Context) error) error {
+// settle retries a write, with shortTimeout for each attempt, until it is known to be applied.
+func (l *loader) settle(ctx context.Context, write func(context.Context) error) error {
 	ctx, done := context.WithTimeout(ctx, settling)
 	defer done()
 	for {
-		err := within(ctx, each, write)
+		err := within(ctx, shortTimeout, write)
 		for errors.Is(err, kv.ErrUnknown) && ctx.Err() == nil {
 			l.again.Add(1)
 			failed := err
-			err = within(ctx, each, func(ctx context.Context) error {
+			err = within(ctx, shortTimeout, func(ctx context.Context) error {
 				_, err := l.client.Retry(ctx, failed)
 				return err
 			})
