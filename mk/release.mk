@@ -56,7 +56,7 @@ test-pods: build ## start, update, scale, pause, restore and recover the chart's
 .PHONY: test-restarts
 RESTARTS ?= 50
 test-restarts: build ## restart pods RESTARTS (50) times under load, upgrade them, renew certificates: no call is slow (23 minutes; root, TUN, nft)
-	go test ./jepsen/pods -vet=off -run '^(TestRestarts|TestUpgrade|TestUpgradeScript|TestRotation)$$' -count=1 -v -timeout 60m -args -pods "$(CURDIR)/bin/manykv" -restarts $(RESTARTS) -upgrade -limits
+	go test ./jepsen/pods -vet=off -run '^(TestRestarts|TestUpgrade|TestRotation)$$' -count=1 -v -timeout 60m -args -pods "$(CURDIR)/bin/manykv" -restarts $(RESTARTS) -upgrade -limits
 
 .PHONY: test-chart
 test-chart: ## render the Helm chart and check the result, its alerts with promtool; HELM=4 uses Helm 4

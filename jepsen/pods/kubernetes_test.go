@@ -44,7 +44,6 @@ type kubernetes struct {
 	objects []object
 	set     object // the StatefulSet
 	pods    []*pod // the StatefulSet's pods, by ordinal
-	pinned  string // if set, the name of the only pod that the proxy sends connections to
 	jobs    []*pod
 	started int // number of pods so far, including those of jobs
 	maxPods int // limit of started, because addresses are not reused
@@ -98,7 +97,7 @@ func endOf(i int) string { return fmt.Sprintf("pod %d", i) }
 // publish makes the names of Services resolve to the current pods. ClusterIPs are not simulated: names of Services that have
 // one resolve to their pods, too. It also updates the endpoints and the proxy.
 func (k *kubernetes) publish() {
-	k.proxy.update(slices.DeleteFunc(slices.Clone(k.pods), func(p *pod) bool { return k.pinned != "" && p.name != k.pinned }))
+	k.proxy.update(slices.Clone(k.pods))
 	for _, o := range k.objects {
 		if o.Kind != "Service" {
 			continue

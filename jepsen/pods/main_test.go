@@ -17,7 +17,7 @@ var (
 	program  = flag.String("pods", "", "absolute path of the manykv binary that pods run; without it, tests that need root and /dev/net/tun are skipped")
 	restarts = flag.Int("restarts", 0, "number of rolling restarts in TestRestarts")
 	logs     = flag.String("logs", "", "folder for the logs of pods and clients; without it, they are printed if the test fails")
-	upgrade  = flag.Bool("upgrade", false, "run TestUpgrade and TestUpgradeScript, which build released versions")
+	upgrade  = flag.Bool("upgrade", false, "run TestUpgrade, which builds the previous release")
 	limits   = flag.Bool("limits", false, "fail if a call takes longer than promised; for an otherwise idle machine")
 	busy     = flag.Int("busy", 2, "number of processes that keep processors busy during TestRestarts")
 )

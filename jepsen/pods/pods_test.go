@@ -35,7 +35,7 @@ func TestPods(t *testing.T) {
 	l := connect(k)
 
 	l.start()
-	stopGatewayCalls := l.callGateways(&k.proxy, newAndPersistentConnections)
+	stopGatewayCalls := l.callGateways(&k.proxy)
 	for i := range 2 { // TestRestarts makes many more
 		k.rollingRestart(l, fmt.Sprintf("rolling restart %d", i+1), longestCall)
 	}

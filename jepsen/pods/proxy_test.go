@@ -61,16 +61,8 @@ func (x *proxy) dial(ctx context.Context, port string) (net.Conn, error) {
 	return dialer.DialContext(ctx, "tcp4", pods[rand.N(len(pods))].address(port))
 }
 
-// connections says which kinds of connections clients use.
-type connections int
-
-const (
-	newAndPersistentConnections connections = iota
-	newConnectionsOnly
-)
-
 // callGateways writes through the Service until stop is called. Its clients never retry.
-func (l *load) callGateways(x *proxy, use connections) (stop func()) {
+func (l *load) callGateways(x *proxy) (stop func()) {
 	time.Sleep(proxyDelay) // until the proxy knows the pods that are ready now
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return x.dial(ctx, "api") }
 	fresh := &http.Transport{DialContext: dial, DisableKeepAlives: true}
@@ -78,11 +70,9 @@ func (l *load) callGateways(x *proxy, use connections) (stop func()) {
 	ctx, cancel := context.WithCancel(l.t.Context())
 	var all sync.WaitGroup
 	writes := map[string]func(context.Context) error{
-		"write by HTTP on a new connection":  func(ctx context.Context) error { return putByHTTP(ctx, fresh) },
-		"write by Redis on a new connection": func(ctx context.Context) error { return setByRedis(ctx, x) },
-	}
-	if use == newAndPersistentConnections {
-		writes["write by HTTP on a persistent connection"] = func(ctx context.Context) error { return putByHTTP(ctx, persistent) }
+		"write by HTTP on a new connection":        func(ctx context.Context) error { return putByHTTP(ctx, fresh) },
+		"write by Redis on a new connection":       func(ctx context.Context) error { return setByRedis(ctx, x) },
+		"write by HTTP on a persistent connection": func(ctx context.Context) error { return putByHTTP(ctx, persistent) },
 	}
 	for what, f := range writes {
 		all.Go(func() { l.repeat(ctx, what, f) })

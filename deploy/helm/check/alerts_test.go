@@ -55,7 +55,6 @@ var (
 		`manykv_map_shards`:                                   "0",
 		`manykv_map_lost_replicas`:                            "0",
 		`manykv_member_condition{condition="healthy"}`:        "1",
-		`manykv_shard_has_leader{shard="0"}`:                  "1",
 		`manykv_shard_commit_index{shard="0"}`:                "150+100x90",
 		`manykv_repairs_total`:                                "1",
 		`manykv_journal_damaged_records_total`:                "1",
@@ -105,10 +104,8 @@ var scenarios = []scenario{
 		first: series{viewVersion: "8", lost: absent, "manykv_map_lost_replicas": "0"}, minute: 60, firing: "NodeDown ReplicasNotRebuilt"},
 	{name: "a single node", vanished: 2, all: series{"manykv_map_nodes": "1", voters: "1"}, minute: 15},
 	{name: "three of five voters", all: series{voters: "5"}, minute: 15, firing: "NoFailureTolerated"},
-	{name: "an older node", first: series{votes: absent, voters: absent, lagging: absent}, minute: 15},
 	{name: "a long catch-up", first: series{lagging: "1"}, minute: 15, firing: "NoFailureTolerated"},
 	{name: "a short catch-up", first: series{lagging: "1+0x10 0+0x10"}, minute: 15},
-	{name: "an older node catches up", all: series{votes: absent}, first: series{votes: "1", lagging: "1"}, minute: 15, firing: "NoFailureTolerated"},
 	{name: "a replica of another shard lags", first: series{`manykv_shard_lagging_voter{shard="1",member="kv-2"}`: "1"}, minute: 15},
 	{name: "a lagging voter that was not counted", first: series{`manykv_shard_lagging_voter{shard="0",member="kv-3"}`: "1"}, minute: 15},
 

@@ -87,7 +87,7 @@ topologySpreadConstraints: [{topologyKey: rack, maxSkew: 1, whenUnsatisfiable: D
 	{name: "a pod for commands", values: "commands: {enabled: true}", has: "name: GOMEMLIMIT", hasNot: "claimName"},
 	{name: "commands with files and secrets", values: "commands: {enabled: true, persistentVolumeClaim: files, clientSecret: admin, secret: s3, serviceAccount: ops, extraEnv: [{name: GOMEMLIMIT, value: 1GiB}]}",
 		has: "claimName: files", hasNot: "MEMORY_MIB"},
-	{name: "a way back", values: "settings: {cluster_version: 9}", has: "name: MANYKV_CLUSTER_VERSION\n              value: \"9\""},
+	{name: "a way back", values: "settings: {cluster_version: 19}", has: "name: MANYKV_CLUSTER_VERSION\n              value: \"19\""},
 	{name: "a part of another chart", values: "enabled: true\nglobal: {region: eu}", has: "kind: StatefulSet"},
 }
 

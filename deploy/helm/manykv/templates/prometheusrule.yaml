@@ -18,21 +18,20 @@ spec:
       rules:
         # Alerts count shards: a lost node or zone affects hundreds of them.
         - alert: ManykvShardWithoutLeader
-          # The first part includes shards whose nodes are all down. The second needs no manykv_map_shards, which older nodes lack.
+          # Counting the leaders includes shards whose nodes are all down, which no node reports.
           expr: >-
             max by (job, namespace) (manykv_map_shards{ {{- $cluster -}} }) + 1
             - sum by (job, namespace) (max by (job, namespace, shard) (manykv_shard_leader{ {{- $cluster -}} })) > 0
-            or count by (job, namespace) (max by (job, namespace, shard) (manykv_shard_leader{ {{- $cluster -}} }) == 0)
           for: 30s
           labels: { severity: critical }
           annotations:
             summary: "{{`{{ $labels.job }}`}} has no leader for {{`{{ $value }}`}} of its shards, because a majority of their replicas is down: see 'manykv status'"
         - alert: ManykvNoFailureTolerated
-          # Shards with one or two voters never have one to spare. Older nodes report only manykv_shard_has_leader.
+          # Shards with one or two voters never have one to spare.
           # Leaders name the voters that lag, and a node has the name of its pod.
           expr: >-
             count by (job, namespace) (
-            sum by (job, namespace, shard) ((manykv_shard_healthy_voter{ {{- $cluster -}} } or manykv_shard_has_leader{ {{- $cluster -}} })
+            sum by (job, namespace, shard) (manykv_shard_healthy_voter{ {{- $cluster -}} }
             unless on (shard, pod) label_replace(manykv_shard_lagging_voter{ {{- $cluster -}} } == 1, "pod", "$1", "member", "(.*)"))
             <= floor((max by (job, namespace, shard) (manykv_shard_voters{ {{- $cluster -}} }) > 2) / 2) + 1)
           for: 15m
@@ -47,7 +46,7 @@ spec:
           annotations:
             summary: "Node {{`{{ $labels.member }}`}} of {{`{{ $labels.job }}`}} is down: start it. 'manykv status' says when its replicas are rebuilt elsewhere"
         - alert: ManykvNodeNotScraped
-          # More nodes are silent than are known to be down. The cluster records that only with a majority, and from format version 13.
+          # More nodes are silent than are known to be down. The cluster records that only with a majority.
           expr: >-
             max by (job, namespace) (manykv_map_nodes{ {{- $cluster -}} }) - count by (job, namespace) (manykv_node_info{ {{- $cluster -}} })
             > (count by (job, namespace) (group by (job, namespace, member) (manykv_member_condition{ {{- $cluster }}, condition=~"down|lost"} {{ $current }}))
