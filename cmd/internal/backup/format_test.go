@@ -62,8 +62,8 @@ func open(t testing.TB, b []byte) (*Reader, error) {
 	return r, err
 }
 
-// codec returns a writer and a reader for packing and unpacking single blocks.
-func codec(t testing.TB) (*writer, *Reader) {
+// frameCodec returns a writer and a reader for packing and unpacking single blocks.
+func frameCodec(t testing.TB) (*writer, *Reader) {
 	t.Helper()
 	w, err := newWriter(io.Discard)
 	if err != nil {
@@ -191,7 +191,7 @@ func TestFramesInAnotherOrder(t *testing.T) {
 
 // TestBlocksOfAllSizes: data that compresses badly, and tiny blocks, can be read, too.
 func TestBlocksOfAllSizes(t *testing.T) {
-	w, r := codec(t)
+	w, r := frameCodec(t)
 	for n := 0; n < kv.MaxValueBytes; n += 1 + n/7 {
 		for _, of := range []string{"a", "some text that repeats after a while, "} {
 			value := []byte(strings.Repeat(of, n/len(of)+1)[:n])
@@ -208,7 +208,7 @@ func TestBlocksOfAllSizes(t *testing.T) {
 
 // TestBombs: a few bytes that claim to be many are rejected before memory is allocated for them.
 func TestBombs(t *testing.T) {
-	w, r := codec(t)
+	w, r := frameCodec(t)
 	b, err := decodeBlock(w.pack((&Block{Pairs: 1}).appendHead(nil), make([]byte, maxData+1)))
 	if err != nil {
 		t.Fatal(err)
@@ -240,7 +240,7 @@ func FuzzReader(f *testing.F) {
 
 // FuzzBlock decodes data with a correct checksum, which only protects data as it was written.
 func FuzzBlock(f *testing.F) {
-	w, r := codec(f)
+	w, r := frameCodec(f)
 	pair := appendPair(nil, Pair{Key: []byte("key"), Value: []byte("value"), Expires: time.UnixMilli(7)})
 	f.Add(w.pack((&Block{Shard: 1, Pairs: 1}).appendHead(nil), pair))
 	f.Add(w.pack((&Block{Shard: 1, Pairs: 100}).appendHead(nil), bytes.Repeat(pair, 100)))
