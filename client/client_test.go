@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
@@ -199,7 +200,7 @@ func TestWritesPassOneThatWaits(t *testing.T) {
 		ended := make(chan error, 1)
 		go func() { ended <- b.Set(ctx, "that waits", nil) }()
 		<-waits
-		for range kv.MaxOpenCalls + 1 {
+		for range codec.MaxOpenCalls + 1 {
 			testkit.Must(t, b.Set(ctx, "other", nil))
 		}
 		if len(ended) > 0 {

@@ -77,7 +77,7 @@ func (b *Bucket) Change(ctx context.Context, changes ...kv.Change) (uint64, erro
 // different TTLs. Errors are as for SetMany.
 //
 // A call is sent in several parts if, in one shard, it deletes or gives a TTL to more than
-// kv.MaxTouchedBytes of values, or needs more than kv.MaxCallResults log entries (at least 8 MiB of
+// kv.MaxTouchedBytes of values, or needs more than codec.MaxCallResults log entries (at least 8 MiB of
 // changes). If one part fails, the later ones are not applied.
 func (b *Bucket) ChangeMany(ctx context.Context, changes []kv.Change) error {
 	if len(changes) == 0 {

@@ -18,6 +18,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -52,7 +53,7 @@ type fakeCluster struct {
 // applied identifies a command.
 type applied struct {
 	shard  sharding.Shard
-	origin kv.Origin
+	origin codec.Origin
 }
 
 type item struct {
@@ -240,7 +241,7 @@ func (n *node) handle(ctx context.Context, _ certs.Identity, method byte, reques
 	case wire.MethodMap:
 		var answer []byte
 		if len(request) > 9 { // wire.ConfirmMap
-			answer = kv.AppendBool(nil, false)
+			answer = codec.AppendBool(nil, false)
 		}
 		if m := n.cluster.currentMap(); m != nil && m.Epoch > binary.BigEndian.Uint64(request) {
 			answer = m.Append(answer)
@@ -322,7 +323,7 @@ func (w *fakeCluster) list(bucket uint64, shard sharding.Shard, cursor uint64) (
 
 // apply applies a command unless it was applied before.
 func (w *fakeCluster) apply(shard sharding.Shard, command []byte) (wire.Result, error) {
-	c, err := kv.DecodeWrite(command)
+	c, err := codec.DecodeWrite(command)
 	if err != nil || c.Origin.Client == 0 {
 		return wire.Result{}, errors.Join(errors.New("a command without a session, or none"), err)
 	}
@@ -338,7 +339,7 @@ func (w *fakeCluster) apply(shard sharding.Shard, command []byte) (wire.Result, 
 	return r, err
 }
 
-func (w *fakeCluster) run(c *kv.Write) (wire.Result, error) {
+func (w *fakeCluster) run(c *codec.Write) (wire.Result, error) {
 	r := wire.Result{Outcome: kv.OutcomeApplied}
 	for {
 		key, value, ok := c.Next()
@@ -347,14 +348,14 @@ func (w *fakeCluster) run(c *kv.Write) (wire.Result, error) {
 		}
 		was := w.data[string(key)]
 		switch c.Kind {
-		case kv.KindDelete:
+		case codec.KindDelete:
 			delete(w.data, string(key))
 			continue
-		case kv.KindIncrement:
+		case codec.KindIncrement:
 			n, _ := strconv.ParseInt("0"+string(was.value), 10, 64)
 			value = strconv.AppendInt(nil, n+c.Delta, 10)
 			r.Value = uint64(n + c.Delta)
-		case kv.KindSwap:
+		case codec.KindSwap:
 			if was.version != c.Version {
 				return wire.Result{Outcome: kv.OutcomeNotApplied, Code: kv.CodeConflict, Value: was.version}, nil
 			}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -161,7 +162,7 @@ func TestUsersAreRestoredTogether(t *testing.T) {
 		users[i] = coordinator.StoredUser{Name: fmt.Sprintf("u%03d", i), Grants: kv.Grants{{Role: kv.RoleRead, Bucket: strings.Repeat("b", 200)}}}
 	}
 	users[400].Grants = kv.Grants{{Role: kv.RoleAdmin, Bucket: kv.AllBuckets}} // needed to add others
-	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
+	testkit.Eventually(t, func() string { return c.versions(codec.NewestVersion) })
 	err := cl.RestoreUsers(t.Context(), users)
 	if errors.Is(err, kv.ErrUnknown) { // the leader was lost: if any user is restored, all are
 		if restored := c.Nodes[0].catalog.Users().Len(); restored > 0 && restored != len(users) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -173,7 +174,7 @@ func bucketStory(t *testing.T, c *testCluster, cl *client.Client) {
 func rawRequests(t *testing.T, c *testCluster) {
 	n := c.Nodes[0]
 	epoch := n.currentMap().Epoch
-	long := kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: strings.Repeat("k", 5<<10)}})
+	long := codec.AppendSet(nil, codec.Origin{}, 1, []kv.Pair{{Key: strings.Repeat("k", 5<<10)}})
 	for _, r := range []struct {
 		name string
 		q    wire.Request
@@ -183,11 +184,11 @@ func rawRequests(t *testing.T, c *testCluster) {
 		{"an old epoch", wire.Request{Epoch: epoch - 1, Op: wire.OpGet}, wire.StatusStaleMap, 0},
 		{"an epoch nobody has", wire.Request{Epoch: epoch + 1, Op: wire.OpGet}, wire.StatusRefused, kv.CodeUnavailable},
 		{"no such shard", wire.Request{Epoch: epoch, Op: wire.OpGet}, wire.StatusNotLeader, 0},
-		{"the meta group as a data shard", wire.Request{Epoch: epoch, Op: wire.OpSet, Parts: []wire.Part{{Shard: sharding.Meta, Commands: [][]byte{kv.AppendSet(nil, kv.Origin{}, 1, nil)}}}}, wire.StatusNotLeader, 0},
+		{"the meta group as a data shard", wire.Request{Epoch: epoch, Op: wire.OpSet, Parts: []wire.Part{{Shard: sharding.Meta, Commands: [][]byte{codec.AppendSet(nil, codec.Origin{}, 1, nil)}}}}, wire.StatusNotLeader, 0},
 		{"a key over the limit", wire.Request{Epoch: epoch, Op: wire.OpSet, Parts: []wire.Part{{Shard: 1, Commands: [][]byte{long}}}}, wire.StatusRefused, kv.CodeTooLarge},
 		{"a read of a key over the limit", wire.Request{Epoch: epoch, Op: wire.OpGet, Parts: []wire.Part{{Shard: 1, Keys: []string{strings.Repeat("k", 5<<10)}}}}, wire.StatusRefused, kv.CodeTooLarge},
-		{"a leader's command", wire.Request{Epoch: epoch, Op: wire.OpSet, Parts: []wire.Part{{Shard: 1, Commands: [][]byte{kv.AppendLead(nil, 0, 1)}}}}, wire.StatusRefused, kv.CodeInvalid},
-		{"bucket 0", wire.Request{Epoch: epoch, Op: wire.OpDelete, Parts: []wire.Part{{Shard: 1, Commands: [][]byte{kv.AppendDelete(nil, kv.Origin{}, 0, []string{"k"})}}}}, wire.StatusRefused, kv.CodeInvalid},
+		{"a leader's command", wire.Request{Epoch: epoch, Op: wire.OpSet, Parts: []wire.Part{{Shard: 1, Commands: [][]byte{codec.AppendLead(nil, 0, 1)}}}}, wire.StatusRefused, kv.CodeInvalid},
+		{"bucket 0", wire.Request{Epoch: epoch, Op: wire.OpDelete, Parts: []wire.Part{{Shard: 1, Commands: [][]byte{codec.AppendDelete(nil, codec.Origin{}, 0, []string{"k"})}}}}, wire.StatusRefused, kv.CodeInvalid},
 	} {
 		if r.q.Parts == nil {
 			r.q.Parts = []wire.Part{{Shard: 99, Keys: []string{"k"}}}

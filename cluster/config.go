@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/fault"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -95,8 +96,8 @@ type Config struct {
 	// sharding.ReplicasPerShard.
 	Replicas int
 	// ClusterVersion is the newest format version to which this node lets its cluster upgrade (see
-	// kv.NewestVersion). While one node holds the version back, all nodes can return to an older
-	// program. The setting does not lower the cluster's current version. 0: kv.NewestVersion.
+	// codec.NewestVersion). While one node holds the version back, all nodes can return to an older
+	// program. The setting does not lower the cluster's current version. 0: codec.NewestVersion.
 	ClusterVersion int
 	// Zone is the node's failure domain, such as a data centre or a rack: a name of up to 63
 	// letters, digits, '-', '_' and '.'. Replicas of a shard are placed in different zones if there
@@ -255,7 +256,7 @@ func (c Config) validate() error {
 		{"BootstrapExpect", c.BootstrapExpect, sharding.NodeLimit},
 		{"Shards", c.Shards, sharding.MaxLanes},
 		{"Replicas", c.Replicas, sharding.MaxReplicas},
-		{"ClusterVersion", c.ClusterVersion, kv.NewestVersion},
+		{"ClusterVersion", c.ClusterVersion, codec.NewestVersion},
 	} {
 		if n.got < 0 || n.got > n.maxValue {
 			return &ConfigError{n.field, fmt.Sprintf("%d, want 0 to %d", n.got, n.maxValue)}

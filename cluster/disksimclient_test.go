@@ -18,6 +18,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/nodesim"
 	"github.com/manykv/manykv/jepsen/sim"
@@ -154,7 +155,7 @@ func (x *diskSim) write() (applied bool) {
 			_, _ = random.Read(pairs[len(pairs)-1].Value) // never fails
 		}
 	}
-	if !x.propose(shard, kv.AppendSet(nil, kv.Origin{}, x.bucket, pairs)) {
+	if !x.propose(shard, codec.AppendSet(nil, codec.Origin{}, x.bucket, pairs)) {
 		return false
 	}
 	for _, p := range pairs {
@@ -220,7 +221,7 @@ func (x *diskSim) deleteEnough() {
 		for i := range x.m.Groups {
 			shard := x.m.Groups[i].Shard
 			own := slices.DeleteFunc(slices.Clone(some), func(key string) bool { return x.m.ShardOfKey(x.bucket, key) != shard })
-			if len(own) > 0 && !x.propose(shard, kv.AppendDelete(nil, kv.Origin{}, x.bucket, own)) {
+			if len(own) > 0 && !x.propose(shard, codec.AppendDelete(nil, codec.Origin{}, x.bucket, own)) {
 				x.t.Fatal("a deletion was refused")
 			}
 		}

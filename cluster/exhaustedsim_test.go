@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/cluster/internal/space"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/nodesim"
 	"github.com/manykv/manykv/jepsen/sim"
@@ -68,7 +69,7 @@ func TestALeaderRefusesDeletionsThatDoNotFit(t *testing.T) {
 			x.start(d)
 			keys := longKeys(2000)
 			for count, want := range map[int]error{10: nil, len(keys): kv.ErrUnavailable} {
-				command := kv.AppendDelete(nil, kv.Origin{}, x.bucket, keys[:count])
+				command := codec.AppendDelete(nil, codec.Origin{}, x.bucket, keys[:count])
 				if err := d.Running().CheckRoom(1, [][]byte{command}); !errors.Is(err, want) {
 					x.t.Errorf("deleting %d keys: got %v, want %v", count, err, want)
 				}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -76,7 +77,7 @@ func TestChange(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	cl := c.Client(c.ClientConfig())
-	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
+	testkit.Eventually(t, func() string { return c.versions(codec.NewestVersion) })
 	testkit.Must(t, decided(kv.ErrExists, func() error {
 		return cl.CreateBucketWith(t.Context(), "tagged", kv.BucketOptions{HashTags: true})
 	}))

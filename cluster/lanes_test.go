@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -203,7 +204,7 @@ func TestClientsWhileShardsSplit(t *testing.T) {
 	c.startAll()
 	cl := c.Client(c.ClientConfig())
 	b := bucket(t, cl, "b")
-	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
+	testkit.Eventually(t, func() string { return c.versions(codec.NewestVersion) })
 	_, id := b.ID()
 	remote, own := c.remoteClient(0), c.Nodes[1].Coordinator()
 	testkit.Must(t, b.SetMany(t.Context(), somePairs(keys, "steady")))

@@ -8,6 +8,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/access"
 	"github.com/manykv/manykv/cluster/internal/logging"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -55,7 +56,7 @@ func (n *Node) awaitMigration(ctx context.Context) bool {
 func (n *Node) migrationAdvice() string {
 	return fmt.Sprintf("its data has format version %d, and a rolling upgrade needs manykv %s at version %d: "+
 		"stop all nodes and start this program on each, which migrates the data, or start the previous program on this node again",
-		n.controller.Version(), kv.OldestRelease, kv.OldestVersion)
+		n.controller.Version(), codec.OldestRelease, codec.OldestVersion)
 }
 
 // checkMigrated returns an error until the node has migrated.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
@@ -60,8 +61,8 @@ func TestANodeWithOldDataServesNothingUntilItHasMigrated(t *testing.T) {
 		}
 	}
 	testcluster.AwaitReady(t, n)
-	if got := n.dir.Version(); got != kv.NewestVersion {
-		t.Errorf("the directory has version %d, want %d", got, kv.NewestVersion)
+	if got := n.dir.Version(); got != codec.NewestVersion {
+		t.Errorf("the directory has version %d, want %d", got, codec.NewestVersion)
 	}
 	expect(t, "a client", c.through(outsider, "b"), pairs)
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -29,7 +30,7 @@ func awaitSizes(t *testing.T, cl *client.Client, want ...kv.BucketSize) {
 func TestSizesAndQuotas(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t, 3), t.Context()
-	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
+	testkit.Eventually(t, func() string { return c.versions(codec.NewestVersion) })
 	for _, name := range []string{"root", "ann"} {
 		testkit.Must(t, pki.IssueClient(filepath.Join(c.Dir, "certs"), name))
 	}

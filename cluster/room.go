@@ -7,6 +7,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/space"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -67,7 +68,7 @@ func (r shardRoom) checkDisks(s sharding.Shard, commands [][]byte) error {
 	if err == nil && r.Paused(s) != nil {
 		err = r.handingOver()
 	}
-	if err != nil && slices.ContainsFunc(commands, kv.AddsData) {
+	if err != nil && slices.ContainsFunc(commands, codec.AddsData) {
 		return err
 	}
 	return r.checkJournal(commands)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -19,7 +20,7 @@ func startSplittable(t *testing.T, n, shards int) *testCluster {
 	t.Helper()
 	c := newCluster(t, n, func(_ int, cfg *Config) { cfg.Shards = shards })
 	c.startAll()
-	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
+	testkit.Eventually(t, func() string { return c.versions(codec.NewestVersion) })
 	return c
 }
 
@@ -161,7 +162,7 @@ func TestShardsSplitWhileNodesComeAndGo(t *testing.T) {
 		cfg.Shards = 2
 	})
 	c.startAll()
-	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
+	testkit.Eventually(t, func() string { return c.versions(codec.NewestVersion) })
 	cl := c.Client(c.ClientConfig())
 	b, other := bucket(t, cl, "files"), bucket(t, cl, "deleted")
 	fill(t, b, 300, "first")

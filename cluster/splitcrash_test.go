@@ -3,9 +3,9 @@ package cluster
 import (
 	"testing"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -21,7 +21,7 @@ func TestSplitCrashPoints(t *testing.T) {
 	c.Start(1)
 	p := c.startChild(2, "")
 	defer func() { p.kill() }()
-	testkit.EventuallyWithin(t, longLimit, func() string { return c.versions(kv.NewestVersion) })
+	testkit.EventuallyWithin(t, longLimit, func() string { return c.versions(codec.NewestVersion) })
 	cl := c.Client(c.ClientConfig())
 	b := bucket(t, cl, "files")
 	pairs := somePairs(200, "before all splits")

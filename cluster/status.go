@@ -11,7 +11,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -40,7 +40,7 @@ func (n *Node) Status() coordinator.NodeStatus {
 func (n *Node) briefStatus() coordinator.NodeStatus {
 	s := coordinator.NodeStatus{
 		Node: n.self.Name, Version: n.cfg.Version, Storage: datadir.FormatID(n.self.Storage), Addr: n.self.Addr, Zone: n.cfg.Zone, State: "forming",
-		ClusterVersion: n.controller.Version(), NewestVersion: kv.NewestVersion, AllowedVersion: n.cfg.ClusterVersion, AutoSplit: n.cfg.AutoSplit,
+		ClusterVersion: n.controller.Version(), NewestVersion: codec.NewestVersion, AllowedVersion: n.cfg.ClusterVersion, AutoSplit: n.cfg.AutoSplit,
 	}
 	if f := n.dir.Founded(); f != nil {
 		s.Cluster = datadir.FormatID(f.Cluster)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -22,7 +23,7 @@ func TestChangesOfLargeValues(t *testing.T) {
 	testkit.SkipIfShort(t)
 	t.Parallel()
 	c := startCluster(t, 1)
-	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
+	testkit.Eventually(t, func() string { return c.versions(codec.NewestVersion) })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	cl := c.Client(c.ClientConfig())
@@ -92,7 +93,7 @@ func TestChangesOfLargeValues(t *testing.T) {
 	}
 }
 
-// A shard remembers only kv.MaxCallResults results of a call, and each command of changes has its own.
+// A shard remembers only codec.MaxCallResults results of a call, and each command of changes has its own.
 func TestTheLargestChangeManyFitsIntoOneShard(t *testing.T) {
 	testkit.Slow(t)
 	testkit.SkipIfShort(t)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -37,7 +38,7 @@ func startUsers(t testing.TB, names ...string) *testCluster {
 	for _, name := range names {
 		testkit.Must(t, pki.IssueClient(filepath.Join(c.Dir, "certs"), name))
 	}
-	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
+	testkit.Eventually(t, func() string { return c.versions(codec.NewestVersion) })
 	return c
 }
 
@@ -238,7 +239,7 @@ func TestEveryMethodIsChecked(t *testing.T) {
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })
 	c.Start(0)
 	n := c.Nodes[0]
-	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
+	testkit.Eventually(t, func() string { return c.versions(codec.NewestVersion) })
 	root := c.Client(c.ClientConfig())
 	err := decided(kv.ErrExists, func() error {
 		_, err := root.AddUser(t.Context(), client.NewUser{Name: "client", Grants: may(kv.RoleAdmin, "*")})

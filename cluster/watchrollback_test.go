@@ -11,13 +11,14 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
 // snapshotOnlyNode copies the directory of a single node while it is stopped.
 func (c *testCluster) snapshotOnlyNode(t *testing.T) (rollBack func()) {
-	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
+	testkit.Eventually(t, func() string { return c.versions(codec.NewestVersion) })
 	dir, snapshot := c.Nodes[0].cfg.DataDir, t.TempDir()
 	c.Stop(0)
 	testkit.Must(t, os.CopyFS(snapshot, os.DirFS(dir)))

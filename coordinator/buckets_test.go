@@ -10,6 +10,7 @@ import (
 	"github.com/manykv/manykv/coordinator/admin"
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -181,7 +182,7 @@ func TestBucketsThroughANodeThatFails(t *testing.T) {
 	})
 	_, err := pointing.OpenBucket(t.Context(), "one")
 	checkClass(t, "a node that sends callers on", err, kv.ErrUnavailable)
-	if _, err := admin.New(nil).ServeBuckets(t.Context(), nil); !errors.Is(err, kv.ErrMalformed) {
+	if _, err := admin.New(nil).ServeBuckets(t.Context(), nil); !errors.Is(err, codec.ErrMalformed) {
 		t.Errorf("an empty request: %v", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -275,7 +276,7 @@ func (f *fakeCluster) seenBy(node sharding.NodeID) []seen {
 func callsIn(q *wire.Request) int {
 	calls := make(map[uint64]bool)
 	for _, c := range commandsOf(q) {
-		if w, err := kv.DecodeWrite(c.bytes); err == nil {
+		if w, err := codec.DecodeWrite(c.bytes); err == nil {
 			calls[w.Origin.Seq] = true
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/admission"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -164,9 +165,9 @@ func (f *fakeCluster) admit(shard sharding.Shard, commands [][]byte) kv.Code {
 	switch {
 	case shard == f.separates && admission.CombinesCalls(commands):
 		return kv.CodeTooLarge
-	case f.noCancel && slices.ContainsFunc(commands, func(c []byte) bool { return kv.KindOf(c) == kv.KindCancel }):
+	case f.noCancel && slices.ContainsFunc(commands, func(c []byte) bool { return codec.KindOf(c) == codec.KindCancel }):
 		return kv.CodeInvalid
-	case f.full && slices.ContainsFunc(commands, kv.AddsData):
+	case f.full && slices.ContainsFunc(commands, codec.AddsData):
 		return kv.CodeNoSpace
 	default:
 		return kv.CodeOK

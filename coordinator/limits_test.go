@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -148,13 +149,13 @@ func TestLargePartsAreCut(t *testing.T) {
 		var keys []string
 		last := 2 * entry
 		for n, command := range r.q.Parts[0].Commands {
-			w, err := kv.Limits{}.WithDefaults().CheckWrite(command)
+			w, err := codec.CheckWrite(kv.Limits{}.WithDefaults(), command)
 			if err != nil || len(command) > entry || int(w.Origin.Entry) != n || !r.q.Op.Carries(&w) {
 				t.Errorf("%s: command %d of kind %d has %d bytes and number %d: %v", r.q.Op, n, w.Kind, len(command), w.Origin.Entry, err)
 			}
 			writes := f.writesOf(command)
 			need := len(command) + 2*binary.MaxVarintLen32*len(writes) // the maximum encoded size of lengths
-			large := w.Kind == kv.KindPiece || w.Kind == kv.KindLast
+			large := w.Kind == codec.KindPiece || w.Kind == codec.KindLast
 			if last+need < entry-kv.CommandOverhead && !large {
 				t.Errorf("%s: commands %d and %d would fit into one", r.q.Op, n-1, n)
 			}
@@ -162,7 +163,7 @@ func TestLargePartsAreCut(t *testing.T) {
 			if large {
 				last = 2 * entry
 			}
-			if w.Kind == kv.KindPiece {
+			if w.Kind == codec.KindPiece {
 				if n := len(command); n < entry-kv.CommandOverhead {
 					t.Errorf("a piece of %d bytes, want about %d", n, entry)
 				}
@@ -198,7 +199,7 @@ func TestTheLargestPair(t *testing.T) {
 	checkClass(t, "swap of another version", err, kv.ErrConflict)
 	for _, r := range f.seenBy("") {
 		for _, command := range r.q.Parts[0].Commands {
-			if w, err := limits.CheckWrite(command); err != nil || !r.q.Op.Carries(&w) {
+			if w, err := codec.CheckWrite(limits, command); err != nil || !r.q.Op.Carries(&w) {
 				t.Errorf("a node refuses it: %v", err)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -44,9 +45,9 @@ func (m *machine) clone() *machine {
 // apply applies a command like a shard's state machine. refuse, if it is not CodeOK, is the result
 // if the command is new.
 func (f *fakeCluster) apply(c copied, refuse kv.Code) wire.Result {
-	w, err := kv.DecodeWrite(c.bytes)
+	w, err := codec.DecodeWrite(c.bytes)
 	o := w.Origin
-	if err != nil || o.Client == 0 || o.Seq <= o.Acked || o.Seq-o.Acked > kv.MaxOpenCalls {
+	if err != nil || o.Client == 0 || o.Seq <= o.Acked || o.Seq-o.Acked > codec.MaxOpenCalls {
 		f.problems = append(f.problems, fmt.Errorf("a command of %+v: %w", o, err))
 		return wire.Result{}
 	}
@@ -76,7 +77,7 @@ func (f *fakeCluster) apply(c copied, refuse kv.Code) wire.Result {
 	switch next := len(call.results); {
 	case int(o.Entry) < next:
 		r := call.results[o.Entry]
-		if int(o.Entry) < call.inherited && kv.CountsDeleted(c.bytes) { // the parent tells how many
+		if int(o.Entry) < call.inherited && codec.CountsDeleted(c.bytes) { // the parent tells how many
 			r.Value = 0
 		}
 		return r
@@ -98,15 +99,15 @@ func (f *fakeCluster) apply(c copied, refuse kv.Code) wire.Result {
 }
 
 // process executes a command.
-func (f *fakeCluster) process(w *kv.Write, call *remembered) wire.Result {
+func (f *fakeCluster) process(w *codec.Write, call *remembered) wire.Result {
 	f.index++
-	if w.Kind == kv.KindChange {
+	if w.Kind == codec.KindChange {
 		return f.changeKeys(w)
 	}
 	refused := func(code kv.Code, value uint64) wire.Result {
 		return wire.Result{Outcome: kv.OutcomeNotApplied, Code: code, Value: value, Detail: "the machine refuses"}
 	}
-	if w.Kind == kv.KindCancel {
+	if w.Kind == codec.KindCancel {
 		call.aside = nil
 		return refused(kv.CodeNoSpace, 0)
 	}
@@ -124,29 +125,29 @@ func (f *fakeCluster) process(w *kv.Write, call *remembered) wire.Result {
 				return refused(kv.CodeInvalid, 0)
 			}
 			call.aside = append(call.aside, v...)
-			if w.Kind == kv.KindPiece {
+			if w.Kind == codec.KindPiece {
 				return wire.Result{Outcome: kv.OutcomeApplied}
 			}
 			value, call.aside = string(call.aside), nil
 		}
 		switch {
-		case w.Kind == kv.KindDelete:
+		case w.Kind == codec.KindDelete:
 			f.applied = append(f.applied, write{key: key})
 			delete(f.data, key)
 			delete(f.versions, key)
 			continue
-		case w.Kind == kv.KindIncrement:
+		case w.Kind == codec.KindIncrement:
 			was, err := strconv.ParseInt(cmp.Or(f.data[key], "0"), 10, 64)
 			if err != nil {
 				return refused(kv.CodeInvalid, 0)
 			}
 			f.put(key, strconv.FormatInt(was+w.Delta, 10))
 			return wire.Result{Outcome: kv.OutcomeApplied, Value: uint64(was + w.Delta)}
-		case (w.Kind == kv.KindSwap || w.Swaps) && actual != w.Version:
+		case (w.Kind == codec.KindSwap || w.Swaps) && actual != w.Version:
 			return refused(kv.CodeConflict, actual)
 		}
 		f.put(key, value)
-		if w.Kind == kv.KindSwap || w.Swaps {
+		if w.Kind == codec.KindSwap || w.Swaps {
 			return wire.Result{Outcome: kv.OutcomeApplied, Value: f.index}
 		}
 	}
@@ -154,7 +155,7 @@ func (f *fakeCluster) process(w *kv.Write, call *remembered) wire.Result {
 }
 
 // changeKeys executes a change.
-func (f *fakeCluster) changeKeys(w *kv.Write) wire.Result {
+func (f *fakeCluster) changeKeys(w *codec.Write) wire.Result {
 	var changes []kv.Change
 	for key, value, ok := w.Next(); ok; key, value, ok = w.Next() {
 		c := kv.Change{Key: string(key), Do: w.Do, Value: value}
@@ -187,7 +188,7 @@ func (f *fakeCluster) put(key, value string) {
 
 // writesOf returns the keys of a command, each with its value, or a piece's.
 func (f *fakeCluster) writesOf(command []byte) (out []write) {
-	w, err := kv.DecodeWrite(command)
+	w, err := codec.DecodeWrite(command)
 	if err == nil && w.Bucket != testBucket {
 		err = fmt.Errorf("a command for bucket %d", w.Bucket)
 	}
@@ -202,7 +203,7 @@ func (f *fakeCluster) writesOf(command []byte) (out []write) {
 		}
 		out = append(out, write{string(key), string(value)})
 	}
-	if err := w.Err(); err != nil || len(out) == 0 && w.Kind != kv.KindSet { // a set without keys is a placeholder
+	if err := w.Err(); err != nil || len(out) == 0 && w.Kind != codec.KindSet { // a set without keys is a placeholder
 		f.problems = append(f.problems, fmt.Errorf("a command of %d keys: %w", len(out), err))
 	}
 	return out

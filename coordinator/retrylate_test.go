@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -28,7 +29,7 @@ func TestABusyClientKeepsItsUnknownWrites(t *testing.T) {
 		var failed []error
 		for i := range heldCalls {
 			failed = append(failed, f.fails(t, user{c, first}, fmt.Sprint(i)))
-			for range kv.MaxOpenCalls + 1 {
+			for range codec.MaxOpenCalls + 1 {
 				w := new(writeCall)
 				testkit.Must(t, p.all[p.current].number(ctx, w)) // even callers that chose the session long ago
 				w.session.finish(w)
@@ -48,7 +49,7 @@ func TestABusyClientKeepsItsUnknownWrites(t *testing.T) {
 }
 
 func TestADividedWriteCanBeRetried(t *testing.T) {
-	const half = kv.MaxCallResults
+	const half = codec.MaxCallResults
 	changes := make([]kv.Change, 2*half) // each one fills a command
 	for i := range changes {
 		changes[i] = kv.Change{Key: "k", Do: kv.ChangeSet, Value: fmt.Appendf(nil, "%10d", i)}

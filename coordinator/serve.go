@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/keyresult"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
@@ -38,7 +39,7 @@ func (c *Coordinator) ServeBatchAt(ctx context.Context, reads *Reader, request [
 // serveList lists keys, and returns the answer.
 func (s *Reader) serveList(ctx context.Context, r *wire.BatchRequest) ([]byte, error) {
 	keys, next, err := s.List(ctx, r.Bucket, r.Cursor)
-	return binary.BigEndian.AppendUint64(kv.AppendKeys(wire.AppendFailure(nil, nil), keys), next), err
+	return binary.BigEndian.AppendUint64(codec.AppendKeys(wire.AppendFailure(nil, nil), keys), next), err
 }
 
 // collectedBytes returns the memory to reserve for a value: once as received, and once in the answer.
@@ -81,10 +82,10 @@ func (s *Reader) serveGet(ctx context.Context, r *wire.BatchRequest) ([]byte, er
 	const overhead = 1 + 8 + binary.MaxVarintLen32
 	items := wire.AppendFailure(memory.Buffer(size+overhead*(1+len(each))), nil)
 	for i := range each {
-		items = kv.AppendBool(items, each[i].found)
+		items = codec.AppendBool(items, each[i].found)
 		if each[i].found && r.Op != wire.OpExists {
 			items = binary.BigEndian.AppendUint64(items, each[i].version)
-			items = kv.AppendBytes(items, each[i].value)
+			items = codec.AppendBytes(items, each[i].value)
 		}
 	}
 	return items, nil
@@ -130,7 +131,7 @@ func (c *Coordinator) ServeFiltered(ctx context.Context, reads *Reader, r *wire.
 		return nil, err
 	}
 	if q.Op != wire.OpList {
-		return nil, fmt.Errorf("%w: a filter of %s", kv.ErrMalformed, q.Op)
+		return nil, fmt.Errorf("%w: a filter of %s", codec.ErrMalformed, q.Op)
 	}
 	page, err := reads.ListFiltered(ContextWithTrace(ctx, q.Trace), q.Bucket, q.Cursor, r.Filter)
 	answer := wire.AppendFailure(nil, err)

@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/admission"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -223,11 +224,11 @@ const maxPlaceholders = 4096
 func shareOut(op wire.Op, p *wire.Part, shards []sharding.Group) ([]*part, error) {
 	lane, counts := &part{}, op == wire.OpRemove // may have been sent before
 	for n, bytes := range p.Commands {
-		w, err := kv.DecodeWrite(bytes)
+		w, err := codec.DecodeWrite(bytes)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", kv.ErrInvalid, err)
 		}
-		if n == 0 || !kv.SameCall(p.Commands[n-1], bytes) {
+		if n == 0 || !codec.SameCall(p.Commands[n-1], bytes) {
 			// The client does not repeat commands that all their shards have processed. Other shards have
 			// not got their numbers yet.
 			if w.Origin.Entry > maxPlaceholders {
@@ -236,11 +237,11 @@ func shareOut(op wire.Op, p *wire.Part, shards []sharding.Group) ([]*part, error
 			for earlier := range w.Origin.Entry {
 				o := w.Origin
 				o.Entry = earlier
-				lane.commands = append(lane.commands, &command{bytes: kv.AppendSet(nil, o, w.Bucket, nil)})
+				lane.commands = append(lane.commands, &command{bytes: codec.AppendSet(nil, o, w.Bucket, nil)})
 			}
 		}
 		lane.commands = append(lane.commands, &command{bytes: bytes, positions: slices.Repeat([]int{n}, w.Count)})
-		counts = counts || op == wire.OpChange && kv.CountsDeleted(bytes)
+		counts = counts || op == wire.OpChange && codec.CountsDeleted(bytes)
 	}
 	parts, err := lane.divide(shards, counts)
 	for _, p := range parts {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/cause"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/resend"
 	"github.com/manykv/manykv/kv"
 )
@@ -19,7 +20,7 @@ import (
 const (
 	// heldCalls and heldBytes limit the calls of unknown outcome that are kept for Retry: a quarter
 	// of the calls that may be open, and the commands of two of the largest batches.
-	heldCalls = kv.MaxOpenCalls / 4
+	heldCalls = codec.MaxOpenCalls / 4
 	heldBytes = 64 << 20
 )
 
@@ -187,7 +188,7 @@ func (s *Session) number(ctx context.Context, w *writeCall) error {
 		select {
 		case <-wait:
 		case <-ctx.Done():
-			return fmt.Errorf("%w: %d calls are under way: %w", kv.ErrUnavailable, kv.MaxOpenCalls, cause.Of(ctx))
+			return fmt.Errorf("%w: %d calls are under way: %w", kv.ErrUnavailable, codec.MaxOpenCalls, cause.Of(ctx))
 		}
 	}
 }
@@ -221,7 +222,7 @@ func (s *Session) enter(w *writeCall, client uint64) (wait <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.expire()
-	if s.last+1 >= s.lowest+kv.MaxOpenCalls || w.resultCount > 0 && s.openResults() >= maxOpenResults {
+	if s.last+1 >= s.lowest+codec.MaxOpenCalls || w.resultCount > 0 && s.openResults() >= maxOpenResults {
 		if s.moved == nil {
 			s.moved = make(chan struct{})
 		}
@@ -230,7 +231,7 @@ func (s *Session) enter(w *writeCall, client uint64) (wait <-chan struct{}) {
 	s.last++
 	w.resultsBefore = s.results
 	s.results += uint64(w.resultCount)
-	w.Origin = kv.Origin{Client: client ^ (s.ordinal << ordinalShift), Seq: s.last, Acked: s.lowest - 1}
+	w.Origin = codec.Origin{Client: client ^ (s.ordinal << ordinalShift), Seq: s.last, Acked: s.lowest - 1}
 	w.session, s.open[s.last] = s, w
 	return nil
 }

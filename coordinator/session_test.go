@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -26,11 +27,11 @@ func (c *Coordinator) ServeBatch(ctx context.Context, request []byte) ([]byte, e
 }
 
 // origins returns the origins of the commands that nodes received, in order.
-func (f *fakeCluster) origins(t *testing.T) (out []kv.Origin) {
+func (f *fakeCluster) origins(t *testing.T) (out []codec.Origin) {
 	t.Helper()
 	for _, s := range f.seenBy("") {
 		for _, c := range commandsOf(s.q) {
-			w, err := kv.DecodeWrite(c.bytes)
+			w, err := codec.DecodeWrite(c.bytes)
 			testkit.Must(t, err)
 			out = append(out, w.Origin)
 		}
@@ -72,9 +73,9 @@ func TestCallsAreNumberedAndAcknowledged(t *testing.T) {
 		testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf(someKeys(8), "1")))
 		next := make(map[sharding.Shard]uint32)
 		for _, c := range commandsOf(f.seenBy("")[0].q) {
-			w, err := kv.DecodeWrite(c.bytes)
+			w, err := codec.DecodeWrite(c.bytes)
 			testkit.Must(t, err)
-			if want := (kv.Origin{Client: 1, Seq: 1, Entry: next[c.shard]}); w.Origin != want {
+			if want := (codec.Origin{Client: 1, Seq: 1, Entry: next[c.shard]}); w.Origin != want {
 				t.Errorf("shard %d was sent %+v, want %+v", c.shard, w.Origin, want)
 			}
 			next[c.shard]++
@@ -92,7 +93,7 @@ func TestCallsAreNumberedAndAcknowledged(t *testing.T) {
 		testkit.Must(t, err)
 		testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf([]string{"a"}, "4")))
 		f.arrive()
-		want := []kv.Origin{
+		want := []codec.Origin{
 			{Client: 1, Seq: 2, Acked: 1}, {Client: 1, Seq: 3, Acked: 2}, // this call is lost
 			{Client: 1, Seq: 4, Acked: 2}, {Client: 1, Seq: 5, Acked: 2}, // the lost call holds Acked back
 			{Client: 1, Seq: 3, Acked: 2}, {Client: 1, Seq: 6, Acked: 5}, // the lost call is answered
@@ -138,15 +139,15 @@ func TestOpenCallsAreBounded(t *testing.T) {
 		resume := make(chan struct{})
 		f.enter = func(context.Context, sharding.NodeID) { <-resume }
 		var all sync.WaitGroup
-		for i := range kv.MaxOpenCalls + 5 {
+		for i := range codec.MaxOpenCalls + 5 {
 			all.Go(func() {
 				testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{fmt.Sprint(i)}, "1")))
 				ended.Add(1)
 			})
 		}
 		time.Sleep(2 * maxShareWait) // they wait for each other, but not for long
-		if n := f.commandsSeen(); n != kv.MaxOpenCalls {
-			t.Errorf("%d calls were sent, want %d", n, kv.MaxOpenCalls)
+		if n := f.commandsSeen(); n != codec.MaxOpenCalls {
+			t.Errorf("%d calls were sent, want %d", n, codec.MaxOpenCalls)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		err := u.SetMany(ctx, testBucket, pairsOf([]string{"late"}, "1"))
@@ -158,7 +159,7 @@ func TestOpenCallsAreBounded(t *testing.T) {
 		_, err = u.Retry(t.Context(), failed)
 		testkit.Must(t, err)
 		all.Wait()
-		if n := ended.Load(); n != kv.MaxOpenCalls+5 || len(f.problems) > 0 { // the machines check every origin
+		if n := ended.Load(); n != codec.MaxOpenCalls+5 || len(f.problems) > 0 { // the machines check every origin
 			t.Errorf("%d calls ended: %v", n, f.problems)
 		}
 		testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"last"}, "1")))

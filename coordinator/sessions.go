@@ -6,14 +6,14 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 )
 
 const (
 	// roomyCalls is how far the newest call of a session may be ahead of its oldest open one before
 	// new calls use another session. The remaining numbers are for callers that have already chosen
 	// the session.
-	roomyCalls = kv.MaxOpenCalls / 2
+	roomyCalls = codec.MaxOpenCalls / 2
 	// maxSessions limits what the shards remember of a gateway or client. It is enough for 10,000
 	// writes a second while one of them waits for 10 s. Each call that is held for a Retry may
 	// block a session, and so allows one more.

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -34,7 +35,7 @@ func TestUnavailableShardsDelayOnlyTheirWrites(t *testing.T) {
 				})
 			}
 			synctest.Wait()
-			for i := range 3 * kv.MaxOpenCalls {
+			for i := range 3 * codec.MaxOpenCalls {
 				began := time.Now()
 				_, err := p.Increment(ctx, testBucket, keys[1], 1)
 				if took := time.Since(began); err != nil || took > 10*f.slowly {
@@ -44,7 +45,7 @@ func TestUnavailableShardsDelayOnlyTheirWrites(t *testing.T) {
 			all.Wait()
 			cancel()
 		}
-		if n := len(p.all); n > 3*kv.MaxOpenCalls/roomyCalls+1 {
+		if n := len(p.all); n > 3*codec.MaxOpenCalls/roomyCalls+1 {
 			t.Errorf("%d sessions", n)
 		}
 	})
@@ -78,7 +79,7 @@ func TestSessionsRetry(t *testing.T) {
 			var waiting sync.WaitGroup
 			waiting.Go(func() { _ = p.DeleteMany(waits, testBucket, keys[2:]) })
 			synctest.Wait()
-			for range kv.MaxOpenCalls + 1 {
+			for range codec.MaxOpenCalls + 1 {
 				if _, err := p.Increment(ctx, testBucket, keys[1], 1); err != nil {
 					t.Fatal(err)
 				}
@@ -125,7 +126,7 @@ func TestFurtherSessionsNeedNoMetaGroup(t *testing.T) {
 		var waiting sync.WaitGroup
 		waiting.Go(func() { _ = p.DeleteMany(waits, testBucket, keys[:1]) })
 		synctest.Wait()
-		for range 2 * kv.MaxOpenCalls {
+		for range 2 * codec.MaxOpenCalls {
 			testkit.Must(t, increment())
 		}
 		stop()
@@ -139,7 +140,7 @@ func TestUnfinishedCallsNeverUseUpTheSessions(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		p := newFake(clusterSize{nodes: 3, shards: 3, replicas: 3}).coordinator(kv.Limits{}).NewSessions()
 		var first *writeCall
-		for i := range maxSessions*roomyCalls + 4*kv.MaxOpenCalls {
+		for i := range maxSessions*roomyCalls + 4*codec.MaxOpenCalls {
 			s, w := p.chooseWithoutWaiting(), new(writeCall)
 			testkit.Must(t, s.number(ctx, w))
 			if i == 0 {

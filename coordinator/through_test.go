@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -162,7 +163,7 @@ func TestMalformedBatchesAreNotServed(t *testing.T) {
 	f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 	c := f.coordinator(kv.Limits{})
 	for _, request := range []string{"", "02", "01 0c 0000000000000007 00", "01 01 0000000000000007 01"} {
-		if answer, err := c.ServeBatch(t.Context(), golden(t, request)); !errors.Is(err, kv.ErrMalformed) {
+		if answer, err := c.ServeBatch(t.Context(), golden(t, request)); !errors.Is(err, codec.ErrMalformed) {
 			t.Errorf("%q: answer %x, error %v", request, answer, err)
 		}
 	}

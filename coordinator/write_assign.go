@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -103,11 +103,11 @@ func (p *part) divide(shards []sharding.Group, counts bool) ([]*part, error) {
 	}
 	begin := 0 // first command of the call that command n belongs to
 	for n, c := range p.commands {
-		if !kv.SameCall(p.commands[begin].bytes, c.bytes) {
+		if !codec.SameCall(p.commands[begin].bytes, c.bytes) {
 			begin = n
 		}
 		positions, key := make([][]int, len(shards)), 0
-		shares, err := kv.Divide(c.bytes, len(shards), func(bucket uint64, name []byte) int {
+		shares, err := codec.Divide(c.bytes, len(shards), func(bucket uint64, name []byte) int {
 			slot, i := sharding.SlotOf(sharding.Hash(bucket, name)), 0
 			for i < len(shards)-1 && shards[i].Range.Last < slot {
 				i++
@@ -123,7 +123,7 @@ func (p *part) divide(shards []sharding.Group, counts bool) ([]*part, error) {
 		}
 		for i, share := range shares {
 			if share == nil && counts {
-				if share, err = kv.Placeholder(c.bytes); err != nil {
+				if share, err = codec.Placeholder(c.bytes); err != nil {
 					return nil, err
 				}
 				parts[i].commands = append(parts[i].commands, &command{bytes: share, counts: true})
@@ -134,7 +134,7 @@ func (p *part) divide(shards []sharding.Group, counts bool) ([]*part, error) {
 				continue
 			}
 			for _, skipped := range p.commands[max(begin, done[i]):n] {
-				placeholder, err := kv.Placeholder(skipped.bytes)
+				placeholder, err := codec.Placeholder(skipped.bytes)
 				if err != nil {
 					return nil, err
 				}

@@ -1,7 +1,7 @@
 package coordinator
 
 import (
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -44,7 +44,7 @@ func (b *writeBatch) replaceWithCancellations(parts []writePart) error {
 		}
 		parts[i].commands = make([]*command, len(p.commands))
 		for n, c := range p.commands {
-			bytes, err := kv.Cancellation(c.bytes)
+			bytes, err := codec.Cancellation(c.bytes)
 			if err != nil {
 				return err
 			}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -70,7 +71,7 @@ func TestItemsAtOnce(t *testing.T) {
 
 func TestOnlyChangesWithTooManyResultsAreDivided(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		for commands, want := range map[int]int{kv.MaxCallResults: 1, kv.MaxCallResults + 1: 2, 3 * kv.MaxCallResults: 4} {
+		for commands, want := range map[int]int{codec.MaxCallResults: 1, codec.MaxCallResults + 1: 2, 3 * codec.MaxCallResults: 4} {
 			changes := make([]kv.Change, commands) // each one fills a command
 			for i := range changes {
 				changes[i] = kv.Change{Key: "k", Do: kv.ChangeSet, Value: fmt.Appendf(nil, "%10d", i)}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -58,7 +59,7 @@ func (k *packer) pack() {
 		case w.Op == wire.OpIncrement:
 			k.increment(n)
 		case w.Op == wire.OpIncrementFor:
-			k.add(kv.AppendIncrementFor(nil, k.origin(), w.Bucket, w.TTL, w.Keys[i], w.Delta), []int{i})
+			k.add(codec.AppendIncrementFor(nil, k.origin(), w.Bucket, w.TTL, w.Keys[i], w.Delta), []int{i})
 		case w.Op == wire.OpDelete || w.Op == wire.OpRemove:
 			k.gather(n, len(w.Keys[i]))
 			k.keys = append(k.keys, w.Keys[i])
@@ -74,7 +75,7 @@ func (k *packer) pack() {
 			k.flush()
 			k.pieces(i)
 		case w.Op == wire.OpSwap:
-			k.add(kv.AppendSwap(nil, k.origin(), w.Bucket, w.Version, w.Pairs[i]), []int{i})
+			k.add(codec.AppendSwap(nil, k.origin(), w.Bucket, w.Version, w.Pairs[i]), []int{i})
 		default:
 			k.gather(n, len(w.Pairs[i].Key)+len(w.Pairs[i].Value))
 			k.pairs = append(k.pairs, w.Pairs[i])
@@ -84,7 +85,7 @@ func (k *packer) pack() {
 }
 
 // origin returns the origin of the next command.
-func (k *packer) origin() kv.Origin {
+func (k *packer) origin() codec.Origin {
 	o := k.call.Origin
 	o.Entry = uint32(len(k.part.commands))
 	return o
@@ -118,19 +119,19 @@ func (k *packer) flush() {
 	bytes := make([]byte, 0, k.size+kv.CommandOverhead)
 	switch k.call.Op {
 	case wire.OpSet:
-		bytes = kv.AppendSet(bytes, k.origin(), k.call.Bucket, k.pairs)
+		bytes = codec.AppendSet(bytes, k.origin(), k.call.Bucket, k.pairs)
 	case wire.OpSetFor:
-		bytes = kv.AppendSetFor(bytes, k.origin(), k.call.Bucket, k.call.TTL, k.pairs)
+		bytes = codec.AppendSetFor(bytes, k.origin(), k.call.Bucket, k.call.TTL, k.pairs)
 	case wire.OpRemove:
-		bytes = kv.AppendChange(bytes, k.origin(), k.call.Bucket, removals(k.keys))
+		bytes = codec.AppendChange(bytes, k.origin(), k.call.Bucket, removals(k.keys))
 	case wire.OpSwapMany:
-		bytes = kv.AppendSwapMany(bytes, k.origin(), k.call.Bucket, k.call.Changes, k.positions)
+		bytes = codec.AppendSwapMany(bytes, k.origin(), k.call.Bucket, k.call.Changes, k.positions)
 	case wire.OpIncrementMany:
-		bytes = kv.AppendIncrementMany(bytes, k.origin(), k.call.Bucket, k.call.TTL, k.call.Keys, k.call.Deltas, k.positions)
+		bytes = codec.AppendIncrementMany(bytes, k.origin(), k.call.Bucket, k.call.TTL, k.call.Keys, k.call.Deltas, k.positions)
 	case wire.OpEach:
-		bytes = kv.AppendChange(bytes, k.origin(), k.call.Bucket, k.changes)
+		bytes = codec.AppendChange(bytes, k.origin(), k.call.Bucket, k.changes)
 	default:
-		bytes = kv.AppendDelete(bytes, k.origin(), k.call.Bucket, k.keys)
+		bytes = codec.AppendDelete(bytes, k.origin(), k.call.Bucket, k.keys)
 	}
 	k.add(bytes, k.positions)
 	k.pairs = k.pairs[:0]
@@ -148,7 +149,7 @@ func (k *packer) increment(n int) {
 		delta = w.deltas[i]
 	}
 	bytes := make([]byte, 0, len(w.Keys[i])+kv.CommandOverhead)
-	k.add(kv.AppendIncrement(bytes, k.origin(), w.Bucket, w.Keys[i], delta), k.part.positions[n:n+1:n+1])
+	k.add(codec.AppendIncrement(bytes, k.origin(), w.Bucket, w.Keys[i], delta), k.part.positions[n:n+1:n+1])
 }
 
 // removals returns the changes that delete keys.
@@ -167,7 +168,7 @@ func (k *packer) change() {
 	if w.size == 1 && k.largeChange(0) {
 		return
 	}
-	k.add(kv.AppendChange(nil, k.origin(), w.Bucket, w.Changes), k.part.positions)
+	k.add(codec.AppendChange(nil, k.origin(), w.Bucket, w.Changes), k.part.positions)
 }
 
 // changeAlone packs the n-th change of the part, which may be applied independently.
@@ -193,7 +194,7 @@ func (k *packer) largeChange(i int) bool {
 	k.cutValue(i, p, func(offset uint64, last kv.Pair) []byte {
 		rest := *c
 		rest.Value = last.Value
-		return kv.AppendLastChange(nil, k.origin(), w.Bucket, offset, rest)
+		return codec.AppendLastChange(nil, k.origin(), w.Bucket, offset, rest)
 	})
 	return true
 }
@@ -203,9 +204,9 @@ func (k *packer) pieces(i int) {
 	w := k.call
 	k.cutValue(i, w.Pairs[i], func(offset uint64, last kv.Pair) []byte {
 		if w.Op == wire.OpSetFor {
-			return kv.AppendLastFor(nil, k.origin(), w.Bucket, offset, false, 0, w.TTL, last)
+			return codec.AppendLastFor(nil, k.origin(), w.Bucket, offset, false, 0, w.TTL, last)
 		}
-		return kv.AppendLast(nil, k.origin(), w.Bucket, offset, w.Op == wire.OpSwap, w.Version, last)
+		return codec.AppendLast(nil, k.origin(), w.Bucket, offset, w.Op == wire.OpSwap, w.Version, last)
 	})
 }
 
@@ -217,7 +218,7 @@ func (k *packer) cutValue(i int, p kv.Pair, last func(offset uint64, p kv.Pair) 
 	offset := 0
 	for ; len(value)-offset > each; offset += each {
 		piece := kv.Pair{Key: key, Value: value[offset : offset+each]}
-		k.add(kv.AppendPiece(make([]byte, 0, len(key)+each+kv.CommandOverhead), k.origin(), w.Bucket, uint64(offset), piece), nil)
+		k.add(codec.AppendPiece(make([]byte, 0, len(key)+each+kv.CommandOverhead), k.origin(), w.Bucket, uint64(offset), piece), nil)
 	}
 	k.add(last(uint64(offset), kv.Pair{Key: key, Value: value[offset:]}), []int{i})
 }

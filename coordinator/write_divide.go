@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/resend"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -17,24 +18,24 @@ import (
 // kv.MaxTouchedBytes. If the write need not be atomic, its refused keys are then sent again in halves. Each half
 // is a new call, because the numbers of a call must always mean the same keys.
 //
-// A shard remembers only kv.MaxCallResults results of a call, so a write that needs more is divided too.
+// A shard remembers only codec.MaxCallResults results of a call, so a write that needs more is divided too.
 
 // errTooManyResults refuses a write that needs too many results, before any of it is sent.
-var errTooManyResults = fmt.Errorf("%w: more than %d commands of changes for one shard", kv.ErrTooLarge, kv.MaxCallResults)
+var errTooManyResults = fmt.Errorf("%w: more than %d commands of changes for one shard", kv.ErrTooLarge, codec.MaxCallResults)
 
 // checkResults returns an error if a shard might run out of room for the results of a call, and refuse the rest.
 func (w *writeCall) checkResults() error {
 	for _, p := range w.parts {
-		if len(p.commands) <= kv.MaxCallResults {
+		if len(p.commands) <= codec.MaxCallResults {
 			continue
 		}
 		results := 0
 		for _, c := range p.commands[:len(p.commands)-1] { // nothing follows the last one
-			if kv.KindOf(c.bytes) == kv.KindChange {
+			if codec.KindOf(c.bytes) == codec.KindChange {
 				results++
 			}
 		}
-		if results >= kv.MaxCallResults {
+		if results >= codec.MaxCallResults {
 			return errTooManyResults
 		}
 	}
@@ -49,7 +50,7 @@ func (w *writeCall) checkResultsAhead(m *sharding.Map, limits kv.Limits) error {
 	}
 	// Two consecutive commands hold more than fits into one, so a small call cannot have too many.
 	packed := len(w.request) + w.size*(changeOverhead+2*binary.MaxVarintLen32)
-	if packed <= (kv.MaxCallResults/2-1)*(w.EntryBytes-kv.CommandOverhead) {
+	if packed <= (codec.MaxCallResults/2-1)*(w.EntryBytes-kv.CommandOverhead) {
 		return nil
 	}
 	trial := &writeCall{BatchRequest: w.BatchRequest, size: w.size, known: w.known}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/coalesce"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -28,7 +29,7 @@ const (
 	ownCallKeys = 8
 	// maxIncrements is how many increments one call may have, because a shard remembers only so many
 	// results of a call.
-	maxIncrements = kv.MaxCallResults
+	maxIncrements = codec.MaxCallResults
 )
 
 // GatewayWriter provides the write methods of Sessions for a gateway, whose clients write one or a few keys each. It

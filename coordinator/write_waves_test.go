@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -95,9 +96,9 @@ func TestSharedCallsKeepTheLimits(t *testing.T) {
 		})
 		perCall := make(map[uint64]int)
 		for _, s := range f.seenBy("") {
-			maxKeys := map[wire.Op]int{wire.OpSet: 10, wire.OpIncrement: kv.MaxCallResults}[s.q.Op]
+			maxKeys := map[wire.Op]int{wire.OpSet: 10, wire.OpIncrement: codec.MaxCallResults}[s.q.Op]
 			for _, c := range commandsOf(s.q) {
-				w, err := kv.DecodeWrite(c.bytes)
+				w, err := codec.DecodeWrite(c.bytes)
 				testkit.Must(t, err)
 				perCall[w.Origin.Seq] += w.Count
 				if perCall[w.Origin.Seq] > maxKeys {

@@ -10,8 +10,8 @@ import (
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/openreads"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/failpoint"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -108,7 +108,7 @@ func (w *rewriter) rewriteNext(shard, keyspace sharding.Shard, rec *layout.Recor
 	defer w.copies.rewriting.Unlock()
 	// A batch that grows by doubling would allocate four times what it holds.
 	b := w.db.NewBatchWithSize(w.cfg.maxCopiedBytes + w.cfg.maxCopiedBytes/4 + len(rec.Unfinished))
-	list := kv.NewDecoder([]byte(rec.Unfinished))
+	list := codec.NewDecoder([]byte(rec.Unfinished))
 	for more := true; more; more = list.Left() > 0 && b.Len() < w.cfg.maxCopiedBytes {
 		key, head := layout.DecodeHead(list) // decodeRecord has checked the list, unless this process made it
 		if err := w.replaceHead(b, append(layout.ShardPrefix(keyspace), key...), head); err != nil {

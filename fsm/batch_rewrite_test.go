@@ -18,6 +18,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -40,7 +41,7 @@ func storeValues(t tb, d *Data, prefix string, n int, value []byte) (keys []stri
 		pairs = append(pairs, kv.Pair{Key: keys[i], Value: value})
 	}
 	for some := range slices.Chunk(pairs, max(1, kv.MaxCommandBytes/(len(prefix)+16+len(value)))) {
-		wantResult(t, "set", run1(t, d, kv.AppendSet(nil, kv.Origin{}, 1, some)), 0, nil)
+		wantResult(t, "set", run1(t, d, codec.AppendSet(nil, codec.Origin{}, 1, some)), 0, nil)
 	}
 	return keys
 }
@@ -52,7 +53,7 @@ func changeAll(keys []string, c kv.Change) []byte {
 		changes[i] = c
 		changes[i].Key = key
 	}
-	return kv.AppendChange(nil, kv.Origin{}, 1, changes)
+	return codec.AppendChange(nil, codec.Origin{}, 1, changes)
 }
 
 var newTTL = kv.Change{Do: kv.ChangeTTL, TTL: time.Hour}
@@ -97,7 +98,7 @@ func TestStepsDoNotMatter(t *testing.T) {
 		for index := uint64(3); index < 60; {
 			var entries []Entry
 			for _, changes := range rapid.SliceOfN(rapid.SliceOfN(change, 1, 8), 1, 3).Draw(t, "entries") {
-				entries = append(entries, Entry{Index: index, Term: 1, Time: index, Command: kv.AppendChange(nil, kv.Origin{}, 1, changes)})
+				entries = append(entries, Entry{Index: index, Term: 1, Time: index, Command: codec.AppendChange(nil, codec.Origin{}, 1, changes)})
 				index++
 			}
 			var seen [2]string

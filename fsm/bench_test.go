@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -34,7 +35,7 @@ func benchCommands() (commands [][]byte, batches [][]string) {
 			}
 			pairs[j] = kv.Pair{Key: benchKey(i + j), Value: value}
 		}
-		commands = append(commands, kv.AppendSet(nil, kv.Origin{}, 1, pairs))
+		commands = append(commands, codec.AppendSet(nil, codec.Origin{}, 1, pairs))
 	}
 	for range benchRounds {
 		keys := make([]string, benchBatch)
@@ -53,33 +54,35 @@ func benchStore(b *testing.B, cache int64) (*Store, *Data) {
 	}
 	b.Cleanup(func() { closeStore(b, s) })
 	d := dataOf(b, s, 1)
-	mustApply(b, d, Entry{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots-1)})
+	mustApply(b, d, Entry{Index: 1, Term: 1, Command: codec.AppendLead(nil, 0, sharding.Slots-1)})
 	return s, d
 }
 
 // writeCommands has a function for each common kind of write. It returns a command for some pairs.
-var writeCommands = map[string]func(o kv.Origin, pairs []kv.Pair) []byte{
-	"set":     func(o kv.Origin, pairs []kv.Pair) []byte { return kv.AppendSet(nil, o, 1, pairs) },
-	"set-for": func(o kv.Origin, pairs []kv.Pair) []byte { return kv.AppendSetFor(nil, o, 1, time.Hour, pairs) },
-	"increment-many": func(o kv.Origin, pairs []kv.Pair) []byte {
+var writeCommands = map[string]func(o codec.Origin, pairs []kv.Pair) []byte{
+	"set":     func(o codec.Origin, pairs []kv.Pair) []byte { return codec.AppendSet(nil, o, 1, pairs) },
+	"set-for": func(o codec.Origin, pairs []kv.Pair) []byte { return codec.AppendSetFor(nil, o, 1, time.Hour, pairs) },
+	"increment-many": func(o codec.Origin, pairs []kv.Pair) []byte {
 		keys := make([]string, len(pairs))
 		for i := range pairs {
 			keys[i] = pairs[i].Key
 		}
-		return kv.AppendIncrementMany(nil, o, 1, 0, keys, make([]int64, len(keys)), firstPositions(len(keys)))
+		return codec.AppendIncrementMany(nil, o, 1, 0, keys, make([]int64, len(keys)), firstPositions(len(keys)))
 	},
-	"bundle": func(o kv.Origin, pairs []kv.Pair) []byte {
+	"bundle": func(o codec.Origin, pairs []kv.Pair) []byte {
 		commands := make([][]byte, len(pairs))
 		for i := range pairs {
 			o.Client = uint64(i + 1)
-			commands[i] = kv.AppendIncrement(nil, o, 1, pairs[i].Key, 1)
+			commands[i] = codec.AppendIncrement(nil, o, 1, pairs[i].Key, 1)
 		}
-		return kv.AppendBundle(nil, commands)
+		return codec.AppendBundle(nil, commands)
 	},
 }
 
 // nextCall returns the origin of a client's n-th call, which acknowledges all earlier ones.
-func nextCall(n int) kv.Origin { return kv.Origin{Client: 1, Seq: uint64(n + 1), Acked: uint64(n)} }
+func nextCall(n int) codec.Origin {
+	return codec.Origin{Client: 1, Seq: uint64(n + 1), Acked: uint64(n)}
+}
 
 // BenchmarkApply includes the encoding of each command, because a session applies a call only once.
 func BenchmarkApply(b *testing.B) {
@@ -155,7 +158,7 @@ func BenchmarkSweep(b *testing.B) {
 					pairs[j].Key = benchKey(i + j)
 				}
 				ttl := time.Hour + time.Hour/keys*time.Duration(i)
-				run1(b, d, kv.AppendSetFor(nil, kv.Origin{}, 1, ttl, pairs))
+				run1(b, d, codec.AppendSetFor(nil, codec.Origin{}, 1, ttl, pairs))
 			}
 			all := []*Data{d}
 			for i := shards; i > 1; i-- {
@@ -170,7 +173,7 @@ func BenchmarkSweep(b *testing.B) {
 				for _, d := range all {
 					for d.Due() <= now {
 						began := time.Now()
-						runAt(b, d, now, kv.AppendSweep(nil, 1000))
+						runAt(b, d, now, codec.AppendSweep(nil, 1000))
 						longest = max(longest, time.Since(began))
 					}
 				}

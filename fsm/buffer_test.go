@@ -13,8 +13,8 @@ import (
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -44,7 +44,7 @@ func TestRowsWaitInTheBuffer(t *testing.T) {
 			return d.Apply([]Entry{set(3, 1, "large", strings.Repeat("v", rowtable.MaxRowBytes))})[0].Err
 		},
 		"drop of another bucket": func(_ *Store, d *Data) error {
-			return d.Apply([]Entry{{Index: 3, Term: 1, Command: kv.AppendDrop(nil, 2)}})[0].Err
+			return d.Apply([]Entry{{Index: 3, Term: 1, Command: codec.AppendDrop(nil, 2)}})[0].Err
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

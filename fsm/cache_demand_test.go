@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -112,7 +113,7 @@ func TestIncrementsCountAsReadsButExpiryDoesNot(t *testing.T) {
 	c := openCrowded(t)
 	total := 0
 	testkit.Must(t, c.d.measure(t.Context(), archiveBucket, [][]byte{[]byte("k")}, &total, kv.MaxTouchedBytes, func(Pair) {}))
-	_, _, err := c.d.TouchedBytes(t.Context(), [][]byte{kv.AppendIncrement(nil, kv.Origin{}, serviceBucket, "k", 1)}, kv.MaxTouchedBytes)
+	_, _, err := c.d.TouchedBytes(t.Context(), [][]byte{codec.AppendIncrement(nil, codec.Origin{}, serviceBucket, "k", 1)}, kv.MaxTouchedBytes)
 	if got := c.TakeDemand(); err != nil || len(got) != 1 || got[serviceBucket] != 1 {
 		t.Errorf("got the demand %v and the error %v, want one key of bucket %d", got, err, serviceBucket)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -86,11 +87,11 @@ func TestCommandsAskTheKeyFilter(t *testing.T) {
 	d := leading(t, openCached(t, 1, 1<<20), 1)
 	storeKeys(t, d, 1, keysNamed("stored", 1000), "v")
 	for name, command := range map[string]func(key string) []byte{
-		"swap":      func(key string) []byte { return kv.AppendSwap(nil, kv.Origin{}, 1, 0, kv.Pair{Key: key}) },
-		"increment": func(key string) []byte { return kv.AppendIncrement(nil, kv.Origin{}, 1, key, 1) },
-		"delete":    func(key string) []byte { return kv.AppendDelete(nil, kv.Origin{}, 1, []string{key}) },
+		"swap":      func(key string) []byte { return codec.AppendSwap(nil, codec.Origin{}, 1, 0, kv.Pair{Key: key}) },
+		"increment": func(key string) []byte { return codec.AppendIncrement(nil, codec.Origin{}, 1, key, 1) },
+		"delete":    func(key string) []byte { return codec.AppendDelete(nil, codec.Origin{}, 1, []string{key}) },
 		"increment-many": func(key string) []byte {
-			return kv.AppendIncrementMany(nil, kv.Origin{}, 1, 0, []string{key}, []int64{1}, []int{0})
+			return codec.AppendIncrementMany(nil, codec.Origin{}, 1, 0, []string{key}, []int64{1}, []int{0})
 		},
 	} {
 		got := futileLookups(d.store, func() {
@@ -180,7 +181,7 @@ func TestDeletedKeysLeaveTheKeyFilter(t *testing.T) {
 			for round := range 30 {
 				deleted = keysNamed(fmt.Sprint(round, "/"), n)
 				storeKeys(t, d, 1, deleted, "v")
-				testkit.Must(t, errors.Join(run1(t, d, kv.AppendDelete(nil, kv.Origin{}, 1, deleted)).Err, s.Flush()))
+				testkit.Must(t, errors.Join(run1(t, d, codec.AppendDelete(nil, codec.Origin{}, 1, deleted)).Err, s.Flush()))
 				if asked {
 					wantFiltered(t, fmt.Sprint("in round ", round), d, 1, lasting[:10])
 				}
@@ -220,7 +221,7 @@ func TestKeyFiltersShareTheirMemory(t *testing.T) {
 		blocksForFilters(t, s)
 		wantFiltered(t, "beside an idle bucket", d, 2, stored)
 		wantBytes("beside an idle bucket", share/2, share)
-		run1(t, d, kv.AppendDrop(nil, 2))
+		run1(t, d, codec.AppendDrop(nil, 2))
 		tend(t, s)
 		wantBytes("after a drop", 0, 100)
 		storeKeys(t, d, 3, stored, "v")

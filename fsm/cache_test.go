@@ -17,8 +17,8 @@ import (
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/internal/shardmem"
 	"github.com/manykv/manykv/fsm/valuecache"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -195,7 +195,7 @@ func TestTheCacheIsWarmedAndPruned(t *testing.T) {
 	stream := streamed(t, d)
 	install(t, s, 1, stream)
 	want("after a restore", 2*n-1)
-	run1(t, d, kv.AppendDrop(nil, 2))
+	run1(t, d, codec.AppendDrop(nil, 2))
 	want("after a bucket was dropped", n-1)
 	split(t, d, 2, sharding.Slots/2)
 	want("after a split", n-1)

@@ -27,7 +27,7 @@ func AppendSpill(dst []byte) []byte { return apply.AppendSpill(dst) }
 // has no expiry.
 func TimeLeft(now, expiry uint64) uint64 { return apply.TimeLeft(now, expiry) }
 
-// Due returns a time, in ms of the shard's time, before which no row is due. Only commands of kv.KindSweep advance it.
+// Due returns a time, in ms of the shard's time, before which no row is due. Only commands of codec.KindSweep advance it.
 func (d *Data) Due() uint64 { return d.state.Due() }
 
 // SpillDue reports whether the leader should propose a spill, so that no new client is refused.

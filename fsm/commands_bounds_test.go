@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -66,7 +67,7 @@ func TestWorkOfChangesIsBounded(t *testing.T) {
 			c.Version = d.Position().Index
 		}
 		command := changeAll(keys, c)
-		if _, err := (kv.Limits{}).WithDefaults().CheckWrite(command); err != nil {
+		if _, err := codec.CheckWrite((kv.Limits{}).WithDefaults(), command); err != nil {
 			t.Fatal(err)
 		}
 		touched, _, err := d.TouchedBytes(t.Context(), [][]byte{command}, kv.MaxTouchedBytes)
@@ -84,20 +85,20 @@ func TestWorkOfChangesIsBounded(t *testing.T) {
 }
 
 // updateAll returns a command that swaps or increments keys. Those that are missing are created with a TTL.
-func updateAll(kind kv.Kind, o kv.Origin, keys []string) []byte {
-	if kind == kv.KindIncrementMany {
-		return kv.AppendIncrementMany(nil, o, 1, time.Hour, keys, make([]int64, len(keys)), firstPositions(len(keys)))
+func updateAll(kind codec.Kind, o codec.Origin, keys []string) []byte {
+	if kind == codec.KindIncrementMany {
+		return codec.AppendIncrementMany(nil, o, 1, time.Hour, keys, make([]int64, len(keys)), firstPositions(len(keys)))
 	}
 	changes := make([]kv.Change, len(keys))
 	for i, key := range keys {
 		changes[i] = kv.Change{Key: key, Check: true, Do: kv.ChangeSet, TTL: time.Hour}
 	}
-	return kv.AppendSwapMany(nil, o, 1, changes, firstPositions(len(keys)))
+	return codec.AppendSwapMany(nil, o, 1, changes, firstPositions(len(keys)))
 }
 
 func TestWorkOfSwapsAndIncrementsIsBounded(t *testing.T) {
 	testkit.Slow(t)
-	for kind, bytesPerKey := range map[kv.Kind]int{kv.KindSwapMany: 25, kv.KindIncrementMany: 8} {
+	for kind, bytesPerKey := range map[codec.Kind]int{codec.KindSwapMany: 25, codec.KindIncrementMany: 8} {
 		t.Run(kind.String(), func(t *testing.T) {
 			m := openMeter(t)
 			d := m.orderedShard(t)
@@ -133,7 +134,7 @@ func TestWhatIsTouched(t *testing.T) {
 	keys := storeValues(t, d, "k", 3, noise(1000))
 	run1(t, d, changeAll(keys[2:], kv.Change{Do: kv.ChangeTTL, TTL: time.Millisecond}))
 	runAt(t, d, 100, nil)
-	increment := kv.AppendIncrement(nil, kv.Origin{}, 1, keys[0], 1)
+	increment := codec.AppendIncrement(nil, codec.Origin{}, 1, keys[0], 1)
 	for name, c := range map[string]struct {
 		commands     [][]byte
 		want, copied int
@@ -144,7 +145,7 @@ func TestWhatIsTouched(t *testing.T) {
 		"sets":                                   {[][]byte{changeAll(keys, kv.Change{Do: kv.ChangeSet})}, 0, 0},
 		"a blind delete":                         {[][]byte{del(0, 1, keys...).Command}, 0, 0},
 		"missing keys":                           {[][]byte{changeAll([]string{"x", "y"}, newTTL)}, 0, 150},
-		"a batch of one swap":                    {[][]byte{kv.AppendSwapMany(nil, kv.Origin{}, 1, []kv.Change{{Key: keys[0], Check: true, Do: kv.ChangeSet}}, []int{0})}, 1000, 0},
+		"a batch of one swap":                    {[][]byte{codec.AppendSwapMany(nil, codec.Origin{}, 1, []kv.Change{{Key: keys[0], Check: true, Do: kv.ChangeSet}}, []int{0})}, 1000, 0},
 		"several commands":                       {[][]byte{increment, increment, changeAll(keys[:2], newTTL)}, 4000, 2154},
 	} {
 		if got, copied, err := d.TouchedBytes(t.Context(), c.commands, kv.MaxTouchedBytes); got != c.want || copied != c.copied || err != nil {
@@ -156,7 +157,7 @@ func TestWhatIsTouched(t *testing.T) {
 // Applying refuses only the command with the foreign key, so the others must not go unmeasured.
 func TestForeignKeysCannotBeMeasured(t *testing.T) {
 	d := dataOf(t, openMem(t), 1)
-	run1(t, d, kv.AppendLead(nil, 0, 0))
+	run1(t, d, codec.AppendLead(nil, 0, 0))
 	if _, _, err := d.TouchedBytes(t.Context(), [][]byte{changeAll([]string{"a"}, newTTL)}, kv.MaxTouchedBytes); !errors.Is(err, kv.ErrUnavailable) {
 		t.Errorf("got %v, want %v", err, kv.ErrUnavailable)
 	}
@@ -174,7 +175,7 @@ func tinyPairs(bytes, from int) (pairs []kv.Pair) {
 func leaveCallsOpen(t tb, d *Data, clients, calls int) {
 	var entries []Entry
 	for i := range uint64(clients * calls) {
-		command := kv.AppendPiece(nil, by(1+i/uint64(calls), 1+i%uint64(calls), 0), 1, 0, kv.Pair{Key: "k", Value: []byte("v")})
+		command := codec.AppendPiece(nil, by(1+i/uint64(calls), 1+i%uint64(calls), 0), 1, 0, kv.Pair{Key: "k", Value: []byte("v")})
 		entries = append(entries, Entry{Index: d.Position().Index + 1 + i, Term: 1, Command: command})
 	}
 	mustApply(t, d, entries...)
@@ -188,7 +189,7 @@ func storeAllPiecesButLast(t tb, d *Data) kv.Pair {
 	piece := kv.Pair{Key: "k", Value: noise(kv.MinPieceBytes)}
 	var entries []Entry
 	for i := range uint64(lastPiece) {
-		command := kv.AppendPiece(nil, by(1, 1, uint32(i)), 1, i*kv.MinPieceBytes, piece)
+		command := codec.AppendPiece(nil, by(1, 1, uint32(i)), 1, i*kv.MinPieceBytes, piece)
 		entries = append(entries, Entry{Index: d.Position().Index + 1 + i, Term: 1, Command: command})
 	}
 	mustApply(t, d, entries...)
@@ -202,18 +203,18 @@ var worstEntries = map[string]struct {
 	limit   work
 }{
 	"set with a TTL": {0, func(tb, *Data) []byte {
-		return kv.AppendSetFor(nil, by(1, 1, 0), 1, time.Hour, tinyPairs(kv.MaxCommandBytes-100, 0))
+		return codec.AppendSetFor(nil, by(1, 1, 0), 1, time.Hour, tinyPairs(kv.MaxCommandBytes-100, 0))
 	}, work{memory: 32 * mib, written: 8 * mib, allocated: 128 * mib}},
 	"bundle": {0, func(tb, *Data) []byte {
 		var commands [][]byte
 		for client := range 64 {
-			commands = append(commands, kv.AppendSetFor(nil, by(uint64(1+client), 1, 0), 1, time.Hour, tinyPairs(4000, 1000*client)))
+			commands = append(commands, codec.AppendSetFor(nil, by(uint64(1+client), 1, 0), 1, time.Hour, tinyPairs(4000, 1000*client)))
 		}
-		return kv.AppendBundle(nil, commands)
+		return codec.AppendBundle(nil, commands)
 	}, work{memory: 32 * mib, written: 8 * mib, allocated: 128 * mib}},
 	"last piece": {0, func(t tb, d *Data) []byte {
 		piece := storeAllPiecesButLast(t, d)
-		return kv.AppendLast(nil, by(1, 1, lastPiece), 1, lastPiece*kv.MinPieceBytes, false, 0, piece)
+		return codec.AppendLast(nil, by(1, 1, lastPiece), 1, lastPiece*kv.MinPieceBytes, false, 0, piece)
 	}, work{memory: 32 * mib, written: 9 * mib, allocated: 64 * mib}},
 	"cancel of many keys and pieces": {0, func(t tb, d *Data) []byte {
 		storeAllPiecesButLast(t, d)
@@ -221,11 +222,11 @@ var worstEntries = map[string]struct {
 		for _, p := range tinyPairs(kv.MaxCommandBytes-100, 0) {
 			keys = append(keys, p.Key)
 		}
-		return kv.AppendCancel(nil, by(1, 1, lastPiece), 1, keys)
+		return codec.AppendCancel(nil, by(1, 1, lastPiece), 1, keys)
 	}, work{memory: mib, written: mib, allocated: 8 * mib}},
 	"drop": {0, func(t tb, d *Data) []byte {
 		storeValues(t, d, strings.Repeat("k", 4000), 5000, nil)
-		return kv.AppendDrop(nil, 1)
+		return codec.AppendDrop(nil, 1)
 	}, work{memory: 4 * mib, written: mib, allocated: 8 * mib}},
 	"expiry of all sessions": {apply.SessionTTL, func(t tb, d *Data) []byte {
 		leaveCallsOpen(t, d, apply.MaxSessions, 3)
@@ -240,11 +241,11 @@ var worstEntries = map[string]struct {
 			addClients(t, d)
 			run1(t, d, AppendSpill(nil))
 		}
-		return kv.AppendSplit(nil, 2, 1, nil)
+		return codec.AppendSplit(nil, 2, 1, nil)
 	}, work{memory: 96 * mib, written: 48 * mib, allocated: 320 * mib}},
 	"split": {0, func(t tb, d *Data) []byte {
 		leaveCallsOpen(t, d, apply.MaxSessions, 1)
-		return kv.AppendSplit(nil, 2, 1, nil)
+		return codec.AppendSplit(nil, 2, 1, nil)
 	}, work{memory: 64 * mib, written: 32 * mib, allocated: 192 * mib}},
 }
 
@@ -306,7 +307,7 @@ func TestExpireCommandsAreDivided(t *testing.T) {
 			var got []int
 			for s := (&sweptShard{t: t, sweeper: d.NewSweeper(), now: 100}); s.sweeper.Due(s.now); {
 				for _, command := range s.round() {
-					_, body, _ := kv.Header(command)
+					_, body, _ := codec.Header(command)
 					rows, _ := apply.DecodeExpire(body)
 					got = append(got, len(rows))
 					m.measure(t, 1, s.now, command).within(t, work{memory: 32 * mib, written: 4 * mib, allocated: 16*mib + kv.MaxTouchedBytes})

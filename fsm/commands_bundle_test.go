@@ -7,12 +7,13 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/fsm/internal/rowtable"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
 // setBy is a command that sets a pair of bucket 1.
-func setBy(o kv.Origin, key, value string) []byte {
-	return kv.AppendSet(nil, o, 1, []kv.Pair{{Key: key, Value: []byte(value)}})
+func setBy(o codec.Origin, key, value string) []byte {
+	return codec.AppendSet(nil, o, 1, []kv.Pair{{Key: key, Value: []byte(value)}})
 }
 
 // Each command of a bundle is applied or refused separately, the last one for a key wins, and the
@@ -20,19 +21,19 @@ func setBy(o kv.Origin, key, value string) []byte {
 func TestCommandsOfABundle(t *testing.T) {
 	s := openMem(t)
 	d := leading(t, s, 1)
-	run1(t, d, kv.AppendDrop(nil, 2))
-	run1(t, d, setBy(kv.Origin{}, "gone", "1"))
+	run1(t, d, codec.AppendDrop(nil, 2))
+	run1(t, d, setBy(codec.Origin{}, "gone", "1"))
 	commands := [][]byte{
 		setBy(by(7, 1, 0), "a", "1"),
-		kv.AppendSet(nil, by(7, 2, 0), 2, []kv.Pair{{Key: "a", Value: []byte("2")}}),
+		codec.AppendSet(nil, by(7, 2, 0), 2, []kv.Pair{{Key: "a", Value: []byte("2")}}),
 		setBy(by(7, 3, 1), "b", "3"),
 		setBy(by(7, 4, 0), "a", "4"),
 		append(setBy(by(7, 5, 0), "b", "5"), 0),
-		kv.AppendDelete(nil, by(7, 6, 0), 1, []string{"gone"}),
+		codec.AppendDelete(nil, by(7, 6, 0), 1, []string{"gone"}),
 		setBy(by(7, 1, 0), "a", "1"), // again
 	}
 	want := []error{nil, kv.ErrNoSuchStore, ErrOutOfOrder, nil, kv.ErrInvalid, nil, nil}
-	r := run1(t, d, kv.AppendBundle(nil, commands))
+	r := run1(t, d, codec.AppendBundle(nil, commands))
 	if r.Err != nil || len(r.Each) != len(want) {
 		t.Fatalf("got %+v, want a result for each of %d", r, len(want))
 	}
@@ -69,10 +70,10 @@ func TestIncrementsOfABundle(t *testing.T) {
 	mustApply(t, d, set(3, 1, "buffered", "20", "new", "30"), del(4, 1, "deleted"))
 	var commands [][]byte
 	for i, key := range []string{"stored", "buffered", "deleted", "text", "stored", "missing"} {
-		commands = append(commands, kv.AppendIncrement(nil, by(7, 1, uint32(i)), 1, key, 2))
+		commands = append(commands, codec.AppendIncrement(nil, by(7, 1, uint32(i)), 1, key, 2))
 	}
 	for _, what := range []string{"first", "copy"} {
-		r := run1(t, d, kv.AppendBundle(nil, commands))
+		r := run1(t, d, codec.AppendBundle(nil, commands))
 		for i, sum := range []uint64{12, 22, 2, 0, 14, 2} {
 			var refusal error
 			if sum == 0 {
@@ -102,14 +103,14 @@ func TestMalformedBundles(t *testing.T) {
 	s := openMem(t)
 	d := leading(t, s, 1)
 	good := setBy(by(7, 1, 0), "a", "1")
-	whole := kv.AppendBundle(nil, [][]byte{good})
+	whole := codec.AppendBundle(nil, [][]byte{good})
 	for name, command := range map[string][]byte{
 		"cut short":       whole[:len(whole)-1],
 		"bytes left over": append(slices.Clone(whole), 0),
-		"a swap":          kv.AppendBundle(nil, [][]byte{good, kv.AppendSwap(nil, by(7, 2, 0), 1, 0, kv.Pair{Key: "a"})}),
-		"a drop":          kv.AppendBundle(nil, [][]byte{good, kv.AppendDrop(nil, 1)}),
-		"no commands":     kv.AppendBundle(nil, nil),
-		"a bundle":        kv.AppendBundle(nil, [][]byte{good, whole}),
+		"a swap":          codec.AppendBundle(nil, [][]byte{good, codec.AppendSwap(nil, by(7, 2, 0), 1, 0, kv.Pair{Key: "a"})}),
+		"a drop":          codec.AppendBundle(nil, [][]byte{good, codec.AppendDrop(nil, 1)}),
+		"no commands":     codec.AppendBundle(nil, nil),
+		"a bundle":        codec.AppendBundle(nil, [][]byte{good, whole}),
 	} {
 		if r := run1(t, d, command); !errors.Is(r.Err, kv.ErrInvalid) || r.Each != nil {
 			t.Errorf("%s: %+v, want %v", name, r, kv.ErrInvalid)

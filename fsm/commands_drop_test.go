@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/apply"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -29,7 +30,7 @@ func storedIn(t *testing.T, s *Store, rows pebble.KeyRange) (n int) {
 
 // TestADropLeavesNoRows: wherever a bucket's pairs are, they go. Only those of a small one go without a range deletion.
 func TestADropLeavesNoRows(t *testing.T) {
-	write := kv.AppendSet(nil, kv.Origin{}, 2, []kv.Pair{{Key: "new"}})
+	write := codec.AppendSet(nil, codec.Origin{}, 2, []kv.Pair{{Key: "new"}})
 	for name, c := range map[string]struct {
 		pairs, size int
 		flushed     bool
@@ -42,7 +43,7 @@ func TestADropLeavesNoRows(t *testing.T) {
 		"many pairs":                {pairs: 2 * indexCost, ranges: 1},
 		"large values":              {pairs: 20, size: maxListedBytes / 10, flushed: true, ranges: 1},
 		"written in the same batch": {pairs: 3, before: write, ranges: 1},
-		"in the batch of a sweep":   {pairs: 3, before: kv.AppendSweep(nil, 5), ranges: 1},
+		"in the batch of a sweep":   {pairs: 3, before: codec.AppendSweep(nil, 5), ranges: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := openMem(t)
@@ -56,7 +57,7 @@ func TestADropLeavesNoRows(t *testing.T) {
 				}
 			}
 			at := w.d.Position().Index
-			mustApply(t, w.d, Entry{Index: at + 1, Term: 1, Command: c.before}, Entry{Index: at + 2, Term: 1, Command: kv.AppendDrop(nil, 2)})
+			mustApply(t, w.d, Entry{Index: at + 1, Term: 1, Command: c.before}, Entry{Index: at + 2, Term: 1, Command: codec.AppendDrop(nil, 2)})
 			if err := errors.Join(w.d.Drain(), s.Flush()); err != nil {
 				t.Fatal(err)
 			}
@@ -77,7 +78,7 @@ func TestPublishedOrdersStayTheSame(t *testing.T) {
 	d := leading(t, openMem(t), 1)
 	mustApply(t, d, Entry{Index: 2, Term: 1, Command: order(1, 1, true)}, Entry{Index: 3, Term: 1, Command: order(2, 1, true)})
 	held := d.state.Orders()
-	mustApply(t, d, Entry{Index: 4, Term: 1, Command: kv.AppendDrop(nil, 1)}, Entry{Index: 5, Term: 1, Command: order(2, 2, false)})
+	mustApply(t, d, Entry{Index: 4, Term: 1, Command: codec.AppendDrop(nil, 1)}, Entry{Index: 5, Term: 1, Command: order(2, 2, false)})
 	if want := (apply.Orders{{Bucket: 1, Since: 1, Ordered: true}, {Bucket: 2, Since: 1, Ordered: true}}); !slices.Equal(*held, want) {
 		t.Errorf("a reader has %v, want %v", *held, want)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -29,7 +30,7 @@ func wantHandles(t *testing.T, when string, d *Data, want ...error) {
 		if class != nil {
 			class = kv.ErrNoSuchStore
 		}
-		if r := run1(t, d, kv.AppendDelete(nil, kv.Origin{}, handle, keysOf(d.Slots(), 1))); !errors.Is(r.Err, class) {
+		if r := run1(t, d, codec.AppendDelete(nil, codec.Origin{}, handle, keysOf(d.Slots(), 1))); !errors.Is(r.Err, class) {
 			t.Errorf("%s: writing generation %d: got %v, want %v", when, generation, r.Err, class)
 		}
 	}
@@ -41,7 +42,7 @@ func TestAShardAcceptsOneGeneration(t *testing.T) {
 	s := openOn(t, fs)
 	d := leading(t, s, 1)
 	wantHandles(t, "at first", d, nil, nil, early)
-	run1(t, d, []byte{kv.CommandVersion, 55, 0, 0x40, 0, 0, 0, 0, 0, 1, 0, 1})
+	run1(t, d, []byte{codec.CommandVersion, 55, 0, 0x40, 0, 0, 0, 0, 0, 1, 0, 1})
 	wantHandles(t, "replaced", d, gone, gone, nil, early)
 	run1(t, d, fenceAt(3, true))
 	run1(t, d, fenceAt(2, false))
@@ -60,7 +61,7 @@ func TestAShardAcceptsOneGeneration(t *testing.T) {
 	wantHandles(t, "after a restart", d, nil, gone, gone, nil)
 	wantHandles(t, "in a child", dataOf(t, s, 2), nil, gone, gone, nil)
 
-	run1(t, d, kv.AppendDrop(nil, 1))
+	run1(t, d, codec.AppendDrop(nil, 1))
 	run1(t, d, fenceAt(4, true))
 	if rows, err := rowsOf(t, s, 1, layout.TagFence), d.CheckHandle(bucketid.Handle(1, 3)); len(rows) != 0 || !errors.Is(err, gone) {
 		t.Errorf("a dropped bucket has the fences %q and the error %v", rows, err)
@@ -70,7 +71,7 @@ func TestAShardAcceptsOneGeneration(t *testing.T) {
 func TestAFenceSeparatesTheWritesOfABatch(t *testing.T) {
 	d := leading(t, openMem(t), 1)
 	increment := func(index, seq uint64, generation uint8) Entry {
-		return Entry{Index: index, Term: 1, Command: kv.AppendIncrement(nil, kv.Origin{Client: 7, Seq: seq}, bucketid.Handle(1, generation), "n", 1)}
+		return Entry{Index: index, Term: 1, Command: codec.AppendIncrement(nil, codec.Origin{Client: 7, Seq: seq}, bucketid.Handle(1, generation), "n", 1)}
 	}
 	results := d.Apply([]Entry{increment(2, 1, 1), {Index: 3, Term: 1, Command: fenceAt(2, false)}, increment(4, 2, 1), increment(5, 1, 1), increment(6, 3, 2)})
 	wantResult(t, "before the fence", results[0], 1, nil)

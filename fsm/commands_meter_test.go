@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -152,11 +153,11 @@ func (m *meter) measure(t tb, shard sharding.Shard, now uint64, command []byte) 
 	r := applier.apply(sampled{st, m}, []Entry{{Index: applier.Position().Index + 1, Term: 1, Time: now, Command: command}})[0]
 	m.applying = false
 	var want error
-	if kv.KindOf(command) == kv.KindCancel {
+	if codec.KindOf(command) == codec.KindCancel {
 		want = kv.ErrNoSpace
 	}
 	if !errors.Is(r.Err, want) {
-		t.Fatalf("%s: got %v, want %v", kv.KindOf(command), r.Err, want)
+		t.Fatalf("%s: got %v, want %v", codec.KindOf(command), r.Err, want)
 	}
 	_, after := heapOfApply()
 	return work{memory: m.peak - inUse, written: flushed() - written, allocated: after - allocated}

@@ -13,23 +13,24 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
 // piece stores bytes of the value of key "k".
-func piece(o kv.Origin, offset uint64, part string) []byte {
-	return kv.AppendPiece(nil, o, 1, offset, kv.Pair{Key: "k", Value: []byte(part)})
+func piece(o codec.Origin, offset uint64, part string) []byte {
+	return codec.AppendPiece(nil, o, 1, offset, kv.Pair{Key: "k", Value: []byte(part)})
 }
 
 // last completes the value of key "k".
-func last(o kv.Origin, offset uint64, part string) []byte {
-	return kv.AppendLast(nil, o, 1, offset, false, 0, kv.Pair{Key: "k", Value: []byte(part)})
+func last(o codec.Origin, offset uint64, part string) []byte {
+	return codec.AppendLast(nil, o, 1, offset, false, 0, kv.Pair{Key: "k", Value: []byte(part)})
 }
 
 // lastSwap completes it if the key has a version.
-func lastSwap(o kv.Origin, offset uint64, part string, version uint64) []byte {
-	return kv.AppendLast(nil, o, 1, offset, true, version, kv.Pair{Key: "k", Value: []byte(part)})
+func lastSwap(o codec.Origin, offset uint64, part string, version uint64) []byte {
+	return codec.AppendLast(nil, o, 1, offset, true, version, kv.Pair{Key: "k", Value: []byte(part)})
 }
 
 // pieceStep is a command and its expected result.
@@ -43,8 +44,8 @@ type pieceStep struct {
 // version 2, in one batch, in several, and with restarts.
 func TestPieces(t *testing.T) {
 	t.Parallel()
-	acked := func(seq, acked uint64, entry uint32) kv.Origin {
-		return kv.Origin{Client: 1, Seq: seq, Acked: acked, Entry: entry}
+	acked := func(seq, acked uint64, entry uint32) codec.Origin {
+		return codec.Origin{Client: 1, Seq: seq, Acked: acked, Entry: entry}
 	}
 	for _, c := range []struct {
 		name  string
@@ -80,7 +81,7 @@ func TestPieces(t *testing.T) {
 			{piece(by(2, 1, 0), 0, "ab"), 0, nil}, {piece(by(1, 1, 0), 0, "xy"), 0, nil}, {last(by(2, 1, 1), 2, "c"), 0, nil},
 		}, "abc@5", 1},
 		{"other writes between", []pieceStep{
-			{piece(by(1, 1, 0), 0, "ab"), 0, nil}, {kv.AppendDelete(nil, by(1, 1, 1), 1, []string{"k"}), 0, nil}, {last(by(1, 1, 2), 2, "c"), 0, nil},
+			{piece(by(1, 1, 0), 0, "ab"), 0, nil}, {codec.AppendDelete(nil, by(1, 1, 1), 1, []string{"k"}), 0, nil}, {last(by(1, 1, 2), 2, "c"), 0, nil},
 		}, "abc@5", 0},
 		{"begun again", []pieceStep{
 			{piece(by(1, 1, 0), 0, "long one"), 0, nil}, {piece(by(1, 1, 1), 0, "ab"), 0, nil}, {last(by(1, 1, 2), 2, "c"), 0, nil},
@@ -99,10 +100,10 @@ func TestPieces(t *testing.T) {
 			{piece(by(1, 1, 0), 0, "ab"), 0, nil}, {last(by(1, 2, 0), 2, "c"), 0, kv.ErrInvalid}, {last(by(1, 1, 1), 2, "d"), 0, nil},
 		}, "abd@5", 0},
 		{"of another key", []pieceStep{
-			{kv.AppendPiece(nil, by(1, 1, 0), 1, 0, kv.Pair{Key: "other", Value: []byte("ab")}), 0, nil}, {last(by(1, 1, 1), 2, "c"), 0, kv.ErrInvalid},
+			{codec.AppendPiece(nil, by(1, 1, 0), 1, 0, kv.Pair{Key: "other", Value: []byte("ab")}), 0, nil}, {last(by(1, 1, 1), 2, "c"), 0, kv.ErrInvalid},
 		}, "", 0},
 		{"of another bucket", []pieceStep{
-			{kv.AppendPiece(nil, by(1, 1, 0), 2, 0, kv.Pair{Key: "k", Value: []byte("ab")}), 0, nil}, {last(by(1, 1, 1), 2, "c"), 0, kv.ErrInvalid},
+			{codec.AppendPiece(nil, by(1, 1, 0), 2, 0, kv.Pair{Key: "k", Value: []byte("ab")}), 0, nil}, {last(by(1, 1, 1), 2, "c"), 0, kv.ErrInvalid},
 		}, "", 0},
 		{"a malformed piece", []pieceStep{
 			{piece(by(1, 1, 0), 0, "ab"), 0, nil}, {piece(by(1, 1, 1), 2, "c")[:60], 0, kv.ErrInvalid}, {last(by(1, 1, 2), 2, "c"), 0, kv.ErrInvalid},
@@ -111,15 +112,15 @@ func TestPieces(t *testing.T) {
 			{piece(by(1, 1, 0), math.MaxUint64, "ab"), 0, kv.ErrInvalid}, {last(by(1, 1, 1), math.MaxUint64, "ab"), 0, kv.ErrInvalid},
 		}, "", 0},
 		{"without a session", []pieceStep{
-			{piece(kv.Origin{}, 0, "ab"), 0, kv.ErrInvalid}, {last(kv.Origin{}, 0, "ab"), 0, kv.ErrInvalid},
+			{piece(codec.Origin{}, 0, "ab"), 0, kv.ErrInvalid}, {last(codec.Origin{}, 0, "ab"), 0, kv.ErrInvalid},
 		}, "", 0},
 		{"acknowledged", []pieceStep{
 			{piece(by(1, 1, 0), 0, "ab"), 0, nil}, {piece(by(1, 2, 0), 0, "cd"), 0, nil},
 			{piece(acked(3, 1, 0), 0, "ef"), 0, nil}, {last(by(1, 1, 1), 2, "c"), 0, ErrForgotten},
 		}, "", 2},
 		{"the bucket is dropped", []pieceStep{
-			{kv.AppendPiece(nil, by(1, 1, 0), 3, 0, kv.Pair{Key: "k", Value: []byte("ab")}), 0, nil}, {kv.AppendDrop(nil, 3), 0, nil},
-			{kv.AppendLast(nil, by(1, 1, 1), 3, 2, false, 0, kv.Pair{Key: "k", Value: []byte("c")}), 0, kv.ErrNoSuchStore},
+			{codec.AppendPiece(nil, by(1, 1, 0), 3, 0, kv.Pair{Key: "k", Value: []byte("ab")}), 0, nil}, {codec.AppendDrop(nil, 3), 0, nil},
+			{codec.AppendLast(nil, by(1, 1, 1), 3, 2, false, 0, kv.Pair{Key: "k", Value: []byte("c")}), 0, kv.ErrNoSuchStore},
 		}, "", 0},
 		{"a swap", []pieceStep{
 			{piece(by(1, 1, 0), 0, "ab"), 0, nil}, {lastSwap(by(1, 1, 1), 2, "c", 2), 4, nil}, {lastSwap(by(1, 1, 1), 2, "c", 2), 4, nil},
@@ -197,13 +198,13 @@ func largest(client uint64, key string, more int) (commands [][]byte, value []by
 	const part = 200 << 10
 	value = bytes.Repeat([]byte(key), (kv.MaxValueBytes+more)/len(key)+1)[:kv.MaxValueBytes+more]
 	for offset := 0; ; offset += part {
-		o := kv.Origin{Client: client, Seq: 1, Entry: uint32(len(commands))}
+		o := codec.Origin{Client: client, Seq: 1, Entry: uint32(len(commands))}
 		if offset+part >= len(value) {
 			p := kv.Pair{Key: key, Value: value[offset:]}
-			return append(commands, kv.AppendLast(nil, o, 1, uint64(offset), false, 0, p)), value
+			return append(commands, codec.AppendLast(nil, o, 1, uint64(offset), false, 0, p)), value
 		}
 		p := kv.Pair{Key: key, Value: value[offset : offset+part]}
-		commands = append(commands, kv.AppendPiece(nil, o, 1, uint64(offset), p))
+		commands = append(commands, codec.AppendPiece(nil, o, 1, uint64(offset), p))
 	}
 }
 

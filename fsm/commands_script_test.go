@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -148,26 +149,26 @@ func (a *scriptArgs) number(name string, otherwise uint64) uint64 {
 
 func (a *scriptArgs) command(name string) []byte {
 	n, bucket := a.numbers, a.number("bucket", 1)
-	o := kv.Origin{Client: n["client"], Seq: n["call"], Acked: n["acked"], Entry: uint32(n["entry"])}
+	o := codec.Origin{Client: n["client"], Seq: n["call"], Acked: n["acked"], Entry: uint32(n["entry"])}
 	switch name {
 	case "lead":
-		return kv.AppendLead(nil, uint16(n["first"]), uint16(a.number("last", sharding.Slots-1)))
+		return codec.AppendLead(nil, uint16(n["first"]), uint16(a.number("last", sharding.Slots-1)))
 	case "split":
-		return kv.AppendSplit(nil, uint32(n["child"]), uint16(n["first"]), []byte("voters"))
+		return codec.AppendSplit(nil, uint32(n["child"]), uint16(n["first"]), []byte("voters"))
 	case "drop":
-		return kv.AppendDrop(nil, bucket)
+		return codec.AppendDrop(nil, bucket)
 	case "set":
-		return kv.AppendSet(nil, o, bucket, a.pairs)
+		return codec.AppendSet(nil, o, bucket, a.pairs)
 	case "incr":
-		return kv.AppendIncrement(nil, o, bucket, a.keys[0], int64(a.number("by", 1)))
+		return codec.AppendIncrement(nil, o, bucket, a.keys[0], int64(a.number("by", 1)))
 	case "swap":
-		return kv.AppendSwap(nil, o, bucket, n["version"], a.pairs[0])
+		return codec.AppendSwap(nil, o, bucket, n["version"], a.pairs[0])
 	case "remove":
 		var changes []kv.Change
 		for _, key := range a.keys {
 			changes = append(changes, kv.Change{Key: key, Do: kv.ChangeDelete})
 		}
-		return kv.AppendChange(nil, o, bucket, changes)
+		return codec.AppendChange(nil, o, bucket, changes)
 	}
 	a.t.Fatalf("unknown command %q", name)
 	return nil

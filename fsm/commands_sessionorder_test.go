@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 )
 
 // A replica that has restarted must forget the same session first as one that has not.
@@ -21,9 +21,9 @@ func TestSessionsOfOneEntryKeepTheirOrderAfterARestart(t *testing.T) {
 	bundle := func(index uint64, clients ...uint64) Entry {
 		var commands [][]byte
 		for _, client := range clients {
-			commands = append(commands, kv.AppendDelete(nil, kv.Origin{Client: client, Seq: index}, 1, []string{"k"}))
+			commands = append(commands, codec.AppendDelete(nil, codec.Origin{Client: client, Seq: index}, 1, []string{"k"}))
 		}
-		return Entry{Index: index, Term: 1, Command: kv.AppendBundle(nil, commands)}
+		return Entry{Index: index, Term: 1, Command: codec.AppendBundle(nil, commands)}
 	}
 	s := openCrashing(t, fs)
 	d := leading(t, s, 1)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -34,14 +35,14 @@ func TestASpilledSessionAppliesNothingTwice(t *testing.T) {
 			return dataOf(t, s, 1)
 		},
 		"child": func(t *testing.T, d *Data) *Data {
-			testkit.Must(t, run1(t, d, kv.AppendSplit(nil, 2, 1, nil)).Err)
+			testkit.Must(t, run1(t, d, codec.AppendSplit(nil, 2, 1, nil)).Err)
 			return dataOf(t, d.store, 2)
 		},
 	} {
 		t.Run(where, func(t *testing.T) {
 			d := leading(t, openMem(t), 1)
 			mustApply(t, d, nextEntries(d, add(by(1, 1, 0), 1), add(by(2, 1, 0), 1), add(by(3, 1, 0), 1),
-				add(kv.Origin{Client: 3, Seq: 2, Acked: 1}, 1), AppendSpill(nil))...)
+				add(codec.Origin{Client: 3, Seq: 2, Acked: 1}, 1), AppendSpill(nil))...)
 			d = move(t, d)
 			if n := len(d.state.Sessions()); n != 0 {
 				t.Fatalf("%d sessions are in memory, want none", n)
@@ -82,12 +83,12 @@ func TestSpilledSessionsOutlastTheRetryWindow(t *testing.T) {
 	s := openMem(t)
 	d := leading(t, s, 1)
 	const lastMoment = apply.RetryWindow - 1 // the end of the first period
-	piece := kv.AppendPiece(nil, by(3, 1, 0), 1, 0, kv.Pair{Key: "k", Value: []byte("v")})
+	piece := codec.AppendPiece(nil, by(3, 1, 0), 1, 0, kv.Pair{Key: "k", Value: []byte("v")})
 	for _, command := range [][]byte{piece, add(by(1, 1, 0), 1), add(by(2, 1, 0), 1), AppendSpill(nil)} {
 		testkit.Must(t, runAt(t, d, lastMoment, command).Err)
 	}
 	wantResult(t, "a late copy", runAt(t, d, lastMoment+apply.RetryWindow, add(by(1, 1, 0), 1)), 1, nil)
-	runAt(t, d, 2*apply.RetryWindow, add(kv.Origin{}, 1))
+	runAt(t, d, 2*apply.RetryWindow, add(codec.Origin{}, 1))
 	if rows := rowsOf(t, s, 1, layout.TagSpilled); len(rows) > 0 || d.SessionBytes() != sessionBytesInMemory(d) {
 		t.Errorf("still spilled: %q, counted as %d bytes", rows, d.SessionBytes()-sessionBytesInMemory(d))
 	}
@@ -107,7 +108,7 @@ func TestSpillCommand(t *testing.T) {
 func addClients(t tb, d *Data) {
 	commands := make([][]byte, apply.SpillSessions)
 	for i := range commands {
-		commands[i] = kv.AppendSet(nil, by(d.Position().Index+uint64(i), 1, 0), 1, nil)
+		commands[i] = codec.AppendSet(nil, by(d.Position().Index+uint64(i), 1, 0), 1, nil)
 	}
 	mustApply(t, d, nextEntries(d, commands...)...)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/internal/apply"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -32,7 +33,7 @@ var (
 
 // splitAt is an entry that splits off shard 2.
 func splitAt(index uint64, first uint16) Entry {
-	return Entry{Index: index, Term: 7, Time: 5000, Command: kv.AppendSplit(nil, 2, first, []byte("servers"))}
+	return Entry{Index: index, Term: 7, Time: 5000, Command: codec.AppendSplit(nil, 2, first, []byte("servers"))}
 }
 
 // A child's pairs are in the keyspace of its parent, which has a smaller number. Its state has the same order
@@ -135,9 +136,9 @@ func TestSweepsIgnoreTheSibling(t *testing.T) {
 		}
 		mustApply(t, parent, splitAt(parent.Position().Index+1, half))
 		if siblingSweeps {
-			runAt(t, dataOf(t, s, 2), 60_000, kv.AppendSweep(nil, 100))
+			runAt(t, dataOf(t, s, 2), 60_000, codec.AppendSweep(nil, 100))
 		}
-		runAt(t, parent, 60_000, kv.AppendSweep(nil, 2))
+		runAt(t, parent, 60_000, codec.AppendSweep(nil, 2))
 		hash, err := parent.Hash(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -155,13 +156,13 @@ func BenchmarkSplitWithClients(b *testing.B) {
 	s := openMem(b)
 	d := leading(b, s, 1)
 	for client := range uint64(apply.MaxSessions) {
-		run1(b, d, kv.AppendSet(nil, by((client+1)*0x9e3779b97f4a7c15, 1, 0), 1, []kv.Pair{{Key: "k", Value: []byte("v")}})) // ids are in no order
+		run1(b, d, codec.AppendSet(nil, by((client+1)*0x9e3779b97f4a7c15, 1, 0), 1, []kv.Pair{{Key: "k", Value: []byte("v")}})) // ids are in no order
 	}
 	child := uint32(1)
 	for b.Loop() {
 		child++
 		first := uint16(sharding.Slots >> (child - 1))
-		mustApply(b, d, Entry{Index: d.Position().Index + 1, Term: 1, Command: kv.AppendSplit(nil, child, first, []byte("servers"))})
+		mustApply(b, d, Entry{Index: d.Position().Index + 1, Term: 1, Command: codec.AppendSplit(nil, child, first, []byte("servers"))})
 		if _, err := s.Data(sharding.Shard(child)); err != nil {
 			b.Fatal(err)
 		}

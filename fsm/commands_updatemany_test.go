@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/keyresult"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -26,11 +27,11 @@ func firstPositions(n int) (positions []int) {
 }
 
 // addMany increments one key n times.
-func addMany(o kv.Origin, n int, delta int64) []byte {
-	return kv.AppendIncrementMany(nil, o, 1, 0, slices.Repeat([]string{"n"}, n), slices.Repeat([]int64{delta}, n), firstPositions(n))
+func addMany(o codec.Origin, n int, delta int64) []byte {
+	return codec.AppendIncrementMany(nil, o, 1, 0, slices.Repeat([]string{"n"}, n), slices.Repeat([]int64{delta}, n), firstPositions(n))
 }
 
-func drawUpdateMany(t *rapid.T, now expected, o kv.Origin, bucket uint64, pairs []kv.Pair, ttl time.Duration) []byte {
+func drawUpdateMany(t *rapid.T, now expected, o codec.Origin, bucket uint64, pairs []kv.Pair, ttl time.Duration) []byte {
 	var keys []string
 	var deltas []int64
 	var changes []kv.Change
@@ -44,19 +45,19 @@ func drawUpdateMany(t *rapid.T, now expected, o kv.Origin, bucket uint64, pairs 
 		})
 	}
 	if rapid.Bool().Draw(t, "swaps") {
-		return kv.AppendSwapMany(nil, o, bucket, changes, firstPositions(len(pairs)))
+		return codec.AppendSwapMany(nil, o, bucket, changes, firstPositions(len(pairs)))
 	}
-	return kv.AppendIncrementMany(nil, o, bucket, ttl, keys, deltas, firstPositions(len(pairs)))
+	return codec.AppendIncrementMany(nil, o, bucket, ttl, keys, deltas, firstPositions(len(pairs)))
 }
 
 // updateMany is the model of a command with a result for each key.
 func (e *expected) updateMany(index uint64) refResult {
 	var list keyresult.List
-	w, _ := kv.DecodeWrite(e.command)
+	w, _ := codec.DecodeWrite(e.command)
 	for key, value, ok := w.Next(); ok; key, value, ok = w.Next() {
 		name := pairName(w.Bucket, string(key))
 		old, r, status := e.at(name), refResult{class: kv.ErrConflict}, keyresult.Mismatch
-		if w.Kind == kv.KindIncrementMany {
+		if w.Kind == codec.KindIncrementMany {
 			r = e.increment(index, name, w.Delta)
 			if old.version == 0 {
 				e.pairs[name] = refPair{e.pairs[name].value, index, e.until(name, w.TTL)}
@@ -82,9 +83,9 @@ func TestKeyResultsSurviveSpillsSnapshotsAndSplits(t *testing.T) {
 	run1(t, d, AppendSpill(nil))
 	s := openMem(t)
 	install(t, s, 1, streamed(t, d))
-	testkit.Must(t, run1(t, dataOf(t, s, 1), kv.AppendSplit(nil, 2, 1, nil)).Err)
+	testkit.Must(t, run1(t, dataOf(t, s, 1), codec.AppendSplit(nil, 2, 1, nil)).Err)
 	for i, command := range commands {
-		cancel, err := kv.Cancellation(command)
+		cancel, err := codec.Cancellation(command)
 		testkit.Must(t, err)
 		for _, again := range [][]byte{command, cancel} {
 			if got := run1(t, dataOf(t, s, 2), again); len(got.KeyResults) == 0 || !bytes.Equal(got.KeyResults, first[i].KeyResults) {
@@ -97,7 +98,7 @@ func TestKeyResultsSurviveSpillsSnapshotsAndSplits(t *testing.T) {
 func TestKeyResultsAreBounded(t *testing.T) {
 	testkit.SkipIfShort(t)
 	d := leading(t, openMem(t), 1)
-	run1(t, d, addMany(kv.Origin{}, 1, math.MinInt64)) // negative sums are the largest
+	run1(t, d, addMany(codec.Origin{}, 1, math.MinInt64)) // negative sums are the largest
 	var err error
 	var seq uint64
 	for err == nil && seq < 20 {
@@ -107,7 +108,7 @@ func TestKeyResultsAreBounded(t *testing.T) {
 	if !errors.Is(err, kv.ErrTooLarge) || d.SessionBytes() > apply.MaxKeyResultBytes {
 		t.Fatalf("got %v with a session of %d bytes, want a refusal", err, d.SessionBytes())
 	}
-	testkit.Must(t, run1(t, d, addMany(kv.Origin{Client: 1, Seq: seq + 1, Acked: seq}, 10_000, 1)).Err)
+	testkit.Must(t, run1(t, d, addMany(codec.Origin{Client: 1, Seq: seq + 1, Acked: seq}, 10_000, 1)).Err)
 	for client := uint64(2); d.SessionBytes() <= apply.SpillAboveBytes; client++ {
 		testkit.Must(t, run1(t, d, addMany(by(client, 1, 0), 10_000, 1)).Err)
 	}
@@ -117,12 +118,12 @@ func TestKeyResultsAreBounded(t *testing.T) {
 }
 
 func TestAReplayedBatchLosesOnlyItsLostKeys(t *testing.T) {
-	for _, kind := range []kv.Kind{kv.KindSwapMany, kv.KindIncrementMany} {
+	for _, kind := range []codec.Kind{codec.KindSwapMany, codec.KindIncrementMany} {
 		t.Run(kind.String(), func(t *testing.T) {
 			c := newLastCopy(t, 0)
 			for client := range uint64(3) {
 				command := updateAll(kind, by(10+client, 1, 0), slices.Concat(c.keys, c.keys[:50]))
-				c.run(kv.AppendBundle(nil, [][]byte{command, command}))
+				c.run(codec.AppendBundle(nil, [][]byte{command, command}))
 			}
 			// Salvage compares all pairs with the intact shard, and the missing ones with the reported losses.
 			for try := 0; c.salvage(min(try, 1)) != "writes"; try++ {
@@ -135,7 +136,7 @@ func TestAReplayedBatchLosesOnlyItsLostKeys(t *testing.T) {
 			d := leading(t, s, 1)
 			i, bit := removedBit(layout.PairKey(d.keyspace(), 1, []byte("lost")))
 			replay.removed[i] |= bit
-			run1(t, d, kv.AppendSetFor(nil, kv.Origin{}, 1, time.Millisecond, []kv.Pair{{Key: "a"}, {Key: "b"}}))
+			run1(t, d, codec.AppendSetFor(nil, codec.Origin{}, 1, time.Millisecond, []kv.Pair{{Key: "a"}, {Key: "b"}}))
 			runAt(t, d, 1000, nil) // an expired pair is known to be absent
 			command := updateAll(kind, by(1, 1, 0), []string{"a", "lost", "b"})
 			testkit.Must(t, replay.Apply(s, 1, nextEntries(d, command)[0]))

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -57,7 +58,7 @@ func TestIncrement(t *testing.T) {
 				mustApply(t, d, set(2, 1, "n", c.value))
 				before = c.value + "@2"
 			}
-			r := run1(t, d, add(kv.Origin{}, c.delta))
+			r := run1(t, d, add(codec.Origin{}, c.delta))
 			if c.want == "" {
 				wantResult(t, "the increment", r, 0, kv.ErrInvalid)
 				if got := look(t, d, 1, "n")[0]; got != before {
@@ -79,13 +80,13 @@ func TestIncrement(t *testing.T) {
 func TestMinusIsNotANumber(t *testing.T) {
 	d := leading(t, openMem(t), 1)
 	mustApply(t, d, set(2, 1, "n", "-"))
-	wantResult(t, "an increment", run1(t, d, add(kv.Origin{}, 1)), 0, kv.ErrInvalid)
+	wantResult(t, "an increment", run1(t, d, add(codec.Origin{}, 1)), 0, kv.ErrInvalid)
 }
 
 func TestSwap(t *testing.T) {
 	d := leading(t, openMem(t), 1)
 	swap := func(version uint64, value string) []byte {
-		return kv.AppendSwap(nil, kv.Origin{}, 1, version, kv.Pair{Key: "k", Value: []byte(value)})
+		return codec.AppendSwap(nil, codec.Origin{}, 1, version, kv.Pair{Key: "k", Value: []byte(value)})
 	}
 	for _, c := range []struct {
 		name    string
@@ -100,7 +101,7 @@ func TestSwap(t *testing.T) {
 		{"expects the version", swap(3, "d"), 5, nil, "d@5"},
 		{"expects the one before", swap(3, "e"), 5, kv.ErrConflict, "d@5"},
 		{"to nothing", swap(5, ""), 7, nil, "@7"},
-		{"delete", kv.AppendDelete(nil, kv.Origin{}, 1, []string{"k"}), 0, nil, "-"},
+		{"delete", codec.AppendDelete(nil, codec.Origin{}, 1, []string{"k"}), 0, nil, "-"},
 		{"expects the deleted", swap(7, "f"), 0, kv.ErrConflict, "-"},
 		{"expects none after all", swap(0, "g"), 10, nil, "g@10"},
 	} {
@@ -116,18 +117,18 @@ func TestSwap(t *testing.T) {
 func TestEntriesOfOneBatchSeeEachOther(t *testing.T) {
 	d := leading(t, openMem(t), 1)
 	commands := [][]byte{
-		add(kv.Origin{}, 1),
-		add(kv.Origin{}, 1),
-		kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: "n", Value: []byte("40")}}),
-		add(kv.Origin{}, 2),
-		kv.AppendSwap(nil, kv.Origin{}, 1, 5, kv.Pair{Key: "n", Value: []byte("x")}),
-		add(kv.Origin{}, 1),
-		kv.AppendDelete(nil, kv.Origin{}, 1, []string{"n"}),
-		kv.AppendSwap(nil, kv.Origin{}, 1, 6, kv.Pair{Key: "n"}),
+		add(codec.Origin{}, 1),
+		add(codec.Origin{}, 1),
+		codec.AppendSet(nil, codec.Origin{}, 1, []kv.Pair{{Key: "n", Value: []byte("40")}}),
+		add(codec.Origin{}, 2),
+		codec.AppendSwap(nil, codec.Origin{}, 1, 5, kv.Pair{Key: "n", Value: []byte("x")}),
+		add(codec.Origin{}, 1),
+		codec.AppendDelete(nil, codec.Origin{}, 1, []string{"n"}),
+		codec.AppendSwap(nil, codec.Origin{}, 1, 6, kv.Pair{Key: "n"}),
 		add(by(1, 1, 0), 9),
 		add(by(1, 1, 0), 9),
-		kv.AppendDrop(nil, 1),
-		add(kv.Origin{}, 1),
+		codec.AppendDrop(nil, 1),
+		add(codec.Origin{}, 1),
 	}
 	want := []Result{
 		{Value: 1}, {Value: 2}, {}, {Value: 42}, {Value: 6}, {Err: kv.ErrInvalid}, {}, {Err: kv.ErrConflict},
@@ -150,23 +151,23 @@ func TestDropBucket(t *testing.T) {
 	other := leading(t, s, 2)
 	mustApply(t, other, set(2, 7, "a", "other"))
 	for _, bucket := range []uint64{7, math.MaxUint64, 7} {
-		wantResult(t, "a drop", run1(t, d, kv.AppendDrop(nil, bucket)), 0, nil)
+		wantResult(t, "a drop", run1(t, d, codec.AppendDrop(nil, bucket)), 0, nil)
 	}
-	wantResult(t, "bucket 0", run1(t, d, kv.AppendDrop(nil, 0)), 0, kv.ErrInvalid)
-	wantResult(t, "a malformed drop", run1(t, d, kv.AppendDrop(nil, 6)[:5]), 0, kv.ErrInvalid)
+	wantResult(t, "bucket 0", run1(t, d, codec.AppendDrop(nil, 0)), 0, kv.ErrInvalid)
+	wantResult(t, "a malformed drop", run1(t, d, codec.AppendDrop(nil, 6)[:5]), 0, kv.ErrInvalid)
 	for range 2 {
 		pair := kv.Pair{Key: "a", Value: []byte("1")}
 		for name, command := range map[string][]byte{
-			"set":       kv.AppendSet(nil, kv.Origin{}, 7, []kv.Pair{pair}),
-			"delete":    kv.AppendDelete(nil, kv.Origin{}, 7, []string{"a"}),
-			"increment": kv.AppendIncrement(nil, kv.Origin{}, 7, "a", 1),
-			"swap":      kv.AppendSwap(nil, kv.Origin{}, 7, 0, pair),
+			"set":       codec.AppendSet(nil, codec.Origin{}, 7, []kv.Pair{pair}),
+			"delete":    codec.AppendDelete(nil, codec.Origin{}, 7, []string{"a"}),
+			"increment": codec.AppendIncrement(nil, codec.Origin{}, 7, "a", 1),
+			"swap":      codec.AppendSwap(nil, codec.Origin{}, 7, 0, pair),
 		} {
 			wantResult(t, name, run1(t, d, command), 0, kv.ErrNoSuchStore)
 		}
 		at := d.Position().Index
-		wantResult(t, "a piece", run1(t, d, kv.AppendPiece(nil, by(1, at, 0), 7, 0, pair)), 0, kv.ErrNoSuchStore)
-		wantResult(t, "a last", run1(t, d, kv.AppendLast(nil, by(1, at, 1), 7, 0, false, 0, pair)), 0, kv.ErrNoSuchStore)
+		wantResult(t, "a piece", run1(t, d, codec.AppendPiece(nil, by(1, at, 0), 7, 0, pair)), 0, kv.ErrNoSuchStore)
+		wantResult(t, "a last", run1(t, d, codec.AppendLast(nil, by(1, at, 1), 7, 0, false, 0, pair)), 0, kv.ErrNoSuchStore)
 		for _, bucket := range []uint64{7, math.MaxUint64, 0} {
 			err := d.Get(bucket, []string{"a"}, func(int, Pair) error {
 				t.Errorf("a key of bucket %d was visited", bucket)
@@ -231,7 +232,7 @@ func TestADropIsSeenAsAWhole(t *testing.T) {
 			}
 		})
 		<-begun
-		wantResult(t, "a drop", run1(t, d, kv.AppendDrop(nil, bucket)), 0, nil)
+		wantResult(t, "a drop", run1(t, d, codec.AppendDrop(nil, bucket)), 0, nil)
 		readers.Wait()
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -153,7 +154,7 @@ func TestCutTablesLeaveNoFilesBehind(t *testing.T) {
 func TestNoRowHasTheKeyOfAGap(t *testing.T) {
 	s := openMem(t)
 	d := manyKeys(t, s, 1)
-	run1(t, d, kv.AppendSetFor(nil, by(1, 1, 0), 1, time.Hour, []kv.Pair{{Key: "\x00", Value: []byte("v")}}))
+	run1(t, d, codec.AppendSetFor(nil, by(1, 1, 0), 1, time.Hour, []kv.Pair{{Key: "\x00", Value: []byte("v")}}))
 	buildAll(t, s)
 	keys := [][]byte{[]byte(string(layout.ShardPrefix(sharding.Meta)) + layout.RecordKey), indexPrefix(1, 1), layout.AppendPairKey(nil, 1, 1, math.MaxUint64, "")}
 	for _, row := range dump(t, s) {
@@ -188,9 +189,9 @@ func TestCutsKeepDeletionsAndConcurrentWrites(t *testing.T) {
 		for _, w := range writers {
 			keys := w.fill(1, fmt.Sprint(round%3), n, 8<<10, ttl)
 			w.fill(2+round, "k", n, 8<<10, 0)
-			w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys[:n/3]))
+			w.apply(codec.AppendDelete(nil, codec.Origin{}, 1, keys[:n/3]))
 			if round%2 == 1 {
-				w.apply(kv.AppendDrop(nil, 1+round))
+				w.apply(codec.AppendDrop(nil, 1+round))
 			}
 		}
 		if err := errors.Join(<-compacted, s.Flush()); err != nil {
@@ -215,7 +216,7 @@ func TestNotesOutlastAFailedCompaction(t *testing.T) {
 			t.Fatal(err)
 		}
 		full.Store(true)
-		w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, large))
+		w.apply(codec.AppendDelete(nil, codec.Origin{}, 1, large))
 		if _, err := s.Reclaim(t.Context()); !errors.Is(err, ErrNoRoom) {
 			t.Fatalf("without room: %v", err)
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/manykv/manykv/fsm/internal/compaction"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -45,7 +46,7 @@ func (w *shardWriter) fill(bucket uint64, prefix string, n, size int, ttl time.D
 	for i := range n {
 		p := kv.Pair{Key: fmt.Sprint(prefix, i), Value: make([]byte, size)}
 		_, _ = random.Read(p.Value) // never fails
-		w.apply(kv.AppendSetFor(nil, kv.Origin{}, bucket, ttl, []kv.Pair{p}))
+		w.apply(codec.AppendSetFor(nil, codec.Origin{}, bucket, ttl, []kv.Pair{p}))
 		keys = append(keys, p.Key)
 	}
 	return keys
@@ -61,31 +62,31 @@ func TestDeletedDataFreesItsSpace(t *testing.T) {
 	for name, write := range map[string]func(w *shardWriter) (remove func()){
 		"a bucket": func(w *shardWriter) func() {
 			w.fill(2, "d", deleted>>10, 1<<10, 0)
-			return func() { w.apply(kv.AppendDrop(nil, 2)) }
+			return func() { w.apply(codec.AppendDrop(nil, 2)) }
 		},
 		"a bucket with few keys": func(w *shardWriter) func() {
 			w.fill(2, "d", 8, deleted/8, 0)
-			return func() { w.apply(kv.AppendDrop(nil, 2)) }
+			return func() { w.apply(codec.AppendDrop(nil, 2)) }
 		},
 		"small keys": func(w *shardWriter) func() {
 			keys := w.fill(1, "d", deleted>>10, 1<<10, 0)
-			return func() { w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys)) }
+			return func() { w.apply(codec.AppendDelete(nil, codec.Origin{}, 1, keys)) }
 		},
 		"one large key": func(w *shardWriter) func() {
 			keys := w.fill(1, "d", 1, deleted, 0)
-			return func() { w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys)) }
+			return func() { w.apply(codec.AppendDelete(nil, codec.Origin{}, 1, keys)) }
 		},
 		"expired keys": func(w *shardWriter) func() {
 			w.fill(1, "d", deleted>>10, 1<<10, time.Second)
 			return func() {
 				w.time = 2000
-				w.apply(kv.AppendSweep(nil, deleted))
+				w.apply(codec.AppendSweep(nil, deleted))
 			}
 		},
 		"before a restart": func(w *shardWriter) func() {
 			keys := w.fill(1, "d", deleted>>10, 1<<10, 0)
 			return func() {
-				w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys))
+				w.apply(codec.AppendDelete(nil, codec.Origin{}, 1, keys))
 				_ = w.d.store.Flush()
 				w.d.store.compactions.Garbage = compaction.Garbage{}
 			}
@@ -137,7 +138,7 @@ func TestAFewDeletionsAreNotWorthACompaction(t *testing.T) {
 	if err := errors.Join(s.Flush(), s.compactions.Compact(t.Context(), keyspaceRows(1))); err != nil {
 		t.Fatal(err)
 	}
-	w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys[:64]))
+	w.apply(codec.AppendDelete(nil, codec.Origin{}, 1, keys[:64]))
 	for _, eager := range []bool{false, true} {
 		low.Store(eager)
 		if freed, err := s.Reclaim(t.Context()); err != nil || freed > 0 != eager {
@@ -187,7 +188,7 @@ func TestReclaimWaitsForScansOnALowDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys[:64]))
+		w.apply(codec.AppendDelete(nil, codec.Origin{}, 1, keys[:64]))
 		done := make(chan error, 1)
 		go func() {
 			_, err := s.Reclaim(t.Context())

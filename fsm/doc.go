@@ -13,9 +13,9 @@
 // rest is applied again from the Raft log, and a machine skips entries that it already has.
 // Malformed bytes give an error result, never a panic: an entry that crashes nodes would stop every
 // replica forever. Only entries of a kind that a newer version introduced stop the store
-// (kv.ErrNewer): skipping them would make this replica's state differ from the others'.
+// (codec.ErrNewer): skipping them would make this replica's state differ from the others'.
 //
-// For clients that number their calls (kv.Origin), Data applies each entry of a call at most once
+// For clients that number their calls (codec.Origin), Data applies each entry of a call at most once
 // and in the order of the call, and answers a repeated entry with its first result. It does so
 // until the client acknowledges the call or is silent for an hour of the shard's time. A large
 // value, which arrives in pieces, becomes visible when it is complete; its pieces are kept as long

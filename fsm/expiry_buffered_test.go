@@ -12,7 +12,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 )
 
 // churn sets new keys with a TTL every 50 ms, and sweeps. It calls each after every step.
@@ -28,8 +28,8 @@ func (s *sweptShard) churn(steps, keys int, ttl time.Duration, each func(step in
 // namedRows returns how many rows the sweeper's commands have named.
 func (s *sweptShard) namedRows() (n int) {
 	for _, e := range s.log {
-		if kv.KindOf(e.Command) == kv.KindExpire {
-			rows, err := apply.DecodeExpire(kv.NewDecoder(e.Command[len(kv.AppendHeader(nil, kv.KindExpire)):]))
+		if codec.KindOf(e.Command) == codec.KindExpire {
+			rows, err := apply.DecodeExpire(codec.NewDecoder(e.Command[len(codec.AppendHeader(nil, codec.KindExpire)):]))
 			s.must(err)
 			n += len(rows)
 		}
@@ -54,7 +54,7 @@ func TestShortLivedPairsNeverReachPebble(t *testing.T) {
 	s.sweep()
 	moves := s.d.store.buffers.moves.Load()
 	s.churn(steps, keys, 4*time.Second, func(int) {
-		s.must(s.run(kv.AppendDelete(nil, kv.Origin{}, 1, keysNamed("missing", 200))))
+		s.must(s.run(codec.AppendDelete(nil, codec.Origin{}, 1, keysNamed("missing", 200))))
 	})
 	s.now += 5000
 	s.sweep()
@@ -124,10 +124,10 @@ func TestARowThatWasRewrittenKeepsItsTombstone(t *testing.T) {
 // The cache is pruned between the publication of a drop and the move that precedes it.
 func TestADeletionBeforeADropKeepsItsTombstone(t *testing.T) {
 	s := newSweptShard(t, openMem(t))
-	s.must(errors.Join(s.set(1, 0, "k"), s.d.Drain(), s.run(kv.AppendDelete(nil, kv.Origin{}, 1, []string{"k"}))))
+	s.must(errors.Join(s.set(1, 0, "k"), s.d.Drain(), s.run(codec.AppendDelete(nil, codec.Origin{}, 1, []string{"k"}))))
 	s.d.buffer.pebbleMu.Lock()
 	dropped := make(chan error)
-	go func() { dropped <- s.run(kv.AppendDrop(nil, 1)) }()
+	go func() { dropped <- s.run(codec.AppendDrop(nil, 1)) }()
 	for !s.d.state.IsDropped(1) {
 		runtime.Gosched()
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -37,9 +38,9 @@ func TestFreeingGarbageLeavesOtherBucketsAlone(t *testing.T) {
 				testkit.Must(t, s.Flush())
 				w.time += 2000
 				if c.ttl == 0 {
-					w.apply(kv.AppendDelete(nil, kv.Origin{}, c.churning, keys))
+					w.apply(codec.AppendDelete(nil, codec.Origin{}, c.churning, keys))
 				} else {
-					w.apply(kv.AppendSweep(nil, uint32(len(keys))))
+					w.apply(codec.AppendSweep(nil, uint32(len(keys))))
 				}
 				_, err := s.Reclaim(t.Context())
 				testkit.Must(t, err)
@@ -76,7 +77,7 @@ func TestGarbageWaitsOnlyBrieflyForWritesToEnd(t *testing.T) {
 			keys := w.fill(1, "k", 64, 8<<10, 0)
 			freed, err := s.Reclaim(t.Context())
 			testkit.Must(t, errors.Join(err, s.Flush()))
-			w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys))
+			w.apply(codec.AppendDelete(nil, codec.Origin{}, 1, keys))
 			seconds := 0
 			for ; freed == 0 && err == nil && seconds < 100; seconds++ {
 				if seconds < c.writes {
@@ -107,7 +108,7 @@ func TestSamplesRecoverQuicklyFromBufferedDeletions(t *testing.T) {
 	}
 	testkit.Must(t, errors.Join(shard.set(1, 0, keys...), s.Flush()))
 	sample()
-	testkit.Must(t, shard.run(kv.AppendDelete(nil, kv.Origin{}, 1, keys[kept:])))
+	testkit.Must(t, shard.run(codec.AppendDelete(nil, codec.Origin{}, 1, keys[kept:])))
 	steps, sizes := sample(), make(map[uint64]BucketSize)
 	shard.d.AddSizes(sizes, nil)
 	if sizes[1].Keys != kept || steps > 5 {
@@ -131,7 +132,7 @@ func TestAColdPairThatIsWrittenAgainDoesNotExpire(t *testing.T) {
 				t.Fatalf("the leader does not remember the pair %q", key)
 			}
 		}
-		s.must(s.run(kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: "kept", Value: make([]byte, c.valueBytes)}})))
+		s.must(s.run(codec.AppendSet(nil, codec.Origin{}, 1, []kv.Pair{{Key: "kept", Value: make([]byte, c.valueBytes)}})))
 		if c.drain {
 			s.must(s.d.Drain())
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -52,7 +53,7 @@ func (s *sweptShard) set(bucket uint64, ttl time.Duration, keys ...string) error
 	for i, key := range keys {
 		pairs[i].Key = key
 	}
-	return s.run(kv.AppendSetFor(nil, kv.Origin{}, bucket, ttl, pairs))
+	return s.run(codec.AppendSetFor(nil, codec.Origin{}, bucket, ttl, pairs))
 }
 
 func (s *sweptShard) round() [][]byte {
@@ -139,7 +140,7 @@ func TestSweeperModel(t *testing.T) {
 			},
 			"delete": func(*rapid.T) {
 				n := draw()
-				_ = s.run(kv.AppendDelete(nil, kv.Origin{}, n.bucket, []string{n.key}))
+				_ = s.run(codec.AppendDelete(nil, codec.Origin{}, n.bucket, []string{n.key}))
 				want[n] = 1
 			},
 			"wait": func(t *rapid.T) {
@@ -161,9 +162,9 @@ func TestSweeperModel(t *testing.T) {
 				case 0:
 					s.sweeper, inFlight = s.d.NewSweeper(), nil
 				case 1:
-					s.must(s.run(kv.AppendSweep(nil, 2)))
+					s.must(s.run(codec.AppendSweep(nil, 2)))
 				case 2:
-					s.must(s.run(kv.AppendDrop(nil, 2)))
+					s.must(s.run(codec.AppendDrop(nil, 2)))
 				default:
 					_ = s.run(splitAt(0, half).Command)
 				}
@@ -197,7 +198,7 @@ func (s *sweptShard) checkFollower() {
 func TestAnOrphanThatIsUsedAgainStillExpires(t *testing.T) {
 	s, keys := newSweptShard(t, openMem(t)), keysNamed("k", 20)
 	s.must(s.set(1, time.Hour, keys...))
-	s.must(s.run(kv.AppendDelete(nil, kv.Origin{}, 1, keys)))
+	s.must(s.run(codec.AppendDelete(nil, codec.Origin{}, 1, keys)))
 	removal := s.round()
 	s.now++
 	s.must(s.set(1, time.Hour, keys...)) // into the same rows
@@ -215,10 +216,10 @@ func TestAnOrphanThatIsUsedAgainStillExpires(t *testing.T) {
 func TestOrphansAreRemovedBeforeTheyAreDue(t *testing.T) {
 	const day = 24 * time.Hour
 	tokens := keysNamed("token", 3000)
-	remove := kv.AppendDelete(nil, kv.Origin{}, 2, tokens)
+	remove := codec.AppendDelete(nil, codec.Origin{}, 2, tokens)
 	for name, orphan := range map[string]func(s *sweptShard) error{
 		"deleted keys":   func(s *sweptShard) error { return s.run(remove) },
-		"deleted bucket": func(s *sweptShard) error { return s.run(kv.AppendDrop(nil, 2)) },
+		"deleted bucket": func(s *sweptShard) error { return s.run(codec.AppendDrop(nil, 2)) },
 		"shortened TTLs": func(s *sweptShard) error { return s.set(2, time.Second, tokens...) },
 		"earlier process": func(s *sweptShard) error {
 			err := errors.Join(s.run(remove), s.d.Drain())
@@ -253,7 +254,7 @@ func TestOrphansAreFoundAmongOtherRows(t *testing.T) {
 		s.must(s.set(1, time.Duration(hours)*time.Hour, keysNamed(fmt.Sprint(hours, "-"), 200)...))
 	}
 	s.must(s.set(2, 720*time.Hour, keysNamed("token", 10_000)...))
-	s.must(s.run(kv.AppendDrop(nil, 2)))
+	s.must(s.run(codec.AppendDrop(nil, 2)))
 	s.sweep()
 	if pairs, rows := s.stored(); len(pairs) != 6000 || rows < 6000 || rows > 6300 {
 		t.Errorf("got %d pairs and %d expiry rows, want 6000 pairs and at most 300 orphans", len(pairs), rows)
@@ -262,7 +263,7 @@ func TestOrphansAreFoundAmongOtherRows(t *testing.T) {
 
 // The keys belong to another shard, or to no bucket, by the time that the command is applied.
 func TestAnOutdatedCommandRemovesNoPair(t *testing.T) {
-	for name, change := range map[string][]byte{"split": splitAt(0, half).Command, "drop": kv.AppendDrop(nil, 1)} {
+	for name, change := range map[string][]byte{"split": splitAt(0, half).Command, "drop": codec.AppendDrop(nil, 1)} {
 		s := newSweptShard(t, openMem(t))
 		s.must(s.set(1, time.Second, upper[0]))
 		s.now += 2000

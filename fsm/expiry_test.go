@@ -8,25 +8,26 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
 // tick applies an entry that only advances the shard's time.
-func tick(t tb, d *Data, now uint64) { runAt(t, d, now, kv.AppendSweep(nil, 0)) }
+func tick(t tb, d *Data, now uint64) { runAt(t, d, now, codec.AppendSweep(nil, 0)) }
 
 func setFor(t tb, d *Data, now uint64, ttl time.Duration, key, value string) {
 	t.Helper()
-	r := runAt(t, d, now, kv.AppendSetFor(nil, kv.Origin{}, 1, ttl, []kv.Pair{{Key: key, Value: []byte(value)}}))
+	r := runAt(t, d, now, codec.AppendSetFor(nil, codec.Origin{}, 1, ttl, []kv.Pair{{Key: key, Value: []byte(value)}}))
 	wantResult(t, "set "+key, r, 0, nil)
 }
 
 // TestPairsExpire follows keys over time. Only the time of applied entries counts.
 func TestPairsExpire(t *testing.T) {
 	d := leading(t, openMem(t), 1)
-	setFor(t, d, 1000, 50*time.Millisecond, "a", "1")                     // entry 2
-	wantResult(t, "add", runAt(t, d, 1010, add(kv.Origin{}, 5)), 5, nil)  // 3
-	setFor(t, d, 1010, 50*time.Millisecond, "n", "7")                     // 4
-	wantResult(t, "add", runAt(t, d, 1020, add(kv.Origin{}, 5)), 12, nil) // 5: keeps the expiry
+	setFor(t, d, 1000, 50*time.Millisecond, "a", "1")                        // entry 2
+	wantResult(t, "add", runAt(t, d, 1010, add(codec.Origin{}, 5)), 5, nil)  // 3
+	setFor(t, d, 1010, 50*time.Millisecond, "n", "7")                        // 4
+	wantResult(t, "add", runAt(t, d, 1020, add(codec.Origin{}, 5)), 12, nil) // 5: keeps the expiry
 	wantLook := func(now uint64, want ...string) {
 		t.Helper()
 		tick(t, d, now)
@@ -50,9 +51,9 @@ func TestPairsExpire(t *testing.T) {
 	wantLook(1060, "-", "12@5")
 	wantLook(1061, "-", "-")
 	wantLook(1000, "-", "-") // the time of a shard never goes back
-	wantResult(t, "add to what has ended", runAt(t, d, 1062, add(kv.Origin{}, 5)), 5, nil)
+	wantResult(t, "add to what has ended", runAt(t, d, 1062, add(codec.Origin{}, 5)), 5, nil)
 	wantLook(9999, "-", "5@11")
-	swap := kv.AppendSwap(nil, kv.Origin{}, 1, 0, kv.Pair{Key: "a", Value: []byte("2")})
+	swap := codec.AppendSwap(nil, codec.Origin{}, 1, 0, kv.Pair{Key: "a", Value: []byte("2")})
 	wantResult(t, "swap of what has ended", runAt(t, d, 9999, swap), 13, nil)
 }
 
@@ -60,7 +61,7 @@ func TestPairsExpire(t *testing.T) {
 func sweepAll(t tb, d *Data, rows uint32) (entries int) {
 	t.Helper()
 	for ; d.Due() != NoEnd; entries++ {
-		wantResult(t, "sweep", runAt(t, d, max(d.Time(), d.Due()), kv.AppendSweep(nil, rows)), 0, nil)
+		wantResult(t, "sweep", runAt(t, d, max(d.Time(), d.Due()), codec.AppendSweep(nil, rows)), 0, nil)
 		if entries > 100_000 {
 			t.Fatalf("the next sweep is due at %d, the time is %d", d.Due(), d.Time())
 		}
@@ -79,16 +80,16 @@ func TestSweepsLeaveNothing(t *testing.T) {
 		key := fmt.Sprintf("key-%d", random.IntN(500))
 		now := d.Time() + random.Uint64N(100)
 		if i%5 == 0 {
-			runAt(t, d, now, kv.AppendSweep(nil, 1+uint32(i%20)))
+			runAt(t, d, now, codec.AppendSweep(nil, 1+uint32(i%20)))
 			continue
 		}
 		lasting = slices.DeleteFunc(lasting, func(k string) bool { return k == key })
 		switch random.IntN(4) {
 		case 0:
-			runAt(t, d, now, kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: key}}))
+			runAt(t, d, now, codec.AppendSet(nil, codec.Origin{}, 1, []kv.Pair{{Key: key}}))
 			lasting = append(lasting, key)
 		case 1:
-			runAt(t, d, now, kv.AppendDelete(nil, kv.Origin{}, 1, []string{key}))
+			runAt(t, d, now, codec.AppendDelete(nil, codec.Origin{}, 1, []string{key}))
 		default:
 			setFor(t, d, now, time.Duration(1)<<random.IntN(36), key, "v")
 		}
@@ -113,7 +114,7 @@ func TestProlongedPairsLeaveFewRows(t *testing.T) {
 	for now := uint64(0); now < uint64(3*time.Hour/time.Millisecond); now += 1000 {
 		setFor(t, d, now, 30*time.Minute, "session", "v")
 		if d.Due() <= now {
-			runAt(t, d, now, kv.AppendSweep(nil, 100))
+			runAt(t, d, now, codec.AppendSweep(nil, 100))
 		}
 		if now%60_000 == 0 {
 			maxRows = max(maxRows, len(rowsOf(t, s, 1, layout.TagExpiry)))

@@ -20,6 +20,7 @@ import (
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -32,19 +33,19 @@ func FuzzApply(f *testing.F) {
 	m := testMap(f)
 	addUsers, err := catalogue.AddUsersCommands(map[string]*catalogue.Account{"ann": {Grants: kv.Grants{{Role: kv.RoleAdmin, Bucket: "*"}}}, "bob": {}})
 	testkit.Must(f, err)
-	set := kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: "a", Value: []byte("1")}, {Key: "", Value: nil}})
+	set := codec.AppendSet(nil, codec.Origin{}, 1, []kv.Pair{{Key: "a", Value: []byte("1")}, {Key: "", Value: nil}})
 	for _, seed := range [][]byte{
 		nil,
 		{0},
-		{kv.CommandVersion},
-		{kv.CommandVersion, 0},
+		{codec.CommandVersion},
+		{codec.CommandVersion, 0},
 		set,
 		set[:len(set)-1],
 		append(slices.Clone(set), 0),
-		kv.AppendSet(nil, kv.Origin{}, 0, []kv.Pair{{Key: "a"}}),
-		kv.AppendDelete(nil, kv.Origin{}, 1, []string{"a", "b"}),
-		kv.AppendLead(nil, 3, 4),
-		kv.AppendLead(nil, 4, 3),
+		codec.AppendSet(nil, codec.Origin{}, 0, []kv.Pair{{Key: "a"}}),
+		codec.AppendDelete(nil, codec.Origin{}, 1, []string{"a", "b"}),
+		codec.AppendLead(nil, 3, 4),
+		codec.AppendLead(nil, 4, 3),
 		catalogue.AppendInit(nil, m),
 		catalogue.AppendInit(nil, m)[:30],
 		catalogue.AppendCreateBucket(nil, "users"),
@@ -52,33 +53,33 @@ func FuzzApply(f *testing.F) {
 		catalogue.AppendNodeAddr(nil, "n1", 11, "elsewhere:7000"),
 		catalogue.AppendNodeAddr(nil, "n1", 99, "elsewhere:7000"),
 		catalogue.AppendNodeAddr(nil, "n9", 11, ""),
-		kv.AppendSet(nil, by(1, 1, 0), 1, []kv.Pair{{Key: "a"}}),
-		kv.AppendDelete(nil, by(1, 2, 1), 1, []string{"a"}),
-		kv.AppendIncrement(nil, by(1, 1, 0), 1, "a", -3),
-		kv.AppendIncrement(nil, kv.Origin{}, 1, "a", 3),
-		kv.AppendIncrementFor(nil, kv.Origin{}, 1, kv.MaxTTL, "new", 3),
-		kv.AppendSwap(nil, by(1, 1, 0), 1, 2, kv.Pair{Key: "a", Value: []byte("2")}),
+		codec.AppendSet(nil, by(1, 1, 0), 1, []kv.Pair{{Key: "a"}}),
+		codec.AppendDelete(nil, by(1, 2, 1), 1, []string{"a"}),
+		codec.AppendIncrement(nil, by(1, 1, 0), 1, "a", -3),
+		codec.AppendIncrement(nil, codec.Origin{}, 1, "a", 3),
+		codec.AppendIncrementFor(nil, codec.Origin{}, 1, kv.MaxTTL, "new", 3),
+		codec.AppendSwap(nil, by(1, 1, 0), 1, 2, kv.Pair{Key: "a", Value: []byte("2")}),
 		piece(by(1, 1, 0), 0, "ab"),
 		last(by(1, 1, 1), 2, "c"),
 		lastSwap(by(1, 1, 1), 2, "c", 0),
-		kv.AppendBundle(nil, [][]byte{setBy(by(1, 1, 0), "a", "1"), setBy(by(1, 2, 0), "a", "2"), kv.AppendDelete(nil, by(1, 3, 1), 1, []string{"a"})}),
-		kv.AppendSetFor(nil, kv.Origin{}, 1, time.Millisecond, []kv.Pair{{Key: "a", Value: []byte("1")}}),
-		kv.AppendSetFor(nil, by(1, 1, 0), 1, time.Hour, []kv.Pair{{Key: "a", Value: []byte("1")}}),
-		kv.AppendLastFor(nil, by(1, 1, 1), 1, 2, true, 0, kv.KeepTTL, kv.Pair{Key: "a"}),
-		kv.AppendChange(nil, by(1, 1, 0), 1, []kv.Change{
+		codec.AppendBundle(nil, [][]byte{setBy(by(1, 1, 0), "a", "1"), setBy(by(1, 2, 0), "a", "2"), codec.AppendDelete(nil, by(1, 3, 1), 1, []string{"a"})}),
+		codec.AppendSetFor(nil, codec.Origin{}, 1, time.Millisecond, []kv.Pair{{Key: "a", Value: []byte("1")}}),
+		codec.AppendSetFor(nil, by(1, 1, 0), 1, time.Hour, []kv.Pair{{Key: "a", Value: []byte("1")}}),
+		codec.AppendLastFor(nil, by(1, 1, 1), 1, 2, true, 0, kv.KeepTTL, kv.Pair{Key: "a"}),
+		codec.AppendChange(nil, by(1, 1, 0), 1, []kv.Change{
 			{Key: "a", Check: true, Do: kv.ChangeTTL, TTL: time.Second}, {Key: "a", Do: kv.ChangeSet, TTL: kv.KeepTTL}, {Key: "b", Do: kv.ChangeDelete},
 		}),
 		addMany(by(1, 1, 0), 2, -1),
-		kv.AppendSwapMany(nil, by(1, 1, 0), 1, []kv.Change{{Key: "a", Check: true, Do: kv.ChangeSet, TTL: time.Second}}, []int{0, 0}),
-		kv.AppendSweep(nil, 3),
+		codec.AppendSwapMany(nil, by(1, 1, 0), 1, []kv.Change{{Key: "a", Check: true, Do: kv.ChangeSet, TTL: time.Second}}, []int{0, 0}),
+		codec.AppendSweep(nil, 3),
 		apply.AppendExpire(nil, []layout.ExpiryRow{{Due: 5, Bucket: 1, Key: []byte("a")}}),
 		catalogue.AppendMakeBucket(nil, "tagged", kv.BucketOptions{HashTags: true}),
 		catalogue.AppendMakeBucket(nil, "ordered", kv.BucketOptions{Ordered: true}),
 		catalogue.AppendOrderBucket(nil, "users", true),
 		catalogue.AppendSetQuota(nil, "users", 1<<30),
 		AppendOrder(nil, catalogue.Order{Bucket: 1, Since: 1, Ordered: true}),
-		kv.AppendDrop(nil, 1),
-		kv.AppendDrop(nil, 0),
+		codec.AppendDrop(nil, 1),
+		codec.AppendDrop(nil, 0),
 		catalogue.AppendDeleteBucket(nil, "users", 0),
 		catalogue.AppendDropped(nil, 1, 1),
 		catalogue.AppendNewClient(nil),
@@ -90,7 +91,7 @@ func FuzzApply(f *testing.F) {
 		catalogue.AppendMove(nil, 1, sharding.Move{Shard: 1, Removing: "n1"}),
 		catalogue.AppendMoved(nil, 1, 1),
 		catalogue.AppendAbort(nil, 1, 1),
-		catalogue.AppendRise(nil, kv.NewestVersion, 1),
+		catalogue.AppendRise(nil, codec.NewestVersion, 1),
 		catalogue.AppendNodeZone(nil, "n1", 11, "a"),
 		catalogue.AppendReserve(nil, 1, 1, 100),
 		catalogue.AppendPublish(nil, 2, 1, 7),
@@ -99,8 +100,8 @@ func FuzzApply(f *testing.F) {
 		catalogue.AppendSetUser(nil, "ann", catalogue.UserGrants, nil, nil),
 		catalogue.AppendRemoveUser(nil, "ann"),
 		addUsers[0],
-		append(kv.AppendHeader(nil, kv.KindUsersPiece), 0, 1, 'x'),
-		append(kv.AppendHeader(nil, kv.KindDelete), 0, 0, 0, 0, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1),
+		append(codec.AppendHeader(nil, codec.KindUsersPiece), 0, 1, 'x'),
+		append(codec.AppendHeader(nil, codec.KindDelete), 0, 0, 0, 0, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1),
 	} {
 		f.Add(seed, set, uint64(0))
 		f.Add(catalogue.AppendInit(nil, m), seed, uint64(5))
@@ -111,7 +112,7 @@ func FuzzApply(f *testing.F) {
 			t.Skip("it stops the store: see TestNewerEntriesStopTheStore")
 		}
 		entries := []Entry{
-			{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots-1)},
+			{Index: 1, Term: 1, Command: codec.AppendLead(nil, 0, sharding.Slots-1)},
 			{Index: 2, Term: 2, Command: one},
 			{Index: 3, Term: 3, Time: time, Command: two},
 			{Index: 4, Term: 3, Command: one},
@@ -150,7 +151,7 @@ func FuzzApply(f *testing.F) {
 
 // newer reports whether a command is one of a newer version of manykv.
 func newer(command []byte) bool {
-	return kv.CheckKnown(command) != nil || kv.KindOf(command) == kv.KindRise && len(command) > 2 && command[2] > kv.NewestVersion
+	return codec.CheckKnown(command) != nil || codec.KindOf(command) == codec.KindRise && len(command) > 2 && command[2] > codec.NewestVersion
 }
 
 // FuzzStage writes arbitrary bytes, in two chunks, as the stream of a shard, or, sealed, as the
@@ -211,7 +212,7 @@ func sealRows(golden, rows []byte) []byte {
 	record := golden[headerBytes+frameHead:][:49]
 	stream := append(slices.Clone(golden[:headerBytes]), reseal(frameBlock, slices.Concat(record, rows))...)
 	count := uint64(1)
-	for d := kv.NewDecoder(rows); d.Left() > 0 && d.Err() == nil; count++ {
+	for d := codec.NewDecoder(rows); d.Left() > 0 && d.Err() == nil; count++ {
 		d.Bytes()
 		d.Bytes()
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -56,11 +56,11 @@ type indexMark struct {
 
 func (m indexMark) append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16(dst, m.slots.First), m.slots.Last)
-	return binary.BigEndian.AppendUint64(kv.AppendBool(dst, m.complete), m.next)
+	return binary.BigEndian.AppendUint64(codec.AppendBool(dst, m.complete), m.next)
 }
 
 func decodeMark(b []byte) (indexMark, error) {
-	d := kv.NewDecoder(b)
+	d := codec.NewDecoder(b)
 	m := indexMark{slots: sharding.Range{First: d.U16(), Last: d.U16()}, complete: d.Bool(), next: d.U64()}
 	return m, d.Finish()
 }

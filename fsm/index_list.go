@@ -11,7 +11,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -50,7 +50,7 @@ func (s *search) eachIndexed(it *pebble.Iterator, shard sharding.Shard, visit fu
 		}
 		key, expiry := it.Key()[indexBytes:], uint64(0)
 		if len(value) == layout.ExpiryBytes {
-			expiry, _ = kv.SplitRemainder(binary.BigEndian.Uint64(value))
+			expiry, _ = codec.SplitRemainder(binary.BigEndian.Uint64(value))
 		}
 		if !visit(key, sharding.Hash(s.Bucket, key), expiry) {
 			break

@@ -16,6 +16,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -117,21 +118,21 @@ func (m *indexModel) write(shard sharding.Shard) [][]byte {
 	ttl := time.Duration(1+m.IntN(50)) * time.Millisecond
 	switch m.IntN(10) {
 	case 0, 1:
-		return [][]byte{kv.AppendDelete(nil, kv.Origin{}, bucket, keys)}
+		return [][]byte{codec.AppendDelete(nil, codec.Origin{}, bucket, keys)}
 	case 2, 3:
-		return [][]byte{kv.AppendSetFor(nil, kv.Origin{}, bucket, ttl, pairs)}
+		return [][]byte{codec.AppendSetFor(nil, codec.Origin{}, bucket, ttl, pairs)}
 	case 4:
-		return [][]byte{kv.AppendIncrement(nil, kv.Origin{}, bucket, keys[0], 1), kv.AppendSweep(nil, 5)}
+		return [][]byte{codec.AppendIncrement(nil, codec.Origin{}, bucket, keys[0], 1), codec.AppendSweep(nil, 5)}
 	case 5:
-		return [][]byte{kv.AppendChange(nil, kv.Origin{}, bucket, []kv.Change{{Key: keys[0], Do: kv.ChangeTTL, TTL: ttl}})}
+		return [][]byte{codec.AppendChange(nil, codec.Origin{}, bucket, []kv.Change{{Key: keys[0], Do: kv.ChangeTTL, TTL: ttl}})}
 	case 6:
 		m.calls++
-		o := kv.Origin{Client: 1, Seq: m.calls, Acked: m.calls - 1}
-		first := kv.AppendPiece(nil, o, bucket, 0, kv.Pair{Key: keys[0], Value: make([]byte, rowtable.MaxRowBytes)})
+		o := codec.Origin{Client: 1, Seq: m.calls, Acked: m.calls - 1}
+		first := codec.AppendPiece(nil, o, bucket, 0, kv.Pair{Key: keys[0], Value: make([]byte, rowtable.MaxRowBytes)})
 		o.Entry++
-		return [][]byte{first, kv.AppendLast(nil, o, bucket, rowtable.MaxRowBytes, false, 0, pairs[0])}
+		return [][]byte{first, codec.AppendLast(nil, o, bucket, rowtable.MaxRowBytes, false, 0, pairs[0])}
 	default:
-		return [][]byte{kv.AppendSet(nil, kv.Origin{}, bucket, pairs)}
+		return [][]byte{codec.AppendSet(nil, codec.Origin{}, bucket, pairs)}
 	}
 }
 
@@ -158,13 +159,13 @@ func (m *indexModel) step() {
 		m.everywhere(order(m.bucket(), m.calls, m.IntN(4) > 0))
 	case n < 186:
 		m.calls++
-		m.apply(shard, append(m.write(shard), kv.AppendDrop(nil, m.buckets[0]))...) // in the batch of a write
-		m.everywhere(kv.AppendDrop(nil, m.buckets[0]))
+		m.apply(shard, append(m.write(shard), codec.AppendDrop(nil, m.buckets[0]))...) // in the batch of a write
+		m.everywhere(codec.AppendDrop(nil, m.buckets[0]))
 		m.buckets = []uint64{m.buckets[1], m.buckets[1] + 1}
 		m.everywhere(order(m.buckets[1], m.calls, true))
 	case n < 188 && len(m.logs) < 4:
 		slots := dataOf(m, m.plain, shard).Slots()
-		child := kv.AppendSplit(nil, uint32(len(m.logs)+1), slots.First+uint16(slots.Slots()/2), nil)
+		child := codec.AppendSplit(nil, uint32(len(m.logs)+1), slots.First+uint16(slots.Slots()/2), nil)
 		m.apply(shard, append(m.write(shard), child)...)
 		m.logs = append(m.logs, nil)
 	case n < 191:
@@ -256,7 +257,7 @@ func (m *indexModel) finish() {
 			m.Fatal(err)
 		}
 		for r.seekPair(firstPlace); r.valid(); r.advance() {
-			bucket := kv.NewDecoder(r.key()).U64()
+			bucket := codec.NewDecoder(r.key()).U64()
 			if row, _ := r.value(); d.Order(bucket).Ordered {
 				want = append(want, fmt.Sprintf("%x%x = %x", indexPrefix(shard, bucket), r.key()[placeBytes:], expiryIn(row)))
 			}
@@ -287,7 +288,7 @@ func TestIndexFollowsItsPairs(t *testing.T) {
 			}
 			m.store = openWith(t, m.fs, m.cfg)
 			defer func() { closeStore(t, m.store) }()
-			m.apply(1, kv.AppendLead(nil, 0, sharding.Slots-1), order(1, 1, true))
+			m.apply(1, codec.AppendLead(nil, 0, sharding.Slots-1), order(1, 1, true))
 			for range 400 {
 				m.step()
 			}
@@ -307,7 +308,7 @@ func manyKeys(t tb, s *Store, n int) *Data {
 	for i := range pairs {
 		pairs[i].Key = fmt.Sprintf("k%04d", i)
 	}
-	run1(t, d, kv.AppendSet(nil, kv.Origin{}, 1, pairs))
+	run1(t, d, codec.AppendSet(nil, codec.Origin{}, 1, pairs))
 	run1(t, d, order(1, 5, true))
 	return d
 }
@@ -367,7 +368,7 @@ func TestBuildingBesideWrites(t *testing.T) {
 			key := func() string { return fmt.Sprintf("k%04d", rand.IntN(400)) }
 			run1(t, d, set(0, 1, key(), "1", key(), "1").Command)
 			run1(t, d, del(0, 1, key(), key(), key()).Command)
-			run1(t, d, kv.AppendChange(nil, kv.Origin{}, 1, []kv.Change{{Key: key(), Do: kv.ChangeSet}}))
+			run1(t, d, codec.AppendChange(nil, codec.Origin{}, 1, []kv.Change{{Key: key(), Do: kv.ChangeSet}}))
 			runtime.Gosched()
 		}
 		want, _ := followPages(t, d, Listing{Bucket: 1, MaxKeys: 1000, MaxBytes: 1 << 20})

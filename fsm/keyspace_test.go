@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -19,7 +20,7 @@ import (
 // split gives the slots from first on to a new shard, as the next entry.
 func split(t tb, d *Data, child sharding.Shard, first uint16) *Data {
 	t.Helper()
-	mustApply(t, d, Entry{Index: d.Position().Index + 1, Term: 1, Command: kv.AppendSplit(nil, uint32(child), first, nil)})
+	mustApply(t, d, Entry{Index: d.Position().Index + 1, Term: 1, Command: codec.AppendSplit(nil, uint32(child), first, nil)})
 	return dataOf(t, d.store, child)
 }
 
@@ -30,7 +31,7 @@ func (r *replica) split(t *rapid.T, child sharding.Shard) *replica {
 	c := &replica{shard: child, owned: sharding.Range{First: first, Last: r.owned.Last}}
 	c.d = split(t, r.d, child, first)
 	before := *r
-	before.log = append(before.log, Entry{Index: r.d.Position().Index, Command: kv.AppendSplit(nil, uint32(child), first, nil)})
+	before.log = append(before.log, Entry{Index: r.d.Position().Index, Command: codec.AppendSplit(nil, uint32(child), first, nil)})
 	r.owned.Last, r.log = first-1, nil
 	at := r.d.Position()
 	born := c.d.Position()
@@ -101,12 +102,12 @@ func TestChildBeginsLikeItsParent(t *testing.T) {
 		key := fmt.Sprint("key ", i)
 		side := int(sharding.SlotOf(sharding.HashString(1, key)) / half)
 		keys[side] = append(keys[side], key)
-		wantResult(t, "set", run1(t, parent, kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: key, Value: []byte("v")}})), 0, nil)
+		wantResult(t, "set", run1(t, parent, codec.AppendSet(nil, codec.Origin{}, 1, []kv.Pair{{Key: key, Value: []byte("v")}})), 0, nil)
 	}
-	run1(t, parent, kv.AppendDrop(nil, 7))
+	run1(t, parent, codec.AppendDrop(nil, 7))
 	for side, client := range []uint64{8, 9} {
 		piece := kv.Pair{Key: keys[side][0], Value: []byte("large, ")}
-		wantResult(t, "piece", run1(t, parent, kv.AppendPiece(nil, by(client, 1, 0), 1, 0, piece)), 0, nil)
+		wantResult(t, "piece", run1(t, parent, codec.AppendPiece(nil, by(client, 1, 0), 1, 0, piece)), 0, nil)
 	}
 	child := split(t, parent, 2, half)
 	if got, want := child.Position(), (Position{Index: parent.Position().Index, Term: 1}); got != want {
@@ -133,7 +134,7 @@ func TestChildBeginsLikeItsParent(t *testing.T) {
 			t.Errorf("shard %d reads a dropped bucket: %v", d.shard, err)
 		}
 		client := uint64(8 + side)
-		last := kv.AppendLast(nil, by(client, 1, 1), 1, 7, false, 0, kv.Pair{Key: keys[side][0], Value: []byte("complete")})
+		last := codec.AppendLast(nil, by(client, 1, 1), 1, 7, false, 0, kv.Pair{Key: keys[side][0], Value: []byte("complete")})
 		wantResult(t, "last piece", run1(t, d, last), 0, nil)
 		if got, want := look(t, d, 1, keys[side][0])[0], fmt.Sprintf("large, complete@%d", d.Position().Index); got != want {
 			t.Errorf("shard %d completes a value to %s, want %s", d.shard, got, want)
@@ -142,7 +143,7 @@ func TestChildBeginsLikeItsParent(t *testing.T) {
 	if _, _, err := listed(parent, Listing{Bucket: 1, Cursor: sharding.FirstHash(half), MaxKeys: 100, MaxBytes: 1000}); !errors.Is(err, ErrNotOwner) {
 		t.Errorf("the parent lists the child's keys: %v, want %v", err, ErrNotOwner)
 	}
-	run1(t, parent, kv.AppendDrop(nil, 1))
+	run1(t, parent, codec.AppendDrop(nil, 1))
 	if left, _, err := listed(child, Listing{Bucket: 1, MaxKeys: 100, MaxBytes: 1000}); err != nil || len(left) != len(keys[1]) {
 		t.Errorf("when its parent has dropped the bucket, the child has only %q, %v", left, err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -27,10 +28,10 @@ func TestGoldenRows(t *testing.T) {
 		}
 	}
 	mustApply(t, dataOf(t, s, 0x01020304),
-		Entry{Index: 5, Term: 3, Command: kv.AppendLead(nil, 0, 0x3fff)},
-		Entry{Index: 6, Term: 4, Command: kv.AppendSet(nil, kv.Origin{}, 9, []kv.Pair{{Key: "key", Value: []byte("value")}, {Key: ""}})},
-		Entry{Index: 7, Term: 4, Time: 0x0a0b, Command: kv.AppendPiece(nil, kv.Origin{Client: 0x21, Seq: 0x32, Acked: 0x31}, 9, 0, kv.Pair{Key: "key", Value: []byte("aside")})},
-		Entry{Index: 8, Term: 4, Command: kv.AppendDrop(nil, 10)})
+		Entry{Index: 5, Term: 3, Command: codec.AppendLead(nil, 0, 0x3fff)},
+		Entry{Index: 6, Term: 4, Command: codec.AppendSet(nil, codec.Origin{}, 9, []kv.Pair{{Key: "key", Value: []byte("value")}, {Key: ""}})},
+		Entry{Index: 7, Term: 4, Time: 0x0a0b, Command: codec.AppendPiece(nil, codec.Origin{Client: 0x21, Seq: 0x32, Acked: 0x31}, 9, 0, kv.Pair{Key: "key", Value: []byte("aside")})},
+		Entry{Index: 8, Term: 4, Command: codec.AppendDrop(nil, 10)})
 	want := []string{
 		// shard    bucket 0         tag    row
 		"00000000 0000000000000000 00 = 01 0000000000000002 0000000000000002 0000000000000000 0000000000000000 00 0000 0000 0000000000000001 0000000000000000",
@@ -76,12 +77,12 @@ func TestUnreadableRows(t *testing.T) {
 		}
 	}
 	put(layout.Key(7, layout.TagRecord, ""), []byte{layout.RecordFormat + 1})
-	if _, err := s.Data(7); !errors.Is(err, kv.ErrMalformed) {
-		t.Errorf("a record of another format: %v, want %v", err, kv.ErrMalformed)
+	if _, err := s.Data(7); !errors.Is(err, codec.ErrMalformed) {
+		t.Errorf("a record of another format: %v, want %v", err, codec.ErrMalformed)
 	}
 	put(layout.Key(sharding.Meta, tagMap, ""), []byte{99})
-	if _, err := s.Catalogue(); !errors.Is(err, kv.ErrMalformed) {
-		t.Errorf("a map of another format: %v, want %v", err, kv.ErrMalformed)
+	if _, err := s.Catalogue(); !errors.Is(err, codec.ErrMalformed) {
+		t.Errorf("a map of another format: %v, want %v", err, codec.ErrMalformed)
 	}
 	put(layout.Key(sharding.Meta, tagMap, ""), testMap(t).Append(nil))
 	put(layout.Key(sharding.Meta, tagBucket, "short"), []byte{1})

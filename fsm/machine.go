@@ -13,9 +13,9 @@ import (
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/internal/testhook/invariant"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -80,10 +80,10 @@ type machine struct {
 	dropped   atomic.Bool   // the shard was dropped or revived, and may have a new machine
 
 	// These fields are only for the apply goroutine; see machine_trace.go.
-	entryIndex uint64    // the index of the entry that is being applied
-	entryKind  kv.Kind   // the kind of that entry
-	traceUntil time.Time // until when entries are recorded in the trace file; zero before the first one
-	traced     bool      // the trace file has an entry of this shard
+	entryIndex uint64     // the index of the entry that is being applied
+	entryKind  codec.Kind // the kind of that entry
+	traceUntil time.Time  // until when entries are recorded in the trace file; zero before the first one
+	traced     bool       // the trace file has an entry of this shard
 }
 
 // state is the part of a machine that differs between Data and Catalogue.
@@ -203,7 +203,7 @@ func (m *machine) fillAndCommit(st state, entries []Entry, results []Result) (n 
 		}
 		m.enterEntry(e)
 		b.begin(e, m.rec.Time)
-		if err := kv.CheckKnown(e.Command); err != nil {
+		if err := codec.CheckKnown(e.Command); err != nil {
 			return n, err
 		}
 		if results[n], err = st.command(b, e); err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/manykv/manykv/fsm/internal/events"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/health"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -57,7 +57,7 @@ func (c *Catalogue) load() (err error) {
 
 func (c *Catalogue) loadEmpty() {
 	c.rec = layout.Record{}
-	c.next = catalogue.State{Version: kv.FirstVersion, Users: new(catalogue.Users)}
+	c.next = catalogue.State{Version: codec.FirstVersion, Users: new(catalogue.Users)}
 	c.events.Restart(0, 0)
 	c.publish()
 	c.publishPosition()
@@ -72,11 +72,11 @@ func (c *Catalogue) newBatch([]Entry) (*rowBatch, error) { return c.indexedBatch
 func (c *Catalogue) indexedBatch() *rowBatch { return &rowBatch{Batch: c.store.db.NewIndexedBatch()} }
 
 func (c *Catalogue) command(b *rowBatch, e *Entry) (Result, error) {
-	kind, body, err := kv.Header(e.Command)
+	kind, body, err := codec.Header(e.Command)
 	if err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}
-	if kind == kv.KindLead {
+	if kind == codec.KindLead {
 		return Result{Err: c.lead(body, e.Term)}, nil
 	}
 	result, err := c.next.Apply(b.Batch, e.Index, kind, body)
@@ -98,7 +98,7 @@ func (c *Catalogue) addEvents(e *Entry, undo [][]byte) {
 }
 
 // lead starts a leader's term. The slots in the command have no meaning for the catalogue.
-func (c *Catalogue) lead(body *kv.Decoder, term uint64) error {
+func (c *Catalogue) lead(body *codec.Decoder, term uint64) error {
 	body.U16()
 	body.U16()
 	if err := body.Finish(); err != nil {
@@ -140,7 +140,7 @@ func (c *Catalogue) Users() *catalogue.Users { return c.published.Load().Users }
 // or a user that existed only between two reads.
 func (c *Catalogue) Revision() uint64 { return c.published.Load().Revision() }
 
-// Version returns the cluster's format version, which is at least kv.FirstVersion.
+// Version returns the cluster's format version, which is at least codec.FirstVersion.
 func (c *Catalogue) Version() int { return c.published.Load().Version }
 
 // Bucket returns the id of a bucket; ok is false if it does not exist.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -86,14 +87,14 @@ func addAdmins(t testing.TB, n int) [][]byte {
 // TestNewerEntriesStopTheStore: an entry of a kind that a newer version introduced is neither
 // applied nor skipped, and a newer program continues before it.
 func TestNewerEntriesStopTheStore(t *testing.T) {
-	set := kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: "a", Value: []byte("1")}})
+	set := codec.AppendSet(nil, codec.Origin{}, 1, []kv.Pair{{Key: "a", Value: []byte("1")}})
 	for name, test := range map[string]struct {
 		command []byte
 		words   string
 	}{
-		"a newer format of commands": {append([]byte{kv.CommandVersion + 1}, set[1:]...), "command format 3, this node reads up to 2"},
-		"a kind of command":          {[]byte{kv.CommandVersion, 60}, "unknown command kind 60"},
-		"a rise":                     {catalogue.AppendRise(nil, kv.NewestVersion+1, 1), "the cluster has format version 20, this node supports up to 19"},
+		"a newer format of commands": {append([]byte{codec.CommandVersion + 1}, set[1:]...), "command format 3, this node reads up to 2"},
+		"a kind of command":          {[]byte{codec.CommandVersion, 60}, "unknown command kind 60"},
+		"a rise":                     {catalogue.AppendRise(nil, codec.NewestVersion+1, 1), "the cluster has format version 20, this node supports up to 19"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs := vfs.NewMem()
@@ -105,8 +106,8 @@ func TestNewerEntriesStopTheStore(t *testing.T) {
 			c := catalogueOf(t, s)
 			run(c, 1, catalogue.AppendInit(nil, testMap(t)))
 			results := run(c, 2, catalogue.AppendCreateBucket(nil, "b"), test.command, catalogue.AppendCreateBucket(nil, "c"))
-			if last := results[2].Err; !errors.Is(last, kv.ErrNewer) {
-				t.Errorf("an entry behind it: %v, want %v", last, kv.ErrNewer)
+			if last := results[2].Err; !errors.Is(last, codec.ErrNewer) {
+				t.Errorf("an entry behind it: %v, want %v", last, codec.ErrNewer)
 			}
 			for _, words := range []string{"applying to shard 0: entry 3 (", "update this node", test.words} {
 				if fatal == nil || !strings.Contains(fatal.Error(), words) {
@@ -129,11 +130,11 @@ func TestNewerEntriesStopTheStore(t *testing.T) {
 // does not know must not be opened by it.
 func TestNewerCatalogueIsRefused(t *testing.T) {
 	s := openMem(t)
-	if err := s.db.Set(layout.Key(sharding.Meta, tagVersion, ""), []byte{kv.NewestVersion + 1}, pebble.NoSync); err != nil {
+	if err := s.db.Set(layout.Key(sharding.Meta, tagVersion, ""), []byte{codec.NewestVersion + 1}, pebble.NoSync); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Catalogue(); !errors.Is(err, kv.ErrNewer) || !strings.Contains(err.Error(), "it has format version 20") {
-		t.Errorf("got %v, want %v", err, kv.ErrNewer)
+	if _, err := s.Catalogue(); !errors.Is(err, codec.ErrNewer) || !strings.Contains(err.Error(), "it has format version 20") {
+		t.Errorf("got %v, want %v", err, codec.ErrNewer)
 	}
 }
 

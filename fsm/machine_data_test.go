@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -91,8 +92,8 @@ func TestLeadFixesTheRangeOnce(t *testing.T) {
 		t.Errorf("a write before the first lead entry: %v, want %v", err, ErrNotOwner)
 	}
 	mustApply(t, d,
-		Entry{Index: 2, Term: 4, Command: kv.AppendLead(nil, 10, 20)},
-		Entry{Index: 3, Term: 6, Command: kv.AppendLead(nil, 0, 16383)})
+		Entry{Index: 2, Term: 4, Command: codec.AppendLead(nil, 10, 20)},
+		Entry{Index: 3, Term: 6, Command: codec.AppendLead(nil, 0, 16383)})
 	closeStore(t, s)
 
 	s = openOn(t, fs)
@@ -110,7 +111,7 @@ func TestLeadFixesTheRangeOnce(t *testing.T) {
 // nothing, the others of the same Apply are applied.
 func TestNotOwnerIsIsolated(t *testing.T) {
 	d := dataOf(t, openMem(t), 1)
-	mustApply(t, d, Entry{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots/2-1)})
+	mustApply(t, d, Entry{Index: 1, Term: 1, Command: codec.AppendLead(nil, 0, sharding.Slots/2-1)})
 	var own, foreign []string
 	for i := 0; len(own) < 3 || len(foreign) < 2; i++ {
 		key := fmt.Sprintf("key-%d", i)
@@ -143,21 +144,21 @@ func TestNotOwnerIsIsolated(t *testing.T) {
 }
 
 func TestMalformedCommands(t *testing.T) {
-	good := kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: "a", Value: []byte("1")}, {Key: "b", Value: []byte("2")}})
+	good := codec.AppendSet(nil, codec.Origin{}, 1, []kv.Pair{{Key: "a", Value: []byte("1")}, {Key: "b", Value: []byte("2")}})
 	for _, c := range []struct {
 		name    string
 		command []byte
 	}{
-		{"version alone", []byte{kv.CommandVersion}},
-		{"an older version", append([]byte{kv.CommandVersion - 1}, good[1:]...)},
+		{"version alone", []byte{codec.CommandVersion}},
+		{"an older version", append([]byte{codec.CommandVersion - 1}, good[1:]...)},
 		{"a command of the catalogue", catalogue.AppendCreateBucket(nil, "b")},
 		{"cut short", good[:len(good)-1]},
 		{"bytes left over", append(slices.Clone(good), 0)},
-		{"count too high", append(kv.AppendHeader(nil, kv.KindDelete), 0, 0, 0, 0, 0, 0, 0, 1, 200)},
-		{"bucket 0", kv.AppendSet(nil, kv.Origin{}, 0, []kv.Pair{{Key: "a"}})},
-		{"range backwards", kv.AppendLead(nil, 5, 4)},
-		{"range past the last slot", kv.AppendLead(nil, 0, sharding.Slots)},
-		{"half a lead", kv.AppendHeader(nil, kv.KindLead)},
+		{"count too high", append(codec.AppendHeader(nil, codec.KindDelete), 0, 0, 0, 0, 0, 0, 0, 1, 200)},
+		{"bucket 0", codec.AppendSet(nil, codec.Origin{}, 0, []kv.Pair{{Key: "a"}})},
+		{"range backwards", codec.AppendLead(nil, 5, 4)},
+		{"range past the last slot", codec.AppendLead(nil, 0, sharding.Slots)},
+		{"half a lead", codec.AppendHeader(nil, codec.KindLead)},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := openMem(t)
@@ -285,7 +286,7 @@ func TestLargeBatch(t *testing.T) {
 		kvs[i].Key = fmt.Sprintf("%d", i)
 	}
 	long := strings.Repeat("k", 1<<20)
-	mustApply(t, d, Entry{Index: 2, Term: 1, Command: kv.AppendSet(nil, kv.Origin{}, 1, kvs)}, set(3, 1, "7", "newer", long, "long"))
+	mustApply(t, d, Entry{Index: 2, Term: 1, Command: codec.AppendSet(nil, codec.Origin{}, 1, kvs)}, set(3, 1, "7", "newer", long, "long"))
 	if m := s.db.Metrics(); m.MemTable.Count+m.Flush.Count < 2 {
 		t.Errorf("%d memtables and %d flushes: the batch was not a large one", m.MemTable.Count, m.Flush.Count)
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -60,7 +60,7 @@ func (t *applyTrace) write(shard sharding.Shard, slot []byte) {
 
 // enterEntry records that the machine begins to apply an entry.
 func (m *machine) enterEntry(e *Entry) {
-	m.entryIndex, m.entryKind = e.Index, kv.KindOf(e.Command)
+	m.entryIndex, m.entryKind = e.Index, codec.KindOf(e.Command)
 	if m.store.trace.file == nil {
 		return
 	}
@@ -80,7 +80,7 @@ func (m *machine) leaveEntry() {
 	}
 }
 
-func (m *machine) writeTrace(index uint64, kind kv.Kind) {
+func (m *machine) writeTrace(index uint64, kind codec.Kind) {
 	slot := append(binary.BigEndian.AppendUint64(make([]byte, 0, traceSlotBytes), index), byte(kind))
 	m.store.trace.write(m.shard, slot)
 	m.traced = index != 0
@@ -128,7 +128,7 @@ func reportTrace(cfg *Config, trace io.Reader) {
 	for shard := sharding.Shard(0); len(slots) >= traceSlotBytes; shard++ {
 		if index := binary.BigEndian.Uint64(slots); index != 0 {
 			cfg.Logger.Warn("the previous process ended while it was applying an entry",
-				"shard", shard, "index", index, "kind", kv.Kind(slots[8]).String(), "advice", wayOut(shard, index))
+				"shard", shard, "index", index, "kind", codec.Kind(slots[8]).String(), "advice", wayOut(shard, index))
 		}
 		slots = slots[traceSlotBytes:]
 	}

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -90,7 +91,7 @@ func dataOf(t tb, s *Store, shard sharding.Shard) *Data {
 func leading(t tb, s *Store, shard sharding.Shard) *Data {
 	t.Helper()
 	d := dataOf(t, s, shard)
-	mustApply(t, d, Entry{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots-1)})
+	mustApply(t, d, Entry{Index: 1, Term: 1, Command: codec.AppendLead(nil, 0, sharding.Slots-1)})
 	return d
 }
 
@@ -117,16 +118,16 @@ func set(index, bucket uint64, keysAndValues ...string) Entry {
 	for i := 0; i < len(keysAndValues); i += 2 {
 		pairs = append(pairs, kv.Pair{Key: keysAndValues[i], Value: []byte(keysAndValues[i+1])})
 	}
-	return Entry{Index: index, Term: 1, Command: kv.AppendSet(nil, kv.Origin{}, bucket, pairs)}
+	return Entry{Index: index, Term: 1, Command: codec.AppendSet(nil, codec.Origin{}, bucket, pairs)}
 }
 
 func del(index, bucket uint64, keys ...string) Entry {
-	return Entry{Index: index, Term: 1, Command: kv.AppendDelete(nil, kv.Origin{}, bucket, keys)}
+	return Entry{Index: index, Term: 1, Command: codec.AppendDelete(nil, codec.Origin{}, bucket, keys)}
 }
 
 // by is the origin of a call's entry whose client has acknowledged no call.
-func by(client, seq uint64, entry uint32) kv.Origin {
-	return kv.Origin{Client: client, Seq: seq, Entry: entry}
+func by(client, seq uint64, entry uint32) codec.Origin {
+	return codec.Origin{Client: client, Seq: seq, Entry: entry}
 }
 
 // run1 applies one command as the next entry, at a shard time of 0.
@@ -151,7 +152,7 @@ func wantResult(t tb, what string, got Result, value uint64, class error) {
 }
 
 // add is a command that adds to the key "n" of bucket 1.
-func add(o kv.Origin, delta int64) []byte { return kv.AppendIncrement(nil, o, 1, "n", delta) }
+func add(o codec.Origin, delta int64) []byte { return codec.AppendIncrement(nil, o, 1, "n", delta) }
 
 // rowsOf returns the rows of a tag in a data shard, as dump does.
 func rowsOf(t tb, s *Store, shard sharding.Shard, tag byte) []string {

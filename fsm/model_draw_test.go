@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -39,11 +40,11 @@ func (r *replica) drawBundle(t *rapid.T, now expected) []byte {
 	var commands [][]byte
 	for range rapid.IntRange(1, 6).Draw(t, "commands") {
 		c := r.drawCommand(t, now)
-		if kv.BundlesAcrossClients(append(commands, c)[0], c) {
+		if codec.BundlesAcrossClients(append(commands, c)[0], c) {
 			commands = append(commands, c)
 		}
 	}
-	return kv.AppendBundle(nil, commands)
+	return codec.AppendBundle(nil, commands)
 }
 
 func (r *replica) drawCommand(t *rapid.T, now expected) []byte {
@@ -73,16 +74,16 @@ func (r *replica) drawCommand(t *rapid.T, now expected) []byte {
 	ttl := rapid.SampledFrom([]time.Duration{0, 1, 2, 1000, 5000, time.Duration(apply.SessionTTL) / 3}).Draw(t, "ttl") * time.Millisecond
 	switch rapid.SampledFrom(modelCommands).Draw(t, "command") {
 	case "set for":
-		return kv.AppendSetFor(nil, o, bucket, ttl, pairs)
+		return codec.AppendSetFor(nil, o, bucket, ttl, pairs)
 	case "many":
 		return drawUpdateMany(t, now, o, bucket, pairs, ttl)
 	case "change":
-		return kv.AppendChange(nil, o, bucket, drawChanges(t, now, bucket, pairs, ttl))
+		return codec.AppendChange(nil, o, bucket, drawChanges(t, now, bucket, pairs, ttl))
 	case "last for":
 		kept := rapid.SampledFrom([]time.Duration{ttl, kv.KeepTTL}).Draw(t, "ttl of a last")
-		return kv.AppendLastFor(nil, o, bucket, offset, rapid.Bool().Draw(t, "swaps"), version, kept, pair)
+		return codec.AppendLastFor(nil, o, bucket, offset, rapid.Bool().Draw(t, "swaps"), version, kept, pair)
 	case "sweep":
-		return kv.AppendSweep(nil, rapid.Uint32Range(0, 3).Draw(t, "rows"))
+		return codec.AppendSweep(nil, rapid.Uint32Range(0, 3).Draw(t, "rows"))
 	case "expire":
 		var rows []layout.ExpiryRow
 		for _, key := range keys {
@@ -90,30 +91,30 @@ func (r *replica) drawCommand(t *rapid.T, now expected) []byte {
 		}
 		return apply.AppendExpire(nil, rows)
 	case "set":
-		return kv.AppendSet(nil, o, bucket, pairs)
+		return codec.AppendSet(nil, o, bucket, pairs)
 	case "delete":
-		return kv.AppendDelete(nil, o, bucket, keys)
+		return codec.AppendDelete(nil, o, bucket, keys)
 	case "cancel":
-		return kv.AppendCancel(nil, o, bucket, keys)
+		return codec.AppendCancel(nil, o, bucket, keys)
 	case "increment":
-		return kv.AppendIncrement(nil, o, bucket, pair.Key, rapid.SampledFrom([]int64{1, 2, -3, math.MaxInt64}).Draw(t, "delta"))
+		return codec.AppendIncrement(nil, o, bucket, pair.Key, rapid.SampledFrom([]int64{1, 2, -3, math.MaxInt64}).Draw(t, "delta"))
 	case "swap":
-		return kv.AppendSwap(nil, o, bucket, version, pair)
+		return codec.AppendSwap(nil, o, bucket, version, pair)
 	case "piece":
-		return kv.AppendPiece(nil, o, bucket, offset, pair)
+		return codec.AppendPiece(nil, o, bucket, offset, pair)
 	case "last":
-		return kv.AppendLast(nil, o, bucket, offset, rapid.Bool().Draw(t, "swaps"), version, pair)
+		return codec.AppendLast(nil, o, bucket, offset, rapid.Bool().Draw(t, "swaps"), version, pair)
 	case "drop":
-		return kv.AppendDrop(nil, rapid.SampledFrom(modelBuckets[1:]).Draw(t, "dropped"))
+		return codec.AppendDrop(nil, rapid.SampledFrom(modelBuckets[1:]).Draw(t, "dropped"))
 	case "lead":
-		return kv.AppendLead(nil, r.owned.First, r.owned.Last)
+		return codec.AppendLead(nil, r.owned.First, r.owned.Last)
 	case "configuration":
 		return nil
 	case "cut":
-		return append(kv.AppendSet(nil, o, bucket, pairs), 1)
+		return append(codec.AppendSet(nil, o, bucket, pairs), 1)
 	default:
 		junk := rapid.SliceOfN(rapid.Byte(), 1, 12).Draw(t, "junk")
-		junk[0] = kv.CommandVersion - 1 // junk that happens to be a command is FuzzApply's
+		junk[0] = codec.CommandVersion - 1 // junk that happens to be a command is FuzzApply's
 		return junk
 	}
 }
@@ -137,17 +138,17 @@ func drawChanges(t *rapid.T, now expected, bucket uint64, pairs []kv.Pair, ttl t
 }
 
 // drawOrigin draws mostly entries that are next in their call.
-func drawOrigin(t *rapid.T, now expected) kv.Origin {
+func drawOrigin(t *rapid.T, now expected) codec.Origin {
 	client := rapid.SampledFrom([]uint64{0, 1, 1, 2, 3}).Draw(t, "client")
 	if client == 0 {
-		return kv.Origin{}
+		return codec.Origin{}
 	}
 	s := now.sessions[client]
 	if s == nil {
 		s = &refSession{}
 	}
-	o := kv.Origin{Client: client, Acked: s.acked}
-	o.Seq = o.Acked + rapid.SampledFrom([]uint64{1, 1, 1, 2, 2, 3, kv.MaxOpenCalls, kv.MaxOpenCalls + 1}).Draw(t, "call")
+	o := codec.Origin{Client: client, Acked: s.acked}
+	o.Seq = o.Acked + rapid.SampledFrom([]uint64{1, 1, 1, 2, 2, 3, codec.MaxOpenCalls, codec.MaxOpenCalls + 1}).Draw(t, "call")
 	if c := s.calls[o.Seq]; c != nil {
 		o.Entry = uint32(len(c.results))
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -124,14 +125,14 @@ func (e *expected) apply(owned sharding.Range, entry Entry) refResult {
 			delete(e.sessions, client)
 		}
 	}
-	kind, body, err := kv.Header(entry.Command)
+	kind, body, err := codec.Header(entry.Command)
 	switch {
 	case err != nil:
 		return refResult{class: kv.ErrInvalid}
-	case kind == kv.KindLead:
+	case kind == codec.KindLead:
 		e.owns, e.position.LeadTerm = true, entry.Term
 		return refResult{}
-	case kind == kv.KindDrop:
+	case kind == codec.KindDrop:
 		bucket := body.U64()
 		e.dropped[bucket] = true
 		for name := range e.pairs {
@@ -140,12 +141,12 @@ func (e *expected) apply(owned sharding.Range, entry Entry) refResult {
 			}
 		}
 		return refResult{}
-	case kind == kv.KindSplit:
+	case kind == codec.KindSplit:
 		return refResult{} // see replica.split
-	case kind == kv.KindSweep, kind == kv.KindExpire:
+	case kind == codec.KindSweep, kind == codec.KindExpire:
 		return refResult{} // what has ended is not there, removed or not
-	case kind == kv.KindBundle:
-		commands, err := kv.DecodeBundle(entry.Command)
+	case kind == codec.KindBundle:
+		commands, err := codec.DecodeBundle(entry.Command)
 		if err != nil {
 			return refResult{class: kv.ErrInvalid}
 		}
@@ -160,7 +161,7 @@ func (e *expected) apply(owned sharding.Range, entry Entry) refResult {
 
 // write applies a client's command.
 func (e *expected) write(owned sharding.Range, index uint64, command []byte) refResult {
-	w, err := kv.DecodeWrite(command)
+	w, err := codec.DecodeWrite(command)
 	if err != nil {
 		return refResult{class: kv.ErrInvalid}
 	}
@@ -184,15 +185,15 @@ func (e *expected) write(owned sharding.Range, index uint64, command []byte) ref
 }
 
 // inSession performs a write, or refuses it if there is a refusal, if it is next in its call.
-func (e *expected) inSession(index uint64, w *kv.Write, pairs []kv.Change, refusal error) refResult {
+func (e *expected) inSession(index uint64, w *codec.Write, pairs []kv.Change, refusal error) refResult {
 	o := w.Origin
 	if o.Client == 0 {
-		if w.OfPiece() || w.Kind == kv.KindCancel && refusal == nil {
+		if w.OfPiece() || w.Kind == codec.KindCancel && refusal == nil {
 			return refResult{class: kv.ErrInvalid}
 		}
 		return e.perform(index, w, nil, pairs, refusal)
 	}
-	if o.Seq <= o.Acked || o.Seq > o.Acked+kv.MaxOpenCalls {
+	if o.Seq <= o.Acked || o.Seq > o.Acked+codec.MaxOpenCalls {
 		return refResult{class: kv.ErrInvalid}
 	}
 	s := e.sessions[o.Client]
@@ -232,19 +233,19 @@ func (e *expected) inSession(index uint64, w *kv.Write, pairs []kv.Change, refus
 	}
 	r := e.perform(index, w, c, pairs, refusal)
 	c.results = append(c.results, r)
-	if w.Kind == kv.KindLastFor && r.class == nil {
+	if w.Kind == codec.KindLastFor && r.class == nil {
 		r.value = index // only the first time, unless it swaps
 	}
 	return r
 }
 
 // asksForCount reports whether the result of a write is a number of deleted pairs.
-func asksForCount(w *kv.Write, pairs []kv.Change) bool {
+func asksForCount(w *codec.Write, pairs []kv.Change) bool {
 	onlyDeletes := !slices.ContainsFunc(pairs, func(c kv.Change) bool { return c.Do != kv.ChangeDelete })
-	return w.Err() == nil && (w.Kind == kv.KindChange && onlyDeletes || w.Kind == kv.KindSet && len(pairs) == 0)
+	return w.Err() == nil && (w.Kind == codec.KindChange && onlyDeletes || w.Kind == codec.KindSet && len(pairs) == 0)
 }
 
-func (e *expected) perform(index uint64, w *kv.Write, c *refCall, pairs []kv.Change, refusal error) refResult {
+func (e *expected) perform(index uint64, w *codec.Write, c *refCall, pairs []kv.Change, refusal error) refResult {
 	large := w.OfPiece()
 	if refusal != nil {
 		if large {
@@ -252,7 +253,7 @@ func (e *expected) perform(index uint64, w *kv.Write, c *refCall, pairs []kv.Cha
 		}
 		return refResult{class: refusal}
 	}
-	if w.Kind == kv.KindCancel {
+	if w.Kind == codec.KindCancel {
 		c.aside = ""
 		return refResult{class: kv.ErrNoSpace}
 	}
@@ -262,19 +263,19 @@ func (e *expected) perform(index uint64, w *kv.Write, c *refCall, pairs []kv.Cha
 	if w.Kind.HasKeyResults() {
 		return e.updateMany(index)
 	}
-	if w.Kind == kv.KindChange {
+	if w.Kind == codec.KindChange {
 		return e.change(index, w.Bucket, pairs)
 	}
 	for _, p := range pairs {
 		name := pairName(w.Bucket, p.Key)
 		switch w.Kind {
-		case kv.KindSet, kv.KindSetFor:
+		case codec.KindSet, codec.KindSetFor:
 			e.pairs[name] = refPair{string(p.Value), index, e.until(name, w.TTL)}
-		case kv.KindDelete:
+		case codec.KindDelete:
 			delete(e.pairs, name)
-		case kv.KindIncrement:
+		case codec.KindIncrement:
 			return e.increment(index, name, w.Delta)
-		case kv.KindSwap:
+		case codec.KindSwap:
 			return e.swap(index, name, w.Version, string(p.Value), 0)
 		}
 	}
@@ -333,7 +334,7 @@ func (e *expected) change(index, bucket uint64, changes []kv.Change) refResult {
 	return refResult{value: index}
 }
 
-func (e *expected) large(index uint64, w *kv.Write, c *refCall, p kv.Change) refResult {
+func (e *expected) large(index uint64, w *codec.Write, c *refCall, p kv.Change) refResult {
 	if w.Offset == 0 {
 		c.aside = ""
 	}
@@ -346,7 +347,7 @@ func (e *expected) large(index uint64, w *kv.Write, c *refCall, p kv.Change) ref
 	c.key = p.Key
 	c.aside = ""
 	switch {
-	case w.Kind == kv.KindPiece:
+	case w.Kind == codec.KindPiece:
 		c.aside = value
 		return refResult{}
 	case w.Swaps:

@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/manykv/manykv/fsm/internal/apply"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -266,7 +267,7 @@ func TestModel(t *testing.T) {
 			"split": func(t *rapid.T) {
 				r := rapid.SampledFrom(replicas).Draw(t, "replica")
 				last := r.upTo(math.MaxUint64).position
-				r.log = append(r.log, Entry{Index: last.Index + 1, Term: last.Term + 1, Command: kv.AppendLead(nil, r.owned.First, r.owned.Last)})
+				r.log = append(r.log, Entry{Index: last.Index + 1, Term: last.Term + 1, Command: codec.AppendLead(nil, r.owned.First, r.owned.Last)})
 				r.catchUp(t)
 				if r.owned.First < r.owned.Last && len(replicas) < 7 {
 					replicas = append(replicas, r.split(t, sharding.Shard(len(replicas)+1)))

@@ -16,6 +16,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -130,7 +131,7 @@ func TestExpiringKeysAreCounted(t *testing.T) {
 	d := leading(t, s, 1)
 	crafted(t, s, map[uint64][]string{3: {"a"}})
 	const now = 1000
-	runAt(t, d, now, kv.AppendSetFor(nil, kv.Origin{}, 2, time.Hour, []kv.Pair{{Key: "makes a sweep due"}}))
+	runAt(t, d, now, codec.AppendSetFor(nil, codec.Origin{}, 2, time.Hour, []kv.Pair{{Key: "makes a sweep due"}}))
 	for hash, end := range map[uint64]uint64{5: now + 100, 7: now + 300, 9: now} {
 		row := binary.BigEndian.AppendUint64(nil, 1|layout.ExpiryMark)
 		row = binary.BigEndian.AppendUint64(row, end)

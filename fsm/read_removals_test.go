@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -24,10 +25,10 @@ func TestMissingKeysAreDated(t *testing.T) {
 		time    uint64
 		want    uint64
 	}{
-		{set, 0, 0}, {kv.AppendDelete(nil, kv.Origin{}, 1, []string{"k"}), 0, 3},
+		{set, 0, 0}, {codec.AppendDelete(nil, codec.Origin{}, 1, []string{"k"}), 0, 3},
 		{set, 0, 0}, {changeK(kv.Change{Do: kv.ChangeDelete}), 0, 5},
-		{set, 0, 0}, {kv.AppendDelete(nil, kv.Origin{}, 2, []string{"k"}), 2000, 0}, // expired, but not swept: unknown
-		{kv.AppendSweep(nil, 100), 2000, 8},
+		{set, 0, 0}, {codec.AppendDelete(nil, codec.Origin{}, 2, []string{"k"}), 2000, 0}, // expired, but not swept: unknown
+		{codec.AppendSweep(nil, 100), 2000, 8},
 	} {
 		if err := d.Apply([]Entry{{Index: uint64(i) + 2, Term: 1, Time: c.time, Command: c.command}})[0].Err; err != nil {
 			t.Fatal(err)

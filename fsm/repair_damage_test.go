@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -38,7 +39,7 @@ func newRotting(t *testing.T) *rotting {
 	r := &rotting{fs: vfs.NewCrashableMem()}
 	s := openWith(t, r.fs, Config{ValueCacheBytes: 1})
 	defer closeStore(t, s)
-	mustApply(t, machineOf(t, s, sharding.Meta), Entry{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, 0)})
+	mustApply(t, machineOf(t, s, sharding.Meta), Entry{Index: 1, Term: 1, Command: codec.AppendLead(nil, 0, 0)})
 	for shard := sharding.Shard(1); shard <= 3; shard++ {
 		d := leading(t, s, shard)
 		testkit.Must(t, run1(t, d, order(1, 1, true)).Err)
@@ -224,7 +225,7 @@ func TestAnEntryThatMeetsDamageHasNoOutcome(t *testing.T) {
 	go func() { waited <- d.Wait(t.Context(), 1<<40) }()
 	for _, key := range keysOf(layout.AllSlots, 300) {
 		before := d.Position()
-		switch got := run1(t, d, kv.AppendIncrement(nil, kv.Origin{}, 1, key, 1)); {
+		switch got := run1(t, d, codec.AppendIncrement(nil, codec.Origin{}, 1, key, 1)); {
 		case d.Damage() == nil:
 			wantResult(t, key, got, 8, nil)
 		case kv.CodeOf(got.Err) != kv.CodeUnknown || d.Position() != before:

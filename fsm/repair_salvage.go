@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/fsm/internal/salvage"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -100,7 +101,7 @@ func (v *Salvage) findRecord(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", ErrUnsalvageable, err)
 	}
 	v.heads = make(map[string][]byte)
-	for list := kv.NewDecoder([]byte(v.record.Unfinished)); list.Left() > 0; {
+	for list := codec.NewDecoder([]byte(v.record.Unfinished)); list.Left() > 0; {
 		key, head := layout.DecodeHead(list)
 		v.heads[string(key)] = head
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -73,7 +74,7 @@ func (c *lastCopy) run(command []byte) {
 func (c *lastCopy) write(commands int) {
 	for range commands {
 		index := c.d.Position().Index
-		o := kv.Origin{Client: 1 + c.rng.Uint64N(3), Seq: index + 1, Acked: index}
+		o := codec.Origin{Client: 1 + c.rng.Uint64N(3), Seq: index + 1, Acked: index}
 		pairs := make([]kv.Pair, 8)
 		for i := range pairs {
 			pairs[i] = kv.Pair{Key: c.keys[c.rng.IntN(len(c.keys))], Value: fmt.Append(nil, c.rng.Int64N(1<<60))}
@@ -82,30 +83,30 @@ func (c *lastCopy) write(commands int) {
 		version := pairsOf(c.t, c.d, []string{p.Key})[0].Version * c.rng.Uint64N(2)
 		switch c.rng.IntN(11) {
 		case 0:
-			c.run(kv.AppendDelete(nil, o, 1, []string{p.Key, other.Key}))
+			c.run(codec.AppendDelete(nil, o, 1, []string{p.Key, other.Key}))
 		case 1:
-			c.run(kv.AppendSetFor(nil, o, 1, time.Duration(1+c.rng.IntN(2000))*time.Millisecond, pairs[:3]))
+			c.run(codec.AppendSetFor(nil, o, 1, time.Duration(1+c.rng.IntN(2000))*time.Millisecond, pairs[:3]))
 		case 2:
-			c.run(kv.AppendBundle(nil, [][]byte{kv.AppendIncrement(nil, o, 1, p.Key, 1), kv.AppendIncrement(nil, kv.Origin{}, 1, other.Key, 2)}))
+			c.run(codec.AppendBundle(nil, [][]byte{codec.AppendIncrement(nil, o, 1, p.Key, 1), codec.AppendIncrement(nil, codec.Origin{}, 1, other.Key, 2)}))
 		case 3:
-			c.run(kv.AppendSwap(nil, o, 1, version, p))
+			c.run(codec.AppendSwap(nil, o, 1, version, p))
 		case 4:
-			c.run(kv.AppendChange(nil, o, 1, []kv.Change{
+			c.run(codec.AppendChange(nil, o, 1, []kv.Change{
 				{Key: other.Key, Do: kv.ChangeKind(c.rng.IntN(4)), Value: other.Value}, {Key: p.Key, Check: true, Version: version},
 			}))
-			c.run(kv.AppendIncrement(nil, kv.Origin{}, 1, other.Key, 1))
+			c.run(codec.AppendIncrement(nil, codec.Origin{}, 1, other.Key, 1))
 		case 5:
-			c.run(kv.AppendChange(nil, o, 1, []kv.Change{{Key: p.Key, Do: kv.ChangeSet, Value: p.Value, TTL: kv.KeepTTL}}))
+			c.run(codec.AppendChange(nil, o, 1, []kv.Change{{Key: p.Key, Do: kv.ChangeSet, Value: p.Value, TTL: kv.KeepTTL}}))
 		case 6:
-			c.run(kv.AppendPiece(nil, o, 1, 0, p))
+			c.run(codec.AppendPiece(nil, o, 1, 0, p))
 			o.Entry++
-			c.run(kv.AppendLast(nil, o, 1, uint64(len(p.Value)), true, version, p))
+			c.run(codec.AppendLast(nil, o, 1, uint64(len(p.Value)), true, version, p))
 		case 7:
 			c.run(c.log[max(len(c.log)-1-c.rng.IntN(50), 0)].Command)
 		case 8:
-			c.run(kv.AppendSweep(nil, 2))
+			c.run(codec.AppendSweep(nil, 2))
 		default:
-			c.run(kv.AppendSet(nil, o, 1, pairs))
+			c.run(codec.AppendSet(nil, o, 1, pairs))
 		}
 	}
 }
@@ -177,7 +178,7 @@ func (c *lastCopy) salvage(bits int) string {
 
 // checkSweptAndIndexed checks that sweeps find all pairs with a TTL, and that the index has the others.
 func checkSweptAndIndexed(t *testing.T, d *Data) {
-	runAt(t, d, 1<<20, kv.AppendSweep(nil, 1<<20))
+	runAt(t, d, 1<<20, codec.AppendSweep(nil, 1<<20))
 	run1(t, d, order(1, 2, true))
 	buildAll(t, d.store)
 	testkit.Must(t, d.drain())

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -12,7 +13,7 @@ const someHash = "*2\r\n$4\r\nname\r\n$3\r\nAda\r\n"
 // changeK is a command that changes the key "k" of bucket 1.
 func changeK(c kv.Change) []byte {
 	c.Key = "k"
-	return kv.AppendChange(nil, kv.Origin{}, 1, []kv.Change{c})
+	return codec.AppendChange(nil, codec.Origin{}, 1, []kv.Change{c})
 }
 
 func setHash(ttl time.Duration) []byte {
@@ -36,14 +37,14 @@ func wantK(t *testing.T, d *Data, of kv.Type, version uint64) {
 // TestWritesOfAHash: each write follows the one that has set a hash with version 2. All values have the same bytes.
 func TestWritesOfAHash(t *testing.T) {
 	pair := kv.Pair{Key: "k", Value: []byte(someHash)}
-	stamp := kv.Stamp(2, kv.TypeHash)
+	stamp := codec.Stamp(2, kv.TypeHash)
 	o := by(7, 1, 0)
 	swap := func(version uint64, of kv.Type) []byte {
 		return changeK(kv.Change{Check: true, Version: version, Do: kv.ChangeSet, Type: of, Value: pair.Value})
 	}
 	inPieces := func(of kv.Type) [][]byte {
 		rest := kv.Change{Key: "k", Type: of, Value: pair.Value[9:]}
-		return [][]byte{piece(o, 0, someHash[:9]), kv.AppendLastChange(nil, by(7, 1, 1), 1, 9, rest)}
+		return [][]byte{piece(o, 0, someHash[:9]), codec.AppendLastChange(nil, by(7, 1, 1), 1, 9, rest)}
 	}
 	for name, c := range map[string]struct {
 		commands [][]byte
@@ -55,14 +56,14 @@ func TestWritesOfAHash(t *testing.T) {
 		"the same TTL, as recover sets": {[][]byte{changeK(kv.Change{Do: kv.ChangeTTL, TTL: kv.KeepTTL})}, nil, kv.TypeHash},
 		"a hash in pieces":              {inPieces(kv.TypeHash), nil, kv.TypeHash},
 		"a string in pieces":            {inPieces(kv.TypeString), nil, kv.TypeString},
-		"set":                           {[][]byte{kv.AppendSet(nil, o, 1, []kv.Pair{pair})}, nil, kv.TypeString},
+		"set":                           {[][]byte{codec.AppendSet(nil, o, 1, []kv.Pair{pair})}, nil, kv.TypeString},
 		"a string that keeps the TTL":   {[][]byte{changeK(kv.Change{Do: kv.ChangeSet, Value: pair.Value, TTL: kv.KeepTTL})}, nil, kv.TypeString},
-		"swap with the version":         {[][]byte{kv.AppendSwap(nil, o, 1, 2, pair)}, nil, kv.TypeString},
-		"swap with the stamp":           {[][]byte{kv.AppendSwap(nil, o, 1, stamp, pair)}, nil, kv.TypeString},
+		"swap with the version":         {[][]byte{codec.AppendSwap(nil, o, 1, 2, pair)}, nil, kv.TypeString},
+		"swap with the stamp":           {[][]byte{codec.AppendSwap(nil, o, 1, stamp, pair)}, nil, kv.TypeString},
 		"a change with the version":     {[][]byte{swap(2, kv.TypeHash)}, nil, kv.TypeHash},
 		"a change with the stamp":       {[][]byte{swap(stamp, kv.TypeHash)}, nil, kv.TypeHash},
 		"a change with another version": {[][]byte{swap(stamp+1, kv.TypeString)}, kv.ErrConflict, kv.TypeHash},
-		"increment":                     {[][]byte{kv.AppendIncrement(nil, o, 1, "k", 1)}, kv.ErrInvalid, kv.TypeHash},
+		"increment":                     {[][]byte{codec.AppendIncrement(nil, o, 1, "k", 1)}, kv.ErrInvalid, kv.TypeHash},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := leading(t, openMem(t), 1)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/background"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -194,7 +194,7 @@ func (s *Stream) block() error {
 }
 
 func appendRow(dst, key, value []byte) []byte {
-	return kv.AppendBytes(kv.AppendBytes(dst, key), value)
+	return codec.AppendBytes(codec.AppendBytes(dst, key), value)
 }
 
 func (s *Stream) end() {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/kv"
 )
@@ -61,14 +62,14 @@ func TestScanStaysAtItsMoment(t *testing.T) {
 		t.Errorf("got %q of an empty shard", got)
 	}
 	mustApply(t, d, set(2, 1, "a", "1", "b", "2", "c", "3"), set(3, 1<<63, "{x}", "4"), set(4, 9, "old", "5"),
-		Entry{Index: 5, Term: 1, Command: kv.AppendDrop(nil, 9)})
-	if r := runAt(t, d, 1000, kv.AppendSetFor(nil, kv.Origin{}, 1, 1e9, []kv.Pair{{Key: "ends", Value: []byte("6")}})); r.Err != nil {
+		Entry{Index: 5, Term: 1, Command: codec.AppendDrop(nil, 9)})
+	if r := runAt(t, d, 1000, codec.AppendSetFor(nil, codec.Origin{}, 1, 1e9, []kv.Pair{{Key: "ends", Value: []byte("6")}})); r.Err != nil {
 		t.Fatal(r.Err)
 	}
 	scan := begin(t, d)
 	want := []string{"1/a=1", "1/b=2", "1/c=3", "1/ends=6", "9223372036854775808/{x}=4"}
-	mustApply(t, d, set(7, 1, "a", "new", "d", "new"), del(8, 1, "b"), Entry{Index: 9, Term: 1, Command: kv.AppendDrop(nil, 1<<63)},
-		Entry{Index: 10, Term: 1, Time: 5000, Command: kv.AppendSweep(nil, 10)})
+	mustApply(t, d, set(7, 1, "a", "new", "d", "new"), del(8, 1, "b"), Entry{Index: 9, Term: 1, Command: codec.AppendDrop(nil, 1<<63)},
+		Entry{Index: 10, Term: 1, Time: 5000, Command: codec.AppendSweep(nil, 10)})
 	if scan.Position().Index != 6 {
 		t.Errorf("got position %d, want 6", scan.Position().Index)
 	}

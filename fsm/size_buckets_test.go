@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -40,13 +41,13 @@ func (b *sizedBucket) set(keys []string, valueBytes int) {
 		for _, key := range some {
 			pairs, b.bytes[key] = append(pairs, kv.Pair{Key: key, Value: value}), len(key)+valueBytes
 		}
-		b.apply(kv.AppendSetFor(nil, kv.Origin{}, b.id, time.Hour, pairs))
+		b.apply(codec.AppendSetFor(nil, codec.Origin{}, b.id, time.Hour, pairs))
 	}
 }
 
 func (b *sizedBucket) delete(keys []string) {
 	for some := range slices.Chunk(keys, 1000) {
-		b.apply(kv.AppendDelete(nil, kv.Origin{}, b.id, some))
+		b.apply(codec.AppendDelete(nil, codec.Origin{}, b.id, some))
 	}
 	for _, key := range keys {
 		delete(b.bytes, key)
@@ -128,7 +129,7 @@ func TestSizesFollowWritesAndDeletions(t *testing.T) {
 			b.delete(numbered(c.prefix, 100, 2000))
 			b.check("few keys are left", false)
 
-			b.apply(kv.AppendDrop(nil, b.id))
+			b.apply(codec.AppendDrop(nil, b.id))
 			clear(b.bytes)
 			b.check("the bucket is dropped", false)
 		})
@@ -155,7 +156,7 @@ func TestExpiredKeysLeaveTheSize(t *testing.T) {
 	b.set(numbered("k", 0, 100), 10)
 	b.check("before they expire", false)
 	b.time = uint64(2 * time.Hour.Milliseconds())
-	b.apply(kv.AppendSweep(nil, 1000))
+	b.apply(codec.AppendSweep(nil, 1000))
 	clear(b.bytes)
 	b.check("after the sweep", false)
 }
@@ -187,7 +188,7 @@ func TestSizesOfSplitShardsAddUp(t *testing.T) {
 		b := newSizedBucket(&shardWriter{t: t, d: leading(t, s, 1)}, id)
 		b.set(numbered("k", 0, 200), 10)
 		b.check("before the split", false)
-		b.apply(kv.AppendSplit(nil, 2, 5000, nil))
+		b.apply(codec.AppendSplit(nil, 2, 5000, nil))
 		child := dataOf(t, s, 2)
 		sampleAll(t, s)
 		sizes := make(map[uint64]BucketSize)

@@ -12,7 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -74,7 +74,7 @@ func (p *parser) header() error {
 	if err := p.read(headerBytes); err != nil {
 		return err
 	}
-	d := kv.NewDecoder(p.piece.Bytes())
+	d := codec.NewDecoder(p.piece.Bytes())
 	magic := d.U32()
 	version := d.U8()
 	shard := sharding.Shard(d.U32())
@@ -124,7 +124,7 @@ func (p *parser) frame(want byte) (kind byte, err error) {
 func (p *parser) block() error {
 	body := p.piece.Bytes()[frameHead : p.piece.Len()-crcBytes]
 	before := p.rows
-	for d := kv.NewDecoder(body); d.Left() > 0; {
+	for d := codec.NewDecoder(body); d.Left() > 0; {
 		key, value := d.Bytes(), d.Bytes()
 		if err := d.Err(); err != nil {
 			return fmt.Errorf("%w: row %d: %w", errStream, p.rows, err)
@@ -167,7 +167,7 @@ func (p *parser) check(key, value []byte) error {
 }
 
 func (p *parser) end() error {
-	d := kv.NewDecoder(p.piece.Bytes()[frameHead:])
+	d := codec.NewDecoder(p.piece.Bytes()[frameHead:])
 	rows, sum := d.U64(), d.U64()
 	switch {
 	case rows != p.rows:

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -95,7 +96,7 @@ func TestRestoreOnBrokenDisk(t *testing.T) {
 func TestARestoreThatDropsABucket(t *testing.T) {
 	from := openMem(t)
 	source := leading(t, from, 1)
-	mustApply(t, source, set(2, 7, "key", "value"), Entry{Index: 3, Term: 1, Command: kv.AppendDrop(nil, 7)})
+	mustApply(t, source, set(2, 7, "key", "value"), Entry{Index: 3, Term: 1, Command: codec.AppendDrop(nil, 7)})
 	s := openMem(t)
 	d := leading(t, s, 1)
 	mustApply(t, d, set(2, 7, "key", "value"))

@@ -16,7 +16,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -46,11 +46,11 @@ type Checkpoint struct {
 
 // Append encodes a checkpoint:  position · key string
 func (c Checkpoint) Append(dst []byte) []byte {
-	return kv.AppendString(layout.AppendPosition(dst, c.Position), c.Key)
+	return codec.AppendString(layout.AppendPosition(dst, c.Position), c.Key)
 }
 
 // DecodeCheckpoint reads what Append wrote.
-func DecodeCheckpoint(d *kv.Decoder) Checkpoint {
+func DecodeCheckpoint(d *codec.Decoder) Checkpoint {
 	return Checkpoint{Position: Position{Index: d.U64(), Term: d.U64(), LeadTerm: d.U64()}, Key: d.String()}
 }
 
@@ -73,7 +73,7 @@ func (s *savedStaging) append(dst []byte) []byte {
 }
 
 func decodeSavedStaging(b []byte) (*savedStaging, error) {
-	d := kv.NewDecoder(b)
+	d := codec.NewDecoder(b)
 	s := &savedStaging{Checkpoint: DecodeCheckpoint(d), Residence: layout.Residence{Keyspace: sharding.Shard(d.U32()), Left: sharding.Shard(d.U32())}}
 	s.prefix = sharding.Shard(d.U32())
 	s.tables = int(d.U32())

@@ -10,8 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -46,7 +46,7 @@ func crashWhileApplying(t *testing.T, sizes Config, counts bool) {
 				}
 				next := set(index+1, 1, fmt.Sprint("row ", index), "")
 				if counts {
-					next.Command = add(kv.Origin{Client: 1, Seq: index, Acked: index - 2}, 1)
+					next.Command = add(codec.Origin{Client: 1, Seq: index, Acked: index - 2}, 1)
 				}
 				for _, r := range d.Apply([]Entry{set(index, 1, kvs...), next}) {
 					if r.Err != nil {
@@ -126,7 +126,7 @@ func checkCrashed(t *testing.T, d *Data, floor uint64, keys []string, counts boo
 		}
 		return
 	}
-	again := add(kv.Origin{Client: 1, Seq: at - 1, Acked: at - 3}, 1)
+	again := add(codec.Origin{Client: 1, Seq: at - 1, Acked: at - 3}, 1)
 	wantResult(t, "the newest sent again", run1(t, d, again), (at-1)/2, nil)
 	if got, want := look(t, d, 1, "n")[0], fmt.Sprintf("%d@%d", (at-1)/2, at); got != want {
 		t.Errorf("shard %d at %d has counted to %s, want %s", d.shard, at, got, want)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -49,7 +50,7 @@ func TestAReadOnlyStoreChangesNothing(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openOn(t, fs)
 	d := leading(t, s, 1)
-	mustApply(t, d, Entry{Index: 2, Term: 1, Command: kv.AppendSet(nil, kv.Origin{}, 7, []kv.Pair{{Key: "k", Value: []byte("v")}})})
+	mustApply(t, d, Entry{Index: 2, Term: 1, Command: codec.AppendSet(nil, codec.Origin{}, 7, []kv.Pair{{Key: "k", Value: []byte("v")}})})
 	want, err := d.Hash(t.Context())
 	if err != nil {
 		t.Fatal(err)

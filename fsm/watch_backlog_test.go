@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/internal/events"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -109,7 +110,7 @@ func TestReclaimWaitsUntilPinnedValuesAreArchived(t *testing.T) {
 	s.KeepChanges(1, nil)
 	w.fill(2, "d", 1, 1<<20, 0)
 	testkit.Must(t, s.Flush())
-	w.apply(kv.AppendDrop(nil, 2))
+	w.apply(codec.AppendDrop(nil, 2))
 	if freed, err := s.Reclaim(t.Context()); freed != 0 || err != nil {
 		t.Errorf("while the value is pinned, Reclaim returned %d, %v, want 0", freed, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -54,10 +55,10 @@ func (e *expected) checkEvents(t tb, d *Data) {
 // An entry that writes a key several times has one version for it, so watchers receive only its last value.
 // Watchers of keys only receive no versions, and are notified of every write.
 func TestOverwrittenValuesAreNotReported(t *testing.T) {
-	none := kv.Origin{}
+	none := codec.Origin{}
 	sets := func(keysAndValues ...string) []byte { return set(0, 1, keysAndValues...).Command }
 	deletes := func(keys ...string) []byte { return del(0, 1, keys...).Command }
-	bundle := func(commands ...[]byte) []byte { return kv.AppendBundle(nil, commands) }
+	bundle := func(commands ...[]byte) []byte { return codec.AppendBundle(nil, commands) }
 	for _, c := range []struct {
 		name     string
 		commands [][]byte
@@ -66,11 +67,11 @@ func TestOverwrittenValuesAreNotReported(t *testing.T) {
 	}{
 		{"a batch", [][]byte{sets("a", "1", "b", "2", "a", "3", "a", "4")}, "b=2@2 a=4@2", 4},
 		{"a bundle", [][]byte{bundle(sets("a", "1", "b", "2"), sets("a", "3"))}, "b=2@2 a=3@2", 3},
-		{"a TTL", [][]byte{bundle(kv.AppendSetFor(nil, none, 1, time.Hour, []kv.Pair{{Key: "a", Value: []byte("1")}}), sets("a", "2"))}, "a=2@2", 2},
+		{"a TTL", [][]byte{bundle(codec.AppendSetFor(nil, none, 1, time.Hour, []kv.Pair{{Key: "a", Value: []byte("1")}}), sets("a", "2"))}, "a=2@2", 2},
 		{"an increment", [][]byte{bundle(sets("n", "1"), add(none, 1))}, "n=2@2", 2},
 		{"deleted", [][]byte{bundle(sets("a", "1"), deletes("a"))}, "-a", 2},
 		{"created again", [][]byte{bundle(sets("a", "1"), deletes("a"), sets("a", "2"))}, "-a a=2@2", 3},
-		{"a change", [][]byte{kv.AppendChange(nil, none, 1, []kv.Change{
+		{"a change", [][]byte{codec.AppendChange(nil, none, 1, []kv.Change{
 			{Key: "a", Do: kv.ChangeSet, Value: []byte("1")}, {Key: "a", Do: kv.ChangeSet, Value: []byte("2")}, {Key: "a", Do: kv.ChangeTTL, TTL: time.Hour},
 		})}, "a=2@2", 3},
 		{"a refused write", [][]byte{bundle(sets("n", "x"), add(none, 1))}, "n=x@2", 1},

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -157,20 +158,20 @@ func applyAny(t tb, d *Data, random *rand.Rand, size int) {
 		var command []byte
 		switch random.IntN(6) {
 		case 0:
-			command = kv.AppendDelete(nil, kv.Origin{}, 1, []string{key(), key()})
+			command = codec.AppendDelete(nil, codec.Origin{}, 1, []string{key(), key()})
 		case 1:
-			command = kv.AppendIncrement(nil, kv.Origin{}, 1, "c", 1)
+			command = codec.AppendIncrement(nil, codec.Origin{}, 1, "c", 1)
 		case 2:
-			command = kv.AppendSetFor(nil, kv.Origin{}, 1, time.Millisecond, []kv.Pair{{Key: key(), Value: value}})
+			command = codec.AppendSetFor(nil, codec.Origin{}, 1, time.Millisecond, []kv.Pair{{Key: key(), Value: value}})
 		case 3:
-			command = kv.AppendSweep(nil, 100)
+			command = codec.AppendSweep(nil, 100)
 		default:
-			command = kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: key(), Value: value}, {Key: key(), Value: value}})
+			command = codec.AppendSet(nil, codec.Origin{}, 1, []kv.Pair{{Key: key(), Value: value}, {Key: key(), Value: value}})
 		}
 		entries = append(entries, Entry{Index: at, Term: 1, Time: d.Time() + 2, Command: command})
 	}
 	at++
-	entries = append(entries, Entry{Index: at, Term: 1, Time: d.Time() + 10, Command: kv.AppendSweep(nil, 100)})
+	entries = append(entries, Entry{Index: at, Term: 1, Time: d.Time() + 10, Command: codec.AppendSweep(nil, 100)})
 	d.Apply(entries)
 }
 
@@ -238,7 +239,7 @@ func TestWatchersWait(t *testing.T) {
 	all.end(t, ending{woken: 0, urgent: 1, next: 6})
 
 	all = watch(t, d, "")
-	mustApply(t, d, Entry{Index: 7, Term: 1, Command: kv.AppendDrop(nil, 1)})
+	mustApply(t, d, Entry{Index: 7, Term: 1, Command: codec.AppendDrop(nil, 1)})
 	all.end(t, ending{woken: 0, urgent: 1, next: 7})
 	if _, err := d.Watch(&Watch{Bucket: 1, After: 7}, nil); !errors.Is(err, kv.ErrNoSuchStore) {
 		t.Errorf("events of a dropped bucket: %v", err)

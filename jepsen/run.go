@@ -15,13 +15,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/jepsen/check"
 	"github.com/manykv/manykv/jepsen/fault"
 	"github.com/manykv/manykv/jepsen/report"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -59,7 +59,7 @@ func Run(ctx context.Context, cfg Config) (_ *report.Run, err error) {
 		return nil, err
 	}
 	if cfg.Releases != nil {
-		cfg.ClusterVersion = kv.OldestVersion // which releases read
+		cfg.ClusterVersion = codec.OldestVersion // which releases read
 	}
 	cfg.Zones = true
 	cfg.API = slices.Contains(cfg.Tasks, httpTask) || slices.Contains(cfg.Tasks, reloadsTask)

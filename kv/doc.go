@@ -19,16 +19,6 @@
 //
 // These names are exported for manykv's own nodes and commands. Other programs don't need them:
 //
-//   - The binary format of requests and log entries: [Write], [Kind], [Origin], [Decoder], [Header], [Stamp],
-//     [SplitStamp], the format versions, and all Append and Decode functions except the two for hashes.
-//   - Functions on encoded commands, such as [Divide], [Cancellation], [AddsData] and [BundlesWith].
-//   - The encoding of expiry times: [JoinRemainder], [SplitRemainder] and [DeadlineNear].
 //   - Errors as nodes create and send them: [Code], [Detail], [QuotaError] and [NoNodeError].
 //   - The records of nodes: [Action] and [ReceiptsBucket].
-//
-// Decoders never panic and never allocate more than their input justifies. Input that they do not
-// understand (another version, an unknown kind) gives the same error on every replica. Decoded
-// byte slices alias the input.
-//
-// Package sharding defines hashing, shards and nodes; package fsm applies commands.
 package kv

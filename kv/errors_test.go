@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -54,7 +55,7 @@ func TestErrorsAndCodesMatchBothWays(t *testing.T) {
 
 // Errors and codes from elsewhere mean an unknown outcome.
 func TestForeignErrorsAndCodesAreUnknown(t *testing.T) {
-	for _, err := range []error{errors.New("disk on fire"), context.DeadlineExceeded, kv.ErrMalformed} {
+	for _, err := range []error{errors.New("disk on fire"), context.DeadlineExceeded, codec.ErrMalformed} {
 		if got := kv.CodeOf(err); got != kv.CodeUnknown {
 			t.Errorf("the code of %v is %d, want %d", err, got, kv.CodeUnknown)
 		}
@@ -85,7 +86,7 @@ func TestAnUnknownOutcomeHidesItsCause(t *testing.T) {
 // An error has the same text after it crossed the network, even twice.
 func TestErrorsDoNotRepeatTheirClass(t *testing.T) {
 	limits := kv.Limits{KeyBytes: 1}.WithDefaults()
-	_, command := limits.CheckWrite(nil)
+	_, command := codec.CheckWrite(limits, nil)
 	for _, err := range []error{
 		kv.ErrBusy,
 		fmt.Errorf("%w: 12 MiB in flight", kv.ErrBusy),

@@ -22,18 +22,6 @@ var typeNames = []string{TypeString: "string", TypeHash: "hash"}
 
 func (t Type) String() string { return nameOf(typeNames, uint8(t), "type") }
 
-// typeShift is the bit of a stamp that marks a hash. No version gets that large.
-const typeShift = 62
-
-// Stamp combines a value's version and type into the number that rows and messages carry. The
-// stamp of a string is its version.
-func Stamp(version uint64, t Type) uint64 { return version | uint64(t)<<typeShift }
-
-// SplitStamp reverses Stamp.
-func SplitStamp(stamp uint64) (version uint64, t Type) {
-	return stamp &^ (1 << typeShift), Type(stamp >> typeShift & 1)
-}
-
 // Field is a field of a hash.
 type Field struct {
 	Name, Value []byte

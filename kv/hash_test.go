@@ -37,21 +37,6 @@ func TestOnlyValidHashesAreWritten(t *testing.T) {
 	}
 }
 
-func TestCommandsCarryTheType(t *testing.T) {
-	hash := Change{Key: "k", Check: true, Version: 5, Do: ChangeSet, Type: TypeHash, Value: []byte(goldenHash)}
-	text := hash
-	text.Type = TypeString
-	for _, c := range []Change{hash, text} {
-		for _, command := range [][]byte{AppendChange(nil, Origin{}, 1, []Change{c}), AppendLastChange(nil, Origin{Client: 1, Seq: 1}, 1, 0, c)} {
-			w, err := Limits{}.WithDefaults().CheckWrite(command)
-			_, value, _ := w.Next()
-			if err != nil || w.Type != c.Type || !w.Swaps || w.Version != 5 || string(value) != goldenHash {
-				t.Errorf("a %v is decoded as %+v, %v", c.Type, w, err)
-			}
-		}
-	}
-}
-
 func FuzzHash(f *testing.F) {
 	f.Add([]byte(goldenHash))
 	f.Add([]byte("*2\r\n$01\r\na\r\n$0\r\n\r\n"))

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"unicode"
 	"unicode/utf8"
-
-	"github.com/manykv/manykv/internal/ordinal"
 )
 
 const (
@@ -65,7 +63,7 @@ func (l Limits) Validate() error {
 	}{
 		{"key bytes", l.KeyBytes, MaxKeyBytes},
 		{"value bytes", l.ValueBytes, MaxValueBytes},
-		{"batch keys", l.BatchKeys, maxBatchKeys},
+		{"batch keys", l.BatchKeys, 1 << 20},
 		{"batch bytes", l.BatchBytes, 64 << 20},
 		{"answer bytes", l.AnswerBytes, 64 << 20},
 		{"entry bytes", l.EntryBytes, MaxCommandBytes},
@@ -107,7 +105,7 @@ func (l Limits) CheckKeys(keys []string) error {
 	total := 0
 	for i, key := range keys {
 		if len(key) > l.KeyBytes || !utf8.ValidString(key) { // saves a call and a copy of l for each key
-			return ordinal.Wrap(l.CheckKey(key), "key", i, len(keys))
+			return withOrdinal(l.CheckKey(key), "key", i, len(keys))
 		}
 		total += len(key)
 	}
@@ -123,11 +121,11 @@ func (l Limits) CheckPairs(pairs []Pair) error {
 	for i := range pairs {
 		p := &pairs[i]
 		if len(p.Key) > l.KeyBytes || !utf8.ValidString(p.Key) { // as in CheckKeys
-			return ordinal.Wrap(l.CheckKey(p.Key), "pair", i, len(pairs))
+			return withOrdinal(l.CheckKey(p.Key), "pair", i, len(pairs))
 		}
 		if len(p.Value) > l.ValueBytes {
 			err := fmt.Errorf("%w: the value of key %q has %d bytes, at most %d are allowed", ErrTooLarge, clip(p.Key), len(p.Value), l.ValueBytes)
-			return ordinal.Wrap(err, "pair", i, len(pairs))
+			return withOrdinal(err, "pair", i, len(pairs))
 		}
 		total += len(p.Key) + len(p.Value)
 	}
@@ -202,3 +200,11 @@ const MaxBuckets = 250_000
 // ReceiptsBucket is the id of the bucket in which nodes remember the idempotency keys of requests. It has no name, so
 // no user can open it, and backups leave it out.
 const ReceiptsBucket = 1 << 62
+
+// withOrdinal adds the position of the element at an index to its error, as in "pair 2 of 3". A single element needs none.
+func withOrdinal(err error, noun string, index, length int) error {
+	if length == 1 {
+		return err
+	}
+	return fmt.Errorf("%s %d of %d: %w", noun, index+1, length, err)
+}

@@ -71,43 +71,6 @@ func TestValidateKnowsTheLastLegalValue(t *testing.T) {
 	}
 }
 
-// For all valid limits: a pair that should fit one command does, in every kind of command, so does
-// a piece of PieceBytes, and cutting a value into such pieces ends.
-func TestWhatFitsOneCommandDoes(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		l := kv.Limits{
-			KeyBytes:   rapid.IntRange(1, 64<<10).Draw(t, "most key bytes"),
-			EntryBytes: rapid.IntRange(1, kv.MaxCommandBytes).Draw(t, "entry bytes"),
-		}.WithDefaults()
-		if err := l.Validate(); err != nil {
-			t.Fatal(err)
-		}
-		key := strings.Repeat("k", rapid.IntRange(0, l.KeyBytes).Draw(t, "key bytes"))
-		piece := l.PieceBytes(key)
-		if piece < 1<<10 {
-			t.Fatalf("pieces of %d bytes, want at least 1 KiB", piece)
-		}
-		largest := 0 // the largest value that fits
-		for step := kv.MaxCommandBytes; step > 0; step /= 2 {
-			if l.PairFits(kv.Pair{Key: key, Value: make([]byte, largest+step)}) {
-				largest += step
-			}
-		}
-		if largest < min(piece, 1<<10) || largest > kv.MaxCommandBytes {
-			t.Fatalf("a value of %d bytes fits one command beside a key of %d", largest, len(key))
-		}
-		o := kv.Origin{Client: 1<<64 - 1, Seq: 1<<64 - 1, Acked: 1<<64 - 2, Entry: 1<<32 - 1}
-		for kind, command := range everyKind(o, 1<<64-1, kv.Pair{Key: key, Value: make([]byte, max(largest, piece))}) {
-			if _, err := l.CheckWrite(command); err != nil {
-				t.Fatalf("a key of %d and a value of %d bytes, kind %d: %v", len(key), max(largest, piece), kind, err)
-			}
-			if maxBytes := max(l.EntryBytes, len(key)+1<<10+kv.CommandOverhead); len(command) > maxBytes {
-				t.Fatalf("a command of %d bytes, kind %d, want at most %d", len(command), kind, maxBytes)
-			}
-		}
-	})
-}
-
 // The default limits of one command.
 func TestPairsAndPiecesAtTheirLimits(t *testing.T) {
 	pair := func(keyBytes, valueBytes int) kv.Pair {

@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"encoding/binary"
 	"fmt"
 	"slices"
 	"strings"
@@ -104,32 +103,4 @@ func (g Grants) Check() error {
 		}
 	}
 	return nil
-}
-
-// AppendGrants appends grants:
-//
-//	count varint · count × (role u8 · bucket string)
-func AppendGrants(dst []byte, grants Grants) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(grants)))
-	for i := range grants {
-		dst = AppendString(append(dst, byte(grants[i].Role)), grants[i].Bucket)
-	}
-	return dst
-}
-
-// Grants reads what AppendGrants wrote, without validating it. It returns nil if there are no
-// grants.
-func (d *Decoder) Grants() Grants {
-	n := d.Count(2)
-	if n > MaxGrants {
-		d.Fail("%d grants of a user, at most %d are allowed", n, MaxGrants)
-	}
-	if d.err != nil || n == 0 {
-		return nil
-	}
-	grants := make(Grants, n)
-	for i := range grants {
-		grants[i] = Grant{Role: Role(d.U8()), Bucket: d.String()}
-	}
-	return grants
 }

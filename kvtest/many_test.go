@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/kvtest"
@@ -80,7 +81,7 @@ func TestBatchesDecideEachKey(t *testing.T) {
 	wantError(t, sums[0].Err, kv.ErrInvalid)
 	wantError(t, sums[1].Err, kv.ErrInvalid)
 
-	large := make([]kv.Swap, 2*kv.MaxCallResults-8) // more values in pieces than one call can have
+	large := make([]kv.Swap, 2*codec.MaxCallResults-8) // more values in pieces than one call can have
 	for i := range large {
 		large[i] = kv.Swap{Key: fmt.Sprint("{a}", i), Value: make([]byte, kv.MaxCommandBytes)}
 	}

@@ -3,7 +3,7 @@ package sharding
 import (
 	"encoding/binary"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 )
 
 // The versions of the map's format. Maps have the second one only once a shard has begun to split, or the
@@ -72,7 +72,7 @@ func (m *Map) appendSplits(dst []byte) []byte {
 }
 
 // decodeSplits reads what appendSplits wrote.
-func (m *Map) decodeSplits(d *kv.Decoder) {
+func (m *Map) decodeSplits(d *codec.Decoder) {
 	m.findPlaces()
 	s, first := d.Uvarint(), d.U16()
 	switch {
@@ -104,15 +104,15 @@ func (m *Map) place(id NodeID) uint64 {
 func AppendNodes(dst []byte, nodes []Node) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(nodes)))
 	for _, n := range nodes {
-		dst = kv.AppendString(dst, string(n.ID))
+		dst = codec.AppendString(dst, string(n.ID))
 		dst = binary.BigEndian.AppendUint64(dst, n.Storage)
-		dst = kv.AppendString(dst, n.Addr)
+		dst = codec.AppendString(dst, n.Addr)
 	}
 	return dst
 }
 
 // DecodeNodes reads a list of nodes.
-func DecodeNodes(d *kv.Decoder) []Node {
+func DecodeNodes(d *codec.Decoder) []Node {
 	nodes := make([]Node, countUpTo(d, NodeLimit, 10, "nodes"))
 	for i := range nodes {
 		nodes[i] = Node{ID: NodeID(d.String()), Storage: d.U64(), Addr: d.String()}
@@ -137,15 +137,15 @@ func (m *Map) appendGroup(dst []byte, g *Group) []byte {
 // DecodeMap reads a map and validates it.
 func DecodeMap(b []byte) (*Map, error) {
 	m := &Map{}
-	var d *kv.Decoder
+	var d *codec.Decoder
 	if len(b) > 0 && b[0] == splitMapVersion {
-		d = kv.NewVersioned(b, "map", splitMapVersion)
+		d = codec.NewVersioned(b, "map", splitMapVersion)
 		m.Lanes = int(min(d.Uvarint(), MaxLanes+1))
 		if m.Lanes == 0 { // Validate rejects larger numbers
 			d.Fail("no lanes")
 		}
 	} else {
-		d = kv.NewVersioned(b, "map", mapVersion)
+		d = codec.NewVersioned(b, "map", mapVersion)
 	}
 	m.Cluster, m.Epoch = d.U64(), d.U64()
 	m.Replicas = int(min(d.Uvarint(), MaxReplicas+1)) // Validate rejects larger numbers
@@ -166,7 +166,7 @@ func DecodeMap(b []byte) (*Map, error) {
 }
 
 // countUpTo reads the number of items that follow: at most limit, each of at least itemBytes bytes.
-func countUpTo(d *kv.Decoder, limit, itemBytes int, what string) int {
+func countUpTo(d *codec.Decoder, limit, itemBytes int, what string) int {
 	n := d.Count(itemBytes)
 	if n > limit {
 		d.Fail("%d %s, at most %d are allowed", n, what, limit)
@@ -175,7 +175,7 @@ func countUpTo(d *kv.Decoder, limit, itemBytes int, what string) int {
 	return n
 }
 
-func decodeLeaving(d *kv.Decoder, nodes []Node) {
+func decodeLeaving(d *codec.Decoder, nodes []Node) {
 	for i := range nodes {
 		leaving := d.Uvarint()
 		if leaving == 0 {
@@ -187,7 +187,7 @@ func decodeLeaving(d *kv.Decoder, nodes []Node) {
 }
 
 // nodeAt decodes what place encoded.
-func nodeAt(d *kv.Decoder, place uint64, nodes []Node) NodeID {
+func nodeAt(d *codec.Decoder, place uint64, nodes []Node) NodeID {
 	switch {
 	case place == 0:
 		return ""
@@ -198,7 +198,7 @@ func nodeAt(d *kv.Decoder, place uint64, nodes []Node) NodeID {
 	return nodes[place-1].ID
 }
 
-func decodeGroup(d *kv.Decoder, nodes []Node) Group {
+func decodeGroup(d *codec.Decoder, nodes []Node) Group {
 	g := Group{Shard: Shard(d.U32()), Generation: d.U64(), Range: Range{First: d.U16(), Last: d.U16()}}
 	g.Replicas = make([]NodeID, countUpTo(d, len(nodes), 1, "replicas"))
 	for i := range g.Replicas {

@@ -13,7 +13,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -98,8 +98,8 @@ func TestMapsComeBack(t *testing.T) {
 func TestCutMapsAreMalformed(t *testing.T) {
 	whole := golden(t, goldenMap)
 	for n := range whole {
-		if m, err := sharding.DecodeMap(whole[:n]); m != nil || !errors.Is(err, kv.ErrMalformed) {
-			t.Errorf("cut to %d of %d bytes: map %+v, error %v, want no map and %v", n, len(whole), m, err, kv.ErrMalformed)
+		if m, err := sharding.DecodeMap(whole[:n]); m != nil || !errors.Is(err, codec.ErrMalformed) {
+			t.Errorf("cut to %d of %d bytes: map %+v, error %v, want no map and %v", n, len(whole), m, err, codec.ErrMalformed)
 		}
 	}
 }
@@ -164,8 +164,8 @@ func TestHostileCountsAllocateNothingLarge(t *testing.T) {
 			if got := allocated(func() { _, err = sharding.DecodeMap(input) }); got > maxBytes {
 				t.Errorf("%d %s in %d bytes allocated %d bytes, want at most %d", count, name, len(input), got, maxBytes)
 			}
-			if !errors.Is(err, kv.ErrMalformed) {
-				t.Errorf("%d %s: %v, want %v", count, name, err, kv.ErrMalformed)
+			if !errors.Is(err, codec.ErrMalformed) {
+				t.Errorf("%d %s: %v, want %v", count, name, err, codec.ErrMalformed)
 			}
 		}
 	}

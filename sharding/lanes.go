@@ -6,7 +6,7 @@ import (
 )
 
 // A lane is the range of slots that a shard had when the cluster was founded. Shards can be split
-// into narrower ones, but lanes never change, so writes are numbered by them (kv.Origin). Each shard
+// into narrower ones, but lanes never change, so writes are numbered by them (codec.Origin). Each shard
 // belongs to one lane. The first shard of lane i has the number i+1.
 
 // Lane returns the slots of a lane. Lanes count from 0.

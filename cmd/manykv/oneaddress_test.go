@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim/dns"
-	"github.com/manykv/manykv/kv"
 )
 
 // forwarded is a cluster whose nodes advertise names that only they can resolve. Commands reach it at one forwarded port.
@@ -133,7 +133,7 @@ func TestEveryCommandThroughOneAddress(t *testing.T) {
 	steps := []forwardedStep{
 		{line: "status --wait=1m", says: "all 3 nodes are serving"},
 		{line: "status", says: "healthy: 1 node may fail", polled: true},
-		{line: "status --json", says: fmt.Sprint(`"cluster_version":`, kv.NewestVersion), polled: true},
+		{line: "status --json", says: fmt.Sprint(`"cluster_version":`, codec.NewestVersion), polled: true},
 		{line: "status --watch=100ms", says: "all 3 nodes are serving", endless: true},
 		{line: "node drain n1"}, // from here on, the relay leads nothing
 		{line: "node list", says: "active, drained", polled: true},

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -83,7 +83,7 @@ func (r Rest) Append(dst []uint64) []uint64 {
 }
 
 // DecodeRest reads the varints of Append.
-func DecodeRest(d *kv.Decoder) Rest {
+func DecodeRest(d *codec.Decoder) Rest {
 	left := make([]stretch, d.Count(3))
 	for i := range left {
 		left[i] = stretch{cursor: d.Uvarint(), until: d.Uvarint()}

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -80,7 +80,7 @@ func TestRestsContinueAWalk(t *testing.T) {
 				for _, number := range w.RestAfter(testBucket, &p, n).Append(nil) {
 					b = binary.AppendUvarint(b, number)
 				}
-				d := kv.NewDecoder(b)
+				d := codec.NewDecoder(b)
 				rest = DecodeRest(d)
 				testkit.Must(t, d.Finish())
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/manykv/manykv/coordinator/scan"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -145,7 +146,7 @@ func (p Position) appendPartial(b []byte, places []place) []byte {
 func decodeToken(token string) (p Position, err error) {
 	b, err := base64.RawURLEncoding.DecodeString(token)
 	if err == nil {
-		d := kv.NewVersioned(b, "token", tokenVersion)
+		d := codec.NewVersioned(b, "token", tokenVersion)
 		if bucket := d.U64(); bucket == bucketid.Stable(bucket) {
 			p = decodePlain(d, bucket)
 		} else {
@@ -159,7 +160,7 @@ func decodeToken(token string) (p Position, err error) {
 	return p, nil
 }
 
-func decodePlain(d *kv.Decoder, bucket uint64) Position {
+func decodePlain(d *codec.Decoder, bucket uint64) Position {
 	places := make([]place, d.Count(1))
 	for i := range places {
 		places[i].WatchPart = wire.WatchPart{Shard: sharding.Shard(i + 1), After: d.Uvarint()}
@@ -172,7 +173,7 @@ func decodePlain(d *kv.Decoder, bucket uint64) Position {
 	return Position{delivery: &delivery{bucket: bucket, before: places}}
 }
 
-func decodePartial(d *kv.Decoder, handle uint64) (p Position) {
+func decodePartial(d *codec.Decoder, handle uint64) (p Position) {
 	count := d.Count(1)
 	numbers := *d
 	for range count { // a token that was cut before its scan.Rest would skip pairs

@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/coordinator/scan"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -58,7 +59,7 @@ func TestPartialTokensLookLikeAnEarlierGeneration(t *testing.T) {
 		p.delivery.bucket = bucket
 		b, err := base64.RawURLEncoding.DecodeString(p.Token())
 		testkit.Must(t, err)
-		d := kv.NewVersioned(b, "token", 1)
+		d := codec.NewVersioned(b, "token", 1)
 		got := decodePlain(d, d.U64()).delivery.bucket
 		if d.Finish() != nil || got == bucket || bucketid.Of(got) != 7 {
 			t.Errorf("generation %d: got the bucket %#x, %v", generation, got, d.Err())

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -37,7 +38,7 @@ func RequestBuckets(dst []uint64, method byte, request []byte) (Op, []uint64, er
 	}
 	for i := range q.Parts {
 		for _, c := range q.Parts[i].Commands {
-			if w, err := kv.DecodeWrite(c); err == nil && !slices.Contains(dst, w.Bucket) {
+			if w, err := codec.DecodeWrite(c); err == nil && !slices.Contains(dst, w.Bucket) {
 				dst = append(dst, w.Bucket)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -25,7 +26,7 @@ func FuzzTouched(f *testing.F) {
 			f.Add(method, golden(f, m.bytes))
 		}
 	}
-	set := func(bucket uint64) []byte { return kv.AppendSet(nil, kv.Origin{}, bucket, nil) }
+	set := func(bucket uint64) []byte { return codec.AppendSet(nil, codec.Origin{}, bucket, nil) }
 	two := Request{Epoch: 1, Op: OpSet, Bucket: 7, Parts: []Part{{Shard: 1, Commands: [][]byte{set(1), set(2)}}, {Shard: 2, Commands: [][]byte{set(1), nil, set(3)}}}}
 	f.Add(byte(MethodParts), two.Append(nil))
 	get := &Request{Epoch: 1, Op: OpGet, Bucket: 7, Parts: []Part{{Shard: 1, Keys: []string{"a"}}}}
@@ -61,7 +62,7 @@ func FuzzTouched(f *testing.F) {
 			}
 			for i := range q.Parts {
 				for _, c := range q.Parts[i].Commands {
-					if w, err := (kv.Limits{}).WithDefaults().CheckWrite(c); err == nil {
+					if w, err := codec.CheckWrite((kv.Limits{}).WithDefaults(), c); err == nil {
 						reached = append(reached, w.Bucket)
 					}
 				}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -30,7 +31,7 @@ const (
 //	part: shard u32 · status u8 · leader string · code u8 · detail string · results · items
 //	results (writes): one per command: outcome u8 · forgotten u8 · code u8 · value u64 · detail string
 //	items (reads): length u32 and that many bytes: number u32 · one item for each of the first keys:
-//	  0, or 1 · stamp u64 (kv.Stamp) · value (of exists: empty)
+//	  0, or 1 · stamp u64 (codec.Stamp) · value (of exists: empty)
 //	  with Request.Positions: also 2 · index u64 for a missing key; and position u64 after the last item
 //	items (list): length u32 and that many bytes: keys · next u64, and of a count its number, a varint
 type Answer struct {
@@ -96,7 +97,7 @@ func resize[T any](s []T, n int) []T {
 // resultBytes is the minimum size of a result on the wire.
 const resultBytes = 12
 
-func decodeResults(d *kv.Decoder, allowed *int) []Result {
+func decodeResults(d *codec.Decoder, allowed *int) []Result {
 	n := countUpTo(d, allowed, resultBytes, "results")
 	if n == 0 {
 		return nil
@@ -121,13 +122,13 @@ const (
 
 // ItemReader reads the items of a served read, in the order of its keys.
 type ItemReader struct {
-	d kv.Decoder
+	d codec.Decoder
 	n int
 }
 
 // ReadItems returns a reader of a part's items.
 func ReadItems(p *PartAnswer) ItemReader {
-	d := kv.NewDecoder(p.Items)
+	d := codec.NewDecoder(p.Items)
 	if len(p.Items) == 0 {
 		return ItemReader{*d, 0}
 	}
@@ -171,7 +172,7 @@ func (r *ItemReader) Position() uint64 {
 func (r *ItemReader) Finish() error { return r.d.Finish() }
 
 // ttlBytes is the size of the TTL before the value of an item: the remaining time in ms, or 0 if
-// the key does not expire. With Request.Positions, it includes a remainder (kv.JoinRemainder).
+// the key does not expire. With Request.Positions, it includes a remainder (codec.JoinRemainder).
 const ttlBytes = 8
 
 // ValueBytes returns the size of the value in an item of this operation, without the TTL that may precede it.
@@ -186,12 +187,12 @@ func (op Op) ValueBytes(item []byte) int {
 // does not expire.
 func DecodeItem(b []byte, stamp uint64) *kv.Item {
 	item := &kv.Item{Value: b}
-	item.Version, item.Type = kv.SplitStamp(stamp)
+	item.Version, item.Type = codec.SplitStamp(stamp)
 	if len(b) >= ttlBytes {
-		ttl, remainder := kv.SplitRemainder(binary.BigEndian.Uint64(b))
+		ttl, remainder := codec.SplitRemainder(binary.BigEndian.Uint64(b))
 		item.Value, item.TTL = b[ttlBytes:], time.Duration(min(ttl, uint64(kv.MaxTTL/time.Millisecond)))*time.Millisecond
 		if remainder != 0 {
-			item.Deadline = kv.DeadlineNear(time.Now().Add(item.TTL), remainder)
+			item.Deadline = codec.DeadlineNear(time.Now().Add(item.TTL), remainder)
 		}
 	}
 	return item

@@ -3,8 +3,8 @@ package wire
 import (
 	"encoding/binary"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/memory"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -38,7 +38,7 @@ func (w *AnswerWriter) Begin(buf []byte, m *sharding.Map, n int) {
 	if m != nil {
 		encoded = m.Append(nil)
 	}
-	w.buf = kv.AppendBytes(append(w.buf, Version), encoded)
+	w.buf = codec.AppendBytes(append(w.buf, Version), encoded)
 	w.buf = binary.AppendUvarint(w.buf, uint64(n))
 }
 
@@ -102,8 +102,8 @@ func (p *PartAnswer) appendHeader(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(p.Results)))
 	for i := range p.Results {
 		r := &p.Results[i]
-		b = append(kv.AppendBool(append(b, byte(r.Outcome)), r.Forgotten), byte(r.Code))
-		b = kv.AppendString(binary.BigEndian.AppendUint64(b, r.Value), r.Detail)
+		b = append(codec.AppendBool(append(b, byte(r.Outcome)), r.Forgotten), byte(r.Code))
+		b = codec.AppendString(binary.BigEndian.AppendUint64(b, r.Value), r.Detail)
 	}
 	return b
 }
@@ -191,7 +191,7 @@ func (w *AnswerWriter) Bytes() []byte {
 		w.buf = memory.Move(w.buf, size)
 	}
 	if w.Local != nil {
-		d := kv.NewDecoder(w.buf)
+		d := codec.NewDecoder(w.buf)
 		for i := range w.Local.Parts {
 			w.Local.Parts[i].Items = d.Take32()
 		}

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -51,8 +52,8 @@ func DecodeAuditRequest(b []byte) (AuditRequest, error) {
 
 // Append appends the request's encoding.
 func (r AuditRequest) Append(dst []byte) []byte {
-	dst = kv.AppendString(kv.AppendString(append(dst, Version, byte(r.Op)), r.Bucket), r.Detail)
-	return append(kv.AppendBool(dst, r.Ended), byte(r.Code))
+	dst = codec.AppendString(codec.AppendString(append(dst, Version, byte(r.Op)), r.Bucket), r.Detail)
+	return append(codec.AppendBool(dst, r.Ended), byte(r.Code))
 }
 
 // LeadingVerdict reads only the verdict of an answer about buckets, nodes, splits, users or backups.

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -94,9 +95,9 @@ func DecodeBackupRequest(b []byte) (*BackupRequest, error) {
 
 // Append appends the request's encoding.
 func (r *BackupRequest) Append(dst []byte) []byte {
-	dst = kv.AppendString(append(dst, Version, byte(r.Op)), string(r.Node))
+	dst = codec.AppendString(append(dst, Version, byte(r.Op)), string(r.Node))
 	dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(dst, uint32(r.Shard)), r.Scan)
-	dst = binary.BigEndian.AppendUint32(kv.AppendString(dst, r.From), uint32(r.Most+r.Until+r.AgeSeconds))
+	dst = binary.BigEndian.AppendUint32(codec.AppendString(dst, r.From), uint32(r.Most+r.Until+r.AgeSeconds))
 	return appendStoredUsers(dst, r.Users)
 }
 
@@ -104,13 +105,13 @@ func (r *BackupRequest) Append(dst []byte) []byte {
 func appendStoredUsers(dst []byte, users []StoredUser) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(users)))
 	for i := range users {
-		dst = kv.AppendBytes(kv.AppendString(dst, users[i].Name), users[i].Digest)
-		dst = kv.AppendGrants(dst, users[i].Grants)
+		dst = codec.AppendBytes(codec.AppendString(dst, users[i].Name), users[i].Digest)
+		dst = codec.AppendGrants(dst, users[i].Grants)
 	}
 	return dst
 }
 
-func decodeStoredUsers(d *kv.Decoder) []StoredUser {
+func decodeStoredUsers(d *codec.Decoder) []StoredUser {
 	var users []StoredUser
 	for range d.Count(3) {
 		users = append(users, StoredUser{Name: d.String(), Digest: slices.Clone(d.Bytes()), Grants: d.Grants()})
@@ -124,7 +125,7 @@ func decodeStoredUsers(d *kv.Decoder) []StoredUser {
 //	next string · buckets · users · pairs string · if any bucket is ordered or has a quota: ordered u8 for each ·
 //	if any has a quota: quota u64 for each
 //	buckets  count varint · count × (name string · id u64)
-//	pairs    bucket u64 · left u64 (ms, with the type as in kv.Stamp) · key string · value string, each
+//	pairs    bucket u64 · left u64 (ms, with the type as in codec.Stamp) · key string · value string, each
 type BackupAnswer struct {
 	Verdict
 	Gone    bool   // the node has no such scan, or has dropped it: begin another one
@@ -146,27 +147,27 @@ type ScannedPair struct {
 
 // Append appends the pair to BackupAnswer.Pairs.
 func (p *ScannedPair) Append(dst []byte) []byte {
-	dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, p.Bucket), kv.Stamp(p.Left, p.Type))
-	return kv.AppendBytes(kv.AppendBytes(dst, p.Key), p.Value)
+	dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, p.Bucket), codec.Stamp(p.Left, p.Type))
+	return codec.AppendBytes(codec.AppendBytes(dst, p.Key), p.Value)
 }
 
 // ScannedPairs decodes the pairs of an answer. They share its memory.
 func ScannedPairs(b []byte) (pairs []ScannedPair, err error) {
 	n := 0 // count first: growing the list would take several times its memory
-	for d := kv.NewDecoder(b); d.Left() > 0 && d.Err() == nil; n++ {
+	for d := codec.NewDecoder(b); d.Left() > 0 && d.Err() == nil; n++ {
 		decodeScannedPair(d)
 	}
 	pairs = slices.Grow(pairs, n)
-	d := kv.NewDecoder(b)
+	d := codec.NewDecoder(b)
 	for d.Left() > 0 && d.Err() == nil {
 		pairs = append(pairs, decodeScannedPair(d))
 	}
 	return pairs, d.Finish()
 }
 
-func decodeScannedPair(d *kv.Decoder) ScannedPair {
+func decodeScannedPair(d *codec.Decoder) ScannedPair {
 	p := ScannedPair{Bucket: d.U64(), Left: d.U64(), Key: d.Bytes(), Value: d.Bytes()}
-	p.Left, p.Type = kv.SplitStamp(p.Left)
+	p.Left, p.Type = codec.SplitStamp(p.Left)
 	return p
 }
 
@@ -200,16 +201,16 @@ func DecodeBackupAnswer(b []byte) (*BackupAnswer, error) {
 
 // Append appends the answer's encoding.
 func (a *BackupAnswer) Append(dst []byte) []byte {
-	dst = kv.AppendBool(a.appendVerdict(append(dst, Version)), a.Gone)
+	dst = codec.AppendBool(a.appendVerdict(append(dst, Version)), a.Gone)
 	dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, a.Scan), a.Index)
-	dst = binary.AppendUvarint(kv.AppendString(dst, a.Next), uint64(len(a.Buckets)))
+	dst = binary.AppendUvarint(codec.AppendString(dst, a.Next), uint64(len(a.Buckets)))
 	for i := range a.Buckets {
-		dst = binary.BigEndian.AppendUint64(kv.AppendString(dst, a.Buckets[i].Name), a.Buckets[i].ID)
+		dst = binary.BigEndian.AppendUint64(codec.AppendString(dst, a.Buckets[i].Name), a.Buckets[i].ID)
 	}
-	dst = kv.AppendBytes(appendStoredUsers(dst, a.Users), a.Pairs)
+	dst = codec.AppendBytes(appendStoredUsers(dst, a.Users), a.Pairs)
 	if a.anyOrdered() || a.anyQuota() {
 		for i := range a.Buckets {
-			dst = kv.AppendBool(dst, a.Buckets[i].Ordered)
+			dst = codec.AppendBool(dst, a.Buckets[i].Ordered)
 		}
 	}
 	if a.anyQuota() {

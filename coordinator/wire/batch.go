@@ -8,6 +8,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -31,13 +32,13 @@ import (
 //	known        a string: empty, or the state of each key; then only commands that may have been applied are sent
 //
 // The command is encoded as in package kv, with any size and without an origin, which is a
-// kv.Origin. The entry bytes (kv.Limits) and the layout (a hash of the lanes) make every node cut a write into
+// codec.Origin. The entry bytes (kv.Limits) and the layout (a hash of the lanes) make every node cut a write into
 // the same commands, so a copy of the request that is sent to another node is not applied a second
 // time.
 type BatchRequest struct {
 	Op         Op
 	Bucket     uint64
-	Origin     kv.Origin     // a write's origin, without Entry
+	Origin     codec.Origin  // a write's origin, without Entry
 	EntryBytes int           // writes only
 	Layout     uint64        // writes only
 	Keys       []string      // the keys of get, exists, delete and increment
@@ -88,10 +89,10 @@ func DecodeBatchRequest(b []byte) (*BatchRequest, error) {
 }
 
 // decodeCommand reads pairs that expire, an increment or changes from a command.
-func (r *BatchRequest) decodeCommand(d *kv.Decoder) {
-	w, err := kv.DecodeWrite(d.Bytes())
+func (r *BatchRequest) decodeCommand(d *codec.Decoder) {
+	w, err := codec.DecodeWrite(d.Bytes())
 	if err == nil && (!r.Op.Carries(&w) || w.OfPiece() || w.Bucket != r.Bucket || w.Count > maxItems) {
-		err = fmt.Errorf("%w: a command of kind %d on bucket %d with %d keys", kv.ErrMalformed, w.Kind, w.Bucket, w.Count)
+		err = fmt.Errorf("%w: a command of kind %d on bucket %d with %d keys", codec.ErrMalformed, w.Kind, w.Bucket, w.Count)
 	}
 	for err == nil {
 		key, value, ok := w.Next()
@@ -113,7 +114,7 @@ func (r *BatchRequest) decodeCommand(d *kv.Decoder) {
 	if err != nil {
 		d.Fail("%v", err)
 	}
-	if r.Op == OpIncrementFor && w.Kind != kv.KindIncrementFor {
+	if r.Op == OpIncrementFor && w.Kind != codec.KindIncrementFor {
 		d.Fail("a command of kind %d, want an increment", w.Kind)
 	}
 	if r.Op.HasKeyResults() && !w.Kind.HasKeyResults() {
@@ -127,7 +128,7 @@ func (r *BatchRequest) decodeCommand(d *kv.Decoder) {
 // Size returns the number of keys of a write.
 func (r *BatchRequest) Size() int { return max(len(r.Keys), len(r.Pairs), len(r.Changes)) }
 
-func (r *BatchRequest) decodeKnown(d *kv.Decoder) {
+func (r *BatchRequest) decodeKnown(d *codec.Decoder) {
 	known := d.Bytes()
 	if len(known) == 0 {
 		return
@@ -154,13 +155,13 @@ func WithKnown(request []byte, known []State) []byte {
 	return with
 }
 
-func (r *BatchRequest) decodeOrigin(d *kv.Decoder) {
-	o := kv.Origin{Client: d.U64(), Seq: d.U64(), Acked: d.U64()}
+func (r *BatchRequest) decodeOrigin(d *codec.Decoder) {
+	o := codec.Origin{Client: d.U64(), Seq: d.U64(), Acked: d.U64()}
 	entry, layout := d.U32(), d.U64()
 	switch {
 	case o.Client == 0:
 		d.Fail("a write without a session")
-	case o.Seq <= o.Acked || o.Seq-o.Acked > kv.MaxOpenCalls:
+	case o.Seq <= o.Acked || o.Seq-o.Acked > codec.MaxOpenCalls:
 		d.Fail("call %d of a session that has acknowledged %d", o.Seq, o.Acked)
 	case layout == 0:
 		d.Fail("layout 0")
@@ -187,29 +188,29 @@ func (r *BatchRequest) Append(dst []byte) []byte {
 	case OpList:
 		dst = binary.BigEndian.AppendUint64(dst, r.Cursor)
 	case OpIncrement:
-		dst = kv.AppendString(binary.BigEndian.AppendUint64(dst, uint64(r.Delta)), r.Keys[0])
+		dst = codec.AppendString(binary.BigEndian.AppendUint64(dst, uint64(r.Delta)), r.Keys[0])
 	case OpSwap:
 		dst = appendPair(binary.BigEndian.AppendUint64(dst, r.Version), &r.Pairs[0])
 	case OpSetFor:
-		dst = kv.AppendBytes(dst, kv.AppendSetFor(nil, kv.Origin{}, r.Bucket, r.TTL, r.Pairs))
+		dst = codec.AppendBytes(dst, codec.AppendSetFor(nil, codec.Origin{}, r.Bucket, r.TTL, r.Pairs))
 	case OpIncrementFor:
-		dst = kv.AppendBytes(dst, kv.AppendIncrementFor(nil, kv.Origin{}, r.Bucket, r.TTL, r.Keys[0], r.Delta))
+		dst = codec.AppendBytes(dst, codec.AppendIncrementFor(nil, codec.Origin{}, r.Bucket, r.TTL, r.Keys[0], r.Delta))
 	case OpSwapMany:
-		dst = kv.AppendBytes(dst, kv.AppendSwapMany(nil, kv.Origin{}, r.Bucket, r.Changes, r.positions()))
+		dst = codec.AppendBytes(dst, codec.AppendSwapMany(nil, codec.Origin{}, r.Bucket, r.Changes, r.positions()))
 	case OpIncrementMany:
-		dst = kv.AppendBytes(dst, kv.AppendIncrementMany(nil, kv.Origin{}, r.Bucket, r.TTL, r.Keys, r.Deltas, r.positions()))
+		dst = codec.AppendBytes(dst, codec.AppendIncrementMany(nil, codec.Origin{}, r.Bucket, r.TTL, r.Keys, r.Deltas, r.positions()))
 	case OpChange, OpEach:
-		dst = kv.AppendBytes(dst, kv.AppendChange(nil, kv.Origin{}, r.Bucket, r.Changes))
+		dst = codec.AppendBytes(dst, codec.AppendChange(nil, codec.Origin{}, r.Bucket, r.Changes))
 	case OpSet:
 		dst = binary.AppendUvarint(dst, uint64(len(r.Pairs)))
 		for i := range r.Pairs {
 			dst = appendPair(dst, &r.Pairs[i])
 		}
 	default:
-		dst = kv.AppendKeys(dst, r.Keys)
+		dst = codec.AppendKeys(dst, r.Keys)
 	}
 	if !r.Op.Reads() {
-		dst = kv.AppendBytes(dst, r.Known)
+		dst = codec.AppendBytes(dst, r.Known)
 	}
 	return AppendTrace(dst, r.Trace)
 }
@@ -224,7 +225,7 @@ func (r *BatchRequest) positions() []int {
 }
 
 func appendPair(dst []byte, p *kv.Pair) []byte {
-	return kv.AppendBytes(kv.AppendString(dst, p.Key), p.Value)
+	return codec.AppendBytes(codec.AppendString(dst, p.Key), p.Value)
 }
 
 // A batch answer is
@@ -262,10 +263,10 @@ func AppendFailure(dst []byte, err error) []byte {
 	} else if err != nil {
 		detail = err.Error()
 	}
-	return kv.AppendString(dst, detail)
+	return codec.AppendString(dst, detail)
 }
 
 // DecodeFailure reads what AppendFailure wrote.
-func DecodeFailure(d *kv.Decoder) (code kv.Code, detail string) {
+func DecodeFailure(d *codec.Decoder) (code kv.Code, detail string) {
 	return kv.Code(d.U8()), d.String()
 }

@@ -3,6 +3,7 @@ package wire
 import (
 	"encoding/binary"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -121,9 +122,9 @@ func DecodeBucketRequest(b []byte) (BucketRequest, error) {
 
 // Append appends the request's encoding.
 func (r BucketRequest) Append(dst []byte) []byte {
-	dst = binary.BigEndian.AppendUint64(kv.AppendString(append(dst, Version, byte(r.Op)), r.Name), r.ID)
+	dst = binary.BigEndian.AppendUint64(codec.AppendString(append(dst, Version, byte(r.Op)), r.Name), r.ID)
 	if r.Op.hasSource() {
-		dst = kv.AppendString(kv.AppendString(dst, r.Source), r.KeepAs)
+		dst = codec.AppendString(codec.AppendString(dst, r.Source), r.KeepAs)
 		dst = append(dst, flagIf(r.AllowEmpty, switchAllowsEmpty)|flagIf(r.Conditional, switchIsConditional))
 		if r.Conditional {
 			dst = binary.BigEndian.AppendUint64(dst, r.Target)
@@ -173,7 +174,7 @@ func DecodeBucketAnswer(b []byte) (BucketAnswer, error) {
 // Append appends the answer's encoding.
 func (a BucketAnswer) Append(dst []byte) []byte {
 	dst = a.appendVerdict(append(dst, Version))
-	dst = kv.AppendKeys(binary.BigEndian.AppendUint64(dst, a.ID), a.Names)
+	dst = codec.AppendKeys(binary.BigEndian.AppendUint64(dst, a.ID), a.Names)
 	if a.Origin != 0 {
 		return binary.BigEndian.AppendUint64(append(dst, 0), a.Origin)
 	}
@@ -181,10 +182,10 @@ func (a BucketAnswer) Append(dst []byte) []byte {
 		dst = binary.AppendUvarint(dst, uint64(len(a.Sizes)))
 	}
 	for _, s := range a.Sizes {
-		dst = kv.AppendString(dst, s.Name)
+		dst = codec.AppendString(dst, s.Name)
 		dst = binary.BigEndian.AppendUint64(dst, uint64(s.Keys))
 		dst = binary.BigEndian.AppendUint64(dst, uint64(s.Bytes))
-		dst = kv.AppendBool(dst, s.Estimated)
+		dst = codec.AppendBool(dst, s.Estimated)
 		dst = binary.BigEndian.AppendUint64(dst, uint64(s.Quota))
 	}
 	return dst

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -36,7 +36,7 @@ func (c ChangeRequest) Request() BackupRequest {
 // ChangeRequestOf is the inverse of ChangeRequest.Request.
 func ChangeRequestOf(r *BackupRequest) (ChangeRequest, error) {
 	c := ChangeRequest{Shard: r.Shard, After: r.Scan, MaxBytes: r.Most}
-	d := kv.NewDecoder([]byte(r.From))
+	d := codec.NewDecoder([]byte(r.From))
 	if d.Left() > 0 {
 		c.Skip, c.Last = d.U32(), d.U64()
 	}
@@ -63,7 +63,7 @@ func (k KeepRequest) Request(node sharding.NodeID) BackupRequest {
 // KeepRequestOf is the inverse of KeepRequest.Request.
 func KeepRequestOf(r *BackupRequest) (KeepRequest, error) {
 	k := KeepRequest{Archive: r.Scan, Stored: make(map[sharding.Shard]uint64)}
-	d := kv.NewDecoder([]byte(r.From))
+	d := codec.NewDecoder([]byte(r.From))
 	for d.Left() > 0 && d.Err() == nil {
 		shard := sharding.Shard(d.U32())
 		if shard > sharding.ShardLimit {
@@ -101,7 +101,7 @@ func (t *TermClocks) Append(dst []byte) []byte {
 
 // DecodeTermClocks reads what TermClocks.Append has encoded.
 func DecodeTermClocks(b []byte) (*TermClocks, error) {
-	t, d := &TermClocks{}, kv.NewDecoder(b)
+	t, d := &TermClocks{}, codec.NewDecoder(b)
 	for d.Left() > 0 && d.Err() == nil {
 		t.Clocks = append(t.Clocks, TermClock{Shard: sharding.Shard(d.U32()), Term: d.U64(), Now: d.U64()})
 	}
@@ -120,7 +120,7 @@ type Undo struct {
 
 // DecodeUndo reads the value of a change of the meta group.
 func DecodeUndo(b []byte) (Undo, error) {
-	d := kv.NewDecoder(b)
+	d := codec.NewDecoder(b)
 	u := Undo{Index: d.U64(), Revision: d.U64()}
 	isUser, name := d.Bool(), d.String()
 	u.Existed = d.Bool()

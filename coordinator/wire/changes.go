@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -53,12 +53,12 @@ type ShardChange struct {
 // Append appends the change to ChangePage.Changes.
 func (c *ShardChange) Append(dst []byte) []byte {
 	dst = binary.AppendUvarint(binary.AppendUvarint(dst, c.Term), c.Time)
-	return c.ScannedPair.Append(kv.AppendBool(dst, c.Deleted))
+	return c.ScannedPair.Append(codec.AppendBool(dst, c.Deleted))
 }
 
 // ShardChanges appends the decoded changes of a page to dst. They share the page's memory.
 func ShardChanges(dst []ShardChange, b []byte) ([]ShardChange, error) {
-	d := kv.NewDecoder(b)
+	d := codec.NewDecoder(b)
 	for d.Left() > 0 && d.Err() == nil {
 		dst = append(dst, ShardChange{Term: d.Uvarint(), Time: d.Uvarint(), Deleted: d.Bool(), ScannedPair: decodeScannedPair(d)})
 	}
@@ -70,7 +70,7 @@ func (p *ChangePage) Append(dst []byte) []byte {
 	for _, n := range [...]uint64{p.Cluster, p.Term, p.Now, p.AfterTime, p.Next, p.NextTime} {
 		dst = binary.BigEndian.AppendUint64(dst, n)
 	}
-	dst = kv.AppendBool(kv.AppendBool(dst, p.Gone), p.Complete)
+	dst = codec.AppendBool(codec.AppendBool(dst, p.Gone), p.Complete)
 	dst = binary.AppendUvarint(dst, uint64(len(p.Children)))
 	for _, c := range p.Children {
 		dst = binary.BigEndian.AppendUint32(dst, uint32(c.Shard))
@@ -94,7 +94,7 @@ func ChangePageOf(a *BackupAnswer) (*ChangePage, error) {
 
 // decodeChangePage reads a page. It shares the memory of b.
 func decodeChangePage(b []byte) (*ChangePage, error) {
-	d := kv.NewDecoder(b)
+	d := codec.NewDecoder(b)
 	p := &ChangePage{
 		Cluster: d.U64(), Term: d.U64(), Now: d.U64(), AfterTime: d.U64(), Next: d.U64(), NextTime: d.U64(),
 		Gone: d.Bool(), Complete: d.Bool(),

@@ -10,7 +10,7 @@
 // The answers of MethodStatus and MethodTop are JSON, whose readers ignore unknown fields. So figures
 // for operators are added there, and an absent field must mean that the node does not report it.
 //
-// Decoders check counts before they allocate, and return kv.ErrMalformed for anything unknown.
+// Decoders check counts before they allocate, and return codec.ErrMalformed for anything unknown.
 // Decoded requests share the memory of the encoded ones. Package coordinator decides how callers
 // react to an answer.
 //

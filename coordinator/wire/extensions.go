@@ -1,6 +1,6 @@
 package wire
 
-import "github.com/manykv/manykv/kv"
+import "github.com/manykv/manykv/internal/codec"
 
 // An administrative request or answer may end with a block of extensions, so that a new field needs no new method:
 //
@@ -13,7 +13,7 @@ import "github.com/manykv/manykv/kv"
 // 1.5.0 refuses all extensions, so they may be sent only to later releases.
 
 // finishWithExtensions is Decoder.Finish for a message that may have extensions. This release knows none.
-func finishWithExtensions(d *kv.Decoder) error {
+func finishWithExtensions(d *codec.Decoder) error {
 	for d.Left() > 0 {
 		tag := d.Uvarint()
 		d.Bytes()

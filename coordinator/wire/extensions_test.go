@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -17,8 +18,8 @@ func checkExtensions[T interface{ Append([]byte) []byte }](t *testing.T, want T,
 		t.Errorf("with two optional extensions: got %+v, %v, want %+v", got, err, want)
 	}
 	for name, block := range map[string]string{"a required extension": "01 00 02 00", "a cut one": "01 02 68", "only a tag": "01"} {
-		if _, err := decode(extended(block)); !errors.Is(err, kv.ErrMalformed) {
-			t.Errorf("%T with %s: got %v, want %v", want, name, err, kv.ErrMalformed)
+		if _, err := decode(extended(block)); !errors.Is(err, codec.ErrMalformed) {
+			t.Errorf("%T with %s: got %v, want %v", want, name, err, codec.ErrMalformed)
 		}
 	}
 }

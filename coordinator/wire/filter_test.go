@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -18,8 +19,8 @@ func TestFilteredRequestGolden(t *testing.T) {
 		t.Errorf("got %+v, %v again", again, err)
 	}
 	for _, bad := range []string{"", "01 02 03 01", "02 02 03 01 00", "01 04 03 01 00", "01 02 09 01 00", "01 02 03 03 00", "01 02 03 01 05 61"} {
-		if _, err := DecodeFilteredRequest(golden(t, bad)); !errors.Is(err, kv.ErrMalformed) {
-			t.Errorf("%s: got %v, want %v", bad, err, kv.ErrMalformed)
+		if _, err := DecodeFilteredRequest(golden(t, bad)); !errors.Is(err, codec.ErrMalformed) {
+			t.Errorf("%s: got %v, want %v", bad, err, codec.ErrMalformed)
 		}
 	}
 	w := NewAnswer(nil, nil, 1)
@@ -56,8 +57,8 @@ func TestOrderedListsGolden(t *testing.T) {
 		t.Errorf("got %x and %+v, %v", r.Append(nil), again, err)
 	}
 	for _, bad := range []string{"01 00 02 0c 00", "01 00 02 04 00 00 00", "01 00 02 04 00 00 00 0000000000000000 ffffff7f"} {
-		if _, err := DecodeFilteredRequest(golden(t, bad)); !errors.Is(err, kv.ErrMalformed) {
-			t.Errorf("%s: got %v, want %v", bad, err, kv.ErrMalformed)
+		if _, err := DecodeFilteredRequest(golden(t, bad)); !errors.Is(err, codec.ErrMalformed) {
+			t.Errorf("%s: got %v, want %v", bad, err, codec.ErrMalformed)
 		}
 	}
 	f = Filter{Order: AnyOrder}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -78,7 +79,7 @@ func messages(t testing.TB) []message {
 	switching := BucketRequest{Op: BucketReplace, Name: "a", ID: 258, Source: "b", ReplaceOptions: kv.ReplaceOptions{KeepAs: "c", AllowEmpty: true}}
 	conditional := BucketRequest{Op: BucketReplace, Name: "a", ID: 258, Source: "b", Conditional: true, Target: 259}
 	buckets := BucketAnswer{Verdict: Verdict{Status: StatusRefused, Leader: "n1", Code: kv.CodeExists, Detail: "it"}, ID: 258, Names: []string{"a", "bc"}}
-	origin := kv.Origin{Client: 3, Seq: 258, Acked: 255}
+	origin := codec.Origin{Client: 3, Seq: 258, Acked: 255}
 	batch := func(name, bytes string, r *BatchRequest) message {
 		return message{name, bytes, r, func() []byte { return r.Append(nil) }, decodeBatchRequest}
 	}
@@ -301,15 +302,15 @@ func TestMessagesHaveGoldenBytes(t *testing.T) {
 				t.Errorf("decoded\n%+v, %v, want\n%+v", got, err, m.value)
 			}
 			for n := range want {
-				if got, err := m.decode(want[:n]); !errors.Is(err, kv.ErrMalformed) {
+				if got, err := m.decode(want[:n]); !errors.Is(err, codec.ErrMalformed) {
 					t.Errorf("%d of %d bytes are read as %+v, %v", n, len(want), got, err)
 				}
 			}
-			if _, err := m.decode(append(want, 0)); !errors.Is(err, kv.ErrMalformed) {
+			if _, err := m.decode(append(want, 0)); !errors.Is(err, codec.ErrMalformed) {
 				t.Errorf("a byte too many: %v", err)
 			}
 			want[0]++
-			if _, err := m.decode(want); !errors.Is(err, kv.ErrMalformed) {
+			if _, err := m.decode(want); !errors.Is(err, codec.ErrMalformed) {
 				t.Errorf("of a later version: %v", err)
 			}
 		})

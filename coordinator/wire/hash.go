@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -39,7 +39,7 @@ func DecodeHashAnswer(b []byte) (HashAnswer, error) {
 	return a, finishWithExtensions(d)
 }
 
-func readHashAnswer(d *kv.Decoder) HashAnswer {
+func readHashAnswer(d *codec.Decoder) HashAnswer {
 	return HashAnswer{Index: d.U64(), Term: d.U64(), Hash: d.U64(), Rows: d.U64()}
 }
 

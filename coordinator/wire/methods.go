@@ -1,7 +1,7 @@
 package wire
 
 import (
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -52,11 +52,11 @@ const (
 )
 
 // NewDecoder returns a decoder for a message, which starts with the protocol version.
-func NewDecoder(b []byte) *kv.Decoder { return kv.NewVersioned(b, "protocol", Version) }
+func NewDecoder(b []byte) *codec.Decoder { return codec.NewVersioned(b, "protocol", Version) }
 
 // countUpTo reads the number of items that follow, each of at least itemBytes bytes, and subtracts
 // it from allowed. That must not become negative.
-func countUpTo(d *kv.Decoder, allowed *int, itemBytes int, what string) int {
+func countUpTo(d *codec.Decoder, allowed *int, itemBytes int, what string) int {
 	n := d.Count(itemBytes)
 	if n > *allowed {
 		d.Fail("%d %s, at most %d are allowed", n, what, *allowed)
@@ -67,7 +67,7 @@ func countUpTo(d *kv.Decoder, allowed *int, itemBytes int, what string) int {
 }
 
 // decodeKeys reads a list of keys.
-func decodeKeys(d *kv.Decoder, allowed *int) []string {
+func decodeKeys(d *codec.Decoder, allowed *int) []string {
 	return d.Strings(countUpTo(d, allowed, 1, "keys"))
 }
 

@@ -3,7 +3,7 @@ package wire
 import (
 	"encoding/binary"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -54,8 +54,8 @@ func DecodeNodeRequest(b []byte) (NodeRequest, error) {
 
 // Append appends the request's encoding.
 func (r NodeRequest) Append(dst []byte) []byte {
-	dst = kv.AppendString(append(dst, Version, byte(r.Op)), string(r.Node))
-	dst = kv.AppendString(kv.AppendString(dst, r.Addr), string(r.Heir))
+	dst = codec.AppendString(append(dst, Version, byte(r.Op)), string(r.Node))
+	dst = codec.AppendString(codec.AppendString(dst, r.Addr), string(r.Heir))
 	if r.Op == NodeReplicas {
 		dst = append(dst, r.Replicas)
 	}

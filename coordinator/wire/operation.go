@@ -1,6 +1,6 @@
 package wire
 
-import "github.com/manykv/manykv/kv"
+import "github.com/manykv/manykv/internal/codec"
 
 // Op is the operation of a request on its keys.
 type Op uint8
@@ -37,33 +37,33 @@ func (op Op) Reads() bool { return op == OpGet || op == OpExists || op == OpList
 func (op Op) HasKeyResults() bool { return op == OpSwapMany || op == OpIncrementMany }
 
 // Carries reports whether requests of this operation may contain a command.
-func (op Op) Carries(w *kv.Write) bool {
+func (op Op) Carries(w *codec.Write) bool {
 	switch w.Kind {
-	case kv.KindSet:
-		return op == OpSet || w.Count == 0 && !op.Reads() // without keys: a placeholder (kv.Placeholder)
-	case kv.KindDelete:
+	case codec.KindSet:
+		return op == OpSet || w.Count == 0 && !op.Reads() // without keys: a placeholder (codec.Placeholder)
+	case codec.KindDelete:
 		return op == OpDelete
-	case kv.KindIncrement:
+	case codec.KindIncrement:
 		return op == OpIncrement
-	case kv.KindIncrementFor:
+	case codec.KindIncrementFor:
 		return op == OpIncrementFor
-	case kv.KindSwap:
+	case codec.KindSwap:
 		return op == OpSwap
-	case kv.KindSwapMany:
+	case codec.KindSwapMany:
 		return op == OpSwapMany
-	case kv.KindIncrementMany:
+	case codec.KindIncrementMany:
 		return op == OpIncrementMany
-	case kv.KindPiece:
+	case codec.KindPiece:
 		return op == OpSet || op == OpSwap || op == OpSetFor || op == OpChange || op == OpEach || op == OpSwapMany
-	case kv.KindLast:
+	case codec.KindLast:
 		return op == OpSet && !w.Swaps || op == OpSwap && w.Swaps
-	case kv.KindSetFor:
+	case codec.KindSetFor:
 		return op == OpSetFor
-	case kv.KindLastFor:
+	case codec.KindLastFor:
 		return (op == OpSetFor || op == OpEach) && !w.Swaps || op == OpChange || op == OpSwapMany && w.Swaps
-	case kv.KindChange:
+	case codec.KindChange:
 		return op == OpChange || op == OpRemove || op == OpEach
-	case kv.KindCancel:
+	case codec.KindCancel:
 		return !op.Reads()
 	default:
 		return false

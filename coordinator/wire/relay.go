@@ -1,7 +1,7 @@
 package wire
 
 import (
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -38,7 +38,7 @@ type RelayRequest struct {
 
 // Append appends the request's encoding.
 func (r RelayRequest) Append(dst []byte) []byte {
-	dst = kv.AppendString(append(dst, Version), string(r.Node))
+	dst = codec.AppendString(append(dst, Version), string(r.Node))
 	return append(append(dst, r.Method), r.Request...)
 }
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 )
 
 const goldenRelay = "01 02 6e32 12 01"
@@ -16,8 +16,8 @@ func TestRelayRequest(t *testing.T) {
 		t.Errorf("got %x, want %s", got, goldenRelay)
 	}
 	r.Request = make([]byte, maxRelayBytes)
-	if _, err := DecodeRelayRequest(r.Append(nil)); !errors.Is(err, kv.ErrMalformed) {
-		t.Errorf("an oversized request: got %v, want %v", err, kv.ErrMalformed)
+	if _, err := DecodeRelayRequest(r.Append(nil)); !errors.Is(err, codec.ErrMalformed) {
+		t.Errorf("an oversized request: got %v, want %v", err, codec.ErrMalformed)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -125,7 +126,7 @@ func (rd *RequestDecoder) Decode(b []byte) (*Request, error) {
 	return r, d.Finish()
 }
 
-func (rd *RequestDecoder) decodeReadParts(d *kv.Decoder) {
+func (rd *RequestDecoder) decodeReadParts(d *codec.Decoder) {
 	left := maxItems
 	for i := range rd.request.Parts {
 		p := &rd.request.Parts[i]
@@ -153,7 +154,7 @@ func IsRead(method byte, head []byte) bool {
 }
 
 // decodeMax reads the maximum number of keys of a list.
-func decodeMax(d *kv.Decoder) int {
+func decodeMax(d *codec.Decoder) int {
 	n := d.Uvarint()
 	if n == 0 || n > maxItems {
 		d.Fail("a list of %d keys, want 1 to %d", n, maxItems)
@@ -195,11 +196,11 @@ func (r *Request) Append(dst []byte) []byte {
 			dst = binary.BigEndian.AppendUint64(dst, p.Cursor)
 			dst = binary.AppendUvarint(dst, uint64(p.Max))
 		case r.Op.Reads():
-			dst = kv.AppendKeys(dst, p.Keys)
+			dst = codec.AppendKeys(dst, p.Keys)
 		default:
 			dst = binary.AppendUvarint(dst, uint64(len(p.Commands)))
 			for _, c := range p.Commands {
-				dst = kv.AppendBytes(dst, c)
+				dst = codec.AppendBytes(dst, c)
 			}
 		}
 	}

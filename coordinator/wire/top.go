@@ -3,7 +3,7 @@ package wire
 import (
 	"encoding/binary"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 )
 
 // A TopRequest asks what clients are doing. The answer is the JSON of a kv.Top.
@@ -25,5 +25,5 @@ func DecodeTopRequest(b []byte) (TopRequest, error) {
 
 // Append appends the request's encoding.
 func (r TopRequest) Append(dst []byte) []byte {
-	return binary.BigEndian.AppendUint32(kv.AppendString(append(dst, Version), r.Bucket), r.Rows)
+	return binary.BigEndian.AppendUint32(codec.AppendString(append(dst, Version), r.Bucket), r.Rows)
 }

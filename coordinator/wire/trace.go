@@ -3,7 +3,7 @@ package wire
 import (
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 )
 
 // A traced request ends with the context of its span, as in W3C Trace Context; other requests have
@@ -24,7 +24,7 @@ func AppendTrace(request []byte, s trace.SpanContext) []byte {
 }
 
 // decodeTrace reads the span context at the end of a request, if there is one.
-func decodeTrace(d *kv.Decoder) trace.SpanContext {
+func decodeTrace(d *codec.Decoder) trace.SpanContext {
 	if d.Left() != traceBytes {
 		return trace.SpanContext{} // Finish refuses any other remaining bytes
 	}

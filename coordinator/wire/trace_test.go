@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 )
 
 // goldenTrace is the end of a traced request.
@@ -13,7 +13,7 @@ const goldenTrace = "0102030405060708090a0b0c0d0e0f10 1112131415161718 01"
 
 // TestATraceFollowsARequest: the bytes before it don't change.
 func TestATraceFollowsARequest(t *testing.T) {
-	place := decodeTrace(kv.NewDecoder(golden(t, goldenTrace)))
+	place := decodeTrace(codec.NewDecoder(golden(t, goldenTrace)))
 	if place.TraceID().String() != "0102030405060708090a0b0c0d0e0f10" || place.SpanID().String() != "1112131415161718" || !place.IsSampled() || !place.IsRemote() {
 		t.Fatalf("got %+v", place)
 	}
@@ -50,7 +50,7 @@ func TestATraceFollowsARequest(t *testing.T) {
 			}
 		}
 		for _, wrong := range [][]byte{m.traced[:len(m.traced)-1], append(slices.Clone(m.traced), 0), append(slices.Clone(m.plain), make([]byte, traceBytes)...)} {
-			if err := m.decode(wrong); !errors.Is(err, kv.ErrMalformed) {
+			if err := m.decode(wrong); !errors.Is(err, codec.ErrMalformed) {
 				t.Errorf("%s: % x: got %v, want malformed", m.name, wrong, err)
 			}
 		}

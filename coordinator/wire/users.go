@@ -3,6 +3,7 @@ package wire
 import (
 	"encoding/binary"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -53,8 +54,8 @@ func DecodeUserRequest(b []byte) (UserRequest, error) {
 
 // Append appends the request's encoding.
 func (r UserRequest) Append(dst []byte) []byte {
-	dst = kv.AppendString(append(dst, Version, byte(r.Op)), r.Name)
-	return kv.AppendGrants(kv.AppendBool(append(dst, byte(r.Secret)), r.Regrants), r.Grants)
+	dst = codec.AppendString(append(dst, Version, byte(r.Op)), r.Name)
+	return codec.AppendGrants(codec.AppendBool(append(dst, byte(r.Secret)), r.Regrants), r.Grants)
 }
 
 // A UserAnswer is
@@ -82,11 +83,11 @@ func DecodeUserAnswer(b []byte) (UserAnswer, error) {
 
 // Append appends the answer's encoding.
 func (a UserAnswer) Append(dst []byte) []byte {
-	dst = kv.AppendString(a.appendVerdict(append(dst, Version)), a.Secret)
+	dst = codec.AppendString(a.appendVerdict(append(dst, Version)), a.Secret)
 	dst = binary.AppendUvarint(dst, uint64(len(a.Users)))
 	for i := range a.Users {
-		dst = kv.AppendBool(kv.AppendString(dst, a.Users[i].Name), a.Users[i].Secret)
-		dst = kv.AppendGrants(dst, a.Users[i].Grants)
+		dst = codec.AppendBool(codec.AppendString(dst, a.Users[i].Name), a.Users[i].Secret)
+		dst = codec.AppendGrants(dst, a.Users[i].Grants)
 	}
 	return dst
 }

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -19,8 +20,8 @@ type Verdict struct {
 func (v Verdict) GetVerdict() Verdict { return v }
 
 func (v *Verdict) appendVerdict(dst []byte) []byte {
-	dst = kv.AppendString(append(dst, byte(v.Status)), string(v.Leader))
-	return kv.AppendString(append(dst, byte(v.Code)), v.Detail)
+	dst = codec.AppendString(append(dst, byte(v.Status)), string(v.Leader))
+	return codec.AppendString(append(dst, byte(v.Code)), v.Detail)
 }
 
 // nameCache has the first names of nodes in a message, so that each is allocated only once.
@@ -40,7 +41,7 @@ func (c *nameCache) intern(name []byte) sharding.NodeID {
 
 // decodeVerdict refuses an unknown status: if callers took it for "not proposed", they would send a
 // write again.
-func decodeVerdict(d *kv.Decoder, names *nameCache) Verdict {
+func decodeVerdict(d *codec.Decoder, names *nameCache) Verdict {
 	v := Verdict{Status: Status(d.U8()), Leader: names.intern(d.Bytes())}
 	v.Code, v.Detail = kv.Code(d.U8()), d.String()
 	if v.Status > StatusRefused || v.Status == StatusRefused && v.Code == kv.CodeOK {
@@ -50,7 +51,7 @@ func decodeVerdict(d *kv.Decoder, names *nameCache) Verdict {
 }
 
 // decodeMetaVerdict also refuses StatusStaleMap, which is only for parts of batches.
-func decodeMetaVerdict(d *kv.Decoder) Verdict {
+func decodeMetaVerdict(d *codec.Decoder) Verdict {
 	v := decodeVerdict(d, new(nameCache))
 	if v.Status == StatusStaleMap {
 		d.Fail("status %d of the meta group", v.Status)

@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -61,7 +62,7 @@ func TestStrangeMessagesAreMalformed(t *testing.T) {
 		{"node status 2", "01 02 00 01 00", decodeNodeAnswer},
 		{"nodes refused with no code", "01 03 00 00 00", decodeNodeAnswer},
 	} {
-		if got, err := c.decode(golden(t, c.bytes)); !errors.Is(err, kv.ErrMalformed) {
+		if got, err := c.decode(golden(t, c.bytes)); !errors.Is(err, codec.ErrMalformed) {
 			t.Errorf("%s is read as %+v, %v", c.name, got, err)
 		}
 	}
@@ -100,7 +101,7 @@ func TestAnswerWriterTakesBack(t *testing.T) {
 	if value, version, found := items.Next(); string(value) != "value" || version != 5 || !found {
 		t.Errorf("the first item is %q of %d, %v", value, version, found)
 	}
-	if err := items.Finish(); !errors.Is(err, kv.ErrMalformed) {
+	if err := items.Finish(); !errors.Is(err, codec.ErrMalformed) {
 		t.Errorf("an item is left over: %v", err)
 	}
 	if value, version, found := items.Next(); value != nil || version != 0 || found {
@@ -119,12 +120,12 @@ func TestStrangeItemsAreMalformed(t *testing.T) {
 		for range items.Count() {
 			items.Next()
 		}
-		if err := items.Finish(); !errors.Is(err, kv.ErrMalformed) {
+		if err := items.Finish(); !errors.Is(err, codec.ErrMalformed) {
 			t.Errorf("items %q are read: %v", b, err)
 		}
 	}
 	for _, b := range []string{"", "00", "01 61 0000000000000001", "01 01 61 0000000000000001 00", "ffffff7f 01 61"} {
-		if page, err := ReadPage(&PartAnswer{Items: golden(t, b)}, Filter{}); !errors.Is(err, kv.ErrMalformed) {
+		if page, err := ReadPage(&PartAnswer{Items: golden(t, b)}, Filter{}); !errors.Is(err, codec.ErrMalformed) {
 			t.Errorf("keys %q are read: %+v, %v", b, page, err)
 		}
 	}
@@ -179,14 +180,14 @@ func TestHostileCountsAllocateLittle(t *testing.T) {
 		}
 		full := append(golden(t, h.bytes), many(maxItems+1, h.item)...)
 		var err error
-		if n := allocated(func() { _, err = h.decode(full) }); n > little || !errors.Is(err, kv.ErrMalformed) {
+		if n := allocated(func() { _, err = h.decode(full) }); n > little || !errors.Is(err, codec.ErrMalformed) {
 			t.Errorf("%d %s allocate %d bytes: %v", maxItems+1, h.name, n, err)
 		}
 	}
 	// The limit applies to the whole message, not to each part.
 	request := append(golden(t, "01 0000000000000009 01 00 0000000000000007 02 00000001"), many(maxItems, "00")...)
 	request = append(append(request, golden(t, "00000002")...), many(1, "00")...)
-	if _, err := DecodeRequest(request); !errors.Is(err, kv.ErrMalformed) {
+	if _, err := DecodeRequest(request); !errors.Is(err, codec.ErrMalformed) {
 		t.Errorf("%d keys in two parts: %v", maxItems+1, err)
 	}
 	if _, err := DecodeBatchRequest(append(golden(t, "01 01 0000000000000007"), many(maxItems, "00")...)); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -43,17 +44,17 @@ func AddUsersCommands(accounts map[string]*Account) (commands [][]byte, err erro
 		return nil, fmt.Errorf("%w: users with %d bytes of names and roles, at most %d are allowed", kv.ErrTooLarge, len(table), maxUserBytes)
 	}
 	for i, piece := range pieces[:last] {
-		commands = append(commands, kv.AppendBytes(append(kv.AppendHeader(nil, kv.KindUsersPiece), byte(i)), piece))
+		commands = append(commands, codec.AppendBytes(append(codec.AppendHeader(nil, codec.KindUsersPiece), byte(i)), piece))
 	}
-	add := binary.BigEndian.AppendUint64(append(kv.AppendHeader(nil, kv.KindAddUsers), byte(last)), xxhash.Sum64(table))
-	return append(commands, kv.AppendBytes(add, pieces[last])), nil
+	add := binary.BigEndian.AppendUint64(append(codec.AppendHeader(nil, codec.KindAddUsers), byte(last)), xxhash.Sum64(table))
+	return append(commands, codec.AppendBytes(add, pieces[last])), nil
 }
 
 func usersPieceKey(number uint8) []byte {
 	return layout.NumberedKey(sharding.Meta, tagUsersPiece, uint64(number))
 }
 
-func storeUsersPiece(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+func storeUsersPiece(b *pebble.Batch, body *codec.Decoder) (Result, error) {
 	number, piece := body.U8(), body.Bytes()
 	if number >= maxUsersPieces {
 		body.Fail("piece %d of a table of users, want less than %d", number, maxUsersPieces)
@@ -64,7 +65,7 @@ func storeUsersPiece(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 	return Result{}, b.Set(usersPieceKey(number), piece, nil)
 }
 
-func (s *State) addUsers(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+func (s *State) addUsers(b *pebble.Batch, body *codec.Decoder) (Result, error) {
 	pieces := int(body.U8())
 	sum := body.U64()
 	rest := body.Bytes()

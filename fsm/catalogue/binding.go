@@ -9,7 +9,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/bucketid"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -42,10 +42,10 @@ func (b Binding) append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, b.Handle)
 	dst = binary.BigEndian.AppendUint64(dst, b.Origin)
 	dst = binary.BigEndian.AppendUint64(dst, b.Predecessor)
-	return kv.AppendString(kv.AppendString(dst, b.KeptFrom), b.LostName)
+	return codec.AppendString(codec.AppendString(dst, b.KeptFrom), b.LostName)
 }
 
-func decodeBinding(d *kv.Decoder) Binding {
+func decodeBinding(d *codec.Decoder) Binding {
 	return Binding{Handle: d.U64(), Origin: d.U64(), Predecessor: d.U64(), KeptFrom: d.String(), LostName: d.String()}
 }
 
@@ -57,7 +57,7 @@ func readBinding(from pebble.Reader, id uint64) (Binding, error) {
 		first := bucketid.Handle(id, bucketid.FirstGeneration)
 		return Binding{Handle: first, Origin: first}, err
 	}
-	d := kv.NewDecoder(row)
+	d := codec.NewDecoder(row)
 	b := decodeBinding(d)
 	if err := d.Finish(); err != nil {
 		return Binding{}, fmt.Errorf("fsm: the binding of bucket %d: %w", id, err)
@@ -78,4 +78,4 @@ func BindingOf(from pebble.Reader, name string) (Binding, error) {
 type Fence = layout.Fence
 
 // DecodeFence reads what Fence.Append has encoded.
-func DecodeFence(d *kv.Decoder) Fence { return layout.DecodeFence(d) }
+func DecodeFence(d *codec.Decoder) Fence { return layout.DecodeFence(d) }

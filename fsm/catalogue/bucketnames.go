@@ -8,11 +8,11 @@ import (
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/bucketid"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
-// Requests name buckets by their ids, but users have roles for names. So from kv.ChangesVersion on,
+// Requests name buckets by their ids, but users have roles for names. So from codec.ChangesVersion on,
 // the catalogue also has a row with the name of each id. If the bucket is deleted, the row stays
 // until the last shard has dropped it, because until then the bucket can be read.
 
@@ -36,7 +36,7 @@ func BucketName(from pebble.Reader, handle uint64) (string, error) {
 // about the plain handle of contents that have returned to their name.
 func Refuses(from pebble.Reader, lastBucket, handle uint64) (bool, error) {
 	id := bucketid.Of(handle)
-	if version, err := readVersion(from); err != nil || version < kv.ChangesVersion || id&^sharding.HashTags > lastBucket {
+	if version, err := readVersion(from); err != nil || version < codec.ChangesVersion || id&^sharding.HashTags > lastBucket {
 		return false, err
 	}
 	if name, err := pebblerow.Get(from, bucketNameKey(id)); err != nil || name == nil {
@@ -55,14 +55,14 @@ func Refuses(from pebble.Reader, lastBucket, handle uint64) (bool, error) {
 // nameBucket records the name of a new bucket, unless the cluster has an older version: then other
 // replicas may run a program that does not record it.
 func (s *State) nameBucket(b *pebble.Batch, id uint64, name string) error {
-	if s.Version < kv.ChangesVersion {
+	if s.Version < codec.ChangesVersion {
 		return nil
 	}
 	return b.Set(bucketNameKey(id), []byte(name), nil)
 }
 
 // nameBuckets records the names of all buckets when the cluster's version rises to
-// kv.ChangesVersion.
+// codec.ChangesVersion.
 func nameBuckets(b *pebble.Batch) error {
 	ids, err := BucketIDs(b) // read all of them first, because the batch must not change during the iteration
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -84,7 +85,7 @@ func AllDropping(from pebble.Reader) (all []Dropping, err error) {
 func droppingKey(id uint64) []byte { return layout.NumberedKey(sharding.Meta, tagDropping, id) }
 
 func (d *Dropping) append(dst []byte) []byte {
-	dst = kv.AppendString(dst, d.Name)
+	dst = codec.AppendString(dst, d.Name)
 	dst = binary.AppendUvarint(dst, uint64(len(d.Shards)))
 	for _, s := range d.Shards {
 		dst = binary.BigEndian.AppendUint32(dst, uint32(s))
@@ -96,7 +97,7 @@ func decodeDropping(id string, row []byte) (Dropping, error) {
 	if len(id) != 8 {
 		return Dropping{}, fmt.Errorf("the row of a dropped bucket is named by %d bytes, want 8", len(id))
 	}
-	body := kv.NewDecoder(row)
+	body := codec.NewDecoder(row)
 	d := Dropping{Bucket: binary.BigEndian.Uint64([]byte(id)), Name: body.String()}
 	d.Shards = make([]sharding.Shard, body.Count(4))
 	for i := range d.Shards {
@@ -114,18 +115,18 @@ func decodeDropping(id string, row []byte) (Dropping, error) {
 //
 //	create-bucket  name string
 func AppendCreateBucket(dst []byte, name string) []byte {
-	return kv.AppendString(kv.AppendHeader(dst, kv.KindCreateBucket), name)
+	return codec.AppendString(codec.AppendHeader(dst, codec.KindCreateBucket), name)
 }
 
 // AppendMakeBucket is AppendCreateBucket with options.
 //
 //	make-bucket, make-ordered  name string · hash tags u8
 func AppendMakeBucket(dst []byte, name string, o kv.BucketOptions) []byte {
-	kind := kv.KindMakeBucket
+	kind := codec.KindMakeBucket
 	if o.Ordered {
-		kind = kv.KindMakeOrdered
+		kind = codec.KindMakeOrdered
 	}
-	return kv.AppendBool(kv.AppendString(kv.AppendHeader(dst, kind), name), o.HashTags)
+	return codec.AppendBool(codec.AppendString(codec.AppendHeader(dst, kind), name), o.HashTags)
 }
 
 // AppendNumbered appends a command that applies another one, which creates a bucket. The bucket gets the given number
@@ -134,16 +135,16 @@ func AppendMakeBucket(dst []byte, name string, o kv.BucketOptions) []byte {
 //
 //	create-numbered  number u64 · command
 func AppendNumbered(dst []byte, number uint64, command []byte) []byte {
-	return append(binary.BigEndian.AppendUint64(kv.AppendHeader(dst, kv.KindNumbered), number), command...)
+	return append(binary.BigEndian.AppendUint64(codec.AppendHeader(dst, codec.KindNumbered), number), command...)
 }
 
-func (s *State) numbered(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+func (s *State) numbered(b *pebble.Batch, body *codec.Decoder) (Result, error) {
 	number := body.U64()
-	kind, inner, err := kv.Header(body.Rest())
+	kind, inner, err := codec.Header(body.Rest())
 	if err = errors.Join(body.Err(), err); err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}
-	creates := kind == kv.KindCreateBucket || kind == kv.KindMakeBucket || kind == kv.KindMakeOrdered || kind == kv.KindOnce
+	creates := kind == codec.KindCreateBucket || kind == codec.KindMakeBucket || kind == codec.KindMakeOrdered || kind == codec.KindOnce
 	if !creates || number >= kv.ReceiptsBucket {
 		return Result{Err: fmt.Errorf("%w: command kind %d with bucket number %d", kv.ErrInvalid, kind, number)}, nil
 	}
@@ -152,9 +153,9 @@ func (s *State) numbered(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 	return s.Apply(b, s.index, kind, inner)
 }
 
-func (s *State) createBucket(b *pebble.Batch, kind kv.Kind, body *kv.Decoder) (Result, error) {
+func (s *State) createBucket(b *pebble.Batch, kind codec.Kind, body *codec.Decoder) (Result, error) {
 	name := body.String()
-	tagged := kind != kv.KindCreateBucket && body.Bool()
+	tagged := kind != codec.KindCreateBucket && body.Bool()
 	if err := checkName(body, name); err != nil {
 		return Result{Err: err}, nil
 	}
@@ -180,7 +181,7 @@ func (s *State) createBucket(b *pebble.Batch, kind kv.Kind, body *kv.Decoder) (R
 	if err := s.nameBucket(b, id, name); err != nil {
 		return Result{}, err
 	}
-	if kind == kv.KindMakeOrdered {
+	if kind == codec.KindMakeOrdered {
 		if err := putOrder(b, Order{Bucket: id, Since: s.index, Ordered: true}); err != nil {
 			return Result{}, err
 		}
@@ -190,7 +191,7 @@ func (s *State) createBucket(b *pebble.Batch, kind kv.Kind, body *kv.Decoder) (R
 
 // checkName returns an error if a decoded command is cut short or has trailing bytes, or if the
 // bucket name is invalid.
-func checkName(body *kv.Decoder, name string) error {
+func checkName(body *codec.Decoder, name string) error {
 	if err := body.Finish(); err != nil {
 		return logentry.Invalid(err)
 	}
@@ -204,11 +205,11 @@ func checkName(body *kv.Decoder, name string) error {
 //
 //	delete-bucket  name string · id u64
 func AppendDeleteBucket(dst []byte, name string, id uint64) []byte {
-	dst = kv.AppendString(kv.AppendHeader(dst, kv.KindDeleteBucket), name)
+	dst = codec.AppendString(codec.AppendHeader(dst, codec.KindDeleteBucket), name)
 	return binary.BigEndian.AppendUint64(dst, id)
 }
 
-func (s *State) deleteBucket(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+func (s *State) deleteBucket(b *pebble.Batch, body *codec.Decoder) (Result, error) {
 	name, want := body.String(), body.U64()
 	if err := checkName(body, name); err != nil {
 		return Result{Err: err}, nil
@@ -251,11 +252,11 @@ func (s *State) discardBucket(b *pebble.Batch, id uint64, name string) error {
 //
 //	dropped  bucket u64 · shard u32
 func AppendDropped(dst []byte, bucket uint64, shard sharding.Shard) []byte {
-	dst = binary.BigEndian.AppendUint64(kv.AppendHeader(dst, kv.KindDropped), bucket)
+	dst = binary.BigEndian.AppendUint64(codec.AppendHeader(dst, codec.KindDropped), bucket)
 	return binary.BigEndian.AppendUint32(dst, uint32(shard))
 }
 
-func (s *State) dropped(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+func (s *State) dropped(b *pebble.Batch, body *codec.Decoder) (Result, error) {
 	bucket, shard := body.U64(), sharding.Shard(body.U32())
 	if err := body.Finish(); err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil

@@ -6,37 +6,38 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
 // AppendRegroup appends the command that makes the cluster place its shards in copysets (sharding.Map.WithCopysets).
-// It can be repeated. It fails with kv.ErrInvalid before format version kv.CopysetsVersion.
+// It can be repeated. It fails with kv.ErrInvalid before format version codec.CopysetsVersion.
 //
 //	regroup  (nothing)
-func AppendRegroup(dst []byte) []byte { return kv.AppendHeader(dst, kv.KindRegroup) }
+func AppendRegroup(dst []byte) []byte { return codec.AppendHeader(dst, codec.KindRegroup) }
 
-func (s *State) regroup(b *pebble.Batch, body *kv.Decoder) (Result, error) {
-	if s.Map == nil || s.Version < kv.CopysetsVersion {
-		return Result{Err: fmt.Errorf("%w: copysets before the cluster has format version %d", kv.ErrInvalid, kv.CopysetsVersion)}, nil
+func (s *State) regroup(b *pebble.Batch, body *codec.Decoder) (Result, error) {
+	if s.Map == nil || s.Version < codec.CopysetsVersion {
+		return Result{Err: fmt.Errorf("%w: copysets before the cluster has format version %d", kv.ErrInvalid, codec.CopysetsVersion)}, nil
 	}
-	return s.changeMap(b, body, func(m *sharding.Map, _ *kv.Decoder) (*sharding.Map, error) {
+	return s.changeMap(b, body, func(m *sharding.Map, _ *codec.Decoder) (*sharding.Map, error) {
 		return m.WithCopysets()
 	})
 }
 
 // AppendGathered appends the command that ends gathering (sharding.Map.WithGathered). If data shards are moving and
 // no node is leaving, the map becomes State.BeforeHeal unless there is one already. The command can be repeated.
-// It fails with kv.ErrInvalid before format version kv.GatheredVersion, and in a cluster without copysets.
+// It fails with kv.ErrInvalid before format version codec.GatheredVersion, and in a cluster without copysets.
 //
 //	gathered  (nothing)
-func AppendGathered(dst []byte) []byte { return kv.AppendHeader(dst, kv.KindGathered) }
+func AppendGathered(dst []byte) []byte { return codec.AppendHeader(dst, codec.KindGathered) }
 
-func (s *State) gathered(b *pebble.Batch, body *kv.Decoder) (Result, error) {
-	if s.Map == nil || s.Version < kv.GatheredVersion || !s.Map.UsesCopysets() {
-		return Result{Err: fmt.Errorf("%w: ending the gathering of shards needs copysets and format version %d", kv.ErrInvalid, kv.GatheredVersion)}, nil
+func (s *State) gathered(b *pebble.Batch, body *codec.Decoder) (Result, error) {
+	if s.Map == nil || s.Version < codec.GatheredVersion || !s.Map.UsesCopysets() {
+		return Result{Err: fmt.Errorf("%w: ending the gathering of shards needs copysets and format version %d", kv.ErrInvalid, codec.GatheredVersion)}, nil
 	}
-	result, err := s.changeMap(b, body, func(m *sharding.Map, _ *kv.Decoder) (*sharding.Map, error) {
+	result, err := s.changeMap(b, body, func(m *sharding.Map, _ *codec.Decoder) (*sharding.Map, error) {
 		if m.Gathered() {
 			return m, nil
 		}
@@ -54,7 +55,7 @@ func (s *State) gathered(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 // zone changes no set.
 func (s *State) zoneChangesSets(id sharding.NodeID, zone string) bool {
 	inherits := slices.ContainsFunc(s.Map.Nodes, func(n sharding.Node) bool { return n.Heir == id && s.Zones[n.ID] == zone })
-	return s.Version >= kv.GatheredVersion && s.Map.Gathered() && s.Zones[id] != zone && !inherits
+	return s.Version >= codec.GatheredVersion && s.Map.Gathered() && s.Zones[id] != zone && !inherits
 }
 
 // expireBeforeHeal deletes State.BeforeHeal once all replicas have returned, or gathering has resumed.

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -25,7 +26,7 @@ func TestRegroup(t *testing.T) {
 	}{
 		{"found", catalogue.AppendInit(nil, testMap(t)), nil, false},
 		{"before the rise", regroup, kv.ErrInvalid, false},
-		{"rise", catalogue.AppendRise(nil, kv.CopysetsVersion, 1), nil, false},
+		{"rise", catalogue.AppendRise(nil, codec.CopysetsVersion, 1), nil, false},
 		{"with a body", append(catalogue.AppendRegroup(nil), 0), kv.ErrInvalid, false},
 		{"regroup", regroup, nil, true},
 		{"again", regroup, nil, true},
@@ -58,10 +59,10 @@ func TestTheMapBeforeAHealIsKeptUntilTheReplicasReturn(t *testing.T) {
 		kept     uint64 // the epoch of the kept map
 	}{
 		{"found", catalogue.AppendInit(nil, first), nil, false, 0},
-		{"an older format", catalogue.AppendRise(nil, kv.GatheredVersion-1, 1), nil, false, 0},
+		{"an older format", catalogue.AppendRise(nil, codec.GatheredVersion-1, 1), nil, false, 0},
 		{"regroup", catalogue.AppendRegroup(nil), nil, false, 0},
 		{"before the rise", gathered, kv.ErrInvalid, false, 0},
-		{"rise", catalogue.AppendRise(nil, kv.GatheredVersion, 2), nil, false, 0},
+		{"rise", catalogue.AppendRise(nil, codec.GatheredVersion, 2), nil, false, 0},
 		{"with a body", append(catalogue.AppendGathered(nil), 0), kv.ErrInvalid, false, 0},
 		{"at rest", gathered, nil, true, 0},
 		{"heal", catalogue.AppendMove(nil, 3, heal), nil, true, 0},

@@ -34,10 +34,10 @@
 //
 // A new command for the catalogue touches three files:
 //
-//  1. kv/kind.go gets its kind and its name. Use a number after KindEndSwitch, and add it to CheckKnown.
+//  1. internal/codec/kind.go gets its kind and its name. Use a number after KindEndSwitch, and add it to CheckKnown.
 //  2. The file of its subject, from the list above, gets the functions that encode and apply it.
 //  3. state.go gets a case in State.Apply. A command that only changes the map goes into mapChanges in nodes.go instead.
 //
 // Nodes stop at a kind that they do not know. So a leader may propose it only once the cluster has a format version
-// that includes it (kv/version.go). fsm/doc.go has the same list for the commands of data shards.
+// that includes it (internal/codec/version.go). fsm/doc.go has the same list for the commands of data shards.
 package catalogue

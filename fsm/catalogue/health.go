@@ -7,6 +7,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/kv"
 )
@@ -17,15 +18,15 @@ import (
 //
 //	health  view (health.View)
 func AppendHealth(dst []byte, next health.View) []byte {
-	return next.Append(kv.AppendHeader(dst, kv.KindHealth))
+	return next.Append(codec.AppendHeader(dst, codec.KindHealth))
 }
 
-func (s *State) changeHealth(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+func (s *State) changeHealth(b *pebble.Batch, body *codec.Decoder) (Result, error) {
 	next, err := health.Decode(body.Rest())
 	switch {
 	case err != nil:
-	case s.Map == nil || s.Version < kv.HealthVersion:
-		err = fmt.Errorf("the nodes' health before the cluster has format version %d", kv.HealthVersion)
+	case s.Map == nil || s.Version < codec.HealthVersion:
+		err = fmt.Errorf("the nodes' health before the cluster has format version %d", codec.HealthVersion)
 	case next.Version != s.Health.Version:
 		return Result{Err: fmt.Errorf("%w: the nodes' health has changed meanwhile", kv.ErrConflict)}, nil
 	default:

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -36,7 +37,7 @@ func TestHealth(t *testing.T) {
 	}{
 		{"found", catalogue.AppendInit(nil, testMap(t)), nil, "0 [] []"},
 		{"before the rise", set(0, nodes{"n1": slow}), kv.ErrInvalid, "0 [] []"},
-		{"rise", catalogue.AppendRise(nil, kv.HealthVersion, 1), nil, "0 [] []"},
+		{"rise", catalogue.AppendRise(nil, codec.HealthVersion, 1), nil, "0 [] []"},
 		{"add", catalogue.AppendAddNode(nil, sharding.Node{ID: "n3", Storage: 13, Addr: "c:3"}), nil, "0 [] []"},
 		{"a majority at once", set(0, nodes{"n1": slow, "n3": drained}), kv.ErrInvalid, "0 [] []"},
 		{"a member and a stranger", set(0, nodes{"n3": drained, "n9": down}), nil, "6 [n3] []"},

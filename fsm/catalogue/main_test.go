@@ -14,8 +14,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -148,7 +148,7 @@ func dump(t testing.TB, s *fsm.Store) (rows []string) {
 	)
 	for frames := snapshotOf(t, catalogueOf(t, s))[headerBytes:]; frames[0] == blockFrame; {
 		end := frameHeadBytes + binary.BigEndian.Uint32(frames[1:])
-		for block := kv.NewDecoder(frames[frameHeadBytes:end]); block.Left() > 0; {
+		for block := codec.NewDecoder(frames[frameHeadBytes:end]); block.Left() > 0; {
 			key, value := block.Bytes(), block.Bytes()
 			testkit.Must(t, block.Err())
 			rows = append(rows, fmt.Sprintf("%08x%x = %x", uint32(sharding.Meta), key, value))

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -19,25 +20,25 @@ import (
 
 // mapChange returns the map that a command makes of m, or m itself if nothing changes. If the
 // command is malformed, which changeMap checks, it may return anything.
-type mapChange func(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error)
+type mapChange func(m *sharding.Map, body *codec.Decoder) (*sharding.Map, error)
 
-var mapChanges = map[kv.Kind]mapChange{
-	kv.KindNodeAddr:    nodeChange(refuseNode),
-	kv.KindAddNode:     nodeChange(addNode),
-	kv.KindRemoveNode:  removeNode,
-	kv.KindReplaceNode: nodeChange(replaceNode),
-	kv.KindForgetNode:  forgetNode,
-	kv.KindMove:        shardChange(move),
-	kv.KindMoved:       shardChange(completeMove),
-	kv.KindAbort:       shardChange(abortMove),
+var mapChanges = map[codec.Kind]mapChange{
+	codec.KindNodeAddr:    nodeChange(refuseNode),
+	codec.KindAddNode:     nodeChange(addNode),
+	codec.KindRemoveNode:  removeNode,
+	codec.KindReplaceNode: nodeChange(replaceNode),
+	codec.KindForgetNode:  forgetNode,
+	codec.KindMove:        shardChange(move),
+	codec.KindMoved:       shardChange(completeMove),
+	codec.KindAbort:       shardChange(abortMove),
 }
 
-func (s *State) changeMap(b *pebble.Batch, body *kv.Decoder, change mapChange) (Result, error) {
+func (s *State) changeMap(b *pebble.Batch, body *codec.Decoder, change mapChange) (Result, error) {
 	m, err := change(s.Map, body)
 	if malformed := body.Finish(); malformed != nil {
 		err = malformed
 	}
-	if err == nil && m != s.Map && s.Version < kv.GrowthVersion {
+	if err == nil && m != s.Map && s.Version < codec.GrowthVersion {
 		err = checkOlderLimits(s.Map, m)
 	}
 	switch {
@@ -53,7 +54,7 @@ func (s *State) changeMap(b *pebble.Batch, body *kv.Decoder, change mapChange) (
 	return Result{}, s.setMap(b, m)
 }
 
-// checkOlderLimits refuses a change of the map that programs before kv.GrowthVersion refuse.
+// checkOlderLimits refuses a change of the map that programs before codec.GrowthVersion refuse.
 func checkOlderLimits(before, m *sharding.Map) error {
 	var what string
 	switch g := m.Splitting(); {
@@ -66,7 +67,7 @@ func checkOlderLimits(before, m *sharding.Map) error {
 	default:
 		return nil
 	}
-	return fmt.Errorf("%s before the cluster has format version %d", what, kv.GrowthVersion)
+	return fmt.Errorf("%s before the cluster has format version %d", what, codec.GrowthVersion)
 }
 
 // maxAddrBytes is the maximum length of a node's address: 253 bytes for a host name and five for a
@@ -74,16 +75,16 @@ func checkOlderLimits(before, m *sharding.Map) error {
 const maxAddrBytes = 253 + 1 + 5
 
 // appendNode appends a command about a node: id string · storage u64 · its address or zone string.
-func appendNode(dst []byte, kind kv.Kind, id sharding.NodeID, storage uint64, value string) []byte {
-	dst = kv.AppendString(kv.AppendHeader(dst, kind), string(id))
+func appendNode(dst []byte, kind codec.Kind, id sharding.NodeID, storage uint64, value string) []byte {
+	dst = codec.AppendString(codec.AppendHeader(dst, kind), string(id))
 	dst = binary.BigEndian.AppendUint64(dst, storage)
-	return kv.AppendString(dst, value)
+	return codec.AppendString(dst, value)
 }
 
 // nodeChange returns the change for a command with a node and its address. For a member with the same data
 // directory, it records the address. For any other node, onUnknown decides.
 func nodeChange(onUnknown func(*sharding.Map, sharding.Node) (*sharding.Map, error)) mapChange {
-	return func(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
+	return func(m *sharding.Map, body *codec.Decoder) (*sharding.Map, error) {
 		n := sharding.Node{ID: sharding.NodeID(body.String()), Storage: body.U64(), Addr: body.String()}
 		switch known, ok := m.Node(n.ID); {
 		case n.Addr == "" || len(n.Addr) > maxAddrBytes:
@@ -104,7 +105,7 @@ func nodeChange(onUnknown func(*sharding.Map, sharding.Node) (*sharding.Map, err
 //
 //	node-addr  id string · storage u64 · addr string
 func AppendNodeAddr(dst []byte, id sharding.NodeID, storage uint64, addr string) []byte {
-	return appendNode(dst, kv.KindNodeAddr, id, storage, addr)
+	return appendNode(dst, codec.KindNodeAddr, id, storage, addr)
 }
 
 func refuseNode(m *sharding.Map, n sharding.Node) (*sharding.Map, error) {
@@ -120,7 +121,7 @@ func refuseNode(m *sharding.Map, n sharding.Node) (*sharding.Map, error) {
 //
 //	add-node  id string · storage u64 · addr string
 func AppendAddNode(dst []byte, n sharding.Node) []byte {
-	return appendNode(dst, kv.KindAddNode, n.ID, n.Storage, n.Addr)
+	return appendNode(dst, codec.KindAddNode, n.ID, n.Storage, n.Addr)
 }
 
 func addNode(m *sharding.Map, n sharding.Node) (*sharding.Map, error) {
@@ -136,7 +137,7 @@ func addNode(m *sharding.Map, n sharding.Node) (*sharding.Map, error) {
 //
 //	replace-node  id string · storage u64 · addr string
 func AppendReplaceNode(dst []byte, id sharding.NodeID, storage uint64, addr string) []byte {
-	return appendNode(dst, kv.KindReplaceNode, id, storage, addr)
+	return appendNode(dst, codec.KindReplaceNode, id, storage, addr)
 }
 
 func replaceNode(m *sharding.Map, n sharding.Node) (*sharding.Map, error) {
@@ -149,11 +150,11 @@ func replaceNode(m *sharding.Map, n sharding.Node) (*sharding.Map, error) {
 //
 //	remove-node  id string · heir string
 func AppendRemoveNode(dst []byte, id, heir sharding.NodeID) []byte {
-	dst = kv.AppendString(kv.AppendHeader(dst, kv.KindRemoveNode), string(id))
-	return kv.AppendString(dst, string(heir))
+	dst = codec.AppendString(codec.AppendHeader(dst, codec.KindRemoveNode), string(id))
+	return codec.AppendString(dst, string(heir))
 }
 
-func removeNode(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
+func removeNode(m *sharding.Map, body *codec.Decoder) (*sharding.Map, error) {
 	id, heir := sharding.NodeID(body.String()), sharding.NodeID(body.String())
 	if n, ok := m.Node(id); ok && n.Leaving && n.Heir == heir {
 		return m, nil
@@ -167,10 +168,10 @@ func removeNode(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
 //
 //	forget-node  id string
 func AppendForgetNode(dst []byte, id sharding.NodeID) []byte {
-	return kv.AppendString(kv.AppendHeader(dst, kv.KindForgetNode), string(id))
+	return codec.AppendString(codec.AppendHeader(dst, codec.KindForgetNode), string(id))
 }
 
-func forgetNode(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
+func forgetNode(m *sharding.Map, body *codec.Decoder) (*sharding.Map, error) {
 	id := sharding.NodeID(body.String())
 	if _, ok := m.Node(id); !ok {
 		return m, nil
@@ -179,15 +180,15 @@ func forgetNode(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
 }
 
 // appendAt appends the start of a command about a move or a split: epoch u64 · shard u32.
-func appendAt(dst []byte, kind kv.Kind, epoch uint64, shard sharding.Shard) []byte {
-	dst = binary.BigEndian.AppendUint64(kv.AppendHeader(dst, kind), epoch)
+func appendAt(dst []byte, kind codec.Kind, epoch uint64, shard sharding.Shard) []byte {
+	dst = binary.BigEndian.AppendUint64(codec.AppendHeader(dst, kind), epoch)
 	return binary.BigEndian.AppendUint32(dst, uint32(shard))
 }
 
 // shardChange returns the change for a command that appendAt began; change reads the rest. It returns
 // kv.ErrConflict if the command was decided on another map.
-func shardChange(change func(*sharding.Map, sharding.Shard, *kv.Decoder) (*sharding.Map, error)) mapChange {
-	return func(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
+func shardChange(change func(*sharding.Map, sharding.Shard, *codec.Decoder) (*sharding.Map, error)) mapChange {
+	return func(m *sharding.Map, body *codec.Decoder) (*sharding.Map, error) {
 		epoch, shard := body.U64(), sharding.Shard(body.U32())
 		next, err := change(m, shard, body) // even after a conflict, because changeMap refuses unread bytes
 		if epoch != m.Epoch {
@@ -202,11 +203,11 @@ func shardChange(change func(*sharding.Map, sharding.Shard, *kv.Decoder) (*shard
 //
 //	move  epoch u64 · shard u32 · adding string · removing string
 func AppendMove(dst []byte, epoch uint64, mv sharding.Move) []byte {
-	dst = appendAt(dst, kv.KindMove, epoch, mv.Shard)
-	return kv.AppendString(kv.AppendString(dst, string(mv.Adding)), string(mv.Removing))
+	dst = appendAt(dst, codec.KindMove, epoch, mv.Shard)
+	return codec.AppendString(codec.AppendString(dst, string(mv.Adding)), string(mv.Removing))
 }
 
-func move(m *sharding.Map, shard sharding.Shard, body *kv.Decoder) (*sharding.Map, error) {
+func move(m *sharding.Map, shard sharding.Shard, body *codec.Decoder) (*sharding.Map, error) {
 	return m.WithMove(sharding.Move{Shard: shard, Adding: sharding.NodeID(body.String()), Removing: sharding.NodeID(body.String())})
 }
 
@@ -215,10 +216,10 @@ func move(m *sharding.Map, shard sharding.Shard, body *kv.Decoder) (*sharding.Ma
 //
 //	moved  epoch u64 · shard u32
 func AppendMoved(dst []byte, epoch uint64, shard sharding.Shard) []byte {
-	return appendAt(dst, kv.KindMoved, epoch, shard)
+	return appendAt(dst, codec.KindMoved, epoch, shard)
 }
 
-func completeMove(m *sharding.Map, shard sharding.Shard, _ *kv.Decoder) (*sharding.Map, error) {
+func completeMove(m *sharding.Map, shard sharding.Shard, _ *codec.Decoder) (*sharding.Map, error) {
 	return m.WithMoved(shard)
 }
 
@@ -227,9 +228,9 @@ func completeMove(m *sharding.Map, shard sharding.Shard, _ *kv.Decoder) (*shardi
 //
 //	abort  epoch u64 · shard u32
 func AppendAbort(dst []byte, epoch uint64, shard sharding.Shard) []byte {
-	return appendAt(dst, kv.KindAbort, epoch, shard)
+	return appendAt(dst, codec.KindAbort, epoch, shard)
 }
 
-func abortMove(m *sharding.Map, shard sharding.Shard, _ *kv.Decoder) (*sharding.Map, error) {
+func abortMove(m *sharding.Map, shard sharding.Shard, _ *codec.Decoder) (*sharding.Map, error) {
 	return m.WithAbort(shard)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -28,17 +29,17 @@ const MaxResults = 1 << 16
 //
 //	once  token u64 · command
 func AppendOnce(dst []byte, token uint64, command []byte) []byte {
-	return append(binary.BigEndian.AppendUint64(kv.AppendHeader(dst, kv.KindOnce), token), command...)
+	return append(binary.BigEndian.AppendUint64(codec.AppendHeader(dst, codec.KindOnce), token), command...)
 }
 
-func (s *State) once(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+func (s *State) once(b *pebble.Batch, body *codec.Decoder) (Result, error) {
 	token, command := body.U64(), body.Rest()
-	kind, inner, err := kv.Header(command)
+	kind, inner, err := codec.Header(command)
 	if err = errors.Join(body.Err(), err); err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}
 	switch kind {
-	case kv.KindCreateBucket, kv.KindMakeBucket, kv.KindMakeOrdered, kv.KindOrderBucket, kv.KindSetQuota:
+	case codec.KindCreateBucket, codec.KindMakeBucket, codec.KindMakeOrdered, codec.KindOrderBucket, codec.KindSetQuota:
 	default:
 		return Result{Err: fmt.Errorf("%w: command kind %d with a token", kv.ErrInvalid, kind)}, nil
 	}
@@ -48,7 +49,7 @@ func (s *State) once(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 		return Result{}, err
 	}
 	if row != nil {
-		d := kv.NewDecoder(row)
+		d := codec.NewDecoder(row)
 		first := Result{Err: kv.Code(d.U8()).Err(""), Value: d.U64()}
 		return first, d.Finish()
 	}
@@ -71,7 +72,7 @@ func storeResult(b *pebble.Batch, hash []byte, result Result) error {
 	}
 	var position uint64
 	if row != nil {
-		d := kv.NewDecoder(row)
+		d := codec.NewDecoder(row)
 		position = d.U64()
 		if err := d.Finish(); err != nil {
 			return fmt.Errorf("fsm: the position of the next result: %w", err)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -16,7 +17,7 @@ import (
 type Order = layout.Order
 
 // DecodeOrder reads what Order.Append has encoded.
-func DecodeOrder(d *kv.Decoder) Order { return layout.DecodeOrder(d) }
+func DecodeOrder(d *codec.Decoder) Order { return layout.DecodeOrder(d) }
 
 // DecodeOrderRow decodes a row with an Order.
 func DecodeOrderRow(name, row []byte) (Order, error) { return layout.DecodeOrderRow(name, row) }
@@ -47,10 +48,10 @@ func BucketOrder(from pebble.Reader, bucket uint64) (Order, error) {
 //
 //	order-bucket  name string · ordered u8
 func AppendOrderBucket(dst []byte, name string, ordered bool) []byte {
-	return kv.AppendBool(kv.AppendString(kv.AppendHeader(dst, kv.KindOrderBucket), name), ordered)
+	return codec.AppendBool(codec.AppendString(codec.AppendHeader(dst, codec.KindOrderBucket), name), ordered)
 }
 
-func (s *State) orderBucket(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+func (s *State) orderBucket(b *pebble.Batch, body *codec.Decoder) (Result, error) {
 	name, ordered := body.String(), body.Bool()
 	if err := checkName(body, name); err != nil {
 		return Result{Err: err}, nil

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -32,10 +33,10 @@ func Quotas(from pebble.Reader) (map[uint64]int64, error) {
 //
 //	set-quota  name string · bytes u64
 func AppendSetQuota(dst []byte, name string, bytes int64) []byte {
-	return binary.BigEndian.AppendUint64(kv.AppendString(kv.AppendHeader(dst, kv.KindSetQuota), name), uint64(bytes))
+	return binary.BigEndian.AppendUint64(codec.AppendString(codec.AppendHeader(dst, codec.KindSetQuota), name), uint64(bytes))
 }
 
-func (s *State) setQuota(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+func (s *State) setQuota(b *pebble.Batch, body *codec.Decoder) (Result, error) {
 	name, bytes := body.String(), int64(body.U64())
 	if err := checkName(body, name); err != nil {
 		return Result{Err: err}, nil

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -25,8 +26,8 @@ func TestSetReplicas(t *testing.T) {
 	}{
 		{"found", catalogue.AppendInit(nil, first), nil, first.Replicas, 1},
 		{"before the rise", set(1), kv.ErrInvalid, first.Replicas, 1},
-		{"rise", catalogue.AppendRise(nil, kv.ReplicasVersion, 1), nil, first.Replicas, 1},
-		{"lower", []byte{kv.CommandVersion, 52, 1}, nil, 1, 2},
+		{"rise", catalogue.AppendRise(nil, codec.ReplicasVersion, 1), nil, first.Replicas, 1},
+		{"lower", []byte{codec.CommandVersion, 52, 1}, nil, 1, 2},
 		{"again", set(1), nil, 1, 2},
 		{"none", set(0), kv.ErrInvalid, 1, 2},
 		{"a longer body", append(set(2), 0), kv.ErrInvalid, 1, 2},

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -37,7 +38,7 @@ func TestSplitsInTheCatalogue(t *testing.T) {
 		{"publish without a cluster", catalogue.AppendPublish(nil, 1, 1, 77), kv.ErrInvalid, nil},
 		{"found", catalogue.AppendInit(nil, first), nil, first},
 		{"reserve with an old format version", catalogue.AppendReserve(nil, 1, 1, 4096), kv.ErrInvalid, nil},
-		{"upgrade", catalogue.AppendRise(nil, kv.SplitsVersion, 1), nil, nil},
+		{"upgrade", catalogue.AppendRise(nil, codec.SplitsVersion, 1), nil, nil},
 		{"publish too early", catalogue.AppendPublish(nil, 1, 1, 77), kv.ErrInvalid, nil},
 		{"reserve by another map", catalogue.AppendReserve(nil, 2, 1, 4096), kv.ErrConflict, nil},
 		{"reserve slots that the shard lacks", catalogue.AppendReserve(nil, 1, 1, 8192), kv.ErrInvalid, nil},
@@ -82,14 +83,14 @@ func TestBucketsAreDeletedDuringASplit(t *testing.T) {
 	} {
 		s := openOn(t, vfs.NewMem())
 		cat := catalogueOf(t, s)
-		run(cat, 1, catalogue.AppendInit(nil, testMap(t)), catalogue.AppendRise(nil, kv.SplitsVersion, 1), catalogue.AppendCreateBucket(nil, "b"))
+		run(cat, 1, catalogue.AppendInit(nil, testMap(t)), catalogue.AppendRise(nil, codec.SplitsVersion, 1), catalogue.AppendCreateBucket(nil, "b"))
 		split := [][]byte{catalogue.AppendReserve(nil, 1, parent, 4096), catalogue.AppendPublish(nil, 2, parent, 77)}
 		for _, command := range c.commands {
 			if len(command) == 0 {
 				command, split = split[0], split[1:]
 			}
 			r := run(cat, cat.Position().Index+1, command)[0]
-			if refused := name == "half dropped during" && kv.KindOf(command) == kv.KindDropped; errors.Is(r.Err, kv.ErrConflict) != refused || r.Err != nil && !refused {
+			if refused := name == "half dropped during" && codec.KindOf(command) == codec.KindDropped; errors.Is(r.Err, kv.ErrConflict) != refused || r.Err != nil && !refused {
 				t.Errorf("%s: command %x: %v", name, command, r.Err)
 			}
 		}

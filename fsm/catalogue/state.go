@@ -10,6 +10,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -117,52 +118,52 @@ func readMap(from pebble.Reader, tag byte) (*sharding.Map, error) {
 //
 // An error in the Result refuses the command on every replica. The returned error is a failure of this store: the
 // caller must stop, and discard both the batch and the State.
-func (s *State) Apply(b *pebble.Batch, index uint64, kind kv.Kind, body *kv.Decoder) (Result, error) {
+func (s *State) Apply(b *pebble.Batch, index uint64, kind codec.Kind, body *codec.Decoder) (Result, error) {
 	s.index = index
 	switch kind {
-	case kv.KindInit:
+	case codec.KindInit:
 		return s.foundCluster(b, body)
-	case kv.KindCreateBucket, kv.KindMakeBucket, kv.KindMakeOrdered:
+	case codec.KindCreateBucket, codec.KindMakeBucket, codec.KindMakeOrdered:
 		return s.createBucket(b, kind, body)
-	case kv.KindOrderBucket:
+	case codec.KindOrderBucket:
 		return s.orderBucket(b, body)
-	case kv.KindSetQuota:
+	case codec.KindSetQuota:
 		return s.setQuota(b, body)
-	case kv.KindNumbered:
+	case codec.KindNumbered:
 		return s.numbered(b, body)
-	case kv.KindOnce:
+	case codec.KindOnce:
 		return s.once(b, body)
-	case kv.KindDeleteBucket:
+	case codec.KindDeleteBucket:
 		return s.deleteBucket(b, body)
-	case kv.KindDropped:
+	case codec.KindDropped:
 		return s.dropped(b, body)
-	case kv.KindBeginSwitch:
+	case codec.KindBeginSwitch:
 		return s.beginSwitch(b, body)
-	case kv.KindEndSwitch:
+	case codec.KindEndSwitch:
 		return s.endSwitch(b, body)
-	case kv.KindNewClient:
+	case codec.KindNewClient:
 		return s.newClient(body), nil
-	case kv.KindRise:
+	case codec.KindRise:
 		return s.raiseVersion(b, body)
-	case kv.KindNodeZone:
+	case codec.KindNodeZone:
 		return s.nodeZone(b, body)
-	case kv.KindHealth:
+	case codec.KindHealth:
 		return s.changeHealth(b, body)
-	case kv.KindGathered:
+	case codec.KindGathered:
 		return s.gathered(b, body)
-	case kv.KindRegroup:
+	case codec.KindRegroup:
 		return s.regroup(b, body)
-	case kv.KindReplicas:
+	case codec.KindReplicas:
 		return s.setReplicas(b, body)
-	case kv.KindReserve:
+	case codec.KindReserve:
 		return s.reserve(b, body)
-	case kv.KindPublish:
+	case codec.KindPublish:
 		return s.publishChild(b, body)
-	case kv.KindAddUser, kv.KindSetUser, kv.KindRemoveUser:
+	case codec.KindAddUser, codec.KindSetUser, codec.KindRemoveUser:
 		return s.changeUser(b, kind, body)
-	case kv.KindUsersPiece:
+	case codec.KindUsersPiece:
 		return storeUsersPiece(b, body)
-	case kv.KindAddUsers:
+	case codec.KindAddUsers:
 		return s.addUsers(b, body)
 	}
 	change := mapChanges[kind]
@@ -180,10 +181,10 @@ func (s *State) Apply(b *pebble.Batch, index uint64, kind kv.Kind, body *kv.Deco
 //
 //	init  map (sharding.Map)
 func AppendInit(dst []byte, m *sharding.Map) []byte {
-	return m.Append(kv.AppendHeader(dst, kv.KindInit))
+	return m.Append(codec.AppendHeader(dst, codec.KindInit))
 }
 
-func (s *State) foundCluster(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+func (s *State) foundCluster(b *pebble.Batch, body *codec.Decoder) (Result, error) {
 	m, err := sharding.DecodeMap(body.Rest())
 	if err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
@@ -219,9 +220,9 @@ func (s *State) setMap(b *pebble.Batch, m *sharding.Map) error {
 // from 1 and are never reused.
 //
 //	new-client  (nothing)
-func AppendNewClient(dst []byte) []byte { return kv.AppendHeader(dst, kv.KindNewClient) }
+func AppendNewClient(dst []byte) []byte { return codec.AppendHeader(dst, codec.KindNewClient) }
 
-func (s *State) newClient(body *kv.Decoder) Result {
+func (s *State) newClient(body *codec.Decoder) Result {
 	if err := body.Finish(); err != nil {
 		return Result{Err: logentry.Invalid(err)}
 	}

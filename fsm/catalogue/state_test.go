@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -103,8 +104,8 @@ func TestCutCatalogueCommandsAreRefused(t *testing.T) {
 }
 
 func needsNewerVersion(command []byte) bool {
-	raisesTooFar := kv.KindOf(command) == kv.KindRise && len(command) > 2 && command[2] > kv.NewestVersion
-	return raisesTooFar || kv.CheckKnown(command) != nil
+	raisesTooFar := codec.KindOf(command) == codec.KindRise && len(command) > 2 && command[2] > codec.NewestVersion
+	return raisesTooFar || codec.CheckKnown(command) != nil
 }
 
 // FuzzCatalogue applies two arbitrary commands to a catalogue with some history, in one call and
@@ -177,15 +178,15 @@ func TestCatalogueRefusesAndLeads(t *testing.T) {
 	s := openMem(t)
 	c := catalogueOf(t, s)
 	results := run(c, 1,
-		kv.AppendLead(nil, 0, 0),
-		kv.AppendHeader(nil, kv.KindLead),
-		kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: "a"}}),
+		codec.AppendLead(nil, 0, 0),
+		codec.AppendHeader(nil, codec.KindLead),
+		codec.AppendSet(nil, codec.Origin{}, 1, []kv.Pair{{Key: "a"}}),
 		catalogue.AppendInit(nil, testMap(t))[:20],
-		kv.AppendHeader(nil, kv.KindInit),
+		codec.AppendHeader(nil, codec.KindInit),
 		catalogue.AppendNodeAddr(nil, "n1", 11, "x")[:5],
 		catalogue.AppendRise(nil, 2, 1)[:5],
 		catalogue.AppendNodeZone(nil, "n1", 11, "a")[:5],
-		kv.AppendDrop(nil, 1),
+		codec.AppendDrop(nil, 1),
 		[]byte{9})
 	for i, r := range results {
 		if want := error(kv.ErrInvalid); i > 0 && !errors.Is(r.Err, want) || i == 0 && r.Err != nil {

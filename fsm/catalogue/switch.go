@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -49,7 +50,7 @@ func (w Switch) append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(w.Shards))
 	dst = binary.AppendUvarint(dst, uint64(len(w.Renames)))
 	for _, r := range w.Renames {
-		dst = r.append(kv.AppendString(kv.AppendString(dst, r.From), r.To))
+		dst = r.append(codec.AppendString(codec.AppendString(dst, r.From), r.To))
 	}
 	return dst
 }
@@ -60,7 +61,7 @@ func PendingSwitch(from pebble.Reader) (Switch, error) {
 	if err != nil || row == nil {
 		return Switch{}, err
 	}
-	d := kv.NewDecoder(row)
+	d := codec.NewDecoder(row)
 	w := Switch{Shards: int(d.U32())}
 	for range d.Count(1) {
 		w.Renames = append(w.Renames, Rename{From: d.String(), To: d.String(), Binding: decodeBinding(d)})
@@ -90,14 +91,14 @@ func checkNotSwitching(from pebble.Reader, name string) (refusal, err error) {
 //
 //	begin-switch  from string · to string · keep as string · source u64 · target u64
 func AppendBeginSwitch(dst []byte, q SwitchRequest) []byte {
-	dst = kv.AppendHeader(dst, kv.KindBeginSwitch)
+	dst = codec.AppendHeader(dst, codec.KindBeginSwitch)
 	for _, name := range []string{q.From, q.To, q.KeepAs} {
-		dst = kv.AppendString(dst, name)
+		dst = codec.AppendString(dst, name)
 	}
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, q.Source), q.Target)
 }
 
-func (s *State) beginSwitch(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+func (s *State) beginSwitch(b *pebble.Batch, body *codec.Decoder) (Result, error) {
 	q := SwitchRequest{From: body.String(), To: body.String(), KeepAs: body.String(), Source: body.U64(), Target: body.U64()}
 	if err := body.Finish(); err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
@@ -105,8 +106,8 @@ func (s *State) beginSwitch(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 	switch pending, err := PendingSwitch(b); {
 	case err != nil:
 		return Result{}, err
-	case s.Map == nil || s.Version < kv.SwitchVersion:
-		return Result{Err: fmt.Errorf("%w: buckets keep their names before format version %d", kv.ErrInvalid, kv.SwitchVersion)}, nil
+	case s.Map == nil || s.Version < codec.SwitchVersion:
+		return Result{Err: fmt.Errorf("%w: buckets keep their names before format version %d", kv.ErrInvalid, codec.SwitchVersion)}, nil
 	case pending.Renames != nil:
 		return Result{Err: pending.Busy()}, nil
 	case s.Map.Splitting() != nil:
@@ -128,10 +129,10 @@ func (s *State) beginSwitch(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 //
 //	end-switch  the new handle of its source u64
 func AppendEndSwitch(dst []byte, w Switch) []byte {
-	return binary.BigEndian.AppendUint64(kv.AppendHeader(dst, kv.KindEndSwitch), w.Source().Handle)
+	return binary.BigEndian.AppendUint64(codec.AppendHeader(dst, codec.KindEndSwitch), w.Source().Handle)
 }
 
-func (s *State) endSwitch(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+func (s *State) endSwitch(b *pebble.Batch, body *codec.Decoder) (Result, error) {
 	handle := body.U64()
 	if err := body.Finish(); err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil

@@ -10,6 +10,7 @@ import (
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -23,7 +24,7 @@ type switcher struct {
 func newSwitcher(t *testing.T) switcher {
 	c := switcher{catalogueOf(t, openMem(t)), t}
 	c.want(nil, catalogue.AppendInit(nil, testMap(t)))
-	c.want(nil, catalogue.AppendRise(nil, kv.SwitchVersion, 1))
+	c.want(nil, catalogue.AppendRise(nil, codec.SwitchVersion, 1))
 	for _, name := range []string{"a", "b", "c"} {
 		c.want(nil, catalogue.AppendCreateBucket(nil, name))
 	}
@@ -33,7 +34,7 @@ func newSwitcher(t *testing.T) switcher {
 func (c switcher) want(class error, command []byte) {
 	c.t.Helper()
 	if err := run(c.Catalogue, c.Position().Index+1, command)[0].Err; !errors.Is(err, class) {
-		c.t.Fatalf("%s: got %v, want %v", kv.KindOf(command), err, class)
+		c.t.Fatalf("%s: got %v, want %v", codec.KindOf(command), err, class)
 	}
 }
 

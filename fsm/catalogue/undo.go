@@ -6,7 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 )
 
 // An undo record has a bucket or a user as it was before an entry. A backup process derives the
@@ -28,7 +28,7 @@ func (s *State) TakeUndo() [][]byte {
 
 func (s *State) undoHead(isUser bool, name string, existed bool) []byte {
 	b := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, s.index), s.Revision())
-	return kv.AppendBool(kv.AppendString(kv.AppendBool(b, isUser), name), existed)
+	return codec.AppendBool(codec.AppendString(codec.AppendBool(b, isUser), name), existed)
 }
 
 // noteBucket records a bucket that is about to change. id is 0 if it does not exist yet.
@@ -45,7 +45,7 @@ func (s *State) noteBucket(from pebble.Reader, name string, id uint64) error {
 		}
 		var quota [8]byte
 		copy(quota[:], row)
-		record = append(kv.AppendBool(binary.BigEndian.AppendUint64(record, id), order.Ordered), quota[:]...)
+		record = append(codec.AppendBool(binary.BigEndian.AppendUint64(record, id), order.Ordered), quota[:]...)
 	}
 	s.undo = append(s.undo, record)
 	return nil

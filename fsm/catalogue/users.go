@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -76,14 +77,14 @@ func (u *Users) Append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, u.Version)
 	dst = binary.AppendUvarint(dst, uint64(len(u.byName)))
 	for _, name := range slices.Sorted(maps.Keys(u.byName)) {
-		dst = u.byName[name].append(kv.AppendString(dst, name))
+		dst = u.byName[name].append(codec.AppendString(dst, name))
 	}
 	return dst
 }
 
 // DecodeUsers reads what Append wrote.
 func DecodeUsers(b []byte) (*Users, error) {
-	d := kv.NewDecoder(b)
+	d := codec.NewDecoder(b)
 	u := &Users{Version: d.U64()}
 	n := d.Count(3)
 	u.byName = make(map[string]*Account, n)
@@ -98,10 +99,10 @@ func DecodeUsers(b []byte) (*Users, error) {
 //
 //	digest string · grants
 func (a *Account) append(dst []byte) []byte {
-	return kv.AppendGrants(kv.AppendBytes(dst, a.Digest), a.Grants)
+	return codec.AppendGrants(codec.AppendBytes(dst, a.Digest), a.Grants)
 }
 
-func decodeAccount(d *kv.Decoder) *Account {
+func decodeAccount(d *codec.Decoder) *Account {
 	digest := slices.Clone(d.Bytes())
 	if n := len(digest); n != 0 && n != digestBytes {
 		d.Fail("the digest of a secret has %d bytes, want %d", n, digestBytes)
@@ -121,7 +122,7 @@ func readUsers(from pebble.Reader) (*Users, error) {
 	}
 	u.Version = binary.BigEndian.Uint64(version)
 	err = walkRows(from, tagUser, func(name string, value []byte) error {
-		d := kv.NewDecoder(value)
+		d := codec.NewDecoder(value)
 		u.byName[name] = decodeAccount(d)
 		u.bytes += len(name) + len(value)
 		return d.Finish()
@@ -137,7 +138,7 @@ func readUsers(from pebble.Reader) (*Users, error) {
 //	add-user  name string · digest string · grants
 func AppendAddUser(dst []byte, name string, digest []byte, grants kv.Grants) []byte {
 	a := Account{Digest: digest, Grants: grants}
-	return a.append(kv.AppendString(kv.AppendHeader(dst, kv.KindAddUser), name))
+	return a.append(codec.AppendString(codec.AppendHeader(dst, codec.KindAddUser), name))
 }
 
 // UserParts tells which parts of a user a command replaces.
@@ -156,7 +157,7 @@ const (
 //	set-user  name string · parts u8 · digest string · grants
 func AppendSetUser(dst []byte, name string, parts UserParts, digest []byte, grants kv.Grants) []byte {
 	a := Account{Digest: digest, Grants: grants}
-	dst = kv.AppendString(kv.AppendHeader(dst, kv.KindSetUser), name)
+	dst = codec.AppendString(codec.AppendHeader(dst, codec.KindSetUser), name)
 	return a.append(append(dst, byte(parts)))
 }
 
@@ -165,18 +166,18 @@ func AppendSetUser(dst []byte, name string, parts UserParts, digest []byte, gran
 //
 //	remove-user  name string
 func AppendRemoveUser(dst []byte, name string) []byte {
-	return kv.AppendString(kv.AppendHeader(dst, kv.KindRemoveUser), name)
+	return codec.AppendString(codec.AppendHeader(dst, codec.KindRemoveUser), name)
 }
 
 // changeUser applies the three commands for users.
-func (s *State) changeUser(b *pebble.Batch, kind kv.Kind, body *kv.Decoder) (Result, error) {
+func (s *State) changeUser(b *pebble.Batch, kind codec.Kind, body *codec.Decoder) (Result, error) {
 	name := body.String()
 	known := s.Users.byName[name]
 	var next *Account // nil removes the user
 	switch kind {
-	case kv.KindAddUser:
+	case codec.KindAddUser:
 		next = decodeAccount(body)
-	case kv.KindSetUser:
+	case codec.KindSetUser:
 		next = decodeChange(body, known)
 	}
 	if err := body.Finish(); err != nil {
@@ -188,9 +189,9 @@ func (s *State) changeUser(b *pebble.Batch, kind kv.Kind, body *kv.Decoder) (Res
 	}
 	switch {
 	case err != nil:
-	case kind == kv.KindAddUser && known != nil:
+	case kind == codec.KindAddUser && known != nil:
 		err = fmt.Errorf("%w: user %q", kv.ErrExists, name)
-	case kind != kv.KindAddUser && known == nil:
+	case kind != codec.KindAddUser && known == nil:
 		err = fmt.Errorf("%w: there is no user %q", kv.ErrInvalid, name)
 	}
 	if err != nil {
@@ -205,7 +206,7 @@ func (s *State) changeUser(b *pebble.Batch, kind kv.Kind, body *kv.Decoder) (Res
 
 // decodeChange reads the parts that a set-user command replaces, and returns the account with these
 // parts.
-func decodeChange(d *kv.Decoder, known *Account) *Account {
+func decodeChange(d *codec.Decoder, known *Account) *Account {
 	parts := UserParts(d.U8())
 	next := decodeAccount(d)
 	if parts == 0 || parts > UserSecret|UserGrants {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -17,24 +18,24 @@ import (
 //
 //	rise  version u8 · epoch u64
 func AppendRise(dst []byte, version int, epoch uint64) []byte {
-	dst = append(kv.AppendHeader(dst, kv.KindRise), byte(version))
+	dst = append(codec.AppendHeader(dst, codec.KindRise), byte(version))
 	return binary.BigEndian.AppendUint64(dst, epoch)
 }
 
-func (s *State) raiseVersion(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+func (s *State) raiseVersion(b *pebble.Batch, body *codec.Decoder) (Result, error) {
 	version, epoch := int(body.U8()), body.U64()
 	if err := body.Finish(); err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}
 	switch {
-	case version > kv.NewestVersion:
-		return Result{}, fmt.Errorf("%w (the cluster has format version %d, this node supports up to %d)", kv.ErrNewer, version, kv.NewestVersion)
+	case version > codec.NewestVersion:
+		return Result{}, fmt.Errorf("%w (the cluster has format version %d, this node supports up to %d)", codec.ErrNewer, version, codec.NewestVersion)
 	case version <= s.Version:
 		return Result{}, nil
 	case s.Map == nil || s.Map.Epoch != epoch:
 		return Result{Err: fmt.Errorf("%w: the map has changed since epoch %d", kv.ErrConflict, epoch)}, nil
 	}
-	if s.Version < kv.ChangesVersion && version >= kv.ChangesVersion {
+	if s.Version < codec.ChangesVersion && version >= codec.ChangesVersion {
 		if err := nameBuckets(b); err != nil {
 			return Result{}, err
 		}
@@ -50,11 +51,11 @@ func readVersion(from pebble.Reader) (int, error) {
 	case err != nil:
 		return 0, err
 	case b == nil:
-		return kv.FirstVersion, nil
-	case len(b) != 1 || int(b[0]) <= kv.FirstVersion:
-		return 0, fmt.Errorf("fsm: the version of the catalogue is %x, want one byte above %d", b, kv.FirstVersion)
-	case int(b[0]) > kv.NewestVersion:
-		return 0, fmt.Errorf("fsm: the catalogue: %w (it has format version %d, this node supports up to %d)", kv.ErrNewer, b[0], kv.NewestVersion)
+		return codec.FirstVersion, nil
+	case len(b) != 1 || int(b[0]) <= codec.FirstVersion:
+		return 0, fmt.Errorf("fsm: the version of the catalogue is %x, want one byte above %d", b, codec.FirstVersion)
+	case int(b[0]) > codec.NewestVersion:
+		return 0, fmt.Errorf("fsm: the catalogue: %w (it has format version %d, this node supports up to %d)", codec.ErrNewer, b[0], codec.NewestVersion)
 	}
 	return int(b[0]), nil
 }

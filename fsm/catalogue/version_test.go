@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -64,8 +65,8 @@ func TestLargerMapsNeedTheirVersion(t *testing.T) {
 	} {
 		s := openOn(t, vfs.NewMem())
 		results := run(catalogueOf(t, s), 1,
-			catalogue.AppendInit(nil, full), catalogue.AppendRise(nil, kv.SplitsVersion, 1), catalogue.AppendMove(nil, 1, sharding.Move{Shard: 1, Adding: "n50"}),
-			command, catalogue.AppendRise(nil, kv.GrowthVersion, 2), command)
+			catalogue.AppendInit(nil, full), catalogue.AppendRise(nil, codec.SplitsVersion, 1), catalogue.AppendMove(nil, 1, sharding.Move{Shard: 1, Adding: "n50"}),
+			command, catalogue.AppendRise(nil, codec.GrowthVersion, 2), command)
 		if before, after := results[3].Err, results[5].Err; !errors.Is(before, kv.ErrInvalid) || after != nil {
 			t.Errorf("%s: %v before the upgrade and %v after it, want it refused only before", name, before, after)
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -17,10 +18,10 @@ import (
 //
 //	node-zone  id string · storage u64 · zone string
 func AppendNodeZone(dst []byte, id sharding.NodeID, storage uint64, zone string) []byte {
-	return appendNode(dst, kv.KindNodeZone, id, storage, zone)
+	return appendNode(dst, codec.KindNodeZone, id, storage, zone)
 }
 
-func (s *State) nodeZone(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+func (s *State) nodeZone(b *pebble.Batch, body *codec.Decoder) (Result, error) {
 	id := sharding.NodeID(body.String())
 	storage := body.U64()
 	zone := body.String()
@@ -31,9 +32,9 @@ func (s *State) nodeZone(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 	if err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}
-	if s.Map == nil || s.Version < kv.ZonesVersion {
+	if s.Map == nil || s.Version < codec.ZonesVersion {
 		// Programs of version 1 ignore the command, so no node may apply it yet.
-		return Result{Err: fmt.Errorf("%w: a zone before the cluster has format version %d", kv.ErrInvalid, kv.ZonesVersion)}, nil
+		return Result{Err: fmt.Errorf("%w: a zone before the cluster has format version %d", kv.ErrInvalid, codec.ZonesVersion)}, nil
 	}
 	switch known, ok := s.Map.Node(id); {
 	case !ok:

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -23,7 +24,7 @@ const (
 // that node's clock were ahead. name is as for keyed.
 func loseResponse(t *testing.T, name string, ahead time.Duration) {
 	t.Helper()
-	hash := sha256.Sum256(kv.AppendString(kv.AppendString(nil, ""), t.Name()+name))
+	hash := sha256.Sum256(codec.AppendString(codec.AppendString(nil, ""), t.Name()+name))
 	key := base64.RawStdEncoding.EncodeToString(hash[:18])
 	items, err := node.Coordinator().Items(t.Context(), kv.ReceiptsBucket, []string{key})
 	testkit.Must(t, err)

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -55,7 +56,7 @@ func (c *request) idempotencyKey() (string, error) {
 		return "", fmt.Errorf("%w: %s is %.40q, want one key of 1 to %d bytes, such as a UUID",
 			kv.ErrInvalid, idempotencyHeader, strings.Join(given, ", "), maxIdempotencyKey)
 	}
-	hash := sha256.Sum256(kv.AppendString(kv.AppendString(nil, c.access.User()), key))
+	hash := sha256.Sum256(codec.AppendString(codec.AppendString(nil, c.access.User()), key))
 	return base64.RawStdEncoding.EncodeToString(hash[:18]), nil
 }
 
@@ -63,10 +64,10 @@ func (c *request) idempotencyKey() (string, error) {
 func (c *request) fingerprint(body []byte) [sha256.Size]byte {
 	var b []byte
 	for _, part := range []string{c.r.Method, c.path, c.bucket, c.key, c.query.Encode()} {
-		b = kv.AppendString(b, part)
+		b = codec.AppendString(b, part)
 	}
 	for _, name := range []string{ttlHeader, typeHeader, "If-Match", "If-None-Match"} {
-		b = kv.AppendKeys(b, c.r.Header.Values(name))
+		b = codec.AppendKeys(b, c.r.Header.Values(name))
 	}
 	content := sha256.Sum256(body)
 	return sha256.Sum256(append(b, content[:]...))

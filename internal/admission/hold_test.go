@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -17,7 +18,7 @@ func setting(bucket uint64, keys int) []byte {
 	for i := range pairs {
 		pairs[i] = kv.Pair{Key: fmt.Sprint(i), Value: make([]byte, 256)}
 	}
-	return kv.AppendSet(nil, kv.Origin{}, bucket, pairs)
+	return codec.AppendSet(nil, codec.Origin{}, bucket, pairs)
 }
 
 // load repeats a command until the test ends. The result measures its bytes per second for some time.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/background"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 )
@@ -56,13 +57,13 @@ func carrying(bytes int) []byte { return make([]byte, bytes) }
 
 // touching returns a command of a call whose stored value has some size.
 func touching(call uint64, bytes int) []byte {
-	return kv.AppendIncrement(nil, kv.Origin{Client: 1, Seq: call}, 1, "k", int64(bytes))
+	return codec.AppendIncrement(nil, codec.Origin{Client: 1, Seq: call}, 1, "k", int64(bytes))
 }
 
 func touchedBy(commands ...[]byte) (bytes int) {
 	for _, c := range commands {
-		if kv.KindOf(c) == kv.KindIncrement {
-			w, _ := kv.DecodeWrite(c)
+		if codec.KindOf(c) == codec.KindIncrement {
+			w, _ := codec.DecodeWrite(c)
 			bytes += int(w.Delta)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -67,7 +68,7 @@ func newProposal(ctx context.Context, commands [][]byte) *proposal {
 	p.results = slices.Repeat([]wire.Result{{Outcome: kv.OutcomeUnknown, Code: kv.CodeUnknown}}, len(commands))
 	for _, c := range commands {
 		p.carried += int64(len(c))
-		w, _ := kv.DecodeWrite(c) // other commands count as one key of bucket 0
+		w, _ := codec.DecodeWrite(c) // other commands count as one key of bucket 0
 		p.keys += max(w.Count, 1)
 		p.bucket = bucketid.Of(w.Bucket)
 	}
@@ -114,7 +115,7 @@ func (p *proposal) late(now time.Time, lastRound time.Duration) bool {
 
 // CombinesCalls reports whether commands belong to several calls. Those of one are adjacent.
 func CombinesCalls(commands [][]byte) bool {
-	return len(commands) > 1 && !kv.SameCall(commands[0], commands[len(commands)-1])
+	return len(commands) > 1 && !codec.SameCall(commands[0], commands[len(commands)-1])
 }
 
 // outcome returns the results of a dequeued proposal. ctx must have ended unless p is finished.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -144,7 +144,7 @@ func (l *Loss) keep(s sharding.Shard, commands [][]byte) {
 }
 
 func (l *Loss) hasKey(command []byte) bool {
-	w, _ := kv.DecodeWrite(command) // the node has checked it
+	w, _ := codec.DecodeWrite(command) // the node has checked it
 	for {
 		key, _, ok := w.Next()
 		if !ok || slices.Contains(l.Keys, string(key)) {

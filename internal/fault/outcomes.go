@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -110,7 +111,7 @@ func firstCall(commands [][]byte) (call callID, n int) {
 }
 
 func callOf(command []byte) callID {
-	w, _ := kv.DecodeWrite(command) // the node has checked it
+	w, _ := codec.DecodeWrite(command) // the node has checked it
 	return callID{w.Origin.Client, w.Origin.Seq}
 }
 

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -13,7 +14,7 @@ import (
 func TestALostAnswerWaitsForTheCopyThatCounts(t *testing.T) {
 	in := NewInjector()
 	in.LoseNext(&Loss{Message: Answer, Attempts: 1})
-	command := kv.AppendDelete(nil, kv.Origin{Client: 1, Seq: 1}, 1, []string{"k"})
+	command := codec.AppendDelete(nil, codec.Origin{Client: 1, Seq: 1}, 1, []string{"k"})
 	part := &wire.Part{Shard: 1, Commands: [][]byte{command, command}}
 	applied, deposed := wire.Result{Outcome: kv.OutcomeApplied}, wire.Result{Code: kv.CodeUnknown}
 	late, cancel := context.WithCancel(t.Context())

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -22,7 +22,7 @@ func (v View) Append(dst []byte) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(v.Nodes)))
 	for _, id := range slices.Sorted(maps.Keys(v.Nodes)) {
 		n := v.Nodes[id]
-		dst = kv.AppendString(kv.AppendString(dst, string(id)), string(n.Slow.Cause))
+		dst = codec.AppendString(codec.AppendString(dst, string(id)), string(n.Slow.Cause))
 		for _, number := range []int64{
 			int64(n.Slow.Measured), int64(n.Slow.Typical), unixMilli(n.Slow.Since),
 			int64(n.Slow.Loss), int64(n.Slow.TypicalLoss), int64(n.Relapses),
@@ -30,7 +30,7 @@ func (v View) Append(dst []byte) []byte {
 		} {
 			dst = binary.AppendUvarint(dst, uint64(number))
 		}
-		dst = kv.AppendBool(dst, n.Down.Lost)
+		dst = codec.AppendBool(dst, n.Down.Lost)
 	}
 	return dst
 }
@@ -38,7 +38,7 @@ func (v View) Append(dst []byte) []byte {
 // Decode reads what View.Append wrote.
 func Decode(b []byte) (View, error) {
 	const minNodeBytes = 12
-	d := kv.NewDecoder(b)
+	d := codec.NewDecoder(b)
 	v := View{Version: d.U64()}
 	count := d.Count(minNodeBytes)
 	if count > sharding.NodeLimit {
@@ -73,7 +73,7 @@ func unixMilli(t time.Time) int64 {
 	return min(max(t.UnixMilli(), 1), maxMilli)
 }
 
-func readTime(d *kv.Decoder) time.Time {
+func readTime(d *codec.Decoder) time.Time {
 	milli := d.Uvarint()
 	if milli == 0 {
 		return time.Time{}

@@ -12,7 +12,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// A bucket's number is its ID without the bit for hash tags. From kv.IdentityVersion on, it is the
+// A bucket's number is its ID without the bit for hash tags. From codec.IdentityVersion on, it is the
 // time of its creation in microseconds. Older buckets are counted from 1.
 const (
 	// minTimed is the lowest number that comes from a clock: a day in 1987. Counted numbers stay below it.
@@ -49,7 +49,7 @@ func versionOffset(bucket uint64) uint64 {
 	return 0
 }
 
-// IsTimed reports whether a bucket's ID comes from NextBucket. No node from before kv.IdentityVersion has served such a bucket.
+// IsTimed reports whether a bucket's ID comes from NextBucket. No node from before codec.IdentityVersion has served such a bucket.
 func IsTimed(bucket uint64) bool {
 	number := bucketid.Of(bucket) &^ sharding.HashTags
 	return minTimed <= number && number < minReserved

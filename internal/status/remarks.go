@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/terminal"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -72,8 +72,8 @@ func (v *View) addCarriers() {
 // addVersions fills in the cluster's format version, and which nodes hold back an upgrade
 // to the next one that some node supports.
 func (v *View) addVersions() {
-	v.ClusterVersion = kv.FirstVersion
-	newest := kv.FirstVersion
+	v.ClusterVersion = codec.FirstVersion
+	newest := codec.FirstVersion
 	for _, report := range v.reports() {
 		v.ClusterVersion = max(v.ClusterVersion, report.ClusterVersion)
 		newest = max(newest, report.NewestVersion)

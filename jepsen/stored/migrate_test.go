@@ -15,9 +15,9 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
-	"github.com/manykv/manykv/kv"
 )
 
 // scenarios are what else operators do with old data, or what happens to them. Each gets its own copy of a file.
@@ -160,7 +160,7 @@ func migrateOnFullDisks(t *testing.T, setup testbed.Setup, m *manifest) {
 	testkit.Must(t, testbed.StartNodes(s.Nodes...))
 	for _, node := range s.Nodes {
 		s.awaitLog(t, node, "the disk is full")
-		testkit.Await(t, "the migration of "+node.Name, func() bool { return formatOf(t, node.Dir) >= kv.OldestVersion })
+		testkit.Await(t, "the migration of "+node.Name, func() bool { return formatOf(t, node.Dir) >= codec.OldestVersion })
 	}
 	// Without a restart, the nodes would wait minutes for each other to make room.
 	testkit.Must(t, testbed.KillNodes(s.Nodes...))

@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
-	"github.com/manykv/manykv/kv"
 )
 
 // A release that is being published gets its data together with its place in testbed.Releases.
@@ -108,8 +108,8 @@ func (s *site) compareReplicas(t *testing.T) {
 			if n.Status.Repairs > 0 {
 				t.Fatalf("%s took its data for damaged, and has replaced it", n.Node)
 			}
-			if n.Status.ClusterVersion != kv.NewestVersion {
-				return fmt.Errorf("%s has format %d, want %d", n.Node, n.Status.ClusterVersion, kv.NewestVersion)
+			if n.Status.ClusterVersion != codec.NewestVersion {
+				return fmt.Errorf("%s has format %d, want %d", n.Node, n.Status.ClusterVersion, codec.NewestVersion)
 			}
 			return nil
 		})

@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -64,8 +65,8 @@ func (c *Cluster) Upgrade(ctx context.Context, asking *client.Client, nodes []*N
 	}
 	return Poll(ctx, func() error {
 		return EachStatus(ctx, asking, func(n client.Status) error {
-			if got := n.Status.ClusterVersion; got != kv.NewestVersion {
-				return fmt.Errorf("node %s has format version %d, want %d", n.Node, got, kv.NewestVersion)
+			if got := n.Status.ClusterVersion; got != codec.NewestVersion {
+				return fmt.Errorf("node %s has format version %d, want %d", n.Node, got, codec.NewestVersion)
 			}
 			return nil
 		})

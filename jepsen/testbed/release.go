@@ -13,7 +13,7 @@ import (
 )
 
 // Releases are the released versions whose nodes and clients work with this one's, as tags or commits of this
-// repository, beginning with kv.OldestRelease. `make test-upgrade` and fault.Exchange build them. Package stored has the
+// repository, beginning with codec.OldestRelease. `make test-upgrade` and fault.Exchange build them. Package stored has the
 // data of older ones.
 var Releases = []string{"5171ab5a"}
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 )
 
 // extractRelease reads a release from a clone's history, even if another user owns the clone. For a
@@ -61,8 +61,8 @@ func TestSource(t *testing.T) {
 }
 
 func TestReleasesBeginWithTheOldestSupportedOne(t *testing.T) {
-	if got := ReleaseNumber(Releases[0]); got != kv.OldestRelease {
-		t.Errorf("the first of Releases is %s, want kv.OldestRelease, which is %s", got, kv.OldestRelease)
+	if got := ReleaseNumber(Releases[0]); got != codec.OldestRelease {
+		t.Errorf("the first of Releases is %s, want codec.OldestRelease, which is %s", got, codec.OldestRelease)
 	}
 }
 

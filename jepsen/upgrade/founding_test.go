@@ -6,9 +6,9 @@ import (
 	"context"
 	"testing"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
-	"github.com/manykv/manykv/kv"
 )
 
 // mixedFounders founds clusters in which the first or the last node runs the release.
@@ -22,7 +22,7 @@ func (p *pair) mixedFounders(t *testing.T) {
 
 // heldFormat founds a cluster of this version whose cluster_version is the release's format.
 func (p *pair) heldFormat(t *testing.T) {
-	p.foundAndDowngrade(t, testbed.Setup{ClusterVersion: kv.OldestVersion})
+	p.foundAndDowngrade(t, testbed.Setup{ClusterVersion: codec.OldestVersion})
 }
 
 // foundAndDowngrade checks that a new cluster gets the release's format and no newer one, and that
@@ -32,7 +32,7 @@ func (p *pair) foundAndDowngrade(t *testing.T, setup testbed.Setup) {
 	setup.Dir = t.TempDir()
 	setup.Nodes = nodes
 	c := formIn(t, setup)
-	asking, want := dial(t, c, testbed.AnyNode), kv.OldestVersion
+	asking, want := dial(t, c, testbed.AnyNode), codec.OldestVersion
 	rise(t, asking, want)
 	testkit.Must(t, testbed.Update(c.Nodes[1], p.release, false))
 	whole(t, asking)

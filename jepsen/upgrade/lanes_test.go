@@ -17,9 +17,9 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
-	"github.com/manykv/manykv/kv"
 )
 
 const lanes = 2 * nodes
@@ -30,7 +30,7 @@ func (p *pair) splitShards(t *testing.T) {
 	app := build(t, p.release, "app")
 	c, config := p.form(t, p.today)
 	asking, spare := dial(t, c, testbed.AnyNode), c.Spares[0]
-	rise(t, asking, kv.NewestVersion)
+	rise(t, asking, codec.NewestVersion)
 	load := startLoad(t, c, app, config)
 	load.await(someWrites)
 	testkit.Must(t, spare.Start())

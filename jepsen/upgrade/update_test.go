@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/kv"
@@ -42,7 +43,7 @@ func (p *pair) update(t *testing.T) {
 	app := build(t, p.release, "app")
 	c, config := p.form(t, p.release)
 	asking := dial(t, c, testbed.AnyNode)
-	rise(t, asking, kv.OldestVersion)
+	rise(t, asking, codec.OldestVersion)
 	testkit.Must(t, asking.CreateBucket(t.Context(), "fill"))
 	load := startLoad(t, c, app, config)
 	longest := make(map[bool]time.Duration)
@@ -53,7 +54,7 @@ func (p *pair) update(t *testing.T) {
 		{node: 0, next: p.today, behind: true},
 		{node: 2, next: p.today},
 	} {
-		if n, want := version(t, asking), kv.OldestVersion; n != want {
+		if n, want := version(t, asking), codec.OldestVersion; n != want {
 			t.Errorf("the cluster has version %d of formats while node n3 is of the release, want %d", n, want)
 		}
 		since := load.history.Now()
@@ -64,7 +65,7 @@ func (p *pair) update(t *testing.T) {
 		longest[s.killed] = max(longest[s.killed], pause)
 		t.Logf("%v: no write to all shards for %v", s, pause.Round(time.Millisecond))
 	}
-	rise(t, asking, kv.NewestVersion)
+	rise(t, asking, codec.NewestVersion)
 	load.await(someWrites) // while the release's client goes on, too
 	load.end()
 	t.Logf("longest pause of writes: %v when nodes are stopped, %v when one is killed", longest[false].Round(time.Millisecond), longest[true].Round(time.Millisecond))

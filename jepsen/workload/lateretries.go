@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -17,7 +18,7 @@ const (
 	// heldWrites is how many increments of unknown outcome a round begins with.
 	heldWrites = 8
 	// busyWrites is how many writes follow: far more than a session can have open.
-	busyWrites = 3 * kv.MaxOpenCalls
+	busyWrites = 3 * codec.MaxOpenCalls
 	// busyCallers make them at each multiple of busyPace, so that they share log entries. Each has
 	// at most one write of unknown outcome, so the client stays below the 256 that it keeps.
 	busyCallers, busyPace = 32, 300 * time.Millisecond

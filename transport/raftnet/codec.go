@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 )
 
 // kind is the type of a message. Requests are odd; the answer to a request has the next number. The
@@ -120,14 +120,14 @@ func appendMessage(dst []byte, msg any) []byte {
 	case *raft.RequestVoteRequest:
 		dst = appendHeader(dst, m.RPCHeader)
 		dst = binary.AppendUvarint(dst, m.Term)
-		dst = kv.AppendBytes(dst, m.Candidate)
+		dst = codec.AppendBytes(dst, m.Candidate)
 		dst = binary.AppendUvarint(dst, m.LastLogIndex)
 		dst = binary.AppendUvarint(dst, m.LastLogTerm)
 		return appendFlag(dst, m.LeadershipTransfer, flagLeadershipTransfer)
 	case *raft.RequestVoteResponse:
 		dst = appendHeader(dst, m.RPCHeader)
 		dst = binary.AppendUvarint(dst, m.Term)
-		dst = kv.AppendBytes(dst, m.Peers)
+		dst = codec.AppendBytes(dst, m.Peers)
 		return appendFlag(dst, m.Granted, flagGranted)
 	case *raft.RequestPreVoteRequest:
 		dst = appendHeader(dst, m.RPCHeader)
@@ -158,7 +158,7 @@ func appendMessage(dst []byte, msg any) []byte {
 // decodeMessage decodes the body of a message of kind k into the pointer that Raft expects. Byte
 // strings are slices of body.
 func decodeMessage(k kind, body []byte) (any, error) {
-	r := kv.NewDecoder(body)
+	r := codec.NewDecoder(body)
 	var msg any
 	switch k {
 	case kindAppendEntries:
@@ -211,18 +211,18 @@ func decodeMessage(k kind, body []byte) (any, error) {
 
 func appendHeader(dst []byte, h raft.RPCHeader) []byte {
 	dst = append(dst, byte(h.ProtocolVersion))
-	dst = kv.AppendBytes(dst, h.ID)
-	return kv.AppendBytes(dst, h.Addr)
+	dst = codec.AppendBytes(dst, h.ID)
+	return codec.AppendBytes(dst, h.Addr)
 }
 
-func readHeader(r *kv.Decoder) raft.RPCHeader {
+func readHeader(r *codec.Decoder) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersion(r.U8()), ID: slice(r), Addr: slice(r)}
 }
 
 func appendAppendEntries(dst []byte, m *raft.AppendEntriesRequest) []byte {
 	dst = appendHeader(dst, m.RPCHeader)
 	dst = binary.AppendUvarint(dst, m.Term)
-	dst = kv.AppendBytes(dst, m.Leader)
+	dst = codec.AppendBytes(dst, m.Leader)
 	dst = binary.AppendUvarint(dst, m.PrevLogEntry)
 	dst = binary.AppendUvarint(dst, m.PrevLogTerm)
 	dst = binary.AppendUvarint(dst, m.LeaderCommitIndex)
@@ -236,13 +236,13 @@ func appendAppendEntries(dst []byte, m *raft.AppendEntriesRequest) []byte {
 			dst = binary.BigEndian.AppendUint64(dst, uint64(l.AppendedAt.Unix()))
 			dst = binary.BigEndian.AppendUint32(dst, uint32(l.AppendedAt.Nanosecond()))
 		}
-		dst = kv.AppendBytes(dst, l.Data)
-		dst = kv.AppendBytes(dst, l.Extensions)
+		dst = codec.AppendBytes(dst, l.Data)
+		dst = codec.AppendBytes(dst, l.Extensions)
 	}
 	return dst
 }
 
-func readAppendEntries(r *kv.Decoder) *raft.AppendEntriesRequest {
+func readAppendEntries(r *codec.Decoder) *raft.AppendEntriesRequest {
 	m := &raft.AppendEntriesRequest{RPCHeader: readHeader(r), Term: number(r), Leader: slice(r)}
 	m.PrevLogEntry = number(r)
 	m.PrevLogTerm = number(r)
@@ -266,7 +266,7 @@ func readAppendEntries(r *kv.Decoder) *raft.AppendEntriesRequest {
 // readEntry refuses entries on which Raft would panic: those of unknown types, and those with
 // invalid configurations. It also refuses the two peer-list types that only servers with protocol
 // versions below 1 write.
-func readEntry(r *kv.Decoder, l *raft.Log) {
+func readEntry(r *codec.Decoder, l *raft.Log) {
 	l.Index = number(r)
 	l.Term = number(r)
 	l.Type = raft.LogType(r.U8())
@@ -285,7 +285,7 @@ func readEntry(r *kv.Decoder, l *raft.Log) {
 	}
 }
 
-func readTime(r *kv.Decoder) time.Time {
+func readTime(r *codec.Decoder) time.Time {
 	sec, nsec := r.U64(), r.U32()
 	if nsec >= uint32(time.Second) {
 		r.Fail("bad time: got %d ns, want less than a second", nsec)
@@ -302,18 +302,18 @@ func appendInstallSnapshot(dst []byte, m *raft.InstallSnapshotRequest) []byte {
 	dst = appendHeader(dst, m.RPCHeader)
 	dst = append(dst, byte(m.SnapshotVersion))
 	dst = binary.AppendUvarint(dst, m.Term)
-	dst = kv.AppendBytes(dst, m.Leader)
+	dst = codec.AppendBytes(dst, m.Leader)
 	dst = binary.AppendUvarint(dst, m.LastLogIndex)
 	dst = binary.AppendUvarint(dst, m.LastLogTerm)
-	dst = kv.AppendBytes(dst, m.Peers)
-	dst = kv.AppendBytes(dst, m.Configuration)
+	dst = codec.AppendBytes(dst, m.Peers)
+	dst = codec.AppendBytes(dst, m.Configuration)
 	dst = binary.AppendUvarint(dst, m.ConfigurationIndex)
 	return binary.AppendUvarint(dst, uint64(m.Size))
 }
 
 // readInstallSnapshot refuses a configuration that Raft cannot decode, and snapshots of version 0,
 // whose servers are in Peers. For later versions Raft still fills Peers but does not read it.
-func readInstallSnapshot(r *kv.Decoder) *raft.InstallSnapshotRequest {
+func readInstallSnapshot(r *codec.Decoder) *raft.InstallSnapshotRequest {
 	m := &raft.InstallSnapshotRequest{RPCHeader: readHeader(r), SnapshotVersion: raft.SnapshotVersion(r.U8())}
 	m.Term = number(r)
 	m.Leader = slice(r)

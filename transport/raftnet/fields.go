@@ -3,21 +3,21 @@ package raftnet
 import (
 	"math/bits"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 )
 
 // Lengths and numbers must have their shortest encoding, so that a message encodes to the same
 // bytes from which it was decoded. The fuzz targets rely on that.
 
 // number reads a varint.
-func number(d *kv.Decoder) uint64 {
+func number(d *codec.Decoder) uint64 {
 	before, v := d.Left(), d.Uvarint()
 	shortest(d, before-d.Left(), v)
 	return v
 }
 
 // slice reads a byte string. It returns nil if the string is empty.
-func slice(d *kv.Decoder) []byte {
+func slice(d *codec.Decoder) []byte {
 	before, b := d.Left(), d.Bytes()
 	shortest(d, before-d.Left()-len(b), uint64(len(b)))
 	if len(b) == 0 {
@@ -26,14 +26,14 @@ func slice(d *kv.Decoder) []byte {
 	return b
 }
 
-func shortest(d *kv.Decoder, bytes int, v uint64) {
+func shortest(d *codec.Decoder, bytes int, v uint64) {
 	if want := (bits.Len64(v|1) + 6) / 7; bytes != want {
 		d.Fail("a varint of %d bytes, want %d", bytes, want)
 	}
 }
 
 // flags reads a byte in which only known bits are set.
-func flags(d *kv.Decoder, known byte) byte {
+func flags(d *codec.Decoder, known byte) byte {
 	f := d.U8()
 	if f&^known != 0 {
 		d.Fail("unknown flags: got %#02x, want at most %#02x", f, known)

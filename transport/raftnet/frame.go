@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 )
 
 // A frame is one message of the transport. It names the source and destination servers, followed by
@@ -35,13 +35,13 @@ type record struct {
 }
 
 func appendFrameHeader(dst []byte, source, destination raft.ServerAddress) []byte {
-	dst = kv.AppendString(append(dst, frameVersion), string(source)) // a length below 128 is one byte
-	return kv.AppendString(dst, string(destination))
+	dst = codec.AppendString(append(dst, frameVersion), string(source)) // a length below 128 is one byte
+	return codec.AppendString(dst, string(destination))
 }
 
 // readFrameHeader returns the two addresses and a reader of the records.
-func readFrameHeader(frame []byte) (source, destination []byte, records *kv.Decoder, err error) {
-	r := kv.NewVersioned(frame, "frame", frameVersion)
+func readFrameHeader(frame []byte) (source, destination []byte, records *codec.Decoder, err error) {
+	r := codec.NewVersioned(frame, "frame", frameVersion)
 	source, destination = slice(r), slice(r)
 	if n := max(len(source), len(destination)); n > maxAddress {
 		r.Fail("address too long: got %d bytes, want at most %d", n, maxAddress)
@@ -67,7 +67,7 @@ func appendRecord(dst []byte, rec record, msg any) []byte {
 }
 
 // readRecord reads the next record. The caller stops when the reader is empty.
-func readRecord(r *kv.Decoder) (record, error) {
+func readRecord(r *codec.Decoder) (record, error) {
 	rec := record{kind: kind(r.U8()), lazy: flags(r, flagLazy) != 0, shard: r.U32(), seq: r.U64()}
 	rec.body = r.Take32()
 	if r.Err() != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -262,7 +263,7 @@ func BenchmarkAdmit(b *testing.B) {
 		pairs[i] = kv.Pair{Key: keys[i], Value: make([]byte, 256)}
 	}
 	get := &wire.Request{Op: wire.OpGet, Bucket: id, Parts: []wire.Part{{Shard: 1, Keys: keys}}}
-	set := &wire.Request{Op: wire.OpSet, Parts: []wire.Part{{Shard: 1, Commands: [][]byte{kv.AppendSet(nil, kv.Origin{}, id, pairs)}}}}
+	set := &wire.Request{Op: wire.OpSet, Parts: []wire.Part{{Shard: 1, Commands: [][]byte{codec.AppendSet(nil, codec.Origin{}, id, pairs)}}}}
 	for name, request := range map[string][]byte{"get": get.Append(nil), "set": set.Append(nil)} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()

@@ -16,6 +16,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -71,7 +72,7 @@ func newMetaGroup(t testing.TB) *metaGroup {
 	first, err := sharding.Found(1, []sharding.Node{{ID: "n1", Storage: 1, Addr: "n1:7700"}}, 0, 0)
 	testkit.Must(t, err)
 	g.apply(catalogue.AppendInit(nil, first))
-	for v := kv.FirstVersion + 1; v <= kv.NewestVersion; v++ {
+	for v := codec.FirstVersion + 1; v <= codec.NewestVersion; v++ {
 		g.apply(catalogue.AppendRise(nil, v, first.Epoch))
 	}
 	g.apply(catalogue.AppendCreateBucket(nil, "files"))

@@ -21,6 +21,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -82,7 +83,7 @@ func startCluster(t *testing.T, n int) *testCluster {
 	c := &testCluster{
 		t: t, term: math.MaxInt, leaderless: math.MaxUint32, nodes: make(map[sharding.NodeID]*testNode), joining: make(map[string]*testNode),
 		steps: make(map[sharding.Shard]int), rafts: make(map[sharding.Shard][]sharding.NodeID), drops: make(map[sharding.Shard]int),
-		allowed: kv.NewestVersion,
+		allowed: codec.NewestVersion,
 	}
 	c.catalogue, err = store.Catalogue()
 	testkit.Must(t, err)
@@ -106,7 +107,7 @@ func startCluster(t *testing.T, n int) *testCluster {
 
 // newNode returns a node that is not in a cluster.
 func (c *testCluster) newNode(i int) *testNode {
-	node := &testNode{Node: sharding.Node{ID: sharding.NodeID(fmt.Sprintf("n%d", i)), Storage: uint64(i), Addr: fmt.Sprintf("n%d:7700", i)}, version: kv.OldestVersion}
+	node := &testNode{Node: sharding.Node{ID: sharding.NodeID(fmt.Sprintf("n%d", i)), Storage: uint64(i), Addr: fmt.Sprintf("n%d:7700", i)}, version: codec.OldestVersion}
 	c.joining[node.Addr] = node
 	return node
 }
@@ -181,7 +182,7 @@ func (c *testCluster) Propose(_ context.Context, commands [][]byte) ([]wire.Resu
 		c.applied++
 		r := c.catalogue.Apply([]fsm.Entry{{Index: c.applied, Term: 1, Command: command}})[0]
 		results[i] = wire.Result{Outcome: kv.OutcomeApplied, Value: r.Value}
-		if r.Err == nil && kv.KindOf(command) == kv.KindRise && c.catalogue.Version() > kv.OldestVersion {
+		if r.Err == nil && codec.KindOf(command) == codec.KindRise && c.catalogue.Version() > codec.OldestVersion {
 			c.checkNoted()
 		}
 		if m := c.catalogue.Map(); m != nil {
@@ -265,7 +266,7 @@ func (c *testCluster) Call(_ context.Context, id sharding.NodeID, method byte, r
 	case method == wire.MethodStatus:
 		disk, stored := c.diskOf(node)
 		return json.Marshal(coordinator.NodeStatus{
-			Node: id, Cluster: datadir.FormatID(c.first.Cluster), Storage: datadir.FormatID(node.Storage), ClusterVersion: c.catalogue.Version(), NewestVersion: kv.NewestVersion, AllowedVersion: node.allowed,
+			Node: id, Cluster: datadir.FormatID(c.first.Cluster), Storage: datadir.FormatID(node.Storage), ClusterVersion: c.catalogue.Version(), NewestVersion: codec.NewestVersion, AllowedVersion: node.allowed,
 			AutoSplit: node.autoSplit, Shards: c.replicasOn(id), Disk: disk, StoreBytes: stored,
 			Crashes: node.crashes, JustRestarted: node.restarted, DiskFailing: node.failing,
 		})

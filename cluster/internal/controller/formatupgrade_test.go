@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -31,10 +32,10 @@ func TestAClusterBeginsWithTheVersionThatAllFoundersSupport(t *testing.T) {
 		silent  bool
 		want    []int
 	}{
-		"all are new":     {want: []int{kv.NewestVersion}},
-		"one is pinned":   {allowed: kv.OldestVersion, want: []int{kv.OldestVersion, kv.NewestVersion}},
-		"one is far back": {allowed: kv.FirstVersion, want: []int{kv.OldestVersion, kv.NewestVersion}},
-		"one is down":     {silent: true, want: []int{kv.OldestVersion, kv.NewestVersion}},
+		"all are new":     {want: []int{codec.NewestVersion}},
+		"one is pinned":   {allowed: codec.OldestVersion, want: []int{codec.OldestVersion, codec.NewestVersion}},
+		"one is far back": {allowed: codec.FirstVersion, want: []int{codec.OldestVersion, codec.NewestVersion}},
+		"one is down":     {silent: true, want: []int{codec.OldestVersion, codec.NewestVersion}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, 3)
@@ -63,7 +64,7 @@ func TestAClusterBeginsWithTheVersionThatAllFoundersSupport(t *testing.T) {
 func TestOneNodeHoldsTheUpgradeBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3)
-		c.nodes["n2"].allowed = kv.OldestVersion
+		c.nodes["n2"].allowed = codec.OldestVersion
 		controller, stop := c.founded()
 		defer stop()
 		held := func(why string) {
@@ -75,7 +76,7 @@ func TestOneNodeHoldsTheUpgradeBack(t *testing.T) {
 			c.set(func() {
 				c.nodes["n1"].version = c.dir.Identity().Version
 				for id, node := range c.nodes {
-					if node.version != kv.OldestVersion {
+					if node.version != codec.OldestVersion {
 						t.Errorf("%s has noted version %d before all support it", id, node.version)
 					}
 				}
@@ -86,8 +87,8 @@ func TestOneNodeHoldsTheUpgradeBack(t *testing.T) {
 		held("node n3: it does not answer")
 		c.set(func() { c.nodes["n3"].silent = false })
 		time.Sleep(lastCheck + time.Second)
-		if got := c.catalogue.Version(); got != kv.NewestVersion {
-			t.Errorf("the cluster has version %d, want %d", got, kv.NewestVersion)
+		if got := c.catalogue.Version(); got != codec.NewestVersion {
+			t.Errorf("the cluster has version %d, want %d", got, codec.NewestVersion)
 		}
 	})
 }
@@ -96,7 +97,7 @@ func TestOneNodeHoldsTheUpgradeBack(t *testing.T) {
 func TestNoNodeJoinsDuringAnUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3)
-		c.nodes["n2"].allowed = kv.OldestVersion
+		c.nodes["n2"].allowed = codec.OldestVersion
 		controller, stop := c.founded()
 		defer stop()
 		fourth := c.newNode(4)
@@ -105,11 +106,11 @@ func TestNoNodeJoinsDuringAnUpgrade(t *testing.T) {
 		added, upgraded := make(chan error, 1), make(chan error, 1)
 		go func() { added <- controller.addNode(t.Context(), fourth.Addr) }()
 		synctest.Wait()
-		go func() { upgraded <- controller.commitUpgrade(t.Context(), kv.NewestVersion, epoch) }()
+		go func() { upgraded <- controller.commitUpgrade(t.Context(), codec.NewestVersion, epoch) }()
 		synctest.Wait()
 		close(fourth.meeting)
 		testkit.Must(t, <-added)
-		if err := <-upgraded; !errors.Is(err, kv.ErrConflict) || c.catalogue.Version() != kv.OldestVersion {
+		if err := <-upgraded; !errors.Is(err, kv.ErrConflict) || c.catalogue.Version() != codec.OldestVersion {
 			t.Errorf("the upgrade that did not ask n4: %v, version %d; want %v and no upgrade", err, c.catalogue.Version(), kv.ErrConflict)
 		}
 	})

@@ -11,8 +11,8 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 )
 
 // foundAt gives the catalogue and n1's directory what an older program has left there.
@@ -32,13 +32,13 @@ func (c *testCluster) record(noted, risen int) {
 }
 
 func TestTheLastMigrationLeadsToTheOldestVersion(t *testing.T) {
-	if got := migrations[len(migrations)-1].version; got != kv.OldestVersion {
-		t.Errorf("got %d, want %d", got, kv.OldestVersion)
+	if got := migrations[len(migrations)-1].version; got != codec.OldestVersion {
+		t.Errorf("got %d, want %d", got, codec.OldestVersion)
 	}
 }
 
 func TestALeaderMigratesWithoutAskingTheOtherNodes(t *testing.T) {
-	for version := kv.FirstVersion; version < kv.OldestVersion; version += 8 {
+	for version := codec.FirstVersion; version < codec.OldestVersion; version += 8 {
 		c := startCluster(t, 3)
 		c.foundAt(version)
 		c.nodes["n3"].silent = true
@@ -47,8 +47,8 @@ func TestALeaderMigratesWithoutAskingTheOtherNodes(t *testing.T) {
 			t.Errorf("a decision at version %d: got %v, want %v", version, err, peer.ErrNotReady)
 		}
 		testkit.Must(t, controller.Migrate(t.Context(), c.first))
-		if id := c.dir.Identity(); !controller.Migrated() || c.catalogue.Version() != kv.OldestVersion || id.Version != kv.OldestVersion {
-			t.Errorf("from version %d: the catalogue has %d and the directory %d, want %d", version, c.catalogue.Version(), id.Version, kv.OldestVersion)
+		if id := c.dir.Identity(); !controller.Migrated() || c.catalogue.Version() != codec.OldestVersion || id.Version != codec.OldestVersion {
+			t.Errorf("from version %d: the catalogue has %d and the directory %d, want %d", version, c.catalogue.Version(), id.Version, codec.OldestVersion)
 		}
 	}
 }
@@ -64,17 +64,17 @@ func TestANodeWithoutAMajorityCanGoBack(t *testing.T) {
 	if id := c.dir.Identity(); controller.Migrated() || id.Version != 9 {
 		t.Errorf("the directory has version %d, want 9", id.Version)
 	}
-	if got := controller.OldestPeer(); got != kv.NewestVersion {
+	if got := controller.OldestPeer(); got != codec.NewestVersion {
 		t.Errorf("it speaks version %d, with which older programs can connect", got)
 	}
-	c.record(kv.OldestVersion, 9)
-	if got := controller.OldestPeer(); got != kv.OldestVersion {
-		t.Errorf("after an upgrade whose commit it has missed, it speaks version %d, want %d", got, kv.OldestVersion)
+	c.record(codec.OldestVersion, 9)
+	if got := controller.OldestPeer(); got != codec.OldestVersion {
+		t.Errorf("after an upgrade whose commit it has missed, it speaks version %d, want %d", got, codec.OldestVersion)
 	}
 }
 
 func TestALowPinIsRefusedOnlyForOldData(t *testing.T) {
-	for version, refused := range map[int]bool{9: true, kv.OldestVersion: false} {
+	for version, refused := range map[int]bool{9: true, codec.OldestVersion: false} {
 		c := startCluster(t, 3)
 		c.foundAt(version)
 		c.allowed = 9
@@ -88,14 +88,14 @@ func TestALowPinIsRefusedOnlyForOldData(t *testing.T) {
 func TestAnInterruptedFoundingIsCompleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3)
-		c.foundAt(kv.FirstVersion)
-		c.record(kv.OldestVersion, kv.OldestVersion)
-		c.nodes["n2"].allowed = kv.OldestVersion
+		c.foundAt(codec.FirstVersion)
+		c.record(codec.OldestVersion, codec.OldestVersion)
+		c.nodes["n2"].allowed = codec.OldestVersion
 		_, stop := c.run()
 		time.Sleep(time.Minute)
 		stop()
-		if got := c.catalogue.Version(); got != kv.OldestVersion {
-			t.Errorf("got version %d, want %d", got, kv.OldestVersion)
+		if got := c.catalogue.Version(); got != codec.OldestVersion {
+			t.Errorf("got version %d, want %d", got, codec.OldestVersion)
 		}
 	})
 }

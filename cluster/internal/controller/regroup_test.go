@@ -8,8 +8,8 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -47,12 +47,12 @@ func TestASmallClusterGrowsInCopysets(t *testing.T) {
 func TestAMigrationAloneMovesNoData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 7)
-		c.foundAt(kv.CopysetsVersion - 1)
+		c.foundAt(codec.CopysetsVersion - 1)
 		testkit.Must(t, new(Controller).Init(c.config()).Migrate(t.Context(), c.first))
 		_, stop := c.run()
 		time.Sleep(time.Hour)
 		stop()
-		if version, epoch := c.catalogue.Version(), c.catalogue.Map().Epoch; version < kv.CopysetsVersion || epoch != c.first.Epoch {
+		if version, epoch := c.catalogue.Version(), c.catalogue.Map().Epoch; version < codec.CopysetsVersion || epoch != c.first.Epoch {
 			t.Fatalf("got version %d and epoch %d, want an upgrade and the first map", version, epoch)
 		}
 		c.join(c.newNode(8))

@@ -14,8 +14,8 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -38,7 +38,7 @@ func TestSimScale(t *testing.T) {
 		t.Log("| event | nodes | shards | took | moves | moved | leader changes | log entries | calls/s | CPU time | map |")
 
 		c.phase("formation", 256, func() {
-			for c.catalogue.Version() < kv.NewestVersion {
+			for c.catalogue.Version() < codec.NewestVersion {
 				time.Sleep(placeTick)
 			}
 			for i := range sharding.NodeLimit {
@@ -77,7 +77,7 @@ func TestSimScale(t *testing.T) {
 }
 
 func (c *simNodes) reportZone(controller *Controller, node int, zone string) {
-	request := kv.AppendString(append([]byte{peer.WireVersion}, 0, 0, 0, 0, 0, 0, 0, byte(node)), zone)
+	request := codec.AppendString(append([]byte{peer.WireVersion}, 0, 0, 0, 0, 0, 0, 0, byte(node)), zone)
 	testkit.Must(c.t, controller.ServeNodeZone(c.t.Context(), sharding.NodeID(fmt.Sprint("n", node)), request))
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -182,8 +183,8 @@ func ServeSizes(shards []*fsm.Data, request []byte) ([]byte, error) {
 		b = binary.BigEndian.AppendUint64(b, id)
 		b = binary.AppendUvarint(b, uint64(s.Keys))
 		b = binary.AppendUvarint(b, uint64(s.Bytes))
-		b = kv.AppendBool(b, s.Estimated)
-		b = kv.AppendBool(b, s.Early)
+		b = codec.AppendBool(b, s.Estimated)
+		b = codec.AppendBool(b, s.Early)
 	}
 	return b, nil
 }

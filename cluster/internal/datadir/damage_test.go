@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/kv"
@@ -81,10 +82,10 @@ func (s *stores) fill(t *testing.T) {
 	log := s.logs.Shard(1)
 	for i := uint64(1); i <= imageEntries; i++ {
 		pair := kv.Pair{Key: fmt.Sprint(i), Value: fmt.Append(nil, "value ", i)}
-		e := &raft.Log{Index: i, Term: 1, Data: kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{pair})}
+		e := &raft.Log{Index: i, Term: 1, Data: codec.AppendSet(nil, codec.Origin{}, 1, []kv.Pair{pair})}
 		switch i {
 		case 1:
-			e.Data = kv.AppendLead(nil, 0, sharding.Slots-1)
+			e.Data = codec.AppendLead(nil, 0, sharding.Slots-1)
 		case 6:
 			testkit.Must(t, log.DeleteRange(1, 3))
 			_, err := s.logs.Reclaim(math.MaxInt64)

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 )
 
 func TestDataDirectory(t *testing.T) {
@@ -64,11 +64,11 @@ func TestDirectoryOfANewerVersion(t *testing.T) {
 	d, err := Open(path, "n1")
 	testkit.Must(t, err)
 	testkit.Must(t, d.Update(func(id *Identity) error {
-		id.Version = kv.NewestVersion + 1
+		id.Version = codec.NewestVersion + 1
 		return nil
 	}))
 	testkit.Must(t, d.Close())
-	want := fmt.Sprintf("update this node (it has format version %d, this program reads up to %d)", kv.NewestVersion+1, kv.NewestVersion)
+	want := fmt.Sprintf("update this node (it has format version %d, this program reads up to %d)", codec.NewestVersion+1, codec.NewestVersion)
 	if _, err := Open(path, "n1"); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v", err)
 	}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -96,4 +96,4 @@ func FormatID(id uint64) string { return fmt.Sprintf("%016x", id) }
 // wireVersion is the first byte of encoded foundings and snapshot notes.
 const wireVersion = 1
 
-func versioned(b []byte) *kv.Decoder { return kv.NewVersioned(b, "protocol", wireVersion) }
+func versioned(b []byte) *codec.Decoder { return codec.NewVersioned(b, "protocol", wireVersion) }

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -71,10 +72,10 @@ const beginning = 16
 
 // LogLines splits an entry into its commands.
 func LogLines(e *raft.Log, values bool) []*LogLine {
-	if e.Type != raft.LogCommand || kv.KindOf(e.Data) != kv.KindBundle {
+	if e.Type != raft.LogCommand || codec.KindOf(e.Data) != codec.KindBundle {
 		return []*LogLine{newLogLine(e, values)}
 	}
-	commands, err := kv.DecodeBundle(e.Data)
+	commands, err := codec.DecodeBundle(e.Data)
 	if err != nil {
 		line := newLogLine(e, values)
 		line.Error = err.Error()
@@ -97,13 +98,13 @@ func newLogLine(e *raft.Log, values bool) *LogLine {
 		line.Kind = "raft:" + e.Type.String()
 		return line
 	}
-	kind, _, err := kv.Header(e.Data)
+	kind, _, err := codec.Header(e.Data)
 	if err != nil {
 		line.Kind, line.Error = "unreadable", err.Error()
 		return line
 	}
 	line.Kind = kind.String()
-	w, err := kv.DecodeWrite(e.Data)
+	w, err := codec.DecodeWrite(e.Data)
 	if err == nil {
 		line.describe(&w)
 		err = line.addPairs(&w, values)
@@ -117,17 +118,17 @@ func newLogLine(e *raft.Log, values bool) *LogLine {
 }
 
 // describe sets the fields that describe a write, except its keys.
-func (line *LogLine) describe(w *kv.Write) {
+func (line *LogLine) describe(w *codec.Write) {
 	line.Origin = &originLine{w.Origin.Client, w.Origin.Seq, w.Origin.Acked, w.Origin.Entry}
 	line.Bucket = new(bucketid.Of(w.Bucket))
 	switch w.Kind {
-	case kv.KindIncrement, kv.KindIncrementFor:
+	case codec.KindIncrement, codec.KindIncrementFor:
 		line.Delta = &w.Delta
-	case kv.KindSwap:
+	case codec.KindSwap:
 		line.Version = &w.Version
-	case kv.KindPiece:
+	case codec.KindPiece:
 		line.Offset = &w.Offset
-	case kv.KindLast, kv.KindLastFor:
+	case codec.KindLast, codec.KindLastFor:
 		line.Offset = &w.Offset
 		if w.Swaps {
 			line.Version = &w.Version
@@ -151,7 +152,7 @@ func ttlText(ttl time.Duration) string {
 // changeNames are the printed names of changes.
 var changeNames = map[kv.ChangeKind]string{kv.ChangeNothing: "check", kv.ChangeSet: "set", kv.ChangeDelete: "delete", kv.ChangeTTL: "ttl"}
 
-func (line *LogLine) addPairs(w *kv.Write, values bool) error {
+func (line *LogLine) addPairs(w *codec.Write, values bool) error {
 	for {
 		key, value, ok := w.Next()
 		if !ok {
@@ -163,10 +164,10 @@ func (line *LogLine) addPairs(w *kv.Write, values bool) error {
 		} else {
 			p.KeyBase64 = base64.StdEncoding.EncodeToString(key)
 		}
-		if w.Kind == kv.KindIncrementMany {
+		if w.Kind == codec.KindIncrementMany {
 			p.Delta = new(w.Delta)
 		}
-		if w.Kind == kv.KindChange || w.Kind == kv.KindSwapMany {
+		if w.Kind == codec.KindChange || w.Kind == codec.KindSwapMany {
 			p.Do, p.TTL = changeNames[w.Do], ttlText(w.TTL)
 			if w.Swaps {
 				p.Version = new(w.Version)

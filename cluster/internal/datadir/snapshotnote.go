@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/raftlog"
 )
 
@@ -33,9 +33,9 @@ func (s *SnapshotNote) Append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, s.Index)
 	dst = binary.BigEndian.AppendUint64(dst, s.Term)
 	dst = binary.BigEndian.AppendUint64(dst, s.State)
-	dst = kv.AppendBool(dst, s.Installed)
+	dst = codec.AppendBool(dst, s.Installed)
 	dst = binary.BigEndian.AppendUint64(dst, s.ConfigIndex)
-	return kv.AppendBytes(dst, raft.EncodeConfiguration(s.Config))
+	return codec.AppendBytes(dst, raft.EncodeConfiguration(s.Config))
 }
 
 // decodeSnapshotNote decodes a note whose checksum package raftlog has verified.

@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/filelock"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 )
@@ -140,7 +140,7 @@ func OpenStopped(dir string) (n *StoppedNode, err error) {
 		return nil, err
 	}
 	me := sharding.Node{ID: id.Node, Storage: id.Storage}
-	n = &StoppedNode{Dir: dir, Server: string(ServerOf(me)), Version: max(id.Risen, kv.FirstVersion)}
+	n = &StoppedNode{Dir: dir, Server: string(ServerOf(me)), Version: max(id.Risen, codec.FirstVersion)}
 	if !id.Founded {
 		return n, nil
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/event"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -156,7 +156,7 @@ func (d delegate) NodeMeta(limit int) []byte {
 		epoch = m.Epoch
 	}
 	b := binary.BigEndian.AppendUint64([]byte{peer.WireVersion}, epoch)
-	b = kv.AppendString(b, d.cfg.Peers.Self().Addr)
+	b = codec.AppendString(b, d.cfg.Peers.Self().Addr)
 	if len(b) > limit {
 		return nil
 	}

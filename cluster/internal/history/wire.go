@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -19,7 +19,7 @@ type report struct {
 //
 //	version u8 · node string · newest varint · steps
 func (t *report) append(dst []byte) []byte {
-	dst = kv.AppendString(append(dst, peer.WireVersion), string(t.node))
+	dst = codec.AppendString(append(dst, peer.WireVersion), string(t.node))
 	return appendLoads(binary.AppendUvarint(dst, t.newest), t.steps)
 }
 
@@ -37,7 +37,7 @@ func (p *snapshot) append(dst []byte) []byte {
 	dst = appendLoads(append(dst, peer.WireVersion), p.steps)
 	dst = binary.AppendUvarint(dst, uint64(len(p.reporters)))
 	for _, t := range p.reporters {
-		dst = kv.AppendString(dst, string(t.node))
+		dst = codec.AppendString(dst, string(t.node))
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, t.newest), t.ago)
 	}
 	return dst
@@ -80,7 +80,7 @@ func appendLoads(dst []byte, steps []Load) []byte {
 	return dst
 }
 
-func decodeLoads(d *kv.Decoder) []Load {
+func decodeLoads(d *codec.Decoder) []Load {
 	count := d.Count(loadBytes)
 	if count > maxSteps {
 		d.Fail("%d steps, at most %d are allowed", count, maxSteps)

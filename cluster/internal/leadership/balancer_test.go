@@ -17,8 +17,8 @@ import (
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/health"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -49,7 +49,7 @@ func (f fakeNodes) call(_ context.Context, id sharding.NodeID, method byte, _ []
 	switch method {
 	case peer.MethodReach:
 		addr, _ := f.Addr(id)
-		return kv.AppendString([]byte{peer.WireVersion}, addr), n.reach
+		return codec.AppendString([]byte{peer.WireVersion}, addr), n.reach
 	case peer.MethodProgress:
 		return peer.Progress{Joining: n.joining, Commit: n.commit, Damaged: n.damaged, Passive: n.passive}.Append(nil), n.progress
 	case wire.MethodMap: // the request is for an epoch that the node does not have yet

@@ -10,6 +10,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster/internal/membership"
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/status"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/nodesim"
@@ -149,7 +150,7 @@ func TestAMisaddressedMemberGetsNoLeadership(t *testing.T) {
 // If the witnesses find nothing, as with a firewall that blocks only clients, the client's own attempt decides.
 func TestStatusTriesTheAddressesItself(t *testing.T) {
 	withLeaders(t, func(t *testing.T, c *nodesim.Cluster, nodes []*node) {
-		ignore(peer.MethodCallBack, kv.AppendString([]byte{peer.WireVersion}, ""), nodes...)
+		ignore(peer.MethodCallBack, codec.AppendString([]byte{peer.WireVersion}, ""), nodes...)
 		nodes[2].restartAt(nowhere)
 		nodes[2].awaitLeading(true)
 		v, err := status.AwaitHealthy(t.Context(), 15*time.Second, c.NewClient(client.Config{}), nil)
@@ -163,7 +164,7 @@ func TestStatusTriesTheAddressesItself(t *testing.T) {
 
 // blame makes witnesses report that no address works.
 func blame(witnesses ...*node) {
-	ignore(peer.MethodCallBack, kv.AppendString([]byte{peer.WireVersion}, "no answer"), witnesses...)
+	ignore(peer.MethodCallBack, codec.AppendString([]byte{peer.WireVersion}, "no answer"), witnesses...)
 }
 
 func TestAMisaddressedLeaderHandsOverEvenToADrainedNode(t *testing.T) {

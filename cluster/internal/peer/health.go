@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/health"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -16,7 +16,7 @@ func (n *Nodes) Health() health.View { return n.cfg.Coordinator.Health() }
 
 // ServeHealth returns the view of the nodes' health if it is newer than the caller's, else nothing.
 func (n *Nodes) ServeHealth(request []byte) ([]byte, error) {
-	d := kv.NewDecoder(request)
+	d := codec.NewDecoder(request)
 	version := d.U64()
 	v := n.Health()
 	if err := d.Finish(); err != nil || v.Version <= version {

@@ -8,7 +8,7 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -35,7 +35,7 @@ type Reply struct {
 
 // Append encodes the reply.
 func (v Reply) Append(dst []byte) []byte {
-	return kv.AppendString(append(dst, WireVersion, byte(v.Kind)), v.Text)
+	return codec.AppendString(append(dst, WireVersion, byte(v.Kind)), v.Text)
 }
 
 // DecodeReply decodes the reply of a leader.
@@ -113,7 +113,7 @@ func (n *Nodes) AskLeader(ctx context.Context, s sharding.Shard, method byte, re
 func (n *Nodes) Answer(s sharding.Shard, text string, err error) ([]byte, error) {
 	v := Reply{Text: text}
 	switch {
-	case errors.Is(err, kv.ErrMalformed):
+	case errors.Is(err, codec.ErrMalformed):
 		return nil, err
 	case errors.Is(err, ErrNotLeader), err != nil && n.cfg.Replicas.Leader(s) != n.cfg.Self.Name:
 		v = n.NotLeader(s)

@@ -2,7 +2,7 @@ package peer
 
 import (
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/transport/certs"
 )
 
@@ -20,8 +20,8 @@ type RelayedCall struct {
 
 // Append encodes a request of MethodRelayed.
 func (r RelayedCall) Append(dst []byte) []byte {
-	dst = kv.AppendString(append(dst, WireVersion), r.Caller.String())
-	return r.Call.Append(kv.AppendString(dst, r.Addr))
+	dst = codec.AppendString(append(dst, WireVersion), r.Caller.String())
+	return r.Call.Append(codec.AppendString(dst, r.Addr))
 }
 
 // DecodeRelayedCall decodes a request of MethodRelayed. The result refers to b.

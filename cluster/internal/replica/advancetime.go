@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -36,7 +36,7 @@ func (r *Replica) advanceTime(ctx context.Context, to uint64) error {
 		r.clock.CompareAndSwap(c, &shardClock{term: c.term, base: to, at: time.Now(), final: c.final})
 	}
 	r.stamping.Unlock()
-	if err := r.sweepOnce(ctx, kv.AppendSweep(nil, 1)); err != nil {
+	if err := r.sweepOnce(ctx, codec.AppendSweep(nil, 1)); err != nil {
 		return err
 	}
 	if r.machine.Time() < to { // the clock of a later term has stamped the entry

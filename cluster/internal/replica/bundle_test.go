@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -21,7 +22,7 @@ func TestWaitingWritesShareAnEntry(t *testing.T) {
 		time.Sleep(time.Second)
 		before := r.Raft().LastIndex()
 		increment := func(client uint64) func(context.Context) []wire.Result {
-			wait, err := r.Propose(t.Context(), [][]byte{kv.AppendIncrement(nil, kv.Origin{Client: client, Seq: 1}, 1, fmt.Sprint(client), int64(client))})
+			wait, err := r.Propose(t.Context(), [][]byte{codec.AppendIncrement(nil, codec.Origin{Client: client, Seq: 1}, 1, fmt.Sprint(client), int64(client))})
 			testkit.Must(t, err)
 			synctest.Wait()
 			return wait

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -35,7 +35,7 @@ func (c *probedCluster) startStopwatch() stopwatch {
 func (s stopwatch) expectLost(atMost time.Duration) {
 	s.c.t.Helper()
 	leader := s.c.leader(s.shard)
-	s.c.propose(s.shard, kv.AppendSweep(nil, 1))
+	s.c.propose(s.shard, codec.AppendSweep(nil, 1))
 	counted := time.Duration(leader.Machine().Time()-s.base) * time.Millisecond
 	if lost := time.Since(s.began) - counted; lost < -time.Millisecond || lost > atMost {
 		s.c.t.Errorf("the shard has counted %v of %v, want all but at most %v, and no more", counted, time.Since(s.began), atMost)

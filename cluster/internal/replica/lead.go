@@ -6,9 +6,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/kv"
 )
 
 // lead announces each term in which this replica leads with an entry: Raft's own no-op never
@@ -45,7 +45,7 @@ func (r *Replica) lead(ctx context.Context, group *raft.Raft) {
 
 // announce proposes the entry that announces the current term, and waits for its result.
 func (r *Replica) announce(ctx context.Context, group *raft.Raft) error {
-	return r.proposeOwn(ctx, group, kv.AppendLead(nil, r.group.Range.First, r.group.Range.Last))
+	return r.proposeOwn(ctx, group, codec.AppendLead(nil, r.group.Range.First, r.group.Range.Last))
 }
 
 // Announce makes the other replicas apply committed entries at once, if this replica leads. They

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -43,7 +44,7 @@ func TestAPassiveReplicaCommitsAnyNumberOfEntriesAndAppliesThemLater(t *testing.
 		time.Sleep(time.Second)
 		c.connect(followers[1], false)
 		for i := range 300 { // Raft queues 128 batches for a state machine
-			command := kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: fmt.Sprint(i)}})
+			command := codec.AppendSet(nil, codec.Origin{}, 1, []kv.Pair{{Key: fmt.Sprint(i)}})
 			if result := c.propose(parentShard, command); result.Outcome != kv.OutcomeApplied {
 				t.Fatalf("write %d has no majority\n%s", i, c.describe())
 			}

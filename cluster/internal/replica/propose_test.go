@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -19,12 +20,12 @@ import (
 // own.
 func TestCommandsShareEntries(t *testing.T) {
 	set := func(bytes int) []byte {
-		return kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: "k", Value: make([]byte, bytes)}})
+		return codec.AppendSet(nil, codec.Origin{}, 1, []kv.Pair{{Key: "k", Value: make([]byte, bytes)}})
 	}
-	del := kv.AppendDelete(nil, kv.Origin{}, 1, []string{"k"})
-	other := kv.AppendDelete(nil, kv.Origin{Client: 7, Seq: 1}, 1, []string{"k"})
-	incr := kv.AppendIncrement(nil, kv.Origin{}, 1, "k", 1)
-	swap := kv.AppendSwap(nil, kv.Origin{}, 1, 1, kv.Pair{Key: "k"})
+	del := codec.AppendDelete(nil, codec.Origin{}, 1, []string{"k"})
+	other := codec.AppendDelete(nil, codec.Origin{Client: 7, Seq: 1}, 1, []string{"k"})
+	incr := codec.AppendIncrement(nil, codec.Origin{}, 1, "k", 1)
+	swap := codec.AppendSwap(nil, codec.Origin{}, 1, 1, kv.Pair{Key: "k"})
 	small := set(1)
 	half := set(kv.MaxCommandBytes/2 - 100)
 	whole := set(kv.MaxCommandBytes - 100)
@@ -42,12 +43,12 @@ func TestCommandsShareEntries(t *testing.T) {
 	} {
 		var got []int
 		var back [][]byte
-		for _, e := range bundled(c.commands, kv.BundlesWith) {
+		for _, e := range bundled(c.commands, codec.BundlesWith) {
 			got = append(got, e.commands)
 			commands := [][]byte{e.data}
 			if e.commands > 1 {
 				var err error
-				commands, err = kv.DecodeBundle(e.data)
+				commands, err = codec.DecodeBundle(e.data)
 				testkit.Must(t, err)
 			}
 			if len(e.data) > kv.MaxCommandBytes || len(commands) != e.commands {
@@ -64,7 +65,7 @@ func TestCommandsShareEntries(t *testing.T) {
 func TestNoEntryIncrementsAKeyTwice(t *testing.T) {
 	var commands [][]byte
 	for _, key := range []string{"a", "b", "c", "b", "a"} {
-		commands = append(commands, kv.AppendIncrement(nil, kv.Origin{}, 1, key, 1))
+		commands = append(commands, codec.AppendIncrement(nil, codec.Origin{}, 1, key, 1))
 	}
 	r := &Replica{cfg: &Config{}}
 	if got := len(bundled(commands, r.bundlingRule(commands))); got != 2 {
@@ -75,7 +76,7 @@ func TestNoEntryIncrementsAKeyTwice(t *testing.T) {
 // Clients share an entry only with different keys: watchers see the writes of each.
 func TestClientsShareEntries(t *testing.T) {
 	set := func(client uint64, keys ...string) []byte {
-		return kv.AppendDelete(nil, kv.Origin{Client: client, Seq: 1}, 1, keys)
+		return codec.AppendDelete(nil, codec.Origin{Client: client, Seq: 1}, 1, keys)
 	}
 	var many [][]byte
 	for client := range uint64(100) {

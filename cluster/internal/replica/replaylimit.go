@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/raftlog"
 )
 
@@ -24,7 +24,7 @@ const (
 	replayEntryBytes = 2 << 10
 	// entryCost is what an entry with one key costs a start, if each further key costs 1.
 	entryCost = 5
-	// expiredKeyBytes is a low estimate of the bytes for each key in a command of kv.KindExpire.
+	// expiredKeyBytes is a low estimate of the bytes for each key in a command of codec.KindExpire.
 	expiredKeyBytes = 16
 	// keysPause is the time after snapshots in which keys cause no new ones. Large batches
 	// would otherwise make a node flush every second.
@@ -72,16 +72,16 @@ func (s *Set) countKeys(entries []fsm.Entry) {
 
 // keysOf returns how many keys a command writes. The machine reports malformed ones.
 func keysOf(command []byte) (keys int) {
-	switch kind := kv.KindOf(command); {
-	case kind == kv.KindBundle:
-		commands, err := kv.DecodeBundle(command)
+	switch kind := codec.KindOf(command); {
+	case kind == codec.KindBundle:
+		commands, err := codec.DecodeBundle(command)
 		for i := 0; err == nil && i < len(commands); i++ {
 			keys += keysOf(commands[i])
 		}
-	case kind == kv.KindExpire:
+	case kind == codec.KindExpire:
 		keys = len(command) / expiredKeyBytes
 	case kind.OfClient():
-		if w, err := kv.DecodeWrite(command); err == nil {
+		if w, err := codec.DecodeWrite(command); err == nil {
 			keys = w.Count
 		}
 	}

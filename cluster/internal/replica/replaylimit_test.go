@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/raftnet"
 )
 
@@ -79,9 +79,9 @@ func TestManySmallEntriesTruncateAJournalThatIsNotFull(t *testing.T) {
 func TestKeysMakeSnapshotsDueAfterAPause(t *testing.T) {
 	t.Parallel()
 	s, r := alone(t)
-	batch := kv.AppendDelete(nil, kv.Origin{}, 1, slices.Repeat([]string{"key"}, 100))
+	batch := codec.AppendDelete(nil, codec.Origin{}, 1, slices.Repeat([]string{"key"}, 100))
 	r.machine = brokenMachine{} // only the count matters
-	s.applyUnlessHalted(r, []fsm.Entry{{Index: 1, Command: batch}, {Index: 2, Command: kv.AppendBundle(nil, [][]byte{batch, batch})}})
+	s.applyUnlessHalted(r, []fsm.Entry{{Index: 1, Command: batch}, {Index: 2, Command: codec.AppendBundle(nil, [][]byte{batch, batch})}})
 	limit := replayLimit{entries: 250 / entryCost, keysFrom: time.Now().Add(time.Hour)}
 	during := s.exceeds(limit)
 	limit.keysFrom = time.Now()

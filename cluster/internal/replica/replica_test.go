@@ -11,8 +11,8 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -57,7 +57,7 @@ func (m brokenMachine) Apply(entries []fsm.Entry) []fsm.Result {
 	results := make([]fsm.Result, len(entries))
 	for i, e := range entries {
 		results[i].Err = fsm.ErrClosed
-		if kind, _, err := kv.Header(e.Command); err == nil && kind == kv.KindLead {
+		if kind, _, err := codec.Header(e.Command); err == nil && kind == codec.KindLead {
 			select {
 			case m.asked <- struct{}{}:
 			default:
@@ -143,7 +143,7 @@ func TestShardTime(t *testing.T) {
 	if got := datadir.ReadStamp(r.stamp()); got != 0 {
 		t.Errorf("a stamp of %d before anything was applied, want 0", got)
 	}
-	r.data.Apply([]fsm.Entry{{Index: 1, Term: 1, Time: 5000, Command: kv.AppendLead(nil, 0, 10)}})
+	r.data.Apply([]fsm.Entry{{Index: 1, Term: 1, Time: 5000, Command: codec.AppendLead(nil, 0, 10)}})
 	if got := datadir.ReadStamp(r.stamp()); got != 5000 {
 		t.Errorf("a stamp of %d without a clock, want the machine's 5000", got)
 	}

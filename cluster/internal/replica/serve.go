@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/readindex"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -85,7 +86,7 @@ func (s *Set) ServeReadIndexes(ctx context.Context, request []byte, level kv.Lev
 		}
 		answer = append(answer, byte(code))
 		answer = binary.BigEndian.AppendUint64(answer, index)
-		answer = kv.AppendString(answer, string(leader))
+		answer = codec.AppendString(answer, string(leader))
 	}
 	return answer, nil
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -17,7 +18,7 @@ func replicaWith(t *testing.T, commands ...[]byte) *Replica {
 	t.Cleanup(func() { testkit.Must(t, store.Close()) })
 	data, err := store.Data(1)
 	testkit.Must(t, err)
-	entries := []fsm.Entry{{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots-1)}}
+	entries := []fsm.Entry{{Index: 1, Term: 1, Command: codec.AppendLead(nil, 0, sharding.Slots-1)}}
 	for i, command := range commands {
 		entries = append(entries, fsm.Entry{Index: uint64(2 + i), Term: 1, Command: command})
 	}
@@ -30,9 +31,9 @@ func replicaWith(t *testing.T, commands ...[]byte) *Replica {
 func TestLargeSessionsDoNotShareEntries(t *testing.T) {
 	var commands [][]byte
 	for seq := range uint64(200) { // calls that are never acknowledged
-		commands = append(commands, kv.AppendIncrement(nil, kv.Origin{Client: 1, Seq: 1 + seq}, 1, "n", 1))
+		commands = append(commands, codec.AppendIncrement(nil, codec.Origin{Client: 1, Seq: 1 + seq}, 1, "n", 1))
 	}
-	deletes := [][]byte{kv.AppendDelete(nil, kv.Origin{Client: 1}, 1, []string{"a"}), kv.AppendDelete(nil, kv.Origin{Client: 2}, 1, []string{"b"})}
+	deletes := [][]byte{codec.AppendDelete(nil, codec.Origin{Client: 1}, 1, []string{"a"}), codec.AppendDelete(nil, codec.Origin{Client: 2}, 1, []string{"b"})}
 	for r, want := range map[*Replica]int{replicaWith(t): 1, replicaWith(t, commands...): 2} {
 		if got := len(bundled(deletes, r.bundlingRule(deletes))); got != want || errors.Is(r.checkSessions(), kv.ErrBusy) != (want == 2) {
 			t.Errorf("with sessions of %d bytes: got %d entries and %v, want %d", r.data.SessionBytes(), got, r.checkSessions(), want)
@@ -44,9 +45,9 @@ func TestLargeSessionsDoNotShareEntries(t *testing.T) {
 func newClients(first, n uint64) []byte {
 	var commands [][]byte
 	for i := range n {
-		commands = append(commands, kv.AppendDelete(nil, kv.Origin{Client: first + i, Seq: 1}, 1, nil))
+		commands = append(commands, codec.AppendDelete(nil, codec.Origin{Client: first + i, Seq: 1}, 1, nil))
 	}
-	return kv.AppendBundle(nil, commands)
+	return codec.AppendBundle(nil, commands)
 }
 
 func TestManyClientsNeedASpill(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 )
 
 // A key is written right after an outage, and its leader fails before the follower learns of any commit. The follower
@@ -27,7 +27,7 @@ func TestOutageDoesNotShortenLaterKeys(t *testing.T) {
 		c.connect(c.node(second.Leader()), false)
 		c.connect(first, true)
 		c.leader(parentShard)
-		c.propose(parentShard, kv.AppendSweep(nil, 1))
+		c.propose(parentShard, codec.AppendSweep(nil, 1))
 		l.check()
 	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -38,7 +39,7 @@ func (l *locks) take(r *replica.Replica) {
 	}
 	ctx, cancel := context.WithTimeout(l.c.t.Context(), time.Second)
 	defer cancel()
-	wait, err := r.Propose(ctx, [][]byte{kv.AppendSetFor(nil, kv.Origin{}, 1, lockTTL, []kv.Pair{{Key: k.key, Value: []byte("held")}})})
+	wait, err := r.Propose(ctx, [][]byte{codec.AppendSetFor(nil, codec.Origin{}, 1, lockTTL, []kv.Pair{{Key: k.key, Value: []byte("held")}})})
 	testkit.Must(l.c.t, err)
 	if results := wait(ctx); len(results) == 0 || results[0].Outcome != kv.OutcomeApplied {
 		return

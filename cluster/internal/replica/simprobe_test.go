@@ -12,7 +12,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm/catalogue"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 	"github.com/manykv/manykv/transport/certs"
@@ -158,7 +158,7 @@ func (h heldMoves) Meta() controller.Replica {
 type withoutMoves struct{ controller.Replica }
 
 func (r withoutMoves) Propose(ctx context.Context, commands [][]byte) ([]wire.Result, error) {
-	if len(commands) > 0 && kv.KindOf(commands[0]) == kv.KindOf(catalogue.AppendMove(nil, 0, sharding.Move{})) {
+	if len(commands) > 0 && codec.KindOf(commands[0]) == codec.KindOf(catalogue.AppendMove(nil, 0, sharding.Move{})) {
 		return nil, errHeld
 	}
 	return r.Replica.Propose(ctx, commands)

@@ -13,8 +13,8 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -54,7 +54,7 @@ func (r *Replica) Split(ctx context.Context, child sharding.Shard, first uint16)
 		return 0, "", err
 	}
 	r.cfg.reach("cluster.split.ready")
-	command := kv.AppendSplit(nil, uint32(child), first, raft.EncodeConfiguration(raft.Configuration{Servers: servers}))
+	command := codec.AppendSplit(nil, uint32(child), first, raft.EncodeConfiguration(raft.Configuration{Servers: servers}))
 	if err := r.proposeOwn(ctx, group, command); err != nil {
 		return 0, "", fmt.Errorf("split off shard %d: %w", child, err)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/replica"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -70,7 +71,7 @@ func writeWithin(r *replica.Replica, timeout time.Duration, count int, pair kv.P
 	defer cancel()
 	var commands [][]byte
 	for range count {
-		commands = append(commands, kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{pair}))
+		commands = append(commands, codec.AppendSet(nil, codec.Origin{}, 1, []kv.Pair{pair}))
 	}
 	wait, err := r.Propose(ctx, commands)
 	if err != nil {

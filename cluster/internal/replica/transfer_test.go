@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -17,7 +18,7 @@ func (c *probedCluster) writeMiB(mib int) {
 	value, random := make([]byte, 128<<10), rand.NewChaCha8([32]byte{})
 	for i := range 8 * mib {
 		_, _ = random.Read(value)
-		command := kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: fmt.Sprint(i), Value: value}})
+		command := codec.AppendSet(nil, codec.Origin{}, 1, []kv.Pair{{Key: fmt.Sprint(i), Value: value}})
 		if r := c.propose(parentShard, command); r.Outcome != kv.OutcomeApplied {
 			c.t.Fatalf("write %d: %+v", i, r)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
@@ -131,7 +132,7 @@ func (p *page) get(ctx context.Context, rd *readPart, q *wire.Request) error {
 		case !pair.Found():
 			p.MissingSince(pair.Gone)
 		case q.Op == wire.OpItems && q.Positions: // only nodes ask for positions, and all of them know remainders if any is stored
-			p.Item(pair.Stamp(), kv.JoinRemainder(rd.r.Left(pair.End), pair.Remainder), pair.Value)
+			p.Item(pair.Stamp(), codec.JoinRemainder(rd.r.Left(pair.End), pair.Remainder), pair.Value)
 		case q.Op == wire.OpItems:
 			p.Item(pair.Stamp(), rd.r.Left(pair.End), pair.Value)
 		default:

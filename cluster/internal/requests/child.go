@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -37,7 +37,7 @@ func reaches(q *wire.Request, p *wire.Part, slot uint16) bool {
 	}
 	return slices.ContainsFunc(p.Keys, func(key string) bool { return sharding.SlotOf(sharding.HashString(q.Bucket, key)) >= slot }) ||
 		slices.ContainsFunc(p.Commands, func(c []byte) bool {
-			w, err := kv.DecodeWrite(c)
+			w, err := codec.DecodeWrite(c)
 			if err != nil {
 				return false // it will be refused
 			}

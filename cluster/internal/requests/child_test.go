@@ -7,6 +7,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -30,12 +31,12 @@ func TestChildIsServedThroughParent(t *testing.T) {
 	m, err := s.cfg.Peers.Map().WithReserved(1, half)
 	testkit.Must(t, err)
 	s.cfg.Peers.UseMap(m)
-	_, err = parent.Propose(t.Context(), [][]byte{kv.AppendSplit(nil, 2, half, nil)})
+	_, err = parent.Propose(t.Context(), [][]byte{codec.AppendSplit(nil, 2, half, nil)})
 	testkit.Must(t, err)
 	data, err := parent.store.Data(2)
 	testkit.Must(t, err)
 	child := &fakeReplica{data: data, leader: "n1", index: parent.index}
-	_, err = child.Propose(t.Context(), [][]byte{kv.AppendLead(nil, half, sharding.Slots-1)})
+	_, err = child.Propose(t.Context(), [][]byte{codec.AppendLead(nil, half, sharding.Slots-1)})
 	testkit.Must(t, err)
 	s.cfg.Replicas = fakeReplicas{1: parent, 2: child}
 	s.cfg.Coordinator, err = coordinator.New(coordinator.Config{
@@ -46,7 +47,7 @@ func TestChildIsServedThroughParent(t *testing.T) {
 	s.cfg.Coordinator.UseMap(m)
 
 	both := wire.Request{Op: wire.OpSet, KnowsSplits: true, Parts: []wire.Part{{Shard: 1, Commands: [][]byte{
-		kv.AppendSet(nil, kv.Origin{Client: 1, Seq: 1}, 1, []kv.Pair{{Key: lower, Value: []byte("2")}, {Key: upper, Value: []byte("2")}}),
+		codec.AppendSet(nil, codec.Origin{Client: 1, Seq: 1}, 1, []kv.Pair{{Key: lower, Value: []byte("2")}, {Key: upper, Value: []byte("2")}}),
 	}}}}
 	for range 2 { // the second one changes nothing
 		if a := ask(t, s, both); len(a.Results) != 1 || a.Results[0].Outcome != kv.OutcomeApplied {

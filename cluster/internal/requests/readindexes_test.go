@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/peer/peertest"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -25,7 +26,7 @@ func TestReadsShareRequestsForIndexes(t *testing.T) {
 			d, answer := peer.NewDecoder(request), []byte{peer.WireVersion}
 			for range d.Count(4) {
 				answer = binary.BigEndian.AppendUint64(append(answer, byte(kv.CodeOK)), 100*requests+uint64(d.U32()))
-				answer = kv.AppendString(answer, "n2")
+				answer = codec.AppendString(answer, "n2")
 			}
 			time.Sleep(time.Millisecond)
 			return answer, d.Finish()

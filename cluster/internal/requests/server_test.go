@@ -17,6 +17,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -109,7 +110,7 @@ func serving(t *testing.T, peers func(method byte) ([]byte, error)) (*Server, *f
 	data, err := store.Data(1)
 	testkit.Must(t, err)
 	r := &fakeReplica{store: store, data: data, leader: "n1"}
-	_, err = r.Propose(t.Context(), [][]byte{kv.AppendLead(nil, 0, sharding.Slots-1)})
+	_, err = r.Propose(t.Context(), [][]byte{codec.AppendLead(nil, 0, sharding.Slots-1)})
 	testkit.Must(t, err)
 	router, err := coordinator.New(coordinator.Config{})
 	testkit.Must(t, err)
@@ -143,7 +144,7 @@ func ask(t *testing.T, s *Server, q wire.Request) wire.PartAnswer {
 }
 
 func set(pairs ...kv.Pair) wire.Request {
-	return wire.Request{Op: wire.OpSet, Parts: []wire.Part{{Shard: 1, Commands: [][]byte{kv.AppendSet(nil, kv.Origin{}, 1, pairs)}}}}
+	return wire.Request{Op: wire.OpSet, Parts: []wire.Part{{Shard: 1, Commands: [][]byte{codec.AppendSet(nil, codec.Origin{}, 1, pairs)}}}}
 }
 
 func get(keys ...string) wire.Request {
@@ -321,7 +322,7 @@ func (s *Server) knownAges() (n int) {
 func TestTinyPiecesAreRefused(t *testing.T) {
 	s, _ := serving(t, nil)
 	for size, want := range map[int]kv.Code{kv.MinPieceBytes - 1: kv.CodeInvalid, kv.MinPieceBytes: kv.CodeOK} {
-		piece := kv.AppendPiece(nil, kv.Origin{Client: 1, Seq: 1}, 1, 0, kv.Pair{Key: "k", Value: make([]byte, size)})
+		piece := codec.AppendPiece(nil, codec.Origin{Client: 1, Seq: 1}, 1, 0, kv.Pair{Key: "k", Value: make([]byte, size)})
 		if got := ask(t, s, wire.Request{Op: wire.OpSet, Parts: []wire.Part{{Shard: 1, Commands: [][]byte{piece}}}}); got.Code != want {
 			t.Errorf("a piece of %d bytes: got %+v, want the code %d", size, got, want)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -26,10 +27,10 @@ func TestStaleListWhileAFollowerLags(t *testing.T) {
 				pairs = append(pairs, kv.Pair{Key: fmt.Sprint("key ", i), Value: []byte("1")})
 			}
 			for _, r := range []*fakeReplica{lagging, parent} {
-				_, err := r.Propose(t.Context(), [][]byte{kv.AppendSet(nil, kv.Origin{}, 1, pairs)})
+				_, err := r.Propose(t.Context(), [][]byte{codec.AppendSet(nil, codec.Origin{}, 1, pairs)})
 				testkit.Must(t, err)
 			}
-			_, err := parent.Propose(t.Context(), [][]byte{kv.AppendSplit(nil, 2, half, nil)})
+			_, err := parent.Propose(t.Context(), [][]byte{codec.AppendSplit(nil, 2, half, nil)})
 			testkit.Must(t, err)
 			data, err := parent.store.Data(2)
 			testkit.Must(t, err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/fault"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -87,7 +88,7 @@ func (p *Peers) Run(ctx context.Context) {
 func (p *Peers) tellAll(ctx context.Context, s coordinator.DiskStatus) {
 	ctx, cancel := context.WithTimeout(ctx, reportEvery)
 	defer cancel()
-	b := binary.BigEndian.AppendUint64(kv.AppendString([]byte{peer.WireVersion}, string(s.State)), uint64(s.Free))
+	b := binary.BigEndian.AppendUint64(codec.AppendString([]byte{peer.WireVersion}, string(s.State)), uint64(s.Free))
 	wait.Each(slices.All(p.Nodes.Known()), func(_ int, node sharding.NodeID) {
 		if node != p.Self {
 			_, _ = p.Nodes.Call(ctx, node, peer.MethodDisk, b) // Run repeats it

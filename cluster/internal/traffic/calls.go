@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -126,11 +127,11 @@ func largestValue(a *wire.Answer) (bytes int) {
 // countCommand gets a copy of the call, because each command is narrowed on its own.
 func countCommand(c call, command []byte) {
 	// The last piece stands for a whole large value.
-	kind := kv.KindOf(command)
-	if kind == kv.KindPiece || kind != kv.KindLast && kind != kv.KindLastFor && !c.narrow(len(command)) {
+	kind := codec.KindOf(command)
+	if kind == codec.KindPiece || kind != codec.KindLast && kind != codec.KindLastFor && !c.narrow(len(command)) {
 		return
 	}
-	w, err := kv.DecodeWrite(command)
+	w, err := codec.DecodeWrite(command)
 	if err != nil {
 		return
 	}

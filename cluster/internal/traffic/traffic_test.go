@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -56,7 +57,7 @@ func setMany(bucket uint64, keys []string, valueBytes int, outcome kv.Outcome) (
 	}
 	w := wire.NewAnswer(nil, nil, 1)
 	w.Part(&wire.PartAnswer{Shard: 1, Results: []wire.Result{{Outcome: outcome}}})
-	part := wire.Part{Shard: 1, Commands: [][]byte{kv.AppendSet(nil, kv.Origin{}, bucket, pairs)}}
+	part := wire.Part{Shard: 1, Commands: [][]byte{codec.AppendSet(nil, codec.Origin{}, bucket, pairs)}}
 	return (&wire.Request{Op: wire.OpSet, Parts: []wire.Part{part}}).Append(nil), w.Bytes()
 }
 

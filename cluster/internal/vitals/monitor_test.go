@@ -10,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
@@ -119,7 +119,7 @@ func TestProbesTellLinksApart(t *testing.T) {
 }
 
 func TestATruncatedProbeIsRefused(t *testing.T) {
-	if _, err := ServeProbe([]byte{1, 9, 0}, transport.PacketCounts{}); !errors.Is(err, kv.ErrMalformed) {
+	if _, err := ServeProbe([]byte{1, 9, 0}, transport.PacketCounts{}); !errors.Is(err, codec.ErrMalformed) {
 		t.Errorf("got %v, want ErrMalformed", err)
 	}
 }

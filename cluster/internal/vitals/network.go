@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/distance"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
@@ -148,7 +148,7 @@ func increase(before, after transport.PacketCounts) health.Packets {
 
 // call returns the peer's counts of the packets that it has sent to this node.
 func (p *prober) call(ctx context.Context, id sharding.NodeID, padding int) (transport.PacketCounts, error) {
-	request := kv.AppendBytes([]byte{peer.WireVersion}, make([]byte, padding))
+	request := codec.AppendBytes([]byte{peer.WireVersion}, make([]byte, padding))
 	answer, err := p.cfg.Peers.Call(ctx, id, peer.MethodProbe, request)
 	if err != nil {
 		return transport.PacketCounts{}, err
@@ -171,5 +171,5 @@ func ServeProbe(request []byte, counts transport.PacketCounts) ([]byte, error) {
 	}
 	answer := binary.BigEndian.AppendUint64([]byte{peer.WireVersion}, uint64(counts.Sent))
 	answer = binary.BigEndian.AppendUint64(answer, uint64(counts.Lost))
-	return kv.AppendBytes(answer, padding), nil
+	return codec.AppendBytes(answer, padding), nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -158,7 +159,7 @@ func appendPair(dst []byte, p Pair) []byte {
 	if !p.Expires.IsZero() {
 		at = uint64(max(p.Expires.UnixMilli(), 1))
 	}
-	return kv.AppendBytes(kv.AppendBytes(binary.AppendUvarint(dst, kv.Stamp(at, p.Type)), p.Key), p.Value)
+	return codec.AppendBytes(codec.AppendBytes(binary.AppendUvarint(dst, codec.Stamp(at, p.Type)), p.Key), p.Value)
 }
 
 // newDecoder returns a decoder that never returns more than maxBytes at once, whatever size the
@@ -206,7 +207,7 @@ func (b *Block) appendHead(dst []byte) []byte {
 
 // decodeBlock decodes the body of a block's frame, and retains its bytes.
 func decodeBlock(body []byte) (*Block, error) {
-	d := kv.NewDecoder(body)
+	d := codec.NewDecoder(body)
 	if kind := d.U8(); kind != kindBlock {
 		return nil, damaged("a frame of kind %d before the manifest", kind)
 	}
@@ -219,7 +220,7 @@ func decodeBlock(body []byte) (*Block, error) {
 
 // decodePairs decodes the data of a block.
 func decodePairs(data []byte, n uint32) ([]Pair, error) {
-	d := kv.NewDecoder(data)
+	d := codec.NewDecoder(data)
 	if int64(n)*3 > int64(len(data)) {
 		return nil, damaged("%d pairs in %d bytes", n, len(data))
 	}
@@ -233,9 +234,9 @@ func decodePairs(data []byte, n uint32) ([]Pair, error) {
 	return pairs, nil
 }
 
-func decodePair(d *kv.Decoder) (p Pair) {
+func decodePair(d *codec.Decoder) (p Pair) {
 	var at uint64
-	at, p.Type = kv.SplitStamp(d.Uvarint())
+	at, p.Type = codec.SplitStamp(d.Uvarint())
 	if at != 0 {
 		p.Expires = time.UnixMilli(int64(at)).UTC()
 	}

@@ -5,7 +5,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 )
 
 // A segment has the format of a backup (format.go). Its manifest has a Chain, and its blocks belong to shard 0 and
@@ -49,7 +49,7 @@ func (s *segment) add(c *Change) {
 	}
 	b := &s.blocks[len(s.blocks)-1]
 	b.data = binary.AppendUvarint(b.data, zigzag(c.At-s.last))
-	b.data = appendPair(kv.AppendBool(binary.AppendUvarint(b.data, c.Bucket), c.Deleted), c.Pair)
+	b.data = appendPair(codec.AppendBool(binary.AppendUvarint(b.data, c.Bucket), c.Deleted), c.Pair)
 	b.Pairs++
 	s.last = c.At
 	s.bytes += size
@@ -94,7 +94,7 @@ func decodeChanges(data []byte, n uint32) ([]Change, error) {
 	if int64(n)*minChangeBytes > int64(len(data)) {
 		return nil, damaged("%d changes in %d bytes", n, len(data))
 	}
-	d := kv.NewDecoder(data)
+	d := codec.NewDecoder(data)
 	changes := make([]Change, n)
 	var at Moment
 	for i := range changes {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -203,7 +203,7 @@ func (b *builder) applyLogged(ctx context.Context, store *fsm.Store, s sharding.
 	}
 	if err != nil {
 		return fmt.Errorf("entry %d (%s) of shard %d cannot be applied. Unless the new disk is at fault, leave it out with --stop-before %d:%d: %w",
-			e.Index, kv.KindOf(e.Command), s, s, e.Index, err)
+			e.Index, codec.KindOf(e.Command), s, s, e.Index, err)
 	}
 	b.copied.Bytes.Add(int64(len(e.Command)))
 	return nil

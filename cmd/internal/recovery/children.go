@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -89,7 +90,7 @@ func (b *builder) splitOff(store *fsm.Store, parent, keep sharding.Shard) error 
 			continue
 		}
 		at := data.Position()
-		e := fsm.Entry{Index: at.Index + 1, Term: at.Term, Command: kv.AppendSplit(nil, uint32(child), b.plan.splits[child], nil), Childless: child != keep}
+		e := fsm.Entry{Index: at.Index + 1, Term: at.Term, Command: codec.AppendSplit(nil, uint32(child), b.plan.splits[child], nil), Childless: child != keep}
 		if err := data.Apply([]fsm.Entry{e})[0].Err; err != nil && !errors.Is(err, kv.ErrInvalid) { // a parent without slots has no keys
 			return fmt.Errorf("split shard %d: %w", parent, err)
 		}

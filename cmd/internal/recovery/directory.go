@@ -8,7 +8,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -173,12 +173,12 @@ func (d *directory) examine(s sharding.Shard, e *cluster.StoppedEntry) error {
 
 // byClient reports whether a command changes pairs, buckets or users at a client's request.
 func byClient(command []byte) bool {
-	switch kind := kv.KindOf(command); kind {
-	case kv.KindBundle, kv.KindCreateBucket, kv.KindMakeBucket, kv.KindMakeOrdered, kv.KindOrderBucket, kv.KindDeleteBucket,
-		kv.KindBeginSwitch, kv.KindSetQuota, kv.KindOnce, kv.KindNumbered, kv.KindAddUser, kv.KindAddUsers, kv.KindSetUser, kv.KindRemoveUser:
+	switch kind := codec.KindOf(command); kind {
+	case codec.KindBundle, codec.KindCreateBucket, codec.KindMakeBucket, codec.KindMakeOrdered, codec.KindOrderBucket, codec.KindDeleteBucket,
+		codec.KindBeginSwitch, codec.KindSetQuota, codec.KindOnce, codec.KindNumbered, codec.KindAddUser, codec.KindAddUsers, codec.KindSetUser, codec.KindRemoveUser:
 		return true
 	default:
-		return kind.OfClient() && kind != kv.KindCancel
+		return kind.OfClient() && kind != codec.KindCancel
 	}
 }
 

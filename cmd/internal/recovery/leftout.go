@@ -11,7 +11,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/bucketid"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -62,13 +62,13 @@ func (s *Shard) leaveOut(entry []byte) (buckets []uint64) {
 		return nil
 	}
 	commands := [][]byte{entry}
-	if bundled, err := kv.DecodeBundle(entry); err == nil {
+	if bundled, err := codec.DecodeBundle(entry); err == nil {
 		commands = bundled
 	}
 	for _, command := range commands {
-		s.LeftOutKinds[kv.KindOf(command).String()]++
-		w, err := kv.DecodeWrite(command)
-		if err != nil || w.Kind == kv.KindCancel {
+		s.LeftOutKinds[codec.KindOf(command).String()]++
+		w, err := codec.DecodeWrite(command)
+		if err != nil || w.Kind == codec.KindCancel {
 			continue
 		}
 		buckets = append(buckets, bucketid.Of(w.Bucket))

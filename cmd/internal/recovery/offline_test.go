@@ -19,6 +19,7 @@ import (
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
@@ -285,7 +286,7 @@ func TestReplicasOfDifferentMoments(t *testing.T) {
 	first, err := sharding.Found(1, []sharding.Node{m.Node}, 2, 3)
 	testkit.Must(t, err)
 	b := &builder{
-		plan:    &Plan{first: first, Shards: make([]Shard, 3), version: kv.NewestVersion},
+		plan:    &Plan{first: first, Shards: make([]Shard, 3), version: codec.NewestVersion},
 		members: []*cluster.Member{m}, at: []*cluster.Member{m, m, m}, copied: &Progress{},
 	}
 	apply := func(s sharding.Shard, commands ...[]byte) {
@@ -295,21 +296,21 @@ func TestReplicasOfDifferentMoments(t *testing.T) {
 		}
 	}
 	set := func(bucket uint64) []byte {
-		return kv.AppendSet(nil, kv.Origin{}, bucket, []kv.Pair{{Key: "k", Value: []byte("v")}})
+		return codec.AppendSet(nil, codec.Origin{}, bucket, []kv.Pair{{Key: "k", Value: []byte("v")}})
 	}
-	all := kv.AppendLead(nil, 0, sharding.Slots-1)
+	all := codec.AppendLead(nil, 0, sharding.Slots-1)
 	apply(0, catalogue.AppendInit(nil, first), catalogue.AppendCreateBucket(nil, "kept"), catalogue.AppendCreateBucket(nil, "deleted later"),
 		catalogue.AppendCreateBucket(nil, "deleted"), catalogue.AppendDeleteBucket(nil, "deleted", 0), catalogue.AppendDropped(nil, 3, 1), catalogue.AppendDropped(nil, 3, 2))
 	apply(1, all, set(1), set(2), set(3), set(4), set(5))
-	apply(2, all, set(1), kv.AppendDrop(nil, 2), kv.AppendDrop(nil, 5))
+	apply(2, all, set(1), codec.AppendDrop(nil, 2), codec.AppendDrop(nil, 5))
 	testkit.Must(t, b.reconcile())
 
 	catalog, err := m.Store.Catalogue()
 	testkit.Must(t, err)
 	names, err := catalog.BucketIDs()
 	testkit.Must(t, err)
-	if want := map[string]uint64{"kept": 1, "recovered-4": 4}; !maps.Equal(names, want) || catalog.Version() != kv.NewestVersion {
-		t.Errorf("got buckets %v and format %d, want %v and %d", names, catalog.Version(), want, kv.NewestVersion)
+	if want := map[string]uint64{"kept": 1, "recovered-4": 4}; !maps.Equal(names, want) || catalog.Version() != codec.NewestVersion {
+		t.Errorf("got buckets %v and format %d, want %v and %d", names, catalog.Version(), want, codec.NewestVersion)
 	}
 	for s, want := range map[sharding.Shard][]uint64{1: {1, 4}, 2: {1}} {
 		data, err := m.Store.Data(s)

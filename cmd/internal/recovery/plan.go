@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -216,7 +216,7 @@ func (p *Plan) describeDirectory(d *directory) Directory {
 // add opens and reads a directory.
 func (p *Plan) add(path string) error {
 	node, err := cluster.OpenStopped(path)
-	if errors.Is(err, cluster.ErrInUse) || errors.Is(err, kv.ErrNewer) {
+	if errors.Is(err, cluster.ErrInUse) || errors.Is(err, codec.ErrNewer) {
 		return err
 	}
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -196,7 +197,7 @@ func (b *builder) advance(s sharding.Shard, dropped map[uint64]bool, fences map[
 	}
 	var commands [][]byte
 	for id := range dropped {
-		commands = append(commands, kv.AppendDrop(nil, id))
+		commands = append(commands, codec.AppendDrop(nil, id))
 	}
 	if err := b.applyUpToBase(s, data.Position().Index, commands); err != nil {
 		return err

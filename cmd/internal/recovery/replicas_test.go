@@ -7,8 +7,8 @@ import (
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -30,7 +30,7 @@ func TestARecoveredClusterKeepsAChangedNumberOfReplicas(t *testing.T) {
 			testkit.Must(t, apply(m.Store, sharding.Meta, fsm.Entry{Index: 1, Term: 1, Command: catalogue.AppendInit(nil, last)}))
 		}
 		b := &builder{
-			plan:    &Plan{first: first, Shards: []Shard{{}, {Shard: 1, Replicas: c.voters}, {Shard: 2}}, version: kv.NewestVersion},
+			plan:    &Plan{first: first, Shards: []Shard{{}, {Shard: 1, Replicas: c.voters}, {Shard: 2}}, version: codec.NewestVersion},
 			members: []*cluster.Member{m}, at: []*cluster.Member{m, m, m}, copied: &Progress{},
 		}
 		testkit.Must(t, b.reconcile())

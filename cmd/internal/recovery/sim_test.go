@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/kv"
@@ -137,7 +138,7 @@ func (c *simCluster) stray(number sharding.Shard) []byte {
 			written = append(written, kv.Pair{Key: key, Value: []byte(strayValue)})
 		}
 	}
-	return kv.AppendSet(nil, kv.Origin{}, 1, written)
+	return codec.AppendSet(nil, codec.Origin{}, 1, written)
 }
 
 // fill gives the founders tables of several blocks, so that damage can spare a replica's position, and trims
@@ -148,7 +149,7 @@ func (c *simCluster) fill() {
 		ballast[i].Value = make([]byte, 2<<10)
 		random.Read(ballast[i].Value)
 	}
-	c.commit(1, raft.LogCommand, kv.AppendSet(nil, kv.Origin{}, 1, ballast), []int{n1, n2, n3})
+	c.commit(1, raft.LogCommand, codec.AppendSet(nil, codec.Origin{}, 1, ballast), []int{n1, n2, n3})
 	c.write(shard1, n1, n2, n3)
 	for n := range 3 {
 		c.compact(n, shard1, keepOneEntry)

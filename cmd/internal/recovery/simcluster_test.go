@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -84,7 +85,7 @@ func (n snapshotNote) encode() []byte {
 	if n.config == nil {
 		n.config = raft.EncodeConfiguration(raft.Configuration{})
 	}
-	return kv.AppendBytes(binary.BigEndian.AppendUint64(kv.AppendBool(b, n.installed), n.configIndex), n.config)
+	return codec.AppendBytes(binary.BigEndian.AppendUint64(codec.AppendBool(b, n.installed), n.configIndex), n.config)
 }
 
 // newSimCluster founds a cluster with one data shard, on the nodes 0, 1 and 2.
@@ -105,7 +106,7 @@ func newSimCluster(t *testing.T, nodes int) *simCluster {
 	}
 	c.commit(1, raft.LogConfiguration, c.config(founders), founders)
 	c.shards[1].term++
-	c.commit(1, raft.LogCommand, kv.AppendLead(nil, 0, sharding.Slots-1), founders)
+	c.commit(1, raft.LogCommand, codec.AppendLead(nil, 0, sharding.Slots-1), founders)
 	return c
 }
 
@@ -212,8 +213,8 @@ func (c *simCluster) flush(n int) {
 			if l.Type == raft.LogCommand {
 				e.Command = l.Data
 			}
-			if kv.KindOf(e.Command) == kv.KindSplit {
-				number, _, _, _ := kv.DecodeSplit(e.Command)
+			if codec.KindOf(e.Command) == codec.KindSplit {
+				number, _, _, _ := codec.DecodeSplit(e.Command)
 				if child := c.shards[number]; c.bears(n, child) {
 					c.open(n, child.number)
 				}
@@ -243,7 +244,7 @@ func (c *simCluster) write(s sharding.Shard, on ...int) {
 			c.acked = append(c.acked, simWrite{key, s, c.shards[s].end() + 1})
 		}
 	}
-	c.commit(s, raft.LogCommand, kv.AppendSet(nil, kv.Origin{}, 1, written), on)
+	c.commit(s, raft.LogCommand, codec.AppendSet(nil, codec.Origin{}, 1, written), on)
 }
 
 // fail lets a leader append commands that no other node gets. The next leader has a higher term.
@@ -258,7 +259,7 @@ func (c *simCluster) fail(number sharding.Shard, leader int, commands ...[]byte)
 
 // splitCommand returns the command of a shard's next split.
 func (c *simCluster) splitCommand(s sharding.Shard) []byte {
-	return kv.AppendSplit(nil, uint32(len(c.shards)), c.shards[s].slots.Middle(), c.config(c.shards[s].voters))
+	return codec.AppendSplit(nil, uint32(len(c.shards)), c.shards[s].slots.Middle(), c.config(c.shards[s].voters))
 }
 
 // split halves a shard. The given nodes apply the split and start the child, without a flush.
@@ -318,7 +319,7 @@ func (c *simCluster) crash(mapped bool) {
 		catalog.Apply([]fsm.Entry{{Index: 1, Term: 1}})
 		testkit.Must(c.t, catalog.Refound(table, 1, map[uint64]string{1: "files"}))
 		founded.Group(1).Replicas = []sharding.NodeID{"other"} // so that it gets no note
-		testkit.Must(c.t, n.Complete(founded, n.Node, kv.NewestVersion, false))
+		testkit.Must(c.t, n.Complete(founded, n.Node, codec.NewestVersion, false))
 		c.save(n)
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"maps"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -58,10 +58,10 @@ func (d *directory) noteSplits() {
 
 // splitOf returns the child of a split command and its first slot, or sharding.Meta for any other command.
 func splitOf(command []byte) (child sharding.Shard, first uint16) {
-	if kv.KindOf(command) != kv.KindSplit {
+	if codec.KindOf(command) != codec.KindSplit {
 		return sharding.Meta, 0
 	}
-	number, first, _, err := kv.DecodeSplit(command)
+	number, first, _, err := codec.DecodeSplit(command)
 	if err != nil {
 		return sharding.Meta, 0
 	}

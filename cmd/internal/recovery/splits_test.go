@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
@@ -43,12 +44,12 @@ func makeRemains(t *testing.T, name sharding.NodeID, has remains, pairs [2][]kv.
 		data, err := m.Store.Data(s)
 		testkit.Must(t, err)
 		at := data.Position().Index
-		commands := [][]byte{kv.AppendLead(nil, 0, sharding.Slots-1)}
+		commands := [][]byte{codec.AppendLead(nil, 0, sharding.Slots-1)}
 		for _, p := range pairs {
-			commands = append(commands, kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{p}))
+			commands = append(commands, codec.AppendSet(nil, codec.Origin{}, 1, []kv.Pair{p}))
 		}
 		if splits {
-			commands = append(commands, kv.AppendSplit(nil, 2, half, nil))
+			commands = append(commands, codec.AppendSplit(nil, 2, half, nil))
 		}
 		for i, c := range commands {
 			data.Apply([]fsm.Entry{{Index: at + uint64(i) + 1, Term: 1, Command: c}}) // each half refuses the other's
@@ -72,11 +73,11 @@ func makeRemains(t *testing.T, name sharding.NodeID, has remains, pairs [2][]kv.
 	data, err := m.Store.Data(1)
 	testkit.Must(t, err)
 	next := data.Position().Index + 1
-	testkit.Must(t, m.Complete(table, m.Node, kv.NewestVersion, false))
+	testkit.Must(t, m.Complete(table, m.Node, codec.NewestVersion, false))
 	if has.logged {
 		logs, err := raftlog.Open(raftlog.Config{Dir: dir, JournalBytes: cluster.MinJournalBytes})
 		testkit.Must(t, err)
-		testkit.Must(t, logs.Shard(1).StoreLog(&raft.Log{Index: next, Term: 1, Data: kv.AppendSplit(nil, 2, half, nil)}))
+		testkit.Must(t, logs.Shard(1).StoreLog(&raft.Log{Index: next, Term: 1, Data: codec.AppendSplit(nil, 2, half, nil)}))
 		testkit.Must(t, logs.Close())
 	}
 	return dir

@@ -10,10 +10,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/jepsen/sim"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -191,14 +191,14 @@ func TestStopTheMetaGroup(t *testing.T) {
 	}
 	p, err := examineUpTo(t, c.dirs(n1), 1, last[1])
 	testkit.Must(t, err)
-	if s := p.Shards[1]; s.LeftOutKinds[kv.KindSet.String()] != 1 || !slices.Equal(s.LeftOutBuckets, []string{"late"}) ||
+	if s := p.Shards[1]; s.LeftOutKinds[codec.KindSet.String()] != 1 || !slices.Equal(s.LeftOutBuckets, []string{"late"}) ||
 		!slices.Equal(s.LeftOutKeys, []string{"late-0", "late-1", "late-2"}) {
 		t.Errorf("got %+v, want the set of the late pairs", s)
 	}
 
 	p, err = examineUpTo(t, c.dirs(n1), sharding.Meta, last[sharding.Meta])
 	testkit.Must(t, err)
-	if s := p.Shards[sharding.Meta]; s.Complete || s.LeftOutKinds[kv.KindNumbered.String()] != 1 {
+	if s := p.Shards[sharding.Meta]; s.Complete || s.LeftOutKinds[codec.KindNumbered.String()] != 1 {
 		t.Errorf("got %+v, want an incomplete meta group without the creation of a bucket", s)
 	}
 	cl := build(t, p, "new", []string{testcluster.FreeAddr(t)}).client()

@@ -10,6 +10,7 @@ import (
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
@@ -67,7 +68,7 @@ func TestASupersededLoadDoesNotGetTheName(t *testing.T) {
 	}
 	extend(sharding.Meta, catalogue.AppendCreateBucket(nil, "prices.load-20270102T040405Z-0123abcd"))
 	for s := sharding.Shard(1); s <= 2; s++ {
-		extend(s, kv.AppendSet(nil, kv.Origin{}, 3, pairs(1, "superseded")),
+		extend(s, codec.AppendSet(nil, codec.Origin{}, 3, pairs(1, "superseded")),
 			fsm.AppendFence(nil, catalogue.Fence{Handle: bucketid.Handle(3, 3), Replaced: true}))
 	}
 	testkit.Must(t, b.reconcile())
@@ -86,19 +87,19 @@ func builderAmidSwitch(t *testing.T, ends [3]int) *builder {
 	testkit.Must(t, err)
 	published := catalogue.Binding{Handle: bucketid.Handle(2, 2)}
 	meta := [][]byte{
-		catalogue.AppendInit(nil, first), catalogue.AppendRise(nil, kv.NewestVersion, first.Epoch),
+		catalogue.AppendInit(nil, first), catalogue.AppendRise(nil, codec.NewestVersion, first.Epoch),
 		catalogue.AppendCreateBucket(nil, "prices"), catalogue.AppendCreateBucket(nil, loadName),
 		catalogue.AppendBeginSwitch(nil, catalogue.SwitchRequest{From: loadName, To: "prices", Source: bucketid.Handle(2, 1), Target: bucketid.Handle(1, 1)}),
 		catalogue.AppendEndSwitch(nil, catalogue.Switch{Renames: []catalogue.Rename{{Binding: published}}}),
 		catalogue.AppendDropped(nil, 1, 1), catalogue.AppendDropped(nil, 1, 2),
 	}
 	data := [][]byte{
-		kv.AppendLead(nil, 0, sharding.Slots-1),
-		kv.AppendSet(nil, kv.Origin{}, 1, pairs(1, "old")), kv.AppendSet(nil, kv.Origin{}, 2, pairs(1, "new")),
+		codec.AppendLead(nil, 0, sharding.Slots-1),
+		codec.AppendSet(nil, codec.Origin{}, 1, pairs(1, "old")), codec.AppendSet(nil, codec.Origin{}, 2, pairs(1, "new")),
 		fsm.AppendFence(nil, catalogue.Fence{Handle: bucketid.Handle(1, 2)}), fsm.AppendFence(nil, published.Fence()),
-		kv.AppendDrop(nil, 1),
+		codec.AppendDrop(nil, 1),
 	}
-	plan := &Plan{first: first, Shards: make([]Shard, len(ends)), version: kv.NewestVersion}
+	plan := &Plan{first: first, Shards: make([]Shard, len(ends)), version: codec.NewestVersion}
 	for s, log := range [][][]byte{meta, data, data} {
 		plan.Shards[s].Last.Index = uint64(ends[s]) // none is known to be committed, so the versions are renewed
 		for i, command := range log[:ends[s]] {

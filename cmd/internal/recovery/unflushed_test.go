@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
@@ -32,10 +33,10 @@ func crashedAfterSplits(t *testing.T, n int) (string, []kv.Pair) {
 	data, err := m.Store.Data(1)
 	testkit.Must(t, err)
 	data.Apply([]fsm.Entry{
-		{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots-1)},
-		{Index: 2, Term: 1, Command: kv.AppendSet(nil, kv.Origin{}, 1, want)},
+		{Index: 1, Term: 1, Command: codec.AppendLead(nil, 0, sharding.Slots-1)},
+		{Index: 2, Term: 1, Command: codec.AppendSet(nil, codec.Origin{}, 1, want)},
 	})
-	testkit.Must(t, m.Complete(table, m.Node, kv.NewestVersion, false))
+	testkit.Must(t, m.Complete(table, m.Node, codec.NewestVersion, false))
 
 	logs, err := raftlog.Open(raftlog.Config{Dir: dir, JournalBytes: cluster.MinJournalBytes})
 	testkit.Must(t, err)
@@ -55,10 +56,10 @@ func crashedAfterSplits(t *testing.T, n int) (string, []kv.Pair) {
 				changed = append(changed, want[i])
 			}
 		}
-		log(s, kv.AppendSet(nil, kv.Origin{}, 1, changed))
+		log(s, codec.AppendSet(nil, codec.Origin{}, 1, changed))
 	}
 	split := func(parent, child uint32, first uint16) {
-		log(parent, kv.AppendSplit(nil, child, first, nil))
+		log(parent, codec.AppendSplit(nil, child, first, nil))
 		last[child] = last[parent]
 		note := snapshotNote{index: last[child], term: 1, installed: true}
 		testkit.Must(t, votes.Shard(child).Set([]byte("Snapshot"), note.encode()))
@@ -72,7 +73,7 @@ func crashedAfterSplits(t *testing.T, n int) (string, []kv.Pair) {
 	write(3, sharding.Range{First: half + half/2, Last: sharding.Slots - 1}, 5, "in the grandchild")
 	for _, p := range want { // the grandchild refuses these, unless it mistakes a lost key for a missing one
 		if sharding.SlotOf(sharding.HashString(1, p.Key)) >= half+half/2 {
-			log(3, kv.AppendSwap(nil, kv.Origin{}, 1, 0, kv.Pair{Key: p.Key, Value: []byte("never written")}))
+			log(3, codec.AppendSwap(nil, codec.Origin{}, 1, 0, kv.Pair{Key: p.Key, Value: []byte("never written")}))
 		}
 	}
 	testkit.Must(t, logs.Close())

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 )
@@ -69,5 +70,5 @@ func nextRenewal(data *fsm.Data, scan *fsm.Scan, at fsm.Place, committed uint64)
 		return nil, next, err
 	}
 	handle := cmp.Or(data.Fences()[bucket].Handle, bucket) // the shard may refuse the plain ID
-	return kv.AppendChange(nil, kv.Origin{}, handle, changes), next, nil
+	return codec.AppendChange(nil, codec.Origin{}, handle, changes), next, nil
 }

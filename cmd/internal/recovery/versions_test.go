@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
@@ -35,10 +36,10 @@ func TestUncommittedValuesGetNewVersions(t *testing.T) {
 	data, err := m.Store.Data(1)
 	testkit.Must(t, err)
 	data.Apply([]fsm.Entry{
-		{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots-1)},
-		{Index: 2, Term: 1, Command: kv.AppendSet(nil, kv.Origin{}, 1, pair("committed", "old"))},
+		{Index: 1, Term: 1, Command: codec.AppendLead(nil, 0, sharding.Slots-1)},
+		{Index: 2, Term: 1, Command: codec.AppendSet(nil, codec.Origin{}, 1, pair("committed", "old"))},
 	})
-	testkit.Must(t, m.Complete(table, m.Node, kv.NewestVersion, false))
+	testkit.Must(t, m.Complete(table, m.Node, codec.NewestVersion, false))
 
 	voters := raft.Configuration{Servers: []raft.Server{
 		{ID: "n2@0000000000000002", Address: "n2"}, {ID: "n3@0000000000000003", Address: "n3"}, {ID: "n4@0000000000000004", Address: "n4"},
@@ -47,10 +48,10 @@ func TestUncommittedValuesGetNewVersions(t *testing.T) {
 	logs, err := raftlog.Open(raftlog.Config{Dir: dir, JournalBytes: cluster.MinJournalBytes})
 	testkit.Must(t, err)
 	testkit.Must(t, logs.Shard(1).StoreLogs([]*raft.Log{
-		{Index: 3, Term: 2, Data: kv.AppendSet(nil, kv.Origin{}, 1, pair("swapped", "first"))},
-		{Index: 4, Term: 2, Data: kv.AppendSwap(nil, kv.Origin{}, 1, 3, pair("swapped", "second")[0])},
-		{Index: 5, Term: 2, Data: kv.AppendSetFor(nil, kv.Origin{}, 1, time.Hour, pair("expires", "soon"))},
-		{Index: 6, Term: 2, Data: kv.AppendSet(nil, kv.Origin{}, 2, many)},
+		{Index: 3, Term: 2, Data: codec.AppendSet(nil, codec.Origin{}, 1, pair("swapped", "first"))},
+		{Index: 4, Term: 2, Data: codec.AppendSwap(nil, codec.Origin{}, 1, 3, pair("swapped", "second")[0])},
+		{Index: 5, Term: 2, Data: codec.AppendSetFor(nil, codec.Origin{}, 1, time.Hour, pair("expires", "soon"))},
+		{Index: 6, Term: 2, Data: codec.AppendSet(nil, codec.Origin{}, 2, many)},
 		{Index: 7, Term: 2, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(voters)},
 	}))
 	testkit.Must(t, logs.Close())

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/config"
 	"github.com/manykv/manykv/kv"
 )
@@ -157,7 +158,7 @@ var help = map[string]string{
 	"replicas":            "number of replicas per shard in a new cluster; 0 means three. An existing cluster ignores it: use 'manykv shard replicas'",
 	"log_store":           "storage engine of the Raft log: wal (default) or boltdb",
 	"zone":                "failure domain of the node, such as eu-1a or rack-7; the replicas of a shard are spread across zones if there are enough",
-	"cluster_version":     fmt.Sprintf("highest format version that the cluster may upgrade to; set it to the current version on one node to keep a downgrade possible during a rolling upgrade; 0 means %d", kv.NewestVersion),
+	"cluster_version":     fmt.Sprintf("highest format version that the cluster may upgrade to; set it to the current version on one node to keep a downgrade possible during a rolling upgrade; 0 means %d", codec.NewestVersion),
 	"log_level":           "minimum level of log messages: debug, info (default), warn or error",
 	"journal_bytes":       fmt.Sprintf("size of the Raft log, all shards together, at which the node takes snapshots and truncates it; at least %s; 0 means %s, or less on a small disk", inUnits(cluster.MinJournalBytes), inUnits(cluster.DefaultJournalBytes)),
 	"disk_reserve_bytes":  fmt.Sprintf("disk space that data may not use, so that the node can always start, compact and delete; at least %s; 0 means an eighth of the disk, at most 8GiB", inUnits(cluster.MinDiskReserveBytes)),

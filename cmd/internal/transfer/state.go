@@ -18,9 +18,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/durable"
 	"github.com/manykv/manykv/internal/records"
-	"github.com/manykv/manykv/kv"
 )
 
 const (
@@ -282,7 +282,7 @@ func newPairsHash() *pairsHash { return &pairsHash{sha256.New()} }
 func (h *pairsHash) add(p *records.Record) {
 	var lengths [16]byte
 	binary.LittleEndian.PutUint64(lengths[:8], uint64(len(p.Key)))
-	binary.LittleEndian.PutUint64(lengths[8:], kv.Stamp(uint64(len(p.Value)), p.Type))
+	binary.LittleEndian.PutUint64(lengths[8:], codec.Stamp(uint64(len(p.Value)), p.Type))
 	for _, part := range [][]byte{lengths[:], []byte(p.Key), p.Value} {
 		_, _ = h.Write(part) // cannot fail
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -66,13 +67,13 @@ const repeatedRefusal = "the entry was refused the first time"
 func (c *Call) rememberKeys(entry uint64, results []byte) {
 	if len(results) > 0 {
 		c.keyResults = slices.Grow(c.keyResults, 2*binary.MaxVarintLen32+len(results))
-		c.keyResults = kv.AppendBytes(binary.AppendUvarint(c.keyResults, entry), results)
+		c.keyResults = codec.AppendBytes(binary.AppendUvarint(c.keyResults, entry), results)
 	}
 }
 
 // recallKeys returns what rememberKeys has stored for an entry. Those bytes never change.
 func (c *Call) recallKeys(entry uint64) []byte {
-	for d := kv.NewDecoder(c.keyResults); d.Left() > 0 && d.Err() == nil; {
+	for d := codec.NewDecoder(c.keyResults); d.Left() > 0 && d.Err() == nil; {
 		if number, results := d.Uvarint(), d.Bytes(); number == entry {
 			return results
 		}

@@ -2,14 +2,15 @@ package apply
 
 import (
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 )
 
 // change applies a change command. It checks every key before it writes anything. The result is the
 // new version of the pairs that it sets or, if it only deletes, the number of deleted pairs.
-func (st *State) change(b *Batch, e *Entry, w *kv.Write) (Result, error) {
-	checking, err := kv.DecodeWrite(e.Command)
+func (st *State) change(b *Batch, e *Entry, w *codec.Write) (Result, error) {
+	checking, err := codec.DecodeWrite(e.Command)
 	if err != nil { // cannot happen: check has decoded it
 		return Result{}, err
 	}
@@ -39,7 +40,7 @@ func (st *State) change(b *Batch, e *Entry, w *kv.Write) (Result, error) {
 }
 
 // changeOne applies the change of one key and reports whether the pair existed.
-func (st *State) changeOne(b *Batch, e *Entry, w *kv.Write, key, value []byte) (found bool, err error) {
+func (st *State) changeOne(b *Batch, e *Entry, w *codec.Write, key, value []byte) (found bool, err error) {
 	if w.Do == kv.ChangeNothing {
 		return false, nil
 	}
@@ -63,17 +64,17 @@ func (st *State) changeOne(b *Batch, e *Entry, w *kv.Write, key, value []byte) (
 }
 
 // setFor writes a pair with the entry's version and the expiry that the command sets, which may be p.End.
-func (st *State) setFor(b *Batch, e *Entry, w *kv.Write, at []byte, p layout.Pair) error {
+func (st *State) setFor(b *Batch, e *Entry, w *codec.Write, at []byte, p layout.Pair) error {
 	write := SetPair
 	if w.Do == kv.ChangeTTL {
 		write = Rows.Rewrite
 	}
-	stamp := kv.Stamp(numbering.Version(w.Bucket, e.Index), p.Type)
+	stamp := codec.Stamp(numbering.Version(w.Bucket, e.Index), p.Type)
 	if w.TTL == kv.KeepTTL {
 		return write(b.Rows, at, stamp, layout.StoredExpiry(&p), p.Value)
 	}
 	expiry := st.expiryAfter(w)
-	if err := write(b.Rows, at, stamp, kv.JoinRemainder(expiry, w.Remainder), p.Value); err != nil || expiry == 0 {
+	if err := write(b.Rows, at, stamp, codec.JoinRemainder(expiry, w.Remainder), p.Value); err != nil || expiry == 0 {
 		return err
 	}
 	return st.putExpiry(b, w.Bucket, at, expiry)

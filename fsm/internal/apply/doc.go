@@ -28,13 +28,13 @@
 //
 // A new command for data shards touches three files:
 //
-//  1. kv/kind.go gets its kind and its name. The numbers up to lastDataKind are taken, so use one after
+//  1. internal/codec/kind.go gets its kind and its name. The numbers up to lastDataKind are taken, so use one after
 //     KindEndSwitch, and add it to CheckKnown.
 //  2. A file of this package gets the functions that encode and apply it. order.go is an example.
 //  3. state.go gets a case in State.Apply. If the command reads more than single pairs, ReadsRanges must say so.
 //
 // Add its cost to the table in fsm/doc.go. A command that clients send, and that sessions must apply only once, is encoded in
-// kv/command.go, decoded in kv/write.go and applied in write.go instead. Nodes stop at a kind that they do not know, so
-// a leader may propose it only once the cluster has a format version that includes it (kv/version.go).
+// internal/codec/command.go, decoded in internal/codec/write.go and applied in write.go instead. Nodes stop at a kind that they do not know, so
+// a leader may propose it only once the cluster has a format version that includes it (internal/codec/version.go).
 // catalogue/doc.go has the same list for the commands of shard 0.
 package apply

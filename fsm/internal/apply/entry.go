@@ -6,6 +6,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -41,9 +42,9 @@ type Entry struct {
 // Result is the outcome of one entry.
 type Result = logentry.Result
 
-// body returns what follows the header of a command whose kind kv.KindOf has recognized.
-func (e *Entry) body() *kv.Decoder {
-	_, body, _ := kv.Header(e.Command) // KindOf has checked the header
+// body returns what follows the header of a command whose kind codec.KindOf has recognized.
+func (e *Entry) body() *codec.Decoder {
+	_, body, _ := codec.Header(e.Command) // KindOf has checked the header
 	return body
 }
 

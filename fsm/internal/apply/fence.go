@@ -9,6 +9,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -30,7 +31,7 @@ func putFence(b *Batch, shard sharding.Shard, f layout.Fence) error {
 
 func loadFences(scan layout.Scan, shard sharding.Shard) (Fences, error) {
 	rows, err := layout.Load(scan, shard, "fences", layout.NumberedKey(shard, layout.TagFence), func(_, row []byte) (layout.Fence, error) {
-		d := kv.NewDecoder(row)
+		d := codec.NewDecoder(row)
 		return layout.DecodeFence(d), d.Finish()
 	})
 	all := make(Fences, len(rows))
@@ -90,7 +91,7 @@ func (st *State) SetFences(b *Batch, byID Fences) (err error) {
 //
 //	fence  see layout.Fence.Append
 func AppendFence(dst []byte, f layout.Fence) []byte {
-	return f.Append(kv.AppendHeader(dst, kv.KindFence))
+	return f.Append(codec.AppendHeader(dst, codec.KindFence))
 }
 
 func (st *State) fence(b *Batch, e *Entry) (Result, error) {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -58,7 +58,7 @@ func (all Orders) AppendChanged(dst []uint64, before Orders) []uint64 {
 //
 //	order  see layout.Order.Append
 func AppendOrder(dst []byte, o layout.Order) []byte {
-	return o.Append(kv.AppendHeader(dst, kv.KindOrder))
+	return o.Append(codec.AppendHeader(dst, codec.KindOrder))
 }
 
 // Orders returns the published decisions. The pointer changes whenever they do.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -11,7 +12,7 @@ import (
 
 // applyPiece applies a piece or last command. If the command is refused, the whole value is: the pieces
 // stored so far are dropped.
-func (st *State) applyPiece(b *Batch, e *Entry, w *kv.Write, c *Call, refusal error) (Result, error) {
+func (st *State) applyPiece(b *Batch, e *Entry, w *codec.Write, c *Call, refusal error) (Result, error) {
 	if c == nil {
 		return Result{Err: fmt.Errorf("%w: a piece of a value without a session", kv.ErrInvalid)}, nil
 	}
@@ -35,7 +36,7 @@ func (st *State) applyPiece(b *Batch, e *Entry, w *kv.Write, c *Call, refusal er
 	if r.Err != nil {
 		return r, st.sessions.dropPieces(b, w.Origin.Client, c)
 	}
-	if w.Kind == kv.KindPiece && len(part) > 0 {
+	if w.Kind == codec.KindPiece && len(part) > 0 {
 		c.PieceBytes, c.hash = c.PieceBytes+uint64(len(part)), hash
 		return r, b.set(layout.NumberedKey(st.shard, layout.TagPiece, w.Origin.Client, c.Seq, w.Offset), part)
 	}
@@ -57,7 +58,7 @@ func (c *Call) checkContinues(offset, hash uint64, size int) error {
 }
 
 // completeValue makes a value visible, which consists of the stored pieces followed by rest.
-func (st *State) completeValue(b *Batch, e *Entry, w *kv.Write, c *Call, key, rest []byte) (Result, error) {
+func (st *State) completeValue(b *Batch, e *Entry, w *codec.Write, c *Call, key, rest []byte) (Result, error) {
 	at := st.pairKey(w.Bucket, key)
 	var r Result
 	if w.Swaps {

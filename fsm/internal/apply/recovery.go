@@ -3,6 +3,7 @@ package apply
 import (
 	"fmt"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -32,7 +33,7 @@ func (st *State) leaveOutIfLost(b *Batch, e *Entry, c *Call) (bool, error) {
 		if !ok {
 			return false, nil
 		}
-		if w.Kind.Increments() || w.Kind == kv.KindSwap || w.Swaps || w.TTL == kv.KeepTTL {
+		if w.Kind.Increments() || w.Kind == codec.KindSwap || w.Swaps || w.TTL == kv.KeepTTL {
 			if lost, err = st.isLost(b, st.pairKey(w.Bucket, key)); err != nil {
 				return false, err
 			}
@@ -57,12 +58,12 @@ func (st *State) isLost(b *Batch, at []byte) (bool, error) {
 // removeWritten removes the pairs that a command may write.
 func (st *State) removeWritten(b *Batch, e *Entry) error {
 	w, err := DecodeWrite(e.Command)
-	if err != nil || w.Bucket == 0 || w.Kind == kv.KindPiece || w.Kind == kv.KindCancel {
+	if err != nil || w.Bucket == 0 || w.Kind == codec.KindPiece || w.Kind == codec.KindCancel {
 		return err
 	}
 	for key, _, ok := w.Next(); ok; key, _, ok = w.Next() {
 		slot := sharding.SlotOf(sharding.Hash(w.Bucket, key))
-		if !st.rec.Slots().Contains(slot) || w.Kind == kv.KindChange && w.Do == kv.ChangeNothing {
+		if !st.rec.Slots().Contains(slot) || w.Kind == codec.KindChange && w.Do == kv.ChangeNothing {
 			continue
 		}
 		at := st.pairKey(w.Bucket, key)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -30,7 +31,7 @@ const (
 
 	// MaxAnswers is how many runs of equal results a call may have. Increments and changes
 	// have a result for each command, so coordinators limit how many of those a call sends to one shard.
-	MaxAnswers = kv.MaxCallResults
+	MaxAnswers = codec.MaxCallResults
 )
 
 // sessions has what a shard remembers of its clients, so that it applies each entry of a call once.
@@ -69,7 +70,7 @@ func (st *State) Sessions() (all []*Session) {
 }
 
 // inherited reports whether the shard's parent processed an entry.
-func (ss *sessions) inherited(o *kv.Origin) bool {
+func (ss *sessions) inherited(o *codec.Origin) bool {
 	s := ss.byClient[o.Client]
 	return s != nil && slices.ContainsFunc(s.Calls, func(c Call) bool { return c.Seq == o.Seq && uint64(o.Entry) < c.Inherited })
 }
@@ -241,8 +242,8 @@ func loadSessions(scan layout.Scan, shard sharding.Shard, now, index uint64) (*s
 // one is next, it returns the call, which is valid until the next command; the caller applies the command and
 // makes the call remember the result. Otherwise the call is nil, and the Result is a refusal or, for a repeated
 // command, its first result. Sessions are replicated, and a shard that is split off inherits them.
-func (ss *sessions) deduplicate(b *Batch, o *kv.Origin, now, index uint64) (*Call, Result, error) {
-	if ahead := o.Seq - o.Acked; o.Seq <= o.Acked || ahead > kv.MaxOpenCalls {
+func (ss *sessions) deduplicate(b *Batch, o *codec.Origin, now, index uint64) (*Call, Result, error) {
+	if ahead := o.Seq - o.Acked; o.Seq <= o.Acked || ahead > codec.MaxOpenCalls {
 		return nil, Result{Err: fmt.Errorf("%w: call %d of a session that has acknowledged %d", kv.ErrInvalid, o.Seq, o.Acked)}, nil
 	}
 	s, err := ss.find(b, o.Client)
@@ -273,7 +274,7 @@ func (ss *sessions) deduplicate(b *Batch, o *kv.Origin, now, index uint64) (*Cal
 }
 
 // callFor compares the number of a command with the next one of its call. Its results are those of deduplicate.
-func (s *Session) callFor(o *kv.Origin) (*Call, Result) {
+func (s *Session) callFor(o *codec.Origin) (*Call, Result) {
 	at, open := slices.BinarySearchFunc(s.Calls, o.Seq, func(c Call, seq uint64) int { return cmp.Compare(c.Seq, seq) })
 	var next uint64
 	if open {

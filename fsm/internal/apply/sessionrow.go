@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -51,7 +52,7 @@ func (s *Session) Append(dst []byte) []byte {
 		}
 		dst = c.appendAnswers(dst)
 		if format == keyResultsSessionFormat {
-			dst = kv.AppendBytes(dst, c.keyResults)
+			dst = codec.AppendBytes(dst, c.keyResults)
 		}
 		before = c.Seq
 	}
@@ -83,11 +84,11 @@ func DecodeSession(b []byte) (Session, error) {
 	if len(b) > 0 && (b[0] == inheritedSessionFormat || b[0] == keyResultsSessionFormat) {
 		format = b[0]
 	}
-	d := kv.NewVersioned(b, "session row", format)
+	d := codec.NewVersioned(b, "session row", format)
 	s := Session{Last: d.U64(), Index: d.U64(), Acked: d.U64()}
 	n := d.Count(callBytes)
-	if n > kv.MaxOpenCalls {
-		d.Fail("%d open calls, want at most %d", n, kv.MaxOpenCalls)
+	if n > codec.MaxOpenCalls {
+		d.Fail("%d open calls, want at most %d", n, codec.MaxOpenCalls)
 		return s, d.Err()
 	}
 	if n > 0 {
@@ -105,8 +106,8 @@ func DecodeSession(b []byte) (Session, error) {
 		if c.PieceBytes > 0 {
 			c.hash = d.U64()
 		}
-		if gap == 0 || gap > kv.MaxOpenCalls-ahead || s.Acked > s.Acked+ahead+gap {
-			d.Fail("call %d of %d is %d after the one before it, all are within %d of %d", i, len(s.Calls), gap, kv.MaxOpenCalls, s.Acked)
+		if gap == 0 || gap > codec.MaxOpenCalls-ahead || s.Acked > s.Acked+ahead+gap {
+			d.Fail("call %d of %d is %d after the one before it, all are within %d of %d", i, len(s.Calls), gap, codec.MaxOpenCalls, s.Acked)
 		}
 		if c.Next == 0 || c.Next > 1<<32 || c.Inherited > c.Next || c.PieceBytes > kv.MaxValueBytes {
 			d.Fail("a call of %d entries with %d bytes aside", c.Next, c.PieceBytes)
@@ -124,7 +125,7 @@ func DecodeSession(b []byte) (Session, error) {
 	return s, d.Finish()
 }
 
-func (c *Call) decodeAnswers(d *kv.Decoder) {
+func (c *Call) decodeAnswers(d *codec.Decoder) {
 	n := d.Count(answerBytes)
 	if n > MaxAnswers {
 		d.Fail("%d answers of a call, want at most %d", n, MaxAnswers)

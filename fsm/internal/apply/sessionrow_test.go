@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -61,9 +62,9 @@ func TestUnreadableSessions(t *testing.T) {
 		{"bytes left over", append(edited(func(*Session) {}), 0)},
 		{"a call twice", edited(func(s *Session) { s.Calls = append(s.Calls, s.Calls[0]) })},
 		{"a call acknowledged", edited(func(s *Session) { s.Calls[0].Seq = 7 })},
-		{"a call too far ahead", edited(func(s *Session) { s.Calls[0].Seq = 8 + kv.MaxOpenCalls })},
+		{"a call too far ahead", edited(func(s *Session) { s.Calls[0].Seq = 8 + codec.MaxOpenCalls })},
 		{"calls past the end of numbers", edited(func(s *Session) { s.Acked, s.Calls[0].Seq = math.MaxUint64, 4 })},
-		{"too many calls", edited(func(s *Session) { s.Calls = slices.Repeat(s.Calls, kv.MaxOpenCalls+1) })},
+		{"too many calls", edited(func(s *Session) { s.Calls = slices.Repeat(s.Calls, codec.MaxOpenCalls+1) })},
 		{"a call without entries", edited(func(s *Session) { s.Calls[0] = Call{Seq: 8} })},
 		{"endless entries", edited(func(s *Session) { s.Calls[0].Next = 1<<32 + 1 })},
 		{"too much aside", edited(func(s *Session) { s.Calls[0].PieceBytes = kv.MaxValueBytes + 1 })},
@@ -110,8 +111,8 @@ func FuzzDecodeSession(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := DecodeSession(b)
 		if err != nil {
-			if !errors.Is(err, kv.ErrMalformed) {
-				t.Errorf("got %v, want %v", err, kv.ErrMalformed)
+			if !errors.Is(err, codec.ErrMalformed) {
+				t.Errorf("got %v, want %v", err, codec.ErrMalformed)
 			}
 			return
 		}

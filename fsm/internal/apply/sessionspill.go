@@ -7,7 +7,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -45,7 +45,7 @@ type spillPeriod struct {
 
 // AppendSpill appends a spill command: maximum sessions u32 · maximum bytes u32.
 func AppendSpill(dst []byte) []byte {
-	dst = binary.BigEndian.AppendUint32(kv.AppendHeader(dst, kv.KindSpill), SpillSessions)
+	dst = binary.BigEndian.AppendUint32(codec.AppendHeader(dst, codec.KindSpill), SpillSessions)
 	return binary.BigEndian.AppendUint32(dst, spillBytes)
 }
 
@@ -142,7 +142,7 @@ func (ss *sessions) expireSpilled(b *Batch, now uint64) error {
 func (ss *sessions) eachSpilled(scan layout.Scan, visit func(period uint64, s Session, row []byte) error) error {
 	err := layout.Each(scan, layout.NumberedKey(ss.shard, layout.TagSpilled), func(name, row []byte) error {
 		s, err := DecodeSession(row)
-		numbers := kv.NewDecoder(name)
+		numbers := codec.NewDecoder(name)
 		period := numbers.U64()
 		s.Client = numbers.U64()
 		if err := errors.Join(err, numbers.Finish()); err != nil {

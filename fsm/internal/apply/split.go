@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -25,7 +26,7 @@ func (st *State) Children() []layout.Child { return *st.children.Load() }
 
 // split applies a split command. The result is the index with which the child began.
 func (st *State) split(b *Batch, e *Entry) (Result, error) {
-	child, first, servers, err := kv.DecodeSplit(e.Command)
+	child, first, servers, err := codec.DecodeSplit(e.Command)
 	if err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}

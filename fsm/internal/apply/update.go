@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/keyresult"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
@@ -19,7 +20,7 @@ import (
 const maxNumber = len("-9223372036854775808")
 
 // increment adds to a number, which must be in canonical decimal form. An existing pair keeps its expiry.
-func (st *State) increment(b *Batch, e *Entry, w *kv.Write) (Result, error) {
+func (st *State) increment(b *Batch, e *Entry, w *codec.Write) (Result, error) {
 	key, _, _ := w.Next()
 	at := st.borrowPairKey(w.Bucket, sharding.Hash(w.Bucket, key), key)
 	old, err := st.readPair(b, at, true)
@@ -38,7 +39,7 @@ func (st *State) increment(b *Batch, e *Entry, w *kv.Write) (Result, error) {
 }
 
 // addTo adds w.Delta to the pair old, which has the disk key at.
-func (st *State) addTo(b *Batch, e *Entry, w *kv.Write, at []byte, old layout.Pair) (_ keyresult.Result, err error) {
+func (st *State) addTo(b *Batch, e *Entry, w *codec.Write, at []byte, old layout.Pair) (_ keyresult.Result, err error) {
 	var n int64
 	var digits [maxNumber]byte
 	if old.Found() {
@@ -64,7 +65,7 @@ func (st *State) addTo(b *Batch, e *Entry, w *kv.Write, at []byte, old layout.Pa
 	return keyresult.Result{Status: keyresult.Written, Value: uint64(n)}, err
 }
 
-func (st *State) swap(b *Batch, e *Entry, w *kv.Write) (Result, error) {
+func (st *State) swap(b *Batch, e *Entry, w *codec.Write) (Result, error) {
 	key, value, _ := w.Next()
 	at := st.borrowPairKey(w.Bucket, sharding.Hash(w.Bucket, key), key)
 	if conflict, err := st.expect(b, at, w.Version); conflict.Err != nil || err != nil {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/keyresult"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
@@ -15,7 +16,7 @@ import (
 const MaxKeyResultBytes = 1 << 20
 
 // updateMany applies a swap-many or increment-many command, each key on its own.
-func (st *State) updateMany(b *Batch, e *Entry, w *kv.Write) (Result, error) {
+func (st *State) updateMany(b *Batch, e *Entry, w *codec.Write) (Result, error) {
 	if s := st.sessions.byClient[w.Origin.Client]; s != nil && s.keyResultBytes()+w.Count*keyresult.MaxBytes > MaxKeyResultBytes {
 		return Result{Err: fmt.Errorf("%w: the unacknowledged results of a session may have at most %d bytes", kv.ErrTooLarge, MaxKeyResultBytes)}, nil
 	}
@@ -65,9 +66,9 @@ func keysOfCommand(command []byte) ([][]byte, error) {
 }
 
 // updateOne decides the key whose disk key is at. The result is missing only if a recovery has lost the pair.
-func (st *State) updateOne(b *Batch, e *Entry, w *kv.Write, at, start, value []byte) (keyresult.Result, error) {
+func (st *State) updateOne(b *Batch, e *Entry, w *codec.Write, at, start, value []byte) (keyresult.Result, error) {
 	if st.Recovery != nil { // a lost pair must not cost the other keys of the command
-		alone := Entry{Command: kv.AppendIncrement(nil, w.Origin, w.Bucket, string(at[layout.PairBytes:]), 0)}
+		alone := Entry{Command: codec.AppendIncrement(nil, w.Origin, w.Bucket, string(at[layout.PairBytes:]), 0)}
 		if leftOut, err := st.leaveOutIfLost(b, &alone, nil); leftOut || err != nil {
 			return keyresult.Result{}, err
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -15,7 +16,7 @@ import (
 
 // bundle applies the commands that share an entry.
 func (st *State) bundle(b *Batch, e *Entry) (r Result, err error) {
-	commands, err := kv.DecodeBundle(e.Command)
+	commands, err := codec.DecodeBundle(e.Command)
 	if err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}
@@ -32,7 +33,7 @@ func (st *State) bundle(b *Batch, e *Entry) (r Result, err error) {
 
 // write applies a client's command if it is the next one in the client's session.
 func (st *State) write(b *Batch, e *Entry) (Result, error) {
-	w, err := kv.DecodeWrite(e.Command)
+	w, err := codec.DecodeWrite(e.Command)
 	if err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}
@@ -47,7 +48,7 @@ func (st *State) write(b *Batch, e *Entry) (Result, error) {
 		return st.perform(b, e, nil, refusal)
 	}
 	c, r, err := st.sessions.deduplicate(b, &w.Origin, st.rec.Time, e.Index)
-	if c == nil && r.Value != 0 && st.sessions.inherited(&w.Origin) && kv.CountsDeleted(e.Command) {
+	if c == nil && r.Value != 0 && st.sessions.inherited(&w.Origin) && codec.CountsDeleted(e.Command) {
 		r.Value = 0 // the parent tells how many pairs it deleted
 	}
 	if c == nil || err != nil {
@@ -62,14 +63,14 @@ func (st *State) write(b *Batch, e *Entry) (Result, error) {
 	c.remember(r)
 	// A change of a large value returns its version. The session stores it only if the change checks a
 	// version: sessions are replicated, and must stay the same as on nodes of older versions.
-	if w.Kind == kv.KindLastFor && r.Err == nil {
+	if w.Kind == codec.KindLastFor && r.Err == nil {
 		r.Value = numbering.Version(w.Bucket, e.Index)
 	}
 	return r, nil
 }
 
 // check decodes a client's command to its end and returns an error if it must not be applied.
-func (st *State) check(w *kv.Write) error {
+func (st *State) check(w *codec.Write) error {
 	id := bucketid.Of(w.Bucket)
 	if id == 0 {
 		return fmt.Errorf("%w: a write to bucket 0, want 1 or more", kv.ErrInvalid)
@@ -97,8 +98,8 @@ func (st *State) check(w *kv.Write) error {
 }
 
 // DecodeWrite decodes a client's command, with the bucket's ID in place of the handle that the client has sent.
-func DecodeWrite(command []byte) (kv.Write, error) {
-	w, err := kv.DecodeWrite(command)
+func DecodeWrite(command []byte) (codec.Write, error) {
+	w, err := codec.DecodeWrite(command)
 	w.Bucket = bucketid.Of(w.Bucket)
 	return w, err
 }
@@ -124,13 +125,13 @@ func (st *State) perform(b *Batch, e *Entry, c *Call, refusal error) (Result, er
 		return st.applyPiece(b, e, &w, c, refusal)
 	case refusal != nil:
 		return Result{Err: refusal}, nil
-	case w.Kind == kv.KindCancel:
+	case w.Kind == codec.KindCancel:
 		return st.cancel(b, &w, c)
 	case w.Kind.Increments():
 		return st.increment(b, e, &w)
-	case w.Kind == kv.KindSwap:
+	case w.Kind == codec.KindSwap:
 		return st.swap(b, e, &w)
-	case w.Kind == kv.KindChange:
+	case w.Kind == codec.KindChange:
 		return st.change(b, e, &w)
 	default:
 		return Result{}, st.setOrDelete(b, e, &w)
@@ -142,15 +143,15 @@ var errCancelled = fmt.Errorf("%w: the write was cancelled", kv.ErrNoSpace)
 
 // cancel refuses a command in place of the one with the same number. If that was part of a large value, the
 // earlier pieces are dropped.
-func (st *State) cancel(b *Batch, w *kv.Write, c *Call) (Result, error) {
+func (st *State) cancel(b *Batch, w *codec.Write, c *Call) (Result, error) {
 	if c == nil {
 		return Result{Err: fmt.Errorf("%w: a cancellation without a session", kv.ErrInvalid)}, nil
 	}
 	return Result{Err: errCancelled}, st.sessions.dropPieces(b, w.Origin.Client, c)
 }
 
-func (st *State) setOrDelete(b *Batch, e *Entry, w *kv.Write) error {
-	sets := w.Kind != kv.KindDelete
+func (st *State) setOrDelete(b *Batch, e *Entry, w *codec.Write) error {
+	sets := w.Kind != codec.KindDelete
 	expiry := st.expiryAfter(w)
 	keyspace := st.keyspace()
 	head := layout.HeadBytes(expiry)

@@ -3,7 +3,7 @@ package layout
 import (
 	"encoding/binary"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 )
 
 // The catalogue decides on the orders and fences of buckets, and each data shard stores a copy.
@@ -19,17 +19,17 @@ type Order struct {
 
 // Append encodes an order: bucket u64 · since u64 · ordered u8.
 func (o Order) Append(dst []byte) []byte {
-	return kv.AppendBool(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, o.Bucket), o.Since), o.Ordered)
+	return codec.AppendBool(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, o.Bucket), o.Since), o.Ordered)
 }
 
 // DecodeOrder reads what Append has encoded.
-func DecodeOrder(d *kv.Decoder) Order {
+func DecodeOrder(d *codec.Decoder) Order {
 	return Order{Bucket: d.U64(), Since: d.U64(), Ordered: d.Bool()}
 }
 
 // DecodeOrderRow decodes a row with an Order. The catalogue and the data shards store it in the same format.
 func DecodeOrderRow(_, row []byte) (Order, error) {
-	d := kv.NewDecoder(row)
+	d := codec.NewDecoder(row)
 	return DecodeOrder(d), d.Finish()
 }
 
@@ -43,10 +43,10 @@ type Fence struct {
 // Append encodes a fence: handle u64 · allow plain u8 · replaced u8.
 func (f Fence) Append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, f.Handle)
-	return kv.AppendBool(kv.AppendBool(dst, f.AllowPlain), f.Replaced)
+	return codec.AppendBool(codec.AppendBool(dst, f.AllowPlain), f.Replaced)
 }
 
 // DecodeFence reads what Append has encoded.
-func DecodeFence(d *kv.Decoder) Fence {
+func DecodeFence(d *codec.Decoder) Fence {
 	return Fence{Handle: d.U64(), AllowPlain: d.Bool(), Replaced: d.Bool()}
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -22,7 +22,7 @@ func AppendChild(dst []byte, c *Child) []byte {
 	dst = binary.BigEndian.AppendUint16(dst, c.Slots.First)
 	dst = binary.BigEndian.AppendUint16(dst, c.Slots.Last)
 	dst = binary.BigEndian.AppendUint64(dst, c.Born)
-	return kv.AppendBytes(dst, c.Servers)
+	return codec.AppendBytes(dst, c.Servers)
 }
 
 // DecodeChild reads what AppendChild has encoded.
@@ -30,7 +30,7 @@ func DecodeChild(name, row []byte) (Child, error) {
 	if len(name) != ShardBytes {
 		return Child{}, fmt.Errorf("a name of %d bytes, want %d", len(name), ShardBytes)
 	}
-	d := kv.NewDecoder(row)
+	d := codec.NewDecoder(row)
 	c := Child{
 		Shard: sharding.Shard(binary.BigEndian.Uint32(name)),
 		Slots: sharding.Range{First: d.U16(), Last: d.U16()}, Born: d.U64(), Servers: slices.Clone(d.Bytes()),

@@ -42,7 +42,7 @@
 //
 // hash is sharding.Hash of bucket and key, so a bucket is listed in the order of its hashes.
 // version follows from the index of the entry that wrote the value (numbering.Version). If its highest bit is set, the pair has
-// an expiry, a u64 before the value (see kv.JoinRemainder). Bucket 0 holds the machine's own rows and is never assigned to
+// an expiry, a u64 before the value (see codec.JoinRemainder). Bucket 0 holds the machine's own rows and is never assigned to
 // a user's bucket: writes to it are invalid, and reads return kv.ErrNoSuchStore. A session's row is
 // written once for each batch with entries of its client.
 package layout

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -41,10 +42,10 @@ type Pair struct {
 }
 
 // Stamp returns the pair's version and type as one number.
-func (p *Pair) Stamp() uint64 { return kv.Stamp(p.Version, p.Type) }
+func (p *Pair) Stamp() uint64 { return codec.Stamp(p.Version, p.Type) }
 
 // StoredExpiry returns the pair's expiry as its row has it.
-func StoredExpiry(p *Pair) uint64 { return kv.JoinRemainder(p.End, p.Remainder) }
+func StoredExpiry(p *Pair) uint64 { return codec.JoinRemainder(p.End, p.Remainder) }
 
 // Found reports whether the pair exists.
 func (p *Pair) Found() bool { return p.Version != 0 }
@@ -95,13 +96,13 @@ func SplitPairInto(p *Pair, row []byte) error {
 	if len(row) < VersionBytes {
 		return fmt.Errorf("a pair of %d bytes on disk, want at least %d", len(row), VersionBytes)
 	}
-	version, kind := kv.SplitStamp(binary.BigEndian.Uint64(row))
+	version, kind := codec.SplitStamp(binary.BigEndian.Uint64(row))
 	value := row[VersionBytes:]
 	if version&ExpiryMark != 0 {
 		if len(value) < ExpiryBytes {
 			return fmt.Errorf("a pair of %d bytes on disk, want at least %d because it has an expiry", len(row), VersionBytes+ExpiryBytes)
 		}
-		p.End, p.Remainder = kv.SplitRemainder(binary.BigEndian.Uint64(value))
+		p.End, p.Remainder = codec.SplitRemainder(binary.BigEndian.Uint64(value))
 		value = value[ExpiryBytes:]
 	}
 	p.Version, p.Type = version&^ExpiryMark, kind

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -61,7 +61,7 @@ func (r *Record) Append(dst []byte) []byte {
 	dst = append(dst, format)
 	dst = AppendPosition(dst, r.Position)
 	dst = binary.BigEndian.AppendUint64(dst, r.Time)
-	dst = kv.AppendBool(dst, r.Owns)
+	dst = codec.AppendBool(dst, r.Owns)
 	dst = binary.BigEndian.AppendUint16(dst, r.Owned.First)
 	dst = binary.BigEndian.AppendUint16(dst, r.Owned.Last)
 	dst = binary.BigEndian.AppendUint64(dst, r.LastBucket)
@@ -71,7 +71,7 @@ func (r *Record) Append(dst []byte) []byte {
 
 // DecodeRecord reads what Record.Append has encoded.
 func DecodeRecord(b []byte) (Record, error) {
-	d := kv.NewDecoder(b)
+	d := codec.NewDecoder(b)
 	format := d.U8()
 	if format != RecordFormat && format != UnfinishedRecordFormat {
 		d.Fail("record format %d, want %d or %d", format, RecordFormat, UnfinishedRecordFormat)
@@ -86,7 +86,7 @@ func DecodeRecord(b []byte) (Record, error) {
 	}
 	if format == UnfinishedRecordFormat && d.Err() == nil {
 		r.Unfinished = string(d.Rest())
-		list := kv.NewDecoder([]byte(r.Unfinished))
+		list := codec.NewDecoder([]byte(r.Unfinished))
 		for more := true; more; more = list.Left() > 0 {
 			DecodeHead(list)
 		}
@@ -106,13 +106,13 @@ func EncodeHeads(heads map[string][]byte) string {
 	}
 	var b []byte
 	for _, at := range slices.Sorted(maps.Keys(heads)) {
-		b = kv.AppendBytes(kv.AppendString(b, at[ShardBytes:]), heads[at])
+		b = codec.AppendBytes(codec.AppendString(b, at[ShardBytes:]), heads[at])
 	}
 	return string(b)
 }
 
 // DecodeHead reads the next head of a record's list.
-func DecodeHead(list *kv.Decoder) (key, head []byte) {
+func DecodeHead(list *codec.Decoder) (key, head []byte) {
 	key, head = list.Bytes(), list.Bytes()
 	if p, err := SplitPair(head); err != nil || len(p.Value) > 0 || len(key) < PairBytes-ShardBytes || binary.BigEndian.Uint64(key) == 0 {
 		list.Fail("the head %.32x for the key %.32x, want those of a pair", head, key)

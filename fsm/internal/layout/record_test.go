@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -43,8 +43,8 @@ func FuzzDecodeRecord(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := DecodeRecord(b)
 		if err != nil {
-			if !errors.Is(err, kv.ErrMalformed) {
-				t.Errorf("got %v, want %v", err, kv.ErrMalformed)
+			if !errors.Is(err, codec.ErrMalformed) {
+				t.Errorf("got %v, want %v", err, codec.ErrMalformed)
 			}
 			return
 		}

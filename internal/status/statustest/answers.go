@@ -8,7 +8,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -45,7 +45,7 @@ func AnswersOf(m *sharding.Map) []client.Status {
 	var answers []client.Status
 	for _, n := range m.Nodes {
 		is := &coordinator.NodeStatus{
-			Node: n.ID, State: "serving", Epoch: m.Epoch, Members: members, StoreBytes: 40e6, ClusterVersion: kv.NewestVersion, NewestVersion: kv.NewestVersion,
+			Node: n.ID, State: "serving", Epoch: m.Epoch, Members: members, StoreBytes: 40e6, ClusterVersion: codec.NewestVersion, NewestVersion: codec.NewestVersion,
 		}
 		for s := range sharding.Shard(len(m.Groups) + 1) {
 			g := m.Group(s)

@@ -1,8 +1,10 @@
-package kv
+package codec
 
 import (
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/kv"
 )
 
 func TestADeadlineIsRecoveredFromItsRemainder(t *testing.T) {
@@ -19,14 +21,14 @@ func TestADeadlineIsRecoveredFromItsRemainder(t *testing.T) {
 
 func TestACommandHasTheRemainderOfADeadline(t *testing.T) {
 	t.Parallel()
-	changes := []Change{{Key: "a", Do: ChangeSet, Type: TypeHash}, {Key: "b", Do: ChangeTTL, TTL: MaxTTL, Deadline: remainderMask + 6}}
+	changes := []kv.Change{{Key: "a", Do: kv.ChangeSet, Type: kv.TypeHash}, {Key: "b", Do: kv.ChangeTTL, TTL: kv.MaxTTL, Deadline: remainderMask + 6}}
 	w, err := DecodeWrite(AppendChange(nil, Origin{}, 1, changes))
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.Next()
 	w.Next()
-	if w.TTL != MaxTTL || w.Remainder != 7 || w.Err() != nil {
-		t.Errorf("TTL %v, remainder %d, error %v; want %v and 7", w.TTL, w.Remainder, w.Err(), MaxTTL)
+	if w.TTL != kv.MaxTTL || w.Remainder != 7 || w.Err() != nil {
+		t.Errorf("TTL %v, remainder %d, error %v; want %v and 7", w.TTL, w.Remainder, w.Err(), kv.MaxTTL)
 	}
 }

@@ -1,4 +1,4 @@
-package kv_test
+package codec_test
 
 import (
 	"bytes"
@@ -8,13 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
 const bucket = 0x0102030405060708
 
 // origin is that of the golden commands; originBytes encodes it and the bucket.
-var origin = kv.Origin{Client: 0x11, Seq: 0x22, Acked: 0x21, Entry: 3}
+var origin = codec.Origin{Client: 0x11, Seq: 0x22, Acked: 0x21, Entry: 3}
 
 const originBytes = "0000000000000011 0000000000000022 0000000000000021 00000003 0102030405060708 "
 
@@ -26,135 +27,135 @@ var large = kv.Pair{Key: "é", Value: []byte{0, 0xff}}
 var commands = []struct {
 	name, bytes string
 	made        []byte
-	kind        kv.Kind
+	kind        codec.Kind
 	read        string // what DecodeWrite and Next make of it; "" for one that no client sends
 }{
 	{
 		"set two pairs", "02 01 " + originBytes + "02  0161 0131  02c3a9 03 00ff80",
-		kv.AppendSet(nil, origin, bucket, []kv.Pair{{Key: "a", Value: []byte("1")}, {Key: "é", Value: []byte{0, 0xff, 0x80}}}),
-		kv.KindSet, `2 of 0: "a"="1" "é"="\x00\xff\x80"`,
+		codec.AppendSet(nil, origin, bucket, []kv.Pair{{Key: "a", Value: []byte("1")}, {Key: "é", Value: []byte{0, 0xff, 0x80}}}),
+		codec.KindSet, `2 of 0: "a"="1" "é"="\x00\xff\x80"`,
 	},
 	{
 		"set the empty key to nothing", "02 01 " + originBytes + "01  00 00",
-		kv.AppendSet(nil, origin, bucket, []kv.Pair{{}}),
-		kv.KindSet, `1 of 0: ""=""`,
+		codec.AppendSet(nil, origin, bucket, []kv.Pair{{}}),
+		codec.KindSet, `1 of 0: ""=""`,
 	},
 	{
 		"set no pairs", "02 01 " + originBytes + "00",
-		kv.AppendSet(nil, origin, bucket, nil),
-		kv.KindSet, `0 of 0:`,
+		codec.AppendSet(nil, origin, bucket, nil),
+		codec.KindSet, `0 of 0:`,
 	},
 	{
 		"delete two keys", "02 02 " + originBytes + "02  0161 00",
-		kv.AppendDelete(nil, origin, bucket, []string{"a", ""}),
-		kv.KindDelete, `2 of 0: "a" ""`,
+		codec.AppendDelete(nil, origin, bucket, []string{"a", ""}),
+		codec.KindDelete, `2 of 0: "a" ""`,
 	},
 	{
 		"delete no keys", "02 02 " + originBytes + "00",
-		kv.AppendDelete(nil, origin, bucket, nil),
-		kv.KindDelete, `0 of 0:`,
+		codec.AppendDelete(nil, origin, bucket, nil),
+		codec.KindDelete, `0 of 0:`,
 	},
 	{
 		"increment", "02 04 " + originBytes + "0000000000000102 02c3a9",
-		kv.AppendIncrement(nil, origin, bucket, "é", 0x102),
-		kv.KindIncrement, `1 of 0: delta 258 "é"`,
+		codec.AppendIncrement(nil, origin, bucket, "é", 0x102),
+		codec.KindIncrement, `1 of 0: delta 258 "é"`,
 	},
 	{
 		"decrement the empty key", "02 04 " + originBytes + "fffffffffffffffe 00",
-		kv.AppendIncrement(nil, origin, bucket, "", -2),
-		kv.KindIncrement, `1 of 0: delta -2 ""`,
+		codec.AppendIncrement(nil, origin, bucket, "", -2),
+		codec.KindIncrement, `1 of 0: delta -2 ""`,
 	},
 	{
 		"swap", "02 05 " + originBytes + "0000000000000304 02c3a9 02 00ff",
-		kv.AppendSwap(nil, origin, bucket, 0x304, large),
-		kv.KindSwap, `1 of 0: version 772 "é"="\x00\xff"`,
+		codec.AppendSwap(nil, origin, bucket, 0x304, large),
+		codec.KindSwap, `1 of 0: version 772 "é"="\x00\xff"`,
 	},
 	{
 		"piece", "02 06 " + originBytes + "0000000000000506 02c3a9 02 00ff",
-		kv.AppendPiece(nil, origin, bucket, 0x506, large),
-		kv.KindPiece, `1 of 1286: "é"="\x00\xff"`,
+		codec.AppendPiece(nil, origin, bucket, 0x506, large),
+		codec.KindPiece, `1 of 1286: "é"="\x00\xff"`,
 	},
 	{
 		"last", "02 07 " + originBytes + "0000000000000506 00 0000000000000000 02c3a9 02 00ff",
-		kv.AppendLast(nil, origin, bucket, 0x506, false, 0, large),
-		kv.KindLast, `1 of 1286: "é"="\x00\xff"`,
+		codec.AppendLast(nil, origin, bucket, 0x506, false, 0, large),
+		codec.KindLast, `1 of 1286: "é"="\x00\xff"`,
 	},
 	{
 		"last that swaps", "02 07 " + originBytes + "0000000000000506 01 0000000000000304 02c3a9 02 00ff",
-		kv.AppendLast(nil, origin, bucket, 0x506, true, 0x304, large),
-		kv.KindLast, `1 of 1286: version 772 swaps "é"="\x00\xff"`,
+		codec.AppendLast(nil, origin, bucket, 0x506, true, 0x304, large),
+		codec.KindLast, `1 of 1286: version 772 swaps "é"="\x00\xff"`,
 	},
 	{
 		"set for 1.5 s", "02 0a " + originBytes + "00000000000005dc 01  0161 0131",
-		kv.AppendSetFor(nil, origin, bucket, 1500*time.Millisecond, []kv.Pair{{Key: "a", Value: []byte("1")}}),
-		kv.KindSetFor, `1 of 0: ttl 1.5s "a"="1"`,
+		codec.AppendSetFor(nil, origin, bucket, 1500*time.Millisecond, []kv.Pair{{Key: "a", Value: []byte("1")}}),
+		codec.KindSetFor, `1 of 0: ttl 1.5s "a"="1"`,
 	},
 	{
 		"set for less than 1 ms", "02 0a " + originBytes + "0000000000000001 00",
-		kv.AppendSetFor(nil, origin, bucket, 1, nil),
-		kv.KindSetFor, `0 of 0: ttl 1ms`,
+		codec.AppendSetFor(nil, origin, bucket, 1, nil),
+		codec.KindSetFor, `0 of 0: ttl 1ms`,
 	},
 	{
 		"last for a time", "02 0c " + originBytes + "0000000000000506 01 0000000000000304 00000000000003e8 02c3a9 02 00ff",
-		kv.AppendLastFor(nil, origin, bucket, 0x506, true, 0x304, time.Second, large),
-		kv.KindLastFor, `1 of 1286: version 772 swaps ttl 1s "é"="\x00\xff"`,
+		codec.AppendLastFor(nil, origin, bucket, 0x506, true, 0x304, time.Second, large),
+		codec.KindLastFor, `1 of 1286: version 772 swaps ttl 1s "é"="\x00\xff"`,
 	},
 	{
 		"change", "02 0b " + originBytes + "05  80 0000000000000304 0161  01 0000000000000000 0162 0131  81 0000000000000000 8000000000000000 0163 00" +
 			"  02 0164  03 00000000000003e8 00",
-		kv.AppendChange(nil, origin, bucket, []kv.Change{
+		codec.AppendChange(nil, origin, bucket, []kv.Change{
 			{Key: "a", Check: true, Version: 0x304},
 			{Key: "b", Do: kv.ChangeSet, Value: []byte("1")},
 			{Key: "c", Check: true, Do: kv.ChangeSet, TTL: kv.KeepTTL},
 			{Key: "d", Do: kv.ChangeDelete},
 			{Do: kv.ChangeTTL, TTL: time.Second},
 		}),
-		kv.KindChange, `5 of 0: check 772 "a" set "b"="1" check 0 set ttl -1ns "c"="" delete "d" expire ttl 1s ""`,
+		codec.KindChange, `5 of 0: check 772 "a" set "b"="1" check 0 set ttl -1ns "c"="" delete "d" expire ttl 1s ""`,
 	},
-	{"cancel", "02 2a " + originBytes + "02 0161 00", kv.AppendCancel(nil, origin, bucket, []string{"a", ""}), kv.KindCancel, `2 of 0: "a" ""`},
+	{"cancel", "02 2a " + originBytes + "02 0161 00", codec.AppendCancel(nil, origin, bucket, []string{"a", ""}), codec.KindCancel, `2 of 0: "a" ""`},
 	{
 		"swap many", "02 32 " + originBytes + "01 01 81 0000000000000304 00000000000003e8 0161 0131",
-		kv.AppendSwapMany(nil, origin, bucket, []kv.Change{1: {Key: "a", Check: true, Version: 0x304, Do: kv.ChangeSet, Value: []byte("1"), TTL: time.Second}}, []int{1}),
-		kv.KindSwapMany, `1 of 0: check 772 set ttl 1s "a"="1"`,
+		codec.AppendSwapMany(nil, origin, bucket, []kv.Change{1: {Key: "a", Check: true, Version: 0x304, Do: kv.ChangeSet, Value: []byte("1"), TTL: time.Second}}, []int{1}),
+		codec.KindSwapMany, `1 of 0: check 772 set ttl 1s "a"="1"`,
 	},
 	{
 		"increment many", "02 33 " + originBytes + "00000000000003e8 02 00 05 0161 02 ffffffffffffffffff01 00",
-		kv.AppendIncrementMany(nil, origin, bucket, time.Second, []string{"a", "b", ""}, []int64{5, 0, -1}, []int{0, 2}),
-		kv.KindIncrementMany, `2 of 0: ttl 1s "a" ""`,
+		codec.AppendIncrementMany(nil, origin, bucket, time.Second, []string{"a", "b", ""}, []int64{5, 0, -1}, []int{0, 2}),
+		codec.KindIncrementMany, `2 of 0: ttl 1s "a" ""`,
 	},
-	{"sweep", "02 0d 00000304", kv.AppendSweep(nil, 0x304), kv.KindSweep, ""},
-	{"split", "02 0e 00000102 0aab 02 00ff", kv.AppendSplit(nil, 0x102, 0x0aab, []byte{0, 0xff}), kv.KindSplit, ""},
-	{"lead", "02 03 0aab 1fff", kv.AppendLead(nil, 0x0aab, 0x1fff), kv.KindLead, ""},
-	{"drop", "02 08 0102030405060708", kv.AppendDrop(nil, bucket), kv.KindDrop, ""},
+	{"sweep", "02 0d 00000304", codec.AppendSweep(nil, 0x304), codec.KindSweep, ""},
+	{"split", "02 0e 00000102 0aab 02 00ff", codec.AppendSplit(nil, 0x102, 0x0aab, []byte{0, 0xff}), codec.KindSplit, ""},
+	{"lead", "02 03 0aab 1fff", codec.AppendLead(nil, 0x0aab, 0x1fff), codec.KindLead, ""},
+	{"drop", "02 08 0102030405060708", codec.AppendDrop(nil, bucket), codec.KindDrop, ""},
 	{
 		"bundle of a set and a delete", "02 09 02  29 02 01 " + originBytes + "01 00 00" + "  28 02 02 " + originBytes + "01 00",
-		kv.AppendBundle(nil, [][]byte{kv.AppendSet(nil, origin, bucket, []kv.Pair{{}}), kv.AppendDelete(nil, origin, bucket, []string{""})}),
-		kv.KindBundle, "",
+		codec.AppendBundle(nil, [][]byte{codec.AppendSet(nil, origin, bucket, []kv.Pair{{}}), codec.AppendDelete(nil, origin, bucket, []string{""})}),
+		codec.KindBundle, "",
 	},
-	{"init", "02 10", kv.AppendHeader(nil, kv.KindInit), kv.KindInit, ""},
-	{"create bucket", "02 11", kv.AppendHeader(nil, kv.KindCreateBucket), kv.KindCreateBucket, ""},
-	{"node address", "02 12", kv.AppendHeader(nil, kv.KindNodeAddr), kv.KindNodeAddr, ""},
-	{"add node", "02 13", kv.AppendHeader(nil, kv.KindAddNode), kv.KindAddNode, ""},
-	{"remove node", "02 14", kv.AppendHeader(nil, kv.KindRemoveNode), kv.KindRemoveNode, ""},
-	{"replace node", "02 15", kv.AppendHeader(nil, kv.KindReplaceNode), kv.KindReplaceNode, ""},
-	{"move", "02 16", kv.AppendHeader(nil, kv.KindMove), kv.KindMove, ""},
-	{"moved", "02 17", kv.AppendHeader(nil, kv.KindMoved), kv.KindMoved, ""},
-	{"forget node", "02 18", kv.AppendHeader(nil, kv.KindForgetNode), kv.KindForgetNode, ""},
-	{"delete bucket", "02 19", kv.AppendHeader(nil, kv.KindDeleteBucket), kv.KindDeleteBucket, ""},
-	{"dropped", "02 1a", kv.AppendHeader(nil, kv.KindDropped), kv.KindDropped, ""},
-	{"new client", "02 1b", kv.AppendHeader(nil, kv.KindNewClient), kv.KindNewClient, ""},
-	{"abort", "02 1c", kv.AppendHeader(nil, kv.KindAbort), kv.KindAbort, ""},
-	{"rise", "02 1d", kv.AppendHeader(nil, kv.KindRise), kv.KindRise, ""},
-	{"node zone", "02 1e", kv.AppendHeader(nil, kv.KindNodeZone), kv.KindNodeZone, ""},
-	{"make bucket", "02 1f", kv.AppendHeader(nil, kv.KindMakeBucket), kv.KindMakeBucket, ""},
-	{"add user", "02 20", kv.AppendHeader(nil, kv.KindAddUser), kv.KindAddUser, ""},
-	{"set user", "02 21", kv.AppendHeader(nil, kv.KindSetUser), kv.KindSetUser, ""},
-	{"remove user", "02 22", kv.AppendHeader(nil, kv.KindRemoveUser), kv.KindRemoveUser, ""},
+	{"init", "02 10", codec.AppendHeader(nil, codec.KindInit), codec.KindInit, ""},
+	{"create bucket", "02 11", codec.AppendHeader(nil, codec.KindCreateBucket), codec.KindCreateBucket, ""},
+	{"node address", "02 12", codec.AppendHeader(nil, codec.KindNodeAddr), codec.KindNodeAddr, ""},
+	{"add node", "02 13", codec.AppendHeader(nil, codec.KindAddNode), codec.KindAddNode, ""},
+	{"remove node", "02 14", codec.AppendHeader(nil, codec.KindRemoveNode), codec.KindRemoveNode, ""},
+	{"replace node", "02 15", codec.AppendHeader(nil, codec.KindReplaceNode), codec.KindReplaceNode, ""},
+	{"move", "02 16", codec.AppendHeader(nil, codec.KindMove), codec.KindMove, ""},
+	{"moved", "02 17", codec.AppendHeader(nil, codec.KindMoved), codec.KindMoved, ""},
+	{"forget node", "02 18", codec.AppendHeader(nil, codec.KindForgetNode), codec.KindForgetNode, ""},
+	{"delete bucket", "02 19", codec.AppendHeader(nil, codec.KindDeleteBucket), codec.KindDeleteBucket, ""},
+	{"dropped", "02 1a", codec.AppendHeader(nil, codec.KindDropped), codec.KindDropped, ""},
+	{"new client", "02 1b", codec.AppendHeader(nil, codec.KindNewClient), codec.KindNewClient, ""},
+	{"abort", "02 1c", codec.AppendHeader(nil, codec.KindAbort), codec.KindAbort, ""},
+	{"rise", "02 1d", codec.AppendHeader(nil, codec.KindRise), codec.KindRise, ""},
+	{"node zone", "02 1e", codec.AppendHeader(nil, codec.KindNodeZone), codec.KindNodeZone, ""},
+	{"make bucket", "02 1f", codec.AppendHeader(nil, codec.KindMakeBucket), codec.KindMakeBucket, ""},
+	{"add user", "02 20", codec.AppendHeader(nil, codec.KindAddUser), codec.KindAddUser, ""},
+	{"set user", "02 21", codec.AppendHeader(nil, codec.KindSetUser), codec.KindSetUser, ""},
+	{"remove user", "02 22", codec.AppendHeader(nil, codec.KindRemoveUser), codec.KindRemoveUser, ""},
 }
 
 // readWrite prints a write: count and offset, numbers that are not 0, and its
 // keys, with values if the kind has some.
-func readWrite(w *kv.Write) (string, error) {
+func readWrite(w *codec.Write) (string, error) {
 	items := []string{fmt.Sprintf("%d of %d:", w.Count, w.Offset)}
 	if w.Delta != 0 {
 		items = append(items, fmt.Sprintf("delta %d", w.Delta))
@@ -174,12 +175,12 @@ func readWrite(w *kv.Write) (string, error) {
 			return strings.Join(items, " "), w.Err()
 		}
 		item := fmt.Sprintf("%q", key)
-		if w.Kind == kv.KindChange || w.Kind == kv.KindSwapMany {
+		if w.Kind == codec.KindChange || w.Kind == codec.KindSwapMany {
 			item = describeChange(w) + item
 		}
-		if w.Kind == kv.KindChange && w.Do != kv.ChangeSet {
+		if w.Kind == codec.KindChange && w.Do != kv.ChangeSet {
 			// no value follows
-		} else if w.Kind != kv.KindDelete && !w.Kind.Increments() && w.Kind != kv.KindCancel {
+		} else if w.Kind != codec.KindDelete && !w.Kind.Increments() && w.Kind != codec.KindCancel {
 			item += fmt.Sprintf("=%q", value)
 		} else if value != nil {
 			item += "=something"
@@ -189,7 +190,7 @@ func readWrite(w *kv.Write) (string, error) {
 }
 
 // describeChange prints what a change does with the key that was read last.
-func describeChange(w *kv.Write) (text string) {
+func describeChange(w *codec.Write) (text string) {
 	if w.Swaps {
 		text = fmt.Sprintf("check %d ", w.Version)
 	}
@@ -201,7 +202,7 @@ func describeChange(w *kv.Write) (text string) {
 }
 
 func TestCommandsHaveGoldenBytes(t *testing.T) {
-	kinds := make(map[kv.Kind]bool)
+	kinds := make(map[codec.Kind]bool)
 	for _, c := range commands {
 		kinds[c.kind] = true
 		t.Run(c.name, func(t *testing.T) {
@@ -209,14 +210,14 @@ func TestCommandsHaveGoldenBytes(t *testing.T) {
 			if !bytes.Equal(c.made, want) {
 				t.Errorf("made %x, want %x", c.made, want)
 			}
-			kind, body, err := kv.Header(want)
+			kind, body, err := codec.Header(want)
 			if err != nil || kind != c.kind || body.Left() != len(want)-2 {
 				t.Fatalf("header: kind %d, %v, want kind %d and the body after it", kind, err, c.kind)
 			}
-			w, err := kv.DecodeWrite(want)
+			w, err := codec.DecodeWrite(want)
 			if c.read == "" {
 				wantText := fmt.Sprintf("malformed: command kind %d, want a client's write", c.kind)
-				if !errors.Is(err, kv.ErrMalformed) || err.Error() != wantText {
+				if !errors.Is(err, codec.ErrMalformed) || err.Error() != wantText {
 					t.Fatalf("as a write: %v, want %q", err, wantText)
 				}
 				return
@@ -228,7 +229,7 @@ func TestCommandsHaveGoldenBytes(t *testing.T) {
 			if got, err := readWrite(&w); err != nil || got != c.read {
 				t.Errorf("read %s, %v, want %s", got, err, c.read)
 			}
-			if _, err := (kv.Limits{}).WithDefaults().CheckWrite(want); err != nil {
+			if _, err := codec.CheckWrite((kv.Limits{}).WithDefaults(), want); err != nil {
 				t.Errorf("checked: %v", err)
 			}
 		})
@@ -239,7 +240,7 @@ func TestCommandsHaveGoldenBytes(t *testing.T) {
 }
 
 func TestLeadNamesItsSlots(t *testing.T) {
-	_, body, err := kv.Header(kv.AppendLead(nil, 0x0aab, 0x1fff))
+	_, body, err := codec.Header(codec.AppendLead(nil, 0x0aab, 0x1fff))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -275,11 +276,11 @@ func TestCommandsAreRefused(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			command := golden(t, c.bytes)
-			_, err := kv.DecodeWrite(command)
-			if !errors.Is(err, kv.ErrMalformed) || err.Error() != c.want {
+			_, err := codec.DecodeWrite(command)
+			if !errors.Is(err, codec.ErrMalformed) || err.Error() != c.want {
 				t.Errorf("got error %v, want %q", err, c.want)
 			}
-			if _, err := (kv.Limits{}).WithDefaults().CheckWrite(command); !errors.Is(err, kv.ErrInvalid) || err.Error() != "invalid: "+c.want {
+			if _, err := codec.CheckWrite((kv.Limits{}).WithDefaults(), command); !errors.Is(err, kv.ErrInvalid) || err.Error() != "invalid: "+c.want {
 				t.Errorf("checked: %v, want invalid: %s", err, c.want)
 			}
 		})
@@ -303,18 +304,18 @@ func TestWritesThatEndBadly(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			command := golden(t, c.bytes)
-			w, err := kv.DecodeWrite(command)
+			w, err := codec.DecodeWrite(command)
 			if err != nil {
 				t.Fatal(err)
 			}
 			got, err := readWrite(&w)
-			if got != c.read || !errors.Is(err, kv.ErrMalformed) || err.Error() != c.want {
+			if got != c.read || !errors.Is(err, codec.ErrMalformed) || err.Error() != c.want {
 				t.Errorf("read %s with error %v, want %s and %q", got, err, c.read, c.want)
 			}
 			if _, _, ok := w.Next(); ok {
 				t.Error("a write that ended goes on")
 			}
-			_, err = kv.Limits{}.WithDefaults().CheckWrite(command)
+			_, err = codec.CheckWrite(kv.Limits{}.WithDefaults(), command)
 			if !errors.Is(err, kv.ErrInvalid) || err.Error() != "invalid: "+c.want {
 				t.Errorf("checked: %v, want invalid: %s", err, c.want)
 			}

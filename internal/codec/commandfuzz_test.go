@@ -1,4 +1,4 @@
-package kv_test
+package codec_test
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -21,9 +22,9 @@ func TestWritesComeBack(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		in, of := pairs.Draw(t, "pairs"), rapid.Uint64().Draw(t, "bucket")
 		acked := rapid.Uint64Max(1<<63).Draw(t, "acked")
-		o := kv.Origin{
+		o := codec.Origin{
 			Client: rapid.Uint64Min(1).Draw(t, "client"), Acked: acked,
-			Seq: acked + rapid.Uint64Range(1, kv.MaxOpenCalls).Draw(t, "seq"), Entry: rapid.Uint32().Draw(t, "entry"),
+			Seq: acked + rapid.Uint64Range(1, codec.MaxOpenCalls).Draw(t, "seq"), Entry: rapid.Uint32().Draw(t, "entry"),
 		}
 		keys := make([]string, len(in))
 		for i := range in {
@@ -34,21 +35,21 @@ func TestWritesComeBack(t *testing.T) {
 		offset, swaps := rapid.Uint64Max(1<<20).Draw(t, "offset"), rapid.Bool().Draw(t, "swaps")
 		for _, c := range []struct {
 			command []byte
-			want    kv.Write
+			want    codec.Write
 			pairs   []kv.Pair
 			values  bool
 		}{
-			{kv.AppendSet(nil, o, of, in), kv.Write{Kind: kv.KindSet}, in, true},
-			{kv.AppendDelete(nil, o, of, keys), kv.Write{Kind: kv.KindDelete}, in, false},
-			{kv.AppendIncrement(nil, o, of, one.Key, delta), kv.Write{Kind: kv.KindIncrement, Delta: delta}, []kv.Pair{one}, false},
-			{kv.AppendSwap(nil, o, of, version, one), kv.Write{Kind: kv.KindSwap, Version: version}, []kv.Pair{one}, true},
-			{kv.AppendPiece(nil, o, of, offset, one), kv.Write{Kind: kv.KindPiece, Offset: offset}, []kv.Pair{one}, true},
+			{codec.AppendSet(nil, o, of, in), codec.Write{Kind: codec.KindSet}, in, true},
+			{codec.AppendDelete(nil, o, of, keys), codec.Write{Kind: codec.KindDelete}, in, false},
+			{codec.AppendIncrement(nil, o, of, one.Key, delta), codec.Write{Kind: codec.KindIncrement, Delta: delta}, []kv.Pair{one}, false},
+			{codec.AppendSwap(nil, o, of, version, one), codec.Write{Kind: codec.KindSwap, Version: version}, []kv.Pair{one}, true},
+			{codec.AppendPiece(nil, o, of, offset, one), codec.Write{Kind: codec.KindPiece, Offset: offset}, []kv.Pair{one}, true},
 			{
-				kv.AppendLast(nil, o, of, offset, swaps, version, one),
-				kv.Write{Kind: kv.KindLast, Offset: offset, Swaps: swaps, Version: version}, []kv.Pair{one}, true,
+				codec.AppendLast(nil, o, of, offset, swaps, version, one),
+				codec.Write{Kind: codec.KindLast, Offset: offset, Swaps: swaps, Version: version}, []kv.Pair{one}, true,
 			},
 		} {
-			w, err := kv.Limits{}.WithDefaults().CheckWrite(c.command)
+			w, err := codec.CheckWrite(kv.Limits{}.WithDefaults(), c.command)
 			if err != nil {
 				t.Fatalf("kind %d: %v", c.want.Kind, err)
 			}
@@ -78,57 +79,57 @@ func deadlineWith(remainder uint16) int64 {
 }
 
 // again encodes what was decoded from a command.
-func again(w *kv.Write, pairs []kv.Pair, changes []kv.Change) []byte {
+func again(w *codec.Write, pairs []kv.Pair, changes []kv.Change) []byte {
 	keys := make([]string, len(pairs))
 	for i := range pairs {
 		keys[i] = pairs[i].Key
 	}
 	switch w.Kind {
-	case kv.KindSet:
-		return kv.AppendSet(nil, w.Origin, w.Bucket, pairs)
-	case kv.KindDelete:
-		return kv.AppendDelete(nil, w.Origin, w.Bucket, keys)
-	case kv.KindCancel:
-		return kv.AppendCancel(nil, w.Origin, w.Bucket, keys)
-	case kv.KindIncrement:
-		return kv.AppendIncrement(nil, w.Origin, w.Bucket, keys[0], w.Delta)
-	case kv.KindIncrementFor:
-		return kv.AppendIncrementFor(nil, w.Origin, w.Bucket, w.TTL, keys[0], w.Delta)
-	case kv.KindSwap:
-		return kv.AppendSwap(nil, w.Origin, w.Bucket, w.Version, pairs[0])
-	case kv.KindPiece:
-		return kv.AppendPiece(nil, w.Origin, w.Bucket, w.Offset, pairs[0])
-	case kv.KindSetFor:
-		command := kv.AppendSetFor(nil, w.Origin, w.Bucket, w.TTL, pairs)
-		ttl := command[len(kv.AppendSet(nil, w.Origin, w.Bucket, nil))-1:] // no encoder gives a set a deadline
-		binary.BigEndian.PutUint64(ttl, kv.JoinRemainder(binary.BigEndian.Uint64(ttl), w.Remainder))
+	case codec.KindSet:
+		return codec.AppendSet(nil, w.Origin, w.Bucket, pairs)
+	case codec.KindDelete:
+		return codec.AppendDelete(nil, w.Origin, w.Bucket, keys)
+	case codec.KindCancel:
+		return codec.AppendCancel(nil, w.Origin, w.Bucket, keys)
+	case codec.KindIncrement:
+		return codec.AppendIncrement(nil, w.Origin, w.Bucket, keys[0], w.Delta)
+	case codec.KindIncrementFor:
+		return codec.AppendIncrementFor(nil, w.Origin, w.Bucket, w.TTL, keys[0], w.Delta)
+	case codec.KindSwap:
+		return codec.AppendSwap(nil, w.Origin, w.Bucket, w.Version, pairs[0])
+	case codec.KindPiece:
+		return codec.AppendPiece(nil, w.Origin, w.Bucket, w.Offset, pairs[0])
+	case codec.KindSetFor:
+		command := codec.AppendSetFor(nil, w.Origin, w.Bucket, w.TTL, pairs)
+		ttl := command[len(codec.AppendSet(nil, w.Origin, w.Bucket, nil))-1:] // no encoder gives a set a deadline
+		binary.BigEndian.PutUint64(ttl, codec.JoinRemainder(binary.BigEndian.Uint64(ttl), w.Remainder))
 		return command
-	case kv.KindLastFor:
-		return kv.AppendLastChange(nil, w.Origin, w.Bucket, w.Offset, changes[0])
-	case kv.KindChange:
-		return kv.AppendChange(nil, w.Origin, w.Bucket, changes)
+	case codec.KindLastFor:
+		return codec.AppendLastChange(nil, w.Origin, w.Bucket, w.Offset, changes[0])
+	case codec.KindChange:
+		return codec.AppendChange(nil, w.Origin, w.Bucket, changes)
 	default:
-		return kv.AppendLast(nil, w.Origin, w.Bucket, w.Offset, w.Swaps, w.Version, pairs[0])
+		return codec.AppendLast(nil, w.Origin, w.Bucket, w.Offset, w.Swaps, w.Version, pairs[0])
 	}
 }
 
 // checkShares divides a command among as many owners as it has keys. Each key must keep its position and operands.
 func checkShares(t *testing.T, command []byte, keys int) {
 	owner := -1
-	shares, err := kv.Divide(command, keys, func(uint64, []byte) int {
+	shares, err := codec.Divide(command, keys, func(uint64, []byte) int {
 		owner++
 		return owner
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	next := func(w *kv.Write) string {
+	next := func(w *codec.Write) string {
 		key, value, ok := w.Next()
 		return fmt.Sprintln(string(key), string(value), ok, w.Position, w.Delta, w.Version, w.TTL)
 	}
-	whole, _ := kv.DecodeWrite(command)
+	whole, _ := codec.DecodeWrite(command)
 	for _, share := range shares {
-		w, err := kv.DecodeWrite(share)
+		w, err := codec.DecodeWrite(share)
 		if got, want := next(&w), next(&whole); got != want || err != nil || w.Err() != nil {
 			t.Fatalf("the share %x has %s, want %s", share, got, want)
 		}
@@ -148,8 +149,8 @@ func FuzzCommand(f *testing.F) {
 	f.Add(golden(f, "02 0a "+originBytes+"00cd0000000005e8 01 0161 0131")) // a set with a deadline
 	f.Fuzz(func(t *testing.T, command []byte) {
 		limits := kv.Limits{KeyBytes: 64, ValueBytes: 1 << 10, BatchKeys: 100}.WithDefaults()
-		w, err := limits.CheckWrite(slices.Clone(command))
-		if _, twice := limits.CheckWrite(command); fmt.Sprint(twice) != fmt.Sprint(err) {
+		w, err := codec.CheckWrite(limits, slices.Clone(command))
+		if _, twice := codec.CheckWrite(limits, command); fmt.Sprint(twice) != fmt.Sprint(err) {
 			t.Fatalf("checked twice: %v, then %v", err, twice)
 		}
 		if err != nil {
@@ -181,8 +182,8 @@ func FuzzCommand(f *testing.F) {
 		if len(again) > len(command) || len(again) == len(command) && !bytes.Equal(again, command) {
 			t.Fatalf("appended again: %x, was %x", again, command)
 		}
-		first, err1 := kv.DecodeWrite(command)
-		second, err2 := kv.DecodeWrite(again)
+		first, err1 := codec.DecodeWrite(command)
+		second, err2 := codec.DecodeWrite(again)
 		text1, end1 := readWrite(&first)
 		text2, end2 := readWrite(&second)
 		if err := errors.Join(err1, err2, end1, end2); err != nil || text1 != text2 || first.Origin != second.Origin {

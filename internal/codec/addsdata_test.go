@@ -1,22 +1,23 @@
-package kv_test
+package codec_test
 
 import (
 	"math"
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
 func TestAllWritesButDeletesAndCancellationsAddData(t *testing.T) {
 	commands := everyKind(origin, bucket, kv.Pair{Key: "k", Value: []byte("v")})
-	for kind := range kv.Kind(math.MaxUint8) {
+	for kind := range codec.Kind(math.MaxUint8) {
 		if !kind.OfClient() {
 			continue
 		}
 		if commands[kind] == nil {
 			t.Errorf("everyKind has no command of kind %d", kind)
-		} else if got, want := kv.AddsData(commands[kind]), kind != kv.KindDelete && kind != kv.KindCancel; got != want {
+		} else if got, want := codec.AddsData(commands[kind]), kind != codec.KindDelete && kind != codec.KindCancel; got != want {
 			t.Errorf("kind %d adds data: %v, want %v", kind, got, want)
 		}
 	}
@@ -40,7 +41,7 @@ func TestAChangeAddsDataIfItSetsAKey(t *testing.T) {
 		"a set in the middle": {[]kv.Change{check, set, remove}, true},
 		"a set last":          {[]kv.Change{check, remove, expire, set}, true},
 	} {
-		if got := kv.AddsData(kv.AppendChange(nil, origin, bucket, c.changes)); got != c.want {
+		if got := codec.AddsData(codec.AppendChange(nil, origin, bucket, c.changes)); got != c.want {
 			t.Errorf("%s adds data: %v, want %v", name, got, c.want)
 		}
 	}
@@ -48,8 +49,8 @@ func TestAChangeAddsDataIfItSetsAKey(t *testing.T) {
 
 // Otherwise a full cluster whose shards have split would refuse deletions.
 func TestAPlaceholderAddsNoData(t *testing.T) {
-	placeholder, err := kv.Placeholder(kv.AppendDelete(nil, origin, bucket, []string{"k"}))
-	if err != nil || kv.AddsData(placeholder) {
-		t.Errorf("it adds data: %v, error %v; want neither", kv.AddsData(placeholder), err)
+	placeholder, err := codec.Placeholder(codec.AppendDelete(nil, origin, bucket, []string{"k"}))
+	if err != nil || codec.AddsData(placeholder) {
+		t.Errorf("it adds data: %v, error %v; want neither", codec.AddsData(placeholder), err)
 	}
 }

@@ -1,8 +1,10 @@
-package kv
+package codec
 
 import (
 	"bytes"
 	"encoding/binary"
+
+	"github.com/manykv/manykv/kv"
 )
 
 // Divide divides a client's command among n owners of its keys. Each one's command has the same
@@ -96,7 +98,7 @@ func CountsDeleted(command []byte) bool {
 		return false
 	}
 	for _, _, ok := w.Next(); ok; _, _, ok = w.Next() {
-		if w.Do != ChangeDelete {
+		if w.Do != kv.ChangeDelete {
 			return false
 		}
 	}

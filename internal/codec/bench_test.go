@@ -1,15 +1,17 @@
-package kv
+package codec
 
 import (
 	"fmt"
 	"testing"
+
+	"github.com/manykv/manykv/kv"
 )
 
 // hundred are 100 pairs of 256 bytes.
-func hundred() []Pair {
-	pairs := make([]Pair, 100)
+func hundred() []kv.Pair {
+	pairs := make([]kv.Pair, 100)
 	for i := range pairs {
-		pairs[i] = Pair{Key: fmt.Sprintf("user:%08d", i), Value: make([]byte, 256)}
+		pairs[i] = kv.Pair{Key: fmt.Sprintf("user:%08d", i), Value: make([]byte, 256)}
 	}
 	return pairs
 }

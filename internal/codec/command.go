@@ -1,9 +1,11 @@
-package kv
+package codec
 
 import (
 	"encoding/binary"
 	"fmt"
 	"time"
+
+	"github.com/manykv/manykv/kv"
 )
 
 // CommandVersion is the version of the command format. It is the first byte of every log entry.
@@ -93,11 +95,11 @@ func appendOrigin(dst []byte, o Origin, bucket uint64) []byte {
 }
 
 // AppendSet appends a set command.
-func AppendSet(dst []byte, o Origin, bucket uint64, pairs []Pair) []byte {
+func AppendSet(dst []byte, o Origin, bucket uint64, pairs []kv.Pair) []byte {
 	return appendPairs(appendOrigin(AppendHeader(dst, KindSet), o, bucket), pairs)
 }
 
-func appendPairs(dst []byte, pairs []Pair) []byte {
+func appendPairs(dst []byte, pairs []kv.Pair) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(pairs)))
 	for i := range pairs {
 		dst = AppendString(dst, pairs[i].Key)
@@ -125,7 +127,7 @@ func AppendIncrement(dst []byte, o Origin, bucket uint64, key string, delta int6
 
 // AppendSwap appends a swap command, which sets the pair if the key has the given version; 0 means
 // that the key must not exist.
-func AppendSwap(dst []byte, o Origin, bucket uint64, version uint64, p Pair) []byte {
+func AppendSwap(dst []byte, o Origin, bucket uint64, version uint64, p kv.Pair) []byte {
 	dst = appendOrigin(AppendHeader(dst, KindSwap), o, bucket)
 	dst = binary.BigEndian.AppendUint64(dst, version)
 	return AppendBytes(AppendString(dst, p.Key), p.Value)
@@ -133,7 +135,7 @@ func AppendSwap(dst []byte, o Origin, bucket uint64, version uint64, p Pair) []b
 
 // AppendPiece appends a piece command: p.Value is the part of a value that starts at offset. A last
 // command completes the value.
-func AppendPiece(dst []byte, o Origin, bucket uint64, offset uint64, p Pair) []byte {
+func AppendPiece(dst []byte, o Origin, bucket uint64, offset uint64, p kv.Pair) []byte {
 	dst = appendOrigin(AppendHeader(dst, KindPiece), o, bucket)
 	dst = binary.BigEndian.AppendUint64(dst, offset)
 	return AppendBytes(AppendString(dst, p.Key), p.Value)
@@ -142,7 +144,7 @@ func AppendPiece(dst []byte, o Origin, bucket uint64, offset uint64, p Pair) []b
 // AppendLast appends a last command: p.Value is the final part, starting at offset, of a value
 // whose other parts were sent as pieces. The command sets the pair or, if swaps is true, does what
 // a swap command with version does.
-func AppendLast(dst []byte, o Origin, bucket uint64, offset uint64, swaps bool, version uint64, p Pair) []byte {
+func AppendLast(dst []byte, o Origin, bucket uint64, offset uint64, swaps bool, version uint64, p kv.Pair) []byte {
 	dst = appendOrigin(AppendHeader(dst, KindLast), o, bucket)
 	dst = binary.BigEndian.AppendUint64(dst, offset)
 	dst = AppendBool(dst, swaps)
@@ -151,7 +153,7 @@ func AppendLast(dst []byte, o Origin, bucket uint64, offset uint64, swaps bool, 
 }
 
 // AppendSetFor appends a set command for pairs with a TTL.
-func AppendSetFor(dst []byte, o Origin, bucket uint64, ttl time.Duration, pairs []Pair) []byte {
+func AppendSetFor(dst []byte, o Origin, bucket uint64, ttl time.Duration, pairs []kv.Pair) []byte {
 	dst = appendTTL(appendOrigin(AppendHeader(dst, KindSetFor), o, bucket), ttl, 0)
 	return appendPairs(dst, pairs)
 }
@@ -163,15 +165,15 @@ func AppendIncrementFor(dst []byte, o Origin, bucket uint64, ttl time.Duration, 
 }
 
 // AppendLastFor is AppendLast for a value with a TTL.
-func AppendLastFor(dst []byte, o Origin, bucket uint64, offset uint64, swaps bool, version uint64, ttl time.Duration, p Pair) []byte {
-	return AppendLastChange(dst, o, bucket, offset, Change{Key: p.Key, Check: swaps, Version: version, Value: p.Value, TTL: ttl})
+func AppendLastFor(dst []byte, o Origin, bucket uint64, offset uint64, swaps bool, version uint64, ttl time.Duration, p kv.Pair) []byte {
+	return AppendLastChange(dst, o, bucket, offset, kv.Change{Key: p.Key, Check: swaps, Version: version, Value: p.Value, TTL: ttl})
 }
 
 // AppendLastChange is AppendLast for a change that sets a value. c.Value is the final part.
-func AppendLastChange(dst []byte, o Origin, bucket uint64, offset uint64, c Change) []byte {
+func AppendLastChange(dst []byte, o Origin, bucket uint64, offset uint64, c kv.Change) []byte {
 	dst = appendOrigin(AppendHeader(dst, KindLastFor), o, bucket)
 	dst = AppendBool(binary.BigEndian.AppendUint64(dst, offset), c.Check)
-	dst[len(dst)-1] |= c.Type.flag()
+	dst[len(dst)-1] |= typeFlag(c.Type)
 	dst = binary.BigEndian.AppendUint64(dst, c.Version)
 	return AppendBytes(AppendString(appendTTL(dst, c.TTL, c.Deadline), c.Key), c.Value)
 }

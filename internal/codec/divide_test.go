@@ -1,4 +1,4 @@
-package kv_test
+package codec_test
 
 import (
 	"bytes"
@@ -7,28 +7,29 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
 // Each share is what would have been encoded for its keys, whatever the kind.
 func TestDivide(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		o := kv.Origin{Client: rapid.Uint64Min(1).Draw(t, "client"), Seq: 7, Acked: 3, Entry: rapid.Uint32().Draw(t, "entry")}
+		o := codec.Origin{Client: rapid.Uint64Min(1).Draw(t, "client"), Seq: 7, Acked: 3, Entry: rapid.Uint32().Draw(t, "entry")}
 		kinds := []struct {
 			name    string
 			maxKeys int
 			make    func(keys []string) []byte
 		}{
-			{"set", 9, func(keys []string) []byte { return kv.AppendSet(nil, o, 5, pairsOf(keys)) }},
-			{"set-for", 9, func(keys []string) []byte { return kv.AppendSetFor(nil, o, 5, time.Second, pairsOf(keys)) }},
-			{"delete", 9, func(keys []string) []byte { return kv.AppendDelete(nil, o, 5, keys) }},
-			{"change", 9, func(keys []string) []byte { return kv.AppendChange(nil, o, 5, changesOf(keys)) }},
-			{"increment", 1, func(keys []string) []byte { return kv.AppendIncrement(nil, o, 5, keys[0], -3) }},
-			{"swap", 1, func(keys []string) []byte { return kv.AppendSwap(nil, o, 5, 8, pairsOf(keys)[0]) }},
-			{"piece", 1, func(keys []string) []byte { return kv.AppendPiece(nil, o, 5, 100, pairsOf(keys)[0]) }},
-			{"last", 1, func(keys []string) []byte { return kv.AppendLast(nil, o, 5, 100, true, 8, pairsOf(keys)[0]) }},
+			{"set", 9, func(keys []string) []byte { return codec.AppendSet(nil, o, 5, pairsOf(keys)) }},
+			{"set-for", 9, func(keys []string) []byte { return codec.AppendSetFor(nil, o, 5, time.Second, pairsOf(keys)) }},
+			{"delete", 9, func(keys []string) []byte { return codec.AppendDelete(nil, o, 5, keys) }},
+			{"change", 9, func(keys []string) []byte { return codec.AppendChange(nil, o, 5, changesOf(keys)) }},
+			{"increment", 1, func(keys []string) []byte { return codec.AppendIncrement(nil, o, 5, keys[0], -3) }},
+			{"swap", 1, func(keys []string) []byte { return codec.AppendSwap(nil, o, 5, 8, pairsOf(keys)[0]) }},
+			{"piece", 1, func(keys []string) []byte { return codec.AppendPiece(nil, o, 5, 100, pairsOf(keys)[0]) }},
+			{"last", 1, func(keys []string) []byte { return codec.AppendLast(nil, o, 5, 100, true, 8, pairsOf(keys)[0]) }},
 			{"last-for", 1, func(keys []string) []byte {
-				return kv.AppendLastFor(nil, o, 5, 100, true, 8, kv.KeepTTL, pairsOf(keys)[0])
+				return codec.AppendLastFor(nil, o, 5, 100, true, 8, kv.KeepTTL, pairsOf(keys)[0])
 			}},
 		}
 		kind := kinds[rapid.IntRange(0, len(kinds)-1).Draw(t, "kind")]
@@ -40,7 +41,7 @@ func TestDivide(t *testing.T) {
 			left[owners[i]] = append(left[owners[i]], key)
 		}
 		asked := 0
-		got, err := kv.Divide(kind.make(keys), len(left), func(bucket uint64, key []byte) int {
+		got, err := codec.Divide(kind.make(keys), len(left), func(bucket uint64, key []byte) int {
 			asked++
 			if bucket != 5 || string(key) != keys[asked-1] {
 				t.Fatalf("%s: asked for %q in place %d, want %q", kind.name, key, asked-1, keys[asked-1])
@@ -59,11 +60,11 @@ func TestDivide(t *testing.T) {
 				t.Fatalf("%s of %q for the owner of %q: %x, want %x", kind.name, keys, left[i], got[i], want)
 			}
 		}
-		empty, err := kv.Placeholder(kind.make(keys))
+		empty, err := codec.Placeholder(kind.make(keys))
 		if err != nil {
 			t.Fatal(err)
 		}
-		w, err := kv.Limits{}.WithDefaults().CheckWrite(empty)
+		w, err := codec.CheckWrite(kv.Limits{}.WithDefaults(), empty)
 		if err != nil || w.Origin != o || w.Bucket != 5 || w.Count != 0 {
 			t.Fatalf("the placeholder is %+v, %v", w, err)
 		}
@@ -86,9 +87,9 @@ func changesOf(keys []string) (changes []kv.Change) {
 
 func TestDivideRefusesOtherCommands(t *testing.T) {
 	all := func(uint64, []byte) int { return 0 }
-	set := kv.AppendSet(nil, kv.Origin{Client: 1, Seq: 1}, 5, pairsOf([]string{"a", "b"}))
-	for name, command := range map[string][]byte{"lead": kv.AppendLead(nil, 0, 1), "nothing": nil, "half": set[:len(set)-1], "more": append(set, 0)} {
-		if got, err := kv.Divide(command, 1, all); err == nil {
+	set := codec.AppendSet(nil, codec.Origin{Client: 1, Seq: 1}, 5, pairsOf([]string{"a", "b"}))
+	for name, command := range map[string][]byte{"lead": codec.AppendLead(nil, 0, 1), "nothing": nil, "half": set[:len(set)-1], "more": append(set, 0)} {
+		if got, err := codec.Divide(command, 1, all); err == nil {
 			t.Errorf("%s: %x", name, got)
 		}
 	}

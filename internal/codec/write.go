@@ -1,9 +1,11 @@
-package kv
+package codec
 
 import (
 	"fmt"
 	"time"
 	"unicode/utf8"
+
+	"github.com/manykv/manykv/kv"
 )
 
 // Write is a decoded command of a client: package fsm applies it, and nodes check it before they
@@ -22,8 +24,8 @@ type Write struct {
 	Remainder uint16 // of the deadline from which TTL was computed, or 0
 	// Do is what a change does with the key that Next returned last. Swaps, Version, TTL and Type also
 	// belong to that key.
-	Do   ChangeKind
-	Type Type // type of the value that a change or last command sets
+	Do   kv.ChangeKind
+	Type kv.Type // type of the value that a change or last command sets
 	// Position is where that key is in its call, if the command has a result for each key.
 	Position int
 	d        *Decoder
@@ -67,7 +69,7 @@ func DecodeWrite(command []byte) (Write, error) {
 		w.Version = d.U64()
 	case KindSetFor:
 		w.TTL, w.Remainder = decodeTTL(d)
-		if w.TTL == KeepTTL {
+		if w.TTL == kv.KeepTTL {
 			d.Fail("a set that keeps the expiry of pairs, want a change")
 		}
 		w.Count = d.Count(2)
@@ -86,7 +88,7 @@ func DecodeWrite(command []byte) (Write, error) {
 			d.Fail("flags %#x", flags)
 		}
 		w.Swaps = flags&1 != 0
-		w.Type = Type(flags / setsHash)
+		w.Type = kv.Type(flags / setsHash)
 		w.Version = d.U64()
 		w.TTL, w.Remainder = decodeTTL(d)
 	}
@@ -126,16 +128,16 @@ func AddsData(command []byte) bool {
 	if kind == KindSet {
 		return w.Count > 0 // deletions send empty sets to the other shards of their lane: see Placeholder
 	}
-	for more := err == nil; more && w.Do != ChangeSet; {
+	for more := err == nil; more && w.Do != kv.ChangeSet; {
 		_, _, more = w.Next()
 	}
-	return w.Do == ChangeSet
+	return w.Do == kv.ChangeSet
 }
 
 // valued reports whether the key is followed by a value.
 func (w *Write) valued() bool {
 	if w.Kind == KindChange {
-		return w.Do == ChangeSet
+		return w.Do == kv.ChangeSet
 	}
 	return w.Kind != KindDelete && !w.Kind.Increments() && w.Kind != KindCancel
 }
@@ -170,32 +172,32 @@ func (w *Write) checkOrigin() error {
 	o := &w.Origin
 	switch {
 	case o.Client == 0 && w.OfPiece():
-		return fmt.Errorf("%w: a piece of a value without a session", ErrInvalid)
+		return fmt.Errorf("%w: a piece of a value without a session", kv.ErrInvalid)
 	case o.Client != 0 && (o.Seq <= o.Acked || o.Seq-o.Acked > MaxOpenCalls):
 		return fmt.Errorf("%w: call %d of a session that has acknowledged %d, want %d to %d",
-			ErrInvalid, o.Seq, o.Acked, o.Acked+1, o.Acked+MaxOpenCalls)
+			kv.ErrInvalid, o.Seq, o.Acked, o.Acked+1, o.Acked+MaxOpenCalls)
 	}
 	return nil
 }
 
 // CheckWrite decodes a client's whole command and checks it against the limits, so that only
 // validated commands reach the log.
-func (l Limits) CheckWrite(command []byte) (Write, error) {
-	if len(command) > MaxCommandBytes {
-		return Write{}, fmt.Errorf("%w: a command of %d bytes, at most %d are allowed", ErrTooLarge, len(command), MaxCommandBytes)
+func CheckWrite(l kv.Limits, command []byte) (Write, error) {
+	if len(command) > kv.MaxCommandBytes {
+		return Write{}, fmt.Errorf("%w: a command of %d bytes, at most %d are allowed", kv.ErrTooLarge, len(command), kv.MaxCommandBytes)
 	}
 	w, err := DecodeWrite(command)
 	if err != nil {
-		return Write{}, fmt.Errorf("%w: %w", ErrInvalid, err)
+		return Write{}, fmt.Errorf("%w: %w", kv.ErrInvalid, err)
 	}
 	if err := w.checkOrigin(); err != nil {
 		return Write{}, err
 	}
-	if err := l.checkCount(w.Count); err != nil {
-		return Write{}, err
+	if w.Count > l.BatchKeys {
+		return Write{}, fmt.Errorf("%w: a batch of %d keys, at most %d are allowed", kv.ErrTooLarge, w.Count, l.BatchKeys)
 	}
 	if w.Offset > uint64(l.ValueBytes) {
-		return Write{}, fmt.Errorf("%w: a piece at byte %d of a value, at most %d are allowed", ErrTooLarge, w.Offset, l.ValueBytes)
+		return Write{}, fmt.Errorf("%w: a piece at byte %d of a value, at most %d are allowed", kv.ErrTooLarge, w.Offset, l.ValueBytes)
 	}
 	total := 0
 	rest := *w.d // iterate over a copy, so that the caller can start with the first key
@@ -208,18 +210,18 @@ func (l Limits) CheckWrite(command []byte) (Write, error) {
 		}
 		if len(key) > l.KeyBytes || int(w.Offset)+len(value) > l.ValueBytes {
 			return Write{}, fmt.Errorf("%w: key of %d bytes (at most %d), value of %d bytes (at most %d)",
-				ErrTooLarge, len(key), l.KeyBytes, int(w.Offset)+len(value), l.ValueBytes)
+				kv.ErrTooLarge, len(key), l.KeyBytes, int(w.Offset)+len(value), l.ValueBytes)
 		}
 		total += len(key) + len(value)
 		if !utf8.Valid(key) {
-			return Write{}, fmt.Errorf("%w: key %q is not valid UTF-8", ErrInvalid, clip(string(key)))
+			return Write{}, l.CheckKey(string(key))
 		}
 	}
 	if err := check.Err(); err != nil {
-		return Write{}, fmt.Errorf("%w: %w", ErrInvalid, err)
+		return Write{}, fmt.Errorf("%w: %w", kv.ErrInvalid, err)
 	}
-	if err := l.checkBytes(total); err != nil {
-		return Write{}, err
+	if total > l.BatchBytes {
+		return Write{}, fmt.Errorf("%w: a batch of %d bytes, at most %d are allowed", kv.ErrTooLarge, total, l.BatchBytes)
 	}
 	return w, nil
 }

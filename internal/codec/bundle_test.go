@@ -1,4 +1,4 @@
-package kv_test
+package codec_test
 
 import (
 	"bytes"
@@ -7,21 +7,22 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 )
 
 func TestBundlesAreReadBack(t *testing.T) {
 	for n := range 4 {
-		commands := [][]byte{kv.AppendDelete(nil, origin, bucket, nil)}
+		commands := [][]byte{codec.AppendDelete(nil, origin, bucket, nil)}
 		size := len(commands[0])
 		for i := range n {
-			commands = append(commands, kv.AppendSet(nil, origin, bucket, []kv.Pair{{Key: fmt.Sprint(i)}}))
+			commands = append(commands, codec.AppendSet(nil, origin, bucket, []kv.Pair{{Key: fmt.Sprint(i)}}))
 			size += len(commands[i])
 		}
-		made := kv.AppendBundle(nil, commands)
-		got, err := kv.DecodeBundle(made)
-		if err != nil || !slices.EqualFunc(got, commands, bytes.Equal) || len(made) > kv.BundleBytes(len(commands), size) {
-			t.Errorf("a bundle of %d commands: %x, %v, in %d bytes, want %x in at most %d", len(commands), got, err, len(made), commands, kv.BundleBytes(len(commands), size))
+		made := codec.AppendBundle(nil, commands)
+		got, err := codec.DecodeBundle(made)
+		if err != nil || !slices.EqualFunc(got, commands, bytes.Equal) || len(made) > codec.BundleBytes(len(commands), size) {
+			t.Errorf("a bundle of %d commands: %x, %v, in %d bytes, want %x in at most %d", len(commands), got, err, len(made), commands, codec.BundleBytes(len(commands), size))
 		}
 	}
 }
@@ -30,18 +31,18 @@ func TestWhatBundles(t *testing.T) {
 	one := everyKind(origin, bucket, kv.Pair{Key: "k"})
 	for a := range one {
 		for b := range one {
-			share := []kv.Kind{kv.KindSet, kv.KindDelete, kv.KindSetFor, kv.KindIncrement, kv.KindSwapMany, kv.KindIncrementMany}
+			share := []codec.Kind{codec.KindSet, codec.KindDelete, codec.KindSetFor, codec.KindIncrement, codec.KindSwapMany, codec.KindIncrementMany}
 			want := slices.Contains(share, a) && slices.Contains(share, b)
-			if got := kv.BundlesWith(one[a], one[b]); got != want {
+			if got := codec.BundlesWith(one[a], one[b]); got != want {
 				t.Errorf("kinds %d and %d: %v, want %v", a, b, got, want)
 			}
 		}
 	}
-	other := kv.AppendSet(nil, kv.Origin{Client: origin.Client + 1}, bucket, nil)
-	if kv.BundlesWith(one[kv.KindSet], other) || !kv.BundlesWith(other, other) {
+	other := codec.AppendSet(nil, codec.Origin{Client: origin.Client + 1}, bucket, nil)
+	if codec.BundlesWith(one[codec.KindSet], other) || !codec.BundlesWith(other, other) {
 		t.Error("want commands of one client to stand in a bundle, not of two")
 	}
-	if short := other[:9]; kv.BundlesWith(short, short) {
+	if short := other[:9]; codec.BundlesWith(short, short) {
 		t.Errorf("%x stands in a bundle", short)
 	}
 }
@@ -66,14 +67,14 @@ func TestBundlesAreRefused(t *testing.T) {
 		{"a command cut short", "02 09 02 " + del + "09 02 02 00000000000000 00", "malformed at byte 53 of 54: command 2 of 2" + fmt.Sprintf(want, 2)},
 		{"an empty command", "02 09 01 00 00000000000000000000", "malformed at byte 4 of 14: command 1 of 1" + fmt.Sprintf(want, 0)},
 	} {
-		if got, err := kv.DecodeBundle(golden(t, c.bytes)); !errors.Is(err, kv.ErrMalformed) || err.Error() != c.want {
+		if got, err := codec.DecodeBundle(golden(t, c.bytes)); !errors.Is(err, codec.ErrMalformed) || err.Error() != c.want {
 			t.Errorf("%s: got %x, %v, want %q", c.name, got, err, c.want)
 		}
 	}
-	if got, err := kv.DecodeBundle(golden(t, "02 09 02 "+del+another)); err != nil || len(got) != 2 {
+	if got, err := codec.DecodeBundle(golden(t, "02 09 02 "+del+another)); err != nil || len(got) != 2 {
 		t.Errorf("two clients: got %x, %v, want both commands", got, err)
 	}
-	if got, err := kv.DecodeBundle(golden(t, "02 09 01 0a 02 01 0000000000000011")); err != nil || len(got) != 1 {
+	if got, err := codec.DecodeBundle(golden(t, "02 09 01 0a 02 01 0000000000000011")); err != nil || len(got) != 1 {
 		t.Errorf("a set that ends badly: got %x, %v, want it unread", got, err)
 	}
 }
@@ -82,20 +83,20 @@ func TestBundlesAreRefused(t *testing.T) {
 func FuzzBundle(f *testing.F) {
 	for _, c := range commands {
 		f.Add(golden(f, c.bytes))
-		f.Add(kv.AppendBundle(nil, [][]byte{golden(f, c.bytes), golden(f, c.bytes)}))
+		f.Add(codec.AppendBundle(nil, [][]byte{golden(f, c.bytes), golden(f, c.bytes)}))
 	}
 	f.Fuzz(func(t *testing.T, bundle []byte) {
-		commands, err := kv.DecodeBundle(bundle)
+		commands, err := codec.DecodeBundle(bundle)
 		if err != nil {
 			return
 		}
-		again := kv.AppendBundle(nil, commands)
-		twice, err := kv.DecodeBundle(again)
+		again := codec.AppendBundle(nil, commands)
+		twice, err := codec.DecodeBundle(again)
 		if err != nil || len(again) > len(bundle) || !slices.EqualFunc(twice, commands, bytes.Equal) {
 			t.Fatalf("%x, appended again %x, reads as %x, %v, want %x", bundle, again, twice, err, commands)
 		}
 		for _, c := range commands {
-			if !kv.BundlesAcrossClients(commands[0], c) {
+			if !codec.BundlesAcrossClients(commands[0], c) {
 				t.Fatalf("%x is in a bundle with %x", c, commands[0])
 			}
 		}

@@ -1,2 +1,0 @@
-// Package ordinal says in an error which element of a list is wrong. It counts from 1, as people do.
-package ordinal
