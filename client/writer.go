@@ -12,7 +12,7 @@ import (
 
 	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/internal/chunk"
-	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -71,7 +71,7 @@ const (
 type Writer struct {
 	b     *Bucket
 	cfg   WriterConfig
-	wake  signal.Flag   // makes run check the queue
+	wake  wait.Flag     // makes run check the queue
 	ended chan struct{} // closed when run returns
 
 	mu     sync.Mutex  // guards the fields below
@@ -103,7 +103,7 @@ func (b *Bucket) NewWriter(cfg WriterConfig) *Writer {
 	if cfg.Bytes <= 0 {
 		cfg.Bytes = writerBytes
 	}
-	w := &Writer{b: b, cfg: cfg, wake: signal.NewFlag(), ended: make(chan struct{}), queue: newWriteQueue()}
+	w := &Writer{b: b, cfg: cfg, wake: wait.NewFlag(), ended: make(chan struct{}), queue: newWriteQueue()}
 	go w.run()
 	return w
 }

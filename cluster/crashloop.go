@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/health"
-	"github.com/manykv/manykv/internal/timescale"
+	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 )
 

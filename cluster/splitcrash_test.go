@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/internal/codec"
-	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/testhook/failpoint"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/memory"
-	"github.com/manykv/manykv/internal/timescale"
+	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 )
 

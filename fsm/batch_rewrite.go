@@ -11,7 +11,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/openreads"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/internal/codec"
-	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/testhook/failpoint"
 	"github.com/manykv/manykv/sharding"
 )
 

@@ -19,7 +19,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/codec"
-	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/internal/host/diskspace"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"

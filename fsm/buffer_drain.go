@@ -7,7 +7,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/internal/background"
-	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/testhook/failpoint"
 	"github.com/manykv/manykv/sharding"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/demand"
 	"github.com/manykv/manykv/fsm/internal/permits"
 	"github.com/manykv/manykv/fsm/valuecache"
-	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 import ()
@@ -26,7 +26,7 @@ type cache struct {
 	demand        demand.Tracker
 	filterReviews *filterReviews
 
-	warmingDue, pruningDue, keyFiltersDue signal.Flag // wake the tasks of RunCache
+	warmingDue, pruningDue, keyFiltersDue wait.Flag // wake the tasks of RunCache
 
 	warmed  atomic.Pointer[demand.Ranking] // the newest ranking whose buckets are cached as far as they fit
 	warming atomic.Bool                    // see Warming

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/background"
-	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -37,7 +36,7 @@ func (c *cache) RunCache(ctx context.Context) {
 	tasks.Wait()
 }
 
-func whenDue(ctx context.Context, due signal.Flag, task func(context.Context) error) {
+func whenDue(ctx context.Context, due wait.Flag, task func(context.Context) error) {
 	for {
 		select {
 		case <-due:

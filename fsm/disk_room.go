@@ -8,7 +8,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/compaction"
 	"github.com/manykv/manykv/fsm/internal/diskroom"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
-	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/internal/host/diskspace"
 )
 
 // A store sizes its tables and levels such that any compaction fits into the free space; see package diskroom.

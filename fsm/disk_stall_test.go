@@ -13,7 +13,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/diskroom"
 	"github.com/manykv/manykv/fsm/internal/layout"
-	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/internal/host/diskspace"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
 )

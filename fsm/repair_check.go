@@ -18,7 +18,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
-	"github.com/manykv/manykv/internal/uncached"
+	"github.com/manykv/manykv/internal/host/uncached"
 	"github.com/manykv/manykv/sharding"
 )
 

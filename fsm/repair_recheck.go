@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/manykv/manykv/internal/uncached"
+	"github.com/manykv/manykv/internal/host/uncached"
 	"github.com/manykv/manykv/sharding"
 )
 

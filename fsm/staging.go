@@ -20,7 +20,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/fsm/internal/sstwriter"
 	"github.com/manykv/manykv/internal/background"
-	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/testhook/failpoint"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )

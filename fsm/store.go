@@ -17,7 +17,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/shardmem"
 	"github.com/manykv/manykv/fsm/internal/timestamp"
 	"github.com/manykv/manykv/fsm/valuecache"
-	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -61,7 +61,7 @@ type Store struct {
 }
 
 // dueWork tells the store's owner which background work is waiting.
-type dueWork struct{ indexes, samples signal.Flag }
+type dueWork struct{ indexes, samples wait.Flag }
 
 // Open opens the store of a node, and creates it if it does not exist. If it has called Config.Fatal, Pebble may
 // still hold the directory, and the process must end.
@@ -233,7 +233,7 @@ func (s *Store) Data(shard sharding.Shard) (*Data, error) {
 	if d := s.data[shard]; d != nil {
 		return d, nil
 	}
-	d := &Data{machine: machine{store: s, shard: shard}, cache: &s.cache, buffer: writeBuffer{hurry: signal.NewFlag()}}
+	d := &Data{machine: machine{store: s, shard: shard}, cache: &s.cache, buffer: writeBuffer{hurry: wait.NewFlag()}}
 	d.state = apply.New(shard, &d.rec)
 	d.area = d.state.Area
 	d.memory = shardmem.New(s.values, d.newKeyFilters(), d.keyspace, &s.buffers.bytes)

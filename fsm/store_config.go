@@ -10,8 +10,8 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/internal/background"
-	"github.com/manykv/manykv/internal/diskspace"
-	"github.com/manykv/manykv/internal/simhost"
+	"github.com/manykv/manykv/internal/host/diskspace"
+	"github.com/manykv/manykv/internal/testhook/simhost"
 )
 
 // DefaultCacheBytes is the default size of a node's block cache. It is small compared with the

@@ -11,7 +11,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/permits"
 	"github.com/manykv/manykv/fsm/valuecache"
-	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -22,7 +22,7 @@ func newStore(cfg Config, values *valuecache.Cache) *Store {
 	s := &Store{
 		engine:   engine{cfg: cfg},
 		registry: registry{data: make(map[sharding.Shard]*Data)},
-		due:      dueWork{indexes: signal.NewFlag(), samples: signal.NewFlag()},
+		due:      dueWork{indexes: wait.NewFlag(), samples: wait.NewFlag()},
 		permits:  permits.New(cfg.Memory, runtime.GOMAXPROCS(0), tableBlock),
 		views:    viewSet{open: make(map[*view]struct{})},
 		hashing:  make(chan struct{}, 1),
@@ -52,7 +52,7 @@ func (s *Store) connectParts(values *valuecache.Cache) {
 	s.cache = cache{
 		engine: e, registry: registry, permits: s.permits, readStats: &s.readStats, filters: &s.filters,
 		values: values, filterReviews: newFilterReviews(),
-		warmingDue: signal.NewFlag(), pruningDue: signal.NewFlag(), keyFiltersDue: signal.NewFlag(),
+		warmingDue: wait.NewFlag(), pruningDue: wait.NewFlag(), keyFiltersDue: wait.NewFlag(),
 	}
 	s.diskSpace = diskSpace{
 		engine: e, registry: registry, flusher: flushing, regions: regions, stagings: &s.stagingSet,

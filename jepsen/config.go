@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
@@ -18,7 +18,7 @@ type Config struct {
 	testbed.Setup
 	// Length is how long faults are injected; default 10 minutes.
 	Length time.Duration
-	// Faults are the names of the kinds to inject; the default is that of fault.Nemesis.Kinds.
+	// Faults are the names of the kinds to inject; the default is that of nemesis.Nemesis.Kinds.
 	Faults []string
 	// AtOnce is the maximum number of overlapping faults; default 3.
 	AtOnce int
@@ -29,7 +29,7 @@ type Config struct {
 	// Pace is the number of calls per second of the task registers; default 400. Its workers with
 	// leader reads make an eighth more.
 	Pace int
-	// Releases are builds of other versions, which fault.Exchange gives to nodes during the first third of the run.
+	// Releases are builds of other versions, which nemesis.Exchange gives to nodes during the first third of the run.
 	Releases []testbed.Program
 	// S3Server is the path of versitygw, to which the task backup then writes; default: it writes to a directory.
 	S3Server string
@@ -61,7 +61,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Tasks == nil {
 		c.Tasks = slices.Clone(TaskNames)
 	}
-	if c.Faults != nil && !slices.Contains(c.Faults, fault.Exchange) && c.First != fault.Exchange {
+	if c.Faults != nil && !slices.Contains(c.Faults, nemesis.Exchange) && c.First != nemesis.Exchange {
 		c.Releases = nil // no node would run them
 	}
 	if c.Progress == nil {
@@ -89,16 +89,16 @@ func (c Config) healthFaults() []string {
 	const minNodes = 3 // fewer can neither exclude a node nor repair two
 	chosen := slices.Clone(c.Faults)
 	if chosen == nil && c.Length >= fullRun && c.Nodes >= minNodes {
-		chosen = fault.Names()
+		chosen = nemesis.Names()
 	}
-	return slices.DeleteFunc(append(chosen, c.First), func(kind string) bool { return !fault.TestsHealth(kind) })
+	return slices.DeleteFunc(append(chosen, c.First), func(kind string) bool { return !nemesis.TestsHealth(kind) })
 }
 
 // layoutFaults returns the chosen kinds of faults that change the layout.
 func (c Config) layoutFaults() []string {
 	chosen := c.Faults
 	if chosen == nil {
-		chosen = fault.Names()
+		chosen = nemesis.Names()
 	}
-	return slices.DeleteFunc(append(slices.Clone(chosen), c.First), func(kind string) bool { return !fault.ChangesLayout(kind) })
+	return slices.DeleteFunc(append(slices.Clone(chosen), c.First), func(kind string) bool { return !nemesis.ChangesLayout(kind) })
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
@@ -17,9 +17,9 @@ func TestAllTasksRunBesideReleases(t *testing.T) {
 		wantReleases int
 	}{
 		{wantReleases: 1},
-		{faults: []string{fault.Exchange}, wantReleases: 1},
-		{faults: []string{fault.KillAll}, first: fault.Exchange, wantReleases: 1},
-		{faults: []string{fault.KillAll}},
+		{faults: []string{nemesis.Exchange}, wantReleases: 1},
+		{faults: []string{nemesis.KillAll}, first: nemesis.Exchange, wantReleases: 1},
+		{faults: []string{nemesis.KillAll}},
 	} {
 		mixed := Config{Setup: testbed.Setup{Nodes: 3}, Releases: []testbed.Program{{Release: "old"}}, Faults: c.faults, First: c.first}
 		got, err := mixed.withDefaults()

@@ -10,7 +10,7 @@ import (
 
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/check"
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
 )
@@ -24,13 +24,13 @@ func TestExactlyOnce(t *testing.T) {
 	s := cmp.Or(*seed, uint64(time.Now().UnixNano()))
 	t.Logf("seed %d: -args -increments %d -seed %d", s, *increments, s)
 	h := startNodes(t)
-	nemesis := &fault.Nemesis{
+	injector := &nemesis.Nemesis{
 		Nodes: h.nodes, Now: check.NewHistory().Now, Seed: s, Leaders: testbed.LeadersBy(h.client(false)),
-		First: fault.KillAll,
+		First: nemesis.KillAll,
 	}
 	counters := &workload.Counters{Access: h.access(), Callers: counterCallers, Increments: *increments}
 	began := time.Now()
-	_, err := h.underFaults(nemesis, faultedWork{
+	_, err := h.underFaults(injector, faultedWork{
 		run: counters.Run, calls: *increments,
 		begun: func() bool { return counters.Done() > 0 },
 		hit:   func() bool { return counters.Again() > 0 },
@@ -42,7 +42,7 @@ func TestExactlyOnce(t *testing.T) {
 	defer cancel()
 	testkit.Must(t, h.prober(check.NewHistory()).Await(healing))
 	testkit.Must(t, workload.Judge(healing, counters, append(h.throughEach(), h.routed())))
-	faults, _ := nemesis.Progress()
+	faults, _ := injector.Progress()
 	t.Logf("%v; %v, %d faults", counters, took.Round(time.Millisecond), faults)
 	if faults == 0 || counters.Again() == 0 {
 		t.Error("without a fault and an increment of unknown outcome, the run proves nothing")

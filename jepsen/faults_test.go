@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
@@ -27,7 +27,7 @@ type faultedWork struct {
 
 // underFaults injects faults while a workload runs. The workload begins before the first fault, and
 // continues at least until the cluster has recovered from one that hit it.
-func (h *harness) underFaults(nemesis *fault.Nemesis, w faultedWork) (faults []fault.Record, err error) {
+func (h *harness) underFaults(injector *nemesis.Nemesis, w faultedWork) (faults []nemesis.Record, err error) {
 	const poll = 20 * time.Millisecond
 	prober := &testbed.Prober{Bucket: h.routed().Bucket}
 	all, ctx := errgroup.WithContext(h.t.Context())
@@ -43,7 +43,7 @@ func (h *harness) underFaults(nemesis *fault.Nemesis, w faultedWork) (faults []f
 		}
 	}
 	injected := func() int {
-		n, _ := nemesis.Progress()
+		n, _ := injector.Progress()
 		return n
 	}
 	all.Go(func() error {
@@ -52,7 +52,7 @@ func (h *harness) underFaults(nemesis *fault.Nemesis, w faultedWork) (faults []f
 	})
 	all.Go(func() (err error) {
 		await(w.begun)
-		faults, err = nemesis.Run(injecting)
+		faults, err = injector.Run(injecting)
 		return err
 	})
 	all.Go(func() error {

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
@@ -21,7 +21,7 @@ const (
 // heal waits until the cluster has recovered from all faults, and checks that it does.
 func (r *run) heal(ctx context.Context) {
 	if kinds := r.nemesis.HealthKinds(); kinds != nil {
-		summary, err := fault.HealthSummary(kinds, r.faults)
+		summary, err := nemesis.HealthSummary(kinds, r.faults)
 		r.check("the cluster has healed itself", err, summary)
 	}
 	asking := r.clients[0]
@@ -65,7 +65,7 @@ func (r *run) awaitLayout(ctx context.Context) error {
 	}
 	err = r.nemesis.Retire(ctx)
 	r.cluster.Nodes, r.cluster.Spares = r.nemesis.Nodes, r.nemesis.Spares
-	growth := fault.GrowthOf(r.first, last, r.faults)
+	growth := nemesis.GrowthOf(r.first, last, r.faults)
 	r.growth = &growth
 	r.check("the layout has changed", growth.Missing(r.cfg.layoutFaults()), growth.String())
 	return err

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/jepsen/check"
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 	"github.com/manykv/manykv/jepsen/report"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
@@ -39,14 +39,14 @@ func (r *run) disturbances() (all []check.Disturbance) {
 		d := check.Disturbance{Name: f.Kind}
 		d.From, d.To = began.Add(time.Duration(f.Begin)), began.Add(time.Duration(f.End))
 		switch f.Kind {
-		case fault.Drain, fault.AddNode, fault.RemoveNode, fault.Split, fault.Renewal, fault.ChangeCA, fault.ClockJump:
+		case nemesis.Drain, nemesis.AddNode, nemesis.RemoveNode, nemesis.Split, nemesis.Renewal, nemesis.ChangeCA, nemesis.ClockJump:
 			continue
-		case fault.KillNode, fault.KillLeader, fault.Rolling, fault.Exchange, fault.CrashPoint, fault.SplitCrash,
-			fault.CopiedDir, fault.PowerOne, fault.WriteError, fault.SyncError, fault.FlippedBits, fault.LastingDeath,
-			fault.Pause:
+		case nemesis.KillNode, nemesis.KillLeader, nemesis.Rolling, nemesis.Exchange, nemesis.CrashPoint, nemesis.SplitCrash,
+			nemesis.CopiedDir, nemesis.PowerOne, nemesis.WriteError, nemesis.SyncError, nemesis.FlippedBits, nemesis.LastingDeath,
+			nemesis.Pause:
 			d.Effect = check.Failover
-		case fault.KillMajority, fault.KillAll, fault.ClockOutage, fault.PowerAll, fault.PowerSlow, fault.AllJournals, fault.CrashAtLimits,
-			fault.DamagedJournals, fault.DamagedTables:
+		case nemesis.KillMajority, nemesis.KillAll, nemesis.ClockOutage, nemesis.PowerAll, nemesis.PowerSlow, nemesis.AllJournals, nemesis.CrashAtLimits,
+			nemesis.DamagedJournals, nemesis.DamagedTables:
 			d.Effect = check.Outage
 		default:
 			d.Effect = check.Obstruction
@@ -94,8 +94,8 @@ func (r *run) mayProlongTTLs(from, to time.Time) bool {
 	for _, f := range r.faults {
 		if began.Add(time.Duration(f.Begin)).Before(to) && began.Add(time.Duration(f.End)).After(from) {
 			faults++
-			suspect = suspect || slices.Contains([]string{fault.ClockJump, fault.ClockOutage, fault.PowerOne, fault.PowerAll}, f.Kind)
-			if f.Kind == fault.PowerSlow { // slow syncs cause elections
+			suspect = suspect || slices.Contains([]string{nemesis.ClockJump, nemesis.ClockOutage, nemesis.PowerOne, nemesis.PowerAll}, f.Kind)
+			if f.Kind == nemesis.PowerSlow { // slow syncs cause elections
 				return true
 			}
 		}
@@ -105,13 +105,13 @@ func (r *run) mayProlongTTLs(from, to time.Time) bool {
 
 // besideRelease reports whether a span of the history's time overlaps that in which nodes could run a release. It lasts
 // from the first exchange to the end of the last, which is the upgrade.
-func besideRelease(faults []fault.Record, from, to int64) bool {
-	exchanges := slices.DeleteFunc(slices.Clone(faults), func(f fault.Record) bool { return f.Kind != fault.Exchange })
+func besideRelease(faults []nemesis.Record, from, to int64) bool {
+	exchanges := slices.DeleteFunc(slices.Clone(faults), func(f nemesis.Record) bool { return f.Kind != nemesis.Exchange })
 	if len(exchanges) == 0 {
 		return false
 	}
 	upgrade, earlier := exchanges[len(exchanges)-1], exchanges[:len(exchanges)-1]
-	return from < upgrade.End && slices.ContainsFunc(earlier, func(f fault.Record) bool { return f.Begin < to })
+	return from < upgrade.End && slices.ContainsFunc(earlier, func(f nemesis.Record) bool { return f.Begin < to })
 }
 
 // checkBatches checks that enough batches of swaps and increments have succeeded.

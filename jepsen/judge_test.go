@@ -5,19 +5,19 @@ package jepsen
 import (
 	"testing"
 
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 )
 
 func TestAReleaseExcusesLatenessOnlyUntilTheUpgrade(t *testing.T) {
-	faults := []fault.Record{
-		{Kind: fault.KillAll, Begin: 1, End: 5},
-		{Kind: fault.Exchange, Begin: 10, End: 12},
-		{Kind: fault.Exchange, Begin: 50, End: 60},
-		{Kind: fault.KillAll, Begin: 70, End: 80},
+	faults := []nemesis.Record{
+		{Kind: nemesis.KillAll, Begin: 1, End: 5},
+		{Kind: nemesis.Exchange, Begin: 10, End: 12},
+		{Kind: nemesis.Exchange, Begin: 50, End: 60},
+		{Kind: nemesis.KillAll, Begin: 70, End: 80},
 	}
 	for _, c := range []struct {
 		name     string
-		faults   []fault.Record
+		faults   []nemesis.Record
 		from, to int64
 		want     bool
 	}{

@@ -16,7 +16,7 @@ import (
 
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/check"
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 	"github.com/manykv/manykv/jepsen/report"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
@@ -39,8 +39,8 @@ func TestLinearizable(t *testing.T) {
 	for _, recovery := range (&report.Run{Faults: run.faults, Probes: run.prober.Succeeded()}).Recovery() {
 		t.Log(recovery)
 	}
-	if !slices.ContainsFunc(run.faults, func(f fault.Record) bool { return f.Kind == fault.KillAll }) {
-		t.Errorf("faults were %v, want %q among them", run.faults, fault.KillAll)
+	if !slices.ContainsFunc(run.faults, func(f nemesis.Record) bool { return f.Kind == nemesis.KillAll }) {
+		t.Errorf("faults were %v, want %q among them", run.faults, nemesis.KillAll)
 	}
 	run.evidence(t, operations, slices.Concat(verdict.Broken, verdict.Undecided))
 	testkit.Must(t, errors.Join(verdict.Err(), check.Versions(operations)))
@@ -54,10 +54,10 @@ type faultRun struct {
 	history  *check.History
 	tally    *workload.Tally
 	workload *workload.Registers
-	nemesis  *fault.Nemesis
+	nemesis  *nemesis.Nemesis
 	prober   *testbed.Prober
 	final    []workload.Route
-	faults   []fault.Record
+	faults   []nemesis.Record
 	took     time.Duration
 }
 
@@ -66,9 +66,9 @@ func (h *harness) newRun(s uint64) *faultRun {
 	r := &faultRun{h: h, seed: s, history: check.NewHistory(), tally: workload.NewTally()}
 	r.prober = h.prober(r.history)
 	asking := h.client(false)
-	r.nemesis = &fault.Nemesis{
+	r.nemesis = &nemesis.Nemesis{
 		Nodes: h.nodes, Now: r.history.Now, Seed: s, Leaders: testbed.LeadersBy(asking),
-		First: fault.KillAll,
+		First: nemesis.KillAll,
 	}
 	r.workload = &workload.Registers{History: r.history, Tally: r.tally, Seed: s, Calls: *calls}
 	for i := range registerWorkers {

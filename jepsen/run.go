@@ -18,7 +18,7 @@ import (
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/jepsen/check"
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 	"github.com/manykv/manykv/jepsen/report"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
@@ -34,13 +34,13 @@ type run struct {
 	tasks   map[string]workload.Task
 	// registers is the task of that name; nil if it is not among them.
 	registers *workload.Registers
-	nemesis   *fault.Nemesis
+	nemesis   *nemesis.Nemesis
 	prober    *testbed.Prober
 	clients   []*client.Client
-	before    []client.Status // the nodes' status before the first call
-	first     *sharding.Map   // the cluster's map before the first call
-	faults    []fault.Record  // set when the nemesis has ended
-	growth    *fault.Growth   // nil if no fault changes the layout
+	before    []client.Status  // the nodes' status before the first call
+	first     *sharding.Map    // the cluster's map before the first call
+	faults    []nemesis.Record // set when the nemesis has ended
+	growth    *nemesis.Growth  // nil if no fault changes the layout
 
 	// broken is set if a fault could not be undone, or a node exited by itself: the run then ends
 	// early and is judged.
@@ -64,14 +64,14 @@ func Run(ctx context.Context, cfg Config) (_ *report.Run, err error) {
 	cfg.Zones = true
 	cfg.API = slices.Contains(cfg.Tasks, httpTask) || slices.Contains(cfg.Tasks, reloadsTask)
 	cfg.RedisDatabases, cfg.SmallCaches = workload.RedisDatabases, true
-	if slices.Contains(cfg.layoutFaults(), fault.AddNode) {
+	if slices.Contains(cfg.layoutFaults(), nemesis.AddNode) {
 		cfg.Spares = spareNodes
 	}
-	if slices.Contains(cfg.healthFaults(), fault.LastingDeath) {
-		cfg.Spares, cfg.HealAfter = spareNodes, fault.HealAfter
+	if slices.Contains(cfg.healthFaults(), nemesis.LastingDeath) {
+		cfg.Spares, cfg.HealAfter = spareNodes, nemesis.HealAfter
 	}
 	if slices.Contains(cfg.Tasks, limitsTask) {
-		cfg.DiskReserveBytes = fault.DiskReserve
+		cfg.DiskReserveBytes = nemesis.DiskReserve
 		cfg.MTU = jumboMTU
 	}
 	if slices.Contains(cfg.Tasks, backupTask) {
@@ -179,7 +179,7 @@ func (r *run) prepare(ctx context.Context) error {
 		return err
 	}
 	r.prober = &testbed.Prober{Bucket: probing.Bucket, Now: r.history.Now}
-	r.nemesis = &fault.Nemesis{
+	r.nemesis = &nemesis.Nemesis{
 		Nodes: r.cluster.Nodes, Spares: slices.Clone(r.cluster.Spares), Net: r.cluster.Net, Certificates: r.cluster.Certificates,
 		Admin: asking, Leaders: testbed.LeadersBy(asking), Replace: r.cluster.Replace, Recovered: r.prober.Await, Now: r.history.Now,
 		Releases: r.cfg.Releases, Clock: r.cfg.Clock, Seed: r.cfg.Seed, Kinds: r.cfg.Faults, AtOnce: r.cfg.AtOnce, First: r.cfg.First,

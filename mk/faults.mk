@@ -57,10 +57,10 @@ sim-%:
 
 .PHONY: mutants
 mutants: ## write bin/mutants/overlay.json, with which `go test -overlay` includes the seeded bugs
-	go test ./internal/seededbug -vet=off -run '^TestPatchesApply$$' -count=1 -args -into $(CURDIR)/bin/mutants
+	go test ./jepsen/seededbug -vet=off -run '^TestPatchesApply$$' -count=1 -args -into $(CURDIR)/bin/mutants
 
 .PHONY: sim-mutants
 sim-mutants: mutants ## check that tests detect each seeded bug of healing, splits, restores and caches (minutes)
-	go test ./internal/seededbug -vet=off -run Detected -count=1 -v -timeout 30m -args -plant
+	go test ./jepsen/seededbug -vet=off -run Detected -count=1 -v -timeout 30m -args -plant
 	go test ./cmd/manykv -overlay bin/mutants/overlay.json -vet=off -run '^TestRecoveryFromAPoisonedEntry$$' \
 		-count=1 -v -args -seeded

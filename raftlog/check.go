@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/manykv/manykv/internal/uncached"
+	"github.com/manykv/manykv/internal/host/uncached"
 )
 
 // Check reads the records after a given one from the disk, up to the journal's current end. It

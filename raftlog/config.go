@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/manykv/manykv/internal/simhost"
+	"github.com/manykv/manykv/internal/testhook/simhost"
 )
 
 // The values of Config.Store.

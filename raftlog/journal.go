@@ -20,7 +20,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 	"go.etcd.io/bbolt"
 
-	"github.com/manykv/manykv/internal/durable"
+	"github.com/manykv/manykv/internal/host/durable"
 )
 
 const (

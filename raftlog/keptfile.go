@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/manykv/manykv/internal/simhost"
+	"github.com/manykv/manykv/internal/testhook/simhost"
 )
 
 const (

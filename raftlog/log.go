@@ -16,8 +16,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/internal/signal"
-	"github.com/manykv/manykv/internal/simhost"
+	"github.com/manykv/manykv/internal/testhook/simhost"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -63,8 +62,8 @@ type Log struct {
 	tombstone uint64          // the last record with a tombstone, or 0
 	deleting  uint64          // the last record that Reclaim has begun to delete, or 0
 
-	full signal.Flag   // returned by Full
-	wake signal.Flag   // wakes the committer when queue or closed has changed
+	full wait.Flag     // returned by Full
+	wake wait.Flag     // wakes the committer when queue or closed has changed
 	done chan struct{} // closed when the committer has ended
 	seq  uint64        // the last record written; used by rebuild, then only by the committer
 
@@ -106,8 +105,8 @@ func newLog(cfg Config, j journal) *Log {
 		simulated:   cfg.Simulated,
 		shards:      make(map[uint32]*Shard),
 		yields:      maxYields,
-		full:        signal.NewFlag(),
-		wake:        signal.NewFlag(),
+		full:        wait.NewFlag(),
+		wake:        wait.NewFlag(),
 		done:        make(chan struct{}),
 	}
 	if cfg.Stagger {

@@ -1,6 +1,6 @@
 package raftlog
 
-import "github.com/manykv/manykv/internal/failpoint"
+import "github.com/manykv/manykv/internal/testhook/failpoint"
 
 // The points at which a test may kill the process. Each point of a commit exists once for each kind
 // of frame in it: see crashCommit.

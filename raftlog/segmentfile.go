@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/manykv/manykv/internal/durable"
+	"github.com/manykv/manykv/internal/host/durable"
 )
 
 // aheadBytes is how far ahead of the records zeros are written. The first write to a pre-allocated

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/manykv/manykv/internal/simhost"
+	"github.com/manykv/manykv/internal/testhook/simhost"
 )
 
 // This file puts the journal and the kept log on Config.Simulated.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/internal/openfiles"
+	"github.com/manykv/manykv/internal/host/openfiles"
 	"github.com/manykv/manykv/internal/testkit"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"github.com/manykv/manykv/internal/memory"
-	"github.com/manykv/manykv/internal/simhost"
+	"github.com/manykv/manykv/internal/testhook/simhost"
 	"github.com/manykv/manykv/transport/certs"
 )
 

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/manykv/manykv/internal/openfiles"
+	"github.com/manykv/manykv/internal/host/openfiles"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/transport/certs"
 )

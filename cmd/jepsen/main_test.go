@@ -10,16 +10,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/jepsen"
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 	"github.com/manykv/manykv/jepsen/report"
+	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 // All names of faults and tasks must exist.
 func TestNamesAreKnown(t *testing.T) {
-	faults := fault.Names()
+	faults := nemesis.Names()
 	known := func(where string, names, all []string) {
 		t.Helper()
 		for _, name := range names {
@@ -58,7 +58,7 @@ func TestNamesAreKnown(t *testing.T) {
 func TestReplay(t *testing.T) {
 	o := options{journalMiB: 8, Config: jepsen.Config{
 		Setup:  testbed.Setup{Seed: 7, Nodes: 5, Carrier: "tcp"},
-		Length: time.Minute, AtOnce: 2, Faults: []string{fault.Halves, fault.KillAll}, Tasks: []string{"registers"}, First: fault.PowerAll, Pace: 100,
+		Length: time.Minute, AtOnce: 2, Faults: []string{nemesis.Halves, nemesis.KillAll}, Tasks: []string{"registers"}, First: nemesis.PowerAll, Pace: 100,
 	}}
 	var args []string
 	for _, m := range regexp.MustCompile(`'([^']*)'|(\S+)`).FindAllStringSubmatch(strings.TrimPrefix(o.replay(), "jepsen run "), -1) {

@@ -13,9 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/jepsen"
 	"github.com/manykv/manykv/jepsen/report"
+	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
@@ -30,7 +30,7 @@ func mutantsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "mutants [NAME...]",
 		Short: "Test whether the checks detect deliberate defects",
-		Long: `Build manykv with the defects in internal/seededbug/patches, enable them one by one, and
+		Long: `Build manykv with the defects in jepsen/seededbug/patches, enable them one by one, and
 make runs until a check that the patch names fails. Other failures are reported, but do
 not count. The first runs are short, and use the patch's faults and tasks. After that,
 every other run uses all of them. Every defect must be detected within --most.`,

@@ -14,7 +14,7 @@ import (
 
 	"github.com/manykv/manykv/jepsen"
 	"github.com/manykv/manykv/jepsen/check"
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 )
 
 type runKind struct {
@@ -28,34 +28,34 @@ var runKinds = []runKind{
 	{"five nodes", func(o *options) { o.Nodes = 5 }},
 	{"growth", func(o *options) {
 		o.Faults = []string{
-			fault.Split, fault.SplitCrash, fault.AddNode, fault.RemoveNode, fault.KillLeader, fault.KillAll, fault.Pause,
-			fault.Halves, fault.Isolate, fault.OneWay, fault.PowerOne, fault.PowerAll, fault.SlowSync, fault.FlippedBits,
+			nemesis.Split, nemesis.SplitCrash, nemesis.AddNode, nemesis.RemoveNode, nemesis.KillLeader, nemesis.KillAll, nemesis.Pause,
+			nemesis.Halves, nemesis.Isolate, nemesis.OneWay, nemesis.PowerOne, nemesis.PowerAll, nemesis.SlowSync, nemesis.FlippedBits,
 		}
 	}},
 	{"health", func(o *options) {
 		o.Faults = []string{
-			fault.SlowProcessor, fault.SlowDisk, fault.SlowLink, fault.Drain, fault.LastingDeath, fault.DamagedTables,
-			fault.DamagedJournals, fault.KillLeader, fault.Isolate, fault.PowerOne, fault.PowerAll,
+			nemesis.SlowProcessor, nemesis.SlowDisk, nemesis.SlowLink, nemesis.Drain, nemesis.LastingDeath, nemesis.DamagedTables,
+			nemesis.DamagedJournals, nemesis.KillLeader, nemesis.Isolate, nemesis.PowerOne, nemesis.PowerAll,
 		}
 	}},
-	{"power cuts", func(o *options) { o.Faults = []string{fault.PowerAll} }},
+	{"power cuts", func(o *options) { o.Faults = []string{nemesis.PowerAll} }},
 	{"disks", func(o *options) {
-		o.Faults, o.AtOnce = []string{fault.PowerAll, fault.PowerOne, fault.PowerSlow, fault.WriteError, fault.SyncError, fault.DiskFull, fault.AllFill, fault.SlowSync, fault.Throttled, fault.HungSync, fault.FlippedBits}, 2
+		o.Faults, o.AtOnce = []string{nemesis.PowerAll, nemesis.PowerOne, nemesis.PowerSlow, nemesis.WriteError, nemesis.SyncError, nemesis.DiskFull, nemesis.AllFill, nemesis.SlowSync, nemesis.Throttled, nemesis.HungSync, nemesis.FlippedBits}, 2
 	}},
 	{"limits", func(o *options) {
-		o.Faults = []string{fault.CrashAtLimits, fault.OneFullAtLimits, fault.AllFullAtLimits, fault.KillLeader, fault.PowerAll, fault.Isolate}
+		o.Faults = []string{nemesis.CrashAtLimits, nemesis.OneFullAtLimits, nemesis.AllFullAtLimits, nemesis.KillLeader, nemesis.PowerAll, nemesis.Isolate}
 	}},
 	{"network", func(o *options) {
-		o.Faults = []string{fault.Halves, fault.Isolate, fault.Bridge, fault.OneWay, fault.Flapping, fault.Latency, fault.Loss, fault.Reorder, fault.Corrupt, fault.SlowLinks}
+		o.Faults = []string{nemesis.Halves, nemesis.Isolate, nemesis.Bridge, nemesis.OneWay, nemesis.Flapping, nemesis.Latency, nemesis.Loss, nemesis.Reorder, nemesis.Corrupt, nemesis.SlowLinks}
 	}},
 	{"crashes", func(o *options) {
-		o.Faults = []string{fault.CrashPoint, fault.KillAll, fault.KillLeader, fault.Pause, fault.PauseTwo, fault.Rolling}
+		o.Faults = []string{nemesis.CrashPoint, nemesis.KillAll, nemesis.KillLeader, nemesis.Pause, nemesis.PauseTwo, nemesis.Rolling}
 	}},
 	{"clocks", func(o *options) {
-		o.Faults = []string{fault.ClockJump, fault.ClockOutage, fault.KillAll, fault.KillLeader, fault.Pause}
+		o.Faults = []string{nemesis.ClockJump, nemesis.ClockOutage, nemesis.KillAll, nemesis.KillLeader, nemesis.Pause}
 	}},
 	{"one leader at a time", func(o *options) {
-		o.Faults, o.AtOnce = []string{fault.KillLeader, fault.Isolate}, 1
+		o.Faults, o.AtOnce = []string{nemesis.KillLeader, nemesis.Isolate}, 1
 	}},
 }
 
@@ -151,7 +151,7 @@ func (o *options) nightRun(ctx context.Context, kind runKind, seed uint64, all *
 		all.splits, all.added = all.splits+g.Splits, all.added+g.Added
 	}
 	for _, f := range result.Faults {
-		if f.Kind == fault.PowerAll {
+		if f.Kind == nemesis.PowerAll {
 			all.powerCuts++
 		}
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/manykv/manykv/jepsen"
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 	"github.com/manykv/manykv/jepsen/report"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
@@ -67,7 +67,7 @@ func runCommand() *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.listFaults {
-				for _, name := range fault.Names() {
+				for _, name := range nemesis.Names() {
 					fmt.Println(name)
 				}
 				return nil
@@ -139,7 +139,7 @@ func (o *options) build(ctx context.Context, progress io.Writer) (err error) {
 
 // buildReleases builds the released versions, unless --no-releases is given.
 func (o *options) buildReleases(ctx context.Context, progress io.Writer) error {
-	if o.noReleases || o.Releases != nil || o.Faults != nil && !slices.Contains(append(o.Faults, o.First), fault.Exchange) {
+	if o.noReleases || o.Releases != nil || o.Faults != nil && !slices.Contains(append(o.Faults, o.First), nemesis.Exchange) {
 		return nil
 	}
 	for _, release := range testbed.Releases {

@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/internal/config"
-	"github.com/manykv/manykv/internal/durable"
 	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/host/durable"
 	"github.com/manykv/manykv/internal/textfile"
 )
 

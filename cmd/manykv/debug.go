@@ -12,7 +12,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/testhook/failpoint"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )

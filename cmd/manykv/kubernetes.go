@@ -13,7 +13,7 @@ import (
 	"github.com/manykv/manykv/cmd/internal/address"
 	"github.com/manykv/manykv/cmd/internal/podcerts"
 	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/kube"
+	"github.com/manykv/manykv/internal/host/kube"
 	"github.com/manykv/manykv/sharding"
 )
 

@@ -16,8 +16,8 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/kube"
-	"github.com/manykv/manykv/internal/kube/kubetest"
+	"github.com/manykv/manykv/internal/host/kube"
+	"github.com/manykv/manykv/internal/host/kube/kubetest"
 )
 
 // certs runs `manykv kubernetes certs` in a pod of the cluster "shop-kv".

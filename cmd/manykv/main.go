@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"runtime/debug"
 
-	"github.com/manykv/manykv/internal/kube"
+	"github.com/manykv/manykv/internal/host/kube"
 	"github.com/manykv/manykv/internal/terminal"
 )
 

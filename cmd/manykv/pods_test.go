@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/cmd/internal/server"
-	"github.com/manykv/manykv/internal/kube/kubetest"
+	"github.com/manykv/manykv/internal/host/kube/kubetest"
 	"github.com/manykv/manykv/internal/testkit"
 )
 

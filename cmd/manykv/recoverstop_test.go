@@ -15,7 +15,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-var seeded = flag.Bool("seeded", false, "the tests were built with the patches of internal/seededbug")
+var seeded = flag.Bool("seeded", false, "the tests were built with the patches of jepsen/seededbug")
 
 func TestParseStops(t *testing.T) {
 	t.Parallel()

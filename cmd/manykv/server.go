@@ -7,7 +7,7 @@ import (
 
 	"github.com/manykv/manykv/cmd/internal/local"
 	"github.com/manykv/manykv/cmd/internal/server"
-	"github.com/manykv/manykv/internal/kube"
+	"github.com/manykv/manykv/internal/host/kube"
 )
 
 const serverHelp = `Run one node until it receives SIGINT or SIGTERM.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/kube/kubetest"
+	"github.com/manykv/manykv/internal/host/kube/kubetest"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/manykv/manykv/internal/publicca"
+	"github.com/manykv/manykv/internal/host/publicca"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/wasi"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/gateway/admission"
+	"github.com/manykv/manykv/gateway/guard"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
@@ -107,7 +107,7 @@ func (c *request) getSome(keys []string, detail coordinator.Detail, out *list, u
 	}
 	wait, cancel := c.context()
 	defer cancel()
-	err := admission.Read(wait, room, func() (size int, err error) {
+	err := guard.Read(wait, room, func() (size int, err error) {
 		err = c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
 			buffers.Release() // an attempt with an outdated handle may have filled them
 			states, err = c.reads().States(coordinator.WithMemory(ctx, room), bucket, keys, detail, &buffers)

@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/manykv/manykv/internal/host/openfiles"
 	"github.com/manykv/manykv/internal/memory"
-	"github.com/manykv/manykv/internal/openfiles"
 	"github.com/manykv/manykv/kv"
 )
 

@@ -9,7 +9,6 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/internal/bucketid"
-	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -35,8 +34,8 @@ type feed struct {
 	db      int
 	bucket  string
 	stop    context.CancelFunc
-	created signal.Flag // this node has created the bucket
-	clients int         // guarded by feeds.mu
+	created wait.Flag // this node has created the bucket
+	clients int       // guarded by feeds.mu
 
 	mu          sync.Mutex // guards the fields below; locked before a client's outbox
 	lastReport  map[sharding.Shard]time.Time
@@ -121,7 +120,7 @@ func (f *feed) end() {
 }
 
 func newFeed(s *Server, db int) *feed {
-	f := &feed{s: s, db: db, bucket: s.cfg.Databases[db], created: signal.NewFlag(), ready: make(chan struct{}), partly: make(chan struct{}), lastDrop: time.Now()}
+	f := &feed{s: s, db: db, bucket: s.cfg.Databases[db], created: wait.NewFlag(), ready: make(chan struct{}), partly: make(chan struct{}), lastDrop: time.Now()}
 	f.caches = caches{of: f, prefixes: make(map[string]map[*conn]struct{})}
 	f.subscribers = listeners{of: f, by: [2]map[string]map[*conn]bool{{}, {}}}
 	ctx, stop := context.WithCancel(s.ctx)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/netfault"
-	"github.com/manykv/manykv/internal/simhost"
+	"github.com/manykv/manykv/internal/testhook/simhost"
 	"github.com/manykv/manykv/sharding"
 )
 

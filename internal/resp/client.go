@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/manykv/manykv/internal/publicca"
+	"github.com/manykv/manykv/internal/host/publicca"
 )
 
 const (

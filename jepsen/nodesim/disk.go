@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/internal/host/diskspace"
 	"github.com/manykv/manykv/jepsen/throttle"
 )
 

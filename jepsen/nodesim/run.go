@@ -15,9 +15,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/internal/host/diskspace"
+	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/internal/timescale"
 )
 
 var verbose = flag.Bool("sim.debug", false, "whole nodes: log at the debug level, write a CPU profile, and keep both if the run passes")

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/internal/kube/kubetest"
+	"github.com/manykv/manykv/internal/host/kube/kubetest"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/jepsen/testbed"

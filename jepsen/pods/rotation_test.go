@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/internal/kube/kubetest"
+	"github.com/manykv/manykv/internal/host/kube/kubetest"
 	"github.com/manykv/manykv/internal/testkit"
 )
 

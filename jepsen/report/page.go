@@ -10,7 +10,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 )
 
 //go:embed page.html
@@ -19,7 +19,7 @@ var pageText string
 var pageTemplate = template.Must(template.New("page").Funcs(template.FuncMap{
 	"ms":   func(d time.Duration) string { return d.Round(time.Millisecond).String() },
 	"at":   func(ns int64) time.Duration { return time.Duration(ns) },
-	"took": func(f fault.Record) time.Duration { return time.Duration(f.End - f.Begin) },
+	"took": func(f nemesis.Record) time.Duration { return time.Duration(f.End - f.Begin) },
 }).Parse(pageText))
 
 // page is what the report shows.

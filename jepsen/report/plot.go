@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/jepsen/check"
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 )
 
 // Plots of a run over time: SVG, drawn from intervals, so that their size does not grow
@@ -124,7 +124,7 @@ func linear(unit string, lines []line) scale {
 
 // plotThroughput draws what clients got done, and plotLatency how long it took, with
 // the faults behind.
-func plotThroughput(operations []check.Operation, faults []fault.Record, length int64) string {
+func plotThroughput(operations []check.Operation, faults []nemesis.Record, length int64) string {
 	all := intervals(operations, length, plotIntervals)
 	perSecond := plotIntervals / (time.Duration(length).Seconds())
 	lines := []line{
@@ -136,7 +136,7 @@ func plotThroughput(operations []check.Operation, faults []fault.Record, length 
 }
 
 // plotLatency draws percentiles of latency on a logarithmic scale.
-func plotLatency(operations []check.Operation, faults []fault.Record, length int64) string {
+func plotLatency(operations []check.Operation, faults []nemesis.Record, length int64) string {
 	const bottom, top = 1e-4, 10.0 // seconds
 	log := scale{
 		to:    func(v float64) float64 { return math.Log(min(max(v, bottom), top)/bottom) / math.Log(top/bottom) },
@@ -152,7 +152,7 @@ func plotLatency(operations []check.Operation, faults []fault.Record, length int
 }
 
 // plot returns an SVG with one panel.
-func plot(title string, faults []fault.Record, length int64, s scale, lines []line) string {
+func plot(title string, faults []nemesis.Record, length int64, s scale, lines []line) string {
 	var b strings.Builder
 	open(&b, plotTop+plotHeight+30)
 	panel(&b, title, faults, length, s, lines)
@@ -161,7 +161,7 @@ func plot(title string, faults []fault.Record, length int64, s scale, lines []li
 }
 
 // panel draws lines with their axes and legend, and the faults behind them.
-func panel(b *strings.Builder, title string, faults []fault.Record, length int64, s scale, lines []line) {
+func panel(b *strings.Builder, title string, faults []nemesis.Record, length int64, s scale, lines []line) {
 	fmt.Fprintf(b, `<text class="title" x="%d" y="11">%s</text>`+"\n", plotLeft, html.EscapeString(title))
 	for _, f := range faults {
 		fmt.Fprintf(b, `<rect class="fault" x="%.1f" y="%d" width="%.1f" height="%d">%s</rect>`+"\n", x(f.Begin, length), plotTop, width(f, length), plotHeight, tooltip(f))
@@ -200,7 +200,7 @@ func path(values []float64, s scale) string {
 }
 
 // plotTimeline draws a row for each kind of fault.
-func plotTimeline(faults []fault.Record, length int64) string {
+func plotTimeline(faults []nemesis.Record, length int64) string {
 	sorted := kindsOf(faults)
 	var b strings.Builder
 	open(&b, plotTop+rowHeight*len(sorted)+30)
@@ -253,11 +253,11 @@ func x(at, length int64) float64 {
 }
 
 // width returns the width of a fault, which has a minimum to remain visible.
-func width(f fault.Record, length int64) float64 {
+func width(f nemesis.Record, length int64) float64 {
 	return max(1, x(cmp.Or(f.End, length), length)-x(f.Begin, length))
 }
 
-func tooltip(f fault.Record) string {
+func tooltip(f nemesis.Record) string {
 	text := fmt.Sprintf("%s %s, %v to %v: %s", f.Kind, strings.Join(f.Nodes, " "),
 		time.Duration(f.Begin).Round(time.Millisecond), time.Duration(f.End).Round(time.Millisecond), f.Detail)
 	return "<title>" + html.EscapeString(text) + "</title>"

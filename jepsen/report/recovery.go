@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 )
 
 // Recovery is how long it took after faults of a kind until every shard accepted writes.
@@ -27,15 +27,15 @@ type Recovery struct {
 // since the node's death, or for other faults since they were undone.
 func (r *Run) Recovery() []Recovery {
 	times := make(map[string][]time.Duration)
-	faults := slices.SortedStableFunc(slices.Values(r.Faults), func(a, b fault.Record) int {
+	faults := slices.SortedStableFunc(slices.Values(r.Faults), func(a, b nemesis.Record) int {
 		return cmp.Or(cmp.Compare(a.Round, b.Round), cmp.Compare(a.End, b.End))
 	})
 	for i, f := range faults {
 		if lastOfRound := i == len(faults)-1 || faults[i+1].Round != f.Round; !lastOfRound || !f.Awaited {
 			continue
 		}
-		before := func(other fault.Record) bool { return r.overlap(other, f) }
-		after := func(other fault.Record) bool { return r.overlap(f, other) }
+		before := func(other nemesis.Record) bool { return r.overlap(other, f) }
+		after := func(other nemesis.Record) bool { return r.overlap(f, other) }
 		if slices.ContainsFunc(faults[:i], before) || slices.ContainsFunc(faults[i+1:], after) {
 			f.Kind = severalFaults
 		}
@@ -60,17 +60,17 @@ const severalFaults = "several faults"
 
 // overlap reports whether an earlier fault may still have had an effect when the next one began.
 // The nemesis may have waited in between: it goes on after a while if writes succeed, but stay slow.
-func (r *Run) overlap(earlier, next fault.Record) bool {
+func (r *Run) overlap(earlier, next nemesis.Record) bool {
 	return earlier.Round == next.Round || earlier.End+int64(recovered(r.Probes, earlier.End)) > next.Begin
 }
 
 // minority reports whether a kind of fault leaves a majority that can work without the
 // affected nodes.
 func minority(kind string) bool {
-	return kind == fault.KillNode || kind == fault.KillLeader || kind == fault.PowerOne
+	return kind == nemesis.KillNode || kind == nemesis.KillLeader || kind == nemesis.PowerOne
 }
 
-func recoveryFrom(f fault.Record) int64 {
+func recoveryFrom(f nemesis.Record) int64 {
 	if minority(f.Kind) {
 		return f.Begin
 	}

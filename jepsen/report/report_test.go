@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/jepsen/check"
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 )
 
 const second = int64(time.Second)
@@ -57,7 +57,7 @@ func TestPage(t *testing.T) {
 	const hostile = `<script>alert("x")</script>`
 	r := &Run{
 		Length: 5 * time.Minute, Replay: hostile, Checks: []Check{{"linearizable", false, hostile}, {"leaders", true, "fine"}},
-		Faults: []fault.Record{{Kind: fault.KillLeader, Nodes: []string{hostile}, Detail: hostile, Begin: second, End: 3 * second}},
+		Faults: []nemesis.Record{{Kind: nemesis.KillLeader, Nodes: []string{hostile}, Detail: hostile, Begin: second, End: 3 * second}},
 	}
 	for i := range int64(300_000) {
 		r.History = append(r.History, check.Operation{Kind: check.Set, Call: i * second / 1000, Return: i*second/1000 + 5000})
@@ -70,7 +70,7 @@ func TestPage(t *testing.T) {
 	if strings.Contains(text, "<script") || len(text) > 500_000 {
 		t.Errorf("the page has %d bytes, want at most 500,000 and all text escaped", len(text))
 	}
-	for _, want := range []string{"FAIL: ", "did not", `href="k00001.html"`, fault.KillLeader, "&lt;script&gt;"} {
+	for _, want := range []string{"FAIL: ", "did not", `href="k00001.html"`, nemesis.KillLeader, "&lt;script&gt;"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the page lacks %q", want)
 		}
@@ -102,28 +102,28 @@ func TestSave(t *testing.T) {
 func TestRecovery(t *testing.T) {
 	r := &Run{
 		Probes: []int64{1 * second, 2 * second, 5 * second, 6 * second, 7 * second, 20 * second, 21 * second, 24 * second, 25 * second},
-		Faults: []fault.Record{
-			{Kind: fault.KillLeader, Round: 0, Begin: 2*second + 1, End: 6 * second, Awaited: true},
-			{Kind: fault.Halves, Round: 1, Begin: 8 * second, End: 15 * second, Awaited: true},
-			{Kind: fault.Loss, Round: 2, Begin: 22 * second, End: 23 * second, Awaited: true}, // it overlaps another one
-			{Kind: fault.Halves, Round: 2, Begin: 22 * second, End: 23 * second, Awaited: true},
-			{Kind: fault.Halves, Round: 3, Begin: 26 * second, End: 27 * second}, // ignored, because the next round followed immediately
+		Faults: []nemesis.Record{
+			{Kind: nemesis.KillLeader, Round: 0, Begin: 2*second + 1, End: 6 * second, Awaited: true},
+			{Kind: nemesis.Halves, Round: 1, Begin: 8 * second, End: 15 * second, Awaited: true},
+			{Kind: nemesis.Loss, Round: 2, Begin: 22 * second, End: 23 * second, Awaited: true}, // it overlaps another one
+			{Kind: nemesis.Halves, Round: 2, Begin: 22 * second, End: 23 * second, Awaited: true},
+			{Kind: nemesis.Halves, Round: 3, Begin: 26 * second, End: 27 * second}, // ignored, because the next round followed immediately
 		},
 	}
 	got := r.Recovery()
-	if len(got) != 3 || got[2].Kind != severalFaults || got[2].Times != 1 || got[0].Kind != fault.KillLeader || got[0].Max.Round(time.Second) != 4*time.Second || got[1].Kind != fault.Halves || got[1].Times != 1 || got[1].P50 != 6*time.Second {
-		t.Errorf("got %v, want 4 s after %q, 6 s after %q, and one round of several faults", got, fault.KillLeader, fault.Halves)
+	if len(got) != 3 || got[2].Kind != severalFaults || got[2].Times != 1 || got[0].Kind != nemesis.KillLeader || got[0].Max.Round(time.Second) != 4*time.Second || got[1].Kind != nemesis.Halves || got[1].Times != 1 || got[1].P50 != 6*time.Second {
+		t.Errorf("got %v, want 4 s after %q, 6 s after %q, and one round of several faults", got, nemesis.KillLeader, nemesis.Halves)
 	}
 }
 
 func TestAnOutageIsNotBlamedOnTheNextRound(t *testing.T) {
 	for want, probes := range map[string][]int64{
 		severalFaults: {29 * second, 30 * second},
-		fault.Loss:    {3 * second, 4 * second, 29 * second, 30 * second},
+		nemesis.Loss:  {3 * second, 4 * second, 29 * second, 30 * second},
 	} {
-		r := &Run{Probes: probes, Faults: []fault.Record{
-			{Kind: fault.KillLeader, Round: 0, Begin: second, End: 2 * second},
-			{Kind: fault.Loss, Round: 1, Begin: 5 * second, End: 6 * second, Awaited: true},
+		r := &Run{Probes: probes, Faults: []nemesis.Record{
+			{Kind: nemesis.KillLeader, Round: 0, Begin: second, End: 2 * second},
+			{Kind: nemesis.Loss, Round: 1, Begin: 5 * second, End: 6 * second, Awaited: true},
 		}}
 		if got := r.Recovery(); len(got) != 1 || got[0].Kind != want || got[0].Max != 24*time.Second {
 			t.Errorf("got %v, want 24 s after %q", got, want)
@@ -132,9 +132,9 @@ func TestAnOutageIsNotBlamedOnTheNextRound(t *testing.T) {
 }
 
 func TestAnOutageIsNotBlamedOnThePreviousRound(t *testing.T) {
-	r := &Run{Probes: []int64{3 * second, 30 * second}, Faults: []fault.Record{
-		{Kind: fault.Renewal, Round: 0, Begin: second, End: 2 * second, Awaited: true},
-		{Kind: fault.SlowKill, Round: 1, Begin: 4 * second, End: 29 * second},
+	r := &Run{Probes: []int64{3 * second, 30 * second}, Faults: []nemesis.Record{
+		{Kind: nemesis.Renewal, Round: 0, Begin: second, End: 2 * second, Awaited: true},
+		{Kind: nemesis.SlowKill, Round: 1, Begin: 4 * second, End: 29 * second},
 	}}
 	if got := r.Recovery(); len(got) != 1 || got[0].Kind != severalFaults {
 		t.Errorf("got %v, want only %q", got, severalFaults)

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/jepsen/check"
-	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/nemesis"
 )
 
 // Names of the files of a report, in the folder of a run.
@@ -25,16 +25,16 @@ const (
 
 // Run is the result of a run.
 type Run struct {
-	Replay     string         `json:"replay"` // the command that repeats the run
-	Seed       uint64         `json:"seed"`
-	Nodes      int            `json:"nodes"`
-	Length     time.Duration  `json:"length_ns"` // how long faults were injected
-	Took       time.Duration  `json:"took_ns"`
-	Operations int            `json:"operations"` // client operations that were checked
-	Checks     []Check        `json:"checks"`
-	Faults     []fault.Record `json:"faults"`
-	Skipped    int            `json:"faults_skipped"`   // faults that were skipped because another one held what they needed
-	Growth     *fault.Growth  `json:"growth,omitempty"` // nil if no fault changes the layout
+	Replay     string           `json:"replay"` // the command that repeats the run
+	Seed       uint64           `json:"seed"`
+	Nodes      int              `json:"nodes"`
+	Length     time.Duration    `json:"length_ns"` // how long faults were injected
+	Took       time.Duration    `json:"took_ns"`
+	Operations int              `json:"operations"` // client operations that were checked
+	Checks     []Check          `json:"checks"`
+	Faults     []nemesis.Record `json:"faults"`
+	Skipped    int              `json:"faults_skipped"`   // faults that were skipped because another one held what they needed
+	Growth     *nemesis.Growth  `json:"growth,omitempty"` // nil if no fault changes the layout
 
 	Probes  []int64           `json:"-"` // the times at which a write reached all shards, sorted
 	History []check.Operation `json:"-"` // the operations of the tasks registers and http
@@ -71,7 +71,7 @@ func (r *Run) Verdict() string {
 }
 
 // kindsOf returns the different kinds of faults, sorted.
-func kindsOf(faults []fault.Record) (kinds []string) {
+func kindsOf(faults []nemesis.Record) (kinds []string) {
 	for _, f := range faults {
 		kinds = append(kinds, f.Kind)
 	}

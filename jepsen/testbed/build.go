@@ -12,8 +12,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/manykv/manykv/internal/overlay"
-	"github.com/manykv/manykv/internal/seededbug"
+	"github.com/manykv/manykv/jepsen/overlay"
+	"github.com/manykv/manykv/jepsen/seededbug"
 )
 
 // Program is a build of manykv.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/internal/durable"
+	"github.com/manykv/manykv/internal/host/durable"
 )
 
 // ClusterName is the name of the cluster in its certificates. Running programs load only certificates with the same one.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/manykv/manykv/internal/overlay"
+	"github.com/manykv/manykv/jepsen/overlay"
 )
 
 // A program can be built with clocks that are wrong. Its wall clock is ahead by the nanoseconds in the file named

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/manykv/manykv/internal/durable"
+	"github.com/manykv/manykv/internal/host/durable"
 	"github.com/manykv/manykv/jepsen/disk"
 )
 

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // lateQueue holds packets until their time has come.
@@ -16,7 +16,7 @@ type lateQueue struct {
 	packets lateHeap
 	added   uint64
 
-	wake signal.Flag // signals a packet that is due earlier than the one waited for
+	wake wait.Flag // signals a packet that is due earlier than the one waited for
 	stop chan struct{}
 	done chan struct{}
 }
@@ -45,7 +45,7 @@ func (h *lateHeap) Pop() any {
 }
 
 func newLateQueue() *lateQueue {
-	q := &lateQueue{wake: signal.NewFlag(), stop: make(chan struct{}), done: make(chan struct{})}
+	q := &lateQueue{wake: wait.NewFlag(), stop: make(chan struct{}), done: make(chan struct{})}
 	go q.run()
 	return q
 }

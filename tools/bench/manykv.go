@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/internal/cgroup"
+	"github.com/manykv/manykv/internal/host/cgroup"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/sharding"
 )

@@ -19,7 +19,7 @@ export mode=${1:?want all, core, rest, slow or compile} skip=${2:-} out=$PWD/bin
 export GOGC=400 GODEBUG=madvdontneed=0
 
 # The tests in these directories check our harnesses and tools, or simulate whole clusters.
-export harnesses='[.]/(jepsen/|tools/|cmd/jepsen|internal/(testkit|seededbug|freeport|netfault))'
+export harnesses='[.]/(jepsen/|tools/|cmd/jepsen|internal/(testkit|freeport|netfault))'
 # make test-stored and make check-style run these.
 elsewhere='^[.]/(jepsen/stored|tools/layers|tools/style)$'
 # These packages test the README's promises on real nodes, and the path of a batch. Compiling takes most of the time of a

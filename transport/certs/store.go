@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 const (
@@ -34,8 +34,8 @@ type Store struct {
 
 	current   atomic.Pointer[Credentials]
 	removedCA atomic.Bool // set once any CA has been removed
-	checkNow  signal.Flag // wakes watchFiles
-	replaced  signal.Flag // wakes endOverlaps
+	checkNow  wait.Flag   // wakes watchFiles
+	replaced  wait.Flag   // wakes endOverlaps
 
 	mu           sync.Mutex // held during a check of the files
 	refusedFiles certFiles  // the files that were last refused
@@ -51,7 +51,7 @@ type Store struct {
 func Load(source Source, log *slog.Logger, onDistrust func(*Credentials)) (*Store, error) {
 	s := &Store{
 		source: source, log: log, onDistrust: onDistrust,
-		checkNow: signal.NewFlag(), replaced: signal.NewFlag(),
+		checkNow: wait.NewFlag(), replaced: wait.NewFlag(),
 	}
 	files, err := s.readCertFiles(context.Background())
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"runtime"
 
-	"github.com/manykv/manykv/internal/durable"
-	"github.com/manykv/manykv/internal/filelock"
+	"github.com/manykv/manykv/internal/host/durable"
+	"github.com/manykv/manykv/internal/host/filelock"
 )
 
 // exchange replaces a pair atomically. A pair is two files, and no file system can replace two at

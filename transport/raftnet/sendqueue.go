@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -20,8 +20,8 @@ type sendQueue struct {
 	net   *Net
 	node  string
 	id    transport.Queue
-	limit int         // maximum size of the queue in bytes
-	wake  signal.Flag // capacity 1: wakes the goroutine
+	limit int       // maximum size of the queue in bytes
+	wake  wait.Flag // capacity 1: wakes the goroutine
 
 	mu       sync.Mutex
 	messages []outgoing // any goroutine may append; only the queue's goroutine removes
@@ -41,7 +41,7 @@ type outgoing struct {
 }
 
 func newSendQueue(n *Net, node string, id transport.Queue, limit int) *sendQueue {
-	return &sendQueue{net: n, node: node, id: id, limit: limit, wake: signal.NewFlag()}
+	return &sendQueue{net: n, node: node, id: id, limit: limit, wake: wait.NewFlag()}
 }
 
 // push sends or queues m, or drops it when the queue is full. It never blocks. If the queue is empty, it

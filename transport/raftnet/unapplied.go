@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // Raft queues up to 128 batches of committed entries for its state machine, whatever their size. A follower
@@ -24,7 +24,7 @@ const (
 // unapplied counts the messages whose entries wait for a group's state machine.
 type unapplied struct {
 	net    *Net
-	shrunk signal.Flag
+	shrunk wait.Flag
 
 	mu       sync.Mutex
 	applied  uint64 // the last index that the state machine has returned from

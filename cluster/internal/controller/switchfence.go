@@ -9,7 +9,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm/catalogue"
-	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/testhook/failpoint"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )

@@ -12,9 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/manykv/manykv/internal/durable"
-	"github.com/manykv/manykv/internal/signal"
-	"github.com/manykv/manykv/internal/simhost"
+	"github.com/manykv/manykv/internal/host/durable"
+	"github.com/manykv/manykv/internal/testhook/simhost"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -47,8 +46,8 @@ type Applied struct {
 	dir       *Dir
 	file      *os.File
 	simulated simhost.Disk // nil for a real disk
-	unsynced  signal.Flag
-	urgent    signal.Flag // ends the pause between two syncs
+	unsynced  wait.Flag
+	urgent    wait.Flag // ends the pause between two syncs
 
 	notingUsers wait.Mutex // held until the version of the users is durable
 	slots       [appliedSlots]appliedSlot
@@ -66,7 +65,7 @@ func (d *Dir) OpenApplied(simulated simhost.Disk) (*Applied, error) {
 	if err != nil {
 		return nil, fmt.Errorf("record of applied entries: %w", err)
 	}
-	a := &Applied{dir: d, file: file, simulated: simulated, unsynced: signal.NewFlag(), urgent: signal.NewFlag()}
+	a := &Applied{dir: d, file: file, simulated: simulated, unsynced: wait.NewFlag(), urgent: wait.NewFlag()}
 	if err := a.load(); err != nil {
 		return nil, errors.Join(fmt.Errorf("record of applied entries: %w", err), file.Close())
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/codec"
-	"github.com/manykv/manykv/internal/filelock"
+	"github.com/manykv/manykv/internal/host/filelock"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 )

@@ -6,7 +6,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/manykv/manykv/internal/durable"
+	"github.com/manykv/manykv/internal/host/durable"
 )
 
 // MarkYielded records durably why no process may serve this directory's data. It uses a file of its own, so that an

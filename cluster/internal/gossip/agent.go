@@ -18,8 +18,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/history"
 	"github.com/manykv/manykv/cluster/internal/logging"
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/internal/signal"
-	"github.com/manykv/manykv/internal/timescale"
+	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -52,9 +51,9 @@ type Agent struct {
 	all        sync.WaitGroup
 	closed     atomic.Bool // set by Close; memberlist's timers may fire later, and are ignored
 
-	moved   signal.Flag // the map may have new addresses
-	changed signal.Flag // NodeMeta has changed
-	joining sync.Map    // addresses that are being tried
+	moved   wait.Flag // the map may have new addresses
+	changed wait.Flag // NodeMeta has changed
+	joining sync.Map  // addresses that are being tried
 
 	otherKey sync.Map // addresses whose last answer to a join could not be decrypted
 

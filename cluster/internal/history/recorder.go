@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/manykv/manykv/internal/timescale"
+	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )

@@ -3,7 +3,7 @@ package leadership
 import (
 	"time"
 
-	"github.com/manykv/manykv/internal/timescale"
+	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/sharding"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/replica"
-	"github.com/manykv/manykv/internal/timescale"
+	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/sharding"
 )
 

@@ -3,7 +3,7 @@ package logging
 import (
 	"time"
 
-	"github.com/manykv/manykv/internal/timescale"
+	"github.com/manykv/manykv/internal/testhook/timescale"
 )
 
 // Reminder limits repeated log lines: a new reason is logged at once, the same one only now and

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
-	"github.com/manykv/manykv/internal/durable"
+	"github.com/manykv/manykv/internal/host/durable"
 )
 
 // Founders whose volumes are not mounted look like new nodes, and no member may be running to tell them otherwise.

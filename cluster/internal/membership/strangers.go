@@ -11,8 +11,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/internal/signal"
-	"github.com/manykv/manykv/internal/timescale"
+	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -34,7 +33,7 @@ const (
 
 // strangers are the nodes that have called recently, and are not known to be in this node's cluster.
 type strangers struct {
-	called signal.Flag
+	called wait.Flag
 
 	mu     sync.Mutex // guards byName
 	byName map[string]stranger

@@ -7,15 +7,15 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/internal/failpoint"
-	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/testhook/failpoint"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // peerQueue holds what one peer's goroutine has to send.
 type peerQueue struct {
 	id       raft.ServerID
-	signal   signal.Flag // something is waiting
-	changed  signal.Flag // the next message may be due earlier
+	signal   wait.Flag // something is waiting
+	changed  wait.Flag // the next message may be due earlier
 	distance distanceEstimate
 	stop     context.CancelFunc // ends the goroutine
 
@@ -53,7 +53,7 @@ func (c *Confirmer) queue(id raft.ServerID) *peerQueue {
 	p := c.peers[id]
 	if p == nil {
 		ctx, stop := context.WithCancel(c.ctx)
-		p = &peerQueue{id: id, stop: stop, signal: signal.NewFlag(), changed: signal.NewFlag(), timer: time.NewTimer(0)}
+		p = &peerQueue{id: id, stop: stop, signal: wait.NewFlag(), changed: wait.NewFlag(), timer: time.NewTimer(0)}
 		c.peers[id] = p
 		c.all.Go(func() { c.serve(ctx, p) })
 	}

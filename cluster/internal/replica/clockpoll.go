@@ -10,7 +10,6 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -31,7 +30,7 @@ const (
 // wallClocks combines this node's wall clock with those of its peers.
 type wallClocks struct {
 	own    func() time.Time
-	wanted signal.Flag // a request to poll now
+	wanted wait.Flag // a request to poll now
 
 	mu    sync.Mutex
 	peers map[sharding.NodeID]wallReading

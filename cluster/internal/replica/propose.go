@@ -8,7 +8,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/testhook/failpoint"
 )
 
 // enqueueTimeout is how long a round waits for Raft's queue before it is refused as not applied.

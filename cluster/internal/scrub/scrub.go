@@ -10,7 +10,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/background"
-	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/raftlog"
 )
 
@@ -46,7 +46,7 @@ type Config struct {
 // Checker runs the checks of one node.
 type Checker struct {
 	cfg       Config
-	requested signal.Flag
+	requested wait.Flag
 	saveEvery time.Duration // the constant, except in tests
 
 	mu        sync.Mutex // guards what follows
@@ -56,7 +56,7 @@ type Checker struct {
 
 // New returns a checker with the progress that an earlier process has saved.
 func New(cfg Config) *Checker {
-	return &Checker{cfg: cfg, requested: signal.NewFlag(), saveEvery: saveEvery, state: load(cfg.Path)}
+	return &Checker{cfg: cfg, requested: wait.NewFlag(), saveEvery: saveEvery, state: load(cfg.Path)}
 }
 
 // Request begins a fast check, unless one is running, and returns its number. It replaces a

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/internal/durable"
+	"github.com/manykv/manykv/internal/host/durable"
 )
 
 // state is what a node remembers of its checks.

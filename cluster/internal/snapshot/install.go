@@ -12,7 +12,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/testhook/failpoint"
 	"github.com/manykv/manykv/transport/raftnet"
 )
 

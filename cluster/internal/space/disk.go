@@ -15,9 +15,9 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/event"
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/internal/diskspace"
-	"github.com/manykv/manykv/internal/signal"
-	"github.com/manykv/manykv/internal/simhost"
+	"github.com/manykv/manykv/internal/host/diskspace"
+	"github.com/manykv/manykv/internal/testhook/simhost"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 const (
@@ -65,14 +65,14 @@ type Use struct {
 
 // Disk is the file system of a node's data directory.
 type Disk struct {
-	Changed signal.Flag // raised when the state changes
+	Changed wait.Flag // raised when the state changes
 
 	cfg      Config
 	status   atomic.Pointer[coordinator.DiskStatus]
 	spare    atomic.Int64 // bytes that can be written before Use must measure the disk
 	untilDue atomic.Int64 // bytes that can be written before the next measurement
 	claimed  atomic.Int64 // bytes of entries on their way to the journal; see claims.go
-	due      signal.Flag
+	due      wait.Flag
 	logged   coordinator.DiskState // the state that Run last logged
 	loggedAt time.Time
 	failures rate.Sometimes // limits warnings about errors
@@ -91,7 +91,7 @@ func Open(cfg Config) (*Disk, error) {
 		cfg.measure = simhost.Measure(cfg.Simulated)
 	}
 	d := &Disk{
-		cfg: cfg, logged: coordinator.DiskOK, Changed: signal.NewFlag(), due: signal.NewFlag(),
+		cfg: cfg, logged: coordinator.DiskOK, Changed: wait.NewFlag(), due: wait.NewFlag(),
 		failures: rate.Sometimes{Interval: remindEvery}, refusals: rate.Sometimes{Interval: remindEvery},
 	}
 	d.status.Store(&coordinator.DiskStatus{State: coordinator.DiskOK})

@@ -3,7 +3,7 @@ package space
 import (
 	"path/filepath"
 
-	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/internal/host/diskspace"
 )
 
 // The log that a node keeps for members that are behind never causes a refused write. Every

@@ -3,7 +3,7 @@ package space
 import (
 	"testing"
 
-	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/internal/host/diskspace"
 )
 
 type fakeKeptLog struct{ bytes int64 }

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/internal/host/diskspace"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/manykv/manykv/internal/durable"
 	"github.com/manykv/manykv/internal/health"
-	"github.com/manykv/manykv/internal/simhost"
+	"github.com/manykv/manykv/internal/host/durable"
+	"github.com/manykv/manykv/internal/testhook/simhost"
 	"github.com/manykv/manykv/internal/wait"
 )
 

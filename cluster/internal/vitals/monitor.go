@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/health"
-	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -66,7 +65,7 @@ func (m *Monitor) Run(ctx context.Context, cfg Config) {
 	defer all.Wait()
 	all.Go(func() { m.watchTimer(ctx) })
 	all.Go(func() { m.disk.run(ctx, cfg.Disk) })
-	reported := signal.NewFlag()
+	reported := wait.NewFlag()
 	all.Go(func() { m.sendReports(ctx, reported, cfg.Controller) })
 	var (
 		window  health.Window
@@ -94,7 +93,7 @@ func (m *Monitor) Run(ctx context.Context, cfg Config) {
 }
 
 // sendReports sends one report at a time, and skips those that a congested link has made outdated.
-func (m *Monitor) sendReports(ctx context.Context, reported signal.Flag, to controller) {
+func (m *Monitor) sendReports(ctx context.Context, reported wait.Flag, to controller) {
 	for {
 		select {
 		case <-reported:

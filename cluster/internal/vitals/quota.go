@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/manykv/manykv/internal/cgroup"
+	"github.com/manykv/manykv/internal/host/cgroup"
 )
 
 // quotaInterval is how often the CPU quota is read, because a container can be resized while it runs.

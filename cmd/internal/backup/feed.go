@@ -9,7 +9,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -76,7 +76,7 @@ func nameOfShard(shard sharding.Shard) string {
 // repeat calls poll until ctx ends or the failure is permanent. It reports each outage once. due,
 // which may be nil, ends a pause.
 func (f *follower) repeat(
-	ctx context.Context, shard sharding.Shard, due signal.Flag, poll func(context.Context) (time.Duration, error),
+	ctx context.Context, shard sharding.Shard, due wait.Flag, poll func(context.Context) (time.Duration, error),
 ) error {
 	what := nameOfShard(shard)
 	succeeded, reported := time.Now(), false

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -18,7 +18,7 @@ func followerAt() *follower {
 	chain := &Chain{Number: 5, Shards: []Position{p}}
 	return &follower{
 		Config: Config{}.withDefaults(), chain: chain, open: &segment{},
-		due: signal.NewFlag(), clock: &clock{}, timing: newTiming(chain),
+		due: wait.NewFlag(), clock: &clock{}, timing: newTiming(chain),
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -37,11 +36,11 @@ type timing struct {
 	newestBucket uint64                                      // the highest bucketNumber that needs no wait for the catalogue
 	switches     []Moment                                    // the moments of recent switches
 	lateWrites   []bounds                                    // for recent writes that may be dated late: the earliest possible moment, and the given one
-	catalogueDue signal.Flag                                 // a request to poll the catalogue now
+	catalogueDue wait.Flag                                   // a request to poll the catalogue now
 }
 
 func newTiming(c *Chain) timing {
-	t := timing{awaitedTerm: make(map[sharding.Shard]uint64), created: make(map[uint64]Moment), catalogueDue: signal.NewFlag()}
+	t := timing{awaitedTerm: make(map[sharding.Shard]uint64), created: make(map[uint64]Moment), catalogueDue: wait.NewFlag()}
 	t.resetClocks(c)
 	return t
 }

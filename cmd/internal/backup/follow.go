@@ -16,7 +16,6 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -63,7 +62,7 @@ type follower struct {
 	started time.Time
 	work    *errgroup.Group // all goroutines but that of write
 
-	due    signal.Flag           // the open segment should be written now
+	due    wait.Flag             // the open segment should be written now
 	stored atomic.Pointer[Chain] // that of the newest segment in the archive
 	gaps   atomic.Int64          // how often changes of a shard were missed
 
@@ -96,7 +95,7 @@ func (c Config) follow(ctx context.Context, from source, to *Place, o FollowOpti
 	o.Interval = cmp.Or(o.Interval, DefaultInterval)
 	o.minReplayBytes = cmp.Or(o.minReplayBytes, minReplayBytes)
 	f := &follower{Config: c.withDefaults(), FollowOptions: o, from: from, to: to, started: time.Now()}
-	f.due = signal.NewFlag()
+	f.due = wait.NewFlag()
 	f.clock = newClock(o.wall)
 	f.stored.Store(&Chain{})
 	to.ReportOutages(f.Note)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/filelock"
+	"github.com/manykv/manykv/internal/host/filelock"
 )
 
 // Cluster is a cluster of local processes.

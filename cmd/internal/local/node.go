@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cmd/internal/server"
-	"github.com/manykv/manykv/internal/filelock"
+	"github.com/manykv/manykv/internal/host/filelock"
 )
 
 const (

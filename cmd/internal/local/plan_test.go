@@ -19,8 +19,8 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/address"
 	"github.com/manykv/manykv/cmd/internal/server"
-	"github.com/manykv/manykv/internal/filelock"
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/host/filelock"
 )
 
 // takePort listens on a port. No other test or connection gets the two after it, which nodes get instead.

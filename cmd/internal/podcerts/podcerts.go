@@ -14,7 +14,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/internal/kube"
+	"github.com/manykv/manykv/internal/host/kube"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/transport/pki"
 )

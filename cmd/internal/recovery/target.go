@@ -13,8 +13,8 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/internal/diskspace"
-	"github.com/manykv/manykv/internal/durable"
+	"github.com/manykv/manykv/internal/host/diskspace"
+	"github.com/manykv/manykv/internal/host/durable"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
 )

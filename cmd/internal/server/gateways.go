@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/manykv/manykv/cluster"
-	"github.com/manykv/manykv/gateway/admission"
+	"github.com/manykv/manykv/gateway/guard"
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/gateways"
@@ -189,7 +189,7 @@ func (g *protectedListener) Close() error {
 func (g *protectedListener) Accept() (net.Conn, error) {
 	for {
 		c, err := g.Listener.Accept()
-		if err != nil || admission.SameMachine(c.RemoteAddr().String(), g.Addr().String()) {
+		if err != nil || guard.SameMachine(c.RemoteAddr().String(), g.Addr().String()) {
 			return c, err
 		}
 		for ; g.starting() && g.waited < usersWait && !g.closed.Load(); g.waited += usersPoll {
@@ -199,12 +199,12 @@ func (g *protectedListener) Accept() (net.Conn, error) {
 		if g.users() {
 			return c, nil
 		}
-		refusal := fmt.Sprintf("DENIED %s: 'manykv user add' adds users, %s = true serves everyone", admission.OnlyLocal(g.Addr().String()), g.open)
+		refusal := fmt.Sprintf("DENIED %s: 'manykv user add' adds users, %s = true serves everyone", guard.OnlyLocal(g.Addr().String()), g.open)
 		if starting {
 			refusal = resp.ErrLoading.Error()
 		} else if !g.warned {
 			g.warned = true
-			g.logger.Warn("refused a Redis client: "+admission.OnlyLocal(g.Addr().String()), "client", c.RemoteAddr().String(),
+			g.logger.Warn("refused a Redis client: "+guard.OnlyLocal(g.Addr().String()), "client", c.RemoteAddr().String(),
 				"do", "add users with 'manykv user add', or set "+g.open)
 		}
 		if !g.tls {

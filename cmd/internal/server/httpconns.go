@@ -13,7 +13,7 @@ import (
 	"golang.org/x/time/rate"
 
 	httpapi "github.com/manykv/manykv/gateway/http"
-	"github.com/manykv/manykv/internal/openfiles"
+	"github.com/manykv/manykv/internal/host/openfiles"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	physical "github.com/pbnjay/memory"
 
 	"github.com/manykv/manykv/cluster"
-	"github.com/manykv/manykv/internal/cgroup"
 	"github.com/manykv/manykv/internal/config"
+	"github.com/manykv/manykv/internal/host/cgroup"
 	"github.com/manykv/manykv/internal/memory"
 )
 

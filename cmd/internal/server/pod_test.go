@@ -11,8 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/manykv/manykv/internal/kube"
-	"github.com/manykv/manykv/internal/kube/kubetest"
+	"github.com/manykv/manykv/internal/host/kube"
+	"github.com/manykv/manykv/internal/host/kube/kubetest"
 )
 
 // TestTheFirstPodsFormTheCluster: whatever number they begin with.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/internal/kube"
-	"github.com/manykv/manykv/internal/kube/kubetest"
+	"github.com/manykv/manykv/internal/host/kube"
+	"github.com/manykv/manykv/internal/host/kube/kubetest"
 	"github.com/manykv/manykv/internal/status"
 	"github.com/manykv/manykv/internal/status/statustest"
 	"github.com/manykv/manykv/internal/testkit"

@@ -16,7 +16,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/fault"
-	"github.com/manykv/manykv/internal/kube"
+	"github.com/manykv/manykv/internal/host/kube"
 )
 
 // StopTimeout bounds the transfer of leaderships when a node stops: several

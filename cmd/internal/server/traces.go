@@ -13,7 +13,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace"
 	api "go.opentelemetry.io/otel/trace"
 
-	"github.com/manykv/manykv/internal/publicca"
+	"github.com/manykv/manykv/internal/host/publicca"
 )
 
 // tracerName is the scope of all spans.

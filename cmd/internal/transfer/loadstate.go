@@ -12,7 +12,7 @@ import (
 	"iter"
 	"os"
 
-	"github.com/manykv/manykv/internal/filelock"
+	"github.com/manykv/manykv/internal/host/filelock"
 	"github.com/manykv/manykv/internal/records"
 )
 

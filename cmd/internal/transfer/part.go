@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"runtime"
 
-	"github.com/manykv/manykv/internal/durable"
+	"github.com/manykv/manykv/internal/host/durable"
 )
 
 // PartSuffix is the suffix of a Part's name.

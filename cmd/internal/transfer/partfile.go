@@ -8,7 +8,7 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/manykv/manykv/internal/durable"
+	"github.com/manykv/manykv/internal/host/durable"
 	"github.com/manykv/manykv/internal/records"
 )
 

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/codec"
-	"github.com/manykv/manykv/internal/durable"
+	"github.com/manykv/manykv/internal/host/durable"
 	"github.com/manykv/manykv/internal/records"
 )
 

@@ -10,7 +10,7 @@ import (
 
 // TestPrivateCA: every pod that connects to other servers gets the certificate, but no other key, where the program reads it.
 func TestPrivateCA(t *testing.T) {
-	dir := find(t, `const privateDir = "(.+)"`, read(t, repository+"internal/publicca/publicca.go"))
+	dir := find(t, `const privateDir = "(.+)"`, read(t, repository+"internal/host/publicca/publicca.go"))
 	name := corev1.LocalObjectReference{Name: "corporate"}
 	for given, want := range map[string]corev1.VolumeProjection{
 		"privateCA: {secret: corporate}": {

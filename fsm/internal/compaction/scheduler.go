@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // limitPoll is how often a waiting compaction checks whether more may run. Pebble does not report every change.
@@ -20,7 +20,7 @@ const limitPoll = 100 * time.Millisecond
 // one place, Unregister, when nothing can start any more. Pebble's own scheduler has no hook for that.
 type scheduler struct {
 	db      pebble.DBForCompaction
-	changed signal.Flag // another compaction may be able to start
+	changed wait.Flag // another compaction may be able to start
 
 	mu      sync.Mutex // guards the fields below and the start of goroutines; taken inside Pebble's locks
 	running int
@@ -33,7 +33,7 @@ type scheduler struct {
 }
 
 func newScheduler() *scheduler {
-	c := &scheduler{changed: signal.NewFlag()}
+	c := &scheduler{changed: wait.NewFlag()}
 	c.manualCtx, c.cancelManual = context.WithCancel(context.Background())
 	return c
 }

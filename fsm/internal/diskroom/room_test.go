@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
-	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/internal/host/diskspace"
 )
 
 func TestTablesLeaveClaimedSpaceToTheJournal(t *testing.T) {

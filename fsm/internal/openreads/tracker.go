@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/testhook/invariant"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 const (
@@ -21,7 +21,7 @@ type Tracker struct {
 	mu      sync.Mutex // guards the fields below; no other lock is taken inside it
 	flushes uint64
 	since   map[uint64]int // number of reads, by the value of flushes when they began
-	waiting []signal.Flag
+	waiting []wait.Flag
 	open    int // all reads, including those that AwaitOld has forgotten; counted only for an invariant
 }
 
@@ -82,7 +82,7 @@ func (t *Tracker) AwaitOld() {
 		if timeout == nil {
 			timeout = time.After(MaxWait)
 		}
-		ended := signal.NewFlag()
+		ended := wait.NewFlag()
 		t.waiting = append(t.waiting, ended)
 		t.mu.Unlock()
 		select {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/manykv/manykv/internal/simhost"
+	"github.com/manykv/manykv/internal/testhook/simhost"
 )
 
 // Simulated lets a simulated disk fail the reads and writes of tables, and track the syncs of all files that are appended to.

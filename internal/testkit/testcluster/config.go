@@ -14,8 +14,8 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/pki"
 )

@@ -10,7 +10,7 @@ import (
 
 	"github.com/tetratelabs/wazero/api"
 
-	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/wasi/internal/canon"
 )
 
@@ -50,12 +50,12 @@ type System struct {
 	exchange       *exchange // the response to the latest incoming request; may be nil
 
 	// woken makes a waiting guest check its pollables again. Any goroutine may raise it.
-	woken signal.Flag
+	woken wait.Flag
 }
 
 // New returns the state for a new guest.
 func New(cfg Config) *System {
-	s := &System{cfg: cfg, began: time.Now(), woken: signal.NewFlag()}
+	s := &System{cfg: cfg, began: time.Now(), woken: wait.NewFlag()}
 	s.life, s.end = context.WithCancel(context.Background())
 	s.stdin = s.read(cfg.Stdin)
 	s.stdout, s.stderr = &output{w: cfg.Stdout}, &output{w: cfg.Stderr}

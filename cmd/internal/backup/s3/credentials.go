@@ -16,7 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 	"github.com/aws/smithy-go/logging"
 
-	"github.com/manykv/manykv/internal/publicca"
+	"github.com/manykv/manykv/internal/host/publicca"
 )
 
 // FromEnvironment returns the configuration of a bucket according to the environment and the files
