@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 180
     runs-on: ubuntu-24.04
     container: # the fault tests need root, namespaces, TUN and FUSE
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init --shm-size 6g
     steps:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
@@ -28,7 +28,7 @@ jobs:
           fetch-depth: 0 # the upgrade tests build earlier releases
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
-          node-version: 20
+          node-version: 26
       - run: git config --global --add safe.directory '*'
       - run: apt-get update && apt-get install --yes zip
       - run: make check-vulnerabilities

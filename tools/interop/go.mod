@@ -1,10 +1,10 @@
 module github.com/manykv/manykv/tools/interop
 
-go 1.26.0
+go 1.27.0
 
 require (
-	github.com/oapi-codegen/runtime v1.10.0
-	github.com/redis/go-redis/v9 v9.22.0
+	github.com/oapi-codegen/runtime v1.11.1
+	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redis/rueidis v1.0.80
 )
 
@@ -19,7 +19,7 @@ require (
 	github.com/oasdiff/yaml3 v0.0.16 // indirect
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3 // indirect
 	github.com/theory/jsonpath v0.12.3 // indirect
-	go.uber.org/atomic v1.11.0 // indirect
+	go.uber.org/atomic v1.12.0 // indirect
 	go.yaml.in/yaml/v4 v4.0.0 // indirect
 	golang.org/x/mod v0.43.0 // indirect
 	golang.org/x/sync v0.25.0 // indirect

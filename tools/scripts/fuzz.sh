@@ -8,7 +8,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
 time=${1:?want a time such as 10s} program=$PWD/bin/fuzz.test corpus=$(go env GOCACHE)/fuzz
 
-# Go 1.26 can report the end of the time as a failure, without a failing input (golang/go#75804).
+# Go can report the end of the time as a failure, without a failing input (golang/go#75804).
 timed_out=$'s)\n    context deadline exceeded\nFAIL'
 
 fuzz() { # package directory target; sets output

@@ -3,7 +3,7 @@
 // newer one: go get -tool go.etcd.io/etcd/server/v3@latest
 module github.com/manykv/manykv/tools/bench/etcd
 
-go 1.26.0
+go 1.27.0
 
 tool go.etcd.io/etcd/server/v3
 

@@ -2,7 +2,7 @@
 // newer one: go get -tool github.com/versity/versitygw/cmd/versitygw@latest
 module github.com/manykv/manykv/tools/interop/s3server
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/versity/versitygw/cmd/versitygw
 
