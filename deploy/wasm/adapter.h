@@ -47,7 +47,7 @@ bool next_element(bytes *array, bytes *json);   // takes it from an array
 typedef struct {
 	bool tls;
 	bytes authority, prefix; // the prefix comes before /v1 in paths
-	enum { UNPROBED, OBEYS_KEYS, IGNORES_KEYS } support; // for the header Idempotency-Key
+	bool probed;             // it has answered a probe, and has not failed since
 } node;
 
 typedef struct {

@@ -16,14 +16,6 @@ static bool is(bytes problem, bytes name, bytes want)
 	return field(problem, name, &json) && parse_string(json, &got) && bytes_equal(got, want);
 }
 
-static bool contains(bytes s, bytes part)
-{
-	for (u32 i = 0; i < s.len; i++)
-		if (bytes_begin((bytes){s.ptr + i, s.len - i}, part))
-			return true;
-	return false;
-}
-
 // applied returns the number of keys that a batch has written.
 static u64 applied(bytes object)
 {
@@ -66,8 +58,8 @@ static outcome explain(const response *r)
 	} else if (field(problem, text("code"), &json) && field(problem, text("detail"), &json) && parse_string(json, &detail)) {
 		o.result = failure(detail, text(""), text(""));
 		o.unknown |= r->status >= 500 && !is_refusal(problem); // a proxy's error can have the same fields
-		// A key lowers the limits of a request, needs disk space, and needs a cluster without nodes of 1.0.0.
-		o.refused_key = r->status == 413 || r->status == 507 || contains(detail, text("needs format version 10,"));
+		// A key lowers the limits of a request, and needs disk space.
+		o.refused_key = r->status == 413 || r->status == 507;
 	} else {
 		buffer b = {0};
 		add_number(&b, false, r->status);

@@ -62,21 +62,16 @@ static outcome ask_current(call *c, const request *q, u64 patience, response *r)
 	return ask(&c->settings->nodes[current], c->settings->token, q, r);
 }
 
-// probe opens the request's bucket, and finds out whether the node obeys an Idempotency-Key. Nodes of 1.0.0 and older
-// silently ignore that header, but refuse the parameter `sizes`, which came with the same release.
+// probe opens the request's bucket. It also precedes the first write to a node, because a write to a frozen node would
+// leave its outcome in doubt.
 static outcome probe(call *c, node *n, response *r)
 {
 	request q = {GET, c->request.bucket, text("?sizes=false"), .field = text("name")};
 	outcome o = ask_current(c, &q, c->probe_patience, r);
-	bool old = r->status == 400;
-	if (old) {
-		q.rest = text("");
-		o = ask_current(c, &q, c->probe_patience, r);
-	}
 	if (r->timed_out)
 		c->probe_patience = min(2 * c->probe_patience, c->settings->timeout);
 	if (!o.result.failed)
-		n->support = old ? IGNORES_KEYS : OBEYS_KEYS;
+		n->probed = true;
 	return (outcome){o.result, .transient = o.transient};
 }
 
@@ -85,15 +80,11 @@ static outcome attempt(call *c, response *r)
 {
 	node *n = &c->settings->nodes[current];
 	request q = c->request;
-	if (q.effect == OPENS || (writes(&q) && n->support == UNPROBED)) {
+	if (q.effect == OPENS || (writes(&q) && !n->probed)) {
 		outcome o = probe(c, n, r);
 		if (o.result.failed || q.effect == OPENS)
 			return o;
 	}
-	if (n->support == IGNORES_KEYS && c->in_doubt)
-		return (outcome){.result = failure(n->authority, text(" is too old to repeat a write"), text(""))};
-	if (n->support == IGNORES_KEYS)
-		q.key = text("");
 	c->keyed = q.key.len > 0;
 
 	// A node may need a second for each MiB that it has received. Leaving a write without a key early gains nothing.
@@ -160,7 +151,7 @@ static outcome repeat(call *c, response *r)
 			continue;
 		if (!o.result.failed || !o.transient)
 			return o;
-		s->nodes[current].support = UNPROBED; // the next write first checks that the node has recovered
+		s->nodes[current].probed = false; // the next write first checks that the node has recovered
 		current = (current + 1) % s->node_count;
 
 		bool wrote = o.unknown || o.applied > 0;

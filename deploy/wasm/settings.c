@@ -49,7 +49,7 @@ static bool parse_node(bytes url, node *n)
 		return false;
 	url = skip(url, tls ? 8 : 7);
 	u32 slash = until(url, '/');
-	*n = (node){tls, {url.ptr, slash}, skip(url, slash), UNPROBED};
+	*n = (node){tls, {url.ptr, slash}, skip(url, slash), false};
 	return slash > 0 && http_accepts(n);
 }
 

@@ -36,9 +36,8 @@ async function listen(handler) {
   return `http://127.0.0.1:${server.address().port}`;
 }
 
-// startNode starts a server that follows the script. An old one behaves like a node of 1.0.0.
-const startNode = (isOld) => listen((request, response) => {
-  if (isOld() && request.url.includes('sizes')) return problem(400, 'invalid')(request, response, {});
+// startNode starts a server that follows the script.
+const startNode = () => listen((request, response) => {
   if (request.method === 'GET') return answer(200, { name: 'b' })(request, response, {});
   const record = { key: request.headers['idempotency-key'], body: '' };
   requests.push(record);
@@ -46,9 +45,8 @@ const startNode = (isOld) => listen((request, response) => {
   Promise.resolve(step(request, response, record)).catch(() => {}); // the adapter has closed the connection
 });
 
-const two = `${await startNode(() => false)}, ${await startNode(() => false)}/`;
-const old = await startNode(() => true);
-const downgraded = await startNode(() => requests.length > 0);
+const one = await startNode();
+const two = `${one}, ${await startNode()}/`;
 const frozen = await listen(silent);
 const dead = await listen(reset);
 
@@ -86,7 +84,7 @@ const tests = {
     for (const entry of ['b=b:ro', 'b=b:read-only', 'b=b:READ', 'b=b:', 'b=b:read ', 'b=b:read:read', 'read', 'other=b:ro']) {
       assert.equal(await open({ MANYKV_BUCKETS: `b=b,${entry}` }), `MANYKV_BUCKETS has "${entry}", want ID=BUCKET or ID=BUCKET:read`);
     }
-    for (const url of [`${old},node:9400`, `${old};${old}`, `${old},,${old}`, 'http://']) {
+    for (const url of [`${one},node:9400`, `${one};${one}`, `${one},,${one}`, 'http://']) {
       assert.match(await open({ MANYKV_URL: url }), /^MANYKV_URL is /, url);
     }
     for (const timeout of ['0', '5s', '-1', '240001']) {
@@ -172,10 +170,8 @@ const tests = {
   },
 
   async 'a write without a key is never repeated in doubt'() {
-    assert.match(await run(increment, [reset, sum], { MANYKV_URL: old }), /^outcome unknown: no answer/);
-    assert.deepEqual(keyed(), [false]);
-    assert.match(await run(increment, [reset, sum], { MANYKV_URL: downgraded }), /^outcome unknown: .* is too old/);
-    assert.deepEqual(keyed(), [true]);
+    assert.match(await run(increment, [problem(507, 'no-space'), reset, sum]), /^outcome unknown: no answer/);
+    assert.deepEqual(keyed(), [true, false]);
     for (const doubt of [problem(504, 'unknown'), problem(502, 'a proxy has lost the node')]) {
       assert.match(await run(['delete', 2100], [doubt, sum]), /^outcome unknown: so it is$/);
       assert.deepEqual(keyed(), [false]);
@@ -183,8 +179,7 @@ const tests = {
   },
 
   async 'a write that is refused for its key is sent without it'() {
-    const mixed = problem(503, 'unavailable', { detail: 'this needs format version 10, the cluster has 9' });
-    for (const refusal of [problem(413, 'too-large'), problem(507, 'no-space'), mixed]) {
+    for (const refusal of [problem(413, 'too-large'), problem(507, 'no-space')]) {
       assert.equal(await run(increment, [refusal, sum]), '7');
       assert.deepEqual(keyed(), [true, false]);
     }

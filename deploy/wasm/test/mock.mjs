@@ -1,6 +1,6 @@
 // A server that answers like manykv or, depending on the bucket, like something that went wrong. It runs in
-// a worker, because the adapter's callers wait for it. Like a node of 1.0.0, it knows no Idempotency-Key, so the
-// adapter reports the first failure of each write. failover.mjs tests repetitions.
+// a worker, because the adapter's callers wait for it. It has no room for an Idempotency-Key, so the adapter sends each
+// write again without one, and reports the first failure of that. failover.mjs tests repetitions.
 
 import { createServer } from 'node:http';
 import { parentPort } from 'node:worker_threads';
@@ -28,8 +28,7 @@ let requests = 0; // about keys, without repetitions after a timeout
 let last;
 
 const server = createServer(async (request, response) => {
-  if (request.url.endsWith('?sizes=false')) return response.writeHead(400).end();
-  const [name, action] = request.url.replace('/v1/buckets/', '').split(':');
+  const [name, action] = request.url.replace('/v1/buckets/', '').replace(/\?.*/, '').split(':');
   if (name === 'early' && action) { // answers, and does not read on
     const body = '{"code":"access-denied"}\n';
     return request.socket.write(`HTTP/1.1 403 Forbidden\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
@@ -37,6 +36,7 @@ const server = createServer(async (request, response) => {
   let text = '';
   for await (const chunk of request) text += chunk;
   if (action === undefined) return response.end(`{"name":"${name}","hash_tags":false}\n`);
+  if (request.headers['idempotency-key']) return response.writeHead(507).end('{"code":"no-space","detail":"so it is"}\n');
   if (last !== action + text) requests++;
   last = action + text;
   if (action === 'increment' && name === 'good') return response.end(`{"value":${requests}}\n`);
