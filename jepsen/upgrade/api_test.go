@@ -26,7 +26,8 @@ var promises = map[string]promise{
 		documented: `Pair|Item|Change(Set|Delete|TTL)?|Range|Event(Set|Delete|Reset|Ready)?|Swap(Result)?|Increment(Result)?|` +
 			`Err\w+|BatchError|Outcome\w*|NotApplied|Unknown|(Bucket|Replace)Options|Level|Linearizable|Lease|Stale|Leader|Limits|` +
 			`Type\w*|Field|AppendHash|DecodeHash|User|Grant|Role\w*|BucketInfo|BucketSize|Top`,
-		except: `ErrMalformed|ErrNewer|\w+\.(Append|Decode)\w*`,
+		// These belong to the binary formats of commands, which the manual does not describe.
+		except: `ErrMalformed|ErrNewer|Limits\.CheckWrite|\w+\.(Append|Decode)\w*`,
 	},
 	"cluster": {documented: `Open|Config|Node$|Node\.(Close|Name|Addr|Done|Err)`},
 	// The packages client and kvtest return these types.
@@ -66,6 +67,8 @@ func TestOnlyDocumentedNamesArePromised(t *testing.T) {
 		{"kv", "Pair.Key: changed from string to []byte", true},
 		{"kv", "(*BatchError).Unwrap, method set of *BatchError: removed", true},
 		{"kv", "Change.Append: removed", false},
+		{"kv", "Limits.CheckWrite: removed", false},
+		{"kv", "Limits.CheckKey: removed", true},
 		{"kv", "ChangesVersion: removed", false},
 		{"cluster", "Config.Join: removed", true},
 		{"cluster", "Node: removed", true},
