@@ -20,7 +20,7 @@ trap 'rm -rf "$work"' EXIT
 
 # Many licences must be distributed with the binary.
 licences() {
-	local path version dir file
+	local path version dir file files
 	printf 'The manykv binary contains these libraries, under these licences.\n\n'
 	{
 		echo "go $(go env GOVERSION GOROOT | paste -sd ' ')"
@@ -28,9 +28,12 @@ licences() {
 			GOOS=${platform%-*} go list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}} {{.Dir}}{{end}}{{end}}' ./cmd/manykv
 		done | sort -u
 	} | while read -r path version dir; do
-		for file in "$dir"/{LICENSE,LICENCE,COPYING,NOTICE}*; do
-			[[ ! -f $file ]] || printf '==== %s %s: %s\n\n%s\n\n' "$path" "$version" "${file##*/}" "$(<"$file")"
-		done
+		files=$(find "$dir/" -maxdepth 1 -type f \( -iname 'licen[cs]e*' -o -iname 'copying*' -o -iname 'notice*' \) | LC_ALL=C sort)
+		# Some distributions install Go without its licence.
+		[[ -n $files || $path == go ]] || { echo "$path $version has no licence in $dir" >&2 && exit 1; }
+		while read -r file; do
+			[[ -z $file ]] || printf '==== %s %s: %s\n\n%s\n\n' "$path" "$version" "${file##*/}" "$(<"$file")"
+		done <<<"$files"
 	done
 }
 
