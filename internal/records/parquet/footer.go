@@ -145,7 +145,7 @@ func (f *File) decodeFooter(footer []byte) error {
 func (f *File) openSchema() error {
 	chunks := make([]format.ColumnChunk, len(f.elements))
 	for i, e := range f.elements {
-		chunks[i].MetaData = format.ColumnMetaData{Type: e.Type.V, TotalCompressedSize: math.MaxInt64}
+		chunks[i].MetaData = format.ColumnMetaData{Type: e.Type.V, NumValues: math.MaxInt64, TotalCompressedSize: math.MaxInt64}
 	}
 	b, err := thrift.Marshal(new(thrift.CompactProtocol), &format.FileMetaData{Schema: f.meta.Schema, RowGroups: []format.RowGroup{{Columns: chunks}}})
 	if err == nil {
