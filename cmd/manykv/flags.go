@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"math/big"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -97,16 +98,21 @@ func flagMistake(cmd *cobra.Command, err error) error {
 		return err
 	}
 	wrong, ok := errors.AsType[*pflag.InvalidValueError](err)
-	if !ok || errors.Is(err, strconv.ErrRange) {
+	if !ok {
 		return err
 	}
 	switch wrong.GetFlag().Value.(type) {
 	case *config.Flag, *parsed: // their errors say what is allowed
 		return fmt.Errorf("--%s %q, %w", wrong.GetFlag().Name, wrong.GetValue(), errors.Unwrap(wrong))
 	}
-	want, ok := wantedValues[wrong.GetFlag().Value.Type()]
+	kind := wrong.GetFlag().Value.Type()
+	want, ok := wantedValues[kind]
 	if !ok {
 		return err
+	}
+	// The error of pflag is the same for a number that is too large and for a text that is no number.
+	if n, whole := new(big.Int).SetString(wrong.GetValue(), 0); whole && !n.IsInt64() && kind != "bool" {
+		return fmt.Errorf("--%s %q, %w", wrong.GetFlag().Name, wrong.GetValue(), strconv.ErrRange)
 	}
 	return fmt.Errorf("--%s %q, want %s", wrong.GetFlag().Name, wrong.GetValue(), want)
 }

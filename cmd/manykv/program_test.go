@@ -47,6 +47,8 @@ func TestWrongUseExitsWith2AndAHelpfulLine(t *testing.T) {
 		{"get files k --addr 127.0.0.1:1", "--addr needs --ca-file, --cert-file and --key-file"},
 		{"cas files k v --version x", `--version "x", want a whole number, 0 or more`},
 		{"cas files k v --version 99999999999999999999", "value out of range"},
+		{"cas files k v --version -1", `--version "-1", want a whole number, 0 or more`},
+		{"up --nodes -99999999999999999999", "value out of range"},
 		{"up --nodes x", `--nodes "x", want a whole number`},
 		{"get files k --through=perhaps", `--through "perhaps", want true or false`},
 		{"get files k --addr foo", `--addr "foo", want host:port`},
