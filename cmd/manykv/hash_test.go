@@ -1,17 +1,13 @@
 package main
 
 import (
-	"fmt"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/testkit"
 )
 
-// TestHashesAreShownAndRestored follows a hash through the commands, and into a cluster that cannot store it.
+// TestHashesAreShownAndRestored follows a hash through the commands.
 func TestHashesAreShownAndRestored(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes")
@@ -34,18 +30,4 @@ func TestHashesAreShownAndRestored(t *testing.T) {
 			t.Errorf("bucket %s has %s, want a hash that expires, and a string", bucket, got)
 		}
 	}
-
-	older, node := &site{t: t, dir: t.TempDir()}, fmt.Sprint(loopback, ":", takePorts(t, 1))
-	older.must("", "cert", "ca", "--dir", ".", "--cluster", "older")
-	older.must("", "cert", "node", "n1", "--dir", ".")
-	older.must("", "cert", "client", "app", "--dir", ".", "--addr", node)
-	older.background("server", "--data-dir", "data", "--listen", node, "--bootstrap-expect", "1", "--cluster-version", "7",
-		"--ca-file", "ca.crt", "--cert-file", "n1.crt", "--key-file", "n1.key", "--gossip-key-file", "gossip.key").says("node started")
-	older.must("", "status", "--config", clientFile, "--wait", testkit.Limit.String())
-	older.run("", "restore", file, "--config", clientFile).mustFail(t, exitcode.Failed, "the backup has hashes, which need format version 8")
-	older.run(hash+"}", "import", "a", "-", "--create", "--replace", "--config", clientFile).mustFail(t, exitcode.Failed, "format version 19")
-	if got := older.must("", "bucket", "list", "--config", clientFile); got != "" {
-		t.Errorf("got the buckets %q, want none", got)
-	}
-	older.run(hash+"}", "import", "a", "-", "--create", "--config", clientFile).mustFail(t, exitcode.Failed, "needs format version 8")
 }

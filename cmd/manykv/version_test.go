@@ -22,15 +22,20 @@ func TestVersionsAgree(t *testing.T) {
 	if packaged, _, _ := strings.Cut(strings.TrimSpace(string(out)), "+"); err != nil || packaged != number {
 		t.Errorf("packages get the version %q (%v), want %s", out, err, number)
 	}
-	for _, c := range []struct{ file, want string }{
-		{"deploy/helm/manykv/Chart.yaml", "\nversion: " + number + "\n"},
-		{"deploy/helm/manykv/Chart.yaml", "\nappVersion: " + number + "\n"},
-		{"CHANGELOG.md", "|\n| [" + number + "]("},
+	// A version such as 1.6.0-dev comes before 1.6.0, so the changelog must not list that release yet.
+	next, unreleased := strings.CutSuffix(number, "-dev")
+	for _, c := range []struct {
+		file, text string
+		want       bool
+	}{
+		{"deploy/helm/manykv/Chart.yaml", "\nversion: " + number + "\n", true},
+		{"deploy/helm/manykv/Chart.yaml", "\nappVersion: " + number + "\n", true},
+		{"CHANGELOG.md", "|\n| [" + next + "](", !unreleased},
 	} {
 		text, err := os.ReadFile("../../" + c.file)
 		testkit.Must(t, err)
-		if !strings.Contains(string(text), c.want) {
-			t.Errorf("%s lacks %q: see RELEASING.md", c.file, c.want)
+		if got := strings.Contains(string(text), c.text); got != c.want {
+			t.Errorf("%s has %q: got %v, want %v for version %s: see RELEASING.md", c.file, c.text, got, c.want, number)
 		}
 	}
 }

@@ -83,9 +83,9 @@ func TestEntriesAreDumpedAsDocumented(t *testing.T) {
 	}
 }
 
-// TestEveryKindHasAWord checks all kinds that package kv declares, including future ones.
+// TestEveryKindHasAWord checks all kinds that package codec declares, including future ones.
 func TestEveryKindHasAWord(t *testing.T) {
-	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join("..", "..", "..", "kv", "kind.go"), nil, 0)
+	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join("..", "..", "..", "internal", "codec", "kind.go"), nil, 0)
 	testkit.Must(t, err)
 	kinds := make(map[codec.Kind]string)
 	ast.Inspect(file, func(n ast.Node) bool {
@@ -101,13 +101,13 @@ func TestEveryKindHasAWord(t *testing.T) {
 		return true
 	})
 	if kinds[codec.KindSet] != "KindSet" || kinds[codec.KindAbort] != "KindAbort" {
-		t.Fatalf("got the kinds %v, want those of package kv", kinds)
+		t.Fatalf("got the kinds %v, want those of package codec", kinds)
 	}
 	words := make(map[string]codec.Kind)
 	for kind, name := range kinds {
 		word := kind.String()
 		if _, twice := words[word]; strings.HasPrefix(word, "kind ") || twice {
-			t.Errorf("kv.%s: got the word %q, want one of its own", name, word)
+			t.Errorf("codec.%s: got the word %q, want one of its own", name, word)
 		}
 		words[word] = kind
 	}
