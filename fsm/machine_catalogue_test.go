@@ -94,7 +94,8 @@ func TestNewerEntriesStopTheStore(t *testing.T) {
 	}{
 		"a newer format of commands": {append([]byte{codec.CommandVersion + 1}, set[1:]...), "command format 3, this node reads up to 2"},
 		"a kind of command":          {[]byte{codec.CommandVersion, 60}, "unknown command kind 60"},
-		"a rise":                     {catalogue.AppendRise(nil, codec.NewestVersion+1, 1), "the cluster has format version 20, this node supports up to 19"},
+		"a rise": {catalogue.AppendRise(nil, codec.NewestVersion+1, 1),
+			fmt.Sprintf("the cluster has format version %d, this node supports up to %d", codec.NewestVersion+1, codec.NewestVersion)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs := vfs.NewMem()
@@ -133,7 +134,7 @@ func TestNewerCatalogueIsRefused(t *testing.T) {
 	if err := s.db.Set(layout.Key(sharding.Meta, tagVersion, ""), []byte{codec.NewestVersion + 1}, pebble.NoSync); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Catalogue(); !errors.Is(err, codec.ErrNewer) || !strings.Contains(err.Error(), "it has format version 20") {
+	if _, err := s.Catalogue(); !errors.Is(err, codec.ErrNewer) || !strings.Contains(err.Error(), fmt.Sprint("it has format version ", codec.NewestVersion+1)) {
 		t.Errorf("got %v, want %v", err, codec.ErrNewer)
 	}
 }

@@ -76,6 +76,7 @@ func TestAChangeIsDoneWhenNothingMoves(t *testing.T) {
 		settled.Nodes = settled.Nodes[:2]
 		settled.Groups[0].Adding, settled.Groups[0].Removing = "", ""
 		c := &mapped{statustest.Scripted{Answers: [][]client.Status{statustest.NodesSay(t, statustest.WholeN1, statustest.WholeN2)}}, []*sharding.Map{moving, nil, wanted, settled}}
+		statustest.N2Off(c.Answers[0]) // or the only shard would be due to split
 		asked := 0
 		ch := &Change{done: func(v *status.View) bool {
 			asked++
@@ -83,7 +84,9 @@ func TestAChangeIsDoneWhenNothingMoves(t *testing.T) {
 		}}
 		quiet := &terminal.Terminal{Err: &terminal.Output{Writer: io.Discard}}
 		start := time.Now()
-		if err := ch.Await(t.Context(), 0, c, quiet); err != nil || time.Since(start) != 4*status.PauseAfter(nil) || asked != 2 {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		if err := ch.Await(ctx, 0, c, quiet); err != nil || time.Since(start) != 4*status.PauseAfter(nil) || asked != 2 {
 			t.Errorf("got %v after %v and %d questions, want it done after four pauses", err, time.Since(start), asked)
 		}
 

@@ -15,7 +15,7 @@ func TestNames(t *testing.T) {
 	point := regexp.MustCompile(`"(?:raftlog|fsm|cluster)\.[a-z]+\.[a-z]+"`)
 	found := make(map[string]bool)
 	for _, dir := range []string{"raftlog", "fsm", "cluster"} {
-		err := filepath.WalkDir(filepath.Join("..", "..", dir), func(file string, _ os.DirEntry, err error) error {
+		err := filepath.WalkDir(filepath.Join("..", "..", "..", dir), func(file string, _ os.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") {
 				return err
 			}
