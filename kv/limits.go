@@ -189,6 +189,9 @@ type BucketOptions struct {
 	// in braces, as in "{user7}:name", only that text determines the slot.
 	// It cannot change after the bucket's creation.
 	HashTags bool
+	// OneSlot puts all keys into one slot, so that any of them can be changed together. It implies HashTags.
+	// The bucket must fit on one node. It cannot change after the bucket's creation.
+	OneSlot bool
 	// Ordered makes each replica keep an index of the keys in byte order. Listings by prefix then
 	// examine only the matching keys, and ranges can be listed. Writing new keys costs more.
 	Ordered bool

@@ -23,6 +23,10 @@ const (
 // it is empty.
 const HashTags = 1 << 63
 
+// OneSlot is set, besides HashTags, in the id of a bucket whose keys all have the same, empty tag. Any of them can be
+// changed together, but the bucket cannot outgrow one shard.
+const OneSlot = 1 << 61
+
 // Hash returns the 64-bit hash of a key: xxhash64, seed 0, of the bucket id (8 bytes, big endian)
 // and the key's bytes. In a bucket with HashTags, the top bits, which form the slot, are those of
 // the tag's hash. The bits in which requests count a bucket's renames are not part of its id.
@@ -41,6 +45,9 @@ func HashString(bucket uint64, key string) uint64 {
 
 // TagOf returns the text that determines a key's slot: its hash tag, or else the whole key.
 func TagOf(bucket uint64, key string) string {
+	if bucket&OneSlot != 0 {
+		return ""
+	}
 	if bucket&HashTags != 0 {
 		if _, after, ok := strings.Cut(key, "{"); ok {
 			if tag, _, ok := strings.Cut(after, "}"); ok && tag != "" {

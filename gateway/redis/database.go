@@ -60,7 +60,7 @@ func (s *Server) createBucket(ctx context.Context, db int) error {
 	}
 	name := s.cfg.Databases[db]
 	creation := kv.Action{Time: time.Now(), Name: "bucket create", Object: name, Detail: "by the first write"}
-	err = s.cfg.Store.Buckets.CreateBucketWith(ctx, name, kv.BucketOptions{HashTags: true})
+	err = s.cfg.Store.Buckets.CreateBucketWith(ctx, name, kv.BucketOptions{OneSlot: true, HashTags: true})
 	if !errors.Is(err, kv.ErrExists) { // otherwise another node was faster
 		audit(ctx, creation, err)
 	}
