@@ -29,6 +29,14 @@ func (c *Client) BucketInfo(ctx context.Context, name string) (kv.BucketInfo, er
 	return c.conn().store.BucketInfo(ctx, name)
 }
 
+// OneSlotByDefault reports whether a new bucket with this name gets one slot, unless it is created with the option Spread.
+// It does if the Redis port serves the name. Ask this before you fill a bucket that will take the name later.
+func (c *Client) OneSlotByDefault(ctx context.Context, name string) (bool, error) {
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
+	return c.conn().store.OneSlotByDefault(ctx, name)
+}
+
 // Ordered reports whether the bucket is ordered now. It costs as much as reading one key.
 func (b *Bucket) Ordered(ctx context.Context) (bool, error) {
 	return scan.IsOrdered(ctx, b.list)

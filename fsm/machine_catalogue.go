@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/events"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/sharding"
@@ -157,10 +158,10 @@ func (c *Catalogue) Bucket(name string) (id uint64, ok bool, err error) {
 
 // Assigned reports whether the catalogue may have given out a bucket id. The bucket may have been deleted.
 func (c *Catalogue) Assigned(id uint64) bool {
-	return id&^sharding.HashTags <= c.published.Load().LastBucket
+	return bucketid.Number(id) <= c.published.Load().LastBucket
 }
 
-// LastBucket returns the newest bucket id that was assigned, without the bit for hash tags.
+// LastBucket returns the number of the newest bucket; see bucketid.Number.
 func (c *Catalogue) LastBucket() uint64 { return c.published.Load().LastBucket }
 
 // BucketCount returns the number of buckets.

@@ -191,7 +191,11 @@ type BucketOptions struct {
 	HashTags bool
 	// OneSlot puts all keys into one slot, so that any of them can be changed together. It implies HashTags.
 	// The bucket must fit on one node. It cannot change after the bucket's creation.
+	// It is the default for a bucket whose name the Redis port serves.
 	OneSlot bool
+	// Spread refuses that default: the keys are spread over all shards, as in any other bucket. It implies HashTags.
+	// Copies, replacements and restores keep this choice. It cannot change after the bucket's creation.
+	Spread bool
 	// Ordered makes each replica keep an index of the keys in byte order. Listings by prefix then
 	// examine only the matching keys, and ranges can be listed. Writing new keys costs more.
 	Ordered bool

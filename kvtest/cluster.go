@@ -114,10 +114,10 @@ func (c *Cluster) Bucket(name string) *client.Bucket {
 	return c.bucket(name, kv.BucketOptions{})
 }
 
-// RedisBucket is [Cluster.Bucket] for the bucket that holds a Redis database, which is usually 0.
+// RedisBucket is [Cluster.Bucket] for the bucket that holds a Redis database, which is usually 0. It has one slot.
 func (c *Cluster) RedisBucket(database int) *client.Bucket {
 	c.t.Helper()
-	return c.bucket(redis.DefaultBucket(database), kv.BucketOptions{HashTags: true})
+	return c.bucket(redis.DefaultBucket(database), kv.BucketOptions{OneSlot: true})
 }
 
 func (c *Cluster) bucket(name string, o kv.BucketOptions) *client.Bucket {

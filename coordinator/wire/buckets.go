@@ -31,7 +31,15 @@ const (
 	BucketRename  BucketOp = 14 // like replace, for a name that must be free
 
 	BucketCheckReplace BucketOp = 15 // check a replacement whose source does not exist yet
+
+	BucketMakeSlots BucketOp = 16 // like make, with any options; a node of 1.5.0 would ignore WithOneSlot and WithSpread there
+	BucketDefaults  BucketOp = 17 // return the flags of the options that a new bucket gets because of its name
 )
+
+// Creates reports whether the operation creates a bucket.
+func (op BucketOp) Creates() bool {
+	return op == BucketCreate || op == BucketMake || op == BucketMakeOrdered || op == BucketMakeSlots
+}
 
 // Switches reports whether the operation gives a bucket another name.
 func (op BucketOp) Switches() bool { return op == BucketReplace || op == BucketRename }
@@ -45,15 +53,28 @@ const (
 	KnowsHashTags = 1
 	// KnowsGenerations, in open and find, asks a node of 1.5.0 for a handle with a generation (package bucketid).
 	KnowsGenerations = 2
+	// KnowsOneSlot, in open and find, means that the caller hashes the keys of a bucket with one slot correctly.
+	// Other callers cannot open such a bucket.
+	KnowsOneSlot = 4
 	// WithHashTags, in make, creates a bucket with hash tags.
 	WithHashTags = 1
 	// WithOrder, in order, makes the bucket ordered.
 	WithOrder = 2
+	// WithOneSlot and WithSpread, in make-slots, stand for the options of those names.
+	WithOneSlot = 4
+	WithSpread  = 8
 )
 
 // OptionFlags returns the flags for a bucket's options.
 func OptionFlags(o kv.BucketOptions) uint64 {
-	return uint64(flagIf(o.HashTags, WithHashTags) | flagIf(o.Ordered, WithOrder))
+	return uint64(flagIf(o.HashTags, WithHashTags) | flagIf(o.Ordered, WithOrder) | flagIf(o.OneSlot, WithOneSlot) | flagIf(o.Spread, WithSpread))
+}
+
+// OptionsOf decodes what OptionFlags has encoded.
+func OptionsOf(flags uint64) kv.BucketOptions {
+	return kv.BucketOptions{
+		HashTags: flags&WithHashTags != 0, Ordered: flags&WithOrder != 0, OneSlot: flags&WithOneSlot != 0, Spread: flags&WithSpread != 0,
+	}
 }
 
 // InfoID returns the ID of the answer to info: shards that are indexing u32 · flags of the options u32.
@@ -63,7 +84,7 @@ func InfoID(info kv.BucketInfo) uint64 {
 
 // InfoOf decodes what InfoID has encoded.
 func InfoOf(id uint64) kv.BucketInfo {
-	return kv.BucketInfo{BucketOptions: kv.BucketOptions{HashTags: id&WithHashTags != 0, Ordered: id&WithOrder != 0}, Indexing: int(id >> 32)}
+	return kv.BucketInfo{BucketOptions: OptionsOf(id), Indexing: int(id >> 32)}
 }
 
 // A BucketRequest goes to the leader of the meta group:
@@ -86,11 +107,26 @@ type BucketRequest struct {
 	Target      uint64
 }
 
+// Options returns the options with which a request creates a bucket.
+func (r BucketRequest) Options() kv.BucketOptions {
+	switch r.Op {
+	case BucketMakeSlots:
+		return OptionsOf(r.ID)
+	case BucketMake, BucketMakeOrdered:
+		return kv.BucketOptions{HashTags: r.ID&WithHashTags != 0, Ordered: r.Op == BucketMakeOrdered}
+	default:
+		return kv.BucketOptions{}
+	}
+}
+
 // The flags of a switch.
 const (
 	switchAllowsEmpty   = 1
 	switchIsConditional = 2
 )
+
+// UnknownBucketOp is part of the error for an operation that the reader does not know, in every release.
+const UnknownBucketOp = "bucket operation "
 
 // DecodeBucketRequest reads a bucket request.
 func DecodeBucketRequest(b []byte) (BucketRequest, error) {
@@ -114,8 +150,8 @@ func DecodeBucketRequest(b []byte) (BucketRequest, error) {
 			d.Fail("token 0, want none")
 		}
 	}
-	if r.Op < BucketOpen || r.Op > BucketCheckReplace {
-		d.Fail("bucket operation %d", r.Op)
+	if r.Op < BucketOpen || r.Op > BucketDefaults {
+		d.Fail("%s%d", UnknownBucketOp, r.Op)
 	}
 	return r, finishWithExtensions(d)
 }

@@ -36,7 +36,7 @@ func BucketName(from pebble.Reader, handle uint64) (string, error) {
 // about the plain handle of contents that have returned to their name.
 func Refuses(from pebble.Reader, lastBucket, handle uint64) (bool, error) {
 	id := bucketid.Of(handle)
-	if version, err := readVersion(from); err != nil || version < codec.ChangesVersion || id&^sharding.HashTags > lastBucket {
+	if version, err := readVersion(from); err != nil || version < codec.ChangesVersion || bucketid.Number(id) > lastBucket {
 		return false, err
 	}
 	if name, err := pebblerow.Get(from, bucketNameKey(id)); err != nil || name == nil {

@@ -110,7 +110,7 @@ func decodeDropping(id string, row []byte) (Dropping, error) {
 }
 
 // AppendCreateBucket appends the command that creates a bucket. The Result has its id; ids
-// grow, apart from the bit for hash tags, and are never reused. The command returns kv.ErrExists
+// grow, apart from the bits for options, and are never reused. The command returns kv.ErrExists
 // if the name is taken, and kv.ErrInvalid if it is not allowed.
 //
 //	create-bucket  name string
@@ -130,7 +130,8 @@ func AppendMakeBucket(dst []byte, name string, o kv.BucketOptions) []byte {
 }
 
 // AppendNumbered appends a command that applies another one, which creates a bucket. The bucket gets the given number
-// (package numbering), or the next free one above it. The number stays outside of a command of AppendOnce,
+// (package numbering), or the next free one above it. If the number has the bit sharding.OneSlot or sharding.Spread, the
+// bucket gets it, and hash tags. The leader chooses all this, so it stays outside of a command of AppendOnce,
 // whose copies must be equal.
 //
 //	create-numbered  number u64 · command
@@ -148,8 +149,11 @@ func (s *State) numbered(b *pebble.Batch, body *codec.Decoder) (Result, error) {
 	if !creates || number >= kv.ReceiptsBucket {
 		return Result{Err: fmt.Errorf("%w: command kind %d with bucket number %d", kv.ErrInvalid, kind, number)}, nil
 	}
-	s.minBucket = number
-	defer func() { s.minBucket = 0 }()
+	if s.Version >= codec.OneSlotVersion {
+		s.slotBits = number & (sharding.OneSlot | sharding.Spread)
+	}
+	s.minBucket = number &^ s.slotBits
+	defer func() { s.minBucket, s.slotBits = 0, 0 }()
 	return s.Apply(b, s.index, kind, inner)
 }
 
@@ -174,8 +178,8 @@ func (s *State) createBucket(b *pebble.Batch, kind codec.Kind, body *codec.Decod
 	}
 	s.Buckets++
 	s.LastBucket = max(s.LastBucket+1, s.minBucket)
-	id = s.LastBucket
-	if tagged {
+	id = s.LastBucket | s.slotBits
+	if tagged || s.slotBits != 0 {
 		id |= sharding.HashTags
 	}
 	if err := s.nameBucket(b, id, name); err != nil {

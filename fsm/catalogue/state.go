@@ -63,11 +63,12 @@ type State struct {
 	BeforeHeal *sharding.Map
 
 	// The newest ids that were assigned. They have no rows: package fsm stores them in its record.
-	LastBucket uint64 // without the bit for hash tags
+	LastBucket uint64 // a number, without the bits for options
 	LastClient uint64
 
 	index     uint64   // the index of the entry that is being applied
 	minBucket uint64   // the lowest number for a bucket that this entry creates
+	slotBits  uint64   // sharding.OneSlot or sharding.Spread, if that bucket gets one of them
 	undo      [][]byte // the records for TakeUndo
 }
 

@@ -100,6 +100,8 @@ func (n switchNames) checkOptions(q SwitchRequest) error {
 		return nil
 	case n.losesOrder:
 		return fmt.Errorf("%w: bucket %q is ordered, so %q must be ordered too", kv.ErrInvalid, q.To, q.From)
+	case n.target.Handle&sharding.OneSlot != 0 && n.source.Handle&(sharding.OneSlot|sharding.Spread) == 0:
+		return fmt.Errorf("%w: bucket %q has one slot, so %q must be created with one slot too, or be spread explicitly", kv.ErrInvalid, q.To, q.From)
 	case n.target.Handle&sharding.HashTags != 0 && n.source.Handle&sharding.HashTags == 0:
 		return fmt.Errorf("%w: bucket %q has hash tags, so %q must be created with hash tags too", kv.ErrInvalid, q.To, q.From)
 	}

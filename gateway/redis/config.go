@@ -8,11 +8,11 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/manykv/manykv/internal/host/openfiles"
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/redisname"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -117,28 +117,16 @@ type Access interface {
 
 const (
 	// defaultDatabases is the number of databases without any setting, as in Redis.
-	defaultDatabases = 16
+	defaultDatabases = redisname.Databases
 	// MaxDatabase is the largest database number.
 	MaxDatabase = 1 << 14
 )
 
 // DefaultBucket returns the default bucket of a database.
-func DefaultBucket(db int) string {
-	if db == 0 {
-		return "redis"
-	}
-	return "redis-" + strconv.Itoa(db)
-}
+func DefaultBucket(db int) string { return redisname.Bucket(db) }
 
 // DefaultDatabase returns the database that has a bucket by default, or -1.
-func DefaultDatabase(bucket string) int {
-	for db := range defaultDatabases {
-		if DefaultBucket(db) == bucket {
-			return db
-		}
-	}
-	return -1
-}
+func DefaultDatabase(bucket string) int { return redisname.Database(bucket) }
 
 func (c Config) withDefaults() (Config, error) {
 	c.Clients = min(cmp.Or(c.Clients, 10_000), openfiles.Current().Clients)

@@ -13,10 +13,12 @@ const (
 	// MaxGeneration is the highest generation that fits into a handle.
 	MaxGeneration = 1<<7 - 1
 
-	// A bucket's number fits into the bits below the generation (package numbering).
-	shift = 53
+	// From the top, a handle has the bits for hash tags (63) and one slot (61), the generation (53 to 59), the bit for
+	// spreading (52), and the bucket's number (package numbering). Package sharding names the three options.
+	shift   = 53
+	options = 1<<63 | 1<<61 | 1<<52
 	// IDs with one of these bits are not those of users' buckets, and have no generation.
-	reserved = 7 << 60
+	reserved = 1<<62 | 1<<60
 )
 
 // Generation returns the generation of a handle, or 0 if it is plain.
@@ -29,6 +31,9 @@ func Generation(handle uint64) uint8 {
 
 // Of returns the ID of the bucket to which a handle refers.
 func Of(handle uint64) uint64 { return handle &^ (uint64(Generation(handle)) << shift) }
+
+// Number returns the part of a handle that grows with each new bucket: the ID without the bits for its options.
+func Number(handle uint64) uint64 { return Of(handle) &^ options }
 
 // Handle returns the handle for one generation of a bucket.
 func Handle(id uint64, generation uint8) uint64 { return Of(id) | uint64(generation)<<shift }

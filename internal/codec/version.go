@@ -33,7 +33,7 @@ import (
 //	17 batches of swaps and increments have a result for each key, which sessions store
 //	18 the number of replicas can change; gathering can end, and the catalogue keeps the map from before a heal
 //	19 buckets can be renamed and replaced; requests carry the generation of a bucket's name
-//	20 nodes migrate older data at their start
+//	20 nodes migrate older data at their start; a bucket can have one slot
 const (
 	FirstVersion  = 1
 	NewestVersion = 20
@@ -70,6 +70,8 @@ const (
 	GatheredVersion = 18
 	// SwitchVersion is the first version in which a bucket can take another name.
 	SwitchVersion = 19
+	// OneSlotVersion is the first version in which the ID of a bucket can have sharding.OneSlot or sharding.Spread.
+	OneSlotVersion = 20
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue

@@ -12,7 +12,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// A bucket's number is its ID without the bit for hash tags. From codec.IdentityVersion on, it is the
+// A bucket's number is its ID without the bits for its options. From codec.IdentityVersion on, it is the
 // time of its creation in microseconds. Older buckets are counted from 1.
 const (
 	// minTimed is the lowest number that comes from a clock: a day in 1987. Counted numbers stay below it.
@@ -44,14 +44,14 @@ func Index(bucket, version uint64) uint64 { return version - versionOffset(bucke
 
 func versionOffset(bucket uint64) uint64 {
 	if IsTimed(bucket) {
-		return bucketid.Of(bucket) &^ sharding.HashTags
+		return bucketid.Number(bucket)
 	}
 	return 0
 }
 
 // IsTimed reports whether a bucket's ID comes from NextBucket. No node from before codec.IdentityVersion has served such a bucket.
 func IsTimed(bucket uint64) bool {
-	number := bucketid.Of(bucket) &^ sharding.HashTags
+	number := bucketid.Number(bucket)
 	return minTimed <= number && number < minReserved
 }
 

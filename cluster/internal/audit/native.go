@@ -50,8 +50,11 @@ func describeBucket(request []byte) (kv.Action, error) {
 	case wire.BucketCreate:
 		a.Name = "bucket create"
 	case wire.BucketMake, wire.BucketMakeOrdered:
-		a.Name = "bucket create"
-		a.Detail = fmt.Sprintf("hash_tags=%t ordered=%t", q.ID&wire.WithHashTags != 0, q.Op == wire.BucketMakeOrdered)
+		o := q.Options()
+		a.Name, a.Detail = "bucket create", fmt.Sprintf("hash_tags=%t ordered=%t", o.HashTags, o.Ordered)
+	case wire.BucketMakeSlots:
+		o := q.Options()
+		a.Name, a.Detail = "bucket create", fmt.Sprintf("one_slot=%t spread=%t ordered=%t", o.OneSlot, o.Spread, o.Ordered)
 	case wire.BucketOrder:
 		a.Name, a.Detail = "bucket set", fmt.Sprintf("ordered=%t", q.ID&wire.WithOrder != 0)
 	case wire.BucketQuota:

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -44,9 +45,6 @@ func newTiming(c *Chain) timing {
 	t.resetClocks(c)
 	return t
 }
-
-// bucketNumber returns the part of an ID that grows with each new bucket.
-func bucketNumber(id uint64) uint64 { return id &^ sharding.HashTags }
 
 // offsetOf returns the offset of a shard time that was read during a request. Both clocks round down.
 func (f *follower) offsetOf(now uint64, sent, received time.Time) bounds {
@@ -118,7 +116,7 @@ func (f *follower) awaitTiming(ctx context.Context, p Position, page *wire.Chang
 	var bucket uint64
 	unseen := make(map[uint64]bool)
 	for i := range changes {
-		bucket = max(bucket, bucketNumber(changes[i].Bucket))
+		bucket = max(bucket, bucketid.Number(changes[i].Bucket))
 		if term := changes[i].Term; term != page.Term && term != p.Term {
 			unseen[term] = true
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
@@ -153,7 +154,7 @@ func (b *builder) reconcileBuckets(found *survey) (nameless map[uint64]string, e
 	for id := range found.filled {
 		switch {
 		case listed[id] || found.dropped[id]:
-		case id&^sharding.HashTags <= lastBucket && !needed[id]:
+		case bucketid.Number(id) <= lastBucket && !needed[id]:
 			found.dropped[id] = true // it was deleted
 		default:
 			nameless[id] = recoveredName(id, names)
@@ -178,7 +179,7 @@ func (b *builder) reconcileBuckets(found *survey) (nameless map[uint64]string, e
 
 // recoveredName returns a free name for a bucket whose own is unknown.
 func recoveredName(id uint64, names map[string]catalogue.Binding) string {
-	name := fmt.Sprintf("recovered-%d", id&^sharding.HashTags)
+	name := fmt.Sprintf("recovered-%d", bucketid.Number(id))
 	for names[name].Handle != 0 {
 		name += "-1"
 	}
@@ -219,10 +220,10 @@ func (b *builder) applyUpToBase(s sharding.Shard, at uint64, commands [][]byte) 
 func (b *builder) refound(nameless map[uint64]string, found *survey) error {
 	lastBucket := b.base.Index // above all counted buckets, even those that only lost nodes knew
 	for id := range nameless {
-		lastBucket = max(lastBucket, id&^sharding.HashTags)
+		lastBucket = max(lastBucket, bucketid.Number(id))
 	}
 	for id := range found.dropped {
-		lastBucket = max(lastBucket, id&^sharding.HashTags)
+		lastBucket = max(lastBucket, bucketid.Number(id))
 	}
 	if err := b.catalog.Refound(b.table, lastBucket, nameless); err != nil {
 		return err
