@@ -78,6 +78,9 @@ type Run struct {
 	Keys, Args [][]byte
 	// Protocol is the version in which the script replies: 2, or 3.
 	Protocol int
+	// Seed decides the numbers of math.random, until the script calls math.randomseed. Its low 48 bits count, and should
+	// be random. Zero gives the numbers of a Redis that has just started.
+	Seed uint64
 	// Call runs a command of redis.call or redis.pcall, and returns its reply in that version of the protocol. A Go
 	// error ends the script at once, and no pcall of any kind catches it.
 	Call func(args [][]byte, protocol int) ([]byte, error)
@@ -118,7 +121,7 @@ var ErrBusy = errors.New("the script timed out while other scripts kept the node
 // Run returns the script's reply as it is sent to the client. The Go error is that of Run.Call unchanged, the cause of
 // the context's end, ErrReserved or a *LimitError.
 func (s *Script) Run(ctx context.Context, r Run) (reply []byte, err error) {
-	return execute(ctx, r, runName, s.input(r), uint64(len(r.Keys)), uint64(len(r.Args)), uint64(r.Protocol), uint64(r.memory()))
+	return execute(ctx, r, runName, s.input(r), uint64(len(r.Keys)), uint64(len(r.Args)), uint64(r.Protocol), uint64(r.memory()), r.Seed)
 }
 
 func (r *Run) memory() int { return cmp.Or(r.Limits.Memory, defaultMemory) }

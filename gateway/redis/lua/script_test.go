@@ -44,6 +44,31 @@ func TestClock(t *testing.T) {
 	}
 }
 
+func TestSeed(t *testing.T) {
+	numbers := func(prelude string, seed uint64) string {
+		s, err := lua.Compile(t.Context(), []byte(prelude+" return {math.random(1e9), math.random(1e9)}"))
+		testkit.Must(t, err)
+		reply, err := s.Run(t.Context(), lua.Run{Seed: seed})
+		testkit.Must(t, err)
+		return string(reply)
+	}
+	seen := make(map[string]int)
+	for bit := range 48 {
+		got := numbers("", 1<<bit)
+		if other, found := seen[got]; found {
+			t.Errorf("the bits %d and %d of the seed both give %q", other, bit, got)
+		}
+		seen[got] = bit
+		if again := numbers("", 1<<bit); again != got {
+			t.Errorf("one seed gives %q and %q", got, again)
+		}
+	}
+	const ofRedis = "*2\r\n:266444197\r\n:682035231\r\n"
+	if got := numbers("math.randomseed(7)", 0xfedcba9876543210); got != ofRedis {
+		t.Errorf("after math.randomseed: got %q, want %q", got, ofRedis)
+	}
+}
+
 // A Go error of a command ends the script unchanged, whatever the script does to go on.
 func TestCallError(t *testing.T) {
 	broken := errors.New("connection lost")

@@ -74,6 +74,12 @@ cat >>$lua/lstrlib.c <<-'END'
 	  return s;
 	}
 END
+# Redis seeds only 32 of the generator's 48 bits, so two of 100,000 scripts would probably share their numbers.
+cat >>rand.c <<-'END'
+	void mixSeed(uint64_t seed) {
+	  for (int i = 0; i < 3; i++) x[i] ^= (uint16_t)(seed >> 16 * i);
+	}
+END
 sed -i 's/sprintf(buff, "%p", /writePointer(buff, /' $lua/lobject.c
 sed -i 's/^\(#define lua_number2str(s,n)\).*/\1 writeNumber(s, n, 14)/' $lua/luaconf.h
 sed -i 's/snprintf(dbuf,sizeof(dbuf),"%.17g",(double)num)/writeNumber(dbuf, num, 17)/' script_lua.c

@@ -9,6 +9,8 @@
 #include "sha1.h"
 
 void sendReply(void);
+// mixSeed changes the state of math.random by the low 48 bits of a seed: see build.sh.
+void mixSeed(unsigned long long seed);
 
 static lua_State *lua;
 static size_t memory; // that a script's values may use
@@ -152,11 +154,12 @@ static void load(sds code) {
 
 // run runs a script. The host's input has its bytecode, its SHA-1, the keys and the arguments.
 __attribute__((export_name("run")))
-void run(size_t size, int keys, int args, int protocol, size_t most) {
+void run(size_t size, int keys, int args, int protocol, size_t most, unsigned long long seed) {
 	client to = {.resp = protocol}, from = {.resp = 2};
 	char *input = zmalloc(size);
 	const char *in = input;
 	memory = most;
+	mixSeed(seed);
 	host_take(input);
 	lua_getglobal(lua, "__redis__err__handler");
 	load(next(&in)->ptr);
