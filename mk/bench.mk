@@ -8,6 +8,7 @@
 #: mixes         shapes of production workloads and cached reads, against Valkey and a release (2 hours, 16 GiB of memory)
 #: expiry        the cost of TTLs in time and space, against a release (45 minutes, 16 GiB of memory)
 #: redis *       the Redis port against Redis (5 minutes)
+#: redis-release the Redis port against that of a release, both with defaults (3.5 minutes)
 #: pipelines *   common pipelines against Redis (a minute)
 #: import        import and restore (10 minutes, 10 GB of disk)
 #: replace       reads while a bucket of 5 million pairs is replaced (10 minutes, 20 GiB of memory, 20 GB of disk)
@@ -21,7 +22,7 @@
 #: hosts         the CPU time of guests, against a release and wasmtime (2 minutes; gcc, and the tools of make guests)
 #: wasm          hosts, wasm serve against a release, and the calls of guests (10 minutes; the same tools)
 
-BENCHMARKS    := compare memory growth mixes expiry redis pipelines import replace steady follow overload slow slow-etcd false-alarms
+BENCHMARKS    := compare memory growth mixes expiry redis redis-release pipelines import replace steady follow overload slow slow-etcd false-alarms
 BENCH_RELEASE := 1.5.0
 BENCH_COMMIT  := 5171ab5a
 # The manykv program to compare with. bench-growth and bench-mixes also need tools/bench/load, at this path plus -load.
@@ -41,7 +42,7 @@ $(BENCHMARKS:%=bench-%): bench-%: build bin/bench
 	bin/bench $* --etcd bin/etcd --release $(BASELINE) $(BENCH_OUTPUT) $(BENCHFLAGS)
 
 bench-compare bench-slow-etcd: bin/etcd
-bench-growth bench-expiry bench-mixes bench-steady: $(BASELINE)
+bench-growth bench-expiry bench-mixes bench-steady bench-redis-release: $(BASELINE)
 bench-mixes bench-expiry bench-replace bench-steady: BENCH_OUTPUT := --dir bin/results
 bench-compare bench-memory bench-growth: BENCH_OUTPUT := --into docs/performance.md
 bench-slow bench-slow-etcd: BENCH_OUTPUT := --into docs/performance.md --dir bin/slow

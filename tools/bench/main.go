@@ -120,7 +120,7 @@ func newOptions() *options {
 	flag.StringVar(&o.manykv, "manykv", "bin/manykv", "path of the `program` manykv")
 	flag.Var(&o.parts, "parts", "parts of the comparison: three (nodes), one (node), large-values (one node with values of 6 KiB)")
 	flag.Var(&o.stores, "stores", "stores to measure, out of "+allStores.String()+"; with three nodes, redis replaces a missing valkey; in mixes and steady, "+mixStores.String()+"; in expiry, "+expiryStores.String())
-	flag.Var(&o.rows, "rows", "rows to measure in the parts that have them, out of "+strings.Join(allRows, ",")+"; in mixes, "+mixRows.String()+"; in expiry, "+expiryRows.String()+"; in replace, "+replaceRows.String()+"; in steady, "+steadyRows.String())
+	flag.Var(&o.rows, "rows", "rows to measure in the parts that have them, out of "+strings.Join(allRows, ",")+"; in mixes, "+mixRows.String()+"; in expiry, "+expiryRows.String()+"; in replace, "+replaceRows.String()+"; in steady, "+steadyRows.String()+"; in redis-release, "+releaseRows.String())
 	flag.Var(&o.callers, "callers", "numbers of calls in flight with three nodes or in wasm, separated by commas")
 	flag.StringVar(&o.memory, "memory", "", "the setting memory of each manykv node, a `size`, or \""+defaultMemory+"\" for what 'manykv up' would give it (default: depends on the benchmark)")
 	flag.Var(&o.steps, "steps", "sizes of the data at which memory measures, in GiB, separated by commas")
@@ -133,7 +133,7 @@ func newOptions() *options {
 	flag.IntVar(&o.shards, "shards", 0, "number of manykv's shards; 0 means the default, two per node")
 	flag.Var(&o.guests, "guests", "`files` of guests, separated by commas: in wasm, builds of the visitors examples; in hosts, builds of tools/bench/guests")
 	flag.Var(&o.hosts, "hosts", "three `programs` that hosts compares, separated by commas: tools/bench/host, the same for a release, and tools/bench/guests/wasmtime.c")
-	flag.StringVar(&o.release, "release", "", "the manykv `program` with which growth, mixes, expiry, steady and wasm compare")
+	flag.StringVar(&o.release, "release", "", "the manykv `program` with which growth, mixes, expiry, steady, redis-release and wasm compare")
 	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: depends on the benchmark)")
 	flag.DurationVar(&o.writeDuration, "write-duration", 30*time.Second, "how long the comparison measures writes; half as long with large values or three nodes, where set-many also lasts for twice as many overwrites as there are keys")
 	flag.DurationVar(&o.warmUp, "warm-up", 5*time.Second, "how long to read before measuring reads")
@@ -193,23 +193,24 @@ var benchmarks = map[string]struct {
 	duration time.Duration
 	reexec   func() (child bool, code int, err error) // set if it runs in a namespace of its own
 }{
-	"compare":      {run: runCompare, keys: 5_000_000, duration: 2 * time.Second},
-	"memory":       {run: runMemory, keys: 100_000, duration: 2 * time.Second},
-	"growth":       {run: runGrowth, keys: 75_000, duration: 2 * time.Second},
-	"mixes":        {run: runMixes, keys: 1_000_000, duration: time.Minute},
-	"expiry":       {run: runExpiry, keys: 5_000_000, duration: time.Minute},
-	"replace":      {run: runReplace, keys: 5_000_000, duration: 10 * time.Second},
-	"steady":       {run: runSteady, keys: 1_000_000, duration: 15 * time.Second, reexec: vnet.ReexecWithOwnMounts},
-	"redis":        {run: runRedisPort, keys: 100_000, duration: 5 * time.Second},
-	"pipelines":    {run: runPipelines, keys: 10_000, duration: 5 * time.Second},
-	"import":       {run: runImport, keys: 5_000_000, duration: 5 * time.Second},
-	"follow":       {run: runFollow, keys: 5_000_000, duration: 20 * time.Second},
-	"overload":     {run: runOverload, keys: 100_000, duration: 5 * time.Second},
-	"wasm":         {run: runWasm, duration: 2 * time.Second},
-	"hosts":        {run: runHosts, duration: 500 * time.Millisecond},
-	"slow":         {run: runSlow, keys: 100_000, duration: 10 * time.Second, reexec: vnet.Reexec},
-	slowEtcd:       {run: runSlow, keys: 10_000, duration: 8 * time.Second, reexec: vnet.Reexec},
-	"false-alarms": {run: runFalseAlarms, keys: 100_000, duration: 10 * time.Minute, reexec: vnet.Reexec},
+	"compare":       {run: runCompare, keys: 5_000_000, duration: 2 * time.Second},
+	"memory":        {run: runMemory, keys: 100_000, duration: 2 * time.Second},
+	"growth":        {run: runGrowth, keys: 75_000, duration: 2 * time.Second},
+	"mixes":         {run: runMixes, keys: 1_000_000, duration: time.Minute},
+	"expiry":        {run: runExpiry, keys: 5_000_000, duration: time.Minute},
+	"replace":       {run: runReplace, keys: 5_000_000, duration: 10 * time.Second},
+	"steady":        {run: runSteady, keys: 1_000_000, duration: 15 * time.Second, reexec: vnet.ReexecWithOwnMounts},
+	"redis":         {run: runRedisPort, keys: 100_000, duration: 5 * time.Second},
+	"redis-release": {run: runRedisRelease, keys: 100_000, duration: 1500 * time.Millisecond},
+	"pipelines":     {run: runPipelines, keys: 10_000, duration: 5 * time.Second},
+	"import":        {run: runImport, keys: 5_000_000, duration: 5 * time.Second},
+	"follow":        {run: runFollow, keys: 5_000_000, duration: 20 * time.Second},
+	"overload":      {run: runOverload, keys: 100_000, duration: 5 * time.Second},
+	"wasm":          {run: runWasm, duration: 2 * time.Second},
+	"hosts":         {run: runHosts, duration: 500 * time.Millisecond},
+	"slow":          {run: runSlow, keys: 100_000, duration: 10 * time.Second, reexec: vnet.Reexec},
+	slowEtcd:        {run: runSlow, keys: 10_000, duration: 8 * time.Second, reexec: vnet.Reexec},
+	"false-alarms":  {run: runFalseAlarms, keys: 100_000, duration: 10 * time.Minute, reexec: vnet.Reexec},
 }
 
 // parse reads a benchmark's name and the flags that follow it.
@@ -222,6 +223,8 @@ func (o *options) parse(args []string) error {
 	switch o.name {
 	case "pipelines":
 		o.value, o.rounds = 100, 21 // a pipeline takes milliseconds, so single times vary widely
+	case "redis-release":
+		o.rows, o.value, o.rounds = releaseRows, 100, 2*nodes
 	case "mixes":
 		o.rows, o.stores, o.rounds, o.warmUp = slices.Concat(cachedReads, productionMixes), mixStores, 1, time.Second
 	case "expiry":

@@ -89,14 +89,24 @@ func runRedisPort(ctx context.Context, o *options, about *report) error {
 	return o.publish("redis", text)
 }
 
-// withPortTargets calls use while a cluster and a single Redis server run, with the same data.
-func withPortTargets(ctx context.Context, o *options, about *report, use func(*deployment, portTargets) error) error {
-	d, err := newDeployment(o, current)
+// withFilledPort calls use while a cluster runs whose first database has the keys of fillPort.
+func withFilledPort(ctx context.Context, o *options, about *report, store string, use func(*deployment) error) error {
+	d, err := newDeployment(o, store)
 	if err != nil {
 		return err
 	}
-	d.buckets = nil // the first write creates one with hash tags, as Redis users get it
+	d.buckets = nil // the first write creates one, as Redis users get it
 	return d.serve(ctx, o, about, nodes, func(d *deployment) error {
+		if err := fillPort(ctx, o, d, d.redis[0]); err != nil {
+			return fmt.Errorf("fill %s: %w", store, err)
+		}
+		return use(d)
+	})
+}
+
+// withPortTargets calls use while a cluster and a single Redis server run, with the same data.
+func withPortTargets(ctx context.Context, o *options, about *report, use func(*deployment, portTargets) error) error {
+	return withFilledPort(ctx, o, about, current, func(d *deployment) error {
 		about.addVersion(redisVersion(ctx, o.redis))
 		port, err := freeport.Row(1)
 		if err != nil {
@@ -105,25 +115,26 @@ func withPortTargets(ctx context.Context, o *options, about *report, use func(*d
 		if err := d.run(o.redis, "--port", fmt.Sprint(port), "--bind", "127.0.0.1", "--save", "", "--dir", d.dir); err != nil {
 			return err
 		}
+		alone := fmt.Sprint("127.0.0.1:", port)
+		if err := fillPort(ctx, o, d, alone); err != nil {
+			return fmt.Errorf("fill %s: %w", redisAlone, err)
+		}
 		t := make(portTargets)
-		for name, addr := range map[string]string{redisAlone: fmt.Sprint("127.0.0.1:", port), manykvPort: d.redis[0]} {
-			if err := d.await(ctx, func(context.Context) error { return probe(addr) }); err != nil {
-				return err
-			}
+		for name, addr := range map[string]string{redisAlone: alone, manykvPort: d.redis[0]} {
 			c := redis.NewClient(&redis.Options{Addr: addr, ReadTimeout: callTimeout})
 			defer func() { _ = c.Close() }() // no calls are in progress
-			if err := fillPort(ctx, o, c); err != nil {
-				return fmt.Errorf("fill %s: %w", name, err)
-			}
 			t[name] = c
 		}
 		return use(d, t)
 	})
 }
 
-// fillPort sets every key that redis-benchmark reads.
-func fillPort(ctx context.Context, o *options, c *redis.Client) (err error) {
+// fillPort waits for a server of a deployment, and sets every key that redis-benchmark reads.
+func fillPort(ctx context.Context, o *options, d *deployment, addr string) error {
 	const page = 1000
+	err := d.await(ctx, func(context.Context) error { return probe(addr) })
+	c := redis.NewClient(&redis.Options{Addr: addr, ReadTimeout: callTimeout})
+	defer func() { _ = c.Close() }() // no calls are in progress
 	value := strings.Repeat("x", o.value)
 	for from := 0; from < o.keys && err == nil; from += page {
 		var pairs []any
