@@ -103,6 +103,9 @@ type Config struct {
 	// letters, digits, '-', '_' and '.'. Replicas of a shard are placed in different zones if there
 	// are enough. Default: unknown.
 	Zone string
+	// RedisBuckets are the buckets that this node serves to Redis clients, besides those with the default names.
+	// A new bucket with such a name gets one slot, through whichever node it is created; see kv.BucketOptions.
+	RedisBuckets []string
 	// LogStore is the storage engine of the Raft log: "wal" (default) or "boltdb".
 	LogStore string
 	// JournalBytes is the size of the log, of all shards together, at which the node takes

@@ -131,6 +131,9 @@ func (c *Catalogue) BeforeHeal() *sharding.Map { return c.published.Load().Befor
 // Zones returns the nodes' zones. The map is immutable: a change replaces it.
 func (c *Catalogue) Zones() sharding.Zones { return c.published.Load().Zones }
 
+// RedisBuckets returns the buckets that the nodes have assigned to Redis databases. The map is immutable.
+func (c *Catalogue) RedisBuckets() catalogue.RedisBuckets { return c.published.Load().Redis }
+
 // Health returns the view of the nodes' health.
 func (c *Catalogue) Health() health.View { return c.published.Load().Health }
 

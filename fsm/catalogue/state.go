@@ -35,6 +35,7 @@ const (
 	tagBeforeHeal byte = 23
 	tagBinding    byte = 24
 	tagSwitch     byte = 25
+	tagRedis      byte = 26
 )
 
 // metaKey returns the disk key of a row of the catalogue.
@@ -54,6 +55,7 @@ func walkRows(from pebble.Reader, tag byte, visit func(name string, value []byte
 type State struct {
 	Map     *sharding.Map // nil until the cluster is founded
 	Zones   sharding.Zones
+	Redis   RedisBuckets
 	Health  health.View
 	Users   *Users
 	Version int // the cluster's format version
@@ -90,6 +92,9 @@ func Load(from pebble.Reader) (s State, err error) {
 		return State{}, err
 	}
 	if s.Zones, err = readZones(from); err != nil {
+		return State{}, err
+	}
+	if s.Redis, err = readRedisBuckets(from); err != nil {
 		return State{}, err
 	}
 	if s.Health, err = readHealth(from); err != nil {
@@ -148,6 +153,8 @@ func (s *State) Apply(b *pebble.Batch, index uint64, kind codec.Kind, body *code
 		return s.raiseVersion(b, body)
 	case codec.KindNodeZone:
 		return s.nodeZone(b, body)
+	case codec.KindRedisBuckets:
+		return s.redisBuckets(b, body)
 	case codec.KindHealth:
 		return s.changeHealth(b, body)
 	case codec.KindGathered:
@@ -196,7 +203,7 @@ func (s *State) foundCluster(b *pebble.Batch, body *codec.Decoder) (Result, erro
 	return Result{}, s.setMap(b, m)
 }
 
-// setMap stores the next map, and removes the zones and health of nodes that are no longer in it.
+// setMap stores the next map, and removes the zones, Redis buckets and health of nodes that are no longer in it.
 func (s *State) setMap(b *pebble.Batch, m *sharding.Map) error {
 	s.Map = m
 	for id := range s.Zones {
@@ -211,7 +218,7 @@ func (s *State) setMap(b *pebble.Batch, m *sharding.Map) error {
 			return err
 		}
 	}
-	if err := s.expireBeforeHeal(b); err != nil {
+	if err := errors.Join(s.expireBeforeHeal(b), s.forgetRedisBuckets(b)); err != nil {
 		return err
 	}
 	return b.Set(metaKey(tagMap, ""), m.Append(nil), nil)

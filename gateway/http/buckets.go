@@ -25,6 +25,8 @@ type Buckets struct {
 type Bucket struct {
 	Name     string `json:"name"`
 	HashTags bool   `json:"hash_tags" doc:"Whether keys with the same text in braces can be changed together."`
+	OneSlot  bool   `json:"one_slot,omitempty" doc:"Whether all keys share one slot, so that any of them can be changed together; missing if they don't."`
+	Spread   bool   `json:"spread,omitempty" doc:"Whether the bucket was explicitly created without one slot; missing if it was not."`
 	Ordered  bool   `json:"ordered,omitempty" doc:"Whether the bucket has an index of its keys in byte order; missing if it has none."`
 	Indexing int    `json:"indexing,omitempty" doc:"The number of shards that are still building the index; missing if it is complete."`
 
@@ -90,7 +92,7 @@ func showBucket(c *request) error {
 	if err != nil {
 		return err
 	}
-	b := Bucket{Name: c.bucket, HashTags: info.HashTags, Ordered: info.Ordered, Indexing: info.Indexing}
+	b := Bucket{Name: c.bucket, HashTags: info.HashTags, OneSlot: info.OneSlot, Spread: info.Spread, Ordered: info.Ordered, Indexing: info.Indexing}
 	if !c.flag("sizes") {
 		return c.ok(b)
 	}
@@ -107,14 +109,14 @@ func showBucket(c *request) error {
 // createBucket creates a bucket. It succeeds if the bucket exists with the requested options, unless the
 // request has If-None-Match.
 func createBucket(c *request) error {
-	tags, ordered := c.flag("hash_tags"), c.flag("ordered")
+	o := kv.BucketOptions{HashTags: c.flag("hash_tags"), OneSlot: c.flag("one_slot"), Spread: c.flag("spread"), Ordered: c.flag("ordered")}
 	ctx, cancel := c.context()
 	defer cancel()
 	store, err := c.buckets()
 	if err != nil {
 		return err
 	}
-	err = store.CreateBucketWith(ctx, c.bucket, kv.BucketOptions{HashTags: tags, Ordered: ordered})
+	err = store.CreateBucketWith(ctx, c.bucket, o)
 	if !errors.Is(err, kv.ErrExists) {
 		return c.empty(http.StatusCreated, err)
 	}
@@ -125,9 +127,11 @@ func createBucket(c *request) error {
 	switch {
 	case err != nil:
 		return err
-	case has.HashTags != tags:
+	case o.OneSlot && !has.OneSlot, o.Spread && has.OneSlot:
+		return newProblem(http.StatusConflict, "exists", "the bucket exists with one_slot=%v; 'manykv bucket set' changes that", has.OneSlot)
+	case has.HashTags != (o.HashTags || o.Spread) && !has.OneSlot: // the same request may have created it, with one slot by default
 		return newProblem(http.StatusConflict, "exists", "the bucket exists with hash_tags=%v, which cannot change", has.HashTags)
-	case has.Ordered != ordered && c.query.Get("ordered") != "": // a client that does not ask works with both
+	case has.Ordered != o.Ordered && c.query.Get("ordered") != "": // a client that does not ask works with both
 		return newProblem(http.StatusConflict, "exists", "the bucket exists with ordered=%v; PATCH changes that", has.Ordered)
 	}
 	c.action = "" // nothing has changed, and programs do this whenever they start

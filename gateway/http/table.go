@@ -69,12 +69,15 @@ var (
 		says: "A unique text, such as a UUID. For an hour, repetitions of the request are applied once and get the first response."}
 	named = &parameter{name: keyParameter, kind: reflect.String,
 		says: `The key, if there is none in the path. Many programs remove the keys "." and ".." from paths, and the empty key can only be changed with it.`}
-	prefix     = &parameter{name: "prefix", kind: reflect.String, says: "Only keys that begin with this."}
-	fromKey    = &parameter{name: "from", kind: reflect.String, says: "Only this key and larger ones, compared as bytes. The bucket must be ordered."}
-	toKey      = &parameter{name: "to", kind: reflect.String, says: "Only keys smaller than this one, unless it is empty. The bucket must be ordered."}
-	withOrder  = &parameter{name: "ordered", kind: reflect.Bool, says: "Keep an index of the keys in byte order, for ranges and fast searches by prefix."}
-	withSizes  = &parameter{name: "sizes", kind: reflect.Bool, says: "Also return keys, bytes and quota."}
-	hashTags   = &parameter{name: "hash_tags", kind: reflect.Bool, says: "Allow atomic changes of keys with the same text in braces."}
+	prefix    = &parameter{name: "prefix", kind: reflect.String, says: "Only keys that begin with this."}
+	fromKey   = &parameter{name: "from", kind: reflect.String, says: "Only this key and larger ones, compared as bytes. The bucket must be ordered."}
+	toKey     = &parameter{name: "to", kind: reflect.String, says: "Only keys smaller than this one, unless it is empty. The bucket must be ordered."}
+	withOrder = &parameter{name: "ordered", kind: reflect.Bool, says: "Keep an index of the keys in byte order, for ranges and fast searches by prefix."}
+	withSizes = &parameter{name: "sizes", kind: reflect.Bool, says: "Also return keys, bytes and quota."}
+	hashTags  = &parameter{name: "hash_tags", kind: reflect.Bool, says: "Allow atomic changes of keys with the same text in braces."}
+	oneSlot   = &parameter{name: "one_slot", kind: reflect.Bool,
+		says: "Allow atomic changes of any keys. The bucket must fit on one node. This is the default for a name that the Redis port serves."}
+	spread     = &parameter{name: "spread", kind: reflect.Bool, says: "Spread a Redis database over all shards, with hash tags, instead of giving it one slot."}
 	unlessSame = &parameter{name: "If-None-Match", header: true, kind: reflect.String,
 		says: "Versions. If the key has one of them, the status is 304 and the value is not sent."}
 	ifSame = &parameter{name: "If-Match", header: true, kind: reflect.String,
@@ -215,7 +218,7 @@ var table = map[string]map[string]*operation{
 		},
 		http.MethodPut: {
 			id: "createBucket", summary: "Creates a bucket, unless it exists.", role: kv.RoleAdmin, action: "bucket create", run: createBucket,
-			params:  []*parameter{hashTags, withOrder, ifAbsent, idempotent},
+			params:  []*parameter{hashTags, oneSlot, spread, withOrder, ifAbsent, idempotent},
 			answers: []answer{{status: http.StatusCreated, says: "The bucket is created."}, {status: http.StatusNoContent, says: "The bucket existed already."}},
 		},
 		http.MethodPatch: {

@@ -125,6 +125,9 @@ const (
 	KindEndSwitch   Kind = 56 // changes the names in the catalogue
 )
 
+// KindRedisBuckets records the buckets that a node's Redis port serves; from version 20 on. Package fsm/catalogue defines its body.
+const KindRedisBuckets Kind = 57
+
 // String returns the name by which logs and dumps refer to the kind.
 func (k Kind) String() string {
 	if name, known := kindNames[k]; known {
@@ -190,4 +193,5 @@ var kindNames = map[Kind]string{
 	KindBeginSwitch:   "begin-switch",
 	KindFence:         "fence",
 	KindEndSwitch:     "end-switch",
+	KindRedisBuckets:  "redis-buckets",
 }

@@ -31,6 +31,7 @@ type Config struct {
 	AutoSplit     bool          // whether this node's setting allows automatic splits
 	HealAfter     time.Duration // the downtime after which a node is lost; 0 means never
 	KeepSlowNodes bool          // whether the slow policy is switched off
+	RedisBuckets  []string      // the names in this node's setting redis_databases
 
 	Dir            *datadir.Dir
 	AllowedVersion int  // newest format version to upgrade to

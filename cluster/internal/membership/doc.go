@@ -1,5 +1,5 @@
 // Package membership makes this node a member of a cluster: it finds or founds one, joins it,
-// reports the node's address and zone, and leaves.
+// reports the node's address, zone and Redis buckets, and leaves.
 //
 // It guarantees:
 //   - A node that has data or finds a cluster never founds another one. Nor does one that a cluster calls
@@ -21,7 +21,7 @@
 //	     └─ a node has one ── join: wait until its map has this node, or ask to be added
 //	Member.Greet    after a restart instead of Form: tells the others where this node is
 //	Member.Announce has the others accept this process, and tells them how far its journal is
-//	Member.Run      reports address and zone; has the address tried; asks to be added again after a removal
+//	Member.Run      reports address and settings; has the address tried; asks to be added again after a removal
 //	Member.Leave    has its replicas moved to others, and the node removed
 //
 // The functions run in their callers' goroutines and return when their context ends. Member.asking

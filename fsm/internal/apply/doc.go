@@ -29,7 +29,7 @@
 // A new command for data shards touches three files:
 //
 //  1. internal/codec/kind.go gets its kind and its name. The numbers up to lastDataKind are taken, so use one after
-//     KindEndSwitch, and add it to CheckKnown.
+//     KindRedisBuckets, and add it to CheckKnown.
 //  2. A file of this package gets the functions that encode and apply it. order.go is an example.
 //  3. state.go gets a case in State.Apply. If the command reads more than single pairs, ReadsRanges must say so.
 //
