@@ -131,7 +131,7 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 		reads: c.n.confirm.Stats(), store: c.n.store.Stats(), sizes: labelledSizes(c.n.controller.Sizes()),
 	}
 	g.bucketTraffic, g.userTraffic = c.n.traffic.sampler.Counters()
-	c.n.sizes.fill(g.status.Shards, c.n.store.ShardSizes)
+	c.n.sizes.fill(g.status.Shards, c.n.measureShards)
 	g.cacheReads = c.n.traffic.storage.TotalReads()
 	g.heldBack = c.n.traffic.storage.HeldBack()
 	for i := range statusMetrics {

@@ -15,9 +15,9 @@ func TestStatusesShareCostlySizes(t *testing.T) {
 		replica := coordinator.ShardStatus{Shard: 1, LastSlot: 99}
 		expect := func(when string, actual, want uint64) {
 			statuses := []coordinator.ShardStatus{replica}
-			sizes.fill(statuses, func([]sharding.Shard) ([]uint64, error) {
+			sizes.fill(statuses, func([]sharding.Shard) []replicaSize {
 				time.Sleep(time.Second)
-				return []uint64{actual}, nil
+				return []replicaSize{{bytes: actual}}
 			})
 			if got := statuses[0].Bytes; got != want {
 				t.Errorf("%s: got %d bytes, want %d", when, got, want)

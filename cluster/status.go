@@ -27,7 +27,7 @@ func (n *Node) Status() coordinator.NodeStatus {
 		Bytes: store.ValueBytes, Limit: store.ValueLimit, Pairs: store.ValuePairs, RecentHits: recent.hits, RecentMisses: recent.misses,
 		Shortfall: uint64(n.store.CacheReport().MissingBytes),
 	}
-	n.sizes.fill(s.Shards, n.store.ShardSizes)
+	n.sizes.fill(s.Shards, n.measureShards)
 	s.HeldBack = len(n.traffic.storage.HeldBack())
 	s.MemoryBytes, s.MemoryLimit = residentBytes(), uint64(n.cfg.Memory)
 	s.Goroutines = runtime.NumGoroutine()

@@ -35,7 +35,7 @@ func (m *Map) shardsAfterSplit() int {
 
 // DueSplits returns the shards that should be halved, apart from one that is splitting: first those that
 // are too large, the largest first, and then the widest ones until no shards are missing. sizes has the
-// bytes of each shard, as far as they are known. Hashed keys spread the load evenly, so load is no reason.
+// bytes of each shard that a split can divide, as far as they are known. Hashed keys spread the load evenly, so load is no reason.
 //
 // A shard appears once, even if its halves will be due, too. The splits never lead to more than
 // MaxShardsPerNode shards for each node, nor to more than ShardLimit. A shard with a single slot is never due.

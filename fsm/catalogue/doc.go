@@ -20,6 +20,7 @@
 //	nodes.go        nodes and moves
 //	split.go        splits
 //	zones.go        the nodes' zones
+//	redis.go        the buckets that the nodes serve to Redis clients
 //	health.go       the nodes' health
 //	version.go      the format version
 //	buckets.go      creating and deleting buckets; bucketnames.go has their names by id

@@ -13,20 +13,21 @@ async function list() {
 	const keys = []
 	let next = asked.get('cursor') ?? ''
 	const first = !next
+	showOptions()
 	do {
 		const page = await call('/keys?' + new URLSearchParams({ prefix, cursor: next, limit: pageKeys - keys.length }))
 		keys.push(...page.keys)
 		next = page.next
 		show(page.sorted ? keys : keys.sort(), first, next, page.sorted)
-		if (page.sorted) showOrder()
+		if (page.sorted) byId('ordered').hidden = false
 		await preview()
 	} while (next && keys.length < pageKeys)
 }
 
-async function showOrder() {
-	byId('ordered').hidden = false
-	const { indexing } = await call('').catch(() => ({})) // the keys are shown anyway
-	byId('indexing').hidden = !indexing
+async function showOptions() {
+	const options = await call('').catch(() => ({})) // the keys are shown anyway
+	byId('indexing').hidden = !options.indexing
+	byId('one-slot').hidden = !options.one_slot
 }
 
 // summary says which of the bucket's keys the page shows.

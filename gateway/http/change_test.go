@@ -53,6 +53,24 @@ func TestChange(t *testing.T) {
 	}
 }
 
+func TestBucketsWithOneSlot(t *testing.T) {
+	s := serve(t, apiOf(t))
+	for _, b := range []struct{ name, query, has, conflicting string }{
+		{"one-slot", "?one_slot=true", "one_slot", "?spread=true"},
+		{"redis-7", "", "one_slot", "?spread=true"},
+		{"redis-8", "?spread=true", "spread", "?one_slot=true"},
+	} {
+		path := "/v1/buckets/" + b.name
+		s.expect("PUT", path+b.query, "", 201, "")
+		s.expect("PUT", path+b.query, "", 204, "")
+		s.expect("PUT", path+"?hash_tags=true", "", 204, "")
+		s.expect("PUT", path+b.conflicting, "", 409, "the bucket exists with one_slot=")
+		s.expect("GET", path, "", 200, `{"name":"`+b.name+`","hash_tags":true,"`+b.has+`":true}`+"\n")
+		s.expect("DELETE", path, "", 204, "")
+	}
+	s.expect("PUT", "/v1/buckets/both?one_slot=true&spread=true", "", 400, "cannot both")
+}
+
 func TestBuckets(t *testing.T) {
 	s := serve(t, apiOf(t))
 	s.expect("GET", "/v1/buckets/made%2Fhere", "", 404, "no-such-bucket")

@@ -7,7 +7,8 @@ import (
 
 // Keys are scanned in the order of their hashes, and a cursor says at which hash to resume. Many clients store cursors
 // as floating-point numbers or signed integers, so no cursor exceeds 2^53-1: from markedCursor on, cursors have only
-// the top bits of a hash. A scan may therefore resume at a slightly smaller hash, and return a few keys twice.
+// the top bits of a hash. A scan may therefore resume at a slightly smaller hash, so a page leaves out the keys from there on.
+// The 26 bits that remain of a hash within its slot divide billions of keys into pages.
 //
 // Nodes of earlier versions use whole hashes as cursors. During an update, a client may switch between versions in the
 // middle of a scan, so a cursor never exceeds its hash, and all other numbers are whole hashes.

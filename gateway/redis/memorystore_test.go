@@ -46,6 +46,10 @@ func (m *memoryStore) OpenBucket(context.Context, string) (uint64, error) { retu
 
 func (m *memoryStore) CreateBucketWith(context.Context, string, kv.BucketOptions) error { return nil }
 
+func (m *memoryStore) BucketSize(context.Context, string) (kv.BucketSize, error) {
+	return kv.BucketSize{}, kv.ErrUnavailable
+}
+
 func (m *memoryStore) Positions(context.Context) ([]coordinator.WatchPart, error) { return nil, nil }
 
 // Follow reports the events that a test sends. Events without shards mean that the bucket was deleted.

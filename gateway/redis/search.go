@@ -57,7 +57,18 @@ func (c *conn) scanPage(bucket, from uint64, o values.ScanOptions) (found [][]by
 			return found, 0, err
 		}
 	}
-	return c.search(bucket, from, o.Pattern, o.Count)
+	found, next, err = c.search(bucket, from, o.Pattern, o.Count)
+	// The next page begins slightly before next. Within one slot, that would often repeat a key.
+	for resume := hashIn(bucket, cursorIn(bucket, next)); len(found) > 0; found = found[:len(found)-1] {
+		if hash := c.s.hashOfKey(bucket, found[len(found)-1]); hash < resume || hash >= next {
+			break
+		}
+	}
+	return found, next, err
+}
+
+func (s *Server) hashOfKey(bucket uint64, key []byte) uint64 {
+	return sharding.Hash(bucket, storedKey(key, s.cfg.Limits.KeyBytes))
 }
 
 // withType returns the keys whose values have a type.
@@ -116,12 +127,20 @@ func appendMatches(found [][]byte, size int, pattern []byte, keys []string) ([][
 }
 
 // lister returns the function that requests pages of a database. Each page has its own timeout, so listing a large
-// database may take longer than a command.
+// database may take longer than a command. A listing by hash skips the shards that a database with one slot does not use.
 func (s *Server) lister(bucket uint64) scan.ListFunc {
 	return func(ctx context.Context, cursor uint64, f coordinator.Filter) (coordinator.Page, error) {
 		ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 		defer cancel()
-		return s.cfg.Store.Search.ListFiltered(ctx, bucket, cursor, f)
+		if bucket&sharding.OneSlot == 0 || f.Order != coordinator.ByHash {
+			return s.cfg.Store.Search.ListFiltered(ctx, bucket, cursor, f)
+		}
+		slot := sharding.SlotOf(sharding.HashString(bucket, ""))
+		page, err := s.cfg.Store.Search.ListFiltered(ctx, bucket, max(cursor, sharding.FirstHash(slot)), f)
+		if sharding.SlotOf(page.Next) > slot {
+			page.Next = 0
+		}
+		return page, err
 	}
 }
 
@@ -164,20 +183,41 @@ func countKeys(c *conn, bucket uint64, _ [][]byte) error {
 	return nil
 }
 
+// slotHashes is the number of hashes in a slot.
+const slotHashes = 1 << 64 / sharding.Slots
+
 // randomKey returns a key from the first page after a random hash.
 func randomKey(c *conn, bucket uint64, _ [][]byte) error {
 	for _, cursor := range []uint64{rand.Uint64(), 0} {
-		found, _, err := c.search(bucket, cursor, nil, 1)
+		key, found, err := c.keyAfter(bucket, cursor)
 		if err != nil {
 			return err
 		}
-		if len(found) > 0 {
-			c.out.Bulk(found[rand.IntN(len(found))])
+		if found {
+			c.out.Bulk(key)
 			return nil
 		}
 	}
 	c.out.Null()
 	return nil
+}
+
+// keyAfter returns a random key from the first page after a hash. If that page has only the beginning of the key's slot,
+// it chooses again within the slot. Otherwise most keys of a large slot would hardly ever be chosen.
+func (c *conn) keyAfter(bucket, hash uint64) (key []byte, found bool, err error) {
+	keys, next, err := c.search(bucket, hash, nil, 1)
+	if err != nil || len(keys) == 0 {
+		return nil, false, err
+	}
+	key = keys[rand.IntN(len(keys))]
+	slot := sharding.SlotOf(c.s.hashOfKey(bucket, key))
+	if first := sharding.FirstHash(slot); hash <= first && next != 0 && sharding.SlotOf(next) == slot {
+		keys, _, err = c.search(bucket, first+rand.Uint64N(slotHashes), nil, 1)
+		if len(keys) > 0 {
+			key = keys[rand.IntN(len(keys))]
+		}
+	}
+	return key, true, err
 }
 
 // errUnindexed ends a search in the index: a shard is still building it, and would examine all its keys.

@@ -86,7 +86,7 @@ func (v *View) warnings() []console.Alert {
 	}
 	unmoved := func(n *Node) bool { return !v.hasOtherAddr(n) }
 	out = slices.Concat(out, v.storageFindings(unmoved), v.failingDiskWarnings(), v.replicaWarnings(), v.lagWarnings(),
-		v.replicaCountWarnings(), v.gossipWarnings(), v.conditionWarnings(), v.quotaWarnings(), v.loadWarnings(), v.diskNotes())
+		v.replicaCountWarnings(), v.gossipWarnings(), v.conditionWarnings(), v.quotaWarnings(), v.loadWarnings(), v.oneSlotWarnings(), v.diskNotes())
 	if v.largest != "" {
 		out = append(out, plain(v.largest)...)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/status/statustest"
 	"github.com/manykv/manykv/internal/terminal"
@@ -18,6 +19,9 @@ import (
 // fakeBuckets is a bucketSource that has only traffic.
 type fakeBuckets kv.Top
 
+func (fakeBuckets) Bucket(context.Context, string) (*client.Bucket, error) {
+	return nil, kv.ErrNoSuchStore
+}
 func (fakeBuckets) BucketSizes(context.Context) ([]kv.BucketSize, error) { return nil, nil }
 func (fakeBuckets) ListBuckets(context.Context) ([]string, error)        { return nil, nil }
 func (f fakeBuckets) Top(context.Context, string, int) (kv.Top, error)   { return kv.Top(f), nil }

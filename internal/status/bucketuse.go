@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/gateway/console"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
@@ -19,6 +20,7 @@ const (
 
 // bucketSource is what a View needs of a client.Client to describe the buckets that the user may read.
 type bucketSource interface {
+	Bucket(ctx context.Context, name string) (*client.Bucket, error)
 	BucketSizes(ctx context.Context) ([]kv.BucketSize, error)
 	ListBuckets(ctx context.Context) ([]string, error)
 	Top(ctx context.Context, bucket string, rows int) (kv.Top, error)
@@ -27,6 +29,7 @@ type bucketSource interface {
 // AddBuckets adds everything that names buckets, and therefore depends on the user's rights.
 func (v *View) AddBuckets(ctx context.Context, from bucketSource) {
 	v.NameBuckets(ctx, from.BucketSizes)
+	v.nameOutgrowing(ctx, from)
 	v.FindLoads(ctx, from.ListBuckets)
 	if !v.bucketsInUse() {
 		return

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/sharding"
@@ -14,7 +15,7 @@ import (
 type forecast struct {
 	m     *sharding.Map // the final map
 	moves int           // including those in progress
-	slots int           // the slots of all replicas that these moves copy
+	bytes uint64        // what these moves copy, by the view's distribution
 }
 
 // MovesLeft estimates how many replicas still have to move.
@@ -31,14 +32,14 @@ func (v *View) forecastFrom(start *sharding.Map) forecast {
 			zones[n.Node] = n.Zone
 		}
 	}
-	f, lost := forecast{m: &m}, v.health.In(health.Lost)
+	f, lost, data := forecast{m: &m}, v.health.In(health.Lost), v.distribution()
 	apply := func(moves []sharding.Move) bool {
 		for _, mv := range moves { // in place: Map.WithMoved is too slow for hundreds of moves
 			g := m.Group(mv.Shard)
 			g.Replicas = slices.DeleteFunc(append(slices.Clone(g.Replicas), mv.Adding), func(id sharding.NodeID) bool { return id == "" || id == mv.Removing })
 			g.Adding, g.Removing = "", ""
 			if mv.Shard != sharding.Meta && mv.Adding != "" {
-				f.slots += g.Range.Slots()
+				f.bytes += data.bytesIn(g.Range)
 			}
 		}
 		f.moves += len(moves)
@@ -107,31 +108,51 @@ func (v *View) DescribeGrowth(before *sharding.Map, id sharding.NodeID) string {
 	if splits := len(m.Groups) - len(before.Groups); splits > 0 {
 		text = terminal.Count(splits, "shard", "shards") + " will be split, and "
 	}
-	slots := 0
+	data, bytes := v.distribution(), uint64(0)
 	for i := range m.Groups {
 		if g := &m.Groups[i]; g.Holds(id) {
-			slots += g.Range.Slots()
+			bytes += data.bytesIn(g.Range)
 		}
 	}
-	switch slots {
+	switch bytes {
 	case 0:
 		return text + fmt.Sprintf("%s will get no data for now", id)
-	case sharding.Slots:
+	case data.total():
 		text += fmt.Sprintf("%s will get a copy of all data", id)
 	default:
-		text += fmt.Sprintf("%s will get replicas of about %.0f%% of the data", id, max(100*float64(slots)/sharding.Slots, 1))
+		text += fmt.Sprintf("%s will get replicas of about %.0f%% of the data", id, max(100*float64(bytes)/float64(data.total()), 1))
 	}
-	if bytes := uint64(slots) * v.bytesPerSlot(); bytes >= minAnnouncedBytes {
+	if bytes >= minAnnouncedBytes {
 		text += " (" + RoughSize(bytes) + ")"
 	}
 	return text
 }
 
-// bytesPerSlot returns the average size of a slot on disk. Hashed keys spread evenly.
-func (v *View) bytesPerSlot() uint64 {
+// distribution estimates the disk space of any slots: the largest ones are known, and all other keys spread evenly.
+type distribution struct {
+	perSlot uint64 // at least 1, so that shares of the data can be computed without sizes
+	largest map[sharding.Shard]coordinator.SlotSize
+	known   bool // some node has reported data
+}
+
+func (v *View) distribution() distribution {
 	var bytes, slots uint64
 	for shard, size := range v.sizes() {
 		bytes, slots = bytes+size, slots+uint64(v.m.Group(shard).Range.Slots())
 	}
-	return bytes / max(slots, 1)
+	perSlot, largest := bytes/max(slots, 1), v.largestSlots()
+	return distribution{perSlot: max(perSlot, 1), largest: largest, known: perSlot > 0 || len(largest) > 0}
 }
+
+func (d distribution) bytesIn(slots sharding.Range) uint64 {
+	bytes := uint64(slots.Slots()) * d.perSlot
+	for _, s := range d.largest {
+		if slots.Contains(s.Slot) {
+			bytes += s.Bytes
+		}
+	}
+	return bytes
+}
+
+// total returns the size of one copy of all data.
+func (d distribution) total() uint64 { return d.bytesIn(sharding.Range{Last: sharding.Slots - 1}) }

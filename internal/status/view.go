@@ -41,6 +41,8 @@ type View struct {
 	// NameBuckets sets these fields.
 	largest   string          // a sentence that names the largest buckets
 	overQuota []kv.BucketSize // the user's buckets that have reached their quotas
+
+	bucketNames map[uint64]string // by ID; set by AddBuckets for the buckets that outgrow a node
 }
 
 // Node is the state of a node.

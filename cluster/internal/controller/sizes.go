@@ -109,6 +109,9 @@ func (c *Controller) measureAll(ctx context.Context, maxAge time.Duration) (*mea
 	case slots == 0:
 		return nil, errNoSizes
 	default:
+		if last != nil {
+			keepUnreported(sizes, last.byID)
+		}
 		extrapolate(sizes, slices.Collect(maps.Values(ids)), slots)
 	}
 	if next.named, err = c.nameSizes(ids, next.byID); err != nil {
@@ -116,6 +119,15 @@ func (c *Controller) measureAll(ctx context.Context, maxAge time.Duration) (*mea
 	}
 	c.measured.Store(next)
 	return next, nil
+}
+
+// keepUnreported copies the earlier sizes of the buckets with one slot whose shards have not answered. They would look empty.
+func keepUnreported(sizes, earlier map[uint64]fsm.BucketSize) {
+	for id, s := range earlier {
+		if _, reported := sizes[id]; !reported && id&sharding.OneSlot != 0 {
+			sizes[id] = s
+		}
+	}
 }
 
 // extrapolate turns the sizes of buckets in some slots into estimates for all slots.

@@ -53,3 +53,13 @@ func FuzzSizes(f *testing.F) {
 		}
 	})
 }
+
+func TestBucketWithOneSlotKeepsItsSizeWhileItsShardIsDown(t *testing.T) {
+	t.Parallel()
+	const down, up = 2 | sharding.HashTags | sharding.OneSlot, 3 | sharding.HashTags | sharding.OneSlot
+	sizes := map[uint64]fsm.BucketSize{up: {Keys: 1}}
+	keepUnreported(sizes, map[uint64]fsm.BucketSize{1: {Keys: 10}, down: {Keys: 20}, up: {Keys: 30}})
+	if want := (map[uint64]fsm.BucketSize{down: {Keys: 20}, up: {Keys: 1}}); !maps.Equal(sizes, want) {
+		t.Errorf("got %+v, want %+v", sizes, want)
+	}
+}
