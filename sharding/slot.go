@@ -28,6 +28,9 @@ const HashTags = 1 << 63
 // changed together, but the bucket cannot outgrow one shard.
 const OneSlot = 1 << 61
 
+// topBits has these two bits, and those that mark the ids that are not of users' buckets.
+const topBits = 15 << 60
+
 // Spread is set, besides HashTags, in the id of a bucket whose creator has chosen against OneSlot. It only records that
 // choice for copies of the bucket. Clients that don't know the bit take it for a part of the number, and hash correctly.
 const Spread = 1 << 52
@@ -55,7 +58,7 @@ func HashString(bucket uint64, key string) uint64 {
 
 // TagOf returns the text that determines a key's slot: its hash tag, or else the whole key.
 func TagOf(bucket uint64, key string) string {
-	if bucket&OneSlot != 0 {
+	if bucket&topBits == HashTags|OneSlot {
 		return ""
 	}
 	if bucket&HashTags != 0 {

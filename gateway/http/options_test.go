@@ -112,7 +112,7 @@ func TestParametersInTheBody(t *testing.T) {
 	}
 	s.expect("GET", b, "", 200, `{"name":"`+name+`","hash_tags":true}`+"\n")
 	for _, c := range []struct{ method, path, body, says string }{
-		{"PUT", "", `{"replicas":5}`, `unknown field \"replicas\" in the body, want hash_tags, one_slot, ordered, spread`},
+		{"PUT", "", `{"replicas":5}`, `unknown field \"replicas\" in the body, want hash_tags, one_slot, spread, ordered`},
 		{"PUT", "", `{"ordered":1}`, "want true or false"},
 		{"PUT", "?ordered=true", `{"ordered":false}`, "false in the body, but"},
 		{"PUT", "", `ordered=true`, "must be empty, or a JSON object"},
