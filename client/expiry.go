@@ -50,9 +50,10 @@ func (b *Bucket) Items(ctx context.Context, keys []string) ([]*kv.Item, error) {
 // Change. A field that would have no effect, such as a Version without Check, is kv.ErrInvalid.
 //
 // All keys must share a slot. In a bucket with hash tags (kv.BucketOptions), keys with the same text
-// in braces do, such as "{user7}:name" and "{user7}:mail". Several changes may have up to 256 KiB in
-// total; a single one may have a value of the maximum size. The stored values that they check, delete
-// or give a TTL may have kv.MaxTouchedBytes in total; otherwise the error is kv.ErrTooLarge.
+// in braces do, such as "{user7}:name" and "{user7}:mail". There may be kv.MaxChanges changes, with
+// 32 MiB of keys and values (kv.Limits.BatchBytes). The stored values that they check, delete
+// or give a TTL may have kv.MaxTouchedBytes in total; otherwise the error is kv.ErrTooLarge. A key may
+// occur several times: all checks come first, and then the changes are made in order.
 //
 // The result is the new version of the keys that were set or, if all changes delete, the number of
 // deleted pairs. It is 0 if an unchecked value of about 256 KiB or more had to be sent again after a

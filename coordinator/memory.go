@@ -26,7 +26,7 @@ func (c *Coordinator) reserveCopies(ctx context.Context, w *writeCall) (bytes in
 		bytes += int64(len(w.Pairs[i].Value))
 	}
 	for i := range w.Changes {
-		bytes += int64(len(w.Changes[i].Value))
+		bytes += int64(len(w.Changes[i].Key) + len(w.Changes[i].Value))
 	}
 	switch {
 	case bytes < minReservedBytes:

@@ -95,7 +95,14 @@ func (s *Reader) serveGet(ctx context.Context, r *wire.BatchRequest) ([]byte, er
 func (c *Coordinator) serveWrite(ctx context.Context, r *wire.BatchRequest) []byte {
 	w := &writeCall{BatchRequest: *r, size: r.Size(), source: fromClient}
 
-	err := errors.Join(c.cfg.Limits.CheckKeys(r.Keys), c.cfg.Limits.CheckPairs(r.Pairs), c.cfg.Limits.CheckChanges(r.Changes))
+	limits := c.cfg.Limits
+	if r.Op == wire.OpChange {
+		limits.BatchKeys = kv.MaxChanges
+	}
+	err := errors.Join(limits.CheckKeys(r.Keys), limits.CheckPairs(r.Pairs), limits.CheckChanges(r.Changes))
+	if err == nil && r.Op == wire.OpChange && needsPieces(r.Changes, r.EntryBytes) {
+		err = checkOneSlot(r.Bucket, r.Changes) // each lane would get the whole change
+	}
 	if err == nil && w.size > 0 {
 		w.known = make([]wire.State, w.size)
 		if r.Op.HasKeyResults() {

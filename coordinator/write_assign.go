@@ -133,6 +133,9 @@ func (p *part) divide(shards []sharding.Group, counts bool) ([]*part, error) {
 			if share == nil {
 				continue
 			}
+			if len(share) == len(c.bytes) { // the end of a change also stands for the keys of its pieces
+				positions[i] = c.positions
+			}
 			for _, skipped := range p.commands[max(begin, done[i]):n] {
 				placeholder, err := codec.Placeholder(skipped.bytes)
 				if err != nil {

@@ -20,11 +20,11 @@ type ChangeSet struct {
 // changeClass is what change sets must have in common to share a command. A shard refuses a command as
 // a whole, and should not refuse a set for a reason that cannot apply to it.
 type changeClass struct {
-	shard   sharding.Shard
-	checks  bool // may conflict
-	adds    bool // needs disk space
-	copies  bool // needs disk space for a while
-	waiting int  // tells sets apart while there is no map
+	shard  sharding.Shard
+	checks bool // may conflict
+	adds   bool // needs disk space
+	copies bool // needs disk space for a while
+	alone  int  // tells sets apart that have an Absence, or while there is no map
 }
 
 // sharedChange is a command for several change sets.
@@ -36,6 +36,7 @@ type sharedChange struct {
 
 // ChangeEach makes change sets that have no key in common, in any order, and sets the error of each as
 // Change would return it. The sets of a shard share commands, so kv.ErrConflict may be due to another set.
+// ErrExisted never is. A set that is too large for one command has a call of its own.
 func (g *GatewayWriter) ChangeEach(ctx context.Context, bucket uint64, sets []ChangeSet) {
 	if g.swapBatch(ctx, bucket, sets) {
 		return
@@ -50,8 +51,8 @@ func (g *GatewayWriter) ChangeEach(ctx context.Context, bucket uint64, sets []Ch
 		if set.Err != nil {
 			continue
 		}
-		class := changeClass{waiting: i}
-		if m != nil {
+		class := changeClass{alone: i + 1}
+		if m != nil && !hasAbsence(set.Changes) {
 			class = classOf(m.ShardOfKey(bucket, set.Changes[0].Key), set.Changes)
 		}
 		c := open[class]
@@ -101,8 +102,8 @@ func (g *GatewayWriter) changeTogether(ctx context.Context, bucket uint64, sets 
 		set.Err = nil
 		changes = append(changes, set.Changes...)
 	}
-	_, err := g.next().do(ctx, wire.BatchRequest{Op: wire.OpChange, Bucket: bucket, Changes: changes})
-	failed, ok := errors.AsType[*kv.BatchError](err) // do has no other errors
+	_, err := g.doChange(ctx, bucket, changes)
+	failed, ok := errors.AsType[*kv.BatchError](err) // doChange has no other errors on a node
 	if !ok {
 		return nil
 	}

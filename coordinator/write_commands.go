@@ -67,7 +67,7 @@ func (k *packer) pack() {
 			k.gather(n, len(w.Keys[i])+binary.MaxVarintLen64)
 		case w.Op == wire.OpSwapMany:
 			if !k.largeChange(i) {
-				k.gather(n, len(w.Changes[i].Key)+len(w.Changes[i].Value)+changeOverhead)
+				k.gather(n, len(w.Changes[i].Key)+len(w.Changes[i].Value)+codec.ChangeOverhead)
 			}
 		case w.Op == wire.OpEach:
 			k.changeAlone(n)
@@ -161,10 +161,17 @@ func removals(keys []string) []kv.Change {
 	return changes
 }
 
-// change makes the single command of an atomic change, or the pieces of its only value. All its
-// keys belong to this part.
+// change makes the commands of an atomic change. All its keys belong to this part, and become visible with the last one.
 func (k *packer) change() {
 	w := k.call
+	if needsPieces(w.Changes, k.limits.EntryBytes) {
+		commands := codec.CutChange(k.origin(), w.Bucket, w.Changes, k.limits.EntryBytes, sharding.HashString)
+		for _, piece := range commands[:len(commands)-1] {
+			k.add(piece, nil)
+		}
+		k.add(commands[len(commands)-1], k.part.positions)
+		return
+	}
 	if w.size == 1 && k.largeChange(0) {
 		return
 	}
@@ -178,7 +185,7 @@ func (k *packer) changeAlone(n int) {
 	if k.largeChange(i) {
 		return
 	}
-	k.gather(n, len(c.Key)+len(c.Value)+changeOverhead)
+	k.gather(n, len(c.Key)+len(c.Value)+codec.ChangeOverhead)
 	k.changes = append(k.changes, *c)
 }
 

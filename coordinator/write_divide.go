@@ -49,7 +49,7 @@ func (w *writeCall) checkResultsAhead(m *sharding.Map, limits kv.Limits) error {
 		return nil
 	}
 	// Two consecutive commands hold more than fits into one, so a small call cannot have too many.
-	packed := len(w.request) + w.size*(changeOverhead+2*binary.MaxVarintLen32)
+	packed := len(w.request) + w.size*(codec.ChangeOverhead+2*binary.MaxVarintLen32)
 	if packed <= (codec.MaxCallResults/2-1)*(w.EntryBytes-kv.CommandOverhead) {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 	"reflect"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -69,6 +70,9 @@ func FuzzApply(f *testing.F) {
 		codec.AppendChange(nil, by(1, 1, 0), 1, []kv.Change{
 			{Key: "a", Check: true, Do: kv.ChangeTTL, TTL: time.Second}, {Key: "a", Do: kv.ChangeSet, TTL: kv.KeepTTL}, {Key: "b", Do: kv.ChangeDelete},
 		}),
+		cutChange(1, 1, 1, setTo("a", strings.Repeat("v", 1500)))[0],
+		cutChange(1, 1, 1, setTo("a", strings.Repeat("v", 1500)))[1],
+		codec.WithVerdict(cutChange(1, 1, 1, kv.Change{Key: "a", Check: true, Absence: 7, Do: kv.ChangeSet})[0], 1),
 		addMany(by(1, 1, 0), 2, -1),
 		codec.AppendSwapMany(nil, by(1, 1, 0), 1, []kv.Change{{Key: "a", Check: true, Do: kv.ChangeSet, TTL: time.Second}}, []int{0, 0}),
 		codec.AppendSweep(nil, 3),
@@ -106,6 +110,7 @@ func FuzzApply(f *testing.F) {
 		f.Add(seed, set, uint64(0))
 		f.Add(catalogue.AppendInit(nil, m), seed, uint64(5))
 		f.Add(piece(by(1, 1, 0), 0, "ab"), seed, apply.SessionTTL)
+		f.Add(cutChange(1, 1, 1, setTo("a", strings.Repeat("v", 1500)))[0], seed, uint64(5))
 	}
 	f.Fuzz(func(t *testing.T, one, two []byte, time uint64) {
 		if newer(one) || newer(two) {

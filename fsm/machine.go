@@ -192,7 +192,7 @@ func (m *machine) fillAndCommit(st state, entries []Entry, results []Result) (n 
 		if e.Index <= m.rec.Index {
 			continue // after a restart, the log repeats entries that the store still has
 		}
-		if m.rec.Index != before && b.full(len(e.Command)) {
+		if m.rec.Index != before && b.full(max(len(e.Command), apply.JoinedBytes(e.Command))) {
 			break
 		}
 		m.rec.Index = e.Index

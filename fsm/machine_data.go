@@ -10,6 +10,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/shardmem"
+	"github.com/manykv/manykv/fsm/internal/timestamp"
 )
 
 // Data is the state machine of one data shard: its pairs, its clients' sessions, and the ids of the
@@ -25,9 +26,12 @@ type Data struct {
 	replacing atomic.Bool  // set while the rows may be ahead of the state
 	ingesting sync.RWMutex // held while Pebble's rows are not a state of the shard: see iterate
 
-	events   events.Log
-	removals removals
-	activity expiryActivity
+	events     events.Log
+	eventLoans atomic.Int64   // see watch_loans.go
+	watched    timestamp.Last // when a watch last began
+	removals   removals
+	absences   absences
+	activity   expiryActivity
 
 	indexes    map[uint64]*index // the index of each ordered bucket; buffer.pebbleMu guards it
 	indexWork  indexWork         // buffer.pebbleMu guards it
@@ -82,6 +86,7 @@ func (d *Data) publishLoaded(rec layout.Record, stored *apply.Stored, empty bool
 	d.activity.restart(d.state.Due())
 	d.events.Restart(d.rec.Index, d.rec.Time)
 	d.removals.restart(d.rec.Index)
+	d.absences.restart()
 	d.replacing.Store(false)
 	d.resetKeyFilters(empty)
 	d.memory.EndReplace()
@@ -104,7 +109,11 @@ func (d *Data) newBatch(entries []Entry) (*rowBatch, error) {
 	d.batch.commands.Rows = &d.batch
 	d.batch.maxCopied = d.store.cfg.maxCopiedBytes
 	if !slices.ContainsFunc(entries, apply.ReadsRanges) {
-		d.batch.Batch = d.store.db.NewBatch()
+		if size := apply.JoinedBytes(entries[0].Command); size > 0 { // a batch that grows by doubling would hold four times as much
+			d.batch.Batch = d.store.db.NewBatchWithSize(size)
+		} else {
+			d.batch.Batch = d.store.db.NewBatch()
+		}
 		return &d.batch, nil
 	}
 	if err := d.drain(); err != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/layout"
+	"github.com/manykv/manykv/fsm/internal/salvage"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -73,6 +74,11 @@ func (r lostRows) NoteRemoved(at []byte) {
 	i, bit := removedBit(at)
 	r.removed[i] |= bit
 	r.leftOut[sharding.SlotOf(layout.HashOf(at))]++
+}
+
+func (r lostRows) Pieces(prefix []byte, visit func(piece []byte) error) error {
+	rows := pebble.KeyRange{Start: prefix, End: layout.Successor(prefix)}
+	return r.from.own.Scan(context.Background(), rows, func(row salvage.Row) error { return visit(row.Value) })
 }
 
 // removedBit returns the place of a pair in Replay.removed.

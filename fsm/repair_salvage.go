@@ -25,7 +25,8 @@ import (
 //
 //	record           the last snapshot stands in for it. The shard's time is unknown, so pairs with a TTL are left out.
 //	keyspace         nothing is salvaged, unless newer pairs show that the shard has its own keyspace
-//	sessions, pieces all are left out
+//	sessions, pieces all are left out. If the log completes a large change, the keys in its unreadable pieces keep their
+//	                 earlier values: this is the only exception to the rule above.
 //	expiries         they are derived from the pairs
 //	orders           the catalogue sends them again
 //	indexes, marks   they are never copied

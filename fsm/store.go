@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -46,13 +47,14 @@ type Store struct {
 	slowAt  timestamp.Last // the first report of the latest slow operations of fs
 
 	// Reading.
-	filters   filterUse
-	permits   *permits.Limiter
-	readStats readStats
-	reads     openreads.Tracker
-	views     viewSet
-	backlog   backlog
-	hashing   chan struct{} // holds one token while a scan for Hash runs
+	filters    filterUse
+	permits    *permits.Limiter
+	readStats  readStats
+	reads      openreads.Tracker
+	views      viewSet
+	backlog    backlog
+	eventLoans atomic.Int64  // see watch_loans.go
+	hashing    chan struct{} // holds one token while a scan for Hash runs
 
 	// Writing.
 	buffers   bufferLimits

@@ -55,9 +55,11 @@ func (s *Store) eventShare() int {
 func (d *Data) addEvents(b *rowBatch) {
 	share := d.store.eventShare()
 	if !d.store.backlog.active() {
+		omit := func(r *rowtable.Write) bool { return len(r.Value) > share/largeEvents }
+		d.borrowForEvents(b, omit)
 		batch := d.events.Begin(d.rec.Index)
-		defer batch.Commit(share)
-		b.addTo(batch, func(r *rowtable.Write) bool { return len(r.Value) > share/largeEvents })
+		defer batch.Commit(d.eventBytes())
+		b.addTo(batch, omit)
 		return
 	}
 	// Only values that are in Pebble after the batch can be pinned.
@@ -74,10 +76,11 @@ func (d *Data) addEvents(b *rowBatch) {
 	if omitted > 0 {
 		d.pinValues(omitted)
 	}
+	d.borrowForEvents(b, omit)
 	before, _ := d.events.Usage()
 	func() {
 		batch := d.events.Begin(d.rec.Index)
-		defer batch.CommitAll(share)
+		defer batch.CommitAll(d.eventBytes())
 		b.addTo(batch, omit)
 	}()
 	if size, _ := d.events.Usage(); size/events.ChunkBytes != before/events.ChunkBytes {
@@ -166,6 +169,7 @@ func (d *Data) Watch(watch *Watch, wake func(now bool)) (*Watcher, error) {
 	if d.events.Contradicts(watch.After, watch.Time) {
 		return nil, fmt.Errorf("shard %d: %w", d.shard, ErrEventsGone)
 	}
+	d.watched.Set()
 	w := &Watcher{watch: *watch, data: d}
 	w.subscription = d.events.Subscribe(events.Request{Bucket: id, Prefix: watch.Prefix, After: watch.After, Visit: w.add, Wake: wake})
 	if w.subscription == nil {

@@ -112,6 +112,7 @@ func (s *Store) trimBacklog() {
 		var anyArchived bool
 		for _, d := range all {
 			size, oldest := d.events.Usage()
+			size -= min(size, int(d.eventLoans.Load()))
 			total += size
 			if size <= share {
 				continue

@@ -39,6 +39,9 @@ type Change struct {
 	Type Type // the type of Value
 	// Deadline is the Unix time in ms from which a gateway has computed TTL, or 0. It does not affect the expiry.
 	Deadline int64
+	// Absence, with Check and Version 0, also requires that the key has not existed since the read that returned this
+	// number. Only a node's gateways have such a read; other programs leave it 0.
+	Absence uint64
 }
 
 const (

@@ -24,6 +24,10 @@ const (
 	// Redis script may read.
 	MaxTouchedBytes = 128 << 20
 
+	// MaxChanges is the maximum number of changes in an atomic change, whatever Limits.BatchKeys is. A shard applies them
+	// in one step, and its other writes wait meanwhile.
+	MaxChanges = 250_000
+
 	// CommandOverhead is an upper bound for what a command with one pair needs besides its key and
 	// value: version, kind, origin, bucket, numbers and the two lengths.
 	CommandOverhead = 96
@@ -38,7 +42,7 @@ const (
 type Limits struct {
 	KeyBytes    int // maximum size of a key; default 4 KiB
 	ValueBytes  int // maximum size of a value; default and maximum 8 MiB
-	BatchKeys   int // maximum number of keys in a batch; default 10,000
+	BatchKeys   int // maximum number of keys in a batch, except an atomic change; default 10,000
 	BatchBytes  int // maximum total size of a batch's keys and values; default 32 MiB
 	AnswerBytes int // maximum total size of the values that GetMany returns; default 64 MiB
 	EntryBytes  int // larger writes and values are split into several log entries; default and maximum 256 KiB

@@ -91,7 +91,7 @@ func DecodeBatchRequest(b []byte) (*BatchRequest, error) {
 // decodeCommand reads pairs that expire, an increment or changes from a command.
 func (r *BatchRequest) decodeCommand(d *codec.Decoder) {
 	w, err := codec.DecodeWrite(d.Bytes())
-	if err == nil && (!r.Op.Carries(&w) || w.OfPiece() || w.Bucket != r.Bucket || w.Count > maxItems) {
+	if err == nil && (!r.Op.Carries(&w) || w.OfPiece() || w.Piece != nil || w.Bucket != r.Bucket || w.Count > maxItems) {
 		err = fmt.Errorf("%w: a command of kind %d on bucket %d with %d keys", codec.ErrMalformed, w.Kind, w.Bucket, w.Count)
 	}
 	for err == nil {

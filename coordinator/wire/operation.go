@@ -1,6 +1,15 @@
 package wire
 
-import "github.com/manykv/manykv/internal/codec"
+import (
+	"fmt"
+
+	"github.com/manykv/manykv/internal/codec"
+	"github.com/manykv/manykv/kv"
+)
+
+// ErrChangeInPieces refuses an atomic change that needs several commands while older nodes may take part.
+var ErrChangeInPieces = fmt.Errorf("%w: an atomic change may have only %d KiB until all nodes are newer than %s and the cluster has format version %d",
+	kv.ErrTooLarge, kv.MaxCommandBytes>>10, codec.OldestRelease, codec.NewestVersion)
 
 // Op is the operation of a request on its keys.
 type Op uint8
@@ -63,6 +72,8 @@ func (op Op) Carries(w *codec.Write) bool {
 		return (op == OpSetFor || op == OpEach) && !w.Swaps || op == OpChange || op == OpSwapMany && w.Swaps
 	case codec.KindChange:
 		return op == OpChange || op == OpRemove || op == OpEach
+	case codec.KindChangePiece, codec.KindChangeEnd:
+		return op == OpChange
 	case codec.KindCancel:
 		return !op.Reads()
 	default:

@@ -15,7 +15,7 @@ import (
 
 // A Request contains all parts of a batch for one node:
 //
-//	version u8 · epoch u64 · op u8 · flags u8 (1 AnyReplica · 2 KnowsSplits · 4 Positions · 8 Nearby) · bucket u64 · parts
+//	version u8 · epoch u64 · op u8 · flags u8 (1 AnyReplica · 2 KnowsSplits · 4 Positions · 8 Nearby · 16 Absences) · bucket u64 · parts
 //	part of a read:  shard u32 · keys
 //	part of a list:  shard u32 · cursor u64 · max varint
 //	part of a write: shard u32 · commands (package kv)
@@ -32,11 +32,14 @@ type Request struct {
 	KnowsSplits bool
 	// Positions asks for log positions in the answer to a read of keys.
 	Positions bool
-	Bucket    uint64 // a read's bucket; the commands of a write name their own
-	Parts     []Part
-	Trace     trace.SpanContext // span that sent the request; the zero value: not traced
-	Level     kv.Level          // a read's level, with MethodRead or MethodList; not in this encoding
-	Filter    Filter            // a list's filter, with MethodList; not in this encoding
+	// Absences asks the leader to track the keys of a read, and to answer with the absences of the missing ones instead
+	// of positions (kv.Change.Absence); from format version 20 on.
+	Absences bool
+	Bucket   uint64 // a read's bucket; the commands of a write name their own
+	Parts    []Part
+	Trace    trace.SpanContext // span that sent the request; the zero value: not traced
+	Level    kv.Level          // a read's level, with MethodRead or MethodList; not in this encoding
+	Filter   Filter            // a list's filter, with MethodList; not in this encoding
 }
 
 // Part is the share of a batch that belongs to one shard.
@@ -53,6 +56,7 @@ const (
 	knowsSplits = 2
 	positions   = 4
 	nearby      = 8
+	absences    = 16
 )
 
 // DecodeRequest reads a request. The commands of a write alias b, but the keys of a read don't.
@@ -96,8 +100,9 @@ func (rd *RequestDecoder) Decode(b []byte) (*Request, error) {
 	r.KnowsSplits = flags&knowsSplits != 0
 	r.Positions = flags&positions != 0
 	r.Nearby = flags&nearby != 0
+	r.Absences = flags&absences != 0
 	r.Bucket = d.U64()
-	if flags > anyReplica|knowsSplits|positions|nearby {
+	if flags > anyReplica|knowsSplits|positions|nearby|absences {
 		d.Fail("flags %x", flags)
 	}
 	if r.Op < OpGet || r.Op >= OpCount {
@@ -167,7 +172,8 @@ func decodeMax(d *codec.Decoder) int {
 func (r *Request) AppendHeader(dst []byte, n int) []byte {
 	dst = append(dst, Version)
 	dst = binary.BigEndian.AppendUint64(dst, r.Epoch)
-	flags := flagIf(r.AnyReplica, anyReplica) | flagIf(r.KnowsSplits, knowsSplits) | flagIf(r.Positions, positions) | flagIf(r.Nearby, nearby)
+	flags := flagIf(r.AnyReplica, anyReplica) | flagIf(r.KnowsSplits, knowsSplits) | flagIf(r.Positions, positions) |
+		flagIf(r.Nearby, nearby) | flagIf(r.Absences, absences)
 	dst = append(dst, byte(r.Op), flags)
 	dst = binary.BigEndian.AppendUint64(dst, r.Bucket)
 	return binary.AppendUvarint(dst, uint64(n))

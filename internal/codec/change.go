@@ -38,8 +38,9 @@ func decodeTTL(d *Decoder) (ttl time.Duration, remainder uint16) {
 
 // Flags in the first byte of a change.
 const (
-	checked  = 1 << 7 // the key's version is checked
-	setsHash = 1 << 6 // also a flag of a last-for command
+	checked   = 1 << 7 // the key's version is checked
+	setsHash  = 1 << 6 // also a flag of a last-for command
+	continues = 1 << 5 // only in a piece of a change: see appendMore
 )
 
 // typeFlag returns the flag for a value of a type.
@@ -91,6 +92,16 @@ func (w *Write) decodeChange() {
 	w.Version = 0
 	w.TTL, w.Remainder = 0, 0
 	w.Type = kv.TypeString
+	if w.Piece != nil {
+		w.Offset = 0
+		if first == byte(kv.ChangeSet)|continues {
+			w.Do, w.Offset = kv.ChangeSet, w.d.Uvarint()
+			if w.Offset == 0 || w.Offset > kv.MaxValueBytes {
+				w.d.Fail("a part at byte %d of a value, want 1 to %d", w.Offset, kv.MaxValueBytes)
+			}
+			return
+		}
+	}
 	if w.Do == kv.ChangeSet|setsHash {
 		w.Do, w.Type = kv.ChangeSet, kv.TypeHash
 	}

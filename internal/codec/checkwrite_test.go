@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 func TestOriginsAreChecked(t *testing.T) {
@@ -34,6 +35,9 @@ func TestOriginsAreChecked(t *testing.T) {
 			if c.o.Client == 0 && (kind == codec.KindPiece || kind == codec.KindLast || kind == codec.KindLastFor) {
 				want = "invalid: a piece of a value without a session"
 			}
+			if c.o.Client == 0 && (kind == codec.KindChangePiece || kind == codec.KindChangeEnd) {
+				want = "invalid: a piece of a change without a session"
+			}
 			_, err := codec.CheckWrite(kv.Limits{}.WithDefaults(), command)
 			if (err == nil) != (want == "") || err != nil && (!errors.Is(err, kv.ErrInvalid) || err.Error() != want) {
 				t.Errorf("%s, kind %d: %v, want %q", c.name, kind, err, want)
@@ -44,7 +48,11 @@ func TestOriginsAreChecked(t *testing.T) {
 
 // everyKind returns a client's command of each kind for a pair.
 func everyKind(o codec.Origin, bucket uint64, p kv.Pair) map[codec.Kind][]byte {
+	pieces := codec.CutChange(o, bucket, []kv.Change{{Key: p.Key, Do: kv.ChangeSet, Value: make([]byte, 2*kv.MinPieceBytes)}}, 1, sharding.HashString)
 	return map[codec.Kind][]byte{
+		codec.KindChangePiece: pieces[0],
+		codec.KindChangeEnd:   pieces[1],
+
 		codec.KindSet:       codec.AppendSet(nil, o, bucket, []kv.Pair{p}),
 		codec.KindDelete:    codec.AppendDelete(nil, o, bucket, []string{p.Key}),
 		codec.KindIncrement: codec.AppendIncrement(nil, o, bucket, p.Key, 1),

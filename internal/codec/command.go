@@ -35,6 +35,7 @@ const CommandVersion = 2
 //	increment-for  origin · bucket u64 · ttl u64 · delta u64 · key string
 //	swap-many      origin · bucket u64 · count varint · count × (position varint · a checked set, see appendChange)
 //	increment-many origin · bucket u64 · ttl u64 · count varint · count × (position varint · delta varint · key string)
+//	change-piece, change-end   see changepiece.go
 //	origin     client u64 · seq u64 · acked u64 · entry u32
 //
 // where a string is a varint length and the bytes, integers are big endian, and a ttl is in ms of

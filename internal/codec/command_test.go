@@ -22,6 +22,15 @@ const originBytes = "0000000000000011 0000000000000022 0000000000000021 00000003
 // large is the pair whose bytes are in piece and last commands.
 var large = kv.Pair{Key: "é", Value: []byte{0, 0xff}}
 
+// cutChange returns a change with an absence, and a value that is in both of its commands.
+func cutChange(o codec.Origin) [][]byte {
+	changes := []kv.Change{
+		{Key: "a", Do: kv.ChangeSet, Value: bytes.Repeat([]byte("v"), 1026)},
+		{Key: "b", Check: true, Absence: 0x708, Do: kv.ChangeDelete},
+	}
+	return codec.CutChange(o, bucket, changes, 1, func(_ uint64, key string) uint64 { return uint64(key[0]) })
+}
+
 // commands are the golden bytes of every kind: what is in the log must be read
 // by all later versions.
 var commands = []struct {
@@ -112,6 +121,16 @@ var commands = []struct {
 		}),
 		codec.KindChange, `5 of 0: check 772 "a" set "b"="1" check 0 set ttl -1ns "c"="" delete "d" expire ttl 1s ""`,
 	},
+	{
+		"piece of a change", "02 3a " + originBytes + "0000000000000000 00000002 00000404 06  01  01 0000000000000000 0161 8008" + strings.Repeat("76", 1024),
+		cutChange(origin)[0], codec.KindChangePiece, `1 of 0: set "a"="` + strings.Repeat("v", 1024) + `"`,
+	},
+	{
+		"end of a change", "02 3b " + originBytes + "0000000000000445 00000002 00000404 06  0000000000000009  01 0000000000000062 0000000000000708" +
+			"  02  21 8008 0161 02 7676  82 0000000000000000 0162",
+		codec.WithVerdict(cutChange(codec.Origin{Client: 0x11, Seq: 0x22, Acked: 0x21, Entry: 2})[1], 9),
+		codec.KindChangeEnd, `2 of 0: set "a"="vv" check 0 delete "b"`,
+	},
 	{"cancel", "02 2a " + originBytes + "02 0161 00", codec.AppendCancel(nil, origin, bucket, []string{"a", ""}), codec.KindCancel, `2 of 0: "a" ""`},
 	{
 		"swap many", "02 32 " + originBytes + "01 01 81 0000000000000304 00000000000003e8 0161 0131",
@@ -175,10 +194,10 @@ func readWrite(w *codec.Write) (string, error) {
 			return strings.Join(items, " "), w.Err()
 		}
 		item := fmt.Sprintf("%q", key)
-		if w.Kind == codec.KindChange || w.Kind == codec.KindSwapMany {
+		if w.Kind.OfChange() || w.Kind == codec.KindSwapMany {
 			item = describeChange(w) + item
 		}
-		if w.Kind == codec.KindChange && w.Do != kv.ChangeSet {
+		if w.Kind.OfChange() && w.Do != kv.ChangeSet {
 			// no value follows
 		} else if w.Kind != codec.KindDelete && !w.Kind.Increments() && w.Kind != codec.KindCancel {
 			item += fmt.Sprintf("=%q", value)
@@ -234,8 +253,8 @@ func TestCommandsHaveGoldenBytes(t *testing.T) {
 			}
 		})
 	}
-	if len(kinds) != 17+19 {
-		t.Errorf("%d kinds have golden bytes, want all of 17 and 19", len(kinds))
+	if len(kinds) != 19+19 {
+		t.Errorf("%d kinds have golden bytes, want all of 19 and 19", len(kinds))
 	}
 }
 

@@ -136,6 +136,19 @@ func checkShares(t *testing.T, command []byte, keys int) {
 	}
 }
 
+// checkJoined joins a piece on its own. If that works, the result must be a valid change.
+func checkJoined(t *testing.T, piece []byte) {
+	j := codec.Joiner{SlotOf: func(uint64, []byte) uint16 { return 0 }}
+	if j.Add(piece) != nil {
+		return
+	}
+	if whole, err := j.Command(); err == nil {
+		if _, err := codec.CheckWrite(kv.Limits{}.WithDefaults(), whole); err != nil {
+			t.Fatalf("joined to %x: %v", whole, err)
+		}
+	}
+}
+
 // FuzzCommand feeds any bytes to what decodes the log and the wire: no panic, the same result
 // twice, a checked write decodes to its end, and what was decoded, encoded again, is no longer and
 // decodes to the same.
@@ -147,6 +160,7 @@ func FuzzCommand(f *testing.F) {
 	f.Add(golden(f, "02 02 "+originBytes+"8100 8000")) // varints longer than need be
 	f.Add(golden(f, "02 06 "+originBytes+"ffffffffffffffff 00 00"))
 	f.Add(golden(f, "02 0a "+originBytes+"00cd0000000005e8 01 0161 0131")) // a set with a deadline
+	f.Add(golden(f, "02 3b "+originBytes+"0000000000000000 00000001 00000003 02 0000000000000000 00 02 01 0000000000000000 0161 0131 21 01 0161 0132"))
 	f.Fuzz(func(t *testing.T, command []byte) {
 		limits := kv.Limits{KeyBytes: 64, ValueBytes: 1 << 10, BatchKeys: 100}.WithDefaults()
 		w, err := codec.CheckWrite(limits, slices.Clone(command))
@@ -176,6 +190,10 @@ func FuzzCommand(f *testing.F) {
 		}
 		if w.Kind.HasKeyResults() {
 			checkShares(t, command, w.Count)
+			return
+		}
+		if w.Piece != nil {
+			checkJoined(t, command)
 			return
 		}
 		again := again(&w, pairs, changes)

@@ -18,6 +18,11 @@ func Divide(command []byte, n int, owner func(bucket uint64, key []byte) int) (s
 		return nil, err
 	}
 	items, counts := make([][]byte, n), make([]int, n)
+	if w.Piece != nil { // all keys of the change are in one slot, or the shard refuses it
+		key, _, _ := w.Next()
+		items[owner(w.Bucket, key)] = command
+		return items, w.d.Err()
+	}
 	last := 0
 	for {
 		from := w.d.off
@@ -94,8 +99,11 @@ func SameCall(a, b []byte) bool {
 // are added.
 func CountsDeleted(command []byte) bool {
 	w, err := DecodeWrite(command)
-	if err != nil || w.Kind != KindChange && (w.Kind != KindSet || w.Count > 0) {
+	if err != nil || !w.Kind.OfChange() && (w.Kind != KindSet || w.Count > 0) {
 		return false
+	}
+	if w.Piece != nil {
+		return w.Piece.Whole.Kinds == 1<<kv.ChangeDelete
 	}
 	for _, _, ok := w.Next(); ok; _, _, ok = w.Next() {
 		if w.Do != kv.ChangeDelete {

@@ -128,6 +128,12 @@ const (
 // KindRedisBuckets records the buckets that a node's Redis port serves; from version 20 on. Package fsm/catalogue defines its body.
 const KindRedisBuckets Kind = 57
 
+// These commands carry an atomic change that is too large for KindChange, or has absences; from version 20 on.
+const (
+	KindChangePiece Kind = 58 // stores some of the changes until KindChangeEnd arrives
+	KindChangeEnd   Kind = 59 // has the last changes, and applies all as KindChange does
+)
+
 // String returns the name by which logs and dumps refer to the kind.
 func (k Kind) String() string {
 	if name, known := kindNames[k]; known {
@@ -194,4 +200,6 @@ var kindNames = map[Kind]string{
 	KindFence:         "fence",
 	KindEndSwitch:     "end-switch",
 	KindRedisBuckets:  "redis-buckets",
+	KindChangePiece:   "change-piece",
+	KindChangeEnd:     "change-end",
 }

@@ -33,7 +33,8 @@ import (
 //	17 batches of swaps and increments have a result for each key, which sessions store
 //	18 the number of replicas can change; gathering can end, and the catalogue keeps the map from before a heal
 //	19 buckets can be renamed and replaced; requests carry the generation of a bucket's name
-//	20 nodes migrate older data at their start; a bucket can have one slot; the catalogue has the nodes' Redis buckets
+//	20 nodes migrate older data at their start; a bucket can have one slot; the catalogue has the nodes' Redis buckets;
+//	   an atomic change can have pieces, and can require that missing keys have stayed so
 const (
 	FirstVersion  = 1
 	NewestVersion = 20
@@ -92,7 +93,7 @@ func CheckKnown(command []byte) error {
 	case version > CommandVersion:
 		return fmt.Errorf("%w (command format %d, this node reads up to %d)", ErrNewer, version, CommandVersion)
 	case KindSet <= kind && kind <= lastDataKind, KindInit <= kind && kind <= lastCatalogueKind,
-		KindCancel <= kind && kind <= KindRedisBuckets, kind == 0:
+		KindCancel <= kind && kind <= KindChangeEnd, kind == 0:
 		return nil
 	}
 	return fmt.Errorf("%w (unknown command kind %d)", ErrNewer, kind)

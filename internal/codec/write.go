@@ -18,7 +18,7 @@ type Write struct {
 	Delta   int64  // the amount that an increment adds
 	Version uint64 // the version that a swap, or a last command that swaps, expects
 	Swaps   bool   // set if a last command swaps
-	Offset  uint64 // where the bytes of a piece or last command start in the value
+	Offset  uint64 // where the bytes that Next returns start in their value, if that is in pieces
 	// TTL is the time to live of the pairs that a set, last or change command writes.
 	TTL       time.Duration
 	Remainder uint16 // of the deadline from which TTL was computed, or 0
@@ -28,8 +28,11 @@ type Write struct {
 	Type kv.Type // type of the value that a change or last command sets
 	// Position is where that key is in its call, if the command has a result for each key.
 	Position int
-	d        *Decoder
-	read     int
+	// Piece is set for a piece or the end of an atomic change.
+	Piece  *ChangePiece
+	d      *Decoder
+	read   int
+	keyEnd int // where the key that Next returned last ends in the command
 }
 
 // DecodeWrite decodes the start of a client's command, up to its first key.
@@ -81,6 +84,9 @@ func DecodeWrite(command []byte) (Write, error) {
 		w.Count = d.Count(3)
 	case KindChange, KindSwapMany:
 		w.Count = d.Count(minChangeBytes)
+	case KindChangePiece, KindChangeEnd:
+		w.Piece = decodeChangePiece(d, kind)
+		w.Count = d.Count(minChangeBytes)
 	case KindLastFor:
 		w.Offset = d.U64()
 		flags := d.U8()
@@ -99,7 +105,7 @@ func DecodeWrite(command []byte) (Write, error) {
 func (k Kind) OfClient() bool {
 	switch k {
 	case KindSet, KindDelete, KindIncrement, KindSwap, KindPiece, KindLast, KindSetFor, KindChange, KindLastFor,
-		KindCancel, KindIncrementFor, KindSwapMany, KindIncrementMany:
+		KindCancel, KindIncrementFor, KindSwapMany, KindIncrementMany, KindChangePiece, KindChangeEnd:
 		return true
 	default:
 		return false
@@ -121,12 +127,15 @@ func (w *Write) Completes() bool { return w.Kind == KindLast || w.Kind == KindLa
 // room for a while, though, which depends on the stored value.
 func AddsData(command []byte) bool {
 	kind := KindOf(command)
-	if kind != KindChange && kind != KindSet {
+	if !kind.OfChange() && kind != KindSet {
 		return kind != KindDelete && kind != KindCancel
 	}
 	w, err := DecodeWrite(command)
 	if kind == KindSet {
 		return w.Count > 0 // deletions send empty sets to the other shards of their lane: see Placeholder
+	}
+	if w.Piece != nil {
+		return w.Piece.Whole.Has(kv.ChangeSet)
 	}
 	for more := err == nil; more && w.Do != kv.ChangeSet; {
 		_, _, more = w.Next()
@@ -136,7 +145,7 @@ func AddsData(command []byte) bool {
 
 // valued reports whether the key is followed by a value.
 func (w *Write) valued() bool {
-	if w.Kind == KindChange {
+	if w.Kind.OfChange() {
 		return w.Do == kv.ChangeSet
 	}
 	return w.Kind != KindDelete && !w.Kind.Increments() && w.Kind != KindCancel
@@ -148,12 +157,13 @@ func (w *Write) Next() (key, value []byte, ok bool) {
 	if w.read == w.Count {
 		return nil, nil, false
 	}
-	if w.Kind == KindChange {
+	if w.Kind.OfChange() {
 		w.decodeChange()
 	} else if w.Kind.HasKeyResults() {
 		w.decodeOperands()
 	}
 	key = w.d.Bytes()
+	w.keyEnd = w.d.off
 	if w.valued() {
 		value = w.d.Bytes()
 	}
@@ -173,6 +183,8 @@ func (w *Write) checkOrigin() error {
 	switch {
 	case o.Client == 0 && w.OfPiece():
 		return fmt.Errorf("%w: a piece of a value without a session", kv.ErrInvalid)
+	case o.Client == 0 && w.Piece != nil:
+		return fmt.Errorf("%w: a piece of a change without a session", kv.ErrInvalid)
 	case o.Client != 0 && (o.Seq <= o.Acked || o.Seq-o.Acked > MaxOpenCalls):
 		return fmt.Errorf("%w: call %d of a session that has acknowledged %d, want %d to %d",
 			kv.ErrInvalid, o.Seq, o.Acked, o.Acked+1, o.Acked+MaxOpenCalls)
@@ -208,9 +220,9 @@ func CheckWrite(l kv.Limits, command []byte) (Write, error) {
 		if !ok {
 			break
 		}
-		if len(key) > l.KeyBytes || int(w.Offset)+len(value) > l.ValueBytes {
+		if len(key) > l.KeyBytes || int(check.Offset)+len(value) > l.ValueBytes {
 			return Write{}, fmt.Errorf("%w: key of %d bytes (at most %d), value of %d bytes (at most %d)",
-				kv.ErrTooLarge, len(key), l.KeyBytes, int(w.Offset)+len(value), l.ValueBytes)
+				kv.ErrTooLarge, len(key), l.KeyBytes, int(check.Offset)+len(value), l.ValueBytes)
 		}
 		total += len(key) + len(value)
 		if !utf8.Valid(key) {
@@ -222,6 +234,11 @@ func CheckWrite(l kv.Limits, command []byte) (Write, error) {
 	}
 	if total > l.BatchBytes {
 		return Write{}, fmt.Errorf("%w: a batch of %d bytes, at most %d are allowed", kv.ErrTooLarge, total, l.BatchBytes)
+	}
+	if w.Piece != nil {
+		if err := checkPiece(l, command); err != nil {
+			return Write{}, err
+		}
 	}
 	return w, nil
 }

@@ -128,6 +128,8 @@ func (line *LogLine) describe(w *codec.Write) {
 		line.Version = &w.Version
 	case codec.KindPiece:
 		line.Offset = &w.Offset
+	case codec.KindChangePiece, codec.KindChangeEnd:
+		line.Offset = &w.Piece.Offset
 	case codec.KindLast, codec.KindLastFor:
 		line.Offset = &w.Offset
 		if w.Swaps {
@@ -167,7 +169,7 @@ func (line *LogLine) addPairs(w *codec.Write, values bool) error {
 		if w.Kind == codec.KindIncrementMany {
 			p.Delta = new(w.Delta)
 		}
-		if w.Kind == codec.KindChange || w.Kind == codec.KindSwapMany {
+		if w.Kind.OfChange() || w.Kind == codec.KindSwapMany {
 			p.Do, p.TTL = changeNames[w.Do], ttlText(w.TTL)
 			if w.Swaps {
 				p.Version = new(w.Version)

@@ -115,7 +115,11 @@ func (p *page) await(ctx context.Context) bool {
 }
 
 func (p *page) get(ctx context.Context, rd *readPart, q *wire.Request) error {
-	err := p.read.Get(ctx, rd.number, func(_ int, pair fsm.Pair) error {
+	var absences []uint64
+	if q.Absences { // before the read, so that no later write goes unnoticed
+		absences = rd.r.Data().TrackAbsences(p.read.Bucket, rd.part.Keys)
+	}
+	err := p.read.Get(ctx, rd.number, func(i int, pair fsm.Pair) error {
 		if pair.End != 0 && pair.End <= rd.expiredBy(q.Level) {
 			if q.Level != kv.Stale {
 				return fsm.ErrOverdue
@@ -129,6 +133,8 @@ func (p *page) get(ctx context.Context, rd *readPart, q *wire.Request) error {
 			return err
 		}
 		switch {
+		case !pair.Found() && q.Absences:
+			p.MissingSince(absences[i])
 		case !pair.Found():
 			p.MissingSince(pair.Gone)
 		case q.Op == wire.OpItems && q.Positions: // only nodes ask for positions, and all of them know remainders if any is stored

@@ -14,13 +14,13 @@ import (
 )
 
 // A watcher resumes after the index of a log entry, so an answer ends between two entries. Nearly
-// all entries have at most 256 KiB of changes, or one large value. The exception is an entry that
-// changes the TTLs of many large values.
+// all entries have at most 256 KiB of changes, or one large value. The exceptions are a large atomic
+// change, and an entry that changes the TTLs of many large values.
 
 // maxEntryEventBytes is the maximum size of an entry's events that are sent together. If an entry has
 // more, the watcher learns that events are gone, and reads the pairs instead, as many at a time as
-// fit.
-const maxEntryEventBytes = 32 << 20
+// fit. It has room for the largest atomic change within the default limits.
+const maxEntryEventBytes = 32<<20 + kv.MaxChanges*eventOverhead
 
 // errEntryTooLarge means that the events of an entry take more than maxEntryEventBytes.
 var errEntryTooLarge = errors.New("the events of one log entry are too large")

@@ -137,7 +137,11 @@ func countCommand(c call, command []byte) {
 	}
 	c.access.BucketID = w.Bucket
 	for key, value, ok := w.Next(); ok; key, value, ok = w.Next() {
-		count(&c, key, int(w.Offset)+len(value))
+		if w.Piece != nil { // each piece of a change counts its own bytes
+			count(&c, key, len(value))
+		} else {
+			count(&c, key, int(w.Offset)+len(value))
+		}
 	}
 }
 

@@ -13,8 +13,8 @@ type Call struct {
 	Seq        uint64
 	Next       uint64 // number of the next entry, which is also how many were processed
 	Inherited  uint64 // how many of these the parent processed before the shard was split off
-	PieceBytes uint64 // bytes of an incomplete large value that are stored as pieces
-	hash       uint64 // hash of that value's key
+	PieceBytes uint64 // bytes of an incomplete large value or change that are stored as pieces
+	hash       uint64 // hash of that value's key, or of a key of that change
 	Answers    []Answer
 	keyResults []byte // for each entry that has results of single keys: its number varint · the results string
 }

@@ -14,7 +14,7 @@
 //	rows.go        what a command can do with the shard's rows
 //	write.go       a client's command: its checks, sets and deletions
 //	update.go      increments and swaps; updatemany.go has their batches
-//	change.go      several keys that change together
+//	change.go      several keys that change together; changepiece.go has large changes
 //	piece.go       large values
 //	expiry.go      where a TTL becomes an expiry; sweep.go and expire.go remove expired pairs
 //	session.go     applying each command only once; sessionrow.go and sessionspill.go store the sessions
@@ -29,7 +29,7 @@
 // A new command for data shards touches three files:
 //
 //  1. internal/codec/kind.go gets its kind and its name. The numbers up to lastDataKind are taken, so use one after
-//     KindRedisBuckets, and add it to CheckKnown.
+//     KindChangeEnd, and add it to CheckKnown.
 //  2. A file of this package gets the functions that encode and apply it. order.go is an example.
 //  3. state.go gets a case in State.Apply. If the command reads more than single pairs, ReadsRanges must say so.
 //

@@ -74,29 +74,29 @@ func (st *State) completeValue(b *Batch, e *Entry, w *codec.Write, c *Call, key,
 			return Result{}, err
 		}
 	}
-	value, err := st.takePieces(b, w.Origin.Client, c, make([]byte, 0, int(c.PieceBytes)+len(rest)))
-	if err != nil {
+	value := make([]byte, 0, int(c.PieceBytes)+len(rest))
+	if err := st.takePieces(b, w.Origin.Client, c, func(part []byte) { value = append(value, part...) }); err != nil {
 		return Result{}, err
 	}
 	return r, st.setFor(b, e, w, at, layout.Pair{Value: append(value, rest...), Type: w.Type, End: old.End, Remainder: old.Remainder})
 }
 
-// takePieces appends the stored pieces of a call's value and deletes their rows. It deletes them one
+// takePieces visits the stored pieces of a call and deletes their rows. It deletes them one
 // by one: after each new range tombstone, Pebble has to fragment all range tombstones of the
 // memtable again, and every large value ends this way.
-func (st *State) takePieces(b *Batch, client uint64, c *Call, dst []byte) ([]byte, error) {
+func (st *State) takePieces(b *Batch, client uint64, c *Call, visit func(part []byte)) error {
 	err := st.eachPiece(b, client, c, func(offset uint64, part []byte) error {
-		dst = append(dst, part...)
+		visit(part)
 		return b.delete(layout.NumberedKey(st.shard, layout.TagPiece, client, c.Seq, offset))
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	c.PieceBytes, c.hash = 0, 0
-	return dst, nil
+	return nil
 }
 
-// eachPiece visits the stored pieces of a call's value in order.
+// eachPiece visits the stored pieces of a call in order.
 func (st *State) eachPiece(b *Batch, client uint64, c *Call, visit func(offset uint64, part []byte) error) error {
 	for offset := uint64(0); offset < c.PieceBytes; {
 		part, err := b.Own(layout.NumberedKey(st.shard, layout.TagPiece, client, c.Seq, offset))

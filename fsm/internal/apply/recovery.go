@@ -3,6 +3,7 @@ package apply
 import (
 	"fmt"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -16,6 +17,8 @@ type Recovery interface {
 	MayBeLost(at []byte) (bool, error)
 	// NoteRemoved records that a pair is removed because its value is unknown. It counts as lost from then on.
 	NoteRemoved(at []byte)
+	// Pieces visits the readable rows with a prefix that the damaged state has, even if the sessions are lost.
+	Pieces(prefix []byte, visit func(piece []byte) error) error
 }
 
 // errLostInput is what a session remembers of a command that a recovery has left out.
@@ -55,6 +58,23 @@ func (st *State) isLost(b *Batch, at []byte) (bool, error) {
 	return st.Recovery.MayBeLost(at)
 }
 
+// leaveOut removes the pairs that a command may write while the sessions are lost. The end of a change does not name the keys of
+// its pieces. Those in the log remove their own, and earlier ones are in the damaged state.
+func (st *State) leaveOut(b *Batch, e *Entry, w *codec.Write) error {
+	if w.Kind == codec.KindChangeEnd && w.Piece.Offset > 0 {
+		err := st.Recovery.Pieces(layout.NumberedKey(st.shard, layout.TagPiece, w.Origin.Client, w.Origin.Seq), func(piece []byte) error {
+			if stored, err := codec.DecodeWrite(piece); err == nil && stored.Kind == codec.KindChangePiece {
+				return st.removeWritten(b, &Entry{Command: piece})
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return st.removeWritten(b, e)
+}
+
 // removeWritten removes the pairs that a command may write.
 func (st *State) removeWritten(b *Batch, e *Entry) error {
 	w, err := DecodeWrite(e.Command)
@@ -63,7 +83,7 @@ func (st *State) removeWritten(b *Batch, e *Entry) error {
 	}
 	for key, _, ok := w.Next(); ok; key, _, ok = w.Next() {
 		slot := sharding.SlotOf(sharding.Hash(w.Bucket, key))
-		if !st.rec.Slots().Contains(slot) || w.Kind == codec.KindChange && w.Do == kv.ChangeNothing {
+		if !st.rec.Slots().Contains(slot) || w.Kind.OfChange() && (w.Do == kv.ChangeNothing || w.Offset > 0) {
 			continue
 		}
 		at := st.pairKey(w.Bucket, key)

@@ -47,6 +47,7 @@ type Batch struct {
 
 	LaterBytes int  // estimated size of the rows that State.Finish will add
 	Split      bool // it gives slots to another shard
+	Joined     bool // it completes a change that was too large for one command
 
 	Expiries           int    // the number of expiries that clients write
 	FirstDue, LastDue  uint64 // the range of the times of its expiry rows; 0 if it has none

@@ -109,7 +109,7 @@ func DecodeSession(b []byte) (Session, error) {
 		if gap == 0 || gap > codec.MaxOpenCalls-ahead || s.Acked > s.Acked+ahead+gap {
 			d.Fail("call %d of %d is %d after the one before it, all are within %d of %d", i, len(s.Calls), gap, codec.MaxOpenCalls, s.Acked)
 		}
-		if c.Next == 0 || c.Next > 1<<32 || c.Inherited > c.Next || c.PieceBytes > kv.MaxValueBytes {
+		if c.Next == 0 || c.Next > 1<<32 || c.Inherited > c.Next || c.PieceBytes > codec.MaxPiecesBytes {
 			d.Fail("a call of %d entries with %d bytes aside", c.Next, c.PieceBytes)
 		}
 		ahead += gap

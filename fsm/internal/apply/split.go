@@ -65,26 +65,34 @@ func (st *State) split(b *Batch, e *Entry) (Result, error) {
 	return Result{Value: e.Index}, nil
 }
 
-// maxChildPieces limits the pieces that a split copies.
-const maxChildPieces = 16 << 20
+// maxChildPieces limits the pieces that a split copies. Calls with more than a value's size are large changes, and have a
+// limit of their own: otherwise a single abandoned one would prevent splits until its session expires.
+const maxChildPieces, maxChildChanges = 16 << 20, 64 << 20
 
 // childRefusal returns why the shard cannot split now, or nil.
 func (st *State) childRefusal(slots sharding.Range) error {
-	pieces := uint64(0)
+	var pieces, changes uint64
 	for _, s := range st.sessions.byClient {
 		for i := range s.Calls {
-			if s.Calls[i].hasPieceIn(slots) {
-				pieces += s.Calls[i].PieceBytes
+			switch c := &s.Calls[i]; {
+			case !c.hasPieceIn(slots):
+			case c.PieceBytes > kv.MaxValueBytes:
+				changes += c.PieceBytes
+			default:
+				pieces += c.PieceBytes
 			}
 		}
 	}
 	if pieces > maxChildPieces {
 		return fmt.Errorf("%w: unfinished values have %d bytes, a split copies at most %d", kv.ErrBusy, pieces, maxChildPieces)
 	}
+	if changes > maxChildChanges {
+		return fmt.Errorf("%w: unfinished changes have %d bytes, a split copies at most %d", kv.ErrBusy, changes, maxChildChanges)
+	}
 	return nil
 }
 
-// hasPieceIn reports whether the call has stored pieces of a value whose key is in some slots.
+// hasPieceIn reports whether the call has stored pieces of a value or a change in some slots.
 func (c *Call) hasPieceIn(slots sharding.Range) bool {
 	return c.PieceBytes > 0 && slots.Contains(sharding.SlotOf(c.hash))
 }
@@ -92,7 +100,7 @@ func (c *Call) hasPieceIn(slots sharding.Range) bool {
 // childRows adds the rows with which a shard begins that gets some of this shard's slots: the
 // record, at the position and time of the current entry; the keyspace, which both shards share; the
 // dropped, ordered and renamed buckets; the sessions, because the child must know which entries were processed; and the
-// pieces of unfinished values of its keys. The caller then reduces this shard's slots with own.
+// pieces of unfinished values and changes of its keys. The caller then reduces this shard's slots with own.
 func (st *State) childRows(b *Batch, child sharding.Shard, slots sharding.Range) error {
 	rec := layout.Record{Position: layout.Position{Index: st.rec.Index, Term: 1}, Time: st.rec.Time, Owns: true, Owned: slots}
 	if err := b.set(layout.Key(child, layout.TagRecord, ""), rec.Append(nil)); err != nil {

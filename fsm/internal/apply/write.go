@@ -38,7 +38,7 @@ func (st *State) write(b *Batch, e *Entry) (Result, error) {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}
 	if st.Recovery != nil && st.Recovery.SessionsLost() {
-		return Result{Err: errLostInput}, st.removeWritten(b, e)
+		return Result{Err: errLostInput}, st.leaveOut(b, e, &w)
 	}
 	refusal := st.check(&w)
 	if refusal != nil && errors.Is(refusal, ErrNotOwner) { // not recorded: the command will be sent again to the owner
@@ -114,6 +114,9 @@ func (st *State) perform(b *Batch, e *Entry, c *Call, refusal error) (Result, er
 	}
 	if w.Kind.HasKeyResults() && refusal == nil {
 		return st.updateMany(b, e, &w)
+	}
+	if w.Piece != nil {
+		return st.applyChangePiece(b, e, &w, c, refusal)
 	}
 	if st.Recovery != nil && refusal == nil {
 		if leftOut, err := st.leaveOutIfLost(b, e, c); leftOut || err != nil {

@@ -88,6 +88,21 @@ func newChunk(size int) chunk {
 	return chunk{data: spareChunks.Get().(*[ChunkBytes]byte)[:0]}
 }
 
+// Sizer finds the most memory that consecutive events add to a log. Its zero value is ready.
+type Sizer struct {
+	Bytes int
+	free  int // in the last chunk
+}
+
+// Add counts an event whose key and row have a size.
+func (s *Sizer) Add(size int) {
+	if size += HeadBytes; size > s.free {
+		s.free = max(size, ChunkBytes)
+		s.Bytes += s.free
+	}
+	s.free -= size
+}
+
 // drop forgets a chunk's events.
 func (c *chunk) drop() {
 	if !c.searched && cap(c.data) == ChunkBytes {
@@ -171,6 +186,12 @@ func (b Batch) Commit(maxBytes int) {
 	}
 	l.marks = l.marks[max(0, len(l.marks)-maxBytes/bytesPerMark-1):]
 	b.CommitAll(maxBytes)
+}
+
+// Trim drops the oldest events until at most maxBytes are left.
+func (l *Log) Trim(maxBytes int) {
+	l.mu.Lock()
+	Batch{l}.Commit(maxBytes)
 }
 
 // CommitAll is Commit for a caller that bounds the log with DropOldest. maxBytes only limits the
