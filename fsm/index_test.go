@@ -378,3 +378,18 @@ func TestBuildingBesideWrites(t *testing.T) {
 		install(t, s, 1, streamed(t, d))
 	}
 }
+
+func TestKnownKeysOfOneSlotUseAllPlaces(t *testing.T) {
+	const bucket, keys = 1 | sharding.HashTags | sharding.OneSlot, 10_000
+	known, remembered := new(knownKeys), 0
+	for range 2 {
+		for i := range uint64(keys) {
+			if known.note(bucket, sharding.HashString(bucket, fmt.Sprint(i)), i<<1, true) {
+				remembered++
+			}
+		}
+	}
+	if remembered < keys*98/100 {
+		t.Errorf("%d of %d keys are known at their second write, want nearly all", remembered, keys)
+	}
+}

@@ -24,6 +24,7 @@
 //	heal      0 u32     · 0 u64 · 23 u8                →  the sharding.Map from before a heal, since format version 18
 //	binding   0 u32     · 0 u64 · 24 u8 · id u64       →  see catalogue.Binding, since format version 19
 //	switch    0 u32     · 0 u64 · 25 u8                →  the pending catalogue.Switch, since format version 19
+//	redis     0 u32     · 0 u64 · 26 u8 · node         →  the names of its Redis buckets, since format version 20
 //	fence     shard u32 · 0 u64 · 4 u8 · bucket u64    →  see Fence, since format version 19
 //	order     shard u32 · 0 u64 · 6 u8 · bucket u64    →  see Order
 //	child     shard u32 · 0 u64 · 7 u8 · child u32     →  see AppendChild

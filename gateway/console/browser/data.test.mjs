@@ -233,6 +233,12 @@ test('keys are found by their beginning, a page at a time', async t => {
 	assert.doesNotMatch(page.url(), /cursor=\w/)
 })
 
+test('a bucket with one slot says so', async t => {
+	await fetch(cluster.url() + '/v1/buckets/one-slot?one_slot=true', { method: 'PUT' })
+	const page = await cluster.open(t, '/keys?bucket=one-slot')
+	await page.waitForSelector('#one-slot:not([hidden])')
+})
+
 test('an ordered bucket shows its keys in byte order', async t => {
 	await cluster.manykv('bucket', 'create', 'ordered', '--ordered')
 	const keys = [...Array.from({ length: 120 }, (_, i) => `k${1000 + i}`), 'k\uff21', 'k😀'] // JavaScript sorts the last two the other way
