@@ -51,11 +51,12 @@ func TestRedisClientsSeeFaults(t *testing.T) {
 		c.FailShard(b, "a")
 		wantReply(t, n, "MSET {a}1 1 b "+round, "TRYAGAIN")
 		wantReply(t, n, "GET a", "TRYAGAIN")
-		wantValue(t, b, "b", round)
+		c.Heal()
 		c.FillDisks()
 		wantReply(t, n, "SET b 0", "OOM")
 		c.Heal()
 		wantValue(t, b, "{a}1", "")
+		wantValue(t, b, "b", "") // the database has one slot, so MSET has failed as a whole
 	}
 }
 

@@ -102,7 +102,8 @@ func (v *View) nameOutgrowing(ctx context.Context, from bucketSource) {
 		}
 		_, id := b.ID()
 		v.bucketNames[id] = size.Name
-		if unnamed = slices.DeleteFunc(unnamed, func(o outgrowing) bool { return o.Bucket == id }); len(unnamed) == 0 {
+		unnamed = slices.DeleteFunc(unnamed, func(o outgrowing) bool { return o.Bucket == id })
+		if len(unnamed) == 0 {
 			break
 		}
 	}
