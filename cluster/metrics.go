@@ -105,7 +105,7 @@ func DescribeMetrics() (all []MetricInfo) {
 	}
 	o := &eventMetrics
 	add("histogram", o.parts, o.batches, o.commitBytes, o.commitSeconds)
-	add("counter", o.keys, o.bytes, o.slow, o.refusedTransactions, o.bulkDeletions)
+	add("counter", o.keys, o.bytes, o.slow, o.refusedTransactions)
 	for i := range statusMetrics {
 		kind := "counter"
 		if statusMetrics[i].kind == gauge {

@@ -11,7 +11,7 @@ import (
 // eventMetrics holds the metrics that are recorded as events happen. Each request is counted once, by
 // its worst outcome.
 var eventMetrics = struct {
-	parts, batches, keys, bytes, slow, commitBytes, commitSeconds, refusedTransactions, bulkDeletions family
+	parts, batches, keys, bytes, slow, commitBytes, commitSeconds, refusedTransactions family
 }{
 	parts: family{"manykv_request_duration_seconds", "Duration of requests that this node served. A write sends one to each node that leads some of its keys, and again for keys whose leader has changed. A read usually sends only one.",
 		[]string{"operation", "outcome"}},
@@ -25,9 +25,8 @@ var eventMetrics = struct {
 	commitSeconds: family{"manykv_log_commit_seconds", "Duration of writing and syncing a record of the log. Every write waits for it on a majority of the replicas.", nil},
 
 	// `manykv server` replaces these collectors with those of its Redis gateway.
-	refusedTransactions: family{"manykv_redis_refused_transactions_total", "Redis transactions refused because their keys are in several slots. Libraries often hide this error.", nil},
+	refusedTransactions: family{"manykv_redis_refused_transactions_total", "Redis commands and transactions refused because their keys are in several slots. Libraries often hide this error.", nil},
 	// Only `manykv server` counts these, in the same way.
-	bulkDeletions: family{"manykv_redis_bulk_deletions_total", "Redis pipelines with so many deletes that these got the weaker order.", nil},
 }
 
 // Buckets range from a read from memory to longer than an election and the retries after it.
@@ -56,8 +55,6 @@ func newMeter() (*meter, []prometheus.Collector) {
 	commitSeconds := eventMetrics.commitSeconds.histogram(secondsBuckets)
 	refusedTransactions := eventMetrics.refusedTransactions.counter()
 	refusedTransactions.WithLabelValues() // shows it as 0
-	bulkDeletions := eventMetrics.bulkDeletions.counter()
-	bulkDeletions.WithLabelValues() // shows it as 0
 	m := &meter{
 		slow: slow.WithLabelValues(), commitBytes: commitBytes.WithLabelValues(), commitSeconds: commitSeconds.WithLabelValues(),
 	}
@@ -76,7 +73,7 @@ func newMeter() (*meter, []prometheus.Collector) {
 		m.bytesIn[op] = bytes.WithLabelValues(op.String(), "in")
 		m.bytesOut[op] = bytes.WithLabelValues(op.String(), "out")
 	}
-	return m, []prometheus.Collector{parts, batches, keys, bytes, slow, commitBytes, commitSeconds, refusedTransactions, bulkDeletions}
+	return m, []prometheus.Collector{parts, batches, keys, bytes, slow, commitBytes, commitSeconds, refusedTransactions}
 }
 
 // requestMetrics cover the steps before a request is served: access control, admission, and the

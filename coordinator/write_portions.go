@@ -66,26 +66,27 @@ func (g *GatewayWriter) divide(ctx context.Context, key portionKey, whole portio
 	return parts
 }
 
-// writePortions writes the portions of a wave for one shard, in as few calls as the limits allow.
+// writePortions writes the portions of a wave for one shard. Each call of a set has a single command if it can, because
+// a portion that was divided between two would not be atomic.
 func (g *GatewayWriter) writePortions(ctx context.Context, key portionKey, portions []*portion) {
 	first := slices.MinFunc(portions, func(a, b *portion) int { return a.deadline.Compare(b.deadline) })
 	ctx, cancel := context.WithDeadline(ctx, first.deadline)
 	defer cancel()
 	var calls [][]*portion
 	size := func(i int) (keys, bytes int) { return len(portions[i].positions), portions[i].bytes() }
-	for from, to := range chunk.Slice(len(portions), g.maxKeys(key.op), g.c.cfg.Limits.BatchBytes, size) {
+	for from, to := range chunk.Slice(len(portions), g.maxKeys(key.op), commandRoom(g.c.cfg.Limits), size) {
 		calls = append(calls, portions[from:to])
 	}
 	wait.EachLimited(len(calls), maxConcurrent, func(i int) { g.write(ctx, key, calls[i]) })
 }
 
-// bytes returns the size of a portion's pairs.
+// bytes returns the size of a portion's pairs in a command.
 func (p *portion) bytes() (size int) {
 	if p.pairs == nil {
 		return 0
 	}
 	for _, i := range p.positions {
-		size += len(p.pairs[i].Key) + len(p.pairs[i].Value)
+		size += pairBytes(&p.pairs[i])
 	}
 	return size
 }

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"encoding/binary"
 	"slices"
 	"time"
 
@@ -57,6 +58,23 @@ type Increment struct {
 
 	Sum int64
 	Err error
+}
+
+// FitOneCommand reports whether a set of these pairs is atomic if they share a slot.
+func FitOneCommand(limits kv.Limits, pairs []kv.Pair) bool {
+	size := 0
+	for i := range pairs {
+		size += pairBytes(&pairs[i])
+	}
+	return len(pairs) <= limits.BatchKeys && size <= commandRoom(limits)
+}
+
+// pairBytes returns the size of a pair as packer.gather counts it.
+func pairBytes(p *kv.Pair) int { return len(p.Key) + len(p.Value) + 2*binary.MaxVarintLen32 }
+
+// commandRoom returns how many such bytes fit into a command.
+func commandRoom(limits kv.Limits) int {
+	return min(limits.EntryBytes-kv.CommandOverhead, limits.BatchBytes)
 }
 
 // SetManyFor is Sessions.SetManyFor.

@@ -77,7 +77,7 @@ func (n *Node) serveRedis(node *cluster.Node) error {
 	if err != nil {
 		return err
 	}
-	cfg := redis.Config{Multi: redis.MultiBatch, Timeout: n.c.timeout, Logger: n.c.members.Configs[n.index].Logger}
+	cfg := redis.Config{Timeout: n.c.timeout, Logger: n.c.members.Configs[n.index].Logger}
 	cfg.Disconnects = n.c.faults.BreaksConnection
 	server, err := gateways.OpenRedis(node, cfg, kv.Linearizable, l, n.redisAddr)
 	if err != nil {

@@ -92,7 +92,7 @@ func upCommand(t *cli) *cobra.Command {
 	f.IntVar(&o.HTTP, "http", 0, "TCP port for the first node's console, HTTP API, metrics and health endpoints; the other nodes use the next ports; 0 means not served")
 	f.IntVar(&o.Redis, "redis", 0, "TCP port for Redis clients on the first node, such as 6379; the other nodes use the next ports; 0 means not served")
 	f.Var(&config.Flag{Setting: "memory", To: &o.Memory}, "memory", "memory of all nodes together, such as 6GiB; 0 means the container's limit, or else a quarter of the machine")
-	f.StringVar(&o.RedisMulti, "redis-multi", "", "which Redis transactions (MULTI) may have keys in several slots: batch (default) those that only read, or only set, delete and expire keys; each all without WATCH; atomic none")
+	f.StringVar(&o.RedisMulti, "redis-multi", "", "what a spread Redis database does with keys in several slots: atomic (default) refuses what cannot be atomic; batch runs it as a batch")
 	f.BoolVar(&faults.on, "faults", false, "cause faults on a schedule, to test your program")
 	f.StringSliceVar(&faults.Kinds, "fault-kinds", nil, "the `kinds` of faults, such as kill,lost-answer; default: all")
 	f.Uint64Var(&faults.Seed, "fault-seed", 0, "the `number` that determines the schedule of faults; default: random")

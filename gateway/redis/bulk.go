@@ -1,15 +1,14 @@
 package redis
 
 import (
-	"errors"
+	"slices"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis/values"
-	"github.com/manykv/manykv/kv"
 )
 
 // bulk has units that share one read and one commit. The commit checks the versions that were read. After a conflict,
-// the units stay undone.
+// several units stay undone.
 type bulk struct {
 	units  []*unit
 	wanted []*values.Pair // the pairs to read: all whose first command depends on them
@@ -42,7 +41,7 @@ func newBulk(units []*unit) *bulk {
 					used++
 				}
 			}
-			if len(b.wanted) > wanted || len(u.ops) > 1 {
+			if len(b.wanted) > wanted || len(u.ops) > 1 && o.blind().Kind != values.SetsPairs {
 				b.detail = max(b.detail, o.needs())
 			}
 		}
@@ -76,7 +75,7 @@ func (s *step) prepare(b *bulk) (jobs []func()) {
 		case err != nil:
 			s.forgetReplies(u)
 			s.recordResult(u, err)
-		case changes != nil:
+		case !onlyChecks(changes):
 			changed, sets = append(changed, u), append(sets, coordinator.ChangeSet{Changes: changes})
 			for i := range changes {
 				bytes += len(changes[i].Value)
@@ -103,8 +102,11 @@ func (s *step) commit(units []*unit, sets []coordinator.ChangeSet) {
 		if err != nil {
 			s.forgetReplies(u)
 		}
-		if !errors.Is(err, kv.ErrConflict) || errors.Is(err, kv.ErrUnknown) {
+		switch {
+		case !isConflict(err):
 			s.recordResult(u, err)
+		case len(units) == 1 && !slices.ContainsFunc(u.uses, (*values.Pair).OnlyRead): // see errContended
+			s.recordResult(u, s.atomically(u))
 		}
 	}
 }

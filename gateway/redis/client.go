@@ -94,7 +94,7 @@ func clientInfo(c *conn, _ [][]byte) error {
 	for _, f := range []field{
 		{"id", c.id}, {"addr", c.raw.RemoteAddr()}, {"laddr", c.raw.LocalAddr()}, {"fd", 0}, {"name", c.client.name},
 		{"age", int(time.Since(c.began).Seconds())}, {"idle", 0}, {"flags", c.flags()}, {"db", c.db}, {"sub", len(c.subs[byChannel])}, {"psub", len(c.subs[byPattern])}, {"ssub", 0},
-		{"multi", multi}, {"watch", len(c.watch.keys)}, {"qbuf", unparsed}, {"qbuf-free", free},
+		{"multi", multi}, {"watch", len(c.watch)}, {"qbuf", unparsed}, {"qbuf-free", free},
 		{"argv-mem", 0}, {"multi-mem", 0}, {"rbs", cap(c.out.Buf)}, {"rbp", 0}, {"obl", len(c.out.Buf)}, {"oll", 0}, {"omem", 0},
 		{"tot-mem", capacity + cap(c.out.Buf)}, {"events", "r"}, {"cmd", "client|info"}, {"user", cmp.Or(c.client.user, defaultUser)}, {"redir", clientRedirect(c)},
 		{"resp", c.protocol()}, {"lib-name", c.client.library}, {"lib-ver", c.client.version},

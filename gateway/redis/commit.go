@@ -1,94 +1,125 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/sharding"
 )
 
-// confirm checks that the pairs of a view are still as they were read or expected, as a commit would do. This is
-// unnecessary if a single read returned all of them.
+// confirm checks that the pairs of a view are still as they were read, as a commit would do. This is unnecessary if a
+// single read returned all of them.
 func (s *Server) confirm(ctx context.Context, bucket uint64, v *values.View) error {
-	var known []*values.Pair
-	var keys []string
-	confirmed := v.Reads <= 1
-	for _, p := range v.Pairs {
-		if p.Loaded || p.Watched {
-			known, keys = append(known, p), append(keys, p.Key)
-			confirmed = confirmed && p.Loaded
-		}
-	}
-	if confirmed {
+	if v.Reads == 0 || v.Reads == 1 && len(v.Pairs) <= s.cfg.Limits.BatchKeys {
 		return nil
 	}
-	versions, err := s.cfg.Store.State.Versions(ctx, bucket, keys)
-	if err != nil {
-		return err
-	}
-	for i, p := range known {
-		switch {
-		case versions[i] == p.ReadVersion:
-		case p.Watched:
-			return values.ErrWatched
-		default:
-			err = kv.ErrConflict
+	var checks []kv.Change
+	for _, p := range v.Pairs {
+		if p.Loaded {
+			checks = append(checks, kv.Change{Key: p.Key, Version: p.ReadVersion})
 		}
+	}
+	return s.compareVersions(ctx, bucket, checks, kv.ErrConflict)
+}
+
+// compareVersions returns mismatch if a key no longer has the version of its check.
+func (s *Server) compareVersions(ctx context.Context, bucket uint64, checks []kv.Change, mismatch error) error {
+	keys := make([]string, len(checks))
+	for i := range checks {
+		keys[i] = checks[i].Key
+	}
+	versions, err := s.cfg.Store.State.Versions(ctx, bucket, keys)
+	if err == nil && !slices.EqualFunc(checks, versions, func(c kv.Change, version uint64) bool { return c.Version == version }) {
+		return mismatch
 	}
 	return err
 }
 
-// changesOf returns the changes to commit for n pairs, or nil if nothing changes.
+// changesOf returns what to commit for n pairs.
 func (s *Server) changesOf(n int, pairAt func(i int) *values.Pair) ([]kv.Change, error) {
 	all := make([]kv.Change, 0, n)
-	changed := false
 	for i := range n {
-		switch c := pairAt(i).Change(); {
-		case s.tooLong(c.Key) && c.Do == kv.ChangeSet:
-			return nil, s.checkKeys([]string{c.Key})
-		case s.tooLong(c.Key): // it is always missing
-		case c.Check || c.Do != kv.ChangeNothing:
-			all = append(all, c)
-			changed = changed || c.Do != kv.ChangeNothing
+		p, from := pairAt(i), len(all)
+		all = p.AppendChanges(all)
+		if !s.tooLong(p.Key) {
+			continue
 		}
-	}
-	if !changed {
-		return nil, nil
+		if len(all) > from && all[from].Do == kv.ChangeSet {
+			return nil, s.checkKeys([]string{p.Key})
+		}
+		all = all[:from] // it is always missing
 	}
 	return all, nil
+}
+
+// onlyChecks reports whether a commit would change nothing.
+func onlyChecks(changes []kv.Change) bool {
+	return !slices.ContainsFunc(changes, func(c kv.Change) bool { return c.Do != kv.ChangeNothing })
 }
 
 // errConflicts: other writers were always faster until the timeout.
 var errConflicts = resp.Error("TRYAGAIN other clients kept changing the same keys until the timeout; nothing was changed")
 
-// atomically runs commands on the pairs of keys, which must be distinct and in one slot, and commits their changes. If
-// another writer was faster, it runs them again. run returns false to commit nothing. After a failed commit, commands
-// that wait for the same keys take turns.
-func (s *Server) atomically(ctx context.Context, bucket uint64, keys, waitFor []string, run func(v *values.View) bool) error {
-	t := s.keyQueues.of(bucket, waitFor)
-	if s.keyQueues.contended(bucket, t.keys) && !t.take(ctx) {
-		return errConflicts
-	}
-	for {
+// isConflict reports whether a commit has certainly failed because another writer was faster.
+func isConflict(err error) bool {
+	return errors.Is(err, kv.ErrConflict) && !errors.Is(err, kv.ErrUnknown)
+}
+
+// update is work that reads and changes pairs of one slot.
+type update struct {
+	keys    []string     // distinct; the view begins with their pairs
+	reads   []string     // the keys that it probably reads, which share a slot; may be empty
+	watched []watchedKey // with these, it joins no queue, because they would have changed by its turn
+	// run runs the commands. It returns false to commit nothing.
+	run func(v *values.View) bool
+}
+
+// ownTries is how often an update tries to commit before it joins the queue of its slot. A single conflict is often chance.
+const ownTries = 2
+
+// atomically runs an update and commits its changes. If another writer was faster, it runs the update again.
+func (s *Server) atomically(ctx context.Context, bucket uint64, u *update) error {
+	for tries := 0; u.watched != nil || len(u.reads) == 0 || tries < ownTries && !s.queues.contended(bucket, u.reads); tries++ {
 		began := time.Now()
-		v := s.newView(ctx, bucket, keys)
-		commits := run(v)
-		err, changed := v.Err, false
-		if err == nil && commits {
-			changed, err = s.commit(ctx, bucket, v)
-		}
-		took := time.Since(began)
-		if !errors.Is(err, kv.ErrConflict) || errors.Is(err, kv.ErrUnknown) {
-			t.end(changed, took)
+		if _, err := s.attempt(ctx, bucket, u); !isConflict(err) {
 			return err
 		}
-		if !t.awaitRetry(ctx, took) {
+		if tries >= ownTries && !backOff(ctx, time.Since(began)) {
 			return errConflicts
 		}
+	}
+	return s.queues.await(ctx, bucket, u, func(group []*queuedUpdate) (bool, error) { return s.attemptTogether(bucket, group) })
+}
+
+// attempt runs and commits an update once.
+func (s *Server) attempt(ctx context.Context, bucket uint64, u *update) (changed bool, err error) {
+	v := s.newView(ctx, bucket, u.keys)
+	commits := u.run(v)
+	if err = v.Err; err == nil && commits {
+		changed, err = s.commit(ctx, bucket, v, u.watched)
+	}
+	if isConflict(err) {
+		u.noteReads(v)
+	}
+	return changed, err
+}
+
+// noteReads records which keys a run has read. Scripts need not name them.
+func (u *update) noteReads(v *values.View) {
+	var reads []string
+	for _, p := range v.Pairs {
+		if p.Loaded {
+			reads = append(reads, p.Key)
+		}
+	}
+	if reads != nil {
+		u.reads = reads
 	}
 }
 
@@ -109,30 +140,28 @@ func (s *Server) newView(ctx context.Context, bucket uint64, keys []string) *val
 	return v
 }
 
-// commit commits the changes of a view, unless the pairs that it read have changed.
-func (s *Server) commit(ctx context.Context, bucket uint64, v *values.View) (changed bool, err error) {
+// commit commits the changes of a view, unless the pairs that it read or the watched keys have changed.
+func (s *Server) commit(ctx context.Context, bucket uint64, v *values.View, watched []watchedKey) (changed bool, err error) {
 	changes, err := s.changesOf(len(v.Pairs), func(i int) *values.Pair { return v.Pairs[i] })
 	if err != nil {
 		return false, err
 	}
-	if changes == nil {
-		return false, s.confirm(ctx, bucket, v)
-	}
-	_, err = s.cfg.Store.Change.Change(ctx, bucket, changes)
-	return true, err
-}
-
-// sameSlot reports whether keys can be changed together.
-func sameSlot(bucket uint64, keys []string) bool {
-	for _, key := range keys[1:] {
-		if sharding.SlotOf(sharding.HashString(bucket, key)) != sharding.SlotOf(sharding.HashString(bucket, keys[0])) {
-			return false
+	own := len(changes)
+	for _, w := range watched {
+		if !s.tooLong(w.check.Key) {
+			changes = append(changes, w.check)
 		}
 	}
-	return true
-}
-
-// errSlots refuses a command whose keys are in several slots.
-func errSlots(command string) resp.Error {
-	return resp.Error("ERR the keys of '" + command + "' must share a slot: put the same {tag} in each, as in {user1}:name and {user1}:mail")
+	changed = !onlyChecks(changes)
+	if !changed && (len(changes) == own || isMissing(bucket)) {
+		return false, s.confirm(ctx, bucket, v)
+	}
+	switch _, err = s.cfg.Store.Change.Change(ctx, bucket, changes); {
+	case !isConflict(err) || len(changes) == own:
+		return changed, err
+	case errors.Is(err, coordinator.ErrExisted):
+		return false, errWatched
+	default:
+		return false, cmp.Or(s.compareVersions(ctx, bucket, changes[own:], errWatched), err)
+	}
 }

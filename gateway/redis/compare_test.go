@@ -23,9 +23,12 @@ func TestAnswersAsRedis(t *testing.T) {
 	t.Parallel()
 	testkit.SkipIfShort(t)
 	theirs := realredis.Start(t)
-	ours := serve(t, redis.Config{Store: node(t), Multi: redis.MultiEach}).Addr().String()
-	t.Run("one slot", func(t *testing.T) { compare(t, theirs, ours, "{t}") })
-	t.Run("any slots", func(t *testing.T) { compare(t, theirs, ours, "") })
+	spread := serve(t, redis.Config{Store: spreadNode(t), Batches: true}).Addr().String()
+	t.Run("one slot", func(t *testing.T) {
+		compare(t, theirs, serve(t, redis.Config{Store: node(t)}).Addr().String(), generator{oneSlot: true}, 1, 2, 3)
+	})
+	t.Run("one tag", func(t *testing.T) { compare(t, theirs, spread, generator{tag: "{t}", oneSlot: true}, 4) })
+	t.Run("any slots", func(t *testing.T) { compare(t, theirs, spread, generator{}, 5) })
 }
 
 // TestPipelinesAsRedis: long pipelines on many keys and tags, which the planner combines and reorders, get the same
@@ -33,32 +36,30 @@ func TestAnswersAsRedis(t *testing.T) {
 func TestPipelinesAsRedis(t *testing.T) {
 	t.Parallel()
 	testkit.SkipIfShort(t)
-	theirs, store := realredis.Start(t), node(t)
-	for seed, cfg := range []redis.Config{{}, {TagOrder: true}, {FullOrder: true}, {Limits: kv.Limits{BatchKeys: 50}}, {TagOrder: true}} {
-		cfg.Store, cfg.Multi = store, redis.MultiEach
+	theirs, oneSlot, spread := realredis.Start(t), node(t), spreadNode(t)
+	for seed, cfg := range []redis.Config{
+		{Store: oneSlot}, {Store: oneSlot}, {Store: oneSlot}, {Store: oneSlot, Limits: kv.Limits{BatchKeys: 50}},
+		{Store: spread, Batches: true}, {Store: spread, Batches: true, TagOrder: true}, {Store: spread, Batches: true, TagOrder: true},
+	} {
 		a, b := dial(t, theirs), dial(t, serve(t, cfg).Addr().String())
 		a.expect("flushall\r\n", "+OK")
-		dial(t, serve(t, redis.Config{Store: store}).Addr().String()).expect("flushall\r\n", "+OK")
-		g := &generator{Rand: rand.New(rand.NewPCG(uint64(seed)+*compareSeed, 1)), spread: 3 + 20*(seed%2), onlyKeys: true, scripts: cfg.TagOrder}
+		dial(t, serve(t, redis.Config{Store: cfg.Store}).Addr().String()).expect("flushall\r\n", "+OK")
+		g := &generator{Rand: rand.New(rand.NewPCG(uint64(seed)+*compareSeed, 1)), spread: 3 + 20*(seed%2), onlyKeys: true, scripts: seed%3 != 1, oneSlot: !cfg.Batches}
 		g.exchange(t, a, b, 8, func() int { return 300 })
 		g.exchangeEverything(t, a, b)
 	}
 }
 
-// compare sends random commands to both servers. All keys begin with a tag. Without one, it omits commands that need
-// all keys in one slot.
-func compare(t *testing.T, theirs, ours, tag string) {
-	seeds := []uint64{1, 2, 3}
+// compare sends random commands to both servers.
+func compare(t *testing.T, theirs, ours string, g generator, seeds ...uint64) {
 	if *compareSeed != 0 {
 		seeds = []uint64{*compareSeed}
-	}
-	if tag == "" {
-		seeds = seeds[:1] // only transactions differ
 	}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			a, b := dial(t, theirs), dial(t, ours)
-			g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), tag: tag}
+			g := g
+			g.Rand = rand.New(rand.NewPCG(seed, 0))
 			for _, w := range []*wire{a, b} {
 				w.expect("flushall\r\n", "+OK")
 			}
@@ -127,11 +128,12 @@ func same(want, got string, lag time.Duration) bool {
 
 type generator struct {
 	*rand.Rand
-	tag   string // prefix of all keys
-	multi bool   // a transaction is open
-	ends  int
-	queue [][]string // the commands that must follow
-	lag   time.Duration
+	tag     string // prefix of all keys
+	oneSlot bool   // all keys can be changed together
+	multi   bool   // a transaction is open
+	ends    int
+	queue   [][]string // the commands that must follow
+	lag     time.Duration
 
 	spread   int  // how many variants of each key, and how many tags, there are; 0: only the prefix
 	onlyKeys bool // few commands that end a pipeline
@@ -217,19 +219,16 @@ func (g *generator) command() []string {
 	c := g.pickCommand()
 	for g.multi && slices.Contains([]string{"select", "keys"}, c[0]) || // not allowed after MULTI
 		g.onlyKeys && slices.Contains([]string{"select", "keys", "ping", "echo", "client", "nosuch", "unwatch", "discard"}, c[0]) ||
-		g.tag == "" && slices.Contains([]string{"rename", "renamenx", "copy", "msetnx", "watch"}, c[0]) {
+		!g.oneSlot && slices.Contains([]string{"rename", "renamenx", "copy", "msetnx", "watch"}, c[0]) {
 		c = g.pickCommand()
 	}
 	name := c[0]
-	switch name {
-	case "watch": // we treat a missing key that was set and deleted as unchanged
-		g.queue = append(g.queue, c)
-		return []string{"setnx", c[1], ""}
-	case "select": // our transactions cannot watch keys of another database
+	if name == "select" { // our transactions cannot watch keys of another database
 		g.queue = append(g.queue, c)
 		return []string{"unwatch"}
 	}
-	if g.scripts && !g.multi && len(c) > 1 && g.IntN(2) == 0 && !slices.Contains(notInScripts, name) && !slices.Contains([]string{"mget", "mset", "del", "exists", "lcs"}, name) {
+	if g.scripts && len(c) > 1 && g.IntN(2) == 0 && !slices.Contains(notInScripts, name) &&
+		(g.oneSlot || !slices.Contains([]string{"mget", "mset", "del", "exists", "lcs"}, name)) {
 		named := c[1]
 		if tag, _, tagged := strings.Cut(named, "}"); tagged && g.IntN(8) == 0 {
 			named = tag + "}other"
@@ -279,6 +278,9 @@ func (g *generator) pickCommand() []string {
 
 // pattern returns a pattern that matches at most one key, because the order of several is arbitrary.
 func (g *generator) pattern() string {
+	if g.tag == "" {
+		return g.pick("[a]", "no*", `\a`, "*a", "[d-d]*", "")
+	}
 	return g.pick("{t}[a]", "no*", "{t}[^b-z]", `{t}\a`, "{t}[a", "*a", "?t?b", `{t}[\c]`, "{t}[]a]", "{t}[^]x", "[{]t}*d", "{t}[d-d]*", `{t}a\`, "{t}**b", "{t}[c-", `\{t}a*`, "{t}\xff?", "")
 }
 

@@ -29,9 +29,11 @@ type Config struct {
 	assigned  map[int]bool     // databases whose bucket is a default
 	numbers   map[string][]int // databases by bucket
 	sorted    []int            // all database numbers
-	// Multi says which transactions EXEC accepts if their keys are in several slots.
-	Multi Multi
-	// CountRefusal is called for each transaction that is refused because of its slots; may be nil.
+	// Batches lets commands and transactions on a spread bucket span slots, although they are then not atomic.
+	Batches bool
+	// TagOrder keeps the order of a connection's writes to a spread bucket only within each tag, which saves rounds.
+	TagOrder bool
+	// CountRefusal is called for each command or transaction that is refused because of its slots; may be nil.
 	CountRefusal func()
 	// CountKey is called for each key that a client has read or written; may be nil.
 	CountKey func(user, bucket, key string, write bool, valueBytes int)
@@ -40,12 +42,6 @@ type Config struct {
 	// Disconnects reports whether a client loses its connection instead of getting the error of a write with an
 	// unknown outcome. It is for injected faults; nil: no client does.
 	Disconnects func(err error) bool
-	// FullOrder makes all commands of a connection take effect in order, at the cost of more rounds.
-	FullOrder bool
-	// TagOrder orders a script in a pipeline by its writes: like a delete if it deletes, and otherwise like a plain write.
-	TagOrder bool
-	// CountWeakOrder is called for each pipeline with so many deletes that they get the weaker order; may be nil.
-	CountWeakOrder func()
 	// Authenticate returns the access of the user with a name and a secret, or kv.ErrAccessDenied if either is wrong.
 	// nil: there are no users, and every client has full access.
 	Authenticate func(ctx context.Context, user, secret string) (Access, error)
@@ -95,16 +91,6 @@ type Config struct {
 	// Logger receives the server's messages; nil: nothing is logged.
 	Logger *slog.Logger
 }
-
-// Multi says which transactions with keys in several slots are executed. Only the part of each tag is atomic.
-type Multi uint8
-
-// The values of Multi.
-const (
-	MultiBatch  Multi = iota // those that only read, or only set, delete and expire keys
-	MultiAtomic              // none
-	MultiEach                // all without WATCH
-)
 
 // Access is what a client may do. It is checked before each command, because it may change at any time.
 type Access interface {

@@ -15,7 +15,7 @@ import (
 
 // missingBucket marks the id of a database whose bucket does not exist yet: the lower bits are the database number.
 // Real bucket ids never get that high.
-const missingBucket = sharding.HashTags | 1<<62
+const missingBucket = sharding.HashTags | sharding.OneSlot | 1<<62
 
 func isMissing(bucket uint64) bool { return bucket&missingBucket == missingBucket }
 
@@ -98,12 +98,12 @@ func (l *lazyStore) checkMissing(bucket uint64) error {
 	return nil
 }
 
-// create creates a missing bucket, and refuses the write that needs it. It returns nil for a real handle.
-func (l *lazyStore) create(ctx context.Context, bucket uint64) error {
+// createMissing creates a missing bucket, and refuses the write that needs it. It returns nil for a real handle.
+func (s *Server) createMissing(ctx context.Context, bucket uint64) error {
 	if !isMissing(bucket) {
 		return nil
 	}
-	err := l.s.createBucket(ctx, int(bucket&^missingBucket))
+	err := s.createBucket(ctx, int(bucket&^missingBucket))
 	if errors.Is(err, kv.ErrNoSuchStore) { // the creation has failed, so repeating the command might never end
 		return fmt.Errorf("%w: %s", kv.ErrUnavailable, err.Error())
 	}
@@ -141,11 +141,29 @@ func (l *lazyStore) States(ctx context.Context, bucket uint64, keys []string, de
 }
 
 func (l *lazyStore) ItemsAtOnce(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error) {
-	return readKeys(ctx, l, bucket, keys, nil, l.to.State.ItemsAtOnce)
+	return readKeys(ctx, l, bucket, keys, nil, inBatches(l.s, l.to.State.ItemsAtOnce))
+}
+
+// inBatches lets a read take any number of keys. Those of different batches are of different moments.
+func inBatches[T any](s *Server, read func(context.Context, uint64, []string) ([]T, error)) func(context.Context, uint64, []string) ([]T, error) {
+	return func(ctx context.Context, bucket uint64, keys []string) (all []T, err error) {
+		for from, to := range s.batches(len(keys), func(i int) int { return len(keys[i]) }) {
+			some, err := read(ctx, bucket, keys[from:to])
+			if err != nil || len(some) == len(keys) {
+				return some, err
+			}
+			all = append(all, some...)
+		}
+		return all, nil
+	}
 }
 
 func (l *lazyStore) Versions(ctx context.Context, bucket uint64, keys []string) ([]uint64, error) {
-	return readKeys(ctx, l, bucket, keys, 0, l.to.State.Versions)
+	return readKeys(ctx, l, bucket, keys, 0, inBatches(l.s, l.to.State.Versions))
+}
+
+func (l *lazyStore) Checks(ctx context.Context, bucket uint64, keys []string) ([]kv.Change, error) {
+	return readKeys(ctx, l, bucket, keys, kv.Change{Check: true}, l.to.State.Checks)
 }
 
 func (l *lazyStore) ListFiltered(ctx context.Context, bucket, cursor uint64, f coordinator.Filter) (coordinator.Page, error) {
@@ -156,21 +174,21 @@ func (l *lazyStore) ListFiltered(ctx context.Context, bucket, cursor uint64, f c
 }
 
 func (l *lazyStore) SetManyFor(ctx context.Context, bucket uint64, pairs []kv.Pair, ttl time.Duration) error {
-	if err := l.create(ctx, bucket); err != nil {
+	if err := l.s.createMissing(ctx, bucket); err != nil {
 		return err
 	}
 	return l.to.Write.SetManyFor(ctx, bucket, pairs, ttl)
 }
 
 func (l *lazyStore) ChangeMany(ctx context.Context, bucket uint64, changes []kv.Change) error {
-	if err := l.create(ctx, bucket); err != nil {
+	if err := l.s.createMissing(ctx, bucket); err != nil {
 		return err
 	}
 	return l.to.Write.ChangeMany(ctx, bucket, changes)
 }
 
 func (l *lazyStore) IncrementEach(ctx context.Context, bucket uint64, each []coordinator.Increment) {
-	err := l.create(ctx, bucket)
+	err := l.s.createMissing(ctx, bucket)
 	if err == nil {
 		l.to.Write.IncrementEach(ctx, bucket, each)
 		return
@@ -178,6 +196,13 @@ func (l *lazyStore) IncrementEach(ctx context.Context, bucket uint64, each []coo
 	for i := range each {
 		each[i].Err = err
 	}
+}
+
+func (l *lazyStore) IncrementMany(ctx context.Context, bucket uint64, increments []kv.Increment, ttl time.Duration) ([]kv.IncrementResult, error) {
+	if err := l.s.createMissing(ctx, bucket); err != nil {
+		return slices.Repeat([]kv.IncrementResult{{Err: err}}, len(increments)), err
+	}
+	return l.to.Write.IncrementMany(ctx, bucket, increments, ttl)
 }
 
 func (l *lazyStore) Remove(ctx context.Context, bucket uint64, keys []string) (removed int, err error) {
@@ -188,14 +213,14 @@ func (l *lazyStore) Remove(ctx context.Context, bucket uint64, keys []string) (r
 }
 
 func (l *lazyStore) Change(ctx context.Context, bucket uint64, changes []kv.Change) (version uint64, err error) {
-	if err := l.create(ctx, bucket); err != nil {
+	if err := l.s.createMissing(ctx, bucket); err != nil {
 		return 0, err
 	}
 	return l.to.Change.Change(ctx, bucket, changes)
 }
 
 func (l *lazyStore) ChangeEach(ctx context.Context, bucket uint64, sets []coordinator.ChangeSet) {
-	err := l.create(ctx, bucket)
+	err := l.s.createMissing(ctx, bucket)
 	if err == nil {
 		l.to.Change.ChangeEach(ctx, bucket, sets)
 		return

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/gateway/redis"
-	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -58,7 +57,10 @@ func checkCreation(t *testing.T, store redis.Store) {
 	w := dial(t, addr)
 	w.expect("select 1\r\nget a\r\nmget a b\r\nexists a\r\nttl a\r\ndbsize\r\nkeys *\r\nscan 0\r\nflushdb\r\ndel a\r\nset a 1 xx\r\ngetdel a\r\nexpire a 9\r\n",
 		"+OK", "$-1", "*2\r\n$-1\r\n$-1", ":0", ":-2", ":0", "*0", "*2\r\n$1\r\n0\r\n*0", "+OK", ":0", "$-1", "$-1", ":0")
-	w.expect("watch a\r\nmulti\r\nget a\r\nexec\r\n", "+OK", "+OK", "+QUEUED", "*1\r\n$-1")
+	reader := dial(t, serve(t, redis.Config{Store: store, Authenticate: func(context.Context, string, string) (redis.Access, error) {
+		return access{kv.Grants{{Role: kv.RoleRead, Bucket: "redis"}}}, nil
+	}}).Addr().String())
+	reader.expect("auth a b\r\nwatch a\r\nmulti\r\nget a\r\nexec\r\n", "+OK", "+OK", "+OK", "+QUEUED", "*1\r\n$-1")
 	w.expect("get "+strings.Repeat("k", 5000)+"\r\n", "$-1")
 	subscriber := dial(t, addr)
 	subscriber.expect("psubscribe __keyspace@*__:*\r\n", "*3\r\n$10\r\npsubscribe\r\n$16\r\n__keyspace@*__:*\r\n:1")
@@ -88,14 +90,10 @@ func checkCreation(t *testing.T, store redis.Store) {
 		}
 	}
 
-	// A bucket without hash tags contains other data, unless it was configured or belongs to database 0.
-	for _, name := range []string{"redis", "redis-4", "chosen"} {
-		testkit.Must(t, store.Buckets.CreateBucketWith(t.Context(), name, kv.BucketOptions{}))
-	}
-	refused := `-ERR bucket "redis-4" of database 4 has no hash tags, so it was not created for Redis clients: choose another one in the setting redis_databases`
-	w.expect("select 4\r\nget a\r\nset a 1\r\nflushdb\r\n", "+OK", refused, refused, refused)
-	w = dial(t, serve(t, redis.Config{Store: store, Databases: map[int]string{4: "chosen", 5: "redis-4"}}).Addr().String())
-	w.expect("set a 1\r\nselect 4\r\nset a 1\r\nselect 5\r\nset a 1\r\n", "+OK", "+OK", "+OK", "+OK", "+OK")
+	// WATCH creates it too, so that even the first transaction notices a key that came and went, and no other.
+	w.expect("select 4\r\nwatch a\r\nmulti\r\nset a 1\r\nexec\r\nselect 0\r\nwatch a\r\n", "+OK", "+OK", "+OK", "+QUEUED", "*1\r\n+OK", "+OK", "+OK")
+	other.expect("select 0\r\nset a 1\r\ndel a\r\n", "+OK", "+OK", ":1")
+	w.expect("multi\r\nset a 1\r\nexec\r\n", "+OK", "+QUEUED", "*-1")
 	w.expect("psubscribe __keyevent@*__:expired\r\n", "*3\r\n$10\r\npsubscribe\r\n$22\r\n__keyevent@*__:expired\r\n:1")
 }
 
@@ -179,4 +177,14 @@ func TestDatabasesHaveOwnBuckets(t *testing.T) {
 	}
 	w.expect("select 3\r\nselect 5\r\nselect 16\r\nselect 4\r\nselect 15\r\nselect 20\r\nconfig get databases\r\n",
 		refused("3"), refused("5"), refused("16"), "+OK", "+OK", "+OK", "*2\r\n$9\r\ndatabases\r\n$2\r\n21")
+}
+
+// TestABucketWithoutHashTagsHasOtherData: unless it was configured or belongs to database 0.
+func TestABucketWithoutHashTagsHasOtherData(t *testing.T) {
+	m := newMemoryStore()
+	m.id = 1
+	refused := `-ERR bucket "redis-4" of database 4 has no hash tags, so it was not created for Redis clients: choose another one in the setting redis_databases`
+	dial(t, serve(t, redis.Config{Store: m.store()}).Addr().String()).expect("select 4\r\nget a\r\nset a 1\r\nflushdb\r\n", "+OK", refused, refused, refused)
+	w := dial(t, serve(t, redis.Config{Store: m.store(), Databases: map[int]string{4: "chosen", 5: "redis-4"}}).Addr().String())
+	w.expect("set a 1\r\nselect 4\r\nset a 1\r\nselect 5\r\nset a 1\r\n", "+OK", "+OK", "+OK", "+OK", "+OK")
 }

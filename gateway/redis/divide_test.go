@@ -1,6 +1,7 @@
 package redis_test
 
 import (
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,8 +13,8 @@ import (
 // TestTransactionsAcrossSlots: each slot's part is atomic, and the replies are the same as for one transaction.
 func TestTransactionsAcrossSlots(t *testing.T) {
 	t.Parallel()
-	m := newMemoryStore()
-	w := dial(t, serve(t, redis.Config{Store: m.store(), Multi: redis.MultiEach}).Addr().String())
+	m := newSpreadStore()
+	w := dial(t, serve(t, redis.Config{Store: m.store(), Batches: true}).Addr().String())
 	const queued = "+QUEUED"
 	// As sent by Django's set_many and Laravel's putMany.
 	w.expect("multi\r\nset page:1 a ex 60\r\nsetex page:2 60 b\r\nexec\r\n", "+OK", queued, queued, "*2\r\n+OK\r\n+OK")
@@ -26,18 +27,21 @@ func TestTransactionsAcrossSlots(t *testing.T) {
 	w.expect("multi\r\nincr page:1\r\nmset b 1 c\r\nset b 6\r\nexec\r\n", "+OK", queued, queued, queued,
 		"*3\r\n-ERR value is not an integer or out of range\r\n-ERR wrong number of arguments for 'mset' command\r\n+OK")
 
+	w.expect("multi\r\nset c 1\r\n"+strings.ReplaceAll(countScript, "#", "c")+"\r\nevalsha none 1 c\r\nget b\r\nexec\r\n", "+OK", queued, queued, queued, queued,
+		"*4\r\n+OK\r\n:2\r\n-NOSCRIPT No matching script. Please use EVAL.\r\n$1\r\n6")
+
 	// If a transaction cannot be divided, nothing is executed.
 	w.expect("multi\r\nset b 7\r\nrename b c\r\nexec\r\n", "+OK", queued, queued,
-		"-EXECABORT the keys of 'rename' must share a slot: put the same {tag} in each, as in {user1}:name and {user1}:mail")
+		"-EXECABORT the transaction"+refusedSlots+orTag)
 	w.expect("watch b\r\nmulti\r\nset b 7\r\nset c 7\r\nexec\r\nget b\r\n", "+OK", "+OK", queued, queued,
-		"-EXECABORT the keys of a transaction after WATCH must share a slot, whatever the setting redis_multi: put the same {tag} in each, as in {user1}:name and {user1}:mail",
+		"-EXECABORT the transaction"+refusedSlots+orTag,
 		"$1\r\n6")
 }
 
 // TestTransactionsAcrossSlotsInPart: the replies say which commands were applied.
 func TestTransactionsAcrossSlotsInPart(t *testing.T) {
 	t.Parallel()
-	m := newMemoryStore()
+	m := newSpreadStore()
 	var conflicts atomic.Int32
 	m.before = func(changes []kv.Change) error {
 		for _, c := range changes {
@@ -54,7 +58,7 @@ func TestTransactionsAcrossSlotsInPart(t *testing.T) {
 	}
 	store := m.store()
 	store.Write = keyFailures{m}
-	w := dial(t, serve(t, redis.Config{Store: store, Multi: redis.MultiEach}).Addr().String())
+	w := dial(t, serve(t, redis.Config{Store: store, Batches: true, TagOrder: true}).Addr().String())
 	const queued = "+QUEUED"
 	w.expect("multi\r\nset a 1\r\nset {failed}2 1\r\nset unknown 1\r\nincr busy\r\nmset a 2 failed 2\r\nget {failed}2\r\nexec\r\nmget a failed {failed}2 busy\r\n",
 		"+OK", queued, queued, queued, queued, queued, queued,
@@ -70,14 +74,14 @@ func TestTransactionsAcrossSlotsInPart(t *testing.T) {
 // TestTransactionsAcrossSlotsGiveUp: the error of a partly applied command does not claim that nothing was changed.
 func TestTransactionsAcrossSlotsGiveUp(t *testing.T) {
 	t.Parallel()
-	m := newMemoryStore()
+	m := newSpreadStore()
 	m.before = func(changes []kv.Change) error {
 		if changes[0].Key == "busy" {
 			return kv.ErrConflict
 		}
 		return nil
 	}
-	w := dial(t, serve(t, redis.Config{Store: m.store(), Multi: redis.MultiEach, Timeout: time.Second}).Addr().String())
+	w := dial(t, serve(t, redis.Config{Store: m.store(), Batches: true, Timeout: time.Second}).Addr().String())
 	w.expect("multi\r\nmset a 1 busy 1\r\nset busy 2\r\nexec\r\nget a\r\n", "+OK", "+QUEUED", "+QUEUED",
 		"*2\r\n-TRYAGAIN mset of 2 keys: 1 applied, 1 not applied, 0 unknown: conflict\r\n"+
 			"-TRYAGAIN other clients kept changing the same keys until the timeout; nothing was changed",

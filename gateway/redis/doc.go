@@ -4,14 +4,13 @@
 //
 // It promises:
 //   - Strings, hashes, numbers and expiry work with the commands, replies and errors of Redis, in protocol versions 2 and 3.
-//   - Commands take any keys: MGET, MSET, DEL and the like work across shards, but not atomically. A command on one
-//     key is atomic, and so are MSETNX, RENAME, COPY and transactions, whose keys must share a slot: put the same
-//     {tag} in each. Other transactions may be executed like MGET or MSET: see Multi.
-//   - The commands of a pipeline keep the order that plan.go states.
+//   - Commands, transactions and Lua scripts are atomic, and those of a connection take effect in order (plan.go).
+//   - A new database has one slot, so all that holds for any keys. In a bucket that is spread over the shards, what
+//     cannot be atomic is refused (slots.go). Only Config.Batches and Config.TagOrder weaken this.
 //   - If a bucket is replaced, each command, transaction and script uses either the old contents or the new (rebind.go).
 //   - After a successful reply, a majority has the write on disk. An error says if the write may have been applied
 //     nevertheless.
-//   - A Lua script (script_run.go) is atomic, like a transaction, and clients can run it through any node.
+//   - Clients can run a script through any node (script_cache.go).
 //   - A client that caches values is notified of every later change, or told to drop everything: see tracking_keys.go.
 //   - Shutdown answers every command that it executes (shutdown.go), and the server is its own Sentinel (sentinel.go).
 //
@@ -21,13 +20,14 @@
 //
 //	Reader.Next ──► conn.handle ─┬─► pipeline.add, or MULTI … EXEC ──► plan ──► step.execute, for each step:
 //	(package resp)  (dispatch.go)│   (pipeline.go, transaction.go)  (plan.go)   ├─ read: in order (read.go)
-//	                             │                                              └─ write: blindly (write.go), in bulk
-//	                             │   EVAL too: script_order.go runs it               (bulk.go), or one tag at a time
+//	                             │                                              └─ write: blindly (write.go, increment.go),
+//	                             │   EVAL too: script_order.go runs it               in bulk (bulk.go), or one tag at a time
 //	                             └─► command.run: what needs no keys
 //
 // Package internal/resp reads commands and encodes replies. Commands on values are functions in package values, and
 // work on pairs. The changes to the pairs of a tag are committed together if no other client has changed those pairs
-// (commit.go). Otherwise the commands run again.
+// (commit.go). Otherwise the commands run again, together with those of the node's other clients that compete for the
+// same keys (commit_queue.go).
 //
 // A new command on values touches three files:
 //  1. Its function goes into the file of its family in package values, such as values/strings.go.
@@ -42,6 +42,6 @@
 // end with it. Notifications come from the goroutines of feeds, one feed per database, through the connection's
 // outbox. Two more goroutines watch the health of this node and of the others.
 //
-// Server.mu guards the set of connections. No other lock is taken while holding it, feeds.mu or sentinel.mu. feed.mu
-// is locked before outbox.mu, and Server.hold before any other lock.
+// Server.mu guards the set of connections. No other lock is taken while holding it, slotQueues.mu, feeds.mu or
+// sentinel.mu. feed.mu is locked before outbox.mu, and Server.hold before any other lock.
 package redis

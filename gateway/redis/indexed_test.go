@@ -35,7 +35,7 @@ func (o *observedSearch) ListFiltered(ctx context.Context, bucket, cursor uint64
 func checkOrderedSearch(t *testing.T, store redis.Store) {
 	search := &observedSearch{Coordinator: store.Search.(*coordinator.Coordinator)}
 	store.Search = search
-	testkit.Must(t, search.CreateBucketWith(t.Context(), "ordered", kv.BucketOptions{HashTags: true, Ordered: true}))
+	testkit.Must(t, search.CreateBucketWith(t.Context(), "ordered", kv.BucketOptions{OneSlot: true, Ordered: true}))
 	testkit.Await(t, "all shards have the index", func() bool {
 		info, err := search.BucketInfo(t.Context(), "ordered")
 		testkit.Must(t, err)

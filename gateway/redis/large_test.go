@@ -45,14 +45,14 @@ func TestLargeAnswersAreSentAtOnce(t *testing.T) {
 // TestReadsInStepsAreBounded: scripts and transactions of several slots read step by step, but the total size of their
 // values is limited.
 func TestReadsInStepsAreBounded(t *testing.T) {
-	m := newMemoryStore()
+	m := newSpreadStore()
 	const tooMuch = "-ERR too large: the values that it reads and returns have too many bytes; nothing was changed"
 	for i := range 8 {
 		m.rows[fmt.Sprint("{a}", i)] = row{value: strings.Repeat("x", 100_000), version: 1}
 		m.rows[fmt.Sprint(i)] = row{value: strings.Repeat("x", 100_000), version: 1}
 	}
 	answers := &memory.Budget{MaxBytes: 1 << 20}
-	w := dial(t, serve(t, redis.Config{Store: m.store(), Multi: redis.MultiEach, Answers: answers, Limits: kv.Limits{AnswerBytes: 175_000}}).Addr().String())
+	w := dial(t, serve(t, redis.Config{Store: m.store(), Batches: true, Answers: answers, Limits: kv.Limits{AnswerBytes: 175_000}}).Addr().String())
 	lengths := func(n string) string {
 		return encode("eval", "local n = 0 for i = 1, ARGV[1] do n = n + redis.call('strlen', '{a}' .. i) end return n", "0", n)
 	}
@@ -90,9 +90,9 @@ func TestRepliesInScriptsAreBounded(t *testing.T) {
 // TestAnswersOfTransactionsAreBounded: replies to a transaction wait for its commit, so their size is limited even if
 // one value is read once and returned many times.
 func TestAnswersOfTransactionsAreBounded(t *testing.T) {
-	m := newMemoryStore()
+	m := newSpreadStore()
 	m.rows["a"] = row{value: strings.Repeat("x", 100_000), version: 1}
-	w := dial(t, serve(t, redis.Config{Store: m.store(), Multi: redis.MultiEach, Limits: kv.Limits{AnswerBytes: 175_000}}).Addr().String())
+	w := dial(t, serve(t, redis.Config{Store: m.store(), Batches: true, Limits: kv.Limits{AnswerBytes: 175_000}}).Addr().String())
 	const tooMuch = "-ERR too large: the values that it reads and returns have too many bytes; nothing was changed"
 	w.expect("multi\r\nget a\r\nget a\r\nget a\r\nset a 1\r\nexec\r\n", "+OK", "+QUEUED", "+QUEUED", "+QUEUED", "+QUEUED", tooMuch)
 	w.expect("multi\r\nmget a a a b\r\nset b 1\r\nexec\r\n", "+OK", "+QUEUED", "+QUEUED", "*2\r\n"+tooMuch+"\r\n+OK")

@@ -20,7 +20,9 @@ import (
 // memoryStore is an in-memory store with one bucket.
 type memoryStore struct {
 	mu      sync.Mutex
+	id      uint64
 	version uint64
+	setAt   map[string]uint64 // the version with which each key was last set, even if it is gone
 	rows    map[string]row
 	before  func(changes []kv.Change) error // called before each change; may be nil
 	reports chan watch.ShardEvents          // what Follow reports; nil: nothing
@@ -34,15 +36,23 @@ type row struct {
 	kind    kv.Type
 }
 
-func newMemoryStore() *memoryStore { return &memoryStore{rows: make(map[string]row)} }
+func newMemoryStore() *memoryStore {
+	return &memoryStore{id: bucketID, rows: make(map[string]row), setAt: make(map[string]uint64)}
+}
+
+func newSpreadStore() *memoryStore {
+	m := newMemoryStore()
+	m.id &^= sharding.OneSlot
+	return m
+}
 
 func (m *memoryStore) store() redis.Store {
 	return redis.Store{Read: m, State: m, Search: m, Write: m, Change: m, Buckets: m, Changes: m, Replicas: func() int { return 3 }}
 }
 
-const bucketID = sharding.HashTags | 1
+const bucketID = sharding.HashTags | sharding.OneSlot | 1
 
-func (m *memoryStore) OpenBucket(context.Context, string) (uint64, error) { return bucketID, nil }
+func (m *memoryStore) OpenBucket(context.Context, string) (uint64, error) { return m.id, nil }
 
 func (m *memoryStore) CreateBucketWith(context.Context, string, kv.BucketOptions) error { return nil }
 
@@ -74,12 +84,12 @@ func (m *memoryStore) row(key string) (row, bool) {
 }
 
 func (m *memoryStore) put(key string, value []byte, end time.Time) {
-	m.version++
-	m.rows[key] = row{value: string(value), version: m.version, end: end}
+	m.putAs(kv.TypeString, key, value, end)
 }
 
 func (m *memoryStore) putAs(kind kv.Type, key string, value []byte, end time.Time) {
 	m.version++
+	m.setAt[key] = m.version
 	m.rows[key] = row{string(value), m.version, end, kind}
 }
 
@@ -121,6 +131,19 @@ func (m *memoryStore) Versions(ctx context.Context, bucket uint64, keys []string
 		}
 	}
 	return out, err
+}
+
+func (m *memoryStore) Checks(_ context.Context, _ uint64, keys []string) ([]kv.Change, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	checks := make([]kv.Change, len(keys))
+	for i, key := range keys {
+		checks[i] = kv.Change{Key: key, Check: true, Absence: m.version + 1}
+		if r, ok := m.row(key); ok {
+			checks[i].Version, checks[i].Absence = r.version, 0
+		}
+	}
+	return checks, nil
 }
 
 func (m *memoryStore) States(ctx context.Context, bucket uint64, keys []string, _ coordinator.Detail, _ *coordinator.Buffers) ([]coordinator.KeyState, error) {
@@ -168,6 +191,14 @@ func (m *memoryStore) IncrementEach(_ context.Context, _ uint64, each []coordina
 	}
 }
 
+func (m *memoryStore) IncrementMany(_ context.Context, _ uint64, increments []kv.Increment, _ time.Duration) ([]kv.IncrementResult, error) {
+	results := make([]kv.IncrementResult, len(increments))
+	for i, n := range increments {
+		results[i].Sum, results[i].Err = m.increment(n.Key, n.Delta)
+	}
+	return results, nil
+}
+
 func (m *memoryStore) increment(key string, delta int64) (int64, error) {
 	if err := (kv.Limits{}).WithDefaults().CheckKey(key); err != nil {
 		return 0, err
@@ -180,8 +211,11 @@ func (m *memoryStore) increment(key string, delta int64) (int64, error) {
 	}
 	n, err := strconv.ParseInt(r.value, 10, 64)
 	sum := n + delta
-	if err != nil || strconv.FormatInt(n, 10) != r.value || (sum > n) != (delta > 0) && delta != 0 {
+	if err != nil || strconv.FormatInt(n, 10) != r.value {
 		return 0, fmt.Errorf("%w: no number", kv.ErrInvalid)
+	}
+	if (sum > n) != (delta > 0) && delta != 0 {
+		return 0, coordinator.ErrOverflow
 	}
 	m.put(key, strconv.AppendInt(nil, sum, 10), r.end)
 	return sum, nil
@@ -200,7 +234,7 @@ func (m *memoryStore) Remove(_ context.Context, _ uint64, keys []string) (remove
 }
 
 func (m *memoryStore) Change(_ context.Context, bucket uint64, changes []kv.Change) (uint64, error) {
-	if err := (kv.Limits{}).WithDefaults().CheckChanges(changes); err != nil {
+	if err := (kv.Limits{BatchKeys: kv.MaxChanges}).WithDefaults().CheckChanges(changes); err != nil {
 		return 0, err
 	}
 	m.mu.Lock()
@@ -214,10 +248,14 @@ func (m *memoryStore) Change(_ context.Context, bucket uint64, changes []kv.Chan
 		if sharding.SlotOf(sharding.HashString(bucket, c.Key)) != sharding.SlotOf(sharding.HashString(bucket, changes[0].Key)) {
 			return 0, fmt.Errorf("%w: several slots", kv.ErrInvalid)
 		}
+		if c.Absence != 0 && m.setAt[c.Key] >= c.Absence {
+			return 0, coordinator.ErrExisted
+		}
 		if r, ok := m.row(c.Key); c.Check && (ok != (c.Version != 0) || ok && r.version != c.Version) {
 			return 0, kv.ErrConflict
 		}
 	}
+	var deleted uint64
 	for _, c := range changes {
 		r, ok := m.row(c.Key)
 		switch {
@@ -227,9 +265,15 @@ func (m *memoryStore) Change(_ context.Context, bucket uint64, changes []kv.Chan
 			m.putAs(c.Type, c.Key, c.Value, after(c.TTL))
 		case c.Do == kv.ChangeDelete:
 			delete(m.rows, c.Key)
+			if ok {
+				deleted++
+			}
 		case c.Do == kv.ChangeTTL && ok:
 			m.putAs(r.kind, c.Key, []byte(r.value), after(c.TTL))
 		}
+	}
+	if !slices.ContainsFunc(changes, func(c kv.Change) bool { return c.Do != kv.ChangeDelete }) {
+		return deleted, nil
 	}
 	return m.version, nil
 }

@@ -18,3 +18,11 @@ func node(t testing.TB) redis.Store {
 	t.Helper()
 	return redis.Over(testcluster.StartSingle(t, cluster.Open, nil).Nodes[0].Coordinator(), kv.Linearizable)
 }
+
+// spreadNode is node with a database 0 that is spread over the shards.
+func spreadNode(t testing.TB) redis.Store {
+	t.Helper()
+	store := node(t)
+	testkit.Must(t, store.Buckets.CreateBucketWith(t.Context(), "redis", kv.BucketOptions{Spread: true}))
+	return store
+}

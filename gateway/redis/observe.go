@@ -29,6 +29,10 @@ func (c *conn) countCalls(calls []call) {
 	}
 	for i := range calls {
 		one := &calls[i]
+		if one.script != nil {
+			one.script.count()
+			continue
+		}
 		for k, key := range one.keys {
 			bytes := one.sizes[k]
 			switch {
@@ -44,10 +48,8 @@ func (c *conn) countCalls(calls []call) {
 
 // count counts each key of a script's last run once.
 func (r *scriptRun) count() {
-	for key, p := range r.pairs {
-		if write := p.Change().Do != kv.ChangeNothing; write || p.Loaded {
-			r.c.countKey(key, write, len(p.State.Value))
-		}
+	for p := range r.used {
+		r.c.countKey(p.Key, p.Changed(), len(p.State.Value))
 	}
 }
 

@@ -22,7 +22,7 @@ func checkObservers(t *testing.T, store redis.Store) {
 		got = append(got, fmt.Sprintf(format, args...))
 	}
 	w := dial(t, serve(t, redis.Config{
-		Store: store, Databases: map[int]string{0: "seen", 1: "readable"}, Multi: redis.MultiEach,
+		Store: store, Databases: map[int]string{0: "seen", 1: "readable"}, Batches: true,
 		Authenticate: func(context.Context, string, string) (redis.Access, error) {
 			return access{kv.Grants{{Role: kv.RoleWrite, Bucket: "seen"}, {Role: kv.RoleRead, Bucket: "readable"}}}, nil
 		},
@@ -43,7 +43,7 @@ func checkObservers(t *testing.T, store redis.Store) {
 	for _, c := range []struct{ commands, want string }{
 		{"flushall;get a", `flushall * [] by "": ` + denied},
 		{"auth ann x;set a 123", `a<3;bucket create seen [by the first write] by "ann": <nil>`},
-		{"mset b 1 c 22;get a;mget b c d;append b xyz;incr n;del c", "a>3;b<1;b<4;b>1;c<0;c<2;c>2;d>0;n<0"},
+		{"mset b 1 c 22;get a;mget b c d;append b xyz;incr n;del c", "a>3;b<1;b<4;b>1;c<0;c<2;c>2;d>0;n<1"},
 		{"hset h f 12345", "h<6"},
 		{"hget h f", "h>22"},
 		{"multi;mset x 1 y 22;exec;multi;mget x y;exec", "x<1;x>1;y<2;y>2"},

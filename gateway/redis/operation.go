@@ -17,14 +17,18 @@ type call struct {
 	keys   []string // in their stored form
 	sizes  []int    // of the keys' values, once act has seen them
 	blind  values.BlindWrite
-	cached bool   // the client may cache what it reads
-	reply  []byte // once the call has been executed, unless its reply was sent at once
+	script *scriptRun // for EVAL and its variants, unless that has failed
+	failed error      // why there is no script
+	cached bool       // the client may cache what it reads
+	reply  []byte     // once the call has been executed, unless its reply was sent at once
 }
 
 // act executes the call on the pairs of its keys.
 func (c *call) act(pairs []*values.Pair, out *resp.Writer) {
 	var err error
 	switch {
+	case c.failed != nil:
+		err = c.failed
 	case c.cmd.unpaired(c.args):
 		err = values.ErrArity(c.cmd.name)
 	case c.cmd.act != nil:
@@ -38,12 +42,6 @@ func (c *call) act(pairs []*values.Pair, out *resp.Writer) {
 	}
 }
 
-// undoes reports whether the call certainly creates the only key of the previous one, which deletes it.
-func (c *call) undoes(previous *call) bool {
-	creates := c.blind.Kind == values.SetsPairs || c.cmd.creates && len(c.args)%2 == 0
-	return creates && previous.blind.Kind == values.RemovesKeys && len(c.keys) == 1 && slices.Equal(c.keys, previous.keys)
-}
-
 // operation is an entry of a pipeline: a command, a transaction, or something that only waits for its turn to reply.
 type operation struct {
 	task             // its keys are those of all calls, in order, followed by the watched ones
@@ -52,7 +50,10 @@ type operation struct {
 	watched          []watchedKey
 	textFrom, textTo int                 // for a literal: its replies in window.text
 	divided          *dividedTransaction // for an assembly
-	script           *scriptRun          // for EVAL and its variants
+	scripted         bool                // one of its calls has a script
+	spans            bool                // its keys are in several slots
+
+	rounds int // how often its pairs were read at different moments
 
 	done bool
 	err  error // the reply instead of those of the calls
@@ -71,25 +72,17 @@ const (
 )
 
 // classify sets what the planner needs to know.
-func (o *operation) classify(bucket uint64) {
-	if o.script != nil {
-		o.classifyScript(bucket)
+func (o *operation) classify(bucket uint64, cfg *Config) {
+	// Only the path of writes checks versions.
+	o.writes = o.scripted || o.watched != nil || slices.ContainsFunc(o.calls, func(c call) bool { return c.cmd.writes })
+	if len(o.keys) == 0 {
+		o.solo = true
 		return
 	}
-	for i := range o.calls {
-		switch c := &o.calls[i]; {
-		case c.cmd.deletes && (i+1 == len(o.calls) || !o.calls[i+1].undoes(c)):
-			o.effect |= deletes
-		case c.cmd.writes:
-			o.effect |= writes
-		}
-	}
-	if o.watched != nil {
-		o.effect |= writes // only the path of writes checks versions
-	}
+	oneTag := sameTag(bucket, o.keys)
 	o.tag = sharding.TagOf(bucket, o.keys[0])
-	// MSET and DEL are not atomic, so they may be larger than a combined write.
-	o.solo = o.solo || len(o.keys) > 1 && (o.blind().Kind != values.ReadsFirst || !sameTag(bucket, o.keys))
+	o.spans = !oneTag && !sameSlot(bucket, o.keys)
+	o.solo = o.solo || !oneTag || o.scripted && !isOneSlot(bucket) && !cfg.TagOrder
 }
 
 // blind returns how to execute the operation without reading first.
@@ -104,13 +97,18 @@ func (o *operation) blind() values.BlindWrite {
 func (o *operation) needs() (detail coordinator.Detail) {
 	for i := range o.calls {
 		switch c := &o.calls[i]; {
-		case c.cmd.writes && c.blind.Kind != values.RemovesKeys, o.script != nil:
+		case c.cmd.writes && c.blind.Kind != values.RemovesKeys, c.script != nil:
 			return coordinator.WithTTL
 		default:
 			detail = max(detail, c.cmd.needs)
 		}
 	}
 	return detail
+}
+
+// needsNoSpace reports whether the operation may succeed on a full disk.
+func (o *operation) needsNoSpace() bool {
+	return !o.writes || o.scripted || slices.ContainsFunc(o.calls, func(c call) bool { return c.cmd.deletes })
 }
 
 // finish records the result. If the handle was refused, the operation stays undone: see pipeline.follow.
@@ -122,8 +120,8 @@ func act(ops []*operation, pairs []*values.Pair, out *resp.Writer, meter *values
 	for _, o := range ops {
 		for i := range o.calls {
 			c, from := &o.calls[i], len(out.Buf)
-			if o.script != nil {
-				o.script.act(c.keys, pairs[:len(c.keys)], out)
+			if c.script != nil {
+				c.script.act(c.keys, pairs[:len(c.keys)], out)
 			} else {
 				c.act(pairs[:len(c.keys)], out)
 			}
@@ -141,12 +139,6 @@ func appendKeysOf(dst []string, ops []*operation) []string {
 		dst = append(dst, o.keys...)
 	}
 	return dst
-}
-
-// sameTag reports whether keys share a slot because of their text, rather than by chance.
-func sameTag(bucket uint64, keys []string) bool {
-	tag := sharding.TagOf(bucket, keys[0])
-	return !slices.ContainsFunc(keys[1:], func(key string) bool { return sharding.TagOf(bucket, key) != tag })
 }
 
 // fewKeys is how many keys are compared with each other faster than a map is built.

@@ -23,7 +23,7 @@ type spy struct {
 }
 
 func spyOn(t *testing.T) (s *spy, spied, other *wire) {
-	s = &spy{Store: node(t)}
+	s = &spy{Store: spreadNode(t)}
 	store := s.Store
 	store.Read = s
 	return s, dial(t, serve(t, redis.Config{Store: store}).Addr().String()), dial(t, serve(t, redis.Config{Store: s.Store}).Addr().String())
@@ -48,7 +48,7 @@ func TestReadsAreInOrder(t *testing.T) {
 	t.Parallel()
 	s, w, writer := spyOn(t)
 	for _, c := range []struct{ change, reply, flag string }{{"set flag new", "+OK", "$3\r\nnew"}, {"del flag", ":1", "$-1"}} {
-		writer.expect("mset flag old data old\r\n", "+OK")
+		writer.expect("set flag old\r\nset data old\r\n", "+OK", "+OK")
 		change := func() {
 			writer.expect("set data new\r\n", "+OK")
 			writer.expect(c.change+"\r\n", c.reply)
@@ -56,6 +56,26 @@ func TestReadsAreInOrder(t *testing.T) {
 		s.during.Store(&change)
 		w.expect("get flag\r\nget data\r\n", c.flag, "$3\r\nnew")
 	}
+}
+
+// TestAReadAcrossSlotsIsOfOneMoment: the same for the keys of one command or transaction.
+func TestAReadAcrossSlotsIsOfOneMoment(t *testing.T) {
+	t.Parallel()
+	s, w, writer := spyOn(t)
+	for read, want := range map[string]string{"mget flag data": "new new", "multi;get flag;get data;exec": `\+OK new new`} {
+		writer.run("set flag old;set data old")
+		change := func() { writer.run("set data new;set flag new") }
+		s.during.Store(&change)
+		w.matches(read, want)
+	}
+
+	var change func()
+	change = func() {
+		writer.run("append flag x")
+		s.during.Store(&change)
+	}
+	s.during.Store(&change)
+	w.expect("mget flag data\r\n", "-ERR 'mget'"+refusedSlots+orBatch)
 }
 
 // TestUnchangedKeysAreReadOnce: order costs nothing while keys don't change, whether they exist or not.
@@ -83,9 +103,14 @@ func TestUnchangedKeysAreReadOnce(t *testing.T) {
 // TestCombinedWritesAreExact: clients whose pipelines change the same keys, so that shared commits conflict, lose no update.
 func TestCombinedWritesAreExact(t *testing.T) {
 	t.Parallel()
-	addr := serve(t, redis.Config{Store: node(t), TagOrder: true}).Addr().String()
+	t.Run("one slot", func(t *testing.T) { checkCombinedWrites(t, redis.Config{Store: node(t)}) })
+	t.Run("spread", func(t *testing.T) { checkCombinedWrites(t, redis.Config{Store: spreadNode(t), TagOrder: true}) })
+}
+
+func checkCombinedWrites(t *testing.T, cfg redis.Config) {
+	addr, other := serve(t, cfg).Addr().String(), serve(t, cfg).Addr().String()
 	const (
-		clients = 4
+		clients = 8
 		rounds  = 3
 		keys    = 40
 	)
@@ -98,6 +123,7 @@ func TestCombinedWritesAreExact(t *testing.T) {
 	var seen sync.Map
 	for range clients {
 		w := dial(t, addr)
+		addr, other = other, addr
 		all.Go(func() {
 			for range rounds {
 				w.send(pipeline.String())
@@ -117,9 +143,9 @@ func TestCombinedWritesAreExact(t *testing.T) {
 	}
 }
 
-// TestDeletesWaitForWrites: the lock is still held when the counter is written, in a pipeline and in a transaction.
-func TestDeletesWaitForWrites(t *testing.T) {
-	m := newMemoryStore()
+// TestASpreadDatabaseKeepsTheOrder: the lock is still held when the counter is written.
+func TestASpreadDatabaseKeepsTheOrder(t *testing.T) {
+	m := newSpreadStore()
 	var unlocked atomic.Bool
 	m.before = func([]kv.Change) error { // the caller holds the store's lock
 		m.mu.Unlock()
@@ -134,7 +160,7 @@ func TestDeletesWaitForWrites(t *testing.T) {
 	w.expect("set lock 1\r\n", "+OK")
 	w.expect("hset counter f 1\r\ndel lock\r\n", ":1", ":1")
 	w.expect("set lock 1\r\n", "+OK")
-	w.expect("multi\r\nhset counter f 2\r\ndel lock\r\nexec\r\n", "+OK", "+QUEUED", "+QUEUED", "*2\r\n:0\r\n:1")
+	w.expect("hset counter f 2\r\nset other 1\r\ndel lock\r\n", ":0", "+OK", ":1")
 	if unlocked.Load() {
 		t.Error("the lock was released before the write")
 	}
@@ -142,36 +168,22 @@ func TestDeletesWaitForWrites(t *testing.T) {
 
 // TestNothingOvertakesAnUnknownWrite: such a write may still be applied, so the lock stays until the client knows.
 func TestNothingOvertakesAnUnknownWrite(t *testing.T) {
-	m := newMemoryStore()
-	store := m.store()
-	store.Write = keyFailures{m}
-	w := dial(t, serve(t, redis.Config{Store: store}).Addr().String())
 	const (
 		unknown = "-ERR the write may or may not have been applied: set of 1 key: outcome unknown"
 		refused = "-TRYAGAIN an earlier write of this pipeline may still be applied, and this command must not overtake it; nothing was changed"
 	)
-	w.expect("set lock 1\r\n", "+OK")
-	w.expect("set unknown 1\r\ndel lock\r\nping\r\nset {unknown}2 1\r\nset other 1\r\n"+encode("eval", "return redis.call('del', 'lock')", "0")+"get lock\r\n",
-		unknown, refused, "+PONG", refused, "+OK", refused, "$1\r\n1")
-	w.expect("del lock\r\n", ":1")
-}
-
-func TestWhichTransactionsAreBatches(t *testing.T) {
-	for commands, batch := range map[string]bool{
-		"set a 1 ex 5;setex b 5 1;mset c 1 d 1;expire e 5;unlink f g;hset h f 1;ping": true, "get a;pttl b;mget c d;hgetall h": true,
-		"get a;set b 1": false, "incr a;expire b 5": false, "set a 1 nx;set b 1 nx": false, "set a 1 get;set b 1": false,
-	} {
-		for mode, accepted := range map[redis.Multi]bool{redis.MultiBatch: batch, redis.MultiAtomic: false, redis.MultiEach: true} {
-			var counted atomic.Int32
-			w := dial(t, serve(t, redis.Config{Store: newMemoryStore().store(), Multi: mode, CountRefusal: func() { counted.Add(1) }}).Addr().String())
-			w.send("multi\r\n" + strings.ReplaceAll(commands, ";", "\r\n") + "\r\nexec\r\n")
-			for range 2 + strings.Count(commands, ";") {
-				w.answer()
-			}
-			if got := w.answer(); (got[0] == '*') != accepted || strings.HasPrefix(got, "-EXECABORT") == accepted || (counted.Load() == 0) != accepted {
-				t.Errorf("mode %d, %s: got %q and %d refusals, want accepted = %v", mode, commands, got, counted.Load(), accepted)
-			}
-		}
+	for _, c := range []struct {
+		store       *memoryStore
+		tagOrder    bool
+		other, lock string
+	}{{newMemoryStore(), false, refused, refused}, {newMemoryStore(), true, refused, refused}, {newSpreadStore(), false, refused, refused}, {newSpreadStore(), true, "+OK", "$1\r\n1"}} {
+		store := c.store.store()
+		store.Write = keyFailures{c.store}
+		w := dial(t, serve(t, redis.Config{Store: store, TagOrder: c.tagOrder}).Addr().String())
+		w.expect("set lock 1\r\n", "+OK")
+		w.expect("set unknown 1\r\n"+encode("eval", "return redis.call('del', 'lock')", "0")+"ping\r\nset {unknown}2 1\r\nget unknown\r\nset other 1\r\nget lock\r\n",
+			unknown, refused, "+PONG", refused, refused, c.other, c.lock)
+		w.expect("del lock\r\n", ":1")
 	}
 }
 

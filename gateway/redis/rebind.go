@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/coordinator/names"
-	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -65,7 +64,7 @@ func (p *pipeline) rebind() error {
 			p.rebindDivided(i)
 		case o.done:
 		case slices.ContainsFunc(o.watched, func(w watchedKey) bool { return w.replacedBy(next) }):
-			o.finish(values.ErrWatched)
+			o.finish(errWatched)
 		default:
 			o.err = nil
 		}
@@ -88,7 +87,7 @@ func (p *pipeline) rebindDivided(at int) {
 	for i := range parts {
 		if parts[i].done {
 			done++
-			written = written || parts[i].effect != 0
+			written = written || parts[i].writes
 		}
 	}
 	switch {
@@ -114,7 +113,7 @@ func (p *pipeline) isOvertaken(at int) bool {
 	d := p.ops[at].divided
 	shared := func(key string) bool { return d.byTag[sharding.TagOf(d.bucket, key)] != nil }
 	for i := at + 1; i < len(p.ops); i++ {
-		if o := &p.ops[i]; o.done && len(o.keys) > 0 && (o.effect == 0 || slices.ContainsFunc(o.keys, shared)) {
+		if o := &p.ops[i]; o.done && len(o.keys) > 0 && (!o.writes || slices.ContainsFunc(o.keys, shared)) {
 			return true
 		}
 	}

@@ -20,21 +20,22 @@ import (
 
 // reloader replaces the bucket of database 0 in a real cluster. Database 1 has the old contents, and 2 the next ones.
 type reloader struct {
-	t *testing.T
-	c *coordinator.Coordinator
+	t      *testing.T
+	c      *coordinator.Coordinator
+	spread bool
 }
 
 func newReloader(t *testing.T, nodes int) reloader {
 	t.Helper()
 	c := startNodes(t, nodes).Nodes[0].Coordinator()
-	return reloader{t, c}
+	return reloader{t: t, c: c}
 }
 
 // load fills database 2 with the keys a to f, and any others.
 func (r reloader) load(value int, others ...string) {
 	r.t.Helper()
 	ctx := r.t.Context()
-	testkit.Must(r.t, r.c.CreateBucketWith(ctx, "redis-2", kv.BucketOptions{HashTags: true}))
+	testkit.Must(r.t, r.c.CreateBucketWith(ctx, "redis-2", kv.BucketOptions{Spread: r.spread}))
 	bucket, err := r.c.OpenBucket(ctx, "redis-2")
 	testkit.Must(r.t, err)
 	var pairs []kv.Pair
@@ -143,7 +144,13 @@ func manyKeys(n int) (keys []string) {
 
 func TestASwitchDuringACommand(t *testing.T) {
 	testkit.Slow(t)
+	t.Run("one slot", func(t *testing.T) { checkSwitches(t, false) })
+	t.Run("spread", func(t *testing.T) { checkSwitches(t, true) })
+}
+
+func checkSwitches(t *testing.T, spread bool) {
 	r := newReloader(t, 3)
+	r.spread = spread
 	for _, c := range []struct {
 		commands, replies string
 		at                int64 // the call of the store that meets the switch; 0 if the switch comes first
@@ -170,6 +177,9 @@ func TestASwitchDuringACommand(t *testing.T) {
 		{"mset a 7 b 8", "-TRYAGAIN .*", 1, true, "1 8", "2 2"},
 		{"multi;set a 7;set b 8;exec", ".OK -TRYAGAIN .* .OK", 1, true, "1 8", "2 2"},
 	} {
+		if !spread && (c.partly || c.at > 1) { // these need several shards
+			continue
+		}
 		t.Log(c.commands)
 		r.reload(1, manyKeys(100)...) // every shard has some
 		r.load(2)
@@ -177,7 +187,7 @@ func TestASwitchDuringACommand(t *testing.T) {
 		store := redis.Over(r.c, kv.Linearizable)
 		store.Read, store.Search = s, s
 		store.Write, store.Change = s, s
-		w := dial(t, serve(t, redis.Config{Store: store}).Addr().String())
+		w := dial(t, serve(t, redis.Config{Store: store, Batches: spread, TagOrder: spread}).Addr().String())
 		w.matches("select 2;get a;select 0;get a", ".OK 2 .OK 1") // fills the cache of names
 		s.calls.Store(c.at)
 		if c.at == 0 {

@@ -97,7 +97,7 @@ func TestConcurrentClientsGetOnlyTheirOwnValues(t *testing.T) {
 
 // The reply to MGET is assembled after all parts of the transaction, and the write needs further reads before that.
 func TestOtherReadsDoNotChangeTheValuesOfADividedTransaction(t *testing.T) {
-	direct := node(t)
+	direct := spreadNode(t)
 	store := direct
 	store.Change = readingWriter{direct, func(ctx context.Context, bucket uint64) {
 		var held coordinator.Buffers
@@ -108,7 +108,7 @@ func TestOtherReadsDoNotChangeTheValuesOfADividedTransaction(t *testing.T) {
 			}
 		}
 	}}
-	w := dial(t, serve(t, redis.Config{Store: store, Multi: redis.MultiEach}).Addr().String())
+	w := dial(t, serve(t, redis.Config{Store: store, Batches: true}).Addr().String())
 	mine, theirs := strings.Repeat("m", 50), strings.Repeat("t", 100)
 	w.pipelined("MSET a " + mine + " b " + mine + " other " + theirs)
 	got := w.pipelined("MULTI", "MGET a b", "APPEND c x", "EXEC")[3]

@@ -40,7 +40,7 @@ func (h *hashed) ListFiltered(_ context.Context, _, cursor uint64, _ coordinator
 // floating-point number. This also holds if a node of the first version, whose cursors are whole hashes, returns the
 // first or the last pages.
 func TestScansAreWhole(t *testing.T) {
-	fake, store := &hashed{}, newMemoryStore().store()
+	fake, store := &hashed{}, newSpreadStore().store()
 	store.Search = fake
 	w := dial(t, serve(t, redis.Config{Store: store}).Addr().String())
 	scan := func(t *rapid.T, cursor uint64, count int) (keys []string, next uint64) {

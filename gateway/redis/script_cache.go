@@ -178,10 +178,14 @@ func (s *Server) scriptByText(ctx context.Context, source []byte) (*cachedScript
 	return s.scripts.compile(ctx, source)
 }
 
-func scriptLoad(c *conn, args [][]byte) error {
+func (c *conn) loadScript(source []byte) (*cachedScript, error) {
 	ctx, cancel := c.context()
 	defer cancel()
-	one, err := c.s.scripts.compile(ctx, args[2])
+	return c.s.scripts.compile(ctx, source)
+}
+
+func scriptLoad(c *conn, args [][]byte) error {
+	one, err := c.loadScript(args[2])
 	if err != nil {
 		return err
 	}

@@ -3,10 +3,8 @@ package redis_test
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -55,32 +53,11 @@ func (r *rounds) ChangeEach(ctx context.Context, bucket uint64, sets []coordinat
 	r.memoryStore.ChangeEach(ctx, bucket, sets)
 }
 
-// lines receives a server's warnings.
-type lines chan string
-
-func (l lines) Write(b []byte) (int, error) {
-	l <- string(b)
-	return len(b), nil
-}
-
-func (l lines) expect(t *testing.T, text string) {
-	t.Helper()
-	select {
-	case got := <-l:
-		if !strings.Contains(got, text) {
-			t.Errorf("the log has %q, want %q", got, text)
-		}
-	case <-time.After(testkit.Limit):
-		t.Errorf("the log lacks %q", text)
-	}
-}
-
-func serveRounds(t *testing.T, cfg redis.Config) (*wire, *rounds, lines) {
-	r, log := &rounds{memoryStore: newMemoryStore()}, make(lines, 10)
+func serveRounds(t *testing.T, m *memoryStore, cfg redis.Config) (*wire, *rounds) {
+	r := &rounds{memoryStore: m}
 	cfg.Store = r.store()
 	cfg.Store.Write, cfg.Store.Change = r, r
-	cfg.Logger = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	return dial(t, serve(t, cfg).Addr().String()), r, log
+	return dial(t, serve(t, cfg).Addr().String()), r
 }
 
 // forKeys repeats a command for the keys k0, k1 and so on, which replace #.
@@ -104,11 +81,10 @@ func checkCalls(t *testing.T, r *rounds, want ...string) {
 
 const countScript = `eval "return redis.call('incr', KEYS[1])" 1 #`
 
-// TestScriptRepliesLeaveAtOnce: each commit waits until the client has the previous reply, which takes so long that the
-// log names the setting.
+// TestScriptRepliesLeaveAtOnce: each commit waits until the client has the previous reply.
 func TestScriptRepliesLeaveAtOnce(t *testing.T) {
 	t.Parallel()
-	w, r, log := serveRounds(t, redis.Config{})
+	w, r := serveRounds(t, newSpreadStore(), redis.Config{})
 	pipeline, keys := forKeys(40, countScript)
 	next := make(chan struct{}, 1)
 	defer close(next)
@@ -118,34 +94,24 @@ func TestScriptRepliesLeaveAtOnce(t *testing.T) {
 	}
 	w.send(pipeline)
 	for range keys {
-		time.Sleep(10 * time.Millisecond)
 		next <- struct{}{}
 		if got := w.answer(); got != ":1\r\n" {
 			t.Fatalf("got %q", got)
 		}
 	}
 	checkCalls(t, r, keys...)
-	log.expect(t, `redis_order = \"tag\"`)
 }
 
-// TestTagOrder: scripts share a commit, unless they turn out to delete.
-func TestTagOrder(t *testing.T) {
-	w, r, _ := serveRounds(t, redis.Config{TagOrder: true})
+// TestPipelinesShareACommit: in one slot, or by tag, scripts and deletes need no round of their own.
+func TestPipelinesShareACommit(t *testing.T) {
 	counts, keys := forKeys(20, countScript)
-	together := strings.Join(keys, " ")
-	w.expect(counts+counts, append(times(20, ":1"), times(20, ":2")...)...)
-	checkCalls(t, r, together)
-
-	const release = `eval "return redis.call('del', KEYS[1])" 1 #`
-	w.expect("mset lock 1 job 1\r\n", "+OK")
-	w.expect(counts+strings.ReplaceAll(release, "#", "job\r\n")+"del lock\r\n", append(times(20, ":3"), ":1", ":1")...)
-	checkCalls(t, r, together, "job", "lock")
-	for _, n := range []int{3, 17} { // each on its own, and in a shared commit
-		releases, keys := forKeys(n, release)
-		w.expect(releases, times(n, ":1")...)
-		checkCalls(t, r, keys...)
-		w.expect(counts, append(times(n, ":1"), times(20-n, fmt.Sprint(":", 4+n/17))...)...)
-		r.take()
+	deletes, _ := forKeys(20, "del #")
+	for commit, m := range map[string]*memoryStore{"k0": newMemoryStore(), strings.Join(keys, " "): newSpreadStore()} {
+		w, r := serveRounds(t, m, redis.Config{TagOrder: commit != "k0"})
+		w.expect(counts+counts, append(times(20, ":1"), times(20, ":2")...)...)
+		checkCalls(t, r, commit)
+		w.expect(deletes, times(20, ":1")...)
+		checkCalls(t, r, commit)
 	}
 }
 
@@ -153,7 +119,7 @@ func TestTagOrder(t *testing.T) {
 // commands around them on that tag are applied once and in order.
 func TestTagOrderWithIrregularScripts(t *testing.T) {
 	for _, others := range []int{0, 20} {
-		w, _, _ := serveRounds(t, redis.Config{TagOrder: true})
+		w, _ := serveRounds(t, newSpreadStore(), redis.Config{TagOrder: true})
 		counts, _ := forKeys(others, countScript)
 		eval := func(text string) string { return encode("eval", text, "1", "{t}a") }
 		w.expect("incr {t}a\r\n"+
@@ -163,46 +129,9 @@ func TestTagOrderWithIrregularScripts(t *testing.T) {
 			"incr {t}b\r\nget {t}a\r\n"+counts,
 			append([]string{
 				":1", "-ERR 'lpush' is not supported in scripts: only commands on strings and hashes are. Nothing was changed", ":1",
-				"-ERR the keys of a script must share a slot: put the same {tag} in each, as in {user1}:name and {user1}:mail. Nothing was changed",
+				"-ERR the script" + refusedSlots + orTag,
 				":2", "$1\r\n2",
 			}, times(others, ":1")...)...)
-	}
-}
-
-// TestTagOrderAfterAnUnknownWrite: a script that turns out to delete must not overtake it.
-func TestTagOrderAfterAnUnknownWrite(t *testing.T) {
-	m := newMemoryStore()
-	store := m.store()
-	store.Write = keyFailures{m}
-	w := dial(t, serve(t, redis.Config{Store: store, TagOrder: true}).Addr().String())
-	w.expect("set lock 1\r\n", "+OK")
-	w.expect("set unknown 1\r\n"+encode("eval", "return redis.call('del', KEYS[1])", "1", "lock")+"get lock\r\n",
-		"-ERR the write may or may not have been applied: set of 1 key: outcome unknown",
-		"-TRYAGAIN an earlier write of this pipeline may still be applied, and this command must not overtake it; nothing was changed", "$1\r\n1")
-}
-
-// TestOrderOfManyDeletes: 256 deletes run one after the other. More are a bulk deletion, which is counted and logged.
-func TestOrderOfManyDeletes(t *testing.T) {
-	var counted atomic.Int32
-	w, r, log := serveRounds(t, redis.Config{CountWeakOrder: func() { counted.Add(1) }})
-	fill, _ := forKeys(257, "set # 1")
-	pipeline, keys := forKeys(256, "del #")
-	w.expect(pipeline, times(256, ":0")...)
-	checkCalls(t, r, keys...)
-
-	w.expect(fill, times(257, "+OK")...)
-	w.expect("multi\r\ndel "+strings.Join(keys, " ")+" k256\r\nexec\r\n", "+OK", "+QUEUED", "*1\r\n:257")
-	checkCalls(t, r, strings.Join(keys, " ")+" k256") // one command, whose keys have no order
-	if n := counted.Load(); n != 0 {
-		t.Errorf("%d bulk deletions, want 0", n)
-	}
-
-	w.expect(fill, times(257, "+OK")...)
-	w.expect(pipeline+"del k256\r\n", times(257, ":1")...)
-	checkCalls(t, r, strings.Join(keys, " "), "k256")
-	log.expect(t, "deletes=257")
-	if n := counted.Load(); n != 1 {
-		t.Errorf("%d bulk deletions, want 1", n)
 	}
 }
 
@@ -212,12 +141,12 @@ func TestSlowPipelinesEndWhenTheNodeStops(t *testing.T) {
 	for name, command := range map[string]string{"scripts": `eval "return redis.call('incr',KEYS[1])" 1 #`, "steps": "append # x"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newMemoryStore()
+			m := newSpreadStore()
 			m.before = func([]kv.Change) error {
 				time.Sleep(100 * time.Millisecond)
 				return nil
 			}
-			s := serve(t, redis.Config{Store: m.store(), FullOrder: true})
+			s := serve(t, redis.Config{Store: m.store()})
 			w := dial(t, s.Addr().String())
 			pipeline, keys := forKeys(80, command)
 			w.expect(pipeline, ":1")

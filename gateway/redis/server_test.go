@@ -89,7 +89,7 @@ func TestLargeValues(t *testing.T) {
 	w := dial(t, serve(t, redis.Config{Store: node(t)}).Addr().String())
 	value := strings.Repeat("x", 1<<20)
 	w.expect(encode("set", "{a}1", value)+encode("append", "{a}1", value)+encode("setrange", "{a}1", "5000000", "y")+"strlen {a}1\r\n", "+OK", ":2097152", ":5000001", ":5000001")
-	w.expect("rename {a}1 {a}2\r\nexists {a}1\r\nrename {a}2 {a}1\r\n", "+OK", ":0", "+OK")
+	w.expect("rename {a}1 b\r\nrename b {a}1\r\n", "+OK", "+OK")
 	// Values that a transaction only reads do not count towards the size of a batch.
 	w.expect("multi\r\nstrlen {a}1\r\nset {a}small 1\r\nexec\r\n", "+OK", "+QUEUED", "+QUEUED", "*2\r\n:5000001\r\n+OK")
 	const n = 20 // GETs of 5 MB each: more than one answer of the cluster may have

@@ -154,7 +154,7 @@ func TestShutdownRefusesADeleteAfterARefusedScript(t *testing.T) {
 // Sentinel clients are held for a time that counts from the stop, so a slow command must not extend the pipeline's time.
 func TestShutdownCountsThePipelinesTimeFromTheStop(t *testing.T) {
 	t.Parallel()
-	s, w, m, proceed := blockedWrite(t, strings.Repeat("eval \"return redis.call('append', 'job', 'x')\" 1 job\r\n", 2))
+	s, w, m, proceed := blockedWrite(t, strings.Repeat("eval \"return redis.call('append', 'job', 'x')\" 0\r\n", 2)) // without keys, they share no commit
 	wait := shutDown(t.Context(), t, s)
 	time.Sleep(redis.FinishTime + 100*time.Millisecond)
 	proceed()

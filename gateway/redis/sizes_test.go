@@ -26,10 +26,10 @@ func numbered(command string, n int, after ...string) []string {
 
 // TestLargeCommandsAccountForAllKeys: a command that needs several batches is checked first, and its error counts every key.
 func TestLargeCommandsAccountForAllKeys(t *testing.T) {
-	m := newMemoryStore()
+	m := newSpreadStore()
 	store := m.store()
 	store.Write = keyFailures{m}
-	w := dial(t, serve(t, redis.Config{Store: store, Limits: kv.Limits{BatchKeys: 10}}).Addr().String())
+	w := dial(t, serve(t, redis.Config{Store: store, Batches: true, Limits: kv.Limits{BatchKeys: 10}}).Addr().String())
 	long, exists := strings.Repeat("L", 5000), encode(numbered("exists", 15)...)
 	w.expect(encode(append(numbered("mset", 15, "v"), long, "v")...)+exists, "-ERR too large: a key of 5000 bytes, at most 4096 are allowed", ":0")
 	w.expect(encode(slices.Concat(numbered("mset", 15, "v"), []string{"failed", "v"}, numbered("", 9, "v")[1:])...),
@@ -113,7 +113,7 @@ func (lateShards) ListFiltered(_ context.Context, _, cursor uint64, _ coordinato
 
 func TestTheFirstPageOfASmallDatabaseIsComplete(t *testing.T) {
 	t.Parallel()
-	store := newMemoryStore().store()
+	store := newSpreadStore().store()
 	store.Search = lateShards{}
 	dial(t, serve(t, redis.Config{Store: store}).Addr().String()).expect("scan 0 count 1000\r\n", "*2\r\n$1\r\n0\r\n*4\r\n$1\r\n0\r\n$1\r\n1\r\n$1\r\n2\r\n$1\r\n3")
 }

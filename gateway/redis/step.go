@@ -17,8 +17,6 @@ import (
 const (
 	// fewUnits is how many units of a step are executed on their own, which lets them take turns with other clients.
 	fewUnits = 16
-	// combinedTries is how often several operations try to commit together. On their own, most need no read.
-	combinedTries = 3
 	// jobsAtOnce is how many writes of a step run concurrently.
 	jobsAtOnce = 128
 )
@@ -32,6 +30,7 @@ type step struct {
 	replies resp.Writer         // has the replies that are not sent at once
 
 	scriptsUntil time.Time // when its scripts must have ended
+	repeatsUntil time.Time // when a read that is being repeated gives up
 }
 
 // unit has the operations of a step that become one write: those of a tag, or one solo operation.
@@ -46,13 +45,11 @@ type unit struct {
 func (s *step) execute(ops []*operation) {
 	var reads, changing []*operation
 	for i, o := range ops {
-		if o.script != nil {
-			o.script.step = s
-		}
+		o.joinStep(s)
 		switch {
 		case s.overtakes(o):
 			o.finish(errAfterUnknown)
-		case o.effect != 0 || o.combined:
+		case o.writes || o.combined:
 			if changing == nil {
 				changing = make([]*operation, 0, len(ops)-i)
 			}
@@ -89,16 +86,15 @@ func (s *step) divide(ops []*operation, reading bool) (jobs []func(), together *
 	if len(ops) == 0 {
 		return nil, nil
 	}
-	if shareOneSet(ops) {
+	if s.shareOneSet(ops) {
 		return []func(){func() { s.set(ops) }}, nil
 	}
 	var counters, shared []*unit
 	for _, u := range unitsOf(ops) {
-		first := u.ops[0]
-		switch _, counts := u.sum(); {
-		case counts:
+		switch first := u.ops[0]; {
+		case u.only(values.AddsNumber) && !slices.ContainsFunc(u.ops, func(o *operation) bool { return s.c.s.tooLong(o.keys[0]) }):
 			counters = append(counters, u)
-		case first.solo || first.watched != nil || s.c.s.keyQueues.contended(s.bucket, first.keys):
+		case first.solo || first.watched != nil || slices.ContainsFunc(u.ops, func(o *operation) bool { return s.c.s.queues.contended(s.bucket, o.keys) }):
 			jobs = append(jobs, s.jobOf(u))
 		default:
 			shared = append(shared, u)
@@ -107,7 +103,7 @@ func (s *step) divide(ops []*operation, reading bool) (jobs []func(), together *
 	if counters != nil {
 		jobs = append(jobs, func() { s.increment(counters) })
 	}
-	if len(shared) > fewUnits || reading && slices.ContainsFunc(shared, (*unit).readsFirst) {
+	if len(shared) > fewUnits || slices.ContainsFunc(shared, func(u *unit) bool { return len(u.ops) > 1 || reading && u.only(values.ReadsFirst) }) {
 		return jobs, newBulk(shared)
 	}
 	for _, u := range shared {
@@ -117,7 +113,7 @@ func (s *step) divide(ops []*operation, reading bool) (jobs []func(), together *
 }
 
 func unitsOf(ops []*operation) []*unit {
-	if len(ops) == 1 {
+	if !slices.ContainsFunc(ops[1:], func(o *operation) bool { return o.tag != ops[0].tag }) {
 		return []*unit{{ops: ops}}
 	}
 	all, units := make([]unit, len(ops)), make([]*unit, 0, len(ops))
@@ -134,16 +130,18 @@ func unitsOf(ops []*operation) []*unit {
 	return units
 }
 
-// readsFirst reports whether the unit begins with a command that depends on the stored pair.
-func (u *unit) readsFirst() bool { return u.ops[0].blind().Kind == values.ReadsFirst }
+// only reports whether all operations of the unit write in a certain way.
+func (u *unit) only(kind values.WriteKind) bool {
+	return !slices.ContainsFunc(u.ops, func(o *operation) bool { return o.blind().Kind != kind })
+}
 
 // jobOf returns the function that executes a unit on its own.
 func (s *step) jobOf(u *unit) func() {
 	return func() {
-		switch kind := u.ops[0].blind().Kind; {
-		case len(u.ops) == 1 && kind == values.SetsPairs:
+		switch {
+		case s.shareOneSet(u.ops):
 			s.set(u.ops)
-		case len(u.ops) == 1 && kind == values.RemovesKeys:
+		case len(u.ops) == 1 && u.only(values.RemovesKeys):
 			s.remove(u.ops[0])
 		default:
 			s.recordResult(u, s.atomically(u))
@@ -151,27 +149,22 @@ func (s *step) jobOf(u *unit) func() {
 	}
 }
 
-// errContended leaves a unit undone, because its commits keep meeting conflicts, or its scripts need a new plan.
+// errContended leaves a unit undone, because its scripts need a new plan, or because of conflicts. On their own, its
+// reads cannot conflict, and most writes need no read.
 var errContended = errors.New("other clients keep changing the keys")
 
-// atomically reads, executes and commits a unit, and repeats that after a conflict. values.ErrWatched means that
+// atomically reads, executes and commits a unit, and repeats that after a conflict. errWatched means that
 // a watched key has changed.
 func (s *step) atomically(u *unit) error {
-	first := u.ops[0]
 	keys, places := distinct(appendKeysOf(nil, u.ops))
-	if first.solo && !sameSlot(s.bucket, keys) { // EXEC has checked the keys of a transaction
-		return errSlots(first.calls[0].cmd.name)
-	}
-	waitFor := keys
-	if first.watched != nil { // waiting is useless, because the watched keys would have changed by then
-		waitFor = nil
-	}
 	ctx, cancel := s.c.context()
 	defer cancel()
 	tries, out := 0, resp.Writer{V3: s.c.out.V3}
 	var last *values.View // of the latest attempt
-	err := s.c.s.atomically(ctx, s.bucket, keys, waitFor, func(v *values.View) bool {
+	err := s.c.s.atomically(ctx, s.bucket, &update{keys: keys, reads: keys, watched: u.ops[0].watched, run: func(v *values.View) bool {
+		divides := false
 		if last != nil {
+			divides = len(u.ops) > 1 && (tries >= sharedTries || slices.ContainsFunc(last.Pairs, (*values.Pair).OnlyRead))
 			last.Restart()
 		}
 		last = v
@@ -179,23 +172,16 @@ func (s *step) atomically(u *unit) error {
 		out.Keep = v.Keep
 		out.Buf = out.Buf[:0]
 		tries++
-		if tries > combinedTries && len(u.ops) > 1 {
+		if divides {
 			v.Err = errContended
 			return false
 		}
-		pairs := v.At(places)
-		for i, w := range first.watched {
-			pairs[len(pairs)-len(first.watched)+i].Watch(w.version)
-		}
-		if first.watched != nil && tries > 1 {
-			v.Load() // finds out whether a watched key has changed
-		}
-		act(u.ops, pairs, &out, v)
+		act(u.ops, v.At(places), &out, v)
 		if v.Err == nil && u.needsNewPlan() {
 			v.Err = errContended
 		}
 		return true
-	})
+	}})
 	if last != nil {
 		last.Restart()
 	}
@@ -212,8 +198,8 @@ func (s *step) recordResult(u *unit, err error) {
 	case err == nil, errors.Is(err, kv.ErrUnknown):
 	case errors.Is(err, errContended), errors.Is(err, values.ErrReadTooMuch) && !s.single, errors.Is(err, kv.ErrTooLarge) && several:
 		return
-	case errors.Is(err, kv.ErrNoSpace) && several && slices.ContainsFunc(u.ops, func(o *operation) bool { return o.effect&writes == 0 || o.script != nil }):
-		return // reads, deletes and some scripts need no disk space
+	case errors.Is(err, kv.ErrNoSpace) && several && slices.ContainsFunc(u.ops, (*operation).needsNoSpace):
+		return
 	}
 	for _, o := range u.ops {
 		o.finish(err)
@@ -235,7 +221,7 @@ func (s *step) buffer(ops []*operation, pairs []*values.Pair) bool {
 	return true
 }
 
-// A write with an unknown outcome may still be applied. So the writes that must follow it are refused, unless the
+// A write with an unknown outcome may still be applied. So the commands that must follow it are refused, unless the
 // client has sent them after it received the error.
 
 const errAfterUnknown = resp.Error("TRYAGAIN an earlier write of this pipeline may still be applied, and this command must not overtake it; nothing was changed")
@@ -266,9 +252,9 @@ func (c *conn) drain() {
 
 // overtakes reports whether an operation could take effect before a write that it must follow.
 func (p *pipeline) overtakes(o *operation) bool {
-	if p.c.unknownTags == nil || o.effect == 0 {
+	if p.c.unknownTags == nil {
 		return false
 	}
-	return p.c.s.cfg.FullOrder || o.effect&deletes != 0 ||
+	return !p.byTag() || len(o.keys) == 0 ||
 		slices.ContainsFunc(o.keys, func(key string) bool { return p.c.unknownTags[sharding.TagOf(p.bucket, key)] })
 }

@@ -19,12 +19,9 @@ type command struct {
 	summary string
 
 	writes  bool
-	deletes bool               // may release a lock, so it must not overtake earlier commands
-	creates bool               // leaves its key existing if it has a value for each field
+	deletes bool               // works on a full disk
 	stores  bool               // uses the store without naming a key
 	needs   coordinator.Detail // for read-only commands
-	// batched reports whether a write may be part of a transaction that is executed like MSET; nil: never.
-	batched func(args [][]byte) bool
 
 	// act replies from the pairs of the command's keys, and may change them. It may run several times, until no other
 	// writer was faster. Its error becomes the reply, and then nothing has changed.
@@ -85,8 +82,6 @@ var (
 	// countedPairs is for MSETEX.
 	countedPairs = keyPlace{counter: 1, step: 2}
 )
-
-func anyArguments([][]byte) bool { return true }
 
 func (q *command) blindWrite(args [][]byte) values.BlindWrite {
 	if q.blind == nil || q.unpaired(args) {

@@ -10,15 +10,15 @@ import (
 
 var stringCommands = []command{
 	{name: "get", arity: 2, keys: oneKey, needs: coordinator.WithValue, act: values.Get, summary: "Returns the value of a key."},
-	{name: "set", arity: -3, keys: oneKey, writes: true, batched: values.IsUnconditional, act: values.Set, blind: values.SetBlindly, summary: "Sets the value of a key."},
+	{name: "set", arity: -3, keys: oneKey, writes: true, act: values.Set, blind: values.SetBlindly, summary: "Sets the value of a key."},
 	{name: "setnx", arity: 3, keys: oneKey, writes: true, act: integer(values.SetManyIfMissing), summary: "Sets the value of a key that does not exist."},
 	{
-		name: "setex", arity: 4, keys: oneKey, writes: true, batched: anyArguments,
+		name: "setex", arity: 4, keys: oneKey, writes: true,
 		act: values.SetFor("setex", values.Seconds), blind: values.SetForBlindly("setex", values.Seconds),
 		summary: "Sets a value that expires after a number of seconds.",
 	},
 	{
-		name: "psetex", arity: 4, keys: oneKey, writes: true, batched: anyArguments,
+		name: "psetex", arity: 4, keys: oneKey, writes: true,
 		act: values.SetFor("psetex", values.Milliseconds), blind: values.SetForBlindly("psetex", values.Milliseconds),
 		summary: "Sets a value that expires after a number of milliseconds.",
 	},
@@ -28,12 +28,12 @@ var stringCommands = []command{
 	{name: "delex", arity: -2, keys: oneKey, writes: true, deletes: true, act: integer(values.DeleteIf), summary: "Deletes a key, optionally only if it has or lacks the given value."},
 	{name: "getex", arity: -2, keys: oneKey, writes: true, act: values.GetAndExpire, summary: "Returns a value and sets or removes its expiry."},
 	{name: "mget", arity: -2, keys: allKeys, needs: coordinator.WithValue, act: values.GetMany, summary: "Returns the values of several keys."},
-	{name: "mset", arity: -3, keys: keyPairs, writes: true, batched: anyArguments, act: values.SetMany, blind: values.SetManyBlindly, summary: "Sets the values of several keys."},
+	{name: "mset", arity: -3, keys: keyPairs, writes: true, act: values.SetMany, blind: values.SetManyBlindly, summary: "Sets the values of several keys."},
 	{
 		name: "msetex", arity: -4, keys: countedPairs, writes: true, act: integer(values.SetManyFor), blind: values.SetManyForBlindly,
-		batched: func(args [][]byte) bool { return values.SetManyForBlindly(args).Kind == values.SetsPairs }, summary: "Sets several values with the same expiry.",
+		summary: "Sets several values with the same expiry.",
 	},
-	{name: "msetnx", arity: -3, keys: keyPairs, writes: true, act: integer(values.SetManyIfMissing), summary: "Sets several keys of one slot if none of them exists."},
+	{name: "msetnx", arity: -3, keys: keyPairs, writes: true, act: integer(values.SetManyIfMissing), summary: "Sets several keys if none of them exists."},
 	{name: "append", arity: 3, keys: oneKey, writes: true, act: integer(values.Append), summary: "Appends to a value."},
 	{name: "strlen", arity: 2, keys: oneKey, needs: coordinator.WithValue, act: integer(values.Length), summary: "Returns the length of a value."},
 	{name: "getrange", arity: 4, keys: oneKey, needs: coordinator.WithValue, act: values.GetRange, summary: "Returns part of a value."},
@@ -58,10 +58,10 @@ var bitCommands = []command{
 }
 
 var hashCommands = []command{
-	{name: "hset", arity: -4, keys: oneKey, writes: true, creates: true, batched: anyArguments, act: integer(values.SetFields), summary: "Sets fields of a hash, and returns how many are new."},
-	{name: "hmset", arity: -4, keys: oneKey, writes: true, creates: true, batched: anyArguments, act: values.SetFieldsThenOK, summary: "Sets fields of a hash."},
+	{name: "hset", arity: -4, keys: oneKey, writes: true, act: integer(values.SetFields), summary: "Sets fields of a hash, and returns how many are new."},
+	{name: "hmset", arity: -4, keys: oneKey, writes: true, act: values.SetFieldsThenOK, summary: "Sets fields of a hash."},
 	{name: "hsetnx", arity: 4, keys: oneKey, writes: true, act: integer(values.SetFieldIfMissing), summary: "Sets a field that does not exist."},
-	{name: "hdel", arity: -3, keys: oneKey, writes: true, deletes: true, batched: anyArguments, act: integer(values.DeleteFields), summary: "Deletes fields, and the hash with its last field."},
+	{name: "hdel", arity: -3, keys: oneKey, writes: true, deletes: true, act: integer(values.DeleteFields), summary: "Deletes fields, and the hash with its last field."},
 	{name: "hincrby", arity: 4, keys: oneKey, writes: true, act: integer(values.IncrementField), summary: "Adds to the number in a field."},
 	{name: "hincrbyfloat", arity: 4, keys: oneKey, writes: true, act: values.IncrementFloatField, summary: "Adds to the floating-point number in a field."},
 	readsHash("hget", 3, values.GetField, "Returns the value of a field."),
@@ -77,26 +77,26 @@ var hashCommands = []command{
 }
 
 var expiryCommands = []command{
-	{name: "expire", arity: -3, keys: oneKey, writes: true, batched: anyArguments, act: integer(values.Expire("expire", values.Seconds)), summary: "Makes a key expire after a number of seconds."},
-	{name: "pexpire", arity: -3, keys: oneKey, writes: true, batched: anyArguments, act: integer(values.Expire("pexpire", values.Milliseconds)), summary: "Makes a key expire after a number of milliseconds."},
-	{name: "expireat", arity: -3, keys: oneKey, writes: true, batched: anyArguments, act: integer(values.Expire("expireat", values.UnixSeconds)), summary: "Makes a key expire at a Unix time in seconds."},
-	{name: "pexpireat", arity: -3, keys: oneKey, writes: true, batched: anyArguments, act: integer(values.Expire("pexpireat", values.UnixMilliseconds)), summary: "Makes a key expire at a Unix time in milliseconds."},
+	{name: "expire", arity: -3, keys: oneKey, writes: true, act: integer(values.Expire("expire", values.Seconds)), summary: "Makes a key expire after a number of seconds."},
+	{name: "pexpire", arity: -3, keys: oneKey, writes: true, act: integer(values.Expire("pexpire", values.Milliseconds)), summary: "Makes a key expire after a number of milliseconds."},
+	{name: "expireat", arity: -3, keys: oneKey, writes: true, act: integer(values.Expire("expireat", values.UnixSeconds)), summary: "Makes a key expire at a Unix time in seconds."},
+	{name: "pexpireat", arity: -3, keys: oneKey, writes: true, act: integer(values.Expire("pexpireat", values.UnixMilliseconds)), summary: "Makes a key expire at a Unix time in milliseconds."},
 	{name: "ttl", arity: 2, keys: oneKey, needs: coordinator.WithTTL, act: integer(values.TimeLeft(values.Seconds)), summary: "Returns the seconds until a key expires."},
 	{name: "pttl", arity: 2, keys: oneKey, needs: coordinator.WithTTL, act: integer(values.TimeLeft(values.Milliseconds)), summary: "Returns the milliseconds until a key expires."},
 	{name: "expiretime", arity: 2, keys: oneKey, needs: coordinator.WithTTL, act: integer(values.TimeLeft(values.UnixSeconds)), summary: "Returns the Unix time in seconds at which a key expires."},
 	{name: "pexpiretime", arity: 2, keys: oneKey, needs: coordinator.WithTTL, act: integer(values.TimeLeft(values.UnixMilliseconds)), summary: "Returns the Unix time in milliseconds at which a key expires."},
-	{name: "persist", arity: 2, keys: oneKey, writes: true, batched: anyArguments, act: integer(values.Persist), summary: "Removes the expiry of a key."},
+	{name: "persist", arity: 2, keys: oneKey, writes: true, act: integer(values.Persist), summary: "Removes the expiry of a key."},
 }
 
 var keyCommands = []command{
-	{name: "del", arity: -2, keys: allKeys, writes: true, deletes: true, batched: anyArguments, act: integer(values.Delete), blind: values.DeleteBlindly, summary: "Deletes keys."},
-	{name: "unlink", arity: -2, keys: allKeys, writes: true, deletes: true, batched: anyArguments, act: integer(values.Delete), blind: values.DeleteBlindly, summary: "Deletes keys."},
+	{name: "del", arity: -2, keys: allKeys, writes: true, deletes: true, act: integer(values.Delete), blind: values.DeleteBlindly, summary: "Deletes keys."},
+	{name: "unlink", arity: -2, keys: allKeys, writes: true, deletes: true, act: integer(values.Delete), blind: values.DeleteBlindly, summary: "Deletes keys."},
 	{name: "exists", arity: -2, keys: allKeys, act: integer(values.CountExisting), summary: "Returns how many of the keys exist."},
 	{name: "touch", arity: -2, keys: allKeys, act: integer(values.CountExisting), summary: "Returns how many of the keys exist."},
 	{name: "type", arity: 2, keys: oneKey, act: values.TypeOf, summary: "Returns the type of a value: string or hash."},
-	{name: "rename", arity: 3, keys: twoKeys, writes: true, act: values.Rename, summary: "Renames a key within its slot."},
-	{name: "renamenx", arity: 3, keys: twoKeys, writes: true, act: integer(values.RenameIfFree), summary: "Renames a key within its slot if the new name is free."},
-	{name: "copy", arity: -3, keys: twoKeys, writes: true, act: integer(values.Copy), summary: "Copies a key within its slot."},
+	{name: "rename", arity: 3, keys: twoKeys, writes: true, act: values.Rename, summary: "Renames a key."},
+	{name: "renamenx", arity: 3, keys: twoKeys, writes: true, act: integer(values.RenameIfFree), summary: "Renames a key if the new name is free."},
+	{name: "copy", arity: -3, keys: twoKeys, writes: true, act: integer(values.Copy), summary: "Copies a key."},
 }
 
 // integer makes a command that replies with the number returned by a function.

@@ -63,15 +63,16 @@ func (p *pipeline) written(o *operation) (keys []string, cached bool) {
 	switch {
 	case !p.c.caching.on, o.role == transactionPart:
 		return nil, false
-	case o.script != nil:
-		return o.script.written, o.script.tracked
 	case o.role == assembly:
 		calls = o.divided.calls
 	}
 	for i := range calls {
 		cached = cached || calls[i].cached
-		if calls[i].cmd.writes {
-			keys = append(keys, calls[i].keys...)
+		switch c := &calls[i]; {
+		case c.script != nil:
+			keys = append(keys, c.script.written...)
+		case c.cmd.writes:
+			keys = append(keys, c.keys...)
 		}
 	}
 	return keys, cached

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis/values"
@@ -17,7 +16,7 @@ import (
 // partBytes is the approximate memory for each key of a divided transaction, besides what its command was charged.
 const partBytes = 640
 
-// dividedTransaction is a transaction that is executed as one atomic part for each tag.
+// dividedTransaction is a transaction that is executed as one atomic part for each tag: see Config.Batches.
 type dividedTransaction struct {
 	bucket uint64
 	calls  []call
@@ -29,10 +28,9 @@ type dividedTransaction struct {
 
 // tagPart has the calls of a transaction on one tag.
 type tagPart struct {
-	calls      []call
-	keys       []string
-	lastDelete int // number of the last call that deletes, from 1
-	at         int // index of its operation in the pipeline
+	calls []call
+	keys  []string
+	at    int // index of its operation in the pipeline
 }
 
 // share is a call in a part.
@@ -41,8 +39,23 @@ type share struct {
 	call int
 }
 
-// divide adds the parts of a transaction to the pipeline, followed by its reply. Parts that delete come last, so that
-// they wait for the others.
+// tryToDivide adds a transaction in parts, if it has several tags and can be divided.
+func (p *pipeline) tryToDivide(o *operation) (divided bool, err error) {
+	if isMissing(p.bucket) && slices.ContainsFunc(o.calls, func(c call) bool { return c.cmd.writes }) {
+		ctx, cancel := p.c.context() // a cluster that is being upgraded creates spread buckets
+		defer cancel()
+		p.bucket = 0
+		if err := cmp.Or(p.c.s.createBucket(ctx, p.c.db), p.open()); err != nil {
+			return false, err
+		}
+	}
+	if sameTag(p.bucket, o.keys) || !o.batchable(p.bucket) {
+		return false, nil
+	}
+	return true, p.divide(o.calls)
+}
+
+// divide adds the parts of a transaction to the pipeline, followed by its reply.
 func (p *pipeline) divide(calls []call) error {
 	keys := 0
 	for i := range calls {
@@ -58,35 +71,25 @@ func (p *pipeline) divide(calls []call) error {
 		bucket: p.bucket, calls: calls, shares: make([][]share, len(calls)), before: make([][]*values.Pair, len(calls)), byTag: make(map[string]*tagPart),
 	}
 	for i := range calls {
-		if err := d.add(i); err != nil {
-			return err
-		}
+		d.add(i)
 	}
-	slices.SortStableFunc(d.parts, func(a, b *tagPart) int { return cmp.Compare(a.lastDelete, b.lastDelete) })
 	for _, part := range d.parts {
-		t := task{keys: part.keys}
-		if part.lastDelete != 0 && len(part.calls) == 1 {
-			t.divided = len(p.calls) - len(calls) + part.lastDelete // the number of the call in the window
-		}
 		part.at = len(p.ops)
-		p.ops = append(p.ops, operation{task: t, calls: part.calls, role: transactionPart})
+		p.ops = append(p.ops, operation{task: task{keys: part.keys, partOf: d}, calls: part.calls, role: transactionPart, scripted: hasScript(part.calls)})
 	}
 	p.ops = append(p.ops, operation{role: assembly, divided: d, done: true})
 	return nil
 }
 
-// add assigns the i-th call to the part of its tag. If its keys have several tags and are independent of each other, it
-// divides the call.
-func (d *dividedTransaction) add(i int) error {
+// add assigns the i-th call to the part of its tag. If its keys have several tags, it divides the call.
+func (d *dividedTransaction) add(i int) {
 	whole := &d.calls[i]
 	switch {
-	case len(whole.keys) == 0 || whole.cmd.unpaired(whole.args):
-		return nil
+	case len(whole.keys) == 0 || whole.failed != nil || whole.cmd.unpaired(whole.args):
+		return
 	case sameTag(d.bucket, whole.keys):
 		d.share(i, *whole)
-		return nil
-	case whole.cmd.writes && whole.blind.Kind == values.ReadsFirst:
-		return resp.Error("EXECABORT " + strings.TrimPrefix(errSlots(whole.cmd.name).Error(), "ERR "))
+		return
 	}
 	keys, places := distinct(whole.keys)
 	before, seen := make([]values.Pair, len(keys)), 0
@@ -117,7 +120,6 @@ func (d *dividedTransaction) add(i int) error {
 		}
 		d.share(i, one)
 	}
-	return nil
 }
 
 func (d *dividedTransaction) share(i int, c call) {
@@ -126,9 +128,6 @@ func (d *dividedTransaction) share(i int, c call) {
 	if part == nil {
 		part = new(tagPart)
 		d.byTag[tag], d.parts = part, append(d.parts, part)
-	}
-	if c.cmd.deletes {
-		part.lastDelete = i + 1
 	}
 	d.shares[i] = append(d.shares[i], share{part, len(part.calls)})
 	part.calls, part.keys = append(part.calls, c), append(part.keys, c.keys...)

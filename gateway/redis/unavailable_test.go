@@ -41,7 +41,7 @@ func openBucket(t *testing.T, c *coordinator.Coordinator) (bucket uint64) {
 	testkit.Eventually(t, func() string {
 		ctx, cancel := context.WithTimeout(t.Context(), startTime)
 		defer cancel()
-		err := c.CreateBucketWith(ctx, "redis", kv.BucketOptions{HashTags: true})
+		err := c.CreateBucketWith(ctx, "redis", kv.BucketOptions{Spread: true})
 		if err == nil || errors.Is(err, kv.ErrExists) {
 			bucket, err = c.OpenBucket(ctx, "redis")
 		}
@@ -72,7 +72,7 @@ func checkFailures(t *testing.T, store redis.Store, pipelines [][]string, gone s
 	for _, pipeline := range slices.Repeat(pipelines, 3) {
 		all.Go(func() {
 			for timeout := time.Second; ; timeout *= 2 { // on a busy machine, the other commands may need longer
-				w := dial(t, serve(t, redis.Config{Store: store, Timeout: timeout}).Addr().String())
+				w := dial(t, serve(t, redis.Config{Store: store, Timeout: timeout, TagOrder: true}).Addr().String())
 				w.send(strings.Join(pipeline, "\r\n") + "\r\n")
 				late := ""
 				for _, command := range pipeline {
@@ -105,7 +105,7 @@ func TestOneShardIsUnavailable(t *testing.T) {
 	nodes := running.Nodes
 	c := nodes[0].Coordinator()
 	bucket := openBucket(t, c)
-	addr, api := serve(t, redis.Config{Store: redis.Over(c, kv.Linearizable)}).Addr().String(), serveHTTP(t, c)
+	addr, api := serve(t, redis.Config{Store: redis.Over(c, kv.Linearizable), TagOrder: true}).Addr().String(), serveHTTP(t, c)
 	keys := make(map[sharding.Shard]string)
 	for i := 0; len(keys) < len(nodes); i++ {
 		key := fmt.Sprint("key-", i)

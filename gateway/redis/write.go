@@ -3,19 +3,15 @@ package redis
 import (
 	"errors"
 	"iter"
-	"math"
 	"slices"
+	"time"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/chunk"
 	"github.com/manykv/manykv/internal/resp"
-	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
-
-// usualSumBytes is the size of the reply to an increment whose sum has five digits.
-const usualSumBytes = len(":12345\r\n")
 
 func integerReply(n int64) []byte {
 	var out resp.Writer
@@ -23,14 +19,22 @@ func integerReply(n int64) []byte {
 	return out.Buf
 }
 
-// shareOneSet reports whether operations only set pairs, all with the same TTL. One write then keeps the pairs of each
-// slot in order.
-func shareOneSet(ops []*operation) bool {
-	return !slices.ContainsFunc(ops, func(o *operation) bool {
-		w, first := o.blind(), ops[0].blind()
-		return w.Kind != values.SetsPairs || w.TTL != first.TTL || w.Deadline != first.Deadline
-	})
+// shareOneSet reports whether operations only set pairs, all with the same TTL, and whether one write keeps them in
+// order. It does so within each slot.
+func (p *pipeline) shareOneSet(ops []*operation) bool {
+	first, oneTag, independent := ops[0].blind(), true, true
+	for _, o := range ops {
+		if w := o.blind(); w.Kind != values.SetsPairs || w.TTL != first.TTL || w.Deadline != first.Deadline {
+			return false
+		}
+		oneTag = oneTag && !o.solo && o.tag == ops[0].tag
+		independent = independent && !o.setsAtomically() && (p.byTag() || o.partOf != nil && o.partOf == ops[0].partOf)
+	}
+	return len(ops) == 1 || oneTag || independent
 }
+
+// setsAtomically reports whether an operation that sets pairs must not be divided among the commands of a write.
+func (o *operation) setsAtomically() bool { return len(o.keys) > 1 && !o.spans }
 
 // set sets the pairs of operations, each of which gets the outcomes of its own pairs.
 func (s *step) set(ops []*operation) {
@@ -49,9 +53,17 @@ func (s *step) set(ops []*operation) {
 			pairs = append(pairs, kv.Pair{Key: key, Value: c.args[c.blind.First+2*i]})
 		}
 	}
-	err := s.inBatches("set-many", len(pairs), func(i int) int { return len(pairs[i].Key) + len(pairs[i].Value) }, func(from, to int) error {
-		return s.setPairs(pairs[from:to], &ops[0].calls[0].blind)
-	})
+	var err error
+	if w := &ops[0].calls[0].blind; slices.ContainsFunc(ops, (*operation).setsAtomically) && (w.Deadline != 0 || !coordinator.FitOneCommand(s.c.s.cfg.Limits, pairs)) {
+		_, err = s.change(setChanges(pairs, w))
+		if errors.Is(err, kv.ErrTooLarge) && len(ops) > 1 {
+			return // each may fit on its own
+		}
+	} else {
+		err = s.inBatches("set-many", len(pairs), func(i int) int { return len(pairs[i].Key) + len(pairs[i].Value) }, func(from, to int) error {
+			return s.setPairs(pairs[from:to], w)
+		})
+	}
 	batch, partly := errors.AsType[*kv.BatchError](err)
 	at := 0
 	for _, o := range ops {
@@ -74,11 +86,33 @@ func (s *step) setPairs(pairs []kv.Pair, w *values.BlindWrite) error {
 	if w.Deadline == 0 {
 		return s.c.s.cfg.Store.Write.SetManyFor(ctx, s.bucket, pairs, w.TTL)
 	}
+	return s.c.s.cfg.Store.Write.ChangeMany(ctx, s.bucket, setChanges(pairs, w))
+}
+
+func setChanges(pairs []kv.Pair, w *values.BlindWrite) []kv.Change {
+	ttl := w.TTL
+	if w.Deadline != 0 { // the command may have waited for earlier ones
+		ttl = min(ttl, time.Until(time.UnixMilli(w.Deadline)))
+	}
 	changes := make([]kv.Change, len(pairs))
 	for i, p := range pairs {
-		changes[i] = kv.Change{Key: p.Key, Do: kv.ChangeSet, Value: p.Value, TTL: w.TTL, Deadline: w.Deadline}
+		if w.Deadline != 0 && ttl <= 0 {
+			changes[i] = kv.Change{Key: p.Key, Do: kv.ChangeDelete}
+		} else {
+			changes[i] = kv.Change{Key: p.Key, Do: kv.ChangeSet, Value: p.Value, TTL: ttl, Deadline: w.Deadline}
+		}
 	}
-	return s.c.s.cfg.Store.Write.ChangeMany(ctx, s.bucket, changes)
+	return changes
+}
+
+// change makes changes atomically.
+func (s *step) change(changes []kv.Change) (result uint64, err error) {
+	if len(changes) == 0 {
+		return 0, nil
+	}
+	ctx, cancel := s.c.context()
+	defer cancel()
+	return s.c.s.cfg.Store.Change.Change(ctx, s.bucket, changes)
 }
 
 // errorOf returns the error for the part of a write with these outcomes; nil if that part was applied.
@@ -93,6 +127,16 @@ func (s *step) remove(o *operation) {
 	keys, removed := o.keys, 0
 	if s.c.s.checkKeys(keys) != nil {
 		keys = slices.DeleteFunc(slices.Clone(keys), s.c.s.tooLong)
+	}
+	if len(keys) > 1 && !o.spans && !isMissing(s.bucket) { // a change would create the bucket
+		changes := make([]kv.Change, len(keys))
+		for i, key := range keys {
+			changes[i] = kv.Change{Key: key, Do: kv.ChangeDelete}
+		}
+		n, err := s.change(changes)
+		o.calls[0].reply = integerReply(int64(n))
+		o.finish(err)
+		return
 	}
 	err := s.inBatches("remove-many", len(keys), func(i int) int { return len(keys[i]) }, func(from, to int) error {
 		ctx, cancel := s.c.context()
@@ -134,52 +178,4 @@ func (s *step) inBatches(op string, n int, bytes func(i int) int, write func(fro
 func (s *Server) batches(n int, bytes func(i int) int) iter.Seq2[int, int] {
 	limits := &s.cfg.Limits
 	return chunk.Slice(n, limits.BatchKeys, limits.BatchBytes, func(i int) (int, int) { return 1, bytes(i) })
-}
-
-// sum returns what a unit adds to its key; false unless it only increments one key. All numbers have the same sign,
-// so the sum overflows exactly if one of the steps does.
-func (u *unit) sum() (sum int64, ok bool) {
-	for i, o := range u.ops {
-		w := o.blind()
-		switch {
-		case w.Kind != values.AddsNumber || o.keys[0] != u.ops[0].keys[0]:
-			return 0, false
-		case i == 0:
-		case w.Delta < 0 && (sum >= 0 || w.Delta < math.MinInt64-sum), w.Delta >= 0 && (sum < 0 || w.Delta > math.MaxInt64-sum):
-			return 0, false
-		}
-		sum += w.Delta
-	}
-	return sum, true
-}
-
-// increment adds to each unit's key the sum of its commands' numbers, and replies to each command as if it had run
-// alone.
-func (s *step) increment(units []*unit) {
-	each := make([]coordinator.Increment, len(units))
-	for i, u := range units {
-		each[i].Key = u.ops[0].keys[0]
-		each[i].Delta, _ = u.sum()
-	}
-	ctx, cancel := s.c.context()
-	defer cancel()
-	s.c.s.cfg.Store.Write.IncrementEach(ctx, s.bucket, each)
-	var refused []*unit
-	replies := resp.Writer{Buf: make([]byte, 0, len(units)*usualSumBytes)}
-	for i, u := range units {
-		sum, err := each[i].Sum-each[i].Delta, each[i].Err
-		// Not a number, an overflow, or an invalid key: reading the value tells which, and for which commands.
-		if (errors.Is(err, kv.ErrInvalid) || errors.Is(err, kv.ErrTooLarge)) && !errors.Is(err, kv.ErrUnknown) {
-			refused = append(refused, u)
-			continue
-		}
-		for _, o := range u.ops {
-			sum += o.calls[0].blind.Delta
-			from := len(replies.Buf)
-			replies.Integer(sum)
-			o.calls[0].reply = slices.Clip(replies.Buf[from:])
-			o.finish(err)
-		}
-	}
-	wait.EachLimited(len(refused), jobsAtOnce, func(i int) { s.recordResult(refused[i], s.atomically(refused[i])) })
 }

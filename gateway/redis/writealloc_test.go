@@ -28,6 +28,14 @@ func (forgetful) IncrementEach(_ context.Context, _ uint64, each []coordinator.I
 	}
 }
 
+func (forgetful) IncrementMany(_ context.Context, _ uint64, increments []kv.Increment, _ time.Duration) ([]kv.IncrementResult, error) {
+	results := make([]kv.IncrementResult, len(increments))
+	for i := range increments {
+		results[i].Sum = increments[i].Delta
+	}
+	return results, nil
+}
+
 func TestPipelinedWritesAllocateNothingForEachCommand(t *testing.T) {
 	const commands = 100
 	m := newMemoryStore()

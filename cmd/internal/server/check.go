@@ -197,7 +197,7 @@ func (c *Config) checkRedis() (err error) {
 		return invalid("redis_read", "%q, want linearizable, leader or lease", c.RedisRead)
 	}
 	if !slices.Contains([]string{"", "batch", "tag", "full"}, c.RedisOrder) {
-		return invalid("redis_order", "%q, want batch, tag or full", c.RedisOrder)
+		return invalid("redis_order", "%q, want full or tag", c.RedisOrder)
 	}
 	return CheckRedisMulti(c.RedisMulti)
 }
@@ -215,13 +215,10 @@ func (c *Config) checkSentinel() error {
 	return nil
 }
 
-// multiModes has the values of the setting redis_multi.
-var multiModes = map[string]redis.Multi{"": redis.MultiBatch, "batch": redis.MultiBatch, "atomic": redis.MultiAtomic, "each": redis.MultiEach}
-
 // CheckRedisMulti checks the setting redis_multi.
 func CheckRedisMulti(value string) error {
-	if _, ok := multiModes[value]; !ok {
-		return invalid("redis_multi", "%q, want batch, atomic or each", value)
+	if !slices.Contains([]string{"", "atomic", "batch", "each"}, value) {
+		return invalid("redis_multi", "%q, want atomic or batch", value)
 	}
 	return nil
 }

@@ -121,8 +121,7 @@ func (s *Server) serveRedis(node *cluster.Node, l net.Listener, answers *memory.
 	}
 	c := s.Config
 	cfg := redis.Config{
-		Multi: multiModes[c.RedisMulti], CountRefusal: s.refusedTransactions.Inc,
-		FullOrder: c.RedisOrder == "full", TagOrder: c.RedisOrder == "tag", CountWeakOrder: s.bulkDeletions.Inc,
+		Batches: c.RedisMulti == "batch" || c.RedisMulti == "each", TagOrder: c.RedisOrder == "tag" || c.RedisOrder == "batch", CountRefusal: s.refusedTransactions.Inc,
 		Databases: c.databases, CommandBytes: s.memory.RequestBytes, LoneCommandBytes: s.loneCommandBytes(), Answers: answers,
 		Limits: c.limits(), Version: s.Version, Logger: s.Logger, Advertise: c.RedisAdvertise, MasterName: c.RedisMasterName,
 	}

@@ -44,7 +44,7 @@ type Server struct {
 	// stopRequested is set when the context of Run ends. A pod serves for a while after that.
 	stopRequested atomic.Bool
 
-	refusedTransactions, bulkDeletions prometheus.Counter // of the Redis gateway; set by Run before it serves clients
+	refusedTransactions prometheus.Counter // of the Redis gateway; set by Run before it serves clients
 }
 
 // RenewCertificates makes the node reload its certificate files now.
@@ -103,10 +103,9 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	s.node.Store(node)
 	s.Logger.Info("node started", "node", node.Name(), "addr", node.Addr(), "data", c.DataDir, "version", s.Version)
 	s.refusedTransactions = newGatewayCounter("manykv_redis_refused_transactions_total")
-	s.bulkDeletions = newGatewayCounter("manykv_redis_bulk_deletions_total")
 	stopObserving := pod.observe(c, node)
 	defer func() { err = errors.Join(err, stopObserving()) }()
-	monitor.show(node, pod.readiness(node), s.refusedTransactions, s.bulkDeletions)
+	monitor.show(node, pod.readiness(node), s.refusedTransactions)
 	stopGateways, err := s.serveGateways(node, monitor, ports)
 	if err != nil {
 		return errors.Join(failed(err), node.Close(ctx))

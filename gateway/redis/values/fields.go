@@ -26,7 +26,7 @@ func (p *Pair) Hash() (*Hash, error) {
 	case !p.exists():
 		return new(Hash), nil
 	case p.State.Type != kv.TypeHash:
-		return nil, errWrongType
+		return nil, ErrWrongType
 	case p.parsed == nil:
 		list, err := kv.DecodeHash(p.State.Value)
 		if err != nil {

@@ -55,6 +55,9 @@ func addBlindly(args [][]byte, down bool) BlindWrite {
 	return BlindWrite{Kind: AddsNumber, Delta: n}
 }
 
+// ErrOverflow refuses a sum that needs more than 64 bits.
+const ErrOverflow = resp.Error("ERR increment or decrement would overflow")
+
 func add(p []*Pair, args [][]byte, down bool) (int64, error) {
 	n, err := delta(args, down)
 	if err != nil {
@@ -78,7 +81,7 @@ func addInteger(value []byte, exists bool, n int64, invalid error) (int64, error
 	case exists && !ok:
 		return 0, invalid
 	case n < 0 && sum < math.MinInt64-n, n > 0 && sum > math.MaxInt64-n:
-		return 0, resp.Error("ERR increment or decrement would overflow")
+		return 0, ErrOverflow
 	}
 	return sum + n, nil
 }

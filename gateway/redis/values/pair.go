@@ -14,10 +14,11 @@ type Pair struct {
 
 	View        *View  // reads the pair on first use; nil if State is already complete
 	Loaded      bool   // whether it has been read
-	Watched     bool   // whether it is watched
-	ReadVersion uint64 // the version that was read, or the one at WATCH
+	ReadVersion uint64 // the version that was read
 	does        kv.ChangeKind
 	keeps       bool // for kv.ChangeSet: keep the expiry
+	seen        bool // a command has looked at the stored pair, so the commit depends on it
+	wasSet      bool // a command has set it, even if a later one has deleted it
 
 	owned   bool  // nothing else refers to State.Value, so commands may change it in place
 	counted int   // how many bytes of edited values a view has counted
@@ -33,7 +34,11 @@ type Pair struct {
 const written = 1
 
 func (p *Pair) load() {
-	if p.View != nil && !p.Loaded && p.does == kv.ChangeNothing {
+	if p.does != kv.ChangeNothing {
+		return
+	}
+	p.seen = true
+	if p.View != nil && !p.Loaded {
 		p.View.Load()
 	}
 }
@@ -53,13 +58,14 @@ func (p *Pair) Item() kv.Item {
 	return p.State
 }
 
-const errWrongType = resp.Error("WRONGTYPE Operation against a key holding the wrong kind of value")
+// ErrWrongType refuses a command for strings on a hash, or the reverse.
+const ErrWrongType = resp.Error("WRONGTYPE Operation against a key holding the wrong kind of value")
 
 // text returns the pair's string, or nil if the pair does not exist.
 func (p *Pair) text() ([]byte, error) {
 	p.load()
 	if p.State.Type != kv.TypeString {
-		return nil, errWrongType
+		return nil, ErrWrongType
 	}
 	return p.State.Value, nil
 }
@@ -87,6 +93,7 @@ func (p *Pair) ttl() time.Duration {
 func (p *Pair) Set(value []byte, ttl time.Duration) {
 	p.State = kv.Item{Value: value, Version: written, TTL: ttl}
 	p.does = kv.ChangeSet
+	p.wasSet = true
 	p.keeps = false
 	p.owned = false
 	p.parsed = nil
@@ -136,15 +143,42 @@ func (p *Pair) setTTL(ttl time.Duration, deadline int64) {
 	p.keeps = false
 }
 
-// Change returns the change to commit. It has a value only if the pair was written, so pairs that were only read do
-// not count towards the size of a batch.
-func (p *Pair) Change() kv.Change {
-	c := kv.Change{Key: p.Key, Check: p.Loaded || p.Watched, Version: p.ReadVersion}
-	switch {
-	case p.does == kv.ChangeDelete && p.Loaded && p.ReadVersion == 0: // nothing to delete
+// Changed reports whether commands have written the pair.
+func (p *Pair) Changed() bool { return p.does != kv.ChangeNothing }
+
+// OnlyRead reports whether commands have read the pair without writing it.
+func (p *Pair) OnlyRead() bool { return p.seen && !p.Changed() }
+
+// Adopt repeats what commands have done to a copy of the pair.
+func (p *Pair) Adopt(other *Pair) {
+	switch other.does {
+	case kv.ChangeSet:
+		keeps := other.keeps && (p.does == kv.ChangeNothing || p.keeps)
+		p.assign(other)
+		p.keeps = keeps
+	case kv.ChangeDelete:
+		p.wasSet = p.wasSet || other.wasSet
+		p.erase()
+	case kv.ChangeTTL:
+		p.setTTL(other.State.TTL, other.State.Deadline)
+	}
+}
+
+// AppendChanges appends what to commit for the pair, if anything. There is a value only if the pair was written, so pairs
+// that were only read do not count towards the size of a change.
+func (p *Pair) AppendChanges(dst []kv.Change) []kv.Change {
+	c := kv.Change{Key: p.Key, Do: p.does}
+	if p.Loaded && p.seen {
+		c.Check, c.Version = true, p.ReadVersion
+	}
+	switch existed := c.Version != 0; {
+	case p.does == kv.ChangeDelete && p.wasSet && !existed: // a client that watches the missing key must notice
+		c.Do = kv.ChangeSet
+		return append(dst, c, kv.Change{Key: p.Key, Do: kv.ChangeDelete})
+	case p.does == kv.ChangeDelete && c.Check && !existed:
+		c.Do = kv.ChangeNothing
 	case p.does == kv.ChangeSet:
 		item := p.Item()
-		c.Do = p.does
 		c.Value = item.Value
 		c.TTL, c.Deadline = item.TTL, item.Deadline
 		c.Type = item.Type
@@ -152,20 +186,13 @@ func (p *Pair) Change() kv.Change {
 			c.TTL = kv.KeepTTL
 		}
 	case p.does == kv.ChangeTTL:
-		c.Do, c.TTL, c.Deadline = p.does, p.State.TTL, p.State.Deadline
-	default:
-		c.Do = p.does
+		c.TTL, c.Deadline = p.State.TTL, p.State.Deadline
 	}
 	if c.TTL <= 0 {
 		c.Deadline = 0 // the coordinator refuses fields that have no effect
 	}
-	return c
-}
-
-// Watch makes the commit depend on the pair's version.
-func (p *Pair) Watch(version uint64) {
-	if p.Watched && p.ReadVersion != version {
-		p.View.Err = ErrWatched // the key changed between two WATCH commands
+	if !c.Check && c.Do == kv.ChangeNothing {
+		return dst
 	}
-	p.Watched, p.ReadVersion = true, version
+	return append(dst, c)
 }

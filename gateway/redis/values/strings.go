@@ -7,7 +7,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// answer replies with the pair's string, or returns errWrongType.
+// answer replies with the pair's string, or returns ErrWrongType.
 func (p *Pair) answer(out *resp.Writer) error {
 	_, err := p.text()
 	if err == nil {
@@ -35,12 +35,6 @@ func GetMany(p []*Pair, _ [][]byte, out *resp.Writer) error {
 		p.AnswerString(out)
 	}
 	return nil
-}
-
-// IsUnconditional reports whether SET has no condition and does not return the previous value.
-func IsUnconditional(args [][]byte) bool {
-	o, _ := parseSet(args[3:], setOptions)
-	return o.only.kind == always && !o.get
 }
 
 // SetBlindly returns the blind write of Set.

@@ -1,7 +1,6 @@
 package values
 
 import (
-	"errors"
 	"sync/atomic"
 
 	"github.com/manykv/manykv/internal/resp"
@@ -19,9 +18,6 @@ type View struct {
 	MaxBytes int64         // limit for the bytes of all those views
 	Err      error
 }
-
-// ErrWatched stops a transaction because a watched key has changed.
-var ErrWatched = errors.New("a watched key has changed")
 
 // ErrReadTooMuch stops commands whose values exceed View.MaxBytes.
 const ErrReadTooMuch = resp.Error("ERR too large: the values that it reads and returns have too many bytes; nothing was changed")
@@ -92,13 +88,17 @@ func (v *View) Load() {
 		if items[i] != nil {
 			item = *items[i]
 		}
-		if p.Watched && p.ReadVersion != item.Version {
-			v.Err = ErrWatched
-		}
 		p.Loaded = true
 		p.State = item
 		p.ReadVersion = item.Version
 	}
+}
+
+// Add adds the pair of another key.
+func (v *View) Add(key string) *Pair {
+	p := &Pair{Key: key, View: v}
+	v.Pairs = append(v.Pairs, p)
+	return p
 }
 
 // At returns the pairs at the given indexes, which may repeat.

@@ -1,0 +1,112 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+
+	"github.com/manykv/manykv/gateway/redis/values"
+	"github.com/manykv/manykv/kv"
+)
+
+// errApart makes the updates of a group try again in smaller groups.
+var errApart = errors.New("the updates cannot share a commit")
+
+// attemptTogether runs updates one after the other, with one read and one commit for all. Each has a view of its own, on
+// top of what the earlier ones have changed, so one that fails leaves nothing behind. It gets its own error then.
+func (s *Server) attemptTogether(bucket uint64, group []*queuedUpdate) (changed bool, err error) {
+	if len(group) == 1 {
+		return s.attempt(group[0].ctx, bucket, group[0].update)
+	}
+	ctx, cancel := s.contextOf(group)
+	defer cancel()
+	shared := sharedView{View: s.newView(ctx, bucket, nil), byKey: make(map[string]*values.Pair)}
+	for _, u := range group {
+		for _, key := range u.reads {
+			shared.pair(key)
+		}
+	}
+	shared.Load()
+	for i := 0; i < len(group) && shared.Err == nil; i++ {
+		s.runOn(&shared, bucket, group[i])
+	}
+	if err = shared.Err; err == nil {
+		changed, err = s.commit(ctx, bucket, shared.View, nil)
+	}
+	if !errors.Is(err, kv.ErrUnknown) && (errors.Is(err, kv.ErrTooLarge) || errors.Is(err, kv.ErrNoSpace) || errors.Is(err, values.ErrReadTooMuch)) {
+		return false, errApart
+	}
+	return changed, err
+}
+
+// runOn runs an update, and adds its changes to those of its group.
+func (s *Server) runOn(shared *sharedView, bucket uint64, u *queuedUpdate) {
+	v := s.newView(u.ctx, bucket, u.keys)
+	v.Read = shared.read
+	commits := u.run(v)
+	switch {
+	case shared.Err != nil:
+	case len(v.Pairs) > 0 && !sameSlot(bucket, []string{shared.Pairs[0].Key, v.Pairs[0].Key}): // a script has used other keys this time
+		shared.Err = errApart
+	case v.Err != nil || !commits:
+		u.failed, u.err = true, v.Err
+	default:
+		u.noteReads(v)
+		for _, p := range v.Pairs {
+			if p.Changed() {
+				shared.pair(p.Key).Adopt(p)
+			}
+		}
+	}
+}
+
+// contextOf returns a context that ends when those of all updates have.
+func (s *Server) contextOf(group []*queuedUpdate) (context.Context, context.CancelFunc) {
+	ctx, end := context.WithCancelCause(context.WithoutCancel(group[0].ctx))
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
+	var ended atomic.Int64
+	stops := make([]func() bool, len(group))
+	for i, u := range group {
+		stops[i] = context.AfterFunc(u.ctx, func() {
+			if ended.Add(1) == int64(len(group)) {
+				end(context.Cause(u.ctx))
+			}
+		})
+	}
+	return ctx, func() {
+		for _, stop := range stops {
+			stop()
+		}
+		cancel()
+		end(nil)
+	}
+}
+
+// sharedView has the pairs of a group.
+type sharedView struct {
+	*values.View
+	byKey map[string]*values.Pair
+}
+
+func (v *sharedView) pair(key string) *values.Pair {
+	p := v.byKey[key]
+	if p == nil {
+		p = v.Add(key)
+		v.byKey[key] = p
+	}
+	return p
+}
+
+// read returns pairs as the updates so far have left them.
+func (v *sharedView) read(keys []string) ([]*kv.Item, error) {
+	for _, key := range keys { // first, so that one read returns all that are new
+		v.pair(key)
+	}
+	items, found := make([]kv.Item, len(keys)), make([]*kv.Item, len(keys))
+	for i, key := range keys {
+		if items[i] = v.byKey[key].Item(); items[i].Version != 0 {
+			found[i] = &items[i]
+		}
+	}
+	return found, v.Err
+}
