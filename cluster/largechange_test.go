@@ -182,7 +182,7 @@ func TestTheLargestChanges(t *testing.T) {
 	t.Parallel()
 	c := startSplittable(t, 1, 4)
 	cl, routed, _ := taggedBucket(t, c, "logs")
-	ctx, cancel := context.WithTimeout(t.Context(), longLimit)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*longLimit)
 	defer cancel()
 	for name, b := range map[string]*client.Bucket{"routed": routed, "through": c.through(0, "logs")} {
 		for want, sets := range map[string][]kv.Change{

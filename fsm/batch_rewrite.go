@@ -26,7 +26,7 @@ import (
 // between the batches (batch_copyroom.go).
 
 // maxCopiedBytes is how much of the stored values a batch may copy. A batch of finishEntry exceeds it by at most
-// one value. On a small disk it is one table, or two batches could take the room of the compaction that frees them.
+// one value, unless its list is longer. On a small disk it is one table, or two batches could take the room of the compaction that frees them.
 const maxCopiedBytes = 4 << 20
 
 // rewriter finishes the entries whose values did not fit into one batch.
@@ -106,10 +106,14 @@ func (w *rewriter) finishEntry(shard, keyspace sharding.Shard, rec *layout.Recor
 func (w *rewriter) rewriteNext(shard, keyspace sharding.Shard, rec *layout.Record) error {
 	w.copies.rewriting.Lock()
 	defer w.copies.rewriting.Unlock()
+	step := w.cfg.maxCopiedBytes
+	if len(rec.Unfinished) > maxCopiedBytes { // each batch repeats the list, which a large change makes longer than a step
+		step = len(rec.Unfinished)
+	}
 	// A batch that grows by doubling would allocate four times what it holds.
-	b := w.db.NewBatchWithSize(w.cfg.maxCopiedBytes + w.cfg.maxCopiedBytes/4 + len(rec.Unfinished))
+	b := w.db.NewBatchWithSize(step + step/4 + len(rec.Unfinished))
 	list := codec.NewDecoder([]byte(rec.Unfinished))
-	for more := true; more; more = list.Left() > 0 && b.Len() < w.cfg.maxCopiedBytes {
+	for more := true; more; more = list.Left() > 0 && b.Len() < step {
 		key, head := layout.DecodeHead(list) // decodeRecord has checked the list, unless this process made it
 		if err := w.replaceHead(b, append(layout.ShardPrefix(keyspace), key...), head); err != nil {
 			return err

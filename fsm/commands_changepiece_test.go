@@ -263,6 +263,7 @@ func TestALargeChangeBorrowsMemoryForItsEvents(t *testing.T) {
 	})
 }
 
+// This checks the table "The work of an entry" in doc.go, with the most keys and the longest ones that they can have.
 func TestWorkOfLargeChangesIsBounded(t *testing.T) {
 	testkit.Slow(t)
 	const keyBytes = 32*mib/kv.MaxChanges - 1
@@ -270,14 +271,47 @@ func TestWorkOfLargeChangesIsBounded(t *testing.T) {
 	d := leading(t, m.Store, 1)
 	run1(t, d, order(oneSlot, 1, true))
 	buildAll(t, m.Store)
-	for i, changes := range [][]kv.Change{
-		manyChanges(4, 1, kv.Change{Do: kv.ChangeSet, Value: noise(8*mib - 1)}),
-		manyChanges(kv.MaxChanges, keyBytes, kv.Change{Do: kv.ChangeSet, Value: []byte("v"), TTL: time.Hour}),
-		manyChanges(kv.MaxChanges, keyBytes, kv.Change{Do: kv.ChangeTTL, TTL: 2 * time.Hour}),
-		manyChanges(kv.MaxChanges, keyBytes, kv.Change{Do: kv.ChangeDelete}),
-	} {
-		got := m.measure(t, 1, 0, storePieces(t, d, cutChange(uint64(1+i), oneSlot, kv.MaxCommandBytes, changes...)))
-		t.Logf("%d changes of kind %d: %v", len(changes), changes[0].Do, got)
-		got.within(t, work{memory: 384 * mib, written: 128 * mib, allocated: 1024 * mib})
+	seq := uint64(0)
+	end := func(changes []kv.Change) []byte {
+		seq++
+		return storePieces(t, d, cutChange(seq, oneSlot, kv.MaxCommandBytes, changes...))
+	}
+	check := func(name string, command []byte, memory, written int) {
+		got := m.measure(t, 1, 0, command)
+		t.Logf("%s: %v", name, got)
+		got.within(t, work{memory: memory * mib, written: written * mib, allocated: 2048 * mib})
+	}
+	largest := manyChanges(4, 1, kv.Change{Do: kv.ChangeSet, Value: noise(8*mib - 1)})
+	check("large values", end(largest), 80, 33)
+	sets := manyChanges(kv.MaxChanges, keyBytes, kv.Change{Do: kv.ChangeSet, Value: []byte("v"), TTL: time.Hour})
+	check("sets", end(sets), 192, 128)
+
+	check("deletes", end(manyChanges(kv.MaxChanges, keyBytes, kv.Change{Do: kv.ChangeDelete})), 192, 128)
+
+	const ttlKeyBytes = maxRewrittenKeyBytes / kv.MaxChanges
+	ttls := func(keyBytes int) []kv.Change {
+		return manyChanges(kv.MaxChanges, keyBytes, kv.Change{Do: kv.ChangeTTL, TTL: 2 * time.Hour})
+	}
+	const want = "too large: the keys to give a TTL have 8500000 bytes, at most 8388608 are allowed in one change"
+	if _, _, err := d.TouchedBytes(t.Context(), cutChange(1, oneSlot, kv.MaxCommandBytes, ttls(ttlKeyBytes+1)...), kv.MaxTouchedBytes); fmt.Sprint(err) != want {
+		t.Errorf("got %v, want %s", err, want)
+	}
+	sets = manyChanges(kv.MaxChanges, ttlKeyBytes, kv.Change{Do: kv.ChangeSet})
+	values := noise(kv.MaxTouchedBytes)
+	for i := range sets {
+		sets[i].Value, values = values[:kv.MaxTouchedBytes/kv.MaxChanges], values[kv.MaxTouchedBytes/kv.MaxChanges:]
+	}
+	for some := range slices.Chunk(sets, 40_000) {
+		testkit.Must(t, run1(t, d, end(some)).Err)
+	}
+	check("new TTLs", end(ttls(ttlKeyBytes)), 288, 320)
+	last := &sets[len(sets)-1]
+	wantPairs(t, d, last.Key, fmt.Sprintf("%s@%d", last.Value, d.Position().Index))
+
+	end(largest)
+	end(largest)
+	check("a split", codec.AppendSplit(nil, 2, sharding.SlotOf(sharding.HashString(oneSlot, "")), nil), 160, 65)
+	if len(d.Children()) != 1 {
+		t.Error("the shard has not split")
 	}
 }

@@ -18,7 +18,7 @@
 // For clients that number their calls (codec.Origin), Data applies each entry of a call at most once
 // and in the order of the call, and answers a repeated entry with its first result. It does so
 // until the client acknowledges the call or is silent for an hour of the shard's time. A large
-// value, which arrives in pieces, becomes visible when it is complete; its pieces are kept as long
+// value or atomic change, which arrives in pieces, becomes visible when it is complete; its pieces are kept as long
 // as its call. A dropped bucket is refused forever: to writers from that entry on, and to readers
 // from then on or a moment earlier, so that nobody sees it empty.
 //
@@ -52,8 +52,10 @@
 //	swap-many, increment-many       32     8  values of 128 MiB          TouchedBytes
 //	change: checks, deletes         32     8  values of 128 MiB          TouchedBytes
 //	change: new TTLs                32   136  values of 128 MiB          TouchedBytes; steps of 12 MiB (batch_rewrite.go)
+//	change-end: sets, deletes      192   128  values of 128 MiB          kv.MaxChanges; Limits.BatchBytes of 32 MiB
+//	change-end: new TTLs           288   320  values of 128 MiB          the same; maxRewrittenKeyBytes
 //	cancel                           1     1  nothing                    kv.MaxCommandBytes
-//	piece                            1     1  nothing                    kv.MaxCommandBytes
+//	piece, change-piece              1     1  nothing                    kv.MaxCommandBytes
 //	last piece                      32     9  8,192 pieces, one value    kv.MinPieceBytes
 //	bundle                          32     8  values of 128 MiB          kv.MaxCommandBytes; TouchedBytes
 //	sweep                           16     4  values of 128 MiB          SweepRows
@@ -62,12 +64,15 @@
 //	lead, order, fence              16     1  nothing                    kv.MaxBuckets
 //	drop                             4     1  32 pairs                   one range deletion for the rest
 //	split                           96    48  pieces of 16 MiB           maxChildPieces; SessionBytes
+//	+ its unfinished large changes 160    65  pieces of 64 MiB           maxChildChanges
 //	+ the sessions of its clients   32    16  two rows for each new one  SessionBytes; 2.4 MiB for one client
 //	+ the sessions that expire      32     8  nothing                    maxSessions; one range deletion each
 //	bucket, client, node, move       1     1  a few rows                 sharding.ShardLimit
 //	publish                         64    18  4,096 deleted buckets      package controller
 //	user                             1     1  nothing                    maxUsers in catalogue
 //	add-users                       64    17  pieces of 16 MiB           maxUserBytes in catalogue
+//
+// The rows for a change-end are those of the most keys. A few large values take 80 MiB of memory, and write 33.
 //
 // Three costs depend on a cluster's history instead. Each bucket that was ever deleted adds 8 bytes to a drop and
 // a row to a split. A sweep passes once over the due expiries of other shards in its keyspace, without keeping them.
@@ -107,7 +112,7 @@
 //	commands   what leaders need to propose commands, and to bound their work
 //	batch      the rows that commands read and write; large changes of TTLs
 //	buffer     where a batch goes; moves to Pebble; flushes; when leaders should hold writes back
-//	read       reads by key, and listings
+//	read       reads by key, listings, and the missing keys that transactions watch
 //	cache      what the value cache holds; warming and pruning it, and keeping key filters useful (RunCache)
 //	expiry     how a leader finds expired pairs (Sweeper)
 //	index      the indexes of ordered buckets (BuildIndexes)

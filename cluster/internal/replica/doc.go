@@ -14,6 +14,7 @@
 //   - A write is reported as not applied only if Raft can never commit it.
 //   - A replica that starts without a log takes no part in elections until it has caught up,
 //     unless its group began with it (votingstatus.go).
+//   - A change with a watched, missing key is applied only if no earlier entry has set that key since the read (absence.go).
 //   - Shard time never runs faster than real time, so nothing expires early (shardtime.go). It counts through
 //     outages, even if one wall clock is wrong (downtime.go).
 //   - A replica that lacks data serves nothing, and votes only if its log is intact (lifecycle.go).
