@@ -20,7 +20,7 @@ type deployment struct {
 	redis, http []string
 
 	// These fields configure manykv, and must be set before start.
-	buckets  []string // the buckets to create, by the number of their Redis database; nil: the default databases
+	buckets  []string // the spread buckets to create, by the number of their Redis database; nil: the default databases
 	settings []string // variables for all nodes
 	zones    bool     // set to spread the nodes over three zones
 	spares   int      // the number of nodes that growTo can add

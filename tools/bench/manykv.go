@@ -30,6 +30,9 @@ const (
 
 var awaitSettled = []string{"status", "--wait", startTime.String(), "--timeout", callTimeout.String()}
 
+// batchSettings let the Redis port use a spread bucket as the Go client does. They are the defaults of release 1.5.0.
+var batchSettings = []string{"MANYKV_REDIS_MULTI=batch", "MANYKV_REDIS_ORDER=batch"}
+
 func zoneName(i int) string { return testbed.ZoneName(i % zoneCount) }
 
 // config returns the path of the configuration for manykv's clients.
@@ -56,8 +59,12 @@ func (d *deployment) found(ctx context.Context, o *options, count int) (err erro
 		}
 	}
 	err = d.do(ctx, awaitSettled...)
+	create := []string{"bucket", "create", "--spread"} // a Redis database would get one slot
+	if d.program == o.release {
+		create = create[:2]
+	}
 	for i := 0; i < len(d.buckets) && err == nil; i++ {
-		err = d.do(ctx, "bucket", "create", d.buckets[i])
+		err = d.do(ctx, slices.Concat(create, d.buckets[i:i+1])...)
 	}
 	return err
 }
@@ -114,6 +121,9 @@ func (d *deployment) nodeSettings(i int) []string {
 	env := []string{
 		"MANYKV_HTTP=" + node.API, "MANYKV_API=" + node.API, "MANYKV_PPROF=true",
 		"MANYKV_REDIS=" + node.Redis, "MANYKV_REDIS_DATABASES=" + strings.Join(databases, ","),
+	}
+	if d.buckets != nil {
+		env = append(env, batchSettings...)
 	}
 	if d.zones {
 		env = append(env, "MANYKV_ZONE="+zoneName(i))

@@ -29,9 +29,10 @@ const gatewayConnections = 128
 func (c *slowCluster) startManykv(ctx context.Context, o *options, setup testbed.Setup) error {
 	setup.Program = testbed.Program{Path: o.manykv}
 	setup.RedisDatabases, setup.API = "0="+bucketName, true
+	setup.Env = slices.Clone(batchSettings)
 	o.withMemory("1GiB")
 	if o.memory != defaultMemory {
-		setup.Env = []string{"MANYKV_MEMORY=" + o.memory}
+		setup.Env = append(setup.Env, "MANYKV_MEMORY="+o.memory)
 	}
 	bed, err := testbed.Form(ctx, setup)
 	if err != nil {
@@ -80,7 +81,7 @@ func (c *slowCluster) openBucket(ctx context.Context, o *options, bed *testbed.C
 		return err
 	}
 	c.closers = append(c.closers, one.Close)
-	if err := testbed.CreateBucket(ctx, one, bucketName, kv.BucketOptions{}); err != nil {
+	if err := testbed.CreateBucket(ctx, one, bucketName, kv.BucketOptions{Spread: true}); err != nil {
 		return err
 	}
 	bucket, err := one.Bucket(ctx, bucketName)
