@@ -13,7 +13,6 @@ import (
 )
 
 const (
-	// cacheKeys are of all shards.
 	cacheKeys = 30
 	// oldest is how long a cache may have a value after another was written: as long as clients are not told
 	// to drop everything, though some shard cannot be reached.
@@ -48,7 +47,7 @@ func (w *written) age(key, value int) time.Duration {
 	return time.Since(w.at[key][value+1])
 }
 
-// checkCaches has caches of rueidis at two nodes follow all changes, while another node that leads shards is
+// checkCaches has caches of rueidis at two nodes follow all changes, while the third node is
 // killed, and then one of theirs.
 func checkCaches(t *testing.T, c *cluster) {
 	var w written

@@ -106,25 +106,13 @@ func (goRedis) transactions(t *testing.T, r *redis.Client) {
 	equal(t, "lock", r.Get(ctx, "go:a").Val(), "mine")
 
 	counts, err := r.TxPipelined(ctx, func(p redis.Pipeliner) error {
-		p.Incr(ctx, "{go}x")
-		return p.Incr(ctx, "{go}y").Err()
+		p.Set(ctx, "go:x", 1, time.Minute)
+		p.Incr(ctx, "go:y")
+		return p.Incr(ctx, "go:x").Err()
 	})
 	must(t, err)
-	equal(t, "tag", counts[1].(*redis.IntCmd).Val(), 1)
-
-	_, err = r.TxPipelined(ctx, func(p redis.Pipeliner) error {
-		p.Set(ctx, "go:x", 1, 0)
-		return p.Set(ctx, "go:y", 2, time.Minute).Err()
-	})
-	must(t, err)
-	if _, err := r.TxPipelined(ctx, func(p redis.Pipeliner) error {
-		p.Incr(ctx, "go:x")
-		return p.Incr(ctx, "go:y").Err()
-	}); err == nil || !strings.HasPrefix(err.Error(), "EXECABORT") {
-		t.Errorf("increments in several slots: got %v, want EXECABORT", err)
-	}
-	equal(t, "only the batch was applied", fmt.Sprint(r.MGet(ctx, "go:x", "go:y").Val()), "[1 2]")
-	must(t, r.Del(ctx, "{go}x", "{go}y", "go:a", "go:x", "go:y").Err())
+	equal(t, "several keys", fmt.Sprint(counts[1:]), "[incr go:y: 1 incr go:x: 2]")
+	must(t, r.Del(ctx, "go:a", "go:x", "go:y").Err())
 }
 
 func (goRedis) hashes(t *testing.T, r *redis.Client) {

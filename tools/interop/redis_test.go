@@ -33,7 +33,8 @@ func TestRedis(t *testing.T) {
 		t.Run("redis-cli subscribes", func(t *testing.T) { checkSubscription(t, c) })
 		t.Run("redis-benchmark", func(t *testing.T) { checkBenchmark(t, c) })
 	})
-	// Nobody notices that other nodes die, though they lead shards.
+	t.Run("programs", func(t *testing.T) { checkPrograms(t, c) })
+	// Nobody notices that other nodes die, even if one leads the database.
 	t.Run("leaders are killed", func(t *testing.T) {
 		got := count(t, c, all, "leaders", false, func() {
 			for _, node := range []int{2, 3} {
@@ -57,7 +58,7 @@ func TestRedis(t *testing.T) {
 	t.Run("TLS and users", func(t *testing.T) { checkUsers(t, c, all) })
 }
 
-// counters is how many keys are counted in: enough for all shards.
+// counters is how many keys are counted in.
 const counters = 12
 
 func counter(keys, kind string, i int) string { return fmt.Sprintf("%s:%s:%d", keys, kind, i) }

@@ -59,13 +59,7 @@ def everything():
         except redis.WatchError:
             pass
     check("lock", r.transaction(lambda p: p.multi() or p.set("py:a", "mine").get("py:a"), "py:a"), [True, b"mine"])
-    check("tag", r.pipeline().incr("{py}x").incr("{py}y").execute(), [1, 1])
-    check("a batch", r.pipeline().set("py:x", 1).set("py:y", 2, ex=60).execute(), [True, True])
-    try:
-        check("increments in several slots", r.pipeline().incr("py:x").incr("py:y").execute(), "an error")
-    except redis.exceptions.ExecAbortError:
-        pass
-    check("only the batch was applied", r.pipeline().get("py:x").get("py:y").execute(), [b"1", b"2"])
+    check("several keys", r.pipeline().set("py:x", 1, ex=60).incr("py:y").incr("py:x").execute(), [True, 1, 2])
 
     hashes(r)
     scripts(r, other)
@@ -85,7 +79,7 @@ def everything():
     r.pexpire("py:brief", 100)
     while r.exists("py:brief"):  # the test's deadline ends it
         time.sleep(0.02)
-    r.delete(*found, blob, "{py}x", "{py}y", "py:x", "py:y")
+    r.delete(*found, blob, "py:x", "py:y")
     print(checks, "checks passed")
 
 

@@ -52,7 +52,7 @@ async function checkAll({ open, everything, versions, close }) {
 	console.log(`${checks} checks passed`);
 }
 
-const keys = 12; // of all shards, so that each node leads some
+const keys = 12; // as counters in redis_test.go
 
 // count increments the same counters as other clients, by INCR and under an optimistic lock.
 async function count({ open, close, once, swap }) {

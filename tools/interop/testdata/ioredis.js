@@ -37,10 +37,7 @@ async function everything(redis, other) {
 	check('lost lock', await redis.multi().set('io:a', 'mine').exec(), null);
 	await redis.watch('io:a');
 	check('lock', await redis.multi().set('io:a', 'mine').get('io:a').exec(), [[null, 'OK'], [null, 'mine']]);
-	check('tag', await redis.multi().incr('{io}x').incr('{io}y').exec(), [[null, 1], [null, 1]]);
-	check('a batch', await redis.multi().set('io:x', 1).set('io:y', 2, 'EX', 60).exec(), [[null, 'OK'], [null, 'OK']]);
-	await rejects('increments in several slots', 'EXECABORT', () => redis.multi().incr('io:x').incr('io:y').exec());
-	check('only the batch was applied', await redis.mget('io:x', 'io:y'), ['1', '2']);
+	check('several keys', await redis.multi().set('io:x', 1, 'EX', 60).incr('io:y').incr('io:x').exec(), [[null, 'OK'], [null, 1], [null, 2]]);
 
 	check('hset', await redis.hset('io:hash', { a: 'ä', b: 2 }), 2);
 	check('hmget', await redis.hmget('io:hash', 'b', 'none'), ['2', null]);
@@ -62,7 +59,7 @@ async function everything(redis, other) {
 	check('ttl', await redis.pttl('io:brief').then(ms => ms > 0 && ms <= 60_000), true);
 	await redis.pexpire('io:brief', 100);
 	while (await redis.exists('io:brief')) await sleep(20); // the test's deadline ends it
-	await redis.del(...found, bytes, '{io}x', '{io}y');
+	await redis.del(...found, bytes, 'io:x', 'io:y');
 }
 
 run({

@@ -25,7 +25,7 @@ async function locks(redis, other) {
 	const extended = await lock.extend(600_000);
 	check('an extended lock', await other.pttl('lib:job') > 60_000, true);
 	await extended.unlock();
-	await (await theirs.lock(['lib:{job}:1', 'lib:{job}:2'], 60_000)).unlock();
+	await (await theirs.lock(['lib:job:1', 'lib:job:2'], 60_000)).unlock();
 
 	let inside = 0, most = 0;
 	const patient = [redis, other].map(client => new Redlock([client], { retryCount: 1000, retryDelay: 10, retryJitter: 10 }));

@@ -1,6 +1,6 @@
 // What programs do with node-redis: see common.js.
 const { createClient, RESP_TYPES, WatchError } = require('redis');
-const { address, tls, run, check, rejects, pipelined, heard, sleep } = require('./common.js');
+const { address, tls, run, check, pipelined, heard, sleep } = require('./common.js');
 
 const open = async options => {
 	const redis = createClient({
@@ -35,10 +35,7 @@ async function everything(redis, other) {
 	check('lost lock', await redis.multi().set('node:a', 'mine').exec().catch(err => err instanceof WatchError), true);
 	await redis.watch('node:a');
 	check('lock', await redis.multi().set('node:a', 'mine').get('node:a').exec(), ['OK', 'mine']);
-	check('tag', await redis.multi().incr('{node}x').incr('{node}y').exec(), [1, 1]);
-	check('a batch', await redis.multi().set('node:x', '1').setEx('node:y', 60, '2').exec(), ['OK', 'OK']);
-	await rejects('increments in several slots', 'EXECABORT', () => redis.multi().incr('node:x').incr('node:y').exec());
-	check('only the batch was applied', await redis.mGet(['node:x', 'node:y']), ['1', '2']);
+	check('several keys', await redis.multi().setEx('node:x', 60, '1').incr('node:y').incr('node:x').exec(), ['OK', 1, 2]);
 
 	check('hset', await redis.hSet('node:hash', { a: 'ä', b: '2' }), 2);
 	check('hmget', await redis.hmGet('node:hash', ['b', 'none']), ['2', null]);
@@ -57,7 +54,7 @@ async function everything(redis, other) {
 	check('ttl', await redis.pTTL('node:brief').then(ms => ms > 0 && ms <= 60_000), true);
 	await redis.pExpire('node:brief', 100);
 	while (await redis.exists('node:brief')) await sleep(20); // the test's deadline ends it
-	await redis.del([...found, bytes, '{node}x', '{node}y']);
+	await redis.del([...found, bytes, 'node:x', 'node:y']);
 }
 
 // caches reads a value from the memory of this process until another client changes it.
