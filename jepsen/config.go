@@ -42,6 +42,7 @@ type Config struct {
 const (
 	redisTask, pipelinesTask, limitsTask, backupTask = "redis", "pipelines", "limits", "backup"
 	httpTask, importTask, reloadsTask                = "http", "import", "reloads"
+	transactionsTask                                 = "transactions"
 	// registerWorkers is the number of concurrent callers in the task registers.
 	registerWorkers = 16
 	runPace         = 400
@@ -82,6 +83,15 @@ func (c Config) withDefaults() (Config, error) {
 var TaskNames = []string{
 	"registers", "adds", "counters", "sessions", "listing", "large", "expiry", "watching", redisTask, pipelinesTask,
 	"ordered", "reindexing", limitsTask, backupTask, "writer", "retries", httpTask, importTask, "freshness", reloadsTask,
+	transactionsTask,
+}
+
+// batchesRedis reports whether the i-th node lets Redis commands span slots, and orders them only within a tag. Every other
+// node does if a task needs that for its spread bucket. The rest keep the defaults.
+func (c Config) batchesRedis(i int) bool {
+	return i%2 == 0 && slices.ContainsFunc(c.Tasks, func(task string) bool {
+		return task == "registers" || task == redisTask || task == pipelinesTask
+	})
 }
 
 // healthFaults returns the chosen kinds of faults that last until the cluster reacts.

@@ -145,6 +145,10 @@ func (r *run) judge(ctx context.Context, result *report.Run) {
 		r.check("registers: linearizable", v.Err(), fmt.Sprintf("%d operations on %d keys, checked in %v; %s", v.Operations, v.Keys, v.Took.Round(time.Millisecond), note))
 		r.check("registers: versions", check.Versions(resolved), "each value had the same version in all reads")
 	}
+	if task, ok := r.tasks[transactionsTask].(*workload.Transactions); ok {
+		figures, err := task.Check(r.cfg.Dir)
+		r.check(transactionsTask+": strictly serializable", err, figures)
+	}
 	for _, t := range r.tasks {
 		result.Operations += t.Done()
 	}

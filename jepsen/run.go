@@ -41,6 +41,7 @@ type run struct {
 	first     *sharding.Map    // the cluster's map before the first call
 	faults    []nemesis.Record // set when the nemesis has ended
 	growth    *nemesis.Growth  // nil if no fault changes the layout
+	upgraded  chan struct{}    // closed once the cluster has the newest format version
 
 	// broken is set if a fault could not be undone, or a node exited by itself: the run then ends
 	// early and is judged.
@@ -64,6 +65,12 @@ func Run(ctx context.Context, cfg Config) (_ *report.Run, err error) {
 	cfg.Zones = true
 	cfg.API = slices.Contains(cfg.Tasks, httpTask) || slices.Contains(cfg.Tasks, reloadsTask)
 	cfg.RedisDatabases, cfg.SmallCaches = workload.RedisDatabases, true
+	cfg.NodeEnv = make(map[int][]string)
+	for i := range cfg.Nodes {
+		if cfg.batchesRedis(i) {
+			cfg.NodeEnv[i] = []string{"MANYKV_REDIS_MULTI=batch", "MANYKV_REDIS_ORDER=tag"}
+		}
+	}
 	if slices.Contains(cfg.layoutFaults(), nemesis.AddNode) {
 		cfg.Spares = spareNodes
 	}
@@ -78,7 +85,7 @@ func Run(ctx context.Context, cfg Config) (_ *report.Run, err error) {
 		cfg.EventBytes = workload.BackupEventBytes
 	}
 	began := time.Now()
-	r := &run{cfg: cfg, history: check.NewHistory(), tally: workload.NewTally(), tasks: make(map[string]workload.Task)}
+	r := &run{cfg: cfg, history: check.NewHistory(), tally: workload.NewTally(), tasks: make(map[string]workload.Task), upgraded: make(chan struct{})}
 	if r.cluster, err = testbed.Form(ctx, cfg.Setup); err != nil {
 		return nil, err
 	}
@@ -188,11 +195,17 @@ func (r *run) prepare(ctx context.Context) error {
 	if limits, ok := r.tasks[limitsTask].(*workload.Sessions); ok {
 		r.nemesis.Burst = limits.Burst
 	}
-	if r.cfg.Releases != nil {
-		r.nemesis.UpgradeAfter = r.cfg.Length / 3
-		r.nemesis.Upgrade = func(ctx context.Context, nodes []*testbed.Node) error {
-			return r.cluster.Upgrade(ctx, asking, nodes, r.prober.Await)
+	if r.cfg.Releases == nil {
+		close(r.upgraded)
+		return nil
+	}
+	r.nemesis.UpgradeAfter = r.cfg.Length / 3
+	r.nemesis.Upgrade = func(ctx context.Context, nodes []*testbed.Node) error {
+		err := r.cluster.Upgrade(ctx, asking, nodes, r.prober.Await)
+		if err == nil {
+			close(r.upgraded)
 		}
+		return err
 	}
 	return nil
 }

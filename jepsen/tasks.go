@@ -5,6 +5,7 @@ package jepsen
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/manykv/manykv/client"
@@ -13,10 +14,16 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// createBuckets creates the buckets of the tasks.
+// createBuckets creates the buckets of the tasks, which are spread over all shards.
 func (r *run) createBuckets(ctx context.Context, asking *client.Client) error {
 	for _, name := range r.cfg.Tasks {
-		if err := testbed.CreateBucket(ctx, asking, name, kv.BucketOptions{HashTags: name == redisTask || name == limitsTask || name == backupTask}); err != nil {
+		if name == transactionsTask { // its first write creates one
+			continue
+		}
+		options := kv.BucketOptions{HashTags: name == redisTask || name == limitsTask || name == backupTask}
+		// A Redis database would get one slot. The format of releases has neither that nor the option.
+		options.Spread = r.cfg.Releases == nil && strings.Contains(workload.RedisDatabases, "="+name)
+		if err := testbed.CreateBucket(ctx, asking, name, options); err != nil {
 			return err
 		}
 	}
@@ -26,6 +33,7 @@ func (r *run) createBuckets(ctx context.Context, asking *client.Client) error {
 // addTask creates the task with a name, which is also that of its bucket.
 func (r *run) addTask(ctx context.Context, name string) error {
 	access := workload.Access{Dial: r.cluster.Dial, Nodes: len(r.cluster.Nodes), Bucket: name, Seed: r.cfg.Seed}
+	batching, ordering := r.redisAddrs()
 	switch name {
 	case "registers":
 		return r.addRegisters(ctx, name)
@@ -44,9 +52,11 @@ func (r *run) addTask(ctx context.Context, name string) error {
 	case "expiry":
 		r.tasks[name] = &workload.Expiry{Access: access, Callers: 20}
 	case redisTask:
-		r.tasks[name] = workload.NewRedis(r.redisAddrs(), r.cfg.Seed)
+		r.tasks[name] = workload.NewRedis(batching, ordering, r.cfg.Seed)
 	case pipelinesTask:
-		r.tasks[name] = &workload.Pipelines{Addrs: r.redisAddrs(), Callers: 10, Seed: r.cfg.Seed}
+		r.tasks[name] = &workload.Pipelines{Addrs: batching, Callers: 10, Seed: r.cfg.Seed}
+	case transactionsTask: // before the upgrade, a new database would be spread
+		r.tasks[name] = workload.NewTransactions(slices.Concat(batching, ordering), r.cfg.Seed, r.history.Now, r.upgraded)
 	case "ordered":
 		r.tasks[name] = &workload.Ordered{Access: access}
 	case "reindexing":
@@ -122,18 +132,25 @@ func (r *run) addRegisters(ctx context.Context, name string) error {
 	return nil
 }
 
-func (r *run) redisAddrs() (addrs []string) {
-	for _, node := range r.cluster.Nodes {
-		addrs = append(addrs, node.Redis)
+// redisAddrs returns the Redis ports of the nodes that have batch semantics, and of those with default settings.
+func (r *run) redisAddrs() (batching, ordering []string) {
+	for i, node := range r.cluster.Nodes {
+		if r.cfg.batchesRedis(i) {
+			batching = append(batching, node.Redis)
+		} else {
+			ordering = append(ordering, node.Redis)
+		}
 	}
-	return addrs
+	return batching, ordering
 }
 
-// redisRoutes returns a route through each node's Redis port.
+// redisRoutes returns a route through each Redis port that accepts writes across slots.
 func (r *run) redisRoutes() []workload.Route {
 	var routes []workload.Route
-	for _, node := range r.cluster.Nodes {
-		routes = append(routes, workload.RedisRoute(node.Name, node.Redis))
+	for i, node := range r.cluster.Nodes {
+		if r.cfg.batchesRedis(i) {
+			routes = append(routes, workload.RedisRoute(node.Name, node.Redis))
+		}
 	}
 	return routes
 }

@@ -54,6 +54,7 @@ var runKinds = []runKind{
 	{"clocks", func(o *options) {
 		o.Faults = []string{nemesis.ClockJump, nemesis.ClockOutage, nemesis.KillAll, nemesis.KillLeader, nemesis.Pause}
 	}},
+	{"transactions", func(o *options) { o.Tasks = []string{"transactions"} }}, // so all nodes have default settings
 	{"one leader at a time", func(o *options) {
 		o.Faults, o.AtOnce = []string{nemesis.KillLeader, nemesis.Isolate}, 1
 	}},
@@ -72,8 +73,8 @@ func nightlyCommand() *cobra.Command {
 		Short: "Make different kinds of runs in turn, for hours",
 		Long: `Make different kinds of runs in turn: mixed faults, logs that are never truncated, five
 nodes, growth, health, power cuts, disks, calls at the limits, the network, crashes at named places,
-clocks, one leader at a time. Only failed runs keep their histories and data. The last
-line has the totals.`,
+clocks, Redis transactions alone, one leader at a time. Only failed runs keep their histories
+and data. The last line has the totals.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			kinds, err := o.kindsOfRuns(only)

@@ -62,7 +62,7 @@ func checkWithin(operations []Operation, each, all time.Duration) Verdict {
 	keys := slices.Sorted(maps.Keys(byKey))
 	results := make([]porcupine.CheckResult, len(keys))
 	wait.EachLimited(len(keys), runtime.NumCPU(), func(i int) {
-		results[i] = checkKey(byKey[keys[i]], min(each, all-time.Since(began)))
+		results[i] = checkModel(registerModel(), byKey[keys[i]], min(each, all-time.Since(began)))
 	})
 	for i, key := range keys {
 		switch results[i] {
@@ -77,13 +77,13 @@ func checkWithin(operations []Operation, each, all time.Duration) Verdict {
 	return v
 }
 
-// checkKey checks one key. Without time left it returns no verdict, because porcupine
+// checkModel checks one object. Without time left it returns no verdict, because porcupine
 // treats a timeout of zero as no timeout.
-func checkKey(operations []porcupine.Operation, within time.Duration) porcupine.CheckResult {
+func checkModel(model porcupine.Model, operations []porcupine.Operation, within time.Duration) porcupine.CheckResult {
 	if within <= 0 {
 		return porcupine.Unknown
 	}
-	return porcupine.CheckOperationsTimeout(registerModel(), operations, within)
+	return porcupine.CheckOperationsTimeout(model, operations, within)
 }
 
 // partition sorts operations by key, in the form porcupine wants. A write that

@@ -63,7 +63,7 @@ func newSite(t *testing.T, built programs, r recovery) *site {
 	s := &site{programs: built, t: t, recovery: r, dir: t.TempDir()}
 	setup := testbed.Setup{
 		Program: s.today, Dir: s.dir, Nodes: nodes, JournalBytes: journalBytes,
-		API: true, RedisDatabases: "0=sessions,1=orders,2=listed,3=kept",
+		API: true, RedisDatabases: "0=sessions,1=orders,2=listed,3=kept", Env: []string{acceptBatches},
 	}
 	if r.released {
 		setup.Program = s.release
@@ -80,7 +80,7 @@ func newSite(t *testing.T, built programs, r recovery) *site {
 	s.connect()
 	whole(t, s.admin)
 	for _, bucket := range siteBuckets {
-		s.must(testbed.CreateBucket(t.Context(), s.admin, bucket, kv.BucketOptions{HashTags: true}))
+		s.must(testbed.CreateBucket(t.Context(), s.admin, bucket, kv.BucketOptions{HashTags: true, Spread: !r.released}))
 		if bucket != "kept" {
 			s.command("import", bucket, s.write("pairs.ndjson", ndjson(bucket, numbered("k", importedKeys))))
 		}

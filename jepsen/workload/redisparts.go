@@ -14,14 +14,20 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// NewRedis returns the task redis.
-func NewRedis(addrs []string, seed uint64) Task {
-	return taskParts{
-		&redisIncrements{redisClients: redisClients{addrs: addrs, seed: seed}},
-		&redisSignals{redisClients: redisClients{addrs: addrs, seed: seed + 1}},
-		&redisCounts{redisClients: redisClients{addrs: addrs, seed: seed + 2}},
-		&redisRecords{redisClients: redisClients{addrs: addrs, seed: seed + 3}},
+// NewRedis returns the task redis, for a spread bucket. The nodes at batching order only the commands of each tag, and
+// those at ordering have default settings.
+func NewRedis(batching, ordering []string, seed uint64) Task {
+	const database = "1" // see RedisDatabases
+	all := slices.Concat(batching, ordering)
+	parts := taskParts{
+		&redisIncrements{redisClients: redisClients{addrs: all, database: database, seed: seed}},
+		&redisCounts{redisClients: redisClients{addrs: batching, database: database, seed: seed + 2}},
+		&redisRecords{redisClients: redisClients{addrs: all, database: database, seed: seed + 3}},
 	}
+	if len(ordering) > 0 {
+		parts = append(parts, &redisSignals{redisClients: redisClients{addrs: ordering, database: database, seed: seed + 1}})
+	}
+	return parts
 }
 
 // taskParts is a task that consists of others, which use different keys of one bucket.
@@ -60,10 +66,11 @@ func (t taskParts) String() string {
 	return strings.Join(texts, "; ")
 }
 
-// redisClients are the clients of a part of the task redis.
+// redisClients are the clients of the task transactions, or of a part of the task redis.
 type redisClients struct {
-	addrs []string
-	seed  uint64
+	addrs    []string
+	database string
+	seed     uint64
 	outcomeCounts
 }
 
@@ -78,7 +85,7 @@ type redisClient struct {
 // each runs work for n clients, until all have ended or one has failed.
 func (r *redisClients) each(ctx context.Context, n int, work func(context.Context, *redisClient) error) error {
 	return eachCaller(ctx, n, r.seed, func(ctx context.Context, id int, random *rand.Rand) error {
-		c := &redisClient{redisClients: r, id: id, rand: random, node: redisNode{database: "1"}} // see RedisDatabases
+		c := &redisClient{redisClients: r, id: id, rand: random, node: redisNode{database: r.database}}
 		return errors.Join(work(ctx, c), c.node.close())
 	})
 }

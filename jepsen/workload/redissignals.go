@@ -13,7 +13,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// redisSignals checks the order of commands on different keys. In each generation, a writer writes the generation's
+// redisSignals checks the order of commands on different slots. In each generation, a writer writes the generation's
 // number to data keys, and then signals that: it sets a flag or deletes a lock. Readers pipeline a read of the signal
 // and reads of the data. A reader that sees the signal must see the data.
 type redisSignals struct {
@@ -30,12 +30,10 @@ const (
 	flagAfterReply   signalKind = iota // relies on the order of reads alone
 	unlockAfterReply                   // the same, if the first read finds a missing key
 	unlockInPipeline                   // the delete must wait for the data
-	unlockInMulti                      // the same, in a transaction across slots
-	flagOfTheSameTag                   // in one pipeline, so the order of a tag must hold
 	signalKinds
 )
 
-var signalNames = [signalKinds]string{"flag", "unlock", "piped-unlock", "multi-unlock", "tagged-flag"}
+var signalNames = [signalKinds]string{"flag", "unlock", "piped-unlock"}
 
 const (
 	signalPace = 100 * time.Millisecond
@@ -65,14 +63,11 @@ type signalKeys struct {
 
 func newSignalKeys(kind signalKind, n int) *signalKeys {
 	k := &signalKeys{kind: kind, prefix: fmt.Sprintf("%s-%d:", signalNames[kind], n)}
-	if kind == flagOfTheSameTag {
-		k.prefix = "{" + k.prefix + "}"
-	}
 	k.data = [2]cell{{name: k.prefix + "string"}, {name: k.prefix + "hash", field: "n"}}
 	return k
 }
 
-func (k *signalKeys) flags() bool { return k.kind == flagAfterReply || k.kind == flagOfTheSameTag }
+func (k *signalKeys) flags() bool { return k.kind == flagAfterReply }
 
 // signal returns the key that signals a generation.
 func (k *signalKeys) signal(generation int64) string {
@@ -129,7 +124,7 @@ func (k *signalKeys) writes() []*pipeline {
 		}, c.command("SET", "HSET", number)...)
 	}
 	all, last := []*pipeline{data}, data
-	if k.kind == flagAfterReply || k.kind == unlockAfterReply {
+	if k.kind != unlockInPipeline {
 		last = new(pipeline)
 		all = append(all, last)
 	}
@@ -148,11 +143,6 @@ func (k *signalKeys) writes() []*pipeline {
 		}
 		return nil
 	}, words...)
-	if k.kind == unlockInMulti {
-		last = new(pipeline)
-		last.transaction(data)
-		all = []*pipeline{last}
-	}
 	for i, c := range k.data { // a connection reads its own writes
 		last.number(c, func(value int64) error { return k.read(i, value, floors[i], 0) })
 	}

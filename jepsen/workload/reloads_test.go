@@ -81,7 +81,7 @@ func startKilledReloads(t *testing.T) *killedReloads {
 	testkit.Must(t, err)
 	t.Cleanup(func() { testkit.Must(t, one.Close()) })
 	access := Access{Dial: c.Dial, Nodes: len(c.Nodes), Bucket: "reloads"}
-	testkit.Must(t, testbed.CreateBucket(t.Context(), one, access.Bucket, kv.BucketOptions{}))
+	testkit.Must(t, testbed.CreateBucket(t.Context(), one, access.Bucket, kv.BucketOptions{Spread: true}))
 	k := &killedReloads{Reloads: &Reloads{Access: access, Gateways: c.Nodes}, crashed: make(chan struct{})}
 	t.Cleanup(func() { testkit.Must(t, k.close()) })
 	testkit.Must(t, k.open(t.Context()))
