@@ -160,7 +160,8 @@ func (c *testCluster) absenceBehindAWrite(t *testing.T, x transactions) {
 		testkit.Eventually(t, func() string { // the leader gives up if a busy machine takes a second for the write
 			wait, err := c.Nodes[c.leaderOfShard(1)].replica(1).Propose(t.Context(), commands)
 			testkit.Must(t, err)
-			if results = wait(t.Context()); len(results) < len(commands) {
+			results = wait(t.Context())
+			if len(results) < len(commands) {
 				return fmt.Sprint(results)
 			}
 			return ""

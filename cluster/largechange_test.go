@@ -146,7 +146,8 @@ func TestLargeChangesSurviveFaults(t *testing.T) {
 			before, err := b.Items(ctx, []string{sets[0].Key})
 			testkit.Must(t, err)
 			value, err := interrupted(t, c.Nodes[(leader+1)%3], step.percent, func() {
-				if happened = true; before[0] != nil && step.percent < 100 {
+				happened = true
+				if before[0] != nil && step.percent < 100 {
 					wantVersion(t, b, sets, before[0].Version)
 				} else {
 					wantVersion(t, b, sets, 0)
@@ -164,8 +165,11 @@ func TestLargeChangesSurviveFaults(t *testing.T) {
 			}
 			if before[0] == nil {
 				wantVersion(t, b, sets, value)
-			} else if wantVersion(t, b, sets, 0); value != uint64(len(sets)) {
-				t.Errorf("with a %s, %d keys were deleted, want %d", fault, value, len(sets))
+			} else {
+				wantVersion(t, b, sets, 0)
+				if value != uint64(len(sets)) {
+					t.Errorf("with a %s, %d keys were deleted, want %d", fault, value, len(sets))
+				}
 			}
 			if fault == "failover" {
 				c.Start(leader)

@@ -50,7 +50,8 @@ func (g *GatewayReader) Checks(ctx context.Context, bucket uint64, keys []string
 	}
 	for i := range checks {
 		if c := &checks[i]; c.Version == 0 {
-			if c.Version = states[0].Version; c.Version == 0 {
+			c.Version = states[0].Version
+			if c.Version == 0 {
 				c.Absence = cmp.Or(absences[0], unknown)
 			}
 			states, absences = states[1:], absences[1:]

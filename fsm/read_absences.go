@@ -42,7 +42,8 @@ func (d *Data) TrackAbsences(bucket uint64, keys []string) []uint64 {
 	defer a.mu.Unlock()
 	for i, key := range keys {
 		hash := sharding.HashString(bucket, key)
-		if out[i] = a.find(hash); out[i] == 0 {
+		out[i] = a.find(hash)
+		if out[i] == 0 {
 			out[i] = codec.MinAbsence + 1 + rand.Uint64N(codec.MinAbsence) // random, so that no other replica or process accepts it
 		}
 		if a.newer == nil || len(a.newer) >= limit {

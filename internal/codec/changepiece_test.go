@@ -34,7 +34,8 @@ func cut(entryBytes int, changes ...kv.Change) [][]byte {
 func TestPiecesJoinToTheirChange(t *testing.T) {
 	change := rapid.Custom(func(t *rapid.T) kv.Change {
 		c := kv.Change{Key: strings.Repeat("k", rapid.IntRange(1, 2000).Draw(t, "key")), Do: kv.ChangeKind(rapid.IntRange(0, 3).Draw(t, "do"))}
-		if c.Check = rapid.Bool().Draw(t, "check"); c.Check {
+		c.Check = rapid.Bool().Draw(t, "check")
+		if c.Check {
 			c.Absence = rapid.Uint64Max(2).Draw(t, "absence")
 		}
 		if c.Do == kv.ChangeSet {

@@ -22,7 +22,8 @@ func (st *State) applyChangePiece(b *Batch, e *Entry, w *codec.Write, c *Call, r
 	}
 	key, _, _ := w.Next() // nil for a malformed command, which was refused
 	hash := sharding.Hash(w.Bucket, key)
-	if refusal = cmp.Or(refusal, c.checkContinuesChange(w, hash, len(e.Command))); refusal != nil {
+	refusal = cmp.Or(refusal, c.checkContinuesChange(w, hash, len(e.Command)))
+	if refusal != nil {
 		return Result{Err: refusal}, st.sessions.dropPieces(b, w.Origin.Client, c)
 	}
 	if w.Kind == codec.KindChangeEnd {

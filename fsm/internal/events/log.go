@@ -96,7 +96,8 @@ type Sizer struct {
 
 // Add counts an event whose key and row have a size.
 func (s *Sizer) Add(size int) {
-	if size += HeadBytes; size > s.free {
+	size += HeadBytes
+	if size > s.free {
 		s.free = max(size, ChunkBytes)
 		s.Bytes += s.free
 	}
