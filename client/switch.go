@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -31,6 +33,41 @@ func (c *Client) ReplaceIfUnchanged(ctx context.Context, name string, old *Bucke
 		target = old.handle()
 	}
 	return c.conn().store.ReplaceIfUnchanged(ctx, name, target, with, o)
+}
+
+// WarmReplacement makes the nodes cache the bucket called with, if old is being read. ReplaceBucket does that itself,
+// but ReplaceHeld has no time for it.
+//
+// It is only for `manykv bucket set`.
+func (c *Client) WarmReplacement(ctx context.Context, old *Bucket, with string) error {
+	return c.convert(ctx, wire.BucketWarm, old, with)
+}
+
+// HoldBucket stops all calls to the contents of old, which must be [Bucket.Pinned], except those of the Bucket that it returns.
+// Other clients wait until ReplaceHeld, or for at most a few seconds. It first checks that the bucket called with can
+// replace old. The user must be an admin of all buckets.
+//
+// It is only for `manykv bucket set`.
+func (c *Client) HoldBucket(ctx context.Context, old *Bucket, with string) (*Bucket, error) {
+	if err := c.convert(ctx, wire.BucketHold, old, with); err != nil {
+		return nil, err
+	}
+	held := *old
+	held.pinned = bucketid.Next(old.pinned)
+	return &held, nil
+}
+
+// ReplaceHeld is ReplaceBucket for the result of HoldBucket. It returns kv.ErrConflict if the hold has ended.
+//
+// It is only for `manykv bucket set`.
+func (c *Client) ReplaceHeld(ctx context.Context, held *Bucket, with string) error {
+	return c.convert(ctx, wire.BucketReplaceHeld, held, with)
+}
+
+func (c *Client) convert(ctx context.Context, op wire.BucketOp, b *Bucket, with string) error {
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
+	return c.conn().store.Convert(ctx, op, b.name, b.pinned, with)
 }
 
 // CheckReplace returns an error if ReplaceBucket would fail because of the user's rights

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/manykv/manykv/coordinator/names"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -34,7 +35,7 @@ type FailedWrite struct {
 func sendBatch[T any](w *Writer, items []T, write func(*Bucket, context.Context, []T) error) error {
 	err := w.resolve(write(w.b, context.Background(), items))
 	first, ok := errors.AsType[*kv.BatchError](err)
-	if !ok || w.b.pinned != 0 || !errors.Is(err, ErrBucketReplaced) {
+	if !ok || w.b.pinned != 0 || !errors.Is(err, ErrBucketReplaced) && !errors.Is(err, names.ErrPaused) {
 		return err
 	}
 	rest := kv.NotApplied(err, items)

@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 var (
@@ -32,6 +33,7 @@ func newRef(handle uint64, lookUp LookUp) *Ref {
 func TestDoRepeatsOnlyRefusedCallsWithoutEffect(t *testing.T) {
 	refused := func(outcomes ...kv.Outcome) error { return &kv.BatchError{Outcomes: outcomes, Err: kv.ErrNoSuchStore} }
 	replaced, returned := resolvesTo(newHandle, 7, nil), resolvesTo(bucketid.Handle(7, 3), bucketid.Handle(7, 3), nil)
+	converted := resolvesTo(newHandle|sharding.HashTags|sharding.OneSlot, 7, nil)
 	for name, c := range map[string]struct {
 		resolve     LookUp
 		first, want error // the call is repeated if want is nil
@@ -45,7 +47,8 @@ func TestDoRepeatsOnlyRefusedCallsWithoutEffect(t *testing.T) {
 		"a deleted bucket":   {resolvesTo(0, 0, kv.ErrNoSuchStore), refused(kv.OutcomeNotApplied, kv.OutcomeApplied), kv.ErrNoSuchStore},
 		"a recreated bucket": {resolvesTo(newHandle, newHandle, nil), kv.ErrNoSuchStore, kv.ErrNoSuchStore},
 		"the same handle":    {resolvesTo(oldHandle, 7, nil), kv.ErrNoSuchStore, kv.ErrNoSuchStore},
-		"the same contents":  {returned, refused(kv.OutcomeNotApplied, kv.OutcomeApplied), kv.ErrNoSuchStore},
+		"the same contents":  {returned, refused(kv.OutcomeNotApplied, kv.OutcomeApplied), ErrPaused},
+		"a conversion":       {converted, refused(kv.OutcomeNotApplied, kv.OutcomeApplied), ErrPaused},
 		"a failed lookup":    {resolvesTo(0, 0, kv.ErrUnavailable), refused(kv.OutcomeNotApplied, kv.OutcomeApplied), kv.ErrUnavailable},
 	} {
 		var used []uint64

@@ -34,6 +34,11 @@ const (
 
 	BucketMakeSlots BucketOp = 16 // like make, with any options; a node of 1.5.0 would ignore WithOneSlot and WithSpread there
 	BucketDefaults  BucketOp = 17 // return the flags of the options that a new bucket gets because of its name
+
+	// These replace a bucket with a copy of itself, while programs write to it.
+	BucketWarm        BucketOp = 18 // cache the source, as a replacement does first
+	BucketHold        BucketOp = 19 // check a replacement, and give its target the next handle, which nobody can look up for a moment
+	BucketReplaceHeld BucketOp = 20 // like replace, if the target is still held
 )
 
 // Creates reports whether the operation creates a bucket.
@@ -41,10 +46,14 @@ func (op BucketOp) Creates() bool {
 	return op == BucketCreate || op == BucketMake || op == BucketMakeOrdered || op == BucketMakeSlots
 }
 
-// Switches reports whether the operation gives a bucket another name.
-func (op BucketOp) Switches() bool { return op == BucketReplace || op == BucketRename }
+// Switches reports whether the operation gives a bucket another name, or another handle.
+func (op BucketOp) Switches() bool {
+	return op == BucketReplace || op == BucketRename || op == BucketHold || op == BucketReplaceHeld
+}
 
-func (op BucketOp) hasSource() bool { return op.Switches() || op == BucketCheckReplace }
+func (op BucketOp) hasSource() bool {
+	return op.Switches() || op == BucketCheckReplace || op == BucketWarm
+}
 
 // Flags in the ID of a request.
 const (
@@ -150,7 +159,7 @@ func DecodeBucketRequest(b []byte) (BucketRequest, error) {
 			d.Fail("token 0, want none")
 		}
 	}
-	if r.Op < BucketOpen || r.Op > BucketDefaults {
+	if r.Op < BucketOpen || r.Op > BucketReplaceHeld {
 		d.Fail("%s%d", UnknownBucketOp, r.Op)
 	}
 	return r, finishWithExtensions(d)

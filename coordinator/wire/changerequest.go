@@ -10,9 +10,9 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// A ChangeRequest asks for a ChangePage. Two of its fields travel in BackupRequest.From:
+// A ChangeRequest asks for a ChangePage. Some of its fields travel in BackupRequest.From:
 //
-//	skip u32 · last u64
+//	skip u32 · last u64 · keys of u64, unless it is 0
 type ChangeRequest struct {
 	Shard    sharding.Shard // the shard; the values in the meta group's changes are Undo records
 	After    uint64         // the index after which the changes begin, or FromNow
@@ -21,11 +21,16 @@ type ChangeRequest struct {
 	// Last, unless it is 0, is the index at which the page ends. Any replica then serves the request,
 	// and leaves the page's Term and Now empty.
 	Last uint64
+	// KeysOf, unless it is 0, is the ID of a bucket. The page then only names the keys that have changed in that bucket.
+	KeysOf uint64
 }
 
 // Request returns the request as it is sent.
 func (c ChangeRequest) Request() BackupRequest {
 	from := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(nil, c.Skip), c.Last)
+	if c.KeysOf != 0 {
+		from = binary.BigEndian.AppendUint64(from, c.KeysOf)
+	}
 	r := BackupRequest{Op: BackupChanges, Shard: c.Shard, Scan: c.After, From: string(from), Most: c.MaxBytes}
 	if c.Shard == sharding.Meta {
 		r.Op = BackupUndo
@@ -39,6 +44,12 @@ func ChangeRequestOf(r *BackupRequest) (ChangeRequest, error) {
 	d := codec.NewDecoder([]byte(r.From))
 	if d.Left() > 0 {
 		c.Skip, c.Last = d.U32(), d.U64()
+	}
+	if d.Left() > 0 {
+		c.KeysOf = d.U64()
+		if c.KeysOf == 0 {
+			d.Fail("the keys of bucket 0, want none")
+		}
 	}
 	return c, d.Finish()
 }

@@ -24,7 +24,7 @@
 //	health.go       the nodes' health
 //	version.go      the format version
 //	buckets.go      creating and deleting buckets; bucketnames.go has their names by id
-//	switch.go       renaming and replacing buckets; switchplan.go has the rules, and binding.go the handles
+//	switch.go       renaming and replacing buckets; switchplan.go has the rules, switchhold.go the holds, and binding.go the handles
 //	copysets.go     whether shards are placed in copysets; the map from before a heal
 //	order.go        which buckets are ordered
 //	quota.go        the buckets' quotas

@@ -74,6 +74,9 @@ func PendingSwitch(from pebble.Reader) (Switch, error) {
 
 // Busy returns the error of a call that must wait for the switch.
 func (w Switch) Busy() error {
+	if w.Held() != 0 {
+		return fmt.Errorf("%w: bucket %q is held for the last step of its conversion", kv.ErrBusy, w.Source().From)
+	}
 	return fmt.Errorf("%w: bucket %q is taking the name %q, which needs every shard", kv.ErrBusy, w.Source().From, w.Source().To)
 }
 
@@ -89,17 +92,27 @@ func checkNotSwitching(from pebble.Reader, name string) (refusal, err error) {
 // AppendBeginSwitch appends the command that records the plan for a switch. It fails with kv.ErrBusy
 // during a split or another switch, and otherwise as CheckSwitch does.
 //
-//	begin-switch  from string · to string · keep as string · source u64 · target u64
+//	begin-switch  from string · to string · keep as string · source u64 · target u64 · step u8, unless it is NoHold
 func AppendBeginSwitch(dst []byte, q SwitchRequest) []byte {
 	dst = codec.AppendHeader(dst, codec.KindBeginSwitch)
 	for _, name := range []string{q.From, q.To, q.KeepAs} {
 		dst = codec.AppendString(dst, name)
 	}
-	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, q.Source), q.Target)
+	dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, q.Source), q.Target)
+	if q.Step != NoHold {
+		dst = append(dst, byte(q.Step))
+	}
+	return dst
 }
 
 func (s *State) beginSwitch(b *pebble.Batch, body *codec.Decoder) (Result, error) {
 	q := SwitchRequest{From: body.String(), To: body.String(), KeepAs: body.String(), Source: body.U64(), Target: body.U64()}
+	if body.Left() > 0 && s.Version >= codec.OneSlotVersion {
+		q.Step = Step(body.U8())
+		if q.Step != BeginHold && q.Step != FinishHold {
+			body.Fail("step %d of a switch", q.Step)
+		}
+	}
 	if err := body.Finish(); err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}
@@ -108,8 +121,8 @@ func (s *State) beginSwitch(b *pebble.Batch, body *codec.Decoder) (Result, error
 		return Result{}, err
 	case s.Map == nil || s.Version < codec.SwitchVersion:
 		return Result{Err: fmt.Errorf("%w: buckets keep their names before format version %d", kv.ErrInvalid, codec.SwitchVersion)}, nil
-	case pending.Renames != nil:
-		return Result{Err: pending.Busy()}, nil
+	case pending.admits(q) != nil:
+		return Result{Err: pending.admits(q)}, nil
 	case s.Map.Splitting() != nil:
 		return Result{Err: fmt.Errorf("%w: shard %d is splitting", kv.ErrBusy, s.Map.Splitting().Shard)}, nil
 	}
@@ -119,6 +132,9 @@ func (s *State) beginSwitch(b *pebble.Batch, body *codec.Decoder) (Result, error
 	}
 	if refusal := names.check(q); refusal != nil {
 		return Result{Err: refusal}, nil
+	}
+	if q.Step == BeginHold {
+		return Result{}, s.beginHold(b, q.To, names.target)
 	}
 	plan := Switch{Shards: len(s.Map.Groups), Renames: names.renames(q)}
 	return Result{}, b.Set(metaKey(tagSwitch, ""), plan.append(nil), nil)
@@ -140,6 +156,9 @@ func (s *State) endSwitch(b *pebble.Batch, body *codec.Decoder) (Result, error) 
 	pending, err := PendingSwitch(b)
 	if err != nil || pending.Renames == nil || pending.Source().Handle != handle {
 		return Result{}, err
+	}
+	if pending.Held() != 0 {
+		return Result{}, b.Delete(metaKey(tagSwitch, ""), nil)
 	}
 	return Result{}, s.changeNames(b, pending)
 }

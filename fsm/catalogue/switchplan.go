@@ -18,14 +18,11 @@ type SwitchRequest struct {
 	KeepAs   string // the target's name after the switch; empty if it is deleted
 	// These are the handles that the leader has checked. Target is 0 if the name is free.
 	Source, Target uint64
+	Step           Step
 }
 
 // IsDoneBy reports whether the source has a binding as the result of this request.
-func (q SwitchRequest) IsDoneBy(b Binding) bool { return b.Handle == nextHandle(q.Source) }
-
-func nextHandle(handle uint64) uint64 {
-	return bucketid.Handle(handle, bucketid.Generation(handle)+1)
-}
+func (q SwitchRequest) IsDoneBy(b Binding) bool { return b.Handle == bucketid.Next(q.Source) }
 
 // CheckSwitch returns why the buckets do not allow a switch, or nil.
 func CheckSwitch(from pebble.Reader, q SwitchRequest) error {
@@ -68,9 +65,11 @@ func (n switchNames) check(q SwitchRequest) error {
 		return fmt.Errorf("%w: %q was deleted, renamed or replaced meanwhile", kv.ErrNoSuchStore, q.From)
 	case n.target.Handle != q.Target: // the caller tries again, and the leader repeats its checks
 		return fmt.Errorf("%w: bucket %q has just changed", kv.ErrBusy, q.To)
+	case n.target.Handle == 0 && q.Step != NoHold:
+		return fmt.Errorf("%w: %q", kv.ErrNoSuchStore, q.To)
 	case n.target.Handle == 0:
 		return checkRenames(q.From, n.source)
-	case q.KeepAs != "":
+	case q.KeepAs != "" || q.Step == BeginHold:
 		return cmp.Or(q.CheckKeepAs(n.kept), checkRenames(q.From, n.source), checkRenames(q.To, n.target), n.checkOptions(q))
 	}
 	return cmp.Or(checkRenames(q.From, n.source), n.checkOptions(q))
@@ -124,7 +123,7 @@ func (n switchNames) renames(q SwitchRequest) (all []Rename) {
 
 // rename returns the step in which a bucket takes a name from its owner, which is the zero Binding if the name is free.
 func (b Binding) rename(from, to string, owner Binding) Rename {
-	b.Handle = nextHandle(b.Handle)
+	b.Handle = bucketid.Next(b.Handle)
 	b.Origin = cmp.Or(owner.Origin, b.Handle)
 	b.Predecessor = owner.ID()
 	if to == "" {

@@ -61,7 +61,7 @@ func (p *pipeline) rebind() error {
 	for i := p.replied; i < len(p.ops); i++ {
 		switch o := &p.ops[i]; {
 		case o.role == assembly:
-			p.rebindDivided(i)
+			p.rebindDivided(i, next)
 		case o.done:
 		case slices.ContainsFunc(o.watched, func(w watchedKey) bool { return w.replacedBy(next) }):
 			o.finish(errWatched)
@@ -80,7 +80,7 @@ func (w watchedKey) replacedBy(bucket uint64) bool {
 
 // rebindDivided keeps the parts of a transaction in the same contents, given the index of its assembly. If only
 // some are done, either these run again or the others fail.
-func (p *pipeline) rebindDivided(at int) {
+func (p *pipeline) rebindDivided(at int, next uint64) {
 	first := at - len(p.ops[at].divided.parts)
 	parts := p.ops[first:at]
 	done, written := 0, false
@@ -102,7 +102,7 @@ func (p *pipeline) rebindDivided(at int) {
 	default:
 		for i := range parts {
 			if !parts[i].done {
-				parts[i].finish(names.ErrInterrupted)
+				parts[i].finish(names.Interruption(p.bucket, next))
 			}
 		}
 	}

@@ -38,6 +38,9 @@ func Number(handle uint64) uint64 { return Of(handle) &^ options }
 // Handle returns the handle for one generation of a bucket.
 func Handle(id uint64, generation uint8) uint64 { return Of(id) | uint64(generation)<<shift }
 
+// Next returns the handle for the generation after that of a handle.
+func Next(handle uint64) uint64 { return Handle(handle, Generation(handle)+1) }
+
 // Stable returns the number by which tokens and cursors identify a handle. It stays the same when an
 // upgrade turns a plain handle into one of the first generation.
 func Stable(handle uint64) uint64 {

@@ -63,6 +63,10 @@ func describeBucket(request []byte) (kv.Action, error) {
 		a.Name = "bucket delete"
 	case wire.BucketReplace:
 		a.Name, a.Detail = "bucket replace", fmt.Sprintf("with=%q keep_as=%q", q.Source, q.KeepAs)
+	case wire.BucketHold:
+		a.Name, a.Detail = "bucket set", fmt.Sprintf("hold_for=%q", q.Source)
+	case wire.BucketReplaceHeld:
+		a.Name, a.Detail = "bucket set", fmt.Sprintf("replaced_with=%q", q.Source)
 	case wire.BucketRename:
 		a.Name, a.Detail = "bucket rename", fmt.Sprintf("from=%q", q.Source)
 	default:

@@ -22,7 +22,7 @@
 // regroup.go decides when a cluster begins to use copysets.
 //
 // A switch replaces or renames a bucket. switch.go checks it and records it in the catalogue, and switchfence.go
-// fences every data shard before the names change.
+// fences every data shard before the names change. switchhold.go stops the writes to a bucket while its copy catches up.
 //
 // sizes.go measures the buckets, and quotas.go tells all nodes which of them have reached their quota.
 //

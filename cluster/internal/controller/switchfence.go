@@ -35,6 +35,7 @@ const (
 func (c *Controller) finishSwitches(ctx context.Context) {
 	tick := time.NewTicker(switchTick)
 	defer tick.Stop()
+	var hold holdTimer
 	for {
 		select {
 		case <-tick.C:
@@ -46,7 +47,7 @@ func (c *Controller) finishSwitches(ctx context.Context) {
 			continue
 		}
 		pending, err := c.cfg.Catalogue.PendingSwitch()
-		if err == nil && pending.Renames != nil {
+		if err == nil && pending.Renames != nil && !hold.lasts(pending) {
 			err = c.finishSwitch(ctx, pending)
 		}
 		if err != nil {
@@ -55,9 +56,9 @@ func (c *Controller) finishSwitches(ctx context.Context) {
 	}
 }
 
-// finishSwitch fences the buckets one after the other, and then changes their names. The source comes last, because
+// fenceShards fences the buckets of a switch one after the other. The source comes last, because
 // its fence may admit plain handles again, which must not see it while a shard still serves the target.
-func (c *Controller) finishSwitch(ctx context.Context, w catalogue.Switch) error {
+func (c *Controller) fenceShards(ctx context.Context, w catalogue.Switch) error {
 	for _, r := range w.Renames {
 		err := eachShard(ctx, w.Shards, func(ctx context.Context, s sharding.Shard) error { return c.fenceShard(ctx, s, r.Fence()) })
 		if err != nil {
@@ -65,10 +66,22 @@ func (c *Controller) finishSwitch(ctx context.Context, w catalogue.Switch) error
 		}
 		failpoint.Point("cluster.switch.step")
 	}
+	return nil
+}
+
+// finishSwitch fences the buckets, and then changes their names or ends their hold.
+func (c *Controller) finishSwitch(ctx context.Context, w catalogue.Switch) error {
+	if err := c.fenceShards(ctx, w); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, decideTimeout)
 	defer cancel()
 	if _, err := c.decide(ctx, catalogue.AppendEndSwitch(nil, w)); err != nil {
 		return err
+	}
+	if w.Held() != 0 {
+		c.cfg.Logger.Warn("a conversion did not finish in time, so its bucket is no longer held", "bucket", w.Source().From)
+		return nil
 	}
 	c.cfg.Logger.Info("bucket renamed", "from", w.Source().From, "to", w.Source().To, "replaced", w.Source().Predecessor != 0)
 	return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// This file serves a backup process. cmd/internal/backup/feed.go describes the whole design.
+// This file serves a backup process, and the conversion of a bucket. cmd/internal/backup/feed.go describes the whole design.
 
 // changeSource is the state machine of a data shard or of the meta group.
 type changeSource interface {
@@ -55,6 +55,7 @@ func (s *Server) readChanges(ctx context.Context, request *wire.BackupRequest) (
 		ChangePage:   wire.ChangePage{Cluster: m.Cluster, Changes: takeScanBuffer()},
 		size:         watchAnswer{maxBytes: min(max(q.MaxBytes, 1), pageBytes), reserved: memory.Reservation{Budget: s.cfg.Answers}},
 		wholeEntries: request.From == "",
+		keysOf:       q.KeysOf,
 	}
 	defer returnScanBuffer(p.Changes)
 	defer p.size.reserved.Close()
@@ -82,7 +83,8 @@ type changePage struct {
 	wire.ChangePage
 	source       *fsm.Changes
 	size         watchAnswer
-	wholeEntries bool // set for a caller that cannot resume within an entry
+	wholeEntries bool   // set for a caller that cannot resume within an entry
+	keysOf       uint64 // see wire.ChangeRequest
 }
 
 // openAsLeader confirms the leadership as a read does, so that a complete page proves that the caller
@@ -183,8 +185,11 @@ func (p *changePage) addEntry(entry []fsm.Event, skip int) (done int, err error)
 			p.size.entry = 0
 		}
 		e := &entry[i]
-		if e.Bucket == kv.ReceiptsBucket {
+		if e.Bucket == kv.ReceiptsBucket || p.keysOf != 0 && e.Bucket != p.keysOf {
 			continue
+		}
+		if p.keysOf != 0 {
+			e = &fsm.Event{Bucket: e.Bucket, Key: e.Key}
 		}
 		err := p.source.Value(e, func(value []byte) error {
 			if err := p.size.room(len(e.Key) + len(value)); err != nil {

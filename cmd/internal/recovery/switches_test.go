@@ -78,6 +78,23 @@ func TestASupersededLoadDoesNotGetTheName(t *testing.T) {
 	}
 }
 
+// The copy of a held bucket may lack its last writes, so the bucket keeps its name.
+func TestAHoldIsEnded(t *testing.T) {
+	t.Parallel()
+	const loading, loaded, halfFenced = 4, 3, 4 // as in TestShardsDisagreeAboutASwitch
+	b := builderAmidSwitch(t, [3]int{loading, halfFenced, loaded})
+	hold := catalogue.SwitchRequest{From: loadName, To: "prices", Source: bucketid.Handle(2, 1), Target: bucketid.Handle(1, 1), Step: catalogue.BeginHold}
+	b.plan.Shards[sharding.Meta].Last.Index++
+	entry := fsm.Entry{Index: loading + 1, Term: 1, Command: catalogue.AppendBeginSwitch(nil, hold)}
+	testkit.Must(t, apply(b.at[sharding.Meta].Store, sharding.Meta, entry))
+	testkit.Must(t, b.reconcile())
+	want := map[string]uint64{"prices": 1, loadName: 2}
+	if got, err := b.catalog.BucketIDs(); err != nil || !maps.Equal(got, want) {
+		t.Fatalf("got the buckets %v, %v, want %v", got, err, want)
+	}
+	expectUsable(t, b, "prices")
+}
+
 // builderAmidSwitch returns a builder whose shards have applied the first entries of a replacement.
 func builderAmidSwitch(t *testing.T, ends [3]int) *builder {
 	m, err := cluster.CreateMember(filepath.Join(t.TempDir(), "n1"), "n1", "127.0.0.1:7400")
