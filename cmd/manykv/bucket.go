@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/loadname"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -27,11 +28,19 @@ func bucketCreateCommand(t *cli) *cobra.Command {
 control characters or ':'.
 
 With --hash-tags, programs can atomically change several keys that have the same text in
-braces, such as "{user7}:name" and "{user7}:mail". Redis clients need such a bucket.
+braces, such as "{user7}:name" and "{user7}:mail".
+
+With --one-slot, they can change any keys together, and Redis clients get all of Redis's
+guarantees. The bucket must then fit on one node. This is the default for the names that the
+Redis port serves, such as "redis". --spread spreads such a bucket over all shards instead,
+and its copies, replacements and restores stay spread. Both options include --hash-tags.
 
 With --ordered, the nodes keep an index of the keys in byte order. Searches by prefix then
 examine only the matching keys, and --from and --to select ranges. Writing new keys is a
-little slower. 'manykv bucket set' changes this option later.` + exitsHelp,
+little slower.
+
+'manykv bucket set' changes --one-slot, --spread and --ordered later.` + exitsHelp,
+		PreRunE: func(*cobra.Command, []string) error { return checkSlotFlags(o) },
 		RunE: t.connected(func(ctx context.Context, c *client.Client, args []string) error {
 			create := func() error { return c.CreateBucketWith(ctx, args[0], o) }
 			var err error
@@ -53,8 +62,17 @@ little slower. 'manykv bucket set' changes this option later.` + exitsHelp,
 	}
 	cmd.Flags().BoolVar(&ifMissing, "if-missing", false, "succeed if the bucket already exists")
 	cmd.Flags().BoolVar(&o.HashTags, "hash-tags", false, "allow atomic changes of several keys that have the same text in braces")
+	cmd.Flags().BoolVar(&o.OneSlot, "one-slot", false, "keep all keys in one slot, so that any of them can change together (default for Redis databases)")
+	cmd.Flags().BoolVar(&o.Spread, "spread", false, "spread the keys over all shards, even in a Redis database")
 	cmd.Flags().BoolVar(&o.Ordered, "ordered", false, "keep an index of the keys in byte order, for ranges and fast searches by prefix")
 	return t.connects(cmd)
+}
+
+func checkSlotFlags(o kv.BucketOptions) error {
+	if o.OneSlot && o.Spread {
+		return exitcode.Usagef("use either --one-slot or --spread")
+	}
+	return nil
 }
 
 func errNoHashTags(name string) error {
@@ -69,6 +87,10 @@ func checkOptions(ctx context.Context, c *client.Client, name string, o kv.Bucke
 	switch has, err := c.BucketInfo(ctx, name); {
 	case err != nil:
 		return err
+	case o.OneSlot && !has.OneSlot:
+		return exitcode.Hint(fmt.Errorf("bucket %q exists, but is spread", name), "to convert it, run:\n  "+loadname.SetCommand(name, "--one-slot"))
+	case o.Spread && !has.Spread:
+		return exitcode.Hint(fmt.Errorf("bucket %q exists without --spread", name), "to convert it, run:\n  "+loadname.SetCommand(name, "--spread"))
 	case o.HashTags && !has.HashTags:
 		return errNoHashTags(name)
 	case o.Ordered && !has.Ordered:

@@ -27,6 +27,9 @@ and values, counted once and before compression. Small buckets are counted exact
 larger ones, ~ marks an estimate ("estimated" in JSON), which is within a fifth of the
 true size. --sort bytes or --sort keys puts the largest bucket first.
 
+SLOTS is "one" for a bucket with one slot. The others are spread over all shards: "spread"
+means that --spread has asked for that, and "all" that it is only the default.
+
 For an ordered bucket, INDEX is "complete", or says how many shards are still building it.
 In JSON, that number is "indexing".
 
@@ -112,6 +115,8 @@ func findBuckets(ctx context.Context, t *terminal.Terminal, c *client.Client, or
 type bucketRow struct {
 	Name           string `json:"name"`
 	HashTags       bool   `json:"hash_tags"`
+	OneSlot        bool   `json:"one_slot"`
+	Spread         bool   `json:"spread"`
 	Ordered        bool   `json:"ordered"`
 	Indexing       int    `json:"indexing"`
 	*kv.BucketSize        // nil if it is unknown
@@ -127,8 +132,15 @@ func (b bucketRow) cells() []string {
 	case b.Ordered:
 		index = "complete"
 	}
+	slots := "all"
+	switch {
+	case b.OneSlot:
+		slots = "one"
+	case b.Spread:
+		slots = "spread"
+	}
 	yes := map[bool]string{true: "yes", false: "no"}
-	return append([]string{b.Name, yes[b.HashTags], yes[b.Ordered], index}, sizeCells(b.BucketSize)...)
+	return append([]string{b.Name, slots, yes[b.HashTags], yes[b.Ordered], index}, sizeCells(b.BucketSize)...)
 }
 
 // sizeCells returns the keys, the bytes and the quota of a bucket.
@@ -167,10 +179,10 @@ func describeBuckets(ctx context.Context, t *terminal.Terminal, c *client.Client
 	if err := calls.Wait(); err != nil {
 		return err
 	}
-	all, table := []bucketRow{}, [][]string{{"NAME", "HASH TAGS", "ORDERED", "INDEX", "KEYS", "BYTES", "QUOTA"}}
+	all, table := []bucketRow{}, [][]string{{"NAME", "SLOTS", "HASH TAGS", "ORDERED", "INDEX", "KEYS", "BYTES", "QUOTA"}}
 	for i, info := range infos {
 		if info != nil {
-			row := bucketRow{Name: names[i], HashTags: info.HashTags, Ordered: info.Ordered, Indexing: info.Indexing}
+			row := bucketRow{Name: names[i], HashTags: info.HashTags, OneSlot: info.OneSlot, Spread: info.Spread, Ordered: info.Ordered, Indexing: info.Indexing}
 			row.Load = loadname.Parse(row.Name)
 			if sizes != nil {
 				row.BucketSize = &sizes[i]

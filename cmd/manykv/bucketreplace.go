@@ -28,14 +28,21 @@ The command needs the role admin for all of these names, and every shard must be
 It refuses new contents that are empty, exceed the quota, or lack an option of the old ones.
 It also refuses those with less than 90% of the current pairs, unless --min-pairs sets another
 minimum, or they are contents that --keep-as has kept from NAME.
-A failure changes nothing, unless the error says that the outcome is unknown: a switch that
+A failure replaces nothing, unless the error says that the outcome is unknown: a switch that
 has begun finishes by itself.
+
+The new contents keep their own choice of --one-slot or --spread. If they were made with
+neither, and NAME has one of these options or is a Redis database, the command first converts
+them, as 'manykv bucket set' does. That copies their pairs. An undo never converts.
 
 'manykv import --replace' loads and replaces a bucket in one command.` + exitsHelp
 
 const bucketRenameHelp = `Give a bucket another name, which must be free. No pairs are copied. The bucket keeps its
 options and its quota, but grants belong to names. Programs that use the old name get
 "no such bucket".
+
+If the Redis port serves the new name, a bucket that was made without --one-slot or --spread
+is first copied into one slot, as by 'manykv bucket set --one-slot'.
 
 The command needs the role admin for both names, and every shard must be available.` + exitsHelp
 
@@ -80,6 +87,7 @@ func bucketReplaceCommand(t *cli) *cobra.Command {
 			}
 			t.printsCommands()
 			return t.connect(cmd.Context(), func(c *client.Client) error {
+				o.Transfer = t.transferConfig()
 				sum, err := loads.Replace(cmd.Context(), c, args[0], with, o)
 				if err != nil {
 					return err
@@ -106,7 +114,7 @@ func bucketRenameCommand(t *cli) *cobra.Command {
 		Long:  bucketRenameHelp,
 		RunE: t.connected(func(ctx context.Context, c *client.Client, args []string) error {
 			t.printsCommands()
-			return loads.Rename(ctx, c, args[0], args[1])
+			return loads.Rename(ctx, c, t.transferConfig(), args[0], args[1])
 		}),
 	})
 }

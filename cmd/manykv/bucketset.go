@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/internal/bytesize"
 	"github.com/manykv/manykv/internal/config"
@@ -32,7 +33,17 @@ matching keys, and --from and --to select ranges. The nodes build the index in t
 background, while the bucket serves reads and writes. Until it is complete, listings are
 correct but slower. --wait waits for that, and 'manykv bucket list --long' shows it.
 
---ordered=false removes the index. Neither changes any key or value.` + exitsHelp
+--ordered=false removes the index. Neither changes any key or value.
+
+--one-slot moves all keys into one slot, which gives Redis clients all of Redis's guarantees.
+--spread spreads them over all shards, and records that as a choice. Both copy the bucket
+and then replace it, with its values, hashes, TTLs, order, quota and grants. Programs can keep
+reading and writing, and no write is lost: their calls wait during the last step, for about 3 s
+at most. Watchers get a reset, and versions and cursors change. If the command fails or is
+killed, the bucket stays in service with all its writes.
+
+A conversion needs an admin of all buckets, and disk space for the copy. For --one-slot, that
+must fit on one node, and all nodes and Go clients must be newer than 1.5.0.` + exitsHelp
 
 // indexPoll is the pause between two checks of an index, each of which calls all nodes.
 const indexPoll = 250 * time.Millisecond
@@ -41,9 +52,10 @@ func bucketSetCommand(t *cli) *cobra.Command {
 	var ordered bool
 	var maxWait time.Duration
 	var quota int64
+	var slots kv.BucketOptions
 	cmd := &cobra.Command{
 		Use:   "set NAME",
-		Short: "Set a bucket's quota, or make it ordered",
+		Short: "Set a bucket's quota, make it ordered, or move it into one slot",
 		Long:  bucketSetHelp,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 2 && (args[1] == "true" || args[1] == "false") {
@@ -51,16 +63,24 @@ func bucketSetCommand(t *cli) *cobra.Command {
 			}
 			return asUsed(cmd, args)
 		},
+		PreRunE: func(*cobra.Command, []string) error { return checkSlotFlags(slots) },
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, setsQuota, setsOrder := cmd.Context(), cmd.Flags().Changed("quota"), cmd.Flags().Changed("ordered")
+			setsSlots := slots.OneSlot || slots.Spread
 			switch {
-			case !setsQuota && !setsOrder:
-				return exitcode.Usagef("nothing to change: give --ordered or --ordered=false, or --quota")
+			case !setsQuota && !setsOrder && !setsSlots:
+				return exitcode.Usagef("nothing to change: give --ordered or --ordered=false, or --quota, --one-slot or --spread")
 			case maxWait < 0:
 				return exitcode.Usagef("--wait %v, want 0 or more", maxWait)
 			}
+			if setsSlots {
+				t.printsCommands()
+			}
 			return t.connect(ctx, func(c *client.Client) (err error) {
-				if setsQuota {
+				if setsSlots {
+					err = t.convert(ctx, c, args[0], slots.OneSlot)
+				}
+				if setsQuota && err == nil {
 					err = t.setQuota(ctx, c, args[0], quota)
 				}
 				if setsOrder && err == nil {
@@ -72,6 +92,8 @@ func bucketSetCommand(t *cli) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&ordered, "ordered", false, "keep an index of the keys in byte order; --ordered=false removes it")
 	cmd.Flags().Var(&parsed{kind: "size", set: parseTo(&quota, parseQuota)}, "quota", "refuse new data from this size on, such as 10GiB; none removes the limit")
+	cmd.Flags().BoolVar(&slots.OneSlot, "one-slot", false, "copy the bucket into one slot, so that any of its keys can change together")
+	cmd.Flags().BoolVar(&slots.Spread, "spread", false, "copy the bucket so that its keys are spread over all shards")
 	cmd.Flags().DurationVar(&maxWait, "wait", 0, "wait until the index is complete, for at most this long")
 	return t.connects(cmd)
 }
@@ -97,6 +119,23 @@ func changeFailed(name string, err error) error {
 		return exitcode.Hint(fmt.Errorf("change bucket %q: %w", name, err), "it is safe to run the same command again")
 	}
 	return fmt.Errorf("change bucket %q: %w", name, err)
+}
+
+func (t *cli) convert(ctx context.Context, c *client.Client, name string, oneSlot bool) error {
+	state := "is spread"
+	if oneSlot {
+		state = "has one slot"
+	}
+	switch done, err := loads.Convert(ctx, c, t.transferConfig(), name, oneSlot); {
+	case err != nil:
+		return err
+	case done == nil:
+		t.Out.Printf("bucket %q %s already\n", name, state)
+	default:
+		t.Out.Printf("bucket %q %s: copied %s and %s; the switch took %v\n", name, state, terminal.Count(done.Keys, "key", "keys"),
+			terminal.Count(done.CaughtUp, "later change", "later changes"), done.Held.Round(time.Millisecond))
+	}
+	return nil
 }
 
 func (t *cli) setQuota(ctx context.Context, c *client.Client, name string, bytes int64) error {

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/terminal"
@@ -23,7 +24,8 @@ a key, the value from FROM wins. The copy is not a snapshot: a pair written whil
 runs may be copied with its old or new value, or not at all. After a failure, run the command
 again: it starts over. The copy fails if either bucket is replaced meanwhile.
 
---create gives a new TO the hash tags and the order of FROM, but not its quota.` + exitsHelp
+--create gives a new TO the options of FROM, but not its quota. If the Redis port serves TO,
+it gets one slot, unless FROM was made with --spread.` + exitsHelp
 
 func copyCommand(t *cli) *cobra.Command {
 	var prefix, toConfig string
@@ -45,7 +47,9 @@ func copyCommand(t *cli) *cobra.Command {
 				return err
 			}
 			_, id := from.ID()
-			to, err := openBucket(ctx, c, args[1], create, kv.BucketOptions{HashTags: id&sharding.HashTags != 0, Ordered: ordered})
+			contents := loads.Contents{BucketOptions: sharding.OptionsOf(id)}
+			contents.Ordered = ordered
+			to, err := openBucket(ctx, c, args[1], create, contents)
 			if errors.Is(err, kv.ErrNoSuchStore) {
 				return exitcode.Hint(err, "use --create to create it")
 			}

@@ -98,7 +98,8 @@ manykv debug hash --data-dir /var/lib/manykv`,
 	"bucket create": `
 manykv bucket create files
 manykv bucket create accounts --hash-tags
-manykv bucket create logs --ordered`,
+manykv bucket create logs --ordered
+manykv bucket create redis-1 --spread`,
 	"bucket delete": `manykv bucket delete files`,
 	"bucket list": `
 manykv bucket list
@@ -110,7 +111,8 @@ manykv bucket replace prices --with prices-next --min-pairs 50% --keep-as prices
 	"bucket set": `
 manykv bucket set files --ordered
 manykv bucket set files --ordered --wait 10m
-manykv bucket set files --ordered=false`,
+manykv bucket set files --ordered=false
+manykv bucket set redis --one-slot`,
 	"get": `
 manykv get files readme.txt
 manykv get files readme.txt --read stale --context prod

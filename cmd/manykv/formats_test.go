@@ -4,7 +4,6 @@ import (
 	"io"
 	"net"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -45,8 +44,4 @@ func TestFilesReachRedisClientsAndTables(t *testing.T) {
 
 	s.must(`{"db":0,"key":"a","ttl":-1,"type":"string","value":"1"}`, "import", "dumped", "-", "--create")
 	s.must("", "bucket", "create", "dumped", "--if-missing", "--hash-tags")
-	s.must("", "bucket", "create", "redis-8")
-	if r := s.run("", "import", "redis-8", "a.parquet"); r.code != 0 || !strings.Contains(r.stderr, `warning: Redis clients cannot use the bucket "redis-8"`) {
-		t.Errorf("got %+v, want a warning", r)
-	}
 }

@@ -57,7 +57,8 @@ keep keys that Redis has deleted. Other types, hashes whose fields expire (HEXPI
 that are too large are skipped. To hide the password from other users of this machine, put it
 into the environment variable REDISCLI_AUTH. --resume cannot continue after a restart of Redis.
 Any node of a Redis Cluster stands for all its primaries. The import fails if a slot has no
-primary, or moves meanwhile.
+primary, or moves meanwhile. A new bucket for a Redis server or dump gets one slot; to avoid
+that, first run 'manykv bucket create BUCKET --spread'.
 
 The import stops at the first invalid or oversized pair, and at the first sign of missing or
 misread input, such as a cut row, a repeated key in chosen columns, or a row of totals. All

@@ -8,7 +8,6 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/cmd/internal/transfer"
-	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/kv"
 )
@@ -35,14 +34,13 @@ func (r *importRun) replace(ctx context.Context, c *client.Client) error {
 	case transfer.BucketID(target) == state.BucketID:
 		return r.confirmPublished(ctx, c, target.Pinned(), state)
 	}
-	load, err := r.openLoad(ctx, c, state, target == nil)
+	load, err := r.openLoad(ctx, c, state)
 	if err != nil {
 		return err
 	}
 	if err := r.options.checkHashTags(load.Bucket); err != nil { // it was begun without the flag
 		return load.Suspend(err, state.Name)
 	}
-	warnUntagged(r.cli, r.bucket, load.Bucket)
 	state.Bucket, state.BucketID = load.Bucket.Name(), transfer.BucketID(load.Bucket)
 	incomplete, err := r.fill(ctx, load.Bucket.Pinned(), state)
 	switch {
@@ -56,10 +54,9 @@ func (r *importRun) replace(ctx context.Context, c *client.Client) error {
 	return r.publish(ctx, load, state)
 }
 
-// openLoad returns the load in a state file, or begins one. isNew means that the bucket to replace does not exist.
-func (r *importRun) openLoad(ctx context.Context, c *client.Client, state transfer.StateFile, isNew bool) (*loads.Load, error) {
+// openLoad returns the load in a state file, or begins one.
+func (r *importRun) openLoad(ctx context.Context, c *client.Client, state transfer.StateFile) (*loads.Load, error) {
 	plan := loads.Plan{Target: r.bucket, Replace: true, ReplaceOptions: r.options.ReplaceOptions, MinPairs: r.options.minPairs, Note: r.cli.note}
-	plan.Options.HashTags = r.options.hashTags
 	if state.Bucket != "" {
 		b, err := c.Bucket(ctx, state.Bucket)
 		if errors.Is(err, kv.ErrNoSuchStore) {
@@ -70,14 +67,12 @@ func (r *importRun) openLoad(ctx context.Context, c *client.Client, state transf
 		}
 		return loads.Resume(ctx, c, plan, b)
 	}
-	if isNew && r.checkInput != nil { // it also finds the options that the input needs
+	if r.checkInput != nil { // it also finds the options that the input needs
 		if err := r.checkInput(); err != nil {
-			return nil, err
+			return nil, fmt.Errorf("bucket %q is unchanged: %w", r.bucket, err)
 		}
 	}
-	if isNew {
-		plan.Options.HashTags = r.cli.created.HashTags || redis.DefaultDatabase(r.bucket) >= 0
-	}
+	plan.Contents = r.cli.created
 	return loads.Begin(ctx, c, plan)
 }
 

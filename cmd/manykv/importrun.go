@@ -11,9 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/loadname"
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
@@ -50,7 +52,7 @@ func importFile(ctx context.Context, t *cli, bucket, name string, o *importOptio
 	r := importRun{cli: t, options: o, bucket: bucket, field: "lines"}
 	r.checkInput = func() error {
 		err := in.CheckFirst(t.limits)
-		t.created.HashTags = o.hashTags || in.IsRedisDump() // as with --from
+		t.created.Redis = in.IsRedisDump()
 		return err
 	}
 	r.load = func(cfg transfer.Config, to *client.Bucket, state transfer.StateFile) (transfer.Figures, error) {
@@ -97,7 +99,9 @@ func (r *importRun) run(ctx context.Context) error {
 			return err
 		}
 		if !o.verifyOnly {
-			warnUntagged(t, r.bucket, b)
+			if err := warnSpread(ctx, t, b); err != nil {
+				return err
+			}
 		}
 		if o.from != "" && !o.existing && !o.state(b).Exists() {
 			if err := checkEmpty(ctx, b); err != nil {
@@ -312,8 +316,7 @@ func sameAddr(a, b string) bool {
 // redisPassword is the environment variable that redis-cli reads the password from.
 const redisPassword = "REDISCLI_AUTH"
 
-// importRedis imports from the Redis server in --from. If it creates the bucket, it does so with hash tags,
-// which Redis clients need.
+// importRedis imports from the Redis server in --from.
 func importRedis(cmd *cobra.Command, t *cli, bucket string, o *importOptions) error {
 	for _, name := range []string{
 		"verify", "verify-only", "verify-addr", "follow",
@@ -340,7 +343,7 @@ func importRedis(cmd *cobra.Command, t *cli, bucket string, o *importOptions) er
 		return err
 	}
 	defer from.Close()
-	t.created = kv.BucketOptions{HashTags: true}
+	t.created.Redis = true
 	r := importRun{cli: t, options: o, bucket: bucket, field: "import"}
 	r.load = func(cfg transfer.Config, to *client.Bucket, state transfer.StateFile) (transfer.Figures, error) {
 		return cfg.ImportRedis(ctx, from, redis.StoredKey, o.lasts.forAll(to), state)
@@ -348,11 +351,15 @@ func importRedis(cmd *cobra.Command, t *cli, bucket string, o *importOptions) er
 	return r.run(ctx)
 }
 
-// warnUntagged warns about an import into a bucket that Redis clients cannot use although its name says so.
-// Database 0 accepts such a bucket.
-func warnUntagged(t *cli, name string, b *client.Bucket) {
-	if _, id := b.ID(); id&sharding.HashTags == 0 && redis.DefaultDatabase(name) > 0 {
-		t.warn(fmt.Sprintf("Redis clients cannot use the bucket %q as database %d, because it has no hash tags: "+
-			"delete it and import with --create, or assign it in the setting redis_databases", name, redis.DefaultDatabase(name)))
+// warnSpread warns about an import into a Redis database that is spread although nobody has asked for that.
+func warnSpread(ctx context.Context, t *cli, b *client.Bucket) error {
+	if _, id := b.ID(); id&(sharding.OneSlot|sharding.Spread) != 0 {
+		return nil
 	}
+	o, err := loads.OptionsFor(ctx, t.client.Load(), b.Name(), t.created)
+	if o.OneSlot {
+		t.warn(fmt.Sprintf("bucket %q is spread, so Redis clients cannot change all its keys together; to move it into one slot, run: %s",
+			b.Name(), t.Err.Pasteable(loadname.SetCommand(b.Name(), "--one-slot"))))
+	}
+	return err
 }

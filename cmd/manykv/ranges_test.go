@@ -35,7 +35,7 @@ func testRanges(t *testing.T, s *site) {
 	byHash := s.must("", "keys", "ranges")
 
 	s.expect(0, "bucket \"ranges\" is ordered, and its index is complete\n", "bucket", "set", "ranges", "--ordered", "--wait", "2m")
-	if got := s.must("", "bucket", "list", "--long", "--json"); !strings.Contains(got, `{"name":"ranges","hash_tags":false,"ordered":true,"indexing":0,"keys":`) {
+	if got := s.must("", "bucket", "list", "--long", "--json"); !strings.Contains(got, `{"name":"ranges","hash_tags":false,"one_slot":false,"spread":false,"ordered":true,"indexing":0,"keys":`) {
 		t.Errorf("got %s, want the bucket as ordered", got)
 	}
 	s.expect(0, lines(key, 0, 1200), "keys", "ranges")

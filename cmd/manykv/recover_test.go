@@ -150,6 +150,10 @@ func TestAKilledClusterIsRecovered(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	chosen := map[string]kv.BucketOptions{"one": {HashTags: true, OneSlot: true}, "redis": {HashTags: true, Spread: true}}
+	for name, o := range chosen {
+		testkit.Must(t, old.CreateBucketWith(t.Context(), name, o))
+	}
 	s.must("", "status", "--wait", testkit.Limit.String()) // n1 has the bucket
 	_, id := b.ID()
 
@@ -190,7 +194,12 @@ func TestAKilledClusterIsRecovered(t *testing.T) {
 	if cfg, err = client.LoadConfig(filepath.Join(s.dir, "new", clientFile)); err != nil {
 		t.Fatal(err)
 	}
-	_, b = filesOf(t, cfg)
+	recovered, b := filesOf(t, cfg)
+	for name, want := range chosen {
+		if got, err := recovered.BucketInfo(t.Context(), name); err != nil || got.BucketOptions != want {
+			t.Errorf("%s: got %+v, %v, want %+v", name, got, err, want)
+		}
+	}
 	found := allKeys(t, b)
 	due, missing := 0, 0
 	for _, w := range <-written {

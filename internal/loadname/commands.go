@@ -18,6 +18,9 @@ func PrintCommand(w *terminal.Output, command string) {
 // DeleteCommand returns the command that deletes a bucket.
 func DeleteCommand(name string) string { return bucketCommand("delete", name, "--yes") }
 
+// SetCommand returns the command that gives a bucket an option, such as "--one-slot".
+func SetCommand(name, flag string) string { return bucketCommand("set", name, flag) }
+
 // ReplaceCommand returns the command that replaces a bucket. The values among the flags must be quoted already.
 func ReplaceCommand(name, with string, flags ...string) string {
 	return bucketCommand("replace", name, strings.Join(append([]string{"--with", Quote(with)}, flags...), " "))

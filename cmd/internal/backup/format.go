@@ -10,6 +10,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -24,7 +25,8 @@ import (
 // The bodies, of which the manifest is the last:
 //
 //	block     kind 1 · shard u32 · attempt u32 · number u64 · bucket u64 · pairs u32 · packed u8 · data
-//	manifest  kind 2, 3 if a bucket has hashes, or 4 if the file is only part of a backup (chain.go) · packed u8 · JSON of Manifest
+//	manifest  kind 2, 3 if a bucket has hashes, 4 if the file is only part of a backup (chain.go), or 5 if a bucket
+//	          has one slot · packed u8 · JSON of Manifest
 //	data      expires varint (ms since 1970 in UTC, 0: never; plus 2^62 for a hash) · key string ·
 //	          value string, for each pair
 //
@@ -34,17 +36,19 @@ import (
 // attempt is valid.
 //
 // Programs that would restore hashes as strings refuse a manifest of kind 3. The magic cannot tell them: it is
-// written before the first hash is seen, and backups without hashes must stay readable for them.
+// written before the first hash is seen, and backups without hashes must stay readable for them. Likewise,
+// kind 5 stops the programs that would spread such a bucket, and look for its keys in the wrong parts of an archive.
 const (
 	magicPrefix = "manykv backup " // followed by the version
 	magic       = magicPrefix + "1\n"
 	endMagic    = "end of backup 1\n"
 	endBytes    = 8 + 4 + len(endMagic)
 
-	kindBlock              byte = 1
-	kindManifest           byte = 2
-	kindManifestWithHashes byte = 3
-	kindManifestOfPart     byte = 4
+	kindBlock               byte = 1
+	kindManifest            byte = 2
+	kindManifestWithHashes  byte = 3
+	kindManifestOfPart      byte = 4
+	kindManifestWithOneSlot byte = 5
 
 	blockHead    = 1 + 4 + 4 + 8 + 8 + 4 + 1
 	manifestHead = 1 + 1
@@ -108,11 +112,22 @@ type Bucket struct {
 	Name     string `json:"name"`
 	ID       uint64 `json:"id"` // used by blocks to name the bucket; bucketid.Of gives its ID in the cluster
 	HashTags bool   `json:"hash_tags,omitempty"`
+	OneSlot  bool   `json:"one_slot,omitempty"`
+	Spread   bool   `json:"spread,omitempty"` // it was spread on purpose, and stays so under any name
 	Ordered  bool   `json:"ordered,omitempty"`
 	Quota    int64  `json:"quota,omitempty"` // in bytes; older programs ignore it
 	Pairs    int64  `json:"pairs"`
 	Bytes    int64  `json:"bytes"`            // total size of keys and values
 	Hashes   int64  `json:"hashes,omitempty"` // how many of the pairs are hashes
+}
+
+// contents describes the bucket for the one that it is restored into.
+func (b *Bucket) contents() loads.Contents {
+	return loads.Contents{BucketOptions: kv.BucketOptions{HashTags: b.HashTags, OneSlot: b.OneSlot, Spread: b.Spread, Ordered: b.Ordered}}
+}
+
+func haveOneSlot(buckets []Bucket) bool {
+	return slices.ContainsFunc(buckets, func(b Bucket) bool { return b.OneSlot })
 }
 
 func haveHashes(buckets []Bucket) bool {

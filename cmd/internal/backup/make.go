@@ -236,7 +236,10 @@ func (m *backupRun) addTallies(manifest *Manifest) {
 func fromCatalogue(c *client.Catalogue) (buckets []Bucket, users []User) {
 	buckets = []Bucket{}
 	for _, b := range c.Buckets {
-		buckets = append(buckets, Bucket{Name: b.Name, ID: b.ID, HashTags: b.ID&sharding.HashTags != 0, Ordered: b.Ordered, Quota: b.Quota})
+		o := sharding.OptionsOf(b.ID)
+		buckets = append(buckets, Bucket{
+			Name: b.Name, ID: b.ID, HashTags: o.HashTags, OneSlot: o.OneSlot, Spread: o.Spread, Ordered: b.Ordered, Quota: b.Quota,
+		})
 	}
 	for i := range c.Users {
 		users = append(users, User(c.Users[i]))

@@ -71,7 +71,7 @@ func newReader(ctx context.Context, s *stored) (*Reader, error) {
 		return nil, err
 	}
 	body, err := frameBody(frame)
-	if err == nil && (len(body) < manifestHead || body[0] < kindManifest || body[0] > kindManifestOfPart) {
+	if err == nil && (len(body) < manifestHead || body[0] < kindManifest || body[0] > kindManifestWithOneSlot) {
 		err = damaged("its last frame is not a manifest")
 	}
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -102,6 +103,8 @@ func (w *writer) finish(m *Manifest) error {
 	}
 	kind := kindManifest
 	switch {
+	case haveOneSlot(m.Buckets), slices.ContainsFunc(m.Catalogues, func(c Catalogue) bool { return haveOneSlot(c.Buckets) }):
+		kind = kindManifestWithOneSlot
 	case m.isPart():
 		kind = kindManifestOfPart
 	case haveHashes(m.Buckets):

@@ -8,5 +8,8 @@
 //
 // A replacement is refused if the new contents have too few pairs, unless it is an undo or a restore (minpairs.go).
 //
+// One function decides the options of every bucket that a command fills (options.go). A conversion is a load that copies
+// its own target, and loses none of the writes that programs make meanwhile (convert.go).
+//
 // The client belongs to the caller. Errors have hints for the command line (package exitcode).
 package loads

@@ -65,15 +65,20 @@ func (o Options) minimum(ctx context.Context, c *client.Client, name, with strin
 	if load := loadname.Parse(with); o.MinPairs.IsSet() || load != nil && load.Restores(name) {
 		return o.MinPairs, nil
 	}
-	// The cluster does not show where a bucket comes from, but only contents that were kept from name may swap with it.
-	switch err := c.CheckReplace(ctx, name, with, kv.ReplaceOptions{KeepAs: with}); {
-	case err == nil: // an undo, or name is free
-		return MinPairs{}, nil
-	case errors.Is(err, kv.ErrExists), errors.Is(err, kv.ErrInvalid): // the switch reports what is invalid
-		return usualMinimum, nil
-	default:
+	if undoes, err := isUndo(ctx, c, name, with); undoes || err != nil {
 		return MinPairs{}, err
 	}
+	return usualMinimum, nil
+}
+
+// isUndo reports whether the bucket called with has contents that were kept from name, or name is free. The cluster does
+// not show where a bucket comes from, but only such contents may swap with name.
+func isUndo(ctx context.Context, c *client.Client, name, with string) (bool, error) {
+	err := c.CheckReplace(ctx, name, with, kv.ReplaceOptions{KeepAs: with})
+	if errors.Is(err, kv.ErrExists) || errors.Is(err, kv.ErrInvalid) { // the switch reports what is invalid
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // checkSize returns ErrTooFew or ErrEmpty if the exact counts of a replacement are below a minimum.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/loadname"
 	"github.com/manykv/manykv/internal/terminal"
@@ -39,6 +40,7 @@ var ErrEmpty = errors.New("the new contents are empty")
 type Options struct {
 	kv.ReplaceOptions
 	MinPairs MinPairs
+	Transfer transfer.Config // for new contents that must be converted first
 
 	unterminated string // see Load
 }
@@ -81,11 +83,18 @@ func (s *Summary) Print(w *terminal.Output) {
 	}
 }
 
-// Replace is client.Client.ReplaceBucket with a summary and a minimum size.
+// Replace is client.Client.ReplaceBucket with a summary and a minimum size. It converts new contents that need it.
 func Replace(ctx context.Context, c *client.Client, name, with string, o Options) (*Summary, error) {
 	sum, err := planReplacement(ctx, c, name, with, o)
 	if err != nil {
 		return nil, err
+	}
+	undoes, err := isUndo(ctx, c, name, with)
+	if err == nil && (!undoes || sum.old == nil) { // an undo brings back exactly what was there
+		err = adapt(ctx, c, o.Transfer, name, with)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("replace bucket %q: %w", name, err)
 	}
 	return carryOut(ctx, c, sum, with, o)
 }
@@ -177,9 +186,14 @@ func refusedAsEmpty(ctx context.Context, c *client.Client, name, with string, o 
 	return err == nil && count.Pairs == 0
 }
 
-// Rename is client.Client.RenameBucket with hints.
-func Rename(ctx context.Context, c *client.Client, from, to string) error {
-	err := c.RenameBucket(ctx, from, to)
+// Rename is client.Client.RenameBucket with hints. It converts a bucket that becomes a Redis database.
+func Rename(ctx context.Context, c *client.Client, cfg transfer.Config, from, to string) (err error) {
+	if _, free := c.Bucket(ctx, to); errors.Is(free, kv.ErrNoSuchStore) { // the rename reports any other error
+		err = adapt(ctx, c, cfg, to, from)
+	}
+	if err == nil {
+		err = c.RenameBucket(ctx, from, to)
+	}
 	if err == nil {
 		return nil
 	}

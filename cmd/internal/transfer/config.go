@@ -56,7 +56,8 @@ type Progress struct {
 	Text        string
 }
 
-func (c Config) withDefaults() Config {
+// WithDefaults returns the Config with its zero values replaced.
+func (c Config) WithDefaults() Config {
 	c.Timeout = cmp.Or(c.Timeout, 10*time.Second)
 	c.QuotaWait = cmp.Or(c.QuotaWait, quotaDelay)
 	if c.Watch == nil {

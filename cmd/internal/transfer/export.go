@@ -24,7 +24,7 @@ type export struct {
 // Export writes the pairs of a bucket from a cursor on; 0 means the beginning. If it fails, next is
 // the cursor from which to resume; some pairs after it may already have been written.
 func (c Config) Export(ctx context.Context, from source, w io.Writer, cursor uint64) (sum *PairFigures, next uint64, err error) {
-	e := &export{Config: c.withDefaults(), from: from, cursor: cursor}
+	e := &export{Config: c.WithDefaults(), from: from, cursor: cursor}
 	sum, err = e.encode(ctx, w, nothing)
 	return sum, e.cursor, err
 }
@@ -33,7 +33,7 @@ func (c Config) Export(ctx context.Context, from source, w io.Writer, cursor uin
 // it appends the missing pairs to a partial file, which must have the same Prefix. hash is the hash
 // by which the bucket is ordered. A partial file that cannot be resumed is removed.
 func (c Config) ExportFile(ctx context.Context, from source, hash func(key string) uint64, name string, resume bool) (*PairFigures, error) {
-	e := &export{Config: c.withDefaults(), from: from}
+	e := &export{Config: c.WithDefaults(), from: from}
 	var part *partFile
 	var err error
 	switch {

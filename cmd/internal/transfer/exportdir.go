@@ -37,7 +37,7 @@ func (c Config) ExportDir(ctx context.Context, from source, dir string) (*Export
 	if err := out.clean(); err != nil { // remains of a killed export
 		return nil, err
 	}
-	e := &export{Config: c.withDefaults(), from: from}
+	e := &export{Config: c.WithDefaults(), from: from}
 	if _, err := e.run(ctx, out.write, nothing); err != nil {
 		return nil, Stopped{err}
 	}

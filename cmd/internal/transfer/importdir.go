@@ -16,7 +16,7 @@ import (
 // directory, with '/'. It follows links to files below the directory and, with Config.Follow, all
 // links.
 func (c Config) ImportDir(ctx context.Context, dir string, to setter, state StateFile) (*FileFigures, error) {
-	c = c.withDefaults()
+	c = c.WithDefaults()
 	t, err := c.openTree(dir)
 	if err != nil {
 		return nil, fmt.Errorf("directory to import: %w", err)

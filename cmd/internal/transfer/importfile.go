@@ -16,7 +16,7 @@ import (
 // reads the file from the beginning and checks that the part already imported is
 // unchanged; the rest may have been edited.
 func (c Config) ImportFile(ctx context.Context, in *PairsFile, to setter, state StateFile) (*ImportedFile, error) {
-	c = c.withDefaults()
+	c = c.WithDefaults()
 	mark, err := openBookmark(state, in.source)
 	if err != nil {
 		return nil, err

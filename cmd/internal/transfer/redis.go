@@ -38,7 +38,7 @@ type redisImport struct {
 // while it serves other clients. name returns the key under which a Redis key is stored. Keys that are
 // written meanwhile may have their old or new value.
 func (c Config) ImportRedis(ctx context.Context, from *Redis, name func(key []byte) string, to setter, state StateFile) (*RedisFigures, error) {
-	c = c.withDefaults()
+	c = c.WithDefaults()
 	mark, err := openBookmark(state, from.name)
 	if err != nil {
 		return nil, err

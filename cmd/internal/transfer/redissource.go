@@ -32,7 +32,7 @@ type redisPrimary struct {
 
 // OpenRedis connects to a Redis server, which may be any node of a Redis Cluster. The caller closes the result.
 func (c Config) OpenRedis(ctx context.Context, server resp.Server) (*Redis, error) {
-	server.Timeout = c.withDefaults().Timeout
+	server.Timeout = c.WithDefaults().Timeout
 	r := &Redis{name: server.String()}
 	if err := r.open(ctx, server); err != nil {
 		r.Close()

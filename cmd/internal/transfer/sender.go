@@ -63,7 +63,7 @@ type flight struct {
 // NewSender returns a Sender whose writes end with ctx. The caller must call Wait.
 func (c Config) NewSender(ctx context.Context) *Sender {
 	s := &Sender{
-		cfg: c.withDefaults(), ctx: ctx, window: newWindow(cmp.Or(c.Parallel, maxInFlight)),
+		cfg: c.WithDefaults(), ctx: ctx, window: newWindow(cmp.Or(c.Parallel, maxInFlight)),
 		seed: maphash.MakeSeed(), keys: make(map[uint64]struct{}),
 	}
 	s.open, s.stop = context.WithCancelCause(ctx)

@@ -101,7 +101,7 @@ func TestAComparisonTakesFurtherPassesForRepeatedKeys(t *testing.T) {
 			m.Values[fmt.Sprint("k", i)] = fmt.Append(nil, "old", i)
 			want = append(want, fmt.Sprintf("k%d line %d", i, keys+i+1))
 		}
-		v := fileComparison{cfg: Config{}.withDefaults(), name: filepath.Join(dir, "history"), from: m, seed: maphash.MakeSeed(), maxDiffering: 20}
+		v := fileComparison{cfg: Config{}.WithDefaults(), name: filepath.Join(dir, "history"), from: m, seed: maphash.MakeSeed(), maxDiffering: 20}
 		sum, err := v.run(t.Context())
 		testkit.Must(t, err)
 		for _, r := range sum.Differing.First {

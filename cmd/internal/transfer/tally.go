@@ -65,7 +65,7 @@ func (t *Tally) add(keys []string, err error) {
 // SetAll sets pairs in batches, one at a time, so that the last occurrence of a key
 // wins. It waits while disks are full, but stops at any other failure and reads no further input.
 func (c Config) SetAll(ctx context.Context, to setter, pairs iter.Seq2[records.Record, error]) (Tally, error) {
-	c = c.withDefaults()
+	c = c.WithDefaults()
 	expired, metadata := 0, 0
 	unexpired := func(yield func(records.Record, error) bool) {
 		for record, err := range pairs {

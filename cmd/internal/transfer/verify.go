@@ -21,7 +21,7 @@ type Comparison struct {
 // VerifyDir compares the SHA-256 sums of all files with those of their values. It selects
 // the same files as ImportDir.
 func (c Config) VerifyDir(ctx context.Context, dir string, from Getter) (*Comparison, error) {
-	c = c.withDefaults()
+	c = c.WithDefaults()
 	t, err := c.openTree(dir)
 	if err != nil {
 		return nil, fmt.Errorf("directory to compare: %w", err)

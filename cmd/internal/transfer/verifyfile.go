@@ -23,7 +23,7 @@ type PairComparison struct {
 // that have expired. It does not compare expiries: an import may override them, and a TTL in the file
 // counts from the time of reading.
 func (c Config) VerifyFile(ctx context.Context, name string, from Getter) (*PairComparison, error) {
-	v := fileComparison{cfg: c.withDefaults(), name: name, from: from, seed: maphash.MakeSeed(), maxDiffering: maxKnown}
+	v := fileComparison{cfg: c.WithDefaults(), name: name, from: from, seed: maphash.MakeSeed(), maxDiffering: maxKnown}
 	return v.run(ctx)
 }
 

@@ -101,10 +101,13 @@ func set(ctx context.Context, to setter, changes []kv.Change) error {
 	return to.SetMany(ctx, pairs)
 }
 
+// minAge is the shortest wait that aged subtracts. Shards may expire pairs that much later anyway.
+const minAge = 100 * time.Millisecond
+
 // aged returns changes whose TTLs are shorter by the time that they have waited, so that pairs expire when they
 // should.
 func aged(changes []kv.Change, waited time.Duration) []kv.Change {
-	if waited < roomPause {
+	if waited < minAge {
 		return changes
 	}
 	changes = slices.Clone(changes)
