@@ -27,7 +27,9 @@ func RequestBuckets(dst []uint64, method byte, request []byte) (Op, []uint64, er
 	}
 	d.U64() // the epoch
 	op := Op(d.U8())
-	d.U8() // the flags
+	if d.U8()&hasClaim != 0 { // it would let a reader delay writers
+		d.Fail("a claim, which only nodes may take")
+	}
 	bucket := d.U64()
 	if d.Err() != nil || op.Reads() {
 		return op, append(dst, bucket), d.Err()

@@ -15,7 +15,8 @@ import (
 
 // A Request contains all parts of a batch for one node:
 //
-//	version u8 · epoch u64 · op u8 · flags u8 (1 AnyReplica · 2 KnowsSplits · 4 Positions · 8 Nearby · 16 Absences) · bucket u64 · parts
+//	version u8 · epoch u64 · op u8 · flags u8 (1 AnyReplica · 2 KnowsSplits · 4 Positions · 8 Nearby · 16 Absences ·
+//	32 has a Claim · 64 Unclaim) · bucket u64 · claim u64, if it has one · parts
 //	part of a read:  shard u32 · keys
 //	part of a list:  shard u32 · cursor u64 · max varint
 //	part of a write: shard u32 · commands (package kv)
@@ -35,11 +36,16 @@ type Request struct {
 	// Absences asks the leader to track the keys of a read, and to answer with the absences of the missing ones instead
 	// of positions (kv.Change.Absence); from format version 20 on.
 	Absences bool
-	Bucket   uint64 // a read's bucket; the commands of a write name their own
-	Parts    []Part
-	Trace    trace.SpanContext // span that sent the request; the zero value: not traced
-	Level    kv.Level          // a read's level, with MethodRead or MethodList; not in this encoding
-	Filter   Filter            // a list's filter, with MethodList; not in this encoding
+	// Claim identifies a claim (coordinator/claim.go), which a read takes for its keys and a write ends; 0: none.
+	// From format version 20 on.
+	Claim uint64
+	// Unclaim makes a read end its claim instead.
+	Unclaim bool
+	Bucket  uint64 // a read's bucket; the commands of a write name their own
+	Parts   []Part
+	Trace   trace.SpanContext // span that sent the request; the zero value: not traced
+	Level   kv.Level          // a read's level, with MethodRead or MethodList; not in this encoding
+	Filter  Filter            // a list's filter, with MethodList; not in this encoding
 }
 
 // Part is the share of a batch that belongs to one shard.
@@ -57,6 +63,8 @@ const (
 	positions   = 4
 	nearby      = 8
 	absences    = 16
+	hasClaim    = 32
+	unclaim     = 64
 )
 
 // DecodeRequest reads a request. The commands of a write alias b, but the keys of a read don't.
@@ -101,8 +109,12 @@ func (rd *RequestDecoder) Decode(b []byte) (*Request, error) {
 	r.Positions = flags&positions != 0
 	r.Nearby = flags&nearby != 0
 	r.Absences = flags&absences != 0
+	r.Unclaim = flags&unclaim != 0
 	r.Bucket = d.U64()
-	if flags > anyReplica|knowsSplits|positions|nearby|absences {
+	if flags&hasClaim != 0 {
+		r.Claim = d.U64()
+	}
+	if flags >= 2*unclaim || flags&(hasClaim|unclaim) != 0 && r.Claim == 0 {
 		d.Fail("flags %x", flags)
 	}
 	if r.Op < OpGet || r.Op >= OpCount {
@@ -173,9 +185,12 @@ func (r *Request) AppendHeader(dst []byte, n int) []byte {
 	dst = append(dst, Version)
 	dst = binary.BigEndian.AppendUint64(dst, r.Epoch)
 	flags := flagIf(r.AnyReplica, anyReplica) | flagIf(r.KnowsSplits, knowsSplits) | flagIf(r.Positions, positions) |
-		flagIf(r.Nearby, nearby) | flagIf(r.Absences, absences)
+		flagIf(r.Nearby, nearby) | flagIf(r.Absences, absences) | flagIf(r.Claim != 0, hasClaim) | flagIf(r.Unclaim, unclaim)
 	dst = append(dst, byte(r.Op), flags)
 	dst = binary.BigEndian.AppendUint64(dst, r.Bucket)
+	if r.Claim != 0 {
+		dst = binary.BigEndian.AppendUint64(dst, r.Claim)
+	}
 	return binary.AppendUvarint(dst, uint64(n))
 }
 

@@ -1,8 +1,6 @@
 package redis
 
 import (
-	"slices"
-
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis/values"
 )
@@ -105,7 +103,8 @@ func (s *step) commit(units []*unit, sets []coordinator.ChangeSet) {
 		switch {
 		case !isConflict(err):
 			s.recordResult(u, err)
-		case len(units) == 1 && !slices.ContainsFunc(u.uses, (*values.Pair).OnlyRead): // see errContended
+		case len(units) == 1:
+			u.conflicts++
 			s.recordResult(u, s.atomically(u))
 		}
 	}

@@ -21,9 +21,7 @@ func (s *Server) confirm(ctx context.Context, bucket uint64, v *values.View) err
 	}
 	var checks []kv.Change
 	for _, p := range v.Pairs {
-		if p.Loaded {
-			checks = append(checks, kv.Change{Key: p.Key, Version: p.ReadVersion})
-		}
+		checks = p.AppendChanges(checks)
 	}
 	return s.compareVersions(ctx, bucket, checks, kv.ErrConflict)
 }
@@ -73,41 +71,101 @@ func isConflict(err error) bool {
 
 // update is work that reads and changes pairs of one slot.
 type update struct {
-	keys    []string     // distinct; the view begins with their pairs
-	reads   []string     // the keys that it probably reads, which share a slot; may be empty
-	watched []watchedKey // with these, it joins no queue, because they would have changed by its turn
+	keys         []string     // distinct; the view begins with their pairs
+	reads        []string     // the keys that it probably reads, which share a slot; may be empty
+	onlyVersions bool         // it needs no values, types or TTLs
+	watched      []watchedKey // with these, it joins no queue, because they would have changed by its turn
+	conflicts    int          // how often another writer was faster
+
 	// run runs the commands. It returns false to commit nothing.
 	run func(v *values.View) bool
+	// discard frees the memory of a run that was not committed.
+	discard func()
 }
 
-// ownTries is how often an update tries to commit before it joins the queue of its slot. A single conflict is often chance.
-const ownTries = 2
-
-// atomically runs an update and commits its changes. If another writer was faster, it runs the update again.
+// atomically runs an update and commits its changes. If another writer was faster, it runs the update again, under a
+// claim on the keys that it reads.
 func (s *Server) atomically(ctx context.Context, bucket uint64, u *update) error {
-	for tries := 0; u.watched != nil || len(u.reads) == 0 || tries < ownTries && !s.queues.contended(bucket, u.reads); tries++ {
+	for u.watched != nil || len(u.reads) == 0 || u.conflicts == 0 && !s.queues.contended(bucket, u.reads) {
 		began := time.Now()
-		if _, err := s.attempt(ctx, bucket, u); !isConflict(err) {
+		if err := s.attempt(ctx, bucket, u, u.conflicts > 0).err; !isConflict(err) {
 			return err
 		}
-		if tries >= ownTries && !backOff(ctx, time.Since(began)) {
+		u.conflicts++
+		u.discard()
+		if u.conflicts > 1 && !backOff(ctx, time.Since(began)) {
 			return errConflicts
 		}
 	}
-	return s.queues.await(ctx, bucket, u, func(group []*queuedUpdate) (bool, error) { return s.attemptTogether(bucket, group) })
+	return s.queues.await(ctx, bucket, u, func(group []*queuedUpdate) outcome { return s.attemptTogether(bucket, group) })
+}
+
+// claim returns a context in which reads claim their keys, unless the cluster has no claims.
+func (s *Server) claim(ctx context.Context) (_ context.Context, claimed bool, release func()) {
+	if s.cfg.Store.Claim != nil {
+		ctx, release = s.cfg.Store.Claim(ctx)
+	}
+	if release == nil {
+		return ctx, false, func() {}
+	}
+	return ctx, true, release
+}
+
+// outcome is the result of an attempt to commit.
+type outcome struct {
+	changed, claimed bool
+	err              error
 }
 
 // attempt runs and commits an update once.
-func (s *Server) attempt(ctx context.Context, bucket uint64, u *update) (changed bool, err error) {
-	v := s.newView(ctx, bucket, u.keys)
+func (s *Server) attempt(ctx context.Context, bucket uint64, u *update, claims bool) (result outcome) {
+	var err error
+	claiming := ctx
+	if claims {
+		var release func()
+		claiming, result.claimed, release = s.claim(ctx)
+		defer release()
+	}
+	v := s.newView(claiming, bucket, u.keys)
+	if u.onlyVersions {
+		v.Read = func(keys []string) ([]*kv.Item, error) { return s.readVersions(claiming, bucket, keys) }
+	}
 	commits := u.run(v)
 	if err = v.Err; err == nil && commits {
-		changed, err = s.commit(ctx, bucket, v, u.watched)
+		result.changed, err = s.commit(claiming, bucket, v, u.watched)
+	}
+	if isConflict(err) && u.watched != nil {
+		err = s.blame(ctx, bucket, u.watched, err)
 	}
 	if isConflict(err) {
 		u.noteReads(v)
 	}
-	return changed, err
+	result.err = err
+	return result
+}
+
+// readVersions returns items that have only their versions.
+func (s *Server) readVersions(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error) {
+	versions, err := s.cfg.Store.State.Versions(ctx, bucket, keys)
+	items := make([]*kv.Item, len(versions))
+	for i, version := range versions {
+		if version != 0 {
+			items[i] = &kv.Item{Version: version}
+		}
+	}
+	return items, err
+}
+
+// blame returns errWatched if a conflict is due to a watched key, and otherwise the conflict.
+func (s *Server) blame(ctx context.Context, bucket uint64, watched []watchedKey, conflict error) error {
+	if errors.Is(conflict, coordinator.ErrExisted) {
+		return errWatched
+	}
+	checks := make([]kv.Change, len(watched))
+	for i, w := range watched {
+		checks[i] = w.check
+	}
+	return cmp.Or(s.compareVersions(ctx, bucket, checks, errWatched), conflict)
 }
 
 // noteReads records which keys a run has read. Scripts need not name them.
@@ -153,15 +211,10 @@ func (s *Server) commit(ctx context.Context, bucket uint64, v *values.View, watc
 		}
 	}
 	changed = !onlyChecks(changes)
-	if !changed && (len(changes) == own || isMissing(bucket)) {
+	// Only a commit checks watched keys, or more keys than one read may have.
+	if !changed && (len(changes) == own && own <= s.cfg.Limits.BatchKeys || isMissing(bucket)) {
 		return false, s.confirm(ctx, bucket, v)
 	}
-	switch _, err = s.cfg.Store.Change.Change(ctx, bucket, changes); {
-	case !isConflict(err) || len(changes) == own:
-		return changed, err
-	case errors.Is(err, coordinator.ErrExisted):
-		return false, errWatched
-	default:
-		return false, cmp.Or(s.compareVersions(ctx, bucket, changes[own:], errWatched), err)
-	}
+	_, err = s.cfg.Store.Change.Change(ctx, bucket, changes)
+	return changed, err
 }

@@ -9,17 +9,23 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
+// groupBytes is the size of the values at which the remaining updates of a group wait for the next one.
+const groupBytes = 16 << 20
+
 // errApart makes the updates of a group try again in smaller groups.
 var errApart = errors.New("the updates cannot share a commit")
 
 // attemptTogether runs updates one after the other, with one read and one commit for all. Each has a view of its own, on
 // top of what the earlier ones have changed, so one that fails leaves nothing behind. It gets its own error then.
-func (s *Server) attemptTogether(bucket uint64, group []*queuedUpdate) (changed bool, err error) {
+func (s *Server) attemptTogether(bucket uint64, group []*queuedUpdate) (result outcome) {
 	if len(group) == 1 {
-		return s.attempt(group[0].ctx, bucket, group[0].update)
+		group[0].ran = true
+		return s.attempt(group[0].ctx, bucket, group[0].update, true)
 	}
 	ctx, cancel := s.contextOf(group)
 	defer cancel()
+	ctx, claimed, release := s.claim(ctx)
+	defer release()
 	shared := sharedView{View: s.newView(ctx, bucket, nil), byKey: make(map[string]*values.Pair)}
 	for _, u := range group {
 		for _, key := range u.reads {
@@ -27,23 +33,26 @@ func (s *Server) attemptTogether(bucket uint64, group []*queuedUpdate) (changed 
 		}
 	}
 	shared.Load()
-	for i := 0; i < len(group) && shared.Err == nil; i++ {
-		s.runOn(&shared, bucket, group[i])
+	for i, bytes := 0, int64(0); i < len(group) && bytes < groupBytes && shared.Err == nil; i++ {
+		bytes += s.runOn(&shared, bucket, group[i])
 	}
-	if err = shared.Err; err == nil {
-		changed, err = s.commit(ctx, bucket, shared.View, nil)
+	err := shared.Err
+	if err == nil {
+		result.changed, err = s.commit(ctx, bucket, shared.View, nil)
 	}
 	if !errors.Is(err, kv.ErrUnknown) && (errors.Is(err, kv.ErrTooLarge) || errors.Is(err, kv.ErrNoSpace) || errors.Is(err, values.ErrReadTooMuch)) {
-		return false, errApart
+		err = errApart
 	}
-	return changed, err
+	result.claimed, result.err = claimed, err
+	return result
 }
 
-// runOn runs an update, and adds its changes to those of its group.
-func (s *Server) runOn(shared *sharedView, bucket uint64, u *queuedUpdate) {
+// runOn runs an update, and adds its changes to those of its group. It returns the size of the values that the update keeps.
+func (s *Server) runOn(shared *sharedView, bucket uint64, u *queuedUpdate) (bytes int64) {
 	v := s.newView(u.ctx, bucket, u.keys)
 	v.Read = shared.read
 	commits := u.run(v)
+	u.ran = true
 	switch {
 	case shared.Err != nil:
 	case len(v.Pairs) > 0 && !sameSlot(bucket, []string{shared.Pairs[0].Key, v.Pairs[0].Key}): // a script has used other keys this time
@@ -58,6 +67,7 @@ func (s *Server) runOn(shared *sharedView, bucket uint64, u *queuedUpdate) {
 			}
 		}
 	}
+	return v.Bytes
 }
 
 // contextOf returns a context that ends when those of all updates have.
@@ -104,7 +114,8 @@ func (v *sharedView) read(keys []string) ([]*kv.Item, error) {
 	}
 	items, found := make([]kv.Item, len(keys)), make([]*kv.Item, len(keys))
 	for i, key := range keys {
-		if items[i] = v.byKey[key].Item(); items[i].Version != 0 {
+		items[i] = v.byKey[key].Item()
+		if items[i].Version != 0 {
 			found[i] = &items[i]
 		}
 	}

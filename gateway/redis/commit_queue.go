@@ -11,23 +11,16 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/kv"
 )
 
 const (
-	// sharedTries is after how many conflicts a group is halved, because one of its updates may be what makes it fail.
-	sharedTries = 8
 	// groupKeys is the number of keys to read at which a group takes no more updates.
 	groupKeys = 4096
 
-	// firstBurst and lastBurst are how many commits follow each other before a pause. The pause is needed because the
-	// node that leads the shard commits faster than the others, which would otherwise never succeed. Bursts grow while
-	// no other node competes.
-	firstBurst = 2
-	lastBurst  = 16
-	// alonePause and sharedPause are how long a queue pauses, as a multiple of the duration of its last commit: long
-	// enough to notice other nodes, or to let them have a burst of their own. Measured in TestQueuesAreFair.
-	alonePause  = 2
-	sharedPause = 8
+	// burst is after how many commits without a claim a queue pauses. The node that leads the shard commits faster than the
+	// others, which would otherwise never succeed.
+	burst = 4
 	// longestPause limits all pauses. Without it, a commit that waited for an election would cause an equally long
 	// pause.
 	longestPause = 100 * time.Millisecond
@@ -36,8 +29,8 @@ const (
 )
 
 // slotQueues has the updates that compete for the same keys. Only one of them could commit at a time, so all that wait
-// in a slot share the next commit (commit_group.go). Then one group of each node competes with those of the other
-// nodes. No update waits until commits have failed because of its keys.
+// in a slot share the next commit (commit_group.go). Its claim on the keys makes the groups of other
+// nodes and all other writers take turns with it. No update waits until commits have failed because of its keys.
 //
 // Each slot has its own queue, because a group may hold it for as long as its shard is unavailable.
 type slotQueues struct {
@@ -59,18 +52,18 @@ type slotQueue struct {
 	users   int
 	waiting []*queuedUpdate
 	hot     map[string]struct{} // the keys that these read, and those of the last group if it had competition
-	pace    pace
+	commits int
 }
 
 // queuedUpdate is an update in a queue. While it is part of a group, it belongs to the goroutine that runs the group.
 type queuedUpdate struct {
 	*update
-	ctx       context.Context
-	conflicts int
-	maxGroup  int  // how many updates its group may have
-	failed    bool // it has nothing to commit, and err is its own
-	err       error
-	done      chan struct{} // closed when err is final
+	ctx      context.Context
+	ran      bool // in the last attempt of its group
+	maxGroup int  // how many updates its group may have
+	failed   bool // it has nothing to commit, and err is its own
+	err      error
+	done     chan struct{} // closed when err is final
 }
 
 // contended reports whether updates compete for one of the keys, which share a slot.
@@ -89,7 +82,7 @@ func (all *slotQueues) contended(bucket uint64, keys []string) bool {
 }
 
 // await waits until a group has committed an update. attempt runs and commits a group once.
-func (all *slotQueues) await(ctx context.Context, bucket uint64, work *update, attempt func([]*queuedUpdate) (changed bool, err error)) error {
+func (all *slotQueues) await(ctx context.Context, bucket uint64, work *update, attempt func([]*queuedUpdate) outcome) error {
 	u := &queuedUpdate{update: work, ctx: ctx, maxGroup: math.MaxInt, done: make(chan struct{})}
 	q := all.join(queueKey{bucket, slotOf(bucket, u.reads[0])}, u)
 	defer all.leave(q)
@@ -114,7 +107,7 @@ func (all *slotQueues) join(key queueKey, u *queuedUpdate) *slotQueue {
 	defer all.mu.Unlock()
 	q := all.bySlot[key]
 	if q == nil {
-		q = &slotQueue{key: key, turn: make(chan struct{}, 1), hot: make(map[string]struct{}), pace: pace{burst: firstBurst}}
+		q = &slotQueue{key: key, turn: make(chan struct{}, 1), hot: make(map[string]struct{})}
 		if all.bySlot == nil {
 			all.bySlot = make(map[queueKey]*slotQueue)
 		}
@@ -157,15 +150,22 @@ func (all *slotQueues) withdraw(q *slotQueue, u *queuedUpdate) bool {
 }
 
 // takeTurn runs a group around an update, and then passes the turn on, after a pause if one is due.
-func (all *slotQueues) takeTurn(q *slotQueue, u *queuedUpdate, attempt func([]*queuedUpdate) (changed bool, err error)) {
+func (all *slotQueues) takeTurn(q *slotQueue, u *queuedUpdate, attempt func([]*queuedUpdate) outcome) {
 	group := all.gather(q, u)
 	if group == nil {
 		<-q.turn
 		return
 	}
 	began := time.Now()
-	changed, err := attempt(group)
-	pause := all.settle(q, group, changed, err, time.Since(began))
+	result := attempt(group)
+	if result.isRepeated() {
+		for _, u := range group {
+			if !u.failed {
+				u.discard()
+			}
+		}
+	}
+	pause := all.settle(q, group, result, time.Since(began))
 	if pause == 0 {
 		<-q.turn
 	} else {
@@ -197,69 +197,52 @@ func (all *slotQueues) gather(q *slotQueue, first *queuedUpdate) (group []*queue
 
 // settle ends the updates of a group, or returns them to the queue. It returns how long the queue must pause, and adds
 // a user for the caller's timer.
-func (all *slotQueues) settle(q *slotQueue, group []*queuedUpdate, changed bool, err error, took time.Duration) (pause time.Duration) {
+func (all *slotQueues) settle(q *slotQueue, group []*queuedUpdate, result outcome, took time.Duration) (pause time.Duration) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	q.users++
-	conflict, apart := isConflict(err), errors.Is(err, errApart)
+	conflict := isConflict(result.err)
 	clear(q.hot)
 	q.heat(q.waiting...)
-	if conflict || len(group) > 1 {
+	if conflict || result.changed && (len(group) > 1 || group[0].conflicts > 0) {
 		q.heat(group...)
 	}
 	for _, u := range group {
 		switch {
 		case u.failed:
-		case !conflict && !apart:
-			u.err = err
+		case !result.isRepeated() && (u.ran || result.err != nil && !errors.Is(result.err, kv.ErrUnknown)):
+			u.err = result.err
 		case u.ctx.Err() != nil:
 			u.err = errConflicts
 		default:
-			u.conflicts++
-			if apart || u.conflicts%sharedTries == 0 {
+			if errors.Is(result.err, errApart) {
 				u.maxGroup = max(len(group)/2, 1)
 			}
-			q.waiting = append(q.waiting, u)
+			if conflict {
+				u.conflicts++
+			}
+			u.ran, q.waiting = false, append(q.waiting, u)
 			continue
 		}
 		close(u.done)
 	}
-	switch {
-	case conflict:
-		q.pace.contended, q.pace.burst = true, firstBurst
-		return randomPause(took)
-	case changed:
-		return min(q.pace.committed()*took, longestPause)
-	default:
-		return 0
+	if result.changed && !result.claimed && !conflict {
+		q.commits++
+		if q.commits%burst == 0 {
+			return min(2*burst*took, longestPause)
+		}
 	}
+	if conflict {
+		return randomPause(took)
+	}
+	return 0
 }
+
+// isRepeated reports whether the updates of a group must run again.
+func (o outcome) isRepeated() bool { return isConflict(o.err) || errors.Is(o.err, errApart) }
 
 // randomPause returns how long to wait after a conflict, given how long the attempt took.
 func randomPause(took time.Duration) time.Duration { return rand.N(min(took, longestPause) + 1) }
 
 // backOff waits that long. It returns false if ctx ends first.
 func backOff(ctx context.Context, took time.Duration) bool { return wait.For(ctx, randomPause(took)) }
-
-// pace controls when a queue pauses.
-type pace struct {
-	burst     int
-	commits   int  // number of commits in the current burst
-	contended bool // whether another node was faster since the last pause
-}
-
-// committed returns how long the queue must pause now, as a multiple of a commit's duration.
-func (p *pace) committed() (pause time.Duration) {
-	p.commits++
-	if p.commits < p.burst {
-		return 0
-	}
-	pause = alonePause
-	if p.contended {
-		pause = sharedPause
-	}
-	p.burst = min(2*p.burst, lastBurst)
-	p.commits = 0
-	p.contended = false
-	return pause
-}

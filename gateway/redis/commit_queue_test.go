@@ -65,15 +65,15 @@ func (p nearPair) server() *Server {
 
 // count adds 1 to the pair.
 func count() *update {
-	return &update{keys: []string{"hot"}, reads: []string{"hot"}, run: func(v *values.View) bool {
+	return &update{keys: []string{"hot"}, reads: []string{"hot"}, discard: func() {}, run: func(v *values.View) bool {
 		n, _ := strconv.Atoi(string(v.Pairs[0].Item().Value))
 		v.Pairs[0].Replace(strconv.AppendInt(nil, int64(n+1), 10))
 		return true
 	}}
 }
 
-// TestQueuesAreFair: clients of three nodes change the same key continuously. All make progress, although one node is
-// always faster, and they share commits.
+// TestQueuesAreFair: clients of three nodes change the same key continuously. Even without claims, all make progress,
+// although one node is always faster, and they share commits.
 func TestQueuesAreFair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pair := &hotPair{version: 1}
@@ -144,7 +144,7 @@ func TestAGroupOutlivesItsFailures(t *testing.T) {
 			want error
 		}{{t.Context(), count(), nil}, {t.Context(), count(), nil}, {t.Context(), failing, values.ErrReadTooMuch}, {impatient, count(), errConflicts}, {t.Context(), count(), nil}} {
 			all.Go(func() {
-				err := s.queues.await(c.ctx, 1, c.u, func(group []*queuedUpdate) (bool, error) { return s.attemptTogether(1, group) })
+				err := s.queues.await(c.ctx, 1, c.u, func(group []*queuedUpdate) outcome { return s.attemptTogether(1, group) })
 				if !errors.Is(err, c.want) {
 					t.Errorf("got %v, want %v", err, c.want)
 				}

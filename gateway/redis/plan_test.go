@@ -61,10 +61,12 @@ func TestPlans(t *testing.T) {
 		{"incr a; incr b; mget a b; hgetall c; incr d", "0 1 2 2 2", "0 0 1 1 0"},
 	} {
 		tasks := parseTasks(t, taggedBucket, c.pipeline)
-		if planInOrder(tasks); stepsOf(tasks) != c.inOrder {
+		planInOrder(tasks)
+		if stepsOf(tasks) != c.inOrder {
 			t.Errorf("%s: steps %s in order, want %s", c.pipeline, stepsOf(tasks), c.inOrder)
 		}
-		if planByTag(taggedBucket, tasks); stepsOf(tasks) != c.byTag {
+		planByTag(taggedBucket, tasks)
+		if stepsOf(tasks) != c.byTag {
 			t.Errorf("%s: steps %s by tag, want %s", c.pipeline, stepsOf(tasks), c.byTag)
 		}
 		if steps := planInOrder(parseTasks(t, taggedBucket|sharding.OneSlot, c.pipeline)); steps != 1 {

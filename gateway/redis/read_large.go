@@ -71,6 +71,12 @@ func (s *step) versionsOf(o *operation) ([]uint64, error) {
 	if o.spans && s.c.s.cfg.Batches {
 		return nil, nil
 	}
+	if o.spans {
+		return nil, s.refuseSlots(o)
+	}
+	if len(o.keys) > s.c.s.cfg.Limits.BatchKeys { // the versions would not be of one moment
+		return nil, errReadTooLarge
+	}
 	ctx, cancel := s.c.context()
 	defer cancel()
 	return s.c.s.cfg.Store.State.Versions(ctx, s.bucket, o.keys)

@@ -16,8 +16,6 @@ type round struct {
 	uses  []*values.Pair          // one for each key of each operation, followed by those that a bulk wants
 	index map[string]*values.Pair // the pairs by key, if addDistinct has many uses
 
-	leading int // how many keys beginWithRecent has added
-
 	// Replies are copies, so most rounds reuse their memory once they have answered.
 	buffers coordinator.Buffers
 	kept    bool // scripts and the parts of transactions keep pairs or values for later, so nothing is reused
@@ -63,24 +61,6 @@ func (r *round) addDistinct(key string, uses int) {
 	}
 }
 
-// beginWithRecent adds pairs, without uses, for those keys that were recent in the previous round. A shard's first
-// answer is of one moment, so they may keep changing if they are in it.
-func (r *round) beginWithRecent(keys []string, previous *round, uses int) {
-	if previous == nil {
-		return
-	}
-	wanted := make(map[string]bool, len(keys))
-	for _, key := range keys {
-		wanted[key] = true
-	}
-	for i, key := range previous.keys {
-		if p := &previous.pairs[i]; wanted[key] && (i < previous.leading || p.Recent && !p.Undated) {
-			r.addDistinct(key, uses)
-		}
-	}
-	r.uses, r.leading = r.uses[:0], len(r.keys)
-}
-
 // end recycles a round, which may be nil.
 func (r *round) end() {
 	if r == nil {
@@ -94,7 +74,6 @@ func (r *round) end() {
 	clear(r.uses)
 	clear(r.keys)
 	clear(r.index)
-	r.leading = 0
 	r.keys, r.pairs, r.uses = r.keys[:0], r.pairs[:0], r.uses[:0]
 	rounds.Put(r)
 }
@@ -103,7 +82,7 @@ func (r *round) end() {
 func (r *round) versions() *round {
 	for i := range r.pairs {
 		p := &r.pairs[i]
-		*p = values.Pair{State: kv.Item{Version: p.State.Version}, ReadErr: p.ReadErr, Recent: p.Recent, Undated: p.Undated}
+		*p = values.Pair{State: kv.Item{Version: p.State.Version}, ReadErr: p.ReadErr}
 	}
 	r.buffers.Release()
 	return r

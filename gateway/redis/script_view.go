@@ -64,7 +64,7 @@ func (w *scriptView) atomically(o *operation) error {
 	defer cancel()
 	ctx, listened := w.c.untilGone(ctx)
 	defer listened()
-	u := &update{watched: o.watched, run: func(v *values.View) bool { return w.run(ctx, o, v) }}
+	u := &update{watched: o.watched, discard: func() { w.discard(o) }, run: func(v *values.View) bool { return w.run(ctx, o, v) }}
 	if !o.spans {
 		u.reads = w.declared
 	}
@@ -74,10 +74,22 @@ func (w *scriptView) atomically(o *operation) error {
 	return scriptFailure(w.ended)
 }
 
+// discard frees the memory of a run.
+func (w *scriptView) discard(o *operation) {
+	w.release(0)
+	w.view, w.pairs, w.reads = nil, nil, nil
+	for i := range o.calls {
+		c := &o.calls[i]
+		c.reply = nil
+		if c.script != nil {
+			c.script.used = nil
+		}
+	}
+}
+
 // run runs an operation on a view. It returns false if there is nothing to commit.
 func (w *scriptView) run(ctx context.Context, o *operation, v *values.View) bool {
-	w.release(0) // memory of the previous run
-	w.view, w.reads, w.now = v, nil, time.Now()
+	w.view, w.now = v, time.Now()
 	read := v.Read
 	v.Read = w.recall
 	if len(w.declared) > 0 && !o.spans && slices.ContainsFunc(o.calls, func(c call) bool { return c.script != nil && c.script.script.reads.Load() }) {

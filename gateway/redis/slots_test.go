@@ -2,6 +2,7 @@ package redis_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -143,5 +144,67 @@ func TestPipelinesKeepTheirOrder(t *testing.T) {
 		for range keys {
 			w.answer()
 		}
+	}
+}
+
+// repeatUntil runs commands through each address until the test ends.
+func repeatUntil(t *testing.T, addrs []string, commands string) {
+	var done atomic.Bool
+	var all sync.WaitGroup
+	for _, addr := range addrs {
+		w := dial(t, addr)
+		all.Go(func() {
+			for !done.Load() {
+				w.run(commands)
+			}
+		})
+	}
+	t.Cleanup(func() {
+		done.Store(true)
+		all.Wait()
+	})
+}
+
+// TestBlindWritersStarveNobody: every commit that reads the key would fail if the leader did not hold them back.
+func TestBlindWritersStarveNobody(t *testing.T) {
+	t.Parallel()
+	testkit.SkipIfShort(t)
+	addrs := gateways(t)
+	dial(t, addrs[0]).expect("set hot 0\r\n", "+OK")
+	repeatUntil(t, slices.Repeat(addrs, 8), "incr hot;incr hot")
+	for _, addr := range addrs {
+		w := dial(t, addr)
+		w.matches("expire hot 1000", ":1")
+		w.matches("multi;incr hot;expire hot 1000;exec", `.OK :\d+ :1`)
+		w.matches("watch cold;multi;get hot;set cold 1;exec", `.OK .OK \d+ .OK`)
+		w.matches(`eval "return redis.call('incr', 'hot') - redis.call('incr', 'hot')" 0`, ":-1")
+		w.matches("set a 1;get hot;set b 1", `.OK \d+ .OK`)
+	}
+}
+
+// TestAReadOfManyKeysIsAtomic: it needs several batches, and the key that moves is always in one of them.
+func TestAReadOfManyKeysIsAtomic(t *testing.T) {
+	t.Parallel()
+	testkit.SkipIfShort(t)
+	addrs := gateways(t)
+	w := dial(t, addrs[0])
+	w.expect("set x 1\r\n", "+OK")
+	repeatUntil(t, addrs[1:2], "rename x y")
+	repeatUntil(t, addrs[2:], "rename y x")
+	for range 10 {
+		w.expect(encode(slices.Concat([]string{"exists", "x"}, manyKeys(10_500), []string{"y"})...), ":1")
+	}
+}
+
+// TestATransactionReadsOnlyWhatItNeeds: together, the values are larger than an answer may be.
+func TestATransactionReadsOnlyWhatItNeeds(t *testing.T) {
+	w := dial(t, serve(t, redis.Config{Store: newMemoryStore().store(), Limits: kv.Limits{AnswerBytes: 100}}).Addr().String())
+	for commands, want := range map[string]string{
+		"multi;del a b;set c 1;exec":        ".OK :2 .OK",
+		"multi;incr n;set a 1;set b 1;exec": `.OK :\d .OK .OK`,
+		"watch a b;multi;incr n;exec":       `.OK .OK :\d`,
+	} {
+		w.expect(encode("mset", "a", strings.Repeat("x", 500), "b", strings.Repeat("x", 500)), "+OK")
+		w.matches(commands, want)
 	}
 }

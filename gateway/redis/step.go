@@ -30,12 +30,12 @@ type step struct {
 	replies resp.Writer         // has the replies that are not sent at once
 
 	scriptsUntil time.Time // when its scripts must have ended
-	repeatsUntil time.Time // when a read that is being repeated gives up
 }
 
 // unit has the operations of a step that become one write: those of a tag, or one solo operation.
 type unit struct {
-	ops []*operation
+	ops       []*operation
+	conflicts int // of its commits so far
 
 	// These are set for the units of a bulk.
 	pairs []values.Pair  // with distinct keys
@@ -149,39 +149,43 @@ func (s *step) jobOf(u *unit) func() {
 	}
 }
 
-// errContended leaves a unit undone, because its scripts need a new plan, or because of conflicts. On their own, its
-// reads cannot conflict, and most writes need no read.
+// combinedTries is after how many conflicts several operations stop sharing a commit. On their own, reads cannot
+// conflict, and most writes need no read.
+const combinedTries = 4
+
+// errContended leaves a unit undone, because of such conflicts, or because its scripts need a new plan.
 var errContended = errors.New("other clients keep changing the keys")
 
 // atomically reads, executes and commits a unit, and repeats that after a conflict. errWatched means that
 // a watched key has changed.
 func (s *step) atomically(u *unit) error {
-	keys, places := distinct(appendKeysOf(nil, u.ops))
 	ctx, cancel := s.c.context()
 	defer cancel()
-	tries, out := 0, resp.Writer{V3: s.c.out.V3}
-	var last *values.View // of the latest attempt
-	err := s.c.s.atomically(ctx, s.bucket, &update{keys: keys, reads: keys, watched: u.ops[0].watched, run: func(v *values.View) bool {
-		divides := false
+	work, places, wanted := u.update()
+	out := resp.Writer{V3: s.c.out.V3}
+	var last *values.View // of the latest run
+	work.discard = func() {
 		if last != nil {
-			divides = len(u.ops) > 1 && (tries >= sharedTries || slices.ContainsFunc(last.Pairs, (*values.Pair).OnlyRead))
 			last.Restart()
 		}
-		last = v
-		v.Kept = &s.kept
-		out.Keep = v.Keep
-		out.Buf = out.Buf[:0]
-		tries++
-		if divides {
+		last, out.Buf, out.Keep = nil, nil, nil
+	}
+	work.run = func(v *values.View) bool {
+		if len(u.ops) > 1 && work.conflicts >= combinedTries {
 			v.Err = errContended
 			return false
+		}
+		last, v.Kept, out.Keep = v, &s.kept, v.Keep
+		for i, p := range v.Pairs {
+			p.Unwanted = !wanted[i]
 		}
 		act(u.ops, v.At(places), &out, v)
 		if v.Err == nil && u.needsNewPlan() {
 			v.Err = errContended
 		}
 		return true
-	}})
+	}
+	err := s.c.s.atomically(ctx, s.bucket, work)
 	if last != nil {
 		last.Restart()
 	}
@@ -190,6 +194,35 @@ func (s *step) atomically(u *unit) error {
 		s.kept.Add(int64(len(out.Buf)))
 	}
 	return err
+}
+
+// update returns the unit's update without its functions. places has the index in its keys for each key of each call, and
+// wanted says for each of its keys whether the first command may depend on the stored pair.
+func (u *unit) update() (work *update, places []int, wanted []bool) {
+	var all []string
+	var blind []bool
+	work = &update{watched: u.ops[0].watched, conflicts: u.conflicts, onlyVersions: true}
+	for _, o := range u.ops {
+		for i := range o.calls {
+			c := &o.calls[i]
+			all = append(all, c.keys...)
+			for range c.keys {
+				blind = append(blind, c.blind.Kind == values.SetsPairs)
+			}
+			work.onlyVersions = work.onlyVersions && (len(c.keys) == 0 || c.blind.Kind == values.SetsPairs || c.blind.Kind == values.RemovesKeys)
+		}
+	}
+	work.keys, places = distinct(all)
+	for i, place := range places {
+		if place < len(wanted) {
+			continue
+		}
+		wanted = append(wanted, !blind[i])
+		if !blind[i] {
+			work.reads = append(work.reads, all[i])
+		}
+	}
+	return work, places, wanted
 }
 
 // recordResult records the result of a unit, unless its operations may fare better in smaller numbers.

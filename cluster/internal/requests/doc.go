@@ -11,7 +11,8 @@
 //   - A burst of requests does not delay heartbeats and votes, and those whose callers have left are
 //     dropped before they begin (pacer.go).
 //
-// Package admission explains when a write waits or is refused.
+// Package admission explains when a write waits or is refused. It also waits briefly while another caller has claimed
+// one of its keys (claims.go).
 //
 // The path of a request for parts:
 //

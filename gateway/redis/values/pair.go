@@ -13,6 +13,7 @@ type Pair struct {
 	State kv.Item // Version 0: the key does not exist
 
 	View        *View  // reads the pair on first use; nil if State is already complete
+	Unwanted    bool   // commands will probably set it without looking, so it is not read with other pairs
 	Loaded      bool   // whether it has been read
 	ReadVersion uint64 // the version that was read
 	does        kv.ChangeKind
@@ -145,9 +146,6 @@ func (p *Pair) setTTL(ttl time.Duration, deadline int64) {
 
 // Changed reports whether commands have written the pair.
 func (p *Pair) Changed() bool { return p.does != kv.ChangeNothing }
-
-// OnlyRead reports whether commands have read the pair without writing it.
-func (p *Pair) OnlyRead() bool { return p.seen && !p.Changed() }
 
 // Adopt repeats what commands have done to a copy of the pair.
 func (p *Pair) Adopt(other *Pair) {

@@ -89,6 +89,7 @@ func (o *options) store(p *Pair, value []byte, ttl time.Duration) {
 	case o.keep:
 		p.Replace(value)
 	case ttl < 0: // it has already expired
+		p.Set(nil, 0)
 		p.erase()
 	default:
 		p.Set(value, ttl)

@@ -59,7 +59,7 @@ func (v *View) Restart() {
 	v.Err = nil
 }
 
-// Load reads all pairs that were neither read nor written yet, as of one moment.
+// Load reads all pairs that were neither read nor written yet, and may be wanted, as of one moment.
 func (v *View) Load() {
 	if v.Err != nil {
 		return
@@ -67,7 +67,7 @@ func (v *View) Load() {
 	var unknown []*Pair
 	var keys []string
 	for _, p := range v.Pairs {
-		if !p.Loaded && p.does == kv.ChangeNothing {
+		if !p.Loaded && p.does == kv.ChangeNothing && (p.seen || !p.Unwanted) {
 			unknown = append(unknown, p)
 			keys = append(keys, p.Key)
 		}
