@@ -207,6 +207,7 @@ func (all *slotQueues) settle(q *slotQueue, group []*queuedUpdate, result outcom
 	if conflict || result.changed && (len(group) > 1 || group[0].conflicts > 0) {
 		q.heat(group...)
 	}
+	var again []*queuedUpdate
 	for _, u := range group {
 		switch {
 		case u.failed:
@@ -221,11 +222,12 @@ func (all *slotQueues) settle(q *slotQueue, group []*queuedUpdate, result outcom
 			if conflict {
 				u.conflicts++
 			}
-			u.ran, q.waiting = false, append(q.waiting, u)
+			u.ran, again = false, append(again, u)
 			continue
 		}
 		close(u.done)
 	}
+	q.waiting = slices.Insert(q.waiting, 0, again...) // later updates must not overtake them
 	if result.changed && !result.claimed && !conflict {
 		q.commits++
 		if q.commits%burst == 0 {

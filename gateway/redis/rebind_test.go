@@ -35,7 +35,7 @@ func newReloader(t *testing.T, nodes int) reloader {
 func (r reloader) load(value int, others ...string) {
 	r.t.Helper()
 	ctx := r.t.Context()
-	testkit.Must(r.t, r.c.CreateBucketWith(ctx, "redis-2", kv.BucketOptions{Spread: r.spread}))
+	testkit.Must(r.t, r.c.CreateBucketWith(ctx, "redis-2", kv.BucketOptions{Spread: r.spread, OneSlot: !r.spread}))
 	bucket, err := r.c.OpenBucket(ctx, "redis-2")
 	testkit.Must(r.t, err)
 	var pairs []kv.Pair
@@ -197,6 +197,25 @@ func checkSwitches(t *testing.T, spread bool) {
 		w.matches("mget a b", c.after)
 		w.matches("select 1;mget a b", ".OK "+c.before)
 		w.matches("select 2;get a", `.OK \$-1`)
+	}
+}
+
+// TestARefusalEndsWithTheMoveIntoOneSlot: no other command has shown the server that its handle is outdated.
+func TestARefusalEndsWithTheMoveIntoOneSlot(t *testing.T) {
+	t.Parallel()
+	r := newReloader(t, 1)
+	r.spread = true
+	r.reload(1)
+	clients := make(map[*wire]string)
+	for _, commands := range []string{"mset a 1 b 2", "multi;set a 1;set b 2;exec", `eval "redis.call('set', 'a', 1) return redis.call('set', 'b', 2)" 0`} {
+		w := dial(t, r.serve())
+		w.matches(commands, ".* cannot be atomic, .*")
+		clients[w] = commands
+	}
+	r.spread = false
+	r.reload(1)
+	for w, commands := range clients {
+		w.matches(commands, `(\+OK ?)+`)
 	}
 }
 

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -10,6 +11,7 @@ import (
 	"github.com/manykv/manykv/gateway/redis/lua"
 	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
+	"github.com/manykv/manykv/kv"
 )
 
 // Scripts in a pipeline share the read and the commit of their step, like other commands, if they use only the keys that
@@ -51,7 +53,11 @@ func (p *pipeline) runScript(o *operation) {
 	}
 	w := &scriptView{c: c, bucket: p.bucket, oneTag: (p.byTag() || o.partOf != nil) && len(o.keys) > 0 && sameTag(p.bucket, o.keys)}
 	w.declared, _ = distinct(o.keys)
-	o.finish(w.atomically(o))
+	err := w.atomically(o)
+	if w.stray != nil && err != nil && !errors.Is(err, kv.ErrUnknown) {
+		err = cmp.Or(p.checkHandle(w.stray[0]), err)
+	}
+	o.finish(err)
 	c.noteUnknown(o.err, p.bucket, slices.AppendSeq(w.declared, maps.Keys(w.pairs)))
 	c.drain()
 	p.reply()

@@ -23,6 +23,7 @@ type scriptView struct {
 
 	view  *values.View
 	pairs map[string]*values.Pair // the view's pairs by key
+	stray []string                // the key of another slot that has ended a script, if any
 	ended error                   // why a script was interrupted
 
 	// reads has what was read so far, in order. A script must not occupy an interpreter while it waits for the store. If
@@ -198,6 +199,7 @@ func (w *scriptView) pairsOf(keys []string) ([]*values.Pair, error) {
 			return nil, errUnread
 		case len(w.view.Pairs) > 0 && !sameSlot(w.bucket, []string{w.view.Pairs[0].Key, key}),
 			w.oneTag && !sameTag(w.bucket, []string{w.declared[0], key}):
+			w.stray = keys[i : i+1]
 			return nil, w.c.errSlots("ERR the script", w.bucket, false)
 		default:
 			w.pairs[key] = w.view.Add(key)

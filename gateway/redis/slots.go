@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/manykv/manykv/coordinator/names"
 	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/sharding"
@@ -47,8 +48,22 @@ func (p *pipeline) checkSlots(o *operation) error {
 	case o.role == plainCommand && p.c.s.cfg.Batches && o.batchable(p.bucket):
 		return nil
 	default:
+		if err := p.checkHandle(o.keys[0]); err != nil {
+			return err
+		}
 		return p.refuseSlots(o)
 	}
+}
+
+// checkHandle returns the refusal of an outdated handle. The database may have been moved into one slot, which a command
+// that is refused here would never find out.
+func (p *pipeline) checkHandle(key string) error {
+	ctx, cancel := p.c.context()
+	defer cancel()
+	if _, err := p.c.s.cfg.Store.State.Versions(ctx, p.bucket, []string{key}); names.Refused(err) {
+		return err
+	}
+	return nil
 }
 
 // batchable reports whether an operation can be divided by tag.
@@ -74,14 +89,14 @@ func (p *pipeline) refuseSlots(o *operation) error {
 		s.cfg.CountRefusal()
 	}
 	s.refusals.Do(func() {
-		var names []string
+		var commands []string
 		for i := range o.calls {
-			if !slices.Contains(names, o.calls[i].cmd.name) {
-				names = append(names, o.calls[i].cmd.name)
+			if !slices.Contains(commands, o.calls[i].cmd.name) {
+				commands = append(commands, o.calls[i].cmd.name)
 			}
 		}
 		s.cfg.Logger.Warn("refused Redis commands whose keys are in several slots", "client", p.c.raw.RemoteAddr().String(),
-			"commands", strings.Join(names, " "), "total", total, "told", err.Error())
+			"commands", strings.Join(commands, " "), "total", total, "told", err.Error())
 	})
 	return err
 }
