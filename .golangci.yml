@@ -111,6 +111,9 @@ linters:
       # "// ErrBusy: the node is…" is how our constants and variables are explained.
       - linters: [revive]
         text: "comment on exported (const|var) .* should be of the form"
+      # Backups accept both kinds of age keys, because many users have keys that are not post-quantum.
+      - linters: [staticcheck]
+        text: "SA1019: filippo.io/age\\.(ParseRecipients|GenerateX25519Identity) is deprecated"
       # A transport carries every field that raft itself still fills.
       - path: ^transport/raftnet/
         linters: [staticcheck]

@@ -10,8 +10,6 @@ import (
 	"github.com/manykv/manykv/internal/wait"
 )
 
-import ()
-
 // cache decides which pairs a store has in memory. It sizes the value cache, warms and prunes it, and keeps the key
 // filters useful. Reads and applied entries use the value cache directly, through package shardmem.
 type cache struct {

@@ -9,8 +9,6 @@ import (
 	"github.com/manykv/manykv/fsm/valuecache"
 )
 
-import ()
-
 // diskSpace decides what a store compacts: to free space, to end a stall, and when writes end.
 type diskSpace struct {
 	*engine

@@ -2,8 +2,6 @@ package fsm
 
 import "sync/atomic"
 
-import ()
-
 // repairer checks tables, and takes damaged regions off the record: when they read correctly again, or when their shards
 // have been dropped. repair_damage.go explains the design.
 type repairer struct {

@@ -11,8 +11,6 @@ import (
 	"github.com/manykv/manykv/fsm/internal/diskroom"
 )
 
-import ()
-
 // engine is Pebble with its configuration and its files, which all parts of a store use. It refers to none of them.
 // Its fields don't change once Open has opened Pebble.
 type engine struct {

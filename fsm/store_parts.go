@@ -15,8 +15,6 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-import ()
-
 // newStore returns a store without files.
 func newStore(cfg Config, values *valuecache.Cache) *Store {
 	s := &Store{

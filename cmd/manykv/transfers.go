@@ -14,7 +14,6 @@ import (
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/internal/config"
 	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/terminal"
 )
 
 // defaultSpaceWait outlasts a compaction, and the minute that nodes need to free the space of deleted data.
@@ -70,15 +69,6 @@ func (t *cli) watch(progress func() transfer.Progress) (stop func()) {
 		now := progress()
 		return now.Done, now.Total, now.Text
 	})
-}
-
-// remark prints the result of a transfer, and returns an error if it is incomplete.
-func remark(t *terminal.Terminal, sum transfer.Figures, did string) error {
-	t.Err.Printf("%s", sum.Remarks())
-	if !t.AsJSON {
-		t.Out.Printf("%s %s\n", did, sum)
-	}
-	return sum.Failure()
 }
 
 // hintStopped adds a hint to the error of a transfer that can continue.

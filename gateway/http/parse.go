@@ -32,7 +32,7 @@ func parseBatch(c *request) (err error) {
 	done := 0
 	for some := range keys.chunks(c.h.cfg.Limits.BatchKeys) {
 		err := out.add(len(some), func(i int) any {
-			return parsedKey{Key: some[i], Expired: expired != nil && expired[done+i]}
+			return parsedKey{Key: some[i], Expired: done+i < len(expired) && expired[done+i]}
 		})
 		if err != nil {
 			return err
