@@ -48,17 +48,17 @@ func (ks *keyspaceSet) largestSlot(shard sharding.Shard) (largest SlotShare, err
 	if err != nil {
 		return largest, err
 	}
-	least := total / notableShare
+	minBytes := total / notableShare
 	for _, b := range sizes {
-		if b.bucket&sharding.HashTags == 0 || b.bytes <= least {
+		if b.bucket&sharding.HashTags == 0 || b.bytes <= minBytes {
 			continue
 		}
-		slot, bytes, err := ks.heavySlot(a, b.bucket, least)
+		slot, bytes, err := ks.heavySlot(a, b.bucket, minBytes)
 		if err != nil {
 			return SlotShare{}, err
 		}
-		if bytes > least {
-			largest, least = SlotShare{b.bucket, slot, min(float64(bytes)/float64(total), 1)}, bytes
+		if bytes > minBytes {
+			largest, minBytes = SlotShare{b.bucket, slot, min(float64(bytes)/float64(total), 1)}, bytes
 		}
 	}
 	return largest, nil
@@ -97,8 +97,8 @@ func (ks *keyspaceSet) lastBuckets(a *layout.Area) (sizes []bucketBytes, total u
 }
 
 // heavySlot follows the larger half of a bucket's pairs down to one slot, so it finds any slot that has most
-// of them. It gives up, and returns at most least bytes, once a half is that small.
-func (ks *keyspaceSet) heavySlot(a *layout.Area, bucket, least uint64) (slot uint16, bytes uint64, err error) {
+// of them. It gives up, and returns at most minBytes, once a half is that small.
+func (ks *keyspaceSet) heavySlot(a *layout.Area, bucket, minBytes uint64) (slot uint16, bytes uint64, err error) {
 	measure := func(slots sharding.Range) (uint64, error) {
 		return ks.db.EstimateDiskUsage((&layout.Area{Keyspace: a.Keyspace, Owned: slots}).Pairs(bucket))
 	}
@@ -111,7 +111,7 @@ func (ks *keyspaceSet) heavySlot(a *layout.Area, bucket, least uint64) (slot uin
 		slots = sharding.Range{First: slot, Last: slot}
 	}
 	bytes, err = measure(slots)
-	for err == nil && slots.Slots() > 1 && bytes > least {
+	for err == nil && slots.Slots() > 1 && bytes > minBytes {
 		low, high := sharding.Range{First: slots.First, Last: slots.Middle() - 1}, sharding.Range{First: slots.Middle(), Last: slots.Last}
 		lowBytes, lowErr := measure(low)
 		highBytes, highErr := measure(high)

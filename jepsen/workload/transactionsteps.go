@@ -122,9 +122,10 @@ func (c *transactionCaller) step(g *keyGroup, kind stepKind) *redisStep {
 	}
 	// The commands from the index scripted on are in a script.
 	scripted, inMulti := len(all), kind != scriptStep
-	if kind == scriptStep {
+	switch kind {
+	case scriptStep:
 		scripted = 0
-	} else if kind == scriptInMultiStep {
+	case scriptInMultiStep:
 		scripted = c.rand.IntN(len(all))
 	}
 	s.words = slices.Clone(all[:scripted])
