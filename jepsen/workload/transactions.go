@@ -8,8 +8,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/jepsen/check"
 	"github.com/manykv/manykv/kv"
 )
@@ -21,6 +23,8 @@ type Transactions struct {
 	redisClients
 	now   func() int64
 	start <-chan struct{}
+	// hurriedUntil is the time of now until which a large change is probably in progress.
+	hurriedUntil atomic.Int64
 
 	mu        sync.Mutex // guards the fields below and all groups, while callers run
 	groups    []*keyGroup
@@ -32,6 +36,8 @@ type Transactions struct {
 const (
 	transactionClients = 5
 	transactionPace    = 100 * time.Millisecond
+	// hurriedPace applies for two turns after a large change was sent, so that others meet it half done.
+	hurriedPace = transactionPace / 10
 	// groupSteps is how many steps a group of keys gets before another one replaces it.
 	groupSteps = 100
 )
@@ -69,7 +75,7 @@ func (t *Transactions) Run(ctx, running context.Context) error {
 	}
 	return t.each(ctx, transactionClients, func(ctx context.Context, client *redisClient) error {
 		c := &transactionCaller{task: t, redisClient: client}
-		for ; running.Err() == nil || t.missing() != nil; awaitMultiple(ctx, transactionPace) {
+		for ; running.Err() == nil || t.missing() != nil; t.awaitTurn(ctx) {
 			if ctx.Err() != nil {
 				return t.missing()
 			}
@@ -79,6 +85,16 @@ func (t *Transactions) Run(ctx, running context.Context) error {
 		}
 		return nil
 	})
+}
+
+// awaitTurn waits until all callers send their next pipelines.
+func (t *Transactions) awaitTurn(ctx context.Context) {
+	for range transactionPace / hurriedPace {
+		awaitMultiple(ctx, hurriedPace)
+		if t.now() < t.hurriedUntil.Load() || time.Since(time.Now().Truncate(transactionPace)) < hurriedPace {
+			return
+		}
+	}
 }
 
 // missing returns an error until every kind of step has succeeded, and WATCH has aborted a transaction.
@@ -117,10 +133,16 @@ func (c *transactionCaller) turn(ctx context.Context, g *keyGroup) error {
 	}
 	var steps []*redisStep
 	if c.rand.IntN(turnsPerWatch) == 0 {
-		keys := c.keys()
+		keys, patient := c.keys(), c.rand.IntN(2) == 0
+		if patient { // the others get a whole turn, in which they may set and delete the key
+			keys = keys[:1]
+		}
 		applied, err := c.exchange(ctx, g, c.plain(g, check.Command{Name: "WATCH", Keys: keys}), c.plain(g, check.Command{Name: "MGET", Keys: keys}))
 		if err != nil || !applied || c.node.conn == nil {
 			return errors.Join(err, c.node.close()) // which also unwatches the keys
+		}
+		if patient {
+			wait.For(ctx, transactionPace)
 		}
 		steps = append(steps, c.step(g, watchedStep))
 	}
@@ -138,6 +160,9 @@ func (c *transactionCaller) exchange(ctx context.Context, g *keyGroup, steps ...
 	var commands [][]string
 	for _, s := range steps {
 		commands = append(commands, s.words...)
+		if s.kind == largeStep {
+			c.task.hurriedUntil.Store(c.task.now() + int64(2*transactionPace))
+		}
 	}
 	call := c.task.now()
 	replies, failed := c.anyNode().do(ctx, commands...)
