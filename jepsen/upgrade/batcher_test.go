@@ -84,7 +84,7 @@ type redisBatcher struct {
 }
 
 func (r redisBatcher) do(bucket string, args ...string) (any, error) {
-	server := resp.Server{Addr: r.addr, Database: slices.Index(siteBuckets, bucket), Timeout: testkit.Limit}
+	server := resp.Server{Addr: r.addr, Database: slices.Index(siteDatabases, bucket), Timeout: testkit.Limit}
 	conn, err := resp.Dial(r.site.t.Context(), server, kv.MaxValueBytes)
 	if err != nil {
 		return nil, err

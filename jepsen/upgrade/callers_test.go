@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,8 +27,9 @@ const (
 	callerPause = 500 * time.Millisecond
 )
 
-// calledBuckets have the same imported keys, with different values.
-var calledBuckets = siteBuckets[:2]
+// These buckets have the same imported keys, with different values. Redis clients have their own, because a restore
+// gives those one slot, which the release's Go client cannot use.
+var calledBuckets, calledDatabases = siteBuckets[:2], siteBuckets[4:]
 
 // A caller calls get-many and set-many through one program or gateway, and checks every answer.
 type caller struct {
@@ -113,9 +115,13 @@ func (s *site) eachCaller(f func(*caller)) {
 
 // round reads and writes both buckets in parallel, so that a call that waits does not hold up the others.
 func (c *caller) round() error {
-	errs := make([]error, 2*len(calledBuckets))
+	buckets := calledBuckets
+	if _, isRedis := c.batcher.(redisBatcher); isRedis {
+		buckets = calledDatabases
+	}
+	errs := make([]error, 2*len(buckets))
 	var calls sync.WaitGroup
-	for i, bucket := range calledBuckets {
+	for i, bucket := range buckets {
 		calls.Go(func() { errs[2*i] = c.read(bucket) })
 		calls.Go(func() { errs[2*i+1] = c.write(bucket) })
 	}
@@ -213,7 +219,7 @@ func (s *site) checkCallers() {
 	})
 	s.stopCallers()
 	stored := make(map[string]map[string]string)
-	for _, bucket := range calledBuckets {
+	for _, bucket := range slices.Concat(calledBuckets, calledDatabases) {
 		stored[bucket] = pairsIn(s.t, s.admin, bucket)
 		for key, value := range stored[bucket] {
 			if value != valueIn(bucket, key) {

@@ -285,7 +285,7 @@ func keepRedisCache(s *site, key string) func() string {
 		}
 		return false
 	}
-	_, err = fmt.Fprintf(conn, "HELLO 3\r\nSELECT %d\r\nCLIENT TRACKING ON\r\nGET %s\r\n", slices.Index(siteBuckets, "kept"), key)
+	_, err = fmt.Fprintf(conn, "HELLO 3\r\nSELECT %d\r\nCLIENT TRACKING ON\r\nGET %s\r\n", slices.Index(siteDatabases, "kept"), key)
 	if err != nil || !receives("cached") {
 		s.t.Fatalf("GET with tracking has not returned the value: %v", errors.Join(err, lines.Err()))
 	}

@@ -22,8 +22,12 @@ import (
 // importedKeys is enough for several pages of a listing.
 const importedKeys = 2500
 
-// siteBuckets are in the order of their creation and of their Redis databases. A restore creates them in another order.
-var siteBuckets = []string{"sessions", "orders", "listed", "kept"}
+var (
+	// siteBuckets are in the order of their creation. A restore creates them in another order.
+	siteBuckets = []string{"sessions", "orders", "listed", "kept", "cache", "carts"}
+	// siteDatabases are those that the Redis port serves, by their numbers.
+	siteDatabases = siteBuckets[2:]
+)
 
 // The phases of a recovery. Most recoveries skip some.
 const (
@@ -63,7 +67,7 @@ func newSite(t *testing.T, built programs, r recovery) *site {
 	s := &site{programs: built, t: t, recovery: r, dir: t.TempDir()}
 	setup := testbed.Setup{
 		Program: s.today, Dir: s.dir, Nodes: nodes, JournalBytes: journalBytes,
-		API: true, RedisDatabases: "0=sessions,1=orders,2=listed,3=kept", Env: []string{acceptBatches},
+		API: true, RedisDatabases: "0=listed,1=kept,2=cache,3=carts", Env: []string{acceptBatches},
 	}
 	if r.released {
 		setup.Program = s.release
@@ -80,7 +84,8 @@ func newSite(t *testing.T, built programs, r recovery) *site {
 	s.connect()
 	whole(t, s.admin)
 	for _, bucket := range siteBuckets {
-		s.must(testbed.CreateBucket(t.Context(), s.admin, bucket, kv.BucketOptions{HashTags: true, Spread: !r.released}))
+		spread := !r.released && (bucket == "listed" || bucket == "kept") // the probes need all shards
+		s.must(testbed.CreateBucket(t.Context(), s.admin, bucket, kv.BucketOptions{HashTags: true, Spread: spread}))
 		if bucket != "kept" {
 			s.command("import", bucket, s.write("pairs.ndjson", ndjson(bucket, numbered("k", importedKeys))))
 		}

@@ -28,7 +28,7 @@ const (
 var stepKinds = []struct {
 	kind  stepKind
 	share int
-}{{plainStep, 200}, {multiStep, 50}, {scriptStep, 25}, {scriptInMultiStep, 25}, {largeStep, 1}}
+}{{plainStep, 200}, {multiStep, 50}, {scriptStep, 25}, {scriptInMultiStep, 25}, {largeStep, 2}}
 
 const (
 	// hashKey is the key of a group that is a hash. The lower ones are strings.
