@@ -115,7 +115,7 @@ func (r *replaceRun) measure(ctx context.Context) error {
 
 func (r *replaceRun) fill(ctx context.Context, name string) (*client.Bucket, error) {
 	const writers, batchBytes = 8, 512 << 10
-	bucket, err := r.client.EnsureBucket(ctx, name, kv.BucketOptions{})
+	bucket, err := r.client.EnsureBucket(ctx, name, kv.BucketOptions{Spread: true})
 	if err != nil {
 		return nil, err
 	}
