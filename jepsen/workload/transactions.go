@@ -133,15 +133,15 @@ func (c *transactionCaller) turn(ctx context.Context, g *keyGroup) error {
 	}
 	var steps []*redisStep
 	if c.rand.IntN(turnsPerWatch) == 0 {
-		keys, patient := c.keys(), c.rand.IntN(2) == 0
-		if patient { // the others get a whole turn, in which they may set and delete the key
+		keys, waits := c.keys(), c.rand.IntN(2) == 0
+		if waits { // the others get a whole turn, in which they may set and delete the key
 			keys = keys[:1]
 		}
 		applied, err := c.exchange(ctx, g, c.plain(g, check.Command{Name: "WATCH", Keys: keys}), c.plain(g, check.Command{Name: "MGET", Keys: keys}))
 		if err != nil || !applied || c.node.conn == nil {
 			return errors.Join(err, c.node.close()) // which also unwatches the keys
 		}
-		if patient {
+		if waits {
 			wait.For(ctx, transactionPace)
 		}
 		steps = append(steps, c.step(g, watchedStep))
