@@ -156,7 +156,7 @@ func TestWrongUseExitsWith2AndAHelpfulLine(t *testing.T) {
 		{"bench --duration 0s", "--duration 0s, want more than 0"},
 		{"up --nodes 0", "--nodes 0, want 1 to 16"},
 		{"up --shards -1", "--shards -1, want 0 to"},
-		{"up --redis-multi x", `"x", want batch, atomic or each`},
+		{"up --redis-multi x", `"x", want atomic or batch`},
 		{"up --port 70000", "--port 70000, want 1 to 65535"},
 		{"cert ca", "--cluster is missing"},
 		{"cert node", "NAME is missing"},
