@@ -103,7 +103,12 @@ func (r *partRead) fromPebble(ctx context.Context, q *Read, part int, visit Visi
 	slices.SortFunc(r.Unknown, func(a, b shardmem.UnknownKey) int { return cmp.Compare(r.Hashes[b.Index], r.Hashes[a.Index]) })
 	r.claim.DecayLargeRow()
 	limit := len(r.copies) + permits.Bytes
-	for _, l := range r.Unknown {
+	for n, l := range r.Unknown {
+		// A key that a batch writes many times has as many rows in Pebble, and each seek steps over the newer ones.
+		if previous := r.Unknown[max(n-1, 0)].Index; n > 0 && r.Keys[previous] == r.Keys[l.Index] {
+			r.Rows[l.Index] = r.Rows[previous]
+			continue
+		}
 		row, err := r.seek(ctx, q, part, l.Index)
 		if err != nil {
 			return err

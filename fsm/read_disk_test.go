@@ -277,3 +277,19 @@ func TestTheWaitsOfOthersCauseNoReadingAhead(t *testing.T) {
 		}
 	})
 }
+
+func TestARepeatedKeyIsSoughtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := new(slowTables)
+		_, all, keys := coldShards(t, disk, 1, 3)
+		disk.on.Store(false)
+		read, found := Read{Bucket: 1, Parts: []Part{{all[0], slices.Repeat(keys, 100)}}}, 0
+		testkit.Must(t, read.Get(t.Context(), 0, func(_ int, p Pair) error {
+			found += len(p.Value) / tableBlock
+			return nil
+		}))
+		if read.pace.seeks != 2 || found != 200 {
+			t.Errorf("got %d values with %d seeks, want 200 with 2", found, read.pace.seeks)
+		}
+	})
+}
