@@ -1,11 +1,13 @@
 package cluster
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
@@ -85,6 +87,30 @@ func TestOneSlotWaitsForTheUpgrade(t *testing.T) {
 	testkit.Must(t, cl.RenameBucket(ctx, "redis", "away"))
 	testkit.Must(t, cl.RenameBucket(ctx, "away", "redis"))
 	testkit.Must(t, cl.ReplaceBucket(ctx, "redis", "other", kv.ReplaceOptions{}))
+}
+
+// TestANewDatabaseWaitsForASilentNode: a cluster whose founder was slow to answer has the older format for a moment.
+func TestANewDatabaseWaitsForASilentNode(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.ClusterVersion = codec.OldestVersion })
+	c.startAll()
+	c.StopAll()
+	for i := range c.Configs {
+		c.Configs[i].ClusterVersion = 0
+	}
+	c.Start(0)
+	c.Start(1)
+	cl := c.Client(c.ClientConfig())
+	created(t, cl, "other", kv.BucketOptions{})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	if err := cl.CreateBucket(ctx, "redis"); err == nil {
+		t.Fatal("a database was created before the upgrade")
+	}
+	c.Start(2)
+	if _, id := created(t, cl, "redis", kv.BucketOptions{}); id&sharding.OneSlot == 0 {
+		t.Errorf("the database has the ID %#x, want one slot", id)
+	}
 }
 
 func TestOldClientsCannotOpenBucketsWithOneSlot(t *testing.T) {

@@ -3,6 +3,7 @@ package controller
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -49,8 +50,24 @@ func (c *Controller) optionBits(name string, o kv.BucketOptions) (uint64, error)
 // oneSlotByDefault reports whether a new bucket gets one slot because of its name. This node's own setting counts
 // at once, because a new cluster serves before its nodes have reported theirs.
 func (c *Controller) oneSlotByDefault(name string) bool {
-	return c.cfg.Catalogue.Version() >= codec.OneSlotVersion &&
-		(redisname.Database(name) >= 0 || slices.Contains(c.cfg.RedisBuckets, name) || c.cfg.Catalogue.RedisBuckets().Has(name))
+	return c.cfg.Catalogue.Version() >= codec.OneSlotVersion && c.isServed(name)
+}
+
+func (c *Controller) isServed(name string) bool {
+	return redisname.Database(name) >= 0 || slices.Contains(c.cfg.RedisBuckets, name) || c.cfg.Catalogue.RedisBuckets().Has(name)
+}
+
+// upgradeFor upgrades the format before a bucket is created whose slots depend on it, unless a node holds that back. Even a
+// new cluster may begin with the older format, and a Redis database from that moment would stay spread.
+func (c *Controller) upgradeFor(ctx context.Context, name string, o kv.BucketOptions) error {
+	if c.cfg.Catalogue.Version() >= codec.OneSlotVersion || !o.OneSlot && !o.Spread && !c.isServed(name) {
+		return nil
+	}
+	err := c.upgrade(ctx)
+	if _, held := errors.AsType[heldBackError](err); err == nil || held || c.cfg.Catalogue.Version() >= codec.OneSlotVersion {
+		return nil
+	}
+	return fmt.Errorf("%w: bucket %q must wait for the upgrade to format version %d: %s", kv.ErrUnavailable, name, codec.OneSlotVersion, err.Error())
 }
 
 // checkNewDatabase refuses a switch that would make a spread Redis database without anybody's choice. Contents
