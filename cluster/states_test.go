@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"strconv"
 	"testing"
 
 	"github.com/manykv/manykv/coordinator"
@@ -18,17 +19,26 @@ func TestReadsAreDated(t *testing.T) {
 	testkit.Must(t, err) // it knows positions only from answers, like a node without replicas
 	remote.UseMap(n.coord.Map())
 	reader := coordinator.NewGatewayReader(remote.Reader)
+	other := "0" // of another shard, because all keys of a single answer are settled
+	for i := 1; n.coord.Map().ShardOfKey(id, other) == n.coord.Map().ShardOfKey(id, "k"); i++ {
+		other = strconv.Itoa(i)
+	}
 	for _, write := range []func() error{
 		func() error { return b.Set(t.Context(), "k", []byte("v")) },
 		func() error { return b.Delete(t.Context(), "k") },
 	} {
 		testkit.Must(t, write())
 		for _, want := range []coordinator.Recency{coordinator.Recent, coordinator.Settled} {
-			states, err := reader.States(t.Context(), id, []string{"k"}, coordinator.WithValue, nil)
+			states, err := reader.States(t.Context(), id, []string{"k", other}, coordinator.WithValue, nil)
 			testkit.Must(t, err)
 			if states[0].Recency != want {
 				t.Errorf("got %+v, want recency %d", states[0], want)
 			}
 		}
+	}
+	testkit.Must(t, b.Set(t.Context(), "k", nil))
+	states, err := reader.States(t.Context(), id, []string{"k"}, coordinator.WithValue, nil)
+	if err != nil || states[0].Recency != coordinator.Settled {
+		t.Errorf("got %+v, %v from a single shard, want a settled key", states, err)
 	}
 }

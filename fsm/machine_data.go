@@ -109,7 +109,11 @@ func (d *Data) newBatch(entries []Entry) (*rowBatch, error) {
 	d.batch.commands.Rows = &d.batch
 	d.batch.maxCopied = d.store.cfg.maxCopiedBytes
 	if !slices.ContainsFunc(entries, apply.ReadsRanges) {
-		if size := apply.JoinedBytes(entries[0].Command); size > 0 { // a batch that grows by doubling would hold four times as much
+		size := 0
+		if len(entries) > 0 { // a recovery has none
+			size = apply.JoinedBytes(entries[0].Command)
+		}
+		if size > 0 { // a batch that grows by doubling would hold four times as much
 			d.batch.Batch = d.store.db.NewBatchWithSize(size)
 		} else {
 			d.batch.Batch = d.store.db.NewBatch()

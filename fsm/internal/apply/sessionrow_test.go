@@ -67,7 +67,7 @@ func TestUnreadableSessions(t *testing.T) {
 		{"too many calls", edited(func(s *Session) { s.Calls = slices.Repeat(s.Calls, codec.MaxOpenCalls+1) })},
 		{"a call without entries", edited(func(s *Session) { s.Calls[0] = Call{Seq: 8} })},
 		{"endless entries", edited(func(s *Session) { s.Calls[0].Next = 1<<32 + 1 })},
-		{"too much aside", edited(func(s *Session) { s.Calls[0].PieceBytes = kv.MaxValueBytes + 1 })},
+		{"too much aside", edited(func(s *Session) { s.Calls[0].PieceBytes = codec.MaxPiecesBytes + 1 })},
 		{"an answer to nothing", edited(func(s *Session) { s.Calls[0].Answers[0].first = 3 })},
 		{"an answer without entries", edited(func(s *Session) { s.Calls[0].Answers[0].count = 0 })},
 		{"an endless answer", edited(func(s *Session) { s.Calls[0].Answers[0].count = math.MaxUint64 })},
