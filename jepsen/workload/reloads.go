@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/jepsen/check"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 const (
@@ -153,11 +154,16 @@ func (r *Reloads) prepareSwitch(ctx context.Context) (source string, contents ma
 	if r.switches%switchKinds == undoSwitch {
 		return r.keptName(), r.previous, nil
 	}
+	current, err := r.openBucket(ctx, r.Bucket)
+	if err != nil {
+		return "", nil, err
+	}
+	_, id := current.ID()
 	// A creation of unknown outcome might take effect after the switch, so its name is abandoned.
 	for doubt := true; doubt; {
 		r.loads++
 		source = fmt.Sprint(r.Bucket, "-", r.loads)
-		doubt, err = retryUntilDone(ctx, kv.ErrExists, func() error { return r.loader.CreateBucket(ctx, source) })
+		doubt, err = retryUntilDone(ctx, kv.ErrExists, func() error { return r.loader.CreateBucketWith(ctx, source, sharding.OptionsOf(id)) })
 		if err != nil {
 			return source, nil, err
 		}
