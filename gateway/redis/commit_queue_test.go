@@ -115,7 +115,7 @@ func TestQueuesAreFair(t *testing.T) {
 		}
 		time.Sleep(longestPause + lingerPause)
 		for i, s := range nodes {
-			if len(s.queues.bySlot) > 0 {
+			if s.queues.count.Load() > 0 {
 				t.Errorf("node %d has a queue without updates", i)
 			}
 		}
