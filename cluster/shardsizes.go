@@ -23,7 +23,7 @@ const (
 type shardSizes struct {
 	mu        sync.Mutex // guards the fields below
 	replicas  []sizedReplica
-	sizes     []replicaSize // of each of replicas
+	sizes     []replicaSize // the size of each replica
 	expires   time.Time
 	measuring int // the number of measurements in progress
 }

@@ -19,7 +19,7 @@ func TestReadsAreDated(t *testing.T) {
 	testkit.Must(t, err) // it knows positions only from answers, like a node without replicas
 	remote.UseMap(n.coord.Map())
 	reader := coordinator.NewGatewayReader(remote.Reader)
-	other := "0" // of another shard, because all keys of a single answer are settled
+	other := "0" // a key of another shard, because all keys of a single answer are settled
 	for i := 1; n.coord.Map().ShardOfKey(id, other) == n.coord.Map().ShardOfKey(id, "k"); i++ {
 		other = strconv.Itoa(i)
 	}

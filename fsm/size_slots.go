@@ -17,7 +17,7 @@ const notableShare = 16
 type SlotShare struct {
 	Bucket uint64
 	Slot   uint16
-	Share  float64 // of the shard's pairs on disk, from 0 to 1
+	Share  float64 // the slot's fraction of the shard's pairs on disk, from 0 to 1
 }
 
 // LargestSlot finds a bucket with one slot, or a hash tag, that takes a notable part of a data shard. It returns the zero

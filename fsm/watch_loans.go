@@ -9,7 +9,7 @@ import (
 )
 
 // One atomic change can have more events than a shard keeps. Its watchers would miss them all, however quickly they
-// ask. So a shard that somebody follows borrows the memory for such a batch for a while.
+// ask. So a watched shard temporarily borrows the memory for such a batch.
 
 const (
 	// maxLoanBytes limits the loans of a store. It is enough for three of the largest changes.

@@ -16,7 +16,7 @@ import (
 // knows the new one. Either the copy's switch takes its place, or it ends like any switch, and clients get that handle.
 // Both are entries of the catalogue, so a copy never replaces a bucket that has been released.
 
-// Step says what the entry that begins a switch has to do with a hold. The numbers are part of the format.
+// Step is the part that a switch's first entry plays in a hold. The numbers are part of the format.
 type Step uint8
 
 // The steps.

@@ -59,7 +59,7 @@ type slotQueue struct {
 type queuedUpdate struct {
 	*update
 	ctx      context.Context
-	ran      bool // in the last attempt of its group
+	ran      bool // it ran in its group's last attempt
 	maxGroup int  // how many updates its group may have
 	failed   bool // it has nothing to commit, and err is its own
 	err      error

@@ -17,7 +17,7 @@ type call struct {
 	keys   []string // in their stored form
 	sizes  []int    // of the keys' values, once act has seen them
 	blind  values.BlindWrite
-	script *scriptRun // for EVAL and its variants, unless that has failed
+	script *scriptRun // the script of EVAL or a variant; nil if it is invalid or unknown
 	failed error      // why there is no script
 	cached bool       // the client may cache what it reads
 	reply  []byte     // once the call has been executed, unless its reply was sent at once

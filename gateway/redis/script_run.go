@@ -107,7 +107,7 @@ type scriptRun struct {
 	script     *cachedScript
 	keys, args [][]byte
 	readOnly   bool
-	seed       uint64   // of math.random. A script that chooses keys at random must choose the same when it runs again
+	seed       uint64   // the seed of math.random, so that a script chooses the same keys when it runs again
 	step       *step    // the step that it shares with other operations; nil if it runs alone
 	written    []string // keys written in any run
 

@@ -19,7 +19,7 @@ type scriptView struct {
 	declared []string  // the distinct keys that the operation names
 	oneTag   bool      // it is ordered by the tag of those keys, so it must not use another
 	fixed    bool      // it shares a step, which has read its keys, and can read no others
-	now      time.Time // for scripts: the same when they run again
+	now      time.Time // the time that scripts see, which stays the same when they run again
 
 	view  *values.View
 	pairs map[string]*values.Pair // the view's pairs by key

@@ -35,7 +35,7 @@ type step struct {
 // unit has the operations of a step that become one write: those of a tag, or one solo operation.
 type unit struct {
 	ops       []*operation
-	conflicts int // of its commits so far
+	conflicts int // how many of its commits have met a conflict
 
 	// These are set for the units of a bulk.
 	pairs []values.Pair  // with distinct keys
@@ -163,7 +163,7 @@ func (s *step) atomically(u *unit) error {
 	defer cancel()
 	work, places, wanted := u.update()
 	out := resp.Writer{V3: s.c.out.V3}
-	var last *values.View // of the latest run
+	var last *values.View // the view of the latest run
 	work.discard = func() {
 		if last != nil {
 			last.Restart()

@@ -178,7 +178,7 @@ func checkPiece(l kv.Limits, command []byte) error {
 
 // Joiner joins the pieces of an atomic change into a change command.
 type Joiner struct {
-	Size   int // of all pieces together
+	Size   int // the total size of the pieces
 	SlotOf func(bucket uint64, key []byte) uint16
 
 	command []byte

@@ -24,7 +24,7 @@ type claims struct {
 
 type claim struct {
 	id     uint64
-	hashes map[uint64]bool // of its keys; guarded by claims.mu
+	hashes map[uint64]bool // the hashes of its keys; guarded by claims.mu
 	ended  chan struct{}
 	expiry *time.Timer
 }

@@ -51,7 +51,7 @@ type conversion struct {
 }
 
 // Convert replaces a bucket with a copy that has one slot, or is spread. It returns nil if the bucket already has that option.
-// The copy has every write that was acknowledged, also during the call. After an error, so has the bucket with the name.
+// No acknowledged write is lost, even if it arrives during the call, or if the call fails.
 func Convert(ctx context.Context, c *client.Client, cfg transfer.Config, name string, oneSlot bool) (*Converted, error) {
 	old, err := c.Bucket(ctx, name)
 	if err != nil {

@@ -40,7 +40,7 @@ var ErrEmpty = errors.New("the new contents are empty")
 type Options struct {
 	kv.ReplaceOptions
 	MinPairs MinPairs
-	Transfer transfer.Config // for new contents that must be converted first
+	Transfer transfer.Config // configures the copy if the new contents must be converted first
 
 	unterminated string // see Load
 }

@@ -44,7 +44,7 @@ type Server struct {
 	// stopRequested is set when the context of Run ends. A pod serves for a while after that.
 	stopRequested atomic.Bool
 
-	refusedTransactions prometheus.Counter // of the Redis gateway; set by Run before it serves clients
+	refusedTransactions prometheus.Counter // counts the Redis gateway's refusals; set by Run before it serves clients
 }
 
 // RenewCertificates makes the node reload its certificate files now.

@@ -91,7 +91,7 @@ func newChunk(size int) chunk {
 // Sizer finds the most memory that consecutive events add to a log. Its zero value is ready.
 type Sizer struct {
 	Bytes int
-	free  int // in the last chunk
+	free  int // the free bytes in the last chunk
 }
 
 // Add counts an event whose key and row have a size.
