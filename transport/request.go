@@ -63,7 +63,7 @@ func (t *Transport) requestVia(
 }
 
 // errConnectWait is not context.DeadlineExceeded, because the caller's own deadline has not passed.
-var errConnectWait = errors.New("no connection in time")
+var errConnectWait error = cause.Internal("no connection in time")
 
 // connection waits for a connection for at most ConnectWait. It needs no timer if there is a
 // connection already.

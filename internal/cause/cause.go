@@ -21,14 +21,41 @@ func (c *Class) Unwrap() error { return c.Within }
 // NewClass returns a Class that is not part of a wider one.
 func NewClass(text string) error { return &Class{Text: text} }
 
-// Of is context.Cause, but its result matches no Class and none of this module's types of errors.
+// Internal is the cause of a context that limits one step of a call. The caller's own context has not ended, so Of
+// does not make it match context.Canceled or context.DeadlineExceeded.
+type Internal string
+
+func (i Internal) Error() string { return string(i) }
+
+// Of is context.Cause, but its result also matches ctx.Err(). It matches no Class, and none of this module's types of
+// errors that come with one.
 func Of(ctx context.Context) error {
 	err := context.Cause(ctx)
-	if _, ok := errors.AsType[*Class](err); !ok {
+	if _, ok := err.(Internal); ok { //nolint:errorlint // a wrapped one belongs to another call
 		return err
 	}
-	return foreign{err}
+	if _, ok := errors.AsType[*Class](err); ok {
+		err = foreign{err}
+	}
+	return Ended(ctx, err)
 }
+
+// Ended makes err match ctx.Err(), and keeps its text. It is for a loop that returns the error of its last attempt
+// when ctx ends. If ctx has not ended, or err is nil, it returns err.
+func Ended(ctx context.Context, err error) error {
+	why := ctx.Err()
+	if err == nil || why == nil || errors.Is(err, why) {
+		return err
+	}
+	return ended{err, why}
+}
+
+type ended struct {
+	error
+	why error // context.Canceled or context.DeadlineExceeded
+}
+
+func (e ended) Unwrap() []error { return []error{e.error, e.why} }
 
 // foreign is the error of another call. It has no Unwrap, which would let errors.Is find the classes.
 type foreign struct{ err error }
