@@ -12,7 +12,7 @@
 #: pipelines *   common pipelines against Redis (a minute)
 #: import        import and restore (10 minutes, 10 GB of disk)
 #: replace       reads while a bucket of 5 million pairs is replaced (10 minutes, 20 GiB of memory, 20 GB of disk)
-#: steady        a light service beside bulk work on a cloud volume, against Valkey (15 minutes, 12 GiB of memory; root, FUSE, loop devices)
+#: steady        a light service beside bulk work on cloud volumes, against Valkey and pacing's targets (20 minutes, 12 GiB of memory; root, FUSE, loop devices)
 #: follow        a continuous backup: its cost, gaps, size and replay (10 minutes, 20 GB of disk)
 #: overload      three times the best rate of writes, and small changes beside large ones (2 minutes)
 #: slow *        the cost of one slow node (7 minutes; root, TUN, FUSE)
@@ -35,7 +35,7 @@ WASM_GUESTS   ?= examples/visitors-rust/visitors.wasm bin/guests/visitors-js.was
 bench: ## list the benchmarks; bench-NAME runs one
 	@sed -n 's/^#: \{0,1\}//p' mk/bench.mk
 
-bench-smoke: build bin/bench bin/etcd $(BASELINE) ## run every benchmark at a tiny size (16 minutes; root, TUN, FUSE, loop devices, Redis, Valkey, Kvrocks, the tools of make guests)
+bench-smoke: build bin/bench bin/etcd $(BASELINE) ## run every benchmark at a tiny size (17 minutes; root, TUN, FUSE, loop devices, Redis, Valkey, Kvrocks, the tools of make guests)
 	tools/bench/smoke.sh $(BASELINE) $(or $(ONLY),$(BENCHMARKS) catchup hosts wasm)
 
 $(BENCHMARKS:%=bench-%): bench-%: build bin/bench

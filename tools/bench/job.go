@@ -19,6 +19,7 @@ type job struct {
 	Image   *imageJob
 	Service *serviceJob
 	Bulk    *bulkJob
+	Quota   *quotaJob
 }
 
 func runJob(ctx context.Context, text string) error {
@@ -33,6 +34,8 @@ func runJob(ctx context.Context, text string) error {
 		return j.Service.run(ctx)
 	case j.Bulk != nil:
 		return j.Bulk.run(ctx)
+	case j.Quota != nil:
+		return j.Quota.run(ctx)
 	}
 	return fmt.Errorf("%s is %s, want a job", jobEnv, text)
 }

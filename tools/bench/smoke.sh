@@ -38,7 +38,7 @@ smoke() { # name
 		;;
 	expiry) bench expiry --keys 20000 --duration 1s --settle 1m --stores manykv ;;
 	replace) bench replace --keys 20000 --duration 1s --recovery 1s --rows one ;;
-	steady) bench steady --keys 20000 --duration 1s --settle 1s --volume-gib 10 ;;
+	steady) bench steady --keys 20000 --duration 1s --settle 1s --ramp 1s --session-ttl 1s --volume-gib 10 ;;
 	redis) bench redis --keys 2000 --duration 50ms ;;
 	slow) bench slow --keys 2000 --duration 1s --nodes 3 --faults disk ;;
 	slow-etcd) bench slow-etcd --keys 2000 --duration 1s --faults loss ;;

@@ -23,25 +23,37 @@ const archiveRow, rollingRow = "archive", "rolling"
 
 var (
 	// sharedRows use one node, one after the other.
-	sharedRows   = list{"load", "writers", "backup", "replace", "own", "expiry", "restart"}
-	steadyRows   = slices.Concat(sharedRows, list{archiveRow, rollingRow})
+	sharedRows = list{"load", "writers", "backup", "replace", "own", "expiry", "restart"}
+	// pacingRows have a deployment each, and measure only manykv.
+	pacingRows   = list{reportsRow, sessionsRow, massExpiryRow, smallNodesRow, fastLoadRow}
+	steadyRows   = slices.Concat(sharedRows, list{archiveRow, rollingRow}, pacingRows)
 	steadyStores = list{"manykv", valkey}
 )
 
 type steadyOptions struct {
-	rate                  float64
+	rate, sessionRate     float64
+	quiet, ramp, ttl      time.Duration
+	randomSessions        bool
+	reportValue           int
+	volume                string
 	gib, mibs, operations float64
 	latency               time.Duration
 	pageCache, realTime   bool
 }
 
 func (s *steadyOptions) flags() {
-	gp3 := throttle.GP3()
-	flag.Float64Var(&s.rate, "service-rate", 300, "calls per second of the service of bench-steady; every tenth is a write")
+	flag.Float64Var(&s.rate, "service-rate", 300, "calls per second of the service of bench-steady; some rows have other defaults")
+	flag.DurationVar(&s.quiet, "quiet-duration", 0, "how long bench-steady measures the service without an event (default: --duration; in some rows, a third of it)")
+	flag.DurationVar(&s.ramp, "ramp", 10*time.Second, "how long the rows reports and sessions let the store react before they measure")
+	flag.IntVar(&s.reportValue, "report-value-size", 6400, "size in bytes of the values that the row reports reads")
+	flag.Float64Var(&s.sessionRate, "session-rate", 10_000, "pairs per second that the row sessions writes")
+	flag.DurationVar(&s.ttl, "session-ttl", 15*time.Second, "TTL of the pairs of the row sessions")
+	flag.BoolVar(&s.randomSessions, "random-sessions", false, "in the row sessions, write random keys instead of ascending ones")
+	flag.StringVar(&s.volume, "volume", gp3Volume, "disk of bench-steady: gp3, slow, or local (this machine's, with its page cache); some rows have other defaults")
 	flag.Float64Var(&s.gib, "volume-gib", 100, "size of each volume of bench-steady in GiB; only its files use memory")
-	flag.Float64Var(&s.mibs, "volume-mibs", gp3.BytesPerSecond/(1<<20), "MiB per second that a volume reads and writes; 0: no limit")
-	flag.Float64Var(&s.operations, "volume-iops", gp3.OperationsPerSecond, "operations per second of a volume; 0: no limit")
-	flag.DurationVar(&s.latency, "volume-latency", gp3.Latency, "time that each operation of a volume takes")
+	flag.Float64Var(&s.mibs, "volume-mibs", 0, "MiB per second that a volume reads and writes; 0: no limit (default: that of --volume)")
+	flag.Float64Var(&s.operations, "volume-iops", 0, "operations per second of a volume; 0: no limit (default: that of --volume)")
+	flag.DurationVar(&s.latency, "volume-latency", 0, "time that each operation of a volume takes (default: that of --volume)")
 	flag.BoolVar(&s.pageCache, "page-cache", false, "in bench-steady, leave tables in the page cache instead of evicting them every second")
 	flag.BoolVar(&s.realTime, "real-time", true, "in bench-steady, give the service and the volumes real-time priority")
 }
@@ -50,11 +62,30 @@ func (s *steadyOptions) check() error {
 	if s.rate < 1 || s.gib <= 0 || min(s.mibs, s.operations) < 0 || s.latency < 0 {
 		return errors.New("--service-rate must be at least 1, --volume-gib more than 0, and the volume's limits at least 0")
 	}
-	return nil
+	if s.sessionRate < 1 || s.reportValue < 1 || s.ttl < time.Millisecond || s.ramp < 0 || given("quiet-duration") && s.quiet <= 0 {
+		return errors.New("--session-rate and --report-value-size must be at least 1, --session-ttl at least 1ms, --ramp at least 0, and --quiet-duration more than 0")
+	}
+	return (&list{s.volume}).check("volume", list{gp3Volume, slowVolume, localDisk})
 }
 
+// limits returns the limits of --volume, except for those that have their own flag on the command line.
 func (s *steadyOptions) limits() throttle.Limits {
-	return throttle.Limits{BytesPerSecond: s.mibs * (1 << 20), OperationsPerSecond: s.operations, Latency: s.latency}
+	l := throttle.Limits{BytesPerSecond: s.mibs * (1 << 20), OperationsPerSecond: s.operations, Latency: s.latency}
+	named := volumeLimits[s.volume]
+	setDefault("volume-mibs", &l.BytesPerSecond, named.BytesPerSecond)
+	setDefault("volume-iops", &l.OperationsPerSecond, named.OperationsPerSecond)
+	setDefault("volume-latency", &l.Latency, named.Latency)
+	return l
+}
+
+// disk describes the nodes' disks for a caption.
+func (s *steadyOptions) disk() string {
+	if s.volume == localDisk {
+		return "the machine's own disk"
+	}
+	l := s.limits()
+	return fmt.Sprintf("ext4 on imitated volumes of %g GiB with %g MiB/s, %s operations/s and a latency of %v",
+		s.gib, l.BytesPerSecond/(1<<20), thousands(l.OperationsPerSecond), l.Latency)
 }
 
 // urgent returns the policy of processes that must not wait for the store's use of the processors.
@@ -72,19 +103,25 @@ func runSteady(ctx context.Context, o *options, about *report) (failed error) {
 	}
 	o.withMemory("1GiB")
 	s := &o.steady
-	about.Disk = fmt.Sprintf("ext4 on imitated volumes of %g GiB with %g MiB/s, %s operations/s and a latency of %v", s.gib, s.mibs, thousands(s.operations), s.latency)
+	about.Disk = s.disk()
 	t := newTally(about)
 	for _, store := range inTurn(o.rounds, o.stores) {
 		for _, rows := range steadyGroups(o.rows, store) {
 			if ctx.Err() != nil {
 				break
 			}
-			r := &steadyRun{o: o, tally: t, store: store, rows: rows, keys: o.keys}
+			r := &steadyRun{scenario: scenarios[rows[0]], tally: t, store: store, rows: rows}
+			r.o = r.scenario.apply(*o)
+			r.keys = r.o.keys
+			if pacingRows.has(rows[0]) {
+				about.note(fmt.Sprintf("The row %s has %s, and %g batches a second.", rows[0], r.o.steady.disk(), r.o.steady.rate))
+			}
 			failed = errors.Join(failed, failureOf(rows.String(), store, r.run(ctx)))
 		}
 	}
-	text := fmt.Sprintf("%s%s pairs of %d bytes; %g batches of %d keys a second. %s\n\n%s",
-		about.heading(), thousands(float64(o.keys)), o.value, s.rate, o.batch, o.memoryNote(), t.table(o.stores))
+	text := fmt.Sprintf("%s%s pairs of %d bytes; %g batches of %d keys a second, unless a row has its own. %s\n%s\n\n%s%s",
+		about.heading(), thousands(float64(o.keys)), o.value, s.rate, o.batch, o.memoryNote(), strings.Join(about.Notes, " "),
+		t.table(o.stores), targetTable(about.Figures, o.stores))
 	fmt.Print(text)
 	return errors.Join(failed, ctx.Err(), o.save(about, o.name, text, steadyPlot(about.Figures, o.stores)))
 }
@@ -100,6 +137,11 @@ func steadyGroups(rows list, store string) (groups []list) {
 	if rows.has(rollingRow) && !usesRedis(store) { // Redis clients would need a load balancer
 		groups = append(groups, list{rollingRow})
 	}
+	for _, row := range rows {
+		if pacingRows.has(row) && store != valkey && (scenarios[row].nodes == 0 || !usesRedis(store)) {
+			groups = append(groups, list{row})
+		}
+	}
 	return groups
 }
 
@@ -107,15 +149,17 @@ func usesRedis(store string) bool { return store == valkey || strings.HasSuffix(
 
 // steadyRun is one deployment, and the rows that are measured on it.
 type steadyRun struct {
-	o     *options
-	tally *tally
-	store string
-	rows  list
-	keys  int // the size of the service's data
+	o        *options
+	scenario scenario
+	tally    *tally
+	store    string
+	rows     list
+	keys     int // the size of the service's data
 
 	*deployment
-	volumes []*volume
-	service *service // nil until it starts
+	volumes []*volume   // none on the local disk
+	limiter *jobProcess // nil without a CPU limit
+	service *service    // nil until it starts
 
 	alone      bulkResult    // the first load, which has no service beside it
 	loadTime   time.Duration // how long a load beside the service is expected to take
@@ -127,7 +171,7 @@ func (r *steadyRun) run(ctx context.Context) (err error) {
 	if r.deployment, err = newDeployment(r.o, r.store); err != nil {
 		return err
 	}
-	r.buckets = steadyBuckets
+	r.buckets, r.settings = steadyBuckets, r.scenario.settings
 	defer func() { err = errors.Join(r.withLogs(err), r.close()) }()
 	if err := r.startOnVolumes(ctx); err != nil {
 		return err
@@ -135,7 +179,7 @@ func (r *steadyRun) run(ctx context.Context) (err error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	all, ctx := errgroup.WithContext(ctx)
-	if !r.o.steady.pageCache {
+	if !r.o.steady.pageCache && r.volumes != nil {
 		all.Go(func() error { return evictTables(ctx, r.dir) })
 	}
 	all.Go(func() error {
@@ -147,13 +191,12 @@ func (r *steadyRun) run(ctx context.Context) (err error) {
 
 // startOnVolumes starts the store with a volume for each node, and creates its buckets.
 func (r *steadyRun) startOnVolumes(ctx context.Context) error {
-	dirs := []string{"n1"}
-	if r.store == valkey {
-		dirs = []string{"r0"}
-	} else if r.rows.has(rollingRow) {
-		dirs = []string{"n1", "n2", "n3"}
-	}
-	for _, dir := range dirs {
+	count := max(1, r.scenario.nodes)
+	for i := 0; i < count && r.o.steady.volume != localDisk; i++ {
+		dir := fmt.Sprint("n", i+1)
+		if r.store == valkey {
+			dir = "r0"
+		}
 		v, err := mountVolume(ctx, filepath.Join(r.dir, dir), &r.o.steady)
 		if err != nil {
 			return err
@@ -161,7 +204,7 @@ func (r *steadyRun) startOnVolumes(ctx context.Context) error {
 		r.volumes = append(r.volumes, v)
 	}
 	r.tally.about.addVersion(r.programVersion(ctx))
-	err := r.start(ctx, r.o, len(dirs))
+	err := r.start(ctx, r.o, count)
 	if err == nil && r.store != valkey {
 		progress("%-13s has the configuration %s, and metrics and profiles at %v", r.store, r.config(), r.http)
 	}
@@ -171,6 +214,9 @@ func (r *steadyRun) startOnVolumes(ctx context.Context) error {
 func (r *steadyRun) close() (err error) {
 	if r.service != nil {
 		r.service.stop()
+	}
+	if r.limiter != nil {
+		r.limiter.kill()
 	}
 	err = r.killAll()
 	for _, v := range slices.Backward(r.volumes) {

@@ -24,10 +24,10 @@ func recorded(use func(recorder)) map[string]float64 {
 }
 
 func TestRowsShareANodeInTheGivenOrder(t *testing.T) {
-	rows := list{rollingRow, "replace", archiveRow, "load"}
+	rows := list{rollingRow, smallNodesRow, "replace", archiveRow, sessionsRow, "load"}
 	for store, want := range map[string][]list{
-		"manykv":       {{"replace", "load"}, {archiveRow}, {rollingRow}},
-		"manykv-redis": {{"replace", "load"}, {archiveRow}},
+		"manykv":       {{"replace", "load"}, {archiveRow}, {rollingRow}, {smallNodesRow}, {sessionsRow}},
+		"manykv-redis": {{"replace", "load"}, {archiveRow}, {sessionsRow}},
 		valkey:         {{"replace", "load"}, {archiveRow}},
 	} {
 		if got := steadyGroups(rows, store); !reflect.DeepEqual(got, want) {
@@ -45,7 +45,7 @@ func TestLatencyCountsFromWhenACallWasDue(t *testing.T) {
 			fails bool
 		}{{time.Second, 3, false}, {3 * time.Second, 3, true}, {0, 2, true}} {
 			store := func(context.Context, string, []kv.Pair, time.Duration) (int, error) { return c.found, nil }
-			if got := j.call(t.Context(), store, time.Now().Add(-c.late), false); got.Took != c.late || (got.Error != "") != c.fails {
+			if got := j.call(t.Context(), store, time.Now().Add(-c.late), 0); got.Took != c.late || (got.Error != "") != c.fails {
 				t.Errorf("got %+v, want %+v", got, c)
 			}
 		}
@@ -91,7 +91,8 @@ func TestQuickRefusalsCountAsTimeouts(t *testing.T) {
 	got := recorded(func(record recorder) { record.calls(calls, s.calls[:200]) })
 	want := map[string]float64{
 		"calls": 200, failedLabel: 5, "until no call fails, s": 7,
-		readsLabel: 2000, "p99 of reads ÷ quiet": 500, "p99 of writes, ms": 4, "p99 of writes ÷ quiet": 1,
+		"median of reads, ms": 4, "median of writes, ms": 4,
+		readsLabel: 2000, readsRatioLabel: 500, "p99 of writes, ms": 4, "p99 of writes ÷ quiet": 1,
 	}
 	if err != nil || !maps.Equal(got, want) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
@@ -103,6 +104,48 @@ func TestHitsCountFromARestart(t *testing.T) {
 	after := counters{at: before.at.Add(time.Second), pid: 2, hits: 30, misses: 10}
 	if got := recorded(func(record recorder) { record.counters(before, after) })["cache hits, %"]; got != 75 {
 		t.Errorf("got %v %% hits, want 75", got)
+	}
+}
+
+func TestAQuotaLimitsABusyProcessAndSavesNoIdleTime(t *testing.T) {
+	var q quota
+	now, used := time.Now(), time.Minute
+	for _, threads := range []time.Duration{0, 2} {
+		for range 10 * time.Second / quotaTick {
+			q.update(now, used, 0.25)
+			now = now.Add(quotaTick)
+			if !q.exhausted {
+				used += threads * quotaTick
+			}
+		}
+	}
+	if got, want := used-time.Minute, 2500*time.Millisecond; (got - want).Abs() > 2*quotaTick {
+		t.Errorf("got %v of CPU time, want %v", got, want)
+	}
+}
+
+func TestTargetsJudgeTheMedianAndAllFailures(t *testing.T) {
+	about := new(report)
+	figures := newTally(about)
+	for _, round := range []struct{ failed, ratio float64 }{{7, 0.4}, {0, 0.7}, {0, 0.6}} {
+		figures.recorder(massExpiryRow, "manykv")(earlyFailedLabel, round.failed)
+		figures.recorder(fastLoadRow, "manykv")(loadRatioLabel, round.ratio)
+		figures.recorder("switch", valkey)(readsRatioLabel, 1)
+	}
+	_, got, _ := strings.Cut(targetTable(about.Figures, steadyStores), "---|\n")
+	want := "| mass-expiry: earlier failed calls | manykv | 7.00 | at most 0 | **no** |\n" +
+		"| fast-load: the load's rate ÷ alone | manykv | 0.600 | at least 0.6 | yes |\n"
+	if got != want {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+}
+
+func TestRemovalsAreLookupsWithoutTheirCounter(t *testing.T) {
+	const lookups = "manykv_value_cache_hits_total 3\nmanykv_value_cache_misses_total 4\n"
+	for text, want := range map[string]float64{lookups: 7, lookups + removalsMetric + " 5\n": 5, lookups + removalsMetric + " 0\n": 0} {
+		if got, err := removalsIn(text); got != want || err != nil {
+			t.Errorf("%q: got %v, %v; want %v", text, got, err, want)
+		}
 	}
 }
 

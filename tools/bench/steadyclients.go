@@ -99,7 +99,10 @@ func (r *keyRange) batchAt(n int) (pairs []kv.Pair) {
 // serviceJob makes calls at a fixed rate until it is killed, and prints them in the order in which they were due.
 type serviceJob struct {
 	keyRange
-	Rate float64 // calls per second
+	Rate       float64 // calls per second
+	WriteEvery int     // every such call is a write; 0: none
+	TTL        time.Duration
+	InOrder    bool // calls use the keys in their order, instead of random ones
 }
 
 // serviceCall is one call of the service.
@@ -123,7 +126,7 @@ func (j *serviceJob) run(ctx context.Context) error {
 			due := began.Add(time.Duration(float64(n) / j.Rate * float64(time.Second)))
 			time.Sleep(time.Until(due))
 			result := make(chan serviceCall, 1)
-			go func() { result <- j.call(ctx, store, due, n%callsPerWrite == 0) }()
+			go func() { result <- j.call(ctx, store, due, n) }()
 			pending <- result
 		}
 	}()
@@ -136,14 +139,21 @@ func (j *serviceJob) run(ctx context.Context) error {
 	return nil
 }
 
-func (j *serviceJob) call(ctx context.Context, store mix.Store, due time.Time, write bool) serviceCall {
+// call makes the n-th call.
+func (j *serviceJob) call(ctx context.Context, store mix.Store, due time.Time, n int) serviceCall {
 	ctx, cancel := context.WithDeadline(ctx, due.Add(serviceTimeout))
 	defer cancel()
-	op := "get"
+	op, write := "get", j.WriteEvery > 0 && n%j.WriteEvery == 0
 	if write {
 		op = "set"
 	}
-	found, err := store(ctx, op, j.randomBatch(), 0)
+	var pairs []kv.Pair
+	if j.InOrder {
+		pairs = j.batchAt(n)
+	} else {
+		pairs = j.randomBatch()
+	}
+	found, err := store(ctx, op, pairs, j.TTL)
 	c := serviceCall{Due: due, Took: time.Since(due), Write: write}
 	switch {
 	case err != nil:

@@ -35,8 +35,20 @@ func (r *steadyRun) usage() (c counters, err error) {
 	if c.cpu, err = cpuTime(r.pids()); err != nil {
 		return c, err
 	}
-	c.diskTraffic, err = r.volumes[0].traffic()
+	c.diskTraffic, err = r.traffic()
 	return c, err
+}
+
+// traffic returns that of the first volume. On the local disk, it has the bytes of all nodes, and no requests.
+func (r *steadyRun) traffic() (t diskTraffic, err error) {
+	if r.volumes != nil {
+		return r.volumes[0].traffic()
+	}
+	if t.bytesRead, err = r.bytes("io", "read_bytes"); err != nil {
+		return t, err
+	}
+	t.bytesWritten, err = r.bytes("io", "write_bytes")
+	return t, err
 }
 
 func (r *steadyRun) counters(ctx context.Context) (counters, error) {
@@ -62,6 +74,9 @@ func (record recorder) counters(before, after counters) {
 		record("servers' cores", after.coresSince(before))
 	} else {
 		before.hits, before.misses = 0, 0 // a restart resets them
+		if after.requests == 0 {
+			before.diskTraffic = diskTraffic{}
+		}
 	}
 	if hits, misses := after.hits-before.hits, after.misses-before.misses; hits+misses > 0 {
 		record("cache hits, %", 100*hits/(hits+misses))
@@ -70,7 +85,9 @@ func (record recorder) counters(before, after counters) {
 	seconds := after.at.Sub(before.at).Seconds()
 	record("disk reads, MiB/s", (after.bytesRead-before.bytesRead)/(1<<20)/seconds)
 	record("disk writes, MiB/s", (after.bytesWritten-before.bytesWritten)/(1<<20)/seconds)
-	record("disk requests/s", (after.requests-before.requests)/seconds)
+	if after.requests > 0 {
+		record("disk requests/s", (after.requests-before.requests)/seconds)
+	}
 }
 
 // observe records what the service and the store do while work runs. It returns the calls and the servers' cores.
@@ -95,19 +112,31 @@ func (r *steadyRun) observe(ctx context.Context, record recorder, work func() er
 	return calls, after.coresSince(before), nil
 }
 
-// measureQuiet measures the service without an event.
-func (r *steadyRun) measureQuiet(ctx context.Context, name string) (err error) {
-	r.quiet, r.quietCores, err = r.observe(ctx, r.tally.recorder(name, r.store), func() error { return pause(ctx, r.o.duration) })
+// startQuietService starts the service, and measures it without an event.
+func (r *steadyRun) startQuietService(ctx context.Context, j *serviceJob, name string) (err error) {
+	if r.service, err = startService(ctx, r.o.steady.urgent(), j); err != nil {
+		return err
+	}
+	if err := pause(ctx, r.o.warmUp); err != nil {
+		return err
+	}
+	r.quiet, r.quietCores, err = r.observe(ctx, r.tally.recorder(name, r.store), func() error { return pause(ctx, r.o.steady.quiet) })
 	return err
 }
 
-// measure measures the service during an event and its aftermath.
-func (r *steadyRun) measure(ctx context.Context, name string, event func(recorder) error) error {
+// watch measures the service during an event, and returns its calls.
+func (r *steadyRun) watch(ctx context.Context, name string, event func(recorder) error) (serviceCalls, error) {
 	progress("%-13s %s begins", r.store, name)
 	record := r.tally.recorder(name, r.store)
 	var profile errgroup.Group
 	profile.Go(func() error { return r.profile(ctx, name) })
-	_, _, err := r.observe(ctx, record, func() error {
+	calls, _, err := r.observe(ctx, record, func() error { return event(record) })
+	return calls, errors.Join(err, profile.Wait())
+}
+
+// measure measures the service during an event and its aftermath.
+func (r *steadyRun) measure(ctx context.Context, name string, event func(recorder) error) error {
+	_, err := r.watch(ctx, name, func(record recorder) error {
 		began := time.Now()
 		if err := event(record); err != nil {
 			return err
@@ -115,7 +144,16 @@ func (r *steadyRun) measure(ctx context.Context, name string, event func(recorde
 		record("the event, s", time.Since(began).Seconds())
 		return r.awaitCalm(ctx, record)
 	})
-	return errors.Join(err, profile.Wait())
+	return err
+}
+
+// recordEarlyFailures records how many of the service's calls failed while a row prepared its measurement.
+func (r *steadyRun) recordEarlyFailures(ctx context.Context, name string, from, to time.Time) error {
+	calls, err := r.service.between(ctx, from, to)
+	if err == nil {
+		r.tally.recorder(name, r.store)(earlyFailedLabel, float64(len(calls.failures())))
+	}
+	return err
 }
 
 // profile writes CPU profiles of the beginning of an event, if --profiles asks for them.

@@ -31,30 +31,37 @@ var steadyEvents = map[string]func(*steadyRun, context.Context) error{
 	"writers":  (*steadyRun).writers,
 	"backup":   (*steadyRun).backup,
 	"replace":  (*steadyRun).replace,
-	"expiry":   (*steadyRun).expiry,
+	"expiry":   func(r *steadyRun, ctx context.Context) error { return r.expiry(ctx, "expiry") },
 	"restart":  func(r *steadyRun, ctx context.Context) error { return r.restartAll(ctx, "restart") },
 	rollingRow: func(r *steadyRun, ctx context.Context) error { return r.restartAll(ctx, rollingRow) },
+
+	massExpiryRow: func(r *steadyRun, ctx context.Context) error { return r.expiry(ctx, massExpiryRow) },
+	smallNodesRow: (*steadyRun).smallNodes,
+	fastLoadRow:   func(r *steadyRun, ctx context.Context) error { return r.loadBeside(ctx, fastLoadRow, otherBucket, 0) },
 }
 
 func (r *steadyRun) measureRows(ctx context.Context) error {
 	suffix := ""
 	if !sharedRows.has(r.rows[0]) {
-		r.keys, suffix = max(1, int(smallShare*float64(r.o.keys))), " ("+r.rows[0]+")"
+		suffix = " (" + r.rows[0] + ")"
 	}
-	if r.rows.has(archiveRow) {
-		return r.archive(ctx)
+	if r.rows.has(archiveRow) || r.rows.has(rollingRow) {
+		r.keys = max(1, int(smallShare*float64(r.o.keys)))
+	}
+	if r.scenario.run != nil {
+		return r.scenario.run(r, ctx)
 	}
 	if err := r.loadAlone(ctx, r.tally.recorder("alone"+suffix, r.store)); err != nil {
 		return err
 	}
-	if err := errors.Join(r.startService(ctx), pause(ctx, r.o.warmUp)); err != nil {
+	if err := r.limitCores(ctx); err != nil {
 		return err
 	}
-	if err := r.measureQuiet(ctx, "quiet"+suffix); err != nil {
+	if err := r.startQuietService(ctx, r.serviceJob(), "quiet"+suffix); err != nil {
 		return err
 	}
 	for _, name := range r.rows {
-		if err := r.volumes[0].trim(ctx); err != nil {
+		if err := r.onFirstVolume(func(v *volume) error { return v.trim(ctx) }); err != nil {
 			return err
 		}
 		if err := steadyEvents[name](r, ctx); err != nil {
@@ -64,17 +71,24 @@ func (r *steadyRun) measureRows(ctx context.Context) error {
 	return nil
 }
 
+// onFirstVolume does nothing on the local disk.
+func (r *steadyRun) onFirstVolume(do func(*volume) error) error {
+	if r.volumes == nil {
+		return nil
+	}
+	return do(r.volumes[0])
+}
+
 func (r *steadyRun) keyRange(bucket string, batch int) keyRange {
 	keys := keyRange{Config: r.config(), Bucket: bucket, Keys: r.keys, Batch: batch, ValueSize: r.o.value}
-	if usesRedis(r.store) {
+	if usesRedis(r.store) || r.scenario.redis {
 		keys.Redis = r.redis[0]
 	}
 	return keys
 }
 
-func (r *steadyRun) startService(ctx context.Context) (err error) {
-	r.service, err = startService(ctx, r.o.steady.urgent(), &serviceJob{r.keyRange(bucketName, r.o.batch), r.o.steady.rate})
-	return err
+func (r *steadyRun) serviceJob() *serviceJob {
+	return &serviceJob{keyRange: r.keyRange(bucketName, r.o.batch), Rate: r.o.steady.rate, WriteEvery: callsPerWrite}
 }
 
 func (r *steadyRun) loadJob(bucket string) *bulkJob {
@@ -102,7 +116,7 @@ func runBulk(ctx context.Context, j *bulkJob) (result bulkResult, err error) {
 
 // loadAlone loads the service's data. The bytes that it counts include the compactions that follow.
 func (r *steadyRun) loadAlone(ctx context.Context, record recorder) error {
-	before, err := r.volumes[0].traffic()
+	before, err := r.traffic()
 	if err != nil {
 		return err
 	}
@@ -111,10 +125,10 @@ func (r *steadyRun) loadAlone(ctx context.Context, record recorder) error {
 	}
 	r.loadTime = expectedSlowdown * r.alone.Took
 	record("the load, keys/s", r.alone.rate())
-	if err := errors.Join(r.awaitCalm(ctx, record), r.volumes[0].sync()); err != nil {
+	if err := errors.Join(r.awaitCalm(ctx, record), r.onFirstVolume((*volume).sync)); err != nil {
 		return err
 	}
-	after, err := r.volumes[0].traffic()
+	after, err := r.traffic()
 	if err == nil {
 		record("bytes written for each byte loaded", (after.bytesWritten-before.bytesWritten)/float64(r.keys*(steadyKeyBytes+r.o.value)))
 	}
@@ -132,7 +146,7 @@ func (r *steadyRun) loadBeside(ctx context.Context, name, bucket string, first i
 		}
 		r.loadTime = result.Took
 		record("the load, keys/s", result.rate())
-		record("the load's rate ÷ alone", result.rate()/r.alone.rate())
+		record(loadRatioLabel, result.rate()/r.alone.rate())
 		record("the load's retries", float64(result.Failed))
 		return nil
 	})
@@ -201,10 +215,11 @@ func (r *steadyRun) replace(ctx context.Context) error {
 }
 
 // expiry loads pairs with a common deadline, and measures from then on. A late load stops at the deadline.
-func (r *steadyRun) expiry(ctx context.Context) error {
+func (r *steadyRun) expiry(ctx context.Context, name string) error {
+	began := time.Now()
 	j := r.loadJob(expiringBucket)
 	j.Duration = r.loadTime*5/4 + r.o.duration // the rest is for the load's compactions
-	j.Expiry = time.Now().Add(j.Duration)
+	j.Expiry = began.Add(j.Duration)
 	result, err := runBulk(ctx, j)
 	if err != nil {
 		return err
@@ -212,10 +227,14 @@ func (r *steadyRun) expiry(ctx context.Context) error {
 	if err := pause(ctx, time.Until(j.Expiry)); err != nil {
 		return err
 	}
-	return r.measure(ctx, "expiry", func(record recorder) error {
+	err = r.measure(ctx, name, func(record recorder) error {
 		record("pairs that expire", float64(result.Keys))
 		return pause(ctx, r.o.duration) // a paced removal may look calm
 	})
+	if err != nil {
+		return err
+	}
+	return r.recordEarlyFailures(ctx, name, began, j.Expiry)
 }
 
 // restartAll restarts each node as the manual says: the next one follows when the cluster has settled.
@@ -259,7 +278,10 @@ func (r *steadyRun) archive(ctx context.Context) error {
 	if err := r.awaitCalm(ctx, r.tally.recorder("alone (archive)", r.store)); err != nil {
 		return err
 	}
-	return r.measure(ctx, archiveRow, func(recorder) error {
-		return errors.Join(r.startService(ctx), pause(ctx, r.o.duration))
+	return r.measure(ctx, archiveRow, func(recorder) (err error) {
+		if r.service, err = startService(ctx, r.o.steady.urgent(), r.serviceJob()); err != nil {
+			return err
+		}
+		return pause(ctx, r.o.duration)
 	})
 }

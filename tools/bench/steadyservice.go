@@ -84,9 +84,9 @@ func (all serviceCalls) failures() serviceCalls {
 	return slices.DeleteFunc(slices.Clone(all), func(c serviceCall) bool { return c.Error == "" })
 }
 
-// p99 returns the 99th percentile of the writes or of the reads, in ms; 0 if there are none. A failed call counts
+// percentile returns a percentile of the writes or of the reads, in ms; 0 if there are none. A failed call counts
 // with the whole timeout, because quick refusals would otherwise improve the result.
-func (all serviceCalls) p99(writes bool) float64 {
+func (all serviceCalls) percentile(percent int, writes bool) float64 {
 	var times []time.Duration
 	for _, c := range all {
 		if c.Error != "" {
@@ -100,7 +100,7 @@ func (all serviceCalls) p99(writes bool) float64 {
 		return 0
 	}
 	slices.Sort(times)
-	return times[len(times)*99/100].Seconds() * 1000
+	return times[len(times)*percent/100].Seconds() * 1000
 }
 
 const readsLabel = "p99 of reads, ms"
@@ -114,10 +114,19 @@ func (record recorder) calls(all, quiet serviceCalls) {
 		progress("the first failure: %s", failed[0].Error)
 		record("until no call fails, s", failed[len(failed)-1].Due.Sub(all[0].Due).Seconds())
 	}
-	record(readsLabel, all.p99(false))
-	record("p99 of writes, ms", all.p99(true))
-	if reads, writes := quiet.p99(false), quiet.p99(true); reads > 0 && writes > 0 {
-		record("p99 of reads ÷ quiet", all.p99(false)/reads)
-		record("p99 of writes ÷ quiet", all.p99(true)/writes)
+	record.latency("reads", false, all, quiet)
+	record.latency("writes", true, all, quiet)
+}
+
+// latency records the times of the writes or of the reads, if there are any.
+func (record recorder) latency(kind string, writes bool, all, quiet serviceCalls) {
+	p99 := all.percentile(99, writes)
+	if p99 == 0 {
+		return
+	}
+	record("median of "+kind+", ms", all.percentile(50, writes))
+	record("p99 of "+kind+", ms", p99)
+	if usual := quiet.percentile(99, writes); usual > 0 {
+		record("p99 of "+kind+" ÷ quiet", p99/usual)
 	}
 }

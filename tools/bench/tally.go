@@ -28,7 +28,7 @@ func (t *tally) recorder(name, store string) recorder {
 		key := [3]string{name, label, store}
 		earlier := t.rounds[key]
 		t.rounds[key] = append(t.rounds[key], value)
-		if label == failedLabel {
+		if strings.HasSuffix(label, failedLabel) {
 			for _, count := range earlier {
 				value += count
 			}

@@ -9,12 +9,21 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/manykv/manykv/jepsen/disk"
 	"github.com/manykv/manykv/jepsen/throttle"
 )
+
+// The values of --volume. With localDisk, nodes use the machine's own disk and keep their page cache.
+const gp3Volume, slowVolume, localDisk = "gp3", "slow", "local"
+
+var volumeLimits = map[string]throttle.Limits{
+	gp3Volume:  throttle.GP3(),
+	slowVolume: {BytesPerSecond: 57 << 20, OperationsPerSecond: 500, Latency: 2 * time.Millisecond},
+}
 
 // volume is ext4 on an imitated cloud volume. However this process ends, the kernel releases everything: the mounts
 // are in private namespaces, the loop device detaches itself when it is unused, and the server dies with its parent.
