@@ -31,20 +31,21 @@ var (
 )
 
 type steadyOptions struct {
-	rate, sessionRate     float64
-	quiet, ramp, ttl      time.Duration
-	randomSessions        bool
-	reportValue           int
-	volume                string
-	gib, mibs, operations float64
-	latency               time.Duration
-	pageCache, realTime   bool
+	rate, sessionRate, reportRate float64
+	quiet, ramp, ttl              time.Duration
+	randomSessions                bool
+	reportValue                   int
+	volume                        string
+	gib, mibs, operations         float64
+	latency                       time.Duration
+	pageCache, realTime           bool
 }
 
 func (s *steadyOptions) flags() {
 	flag.Float64Var(&s.rate, "service-rate", 300, "calls per second of the service of bench-steady; some rows have other defaults")
 	flag.DurationVar(&s.quiet, "quiet-duration", 0, "how long bench-steady measures the service without an event (default: --duration; in some rows, a third of it)")
 	flag.DurationVar(&s.ramp, "ramp", 10*time.Second, "how long the rows reports and sessions let the store react before they measure")
+	flag.Float64Var(&s.reportRate, "report-rate", 1.5, "large reads per second in the row reports")
 	flag.IntVar(&s.reportValue, "report-value-size", 6400, "size in bytes of the values that the row reports reads")
 	flag.Float64Var(&s.sessionRate, "session-rate", 10_000, "pairs per second that the row sessions writes")
 	flag.DurationVar(&s.ttl, "session-ttl", 15*time.Second, "TTL of the pairs of the row sessions")
@@ -64,6 +65,9 @@ func (s *steadyOptions) check() error {
 	}
 	if s.sessionRate < 1 || s.reportValue < 1 || s.ttl < time.Millisecond || s.ramp < 0 || given("quiet-duration") && s.quiet <= 0 {
 		return errors.New("--session-rate and --report-value-size must be at least 1, --session-ttl at least 1ms, --ramp at least 0, and --quiet-duration more than 0")
+	}
+	if s.reportRate <= 0 {
+		return errors.New("--report-rate must be more than 0")
 	}
 	return (&list{s.volume}).check("volume", list{gp3Volume, slowVolume, localDisk})
 }

@@ -60,9 +60,9 @@ func setDefault[T comparable](name string, option *T, value T) {
 }
 
 // reports measures a busy writer of small pairs beside a client that reads another bucket, sometimes in large batches.
-func (r *steadyRun) reports(ctx context.Context) (err error) {
+func (r *steadyRun) reports(ctx context.Context) error {
 	const smallValue, largeBatch = 16, 10_000
-	const singleReadRate, largeReadRate = 10, 1.5
+	const singleReadRate = 10
 	load := r.loadJob(otherBucket)
 	load.Batch, load.ValueSize = r.o.batch, r.o.steady.reportValue
 	if _, err := runBulk(ctx, load); err != nil {
@@ -73,16 +73,19 @@ func (r *steadyRun) reports(ctx context.Context) (err error) {
 	if err := r.startQuietService(ctx, writer, "quiet ("+reportsRow+")"); err != nil {
 		return err
 	}
-	var large *service
-	for _, j := range []*serviceJob{
-		{keyRange: r.keyRange(otherBucket, 1), Rate: singleReadRate},
-		{keyRange: r.keyRange(otherBucket, largeBatch), Rate: largeReadRate},
-	} {
-		if large, err = startService(ctx, r.o.steady.urgent(), j); err != nil {
-			return err
-		}
-		defer large.stop()
+	single, err := startService(ctx, r.o.steady.urgent(), &serviceJob{keyRange: r.keyRange(otherBucket, 1), Rate: singleReadRate})
+	if err != nil {
+		return err
 	}
+	defer single.stop()
+	if err := pause(ctx, r.o.warmUp); err != nil { // otherwise, the node might take the large reads for the usual ones
+		return err
+	}
+	large, err := startService(ctx, r.o.steady.urgent(), &serviceJob{keyRange: r.keyRange(otherBucket, largeBatch), Rate: r.o.steady.reportRate})
+	if err != nil {
+		return err
+	}
+	defer large.stop()
 	began := time.Now()
 	calls, err := r.watchAfter(ctx, reportsRow, r.o.steady.ramp, func(recorder) error { return pause(ctx, r.o.duration) })
 	if err != nil {
