@@ -64,16 +64,16 @@ func Wildcard(addr string) bool {
 }
 
 // dialTarget returns the address to dial for "host:port". Config.Dial gets host names as they are,
-// because they may resolve only behind a proxy.
+// because they may resolve only behind a proxy. Otherwise attempt selects one of a name's addresses.
 func (t *Transport) dialTarget(ctx context.Context, addr string, attempt int) (string, error) {
 	if t.cfg.Dial != nil {
 		return addr, nil
 	}
-	at, err := t.lookup(ctx, addr, attempt)
+	all, err := t.resolve(ctx, addr)
 	if err != nil {
 		return "", err
 	}
-	return at.String(), nil
+	return all[attempt%len(all)].String(), nil
 }
 
 // lookup resolves "host:port" to an address that our socket can reach. If there are several,

@@ -44,7 +44,7 @@ func (l *link) routes(ctx context.Context, attempt int) (all []route) {
 // spread returns addresses of a name, such as that of a service: any of its nodes will do, and some
 // may be gone.
 func (t *Transport) spread(ctx context.Context, name string, attempt int) []string {
-	all, err := t.Lookup(ctx, name)
+	all, err := t.resolve(ctx, name)
 	if err != nil || len(all) == 1 {
 		return []string{name} // connectBy reports the error
 	}
