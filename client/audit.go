@@ -44,6 +44,9 @@ func (c *Client) report(ctx context.Context, r wire.AuditRequest) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	if c.conn().awaitMap(ctx) != nil {
+		return nil
+	}
 	r.Detail = r.Detail[:min(len(r.Detail), wire.MaxAuditDetail)]
 	nodes := c.conn().coord.Map().Meta.Nodes()
 	for tried := 0; tried < len(nodes) && ctx.Err() == nil; tried++ {

@@ -47,6 +47,9 @@ type ScannedPair struct {
 //
 // It is only for `manykv backup`. Other programs use [Bucket.Pairs].
 func (c *Client) ScanShard(ctx context.Context, shard sharding.Shard) (*Scan, error) {
+	if err := c.first.awaitMap(ctx); err != nil {
+		return nil, err
+	}
 	return c.ScanShardOf(ctx, c.first.coord.Map(), shard)
 }
 

@@ -26,24 +26,23 @@ func (b *Bucket) GetBulk(ctx context.Context, keys []string) ([]*kv.Pair, error)
 	if err := cmp.Or(b.c.checkOpen(), b.c.bulkLimits().CheckKeys(keys)); err != nil {
 		return nil, err
 	}
-	return readPinned(b, func(b *Bucket) ([]*kv.Pair, error) { return b.getBatches(ctx, keys) })
+	return readDistinct(b.c.bulkLimits(), keys, func(keys []string) ([]*kv.Pair, error) {
+		return readPinned(b, func(b *Bucket) ([]*kv.Pair, error) { return b.getBatches(ctx, keys) })
+	})
 }
 
 func (b *Bucket) getBatches(ctx context.Context, keys []string) ([]*kv.Pair, error) {
-	all := make([]*kv.Pair, 0, len(keys))
+	r, done := newPartialRead(keys), 0
 	for from, to := range b.c.batches(len(keys), func(i int) int { return len(keys[i]) }) {
-		err := inHalves(keys[from:to], func(keys []string) error {
-			pairs, err := b.GetMany(ctx, keys)
-			if err == nil {
-				all = append(all, pairs...)
-			}
-			return err
+		_, err := r.readLarge(ctx, b, from, to, func(pairs []*kv.Pair) bool {
+			done += len(pairs)
+			return true
 		})
 		if err != nil {
-			return nil, fmt.Errorf("get-bulk of %d keys stopped after %d; the next batch failed: %w", len(keys), len(all), err)
+			return nil, fmt.Errorf("get-bulk of %d keys stopped after %d; the next batch failed: %w", len(keys), done, err)
 		}
 	}
-	return all, nil
+	return r.pairs, nil
 }
 
 // SetBulk is SetMany for any number of pairs and any total size. It checks all pairs, and then writes
@@ -51,7 +50,7 @@ func (b *Bucket) getBatches(ctx context.Context, keys []string) ([]*kv.Pair, err
 // Config.Timeout applies to each batch.
 //
 // It stops at the first batch that fails. The *kv.BatchError has an outcome for each of pairs; those
-// of later batches are not applied. Settle unknown outcomes with Client.Retry first, and then call
+// of later batches are not applied. Pass unknown outcomes to Client.Settle first, and then call
 // SetBulk with the result of kv.NotApplied. All batches go to the same contents; see ErrBucketReplaced.
 func (b *Bucket) SetBulk(ctx context.Context, pairs []kv.Pair) error {
 	if err := cmp.Or(b.c.checkOpen(), checkTTL(b.ttl), b.c.bulkLimits().CheckPairs(pairs)); err != nil {

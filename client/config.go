@@ -56,6 +56,10 @@ type Config struct {
 	// Tracer starts an OpenTelemetry span for each call and for each of its requests, which the
 	// nodes continue. By default there are no spans.
 	Tracer trace.Tracer `toml:"-"`
+	// OnCall is called after each read or write of keys, and each Retry, so that a program can keep its own metrics.
+	// Bulk calls, listings and Writers report each of their batches. It runs before the call returns, possibly in many
+	// goroutines at once, so it should be quick. ctx is that of the call.
+	OnCall func(ctx context.Context, call CallInfo) `toml:"-"`
 	// Logger receives a warning when a node becomes unreachable, before certificates expire, and when
 	// EnsureBucket finds a bucket without the HashTags that it asks for. By default nothing is logged.
 	Logger *slog.Logger `toml:"-"`
@@ -174,6 +178,9 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Read > kv.Leader {
 		return c, fmt.Errorf("%w configuration: %s of reads, want kv.Linearizable, kv.Leader, kv.Lease or kv.Stale",
 			kv.ErrInvalid, c.Read)
+	}
+	if c.Tracer != nil {
+		c.Tracer = bucketTracer{c.Tracer}
 	}
 	c.Limits = c.Limits.WithDefaults()
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))

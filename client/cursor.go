@@ -70,24 +70,29 @@ func (b *Bucket) Cursor(key string) uint64 { return b.cursors().ofKey(key) }
 
 // firstHash returns the hash at which a cursor starts in a pinned bucket.
 func (b *Bucket) firstHash(ctx context.Context, cursor uint64) (uint64, error) {
+	if err := b.awaitHandle(ctx); err != nil {
+		return 0, err
+	}
 	if f := b.cursors(); cursor == 0 || cursor&f.mask == f.tag {
 		return f.hashOf(cursor), nil
 	}
 	// The cursor may be newer than the handle. The caller starts over if the lookup finds other contents.
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	if err := b.ref.Refresh(ctx, b.level, b.pinned); err != nil && !errors.Is(err, kv.ErrNoSuchStore) {
+	if err := b.ref.Refresh(ctx, b.level, b.handle()); err != nil && !errors.Is(err, kv.ErrNoSuchStore) {
 		return 0, err
 	}
 	return 0, fmt.Errorf("%w: cursor %d is not from the current contents of %q; list them from the start", ErrBucketReplaced, cursor, b.name)
 }
 
 // listPage is ListKeys for a pinned bucket.
-func (b *Bucket) listPage(ctx context.Context, cursor uint64) (Page, error) {
+func (b *Bucket) listPage(ctx context.Context, cursor uint64) (_ Page, err error) {
 	from, err := b.firstHash(ctx, cursor)
 	if err != nil {
 		return Page{}, err
 	}
+	ctx, call := b.begin(ctx, "list-keys", 0)
+	defer call.end(&err)
 	found, err := withHandle(ctx, b, b.level, func(handle uint64) (Page, error) {
 		keys, next, err := b.reads.List(ctx, handle, from)
 		return Page{Keys: keys, Next: next}, err

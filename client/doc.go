@@ -10,13 +10,15 @@
 //
 // This package is part of manykv's public API, and stays compatible across releases.
 //
-// Clients, Buckets and Writers are safe for concurrent use. Package kvtest starts nodes for tests.
+// Clients, Buckets and Writers are safe for concurrent use. [OpenLazy] lets a program start before its cluster, and
+// Config.OnCall feeds its metrics. Package kvtest starts nodes for tests.
 //
 // # Reading and writing
 //
 //   - One key: [Bucket.Get], [Bucket.Set], [Bucket.Delete], [Bucket.Exists].
 //   - A batch: [Bucket.GetMany], [Bucket.SetMany], [Bucket.DeleteMany], [Bucket.ExistsMany].
 //     A [Writer] batches single writes.
+//   - What can be read while a shard is down: [Bucket.GetPartial].
 //   - Any number of keys: [Bucket.GetBulk], [Bucket.SetBulk], [Bucket.DeleteBulk].
 //   - Atomic writes: [Bucket.Update], [Bucket.Increment], [Bucket.CompareAndSwap], and [Bucket.Change] for several keys.
 //   - Expiry: [Bucket.Expiring] and [Bucket.ChangeMany] set TTLs, and [Bucket.Items] reads them.
@@ -40,7 +42,7 @@
 //	}
 //
 // If the response to a write is lost, the client sends the write again until the deadline; it is
-// applied only once. If the outcome is still unknown then, [Client.Retry] can determine it for up to
+// applied only once. If the outcome is still unknown then, [Client.Settle] can determine it for up to
 // 5 minutes after the write began. Don't call Set again instead: that makes a second write, and
 // both may be applied.
 //

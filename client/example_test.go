@@ -7,6 +7,7 @@ import (
 	"log"
 	"net"
 	"os"
+	"time"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/kv"
@@ -87,7 +88,7 @@ func ExampleBucket_SetBulk() {
 	}
 	err := b.SetBulk(ctx, pairs)
 	if errors.Is(err, kv.ErrUnknown) {
-		_, err = c.Retry(context.WithoutCancel(ctx), err) // ctx may have ended
+		_, err = c.Settle(context.WithoutCancel(ctx), err) // ctx may have ended
 	}
 	fmt.Println(len(kv.NotApplied(err, pairs)), "not applied,", len(kv.Unknown(err, pairs)), "unknown")
 
@@ -114,7 +115,7 @@ func ExampleBucket_Update() {
 			return append(cart, item...), nil
 		})
 		if errors.Is(err, kv.ErrUnknown) { // another Update might add the item twice
-			_, err = c.Retry(context.WithoutCancel(ctx), err)
+			_, err = c.Settle(context.WithoutCancel(ctx), err)
 		}
 		if err != nil {
 			panic(err)
@@ -151,4 +152,44 @@ func ExampleConfig_dial() {
 	defer c.Close()
 	fmt.Println("connected")
 	// Output: connected
+}
+
+func ExampleBucket_GetPartial() {
+	c := must(client.Open(context.Background(), must(client.LoadConfig(""))))
+	defer c.Close()
+	b := must(c.EnsureBucket(context.Background(), "features", kv.BucketOptions{}))
+	if err := b.Set(context.Background(), "ann", []byte("0.7")); err != nil {
+		panic(err)
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // how long to wait for a shard that is down
+	defer cancel()
+	found, missing, unread, err := b.GetPartial(ctx, []string{"ann", "bob"})
+	if err != nil {
+		log.Printf("using defaults for %q, which may exist: %v", unread, err)
+	}
+	fmt.Printf("%s %s\n", found, missing)
+	// Output: [{ann 0.7}] [bob]
+}
+
+func ExampleOpenLazy() {
+	c := must(client.OpenLazy(must(client.LoadConfig("")))) // no node needs to be up yet
+	defer c.Close()
+	b := c.LazyBucket("not-created-yet")
+
+	_, _, err := b.Get(context.Background(), "ann") // waits for a node
+	fmt.Println(errors.Is(err, kv.ErrNoSuchStore))
+	// Output: true
+}
+
+func ExampleConfig_onCall() {
+	ctx := context.Background()
+	cfg := must(client.LoadConfig(""))
+	cfg.OnCall = func(_ context.Context, call client.CallInfo) { // a real program adds call.Duration to a histogram
+		fmt.Println(call.Op, call.Bucket, call.Keys, kv.CodeOf(call.Err))
+	}
+	c := must(client.Open(ctx, cfg))
+	defer c.Close()
+	must(must(c.EnsureBucket(ctx, "measured", kv.BucketOptions{})).GetMany(ctx, []string{"a", "b"}))
+	// Output: get-many measured 2 ok
 }

@@ -33,15 +33,15 @@ func checkTTL(ttl time.Duration) error {
 }
 
 // Items returns one element for each key, in the order of keys: the value with its version, type and
-// remaining TTL, or nil if the key does not exist.
-func (b *Bucket) Items(ctx context.Context, keys []string) ([]*kv.Item, error) {
+// remaining TTL, or nil if the key does not exist. The elements of a repeated key are the same item.
+func (b *Bucket) Items(ctx context.Context, keys []string) (items []*kv.Item, err error) {
+	ctx, call := b.begin(ctx, "get-items", len(keys))
+	defer call.end(&err)
 	if err := b.c.checkOpen(); err != nil {
 		return nil, err
 	}
-	ctx, cancel := b.c.deadline(ctx)
-	defer cancel()
-	return withHandle(ctx, b, b.level, func(handle uint64) ([]*kv.Item, error) {
-		return b.reads.Items(ctx, handle, keys)
+	return readDistinct(b.c.cfg.Limits, keys, func(keys []string) ([]*kv.Item, error) {
+		return withHandle(ctx, b, b.level, func(handle uint64) ([]*kv.Item, error) { return b.reads.Items(ctx, handle, keys) })
 	})
 }
 
@@ -58,16 +58,16 @@ func (b *Bucket) Items(ctx context.Context, keys []string) ([]*kv.Item, error) {
 // The result is the new version of the keys that were set or, if all changes delete, the number of
 // deleted pairs. It is 0 if an unchecked value of about 256 KiB or more had to be sent again after a
 // lost response: the value is set, but its version is unknown. Other errors are as for Set.
-func (b *Bucket) Change(ctx context.Context, changes ...kv.Change) (uint64, error) {
+func (b *Bucket) Change(ctx context.Context, changes ...kv.Change) (result uint64, err error) {
 	if len(changes) == 0 {
 		return 0, b.c.checkOpen()
 	}
-	changes, err := b.prepareChanges(changes)
+	ctx, call := b.begin(ctx, "change", len(changes))
+	defer call.end(&err)
+	changes, err = b.prepareChanges(changes)
 	if err != nil {
 		return 0, err
 	}
-	ctx, cancel := b.c.deadline(ctx)
-	defer cancel()
 	return withHandle(ctx, b, kv.Linearizable, func(handle uint64) (uint64, error) {
 		return b.conn.write.Change(ctx, handle, changes)
 	})
@@ -80,16 +80,16 @@ func (b *Bucket) Change(ctx context.Context, changes ...kv.Change) (uint64, erro
 // A call is sent in several parts if, in one shard, it deletes or gives a TTL to more than
 // kv.MaxTouchedBytes of values, or needs more than codec.MaxCallResults log entries (at least 8 MiB of
 // changes). If one part fails, the later ones are not applied.
-func (b *Bucket) ChangeMany(ctx context.Context, changes []kv.Change) error {
+func (b *Bucket) ChangeMany(ctx context.Context, changes []kv.Change) (err error) {
 	if len(changes) == 0 {
 		return b.c.checkOpen()
 	}
-	changes, err := b.prepareChanges(changes)
+	ctx, call := b.begin(ctx, "change-many", len(changes))
+	defer call.end(&err)
+	changes, err = b.prepareChanges(changes)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := b.c.deadline(ctx)
-	defer cancel()
 	return b.do(ctx, kv.Linearizable, func(handle uint64) error {
 		return b.conn.write.ChangeMany(ctx, handle, changes)
 	})

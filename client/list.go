@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
@@ -87,29 +88,16 @@ func (b *Bucket) pairsOf(ctx context.Context, pages iter.Seq2[[]string, error]) 
 	}
 }
 
-// yieldPairs yields the pairs of the keys that still exist.
+// yieldPairs yields the pairs of the keys that still exist in a pinned bucket.
 func (b *Bucket) yieldPairs(ctx context.Context, keys []string, yield func(kv.Pair, error) bool) (more bool) {
-	more = true
-	err := inHalves(keys, func(keys []string) error {
-		if !more {
-			return nil
-		}
-		pairs, err := b.GetMany(ctx, keys)
-		if err != nil {
-			return err
-		}
-		for _, p := range pairs {
-			more = p == nil || yield(*p, nil)
-			if !more {
-				break
-			}
-		}
-		return nil
+	more, err := newPartialRead(keys).readLarge(ctx, b, 0, len(keys), func(pairs []*kv.Pair) bool {
+		defer clear(pairs) // a page's values may not fit in memory together
+		return !slices.ContainsFunc(pairs, func(p *kv.Pair) bool { return p != nil && !yield(*p, nil) })
 	})
 	if err != nil {
 		yield(kv.Pair{}, err)
 	}
-	return more && err == nil
+	return more
 }
 
 // inHalves calls call with all keys or, if that is too large, with each half.
@@ -138,7 +126,11 @@ func (b *Bucket) Pages(ctx context.Context, prefix string, cursor uint64) iter.S
 // ID returns the cluster's ID and the bucket's number, which is never reused, not even for a new
 // bucket of the same name or in another cluster. The number belongs to the contents, so it changes when
 // a call finds that the bucket was replaced. sharding.HashString of that number and a key is the key's hash.
+// Both are 0 until a call has looked a Client.LazyBucket up.
 func (b *Bucket) ID() (cluster, bucket uint64) {
+	if b.handle() == 0 {
+		return 0, 0
+	}
 	return b.conn.coord.Map().Cluster, bucketid.Of(b.handle())
 }
 
@@ -177,6 +169,9 @@ func (b *Bucket) DeletePrefix(ctx context.Context, prefix string) (deleted int, 
 
 // deleteAll deletes the keys that pass a filter, and reports that to the audit trail.
 func (b *Bucket) deleteAll(ctx context.Context, f coordinator.Filter, report wire.AuditRequest) (deleted int, err error) {
+	if err := b.awaitHandle(ctx); err != nil {
+		return 0, err
+	}
 	report.Bucket = b.name
 	if err := b.c.report(ctx, report); err != nil {
 		return 0, err

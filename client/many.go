@@ -15,10 +15,12 @@ import (
 // The error is nil if every swap has succeeded or met a conflict. Otherwise it is as for SetMany, and
 // conflicts count as not applied. If outcomes are unknown, pass it to Client.Retry, which updates those
 // results in the slice returned here.
-func (b *Bucket) CompareAndSwapMany(ctx context.Context, swaps []kv.Swap) ([]kv.SwapResult, error) {
+func (b *Bucket) CompareAndSwapMany(ctx context.Context, swaps []kv.Swap) (results []kv.SwapResult, err error) {
 	if len(swaps) == 0 {
 		return nil, b.c.checkOpen()
 	}
+	ctx, call := b.begin(ctx, "compare-and-swap-many", len(swaps))
+	defer call.end(&err)
 	if err := checkTTL(b.ttl); err != nil {
 		return slices.Repeat([]kv.SwapResult{{Err: err}}, len(swaps)), err
 	}
@@ -26,9 +28,7 @@ func (b *Bucket) CompareAndSwapMany(ctx context.Context, swaps []kv.Swap) ([]kv.
 	for i, s := range swaps {
 		changes[i] = kv.Change{Key: s.Key, Check: true, Version: s.Version, Do: kv.ChangeSet, Value: s.Value, TTL: b.ttl}
 	}
-	ctx, cancel := b.c.deadline(ctx)
-	defer cancel()
-	results, err := withHandle(ctx, b, kv.Linearizable, func(handle uint64) ([]kv.SwapResult, error) {
+	results, err = withHandle(ctx, b, kv.Linearizable, func(handle uint64) ([]kv.SwapResult, error) {
 		return b.conn.write.CompareAndSwapMany(ctx, handle, changes)
 	})
 	if results == nil { // the lookup has failed
@@ -44,16 +44,16 @@ func (b *Bucket) CompareAndSwapMany(ctx context.Context, swaps []kv.Swap) ([]kv.
 // increment, in the same order. A value that is not a number, or would overflow, is only reported there.
 // Increments of the same key are applied in order, and each returns its own sum; watchers may see only
 // the last one. Errors and Client.Retry are as for CompareAndSwapMany.
-func (b *Bucket) IncrementMany(ctx context.Context, increments []kv.Increment) ([]kv.IncrementResult, error) {
+func (b *Bucket) IncrementMany(ctx context.Context, increments []kv.Increment) (results []kv.IncrementResult, err error) {
 	if len(increments) == 0 {
 		return nil, b.c.checkOpen()
 	}
+	ctx, call := b.begin(ctx, "increment-many", len(increments))
+	defer call.end(&err)
 	if err := checkTTL(b.ttl); err != nil {
 		return slices.Repeat([]kv.IncrementResult{{Err: err}}, len(increments)), err
 	}
-	ctx, cancel := b.c.deadline(ctx)
-	defer cancel()
-	results, err := withHandle(ctx, b, kv.Linearizable, func(handle uint64) ([]kv.IncrementResult, error) {
+	results, err = withHandle(ctx, b, kv.Linearizable, func(handle uint64) ([]kv.IncrementResult, error) {
 		return b.conn.write.IncrementMany(ctx, handle, increments, b.ttl)
 	})
 	if results == nil { // the lookup has failed

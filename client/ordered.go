@@ -76,6 +76,9 @@ func (b *Bucket) DeleteRange(ctx context.Context, r kv.Range) (deleted int, err 
 // RangePages is RangeKeys in pages of 1 to 1,000 keys.
 func (b *Bucket) RangePages(ctx context.Context, r kv.Range) iter.Seq2[[]string, error] {
 	return listPinned(b, func(b *Bucket) iter.Seq2[[]string, error] {
+		if err := b.awaitHandle(ctx); err != nil {
+			return func(yield func([]string, error) bool) { yield(nil, err) }
+		}
 		return scan.Range(ctx, b.conn.coord.Map(), b.list, r, 0)
 	})
 }

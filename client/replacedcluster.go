@@ -91,10 +91,12 @@ func (c *connection) check(ctx context.Context) (decided bool) {
 	case found != nil && !confirmed: // the node may only be behind
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
-	defer cancel()
-	next, err := connect(ctx, c.client)
+	next, err := newConnection(c.client)
 	if err != nil {
+		return false
+	}
+	if next.awaitMap(ctx) != nil {
+		_ = next.trans.Close() // it has sent nothing that matters
 		return false
 	}
 	switch m := next.coord.Map(); {

@@ -47,6 +47,10 @@ func shardRanges(m *sharding.Map, cursor uint64) []*shardRange {
 // reads one shard's keys, it already searches the next shards.
 func (b *Bucket) search(ctx context.Context, cursor uint64, f coordinator.Filter) iter.Seq2[coordinator.Page, error] {
 	return func(yield func(coordinator.Page, error) bool) {
+		if err := b.awaitHandle(ctx); err != nil {
+			yield(coordinator.Page{}, err)
+			return
+		}
 		ctx, stop := context.WithCancel(ctx)
 		var all sync.WaitGroup
 		defer all.Wait()
@@ -108,9 +112,9 @@ func (b *Bucket) searchShard(ctx context.Context, s *shardRange, f coordinator.F
 }
 
 // list makes one request.
-func (b *Bucket) list(ctx context.Context, cursor uint64, f coordinator.Filter) (coordinator.Page, error) {
-	ctx, cancel := b.c.deadline(ctx)
-	defer cancel()
+func (b *Bucket) list(ctx context.Context, cursor uint64, f coordinator.Filter) (_ coordinator.Page, err error) {
+	ctx, call := b.begin(ctx, "list-keys", 0)
+	defer call.end(&err)
 	return withHandle(ctx, b, b.level, func(handle uint64) (coordinator.Page, error) {
 		return b.reads.ListFiltered(ctx, handle, cursor, f)
 	})

@@ -42,6 +42,9 @@ func (c *Client) Status(ctx context.Context) ([]Status, error) {
 	}
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
+	if err := c.conn().awaitMap(ctx); err != nil {
+		return nil, err
+	}
 	return c.conn().status(ctx), nil
 }
 

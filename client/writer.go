@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -78,6 +79,8 @@ type Writer struct {
 	queue  *writeQueue // the writes that are not being sent yet
 	failed writeFailures
 	closed bool
+	stored int  // counts the batches of which something was applied
+	gaveUp bool // set if a batch has timed out during Close, and nothing was applied meanwhile
 }
 
 // writeQueue holds writes that are sent together, in one or more batches.
@@ -199,8 +202,9 @@ func (w *Writer) Flush(ctx context.Context) error {
 	}
 }
 
-// Close sends pending writes and returns the same error as Flush. If no node answers, it takes
-// twice Config.Timeout for each batch of pending writes.
+// Close sends pending writes and returns the same error as Flush. If no node answers, it takes at most
+// twice Config.Timeout: once a batch has timed out and nothing was applied meanwhile, the unsent writes fail as not
+// applied. Client.Close ends it at once.
 func (w *Writer) Close() error {
 	w.mu.Lock()
 	w.closed = true
@@ -216,10 +220,27 @@ func (w *Writer) report() error {
 	return w.failed.report()
 }
 
-func (w *Writer) note(keys int, write func(i int) FailedWrite, err error) {
+// errGaveUp is the cause of the writes that Close has not sent.
+var errGaveUp = fmt.Errorf("%w: not sent, because the writer was closed and the cluster did not answer", kv.ErrUnavailable)
+
+// attempt sends a batch unless Close has given up, and records the outcomes.
+func (w *Writer) attempt(keys int, write func(i int) FailedWrite, send func() error) {
+	w.mu.Lock()
+	before, gaveUp := w.stored, w.gaveUp
+	w.mu.Unlock()
+	err := errGaveUp
+	if !gaveUp {
+		err = send()
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.failed.note(keys, write, err)
+	if err == nil || slices.Contains(outcomesOf(keys, err), kv.OutcomeApplied) {
+		w.stored++
+	}
+	if w.closed && w.stored == before && errors.Is(err, context.DeadlineExceeded) {
+		w.gaveUp = true
+	}
 }
 
 // run sends one queue at a time, so that writes of a key keep their order.
@@ -282,15 +303,15 @@ func (w *Writer) send(b *writeQueue) {
 	for from, to := range chunk.Slice(len(pairs), maxKeys, maxBytes, size) {
 		some := pairs[from:to]
 		calls.Go(func() error {
-			err := sendBatch(w, some, (*Bucket).SetMany)
-			w.note(len(some), func(i int) FailedWrite { return FailedWrite{Key: some[i].Key, Value: some[i].Value} }, err)
+			w.attempt(len(some), func(i int) FailedWrite { return FailedWrite{Key: some[i].Key, Value: some[i].Value} },
+				func() error { return sendBatch(w, some, (*Bucket).SetMany) })
 			return nil
 		})
 	}
 	for some := range slices.Chunk(keys, maxKeys) {
 		calls.Go(func() error {
-			err := sendBatch(w, some, (*Bucket).DeleteMany)
-			w.note(len(some), func(i int) FailedWrite { return FailedWrite{Key: some[i], Delete: true} }, err)
+			w.attempt(len(some), func(i int) FailedWrite { return FailedWrite{Key: some[i], Delete: true} },
+				func() error { return sendBatch(w, some, (*Bucket).DeleteMany) })
 			return nil
 		})
 	}

@@ -56,7 +56,7 @@ func sendBatch[T any](w *Writer, items []T, write func(*Bucket, context.Context,
 // resolve retries the writes of a call whose outcome is unknown, for up to Config.Timeout. It
 // returns the error with the outcomes known then.
 func (w *Writer) resolve(err error) error {
-	if batch, ok := errors.AsType[*kv.BatchError](err); !ok || batch.Call == 0 {
+	if !canRetry(err) {
 		return err
 	}
 	_, err = w.b.c.Retry(context.Background(), err)

@@ -9,6 +9,7 @@
 //     part of an atomic write, [Range] selects keys, and [Event] is what a watch reports.
 //   - Batches with a result for each key: [Swap], [SwapResult], [Increment] and [IncrementResult].
 //   - Errors: [ErrUnknown], [ErrBusy] and the others say how to react. Compare them with [errors.Is].
+//     [CodeOf] names their kind for a metric.
 //   - Failed writes: [BatchError] has an [Outcome] for each key. [NotApplied] and [Unknown] select the
 //     keys or pairs with that outcome.
 //   - Options: [BucketOptions], the consistency [Level] of reads, and the [Limits] of keys, values and batches.
@@ -19,6 +20,6 @@
 //
 // These names are exported for manykv's own nodes and commands. Other programs don't need them:
 //
-//   - Errors as nodes create and send them: [Code], [Detail], [QuotaError] and [NoNodeError].
+//   - Errors as nodes create and send them: [Detail], [QuotaError] and [NoNodeError].
 //   - The records of nodes: [Action] and [ReceiptsBucket].
 package kv

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/manykv/manykv/internal/codec"
@@ -26,6 +27,20 @@ var codes = []struct {
 	{7, kv.ErrUnavailable, "unavailable"},
 	{8, kv.ErrUnknown, "outcome unknown"},
 	{9, kv.ErrConflict, "conflict"},
+}
+
+func TestEveryCodeHasItsOwnName(t *testing.T) {
+	seen := make(map[string]bool)
+	for code := kv.CodeOK; kv.CodeOf(code.Err("")) == code; code++ {
+		name := code.String()
+		if name == "" || strings.HasPrefix(name, "code") || seen[name] {
+			t.Errorf("code %d is called %q", uint8(code), name)
+		}
+		seen[name] = true
+	}
+	if !seen["no-space"] || !strings.Contains(kv.Code(200).String(), "200") {
+		t.Errorf("got the names %v, and %q for a code of a later version", seen, kv.Code(200))
+	}
 }
 
 func TestErrorsAndCodesMatchBothWays(t *testing.T) {

@@ -3,6 +3,8 @@ package wasi
 import (
 	"context"
 	"fmt"
+
+	"github.com/manykv/manykv/kv"
 )
 
 // The functions of the interface batch. Each makes one call of the bucket.
@@ -21,6 +23,9 @@ func getMany(c *call) error {
 	if len(pairs) != len(keys) {
 		return fmt.Errorf("the store answered %d keys with %d elements", len(keys), len(pairs))
 	}
+	if err := checkAnswer(pairs, c.limits().AnswerBytes); err != nil {
+		return err
+	}
 	from, forSpin := c.answer.list(4, len(keys), foundBytes), c.function.of(spin)
 	for i, p := range pairs {
 		switch at := from + i*foundBytes; {
@@ -33,6 +38,21 @@ func getMany(c *call) error {
 			c.answer.byte(at, 1)
 			c.answer.text(at+4, keys[i])
 			c.answer.data(at+12, p.Value)
+		}
+	}
+	return nil
+}
+
+// checkAnswer limits the values for a guest. A client counts a repeated key once, but the guest gets a copy for each time.
+func checkAnswer(pairs []*kv.Pair, maxBytes int) error {
+	size := 0
+	for _, p := range pairs {
+		if p == nil {
+			continue
+		}
+		size += len(p.Value)
+		if size > maxBytes {
+			return fmt.Errorf("%w: the values of %d keys are over %d bytes", kv.ErrTooLarge, len(pairs), maxBytes)
 		}
 	}
 	return nil

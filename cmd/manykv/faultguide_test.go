@@ -12,37 +12,6 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 )
 
-// settleTest checks what the manual says about its retry loop.
-const settleTest = `package shop
-
-import (
-	"context"
-	"testing"
-
-	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/kvtest"
-)
-
-func TestSettle(t *testing.T) {
-	c := kvtest.StartCluster(t, kvtest.Config{Nodes: 1})
-	b := c.Bucket("b")
-	ctx, cancel := context.WithCancel(t.Context())
-	c.LoseNextAnswers(3)
-	_, err := b.Increment(ctx, "n", 7)
-	cancel()
-	if sum, err := Settle(ctx, c.Client(), err); sum != 7 || err != nil {
-		t.Errorf("after the context's end: got %d, %v, want 7", sum, err)
-	}
-	c.LoseNextAnswer()
-	err = b.Set(t.Context(), "k", nil)
-	c.Client().Close()
-	if _, err := Settle(t.Context(), c.Client(), err); kv.CodeOf(err) != kv.CodeUnknown {
-		t.Errorf("after Close: got %v, want an unknown outcome", err)
-	}
-	c.RequireFired()
-}
-`
-
 func readInRepository(t *testing.T, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(inRepository(name))
@@ -61,11 +30,10 @@ func writeModuleWithRedis(t *testing.T, path string) {
 }
 
 // writeFaultGuide writes the programs of docs/faults.md into a directory, with their bugs or with their fixes.
-// They use the retry loop of docs/go-client.md.
 func writeFaultGuide(t *testing.T, dir string, fixed bool, redisPort string) {
 	t.Helper()
-	guide := readInRepository(t, "docs/faults.md") + readInRepository(t, "docs/go-client.md")
-	files := map[string]string{"settle_test.go": settleTest}
+	guide := readInRepository(t, "docs/faults.md")
+	files := make(map[string]string)
 	blocks := regexp.MustCompile("(?s)```(go|python|diff)\n(?://|#|---) (\\S+)\n(.*?)```")
 	for _, block := range blocks.FindAllStringSubmatch(guide, -1) {
 		language, name, text := block[1], block[2], block[3]
@@ -104,7 +72,7 @@ func TestTheFaultGuideInGo(t *testing.T) {
 	writeModuleWithRedis(t, in("guide"))
 	for fixed, wants := range map[bool][]string{
 		false: {"bob has 200 cents, want 100", "PASS: TestPartialBatch", "one INCR counted 2 visits (error: <nil>)", "the currency is lost"},
-		true:  {"PASS: TestCredit", "PASS: TestPartialBatch", "PASS: TestVisits", "PASS: TestInstall", "PASS: TestSettle"},
+		true:  {"PASS: TestCredit", "PASS: TestPartialBatch", "PASS: TestVisits", "PASS: TestInstall"},
 	} {
 		writeFaultGuide(t, s.dir, fixed, "")
 		wasm := []string{"GOOS=wasip1", "GOARCH=wasm"}
@@ -112,7 +80,7 @@ func TestTheFaultGuideInGo(t *testing.T) {
 			t.Fatal(output)
 		}
 		_, output := runGo(nil, "test", "-trimpath", "-vet=off", "-v", "-count=1", "-mod=mod", "-modfile="+in("guide.mod"),
-			in("shop.go"), in("settle.go"), in("shop_test.go"), in("settle_test.go"), in("visits_test.go"), in("install_test.go"))
+			in("shop.go"), in("shop_test.go"), in("visits_test.go"), in("install_test.go"))
 		for _, want := range wants {
 			if !strings.Contains(output, want) {
 				t.Errorf("fixed: %t: got\n%s\nwant %q", fixed, output, want)

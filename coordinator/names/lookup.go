@@ -16,7 +16,8 @@ type LookUp func(ctx context.Context, op wire.BucketOp) (handle, origin uint64, 
 
 // binding is the result of a lookup.
 type binding struct {
-	handle uint64
+	handle uint64 // 0 before the first lookup of a lazy Ref
+	first  uint64 // see Ref.First
 	origin uint64 // the first contents under the name; 0 in a Cache, which rebinds to any bucket
 	// confirmed is set if a quorum has answered. Shards fence off replaced contents, but they drop a deleted bucket
 	// one by one, so only the catalogue knows that an unconfirmed handle is not that of a deleted bucket.
@@ -24,13 +25,15 @@ type binding struct {
 }
 
 // serves reports whether calls at a level may use the binding. Writes count as linearizable.
-func (b *binding) serves(level kv.Level) bool { return b.confirmed || level == kv.Stale }
+func (b *binding) serves(level kv.Level) bool {
+	return b.confirmed || level == kv.Stale && b.handle != 0
+}
 
 // continues reports whether the name has stayed with the bucket of an earlier binding. A rename ends the name's
 // origin. If the same contents return, they have the name now, or else they are its new origin.
 func (b *binding) continues(earlier *binding) bool {
 	id := bucketid.Of(earlier.handle)
-	return b.origin == earlier.origin || bucketid.Of(b.handle) == id || bucketid.Of(b.origin) == id
+	return earlier.handle == 0 || b.origin == earlier.origin || bucketid.Of(b.handle) == id || bucketid.Of(b.origin) == id
 }
 
 // lags reports whether the binding is from a replica that knows nothing newer than a handle.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -20,7 +21,7 @@ func (call AnyNode) Read(ctx context.Context, method byte, request []byte) ([]by
 	for backoff := (Backoff{}); ; {
 		answer, err := call(ctx, method, request)
 		if !errors.Is(err, transport.ErrLost) || transport.IsFinal(err) || ctx.Err() != nil || !backoff.Wait(ctx, true) {
-			return answer, err
+			return answer, cause.Ended(ctx, err)
 		}
 	}
 }
