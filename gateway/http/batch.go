@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/guard"
@@ -22,6 +23,7 @@ type Found struct {
 	records.Line
 	Version uint64  `json:"version,omitempty" doc:"With details=true."`
 	TTL     float64 `json:"ttl,omitempty" doc:"With details=true: the remaining seconds until the pair expires, if it does."`
+	Unread  string  `json:"unread,omitempty" enum:"unavailable,busy" doc:"With partial_after: why the key could not be read. It may exist."`
 }
 
 const lines = "application/x-ndjson"
@@ -49,20 +51,29 @@ func readMany[T any](c *request, detail coordinator.Detail, atOnce int, element 
 	if err != nil {
 		return err
 	}
-	return c.readWhole(func() error {
+	return c.readWhole(func() (err error) {
 		out := &list{c: c, lines: strings.Contains(c.r.Header.Get("Accept"), lines), left: keys.count}
 		defer out.release()
+		if out.partialAt, err = c.partialDeadline(); err != nil {
+			return err
+		}
 		chunks := keys.chunks(min(atOnce, c.h.cfg.Limits.BatchKeys))
 		if keys.count == 0 { // the bucket must still exist
 			chunks = slices.Values([][]string{nil})
 		}
 		for some := range chunks {
 			unsent := some
-			send := func(_ []string, states []coordinator.KeyState) error {
+			send := func(_ []string, states []coordinator.KeyState, failed *coordinator.UnreadError) error {
 				sent := unsent[:len(states)]
 				unsent = unsent[len(states):]
+				unread := unreadElements(sent, failed)
 				return out.add(len(sent), func(i int) any {
-					if states[i].Version == 0 || sent[i] == nullKey {
+					switch {
+					case sent[i] == nullKey:
+						return nil
+					case unread[i] != nil:
+						return unread[i]
+					case states[i].Version == 0:
 						return nil
 					}
 					return element(sent[i], &states[i].Item)
@@ -92,7 +103,11 @@ func withoutNulls(keys []string) []string {
 
 // getSome reads keys, whose values are valid until use returns. It reserves memory for them, and waits while there is too little.
 // If the values are too large for one response, it splits the keys in half and retries. out may be nil.
-func (c *request) getSome(keys []string, detail coordinator.Detail, out *list, use func(keys []string, states []coordinator.KeyState) error) error {
+// Only if out is a partial read can use get an error, which lists the keys whose states mean nothing.
+func (c *request) getSome(
+	keys []string, detail coordinator.Detail, out *list, use func([]string, []coordinator.KeyState, *coordinator.UnreadError) error,
+) error {
+	partial := out != nil && !out.partialAt.IsZero()
 	room := &memory.Reservation{Budget: c.h.sending}
 	defer room.Close()
 	var buffers coordinator.Buffers
@@ -109,6 +124,11 @@ func (c *request) getSome(keys []string, detail coordinator.Detail, out *list, u
 	defer cancel()
 	err := guard.Read(wait, room, func() (size int, err error) {
 		err = c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
+			if partial {
+				var cancel func()
+				ctx, cancel = context.WithDeadline(ctx, out.partialAt)
+				defer cancel()
+			}
 			buffers.Release() // an attempt with an outdated handle may have filled them
 			states, err = c.reads().States(coordinator.WithMemory(ctx, room), bucket, keys, detail, &buffers)
 			return err
@@ -127,13 +147,14 @@ func (c *request) getSome(keys []string, detail coordinator.Detail, out *list, u
 		}
 		return c.getSome(keys[half:], detail, out, use)
 	}
-	if err != nil {
+	unread, ok := errors.AsType[*coordinator.UnreadError](err)
+	if err != nil && (!ok || !partial) {
 		return err
 	}
 	for i := range states {
 		c.countKey(keys[i], false, len(states[i].Value))
 	}
-	return use(keys, states)
+	return use(keys, states, unread)
 }
 
 // maxWithheld limits the part of a list that waits for the last read: about 100,000 small pairs.
@@ -146,6 +167,8 @@ type list struct {
 	lines bool
 	more  bool // an element has been added
 	left  int  // how many elements have not been read yet
+
+	partialAt time.Time // when a partial read stops waiting; zero if all keys must be read
 
 	withheld      [][]byte
 	withheldBytes int64 // reserved in Handler.sending

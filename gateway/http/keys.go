@@ -22,7 +22,7 @@ const (
 
 // get responds with a value, its version as ETag, its type and its remaining TTL.
 func get(c *request) error {
-	return c.getSome([]string{c.key}, coordinator.WithTTL, nil, func(_ []string, states []coordinator.KeyState) error {
+	return c.getSome([]string{c.key}, coordinator.WithTTL, nil, func(_ []string, states []coordinator.KeyState, _ *coordinator.UnreadError) error {
 		return c.sendItem(&states[0].Item)
 	})
 }

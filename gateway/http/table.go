@@ -52,7 +52,9 @@ type parameter struct {
 var (
 	readLevel = &parameter{name: "read", kind: reflect.String, enum: []any{"linearizable", "leader", "lease", "stale"},
 		says: "The consistency level."}
-	details = &parameter{name: "details", kind: reflect.Bool, says: "Also return versions and remaining TTLs."}
+	details      = &parameter{name: "details", kind: reflect.Bool, says: "Also return versions and remaining TTLs."}
+	partialAfter = &parameter{name: "partial_after", kind: reflect.Float64,
+		says: "Wait at most this many seconds for the keys, and mark those that could not be read as unread. By default, such a key fails the request."}
 	ttl     = &parameter{name: "Manykv-TTL", header: true, kind: reflect.Float64, says: "The seconds until the pair expires, if it does."}
 	aged    = &parameter{name: "Manykv-Age", header: true, kind: reflect.String, says: "For stale reads: the maximum age of the data in seconds, or unknown."}
 	typed   = &parameter{name: typeHeader, header: true, kind: reflect.String, enum: []any{"hash"}, says: "Only for a hash, whose value is a RESP array of names and values."}
@@ -106,7 +108,7 @@ var table = map[string]map[string]*operation{
 	bucketPath + ":get-many": {
 		http.MethodPost: {
 			id: "getMany", summary: "Returns the values of many keys, in the same order.", role: kv.RoleRead, run: getMany, long: true,
-			params: []*parameter{readLevel, details}, body: []string{},
+			params: []*parameter{readLevel, details, partialAfter}, body: []string{},
 			answers: []answer{{status: http.StatusOK, says: "The pairs; null for a missing key.", body: []*Found{}, headers: []*parameter{aged}}},
 		},
 	},

@@ -1,0 +1,40 @@
+package httpapi
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/records"
+	"github.com/manykv/manykv/kv"
+)
+
+// maxPartialSeconds only keeps the number in range: Config.Timeout still limits each read.
+const maxPartialSeconds = 3600
+
+// partialDeadline returns when a get-many stops waiting for keys; zero if it must read all of them.
+func (c *request) partialDeadline() (time.Time, error) {
+	if !c.query.Has(partialAfter.name) {
+		return time.Time{}, nil
+	}
+	text := c.query.Get(partialAfter.name)
+	n, err := strconv.ParseFloat(text, 64)
+	if err != nil || !(n > 0 && n <= maxPartialSeconds) {
+		return time.Time{}, fmt.Errorf("%w: %s is %.40q, want seconds, more than 0 and at most %d", kv.ErrInvalid, partialAfter.name, text, maxPartialSeconds)
+	}
+	return time.Now().Add(time.Duration(n * float64(time.Second))), nil
+}
+
+// unreadElements returns the elements for the keys that a read has not read, by position. failed may be nil.
+func unreadElements(keys []string, failed *coordinator.UnreadError) map[int]*Found {
+	if failed == nil {
+		return nil
+	}
+	code := kinds[kv.CodeOf(failed)].code
+	elements := make(map[int]*Found, len(failed.Keys))
+	for _, i := range failed.Keys {
+		elements[i] = &Found{Line: records.Line{Key: &keys[i]}, Unread: code}
+	}
+	return elements
+}

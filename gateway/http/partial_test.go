@@ -1,0 +1,49 @@
+package httpapi_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/kvtest"
+)
+
+func TestPartialReads(t *testing.T) {
+	c := kvtest.StartCluster(t, kvtest.Config{Nodes: 1})
+	b := c.Bucket("b")
+	var up, down []string // keys of the shard that serves, and of the one that fails
+	for i := 0; len(up) < 2 || len(down) < 2; i++ {
+		if key := fmt.Sprint("k", i); c.Shard(b, key) == c.Shard(b, "k0") {
+			up = append(up, key)
+		} else {
+			down = append(down, key)
+		}
+	}
+	testkit.Must(t, b.Set(t.Context(), up[0], []byte("1")))
+	testkit.Must(t, b.Set(t.Context(), down[0], []byte("2")))
+	s, path := &site{t, c.Node(0).URL()}, "/v1/buckets/b"
+	keys := fmt.Sprintf("[%q,%q,%q,%q,null]", up[0], down[0], up[1], down[1])
+	s.expect("POST", path+":get-many?partial_after=60", keys, 200,
+		fmt.Sprintf("[{\"key\":%q,\"value\":\"1\"},\n{\"key\":%q,\"value\":\"2\"},\nnull,\nnull,\nnull]\n", up[0], down[0]))
+
+	c.FailShard(b, down[0])
+	want := fmt.Sprintf("[{\"key\":%q,\"value\":\"1\"},\n{\"key\":%q,\"unread\":\"unavailable\"},\nnull,\n{\"key\":%q,\"unread\":\"unavailable\"},\nnull]\n",
+		up[0], down[0], down[1])
+	after := 25 * time.Millisecond
+	testkit.Eventually(t, func() string { // a busy machine needs longer for the shard that serves
+		after *= 2
+		if got := s.ask("POST", fmt.Sprint(path, ":get-many?partial_after=", after.Seconds()), keys); got.body != want {
+			return fmt.Sprintf("got %s %s, want %s", got.Status, got.body, want)
+		}
+		return ""
+	})
+	c.Heal()
+
+	// A copy must not turn an unread key into an empty value.
+	s.expect("POST", path+":set-many", want, 400, "")
+	s.expect("GET", path+"/keys/"+down[0], "", 200, "2")
+	for _, wrong := range []string{"", "0", "-1", "true", "NaN", "1e99"} {
+		s.expect("POST", path+":get-many?partial_after="+wrong, keys, 400, "want seconds")
+	}
+}
