@@ -89,6 +89,8 @@ func (w *worker) call(untimed context.Context, route Route) error {
 		return w.delete(ctx, route, one)
 	case n < 50 && route.redis == nil && route.http == nil:
 		return w.getTogether(ctx, route, many)
+	case n >= 58 && n < 64 && route.redis == nil:
+		return w.getPartial(ctx, route, route.calls().(partialReader), many)
 	case n < 64:
 		return w.getMany(ctx, route, many)
 	case n < 78:
@@ -300,7 +302,7 @@ type result int
 const (
 	resultOK      result = iota
 	resultFailed         // nothing was read, or nothing was applied
-	resultPartly         // some keys were applied, the others were not
+	resultPartly         // only some keys were applied, or read
 	resultUnknown        // the outcome of one or more keys is unknown
 	resultCount
 )
