@@ -14,7 +14,8 @@ import (
 )
 
 // FailShard makes the shard of a key unavailable until [Cluster.Heal]. Reads and writes of all its keys
-// fail with kv.ErrUnavailable, except stale reads. A batch is applied in the other shards.
+// fail with kv.ErrUnavailable, except stale reads. A batch is applied in the other shards. No bucket can be
+// replaced or renamed.
 func (c *Cluster) FailShard(b *client.Bucket, key string) {
 	c.t.Helper()
 	shard := c.Shard(b, key)
@@ -23,7 +24,7 @@ func (c *Cluster) FailShard(b *client.Bucket, key string) {
 }
 
 // LoseNextAnswer makes the next write of any client fail with kv.ErrUnknown, although it is applied.
-// Client.Retry then succeeds.
+// Client.Retry then succeeds. Without keys, the switch of Client.Reload, ReplaceBucket or RenameBucket counts as a write.
 //
 // With keys, it waits for a write to one of them, in any bucket. Only the shards of these keys then lose
 // their answers.
@@ -31,7 +32,7 @@ func (c *Cluster) FailShard(b *client.Bucket, key string) {
 // It replaces an earlier loss, delay or broken connection that still waits for a write. To lose several
 // answers, use [Cluster.LoseNextAnswers].
 func (c *Cluster) LoseNextAnswer(keys ...string) {
-	c.lose("LoseNextAnswer", &fault.Loss{Message: fault.Answer, Attempts: 1, Keys: keys})
+	c.lose("LoseNextAnswer", &fault.Loss{Message: fault.Answer, Attempts: 1, Keys: keys, Switches: len(keys) == 0})
 }
 
 // LoseNextAnswers is [Cluster.LoseNextAnswer] for n answers in a row. Each write counts once, and so
@@ -41,18 +42,18 @@ func (c *Cluster) LoseNextAnswers(n int, keys ...string) {
 	if n < 1 {
 		c.t.Fatalf("kvtest: LoseNextAnswers(%d), want at least 1", n)
 	}
-	c.lose("LoseNextAnswers", &fault.Loss{Message: fault.Answer, Attempts: n, Keys: keys})
+	c.lose("LoseNextAnswers", &fault.Loss{Message: fault.Answer, Attempts: n, Keys: keys, Switches: len(keys) == 0})
 }
 
 // LoseNextRequest is like [Cluster.LoseNextAnswer], but the write is not applied until it is retried.
 // A program cannot tell the two apart, so test it with both.
 func (c *Cluster) LoseNextRequest(keys ...string) {
-	c.lose("LoseNextRequest", &fault.Loss{Message: fault.Request, Attempts: 1, Keys: keys})
+	c.lose("LoseNextRequest", &fault.Loss{Message: fault.Request, Attempts: 1, Keys: keys, Switches: len(keys) == 0})
 }
 
 // DelayNextRequest is like [Cluster.LoseNextRequest], but the request still arrives when you call deliver,
 // which waits for its shards. The write then takes effect, even after later writes of the same keys, unless
-// Client.Retry has already settled it. deliver fails the test if no write has been delayed.
+// Client.Retry has already settled it. deliver fails the test if no write has been delayed. It never delays a switch.
 func (c *Cluster) DelayNextRequest(keys ...string) (deliver func()) {
 	loss := &fault.Loss{Message: fault.Request, Attempts: 1, Keys: keys}
 	call := c.lose("DelayNextRequest", loss)

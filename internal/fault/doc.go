@@ -10,6 +10,7 @@
 //	connections and gossip to other nodes   Dial, Separates   cluster/faults.go
 //	before it serves a part of a batch      ShardFailed       cluster/internal/requests
 //	when it proposes a write                Propose           cluster/internal/requests
+//	when it replaces or renames a bucket    Switch            cluster/internal/controller
 //	when it checks the disks for room       DisksFull         cluster/internal/space
 //	when it refuses a write                 NoteRefusal       cluster/internal/requests
 //	when a Redis write's outcome is unknown BreaksConnection  gateway/redis/step.go

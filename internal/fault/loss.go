@@ -38,6 +38,7 @@ type Loss struct {
 	Attempts int      // how many attempts in a row lose the message
 	Keys     []string // only shards that get one of these keys are hit; none: all shards are
 	Breaks   bool     // a Redis client also loses its connection
+	Switches bool     // the replacement or rename of a bucket counts as a write
 
 	// Injector.mu guards these.
 	fired    int                   // the attempts that have been hit

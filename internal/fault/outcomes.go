@@ -74,6 +74,44 @@ func (in *Injector) Propose(ctx context.Context, bucket uint64, p *wire.Part, pr
 	}, nil
 }
 
+// Switch calls run to replace or rename a bucket, unless a shard has failed or the request is lost. The injector may be nil.
+func (in *Injector) Switch(run func() error) error {
+	switch {
+	case in == nil:
+		return run()
+	case in.anyShardFailed():
+		return wire.ErrSwitchUnavailable
+	case in.loseSwitch(Request):
+		return wire.ErrSwitchUnanswered
+	}
+	err := run()
+	if err == nil && in.loseSwitch(Answer) {
+		return wire.ErrSwitchUnanswered
+	}
+	return err
+}
+
+// anyShardFailed is ShardFailed for a request that needs all shards.
+func (in *Injector) anyShardFailed() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for _, s := range in.state.FailedShards {
+		in.turnedAway[s] = true
+	}
+	return len(in.state.FailedShards) > 0
+}
+
+func (in *Injector) loseSwitch(m Message) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	l := in.loss
+	if l == nil || !l.Switches || l.Message != m || l.fired == l.Attempts {
+		return false
+	}
+	l.fired++
+	return true
+}
+
 // lose hides the results of the calls that lose a message, and reports whether there are any.
 func (in *Injector) lose(ctx context.Context, m Message, p *wire.Part, results []wire.Result) (lost bool) {
 	in.mu.Lock()

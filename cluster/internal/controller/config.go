@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/fault"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -34,8 +35,9 @@ type Config struct {
 	RedisBuckets  []string      // the names in this node's setting redis_databases
 
 	Dir            *datadir.Dir
-	AllowedVersion int  // newest format version to upgrade to
-	CountBuckets   bool // buckets are numbered from 1 for kvtest
+	AllowedVersion int             // newest format version to upgrade to
+	CountBuckets   bool            // buckets are numbered from 1 for kvtest
+	Faults         *fault.Injector // nil in production
 
 	Logger *slog.Logger
 	Events event.Recorder
