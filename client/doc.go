@@ -26,7 +26,7 @@
 //     [Bucket.DeletePrefix]. [Bucket.ListKeys] and [Bucket.Pages] return pages.
 //   - A range of an ordered bucket: [Bucket.RangeKeys], [Bucket.RangePairs], [Bucket.CountRange], [Bucket.DeleteRange].
 //   - Changes as they happen: [Bucket.Watch].
-//   - New contents for a whole bucket: [Client.ReplaceBucket]. Open Buckets follow it, unless they are [Bucket.Pinned].
+//   - New contents for a whole bucket: [Client.Reload], [Client.ReplaceBucket]. Open Buckets follow them, unless they are [Bucket.Pinned].
 //
 // A batch takes one round trip, however many shards it touches, and is not atomic. Reads see every
 // write that was acknowledged before they began, unless you ask for stale ones ([Bucket.Reading]).

@@ -24,7 +24,7 @@ func (c *Client) ReplaceBucket(ctx context.Context, name, with string, o kv.Repl
 // ReplaceIfUnchanged is ReplaceBucket, but returns kv.ErrConflict unless name still has the contents of old, which must be
 // [Bucket.Pinned]. If old is nil, the name must be free.
 //
-// It is only for the `manykv` program.
+// It is only for [Client.Reload] and the `manykv` program.
 func (c *Client) ReplaceIfUnchanged(ctx context.Context, name string, old *Bucket, with string, o kv.ReplaceOptions) error {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/loads"
+	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/kv"
 )
@@ -69,8 +70,8 @@ func addReplaceOptions(cmd *cobra.Command, o *kv.ReplaceOptions) {
 	cmd.Flags().BoolVar(&o.AllowEmpty, "allow-empty", false, "replace the bucket even if the new contents have no pairs")
 }
 
-func addMinPairs(cmd *cobra.Command, to *loads.MinPairs) {
-	cmd.Flags().Var(&parsed{kind: "number|percent", set: parseTo(to, loads.ParseMinPairs)}, "min-pairs",
+func addMinPairs(cmd *cobra.Command, to *reload.MinPairs) {
+	cmd.Flags().Var(&parsed{kind: "number|percent", set: parseTo(to, reload.ParseMinPairs)}, "min-pairs",
 		"refuse new contents with fewer pairs than a number, such as 5000, or a share of the old pairs (default 90%)")
 }
 

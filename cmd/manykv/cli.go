@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
@@ -30,7 +30,7 @@ type cli struct {
 
 	conn    connection
 	create  bool                          // create a missing bucket
-	created loads.Contents                // what a bucket that --create makes is for
+	created reload.Contents               // what a bucket that --create makes is for
 	logger  *slog.Logger                  // the connection's logger; nil: no logging
 	client  atomic.Pointer[client.Client] // the connection; nil until a node has answered
 	dialed  atomic.Pointer[client.Config] // the connection's configuration; nil until a node has answered
@@ -181,12 +181,12 @@ func (t *cli) inBucket(do func(context.Context, *client.Bucket, []string) error)
 	}
 }
 
-func openBucket(ctx context.Context, c *client.Client, name string, create bool, from loads.Contents) (*client.Bucket, error) {
+func openBucket(ctx context.Context, c *client.Client, name string, create bool, from reload.Contents) (*client.Bucket, error) {
 	b, err := c.Bucket(ctx, name)
 	if !create || !errors.Is(err, kv.ErrNoSuchStore) {
 		return b, err
 	}
-	o, err := loads.OptionsFor(ctx, c, name, from)
+	o, err := reload.OptionsFor(ctx, c, name, from)
 	if err != nil {
 		return nil, err
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
@@ -47,7 +47,7 @@ func copyCommand(t *cli) *cobra.Command {
 				return err
 			}
 			_, id := from.ID()
-			contents := loads.Contents{BucketOptions: sharding.OptionsOf(id)}
+			contents := reload.Contents{BucketOptions: sharding.OptionsOf(id)}
 			contents.Ordered = ordered
 			to, err := openBucket(ctx, c, args[1], create, contents)
 			if errors.Is(err, kv.ErrNoSuchStore) {

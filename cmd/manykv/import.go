@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/cmd/internal/address"
-	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
@@ -115,7 +115,7 @@ type importOptions struct {
 	parallel                   int
 	lasts                      ttl
 	hashTags, existing         bool
-	minPairs                   loads.MinPairs
+	minPairs                   reload.MinPairs
 	replaceFlags
 }
 

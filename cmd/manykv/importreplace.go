@@ -8,6 +8,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/kv"
 )
@@ -80,7 +81,7 @@ func (r *importRun) publish(ctx context.Context, load *loads.Load, state transfe
 	load.Unterminated = r.unterminated
 	sum, err := load.Publish(ctx)
 	switch {
-	case errors.Is(err, loads.ErrEmpty), errors.Is(err, loads.ErrTooFew):
+	case errors.Is(err, reload.ErrTooFew):
 		return errors.Join(err, state.Remove())
 	case errors.Is(err, kv.ErrUnknown) && state.Exists():
 		return exitcode.Hint(err, "run the same command again: it replaces the bucket unless that has happened already")

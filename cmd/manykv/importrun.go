@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/loadname"
@@ -356,7 +356,7 @@ func warnSpread(ctx context.Context, t *cli, b *client.Bucket) error {
 	if _, id := b.ID(); id&(sharding.OneSlot|sharding.Spread) != 0 {
 		return nil
 	}
-	o, err := loads.OptionsFor(ctx, t.client.Load(), b.Name(), t.created)
+	o, err := reload.OptionsFor(ctx, t.client.Load(), b.Name(), t.created)
 	if o.OneSlot {
 		t.warn(fmt.Sprintf("bucket %q is spread, so Redis clients cannot change all its keys together; to move it into one slot, run: %s",
 			b.Name(), t.Err.Pasteable(loadname.SetCommand(b.Name(), "--one-slot"))))

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/cmd/internal/loads"
+	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
@@ -201,7 +201,7 @@ func (g *guest) start(ctx, compiling context.Context, t *cli, file string, stats
 	}
 	return t.connect(ctx, func(c *client.Client) error {
 		for id, name := range names {
-			if _, err := openBucket(ctx, c, name, g.create, loads.Contents{}); err != nil {
+			if _, err := openBucket(ctx, c, name, g.create, reload.Contents{}); err != nil {
 				hint := ""
 				if errors.Is(err, kv.ErrNoSuchStore) {
 					hint = "use --create to create it"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/manykv/manykv/cmd/internal/loads"
+	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -122,8 +122,8 @@ type Bucket struct {
 }
 
 // contents describes the bucket for the one that it is restored into.
-func (b *Bucket) contents() loads.Contents {
-	return loads.Contents{BucketOptions: kv.BucketOptions{HashTags: b.HashTags, OneSlot: b.OneSlot, Spread: b.Spread, Ordered: b.Ordered}}
+func (b *Bucket) contents() reload.Contents {
+	return reload.Contents{BucketOptions: kv.BucketOptions{HashTags: b.HashTags, OneSlot: b.OneSlot, Spread: b.Spread, Ordered: b.Ordered}}
 }
 
 func haveOneSlot(buckets []Bucket) bool {

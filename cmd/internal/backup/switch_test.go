@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/loads"
 	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -190,7 +191,7 @@ func TestARestoreReplacesABucket(t *testing.T) {
 	wantError(t, err, context.Canceled, "no bucket was changed")
 	empty := RestoreOptions{Bucket: "empty", As: "b", Replace: true}
 	_, err = Config{}.Restore(ctx, r, s.client, empty)
-	wantError(t, err, loads.ErrEmpty, "unchanged")
+	wantError(t, err, reload.ErrEmpty, "unchanged")
 	wantBuckets(t, s.client, "b", "empty")
 
 	done, err := Config{}.Restore(ctx, r, s.client, o)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/internal/bytesize"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/loadname"
@@ -64,10 +65,8 @@ func Convert(ctx context.Context, c *client.Client, cfg transfer.Config, name st
 	cfg = cfg.WithDefaults()
 	cfg.Resend = c
 	v := &conversion{client: c, cfg: cfg, old: old.Pinned().Reading(kv.Linearizable)}
-	plan := Plan{Target: name, Replace: true, Note: cfg.Note}
-	v.load, err = plan.begin(ctx, c, func() (kv.BucketOptions, error) {
-		return kv.BucketOptions{OneSlot: oneSlot, Spread: !oneSlot, Ordered: info.Ordered}, nil
-	})
+	contents := reload.Contents{BucketOptions: kv.BucketOptions{OneSlot: oneSlot, Spread: !oneSlot, Ordered: info.Ordered}, Exact: true}
+	v.load, err = Begin(ctx, c, Plan{Target: name, Contents: contents, Note: cfg.Note, Replace: true})
 	if err != nil {
 		return nil, fmt.Errorf("bucket %q is unchanged: %w", name, err)
 	}
@@ -266,11 +265,11 @@ func (v *conversion) reopen(ctx context.Context) error {
 // adapt converts the bucket called with, if a new bucket that takes the name would get an option that it lacks.
 func adapt(ctx context.Context, c *client.Client, cfg transfer.Config, name, with string) error {
 	source, err := c.BucketInfo(ctx, with)
-	if err != nil || isChosen(source.BucketOptions) {
+	if err != nil || reload.IsChosen(source.BucketOptions) {
 		return err
 	}
-	o, err := OptionsFor(ctx, c, name, Contents{})
-	if err != nil || !isChosen(o) {
+	o, err := reload.OptionsFor(ctx, c, name, reload.Contents{})
+	if err != nil || !reload.IsChosen(o) {
 		return err
 	}
 	how, flag := "spread explicitly", "--spread"

@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
@@ -223,7 +224,7 @@ func TestAHoldEndsByItself(t *testing.T) {
 	testkit.Slow(t)
 	c, ctx := startCluster(t), t.Context()
 	w := startWriters(t, c)
-	load, err := Begin(ctx, c, Plan{Target: "db", Replace: true, Contents: Contents{Redis: true}})
+	load, err := Begin(ctx, c, Plan{Target: "db", Replace: true, Contents: reload.Contents{Redis: true}})
 	testkit.Must(t, err)
 	v, with := &conversion{client: c, cfg: transfer.Config{Resend: c}.WithDefaults(), old: w.b.Pinned(), load: load}, load.Bucket.Name()
 	m, err := c.Nodes(ctx)
@@ -303,8 +304,8 @@ func TestFormat19HasNoConversions(t *testing.T) {
 		t.Errorf("got %v, want the format as the reason", err)
 	}
 	wantOnly(t, c, kv.BucketOptions{})
-	for name, from := range map[string]Contents{"redis-2": {}, "dumped": {Redis: true}} {
-		if o, err := OptionsFor(ctx, c, name, from); err != nil || o != (kv.BucketOptions{HashTags: true}) {
+	for name, from := range map[string]reload.Contents{"redis-2": {}, "dumped": {Redis: true}} {
+		if o, err := reload.OptionsFor(ctx, c, name, from); err != nil || o != (kv.BucketOptions{HashTags: true}) {
 			t.Errorf("%s: got %+v, %v, want only hash tags", name, o, err)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
-	"github.com/manykv/manykv/internal/loadname"
+	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
@@ -25,7 +25,7 @@ func TestAnOldLoadThatGrowsIsSpared(t *testing.T) {
 	testkit.Slow(t)
 	c, ctx := startCluster(t), t.Context()
 	create := func(days time.Duration) *client.Bucket {
-		b, err := c.EnsureBucket(ctx, loadname.New("prices", time.Now().Add(-days*24*time.Hour)), kv.BucketOptions{})
+		b, err := c.EnsureBucket(ctx, reload.NewName("prices", time.Now().Add(-days*24*time.Hour)), kv.BucketOptions{})
 		testkit.Must(t, err)
 		return b
 	}

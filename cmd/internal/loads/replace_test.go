@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/internal/loadname"
+	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -14,7 +14,7 @@ import (
 func TestOnlyAnUndoOrARestoreShrinksABucket(t *testing.T) {
 	testkit.Slow(t)
 	c, ctx := startCluster(t), t.Context()
-	restored, imported := loadname.MarkRestore(loadname.New("prices", time.Now())), loadname.New("prices", time.Now())
+	restored, imported := reload.MarkRestore(reload.NewName("prices", time.Now())), reload.NewName("prices", time.Now())
 	for name, pairs := range map[string]int{"prices": 5, "large": 20, "other": 3, "other-next": 3, imported: 4, restored: 1} {
 		b, err := c.EnsureBucket(ctx, name, kv.BucketOptions{})
 		testkit.Must(t, err)
@@ -23,26 +23,25 @@ func TestOnlyAnUndoOrARestoreShrinksABucket(t *testing.T) {
 		}
 	}
 	testkit.Must(t, c.ReplaceBucket(ctx, "other", "other-next", kv.ReplaceOptions{KeepAs: "other-old"}))
-	m := &imports{t: t, c: c}
 	for _, step := range []struct {
 		with, keepAs, minimum string
 		want                  error
-		pairs                 int64
+		pairs                 int
 	}{
 		{"large", "old", "", nil, 20},
-		{"other", "old", "", ErrTooFew, 20},
-		{"other-old", "", "", ErrTooFew, 20},
-		{imported, "", "", ErrTooFew, 20},
-		{"old", "", "90%", ErrTooFew, 20},
+		{"other", "old", "", reload.ErrTooFew, 20},
+		{"other-old", "", "", reload.ErrTooFew, 20},
+		{imported, "", "", reload.ErrTooFew, 20},
+		{"old", "", "90%", reload.ErrTooFew, 20},
 		{"old", "", "", nil, 5},
 		{restored, "", "", nil, 1},
 	} {
-		minimum, _ := ParseMinPairs(step.minimum) // "" gives the default
+		minimum, _ := reload.ParseMinPairs(step.minimum) // "" gives the default
 		_, err := Replace(ctx, c, "prices", step.with, Options{ReplaceOptions: kv.ReplaceOptions{KeepAs: step.keepAs}, MinPairs: minimum})
 		if !errors.Is(err, step.want) {
 			t.Errorf("%+v: got %v", step, err)
 		}
-		m.wantPairs("prices", step.pairs)
+		wantPairs(t, c, "prices", step.pairs)
 	}
 }
 
@@ -57,8 +56,8 @@ func TestEmptyContentsHideNoOtherRefusal(t *testing.T) {
 		name, keepAs string
 		want         error
 	}{
-		{"plain", "", ErrEmpty},
-		{"plain", "old", ErrEmpty},
+		{"plain", "", reload.ErrEmpty},
+		{"plain", "old", reload.ErrEmpty},
 		{"plain", "empty", kv.ErrExists},
 		{"plain", "plain", kv.ErrInvalid},
 		{"plain", "x:y", kv.ErrInvalid},

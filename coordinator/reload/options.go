@@ -1,11 +1,10 @@
-package loads
+package reload
 
 import (
 	"context"
 	"errors"
 	"fmt"
 
-	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/redisname"
 	"github.com/manykv/manykv/kv"
 )
@@ -14,6 +13,7 @@ import (
 type Contents struct {
 	kv.BucketOptions      // the options of the bucket that they come from, or those that the user has asked for
 	Redis            bool // they come from a Redis server or its dump
+	Exact            bool // the bucket gets exactly their options, whatever its name
 }
 
 // OptionsFor returns the options of a new bucket that has, or will take, a name. It gets every option of the contents and
@@ -22,16 +22,19 @@ type Contents struct {
 //  1. The name's bucket has one slot, or was spread on purpose. Its programs rely on that.
 //  2. The same is true of the contents.
 //  3. The contents come from Redis, or the Redis port serves the name: it has one slot, if the cluster's format allows.
-func OptionsFor(ctx context.Context, c *client.Client, name string, from Contents) (kv.BucketOptions, error) {
+func OptionsFor(ctx context.Context, c catalogue, name string, from Contents) (kv.BucketOptions, error) {
+	if from.Exact {
+		return from.BucketOptions, nil
+	}
 	now, err := c.BucketInfo(ctx, name)
 	if err != nil && !errors.Is(err, kv.ErrNoSuchStore) {
 		return kv.BucketOptions{}, fmt.Errorf("bucket %q: %w", name, err)
 	}
 	o := kv.BucketOptions{Ordered: now.Ordered || from.Ordered}
 	switch {
-	case isChosen(now.BucketOptions):
+	case IsChosen(now.BucketOptions):
 		o.OneSlot, o.Spread = now.OneSlot, now.Spread
-	case isChosen(from.BucketOptions):
+	case IsChosen(from.BucketOptions):
 		o.OneSlot, o.Spread = from.OneSlot, from.Spread
 	default:
 		like := name
@@ -43,9 +46,9 @@ func OptionsFor(ctx context.Context, c *client.Client, name string, from Content
 		}
 	}
 	// Until a cluster has left format 19, Redis databases get only hash tags.
-	o.HashTags = now.HashTags || from.HashTags || isChosen(o) || from.Redis || redisname.Database(name) >= 0
+	o.HashTags = now.HashTags || from.HashTags || IsChosen(o) || from.Redis || redisname.Database(name) >= 0
 	return o, nil
 }
 
-// isChosen reports whether options say how a bucket uses the slots. Other buckets are spread only by default.
-func isChosen(o kv.BucketOptions) bool { return o.OneSlot || o.Spread }
+// IsChosen reports whether options say how a bucket uses the slots. Other buckets are spread only by default.
+func IsChosen(o kv.BucketOptions) bool { return o.OneSlot || o.Spread }

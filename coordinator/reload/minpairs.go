@@ -1,4 +1,4 @@
-package loads
+package reload
 
 import (
 	"context"
@@ -8,14 +8,26 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/loadname"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/kv"
 )
 
-// ErrTooFew means that the new contents have fewer pairs than the replacement requires.
-var ErrTooFew = errors.New("the new contents have too few pairs")
+var (
+	// ErrTooFew means that the new contents have fewer pairs than the replacement requires.
+	ErrTooFew = cause.NewClass("the new contents have too few pairs")
+	// ErrEmpty is ErrTooFew for contents without pairs, which kv.ReplaceOptions.AllowEmpty would allow.
+	ErrEmpty error = &cause.Class{Text: "the new contents are empty", Within: ErrTooFew}
+)
+
+// TooFewError is ErrTooFew with the reasons.
+type TooFewError struct {
+	error
+	Pairs, Want int64 // the new pairs, and their minimum
+	Truncated   bool  // the bucket would shrink, and the source may have been cut short
+}
+
+// Unwrap returns the error itself.
+func (e *TooFewError) Unwrap() error { return e.error }
 
 // wholeShare is 100%, in hundredths of a percent.
 const wholeShare = 100 * 100
@@ -55,14 +67,25 @@ func ParseMinPairs(text string) (MinPairs, error) {
 // IsSet reports whether the user has chosen a minimum, even one of 0.
 func (m MinPairs) IsSet() bool { return m.text != "" }
 
+// String returns the text that ParseMinPairs has parsed.
+func (m MinPairs) String() string { return m.text }
+
+// WithoutShrinking returns the minimum for a source that may have been cut short: all old pairs, unless m is a number.
+func (m MinPairs) WithoutShrinking() MinPairs {
+	if m.pairs > 0 {
+		return m
+	}
+	return noShrinking
+}
+
 // required returns the minimum for a bucket that has old pairs.
 func (m MinPairs) required(old int64) int64 {
 	return max(m.pairs, (old*m.share+wholeShare-1)/wholeShare)
 }
 
 // minimum returns the size that the contents in the bucket with need to replace those of name.
-func (o Options) minimum(ctx context.Context, c *client.Client, name, with string) (MinPairs, error) {
-	if load := loadname.Parse(with); o.MinPairs.IsSet() || load != nil && load.Restores(name) {
+func (o Options) minimum(ctx context.Context, c catalogue, name, with string) (MinPairs, error) {
+	if load := ParseName(with); o.MinPairs.IsSet() || load != nil && load.Restores(name) {
 		return o.MinPairs, nil
 	}
 	if undoes, err := isUndo(ctx, c, name, with); undoes || err != nil {
@@ -73,7 +96,7 @@ func (o Options) minimum(ctx context.Context, c *client.Client, name, with strin
 
 // isUndo reports whether the bucket called with has contents that were kept from name, or name is free. The cluster does
 // not show where a bucket comes from, but only such contents may swap with name.
-func isUndo(ctx context.Context, c *client.Client, name, with string) (bool, error) {
+func isUndo(ctx context.Context, c catalogue, name, with string) (bool, error) {
 	err := c.CheckReplace(ctx, name, with, kv.ReplaceOptions{KeepAs: with})
 	if errors.Is(err, kv.ErrExists) || errors.Is(err, kv.ErrInvalid) { // the switch reports what is invalid
 		return false, nil
@@ -81,33 +104,29 @@ func isUndo(ctx context.Context, c *client.Client, name, with string) (bool, err
 	return err == nil, err
 }
 
-// checkSize returns ErrTooFew or ErrEmpty if the exact counts of a replacement are below a minimum.
-func (o Options) checkSize(m MinPairs, sum *Summary) error {
-	before, after, basis := int64(0), sum.After.Pairs, ""
-	if sum.Before != nil {
-		before = sum.Before.Pairs
+// checkSize returns ErrEmpty or a *TooFewError if the exact counts of a replacement are below a minimum.
+func (o Options) checkSize(m MinPairs, counts Counts) error {
+	before, after, basis := int64(0), counts.After.Pairs, ""
+	if counts.Before != nil {
+		before = counts.Before.Pairs
 	}
 	if after == 0 && before > 0 && !o.MinPairs.IsSet() {
 		if o.AllowEmpty {
 			return nil
 		}
-		return exitcode.Hint(ErrEmpty, emptyHint)
+		return ErrEmpty
 	}
 	if m.share > 0 {
 		basis = fmt.Sprintf(" (%s of %d)", m.text, before)
 	}
-	want := m.required(before)
+	refusal := &TooFewError{Pairs: after, Want: m.required(before), Truncated: o.Unterminated != "" && after < before}
 	switch {
-	case o.unterminated != "" && after < before:
-		flags := "--accept truncated"
-		if after < want {
-			flags += fmt.Sprintf(" --min-pairs %d", after)
-		}
-		err := fmt.Errorf("%w: %d instead of %d, and %s has no line break, so the source may have been cut short", ErrTooFew, after, before, o.unterminated)
-		return exitcode.Hint(err, "check the source; if it is complete, use "+flags)
-	case after < want:
-		err := fmt.Errorf("%w: %d, want at least %d%s", ErrTooFew, after, want, basis)
-		return exitcode.Hint(err, fmt.Sprintf("check the source; if it is complete, lower --min-pairs, as in --min-pairs %d", after))
+	case refusal.Truncated:
+		refusal.error = fmt.Errorf("%w: %d instead of %d, and %s has no line break, so the source may have been cut short", ErrTooFew, after, before, o.Unterminated)
+	case after < refusal.Want:
+		refusal.error = fmt.Errorf("%w: %d, want at least %d%s", ErrTooFew, after, refusal.Want, basis)
+	default:
+		return nil
 	}
-	return nil
+	return refusal
 }

@@ -1,0 +1,64 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/manykv/manykv/coordinator/reload"
+	"github.com/manykv/manykv/kv"
+)
+
+// ErrTooFewPairs means that Reload has refused new contents that are empty, or smaller than ReloadOptions.MinPairs.
+var ErrTooFewPairs = reload.ErrTooFew
+
+// ReloadOptions are the options of Reload. The zero value deletes the old contents, and requires 90% of their pairs.
+type ReloadOptions struct {
+	kv.ReplaceOptions
+	// MinPairs is the smallest number of new pairs, such as "5000", or a percentage of the old pairs, such as "50%".
+	// The default is "90%", and "0" skips the count.
+	MinPairs string
+}
+
+// Reload replaces all contents of a bucket, as `manykv import --replace` does. It creates a temporary bucket with the same
+// options, the load, and calls fill with it. If fill returns nil and has written enough pairs, the load takes the name as in
+// [Client.ReplaceBucket]. Readers see the old contents or the new, never a mixture. The bucket need not exist.
+//
+// All writes must have finished when fill returns, so close a [Writer] there and return its error.
+//
+// If the switch fails with kv.ErrUnknown, it either has not begun or finishes by itself, so the load stays. After any other
+// error, or an error or panic of fill, the bucket is unchanged and Reload deletes the load. It is always safe to call again,
+// but a second switch overwrites the contents in o.KeepAs. Later reloads delete the loads that a crash has left, after 12 hours.
+//
+// It needs the role admin for name, o.KeepAs and name+".load-*", which it checks before it calls fill.
+func (c *Client) Reload(ctx context.Context, name string, o ReloadOptions, fill func(load *Bucket) error) (err error) {
+	options := reload.Options{ReplaceOptions: o.ReplaceOptions}
+	if o.MinPairs != "" {
+		if options.MinPairs, err = reload.ParseMinPairs(o.MinPairs); err != nil {
+			return fmt.Errorf("%w: MinPairs %.40q, %w", kv.ErrInvalid, o.MinPairs, err)
+		}
+	}
+	note := func(text string) {
+		c.cfg.Logger.Warn("an earlier load was not finished", "bucket", name, "detail", text)
+	}
+	load, err := reload.Begin(ctx, c, reload.Plan{Target: name, ReplaceOptions: o.ReplaceOptions, Note: note})
+	if err != nil {
+		return err
+	}
+	switched := false // also set if the switch may have begun
+	defer func() {    // also after a panic
+		if switched {
+			return
+		}
+		err = load.Unchanged(err)
+		if failed := load.Delete(ctx); failed != nil && !errors.Is(failed, kv.ErrNoSuchStore) {
+			err = fmt.Errorf("%w; the load %q may remain: %s", err, load.Bucket.Name(), failed.Error()) // without the class of failed
+		}
+	}()
+	if err := fill(load.Bucket.Pinned()); err != nil {
+		return err
+	}
+	_, err = load.Publish(ctx, options)
+	switched = err == nil || errors.Is(err, kv.ErrUnknown)
+	return err
+}
