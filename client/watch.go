@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/watch"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -26,6 +27,10 @@ type WatchOptions struct {
 	// KeysOnly omits values, versions and TTLs from events, which is cheaper if values are large.
 	// Only Key is set and, for deletions, Expired.
 	KeysOnly bool
+	// Progress adds events of the kind kv.EventProgress. The first says that the watch has begun, so that it reports every
+	// later change; with Present, kv.EventReset says that instead. Others follow about every 5 s while the nodes answer without
+	// changes. Save their tokens: an old one leads to kv.EventReset, even if only other keys have changed.
+	Progress bool
 }
 
 // Event is a change of a pair, or a notice about the watch itself (see kv.EventKind). Its key and
@@ -62,7 +67,7 @@ func (e *Event) TokenBefore() string { return e.before.Token() }
 // kv.EventReset, all existing pairs and kv.EventReady if it was too slow, resumed from a token that
 // is too old, had to switch to a node that was just started, or has seen changes that a
 // recovery has undone. The same happens if the bucket has been replaced. After that it receives changes
-// again. A program that maintains a copy must therefore handle all four kinds of events.
+// again. A program that maintains a copy must therefore handle sets, deletes and resets.
 //
 // The last error is that of ctx, kv.ErrNoSuchStore if the bucket was deleted or renamed, ErrClusterReplaced,
 // kv.ErrInvalid for a position that the bucket cannot have, or kv.ErrAccessDenied.
@@ -72,7 +77,11 @@ func (e *Event) TokenBefore() string { return e.before.Token() }
 // time; further ones end at once with kv.ErrBusy.
 func (b *Bucket) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
-		if err := b.watch(ctx, &o, yield); err != nil {
+		switch err := b.watch(ctx, &o, yield); {
+		case errors.Is(err, errStopped):
+		case ctx.Err() != nil:
+			yield(Event{}, cause.Of(ctx))
+		default:
 			yield(Event{}, err)
 		}
 	}
@@ -89,11 +98,12 @@ func (b *Bucket) awaitConfirmed(ctx context.Context) error {
 			return err
 		}
 		if !wait.For(ctx, retryPause) {
-			return context.Cause(ctx)
+			return ctx.Err()
 		}
 	}
 }
 
+// watch yields events, and returns why it has ended.
 func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, error) bool) error {
 	if !b.c.watches.TryAcquire(1) {
 		return errTooManyWatches
@@ -128,10 +138,21 @@ func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, e
 		}
 		return nil
 	}
-	if initial {
+	progress := func() error {
+		if now := w.Position(); o.Progress && !yield(newEvent(kv.Event{Kind: kv.EventProgress}, now, now), nil) {
+			return errStopped
+		}
+		return nil
+	}
+	switch {
+	case initial:
 		err = w.Reset(ctx, existing, tell)
-	} else if o.From == "" {
-		err = w.Begin(ctx)
+	case o.From != "":
+		err = progress()
+	default:
+		if err = w.Begin(ctx); err == nil {
+			err = progress()
+		}
 	}
 	for err == nil {
 		before = w.Position()
@@ -140,16 +161,13 @@ func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, e
 		if events, gone, err = w.Next(ctx); err == nil {
 			err = tell(events)
 		}
-		if err == nil && gone {
+		if err == nil && gone { // the position is past the missed changes, so only the reset may show it
 			err = w.Reset(ctx, existing, tell)
+		} else if err == nil && len(events) == 0 {
+			err = progress()
 		}
 	}
-	switch {
-	case errors.Is(err, errStopped):
-		return nil
-	case ctx.Err() != nil:
-		return context.Cause(ctx)
-	case b.pinned != 0:
+	if b.pinned != 0 && !errors.Is(err, errStopped) {
 		return b.ref.Explain(ctx, kv.Linearizable, b.pinned, err)
 	}
 	return err

@@ -14,12 +14,14 @@ const (
 	EventReset EventKind = 3
 	// EventReady marks the end of the existing pairs.
 	EventReady EventKind = 4
+	// EventProgress reports no change, but has a current token. Only a watch that asks for it receives it.
+	EventProgress EventKind = 5
 )
 
-var eventKinds = []string{EventSet: "set", EventDelete: "delete", EventReset: "reset", EventReady: "ready"}
+var eventKinds = []string{EventSet: "set", EventDelete: "delete", EventReset: "reset", EventReady: "ready", EventProgress: "progress"}
 
 func (k EventKind) String() string {
-	if k < EventSet || k > EventReady {
+	if k < EventSet || k > EventProgress {
 		return "unknown event"
 	}
 	return eventKinds[k]

@@ -20,6 +20,7 @@ const watchHelp = `Print the changes of a bucket as they happen, one line of JSO
   {"event":"delete","key":"a","token":"AQ…"}     deleted, or expired
   {"event":"reset","token":"AQ…"}                changes were missed; all existing pairs follow
   {"event":"ready","token":"AQ…"}                end of the existing pairs
+  {"event":"progress","token":"AQ…"}             no change, but a newer token
 
 Binary values and hashes have the same form as in the output of get-many. Each change
 of a key is printed at least once, in order; changes of different keys may be reordered.
@@ -27,6 +28,10 @@ Writes of a key that are applied together are one change, with the last value.
 --from TOKEN continues after the line with that token, even among the existing pairs. The nodes
 keep only recent changes: after a long pause, a watch starts with "reset". It also gets one
 when the bucket is replaced.
+
+A token also grows old while only other keys change. --progress prints "progress" once the watch
+has begun, and about every 5 s while the nodes answer without changes. Without that flag, only
+the last line can be "progress": after Ctrl-C or SIGTERM, if your last token is outdated.
 
 --present starts with the existing pairs. Together with --from, it only matters while TOKEN is
 empty, so that a program can start and resume with the same command.` + exitsHelp
@@ -38,11 +43,20 @@ func watchCommand(t *cli) *cobra.Command {
 		Short: "Print the changes of a bucket as they happen",
 		Long:  watchHelp,
 		RunE: t.inBucket(func(ctx context.Context, b *client.Bucket, _ []string) error {
-			_, err := watchChanges(ctx, b, o, func(e *client.Event) error { return t.Out.JSON(lineOfEvent(e)) })
-			return err
+			known := o.From // the newest token that the reader has
+			token, err := watchChanges(ctx, b, o, func(e *client.Event) error {
+				line := lineOfEvent(e)
+				known = line.Token
+				return t.Out.JSON(line)
+			})
+			if err != nil || known == "" || token == known {
+				return err
+			}
+			return t.Out.JSON(eventLine{Event: kv.EventProgress.String(), Token: token})
 		}),
 	}
 	watchFlags(cmd, &o, "continue after this `token`, printed by an earlier watch; if empty, start from now")
+	cmd.Flags().BoolVar(&o.Progress, "progress", false, "also print when the watch has begun, and newer tokens while nothing changes")
 	return t.connects(cmd)
 }
 
@@ -67,9 +81,13 @@ type eventLine struct {
 // one. Its errors say how to continue.
 func watchChanges(ctx context.Context, b *client.Bucket, o client.WatchOptions, handle func(*client.Event) error) (token string, _ error) {
 	var last client.Event // only the last token is needed, so it is encoded at the end
+	wantsProgress := o.Progress
+	o.Progress = true // keeps that token current
 	for e, err := range b.Watch(ctx, o) {
 		if err == nil {
-			err = handle(&e)
+			if e.Kind != kv.EventProgress || wantsProgress {
+				err = handle(&e)
+			}
 			if err == nil {
 				last = e
 				continue

@@ -33,10 +33,15 @@ func testWatchEvents(t *testing.T, s *site) {
 		strings.Contains(r.stderr, "continue with") {
 		t.Errorf("a token that is none: %+v", r)
 	}
+	w = s.background("watch", "news", "--progress")
+	w.says(`{"event":"progress","token":"`)
+	s.must("", "set", "news", "after it has begun", "4")
+	w.says(`{"event":"set","key":"after it has begun"`)
+	w.ends(os.Interrupt)
 	w = s.background("watch", "news", "--from", token, "--present")
 	w.says(`{"event":"set","key":"while nobody watched","value":"3"`)
-	if all, _ := w.out.read(); strings.Contains(all, "reset") {
-		t.Errorf("with a token, --present begins anew: %s", all)
+	if all, _ := w.out.read(); strings.Contains(all, "reset") || strings.Contains(all, "progress") {
+		t.Errorf("with a token and --present, got other events than changes: %s", all)
 	}
 	s.must("", "bucket", "delete", "news", "--yes")
 	w.says("hint: the bucket was deleted")

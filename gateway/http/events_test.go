@@ -144,6 +144,15 @@ func TestResumeAmongExistingPairs(t *testing.T) {
 	}
 }
 
+func TestProgressEvents(t *testing.T) {
+	s, b := withBucket(t)
+	first := s.listen(t, b+"/events", "")
+	quiet := s.listen(t, b+"/events?progress=true", first.id)
+	quiet.expect("progress {}")
+	s.expect("PUT", b+"/keys/a", "1", 204, "")
+	s.listen(t, b+"/events?keys_only=true", quiet.id).expect(`set {"key":"a"}`)
+}
+
 func TestEventsOfKeysOnly(t *testing.T) {
 	s, b := withBucket(t)
 	s.expect("PUT", b+"/keys/a", "old", 204, "")

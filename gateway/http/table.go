@@ -188,10 +188,11 @@ var table = map[string]map[string]*operation{
 				{name: "read", kind: reflect.String, enum: []any{"linearizable", "leader"},
 					says: "The consistency level at which the existing pairs are read."},
 				{name: "keys_only", kind: reflect.Bool, says: "Leave out values, versions and TTLs."},
+				{name: "progress", kind: reflect.Bool, says: "Send progress events, which have a current id, while there are no changes."},
 				{name: "from", kind: reflect.String, says: "Resume after the event with this id, as with the header Last-Event-ID."},
 				{name: "Last-Event-ID", header: true, kind: reflect.String, says: "Resume after the event with this id."},
 			},
-			answers: []answer{{status: http.StatusOK, says: "Events until the client disconnects.", body: stream("Server-sent events: start, set, delete, reset, ready and end, each with a JSON object.")}},
+			answers: []answer{{status: http.StatusOK, says: "Events until the client disconnects.", body: stream("Server-sent events: start, set, delete, reset, ready, progress and end, each with a JSON object.")}},
 		},
 	},
 	bucketsDir: {
