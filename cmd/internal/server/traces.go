@@ -2,8 +2,10 @@ package server
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"net/url"
 
 	"go.opentelemetry.io/otel"
@@ -13,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace"
 	api "go.opentelemetry.io/otel/trace"
 
+	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/host/publicca"
 )
 
@@ -34,6 +37,10 @@ func (s *Server) startTraces(ctx context.Context) (tracer api.Tracer, stop func(
 	if u.Path == "" || u.Path == "/" {
 		u = u.JoinPath("v1/traces") // specified for an endpoint of all signals
 	}
+	self, err := s.traceResource()
+	if err != nil {
+		return nil, nil, fmt.Errorf("otlp: %w", err)
+	}
 	if err := publicca.Trust(); err != nil {
 		return nil, nil, err
 	}
@@ -45,10 +52,22 @@ func (s *Server) startTraces(ctx context.Context) (tracer api.Tracer, stop func(
 		return nil, nil, fmt.Errorf("otlp: %w", err)
 	}
 	to := &reopeningExporter{SpanExporter: first, open: open}
-	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { s.Logger.Warn("spans not sent", "error", err) }))
-	provider := trace.NewTracerProvider(trace.WithBatcher(to), trace.WithResource(resource.NewSchemaless(
-		attribute.String("service.name", "manykv"), attribute.String("service.instance.id", s.Config.Name), attribute.String("service.version", s.Version))))
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { s.Logger.Warn("spans may not have reached the collector", "error", err) }))
+	provider := trace.NewTracerProvider(trace.WithBatcher(to), trace.WithResource(self))
 	return provider.Tracer(tracerName), provider.Shutdown, nil
+}
+
+// traceResource describes this node. OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES override that.
+func (s *Server) traceResource() (_ *resource.Resource, err error) {
+	name := s.Config.Name
+	if name == "" {
+		if name, err = cluster.NameIn(s.Config.CertFile, s.Config.KeyFile); err != nil {
+			return nil, err
+		}
+	}
+	own := resource.NewSchemaless(
+		attribute.String("service.name", "manykv"), attribute.String("service.instance.id", name), attribute.String("service.version", s.Version))
+	return resource.Merge(own, resource.Environment())
 }
 
 // reopeningExporter is an exporter that is replaced after a failure: an exporter reads the certificates named in OpenTelemetry's
@@ -67,10 +86,18 @@ func (r *reopeningExporter) ExportSpans(ctx context.Context, spans []trace.ReadO
 	if openErr != nil {
 		return errors.Join(err, openErr)
 	}
+	resend := failedHandshake(err) // otherwise the collector may have accepted some spans, and OTLP forbids sending them again
 	err = errors.Join(err, r.Shutdown(ctx))
 	r.SpanExporter = next
-	if next.ExportSpans(ctx, spans) == nil {
+	if resend && next.ExportSpans(ctx, spans) == nil {
 		return nil
 	}
 	return err
+}
+
+// failedHandshake reports whether either side has refused the other's certificate.
+func failedHandshake(err error) bool {
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	op, _ := errors.AsType[*net.OpError](err)
+	return untrusted || op != nil && op.Op == "remote error" // how crypto/tls reports an alert
 }

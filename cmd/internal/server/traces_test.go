@@ -12,11 +12,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport/certtest"
 )
 
@@ -44,6 +46,35 @@ func TestSpansAreSentToTheCollector(t *testing.T) {
 	}
 	if tracer, stop, err := (&Server{Config: &Config{OTLP: "", Name: "n1"}, Logger: slog.New(slog.DiscardHandler)}).startTraces(t.Context()); tracer != nil || err != nil || stop(t.Context()) != nil {
 		t.Errorf("got %v, %v without a collector, want no tracer", tracer, err)
+	}
+}
+
+func TestSpansThatWereAcceptedWithAWarningAreNotSentAgain(t *testing.T) {
+	var requests atomic.Int32
+	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		requests.Add(1)
+		w.Header().Set("Content-Type", "application/x-protobuf")
+		io.WriteString(w, "\x0a\x06\x12\x04note") // a partial success that rejects nothing
+	}))
+	defer collector.Close()
+	tracer, stop, err := (&Server{Config: &Config{OTLP: collector.URL, Name: "n1"}, Logger: slog.New(slog.DiscardHandler)}).startTraces(t.Context())
+	testkit.Must(t, err)
+	_, span := tracer.Start(t.Context(), "get-many")
+	span.End()
+	testkit.Must(t, stop(t.Context()))
+	if got := requests.Load(); got != 1 {
+		t.Errorf("got %d requests, want 1", got)
+	}
+}
+
+func TestSpansNameTheNodeAndTheService(t *testing.T) {
+	t.Setenv("OTEL_SERVICE_NAME", "orders")
+	files, ca := certtest.NewFiles(t, "manykv://test/node/n7"), certtest.NewCA(t, "test", time.Now().AddDate(1, 0, 0))
+	files.Put(files.Issue(ca, time.Hour), ca)
+	_, cert, key := files.Paths()
+	got, err := (&Server{Config: &Config{CertFile: cert, KeyFile: key}, Version: "v"}).traceResource()
+	if want := "service.instance.id=n7,service.name=orders,service.version=v"; err != nil || got.String() != want {
+		t.Errorf("got %v, %v, want %s", got, err, want)
 	}
 }
 
