@@ -142,8 +142,8 @@ type Config struct {
 	RequestBytes int64
 	// Limits are the limits of each request; see kv.Limits for the defaults.
 	Limits kv.Limits
-	// SlowCall is how long a request for parts of a batch may take before it is logged as slow,
-	// with the time spent in each stage. 0: 1 s; negative: never.
+	// SlowCall is how long a call, or a request for its parts, may take before it is logged as slow.
+	// 0: 1 s; negative: never.
 	SlowCall time.Duration
 	// Tracer starts spans for the requests that the node serves and coordinates. nil: no tracing.
 	Tracer trace.Tracer

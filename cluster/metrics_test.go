@@ -184,7 +184,7 @@ func TestSlowCallsAreLogged(t *testing.T) {
 		do   func()
 		want []string
 	}{
-		{func() { testkit.Must(t, b.SetMany(t.Context(), pairs)) }, []string{"operation=set-many", "keys=50", "outcome=ok", "took=", " propose=", " commit="}},
+		{func() { testkit.Must(t, b.SetMany(t.Context(), pairs)) }, []string{"operation=set-many", "bucket=b ", " user=", " address=127.0.0.1:", " shards=1", "keys=50", "outcome=ok", "took=", " propose=", " commit="}},
 		{func() { expect(t, "routed", b, pairs) }, []string{"operation=get-many", "keys=50", "outcome=ok", "took=", " confirm=", " apply=", " read="}},
 	} {
 		var logged []string

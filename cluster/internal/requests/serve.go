@@ -67,7 +67,11 @@ func (s *Server) coordinate(ctx context.Context, reads *coordinator.Reader, requ
 	began := time.Now()
 	answer, err := serve(ctx, reads, request)
 	if op, code, ok := wire.BatchOutcome(request, answer); ok {
-		s.cfg.Meter.Batch(op, outcomeOfCode(code), time.Since(began))
+		outcome, took := outcomeOfCode(code), time.Since(began)
+		s.cfg.Meter.Batch(op, outcome, took)
+		if s.cfg.BatchLog.Wants(took, outcome.isRefusal()) {
+			s.logBatch(ctx, request, answer, took)
+		}
 	}
 	return answer, err
 }

@@ -68,7 +68,7 @@ func (s *Server) readShared(ctx context.Context, reads []readPart, q *wire.Reque
 type section struct {
 	reads  []readPart
 	page   page
-	timing timing // only its outcome and age are used
+	timing timing // only its outcome, refusal and age are used
 }
 
 // divideReads divides parts with some keys in all into at most n sections of similar size.
@@ -113,6 +113,9 @@ func (s *Server) readSections(ctx context.Context, sections []section, q *wire.R
 		p.Append(c.page.AnswerWriter)
 		p.keys += c.page.keys
 		t.record(c.timing.outcome)
+		if t.refusal == nil {
+			t.refusedBy, t.refusal = c.timing.refusedBy, c.timing.refusal
+		}
 		t.age = max(t.age, c.timing.age)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 // stage is a stage of serving a request for parts, in order.
@@ -65,15 +66,17 @@ func outcomeOfCode(c kv.Code) Outcome {
 
 // timing tracks a request for parts while it is served. Only the goroutine that serves it uses it.
 type timing struct {
-	op      wire.Op
 	asked   int // number of keys
 	done    int // keys of the parts that were served here
-	parts   int
 	outcome Outcome
 	began   time.Time
 	lap     time.Time
 	age     time.Duration // maximum age of the parts of a stale read
 	stages  [stageCount]time.Duration
+
+	// The first part that was busy or unavailable.
+	refusedBy sharding.Shard
+	refusal   error
 
 	// Set if there is a tracer.
 	tracer trace.Tracer
@@ -84,7 +87,7 @@ type timing struct {
 // begin starts to track a request.
 func (s *Server) begin(ctx context.Context, q *wire.Request) *timing {
 	now := time.Now()
-	t := &timing{op: q.Op, parts: len(q.Parts), began: now, lap: now, ctx: ctx}
+	t := &timing{began: now, lap: now, ctx: ctx}
 	t.tracer = s.cfg.Tracer
 	if t.tracer != nil {
 		t.ctx, t.span = t.tracer.Start(coordinator.ContextWithTrace(ctx, q.Trace), "serve "+q.Op.String(), trace.WithSpanKind(trace.SpanKindServer),
@@ -110,12 +113,21 @@ func (t *timing) endStage(on stage) {
 // record records the outcome of a part.
 func (t *timing) record(o Outcome) { t.outcome = max(t.outcome, o) }
 
+// recordCode records the outcome of a part that has failed.
+func (t *timing) recordCode(s sharding.Shard, code kv.Code, detail string) {
+	o := outcomeOfCode(code)
+	t.record(o)
+	if t.refusal == nil && o.isRefusal() {
+		t.refusedBy, t.refusal = s, code.Err(detail)
+	}
+}
+
 // recordAnswer records the outcome of a part, given its answer.
 func (t *timing) recordAnswer(a *wire.PartAnswer) {
 	switch a.Status {
 	case wire.StatusServed:
 	case wire.StatusRefused:
-		t.record(outcomeOfCode(a.Code))
+		t.recordCode(a.Shard, a.Code, a.Detail)
 	default:
 		t.record(OutcomeRedirected)
 	}
@@ -125,20 +137,14 @@ func (t *timing) recordAnswer(a *wire.PartAnswer) {
 		case kv.OutcomeUnknown:
 			t.record(OutcomeUnknown)
 		default:
-			t.record(outcomeOfCode(r.Code))
+			t.recordCode(a.Shard, r.Code, r.Detail)
 		}
 	}
 }
 
-// Slow calls come in bursts, and a few log lines are enough to see why.
-const (
-	slowPerSecond = 5
-	slowAtOnce    = 20
-)
-
-// end records the metrics of a served request, and logs it if it was slow. request and answer are
+// end records the metrics of a served request, and logs it if it was slow or refused. request and answer are
 // their sizes.
-func (s *Server) end(t *timing, request, answer int) {
+func (s *Server) end(q *wire.Request, t *timing, request, answer int) {
 	took := time.Since(t.began)
 	if t.span != nil {
 		t.span.SetAttributes(attribute.Int("manykv.keys", t.asked), attribute.String("manykv.outcome", t.outcome.String()))
@@ -147,18 +153,10 @@ func (s *Server) end(t *timing, request, answer int) {
 		}
 		t.span.End()
 	}
-	slow := s.cfg.SlowCall > 0 && took >= s.cfg.SlowCall
-	s.cfg.Meter.Parts(t.op, t.outcome, took, Size{t.done, request, answer}, slow)
-	if !slow || !s.slow.Allow() {
-		return
+	s.cfg.Meter.Parts(q.Op, t.outcome, took, Size{t.done, request, answer}, s.cfg.PartsLog.IsSlow(took))
+	if s.cfg.PartsLog.Wants(took, t.outcome.isRefusal()) {
+		s.logParts(q, t, took)
 	}
-	args := []any{"operation", t.op.String(), "keys", t.asked, "parts", t.parts, "outcome", t.outcome.String(), "took", took.Round(time.Microsecond)}
-	for i, spent := range t.stages {
-		if spent > 0 {
-			args = append(args, stageNames[i], spent.Round(time.Microsecond))
-		}
-	}
-	s.cfg.Logger.Warn("slow call", args...)
 }
 
 // reportLatency tells the budget of background work about a request.

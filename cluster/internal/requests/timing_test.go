@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/coordinator/calllog"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 )
@@ -35,16 +36,23 @@ func TestUnknownAndRefusedAreCountedApart(t *testing.T) {
 	}
 }
 
+type noNames struct{}
+
+func (noNames) KnownName(uint64) string { return "" }
+
 // However many calls are slow, only a few lines are logged, and all calls are counted.
 func TestFewSlowCallsAreLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		meter := new(counts)
-		s := New(Config{Peers: peer.New(peer.Config{}), SlowCall: time.Second, Meter: meter, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		const slowAtOnce, slowPerSecond = 20, 5
+		calls := calllog.New(slog.New(slog.NewTextHandler(&log, nil)), "native", time.Second)
+		s := New(Config{Peers: peer.New(peer.Config{}), Meter: meter, PartsLog: calls, Names: noNames{}})
 		call := func(took time.Duration) {
-			asked := s.begin(t.Context(), &wire.Request{Op: wire.OpGet})
+			q := &wire.Request{Op: wire.OpGet}
+			asked := s.begin(t.Context(), q)
 			asked.began = time.Now().Add(-took)
-			s.end(asked, 0, 0)
+			s.end(q, asked, 0, 0)
 		}
 		call(time.Second - 1)
 		for range 3 * slowAtOnce {

@@ -63,7 +63,7 @@ func (m *Monitor) Synced(took time.Duration) { m.disk.journal.add(took) }
 func (m *Monitor) Run(ctx context.Context, cfg Config) {
 	var all sync.WaitGroup
 	defer all.Wait()
-	all.Go(func() { m.watchTimer(ctx) })
+	all.Go(func() { m.watchTimer(ctx, cfg.Logger) })
 	all.Go(func() { m.disk.run(ctx, cfg.Disk) })
 	reported := wait.NewFlag()
 	all.Go(func() { m.sendReports(ctx, reported, cfg.Controller) })
@@ -108,14 +108,26 @@ func (m *Monitor) sendReports(ctx context.Context, reported wait.Flag, to contro
 // few ticks cover all phases of that period evenly.
 const timerInterval = 61800 * time.Microsecond
 
+// minLoggedPause is the shortest pause that is logged. Other nodes elect new leaders after about that long.
+const minLoggedPause = time.Second
+
 // watchTimer measures how long the process takes to react to an event. Ticks that it has missed
 // count too, as requests would that arrived at those times.
-func (m *Monitor) watchTimer(ctx context.Context) {
+func (m *Monitor) watchTimer(ctx context.Context, log *slog.Logger) {
 	for due := time.Now().Add(timerInterval); wait.For(ctx, time.Until(due)); {
-		for now := time.Now(); !due.After(now); due = due.Add(timerInterval) {
-			m.lateness.add(now.Sub(due))
-		}
+		due = m.noteTick(due, time.Now(), log)
 	}
+}
+
+// noteTick records a tick that has fired now, and returns when the next is due.
+func (m *Monitor) noteTick(due, now time.Time, log *slog.Logger) time.Time {
+	if pause := now.Sub(due); pause >= minLoggedPause { // calls that waited in the kernel meanwhile don't look slow
+		log.Warn("the process did not run", "for", pause.Round(time.Millisecond), "check", "CPU limits, swapping, and pauses of the machine")
+	}
+	for ; !due.After(now); due = due.Add(timerInterval) {
+		m.lateness.add(now.Sub(due))
+	}
+	return due
 }
 
 // usage is what the process has used up to a moment.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"log/slog"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/fstest"
@@ -81,6 +83,18 @@ func TestDisksAreJudgedByTheirFastestSyncs(t *testing.T) {
 		if r.Disk.Low != c.want.Seconds() {
 			t.Errorf("%s: got %v s, want %v", name, r.Disk.Low, c.want)
 		}
+	}
+}
+
+func TestOnlyALongPauseIsLogged(t *testing.T) {
+	var m Monitor
+	var out strings.Builder
+	log, due := slog.New(slog.NewTextHandler(&out, nil)), time.Now()
+	for _, pause := range []time.Duration{0, 900 * time.Millisecond, 4 * time.Second, 0} {
+		due = m.noteTick(due, due.Add(pause), log)
+	}
+	if got := out.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, `"the process did not run" for=4s`) {
+		t.Errorf("got %q, want one line about 4 s", got)
 	}
 }
 
