@@ -53,7 +53,7 @@ func (c *Client) HoldBucket(ctx context.Context, old *Bucket, with string) (*Buc
 		return nil, err
 	}
 	held := *old
-	held.pinned = bucketid.Next(old.pinned)
+	held.pinned = bucketid.Next(old.handle())
 	return &held, nil
 }
 
@@ -67,7 +67,7 @@ func (c *Client) ReplaceHeld(ctx context.Context, held *Bucket, with string) err
 func (c *Client) convert(ctx context.Context, op wire.BucketOp, b *Bucket, with string) error {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return c.conn().store.Convert(ctx, op, b.name, b.pinned, with)
+	return c.conn().store.Convert(ctx, op, b.name, b.handle(), with)
 }
 
 // CheckReplace returns an error if ReplaceBucket would fail because of the user's rights

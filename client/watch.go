@@ -112,7 +112,7 @@ func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, e
 	if err := b.awaitConfirmed(ctx); err != nil {
 		return err
 	}
-	options := watch.Options{Bucket: b.pinned, Prefix: o.Prefix, KeysOnly: o.KeysOnly, Token: o.From}
+	options := watch.Options{Bucket: b.handle(), Prefix: o.Prefix, KeysOnly: o.KeysOnly, Token: o.From}
 	if b.pinned == 0 {
 		options.Ref = b.ref
 	}
@@ -168,7 +168,7 @@ func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, e
 		}
 	}
 	if b.pinned != 0 && !errors.Is(err, errStopped) {
-		return b.ref.Explain(ctx, kv.Linearizable, b.pinned, err)
+		return b.ref.Explain(ctx, kv.Linearizable, b.handle(), err)
 	}
 	return err
 }

@@ -73,3 +73,14 @@ func TestWatchEndsWithTheErrorOfItsContext(t *testing.T) {
 		}
 	}
 }
+
+func TestWatchOfALazyBucket(t *testing.T) {
+	withReloader(t, 1, func(t *testing.T, r *reloader) {
+		following, pinned := pullWatch(t, r.admin.LazyBucket(t.Name()), ""), pullWatch(t, r.admin.LazyBucket(t.Name()).Pinned(), "")
+		following.expectReset("1")
+		pinned.expectReset("1")
+		r.replace()
+		following.expectReset("2")
+		pinned.expectEnd(client.ErrBucketReplaced)
+	})
+}
