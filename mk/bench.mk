@@ -14,7 +14,7 @@
 #: replace       reads while a bucket of 5 million pairs is replaced (10 minutes, 20 GiB of memory, 20 GB of disk)
 #: steady        a light service beside bulk work on cloud volumes, against Valkey and pacing's targets (20 minutes, 12 GiB of memory; root, FUSE, loop devices)
 #: follow        a continuous backup: its cost, gaps, size and replay (10 minutes, 20 GB of disk)
-#: overload      three times the best rate of writes, and small changes beside large ones (2 minutes)
+#: overload      three times the best rate of writes on each port, and small changes beside large ones (4 minutes)
 #: slow *        the cost of one slow node (7 minutes; root, TUN, FUSE)
 #: slow-etcd *   the same for etcd, in the same table (2.5 minutes; root, TUN, FUSE)
 #: false-alarms  checks that full load makes no node count as slow (10 minutes; root, TUN)

@@ -120,7 +120,7 @@ func newOptions() *options {
 	flag.StringVar(&o.manykv, "manykv", "bin/manykv", "path of the `program` manykv")
 	flag.Var(&o.parts, "parts", "parts of the comparison: three (nodes), one (node), large-values (one node with values of 6 KiB)")
 	flag.Var(&o.stores, "stores", "stores to measure, out of "+allStores.String()+"; with three nodes, redis replaces a missing valkey; in mixes and steady, "+mixStores.String()+"; in expiry, "+expiryStores.String())
-	flag.Var(&o.rows, "rows", "rows to measure in the parts that have them, out of "+strings.Join(allRows, ",")+"; in mixes, "+mixRows.String()+"; in expiry, "+expiryRows.String()+"; in replace, "+replaceRows.String()+"; in steady, "+steadyRows.String()+"; in redis-release, "+releaseRows.String())
+	flag.Var(&o.rows, "rows", "rows to measure in the parts that have them, out of "+strings.Join(allRows, ",")+"; in mixes, "+mixRows.String()+"; in expiry, "+expiryRows.String()+"; in overload, "+overloadRows.String()+"; in replace, "+replaceRows.String()+"; in steady, "+steadyRows.String()+"; in redis-release, "+releaseRows.String())
 	flag.Var(&o.callers, "callers", "numbers of calls in flight with three nodes or in wasm, separated by commas")
 	flag.StringVar(&o.memory, "memory", "", "the setting memory of each manykv node, a `size`, or \""+defaultMemory+"\" for what 'manykv up' would give it (default: depends on the benchmark)")
 	flag.Var(&o.steps, "steps", "sizes of the data at which memory measures, in GiB, separated by commas")
@@ -205,7 +205,7 @@ var benchmarks = map[string]struct {
 	"pipelines":     {run: runPipelines, keys: 10_000, duration: 5 * time.Second},
 	"import":        {run: runImport, keys: 5_000_000, duration: 5 * time.Second},
 	"follow":        {run: runFollow, keys: 5_000_000, duration: 20 * time.Second},
-	"overload":      {run: runOverload, keys: 100_000, duration: 5 * time.Second},
+	"overload":      {run: runOverload, keys: 100_000, duration: 4 * time.Second},
 	"wasm":          {run: runWasm, duration: 2 * time.Second},
 	"hosts":         {run: runHosts, duration: 500 * time.Millisecond},
 	"slow":          {run: runSlow, keys: 100_000, duration: 10 * time.Second, reexec: vnet.Reexec},
@@ -229,6 +229,8 @@ func (o *options) parse(args []string) error {
 		o.rows, o.stores, o.rounds, o.warmUp = slices.Concat(cachedReads, productionMixes), mixStores, 1, time.Second
 	case "expiry":
 		o.rows, o.stores, o.rounds, o.settle = expiryRows, expiryStores, 1, 10*time.Minute
+	case "overload":
+		o.rows = overloadRows
 	case "replace":
 		o.rows, o.stores, o.rounds = list{"both", "one", "compacted"}, replaceStores, 1
 	case "steady":

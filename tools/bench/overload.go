@@ -22,6 +22,10 @@ const (
 	overloadClients = 4
 	overloadFactor  = 3
 	overloadTimeout = 10 * time.Second
+	// The share of the best rate that should succeed during an overload.
+	goTarget, portTarget = 0.8, 0.7
+	// healthChecks is how many checks a second go to the nodes in turn.
+	healthChecks = 10
 	// normalShare is the fraction of the best rate that is offered before and after the overload.
 	normalShare = 0.25
 	// largeCallers each give a value of kv.MaxValueBytes a new TTL, again and again.
@@ -58,7 +62,7 @@ func (all samples) latency(quantile float64) time.Duration {
 		times[i] = s.took
 	}
 	slices.Sort(times)
-	return times[int(quantile*float64(len(times)))].Round(100 * time.Microsecond)
+	return times[min(int(quantile*float64(len(times))), len(times)-1)].Round(100 * time.Microsecond)
 }
 
 // print prints a row for each way in which calls have ended.
@@ -124,24 +128,42 @@ func openLoop(ctx context.Context, perSecond float64, d time.Duration, call func
 	return p
 }
 
+// overloadRows are the Go client, its small changes beside large ones, and the other two ports.
+var overloadRows = list{"go", "large", "http", "redis"}
+
 func runOverload(ctx context.Context, o *options, about *report) error {
-	return withDeployment(ctx, o, about, current, nodes, func(d *deployment) (err error) {
-		var buckets []*client.Bucket
-		for range overloadClients {
-			one, b, openErr := d.openBucket(ctx, overloadTimeout)
-			if openErr != nil {
-				return openErr
-			}
-			defer func() { err = errors.Join(err, one.Close()) }()
-			buckets = append(buckets, b)
+	err := o.rows.check("rows", overloadRows)
+	if err == nil && (o.rows.has("go") || o.rows.has("large")) {
+		err = withDeployment(ctx, o, about, current, nodes, func(d *deployment) error { return overloadGo(ctx, o, about, d) })
+	}
+	if err == nil && o.rows.has("http") {
+		err = httpPort.overload(ctx, o, about)
+	}
+	if err == nil && o.rows.has("redis") {
+		err = redisPort.overload(ctx, o, about)
+	}
+	return err
+}
+
+func overloadGo(ctx context.Context, o *options, about *report, d *deployment) (err error) {
+	var buckets []*client.Bucket
+	for range overloadClients {
+		one, b, openErr := d.openBucket(ctx, overloadTimeout)
+		if openErr != nil {
+			return openErr
 		}
-		fmt.Printf("%s%d clients, set-many of %d values of %d bytes.\n\n| | result |\n|---|---|\n",
-			about.heading(), overloadClients, o.batch, o.value)
-		if err := measureOverload(ctx, o.duration, randomSets(ctx, o, buckets)); err != nil {
-			return err
-		}
-		return measureSmallBesideLarge(ctx, 3*o.duration, buckets)
-	})
+		defer func() { err = errors.Join(err, one.Close()) }()
+		buckets = append(buckets, b)
+	}
+	fmt.Printf("%s%d Go clients, set-many of %d values of %d bytes.\n\n| | result |\n|---|---|\n",
+		about.heading(), overloadClients, o.batch, o.value)
+	if o.rows.has("go") {
+		err = measureOverload(ctx, d, o.duration, goTarget, randomSets(ctx, o, buckets))
+	}
+	if err == nil && o.rows.has("large") {
+		err = measureSmallBesideLarge(ctx, 3*o.duration, buckets)
+	}
+	return err
 }
 
 // randomSets returns a function that writes a batch. The pairs are made ahead, because the
@@ -158,7 +180,7 @@ func randomSets(ctx context.Context, o *options, buckets []*client.Bucket) func(
 	}
 }
 
-func measureOverload(ctx context.Context, d time.Duration, set func(int) error) error {
+func measureOverload(ctx context.Context, cluster *deployment, d time.Duration, target float64, set func(int) error) error {
 	closedLoop(ctx, 64, d, set).wait() // a warm-up: an empty store is faster
 	best, bestCallers := 0.0, 0
 	for _, callers := range []int{16, 64, 256} {
@@ -175,20 +197,34 @@ func measureOverload(ctx context.Context, d time.Duration, set func(int) error) 
 	sustained := closedLoop(ctx, bestCallers, 4*d, set).wait().rate(4 * d)
 	fmt.Printf("| %d callers for %v | %.0f calls/s |\n", bestCallers, 4*d, sustained)
 	before := openLoop(ctx, normalShare*best, d, set).wait()
+	checking := make(chan *loadRun, 1)
+	go func() { checking <- openLoop(ctx, healthChecks, 4*d, checkHealth(ctx, cluster.http)) }()
 	overload := openLoop(ctx, overloadFactor*best, 4*d, set)
 	after := openLoop(ctx, normalShare*best, 2*d, set)
 	lag := max(0, after.began.Sub(overload.began)-4*d) // the generator may fall behind
 	before.print("a quarter of the best rate")
 	overload.wait().print("three times the best rate")
 	completed := overload.wait().rate(4 * d)
-	fmt.Printf("| completed in %v ÷ best rate in %v (target 0.8) | %.2f |\n", 4*d, d, completed/best)
+	fmt.Printf("| completed in %v ÷ best rate in %v (target %.1f) | %.2f |\n", 4*d, d, target, completed/best)
 	fmt.Printf("| completed in %v ÷ best rate in %v | %.2f |\n", 4*d, 4*d, completed/sustained)
 	recovery := "not within " + (2 * d).String()
 	if took, ok := timeToNormal(before.normalLatency(d), after.wait(), 2*d); ok {
 		recovery = (lag + took).Round(100 * time.Millisecond).String()
 	}
-	fmt.Printf("| back to normal (target 5s) | %s |\n", recovery)
+	fmt.Printf("| back to normal (target 2s) | %s |\n", recovery)
+	checks := (<-checking).wait()
+	fmt.Printf("| slowest health check | %v, %d failed |\n", checks.latency(1), len(checks.where(sample.failed)))
+	fmt.Printf("| the generator fell behind by | %v |\n", lag.Round(time.Millisecond))
 	return context.Cause(ctx)
+}
+
+// checkHealth returns a function that asks a node for /healthz. Like the kubelet, it opens a new connection each time.
+func checkHealth(ctx context.Context, addrs []string) func(n int) error {
+	return func(n int) error {
+		pool := connPool{addr: addrs[n%len(addrs)], receive: receiveHTTP}
+		defer pool.close()
+		return pool.call(ctx, []byte("GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"))
+	}
 }
 
 // normalLatency returns the 90th percentile of the best second in a run of length d. A stall in
