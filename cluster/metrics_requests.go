@@ -97,7 +97,7 @@ var requestMetrics = []metric{
 		}
 	}},
 	{family{"manykv_admission_limit_bytes", "Limit for each kind of memory in manykv_admission_bytes: request_bytes.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.node.cfg.RequestBytes) })},
-	{family{"manykv_refused_calls_total", "Calls refused before they were served, because the node was over its memory limit or stopping, or there were too many or too large ones.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.transport.RefusedCalls })},
+	{family{"manykv_refused_calls_total", "Calls refused before they were served, because the node was overloaded, over its memory limit or stopping, or there were too many or too large ones.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.transport.RefusedCalls + g.node.intake.Refused() })},
 
 	{family{"manykv_read_index_total", "Confirmations of a shard's leader by a majority, for linearizable reads. All reads that wait at the time share one.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.reads.Confirmations })},
 	{family{"manykv_read_lease_total", "Reads that leaders answered under a lease, without asking other nodes.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.reads.Leased })},

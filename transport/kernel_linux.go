@@ -30,15 +30,6 @@ func unacknowledged(conn net.Conn) (bytes int) {
 	return bytes
 }
 
-// hungUp reports whether the other side has closed a connection, even if data is left to read.
-func hungUp(conn net.Conn) (gone bool) {
-	withSocket(conn, func(fd int) {
-		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
-		gone = err == nil && n > 0
-	})
-	return gone
-}
-
 // receiveBuffer returns the size of a socket's receive buffer in the kernel, including the kernel's
 // own overhead, or 0 if it is unknown.
 func receiveBuffer(conn net.PacketConn) (bytes int) {

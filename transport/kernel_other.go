@@ -13,9 +13,6 @@ func limitSilence(net.Conn, time.Duration) {}
 // unacknowledged returns 0 for unknown.
 func unacknowledged(net.Conn) int { return 0 }
 
-// hungUp returns false for unknown.
-func hungUp(net.Conn) bool { return false }
-
 // receiveBuffer returns 0 for unknown: the advice on what to set is for Linux.
 func receiveBuffer(net.PacketConn) int { return 0 }
 

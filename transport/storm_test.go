@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/internal/intake"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport/certs"
 )
@@ -123,7 +124,7 @@ func TestAHandshakeWhoseCallerHasLeftIsDropped(t *testing.T) {
 	count, release := handshakes(n1), takeAllPermits(t)
 	conn, err := net.Dial("tcp", n1.Addr().String())
 	testkit.Must(t, err)
-	if hungUp(conn) {
+	if intake.HungUp(conn) {
 		t.Error("an open connection counts as closed")
 	}
 	go func() { _ = tls.Client(conn, c.certs.Current().ClientTLS([]string{protoClient}, "n1")).Handshake() }()

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/host/openfiles"
+	"github.com/manykv/manykv/internal/intake"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/transport/certs"
 )
@@ -134,7 +135,7 @@ func (t *Transport) proveTCP(p *tcpPort, raw *gatherConn) (conn *tls.Conn, id se
 				return err
 			}
 		}
-		if hungUp(raw.Conn) { // otherwise a long queue would be served only to callers that have left
+		if intake.HungUp(raw.Conn) { // otherwise a long queue would be served only to callers that have left
 			return io.EOF
 		}
 		spoke = true

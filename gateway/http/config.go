@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/manykv/manykv/gateway/guard"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 )
@@ -33,6 +34,8 @@ type Config struct {
 	// Hosts are the host names that URLs may use for this server while there are no users, in addition to localhost
 	// and IP addresses: "kv.example.com", or "*.example.com" for all its subdomains.
 	Hosts []string
+	// Intake makes requests wait, or refuses them, while the node is overloaded; nil: all begin at once.
+	Intake guard.Intake
 	// Requests is the maximum number of concurrent requests; default 4096. Watches is how many of them may be watches;
 	// default 256.
 	Requests, Watches int64

@@ -12,7 +12,8 @@
 //   - Browsers never execute stored values, and pages of other sites can neither read nor write.
 //   - The OpenAPI document is generated from the table that dispatches requests (table.go).
 //
-// Requests over the limits are refused before they occupy memory, and slow clients are disconnected.
+// Requests over the limits, or over the node's capacity, are refused before they occupy memory. Their clients receive the
+// refusal even if they are still sending (discard.go). Slow clients are disconnected.
 //
 // A request runs on the goroutine that net/http starts for it. Handler starts no others.
 package httpapi

@@ -118,7 +118,11 @@ func (c *request) fail(err error) {
 	if p.Status == http.StatusServiceUnavailable {
 		head.Set("Retry-After", "1")
 	}
+	discards := c.prepareDiscard(p)
 	c.sendJSON(p.Status, "application/problem+json", p)
+	if discards {
+		c.discard()
+	}
 }
 
 // sendJSON sends a value. Write errors are ignored: they mean that the client is gone.
@@ -127,8 +131,10 @@ func (c *request) sendJSON(status int, kind string, value any) {
 	if err != nil { // only a bug in our own types causes this
 		panic(err)
 	}
+	b = append(b, '\n')
+	c.w.Header().Set("Content-Length", strconv.Itoa(len(b))) // the response is complete even if the handler goes on
 	c.begin(status, kind)
-	_ = c.write(append(b, '\n'))
+	_ = c.write(b)
 }
 
 // begin sends the header of a response with a content type.

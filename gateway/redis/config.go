@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/manykv/manykv/gateway/guard"
 	"github.com/manykv/manykv/internal/host/openfiles"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/redisname"
@@ -33,6 +34,8 @@ type Config struct {
 	Batches bool
 	// TagOrder keeps the order of a connection's writes to a spread bucket only within each tag, which saves rounds.
 	TagOrder bool
+	// Intake makes requests wait, or refuses them, while the node is overloaded; nil: all begin at once.
+	Intake guard.Intake
 	// CountRefusal is called for each command or transaction that is refused because of its slots; may be nil.
 	CountRefusal func()
 	// CountKey is called for each key that a client has read or written; may be nil.

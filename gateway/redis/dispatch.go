@@ -12,6 +12,9 @@ import (
 func (c *conn) handle(q resp.Request) {
 	c.s.counts.commands.Add(1)
 	cmd, refusal := c.check(q)
+	if refusal == nil {
+		refusal = c.admit(cmd)
+	}
 	if c.caching.given {
 		defer c.useCaching(cmd)
 	}

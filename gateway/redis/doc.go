@@ -10,6 +10,7 @@
 //   - If a bucket is replaced, each command, transaction and script uses either the old contents or the new (rebind.go).
 //   - After a successful reply, a majority has the write on disk. An error says if the write may have been applied
 //     nevertheless.
+//   - An overloaded node refuses whole commands and transactions, which then change nothing (admit.go).
 //   - Clients can run a script through any node (script_cache.go).
 //   - A client that caches values is notified of every later change, or told to drop everything: see tracking_keys.go.
 //   - Shutdown answers every command that it executes (shutdown.go), and the server is its own Sentinel (sentinel.go).

@@ -18,6 +18,7 @@ import (
 func NewAPI(node *cluster.Node, cfg httpapi.Config) (*httpapi.Handler, error) {
 	cfg.Store = httpapi.Over(node.Coordinator())
 	cfg.Anonymous = node.Anonymous()
+	cfg.Intake = node
 	cfg.Top = node.Top
 	cfg.CountKey = node.CountKey
 	cfg.Audit = node.Audit
@@ -33,6 +34,7 @@ func NewAPI(node *cluster.Node, cfg httpapi.Config) (*httpapi.Handler, error) {
 func OpenRedis(node *cluster.Node, cfg redis.Config, read kv.Level, l net.Listener, addr string) (*redis.Server, error) {
 	cfg.Store = redis.Over(node.Coordinator(), read)
 	cfg.Anonymous = node.Anonymous()
+	cfg.Intake = node
 	cfg.Peers = node
 	cfg.CountKey = node.CountKey
 	cfg.Audit = node.Audit

@@ -8,8 +8,7 @@
 //     unknown.
 //   - The size of answers is limited: callers ask for the rest.
 //   - Calls over the node's budget are refused, and do nothing.
-//   - A burst of requests does not delay heartbeats and votes, and those whose callers have left are
-//     dropped before they begin (pacer.go).
+//   - Requests whose callers have left are dropped before they begin.
 //
 // Package admission explains when a write waits or is refused. It also waits briefly while another caller has claimed
 // one of its keys (claims.go).

@@ -8,19 +8,20 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/transport"
 )
+
+// errCallerLeft is the answer to a request that was dropped. Its code says that nothing was done.
+var errCallerLeft = &transport.RemoteError{Code: transport.CodeRefused, Message: "the request's time ran out before the node could begin it"}
 
 // Serve serves a batch, this node's parts of one, a list or a watch.
 func (s *Server) Serve(ctx context.Context, method byte, request []byte) ([]byte, error) {
-	if err := s.pacer.enter(ctx); err != nil {
-		return nil, err
+	if ctx.Err() != nil {
+		return nil, errCallerLeft
 	}
-	if method == wire.MethodWatch { // it mostly waits, and so is not counted as in progress
-		s.pacer.leave()
-		return s.serveWatch(ctx, request)
-	}
-	defer s.pacer.leave()
 	switch method {
+	case wire.MethodWatch:
+		return s.serveWatch(ctx, request)
 	case wire.MethodRead:
 		level, inner, request, err := wire.DecodeRead(request)
 		if err != nil {

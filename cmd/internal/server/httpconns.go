@@ -14,6 +14,7 @@ import (
 
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/internal/host/openfiles"
+	"github.com/manykv/manykv/internal/intake"
 )
 
 const (
@@ -80,7 +81,7 @@ func (h *httpConns) accept(ctx context.Context, conn net.Conn) context.Context {
 		refusal = errTooManyClients
 	default:
 		h.admitted[conn] = struct{}{}
-		return ctx
+		return intake.WithConn(ctx, openfiles.Socket(conn))
 	}
 	h.refusals.Do(func() { h.logger.Warn("refusing HTTP clients", "because", refusal) })
 	if len(h.surplus) >= openfiles.Current().Probes {

@@ -1,0 +1,20 @@
+package intake
+
+import (
+	"context"
+	"net"
+)
+
+// connKey is the context key of a request's connection.
+type connKey struct{}
+
+// WithConn returns a context for the requests of a TCP connection. A server that has not read a request to its end does
+// not notice when the client leaves, so the gate asks the kernel.
+func WithConn(ctx context.Context, conn net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, conn)
+}
+
+func connClosed(ctx context.Context) bool {
+	conn, ok := ctx.Value(connKey{}).(net.Conn)
+	return ok && HungUp(conn)
+}

@@ -1,0 +1,91 @@
+package intake
+
+import (
+	"container/list"
+	"time"
+)
+
+// waiter is a request in a queue.
+type waiter struct {
+	since   time.Time
+	element *list.Element // nil once it has left the queue
+	verdict chan error    // receives nil for a turn, or ErrOverloaded; capacity 1
+}
+
+// queue has the waiting requests of a class.
+//
+// The length of the wait cannot tell an overload from many patient callers, and HTTP and Redis clients send no deadlines.
+// But callers that await their answers return only as fast as they are served. So the queue watches whether it grows.
+type queue struct {
+	waiters list.List // of *waiter, oldest first
+	trend
+}
+
+// trend is what a queue has measured since it was last empty.
+type trend struct {
+	periodBegan    time.Time
+	arrived, begun int // requests in this period
+	stored         int // by how much the class's requests in the store have increased in this period
+	capacity       int // requests begun in the last period
+
+	growing int // periods in a row in which the queue grew
+	excess  int // arrivals beyond those begun, since the queue was last steady
+}
+
+func (q *queue) push(now time.Time) *waiter {
+	if q.periodBegan.IsZero() {
+		q.trend = trend{periodBegan: now}
+	}
+	q.arrived++
+	w := &waiter{since: now, verdict: make(chan error, 1)}
+	w.element = q.waiters.PushBack(w)
+	return w
+}
+
+// remove reports whether w was still in the queue.
+func (q *queue) remove(w *waiter) bool {
+	if w.element == nil {
+		return false
+	}
+	q.waiters.Remove(w.element)
+	w.element = nil
+	return true
+}
+
+// pop removes the request that begins next. In order, a queue that outgrows the callers' time limits would serve only
+// those that are about to give up. So the newest goes first once it has grown by half a period's work.
+func (q *queue) pop() *waiter {
+	if q.excess > max(q.capacity/2, minBacklog) {
+		return q.take(q.waiters.Back())
+	}
+	return q.take(q.waiters.Front())
+}
+
+func (q *queue) take(e *list.Element) *waiter {
+	w := e.Value.(*waiter)
+	q.remove(w)
+	return w
+}
+
+// review ends the period if it is over, and refuses the oldest requests of a queue that keeps growing.
+func (q *queue) review(now time.Time) {
+	if now.Sub(q.periodBegan) >= period {
+		q.endPeriod(now)
+	}
+	for q.growing >= refuseAfter && q.waiters.Len() > max(q.capacity, minBacklog) {
+		q.take(q.waiters.Front()).verdict <- ErrOverloaded
+	}
+}
+
+func (t *trend) endPeriod(now time.Time) {
+	switch growth := t.arrived - t.begun + t.stored; {
+	case growth > t.begun/growthShare:
+		t.growing = (t.growing + 1) % (refuseAfter + refuseFor)
+		t.excess += growth
+	case -growth > t.begun/drainShare: // new requests still overtake what an overload has left behind
+		t.growing = 0
+	default:
+		t.growing, t.excess = 0, 0
+	}
+	*t = trend{periodBegan: now, capacity: t.begun, growing: t.growing, excess: t.excess}
+}
