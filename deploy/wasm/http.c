@@ -47,6 +47,7 @@ FROM("http/types", "[method]incoming-body.stream") void incoming_stream(u32, mad
 FROM("http/types", "[resource-drop]incoming-body") void incoming_drop(u32);
 FROM("io/streams", "[method]output-stream.check-write") void check_write(u32, permit *);
 FROM("io/streams", "[method]output-stream.write") void stream_write(u32, const u8 *, u32, written *);
+FROM("io/streams", "[method]output-stream.flush") void stream_flush(u32, written *);
 FROM("io/streams", "[method]output-stream.subscribe") u32 output_subscribe(u32);
 FROM("io/streams", "[resource-drop]output-stream") void output_drop(u32);
 FROM("io/streams", "[method]input-stream.read") void stream_read(u32, u64 most, received *);
@@ -135,30 +136,41 @@ static void forget(stream_error e)
 		error_drop(e.error);
 }
 
-// send_body ends early after a timeout, or if the server has answered without reading the rest.
+static bool succeeded(written w)
+{
+	if (w.failed)
+		forget(w.error);
+	return !w.failed;
+}
+
+// send_body ends early after a timeout, or if the server has answered without reading the rest. A host may discard
+// what is unflushed when the stream is dropped. blocking-flush has no timeout, so the loop waits for the next permit.
 static void send_body(response *r, u32 body, bytes b, u32 future)
 {
 	made stream;
 	body_write(body, &stream);
 	if (stream.failed)
 		__builtin_trap();
-	bool whole = true;
-	while (whole && b.len > 0) {
+	bool whole = true, flushing = false, flushed = b.len == 0;
+	while (whole && !flushed) {
 		permit p;
+		written w;
 		check_write(stream.handle, &p);
 		if (p.failed) {
 			forget(p.error);
 			whole = false;
 		} else if (p.bytes == 0) {
 			whole = await(r, 2, (u32[]){output_subscribe(stream.handle), future_subscribe(future)}) == 1;
-		} else {
+		} else if (b.len > 0) {
 			u32 n = p.bytes < b.len ? p.bytes : b.len;
-			written w;
 			stream_write(stream.handle, b.ptr, n, &w);
-			if (w.failed)
-				forget(w.error);
-			whole = !w.failed;
+			whole = succeeded(w);
 			b = (bytes){b.ptr + n, b.len - n};
+		} else if (!flushing) {
+			stream_flush(stream.handle, &w);
+			whole = flushing = succeeded(w);
+		} else {
+			flushed = true;
 		}
 	}
 	output_drop(stream.handle);
