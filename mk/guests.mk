@@ -41,10 +41,15 @@ bin/guests/validator-js.wasm: examples/validator-js/validator.js $(call wit,exam
 bin/guests/orders.wasm: wasi/web/testdata/orders/orders.js $(call wit,wasi/web/testdata/orders) $(JCO)
 	$(JCO) componentize $< --wit $(<D)/wit --out $@
 
-bin/guests/visitors-rust.wasm: $(wildcard examples/visitors-rust/*.rs) $(call wit,examples/visitors-rust) $(JCO)
-	$(RUSTC) --edition 2021 --target wasm32-unknown-unknown --crate-type cdylib -O -C strip=symbols examples/visitors-rust/visitors.rs -o $(@:.wasm=.core)
-	$(JCO) embed --wit examples/visitors-rust/wit $(@:.wasm=.core) -o $(@:.wasm=.embedded)
-	$(JCO) new $(@:.wasm=.embedded) -o $@
+# Builds the first prerequisite, with the WIT beside it.
+define rust_component
+$(RUSTC) --edition 2021 --target wasm32-unknown-unknown --crate-type cdylib -O -C strip=symbols $< -o $(@:.wasm=.core)
+$(JCO) embed --wit $(<D)/wit $(@:.wasm=.core) -o $(@:.wasm=.embedded)
+$(JCO) new $(@:.wasm=.embedded) -o $@
+endef
+
+bin/guests/visitors-rust.wasm: $(addprefix examples/visitors-rust/,visitors.rs bindings.rs) $(call wit,examples/visitors-rust) $(JCO)
+	$(rust_component)
 
 # The guests and the second host of bench-hosts.
 COST := tools/bench/guests
@@ -53,9 +58,7 @@ bin/guests/cost-js.wasm: $(COST)/cost.js $(call wit,$(COST)) $(JCO)
 	$(JCO) componentize $< --wit $(COST)/wit --disable random http fetch-event --out $@
 
 bin/guests/cost-rust.wasm: $(COST)/cost.rs $(call wit,$(COST)) $(JCO)
-	$(RUSTC) --edition 2021 --target wasm32-unknown-unknown --crate-type cdylib -O -C strip=symbols $< -o $(@:.wasm=.core)
-	$(JCO) embed --wit $(COST)/wit $(@:.wasm=.core) -o $(@:.wasm=.embedded)
-	$(JCO) new $(@:.wasm=.embedded) -o $@
+	$(rust_component)
 
 bin/guests/wasmtime-host: $(COST)/wasmtime.c
 	mkdir -p $(@D)
@@ -85,8 +88,8 @@ $(ADAPTERS): $(ADAPTER) $(wildcard deploy/wasm/*.h) examples/conformance/keyvalu
 	$(JCO) new $(@:.wasm=.embedded) -o $@
 
 .PHONY: adapter
-adapter: $(ADAPTERS) ## rebuild deploy/wasm/*.wasm (clang, lld, node)
-	cp $^ deploy/wasm
+adapter: $(ADAPTERS) ## rebuild wasi/adapters from deploy/wasm (clang 14, lld, node)
+	cp $^ wasi/adapters
 
 .PHONY: lua
 lua: bin/lua.wasm ## rebuild gateway/redis/lua/lua.wasm (Debian 12; the build names the packages that it needs)
@@ -107,8 +110,20 @@ bin/guests/wasmtime: deploy/wasm/test/wasmtime.c mk/guests.mk
 	library=$$(go mod download -json $(WASMTIME) | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')/build; \
 	$(CC) -std=gnu11 -O1 -Wall -Wextra -I$$library/include -o $@ $< $$library/linux-$$(uname -m)/libwasmtime.a -lm -ldl -lpthread
 
+# Guests that only other hosts run, once they are plugged.
+FOREIGN := deploy/wasm/test
+
+bin/guests/composed.wasm: $(FOREIGN)/composed.wat $(JCO)
+	$(JCO) parse $< -o $@
+
+bin/guests/quickjs.wasm: $(FOREIGN)/quickjs/cart.js $(call wit,$(FOREIGN)/quickjs) $(JCO)
+	$(JCO) componentize $< --backend quickjs --wit $(<D)/wit --out $@
+
+bin/guests/wasi03.wasm: $(FOREIGN)/wasi03/hits.rs $(call wit,$(FOREIGN)/wasi03) $(JCO)
+	$(rust_component)
+
 .PHONY: test-guests
-test-guests: build guests bin/guests/wasmtime ## run these guests with the in-memory store, on a cluster and in Node.js, and wasi:keyvalue in Node.js and wasmtime (three minutes; gcc)
+test-guests: build guests $(patsubst %,bin/guests/%,wasmtime composed.wasm quickjs.wasm wasi03.wasm) ## run these guests with the in-memory store, on a cluster and in Node.js, and plugged guests in Node.js and wasmtime (three minutes; gcc)
 	tools/scripts/test-guests.sh bin/manykv bin/guests
 	go test -count=1 -v -run '^TestOrders' ./wasi/web -args -orders $(CURDIR)/bin/guests/orders.wasm -cache $(CURDIR)/bin/guests/cache
 

@@ -48,17 +48,14 @@ type component struct {
 // necessary parts of the component are read. A type that it cannot read makes only the
 // function uncallable, not the component.
 func unwrap(binary []byte) (*component, error) {
-	switch {
-	case bytes.HasPrefix(binary, []byte(corePreamble)):
+	if bytes.HasPrefix(binary, []byte(corePreamble)) {
 		c := componentReader{binary: binary, found: component{core: binary}}
 		c.readEmbeddedWorlds()
 		return &c.found, nil
-	case !bytes.HasPrefix(binary, []byte(componentPreamble)):
-		return nil, preambleError(binary)
 	}
-	c := componentReader{binary: binary, found: component{exports: make(map[string]signature)}}
-	if err := c.read(&wasmReader{data: binary, at: preambleSize}); err != nil {
-		return nil, fmt.Errorf("component: %w", err)
+	c, err := readComponentBinary(binary)
+	if err != nil {
+		return nil, err
 	}
 	core, err := mainModule(c.modules)
 	if err != nil {
@@ -66,6 +63,18 @@ func unwrap(binary []byte) (*component, error) {
 	}
 	c.found.core = core
 	return &c.found, nil
+}
+
+// readComponentBinary reads the imports, exports and core modules of a component.
+func readComponentBinary(binary []byte) (*componentReader, error) {
+	if !bytes.HasPrefix(binary, []byte(componentPreamble)) {
+		return nil, preambleError(binary)
+	}
+	c := &componentReader{binary: binary, found: component{exports: make(map[string]signature)}}
+	if err := c.read(&wasmReader{data: binary, at: preambleSize}); err != nil {
+		return nil, fmt.Errorf("component: %w", err)
+	}
+	return c, nil
 }
 
 // preambleError says why a binary is neither a core module nor a component.
@@ -137,6 +146,7 @@ const (
 	sectionModule       = 1
 	sectionCoreInstance = 2
 	sectionComponent    = 4
+	sectionInstance     = 5
 	sectionAlias        = 6
 	sectionType         = 7
 	sectionCanon        = 8
@@ -241,11 +251,7 @@ func (c *componentReader) importItem(r *wasmReader) {
 // exportItem reads an export, which adds an index to the space of its sort.
 func (c *componentReader) exportItem(r *wasmReader) {
 	name := r.externName()
-	of := r.sort()
-	index := r.u32()
-	if r.present() {
-		r.externType() // skipped: it has no more information than index
-	}
+	of, index := r.exported()
 	if r.err != nil {
 		return
 	}

@@ -13,7 +13,7 @@ import (
 type abiError string
 
 func (e abiError) Error() string {
-	return fmt.Sprintf("the guest %s, which manykv does not support; with the adapter manykv-keyvalue.wasm, you can %s", string(e), otherHost)
+	return fmt.Sprintf("the guest %s, which manykv does not support; %s", string(e), otherHost)
 }
 
 // stringEncodings are the encodings other than UTF-8, by their number in canonical options and in embedded worlds.

@@ -48,12 +48,19 @@ const (
 	declaresExport = 0x04
 
 	attributeImplements = 0x00 // of a name
+
+	instanceOfComponent = 0x00 // the forms of an instance
+	instanceOfExports   = 0x01
+
+	aliasOfExport     = 0x00 // the targets of an alias
+	aliasOfCoreExport = 0x01
+	aliasOfOuter      = 0x02
 )
 
 // typeOperands describes what follows the opcode of a type, in the letters of skip.
 var typeOperands = map[byte]string{
 	typeResource: "b?u", typeFunc: "pr", typeAsyncFunc: "pr", typeMap: "vv", typeFuture: "?v",
-	typeStream: "?v", typeArray: "vu", typeBorrow: "u", typeOwn: "u", typeResult: "?v?v",
+	typeStream: "?v", typeArray: "vu", typeBorrow: "t", typeOwn: "t", typeResult: "?v?v",
 	typeOption: "v", typeEnum: "*n", typeFlags: "*n", typeTuple: "*v", typeList: "v",
 	typeVariant: "*n?vb", typeRecord: "p",
 }
@@ -74,7 +81,7 @@ var canonOperands = map[byte]string{
 	0x26: "", 0x27: "uu", 0x28: "", 0x29: "b", 0x2a: "b", 0x2b: "b", 0x2c: "b", 0x2d: "b", // thread.*
 }
 
-// skip skips operands: b is a byte, u an integer or index, v a value type, n a label, p a
+// skip skips operands: b is a byte, u an integer or index, t the index of a type, v a value type, n a label, p a
 // parameter list, r a result list, o canonical options; ? makes the next letter optional,
 // * means a vector of everything that follows.
 func (r *wasmReader) skip(operands string) {
@@ -84,6 +91,9 @@ func (r *wasmReader) skip(operands string) {
 			r.byte()
 		case 'u':
 			r.u32()
+		case 't':
+			start := r.at
+			r.noteTypeIndex(start, r.u32(), false)
 		case 'v':
 			r.valueType()
 		case 'n':
@@ -118,7 +128,16 @@ func (r *wasmReader) valueType() valueType {
 	if primitiveTypes[r.peek()] != "" {
 		return valueType{primitive: r.byte()}
 	}
-	return valueType{index: r.typeIndex()}
+	start := r.at
+	index := r.typeIndex()
+	r.noteTypeIndex(start, index, false)
+	return valueType{index: index}
+}
+
+func (r *wasmReader) noteTypeIndex(start int, index uint32, byAlias bool) {
+	if r.onTypeIndex != nil && r.err == nil {
+		r.onTypeIndex(start, index, byAlias)
+	}
 }
 
 func (r *wasmReader) optionalType() (t valueType, there bool) {
@@ -282,6 +301,15 @@ func (r *wasmReader) externType() externType {
 	return t
 }
 
+// exported reads what follows the name of a component's export.
+func (r *wasmReader) exported() (of externSort, index uint32) {
+	of, index = r.sort(), r.u32()
+	if r.present() {
+		r.externType() // skipped: it has no more information than index
+	}
+	return of, index
+}
+
 // aliasDef is an alias of an instance's export, by name, or of a definition in an enclosing
 // scope, by index.
 type aliasDef struct {
@@ -291,6 +319,7 @@ type aliasDef struct {
 	outer    bool
 	count    uint32 // number of scopes outward
 	index    uint32 // of the definition, or of the instance
+	indexAt  int    // position of index, if outer
 }
 
 func (r *wasmReader) alias() aliasDef {
@@ -299,11 +328,12 @@ func (r *wasmReader) alias() aliasDef {
 		a.coreKind = r.data[r.at-1]
 	}
 	switch target := r.byte(); target {
-	case 0x00, 0x01: // export of an instance, of a core instance
+	case aliasOfExport, aliasOfCoreExport:
 		a.index, a.name = r.u32(), r.name()
-	case 0x02:
-		a.outer = true
-		a.count, a.index = r.u32(), r.u32()
+	case aliasOfOuter:
+		a.outer, a.count = true, r.u32()
+		a.indexAt = r.at
+		a.index = r.u32()
 	default:
 		r.fail("alias of %#02x is unknown", target)
 	}
@@ -332,7 +362,9 @@ func (r *wasmReader) skipDeclarator(depth int) {
 	case declaresType:
 		r.skipType(depth + 1)
 	case declaresAlias:
-		r.alias()
+		if a := r.alias(); a.outer && a.of == sortType && int64(a.count) == int64(depth)+1 {
+			r.noteTypeIndex(a.indexAt, a.index, true)
+		}
 	case declaresImport, declaresExport:
 		r.externName()
 		r.externType()

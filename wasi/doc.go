@@ -34,7 +34,7 @@
 // Guests may use WebAssembly 2.0 and extended constants. The host refuses other features, such as exceptions and tail
 // calls, as well as composed components, components of several linked modules, strings that are not UTF-8, and WASI 0.3.
 // The error says which of these applies. The host also refuses guests that import unknown functions, with an [ImportError],
-// unless [Config.TrapUnknownImports] is set.
+// unless [Config.TrapUnknownImports] is set. [Plug] prepares such components for other hosts.
 //
 // # Implementation
 //

@@ -17,7 +17,7 @@ import (
 const coreFeatures = api.CoreFeaturesV2 | experimental.CoreFeaturesExtendedConst
 
 // otherHost is the advice for every valid guest that this host cannot run.
-const otherHost = `run it in another host, such as wasmtime (see "Use buckets in other hosts" in docs/wasm.md)`
+const otherHost = "use 'manykv wasm plug GUEST.wasm -o FILE' to run it in another host, such as wasmtime"
 
 // feature is a feature of WebAssembly that the host lacks. As an error, it says that a guest uses it.
 type feature string

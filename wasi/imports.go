@@ -98,8 +98,8 @@ func (e *ImportError) Error() string {
 	if len(shown) > maxShown {
 		shown, more = shown[:maxShown], fmt.Sprintf(" and %d more", len(shown)-maxShown)
 	}
-	return fmt.Sprintf("the guest has unsupported imports: %s%s; the host provides wasi:keyvalue %v and %v, %s, fermyon:spin/variables@2.0.0, wasi:logging, wasi:config, WASI 0.2 and WASI preview 1",
-		strings.Join(shown, ", "), more, draft, draft2, spinModule)
+	return fmt.Sprintf("the guest has unsupported imports: %s%s; the host provides wasi:keyvalue %v and %v, %s, fermyon:spin/variables@2.0.0, wasi:logging, wasi:config, WASI 0.2 and WASI preview 1; "+
+		"if the guest needs more, %s", strings.Join(shown, ", "), more, draft, draft2, spinModule, otherHost)
 }
 
 // interfaceName matches the name of an interface, which is safe to print without quotes.

@@ -17,6 +17,10 @@ type wasmReader struct {
 	unsupported error
 	// usesMemory is set once an instruction, export or data segment has referred to a memory.
 	usesMemory bool
+	// onTypeIndex, if set, is called after each index of a type in the definition of a component's type. start is the
+	// position of the index. byAlias is set where the type of an instance or component refers to the enclosing
+	// component; its other indices are local.
+	onTypeIndex func(start int, index uint32, byAlias bool)
 }
 
 func (r *wasmReader) left() int { return len(r.data) - r.at }

@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -75,7 +77,9 @@ func (t *cli) candidates(cmd *cobra.Command, argument string) (values []string, 
 		if cmd.Name() != "add" {
 			values = t.ask(userNames)
 		}
-	case "context FILE", " FILE", " SOURCE", "wasm GUEST.wasm", "wasm FILE":
+	case "wasm LANGUAGE":
+		values = slices.Sorted(maps.Keys(projects))
+	case "context FILE", " FILE", " SOURCE", "wasm GUEST.wasm", "wasm FILE", "wasm DIR":
 		return nil, cobra.ShellCompDirectiveDefault
 	}
 	return values, cobra.ShellCompDirectiveNoFileComp

@@ -182,12 +182,17 @@ manykv export logs march.ndjson --from 2026-03 --to 2026-04`,
 
 	"wasm example": `manykv wasm example`,
 	"wasm inspect": `manykv wasm inspect guest.wasm`,
+	"wasm init": `
+manykv wasm init js visitors
+manykv wasm init rust visitors`,
+	"wasm plug": `
+manykv wasm plug guest.wasm -o app.wasm`,
 	"wasm run": `
 manykv wasm run guest.wasm --bucket-map =files
 manykv wasm run report.wasm --bucket-map =files --dir data::/data --writable-dir out::/out`,
 	"wasm serve": `
 manykv wasm serve visitors.wasm --memory --bucket-map =visitors --guest-config title=Welcome
-manykv wasm serve guest.wasm --bucket-map =files --listen 127.0.0.1:8080`,
+manykv wasm serve guest.wasm --bucket-map =files --listen 127.0.0.1:8080 --http 127.0.0.1:9480`,
 	"version": `manykv version`,
 	"man": `
 manykv man | man -l -`,

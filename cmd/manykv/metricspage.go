@@ -26,6 +26,10 @@ const followerMetrics = "\n## Continuous backup\n\n" +
 	"| `manykv_backup_age_seconds` | gauge | Age of the latest moment that can be restored, or the time since the start if there is none yet. |\n" +
 	"| `manykv_backup_gaps_total` | counter | Times that changes of a shard were missed, so that it had to be read again. |\n"
 
+const guestMetricsIntro = "\n## WebAssembly guests\n\n" +
+	"[`manykv wasm serve --http ADDRESS`](commands.md#manykv-wasm-serve) serves these, with `go_*` and `process_*`.\n\n" +
+	"| metric | type | labels | meaning |\n|---|---|---|---|\n"
+
 // metricLabels explains the labels of the metrics.
 var metricLabels = []struct{ name, help string }{
 	{"bucket, user", "a name, `other` for the sum of the rest, or `:anonymous`: see [metrics by bucket and user](observability.md#metrics-by-bucket-and-user)"},
@@ -58,5 +62,9 @@ func metricsPage(*cobra.Command) string {
 		fmt.Fprintf(&page, "| %s | %s |\n", l.name, l.help)
 	}
 	page.WriteString(followerMetrics)
+	page.WriteString(guestMetricsIntro)
+	for _, m := range guestMetrics {
+		fmt.Fprintf(&page, "| `%s` | %s | %s | %s |\n", m.name, m.kind, strings.Join(m.labels, ", "), inTable(m.help))
+	}
 	return page.String()
 }

@@ -22,7 +22,8 @@ import (
 )
 
 func wasmCommand(t *cli, s *service) *cobra.Command {
-	return parentCommand("wasm", "Run WebAssembly guests that use wasi:keyvalue", wasmRunCommand(t), wasmServeCommand(t, s), wasmWatchCommand(t), wasmInspectCommand(t.Terminal), wasmExampleCommand(t.Terminal))
+	return parentCommand("wasm", "Run WebAssembly guests that use wasi:keyvalue", wasmRunCommand(t), wasmServeCommand(t, s), wasmWatchCommand(t),
+		wasmInspectCommand(t.Terminal), wasmExampleCommand(t.Terminal), wasmInitCommand(t.Terminal), wasmPlugCommand(t.Terminal))
 }
 
 // maxGuestBytes limits the size of a guest's file.

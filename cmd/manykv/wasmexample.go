@@ -39,17 +39,23 @@ func wasmExampleCommand(t *terminal.Terminal) *cobra.Command {
 
 // writeExample creates the file, unless it already contains the example.
 func writeExample(file string) error {
-	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
+	err := createFile(file, []byte(visitors.Component))
 	if errors.Is(err, fs.ErrExist) {
 		if holdsExample(file) {
 			return nil
 		}
 		return exitcode.Hint(err, "choose another name: 'manykv wasm example FILE'")
 	}
+	return err
+}
+
+// createFile writes a file that must not exist. After a failure, it removes the file.
+func createFile(file string, content []byte) error {
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteString(visitors.Component)
+	_, err = f.Write(content)
 	if err = errors.Join(err, f.Close()); err != nil {
 		return errors.Join(err, os.Remove(file))
 	}

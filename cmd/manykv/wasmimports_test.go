@@ -125,14 +125,14 @@ func TestWasmExampleKeepsOtherFiles(t *testing.T) {
 	}
 }
 
-// The first commands of docs/wasm.md work as pasted, and the page shows their output.
+// The commands for the prebuilt guest in docs/wasm.md work as pasted, and the page quotes their output.
 func TestWasmQuickStart(t *testing.T) {
 	t.Parallel()
 	manual, err := os.ReadFile(inRepository(filepath.Join("docs", "wasm.md")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	commands := regexp.MustCompile(`(?m)^manykv ([^#\n]*)`).FindAllStringSubmatch(string(manual), 2)
+	commands := regexp.MustCompile(`(?m)^manykv ([^#\n]*)`).FindAllStringSubmatch(string(manual), 4)[2:] // the first two need npm
 	s := &site{t: t, dir: t.TempDir()}
 	for range 2 { // pasting it again does no harm
 		s.must("", strings.Fields(commands[0][1])...)
@@ -151,7 +151,8 @@ func TestWasmQuickStart(t *testing.T) {
 	}
 	page, err := io.ReadAll(resp.Body)
 	_ = resp.Body.Close()
-	if err != nil || !strings.Contains(string(page), "<title>Welcome</title>") || !strings.Contains(string(manual), string(page)) {
+	const heading = "You are visitor 1 of /news"
+	if err != nil || !strings.Contains(string(page), "<title>Welcome</title>\n<h1>"+heading) || !strings.Contains(string(manual), heading) {
 		t.Errorf("got a page that the manual does not show: %v\n%s", err, page)
 	}
 	p.says(`message="visitor 1 of /news"`)

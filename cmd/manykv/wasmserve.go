@@ -26,7 +26,7 @@ const wasmServeHelp = `Serve HTTP with a WebAssembly guest, with its buckets sto
 
 Every request gets a new instance of the guest. A component that exports
 wasi:http/incoming-handler receives the request by that interface: see
-examples/visitors-js. Any other program (the function _start) receives it as a CGI script
+'manykv wasm init'. Any other program (the function _start) receives it as a CGI script
 (RFC 3875): the request's metadata is in environment variables and its body on standard
 input, and it writes headers, an empty line and a body to standard output: see
 examples/guestbook. State that must outlive a request belongs in the buckets.
@@ -41,6 +41,10 @@ A guest runs until it ends or reaches --request-timeout, even if its client disc
 its response is complete. On SIGTERM and SIGINT, running guests are allowed to finish. The
 client's certificate files are checked for changes every minute, and immediately on SIGHUP.
 
+--http serves /metrics, /healthz and /readyz on an address of their own, so that every path
+of --listen belongs to the guest. The process is ready from when the guest is compiled until
+it begins to stop, even while the cluster is down. 'manykv health' checks these endpoints.
+
 Limits: --concurrent instances of --max-memory each. By default they share half of the
 memory of the machine or container: 16 to 256 instances of 64 to 256 MiB. Further requests
 wait for a sixth of --request-timeout, at least 1 s, and then get 503. --max-body per
@@ -54,6 +58,7 @@ Exit codes: 0 stopped by SIGTERM; 1 failure; 2 usage error.`
 type wasmServe struct {
 	guest
 	listen     string
+	monitor    string // address of the metrics and health endpoints
 	limit      time.Duration
 	maxBody    int64
 	concurrent int
@@ -72,6 +77,7 @@ func wasmServeCommand(t *cli, until *service) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringVar(&s.listen, "listen", "127.0.0.1:8080", "`host:port` to listen on")
+	f.StringVar(&s.monitor, "http", "", "`host:port` to serve /metrics, /healthz and /readyz on; anyone who can reach it can read them")
 	f.DurationVar(&s.limit, "request-timeout", 30*time.Second, "time limit of a request")
 	f.Int64Var(&s.maxBody, "max-body", 4, "maximum size of a request body, in `MiB`")
 	f.IntVar(&s.concurrent, "concurrent", 0, "maximum number of instances that run at the same time; default: derived from the machine's memory")
@@ -117,6 +123,9 @@ func (s *wasmServe) check() error {
 	if _, _, err := address.Split(s.listen); err != nil {
 		return exitcode.Usagef("--listen %q, want host:port: %w", s.listen, err)
 	}
+	if _, _, err := address.Split(s.monitor); s.monitor != "" && err != nil {
+		return exitcode.Usagef("--http %q, want host:port: %w", s.monitor, err)
+	}
 	if err := cmp.Or(inRange("max-body", s.maxBody, 1, 1<<10), inRange("concurrent", s.concurrent, 1, 10_000)); err != nil {
 		return err
 	}
@@ -142,9 +151,14 @@ func (s *wasmServe) run(ctx context.Context, t *cli, until *service, file string
 	if err != nil {
 		return exitcode.Hint(err, "--listen HOST:PORT chooses another address")
 	}
-	defer func() { _ = l.Close() }()      // again, unless something failed before it was served
+	defer func() { _ = l.Close() }() // again, unless something failed before it was served
+	monitor, err := openGuestMonitor(ctx, s.monitor, logger)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, monitor.stop()) }()
 	lasting := context.WithoutCancel(ctx) // requests in progress may finish
-	return s.start(ctx, lasting, t, file, nil, func(guest *wasi.Guest, process wasi.Process) (err error) {
+	return s.start(ctx, lasting, t, file, monitor.stats, func(guest *wasi.Guest, process wasi.Process) (err error) {
 		handler, err := web.New(web.Config{
 			Guest: guest, Open: process.Open, Env: process.Env, Timeout: s.limit, BodyBytes: s.maxBody << 20, Concurrent: s.concurrent, Logger: logger,
 			HTTP: process.HTTP, Dirs: process.Dirs, Config: process.Config, Background: true,
@@ -158,8 +172,9 @@ func (s *wasmServe) run(ctx context.Context, t *cli, until *service, file string
 			defer cancel()
 			err = errors.Join(err, handler.Close(closing))
 		}()
+		monitored := monitor.serve(handler)
 		logger.Info("serving", "url", fmt.Sprintf("http://%s/", l.Addr()), "guest", file, "concurrent", s.concurrent, "max_memory", fmt.Sprintf("%dMiB", s.memoryMiB))
-		return s.serveHTTP(ctx, l, handler, logger)
+		return s.serveHTTP(ctx, l, monitored, logger)
 	})
 }
 

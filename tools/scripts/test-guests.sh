@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Runs the guests that `make guests` builds on manykv with the store in memory, on manykv
-# with a cluster, and in node with jco. All must give the same answers. Then it runs those of
-# examples/conformance in node and in wasmtime, on the cluster through deploy/wasm/manykv-keyvalue.wasm,
-# and tests that adapter while nodes fail.
-# With "smoke" it runs jsguest on the cluster, and the examples and the adapter's failover in node.
+# with a cluster, and in node with jco. All must give the same answers. Then it plugs those of
+# examples/conformance and deploy/wasm/test, runs them on the cluster in node and in wasmtime,
+# and tests the adapter while nodes fail.
+# With "smoke" it runs jsguest on the cluster, and the plugged examples and the adapter's failover in node.
 #
 # usage: tools/scripts/test-guests.sh [path of the manykv binary] [folder of the guests] [smoke]
 set -euo pipefail
@@ -12,6 +12,7 @@ manykv=$(realpath "${1:-bin/manykv}")
 guests=$(realpath "${2:-bin/guests}")
 root=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
 smoke=${3:-}
+jco=$guests/node_modules/.bin/jco
 in_node=$root/examples/conformance/jco/guest.mjs
 # shellcheck source=tools/scripts/processes.sh
 source "$root/tools/scripts/processes.sh" guests
@@ -37,7 +38,7 @@ visit() { # log, command...
 }
 
 [[ -n $smoke ]] || for name in jsguest visitors-js visitors-rust; do
-	"$guests/node_modules/.bin/jco" transpile "$guests/$name.wasm" --instantiation sync --quiet -o "$guests/$name"
+	"$jco" transpile "$guests/$name.wasm" --instantiation sync --quiet -o "$guests/$name"
 done
 http=$((20000 + RANDOM % 10000)) # below the ports that the system gives to connections
 start cluster 'The cluster is ready' "$manykv" up --dir "$work/cluster" --http "$http"
@@ -64,6 +65,20 @@ fi
 	visit "$name in node" node "$in_node" "$guests" "$name" serve
 done
 
+# Checks that a world has all its WIT, and that its components are still valid when they are plugged.
+check_world() { # directory
+	"$jco" embed --dummy --wit "$1" -o "$work/core.wasm"
+	"$jco" new "$work/core.wasm" -o "$work/dummy.wasm"
+	"$manykv" wasm plug "$work/dummy.wasm" -o "$work/plugged.wasm"
+	"$jco" transpile "$work/plugged.wasm" --quiet -o "$work/validated"
+}
+[[ -n $smoke ]] || check_world "$root/deploy/wasm/test/shapes"
+[[ -n $smoke ]] || for language in js rust; do
+	"$manykv" wasm init "$language" "$work/$language" >/dev/null
+	sed -i 's|// import|import|' "$work/$language/wit/world.wit"
+	check_world "$work/$language/wit"
+done
+
 # The prebuilt example must match its source. Other compilers produce other bytes.
 if [[ -z $smoke ]] && "${RUSTC:-/usr/bin/rustc}" --version | grep -q '^rustc 1\.63\.'; then
 	cmp "$guests/visitors-rust.wasm" "$root/examples/visitors-rust/visitors.wasm" || { echo "examples/visitors-rust has changed: make example-guest" >&2; exit 1; }
@@ -73,21 +88,24 @@ fi
 if [[ -z $smoke ]] && "${CLANG:-clang}" --version 2>/dev/null | grep -q 'version 14\.'; then
 	for name in manykv-keyvalue manykv-keyvalue-spin; do
 		make -s -C "$root" "bin/guests/adapter/$name.wasm"
-		cmp "$root/bin/guests/adapter/$name.wasm" "$root/deploy/wasm/$name.wasm" || { echo "deploy/wasm has changed: make adapter" >&2; exit 1; }
+		cmp "$root/bin/guests/adapter/$name.wasm" "$root/wasi/adapters/$name.wasm" || { echo "deploy/wasm has changed: make adapter" >&2; exit 1; }
 	done
 elif [[ -z $smoke ]]; then
 	echo "the adapters are not built again, which needs clang 14"
 fi
 
-transpile() { # component, more arguments...
-	"$guests/node_modules/.bin/jco" transpile "$1" --quiet -o "$guests/adapted" "${@:2}"
+transpile() { # component
+	"$jco" transpile "$1" --quiet -o "$guests/adapted"
+}
+plug() { # component
+	"$manykv" wasm plug "$1" -o "$work/${1##*/}"
+	transpile "$work/${1##*/}"
 }
 mkdir -p "$guests/adapted"
 echo '{"type": "module"}' >"$guests/adapted/package.json"
-cp "$root/deploy/wasm/draft2.js" "$guests/adapted"
-transpile "$root/deploy/wasm/manykv-keyvalue.wasm"
-transpile "$root/examples/conformance/draft.wasm" --map 'wasi:keyvalue/*=./manykv-keyvalue.js#*'
-transpile "$root/examples/conformance/draft2.wasm" --map 'wasi:keyvalue/*=./draft2.js#*' --name draft2-guest
+transpile "$root/wasi/adapters/manykv-keyvalue.wasm"
+plug "$root/examples/conformance/draft.wasm"
+plug "$root/examples/conformance/draft2.wasm"
 
 admin() { "$manykv" "$@" --config "$work/cluster/client.toml"; }
 admin bucket create adapted
@@ -98,7 +116,9 @@ export MANYKV_BUCKETS='=adapted,readonly=adapted:read,forbidden=forbidden,nowher
 timeout 5m node "$root/deploy/wasm/test/run.mjs" "$guests/adapted"
 timeout 5m node "$root/deploy/wasm/test/failover.mjs" "$guests" node
 if [[ -z $smoke ]]; then
-	timeout 5m node "$root/deploy/wasm/test/wasmtime.mjs" "$guests"
+	timeout 5m node "$root/deploy/wasm/test/wasmtime.mjs" "$guests" "$manykv"
+	plug "$guests/wasi03.wasm"
+	timeout 5m node "$root/deploy/wasm/test/wasi03.mjs" "$guests/adapted" $((http + 10))
 	timeout 5m node "$root/deploy/wasm/test/failover.mjs" "$guests" wasmtime
 	timeout 10m node "$root/deploy/wasm/test/cluster.mjs" "$guests" "$manykv" "$work/cluster"
 fi

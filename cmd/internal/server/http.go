@@ -15,8 +15,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/gateway/console"
@@ -128,9 +126,7 @@ var errOpening = errors.New("the node is starting")
 
 // monitorMux returns the handlers; node is nil until it is open.
 func monitorMux(node *cluster.Node, ready func(context.Context) error, profiles bool, gateway ...prometheus.Counter) *http.ServeMux {
-	mux := http.NewServeMux()
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry := processRegistry()
 	healthy := func() error { return nil }
 	if node != nil {
 		registry.MustRegister(node.Metrics()...)
@@ -140,13 +136,7 @@ func monitorMux(node *cluster.Node, ready func(context.Context) error, profiles 
 		}
 		healthy = node.Err
 	}
-	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: httpScrapes}))
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { respond(w, healthy()) })
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), readyTime)
-		defer cancel()
-		respond(w, ready(ctx))
-	})
+	mux := probeMux(registry, healthy, ready)
 	if profiles {
 		mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 		mux.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)

@@ -27,15 +27,20 @@ spec:
       containers:
         - name: guestbook
           image: registry.example/guestbook:1.0.0
-          args: [wasm, serve, /guest.wasm, --listen=:8080, --bucket-map, =guestbook, --create, --config=/manykv/client.toml]
+          args: [wasm, serve, /guest.wasm, --listen=:8080, --http=:9400, --bucket-map, =guestbook, --create, --config=/manykv/client.toml]
           env:
             - name: MANYKV_ZONE # reads prefer the nodes in this pod's zone
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
           ports:
             - name: http
               containerPort: 8080
+            - name: metrics
+              containerPort: 9400
           readinessProbe:
-            tcpSocket: { port: http }
+            httpGet: { path: /readyz, port: metrics }
+          livenessProbe:
+            httpGet: { path: /healthz, port: metrics }
+            timeoutSeconds: 5
           resources:
             requests: { cpu: 500m, memory: 512Mi }
             limits: { memory: 2Gi } # 16 instances of at most 64 MiB, and what they send and receive

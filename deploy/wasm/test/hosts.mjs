@@ -21,7 +21,7 @@ process.setMaxListeners(0); // there is one for each child
 // startHost starts 'wasmtime' or 'node', and returns a function that runs a command there. dir is bin/guests.
 export function startHost(dir, name) {
   const [program, ...args] = name === 'wasmtime'
-    ? [`${dir}/wasmtime`, path('../manykv-keyvalue.wasm')]
+    ? [`${dir}/wasmtime`, path('../../../wasi/adapters/manykv-keyvalue.wasm')]
     : [process.execPath, path('node.mjs'), `${dir}/adapted`];
   const child = spawn(program, args, { stdio: ['pipe', 'pipe', 'inherit'] });
   process.on('exit', () => child.kill('SIGKILL'));
@@ -33,6 +33,14 @@ export function startHost(dir, name) {
     assert.ok(!done, `${name} has exited during ${command}`);
     return value;
   };
+}
+
+// stored returns the value of a key in the bucket "adapted", of the cluster that the environment names.
+export async function stored(key) {
+  const { MANYKV_URL, MANYKV_TOKEN } = process.env;
+  const response = await fetch(`${MANYKV_URL}/v1/buckets/adapted/keys/${encodeURIComponent(key)}`, { headers: { authorization: `Bearer ${MANYKV_TOKEN}` } });
+  assert.equal(response.status, 200, key);
+  return response.text();
 }
 
 // proxy returns the URL of a server that passes requests on to another. It adds the header Host, which wasmtime 48.0.0

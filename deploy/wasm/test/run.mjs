@@ -1,7 +1,7 @@
 // usage: node run.mjs DIR
 //
-// Tests manykv-keyvalue.wasm, which jco has transpiled into DIR, with draft.js and draft2-guest.js, the guests
-// of examples/conformance that use it: on the cluster that the environment names, then on a server that fails.
+// Tests manykv-keyvalue.wasm, which jco has transpiled into DIR, with draft.js and draft2.js, the plugged guests
+// of examples/conformance: on the cluster that the environment names, then on a server that fails.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -26,7 +26,7 @@ function get(call) {
   }
 }
 
-for (const guest of ['draft', 'draft2-guest']) {
+for (const guest of ['draft', 'draft2']) {
   const { run, clean } = await load(`${guest}.js`);
   const text = get(run);
   console.log(`${guest} on the adapter: ${text}`);
@@ -88,6 +88,19 @@ for (const draft of ['draft', 'draft2']) {
   batch.deleteMany(bucket, many);
   assert.equal(atomics.increment(bucket, 'requests', 1n) - before, 4n, 'requests for three batches and a counter');
 }
+
+// This host discards what is unflushed when a stream is dropped, as wasi:io allows.
+const { streams: { OutputStream: { prototype: output } } } = await import(pathToFileURL(find('@bytecodealliance/preview2-shim/io')));
+const { write, flush } = output;
+output.write = function (bytes) { (this.unflushed ??= []).push(bytes.slice()); };
+output.flush = function () {
+  for (const bytes of this.unflushed.splice(0)) write.call(this, bytes);
+  flush.call(this);
+};
+const real = await instance(process.env);
+const flushed = real.store.open('');
+flushed.set('flushed', Buffer.from('whole'));
+assert.equal(Buffer.from(flushed.get('flushed')).toString(), 'whole');
 
 const { store } = await instance({});
 assert.match(get(() => store.open('good')), /^MANYKV_URL is "", want http:\/\/HOST:PORT, or several with commas$/);

@@ -1,41 +1,26 @@
-// usage: node wasmtime.mjs DIR
+// usage: node wasmtime.mjs DIR MANYKV
 //
-// Puts the adapters into the guests of examples/conformance and one for Spin, as `wac plug` does, and runs them
-// in DIR/wasmtime: on the cluster that the environment names, then on a server that fails.
+// Plugs guests with `manykv wasm plug`, and runs them in DIR/wasmtime: on the cluster that the environment names,
+// then on a server that fails.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { readFile, writeFile } from 'node:fs/promises';
-import { createRequire } from 'node:module';
 import { resolve } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import { Worker } from 'node:worker_threads';
-import { proxy } from './hosts.mjs';
+import { proxy, stored } from './hosts.mjs';
 
 const dir = resolve(process.argv[2]);
-const { parse, print } = await import(pathToFileURL(createRequire(`${dir}/`).resolve('@bytecodealliance/jco')));
-const read = async (path) => print(await readFile(new URL(path, import.meta.url)));
+const manykv = resolve(process.argv[3]);
+const root = resolve(import.meta.dirname, '../../..');
+const run = promisify(execFile);
 
-// plug writes NAME.plugged.wasm, a component that imports what an adapter does, and has it and a guest in it.
-async function plug(name, adapterPath, guestPath, functions) {
-  const [adapter, guest] = [await read(adapterPath), await read(guestPath)];
-  const imports = (text) => [...text.matchAll(/^  \(import "([^"]+)".*$/gm)];
-  const last = imports(adapter).at(-1);
-  const named = (text, id) => text.replace('(component', `(component ${id}`);
-  const component = await parse(`${adapter.slice(0, last.index + last[0].length)}
-    ${named(adapter, '$adapter')}
-    ${named(guest, '$guest')}
-    (instance $store (instantiate $adapter ${imports(adapter).map(([, of]) => `(with "${of}" (instance $${of}))`).join('\n')}))
-    (instance $app (instantiate $guest ${imports(guest).map(([, of]) => `(with "${of}" (instance $store "${of}"))`).join('\n')}))
-    ${functions.map((of) => `(export "${of}" (func $app "${of}"))`).join('\n')})`);
-  await writeFile(`${dir}/${name}.plugged.wasm`, component);
-}
+const plug = (name, guest) => run(manykv, ['wasm', 'plug', guest, '-o', `${dir}/${name}.plugged.wasm`]);
 
 // call returns what functions of a guest print.
 async function call(name, env, ...functions) {
-  const { stdout } = await promisify(execFile)(`${dir}/wasmtime`, [`${dir}/${name}.plugged.wasm`, ...functions], {
+  const { stdout } = await run(`${dir}/wasmtime`, [`${dir}/${name}.plugged.wasm`, ...functions], {
     env: { ...process.env, ...env },
     timeout: 120_000,
   });
@@ -44,17 +29,28 @@ async function call(name, env, ...functions) {
 
 const cluster = { MANYKV_URL: await proxy(process.env.MANYKV_URL) };
 for (const draft of ['draft', 'draft2']) {
-  await plug(draft, '../manykv-keyvalue.wasm', `../../../examples/conformance/${draft}.wasm`, ['run', 'hello', 'clean']);
+  await plug(draft, `${root}/examples/conformance/${draft}.wasm`);
   const text = await call(draft, cluster, 'run', 'clean');
   console.log(`${draft} in wasmtime: ${text}`);
   assert.match(text, /^\d{3} checks passed$/);
 }
 
-await plug('spin', '../manykv-keyvalue-spin.wasm', '../../../wasi/testdata/components/spin.wasm', ['found']);
+await plug('spin', `${root}/wasi/testdata/components/spin.wasm`);
 const authorization = `Bearer ${process.env.MANYKV_TOKEN}`;
 await fetch(`${process.env.MANYKV_URL}/v1/buckets/adapted/keys/a`, { method: 'PUT', body: '1', headers: { authorization } });
 assert.equal(await call('spin', cluster, 'found'), 'a=1 none');
 console.log('a guest for Spin in wasmtime: get-many has the type of Spin');
+
+// manykv's own host refuses these guests, and says what to do.
+for (const name of ['composed', 'quickjs']) {
+  await assert.rejects(run(manykv, ['wasm', 'run', `${dir}/${name}.wasm`, '--memory']), /manykv wasm plug/);
+  await plug(name, `${dir}/${name}.wasm`);
+}
+assert.equal(await call('composed', cluster, 'hello', 'hello'), '1\n2');
+assert.equal(await stored('composed'), '2');
+assert.equal(await call('quickjs', cluster, 'hello'), 'cart:apples=3 cart:plums=none cart:pears=5');
+assert.equal(await stored('cart:pears'), '5');
+console.log('a composed guest and one with QuickJS in wasmtime: their writes are in the cluster');
 
 const mock = new Worker(new URL('mock.mjs', import.meta.url));
 const [port] = await once(mock, 'message');

@@ -16,8 +16,10 @@ import (
 	"github.com/manykv/manykv/wasi/internal/wit"
 )
 
+// Declarations has the WIT of the interfaces, in the directory wit.
+//
 //go:embed wit/*.wit
-var declarations embed.FS
+var Declarations embed.FS
 
 // table holds Go functions by interface and name.
 type table map[string]map[string]any
@@ -101,13 +103,13 @@ func bind() (map[string]map[string]*Function, error) {
 
 // declared reads the declarations.
 func declared() (*wit.Package, error) {
-	files, err := declarations.ReadDir("wit")
+	files, err := Declarations.ReadDir("wit")
 	if err != nil {
 		return nil, err
 	}
 	var texts []string
 	for _, f := range files {
-		b, err := declarations.ReadFile("wit/" + f.Name())
+		b, err := Declarations.ReadFile("wit/" + f.Name())
 		if err != nil {
 			return nil, err
 		}

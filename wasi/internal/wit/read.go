@@ -58,7 +58,7 @@ func (f *Function) finish() (err error) {
 
 var (
 	comments = regexp.MustCompile(`(?m)//.*$`)
-	tokens   = regexp.MustCompile(`->|%?[\w-]+(?:\.\d+[\w.-]*)?|[{}()<>,:;./@=]`)
+	tokens   = regexp.MustCompile(`->|%?[\w-]+(?:\.\d+(?:[\w.-]*\w)?)?|[{}()<>,:;./@=]`)
 )
 
 var errEnd = errors.New("the file ends too early")
