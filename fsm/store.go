@@ -82,7 +82,7 @@ func Open(cfg Config) (*Store, error) {
 	if s.cfg.ReadOnly {
 		s.cfg.FS = pebblefs.ReadOnly(s.cfg.FS)
 	}
-	s.fs, s.closeFS = vfs.WithDiskHealthChecks(s.cfg.FS, s.cfg.slowDisk, nil, s.slow)
+	s.fs, s.closeFS = vfs.WithDiskHealthChecks(pebblefs.WriteBack(s.cfg.FS), s.cfg.slowDisk, nil, s.slow)
 	if err := s.regions.loadRegions(); err != nil { // the damage is found again
 		s.cfg.Logger.Warn("ignoring the list of damaged tables", "file", regionsFile, "error", err)
 	}

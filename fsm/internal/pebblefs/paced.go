@@ -1,6 +1,7 @@
 package pebblefs
 
 import (
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -8,10 +9,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
-
-// compactionStart is the offset before which only compactions begin to read a table sequentially. Pebble lets other
-// readers do so only after they have read several times as much in order.
-const compactionStart = 64 << 10
 
 // Pacer paces flushes and compactions.
 type Pacer struct {
@@ -47,10 +44,23 @@ func (fs *pacedFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error
 		return fs.FS.Open(name, options...)
 	}
 	f, err := fs.FS.Open(name, vfs.RandomReadsOption) // the kernel would read ahead in all tables of a compaction at once
-	if err != nil {
-		return nil, err
+	if err != nil || !calledByCompaction() {
+		return f, err
 	}
 	return &pacedReader{File: f, fs: fs}, nil
+}
+
+// calledByCompaction reports whether a compaction is opening the table. Pebble passes the same arguments for a long
+// scan, and either may begin at any offset, so only the call stack tells them apart.
+func calledByCompaction() bool {
+	var callers [16]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers[:])])
+	for {
+		frame, more := frames.Next()
+		if found := strings.HasSuffix(frame.Function, ".SetupForCompaction"); found || !more {
+			return found
+		}
+	}
 }
 
 // pacedWriter is a table that is being written, by one goroutine at a time.
@@ -79,22 +89,16 @@ func (f *pacedWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// pacedReader is a table that one goroutine reads in order.
+// pacedReader is a table that a compaction reads.
 type pacedReader struct {
 	vfs.File
-	fs                   *pacedFS
-	begun, forCompaction bool
+	fs *pacedFS
 }
 
 func (f *pacedReader) ReadAt(b []byte, offset int64) (int, error) {
-	if !f.begun {
-		f.begun, f.forCompaction = true, offset < compactionStart
-	}
 	began := time.Now()
 	n, err := f.File.ReadAt(b, offset)
-	if f.forCompaction {
-		f.fs.pacer.Spend(began, false)
-		f.fs.readResumed.Store(new(time.Now()))
-	}
+	f.fs.pacer.Spend(began, false)
+	f.fs.readResumed.Store(new(time.Now()))
 	return n, err
 }

@@ -65,7 +65,9 @@ func TestReadsArePacedOnlyForCompactions(t *testing.T) {
 	var steps atomic.Int64
 	pacer := Pacer{Spend: func(time.Time, bool) { steps.Add(1) }, ShortQueue: func() bool { return true }}
 	fs := Chunked(Paced(vfs.NewMem(), pacer), func(int, bool) error { return nil })
-	db, err := pebble.Open("store", &pebble.Options{FS: fs, DisableWAL: true, DisableAutomaticCompactions: true, CacheSize: 1})
+	db, err := pebble.Open("store", &pebble.Options{
+		FS: fs, DisableWAL: true, DisableAutomaticCompactions: true, CacheSize: 1, FormatMajorVersion: pebble.FormatValueSeparation,
+	})
 	testkit.Must(t, err)
 	defer db.Close()
 	const chunks, valueBytes = 6, 4 << 10
@@ -83,8 +85,10 @@ func TestReadsArePacedOnlyForCompactions(t *testing.T) {
 	if err := it.Close(); err != nil || steps.Load() > 0 {
 		t.Errorf("a scan has %d steps: %v", steps.Load(), err)
 	}
+	// The rest of the table is virtual, so its compaction begins in the middle of the file.
+	testkit.Must(t, db.Excise(t.Context(), pebble.KeyRange{Start: []byte("k"), End: []byte("k15")}))
 	testkit.Must(t, db.DeleteRange([]byte("k"), []byte("l"), pebble.NoSync))
-	if err := db.Compact(t.Context(), []byte("k"), []byte("l"), false); err != nil || steps.Load() < chunks {
-		t.Errorf("dropping %d chunks has %d steps: %v", chunks, steps.Load(), err)
+	if err := db.Compact(t.Context(), []byte("k"), []byte("l"), false); err != nil || steps.Load() < chunks-1 {
+		t.Errorf("dropping %d chunks has %d steps: %v", chunks-1, steps.Load(), err)
 	}
 }
