@@ -21,7 +21,7 @@ func (n *Node) Status() coordinator.NodeStatus {
 	journal := n.logs.Stats()
 	s.JournalBytes, s.JournalLive = uint64(journal.Journal), uint64(journal.Live)
 	store := n.store.Stats()
-	s.StoreBytes = store.DiskBytes
+	s.StoreBytes, s.ExpiryAge = store.DiskBytes, int64(store.ExpiryAge.Seconds())
 	recent := n.recent.since(cacheReads{store.ValueHits, store.ValueMisses})
 	s.Cache = coordinator.CacheStatus{
 		Bytes: store.ValueBytes, Limit: store.ValueLimit, Pairs: store.ValuePairs, RecentHits: recent.hits, RecentMisses: recent.misses,

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"bytes"
+	"math"
 	"slices"
 	"strings"
 
@@ -42,11 +44,17 @@ type startsLookup struct {
 	keys   []string
 	starts [][]byte
 	bytes  []byte
+
+	// These describe the last call, for readAhead, until its command ends.
+	bucket uint64
+	named  [][]byte
+	pace   pace
 }
 
 // PairStarts looks the keys up together, which overlaps their misses in the processor's caches.
 func (b *rowBatch) PairStarts(bucket uint64, keys [][]byte, bytes int) [][]byte {
 	l := &b.lookup
+	l.bucket, l.named, l.pace = bucket, keys, pace{}
 	if len(keys) > maxBatchRows {
 		l = new(startsLookup)
 	}
@@ -110,6 +118,7 @@ func (b *rowBatch) Pair(at []byte, needsValue bool) (row []byte, err error) {
 	})
 	onDisk := len(r.Unknown) > 0 && row == nil
 	if onDisk {
+		defer b.readAhead(d.store.readStats.disk.Waits.Load())
 		err = d.store.filters.lookupPair(d.store.db, at, func(stored []byte) error {
 			if stored == nil {
 				d.noteFutileLookup(r.Bucket)
@@ -122,6 +131,28 @@ func (b *rowBatch) Pair(at []byte, needsValue bool) (row []byte, err error) {
 		b.stored.remember(at, row)
 	}
 	return row, err
+}
+
+// readAhead follows a lookup in Pebble, before which so many reads had waited for the disk. If a command with many keys
+// waits, it loads the blocks of them all. Otherwise, the shard would stop for one read after the other.
+func (b *rowBatch) readAhead(waits uint64) {
+	l, s := &b.lookup, b.data.store
+	l.pace.note(s.readStats.disk.Waits.Load() > waits)
+	if len(l.named) <= l.pace.seeks || !l.pace.shouldReadAhead() {
+		return
+	}
+	l.pace.readAhead = true
+	keys := b.data.unknownKeys(l.bucket, l.named)
+	slices.SortFunc(keys, bytes.Compare)
+	if s.prefetchClose(keys, math.MaxInt64) == 0 {
+		s.prefetch(s.done, keys, s.filters.credit(l.bucket), len(keys)-1)
+	}
+}
+
+// endCommand releases what only one command needs.
+func (b *rowBatch) endCommand() {
+	b.closeCursor()
+	b.lookup.named = nil
 }
 
 // Own returns a row from the batch, the write buffer or Pebble. It keeps its iterator until the command ends, which is much

@@ -23,12 +23,15 @@ type Pressure struct {
 	BulkRate float64 // if positive, the bytes per second of bulk writes that it can take
 }
 
-// Pressure is cheap, and never waits for the disk. The pressure ends without further writes.
+// Pressure is cheap, and never waits for the disk. The pressure ends without further writes. It includes that of expiry.
 func (d *Data) Pressure() (p Pressure) {
 	s := d.store
 	if rate, limited := s.compactions.BulkRate(); limited {
 		p.BulkRate = rate / float64(max(s.machines.Load(), 1))
 		p.Tight = rate == 0
+	}
+	if rate := float64(d.arrears.writeRate.Load()); rate > 0 && (p.BulkRate == 0 || rate < p.BulkRate) {
+		p.BulkRate = rate
 	}
 	// Large values bypass the buffer. Holding them back leaves the disk idle at times, which only a service justifies.
 	if s.cfg.Budget.Protecting() && s.room.Flushes.Following() > tightMemTableBytes {

@@ -114,7 +114,7 @@
 //	buffer     where a batch goes; moves to Pebble; flushes; when leaders should hold writes back
 //	read       reads by key, listings, and the missing keys that transactions watch
 //	cache      what the value cache holds; warming and pruning it, and keeping key filters useful (RunCache)
-//	expiry     how a leader finds expired pairs (Sweeper)
+//	expiry     how a leader finds expired pairs (Sweeper), and how urgent their removal is
 //	index      the indexes of ordered buckets (BuildIndexes)
 //	size       the sizes of shards and buckets (SampleBuckets)
 //	disk       what to compact, to free space (Reclaim) or when writes end (FollowLoad)

@@ -5,26 +5,25 @@ import (
 	"cmp"
 	"container/heap"
 	"context"
-	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
-	"github.com/manykv/manykv/kv"
 )
 
 // The simplest sweeper would empty the write buffer, read the expiry rows that are due, and name them all.
 // This one copies such rows from the buffer instead (expiry_buffered.go). And it holds back rows whose period has
-// begun before their expiry, because only a real expiry must be punctual. Decision 0057 has the design.
+// begun before their expiry, because only a real expiry must be punctual. If it is behind, it names rows in the order
+// of their pairs on disk (expiry_window.go). Decision 0057 has the design.
 
 const (
 	// refileEvery, in ms, is how often rows with a distant expiry are filed again.
 	refileEvery = 4000
 	// maxHeld, in ms, is how far away an expiry may be for its row to wait in memory instead.
 	maxHeld = 2 * refileEvery
-	// heldShare is the fraction of a shard's write buffer that held and copied rows may take in addition.
+	// heldShare is the fraction of a shard's write buffer that held and copied rows may take in addition. So may its window.
 	heldShare = 4
 	// heldRowBytes is the memory of a held row without its key.
 	heldRowBytes = 64
@@ -32,14 +31,8 @@ const (
 	smallRoundRows = 250
 	// rowsPerWrite is how many more rows a round may name for each expiry that was written during the last one.
 	rowsPerWrite = 3
-	// rowsPerRead keeps iterators short-lived. One that outlasts a flush keeps the old memtables, which Pebble subtracts
-	// from the block cache. On a small node that leaves none, so each remaining lookup loads all filters again.
-	rowsPerRead = 128
-	// Beside a service, a small round reads pairs only for briefRead, plus readPerRow for each row that new writes add, up
-	// to maxBriefRead. Followers repeat those reads while they apply the round, and so delay their shard's clients.
-	briefRead, readPerRow, maxBriefRead = 2 * time.Millisecond, 5 * time.Microsecond, 20 * time.Millisecond
-	// rowsPerBriefRead then replaces rowsPerRead. They are read in parallel, and a sync of the journal may queue behind them.
-	rowsPerBriefRead = 16
+	// rowsPerGather is how many rows one call adds to a window, so that the caller can pause.
+	rowsPerGather = 8192
 	// maxRoundBytes limits the memory of a round.
 	maxRoundBytes = 8 << 20
 	// maxExpireBytes is the size of its keys at which a command is full, like a client's.
@@ -55,8 +48,6 @@ type expiryActivity struct {
 	removed   atomic.Bool   // a pair was deleted or has expired since then
 	dropped   atomic.Bool   // a bucket was dropped since then
 	distant   atomic.Bool   // rows that the search would read have changed since then, so the buffer may have some
-
-	lateFrom atomic.Pointer[[]byte] // from the Sweeper: the key of the first row that a round has left although it was due
 }
 
 // note records the changes of a batch that has been written at a time of the shard.
@@ -102,6 +93,7 @@ type Sweeper struct {
 	buffered     bufferedRows
 	held         heldRows
 	heldBytes    int
+	window       window
 	orphans      orphanSearch
 	searchWaits  bool // the last round has skipped the search for orphans
 	behind       bool // the last round has left work for the next one
@@ -118,7 +110,7 @@ func (d *Data) NewSweeper() *Sweeper {
 
 // firstDeadline returns when the next row needs attention, or NoEnd if the shard has no rows.
 func (s *Sweeper) firstDeadline() uint64 {
-	first := min(s.next.Due, s.buffered.firstDue(), s.d.activity.firstDue.Load())
+	first := min(s.window.firstDue(), s.next.Due, s.buffered.firstDue(), s.d.activity.firstDue.Load())
 	if len(s.held) > 0 {
 		return min(first, s.held[0].until)
 	}
@@ -140,42 +132,69 @@ func (s *Sweeper) Next(ctx context.Context, now uint64, maxBytes int) ([][]byte,
 	if s.SmallRounds {
 		r.maxRows = smallRoundRows
 	}
-	forWrites := rowsPerWrite * int(s.d.activity.written.Swap(0))
+	written := s.d.activity.written.Load()
+	forWrites := rowsPerWrite * int(written)
 	if s.behind {
 		r.maxRows += forWrites
 	}
-	for a := s.d.state.Area(); len(s.held) > 0 && s.held[0].until <= now && !r.full(); {
-		f := s.held[0].ExpiryRow
-		heap.Pop(&s.held)
-		s.heldBytes -= heldRowBytes + len(f.Key)
-		if a.Owns(f.Bucket, f.Key) {
-			r.add(f)
+	s.backlogShare = 1
+	defer s.reportProgress(now)
+	if !s.window.sorted {
+		if err := s.gather(now, r.maxRows); err != nil || !s.window.sorted {
+			return nil, err
 		}
 	}
-	if err := s.readDue(now, r); err != nil {
-		return nil, err
-	}
+	s.d.activity.written.Add(-written)
+	s.window.fill(r, s.d.state.Area())
+	due := len(r.rows)
 	// Rows that are due go first, but never twice in a row.
-	s.searchWaits = len(r.rows) > 0 && !s.searchWaits
+	s.searchWaits = due > 0 && !s.searchWaits
 	if !r.full() && !s.searchWaits && s.hasExpiries() && s.orphans.due(&s.d.activity, now) {
 		if err := s.orphans.step(ctx, s.d, now, r); err != nil {
 			return nil, err
 		}
 	}
-	s.behind = r.full() || s.orphans.running && s.orphans.rich
-	sortByBucket(r.rows)
-	n, err := s.d.readForApply(ctx, r.rows, s.readLimit(forWrites))
+	sortByBucket(r.rows[due:])
+	read, err := s.d.readForApply(ctx, r.rows, now, s.readLimit(forWrites))
 	if err != nil {
 		return nil, err
 	}
-	for _, f := range r.rows[n:] { // their pairs are too much for one round
+	n := read.rows // the other pairs are too much for one round
+	s.window.drop(min(n, due))
+	for _, f := range r.rows[max(n, due):] {
 		s.hold(f, now)
 	}
-	s.backlogShare = 1 - float64(min(forWrites, n))/float64(max(n, 1))
-	if s.next.Due <= now {
-		s.d.activity.lateFrom.Store(new(layout.ExpiryKey(s.d.keyspace(), s.next.Due, s.next.Bucket, s.next.Key)))
+	s.behind = s.firstDeadline() <= now || s.orphans.running && s.orphans.rich
+	s.d.arrears.noteRound(n, read.refiled)
+	if !read.waited { // a pause lets the window grow, which saves reads
+		s.backlogShare -= float64(min(forWrites, n)) / float64(max(n, 1))
 	}
+	sortByBucket(r.rows[:n])
 	return expireCommands(r.rows[:n]), nil
+}
+
+// gather adds rows that are due to the window. It sorts the window once that is full or has them all.
+func (s *Sweeper) gather(now uint64, roundRows int) error {
+	w, maxBytes := &s.window, s.d.store.bufferShare()/heldShare
+	lastRow := len(w.rows) + max(rowsPerGather, roundRows)
+	overflows := func() bool {
+		return w.bytes >= maxBytes && len(w.rows) >= roundRows || w.bytes >= max(maxBytes, maxRoundBytes)
+	}
+	full := func() bool { return overflows() || len(w.rows) >= lastRow }
+	for len(s.held) > 0 && s.held[0].until <= now && !full() {
+		f := s.held[0]
+		heap.Pop(&s.held)
+		s.heldBytes -= heldRowBytes + len(f.Key)
+		w.add(f.ExpiryRow, f.until)
+	}
+	if err := s.readDue(now, full); err != nil {
+		return err
+	}
+	if overflows() || !full() {
+		w.overflowed, w.backlog = overflows(), s.remaining(now).size(s.d, now)
+		w.sort()
+	}
+	return nil
 }
 
 // readLimit returns how long a round may read pairs, or 0 for no limit.
@@ -186,24 +205,22 @@ func (s *Sweeper) readLimit(forWrites int) time.Duration {
 	return min(briefRead+time.Duration(forWrites)*readPerRow, maxBriefRead)
 }
 
-// BacklogShare returns the fraction of the last round that reduced the backlog. The rest only kept up with new writes, so
-// pausing for it would let the backlog grow without limit.
+// BacklogShare returns the fraction of the last round for which a pause is useful. The rest only kept up with new writes,
+// and did not wait for the disk.
 func (s *Sweeper) BacklogShare() float64 { return s.backlogShare }
 
-// readDue reads rows that are due, and holds them or adds them to a round.
-func (s *Sweeper) readDue(now uint64, r *sweepRound) (err error) {
+// readDue reads rows that are due, and holds them or adds them to the window until that is full.
+func (s *Sweeper) readDue(now uint64, full func() bool) (err error) {
 	maxBytes := s.d.store.bufferShare() / heldShare
 	if err := s.noticeNewRows(now, maxBytes-s.heldBytes); err != nil {
 		return err
 	}
-	area := s.d.state.Area()
 	take := func(f layout.ExpiryRow) bool {
 		switch {
-		case f.Due > now || r.full():
+		case f.Due > now || full():
 			return false
-		case !area.Owns(f.Bucket, f.Key): // the shard has split since the row was copied
 		case f.Expiry <= now || s.heldBytes+s.buffered.bytes > maxBytes:
-			r.add(f)
+			s.window.add(f, f.Due)
 		case f.Expiry <= now+maxHeld:
 			s.hold(f, f.Expiry)
 		default:
@@ -302,7 +319,7 @@ func expireCommands(rows []layout.ExpiryRow) (commands [][]byte) {
 	return commands
 }
 
-// sortByBucket groups rows by bucket, and puts those of each bucket into their order on disk.
+// sortByBucket groups rows by bucket, and puts those of each bucket into their own order on disk.
 func sortByBucket(rows []layout.ExpiryRow) {
 	slices.SortFunc(rows, func(a, b layout.ExpiryRow) int {
 		if order := cmp.Or(cmp.Compare(a.Bucket, b.Bucket), cmp.Compare(a.Due, b.Due)); order != 0 {
@@ -310,57 +327,6 @@ func sortByBucket(rows []layout.ExpiryRow) {
 		}
 		return bytes.Compare(a.Key, b.Key)
 	})
-}
-
-// readForApply returns how many of the rows one round may name. If their pairs had to come from Pebble, it keeps their heads
-// for Apply, which would otherwise read them again. As for the value cache, they are current unless the buffer
-// has a newer row or its epoch has changed.
-func (d *Data) readForApply(ctx context.Context, rows []layout.ExpiryRow, limit time.Duration) (int, error) {
-	epoch, misses := d.memory.Epoch(), d.store.readStats.misses.Load()
-	found := make([]struct{ stamp, expiry uint64 }, len(rows))
-	n, err := d.readPairsOf(ctx, rows, kv.MaxTouchedBytes, limit, func(i int, p Pair) {
-		found[i].stamp, found[i].expiry = p.Stamp(), layout.StoredExpiry(&p)
-	})
-	if err != nil || d.store.readStats.misses.Load()-misses <= uint64(n/2) {
-		return n, err
-	}
-	heads := make(map[string][]byte, n)
-	for i, p := range found[:n] {
-		if p.stamp != 0 {
-			head := make([]byte, layout.HeadBytes(p.expiry))
-			layout.PutHead(head, p.stamp, p.expiry)
-			heads[string(layout.PairKey(d.keyspace(), rows[i].Bucket, rows[i].Key))] = head
-		}
-	}
-	d.memory.RememberHeads(epoch, heads)
-	return n, nil
-}
-
-// readPairsOf visits the pairs of the first rows, including expired ones, as far as their values are within maxBytes, and
-// until a time limit unless that is 0. It returns the number of these rows. The pairs of dropped buckets are missing.
-func (d *Data) readPairsOf(ctx context.Context, rows []layout.ExpiryRow, maxBytes int, limit time.Duration, visit func(i int, p Pair)) (n int, err error) {
-	total, step, began := 0, rowsPerRead, time.Now()
-	if limit > 0 {
-		step = rowsPerBriefRead
-	}
-	for n < len(rows) && (n == 0 || limit == 0 || time.Since(began) < limit) {
-		run := apply.SameBucket(rows[n:min(n+step, len(rows))])
-		end := n + len(run)
-		err := d.measure(ctx, run[0].Bucket, apply.KeysOf(run), &total, maxBytes, func(p Pair) {
-			visit(n, p)
-			n++
-		})
-		if errors.Is(err, errMeasured) {
-			break
-		}
-		if err != nil && !errors.Is(err, kv.ErrNoSuchStore) {
-			return 0, err
-		}
-		for ; n < end; n++ {
-			visit(n, Pair{})
-		}
-	}
-	return n, nil
 }
 
 // heldRow is a row that the Sweeper names at a later time.

@@ -32,6 +32,7 @@ type Data struct {
 	removals   removals
 	absences   absences
 	activity   expiryActivity
+	arrears    arrears
 
 	indexes    map[uint64]*index // the index of each ordered bucket; buffer.pebbleMu guards it
 	indexWork  indexWork         // buffer.pebbleMu guards it
@@ -128,7 +129,7 @@ func (d *Data) newBatch(entries []Entry) (*rowBatch, error) {
 }
 
 func (d *Data) command(b *rowBatch, e *Entry) (Result, error) {
-	defer b.closeCursor()
+	defer b.endCommand()
 	return d.state.Apply(&b.commands, e)
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 )
 
@@ -18,6 +19,14 @@ import (
 // A Read reads ahead after minSlowSeeks keys for which it has waited for the disk, if they
 // are at least one in slowShare. A single read may just have been interrupted.
 const minSlowSeeks, slowShare = 2, 16
+
+const (
+	// closeBytes is the average distance in tables up to which reading everything between keys is cheaper than reading a
+	// block for each. Cloud volumes allow one operation for every 40 to 120 KiB.
+	closeBytes = 32 << 10
+	// minCloseKeys is the number of keys from which Pebble's read-ahead pays off.
+	minCloseKeys = 16
+)
 
 // pace describes how the keys of a Read have come from Pebble so far.
 type pace struct {
@@ -62,6 +71,40 @@ func (r *partRead) appendUnknown(keys [][]byte) [][]byte {
 		}
 	}
 	return keys
+}
+
+// unknownKeys returns the disk keys of the pairs that are not in memory, in the given order.
+func (d *Data) unknownKeys(bucket uint64, keys [][]byte) (unknown [][]byte) {
+	r := newPartRead(Part{d, appendStrings(nil, keys)}, bucket)
+	defer r.end()
+	_ = r.inMemory(func() error { // returns only this function's error
+		unknown = r.appendUnknown(nil)
+		return nil
+	})
+	return unknown
+}
+
+// prefetchClose loads the blocks of ascending keys if these are close together, and returns the fraction of the keys that it
+// has covered. That is about maxBytes of tables at most. Pebble notices such seeks, and reads the tables in large pieces.
+// The caller meets any errors itself.
+func (s *Store) prefetchClose(keys [][]byte, maxBytes int64) (covered float64) {
+	if len(keys) < minCloseKeys {
+		return 0
+	}
+	size := s.estimate(keys[0], keys[len(keys)-1])
+	if size == 0 || size > int64(len(keys))*closeBytes {
+		return 0
+	}
+	it, err := pebblerow.NewCursor(s.filters.credit(layout.BucketOf(keys[0])), s.db.NewIter)
+	if err != nil {
+		return 0
+	}
+	defer it.Close()
+	covered = min(float64(maxBytes)/float64(size), 1)
+	for _, key := range keys[:int(covered*float64(len(keys)))] {
+		_, _ = it.Seek(key)
+	}
+	return covered
 }
 
 // prefetch reads keys and discards the rows, with the caller's permit and with as many others as are free, up to a

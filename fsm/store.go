@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -60,6 +61,8 @@ type Store struct {
 	buffers   bufferLimits
 	trace     applyTrace
 	knownKeys func() *knownKeys
+
+	expiredPairs atomic.Uint64 // removed since Open
 }
 
 // dueWork tells the store's owner which background work is waiting.
@@ -183,15 +186,17 @@ type Stats struct {
 	DiskBytes                    uint64 // size of its files
 	CacheHits, CacheMisses       uint64 // blocks that were or were not in its cache
 	Flushes, Compactions         uint64
-	FlushedBytes, CompactedBytes uint64 // written to tables
-	Layers                       uint64 // the most tables in the first level that may have a key
-	CompactionDebt               uint64 // estimated bytes that need compaction
-	ValueHits, ValueMisses       uint64 // keys read that memory could answer, and those that needed Pebble
-	ValueBytes, ValueLimit       uint64 // memory that the value cache uses, and that it may use
-	ValuePairs                   uint64 // pairs in the value cache
-	BufferBytes                  uint64 // memory that the write buffers use
-	BufferMoves                  uint64 // how often a shard's rows were moved from the write buffer to Pebble
-	IncompleteIndexes            uint64 // indexes that are being built: one for each ordered bucket and shard
+	FlushedBytes, CompactedBytes uint64        // written to tables
+	Layers                       uint64        // the most tables in the first level that may have a key
+	CompactionDebt               uint64        // estimated bytes that need compaction
+	ValueHits, ValueMisses       uint64        // keys read that memory could answer, and those that needed Pebble
+	ValueBytes, ValueLimit       uint64        // memory that the value cache uses, and that it may use
+	ValuePairs                   uint64        // pairs in the value cache
+	BufferBytes                  uint64        // memory that the write buffers use
+	BufferMoves                  uint64        // how often a shard's rows were moved from the write buffer to Pebble
+	IncompleteIndexes            uint64        // indexes that are being built: one for each ordered bucket and shard
+	ExpiredPairs                 uint64        // pairs that were removed because they had expired
+	ExpiryAge                    time.Duration // how long the oldest due expiry has waited, in the shards that this store sweeps
 }
 
 // Stats returns the statistics, or zeros once the store is closed.
@@ -208,7 +213,7 @@ func (s *Store) Stats() Stats {
 		ValueHits: s.readStats.hits.Load(), ValueMisses: s.readStats.misses.Load(),
 		BufferBytes: s.buffered(), BufferMoves: s.buffers.moves.Load(),
 		ValueBytes: uint64(s.values.Bytes()), ValueLimit: uint64(s.valueLimit()), ValuePairs: uint64(s.values.Pairs()),
-		IncompleteIndexes: s.incompleteIndexes(),
+		IncompleteIndexes: s.incompleteIndexes(), ExpiredPairs: s.expiredPairs.Load(), ExpiryAge: s.expiryAge(),
 	}
 }
 

@@ -56,26 +56,19 @@ func (ds *diskSpace) measureBacklogs() {
 	if m.Compact.NumInProgress > 0 { // otherwise, the debt is what Pebble leaves in the first levels for good
 		backlogs[background.Compaction] = int64(m.Compact.EstimatedDebt)
 	}
+	urgency := 0.0
 	for _, d := range ds.registry.intactData() {
-		backlogs[background.Expiry] += d.expiryBacklog()
+		backlogs[background.Expiry] += d.measureExpiry()
+		urgency = max(urgency, d.arrears.debt.urgency())
 		backlogs[background.Indexes] += d.indexBacklog()
 	}
+	ds.cfg.Budget.SetUrgency(background.Expiry, urgency)
 	for _, v := range ds.views.all() {
 		backlogs[v.task] += v.backlog()
 	}
 	for task, bytes := range backlogs {
 		ds.cfg.Budget.SetBacklog(task, bytes)
 	}
-}
-
-// expiryBacklog returns the size of the expiry rows that the shard's Sweeper is late for.
-func (d *Data) expiryBacklog() int64 {
-	next := d.activity.lateFrom.Swap(nil)
-	if next == nil {
-		return 0
-	}
-	end, _ := d.state.Area().Expiries(d.Time() + 1)
-	return d.store.estimate(*next, end)
 }
 
 // indexBacklog returns the size of the buckets whose index is incomplete, or that of the first few.

@@ -95,7 +95,7 @@ func (v *View) warnings() []console.Alert {
 
 // routineNotes describes work in progress, and how the cluster is set up.
 func (v *View) routineNotes() []console.Alert {
-	return slices.Concat(v.shardNotes(), v.checkNotes(), plain(v.cacheRemarks()...), plain(v.setupRemarks()...))
+	return slices.Concat(v.shardNotes(), v.checkNotes(), v.expiryNotes(), plain(v.cacheRemarks()...), plain(v.setupRemarks()...))
 }
 
 // notes returns all messages except the alerts.

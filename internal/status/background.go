@@ -2,7 +2,9 @@ package status
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/console"
@@ -17,6 +19,8 @@ const (
 	// Below both minShare and minBacklog, a task's row would show only zeros.
 	minShare   = 0.005
 	minBacklog = 50_000
+	// minExpiryAge is the delay in removing expired keys from which it is reported.
+	minExpiryAge = 10 * time.Second
 )
 
 // backgroundShare returns the sum of the shares of the node's tasks.
@@ -61,6 +65,24 @@ func (v *View) tasks(all bool) (rows []console.Task) {
 		rows = append(rows, row)
 	}
 	return rows
+}
+
+// expiryNotes names the node that is furthest behind with removing expired keys.
+func (v *View) expiryNotes() []console.Alert {
+	var worst Node
+	for n := range v.reports() {
+		if n.ExpiryAge > worst.ExpiryAge {
+			worst = *n
+		}
+	}
+	age := time.Duration(worst.ExpiryAge) * time.Second
+	if age < minExpiryAge {
+		return nil
+	}
+	return []console.Alert{{
+		Text:   fmt.Sprintf("node %s is %v behind with removing expired keys", worst.Node, age),
+		Detail: "They are invisible, but still take space. If their backlog keeps growing, the node needs a faster disk or more memory.",
+	}}
 }
 
 func taskTable(tasks []console.Task) [][]string {

@@ -97,6 +97,16 @@ func TestAnIdleClusterShowsNoTasks(t *testing.T) {
 	}
 }
 
+func TestLateExpiryIsReported(t *testing.T) {
+	for seconds, want := range map[int64]bool{9: false, 150: true} {
+		v := viewWithN2(t, func(s *coordinator.NodeStatus) { s.ExpiryAge = seconds })
+		got := textOf(v, false)
+		if strings.Contains(got, "expired keys") != want || strings.Contains(got, "n2 is 2m30s behind") != want {
+			t.Errorf("after %d s, got\n%swant a note: %t", seconds, got, want)
+		}
+	}
+}
+
 func TestManyTasksAreShortened(t *testing.T) {
 	v := viewWithN2(t, func(s *coordinator.NodeStatus) {
 		s.Background.Tasks = slices.Repeat([]coordinator.TaskStatus{{Name: "flush", Share: 0.1}}, maxRows+2)

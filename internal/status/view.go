@@ -72,6 +72,7 @@ type Node struct {
 	Health health.Node             `json:"health,omitzero"` // the node's entry in the cluster's view of health
 
 	Background coordinator.BackgroundStatus `json:"background,omitzero"`
+	ExpiryAge  int64                        `json:"expiry_backlog_age_seconds,omitempty"` // how long the oldest due expiry has waited
 
 	DiskFailing string `json:"disk_failing,omitempty"` // why its disk counts as failing
 
@@ -294,7 +295,7 @@ func newNode(s *client.Status, m *sharding.Map) Node {
 		n.MemoryBytes = is.MemoryBytes
 		n.MemoryLimit = is.MemoryLimit
 		n.Cache = newCache(is.Cache)
-		n.Background = is.Background
+		n.Background, n.ExpiryAge = is.Background, is.ExpiryAge
 		n.Disk = is.Disk
 		n.DiskFailing = is.DiskFailing
 		n.Check = is.Check

@@ -137,6 +137,12 @@ spec:
           labels: { severity: warning }
           annotations:
             summary: "{{`{{ $labels.pod }}`}} has room for only {{`{{ $value | humanize1024 }}`}}B more: delete data, enlarge the volumes or add nodes"
+        - alert: ManykvExpiryBehind
+          expr: manykv_expiry_backlog_age_seconds{ {{- $cluster -}} } > 3600
+          for: 5m
+          labels: { severity: warning }
+          annotations:
+            summary: "{{`{{ $labels.pod }}`}} is {{`{{ $value | humanizeDuration }}`}} behind with removing expired keys: it needs a faster disk or more memory"
         - alert: ManykvDiskFull
           expr: manykv_disk_room_bytes{ {{- $cluster -}} } == 0
           for: 1m
