@@ -59,6 +59,7 @@ type chunk struct {
 	filled   int                   // bytes of entries
 	dead     int                   // bytes of entries that were removed or replaced
 	majority majority
+	read     atomic.Bool // a pair may have its read bit; readers set this under the shared lock
 }
 
 // New returns an empty cache of the given size in bytes. It reserves address space; the operating

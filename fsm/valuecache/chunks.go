@@ -49,6 +49,7 @@ func (t *Table) beginHead(id int32) {
 	}
 	c := &t.cache.chunks[id]
 	c.filled, c.majority = 0, majority{}
+	c.read.Store(false)
 	t.head = id
 }
 
@@ -111,6 +112,7 @@ func (t *Table) clean(id int32, keep survivors, below Rank) {
 		to := t.claim(len(e), e.bucket())
 		copy(t.entryAt(to), e)
 		x.slots[at] = withOffset(x.slots[at], to)
+		t.noteRead(x.slots[at])
 	}
 	t.dead -= c.dead
 	c.dead = 0

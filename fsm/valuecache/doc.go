@@ -12,7 +12,7 @@
 // for another round (CLOCK).
 //
 // That holds among buckets of the same Rank. A new pair displaces those of a lower rank at once, however it arrives, so a bucket that
-// nobody reads keeps no other out. A cache that shrinks evicts the lowest rank first, and then in the order of CLOCK.
+// nobody reads keeps no other out. A cache that shrinks evicts the lowest rank first, then the chunks that nobody reads, and then in the order of CLOCK.
 //
 // The package knows nothing about the store. Its user decides when a row is current enough to be
 // added; see fsm/internal/shardmem/cache.go.

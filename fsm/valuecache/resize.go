@@ -17,11 +17,23 @@ func (c *Cache) Resize(size int64) {
 	c.evicting.Lock()
 	defer c.evicting.Unlock()
 	c.freeBelow(Read, 0)
+	c.freeUnread()
 	first, window := c.hand, searchShare*-c.freeChunks()
 	for range 2 { // the second pass spares only the pairs that were read since the first
 		c.shrink(first, window, keepRead)
 	}
 	c.shrink(first, len(c.chunks), keepNone)
+}
+
+// freeUnread frees the chunks of which nothing was read, until the cache fits its size. Pairs that were loaded together
+// are adjacent, so the chunks that shrink searches may all be in use while most others are not. The caller holds evicting.
+func (c *Cache) freeUnread() {
+	for id := 0; id < len(c.chunks) && c.freeChunks() < 0; id++ {
+		if t := c.chunks[id].owner.Load(); t != nil && !c.chunks[id].read.Load() {
+			t.evict(int32(id), keepRead)
+			c.trim()
+		}
+	}
 }
 
 // shrink cleans a number of used chunks, or fewer if the cache then fits its size. The caller holds evicting.

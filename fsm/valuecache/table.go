@@ -74,11 +74,21 @@ func (t *Table) Read(bucket uint64, keys []string, rows [][]byte, use func() err
 			}
 			rows[start+i] = e.row()
 			if slot := &t.indexOf(hashes[i]).slots[at]; atomic.LoadUint64(slot)&readBit == 0 {
-				atomic.OrUint64(slot, readBit)
+				t.noteRead(atomic.OrUint64(slot, readBit) | readBit)
 			}
 		}
 	}
 	return use()
+}
+
+// noteRead copies the read bit of a slot to its chunk.
+func (t *Table) noteRead(slot uint64) {
+	if slot&readBit == 0 {
+		return
+	}
+	if read := &t.cache.chunks[t.cache.chunkAt(offsetOf(slot))].read; !read.Load() {
+		read.Store(true)
+	}
 }
 
 // prefetch reads the slots and entries that lookups of these hashes will need. Nearly all of them miss
@@ -180,6 +190,7 @@ func (t *Table) put(hash uint64, item *Item, admitted bool) {
 	offset := t.claim(size, item.Bucket)
 	t.entryAt(offset).fill(size, item)
 	t.indexOf(hash).insert(withOffset(slot, offset))
+	t.noteRead(withOffset(slot, offset))
 	t.cache.pairs.Add(1)
 }
 
