@@ -108,7 +108,7 @@ type roundRead struct {
 	waited  bool // it has waited for the disk
 }
 
-// readForApply reads the pairs of a round. If they had to come from Pebble, it keeps their heads for Apply, which would
+// readForApply reads the pairs of a round. If some had to come from Pebble, it keeps their heads for Apply, which would
 // otherwise read them again. As for the value cache, they are current unless the buffer has a newer row or its epoch has changed.
 func (d *Data) readForApply(ctx context.Context, rows []layout.ExpiryRow, now uint64, limit time.Duration) (r roundRead, err error) {
 	stats := &d.store.readStats
@@ -122,7 +122,7 @@ func (d *Data) readForApply(ctx context.Context, rows []layout.ExpiryRow, now ui
 	})
 	misses = stats.misses.Load() - misses
 	r.waited = misses > 0 && stats.disk.Waits.Load()-waits >= minSlowSeeks
-	if err != nil || misses <= uint64(r.rows/2) {
+	if err != nil || misses == 0 {
 		return r, err
 	}
 	heads := make(map[string][]byte, r.rows)
@@ -156,11 +156,11 @@ func (d *Data) readPairsOf(ctx context.Context, rows []layout.ExpiryRow, maxByte
 			run = rows[n:min(n+rowsPerRead, loaded)]
 		}
 		end := n + len(run)
-		err := d.measure(ctx, run[0].Bucket, apply.KeysOf(run), &total, maxBytes, func(p Pair) {
+		err := d.measure(ctx, Read{Bucket: run[0].Bucket, noCaching: true}, apply.KeysOf(run), &total, maxBytes, func(p Pair) {
 			visit(n, p)
 			n++
 		})
-		if errors.Is(err, errMeasured) || errors.Is(err, kv.ErrBusy) { // an error would cost the Sweeper its window
+		if errors.Is(err, errMeasured) {
 			break
 		}
 		if err != nil && !errors.Is(err, kv.ErrNoSuchStore) {

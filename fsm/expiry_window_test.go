@@ -117,3 +117,19 @@ func TestABacklogIsRemovedInSeveralWindows(t *testing.T) {
 		t.Errorf("%d pairs and %d rows are left", len(pairs), rows)
 	}
 }
+
+func TestSweepsCacheNothing(t *testing.T) {
+	fs := vfs.NewMem()
+	store := openOn(t, fs)
+	s := newSweptShard(t, store)
+	s.must(s.set(1, time.Hour, keysNamed("k", 100)...))
+	s.must(store.Flush())
+	closeStore(t, store)
+	store = openOn(t, fs)
+	defer closeStore(t, store)
+	s.d, s.now = dataOf(t, store, 1), s.now+uint64(time.Hour.Milliseconds())+1
+	s.sweeper = s.d.NewSweeper()
+	if commands, stats := s.round(), store.Stats(); len(commands) != 1 || stats.ValueMisses != 100 || stats.ValuePairs != 0 {
+		t.Errorf("got %d commands after %d misses, and %d cached pairs; want 1, 100 and 0", len(commands), stats.ValueMisses, stats.ValuePairs)
+	}
+}

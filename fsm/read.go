@@ -34,6 +34,7 @@ type Read struct {
 	Gone     bool // the caller needs Pair.Gone
 
 	expiredToo bool // the caller also wants pairs that have expired but are still stored
+	noCaching  bool // the pairs are not worth the room of others
 	pace       pace
 }
 
@@ -72,7 +73,7 @@ func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
 	defer d.store.release()
 	r := newPartRead(q.Parts[part], q.Bucket)
 	defer r.end()
-	r.noValues, r.gone = q.NoValues, q.Gone
+	r.noValues, r.noCaching, r.gone = q.NoValues, q.noCaching, q.Gone
 	r.claim = d.store.permits.Claim(q.Bucket, len(r.Keys))
 	for first := true; ; first = false {
 		if !q.expiredToo {
@@ -98,10 +99,11 @@ func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
 // partRead is the state of reading one part.
 type partRead struct {
 	shardmem.Lookup
-	Data     *Data
-	now      uint64 // the shard's time
-	noValues bool
-	gone     bool
+	Data      *Data
+	now       uint64 // the shard's time
+	noValues  bool
+	noCaching bool
+	gone      bool
 
 	// These fields are needed only if some keys are not in memory.
 	claim  permits.Claim

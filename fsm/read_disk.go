@@ -147,6 +147,9 @@ func (r *partRead) fromPebble(ctx context.Context, q *Read, part int, visit Visi
 
 // offer offers pairs that were read to the value cache.
 func (r *partRead) offer(items []valuecache.Item) {
+	if r.noCaching {
+		return
+	}
 	d := r.Data
 	items = d.memory.Room().Admit(items)
 	if len(items) > 0 {
