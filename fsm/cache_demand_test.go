@@ -112,7 +112,7 @@ func TestARestartedStoreWarmsWhatIsBeingReadFirst(t *testing.T) {
 func TestIncrementsCountAsReadsButExpiryDoesNot(t *testing.T) {
 	c := openCrowded(t)
 	total := 0
-	testkit.Must(t, c.d.measure(t.Context(), archiveBucket, [][]byte{[]byte("k")}, &total, kv.MaxTouchedBytes, func(Pair) {}))
+	testkit.Must(t, c.d.measure(t.Context(), Read{Bucket: archiveBucket}, [][]byte{[]byte("k")}, &total, kv.MaxTouchedBytes, func(Pair) {}))
 	_, _, err := c.d.TouchedBytes(t.Context(), [][]byte{codec.AppendIncrement(nil, codec.Origin{}, serviceBucket, "k", 1)}, kv.MaxTouchedBytes)
 	if got := c.TakeDemand(); err != nil || len(got) != 1 || got[serviceBucket] != 1 {
 		t.Errorf("got the demand %v and the error %v, want one key of bucket %d", got, err, serviceBucket)

@@ -16,7 +16,7 @@ const (
 	lateAfter = time.Second
 	// A debt is measured by the time that sweeps would need for it. Expiry stops pausing at urgentSeconds, and writes slow
 	// down from slowSeconds on, at most to minWriteShare of the sweeps' rate.
-	urgentSeconds, slowSeconds, minWriteShare = 10, 20, 0.25
+	urgentSeconds, slowSeconds, minWriteShare = 10, 30, 0.25
 	// rateSeconds is about how long the sweeps' rate is averaged. It counts as at least minSweepRate rows a second.
 	rateSeconds, minSweepRate = 4, 100
 )
