@@ -36,6 +36,7 @@ func (n *Node) admitCall(ctx context.Context, method byte, request []byte) error
 		return nil
 	}
 	if err := n.intake.Enter(ctx, class); err != nil {
+		n.requests.LogUnadmitted(ctx, method, request, err)
 		return &transport.RemoteError{Code: transport.CodeRefused, Message: err.Error()}
 	}
 	return nil

@@ -1,7 +1,7 @@
 // Package calllog logs slow and refused calls, with the same fields for every interface of a node.
 //
 // A gateway merges the calls of its clients, so only the node where a call enters the cluster knows its user. That node logs
-// the call, and the nodes that serve its parts log those, with their stages. No line has keys or values.
+// the call, and the nodes that serve its parts log those, with their stages.
 //
 // This package is not meant for users.
 package calllog

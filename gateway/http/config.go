@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/manykv/manykv/coordinator/calllog"
 	"github.com/manykv/manykv/gateway/guard"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
@@ -53,6 +54,8 @@ type Config struct {
 	// Top returns what clients are doing in the buckets for which mayRead returns true, or in one of them. nil: the
 	// route responds with 503.
 	Top func(ctx context.Context, bucket string, rows int, mayRead func(bucket string) bool) (kv.Top, error)
+	// Calls logs slow and refused calls; may be nil.
+	Calls *calllog.Log
 	// CountKey is called for each key that a client has read or written; may be nil.
 	CountKey func(user, bucket, key string, write bool, valueBytes int)
 	// Audit is called for each attempt to create, change, replace, rename or delete a bucket; may be nil.

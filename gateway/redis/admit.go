@@ -27,6 +27,7 @@ func (c *conn) admit(cmd *command) error {
 			a.bytes = max(a.bytes, c.multi.bytes)
 		}
 		if err := c.s.cfg.Intake.Admit(c.ctx, int64(a.bytes)); err != nil {
+			c.logCommand(cmd, 0, err)
 			a.refusal = resp.Error("TRYAGAIN " + err.Error() + "; nothing was done")
 		}
 	}

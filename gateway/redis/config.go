@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/manykv/manykv/coordinator/calllog"
 	"github.com/manykv/manykv/gateway/guard"
 	"github.com/manykv/manykv/internal/host/openfiles"
 	"github.com/manykv/manykv/internal/memory"
@@ -38,6 +39,8 @@ type Config struct {
 	Intake guard.Intake
 	// CountRefusal is called for each command or transaction that is refused because of its slots; may be nil.
 	CountRefusal func()
+	// Calls logs slow and refused calls; may be nil.
+	Calls *calllog.Log
 	// CountKey is called for each key that a client has read or written; may be nil.
 	CountKey func(user, bucket, key string, write bool, valueBytes int)
 	// Audit is called for each FLUSHDB and FLUSHALL, and for each bucket that a write creates; may be nil.

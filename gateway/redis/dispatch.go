@@ -89,6 +89,10 @@ func (c *conn) answer(cmd *command, args [][]byte, refusal error) {
 		refusal = c.broken // for the audit trail: no reply can be sent
 	case cmd.run != nil && c.unknownTags != nil && cmd.writes:
 		refusal = errAfterUnknown
+	case cmd.run != nil && cmd.stores:
+		began := time.Now()
+		refusal = cmd.run(c, args)
+		c.logCommand(cmd, time.Since(began), refusal)
 	case cmd.run != nil:
 		refusal = cmd.run(c, args)
 	default:

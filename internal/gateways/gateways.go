@@ -20,6 +20,7 @@ func NewAPI(node *cluster.Node, cfg httpapi.Config) (*httpapi.Handler, error) {
 	cfg.Anonymous = node.Anonymous()
 	cfg.Intake = node
 	cfg.Top = node.Top
+	cfg.Calls = node.NewCallLog("http")
 	cfg.CountKey = node.CountKey
 	cfg.Audit = node.Audit
 	cfg.Authenticate = func(ctx context.Context, secret string) (httpapi.Access, error) {
@@ -36,6 +37,7 @@ func OpenRedis(node *cluster.Node, cfg redis.Config, read kv.Level, l net.Listen
 	cfg.Anonymous = node.Anonymous()
 	cfg.Intake = node
 	cfg.Peers = node
+	cfg.Calls = node.NewCallLog("redis")
 	cfg.CountKey = node.CountKey
 	cfg.Audit = node.Audit
 	cfg.Excluded = node.Excluded

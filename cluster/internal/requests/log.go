@@ -56,6 +56,20 @@ func (s *Server) logBatch(ctx context.Context, request, answer []byte, took time
 	s.cfg.BatchLog.Write(coordinator.ContextWithTrace(ctx, r.Trace), call, "keys", len(keys), "outcome", outcomeOfCode(code).String())
 }
 
+// LogUnadmitted logs a request that an overloaded node has refused before Serve.
+func (s *Server) LogUnadmitted(ctx context.Context, method byte, request []byte, why error) {
+	if method == wire.MethodWatch || !s.cfg.PartsLog.Wants(0, true) {
+		return
+	}
+	op, buckets, err := wire.RequestBuckets(nil, method, request)
+	if err != nil || len(buckets) == 0 {
+		return
+	}
+	call := s.describe(ctx, op, buckets[0], 0)
+	call.Err = why
+	s.cfg.PartsLog.Write(ctx, call, "outcome", OutcomeBusy.String())
+}
+
 // describe describes the call that ctx belongs to. A call of this node's own gateways has neither a user nor an address.
 func (s *Server) describe(ctx context.Context, op wire.Op, handle uint64, took time.Duration) calllog.Call {
 	call := calllog.Call{Operation: op.String(), Bucket: s.cfg.Names.KnownName(handle), Took: took}

@@ -36,6 +36,16 @@ func TestUnknownAndRefusedAreCountedApart(t *testing.T) {
 	}
 }
 
+func TestARequestThatWasNotAdmittedIsLogged(t *testing.T) {
+	var log strings.Builder
+	s := New(Config{Peers: peer.New(peer.Config{}), PartsLog: calllog.New(slog.New(slog.NewTextHandler(&log, nil)), "native", 0), Names: noNames{}})
+	q := wire.Request{Op: wire.OpGet, Bucket: 7, Parts: []wire.Part{{Shard: 1, Keys: []string{"a"}}}}
+	s.LogUnadmitted(t.Context(), wire.MethodParts, q.Append(nil), kv.ErrBusy)
+	if want := `"refused call" interface=native operation=get-many bucket=id:7 took=0s outcome=busy error=busy`; !strings.Contains(log.String(), want) {
+		t.Errorf("got %s, want %s", &log, want)
+	}
+}
+
 type noNames struct{}
 
 func (noNames) KnownName(uint64) string { return "" }
