@@ -76,14 +76,13 @@ func (t *Transport) dialTarget(ctx context.Context, addr string, attempt int) (s
 	return all[attempt%len(all)].String(), nil
 }
 
-// lookup resolves "host:port" to an address that our socket can reach. If there are several,
-// attempt selects one, so that a retry uses the next.
-func (t *Transport) lookup(ctx context.Context, addr string, attempt int) (*net.UDPAddr, error) {
+// lookup resolves "host:port" to an address that our socket can reach.
+func (t *Transport) lookup(ctx context.Context, addr string) (*net.UDPAddr, error) {
 	all, err := t.Lookup(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
-	return net.UDPAddrFromAddrPort(all[attempt%len(all)]), nil
+	return net.UDPAddrFromAddrPort(all[0]), nil
 }
 
 // Lookup resolves "host:port" to the addresses that our socket can reach, at least one. It queries

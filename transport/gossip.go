@@ -60,7 +60,7 @@ func (t *Transport) WritePacket(b []byte, addr string) error {
 	}
 	ctx, cancel := context.WithTimeout(t.ctx, lookupWait)
 	defer cancel()
-	to, err := t.lookup(ctx, addr, 0)
+	to, err := t.lookup(ctx, addr)
 	if err != nil {
 		return fmt.Errorf("transport: packet to %s: %w", addr, err)
 	}

@@ -13,7 +13,7 @@ import (
 type quicSession struct{ *quic.Conn }
 
 func (t *Transport) dialQUIC(ctx context.Context, target string, config *tls.Config) (session, error) {
-	addr, err := t.lookup(ctx, target, 0)
+	addr, err := t.lookup(ctx, target)
 	if err != nil {
 		return nil, err
 	}
