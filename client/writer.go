@@ -75,12 +75,14 @@ type Writer struct {
 	wake  wait.Flag     // makes run check the queue
 	ended chan struct{} // closed when run returns
 
+	sending context.Context // ends if a batch has timed out during Close, and nothing was applied meanwhile
+	giveUp  context.CancelCauseFunc
+
 	mu     sync.Mutex  // guards the fields below
 	queue  *writeQueue // the writes that are not being sent yet
 	failed writeFailures
 	closed bool
-	stored int  // counts the batches of which something was applied
-	gaveUp bool // set if a batch has timed out during Close, and nothing was applied meanwhile
+	stored int // counts the batches of which something was applied
 }
 
 // writeQueue holds writes that are sent together, in one or more batches.
@@ -107,6 +109,7 @@ func (b *Bucket) NewWriter(cfg WriterConfig) *Writer {
 		cfg.Bytes = writerBytes
 	}
 	w := &Writer{b: b, cfg: cfg, wake: wait.NewFlag(), ended: make(chan struct{}), queue: newWriteQueue()}
+	w.sending, w.giveUp = context.WithCancelCause(context.Background())
 	go w.run()
 	return w
 }
@@ -202,9 +205,9 @@ func (w *Writer) Flush(ctx context.Context) error {
 	}
 }
 
-// Close sends pending writes and returns the same error as Flush. If no node answers, it takes at most
-// twice Config.Timeout: once a batch has timed out and nothing was applied meanwhile, the unsent writes fail as not
-// applied. Client.Close ends it at once.
+// Close sends pending writes and returns the same error as Flush. If no node answers, it usually takes at most
+// twice Config.Timeout: once a batch has timed out and nothing was applied meanwhile, the other batches fail
+// too, and the unsent ones are not applied. Client.Close ends it at once.
 func (w *Writer) Close() error {
 	w.mu.Lock()
 	w.closed = true
@@ -220,16 +223,18 @@ func (w *Writer) report() error {
 	return w.failed.report()
 }
 
-// errGaveUp is the cause of the writes that Close has not sent.
-var errGaveUp = fmt.Errorf("%w: not sent, because the writer was closed and the cluster did not answer", kv.ErrUnavailable)
+// closeReason says why Close has given up, and errGaveUp is the cause of the writes that it has not sent.
+const closeReason = cause.Internal("the writer was closed, and the cluster did not answer")
+
+var errGaveUp = fmt.Errorf("%w: not sent: %w", kv.ErrUnavailable, closeReason)
 
 // attempt sends a batch unless Close has given up, and records the outcomes.
 func (w *Writer) attempt(keys int, write func(i int) FailedWrite, send func() error) {
 	w.mu.Lock()
-	before, gaveUp := w.stored, w.gaveUp
+	before := w.stored
 	w.mu.Unlock()
 	err := errGaveUp
-	if !gaveUp {
+	if w.sending.Err() == nil {
 		err = send()
 	}
 	w.mu.Lock()
@@ -239,7 +244,7 @@ func (w *Writer) attempt(keys int, write func(i int) FailedWrite, send func() er
 		w.stored++
 	}
 	if w.closed && w.stored == before && errors.Is(err, context.DeadlineExceeded) {
-		w.gaveUp = true
+		w.giveUp(closeReason)
 	}
 }
 

@@ -33,7 +33,7 @@ type FailedWrite struct {
 // sendBatch writes one batch. Its writes are independent, so those that a replaced bucket has
 // refused go to the new contents, even if others have reached the old ones.
 func sendBatch[T any](w *Writer, items []T, write func(*Bucket, context.Context, []T) error) error {
-	err := w.resolve(write(w.b, context.Background(), items))
+	err := w.resolve(write(w.b, w.sending, items))
 	first, ok := errors.AsType[*kv.BatchError](err)
 	if !ok || w.b.pinned != 0 || !errors.Is(err, ErrBucketReplaced) && !errors.Is(err, names.ErrPaused) {
 		return err
@@ -59,7 +59,7 @@ func (w *Writer) resolve(err error) error {
 	if !canRetry(err) {
 		return err
 	}
-	_, err = w.b.c.Retry(context.Background(), err)
+	_, err = w.b.c.Retry(w.sending, err)
 	return err
 }
 
