@@ -47,7 +47,7 @@ func callWith(ctx context.Context, method reflect.Value) error {
 // checkContextErrors calls all methods that take a context, with contexts that end for causes of their own.
 func checkContextErrors(t *testing.T, receiver any) {
 	skipped := []string{ // these need particular arguments, or don't fail if nodes do
-		"Retry", "Settle", "Status", "ReportRestore", "RestoreUsers", "ScanShardOf", "WarmReplacement", "HoldBucket", "ReplaceHeld", "KeepChanges", "Watch",
+		"Retry", "Settle", "Status", "ReportRestore", "RestoreUsers", "ScanShardOf", "WarmReplacement", "HoldBucket", "ReplaceHeld", "KeepChanges",
 	}
 	const after = 20 * time.Millisecond
 	var calls sync.WaitGroup
