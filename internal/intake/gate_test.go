@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -163,6 +164,9 @@ func TestAnOverloadedNodeKeepsServing(t *testing.T) {
 		served, _, _ := flood.within(2*time.Second, end)
 		if share := float64(served) / (end - 2*time.Second).Seconds() / n.capacity(); share < 0.8 {
 			t.Errorf("%.2f of the capacity succeeds, want 0.8", share)
+		}
+		if i := slices.IndexFunc(flood.calls, func(c outcome) bool { return c.start+c.took > end+2*time.Second }); i >= 0 {
+			t.Errorf("2 s after the overload, %d of its calls remain", len(flood.calls)-i)
 		}
 		if _, failed, slowest := light.within(time.Second, last); failed > 0 || slowest > 400*time.Millisecond {
 			t.Errorf("%d small calls fail, and the slowest takes %v", failed, slowest)

@@ -28,8 +28,9 @@ type trend struct {
 	stored         int // by how much the class's requests in the store have increased in this period
 	capacity       int // requests begun in the last period
 
-	growing int // periods in a row in which the queue grew
-	excess  int // arrivals beyond those begun, since the queue was last steady
+	growing    int  // periods in a row in which the queue grew
+	excess     int  // arrivals beyond those begun, since the queue was last steady
+	overloaded bool // it has refused requests since then
 }
 
 func (q *queue) push(now time.Time) *waiter {
@@ -69,23 +70,28 @@ func (q *queue) take(e *list.Element) *waiter {
 
 // review ends the period if it is over, and refuses the oldest requests of a queue that keeps growing.
 func (q *queue) review(now time.Time) {
+	drains := false
 	if now.Sub(q.periodBegan) >= period {
-		q.endPeriod(now)
+		drains = q.endPeriod(now)
 	}
-	for q.growing >= refuseAfter && q.waiters.Len() > max(q.capacity, minBacklog) {
+	refuses := q.growing >= refuseAfter || drains && q.overloaded // the overload has ended during a proof of growth
+	for refuses && q.waiters.Len() > max(q.capacity, minBacklog) {
+		q.overloaded = true
 		q.take(q.waiters.Front()).verdict <- ErrOverloaded
 	}
 }
 
-func (t *trend) endPeriod(now time.Time) {
+// endPeriod begins the next period, and reports whether the queue drains.
+func (t *trend) endPeriod(now time.Time) (drains bool) {
 	switch growth := t.arrived - t.begun + t.stored; {
 	case growth > t.begun/growthShare:
 		t.growing = (t.growing + 1) % (refuseAfter + refuseFor)
 		t.excess += growth
 	case -growth > t.begun/drainShare: // new requests still overtake what an overload has left behind
-		t.growing = 0
+		t.growing, drains = 0, true
 	default:
-		t.growing, t.excess = 0, 0
+		t.growing, t.excess, t.overloaded = 0, 0, false
 	}
-	*t = trend{periodBegan: now, capacity: t.begun, growing: t.growing, excess: t.excess}
+	*t = trend{periodBegan: now, capacity: t.begun, growing: t.growing, excess: t.excess, overloaded: t.overloaded}
+	return drains
 }
