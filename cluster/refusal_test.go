@@ -234,7 +234,9 @@ func TestBusy(t *testing.T) {
 		}
 		return ""
 	})
-	err := b.Set(t.Context(), "k", []byte("v"))
+	brief, cancel := context.WithTimeout(t.Context(), 4*time.Second) // the write waits for half of that
+	defer cancel()
+	err := b.Set(brief, "k", []byte("v"))
 	var batch *kv.BatchError
 	if !errors.Is(err, kv.ErrBusy) || !errors.As(err, &batch) || batch.Outcomes[0] != kv.OutcomeNotApplied {
 		t.Errorf("over the budget: %v", err)

@@ -254,13 +254,13 @@ func TestBackoffIsBounded(t *testing.T) {
 	})
 }
 
-// A busy node is retried a few times, whatever its share of the batch. Then the caller gets the
+// A node retries a busy one a few times, whatever its share of the batch. Then the caller gets the
 // error.
 func TestBusyIsCountedByRound(t *testing.T) {
 	for _, busy := range []fate{refusedCall, partBusy, restBusy} {
 		within(t, func(t *testing.T, ctx context.Context) {
 			f := newFake(clusterSize{nodes: 1, shards: 6, replicas: 1})
-			c := f.client(kv.Limits{EntryBytes: kv.CommandOverhead + 1})
+			c := f.node("gateway", kv.Limits{EntryBytes: kv.CommandOverhead + 1}).NewSession()
 			pairs := pairsOf(someKeys(120), "1")
 			f.will("n1", slices.Repeat([]fate{busy}, busyRetries)...)
 			testkit.Must(t, c.SetMany(ctx, testBucket, pairs))

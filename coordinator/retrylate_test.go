@@ -123,9 +123,10 @@ func TestRetrySettlesADeletionWhoseCountIsLost(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		f.data["k"] = "old"
-		// The first call gets a client ID. After the refusals, the client only settles the write.
-		fates := append([]fate{served, lostAfter}, slices.Repeat([]fate{refusedCall}, busyRetries+1)...)
+		// The first call gets a client ID. The hanging one uses up the time for waiting, so after the refusals, the client only settles the write.
+		fates := append([]fate{served, lostAfter, hungBefore}, slices.Repeat([]fate{refusedCall}, busyRetries+1)...)
 		u := f.through(kv.Limits{}, fates, f.node("n1", kv.Limits{}))
+		u.reader.(*Through).c.cfg.AttemptTimeout = callTime // it waits for busy nodes during half of its time
 		_, failed := u.Change(ctx, testBucket, []kv.Change{{Key: "k", Do: kv.ChangeDelete}})
 		if !errors.Is(failed, errNoCount) {
 			t.Fatalf("got %v, want %v", failed, errNoCount)

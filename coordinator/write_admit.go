@@ -8,19 +8,19 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/admission"
+	"github.com/manykv/manykv/internal/cause"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
-// This file connects writes to the coordinator's throttle. Package admission explains the rules.
+// This file connects writes to package admission, which explains the rules.
 
 const (
-	// throttledRetries is how often a write asks the throttle again. The pauses keep callers that
-	// retry at once from spinning.
-	throttledRetries = 2
+	// refusalPause keeps callers that repeat a throttled write at once from spinning.
+	refusalPause = 20 * time.Millisecond
 	// stalledRounds is how often a write tries a stalled shard before it needs memory to wait: enough
 	// to find the leader if the shard has recovered.
 	stalledRounds = 5
@@ -30,87 +30,89 @@ const (
 
 var errThrottled = fmt.Errorf("%w: writes arrive faster than their shards can commit them", kv.ErrBusy)
 
-// mayBeThrottled reports whether a write is certainly new.
-func (w *writeCall) mayBeThrottled() bool { return w.phase != callSettling && w.source != fromReceipt }
-
-// admit waits briefly until the throttle admits a new write to all its shards, or refuses it.
-func (c *Coordinator) admit(ctx context.Context, w *writeCall) error {
-	if !c.throttle.Active() || !w.mayBeThrottled() {
-		return nil
-	}
-	sizes := w.bytesByShard(c.Map()) // there is a map, since writes have been sent
-	var backoff route.Backoff
-	for retries := 0; c.throttled(w.Bucket, sizes, retries == 0); retries++ {
-		if retries == throttledRetries || !backoff.Wait(ctx, false) {
-			return errThrottled
-		}
-	}
-	return nil
+// permit is what an execution of a write holds in package admission.
+type permit struct {
+	ticket  *admission.Ticket // may be nil
+	leave   func()            // frees its room in a client's window; may be nil
+	entered time.Time         // when it got that room
+	giveUp  time.Time         // until when a client's write waits for busy nodes; zero on a node, whose caller decides
 }
 
-// throttled reports whether the throttle refuses any part of a write. It asks about all of them,
-// because each shard counts its refusals.
-func (c *Coordinator) throttled(bucket uint64, bytesByShard []int64, first bool) (refused bool) {
-	for shard, bytes := range bytesByShard {
-		if bytes > 0 && !c.throttle.Admits(sharding.Shard(shard), bucket, admission.ClassOf(bytes, 1), first) {
-			refused = true
+// admit waits until a write may be encoded and sent, or refuses it. permit.release must follow. A write that is sent whole
+// does not count for each of its shards, because nobody says which of them is slow.
+func (c *Coordinator) admit(ctx context.Context, w *writeCall, whole bool) (p permit, err error) {
+	left := retryWindow
+	if deadline, ok := ctx.Deadline(); ok {
+		left = time.Until(deadline)
+	}
+	if c.cfg.Self == "" { // the remaining time is for the last attempt, whose outcome would otherwise be unknown
+		p.giveUp = time.Now().Add(left - min(left/2, c.cfg.AttemptTimeout))
+	}
+	m := c.Map()
+	if m == nil || w.phase == callSettling { // a Retry is already encoded, and no longer has its keys
+		return p, nil
+	}
+	write := w.describe(m, left)
+	if whole && len(write.Shards) > 1 {
+		write.Shards = []sharding.Shard{0}
+	}
+	p.ticket = c.throttle.Begin(&write)
+	if p.ticket == nil {
+		wait.For(ctx, refusalPause)
+		return permit{}, errThrottled
+	}
+	if c.cfg.Self == "" {
+		p.leave, p.entered = c.windows.Enter(ctx, &write, p.giveUp), time.Now()
+		if p.leave == nil {
+			p.release()
+			return permit{}, w.notAdmitted(ctx)
 		}
 	}
-	return refused
+	return p, nil
 }
 
-// bytesByShard estimates the size of each part of a write, without encoding it.
-func (w *writeCall) bytesByShard(m *sharding.Map) []int64 {
-	sizes := make([]int64, len(m.Groups)+1)
+// describe finds the shards and the size of a write, without encoding it.
+func (w *writeCall) describe(m *sharding.Map, left time.Duration) admission.Write {
+	write := admission.Write{Bucket: w.Bucket, Time: left, Begun: w.source == fromReceipt}
+	write.Shards = make([]sharding.Shard, 0, min(w.size, len(m.Groups)))
+	used := make([]bool, len(m.Groups)+1)
 	for i := range w.size {
-		sizes[m.ShardOfKey(w.Bucket, w.key(i))] += w.rawBytes(i)
-	}
-	return sizes
-}
-
-func (w *writeCall) rawBytes(i int) int64 { return int64(len(w.key(i)) + w.valueBytes(i)) }
-
-// classOf returns the class of a part, which must be the one that admit asks about.
-func (w *writeCall) classOf(p *part, encodedBytes int64) admission.Class {
-	if !w.mayBeThrottled() { // a Retry no longer has its keys and values
-		return admission.ClassOf(encodedBytes, 1)
-	}
-	var bytes int64
-	for _, c := range p.sent {
-		for _, i := range c.positions {
-			bytes += w.rawBytes(i)
+		key := w.key(i)
+		write.Bytes += int64(len(key) + w.valueBytes(i))
+		if len(write.Shards) == len(m.Groups) {
+			continue
+		}
+		if shard := m.ShardOfKey(w.Bucket, key); !used[shard] {
+			used[shard], write.Shards = true, append(write.Shards, shard)
 		}
 	}
-	return admission.ClassOf(bytes, 1)
+	slices.Sort(write.Shards)
+	return write
 }
 
-// openTickets tells the throttle about the parts of the first round. If a shard splits later, its
-// ticket stays open until the execution ends.
-func (b *writeBatch) openTickets(parts []*part) {
-	if b.tickets != nil {
-		return
+// notAdmitted returns the error of a write that has waited in vain for its window.
+func (w *writeCall) notAdmitted(ctx context.Context) error {
+	if ctx.Err() != nil {
+		return w.timeUp(cause.Of(ctx), errThrottled)
 	}
-	now := time.Now()
-	b.tickets = make([]admission.Ticket, len(parts))
-	for i, p := range parts {
-		var bytes int64
-		for _, c := range p.sent {
-			bytes += int64(len(c.bytes))
-		}
-		class := b.call.classOf(p, bytes)
-		b.tickets[i] = admission.Ticket{Shard: p.shard, Bucket: b.call.Bucket, Class: class, Bytes: bytes, Began: now}
-		p.ticket = &b.tickets[i]
-	}
-	b.c.throttle.Begin(b.tickets)
+	return errThrottled
 }
 
-// release ends what an execution holds: its tickets, and its memory for waiting.
-func (b *writeBatch) release() {
-	if b.tickets != nil {
-		b.c.throttle.End(b.tickets)
+// waitsForBusy reports whether the write is sent again, however often it has met a busy node.
+func (p *permit) waitsForBusy() bool { return time.Now().Before(p.giveUp) }
+
+// leaveWindow lets the next write in the client's window begin.
+func (p *permit) leaveWindow() {
+	if p.leave != nil {
+		p.leave()
+		p.leave = nil
 	}
-	if b.waitingBytes > 0 {
-		b.c.waiting.Give(b.waitingBytes)
+}
+
+func (p *permit) release() {
+	p.leaveWindow()
+	if p.ticket != nil {
+		p.ticket.End()
 	}
 }
 
@@ -122,8 +124,8 @@ func (b *writeBatch) send(ctx context.Context, x *exchange, span trace.SpanConte
 		return answer, err
 	}
 	for i, p := range x.parts {
-		if p.ticket != nil && isCommitted(&answer.Parts[i], len(p.sent)) {
-			b.c.throttle.Close(p.ticket)
+		if b.permit.ticket != nil && isCommitted(&answer.Parts[i], len(p.sent)) {
+			b.permit.ticket.Committed(p.shard)
 		}
 	}
 	return answer, nil
@@ -142,8 +144,11 @@ func (b *writeBatch) limitBusy() {
 		b.wasSlow = true
 	}
 	outOfTime := waited && !b.deadline.IsZero() && time.Until(b.deadline) < b.attempt/2
-	if (b.tooBusy() || outOfTime) && !b.settling() {
+	if (b.tooBusy() && !b.permit.waitsForBusy() || outOfTime) && !b.settling() {
 		b.settleCause = b.busyErr
+	}
+	if b.busyErr == nil && time.Since(b.permit.entered) > b.c.cfg.AttemptTimeout { // an outage must not delay writes to other shards
+		b.permit.leaveWindow()
 	}
 }
 
@@ -169,16 +174,16 @@ func (b *writeBatch) limitWaiting(exchanges []*exchange) {
 		kv.ErrUnavailable, admission.StallTime, fmt.Sprint(b.lastErr))
 }
 
-// noteProgress tells the throttle which shards have committed commands in this round. It reports
+// noteProgress records which shards have committed commands in this round. It reports
 // whether only stalled shards remain.
 func (b *writeBatch) noteProgress(exchanges []*exchange) (onlyStalled bool) {
 	onlyStalled = true
 	for _, x := range exchanges {
 		for _, p := range x.parts {
 			if slices.ContainsFunc(p.sent, func(c *command) bool { return c.state.Final() }) {
-				b.c.throttle.Committed(p.shard)
+				b.c.stalls.Committed(p.shard)
 				onlyStalled = onlyStalled && len(b.toSend(p)) == 0
-			} else if !b.c.throttle.Failed(p.shard) {
+			} else if !b.c.stalls.Failed(p.shard) {
 				onlyStalled = false
 			}
 		}

@@ -122,9 +122,12 @@ func TestABacklogIsRefusedWithoutTheLeader(t *testing.T) {
 
 func checkBacklogIsRefused(t *testing.T, pairBytes int) {
 	within(t, func(t *testing.T, ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // a client's default
+		defer cancel()
 		f := newFake(clusterSize{nodes: 1, shards: 2, replicas: 1})
 		f.leaderless = map[sharding.Shard]bool{2: true}
 		c := f.coordinator(kv.Limits{})
+		c.UseMap(f.m)
 		s, pairs := c.NewSession(), make([]kv.Pair, 2) // one for each shard
 		for _, key := range someKeys(20) {
 			pairs[f.m.ShardOfKey(testBucket, key)-1] = kv.Pair{Key: key, Value: make([]byte, pairBytes-len(key))}
@@ -144,8 +147,5 @@ func checkBacklogIsRefused(t *testing.T, pairBytes int) {
 		f.leaderless = nil
 		f.mu.Unlock()
 		waiting.Wait()
-		if c.throttle.Active() {
-			t.Error("the throttle is still active")
-		}
 	})
 }

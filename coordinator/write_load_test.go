@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -23,6 +24,8 @@ import (
 type slowDisk struct {
 	perSecond int // bytes
 	touched   int // by each command
+
+	received atomic.Int64 // the bytes of all requests
 
 	mu   sync.Mutex
 	idle time.Time
@@ -57,10 +60,11 @@ func (d *slowDisk) Append(commands [][]byte) (int, func(func(wire.Result))) {
 }
 
 // writerTo returns a function that writes to a disk through a coordinator and an admission queue.
-func writerTo(t *testing.T, disk *slowDisk) func(value []byte) error {
+// self is the coordinator's node, or empty for a client.
+func writerTo(t *testing.T, disk *slowDisk, self sharding.NodeID, timeout time.Duration) func(value []byte) error {
 	queue := admission.NewScheduler(&memory.Budget{MaxBytes: 32 << 20}, new(background.Budget)).NewQueue(disk)
 	f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
-	cfg := f.config("")
+	cfg := f.config(self)
 	cfg.Call = func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
 		if method != wire.MethodParts {
 			return f.call(ctx, node, method, request)
@@ -69,6 +73,7 @@ func writerTo(t *testing.T, disk *slowDisk) func(value []byte) error {
 		if err != nil {
 			return nil, err
 		}
+		disk.received.Add(int64(len(request)))
 		deadline, _ := ctx.Deadline()
 		ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)*19/20) // a node leaves time to reply
 		defer cancel()
@@ -87,9 +92,16 @@ func writerTo(t *testing.T, disk *slowDisk) func(value []byte) error {
 	t.Cleanup(func() { time.Sleep(time.Minute) }) // for the last rounds
 	sessions := c.NewSessions()
 	return func(value []byte) error {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
 		return sessions.SetMany(ctx, testBucket, []kv.Pair{{Key: "k", Value: value}})
+	}
+}
+
+// forEachCoordinator runs a test in virtual time for the coordinator of a client, and for that of a node.
+func forEachCoordinator(t *testing.T, test func(t *testing.T, self sharding.NodeID)) {
+	for name, self := range map[string]sharding.NodeID{"client": "", "node": "gateway"} {
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, self) }) })
 	}
 }
 
@@ -108,9 +120,9 @@ func TestAFixedSetOfCallersSurvivesASlowDisk(t *testing.T) {
 		"many connections":             {600, 4 << 10, 3 * time.Second, 0, false},
 		"many connections and a pause": {600, 4 << 10, time.Second / 2, 2 * time.Second, false},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		forEachCoordinator(t, func(t *testing.T, self sharding.NodeID) {
 			disk := &slowDisk{perSecond: int(float64(load.callers*load.bytes) / load.latency.Seconds())}
-			write, value := writerTo(t, disk), make([]byte, load.bytes)
+			write, value := writerTo(t, disk, self, 10*time.Second), make([]byte, load.bytes)
 			go func() {
 				for load.besideSmall && write(nil) == nil { // until the test ends
 					time.Sleep(100 * time.Millisecond)
@@ -135,9 +147,9 @@ func TestAFixedSetOfCallersSurvivesASlowDisk(t *testing.T) {
 }
 
 func TestAGrowingLoadIsRefusedQuickly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	forEachCoordinator(t, func(t *testing.T, self sharding.NodeID) {
 		const perSecond, seconds, bytes = 400, 10, 4 << 10
-		write, value := writerTo(t, &slowDisk{perSecond: perSecond * bytes}), make([]byte, bytes)
+		write, value := writerTo(t, &slowDisk{perSecond: perSecond * bytes}, self, 10*time.Second), make([]byte, bytes)
 		var completed, slowFailures atomic.Int64
 		var calls sync.WaitGroup
 		for range 3 * perSecond * seconds {
@@ -153,15 +165,67 @@ func TestAGrowingLoadIsRefusedQuickly(t *testing.T) {
 		}
 		inTime, ended := completed.Load(), time.Now()
 		calls.Wait()
-		if inTime < perSecond*seconds*9/10 || slowFailures.Load() > 0 || time.Since(ended) > 4*time.Second {
+		if inTime < perSecond*seconds*9/10 || slowFailures.Load() > 0 || time.Since(ended) > 2*time.Second {
 			t.Errorf("%d completed, %d failed slowly, drained in %v", inTime, slowFailures.Load(), time.Since(ended))
 		}
 	})
 }
 
+func TestABurstWaitsUntilItsDeadline(t *testing.T) {
+	for name, ramp := range map[string]time.Duration{"at once": 0, "within five seconds": 5 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			const writes, bytes = 1000, 200 << 10
+			disk := &slowDisk{perSecond: 10 << 20}
+			write, value := writerTo(t, disk, "", 150*time.Second), make([]byte, bytes)
+			var failed atomic.Int64
+			var calls sync.WaitGroup
+			for range writes {
+				calls.Go(func() {
+					if write(value) != nil {
+						failed.Add(1)
+					}
+				})
+				time.Sleep(ramp / writes)
+			}
+			synctest.Wait()
+			if got, limit := disk.received.Load(), int64(17<<20+ramp.Seconds()*float64(disk.perSecond)); got > limit {
+				t.Errorf("%s: the client has encoded %d bytes, want at most %d", name, got, limit)
+			}
+			calls.Wait()
+			if failed.Load() > 0 || disk.received.Load() > writes*bytes*101/100 {
+				t.Errorf("%s: %d writes have failed, and %d bytes were sent", name, failed.Load(), disk.received.Load())
+			}
+		})
+	}
+}
+
+func TestAClientWaitsForABusyNode(t *testing.T) {
+	for _, through := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
+			c := f.client(kv.Limits{})
+			if through {
+				c = f.through(kv.Limits{}, nil, f.node("n1", kv.Limits{}))
+			}
+			write := func(busyAnswers int) error {
+				ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
+				defer cancel()
+				f.will("n1", slices.Repeat([]fate{partBusy}, busyAnswers)...)
+				return c.SetMany(ctx, testBucket, pairsOf(someKeys(1), "1"))
+			}
+			testkit.Must(t, write(100))
+			began := time.Now()
+			checkClass(t, "a node that stays busy", write(10_000), kv.ErrBusy)
+			if took := time.Since(began); took < 148*time.Second || took >= 150*time.Second {
+				t.Errorf("through a node: %v; the write gave up after %v, want shortly before its deadline", through, took)
+			}
+		})
+	}
+}
+
 func TestExcessChangesOfLargeValuesEndAsBusy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		write := writerTo(t, &slowDisk{perSecond: 2 * kv.MaxValueBytes, touched: kv.MaxValueBytes})
+	forEachCoordinator(t, func(t *testing.T, self sharding.NodeID) {
+		write := writerTo(t, &slowDisk{perSecond: 2 * kv.MaxValueBytes, touched: kv.MaxValueBytes}, self, 10*time.Second)
 		var callers sync.WaitGroup
 		for range 200 {
 			callers.Go(func() {

@@ -54,7 +54,7 @@ func TestWarmingPausesUnlessReadersMiss(t *testing.T) {
 			budget := c.cfg.Budget
 			runUntilCleanup(t, budget.Run, func(ctx context.Context) {
 				for wait.For(ctx, 10*time.Millisecond) {
-					budget.NoteCall(false, time.Millisecond)
+					budget.NoteCall(false, time.Millisecond, 0)
 				}
 			})
 			time.Sleep(5 * time.Second)

@@ -7,26 +7,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/manykv/manykv/internal/background"
 )
 
 // This file tells bulk work from a service. The size of a write cannot do that, because many small writes are bulk work too.
-
-const (
-	// Storing a write takes about workPerByte and workPerKey of a worker (package background), before its flush.
-	workPerByte, workPerKey = 10 * time.Nanosecond, 2 * time.Microsecond
-	// usagePeriod is the time constant with which past writes fade.
-	usagePeriod = time.Second
-	// rankEvery is how often the heavy buckets are chosen, and a choice holds for rankLasts.
-	rankEvery, rankLasts = 20 * time.Millisecond, time.Second
-	// heavyWork is the recent work of all buckets from which some are heavy: about 13,000 pairs of 256 bytes a second.
-	heavyWork = float64(usagePeriod / 16)
-	// forgottenWork is too little to keep a bucket's usage.
-	forgottenWork = heavyWork / 1024
-	// If the commands of a heavy bucket average loadKeys, calls with 1/lightShare as many keys are not part of that load.
-	loadKeys, lightShare = 64, 4
-	// minHeldShare is the fraction of the time for which a bucket must wait to be reported.
-	minHeldShare = 0.1
-)
 
 // usage is what one bucket has recently written through this node's leaders. Its sums fade with usagePeriod.
 type usage struct {
@@ -36,43 +21,77 @@ type usage struct {
 	keys     float64   // the average per command, weighted by work
 	held     float64   // for how many nanoseconds its writes were held back
 	heldTill time.Time // the end of the last such wait
+	steady   float64   // if positive, the bytes per second that its callers send however long they wait
 }
 
-// ranking has the heavy buckets, each with the most keys per command that a light call may have.
+// kind says what may hold a proposal back.
+type kind uint8
+
+const (
+	light  kind = iota // only a full store
+	steady             // also a store under pressure: it is bulk work, but pacing would not slow its callers down
+	paced              // also a service
+	kinds
+)
+
+// heavyBucket is a bucket that does bulk work.
+type heavyBucket struct {
+	kind      kind
+	lightKeys int // the most keys per command that a light call may have
+}
+
+// ranking has the heavy buckets. It is valid for usagePeriod.
 type ranking struct {
-	lightKeys map[uint64]int
-	at        time.Time
+	heavy map[uint64]heavyBucket
+	at    time.Time
 }
 
 // usages has the usage of all buckets. It is safe for concurrent use.
 type usages struct {
-	ranking atomic.Pointer[ranking]
+	background *background.Budget
+	ranking    atomic.Pointer[ranking]
 
-	mu       sync.Mutex // guards the fields below; no lock is taken inside it
-	byBucket map[uint64]*usage
-	ranked   time.Time
+	mu        sync.Mutex // guards the fields below; no lock is taken inside it
+	byBucket  map[uint64]*usage
+	ranked    time.Time
+	storeRate float64 // the lowest Pressure.BulkRate that a write has met since then; 0 if there was none
 }
 
 // IsBulk reports whether a call that has so many keys for each shard or command is bulk work. That includes the reads of a
 // heavy bucket: they usually come from its writers, so holding those back would help nobody.
 func (s *Scheduler) IsBulk(bucket uint64, keys int) bool {
-	r := s.usages.ranking.Load()
-	if r == nil {
-		return false
-	}
-	lightKeys, heavy := r.lightKeys[bucket]
-	return heavy && max(keys, 1) > lightKeys && time.Since(r.at) < rankLasts
+	return s.usages.kindOf(bucket, keys) != light
 }
 
-// noteWrite counts a proposal that has arrived.
-func (all *usages) noteWrite(p *proposal) {
+func (all *usages) kindOf(bucket uint64, keys int) kind {
+	r := all.ranking.Load()
+	if r == nil {
+		return light
+	}
+	if b, ok := r.heavy[bucket]; ok && max(keys, 1) > b.lightKeys && time.Since(r.at) < usagePeriod {
+		return b.kind
+	}
+	return light
+}
+
+// noteWrite counts a proposal that has arrived at a store with the given Pressure.BulkRate.
+func (all *usages) noteWrite(p *proposal, storeRate float64) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
+	all.storeRate = minPositive(all.storeRate, storeRate)
 	all.rank(p.arrived)
 	u, work := all.of(p.bucket), float64(p.work())
 	u.work += work
 	u.bytes += float64(p.carried)
 	u.keys += (float64(p.keysPerCommand()) - u.keys) * work / u.work
+}
+
+// noteSteady records that a bucket's callers don't slow down when their writes wait.
+func (all *usages) noteSteady(bucket uint64) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	u := all.of(bucket)
+	u.steady = max(u.steady, u.rate())
 }
 
 // noteHeld records that a bucket's writes wait until the given time.
@@ -96,46 +115,66 @@ func (all *usages) of(bucket uint64) *usage {
 	return u
 }
 
-// rank lets the sums fade, and chooses the heavy buckets: those with at least half of the heaviest one's work. The caller holds mu.
+// rank lets the sums fade, and chooses the heavy buckets. They have at least half of the heaviest one's work, and the load is
+// high for the node's cores or for its store. The caller holds mu.
 func (all *usages) rank(now time.Time) {
 	elapsed := now.Sub(all.ranked)
 	if elapsed < rankEvery {
 		return
 	}
-	all.ranked = now
 	factor := math.Exp(-float64(elapsed) / float64(usagePeriod))
+	heavyWork := heavyWorkers * all.background.Scale() * float64(usagePeriod)
 	var total, heaviest float64
 	for bucket, u := range all.byBucket {
-		u.fade(now, factor)
+		u.fade(now, factor, heavyWork)
 		total += u.work
 		heaviest = max(heaviest, u.work)
-		if u.work < forgottenWork {
+		if u.work < heavyWork/1024 {
 			delete(all.byBucket, bucket)
 		}
 	}
-	r := &ranking{lightKeys: make(map[uint64]int), at: now}
+	r := &ranking{heavy: make(map[uint64]heavyBucket), at: now}
 	for bucket, u := range all.byBucket {
-		// A workload near the threshold would otherwise alternate, and be held back for its own sake.
-		u.heavy = u.work >= heaviest/2 && (total >= heavyWork || u.heavy && total >= heavyWork/2)
-		switch {
-		case !u.heavy:
-		case u.keys >= loadKeys:
-			r.lightKeys[bucket] = int(u.keys / lightShare)
-		default:
-			r.lightKeys[bucket] = 0
+		margin := 1.0
+		if u.heavy { // a workload near the threshold would otherwise alternate, and be held back for its own sake
+			margin = 0.5
+		}
+		high := total >= margin*heavyWork || all.storeRate > 0 && u.rate() >= margin*all.storeRate
+		u.heavy = u.work >= heaviest/2 && (high || u.heavy && u.isHeld(now))
+		if u.heavy {
+			r.heavy[bucket] = u.describe()
 		}
 	}
+	all.ranked, all.storeRate = now, 0
 	all.ranking.Store(r)
 }
 
-func (u *usage) fade(now time.Time, factor float64) {
+func (u *usage) rate() float64 { return u.bytes / usagePeriod.Seconds() }
+
+func (u *usage) isHeld(now time.Time) bool { return now.Sub(u.heldTill) < rankEvery }
+
+func (u *usage) fade(now time.Time, factor, heavyWork float64) {
 	work := u.work * factor
-	if now.Sub(u.heldTill) < rankEvery { // waiting must not turn a load into a service
+	if u.isHeld(now) { // waiting must not turn a load into a service
 		work = max(work, min(u.work, 2*heavyWork))
 	}
 	u.work = work
 	u.bytes *= factor
 	u.held *= factor
+	if u.rate() > steadyHeadroom*u.steady {
+		u.steady = 0
+	}
+}
+
+func (u *usage) describe() heavyBucket {
+	b := heavyBucket{kind: paced}
+	if u.steady > 0 {
+		b.kind = steady
+	}
+	if u.keys >= loadKeys {
+		b.lightKeys = int(u.keys / lightShare)
+	}
+	return b
 }
 
 // HeldBucket is a bucket whose bulk writes have been held back in the last seconds.
@@ -147,13 +186,14 @@ type HeldBucket struct {
 
 // HeldBack returns the buckets that are being held back, in the order of their IDs.
 func (s *Scheduler) HeldBack() (held []HeldBucket) {
+	const minShare = 0.1
 	all := &s.usages
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	all.rank(time.Now())
 	for bucket, u := range all.byBucket {
-		if share := u.held / float64(usagePeriod); share >= minHeldShare {
-			held = append(held, HeldBucket{Bucket: bucket, Rate: u.bytes / usagePeriod.Seconds(), Share: min(share, 1)})
+		if share := u.held / float64(usagePeriod); share >= minShare {
+			held = append(held, HeldBucket{Bucket: bucket, Rate: u.rate(), Share: min(share, 1)})
 		}
 	}
 	slices.SortFunc(held, func(a, b HeldBucket) int { return cmp.Compare(a.Bucket, b.Bucket) })

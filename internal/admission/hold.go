@@ -8,18 +8,6 @@ import (
 
 // This file holds writes back until the replicas can store them, and paces bulk writes beside a service.
 
-const (
-	// holdPoll is how often a queue that holds writes back asks whether they may continue.
-	holdPoll = 2 * time.Millisecond
-	// bulkWindow replaces the windows for bulk writes beside a service, whose calls wait for everything that is in Raft.
-	bulkWindow = 128 << 10
-	// followerHold is the longest wait for a follower. Bulk writes then ignore followers for as long, so a slow one halves their rate at worst.
-	followerHold = time.Second
-	// paceShare is the fraction of its request's time after which a write is no longer paced. So pacing makes no call fail, even
-	// if its callers cannot slow down.
-	paceShare = 4
-)
-
 // Pressure says how close a shard's replicas are to waiting for their disks while they apply entries. The zero value is none.
 type Pressure struct {
 	Full          bool    // the leader's store has no room
@@ -30,19 +18,37 @@ type Pressure struct {
 
 // holding is the state of Queue.holds.
 type holding struct {
-	bulkInFlight int64     // the cost of the bulk writes in Raft
-	storeDue     time.Time // when Pressure.BulkRate allows the next ones
-	budgetDue    time.Time // when the background budget does
-	followerAt   time.Time // when the last wait for a follower began
-	full         bool      // Pressure.Full has started the stall clock
-	polling      bool      // poll will run
+	backlogs   map[uint64]backlog // by bucket
+	inFlight   int64              // the cost of the paced writes in Raft
+	storeDue   time.Time          // when Pressure.BulkRate allows the next ones
+	budgetDue  time.Time          // when the background budget does
+	followerAt time.Time          // when the last wait for a follower began
+	full       bool               // Pressure.Full has started the stall clock
+	polling    bool               // poll will run
+}
+
+// backlog describes the unfinished proposals of a bucket.
+type backlog struct {
+	bytes   int64
+	settled int64 // the bytes when the first one had waited for settleTime
+}
+
+// addHeld changes the memory that a bucket's proposals hold. The caller holds mu.
+func (q *Queue) addHeld(bucket uint64, bytes int64) {
+	q.held += bytes
+	b := q.holding.backlogs[bucket]
+	b.bytes += bytes
+	q.holding.backlogs[bucket] = b
+	if b.bytes == 0 {
+		delete(q.holding.backlogs, bucket)
+	}
 }
 
 // holds reports whether a proposal must wait, whatever its window allows. If so, the queue will be scheduled again. The caller holds mu.
 func (q *Queue) holds(now time.Time, p *proposal) bool {
 	h, pressure := &q.holding, q.log.Pressure()
 	held := pressure.Full
-	if p.flow.bulk && !held {
+	if p.flow.kind != light && !held {
 		held = pressure.Tight || now.Before(h.storeDue) || q.paces(now, p, pressure)
 	}
 	if !held {
@@ -52,23 +58,43 @@ func (q *Queue) holds(now time.Time, p *proposal) bool {
 		h.full = true
 		q.stall.start(now)
 	}
-	if p.flow.bulk && !h.polling {
+	if p.flow.kind != light && !h.polling {
 		q.scheduler.usages.noteHeld(p.bucket, now, now.Add(2*holdPoll)) // timers fire late
 	}
 	q.pollSoon()
 	return true
 }
 
-// paces reports whether a bulk proposal must wait for the sake of a service. The caller holds mu.
+// paces reports whether a bulk proposal must wait for the sake of a service. So that no call fails for it, pacing ends
+// when time or memory runs short. The caller holds mu.
 func (q *Queue) paces(now time.Time, p *proposal, pressure Pressure) bool {
-	if !q.scheduler.background.Protecting() {
+	s, h := q.scheduler, &q.holding
+	if p.flow.kind != paced || !s.background.Protecting() {
 		return false
 	}
-	h := &q.holding
-	if h.bulkInFlight >= bulkWindow*int64(overlap(q.commit.get(now))) && !p.hasUsed(now, paceShare/2) {
+	crowded := h.inFlight >= narrowWindow*int64(overlap(q.commit.get(now))) && !p.hasUsed(now, paceShare/2)
+	early := (now.Before(h.budgetDue) || h.awaitsFollower(now, pressure)) && !p.hasUsed(now, paceShare)
+	if !crowded && !early || s.budget.Used() > s.budget.Free() {
+		return false
+	}
+	if p.deferred() {
 		return true
 	}
-	return (now.Before(h.budgetDue) || h.awaitsFollower(now, pressure)) && !p.hasUsed(now, paceShare)
+	if h.keepsGrowing(now, p) {
+		s.usages.noteSteady(p.bucket)
+	}
+	return s.usages.kindOf(p.bucket, p.keysPerCommand()) != steady
+}
+
+// keepsGrowing reports whether the callers of p's bucket send regardless of their answers. Then its backlog grows with the
+// wait of p, which is first. Otherwise it is one write of each caller, however long they wait.
+func (h *holding) keepsGrowing(now time.Time, p *proposal) bool {
+	b, waited := h.backlogs[p.bucket], now.Sub(p.arrived)
+	if waited <= settleTime || b.settled == 0 {
+		b.settled = b.bytes
+		h.backlogs[p.bucket] = b
+	}
+	return waited >= 3*settleTime && b.bytes > 2*b.settled
 }
 
 func (h *holding) awaitsFollower(now time.Time, pressure Pressure) bool {
@@ -103,12 +129,15 @@ func (q *Queue) poll() {
 
 // chargeBulk delays the bulk writes after a round, according to those in it. The caller holds mu.
 func (q *Queue) chargeBulk(r *round) {
-	if r.bulkCost == 0 {
+	bulk := r.costs[steady] + r.costs[paced]
+	if bulk == 0 {
 		return
 	}
-	q.holding.budgetDue = r.began.Add(q.scheduler.background.Charge(background.BulkWrites, r.bulkWork))
+	if r.pacedWork > 0 {
+		q.holding.budgetDue = r.began.Add(q.scheduler.background.Charge(background.BulkWrites, r.pacedWork))
+	}
 	if rate := q.log.Pressure().BulkRate; rate > 0 {
-		q.holding.storeDue = r.began.Add(time.Duration(min(float64(r.bulkCost)/rate, 1) * float64(time.Second)))
+		q.holding.storeDue = r.began.Add(time.Duration(min(float64(bulk)/rate, 1) * float64(time.Second)))
 	}
 }
 

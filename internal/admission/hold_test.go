@@ -47,7 +47,7 @@ func (s *fakeShard) serve() *atomic.Int64 {
 	go func() {
 		for range wait.Every(ctx, 30*time.Millisecond) {
 			took := s.timed(setting(serviceBucket, 50))
-			budget.NoteCall(true, took)
+			budget.NoteCall(true, took, 0)
 			slowest.Store(max(slowest.Load(), int64(took)))
 		}
 	}()

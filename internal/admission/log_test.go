@@ -14,11 +14,12 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// fakeNode has one disk, which applies the commands of all its shards in order, at 100 MB/s.
+// fakeNode has one disk, which applies the commands of all its shards in order, usually at 100 MB/s.
 type fakeNode struct {
 	*Scheduler
 	t         *testing.T
 	roundTrip time.Duration
+	perByte   time.Duration
 
 	mu   sync.Mutex // also guards the shards
 	idle time.Time  // when all commands so far are applied
@@ -26,14 +27,21 @@ type fakeNode struct {
 
 // newNode returns a node that must have released everything when the test ends.
 func newNode(t *testing.T, roundTrip time.Duration) *fakeNode {
-	n := &fakeNode{Scheduler: NewScheduler(&memory.Budget{MaxBytes: 40 << 20}, new(background.Budget)), t: t, roundTrip: roundTrip}
+	n := &fakeNode{Scheduler: NewScheduler(&memory.Budget{MaxBytes: 40 << 20}, new(background.Budget)), t: t, roundTrip: roundTrip, perByte: 10}
 	t.Cleanup(func() {
 		time.Sleep(time.Minute)
-		if n.budget.Used() != 0 || n.sharers.Load() != 0 || len(n.turns) != 0 {
-			t.Errorf("%d bytes, %d shares and %d turns stay reserved", n.budget.Used(), n.sharers.Load(), len(n.turns))
+		if n.budget.Used() != 0 || n.sharers.Load() != 0 {
+			t.Errorf("%d bytes and %d shares stay reserved", n.budget.Used(), n.sharers.Load())
 		}
 	})
 	return n
+}
+
+// queueTime returns how long the disk needs for the commands that it has.
+func (n *fakeNode) queueTime() time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return max(time.Until(n.idle), 0)
 }
 
 type fakeShard struct {
@@ -43,7 +51,6 @@ type fakeShard struct {
 	accepts  int  // how many more commands Raft takes
 	pressure Pressure
 	proposed [][]byte
-	measured int // calls of Touched
 	maxRound int // the most bytes that a round has touched
 }
 
@@ -71,9 +78,6 @@ func touchedBy(commands ...[]byte) (bytes int) {
 }
 
 func (s *fakeShard) Touched(_ context.Context, commands [][]byte, maxBytes int) (int, error) {
-	s.node.mu.Lock()
-	defer s.node.mu.Unlock()
-	s.measured++
 	if bytes := touchedBy(commands...); bytes <= maxBytes {
 		return bytes, nil
 	}
@@ -106,7 +110,7 @@ func (s *fakeShard) Append(commands [][]byte) (int, func(func(wire.Result))) {
 	}
 	var ends []time.Time
 	for _, c := range commands {
-		n.idle = n.idle.Add(10 * time.Duration(len(c)+touchedBy(c)))
+		n.idle = n.idle.Add(n.perByte * time.Duration(len(c)+touchedBy(c)))
 		ends = append(ends, n.idle.Add(n.roundTrip))
 	}
 	return len(commands), func(deliver func(wire.Result)) {
@@ -124,12 +128,6 @@ func (s *fakeShard) commands() [][]byte {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
 	return slices.Clone(s.proposed)
-}
-
-func (s *fakeShard) measurements() int {
-	s.node.mu.Lock()
-	defer s.node.mu.Unlock()
-	return s.measured
 }
 
 func (s *fakeShard) results(timeout time.Duration, commands ...[]byte) ([]wire.Result, error) {

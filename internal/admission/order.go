@@ -2,8 +2,9 @@ package admission
 
 import (
 	"container/heap"
+	"container/list"
+	"math"
 	"slices"
-	"time"
 )
 
 // Within a class, the buckets share a shard by self-clocked fair queuing. Each proposal gets a tag: the cost that its
@@ -12,18 +13,21 @@ import (
 // flowID names proposals that keep their order of arrival.
 type flowID struct {
 	bucket uint64
-	bulk   bool
+	kind   kind
 }
+
+// deferredFlow has the deferred proposals of all buckets, since only one of them may be measured at a time. No bucket has its ID.
+var deferredFlow = flowID{bucket: math.MaxUint64, kind: paced}
 
 // classQueue holds a shard's proposals of one class.
 type classQueue struct {
-	light, bulk byTag                // the waiting proposals; separate, because only bulk ones may be held back
-	newest      map[flowID]*proposal // the last waiting proposal of each flow
-	served      int64                // the highest tag that has entered Raft
+	waiting    [kinds]byTag         // separate, because one kind may be held back while the others continue
+	pacedByAge list.List            // the paced ones (*proposal), oldest first
+	newest     map[flowID]*proposal // the last waiting proposal of each flow
+	served     int64                // the highest tag that has entered Raft
 
-	queued    int64         // the cost that waits
-	inFlight  int64         // the cost that is in Raft
-	lastRound time.Duration // how long the last successful round took
+	queued   int64 // the cost that waits
+	inFlight int64 // the cost that is in Raft
 }
 
 func (c *classQueue) idle() bool { return c.queued+c.inFlight == 0 }
@@ -34,12 +38,30 @@ func (c *classQueue) hasBacklog() bool {
 }
 
 // first returns the waiting proposal whose turn it is, or nil.
-func (c *classQueue) first() *proposal {
-	light, bulk := c.light.first(), c.bulk.first()
-	if light == nil || bulk != nil && bulk.tag < light.tag {
-		return bulk
+func (c *classQueue) first() (first *proposal) {
+	for _, p := range c.candidates() {
+		if p.precedes(first) {
+			first = p
+		}
 	}
-	return light
+	return first
+}
+
+// candidates returns the proposals that may be next if others are held back; some may be nil. Besides the first of each kind,
+// that is the oldest paced one, whose wait another bucket must not prolong.
+func (c *classQueue) candidates() (all [kinds + 1]*proposal) {
+	for kind := range c.waiting {
+		all[kind] = c.waiting[kind].first()
+	}
+	if oldest := c.pacedByAge.Front(); oldest != nil && oldest.Value != all[paced] {
+		all[kinds] = oldest.Value.(*proposal)
+	}
+	return all
+}
+
+// precedes reports whether p exists, and has its turn before other, which may be nil.
+func (p *proposal) precedes(other *proposal) bool {
+	return p != nil && (other == nil || p.tag < other.tag)
 }
 
 // last returns the waiting proposal whose turn is last, or nil.
@@ -64,11 +86,17 @@ func (c *classQueue) add(p *proposal) {
 	}
 	p.tag += max(p.cost(), 1)
 	c.newest[p.flow] = p
-	heap.Push(c.heapOf(p), p)
+	heap.Push(&c.waiting[p.flow.kind], p)
+	if p.flow.kind == paced {
+		p.byAge = c.pacedByAge.PushBack(p)
+	}
 }
 
 func (c *classQueue) remove(p *proposal) {
-	heap.Remove(c.heapOf(p), p.index)
+	heap.Remove(&c.waiting[p.flow.kind], p.index)
+	if p.byAge != nil {
+		c.pacedByAge.Remove(p.byAge)
+	}
 	if p.older != nil {
 		p.older.newer = p.newer
 	}
@@ -81,13 +109,6 @@ func (c *classQueue) remove(p *proposal) {
 		delete(c.newest, p.flow)
 	}
 	p.older, p.newer = nil, nil
-}
-
-func (c *classQueue) heapOf(p *proposal) *byTag {
-	if p.flow.bulk {
-		return &c.bulk
-	}
-	return &c.light
 }
 
 // byTag is a heap whose first proposal has the lowest tag.

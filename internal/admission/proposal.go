@@ -1,25 +1,16 @@
 package admission
 
 import (
+	"container/list"
 	"context"
 	"slices"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
-)
-
-const (
-	// lateShare: a proposal is late if the time that it has left is less than this fraction of its
-	// wait. A refusal that late makes coordinators of all versions lengthen their next attempt.
-	lateShare = 8
-	// deferredRounds is the time that a deferred proposal needs once it is first, in rounds: the one
-	// ahead of it, its own, and one to spare. Each can take a second.
-	deferredRounds = 3
 )
 
 // state says how far a proposal has come. It only moves forward. Before dequeued, the proposal
@@ -51,6 +42,7 @@ type proposal struct {
 	tag          int64
 	index        int
 	older, newer *proposal
+	byAge        *list.Element
 
 	state   state
 	queued  int64         // the cost of the commands that still wait
@@ -80,9 +72,10 @@ func (p *proposal) cost() int64 { return p.carried + p.touched }
 func (p *proposal) keysPerCommand() int { return p.keys / len(p.commands) }
 
 // work estimates how long a replica takes to store p.
-func (p *proposal) work() time.Duration {
-	return time.Duration(p.cost())*workPerByte + time.Duration(p.keys)*workPerKey
-}
+func (p *proposal) work() time.Duration { return background.Work(p.keys, p.cost()) }
+
+// deferred reports whether p touches so much that it is measured only when it is first.
+func (p *proposal) deferred() bool { return p.first != nil }
 
 // hasUsed reports whether p has waited for more than a fraction of its request's time.
 func (p *proposal) hasUsed(now time.Time, share time.Duration) bool {
@@ -99,7 +92,8 @@ func (p *proposal) nextStep() (commands int, cost int64) {
 	return len(p.commands), p.queued
 }
 
-// late reports whether p has waited for so long that its caller would hardly get the result.
+// late reports whether p has waited for so long that its caller would hardly get the result. A deferred
+// proposal needs three rounds like the last deferred one: the one ahead of it, its own, and one to spare.
 func (p *proposal) late(now time.Time, lastRound time.Duration) bool {
 	deadline, ok := p.ctx.Deadline()
 	if !ok || p.state != unmeasured && p.state != waiting {
@@ -107,8 +101,8 @@ func (p *proposal) late(now time.Time, lastRound time.Duration) bool {
 	}
 	waited := now.Sub(p.arrived)
 	needed := waited / lateShare
-	if p.class == deferred {
-		needed = max(needed, min(waited, deferredRounds*lastRound))
+	if p.deferred() {
+		needed = max(needed, min(waited, 3*lastRound))
 	}
 	return deadline.Sub(now) < needed
 }
@@ -134,21 +128,4 @@ func (p *proposal) outcome(ctx context.Context) []wire.Result {
 		}
 	}
 	return results
-}
-
-// commandSet remembers the hashes of recent commands. A new one may displace any other.
-type commandSet [512]uint64
-
-func (s *commandSet) add(command []byte) {
-	hash := xxhash.Sum64(command)
-	s[hash%uint64(len(s))] = hash
-}
-
-// has does not look for commands that are large by their own size, which take long to hash.
-func (s *commandSet) has(command []byte) bool {
-	if len(command) >= LargeBytes {
-		return false
-	}
-	hash := xxhash.Sum64(command)
-	return s[hash%uint64(len(s))] == hash
 }

@@ -5,24 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
-)
-
-const (
-	// backlogBytes is the waiting cost up to which a delay means a slow shard, not too many callers.
-	backlogBytes = 1 << 20
-	// measuredOnArrival is how much a proposal may read before its turn: about a millisecond's work.
-	measuredOnArrival = 1 << 20
-	// A shard takes proposals until it holds this many times the free memory. Large ones stop
-	// earlier, so that they don't lock out small ones.
-	smallCap, largeCap = 8, 6
-	// bulkCap replaces both for bulk writes beside a service.
-	bulkCap = 2
 )
 
 var (
@@ -52,24 +39,26 @@ type Queue struct {
 	scheduler *Scheduler
 	log       Log
 
-	mu         sync.Mutex // guards the fields below, and the proposals
-	classes    [classes]classQueue
-	held       int64 // bytes taken from the budget
-	partial    int   // partial rounds in Raft
-	commit     recentMin[time.Duration]
-	stall      stallClock
-	holding    holding
-	knownLarge commandSet // commands that touch large values, so that resent copies need not read them
-	appending  bool       // a goroutine is responsible for appending the next round
-	sharing    bool       // counted in Scheduler.sharers
-	inLine     bool       // listed in Scheduler.turns
-	timerSet   bool       // yieldIfOverdue will run
-	closed     bool
+	mu           sync.Mutex // guards the fields below, and the proposals
+	classes      [classes]classQueue
+	held         int64 // bytes taken from the budget
+	partial      int   // partial rounds in Raft
+	commit       recentMin[time.Duration]
+	stall        stallClock
+	holding      holding
+	lastDeferred time.Duration // how long the last successful round with a deferred proposal took
+	appending    bool          // a goroutine is responsible for appending the next round
+	sharing      bool          // counted in Scheduler.sharers
+	timerSet     bool          // yieldIfOverdue will run
+	closed       bool
 }
 
 // NewQueue returns the queue in front of a shard's log.
 func (s *Scheduler) NewQueue(log Log) *Queue {
-	return &Queue{scheduler: s, log: log, commit: recentMin[time.Duration]{period: commitPeriod}}
+	return &Queue{
+		scheduler: s, log: log,
+		commit: recentMin[time.Duration]{period: commitPeriod}, holding: holding{backlogs: make(map[uint64]backlog)},
+	}
 }
 
 // Propose queues commands, whose bytes must never change afterwards. It blocks only if they touch
@@ -86,7 +75,7 @@ func (q *Queue) Propose(ctx context.Context, commands [][]byte) (wait func(conte
 	if err := q.enqueue(p); err != nil {
 		return nil, err
 	}
-	if p.first != nil {
+	if p.deferred() {
 		if err := q.measure(p); err != nil {
 			return nil, err
 		}
@@ -98,23 +87,20 @@ func (q *Queue) Propose(ctx context.Context, commands [][]byte) (wait func(conte
 func (q *Queue) classify(p *proposal) error {
 	q.mu.Lock()
 	stalled := q.stall.stalled(time.Now())
-	knownLarge := q.classes[deferred].hasBacklog() && slices.ContainsFunc(p.commands, q.knownLarge.has)
 	q.mu.Unlock()
 	if stalled {
 		return errStalled
 	}
-	if !knownLarge {
-		stillSmall := min(len(p.commands), maxWindow/LargeBytes) * LargeBytes
-		touched, err := q.log.Touched(p.ctx, p.commands, max(stillSmall, measuredOnArrival))
-		if !errors.Is(err, kv.ErrTooLarge) {
-			p.touched = int64(touched)
-			p.class = ClassOf(p.cost(), len(p.commands))
-			return err
-		}
+	stillSmall := min(len(p.commands), maxWindow/LargeBytes) * LargeBytes
+	touched, err := q.log.Touched(p.ctx, p.commands, max(stillSmall, measuredOnArrival))
+	if errors.Is(err, kv.ErrTooLarge) {
+		p.state, p.first = unmeasured, make(chan struct{})
+		p.class, p.touched = Large, kv.MaxValueBytes
+		return nil
 	}
-	p.state, p.first = unmeasured, make(chan struct{})
-	p.class, p.touched = deferred, kv.MaxValueBytes
-	return nil
+	p.touched = int64(touched)
+	p.class = ClassOf(p.cost(), len(p.commands))
+	return err
 }
 
 // enqueue adds a proposal to its class, or refuses it.
@@ -122,26 +108,23 @@ func (q *Queue) enqueue(p *proposal) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	p.arrived = time.Now()
-	p.flow = flowID{bucket: p.bucket, bulk: q.scheduler.IsBulk(p.bucket, p.keysPerCommand())}
-	if p.class == deferred { // they are measured in the order of arrival
-		p.flow = flowID{bulk: true}
+	p.flow = flowID{bucket: p.bucket, kind: q.scheduler.usages.kindOf(p.bucket, p.keysPerCommand())}
+	if p.deferred() {
+		p.flow = deferredFlow
 	}
 	c := &q.classes[p.class]
 	switch {
 	case q.closed:
 		return errClosed
-	case p.class != Small && q.overdueAtCap(p.arrived):
+	case p.class == Large && q.overdueAtCap(p.arrived):
 		return errOverdue
-	case p.state == unmeasured && c.first() != nil && CombinesCalls(p.commands):
+	case p.deferred() && c.newest[deferredFlow] != nil && CombinesCalls(p.commands):
 		return errCombined
 	case q.atCap(p) || !q.scheduler.budget.TakeOrExceed(p.carried):
 		return errMemory
 	}
-	if p.state == unmeasured && len(p.commands) == 1 {
-		q.knownLarge.add(p.commands[0])
-	}
-	q.held += p.carried
-	q.scheduler.usages.noteWrite(p)
+	q.addHeld(p.bucket, p.carried)
+	q.scheduler.usages.noteWrite(p, q.log.Pressure().BulkRate)
 	c.add(p)
 	q.setQueued(p, p.cost())
 	q.schedule()
@@ -150,12 +133,9 @@ func (q *Queue) enqueue(p *proposal) error {
 
 // atCap reports whether the shard holds its share of the memory for writes. The caller holds mu.
 func (q *Queue) atCap(p *proposal) bool {
-	factor := int64(largeCap)
-	switch {
-	case p.flow.bulk && q.scheduler.background.Protecting():
-		factor = bulkCap
-	case p.class == Small:
-		factor = smallCap
+	factor := int64(heavyCap)
+	if p.class == Small && p.flow.kind == light {
+		factor = lightCap
 	}
 	return q.held > 0 && q.held >= factor*q.scheduler.budget.Free()
 }
@@ -208,7 +188,7 @@ func (q *Queue) wait(ctx context.Context, p *proposal) []wire.Result {
 // setQueued sets the cost of a proposal's waiting commands. The caller holds mu.
 func (q *Queue) setQueued(p *proposal, cost int64) {
 	q.classes[p.class].queued += cost - p.queued
-	if p.flow.bulk {
+	if p.flow.kind != light {
 		q.scheduler.bulkQueued.Add(cost - p.queued)
 	}
 	p.queued = cost
@@ -228,7 +208,7 @@ func (q *Queue) dequeue(p *proposal) {
 func (q *Queue) finishIfAnswered(p *proposal) {
 	if p.state == dequeued && p.pending == 0 {
 		p.state = finished
-		q.held -= p.carried
+		q.addHeld(p.bucket, -p.carried)
 		q.scheduler.budget.Give(p.carried)
 		close(p.done)
 	}

@@ -78,21 +78,6 @@ func TestASmallChangeOvertakesLargeOnes(t *testing.T) {
 	})
 }
 
-func TestAResentChangeWaitsWithoutReadingItsValue(t *testing.T) {
-	onNode(t, func(t *testing.T, _ *fakeNode, s *fakeShard) {
-		start(10, func(int) { s.timed(touching(1, kv.MaxValueBytes)) })
-		synctest.Wait()
-		before := s.measurements()
-		for range 5 {
-			_, err := s.results(time.Millisecond, touching(2, kv.MaxValueBytes))
-			wantError(t, "a copy", err, errDropped)
-		}
-		if reads := s.measurements() - before; reads != 1 {
-			t.Errorf("five copies were measured %d times, want once", reads)
-		}
-	})
-}
-
 func TestARoundTouchesNoMoreThanTheLimit(t *testing.T) {
 	onNode(t, func(t *testing.T, _ *fakeNode, s *fakeShard) {
 		wantError(t, "beyond the limit", s.write(touching(1, kv.MaxTouchedBytes+1)), kv.ErrTooLarge)
@@ -112,7 +97,7 @@ func TestAStalledShardDelaysNoOther(t *testing.T) {
 	onNode(t, func(t *testing.T, n *fakeNode, healthy *fakeShard) {
 		stuck := n.newShard()
 		stuck.stuck = true
-		large := slices.Repeat([][]byte{carrying(minLargeWindow)}, 3)
+		large := slices.Repeat([][]byte{carrying(narrowWindow)}, 3)
 		healthy.timed(carrying(1))
 		// This must not block: a request proposes its parts for other shards next.
 		_, err := stuck.Propose(t.Context(), large)
@@ -175,7 +160,7 @@ func TestWaitingWorkIsDropped(t *testing.T) {
 	commands := [][]byte{carrying(1), carrying(LargeBytes), change, change}
 	for name, timeout := range map[string]time.Duration{"given up": time.Millisecond, "closed": time.Hour} {
 		onNode(t, func(t *testing.T, _ *fakeNode, s *fakeShard) {
-			for _, ahead := range [][]byte{touching(1, kv.MaxTouchedBytes), carrying(1), carrying(10 << 20)} {
+			for _, ahead := range [][]byte{touching(1, kv.MaxTouchedBytes), carrying(1)} {
 				go s.timed(ahead)
 				synctest.Wait()
 			}
@@ -190,7 +175,7 @@ func TestWaitingWorkIsDropped(t *testing.T) {
 				s.Close()
 			}
 			time.Sleep(time.Minute)
-			if took := <-done; len(s.commands()) != 3 || took > time.Millisecond {
+			if took := <-done; len(s.commands()) != 2 || took > time.Millisecond {
 				t.Errorf("%s: %d commands were proposed, and callers waited %v", name, len(s.commands()), took)
 			}
 		})

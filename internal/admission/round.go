@@ -8,10 +8,6 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// roundsPerWindow limits the size of a large round. A round frees its cost only when it ends, so one
-// that filled the window would leave the disk idle for a whole round trip.
-const roundsPerWindow = 8
-
 // round is commands of one class that enter Raft together.
 type round struct {
 	class    Class
@@ -21,9 +17,9 @@ type round struct {
 	cheapest int64 // the lowest cost per command among its proposals
 	began    time.Time
 
-	// The part of the round that is bulk writes.
-	bulkCost int64
-	bulkWork time.Duration
+	costs     [kinds]int64 // the parts of cost
+	pacedWork time.Duration
+	deferred  bool // it has a deferred proposal
 }
 
 // owner says where the result of a command belongs.
@@ -59,25 +55,22 @@ func (q *Queue) due(now time.Time) (class Class, ok bool) {
 	if !gathering && q.next(now, Small) != nil {
 		return Small, true
 	}
-	if q.next(now, Large) != nil {
-		return Large, true
-	}
-	return deferred, q.next(now, deferred) != nil
+	return Large, q.next(now, Large) != nil
 }
 
 // next returns the proposal of a class whose next step may enter Raft, or nil. The caller holds mu.
 func (q *Queue) next(now time.Time, class Class) *proposal {
 	c := &q.classes[class]
-	q.dropHopeless(now, class, &c.light)
-	q.dropHopeless(now, class, &c.bulk)
-	p := c.first()
-	if p != nil && p.flow.bulk && q.holds(now, p) {
-		p = c.light.first()
+	for kind := range c.waiting {
+		q.dropHopeless(now, c, &c.waiting[kind])
 	}
-	if p == nil || !p.flow.bulk && q.holds(now, p) {
-		if class == Large && c.inFlight == 0 {
-			q.leaveLine() // other shards can use the turn
+	var p *proposal
+	for _, candidate := range c.candidates() {
+		if candidate.precedes(p) && !q.holds(now, candidate) {
+			p = candidate
 		}
+	}
+	if p == nil {
 		return nil
 	}
 	if p.state == unmeasured {
@@ -91,12 +84,11 @@ func (q *Queue) next(now time.Time, class Class) *proposal {
 }
 
 // dropHopeless removes the first proposals as long as they are abandoned or late. The caller holds mu.
-func (q *Queue) dropHopeless(now time.Time, class Class, waiting *byTag) {
-	c := &q.classes[class]
+func (q *Queue) dropHopeless(now time.Time, c *classQueue, waiting *byTag) {
 	for p := waiting.first(); p != nil; p = waiting.first() {
 		switch {
 		case p.ctx.Err() != nil:
-		case (class == deferred || c.hasBacklog()) && p.late(now, c.lastRound):
+		case (p.deferred() || c.hasBacklog()) && p.late(now, q.lastDeferred):
 			p.refusal = errBacklog
 		default:
 			return
@@ -165,10 +157,11 @@ func (q *Queue) takeStep(r *round, p *proposal) {
 	c := &q.classes[p.class]
 	c.inFlight += cost
 	c.served = max(c.served, p.tag)
-	if p.flow.bulk {
-		q.holding.bulkInFlight += cost
-		r.bulkCost += cost
-		r.bulkWork += p.work() * time.Duration(n) / time.Duration(len(p.commands))
+	r.costs[p.flow.kind] += cost
+	r.deferred = r.deferred || p.deferred()
+	if p.flow.kind == paced {
+		q.holding.inFlight += cost
+		r.pacedWork += p.work() * time.Duration(n) / time.Duration(len(p.commands))
 	}
 	q.setQueued(p, p.queued-cost)
 	if p.taken == len(p.commands) {
@@ -206,17 +199,16 @@ func (q *Queue) end(r *round, applied bool) (more bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.classes[r.class].inFlight -= r.cost
-	q.holding.bulkInFlight -= r.bulkCost
+	q.holding.inFlight -= r.costs[paced]
 	if r.partial() {
 		q.partial--
-	}
-	if r.class == Large {
-		q.leaveLine()
 	}
 	q.resetStallIfIdle()
 	if applied {
 		now := time.Now()
-		q.classes[r.class].lastRound = now.Sub(r.began)
+		if r.deferred {
+			q.lastDeferred = now.Sub(r.began)
+		}
 		q.commit.add(now, now.Sub(r.began))
 		q.scheduler.noteWrite(now, r.cheapest, q.commit.get(now))
 	}
@@ -225,7 +217,7 @@ func (q *Queue) end(r *round, applied bool) (more bool) {
 
 // resetStallIfIdle stops the stall clock unless Raft has writes to answer. The caller holds mu.
 func (q *Queue) resetStallIfIdle() {
-	if q.classes[Small].inFlight+q.classes[Large].inFlight+q.classes[deferred].inFlight == 0 {
+	if q.classes[Small].inFlight+q.classes[Large].inFlight == 0 {
 		q.stall.reset()
 	}
 }

@@ -8,35 +8,11 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-func TestShardsTakeTurns(t *testing.T) {
-	const shards, each, size = 32, 20, 256 << 10
-	const oneCommand = 10 * size * time.Nanosecond
-	onNode(t, func(t *testing.T, n *fakeNode, s *fakeShard) {
-		s.timed(carrying(1))
-		large := slices.Repeat([][]byte{carrying(size)}, 2)
-		done := start(shards, func(int) {
-			own := n.newShard()
-			for range each {
-				if took := own.timed(large...); took > (2*shards+minTurns)*oneCommand {
-					t.Errorf("a shard waits %v for two turns", took)
-				}
-			}
-		})
-		var slowest time.Duration
-		for len(done) == 0 {
-			slowest = max(slowest, s.timed(carrying(1)))
-		}
-		if slowest > (minTurns+1)*oneCommand {
-			t.Errorf("a small write takes %v, a large command %v", slowest, oneCommand)
-		}
-	})
-}
-
-func TestStuckShardsLoseTheirTurns(t *testing.T) {
+func TestStuckShardsLoseTheirShares(t *testing.T) {
 	onNode(t, func(t *testing.T, n *fakeNode, healthy *fakeShard) {
 		healthy.timed(carrying(1))
 		large := slices.Repeat([][]byte{carrying(256 << 10)}, 3)
-		start(minTurns, func(int) {
+		start(2, func(int) {
 			stuck := n.newShard()
 			stuck.stuck = true
 			stuck.write(large...)
@@ -45,7 +21,7 @@ func TestStuckShardsLoseTheirTurns(t *testing.T) {
 		if took := healthy.timed(large...); took > overdueTime {
 			t.Errorf("a write to the healthy shard takes %v", took)
 		}
-		time.Sleep(time.Millisecond)
+		time.Sleep(overdueTime)
 		if shares := n.sharers.Load(); shares != 0 {
 			t.Errorf("%d stuck shards keep their share", shares)
 		}

@@ -8,69 +8,101 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// beginWrites returns the tickets of n new writes to a shard.
-func beginWrites(th *Throttle, shard sharding.Shard, n int) []Ticket {
-	tickets := make([]Ticket, n)
-	for i := range tickets {
-		tickets[i] = Ticket{Shard: shard, Bytes: 8 << 10, Began: time.Now()}
-		th.Begin(tickets[i : i+1])
+func writeTo(shards ...sharding.Shard) *Write {
+	return &Write{Shards: shards, Bytes: 8 << 10, Time: 10 * time.Second}
+}
+
+// beginWrites returns the tickets of those of n new writes that are admitted.
+func beginWrites(th *Throttle, w *Write, n int) (tickets []*Ticket) {
+	for range n {
+		if k := th.Begin(w); k != nil {
+			tickets = append(tickets, k)
+		}
 	}
 	return tickets
 }
 
+func endWrites(tickets []*Ticket) {
+	for _, k := range tickets {
+		k.End()
+	}
+}
+
 func TestAPeakExpires(t *testing.T) {
-	for _, writesBetween := range []int{0, 1} {
+	for _, neverIdle := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			th := new(Throttle)
-			th.End(beginWrites(th, 1, 20_000))
-			for range 2 {
-				time.Sleep(peakPeriod)
-				th.End(beginWrites(th, 1, writesBetween))
+			if neverIdle {
+				th.Begin(writeTo(1)).Committed(1)
 			}
-			beginWrites(th, 1, 600)
+			endWrites(beginWrites(th, writeTo(1), 4000))
+			time.Sleep(2 * peakPeriod)
+			beginWrites(th, writeTo(1), 600)
 			time.Sleep(2 * maxDelay)
-			beginWrites(th, 1, 40)
-			if th.Admits(1, 0, Small, true) {
-				t.Error("an old burst lets the backlog grow")
+			if got := len(beginWrites(th, writeTo(1), 100)); got > 40 {
+				t.Errorf("an old burst lets the backlog grow by %d writes", got)
 			}
 		})
 	}
 }
 
-func TestAFlowCountsItsOwnWrites(t *testing.T) {
+func TestWhatABacklogRefuses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		th := new(Throttle)
-		beginWrites(th, 1, 600)
+		tickets := beginWrites(th, writeTo(1, 2), 600)
+		for _, k := range tickets {
+			k.Committed(2)
+		}
 		time.Sleep(2 * maxDelay)
-		beginWrites(th, 2, 40)
-		if !th.Admits(1, 0, Small, true) {
-			t.Error("writes to another shard count")
+		more := beginWrites(th, writeTo(1), 100)
+		if len(more) != 600/headroomShare {
+			t.Errorf("%d more writes are admitted, want %d", len(more), 600/headroomShare)
 		}
-		for range 40 {
-			th.Close(&beginWrites(th, 1, 1)[0]) // the write is still unfinished
+		for name, edit := range map[string]func(*Write){
+			"to another shard":        func(w *Write) { w.Shards[0] = 2 },
+			"to another bucket":       func(w *Write) { w.Bucket++ },
+			"of another class":        func(w *Write) { w.Bytes = LargeBytes },
+			"that may be applied":     func(w *Write) { w.Begun = true },
+			"with a distant deadline": func(w *Write) { w.Time = 150 * time.Second },
+		} {
+			w := writeTo(1)
+			edit(w)
+			admitted := beginWrites(th, w, 1)
+			if admitted == nil {
+				t.Errorf("a write %s is refused", name)
+			}
+			endWrites(admitted)
 		}
-		for refused := range int64(1000) {
-			if th.Admits(1, 0, Small, true) || th.Admits(1, 0, Small, false) {
-				t.Fatal("a write is admitted beyond the limit")
-			}
-			s := th.lock(1)
-			got := s.flows[Small].limit
-			s.mu.Unlock()
-			if want := max(600+600/headroomShare-refused-1, backlogWrites); got != want {
-				t.Fatalf("got a limit of %d, want %d", got, want)
-			}
+		endWrites(append(tickets, more...))
+		if len(th.streams) > 0 {
+			t.Errorf("%d streams remain", len(th.streams))
 		}
 	})
 }
 
-func TestABacklogRefusesOnlyItsBucket(t *testing.T) {
+func TestAWindowDelaysOnlyItsOwnWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		th := new(Throttle)
-		beginWrites(th, 1, 600)
-		time.Sleep(2 * maxDelay)
-		beginWrites(th, 1, 40)
-		if own, other := th.Admits(1, 0, Small, true), th.Admits(1, 7, Small, true); own || !other {
-			t.Errorf("the backlog's bucket is admitted: %v; another one: %v", own, other)
+		all := new(Windows)
+		enter := func(bucket uint64, bytes int64, shards ...sharding.Shard) func() {
+			return all.Enter(t.Context(), &Write{Bucket: bucket, Bytes: bytes, Shards: shards}, time.Now().Add(time.Second))
+		}
+		var leaves []func()
+		for range 4 {
+			leaves = append(leaves, enter(1, 2*maxWindow, 1, 2))
+		}
+		if enter(1, LargeBytes, 1, 2) != nil {
+			t.Error("a write enters a full window")
+		}
+		time.AfterFunc(time.Second/2, leaves[0])
+		leaves[0] = enter(1, LargeBytes, 1, 2)
+		for i, leave := range append(leaves, enter(2, LargeBytes, 1, 2), enter(1, 1, 1, 2), enter(1, LargeBytes, 2)) {
+			if leave == nil {
+				t.Fatalf("write %d has not entered", i)
+			}
+			leave()
+		}
+		if len(all.windows) > 0 {
+			t.Errorf("%d windows remain", len(all.windows))
 		}
 	})
 }

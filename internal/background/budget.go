@@ -21,9 +21,10 @@ const (
 
 // Budget paces the background work of one node. The zero value is ready for use, and delays nothing unless Run is running.
 type Budget struct {
-	reads, writes histogram   // the latency of the service's calls in the current interval
-	bulk          atomic.Bool // a bulk call has ended in the current interval
-	protecting    atomic.Bool
+	latencies  [signals]histogram // of the current interval
+	bulk       atomic.Bool        // a bulk call has ended in the current interval
+	protecting atomic.Bool
+	cores      atomic.Pointer[float64] // nil until they are measured
 
 	mu      sync.Mutex // guards the fields below
 	limiter limiter
@@ -39,14 +40,30 @@ type account struct {
 	paused  time.Time     // when its last pause ends
 }
 
-// NoteCall records the latency of a call that is not bulk work.
-func (b *Budget) NoteCall(write bool, took time.Duration) {
+// NoteCall records the latency of a call that is not bulk work. A large call may take longer, according to its Work.
+func (b *Budget) NoteCall(write bool, took, work time.Duration) {
+	signal := reads
 	if write {
-		b.writes.add(took)
-	} else {
-		b.reads.add(took)
+		signal = writes
 	}
+	b.latencies[signal].add(took - slowFactor*work)
 }
+
+// NoteTimer records how late a timer has fired.
+func (b *Budget) NoteTimer(late time.Duration) { b.latencies[timers].add(late) }
+
+// SetCores records how many cores the process really gets.
+func (b *Budget) SetCores(cores float64) { b.cores.Store(&cores) }
+
+func (b *Budget) availableCores() float64 {
+	if cores := b.cores.Load(); cores != nil {
+		return *cores
+	}
+	return float64(runtime.GOMAXPROCS(0))
+}
+
+// Scale returns the factor for a threshold of work: 1, or less on a node with under two cores.
+func (b *Budget) Scale() float64 { return scaleOf(b.availableCores()) }
 
 // NoteBulkCall records that the node is serving a bulk writer.
 func (b *Budget) NoteBulkCall() { b.bulk.Store(true) }
@@ -113,7 +130,7 @@ func (b *Budget) workers(t Task, now time.Time) float64 {
 	if policies[t].deferrable {
 		limit = min(limit, b.limiter.cores*deferrableShare)
 	}
-	return max(limit*policies[t].weight/total, policies[t].minWorkers)
+	return max(limit*policies[t].weight/total, policies[t].minWorkers*scaleOf(b.limiter.cores))
 }
 
 // SetUrgency shortens a task's pauses by a fraction. From 1 on, the task does not pause.
@@ -135,7 +152,10 @@ func (b *Budget) Run(ctx context.Context) {
 }
 
 func (b *Budget) endInterval() {
-	s := sample{reads: b.reads.takeTail(), writes: b.writes.takeTail(), bulk: b.bulk.Swap(false), cores: runtime.GOMAXPROCS(0)}
+	s := sample{bulk: b.bulk.Swap(false), cores: b.availableCores()}
+	for signal := range s.tails {
+		s.tails[signal] = b.latencies[signal].takeTail()
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for t := range b.tasks {
@@ -144,6 +164,9 @@ func (b *Budget) endInterval() {
 		a.worked = 0
 		a.stats.noteInterval(workers)
 		s.workers += workers
+		if Task(t) == BulkWrites {
+			s.writers = workers
+		}
 		s.paused = s.paused || time.Since(a.paused) < interval
 	}
 	b.limiter.add(s)

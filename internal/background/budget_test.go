@@ -2,6 +2,8 @@ package background
 
 import (
 	"context"
+	"math"
+	"math/rand/v2"
 	"runtime"
 	"sync/atomic"
 	"testing"
@@ -39,7 +41,7 @@ func (n *node) serve() {
 		for range 3 {
 			n.request(4096)
 		}
-		n.NoteCall(true, time.Since(began))
+		n.NoteCall(true, time.Since(began), 0)
 		n.calls.Add(1)
 		if time.Since(began) > 10*time.Millisecond {
 			n.slowCalls.Add(1)
@@ -96,7 +98,7 @@ func TestTasksYieldOnlyToClients(t *testing.T) {
 	onNode(t, func(t *testing.T, n *node) {
 		go n.work(Expiry)
 		go n.work(Transfer)
-		n.NoteCall(false, time.Millisecond)
+		n.NoteCall(false, time.Millisecond, 0)
 		time.Sleep(15 * time.Second)
 		if s := n.Stats(); s.Limiting || s.Tasks[Expiry].Waited > 0 {
 			t.Errorf("a single call has delayed a task: %+v", s)
@@ -137,7 +139,7 @@ func TestEveryTaskKeepsItsMinimum(t *testing.T) {
 func TestAnUnusedLimitDoesNotRise(t *testing.T) {
 	var l limiter
 	for range time.Minute / interval {
-		l.add(sample{reads: time.Millisecond, workers: 1, paused: true, cores: 32})
+		l.add(sample{tails: [signals]time.Duration{reads: time.Millisecond}, workers: 1, paused: true, cores: 32})
 	}
 	if l.limit() > 2.5 {
 		t.Errorf("one worker has raised the limit to %v", l.limit())
@@ -148,7 +150,7 @@ func TestCallsThatStaySlowDoNotStarveTasks(t *testing.T) {
 	var l limiter
 	run := func(d, latency time.Duration) {
 		for range d / interval {
-			l.add(sample{writes: latency, workers: l.workers, paused: true, cores: 2})
+			l.add(sample{tails: [signals]time.Duration{writes: latency}, workers: l.workers, paused: true, cores: 2})
 		}
 	}
 	run(time.Minute, time.Millisecond)
@@ -159,5 +161,59 @@ func TestCallsThatStaySlowDoNotStarveTasks(t *testing.T) {
 	run(30*time.Second, 40*time.Millisecond) // the nearest follower has failed, for example
 	if l.limit() < 2 {
 		t.Errorf("the limit stays at %v, although it does not help", l.limit())
+	}
+}
+
+// Some intervals have slow calls whatever the tasks do, and more of them do from a harmful limit on.
+func TestTheLimitFallsOnlyIfThatHelps(t *testing.T) {
+	for _, noise := range []float64{0, 0.1, 0.2, 0.3, 0.45, 0.7} {
+		for harmful, want := range map[float64][2]float64{math.Inf(1): {2, 4}, 1: {0.45, 1.2}} {
+			var l limiter
+			random, mean := rand.New(rand.NewPCG(1, 2)), 0.0
+			const quiet, loaded = 100, 2400
+			for i := range quiet + loaded {
+				s := sample{tails: [signals]time.Duration{reads: time.Millisecond}, cores: 2}
+				if i >= quiet { // the tasks use whatever they get
+					s.workers, s.paused = l.workers, true
+					mean += l.workers / loaded
+				}
+				if random.Float64() < noise {
+					s.tails[reads] = 20 * time.Millisecond
+				}
+				if s.workers > harmful {
+					s.tails[reads] = time.Second
+				}
+				l.add(s)
+			}
+			if mean < want[0] || mean > want[1] {
+				t.Errorf("with noise in %v of the intervals and harm from %v, the mean limit is %.2f, want %v", noise, harmful, mean, want)
+			}
+		}
+	}
+}
+
+func TestWhatCountsAsStrain(t *testing.T) {
+	for name, c := range map[string]struct {
+		event  func(*Budget)
+		strain bool
+	}{
+		"a slow call":  {func(b *Budget) { b.NoteCall(false, 50*time.Millisecond, Work(1, 100)) }, true},
+		"a large call": {func(b *Budget) { b.NoteCall(false, 50*time.Millisecond, Work(1000, 4<<20)) }, false},
+		"a late timer": {func(b *Budget) { b.NoteTimer(50 * time.Millisecond) }, true},
+	} {
+		b := new(Budget)
+		b.SetCores(fullCores)
+		for i := range 21 {
+			b.NoteCall(false, time.Millisecond, 0)
+			b.NoteTimer(0)
+			if i == 20 {
+				b.Charge(Compaction, interval)
+				c.event(b)
+			}
+			b.endInterval()
+		}
+		if got := b.Stats().Limit; (got < startWorkers) != c.strain {
+			t.Errorf("%s leaves a limit of %v", name, got)
+		}
 	}
 }

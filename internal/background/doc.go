@@ -13,10 +13,14 @@
 //
 // A service is a steady stream of calls that are not bulk work; package admission tells them apart. The budget learns their
 // usual latency while tasks are idle. The limit falls quickly when calls are much slower than that, and otherwise rises slowly.
+// Late timers count like slow calls, because a node that has used up its CPU quota does not see its calls wait.
+//
+// Pacing must earn its cost. So the time that a call takes for its size does not count. Neither does noise: if some
+// intervals have slow calls even at the lowest limit, the limit falls only while more of them do.
 //
 // # Shares
 //
-// The tasks that are working divide the limit by their weights, and each has a minimum (task.go). A task whose backlog
+// The tasks that are working divide the limit by their weights, and each has a minimum (task.go), which is lower on a small node. A task whose backlog
 // becomes dangerous says so with Budget.SetUrgency, which shortens its pauses and finally ends them. Flushes have
 // the highest weight, and are urgent as soon as anything waits for them.
 //

@@ -20,6 +20,20 @@ const (
 	baselineSamples, minSamples = 32, 4
 )
 
+// The signals whose latency sets the limit.
+const (
+	reads = iota
+	writes
+	timers // how late they fire; calls that wait in their sockets meanwhile are late by as much, unnoticed
+	signals
+)
+
+// Work estimates how long a worker takes to store or to read so many keys and bytes, without any flush.
+func Work(keys int, bytes int64) time.Duration {
+	const perKey, perByte = 2 * time.Microsecond, 10 * time.Nanosecond
+	return time.Duration(keys)*perKey + time.Duration(bytes)*perByte
+}
+
 // histogram counts latencies. It is safe for concurrent use.
 type histogram [bins]atomic.Uint32
 

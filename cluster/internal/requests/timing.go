@@ -10,7 +10,6 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -156,25 +155,6 @@ func (s *Server) end(q *wire.Request, t *timing, request, answer int) {
 	s.cfg.Meter.Parts(q.Op, t.outcome, took, Size{t.done, request, answer}, s.cfg.PartsLog.IsSlow(took))
 	if s.cfg.PartsLog.Wants(took, t.outcome.isRefusal()) {
 		s.logParts(q, t, took)
-	}
-}
-
-// reportLatency tells the budget of background work about a request.
-// It leaves out listings, which are mostly bulk work, and requests that went to the wrong node.
-func (s *Server) reportLatency(q *wire.Request, t *timing) {
-	if s.cfg.Budget == nil || t.outcome == OutcomeRedirected {
-		return
-	}
-	pieces := 0
-	for i := range q.Parts {
-		pieces += len(q.Parts[i].Commands) + min(len(q.Parts[i].Keys), 1)
-	}
-	switch {
-	case pieces == 0:
-	case s.cfg.Writes.IsBulk(bucketid.Of(q.Bucket), t.asked/pieces):
-		s.cfg.Budget.NoteBulkCall()
-	default:
-		s.cfg.Budget.NoteCall(!q.Op.Reads(), time.Since(t.began))
 	}
 }
 

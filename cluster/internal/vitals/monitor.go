@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
@@ -20,7 +21,8 @@ type Config struct {
 	Peers      peers
 	Network    network
 	Controller controller
-	Root       fs.FS // the root of the file system, for the CPU quota
+	Budget     *background.Budget // learns the node's cores, and how late its timer is
+	Root       fs.FS              // the root of the file system, for the CPU quota
 	Logger     *slog.Logger
 }
 
@@ -63,7 +65,8 @@ func (m *Monitor) Synced(took time.Duration) { m.disk.journal.add(took) }
 func (m *Monitor) Run(ctx context.Context, cfg Config) {
 	var all sync.WaitGroup
 	defer all.Wait()
-	all.Go(func() { m.watchTimer(ctx, cfg.Logger) })
+	quota := &cpuQuota{root: cfg.Root, logger: cfg.Logger}
+	all.Go(func() { m.watchTimer(ctx, cfg, quota) })
 	all.Go(func() { m.disk.run(ctx, cfg.Disk) })
 	reported := wait.NewFlag()
 	all.Go(func() { m.sendReports(ctx, reported, cfg.Controller) })
@@ -73,7 +76,6 @@ func (m *Monitor) Run(ctx context.Context, cfg Config) {
 		sample  health.Sample
 	)
 	links, before := prober{cfg: cfg}, readUsage(cfg)
-	quota := cpuQuota{root: cfg.Root, logger: cfg.Logger}
 	for range wait.Every(ctx, health.SampleInterval) {
 		now := readUsage(cfg)
 		lateness, fired := m.lateness.take()
@@ -113,9 +115,14 @@ const minLoggedPause = time.Second
 
 // watchTimer measures how long the process takes to react to an event. Ticks that it has missed
 // count too, as requests would that arrived at those times.
-func (m *Monitor) watchTimer(ctx context.Context, log *slog.Logger) {
+func (m *Monitor) watchTimer(ctx context.Context, cfg Config, quota *cpuQuota) {
+	var cores availableCores
 	for due := time.Now().Add(timerInterval); wait.For(ctx, time.Until(due)); {
-		due = m.noteTick(due, time.Now(), log)
+		now := tick{at: time.Now()}
+		now.processor, _ = processUsage()
+		cfg.Budget.NoteTimer(now.at.Sub(due))
+		cfg.Budget.SetCores(cores.add(now, now.at.Sub(due), quota.maxCores()))
+		due = m.noteTick(due, now.at, cfg.Logger)
 	}
 }
 

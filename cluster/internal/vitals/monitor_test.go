@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/wait"
@@ -49,7 +50,7 @@ func measure(t *testing.T, edit func(context.Context, *Monitor, *fakeNode)) (las
 		node := &fakeNode{root: fstest.MapFS{}, sync: func() error { return nil }}
 		var m Monitor
 		edit(ctx, &m, node)
-		m.Run(ctx, Config{Disk: node, Peers: node, Network: node, Controller: node, Root: node.root})
+		m.Run(ctx, Config{Budget: new(background.Budget), Disk: node, Peers: node, Network: node, Controller: node, Root: node.root})
 		last = node.report
 	})
 	return last

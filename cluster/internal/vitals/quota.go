@@ -4,6 +4,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"runtime"
+	"sync"
 	"time"
 
 	"github.com/manykv/manykv/internal/host/cgroup"
@@ -16,14 +17,18 @@ const quotaInterval = 30 * time.Second
 type cpuQuota struct {
 	root   fs.FS
 	logger *slog.Logger
-	cores  float64   // 0 if there is no quota, or it is unknown
-	readAt time.Time // when cores was read
-	failed bool      // an error has been logged
+
+	mu     sync.Mutex // guards the fields below
+	cores  float64    // 0 if there is no quota, or it is unknown
+	readAt time.Time  // when cores was read
+	failed bool       // an error has been logged
 }
 
 // maxCores returns how many cores the process may use. GOMAXPROCS alone would overstate that: Go rounds a quota up,
 // to at least 2.
 func (q *cpuQuota) maxCores() float64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	if time.Since(q.readAt) >= quotaInterval {
 		q.read()
 	}
