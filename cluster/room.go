@@ -68,7 +68,7 @@ func (r shardRoom) checkDisks(s sharding.Shard, commands [][]byte) error {
 	if err == nil && r.Paused(s) != nil {
 		err = r.handingOver()
 	}
-	if err != nil && slices.ContainsFunc(commands, codec.AddsData) {
+	if err != nil && (slices.ContainsFunc(commands, codec.AddsData) || slices.ContainsFunc(commands, codec.HasReceipt)) {
 		return err
 	}
 	return r.checkJournal(commands)

@@ -50,6 +50,9 @@ func Hash(bucket uint64, key []byte) uint64 {
 // HashString is Hash for a key that is a string.
 func HashString(bucket uint64, key string) uint64 {
 	hash := sum(bucket, key)
+	if bucket == kv.ReceiptsBucket {
+		return pinned(hash, key)
+	}
 	if tag := TagOf(bucket, key); len(tag) < len(key) {
 		return tagged(hash, sum(bucket, tag))
 	}

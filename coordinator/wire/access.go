@@ -40,6 +40,9 @@ func RequestBuckets(dst []uint64, method byte, request []byte) (Op, []uint64, er
 	}
 	for i := range q.Parts {
 		for _, c := range q.Parts[i].Commands {
+			if codec.HasReceipt(c) { // it would let a writer take or read the idempotency keys of others
+				return 0, nil, fmt.Errorf("%w: a receipt, which only nodes may send", codec.ErrMalformed)
+			}
 			if w, err := codec.DecodeWrite(c); err == nil && !slices.Contains(dst, w.Bucket) {
 				dst = append(dst, w.Bucket)
 			}

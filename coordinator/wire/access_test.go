@@ -19,6 +19,14 @@ func TestAccessChecksAcceptEveryFlag(t *testing.T) {
 	}
 }
 
+func TestClientsCannotSendReceipts(t *testing.T) {
+	command := codec.WithReceipt(codec.AppendIncrement(nil, codec.Origin{Client: 1, Seq: 1}, 7, "k", 1), new(codec.Receipt))
+	q := Request{Op: OpIncrement, Parts: []Part{{Shard: 1, Commands: [][]byte{command}}}}
+	if _, _, err := RequestBuckets(nil, MethodParts, q.Append(nil)); err == nil {
+		t.Error("the access check has accepted a receipt")
+	}
+}
+
 // FuzzTouched: access checks must see every bucket that a request can reach.
 func FuzzTouched(f *testing.F) {
 	for _, m := range messages(f) {

@@ -29,7 +29,7 @@ const (
 //
 //	version u8 · map bytes (empty unless newer than the request's) · parts
 //	part: shard u32 · status u8 · leader string · code u8 · detail string · results · items
-//	results (writes): one per command: outcome u8 · forgotten u8 · code u8 · value u64 · detail string
+//	results (writes): one per command: outcome u8 · flag u8 (1 forgotten, 2 replayed) · code u8 · value u64 · detail string
 //	items (reads): length u32 and that many bytes: number u32 · one item for each of the first keys:
 //	  0, or 1 · stamp u64 (codec.Stamp) · value (of exists: empty)
 //	  with Request.Positions: also 2 · index u64 for a missing key; and position u64 after the last item
@@ -53,9 +53,24 @@ type PartAnswer struct {
 type Result struct {
 	Outcome   kv.Outcome
 	Forgotten bool    // outcome unknown for good: the call is forgotten, or only some shards of a lane have applied it
+	Replayed  bool    // the result is that of an earlier command with the same codec.Receipt
 	Code      kv.Code // why it was not applied
 	Value     uint64  // returned by the state machine: a number or a version
 	Detail    string  // the text of an error or, if the command was applied, the results of its keys (package keyresult)
+}
+
+// The flags of a Result. Only nodes send receipts, so no client gets flagReplayed.
+const flagForgotten, flagReplayed = 1, 2
+
+func (r *Result) flag() byte {
+	switch {
+	case r.Forgotten:
+		return flagForgotten
+	case r.Replayed:
+		return flagReplayed
+	default:
+		return 0
+	}
 }
 
 // DecodeAnswer reads an answer.
@@ -105,9 +120,11 @@ func decodeResults(d *codec.Decoder, allowed *int) []Result {
 	results := make([]Result, n)
 	for i := range results {
 		r := &results[i]
-		*r = Result{Outcome: kv.Outcome(d.U8()), Forgotten: d.Bool(), Code: kv.Code(d.U8()), Value: d.U64(), Detail: d.String()}
-		if r.Outcome > kv.OutcomeApplied || r.Forgotten && r.Outcome != kv.OutcomeUnknown {
-			d.Fail("outcome %d, forgotten %v", r.Outcome, r.Forgotten)
+		outcome, flag := kv.Outcome(d.U8()), d.U8()
+		*r = Result{Outcome: outcome, Forgotten: flag == flagForgotten, Replayed: flag == flagReplayed}
+		r.Code, r.Value, r.Detail = kv.Code(d.U8()), d.U64(), d.String()
+		if outcome > kv.OutcomeApplied || flag > flagReplayed || flag != 0 && r.Forgotten != (outcome == kv.OutcomeUnknown) {
+			d.Fail("outcome %d, flag %d", outcome, flag)
 		}
 	}
 	return results

@@ -102,7 +102,7 @@ func (p *PartAnswer) appendHeader(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(p.Results)))
 	for i := range p.Results {
 		r := &p.Results[i]
-		b = append(codec.AppendBool(append(b, byte(r.Outcome)), r.Forgotten), byte(r.Code))
+		b = append(b, byte(r.Outcome), r.flag(), byte(r.Code))
 		b = codec.AppendString(binary.BigEndian.AppendUint64(b, r.Value), r.Detail)
 	}
 	return b

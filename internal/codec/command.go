@@ -40,6 +40,7 @@ const CommandVersion = 2
 //
 // where a string is a varint length and the bytes, integers are big endian, and a ttl is in ms of
 // the shard's time from the entry on (see appendTTL), with the remainder of a deadline in bits 44 to 59 (deadline.go).
+// Some commands can also carry a receipt (receipt.go).
 
 // Origin identifies a write, so that a shard applies it once however often it is sent. Each call
 // has one Seq. Its commands for a lane (package sharding) are entries 0, 1, 2 and so on, which the
@@ -68,7 +69,7 @@ func AppendHeader(dst []byte, kind Kind) []byte { return append(dst, CommandVers
 // Header reads the version and kind of a command and returns a decoder for its body.
 func Header(command []byte) (Kind, *Decoder, error) {
 	d := NewDecoder(command)
-	version, kind := d.U8(), Kind(d.U8())
+	version, kind := d.U8(), withoutReceipt(d.U8())
 	if d.err != nil {
 		return 0, nil, d.err
 	}
@@ -84,7 +85,7 @@ func KindOf(command []byte) Kind {
 	if len(command) < headerBytes || command[0] != CommandVersion {
 		return 0
 	}
-	return Kind(command[1])
+	return withoutReceipt(command[1])
 }
 
 func appendOrigin(dst []byte, o Origin, bucket uint64) []byte {

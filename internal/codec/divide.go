@@ -3,6 +3,7 @@ package codec
 import (
 	"bytes"
 	"encoding/binary"
+	"fmt"
 
 	"github.com/manykv/manykv/kv"
 )
@@ -40,6 +41,9 @@ func Divide(command []byte, n int, owner func(bucket uint64, key []byte) int) (s
 	if w.Count > 0 && counts[last] == w.Count { // one owner has all keys
 		items[last] = command
 		return items, nil
+	}
+	if HasReceipt(command) {
+		return nil, fmt.Errorf("%w: a command with a receipt must have keys of one slot", ErrMalformed)
 	}
 	head := command[:headerBytes+originBytes]
 	if w.Kind == KindSetFor || w.Kind == KindIncrementMany {

@@ -34,7 +34,8 @@ import (
 //	18 the number of replicas can change; gathering can end, and the catalogue keeps the map from before a heal
 //	19 buckets can be renamed and replaced; requests carry the generation of a bucket's name
 //	20 nodes migrate older data at their start; a bucket can have one slot, and be held for its copy; the catalogue has the nodes' Redis buckets;
-//	   an atomic change can have pieces, and can require that missing keys have stayed so; gateways can claim keys
+//	   an atomic change can have pieces, and can require that missing keys have stayed so; gateways can claim keys;
+//	   a command can carry a receipt
 const (
 	FirstVersion  = 1
 	NewestVersion = 20
@@ -86,7 +87,7 @@ func CheckKnown(command []byte) error {
 	if len(command) < headerBytes {
 		return nil
 	}
-	version, kind := command[0], Kind(command[1])
+	version, kind := command[0], withoutReceipt(command[1])
 	switch {
 	case version < CommandVersion:
 		return nil

@@ -49,6 +49,12 @@ func DecodeWrite(command []byte) (Write, error) {
 		Origin: Origin{Client: d.U64(), Seq: d.U64(), Acked: d.U64(), Entry: d.U32()},
 		Bucket: d.U64(), Count: 1, d: d,
 	}
+	if HasReceipt(command) {
+		if w.Origin.Client == 0 {
+			d.Fail("a receipt without a session")
+		}
+		d.take(ReceiptBytes, "a receipt")
+	}
 	switch kind {
 	case KindSet:
 		w.Count = d.Count(2)

@@ -41,7 +41,7 @@ func appliedResult(response any) wire.Result {
 	case !ok:
 		return wire.Result{Outcome: kv.OutcomeUnknown, Code: kv.CodeUnknown, Detail: "the state machine gave no result"}
 	case result.Err == nil:
-		return wire.Result{Outcome: kv.OutcomeApplied, Value: result.Value, Detail: string(result.KeyResults)}
+		return wire.Result{Outcome: kv.OutcomeApplied, Replayed: result.Replayed, Value: result.Value, Detail: string(result.KeyResults)}
 	case errors.Is(result.Err, fsm.ErrForgotten):
 		// The command was answered before, but the result is no longer stored.
 		return wire.Result{Outcome: kv.OutcomeUnknown, Forgotten: true, Code: kv.CodeUnknown, Detail: result.Err.Error()}
@@ -54,6 +54,6 @@ func appliedResult(response any) wire.Result {
 		// The entry is committed, and the other replicas apply it.
 		return wire.Result{Outcome: kv.OutcomeUnknown, Code: kv.CodeUnknown, Detail: result.Err.Error()}
 	default:
-		return wire.Result{Outcome: kv.OutcomeNotApplied, Code: kv.CodeOf(result.Err), Detail: result.Err.Error(), Value: result.Value}
+		return wire.Result{Outcome: kv.OutcomeNotApplied, Replayed: result.Replayed, Code: kv.CodeOf(result.Err), Detail: result.Err.Error(), Value: result.Value}
 	}
 }

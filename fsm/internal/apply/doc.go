@@ -18,6 +18,7 @@
 //	piece.go       large values
 //	expiry.go      where a TTL becomes an expiry; sweep.go and expire.go remove expired pairs
 //	session.go     applying each command only once; sessionrow.go and sessionspill.go store the sessions
+//	receipt.go     the same for requests with an idempotency key, which any session may repeat
 //	drop.go        deleted buckets
 //	order.go       ordered buckets
 //	fence.go       renamed and replaced buckets

@@ -57,7 +57,12 @@ func (st *State) write(b *Batch, e *Entry) (Result, error) {
 	if c.cancelled() { // a later command must not overtake one that the caller may send again
 		refusal = errCancelled
 	}
-	if r, err = st.perform(b, e, c, refusal); err != nil {
+	if codec.HasReceipt(e.Command) {
+		r, err = st.performOnce(b, e, c, refusal)
+	} else {
+		r, err = st.perform(b, e, c, refusal)
+	}
+	if err != nil {
 		return Result{}, err
 	}
 	c.remember(r)

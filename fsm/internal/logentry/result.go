@@ -18,6 +18,8 @@ type Result struct {
 	// KeyResults has the results of a swap-many or increment-many command (package keyresult). If the
 	// command is repeated after a split, it may also have those of the other shard's keys.
 	KeyResults []byte
+	// Replayed means that the result is that of an earlier command with the same receipt, and nothing was applied.
+	Replayed bool
 	// Each has the results of a bundle's commands, in order. It is set only if the bundle was
 	// applied this time and Err is nil.
 	Each []Result
