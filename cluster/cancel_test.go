@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"slices"
 	"strings"
@@ -89,7 +88,7 @@ func TestAttemptsAreNotCancelled(t *testing.T) {
 	_, id := logs.ID()
 	receipts := c.Nodes[0].Coordinator().NewReceipts()
 	attempt := func() (int64, error) {
-		a, err := receipts.Begin(t.Context(), "request", [sha256.Size]byte{}, func() (uint64, error) { return id, nil })
+		a, err := receipts.Begin(t.Context(), coordinator.Request{Key: "request", Find: func(context.Context) (uint64, error) { return id, nil }})
 		testkit.Must(t, err)
 		return a.Increment(t.Context(), id, "counter", 5)
 	}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"testing"
@@ -13,7 +14,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// A node applies two writes and dies before it has stored their responses. A shard splits, and another node repeats them.
+// A node claims and applies two writes, and dies before it has stored their responses. A shard splits, and another node repeats them.
 func TestAnotherNodeFinishesARequest(t *testing.T) {
 	t.Parallel()
 	c, ctx := startSplittable(t, 3, 2), t.Context()
@@ -27,7 +28,8 @@ func TestAnotherNodeFinishesARequest(t *testing.T) {
 	receipts := []*coordinator.Receipts{c.Nodes[0].coord.NewReceipts(), c.Nodes[1].coord.NewReceipts()}
 	begin := func(node int, key string) *coordinator.Attempt {
 		t.Helper()
-		a, err := receipts[node].Begin(ctx, key, [32]byte{1}, func() (uint64, error) { return c.Nodes[node].coord.OpenBucket(ctx, "files") })
+		find := func(ctx context.Context) (uint64, error) { return c.Nodes[node].coord.OpenBucket(ctx, "files") }
+		a, err := receipts[node].Begin(ctx, coordinator.Request{Key: key, Hash: [32]byte{1}, Find: find, Name: "files"})
 		testkit.Must(t, err)
 		return a
 	}
@@ -45,7 +47,7 @@ func TestAnotherNodeFinishesARequest(t *testing.T) {
 	write(0)
 	later := begin(0, "later") // it must not make the shards forget the unfinished calls
 	testkit.Must(t, later.SetMany(ctx, later.Bucket, pairs))
-	later.Finish(ctx, []byte("set"))
+	testkit.Must(t, second(later.Finish(ctx, []byte("set"))))
 	if _, err := later.Increment(ctx, later.Bucket, "n", 1); !errors.Is(err, kv.ErrTooLarge) {
 		t.Errorf("a second call of one request: %v, want a refusal", err)
 	}
@@ -54,7 +56,7 @@ func TestAnotherNodeFinishesARequest(t *testing.T) {
 	c.Stop(0)
 
 	count, _ := write(1)
-	count.Finish(ctx, []byte("7"))
+	testkit.Must(t, second(count.Finish(ctx, []byte("7"))))
 	if got := begin(1, "count").Response; string(got) != "7" {
 		t.Errorf("the stored response is %q, want 7", got)
 	}

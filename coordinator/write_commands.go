@@ -92,6 +92,9 @@ func (k *packer) origin() codec.Origin {
 }
 
 func (k *packer) add(bytes []byte, positions []int) {
+	if keyed := k.call.withReceipt(); keyed != nil {
+		bytes = codec.WithReceipt(bytes, keyed.receipt)
+	}
 	if len(k.spare) == 0 {
 		k.spare = make([]command, len(k.call.lanes))
 	}

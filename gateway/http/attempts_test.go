@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -16,14 +17,28 @@ import (
 
 // The offsets in a receipt; see coordinator/receipts.go.
 const (
+	receiptCall     = 40
 	receiptBegan    = 68
 	receiptResponse = 76
 )
+
+// receiptsOf has the *coordinator.Receipts of all open servers, each with its test.
+var receiptsOf sync.Map
+
+// flush makes a test's servers store their pending receipts.
+func flush(t *testing.T) {
+	for receipts, test := range receiptsOf.Range {
+		if test == t {
+			receipts.(*coordinator.Receipts).Flush()
+		}
+	}
+}
 
 // loseResponse makes a request look as if its node had died before it stored the response, and as if
 // that node's clock were ahead. name is as for keyed.
 func loseResponse(t *testing.T, name string, ahead time.Duration) {
 	t.Helper()
+	flush(t)
 	hash := sha256.Sum256(codec.AppendString(codec.AppendString(nil, ""), t.Name()+name))
 	key := base64.RawStdEncoding.EncodeToString(hash[:18])
 	items, err := node.Coordinator().Items(t.Context(), kv.ReceiptsBucket, []string{key})
@@ -31,6 +46,9 @@ func loseResponse(t *testing.T, name string, ahead time.Duration) {
 	receipt := append([]byte(nil), items[0].Value[:receiptResponse]...)
 	binary.BigEndian.PutUint64(receipt[receiptBegan:], uint64(time.Now().Add(ahead).UnixMilli()))
 	change := kv.Change{Key: key, Do: kv.ChangeSet, Value: receipt, TTL: kv.KeepTTL}
+	if binary.BigEndian.Uint64(receipt[receiptCall:]) == 0 { // there was no claim
+		change = kv.Change{Key: key, Do: kv.ChangeDelete}
+	}
 	_, err = store(t).Change.Change(t.Context(), kv.ReceiptsBucket, []kv.Change{change})
 	testkit.Must(t, err)
 }
@@ -110,6 +128,65 @@ func TestAnAppliedWriteIsNotRefusedAfterItsBucketsDeletion(t *testing.T) {
 	}
 }
 
+// The first node has died before it stored the response, and the name has other contents or none.
+func TestARepetitionFindsTheEarlierContents(t *testing.T) {
+	t.Parallel()
+	s, b := serve(t, apiOf(t)), "/v1/buckets/"+t.Name()
+	s.expect("PUT", b+"?hash_tags=true", "", 201, "")
+	requests := map[string]string{":increment": `{"key":"n"}`, ":change": `[{"key":"{t}a","value":"1"},{"key":"{t}b","value":"2"}]`}
+	first := make(map[string]string)
+	for path, body := range requests {
+		first[path] = s.expect("POST", b+path, body, 200, "…", keyed(t, path)).body
+	}
+	for _, step := range [][2]string{
+		{"POST", b + ":rename?to=" + t.Name() + "-old"}, {"PUT", b}, {"DELETE", b + "-old"}, {"DELETE", b}, {"PUT", b},
+	} {
+		if a := s.ask(step[0], step[1], ""); a.StatusCode >= 300 {
+			t.Fatalf("%v: %s", step, a.body)
+		}
+		for path, body := range requests {
+			for _, via := range []*site{s, serve(t, apiOf(t))} {
+				loseResponse(t, path, 0)
+				via.expect("POST", b+path, body, 200, first[path], keyed(t, path))
+			}
+		}
+	}
+	s.expect("GET", b+":count", "", 200, "{\"count\":0}\n")
+	s.expect("DELETE", b, "", 204, "")
+	s.expect("POST", b+":increment", `{"key":"n"}`, 404, "no-such-bucket", keyed(t, "new"))
+}
+
+// A name's list has room for 16 contents.
+func TestABucketThatIsRecreatedOften(t *testing.T) {
+	t.Parallel()
+	s, b := withBucket(t)
+	for i := range 20 {
+		for _, n := range []int{i, i / 2, i} {
+			s.expect("POST", b+":increment", fmt.Sprintf(`{"key":"n","delta":%d}`, n), 200, fmt.Sprintf("{\"value\":%d}\n", n), keyed(t, fmt.Sprint(n)))
+			if i < 16 { // later attempts make claims
+				loseResponse(t, fmt.Sprint(n), 0)
+			}
+		}
+		s.expect("GET", b+"/keys/n", "", 200, fmt.Sprint(i))
+		s.expect("DELETE", b, "", 204, "")
+		s.expect("PUT", b, "", 201, "")
+	}
+}
+
+func TestAnotherNodeRefusesAReusedKey(t *testing.T) {
+	t.Parallel()
+	s, b := withBucket(t)
+	other, key := serve(t, apiOf(t)), keyed(t, "")
+	s.expect("PUT", b+"/keys/k", "1", 204, "", key)
+	other.expect("PUT", b+"/keys/k", "2", 422, "key-reused", key)
+	flush(t)
+	other.expect("PUT", b+"/keys/other", "1", 422, "key-reused", key)
+	other.expect("PUT", b+"/keys/k", "1", 204, "", key)
+	loseResponse(t, "", 0)
+	other.expect("DELETE", b+"/keys/k", "", 422, "key-reused", key)
+	s.expect("GET", b+"/keys/k", "", 200, "1")
+}
+
 func TestOverlappingAttemptsGetOneResponse(t *testing.T) {
 	t.Parallel()
 	s, b := withBucket(t)
@@ -147,6 +224,7 @@ func TestAReusedKeyIsAuditedAsInvalid(t *testing.T) {
 	t.Parallel()
 	s, b := withBucket(t)
 	s.expect("PUT", b+"/keys/k", "v", 204, "", keyed(t, ""))
+	flush(t)
 	var trail record
 	cfg := apiOf(t)
 	cfg.Audit = func(a kv.Action, err error) { trail.add(a.Name, err) }

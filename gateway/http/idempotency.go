@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -89,77 +88,98 @@ func (c *request) runOnce(operation *operation) error {
 		return err
 	}
 	err = c.beginAttempt(operation, key, body)
-	if errors.Is(err, kv.ErrNoSpace) {
-		return fmt.Errorf("%w (a new %s needs space, so send deletes without one)", err, idempotencyHeader)
-	}
-	if err != nil {
-		return err
-	}
-	if c.attempt.Response != nil {
-		c.action = "" // the earlier attempt has its line in the audit trail
-		return c.replay()
-	}
-	c.handle = c.attempt.Bucket
-	c.r.Body, c.r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
-	client, response := c.w, &storedResponse{header: make(http.Header)}
-	c.w = response
-	err = operation.run(c)
-	c.w, c.begun = client, false
-	if err != nil {
-		response = &storedResponse{Problem: problemOf(err)}
-	}
-	// The response matters most to a client that has disconnected.
-	ctx, cancel := context.WithTimeout(c.h.ctx, c.h.cfg.Timeout)
-	defer cancel()
-	if err == nil || response.Problem.Status < http.StatusInternalServerError {
-		if stored, err := json.Marshal(response); err == nil && (response.Problem == nil || len(stored) <= maxStoredResponse) {
-			c.attempt.Finish(ctx, stored)
+	for again := true; again && err == nil; {
+		if c.attempt.Response != nil {
+			c.action = "" // the earlier attempt has its line in the audit trail
+			return c.replay()
 		}
-	} else if response.Problem.Status == http.StatusGatewayTimeout {
-		c.attempt.Overtaken(ctx)
-	}
-	if c.attempt.Response != nil { // a concurrent attempt finished first
-		return c.replay()
-	}
-	if err != nil {
-		return err
-	}
-	return c.respond(response)
-}
-
-// beginAttempt sets c.attempt, unless it returns an error.
-func (c *request) beginAttempt(operation *operation, key string, body []byte) (err error) {
-	ctx, cancel := c.context()
-	defer cancel()
-	findBucket := func() (uint64, error) {
-		if operation.switches != nil {
-			return c.h.cfg.Store.Buckets.OpenBucket(ctx, operation.switches(c).Source)
-		}
-		if operation.role != kv.RoleWrite && c.r.Method != http.MethodDelete { // such changes need only the name
-			return 0, nil
-		}
-		return c.h.cfg.Store.Buckets.OpenBucket(ctx, c.bucket) // not the cached ID: a call's number fits only one bucket
-	}
-	receipts, fingerprint := c.h.cfg.Store.Receipts, c.fingerprint(body)
-	if operation.perKey || operation.role == kv.RoleWrite && c.onlyIfAbsent() {
-		receipts = receipts.WithResults(min(maxElements(body), c.h.cfg.Limits.BatchKeys))
-	}
-	for {
-		c.attempt, err = receipts.Begin(ctx, key, fingerprint, findBucket)
-		if !errors.Is(err, kv.ErrNoSuchStore) {
-			break
-		}
-		// This response is final, too: a repetition must not change a bucket that is created later.
-		stored, _ := json.Marshal(storedResponse{Problem: problemOf(err)}) // strings and numbers cannot fail
-		if failed := receipts.Refuse(ctx, key, fingerprint, stored); !errors.Is(failed, kv.ErrConflict) {
-			return cmp.Or(failed, err)
-		}
+		again, err = c.runAttempt(operation, body)
 	}
 	if errors.Is(err, coordinator.ErrOtherRequest) {
 		return newProblem(http.StatusUnprocessableEntity, "key-reused",
 			"this %s was used for a different request in the last hour: use a new key for each request", idempotencyHeader)
 	}
 	return err
+}
+
+// beginAttempt sets c.attempt.
+func (c *request) beginAttempt(operation *operation, key string, body []byte) (err error) {
+	q := coordinator.Request{Key: key, Hash: c.fingerprint(body)}
+	if operation.role == kv.RoleWrite {
+		q.Name = c.bucket
+		// After an error, the attempt looks the bucket up itself, unless there is a response already.
+		q.Cached, _ = c.h.names.Handle(c.r.Context(), kv.Linearizable, c.bucket)
+	}
+	if operation.perKey || operation.role == kv.RoleWrite && c.onlyIfAbsent() {
+		q.Results = min(maxElements(body), c.h.cfg.Limits.BatchKeys)
+	}
+	q.Find = func(ctx context.Context) (uint64, error) {
+		if operation.switches != nil {
+			return c.h.cfg.Store.Buckets.OpenBucket(ctx, operation.switches(c).Source)
+		}
+		if operation.role != kv.RoleWrite && c.r.Method != http.MethodDelete { // such changes need only the name
+			return 0, nil
+		}
+		handle, err := c.h.cfg.Store.Buckets.OpenBucket(ctx, c.bucket)
+		if handle != q.Cached {
+			c.h.names.Forget(c.bucket)
+		}
+		return handle, err
+	}
+	ctx, cancel := c.context()
+	defer cancel()
+	c.attempt, err = c.h.cfg.Store.Receipts.Begin(ctx, q)
+	return err
+}
+
+// runAttempt runs the write and responds, unless the attempt must run it again.
+func (c *request) runAttempt(operation *operation, body []byte) (again bool, err error) {
+	response, failure := c.record(operation, body)
+	// The response matters most to a client that has disconnected.
+	ctx, cancel := context.WithTimeout(c.h.ctx, c.h.cfg.Timeout)
+	defer cancel()
+	switch {
+	case failure == nil || response.Problem.Status < http.StatusInternalServerError:
+		stored, _ := json.Marshal(response) // strings and numbers cannot fail
+		if failure != nil && len(stored) > maxStoredResponse {
+			stored = nil
+		}
+		if again, err = c.attempt.Finish(ctx, stored); again || err != nil {
+			return again, err
+		}
+	case response.Problem.Status == http.StatusGatewayTimeout:
+		c.attempt.Overtaken(ctx)
+	}
+	if c.attempt.Response != nil { // a concurrent attempt finished first
+		return false, c.replay()
+	}
+	if c.attempt.Replayed() {
+		c.w.Header().Set(replayedHeader, "true")
+	}
+	if failure != nil {
+		return false, failure
+	}
+	return false, c.respond(response)
+}
+
+// record runs the write, and returns its response instead of sending it.
+func (c *request) record(operation *operation, body []byte) (response *storedResponse, err error) {
+	c.handle, err = c.attempt.Bucket, c.attempt.Missing()
+	if err == nil || c.handle != 0 {
+		c.r.Body, c.r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+		client := c.w
+		response = &storedResponse{header: make(http.Header)}
+		c.w = response
+		err = operation.run(c)
+		c.w, c.begun = client, false
+	}
+	if missing := c.attempt.Missing(); missing != nil && (err == nil || problemOf(err).Status < http.StatusInternalServerError) {
+		err = missing // the earlier contents have no result either
+	}
+	if err != nil {
+		response = &storedResponse{Problem: problemOf(err)}
+	}
+	return response, err
 }
 
 // replay sends the response of an earlier attempt.

@@ -101,7 +101,9 @@ func open(t testing.TB, cfg httpapi.Config) (*site, *httpapi.Handler) {
 	h, err := httpapi.New(cfg)
 	testkit.Must(t, err)
 	s := httptest.NewServer(h)
+	receiptsOf.Store(cfg.Store.Receipts, t)
 	t.Cleanup(func() {
+		receiptsOf.Delete(cfg.Store.Receipts)
 		h.Close()
 		s.Close()
 	})

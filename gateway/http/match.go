@@ -174,10 +174,11 @@ func (c *request) changeOnce(ctx context.Context, bucket uint64, change kv.Chang
 		change.Version = math.MaxInt64 // which no key has
 	}
 	version, err = c.attempt.Change(ctx, bucket, []kv.Change{change})
-	switch {
-	case !errors.Is(err, kv.ErrConflict):
+	if !errors.Is(err, kv.ErrConflict) {
 		return version, err
-	case !on.hold(current):
+	}
+	c.attempt.RequireClaim() // another attempt may read another version
+	if !on.hold(current) {
 		return 0, unmet(current)
 	}
 	return 0, newProblem(http.StatusConflict, "conflict", "another client changed the key at the same time, and nothing was changed: try again with a new %s", idempotencyHeader)

@@ -102,9 +102,7 @@ func TestRetriesDoNotReachNewContents(t *testing.T) {
 		loseResponse(t, "swap", 0)
 		s.load(b+"-next", "later")
 	}
-	if a := s.ask("PUT", b+"/keys/a", "written", keyed(t, "set")); a.StatusCode != 204 && a.StatusCode != 504 {
-		t.Errorf("got %d %s, want 204 or 504", a.StatusCode, a.body)
-	}
+	s.expect("PUT", b+"/keys/a", "written", 204, "", keyed(t, "set"))
 	s.expect("GET", b+"/keys/a", "", 200, "new")
 }
 

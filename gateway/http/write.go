@@ -196,7 +196,7 @@ func (u *upload) skips(record *records.Record) bool {
 // now returns the time by which pairs count as expired. All attempts at a request must skip the same ones.
 func (u *upload) now() time.Time {
 	if u.c.attempt != nil {
-		return u.c.attempt.Began
+		return u.c.attempt.Began()
 	}
 	return time.Now()
 }
