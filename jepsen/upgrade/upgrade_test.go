@@ -50,6 +50,7 @@ func TestReleases(t *testing.T) {
 			p := &pair{release: old, today: today}
 			t.Run("Update", p.update)
 			t.Run("Restart", p.restart)
+			t.Run("IdempotencyKeys", p.idempotencyKeys)
 			t.Run("Redis", p.redis)
 			t.Run("SplitShards", p.splitShards)
 			t.Run("Packages", p.packages)

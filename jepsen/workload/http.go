@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// httpWorkers make httpPace calls a second together: few, because a write takes three commits.
+	// httpWorkers make httpPace calls a second together: few, because a batch takes three commits.
 	httpWorkers, httpPace = 4, 30
 	// httpCalls is the minimum number of calls, for a task that begins at the end of a run.
 	httpCalls = 100
