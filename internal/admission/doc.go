@@ -53,7 +53,7 @@
 // Commands whose caller has given up are dropped, unless Raft has them. A refusal only says that this copy was not
 // proposed. If an earlier copy got no answer, the coordinator keeps the outcome unknown until the state machine answers.
 //
-// Before the queue, a node admits each request to its processors and reserves its memory. A full disk or quota refuses
+// Before the queue, each request passes package intake, and reserves its memory. A full disk or quota refuses
 // writes that add data (decision 0042).
 //
 // # Goroutines and locks

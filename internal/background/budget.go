@@ -115,7 +115,7 @@ func (b *Budget) paces(t Task) bool {
 	if b.tasks[t].urgency >= 1 {
 		return false
 	}
-	return b.limiter.hasService() || b.limiter.hasBulk() && policies[t].deferrable
+	return b.limiter.hasService || b.limiter.hasBulk() && policies[t].deferrable
 }
 
 // workers returns a task's part of the limit. The caller holds mu.
@@ -170,5 +170,5 @@ func (b *Budget) endInterval() {
 		s.paused = s.paused || time.Since(a.paused) < interval
 	}
 	b.limiter.add(s)
-	b.protecting.Store(b.limiter.hasService())
+	b.protecting.Store(b.limiter.hasService)
 }

@@ -119,7 +119,7 @@ func TestTasksYieldOnlyToClients(t *testing.T) {
 
 func TestEveryTaskKeepsItsMinimum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &Budget{limiter: limiter{service: 0xff, workers: minWorkers, cores: 2}}
+		b := &Budget{limiter: limiter{hasService: true, workers: minWorkers, cores: 2}}
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		wait.EachLimited(int(taskCount), int(taskCount), func(task int) {
@@ -214,6 +214,21 @@ func TestWhatCountsAsStrain(t *testing.T) {
 		}
 		if got := b.Stats().Limit; (got < startWorkers) != c.strain {
 			t.Errorf("%s leaves a limit of %v", name, got)
+		}
+	}
+}
+
+func TestAServiceOutlastsAStall(t *testing.T) {
+	var l limiter
+	for i, step := range []struct {
+		lasts, latency time.Duration
+		want           bool
+	}{{time.Second / 2, time.Millisecond, false}, {time.Second, time.Millisecond, true}, {1500 * time.Millisecond, 0, true}, {time.Second, 0, false}} {
+		for range step.lasts / interval {
+			l.add(sample{tails: [signals]time.Duration{reads: step.latency}, cores: 2})
+		}
+		if l.hasService != step.want {
+			t.Errorf("after step %d, the node has a service: %v", i, l.hasService)
 		}
 	}
 }

@@ -10,7 +10,8 @@ const (
 	// interval is how often the limit changes.
 	interval = 250 * time.Millisecond
 	// serviceIntervals is how many of the last eight intervals need calls for those to be a service. The first
-	// writes of a load look like a service's, and so does an operator's command.
+	// writes of a load look like a service's, and so does an operator's command. A service lasts while any interval has calls,
+	// because few of them end when the node is in trouble.
 	serviceIntervals = 4
 	// bulkShare is the fraction of the cores that is the limit beside bulk writers. All replicas compact at the
 	// same time, so without a limit, writes would alternate between fast and slow.
@@ -50,14 +51,13 @@ type sample struct {
 // limiter computes the limit from samples. It has no clock.
 type limiter struct {
 	service, bulk uint8 // a bit for each of the last intervals that had such calls
+	hasService    bool
 	baselines     [signals]baseline
 	noise         float64 // the fraction of the intervals that have slow calls however little the tasks work
 	workers       float64 // the limit beside a service
 	cores         float64
 	probing       bool // the current work has caused no slow calls yet
 }
-
-func (l *limiter) hasService() bool { return bits.OnesCount8(l.service) >= serviceIntervals }
 
 func (l *limiter) hasBulk() bool { return l.bulk != 0 }
 
@@ -67,7 +67,7 @@ func scaleOf(cores float64) float64 { return min(cores/fullCores, 1) }
 // limit returns the number of workers, or 0 if there is no limit.
 func (l *limiter) limit() float64 {
 	switch {
-	case l.hasService():
+	case l.hasService:
 		return l.workers
 	case l.hasBulk():
 		return l.cores * bulkShare
@@ -77,12 +77,13 @@ func (l *limiter) limit() float64 {
 }
 
 func (l *limiter) add(s sample) {
-	hadService := l.hasService()
+	hadService := l.hasService
 	if s.cores < l.cores {
 		l.workers *= scaleOf(s.cores) / scaleOf(l.cores)
 	}
 	l.cores = s.cores
 	l.service = shiftIn(l.service, s.tails[reads]+s.tails[writes] > 0)
+	l.hasService = bits.OnesCount8(l.service) >= serviceIntervals || hadService && l.service != 0
 	l.bulk = shiftIn(l.bulk, s.bulk)
 	start, floor := startWorkers*scaleOf(s.cores), minWorkers*scaleOf(s.cores)
 	if !hadService {
