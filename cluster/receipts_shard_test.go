@@ -117,8 +117,8 @@ func TestShardsRecogniseARequest(t *testing.T) {
 	c.sameHashes()
 }
 
-// Two attempts both find no receipt. One then claims it, as a node does that has not learned of the upgrade.
-func TestAttemptsWithAndWithoutAClaimAreAppliedOnce(t *testing.T) {
+// Two attempts both find no receipt. One then declares an intent, as a node does that has not learned of the upgrade.
+func TestAttemptsWithAndWithoutAnIntentAreAppliedOnce(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 1, func(_ int, cfg *Config) { cfg.ClusterVersion = codec.OldestVersion }), t.Context()
 	c.startAll()
@@ -144,9 +144,9 @@ func TestAttemptsWithAndWithoutAClaimAreAppliedOnce(t *testing.T) {
 	})
 	testkit.Must(t, err)
 	uninformed.UseMap(n.currentMap())
-	for i, claimFirst := range []bool{true, false} {
+	for i, intentFirst := range []bool{true, false} {
 		attempts := []*coordinator.Attempt{attemptAt(t, n, informed, fmt.Sprint(i)), attemptAt(t, n, uninformed.NewReceipts(), fmt.Sprint(i))}
-		if claimFirst {
+		if intentFirst {
 			attempts[0], attempts[1] = attempts[1], attempts[0]
 		}
 		for _, a := range append(attempts, attemptAt(t, n, informed, fmt.Sprint(i))) {

@@ -14,7 +14,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// A node claims and applies two writes, and dies before it has stored their responses. A shard splits, and another node repeats them.
+// A node applies two writes with intents, and dies before it has stored their responses. A shard splits, and another node repeats them.
 func TestAnotherNodeFinishesARequest(t *testing.T) {
 	t.Parallel()
 	c, ctx := startSplittable(t, 3, 2), t.Context()

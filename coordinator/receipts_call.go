@@ -17,23 +17,23 @@ import (
 
 // An attempt's write takes the path of any other, through a session of its own that only passes it to execute. If the
 // write is one command for one slot, that command carries a codec.Receipt, and the shard stores its result in the same
-// entry (fsm/internal/apply/receipt.go). It does so even after a claim, because a concurrent attempt may have none.
+// entry (fsm/internal/apply/receipt.go). It does so even after an intent, because a concurrent attempt may have none.
 
 var (
 	errOneCall = fmt.Errorf("%w: a request with a key must fit into one call, which may check or delete %d MiB of values in each shard", kv.ErrTooLarge, kv.MaxTouchedBytes>>20)
 	// errPremature ends a write that cannot be sent yet. Finish then tells the caller to make it again.
-	errPremature = fmt.Errorf("%w: the request's key has not been claimed", kv.ErrInvalid)
+	errPremature = fmt.Errorf("%w: the request has no intent yet", kv.ErrInvalid)
 	errOlderCut  = fmt.Errorf("%w: the first attempt began before the upgrade, with smaller log entries; nothing was sent again", kv.ErrUnknown)
 )
 
 // attemptCall is what an attempt knows about its write.
 type attemptCall struct {
-	made       bool
-	needsClaim bool           // see RequireClaim
-	receipt    *codec.Receipt // set if the command carries it
-	recorded   bool           // the shard has stored the result with the receipt
-	replayed   bool           // it had done so for another attempt
-	reused     bool           // it has the receipt of a different request
+	made        bool
+	needsIntent bool           // see RequireIntent
+	receipt     *codec.Receipt // set if the command carries it
+	recorded    bool           // the shard has stored the result with the receipt
+	replayed    bool           // it had done so for another attempt
+	reused      bool           // it has the receipt of a different request
 }
 
 // openSession prepares the attempt for its write.
@@ -44,15 +44,15 @@ func (a *Attempt) openSession() {
 }
 
 // Replayed reports whether the write has returned the result of another attempt.
-func (a *Attempt) Replayed() bool { return a.call.replayed && !a.claimed() }
+func (a *Attempt) Replayed() bool { return a.call.replayed && !a.hasIntent() }
 
-// RequireClaim says that the write or its response depends on more than the request and the shard's result. Attempts
-// could then disagree, unless they claim the receipt.
-func (a *Attempt) RequireClaim() { a.call.needsClaim = true }
+// RequireIntent says that the write or its response depends on more than the request and the shard's result. Attempts
+// could then disagree, unless they share an intent.
+func (a *Attempt) RequireIntent() { a.call.needsIntent = true }
 
-// Began returns when the first attempt began, by its node's clock. Only a claim records that, so it requires one.
+// Began returns when the first attempt began, by its node's clock. Only an intent records that, so it requires one.
 func (a *Attempt) Began() time.Time {
-	a.RequireClaim()
+	a.RequireIntent()
 	return a.began
 }
 
@@ -77,7 +77,7 @@ type attemptRoute struct {
 
 func (r attemptRoute) limits() kv.Limits {
 	limits := r.cfg.Limits
-	if r.attempt.claimed() {
+	if r.attempt.hasIntent() {
 		limits.EntryBytes = r.attempt.entryBytes // it decides which keys a command has, and nodes may differ
 	}
 	return limits
@@ -90,13 +90,13 @@ func (r attemptRoute) execute(ctx context.Context, w *writeCall) error {
 	}
 	a.call.made = true
 	defer func(own codec.Origin) { w.Origin = own }(w.Origin)
-	if a.claimed() && a.release == nil {
+	if a.hasIntent() && a.release == nil {
 		w.noteAll(wire.InDoubt)
 	}
 	if err := a.prepare(ctx, w); err != nil {
 		return err
 	}
-	if a.claimed() {
+	if a.hasIntent() {
 		t, err := r.router.Table(ctx)
 		if err != nil {
 			return err
@@ -117,7 +117,7 @@ func (r attemptRoute) execute(ctx context.Context, w *writeCall) error {
 	return err
 }
 
-// prepare decides where a write goes, whether it carries the receipt, and whether it needs a claim after all.
+// prepare decides where a write goes, whether it carries the receipt, and whether it needs an intent after all.
 func (a *Attempt) prepare(ctx context.Context, w *writeCall) error {
 	earlier, err := a.findEarlier(ctx, w)
 	if err != nil {
@@ -127,17 +127,17 @@ func (a *Attempt) prepare(ctx context.Context, w *writeCall) error {
 	// Nodes must agree on this, so it does not depend on their limits.
 	single := w.fitsWithReceipt(kv.MaxCommandBytes) && w.inOneSlot(w.Bucket)
 	switch {
-	case earlier != 0 || a.claimed():
+	case earlier != 0 || a.hasIntent():
 	case a.missing != nil:
 		return a.missing
-	case !single || a.call.needsClaim:
-		if err := a.claimCached(ctx); err != nil {
+	case !single || a.call.needsIntent:
+		if err := a.declareForCached(ctx); err != nil {
 			return err
 		}
 	}
 	switch {
 	case !single || !a.newest && !a.contents.listed:
-	case a.claimed() && !a.newest && !w.fitsWithReceipt(a.entryBytes): // it may have been sent as several commands
+	case a.hasIntent() && !a.newest && !w.fitsWithReceipt(a.entryBytes): // it may have been sent as several commands
 		return errOlderCut
 	default:
 		a.call.receipt, w.EntryBytes = a.shardReceipt(), kv.MaxCommandBytes
@@ -145,13 +145,13 @@ func (a *Attempt) prepare(ctx context.Context, w *writeCall) error {
 	return nil
 }
 
-// claimCached claims the receipt for the cached handle, if that is still current. This saves parsing the request again.
-func (a *Attempt) claimCached(ctx context.Context) error {
+// declareForCached declares an intent for the cached handle, if that is still current. This saves parsing the request again.
+func (a *Attempt) declareForCached(ctx context.Context) error {
 	current, err := a.request.Find(ctx)
 	if err == nil && current == a.Bucket {
-		err = a.claim(ctx)
+		err = a.declare(ctx)
 	}
-	if err == nil && !a.claimed() || errors.Is(err, kv.ErrNoSuchStore) || errors.Is(err, kv.ErrConflict) {
+	if err == nil && !a.hasIntent() || errors.Is(err, kv.ErrNoSuchStore) || errors.Is(err, kv.ErrConflict) {
 		return errPremature
 	}
 	return err

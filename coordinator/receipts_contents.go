@@ -16,13 +16,13 @@ import (
 )
 
 // A shard keeps a receipt in the slot of the request's keys, and that slot depends on the bucket's ID. If the bucket is
-// replaced, renamed or deleted, a repetition must still find it. So before a node writes without a claim, it enters the
+// replaced, renamed or deleted, a repetition must still find it. So before a node writes without an intent, it enters the
 // handle in a list for the bucket's name. The list is a pair in kv.ReceiptsBucket:
 //
 //	list  for each of the name's contents: handle u64 · ms for which it stays listed, from the pair's last write u32
 //
-// The list also makes the change to format version 20 safe. A node that has not learned of it makes its claim, and then
-// reads the list. If there is none, every attempt without a claim reads the receipt later, and so finds the claim.
+// The list also makes the change to format version 20 safe. A node that has not learned of it declares its intent, and then
+// reads the list. If there is none, every attempt without an intent reads the receipt later, and so finds the intent.
 
 const (
 	// listedFor is how long a handle stays listed. Shards measure it, so the nodes' clocks don't matter.
@@ -30,7 +30,7 @@ const (
 	// minListed is how long it must remain listed when an attempt begins: the write may take retryWindow, a leader may
 	// propose it up to 10 minutes later, and its receipt then lasts for receiptTTL.
 	minListed = retryWindow + 10*time.Minute + receiptTTL
-	// maxListed limits a list, and so the receipts that an attempt reads. Further contents are written with claims.
+	// maxListed limits a list, and so the receipts that an attempt reads. Further contents are written with intents.
 	maxListed = 16
 	// maxCachedContents limits the cache to a few MiB.
 	maxCachedContents = 10_000
@@ -116,7 +116,7 @@ func (l *contentsList) handles() (handles []uint64) {
 }
 
 // enter makes sure that a handle is listed for long enough. If that fails, it returns no contents, and the attempt
-// claims its receipt. A repetition thus gets its stored response even if the disks are full.
+// declares an intent. A repetition thus gets its stored response even if the disks are full.
 func (r *Receipts) enter(ctx context.Context, name string, handle uint64) contents {
 	if known, ok := r.contents.get(name, handle); ok {
 		return known
@@ -153,7 +153,7 @@ func (r *Receipts) writeList(ctx context.Context, l *contentsList, handle uint64
 	return err
 }
 
-// findContents reads the list for an attempt that has a claim, or whose bucket is missing. In the latter case, it sets
+// findContents reads the list for an attempt that has an intent, or whose bucket is missing. In the latter case, it sets
 // Bucket to earlier contents, if there are any: only the write itself can tell whether they have its receipt.
 func (a *Attempt) findContents(ctx context.Context) error {
 	if a.request.Name == "" || a.release != nil && a.Bucket == a.contents.handle {

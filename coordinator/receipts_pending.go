@@ -9,7 +9,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// A write without a claim is applied once because of the receipt in its own shard. But only the receipt that its key
+// A write without an intent is applied once because of the receipt in its own shard. But only the receipt that its key
 // names can refuse a different request for other keys, or answer while that shard takes no writes. Nobody needs to
 // wait for that, so a node stores those of a second together, and may lose them.
 
@@ -74,7 +74,7 @@ func (r *Receipts) Flush() {
 	defer cancel()
 	size := func(i int) (keys, bytes int) { return 1, len(pairs[i].Key) + len(pairs[i].Value) }
 	for from, to := range chunk.Slice(len(pairs), r.c.cfg.Limits.BatchKeys, r.c.cfg.Limits.BatchBytes, size) {
-		// This may replace the claim of a concurrent attempt, which then returns this response.
+		// This may replace the intent of a concurrent attempt, which then returns this response.
 		_ = r.store.SetManyFor(ctx, kv.ReceiptsBucket, pairs[from:to], receiptTTL)
 	}
 }

@@ -46,7 +46,7 @@ func loseResponse(t *testing.T, name string, ahead time.Duration) {
 	receipt := append([]byte(nil), items[0].Value[:receiptResponse]...)
 	binary.BigEndian.PutUint64(receipt[receiptBegan:], uint64(time.Now().Add(ahead).UnixMilli()))
 	change := kv.Change{Key: key, Do: kv.ChangeSet, Value: receipt, TTL: kv.KeepTTL}
-	if binary.BigEndian.Uint64(receipt[receiptCall:]) == 0 { // there was no claim
+	if binary.BigEndian.Uint64(receipt[receiptCall:]) == 0 { // there was no intent
 		change = kv.Change{Key: key, Do: kv.ChangeDelete}
 	}
 	_, err = store(t).Change.Change(t.Context(), kv.ReceiptsBucket, []kv.Change{change})
@@ -163,7 +163,7 @@ func TestABucketThatIsRecreatedOften(t *testing.T) {
 	for i := range 20 {
 		for _, n := range []int{i, i / 2, i} {
 			s.expect("POST", b+":increment", fmt.Sprintf(`{"key":"n","delta":%d}`, n), 200, fmt.Sprintf("{\"value\":%d}\n", n), keyed(t, fmt.Sprint(n)))
-			if i < 16 { // later attempts make claims
+			if i < 16 { // later attempts declare intents
 				loseResponse(t, fmt.Sprint(n), 0)
 			}
 		}

@@ -177,7 +177,7 @@ func (c *request) changeOnce(ctx context.Context, bucket uint64, change kv.Chang
 	if !errors.Is(err, kv.ErrConflict) {
 		return version, err
 	}
-	c.attempt.RequireClaim() // another attempt may read another version
+	c.attempt.RequireIntent() // another attempt may read another version
 	if !on.hold(current) {
 		return 0, unmet(current)
 	}
