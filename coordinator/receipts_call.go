@@ -34,6 +34,7 @@ type attemptCall struct {
 	recorded    bool           // the shard has stored the result with the receipt
 	replayed    bool           // it had done so for another attempt
 	reused      bool           // it has the receipt of a different request
+	inDoubt     bool           // the outcome is unknown
 }
 
 // openSession prepares the attempt for its write.
@@ -44,7 +45,7 @@ func (a *Attempt) openSession() {
 }
 
 // Replayed reports whether the write has returned the result of another attempt.
-func (a *Attempt) Replayed() bool { return a.call.replayed && !a.hasIntent() }
+func (a *Attempt) Replayed() bool { return a.call.replayed && !a.wrote }
 
 // RequireIntent says that the write or its response depends on more than the request and the shard's result. Attempts
 // could then disagree, unless they share an intent.
@@ -111,6 +112,8 @@ func (r attemptRoute) execute(ctx context.Context, w *writeCall) error {
 		w.Origin = reserved.Origin
 	}
 	err := r.Coordinator.execute(ctx, w)
+	a.call.inDoubt = errors.Is(w.result(err), kv.ErrUnknown)
+	a.wrote = a.wrote || a.call.recorded && !a.call.replayed
 	if w.onlyRemoves() {
 		return explainNoSpace(err)
 	}

@@ -9,9 +9,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/coordinator"
+	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -175,16 +178,55 @@ func TestABucketThatIsRecreatedOften(t *testing.T) {
 
 func TestAnotherNodeRefusesAReusedKey(t *testing.T) {
 	t.Parallel()
-	s, b := withBucket(t)
-	other, key := serve(t, apiOf(t)), keyed(t, "")
-	s.expect("PUT", b+"/keys/k", "1", 204, "", key)
-	other.expect("PUT", b+"/keys/k", "2", 422, "key-reused", key)
+	c := testcluster.New(t, cluster.Open, 2, nil)
+	c.StartAll()
+	var sites []*site
+	for i, n := range c.Nodes {
+		testcluster.AwaitReady(t, n)
+		testkit.Await(t, "the cluster has the newest format", func() bool {
+			return n.Coordinator().CreateBucketWith(t.Context(), fmt.Sprint("b", i), kv.BucketOptions{OneSlot: true}) == nil
+		})
+		sites = append(sites, serve(t, httpapi.Config{Store: httpapi.Over(n.Coordinator()), Timeout: startTime}))
+	}
+	const pair = "/v1/buckets/b0/keys/k"
+	s, other, key := sites[0], sites[1], keyed(t, "")
+	s.expect("PUT", pair, "1", 204, "", key)
+	other.expect("PUT", pair, "2", 422, "key-reused", key)
+	other.expect("DELETE", pair, "", 422, "key-reused", key)
 	flush(t)
-	other.expect("PUT", b+"/keys/other", "1", 422, "key-reused", key)
-	other.expect("PUT", b+"/keys/k", "1", 204, "", key)
-	loseResponse(t, "", 0)
-	other.expect("DELETE", b+"/keys/k", "", 422, "key-reused", key)
-	s.expect("GET", b+"/keys/k", "", 200, "1")
+	other.expect("PUT", "/v1/buckets/b1/keys/k", "1", 422, "key-reused", key)
+	other.expect("PUT", pair, "1", 204, "", key)
+	s.expect("GET", pair, "", 200, "1")
+}
+
+// The bucket gets a new handle for the same contents, or for a copy with other options, and the node has cached the old one.
+func TestKeyedWritesFollowABucketsNewHandle(t *testing.T) {
+	t.Parallel()
+	s, b := withBucket(t)
+	c, name, away := node.Coordinator(), t.Name(), t.Name()+"-away"
+	increment := func(key string, sum int, replayed string) {
+		t.Helper()
+		a := s.expect("POST", b+":increment", `{"key":"n"}`, 200, fmt.Sprintf("{\"value\":%d}\n", sum), keyed(t, key))
+		if got := a.Header.Get("Idempotent-Replayed"); got != replayed {
+			t.Errorf("%s: Idempotent-Replayed is %q, want %q", key, got, replayed)
+		}
+	}
+	increment("first", 1, "")
+	testkit.Must(t, c.RenameBucket(t.Context(), name, away))
+	testkit.Must(t, c.RenameBucket(t.Context(), away, name))
+	increment("second", 2, "")
+	testkit.Must(t, c.CreateBucketWith(t.Context(), away, kv.BucketOptions{OneSlot: true}))
+	s.expect("PUT", b+"-away/keys/n", "10", 204, "")
+	testkit.Must(t, c.ReplaceBucket(t.Context(), name, away, kv.ReplaceOptions{}))
+	increment("third", 11, "")
+	loseResponse(t, "first", 0)
+	increment("first", 1, "true")
+
+	testkit.Must(t, c.CreateBucketWith(t.Context(), away, kv.BucketOptions{Spread: true}))
+	testkit.Must(t, c.ReplaceBucket(t.Context(), name, away, kv.ReplaceOptions{AllowEmpty: true}))
+	serve(t, apiOf(t)).expect("POST", b+":increment", `{"key":"n"}`, 200, "{\"value\":1}\n", keyed(t, "fourth"))
+	loseResponse(t, "fourth", 0)
+	increment("fourth", 1, "true") // with an intent, because the cached handle is refused
 }
 
 func TestOverlappingAttemptsGetOneResponse(t *testing.T) {
@@ -224,7 +266,6 @@ func TestAReusedKeyIsAuditedAsInvalid(t *testing.T) {
 	t.Parallel()
 	s, b := withBucket(t)
 	s.expect("PUT", b+"/keys/k", "v", 204, "", keyed(t, ""))
-	flush(t)
 	var trail record
 	cfg := apiOf(t)
 	cfg.Audit = func(a kv.Action, err error) { trail.add(a.Name, err) }

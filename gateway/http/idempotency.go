@@ -87,7 +87,9 @@ func (c *request) runOnce(operation *operation) error {
 	if err != nil {
 		return err
 	}
-	err = c.beginAttempt(operation, key, body)
+	if err = c.beginAttempt(operation, key, body); err == nil {
+		defer c.attempt.End()
+	}
 	for again := true; again && err == nil; {
 		if c.attempt.Response != nil {
 			c.action = "" // the earlier attempt has its line in the audit trail

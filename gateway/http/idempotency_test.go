@@ -13,7 +13,7 @@ func keyed(t *testing.T, name string) string { return "Idempotency-Key: " + t.Na
 func TestARepeatedWriteGetsTheFirstResponse(t *testing.T) {
 	t.Parallel()
 	s, b := withBucket(t)
-	other := serve(t, apiOf(t)) // it shares only the shards with s, as another node would
+	other := serve(t, apiOf(t)) // like another node, it does not have the pending responses of s
 	for _, c := range []struct {
 		method, path, body, condition string
 		status                        int
