@@ -75,14 +75,13 @@ type Writer struct {
 	wake  wait.Flag     // makes run check the queue
 	ended chan struct{} // closed when run returns
 
-	sending context.Context // ends if a batch has timed out during Close, and nothing was applied meanwhile
+	sending context.Context // ends if a batch has timed out during Close, and no node answers
 	giveUp  context.CancelCauseFunc
 
 	mu     sync.Mutex  // guards the fields below
 	queue  *writeQueue // the writes that are not being sent yet
 	failed writeFailures
 	closed bool
-	stored int // counts the batches of which something was applied
 }
 
 // writeQueue holds writes that are sent together, in one or more batches.
@@ -205,9 +204,9 @@ func (w *Writer) Flush(ctx context.Context) error {
 	}
 }
 
-// Close sends pending writes and returns the same error as Flush. If no node answers, it usually takes at most
-// twice Config.Timeout: once a batch has timed out and nothing was applied meanwhile, the other batches fail
-// too, and the unsent ones are not applied. Client.Close ends it at once.
+// Close sends pending writes and returns the same error as Flush. If a batch times out and no node answers within
+// another 2 s, the other batches fail too, and the unsent ones are not applied. While any node answers, Close tries
+// every batch. Client.Close ends it at once.
 func (w *Writer) Close() error {
 	w.mu.Lock()
 	w.closed = true
@@ -230,9 +229,6 @@ var errGaveUp = fmt.Errorf("%w: not sent: %w", kv.ErrUnavailable, closeReason)
 
 // attempt sends a batch unless Close has given up, and records the outcomes.
 func (w *Writer) attempt(keys int, write func(i int) FailedWrite, send func() error) {
-	w.mu.Lock()
-	before := w.stored
-	w.mu.Unlock()
 	err := errGaveUp
 	if w.sending.Err() == nil {
 		err = send()
@@ -240,10 +236,18 @@ func (w *Writer) attempt(keys int, write func(i int) FailedWrite, send func() er
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.failed.note(keys, write, err)
-	if err == nil || slices.Contains(outcomesOf(keys, err), kv.OutcomeApplied) {
-		w.stored++
+}
+
+// giveUpIfDown stops all sending if a call has timed out during Close, and no node answers. The timeout
+// alone says too little: only the shards of that call may be down.
+func (w *Writer) giveUpIfDown(failed error) {
+	if !errors.Is(failed, context.DeadlineExceeded) {
+		return
 	}
-	if w.closed && w.stored == before && errors.Is(err, context.DeadlineExceeded) {
+	w.mu.Lock()
+	closed := w.closed
+	w.mu.Unlock()
+	if closed && !w.b.conn.anyNodeAnswers(w.sending) {
 		w.giveUp(closeReason)
 	}
 }

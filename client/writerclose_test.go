@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/kvtest"
 )
 
 func TestWriterCloseGivesUpIfNoNodeAnswers(t *testing.T) {
@@ -40,6 +41,56 @@ func TestWriterCloseGivesUpIfNoNodeAnswers(t *testing.T) {
 		}
 		if got := sent.Load(); got > 4 {
 			t.Errorf("%d batches have waited for their timeout, want only the first four", got)
+		}
+	})
+}
+
+func TestWriterCloseDoesNotRetryIfNoNodeAnswers(t *testing.T) {
+	t.Parallel()
+	eachWay(t, func(t *testing.T, w *fakeCluster, n *node, cfg client.Config) {
+		cfg.Timeout = 200 * time.Millisecond
+		cfg.OnCall = func(_ context.Context, call client.CallInfo) {
+			if call.Op == "retry" {
+				t.Error("Close has waited for a second timeout")
+			}
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), long)
+		defer cancel()
+		b := must(w.open(cfg).EnsureBucket(ctx, "files", kv.BucketOptions{}))
+		testkit.Must(t, b.Set(ctx, "first", nil)) // begins the session
+		n.hangs(func(byte) { <-ctx.Done() })
+		writer := b.NewWriter(client.WriterConfig{Delay: forever})
+		testkit.Must(t, writer.Set(ctx, "a", nil))
+		if err := writer.Close(); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want a timeout", err)
+		}
+	})
+}
+
+func TestWriterCloseWritesToTheShardsThatServe(t *testing.T) {
+	t.Parallel()
+	c := kvtest.StartCluster(t, kvtest.Config{Nodes: 1})
+	b, up := c.Bucket("b"), "up"
+	for c.Shard(b, up) == c.Shard(b, "down") {
+		up += "p"
+	}
+	bothWays(t, func(t *testing.T, through bool) {
+		ctx, cancel := context.WithTimeout(t.Context(), long)
+		defer cancel()
+		cfg := c.ClientConfig()
+		cfg.Through, cfg.Timeout = through, time.Second
+		own := must(client.Open(ctx, cfg))
+		defer own.Close()
+		b := must(own.Bucket(ctx, "b"))
+		testkit.Must(t, b.Delete(ctx, up)) // also begins the session
+		c.FailShard(b, "down")
+		defer c.Heal()
+		writer := b.NewWriter(client.WriterConfig{Bytes: 1}) // one write in each batch
+		testkit.Must(t, writer.Set(ctx, "down", nil))
+		testkit.Must(t, writer.Set(ctx, up, nil))
+		failed, _ := errors.AsType[*client.WriterError](writer.Close())
+		if failed == nil || len(failed.Failed) != 1 || failed.Failed[0].Key != "down" || !must(b.Exists(ctx, up)) {
+			t.Errorf("got %v, want only the key of the failed shard to fail", failed)
 		}
 	})
 }

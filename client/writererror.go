@@ -56,10 +56,12 @@ func sendBatch[T any](w *Writer, items []T, write func(*Bucket, context.Context,
 // resolve retries the writes of a call whose outcome is unknown, for up to Config.Timeout. It
 // returns the error with the outcomes known then.
 func (w *Writer) resolve(err error) error {
-	if !canRetry(err) {
+	w.giveUpIfDown(err)
+	if !canRetry(err) || w.sending.Err() != nil {
 		return err
 	}
 	_, err = w.b.c.Retry(w.sending, err)
+	w.giveUpIfDown(err)
 	return err
 }
 
