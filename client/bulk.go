@@ -21,17 +21,19 @@ const bulkBatchBytes = 4 << 20
 // and returns all pairs or an error. If ctx has no deadline, Config.Timeout applies to each batch.
 // If the bucket is replaced meanwhile, it starts over.
 //
-// The whole result must fit in memory. Pairs iterates over a bucket that doesn't.
+// The whole result must fit in memory, with a copy of a value for each repetition of its key.
+// Pairs iterates over a bucket that doesn't.
 func (b *Bucket) GetBulk(ctx context.Context, keys []string) ([]*kv.Pair, error) {
 	if err := cmp.Or(b.c.checkOpen(), b.c.bulkLimits().CheckKeys(keys)); err != nil {
 		return nil, err
 	}
-	return readDistinct(b.c.bulkLimits(), keys, func(keys []string) ([]*kv.Pair, error) {
-		return readPinned(b, func(b *Bucket) ([]*kv.Pair, error) { return b.getBatches(ctx, keys) })
+	return readDistinct(b.sizes, b.c.bulkLimits(), keys, pairValue, func(some []string) ([]*kv.Pair, error) {
+		return readPinned(b, func(b *Bucket) ([]*kv.Pair, error) { return b.getBatches(ctx, some, len(keys)) })
 	})
 }
 
-func (b *Bucket) getBatches(ctx context.Context, keys []string) ([]*kv.Pair, error) {
+// getBatches reads keys from a pinned bucket. Its error says how many the caller has named, with repetitions.
+func (b *Bucket) getBatches(ctx context.Context, keys []string, named int) ([]*kv.Pair, error) {
 	r, done := newPartialRead(keys), 0
 	for from, to := range b.c.batches(len(keys), func(i int) int { return len(keys[i]) }) {
 		_, err := r.readLarge(ctx, b, from, to, func(pairs []*kv.Pair) bool {
@@ -39,7 +41,7 @@ func (b *Bucket) getBatches(ctx context.Context, keys []string) ([]*kv.Pair, err
 			return true
 		})
 		if err != nil {
-			return nil, fmt.Errorf("get-bulk of %d keys stopped after %d; the next batch failed: %w", len(keys), done, err)
+			return nil, fmt.Errorf("get-bulk of %d keys stopped after %d; the next batch failed: %w", named, done, err)
 		}
 	}
 	return r.pairs, nil
@@ -104,7 +106,7 @@ func suggestBulk(err error, call string) error {
 // bulkLimits returns the client's limits without those of a batch.
 func (c *Client) bulkLimits() kv.Limits {
 	limits := c.cfg.Limits
-	limits.BatchKeys, limits.BatchBytes = math.MaxInt, math.MaxInt
+	limits.BatchKeys, limits.BatchBytes, limits.AnswerBytes = math.MaxInt, math.MaxInt, math.MaxInt
 	return limits
 }
 

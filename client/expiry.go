@@ -33,14 +33,14 @@ func checkTTL(ttl time.Duration) error {
 }
 
 // Items returns one element for each key, in the order of keys: the value with its version, type and
-// remaining TTL, or nil if the key does not exist. The elements of a repeated key are the same item.
+// remaining TTL, or nil if the key does not exist. Repeated keys are as for GetMany.
 func (b *Bucket) Items(ctx context.Context, keys []string) (items []*kv.Item, err error) {
 	ctx, call := b.begin(ctx, "get-items", len(keys))
 	defer call.end(&err)
 	if err := b.c.checkOpen(); err != nil {
 		return nil, err
 	}
-	return readDistinct(b.c.cfg.Limits, keys, func(keys []string) ([]*kv.Item, error) {
+	return readDistinct(b.sizes, b.c.cfg.Limits, keys, itemValue, func(keys []string) ([]*kv.Item, error) {
 		return withHandle(ctx, b, b.level, func(handle uint64) ([]*kv.Item, error) { return b.reads.Items(ctx, handle, keys) })
 	})
 }

@@ -37,17 +37,18 @@ func (b *Bucket) GetPartial(ctx context.Context, keys []string) (found []kv.Pair
 		}
 		return r.read(ctx, b.reads, handle, r.unread(0, len(unique)))
 	})
-	for i, key := range keys {
+	for i, pair := range repeat(r.pairs, places, b.c.cfg.Limits.AnswerBytes, pairValue) {
+		place := i
 		if places != nil {
-			i = places[i]
+			place = places[i]
 		}
 		switch {
-		case !r.known[i]:
-			unread = append(unread, key)
-		case r.pairs[i] == nil:
-			missing = append(missing, key)
+		case !r.known[place]:
+			unread = append(unread, keys[i])
+		case pair == nil:
+			missing = append(missing, keys[i])
 		default:
-			found = append(found, *r.pairs[i])
+			found = append(found, *pair)
 		}
 	}
 	if len(unread) == 0 { // the last answer may have exceeded the limit

@@ -142,8 +142,55 @@ func TestLargeReadsTransferEachValueOnce(t *testing.T) {
 			t.Errorf("%s has received %d bytes, want at most %d", read.name, got, limit)
 		}
 	}
+	// Small values are read as often as they are named, until a read finds a large one.
+	b = must(c.Bucket(ctx, t.Name()))
+	testkit.Must(t, b.Set(ctx, "small", make([]byte, 100)))
+	must(b.GetMany(ctx, []string{"small"}))
+	received.Store(0)
+	must(b.GetMany(ctx, slices.Repeat([]string{"small"}, 1000)))
+	if got := received.Load(); got < 1000*100 {
+		t.Errorf("received %d bytes for 1,000 small values, want all of them", got)
+	}
+	if got := must(b.GetMany(ctx, repeated)); !same(got[999], pairs[0]) {
+		t.Error("the first read of large values has returned another pair")
+	}
+	received.Store(0)
+	must(b.GetMany(ctx, repeated))
+	if got := received.Load(); got > 2*valueBytes {
+		t.Errorf("the second read of a large value has received %d bytes, want it once", got)
+	}
+
 	found, missing, unread, err := b.GetPartial(ctx, keys)
 	if len(found) == 0 || missing != nil || len(found)+len(unread) != count || !errors.Is(err, kv.ErrTooLarge) {
 		t.Errorf("GetPartial: got %d found, %d missing, %d unread, %v", len(found), len(missing), len(unread), err)
+	}
+}
+
+func TestEachRepetitionOfAKeyIsACopy(t *testing.T) {
+	const valueBytes = 20 << 10
+	ctx, b := t.Context(), openReal(t, false, kv.Limits{ValueBytes: valueBytes, AnswerBytes: 3 * valueBytes}).b
+	testkit.Must(t, b.Set(ctx, "a", make([]byte, valueBytes)))
+	keys := []string{"none", "a", "none", "a", "a"}
+	pairs, items, bulk := must(b.GetMany(ctx, keys)), must(b.Items(ctx, keys)), must(b.GetBulk(ctx, slices.Repeat(keys, 2)))
+	found, _, _, err := b.GetPartial(ctx, keys)
+	testkit.Must(t, err)
+	for name, values := range map[string][][]byte{
+		"GetMany":    {pairs[1].Value, pairs[3].Value, pairs[4].Value},
+		"Items":      {items[1].Value, items[3].Value, items[4].Value},
+		"GetBulk":    {bulk[1].Value, bulk[3].Value, bulk[9].Value}, // which has no limit
+		"GetPartial": {found[0].Value, found[1].Value, found[2].Value},
+	} {
+		for i, value := range values {
+			if value[0]++; value[0] != 1 || len(value) != valueBytes {
+				t.Errorf("%s: value %d has %d bytes, or has changed with another one", name, i, len(value))
+			}
+		}
+	}
+	if pairs[2] != nil || items[2] != nil {
+		t.Error("a missing key has an element")
+	}
+	over := must(b.GetMany(ctx, []string{"a", "a", "a", "a"}))
+	if over[0] == over[3] || &over[0].Value[0] != &over[3].Value[0] {
+		t.Error("over the limit, want separate pairs that share their bytes")
 	}
 }

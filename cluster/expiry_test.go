@@ -156,11 +156,11 @@ func TestItemsAtTheLimitOfAnAnswer(t *testing.T) {
 	cfg := c.ClientConfig()
 	cfg.Limits.AnswerBytes = 40
 	b := bucket(t, c.Client(cfg), "files")
-	testkit.Must(t, b.SetMany(t.Context(), []kv.Pair{{Key: "a", Value: make([]byte, 20)}, {Key: "b", Value: make([]byte, 1)}}))
-	if _, err := b.Items(t.Context(), []string{"a", "a"}); err != nil {
+	testkit.Must(t, b.SetMany(t.Context(), []kv.Pair{{Key: "a", Value: make([]byte, 20)}, {Key: "b", Value: make([]byte, 20)}, {Key: "c", Value: make([]byte, 1)}}))
+	if _, err := b.Items(t.Context(), []string{"a", "b"}); err != nil {
 		t.Errorf("40 bytes: %v", err)
 	}
-	if _, err := b.Items(t.Context(), []string{"a", "b", "a"}); !errors.Is(err, kv.ErrTooLarge) {
+	if _, err := b.Items(t.Context(), []string{"a", "b", "c"}); !errors.Is(err, kv.ErrTooLarge) {
 		t.Errorf("41 bytes: got %v, want %v", err, kv.ErrTooLarge)
 	}
 }
@@ -175,8 +175,11 @@ func TestTheLargestAnswerOfItemsFitsANodesMemory(t *testing.T) {
 	cfg := c.ClientConfig()
 	cfg.Through = true
 	b := bucket(t, c.Client(cfg), "files")
-	testkit.Must(t, b.Set(t.Context(), "a", make([]byte, answerBytes/4)))
-	items, err := b.Items(t.Context(), []string{"a", "a", "a", "a"})
+	keys := []string{"a", "b", "c", "d"}
+	for _, key := range keys {
+		testkit.Must(t, b.Set(t.Context(), key, make([]byte, answerBytes/4)))
+	}
+	items, err := b.Items(t.Context(), keys)
 	testkit.Must(t, err)
 	if got := len(items[3].Value); got != answerBytes/4 {
 		t.Errorf("got a value of %d bytes, want %d", got, answerBytes/4)

@@ -43,7 +43,7 @@ func getMany(c *call) error {
 	return nil
 }
 
-// checkAnswer limits the values for a guest. A client counts a repeated key once, but the guest gets a copy for each time.
+// checkAnswer limits the values for a guest. A client may count a repeated key once, but the guest gets a copy for each time.
 func checkAnswer(pairs []*kv.Pair, maxBytes int) error {
 	size := 0
 	for _, p := range pairs {
