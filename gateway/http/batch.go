@@ -54,7 +54,7 @@ func readMany[T any](c *request, detail coordinator.Detail, atOnce int, element 
 	return c.readWhole(func() (err error) {
 		out := &list{c: c, lines: strings.Contains(c.r.Header.Get("Accept"), lines), left: keys.count}
 		defer out.release()
-		if out.partialAt, err = c.partialDeadline(); err != nil {
+		if out.partialAfter, err = c.partialWait(); err != nil {
 			return err
 		}
 		chunks := keys.chunks(min(atOnce, c.h.cfg.Limits.BatchKeys))
@@ -107,7 +107,7 @@ func withoutNulls(keys []string) []string {
 func (c *request) getSome(
 	keys []string, detail coordinator.Detail, out *list, use func([]string, []coordinator.KeyState, *coordinator.UnreadError) error,
 ) error {
-	partial := out != nil && !out.partialAt.IsZero()
+	partial := out != nil && out.partialAfter > 0
 	room := &memory.Reservation{Budget: c.h.sending}
 	defer room.Close()
 	var buffers coordinator.Buffers
@@ -124,9 +124,9 @@ func (c *request) getSome(
 	defer cancel()
 	err := guard.Read(wait, room, func() (size int, err error) {
 		err = c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
-			if partial {
+			if partial { // a deadline for the whole request would leave no time for the keys after a shard that is down
 				var cancel func()
-				ctx, cancel = context.WithDeadline(ctx, out.partialAt)
+				ctx, cancel = context.WithTimeout(ctx, out.partialAfter)
 				defer cancel()
 			}
 			buffers.Release() // an attempt with an outdated handle may have filled them
@@ -168,7 +168,7 @@ type list struct {
 	more  bool // an element has been added
 	left  int  // how many elements have not been read yet
 
-	partialAt time.Time // when a partial read stops waiting; zero if all keys must be read
+	partialAfter time.Duration // how long each read waits for its keys; 0 if all keys must be read
 
 	withheld      [][]byte
 	withheldBytes int64 // reserved in Handler.sending

@@ -13,17 +13,17 @@ import (
 // maxPartialSeconds only keeps the number in range: Config.Timeout still limits each read.
 const maxPartialSeconds = 3600
 
-// partialDeadline returns when a get-many stops waiting for keys; zero if it must read all of them.
-func (c *request) partialDeadline() (time.Time, error) {
+// partialWait returns how long each read of a get-many waits for its keys; 0 if it must read all of them.
+func (c *request) partialWait() (time.Duration, error) {
 	if !c.query.Has(partialAfter.name) {
-		return time.Time{}, nil
+		return 0, nil
 	}
 	text := c.query.Get(partialAfter.name)
 	n, err := strconv.ParseFloat(text, 64)
 	if err != nil || !(n > 0 && n <= maxPartialSeconds) {
-		return time.Time{}, fmt.Errorf("%w: %s is %.40q, want seconds, more than 0 and at most %d", kv.ErrInvalid, partialAfter.name, text, maxPartialSeconds)
+		return 0, fmt.Errorf("%w: %s is %.40q, want seconds, more than 0 and at most %d", kv.ErrInvalid, partialAfter.name, text, maxPartialSeconds)
 	}
-	return time.Now().Add(time.Duration(n * float64(time.Second))), nil
+	return max(time.Duration(n*float64(time.Second)), time.Nanosecond), nil
 }
 
 // unreadElements returns the elements for the keys that a read has not read, by position. failed may be nil.

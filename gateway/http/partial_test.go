@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -35,6 +36,15 @@ func TestPartialReads(t *testing.T) {
 		after *= 2
 		if got := s.ask("POST", fmt.Sprint(path, ":get-many?partial_after=", after.Seconds()), keys); got.body != want {
 			return fmt.Sprintf("got %s %s, want %s", got.Status, got.body, want)
+		}
+		return ""
+	})
+	// The keys after the first 10,000 are read although those have used up the wait.
+	many := "[" + strings.Repeat(fmt.Sprintf("%q,", down[0]), 10_000) + keys[1:]
+	testkit.Eventually(t, func() string {
+		after = min(2*after, 5*time.Second)
+		if got := s.ask("POST", fmt.Sprint(path, ":get-many?partial_after=", after.Seconds()), many); !strings.HasSuffix(got.body, want[1:]) {
+			return fmt.Sprintf("got %s and the end %s, want %s", got.Status, got.body[max(0, len(got.body)-200):], want)
 		}
 		return ""
 	})

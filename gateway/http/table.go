@@ -54,7 +54,8 @@ var (
 		says: "The consistency level."}
 	details      = &parameter{name: "details", kind: reflect.Bool, says: "Also return versions and remaining TTLs."}
 	partialAfter = &parameter{name: "partial_after", kind: reflect.Float64,
-		says: "Wait at most this many seconds for the keys, and mark those that could not be read as unread. By default, such a key fails the request."}
+		says: "Wait at most this many seconds for the keys, and mark those that could not be read as unread. " +
+			"A request above 10,000 keys or 64 MiB of values is read in parts, and each part may wait that long. By default, such a key fails the request."}
 	ttl     = &parameter{name: "Manykv-TTL", header: true, kind: reflect.Float64, says: "The seconds until the pair expires, if it does."}
 	aged    = &parameter{name: "Manykv-Age", header: true, kind: reflect.String, says: "For stale reads: the maximum age of the data in seconds, or unknown."}
 	typed   = &parameter{name: typeHeader, header: true, kind: reflect.String, enum: []any{"hash"}, says: "Only for a hash, whose value is a RESP array of names and values."}
