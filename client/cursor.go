@@ -66,7 +66,15 @@ func (f cursorFormat) page(keys []string, next uint64) (p Page, rest []string) {
 // Cursor returns the cursor with which ListKeys and Pages start at a key. Rarely, several keys have the same one. It
 // is the key's hash (see ID), unless the bucket has been replaced. To resume a listing within a page, use
 // the same Pinned bucket for the listing and for Cursor.
-func (b *Bucket) Cursor(key string) uint64 { return b.cursors().ofKey(key) }
+//
+// Until a call has looked a Client.LazyBucket up, its hashes are unknown, so Cursor returns 0: the listing
+// starts at the beginning.
+func (b *Bucket) Cursor(key string) uint64 {
+	if b.handle() == 0 {
+		return 0
+	}
+	return b.cursors().ofKey(key)
+}
 
 // firstHash returns the hash at which a cursor starts in a pinned bucket.
 func (b *Bucket) firstHash(ctx context.Context, cursor uint64) (uint64, error) {

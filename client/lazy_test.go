@@ -71,3 +71,16 @@ func TestALazyBucketIsPinnedToItsFirstContents(t *testing.T) {
 		t.Errorf("pinned: got %q, %v; want %v", value, err, client.ErrBucketReplaced)
 	}
 }
+
+func TestACursorOfALazyBucketSkipsNoKey(t *testing.T) {
+	ctx, c := t.Context(), openReal(t, false, kv.Limits{})
+	lazy := c.LazyBucket(t.Name())
+	pinned := lazy.Pinned()
+	if lazy.Cursor("k") != 0 || pinned.Cursor("k") != 0 {
+		t.Errorf("before the first call: got %d and %d, want the beginning", lazy.Cursor("k"), pinned.Cursor("k"))
+	}
+	testkit.Must(t, lazy.Set(ctx, "k", nil))
+	if want := c.b.Cursor("k"); lazy.Cursor("k") != want || pinned.Cursor("k") != want {
+		t.Errorf("after it: got %d and %d, want %d", lazy.Cursor("k"), pinned.Cursor("k"), want)
+	}
+}

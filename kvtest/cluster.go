@@ -146,6 +146,9 @@ func (c *Cluster) Node(i int) *Node {
 func (c *Cluster) Shard(b *client.Bucket, key string) sharding.Shard {
 	c.t.Helper()
 	owner, bucket := b.ID()
+	if bucket == 0 {
+		c.t.Fatalf("kvtest: no call has looked the lazy bucket %q up yet; pass the result of Cluster.Bucket", b.Name())
+	}
 	if owner != c.layout.Cluster {
 		c.t.Fatalf("kvtest: bucket %q belongs to another cluster", b.Name())
 	}
