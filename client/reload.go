@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/coordinator/reload"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -26,9 +27,12 @@ type ReloadOptions struct {
 //
 // All writes must have finished when fill returns, so close a [Writer] there and return its error.
 //
-// If the switch fails with kv.ErrUnknown, it either has not begun or finishes by itself, so the load stays. After any other
-// error, or an error or panic of fill, the bucket is unchanged and Reload deletes the load. It is always safe to call again,
-// but a second switch overwrites the contents in o.KeepAs. Later reloads delete the loads that a crash has left, after 12 hours.
+// Only the switch fails with kv.ErrUnknown. It then either has not begun or finishes by itself, so the load stays. After any
+// other error, or a panic of fill, the bucket is unchanged and Reload deletes the load. So if fill returns kv.ErrUnknown,
+// Reload returns kv.ErrUnavailable.
+//
+// It is always safe to call again, but a second switch overwrites the contents in o.KeepAs.
+// Later reloads delete the loads that a crash has left, after 12 hours.
 //
 // It needs the role admin for name, o.KeepAs and name+".load-*", which it checks before it calls fill.
 func (c *Client) Reload(ctx context.Context, name string, o ReloadOptions, fill func(load *Bucket) error) (err error) {
@@ -43,7 +47,7 @@ func (c *Client) Reload(ctx context.Context, name string, o ReloadOptions, fill 
 	}
 	load, err := reload.Begin(ctx, c, reload.Plan{Target: name, ReplaceOptions: o.ReplaceOptions, Note: note})
 	if err != nil {
-		return err
+		return beforeSwitch(err)
 	}
 	switched := false // also set if the switch may have begun
 	defer func() {    // also after a panic
@@ -56,9 +60,18 @@ func (c *Client) Reload(ctx context.Context, name string, o ReloadOptions, fill 
 		}
 	}()
 	if err := fill(load.Bucket.Pinned()); err != nil {
-		return err
+		return beforeSwitch(err)
 	}
 	_, err = load.Publish(ctx, options)
 	switched = err == nil || errors.Is(err, kv.ErrUnknown)
 	return err
+}
+
+// beforeSwitch returns the error of a reload whose switch has not begun. An unknown write to the load leaves no doubt about
+// the bucket. The result also hides that write from Client.Settle, whose success would pass for that of the reload.
+func beforeSwitch(err error) error {
+	if !errors.Is(err, kv.ErrUnknown) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", kv.ErrUnavailable, cause.Foreign(err))
 }

@@ -137,3 +137,17 @@ func TestFaultsReachASwitch(t *testing.T) {
 		}
 	}
 }
+
+func TestAnUnknownWriteToALoadLeavesNoDoubt(t *testing.T) {
+	c := kvtest.StartCluster(t, kvtest.Config{Nodes: 1})
+	p, ctx, own := prices{t, c.Client()}, t.Context(), errors.New("the source has failed too")
+	testkit.Must(t, p.reload(ctx, 3, client.ReloadOptions{}, nil))
+	err := p.reload(ctx, 5, client.ReloadOptions{}, func(load *client.Bucket) error {
+		c.LoseNextAnswer("k")
+		return errors.Join(own, load.Set(ctx, "k", nil))
+	})
+	if _, err = p.c.Settle(ctx, err); kv.CodeOf(err) != kv.CodeUnavailable || !errors.Is(err, own) {
+		t.Errorf("got %v, want %v and the function's own error", err, kv.ErrUnavailable)
+	}
+	p.want(3, 1)
+}

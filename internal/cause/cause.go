@@ -57,6 +57,9 @@ type ended struct {
 
 func (e ended) Unwrap() []error { return []error{e.error, e.why} }
 
+// Foreign wraps the error of another call. As with Of, the result matches no Class and none of this module's types.
+func Foreign(err error) error { return foreign{err} }
+
 // foreign is the error of another call. It has no Unwrap, which would let errors.Is find the classes.
 type foreign struct{ err error }
 
