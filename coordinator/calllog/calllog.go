@@ -55,11 +55,12 @@ func (l *Log) IsSlow(took time.Duration) bool {
 }
 
 // Wants reports whether to Write a call, and counts it against the limit. It costs other calls only a few comparisons.
-func (l *Log) Wants(took time.Duration, refused bool) bool {
+// A call whose client has cancelled ctx also fails as unavailable, but was not refused.
+func (l *Log) Wants(ctx context.Context, took time.Duration, refused bool) bool {
 	if l.IsSlow(took) {
 		return l.slow.Allow()
 	}
-	return refused && l != nil && l.refused.Allow()
+	return refused && l != nil && !errors.Is(ctx.Err(), context.Canceled) && l.refused.Allow()
 }
 
 // Call describes a call. Its line omits what is unknown.

@@ -1,6 +1,7 @@
 package calllog
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -33,7 +34,7 @@ func TestRefusalsHideNoSlowCalls(t *testing.T) {
 		l := New(slog.New(slog.DiscardHandler), "redis", time.Second)
 		wanted := func(took time.Duration, err error) (n int) {
 			for range 3 * linesAtOnce {
-				if l.Wants(took, IsRefusal(err)) {
+				if l.Wants(t.Context(), took, IsRefusal(err)) {
 					n++
 				}
 			}
@@ -45,4 +46,18 @@ func TestRefusalsHideNoSlowCalls(t *testing.T) {
 			t.Errorf("got %s lines, want %s", got, want)
 		}
 	})
+}
+
+func TestACancelledCallWasNotRefused(t *testing.T) {
+	l := New(slog.New(slog.DiscardHandler), "http", time.Second)
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	if l.Wants(cancelled, 0, true) {
+		t.Error("a cancelled call is logged as refused")
+	}
+	if !l.Wants(cancelled, time.Second, true) || !l.Wants(expired, 0, true) {
+		t.Error("a slow call, or one whose time has run out, is not logged")
+	}
 }

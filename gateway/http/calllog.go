@@ -26,7 +26,7 @@ func (c *request) logCall(began time.Time, err error) {
 		class = p.class()
 	}
 	refused := calllog.IsRefusal(class)
-	if !c.h.cfg.Calls.Wants(took, refused) {
+	if !c.h.cfg.Calls.Wants(c.r.Context(), took, refused) {
 		return
 	}
 	at, _ := locate(c.r.URL.EscapedPath()) // an overloaded node has not parsed it

@@ -17,7 +17,7 @@ func (p *pipeline) logCalls(began time.Time) {
 			break
 		}
 	}
-	if len(calls) == 0 || !c.s.cfg.Calls.Wants(took, refusal != nil) {
+	if len(calls) == 0 || !c.s.cfg.Calls.Wants(c.ctx, took, refusal != nil) {
 		return
 	}
 	call := c.describe(calls[0].cmd, took, refusal)
@@ -30,7 +30,7 @@ func (c *conn) logCommand(cmd *command, took time.Duration, err error) {
 	if !calllog.IsRefusal(err) {
 		err = nil // it may quote the command
 	}
-	if c.s.cfg.Calls.Wants(took, err != nil) {
+	if c.s.cfg.Calls.Wants(c.ctx, took, err != nil) {
 		c.s.cfg.Calls.Write(c.ctx, c.describe(cmd, took, err))
 	}
 }

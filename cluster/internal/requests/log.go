@@ -58,7 +58,7 @@ func (s *Server) logBatch(ctx context.Context, request, answer []byte, took time
 
 // LogUnadmitted logs a request that an overloaded node has refused before Serve.
 func (s *Server) LogUnadmitted(ctx context.Context, method byte, request []byte, why error) {
-	if method == wire.MethodWatch || !s.cfg.PartsLog.Wants(0, true) {
+	if method == wire.MethodWatch || !s.cfg.PartsLog.Wants(ctx, 0, true) {
 		return
 	}
 	op, buckets, err := wire.RequestBuckets(nil, method, request)

@@ -70,7 +70,7 @@ func (s *Server) coordinate(ctx context.Context, reads *coordinator.Reader, requ
 	if op, code, ok := wire.BatchOutcome(request, answer); ok {
 		outcome, took := outcomeOfCode(code), time.Since(began)
 		s.cfg.Meter.Batch(op, outcome, took)
-		if s.cfg.BatchLog.Wants(took, outcome.isRefusal()) {
+		if s.cfg.BatchLog.Wants(ctx, took, outcome.isRefusal()) {
 			s.logBatch(ctx, request, answer, took)
 		}
 	}

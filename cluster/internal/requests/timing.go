@@ -153,7 +153,7 @@ func (s *Server) end(q *wire.Request, t *timing, request, answer int) {
 		t.span.End()
 	}
 	s.cfg.Meter.Parts(q.Op, t.outcome, took, Size{t.done, request, answer}, s.cfg.PartsLog.IsSlow(took))
-	if s.cfg.PartsLog.Wants(took, t.outcome.isRefusal()) {
+	if s.cfg.PartsLog.Wants(t.ctx, took, t.outcome.isRefusal()) {
 		s.logParts(q, t, took)
 	}
 }
