@@ -42,6 +42,22 @@ func TestWasmPlug(t *testing.T) {
 	}
 }
 
+func TestTheManualsRecipeForSpinWritesItsSource(t *testing.T) {
+	recipe := regexp.MustCompile(`source = "(.+)"\nbuild = \{ command = "manykv (.+)" \}`).FindStringSubmatch(readInRepository(t, "docs/wasm.md"))
+	if recipe == nil {
+		t.Fatal("the manual has no recipe")
+	}
+	dir := t.TempDir()
+	writeFile(t, dir, "guest.wasm", []byte(readInRepository(t, "wasi/testdata/components/spin.wasm")))
+	t.Chdir(dir)
+	if p, _, stderr := newProgram(""); p.run(t.Context(), strings.Fields(recipe[2])) != 0 {
+		t.Fatal(stderr)
+	}
+	if source, err := os.ReadFile(recipe[1]); !bytes.Contains(source, []byte("MANYKV_URL")) {
+		t.Errorf("%s lacks the adapter: %v", recipe[1], err)
+	}
+}
+
 // projectFiles returns the regular files below dir, by their relative paths.
 func projectFiles(t *testing.T, dir string) map[string][]byte {
 	t.Helper()
