@@ -181,7 +181,8 @@ func TestEachRepetitionOfAKeyIsACopy(t *testing.T) {
 		"GetPartial": {found[0].Value, found[1].Value, found[2].Value},
 	} {
 		for i, value := range values {
-			if value[0]++; value[0] != 1 || len(value) != valueBytes {
+			value[0]++
+			if value[0] != 1 || len(value) != valueBytes {
 				t.Errorf("%s: value %d has %d bytes, or has changed with another one", name, i, len(value))
 			}
 		}
