@@ -34,7 +34,7 @@ var errThrottled = fmt.Errorf("%w: writes arrive faster than their shards can co
 type permit struct {
 	ticket  *admission.Ticket // may be nil
 	leave   func()            // frees its room in a client's window; may be nil
-	entered time.Time         // when it got that room
+	yieldAt time.Time         // when the write has had that room for longer than an election
 	giveUp  time.Time         // until when a client's write waits for busy nodes; zero on a node, whose caller decides
 }
 
@@ -62,7 +62,8 @@ func (c *Coordinator) admit(ctx context.Context, w *writeCall, whole bool) (p pe
 		return permit{}, errThrottled
 	}
 	if c.cfg.Self == "" {
-		p.leave, p.entered = c.windows.Enter(ctx, &write, p.giveUp), time.Now()
+		p.leave = c.windows.Enter(ctx, &write, p.giveUp)
+		p.yieldAt = time.Now().Add(c.cfg.AttemptTimeout)
 		if p.leave == nil {
 			p.release()
 			return permit{}, w.notAdmitted(ctx)
@@ -100,6 +101,13 @@ func (w *writeCall) notAdmitted(ctx context.Context) error {
 
 // waitsForBusy reports whether the write is sent again, however often it has met a busy node.
 func (p *permit) waitsForBusy() bool { return time.Now().Before(p.giveUp) }
+
+// yield follows an attempt that has met no busy node. A write that waits for an outage must not delay those to other shards.
+func (p *permit) yield() {
+	if p.leave != nil && time.Now().After(p.yieldAt) {
+		p.leaveWindow()
+	}
+}
 
 // leaveWindow lets the next write in the client's window begin.
 func (p *permit) leaveWindow() {
@@ -147,8 +155,8 @@ func (b *writeBatch) limitBusy() {
 	if (b.tooBusy() && !b.permit.waitsForBusy() || outOfTime) && !b.settling() {
 		b.settleCause = b.busyErr
 	}
-	if b.busyErr == nil && time.Since(b.permit.entered) > b.c.cfg.AttemptTimeout { // an outage must not delay writes to other shards
-		b.permit.leaveWindow()
+	if b.busyErr == nil {
+		b.permit.yield()
 	}
 }
 

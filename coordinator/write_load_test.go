@@ -240,3 +240,32 @@ func TestExcessChangesOfLargeValuesEndAsBusy(t *testing.T) {
 }
 
 func (*slowDisk) Pressure() admission.Pressure { return admission.Pressure{} }
+
+func TestAnOutageDoesNotKeepAClientsWindow(t *testing.T) {
+	for _, through := range []bool{false, true} {
+		within(t, func(t *testing.T, ctx context.Context) {
+			f := newFake(clusterSize{nodes: 1, shards: 3, replicas: 1})
+			c := f.client(kv.Limits{})
+			if through {
+				c = f.through(kv.Limits{}, nil, f.node("n1", kv.Limits{}))
+			}
+			pairs := make([]kv.Pair, 3) // one for each shard
+			for _, key := range someKeys(20) {
+				pairs[f.m.ShardOfKey(testBucket, key)-1] = kv.Pair{Key: key, Value: make([]byte, 2<<20)}
+			}
+			testkit.Must(t, c.SetMany(ctx, testBucket, pairs))
+			f.leaderless = map[sharding.Shard]bool{1: true}
+			brief, cancel := context.WithTimeout(ctx, 10*time.Second)
+			defer cancel()
+			var stuck sync.WaitGroup
+			for range 4 {
+				stuck.Go(func() { c.SetMany(brief, testBucket, pairs[:2]) })
+			}
+			synctest.Wait()
+			if err := c.SetMany(brief, testBucket, pairs[1:]); err != nil {
+				t.Errorf("through a node: %v; a write to the healthy shards: %v", through, err)
+			}
+			stuck.Wait()
+		})
+	}
+}

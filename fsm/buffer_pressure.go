@@ -18,21 +18,20 @@ const (
 
 // Pressure says how close a shard is to waiting for the disk in Apply. The zero value is none.
 type Pressure struct {
-	Full     bool    // it has no room
-	Tight    bool    // it has room only for light writes
-	BulkRate float64 // if positive, the bytes per second of bulk writes that it can take
+	Full       bool    // it has no room
+	Tight      bool    // it has room only for light writes
+	BulkRate   float64 // if positive, the bytes per second of bulk writes that it can take
+	ExpiryRate float64 // the same for writes with a TTL, while it removes expired pairs too slowly
 }
 
-// Pressure is cheap, and never waits for the disk. The pressure ends without further writes. It includes that of expiry.
+// Pressure is cheap, and never waits for the disk. The pressure ends without further writes.
 func (d *Data) Pressure() (p Pressure) {
 	s := d.store
 	if rate, limited := s.compactions.BulkRate(); limited {
 		p.BulkRate = rate / float64(max(s.machines.Load(), 1))
 		p.Tight = rate == 0
 	}
-	if rate := float64(d.arrears.writeRate.Load()); rate > 0 && (p.BulkRate == 0 || rate < p.BulkRate) {
-		p.BulkRate = rate
-	}
+	p.ExpiryRate = float64(d.arrears.writeRate.Load())
 	// Large values bypass the buffer. Holding them back leaves the disk idle at times, which only a service justifies.
 	if s.cfg.Budget.Protecting() && s.room.Flushes.Following() > tightMemTableBytes {
 		p.Tight = true

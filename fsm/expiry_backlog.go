@@ -8,7 +8,7 @@ import (
 )
 
 // Expired pairs fill the disk if clients write expiries faster than sweeps remove them. So a shard that is behind counts the
-// difference as its debt. As that grows, expiry first stops pausing, and then the shard's bulk writes slow down.
+// difference as its debt. As that grows, expiry first stops pausing, and then the shard's writes with a TTL slow down.
 // The age of the backlog would not do, because it also grows while a single mass expiry is being removed.
 
 const (
@@ -164,7 +164,7 @@ func (e *expiryDebt) seconds() float64 {
 // urgency returns by how much expiry should shorten its pauses, from 0 to 1.
 func (e *expiryDebt) urgency() float64 { return min(e.seconds()/urgentSeconds, 1) }
 
-// writeRate returns the bytes per second of bulk writes that the shard can take, or 0 if there is no limit. Writes slow down
+// writeRate returns the bytes per second of writes with a TTL that the shard can take, or 0 if there is no limit. Writes slow down
 // last: sweeps first get faster without their pauses, and with a larger window.
 func (e *expiryDebt) writeRate() float64 {
 	if e.seconds() < slowSeconds || e.urgent < 2*rateSeconds || !e.last.overflowed {

@@ -98,11 +98,11 @@ func TestAGrowingBacklogIsReportedAndSlowsWrites(t *testing.T) {
 	if age := store.Stats().ExpiryAge; first < 100_000 || stuck != first || age < (seconds-4)*time.Second || age > seconds*time.Second {
 		t.Errorf("got a backlog of %d and then %d bytes, and an age of %v", first, stuck, age)
 	}
-	if urgency, p := s.d.arrears.debt.urgency(), s.d.Pressure(); urgency != 1 || p.BulkRate <= 0 {
+	if urgency, p := s.d.arrears.debt.urgency(), s.d.Pressure(); urgency != 1 || p.ExpiryRate <= 0 {
 		t.Errorf("got an urgency of %v and %+v, want 1 and a limit", urgency, p)
 	}
 	s.d.EndSweeps()
-	if bytes, age, p := backlog(), store.Stats().ExpiryAge, s.d.Pressure(); bytes != 0 || age != 0 || p.BulkRate != 0 {
+	if bytes, age, p := backlog(), store.Stats().ExpiryAge, s.d.Pressure(); bytes != 0 || age != 0 || p.ExpiryRate != 0 {
 		t.Errorf("a follower has a backlog of %d bytes, an age of %v and %+v", bytes, age, p)
 	}
 }

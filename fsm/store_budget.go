@@ -40,6 +40,10 @@ func (s *Store) flushUrgency() float64 {
 
 // measureBacklogs is called once a second. It reads nothing from the disk unless a task is behind.
 func (ds *diskSpace) measureBacklogs() {
+	var expiry int64
+	for _, d := range ds.registry.intactData() {
+		expiry += d.measureExpiry() // it acquires the store itself
+	}
 	if ds.acquire() != nil {
 		return
 	}
@@ -48,7 +52,7 @@ func (ds *diskSpace) measureBacklogs() {
 	ds.compactions.NoteLayers(int(m.Levels[0].Sublevels))
 	backlogs := map[background.Task]int64{
 		background.Flush: 0, background.Compaction: 0,
-		background.Expiry: 0, background.Indexes: 0, background.Transfer: 0, background.Backup: 0,
+		background.Expiry: expiry, background.Indexes: 0, background.Transfer: 0, background.Backup: 0,
 	}
 	if m.Flush.NumInProgress > 0 {
 		backlogs[background.Flush] = ds.unflushedBytes(m)
@@ -58,7 +62,6 @@ func (ds *diskSpace) measureBacklogs() {
 	}
 	urgency := 0.0
 	for _, d := range ds.registry.intactData() {
-		backlogs[background.Expiry] += d.measureExpiry()
 		urgency = max(urgency, d.arrears.debt.urgency())
 		backlogs[background.Indexes] += d.indexBacklog()
 	}

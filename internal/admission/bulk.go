@@ -28,9 +28,10 @@ type usage struct {
 type kind uint8
 
 const (
-	light  kind = iota // only a full store
-	steady             // also a store under pressure: it is bulk work, but pacing would not slow its callers down
-	paced              // also a service
+	light    kind = iota // only a full store
+	steady               // also a store under pressure: it is bulk work, but pacing would not slow its callers down
+	expiring             // like steady, and also a backlog of expiry, to which it adds
+	paced                // like steady, and also a service
 	kinds
 )
 

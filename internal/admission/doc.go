@@ -26,7 +26,7 @@
 // with them. The buckets that write the most do bulk work, once their load is high for the node (bulk.go).
 //
 //   - Light writes wait only for a full store.
-//   - Bulk writes slow down or stop while the store is under Pressure.
+//   - Bulk writes slow down or stop while the store is under Pressure. So do all writes with a TTL while expiry is far behind.
 //   - Beside a service (package background), they are also paced: they get a narrow window, draw on the budget for background
 //     work, and wait for followers under pressure. Pacing ends long before a write runs out of time or memory. It also ends if
 //     the backlog grows with the wait, because such steady callers would only send as much a little later.

@@ -13,6 +13,7 @@ type Pressure struct {
 	Full          bool    // the leader's store has no room
 	Tight         bool    // it has room only for light writes
 	BulkRate      float64 // if positive, the bytes per second of bulk writes that it can take
+	ExpiryRate    float64 // the same for writes with a TTL, while it removes expired pairs too slowly
 	FollowerTight bool    // a healthy follower's store is under pressure
 }
 
@@ -21,6 +22,7 @@ type holding struct {
 	backlogs   map[uint64]backlog // by bucket
 	inFlight   int64              // the cost of the paced writes in Raft
 	storeDue   time.Time          // when Pressure.BulkRate allows the next ones
+	expiryDue  time.Time          // when Pressure.ExpiryRate does
 	budgetDue  time.Time          // when the background budget does
 	followerAt time.Time          // when the last wait for a follower began
 	full       bool               // Pressure.Full has started the stall clock
@@ -49,7 +51,7 @@ func (q *Queue) holds(now time.Time, p *proposal) bool {
 	h, pressure := &q.holding, q.log.Pressure()
 	held := pressure.Full
 	if p.flow.kind != light && !held {
-		held = pressure.Tight || now.Before(h.storeDue) || q.paces(now, p, pressure)
+		held = pressure.Tight || now.Before(h.storeDue) || p.flow.kind == expiring && now.Before(h.expiryDue) || q.paces(now, p, pressure)
 	}
 	if !held {
 		return false
@@ -129,16 +131,26 @@ func (q *Queue) poll() {
 
 // chargeBulk delays the bulk writes after a round, according to those in it. The caller holds mu.
 func (q *Queue) chargeBulk(r *round) {
-	bulk := r.costs[steady] + r.costs[paced]
+	bulk := r.cost - r.costs[light]
 	if bulk == 0 {
 		return
 	}
+	h, pressure := &q.holding, q.log.Pressure()
 	if r.pacedWork > 0 {
-		q.holding.budgetDue = r.began.Add(q.scheduler.background.Charge(background.BulkWrites, r.pacedWork))
+		h.budgetDue = r.began.Add(q.scheduler.background.Charge(background.BulkWrites, r.pacedWork))
 	}
-	if rate := q.log.Pressure().BulkRate; rate > 0 {
-		q.holding.storeDue = r.began.Add(time.Duration(min(float64(bulk)/rate, 1) * float64(time.Second)))
+	h.storeDue = r.began.Add(timeAtRate(bulk, pressure.BulkRate))
+	if r.costs[expiring] > 0 {
+		h.expiryDue = r.began.Add(timeAtRate(r.costs[expiring], pressure.ExpiryRate))
 	}
+}
+
+// timeAtRate returns how long some cost takes at a rate, but at most a second. A rate of 0 is no limit.
+func timeAtRate(cost int64, perSecond float64) time.Duration {
+	if perSecond == 0 {
+		return 0
+	}
+	return time.Duration(min(float64(cost)/perSecond, 1) * float64(time.Second))
 }
 
 // AdmitsBulk reports whether the replicas have room for bulk work that the leader proposes itself.

@@ -166,3 +166,21 @@ func TestALoadAloneIsNotHeldBack(t *testing.T) {
 		}
 	})
 }
+
+func TestABacklogOfExpirySlowsOnlyTheWritesThatCauseIt(t *testing.T) {
+	pairs := []kv.Pair{{Key: "k", Value: make([]byte, 10<<10)}}
+	changes := []kv.Change{{Key: "a", Do: kv.ChangeDelete}, {Key: "k", Do: kv.ChangeSet, Value: pairs[0].Value, TTL: time.Minute}}
+	for name, command := range map[string][]byte{
+		"a set":    codec.AppendSetFor(nil, codec.Origin{}, otherLoadBucket, time.Minute, pairs),
+		"a change": codec.AppendChange(nil, codec.Origin{}, otherLoadBucket, changes),
+	} {
+		onNode(t, func(t *testing.T, _ *fakeNode, s *fakeShard) {
+			withTTL, heavier := s.load(1, command), s.load(8, setting(loadBucket, 500))
+			s.press(Pressure{ExpiryRate: 100e3})
+			time.Sleep(time.Second)
+			if slowed, other := withTTL(2*time.Second), heavier(time.Second); slowed < 85e3 || slowed > 110e3 || other < 95e6 {
+				t.Errorf("%s: writes with a TTL have %.0f bytes a second, and the others %.0f", name, slowed, other)
+			}
+		})
+	}
+}

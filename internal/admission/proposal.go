@@ -107,6 +107,15 @@ func (p *proposal) late(now time.Time, lastRound time.Duration) bool {
 	return deadline.Sub(now) < needed
 }
 
+// setsTTL reports whether a command gives some pair a TTL.
+func setsTTL(command []byte) bool {
+	w, err := codec.DecodeWrite(command)
+	for more := err == nil && w.Kind.OfChange(); more && w.TTL <= 0; {
+		_, _, more = w.Next()
+	}
+	return w.TTL > 0
+}
+
 // CombinesCalls reports whether commands belong to several calls. Those of one are adjacent.
 func CombinesCalls(commands [][]byte) bool {
 	return len(commands) > 1 && !codec.SameCall(commands[0], commands[len(commands)-1])

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -109,8 +110,12 @@ func (q *Queue) enqueue(p *proposal) error {
 	defer q.mu.Unlock()
 	p.arrived = time.Now()
 	p.flow = flowID{bucket: p.bucket, kind: q.scheduler.usages.kindOf(p.bucket, p.keysPerCommand())}
-	if p.deferred() {
+	pressure := q.log.Pressure()
+	switch {
+	case p.deferred():
 		p.flow = deferredFlow
+	case pressure.ExpiryRate > 0 && slices.ContainsFunc(p.commands, setsTTL):
+		p.flow.kind = expiring
 	}
 	c := &q.classes[p.class]
 	switch {
@@ -124,7 +129,7 @@ func (q *Queue) enqueue(p *proposal) error {
 		return errMemory
 	}
 	q.addHeld(p.bucket, p.carried)
-	q.scheduler.usages.noteWrite(p, q.log.Pressure().BulkRate)
+	q.scheduler.usages.noteWrite(p, pressure.BulkRate)
 	c.add(p)
 	q.setQueued(p, p.cost())
 	q.schedule()

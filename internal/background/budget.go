@@ -40,13 +40,13 @@ type account struct {
 	paused  time.Time     // when its last pause ends
 }
 
-// NoteCall records the latency of a call that is not bulk work. A large call may take longer, according to its Work.
+// NoteCall records the latency of a call that is not bulk work. A large call may take longer, in proportion to its Work.
 func (b *Budget) NoteCall(write bool, took, work time.Duration) {
 	signal := reads
 	if write {
 		signal = writes
 	}
-	b.latencies[signal].add(took - slowFactor*work)
+	b.latencies[signal].add(time.Duration(float64(took) / max(float64(work)/float64(ordinaryWork), 1)))
 }
 
 // NoteTimer records how late a timer has fired.

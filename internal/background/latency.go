@@ -15,6 +15,8 @@ const (
 
 	// Calls are slow if their tail latency exceeds the usual one by both slowFactor and slowMargin.
 	slowFactor, slowMargin = 6, 7 * time.Millisecond
+	// ordinaryWork is the Work up to which the size of a call does not matter: about 200 small pairs.
+	ordinaryWork = time.Millisecond
 	// The usual latency is the median of the last baselineSamples calm intervals. Until there are
 	// minSamples, every interval counts.
 	baselineSamples, minSamples = 32, 4

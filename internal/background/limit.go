@@ -78,14 +78,14 @@ func (l *limiter) limit() float64 {
 
 func (l *limiter) add(s sample) {
 	hadService := l.hasService
-	if s.cores < l.cores {
-		l.workers *= scaleOf(s.cores) / scaleOf(l.cores)
+	start, floor := startWorkers*scaleOf(s.cores), minWorkers*scaleOf(s.cores)
+	if s.cores < l.cores/2 {
+		l.workers = min(l.workers, start)
 	}
 	l.cores = s.cores
 	l.service = shiftIn(l.service, s.tails[reads]+s.tails[writes] > 0)
 	l.hasService = bits.OnesCount8(l.service) >= serviceIntervals || hadService && l.service != 0
 	l.bulk = shiftIn(l.bulk, s.bulk)
-	start, floor := startWorkers*scaleOf(s.cores), minWorkers*scaleOf(s.cores)
 	if !hadService {
 		l.workers, l.probing = start, true
 		return

@@ -54,9 +54,10 @@ func (q *queue) remove(w *waiter) bool {
 }
 
 // pop removes the request that begins next. In order, a queue that outgrows the callers' time limits would serve only
-// those that are about to give up. So the newest goes first once it has grown by half a period's work.
+// those that are about to give up. So the newest goes first once it has grown by half a period's work, and not
+// in a single burst.
 func (q *queue) pop() *waiter {
-	if q.excess > max(q.capacity/2, minBacklog) {
+	if (q.growing > 1 || q.overloaded) && q.excess > max(q.capacity/2, minBacklog) {
 		return q.take(q.waiters.Back())
 	}
 	return q.take(q.waiters.Front())

@@ -18,7 +18,7 @@ func (p proposer) Pressure() admission.Pressure {
 	}
 	own, reported := p.r.data.Pressure(), p.r.followerPressure.Load()
 	all := admission.Pressure{
-		Full: own.Full, Tight: own.Tight, BulkRate: own.BulkRate,
+		Full: own.Full, Tight: own.Tight, BulkRate: own.BulkRate, ExpiryRate: own.ExpiryRate,
 		FollowerTight: reported != nil && time.Since(*reported) < PressureLasts,
 	}
 	if all != (admission.Pressure{}) && !p.r.Leads() { // Append then sends the callers to the new leader

@@ -11,7 +11,9 @@ const (
 	// minCores is the lowest estimate. A process that uses less is not stopped for its own sake.
 	minCores = 0.1
 	// recoveryTime is the time in which the estimate doubles, because an idle node cannot see that a neighbour has left.
-	recoveryTime = time.Minute
+	recoveryTime = 15 * time.Second
+	// So many stops, each within stopGap of the last, mean a limit. Fewer may be pauses of the whole machine.
+	minStops, stopGap = 3, 300 * time.Millisecond
 )
 
 // tick is the state of the process when the timer has fired.
@@ -23,9 +25,10 @@ type tick struct {
 // availableCores estimates how many cores the process gets. Its quota is only an upper bound: neighbours, or a virtual
 // machine that has used up its credits, leave it less. A process that keeps being stopped while it works uses all that it gets.
 type availableCores struct {
-	ticks    [4]tick // the last ones, oldest first; they span several of the periods in which Linux throttles
-	peak     float64 // the most cores used in the last seconds
-	stopped  time.Time
+	ticks    [4]tick   // the last ones, oldest first; they span several of the periods in which Linux throttles
+	peak     float64   // the most cores used in the last seconds
+	stopped  time.Time // when the process was last stopped
+	stops    int       // in the current series
 	estimate float64
 }
 
@@ -42,10 +45,13 @@ func (a *availableCores) add(now tick, late time.Duration, maxCores float64) flo
 	a.peak = max(used, a.peak*math.Exp(-elapsed.Seconds()))
 	a.estimate = max(used, a.estimate*math.Exp2(float64(elapsed)/float64(recoveryTime)))
 	if late >= stoppedLateness && used >= minCores {
-		if now.at.Sub(a.stopped) < time.Second { // a single stop may be a pause of the whole machine
+		if now.at.Sub(a.stopped) > stopGap {
+			a.stops = 0
+		}
+		a.stopped, a.stops = now.at, a.stops+1
+		if a.stops >= minStops {
 			a.estimate = a.peak
 		}
-		a.stopped = now.at
 	}
 	a.estimate = min(a.estimate, maxCores)
 	return a.estimate
