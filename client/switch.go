@@ -36,9 +36,9 @@ func (c *Client) ReplaceIfUnchanged(ctx context.Context, name string, old *Bucke
 }
 
 // WarmReplacement makes the nodes cache the bucket called with, if old is being read. ReplaceBucket does that itself,
-// but ReplaceHeld has no time for it.
+// but only for half of its time, and ReplaceHeld has no time for it.
 //
-// It is only for `manykv bucket set`.
+// It is only for [Client.Reload] and the `manykv` program.
 func (c *Client) WarmReplacement(ctx context.Context, old *Bucket, with string) error {
 	return c.convert(ctx, wire.BucketWarm, old, with)
 }

@@ -15,6 +15,7 @@ type Client[B Bucket[B]] interface {
 	catalogue
 	Bucket(ctx context.Context, name string) (B, error)
 	EnsureBucket(ctx context.Context, name string, o kv.BucketOptions) (B, error)
+	WarmReplacement(ctx context.Context, old B, with string) error
 	ReplaceIfUnchanged(ctx context.Context, name string, old B, with string, o kv.ReplaceOptions) error
 }
 

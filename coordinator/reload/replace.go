@@ -6,12 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/manykv/manykv/kv"
 )
 
-// maxPlans limits how often other replacements of the same bucket may come first.
-const maxPlans = 100
+const (
+	// maxPlans limits how often other replacements of the same bucket may come first.
+	maxPlans = 100
+	// maxWarming is how long a replacement keeps waiting for the nodes' caches. An answer within warmAnswer means that they are ready.
+	maxWarming, warmAnswer = time.Minute, time.Second
+)
 
 // Options are the options of a replacement, including those that the cluster does not check.
 type Options struct {
@@ -70,6 +75,7 @@ func (r *replacement[B]) run(ctx context.Context) error {
 	if err := r.adapt(ctx); err != nil {
 		return err
 	}
+	r.warm(ctx)
 	err := r.switchOver(ctx)
 	for plans := 1; plans < maxPlans && errors.Is(err, kv.ErrConflict) && !errors.Is(err, kv.ErrUnknown); plans++ {
 		if err := r.plan(ctx); err != nil { // another replacement has come first
@@ -138,6 +144,20 @@ func (r *replacement[B]) adapt(ctx context.Context) error {
 		return err
 	}
 	return r.Adapt(ctx)
+}
+
+// warm lets the nodes cache the new contents for longer than one call may take. On a slow volume, reads would otherwise
+// fail after the switch. The switch itself waits for half of a caller's own deadline, and reports any error.
+func (r *replacement[B]) warm(ctx context.Context) {
+	if _, limited := ctx.Deadline(); limited || !r.exists {
+		return
+	}
+	for first := time.Now(); time.Since(first) < maxWarming; {
+		began := time.Now()
+		if r.client.WarmReplacement(ctx, r.old, r.with) != nil || time.Since(began) < warmAnswer {
+			return
+		}
+	}
 }
 
 // switchOver makes the switch. It returns kv.ErrConflict if the plan is outdated.
