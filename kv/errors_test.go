@@ -192,7 +192,7 @@ func TestBatchErrorOfOneKeyNamesIt(t *testing.T) {
 }
 
 func TestEventKinds(t *testing.T) {
-	for k, want := range map[kv.EventKind]string{0: "unknown event", 1: "set", 2: "delete", 3: "reset", 4: "ready", 5: "unknown event"} {
+	for k, want := range map[kv.EventKind]string{0: "unknown event", 1: "set", 2: "delete", 3: "reset", 4: "ready", 5: "progress", 6: "unknown event"} {
 		if got := k.String(); got != want {
 			t.Errorf("event %d is called %q, want %q", uint8(k), got, want)
 		}
