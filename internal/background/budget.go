@@ -22,6 +22,7 @@ const (
 // Budget paces the background work of one node. The zero value is ready for use, and delays nothing unless Run is running.
 type Budget struct {
 	latencies  [signals]histogram // of the current interval
+	writeWork  atomic.Int64       // the Work of the last write that is not bulk work, up to ordinaryWork
 	bulk       atomic.Bool        // a bulk call has ended in the current interval
 	protecting atomic.Bool
 	cores      atomic.Pointer[float64] // nil until they are measured
@@ -45,6 +46,7 @@ func (b *Budget) NoteCall(write bool, took, work time.Duration) {
 	signal := reads
 	if write {
 		signal = writes
+		b.writeWork.Store(int64(min(work, ordinaryWork)))
 	}
 	b.latencies[signal].add(time.Duration(float64(took) / max(float64(work)/float64(ordinaryWork), 1)))
 }
@@ -152,7 +154,7 @@ func (b *Budget) Run(ctx context.Context) {
 }
 
 func (b *Budget) endInterval() {
-	s := sample{bulk: b.bulk.Swap(false), cores: b.availableCores()}
+	s := sample{writeWork: time.Duration(b.writeWork.Load()), bulk: b.bulk.Swap(false), cores: b.availableCores()}
 	for signal := range s.tails {
 		s.tails[signal] = b.latencies[signal].takeTail()
 	}

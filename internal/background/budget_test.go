@@ -197,14 +197,17 @@ func TestWhatCountsAsStrain(t *testing.T) {
 		event  func(*Budget)
 		strain bool
 	}{
-		"a slow call":  {func(b *Budget) { b.NoteCall(false, 50*time.Millisecond, Work(1, 100)) }, true},
-		"a large call": {func(b *Budget) { b.NoteCall(false, 50*time.Millisecond, Work(1000, 4<<20)) }, false},
-		"a late timer": {func(b *Budget) { b.NoteTimer(50 * time.Millisecond) }, true},
+		"a slow call":             {func(b *Budget) { b.NoteCall(false, 50*time.Millisecond, Work(1, 100)) }, true},
+		"a large call":            {func(b *Budget) { b.NoteCall(false, 50*time.Millisecond, Work(1000, 4<<20)) }, false},
+		"a slow write of one key": {func(b *Budget) { b.NoteCall(true, 15*time.Millisecond, Work(1, 100)) }, true},
+		"a batch that is as slow": {func(b *Budget) { b.NoteCall(true, 15*time.Millisecond, Work(100, 25<<10)) }, false},
+		"a late timer":            {func(b *Budget) { b.NoteTimer(50 * time.Millisecond) }, true},
 	} {
 		b := new(Budget)
 		b.SetCores(fullCores)
 		for i := range 21 {
 			b.NoteCall(false, time.Millisecond, 0)
+			b.NoteCall(true, time.Millisecond, 0)
 			b.NoteTimer(0)
 			if i == 20 {
 				b.Charge(Compaction, interval)

@@ -15,6 +15,8 @@ const (
 
 	// Calls are slow if their tail latency exceeds the usual one by both slowFactor and slowMargin.
 	slowFactor, slowMargin = 6, 7 * time.Millisecond
+	// A write shares its round with bulk writes, so its margin also includes roundFactor times its own Work.
+	roundFactor = 32
 	// ordinaryWork is the Work up to which the size of a call does not matter: about 200 small pairs.
 	ordinaryWork = time.Millisecond
 	// The usual latency is the median of the last baselineSamples calm intervals. Until there are
@@ -71,7 +73,7 @@ type baseline struct {
 }
 
 // strain returns an interval's tail latency as a fraction of what is tolerable, and learns from calm intervals.
-func (b *baseline) strain(tail time.Duration, calm bool) float64 {
+func (b *baseline) strain(tail, margin time.Duration, calm bool) float64 {
 	if tail == 0 {
 		return 0
 	}
@@ -81,5 +83,5 @@ func (b *baseline) strain(tail time.Duration, calm bool) float64 {
 	}
 	sorted := slices.Sorted(slices.Values(b.tails[:min(b.count, baselineSamples)]))
 	usual := sorted[(len(sorted)-1)/2]
-	return float64(tail) / float64(max(slowFactor*usual, usual+slowMargin))
+	return float64(tail) / float64(max(slowFactor*usual, usual+margin))
 }

@@ -40,12 +40,13 @@ const (
 
 // sample is what happened in one interval.
 type sample struct {
-	tails   [signals]time.Duration // the tail latency of each signal; 0 if it had none
-	bulk    bool                   // there were bulk calls
-	workers float64                // how much the tasks have worked
-	writers float64                // the part of that which is BulkWrites
-	paused  bool                   // the limit has delayed a task
-	cores   float64
+	tails     [signals]time.Duration // the tail latency of each signal; 0 if it had none
+	writeWork time.Duration          // see Budget
+	bulk      bool                   // there were bulk calls
+	workers   float64                // how much the tasks have worked
+	writers   float64                // the part of that which is BulkWrites
+	paused    bool                   // the limit has delayed a task
+	cores     float64
 }
 
 // limiter computes the limit from samples. It has no clock.
@@ -115,7 +116,11 @@ func (l *limiter) add(s sample) {
 // learn returns the strain of an interval. In a calm one, pacing can do no more, so slow calls have another cause.
 func (l *limiter) learn(s sample, calm bool, floor float64) (strain float64) {
 	for signal, tail := range s.tails {
-		strain = max(strain, l.baselines[signal].strain(tail, calm))
+		margin := slowMargin
+		if signal == writes {
+			margin += roundFactor * s.writeWork
+		}
+		strain = max(strain, l.baselines[signal].strain(tail, margin, calm))
 	}
 	switch {
 	case min(l.workers, s.workers) > 3*floor || s.workers-s.writers > 3*floor: // urgent tasks may be the cause; writers cannot wait longer
