@@ -142,7 +142,7 @@ func (r *Receipts) enter(ctx context.Context, name string, handle uint64) conten
 	}
 }
 
-// writeList adds a handle to a list, unless somebody has written the list since it was read.
+// writeList adds a handle to a list, unless the list has changed since it was read.
 func (r *Receipts) writeList(ctx context.Context, l *contentsList, handle uint64) error {
 	var value []byte
 	for _, e := range append(slices.Clip(l.entries), listedHandle{handle, listedFor}) {

@@ -18,7 +18,7 @@ import (
 type nameServer struct {
 	delay    time.Duration
 	code     dnsmessage.RCode
-	lastByte byte // of the address in 127.0.0.0/24
+	lastByte byte // the last byte of the address in 127.0.0.0/24
 }
 
 func (s *nameServer) serve(conn net.Conn) {

@@ -6,7 +6,7 @@ import "slices"
 // the methods return its index.
 type componentWriter struct {
 	out    []byte
-	counts [sortInstance + 1]uint32 // of the definitions, by sort
+	counts [sortInstance + 1]uint32 // the number of definitions of each sort
 }
 
 func (w *componentWriter) define(section byte, of externSort, item []byte) uint32 {

@@ -14,7 +14,7 @@ type nesting struct {
 	provider *nesting // supplies the imports of wasi:keyvalue
 	version  string   // if set, it replaces adapterWASI in the names of the outer imports
 
-	types, instances indexSpace[origin] // of the inner component
+	types, instances indexSpace[origin] // the inner component's index spaces
 	arguments        [][]byte           // one for each of its imports
 	exports          []nestedExport
 	instance         uint32 // its index in the outer component

@@ -25,7 +25,7 @@ type mix struct {
 	stalls     float64 // per second; reads that are slow for a reason outside the node
 	steadyLoad float64 // the fraction of the node that a writer with a fixed rate uses
 	steadyKeys int
-	callers    int // of a load, which awaits its answers
+	callers    int // the callers of a load, which await their answers
 	loadKeys   int
 }
 

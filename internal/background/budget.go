@@ -21,7 +21,7 @@ const (
 
 // Budget paces the background work of one node. The zero value is ready for use, and delays nothing unless Run is running.
 type Budget struct {
-	latencies  [signals]histogram // of the current interval
+	latencies  [signals]histogram // the latencies in the current interval
 	writeWork  atomic.Int64       // the Work of the last write that is not bulk work, up to ordinaryWork
 	bulk       atomic.Bool        // a bulk call has ended in the current interval
 	protecting atomic.Bool
