@@ -20,7 +20,7 @@ import (
 
 // A client can outlive its cluster. Nodes of another cluster refuse its connections, so no result depends
 // on the check in this file. The check only turns these refusals into a clear error, and connects to
-// the new cluster for the buckets that are opened afterwards (decision 0056).
+// the new cluster for the buckets that are opened afterwards (docs/decisions/identity.md).
 
 // ErrClusterReplaced means that another cluster now answers at Config.Addrs, usually because a backup was restored there. Open
 // the buckets again with the same Client, and discard what you have kept of the old ones: versions, cursors, tokens

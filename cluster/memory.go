@@ -30,7 +30,9 @@ type MemoryPlan struct {
 	GoLimit int64
 }
 
-// shares returns the default sizes for an amount of memory. Decision 0050 explains them.
+// shares returns the default sizes for an amount of memory. Setting aside memory for every worst case would leave a
+// small node almost no value cache. So the cache's share is only its minimum, and it borrows what the heap does not
+// need (package memory).
 func shares(memory int64) MemoryPlan {
 	return MemoryPlan{
 		// Index and filter blocks are only about 1.5 % of the data, so this share grows slowly.

@@ -6,8 +6,12 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 )
 
-// Reads reuse their memory (decision 0068). Each piece has one owner at a time, and only an owner that knows that
-// nothing else refers to a piece recycles it. After any failure, the garbage collector frees the piece instead.
+// Reads reuse their memory. Each piece has one owner at a time, and only an owner that knows that nothing else refers
+// to a piece recycles it. After any failure, the garbage collector frees the piece instead.
+//
+// Replies are not written straight from the cache, because a slow client would hold a shard's lock. Calls that share a
+// request get copies of their values, so that a slow one does not keep the others' in memory. The requests of writes
+// are never reused: their commands stay proposed after the caller has left.
 
 // maxPooledKeys is the most keys, or parts, for which reused state keeps memory.
 const maxPooledKeys = 2048

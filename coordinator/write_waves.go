@@ -16,9 +16,9 @@ import (
 )
 
 // A call with one pair costs about as much as one with fifty: its number, its command, its timers and its
-// answer. So a gateway turns the small writes of all its clients into one call for each shard
-// (decision 0038). These calls begin together, so that they share frames and syncs, but each has its own
-// request: a shard without a majority holds up only the writes that have a key in it.
+// answer. So a gateway turns the small writes of all its clients into one call for each shard. These calls begin
+// together, so that they share frames and syncs, but each has its own request: a shard without a majority holds up only
+// the writes that have a key in it.
 
 const (
 	// fewWriters is how many callers write without waiting for each other.

@@ -17,7 +17,8 @@ import (
 
 // A row begins with the pair's head, which is its version and expiry, and Pebble cannot change part of a row.
 // So a new TTL writes the value again, and a command of a few kilobytes can name gigabytes of values. Leaders
-// limit that (commands_measure.go), but a replica must also apply what an older program has committed.
+// limit that (commands_measure.go), but a replica must also apply what an older program has committed. Storing the TTL
+// in a row of its own would avoid the copy, but every read would pay for it.
 //
 // A batch therefore copies only a few MiB of values. For the other pairs, it lists the new heads in the shard's
 // record, and so decides the whole entry at once. Further batches then rewrite these pairs, and each removes

@@ -18,6 +18,9 @@ import (
 // store derives it from its own pairs, and keeps it outside the shard's rows, where streams, hashes and sizes
 // don't look.
 //
+// Sharding by key range would need no index, but ascending keys would all go to one shard. A replicated index would
+// enlarge snapshots, and would have to be built through the log.
+//
 // An index exists if it has a mark: a row among the shard's own that says which slots the index is for, and up
 // to which hash it has been built. From the mark on, every Pebble batch with pairs of these slots also has their
 // index rows. So each state of Pebble, including the one after a crash, has an index that matches its pairs as far

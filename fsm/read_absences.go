@@ -13,7 +13,7 @@ import (
 
 // A missing key has no version, so a check cannot tell whether it has existed in between. A reader can therefore ask a replica
 // to track the key. It gets a number, an absence, which stays valid until an entry sets the key. Absences are not replicated: the
-// leader checks them when it proposes a change, and the log has only its verdict (decision 0029).
+// leader checks them when it proposes a change, and the log has only its verdict (docs/decisions/atomic-changes.md).
 
 const (
 	// storeAbsences is how many keys the newer halves of a store's tables hold together: about 10 MiB.

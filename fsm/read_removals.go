@@ -9,7 +9,7 @@ import (
 
 // A pair's version shows since when it has existed. A missing key has none, so a replica remembers when
 // it last removed a pair with a similar hash. With both, a reader can prove that a key did not change while
-// it read others (decision 0043).
+// it read others. That proof is unavailable during a split, and for a key that has expired but is not swept yet.
 
 // removalCells is how many sets of keys a replica tells apart. With 10,000 removals a second in a
 // shard, 1 % of its missing keys seem to have changed in the last 2 ms.

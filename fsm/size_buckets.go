@@ -11,8 +11,12 @@ import (
 )
 
 // Writes don't read old values, so they cannot keep a count of a bucket's keys and bytes. Instead, each replica keeps
-// a sample of every bucket in memory, which follows the applied rows (decision 0047). size_scan.go fills the samples
-// after a start, and after deletions have thinned them out.
+// a sample of every bucket in memory, which follows the applied rows. size_scan.go fills the samples after a start, and
+// after deletions have thinned them out.
+//
+// The size of Pebble's tables would not do: it includes overwritten values, and has no count of keys. Samples are not
+// replicated, so a wrong estimate can only refuse or admit a write. Until the scan ends, estimates err on the low side,
+// so that a restart cannot trigger a quota.
 
 const (
 	// samplePairs is the size of a bucket's sample in all shards together. A sample is filled when it falls to two

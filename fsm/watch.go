@@ -235,8 +235,8 @@ func (w *Watcher) End() (found []Event, next uint64, err error) {
 // reader sees such a value, and it has no version of its own: a swap based on it would overwrite the
 // later one. The events must be whole entries of one bucket.
 //
-// Giving each write an entry instead would slow down hot keys, and cannot divide a single command
-// (decision 0021). Filtering here costs nothing while nobody watches.
+// Giving each write an entry instead would slow down hot keys, and cannot divide a single command. Filtering here costs
+// nothing while nobody watches.
 func withoutOverwritten(all []Event) []Event {
 	writtenBy := make(map[string]uint64) // the entry of each key's next event
 	first := len(all)                    // where the events that are kept begin

@@ -30,7 +30,9 @@
 //
 // There are two carriers. On TCP, each stream has its own TLS connection, and the connections of
 // one dialler form a session (tcpsession.go). QUIC has its own sessions and streams. TCP is
-// preferred; QUIC is used where TCP is blocked (routes.go). Gossip datagrams use UDP.
+// preferred; QUIC is used where TCP is blocked (routes.go). Gossip datagrams use UDP. QUIC costs far more processor
+// time, because the process handles each packet itself. It is faster only for single keys on long links that lose
+// packets.
 //
 // Only the side that dialled a connection opens streams on it, and answers return on the stream of
 // their request, so two nodes that call each other have two connections. Each end has its own type:

@@ -11,7 +11,8 @@ import (
 // handshakePermits is a semaphore that limits how many client handshakes compute at the same time, on both sides. A
 // handshake needs one permit to compute. All transports of a process share it, as they share the
 // processors. Without it, a thousand clients that reconnect keep every other goroutine waiting for seconds: leaders
-// miss their heartbeats, and healthy connections look dead.
+// miss their heartbeats, and healthy connections look dead. A fixed rate instead would be too low for large machines,
+// and too high for starved ones.
 var handshakePermits = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
 
 // newHandshakes lets one new handshake at a time queue for a permit, so that those in progress finish

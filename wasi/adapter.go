@@ -7,7 +7,8 @@ import "github.com/tetratelabs/wazero/api"
 // 100 keys. Such a call takes 80 ns from Go and next to nothing from WebAssembly. So the adapter calls the host's
 // function, which returns the number of blocks that it needs, and writes their sizes and alignments to the adapter's
 // memory. For each block, the adapter calls cabi_realloc and replaces the size with the address. Then it calls
-// `finish`, and the host fills the blocks.
+// `finish`, and the host fills the blocks. One block for everything would not do, because guests free strings and lists
+// separately.
 //
 // The guest imports the adapter's functions, so it is instantiated after the adapter. Therefore the adapter calls
 // cabi_realloc through a table, which a third module, the link, fills when the guest is instantiated. Adapter and link

@@ -31,6 +31,9 @@ const (
 
 // component is what is needed from a component to run it as a core module: wazero
 // supports only these, and the host implements the canonical ABI itself.
+//
+// In the components that compilers produce, one core module is the program, and the others only connect it to the
+// imports. So the host runs that one, and refuses components that are composed of several programs.
 type component struct {
 	core    []byte               // the main core module, a part of the binary
 	exports map[string]signature // functions the component itself exports; nil for a core module

@@ -1,10 +1,11 @@
 package wasi
 
 // A stretch is the instructions that run between two checks (interrupt.go). Every check counts as one turn, so no
-// stretch may be long. Long code gets further checks, which cost nothing unless that code runs.
+// stretch may be long. Long code gets further checks, which cost nothing unless that code runs. Counting a loop by its
+// size would not do: an interpreter is a large loop with short iterations, and would return to Go all the time.
 
 // maxStretch is the largest number of instructions in a stretch. With turnsBetween, it limits the work between two
-// returns to Go to about 200,000 instructions, except while a deep recursion returns (decision 0016).
+// returns to Go to about 200,000 instructions, except while a deep recursion returns.
 const maxStretch = 100
 
 // stretch follows the control flow of a function, and knows the longest path from a check to the current instruction.

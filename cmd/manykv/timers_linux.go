@@ -16,7 +16,7 @@ const (
 	// 20 µs while any of them runs, which with kernelSlack causes up to 13,000
 	// context switches a second, and takes the processor from a thread that waits
 	// for the disk as soon as it notices. The node's own waits take milliseconds or
-	// more. Decision 0018 has the measurements.
+	// more. SCHED_BATCH would also save switches, but the node would then wait for any other busy program.
 	nodeSlack = 1_000_000
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// A hold stops all writes to a bucket for a moment, so that a copy can catch up and then replace it (decision 0063). It is a
-// pending switch in which the bucket takes its own name: shards refuse the old handle, and lookups wait, so only the holder
+// A hold stops all writes to a bucket for a moment, so that a copy can catch up and then replace it. It is a pending
+// switch in which the bucket takes its own name: shards refuse the old handle, and lookups wait, so only the holder
 // knows the new one. Either the copy's switch takes its place, or it ends like any switch, and clients get that handle.
 // Both are entries of the catalogue, so a copy never replaces a bucket that has been released.
 

@@ -6,6 +6,9 @@
 // memory than its size, and gives the garbage collector no work, however large it is. A pair costs
 // about 32 bytes besides its key and row.
 //
+// No library fits. Otter and Ristretto keep an object for each entry on the heap. fastcache evicts in the order of
+// insertion, so an import would flush it, and it cannot drop a single shard.
+//
 // Writes replace cached pairs, but add pairs only while there is room, so an import evicts nothing.
 // In a full cache, a reader's pair is admitted only if it was missed recently, so reading everything once
 // evicts almost nothing either. Pairs that were read since the last pass of the eviction hand stay

@@ -2,9 +2,12 @@ package redis
 
 import "github.com/manykv/manykv/sharding"
 
-// The planner divides the commands at hand into as few steps as their order allows (decision 0043). Steps run one after
-// the other. A step first answers its reads, in order. Then it combines the other commands of each tag into one write,
-// and makes these writes concurrently. All keys of a one-slot bucket have the same tag, so one step is enough there.
+// The planner divides the commands at hand into as few steps as their order allows. Steps run one after the other. A
+// step first answers its reads, in order. Then it combines the other commands of each tag into one write, and makes
+// these writes concurrently. All keys of a one-slot bucket have the same tag, so one step is enough there.
+//
+// Running each command alone would cost a round of replication for each. Running them all at once would break programs
+// that rely on their order, such as those that write and then unlock.
 
 // task is what the planner knows about a command or a transaction.
 type task struct {

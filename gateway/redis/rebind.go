@@ -11,8 +11,8 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// A database rebinds the name of its bucket, which may be created, replaced, renamed or deleted at any time (decision 0063).
-// Each attempt at a command uses one handle. If that is refused and nothing was changed, the whole command runs again.
+// A database rebinds the name of its bucket, which may be created, replaced, renamed or deleted at any time. Each
+// attempt at a command uses one handle. If that is refused and nothing was changed, the whole command runs again.
 // Repeating only the refused call of the store would be simpler, but could commit to the new contents what was computed
 // from the old.
 

@@ -16,8 +16,7 @@ import (
 
 // Scripts in a pipeline share the read and the commit of their step, like other commands, if they use only the keys that
 // they name. That is a guess, which is checked before the commit. If a script could not complete, its unit is discarded
-// and planned again, and the script runs alone (decision 0043). In a spread bucket, scripts share steps only with
-// Config.TagOrder.
+// and planned again, and the script runs alone. In a spread bucket, scripts share steps only with Config.TagOrder.
 
 const (
 	// sharedScriptTime limits all scripts of a step together, because only one that runs alone notices a disconnect.

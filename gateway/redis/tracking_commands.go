@@ -79,7 +79,8 @@ func (p *pipeline) written(o *operation) (keys []string, cached bool) {
 }
 
 // wrote invalidates keys that the client has written itself, if it may have cached them. If keep is set, they stay
-// tracked, because a reply that follows may have their values.
+// tracked, because a reply that follows may have their values. The invalidation goes between the previous reply and
+// that of the write. Any earlier, the client would cache an old value from a reply that follows it.
 func (c *conn) wrote(keys []string, keep bool) {
 	if len(keys) == 0 || !c.caching.on || c.caching.noLoop {
 		return

@@ -12,6 +12,9 @@ import (
 )
 
 // This file tells bulk work from a service. The size of a write cannot do that, because many small writes are bulk work too.
+//
+// A priority that clients choose would not help either, because Redis clients and existing programs would not set it.
+// So bulk writes cannot be told from a service if they go to its bucket and have its usual size.
 
 // usage is what one bucket has recently written through this node's leaders. Its sums fade with usagePeriod.
 type usage struct {

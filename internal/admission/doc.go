@@ -17,7 +17,7 @@
 // Small proposals go first. Within a class, buckets get equal shares (order.go). Each class has a window: the cost that it
 // may have in Raft. An empty window admits any cost, so no class can starve the other. The window for large proposals
 // is wide for an import alone, and narrow beside small writes. Very small proposals gather while a round is in Raft, and
-// then share one (decision 0021). Windows grow with the time of a commit, because distant followers need more in flight.
+// then share one. Windows grow with the time of a commit, because distant followers need more in flight.
 //
 // Finding the cost reads the stored values. A proposal that touches many is deferred, and measured only when it is first.
 // Refusing it at once would not help: its caller would return, and the disk would do nothing but measure.
@@ -54,7 +54,7 @@
 // proposed. If an earlier copy got no answer, the coordinator keeps the outcome unknown until the state machine answers.
 //
 // Before the queue, each request passes package intake, and reserves its memory. A full disk or quota refuses
-// writes that add data (decision 0042).
+// writes that add data.
 //
 // # Goroutines and locks
 //

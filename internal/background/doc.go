@@ -2,7 +2,8 @@
 //
 // A task works in steps of a few milliseconds, and calls Budget.Spend after each. The duration of a step includes its
 // waits for the disk, so one budget covers both resources without knowing the limits of either. The unit is the worker: a
-// limit of 0.5 lets all tasks together work for half of the time.
+// limit of 0.5 lets all tasks together work for half of the time. A limit in bytes per second would miss a volume's
+// limit on operations, which can also change when its burst credits run out.
 //
 // # The limit
 //

@@ -2,7 +2,7 @@
 //
 // The ID belongs to the contents. It never changes, because the hash and the disk key of every pair
 // include it. A handle is the ID and a generation, which grows whenever the contents get another
-// name. So shards can refuse a caller that knows them by an earlier name (decision 0063).
+// name. So shards can refuse a caller that knows them by an earlier name (docs/decisions/replacing-buckets.md).
 //
 // A plain handle is the ID alone. Log entries and tokens from before format version 19 have only those.
 package bucketid

@@ -9,7 +9,7 @@ import "slices"
 //
 // KindOf and Header return the kind without that bit, so such a command is bundled, measured and logged like any other.
 
-// Receipt makes a shard apply a command once, even if it is repeated in other sessions (decision 0048).
+// Receipt makes a shard apply a command once, even if it is repeated in other sessions.
 type Receipt struct {
 	Name    [16]byte // a hash of the request's idempotency key
 	Request [16]byte // a hash of all that the request says

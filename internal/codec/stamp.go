@@ -2,7 +2,8 @@ package codec
 
 import "github.com/manykv/manykv/kv"
 
-// typeShift is the bit of a stamp that marks a hash. No version gets that large.
+// typeShift is the bit of a stamp that marks a hash. No version gets that large. A mark inside the value could be
+// mistaken for part of a stored string.
 const typeShift = 62
 
 // Stamp combines a value's version and type into the number that rows and messages carry. The

@@ -21,7 +21,11 @@
 //
 // A failed shard and a lost message stand for outages that outlast the caller's deadline. Waiting for
 // that deadline would make outcomes depend on timing. So the node answers with wire.CodeTimeUp, and
-// the caller gives up on that shard at once. Decision 0053 has the reasons.
+// the caller gives up on that shard at once. Its context stays alive, so these faults do not catch a retry with an
+// expired one.
+//
+// Errors that the client made up would not match the stored data, and a proxy cannot tell shards or writes apart behind
+// TLS. No call turns faults on, because one stolen certificate or wrong address could then break a production cluster.
 //
 // An Injector is safe for concurrent use. Its mutex is taken before that of a link.
 package fault

@@ -14,6 +14,9 @@ import (
 // also counts the packets lost on those links, and its own work. A Report sums up five such samples
 // (report.go). Since nodes keep their own samples, a new leader of the meta group can judge at once.
 //
+// Fixed limits alone would not do, because all nodes exceed them under overload. Hedged requests would need no
+// detection, but cannot bypass a slow leader.
+//
 // A node is slow if all of these hold (compare.go):
 //
 //   - In four of the five samples, a measurement was high enough to matter, and four times as high
@@ -26,7 +29,8 @@ import (
 //   - Excluding it excludes no majority, of the cluster or of a shard's replicas that are up.
 //
 // A slow node has recovered when all its measurements have been close to its peers' for a
-// probation, which doubles with each relapse. Missing reports change nothing in either direction.
+// probation, which doubles with each relapse. Missing reports change nothing in either direction. Neither do ambiguous
+// measurements, so some slow nodes go undetected.
 
 // These durations count calls of Detector.Judge, which come once a second.
 const (

@@ -1,5 +1,5 @@
-// Package keyresult encodes the results of commands that decide each key on its own (decision 0059).
-// Sessions store these lists, and answers carry them. Each result is
+// Package keyresult encodes the results of commands that decide each key on its own. Sessions store these lists, and
+// answers carry them. Each result is
 //
 //	position × 4 + tag, a varint · value varint, if the tag is 0
 //

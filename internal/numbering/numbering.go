@@ -1,6 +1,6 @@
 // Package numbering chooses the numbers that running programs keep: the IDs of clusters and buckets, and
 // the versions of values. A program can outlive its cluster, so a number from a lost cluster must mean
-// either the same thing or nothing in the next one. Decision 0056 gives the reasons.
+// either the same thing or nothing in the next one. The reasons are in docs/decisions/identity.md.
 //
 // All functions are pure: callers pass in the time and random bits.
 package numbering

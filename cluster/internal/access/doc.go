@@ -18,6 +18,10 @@
 //   - No client reaches a shard with a bucket ID from another cluster or a lost history, even without users.
 //   - Refusing an unknown user takes as long as refusing a wrong secret.
 //
+// A node that is cut off keeps its table, so a removed user can still use that node. Refusing all clients instead would
+// stop every shard together with the meta group. Roles are not in certificates, where they could not be revoked.
+// Secrets are generated, because chosen passwords would need a slow hash for each connection.
+//
 // The table is replaced, never edited. The node runs Checker.Run in its own goroutine.
 // bucketNames.mu is the only lock; nothing is called while it is held.
 package access

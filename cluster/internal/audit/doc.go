@@ -8,4 +8,8 @@
 //
 // Nothing is stored but the log: a restart empties the memory. The node runs Trail.Run in its own goroutine.
 // Trail.mu is the only lock; nothing is logged while it is held.
+//
+// The trail is not complete. Restores and the Go client's bulk deletions run in the client, which reports them, so a
+// killed client reports no outcome. Backups have none, because nodes don't see the file. A resent request can have two
+// lines.
 package audit

@@ -10,7 +10,7 @@
 //     cluster has accepted it as the node's new one.
 //   - A process stops if another one runs with a copy of its data directory, or if another node
 //     knows a later state of that directory. It neither votes nor acknowledges anything to a node
-//     before that node has checked both (duplicate.go, announce.go; decision 0039 has the limits).
+//     before that node has checked both (duplicate.go, announce.go; docs/decisions/identity.md has the limits).
 //   - A node that others cannot reach at its advertised address neither founds nor joins a cluster (address.go).
 //   - A node does not leave if too few others would remain.
 //

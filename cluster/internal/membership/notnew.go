@@ -12,7 +12,7 @@ import (
 )
 
 // Founders whose volumes are not mounted look like new nodes, and no member may be running to tell them otherwise.
-// So they also look for signs of an earlier cluster outside their data directories (decision 0056).
+// So they also look for signs of an earlier cluster outside their data directories.
 
 // deployedEvery limits how often a waiting node calls Config.Deployed.
 const deployedEvery = time.Second

@@ -15,6 +15,9 @@ import (
 // A follower has caught up if its leader's transport says that it keeps up (raftnet/lag.go). The status, handovers,
 // promotions and splits all use that measurement. It only keeps writes from stalling. Safety rests on exact
 // indexes: see votingstatus.go for votes, and startover.go for dropped logs.
+//
+// A follower behind a slow link may never catch up, so a step that has waited for maxLagWait accepts a larger lag. If a
+// majority then depends on that follower, writes wait until it has closed the gap.
 
 const (
 	// maxUnmeasuredLag is how many entries a follower may lack in the first second of a term, when its lag is unknown.

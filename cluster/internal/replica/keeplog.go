@@ -22,9 +22,11 @@ import (
 //   - the disk needs the room (package space).
 //
 // Followers keep them too, because any of them may lead when the member returns. A member that does
-// not answer needs all that is left: each truncation has dropped only what nobody needed then.
+// not answer needs all that is left: each truncation has dropped only what nobody needed then. There is no time limit,
+// because the group may have no other node to replace the member.
 //
-// The newest entries stay in the journal. Older ones move to the kept log (raftlog.Kept).
+// The newest entries stay in the journal. Older ones move to the kept log (raftlog.Kept). A longer journal would not
+// do: it frees only its oldest records, so one lagging shard would keep the entries of all.
 
 const (
 	// maxTailBytes is how much of a shard's log stays in the journal, so that followers

@@ -24,7 +24,8 @@
 // Whole batches, from clients that cannot reach all nodes, go to package coordinator, which sends
 // this node's parts back here.
 //
-// The keys of a read point into its request, whose memory is reused: nothing may keep them (decision 0068).
+// The keys of a read point into its request, whose memory is reused: nothing may keep them
+// (coordinator/read_buffers.go).
 //
 // Requests are served in their callers' goroutines. Server.Run keeps the ages of the replicas'
 // states up to date in one goroutine, and wakes watches after a split in another. A timer ends scans

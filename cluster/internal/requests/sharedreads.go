@@ -13,8 +13,9 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// Calls that share a request (decision 0019) should not suffer from each other. So the node cuts large parts short, and
-// only their callers ask again. And if the keys take long to read, it uses idle processors, as separate requests would.
+// Calls that share a request (coordinator/share.go) should not suffer from each other. So the node cuts large parts
+// short, and only their callers ask again. And if the keys take long to read, it uses idle processors, as separate
+// requests would.
 
 const (
 	// sharedPageBytes limits the answer to a shared request. Callers accept 1 MiB, including the headers of later parts.

@@ -1,4 +1,4 @@
-// Package space keeps a cluster working while its disks fill (docs/decisions/0042).
+// Package space keeps a cluster working while its disks fill (docs/decisions/disks.md).
 //
 // A Disk measures a node's file system and holds a reserve file there. It shrinks that file only for the
 // node's own writes, so the space is still there after another program has filled the disk. As free space

@@ -13,7 +13,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// An archive is what a backup process writes into a directory (decision 0046):
+// An archive is what a backup process writes into a directory (docs/decisions/backups.md):
 //
 //	follow-NUMBER.changes      a segment: the changes of all shards in some seconds
 //	follow-NUMBER-ID.base      a backup of all or some slots, to which the segments from NUMBER on apply

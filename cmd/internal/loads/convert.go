@@ -20,7 +20,8 @@ import (
 // A key's slot is part of its place on disk, so only a copy can change how a bucket uses the slots. A conversion copies
 // the bucket into a load, and then copies the keys that have changed meanwhile, until few are left. For those, it holds
 // the bucket: the shards refuse all other clients, who wait. The cluster replaces the bucket only if that hold still lasts,
-// and ends it by itself after a few seconds. So a slow or killed conversion loses nothing (decision 0063).
+// and ends it by itself after a few seconds. So a slow or killed conversion loses nothing
+// (docs/decisions/replacing-buckets.md).
 
 const (
 	// A hold begins after a round of catching up that is shorter than quickRound. Once the rounds no longer get

@@ -11,8 +11,9 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// The catalogue and each shard may be from before, during or after a switch of buckets (decision 0063). Only the
-// catalogue has names, so it decides, and all shards get the fences of its bindings:
+// The catalogue and each shard may be from before, during or after a switch of buckets
+// (docs/decisions/replacing-buckets.md). Only the catalogue has names, so it decides, and all shards get the fences of
+// its bindings:
 //
 //   - A pending switch is finished, because it may have been acknowledged.
 //   - A shard from before a switch may lack some of the new contents. So the old ones get a name, unless a shard has dropped them.

@@ -12,8 +12,8 @@ import (
 )
 
 // A session recognises only the commands of its own client. If a command carries a receipt, the shard also stores its
-// result under the receipt's name, so that it recognises the same request from any node (decision 0048). The row is an
-// ordinary pair of kv.ReceiptsBucket in the slot of the command's keys, so it expires, splits and moves as they do.
+// result under the receipt's name, so that it recognises the same request from any node. The row is an ordinary pair of
+// kv.ReceiptsBucket in the slot of the command's keys, so it expires, splits and moves as they do.
 //
 //	value  request 16 bytes · code u8 · value varint · the results of single keys
 

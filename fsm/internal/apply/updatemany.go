@@ -11,8 +11,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// MaxKeyResultBytes limits the results of single keys that one session stores. Coordinators stay
-// below it (decision 0059).
+// MaxKeyResultBytes limits the results of single keys that one session stores. Coordinators stay below it.
 const MaxKeyResultBytes = 1 << 20
 
 // updateMany applies a swap-many or increment-many command, each key on its own.

@@ -14,7 +14,8 @@ import (
 
 // A compaction rewrites whole tables, and a table of an upper level takes along all those that it spans. So a range
 // whose garbage has been freed gets tables of its own, because it will probably have garbage again. All other buckets
-// share tables. A restart forgets the boundaries, and the first job in a keyspace finds them again.
+// share tables. A restart forgets the boundaries, and the first job in a keyspace finds them again. Separate tables for
+// every bucket would mean thousands of files for each flush.
 
 // boundaries has the keys at which tables end within keyspaces.
 type boundaries struct {

@@ -5,6 +5,7 @@
 // an occasional look-up does not protect an archive, and ignoring them causes hardly any misses.
 //
 // Counts age only while there are reads. A service that is idle at night thus keeps its rank beside a nightly load.
+// Buckets are not ranked by reads per byte, because a large one would lose even its hot keys to smaller ones.
 package demand
 
 import (

@@ -2,7 +2,7 @@
 //
 // The Raft log has commands, but not their effects: a command may be a repeated write, a failed swap or
 // an increment. So every replica records the changes that it applies in a Log, even while nobody
-// watches: after an election, watchers resume on a replica that has never seen them (decision 0031).
+// watches: after an election, watchers resume on a replica that has never seen them.
 //
 // A Subscription receives every event of its keys after an index, in order, or is refused because some are
 // gone. The writer never waits for a subscriber, and memory is bounded: the oldest events are dropped.

@@ -6,6 +6,9 @@ package events
 //
 // Watchers of an idle bucket may resume at an index whose mark has been dropped. For them, the log keeps
 // a sample of all marks, which bounds the time. Histories diverge at a restart, so the sample is densest there.
+//
+// Bounds can miss a history that has advanced at nearly the same pace. But if every unknown time caused a reset, busy
+// buckets would reset the watchers of idle ones. Raft's terms would not help, because they repeat after a rollback too.
 
 // sampleSpacing spaces the sampled marks by 1/sampleSpacing of their distance from the restart. A billion
 // entries leave about 600 of them.

@@ -7,7 +7,8 @@ import (
 
 // A key that is not in memory may be on disk or missing, and Pebble takes ten times as long to tell as the value cache
 // takes to find a pair. So each bucket of a shard has a filter of its keys in Pebble; package keyfilter has its rules.
-// A key enters the filter only when it leaves the write buffer, so one that is overwritten or deleted there costs nothing.
+// A key enters the filter only when it leaves the write buffer, so one that is overwritten or deleted there costs
+// nothing. Caching missing keys would not help, because most are asked for only once.
 //
 // Readers ask the filter under Rows.mu, and not while the buffer is bypassed. That keeps an entry atomic, and covers
 // a restore until it has reset the filters.

@@ -7,5 +7,8 @@
 // and memory are limited, and each run begins with the same memory. Loops return to Go at short intervals, so that
 // the garbage collector does not wait for them (wasi/interrupt.go).
 //
+// An interpreter in Go would start faster. But gopher-lua computes some results wrongly and cannot limit its memory,
+// and later versions of Lua differ from Redis's in integers, environments and error messages.
+//
 // The folder wasm has the functions of Redis's server that its scripting code calls, and what replaces longjmp and files.
 package lua

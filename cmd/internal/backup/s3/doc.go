@@ -14,7 +14,11 @@
 // Requests wait out an outage, so that callers keep their progress. But until the server has
 // accepted a request, a failure more likely means a wrong endpoint, and is retried only briefly.
 //
-// It never calls an EC2 instance's metadata service, and does not follow redirects.
+// It does not follow redirects. Nor does it call an EC2 instance's metadata service, because any host without
+// credentials would then send requests to an address that no setting names.
+//
+// The AWS SDK only finds credentials and signs requests. Its S3 client would replace little of this package, which
+// mostly deals with outages and with the differences between servers. minio-go refuses endpoints with a path.
 //
 // An Upload owns the parts that are not stored yet. A Bucket is safe for concurrent use.
 package s3
