@@ -2,7 +2,7 @@ package cluster
 
 // networkMetrics describe certificates, connections, Raft's messages and gossip.
 var networkMetrics = []metric{
-	{family{"manykv_certificate_expiry_timestamp_seconds", "When the certificates of the node and its CA expire, in seconds since 1970.", []string{"role"}}, gauge, func(g *metricsSnapshot) []sample {
+	{family{"manykv_certificate_expiry_timestamp_seconds", "Unix time at which a certificate expires.", []string{"role"}}, gauge, func(g *metricsSnapshot) []sample {
 		return []sample{{float64(g.status.Certificate.Until.Unix()), []string{"node"}}, {float64(g.status.CA.Until.Unix()), []string{"ca"}}}
 	}},
 	{family{"manykv_transport_bytes_total", "Bytes sent and received in calls and Raft messages, without snapshots.", []string{"direction"}}, counter, inOut(func(g *metricsSnapshot) (in, out uint64) { return g.transport.BytesIn, g.transport.BytesOut })},
@@ -42,7 +42,7 @@ var networkMetrics = []metric{
 		return []sample{{float64(alive), []string{"alive"}}, {float64(len(g.status.Members) - alive), []string{"gone"}}}
 	}},
 	{family{"manykv_gossip_packets_total", "Gossip packets sent and received.", []string{"direction"}}, counter, inOut(func(g *metricsSnapshot) (in, out uint64) { return g.transport.PacketsIn, g.transport.PacketsOut })},
-	{family{"manykv_gossip_dropped_packets_total", "Gossip packets dropped because they were sent with another gossip key, or too many came at once.", []string{"reason"}}, counter, func(g *metricsSnapshot) []sample {
+	{family{"manykv_gossip_dropped_packets_total", "Gossip packets dropped because of a wrong key or overload.", []string{"reason"}}, counter, func(g *metricsSnapshot) []sample {
 		return []sample{{float64(g.transport.ForgedPackets), []string{"forged"}}, {float64(g.transport.DroppedPackets), []string{"too many"}}}
 	}},
 }

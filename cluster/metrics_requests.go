@@ -13,19 +13,19 @@ import (
 var eventMetrics = struct {
 	parts, batches, keys, bytes, slow, commitBytes, commitSeconds, refusedTransactions family
 }{
-	parts: family{"manykv_request_duration_seconds", "Duration of requests that this node served. A write sends one to each node that leads some of its keys, and again for keys whose leader has changed. A read usually sends only one.",
+	parts: family{"manykv_request_duration_seconds", "Duration of requests that this node served. A batch may send several.",
 		[]string{"operation", "outcome"}},
-	batches: family{"manykv_batch_duration_seconds", "Duration of whole batches that this node split among the nodes for clients with --through.",
+	batches: family{"manykv_batch_duration_seconds", "Duration of whole batches from clients with --through.",
 		[]string{"operation", "outcome"}},
 	keys: family{"manykv_request_keys_total", "Keys in requests that this node served, without redirected ones.", []string{"operation"}},
 	bytes: family{"manykv_request_bytes_total", "Bytes of requests and of their responses.",
 		[]string{"operation", "direction"}},
 	slow:          family{"manykv_slow_requests_total", "Requests that took slow_call or longer.", nil},
 	commitBytes:   family{"manykv_log_commit_bytes", "Size of records in the log. Entries that share a sync form one record.", nil},
-	commitSeconds: family{"manykv_log_commit_seconds", "Duration of writing and syncing a record of the log. Every write waits for it on a majority of the replicas.", nil},
+	commitSeconds: family{"manykv_log_commit_seconds", "Time to write and sync a log record. Every write waits for it.", nil},
 
 	// `manykv server` replaces these collectors with those of its Redis gateway.
-	refusedTransactions: family{"manykv_redis_refused_transactions_total", "Redis commands and transactions refused because their keys are in several slots. Libraries often hide this error.", nil},
+	refusedTransactions: family{"manykv_redis_refused_transactions_total", "Redis commands and transactions refused because their keys are in several slots.", nil},
 	// Only `manykv server` counts these, in the same way.
 }
 
@@ -86,22 +86,22 @@ var requestMetrics = []metric{
 		return nil
 	}},
 	{family{"manykv_access_denied_total", "Calls refused because the user does not exist or lacks a role.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.node.access.Denied() })},
-	{family{"manykv_authentication_failures_total", "Attempts to authenticate with an unknown user or a wrong secret.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.node.access.WrongSecrets() })},
+	{family{"manykv_authentication_failures_total", "Logins with an unknown user or a wrong secret.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.node.access.WrongSecrets() })},
 
-	{family{"manykv_memory_limit_bytes", "Memory that the node may use: the setting memory or its default. 0 if the node does not limit it.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.node.cfg.Memory) })},
-	{family{"manykv_admission_bytes", "Memory that counts against request_bytes: for requests being received or served, for writes in progress, and for answers being built or sent.", []string{"what"}}, gauge, func(g *metricsSnapshot) []sample {
+	{family{"manykv_memory_limit_bytes", "Memory that the node may use; 0 if unlimited.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.node.cfg.Memory) })},
+	{family{"manykv_admission_bytes", "Memory that counts against request_bytes.", []string{"what"}}, gauge, func(g *metricsSnapshot) []sample {
 		return []sample{
 			{float64(g.transport.InflightBytes), []string{"requests"}},
 			{float64(g.node.writes.Used()), []string{"writes"}},
 			{float64(g.node.answers.Used() + g.node.collected.Used()), []string{"answers"}},
 		}
 	}},
-	{family{"manykv_admission_limit_bytes", "Limit for each kind of memory in manykv_admission_bytes: request_bytes.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.node.cfg.RequestBytes) })},
-	{family{"manykv_refused_calls_total", "Calls refused before they were served, because the node was overloaded, over its memory limit or stopping, or there were too many or too large ones.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.transport.RefusedCalls + g.node.intake.Refused() })},
+	{family{"manykv_admission_limit_bytes", "Limit for each kind of memory in manykv_admission_bytes.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.node.cfg.RequestBytes) })},
+	{family{"manykv_refused_calls_total", "Calls refused because the node was overloaded, short of memory or stopping, or they exceeded a limit.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.transport.RefusedCalls + g.node.intake.Refused() })},
 
-	{family{"manykv_read_index_total", "Confirmations of a shard's leader by a majority, for linearizable reads. All reads that wait at the time share one.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.reads.Confirmations })},
-	{family{"manykv_read_lease_total", "Reads that leaders answered under a lease, without asking other nodes.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.reads.Leased })},
+	{family{"manykv_read_index_total", "Confirmations of a leader by a majority. Concurrent reads share one.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.reads.Confirmations })},
+	{family{"manykv_read_lease_total", "Reads that leaders answered under a lease.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.reads.Leased })},
 	{family{"manykv_read_index_reads_total", "Reads of a shard that needed a confirmed leader or a lease.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.reads.Reads })},
-	{family{"manykv_read_index_failures_total", "Confirmations that failed: no majority answered, or the leader had lost its role or was not ready yet.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.reads.Failed })},
-	{family{"manykv_read_index_messages_total", "Messages sent to other nodes to confirm leaders. One serves all shards that wait.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.reads.Messages })},
+	{family{"manykv_read_index_failures_total", "Confirmations of a leader that failed.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.reads.Failed })},
+	{family{"manykv_read_index_messages_total", "Messages sent to confirm leaders.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.reads.Messages })},
 }

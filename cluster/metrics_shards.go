@@ -9,23 +9,23 @@ import (
 
 // shardMetrics describe the node, its map and its replicas.
 var shardMetrics = []metric{
-	{family{"manykv_node_info", "Always 1; the labels have the node's name, cluster and version.", []string{"node", "cluster", "version"}}, gauge, func(g *metricsSnapshot) []sample {
+	{family{"manykv_node_info", "Always 1.", []string{"node", "cluster", "version"}}, gauge, func(g *metricsSnapshot) []sample {
 		return []sample{{1, []string{string(g.status.Node), g.status.Cluster, g.status.Version}}}
 	}},
-	{family{"manykv_map_epoch", "Version of the cluster map that the node has.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.status.Epoch })},
-	{family{"manykv_map_shards", "Number of shards in the node's map, without the meta group.", nil}, gauge, countShards(func(g *sharding.Group) bool { return g.Shard != sharding.Meta })},
-	{family{"manykv_map_splitting_shards", "Shards that are splitting, according to the node's map.", nil}, gauge, countShards(func(g *sharding.Group) bool { return g.Child != sharding.Meta })},
-	{family{"manykv_map_moving_shards", "Shards that are gaining or losing a replica, according to the node's map.", nil}, gauge, countShards((*sharding.Group).Moving)},
+	{family{"manykv_map_epoch", "Version of the node's cluster map.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.status.Epoch })},
+	{family{"manykv_map_shards", "Shards in the cluster, without the meta group.", nil}, gauge, countShards(func(g *sharding.Group) bool { return g.Shard != sharding.Meta })},
+	{family{"manykv_map_splitting_shards", "Shards that are splitting.", nil}, gauge, countShards(func(g *sharding.Group) bool { return g.Child != sharding.Meta })},
+	{family{"manykv_map_moving_shards", "Shards that are gaining or losing a replica.", nil}, gauge, countShards((*sharding.Group).Moving)},
 
 	{family{"manykv_shard_leader", "1 if this node leads the shard.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.Role == "leader") })},
-	{family{"manykv_shard_has_leader", "1 if the replica knows the leader of the shard.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.Leader != "") })},
-	{family{"manykv_shard_quarantined", "1 if the replica does not serve because its log or state is damaged.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.Reason != "") })},
+	{family{"manykv_shard_has_leader", "1 if the replica knows its leader.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.Leader != "") })},
+	{family{"manykv_shard_quarantined", "1 if the replica is damaged and does not serve.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.Reason != "") })},
 	{family{"manykv_shard_bytes", "Estimated size of the replica's data on disk.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return s.Bytes })},
 	{family{"manykv_shard_term", "Raft term of the replica.", []string{"shard"}}, gauge, perRunning(func(s *coordinator.ShardStatus) uint64 { return s.Term })},
 	{family{"manykv_shard_commit_index", "Last log entry that the replica knows to be committed.", []string{"shard"}}, gauge, perRunning(func(s *coordinator.ShardStatus) uint64 { return s.Commit })},
 	{family{"manykv_shard_applied_index", "Last log entry that the replica has applied.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return s.Applied })},
 	{family{"manykv_shard_last_index", "Last entry of the replica's log.", []string{"shard"}}, gauge, perRunning(func(s *coordinator.ShardStatus) uint64 { return s.Last })},
-	{family{"manykv_shard_lag_entries", "Entries that the replica knows to be committed and has not applied yet.", []string{"shard"}}, gauge, perRunning(func(s *coordinator.ShardStatus) uint64 { return s.Commit - min(s.Commit, s.Applied) })},
+	{family{"manykv_shard_lag_entries", "Committed entries that the replica has yet to apply.", []string{"shard"}}, gauge, perRunning(func(s *coordinator.ShardStatus) uint64 { return s.Commit - min(s.Commit, s.Applied) })},
 }
 
 // fromMap reads a value from the node's map. Without a map there is no sample.

@@ -10,27 +10,27 @@ import (
 
 // trafficMetrics are the metrics by bucket and by user. Each has a bounded number of series, and always one for "other".
 var trafficMetrics = []metric{
-	{family{"manykv_bucket_traffic_keys_total", "Keys that clients of this node have read and written, estimated from a sample, for the 50 busiest buckets. The rest is summed as \"other\".", []string{"bucket", "operation"}}, counter, func(g *metricsSnapshot) []sample {
+	{family{"manykv_bucket_traffic_keys_total", "Estimated keys that this node's clients have read and written, for the 50 busiest buckets.", []string{"bucket", "operation"}}, counter, func(g *metricsSnapshot) []sample {
 		return keySamples(g.bucketTraffic)
 	}},
-	{family{"manykv_bucket_traffic_bytes_total", "Bytes of the keys and values that clients of this node have read and written, by bucket.", []string{"bucket"}}, counter, func(g *metricsSnapshot) []sample {
+	{family{"manykv_bucket_traffic_bytes_total", "Bytes that this node's clients have read and written.", []string{"bucket"}}, counter, func(g *metricsSnapshot) []sample {
 		return byteSamples(g.bucketTraffic)
 	}},
-	{family{"manykv_user_traffic_keys_total", "Keys that clients of this node have read and written, estimated from a sample, for the 50 busiest users. The rest is summed as \"other\".", []string{"user", "operation"}}, counter, func(g *metricsSnapshot) []sample {
+	{family{"manykv_user_traffic_keys_total", "Estimated keys that this node's clients have read and written, for the 50 busiest users.", []string{"user", "operation"}}, counter, func(g *metricsSnapshot) []sample {
 		return keySamples(g.userTraffic)
 	}},
-	{family{"manykv_user_traffic_bytes_total", "Bytes of the keys and values that clients of this node have read and written, by user.", []string{"user"}}, counter, func(g *metricsSnapshot) []sample {
+	{family{"manykv_user_traffic_bytes_total", "Bytes that this node's clients have read and written.", []string{"user"}}, counter, func(g *metricsSnapshot) []sample {
 		return byteSamples(g.userTraffic)
 	}},
-	{family{"manykv_bucket_cache_reads_total", "Keys read from this node's busiest buckets, by result: a hit in memory, or a miss. At most 50 buckets have series of their own.", []string{"bucket", "result"}}, counter, func(g *metricsSnapshot) (all []sample) {
+	{family{"manykv_bucket_cache_reads_total", "Keys read from the 50 busiest buckets.", []string{"bucket", "result"}}, counter, func(g *metricsSnapshot) (all []sample) {
 		for label, c := range g.cacheReads {
 			all = append(all, sample{c.Reads - c.Misses, []string{label, "hit"}}, sample{c.Misses, []string{label, "miss"}})
 		}
 		return all
 	}},
 	{family{"manykv_bucket_keys", "Keys in the buckets of manykv_bucket_bytes.", []string{"bucket"}}, gauge, perBucket(func(s kv.BucketSize) int64 { return s.Keys })},
-	{family{"manykv_bucket_bytes", "Size of the keys and values in the 50 largest buckets and the 50 closest to their quota. The rest is summed as \"other\". Only the leader of the meta group reports sizes.", []string{"bucket"}}, gauge, perBucket(func(s kv.BucketSize) int64 { return s.Bytes })},
-	{family{"manykv_bucket_quota_bytes", "Quota of the buckets of manykv_bucket_bytes; 0 if there is none, and for \"other\".", []string{"bucket"}}, gauge, perBucket(func(s kv.BucketSize) int64 { return s.Quota })},
+	{family{"manykv_bucket_bytes", "Size of the 50 largest buckets and the 50 closest to their quota. Only the meta group's leader reports it.", []string{"bucket"}}, gauge, perBucket(func(s kv.BucketSize) int64 { return s.Bytes })},
+	{family{"manykv_bucket_quota_bytes", "Quota of the buckets of manykv_bucket_bytes; 0 if there is none.", []string{"bucket"}}, gauge, perBucket(func(s kv.BucketSize) int64 { return s.Quota })},
 }
 
 func keySamples(totals map[string]traffic.Counts) (all []sample) {

@@ -4,12 +4,12 @@ import "github.com/manykv/manykv/internal/health"
 
 // vitalsMetrics are the measurements by which slow nodes are found. They are 0 during a node's first seconds.
 var vitalsMetrics = []metric{
-	{family{"manykv_probe_delay_seconds", "How late a timer fired (processor) and how long a sync took (disk), in four of the last five seconds. A node may be called slow from 20 ms.", []string{"resource"}}, gauge, func(g *metricsSnapshot) []sample {
+	{family{"manykv_probe_delay_seconds", "How late timers fire, or how long syncs take. A node may count as slow from 20 ms.", []string{"resource"}}, gauge, func(g *metricsSnapshot) []sample {
 		r := g.vitals()
 		return []sample{{r.Processor.Low, []string{string(health.Processor)}}, {r.Disk.Low, []string{string(health.Disk)}}}
 	}},
-	{family{"manykv_probe_network_delay_seconds", "How much longer probes of a peer took than its distance explains, in four of the last five seconds. Each node probes up to three peers, and reports 0 for itself.", []string{"peer"}}, gauge, perLink(func(l health.Link) float64 { return l.Delay.Low })},
-	{family{"manykv_probe_packet_loss_ratio", "Share of the packets to or from a probed peer that were lost in the last five seconds, without the worst second. A node may be called slow from 0.025.", []string{"peer"}}, gauge, perLink(func(l health.Link) float64 { return l.Loss.Low })},
+	{family{"manykv_probe_network_delay_seconds", "How much longer probes of a peer take than its distance explains.", []string{"peer"}}, gauge, perLink(func(l health.Link) float64 { return l.Delay.Low })},
+	{family{"manykv_probe_packet_loss_ratio", "Recent packet loss to or from a peer. A node may count as slow from 0.025.", []string{"peer"}}, gauge, perLink(func(l health.Link) float64 { return l.Loss.Low })},
 }
 
 func (g *metricsSnapshot) vitals() health.Report {

@@ -9,44 +9,37 @@ import (
 	"github.com/manykv/manykv/cluster"
 )
 
-const metricsIntro = `# Metrics
+const metricsHeader = "\n| metric | meaning |\n|---|---|\n"
 
-<!-- Made by ` + "`make docs`" + `: change cluster/metrics_*.go or cmd/manykv/metricspage.go instead. -->
+const metricsIntro = "# Metrics\n\n" +
+	"<!-- Made by `make docs`: change cluster/metrics_*.go or cmd/manykv/metricspage.go instead. -->\n\n" +
+	"A node serves these metrics, and the standard `go_*` and `process_*`, at `/metrics` of its [`http` address](observability.md).\n" +
+	"Names that end in `_total` are counters, histograms are marked, and the rest are gauges.\n" + metricsHeader
 
-A node serves these metrics at ` + "`/metrics`" + ` of its [` + "`http`" + ` address](observability.md), with the ` + "`go_*` and `process_*`" + ` metrics of
-Prometheus' Go client. [Alerts](observability.md#alerts) cover the most important ones.
+const followerMetrics = "\n## Continuous backup\n\n`manykv backup --follow --http ADDRESS` serves these:\n" + metricsHeader +
+	"| `manykv_backup_age_seconds` | Age of the latest moment that can be restored, or the time since the start if there is none yet. |\n" +
+	"| `manykv_backup_gaps_total` | Times that changes of a shard were missed, so that it had to be read again. |\n"
 
-| metric | type | labels | meaning |
-|---|---|---|---|
-`
-
-const followerMetrics = "\n## Continuous backup\n\n" +
-	"[`manykv backup --follow --http ADDRESS`](backup.md#monitor-the-backup-process) serves these, with `go_*` and `process_*`.\n\n" +
-	"| metric | type | meaning |\n|---|---|---|\n" +
-	"| `manykv_backup_age_seconds` | gauge | Age of the latest moment that can be restored, or the time since the start if there is none yet. |\n" +
-	"| `manykv_backup_gaps_total` | counter | Times that changes of a shard were missed, so that it had to be read again. |\n"
-
-const guestMetricsIntro = "\n## WebAssembly guests\n\n" +
-	"[`manykv wasm serve --http ADDRESS`](commands.md#manykv-wasm-serve) serves these, with `go_*` and `process_*`.\n\n" +
-	"| metric | type | labels | meaning |\n|---|---|---|---|\n"
+const guestMetricsIntro = "\n## WebAssembly guests\n\n`manykv wasm serve --http ADDRESS` serves these:\n" + metricsHeader
 
 // metricLabels explains the labels of the metrics.
 var metricLabels = []struct{ name, help string }{
-	{"bucket, user", "a name, `other` for the sum of the rest, or `:anonymous`: see [metrics by bucket and user](observability.md#metrics-by-bucket-and-user)"},
+	{"bucket, user", "a name, `other` for the rest, or `:anonymous`. The name \"other\" appears as `name:other`"},
 	{"carrier", "`tcp`, or `quic` where TCP is blocked"},
-	{"direction", "`in` or `out`, seen from this node; of a connection: who opened it"},
-	{"member, condition, cause", "the name of a node, its health as the cluster has recorded it, and what makes it slow"},
-	{"node, cluster, version", "the node's name, the cluster's ID and the program's version"},
-	{"operation", "`get`, `get-many`, `set-many` and so on; by bucket or user: `read` or `write`"},
-	{"outcome", "the worst outcome of a request's keys: `ok`; `redirected`: another node leads the shard, and the caller retries there; `refused`: invalid or not possible; `busy`: overloaded, or over the memory limit; `unavailable`: no leader or no majority in time; `unknown`: a write that may have been applied"},
-	{"peer", "the name of the node that this one has probed"},
-	{"reason", "why a message was dropped. `queue full`, `expired`, `unsent`: this node did not send it. Any other reason: this node received it and ignored it. Raft repeats messages, so a few are harmless"},
+	{"cluster, version", "the cluster's ID and the program's version"},
+	{"condition, cause", "a node's health, and why it is slow: `processor`, `disk` or `network`"},
+	{"direction", "`in` or `out`, seen from this node"},
+	{"member, node, peer", "a node's name"},
+	{"operation", "`get`, `set-many` and so on; by bucket or user, `read` or `write`"},
+	{"outcome", "the worst among a request's keys: `ok`, `redirected` to the leader, `refused` as invalid, `busy`, `unavailable` or `unknown`"},
+	{"reason", "why a message was dropped. Raft repeats messages, so a few are harmless"},
 	{"resource", "`processor` or `disk`"},
 	{"result", "`hit` or `miss`"},
-	{"role", "`node` for the node's certificate, `ca` for that of its CA"},
-	{"shard", "number of the shard; 0 is the meta group, which stores the nodes, buckets and users"},
+	{"role", "`node` or `ca`"},
+	{"shard", "a shard's number; 0 is the meta group"},
 	{"state", "`alive` or `gone`"},
-	{"task", "a kind of [background work](troubleshooting.md#why-is-a-node-slow), such as `compaction`"},
+	{"task", "`bulk-writes`, `flush`, `compaction`, `expiry`, `backup`, `transfer` of shards, `warming` and `pruning` of the cache, " +
+		"`key-filters`, `indexes`, `sizes` of buckets, `scrubbing` for damage, or `hashing` to compare replicas"},
 	{"what", "`requests` being received or served, `writes` in progress, `answers` being built"},
 }
 
@@ -55,7 +48,7 @@ func metricsPage(*cobra.Command) string {
 	var page strings.Builder
 	page.WriteString(metricsIntro)
 	for _, m := range cluster.DescribeMetrics() {
-		fmt.Fprintf(&page, "| `%s` | %s | %s | %s |\n", m.Name, m.Type, strings.Join(m.Labels, ", "), inTable(m.Help))
+		page.WriteString(metricRow(m.Name, m.Type, m.Labels, m.Help))
 	}
 	page.WriteString("\n## Labels\n\n| label | values |\n|---|---|\n")
 	for _, l := range metricLabels {
@@ -64,7 +57,23 @@ func metricsPage(*cobra.Command) string {
 	page.WriteString(followerMetrics)
 	page.WriteString(guestMetricsIntro)
 	for _, m := range guestMetrics {
-		fmt.Fprintf(&page, "| `%s` | %s | %s | %s |\n", m.name, m.kind, strings.Join(m.labels, ", "), inTable(m.help))
+		page.WriteString(metricRow(m.name, m.kind, m.labels, m.help))
 	}
 	return page.String()
+}
+
+// metricRow shows a metric's labels as Prometheus does, and its type unless the name implies it.
+func metricRow(name, kind string, labels []string, help string) string {
+	implied := "gauge"
+	if strings.HasSuffix(name, "_total") {
+		implied = "counter"
+	}
+	if len(labels) > 0 {
+		name += "{" + strings.Join(labels, ",") + "}"
+	}
+	note := ""
+	if kind != implied {
+		note = " (" + kind + ")"
+	}
+	return fmt.Sprintf("| `%s`%s | %s |\n", name, note, inTable(help))
 }
