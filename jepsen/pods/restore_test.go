@@ -44,7 +44,7 @@ func TestRestore(t *testing.T) {
 	k.stop(k.pods...)
 }
 
-// backupJob runs the backup CronJob's pod with another command and other flags, as docs/backup.md does for a restore.
+// backupJob runs the backup CronJob's pod with another command and other flags.
 func (k *kubernetes) backupJob(command string, flags ...string) {
 	k.t.Helper()
 	o := k.objects[slices.IndexFunc(k.objects, func(o object) bool {
