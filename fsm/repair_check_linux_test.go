@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -114,12 +113,7 @@ func TestVerifyBypassesCaches(t *testing.T) {
 
 func BenchmarkCheckTable(b *testing.B) {
 	s, tables := storeToCheck(b, 50000)
-	cpu := func() int64 {
-		var usage syscall.Rusage
-		syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
-		return usage.Utime.Nano() + usage.Stime.Nano()
-	}
-	before, read := cpu(), int64(0)
+	before, read := cpuTime(b), int64(0)
 	for b.Loop() {
 		for _, table := range tables {
 			testkit.Must(b, errors.Join(s.CheckTable(table.File, func(bytes int64) error {
@@ -129,5 +123,5 @@ func BenchmarkCheckTable(b *testing.B) {
 		}
 	}
 	b.SetBytes(read / int64(b.N))
-	b.ReportMetric(float64(cpu()-before)/float64(read), "cpu-ns/B")
+	b.ReportMetric(float64(cpuTime(b)-before)/float64(read), "cpu-ns/B")
 }
