@@ -42,10 +42,10 @@ func loadContexts(lookupEnv func(string) (string, bool)) (*contexts, error) {
 		return known, nil
 	}
 	if err == nil {
-		err = toml.Unmarshal(text, known)
+		err = config.Decode(known.path, text, known)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", known.path, err)
+		return nil, err
 	}
 	return known, nil
 }

@@ -88,6 +88,13 @@ func TestAMistakeIsNamedWithItsLineAndWhatIsAllowed(t *testing.T) {
 		{"name = 'a'\n[tls]\nca_file = 'x'", `line 2: unknown setting "tls"`},
 		{"ca-file = 'x'", `line 1: unknown setting "ca-file", did you mean ca_file`},
 		{"name = a", "line 1: "},
+		{"name =\u00a0'a'", "line 1: unexpected character U+00A0 at start of value"},
+		{"# é\r\nname = 'é'\u00a0", "line 2: expected newline but got U+00A0"},
+		{"\u00a0name = 'a'", "start of key: U+00A0"},
+		{"name\u00a0= 'a'", ", at U+00A0"},
+		{"name = “a”", "U+201C '“'"},
+		{`name = "C:\Übung"`, "invalid escape character U+00DC 'Ü'"},
+		{"name = 'a'\njoin = [\n", "line "},
 	} {
 		if got, err := load(t, c.text); err == nil || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%q: got %+v, %v, want %q", c.text, got, err, c.says)

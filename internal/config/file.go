@@ -28,12 +28,8 @@ func Read(path string) (*File, error) {
 		return nil, fmt.Errorf("configuration: %w", err)
 	}
 	f := &File{path: path, lines: make(map[string]int)}
-	if err := toml.Unmarshal(text, &f.values); err != nil {
-		if wrong, ok := errors.AsType[*toml.DecodeError](err); ok {
-			row, _ := wrong.Position()
-			return nil, fmt.Errorf("%s, line %d: %s", path, row, strings.TrimPrefix(wrong.Error(), "toml: "))
-		}
-		return nil, fmt.Errorf("%s: %w", path, err)
+	if err := Decode(path, text, &f.values); err != nil {
+		return nil, err
 	}
 	// The decoder reports lines only for unknown settings, so decode into an empty struct, which
 	// knows none.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/server"
+	"github.com/manykv/manykv/internal/config"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/textfile"
 	"github.com/manykv/manykv/sharding"
@@ -85,8 +86,8 @@ func loadPlan(dir string) (*plan, error) {
 		return nil, err
 	}
 	var pl plan
-	if err := toml.Unmarshal(b, &pl); err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
+	if err := config.Decode(file, b, &pl); err != nil {
+		return nil, err
 	}
 	if pl.Nodes < 1 || pl.Nodes > MaxNodes || len(pl.Ports) != pl.Nodes {
 		return nil, fmt.Errorf("%s: nodes = %d and %d ports, want 1 to %d nodes and a port for each", file, pl.Nodes, len(pl.Ports), MaxNodes)
