@@ -26,6 +26,8 @@ type Config struct {
 	// Addrs are the addresses, as "host:port", of one or more nodes; the client discovers the
 	// others. The port may be omitted after an IP address (default 7400); an IPv6 address with a
 	// port needs brackets. Required.
+	//
+	// While the name server is slow or fails, the client connects to the addresses that it last resolved.
 	Addrs []string `toml:"addrs"`
 	// CAFile, CertFile and KeyFile are PEM files with the cluster's CA, the client's certificate
 	// and its key. Required unless Certificates is set. Changed files are used for new connections
@@ -54,7 +56,7 @@ type Config struct {
 	// Limits apply to each call; see kv.Limits for the defaults.
 	Limits kv.Limits `toml:"-"`
 	// Tracer starts an OpenTelemetry span for each call and for each of its requests, which the
-	// nodes continue. By default there are no spans.
+	// nodes continue. Spans name their bucket in the attribute manykv.bucket. By default there are none.
 	Tracer trace.Tracer `toml:"-"`
 	// OnCall is called after each read or write of keys, and each Retry, so that a program can keep its own metrics.
 	// Bulk calls, listings and Writers report each of their batches. It runs before the call returns, possibly in many

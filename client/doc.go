@@ -46,6 +46,9 @@
 // 5 minutes after the write began. Don't call Set again instead: that makes a second write, and
 // both may be applied.
 //
+// If the cluster is busy, a write waits until shortly before its deadline. It fails early, with
+// kv.ErrBusy, only if the backlog keeps growing after a tenth of that time.
+//
 // # Administration
 //
 // A [Client] also manages buckets ([Client.CreateBucket], [Client.SetQuota]), users ([Client.AddUser]) and

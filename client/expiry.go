@@ -13,6 +13,10 @@ import (
 // Pairs expire up to 0.1 s late, never early, and the TTL also counts while the cluster is down.
 // A TTL of 0 means that pairs never expire.
 //
+// Downtime is measured with the wall clocks of a shard's replicas. If only two have returned and they
+// disagree, the earlier clock counts, so pairs may expire late. A shard with one replica, and a stale
+// read from a node that has restarted alone, rely on that node's clock.
+//
 // Increment, IncrementMany and Update use the TTL for a key that they create. Change and ChangeMany use it for each
 // kv.ChangeSet that has none of its own; a kv.ChangeTTL keeps its meaning.
 //

@@ -21,7 +21,8 @@ const (
 	// run 10 % faster than another, and virtual machines must not be paused or live-migrated.
 	Lease Level = 1
 	// Stale reads are answered by any replica from its own data, even without a majority.
-	// client.Bucket.GetManyAge returns the maximum age of a response.
+	// client.Bucket.GetManyAge returns the maximum age of a response. After a power cut, a replica may
+	// lack what it applied in the last quarter of a second, until it reaches its leader.
 	Stale Level = 2
 	// Leader reads are linearizable, and every key is served by the leader of its shard, which
 	// never relies on a lease. If a client sends them through a node of a version without this

@@ -14,6 +14,13 @@
 // that meets an unavailable shard or loses its messages keeps trying until its deadline. Here it
 // returns the same error at once, and its context stays alive.
 //
+// Other clients see these errors:
+//
+//	Go                 Redis                            HTTP
+//	kv.ErrUnavailable  TRYAGAIN                         503
+//	kv.ErrUnknown      ERR the write may or may not...  504
+//	kv.ErrNoSpace      OOM                              507
+//
 // The faults of a [Node] run in real time, with elections, retries and deadlines. Clients usually
 // hide them as long as a majority of the nodes works.
 //

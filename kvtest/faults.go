@@ -25,6 +25,7 @@ func (c *Cluster) FailShard(b *client.Bucket, key string) {
 
 // LoseNextAnswer makes the next write of any client fail with kv.ErrUnknown, although it is applied.
 // Client.Retry then succeeds. Without keys, the switch of Client.Reload, ReplaceBucket or RenameBucket counts as a write.
+// To hit the switch of Client.Reload, call it at the end of the function that fills the load.
 //
 // With keys, it waits for a write to one of them, in any bucket. Only the shards of these keys then lose
 // their answers.

@@ -29,10 +29,10 @@ func writeModuleWithRedis(t *testing.T, path string) {
 	testkit.Must(t, os.WriteFile(path+".sum", []byte(sums), 0o600))
 }
 
-// writeFaultGuide writes the programs of docs/faults.md into a directory, with their bugs or with their fixes.
+// writeFaultGuide writes the programs of docs/faults.md and its further examples into a directory, with their bugs or their fixes.
 func writeFaultGuide(t *testing.T, dir string, fixed bool, redisPort string) {
 	t.Helper()
-	guide := readInRepository(t, "docs/faults.md")
+	guide := readInRepository(t, "docs/faults.md") + readInRepository(t, "examples/faults/README.md")
 	files := make(map[string]string)
 	blocks := regexp.MustCompile("(?s)```(go|python|diff)\n(?://|#|---) (\\S+)\n(.*?)```")
 	for _, block := range blocks.FindAllStringSubmatch(guide, -1) {
@@ -80,7 +80,7 @@ func TestTheFaultGuideInGo(t *testing.T) {
 			t.Fatal(output)
 		}
 		_, output := runGo(nil, "test", "-trimpath", "-vet=off", "-v", "-count=1", "-mod=mod", "-modfile="+in("guide.mod"),
-			in("shop.go"), in("shop_test.go"), in("visits_test.go"), in("install_test.go"))
+			in("shop.go"), in("shop_test.go"), in("stock_test.go"), in("visits_test.go"), in("install_test.go"))
 		for _, want := range wants {
 			if !strings.Contains(output, want) {
 				t.Errorf("fixed: %t: got\n%s\nwant %q", fixed, output, want)
