@@ -43,7 +43,7 @@ at most. Watchers get a reset, and versions and cursors change. If the command f
 killed, the bucket stays in service with all its writes.
 
 A conversion needs an admin of all buckets, and disk space for the copy. For --one-slot, that
-must fit on one node, and all nodes and Go clients must be newer than 1.5.0.` + exitsHelp
+must fit on one node, and all nodes and Go clients must be version 1.6.0 or newer.` + exitsHelp
 
 // indexPoll is the pause between two checks of an index, each of which calls all nodes.
 const indexPoll = 250 * time.Millisecond

@@ -41,7 +41,7 @@ func debugPointsCommand(t *cli) *cobra.Command {
 
 const debugLogHelp = `Print the log entries of a stopped node, as one line of JSON per entry, grouped by shard:
 
-  manykv debug log --data-dir .manykv/n1 --shard 3
+  manykv debug log --data-dir .manykv/n1 --shard 2
   manykv debug log --data-dir .manykv/n1 --from 100 --to 200 --values --all
 
 Each line has the fields shard, generation, index, term, kind (set, delete, increment, …,

@@ -56,7 +56,7 @@ manykv context current`,
 manykv shard regroup`,
 	"shard replicas": `manykv shard replicas 5 --dry-run
 manykv shard replicas 5`,
-	"shard split": `manykv shard split 3`,
+	"shard split": `manykv shard split 2`,
 
 	"user add": `
 manykv user add admin --role admin --bucket '*'

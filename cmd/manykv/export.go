@@ -18,7 +18,7 @@ import (
 
 const exportHelp = `Export all key-value pairs of a bucket to a file or a directory. Without FILE, or with
 "-", they are written to standard output. Pairs are ordered by the hash of their keys,
-which differs between buckets. 'manykv import' reads every export without loss. Only you
+which differs between buckets. 'manykv import' reads an exported file without loss. Only you
 can read the files and directories that the command creates.
 
 The end of FILE's name selects the format: .csv, .tsv, .parquet, or otherwise ndjson.

@@ -42,7 +42,9 @@ func commandsPage(root *cobra.Command) string {
 			fmt.Fprintf(&page, "\nAliases: `%s`.\n", strings.Join(c.Aliases, "`, `"))
 		}
 		_, own := partition(c.NonInheritedFlags())
-		if table := flagTable(own); table != "" {
+		if pathOf(c) == "server" {
+			page.WriteString("\nIts flags are `--config FILE` and the [settings of a node](settings.md#a-node).\n")
+		} else if table := flagTable(own); table != "" {
 			page.WriteString("\n" + table)
 		}
 		if connectsToCluster(c) {
@@ -126,8 +128,8 @@ by ` + "`--config`" + ` or ` + "`MANYKV_CONFIG`" + ` (` + "`data_dir`" + `). Fla
 
 - Sizes (` + "`memory` and `…_bytes`" + `) are numbers of bytes, or have a unit: ` + "`134217728`, `\"128MiB\"`" + `; ` + "`MB`" + ` is a million bytes.
 - Times have a unit: ` + "`\"250ms\"`, `\"5s\"`, `\"7d\"`" + `.
+- Lists are arrays in a file, and separated by commas elsewhere.
 - Relative paths in a file are resolved from its directory. ` + "`~/`" + ` is the home directory.
-- Files may be UTF-8 or UTF-16, with any line endings.
 - A node reads its settings when it starts: [restart](operations.md#restart) it after a change.
 
 | setting | kind | what it is |
@@ -140,10 +142,10 @@ var clientSettings = []struct{ name, kind, help string }{
 	{"ca_file", "path", "the cluster's CA certificate. Required"},
 	{"cert_file", "path", "the client's certificate. Required"},
 	{"key_file", "path", "the client's key. Required"},
-	{"through", "true or false", "let the nodes in `addrs` split batches and relay other calls, for clients that cannot reach every node"},
-	{"carrier", "text", "transport to the nodes: `auto` (default) uses TCP and falls back to QUIC where TCP is blocked; `tcp` and `quic` use only that one"},
-	{"read", "text", "consistency level of reads: `linearizable` (default), `leader`, `lease` or `stale` ([levels of reads](concepts.md#consistency-of-reads))"},
-	{"zone", "text", "zone in which the client runs; reads [prefer the nodes there](concepts.md#reads-in-a-zone). Default: `MANYKV_ZONE`"},
+	{"through", "boolean", "let the nodes in `addrs` [relay all calls](deployment.md#behind-one-address)"},
+	{"carrier", "text", "transport to the nodes: `auto` (default), `tcp` or `quic`"},
+	{"read", "text", "[consistency level](concepts.md#consistency-of-reads) of reads: `linearizable` (default), `leader`, `lease` or `stale`"},
+	{"zone", "text", "zone whose nodes the client prefers for reads (default: `MANYKV_ZONE`)"},
 }
 
 // settingsPage returns docs/settings.md.
@@ -157,7 +159,7 @@ func settingsPage(*cobra.Command) string {
 		}
 		fmt.Fprintf(&page, "| `%s` | %s | %s |\n", s.Name, s.Kind(), help)
 	}
-	page.WriteString("\n## A client\n\nLines of a `client.toml`, as `manykv cert client` and `manykv up` write it.\n\n| setting | kind | what it is |\n|---|---|---|\n")
+	page.WriteString("\n## A client\n\n`manykv cert client` and `manykv up` write these to `client.toml`.\n\n| setting | kind | what it is |\n|---|---|---|\n")
 	for _, s := range clientSettings {
 		fmt.Fprintf(&page, "| `%s` | %s | %s |\n", s.name, s.kind, s.help)
 	}

@@ -105,8 +105,8 @@ func nodeAddCommand(t *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add ADDR",
 		Short: "Add a running node to the cluster",
-		Long: `Add the node at ADDR (host:port) to the cluster. Shards are split until there are two for
-each node, and replicas are moved until all nodes hold about the same share of the data.
+		Long: `Add the node at ADDR (host:port) to the cluster. Shards are split until there are enough for
+the larger cluster, and replicas are moved until all nodes hold about the same share of the data.
 Before it waits, the command prints an estimate of both to standard error. It does not
 wait for splits that cannot happen, and says why.
 

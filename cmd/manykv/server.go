@@ -15,7 +15,8 @@ const serverHelp = `Run one node until it receives SIGINT or SIGTERM.
 Every setting can be given as a flag (--data-dir), as an environment variable
 (MANYKV_DATA_DIR) or in the TOML file named by --config or MANYKV_CONFIG (data_dir).
 Flags override the environment, which overrides the file. Relative paths in the file
-are resolved from the file's directory.
+are resolved from the file's directory. In flags and variables, separate the items of
+a list with commas.
 
 To create a cluster of three machines, first create the certificates once:
 
@@ -42,7 +43,8 @@ its own certificate, which also names the node, and its own address:
 
 A node that has data, or that finds an existing cluster, never forms a new one, so the
 same file works for every later start. All traffic between nodes and clients uses one
-port number, TCP and UDP.
+port number, TCP and UDP. A node that its peers cannot reach at advertise does not join,
+and hands over the shards that it leads.
 
 Certificate files are checked for changes every minute, and immediately on SIGHUP. New
 connections use the changed files. Closing the terminal stops the node, as SIGTERM does.

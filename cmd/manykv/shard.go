@@ -38,10 +38,9 @@ meta group, has no keys. The state can be
   n3 passive              the replica only votes, because its node started on a full disk
   n3 quarantined          the replica was taken out of service; 'manykv status' shows why
 
-REASON says why a shard splits: the cluster has fewer than two shards for each node, the
-shard is over 8 GiB and there are fewer than four for each node, or an operator requested
-it. Lines below the table say what prevents splits, such as a node with auto_split off.
-With JSON they go to standard error.` + exitsHelp,
+REASON says why a shard splits: the cluster has grown, the shard is large or busy, or an
+operator requested it. Lines below the table say what prevents splits, such as a node with
+auto_split off. With JSON they go to standard error.` + exitsHelp,
 		RunE: t.connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			v, err := t.takeView(ctx, c)
 			if err != nil {
@@ -74,9 +73,8 @@ nodes; after that, replicas and leaders are balanced as usual. No data is copied
 shard serves reads and writes meanwhile. A split cannot be undone.
 
 The cluster splits shards by itself, unless auto_split is off, so this is rarely needed.
-The nodes of the shard must be reachable, and no node may run a program without splits.
-While the shard is moving or another one is splitting, the command waits for up to
-2 minutes, or for --timeout if that is given.` + waitsHelp,
+The nodes of the shard must be reachable. While the shard is moving or another one is
+splitting, the command waits for up to 2 minutes, or for --timeout if that is given.` + waitsHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			n, err := strconv.ParseUint(args[0], 10, 32)
 			if err != nil || n == 0 {

@@ -20,11 +20,11 @@ func shardRegroupCommand(t *cli) *cobra.Command {
 		Short: "Gather the shards in copysets, so that batches ask fewer nodes",
 		Long: `Divide the nodes into copysets, and move each shard into one of them. Batch reads then ask
 fewer nodes, and fewer pairs of failures stop a shard. New clusters normally do this by
-themselves. Run it when 'manykv status' suggests it, such as after an upgrade.
+themselves. Run it when 'manykv status' suggests it.
 
 The command shows the gain and how much data would move, and asks for confirmation. Shards
-serve reads and writes while they move. Regrouping cannot be undone. It needs format
-version 14, all nodes running and undrained, and a zone on every node or on none.` + waitsHelp,
+serve reads and writes while they move. Regrouping cannot be undone. It needs all nodes
+running and undrained, and a zone on every node or on none.` + waitsHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var effect string
 			err := t.connected(func(ctx context.Context, c *client.Client, _ []string) error {

@@ -39,7 +39,7 @@ A busy cluster has up to three more tables: the cache's hits by bucket, the buck
 writes are held back, and the share and backlog of each background task. You see only the
 buckets that you may read. Such pacing is normal, and does not affect the verdict.
 
-With more than 16 nodes or 48 shards, that table is replaced by a summary and up to 12 rows
+With more than 16 nodes or 48 shards, the long tables are replaced by a summary and up to 12 rows
 that need attention, the most urgent first. --all and -o json show every row.
 
 --wait waits until every node is serving, every shard has a leader, every replica keeps

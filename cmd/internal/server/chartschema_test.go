@@ -66,7 +66,7 @@ func schemaOf(s Setting) string {
 		return fmt.Sprintf(`, "pattern": %q`, pattern)
 	}
 	switch kind := s.Kind(); {
-	case kind == "true or false":
+	case kind == "boolean":
 		return `{"type": "boolean"}`
 	case kind == "number":
 		return `{"type": "integer"}`
