@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the first volume of a new StatefulSet from the surviving volumes of one that has lost its majority.
 # It stops the old pods, shows what is left, and asks before it builds anything. It never changes the old
-# volumes. See docs/kubernetes.md.
+# volumes, but mounts them all at once: copy those that are bound to other machines or zones. See docs/kubernetes.md.
 set -euo pipefail
 
 if (($# < 3)); then

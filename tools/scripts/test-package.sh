@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the .deb as an operator would, in a copy of this Debian that is gone afterwards:
 # commands, completion and manual work, a node runs by the unit's own command line and user,
-# an upgrade from the last release leaves it running, the commands of docs/security.md create and
+# an upgrade from the last release leaves it running, the commands of the manual create and
 # renew its certificates and change its CA, and removing the package leaves
 # configuration and data. Then it installs, upgrades and removes the .rpm.
 #
@@ -58,7 +58,7 @@ if [[ -z ${MANYKV_PACKAGE_INSIDE:-} ]]; then
 		done
 	fi
 	cp "${BASH_SOURCE[0]}" "$work/packages/test"
-	cp docs/security.md "$work/packages"
+	cat docs/deployment.md docs/security.md >"$work/packages/manual.md"
 
 	# When its first process ends, so do the others, the mounts and the network.
 	"${sudo[@]}" unshare --mount --net --pid --fork --kill-child bash -euo pipefail -c '
@@ -131,16 +131,16 @@ reads() { [[ $(manykv get files key --config certs/client.toml) == value ]] || f
 # file that it overwrites, and gives a new file the mode of its source.
 scp() {
 	local target=${*: -1}
-	[[ $target != n1:* ]] || cp "${@:1:$#-1}" "${target#n1:}"
+	[[ $target != root@n1:* ]] || cp "${@:1:$#-1}" "${target#root@n1:}"
 }
-ssh() { [[ $1 != n1 ]] || sh -c "${*:2}"; }
-as_documented() { # a section of security.md, and the number of a code block in it
+ssh() { [[ $1 != root@n1 ]] || sh -c "${*:2}"; }
+as_documented() { # a section of the manual, and the number of a code block in it
 	local commands
-	commands=$(awk -v title="## $1" -v block="$2" '
-		/^##/ { inside = $0 == title }
+	commands=$(awk -v title="$1" -v block="$2" '
+		sub(/^##+ /, "") { inside = $0 == title }
 		inside && /^ *```/ { fences++; next }
-		inside && fences == 2 * block - 1' security.md)
-	[[ -n $commands ]] || fail "security.md has no code block $2 under '$1'"
+		inside && fences == 2 * block - 1' manual.md)
+	[[ -n $commands ]] || fail "the manual has no code block $2 under '$1'"
 	eval "${commands//n[0-9]:7400/127.0.0.1:7400}"
 }
 expiry() { # of the certificate that the running node uses, in seconds
@@ -179,8 +179,7 @@ grep -q 'manykv node replace NAME' page || fail "the manual lacks commands"
 echo "a manual of $(wc -l <page) lines"
 
 heading "Run a node with the example's settings"
-as_documented "Create certificates" 1
-as_documented "Create certificates" 2
+as_documented "Create and copy the certificates" 1
 sed 's/10\.0\.0\.1/127.0.0.1/; s/^join = .*/join = ["127.0.0.1:7400"]/; s/^bootstrap_expect = .*/bootstrap_expect = 1/' \
 	/usr/share/doc/manykv/examples/manykv.toml >/etc/manykv/manykv.toml
 ! setpriv --reuid nobody --clear-groups cat /etc/manykv/node.key 2>/dev/null || fail "everybody can read the node's key"

@@ -40,7 +40,7 @@ tls:
     client: ""
 
 # A CA that nodes, backups and commands trust besides the public ones, such as that of an object store or a collector.
-# It has no effect on the cluster's own certificates.
+# It has no effect on the cluster's own certificates. A process notices a changed CA only after a restart.
 privateCA:
   # ConfigMap or Secret with the CA's certificates, in PEM format. Set one of them.
   configMap: ""
@@ -58,11 +58,13 @@ extraEnv: []
 persistence:
   # Size of each node's volume: see docs/production.md#size-a-node.
   size: 10Gi
-  # Empty: the cluster's default storage class, which may be too slow or missing (docs/kubernetes.md#volumes).
+  # Empty: the cluster's default storage class, which may be too slow (docs/kubernetes.md#volumes). A new EKS cluster has none:
+  # install the EBS CSI driver, and create a class with `type: gp3` and `volumeBindingMode: WaitForFirstConsumer`.
   storageClass: ""
   annotations: {}
 
 # A node sizes its caches from the memory limit, and fills it as data arrives. Kubernetes also takes the limit as the request.
+# If you have set `settings.memory`, it does not follow the limit: lower it first.
 resources: {requests: {cpu: 250m}, limits: {memory: 1Gi}}
 
 # Let nodes share a machine, whose loss can then lose data. Only for trials: see values-trial.yaml.
@@ -76,6 +78,7 @@ autoReplace: false
 # Time for a pod to move its replicas away when the cluster shrinks, or to wait while its stop would cost a shard its majority.
 # An autoscaler may allow only ten minutes (docs/kubernetes.md#how-pods-stop).
 terminationGracePeriodSeconds: 3600
+# With `rollingUpdate: {partition: 2}`, only pod 2 and higher are upgraded.
 updateStrategy: {type: RollingUpdate}
 
 # The next five values apply to all pods: nodes, jobs, backups, commands and the test.
@@ -92,12 +95,14 @@ nodePodAnnotations: {}
 affinity: {}
 # Constraints instead of an even spread over zones and hosts. The rule above still applies.
 topologySpreadConstraints: []
+# To change `runAsUser` later, also set `fsGroupChangePolicy: Always`, because a node's files are private.
 podSecurityContext:
   {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}
 
 podDisruptionBudget:
   enabled: true
   # Number of pods that may be down or evicted at once. Above 1, only the pods' own waiting protects the majority (docs/kubernetes.md#how-pods-stop).
+  # To drain a machine while a pod is down, check that `manykv status` says that another node may fail, and set 2 meanwhile.
   maxUnavailable: 1
 
 service:

@@ -2,7 +2,6 @@ package openfiles
 
 import "testing"
 
-// These are the figures in docs/production.md.
 func TestDivide(t *testing.T) {
 	for limit, want := range map[int]Budget{
 		1024:  {Clients: 512, Tables: 128, Handshakes: 64, Probes: 16},
