@@ -22,7 +22,7 @@ type testCluster struct {
 func newCluster(t testing.TB, n int, edit func(i int, cfg *Config)) *testCluster {
 	t.Helper()
 	return &testCluster{t: t, Cluster: testcluster.New(t, Open, n, func(i int, cfg *Config) {
-		cfg.AutoSplit = "off" // most tests count on their shards
+		cfg.Shards, cfg.AutoSplit = sharding.ShardsPerNode*n, "off" // most tests count on their shards
 		if edit != nil {
 			edit(i, cfg)
 		}

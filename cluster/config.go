@@ -79,8 +79,8 @@ type Config struct {
 	// as if by `manykv node replace`. The old directory cannot be used afterwards.
 	AutoReplace bool
 	// AutoSplit is "on" (default) or "off". While it is on on all running nodes, shards are halved if
-	// there are fewer than sharding.ShardsPerNode for each node, or if they exceed sharding.SplitBytes
-	// and there are fewer than sharding.MaxShardsPerNode.
+	// the nodes cannot share them evenly, or if they are large or saturated and there are fewer than
+	// sharding.MaxShardsPerNode for each node.
 	AutoSplit string
 	// HealAfter is how long a node may be down before its replicas are rebuilt on other nodes. The
 	// value on the meta group's leader applies. 0: 30 minutes; negative: never; minimum: 1 s.
@@ -88,8 +88,7 @@ type Config struct {
 	// KeepSlowNodes lets nodes keep their leaderships and clients even if they are much slower than
 	// their peers. The value on the meta group's leader applies.
 	KeepSlowNodes bool
-	// Shards is the number of shards with which a new cluster begins. 0: sharding.ShardsPerNode for
-	// each node.
+	// Shards is the number of shards with which a new cluster begins. 0: sharding.FirstShards.
 	Shards int
 	lanes  int // lets tests create a cluster whose shards are already split; 0: as many lanes as Shards
 	// Replicas is the number of replicas of each shard of a new cluster. 0:

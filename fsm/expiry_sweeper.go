@@ -16,7 +16,7 @@ import (
 // The simplest sweeper would empty the write buffer, read the expiry rows that are due, and name them all.
 // This one copies such rows from the buffer instead (expiry_buffered.go). And it holds back rows whose period has
 // begun before their expiry, because only a real expiry must be punctual. If it is behind, it names rows in the order
-// of their pairs on disk (expiry_window.go). Decision 0057 has the design.
+// of their pairs on disk (expiry_window.go). See docs/decisions/expiry.md.
 
 const (
 	// refileEvery, in ms, is how often rows with a distant expiry are filed again.

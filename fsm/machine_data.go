@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/events"
@@ -22,6 +23,9 @@ type Data struct {
 	cache  *cache
 	buffer writeBuffer
 	batch  rowBatch // only the apply goroutine
+
+	stalled  bool         // only the apply goroutine: the current call has waited for Pebble
+	applying atomic.Int64 // see Applying
 
 	replacing atomic.Bool  // set while the rows may be ahead of the state
 	ingesting sync.RWMutex // held while Pebble's rows are not a state of the shard: see iterate
@@ -100,7 +104,20 @@ func (d *Data) publishLoaded(rec layout.Record, stored *apply.Stored, empty bool
 
 // Apply applies committed entries in the order of the log, and returns a Result for each. It skips
 // entries at or below the current position. Only one goroutine may call it.
-func (d *Data) Apply(entries []Entry) []Result { return d.apply(d, entries) }
+func (d *Data) Apply(entries []Entry) []Result {
+	diskWaits := &d.store.readStats.disk.Waits
+	began, waits := time.Now(), diskWaits.Load()
+	d.stalled = false
+	results := d.apply(d, entries)
+	if !d.stalled && diskWaits.Load() == waits {
+		d.applying.Add(int64(time.Since(began)))
+	}
+	return results
+}
+
+// Applying returns the time that Apply has taken so far. It leaves out calls that may have waited for the disk, since
+// more shards would not make those faster.
+func (d *Data) Applying() time.Duration { return time.Duration(d.applying.Load()) }
 
 // newBatch returns an indexed batch only if an entry needs one, because the write buffer must be
 // emptied for it, and the index costs a write for each key.
@@ -121,6 +138,7 @@ func (d *Data) newBatch(entries []Entry) (*rowBatch, error) {
 		}
 		return &d.batch, nil
 	}
+	d.stalled = true
 	if err := d.drain(); err != nil {
 		return nil, err
 	}

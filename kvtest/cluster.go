@@ -69,6 +69,7 @@ func StartCluster(t testing.TB, cfg Config) *Cluster {
 		node.Faults = c.faults
 		node.DiskReserveBytes = cluster.MinDiskReserveBytes // the default takes gigabytes
 		node.Logger = nil
+		node.Shards = sharding.ShardsPerNode * cmp.Or(cfg.Nodes, defaultNodes) // so that a fault spares most keys
 		if cfg.Logger != nil {
 			node.Logger = cfg.Logger.With("kvtest", node.Name)
 		}

@@ -119,20 +119,16 @@ func (p *plan) unevenPairs() (pairs []pair) {
 
 // movableShard returns one of from's data shards that can move to another node without bringing its
 // replicas closer together, or Meta if there is none. It prefers one that spare nodes hold already, because
-// they may become a copyset. Then it prefers the heaviest, then one whose move also balances the leaders, to
-// save a leadership transfer.
+// they may become a copyset. Then it prefers the heaviest.
 func (p *plan) movableShard(h *homes, groups []*Group, from, to NodeID) (chosen Shard) {
-	var best [3]int
+	var best [2]int
 	heldFrom, heldTo := p.held[from], p.held[to]
 	for _, g := range groups {
 		weight := p.m.weight(g)
 		if !worthMoving(weight, heldFrom, heldTo) || !h.admits(g.Shard, to) {
 			continue
 		}
-		rank := [3]int{h.onSpares(g), weight, 0}
-		if (g.Replicas[0] == from) == (p.led[from] > p.led[to]) {
-			rank[2] = 1
-		}
+		rank := [2]int{h.onSpares(g), weight}
 		if chosen != Meta && slices.Compare(rank[:], best[:]) <= 0 {
 			continue
 		}

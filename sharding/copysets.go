@@ -9,7 +9,10 @@ import (
 // set, and few pairs of nodes share a shard (A. Cidon et al., "Copysets", USENIX ATC 2013).
 //
 // The sets are not stored. Each plan derives them from where the replicas are, and keeps as many in
-// place as it can. See docs/decisions/0055-copysets.md.
+// place as it can. See docs/decisions/moves.md.
+//
+// Spare nodes enlarge one set. With several zones, they join none and relieve all, because zones of 4, 3 and 3 nodes
+// have no three disjoint sets with an even load.
 
 // The meta group owns no slots, so its range is free for other uses.
 // If a cluster uses copysets, that range begins at copysetsMark, and its end counts the moves since the nodes changed.

@@ -6,8 +6,8 @@ import "slices"
 // can lead, so the other nodes take over every shard that they can.
 const leavingLeads = (MaxLanes + 2) * laneWeight
 
-// evenLeaders reorders the replicas of data shards so that the number of shards each node should
-// lead is as even as the placement permits. A leaving node comes first only where no other node has
+// evenLeaders reorders the replicas of data shards so that the number of shards in which each node
+// is first is as even as the placement permits. A leaving node comes first only where no other node has
 // the shard. Each step changes as few leaders as possible, because each change is a leadership
 // transfer. Only groups that change get a new list of replicas.
 //
@@ -19,8 +19,15 @@ const leavingLeads = (MaxLanes + 2) * laneWeight
 //
 // The meta group calls this when it applies its log, so the result must be the same in every version.
 func (m *Map) evenLeaders() {
-	l := newLeaders(m)
-	for from := 0; from < len(m.Nodes); from++ {
+	weights := make([]int, len(m.Groups))
+	for g := range m.Groups {
+		weights[g] = m.weight(&m.Groups[g])
+	}
+	newLeaders(m, weights).evenOut()
+}
+
+func (l *leaders) evenOut() {
+	for from := 0; from < len(l.m.Nodes); from++ {
 		if l.passOn(from) {
 			from = -1 // nodes that could not pass a shard on before may be able to now
 		}
@@ -38,9 +45,9 @@ type leaders struct {
 	via      []int   // set by chain: the group by which each node was reached
 }
 
-func newLeaders(m *Map) *leaders {
+func newLeaders(m *Map, weight []int) *leaders {
 	l := &leaders{
-		m: m, replicas: make([][]int, len(m.Groups)), weight: make([]int, len(m.Groups)),
+		m: m, replicas: make([][]int, len(m.Groups)), weight: weight,
 		led: make([][]int, len(m.Nodes)), leads: make([]int, len(m.Nodes)), via: make([]int, len(m.Nodes)),
 	}
 	for i := range m.Nodes {
@@ -54,7 +61,6 @@ func newLeaders(m *Map) *leaders {
 			l.replicas[g] = append(l.replicas[g], at)
 		}
 		first := l.replicas[g][0]
-		l.weight[g] = m.weight(&m.Groups[g])
 		l.led[first] = append(l.led[first], g)
 		l.leads[first] += l.weight[g]
 	}

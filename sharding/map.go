@@ -45,7 +45,7 @@ type Group struct {
 	Shard      Shard
 	Generation uint64 // from 1, grows with each change of replicas: tells a replica from an earlier one on its node
 	Range      Range
-	Replicas   []NodeID // distinct; the first one should lead
+	Replicas   []NodeID // distinct; the first one leads if leaders are spread (see Succession)
 	Adding     NodeID   // joins Replicas when it has caught up; "" means none
 	Removing   NodeID   // leaves Replicas when Adding, if set, has joined; "" means none
 
@@ -76,7 +76,7 @@ type Map struct {
 	Epoch    uint64  // grows with every change; 0 means that there is no map yet
 	Replicas int     // desired copies of each data shard; a smaller cluster has fewer
 	Nodes    []Node  // sorted by ID
-	Meta     Group   // shard 0; it owns no slots, so its Range holds marks (IsView, UsesCopysets)
+	Meta     Group   // shard 0; it owns no slots, so its Range holds marks (UsesCopysets)
 	Groups   []Group // sorted by Range, which cover all slots; numbered from 1, in this order unless some have been split
 	Lanes    int     // number of shards that the cluster was founded with; 0 until one splits, or there are more than MaxNodes nodes
 

@@ -22,7 +22,6 @@ type plan struct {
 
 	// The maps are only looked up, never iterated.
 	held   map[NodeID]int  // weight of the replicas of data shards, after the moves
-	led    map[NodeID]int  // weight of the data shards where the node is first
 	busy   map[NodeID]bool // nodes that gain or lose a replica
 	moving map[Shard]bool
 	moves  []Move // the planned ones; the map has the others
@@ -37,7 +36,7 @@ func newPlan(m *Map, now Situation) *plan {
 		m: m, zones: now.Zones, active: m.Active(), partlyZoned: len(m.Unzoned(now.Zones)) > 0,
 		away: slices.Concat(now.Away, now.Lost), lost: now.Lost, down: now.Down,
 		drained: now.Drained, excluded: slices.Concat(now.Slow, now.Drained),
-		held: make(map[NodeID]int), led: make(map[NodeID]int), busy: make(map[NodeID]bool), moving: make(map[Shard]bool),
+		held: make(map[NodeID]int), busy: make(map[NodeID]bool), moving: make(map[Shard]bool),
 	}
 	for _, n := range m.Nodes {
 		if n.Leaving {
@@ -47,7 +46,6 @@ func newPlan(m *Map, now Situation) *plan {
 	for i := range m.Groups {
 		g := &m.Groups[i]
 		weight := m.weight(g)
-		p.led[g.Replicas[0]] += weight
 		for _, id := range g.Replicas {
 			p.held[id] += weight
 		}

@@ -205,7 +205,7 @@ func testRestart(t *testing.T, s *site, up *process) {
 		t.Errorf("got %+v, %v, want the hashes of 7 shards", hashes, err)
 	}
 	s.exec("", "up", "--nodes", "5").mustFail(t, exitcode.Misused, "--nodes 5, but the cluster in .manykv was made with 3")
-	s.exec("", "up", "--shards", "9").mustFail(t, exitcode.Misused, "was made with two shards for each node")
+	s.exec("", "up", "--shards", "9").mustFail(t, exitcode.Misused, "was made with the default number")
 	n3 := s.background("server", "--config", filepath.Join(defaultDir, "n3.toml"))
 	n3.says("msg=\"node started\" node=n3")
 	up = s.background("up")

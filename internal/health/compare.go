@@ -21,6 +21,8 @@ const (
 	slowFactor = 4
 	// similarFactor is the largest ratio at which two nodes' delays, or their work, count as equal.
 	similarFactor = 1.25
+	// leaderFactor is how many times as much processor time leading the shards may take as following them.
+	leaderFactor = 1.6
 	// minWitnesses is how many peers it takes to tell which of two nodes is the odd one.
 	minWitnesses = 2
 	// probeWakeups is how often a sync or a call waits for the node's processor.
@@ -200,7 +202,15 @@ func (c candidate) busyProcessor() bool {
 	if _, wait := c.medians(func(r *Report) float64 { return r.Processor.High }); wait >= contendedWait.Seconds() {
 		floor = 0
 	}
-	return c.saturated() || c.worksHarder(floor, func(r *Report) float64 { return r.Work.Cores })
+	return c.saturated() || c.own.Work.Cores >= floor && c.worksHarder(0, coresAsFollower)
+}
+
+// coresAsFollower leaves out the work of leading. One node does all of that, and would otherwise always be excused.
+func coresAsFollower(r *Report) float64 {
+	if r.Leads {
+		return r.Work.Cores / leaderFactor
+	}
+	return r.Work.Cores
 }
 
 // saturated reports whether the node uses most of its cores. A small CPU limit counts only if the peers have it too.

@@ -51,7 +51,9 @@ type Sample struct {
 	Processor time.Duration // the mean lateness of a timer
 	Disk      time.Duration // the duration of a sync
 	Work      Work
-	Probes    map[sharding.NodeID]Probe // the probes of the peers that showed signs of life
+	Probes    map[sharding.NodeID]Probe  // the probes of the peers that showed signs of life
+	Backlog   float64                    // the share of the time in which entries for several peers waited for the network
+	Applying  map[sharding.Shard]float64 // for the data shards that the node leads: the share of the time spent on applying
 }
 
 // Range is the span of a measurement without its outliers, in seconds or as a ratio.
@@ -74,6 +76,9 @@ type Report struct {
 	Disk      Range                    `json:"disk"`
 	Work      Work                     `json:"work"`
 	Links     map[sharding.NodeID]Link `json:"links,omitempty"`
+	Backlog   float64                  `json:"-"`               // the mean of the samples
+	Leads     bool                     `json:"leads,omitempty"` // whether the node leads a data shard
+	Saturated []sharding.Shard         `json:"saturated,omitempty"`
 }
 
 // Window holds a node's recent samples. The zero value is empty.
@@ -89,6 +94,7 @@ func (w *Window) Add(newest Sample) *Report {
 		return nil
 	}
 	r := &Report{Work: Work{MaxCores: newest.Work.MaxCores}, Links: make(map[sharding.NodeID]Link)}
+	r.Leads, r.Saturated = len(newest.Applying) > 0, saturatedShards(w.samples)
 	var processor, disk []time.Duration
 	probes := make(map[sharding.NodeID][]Probe)
 	for _, s := range w.samples {
@@ -97,6 +103,7 @@ func (w *Window) Add(newest Sample) *Report {
 		r.Work.Cores += s.Work.Cores / windowSamples
 		r.Work.DiskBytes += s.Work.DiskBytes / windowSamples
 		r.Work.NetBytes += s.Work.NetBytes / windowSamples
+		r.Backlog += s.Backlog / windowSamples
 		for id, p := range s.Probes {
 			probes[id] = append(probes[id], p)
 		}

@@ -284,8 +284,8 @@ func Leaders(nodes []client.Status) map[uint32]string {
 
 // Settled returns an error that names a split or move that is in progress or due; nil if there is none.
 func Settled(m *sharding.Map) error {
-	if want := sharding.ShardsPerNode * len(m.Active()); len(m.Groups) < want {
-		return fmt.Errorf("%d nodes have %d shards, want %d", len(m.Active()), len(m.Groups), want)
+	if missing := m.MissingShards(); missing > 0 {
+		return fmt.Errorf("%d nodes have %d shards, want %d more", len(m.Active()), len(m.Groups), missing)
 	}
 	if at := slices.IndexFunc(m.Nodes, func(n sharding.Node) bool { return n.Leaving }); at >= 0 {
 		return fmt.Errorf("node %s is leaving", m.Nodes[at].ID)

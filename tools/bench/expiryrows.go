@@ -35,7 +35,7 @@ func (e *expiryRun) churn(ctx context.Context) error {
 
 const (
 	expiryBatch = 1000
-	// refileShare is the part of a TTL, at its end, in which expiry rows are filed again (decision 0057).
+	// refileShare is the part of a TTL, at its end, in which expiry rows are filed again (fsm/internal/apply/expiry.go).
 	refileShare = 8
 )
 

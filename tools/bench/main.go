@@ -130,7 +130,7 @@ func newOptions() *options {
 	flag.IntVar(&o.batch, "batch", 100, "keys per batch")
 	flag.IntVar(&o.value, "value-size", 256, "size of a value in bytes")
 	flag.IntVar(&o.keys, "keys", 0, "number of keys in the key space (default: depends on the benchmark); in growth, for every three nodes")
-	flag.IntVar(&o.shards, "shards", 0, "number of manykv's shards; 0 means the default, two per node")
+	flag.IntVar(&o.shards, "shards", 0, "number of manykv's shards; 0 means the default")
 	flag.Var(&o.guests, "guests", "`files` of guests, separated by commas: in wasm, builds of the visitors examples; in hosts, builds of tools/bench/guests")
 	flag.Var(&o.hosts, "hosts", "three `programs` that hosts compares, separated by commas: tools/bench/host, the same for a release, and tools/bench/guests/wasmtime.c")
 	flag.StringVar(&o.release, "release", "", "the manykv `program` with which growth, mixes, expiry, steady, redis-release and wasm compare")

@@ -18,13 +18,15 @@ import (
 
 // Config is what a Balancer needs from its node.
 type Config struct {
-	Replicas *replica.Set
-	Peers    *peer.Nodes
-	Members  Members
-	Network  network
-	Disks    disks
-	Room     room
-	Logger   *slog.Logger
+	Replicas  *replica.Set
+	Peers     *peer.Nodes
+	Members   Members
+	Network   network
+	Disks     disks
+	Room      room
+	Version   func() int  // the cluster's format version
+	Congested func() bool // whether this node's network limits what it can lead
+	Logger    *slog.Logger
 }
 
 // Members is what gossip knows about other nodes.
@@ -110,7 +112,7 @@ func (b *Balancer) TransferLeadership(ctx context.Context) {
 	if b.handOver(ctx, func(r *replica.Replica) bool { return b.fitness(m, b.self(), r.Shard()) == paused }) {
 		return
 	}
-	preferred := preferredLeaders(m, b.cfg.Peers.Health())
+	preferred := preferredLeaders(m, b.succession(m), b.cfg.Peers.Health())
 	b.yield(ctx, m)
 	b.evacuate(ctx, m, preferred)
 	b.takeOver(ctx, m)
@@ -138,7 +140,7 @@ func (b *Balancer) balance(ctx context.Context, m *sharding.Map, preferred map[s
 			continue
 		}
 		want := preferred[r.Shard()]
-		h := handover{reason: balancing, preferred: want}
+		h := handover{reason: balancing, preferred: want, congested: b.cfg.Congested()}
 		if want == b.self() || len(b.candidates(m, r, h)) == 0 || now.Before(b.unreachable[want]) || b.awaitsSnapshot(m, r) {
 			continue
 		}

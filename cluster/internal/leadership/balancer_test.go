@@ -79,7 +79,10 @@ func newBalancerWith(t *testing.T, others fakeNodes, view health.View) (*Balance
 	nodes.UseMap(m)
 	m = m.WithAddr("n2", "h:2") // it has just moved
 	nodes.UseMap(m)
-	return new(Balancer).Init(Config{Peers: nodes, Members: others, Disks: emptyDisks{}, Room: emptyDisks{}}), m
+	return new(Balancer).Init(Config{
+		Peers: nodes, Members: others, Disks: emptyDisks{}, Room: emptyDisks{},
+		Version: func() int { return codec.NewestVersion }, Congested: func() bool { return false },
+	}), m
 }
 
 type emptyDisks struct{}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 
 	"github.com/hashicorp/raft"
 
@@ -28,16 +29,9 @@ var errNotAsked = errors.New("the node is slow, and was not asked")
 
 // candidates returns the other voters that a handover considers, without asking them. m may be nil.
 func (b *Balancer) candidates(m *sharding.Map, r leadingReplica, h handover) (candidates []candidate) {
-	var order []sharding.NodeID
-	if m != nil && m.Group(r.Shard()) != nil { // the map lacks a shard that has just been split off
-		order = m.Group(r.Shard()).Replicas
-	}
+	order := b.successors(m, r.Shard())
 	for _, id := range r.Voters() {
-		node := datadir.NodeOf(id)
-		c := candidate{id: id, fitness: b.fitness(m, id, r.Shard()), slow: b.isSlow(node), place: slices.Index(order, node)}
-		if c.place < 0 { // a move is adding it
-			c.place = len(order)
-		}
+		c := candidate{id: id, fitness: b.fitness(m, id, r.Shard()), slow: b.isSlow(datadir.NodeOf(id)), place: placeIn(order, id)}
 		if id != b.self() && h.considers(c) {
 			candidates = append(candidates, c)
 		}
@@ -62,10 +56,10 @@ func (b *Balancer) askCandidates(
 		case c.slow && h.reason == stopping:
 			c.lagging = errNotAsked
 		default:
-			warming := make(chan bool)
-			go func() { warming <- b.cfg.Peers.Warming(ctx, datadir.NodeOf(c.id)) }()
+			var strain sync.WaitGroup
+			strain.Go(func() { c.warming, c.congested = b.cfg.Peers.Strain(ctx, datadir.NodeOf(c.id)) })
 			b.askProgress(ctx, r, c)
-			c.warming = <-warming
+			strain.Wait()
 		}
 	})
 	return candidates

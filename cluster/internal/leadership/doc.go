@@ -2,6 +2,7 @@
 // server leads them next. It also finds a new leader for groups whose leader has died.
 //
 // It guarantees:
+//   - One node leads all shards of a copyset, unless its network is the limit (fitness.go).
 //   - One pure function ranks the successors for every handover (rank.go).
 //   - A leader that can go on serving hands over only to a voter that has caught up, whose address the others
 //     know, and which can reach them (reachable.go).

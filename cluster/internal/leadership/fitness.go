@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/sharding"
 )
@@ -49,45 +50,49 @@ func (b *Balancer) isSlow(node sharding.NodeID) bool {
 	return b.cfg.Peers.Health().Nodes[node].IsSlow()
 }
 
-// preferredLeaders returns the server that should lead each shard of a map: the first replica that
-// is not being removed. If that one is excluded, it is the healthy replica with the fewest
-// leaderships. The result depends on nothing local, so nodes don't pass a shard back and forth.
-func preferredLeaders(m *sharding.Map, view health.View) map[sharding.Shard]raft.ServerID {
-	leaders := make(map[sharding.Shard]raft.ServerID, len(m.Groups)+1)
-	load := make(map[raft.ServerID]int)
-	var displaced []sharding.Shard
-	for i := range len(m.Groups) + 1 {
-		s := sharding.Shard(len(m.Groups) - i) // the meta group is last, since it has little work
-		staying := stayingServers(m, s)
+// succession returns the replicas of each shard, by its number, in the order in which they should lead. Normally one
+// node leads all shards of a copyset. A congested node spreads them, and takes none back (rank.go). So does a cluster
+// with an older format version, whose nodes may prefer no other order.
+func (b *Balancer) succession(m *sharding.Map) [][]sharding.NodeID {
+	if b.cfg.Version() >= codec.NewestVersion && !b.cfg.Congested() {
+		return m.Succession()
+	}
+	orders := make([][]sharding.NodeID, len(m.Groups)+1)
+	for s := range orders {
+		orders[s] = m.Group(sharding.Shard(s)).Replicas
+	}
+	return orders
+}
+
+// successors returns the succession of one shard, or nil if there is no map, or the shard has just been split off.
+func (b *Balancer) successors(m *sharding.Map, s sharding.Shard) []sharding.NodeID {
+	if m == nil || m.Group(s) == nil {
+		return nil
+	}
+	return b.succession(m)[s]
+}
+
+// placeIn returns a server's position in a succession. One that a move is adding comes last.
+func placeIn(order []sharding.NodeID, id raft.ServerID) int {
+	if at := slices.Index(order, datadir.NodeOf(id)); at >= 0 {
+		return at
+	}
+	return len(order)
+}
+
+// preferredLeaders returns the server that should lead each shard: the first healthy one in its succession that is not
+// being removed. All nodes get the same result, so they don't pass a shard back and forth.
+func preferredLeaders(m *sharding.Map, orders [][]sharding.NodeID, view health.View) map[sharding.Shard]raft.ServerID {
+	leaders := make(map[sharding.Shard]raft.ServerID, len(orders))
+	for s, order := range orders {
+		shard := sharding.Shard(s)
+		staying := slices.DeleteFunc(slices.Clone(order), func(id sharding.NodeID) bool { return id == m.Group(shard).Removing })
 		if len(staying) == 0 {
 			continue
 		}
-		leaders[s] = staying[0]
-		if view.Excluded(datadir.NodeOf(staying[0])) {
-			displaced = append(displaced, s)
-		} else if s != sharding.Meta {
-			load[staying[0]]++
-		}
-	}
-	for _, s := range displaced {
-		healthy := slices.DeleteFunc(stayingServers(m, s), func(id raft.ServerID) bool {
-			return view.Condition(datadir.NodeOf(id)) != health.Healthy
-		})
-		if len(healthy) > 0 {
-			leaders[s] = slices.MinFunc(healthy, func(x, y raft.ServerID) int { return load[x] - load[y] })
-			load[leaders[s]]++
-		}
+		first := slices.IndexFunc(staying, func(id sharding.NodeID) bool { return view.Condition(id) == health.Healthy })
+		node, _ := m.Node(staying[max(first, 0)]) // a valid map has the node
+		leaders[shard] = datadir.ServerOf(node)
 	}
 	return leaders
-}
-
-// stayingServers returns the servers of a shard that neither join nor leave it, in the map's order.
-func stayingServers(m *sharding.Map, s sharding.Shard) (servers []raft.ServerID) {
-	g := m.Group(s)
-	for _, id := range g.Replicas {
-		if node, ok := m.Node(id); ok && id != g.Removing {
-			servers = append(servers, datadir.ServerOf(node))
-		}
-	}
-	return servers
 }

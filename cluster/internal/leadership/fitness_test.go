@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
@@ -18,28 +19,61 @@ func drained(id sharding.NodeID) health.View {
 	return health.View{Version: 1}.With(id, health.Node{Drained: time.Unix(1, 0)})
 }
 
-func TestAnExcludedNodesShardsAreSpreadEvenly(t *testing.T) {
-	for _, count := range []int{3, 5} {
+func TestShardsStayTogetherWithoutTheirLeader(t *testing.T) {
+	for _, count := range []int{3, 6} {
 		var nodes []sharding.Node
 		for i := range count {
 			nodes = append(nodes, sharding.Node{ID: sharding.NodeID(fmt.Sprint("n", i+1)), Storage: 1, Addr: fmt.Sprint("h:", i+1)})
 		}
 		m, err := sharding.Found(1, nodes, 2*count, 3)
 		testkit.Must(t, err)
-		before := preferredLeaders(m, health.View{})
+		before := preferredLeaders(m, m.Succession(), health.View{})
 		for _, node := range nodes {
-			out, load := serverOf(m, node.ID), make(map[raft.ServerID]int)
-			for s, id := range preferredLeaders(m, drained(node.ID)) {
-				if id == out || id != before[s] && before[s] != out {
-					t.Errorf("without %s, shard %d goes from %s to %s", out, s, before[s], id)
+			down := health.View{Version: 1}.With(node.ID, health.Node{Down: health.Outage{Since: time.Unix(1, 0)}})
+			for _, view := range []health.View{drained(node.ID), down} {
+				out, load := serverOf(m, node.ID), make(map[raft.ServerID]int)
+				for s, id := range preferredLeaders(m, m.Succession(), view) {
+					if id == out || id != before[s] && before[s] != out {
+						t.Errorf("without %s, shard %d goes from %s to %s", out, s, before[s], id)
+					}
+					if s != sharding.Meta {
+						load[id]++
+					}
 				}
-				if s != sharding.Meta {
-					load[id]++
+				if len(load) != count/3 || slices.Max(slices.Collect(maps.Values(load))) != 6 {
+					t.Errorf("without %s: %v, want one leader with 6 shards for each copyset", out, load)
 				}
 			}
-			if slices.Max(slices.Collect(maps.Values(load))) != 3 {
-				t.Errorf("without %s: %v, want at most 3 shards each", out, load)
-			}
+		}
+	}
+}
+
+func TestLeadersAreSpreadWhileCongestedOrUpgrading(t *testing.T) {
+	b, m := newBalancer(t, fakeNodes{})
+	for _, c := range []struct {
+		version   int
+		congested bool
+		leaders   int
+	}{{codec.NewestVersion, false, 1}, {codec.NewestVersion, true, 3}, {codec.OldestVersion, false, 3}} {
+		b.cfg.Version, b.cfg.Congested = func() int { return c.version }, func() bool { return c.congested }
+		leaders := slices.Compact(slices.Sorted(maps.Values(preferredLeaders(m, b.succession(m), health.View{}))))
+		if len(leaders) != c.leaders {
+			t.Errorf("%+v: got the leaders %v", c, leaders)
+		}
+	}
+}
+
+func TestACongestedNodeTakesShardsOnlyFromAnotherOne(t *testing.T) {
+	for _, c := range []struct {
+		h     handover
+		takes bool
+	}{
+		{handover{reason: balancing, preferred: "a"}, false},
+		{handover{reason: balancing, preferred: "a", congested: true}, true},
+		{handover{reason: evacuating}, true},
+	} {
+		if _, err := rankSuccessors(c.h, []candidate{{id: "a", congested: true}}); (err == nil) != c.takes {
+			t.Errorf("%+v: got %v", c.h, err)
 		}
 	}
 }
@@ -58,11 +92,9 @@ func TestAnExcludedVoterSucceedsOnlyWithTheNewestLog(t *testing.T) {
 	voters := []raft.ServerID{"a", "b", "c"}
 	others := map[raft.ServerID]leaderLoss{"b": {lost: true, last: entryID{9, 3}}}
 	fitnessOf := func(id raft.ServerID) fitness { return map[raft.ServerID]fitness{"a": excluded}[id] }
-	for s := range sharding.Shard(9) {
-		for index, want := range map[uint64]int{9: 1, 10: 0} {
-			if got := campaignOrder("a", s, voters, entryID{index, 3}, others, fitnessOf); got != want {
-				t.Errorf("shard %d with %d entries: place %d, want %d", s, index, got, want)
-			}
+	for index, want := range map[uint64]int{9: 1, 10: 0} {
+		if got := campaignOrder("a", []sharding.NodeID{"a", "b", "c"}, voters, entryID{index, 3}, others, fitnessOf); got != want {
+			t.Errorf("with %d entries: place %d, want %d", index, got, want)
 		}
 	}
 }

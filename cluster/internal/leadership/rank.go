@@ -30,6 +30,7 @@ type handover struct {
 	minCommit uint64          // for steppingDown: the commit index that a successor needs
 
 	misaddressed bool // clients cannot reach this node
+	congested    bool // for balancing: this node is spreading its shards
 }
 
 // candidate is what a leader knows about another voter.
@@ -37,7 +38,7 @@ type candidate struct {
 	id      raft.ServerID
 	fitness fitness
 	slow    bool
-	place   int // its position among the shard's replicas in the map
+	place   int // its position in the shard's succession
 
 	// The fields below are zero until the voter has been asked.
 	commit      uint64
@@ -48,6 +49,7 @@ type candidate struct {
 
 	misaddressed bool // it is reachable, but not at its advertised address (misaddressed.go)
 	warming      bool // its node has just started, and is filling its cache
+	congested    bool // its network limits what it can lead
 }
 
 var errNoSuccessor = errors.New("no other voter may lead")
@@ -99,6 +101,8 @@ func (h handover) objection(c candidate) error {
 		return fmt.Errorf("%s: %w", c.id, errMisaddressed)
 	case c.warming && h.reason == balancing:
 		return fmt.Errorf("%s is warming its cache", c.id)
+	case c.congested && h.reason == balancing && !h.congested:
+		return fmt.Errorf("the network of %s is congested", c.id)
 	case h.reason != steppingDown: // this leader still serves, so it can wait
 		return cmp.Or(c.unreachable, c.lagging)
 	case !c.voting || c.commit < h.minCommit:

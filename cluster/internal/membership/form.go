@@ -159,7 +159,8 @@ func (n *Member) propose(ctx context.Context, nodes []sharding.Node) (missing st
 	}
 	if f == nil || !slices.Equal(f.Nodes, nodes) {
 		before := f
-		f = &datadir.Founding{Cluster: datadir.RandomID(), Nodes: nodes, Shards: n.cfg.Shards, Replicas: n.cfg.Replicas, Lanes: n.cfg.Lanes}
+		shards := cmp.Or(n.cfg.Shards, sharding.FirstShards(len(nodes), n.cfg.Replicas))
+		f = &datadir.Founding{Cluster: datadir.RandomID(), Nodes: nodes, Shards: shards, Replicas: n.cfg.Replicas, Lanes: n.cfg.Lanes}
 		if _, err := f.FirstMap(); err != nil {
 			return "", fmt.Errorf("found a cluster: %w", err)
 		}

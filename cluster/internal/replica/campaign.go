@@ -11,12 +11,13 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/raftnet"
 )
 
 // A group that was just founded, or whose nodes all restarted, has no leader. Raft's followers
 // stand for election after an election time-out without a leader, in no particular order, and
-// leadership moves to the node that the map lists first only later (package leadership). To avoid
+// leadership moves to the preferred node only later (package leadership). To avoid
 // that detour, this node's replica checks whether the others are running, and campaigns as soon as
 // a majority is. An existing leader is not disturbed, since Raft asks for pre-votes before votes.
 //
@@ -35,9 +36,20 @@ const (
 	newChildTick = 2 * time.Millisecond
 )
 
-// isPreferredLeader reports whether the map lists this replica first.
+// preferredLeader returns the node that should lead a group, or "". A child that the map lacks lists its parent's leader first.
+func (s *Set) preferredLeader(g *sharding.Group) sharding.NodeID {
+	order := g.Replicas
+	if m := s.cfg.Peers.Map(); m != nil && g.Shard != sharding.Meta && m.Group(g.Shard) != nil {
+		order = m.Succession()[g.Shard]
+	}
+	if len(order) == 0 {
+		return ""
+	}
+	return order[0]
+}
+
 func (r *Replica) isPreferredLeader() bool {
-	return len(r.group.Replicas) > 0 && r.group.Replicas[0] == datadir.NodeOf(r.self) && r.Can().Vote
+	return r.preferred == datadir.NodeOf(r.self) && r.Can().Vote
 }
 
 // initialElectionTimeout is the election time-out until campaignIfPreferred ends.

@@ -21,6 +21,7 @@ type Config struct {
 	Peers      peers
 	Network    network
 	Controller controller
+	Replicas   replicas
 	Budget     *background.Budget // learns the node's cores, and how late its timer is
 	Root       fs.FS              // the root of the file system, for the CPU quota
 	Logger     *slog.Logger
@@ -40,6 +41,12 @@ type peers interface {
 type network interface {
 	PacketsWith(node string) transport.PacketCounts
 	Stats() transport.Stats
+	Backlogs() int
+}
+
+type replicas interface {
+	// Applying returns the time that each data shard has spent on applying so far, if this node leads it.
+	Applying() map[sharding.Shard]time.Duration
 }
 
 type controller interface {
@@ -52,7 +59,13 @@ type Monitor struct {
 	lateness mean // the timer's delays since the last sample
 	disk     diskProbe
 	report   atomic.Pointer[health.Report]
+
+	ticks, backlogs atomic.Int64 // the timer's ticks since the last sample, and those that have found a backlog
+	congested       atomic.Bool
 }
+
+// Congested reports whether the node's network cannot carry the entries of all the shards that it should lead.
+func (m *Monitor) Congested() bool { return m.congested.Load() }
 
 // Report returns the newest report, or nil during the first seconds.
 func (m *Monitor) Report() *health.Report { return m.report.Load() }
@@ -71,9 +84,10 @@ func (m *Monitor) Run(ctx context.Context, cfg Config) {
 	reported := wait.NewFlag()
 	all.Go(func() { m.sendReports(ctx, reported, cfg.Controller) })
 	var (
-		window  health.Window
-		padding health.Padding
-		sample  health.Sample
+		window     health.Window
+		padding    health.Padding
+		congestion health.Congestion
+		sample     health.Sample
 	)
 	links, before := prober{cfg: cfg}, readUsage(cfg)
 	for range wait.Every(ctx, health.SampleInterval) {
@@ -85,12 +99,24 @@ func (m *Monitor) Run(ctx context.Context, cfg Config) {
 		bytes := padding.Next(sample, cfg.Peers.Health())
 		sample = health.Sample{Processor: lateness, Disk: m.disk.delay(), Work: now.since(before)}
 		sample.Work.MaxCores = quota.maxCores()
+		sample.Backlog = float64(m.backlogs.Swap(0)) / float64(max(1, m.ticks.Swap(0)))
+		sample.Applying = now.applyingSince(before)
 		sample.Probes = links.probeAll(ctx, bytes)
 		before = now
 		if r := window.Add(sample); r != nil {
 			m.report.Store(r)
 			reported.Raise()
+			m.setCongested(congestion.Observe(r), cfg.Logger)
 		}
+	}
+}
+
+func (m *Monitor) setCongested(congested bool, log *slog.Logger) {
+	switch was := m.congested.Swap(congested); {
+	case congested && !was:
+		log.Info("the network limits replication, so other nodes will lead some of this node's shards")
+	case was && !congested:
+		log.Info("the network no longer limits replication")
 	}
 }
 
@@ -123,6 +149,10 @@ func (m *Monitor) watchTimer(ctx context.Context, cfg Config, quota *cpuQuota) {
 		cfg.Budget.NoteTimer(now.at.Sub(due))
 		cfg.Budget.SetCores(cores.add(now, now.at.Sub(due), quota.maxCores()))
 		due = m.noteTick(due, now.at, cfg.Logger)
+		m.ticks.Add(1)
+		if m.Report().MayBeCongested() && cfg.Network.Backlogs() > 1 { // a single one may be due to that peer
+			m.backlogs.Add(1)
+		}
 	}
 }
 
@@ -135,30 +165,6 @@ func (m *Monitor) noteTick(due, now time.Time, log *slog.Logger) time.Time {
 		m.lateness.add(now.Sub(due))
 	}
 	return due
-}
-
-// usage is what the process has used up to a moment.
-type usage struct {
-	at        time.Time
-	processor time.Duration
-	diskBytes int64
-	netBytes  uint64
-}
-
-func readUsage(cfg Config) usage {
-	s := cfg.Network.Stats()
-	u := usage{at: time.Now(), netBytes: s.BytesIn + s.BytesOut + s.BulkIn + s.BulkOut}
-	u.processor, u.diskBytes = processUsage()
-	return u
-}
-
-func (u usage) since(before usage) health.Work {
-	seconds := u.at.Sub(before.at).Seconds()
-	return health.Work{
-		Cores:     (u.processor - before.processor).Seconds() / seconds,
-		DiskBytes: float64(u.diskBytes-before.diskBytes) / seconds,
-		NetBytes:  float64(u.netBytes-before.netBytes) / seconds,
-	}
 }
 
 // mean averages durations. It is safe for concurrent use.

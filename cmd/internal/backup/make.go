@@ -145,15 +145,15 @@ func (c Config) make(ctx context.Context, from cluster, to io.Writer, slots []sh
 		return nil, err
 	}
 	groups := groupsWith(nodes, slots)
-	leaders := countLeaders(groups)
-	w, err := newParallelWriter(to, max(min(leaders, runtime.GOMAXPROCS(0)), minParallel))
+	holders := countNodes(groups)
+	w, err := newParallelWriter(to, max(min(holders, runtime.GOMAXPROCS(0)), minParallel))
 	if err != nil {
 		return nil, err
 	}
 	defer w.close()
 	m := &backupRun{
 		Config: c, from: from, of: nodes, to: w,
-		pace: c.limiter(leaders), queue: newScanQueue(groups), buckets: make(map[uint64]tally),
+		pace: c.limiter(holders), queue: newScanQueue(groups), buckets: make(map[uint64]tally),
 	}
 	defer c.Watch(func() transfer.Progress {
 		p := transfer.Progress{Done: m.shards.Load(), Total: int64(len(groups))}
@@ -200,7 +200,7 @@ func (m *backupRun) read(ctx context.Context, groups []sharding.Group) (_ *Manif
 	return manifest, err
 }
 
-// limiter returns the limiter for a backup that reads from so many nodes.
+// limiter returns the limiter for a backup of shards on so many nodes.
 func (c Config) limiter(nodes int) *rate.Limiter {
 	byDefault := defaultRate * max(rate.Limit(nodes)/defaultRateNodes, 1)
 	return rate.NewLimiter(cmp.Or(rate.Limit(c.Rate), byDefault), pageBytes)

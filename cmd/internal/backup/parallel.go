@@ -25,7 +25,7 @@ const (
 	// scansPerProcessor bounds the scans of a small machine, which has to compress their pages.
 	scansPerProcessor = 4
 	// scansPerNode is half of what a node allows, so that two backups can run at once.
-	scansPerNode = 2
+	scansPerNode = 4
 	// minScanSpeed is the bytes per second that scans must average before another one begins. Nodes require a third of it.
 	minScanSpeed = 3 << 20
 	// maxThrottledShare is the part of their time that scans may spend waiting for the rate or the target
@@ -61,26 +61,29 @@ func newScanQueue(groups []sharding.Group) *scanQueue {
 		byNode:     make(map[sharding.NodeID]int),
 	}
 	for i := range groups {
-		q.shards = append(q.shards, queuedShard{node: preferredLeader(&groups[i]), waiting: true, begin: make(chan struct{}, 1)})
+		q.shards = append(q.shards, queuedShard{node: anyReplica(&groups[i]), waiting: true, begin: make(chan struct{}, 1)})
 	}
 	q.dispatch()
 	return q
 }
 
-func preferredLeader(g *sharding.Group) sharding.NodeID {
+// anyReplica stands for a shard's leader until its scan has found that.
+func anyReplica(g *sharding.Group) sharding.NodeID {
 	if len(g.Replicas) == 0 {
 		return ""
 	}
 	return g.Replicas[0]
 }
 
-// countLeaders returns over how many nodes the scans of the groups are spread.
-func countLeaders(groups []sharding.Group) int {
-	leaders := make(map[sharding.NodeID]bool)
+// countNodes returns how many nodes hold the groups.
+func countNodes(groups []sharding.Group) int {
+	nodes := make(map[sharding.NodeID]bool)
 	for i := range groups {
-		leaders[preferredLeader(&groups[i])] = true
+		for _, id := range groups[i].Replicas {
+			nodes[id] = true
+		}
 	}
-	return len(leaders)
+	return len(nodes)
 }
 
 // dispatch lets shards begin, first those on the nodes with the fewest scans. The caller holds mu.

@@ -52,7 +52,7 @@ func (c *distantCluster) backUp(t *testing.T) int {
 	const pages = 1000
 	c.byNode = make(map[sharding.NodeID]int)
 	groups := testGroups(c.nodes)
-	m := &backupRun{to: new(writer), queue: newScanQueue(groups), pace: Config{Rate: c.rate}.limiter(countLeaders(groups))}
+	m := &backupRun{to: new(writer), queue: newScanQueue(groups), pace: Config{Rate: c.rate}.limiter(countNodes(groups))}
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	go m.adjustScans(ctx)
@@ -97,13 +97,14 @@ func TestScansFollowTheCluster(t *testing.T) {
 	}{
 		{"three near nodes", 16, &distantCluster{nodes: 3, leaders: 3, pageTime: near}, 31, 32, 2},
 		{"three far nodes", 16, &distantCluster{nodes: 3, leaders: 3, pageTime: far}, 25, 32, 6},
+		{"three far nodes with one leader", 16, &distantCluster{nodes: 3, leaders: 1, pageTime: far}, 25, 32, scansPerNode},
 		{"12 near nodes", 16, &distantCluster{nodes: 12, leaders: 12, pageTime: near}, 120, 128, 2},
 		{"48 far nodes", 16, &distantCluster{nodes: 48, leaders: 48, pageTime: far}, 300, 512, maxParallel},
 		{"a small machine", 2, &distantCluster{nodes: 12, leaders: 12, pageTime: far}, 45, 58, 8},
 		{"a set rate", 16, &distantCluster{nodes: 12, leaders: 12, pageTime: far, rate: 20 << 20}, 18, 20, 5},
 		{"a slow target", 16, &distantCluster{nodes: 12, leaders: 12, pageTime: near, writeTime: 20 * time.Millisecond}, 49, 50, 2},
 		{"slow nodes", 16, &distantCluster{nodes: 3, leaders: 3, pageTime: 500 * time.Millisecond}, 3, 4, 2},
-		{"moved leaders", 16, &distantCluster{nodes: 12, leaders: 3, pageTime: far}, 35, 43, 6},
+		{"moved leaders", 16, &distantCluster{nodes: 12, leaders: 3, pageTime: far}, 70, 86, 12},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(c.processors))
@@ -142,7 +143,7 @@ type distantScan struct {
 	pages int
 }
 
-const distantPages = 16
+const distantPages = 64
 
 func (s *distantScan) Index() uint64         { return 1 }
 func (s *distantScan) Node() sharding.NodeID { return s.node }
@@ -159,14 +160,14 @@ func (s *distantScan) Next(context.Context, int) ([]client.ScannedPair, error) {
 	return []client.ScannedPair{{Bucket: 1, Key: fmt.Append(nil, s.pages), Value: s.from.value}}, nil
 }
 
-func TestABackupReadsTwoShardsOfEachLeader(t *testing.T) {
+func TestABackupReadsFourShardsOfEachLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		from := &twoLeaders{value: make([]byte, pageBytes)}
 		from.byNode = make(map[sharding.NodeID]int)
 		m, err := Config{}.withDefaults().make(t.Context(), from, io.Discard, nil)
 		testkit.Must(t, err)
-		if from.peak != 4 || from.peakOnANode != 2 {
-			t.Errorf("got %d scans, and %d on one node, want 4 and 2", from.peak, from.peakOnANode)
+		if from.peak <= 4 || from.peakOnANode != 4 {
+			t.Errorf("got %d scans, and %d on one node, want more than 4, and 4", from.peak, from.peakOnANode)
 		}
 		for i, s := range m.Shards {
 			if int(s.Shard) != i+1 || s.Pairs != distantPages || s.Attempt != 0 {

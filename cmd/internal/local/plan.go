@@ -39,7 +39,7 @@ const (
 // Options of a new cluster.
 type Options struct {
 	Nodes  int
-	Shards int // 0 means two for each node
+	Shards int // 0 means the default
 	Port   int // the first node's port; the others get the next free ones
 	HTTP   int // port of the first node's API, metrics and health, the others get the next ones; 0 disables them
 	Redis  int // port of the first node for Redis clients, the others get the next ones; 0 disables it
@@ -102,7 +102,7 @@ func (pl *plan) checkSame(dir string, o *Options, given func(option string) bool
 		return exitcode.Usagef(differs, "nodes", o.Nodes, dir, pl.Nodes, "; 'manykv node add' and 'manykv node remove' change that")
 	}
 	if given("shards") && o.Shards != pl.Shards {
-		had := "two shards for each node"
+		had := "the default number"
 		if pl.Shards != 0 {
 			had = strconv.Itoa(pl.Shards)
 		}

@@ -120,7 +120,7 @@ func TestAPlanCannotBeChanged(t *testing.T) {
 	}
 	counted := &plan{Nodes: 3, Ports: []int{7400, 7401, 7402}} // without --shards
 	err := counted.checkSame("D", &Options{Shards: 9}, func(flag string) bool { return flag == "shards" })
-	if want := "--shards 9, but the cluster in D was made with two shards for each node"; err == nil || !strings.Contains(err.Error(), want) {
+	if want := "--shards 9, but the cluster in D was made with the default number"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want an error that says %q", err, want)
 	}
 	if err := pl.checkSame("D", o, func(string) bool { return false }); err != nil {
