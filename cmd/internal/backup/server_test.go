@@ -258,7 +258,7 @@ func TestServer(t *testing.T) {
 	}{
 		"a missing bucket": {"s3://none/a", nil, "NoSuchBucket"},
 		"a wrong secret":   {"s3://backups/a", []string{"AWS_SECRET_ACCESS_KEY", "wrong"}, "SignatureDoesNotMatch"},
-		"a deleted key":    {"s3://backups/a", []string{"AWS_ACCESS_KEY_ID", "gone"}, "No user exists with the provided access key ID"},
+		"a deleted key":    {"s3://backups/a", []string{"AWS_ACCESS_KEY_ID", "gone"}, "InvalidAccessKeyId"},
 		"another region":   {"s3://backups/a", []string{"AWS_REGION", "eu-1"}, "AuthorizationHeaderMalformed"},
 	} {
 		t.Run(name, func(t *testing.T) {
