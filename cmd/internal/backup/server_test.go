@@ -173,7 +173,8 @@ func TestServer(t *testing.T) {
 	}
 
 	t.Run("connections are cut", func(t *testing.T) {
-		line := startFlaky(t, address, func() int64 { return 6<<20 + rand.Int64N(20<<20) })
+		// A connection carries at least one part, but less than a quarter of the backup.
+		line := startFlaky(t, address, func() int64 { return 6<<20 + rand.Int64N(8<<20) })
 		p := at(line.Addr().String(), "s3://backups/a dir/ü+&=.backup")
 		if _, err := p.Write(t.Context(), anyCluster, large); err != nil {
 			t.Fatal(err)
