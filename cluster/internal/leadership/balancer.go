@@ -112,7 +112,7 @@ func (b *Balancer) TransferLeadership(ctx context.Context) {
 	if b.handOver(ctx, func(r *replica.Replica) bool { return b.fitness(m, b.self(), r.Shard()) == paused }) {
 		return
 	}
-	preferred := preferredLeaders(m, b.succession(m), b.cfg.Peers.Health())
+	preferred := preferredLeaders(m, b.succession(m, b.cfg.Congested()), b.cfg.Peers.Health())
 	b.yield(ctx, m)
 	b.evacuate(ctx, m, preferred)
 	b.takeOver(ctx, m)
@@ -141,7 +141,10 @@ func (b *Balancer) balance(ctx context.Context, m *sharding.Map, preferred map[s
 		}
 		want := preferred[r.Shard()]
 		h := handover{reason: balancing, preferred: want, congested: b.cfg.Congested()}
-		if want == b.self() || len(b.candidates(m, r, h)) == 0 || now.Before(b.unreachable[want]) || b.awaitsSnapshot(m, r) {
+		if want == b.self() || b.disputed(m, r.Shard(), want) {
+			continue
+		}
+		if len(b.candidates(m, r, h)) == 0 || now.Before(b.unreachable[want]) || b.awaitsSnapshot(m, r) {
 			continue
 		}
 		if _, err := b.bestSuccessor(ctx, m, r, h); err != nil {

@@ -137,7 +137,7 @@ type fakeLeader struct {
 }
 
 func (l fakeLeader) Shard() sharding.Shard   { return l.shard }
-func (l fakeLeader) Voters() []raft.ServerID { return stayingServers(l.m, 1) }
+func (l fakeLeader) Voters() []raft.ServerID { return WantedServers(l.m, l.m.Group(1)) }
 
 func (l fakeLeader) MayCountOn(id raft.ServerID, p peer.Progress) error { return l.CaughtUp(id, p) }
 
@@ -281,7 +281,7 @@ func TestLeadersOfAShardThatTheMapLacks(t *testing.T) {
 	const shard = 9
 	b, m := newBalancer(t, fakeNodes{"n2": {}, "n3": {dead: true}})
 	voters := []raft.ServerID{serverOf(m, "n1"), serverOf(m, "n2"), serverOf(m, "n3")}
-	if id, ok := preferredLeaders(m, health.View{})[shard]; ok {
+	if id, ok := preferredLeaders(m, m.Succession(), health.View{})[shard]; ok {
 		t.Errorf("%s should lead it, want nobody", id)
 	}
 	if got := b.urgentTargets(t.Context(), fakeLeader{m, shard, 0}, nil); !slices.Equal(got, voters[1:2]) {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -14,6 +15,9 @@ func TestWhoFollowsALostLeader(t *testing.T) {
 	old := entryID{9, 3}
 	fresh := entryID{10, 3}
 	newTerm := entryID{2, 4}
+	server := func(name raft.ServerID) raft.ServerID {
+		return datadir.ServerOf(sharding.Node{ID: sharding.NodeID(name)})
+	}
 	has := func(last entryID) leaderLoss { return leaderLoss{lost: true, last: last} }
 	for name, c := range map[string]struct {
 		order  string
@@ -36,13 +40,17 @@ func TestWhoFollowsALostLeader(t *testing.T) {
 	} {
 		var voters []raft.ServerID
 		for _, id := range c.voters {
-			voters = append(voters, raft.ServerID(id))
+			voters = append(voters, server(raft.ServerID(id)))
 		}
 		var order []sharding.NodeID
 		for _, id := range c.order {
 			order = append(order, sharding.NodeID(id))
 		}
-		if got := campaignOrder("a", order, voters, c.mine, c.others, func(raft.ServerID) fitness { return fit }); got != c.want {
+		others := make(map[raft.ServerID]leaderLoss)
+		for id, loss := range c.others {
+			others[server(id)] = loss
+		}
+		if got := campaignOrder(server("a"), order, voters, c.mine, others, func(raft.ServerID) fitness { return fit }); got != c.want {
 			t.Errorf("%s: place %d, want %d", name, got, c.want)
 		}
 	}

@@ -53,8 +53,8 @@ func (b *Balancer) isSlow(node sharding.NodeID) bool {
 // succession returns the replicas of each shard, by its number, in the order in which they should lead. Normally one
 // node leads all shards of a copyset. A congested node spreads them, and takes none back (rank.go). So does a cluster
 // with an older format version, whose nodes may prefer no other order.
-func (b *Balancer) succession(m *sharding.Map) [][]sharding.NodeID {
-	if b.cfg.Version() >= codec.NewestVersion && !b.cfg.Congested() {
+func (b *Balancer) succession(m *sharding.Map, congested bool) [][]sharding.NodeID {
+	if b.cfg.Version() >= codec.NewestVersion && !congested {
 		return m.Succession()
 	}
 	orders := make([][]sharding.NodeID, len(m.Groups)+1)
@@ -65,11 +65,18 @@ func (b *Balancer) succession(m *sharding.Map) [][]sharding.NodeID {
 }
 
 // successors returns the succession of one shard, or nil if there is no map, or the shard has just been split off.
+// It ignores congestion: voters that disagree about their turns would split the vote.
 func (b *Balancer) successors(m *sharding.Map, s sharding.Shard) []sharding.NodeID {
 	if m == nil || m.Group(s) == nil {
 		return nil
 	}
-	return b.succession(m)[s]
+	return b.succession(m, false)[s]
+}
+
+// disputed reports whether nodes of an older release may prefer another leader for a shard, and would pass it back.
+// They agree only on the first replica.
+func (b *Balancer) disputed(m *sharding.Map, s sharding.Shard, preferred raft.ServerID) bool {
+	return b.cfg.Version() < codec.NewestVersion && placeIn(b.successors(m, s), preferred) > 0
 }
 
 // placeIn returns a server's position in a succession. One that a move is adding comes last.

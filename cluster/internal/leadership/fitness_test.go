@@ -48,17 +48,48 @@ func TestShardsStayTogetherWithoutTheirLeader(t *testing.T) {
 	}
 }
 
-func TestLeadersAreSpreadWhileCongestedOrUpgrading(t *testing.T) {
+// withThreeShards returns a balancer, and a map in which each node is the first replica of a shard.
+func withThreeShards(t *testing.T) (*Balancer, *sharding.Map) {
 	b, m := newBalancer(t, fakeNodes{})
+	m, err := sharding.Found(m.Cluster, m.Nodes, 3, 3)
+	testkit.Must(t, err)
+	return b, m
+}
+
+func TestLeadersAreSpreadWhileCongestedOrUpgrading(t *testing.T) {
+	b, m := withThreeShards(t)
 	for _, c := range []struct {
 		version   int
 		congested bool
 		leaders   int
 	}{{codec.NewestVersion, false, 1}, {codec.NewestVersion, true, 3}, {codec.OldestVersion, false, 3}} {
-		b.cfg.Version, b.cfg.Congested = func() int { return c.version }, func() bool { return c.congested }
-		leaders := slices.Compact(slices.Sorted(maps.Values(preferredLeaders(m, b.succession(m), health.View{}))))
+		b.cfg.Version = func() int { return c.version }
+		leaders := slices.Compact(slices.Sorted(maps.Values(preferredLeaders(m, b.succession(m, c.congested), health.View{}))))
 		if len(leaders) != c.leaders {
 			t.Errorf("%+v: got the leaders %v", c, leaders)
+		}
+	}
+}
+
+func TestACongestedVoterKeepsItsTurnAfterALostLeader(t *testing.T) {
+	b, m := withThreeShards(t)
+	b.cfg.Congested = func() bool { return true }
+	for s, want := range m.Succession() {
+		if got := b.successors(m, sharding.Shard(s)); !slices.Equal(got, want) {
+			t.Errorf("shard %d: got %v, want %v like the other voters", s, got, want)
+		}
+	}
+}
+
+// Release 1.5.0 gives the shards of a drained node to the nodes with the fewest.
+func TestOnlyTheFirstReplicaIsAgreedOnDuringAnUpgrade(t *testing.T) {
+	b, m := withThreeShards(t)
+	for _, version := range []int{codec.OldestVersion, codec.NewestVersion} {
+		b.cfg.Version = func() int { return version }
+		for place, id := range m.Group(2).Replicas {
+			if got, want := b.disputed(m, 2, serverOf(m, id)), version == codec.OldestVersion && place > 0; got != want {
+				t.Errorf("version %d, replica %d: disputed is %v, want %v", version, place, got, want)
+			}
 		}
 	}
 }
