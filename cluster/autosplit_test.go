@@ -7,12 +7,12 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 )
 
-// Two nodes join while a client writes. Without another command, shards split until each node has two, and
-// the new nodes get their share.
+// Two nodes join while a client writes. Without another command, shards split until the nodes can share
+// them evenly, and the new nodes get their share.
 func TestClusterGrows(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()
-	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.AutoSplit = "" })
+	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards, cfg.AutoSplit = 0, "" })
 	c.startAll()
 	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	w := write(t, b)

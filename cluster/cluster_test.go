@@ -10,6 +10,7 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 // testCluster adds what the tests of this package do with their nodes.

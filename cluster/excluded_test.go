@@ -22,7 +22,7 @@ func TestADrainedNodeOnlyVotes(t *testing.T) {
 	out := slices.IndexFunc(c.Nodes, func(n *Node) bool { return n.self.Name == n.currentMap().Meta.Replicas[0] })
 	second, third := (out+1)%3, (out+2)%3
 	drained := c.Nodes[out]
-	testkit.Await(t, "the node leads its groups", func() bool { return drained.leads() == 3 })
+	testkit.Await(t, "the node leads its groups", func() bool { return drained.leads() == 7 })
 	admin := c.Client(c.ClientConfig())
 	buckets := []*client.Bucket{bucket(t, admin, "files")}
 	cfg := c.ClientConfig(out, out, out, second) // most clients begin with the drained node
@@ -41,10 +41,7 @@ func TestADrainedNodeOnlyVotes(t *testing.T) {
 	}
 
 	testkit.Must(t, decided(nil, func() error { return admin.DrainNode(t.Context(), drained.Name()) }))
-	testkit.Await(t, "the others share its leaderships", func() bool {
-		a, b := c.Nodes[second].leads(), c.Nodes[third].leads()
-		return min(a, b) == 3 && max(a, b) == 4
-	})
+	testkit.Await(t, "the next node has its leaderships", func() bool { return c.Nodes[second].leads() == 7 })
 	only := &testCluster{Cluster: &testcluster.Cluster[Config, *Node]{Nodes: []*Node{drained}}}
 	testkit.Await(t, "no call reaches it for a whole rotation of the reads", func() bool {
 		before := only.sum(t, "manykv_request_duration_seconds")
@@ -60,18 +57,18 @@ func TestADrainedNodeOnlyVotes(t *testing.T) {
 		return slices.Equal(c.Nodes[second].RedisAddrs(t.Context()), []string{c.Nodes[third].Name()})
 	})
 
-	c.Stop(third)
-	testkit.Await(t, "its votes elect the healthy node", func() bool { return c.Nodes[second].leads() == 7 })
+	c.Stop(second)
+	testkit.Await(t, "its votes elect the healthy node", func() bool { return c.Nodes[third].leads() == 7 })
 	use()
 	testkit.Must(t, decided(nil, func() error { return admin.UndrainNode(t.Context(), drained.Name()) }))
-	testkit.Await(t, "it has its leaderships again", func() bool { return drained.leads() >= 3 })
+	testkit.Await(t, "it has its leaderships again", func() bool { return drained.leads() == 7 })
 }
 
 func TestFollowersDeposeASlowLeaderThatDoesNotKnow(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()
 	c := startCluster(t, 3)
-	c.leadTwoEach()
+	c.awaitLeaders(6, 0, 0)
 	slow := c.Nodes[0]
 	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	view := health.View{Version: math.MaxUint64}.With(slow.self.Name, health.Node{Slow: health.Slowness{Cause: health.Network}})

@@ -13,7 +13,7 @@ import (
 // With every kind of read, each node serves exactly the keys of the shards that it leads.
 func TestLeaderReads(t *testing.T) {
 	t.Parallel()
-	ctx, c := t.Context(), startCluster(t, 3)
+	ctx, c := t.Context(), startCluster(t, 4) // three nodes would have one leader
 	buckets := levelClients(t, c, kv.Leader)
 	pairs := somePairs(60, "value")
 	testkit.Must(t, decided(nil, func() error { return buckets["client"].SetMany(ctx, pairs) }))
@@ -27,7 +27,7 @@ func TestLeaderReads(t *testing.T) {
 		}
 		return led
 	}
-	keysServed := func() (served [3]int) {
+	keysServed := func() (served [4]int) {
 		for i := range served {
 			one := &testCluster{Cluster: &testcluster.Cluster[Config, *Node]{Nodes: c.Nodes[i : i+1]}}
 			served[i] = int(one.sum(t, "manykv_request_keys_total"))

@@ -74,37 +74,6 @@ func TestWholeClusterRestarts(t *testing.T) {
 	}
 }
 
-func TestLeadersSpread(t *testing.T) {
-	testkit.Slow(t)
-	t.Parallel()
-	c := startCluster(t, 3)
-	c.leadTwoEach()
-	c.Stop(0) // the others take over its shards, and give them back when it returns
-	c.Start(0)
-	c.leadTwoEach()
-}
-
-// leadTwoEach waits until each node leads two of the six shards.
-func (c *testCluster) leadTwoEach() {
-	c.t.Helper()
-	testkit.EventuallyWithin(c.t, longLimit, func() string {
-		leads := make(map[sharding.NodeID]int)
-		for _, n := range c.Nodes {
-			for _, s := range n.briefStatus().Shards {
-				if s.Role == "leader" && s.Shard != sharding.Meta {
-					leads[s.Leader]++
-				}
-			}
-		}
-		for i := range c.Nodes {
-			if id := sharding.NodeID(fmt.Sprintf("n%d", i+1)); leads[id] != 2 {
-				return fmt.Sprintf("leaders: %v, want 2 each", leads)
-			}
-		}
-		return ""
-	})
-}
-
 // TestNobodyHandsOverToANodeThatStops: otherwise its shards would have no leader until an election.
 func TestNobodyHandsOverToANodeThatStops(t *testing.T) {
 	t.Parallel()

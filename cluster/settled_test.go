@@ -38,7 +38,7 @@ func (n *Node) leads() (count int) {
 func TestLeadershipMoves(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	c.leadTwoEach()
+	c.awaitLeaders(6, 0, 0)
 	t.Run("while requests wait", c.requestsWaitForTheNextLeader)
 	t.Run("when a node retires", c.aRetiredNodeServes)
 }

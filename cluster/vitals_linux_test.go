@@ -35,7 +35,7 @@ func TestASlowMetaLeaderIsFoundAndRecovers(t *testing.T) {
 	}
 	repair()
 	c.awaitSlow()
-	c.leadTwoEach()
+	c.awaitLeaders(6, 0, 0)
 }
 
 // blockDiskProbe replaces a node's probe file with a named pipe, which blocks until it has a reader.

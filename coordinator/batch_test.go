@@ -156,7 +156,7 @@ func TestOneRequestPerNodeInParallel(t *testing.T) {
 	for _, call := range calls {
 		t.Run(call.name, func(t *testing.T) {
 			within(t, func(t *testing.T, ctx context.Context) {
-				f := newFake(clusterSize{nodes: 3, shards: 6, replicas: 3})
+				f := newFake(clusterSize{nodes: 3, shards: 6, replicas: 2})
 				arrived, answer := make(chan sharding.NodeID), make(chan struct{})
 				f.enter = func(ctx context.Context, node sharding.NodeID) {
 					select {

@@ -181,7 +181,7 @@ func TestWhereReadsGo(t *testing.T) {
 	keys := someKeys(80)
 	for _, self := range []sharding.NodeID{"", "n2"} {
 		f.requests = nil
-		_, err := f.node(self, kv.Limits{}).GetMany(t.Context(), testBucket, keys)
+		_, err := f.informed(f.node(self, kv.Limits{})).GetMany(t.Context(), testBucket, keys)
 		testkit.Must(t, err)
 		for _, s := range f.seenBy("") {
 			if s.q.AnyReplica != (s.node == self) {

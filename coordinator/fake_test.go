@@ -202,6 +202,15 @@ func (f *fakeCluster) next(node sharding.NodeID) fate {
 	return fates[0]
 }
 
+// informed tells a coordinator the leaders. They are spread, whereas it first asks one node for all shards of a copyset.
+func (f *fakeCluster) informed(c *Coordinator) *Coordinator {
+	c.UseMap(f.m)
+	for _, g := range f.m.Groups {
+		c.router.Current().SetLeader(g.Shard, f.leader(g.Shard))
+	}
+	return c
+}
+
 func (f *fakeCluster) leader(s sharding.Shard) sharding.NodeID {
 	replicas := f.m.Group(s).Replicas
 	return replicas[f.leads%len(replicas)]

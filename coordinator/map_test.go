@@ -51,11 +51,11 @@ func TestTheFirstMap(t *testing.T) {
 // A map that arrived with an answer is used at once, without another request.
 func TestAMapThatCameIsUsed(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(clusterSize{nodes: 3, shards: 6, replicas: 3})
+		f := newFake(clusterSize{nodes: 3, shards: 6, replicas: 2})
 		c := f.coordinator(kv.Limits{})
 		session := c.NewSession()
 		c.UseMap(f.m)
-		f.m = foundMap(2, clusterSize{nodes: 3, shards: 4, replicas: 3})
+		f.m = foundMap(2, clusterSize{nodes: 3, shards: 4, replicas: 2})
 		f.fetchMap = func(context.Context, uint64) (*sharding.Map, error) {
 			t.Error("somebody was asked for a map")
 			return nil, errNetwork

@@ -114,7 +114,7 @@ func TestStaleReadsAskOneNode(t *testing.T) {
 // Lease reads go to leaders.
 func TestLeaseReadsAskLeaders(t *testing.T) {
 	l, c, keys := newLevelled(t)
-	asked := l.read(t, c.Reading(kv.Lease, nil), keys)
+	asked := l.read(t, l.informed(c).Reading(kv.Lease, nil), keys)
 	slices.Sort(asked)
 	if want := []string{"n1 lease", "n2 lease", "n3 lease"}; !slices.Equal(asked, want) {
 		t.Errorf("asked: %q, want %q", asked, want)

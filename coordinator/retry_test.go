@@ -254,7 +254,7 @@ func TestCallsEndAfterTheRetryWindow(t *testing.T) {
 // A key reported as not applied may have been written again since: Retry only resolves the others.
 func TestRetryBeginsNothing(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(clusterSize{nodes: 3, shards: 2, replicas: 3})
+		f := newFake(clusterSize{nodes: 3, shards: 2, replicas: 1})
 		for name, u := range map[string]user{"client": f.client(kv.Limits{}), "through": f.through(kv.Limits{}, nil, f.node("n3", kv.Limits{}))} {
 			var key [3]string // one of each shard
 			for _, k := range someKeys(40) {

@@ -87,7 +87,7 @@ func TestADividedWriteCanBeRetried(t *testing.T) {
 // The caller may already have written something else to a key that was reported as not applied.
 func TestALostRetryThroughANodeStartsNothing(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(clusterSize{nodes: 3, shards: 3, replicas: 3})
+		f := newFake(clusterSize{nodes: 3, shards: 3, replicas: 2})
 		f.leaderless = map[sharding.Shard]bool{2: true}
 		keys, node := f.keysOf(1, 2), f.node("n3", kv.Limits{})
 		f.will(f.leader(1), slices.Repeat([]fate{lostLater}, 1000)...)

@@ -62,7 +62,7 @@ func TestAWriteThatCannotBeCancelledIsRetriedWhenThereIsRoom(t *testing.T) {
 func TestAFullShardLeavesNoOtherShardInDoubt(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		for first, want := range map[fate]kv.Outcome{partNoSpace: kv.OutcomeNotApplied, lostBefore: kv.OutcomeUnknown} {
-			f := newFake(clusterSize{nodes: 3, shards: 2, replicas: 3})
+			f := newFake(clusterSize{nodes: 3, shards: 2, replicas: 1})
 			f.noCancel = true
 			keys, began := f.keysOfTwoShards(1), time.Now()
 			u := f.client(kv.Limits{})

@@ -43,7 +43,7 @@ func callers(ctx context.Context, n int, call func(ctx context.Context, i int)) 
 
 func TestSingleWritesBecomeOneCommandForEachShard(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(clusterSize{nodes: 3, shards: 3, replicas: 3})
+		f := newFake(clusterSize{nodes: 3, shards: 3, replicas: 2})
 		f.slowly = time.Millisecond
 		g := f.gateway(kv.Limits{})
 		callers(ctx, 100, func(ctx context.Context, i int) {

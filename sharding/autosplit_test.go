@@ -11,7 +11,7 @@ import (
 func TestDueSplits(t *testing.T) {
 	type sizes = map[sharding.Shard]uint64
 	const large = sharding.SplitBytes + 1
-	uneven := validMap(t)(validMap(t)(found(t, 3, 2, 3).WithSplit(2, 12288)).WithSplit(2, 10240)) // a half, two eighths and a quarter
+	uneven := validMap(t)(validMap(t)(found(t, 3, 2, 2).WithSplit(2, 12288)).WithSplit(2, 10240)) // a half, two eighths and a quarter
 	for _, c := range []struct {
 		name  string
 		m     *sharding.Map
@@ -19,15 +19,19 @@ func TestDueSplits(t *testing.T) {
 		want  string
 	}{
 		{"enough shards", found(t, 3, 6, 3), sizes{1: sharding.SplitBytes}, "[]"},
-		{"too few", found(t, 3, 4, 3), nil, "[{1 false} {2 false}]"},
+		{"two are enough if each node has all", found(t, 3, 2, 3), nil, "[]"},
+		{"one is not", found(t, 3, 1, 3), nil, "[{1 false}]"},
+		{"equal shards that divide evenly", found(t, 6, 4, 3), nil, "[]"},
+		{"halving one makes the others follow", validMap(t)(found(t, 6, 4, 3).WithSplit(1, 2048)), nil, "[{2 false} {3 false} {4 false}]"},
+		{"too few", found(t, 3, 4, 2), nil, "[{1 false} {2 false}]"},
 		{"far too few", found(t, 8, 2, 3), nil, "[{1 false} {2 false}]"},
-		{"a leaving node does not count", validMap(t)(found(t, 3, 4, 3).WithLeaving("n02", "")), nil, "[]"},
+		{"a leaving node does not count", validMap(t)(found(t, 3, 4, 2).WithLeaving("n02", "")), nil, "[]"},
 		{"the largest first", found(t, 3, 6, 3), sizes{2: large, 5: large + 1}, "[{5 true} {2 true}]"},
 		{"only up to four for each node", found(t, 3, 11, 3), sizes{2: large, 5: large + 1}, "[{5 true}]"},
 		{"a cluster with more keeps them", found(t, 3, 64, 3), sizes{2: 100 << 30}, "[]"},
-		{"a large shard also adds one", found(t, 3, 4, 3), sizes{4: large}, "[{4 true} {1 false}]"},
-		{"a split in progress counts", validMap(t)(found(t, 3, 4, 3).WithReserved(1, 2048)), sizes{1: large}, "[{2 false}]"},
-		{"one that moves comes last", validMap(t)(found(t, 3, 4, 3).WithMove(sharding.Move{Shard: 1, Removing: "n00"})), nil, "[{2 false} {3 false}]"},
+		{"a large shard also adds one", found(t, 3, 4, 2), sizes{4: large}, "[{4 true} {1 false}]"},
+		{"a split in progress counts", validMap(t)(found(t, 3, 4, 2).WithReserved(1, 2048)), sizes{1: large}, "[{2 false}]"},
+		{"one that moves comes last", validMap(t)(found(t, 3, 4, 2).WithMove(sharding.Move{Shard: 1, Removing: "n00"})), nil, "[{2 false} {3 false}]"},
 		{"by width", uneven, nil, "[{1 false} {3 false}]"},
 		{"a single slot", validMap(t)(found(t, 1, 1, 1).WithSplit(1, 1)), sizes{1: large}, "[]"},
 	} {
@@ -37,9 +41,9 @@ func TestDueSplits(t *testing.T) {
 	}
 }
 
-// However the nodes arrive, no shard is more than twice as wide as another.
+// However the nodes arrive, no shard is more than twice as wide as another. Each node has two, unless fewer divide evenly.
 func TestShardsStayEvenWhileAClusterGrows(t *testing.T) {
-	m := found(t, 3, 0, 3)
+	m := found(t, 3, sharding.FirstShards(3, 3), 3)
 	for joined := 0; len(m.Nodes) < sharding.NodeLimit; joined++ {
 		for range min(1+joined%7, sharding.NodeLimit-len(m.Nodes)) {
 			m = validMap(t)(m.WithNode(sharding.Node{ID: sharding.NodeID(fmt.Sprint("new", len(m.Nodes)))}))
@@ -52,7 +56,8 @@ func TestShardsStayEvenWhileAClusterGrows(t *testing.T) {
 		for _, g := range m.Groups {
 			slots = append(slots, g.Range.Slots())
 		}
-		if len(m.Groups) != 2*len(m.Nodes) || slices.Max(slots) > 2*slices.Min(slots)+2 {
+		divide := slices.Max(slots)-slices.Min(slots) <= 1 && 3*len(m.Groups)%len(m.Nodes) == 0
+		if len(m.Groups) > 2*len(m.Nodes) || len(m.Groups) < 2*len(m.Nodes) && !divide || slices.Max(slots) > 2*slices.Min(slots)+2 {
 			t.Fatalf("%d nodes have shards of %v slots", len(m.Nodes), slots)
 		}
 	}

@@ -66,16 +66,21 @@ func (c *simCluster) checkSets() {
 	}
 }
 
-// checkLeaders checks that no node leads more than twice its share of the keys.
+// checkLeaders checks that no node leads more than twice a copyset's share of the keys. If leaders are spread, the
+// limit is twice a node's share, or a single shard.
 func (c *simCluster) checkLeaders() {
 	c.t.Helper()
-	slots := make(map[sharding.NodeID]int)
+	gathered, spread := make(map[sharding.NodeID]int), make(map[sharding.NodeID]int)
+	orders := c.m.Succession()
 	for _, g := range c.m.Groups {
-		slots[g.Replicas[0]] += g.Range.Slots()
+		gathered[orders[g.Shard][0]] += g.Range.Slots()
+		spread[g.Replicas[0]] += g.Range.Slots()
 	}
-	for id, led := range slots {
-		if led*len(c.m.Nodes) > 2*sharding.Slots {
-			c.t.Fatalf("%s leads %d slots: %s", id, led, describe(c.m))
+	share := sharding.Slots / float64(len(c.m.Nodes))
+	widest, _ := c.m.Widest()
+	for _, id := range c.m.Active() {
+		if float64(gathered[id]) > 2*share*float64(c.m.Replicas) || spread[id] > max(int(2*share), c.m.Group(widest).Range.Slots()) {
+			c.t.Fatalf("%s leads %d slots, or %d if leaders are spread: %s", id, gathered[id], spread[id], describe(c.m))
 		}
 	}
 }
@@ -103,6 +108,28 @@ func TestGrowingNodeByNode(t *testing.T) {
 	for _, replicas := range []int{1, 2, 3, 5} {
 		for _, layout := range layouts {
 			t.Run(fmt.Sprint(replicas, layout), func(t *testing.T) { growOneByOne(t, 13, replicas, layout) })
+		}
+	}
+}
+
+func TestNewClustersStayEvenWhileTheyGrowAndShrink(t *testing.T) {
+	const defaultShards = 1 // the seed: see foundSim
+	for founders := 1; founders <= 12; founders++ {
+		for _, changes := range [][]int{{1, 1, 1, -1, -1, -1, -1}, {3, 3, -1}, {-1, -1, -1, 2}} {
+			c := foundSim(t, defaultShards, founders, 3, "", true)
+			for _, change := range changes {
+				if change > 0 {
+					c.add(change)
+				} else if len(c.m.Nodes) > 1 {
+					c.remove(c.anyNode(), "")
+				}
+				c.checkSettled()
+				c.checkSets()
+				c.checkLeaders()
+				if got := c.fullest(); got > 1.2 || len(c.m.Groups) > sharding.ShardsPerNode*c.joined {
+					t.Fatalf("%d founders, %v: a node has %.2f times its share of %d shards: %s", founders, changes, got, len(c.m.Groups), describe(c.m))
+				}
+			}
 		}
 	}
 }

@@ -19,7 +19,7 @@ type fanOut struct {
 // picked already, and otherwise the one whose turn it is.
 func (c *simCluster) countMessages() (f fanOut) {
 	const batches, keys = 500, 100
-	nodes := c.m.Active()
+	nodes, orders := c.m.Active(), c.m.Succession()
 	for range batches {
 		first := c.random.IntN(len(nodes))
 		picked, leaders := make(map[sharding.NodeID]bool), make(map[sharding.NodeID]bool)
@@ -36,10 +36,11 @@ func (c *simCluster) countMessages() (f fanOut) {
 			g := c.m.GroupOf(uint16(c.random.IntN(sharding.Slots)))
 			asked := slices.MinFunc(g.Replicas, func(a, b sharding.NodeID) int { return rank(a) - rank(b) })
 			picked[asked] = true
-			leaders[g.Replicas[0]] = true
-			peers := g.Replicas[:1]
-			if asked == g.Replicas[0] {
-				peers = g.Replicas[1:]
+			order := orders[g.Shard]
+			leaders[order[0]] = true
+			peers := order[:1]
+			if asked == order[0] {
+				peers = order[1:]
 			}
 			for _, peer := range peers {
 				confirms[[2]sharding.NodeID{asked, peer}] = true

@@ -304,8 +304,8 @@ func TestPlansAreGolden(t *testing.T) {
 		},
 		{
 			"three become four", with(found(t, 3, 6, 3), "n03"),
-			"1 from n00 to n03, 2 from n01 to n03, 4 from n02 to n03, 3 from n00 to n03",
-			"012 312 320 231 013 120 201",
+			"1 from n00 to n03, 2 from n01 to n03, 3 from n02 to n03, 4 from n00 to n03",
+			"012 132 230 301 312 012 201",
 		},
 		{
 			"four become five", with(found(t, 4, 2, 1), "n04"),

@@ -23,8 +23,13 @@ type simCluster struct {
 	onCopy func(*sharding.Group) // if set, it is called when a node begins to receive a data shard
 }
 
-// foundSim founds a cluster whose nodes have random names.
+// foundSim founds a cluster whose nodes have random names. With an odd seed it has the default number of shards, and
+// otherwise ShardsPerNode for each node, like the clusters of older releases.
 func foundSim(t testing.TB, seed uint64, nodes, replicas int, layout string, copysets bool) *simCluster {
+	shards := sharding.ShardsPerNode * nodes
+	if seed%2 == 1 {
+		shards = sharding.FirstShards(nodes, replicas)
+	}
 	c := &simCluster{t: t, random: rand.New(rand.NewPCG(seed, 0)), layout: layout, now: sharding.Situation{Zones: sharding.Zones{}}}
 	byName := make(map[sharding.NodeID]sharding.Node)
 	var names []sharding.NodeID
@@ -38,7 +43,7 @@ func foundSim(t testing.TB, seed uint64, nodes, replicas int, layout string, cop
 	for _, id := range names {
 		founders = append(founders, byName[id])
 	}
-	c.m = validMap(t)(sharding.Found(1, founders, 0, replicas))
+	c.m = validMap(t)(sharding.Found(1, founders, shards, replicas))
 	if copysets {
 		c.regroup()
 	}

@@ -142,6 +142,9 @@ func TestALaggingNodeServesOnlyStaleReadsAndItsOwnShards(t *testing.T) {
 			}
 		}
 		expect(OwnReplica, "n2")
+		for _, g := range r.Map().Groups { // the leaders are spread
+			r.Current().SetLeader(g.Shard, g.Replicas[0])
+		}
 		expect(LeaderOnly, "n1", "n2", "n3")
 		newRanking(r, OwnReplica).Report("n2", declinedAnswer, nil, 0)
 		r.UseMap(foundMap(2, 3, 6, 3)) // it inherits the demotion

@@ -37,10 +37,10 @@ func TestLeadersAreKept(t *testing.T) {
 		t.Fatalf("there is a map before any came")
 	}
 	first := r.use(mapOf(3, []sharding.NodeID{"n1", "n2", "n3"}, []sharding.NodeID{"n2", "n3", "n1"}))
-	if first.Leader(1) != "n1" || first.Leader(2) != "n2" {
-		t.Errorf("%s and %s lead, want the first replicas", first.Leader(1), first.Leader(2))
+	if first.Leader(1) != "n1" || first.Leader(2) != "n1" {
+		t.Errorf("%s and %s lead, want the first node of their succession", first.Leader(1), first.Leader(2))
 	}
-	if !first.SetLeader(1, "n3") || first.SetLeader(2, "n4") {
+	if !first.SetLeader(1, "n3") || !first.SetLeader(2, "n2") || first.SetLeader(2, "n4") {
 		t.Errorf("a replica can lead and another node cannot")
 	}
 	for _, old := range []uint64{1, 3} {
@@ -50,7 +50,7 @@ func TestLeadersAreKept(t *testing.T) {
 	}
 
 	// Leaders are carried over by name, not by position. A shard that lost its leader begins with
-	// its first replica, and so does a new one.
+	// the first node of its succession, and so does a new one.
 	next := r.use(mapOf(4, []sharding.NodeID{"n4", "n2", "n3"}, []sharding.NodeID{"n4", "n1"}, []sharding.NodeID{"n3"}))
 	if next != r.Current() || next.Leader(1) != "n3" || next.Leader(2) != "n4" || next.Leader(3) != "n3" {
 		t.Errorf("%s, %s and %s lead, want n3, n4 and n3", next.Leader(1), next.Leader(2), next.Leader(3))

@@ -76,9 +76,9 @@ func TestShardListExplainsSplits(t *testing.T) {
 func TestAClusterIsNotHealthyBetweenSplitsAndMoves(t *testing.T) {
 	const nodeCount, shardCount = 3, 6
 	synctest.Test(t, func(t *testing.T) {
-		g := &statustest.Growing{Map: statustest.Joined(statustest.EvenMap(nodeCount, shardCount), 3), Change: statustest.Healthy, Splits: true}
-		if _, err := AwaitHealthy(t.Context(), time.Minute, g, nil); err != nil || !g.Settled(12) {
-			t.Errorf("got %v with %+v, want 12 shards and nothing left to do", err, g.Map.Groups)
+		g := &statustest.Growing{Map: statustest.Joined(statustest.EvenMap(nodeCount, shardCount), 4), Change: statustest.Healthy, Splits: true}
+		if _, err := AwaitHealthy(t.Context(), time.Minute, g, nil); err != nil || !g.Settled(14) {
+			t.Errorf("got %v with %+v, want 14 shards and nothing left to do", err, g.Map.Groups)
 		}
 	})
 }

@@ -1,13 +1,16 @@
 package controller
 
 import (
+	"encoding/json"
 	"errors"
+	"maps"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -21,6 +24,14 @@ func growing(t *testing.T, edit func(*testCluster)) (*testCluster, *Controller) 
 	controller, stop := c.founded()
 	t.Cleanup(stop)
 	return c, controller
+}
+
+// useShards gives a cluster of three nodes fewer shards before it is founded.
+func (c *testCluster) useShards(shards int) {
+	var err error
+	c.first, err = sharding.Found(1, c.first.Nodes, shards, 3)
+	testkit.Must(c.t, err)
+	maps.DeleteFunc(c.rafts, func(s sharding.Shard, _ []sharding.NodeID) bool { return int(s) > shards })
 }
 
 // settlesWith checks the number of shards after some time, and that nothing is left to do.
@@ -88,6 +99,34 @@ func TestShardsGrowOnceEachNodeHasFour(t *testing.T) {
 	})
 }
 
+func TestSaturatedShardsSplit(t *testing.T) {
+	for name, want := range map[string]struct {
+		saturated []sharding.Shard
+		autoSplit string
+		shards    int
+	}{
+		"all are saturated": {[]sharding.Shard{1, 2}, "", 4},
+		"only one is":       {[]sharding.Shard{1}, "", 2},
+		"auto_split is off": {[]sharding.Shard{1, 2}, coordinator.AutoSplitOff, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, controller := growing(t, func(c *testCluster) {
+					c.useShards(2)
+					c.nodes["n3"].autoSplit = want.autoSplit
+				})
+				report, err := json.Marshal(health.Report{Work: health.Work{Cores: 2, MaxCores: 16}, Saturated: want.saturated})
+				testkit.Must(t, err)
+				for range 20 {
+					testkit.Must(t, controller.ServeReport("n2", report))
+					time.Sleep(health.SampleInterval)
+				}
+				c.settlesWith(want.shards)
+			})
+		})
+	}
+}
+
 func TestOneNodeHoldsAutomaticSplitsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, controller := growing(t, func(c *testCluster) { c.nodes["n3"].autoSplit = coordinator.AutoSplitOff })
@@ -117,8 +156,7 @@ func TestAutoSplitStaysOffDuringARestart(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, 3)
 			c.autoSplit, c.nodes["n3"].autoSplit = true, coordinator.AutoSplitOff
-			c.first, _ = sharding.Found(1, c.first.Nodes, 1, 3)
-			c.rafts = map[sharding.Shard][]sharding.NodeID{0: c.rafts[0], 1: c.rafts[1]}
+			c.useShards(1)
 			_, stop := c.founded()
 			for range 2 {
 				c.set(func() { c.nodes["n3"].silent = true })

@@ -95,7 +95,7 @@ func (n *node) awaitLeading(want bool) {
 	})
 }
 
-// withLeaders runs a test with three nodes, each of which leads a shard.
+// withLeaders runs a test with three nodes, of which n1 leads all shards.
 func withLeaders(t *testing.T, test func(t *testing.T, c *nodesim.Cluster, nodes []*node)) {
 	testkit.SkipIfShort(t)
 	nodesim.Run(t, nodesim.Config{Shards: 3, Stopped: true}, func(t *testing.T, c *nodesim.Cluster) {
@@ -106,8 +106,8 @@ func withLeaders(t *testing.T, test func(t *testing.T, c *nodesim.Cluster, nodes
 		start(nodes...)
 		c.Connect()
 		c.AwaitHealthy()
-		for _, n := range nodes {
-			n.awaitLeading(true)
+		for i, n := range nodes {
+			n.awaitLeading(i == 0)
 		}
 		test(t, c, nodes)
 	})
@@ -117,15 +117,15 @@ func TestAMisaddressedMemberGetsNoLeadership(t *testing.T) {
 	for _, name := range []string{"dead", "copied"} {
 		t.Run(name, func(t *testing.T) {
 			withLeaders(t, func(t *testing.T, c *nodesim.Cluster, nodes []*node) {
-				n3 := nodes[2]
-				n3.restartAt(map[string]string{"dead": nowhere, "copied": nodes[0].Addr}[name])
+				n1 := nodes[0]
+				n1.restartAt(map[string]string{"dead": nowhere, "copied": nodes[1].Addr}[name])
 				for _, through := range []bool{true, false} {
 					_, err := status.AwaitHealthy(t.Context(), 15*time.Second, c.NewClient(client.Config{Through: through}), nil)
-					if !strings.Contains(fmt.Sprint(err), "setting advertise") || n3.leads() > 0 {
-						t.Fatalf("through %v: got %v, and n3 leads %d shards; want the setting, and none", through, err, n3.leads())
+					if !strings.Contains(fmt.Sprint(err), "setting advertise") || n1.leads() > 0 {
+						t.Fatalf("through %v: got %v, and n1 leads %d shards; want the setting, and none", through, err, n1.leads())
 					}
 				}
-				testkit.Must(t, n3.Running().Ready(t.Context()))
+				testkit.Must(t, n1.Running().Ready(t.Context()))
 				testkit.Must(t, c.Admin.CreateBucket(t.Context(), "b"))
 				b, err := c.Admin.Bucket(t.Context(), "b")
 				testkit.Must(t, err)
@@ -140,8 +140,8 @@ func TestAMisaddressedMemberGetsNoLeadership(t *testing.T) {
 					_, err = b.GetMany(t.Context(), keys)
 					testkit.Must(t, err)
 				}
-				n3.restartAt("")
-				n3.awaitLeading(true)
+				n1.restartAt("")
+				n1.awaitLeading(true)
 			})
 		})
 	}
@@ -151,8 +151,8 @@ func TestAMisaddressedMemberGetsNoLeadership(t *testing.T) {
 func TestStatusTriesTheAddressesItself(t *testing.T) {
 	withLeaders(t, func(t *testing.T, c *nodesim.Cluster, nodes []*node) {
 		ignore(peer.MethodCallBack, codec.AppendString([]byte{peer.WireVersion}, ""), nodes...)
-		nodes[2].restartAt(nowhere)
-		nodes[2].awaitLeading(true)
+		nodes[0].restartAt(nowhere)
+		nodes[0].awaitLeading(true)
 		v, err := status.AwaitHealthy(t.Context(), 15*time.Second, c.NewClient(client.Config{}), nil)
 		if !strings.Contains(fmt.Sprint(err), "setting advertise") || v.Verdict.Level != status.Critical {
 			t.Errorf("got %v and %+v, want a critical verdict that names the setting", err, v)
@@ -191,15 +191,15 @@ func TestAWrongDiagnosisOfAllNodesChangesNothing(t *testing.T) {
 	withLeaders(t, func(t *testing.T, c *nodesim.Cluster, nodes []*node) {
 		blame(nodes...)
 		time.Sleep(30 * time.Second)
-		n3 := nodes[2]
-		testkit.Must(t, c.Admin.DrainNode(t.Context(), "n3"))
-		n3.awaitLeading(false)
-		testkit.Must(t, c.Admin.UndrainNode(t.Context(), "n3"))
-		n3.awaitLeading(true)
+		n1 := nodes[0]
+		testkit.Must(t, c.Admin.DrainNode(t.Context(), "n1"))
+		n1.awaitLeading(false)
+		testkit.Must(t, c.Admin.UndrainNode(t.Context(), "n1"))
+		n1.awaitLeading(true)
 		v, err := status.AwaitHealthy(t.Context(), time.Minute, c.Admin, nil)
 		testkit.Must(t, err)
-		if n3.Status().AddrProblem == "" || v.Verdict.Level != status.Healthy {
-			t.Errorf("n3 reports %q, and the verdict is %+v; want a problem, and a healthy cluster", n3.Status().AddrProblem, v.Verdict)
+		if n1.Status().AddrProblem == "" || v.Verdict.Level != status.Healthy {
+			t.Errorf("n1 reports %q, and the verdict is %+v; want a problem, and a healthy cluster", n1.Status().AddrProblem, v.Verdict)
 		}
 	})
 }

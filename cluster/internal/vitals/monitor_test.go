@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -29,13 +30,30 @@ type fakeNode struct {
 	packets func(node string) transport.PacketCounts
 	call    func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
 	report  *health.Report // the last one that was sent
+
+	began    time.Time
+	traffic  float64                    // bytes per second
+	backlogs int                        // the peers for which entries wait
+	applying map[sharding.Shard]float64 // the share of the time that each shard takes
+}
+
+func (n *fakeNode) Stats() transport.Stats {
+	return transport.Stats{BytesOut: uint64(n.traffic * time.Since(n.began).Seconds())}
+}
+
+func (n *fakeNode) Applying() map[sharding.Shard]time.Duration {
+	times := make(map[sharding.Shard]time.Duration)
+	for s, share := range n.applying {
+		times[s] = time.Hour + time.Duration(share*float64(time.Since(n.began))) // only the increase counts
+	}
+	return times
 }
 
 func (n *fakeNode) Sync() error                                    { return n.sync() }
 func (n *fakeNode) Health() health.View                            { return n.view }
 func (n *fakeNode) ProbeTargets() []sharding.NodeID                { return n.targets }
 func (n *fakeNode) PacketsWith(node string) transport.PacketCounts { return n.packets(node) }
-func (n *fakeNode) Stats() transport.Stats                         { return transport.Stats{} }
+func (n *fakeNode) Backlogs() int                                  { return n.backlogs }
 func (n *fakeNode) SendReport(_ context.Context, r *health.Report) { n.report = r }
 
 func (n *fakeNode) Call(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
@@ -47,10 +65,13 @@ func measure(t *testing.T, edit func(context.Context, *Monitor, *fakeNode)) (las
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second-time.Millisecond)
 		defer cancel()
-		node := &fakeNode{root: fstest.MapFS{}, sync: func() error { return nil }}
+		node := &fakeNode{root: fstest.MapFS{}, sync: func() error { return nil }, began: time.Now()}
 		var m Monitor
 		edit(ctx, &m, node)
-		m.Run(ctx, Config{Budget: new(background.Budget), Disk: node, Peers: node, Network: node, Controller: node, Root: node.root})
+		m.Run(ctx, Config{
+			Budget: new(background.Budget), Disk: node, Peers: node, Network: node, Controller: node, Replicas: node,
+			Root: node.root, Logger: slog.New(slog.DiscardHandler),
+		})
 		last = node.report
 	})
 	return last
@@ -84,6 +105,39 @@ func TestDisksAreJudgedByTheirFastestSyncs(t *testing.T) {
 		if r.Disk.Low != c.want.Seconds() {
 			t.Errorf("%s: got %v s, want %v", name, r.Disk.Low, c.want)
 		}
+	}
+}
+
+func TestBacklogsMeanCongestion(t *testing.T) {
+	for name, c := range map[string]struct {
+		traffic  float64
+		backlogs int
+		want     bool
+	}{
+		"a full link":      {100e6, 2, true},
+		"a link with room": {100e6, 0, false},
+		"one slow peer":    {100e6, 1, false},
+		"a faulty link":    {1e3, 2, false},
+	} {
+		var monitor *Monitor
+		r := measure(t, func(_ context.Context, m *Monitor, n *fakeNode) {
+			monitor, n.traffic, n.backlogs = m, c.traffic, c.backlogs
+		})
+		if got := monitor.Congested(); got != c.want {
+			t.Errorf("%s: congested is %v, want %v; the report: %+v", name, got, c.want, r)
+		}
+	}
+}
+
+func TestShardsThatKeepApplyingAreSaturated(t *testing.T) {
+	r := measure(t, func(_ context.Context, _ *Monitor, n *fakeNode) {
+		n.applying = map[sharding.Shard]float64{1: 0.9, 2: 0.3, 3: 0.6}
+	})
+	if want := []sharding.Shard{1, 3}; !slices.Equal(r.Saturated, want) || !r.Leads {
+		t.Errorf("got %+v, want a leader whose shards %v are saturated", r, want)
+	}
+	if r := measure(t, func(context.Context, *Monitor, *fakeNode) {}); r.Leads || len(r.Saturated) > 0 {
+		t.Errorf("got %+v from a follower", r)
 	}
 }
 
