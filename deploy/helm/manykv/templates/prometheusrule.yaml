@@ -175,7 +175,7 @@ spec:
           for: 5m
           labels: { severity: warning }
           annotations:
-            summary: "{{`{{ $labels.pod }}`}} refuses calls, because it is over its memory limit or stopping"
+            summary: "{{`{{ $labels.pod }}`}} refuses calls, because it is overloaded, over its memory limit or stopping"
         - alert: ManykvFailedRequests
           expr: sum by (job, namespace, pod, outcome) (rate(manykv_request_duration_seconds_count{ {{- $cluster }}, outcome=~"busy|unavailable|unknown"}[5m])) > 0
           for: 5m
