@@ -87,7 +87,7 @@ func upCommand(t *cli) *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&dir, "dir", local.DefaultDir, "directory of the cluster; created if it does not exist")
 	f.IntVar(&o.Nodes, "nodes", 3, "number of nodes of a new cluster")
-	f.IntVar(&o.Shards, "shards", 0, "number of shards of a new cluster; 0 means two for each copyset (a set of nodes that hold the same shards); fewer turn automatic splits off")
+	f.IntVar(&o.Shards, "shards", 0, "number of shards of a new cluster; 0 means two for each copyset (a set of nodes that hold the same shards); giving fewer than two for each node turns automatic splits off")
 	f.IntVar(&o.Port, "port", port, "first port to use; the nodes take free ports from there on")
 	f.IntVar(&o.HTTP, "http", 0, "TCP port for the first node's console, HTTP API, metrics and health endpoints; the other nodes use the next ports; 0 means not served")
 	f.IntVar(&o.Redis, "redis", 0, "TCP port for Redis clients on the first node, such as 6379; the other nodes use the next ports; 0 means not served")
