@@ -22,7 +22,12 @@ import (
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
-const lanes = 2 * nodes
+const (
+	// lanes is the number of shards with which this version founds the cluster.
+	lanes = 2
+	// grownShards is the number that it has by itself with a fourth node.
+	grownShards = 4
+)
 
 // splitShards has a cluster of this version grow and split its shards underneath the release's programs.
 func (p *pair) splitShards(t *testing.T) {
@@ -35,7 +40,7 @@ func (p *pair) splitShards(t *testing.T) {
 	load.await(someWrites)
 	testkit.Must(t, spare.Start())
 	addNode(t, p.release, spare, config)
-	for n := 2 * (nodes + 1); n < shards; n++ { // the first splits need no command
+	for n := grownShards; n < shards; n++ {
 		splitWidest(t, asking, n)
 	}
 	run(t, p.today, "status", "--wait", "1m", "--config", config)

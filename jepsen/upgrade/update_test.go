@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -38,7 +40,8 @@ type step struct {
 }
 
 // update exchanges the nodes of a cluster of the release for this version, one after the
-// other, one of them back and forth, while both versions' clients use it.
+// other, one of them back and forth, while both versions' clients use it. The release's leaders are spread,
+// and gather once the format has risen.
 func (p *pair) update(t *testing.T) {
 	app := build(t, p.release, "app")
 	c, config := p.form(t, p.release)
@@ -46,6 +49,7 @@ func (p *pair) update(t *testing.T) {
 	rise(t, asking, codec.OldestVersion)
 	testkit.Must(t, asking.CreateBucket(t.Context(), "fill"))
 	load := startLoad(t, c, app, config)
+	awaitLeaders(t, asking, nodes)
 	longest := make(map[bool]time.Duration)
 	for _, s := range []step{
 		{node: 0, next: p.today},
@@ -66,6 +70,7 @@ func (p *pair) update(t *testing.T) {
 		t.Logf("%v: no write to all shards for %v", s, pause.Round(time.Millisecond))
 	}
 	rise(t, asking, codec.NewestVersion)
+	awaitLeaders(t, asking, 1)
 	load.await(someWrites) // while the release's client goes on, too
 	load.end()
 	t.Logf("longest pause of writes: %v when nodes are stopped, %v when one is killed", longest[false].Round(time.Millisecond), longest[true].Round(time.Millisecond))
@@ -145,6 +150,21 @@ func leaders(t *testing.T, asking *client.Client, holds func(coordinator.ShardSt
 		}
 	}
 	return n
+}
+
+// awaitLeaders waits until all data shards have leaders, and these are on so many nodes.
+func awaitLeaders(t *testing.T, asking *client.Client, want int) {
+	t.Helper()
+	m, err := asking.Nodes(t.Context())
+	testkit.Must(t, err)
+	testkit.EventuallyWithin(t, catchUpTime, func() string {
+		byShard := testbed.LeadersBy(asking)(t.Context())
+		delete(byShard, uint32(sharding.Meta))
+		if leading := slices.Compact(slices.Sorted(maps.Values(byShard))); len(byShard) < len(m.Groups) || len(leading) != want {
+			return fmt.Sprintf("the leaders of %d data shards are %v, want them on %d of the nodes", len(m.Groups), byShard, want)
+		}
+		return ""
+	})
 }
 
 // version is that of the cluster's formats, as its nodes know it.
