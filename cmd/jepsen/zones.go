@@ -25,7 +25,7 @@ const zonesHelp = `Check that a get-many from a client with a zone takes one rou
 that under 5 % of the bytes cross zones. The same client reads the same batch with Items,
 which asks the leaders, for comparison.
 
-Three nodes are in three zones, and the client is in the first. One caller reads 100 values
+Three nodes are in three zones, and the client is in a follower's. One caller reads 100 values
 of 256 bytes. Bytes are those of all packets, including headers and heartbeats, with a delay
 of 1 ms each way between zones. Round trips are counted by how much a longer delay slows the
 median call, because processor time and the precision of timers blur 1 ms.
@@ -35,6 +35,7 @@ reports how many of them the median get-many takes with one caller and with eigh
 
 const (
 	zoneNodes                 = 3
+	localNode                 = zoneNodes - 1 // shares the client's zone; the first node leads
 	zoneKeys, zoneValueBytes  = 100, 256
 	zoneDelay, longZoneDelay  = time.Millisecond, 11 * time.Millisecond
 	zoneCalls, longDelayCalls = 1000, 100
@@ -86,7 +87,7 @@ func checkZones(ctx context.Context, program testbed.Program, dir string) (err e
 		return err
 	}
 	defer func() { err = errors.Join(err, cluster.Close()) }()
-	one, err := cluster.Dial(ctx, testbed.Beside(0))
+	one, err := cluster.Dial(ctx, testbed.Beside(localNode))
 	if err != nil {
 		return err
 	}
@@ -123,7 +124,7 @@ func checkZones(ctx context.Context, program testbed.Program, dir string) (err e
 	return nil
 }
 
-// reportLongLinks prints the round trips of a get-many from a client beside one of three distant nodes. It forms
+// reportLongLinks prints the round trips of a get-many from a client beside a follower among three distant nodes. It forms
 // its own cluster, because nodes adapt to the round trips that they have seen.
 func reportLongLinks(ctx context.Context, program testbed.Program, dir string) (err error) {
 	cluster, err := testbed.Form(ctx, testbed.Setup{
@@ -133,9 +134,9 @@ func reportLongLinks(ctx context.Context, program testbed.Program, dir string) (
 		return err
 	}
 	defer func() { err = errors.Join(err, cluster.Close()) }()
-	cluster.Net.Set(testbed.Clients, testbed.NodeName(0), vnet.Link{})
-	cluster.Net.Set(testbed.NodeName(0), testbed.Clients, vnet.Link{})
-	one, err := cluster.Dial(ctx, testbed.Beside(0))
+	cluster.Net.Set(testbed.Clients, testbed.NodeName(localNode), vnet.Link{})
+	cluster.Net.Set(testbed.NodeName(localNode), testbed.Clients, vnet.Link{})
+	one, err := cluster.Dial(ctx, testbed.Beside(localNode))
 	if err != nil {
 		return err
 	}
@@ -196,7 +197,7 @@ func measureZones(net *vnet.Network, read func() error) (f zoneFigures, err erro
 
 // readAcrossZones repeats a read with a delay between zones. It returns the median time, and the share of bytes that crossed zones.
 func readAcrossZones(net *vnet.Network, delay time.Duration, calls int, read func() error) (median time.Duration, crossing float64, err error) {
-	local := testbed.NodeName(0)
+	local := testbed.NodeName(localNode)
 	net.SetAll(vnet.Link{Latency: delay})
 	net.Set(testbed.Clients, local, vnet.Link{})
 	net.Set(local, testbed.Clients, vnet.Link{})

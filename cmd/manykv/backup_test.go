@@ -166,7 +166,7 @@ func TestBackupWhileANodeIsKilled(t *testing.T) {
 			return err == nil
 		}
 	})
-	if err := kill(s.pid("n2")); err != nil {
+	if err := kill(s.pid("n1")); err != nil { // the leader
 		t.Fatal(err)
 	}
 	if code := making.wait(); code != 0 {

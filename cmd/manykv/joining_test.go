@@ -89,13 +89,13 @@ func TestANodeJoinsAndLeaves(t *testing.T) {
 	if r := s.run("", "node", "add", alias, "--within", testkit.Limit.String()); r.code != 0 || r.stdout != "" || !strings.Contains(r.stderr, "n4 will get") {
 		t.Fatalf("got %+v, want it announced and done, and nothing on standard output", r)
 	}
-	if states, replicas := s.nodeList(); states["n4"] != "active" || replicas["n4"] < 4 {
-		t.Errorf("got n4 %s with %d replicas, want it active with its share of 18", states["n4"], replicas["n4"])
+	if states, replicas := s.nodeList(); states["n4"] != "active" || replicas["n4"] < 3 {
+		t.Errorf("got n4 %s with %d replicas, want it active with its share of 12", states["n4"], replicas["n4"])
 	}
 	s.must("", "status", "--wait", testkit.Limit.String())
 	answered := func(r result) bool { return !strings.HasSuffix(r.stderr, " is unreachable\n") } // or the split has not begun
-	if r := s.runUntil(answered, "shard", "split", "1", "--within", testkit.Limit.String()); r.code != 0 || !strings.Contains(r.stderr, "shard 9 has slots") {
-		t.Errorf("got %+v, want a ninth shard, after two automatic splits", r)
+	if r := s.runUntil(answered, "shard", "split", "1", "--within", testkit.Limit.String()); r.code != 0 || !strings.Contains(r.stderr, "shard 5 has slots") {
+		t.Errorf("got %+v, want a fifth shard, after two automatic splits", r)
 	}
 	s.expect(0, "of the empty key", "get", "files", "", "--addr", addr, "--through")
 	s.expect(0, "No replica needs to move.\n", "shard", "regroup", "--dry-run")

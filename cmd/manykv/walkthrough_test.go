@@ -77,8 +77,8 @@ func testBenchAndStatus(t *testing.T, s *site) {
 	if err := json.Unmarshal([]byte(s.must("", "status", "--json", "--wait", testkit.Limit.String())), &v); err != nil {
 		t.Fatal(err)
 	}
-	if len(v.Nodes) != 3 || len(v.Shards) != 7 || len(v.Problems()) != 0 {
-		t.Errorf("got %+v, want three nodes and six shards, and nothing missing", v)
+	if len(v.Nodes) != 3 || len(v.Shards) != 3 || len(v.Problems()) != 0 {
+		t.Errorf("got %+v, want three nodes and two data shards, and nothing missing", v)
 	}
 	for _, n := range v.Nodes {
 		if n.JournalBytes == 0 || n.StoreBytes == 0 || n.MemoryBytes == 0 || n.Storage == "" {
@@ -86,19 +86,19 @@ func testBenchAndStatus(t *testing.T, s *site) {
 		}
 	}
 	var shards []status.ShardSummary
-	got := s.runUntil(func(r result) bool { return strings.Count(r.stdout, `"state":"serving"`) == 7 }, "shard", "list", "--json").stdout
-	if err := json.Unmarshal([]byte(got), &shards); err != nil || len(shards) != 7 || shards[6].Last != 16383 || shards[0].State != "serving" {
-		t.Errorf("got %s, %v, want seven shards that serve", got, err)
+	got := s.runUntil(func(r result) bool { return strings.Count(r.stdout, `"state":"serving"`) == 3 }, "shard", "list", "--json").stdout
+	if err := json.Unmarshal([]byte(got), &shards); err != nil || len(shards) != 3 || shards[2].Last != 16383 || shards[0].State != "serving" {
+		t.Errorf("got %s, %v, want three shards that serve", got, err)
 	}
 	var hashes []replicaHash
 	got = s.hashes("--json")
-	if err := json.Unmarshal([]byte(got), &hashes); err != nil || len(hashes) != 3*7 {
-		t.Errorf("got %s, %v, want the hashes of three replicas of seven shards", got, err)
+	if err := json.Unmarshal([]byte(got), &hashes); err != nil || len(hashes) != 3*3 {
+		t.Errorf("got %s, %v, want the hashes of three replicas of three shards", got, err)
 	}
 	if got := s.hashes("--shard", "2"); strings.Count(got, "\n") != 1+3 {
 		t.Errorf("got\n%s\nwant three replicas of shard 2", got)
 	}
-	s.run("", "debug", "hash", "--online", "--shard", "9").mustFail(t, exitcode.Failed, "there is no shard 9, want 0 to 6")
+	s.run("", "debug", "hash", "--online", "--shard", "9").mustFail(t, exitcode.Failed, "there is no shard 9, want 0 to 2")
 	for _, shard := range v.Shards {
 		if len(shard.Replicas) != 3 {
 			t.Errorf("got %+v, want three replicas", shard)
@@ -201,8 +201,8 @@ func testRestart(t *testing.T, s *site, up *process) {
 		}
 	}
 	var hashes []cluster.ShardHash
-	if err := json.Unmarshal([]byte(s.must("", "debug", "hash", "--data-dir", filepath.Join(defaultDir, "n1"), "--json")), &hashes); err != nil || len(hashes) != 7 {
-		t.Errorf("got %+v, %v, want the hashes of 7 shards", hashes, err)
+	if err := json.Unmarshal([]byte(s.must("", "debug", "hash", "--data-dir", filepath.Join(defaultDir, "n1"), "--json")), &hashes); err != nil || len(hashes) != 3 {
+		t.Errorf("got %+v, %v, want the hashes of 3 shards", hashes, err)
 	}
 	s.exec("", "up", "--nodes", "5").mustFail(t, exitcode.Misused, "--nodes 5, but the cluster in .manykv was made with 3")
 	s.exec("", "up", "--shards", "9").mustFail(t, exitcode.Misused, "was made with the default number")

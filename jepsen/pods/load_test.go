@@ -21,7 +21,7 @@ import (
 
 const (
 	clients = 2
-	// batchKeys is enough for almost every batch to include all six shards, so that clients notice if any shard pauses.
+	// batchKeys is enough for almost every batch to include all shards, so that clients notice if any shard pauses.
 	batchKeys = 64
 	// callTick limits the load so that it does not slow down the nodes.
 	callTick = 25 * time.Millisecond

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -148,16 +149,27 @@ func (k *kubernetes) keepsRunning(p *pod, reason string) {
 // replacePods deletes, evicts and kills pods.
 func (k *kubernetes) replacePods(l *load) {
 	k.t.Helper()
-	const ordinal = 1 // leads shards since the last rolling restart
 	k.measure(l, "kubectl delete pod", longestCall, func() []string { return []string{k.restart(2, 0)} })
 	k.measure(l, "kubectl drain", longestCall, func() []string { return []string{k.restart(2, evictionTime)} })
 	k.measure(l, "kubectl delete pod --grace-period=0 --force", longestElection, func() []string {
+		ordinal := k.leader(l)
 		p := k.pods[ordinal]
 		k.isolate(p)
 		testkit.Must(k.t, testbed.Kill(p.process))
 		k.ended(p)
 		return []string{k.replace(ordinal)}
 	})
+}
+
+// leader returns the ordinal of the pod that leads the first data shard.
+func (k *kubernetes) leader(l *load) (ordinal int) {
+	k.t.Helper()
+	testkit.Await(k.t, "a pod to lead shard 1", func() bool {
+		name := testbed.LeadersBy(l.clients[0].Client)(k.t.Context())[1]
+		ordinal = slices.IndexFunc(k.pods, func(p *pod) bool { return p.name == name })
+		return ordinal >= 0
+	})
+	return ordinal
 }
 
 // measure logs how long calls take while f runs, and what f returns. With -limits, the test fails if a call takes longer

@@ -32,7 +32,7 @@ type Ordered struct {
 }
 
 const (
-	// orderedPlaces is the number of keys in use. In each of six shards, they take several pages, and more than one
+	// orderedPlaces is the number of keys in use. Even in each of six shards, they take several pages, and more than one
 	// step of building the index.
 	orderedPlaces = 20_000
 	// hotPlaces is how many of them get half of the writes, so that keys are often deleted and set again.

@@ -47,13 +47,13 @@ func (w *written) age(key, value int) time.Duration {
 	return time.Since(w.at[key][value+1])
 }
 
-// checkCaches has caches of rueidis at two nodes follow all changes, while the third node is
+// checkCaches has caches of rueidis at two nodes follow all changes, while the leader is
 // killed, and then one of theirs.
 func checkCaches(t *testing.T, c *cluster) {
 	var w written
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	writer := goRedis{}.open(t, endpoint{addr: c.addr(1)}, redis.Options{})
+	writer := goRedis{}.open(t, endpoint{addr: c.addr(follower)}, redis.Options{})
 	defer func() { must(t, writer.Close()) }()
 	write := func(key int) error {
 		err := writer.Set(t.Context(), cacheKey(key), w.next(key), 0).Err()
@@ -65,7 +65,7 @@ func checkCaches(t *testing.T, c *cluster) {
 	}
 	var all sync.WaitGroup
 	caches := make([]*cached, 2)
-	for i, node := range []int{1, 3} {
+	for i, node := range []int{follower, 2} {
 		r, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{c.addr(node)}})
 		must(t, err)
 		defer r.Close()
@@ -94,7 +94,7 @@ func checkCaches(t *testing.T, c *cluster) {
 			time.Sleep(10 * time.Millisecond)
 		}
 	})
-	for _, node := range []int{2, 3} {
+	for _, node := range []int{1, 2} {
 		time.Sleep(2 * time.Second)
 		c.kill(node)
 		time.Sleep(2 * time.Second)

@@ -116,7 +116,7 @@ func countCLI(t *testing.T, c *cluster, path, keys string, made *progress) func(
 				return
 			default:
 			}
-			out, _ := exec.CommandContext(t.Context(), path, "-p", strconv.Itoa(c.port), "incr", counter(keys, "incr", n%counters)).CombinedOutput()
+			out, _ := exec.CommandContext(t.Context(), path, "-p", strconv.Itoa(c.port+follower-1), "incr", counter(keys, "incr", n%counters)).CombinedOutput()
 			text := strings.TrimSpace(string(out)) // tells more than the exit code
 			if _, err := strconv.Atoi(text); err != nil {
 				s.note(t, "redis-cli", errors.New(text))

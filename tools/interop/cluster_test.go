@@ -25,6 +25,8 @@ var (
 
 const (
 	nodes = 3
+	// follower is the node that is the last to lead.
+	follower = nodes
 	// startTime is far more than a start needs on a busy machine.
 	startTime = time.Minute
 	stopTime  = 20 * time.Second

@@ -34,10 +34,10 @@ func TestRedis(t *testing.T) {
 		t.Run("redis-benchmark", func(t *testing.T) { checkBenchmark(t, c) })
 	})
 	t.Run("programs", func(t *testing.T) { checkPrograms(t, c) })
-	// Nobody notices that other nodes die, even if one leads the database.
+	// Nobody notices that other nodes die, although the first one leads the database, and the second succeeds it.
 	t.Run("leaders are killed", func(t *testing.T) {
 		got := count(t, c, all, "leaders", false, func() {
-			for _, node := range []int{2, 3} {
+			for _, node := range []int{1, 2} {
 				c.kill(node)
 				time.Sleep(time.Second)
 				c.restart(node)
@@ -49,9 +49,9 @@ func TestRedis(t *testing.T) {
 	})
 	t.Run("the node of the clients is killed", func(t *testing.T) {
 		count(t, c, all, "own", true, func() {
-			c.kill(1)
+			c.kill(follower)
 			time.Sleep(time.Second)
-			c.restart(1)
+			c.restart(follower)
 		})
 	})
 	t.Run("caches", func(t *testing.T) { checkCaches(t, c) })
@@ -69,7 +69,7 @@ func count(t *testing.T, c *cluster, all map[string]client, keys string, once bo
 	stops, made := make(map[string]func() counted), make(map[string]*progress)
 	for name, one := range all {
 		made[name] = new(progress)
-		stops[name] = one.count(t, endpoint{addr: c.addr(1)}, keys, once, made[name])
+		stops[name] = one.count(t, endpoint{addr: c.addr(follower)}, keys, once, made[name])
 	}
 	if path, err := exec.LookPath("redis-cli"); err == nil {
 		made["redis-cli"] = new(progress)

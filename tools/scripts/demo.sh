@@ -15,13 +15,13 @@ conf=$cluster/client.toml
 bucket=go-source
 http=$((20000 + RANDOM % 10000)) # below the ports that the system gives to connections
 up_pid=
-n3_pid=
+n1_pid=
 
 # Ends the processes it started, by pid, and removes what they wrote.
 cleanup() {
 	local code=$?
 	trap - EXIT
-	for pid in $n3_pid $up_pid; do
+	for pid in $n1_pid $up_pid; do
 		kill -TERM "$pid" 2>/dev/null || true
 		wait "$pid" 2>/dev/null || true
 	done
@@ -68,25 +68,25 @@ compare "$(addr n2)"
 heading "Nodes, shards, leaders"
 "$manykv" status --config "$conf" --wait 5m
 
-heading "Kill n3 (SIGKILL), read everything through each survivor"
-kill -KILL "$(cat "$cluster/n3.pid")"
-compare "$(addr n1)"
+heading "Kill the leader n1 (SIGKILL), read everything through each survivor"
+kill -KILL "$(cat "$cluster/n1.pid")"
 compare "$(addr n2)"
+compare "$(addr n3)"
 
-heading "Write while n3 is down"
+heading "Write while n1 is down"
 seq 1 1000 | sed 's/.*/{"key":"while-down\/&","value":"&"}/' |
-	"$manykv" set-many "$bucket" --config "$conf" --addr "$(addr n1)" --addr "$(addr n2)"
+	"$manykv" set-many "$bucket" --config "$conf" --addr "$(addr n2)" --addr "$(addr n3)"
 
-heading "Restart n3 and wait until it has caught up"
-"$manykv" server --config "$cluster/n3.toml" >"$work/n3.out" 2>&1 &
-n3_pid=$!
+heading "Restart n1 and wait until it has caught up"
+"$manykv" server --config "$cluster/n1.toml" >"$work/n1.out" 2>&1 &
+n1_pid=$!
 "$manykv" status --config "$conf" --wait 5m
 
-heading "Read everything through n3"
-compare "$(addr n3)"
+heading "Read everything through n1"
+compare "$(addr n1)"
 missed=$(seq 1 1000 | sed 's/^/while-down\//' |
-	"$manykv" get-many "$bucket" - --config "$conf" --addr "$(addr n3)" --through | grep -c '^null$' || true)
-[ "$missed" -eq 0 ] || fail "$missed of 1000 keys written while n3 was down are not read through it"
+	"$manykv" get-many "$bucket" - --config "$conf" --addr "$(addr n1)" --through | grep -c '^null$' || true)
+[ "$missed" -eq 0 ] || fail "$missed of 1000 keys written while n1 was down are not read through it"
 echo "the 1000 keys written while it was down are there"
 
 heading "Write a key and read it at once through every node"
@@ -146,12 +146,12 @@ if [ -t 0 ] && [ -t 1 ]; then
 fi
 
 heading "Stop"
-kill -TERM "$n3_pid"
-wait "$n3_pid" || fail "n3 ended with an error"
-n3_pid=
-echo "n3, which this demo had started again, has stopped"
+kill -TERM "$n1_pid"
+wait "$n1_pid" || fail "n1 ended with an error"
+n1_pid=
+echo "n1, which this demo had started again, has stopped"
 kill -TERM "$up_pid"
 wait "$up_pid" || fail "the cluster ended with an error"
 up_pid=
-echo "n1 and n2: 'manykv up' $(tail -n 1 "$work/up.out")"
+echo "n2 and n3: 'manykv up' $(tail -n 1 "$work/up.out")"
 printf '\nEvery check passed, in %d s.\n' "$SECONDS"

@@ -144,13 +144,13 @@ check() { # address file
 }
 for port in 7401 7402 7403; do check "127.0.0.1:$port" "$work/pairs"; done
 
-heading "Kill n3, write on, start it again"
-docker kill "$(container n3)" >/dev/null
+heading "Kill the leader n1, write on, start it again"
+docker kill "$(container n1)" >/dev/null
 seq 1001 2000 | sed 's/.*/{"key":"k&","value":"&"}/' >"$work/more"
-data set-many files --addr 127.0.0.1:7401 --addr 127.0.0.1:7402 <"$work/more"
-docker start "$(container n3)" >/dev/null
-await_healthy "$(container n3)"
-check 127.0.0.1:7403 "$work/more"
+data set-many files --addr 127.0.0.1:7402 --addr 127.0.0.1:7403 <"$work/more"
+docker start "$(container n1)" >/dev/null
+await_healthy "$(container n1)"
+check 127.0.0.1:7401 "$work/more"
 
 heading "n2 loses its volume and its address, and is replaced by n4"
 "$manykv" cert node --dir "$work/certs" n4

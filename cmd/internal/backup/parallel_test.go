@@ -96,7 +96,7 @@ func TestScansFollowTheCluster(t *testing.T) {
 		maxScans           int
 	}{
 		{"three near nodes", 16, &distantCluster{nodes: 3, leaders: 3, pageTime: near}, 31, 32, 2},
-		{"three far nodes", 16, &distantCluster{nodes: 3, leaders: 3, pageTime: far}, 25, 32, 6},
+		{"three far nodes", 16, &distantCluster{nodes: 3, leaders: 3, pageTime: far}, 30, 32, 7},
 		{"three far nodes with one leader", 16, &distantCluster{nodes: 3, leaders: 1, pageTime: far}, 25, 32, scansPerNode},
 		{"12 near nodes", 16, &distantCluster{nodes: 12, leaders: 12, pageTime: near}, 120, 128, 2},
 		{"48 far nodes", 16, &distantCluster{nodes: 48, leaders: 48, pageTime: far}, 300, 512, maxParallel},

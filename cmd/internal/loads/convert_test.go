@@ -194,7 +194,7 @@ func TestAConversionLosesNoWrite(t *testing.T) {
 			_, err := c.SplitShard(ctx, 1)
 			testkit.Must(t, err)
 		},
-		func() { nodes.Stop(2) },
+		func() { nodes.Stop(0) }, // the leader
 	} {
 		oneSlot := round%2 == 0
 		done, err := Convert(ctx, c, duringCopy(func() { meanwhile(); w.advance() }), "db", oneSlot)
