@@ -54,6 +54,10 @@ func (t network) DialBulk(ctx context.Context, node string) (net.Conn, error) {
 
 func (t network) Gone(ctx context.Context, node string) bool { return t.n.trans.Gone(ctx, node) }
 
+func (t network) Congested() bool { return t.n.vitals.Congested() }
+
+func (t network) Version() int { return t.n.formatVersion() }
+
 func (t network) SetCluster(id uint64) { t.n.trans.SetCluster(id) }
 
 func (t network) Caller(state *tls.ConnectionState) (certs.Identity, error) {

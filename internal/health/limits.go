@@ -61,7 +61,8 @@ func (c *Congestion) Observe(r *Report) (congested bool) {
 	case reliefFactor*r.Work.NetBytes >= c.limit:
 		c.calm = 0
 	default:
-		if c.calm++; c.calm >= calmReports {
+		c.calm++
+		if c.calm >= calmReports {
 			*c = Congestion{}
 		}
 	}

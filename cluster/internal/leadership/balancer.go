@@ -18,15 +18,13 @@ import (
 
 // Config is what a Balancer needs from its node.
 type Config struct {
-	Replicas  *replica.Set
-	Peers     *peer.Nodes
-	Members   Members
-	Network   network
-	Disks     disks
-	Room      room
-	Version   func() int  // the cluster's format version
-	Congested func() bool // whether this node's network limits what it can lead
-	Logger    *slog.Logger
+	Replicas *replica.Set
+	Peers    *peer.Nodes
+	Members  Members
+	Network  network
+	Disks    disks
+	Room     room
+	Logger   *slog.Logger
 }
 
 // Members is what gossip knows about other nodes.
@@ -38,6 +36,10 @@ type Members interface {
 type network interface {
 	// Gone reports whether a node no longer accepts connections.
 	Gone(ctx context.Context, node string) bool
+	// Congested reports whether the network limits what this node can lead.
+	Congested() bool
+	// Version returns the cluster's format version, which all peers support.
+	Version() int
 }
 
 type disks interface {
@@ -112,7 +114,7 @@ func (b *Balancer) TransferLeadership(ctx context.Context) {
 	if b.handOver(ctx, func(r *replica.Replica) bool { return b.fitness(m, b.self(), r.Shard()) == paused }) {
 		return
 	}
-	preferred := preferredLeaders(m, b.succession(m, b.cfg.Congested()), b.cfg.Peers.Health())
+	preferred := preferredLeaders(m, b.succession(m, b.cfg.Network.Congested()), b.cfg.Peers.Health())
 	b.yield(ctx, m)
 	b.evacuate(ctx, m, preferred)
 	b.takeOver(ctx, m)
@@ -140,7 +142,7 @@ func (b *Balancer) balance(ctx context.Context, m *sharding.Map, preferred map[s
 			continue
 		}
 		want := preferred[r.Shard()]
-		h := handover{reason: balancing, preferred: want, congested: b.cfg.Congested()}
+		h := handover{reason: balancing, preferred: want, congested: b.cfg.Network.Congested()}
 		if want == b.self() || b.disputed(m, r.Shard(), want) {
 			continue
 		}

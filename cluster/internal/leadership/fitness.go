@@ -54,7 +54,7 @@ func (b *Balancer) isSlow(node sharding.NodeID) bool {
 // node leads all shards of a copyset. A congested node spreads them, and takes none back (rank.go). So does a cluster
 // with an older format version, whose nodes may prefer no other order.
 func (b *Balancer) succession(m *sharding.Map, congested bool) [][]sharding.NodeID {
-	if b.cfg.Version() >= codec.NewestVersion && !congested {
+	if b.cfg.Network.Version() >= codec.NewestVersion && !congested {
 		return m.Succession()
 	}
 	orders := make([][]sharding.NodeID, len(m.Groups)+1)
@@ -76,7 +76,7 @@ func (b *Balancer) successors(m *sharding.Map, s sharding.Shard) []sharding.Node
 // disputed reports whether nodes of an older release may prefer another leader for a shard, and would pass it back.
 // They agree only on the first replica.
 func (b *Balancer) disputed(m *sharding.Map, s sharding.Shard, preferred raft.ServerID) bool {
-	return b.cfg.Version() < codec.NewestVersion && placeIn(b.successors(m, s), preferred) > 0
+	return b.cfg.Network.Version() < codec.NewestVersion && placeIn(b.successors(m, s), preferred) > 0
 }
 
 // placeIn returns a server's position in a succession. One that a move is adding comes last.

@@ -63,7 +63,7 @@ func TestLeadersAreSpreadWhileCongestedOrUpgrading(t *testing.T) {
 		congested bool
 		leaders   int
 	}{{codec.NewestVersion, false, 1}, {codec.NewestVersion, true, 3}, {codec.OldestVersion, false, 3}} {
-		b.cfg.Version = func() int { return c.version }
+		b.cfg.Network = fakeNetwork{version: c.version}
 		leaders := slices.Compact(slices.Sorted(maps.Values(preferredLeaders(m, b.succession(m, c.congested), health.View{}))))
 		if len(leaders) != c.leaders {
 			t.Errorf("%+v: got the leaders %v", c, leaders)
@@ -73,7 +73,7 @@ func TestLeadersAreSpreadWhileCongestedOrUpgrading(t *testing.T) {
 
 func TestACongestedVoterKeepsItsTurnAfterALostLeader(t *testing.T) {
 	b, m := withThreeShards(t)
-	b.cfg.Congested = func() bool { return true }
+	b.cfg.Network = fakeNetwork{version: codec.NewestVersion, congested: true}
 	for s, want := range m.Succession() {
 		if got := b.successors(m, sharding.Shard(s)); !slices.Equal(got, want) {
 			t.Errorf("shard %d: got %v, want %v like the other voters", s, got, want)
@@ -85,7 +85,7 @@ func TestACongestedVoterKeepsItsTurnAfterALostLeader(t *testing.T) {
 func TestOnlyTheFirstReplicaIsAgreedOnDuringAnUpgrade(t *testing.T) {
 	b, m := withThreeShards(t)
 	for _, version := range []int{codec.OldestVersion, codec.NewestVersion} {
-		b.cfg.Version = func() int { return version }
+		b.cfg.Network = fakeNetwork{version: version}
 		for place, id := range m.Group(2).Replicas {
 			if got, want := b.disputed(m, 2, serverOf(m, id)), version == codec.OldestVersion && place > 0; got != want {
 				t.Errorf("version %d, replica %d: disputed is %v, want %v", version, place, got, want)
