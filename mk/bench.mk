@@ -8,8 +8,8 @@
 #: mixes         shapes of production workloads and cached reads, against Valkey and a release (2 hours, 16 GiB of memory)
 #: expiry        the cost of TTLs in time and space, against a release (45 minutes, 16 GiB of memory)
 #: redis *       the Redis port against Redis (5 minutes)
-#: redis-release * the Redis port against that of a release, both with defaults (3.5 minutes)
-#: pipelines *   common pipelines against Redis (a minute)
+#: redis-release the Redis port against that of a release, both with defaults (3.5 minutes)
+#: pipelines     common pipelines against Redis (a minute)
 #: import        import and restore (10 minutes, 10 GB of disk)
 #: replace       reads while a bucket of 5 million pairs is replaced (10 minutes, 20 GiB of memory, 20 GB of disk)
 #: steady        a light service beside bulk work on cloud volumes, against Valkey and pacing's targets (20 minutes, 12 GiB of memory; root, FUSE, loop devices)
@@ -46,7 +46,7 @@ bench-growth bench-expiry bench-mixes bench-steady bench-redis-release: $(BASELI
 bench-mixes bench-expiry bench-replace bench-steady: BENCH_OUTPUT := --dir bin/results
 bench-compare bench-memory bench-growth: BENCH_OUTPUT := --into docs/performance.md
 bench-slow bench-slow-etcd: BENCH_OUTPUT := --into docs/performance.md --dir bin/slow
-bench-redis bench-redis-release bench-pipelines: BENCH_OUTPUT := --into docs/benchmarks.md
+bench-redis: BENCH_OUTPUT := --into docs/performance.md
 
 bench-catchup:
 	go run ./cmd/jepsen catchup $(BENCHFLAGS)

@@ -19,7 +19,7 @@ var (
 	expiryStores = list{"manykv", released}
 )
 
-// expiryScenarios has the cluster and the measurement of each row. docs/testing.md describes them.
+// expiryScenarios has the cluster and the measurement of each row.
 var expiryScenarios = map[string]struct {
 	nodes   int
 	memory  string

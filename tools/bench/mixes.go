@@ -18,13 +18,14 @@ const (
 	maxMixBytes = 600e6   // limits the loaded pairs of a mix with large values
 	cachedPairs = 100_000 // limits the pairs of cachedReads, so that every node caches them all
 	idleCores   = "idle-cores"
+	leaseReads  = "manykv-lease" // the Go client with that level
 )
 
 var (
 	productionMixes = list{"19", "27", "52", "45", "22", "32", "13", "48", "46", "23", "10"}
-	cachedReads     = list{"mget-1", "mget-50", "get-many"}
-	mixRows         = slices.Concat(cachedReads, productionMixes, list{"get", "miss-10", "miss-100", "set", "half", "sizes", "arrivals", idleCores})
-	mixStores       = list{"manykv", "manykv-redis", released, released + "-redis", valkey}
+	cachedReads     = list{"mget-1", "mget-50", "get-many", "get-many-1"}
+	mixRows         = slices.Concat(cachedReads, productionMixes, list{"get", "miss-10", "miss-100", "set", "set-1", "half", "sizes", "arrivals", idleCores})
+	mixStores       = list{"manykv", leaseReads, "manykv-redis", released, released + "-redis", valkey}
 )
 
 // mixShapes has the workloads. Those with numbers follow the statistics of Twitter's cache clusters with these
@@ -43,16 +44,19 @@ var mixShapes = map[string]mix.Shape{
 	"23": {Key: 35, Value: 224, Missing: 3, Zipf: 0.27, TTL: 4 * time.Second, Ops: mix.Ops{"get": 37, "new": 31, "incr": 30, "delete": 2}},
 	"10": {Key: 22, Value: 2333, Missing: 99, TTL: 2 * time.Hour, Ops: mix.Ops{"get": 50, "add": 50}},
 
-	"mget-1":   {Ops: mix.Ops{"get": 100}, Callers: 1},
-	"mget-50":  {Ops: mix.Ops{"get": 100}, Callers: 50},
-	"get-many": {Ops: mix.Ops{"get": 100}},
+	"mget-1":     {Ops: mix.Ops{"get": 100}, Callers: 1},
+	"mget-50":    {Ops: mix.Ops{"get": 100}, Callers: 50},
+	"get-many":   {Ops: mix.Ops{"get": 100}},
+	"get-many-1": {Ops: mix.Ops{"get": 100}, Callers: 1},
 
 	"get":      {Ops: mix.Ops{"get": 100}},
 	"miss-10":  {Ops: mix.Ops{"get": 100}, Missing: 10},
 	"miss-100": {Ops: mix.Ops{"get": 100}, Missing: 100},
 	"set":      {Ops: mix.Ops{"set": 100}},
+	"set-1":    {Ops: mix.Ops{"set": 100}, Batch: 1},
 	"half":     {Ops: mix.Ops{"get": 50, "set": 50}},
 	"sizes":    {Ops: mix.Ops{"get": 90, "set": 10}, MixedSizes: true},
+	// Independent calls of single keys compare latency, not rate.
 	"arrivals": {Ops: mix.Ops{"get": 90, "set": 10}, Batch: 1, Callers: 1, Every: time.Millisecond, Independent: true},
 	// A burst finds one node idle, so its latency shows whether the node spreads the batches over its cores.
 	idleCores: {Ops: mix.Ops{"get": 100}, Every: 25 * time.Millisecond},
@@ -83,7 +87,8 @@ func (o *options) checkMixFlags(rows, stores list) error {
 	return o.checkMode(o.name, programs, "into", "callers", "shards")
 }
 
-// runMixes measures the workloads. If a measurement fails, it continues with the next.
+// runMixes measures the workloads, each until its rate is steady (mix.Generator.MeasureSteady). If a measurement fails,
+// it continues with the next.
 func runMixes(ctx context.Context, o *options, about *report) (failed error) {
 	if err := errors.Join(o.checkMixFlags(mixRows, mixStores), o.mixes.check()); err != nil {
 		return err
@@ -122,7 +127,7 @@ func (t *tally) saveMixes(o *options) (string, error) {
 	about := *t.about // the means go into a copy, because later results change them
 	about.Figures = slices.Clone(about.Figures)
 	t.addGeometricMeans(o, &about)
-	text := fmt.Sprintf("%sUp to %s pairs; medians of %d alternating rounds of %v to %v, or of %v for Valkey and cached reads. %s\n\n%s",
+	text := fmt.Sprintf("%sUp to %s pairs; medians of %d alternating rounds of %v to %v, or of %v for cached reads. %s\n\n%s",
 		about.heading(), thousands(float64(o.keys)), o.rounds, o.duration, max(o.duration, o.mixes.maxDuration), o.shortDuration(),
 		o.memoryNote(), newTally(&about).table(o.stores))
 	return text, o.save(&about, o.name, text, t.mixesPlot(o))

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -27,7 +26,7 @@ type mixOptions struct{ maxDuration, shortDuration time.Duration }
 
 func (m *mixOptions) flags() {
 	flag.DurationVar(&m.maxDuration, "max-duration", 3*time.Minute, "in mixes, how long to measure at most if the rate is not steady after --duration")
-	flag.DurationVar(&m.shortDuration, "short-duration", 10*time.Second, "in mixes, how long to measure Valkey and cached reads, which defer little work; at most --duration")
+	flag.DurationVar(&m.shortDuration, "short-duration", 10*time.Second, "in mixes, how long to measure cached reads, which defer no work; at most --duration")
 }
 
 func (m *mixOptions) check() error {
@@ -52,17 +51,16 @@ func (r *mixRun) expires() bool { return r.shape.TTL > 0 && r.shape.TTL <= short
 // isMGET reports whether each caller has one connection, to the Redis port of the first node.
 func (r *mixRun) isMGET() bool { return strings.HasPrefix(r.name, "mget-") }
 
-// groups returns the stores of the row, grouped by cluster. The two ports of a program share a cluster and its loaded
+// groups returns the stores of the row, grouped by cluster. The two levels of reads share a cluster and its loaded
 // pairs, unless the first would leave more pairs to the second.
 func (r *mixRun) groups() (groups []list) {
 	grows := r.shape.Ops["new"]+r.shape.Ops["add"] > 0 && !r.expires()
 	for _, store := range r.o.stores {
-		program, isPort := strings.CutSuffix(store, "-redis")
-		if store != valkey && cachedReads.has(r.name) && isPort != r.isMGET() {
+		if store != valkey && cachedReads.has(r.name) && usesRedis(store) != r.isMGET() {
 			continue
 		}
-		at := slices.IndexFunc(groups, func(g list) bool { return strings.TrimSuffix(g[0], "-redis") == program })
-		if at < 0 || grows {
+		at := slices.IndexFunc(groups, func(g list) bool { return g[0] == current })
+		if store != leaseReads || at < 0 || grows {
 			groups = append(groups, list{store})
 		} else {
 			groups[at] = append(groups[at], store)
@@ -77,7 +75,14 @@ func (r *mixRun) measureGroup(ctx context.Context, stores list) error {
 	if r.name == idleCores {
 		count = 1
 	}
-	err := withDeployment(ctx, r.o, r.tally.about, stores[0], count, func(d *deployment) error {
+	d, err := newDeployment(r.o, stores[0])
+	if err != nil {
+		return err
+	}
+	if usesRedis(stores[0]) { // the port has its default settings
+		d.buckets = nil
+	}
+	err = d.serve(ctx, r.o, r.tally.about, count, func(d *deployment) error {
 		for i, store := range stores {
 			if err := r.measure(ctx, d, store, i > 0); err != nil {
 				return err
@@ -99,7 +104,7 @@ func (r *mixRun) start(ctx context.Context, d *deployment, store string, loaded 
 	if err != nil {
 		return nil, err
 	}
-	shortest, longest := r.durations(store)
+	shortest, longest := r.durations()
 	flags := []string{
 		"--mix", string(text), "--mix-warm-up", r.o.warmUp.String(), fmt.Sprint("--wait=", store == valkey && len(d.all) > 1),
 		"--duration", shortest.String(), "--mix-max-duration", longest.String(),
@@ -107,13 +112,18 @@ func (r *mixRun) start(ctx context.Context, d *deployment, store string, loaded 
 	if r.isMGET() {
 		flags = append(flags, "--addrs", d.redis[0])
 	}
-	_, protocol, _ := strings.Cut(store, "-")
-	d.loader = r.o.loader(store) // the two ports of a release have different ones
-	return startLoad(d.loadCommand(ctx, r.o, cmp.Or(protocol, "go"), flags...))
+	if store == leaseReads {
+		flags = append(flags, "--read", "lease")
+	}
+	protocol := "go"
+	if usesRedis(store) {
+		protocol = "redis"
+	}
+	return startLoad(d.loadCommand(ctx, r.o, protocol, flags...))
 }
 
-func (r *mixRun) durations(store string) (shortest, longest time.Duration) {
-	if store == valkey || cachedReads.has(r.name) {
+func (r *mixRun) durations() (shortest, longest time.Duration) {
+	if cachedReads.has(r.name) {
 		return r.o.shortDuration(), r.o.shortDuration()
 	}
 	return r.o.duration, r.o.mixes.maxDuration
@@ -184,7 +194,7 @@ func (r *mixRun) collect(ctx context.Context, d *deployment, store string, p *lo
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return benchload.Result{}, err
 		}
-		duration, _ := r.durations(store)
+		duration, _ := r.durations()
 		profiles.Go(func() error { return d.profileNodes(ctx, filepath.Join(dir, r.name+"-"+store), duration) })
 	}
 	results := make([]benchload.Result, 1)

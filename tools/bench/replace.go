@@ -29,7 +29,7 @@ const (
 
 var replaceRows, replaceStores = list{"both", "one", "compacted", "kept"}, list{"manykv"}
 
-// replaceScenario is one row. docs/testing.md describes them.
+// replaceScenario is one row.
 type replaceScenario struct {
 	generations float64 // the size of the value cache
 	keepAs      string

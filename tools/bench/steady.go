@@ -17,7 +17,7 @@ import (
 )
 
 // bench-steady measures a light service while bulk work runs in its store, on imitated cloud volumes.
-// docs/benchmarks.md describes its rows.
+// The rows that share a deployment inherit the data and the backlog of those before them.
 
 const archiveRow, rollingRow = "archive", "rolling"
 

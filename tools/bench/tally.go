@@ -81,7 +81,7 @@ func (t *tally) median(name, label, store string) float64 {
 // table returns the figures as Markdown, with manykv's ratios to Valkey and the release.
 func (t *tally) table(stores list) string {
 	ratios := slices.DeleteFunc(
-		[][2]string{{"manykv", valkey}, {"manykv-redis", valkey}, {"manykv", released}, {"manykv-redis", released + "-redis"}},
+		[][2]string{{"manykv", valkey}, {leaseReads, valkey}, {"manykv-redis", valkey}, {"manykv", released}, {"manykv-redis", released + "-redis"}},
 		func(of [2]string) bool { return !stores.has(of[0]) || !stores.has(of[1]) })
 	var b strings.Builder
 	b.WriteString("| |" + columns("%s", stores))
