@@ -239,6 +239,22 @@ func TestCallersThatAwaitTheirAnswersAreNeverRefused(t *testing.T) {
 	})
 }
 
+func TestABurstAndNoiseAreNoOverload(t *testing.T) {
+	for _, c := range []struct {
+		growth []int
+		want   bool
+	}{{[]int{900, 20, 16, 15}, false}, {[]int{20, 16, 15, 900}, false}, {[]int{60, 60, 60, 60}, true}, {slices.Repeat([]int{15}, 8), true}} {
+		var q trend
+		for _, growth := range c.growth {
+			q.arrived, q.begun = 180+growth, 180
+			q.endPeriod(time.Time{})
+		}
+		if got := q.keepsGrowing(); got != c.want {
+			t.Errorf("after growing by %v: got %v, want %v", c.growth, got, c.want)
+		}
+	}
+}
+
 func TestCallsThatWaitForTheDiskDelayNobody(t *testing.T) {
 	eachNode(t, 4, func(t *testing.T, n *node, random *rand.Rand) {
 		n.disk = between(random, 300*time.Millisecond, 4*time.Second)

@@ -30,6 +30,7 @@ type trend struct {
 
 	growing    int  // periods in a row in which the queue grew
 	excess     int  // arrivals beyond those begun, since the queue was last steady
+	burst      int  // the greatest growth in one period since then
 	overloaded bool // it has refused requests since then
 }
 
@@ -75,11 +76,16 @@ func (q *queue) review(now time.Time) {
 	if now.Sub(q.periodBegan) >= period {
 		drains = q.endPeriod(now)
 	}
-	refuses := q.growing >= refuseAfter || drains && q.overloaded // the overload has ended during a proof of growth
+	refuses := q.keepsGrowing() || drains && q.overloaded // the overload has ended during a proof of growth
 	for refuses && q.waiters.Len() > max(q.capacity, minBacklog) {
 		q.overloaded = true
 		q.take(q.waiters.Front()).verdict <- ErrOverloaded
 	}
+}
+
+// keepsGrowing reports whether the growth is more than one burst and a few periods of noise.
+func (t *trend) keepsGrowing() bool {
+	return t.growing >= refuseAfter && (t.overloaded || t.excess-t.burst > t.capacity/2)
 }
 
 // endPeriod begins the next period, and reports whether the queue drains.
@@ -87,12 +93,12 @@ func (t *trend) endPeriod(now time.Time) (drains bool) {
 	switch growth := t.arrived - t.begun + t.stored; {
 	case growth > t.begun/growthShare:
 		t.growing = (t.growing + 1) % (refuseAfter + refuseFor)
-		t.excess += growth
+		t.excess, t.burst = t.excess+growth, max(t.burst, growth)
 	case -growth > t.begun/drainShare: // new requests still overtake what an overload has left behind
 		t.growing, drains = 0, true
 	default:
-		t.growing, t.excess, t.overloaded = 0, 0, false
+		t.growing, t.excess, t.burst, t.overloaded = 0, 0, 0, false
 	}
-	*t = trend{periodBegan: now, capacity: t.begun, growing: t.growing, excess: t.excess, overloaded: t.overloaded}
+	*t = trend{periodBegan: now, capacity: t.begun, growing: t.growing, excess: t.excess, burst: t.burst, overloaded: t.overloaded}
 	return drains
 }
