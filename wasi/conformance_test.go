@@ -248,6 +248,15 @@ func foreign(name string, description ...byte) []byte {
 	return m.bytes()
 }
 
+func TestAnInterruptedCompilationDoesNotBlameTheGuest(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	h := openHost(t, Config{})
+	cancel()
+	if _, err := h.Inspect(ctx, readComponent(t, "shop.wasm")); !errors.Is(err, context.Canceled) || strings.Contains(err.Error(), "not a valid") {
+		t.Errorf("got %v, want only the cancellation", err)
+	}
+}
+
 // Errors name unsupported imports, and WASI preview 1 is supported.
 func TestImportsOfGuests(t *testing.T) {
 	h := openHost(t, Config{})

@@ -133,6 +133,9 @@ func (h *Host) load(ctx context.Context, binary []byte) (*Guest, error) {
 		}
 	}
 	if g.code, err = compileModule(ctx, h.runtime, core); err != nil {
+		if ctx.Err() != nil { // this says nothing about the module
+			return nil, fmt.Errorf("wasi: compiling: %w", context.Cause(ctx))
+		}
 		return nil, fmt.Errorf("wasi: %w", refusal(c.core, err))
 	}
 	g.resolve(foreign)
