@@ -213,6 +213,9 @@ func (v *View) unhealthy(dead map[sharding.NodeID]bool, before *View) []string {
 	if len(out) > 0 || v.m == nil || len(dead) > 0 {
 		return out
 	}
+	if missing := v.unreportedShards(); len(missing) > 0 { // a new node opens its replicas one by one
+		return []string{"no node reports these shards: " + names(missing)}
+	}
 	// Without sizes: a shard can become too large at any time, and is split up to half a minute later.
 	if next := cmp.Or(v.nextSplit(nil), v.nextMove()); next != "" {
 		return []string{next}

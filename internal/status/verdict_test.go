@@ -131,7 +131,7 @@ func TestVerdict(t *testing.T) {
 		{name: "absent", changes: []change{func(a []client.Status) { a[2].Status.Shards = nil }}, summary: none,
 			text: "shard 1 on n003 is absent", waits: true},
 		{name: "unreported", changes: []change{everyNode(func(s *coordinator.NodeStatus) { s.Shards = s.Shards[:2] })}, summary: none,
-			text: "no node reports these shards: 2"},
+			text: "no node reports these shards: 2", waits: true},
 		{name: "full disks", changes: []change{func(a []client.Status) { a[0].Status.Shards[1].NoSpace = true }},
 			summary: "critical: 1 node may fail; all 3 nodes are serving", fails: true, waits: true},
 		{name: "over a quota", changes: []change{func(a []client.Status) { a[1].Status.OverQuota = 1 }}, summary: one,
