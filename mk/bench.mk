@@ -1,13 +1,13 @@
 # Benchmarks. They install no system packages. `make bench` prints the following lines.
 #
-#: make bench-NAME [BENCHFLAGS=...] runs a benchmark. Those marked * update their tables in docs/.
+#: make bench-NAME [BENCHFLAGS=...] runs a benchmark. It prints its results.
 #:
-#: compare *     against Kvrocks, Valkey and etcd, with 5 million pairs (25 minutes, 24 GiB of memory)
-#: memory *      get-many against Kvrocks as the data outgrows memory (25 minutes, 40 GB of disk)
-#: growth *      the capacity of 3 to 24 nodes, against three nodes and Valkey (25 minutes, 12 GiB of memory)
+#: compare       against Kvrocks, Valkey and etcd, with 5 million pairs (25 minutes, 24 GiB of memory)
+#: memory        get-many against Kvrocks as the data outgrows memory (25 minutes, 40 GB of disk)
+#: growth        the capacity of 3 to 24 nodes, against three nodes and Valkey (25 minutes, 12 GiB of memory)
 #: mixes         shapes of production workloads and cached reads, against Valkey and a release (2 hours, 16 GiB of memory)
 #: expiry        the cost of TTLs in time and space, against a release (45 minutes, 16 GiB of memory)
-#: redis *       the Redis port against Redis (5 minutes)
+#: redis         the Redis port against Redis (5 minutes)
 #: redis-release the Redis port against that of a release, both with defaults (3.5 minutes)
 #: pipelines     common pipelines against Redis (a minute)
 #: import        import and restore (10 minutes, 10 GB of disk)
@@ -15,8 +15,8 @@
 #: steady        a light service beside bulk work on cloud volumes, against Valkey and pacing's targets (20 minutes, 12 GiB of memory; root, FUSE, loop devices)
 #: follow        a continuous backup: its cost, gaps, size and replay (10 minutes, 20 GB of disk)
 #: overload      three times the best rate of writes on each port, and small changes beside large ones (4 minutes)
-#: slow *        the cost of one slow node (7 minutes; root, TUN, FUSE)
-#: slow-etcd *   the same for etcd, in the same table (2.5 minutes; root, TUN, FUSE)
+#: slow          the cost of one slow node (7 minutes; root, TUN, FUSE)
+#: slow-etcd     the same for etcd, in the same table (2.5 minutes; root, TUN, FUSE)
 #: false-alarms  checks that full load makes no node count as slow (10 minutes; root, TUN)
 #: catchup       how nodes catch up (7 minutes, or 22 with BENCHFLAGS=maintenance; 30 GB of disk; root, TUN)
 #: hosts         the CPU time of guests, against a release and wasmtime (2 minutes; gcc, and the tools of make guests)
@@ -44,9 +44,7 @@ $(BENCHMARKS:%=bench-%): bench-%: build bin/bench
 bench-compare bench-slow-etcd: bin/etcd
 bench-growth bench-expiry bench-mixes bench-steady bench-redis-release: $(BASELINE)
 bench-mixes bench-expiry bench-replace bench-steady: BENCH_OUTPUT := --dir bin/results
-bench-compare bench-memory bench-growth: BENCH_OUTPUT := --into docs/performance.md
-bench-slow bench-slow-etcd: BENCH_OUTPUT := --into docs/performance.md --dir bin/slow
-bench-redis: BENCH_OUTPUT := --into docs/performance.md
+bench-slow bench-slow-etcd: BENCH_OUTPUT := --dir bin/slow
 
 bench-catchup:
 	go run ./cmd/jepsen catchup $(BENCHFLAGS)
