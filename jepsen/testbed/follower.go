@@ -96,6 +96,13 @@ func (f *Follower) Log() (string, error) {
 	return string(text), err
 }
 
+// HasOpenGap reports whether the log says that the archive waits for a backup: its first, or one that closes a gap.
+func (f *Follower) HasOpenGap() bool {
+	log, _ := f.Log() // the final check reports this error
+	opened := max(strings.LastIndex(log, " beginning an archive "), strings.LastIndex(log, " gap after "))
+	return opened > strings.LastIndex(log, " every moment from ")
+}
+
 // Start starts the backup process, which must be stopped.
 func (f *Follower) Start(interval time.Duration) error {
 	f.Note("starting with --interval %v", interval)

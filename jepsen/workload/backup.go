@@ -59,6 +59,8 @@ const (
 	shortestFollowing, longestFollowing = 5 * time.Second, 25 * time.Second
 	// usualAbsence bounds the time before it is started again, not counting a flood.
 	usualAbsence = 3 * time.Second
+	// catchUpTime allows for a full backup on a busy machine.
+	catchUpTime = 2 * time.Minute
 )
 
 // followIntervals are the values of --interval; the last is the default.
@@ -98,15 +100,21 @@ func between(random *rand.Rand, shortest, longest time.Duration) time.Duration {
 // restartFollower starts the backup process, and stops and restarts it until running ends.
 func (b *Backup) restartFollower(ctx, running context.Context, c *caller) error {
 	for n := 0; ctx.Err() == nil; n++ {
+		// On a busy machine, a full backup takes longer than longestFollowing. So a process may close the gap that the
+		// one before it left open, and then follows for at least as long as that took.
+		inherited := b.follower.HasOpenGap()
 		if err := b.follower.Start(followIntervals[c.rand.IntN(len(followIntervals))]); err != nil {
 			return err
 		}
-		end := time.Now().Add(between(c.rand, shortestFollowing, longestFollowing))
-		for b.follower.Running() && time.Now().Before(end) {
-			if !wait.For(running, openPause) {
-				return nil
-			}
+		began := time.Now()
+		b.followWhile(running, func() bool { return inherited && b.follower.HasOpenGap() && time.Since(began) < catchUpTime })
+
+		end := time.Now().Add(max(between(c.rand, shortestFollowing, longestFollowing), time.Since(began)))
+		b.followWhile(running, func() bool { return time.Now().Before(end) })
+		if running.Err() != nil {
+			return nil
 		}
+
 		if b.LongAbsences && n%absenceCycle == 2 {
 			if err := b.stayAway(running); err != nil {
 				return err
@@ -130,6 +138,15 @@ func (b *Backup) restartFollower(ctx, running context.Context, c *caller) error 
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// followWhile waits for as long as a condition holds, unless the backup process exits or running ends.
+func (b *Backup) followWhile(running context.Context, holds func() bool) {
+	for b.follower.Running() && holds() {
+		if !wait.For(running, openPause) {
+			return
+		}
+	}
 }
 
 // stayAway stops the backup process for longAbsence.

@@ -84,7 +84,6 @@ func (b *Backup) CheckArchive(ctx context.Context, asking *client.Client, faults
 
 // catchUp waits until the archive has a moment that must include all writes.
 func (b *Backup) catchUp(ctx context.Context) error {
-	const catchUpTime = 2 * time.Minute // for a full backup on a busy machine
 	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
 	defer cancel()
 	want := b.ended.Add(check.RestoreTolerance + deletingTTL)
