@@ -20,9 +20,9 @@ import (
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/memnet"
 	"github.com/manykv/manykv/jepsen/nodesim"
 	"github.com/manykv/manykv/jepsen/sim"
-	"github.com/manykv/manykv/jepsen/sim/memnet"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )

@@ -10,8 +10,8 @@ import (
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/memnet"
 	"github.com/manykv/manykv/jepsen/sim"
-	"github.com/manykv/manykv/jepsen/sim/memnet"
 	"github.com/manykv/manykv/kv"
 )
 

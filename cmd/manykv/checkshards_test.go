@@ -17,8 +17,8 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/memnet"
 	"github.com/manykv/manykv/jepsen/nodesim"
-	"github.com/manykv/manykv/jepsen/sim/memnet"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/jepsen/sim/memnet"
+	"github.com/manykv/manykv/internal/testkit/memnet"
 	"github.com/manykv/manykv/kv"
 )
 

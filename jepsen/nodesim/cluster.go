@@ -19,8 +19,8 @@ import (
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/cluster/testcluster"
 	"github.com/manykv/manykv/internal/terminal"
+	"github.com/manykv/manykv/internal/testkit/memnet"
 	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/jepsen/sim/memnet"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
 )

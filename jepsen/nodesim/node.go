@@ -15,8 +15,8 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/fault"
 	"github.com/manykv/manykv/internal/testhook/simhost"
+	"github.com/manykv/manykv/internal/testkit/memnet"
 	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/jepsen/sim/memnet"
 	"github.com/manykv/manykv/sharding"
 )
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/testkit/memnet"
 	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/jepsen/sim/memnet"
 	"github.com/manykv/manykv/sharding"
 )
 

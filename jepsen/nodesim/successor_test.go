@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/jepsen/sim/memnet"
+	"github.com/manykv/manykv/internal/testkit/memnet"
 	"github.com/manykv/manykv/kv"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/manykv/manykv/client/status"
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/jepsen/sim/memnet"
+	"github.com/manykv/manykv/internal/testkit/memnet"
 	"github.com/manykv/manykv/kv"
 )
 

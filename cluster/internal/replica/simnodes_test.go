@@ -14,8 +14,8 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/memnet"
 	"github.com/manykv/manykv/jepsen/nodesim"
-	"github.com/manykv/manykv/jepsen/sim/memnet"
 	"github.com/manykv/manykv/sharding"
 )
 
