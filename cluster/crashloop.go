@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/health"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -37,7 +36,7 @@ func (n *Node) recordStart() {
 	stableAfter := health.StableAfter(n.cfg.HealAfter)
 	n.lastStart = startRecord{crashes: crashes, probationEnds: time.Now().Add(health.CrashProbation(crashes, n.cfg.HealAfter))}
 	if n.dir.Founded() != nil {
-		n.lastStart.graceEnds = time.Now().Add(min(timescale.Of(restartGrace), stableAfter))
+		n.lastStart.graceEnds = time.Now().Add(min(restartGrace, stableAfter))
 	}
 	n.background(func(ctx context.Context) {
 		wait.For(ctx, stableAfter)

@@ -16,7 +16,6 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -39,7 +38,7 @@ func (n *Node) newDiskRecovery() *diskRecovery {
 // begin starts the state machine, and returns when the control goroutine may open the data shards.
 func (d *diskRecovery) begin() error {
 	d.start(d.run)
-	tick := time.NewTicker(timescale.Of(controlTick))
+	tick := time.NewTicker(controlTick)
 	defer tick.Stop()
 	for {
 		select {

@@ -22,7 +22,6 @@ const nodeEnv = "MANYKV_CLUSTER_NODE"
 
 // TestMain runs the tests or, in a child process, a node.
 func TestMain(m *testing.M) {
-	testcluster.ScaleTime()
 	if spec := os.Getenv(nodeEnv); spec != "" {
 		if err := runNode(spec); err != nil {
 			fmt.Fprintln(os.Stderr, err)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/memory"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -50,7 +49,7 @@ func (n *Node) sampleBuckets(ctx context.Context) {
 			n.budget.Spend(ctx, background.Sizes, began)
 			continue
 		}
-		paused.Reset(timescale.Of(sampleEvery))
+		paused.Reset(sampleEvery)
 		select {
 		case <-n.store.SamplesDue():
 		case <-paused.C:

@@ -1,20 +1,16 @@
 package testcluster
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/freeport"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/pki"
@@ -25,21 +21,7 @@ const (
 	Name = "test"
 	// AnyPort is an address for a node that is alone and never restarts.
 	AnyPort = "127.0.0.1:0"
-	// defaultScale makes the election timeout 750 ms. A busy machine stalls a process for some hundred
-	// milliseconds. With 500 ms, groups on such a machine held one election after the other, and tests took longer.
-	defaultScale = "75"
 )
-
-// ScaleTime shortens the timers of all nodes in this process; see package timescale. Call it first in TestMain, so
-// that nodes in child processes get the same scale.
-func ScaleTime() {
-	const variable = "MANYKV_TEST_TIME_SCALE"
-	percent, err := strconv.Atoi(cmp.Or(os.Getenv(variable), defaultScale))
-	if err != nil {
-		panic(fmt.Sprintf("%s: %v", variable, err))
-	}
-	timescale.Set(percent)
-}
 
 // FreeAddr returns an address on loopback. No other test gets its port, even while a node is down.
 func FreeAddr(t testing.TB) string {

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/host/diskspace"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/testkit"
 )
 
@@ -87,7 +86,6 @@ func childFlags(t *testing.T) []string {
 
 // simulate is the child's part of Run. It ends the process.
 func simulate(t *testing.T, cfg Config, script func(*testing.T, *Cluster)) {
-	timescale.Set(timescale.Production)
 	logs := os.Getenv(logsVariable)
 	if *verbose {
 		profile, err := os.Create(filepath.Join(logs, "cpu.pprof"))

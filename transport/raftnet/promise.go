@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/manykv/manykv/internal/testhook/timescale"
 )
 
 // A leader that a majority has confirmed may answer reads without asking again as long as no other
@@ -48,7 +46,7 @@ func (g *Group) Promise() bool {
 	if g.promise.electing {
 		return false
 	}
-	g.promise.until = time.Now().Add(timescale.Of(PromiseTime))
+	g.promise.until = time.Now().Add(PromiseTime)
 	return true
 }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/bucketid"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -39,7 +38,7 @@ const (
 
 // dropBuckets makes shards drop deleted buckets while this node leads the meta group.
 func (c *Controller) dropBuckets(ctx context.Context) {
-	tick := time.NewTicker(timescale.Of(dropTick))
+	tick := time.NewTicker(dropTick)
 	defer tick.Stop()
 	for {
 		select {

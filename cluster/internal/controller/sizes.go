@@ -12,7 +12,6 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/codec"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -92,7 +91,7 @@ func (c *Controller) measureAll(ctx context.Context, maxAge time.Duration) (*mea
 	if last != nil && last.complete != last.at { // try again soon
 		maxAge = sizesFresh
 	}
-	if last != nil && time.Since(last.at) < timescale.Of(maxAge) {
+	if last != nil && time.Since(last.at) < maxAge {
 		return last, nil
 	}
 	ids, err := c.cfg.Catalogue.BucketIDs()
@@ -104,7 +103,7 @@ func (c *Controller) measureAll(ctx context.Context, maxAge time.Duration) (*mea
 	switch {
 	case slots == sharding.Slots:
 		next.complete = next.at
-	case last != nil && time.Since(last.complete) < sizesLast+timescale.Of(sizesEvery):
+	case last != nil && time.Since(last.complete) < sizesLast+sizesEvery:
 		next.byID, next.complete = last.byID, last.complete
 	case slots == 0:
 		return nil, errNoSizes

@@ -18,7 +18,6 @@ import (
 	"github.com/manykv/manykv/cluster/internal/history"
 	"github.com/manykv/manykv/cluster/internal/logging"
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -117,7 +116,7 @@ func (a *Agent) newSettings(net memberlist.Transport, ring *memberlist.Keyring, 
 	s.Label = cluster
 	s.EnableCompression = false
 	s.UDPBufferSize = packetBytes
-	s.GossipInterval = timescale.Of(s.GossipInterval)
+	s.GossipInterval = s.GossipInterval
 	s.TCPTimeout = streamTimeout
 	s.DeadNodeReclaimTime = reclaimAfter
 	s.Delegate = delegate{a}
@@ -177,7 +176,7 @@ func (a *Agent) Close() error {
 // nodes.
 func (a *Agent) run() {
 	for a.list.Load() == nil {
-		if !wait.For(a.ctx, timescale.Of(searchTick)) {
+		if !wait.For(a.ctx, searchTick) {
 			return
 		}
 		if err := a.begin(); err != nil {
@@ -195,7 +194,7 @@ func (a *Agent) run() {
 
 // rejoin keeps searching for missing nodes.
 func (a *Agent) rejoin(list *memberlist.Memberlist) {
-	tick := time.NewTicker(timescale.Of(rejoinEvery))
+	tick := time.NewTicker(rejoinEvery)
 	defer tick.Stop()
 	for {
 		for _, addr := range a.missing(list) {

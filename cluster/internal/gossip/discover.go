@@ -6,7 +6,6 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -18,7 +17,7 @@ const longestDiscovery = time.Minute
 func (a *Agent) discover(list *memberlist.Memberlist) {
 	var alone, asked time.Time
 	said := ""
-	for range wait.Every(a.ctx, timescale.Of(searchTick)) {
+	for range wait.Every(a.ctx, searchTick) {
 		now := time.Now()
 		if list.NumMembers() > 1 {
 			alone = time.Time{}

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -91,7 +90,7 @@ type reporter struct {
 // NewRecorder returns a recorder whose first step begins now.
 func NewRecorder() *Recorder {
 	return &Recorder{
-		step: timescale.Of(StepTime), began: time.Now(), next: maxSteps,
+		step: StepTime, began: time.Now(), next: maxSteps,
 		reporters: make(map[sharding.NodeID]*reporter), byNode: make(map[sharding.NodeID][]nodeStep),
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/replica"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -136,7 +135,7 @@ func (b *Balancer) balance(ctx context.Context, m *sharding.Map, preferred map[s
 		case !leading:
 			b.led[r.Shard()] = ledShard{since: now}
 			continue
-		case now.Sub(state.since) < timescale.Of(minLeaderAge) || now.Before(state.next) || !b.churn.calm(now):
+		case now.Sub(state.since) < minLeaderAge || now.Before(state.next) || !b.churn.calm(now):
 			continue
 		}
 		want := preferred[r.Shard()]
@@ -149,10 +148,10 @@ func (b *Balancer) balance(ctx context.Context, m *sharding.Map, preferred map[s
 		}
 		if _, err := b.bestSuccessor(ctx, m, r, h); err != nil {
 			b.cfg.Logger.Debug("leadership stays for now", "shard", r.Shard(), "to", want, "because", err)
-			b.unreachable[want] = time.Now().Add(timescale.Of(checkPause))
+			b.unreachable[want] = time.Now().Add(checkPause)
 			return
 		}
-		b.led[r.Shard()] = ledShard{since: state.since, next: now.Add(timescale.Of(transferPause))}
+		b.led[r.Shard()] = ledShard{since: state.since, next: now.Add(transferPause)}
 		if !b.transfer(ctx, r, want) {
 			b.churn.note(time.Now())
 		}

@@ -3,7 +3,6 @@ package leadership
 import (
 	"time"
 
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -44,14 +43,14 @@ func (c *electionChurn) observe(now time.Time, s sharding.Shard, r termLeader, p
 
 // note records an event.
 func (c *electionChurn) note(now time.Time) {
-	if now.Sub(c.last) > c.calmNeeded()+timescale.Of(minCalm) { // otherwise the last period continues
+	if now.Sub(c.last) > c.calmNeeded()+minCalm { // otherwise the last period continues
 		c.began = now
 	}
 	c.last = now
 }
 
 func (c *electionChurn) calmNeeded() time.Duration {
-	return min(max(c.last.Sub(c.began), timescale.Of(minCalm)), timescale.Of(maxCalm))
+	return min(max(c.last.Sub(c.began), minCalm), maxCalm)
 }
 
 // calm reports whether leaders may be transferred.

@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/replica"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -64,7 +63,7 @@ func (b *Balancer) attemptEvacuations(attempts map[sharding.Shard]func() (failed
 	})
 	for i, s := range shards {
 		if failed[i] {
-			b.evacuateAfter[s] = time.Now().Add(timescale.Of(transferPause))
+			b.evacuateAfter[s] = time.Now().Add(transferPause)
 		}
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/replica"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -42,6 +41,6 @@ func (b *Balancer) yield(ctx context.Context, m *sharding.Map) {
 	}
 	b.attemptEvacuations(attempts)
 	if kept.Load() {
-		b.yieldAfter = time.Now().Add(timescale.Of(checkPause))
+		b.yieldAfter = time.Now().Add(checkPause)
 	}
 }

@@ -2,8 +2,6 @@ package logging
 
 import (
 	"time"
-
-	"github.com/manykv/manykv/internal/testhook/timescale"
 )
 
 // Reminder limits repeated log lines: a new reason is logged at once, the same one only now and
@@ -21,7 +19,7 @@ const (
 )
 
 // NewReminder returns a reminder that repeats the first reason sooner than later ones.
-func NewReminder() *Reminder { return &Reminder{next: time.Now().Add(timescale.Of(remindAfter))} }
+func NewReminder() *Reminder { return &Reminder{next: time.Now().Add(remindAfter)} }
 
 // Due reports whether to log a reason now.
 func (r *Reminder) Due(why string) bool {

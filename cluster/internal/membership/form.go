@@ -12,7 +12,6 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/logging"
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -46,9 +45,9 @@ func (n *Member) Form(ctx context.Context) error {
 		if trouble.Due(missing.Reason) {
 			n.cfg.Logger.Warn("not a member of a cluster yet", "because", missing.Reason, "asked", around.tried())
 		}
-		tick := timescale.Of(formTick)
+		tick := formTick
 		if missing.Waiting {
-			tick = timescale.Of(joinTick)
+			tick = joinTick
 		}
 		if !wait.For(ctx, tick) {
 			return context.Cause(ctx)

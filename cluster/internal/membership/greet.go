@@ -8,7 +8,6 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/logging"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -28,7 +27,7 @@ func (n *Member) Greet(ctx context.Context) error {
 	trouble := logging.NewReminder()
 	began := time.Now()
 	answered, told := map[sharding.NodeID]bool{n.self().Name: true}, false
-	for first := true; first || wait.For(ctx, timescale.Of(formTick)); first = false {
+	for first := true; first || wait.For(ctx, formTick); first = false {
 		met, refused := around.ask(ctx, n.peerAddrs())
 		if refused != nil && first {
 			n.cfg.Logger.Warn("rejected by another node", "error", refused)

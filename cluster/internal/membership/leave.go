@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -61,7 +60,7 @@ func (n *Member) Leave(ctx context.Context, stays func(name string) bool) (err e
 		case err != nil && ctx.Err() == nil:
 			last = err
 		}
-		if !wait.For(ctx, timescale.Of(leaveTick)) {
+		if !wait.For(ctx, leaveTick) {
 			return fmt.Errorf("leave the cluster: %w; last: %w", context.Cause(ctx), last)
 		}
 	}
@@ -84,7 +83,7 @@ func (n *Member) awaitMap(ctx context.Context) (*sharding.Map, error) {
 		if m := n.cfg.Peers.Map(); m != nil {
 			return m, nil
 		}
-		if !wait.For(ctx, timescale.Of(leaveTick)) {
+		if !wait.For(ctx, leaveTick) {
 			return nil, fmt.Errorf("leave the cluster: %w", context.Cause(ctx))
 		}
 	}

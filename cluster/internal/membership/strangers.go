@@ -11,7 +11,6 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -112,10 +111,10 @@ func (n *Member) expectedElsewhere(cluster uint64) string {
 // stillListening returns why it is too early to found a cluster, or "".
 func (n *Member) stillListening(around *search) string {
 	listened := time.Since(around.began)
-	if silent := around.silentAmong(n.cfg.Join); silent != "" && listened < timescale.Of(listenForSilent) {
+	if silent := around.silentAmong(n.cfg.Join); silent != "" && listened < listenForSilent {
 		return fmt.Sprintf("waiting up to %v for %s, which may be in a cluster already", listenForSilent, silent)
 	}
-	if listened < timescale.Of(listenFor) {
+	if listened < listenFor {
 		return "listening for the nodes of an existing cluster"
 	}
 	return ""

@@ -7,7 +7,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/transport/raftnet"
 )
@@ -56,7 +55,7 @@ func (c *Confirmer) startLease(r Leader) *Confirmation {
 	if !ok {
 		return c.start(r, true)
 	}
-	if c.clock()-r.Promises().asked >= timescale.Of(renewAfter) {
+	if c.clock()-r.Promises().asked >= renewAfter {
 		c.start(r, true)
 	}
 	k := c.newConfirmation(r)
@@ -102,7 +101,7 @@ func (p *Promises) note(k *Confirmation, from raft.ServerID) {
 		p.voters = k.voters
 		p.until = make(map[raft.ServerID]time.Duration)
 	}
-	p.until[from] = max(p.until[from], k.since+timescale.Of(leaseTime))
+	p.until[from] = max(p.until[from], k.since+leaseTime)
 	p.given = time.Now()
 }
 
@@ -113,7 +112,7 @@ func (c *Confirmer) EndLease(ctx context.Context, r Leader) (resume func()) {
 	c.mu.Lock()
 	p := r.Promises()
 	p.ending++
-	left := time.Until(p.given.Add(timescale.Of(raftnet.PromiseTime)))
+	left := time.Until(p.given.Add(raftnet.PromiseTime))
 	c.mu.Unlock()
 	if left > 0 {
 		wait.For(ctx, left)

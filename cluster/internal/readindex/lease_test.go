@@ -8,7 +8,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/raftnet"
 )
@@ -97,18 +96,13 @@ func TestWhatEndsALease(t *testing.T) {
 	}
 }
 
-// Test clusters shorten promises, so a lease must shrink with them.
-func TestALeaseEndsBeforeItsPromiseAtAnyTimeScale(t *testing.T) {
-	defer timescale.Set(timescale.Set(timescale.Production))
-	for _, percent := range []int{25, 50, timescale.Production, 300} {
-		timescale.Set(percent)
-		leaseTest(t, func(t *testing.T, c *Confirmer, _ post, shard *fakeShard) {
-			time.Sleep(timescale.Of(raftnet.PromiseTime) * 9 / 10)
-			if k := c.Begin(shard, kv.Lease); ended(k) && k.err == nil {
-				t.Errorf("at %d %%, a read was answered by a lease in the last tenth of its promise", percent)
-			}
-		})
-	}
+func TestALeaseEndsBeforeItsPromise(t *testing.T) {
+	leaseTest(t, func(t *testing.T, c *Confirmer, _ post, shard *fakeShard) {
+		time.Sleep(raftnet.PromiseTime * 9 / 10)
+		if k := c.Begin(shard, kv.Lease); ended(k) && k.err == nil {
+			t.Error("a read was answered by a lease in the last tenth of its promise")
+		}
+	})
 }
 
 // A leadership transfer waits for the promises, and no new ones are requested.

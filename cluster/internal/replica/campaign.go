@@ -9,7 +9,6 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/raftnet"
@@ -55,7 +54,7 @@ func (r *Replica) isPreferredLeader() bool {
 // initialElectionTimeout is the election time-out until campaignIfPreferred ends.
 func (r *Replica) initialElectionTimeout() time.Duration {
 	if r.isPreferredLeader() {
-		return r.currentElectionTimeout() + timescale.Of(majorityWait)
+		return r.currentElectionTimeout() + majorityWait
 	}
 	return r.currentElectionTimeout()
 }
@@ -67,7 +66,7 @@ func (r *Replica) campaignIfPreferred(ctx context.Context, group *raft.Raft, tic
 	if !r.isPreferredLeader() {
 		return
 	}
-	within, cancel := context.WithTimeout(ctx, timescale.Of(majorityWait))
+	within, cancel := context.WithTimeout(ctx, majorityWait)
 	defer cancel()
 	for within.Err() == nil && r.Leader() == "" && (!r.atAddr() || !r.majorityRuns(within)) {
 		wait.For(within, tick)
@@ -117,9 +116,9 @@ func (r *Replica) CampaignInOrder(term uint64, place int) {
 	if group == nil { // closed
 		return
 	}
-	pause := time.Duration(place) * timescale.Of(successionDelay)
+	pause := time.Duration(place) * successionDelay
 	if place > 0 && trans.Promised() > 0 { // the first voter also has to wait for the end of the lost leader's lease
-		pause += timescale.Of(raftnet.PromiseTime)
+		pause += raftnet.PromiseTime
 	}
 	r.leading.Go(func() {
 		if !wait.For(running, pause) {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -87,7 +86,7 @@ func (s *Set) findSource(ctx context.Context, r *Replica) (source repairSource, 
 		if intact, damaged := r.committedBy(ctx, m, voters, last); intact > 0 && 2*(intact+damaged) > len(status.Voters) {
 			return repairSource{node: status.Leader, lastIntact: intact == 1}, ""
 		}
-		if !wait.For(ctx, timescale.Of(qualifyTick)) {
+		if !wait.For(ctx, qualifyTick) {
 			return repairSource{}, "other replicas to form a majority"
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/internal/testhook/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -36,7 +35,7 @@ func (s *Set) Repair(ctx context.Context, onControl func(context.Context, func()
 	all, ctx := errgroup.WithContext(ctx)
 	all.Go(func() error {
 		running := make(map[*Replica]context.CancelFunc)
-		for wait.For(ctx, timescale.Of(repairPause)) {
+		for wait.For(ctx, repairPause) {
 			for r, cancel := range running {
 				if s.Get(r.shard) != r {
 					cancel()
@@ -118,7 +117,7 @@ func (p *repair) take(ctx context.Context, step repairStep) (outcome stepOutcome
 // pause returns false if ctx has ended.
 func (p *repair) pause(ctx context.Context) bool {
 	forDisk := min(recheckPauseFactor*time.Duration(p.recheckTook.Load()), maxRecheckPause)
-	return wait.For(ctx, timescale.Of(repairPause+rand.N(repairPause))+forDisk)
+	return wait.For(ctx, repairPause+rand.N(repairPause)+forDisk)
 }
 
 // whileDamaged runs a step that may take hours, and cancels it as soon as the state reads correctly.

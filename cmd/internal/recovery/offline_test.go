@@ -58,7 +58,6 @@ func editIdentity(t testing.TB, dir, old, text string) {
 }
 
 func TestMain(m *testing.M) {
-	testcluster.ScaleTime()
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 }
 
