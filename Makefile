@@ -25,28 +25,37 @@ help-all: ## list all targets: slow tests, releases, WebAssembly guests, benchma
 build: ## build bin/manykv
 	GOGC=400 go build -o bin/manykv ./cmd/manykv
 
-# The following three targets leave out what test-wasm, test-clusters and sim run.
+# The following three targets leave out what test-wasm, test-clusters, test-stored and sim run.
 GUEST_TESTS   := TestGoGuest|TestGoFunctions|TestGoWatcher|TestGoFiles|TestGuestbook
 CLUSTER_TESTS := TestKillAll|TestKillUnderLoad
 SIM_TESTS     := TestClustersOfEverySizeKeepTheirCopysets|TestMessagesOfABatch
 
+# Tests in real time mostly wait, so more of them run at once than there are cores. Fewer garbage collections and page
+# faults make the compiler and the tests faster.
+GO_TEST := GOGC=400 GODEBUG=madvdontneed=0 go test -vet=off -p 3 -parallel 4 -timeout 60m
+
+# These packages test the README's promises on real nodes, and the path of a batch. Compiling takes most of the time of a
+# first run, so the list is short.
+CORE := ./jepsen ./client ./wasi ./coordinator ./kv ./sharding ./raftlog
+
 .PHONY: test
-test: ## test the batch calls on real nodes, from Go and a guest and with killed nodes, and the core packages (half a minute, once compiled)
-	@tools/scripts/test.sh core '$(GUEST_TESTS)|$(CLUSTER_TESTS)'
+test: ## test the batch calls on real nodes, from Go and a guest and with killed nodes, and the core packages (1 minute, once compiled)
+	$(GO_TEST) -skip '^($(GUEST_TESTS)|$(CLUSTER_TESTS))$$' $(CORE)
+	@echo "These were the core packages. make test-all tests the others too."
 
 .PHONY: test-all
-test-all: ## test all packages, except slow scenarios; AFTER_TEST=1 leaves out what make test runs (3 minutes, once compiled)
-	@tools/scripts/test.sh $(if $(AFTER_TEST),rest,all) '$(GUEST_TESTS)|$(CLUSTER_TESTS)'
+test-all: ## test all packages, except slow scenarios (5 minutes, once compiled)
+	$(GO_TEST) -skip '^($(GUEST_TESTS)|$(CLUSTER_TESTS))$$' ./...
 
 .PHONY: test-slow
-test-slow: compile-slow ## run the slow scenarios, the scenarios of nodesim, and the tests of our harnesses and tools (5 minutes)
-	@tools/scripts/test.sh slow '$(GUEST_TESTS)|$(CLUSTER_TESTS)|$(SIM_TESTS)'
+test-slow: compile-slow ## test all packages, with slow scenarios (15 minutes)
+	$(GO_TEST) -run . -skip '^($(GUEST_TESTS)|$(CLUSTER_TESTS)|$(SIM_TESTS)|TestStoredData)$$' ./...
 	go test -C tools/bench -vet=off ./...
 
 # Where goroutines share the most data. Tests that call testkit.Slow or testkit.SkipIfShort are left to
 # test-race-all. Most tests of ./cluster are slow, so it has a list of those that run.
 RACE         := ./client ./cluster/internal/... ./coordinator/... ./fsm/... ./gateway/guard ./gateway/http ./gateway/redis \
-	./coordinator/admission ./internal/background ./internal/coalesce ./internal/memory ./cmd/internal/server ./client/status ./internal/terminal ./raftlog ./transport ./transport/raftnet
+	./internal/background ./internal/coalesce ./internal/memory ./cmd/internal/server ./client/status ./internal/terminal ./raftlog ./transport ./transport/raftnet
 RACE_CLUSTER := StaleReads|Change|Follow|Watch|ThreeNodes|LeadershipMoves|NodeIsReplaced|BucketIsDeleted|MetricsCountWhatCallersDid|Scans
 
 .PHONY: test-race

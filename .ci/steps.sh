@@ -2,8 +2,8 @@
 # What run and nightly share: timed steps, their summary, and the installation of Debian packages.
 # The caller sets budget, the seconds that all steps may take together.
 
-# Git refuses to tell Go the revision of a checkout that belongs to another user.
-export GOFLAGS="${GOFLAGS:-} -buildvcs=false"
+# Git refuses to tell Go the revision of a checkout that belongs to another user. No test may pass from the cache.
+export GOFLAGS="${GOFLAGS:-} -buildvcs=false -count=1"
 # Failed tests then print the ends of their nodes' logs, because the files may not outlive this run.
 export CI=true
 

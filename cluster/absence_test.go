@@ -11,9 +11,9 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -102,38 +102,40 @@ func checkAbsences(t *testing.T, x transactions, b *client.Bucket) {
 }
 
 func TestAbsencesInTheOldestFormat(t *testing.T) {
-	t.Parallel()
-	c := startInOldestFormat(t)
-	_, b, id := taggedBucket(t, c, "locks")
-	checkAbsences(t, transactionsOf(c.Nodes[0], id), b)
+	virtual.Run(t, func(t *testing.T) {
+		c := startInOldestFormat(t)
+		_, b, id := taggedBucket(t, c, "locks")
+		checkAbsences(t, transactionsOf(c.Nodes[0], id), b)
+	})
 }
 
 func TestAbsences(t *testing.T) {
-	t.Parallel()
-	c := startSplittable(t, 3, 1)
-	_, b, id := taggedBucket(t, c, "locks")
-	leader := c.leaderOfShard(1)
-	x := transactionsOf(c.Nodes[(leader+1)%3], id)
-	checkAbsences(t, x, b)
+	virtual.Run(t, func(t *testing.T) {
+		c := startSplittable(t, 3, 1)
+		_, b, id := taggedBucket(t, c, "locks")
+		leader := c.leaderOfShard(1)
+		x := transactionsOf(c.Nodes[(leader+1)%3], id)
+		checkAbsences(t, x, b)
 
-	t.Run("in a large change", func(t *testing.T) {
-		sets, checks := taggedSets("a", 3, 200_000, 'v'), x.watch(t, "{a}large")
-		version, err := x.Change(t.Context(), id, slices.Concat(checks, sets))
-		testkit.Must(t, err)
-		testkit.Must(t, x.exec(t.Context(), nil, setAndDelete("{a}large")...))
-		wantExisted(t, x.exec(t.Context(), checks, taggedSets("a", 3, 200_000, 'w')...))
-		wantVersion(t, b, sets, version)
+		step(t, "in a large change", func(t *testing.T) {
+			sets, checks := taggedSets("a", 3, 200_000, 'v'), x.watch(t, "{a}large")
+			version, err := x.Change(t.Context(), id, slices.Concat(checks, sets))
+			testkit.Must(t, err)
+			testkit.Must(t, x.exec(t.Context(), nil, setAndDelete("{a}large")...))
+			wantExisted(t, x.exec(t.Context(), checks, taggedSets("a", 3, 200_000, 'w')...))
+			wantVersion(t, b, sets, version)
+		})
+		step(t, "behind an entry that is not applied yet", func(t *testing.T) { c.absenceBehindAWrite(t, x) })
+		step(t, "in a race", func(t *testing.T) { c.raceForAbsences(t, id) })
+
+		checks := x.watch(t, "{a}failover")
+		testkit.Must(t, x.exec(t.Context(), nil, setAndDelete("{a}failover")...))
+		c.Halt(leader)
+		x.watch(t, "{a}failover")
+		wantExisted(t, x.exec(t.Context(), checks))
+		c.Start(leader)
+		testkit.Eventually(t, func() string { return c.differ(1) })
 	})
-	t.Run("behind an entry that is not applied yet", func(t *testing.T) { c.absenceBehindAWrite(t, x) })
-	t.Run("in a race", func(t *testing.T) { c.raceForAbsences(t, id) })
-
-	checks := x.watch(t, "{a}failover")
-	testkit.Must(t, x.exec(t.Context(), nil, setAndDelete("{a}failover")...))
-	c.Halt(leader)
-	x.watch(t, "{a}failover")
-	wantExisted(t, x.exec(t.Context(), checks))
-	c.Start(leader)
-	testkit.Eventually(t, func() string { return c.differ(1) })
 }
 
 // absenceBehindAWrite proposes a write and a check together, so the store cannot know of the first when the leader decides.
@@ -152,16 +154,12 @@ func (c *testCluster) absenceBehindAWrite(t *testing.T, x transactions) {
 		commands := slices.Concat(
 			codec.CutChange(codec.Origin{Client: session, Seq: 1}, x.bucket, before.changes(key), kv.MaxCommandBytes, sharding.HashString),
 			codec.CutChange(codec.Origin{Client: session, Seq: 2}, x.bucket, x.watch(t, key), kv.MaxCommandBytes, sharding.HashString))
-		var results []wire.Result
-		testkit.Eventually(t, func() string { // the leader gives up if a busy machine takes a second for the write
-			wait, err := c.Nodes[c.leaderOfShard(1)].replica(1).Propose(t.Context(), commands)
-			testkit.Must(t, err)
-			results = wait(t.Context())
-			if len(results) < len(commands) {
-				return fmt.Sprint(results)
-			}
-			return ""
-		})
+		wait, err := c.Nodes[c.leaderOfShard(1)].replica(1).Propose(t.Context(), commands)
+		testkit.Must(t, err)
+		results := wait(t.Context())
+		if len(results) < len(commands) {
+			t.Fatalf("write %d has only the results %v", i, results)
+		}
 		if got := results[len(results)-1]; before.want != 0 && got.Value != before.want || before.want == 0 && got.Outcome != kv.OutcomeApplied {
 			t.Errorf("write %d: the check has the result %+v", i, got)
 		}

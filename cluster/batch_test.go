@@ -13,99 +13,108 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
 // TestThreeNodes runs all basic data tests on one cluster, since starting a cluster is slow.
 func TestThreeNodes(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		cl := c.Client(c.ClientConfig())
+		b := bucket(t, cl, "files")
+		views := map[string]*client.Bucket{"routed": b}
+		for i := range c.Configs {
+			views[fmt.Sprintf("through n%d", i+1)] = c.through(i, "files")
+		}
+
+		step(t, "every view sees an acknowledged write at once", func(t *testing.T) {
+			round := 0
+			for writer, w := range views {
+				for reader, r := range views {
+					round++
+					pairs := somePairs(200, fmt.Sprintf("round %d", round))
+					testkit.Must(t, w.SetMany(t.Context(), pairs))
+					expect(t, writer+" then "+reader, r, pairs)
+				}
+			}
+		})
+		step(t, "order, duplicates, missing", func(t *testing.T) {
+			testkit.Must(t, b.SetMany(t.Context(), []kv.Pair{{Key: "d", Value: []byte("1")}, {Key: "", Value: []byte("empty key")}, {Key: "d", Value: []byte("2")}, {Key: "e"}}))
+			for name, v := range views {
+				got, err := v.GetMany(t.Context(), []string{"missing", "d", "", "d", "e", "missing"})
+				testkit.Must(t, err)
+				if got[0] != nil || got[5] != nil || got[4] == nil || len(got[4].Value) != 0 ||
+					string(got[1].Value) != "2" || string(got[3].Value) != "2" || string(got[2].Value) != "empty key" {
+					t.Errorf("%s: %v", name, got)
+				}
+			}
+		})
+		step(t, "delete skips the missing", func(t *testing.T) {
+			for name, v := range views {
+				testkit.Must(t, b.Set(t.Context(), "gone", []byte("x")))
+				testkit.Must(t, v.DeleteMany(t.Context(), []string{"gone", "never there", "gone"}))
+				if there, err := v.Exists(t.Context(), "gone"); err != nil || there {
+					t.Errorf("%s: exists %v, %v", name, there, err)
+				}
+				if _, found, err := v.Get(t.Context(), "gone"); err != nil || found {
+					t.Errorf("%s: found %v, %v", name, found, err)
+				}
+				if there, err := v.Exists(t.Context(), "d"); err != nil || !there {
+					t.Errorf("%s: d: exists %v, %v", name, there, err)
+				}
+			}
+		})
+		step(t, "empty batches", func(t *testing.T) {
+			for name, v := range views {
+				got, err := v.GetMany(t.Context(), nil)
+				if err := errors.Join(err, v.SetMany(t.Context(), nil), v.DeleteMany(t.Context(), nil)); err != nil || len(got) != 0 {
+					t.Errorf("%s: %v, %v", name, got, err)
+				}
+			}
+		})
+		step(t, "bad input", func(t *testing.T) { badInput(t, views) })
+		step(t, "buckets", func(t *testing.T) { bucketStory(t, c, cl) })
+		step(t, "a node checks what a client does not", func(t *testing.T) { rawRequests(t, c) })
+	})
+}
+
+// This test runs in real time, because the garbage must reach QUIC.
+func TestGarbageToThePort(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	cl := c.Client(c.ClientConfig())
-	b := bucket(t, cl, "files")
-	views := map[string]*client.Bucket{"routed": b}
-	for i := range c.Configs {
-		views[fmt.Sprintf("through n%d", i+1)] = c.through(i, "files")
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
+	for _, cfg := range c.Configs {
+		throwGarbage(t, cfg.Listen)
 	}
-
-	t.Run("every view sees an acknowledged write at once", func(t *testing.T) {
-		round := 0
-		for writer, w := range views {
-			for reader, r := range views {
-				round++
-				pairs := somePairs(200, fmt.Sprintf("round %d", round))
-				testkit.Must(t, w.SetMany(t.Context(), pairs))
-				expect(t, writer+" then "+reader, r, pairs)
-			}
-		}
-	})
-	t.Run("order, duplicates, missing", func(t *testing.T) {
-		testkit.Must(t, b.SetMany(t.Context(), []kv.Pair{{Key: "d", Value: []byte("1")}, {Key: "", Value: []byte("empty key")}, {Key: "d", Value: []byte("2")}, {Key: "e"}}))
-		for name, v := range views {
-			got, err := v.GetMany(t.Context(), []string{"missing", "d", "", "d", "e", "missing"})
-			testkit.Must(t, err)
-			if got[0] != nil || got[5] != nil || got[4] == nil || len(got[4].Value) != 0 ||
-				string(got[1].Value) != "2" || string(got[3].Value) != "2" || string(got[2].Value) != "empty key" {
-				t.Errorf("%s: %v", name, got)
-			}
-		}
-	})
-	t.Run("delete skips the missing", func(t *testing.T) {
-		for name, v := range views {
-			testkit.Must(t, b.Set(t.Context(), "gone", []byte("x")))
-			testkit.Must(t, v.DeleteMany(t.Context(), []string{"gone", "never there", "gone"}))
-			if there, err := v.Exists(t.Context(), "gone"); err != nil || there {
-				t.Errorf("%s: exists %v, %v", name, there, err)
-			}
-			if _, found, err := v.Get(t.Context(), "gone"); err != nil || found {
-				t.Errorf("%s: found %v, %v", name, found, err)
-			}
-			if there, err := v.Exists(t.Context(), "d"); err != nil || !there {
-				t.Errorf("%s: d: exists %v, %v", name, there, err)
-			}
-		}
-	})
-	t.Run("empty batches", func(t *testing.T) {
-		for name, v := range views {
-			got, err := v.GetMany(t.Context(), nil)
-			if err := errors.Join(err, v.SetMany(t.Context(), nil), v.DeleteMany(t.Context(), nil)); err != nil || len(got) != 0 {
-				t.Errorf("%s: %v, %v", name, got, err)
-			}
-		}
-	})
-	t.Run("bad input", func(t *testing.T) { badInput(t, views) })
-	t.Run("buckets", func(t *testing.T) { bucketStory(t, c, cl) })
-	t.Run("a node checks what a client does not", func(t *testing.T) { rawRequests(t, c) })
-	t.Run("garbage to the port", func(t *testing.T) {
-		for _, cfg := range c.Configs {
-			throwGarbage(t, cfg.Listen)
-		}
-		pairs := somePairs(100, "after garbage")
-		testkit.Must(t, b.SetMany(t.Context(), pairs))
-		expect(t, "after garbage", b, pairs)
-	})
+	pairs := somePairs(100, "after garbage")
+	testkit.Must(t, b.SetMany(t.Context(), pairs))
+	expect(t, "after garbage", b, pairs)
 }
 
 // TestLargeValues writes values up to the limit, in total more than one request and one log entry
 // per shard. Not parallel: beside other clusters, a slow machine cannot replicate that much within Raft's time-outs.
 func TestLargeValues(t *testing.T) {
-	c := startCluster(t, 3)
-	b := bucket(t, c.Client(c.ClientConfig()), "files")
-	pairs := make([]kv.Pair, 12)
-	for i := range pairs {
-		size := 100_000 << (i % 5) // up to 1.6 MB
-		pairs[i] = kv.Pair{Key: fmt.Sprintf("large-%d", i), Value: bytes.Repeat([]byte{byte(i)}, size)}
-	}
-	maxValueBytes := kv.Limits{}.WithDefaults().ValueBytes
-	if raceDetector {
-		maxValueBytes /= 4
-	}
-	pairs[0].Value = bytes.Repeat([]byte{7}, maxValueBytes)
-	testkit.Must(t, b.SetMany(t.Context(), pairs))
-	expect(t, "routed", b, pairs)
-	for i := range c.Configs {
-		expect(t, "through "+c.Configs[i].Name, c.through(i, "files"), pairs)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		b := bucket(t, c.Client(c.ClientConfig()), "files")
+		pairs := make([]kv.Pair, 12)
+		for i := range pairs {
+			size := 100_000 << (i % 5) // up to 1.6 MB
+			pairs[i] = kv.Pair{Key: fmt.Sprintf("large-%d", i), Value: bytes.Repeat([]byte{byte(i)}, size)}
+		}
+		maxValueBytes := kv.Limits{}.WithDefaults().ValueBytes
+		if raceDetector {
+			maxValueBytes /= 4
+		}
+		pairs[0].Value = bytes.Repeat([]byte{7}, maxValueBytes)
+		testkit.Must(t, b.SetMany(t.Context(), pairs))
+		expect(t, "routed", b, pairs)
+		for i := range c.Configs {
+			expect(t, "through "+c.Configs[i].Name, c.through(i, "files"), pairs)
+		}
+	})
 }
 
 // badInput checks that everything over a limit gets a clear error and writes nothing.
@@ -146,8 +155,8 @@ func bucketStory(t *testing.T, c *testCluster, cl *client.Client) {
 	cfg := c.ClientConfig(1)
 	cfg.Through = true
 	for name, cl := range map[string]*client.Client{"routed": cl, "through": c.Client(cfg)} {
-		testkit.Must(t, decided(kv.ErrExists, func() error { return cl.CreateBucket(t.Context(), name) }))
-		if err := decided(nil, func() error { return cl.CreateBucket(t.Context(), name) }); !errors.Is(err, kv.ErrExists) {
+		testkit.Must(t, cl.CreateBucket(t.Context(), name))
+		if err := cl.CreateBucket(t.Context(), name); !errors.Is(err, kv.ErrExists) {
 			t.Errorf("%s: made twice: %v", name, err)
 		}
 		if err := cl.CreateBucket(t.Context(), "a:b"); !errors.Is(err, kv.ErrInvalid) {

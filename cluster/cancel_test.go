@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 )
@@ -18,10 +19,10 @@ import (
 // reachQuota gives the bucket "logs" a quota, and waits until it refuses writes. The returned function removes the quota.
 func reachQuota(t *testing.T, cl *client.Client, logs *client.Bucket) (remove func()) {
 	testkit.Must(t, logs.Set(t.Context(), "filler", []byte("x")))
-	testkit.Must(t, decided(nil, func() error { return cl.SetQuota(t.Context(), "logs", 1) }))
+	testkit.Must(t, cl.SetQuota(t.Context(), "logs", 1))
 	testkit.Await(t, "a refusal", func() bool { return errors.Is(logs.Set(t.Context(), "filler", nil), kv.ErrNoSpace) })
 	return func() {
-		testkit.Must(t, decided(nil, func() error { return cl.SetQuota(t.Context(), "logs", 0) }))
+		testkit.Must(t, cl.SetQuota(t.Context(), "logs", 0))
 		testkit.Await(t, "writes resume", func() bool { return logs.Set(t.Context(), "filler", nil) == nil })
 	}
 }
@@ -56,50 +57,52 @@ func writeInDoubt(t *testing.T, n *Node, bucket uint64, key string, delayed bool
 }
 
 func TestWritesInDoubtAreSettledWithoutRoom(t *testing.T) {
-	t.Parallel()
-	c, cl := singleNode(t)
-	logs, ctx := bucket(t, cl, "logs"), t.Context()
-	testkit.Must(t, logs.Set(ctx, "filler", nil)) // waits for the leaders
-	_, id := logs.ID()
-	applied, _, appliedErr := writeInDoubt(t, c.Nodes[0], id, "applied", false)
-	delayed, deliver, delayedErr := writeInDoubt(t, c.Nodes[0], id, "delayed", true)
-	removeQuota := reachQuota(t, cl, logs)
+	virtual.Run(t, func(t *testing.T) {
+		c, cl := singleNode(t)
+		logs, ctx := bucket(t, cl, "logs"), t.Context()
+		testkit.Must(t, logs.Set(ctx, "filler", nil)) // waits for the leaders
+		_, id := logs.ID()
+		applied, _, appliedErr := writeInDoubt(t, c.Nodes[0], id, "applied", false)
+		delayed, deliver, delayedErr := writeInDoubt(t, c.Nodes[0], id, "delayed", true)
+		removeQuota := reachQuota(t, cl, logs)
 
-	if _, err := applied.Retry(ctx, appliedErr); err != nil {
-		t.Errorf("the retry of an applied write: %v", err)
-	}
-	if _, err := delayed.Retry(ctx, delayedErr); !errors.Is(err, kv.ErrNoSpace) || errors.Is(err, kv.ErrUnknown) || !strings.Contains(err.Error(), "its quota") {
-		t.Errorf("the retry of a delayed write: %v, want that the quota refuses it", err)
-	}
-	removeQuota()
-	deliver()
-	for key, want := range map[string]bool{"applied": true, "delayed": false} {
-		if got, err := logs.Exists(ctx, key); got != want || err != nil {
-			t.Errorf("%s exists: %t, %v; want %t", key, got, err, want)
+		if _, err := applied.Retry(ctx, appliedErr); err != nil {
+			t.Errorf("the retry of an applied write: %v", err)
 		}
-	}
+		if _, err := delayed.Retry(ctx, delayedErr); !errors.Is(err, kv.ErrNoSpace) || errors.Is(err, kv.ErrUnknown) || !strings.Contains(err.Error(), "its quota") {
+			t.Errorf("the retry of a delayed write: %v, want that the quota refuses it", err)
+		}
+		removeQuota()
+		deliver()
+		for key, want := range map[string]bool{"applied": true, "delayed": false} {
+			if got, err := logs.Exists(ctx, key); got != want || err != nil {
+				t.Errorf("%s exists: %t, %v; want %t", key, got, err, want)
+			}
+		}
+	})
 }
 
 // Clients may repeat a request with an Idempotency-Key until there is room for it.
 func TestAttemptsAreNotCancelled(t *testing.T) {
-	t.Parallel()
-	c, cl := singleNode(t)
-	logs := bucket(t, cl, "logs")
-	_, id := logs.ID()
-	receipts := c.Nodes[0].Coordinator().NewReceipts()
-	attempt := func() (int64, error) {
-		a, err := receipts.Begin(t.Context(), coordinator.Request{Key: "request", Find: func(context.Context) (uint64, error) { return id, nil }})
-		testkit.Must(t, err)
-		return a.Increment(t.Context(), id, "counter", 5)
-	}
-	removeQuota := reachQuota(t, cl, logs)
-	for range 2 {
-		if _, err := attempt(); err == nil || !strings.Contains(err.Error(), "its quota") {
-			t.Fatalf("an attempt at the quota: %v, want a refusal", err)
+	virtual.Run(t, func(t *testing.T) {
+		c, cl := singleNode(t)
+		logs := bucket(t, cl, "logs")
+		_, id := logs.ID()
+		receipts := c.Nodes[0].Coordinator().NewReceipts()
+		attempt := func() (int64, error) {
+			a, err := receipts.Begin(t.Context(), coordinator.Request{Key: "request", Find: func(context.Context) (uint64, error) { return id, nil }})
+			testkit.Must(t, err)
+			return a.Increment(t.Context(), id, "counter", 5)
 		}
-	}
-	removeQuota()
-	if sum, err := attempt(); sum != 5 || err != nil {
-		t.Errorf("an attempt without a quota returned %d, %v; want 5", sum, err)
-	}
+		removeQuota := reachQuota(t, cl, logs)
+		for range 2 {
+			if _, err := attempt(); err == nil || !strings.Contains(err.Error(), "its quota") {
+				t.Fatalf("an attempt at the quota: %v, want a refusal", err)
+			}
+		}
+		removeQuota()
+		if sum, err := attempt(); sum != 5 || err != nil {
+			t.Errorf("an attempt without a quota returned %d, %v; want 5", sum, err)
+		}
+	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/certtest"
 )
@@ -108,96 +109,92 @@ func (s *steady) end(t *testing.T) {
 
 func TestCertificatesEndWhileTheClusterRuns(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	c := newCluster(t, 3, nil)
-	ca := certtest.NewCA(t, "one", time.Now().AddDate(1, 0, 0))
-	c.certify(ca, time.Hour, ca)
-	c.startAll()
-	cl := c.Client(c.ClientConfig())
-	writing := keepWriting(t, bucket(t, cl, "b"))
+	virtual.Run(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		ca := certtest.NewCA(t, "one", time.Now().AddDate(1, 0, 0))
+		c.certify(ca, time.Hour, ca)
+		c.startAll()
+		cl := c.Client(c.ClientConfig())
+		writing := keepWriting(t, bucket(t, cl, "b"))
 
-	for left := 2 * time.Second; ; left *= 2 { // on a busy machine, two seconds may be too short
-		c.certify(ca, left, ca)
-		if err := c.tryRenew(cl); err == nil {
-			break
-		} else if left > time.Minute {
-			t.Fatal(err)
+		c.certify(ca, 2*time.Second, ca)
+		testkit.Must(t, c.tryRenew(cl))
+		for _, n := range c.Nodes {
+			testkit.Eventually(t, func() string {
+				if n.trans.Usable() == nil {
+					return "the certificate of " + n.Name() + " still holds"
+				}
+				return ""
+			})
 		}
-	}
-	for _, n := range c.Nodes {
+		if _, err := client.Open(t.Context(), c.ClientConfig()); !errors.Is(err, kv.ErrAccessDenied) || !strings.Contains(err.Error(), "expired on") {
+			t.Errorf("a client with an expired certificate: got %v, want it refused", err)
+		}
+
+		c.Stop(2)
+		c.Start(2)
+		late := c.Nodes[2]
 		testkit.Eventually(t, func() string {
-			if n.trans.Usable() == nil {
-				return "the certificate of " + n.Name() + " still holds"
+			s := late.briefStatus()
+			if ready := late.Ready(t.Context()); ready == nil || s.State != "waiting" || s.Reason != ready.Error() || !strings.Contains(s.Reason, "expired on") {
+				return fmt.Sprintf("it is %s (%s) and ready: %v", s.State, s.Reason, ready)
 			}
 			return ""
 		})
-	}
-	if _, err := client.Open(t.Context(), c.ClientConfig()); !errors.Is(err, kv.ErrAccessDenied) || !strings.Contains(err.Error(), "expired on") {
-		t.Errorf("a client with an expired certificate: got %v, want it refused", err)
-	}
+		testkit.Must(t, late.Err())
 
-	c.Stop(2)
-	c.Start(2)
-	late := c.Nodes[2]
-	testkit.Eventually(t, func() string {
-		s := late.briefStatus()
-		if ready := late.Ready(t.Context()); ready == nil || s.State != "waiting" || s.Reason != ready.Error() || !strings.Contains(s.Reason, "expired on") {
-			return fmt.Sprintf("it is %s (%s) and ready: %v", s.State, s.Reason, ready)
-		}
-		return ""
+		c.certify(ca, time.Hour, ca)
+		testkit.EventuallyWithin(t, longLimit, func() string {
+			if err := late.Ready(t.Context()); err != nil {
+				return err.Error()
+			}
+			return ""
+		})
+		_, err := c.Client(c.ClientConfig()).Bucket(t.Context(), "b")
+		testkit.Must(t, err)
+		writing.end(t)
 	})
-	testkit.Must(t, late.Err())
-
-	c.certify(ca, time.Hour, ca)
-	testkit.EventuallyWithin(t, longLimit, func() string {
-		if err := late.Ready(t.Context()); err != nil {
-			return err.Error()
-		}
-		return ""
-	})
-	_, err := c.Client(c.ClientConfig()).Bucket(t.Context(), "b")
-	testkit.Must(t, err)
-	writing.end(t)
 }
 
 func TestCAIsChangedWhileTheClusterRuns(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, nil)
-	old, next := certtest.NewCA(t, "old", time.Now().AddDate(0, 1, 0)), certtest.NewCA(t, "next", time.Now().AddDate(1, 0, 0))
-	c.certify(old, time.Hour, old)
-	c.startAll()
-	cl := c.Client(c.ClientConfig())
-	writing := keepWriting(t, bucket(t, cl, "b"))
-	pair, err := tls.LoadX509KeyPair(c.cert("client.crt"), c.cert("client.key"))
-	testkit.Must(t, err)
-	overHTTP, err := c.Nodes[0].Certified(&tls.ConnectionState{PeerCertificates: []*x509.Certificate{pair.Leaf}})
-	testkit.Must(t, err)
-	testkit.Eventually(t, func() string { // the node may not know yet whether there are users
-		if err := overHTTP.Needs(kv.RoleRead, "b"); err != nil {
-			return err.Error()
+	virtual.Run(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		old, next := certtest.NewCA(t, "old", time.Now().AddDate(0, 1, 0)), certtest.NewCA(t, "next", time.Now().AddDate(1, 0, 0))
+		c.certify(old, time.Hour, old)
+		c.startAll()
+		cl := c.Client(c.ClientConfig())
+		writing := keepWriting(t, bucket(t, cl, "b"))
+		pair, err := tls.LoadX509KeyPair(c.cert("client.crt"), c.cert("client.key"))
+		testkit.Must(t, err)
+		overHTTP, err := c.Nodes[0].Certified(&tls.ConnectionState{PeerCertificates: []*x509.Certificate{pair.Leaf}})
+		testkit.Must(t, err)
+		testkit.Eventually(t, func() string { // the node may not know yet whether there are users
+			if err := overHTTP.Needs(kv.RoleRead, "b"); err != nil {
+				return err.Error()
+			}
+			return ""
+		})
+		for _, step := range []func(){
+			func() { c.trust(old, next) },
+			func() { c.certify(next, time.Hour, old, next) },
+			func() { c.trust(next) },
+		} {
+			step()
+			c.renew(cl)
 		}
-		return ""
+		for _, n := range c.Nodes {
+			if got := n.briefStatus().CA.Until; got.Before(time.Now().AddDate(0, 2, 0)) {
+				t.Errorf("the CA of %s ends on %s, want the new one's end", n.Name(), got)
+			}
+		}
+		if got, want := c.sum(t, "manykv_certificate_expiry_timestamp_seconds", "role=node"), 3*float64(time.Now().Add(time.Hour).Unix()); got < want-600 || got > want {
+			t.Errorf("the metric's sum is %v, want a little less than %v", got, want)
+		}
+		if err := overHTTP.Needs(kv.RoleRead, "b"); !errors.Is(err, kv.ErrAccessDenied) || overHTTP.May(kv.RoleRead, "b") {
+			t.Errorf("an HTTP client that connected with a certificate of the old CA: got %v, want it refused", err)
+		}
+		_, err = c.Client(c.ClientConfig()).Bucket(t.Context(), "b")
+		testkit.Must(t, err)
+		writing.end(t)
 	})
-	for _, step := range []func(){
-		func() { c.trust(old, next) },
-		func() { c.certify(next, time.Hour, old, next) },
-		func() { c.trust(next) },
-	} {
-		step()
-		c.renew(cl)
-	}
-	for _, n := range c.Nodes {
-		if got := n.briefStatus().CA.Until; got.Before(time.Now().AddDate(0, 2, 0)) {
-			t.Errorf("the CA of %s ends on %s, want the new one's end", n.Name(), got)
-		}
-	}
-	if got, want := c.sum(t, "manykv_certificate_expiry_timestamp_seconds", "role=node"), 3*float64(time.Now().Add(time.Hour).Unix()); got < want-600 || got > want {
-		t.Errorf("the metric's sum is %v, want a little less than %v", got, want)
-	}
-	if err := overHTTP.Needs(kv.RoleRead, "b"); !errors.Is(err, kv.ErrAccessDenied) || overHTTP.May(kv.RoleRead, "b") {
-		t.Errorf("an HTTP client that connected with a certificate of the old CA: got %v, want it refused", err)
-	}
-	_, err = c.Client(c.ClientConfig()).Bucket(t.Context(), "b")
-	testkit.Must(t, err)
-	writing.end(t)
 }

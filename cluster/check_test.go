@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
@@ -46,27 +47,28 @@ func TestDamageInAppliedEntriesCostsNothing(t *testing.T) {
 	testkit.Slow(t)
 	for _, store := range []string{raftlog.StoreWAL, raftlog.StoreBolt} {
 		t.Run(store, func(t *testing.T) {
-			t.Parallel()
-			c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.LogStore, cfg.JournalBytes = store, 8<<20 })
-			c.startAll()
-			b, pairs := bucket(t, c.Client(c.ClientConfig()), "files"), somePairs(2, "a value")
-			testkit.Must(t, b.SetMany(t.Context(), pairs[:1]))
-			c.damageJournal(0, pairs[0].Value)
-			if got := c.checkNode(0); got.Damaged == 0 || got.Error != "" {
-				t.Errorf("got %+v, want that the check finds the damage", got)
-			}
-			c.awaitLogged(0, "journal truncated")
-			if got := c.checkNode(0); got.Damaged != 0 || got.Error != "" {
-				t.Errorf("got %+v, want that the damage is gone", got)
-			}
-			testkit.Must(t, b.SetMany(t.Context(), pairs[1:]))
-			for range 2 {
-				c.Stop(0)
-				c.damageJournal(0, pairs[1].Value)
-				c.Start(0)
-				expect(t, "after a restart", b, pairs)
-			}
-			c.awaitLogged(0, "a snapshot has replaced damaged log entries")
+			virtual.Run(t, func(t *testing.T) {
+				c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.LogStore, cfg.JournalBytes = store, 8<<20 })
+				c.startAll()
+				b, pairs := bucket(t, c.Client(c.ClientConfig()), "files"), somePairs(2, "a value")
+				testkit.Must(t, b.SetMany(t.Context(), pairs[:1]))
+				c.damageJournal(0, pairs[0].Value)
+				if got := c.checkNode(0); got.Damaged == 0 || got.Error != "" {
+					t.Errorf("got %+v, want that the check finds the damage", got)
+				}
+				c.awaitLogged(0, "journal truncated")
+				if got := c.checkNode(0); got.Damaged != 0 || got.Error != "" {
+					t.Errorf("got %+v, want that the damage is gone", got)
+				}
+				testkit.Must(t, b.SetMany(t.Context(), pairs[1:]))
+				for range 2 {
+					c.Stop(0)
+					c.damageJournal(0, pairs[1].Value)
+					c.Start(0)
+					expect(t, "after a restart", b, pairs)
+				}
+				c.awaitLogged(0, "a snapshot has replaced damaged log entries")
+			})
 		})
 	}
 }
@@ -74,64 +76,67 @@ func TestDamageInAppliedEntriesCostsNothing(t *testing.T) {
 // Only n1 and n2 have two writes, and each loses one. n1 and n3 must not continue without n2.
 func TestReplicaWithALostEntryWaitsForTheLastCopy(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards, cfg.JournalBytes = 1, 8<<20 })
-	c.startAll()
-	b := bucket(t, c.Client(c.ClientConfig()), "files")
-	pairs, unflushed := somePairs(2, "a value"), []string{t.TempDir(), t.TempDir()}
-	store := func(i int) string { return filepath.Join(c.Configs[i].DataDir, datadir.StoreDir) }
-	for i := range 2 {
-		c.Stop(i)
-		testkit.Must(t, os.CopyFS(unflushed[i], os.DirFS(store(i))))
-		c.Start(i)
-	}
-	c.Stop(2)
-	testkit.Must(t, b.SetMany(t.Context(), pairs[:1]))
-	testkit.Must(t, b.SetMany(t.Context(), pairs[1:]))
-	for i := range 2 {
-		c.Stop(i)
-		testkit.Must(t, errors.Join(os.RemoveAll(store(i)), os.Rename(unflushed[i], store(i)))) // as after a crash
-		c.damageJournal(i, pairs[i].Value)
-	}
-	c.Start(2)
-	for restart := range 2 { // the second start finds only a tombstone
-		if restart > 0 {
-			c.Stop(0)
+	virtual.Run(t, func(t *testing.T) {
+		c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards, cfg.JournalBytes = 1, 8<<20 })
+		c.startAll()
+		b := bucket(t, c.Client(c.ClientConfig()), "files")
+		pairs, unflushed := somePairs(2, "a value"), []string{t.TempDir(), t.TempDir()}
+		store := func(i int) string { return filepath.Join(c.Configs[i].DataDir, datadir.StoreDir) }
+		for i := range 2 {
+			c.Stop(i)
+			testkit.Must(t, os.CopyFS(unflushed[i], os.DirFS(store(i))))
+			c.Start(i)
 		}
-		c.Start(0)
-		testkit.Eventually(t, func() string {
+		c.Stop(2)
+		testkit.Must(t, b.SetMany(t.Context(), pairs[:1]))
+		testkit.Must(t, b.SetMany(t.Context(), pairs[1:]))
+		for i := range 2 {
+			c.Stop(i)
+			testkit.Must(t, errors.Join(os.RemoveAll(store(i)), os.Rename(unflushed[i], store(i)))) // as after a crash
+			c.damageJournal(i, pairs[i].Value)
+		}
+		c.Start(2)
+		for restart := range 2 { // the second start finds only a tombstone
+			if restart > 0 {
+				c.Stop(0)
+			}
+			c.Start(0)
+			testkit.Eventually(t, func() string {
+				r := c.Nodes[0].replica(1)
+				if r == nil {
+					return "the replica is not open"
+				}
+				if s := r.Status(); s.Damage == nil || s.Damage.Waiting == "" || s.Term != 0 {
+					return fmt.Sprintf("got %+v, want a replica that waits outside its group", s)
+				}
+				return ""
+			})
+		}
+		c.Start(1)
+		testkit.Await(t, "the repair", func() bool {
 			r := c.Nodes[0].replica(1)
-			if r == nil {
-				return "the replica is not open"
-			}
-			if s := r.Status(); s.Damage == nil || s.Damage.Waiting == "" || s.Term != 0 {
-				return fmt.Sprintf("got %+v, want a replica that waits outside its group", s)
-			}
-			return ""
+			return r != nil && r.Can().Serve
 		})
-	}
-	c.Start(1)
-	testkit.Await(t, "the repair", func() bool {
-		r := c.Nodes[0].replica(1)
-		return r != nil && r.Can().Serve
+		c.awaitLogged(1, "restored from other nodes")
+		c.Stop(1)
+		expect(t, "after the repair", b, pairs)
 	})
-	c.awaitLogged(1, "restored from other nodes")
-	c.Stop(1)
-	expect(t, "after the repair", b, pairs)
 }
 
 func TestRunningReplicaTrimsALostEntry(t *testing.T) {
 	testkit.Slow(t)
 	testkit.SkipIfShort(t)
-	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Shards, cfg.JournalBytes = 4, 512<<20 })
-	c.startAll()
-	b, pairs := bucket(t, c.Client(c.ClientConfig()), "files"), somePairs(1, "a value")
-	testkit.Must(t, b.SetMany(t.Context(), pairs))
-	for i := range 36 { // more than the journal's cache holds
-		testkit.Must(t, b.SetMany(t.Context(), []kv.Pair{{Key: fmt.Sprint(i), Value: make([]byte, 1<<20)}}))
-	}
-	c.damageJournal(0, pairs[0].Value)
-	c.checkNode(0)
-	c.awaitLogged(0, "a snapshot has replaced damaged log entries")
-	expect(t, "after the check", b, pairs)
+	virtual.Run(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Shards, cfg.JournalBytes = 4, 512<<20 })
+		c.startAll()
+		b, pairs := bucket(t, c.Client(c.ClientConfig()), "files"), somePairs(1, "a value")
+		testkit.Must(t, b.SetMany(t.Context(), pairs))
+		for i := range 36 { // more than the journal's cache holds
+			testkit.Must(t, b.SetMany(t.Context(), []kv.Pair{{Key: fmt.Sprint(i), Value: make([]byte, 1<<20)}}))
+		}
+		c.damageJournal(0, pairs[0].Value)
+		c.checkNode(0)
+		c.awaitLogged(0, "a snapshot has replaced damaged log entries")
+		expect(t, "after the check", b, pairs)
+	})
 }

@@ -9,8 +9,10 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster/testcluster"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
 )
 
 // testCluster adds what the tests of this package do with their nodes.
@@ -52,23 +54,29 @@ func (c *testCluster) startAll() {
 	}
 }
 
-// decided repeats a change of the catalogue while its outcome is unknown: on a busy machine, the meta group may lose its
-// leader. If an earlier attempt was applied after all, the next one fails with whenApplied.
-func decided(whenApplied error, change func() error) error {
-	began := time.Now()
-	err := change()
-	for errors.Is(err, kv.ErrUnknown) && time.Since(began) < testkit.Limit {
-		if err = change(); errors.Is(err, whenApplied) {
-			return nil
-		}
-	}
-	return err
+// openTransport opens a transport on the network of virtual.Run.
+func openTransport(cfg transport.Config) (*transport.Transport, error) {
+	cfg.Simulated, cfg.Dial = virtual.Network(), virtual.Dial
+	return transport.Open(cfg)
+}
+
+// step runs a named part of a script, since virtual time allows no subtests.
+func step(t *testing.T, name string, run func(t *testing.T)) {
+	t.Helper()
+	t.Log(name)
+	run(t)
 }
 
 // bucket creates a bucket and opens it.
 func bucket(t testing.TB, cl *client.Client, name string) *client.Bucket {
 	t.Helper()
-	testkit.Must(t, decided(kv.ErrExists, func() error { return cl.CreateBucket(t.Context(), name) }))
+	err := cl.CreateBucket(t.Context(), name)
+	for began := time.Now(); errors.Is(err, kv.ErrUnknown) && time.Since(began) < testkit.Limit; { // a stall in real time
+		if err = cl.CreateBucket(t.Context(), name); errors.Is(err, kv.ErrExists) {
+			err = nil
+		}
+	}
+	testkit.Must(t, err)
 	b, err := cl.Bucket(t.Context(), name)
 	testkit.Must(t, err)
 	return b
@@ -113,7 +121,7 @@ func expect(t *testing.T, who string, b *client.Bucket, pairs []kv.Pair) {
 	}
 }
 
-// longLimit bounds the wait for what takes a minute on a busy machine, such as moving all shards.
+// longLimit bounds the wait for what can take a minute, such as moving all shards.
 const longLimit = 2 * testkit.Limit
 
 // awaitLogged waits until a node has logged all texts.

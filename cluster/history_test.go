@@ -8,43 +8,45 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/history"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 )
 
 // TestEveryNodeKnowsTheLoadOfAll also checks a node that starts later. Gossip may be lost, so each part begins again if
 // the counts still differ after all repetitions of a report.
 func TestEveryNodeKnowsTheLoadOfAll(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	c := startCluster(t, 3)
-	b := bucket(t, c.Client(c.ClientConfig()), "b")
-	written := func() uint64 { return uint64(c.sum(t, "manykv_request_keys_total", "operation=set-many")) }
-	testkit.EventuallyWithin(t, longLimit, func() string {
-		before, knew := written(), c.knownWrites()
-		testkit.Must(t, b.SetMany(t.Context(), somePairs(300, "first")))
-		return afterGossip(func() string {
-			want := written() - before // attempts that timed out count later
-			for i, now := range c.knownWrites() {
-				if got := now.keys - knew[i].keys; got != want || now.nodes != 3 {
-					return fmt.Sprintf("n%d knows of %d written keys and %d nodes, want %d and 3", i+1, got, now.nodes, want)
+	virtual.Run(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		b := bucket(t, c.Client(c.ClientConfig()), "b")
+		written := func() uint64 { return uint64(c.sum(t, "manykv_request_keys_total", "operation=set-many")) }
+		testkit.EventuallyWithin(t, longLimit, func() string {
+			before, knew := written(), c.knownWrites()
+			testkit.Must(t, b.SetMany(t.Context(), somePairs(300, "first")))
+			return afterGossip(func() string {
+				want := written() - before // attempts that timed out count later
+				for i, now := range c.knownWrites() {
+					if got := now.keys - knew[i].keys; got != want || now.nodes != 3 {
+						return fmt.Sprintf("n%d knows of %d written keys and %d nodes, want %d and 3", i+1, got, now.nodes, want)
+					}
 				}
-			}
-			return ""
+				return ""
+			})
 		})
-	})
-	if h := c.Nodes[2].History(); !slices.ContainsFunc(h.Steps, func(l Load) bool { return l.Writes.P99 > 0 && l.Disk > 0 }) {
-		t.Errorf("got the history %+v, want the writes and the disk in it", h)
-	}
-	if h := c.Nodes[2].NodeHistory("n1"); !slices.ContainsFunc(h.Steps, func(l Load) bool { return l.Nodes == 1 && l.Disk > 0 }) {
-		t.Errorf("got the history %+v of n1, want its disk in it", h)
-	}
-	testkit.EventuallyWithin(t, longLimit, func() string {
-		c.Stop(1)
-		c.Start(1)
-		return afterGossip(func() string {
-			if all := c.knownWrites(); all[1] != all[0] && all[1] != all[2] {
-				return fmt.Sprintf("got %+v, want that n2 knows what another node does", all)
-			}
-			return ""
+		if h := c.Nodes[2].History(); !slices.ContainsFunc(h.Steps, func(l Load) bool { return l.Writes.P99 > 0 && l.Disk > 0 }) {
+			t.Errorf("got the history %+v, want the writes and the disk in it", h)
+		}
+		if h := c.Nodes[2].NodeHistory("n1"); !slices.ContainsFunc(h.Steps, func(l Load) bool { return l.Nodes == 1 && l.Disk > 0 }) {
+			t.Errorf("got the history %+v of n1, want its disk in it", h)
+		}
+		testkit.EventuallyWithin(t, longLimit, func() string {
+			c.Stop(1)
+			c.Start(1)
+			return afterGossip(func() string {
+				if all := c.knownWrites(); all[1] != all[0] && all[1] != all[2] {
+					return fmt.Sprintf("got %+v, want that n2 knows what another node does", all)
+				}
+				return ""
+			})
 		})
 	})
 }

@@ -42,11 +42,9 @@ func (n *Node) admitCall(ctx context.Context, method byte, request []byte) error
 	return nil
 }
 
-// newIntake returns nil in a simulation, where processor time is free, and where waiting for the kernel would make runs
-// differ.
 func (c *Config) newIntake() *intake.Gate {
-	if c.Faults.Host().Simulated() {
-		return nil
+	if host := c.Faults.Host(); host.Simulated() {
+		return intake.NewSimulated(host.RequestCost)
 	}
 	return intake.New()
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -32,71 +33,72 @@ func (c *testCluster) remoteClient(i int) *coordinator.Coordinator {
 // a node restarts meanwhile.
 func TestMoreShardsThanLanes(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards, cfg.lanes = 24, 6 })
-	c.startAll()
-	cl := c.Client(c.ClientConfig())
-	b := bucket(t, cl, "b")
-	if m := c.Nodes[0].currentMap(); len(m.Groups) != 24 || m.LaneCount() != 6 {
-		t.Fatalf("%d shards on %d lanes, want 24 on 6", len(m.Groups), m.LaneCount())
-	}
-	id, err := c.Nodes[0].coord.OpenBucket(t.Context(), "b")
-	testkit.Must(t, err)
-	remote := c.remoteClient(0)
-	session := remote.NewSessions()
-
-	pairs := somePairs(3000, "first")
-	pairs[7].Value = make([]byte, 1<<20) // several commands
-	testkit.Must(t, b.SetMany(t.Context(), pairs))
-	got, err := remote.GetMany(t.Context(), id, keysOf(pairs))
-	testkit.Must(t, err)
-	for i, p := range got {
-		if p == nil || string(p.Value) != string(pairs[i].Value) {
-			t.Fatalf("a remote client reads %.40v for %s", p, pairs[i].Key)
+	virtual.Run(t, func(t *testing.T) {
+		c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards, cfg.lanes = 24, 6 })
+		c.startAll()
+		cl := c.Client(c.ClientConfig())
+		b := bucket(t, cl, "b")
+		if m := c.Nodes[0].currentMap(); len(m.Groups) != 24 || m.LaneCount() != 6 {
+			t.Fatalf("%d shards on %d lanes, want 24 on 6", len(m.Groups), m.LaneCount())
 		}
-	}
-	pairs = somePairs(3000, "second")
-	pairs[8].Value = make([]byte, 1<<20)
-	testkit.Must(t, session.SetMany(t.Context(), id, pairs))
-	expect(t, "a client", b, pairs)
-	expect(t, "a client through a node", c.through(1, "b"), pairs)
+		id, err := c.Nodes[0].coord.OpenBucket(t.Context(), "b")
+		testkit.Must(t, err)
+		remote := c.remoteClient(0)
+		session := remote.NewSessions()
 
-	if keys := listLanes(t, remote, id); !slices.Equal(keys, keysOf(pairs)) {
-		t.Errorf("a remote client lists %d keys, want %d", len(keys), len(pairs))
-	}
-	nodes := 0
-	through := remote.Through(func(ctx context.Context, method byte, request []byte) ([]byte, error) {
-		nodes++ // as behind a load balancer
-		return c.Nodes[0].peers.Call(ctx, c.Nodes[nodes%3].self.Name, method, request)
-	})
-	watchLanes(t, id, remote.Watch, session)
-	watchLanes(t, id, through.Watch, session)
-	scanned, err := c.scanLanes(t.Context(), remote, id)
-	testkit.Must(t, err)
-	if len(scanned) != len(pairs) {
-		t.Errorf("scans of all lanes have %d pairs, want %d", len(scanned), len(pairs))
-	}
-	expect(t, "a client", b, scanned)
-
-	const counters, rounds = 8, 60
-	var all sync.WaitGroup
-	for n := range counters {
-		all.Go(func() {
-			for range rounds {
-				if _, err := session.Increment(t.Context(), id, fmt.Sprint("counter ", n), 1); err != nil {
-					t.Errorf("increment: %v", err)
-				}
+		pairs := somePairs(3000, "first")
+		pairs[7].Value = make([]byte, 1<<20) // several commands
+		testkit.Must(t, b.SetMany(t.Context(), pairs))
+		got, err := remote.GetMany(t.Context(), id, keysOf(pairs))
+		testkit.Must(t, err)
+		for i, p := range got {
+			if p == nil || string(p.Value) != string(pairs[i].Value) {
+				t.Fatalf("a remote client reads %.40v for %s", p, pairs[i].Key)
 			}
+		}
+		pairs = somePairs(3000, "second")
+		pairs[8].Value = make([]byte, 1<<20)
+		testkit.Must(t, session.SetMany(t.Context(), id, pairs))
+		expect(t, "a client", b, pairs)
+		expect(t, "a client through a node", c.through(1, "b"), pairs)
+
+		if keys := listLanes(t, remote, id); !slices.Equal(keys, keysOf(pairs)) {
+			t.Errorf("a remote client lists %d keys, want %d", len(keys), len(pairs))
+		}
+		nodes := 0
+		through := remote.Through(func(ctx context.Context, method byte, request []byte) ([]byte, error) {
+			nodes++ // as behind a load balancer
+			return c.Nodes[0].peers.Call(ctx, c.Nodes[nodes%3].self.Name, method, request)
 		})
-	}
-	c.Stop(2)
-	c.Start(2)
-	all.Wait()
-	var want []kv.Pair
-	for n := range counters {
-		want = append(want, kv.Pair{Key: fmt.Sprint("counter ", n), Value: fmt.Append(nil, rounds)})
-	}
-	expect(t, "a client", b, want)
+		watchLanes(t, id, remote.Watch, session)
+		watchLanes(t, id, through.Watch, session)
+		scanned, err := c.scanLanes(t.Context(), remote, id)
+		testkit.Must(t, err)
+		if len(scanned) != len(pairs) {
+			t.Errorf("scans of all lanes have %d pairs, want %d", len(scanned), len(pairs))
+		}
+		expect(t, "a client", b, scanned)
+
+		const counters, rounds = 8, 60
+		var all sync.WaitGroup
+		for n := range counters {
+			all.Go(func() {
+				for range rounds {
+					if _, err := session.Increment(t.Context(), id, fmt.Sprint("counter ", n), 1); err != nil {
+						t.Errorf("increment: %v", err)
+					}
+				}
+			})
+		}
+		c.Stop(2)
+		c.Start(2)
+		all.Wait()
+		var want []kv.Pair
+		for n := range counters {
+			want = append(want, kv.Pair{Key: fmt.Sprint("counter ", n), Value: fmt.Append(nil, rounds)})
+		}
+		expect(t, "a client", b, want)
+	})
 }
 
 // listLanes returns all keys of a bucket, sorted.
@@ -198,58 +200,59 @@ func (c *testCluster) scanLanes(ctx context.Context, remote *coordinator.Coordin
 // shards split. Nothing is lost, repeated or missing, and every call succeeds.
 func TestClientsWhileShardsSplit(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	const founded, splits, keys = 2, 6, 300
-	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards = founded })
-	c.startAll()
-	cl := c.Client(c.ClientConfig())
-	b := bucket(t, cl, "b")
-	testkit.Eventually(t, func() string { return c.versions(codec.NewestVersion) })
-	_, id := b.ID()
-	remote, own := c.remoteClient(0), c.Nodes[1].Coordinator()
-	testkit.Must(t, b.SetMany(t.Context(), somePairs(keys, "steady")))
+	virtual.Run(t, func(t *testing.T) {
+		const founded, splits, keys = 2, 6, 300
+		c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards = founded })
+		c.startAll()
+		cl := c.Client(c.ClientConfig())
+		b := bucket(t, cl, "b")
+		testkit.Eventually(t, func() string { return c.versions(codec.NewestVersion) })
+		_, id := b.ID()
+		remote, own := c.remoteClient(0), c.Nodes[1].Coordinator()
+		testkit.Must(t, b.SetMany(t.Context(), somePairs(keys, "steady")))
 
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	var all sync.WaitGroup
-	for name, co := range map[string]*coordinator.Coordinator{"remote": remote, "node": own} {
-		ready := make(chan struct{})
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		var all sync.WaitGroup
+		for name, co := range map[string]*coordinator.Coordinator{"remote": remote, "node": own} {
+			ready := make(chan struct{})
+			all.Go(func() {
+				if err := watchDuringSplits(ctx, co, id, name, ready); err != nil {
+					t.Errorf("%s, watch: %v", name, err)
+				}
+			})
+			<-ready
+			all.Go(func() {
+				session, slowest := co.NewSessions(), time.Duration(0)
+				for n := 1; ctx.Err() == nil; n++ {
+					began := time.Now()
+					if err := useDuringSplits(t.Context(), co, session, id, name, n, keys); err != nil {
+						t.Errorf("%s, round %d: %v", name, n, err)
+						return
+					}
+					slowest = max(slowest, time.Since(began))
+				}
+				t.Logf("%s: the slowest round took %v", name, slowest)
+			})
+		}
 		all.Go(func() {
-			if err := watchDuringSplits(ctx, co, id, name, ready); err != nil {
-				t.Errorf("%s, watch: %v", name, err)
-			}
-		})
-		<-ready
-		all.Go(func() {
-			session, slowest := co.NewSessions(), time.Duration(0)
-			for n := 1; ctx.Err() == nil; n++ {
-				began := time.Now()
-				if err := useDuringSplits(t.Context(), co, session, id, name, n, keys); err != nil {
-					t.Errorf("%s, round %d: %v", name, n, err)
+			for ctx.Err() == nil {
+				pairs, err := c.scanLanes(t.Context(), remote, id)
+				pairs = slices.DeleteFunc(pairs, func(p kv.Pair) bool { return !strings.HasPrefix(p.Key, "key-") })
+				if err != nil || len(pairs) != keys {
+					t.Errorf("a backup has %d pairs, want %d (%v)", len(pairs), keys, err)
 					return
 				}
-				slowest = max(slowest, time.Since(began))
 			}
-			t.Logf("%s: the slowest round took %v", name, slowest)
 		})
-	}
-	all.Go(func() {
-		for ctx.Err() == nil {
-			pairs, err := c.scanLanes(t.Context(), remote, id)
-			pairs = slices.DeleteFunc(pairs, func(p kv.Pair) bool { return !strings.HasPrefix(p.Key, "key-") })
-			if err != nil || len(pairs) != keys {
-				t.Errorf("a backup has %d pairs, want %d (%v)", len(pairs), keys, err)
-				return
-			}
+		for i := range splits {
+			s, _ := c.anyMap().Widest()
+			c.beginSplit(s)
+			c.hasShards(founded + i + 1)
 		}
+		stop()
+		all.Wait()
 	})
-	for i := range splits {
-		s, _ := c.anyMap().Widest()
-		c.beginSplit(s)
-		c.hasShards(founded + i + 1)
-	}
-	stop()
-	all.Wait()
 }
 
 // useDuringSplits sets, counts, lists and removes keys.

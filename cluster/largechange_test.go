@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -23,7 +24,7 @@ import (
 func taggedBucket(t testing.TB, c *testCluster, name string) (*client.Client, *client.Bucket, uint64) {
 	t.Helper()
 	cl := c.Client(c.ClientConfig())
-	testkit.Must(t, decided(kv.ErrExists, func() error { return cl.CreateBucketWith(t.Context(), name, kv.BucketOptions{HashTags: true}) }))
+	testkit.Must(t, cl.CreateBucketWith(t.Context(), name, kv.BucketOptions{HashTags: true}))
 	b, err := cl.Bucket(t.Context(), name)
 	testkit.Must(t, err)
 	testkit.Must(t, b.DeleteMany(t.Context(), keysOf(somePairs(100, ""))))
@@ -126,107 +127,109 @@ func interrupted(t *testing.T, n *Node, percent int, fault func()) *coordinator.
 }
 
 func TestLargeChangesSurviveFaults(t *testing.T) {
-	t.Parallel()
-	c := startSplittable(t, 3, 1)
-	_, b, id := taggedBucket(t, c, "files")
-	ctx, cancel := context.WithTimeout(t.Context(), longLimit)
-	defer cancel()
-	sets := taggedSets(upperTag(id), 12_000, 200, 'v')
-	shard := func() sharding.Shard { return c.anyMap().ShardOfKey(id, sets[0].Key) }
-	shards := 1
-	for _, fault := range []string{"split", "failover"} {
-		for _, step := range []struct {
-			changes []kv.Change
-			percent int
-		}{
-			{append([]kv.Change{{Key: sets[0].Key, Check: true}}, sets...), 50}, // a second application would conflict
-			{slices.Repeat(deletesOf(sets), 3), map[string]int{"split": 100, "failover": 50}[fault]},
-		} {
-			leader, happened := c.leaderOfShard(shard()), false
-			before, err := b.Items(ctx, []string{sets[0].Key})
-			testkit.Must(t, err)
-			value, err := interrupted(t, c.Nodes[(leader+1)%3], step.percent, func() {
-				happened = true
-				if before[0] != nil && step.percent < 100 {
-					wantVersion(t, b, sets, before[0].Version)
+	virtual.Run(t, func(t *testing.T) {
+		c := startSplittable(t, 3, 1)
+		_, b, id := taggedBucket(t, c, "files")
+		ctx, cancel := context.WithTimeout(t.Context(), longLimit)
+		defer cancel()
+		sets := taggedSets(upperTag(id), 12_000, 200, 'v')
+		shard := func() sharding.Shard { return c.anyMap().ShardOfKey(id, sets[0].Key) }
+		shards := 1
+		for _, fault := range []string{"split", "failover"} {
+			for _, step := range []struct {
+				changes []kv.Change
+				percent int
+			}{
+				{append([]kv.Change{{Key: sets[0].Key, Check: true}}, sets...), 50}, // a second application would conflict
+				{slices.Repeat(deletesOf(sets), 3), map[string]int{"split": 100, "failover": 50}[fault]},
+			} {
+				leader, happened := c.leaderOfShard(shard()), false
+				before, err := b.Items(ctx, []string{sets[0].Key})
+				testkit.Must(t, err)
+				value, err := interrupted(t, c.Nodes[(leader+1)%3], step.percent, func() {
+					happened = true
+					if before[0] != nil && step.percent < 100 {
+						wantVersion(t, b, sets, before[0].Version)
+					} else {
+						wantVersion(t, b, sets, 0)
+					}
+					if fault == "failover" {
+						c.Halt(leader)
+						return
+					}
+					c.beginSplit(shard())
+					shards++
+					c.hasShards(shards)
+				}).Change(ctx, id, step.changes)
+				if err != nil || !happened {
+					t.Fatalf("a change with a %s, which has happened: %t: %v", fault, happened, err)
+				}
+				if before[0] == nil {
+					wantVersion(t, b, sets, value)
 				} else {
 					wantVersion(t, b, sets, 0)
+					if value != uint64(len(sets)) {
+						t.Errorf("with a %s, %d keys were deleted, want %d", fault, value, len(sets))
+					}
 				}
 				if fault == "failover" {
-					c.Halt(leader)
-					return
+					c.Start(leader)
+					c.hasShards(shards)
 				}
-				c.beginSplit(shard())
-				shards++
-				c.hasShards(shards)
-			}).Change(ctx, id, step.changes)
-			if err != nil || !happened {
-				t.Fatalf("a change with a %s, which has happened: %t: %v", fault, happened, err)
-			}
-			if before[0] == nil {
-				wantVersion(t, b, sets, value)
-			} else {
-				wantVersion(t, b, sets, 0)
-				if value != uint64(len(sets)) {
-					t.Errorf("with a %s, %d keys were deleted, want %d", fault, value, len(sets))
-				}
-			}
-			if fault == "failover" {
-				c.Start(leader)
-				c.hasShards(shards)
 			}
 		}
-	}
-	testkit.Eventually(t, func() string { return c.differ(shard()) })
+		testkit.Eventually(t, func() string { return c.differ(shard()) })
+	})
 }
 
 func TestTheLargestChanges(t *testing.T) {
 	testkit.Slow(t)
 	testkit.SkipIfShort(t)
-	t.Parallel()
-	c := startSplittable(t, 1, 4)
-	cl, routed, _ := taggedBucket(t, c, "logs")
-	ctx, cancel := context.WithTimeout(t.Context(), 3*longLimit)
-	defer cancel()
-	for name, b := range map[string]*client.Bucket{"routed": routed, "through": c.through(0, "logs")} {
-		for want, sets := range map[string][]kv.Change{
-			"too large: a batch of 33554433 bytes, at most 33554432 are allowed": taggedSets(name, 4, 8<<20, 'b'),
-			"too large: 250001 changes, at most 250000 can be made together":     taggedSets(name, kv.MaxChanges, 20, 'm'),
-		} {
-			if _, err := b.Change(ctx, append(sets, kv.Change{Key: "x", Check: true})...); !errors.Is(err, kv.ErrTooLarge) || !strings.HasSuffix(err.Error(), want) {
-				t.Errorf("%s: got %v, want %s", name, err, want)
+	virtual.Run(t, func(t *testing.T) {
+		c := startSplittable(t, 1, 4)
+		cl, routed, _ := taggedBucket(t, c, "logs")
+		ctx, cancel := context.WithTimeout(t.Context(), 3*longLimit)
+		defer cancel()
+		for name, b := range map[string]*client.Bucket{"routed": routed, "through": c.through(0, "logs")} {
+			for want, sets := range map[string][]kv.Change{
+				"too large: a batch of 33554433 bytes, at most 33554432 are allowed": taggedSets(name, 4, 8<<20, 'b'),
+				"too large: 250001 changes, at most 250000 can be made together":     taggedSets(name, kv.MaxChanges, 20, 'm'),
+			} {
+				if _, err := b.Change(ctx, append(sets, kv.Change{Key: "x", Check: true})...); !errors.Is(err, kv.ErrTooLarge) || !strings.HasSuffix(err.Error(), want) {
+					t.Errorf("%s: got %v, want %s", name, err, want)
+				}
+				version, err := b.Change(ctx, sets...)
+				testkit.Must(t, err)
+				wantVersion(t, b, sets, version)
 			}
-			version, err := b.Change(ctx, sets...)
+		}
+
+		// A watcher gets every event of the change that has the most.
+		sets, events := taggedSets("watched", kv.MaxChanges, 32<<20/kv.MaxChanges, 'w'), 0
+		for e, err := range routed.Watch(ctx, client.WatchOptions{Prefix: "{watched}", Present: true}) {
 			testkit.Must(t, err)
-			wantVersion(t, b, sets, version)
+			switch {
+			case e.Initial:
+			case e.Kind == kv.EventReady:
+				testkit.Must(t, second(routed.Change(ctx, sets...)))
+			case e.Kind != kv.EventSet || e.Key != sets[events].Key || !bytes.Equal(e.Value, sets[events].Value):
+				t.Fatalf("event %d is %+v, want the set of %s", events, e, sets[events].Key)
+			default:
+				events++
+			}
+			if events == len(sets) {
+				break
+			}
 		}
-	}
 
-	// A watcher gets every event of the change that has the most.
-	sets, events := taggedSets("watched", kv.MaxChanges, 32<<20/kv.MaxChanges, 'w'), 0
-	for e, err := range routed.Watch(ctx, client.WatchOptions{Prefix: "{watched}", Present: true}) {
-		testkit.Must(t, err)
-		switch {
-		case e.Initial:
-		case e.Kind == kv.EventReady:
-			testkit.Must(t, second(routed.Change(ctx, sets...)))
-		case e.Kind != kv.EventSet || e.Key != sets[events].Key || !bytes.Equal(e.Value, sets[events].Value):
-			t.Fatalf("event %d is %+v, want the set of %s", events, e, sets[events].Key)
-		default:
-			events++
+		reachQuota(t, cl, routed)
+		if _, err := routed.Change(ctx, append(deletesOf(sets[:50_000]), sets[0])...); !errors.Is(err, kv.ErrQuota) {
+			t.Errorf("a change with a set at the quota: got %v, want %v", err, kv.ErrQuota)
 		}
-		if events == len(sets) {
-			break
+		if deleted, err := routed.Change(ctx, deletesOf(sets)...); deleted != kv.MaxChanges || err != nil {
+			t.Errorf("at the quota, %d keys were deleted, %v; want %d", deleted, err, kv.MaxChanges)
 		}
-	}
-
-	reachQuota(t, cl, routed)
-	if _, err := routed.Change(ctx, append(deletesOf(sets[:50_000]), sets[0])...); !errors.Is(err, kv.ErrQuota) {
-		t.Errorf("a change with a set at the quota: got %v, want %v", err, kv.ErrQuota)
-	}
-	if deleted, err := routed.Change(ctx, deletesOf(sets)...); deleted != kv.MaxChanges || err != nil {
-		t.Errorf("at the quota, %d keys were deleted, %v; want %d", deleted, err, kv.MaxChanges)
-	}
+	})
 }
 
 // startInOldestFormat starts a node that works as it does beside those of codec.OldestRelease.
@@ -238,13 +241,14 @@ func startInOldestFormat(t *testing.T) *testCluster {
 }
 
 func TestLargeChangesInTheOldestFormat(t *testing.T) {
-	t.Parallel()
-	c := startInOldestFormat(t)
-	_, b, _ := taggedBucket(t, c, "files")
-	sets := taggedSets("a", 2, 200_000, 'v')
-	version, err := b.Change(t.Context(), sets...)
-	testkit.Must(t, err)
-	wantVersion(t, b, sets, version)
+	virtual.Run(t, func(t *testing.T) {
+		c := startInOldestFormat(t)
+		_, b, _ := taggedBucket(t, c, "files")
+		sets := taggedSets("a", 2, 200_000, 'v')
+		version, err := b.Change(t.Context(), sets...)
+		testkit.Must(t, err)
+		wantVersion(t, b, sets, version)
+	})
 }
 
 func BenchmarkChange(b *testing.B) {

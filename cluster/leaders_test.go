@@ -7,6 +7,7 @@ import (
 
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -34,26 +35,28 @@ func (c *testCluster) awaitLeaders(want ...int) {
 
 func TestOneNodeLeadsTheShardsOfANewCluster(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards, cfg.AutoSplit = 0, "" })
-	c.startAll()
-	c.awaitLeaders(2, 0, 0)
-	b := bucket(t, c.Client(c.ClientConfig()), "files")
-	w := write(t, b)
-	c.Halt(0)
-	c.awaitLeaders(0, 2, 0)
-	c.Start(0)
-	c.awaitLeaders(2, 0, 0)
-	c.hasShards(2)
-	w.end(t, b)
+	virtual.Run(t, func(t *testing.T) {
+		c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards, cfg.AutoSplit = 0, "" })
+		c.startAll()
+		c.awaitLeaders(2, 0, 0)
+		b := bucket(t, c.Client(c.ClientConfig()), "files")
+		w := write(t, b)
+		c.Halt(0)
+		c.awaitLeaders(0, 2, 0)
+		c.Start(0)
+		c.awaitLeaders(2, 0, 0)
+		c.hasShards(2)
+		w.end(t, b)
+	})
 }
 
 func TestLeadersGatherInTheOldestFormat(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	c := newCluster(t, 3, nil)
-	c.Configs[2].ClusterVersion = codec.OldestVersion
-	c.startAll()
-	testkit.Eventually(t, func() string { return c.versions(codec.OldestVersion) })
-	c.awaitLeaders(6, 0, 0)
+	virtual.Run(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.Configs[2].ClusterVersion = codec.OldestVersion
+		c.startAll()
+		testkit.Eventually(t, func() string { return c.versions(codec.OldestVersion) })
+		c.awaitLeaders(6, 0, 0)
+	})
 }

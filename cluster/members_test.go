@@ -17,6 +17,7 @@ import (
 	"github.com/manykv/manykv/cluster/testcluster"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
@@ -211,72 +212,74 @@ func (w *writer) end(t *testing.T, b *client.Bucket) {
 }
 
 func TestNodeJoins(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3)
-	cl := c.Client(c.ClientConfig())
-	b := bucket(t, cl, "files")
-	before := somePairs(300, "before")
-	testkit.Must(t, b.SetMany(t.Context(), before))
-	fourth := c.join("n4")
-	waits(t, c.Nodes[fourth], "manykv node add "+c.Configs[fourth].Listen)
+	virtual.Run(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		cl := c.Client(c.ClientConfig())
+		b := bucket(t, cl, "files")
+		before := somePairs(300, "before")
+		testkit.Must(t, b.SetMany(t.Context(), before))
+		fourth := c.join("n4")
+		waits(t, c.Nodes[fourth], "manykv node add "+c.Configs[fourth].Listen)
 
-	w := write(t, b)
-	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.Configs[fourth].Listen) })
-	m := c.placed("n1", "n2", "n3", "n4")
-	w.end(t, b)
-	held := make(map[sharding.NodeID]int)
-	for _, g := range m.Groups {
-		for _, id := range g.Replicas {
-			held[id]++
+		w := write(t, b)
+		c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.Configs[fourth].Listen) })
+		m := c.placed("n1", "n2", "n3", "n4")
+		w.end(t, b)
+		held := make(map[sharding.NodeID]int)
+		for _, g := range m.Groups {
+			for _, id := range g.Replicas {
+				held[id]++
+			}
 		}
-	}
-	for id, n := range held {
-		if n < 4 || n > 5 { // 6 shards, 3 replicas each, 4 nodes
-			t.Errorf("node %s holds %d of %v", id, n, held)
+		for id, n := range held {
+			if n < 4 || n > 5 { // 6 shards, 3 replicas each, 4 nodes
+				t.Errorf("node %s holds %d of %v", id, n, held)
+			}
 		}
-	}
-	expect(t, "through n4", c.through(fourth, "files"), before)
-	c.sameHashes()
+		expect(t, "through n4", c.through(fourth, "files"), before)
+		c.sameHashes()
 
-	c.Stop(fourth) // it returns as a member
-	c.Start(fourth)
-	expect(t, "through n4 again", c.through(fourth, "files"), before)
+		c.Stop(fourth) // it returns as a member
+		c.Start(fourth)
+		expect(t, "through n4 again", c.through(fourth, "files"), before)
+	})
 }
 
 // A node that leads the meta group and some shards is drained and removed, and can rejoin with its
 // old directory.
 func TestNodeLeaves(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	c := startCluster(t, 4)
-	b := bucket(t, c.Client(c.ClientConfig()), "files")
-	before := somePairs(300, "before")
-	testkit.Must(t, b.SetMany(t.Context(), before))
-	w := write(t, b)
-	c.command(func(ctx context.Context, n *Node) error { return n.removeNode(ctx, "n1") })
-	c.placed("n2", "n3", "n4")
-	w.end(t, b)
-	waits(t, c.Nodes[0], "was removed", "manykv node add")
-	testkit.Eventually(t, func() string {
-		if s, left := c.Nodes[0].Status(), c.Nodes[0].logs.Shards(); len(s.Shards) > 0 || len(left) > 0 {
-			return fmt.Sprintf("n1 has %d shards, and in its log %v", len(s.Shards), left)
-		}
-		if m := c.Nodes[0].catalog.Map(); m != nil {
-			return fmt.Sprintf("n1 still has a catalogue of epoch %d", m.Epoch)
-		}
-		return ""
-	})
-	c.sameHashes()
+	virtual.Run(t, func(t *testing.T) {
+		c := startCluster(t, 4)
+		b := bucket(t, c.Client(c.ClientConfig()), "files")
+		before := somePairs(300, "before")
+		testkit.Must(t, b.SetMany(t.Context(), before))
+		w := write(t, b)
+		c.command(func(ctx context.Context, n *Node) error { return n.removeNode(ctx, "n1") })
+		c.placed("n2", "n3", "n4")
+		w.end(t, b)
+		waits(t, c.Nodes[0], "was removed", "manykv node add")
+		testkit.Eventually(t, func() string {
+			if s, left := c.Nodes[0].Status(), c.Nodes[0].logs.Shards(); len(s.Shards) > 0 || len(left) > 0 {
+				return fmt.Sprintf("n1 has %d shards, and in its log %v", len(s.Shards), left)
+			}
+			if m := c.Nodes[0].catalog.Map(); m != nil {
+				return fmt.Sprintf("n1 still has a catalogue of epoch %d", m.Epoch)
+			}
+			return ""
+		})
+		c.sameHashes()
 
-	c.Stop(0)
-	c.Start(0)
-	after := somePairs(300, "after")
-	testkit.Must(t, b.SetMany(t.Context(), after))
-	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.Configs[0].Listen) })
-	c.placed("n1", "n2", "n3", "n4")
-	c.serves(0)
-	expect(t, "through n1", c.through(0, "files"), after)
-	c.sameHashes()
+		c.Stop(0)
+		c.Start(0)
+		after := somePairs(300, "after")
+		testkit.Must(t, b.SetMany(t.Context(), after))
+		c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.Configs[0].Listen) })
+		c.placed("n1", "n2", "n3", "n4")
+		c.serves(0)
+		expect(t, "through n1", c.through(0, "files"), after)
+		c.sameHashes()
+	})
 }
 
 // wipe empties a node's directory.
@@ -288,98 +291,102 @@ func (c *testCluster) wipe(i int) {
 // A node loses its disk, and the others continue. It returns with an empty directory under the same
 // name, is refused until an operator replaces the old one, and then receives all data again.
 func TestNodeIsReplaced(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3)
-	b := bucket(t, c.Client(c.ClientConfig()), "files")
-	testkit.Must(t, b.SetMany(t.Context(), somePairs(300, "before")))
-	w := write(t, b)
-	c.Stop(2)
-	c.wipe(2)
-	c.Start(2)
-	waits(t, c.Nodes[2], "refused", "must not come back under the old name", "manykv node replace n3")
-	c.command(func(ctx context.Context, n *Node) error {
-		switch err := n.addNode(ctx, c.Configs[2].Listen); {
-		case askAgain(err) || client.NodeMissing(err):
-			return err
-		case !errors.Is(err, kv.ErrExists):
-			t.Errorf("a wiped node was added: %v", err)
-		}
-		return nil
-	})
-	c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n3", c.Configs[2].Listen) })
-	c.placed("n1", "n2", "n3")
-	w.end(t, b)
-	c.sameHashes()
+	virtual.Run(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		b := bucket(t, c.Client(c.ClientConfig()), "files")
+		testkit.Must(t, b.SetMany(t.Context(), somePairs(300, "before")))
+		w := write(t, b)
+		c.Stop(2)
+		c.wipe(2)
+		c.Start(2)
+		waits(t, c.Nodes[2], "refused", "must not come back under the old name", "manykv node replace n3")
+		c.command(func(ctx context.Context, n *Node) error {
+			switch err := n.addNode(ctx, c.Configs[2].Listen); {
+			case askAgain(err) || client.NodeMissing(err):
+				return err
+			case !errors.Is(err, kv.ErrExists):
+				t.Errorf("a wiped node was added: %v", err)
+			}
+			return nil
+		})
+		c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n3", c.Configs[2].Listen) })
+		c.placed("n1", "n2", "n3")
+		w.end(t, b)
+		c.sameHashes()
 
-	// The node votes: the cluster works with it and without another node.
-	c.Stop(0)
-	pairs := somePairs(300, "without n1")
-	testkit.Must(t, b.SetMany(t.Context(), pairs))
-	expect(t, "through n3", c.through(2, "files"), pairs)
+		// The node votes: the cluster works with it and without another node.
+		c.Stop(0)
+		pairs := somePairs(300, "without n1")
+		testkit.Must(t, b.SetMany(t.Context(), pairs))
+		expect(t, "through n3", c.through(2, "files"), pairs)
+	})
 }
 
 // A lost node is replaced by one with another name.
 func TestNodeIsReplacedByAnother(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	c := startCluster(t, 3)
-	b := bucket(t, c.Client(c.ClientConfig()), "files")
-	w := write(t, b)
-	c.Stop(0)
-	fourth := c.join("n4")
-	c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n1", c.Configs[fourth].Listen) })
-	c.placed("n2", "n3", "n4")
-	w.end(t, b)
-	c.sameHashes()
-	for _, n := range c.Nodes[1:] {
-		if len(n.replicaSet()) != len(c.Nodes[1].currentMap().Groups)+1 {
-			t.Errorf("%s has %d replicas", n.self.Name, len(n.replicaSet()))
+	virtual.Run(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		b := bucket(t, c.Client(c.ClientConfig()), "files")
+		w := write(t, b)
+		c.Stop(0)
+		fourth := c.join("n4")
+		c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n1", c.Configs[fourth].Listen) })
+		c.placed("n2", "n3", "n4")
+		w.end(t, b)
+		c.sameHashes()
+		for _, n := range c.Nodes[1:] {
+			if len(n.replicaSet()) != len(c.Nodes[1].currentMap().Groups)+1 {
+				t.Errorf("%s has %d replicas", n.self.Name, len(n.replicaSet()))
+			}
 		}
-	}
+	})
 }
 
 // A new bucket with the same name is empty.
 func TestBucketIsDeleted(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3)
-	cl := c.Client(c.ClientConfig())
-	b := bucket(t, cl, "files")
-	pairs := somePairs(300, "before")
-	testkit.Must(t, b.SetMany(t.Context(), pairs))
-	testkit.Must(t, decided(kv.ErrNoSuchStore, func() error { return cl.DeleteBucket(t.Context(), "files") }))
-	if _, _, err := b.Get(t.Context(), "key-00001"); !errors.Is(err, kv.ErrNoSuchStore) {
-		t.Errorf("a read of a deleted bucket: %v", err)
-	}
-	if err := decided(nil, func() error { return cl.DeleteBucket(t.Context(), "files") }); !errors.Is(err, kv.ErrNoSuchStore) {
-		t.Errorf("deleted twice: %v", err)
-	}
-	again := bucket(t, cl, "files")
-	testkit.Must(t, again.Set(t.Context(), "k", []byte("v")))
-	if _, found, err := again.Get(t.Context(), "key-00001"); err != nil || found {
-		t.Errorf("the new bucket has a key of the old one: %v, %v", found, err)
-	}
-	if _, found, err := again.Get(t.Context(), "k"); err != nil || !found {
-		t.Errorf("the new bucket has lost its key: %v, %v", found, err)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		cl := c.Client(c.ClientConfig())
+		b := bucket(t, cl, "files")
+		pairs := somePairs(300, "before")
+		testkit.Must(t, b.SetMany(t.Context(), pairs))
+		testkit.Must(t, cl.DeleteBucket(t.Context(), "files"))
+		if _, _, err := b.Get(t.Context(), "key-00001"); !errors.Is(err, kv.ErrNoSuchStore) {
+			t.Errorf("a read of a deleted bucket: %v", err)
+		}
+		if err := cl.DeleteBucket(t.Context(), "files"); !errors.Is(err, kv.ErrNoSuchStore) {
+			t.Errorf("deleted twice: %v", err)
+		}
+		again := bucket(t, cl, "files")
+		testkit.Must(t, again.Set(t.Context(), "k", []byte("v")))
+		if _, found, err := again.Get(t.Context(), "key-00001"); err != nil || found {
+			t.Errorf("the new bucket has a key of the old one: %v, %v", found, err)
+		}
+		if _, found, err := again.Get(t.Context(), "k"); err != nil || !found {
+			t.Errorf("the new bucket has lost its key: %v, %v", found, err)
+		}
+	})
 }
 
 // The shards are larger than the journals, so a node that joins receives them as snapshots.
 func TestNodeJoinsBySnapshot(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	c := newCluster(t, 3, smallJournal)
-	c.startAll()
-	cl := c.Client(c.ClientConfig())
-	b := bucket(t, cl, "files")
-	const many = 3 * MinJournalBytes / (64 << 10)
-	fill(t, b, many, "before")
-	journalsCut(t, c.Nodes)
-	fourth := c.join("n4")
-	c.command(func(ctx context.Context, _ *Node) error { return cl.AddNode(ctx, c.Configs[fourth].Listen) })
-	c.placed("n1", "n2", "n3", "n4")
-	expectBlocks(t, "through n4", c.through(fourth, "files"), many, "before")
-	c.sameHashes()
-	if got := c.Nodes[fourth].replicas.Net.Stats().SnapshotsReceived; got == 0 {
-		t.Error("no snapshot was received")
-	}
+	virtual.Run(t, func(t *testing.T) {
+		c := newCluster(t, 3, smallJournal)
+		c.startAll()
+		cl := c.Client(c.ClientConfig())
+		b := bucket(t, cl, "files")
+		const many = 3 * MinJournalBytes / (64 << 10)
+		fill(t, b, many, "before")
+		journalsCut(t, c.Nodes)
+		fourth := c.join("n4")
+		c.command(func(ctx context.Context, _ *Node) error { return cl.AddNode(ctx, c.Configs[fourth].Listen) })
+		c.placed("n1", "n2", "n3", "n4")
+		expectBlocks(t, "through n4", c.through(fourth, "files"), many, "before")
+		c.sameHashes()
+		if got := c.Nodes[fourth].replicas.Net.Stats().SnapshotsReceived; got == 0 {
+			t.Error("no snapshot was received")
+		}
+	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/jepsen/sim/dns"
 	"github.com/manykv/manykv/kv"
 )
@@ -224,32 +225,34 @@ func TestNodesAtIPv4AndIPv6Addresses(t *testing.T) {
 
 func TestARestartedNodeThatFindsTooFewSaysWhereItLooked(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	c := newCluster(t, 3, nil)
-	c.startAll()
-	c.ready(0)
-	c.StopAll()
-	c.Start(0)
-	c.awaitLogged(0, "too few nodes of the cluster found", "found=1 of=3", c.Configs[1].Listen+": no answer")
+	virtual.Run(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.startAll()
+		c.ready(0)
+		c.StopAll()
+		c.Start(0)
+		c.awaitLogged(0, "too few nodes of the cluster found", "found=1 of=3", c.Configs[1].Listen+": no answer")
+	})
 }
 
 func TestSettingsOfTheFoundingAreIgnoredLaterWithAWarning(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, func(_ int, cfg *Config) {
-		cfg.Join = nil
-		cfg.Shards = 2
-		cfg.Replicas = 1
+	virtual.Run(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(_ int, cfg *Config) {
+			cfg.Join = nil
+			cfg.Shards = 2
+			cfg.Replicas = 1
+		})
+		c.Start(0)
+		bucket(t, c.Client(c.ClientConfig()), "files")
+		c.Stop(0)
+		c.Start(0)
+		c.ready(0)
+		if warnings := c.Logs[0].Lines("setting ignored"); len(warnings) > 0 {
+			t.Errorf("got %q with unchanged settings", warnings)
+		}
+		c.Stop(0)
+		c.Configs[0].Shards, c.Configs[0].Replicas = 4, 3
+		c.Start(0)
+		c.awaitLogged(0, "setting=shards configured=4 cluster=2", "setting=replicas configured=3 cluster=1")
 	})
-	c.Start(0)
-	bucket(t, c.Client(c.ClientConfig()), "files")
-	c.Stop(0)
-	c.Start(0)
-	c.ready(0)
-	if warnings := c.Logs[0].Lines("setting ignored"); len(warnings) > 0 {
-		t.Errorf("got %q with unchanged settings", warnings)
-	}
-	c.Stop(0)
-	c.Configs[0].Shards, c.Configs[0].Replicas = 4, 3
-	c.Start(0)
-	c.awaitLogged(0, "setting=shards configured=4 cluster=2", "setting=replicas configured=3 cluster=1")
 }

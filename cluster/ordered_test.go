@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -76,59 +77,60 @@ func expectOrdered(t *testing.T, b *client.Bucket, keys []string) {
 // An existing bucket becomes ordered. It stays so through a split in the middle of a range, and on a node
 // that gets its shards as snapshots.
 func TestOrderedBucket(t *testing.T) {
-	t.Parallel()
-	c, ctx := startSplittable(t, 3, 2), t.Context()
-	cl := c.Client(c.ClientConfig())
-	b := bucket(t, cl, "files")
-	pairs := make([]kv.Pair, 5000)
-	for i := range pairs {
-		pairs[i].Key = fmt.Sprintf("k%04d", i)
-	}
-	keys := keysOf(pairs)
-	testkit.Must(t, b.SetMany(ctx, pairs[:3000]))
-	if _, err := b.CountRange(ctx, kv.Range{}); !errors.Is(err, kv.ErrInvalid) || !strings.Contains(err.Error(), "not ordered") {
-		t.Errorf("a range of a bucket that is not ordered: %v", err)
-	}
-	setOrdered := func(ordered bool) error {
-		return decided(nil, func() error { return cl.SetOrdered(ctx, "files", ordered) })
-	}
-	testkit.Must(t, setOrdered(true))
-	testkit.Must(t, b.SetMany(ctx, pairs[3000:]))
-
-	var got []string
-	for key, err := range b.RangeKeys(ctx, kv.Range{}) {
-		testkit.Must(t, err)
-		if len(got) == 0 {
-			c.beginSplit(1)
-			c.hasShards(3)
+	virtual.Run(t, func(t *testing.T) {
+		c, ctx := startSplittable(t, 3, 2), t.Context()
+		cl := c.Client(c.ClientConfig())
+		b := bucket(t, cl, "files")
+		pairs := make([]kv.Pair, 5000)
+		for i := range pairs {
+			pairs[i].Key = fmt.Sprintf("k%04d", i)
 		}
-		got = append(got, key)
-	}
-	if !slices.Equal(got, keys) {
-		t.Errorf("a range across a split has %d keys, want %d in order", len(got), len(keys))
-	}
+		keys := keysOf(pairs)
+		testkit.Must(t, b.SetMany(ctx, pairs[:3000]))
+		if _, err := b.CountRange(ctx, kv.Range{}); !errors.Is(err, kv.ErrInvalid) || !strings.Contains(err.Error(), "not ordered") {
+			t.Errorf("a range of a bucket that is not ordered: %v", err)
+		}
+		setOrdered := func(ordered bool) error {
+			return cl.SetOrdered(ctx, "files", ordered)
+		}
+		testkit.Must(t, setOrdered(true))
+		testkit.Must(t, b.SetMany(ctx, pairs[3000:]))
 
-	c.Stop(2)
-	added := c.join("n4")
-	c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n3", c.Configs[added].Listen) })
-	c.placed("n1", "n2", "n4")
-	if !slices.ContainsFunc(c.Nodes[added].Status().Shards, func(s coordinator.ShardStatus) bool { return s.Shard != 0 && s.Snapshot > 0 }) {
-		t.Error("n4 has no snapshot: it caught up by the log")
-	}
-	indexed(t, cl, "files")
-	c.sameHashes()
-	expectOrdered(t, b, keys)
-	expectOrdered(t, c.through(added, "files").Reading(kv.Stale), keys)
-	if all, err := cl.Catalogue(ctx); err != nil || !all.Buckets[0].Ordered {
-		t.Errorf("the catalogue for a backup: %+v, %v, want an ordered bucket", all, err)
-	}
-	if n, err := b.DeletePrefix(ctx, "k49"); n != 100 || err != nil {
-		t.Errorf("deleted %d keys, %v, want 100", n, err)
-	}
-	testkit.Must(t, setOrdered(false))
-	if got := collect(t, b.SortedKeys(ctx, "k4")); !slices.Equal(got, keys[4000:4900]) {
-		t.Errorf("without the option, there are %d sorted keys, want 900", len(got))
-	}
+		var got []string
+		for key, err := range b.RangeKeys(ctx, kv.Range{}) {
+			testkit.Must(t, err)
+			if len(got) == 0 {
+				c.beginSplit(1)
+				c.hasShards(3)
+			}
+			got = append(got, key)
+		}
+		if !slices.Equal(got, keys) {
+			t.Errorf("a range across a split has %d keys, want %d in order", len(got), len(keys))
+		}
+
+		c.Stop(2)
+		added := c.join("n4")
+		c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n3", c.Configs[added].Listen) })
+		c.placed("n1", "n2", "n4")
+		if !slices.ContainsFunc(c.Nodes[added].Status().Shards, func(s coordinator.ShardStatus) bool { return s.Shard != 0 && s.Snapshot > 0 }) {
+			t.Error("n4 has no snapshot: it caught up by the log")
+		}
+		indexed(t, cl, "files")
+		c.sameHashes()
+		expectOrdered(t, b, keys)
+		expectOrdered(t, c.through(added, "files").Reading(kv.Stale), keys)
+		if all, err := cl.Catalogue(ctx); err != nil || !all.Buckets[0].Ordered {
+			t.Errorf("the catalogue for a backup: %+v, %v, want an ordered bucket", all, err)
+		}
+		if n, err := b.DeletePrefix(ctx, "k49"); n != 100 || err != nil {
+			t.Errorf("deleted %d keys, %v, want 100", n, err)
+		}
+		testkit.Must(t, setOrdered(false))
+		if got := collect(t, b.SortedKeys(ctx, "k4")); !slices.Equal(got, keys[4000:4900]) {
+			t.Errorf("without the option, there are %d sorted keys, want 900", len(got))
+		}
+	})
 }
 
 // BenchmarkOrderedSet compares batches of 100 × 256 B into an ordinary and an ordered bucket, on three nodes in

@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/transport/certs"
 )
 
@@ -31,29 +32,30 @@ func (s *scriptsOf) ForgetScripts() {
 
 // Nodes find each other's scripts and delete them together. Clients get none.
 func TestScriptsAreShared(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3)
-	c.Nodes[1].ShareScripts(&scriptsOf{all: map[string]string{"a": "return 1"}}) // the third node has no gateway
-	testkit.Eventually(t, func() string {
-		if got := c.Nodes[0].FindScript(t.Context(), "a"); string(got) != "return 1" {
-			return fmt.Sprintf("got %q", got) // until the nodes know each other
+	virtual.Run(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		c.Nodes[1].ShareScripts(&scriptsOf{all: map[string]string{"a": "return 1"}}) // the third node has no gateway
+		testkit.Eventually(t, func() string {
+			if got := c.Nodes[0].FindScript(t.Context(), "a"); string(got) != "return 1" {
+				return fmt.Sprintf("got %q", got) // until the nodes know each other
+			}
+			return ""
+		})
+		if got := c.Nodes[0].FindScript(t.Context(), "b"); got != nil {
+			t.Errorf("got %q, which no node has", got)
 		}
-		return ""
-	})
-	if got := c.Nodes[0].FindScript(t.Context(), "b"); got != nil {
-		t.Errorf("got %q, which no node has", got)
-	}
-	eve := certs.Identity{Role: certs.RoleClient, Name: "eve"}
-	if got, err := c.Nodes[1].handle(context.Background(), eve, peer.MethodScripts, []byte{peer.WireVersion, 1, 'a'}); err == nil {
-		t.Errorf("a client got %q", got)
-	}
-	testkit.Eventually(t, func() string {
-		if err := c.Nodes[2].ForgetScripts(t.Context()); err != nil {
-			return err.Error()
+		eve := certs.Identity{Role: certs.RoleClient, Name: "eve"}
+		if got, err := c.Nodes[1].handle(context.Background(), eve, peer.MethodScripts, []byte{peer.WireVersion, 1, 'a'}); err == nil {
+			t.Errorf("a client got %q", got)
 		}
-		return ""
+		testkit.Eventually(t, func() string {
+			if err := c.Nodes[2].ForgetScripts(t.Context()); err != nil {
+				return err.Error()
+			}
+			return ""
+		})
+		if got := c.Nodes[0].FindScript(t.Context(), "a"); got != nil {
+			t.Errorf("got %q, which was forgotten", got)
+		}
 	})
-	if got := c.Nodes[0].FindScript(t.Context(), "a"); got != nil {
-		t.Errorf("got %q, which was forgotten", got)
-	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -36,11 +37,12 @@ func (n *Node) leads() (count int) {
 }
 
 func TestLeadershipMoves(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3)
-	c.awaitLeaders(6, 0, 0)
-	t.Run("while requests wait", c.requestsWaitForTheNextLeader)
-	t.Run("when a node retires", c.aRetiredNodeServes)
+	virtual.Run(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		c.awaitLeaders(6, 0, 0)
+		step(t, "while requests wait", c.requestsWaitForTheNextLeader)
+		step(t, "when a node retires", c.aRetiredNodeServes)
+	})
 }
 
 // A retired node serves its callers until it is closed, and sends them to the new leaders.
@@ -60,7 +62,7 @@ func (c *testCluster) aRetiredNodeServes(t *testing.T) {
 	c.led(0)
 	before := n.leads()
 	n.Retire(t.Context())
-	if after := n.leads(); after >= before && len(c.Logs[0].Lines("leadership not handed over")) == 0 { // it has to try, also on a busy machine
+	if after := n.leads(); after >= before {
 		t.Errorf("it leads %d shards, and led %d before it retired", after, before)
 	}
 	if err := n.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), "stopping") {
@@ -69,7 +71,6 @@ func (c *testCluster) aRetiredNodeServes(t *testing.T) {
 	testkit.Eventually(t, func() string {
 		for _, r := range n.replicaSet() {
 			if leader := r.AwaitLeader(t.Context()); leader == n.self.Name {
-				n.leadership.HandOver(t.Context()) // on a busy machine, the first attempt may have timed out
 				return fmt.Sprintf("shard %d is led by %q", r.Shard(), leader)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -114,37 +115,38 @@ func TestNodeAwayWhileTheJournalIsCut(t *testing.T) {
 	}
 	for _, store := range stores {
 		t.Run(store, func(t *testing.T) {
-			t.Parallel()
-			c := newCluster(t, 3, func(i int, cfg *Config) {
-				smallJournal(i, cfg)
-				cfg.LogStore = store
-			})
-			c.startAll()
-			b := bucket(t, c.Client(c.ClientConfig()), "files")
-			const away = 3 * MinJournalBytes / (64 << 10)
-			fill(t, b, 32, "before")
-			c.Stop(2)
-			fill(t, b, away, "while away")
-			journalsCut(t, c.Nodes[:2])
-			c.Start(2)
-			expectBlocks(t, "through the one that was away", c.through(2, "files"), away, "while away")
-			c.sameHashes()
-			installed := 0
-			for _, s := range c.Nodes[2].Status().Shards {
-				if s.Snapshot > 0 {
-					installed++
+			virtual.Run(t, func(t *testing.T) {
+				c := newCluster(t, 3, func(i int, cfg *Config) {
+					smallJournal(i, cfg)
+					cfg.LogStore = store
+				})
+				c.startAll()
+				b := bucket(t, c.Client(c.ClientConfig()), "files")
+				const away = 3 * MinJournalBytes / (64 << 10)
+				fill(t, b, 32, "before")
+				c.Stop(2)
+				fill(t, b, away, "while away")
+				journalsCut(t, c.Nodes[:2])
+				c.Start(2)
+				expectBlocks(t, "through the one that was away", c.through(2, "files"), away, "while away")
+				c.sameHashes()
+				installed := 0
+				for _, s := range c.Nodes[2].Status().Shards {
+					if s.Snapshot > 0 {
+						installed++
+					}
 				}
-			}
-			if installed == 0 {
-				t.Error("n3 has no snapshot: it caught up by the log, which proves nothing")
-			}
-			// The installed state is durable, and so is everything applied after it.
-			c.StopAll()
-			c.startAll()
-			b, err := c.Client(c.ClientConfig()).Bucket(t.Context(), "files")
-			testkit.Must(t, err)
-			expectBlocks(t, "after a restart of all", b, away, "while away")
-			c.sameHashes()
+				if installed == 0 {
+					t.Error("n3 has no snapshot: it caught up by the log, which proves nothing")
+				}
+				// The installed state is durable, and so is everything applied after it.
+				c.StopAll()
+				c.startAll()
+				b, err := c.Client(c.ClientConfig()).Bucket(t.Context(), "files")
+				testkit.Must(t, err)
+				expectBlocks(t, "after a restart of all", b, away, "while away")
+				c.sameHashes()
+			})
 		})
 	}
 }
@@ -153,55 +155,57 @@ func TestNodeAwayWhileTheJournalIsCut(t *testing.T) {
 // hold it back.
 func TestJournalStaysBounded(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	c := newCluster(t, 1, func(i int, cfg *Config) {
-		smallJournal(i, cfg)
-		cfg.Join, cfg.Shards = nil, 4
-	})
-	c.Start(0)
-	b := bucket(t, c.Client(c.ClientConfig()), "files")
-	one := blocks(0, 1, "x")
-	for range 6 * MinJournalBytes / (64 << 10) { // six times the limit, into one shard
-		testkit.Must(t, b.SetMany(t.Context(), one))
-	}
-	n := c.Nodes[0]
-	testkit.Eventually(t, func() string {
-		if size := n.journalSize(); size.Journal > 3*MinJournalBytes/2 {
-			return fmt.Sprintf("the journal has %d bytes, its limit is %d", size.Journal, MinJournalBytes)
+	virtual.Run(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(i int, cfg *Config) {
+			smallJournal(i, cfg)
+			cfg.Join, cfg.Shards = nil, 4
+		})
+		c.Start(0)
+		b := bucket(t, c.Client(c.ClientConfig()), "files")
+		one := blocks(0, 1, "x")
+		for range 6 * MinJournalBytes / (64 << 10) { // six times the limit, into one shard
+			testkit.Must(t, b.SetMany(t.Context(), one))
 		}
-		if disk := dirBytes(t, filepath.Join(c.Configs[0].DataDir, "journal")); disk > 4*MinJournalBytes {
-			return fmt.Sprintf("the journal takes %d bytes of disk, want at most %d", disk, 4*MinJournalBytes)
-		}
-		return ""
+		n := c.Nodes[0]
+		testkit.Eventually(t, func() string {
+			if size := n.journalSize(); size.Journal > 3*MinJournalBytes/2 {
+				return fmt.Sprintf("the journal has %d bytes, its limit is %d", size.Journal, MinJournalBytes)
+			}
+			if disk := dirBytes(t, filepath.Join(c.Configs[0].DataDir, "journal")); disk > 4*MinJournalBytes {
+				return fmt.Sprintf("the journal takes %d bytes of disk, want at most %d", disk, 4*MinJournalBytes)
+			}
+			return ""
+		})
+		c.Stop(0)
+		c.Start(0)
+		expect(t, "after a restart", c.through(0, "files"), one)
 	})
-	c.Stop(0)
-	c.Start(0)
-	expect(t, "after a restart", c.through(0, "files"), one)
 }
 
 // TestJournalIsCutAfterAStart: the first attempt comes before the node knows what is committed, and
 // no later write triggers another.
 func TestJournalIsCutAfterAStart(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, func(_ int, cfg *Config) {
-		cfg.Join, cfg.Shards = nil, 4
-		cfg.JournalBytes = 8 * MinJournalBytes
+	virtual.Run(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(_ int, cfg *Config) {
+			cfg.Join, cfg.Shards = nil, 4
+			cfg.JournalBytes = 8 * MinJournalBytes
+		})
+		c.Start(0)
+		const blockCount = 3 * MinJournalBytes / (64 << 10)
+		fill(t, bucket(t, c.Client(c.ClientConfig()), "files"), blockCount, "x")
+		c.Stop(0)
+		c.Configs[0].JournalBytes = MinJournalBytes
+		c.Start(0)
+		testkit.EventuallyWithin(t, longLimit, func() string {
+			if size := c.Nodes[0].journalSize(); size.Journal > MinJournalBytes {
+				return fmt.Sprintf("the journal has %d bytes, of which %d are needed; want at most %d", size.Journal, size.Live, MinJournalBytes)
+			}
+			return ""
+		})
+		b, err := c.Client(c.ClientConfig()).Bucket(t.Context(), "files")
+		testkit.Must(t, err)
+		expectBlocks(t, "after the cut", b, blockCount, "x")
 	})
-	c.Start(0)
-	const blockCount = 3 * MinJournalBytes / (64 << 10)
-	fill(t, bucket(t, c.Client(c.ClientConfig()), "files"), blockCount, "x")
-	c.Stop(0)
-	c.Configs[0].JournalBytes = MinJournalBytes
-	c.Start(0)
-	testkit.EventuallyWithin(t, longLimit, func() string {
-		if size := c.Nodes[0].journalSize(); size.Journal > MinJournalBytes {
-			return fmt.Sprintf("the journal has %d bytes, of which %d are needed; want at most %d", size.Journal, size.Live, MinJournalBytes)
-		}
-		return ""
-	})
-	b, err := c.Client(c.ClientConfig()).Bucket(t.Context(), "files")
-	testkit.Must(t, err)
-	expectBlocks(t, "after the cut", b, blockCount, "x")
 }
 
 // dirBytes returns the total size of the files in a directory.

@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -56,70 +57,71 @@ func (c *testCluster) hasShards(n int) {
 // Shards split while clients write, count, read, list and watch, and while each node restarts once.
 // Nothing is lost, counted twice or missing from a list, and the replicas of all shards agree.
 func TestShardsSplitUnderLoad(t *testing.T) {
-	// Not parallel: its callers never pause, and on a busy machine they would starve other tests' nodes.
-	const founded, splits, counters = 2, 9, 8
-	c := startSplittable(t, 3, founded)
-	b := bucket(t, c.Client(c.ClientConfig()), "files")
-	steady := somePairs(1500, "steady")
-	testkit.Must(t, b.SetMany(t.Context(), steady))
+	virtual.Run(t, func(t *testing.T) {
+		const founded, splits, counters = 2, 9, 8
+		c := startSplittable(t, 3, founded)
+		b := bucket(t, c.Client(c.ClientConfig()), "files")
+		steady := somePairs(1500, "steady")
+		testkit.Must(t, b.SetMany(t.Context(), steady))
 
-	watching, stopWatching := context.WithCancel(t.Context())
-	defer stopWatching()
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	var all, watch sync.WaitGroup
-	var watched copied
-	watch.Go(func() { watched.follow(watching, b, client.WatchOptions{Present: true}) })
-	w := write(t, b)
-	var counted [counters]int
-	for i := range counted {
+		watching, stopWatching := context.WithCancel(t.Context())
+		defer stopWatching()
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		var all, watch sync.WaitGroup
+		var watched copied
+		watch.Go(func() { watched.follow(watching, b, client.WatchOptions{Present: true}) })
+		w := write(t, b)
+		var counted [counters]int
+		for i := range counted {
+			all.Go(func() {
+				for ; ctx.Err() == nil; counted[i]++ {
+					if _, err := b.Increment(t.Context(), fmt.Sprint("counter ", i), 1); err != nil {
+						t.Errorf("increment %d: %v", counted[i], err)
+						return
+					}
+				}
+			})
+		}
+		through := c.through(0, "files") // n1 restarts, too
 		all.Go(func() {
-			for ; ctx.Err() == nil; counted[i]++ {
-				if _, err := b.Increment(t.Context(), fmt.Sprint("counter ", i), 1); err != nil {
-					t.Errorf("increment %d: %v", counted[i], err)
-					return
+			for ctx.Err() == nil {
+				for _, view := range []*client.Bucket{b, through} {
+					if err := readsAll(t.Context(), view, steady); err != nil {
+						t.Error(err)
+						return
+					}
 				}
 			}
 		})
-	}
-	through := c.through(0, "files") // n1 restarts, too
-	all.Go(func() {
-		for ctx.Err() == nil {
-			for _, view := range []*client.Bucket{b, through} {
-				if err := readsAll(t.Context(), view, steady); err != nil {
-					t.Error(err)
-					return
-				}
-			}
-		}
-	})
 
-	for i := range splits {
-		s, _ := c.anyMap().Widest()
-		c.beginSplit(s)
-		if i%3 == 1 { // whatever step the split is at
-			c.Stop(i / 3)
-			c.Start(i / 3)
+		for i := range splits {
+			s, _ := c.anyMap().Widest()
+			c.beginSplit(s)
+			if i%3 == 1 { // whatever step the split is at
+				c.Stop(i / 3)
+				c.Start(i / 3)
+			}
+			c.hasShards(founded + i + 1)
 		}
-		c.hasShards(founded + i + 1)
-	}
-	stop()
-	all.Wait()
-	w.end(t, b)
-	var want []kv.Pair
-	for i, n := range counted {
-		want = append(want, kv.Pair{Key: fmt.Sprint("counter ", i), Value: fmt.Append(nil, n)})
-	}
-	expect(t, "counters", b, want)
-	expected := make(map[string]string)
-	for _, p := range slices.Concat(steady, want, w.acked) {
-		expected[p.Key] = string(p.Value)
-	}
-	testkit.Eventually(t, func() string { return watched.is(expected) })
-	stopWatching()
-	watch.Wait()
-	c.placed("n1", "n2", "n3")
-	c.sameHashes()
+		stop()
+		all.Wait()
+		w.end(t, b)
+		var want []kv.Pair
+		for i, n := range counted {
+			want = append(want, kv.Pair{Key: fmt.Sprint("counter ", i), Value: fmt.Append(nil, n)})
+		}
+		expect(t, "counters", b, want)
+		expected := make(map[string]string)
+		for _, p := range slices.Concat(steady, want, w.acked) {
+			expected[p.Key] = string(p.Value)
+		}
+		testkit.Eventually(t, func() string { return watched.is(expected) })
+		stopWatching()
+		watch.Wait()
+		c.placed("n1", "n2", "n3")
+		c.sameHashes()
+	})
 }
 
 // readsAll reads pairs and looks for them in a list of the bucket.
@@ -156,59 +158,60 @@ func readsAll(ctx context.Context, b *client.Bucket, pairs []kv.Pair) error {
 // all the time. A bucket is deleted meanwhile.
 func TestShardsSplitWhileNodesComeAndGo(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	c := newCluster(t, 3, func(i int, cfg *Config) {
-		smallJournal(i, cfg)
-		cfg.Shards = 2
-	})
-	c.startAll()
-	testkit.Eventually(t, func() string { return c.versions(codec.NewestVersion) })
-	cl := c.Client(c.ClientConfig())
-	b, other := bucket(t, cl, "files"), bucket(t, cl, "deleted")
-	fill(t, b, 300, "first")
-	testkit.Must(t, other.SetMany(t.Context(), somePairs(500, "deleted")))
-	w := write(t, b)
-	shards := 2
-	split := func() {
-		t.Helper()
-		s, _ := c.anyMap().Widest()
-		c.beginSplit(s)
-		shards++
-	}
+	virtual.Run(t, func(t *testing.T) {
+		c := newCluster(t, 3, func(i int, cfg *Config) {
+			smallJournal(i, cfg)
+			cfg.Shards = 2
+		})
+		c.startAll()
+		testkit.Eventually(t, func() string { return c.versions(codec.NewestVersion) })
+		cl := c.Client(c.ClientConfig())
+		b, other := bucket(t, cl, "files"), bucket(t, cl, "deleted")
+		fill(t, b, 300, "first")
+		testkit.Must(t, other.SetMany(t.Context(), somePairs(500, "deleted")))
+		w := write(t, b)
+		shards := 2
+		split := func() {
+			t.Helper()
+			s, _ := c.anyMap().Widest()
+			c.beginSplit(s)
+			shards++
+		}
 
-	split()
-	fourth := c.join("n4")
-	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.Configs[fourth].Listen) })
-	fill(t, b, 300, "second")
-	c.hasShards(shards)
-	split()
-	testkit.Must(t, decided(kv.ErrNoSuchStore, func() error { return cl.DeleteBucket(t.Context(), "deleted") }))
-	c.hasShards(shards)
+		split()
+		fourth := c.join("n4")
+		c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.Configs[fourth].Listen) })
+		fill(t, b, 300, "second")
+		c.hasShards(shards)
+		split()
+		testkit.Must(t, cl.DeleteBucket(t.Context(), "deleted"))
+		c.hasShards(shards)
 
-	c.Stop(2)
-	c.wipe(2)
-	c.Start(2)
-	c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n3", c.Configs[2].Listen) })
-	split()
-	fill(t, b, 300, "third")
-	c.hasShards(shards)
-	c.command(func(ctx context.Context, n *Node) error { return n.removeNode(ctx, "n1") })
-	split()
-	c.placed("n2", "n3", "n4")
-	w.end(t, b)
-	expectBlocks(t, "at the end", b, 300, "third")
-	c.Stop(0)
-	c.hasShards(shards)
-	c.sameHashes()
-	for i, n := range c.Nodes {
-		for s := range c.anyMap().Groups {
-			if n == nil || n.replica(sharding.Shard(s+1)) == nil {
-				continue
-			}
-			filled, _, err := n.replica(sharding.Shard(s + 1)).Data().Buckets()
-			if err != nil || len(filled) > 1 {
-				t.Errorf("shard %d on n%d has the buckets %v, %v, want one", s+1, i+1, filled, err)
+		c.Stop(2)
+		c.wipe(2)
+		c.Start(2)
+		c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n3", c.Configs[2].Listen) })
+		split()
+		fill(t, b, 300, "third")
+		c.hasShards(shards)
+		c.command(func(ctx context.Context, n *Node) error { return n.removeNode(ctx, "n1") })
+		split()
+		c.placed("n2", "n3", "n4")
+		w.end(t, b)
+		expectBlocks(t, "at the end", b, 300, "third")
+		c.Stop(0)
+		c.hasShards(shards)
+		c.sameHashes()
+		for i, n := range c.Nodes {
+			for s := range c.anyMap().Groups {
+				if n == nil || n.replica(sharding.Shard(s+1)) == nil {
+					continue
+				}
+				filled, _, err := n.replica(sharding.Shard(s + 1)).Data().Buckets()
+				if err != nil || len(filled) > 1 {
+					t.Errorf("shard %d on n%d has the buckets %v, %v, want one", s+1, i+1, filled, err)
+				}
 			}
 		}
-	}
+	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
@@ -54,101 +55,90 @@ func (c *testCluster) inForce(clients []*client.Client, what string, check func(
 }
 
 func TestUsers(t *testing.T) {
-	t.Parallel()
-	c := startUsers(t, "root", "ann", "eve")
-	free := c.Client(c.ClientConfig())
-	for _, name := range []string{"files", "team-a", "old"} {
-		testkit.Must(t, bucket(t, free, name).Set(t.Context(), "k", []byte(name)))
-	}
-	if users, err := free.Users(t.Context()); err != nil || len(users) > 0 {
-		t.Errorf("the users are %v, %v, want none", users, err)
-	}
-	ann := client.NewUser{Name: "ann", Grants: may(kv.RoleWrite, "*")}
-	if err := decided(nil, func() error { return second(free.AddUser(t.Context(), ann)) }); !errors.Is(err, kv.ErrInvalid) {
-		t.Errorf("a first user who cannot add others: %v", err)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		c := startUsers(t, "root", "ann", "eve")
+		free := c.Client(c.ClientConfig())
+		for _, name := range []string{"files", "team-a", "old"} {
+			testkit.Must(t, bucket(t, free, name).Set(t.Context(), "k", []byte(name)))
+		}
+		if users, err := free.Users(t.Context()); err != nil || len(users) > 0 {
+			t.Errorf("the users are %v, %v, want none", users, err)
+		}
+		ann := client.NewUser{Name: "ann", Grants: may(kv.RoleWrite, "*")}
+		if err := second(free.AddUser(t.Context(), ann)); !errors.Is(err, kv.ErrInvalid) {
+			t.Errorf("a first user who cannot add others: %v", err)
+		}
 
-	testkit.Must(t, decided(kv.ErrExists, func() error {
 		secret, err := free.AddUser(t.Context(), client.NewUser{Name: "root", Grants: may(kv.RoleAdmin, "*")})
-		if err == nil && secret != "" {
-			t.Errorf("root has the secret %q, want none", secret)
+		if err != nil || secret != "" {
+			t.Fatalf("root has the secret %q, %v, want none", secret, err)
 		}
-		if errors.Is(err, kv.ErrAccessDenied) { // once root exists, this client may do nothing
-			return kv.ErrExists
+		root := c.as("root", false)
+		var anns, frees []*client.Client
+		for i := range c.Nodes {
+			anns, frees = append(anns, c.as("ann", true, i)), append(frees, c.as("client", true, i))
 		}
-		return err
-	}))
-	root := c.as("root", false)
-	var anns, frees []*client.Client
-	for i := range c.Nodes {
-		anns, frees = append(anns, c.as("ann", true, i)), append(frees, c.as("client", true, i))
-	}
-	c.inForce(frees, "the first user", func(cl *client.Client) string {
-		if _, err := cl.ListBuckets(t.Context()); !errors.Is(err, kv.ErrAccessDenied) {
-			return fmt.Sprintf("somebody who is no user lists the buckets: %v", err)
+		c.inForce(frees, "the first user", func(cl *client.Client) string {
+			if _, err := cl.ListBuckets(t.Context()); !errors.Is(err, kv.ErrAccessDenied) {
+				return fmt.Sprintf("somebody who is no user lists the buckets: %v", err)
+			}
+			return ""
+		})
+		testkit.Must(t, second(root.AddUser(t.Context(), client.NewUser{Name: "ann", Grants: kv.Grants{{Role: kv.RoleRead, Bucket: "files"}, {Role: kv.RoleWrite, Bucket: "team-*"}}})))
+		c.inForce(anns, "a second user", func(cl *client.Client) string {
+			if names, err := cl.ListBuckets(t.Context()); err != nil || !slices.Equal(names, []string{"files", "team-a"}) {
+				return fmt.Sprintf("ann sees %v, %v", names, err)
+			}
+			return ""
+		})
+		for i, cl := range append(anns, c.as("ann", false)) {
+			step(t, fmt.Sprintf("client %d", i+1), func(t *testing.T) { c.checkAnn(t, cl, free) })
 		}
-		return ""
-	})
-	testkit.Must(t, decided(kv.ErrExists, func() error {
-		_, err := root.AddUser(t.Context(), client.NewUser{Name: "ann", Grants: kv.Grants{{Role: kv.RoleRead, Bucket: "files"}, {Role: kv.RoleWrite, Bucket: "team-*"}}})
-		return err
-	}))
-	c.inForce(anns, "a second user", func(cl *client.Client) string {
-		if names, err := cl.ListBuckets(t.Context()); err != nil || !slices.Equal(names, []string{"files", "team-a"}) {
-			return fmt.Sprintf("ann sees %v, %v", names, err)
-		}
-		return ""
-	})
-	for i, cl := range append(anns, c.as("ann", false)) {
-		t.Run(fmt.Sprintf("client %d", i+1), func(t *testing.T) { c.checkAnn(t, cl, free) })
-	}
 
-	// A user's open buckets follow changes to the user.
-	var open []*client.Bucket
-	for _, cl := range anns {
-		b, err := cl.Bucket(t.Context(), "team-a")
-		testkit.Must(t, err)
-		open = append(open, b)
-	}
-	of := func(cl *client.Client) *client.Bucket { return open[slices.Index(anns, cl)] }
-	testkit.Must(t, decided(nil, func() error {
-		_, err := root.SetUser(t.Context(), "ann", client.UserChange{Grants: may(kv.RoleRead, "team-a")})
-		return err
-	}))
-	c.inForce(anns, "another role", func(cl *client.Client) string {
-		if err := of(cl).Set(t.Context(), "k", nil); !errors.Is(err, kv.ErrAccessDenied) {
-			return fmt.Sprintf("ann writes: %v", err)
+		// A user's open buckets follow changes to the user.
+		var open []*client.Bucket
+		for _, cl := range anns {
+			b, err := cl.Bucket(t.Context(), "team-a")
+			testkit.Must(t, err)
+			open = append(open, b)
 		}
-		return ""
-	})
-	for _, b := range open {
-		_, _, err := b.Get(t.Context(), "k")
-		testkit.Must(t, err)
-	}
-	watched, err := root.Bucket(t.Context(), "team-a")
-	testkit.Must(t, err)
-	watch := watchAs(t, watched, open[3])
-	testkit.Must(t, decided(kv.ErrInvalid, func() error { return root.RemoveUser(t.Context(), "ann") }))
-	c.inForce(anns, "a user less", func(cl *client.Client) string {
-		if _, _, err := of(cl).Get(t.Context(), "k"); !errors.Is(err, kv.ErrAccessDenied) {
-			return fmt.Sprintf("ann reads: %v", err)
+		of := func(cl *client.Client) *client.Bucket { return open[slices.Index(anns, cl)] }
+		testkit.Must(t, second(root.SetUser(t.Context(), "ann", client.UserChange{Grants: may(kv.RoleRead, "team-a")})))
+		c.inForce(anns, "another role", func(cl *client.Client) string {
+			if err := of(cl).Set(t.Context(), "k", nil); !errors.Is(err, kv.ErrAccessDenied) {
+				return fmt.Sprintf("ann writes: %v", err)
+			}
+			return ""
+		})
+		for _, b := range open {
+			_, _, err := b.Get(t.Context(), "k")
+			testkit.Must(t, err)
 		}
-		return ""
+		watched, err := root.Bucket(t.Context(), "team-a")
+		testkit.Must(t, err)
+		watch := watchAs(t, watched, open[3])
+		testkit.Must(t, root.RemoveUser(t.Context(), "ann"))
+		c.inForce(anns, "a user less", func(cl *client.Client) string {
+			if _, _, err := of(cl).Get(t.Context(), "k"); !errors.Is(err, kv.ErrAccessDenied) {
+				return fmt.Sprintf("ann reads: %v", err)
+			}
+			return ""
+		})
+		testkit.Must(t, watched.Set(t.Context(), "secret", nil))
+		last := <-watch
+		for last.err == nil && last.event.Key == "watched" { // events from before the change
+			last = <-watch
+		}
+		if !errors.Is(last.err, kv.ErrAccessDenied) {
+			t.Errorf("ann's watch tells %+v, %v, want %v", last.event, last.err, kv.ErrAccessDenied)
+		}
+		if err := root.RemoveUser(t.Context(), "root"); !errors.Is(err, kv.ErrInvalid) {
+			t.Errorf("removed the last admin: %v", err)
+		}
+		if users, err := root.Users(t.Context()); err != nil || len(users) != 1 || users[0].Name != "root" {
+			t.Errorf("the users are %v, %v, want root", users, err)
+		}
 	})
-	testkit.Must(t, watched.Set(t.Context(), "secret", nil))
-	last := <-watch
-	for last.err == nil && last.event.Key == "watched" { // events from before the change
-		last = <-watch
-	}
-	if !errors.Is(last.err, kv.ErrAccessDenied) {
-		t.Errorf("ann's watch tells %+v, %v, want %v", last.event, last.err, kv.ErrAccessDenied)
-	}
-	if err := decided(nil, func() error { return root.RemoveUser(t.Context(), "root") }); !errors.Is(err, kv.ErrInvalid) {
-		t.Errorf("removed the last admin: %v", err)
-	}
-	if users, err := root.Users(t.Context()); err != nil || len(users) != 1 || users[0].Name != "root" {
-		t.Errorf("the users are %v, %v, want root", users, err)
-	}
 }
 
 // seen is a result of a watch.
@@ -235,83 +225,82 @@ func (c *testCluster) checkAnn(t *testing.T, ann, stranger *client.Client) {
 
 // TestEveryMethodIsChecked fails if a new call has no access check.
 func TestEveryMethodIsChecked(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })
-	c.Start(0)
-	n := c.Nodes[0]
-	testkit.Eventually(t, func() string { return c.versions(codec.NewestVersion) })
-	root := c.Client(c.ClientConfig())
-	err := decided(kv.ErrExists, func() error {
+	virtual.Run(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })
+		c.Start(0)
+		n := c.Nodes[0]
+		testkit.Eventually(t, func() string { return c.versions(codec.NewestVersion) })
+		root := c.Client(c.ClientConfig())
 		_, err := root.AddUser(t.Context(), client.NewUser{Name: "client", Grants: may(kv.RoleAdmin, "*")})
-		return err
+		testkit.Must(t, err)
+		eve := n.trans.Self()
+		eve.Role, eve.Name = "client", "eve"
+		requests := map[byte][]byte{
+			wire.MethodParts:          (&wire.Request{Op: wire.OpGet, Bucket: 1, Parts: []wire.Part{{Shard: 1}}}).Append(nil),
+			wire.MethodBatch:          (&wire.BatchRequest{Op: wire.OpGet, Bucket: 1}).Append(nil),
+			wire.MethodBuckets:        wire.BucketRequest{Op: wire.ClientNew}.Append(nil),
+			wire.MethodForwardBuckets: wire.BucketRequest{Op: wire.BucketList}.Append(nil),
+			wire.MethodNodes:          wire.NodeRequest{Op: wire.NodeRemove, Node: "n1"}.Append(nil),
+			wire.MethodHash:           wire.AppendShardRequest(nil, sharding.Meta),
+			wire.MethodCheck:          {wire.Version},
+			wire.MethodSplit:          wire.AppendShardRequest(nil, 1),
+			wire.MethodUsers:          wire.UserRequest{Op: wire.UserList}.Append(nil),
+			wire.MethodBackup:         (&wire.BackupRequest{Op: wire.BackupCatalogue}).Append(nil),
+			wire.MethodAudit:          wire.AuditRequest{Op: wire.AuditRecent}.Append(nil),
+			wire.MethodTop:            {wire.Version}, // the user is checked before the request is read
+		}
+		requests[wire.MethodWatch] = (&wire.WatchRequest{Bucket: 1, Parts: []wire.WatchPart{{Shard: 1}}}).Append(nil)
+		requests[wire.MethodRelay] = wire.RelayRequest{Node: "n1", Method: wire.MethodUsers, Request: requests[wire.MethodUsers]}.Append(nil)
+		requests[wire.MethodRead] = wire.AppendRead(kv.Stale, wire.MethodParts, requests[wire.MethodParts])
+		requests[wire.MethodList] = (&wire.FilteredRequest{Method: wire.MethodBatch, Inner: requests[wire.MethodBatch]}).Append(nil)
+		for method := byte(1); method < wire.MethodCount; method++ {
+			if method == wire.MethodMap || method == wire.MethodStatus || method == wire.MethodHealth {
+				continue
+			}
+			answer, err := n.handle(t.Context(), eve, method, requests[method])
+			if text := string(answer) + fmt.Sprint(err); requests[method] == nil || !strings.Contains(text, `the cluster has no user "eve"`) {
+				t.Errorf("method %d of somebody who is no user: %q, %v, want a refusal", method, answer, err)
+			}
+		}
+		if _, err := n.handle(t.Context(), eve, wire.MethodCount, nil); err == nil || !strings.Contains(err.Error(), wire.NoSuchMethod) {
+			t.Errorf("a method of the future: %v", err)
+		}
 	})
-	testkit.Must(t, err)
-	eve := n.trans.Self()
-	eve.Role, eve.Name = "client", "eve"
-	requests := map[byte][]byte{
-		wire.MethodParts:          (&wire.Request{Op: wire.OpGet, Bucket: 1, Parts: []wire.Part{{Shard: 1}}}).Append(nil),
-		wire.MethodBatch:          (&wire.BatchRequest{Op: wire.OpGet, Bucket: 1}).Append(nil),
-		wire.MethodBuckets:        wire.BucketRequest{Op: wire.ClientNew}.Append(nil),
-		wire.MethodForwardBuckets: wire.BucketRequest{Op: wire.BucketList}.Append(nil),
-		wire.MethodNodes:          wire.NodeRequest{Op: wire.NodeRemove, Node: "n1"}.Append(nil),
-		wire.MethodHash:           wire.AppendShardRequest(nil, sharding.Meta),
-		wire.MethodCheck:          {wire.Version},
-		wire.MethodSplit:          wire.AppendShardRequest(nil, 1),
-		wire.MethodUsers:          wire.UserRequest{Op: wire.UserList}.Append(nil),
-		wire.MethodBackup:         (&wire.BackupRequest{Op: wire.BackupCatalogue}).Append(nil),
-		wire.MethodAudit:          wire.AuditRequest{Op: wire.AuditRecent}.Append(nil),
-		wire.MethodTop:            {wire.Version}, // the user is checked before the request is read
-	}
-	requests[wire.MethodWatch] = (&wire.WatchRequest{Bucket: 1, Parts: []wire.WatchPart{{Shard: 1}}}).Append(nil)
-	requests[wire.MethodRelay] = wire.RelayRequest{Node: "n1", Method: wire.MethodUsers, Request: requests[wire.MethodUsers]}.Append(nil)
-	requests[wire.MethodRead] = wire.AppendRead(kv.Stale, wire.MethodParts, requests[wire.MethodParts])
-	requests[wire.MethodList] = (&wire.FilteredRequest{Method: wire.MethodBatch, Inner: requests[wire.MethodBatch]}).Append(nil)
-	for method := byte(1); method < wire.MethodCount; method++ {
-		if method == wire.MethodMap || method == wire.MethodStatus || method == wire.MethodHealth {
-			continue
-		}
-		answer, err := n.handle(t.Context(), eve, method, requests[method])
-		if text := string(answer) + fmt.Sprint(err); requests[method] == nil || !strings.Contains(text, `the cluster has no user "eve"`) {
-			t.Errorf("method %d of somebody who is no user: %q, %v, want a refusal", method, answer, err)
-		}
-	}
-	if _, err := n.handle(t.Context(), eve, wire.MethodCount, nil); err == nil || !strings.Contains(err.Error(), wire.NoSuchMethod) {
-		t.Errorf("a method of the future: %v", err)
-	}
 }
 
 func TestASnapshotNeedsTheRightToReadItsBucket(t *testing.T) {
-	t.Parallel()
-	c := startUsers(t, "root", "ann")
-	free := c.Client(c.ClientConfig())
-	for _, name := range []string{"files", "secret"} {
-		b, err := free.EnsureBucket(t.Context(), name, kv.BucketOptions{OneSlot: true})
-		testkit.Must(t, err)
-		testkit.Must(t, b.Set(t.Context(), name, nil))
-	}
-	open := func(through bool, name string) *client.Bucket {
-		b, err := c.as("ann", through).Bucket(t.Context(), name)
-		testkit.Must(t, err)
-		return b
-	}
-	opened := open(false, "secret") // while there are no users
-	root := c.as("root", false)
-	for _, user := range []client.NewUser{{Name: "root", Grants: may(kv.RoleAdmin, "*")}, {Name: "ann", Grants: may(kv.RoleRead, "files")}} {
-		testkit.Must(t, decided(kv.ErrExists, func() error { return second(root.AddUser(t.Context(), user)) }))
-	}
+	virtual.Run(t, func(t *testing.T) {
+		c := startUsers(t, "root", "ann")
+		free := c.Client(c.ClientConfig())
+		for _, name := range []string{"files", "secret"} {
+			b, err := free.EnsureBucket(t.Context(), name, kv.BucketOptions{OneSlot: true})
+			testkit.Must(t, err)
+			testkit.Must(t, b.Set(t.Context(), name, nil))
+		}
+		open := func(through bool, name string) *client.Bucket {
+			b, err := c.as("ann", through).Bucket(t.Context(), name)
+			testkit.Must(t, err)
+			return b
+		}
+		opened := open(false, "secret") // while there are no users
+		root := c.as("root", false)
+		for _, user := range []client.NewUser{{Name: "root", Grants: may(kv.RoleAdmin, "*")}, {Name: "ann", Grants: may(kv.RoleRead, "files")}} {
+			testkit.Must(t, second(root.AddUser(t.Context(), user)))
+		}
 
-	read := func(b *client.Bucket) (keys []string, err error) {
-		for page, failure := range b.Snapshot(t.Context(), kv.Range{}, 0) {
-			keys, err = append(keys, page.Keys...), failure
+		read := func(b *client.Bucket) (keys []string, err error) {
+			for page, failure := range b.Snapshot(t.Context(), kv.Range{}, 0) {
+				keys, err = append(keys, page.Keys...), failure
+			}
+			return keys, err
 		}
-		return keys, err
-	}
-	for _, through := range []bool{false, true} {
-		if keys, err := read(open(through, "files")); err != nil || !slices.Equal(keys, []string{"files"}) {
-			t.Errorf("got %v, %v, want the bucket's only key", keys, err)
+		for _, through := range []bool{false, true} {
+			if keys, err := read(open(through, "files")); err != nil || !slices.Equal(keys, []string{"files"}) {
+				t.Errorf("got %v, %v, want the bucket's only key", keys, err)
+			}
 		}
-	}
-	if keys, err := read(opened); !errors.Is(err, kv.ErrAccessDenied) {
-		t.Errorf("got %v, %v, want access denied", keys, err)
-	}
+		if keys, err := read(opened); !errors.Is(err, kv.ErrAccessDenied) {
+			t.Errorf("got %v, %v, want access denied", keys, err)
+		}
+	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
+// This test runs in real time, because it blocks a real file.
 func TestASlowMetaLeaderIsFoundAndRecovers(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/chunk"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -26,7 +27,7 @@ const (
 
 // pendingReceipts has the receipts that this node has yet to store.
 type pendingReceipts struct {
-	flushing sync.Mutex // held by flush; locked before mu
+	flushing wait.Mutex // held by flush; locked before mu
 
 	mu    sync.Mutex
 	byKey map[string]pendingReceipt

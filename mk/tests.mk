@@ -4,14 +4,12 @@
 PRECOMPILE := go list -export -test -f '{{""}}'
 
 # .ci/run runs these targets ahead of the steps that need them. Fewer garbage collections make the compiler faster.
-.PHONY: compile-tests compile-slow compile-crash compile-deploy compile-race
+.PHONY: compile-slow compile-crash compile-deploy compile-race
 compile-%: export GOGC := 400
 
-compile-tests:
-	@tools/scripts/test.sh compile
-
-# Tests build this guest and this program. They should find the compiled packages in the cache, since clusters are running by then.
+# Tests also build this guest and this program. They should find the compiled packages in the cache, since clusters are running by then.
 compile-slow:
+	$(PRECOMPILE) ./...
 	GOOS=wasip1 GOARCH=wasm go build -buildmode=c-shared -o /dev/null ./wasi/testdata/goguest
 	$(PRECOMPILE) -tags crashpoints -test=false ./cmd/manykv
 	cd tools/bench && $(PRECOMPILE) ./...
@@ -45,7 +43,7 @@ test-upgrade-smoke: ## short form of test-upgrade, with one recovery and no mixe
 # Its clusters mostly wait for elections, so several share a core.
 .PHONY: test-stored
 test-stored: ## migrate the stored data directories of every release, and restore its backups (2 minutes)
-	go test ./jepsen/stored -vet=off -count=1 -parallel 4 $(STOREDFLAGS)
+	go test ./jepsen/stored -vet=off -run . -count=1 -parallel 4 $(STOREDFLAGS)
 
 .PHONY: stored-data
 stored-data: ## add the data of a RELEASE, such as 1.6.0, to test-stored; FORMAT holds it at an older format, VARIANT is outsider or oversized, PROGRAM saves its build (2 minutes)

@@ -22,6 +22,7 @@ func buildGo(t *testing.T, folder string, flags ...string) []byte {
 	}
 	out := filepath.Join(t.TempDir(), "guest.wasm")
 	args := append([]string{"build", "-o", out}, flags...)
+	testkit.UsesSources(t)
 	cmd := exec.CommandContext(t.Context(), "go", append(args, folder)...)
 	cmd.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
 	if text, err := cmd.CombinedOutput(); err != nil {

@@ -21,10 +21,10 @@ jobs:
         # Steps that compile the same packages share a job. tools/style checks that each step of .ci/run is here.
         steps:
           - style lint
-          - test test-all test-wasm
+          - test test-wasm crash jepsen
           - gateways console guests demo
           - upgrade pods deploy
-          - test-slow crash jepsen
+          - test-slow
           - test-race
     runs-on: ubuntu-24.04
     container: # the fault tests need root, namespaces, TUN and FUSE
@@ -54,7 +54,6 @@ jobs:
             ${{ steps.go.outputs.modules }}
             ${{ steps.go.outputs.builds }}
             ~/.cache/golangci-lint
-      - run: go clean -testcache # the cache is for compiled packages, not for the results of tests
       - run: .ci/run ${{ matrix.steps }}
 
   check:

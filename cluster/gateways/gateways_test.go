@@ -19,6 +19,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
+// This test runs in real time, because computing takes no virtual time, and so no call would be slow.
 func TestEveryInterfaceLogsSlowAndRefusedCalls(t *testing.T) {
 	for message, slowCall := range map[string]time.Duration{"slow call": time.Nanosecond, "refused call": -1} {
 		t.Run(message, func(t *testing.T) {

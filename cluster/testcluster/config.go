@@ -10,8 +10,11 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/coordinator/fault"
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testhook/simhost"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/pki"
 )
@@ -23,7 +26,7 @@ const (
 	AnyPort = "127.0.0.1:0"
 )
 
-// FreeAddr returns an address on loopback. No other test gets its port, even while a node is down.
+// FreeAddr returns an address at 127.0.0.1. No other test gets its port, even while a node is down.
 func FreeAddr(t testing.TB) string {
 	t.Helper()
 	return FreeAddrs(t, 1)[0]
@@ -32,8 +35,18 @@ func FreeAddr(t testing.TB) string {
 // FreeAddrs returns n addresses like that of FreeAddr.
 func FreeAddrs(t testing.TB, n int) []string {
 	t.Helper()
-	addrs, err := freeport.Addrs(n)
-	testkit.Must(t, err)
+	if virtual.Network() == nil {
+		addrs, err := freeport.Addrs(n)
+		testkit.Must(t, err)
+		return addrs
+	}
+
+	addrs := make([]string, n)
+	for i := range addrs {
+		l := virtual.Listen(t)
+		addrs[i] = l.Addr().String()
+		testkit.Must(t, l.Close())
+	}
 	return addrs
 }
 
@@ -75,7 +88,15 @@ func NodeConfig[C any](dir, name, addr string, join []string) C {
 	} {
 		field(&cfg, setting).Set(reflect.ValueOf(value))
 	}
+	if virtual.Network() != nil {
+		field(&cfg, "Faults").Set(reflect.ValueOf(Machine(0)))
+	}
 	return cfg
+}
+
+// Machine returns the setting Faults for a node in virtual time, which needs some processor time for each request.
+func Machine(requestCost time.Duration) *fault.Injector {
+	return fault.NewSimulated(simhost.Host{Network: virtual.Network(), RequestCost: requestCost})
 }
 
 // field returns a field of a *cluster.Config, a type that this package cannot name. The fields are released API, so
@@ -97,13 +118,17 @@ func (c *Cluster[C, N]) ClientConfig(nodes ...int) client.Config {
 
 // ClientConfigAt returns the configuration of a client that has this cluster's certificates, for any addresses.
 func (c *Cluster[C, N]) ClientConfigAt(addrs ...string) client.Config {
-	return client.Config{
+	cfg := client.Config{
 		Addrs:    addrs,
 		CAFile:   filepath.Join(Certs(c.Dir), "ca.crt"),
 		CertFile: filepath.Join(Certs(c.Dir), "client.crt"),
 		KeyFile:  filepath.Join(Certs(c.Dir), "client.key"),
 		Timeout:  testkit.Limit,
 	}
+	if virtual.Network() != nil {
+		cfg.Dial = virtual.Dial
+	}
+	return cfg
 }
 
 // Client opens a client as soon as the cluster serves, and closes it when the test ends.

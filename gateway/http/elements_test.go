@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf16"
+
+	"github.com/manykv/manykv/internal/testkit/virtual"
 )
 
 // forms returns the ways to write a batch of elements.
@@ -20,56 +22,64 @@ func forms(elements ...string) []string {
 }
 
 func TestAllBatchesAcceptTheSameForms(t *testing.T) {
-	s, b := withBucket(t)
-	const pairs = `[{"key":"a","value":"{\"n\":1}"},` + "\n" + `{"key":"b","value":"2"}]` + "\n"
-	for i := range forms() {
-		post := func(verb, want string, elements ...string) {
-			t.Helper()
-			s.expect("POST", b+verb, forms(elements...)[i], 200, want)
+	virtual.Run(t, func(t *testing.T) {
+		s, b := withBucket(t)
+		const pairs = `[{"key":"a","value":"{\"n\":1}"},` + "\n" + `{"key":"b","value":"2"}]` + "\n"
+		for i := range forms() {
+			post := func(verb, want string, elements ...string) {
+				t.Helper()
+				s.expect("POST", b+verb, forms(elements...)[i], 200, want)
+			}
+			post(":set-many", `{"applied":2}`+"\n", `{"key":"a","value":{"n": 1}}`, `{"key":"b","value":2}`)
+			post(":get-many", pairs, `{"key":"a"}`, `{"key":"b"}`)
+			post(":preview", `[{"key":"a","size":7…`, `{"key":"a"}`, `{"key":"b"}`)
+			post(":delete-many", `{"applied":2,"removed":2}`+"\n", `{"key":"a","value":"1"}`, `null`, `{"key":"b"}`)
+			post(":compare-and-swap-many", `{"results":[{"version":…`, `{"key":"a","if_version":0,"value":{"n": 1}}`, `{"key":"b","if_version":"0","value":0}`)
+			post(":change", `{"version":…`, `{"key":"b","value":-3,"ttl":null}`)
+			post(":increment-many", `{"results":[{"value":-2},{"value":1}]}`+"\n", `{"key":"b"}`, `{"key":"b","delta":"3"}`)
+			post(":increment", `{"value":2}`+"\n", `{"key":"b"}`)
+			s.expect("POST", b+":get-many", "a\nb", 200, pairs)
 		}
-		post(":set-many", `{"applied":2}`+"\n", `{"key":"a","value":{"n": 1}}`, `{"key":"b","value":2}`)
-		post(":get-many", pairs, `{"key":"a"}`, `{"key":"b"}`)
-		post(":preview", `[{"key":"a","size":7…`, `{"key":"a"}`, `{"key":"b"}`)
-		post(":delete-many", `{"applied":2,"removed":2}`+"\n", `{"key":"a","value":"1"}`, `null`, `{"key":"b"}`)
-		post(":compare-and-swap-many", `{"results":[{"version":…`, `{"key":"a","if_version":0,"value":{"n": 1}}`, `{"key":"b","if_version":"0","value":0}`)
-		post(":change", `{"version":…`, `{"key":"b","value":-3,"ttl":null}`)
-		post(":increment-many", `{"results":[{"value":-2},{"value":1}]}`+"\n", `{"key":"b"}`, `{"key":"b","delta":"3"}`)
-		post(":increment", `{"value":2}`+"\n", `{"key":"b"}`)
-		s.expect("POST", b+":get-many", "a\nb", 200, pairs)
-	}
+	})
 }
 
 func TestErrorsNameTheElement(t *testing.T) {
-	s, b := withBucket(t)
-	for _, c := range []struct{ verb, good, bad, says string }{
-		{":get-many", `"a"`, `true`, "got true"},
-		{":preview", `"a"`, `{"key":1}`, `\"key\" is 1, want text`},
-		{":delete-many", `"a"`, `{"key":"a","if_version":1}`, `unknown field \"if_version\"`},
-		{":set-many", `{"key":"a","value":1}`, `{"key":"a"}`, "want either"},
-		{":increment-many", `{"key":"a"}`, `{"key":"a","delta":"x"}`, `\"delta\" is \"x\", want an integer`},
-		{":increment-many", `{"key":"a"}`, `null`, "got null"},
-		{":compare-and-swap-many", `{"key":"a","if_version":0,"value":1}`, `{"key":"a","if_version":1.7989508460491e+15,"value":1}`, `\"if_version\" is 1.7989508460491e+15, want a version with all`},
-		{":change", `{"key":"a","value":1}`, `{"key":"a","value":1,"expires":1}`, `unknown field \"expires\"`},
-	} {
-		s.expect("POST", b+c.verb, "[\n"+strings.Repeat(c.good+",", 777)+c.bad+","+c.good+"]", 400, "element 778, line 2: "+c.says)
-	}
-	s.expect("POST", b+":increment", `{"key":"a"}{"key":"b"}`, 400, "2 increments, want one")
-	s.expect("GET", b+":count", "", 200, `{"count":0}`+"\n")
+	virtual.Run(t, func(t *testing.T) {
+		s, b := withBucket(t)
+		for _, c := range []struct{ verb, good, bad, says string }{
+			{":get-many", `"a"`, `true`, "got true"},
+			{":preview", `"a"`, `{"key":1}`, `\"key\" is 1, want text`},
+			{":delete-many", `"a"`, `{"key":"a","if_version":1}`, `unknown field \"if_version\"`},
+			{":set-many", `{"key":"a","value":1}`, `{"key":"a"}`, "want either"},
+			{":increment-many", `{"key":"a"}`, `{"key":"a","delta":"x"}`, `\"delta\" is \"x\", want an integer`},
+			{":increment-many", `{"key":"a"}`, `null`, "got null"},
+			{":compare-and-swap-many", `{"key":"a","if_version":0,"value":1}`, `{"key":"a","if_version":1.7989508460491e+15,"value":1}`, `\"if_version\" is 1.7989508460491e+15, want a version with all`},
+			{":change", `{"key":"a","value":1}`, `{"key":"a","value":1,"expires":1}`, `unknown field \"expires\"`},
+		} {
+			s.expect("POST", b+c.verb, "[\n"+strings.Repeat(c.good+",", 777)+c.bad+","+c.good+"]", 400, "element 778, line 2: "+c.says)
+		}
+		s.expect("POST", b+":increment", `{"key":"a"}{"key":"b"}`, 400, "2 increments, want one")
+		s.expect("GET", b+":count", "", 200, `{"count":0}`+"\n")
+	})
 }
 
 func TestVersionsMayBeStrings(t *testing.T) {
-	s, b := withBucket(t)
-	tag := s.expect("PUT", b+"/keys/k", "1", 204, "").Header.Get("ETag")
-	swap := fmt.Sprintf(`[{"key":"k","if_version":%s,"value":"2"}]`, tag)
-	s.expect("POST", b+":change", swap, 200, `{"version":…`)
-	s.expect("POST", b+":compare-and-swap-many", swap, 200, `{"results":[{"code":"conflict"}]}`+"\n")
+	virtual.Run(t, func(t *testing.T) {
+		s, b := withBucket(t)
+		tag := s.expect("PUT", b+"/keys/k", "1", 204, "").Header.Get("ETag")
+		swap := fmt.Sprintf(`[{"key":"k","if_version":%s,"value":"2"}]`, tag)
+		s.expect("POST", b+":change", swap, 200, `{"version":…`)
+		s.expect("POST", b+":compare-and-swap-many", swap, 200, `{"results":[{"code":"conflict"}]}`+"\n")
+	})
 }
 
 func TestNullIsNotTheEmptyKey(t *testing.T) {
-	s, b := withBucket(t)
-	s.expect("POST", b+":set-many", `[{"key":"","value":"1"},{"key":"a","value":"2"}]`, 200, `{"applied":2}`+"\n")
-	found := s.expect("POST", b+":get-many", `[null,"a"]`, 200, "[null,\n"+`{"key":"a","value":"2"}]`+"\n").body
-	s.expect("POST", b+":delete-many", found, 200, `{"applied":1,"removed":1}`+"\n")
-	s.expect("GET", b+"/keys/?key=", "", 200, "1")
-	s.expect("POST", b+":change", "null", 200, "{}\n") // a nil slice in Go
+	virtual.Run(t, func(t *testing.T) {
+		s, b := withBucket(t)
+		s.expect("POST", b+":set-many", `[{"key":"","value":"1"},{"key":"a","value":"2"}]`, 200, `{"applied":2}`+"\n")
+		found := s.expect("POST", b+":get-many", `[null,"a"]`, 200, "[null,\n"+`{"key":"a","value":"2"}]`+"\n").body
+		s.expect("POST", b+":delete-many", found, 200, `{"applied":1,"removed":1}`+"\n")
+		s.expect("GET", b+"/keys/?key=", "", 200, "1")
+		s.expect("POST", b+":change", "null", 200, "{}\n") // a nil slice in Go
+	})
 }

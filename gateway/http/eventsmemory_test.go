@@ -10,6 +10,7 @@ import (
 	"github.com/manykv/manykv/coordinator/watch"
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -92,58 +93,60 @@ func (w *countedWatcher) Close() {
 // TestEventsShareMemory: watches of large values stay within the shared budget and deliver everything, even while one
 // client receives nothing.
 func TestEventsShareMemory(t *testing.T) {
-	const (
-		size   = 1 << 20
-		values = 4
-	)
-	cfg, use := apiOf(t), new(valuesInUse)
-	cfg.Answers = &memory.Budget{MaxBytes: eventsBudget}
-	begin := cfg.Store.Watch
-	cfg.Store.Watch = func(ctx context.Context, o watch.Options) (httpapi.Watcher, error) {
-		w, err := begin(ctx, o)
-		return &countedWatcher{Watcher: w.(*watch.Watcher), all: use}, err
-	}
-	s, b := serve(t, cfg), newBucket(t)
-	first := s.listen(t, b+"/events", "")
-	first.stop()
-	for i := range values {
-		s.expect("PUT", fmt.Sprint(b, "/keys/", i), strings.Repeat("x", size), 204, "")
-	}
-	listen := func(path, after string) *listener {
-		l := s.listen(t, b+path, after)
-		l.in.Buffer(nil, 2*size)
-		return l
-	}
-	all := func(l *listener) {
-		for got := make(map[string]bool); len(got) < values; {
-			kind, data, _ := strings.Cut(l.next(), " ")
-			if kind != "set" {
-				continue
-			}
-			if len(data) < size {
-				l.t.Errorf("got an event of %d bytes: %.100s", len(data), data)
-			}
-			got[data[:len(`{"key":"0"`)]] = true
+	virtual.Run(t, func(t *testing.T) {
+		const (
+			size   = 1 << 20
+			values = 4
+		)
+		cfg, use := apiOf(t), new(valuesInUse)
+		cfg.Answers = &memory.Budget{MaxBytes: eventsBudget}
+		begin := cfg.Store.Watch
+		cfg.Store.Watch = func(ctx context.Context, o watch.Options) (httpapi.Watcher, error) {
+			w, err := begin(ctx, o)
+			return &countedWatcher{Watcher: w.(*watch.Watcher), all: use}, err
 		}
-	}
-	alone := listen("/events?present=true", "") // finds the whole budget free
-	all(alone)
-	alone.stop()
-	slow := listen("/events", first.id)
-	var others sync.WaitGroup
-	for i := range 8 {
-		l := listen("/events", first.id)
-		if i%2 == 0 {
-			l.stop()
-			l = listen("/events?present=true", "")
+		s, b := serve(t, cfg), newBucket(t)
+		first := s.listen(t, b+"/events", "")
+		first.stop()
+		for i := range values {
+			s.expect("PUT", fmt.Sprint(b, "/keys/", i), strings.Repeat("x", size), 204, "")
 		}
-		others.Go(func() { all(l) })
-	}
-	others.Wait()
-	all(slow)
-	use.mu.Lock()
-	defer use.mu.Unlock()
-	if use.peak > eventsBudget || use.peak < size {
-		t.Errorf("watches had up to %d bytes of values, want at most %d", use.peak, eventsBudget)
-	}
+		listen := func(path, after string) *listener {
+			l := s.listen(t, b+path, after)
+			l.in.Buffer(nil, 2*size)
+			return l
+		}
+		all := func(l *listener) {
+			for got := make(map[string]bool); len(got) < values; {
+				kind, data, _ := strings.Cut(l.next(), " ")
+				if kind != "set" {
+					continue
+				}
+				if len(data) < size {
+					l.t.Errorf("got an event of %d bytes: %.100s", len(data), data)
+				}
+				got[data[:len(`{"key":"0"`)]] = true
+			}
+		}
+		alone := listen("/events?present=true", "") // finds the whole budget free
+		all(alone)
+		alone.stop()
+		slow := listen("/events", first.id)
+		var others sync.WaitGroup
+		for i := range 8 {
+			l := listen("/events", first.id)
+			if i%2 == 0 {
+				l.stop()
+				l = listen("/events?present=true", "")
+			}
+			others.Go(func() { all(l) })
+		}
+		others.Wait()
+		all(slow)
+		use.mu.Lock()
+		defer use.mu.Unlock()
+		if use.peak > eventsBudget || use.peak < size {
+			t.Errorf("watches had up to %d bytes of values, want at most %d", use.peak, eventsBudget)
+		}
+	})
 }

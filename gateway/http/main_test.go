@@ -2,14 +2,9 @@ package httpapi_test
 
 import (
 	"context"
-	"errors"
 	"io"
-	"log"
 	"net/http"
-	"net/http/httptest"
-	"os"
 	"strings"
-	"sync"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -18,6 +13,7 @@ import (
 	"github.com/manykv/manykv/cluster/testcluster"
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/pki"
 )
@@ -25,41 +21,26 @@ import (
 // startTime is far more than a node needs on a busy machine.
 const startTime = testkit.Limit
 
-// node is a cluster of one node, started by the first test that needs it. Each test has its own bucket.
-var node struct {
-	sync.Once
+// node is the current test's cluster of one node, or nil. A test in virtual time has its own process, and the others
+// don't run in parallel.
+var node *testNode
+
+type testNode struct {
 	*cluster.Node
-	dir    string
-	log    *testcluster.Log
-	serves bool
+	dir string
 }
 
-func TestMain(m *testing.M) {
-	node.log = testcluster.NewLog("n1")
-	code := m.Run()
-	if node.Node != nil {
-		if err := errors.Join(node.Close(context.Background()), os.RemoveAll(node.dir)); err != nil {
-			log.Fatal(err)
-		}
-	}
-	http.DefaultClient.CloseIdleConnections()
-	if err := goleak.Find(); err != nil && code == 0 {
-		log.Fatal(err)
-	}
-	os.Exit(code)
-}
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// startNode starts the node. It outlives the test, so TestMain closes it.
+// startNode starts the node, and closes it when the test ends.
 func startNode(t testing.TB) {
 	t.Helper()
-	var err error
-	node.dir, err = os.MkdirTemp("", "httpapi")
-	testkit.Must(t, err)
-	cfg := testcluster.Configure[cluster.Config](t, node.dir, []string{testcluster.AnyPort}, "127.0.0.1")[0]
-	testkit.Must(t, pki.IssueClient(testcluster.Certs(node.dir), "app"))
-	cfg.Logger = testcluster.NewLogger(node.log)
-	node.Node, err = cluster.Open(cfg)
-	testkit.Must(t, err)
+	c := testcluster.In(t, cluster.Open, t.TempDir())
+	c.Start(c.Add(testcluster.Configure[cluster.Config](t, c.Dir, []string{testcluster.AnyPort}, "127.0.0.1")[0]))
+	testkit.Must(t, pki.IssueClient(testcluster.Certs(c.Dir), "app"))
+	node = &testNode{c.Nodes[0], c.Dir}
+	t.Cleanup(func() { node = nil })
+
 	testcluster.AwaitReady(t, node.Node)
 	testkit.Eventually(t, func() string { // hash tags need the format version that follows the founding
 		ctx, cancel := context.WithTimeout(t.Context(), startTime)
@@ -69,16 +50,13 @@ func startNode(t testing.TB) {
 		}
 		return ""
 	})
-	node.serves = true
 }
 
 // store returns the store of the node.
 func store(t testing.TB) httpapi.Store {
 	t.Helper()
-	t.Cleanup(func() { testcluster.ShowLogsIfFailed(t, node.log) })
-	node.Do(func() { startNode(t) })
-	if !node.serves {
-		t.Fatal("the node did not start in an earlier test")
+	if node == nil {
+		startNode(t)
 	}
 	return httpapi.Over(node.Coordinator())
 }
@@ -100,7 +78,8 @@ func open(t testing.TB, cfg httpapi.Config) (*site, *httpapi.Handler) {
 	t.Helper()
 	h, err := httpapi.New(cfg)
 	testkit.Must(t, err)
-	s := httptest.NewServer(h)
+	s := virtual.NewServer(t, h)
+	s.Start()
 	receiptsOf.Store(cfg.Store.Receipts, t)
 	t.Cleanup(func() {
 		receiptsOf.Delete(cfg.Store.Receipts)
@@ -120,11 +99,6 @@ func withBucket(t testing.TB) (s *site, bucket string) {
 // newBucket creates a bucket for a test, and returns its path.
 func newBucket(t testing.TB) string {
 	testkit.Must(t, node.Coordinator().CreateBucket(t.Context(), t.Name()))
-	t.Cleanup(func() {
-		if err := node.Coordinator().DeleteBucket(context.Background(), t.Name()); !errors.Is(err, kv.ErrNoSuchStore) {
-			testkit.Must(t, err)
-		}
-	})
 	return "/v1/buckets/" + t.Name()
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -54,69 +55,77 @@ func swap(t *testing.T) {
 }
 
 func TestReplaceAndRename(t *testing.T) {
-	s, b := withContents(t)
-	other, name := serve(t, apiOf(t)), t.Name()
-	other.expect("POST", b+":replace", "", 400, "lacks the parameter")
-	other.expect("POST", b+":replace?with=a:b", "", 400, "not allowed")
-	other.expect("POST", b+":replace?with=none", "", 404, "no-such-bucket")
-	other.expect("POST", b+":rename?to="+name+"-next", "", 409, "exists")
-	etag := s.expect("GET", b+"/keys/a", "", 200, "old").Header.Get("Etag")
-	other.expect("POST", b+":replace?with="+name+"-next&keep_as=", "", 400, "keep_as is empty")
-	other.expect("POST", b+":replace?with="+name+"-next&keep_as="+name+"-kept", "", 204, "")
-	s.expect("PUT", b+"/keys/a", "late", 412, "conflict", "If-Match: "+etag)
-	s.expect("GET", b+"/keys/a", "", 200, "new", "If-None-Match: "+etag)
-	s.expect("PUT", b+"-next/keys/a", "late", 404, "no-such-bucket")
-	s.expect("GET", b+"-kept/keys/a", "", 200, "old")
+	virtual.Run(t, func(t *testing.T) {
+		s, b := withContents(t)
+		other, name := serve(t, apiOf(t)), t.Name()
+		other.expect("POST", b+":replace", "", 400, "lacks the parameter")
+		other.expect("POST", b+":replace?with=a:b", "", 400, "not allowed")
+		other.expect("POST", b+":replace?with=none", "", 404, "no-such-bucket")
+		other.expect("POST", b+":rename?to="+name+"-next", "", 409, "exists")
+		etag := s.expect("GET", b+"/keys/a", "", 200, "old").Header.Get("Etag")
+		other.expect("POST", b+":replace?with="+name+"-next&keep_as=", "", 400, "keep_as is empty")
+		other.expect("POST", b+":replace?with="+name+"-next&keep_as="+name+"-kept", "", 204, "")
+		s.expect("PUT", b+"/keys/a", "late", 412, "conflict", "If-Match: "+etag)
+		s.expect("GET", b+"/keys/a", "", 200, "new", "If-None-Match: "+etag)
+		s.expect("PUT", b+"-next/keys/a", "late", 404, "no-such-bucket")
+		s.expect("GET", b+"-kept/keys/a", "", 200, "old")
 
-	other.expect("POST", b+"-kept:rename?to="+name+"-next", "", 204, "")
-	s.expect("GET", b+"-kept/keys/a", "", 404, "no-such-bucket")
-	s.expect("POST", b+"-next:delete-many", loadedKeys, 200, `{"applied":6,"removed":6}…`)
-	other.expect("POST", b+":replace?with="+name+"-next", "", 400, "empty")
-	other.expect("POST", b+":replace?allow_empty=true&with="+name+"-next", "", 204, "")
-	s.expect("GET", b+":count", "", 200, `{"count":0}…`)
+		other.expect("POST", b+"-kept:rename?to="+name+"-next", "", 204, "")
+		s.expect("GET", b+"-kept/keys/a", "", 404, "no-such-bucket")
+		s.expect("POST", b+"-next:delete-many", loadedKeys, 200, `{"applied":6,"removed":6}…`)
+		other.expect("POST", b+":replace?with="+name+"-next", "", 400, "empty")
+		other.expect("POST", b+":replace?allow_empty=true&with="+name+"-next", "", 204, "")
+		s.expect("GET", b+":count", "", 200, `{"count":0}…`)
+	})
 }
 
 func TestASwitchNeedsRightsForAllNames(t *testing.T) {
-	_, b := withContents(t)
-	var trail record
-	cfg, name := apiOf(t), t.Name()
-	cfg.Audit = func(a kv.Action, err error) {
-		trail.add(a.Name, strings.ReplaceAll(a.Object+" "+a.Detail, name, "B"), err == nil)
-	}
-	cfg.Anonymous = roles{{Role: kv.RoleAdmin, Bucket: name + "*"}, {Role: kv.RoleWrite, Bucket: kv.AllBuckets}}
-	s := serve(t, cfg)
-	for _, path := range []string{b + ":replace?with=x", b + ":replace?keep_as=x&with=" + name + "-next", b + ":rename?to=x", "/v1/buckets/x:rename?to=" + name} {
-		s.expect("POST", path, "", 403, "access-denied", keyed(t, ""))
-	}
-	s.expect("POST", b+":replace?with="+name+"-next", "", 204, "")
-	trail.expect(t, `bucket replace B with="x" keep_as="" false`, `bucket replace B with="B-next" keep_as="x" false`,
-		`bucket rename x from="B" false`, `bucket rename B from="x" false`, `bucket replace B with="B-next" keep_as="" true`)
+	virtual.Run(t, func(t *testing.T) {
+		_, b := withContents(t)
+		var trail record
+		cfg, name := apiOf(t), t.Name()
+		cfg.Audit = func(a kv.Action, err error) {
+			trail.add(a.Name, strings.ReplaceAll(a.Object+" "+a.Detail, name, "B"), err == nil)
+		}
+		cfg.Anonymous = roles{{Role: kv.RoleAdmin, Bucket: name + "*"}, {Role: kv.RoleWrite, Bucket: kv.AllBuckets}}
+		s := serve(t, cfg)
+		for _, path := range []string{b + ":replace?with=x", b + ":replace?keep_as=x&with=" + name + "-next", b + ":rename?to=x", "/v1/buckets/x:rename?to=" + name} {
+			s.expect("POST", path, "", 403, "access-denied", keyed(t, ""))
+		}
+		s.expect("POST", b+":replace?with="+name+"-next", "", 204, "")
+		trail.expect(t, `bucket replace B with="x" keep_as="" false`, `bucket replace B with="B-next" keep_as="x" false`,
+			`bucket rename x from="B" false`, `bucket rename B from="x" false`, `bucket replace B with="B-next" keep_as="" true`)
+	})
 }
 
 func TestRetriesDoNotReachNewContents(t *testing.T) {
-	s, b := withContents(t)
-	s.expect("PUT", b+"/keys/a", "written", 204, "", keyed(t, "set"))
-	loseResponse(t, "set", 0)
-	for range 2 {
-		s.expect("POST", fmt.Sprintf("%s:replace?with=%[2]s-next&keep_as=%[2]s-kept", b, t.Name()), "", 204, "", keyed(t, "swap"))
-		loseResponse(t, "swap", 0)
-		s.load(b+"-next", "later")
-	}
-	s.expect("PUT", b+"/keys/a", "written", 204, "", keyed(t, "set"))
-	s.expect("GET", b+"/keys/a", "", 200, "new")
+	virtual.Run(t, func(t *testing.T) {
+		s, b := withContents(t)
+		s.expect("PUT", b+"/keys/a", "written", 204, "", keyed(t, "set"))
+		loseResponse(t, "set", 0)
+		for range 2 {
+			s.expect("POST", fmt.Sprintf("%s:replace?with=%[2]s-next&keep_as=%[2]s-kept", b, t.Name()), "", 204, "", keyed(t, "swap"))
+			loseResponse(t, "swap", 0)
+			s.load(b+"-next", "later")
+		}
+		s.expect("PUT", b+"/keys/a", "written", 204, "", keyed(t, "set"))
+		s.expect("GET", b+"/keys/a", "", 200, "new")
+	})
 }
 
 func TestCursorsBelongToTheirContents(t *testing.T) {
-	s, b := withContents(t)
-	for _, ordered := range []string{"false", "true"} {
-		s.expect("PATCH", b+"?ordered="+ordered, "", 204, "")
-		s.expect("PATCH", b+"-next?ordered="+ordered, "", 204, "")
-		var page httpapi.Keys
-		testkit.Must(t, json.Unmarshal([]byte(s.ask("GET", b+"/keys?limit=2", "").body), &page))
-		s.expect("GET", b+"/keys?cursor="+page.Next, "", 200, "…")
-		swap(t)
-		s.expect("GET", b+"/keys?cursor="+page.Next, "", 400, "start again without a cursor")
-	}
+	virtual.Run(t, func(t *testing.T) {
+		s, b := withContents(t)
+		for _, ordered := range []string{"false", "true"} {
+			s.expect("PATCH", b+"?ordered="+ordered, "", 204, "")
+			s.expect("PATCH", b+"-next?ordered="+ordered, "", 204, "")
+			var page httpapi.Keys
+			testkit.Must(t, json.Unmarshal([]byte(s.ask("GET", b+"/keys?limit=2", "").body), &page))
+			s.expect("GET", b+"/keys?cursor="+page.Next, "", 200, "…")
+			swap(t)
+			s.expect("GET", b+"/keys?cursor="+page.Next, "", 400, "start again without a cursor")
+		}
+	})
 }
 
 // interruptedPages calls a function after each page of keys.
@@ -131,86 +140,92 @@ func (r interruptedPages) ListFiltered(ctx context.Context, bucket, cursor uint6
 }
 
 func TestASwitchBetweenTheCallsOfARequest(t *testing.T) {
-	_, b := withContents(t)
-	var armed atomic.Bool
-	interrupt := func() {
-		if armed.Swap(false) {
-			swap(t)
+	virtual.Run(t, func(t *testing.T) {
+		_, b := withContents(t)
+		var armed atomic.Bool
+		interrupt := func() {
+			if armed.Swap(false) {
+				swap(t)
+			}
 		}
-	}
-	cfg := apiOf(t)
-	cfg.Limits.BatchKeys = 2
-	cfg.CountKey = func(string, string, string, bool, int) { interrupt() }
-	reads := interruptedPages{cfg.Store.Reading(kv.Linearizable, nil), interrupt}
-	cfg.Store.Reading = func(kv.Level, func(time.Duration)) httpapi.Reads { return reads }
-	s := serve(t, cfg)
-	for _, c := range [][2]string{{":get-many", "new"}, {":preview", "old"}} {
+		cfg := apiOf(t)
+		cfg.Limits.BatchKeys = 2
+		cfg.CountKey = func(string, string, string, bool, int) { interrupt() }
+		reads := interruptedPages{cfg.Store.Reading(kv.Linearizable, nil), interrupt}
+		cfg.Store.Reading = func(kv.Level, func(time.Duration)) httpapi.Reads { return reads }
+		s := serve(t, cfg)
+		for _, c := range [][2]string{{":get-many", "new"}, {":preview", "old"}} {
+			armed.Store(true)
+			if got := s.ask("POST", b+c[0], loadedKeys).body; strings.Count(got, c[1]) != 6 || strings.Count(got, "key") != 6 {
+				t.Errorf("%s: got %s, want six times %q", c[0], got, c[1])
+			}
+		}
 		armed.Store(true)
-		if got := s.ask("POST", b+c[0], loadedKeys).body; strings.Count(got, c[1]) != 6 || strings.Count(got, "key") != 6 {
-			t.Errorf("%s: got %s, want six times %q", c[0], got, c[1])
-		}
-	}
-	armed.Store(true)
-	s.expect("POST", b+":delete-many", loadedKeys, 409, `"applied":2,"not_applied":4`)
-	s.expect("GET", b+":count", "", 200, `{"count":6}…`)
-	armed.Store(true)
-	s.expect("GET", b+":count", "", 200, `{"count":4}…`)
+		s.expect("POST", b+":delete-many", loadedKeys, 409, `"applied":2,"not_applied":4`)
+		s.expect("GET", b+":count", "", 200, `{"count":6}…`)
+		armed.Store(true)
+		s.expect("GET", b+":count", "", 200, `{"count":4}…`)
+	})
 }
 
 func TestEventsContinueAfterASwitch(t *testing.T) {
-	s, b := withContents(t)
-	live := s.listen(t, b+"/events?prefix=a", "")
-	s.expect("PUT", b+"/keys/a", "before", 204, "")
-	live.expect(`set {"key":"a","value":"before"`)
-	swap(t)
-	resumed := s.listen(t, b+"/events?prefix=a", live.id)
-	for _, l := range []*listener{live, resumed} {
-		l.expect("reset")
-		l.expect(`set {"key":"a","value":"new"`)
-		l.expect("ready")
-	}
-	s.expect("PUT", b+"/keys/a", "after", 204, "")
-	live.expect(`set {"key":"a","value":"after"`)
-	s.expect("POST", b+":rename?to="+t.Name()+"-kept", "", 204, "")
-	live.expect(`end {"status":404`)
+	virtual.Run(t, func(t *testing.T) {
+		s, b := withContents(t)
+		live := s.listen(t, b+"/events?prefix=a", "")
+		s.expect("PUT", b+"/keys/a", "before", 204, "")
+		live.expect(`set {"key":"a","value":"before"`)
+		swap(t)
+		resumed := s.listen(t, b+"/events?prefix=a", live.id)
+		for _, l := range []*listener{live, resumed} {
+			l.expect("reset")
+			l.expect(`set {"key":"a","value":"new"`)
+			l.expect("ready")
+		}
+		s.expect("PUT", b+"/keys/a", "after", 204, "")
+		live.expect(`set {"key":"a","value":"after"`)
+		s.expect("POST", b+":rename?to="+t.Name()+"-kept", "", 204, "")
+		live.expect(`end {"status":404`)
+	})
 }
 
 func TestRequestsRaceWithSwitches(t *testing.T) {
-	s, b := withContents(t)
-	var stopped atomic.Bool
-	var clients sync.WaitGroup
-	for _, path := range []string{":get-many", ":preview", ":get-many?read=stale"} {
+	virtual.Run(t, func(t *testing.T) {
+		s, b := withContents(t)
+		var stopped atomic.Bool
+		var clients sync.WaitGroup
+		for _, path := range []string{":get-many", ":preview", ":get-many?read=stale"} {
+			clients.Go(func() {
+				for !stopped.Load() {
+					if got := s.ask("POST", b+path, loadedKeys).body; strings.Count(got, "old") != 6 && strings.Count(got, "new") != 6 {
+						t.Errorf("%s: got %s", path, got)
+					}
+				}
+			})
+		}
+		var sent, applied int64
 		clients.Go(func() {
-			for !stopped.Load() {
-				if got := s.ask("POST", b+path, loadedKeys).body; strings.Count(got, "old") != 6 && strings.Count(got, "new") != 6 {
-					t.Errorf("%s: got %s", path, got)
+			for ; !stopped.Load(); sent++ {
+				s.expect("POST", b+":increment", `{"key":"n"}`, 200, "…")
+				if a := s.ask("POST", b+":increment", `{"key":"n"}`, keyed(t, fmt.Sprint(sent))); a.StatusCode == 200 {
+					sent++
+				} else if a.StatusCode != 409 {
+					t.Errorf("with a key: got %s, want 200 or 409", a.body)
 				}
 			}
 		})
-	}
-	var sent, applied int64
-	clients.Go(func() {
-		for ; !stopped.Load(); sent++ {
-			s.expect("POST", b+":increment", `{"key":"n"}`, 200, "…")
-			if a := s.ask("POST", b+":increment", `{"key":"n"}`, keyed(t, fmt.Sprint(sent))); a.StatusCode == 200 {
-				sent++
-			} else if a.StatusCode != 409 {
-				t.Errorf("with a key: got %s, want 200 or 409", a.body)
-			}
+		for range 20 {
+			swap(t)
+			s.expect("POST", b+":increment", `{"key":"n","delta":0}`, 200, "…") // gives the clients a turn
+		}
+		stopped.Store(true)
+		clients.Wait()
+		for _, bucket := range []string{b, b + "-next"} {
+			var sum httpapi.Sum
+			testkit.Must(t, json.Unmarshal([]byte(s.ask("POST", bucket+":increment", `{"key":"n","delta":0}`).body), &sum))
+			applied += sum.Value
+		}
+		if applied != sent {
+			t.Errorf("both contents together have %d increments, want %d", applied, sent)
 		}
 	})
-	for range 20 {
-		swap(t)
-		s.expect("POST", b+":increment", `{"key":"n","delta":0}`, 200, "…") // gives the clients a turn
-	}
-	stopped.Store(true)
-	clients.Wait()
-	for _, bucket := range []string{b, b + "-next"} {
-		var sum httpapi.Sum
-		testkit.Must(t, json.Unmarshal([]byte(s.ask("POST", bucket+":increment", `{"key":"n","delta":0}`).body), &sum))
-		applied += sum.Value
-	}
-	if applied != sent {
-		t.Errorf("both contents together have %d increments, want %d", applied, sent)
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -37,15 +38,17 @@ func (s *site) stream(path, body, want string) {
 }
 
 func TestOneInvalidKeyRefusesTheWholeBatch(t *testing.T) {
-	s, b := withBucket(t)
-	valid, long := pairLines(15_000), `{"key":"`+strings.Repeat("k", 4097)+`","value":""}`+"\n"
-	s.expect("POST", b+":set-many", valid+long, 413, `"applied":0,"not_applied":15001,"unknown":0}`)
-	s.expect("POST", b+":set-many", long+valid, 413, `"applied":0,"not_applied":15001,"unknown":0}`)
-	s.expect("POST", b+":set-many", valid+`{"key":"h","fields":{}}`, 400, `"applied":0,"not_applied":15000,"unknown":0,"unread":true}`)
-	s.expect("GET", b+":count", "", 200, `{"count":0}`+"\n")
-	s.stream(b+":set-many", valid+long, `"applied":10000,"not_applied":5001,"unknown":0,"unread":true}`)
-	s.expect("POST", b+":delete-many", valid+long, 413, "element 15001, line 15001: too large")
-	s.expect("GET", b+":count", "", 200, `{"count":10000}`+"\n")
+	virtual.Run(t, func(t *testing.T) {
+		s, b := withBucket(t)
+		valid, long := pairLines(15_000), `{"key":"`+strings.Repeat("k", 4097)+`","value":""}`+"\n"
+		s.expect("POST", b+":set-many", valid+long, 413, `"applied":0,"not_applied":15001,"unknown":0}`)
+		s.expect("POST", b+":set-many", long+valid, 413, `"applied":0,"not_applied":15001,"unknown":0}`)
+		s.expect("POST", b+":set-many", valid+`{"key":"h","fields":{}}`, 400, `"applied":0,"not_applied":15000,"unknown":0,"unread":true}`)
+		s.expect("GET", b+":count", "", 200, `{"count":0}`+"\n")
+		s.stream(b+":set-many", valid+long, `"applied":10000,"not_applied":5001,"unknown":0,"unread":true}`)
+		s.expect("POST", b+":delete-many", valid+long, 413, "element 15001, line 15001: too large")
+		s.expect("GET", b+":count", "", 200, `{"count":10000}`+"\n")
+	})
 }
 
 // halfway is a store that loses its majority in every second call, each of three keys.
@@ -66,19 +69,21 @@ func (h halfway) ChangeMany(context.Context, uint64, []kv.Change) error         
 func (h halfway) Remove(context.Context, uint64, []string) (int, error)              { return 0, h.next() }
 
 func TestAFailureHalfwayCountsAllKeys(t *testing.T) {
-	cfg := apiOf(t)
-	store := halfway{calls: new(atomic.Int64)}
-	cfg.Limits.BatchKeys = 3
-	cfg.Store.Write = store
-	cfg.Store.Change = store
-	s := serve(t, cfg)
-	const b = "/v1/buckets/tagged"
-	for _, verb := range []string{":set-many", ":delete-many"} {
-		a := s.expect("POST", b+verb, pairLines(10), 504, `"applied":4,"not_applied":5,"unknown":1,"failed":[{"key":"k4","outcome":"not applied"},{"key":"k5",`)
-		if want := `"detail":"4 applied, 5 not applied, 1 unknown: `; !strings.Contains(a.body, want) || strings.Contains(a.body, "of 3 keys") {
-			t.Errorf("got %s, want %s and no other counts", a.body, want)
+	virtual.Run(t, func(t *testing.T) {
+		cfg := apiOf(t)
+		store := halfway{calls: new(atomic.Int64)}
+		cfg.Limits.BatchKeys = 3
+		cfg.Store.Write = store
+		cfg.Store.Change = store
+		s := serve(t, cfg)
+		const b = "/v1/buckets/tagged"
+		for _, verb := range []string{":set-many", ":delete-many"} {
+			a := s.expect("POST", b+verb, pairLines(10), 504, `"applied":4,"not_applied":5,"unknown":1,"failed":[{"key":"k4","outcome":"not applied"},{"key":"k5",`)
+			if want := `"detail":"4 applied, 5 not applied, 1 unknown: `; !strings.Contains(a.body, want) || strings.Contains(a.body, "of 3 keys") {
+				t.Errorf("got %s, want %s and no other counts", a.body, want)
+			}
 		}
-	}
-	s.expect("POST", b+":set-many", `{"key":"old","value":"","expires":"2020-01-01T00:00:00Z"}`+pairLines(10), 504, `"applied":4,"not_applied":5,"unknown":1,"expired":1,"failed"`)
-	s.stream(b+":set-many", pairLines(10), `"applied":4,"not_applied":1,"unknown":1,"unread":true,"failed"`)
+		s.expect("POST", b+":set-many", `{"key":"old","value":"","expires":"2020-01-01T00:00:00Z"}`+pairLines(10), 504, `"applied":4,"not_applied":5,"unknown":1,"expired":1,"failed"`)
+		s.stream(b+":set-many", pairLines(10), `"applied":4,"not_applied":1,"unknown":1,"unread":true,"failed"`)
+	})
 }

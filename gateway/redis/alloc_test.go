@@ -59,6 +59,7 @@ func BenchmarkAllocationBudgets(b *testing.B) {
 }
 
 // One allocation for each key, or one copy of the values, adds twice the margin that this test leaves for a busy machine.
+// It runs in real time, because the simulated network allocates.
 func TestCachedReadsAllocateNothingPerKey(t *testing.T) {
 	c := startCachedKeys(t)
 	for _, read := range c.reads() {

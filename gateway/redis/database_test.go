@@ -12,17 +12,27 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 )
 
 func TestDatabases(t *testing.T) {
 	t.Parallel()
-	store := node(t)
-	t.Run("writes create buckets", func(t *testing.T) { checkCreation(t, store) })
-	t.Run("FLUSHALL", func(t *testing.T) { checkFlushAll(t, store) })
-	t.Run("INFO with grants", func(t *testing.T) { checkKeyspaceGrants(t, store) })
-	t.Run("ordered", func(t *testing.T) { checkOrderedSearch(t, store) })
-	t.Run("traffic and audit", func(t *testing.T) { checkObservers(t, store) })
+	t.Run("writes create buckets", func(t *testing.T) {
+		virtual.Run(t, func(t *testing.T) { checkCreation(t, node(t)) })
+	})
+	t.Run("FLUSHALL", func(t *testing.T) {
+		virtual.Run(t, func(t *testing.T) { checkFlushAll(t, node(t)) })
+	})
+	t.Run("INFO with grants", func(t *testing.T) {
+		virtual.Run(t, func(t *testing.T) { checkKeyspaceGrants(t, node(t)) })
+	})
+	t.Run("ordered", func(t *testing.T) {
+		virtual.Run(t, func(t *testing.T) { checkOrderedSearch(t, node(t)) })
+	})
+	t.Run("traffic and audit", func(t *testing.T) {
+		virtual.Run(t, func(t *testing.T) { checkObservers(t, node(t)) })
+	})
 }
 
 // keyspaceAfter returns what follows a text in INFO KEYSPACE. It asks again if the reply took a second, after which
@@ -138,53 +148,61 @@ func checkKeyspaceGrants(t *testing.T, store redis.Store) {
 
 // TestRunID: each process has its own run id, so that clients notice a restart.
 func TestRunID(t *testing.T) {
-	s := serve(t, redis.Config{Store: newMemoryStore().store()})
-	id := func(s *redis.Server) string {
-		w := dial(t, s.Addr().String())
-		w.send("info server\r\n")
-		found := regexp.MustCompile(`(?m)^run_id:([0-9a-f]{40})\r$`).FindStringSubmatch(w.answer())
-		if found == nil {
-			t.Fatal("INFO has no run_id")
+	virtual.Run(t, func(t *testing.T) {
+		s := serve(t, redis.Config{Store: newMemoryStore().store()})
+		id := func(s *redis.Server) string {
+			w := dial(t, s.Addr().String())
+			w.send("info server\r\n")
+			found := regexp.MustCompile(`(?m)^run_id:([0-9a-f]{40})\r$`).FindStringSubmatch(w.answer())
+			if found == nil {
+				t.Fatal("INFO has no run_id")
+			}
+			return found[1]
 		}
-		return found[1]
-	}
-	if first, again, other := id(s), id(s), id(serve(t, redis.Config{Store: newMemoryStore().store()})); first != again || first == other {
-		t.Errorf("got %s and %s of one server, and %s of another", first, again, other)
-	}
+		if first, again, other := id(s), id(s), id(serve(t, redis.Config{Store: newMemoryStore().store()})); first != again || first == other {
+			t.Errorf("got %s and %s of one server, and %s of another", first, again, other)
+		}
+	})
 }
 
 // TestSharedBuckets: two database numbers may share a bucket, but then neither can clear it.
 func TestSharedBuckets(t *testing.T) {
-	var log strings.Builder
-	s := serve(t, redis.Config{
-		Store: newMemoryStore().store(), Databases: map[int]string{0: "redis", 1: "redis"},
-		Logger: slog.New(slog.NewTextHandler(&log, nil)),
+	virtual.Run(t, func(t *testing.T) {
+		var log strings.Builder
+		s := serve(t, redis.Config{
+			Store: newMemoryStore().store(), Databases: map[int]string{0: "redis", 1: "redis"},
+			Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		})
+		if want := `setting=redis_databases bucket=redis databases="[0 1]"`; strings.Count(log.String(), want) != 1 {
+			t.Errorf("got log %q, want %q once", log.String(), want)
+		}
+		w := dial(t, s.Addr().String())
+		w.expect("set a 1\r\nselect 1\r\nflushdb\r\nget a\r\n", "+OK", "+OK",
+			"-ERR FLUSHDB would also clear other databases, as the setting redis_databases gives them the same bucket: redis", "$1\r\n1")
 	})
-	if want := `setting=redis_databases bucket=redis databases="[0 1]"`; strings.Count(log.String(), want) != 1 {
-		t.Errorf("got log %q, want %q once", log.String(), want)
-	}
-	w := dial(t, s.Addr().String())
-	w.expect("set a 1\r\nselect 1\r\nflushdb\r\nget a\r\n", "+OK", "+OK",
-		"-ERR FLUSHDB would also clear other databases, as the setting redis_databases gives them the same bucket: redis", "$1\r\n1")
 }
 
 // TestDatabasesHaveOwnBuckets: no default bucket is one that another database was given.
 func TestDatabasesHaveOwnBuckets(t *testing.T) {
-	s := serve(t, redis.Config{Store: newMemoryStore().store(), Databases: map[int]string{0: "redis-3", 4: "redis-5", 20: "other"}})
-	w := dial(t, s.Addr().String())
-	refused := func(db string) string {
-		return "-ERR DB index is out of range: the setting redis_databases gives no bucket to database " + db
-	}
-	w.expect("select 3\r\nselect 5\r\nselect 16\r\nselect 4\r\nselect 15\r\nselect 20\r\nconfig get databases\r\n",
-		refused("3"), refused("5"), refused("16"), "+OK", "+OK", "+OK", "*2\r\n$9\r\ndatabases\r\n$2\r\n21")
+	virtual.Run(t, func(t *testing.T) {
+		s := serve(t, redis.Config{Store: newMemoryStore().store(), Databases: map[int]string{0: "redis-3", 4: "redis-5", 20: "other"}})
+		w := dial(t, s.Addr().String())
+		refused := func(db string) string {
+			return "-ERR DB index is out of range: the setting redis_databases gives no bucket to database " + db
+		}
+		w.expect("select 3\r\nselect 5\r\nselect 16\r\nselect 4\r\nselect 15\r\nselect 20\r\nconfig get databases\r\n",
+			refused("3"), refused("5"), refused("16"), "+OK", "+OK", "+OK", "*2\r\n$9\r\ndatabases\r\n$2\r\n21")
+	})
 }
 
 // TestABucketWithoutHashTagsHasOtherData: unless it was configured or belongs to database 0.
 func TestABucketWithoutHashTagsHasOtherData(t *testing.T) {
-	m := newMemoryStore()
-	m.id = 1
-	refused := `-ERR bucket "redis-4" of database 4 has no hash tags, so it was not created for Redis clients: choose another one in the setting redis_databases`
-	dial(t, serve(t, redis.Config{Store: m.store()}).Addr().String()).expect("select 4\r\nget a\r\nset a 1\r\nflushdb\r\n", "+OK", refused, refused, refused)
-	w := dial(t, serve(t, redis.Config{Store: m.store(), Databases: map[int]string{4: "chosen", 5: "redis-4"}}).Addr().String())
-	w.expect("set a 1\r\nselect 4\r\nset a 1\r\nselect 5\r\nset a 1\r\n", "+OK", "+OK", "+OK", "+OK", "+OK")
+	virtual.Run(t, func(t *testing.T) {
+		m := newMemoryStore()
+		m.id = 1
+		refused := `-ERR bucket "redis-4" of database 4 has no hash tags, so it was not created for Redis clients: choose another one in the setting redis_databases`
+		dial(t, serve(t, redis.Config{Store: m.store()}).Addr().String()).expect("select 4\r\nget a\r\nset a 1\r\nflushdb\r\n", "+OK", refused, refused, refused)
+		w := dial(t, serve(t, redis.Config{Store: m.store(), Databases: map[int]string{4: "chosen", 5: "redis-4"}}).Addr().String())
+		w.expect("set a 1\r\nselect 4\r\nset a 1\r\nselect 5\r\nset a 1\r\n", "+OK", "+OK", "+OK", "+OK", "+OK")
+	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 )
 
 func TestMain(m *testing.M) {
@@ -18,14 +19,12 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 }
 
-// serve starts a server on a free port of this machine. Its default time limits are long enough for a busy machine.
+// serve starts a server on a free port. Its default time limits are long enough for a busy machine.
 func serve(t testing.TB, cfg redis.Config) *redis.Server {
 	t.Helper()
 	cfg.Timeout = cmp.Or(cfg.Timeout, startTime)
 	cfg.SetScriptTime(max(startTime, cfg.Timeout))
-	listen, err := net.Listen("tcp", "127.0.0.1:0")
-	testkit.Must(t, err)
-	s, err := redis.Open(cfg, listen)
+	s, err := redis.Open(cfg, virtual.Listen(t))
 	testkit.Must(t, err)
 	t.Cleanup(func() { testkit.Must(t, s.Close()) })
 	return s
@@ -59,7 +58,7 @@ const answerTime = testkit.Limit
 
 func dial(t testing.TB, addr string) *wire {
 	t.Helper()
-	c, err := net.Dial("tcp", addr)
+	c, err := virtual.Dial(t.Context(), "tcp", addr)
 	testkit.Must(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	testkit.Must(t, c.SetDeadline(time.Now().Add(answerTime)))

@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -22,50 +23,53 @@ func message(kind string, parts ...string) string {
 
 // TestNotifications: subscribers are notified of changes made through any node.
 func TestNotifications(t *testing.T) {
-	t.Parallel()
-	store := node(t)
-	cfg := redis.Config{Store: store, Databases: map[int]string{0: "redis", 7: "seven"}}
-	addr := serve(t, cfg).Addr().String()
-	other := dial(t, serve(t, cfg).Addr().String()) // another node
-	other.expect("select 7\r\n", "+OK")
-	w := dial(t, addr)
-	w.expect("subscribe __keyspace@7__:a __keyevent@7__:del\r\npsubscribe __keyevent@*\r\n",
-		"*3\r\n$9\r\nsubscribe\r\n$16\r\n__keyspace@7__:a\r\n:1", "*3\r\n$9\r\nsubscribe\r\n$18\r\n__keyevent@7__:del\r\n:2",
-		"*3\r\n$10\r\npsubscribe\r\n$12\r\n__keyevent@*\r\n:3")
-	other.expect("set a 1\r\n", "+OK")
-	w.expect("", message("*", "message", "__keyspace@7__:a", "set"), message("*", "pmessage", "__keyevent@*", "__keyevent@7__:set", "a"))
-	other.expect("del a\r\n", ":1")
-	w.expect("", message("*", "message", "__keyspace@7__:a", "del"), message("*", "message", "__keyevent@7__:del", "a"),
-		message("*", "pmessage", "__keyevent@*", "__keyevent@7__:del", "a"))
-	other.expect("set a 1 px 30\r\n", "+OK")
-	w.expect("", message("*", "message", "__keyspace@7__:a", "set"), message("*", "pmessage", "__keyevent@*", "__keyevent@7__:set", "a"),
-		message("*", "message", "__keyspace@7__:a", "expired"), message("*", "pmessage", "__keyevent@*", "__keyevent@7__:expired", "a"))
-	const only = ": only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
-	w.expect("get a\r\nclient info\r\nping\r\nping x\r\n", "-ERR Can't execute 'get'"+only, "-ERR Can't execute 'client|info'"+only, message("*", "pong", ""), message("*", "pong", "x"))
-	w.expect("unsubscribe\r\npunsubscribe none __keyevent@*\r\nunsubscribe\r\nget a\r\n",
-		"*3\r\n$11\r\nunsubscribe\r\n$18\r\n__keyevent@7__:del\r\n:2", "*3\r\n$11\r\nunsubscribe\r\n$16\r\n__keyspace@7__:a\r\n:1",
-		"*3\r\n$12\r\npunsubscribe\r\n$4\r\nnone\r\n:1", "*3\r\n$12\r\npunsubscribe\r\n$12\r\n__keyevent@*\r\n:0", "*3\r\n$11\r\nunsubscribe\r\n$-1\r\n:0", "$-1")
+	virtual.Run(t, func(t *testing.T) {
+		store := node(t)
+		cfg := redis.Config{Store: store, Databases: map[int]string{0: "redis", 7: "seven"}}
+		addr := serve(t, cfg).Addr().String()
+		other := dial(t, serve(t, cfg).Addr().String()) // another node
+		other.expect("select 7\r\n", "+OK")
+		w := dial(t, addr)
+		w.expect("subscribe __keyspace@7__:a __keyevent@7__:del\r\npsubscribe __keyevent@*\r\n",
+			"*3\r\n$9\r\nsubscribe\r\n$16\r\n__keyspace@7__:a\r\n:1", "*3\r\n$9\r\nsubscribe\r\n$18\r\n__keyevent@7__:del\r\n:2",
+			"*3\r\n$10\r\npsubscribe\r\n$12\r\n__keyevent@*\r\n:3")
+		other.expect("set a 1\r\n", "+OK")
+		w.expect("", message("*", "message", "__keyspace@7__:a", "set"), message("*", "pmessage", "__keyevent@*", "__keyevent@7__:set", "a"))
+		other.expect("del a\r\n", ":1")
+		w.expect("", message("*", "message", "__keyspace@7__:a", "del"), message("*", "message", "__keyevent@7__:del", "a"),
+			message("*", "pmessage", "__keyevent@*", "__keyevent@7__:del", "a"))
+		other.expect("set a 1 px 30\r\n", "+OK")
+		w.expect("", message("*", "message", "__keyspace@7__:a", "set"), message("*", "pmessage", "__keyevent@*", "__keyevent@7__:set", "a"),
+			message("*", "message", "__keyspace@7__:a", "expired"), message("*", "pmessage", "__keyevent@*", "__keyevent@7__:expired", "a"))
+		const only = ": only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+		w.expect("get a\r\nclient info\r\nping\r\nping x\r\n", "-ERR Can't execute 'get'"+only, "-ERR Can't execute 'client|info'"+only, message("*", "pong", ""), message("*", "pong", "x"))
+		w.expect("unsubscribe\r\npunsubscribe none __keyevent@*\r\nunsubscribe\r\nget a\r\n",
+			"*3\r\n$11\r\nunsubscribe\r\n$18\r\n__keyevent@7__:del\r\n:2", "*3\r\n$11\r\nunsubscribe\r\n$16\r\n__keyspace@7__:a\r\n:1",
+			"*3\r\n$12\r\npunsubscribe\r\n$4\r\nnone\r\n:1", "*3\r\n$12\r\npunsubscribe\r\n$12\r\n__keyevent@*\r\n:0", "*3\r\n$11\r\nunsubscribe\r\n$-1\r\n:0", "$-1")
 
-	w.send("hello 3\r\n")
-	w.answer()
-	w.expect("psubscribe *\r\nget a\r\n", ">3\r\n$10\r\npsubscribe\r\n$1\r\n*\r\n:1", "_")
-	other.expect("set \xff 1\r\n", "+OK")
-	w.expect("", message(">", "pmessage", "*", "__keyspace@7__:\xff", "set"), message(">", "pmessage", "*", "__keyevent@7__:set", "\xff"))
-	w.expect("hello 2\r\nreset\r\nget a\r\n", "-ERR the protocol version cannot change while the client receives notifications: send RESET first", "+RESET", "$-1")
+		w.send("hello 3\r\n")
+		w.answer()
+		w.expect("psubscribe *\r\nget a\r\n", ">3\r\n$10\r\npsubscribe\r\n$1\r\n*\r\n:1", "_")
+		other.expect("set \xff 1\r\n", "+OK")
+		w.expect("", message(">", "pmessage", "*", "__keyspace@7__:\xff", "set"), message(">", "pmessage", "*", "__keyevent@7__:set", "\xff"))
+		w.expect("hello 2\r\nreset\r\nget a\r\n", "-ERR the protocol version cannot change while the client receives notifications: send RESET first", "+RESET", "$-1")
+	})
 }
 
 func TestChannelsWithoutMessages(t *testing.T) {
-	w := dial(t, serve(t, redis.Config{Store: newMemoryStore().store()}).Addr().String())
-	refused := func(name string) string {
-		return "-ERR '" + name + "' has no messages: there is no PUBLISH, only __keyspace@0__:KEY and __keyevent@0__:EVENT, where EVENT is set, del or expired; other databases have the same channels"
-	}
-	for _, name := range []string{"news", "__keyspace@16__:a", "__keyevent@0__:expire", "__keyevent@0__:*"} {
-		w.expect("subscribe __keyspace@0__:a "+name+"\r\n", refused(name))
-	}
-	for _, name := range []string{"news.*", "__keyevent@*__:expire"} {
-		w.expect("psubscribe "+name+"\r\n", refused(name))
-	}
-	w.expect("publish a b\r\nget a\r\n", "-ERR unknown command 'publish', with args beginning with: 'a' 'b' ", "$-1")
+	virtual.Run(t, func(t *testing.T) {
+		w := dial(t, serve(t, redis.Config{Store: newMemoryStore().store()}).Addr().String())
+		refused := func(name string) string {
+			return "-ERR '" + name + "' has no messages: there is no PUBLISH, only __keyspace@0__:KEY and __keyevent@0__:EVENT, where EVENT is set, del or expired; other databases have the same channels"
+		}
+		for _, name := range []string{"news", "__keyspace@16__:a", "__keyevent@0__:expire", "__keyevent@0__:*"} {
+			w.expect("subscribe __keyspace@0__:a "+name+"\r\n", refused(name))
+		}
+		for _, name := range []string{"news.*", "__keyevent@*__:expire"} {
+			w.expect("psubscribe "+name+"\r\n", refused(name))
+		}
+		w.expect("publish a b\r\nget a\r\n", "-ERR unknown command 'publish', with args beginning with: 'a' 'b' ", "$-1")
+	})
 }
 
 // pipes is a listener for clients in the same process, with unbuffered connections.
@@ -202,30 +206,32 @@ func TestDeafFeed(t *testing.T) {
 // Messages arrive before the reply that ends a subscription, never after it: in protocol version 2, a client would
 // mistake them for replies.
 func TestUnsubscribing(t *testing.T) {
-	m := newMemoryStore()
-	m.reports = make(chan watch.ShardEvents)
-	w := dial(t, serve(t, redis.Config{Store: m.store()}).Addr().String())
-	reports := told(set("a"), set("b"))
-	for i := range 500 {
-		w.expect("subscribe __keyevent@0__:set\r\n", "*3\r\n$9\r\nsubscribe\r\n$18\r\n__keyevent@0__:set\r\n:1")
-		done := make(chan struct{})
-		go func() {
-			m.reports <- reports
-			close(done)
-		}()
-		end, want := "unsubscribe\r\n", "*3\r\n$11\r\nunsubscribe\r\n$18\r\n__keyevent@0__:set\r\n:0\r\n"
-		if i%2 == 1 {
-			end, want = "reset\r\n", "+RESET\r\n"
+	virtual.Run(t, func(t *testing.T) {
+		m := newMemoryStore()
+		m.reports = make(chan watch.ShardEvents)
+		w := dial(t, serve(t, redis.Config{Store: m.store()}).Addr().String())
+		reports := told(set("a"), set("b"))
+		for i := range 500 {
+			w.expect("subscribe __keyevent@0__:set\r\n", "*3\r\n$9\r\nsubscribe\r\n$18\r\n__keyevent@0__:set\r\n:1")
+			done := make(chan struct{})
+			go func() {
+				m.reports <- reports
+				close(done)
+			}()
+			end, want := "unsubscribe\r\n", "*3\r\n$11\r\nunsubscribe\r\n$18\r\n__keyevent@0__:set\r\n:0\r\n"
+			if i%2 == 1 {
+				end, want = "reset\r\n", "+RESET\r\n"
+			}
+			w.send(end + "get none\r\n")
+			got := w.answer()
+			for strings.Contains(got, "message") {
+				got = w.answer()
+			}
+			if got != want {
+				t.Fatalf("got %q, want %q", got, want)
+			}
+			w.expect("", "$-1")
+			<-done
 		}
-		w.send(end + "get none\r\n")
-		got := w.answer()
-		for strings.Contains(got, "message") {
-			got = w.answer()
-		}
-		if got != want {
-			t.Fatalf("got %q, want %q", got, want)
-		}
-		w.expect("", "$-1")
-		<-done
-	}
+	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -144,8 +145,12 @@ func manyKeys(n int) (keys []string) {
 
 func TestASwitchDuringACommand(t *testing.T) {
 	testkit.Slow(t)
-	t.Run("one slot", func(t *testing.T) { checkSwitches(t, false) })
-	t.Run("spread", func(t *testing.T) { checkSwitches(t, true) })
+	t.Run("one slot", func(t *testing.T) {
+		virtual.Run(t, func(t *testing.T) { checkSwitches(t, false) })
+	})
+	t.Run("spread", func(t *testing.T) {
+		virtual.Run(t, func(t *testing.T) { checkSwitches(t, true) })
+	})
 }
 
 func checkSwitches(t *testing.T, spread bool) {
@@ -202,112 +207,117 @@ func checkSwitches(t *testing.T, spread bool) {
 
 // TestARefusalEndsWithTheMoveIntoOneSlot: no other command has shown the server that its handle is outdated.
 func TestARefusalEndsWithTheMoveIntoOneSlot(t *testing.T) {
-	t.Parallel()
-	r := newReloader(t, 1)
-	r.spread = true
-	r.reload(1)
-	clients := make(map[*wire]string)
-	for _, commands := range []string{"mset a 1 b 2", "multi;set a 1;set b 2;exec", `eval "redis.call('set', 'a', 1) return redis.call('set', 'b', 2)" 0`} {
-		w := dial(t, r.serve())
-		w.matches(commands, ".* cannot be atomic, .*")
-		clients[w] = commands
-	}
-	r.spread = false
-	r.reload(1)
-	for w, commands := range clients {
-		w.matches(commands, `(\+OK ?)+`)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		r := newReloader(t, 1)
+		r.spread = true
+		r.reload(1)
+		clients := make(map[*wire]string)
+		for _, commands := range []string{"mset a 1 b 2", "multi;set a 1;set b 2;exec", `eval "redis.call('set', 'a', 1) return redis.call('set', 'b', 2)" 0`} {
+			w := dial(t, r.serve())
+			w.matches(commands, ".* cannot be atomic, .*")
+			clients[w] = commands
+		}
+		r.spread = false
+		r.reload(1)
+		for w, commands := range clients {
+			w.matches(commands, `(\+OK ?)+`)
+		}
+	})
 }
 
 func TestWatchesAndCursorsBelongToTheOldContents(t *testing.T) {
-	t.Parallel()
-	r := newReloader(t, 1)
-	r.reload(1, manyKeys(1500)...)
-	w := dial(t, r.serve())
-	cursor, _, _ := strings.Cut(w.run("scan 0"), " ")
-	w.matches("watch z", ".OK")
-	r.reload(2)
-	w.matches("get a;multi;set z 1;exec", `2 .OK \*-1`)
-	// The same contents return, which rules out that two buckets have the same tag by chance.
-	testkit.Must(t, r.c.ReplaceBucket(t.Context(), "redis", "redis-1", kv.ReplaceOptions{}))
-	if got := len(strings.Fields(w.run("scan "+cursor+" count 5000"))) - 1; cursor == "0" || got != 1506 {
-		t.Errorf("cursor %s returns %d keys, want all 1506", cursor, got)
-	}
-	testkit.Must(t, r.c.DeleteBucket(t.Context(), "redis"))
-	w.matches("get a;incr a", `\$-1 :1`)
+	virtual.Run(t, func(t *testing.T) {
+		r := newReloader(t, 1)
+		r.reload(1, manyKeys(1500)...)
+		w := dial(t, r.serve())
+		cursor, _, _ := strings.Cut(w.run("scan 0"), " ")
+		w.matches("watch z", ".OK")
+		r.reload(2)
+		w.matches("get a;multi;set z 1;exec", `2 .OK \*-1`)
+		// The same contents return, which rules out that two buckets have the same tag by chance.
+		testkit.Must(t, r.c.ReplaceBucket(t.Context(), "redis", "redis-1", kv.ReplaceOptions{}))
+		if got := len(strings.Fields(w.run("scan "+cursor+" count 5000"))) - 1; cursor == "0" || got != 1506 {
+			t.Errorf("cursor %s returns %d keys, want all 1506", cursor, got)
+		}
+		testkit.Must(t, r.c.DeleteBucket(t.Context(), "redis"))
+		w.matches("get a;incr a", `\$-1 :1`)
+	})
 }
 
 func TestNotificationsContinueAfterASwitch(t *testing.T) {
-	t.Parallel()
-	r := newReloader(t, 1)
-	addr := r.serve()
-	caching := tracker(t, addr, "")
-	subscribe := func() *wire {
-		w := dial(t, addr)
-		w.run("subscribe __keyspace@0__:k")
-		return w
-	}
-	subscriber := subscribe()
-	for value := range 3 { // the first load takes a free name
-		caching.run("get a") // a client that has read nothing is not notified
-		r.reload(value)
-		caching.expect("", dropAll)
-		subscriber.ended() // it gets no events for the replacement
-		subscriber = subscribe()
-		caching.expect("get k\r\n", "_")
-		dial(t, addr).matches("set k 1", ".OK")
-		caching.expect("", changed("k"))
-		subscriber.expect("", message("*", "message", "__keyspace@0__:k", "set"))
-	}
+	virtual.Run(t, func(t *testing.T) {
+		r := newReloader(t, 1)
+		addr := r.serve()
+		caching := tracker(t, addr, "")
+		subscribe := func() *wire {
+			w := dial(t, addr)
+			w.run("subscribe __keyspace@0__:k")
+			return w
+		}
+		subscriber := subscribe()
+		for value := range 3 { // the first load takes a free name
+			caching.run("get a") // a client that has read nothing is not notified
+			r.reload(value)
+			caching.expect("", dropAll)
+			subscriber.ended() // it gets no events for the replacement
+			subscriber = subscribe()
+			caching.expect("get k\r\n", "_")
+			dial(t, addr).matches("set k 1", ".OK")
+			caching.expect("", changed("k"))
+			subscriber.expect("", message("*", "message", "__keyspace@0__:k", "set"))
+		}
+	})
 }
 
 func TestClientsRaceWithSwitches(t *testing.T) {
 	testkit.Slow(t)
-	r := newReloader(t, 3)
-	r.reload(100)
-	addr := r.serve()
-	var stopped atomic.Bool
-	var clients sync.WaitGroup
-	stop := func() {
-		stopped.Store(true)
-		clients.Wait()
-	}
-	defer stop()
-	for commands, whole := range map[string]bool{
-		"mget a b c d e f": true, "multi;get a;get b;mget c d e f;exec": true, "get a;get b;get c;get d;get e;get f": false,
-	} {
-		w := dial(t, addr)
-		clients.Go(func() {
-			for last := "100"; !stopped.Load(); {
-				got := strings.Fields(strings.TrimPrefix(w.run(commands), "+OK"))
-				if len(got) != 6 || got[0] < last || !slices.IsSorted(got) || whole && got[0] != got[5] {
-					t.Errorf("%s: got %q after %s", commands, got, last)
-					return
+	virtual.Run(t, func(t *testing.T) {
+		r := newReloader(t, 3)
+		r.reload(100)
+		addr := r.serve()
+		var stopped atomic.Bool
+		var clients sync.WaitGroup
+		stop := func() {
+			stopped.Store(true)
+			clients.Wait()
+		}
+		defer stop()
+		for commands, whole := range map[string]bool{
+			"mget a b c d e f": true, "multi;get a;get b;mget c d e f;exec": true, "get a;get b;get c;get d;get e;get f": false,
+		} {
+			w := dial(t, addr)
+			clients.Go(func() {
+				for last := "100"; !stopped.Load(); {
+					got := strings.Fields(strings.TrimPrefix(w.run(commands), "+OK"))
+					if len(got) != 6 || got[0] < last || !slices.IsSorted(got) || whole && got[0] != got[5] {
+						t.Errorf("%s: got %q after %s", commands, got, last)
+						return
+					}
+					last = got[5]
 				}
-				last = got[5]
+			})
+		}
+		sent, writer := 0, dial(t, addr)
+		clients.Go(func() {
+			for ; !stopped.Load(); sent += 3 {
+				writer.matches("incr x;incr y;append z .", `:\d+ :\d+ :\d+`)
 			}
 		})
-	}
-	sent, writer := 0, dial(t, addr)
-	clients.Go(func() {
-		for ; !stopped.Load(); sent += 3 {
-			writer.matches("incr x;incr y;append z .", `:\d+ :\d+ :\d+`)
+		applied, w := 0, dial(t, addr)
+		count := func(db int) {
+			var x, y, z int
+			_, err := fmt.Sscanf(w.run(fmt.Sprintf("select %d;incrby x 0;incrby y 0;strlen z", db)), "+OK :%d :%d :%d", &x, &y, &z)
+			testkit.Must(t, err)
+			applied += x + y + z
+		}
+		for value := 101; value <= 120; value++ {
+			r.reload(value)
+			count(1)
+		}
+		stop()
+		count(0)
+		if applied != sent {
+			t.Errorf("all contents together have %d writes, want %d", applied, sent)
 		}
 	})
-	applied, w := 0, dial(t, addr)
-	count := func(db int) {
-		var x, y, z int
-		_, err := fmt.Sscanf(w.run(fmt.Sprintf("select %d;incrby x 0;incrby y 0;strlen z", db)), "+OK :%d :%d :%d", &x, &y, &z)
-		testkit.Must(t, err)
-		applied += x + y + z
-	}
-	for value := 101; value <= 120; value++ {
-		r.reload(value)
-		count(1)
-	}
-	stop()
-	count(0)
-	if applied != sent {
-		t.Errorf("all contents together have %d writes, want %d", applied, sent)
-	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -29,15 +30,16 @@ func (s *recreatedStore) States(ctx context.Context, bucket uint64, keys []strin
 }
 
 func TestWatchNoticesANewBucket(t *testing.T) {
-	t.Parallel()
-	s := &recreatedStore{memoryStore: newMemoryStore()}
-	store := s.store()
-	store.Buckets, store.Read = s, s
-	addr := serve(t, redis.Config{Store: store}).Addr().String()
-	w := dial(t, addr)
-	w.expect("set a 1\r\nwatch a\r\n", "+OK", "+OK")
-	s.recreated.Add(1)
-	dial(t, addr).expect("get a\r\n", "$1\r\n1")
-	w.expect("multi\r\nset a 2\r\nexec\r\n", "+OK", "+QUEUED", "*-1")
-	w.expect("watch a\r\nmulti\r\nset a 2\r\nexec\r\n", "+OK", "+OK", "+QUEUED", "*1\r\n+OK")
+	virtual.Run(t, func(t *testing.T) {
+		s := &recreatedStore{memoryStore: newMemoryStore()}
+		store := s.store()
+		store.Buckets, store.Read = s, s
+		addr := serve(t, redis.Config{Store: store}).Addr().String()
+		w := dial(t, addr)
+		w.expect("set a 1\r\nwatch a\r\n", "+OK", "+OK")
+		s.recreated.Add(1)
+		dial(t, addr).expect("get a\r\n", "$1\r\n1")
+		w.expect("multi\r\nset a 2\r\nexec\r\n", "+OK", "+QUEUED", "*-1")
+		w.expect("watch a\r\nmulti\r\nset a 2\r\nexec\r\n", "+OK", "+OK", "+QUEUED", "*1\r\n+OK")
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/resp"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -46,73 +47,79 @@ func bulkReply(value string) string { return fmt.Sprintf("$%d\r\n%s\r\n", len(va
 
 // COPY writes the very bytes that its round has read, long after the round has ended.
 func TestOtherReadsDoNotChangeAValueThatIsBeingWritten(t *testing.T) {
-	direct := node(t)
-	store, commits := direct, make(chan struct{}, 1)
-	store.Change = readingWriter{direct, func(ctx context.Context, bucket uint64) {
-		var held coordinator.Buffers
-		defer held.Release()
-		for range 100 {
-			if _, err := direct.Read.States(ctx, bucket, []string{"other"}, coordinator.WithTTL, &held); err != nil {
-				t.Error(err)
+	virtual.Run(t, func(t *testing.T) {
+		direct := node(t)
+		store, commits := direct, make(chan struct{}, 1)
+		store.Change = readingWriter{direct, func(ctx context.Context, bucket uint64) {
+			var held coordinator.Buffers
+			defer held.Release()
+			for range 100 {
+				if _, err := direct.Read.States(ctx, bucket, []string{"other"}, coordinator.WithTTL, &held); err != nil {
+					t.Error(err)
+				}
 			}
+			commits <- struct{}{}
+		}}
+		w := dial(t, serve(t, redis.Config{Store: store}).Addr().String())
+		mine, theirs := strings.Repeat("m", 100), strings.Repeat("t", 100)
+		w.pipelined("MSET {a}from " + mine + " other " + theirs)
+		w.pipelined("GET missing", "COPY {a}from {a}to")
+		if len(commits) == 0 {
+			t.Fatal("COPY has not shared the round of GET")
 		}
-		commits <- struct{}{}
-	}}
-	w := dial(t, serve(t, redis.Config{Store: store}).Addr().String())
-	mine, theirs := strings.Repeat("m", 100), strings.Repeat("t", 100)
-	w.pipelined("MSET {a}from " + mine + " other " + theirs)
-	w.pipelined("GET missing", "COPY {a}from {a}to")
-	if len(commits) == 0 {
-		t.Fatal("COPY has not shared the round of GET")
-	}
-	if got := w.pipelined("GET {a}to")[0]; got != bulkReply(mine) {
-		t.Errorf("the copy is %q, want %q", got, mine)
-	}
+		if got := w.pipelined("GET {a}to")[0]; got != bulkReply(mine) {
+			t.Errorf("the copy is %q, want %q", got, mine)
+		}
+	})
 }
 
 func TestConcurrentClientsGetOnlyTheirOwnValues(t *testing.T) {
-	addr := serve(t, redis.Config{Store: node(t)}).Addr().String()
-	var all sync.WaitGroup
-	for client := range 8 {
-		w, key := dial(t, addr), fmt.Sprint("key", client)
-		all.Go(func() {
-			for _, size := range []int{20, 1000, 100_000} {
-				value := strings.Repeat(fmt.Sprint(client), size)
-				w.pipelined("SET " + key + " " + value)
-				one := bulkReply(value)
-				want := one + "*3\r\n" + one + "$-1\r\n" + one + "+OK\r\n+QUEUED\r\n*1\r\n" + one + one + one
-				for range 20 {
-					got := w.pipelined("GET "+key, "MGET "+key+" missing "+key, "MULTI", "GET "+key, "EXEC",
-						"EVAL_RO return(redis.call('GET',KEYS[1])) 1 "+key, "GET "+key)
-					if strings.Join(got, "") != want {
-						t.Errorf("client %d got %.40q", client, got)
-						return
+	virtual.Run(t, func(t *testing.T) {
+		addr := serve(t, redis.Config{Store: node(t)}).Addr().String()
+		var all sync.WaitGroup
+		for client := range 8 {
+			w, key := dial(t, addr), fmt.Sprint("key", client)
+			all.Go(func() {
+				for _, size := range []int{20, 1000, 100_000} {
+					value := strings.Repeat(fmt.Sprint(client), size)
+					w.pipelined("SET " + key + " " + value)
+					one := bulkReply(value)
+					want := one + "*3\r\n" + one + "$-1\r\n" + one + "+OK\r\n+QUEUED\r\n*1\r\n" + one + one + one
+					for range 20 {
+						got := w.pipelined("GET "+key, "MGET "+key+" missing "+key, "MULTI", "GET "+key, "EXEC",
+							"EVAL_RO return(redis.call('GET',KEYS[1])) 1 "+key, "GET "+key)
+						if strings.Join(got, "") != want {
+							t.Errorf("client %d got %.40q", client, got)
+							return
+						}
 					}
 				}
-			}
-		})
-	}
-	all.Wait()
+			})
+		}
+		all.Wait()
+	})
 }
 
 // The reply to MGET is assembled after all parts of the transaction, and the write needs further reads before that.
 func TestOtherReadsDoNotChangeTheValuesOfADividedTransaction(t *testing.T) {
-	direct := spreadNode(t)
-	store := direct
-	store.Change = readingWriter{direct, func(ctx context.Context, bucket uint64) {
-		var held coordinator.Buffers
-		defer held.Release()
-		for range 100 {
-			if _, err := direct.Read.States(ctx, bucket, []string{"other"}, coordinator.WithTTL, &held); err != nil {
-				t.Error(err)
+	virtual.Run(t, func(t *testing.T) {
+		direct := spreadNode(t)
+		store := direct
+		store.Change = readingWriter{direct, func(ctx context.Context, bucket uint64) {
+			var held coordinator.Buffers
+			defer held.Release()
+			for range 100 {
+				if _, err := direct.Read.States(ctx, bucket, []string{"other"}, coordinator.WithTTL, &held); err != nil {
+					t.Error(err)
+				}
 			}
+		}}
+		w := dial(t, serve(t, redis.Config{Store: store, Batches: true}).Addr().String())
+		mine, theirs := strings.Repeat("m", 50), strings.Repeat("t", 100)
+		w.pipelined("MSET a " + mine + " b " + mine + " other " + theirs)
+		got := w.pipelined("MULTI", "MGET a b", "APPEND c x", "EXEC")[3]
+		if want := "*2\r\n*2\r\n" + bulkReply(mine) + bulkReply(mine) + ":1\r\n"; got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
-	}}
-	w := dial(t, serve(t, redis.Config{Store: store, Batches: true}).Addr().String())
-	mine, theirs := strings.Repeat("m", 50), strings.Repeat("t", 100)
-	w.pipelined("MSET a " + mine + " b " + mine + " other " + theirs)
-	got := w.pipelined("MULTI", "MGET a b", "APPEND c x", "EXEC")[3]
-	if want := "*2\r\n*2\r\n" + bulkReply(mine) + bulkReply(mine) + ":1\r\n"; got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
+	})
 }

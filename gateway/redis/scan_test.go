@@ -39,7 +39,9 @@ func (h *hashed) ListFiltered(_ context.Context, _, cursor uint64, _ coordinator
 // TestScansAreWhole: whatever the hashes are, a scan ends after it has returned every key, and its cursors fit into a
 // floating-point number. This also holds if a node of the first version, whose cursors are whole hashes, returns the
 // first or the last pages.
+// It runs in real time, because package rapid asks for the deadline of the test.
 func TestScansAreWhole(t *testing.T) {
+	t.Parallel()
 	fake, store := &hashed{}, newSpreadStore().store()
 	store.Search = fake
 	w := dial(t, serve(t, redis.Config{Store: store}).Addr().String())

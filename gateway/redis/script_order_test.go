@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -83,56 +84,61 @@ const countScript = `eval "return redis.call('incr', KEYS[1])" 1 #`
 
 // TestScriptRepliesLeaveAtOnce: each commit waits until the client has the previous reply.
 func TestScriptRepliesLeaveAtOnce(t *testing.T) {
-	t.Parallel()
-	w, r := serveRounds(t, newSpreadStore(), redis.Config{})
-	pipeline, keys := forKeys(40, countScript)
-	next := make(chan struct{}, 1)
-	defer close(next)
-	r.before = func([]kv.Change) error {
-		<-next
-		return nil
-	}
-	w.send(pipeline)
-	for range keys {
-		next <- struct{}{}
-		if got := w.answer(); got != ":1\r\n" {
-			t.Fatalf("got %q", got)
+	virtual.Run(t, func(t *testing.T) {
+		w, r := serveRounds(t, newSpreadStore(), redis.Config{})
+		pipeline, keys := forKeys(40, countScript)
+		next := make(chan struct{}, 1)
+		defer close(next)
+		r.before = func([]kv.Change) error {
+			<-next
+			return nil
 		}
-	}
-	checkCalls(t, r, keys...)
+		w.send(pipeline)
+		for range keys {
+			next <- struct{}{}
+			if got := w.answer(); got != ":1\r\n" {
+				t.Fatalf("got %q", got)
+			}
+		}
+		checkCalls(t, r, keys...)
+	})
 }
 
 // TestPipelinesShareACommit: in one slot, or by tag, scripts and deletes need no round of their own.
 func TestPipelinesShareACommit(t *testing.T) {
-	counts, keys := forKeys(20, countScript)
-	deletes, _ := forKeys(20, "del #")
-	for commit, m := range map[string]*memoryStore{"k0": newMemoryStore(), strings.Join(keys, " "): newSpreadStore()} {
-		w, r := serveRounds(t, m, redis.Config{TagOrder: commit != "k0"})
-		w.expect(counts+counts, append(times(20, ":1"), times(20, ":2")...)...)
-		checkCalls(t, r, commit)
-		w.expect(deletes, times(20, ":1")...)
-		checkCalls(t, r, commit)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		counts, keys := forKeys(20, countScript)
+		deletes, _ := forKeys(20, "del #")
+		for commit, m := range map[string]*memoryStore{"k0": newMemoryStore(), strings.Join(keys, " "): newSpreadStore()} {
+			w, r := serveRounds(t, m, redis.Config{TagOrder: commit != "k0"})
+			w.expect(counts+counts, append(times(20, ":1"), times(20, ":2")...)...)
+			checkCalls(t, r, commit)
+			w.expect(deletes, times(20, ":1")...)
+			checkCalls(t, r, commit)
+		}
+	})
 }
 
 // TestTagOrderWithIrregularScripts: a script that fails changes nothing, one may use further keys of its tag, and the
 // commands around them on that tag are applied once and in order.
 func TestTagOrderWithIrregularScripts(t *testing.T) {
-	for _, others := range []int{0, 20} {
-		w, _ := serveRounds(t, newSpreadStore(), redis.Config{TagOrder: true})
-		counts, _ := forKeys(others, countScript)
-		eval := func(text string) string { return encode("eval", text, "1", "{t}a") }
-		w.expect("incr {t}a\r\n"+
-			eval("redis.call('incr', KEYS[1]) redis.call('lpush', KEYS[1], 1)")+
-			eval("redis.call('incr', KEYS[1]) return redis.call('incr', '{t}b')")+
-			eval("return redis.call('incr', 'elsewhere')")+
-			"incr {t}b\r\nget {t}a\r\n"+counts,
-			append([]string{
-				":1", "-ERR 'lpush' is not supported in scripts: only commands on strings and hashes are. Nothing was changed", ":1",
-				"-ERR the script" + refusedSlots + orTag,
-				":2", "$1\r\n2",
-			}, times(others, ":1")...)...)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		for _, others := range []int{0, 20} {
+			w, _ := serveRounds(t, newSpreadStore(), redis.Config{TagOrder: true})
+			counts, _ := forKeys(others, countScript)
+			eval := func(text string) string { return encode("eval", text, "1", "{t}a") }
+			w.expect("incr {t}a\r\n"+
+				eval("redis.call('incr', KEYS[1]) redis.call('lpush', KEYS[1], 1)")+
+				eval("redis.call('incr', KEYS[1]) return redis.call('incr', '{t}b')")+
+				eval("return redis.call('incr', 'elsewhere')")+
+				"incr {t}b\r\nget {t}a\r\n"+counts,
+				append([]string{
+					":1", "-ERR 'lpush' is not supported in scripts: only commands on strings and hashes are. Nothing was changed", ":1",
+					"-ERR the script" + refusedSlots + orTag,
+					":2", "$1\r\n2",
+				}, times(others, ":1")...)...)
+		}
+	})
 }
 
 // TestSlowPipelinesEndWhenTheNodeStops: commands that have not begun are refused in time, so no outcome is unknown.
@@ -140,26 +146,27 @@ func TestSlowPipelinesEndWhenTheNodeStops(t *testing.T) {
 	t.Parallel()
 	for name, command := range map[string]string{"scripts": `eval "return redis.call('incr',KEYS[1])" 1 #`, "steps": "append # x"} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			m := newSpreadStore()
-			m.before = func([]kv.Change) error {
-				time.Sleep(100 * time.Millisecond)
-				return nil
-			}
-			s := serve(t, redis.Config{Store: m.store()})
-			w := dial(t, s.Addr().String())
-			pipeline, keys := forKeys(80, command)
-			w.expect(pipeline, ":1")
-			testkit.Must(t, s.Shutdown(t.Context()))
-			for _, key := range keys[1:] {
-				got := w.answer()
-				if _, applied := m.row(key); applied != (got == ":1\r\n") || !applied && !strings.HasSuffix(got, "was not executed\r\n") {
-					t.Errorf("%s: got %q, but applied is %v", key, got, applied)
+			virtual.Run(t, func(t *testing.T) {
+				m := newSpreadStore()
+				m.before = func([]kv.Change) error {
+					time.Sleep(100 * time.Millisecond)
+					return nil
 				}
-			}
-			if len(m.rows) == len(keys) {
-				t.Error("the node waited for the whole pipeline")
-			}
+				s := serve(t, redis.Config{Store: m.store()})
+				w := dial(t, s.Addr().String())
+				pipeline, keys := forKeys(80, command)
+				w.expect(pipeline, ":1")
+				testkit.Must(t, s.Shutdown(t.Context()))
+				for _, key := range keys[1:] {
+					got := w.answer()
+					if _, applied := m.row(key); applied != (got == ":1\r\n") || !applied && !strings.HasSuffix(got, "was not executed\r\n") {
+						t.Errorf("%s: got %q, but applied is %v", key, got, applied)
+					}
+				}
+				if len(m.rows) == len(keys) {
+					t.Error("the node waited for the whole pipeline")
+				}
+			})
 		})
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -61,41 +62,45 @@ func (s *testSentinel) expect(want string, commands ...string) {
 }
 
 func TestPredisLeavesAnUnreadySentinel(t *testing.T) {
-	t.Parallel()
-	s := newTestSentinel(t)
-	s.setReady(false)
-	s.expect(askAnother, askMaster)
-	s.expect(askAnother, "SENTINEL slaves mymaster") // before a read
-	s.expect("*-1", "SENTINEL get-master-addr-by-name other")
-	s.expect("standalone", "HELLO 3") // no library needs it to fail
+	virtual.Run(t, func(t *testing.T) {
+		s := newTestSentinel(t)
+		s.setReady(false)
+		s.expect(askAnother, askMaster)
+		s.expect(askAnother, "SENTINEL slaves mymaster") // before a read
+		s.expect("*-1", "SENTINEL get-master-addr-by-name other")
+		s.expect("standalone", "HELLO 3") // no library needs it to fail
+	})
 }
 
 func TestLettuceLeavesAnUnreadySentinel(t *testing.T) {
-	t.Parallel()
-	s := newTestSentinel(t)
-	s.expect("a.test", "HELLO 3", askMaster)
-	s.setReady(false)
-	s.expect(notReady, "HELLO 3")
-	s.setReady(true)
-	s.expect("a.test", "HELLO 3", askMaster)
+	virtual.Run(t, func(t *testing.T) {
+		s := newTestSentinel(t)
+		s.expect("a.test", "HELLO 3", askMaster)
+		s.setReady(false)
+		s.expect(notReady, "HELLO 3")
+		s.setReady(true)
+		s.expect("a.test", "HELLO 3", askMaster)
+	})
 }
 
 func TestOnlyLettuceIsSentToAnotherNode(t *testing.T) {
-	t.Parallel()
-	s := newTestSentinel(t, "b.test:2")
-	s.setReady(false)
-	s.expect(askAnother, "hello 3", strings.ToLower(askMaster))
-	s.expect(askAnother, "HELLO 3", "CLIENT SETINFO lib-name rueidis", askMaster)
-	s.expect(array("b.test", "2"), "HELLO 3", askMaster)
-	s.expect(array("b.test", "2"), "CLIENT SETINFO lib-name Lettuce", askMaster)
+	virtual.Run(t, func(t *testing.T) {
+		s := newTestSentinel(t, "b.test:2")
+		s.setReady(false)
+		s.expect(askAnother, "hello 3", strings.ToLower(askMaster))
+		s.expect(askAnother, "HELLO 3", "CLIENT SETINFO lib-name rueidis", askMaster)
+		s.expect(array("b.test", "2"), "HELLO 3", askMaster)
+		s.expect(array("b.test", "2"), "CLIENT SETINFO lib-name Lettuce", askMaster)
+	})
 }
 
 func TestStackExchangeLeavesAnUnreadyNode(t *testing.T) {
-	t.Parallel()
-	s := newTestSentinel(t)
-	s.expect("redis_mode:standalone", "SENTINEL MASTERS", "INFO server") // otherwise it would reorder commands
-	s.expect("token", "SENTINEL MASTERS", "ECHO token")
-	s.setReady(false)
-	s.expect(notReady, "SENTINEL MASTERS", "ECHO token")
-	s.expect("token", "ECHO token")
+	virtual.Run(t, func(t *testing.T) {
+		s := newTestSentinel(t)
+		s.expect("redis_mode:standalone", "SENTINEL MASTERS", "INFO server") // otherwise it would reorder commands
+		s.expect("token", "SENTINEL MASTERS", "ECHO token")
+		s.setReady(false)
+		s.expect(notReady, "SENTINEL MASTERS", "ECHO token")
+		s.expect("token", "ECHO token")
+	})
 }

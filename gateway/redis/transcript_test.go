@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 )
 
 // The scripts in testdata have the commands of clients and the exact replies:
@@ -28,7 +29,6 @@ func TestScripts(t *testing.T) {
 	if len(files) == 0 {
 		t.Fatal("no scripts")
 	}
-	store := node(t)
 	for _, file := range files {
 		name := strings.TrimSuffix(filepath.Base(file), ".txt")
 		for form, line := range map[string]func(string) string{
@@ -36,11 +36,13 @@ func TestScripts(t *testing.T) {
 			"arrays": func(text string) string { return encode(words(text)...) },
 		} {
 			t.Run(name+" as "+form, func(t *testing.T) {
-				script, err := os.ReadFile(file)
-				testkit.Must(t, err)
-				buckets := map[int]string{0: name + "-" + form, 5: "five-" + form}
-				addr := serve(t, redis.Config{Store: store, Databases: buckets}).Addr().String()
-				play(t, addr, string(script), line)
+				virtual.Run(t, func(t *testing.T) {
+					script, err := os.ReadFile(file)
+					testkit.Must(t, err)
+					buckets := map[int]string{0: name + "-" + form, 5: "five-" + form}
+					addr := serve(t, redis.Config{Store: node(t), Databases: buckets}).Addr().String()
+					play(t, addr, string(script), line)
+				})
 			})
 		}
 	}

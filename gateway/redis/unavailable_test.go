@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +18,7 @@ import (
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -58,7 +58,8 @@ func serveHTTP(t *testing.T, c *coordinator.Coordinator) string {
 	t.Helper()
 	h, err := httpapi.New(httpapi.Config{Store: httpapi.Over(c), Timeout: startTime})
 	testkit.Must(t, err)
-	s := httptest.NewServer(h)
+	s := virtual.NewServer(t, h)
+	s.Start()
 	t.Cleanup(func() {
 		h.Close()
 		s.Close()
@@ -71,25 +72,11 @@ func checkFailures(t *testing.T, store redis.Store, pipelines [][]string, gone s
 	var all sync.WaitGroup
 	for _, pipeline := range slices.Repeat(pipelines, 3) {
 		all.Go(func() {
-			for timeout := time.Second; ; timeout *= 2 { // on a busy machine, the other commands may need longer
-				w := dial(t, serve(t, redis.Config{Store: store, Timeout: timeout, TagOrder: true}).Addr().String())
-				w.send(strings.Join(pipeline, "\r\n") + "\r\n")
-				late := ""
-				for _, command := range pipeline {
-					got, err := readAnswer(w.in)
-					switch fails := strings.HasPrefix(got, "-"); {
-					case err != nil, strings.Contains(command, gone) && !fails:
-						t.Errorf("%s in %q: %s%v", command, pipeline, got, err)
-					case !strings.Contains(command, gone) && fails:
-						late = command + ": " + got
-					}
-				}
-				if late == "" {
-					return
-				}
-				if timeout > startTime/4 {
-					t.Errorf("%q with a timeout of %v: %s", pipeline, timeout, late)
-					return
+			w := dial(t, serve(t, redis.Config{Store: store, Timeout: time.Second, TagOrder: true}).Addr().String())
+			w.send(strings.Join(pipeline, "\r\n") + "\r\n")
+			for _, command := range pipeline {
+				if got, err := readAnswer(w.in); err != nil || strings.HasPrefix(got, "-") != strings.Contains(command, gone) {
+					t.Errorf("%s in %q: %s%v", command, pipeline, got, err)
 				}
 			}
 		})
@@ -100,67 +87,68 @@ func checkFailures(t *testing.T, store redis.Store, pipelines [][]string, gone s
 // TestOneShardIsUnavailable: a shard without a majority delays only commands that need it, and causes errors only for
 // them.
 func TestOneShardIsUnavailable(t *testing.T) {
-	t.Parallel()
-	running := startNodes(t, 3)
-	nodes := running.Nodes
-	c := nodes[0].Coordinator()
-	bucket := openBucket(t, c)
-	addr, api := serve(t, redis.Config{Store: redis.Over(c, kv.Linearizable), TagOrder: true}).Addr().String(), serveHTTP(t, c)
-	keys := make(map[sharding.Shard]string)
-	for i := 0; len(keys) < len(nodes); i++ {
-		key := fmt.Sprint("key-", i)
-		keys[c.Map().ShardOfKey(bucket, key)] = key
-	}
-	w := dial(t, addr)
-	for _, key := range keys {
-		w.expect("set "+key+" 1\r\n", "+OK")
-	}
-	lost := string(c.Map().Group(3).Replicas[0])
-	i := slices.IndexFunc(nodes, func(n *cluster.Node) bool { return n.Name() == lost })
-	running.Stop(i)
-
-	gone, here := keys[3], keys[2]
-	pipelines := [][]string{
-		{"get " + gone}, {"ttl " + gone}, {"set " + gone + " 2"}, {"incr " + gone}, {"get " + here, "get " + gone, "get " + here, "ttl " + here},
-		{"set " + keys[1] + " 1", "set " + gone + " 2", "incr {" + here + "}"},
-	}
-	for _, pipeline := range slices.Repeat(pipelines, 3) { // they wait until the test ends
-		dial(t, addr).send(strings.Join(pipeline, "\r\n") + "\r\n")
-	}
-	fastest := startTime
-	for range 20 {
-		began := time.Now()
-		w.expect("get "+here+"\r\n", "$1\r\n1")
-		w.expect("ttl "+here+"\r\n", ":-1")
-		w.expect("exists "+here+"\r\n", ":1")
-		w.expect("set "+here+" 1\r\n", "+OK")
-		w.expect("incrby "+here+" 0\r\n", ":1")
-		answer, err := http.Get(api + "/v1/buckets/redis/keys/" + here)
-		testkit.Must(t, err)
-		testkit.Must(t, answer.Body.Close())
-		if answer.StatusCode != http.StatusOK {
-			t.Fatalf("GET of a key of another shard: %s", answer.Status)
+	virtual.Run(t, func(t *testing.T) {
+		running := startNodes(t, 3)
+		nodes := running.Nodes
+		c := nodes[0].Coordinator()
+		bucket := openBucket(t, c)
+		addr, api := serve(t, redis.Config{Store: redis.Over(c, kv.Linearizable), TagOrder: true}).Addr().String(), serveHTTP(t, c)
+		keys := make(map[sharding.Shard]string)
+		for i := 0; len(keys) < len(nodes); i++ {
+			key := fmt.Sprint("key-", i)
+			keys[c.Map().ShardOfKey(bucket, key)] = key
 		}
-		fastest = min(fastest, time.Since(began))
-	}
-	if fastest > time.Second { // a busy machine delays some, waiting for the unavailable shard delays all
-		t.Errorf("commands that do not need the unavailable shard took %v or more", fastest)
-	}
-	checkFailures(t, redis.Over(c, kv.Linearizable), pipelines, gone)
-	w.keyspaceAfter("db0:keys=") // estimated from the shards that answer
-	w.send("subscribe __keyspace@0__:" + here + "\r\n")
-	if got := w.answer(); !strings.Contains(got, "subscribe") {
-		t.Fatalf("SUBSCRIBE: %q", got)
-	}
-	watch, err := http.Get(api + "/v1/buckets/redis/events?keys_only=true")
-	testkit.Must(t, err)
-	defer watch.Body.Close()
-	dial(t, addr).expect("set "+here+" 2\r\n", "+OK")
-	w.expect("", message("*", "message", "__keyspace@0__:"+here, "set"))
-	events := bufio.NewScanner(watch.Body)
-	for events.Scan() && events.Text() != "event: set" {
-	}
-	if events.Text() != "event: set" {
-		t.Errorf("a watch ended with %q, %v, without a change of another shard", events.Text(), events.Err())
-	}
+		w := dial(t, addr)
+		for _, key := range keys {
+			w.expect("set "+key+" 1\r\n", "+OK")
+		}
+		lost := string(c.Map().Group(3).Replicas[0])
+		i := slices.IndexFunc(nodes, func(n *cluster.Node) bool { return n.Name() == lost })
+		running.Stop(i)
+
+		gone, here := keys[3], keys[2]
+		pipelines := [][]string{
+			{"get " + gone}, {"ttl " + gone}, {"set " + gone + " 2"}, {"incr " + gone}, {"get " + here, "get " + gone, "get " + here, "ttl " + here},
+			{"set " + keys[1] + " 1", "set " + gone + " 2", "incr {" + here + "}"},
+		}
+		for _, pipeline := range slices.Repeat(pipelines, 3) { // they wait until the test ends
+			dial(t, addr).send(strings.Join(pipeline, "\r\n") + "\r\n")
+		}
+		var slowest time.Duration
+		for range 20 {
+			began := time.Now()
+			w.expect("get "+here+"\r\n", "$1\r\n1")
+			w.expect("ttl "+here+"\r\n", ":-1")
+			w.expect("exists "+here+"\r\n", ":1")
+			w.expect("set "+here+" 1\r\n", "+OK")
+			w.expect("incrby "+here+" 0\r\n", ":1")
+			answer, err := http.Get(api + "/v1/buckets/redis/keys/" + here)
+			testkit.Must(t, err)
+			testkit.Must(t, answer.Body.Close())
+			if answer.StatusCode != http.StatusOK {
+				t.Fatalf("GET of a key of another shard: %s", answer.Status)
+			}
+			slowest = max(slowest, time.Since(began))
+		}
+		if slowest > 100*time.Millisecond {
+			t.Errorf("commands that do not need the unavailable shard took %v", slowest)
+		}
+		checkFailures(t, redis.Over(c, kv.Linearizable), pipelines, gone)
+		w.keyspaceAfter("db0:keys=") // estimated from the shards that answer
+		w.send("subscribe __keyspace@0__:" + here + "\r\n")
+		if got := w.answer(); !strings.Contains(got, "subscribe") {
+			t.Fatalf("SUBSCRIBE: %q", got)
+		}
+		watch, err := http.Get(api + "/v1/buckets/redis/events?keys_only=true")
+		testkit.Must(t, err)
+		defer watch.Body.Close()
+		dial(t, addr).expect("set "+here+" 2\r\n", "+OK")
+		w.expect("", message("*", "message", "__keyspace@0__:"+here, "set"))
+		events := bufio.NewScanner(watch.Body)
+		for events.Scan() && events.Text() != "event: set" {
+		}
+		if events.Text() != "event: set" {
+			t.Errorf("a watch ended with %q, %v, without a change of another shard", events.Text(), events.Err())
+		}
+	})
 }

@@ -36,6 +36,7 @@ func (forgetful) IncrementMany(_ context.Context, _ uint64, increments []kv.Incr
 	return results, nil
 }
 
+// This test runs in real time, because the simulated network allocates.
 func TestPipelinedWritesAllocateNothingForEachCommand(t *testing.T) {
 	const commands = 100
 	m := newMemoryStore()

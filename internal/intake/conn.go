@@ -3,6 +3,8 @@ package intake
 import (
 	"context"
 	"net"
+
+	"github.com/manykv/manykv/internal/testhook/simhost"
 )
 
 // connKey is the context key of a request's connection.
@@ -18,4 +20,12 @@ func WithConn(ctx context.Context, conn net.Conn) context.Context {
 func ConnClosed(ctx context.Context) bool {
 	conn, ok := ctx.Value(connKey{}).(net.Conn)
 	return ok && HungUp(conn)
+}
+
+// HungUp reports whether the other side has closed a connection, even if data is left to read.
+func HungUp(conn net.Conn) bool {
+	if simulated, ok := conn.(simhost.Conn); ok {
+		return simulated.HungUp()
+	}
+	return socketHungUp(conn)
 }

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// HungUp reports whether the other side has closed a connection, even if data is left to read.
-func HungUp(conn net.Conn) (gone bool) {
+// socketHungUp asks the kernel.
+func socketHungUp(conn net.Conn) (gone bool) {
 	sys, ok := conn.(syscall.Conn)
 	if !ok {
 		return false

@@ -4,5 +4,5 @@ package intake
 
 import "net"
 
-// HungUp returns false for unknown.
-func HungUp(net.Conn) bool { return false }
+// socketHungUp returns false for unknown.
+func socketHungUp(net.Conn) bool { return false }

@@ -42,11 +42,12 @@ func (c Class) ForSize(bytes int64) Class {
 	return Small
 }
 
-// Gate admits the requests of a node. It is safe for concurrent use. A nil Gate admits all requests at once.
+// Gate admits the requests of a node. It is safe for concurrent use.
 type Gate struct {
 	cores int
-	// Tests replace these to model the scheduler in virtual time. woken runs when a waiter has got its turn.
-	pass, woken func()
+	// Simulations replace these to model the scheduler in virtual time. woken runs when a waiter has got its turn, and
+	// begun when a request is admitted.
+	pass, woken, begun func()
 
 	unchecked [classes]atomic.Int64 // requests since the class was last found not to need its queue
 	refused   atomic.Uint64
@@ -61,31 +62,30 @@ type Gate struct {
 }
 
 // New returns a Gate for the processors of this process.
-func New() *Gate { return &Gate{cores: runtime.GOMAXPROCS(0), pass: pass, woken: func() {}} }
+func New() *Gate {
+	return &Gate{cores: runtime.GOMAXPROCS(0), pass: pass, woken: func() {}, begun: func() {}}
+}
 
 // Refused returns how many requests have been refused or dropped.
-func (g *Gate) Refused() uint64 {
-	if g == nil {
-		return 0
-	}
-	return g.refused.Load()
-}
+func (g *Gate) Refused() uint64 { return g.refused.Load() }
 
 // Enter waits until a request may begin, or returns ErrOverloaded or ErrLeft. The caller has left if ctx has ended, or if
 // the connection of WithConn is closed.
 func (g *Gate) Enter(ctx context.Context, class Class) error {
-	if g == nil || g.unchecked[class].Add(1) <= bursts[class]*int64(g.cores) {
-		return nil
+	var w *waiter
+	if g.unchecked[class].Add(1) > bursts[class]*int64(g.cores) {
+		w = g.join(class)
 	}
-	w := g.join(class)
-	if w == nil {
-		return nil
+
+	if w != nil {
+		if err := g.await(ctx, &g.queues[class], w); err != nil {
+			g.refused.Add(1)
+			return err
+		}
 	}
-	err := g.await(ctx, &g.queues[class], w)
-	if err != nil {
-		g.refused.Add(1)
-	}
-	return err
+
+	g.begun()
+	return nil
 }
 
 // join adds a request to its queue, or returns nil if the processors keep up. It starts a pass if one is due. The request

@@ -39,7 +39,7 @@ func eachNode(t *testing.T, seeds uint64, test func(t *testing.T, n *node, rando
 					cost: time.Duration(cores) * between(random, 2*time.Millisecond, 5*time.Millisecond), disk: between(random, 0, 50*time.Millisecond),
 				}
 				schedule := func() { n.compute(time.Microsecond) }
-				n.Gate = &Gate{cores: cores, pass: schedule, woken: schedule}
+				n.Gate = &Gate{cores: cores, pass: schedule, woken: schedule, begun: func() {}}
 				test(t, n, random)
 				time.Sleep(time.Second) // lets the gate's goroutine end
 			})

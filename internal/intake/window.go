@@ -41,7 +41,7 @@ func (w *window) returned(now time.Time, took time.Duration, found int) {
 
 // Track counts a request that has entered the store, until done is called. It ignores all classes but Upload.
 func (g *Gate) Track(class Class) (done func()) {
-	if g == nil || class != Upload {
+	if class != Upload {
 		return func() {}
 	}
 	began := time.Now()

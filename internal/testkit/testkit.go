@@ -62,7 +62,7 @@ func Await(t testing.TB, what string, holds func() bool) {
 }
 
 // Slow skips a test unless go test has the flag -run. That keeps `make test-all` quick, and plain `go test ./...` within
-// its time limit. Call it directly in the test's function, where `make test-slow` looks for it.
+// its time limit.
 func Slow(t *testing.T) {
 	t.Helper()
 	if flag.Lookup("test.run").Value.String() == "" {

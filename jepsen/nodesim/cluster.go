@@ -19,7 +19,9 @@ import (
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/cluster/testcluster"
 	"github.com/manykv/manykv/internal/terminal"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/memnet"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
@@ -46,7 +48,6 @@ type Cluster struct {
 	cfg    Config
 	dir    string
 	log    *os.File // the script's notes and the messages of all nodes
-	exit   chan<- int
 	net    *memnet.Network
 	failed atomic.Bool
 
@@ -61,11 +62,17 @@ type Cluster struct {
 // clientHost is where all clients run.
 var clientHost = netip.MustParseAddr("192.0.2.250")
 
-func newCluster(t *testing.T, cfg Config, dir, logs string, exit chan<- int) *Cluster {
+// link is slow enough that faults can hit a small transfer.
+var link = memnet.Link{Latency: 250 * time.Microsecond, Bandwidth: 16 << 20}
+
+func newCluster(t *testing.T, cfg Config) *Cluster {
 	cfg.Nodes, cfg.Shards = cmp.Or(cfg.Nodes, 3), cmp.Or(cfg.Shards, 2)
-	log, err := os.Create(filepath.Join(logs, "log"))
-	c := &Cluster{t: t, cfg: cfg, dir: dir, log: log, exit: exit, net: memnet.New()}
-	c.Must(err)
+	log, err := os.CreateTemp("", "manykv-sim-*.log")
+	testkit.Must(t, err)
+	fmt.Println("if the run fails, its log is kept in", log.Name())
+
+	dir := t.TempDir()
+	c := &Cluster{t: t, cfg: cfg, dir: dir, log: log, net: memnet.New(link)}
 	c.Must(pki.NewCA(testcluster.Certs(dir), testcluster.Name))
 	c.Must(pki.IssueClient(testcluster.Certs(dir), "client"))
 	return c
@@ -215,7 +222,7 @@ func (c *Cluster) Fatalf(format string, args ...any) {
 				v.Print(&terminal.Output{Writer: os.Stdout}, true)
 			}
 		}
-		c.exit <- 1
+		virtual.Exit(false)
 	}
 	select {}
 }
@@ -235,9 +242,10 @@ func (c *Cluster) end() {
 	if c.t.Failed() || c.failed.Load() {
 		c.Fatalf("see the test's errors above")
 	}
-	c.Notef(passedLine)
-	c.exit <- 0
-	select {}
+	if !*verbose {
+		c.Must(os.Remove(c.log.Name()))
+	}
+	virtual.Exit(true)
 }
 
 // processLog writes the messages of a process to the cluster's log, until the process is killed.

@@ -16,7 +16,7 @@
 //	})
 //
 // It promises that nodes run with the timers of production, and that its checks see only what clients
-// and operators can see. A run that fails, panics or stalls keeps its logs.
+// and operators can see. A run that fails, panics or stalls keeps its log.
 //
 // It does not simulate QUIC, paused processes or skewed clocks. A disk fails
 // only the reads and the growth of tables and journal segments. A seed repeats the faults, but not the
@@ -29,8 +29,5 @@
 // small files, such as its identity. Package jepsen/disk covers those. A process ends only while all
 // its goroutines wait, which they do inside a sync only after Disk.StallSyncs or Disk.Throttle.
 //
-// Virtual time stands still while a goroutine waits for a sync.Mutex. If a run stalls, look for such a
-// goroutine in its stacks, and make that lock a wait.Mutex.
-//
-// Scripts may call everything from several goroutines, except Cluster.NewNode.
+// Scripts follow the rules of package virtual. They may call everything from several goroutines, except Cluster.NewNode.
 package nodesim

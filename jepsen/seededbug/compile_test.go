@@ -65,6 +65,7 @@ func TestPatchesCompile(t *testing.T) {
 func list(t *testing.T, args ...string) (packages []*listedPackage) {
 	t.Helper()
 	flags := []string{"list", "-trimpath", "-json=ImportPath,Dir,Export,GoFiles,TestGoFiles,TestImports"}
+	testkit.UsesSources(t)
 	cmd := exec.CommandContext(t.Context(), "go", append(flags, args...)...)
 	cmd.Stderr = t.Output()
 	out, err := cmd.Output()

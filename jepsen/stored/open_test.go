@@ -29,6 +29,8 @@ func TestEveryReleaseHasData(t *testing.T) {
 }
 
 func TestStoredData(t *testing.T) {
+	testkit.Slow(t)
+	testkit.UsesSources(t)
 	testkit.SkipIfShort(t)
 	program, err := testbed.Build(t.Context(), t.TempDir(), "", false)
 	testkit.Must(t, err)

@@ -178,6 +178,7 @@ func (k *killedReloads) awaitRecovery(ctx context.Context) error {
 // startGuest builds testdata/reader, and runs one instance of it until the test ends.
 func startGuest(t *testing.T, c *client.Client, bucket string) readFunc {
 	path := filepath.Join(t.TempDir(), "reader.wasm")
+	testkit.UsesSources(t)
 	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", path, "./testdata/reader")
 	build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm", "CGO_ENABLED=0")
 	build.Stderr = t.Output()

@@ -37,7 +37,7 @@ type Store struct {
 	checkNow  wait.Flag   // wakes watchFiles
 	replaced  wait.Flag   // wakes endOverlaps
 
-	mu           sync.Mutex // held during a check of the files
+	mu           wait.Mutex // held during a check of the files
 	refusedFiles certFiles  // the files that were last refused
 	refused      string     // why they were refused; "" if the last check refused nothing
 	refusedAt    time.Time  // when the refusal was logged

@@ -21,6 +21,7 @@ func TestGuestbook(t *testing.T) {
 		t.Skip("compiles a Go program: `make test-wasm` does")
 	}
 	out := filepath.Join(t.TempDir(), "guestbook.wasm")
+	testkit.UsesSources(t)
 	cmd := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", out, "../../examples/guestbook")
 	cmd.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
 	if text, err := cmd.CombinedOutput(); err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 )
 
 func TestWhichClockWinsAVote(t *testing.T) {
@@ -35,12 +36,13 @@ func TestWhichClockWinsAVote(t *testing.T) {
 }
 
 func TestNodesCorrectAWrongClock(t *testing.T) {
-	t.Parallel()
-	from := scanClient{startCluster(t)}
-	testkit.Await(t, "the node answers in time", func() bool {
-		k := newClock(func() time.Time { return time.Now().Add(24 * time.Hour) })
-		testkit.Must(t, k.set(t.Context(), from, 0, func(string) {}))
-		return time.Since(k.now().Time()).Abs() < time.Hour
+	virtual.Run(t, func(t *testing.T) {
+		from := scanClient{startCluster(t)}
+		testkit.Await(t, "the node answers in time", func() bool {
+			k := newClock(func() time.Time { return time.Now().Add(24 * time.Hour) })
+			testkit.Must(t, k.set(t.Context(), from, 0, func(string) {}))
+			return time.Since(k.now().Time()).Abs() < time.Hour
+		})
 	})
 }
 

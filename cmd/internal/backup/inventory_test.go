@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -192,35 +193,37 @@ func TestADeadShardDoesNotKeepOtherGapsOpen(t *testing.T) {
 
 func TestARunningProcessReplacesALostBase(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	s := newSite(t)
-	s.set("k", "v")
-	s.follow()
-	lost := files(t, s.dir, ".base")[0]
-	testkit.Must(t, os.Remove(lost))
-	testkit.Await(t, "the process reports the loss and recovers", func() bool {
-		_, after, _ := strings.Cut(s.said(), ".base is missing")
-		return strings.Contains(after, "on can be restored")
+	virtual.Run(t, func(t *testing.T) {
+		s := newSite(t)
+		s.set("k", "v")
+		s.follow()
+		lost := files(t, s.dir, ".base")[0]
+		testkit.Must(t, os.Remove(lost))
+		testkit.Await(t, "the process reports the loss and recovers", func() bool {
+			_, after, _ := strings.Cut(s.said(), ".base is missing")
+			return strings.Contains(after, "on can be restored")
+		})
+		s.expect(time.Time{}, map[string]string{"k": "v"})
 	})
-	s.expect(time.Time{}, map[string]string{"k": "v"})
 }
 
 func TestAnUrgentBaseDoesNotWaitForTheInterval(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	s := newSite(t)
-	s.options.Interval = time.Hour
-	f := &follower{Config: Config{}.withDefaults(), FollowOptions: s.options, clock: newClock(nil)}
-	f.from, f.to = scanClient{s.client}, place(t, s.dir)
-	testkit.Must(t, f.resume(t.Context()))
-	ended := make(chan error, 1)
-	go func() { ended <- f.run(t.Context()) }()
-	t.Cleanup(func() { <-ended })
-	for n := 1; n <= 2; n++ { // the early first segment may start one base
-		testkit.Await(t, "the base is written", func() bool { return len(files(t, s.dir, ".base")) >= n })
-		f.mu.Lock()
-		f.chain.openGap(lowSlots, f.clock.now())
-		f.mu.Unlock()
-	}
-	testkit.Await(t, "the last base is written", func() bool { return len(files(t, s.dir, ".base")) >= 3 })
+	virtual.Run(t, func(t *testing.T) {
+		s := newSite(t)
+		s.options.Interval = time.Hour
+		f := &follower{Config: Config{}.withDefaults(), FollowOptions: s.options, clock: newClock(nil)}
+		f.from, f.to = scanClient{s.client}, place(t, s.dir)
+		testkit.Must(t, f.resume(t.Context()))
+		ended := make(chan error, 1)
+		go func() { ended <- f.run(t.Context()) }()
+		t.Cleanup(func() { <-ended })
+		for n := 1; n <= 2; n++ { // the early first segment may start one base
+			testkit.Await(t, "the base is written", func() bool { return len(files(t, s.dir, ".base")) >= n })
+			f.mu.Lock()
+			f.chain.openGap(lowSlots, f.clock.now())
+			f.mu.Unlock()
+		}
+		testkit.Await(t, "the last base is written", func() bool { return len(files(t, s.dir, ".base")) >= 3 })
+	})
 }

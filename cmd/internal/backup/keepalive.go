@@ -25,7 +25,7 @@ type keptScan struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
-	mu         sync.Mutex             // guards the fields below, and the scan's position
+	mu         wait.Mutex             // guards the fields below, and the scan's position
 	ahead      [][]client.ScannedPair // the pages that Next has yet to return
 	aheadBytes int                    // the size of the keys and values that were read ahead
 }

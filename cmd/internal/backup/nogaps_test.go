@@ -18,6 +18,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -34,82 +35,84 @@ func (s *site) wantNothingMissed() {
 // The values are several times the memory for events, and one entry takes several pages.
 func TestOverwrittenLargeValuesLeaveNoGap(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	s := newSite(t)
-	s.follow()()
-	want := make(map[string]string)
-	var expire []kv.Change
-	for i := range 3 {
-		key := fmt.Sprint("{slot}", i)
-		want[key] = strings.Repeat(fmt.Sprint(i), kv.MaxValueBytes>>i)
-		s.set(key, want[key])
-		expire = append(expire, kv.Change{Key: key, Do: kv.ChangeTTL, TTL: time.Hour})
-	}
-	_, err := s.bucket.Change(t.Context(), expire...)
-	testkit.Must(t, err)
-	between := s.moment()
-	s.set("{slot}0", "small")
-	testkit.Must(t, s.client.DeleteBucket(t.Context(), "b"))
-	s.follow()
-	s.wantNothingMissed()
-	s.expect(between, want)
+	virtual.Run(t, func(t *testing.T) {
+		s := newSite(t)
+		s.follow()()
+		want := make(map[string]string)
+		var expire []kv.Change
+		for i := range 3 {
+			key := fmt.Sprint("{slot}", i)
+			want[key] = strings.Repeat(fmt.Sprint(i), kv.MaxValueBytes>>i)
+			s.set(key, want[key])
+			expire = append(expire, kv.Change{Key: key, Do: kv.ChangeTTL, TTL: time.Hour})
+		}
+		_, err := s.bucket.Change(t.Context(), expire...)
+		testkit.Must(t, err)
+		between := s.moment()
+		s.set("{slot}0", "small")
+		testkit.Must(t, s.client.DeleteBucket(t.Context(), "b"))
+		s.follow()
+		s.wantNothingMissed()
+		s.expect(between, want)
 
-	a, err := place(t, s.dir).Archive(t.Context())
-	testkit.Must(t, err)
-	var moments []Moment
-	for key := range want {
-		testkit.Must(t, a.History(t.Context(), "b", &key, time.Time{}, func(e Event) error {
-			if !e.Expires.IsZero() {
-				moments = append(moments, MomentOf(e.At))
-			}
-			return nil
-		}))
-	}
-	if len(moments) != len(want) || slices.Min(moments) != slices.Max(moments) {
-		t.Errorf("the new TTLs have the moments %v, want the same one for each key", moments)
-	}
+		a, err := place(t, s.dir).Archive(t.Context())
+		testkit.Must(t, err)
+		var moments []Moment
+		for key := range want {
+			testkit.Must(t, a.History(t.Context(), "b", &key, time.Time{}, func(e Event) error {
+				if !e.Expires.IsZero() {
+					moments = append(moments, MomentOf(e.At))
+				}
+				return nil
+			}))
+		}
+		if len(moments) != len(want) || slices.Min(moments) != slices.Max(moments) {
+			t.Errorf("the new TTLs have the moments %v, want the same one for each key", moments)
+		}
+	})
 }
 
 func TestEachStateOfTheCatalogueHasItsMoment(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	s, ctx := newSite(t), t.Context()
-	s.follow()()
-	var states []Catalogue
-	note := func(err error) {
-		t.Helper()
-		testkit.Must(t, err)
-		state := Catalogue{At: MomentOf(s.moment())}
-		c, err := s.client.Catalogue(ctx)
-		testkit.Must(t, err)
-		state.Buckets, state.Users = fromCatalogue(c)
-		states = append(states, state)
-	}
-	addUser := func(name string) error {
-		_, err := s.client.AddUser(ctx, client.NewUser{Name: name, Grants: kv.Grants{{Role: kv.RoleAdmin, Bucket: "*"}}})
-		return err
-	}
-	s.create("brief")
-	testkit.Must(t, s.client.SetQuota(ctx, "brief", 1<<30))
-	testkit.Must(t, s.client.SetOrdered(ctx, "brief", true))
-	testkit.Must(t, addUser("client"))
-	note(addUser("brief"))
-	testkit.Must(t, s.client.RemoveUser(ctx, "brief"))
-	note(s.client.DeleteBucket(ctx, "brief"))
-	s.create("last")
-	s.follow()()
-
-	a, err := place(t, s.dir).Archive(ctx)
-	testkit.Must(t, err)
-	for _, want := range states {
-		p, err := a.plan(ctx, want.At)
-		testkit.Must(t, err)
-		got, err := a.catalogueAt(ctx, p)
-		testkit.Must(t, err)
-		if !reflect.DeepEqual(got.Buckets, want.Buckets) || fmt.Sprint(got.Users) != fmt.Sprint(want.Users) {
-			t.Errorf("got %+v, want %+v", got, want)
+	virtual.Run(t, func(t *testing.T) {
+		s, ctx := newSite(t), t.Context()
+		s.follow()()
+		var states []Catalogue
+		note := func(err error) {
+			t.Helper()
+			testkit.Must(t, err)
+			state := Catalogue{At: MomentOf(s.moment())}
+			c, err := s.client.Catalogue(ctx)
+			testkit.Must(t, err)
+			state.Buckets, state.Users = fromCatalogue(c)
+			states = append(states, state)
 		}
-	}
+		addUser := func(name string) error {
+			_, err := s.client.AddUser(ctx, client.NewUser{Name: name, Grants: kv.Grants{{Role: kv.RoleAdmin, Bucket: "*"}}})
+			return err
+		}
+		s.create("brief")
+		testkit.Must(t, s.client.SetQuota(ctx, "brief", 1<<30))
+		testkit.Must(t, s.client.SetOrdered(ctx, "brief", true))
+		testkit.Must(t, addUser("client"))
+		note(addUser("brief"))
+		testkit.Must(t, s.client.RemoveUser(ctx, "brief"))
+		note(s.client.DeleteBucket(ctx, "brief"))
+		s.create("last")
+		s.follow()()
+
+		a, err := place(t, s.dir).Archive(ctx)
+		testkit.Must(t, err)
+		for _, want := range states {
+			p, err := a.plan(ctx, want.At)
+			testkit.Must(t, err)
+			got, err := a.catalogueAt(ctx, p)
+			testkit.Must(t, err)
+			if !reflect.DeepEqual(got.Buckets, want.Buckets) || fmt.Sprint(got.Users) != fmt.Sprint(want.Users) {
+				t.Errorf("got %+v, want %+v", got, want)
+			}
+		}
+	})
 }
 
 // The previous poll was at the moment 100,000, and the bucket was created at 100,100.
@@ -173,45 +176,47 @@ func eventually(t *testing.T, call func() error) {
 
 func TestAnotherReplicaSuppliesWhatARestartedLeaderLacks(t *testing.T) {
 	testkit.Slow(t)
-	s, c := newReplicatedSite(t)
-	ctx := t.Context()
-	m, err := s.client.Nodes(ctx)
-	testkit.Must(t, err)
-	_, id := s.bucket.ID()
-	shard := m.ShardOfKey(id, "k")
-	start, err := s.client.ShardChanges(ctx, shard, wire.FromNow, 1)
-	testkit.Must(t, err)
-	s.set("k", "v")
-	written, err := s.client.ShardChanges(ctx, shard, wire.FromNow, 1)
-	testkit.Must(t, err)
-	for _, n := range m.Nodes {
-		testkit.Await(t, "the replica has applied the write", func() bool {
-			index, _, _, _, err := s.client.Hash(ctx, n.ID, shard)
-			return err == nil && index >= written.Next
-		})
-	}
-	for i := range 2 {
-		c.Stop(i)
-		c.Start(i)
-		testcluster.AwaitReady(t, c.Nodes[i])
-	}
-	eventually(t, func() error { return s.client.DrainNode(ctx, c.Configs[2].Name) })
-	testkit.Await(t, "a restarted replica leads", func() bool {
-		page, err := s.client.ShardChanges(ctx, shard, start.Next, pageBytes)
-		return err == nil && page.Gone && page.Restarted
-	})
-	var page *wire.ChangePage
-	eventually(t, func() (err error) {
-		page, err = s.client.ReadChanges(ctx, wire.ChangeRequest{Shard: shard, After: start.Next, MaxBytes: pageBytes})
-		if err == nil && page.Gone {
-			return errors.New("no replica has supplied the write in time")
+	virtual.Run(t, func(t *testing.T) {
+		s, c := newReplicatedSite(t)
+		ctx := t.Context()
+		m, err := s.client.Nodes(ctx)
+		testkit.Must(t, err)
+		_, id := s.bucket.ID()
+		shard := m.ShardOfKey(id, "k")
+		start, err := s.client.ShardChanges(ctx, shard, wire.FromNow, 1)
+		testkit.Must(t, err)
+		s.set("k", "v")
+		written, err := s.client.ShardChanges(ctx, shard, wire.FromNow, 1)
+		testkit.Must(t, err)
+		for _, n := range m.Nodes {
+			testkit.Await(t, "the replica has applied the write", func() bool {
+				index, _, _, _, err := s.client.Hash(ctx, n.ID, shard)
+				return err == nil && index >= written.Next
+			})
 		}
-		return err
+		for i := range 2 {
+			c.Stop(i)
+			c.Start(i)
+			testcluster.AwaitReady(t, c.Nodes[i])
+		}
+		eventually(t, func() error { return s.client.DrainNode(ctx, c.Configs[2].Name) })
+		testkit.Await(t, "a restarted replica leads", func() bool {
+			page, err := s.client.ShardChanges(ctx, shard, start.Next, pageBytes)
+			return err == nil && page.Gone && page.Restarted
+		})
+		var page *wire.ChangePage
+		eventually(t, func() (err error) {
+			page, err = s.client.ReadChanges(ctx, wire.ChangeRequest{Shard: shard, After: start.Next, MaxBytes: pageBytes})
+			if err == nil && page.Gone {
+				return errors.New("no replica has supplied the write in time")
+			}
+			return err
+		})
+		changes, err := wire.ShardChanges(nil, page.Changes)
+		if err != nil || len(changes) != 1 || string(changes[0].Value) != "v" || page.AfterTime != start.NextTime {
+			t.Errorf("got %+v, %v, want the write", page, err)
+		}
 	})
-	changes, err := wire.ShardChanges(nil, page.Changes)
-	if err != nil || len(changes) != 1 || string(changes[0].Value) != "v" || page.AfterTime != start.NextTime {
-		t.Errorf("got %+v, %v, want the write", page, err)
-	}
 }
 
 // wantAllWritesArchived runs operations under constant writes, which the backup process must not miss.
@@ -247,37 +252,41 @@ func (s *site) wantAllWritesArchived(operations func()) {
 
 func TestOperationsUnderLoadMissNoChanges(t *testing.T) {
 	testkit.Slow(t)
-	s, c := newReplicatedSite(t)
-	s.wantAllWritesArchived(func() {
-		ended, cancel := context.WithCancel(t.Context())
-		cancel()
-		testkit.Must(t, c.Nodes[0].Close(ended)) // without handing over, so the others must elect leaders
-		for i := range c.Nodes {
-			c.Stop(i)
-			s.await(time.Now())
-			c.Start(i)
-			testcluster.AwaitReady(t, c.Nodes[i])
-		}
-		const child sharding.Shard = 3
-		testkit.Await(t, "a shard has split", func() bool {
-			m, err := s.client.Nodes(t.Context())
-			if err == nil && m.Group(child) == nil && m.Splitting() == nil {
-				s.client.SplitShard(t.Context(), 1)
+	virtual.Run(t, func(t *testing.T) {
+		s, c := newReplicatedSite(t)
+		s.wantAllWritesArchived(func() {
+			ended, cancel := context.WithCancel(t.Context())
+			cancel()
+			testkit.Must(t, c.Nodes[0].Close(ended)) // without handing over, so the others must elect leaders
+			for i := range c.Nodes {
+				c.Stop(i)
+				s.await(time.Now())
+				c.Start(i)
+				testcluster.AwaitReady(t, c.Nodes[i])
 			}
-			return err == nil && m.Group(child) != nil
+			const child sharding.Shard = 3
+			testkit.Await(t, "a shard has split", func() bool {
+				m, err := s.client.Nodes(t.Context())
+				if err == nil && m.Group(child) == nil && m.Splitting() == nil {
+					s.client.SplitShard(t.Context(), 1)
+				}
+				return err == nil && m.Group(child) != nil
+			})
+			eventually(t, func() error { return s.client.DrainNode(t.Context(), c.Configs[0].Name) })
 		})
-		eventually(t, func() error { return s.client.DrainNode(t.Context(), c.Configs[0].Name) })
 	})
 }
 
 // The journals overflow first, so the new replicas start from snapshots, without earlier changes.
 func TestMovesUnderLoadMissNoChanges(t *testing.T) {
 	testkit.Slow(t)
-	s, c := newReplicatedSite(t)
-	for i := range 3 * node.MinJournalBytes >> 20 {
-		s.set(fmt.Sprint("filler", i%8), strings.Repeat("v", 1<<20))
-	}
-	s.wantAllWritesArchived(func() { s.replaceNode(c, c.Configs[0].Name) })
+	virtual.Run(t, func(t *testing.T) {
+		s, c := newReplicatedSite(t)
+		for i := range 3 * node.MinJournalBytes >> 20 {
+			s.set(fmt.Sprint("filler", i%8), strings.Repeat("v", 1<<20))
+		}
+		s.wantAllWritesArchived(func() { s.replaceNode(c, c.Configs[0].Name) })
+	})
 }
 
 // replaceNode adds a node, and waits until all replicas have left an old one.

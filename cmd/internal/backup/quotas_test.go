@@ -10,6 +10,7 @@ import (
 	node "github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/cluster/testcluster"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/pki"
 )
@@ -22,27 +23,28 @@ func wantQuota(t *testing.T, c *client.Client, bucket string, want int64) {
 }
 
 func TestQuotasAreRestored(t *testing.T) {
-	t.Parallel()
-	s, ctx := newSite(t), t.Context()
-	s.set("k", "more than the quota")
-	stop := s.follow()
-	testkit.Must(t, s.client.SetQuota(ctx, "b", 5))
-	s.await(time.Now().Add(time.Second))
-	stop()
-	archive, err := place(t, s.dir).Archive(ctx)
-	testkit.Must(t, err)
-	_, err = Config{}.RestoreAt(ctx, archive, time.Time{}, s.client, RestoreOptions{Bucket: "b", As: "copy"})
-	testkit.Must(t, err)
-	wantQuota(t, s.client, "copy", 5)
+	virtual.Run(t, func(t *testing.T) {
+		s, ctx := newSite(t), t.Context()
+		s.set("k", "more than the quota")
+		stop := s.follow()
+		testkit.Must(t, s.client.SetQuota(ctx, "b", 5))
+		s.await(time.Now().Add(time.Second))
+		stop()
+		archive, err := place(t, s.dir).Archive(ctx)
+		testkit.Must(t, err)
+		_, err = Config{}.RestoreAt(ctx, archive, time.Time{}, s.client, RestoreOptions{Bucket: "b", As: "copy"})
+		testkit.Must(t, err)
+		wantQuota(t, s.client, "copy", 5)
 
-	r := backUp(t, s.client)
-	testkit.Await(t, "the quota refuses writes", func() bool { return s.bucket.Set(ctx, "k", []byte("not in the backup")) != nil })
-	testkit.Must(t, s.client.SetQuota(ctx, "copy", 1<<30))
-	_, err = Config{}.Restore(ctx, r, s.client, RestoreOptions{Existing: true})
-	testkit.Must(t, err)
-	wantQuota(t, s.client, "b", 5)
-	wantQuota(t, s.client, "copy", 1<<30)
-	restoreWithoutQuotas(t, r)
+		r := backUp(t, s.client)
+		testkit.Await(t, "the quota refuses writes", func() bool { return s.bucket.Set(ctx, "k", []byte("not in the backup")) != nil })
+		testkit.Must(t, s.client.SetQuota(ctx, "copy", 1<<30))
+		_, err = Config{}.Restore(ctx, r, s.client, RestoreOptions{Existing: true})
+		testkit.Must(t, err)
+		wantQuota(t, s.client, "b", 5)
+		wantQuota(t, s.client, "copy", 1<<30)
+		restoreWithoutQuotas(t, r)
+	})
 }
 
 // restoreWithoutQuotas restores the buckets "b" and "copy" as a user who may not set quotas.

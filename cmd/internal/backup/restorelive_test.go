@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/cluster/testcluster"
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/kvtest"
 )
@@ -33,55 +34,56 @@ func backUp(t *testing.T, c *client.Client) *Reader {
 }
 
 func TestARestoreGivesNothingBackSilently(t *testing.T) {
-	t.Parallel()
-	s, other, ctx := newSite(t), startCluster(t), t.Context()
-	add := func(c *client.Client, name string, role kv.Role, bucket string) {
-		_, err := c.AddUser(ctx, client.NewUser{Name: name, Grants: kv.Grants{{Role: role, Bucket: bucket}}})
-		testkit.Must(t, err)
-	}
-	add(other, "client", kv.RoleAdmin, "*")
-	add(s.client, "client", kv.RoleAdmin, "*")
-	add(s.client, "leaked", kv.RoleWrite, "b")
-	add(s.client, "shop", kv.RoleRead, "b-*")
-	testkit.Must(t, s.client.SetQuota(ctx, "b", 1000))
-	r := backUp(t, s.client)
-	restore := func(to *client.Client, o RestoreOptions, says ...string) *Restored {
-		t.Helper()
-		var notes string
-		done, err := Config{Note: func(text string) { notes += text + "\n" }}.Restore(ctx, r, to, o)
-		testkit.Must(t, err)
-		for _, want := range says {
-			if !strings.Contains(notes, want+"\n") {
-				t.Errorf("got the notes %q, want %q", notes, want)
-			}
+	virtual.Run(t, func(t *testing.T) {
+		s, other, ctx := newSite(t), startCluster(t), t.Context()
+		add := func(c *client.Client, name string, role kv.Role, bucket string) {
+			_, err := c.AddUser(ctx, client.NewUser{Name: name, Grants: kv.Grants{{Role: role, Bucket: bucket}}})
+			testkit.Must(t, err)
 		}
-		return done
-	}
+		add(other, "client", kv.RoleAdmin, "*")
+		add(s.client, "client", kv.RoleAdmin, "*")
+		add(s.client, "leaked", kv.RoleWrite, "b")
+		add(s.client, "shop", kv.RoleRead, "b-*")
+		testkit.Must(t, s.client.SetQuota(ctx, "b", 1000))
+		r := backUp(t, s.client)
+		restore := func(to *client.Client, o RestoreOptions, says ...string) *Restored {
+			t.Helper()
+			var notes string
+			done, err := Config{Note: func(text string) { notes += text + "\n" }}.Restore(ctx, r, to, o)
+			testkit.Must(t, err)
+			for _, want := range says {
+				if !strings.Contains(notes, want+"\n") {
+					t.Errorf("got the notes %q, want %q", notes, want)
+				}
+			}
+			return done
+		}
 
-	testkit.Must(t, s.client.RemoveUser(ctx, "leaked"))
-	testkit.Must(t, s.client.SetQuota(ctx, "b", 0))
-	done := restore(s.client, RestoreOptions{Existing: true}, "changed or removed: b")
-	users, err := s.client.Users(ctx)
-	if err != nil || len(users) != 2 || !slices.Equal(done.UsersOmitted, []string{"leaked"}) {
-		t.Errorf("got %+v and the users %v, %v, want that leaked stays removed", done, users, err)
-	}
-	wantQuota(t, s.client, "b", 0)
-	restore(s.client, RestoreOptions{Bucket: "b", As: "b-before"}, "restored buckets: shop (read b-*)")
+		testkit.Must(t, s.client.RemoveUser(ctx, "leaked"))
+		testkit.Must(t, s.client.SetQuota(ctx, "b", 0))
+		done := restore(s.client, RestoreOptions{Existing: true}, "changed or removed: b")
+		users, err := s.client.Users(ctx)
+		if err != nil || len(users) != 2 || !slices.Equal(done.UsersOmitted, []string{"leaked"}) {
+			t.Errorf("got %+v and the users %v, %v, want that leaked stays removed", done, users, err)
+		}
+		wantQuota(t, s.client, "b", 0)
+		restore(s.client, RestoreOptions{Bucket: "b", As: "b-before"}, "restored buckets: shop (read b-*)")
 
-	// Repeating a killed restore completes it.
-	testkit.Must(t, s.client.SetQuota(ctx, "b", liftedQuota))
-	restore(s.client, RestoreOptions{Existing: true})
-	wantQuota(t, s.client, "b", 1000)
-	testkit.Must(t, other.CreateBucketWith(ctx, "b", kv.BucketOptions{HashTags: true}))
-	done = restore(other, RestoreOptions{Existing: true}, "get the one in the backup: b")
-	wantQuota(t, other, "b", 1000)
-	if users, err := other.Users(ctx); err != nil || len(users) != 1 || !slices.Equal(done.UsersOmitted, []string{"leaked", "shop"}) {
-		t.Errorf("got %+v and the users %v, %v, want that the other cluster keeps its only user", done, users, err)
-	}
-	restore(other, RestoreOptions{Existing: true, AddUsers: true})
-	if users, err := other.Users(ctx); err != nil || len(users) != 3 {
-		t.Errorf("got the users %v, %v, want all three", users, err)
-	}
+		// Repeating a killed restore completes it.
+		testkit.Must(t, s.client.SetQuota(ctx, "b", liftedQuota))
+		restore(s.client, RestoreOptions{Existing: true})
+		wantQuota(t, s.client, "b", 1000)
+		testkit.Must(t, other.CreateBucketWith(ctx, "b", kv.BucketOptions{HashTags: true}))
+		done = restore(other, RestoreOptions{Existing: true}, "get the one in the backup: b")
+		wantQuota(t, other, "b", 1000)
+		if users, err := other.Users(ctx); err != nil || len(users) != 1 || !slices.Equal(done.UsersOmitted, []string{"leaked", "shop"}) {
+			t.Errorf("got %+v and the users %v, %v, want that the other cluster keeps its only user", done, users, err)
+		}
+		restore(other, RestoreOptions{Existing: true, AddUsers: true})
+		if users, err := other.Users(ctx); err != nil || len(users) != 3 {
+			t.Errorf("got the users %v, %v, want all three", users, err)
+		}
+	})
 }
 
 // archived stops the backup process once it has all writes, and returns the archive.
@@ -94,46 +96,48 @@ func (s *site) archived(stop func()) *Archive {
 }
 
 func TestTheSummaryCountsTheResult(t *testing.T) {
-	t.Parallel()
-	s, ctx := newSite(t), t.Context()
-	s.set("deleted", "1", "changed", "1")
-	testkit.Must(t, s.create("unchanged").Set(ctx, "k", nil))
-	stop := s.follow()
-	s.set("changed", "2", "changed", "3", "x", "1", "y", "1", "z", "1")
-	testkit.Must(t, s.bucket.Delete(ctx, "deleted"))
-	done, err := Config{}.RestoreAt(ctx, s.archived(stop), time.Time{}, startCluster(t), RestoreOptions{})
-	if err != nil || done.Pairs != 5 || done.Expired != 0 {
-		t.Errorf("got %+v, %v, want 5 pairs", done, err)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		s, ctx := newSite(t), t.Context()
+		s.set("deleted", "1", "changed", "1")
+		testkit.Must(t, s.create("unchanged").Set(ctx, "k", nil))
+		stop := s.follow()
+		s.set("changed", "2", "changed", "3", "x", "1", "y", "1", "z", "1")
+		testkit.Must(t, s.bucket.Delete(ctx, "deleted"))
+		done, err := Config{}.RestoreAt(ctx, s.archived(stop), time.Time{}, startCluster(t), RestoreOptions{})
+		if err != nil || done.Pairs != 5 || done.Expired != 0 {
+			t.Errorf("got %+v, %v, want 5 pairs", done, err)
+		}
+	})
 }
 
 func TestARestoreWarnsOfWritesThatItOmits(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	s, ctx := newSite(t), t.Context()
-	a := s.archived(s.follow())
-	last, err := a.peek(ctx, a.lastSegment())
-	testkit.Must(t, err)
+	virtual.Run(t, func(t *testing.T) {
+		s, ctx := newSite(t), t.Context()
+		a := s.archived(s.follow())
+		last, err := a.peek(ctx, a.lastSegment())
+		testkit.Must(t, err)
 
-	// In one more segment, all shards but one are dead.
-	c := last.Chain
-	c.Number++
-	c.Previous, c.ID = c.ID, "next"
-	written := c.newestChange() + 60_000
-	c.Shards[0].Until, c.Shards[0].Last = written, written
-	next := &segment{manifest: Manifest{Cluster: last.Cluster, Chain: c}}
-	testkit.Must(t, a.place.write(ctx, segmentName(c.Number), &next.manifest, next.writeTo))
-	a, err = a.place.Archive(ctx)
-	testkit.Must(t, err)
+		// In one more segment, all shards but one are dead.
+		c := last.Chain
+		c.Number++
+		c.Previous, c.ID = c.ID, "next"
+		written := c.newestChange() + 60_000
+		c.Shards[0].Until, c.Shards[0].Last = written, written
+		next := &segment{manifest: Manifest{Cluster: last.Cluster, Chain: c}}
+		testkit.Must(t, a.place.write(ctx, segmentName(c.Number), &next.manifest, next.writeTo))
+		a, err = a.place.Archive(ctx)
+		testkit.Must(t, err)
 
-	var notes string
-	cfg := Config{Note: func(text string) { notes += text }}
-	done, err := cfg.RestoreAt(ctx, a, time.Time{}, s.client, RestoreOptions{Bucket: "b", As: "restored"})
-	testkit.Must(t, err)
-	want := written.String() + "; --latest-per-shard"
-	if MomentOf(done.Omitted) != written || !strings.Contains(notes, want) {
-		t.Errorf("got %+v and the notes %q, want a warning with %q", done, notes, want)
-	}
+		var notes string
+		cfg := Config{Note: func(text string) { notes += text }}
+		done, err := cfg.RestoreAt(ctx, a, time.Time{}, s.client, RestoreOptions{Bucket: "b", As: "restored"})
+		testkit.Must(t, err)
+		want := written.String() + "; --latest-per-shard"
+		if MomentOf(done.Omitted) != written || !strings.Contains(notes, want) {
+			t.Errorf("got %+v and the notes %q, want a warning with %q", done, notes, want)
+		}
+	})
 }
 
 func TestOnlyAKeysLastPairCountsAsExpired(t *testing.T) {
@@ -157,34 +161,35 @@ func TestOnlyAKeysLastPairCountsAsExpired(t *testing.T) {
 
 func TestLowerLimitsRefuseARestoreBeforeItWrites(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	ctx := t.Context()
-	start := func(limits kv.Limits) *client.Client {
-		c := testcluster.StartSingle(t, node.Open, func(_ int, cfg *node.Config) { cfg.Limits = limits })
-		cfg := c.ClientConfigAt(c.Nodes[0].Addr())
-		cfg.Limits.KeyBytes = kv.MaxKeyBytes
-		return c.Client(cfg)
-	}
-	s := &site{t: t, client: start(kv.Limits{KeyBytes: 5000}), dir: t.TempDir()}
-	s.options.Interval = 100 * time.Millisecond
-	s.bucket = s.create("b")
-	testkit.Must(t, s.create("small").Set(ctx, "k", nil))
-	stop := s.follow()
-	s.set(strings.Repeat("k", 5000), "a change")
-	a, r := s.archived(stop), backUp(t, s.client)
-	lower := map[string]kv.Limits{"max_key_bytes": {}, "max_value_bytes": {KeyBytes: 5000, ValueBytes: 7}}
-	for setting, limits := range lower {
-		to := start(limits)
-		cfg := Config{Limits: transfer.LimitsOf(ctx, to)}
-		_, err := cfg.RestoreAt(ctx, a, time.Time{}, to, RestoreOptions{})
-		wantError(t, err, kv.ErrTooLarge, setting)
-		_, err = cfg.Restore(ctx, r, to, RestoreOptions{})
-		wantError(t, err, kv.ErrTooLarge, setting)
-		done, err := cfg.RestoreAt(ctx, a, time.Time{}, to, RestoreOptions{Bucket: "small"})
-		if err != nil || done.Pairs != 1 {
-			t.Errorf("got %+v, %v, want the bucket that is within the limits", done, err)
+	virtual.Run(t, func(t *testing.T) {
+		ctx := t.Context()
+		start := func(limits kv.Limits) *client.Client {
+			c := testcluster.StartSingle(t, node.Open, func(_ int, cfg *node.Config) { cfg.Limits = limits })
+			cfg := c.ClientConfigAt(c.Nodes[0].Addr())
+			cfg.Limits.KeyBytes = kv.MaxKeyBytes
+			return c.Client(cfg)
 		}
-	}
+		s := &site{t: t, client: start(kv.Limits{KeyBytes: 5000}), dir: t.TempDir()}
+		s.options.Interval = 100 * time.Millisecond
+		s.bucket = s.create("b")
+		testkit.Must(t, s.create("small").Set(ctx, "k", nil))
+		stop := s.follow()
+		s.set(strings.Repeat("k", 5000), "a change")
+		a, r := s.archived(stop), backUp(t, s.client)
+		lower := map[string]kv.Limits{"max_key_bytes": {}, "max_value_bytes": {KeyBytes: 5000, ValueBytes: 7}}
+		for setting, limits := range lower {
+			to := start(limits)
+			cfg := Config{Limits: transfer.LimitsOf(ctx, to)}
+			_, err := cfg.RestoreAt(ctx, a, time.Time{}, to, RestoreOptions{})
+			wantError(t, err, kv.ErrTooLarge, setting)
+			_, err = cfg.Restore(ctx, r, to, RestoreOptions{})
+			wantError(t, err, kv.ErrTooLarge, setting)
+			done, err := cfg.RestoreAt(ctx, a, time.Time{}, to, RestoreOptions{Bucket: "small"})
+			if err != nil || done.Pairs != 1 {
+				t.Errorf("got %+v, %v, want the bucket that is within the limits", done, err)
+			}
+		}
+	})
 }
 
 func TestAClientCreatesABucketJustBeforeTheRestore(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/kvtest"
 	"github.com/manykv/manykv/sharding"
@@ -68,11 +69,12 @@ func split(t *testing.T, c *client.Client, shard sharding.Shard) {
 
 // A follower is a process of its own, so it learns of a new shard from the parent's changes, before its map has it.
 func TestChangesOfAShardThatAnotherClientSplitOff(t *testing.T) {
-	t.Parallel()
-	c := testcluster.StartSingle(t, cluster.Open, func(_ int, cfg *cluster.Config) { cfg.Shards = 1 })
-	cfg := c.ClientConfigAt(c.Nodes[0].Addr())
-	follower := c.Client(cfg)
-	split(t, c.Client(cfg), 1)
-	_, err := follower.ShardChanges(t.Context(), 2, wire.FromNow, 1)
-	testkit.Must(t, err)
+	virtual.Run(t, func(t *testing.T) {
+		c := testcluster.StartSingle(t, cluster.Open, func(_ int, cfg *cluster.Config) { cfg.Shards = 1 })
+		cfg := c.ClientConfigAt(c.Nodes[0].Addr())
+		follower := c.Client(cfg)
+		split(t, c.Client(cfg), 1)
+		_, err := follower.ShardChanges(t.Context(), 2, wire.FromNow, 1)
+		testkit.Must(t, err)
+	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -67,89 +68,91 @@ func (c *changingCluster) Catalogue(ctx context.Context) (*client.Catalogue, err
 
 func TestABucketIsReplacedDuringABackup(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	s, ctx := newSite(t), t.Context()
-	old, other := s.fill(s.bucket, "old"), s.fill(s.create("other"), "other")
-	var newest map[string]string
-	from := &changingCluster{scanClient: scanClient{s.client}, change: func(read int) {
-		switch read {
-		case 1: // the scans have none of this load
-			s.reload("new", "kept")
-		case 2: // nor has the first round
-			newest = s.reload("newest", "")
-			s.fill(s.create("later"), "later")
-			splitShard(t, s.client, 1)
-		}
-	}}
-	var file bytes.Buffer
-	_, err := Config{}.withDefaults().make(ctx, from, &file, nil)
-	testkit.Must(t, err)
-	r, err := open(t, file.Bytes())
-	testkit.Must(t, err)
-	testkit.Must(t, Config{}.Verify(ctx, r))
-	fresh := startCluster(t)
-	_, err = Config{}.Restore(ctx, r, fresh, RestoreOptions{})
-	testkit.Must(t, err)
-	wantBuckets(t, fresh, "b", "kept", "other")
-	wantContent(t, fresh, "b", newest)
-	wantContent(t, fresh, "kept", old)
-	wantContent(t, fresh, "other", other)
+	virtual.Run(t, func(t *testing.T) {
+		s, ctx := newSite(t), t.Context()
+		old, other := s.fill(s.bucket, "old"), s.fill(s.create("other"), "other")
+		var newest map[string]string
+		from := &changingCluster{scanClient: scanClient{s.client}, change: func(read int) {
+			switch read {
+			case 1: // the scans have none of this load
+				s.reload("new", "kept")
+			case 2: // nor has the first round
+				newest = s.reload("newest", "")
+				s.fill(s.create("later"), "later")
+				splitShard(t, s.client, 1)
+			}
+		}}
+		var file bytes.Buffer
+		_, err := Config{}.withDefaults().make(ctx, from, &file, nil)
+		testkit.Must(t, err)
+		r, err := open(t, file.Bytes())
+		testkit.Must(t, err)
+		testkit.Must(t, Config{}.Verify(ctx, r))
+		fresh := startCluster(t)
+		_, err = Config{}.Restore(ctx, r, fresh, RestoreOptions{})
+		testkit.Must(t, err)
+		wantBuckets(t, fresh, "b", "kept", "other")
+		wantContent(t, fresh, "b", newest)
+		wantContent(t, fresh, "kept", old)
+		wantContent(t, fresh, "other", other)
 
-	from.change = func(int) { s.reload("again", "") }
-	if _, err := (Config{}).withDefaults().make(ctx, from, &file, nil); err == nil || !strings.Contains(err.Error(), "replaced 10 times") {
-		t.Errorf("got %v, want that the backup gives up", err)
-	}
+		from.change = func(int) { s.reload("again", "") }
+		if _, err := (Config{}).withDefaults().make(ctx, from, &file, nil); err == nil || !strings.Contains(err.Error(), "replaced 10 times") {
+			t.Errorf("got %v, want that the backup gives up", err)
+		}
+	})
 }
 
 func TestAnArchiveFollowsTheNames(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	s, ctx := newSite(t), t.Context()
-	old := s.fill(s.bucket, "old")
-	s.options.maxDelay = time.Second
-	stop := s.follow()
-	want := map[time.Time]map[string]string{s.moment(): old}
-	fresh := s.reload("new", "kept")
-	want[s.moment()] = fresh
-	testkit.Must(t, s.client.ReplaceBucket(ctx, "b", "kept", kv.ReplaceOptions{}))
-	want[s.moment()] = old
-	newest := s.reload("newest", "")
-	want[s.moment()] = newest
-	testkit.Must(t, s.client.RenameBucket(ctx, "b", "renamed"))
-	a := s.archived(stop)
+	virtual.Run(t, func(t *testing.T) {
+		s, ctx := newSite(t), t.Context()
+		old := s.fill(s.bucket, "old")
+		s.options.maxDelay = time.Second
+		stop := s.follow()
+		want := map[time.Time]map[string]string{s.moment(): old}
+		fresh := s.reload("new", "kept")
+		want[s.moment()] = fresh
+		testkit.Must(t, s.client.ReplaceBucket(ctx, "b", "kept", kv.ReplaceOptions{}))
+		want[s.moment()] = old
+		newest := s.reload("newest", "")
+		want[s.moment()] = newest
+		testkit.Must(t, s.client.RenameBucket(ctx, "b", "renamed"))
+		a := s.archived(stop)
 
-	var switches []time.Time
-	testkit.Must(t, a.History(ctx, "b", nil, time.Time{}, func(e Event) error {
-		if e.Kind == EventBucketReplaced {
-			switches = append(switches, e.At)
+		var switches []time.Time
+		testkit.Must(t, a.History(ctx, "b", nil, time.Time{}, func(e Event) error {
+			if e.Kind == EventBucketReplaced {
+				switches = append(switches, e.At)
+			}
+			return nil
+		}))
+		if len(switches) != 3 {
+			t.Fatalf("got replacements at %v, want 3", switches)
 		}
-		return nil
-	}))
-	if len(switches) != 3 {
-		t.Fatalf("got replacements at %v, want 3", switches)
-	}
-	want[switches[0]] = fresh // even the first moment has the whole load
-	want[switches[2]] = newest
-	for at, content := range want {
-		s.expect(at, content)
-	}
-	_, err := s.restore(a.place, time.Time{})
-	wantError(t, err, ErrNoBucket, "it has renamed")
-	done, err := Config{}.RestoreAt(ctx, a, switches[0], s.client, RestoreOptions{Bucket: "kept", As: "renamed", Replace: true})
-	if err != nil || done.Pairs != int64(len(old)) {
-		t.Errorf("got %+v, %v, want %d pairs", done, err, len(old))
-	}
-	wantContent(t, s.client, "renamed", old)
+		want[switches[0]] = fresh // even the first moment has the whole load
+		want[switches[2]] = newest
+		for at, content := range want {
+			s.expect(at, content)
+		}
+		_, err := s.restore(a.place, time.Time{})
+		wantError(t, err, ErrNoBucket, "it has renamed")
+		done, err := Config{}.RestoreAt(ctx, a, switches[0], s.client, RestoreOptions{Bucket: "kept", As: "renamed", Replace: true})
+		if err != nil || done.Pairs != int64(len(old)) {
+			t.Errorf("got %+v, %v, want %d pairs", done, err, len(old))
+		}
+		wantContent(t, s.client, "renamed", old)
 
-	// The bucket is replaced while the backup process is stopped. Retention then deletes the files from before that.
-	testkit.Must(t, s.client.RenameBucket(ctx, "renamed", "b"))
-	last := s.reload("last", "")
-	s.options.KeepFor = 2 * time.Second
-	bases := files(t, s.dir, ".base")
-	stop = s.follow()
-	testkit.Await(t, "retention deletes the first base", func() bool { return !slices.Contains(files(t, s.dir, ".base"), bases[0]) })
-	s.archived(stop)
-	s.expect(time.Time{}, last)
+		// The bucket is replaced while the backup process is stopped. Retention then deletes the files from before that.
+		testkit.Must(t, s.client.RenameBucket(ctx, "renamed", "b"))
+		last := s.reload("last", "")
+		s.options.KeepFor = 2 * time.Second
+		bases := files(t, s.dir, ".base")
+		stop = s.follow()
+		testkit.Await(t, "retention deletes the first base", func() bool { return !slices.Contains(files(t, s.dir, ".base"), bases[0]) })
+		s.archived(stop)
+		s.expect(time.Time{}, last)
+	})
 }
 
 func TestASwitchGetsItsLatestMoment(t *testing.T) {
@@ -175,61 +178,63 @@ func beforePairs(call func()) Config {
 }
 
 func TestARestoreReplacesABucket(t *testing.T) {
-	t.Parallel()
-	s, ctx := newSite(t), t.Context()
-	s.create("empty")
-	good := s.fill(s.bucket, "good")
-	testkit.Must(t, s.client.SetQuota(ctx, "b", 1<<29))
-	r := backUp(t, s.client)
-	testkit.Must(t, s.client.SetQuota(ctx, "b", 1<<30))
-	bad := s.reload("bad", "")
+	virtual.Run(t, func(t *testing.T) {
+		s, ctx := newSite(t), t.Context()
+		s.create("empty")
+		good := s.fill(s.bucket, "good")
+		testkit.Must(t, s.client.SetQuota(ctx, "b", 1<<29))
+		r := backUp(t, s.client)
+		testkit.Must(t, s.client.SetQuota(ctx, "b", 1<<30))
+		bad := s.reload("bad", "")
 
-	interrupted, cancel := context.WithCancel(ctx)
-	defer cancel()
-	o := RestoreOptions{Bucket: "b", Replace: true, KeepAs: "kept"}
-	_, err := beforePairs(cancel).Restore(interrupted, r, s.client, o)
-	wantError(t, err, context.Canceled, "no bucket was changed")
-	empty := RestoreOptions{Bucket: "empty", As: "b", Replace: true}
-	_, err = Config{}.Restore(ctx, r, s.client, empty)
-	wantError(t, err, reload.ErrEmpty, "unchanged")
-	wantBuckets(t, s.client, "b", "empty")
+		interrupted, cancel := context.WithCancel(ctx)
+		defer cancel()
+		o := RestoreOptions{Bucket: "b", Replace: true, KeepAs: "kept"}
+		_, err := beforePairs(cancel).Restore(interrupted, r, s.client, o)
+		wantError(t, err, context.Canceled, "no bucket was changed")
+		empty := RestoreOptions{Bucket: "empty", As: "b", Replace: true}
+		_, err = Config{}.Restore(ctx, r, s.client, empty)
+		wantError(t, err, reload.ErrEmpty, "unchanged")
+		wantBuckets(t, s.client, "b", "empty")
 
-	done, err := Config{}.Restore(ctx, r, s.client, o)
-	if err != nil || done.Replaced.KeptAs != "kept" {
-		t.Fatalf("got %+v, %v, want that the old contents are kept", done, err)
-	}
-	wantContent(t, s.client, "b", good)
-	wantContent(t, s.client, "kept", bad)
-	wantQuota(t, s.client, "b", 1<<30)
-	empty.AllowEmpty = true
-	_, err = Config{}.Restore(ctx, r, s.client, empty)
-	testkit.Must(t, err)
-	wantContent(t, s.client, "b", nil)
+		done, err := Config{}.Restore(ctx, r, s.client, o)
+		if err != nil || done.Replaced.KeptAs != "kept" {
+			t.Fatalf("got %+v, %v, want that the old contents are kept", done, err)
+		}
+		wantContent(t, s.client, "b", good)
+		wantContent(t, s.client, "kept", bad)
+		wantQuota(t, s.client, "b", 1<<30)
+		empty.AllowEmpty = true
+		_, err = Config{}.Restore(ctx, r, s.client, empty)
+		testkit.Must(t, err)
+		wantContent(t, s.client, "b", nil)
+	})
 }
 
 func TestARestorePublishesTheNameLast(t *testing.T) {
-	t.Parallel()
-	s, ctx := newSite(t), t.Context()
-	content := s.fill(s.bucket, "v")
-	running, err := loads.Begin(ctx, s.client, loads.Plan{Target: "b", Replace: true})
-	testkit.Must(t, err)
-	r := backUp(t, s.client)
-	clientCreates := func() { testkit.Must(t, s.create("b").Set(ctx, "session", nil)) }
+	virtual.Run(t, func(t *testing.T) {
+		s, ctx := newSite(t), t.Context()
+		content := s.fill(s.bucket, "v")
+		running, err := loads.Begin(ctx, s.client, loads.Plan{Target: "b", Replace: true})
+		testkit.Must(t, err)
+		r := backUp(t, s.client)
+		clientCreates := func() { testkit.Must(t, s.create("b").Set(ctx, "session", nil)) }
 
-	testkit.Must(t, s.client.DeleteBucket(ctx, "b"))
-	_, err = beforePairs(clientCreates).Restore(ctx, r, s.client, RestoreOptions{Bucket: "b"})
-	wantError(t, err, ErrHalfRestored, "a client has created these buckets meanwhile: b")
-	wantContent(t, s.client, "b", map[string]string{"session": ""})
+		testkit.Must(t, s.client.DeleteBucket(ctx, "b"))
+		_, err = beforePairs(clientCreates).Restore(ctx, r, s.client, RestoreOptions{Bucket: "b"})
+		wantError(t, err, ErrHalfRestored, "a client has created these buckets meanwhile: b")
+		wantContent(t, s.client, "b", map[string]string{"session": ""})
 
-	// The next restore removes that one's load, but not the import's.
-	testkit.Must(t, s.client.DeleteBucket(ctx, "b"))
-	done, err := beforePairs(clientCreates).Restore(ctx, r, s.client, RestoreOptions{Existing: true})
-	if err != nil || done.Buckets != 1 || done.Pairs != int64(len(content)) || done.Missing != 0 {
-		t.Errorf("got %+v, %v, want one bucket with %d pairs", done, err, len(content))
-	}
-	content["session"] = ""
-	wantContent(t, s.client, "b", content)
-	wantBuckets(t, s.client, "b", running.Bucket.Name())
+		// The next restore removes that one's load, but not the import's.
+		testkit.Must(t, s.client.DeleteBucket(ctx, "b"))
+		done, err := beforePairs(clientCreates).Restore(ctx, r, s.client, RestoreOptions{Existing: true})
+		if err != nil || done.Buckets != 1 || done.Pairs != int64(len(content)) || done.Missing != 0 {
+			t.Errorf("got %+v, %v, want one bucket with %d pairs", done, err, len(content))
+		}
+		content["session"] = ""
+		wantContent(t, s.client, "b", content)
+		wantBuckets(t, s.client, "b", running.Bucket.Name())
+	})
 }
 
 func TestOnlySomeSmallBucketsBecomeLoads(t *testing.T) {

@@ -40,7 +40,7 @@ type changedKeys struct {
 	bucket  uint64 // its ID
 	timeout time.Duration
 
-	polling sync.Mutex // held by poll; taken before mu
+	polling wait.Mutex // held by poll; taken before mu
 
 	mu        sync.Mutex // guards the fields below
 	positions map[sharding.Shard]position

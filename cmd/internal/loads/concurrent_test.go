@@ -9,6 +9,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -33,18 +34,20 @@ func wantPairs(t *testing.T, c *client.Client, bucket string, want int) {
 
 func TestTheMinimumRefersToTheReplacedContents(t *testing.T) {
 	testkit.Slow(t)
-	c := startCluster(t)
-	createWith(t, c, "enlarged meanwhile", 2)
-	createWith(t, c, "small", 2)
-	for _, name := range []string{"enlarged meanwhile", "created meanwhile"} {
-		overtake := func(ctx context.Context) error { // between the count and the switch
-			createWith(t, c, "large", 100)
-			_, err := Replace(ctx, c, name, "large", Options{})
-			return err
+	virtual.Run(t, func(t *testing.T) {
+		c := startCluster(t)
+		createWith(t, c, "enlarged meanwhile", 2)
+		createWith(t, c, "small", 2)
+		for _, name := range []string{"enlarged meanwhile", "created meanwhile"} {
+			overtake := func(ctx context.Context) error { // between the count and the switch
+				createWith(t, c, "large", 100)
+				_, err := Replace(ctx, c, name, "large", Options{})
+				return err
+			}
+			if _, err := reload.Replace(t.Context(), c, name, "small", reload.Options{Adapt: overtake}); !errors.Is(err, reload.ErrTooFew) {
+				t.Errorf("%s: got %v, want %v", name, err, reload.ErrTooFew)
+			}
+			wantPairs(t, c, name, 100)
 		}
-		if _, err := reload.Replace(t.Context(), c, name, "small", reload.Options{Adapt: overtake}); !errors.Is(err, reload.ErrTooFew) {
-			t.Errorf("%s: got %v, want %v", name, err, reload.ErrTooFew)
-		}
-		wantPairs(t, c, name, 100)
-	}
+	})
 }

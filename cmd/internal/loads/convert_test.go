@@ -18,6 +18,7 @@ import (
 	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -179,118 +180,126 @@ func duringCopy(do func()) transfer.Config {
 
 func TestAConversionLosesNoWrite(t *testing.T) {
 	testkit.Slow(t)
-	nodes := testcluster.New(t, cluster.Open, 3, func(_ int, cfg *cluster.Config) { cfg.Shards = 6 })
-	nodes.StartAll()
-	cfg := nodes.ClientConfig(0, 1, 2)
-	cfg.Timeout = testkit.Limit
-	c, ctx := nodes.Client(cfg), t.Context()
-	w := startWriters(t, nodes.Client(cfg))
-	for round, meanwhile := range []func(){
-		func() {},
-		func() {},
-		func() {
-			_, err := c.SplitShard(ctx, 1)
-			testkit.Must(t, err)
-		},
-		func() { nodes.Stop(0) }, // the leader
-	} {
-		oneSlot := round%2 == 0
-		done, err := Convert(ctx, c, duringCopy(func() { meanwhile(); w.advance() }), "db", oneSlot)
-		if err != nil || done.CaughtUp == 0 {
-			t.Fatalf("round %d: got %+v, %v, want a conversion that catches up", round, done, err)
+	virtual.Run(t, func(t *testing.T) {
+		nodes := testcluster.New(t, cluster.Open, 3, func(_ int, cfg *cluster.Config) { cfg.Shards = 6 })
+		nodes.StartAll()
+		cfg := nodes.ClientConfig(0, 1, 2)
+		cfg.Timeout = testkit.Limit
+		c, ctx := nodes.Client(cfg), t.Context()
+		w := startWriters(t, nodes.Client(cfg))
+		for round, meanwhile := range []func(){
+			func() {},
+			func() {},
+			func() {
+				_, err := c.SplitShard(ctx, 1)
+				testkit.Must(t, err)
+			},
+			func() { nodes.Stop(0) }, // the leader
+		} {
+			oneSlot := round%2 == 0
+			done, err := Convert(ctx, c, duringCopy(func() { meanwhile(); w.advance() }), "db", oneSlot)
+			if err != nil || done.CaughtUp == 0 {
+				t.Fatalf("round %d: got %+v, %v, want a conversion that catches up", round, done, err)
+			}
+			wantOnly(t, c, kv.BucketOptions{HashTags: true, OneSlot: oneSlot, Spread: !oneSlot})
+			w.advance()
 		}
-		wantOnly(t, c, kv.BucketOptions{HashTags: true, OneSlot: oneSlot, Spread: !oneSlot})
-		w.advance()
-	}
-	w.check()
+		w.check()
+	})
 }
 
 func TestAnInterruptedConversionLeavesTheBucket(t *testing.T) {
 	testkit.Slow(t)
-	c := startCluster(t)
-	w := startWriters(t, c)
-	ctx, cancel := context.WithCancel(t.Context())
-	if _, err := Convert(ctx, c, duringCopy(cancel), "db", true); !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v, want the interruption", err)
-	}
-	wantOnly(t, c, kv.BucketOptions{HashTags: true})
-	w.check()
+	virtual.Run(t, func(t *testing.T) {
+		c := startCluster(t)
+		w := startWriters(t, c)
+		ctx, cancel := context.WithCancel(t.Context())
+		if _, err := Convert(ctx, c, duringCopy(cancel), "db", true); !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v, want the interruption", err)
+		}
+		wantOnly(t, c, kv.BucketOptions{HashTags: true})
+		w.check()
+	})
 }
 
 // The holder hangs, as if it had been killed. When it continues, its copy lacks newer writes.
 func TestAHoldEndsByItself(t *testing.T) {
 	testkit.Slow(t)
-	c, ctx := startCluster(t), t.Context()
-	w := startWriters(t, c)
-	load, err := Begin(ctx, c, Plan{Target: "db", Replace: true, Contents: reload.Contents{Redis: true}})
-	testkit.Must(t, err)
-	v, with := &conversion{client: c, cfg: transfer.Config{Resend: c}.WithDefaults(), old: w.b.Pinned(), load: load}, load.Bucket.Name()
-	m, err := c.Nodes(ctx)
-	testkit.Must(t, err)
-	_, id := v.old.ID()
-	v.changed, err = collectChanges(ctx, c, m, id, testkit.Limit)
-	testkit.Must(t, err)
-	_, err = v.cfg.Copy(ctx, v.old, load.Bucket)
-	testkit.Must(t, err)
-	if err := c.ReplaceHeld(ctx, v.old, with); !errors.Is(err, kv.ErrConflict) {
-		t.Fatalf("without a hold: got %v, want a conflict", err)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		c, ctx := startCluster(t), t.Context()
+		w := startWriters(t, c)
+		load, err := Begin(ctx, c, Plan{Target: "db", Replace: true, Contents: reload.Contents{Redis: true}})
+		testkit.Must(t, err)
+		v, with := &conversion{client: c, cfg: transfer.Config{Resend: c}.WithDefaults(), old: w.b.Pinned(), load: load}, load.Bucket.Name()
+		m, err := c.Nodes(ctx)
+		testkit.Must(t, err)
+		_, id := v.old.ID()
+		v.changed, err = collectChanges(ctx, c, m, id, testkit.Limit)
+		testkit.Must(t, err)
+		_, err = v.cfg.Copy(ctx, v.old, load.Bucket)
+		testkit.Must(t, err)
+		if err := c.ReplaceHeld(ctx, v.old, with); !errors.Is(err, kv.ErrConflict) {
+			t.Fatalf("without a hold: got %v, want a conflict", err)
+		}
 
-	held, err := c.HoldBucket(ctx, v.old, with)
-	testkit.Must(t, err)
-	testkit.Must(t, v.catchUp(ctx, held))
-	w.advance()
-	if err := c.ReplaceHeld(ctx, held, with); !errors.Is(err, kv.ErrConflict) {
-		t.Fatalf("after the hold: got %v, want a conflict", err)
-	}
-	if err := v.switchOver(ctx); !errors.As(err, new(missedHold)) {
-		t.Fatalf("with the handle from before the hold: got %v, want a missed hold", err)
-	}
+		held, err := c.HoldBucket(ctx, v.old, with)
+		testkit.Must(t, err)
+		testkit.Must(t, v.catchUp(ctx, held))
+		w.advance()
+		if err := c.ReplaceHeld(ctx, held, with); !errors.Is(err, kv.ErrConflict) {
+			t.Fatalf("after the hold: got %v, want a conflict", err)
+		}
+		if err := v.switchOver(ctx); !errors.As(err, new(missedHold)) {
+			t.Fatalf("with the handle from before the hold: got %v, want a missed hold", err)
+		}
 
-	testkit.Must(t, v.reopen(ctx))
-	testkit.Must(t, v.converge(ctx))
-	testkit.Must(t, v.switchOver(ctx))
-	wantOnly(t, c, kv.BucketOptions{HashTags: true, OneSlot: true})
-	w.check()
+		testkit.Must(t, v.reopen(ctx))
+		testkit.Must(t, v.converge(ctx))
+		testkit.Must(t, v.switchOver(ctx))
+		wantOnly(t, c, kv.BucketOptions{HashTags: true, OneSlot: true})
+		w.check()
+	})
 }
 
 func TestAConversionKeepsAllButTheSlots(t *testing.T) {
 	testkit.Slow(t)
-	c, ctx := startCluster(t), t.Context()
-	b, err := c.EnsureBucket(ctx, "db", kv.BucketOptions{Ordered: true})
-	testkit.Must(t, err)
-	hash := kv.AppendHash(nil, []kv.Field{{Name: []byte("f"), Value: []byte("v")}})
-	write := func(prefix string) {
-		testkit.Must(t, b.ChangeMany(ctx, []kv.Change{
-			{Key: prefix + "hash", Do: kv.ChangeSet, Value: hash, Type: kv.TypeHash},
-			{Key: prefix + "ttl", Do: kv.ChangeSet, Value: []byte("v"), TTL: time.Hour},
-			{Key: prefix + "large", Do: kv.ChangeSet, Value: make([]byte, 1<<20)},
-		}))
-	}
-	write("a")
-	testkit.Must(t, b.Set(ctx, "touched", nil))
-	_, err = Convert(ctx, c, duringCopy(func() {
-		write("b")
-		testkit.Must(t, b.ChangeMany(ctx, []kv.Change{{Key: "touched", Do: kv.ChangeTTL, TTL: time.Hour}}))
-		testkit.Must(t, c.SetQuota(ctx, "db", 100)) // the bucket is above it
-	}), "db", true)
-	testkit.Must(t, err)
-	wantOnly(t, c, kv.BucketOptions{HashTags: true, OneSlot: true, Ordered: true})
-	if size, err := c.BucketSize(ctx, "db"); err != nil || size.Quota != 100 {
-		t.Errorf("got %+v, %v, want the quota", size, err)
-	}
-	for _, prefix := range []string{"a", "b"} {
-		items, err := b.Items(ctx, []string{prefix + "hash", prefix + "large", prefix + "ttl", "touched"})
+	virtual.Run(t, func(t *testing.T) {
+		c, ctx := startCluster(t), t.Context()
+		b, err := c.EnsureBucket(ctx, "db", kv.BucketOptions{Ordered: true})
 		testkit.Must(t, err)
-		if items[0].Type != kv.TypeHash || string(items[0].Value) != string(hash) || len(items[1].Value) != 1<<20 || items[1].TTL != 0 {
-			t.Errorf("%s: got %+v and %d bytes, want the hash and the large value", prefix, items[0], len(items[1].Value))
+		hash := kv.AppendHash(nil, []kv.Field{{Name: []byte("f"), Value: []byte("v")}})
+		write := func(prefix string) {
+			testkit.Must(t, b.ChangeMany(ctx, []kv.Change{
+				{Key: prefix + "hash", Do: kv.ChangeSet, Value: hash, Type: kv.TypeHash},
+				{Key: prefix + "ttl", Do: kv.ChangeSet, Value: []byte("v"), TTL: time.Hour},
+				{Key: prefix + "large", Do: kv.ChangeSet, Value: make([]byte, 1<<20)},
+			}))
 		}
-		for _, item := range items[2:] {
-			if item.TTL > time.Hour || item.TTL < time.Hour-testkit.Limit {
-				t.Errorf("%s: got a TTL of %v, want almost an hour", prefix, item.TTL)
+		write("a")
+		testkit.Must(t, b.Set(ctx, "touched", nil))
+		_, err = Convert(ctx, c, duringCopy(func() {
+			write("b")
+			testkit.Must(t, b.ChangeMany(ctx, []kv.Change{{Key: "touched", Do: kv.ChangeTTL, TTL: time.Hour}}))
+			testkit.Must(t, c.SetQuota(ctx, "db", 100)) // the bucket is above it
+		}), "db", true)
+		testkit.Must(t, err)
+		wantOnly(t, c, kv.BucketOptions{HashTags: true, OneSlot: true, Ordered: true})
+		if size, err := c.BucketSize(ctx, "db"); err != nil || size.Quota != 100 {
+			t.Errorf("got %+v, %v, want the quota", size, err)
+		}
+		for _, prefix := range []string{"a", "b"} {
+			items, err := b.Items(ctx, []string{prefix + "hash", prefix + "large", prefix + "ttl", "touched"})
+			testkit.Must(t, err)
+			if items[0].Type != kv.TypeHash || string(items[0].Value) != string(hash) || len(items[1].Value) != 1<<20 || items[1].TTL != 0 {
+				t.Errorf("%s: got %+v and %d bytes, want the hash and the large value", prefix, items[0], len(items[1].Value))
+			}
+			for _, item := range items[2:] {
+				if item.TTL > time.Hour || item.TTL < time.Hour-testkit.Limit {
+					t.Errorf("%s: got a TTL of %v, want almost an hour", prefix, item.TTL)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestTheCopyMustFit(t *testing.T) {

@@ -23,6 +23,7 @@ import (
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -78,75 +79,76 @@ func filesOf(t testing.TB, dir string) (files []string) {
 // directories that have lost some of their files.
 func TestDirectories(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	c := startCluster(t, 1, func(cfg *cluster.Config) { cfg.Shards = 2 })
-	cl := c.client()
-	testkit.Must(t, cl.CreateBucket(t.Context(), "files"))
-	_, files := bucket(t, cl, "files").ID()
-	first, second := pairs(100, "first"), make([][]kv.Pair, 10)
-	testkit.Must(t, bucket(t, cl, "files").SetMany(t.Context(), first))
-	c.Stop(0)
-	early := copyOf(t, c.Configs[0].DataDir)
-	c.Start(0)
-	for i := range second {
-		second[i] = pairs(900, fmt.Sprintf("second%d", i))
-		testkit.Must(t, bucket(t, c.client(), "files").SetMany(t.Context(), second[i]))
-	}
-	c.Stop(0)
-	late := c.Configs[0].DataDir
-	before := filesOf(t, late)
+	virtual.Run(t, func(t *testing.T) {
+		c := startCluster(t, 1, func(cfg *cluster.Config) { cfg.Shards = 2 })
+		cl := c.client()
+		testkit.Must(t, cl.CreateBucket(t.Context(), "files"))
+		_, files := bucket(t, cl, "files").ID()
+		first, second := pairs(100, "first"), make([][]kv.Pair, 10)
+		testkit.Must(t, bucket(t, cl, "files").SetMany(t.Context(), first))
+		c.Stop(0)
+		early := copyOf(t, c.Configs[0].DataDir)
+		c.Start(0)
+		for i := range second {
+			second[i] = pairs(900, fmt.Sprintf("second%d", i))
+			testkit.Must(t, bucket(t, c.client(), "files").SetMany(t.Context(), second[i]))
+		}
+		c.Stop(0)
+		late := c.Configs[0].DataDir
+		before := filesOf(t, late)
 
-	for _, bad := range []struct {
-		name string
-		make func(dir string)
-		want string
-	}{
-		{"another cluster", func(dir string) { editIdentity(t, dir, `"cluster": `, `"cluster": 1, "was": `) }, "one cluster at a time"},
-		{"a newer version", func(dir string) { editIdentity(t, dir, `"version": `, `"version": 9`) }, "newer version"},
-		{"an empty directory", func(dir string) { testkit.Must(t, os.Remove(filepath.Join(dir, "identity.json"))) }, "no data directory"},
-		{"without a store", func(dir string) { testkit.Must(t, os.RemoveAll(filepath.Join(dir, "store"))) }, "leave it out"},
-		{"never a member", func(dir string) { editIdentity(t, dir, `"founded": true`, `"founded": false`) }, "never was a member"},
-	} {
-		dir := copyOf(t, late)
-		bad.make(dir)
-		if _, err := Examine(t.Context(), []string{late, dir}, Options{}, &Progress{}); err == nil || !strings.Contains(err.Error(), bad.want) {
-			t.Errorf("%s: got %v, want %q", bad.name, err, bad.want)
+		for _, bad := range []struct {
+			name string
+			make func(dir string)
+			want string
+		}{
+			{"another cluster", func(dir string) { editIdentity(t, dir, `"cluster": `, `"cluster": 1, "was": `) }, "one cluster at a time"},
+			{"a newer version", func(dir string) { editIdentity(t, dir, `"version": `, `"version": 9`) }, "newer version"},
+			{"an empty directory", func(dir string) { testkit.Must(t, os.Remove(filepath.Join(dir, "identity.json"))) }, "no data directory"},
+			{"without a store", func(dir string) { testkit.Must(t, os.RemoveAll(filepath.Join(dir, "store"))) }, "leave it out"},
+			{"never a member", func(dir string) { editIdentity(t, dir, `"founded": true`, `"founded": false`) }, "never was a member"},
+		} {
+			dir := copyOf(t, late)
+			bad.make(dir)
+			if _, err := Examine(t.Context(), []string{late, dir}, Options{}, &Progress{}); err == nil || !strings.Contains(err.Error(), bad.want) {
+				t.Errorf("%s: got %v, want %q", bad.name, err, bad.want)
+			}
 		}
-	}
 
-	whole := examine(t, []string{late, early})
-	for _, s := range whole.Shards {
-		if s.From != late || !s.Complete || s.Committed != s.Last {
-			t.Errorf("got %+v, want the newer copy, with nothing missing", s)
+		whole := examine(t, []string{late, early})
+		for _, s := range whole.Shards {
+			if s.From != late || !s.Complete || s.Committed != s.Last {
+				t.Errorf("got %+v, want the newer copy, with nothing missing", s)
+			}
 		}
-	}
-	shorter := copyOf(t, late)
-	replace(t, shorter, "journal", early)
-	damaged := copyOf(t, late)
-	testkit.Must(t, os.RemoveAll(filepath.Join(damaged, "journal")))
-	for dir, want := range map[string]string{shorter: "the log lost entries", damaged: "a part of its log cannot be used"} {
-		p := examine(t, []string{dir})
-		if got := p.Directories[0].Problem; !strings.Contains(got, want) {
-			t.Errorf("got the problem %q, want %q", got, want)
+		shorter := copyOf(t, late)
+		replace(t, shorter, "journal", early)
+		damaged := copyOf(t, late)
+		testkit.Must(t, os.RemoveAll(filepath.Join(damaged, "journal")))
+		for dir, want := range map[string]string{shorter: "the log lost entries", damaged: "a part of its log cannot be used"} {
+			p := examine(t, []string{dir})
+			if got := p.Directories[0].Problem; !strings.Contains(got, want) {
+				t.Errorf("got the problem %q, want %q", got, want)
+			}
+			if s := p.Shards[1]; s.Complete || s.Last.Index != whole.Shards[1].Last.Index {
+				t.Errorf("got %+v, want what the store has, %+v, and that more may be missing", s, whole.Shards[1].Last)
+			}
 		}
-		if s := p.Shards[1]; s.Complete || s.Last.Index != whole.Shards[1].Last.Index {
-			t.Errorf("got %+v, want what the store has, %+v, and that more may be missing", s, whole.Shards[1].Last)
-		}
-	}
 
-	// After a crash the store is older than the log.
-	crashed := copyOf(t, late)
-	replace(t, crashed, "store", early)
-	p := examine(t, []string{crashed})
-	if s := p.Shards[1]; s.Last != whole.Shards[1].Last || s.Committed.Index > s.Last.Index {
-		t.Errorf("got %+v, want the log up to %+v", s, whole.Shards[1].Last)
-	}
-	damagedFiles(t, late, early, whole, append([][]kv.Pair{first}, second...))
-	unfinished(t, examine(t, []string{late}))
-	withoutNames(t, examine(t, []string{late}), files)
-	if !slices.Equal(filesOf(t, late), before) {
-		t.Error("a directory was changed that should only be read")
-	}
+		// After a crash the store is older than the log.
+		crashed := copyOf(t, late)
+		replace(t, crashed, "store", early)
+		p := examine(t, []string{crashed})
+		if s := p.Shards[1]; s.Last != whole.Shards[1].Last || s.Committed.Index > s.Last.Index {
+			t.Errorf("got %+v, want the log up to %+v", s, whole.Shards[1].Last)
+		}
+		damagedFiles(t, late, early, whole, append([][]kv.Pair{first}, second...))
+		unfinished(t, examine(t, []string{late}))
+		withoutNames(t, examine(t, []string{late}), files)
+		if !slices.Equal(filesOf(t, late), before) {
+			t.Error("a directory was changed that should only be read")
+		}
+	})
 }
 
 // flip damages a byte of the largest matching file, at the given tenth of its length, and returns

@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
@@ -117,23 +118,24 @@ func TestSplitShards(t *testing.T) {
 		{"only the child", []remains{{meta: true, child: true}}, []sharding.Shard{1}, nil, late},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
-			var dirs []string
-			for i, has := range c.dirs {
-				dirs = append(dirs, makeRemains(t, sharding.NodeID([]string{"n1", "n2"}[i]), has, [2][]kv.Pair{old, late}))
-			}
-			p := examine(t, dirs)
-			if lost := p.Lost(); len(p.Shards) != 3 || !slices.Equal(lost, c.lost) {
-				t.Fatalf("got %d shards without %v, want 3 without %v", len(p.Shards), lost, c.lost)
-			}
-			files := bucket(t, build(t, p, "new", []string{testcluster.FreeAddr(t), testcluster.FreeAddr(t)}).client(), "files")
-			want := slices.Clone(old)
-			for i := range want {
-				if half := c.half(want[i].Key); half != nil {
-					want[i] = half[i]
+			virtual.Run(t, func(t *testing.T) {
+				var dirs []string
+				for i, has := range c.dirs {
+					dirs = append(dirs, makeRemains(t, sharding.NodeID([]string{"n1", "n2"}[i]), has, [2][]kv.Pair{old, late}))
 				}
-			}
-			expect(t, files, want, func(key string) bool { return c.half(key) != nil })
+				p := examine(t, dirs)
+				if lost := p.Lost(); len(p.Shards) != 3 || !slices.Equal(lost, c.lost) {
+					t.Fatalf("got %d shards without %v, want 3 without %v", len(p.Shards), lost, c.lost)
+				}
+				files := bucket(t, build(t, p, "new", []string{testcluster.FreeAddr(t), testcluster.FreeAddr(t)}).client(), "files")
+				want := slices.Clone(old)
+				for i := range want {
+					if half := c.half(want[i].Key); half != nil {
+						want[i] = half[i]
+					}
+				}
+				expect(t, files, want, func(key string) bool { return c.half(key) != nil })
+			})
 		})
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/cluster/testcluster"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/sharding"
 )
@@ -168,44 +169,45 @@ func TestSimRecoveryStops(t *testing.T) {
 
 // TestStopTheMetaGroup: the creation of a bucket is left out, but its pairs are not.
 func TestStopTheMetaGroup(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 1, func(cfg *cluster.Config) { cfg.Shards, cfg.AutoSplit = 1, "off" })
-	early, late := pairs(3, "early"), pairs(3, "late")
-	testkit.Must(t, create(t, c.client(), "early").SetMany(t.Context(), early))
-	_, lateID := create(t, c.client(), "late").ID()
-	testkit.Must(t, bucket(t, c.client(), "late").SetMany(t.Context(), late))
-	c.Stop(0)
-	node, err := cluster.OpenStopped(c.Configs[0].DataDir)
-	testkit.Must(t, err)
-	last := make(map[sharding.Shard]uint64) // the last write by a client
-	testkit.Must(t, node.ReadLog(func(s sharding.Shard, e *cluster.StoppedEntry) error {
-		if byClient(e.Command) {
-			last[s] = e.Index
+	virtual.Run(t, func(t *testing.T) {
+		c := startCluster(t, 1, func(cfg *cluster.Config) { cfg.Shards, cfg.AutoSplit = 1, "off" })
+		early, late := pairs(3, "early"), pairs(3, "late")
+		testkit.Must(t, create(t, c.client(), "early").SetMany(t.Context(), early))
+		_, lateID := create(t, c.client(), "late").ID()
+		testkit.Must(t, bucket(t, c.client(), "late").SetMany(t.Context(), late))
+		c.Stop(0)
+		node, err := cluster.OpenStopped(c.Configs[0].DataDir)
+		testkit.Must(t, err)
+		last := make(map[sharding.Shard]uint64) // the last write by a client
+		testkit.Must(t, node.ReadLog(func(s sharding.Shard, e *cluster.StoppedEntry) error {
+			if byClient(e.Command) {
+				last[s] = e.Index
+			}
+			return nil
+		}))
+		testkit.Must(t, node.Close())
+
+		if _, err := examineUpTo(t, c.dirs(n1), 2, 5); err == nil || !strings.Contains(err.Error(), "shards 0 to 1") {
+			t.Errorf("got %v, want that there is no shard 2", err)
 		}
-		return nil
-	}))
-	testkit.Must(t, node.Close())
+		p, err := examineUpTo(t, c.dirs(n1), 1, last[1])
+		testkit.Must(t, err)
+		if s := p.Shards[1]; s.LeftOutKinds[codec.KindSet.String()] != 1 || !slices.Equal(s.LeftOutBuckets, []string{"late"}) ||
+			!slices.Equal(s.LeftOutKeys, []string{"late-0", "late-1", "late-2"}) {
+			t.Errorf("got %+v, want the set of the late pairs", s)
+		}
 
-	if _, err := examineUpTo(t, c.dirs(n1), 2, 5); err == nil || !strings.Contains(err.Error(), "shards 0 to 1") {
-		t.Errorf("got %v, want that there is no shard 2", err)
-	}
-	p, err := examineUpTo(t, c.dirs(n1), 1, last[1])
-	testkit.Must(t, err)
-	if s := p.Shards[1]; s.LeftOutKinds[codec.KindSet.String()] != 1 || !slices.Equal(s.LeftOutBuckets, []string{"late"}) ||
-		!slices.Equal(s.LeftOutKeys, []string{"late-0", "late-1", "late-2"}) {
-		t.Errorf("got %+v, want the set of the late pairs", s)
-	}
-
-	p, err = examineUpTo(t, c.dirs(n1), sharding.Meta, last[sharding.Meta])
-	testkit.Must(t, err)
-	if s := p.Shards[sharding.Meta]; s.Complete || s.LeftOutKinds[codec.KindNumbered.String()] != 1 {
-		t.Errorf("got %+v, want an incomplete meta group without the creation of a bucket", s)
-	}
-	cl := build(t, p, "new", []string{testcluster.FreeAddr(t)}).client()
-	expect(t, bucket(t, cl, "early"), early, nil)
-	expect(t, bucket(t, cl, fmt.Sprint("recovered-", lateID)), late, nil)
-	// The shard remembers the writes of a client whose ID was left out. No new client may get that ID.
-	fresh := pairs(3, "fresh")
-	testkit.Must(t, bucket(t, cl, "early").SetMany(t.Context(), fresh))
-	expect(t, bucket(t, cl, "early"), fresh, nil)
+		p, err = examineUpTo(t, c.dirs(n1), sharding.Meta, last[sharding.Meta])
+		testkit.Must(t, err)
+		if s := p.Shards[sharding.Meta]; s.Complete || s.LeftOutKinds[codec.KindNumbered.String()] != 1 {
+			t.Errorf("got %+v, want an incomplete meta group without the creation of a bucket", s)
+		}
+		cl := build(t, p, "new", []string{testcluster.FreeAddr(t)}).client()
+		expect(t, bucket(t, cl, "early"), early, nil)
+		expect(t, bucket(t, cl, fmt.Sprint("recovered-", lateID)), late, nil)
+		// The shard remembers the writes of a client whose ID was left out. No new client may get that ID.
+		fresh := pairs(3, "fresh")
+		testkit.Must(t, bucket(t, cl, "early").SetMany(t.Context(), fresh))
+		expect(t, bucket(t, cl, "early"), fresh, nil)
+	})
 }

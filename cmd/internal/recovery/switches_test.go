@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -154,29 +155,30 @@ func expectUsable(t *testing.T, b *builder, name string) {
 // One shard of a real node is from before a replacement that the others have.
 func TestARecoveredClusterServesReplacedBuckets(t *testing.T) {
 	testkit.Slow(t)
-	t.Parallel()
-	ctx, c := t.Context(), startCluster(t, 1, nil)
-	cl := c.client()
-	old, fresh := pairs(100, "old"), pairs(100, "new")
-	testkit.Must(t, create(t, cl, "prices").SetMany(ctx, old))
-	testkit.Must(t, create(t, cl, "next").SetMany(ctx, fresh))
-	c.Stop(0)
-	early := copyOf(t, c.dirs(0)[0])
-	c.StartAll()
-	testkit.Must(t, c.client().ReplaceBucket(ctx, "prices", "next", kv.ReplaceOptions{KeepAs: "kept"}))
-	c.Stop(0)
+	virtual.Run(t, func(t *testing.T) {
+		ctx, c := t.Context(), startCluster(t, 1, nil)
+		cl := c.client()
+		old, fresh := pairs(100, "old"), pairs(100, "new")
+		testkit.Must(t, create(t, cl, "prices").SetMany(ctx, old))
+		testkit.Must(t, create(t, cl, "next").SetMany(ctx, fresh))
+		c.Stop(0)
+		early := copyOf(t, c.dirs(0)[0])
+		c.StartAll()
+		testkit.Must(t, c.client().ReplaceBucket(ctx, "prices", "next", kv.ReplaceOptions{KeepAs: "kept"}))
+		c.Stop(0)
 
-	for stale, names := range map[sharding.Shard][2]string{sharding.Meta: {"prices", "next"}, 1: {"kept", "prices"}} {
-		p, before := examine(t, c.dirs(0)), examine(t, []string{copyOf(t, early)})
-		p.Shards[stale] = before.Shards[stale]
-		p.found = append(p.found, before.found...)
-		before.found = nil
-		cl := build(t, p, "new", []string{testcluster.FreeAddr(t)}).client()
-		for i, want := range [][]kv.Pair{old, fresh} {
-			expect(t, bucket(t, cl, names[i]), want, nil)
-			testkit.Must(t, bucket(t, cl, names[i]).SetMany(ctx, want))
+		for stale, names := range map[sharding.Shard][2]string{sharding.Meta: {"prices", "next"}, 1: {"kept", "prices"}} {
+			p, before := examine(t, c.dirs(0)), examine(t, []string{copyOf(t, early)})
+			p.Shards[stale] = before.Shards[stale]
+			p.found = append(p.found, before.found...)
+			before.found = nil
+			cl := build(t, p, "new", []string{testcluster.FreeAddr(t)}).client()
+			for i, want := range [][]kv.Pair{old, fresh} {
+				expect(t, bucket(t, cl, names[i]), want, nil)
+				testkit.Must(t, bucket(t, cl, names[i]).SetMany(ctx, want))
+			}
+			testkit.Must(t, cl.ReplaceBucket(ctx, names[0], names[1], kv.ReplaceOptions{}))
+			expect(t, bucket(t, cl, names[0]), fresh, nil)
 		}
-		testkit.Must(t, cl.ReplaceBucket(ctx, names[0], names[1], kv.ReplaceOptions{}))
-		expect(t, bucket(t, cl, names[0]), fresh, nil)
-	}
+	})
 }

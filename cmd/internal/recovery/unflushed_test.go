@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
@@ -84,16 +85,17 @@ func crashedAfterSplits(t *testing.T, n int) (string, []kv.Pair) {
 func TestUnflushedChildren(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()
-	dir, want := crashedAfterSplits(t, 300)
 	for name, nodes := range map[string]int{"one node": 1, "two nodes": 2} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			p := examine(t, []string{dir})
-			if lost, problem := p.Lost(), p.Directories[0].Problem; len(p.Shards) != 4 || lost != nil || problem != "" {
-				t.Fatalf("got %d shards without %v and the problem %q, want 4", len(p.Shards), lost, problem)
-			}
-			addrs := []string{testcluster.FreeAddr(t), testcluster.FreeAddr(t)}[:nodes]
-			expect(t, bucket(t, build(t, p, "new", addrs).client(), "files"), want, func(string) bool { return true })
+			virtual.Run(t, func(t *testing.T) {
+				dir, want := crashedAfterSplits(t, 300)
+				p := examine(t, []string{dir})
+				if lost, problem := p.Lost(), p.Directories[0].Problem; len(p.Shards) != 4 || lost != nil || problem != "" {
+					t.Fatalf("got %d shards without %v and the problem %q, want 4", len(p.Shards), lost, problem)
+				}
+				addrs := []string{testcluster.FreeAddr(t), testcluster.FreeAddr(t)}[:nodes]
+				expect(t, bucket(t, build(t, p, "new", addrs).client(), "files"), want, func(string) bool { return true })
+			})
 		})
 	}
 }

@@ -12,19 +12,21 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/cluster/testcluster"
+	"github.com/manykv/manykv/internal/testkit/virtual"
 )
 
 // The node has a collector with the same name as the gateway's.
 func TestTheGatewayCountsRefusedTransactions(t *testing.T) {
-	t.Parallel()
-	node := testcluster.StartSingle(t, cluster.Open, nil).Nodes[0]
-	refused := newGatewayCounter("manykv_redis_refused_transactions_total")
-	refused.Add(3)
-	page := httptest.NewRecorder()
-	monitorMux(node, node.Ready, false, refused).ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/metrics", nil))
-	if want := "\nmanykv_redis_refused_transactions_total 3\n"; !strings.Contains(page.Body.String(), want) {
-		t.Errorf("got status %d and\n%s\nwant %q", page.Code, page.Body, want)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		node := testcluster.StartSingle(t, cluster.Open, nil).Nodes[0]
+		refused := newGatewayCounter("manykv_redis_refused_transactions_total")
+		refused.Add(3)
+		page := httptest.NewRecorder()
+		monitorMux(node, node.Ready, false, refused).ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+		if want := "\nmanykv_redis_refused_transactions_total 3\n"; !strings.Contains(page.Body.String(), want) {
+			t.Errorf("got status %d and\n%s\nwant %q", page.Code, page.Body, want)
+		}
+	})
 }
 
 // TestOtherMachinesNeedUsers: without users, only clients on this machine are served.

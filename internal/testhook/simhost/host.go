@@ -3,6 +3,7 @@ package simhost
 import (
 	"context"
 	"net"
+	"time"
 
 	"github.com/manykv/manykv/internal/host/diskspace"
 )
@@ -11,6 +12,8 @@ import (
 type Host struct {
 	Network Network
 	Disk    Disk
+	// RequestCost is the processor time of each request that the node admits. With more than 0, it can be overloaded.
+	RequestCost time.Duration
 	// Probe, if set, receives pointers to parts of the node and to their configurations, before the node
 	// uses them. A test can keep them, or wrap their callbacks.
 	Probe func(part any)
@@ -25,6 +28,13 @@ type Network interface {
 	Listen(address string) (net.Listener, error)
 	// ListenPacket opens a socket whose addresses are of type *net.UDPAddr.
 	ListenPacket(address string) (net.PacketConn, error)
+}
+
+// Conn is a connection of a Network.
+type Conn interface {
+	net.Conn
+	// HungUp reports whether the other side has closed the connection, even if data is left to read.
+	HungUp() bool
 }
 
 // Disk decides how operations on the store and on the logs end, and tracks what is not synced. The files themselves are real.

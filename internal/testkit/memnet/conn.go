@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -117,6 +118,16 @@ func (c *conn) send(data []byte) {
 	if len(c.peer.incoming) == 1 {
 		c.peer.reader.wake()
 	}
+}
+
+// HungUp implements simhost.Conn.
+func (c *conn) HungUp() bool {
+	c.net.mu.Lock()
+	defer c.net.mu.Unlock()
+	if c.net.isCut(c.link) {
+		return false
+	}
+	return slices.ContainsFunc(c.incoming, func(s segment) bool { return s.data == nil && !time.Now().Before(s.arrival) })
 }
 
 func (c *conn) CloseWrite() error {

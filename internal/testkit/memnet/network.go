@@ -7,16 +7,19 @@ import (
 	"time"
 )
 
-const (
-	// latency and bandwidth describe a healthy link. It is slow enough that faults can hit a small transfer.
-	latency   = 250 * time.Microsecond
-	bandwidth = 16 << 20
-	// silenceLimit is how long a connection survives a cut, like the keep-alives of package transport.
-	silenceLimit = 3 * time.Second
-)
+// silenceLimit is how long a connection survives a cut, like the keep-alives of package transport.
+const silenceLimit = 3 * time.Second
+
+// Link describes the way between two healthy hosts.
+type Link struct {
+	Latency   time.Duration // in each direction
+	Bandwidth int           // bytes per second of each connection
+}
 
 // Network connects hosts, which it knows by their addresses.
 type Network struct {
+	healthy Link
+
 	mu        sync.Mutex
 	listeners map[netip.AddrPort]*listener
 	sockets   map[netip.AddrPort]*socket
@@ -24,6 +27,7 @@ type Network struct {
 	cuts      map[link]int // the number of faults that cut each link
 	slowdowns map[netip.Addr]Slowdown
 	dialled   uint16 // the number of connections so far, from which their ports are derived
+	bound     uint16 // the number of listeners and sockets that have asked for any port
 }
 
 // link is a pair of hosts, the lower address first.
@@ -43,8 +47,9 @@ type Slowdown struct {
 }
 
 // New returns a network without faults.
-func New() *Network {
+func New(healthy Link) *Network {
 	return &Network{
+		healthy:   healthy,
 		listeners: make(map[netip.AddrPort]*listener),
 		sockets:   make(map[netip.AddrPort]*socket),
 		conns:     make(map[*conn]struct{}),
@@ -89,11 +94,20 @@ func (n *Network) SlowDown(host netip.Addr, s Slowdown) {
 	n.slowdowns[host] = s
 }
 
+// bind replaces the port 0 with one that the network has not handed out before. The caller holds mu.
+func (n *Network) bind(addr netip.AddrPort) netip.AddrPort {
+	if addr.Port() != 0 {
+		return addr
+	}
+	n.bound++
+	return netip.AddrPortFrom(addr.Addr(), firstFreePort+n.bound)
+}
+
 func (n *Network) isCut(l link) bool { return n.cuts[l] > 0 }
 
 // timing returns how long a link needs to send some bytes, and how long they then travel.
 func (n *Network) timing(l link, bytes int) (sending, travel time.Duration) {
-	rate, travel := bandwidth, latency
+	rate, travel := n.healthy.Bandwidth, n.healthy.Latency
 	for _, host := range l {
 		s := n.slowdowns[host]
 		travel += s.Delay

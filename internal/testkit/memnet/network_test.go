@@ -14,6 +14,8 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 )
 
+const latency = 250 * time.Microsecond
+
 const serverAddr = "192.0.2.2:1"
 
 // pair is a client that is connected to a server.
@@ -25,7 +27,7 @@ type pair struct {
 
 func withPair(t *testing.T, test func(*testing.T, pair)) {
 	synctest.Test(t, func(t *testing.T) {
-		p := pair{Network: New()}
+		p := pair{Network: New(Link{latency, 16 << 20})}
 		p.client, p.server = p.NewProcess(netip.MustParseAddr("192.0.2.1")), p.NewProcess(netip.MustParseAddr("192.0.2.2"))
 		l, err := p.server.Listen(serverAddr)
 		testkit.Must(t, err)

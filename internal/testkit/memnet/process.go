@@ -15,6 +15,8 @@ const (
 	redialAfter = time.Second
 	// backlog is the number of connections that may wait for Accept.
 	backlog = 256
+	// firstFreePort is below the ports that listeners get if they ask for any.
+	firstFreePort = 20000
 	// firstDialPort is the lowest port of outgoing connections.
 	firstDialPort = 1 << 15
 )
@@ -101,6 +103,7 @@ func (p *Process) Listen(address string) (net.Listener, error) {
 	}
 	p.net.mu.Lock()
 	defer p.net.mu.Unlock()
+	addr = p.net.bind(addr)
 	if p.killed || p.net.listeners[addr] != nil {
 		return nil, syscall.EADDRINUSE
 	}

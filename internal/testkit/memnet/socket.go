@@ -32,6 +32,7 @@ func (p *Process) ListenPacket(address string) (net.PacketConn, error) {
 	}
 	p.net.mu.Lock()
 	defer p.net.mu.Unlock()
+	addr = p.net.bind(addr)
 	if p.killed || p.net.sockets[addr] != nil {
 		return nil, syscall.EADDRINUSE
 	}
