@@ -52,6 +52,7 @@ func (u *uncachedShard) changing(keys []string, c kv.Change) func() {
 }
 
 func TestLookupsBesideLargeValuesReadLittle(t *testing.T) {
+	testkit.SkipIfShort(t)
 	const valueBytes = mib / 2
 	for _, filtersFit := range []bool{true, false} {
 		t.Run(fmt.Sprint("filtersFit=", filtersFit), func(t *testing.T) {

@@ -153,6 +153,7 @@ func TestReadersSeeAllStepsOrNone(t *testing.T) {
 }
 
 func TestACrashBetweenStepsLosesNothing(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	fs := vfs.NewCrashableMem()
 	var crashes []*vfs.MemFS

@@ -118,6 +118,7 @@ func TestKeyResultsAreBounded(t *testing.T) {
 }
 
 func TestAReplayedBatchLosesOnlyItsLostKeys(t *testing.T) {
+	testkit.SkipIfShort(t)
 	for _, kind := range []codec.Kind{codec.KindSwapMany, codec.KindIncrementMany} {
 		t.Run(kind.String(), func(t *testing.T) {
 			c := newLastCopy(t, 0)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/background"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // simulatedExpiry is a shard whose sweeps remove pacedRate rows a second, and urgentRate without pauses.
@@ -78,6 +79,7 @@ func TestAMassExpiryIsNotUrgent(t *testing.T) {
 }
 
 func TestAGrowingBacklogIsReportedAndSlowsWrites(t *testing.T) {
+	testkit.SkipIfShort(t)
 	store := openCached(t, 1, 256<<10)
 	s := newSweptShard(t, store)
 	backlog := func() int64 {

@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/codec"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // churn sets new keys with a TTL every 50 ms, and sweeps. It calls each after every step.
@@ -49,6 +50,7 @@ func (s *sweptShard) inPebble() (rows int) {
 }
 
 func TestShortLivedPairsNeverReachPebble(t *testing.T) {
+	testkit.SkipIfShort(t)
 	const steps, keys = 400, 10
 	s := newSweptShard(t, openMem(t))
 	s.sweep()
@@ -69,6 +71,7 @@ func TestShortLivedPairsNeverReachPebble(t *testing.T) {
 }
 
 func TestSweepsArePunctualWhereverTheRowsAre(t *testing.T) {
+	testkit.SkipIfShort(t)
 	const steps, keys = 300, 10
 	for name, c := range map[string]struct {
 		ttl         time.Duration

@@ -16,6 +16,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/codec"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -214,6 +215,7 @@ func TestAnOrphanThatIsUsedAgainStillExpires(t *testing.T) {
 }
 
 func TestOrphansAreRemovedBeforeTheyAreDue(t *testing.T) {
+	testkit.SkipIfShort(t)
 	const day = 24 * time.Hour
 	tokens := keysNamed("token", 3000)
 	remove := codec.AppendDelete(nil, codec.Origin{}, 2, tokens)
@@ -278,6 +280,7 @@ func TestAnOutdatedCommandRemovesNoPair(t *testing.T) {
 
 // A batch arrives every four seconds.
 func TestATrickleNeedsFewEntriesAndDrains(t *testing.T) {
+	testkit.SkipIfShort(t)
 	for _, ttl := range []time.Duration{40 * time.Second, 400 * time.Second} {
 		s := newSweptShard(t, openMem(t))
 		const batches = 200
@@ -297,6 +300,7 @@ func TestATrickleNeedsFewEntriesAndDrains(t *testing.T) {
 }
 
 func TestSweepsKeepUpWithLargeBatches(t *testing.T) {
+	testkit.SkipIfShort(t)
 	s := newSweptShard(t, openMem(t))
 	s.sweeper.SmallRounds = true
 	const batch = 5 * apply.MaxExpireRows

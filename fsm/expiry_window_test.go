@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/apply"
 	"github.com/manykv/manykv/fsm/internal/layout"
 	"github.com/manykv/manykv/internal/codec"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -103,6 +104,7 @@ func TestAFollowerDoesNotReadExpiredPairsOneByOne(t *testing.T) {
 }
 
 func TestABacklogIsRemovedInSeveralWindows(t *testing.T) {
+	testkit.SkipIfShort(t)
 	s := newSweptShard(t, openCached(t, 1, 1<<20))
 	for batch := range 10 {
 		s.must(s.set(uint64(1+batch%2), time.Second, keysNamed(strings.Repeat("k", batch), 2000)...))

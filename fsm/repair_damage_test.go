@@ -164,6 +164,7 @@ func (r *rotting) rebuild(t *testing.T, s *Store, shards []sharding.Shard, rng *
 }
 
 func TestAFlippedBitCostsOnlyTheShardsOfItsTable(t *testing.T) {
+	testkit.SkipIfShort(t)
 	r := newRotting(t)
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

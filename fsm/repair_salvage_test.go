@@ -190,6 +190,7 @@ func checkSweptAndIndexed(t *testing.T, d *Data) {
 }
 
 func TestSalvagedPairsAreRightOrMissing(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	losses := make(map[string]int)
 	for seed := range uint64(4) {

@@ -48,6 +48,7 @@ type overloaded struct {
 }
 
 func TestOverloadedGoPort(t *testing.T) {
+	testkit.Slow(t)
 	virtual.Run(t, func(t *testing.T) {
 		c := startOverloadable(t)
 		// A client combines its concurrent writes, so it takes many to overload a node.
@@ -169,7 +170,7 @@ func (c *overloaded) overload(t *testing.T, wantRefused float64, set setter) {
 	if refused := len(measured.refused); float64(refused) < wantRefused*float64(refused+measured.timedOut) {
 		t.Errorf("%d writes timed out, and only %d were refused", measured.timedOut, refused)
 	}
-	if failed := len(light.refused) + light.timedOut; failed > 0 || light.slowest > 10*requestCost {
+	if failed := len(light.refused) + light.timedOut; failed > 0 || light.slowest > 500*time.Millisecond {
 		t.Errorf("after the overload, %d writes failed, and the slowest took %v", failed, light.slowest)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/codec"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -56,6 +57,7 @@ func (s *fakeShard) serve() *atomic.Int64 {
 }
 
 func TestATightStoreHoldsOnlyBulkWritesBack(t *testing.T) {
+	testkit.SkipIfShort(t)
 	for name, c := range map[string]struct {
 		bucket        uint64
 		callers, keys int

@@ -23,6 +23,7 @@ import (
 //
 // Each runs twice: with inline commands, as people type them, and with arrays, as libraries send them.
 func TestScripts(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	files, err := filepath.Glob("testdata/*.txt")
 	testkit.Must(t, err)

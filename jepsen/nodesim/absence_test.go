@@ -78,6 +78,7 @@ func (a absence) awaitNothingKept() {
 }
 
 func TestANodeThatReturnsFetchesOnlyWhatItMissed(t *testing.T) {
+	testkit.Slow(t)
 	inAbsence(t, Config{}, func(c *Cluster, a absence) {
 		const missed = 16
 		a.miss(missed)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -40,6 +41,7 @@ func expectOnlyLong(c *Cluster, b *client.Bucket) {
 }
 
 func TestTTLsCountThroughAnOutage(t *testing.T) {
+	testkit.Slow(t)
 	for name, end := range map[string]func(*Node){
 		"stop":      (*Node).Stop,
 		"kill":      (*Node).Kill,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/client/status"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -91,6 +92,7 @@ func eachGrowth(t *testing.T, sizes [][2]int, script func(c *Cluster, founders, 
 }
 
 func TestFoundersWithEmptyDisksFormNoSecondCluster(t *testing.T) {
+	testkit.Slow(t)
 	eachGrowth(t, [][2]int{{1, 2}, {1, 3}, {3, 9}}, func(c *Cluster, founders, _ []*Node) {
 		if notes := fmt.Sprint(c.AwaitHealthy().Console().Notes); !strings.Contains(notes, "outgrown bootstrap_expect") {
 			c.Fatalf("status does not warn beforehand: %s", notes)
@@ -103,6 +105,7 @@ func TestFoundersWithEmptyDisksFormNoSecondCluster(t *testing.T) {
 }
 
 func TestASecondClusterStopsServingWhenTheFirstReturns(t *testing.T) {
+	testkit.Slow(t)
 	eachGrowth(t, [][2]int{{1, 3}, {3, 9}}, func(c *Cluster, founders, others []*Node) {
 		for _, n := range others {
 			n.Kill()
@@ -178,6 +181,7 @@ func within(d time.Duration) context.Context {
 }
 
 func TestLeftoverNodesDoNotStopANewCluster(t *testing.T) {
+	testkit.Slow(t)
 	eachGrowth(t, [][2]int{{1, 2}, {3, 5}}, func(c *Cluster, founders, leftovers []*Node) {
 		for _, n := range leftovers {
 			n.Kill()
@@ -217,6 +221,7 @@ func eachRoute(t *testing.T, cfg Config, script func(c *Cluster, cfg client.Conf
 }
 
 func TestAClientOutlivesItsCluster(t *testing.T) {
+	testkit.Slow(t)
 	eachRoute(t, Config{}, func(c *Cluster, cfg client.Config) {
 		ctx, cl := context.Background(), c.NewClient(cfg)
 		old := bucketWith(c, cl, "first")
@@ -242,6 +247,7 @@ func TestAClientOutlivesItsCluster(t *testing.T) {
 
 // After a power cut, the first node starts before the others, with an empty disk.
 func TestAClientReturnsToItsCluster(t *testing.T) {
+	testkit.Slow(t)
 	eachRoute(t, Config{Nodes: 1}, func(c *Cluster, cfg client.Config) {
 		founders, others := growTo(c, 3)
 		cl := c.NewClient(cfg)
@@ -266,6 +272,7 @@ func TestAClientReturnsToItsCluster(t *testing.T) {
 }
 
 func TestAClientIgnoresASecondClusterWhileItsOwnAnswers(t *testing.T) {
+	testkit.Slow(t)
 	eachRoute(t, Config{Nodes: 1}, func(c *Cluster, cfg client.Config) {
 		founders, others := growTo(c, 3)
 		cl := c.NewClient(cfg)
@@ -309,6 +316,7 @@ func TestAClientNoticesThatASplitWasRolledBack(t *testing.T) {
 
 // The node that checks the bucket's ID has not seen it since its start, and cannot ask.
 func TestShardsServeKnownBucketsWithoutTheMetaGroup(t *testing.T) {
+	testkit.Slow(t)
 	Run(t, Config{Nodes: 9, Shards: 9, Replicas: 1}, func(_ *testing.T, c *Cluster) {
 		b := bucketWith(c, c.Admin, "")
 		c.AwaitHealthy()

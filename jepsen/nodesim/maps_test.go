@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
 // Nodes learn of a change at different times, but every client sees it as soon as it is acknowledged.
 func TestClientsSeeAcknowledgedChangesOfTheMap(t *testing.T) {
+	testkit.Slow(t)
 	Run(t, Config{Nodes: 7, Shards: 2}, func(t *testing.T, c *Cluster) {
 		c.AwaitHealthy()
 		clients := make([]*client.Client, 16)

@@ -43,6 +43,7 @@ var revealingSeeds = []uint64{4, 9, 30, 26, 52}
 
 // TestOverlappingFaults is the part of TestSimNodes that fits into `make test-slow`.
 func TestOverlappingFaults(t *testing.T) {
+	testkit.Slow(t)
 	testkit.SkipIfShort(t)
 	sim.Run(t, 2, nil, simulateSeed)
 }

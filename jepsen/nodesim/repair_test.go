@@ -72,6 +72,7 @@ func finishRepaired(w *Workload, n *Node) {
 }
 
 func TestReadErrorsCostNoReplica(t *testing.T) {
+	testkit.Slow(t)
 	for name, test := range map[string]struct {
 		nodes, failing int
 		lasting        time.Duration
@@ -110,6 +111,7 @@ func TestReadErrorsCostNoReplica(t *testing.T) {
 }
 
 func TestAShardSurvivesItsLeaderDuringARepair(t *testing.T) {
+	testkit.Slow(t)
 	Run(t, Config{Shards: 1}, func(_ *testing.T, c *Cluster) {
 		w := startWithTables(c)
 		leader, damaged := c.Leader(1), followerOfShard(c, 1)
@@ -130,6 +132,7 @@ func TestAShardSurvivesItsLeaderDuringARepair(t *testing.T) {
 }
 
 func TestADamagedReplicaThatIsFarBehindRestoresTheMajority(t *testing.T) {
+	testkit.Slow(t)
 	Run(t, Config{Shards: 1}, func(_ *testing.T, c *Cluster) {
 		w := startWithTables(c)
 		leader, damaged := c.Leader(1), followerOfShard(c, 1)
@@ -158,6 +161,7 @@ func TestOneOfTwoReplicasIsRepaired(t *testing.T) {
 }
 
 func TestALostEntryThatOthersHaveTrimmedNeedsNoMajority(t *testing.T) {
+	testkit.Slow(t)
 	Run(t, Config{Shards: 1}, func(t *testing.T, c *Cluster) {
 		w := startWithTables(c)
 		dead, damaged := c.Leader(1), followerOfShard(c, 1)
@@ -181,6 +185,7 @@ func TestALostEntryThatOthersHaveTrimmedNeedsNoMajority(t *testing.T) {
 }
 
 func TestAReplicaThatLostItsStateStillVotes(t *testing.T) {
+	testkit.Slow(t)
 	Run(t, Config{}, func(_ *testing.T, c *Cluster) {
 		dead, damaged := c.Node("n1"), c.Node("n2")
 		store, outdated := filepath.Join(damaged.Disk.Dir(), "store"), damaged.Disk.Dir()+".outdated"
@@ -226,6 +231,7 @@ func TestADiskWithoutRoomForACopyIsRepaired(t *testing.T) {
 }
 
 func TestALongRepairDelaysNoOther(t *testing.T) {
+	testkit.Slow(t)
 	Run(t, Config{Shards: 1}, func(_ *testing.T, c *Cluster) {
 		w := startWithTables(c)
 		damaged := followerOfShard(c, 1)
@@ -246,6 +252,7 @@ func TestALongRepairDelaysNoOther(t *testing.T) {
 }
 
 func TestATransferEndsWhenTheDamagePasses(t *testing.T) {
+	testkit.Slow(t)
 	Run(t, Config{Shards: 1}, func(_ *testing.T, c *Cluster) {
 		startWithTables(c)
 		damaged := followerOfShard(c, 1)
@@ -263,6 +270,7 @@ func TestATransferEndsWhenTheDamagePasses(t *testing.T) {
 
 // After a crash, the first state of a child is only in its parent's log.
 func TestAChildSurvivesReadErrorsAtAStart(t *testing.T) {
+	testkit.Slow(t)
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
 			Run(t, Config{Nodes: nodes, Replicas: nodes, Shards: 1}, func(t *testing.T, c *Cluster) {

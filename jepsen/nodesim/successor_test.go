@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/memnet"
 	"github.com/manykv/manykv/kv"
 )
 
 // The next replica in the map lacks few entries, but they are large, and it needs many seconds for them.
 func TestADrainedLeaderPassesOverALaggingFollower(t *testing.T) {
+	testkit.Slow(t)
 	Run(t, Config{Shards: 1}, func(t *testing.T, c *Cluster) {
 		replicas := c.Map().Group(1).Replicas
 		leader, lagging, current := c.Node(replicas[0]), c.Node(replicas[1]), c.Node(replicas[2])

@@ -42,6 +42,7 @@ func missed(n *Node, index uint64) uint64 {
 }
 
 func TestAReturnedNodeCountsOnlyWhenItHasCaughtUp(t *testing.T) {
+	testkit.Slow(t)
 	for _, s := range []struct {
 		name     string
 		snapshot bool

@@ -99,6 +99,7 @@ func TestCrashesOfMostNodesAreBlamedOnNone(t *testing.T) {
 
 // Each operation is in progress when n3 dies. Its shards wait for n3 as long as they are to keep it.
 func TestNoOperationKeepsReplicasOnADeadNode(t *testing.T) {
+	testkit.SkipIfShort(t)
 	operations := map[string]func(*testCluster){
 		"move":    func(c *testCluster) { c.beginMove() },
 		"remove":  func(c *testCluster) { c.decide(catalogue.AppendRemoveNode(nil, "n2", "")) },

@@ -62,6 +62,7 @@ func TestAClusterBeginsWithTheVersionThatAllFoundersSupport(t *testing.T) {
 
 // All nodes must support a version and be reachable before the first one records it.
 func TestOneNodeHoldsTheUpgradeBack(t *testing.T) {
+	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3)
 		c.nodes["n2"].allowed = codec.OldestVersion

@@ -77,6 +77,7 @@ func TestNodeLeaves(t *testing.T) {
 // A move waits for an unreachable node until abandonAfter has passed, and continues if the node
 // returns before.
 func TestMovesAreCancelled(t *testing.T) {
+	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3)
 		controller, stop := c.founded()

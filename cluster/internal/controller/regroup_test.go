@@ -45,6 +45,7 @@ func TestASmallClusterGrowsInCopysets(t *testing.T) {
 }
 
 func TestAMigrationAloneMovesNoData(t *testing.T) {
+	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 7)
 		c.foundAt(codec.CopysetsVersion - 1)
@@ -64,6 +65,7 @@ func TestAMigrationAloneMovesNoData(t *testing.T) {
 }
 
 func TestHealingNeverUsesUpTheMovesForGathering(t *testing.T) {
+	testkit.SkipIfShort(t)
 	withCluster(t, 9, func(_ *testing.T, c *testCluster) {
 		for range 12 {
 			c.nodes["n7"].silent = true

@@ -56,6 +56,7 @@ func TestTheNextLeaderFinishesASplit(t *testing.T) {
 
 // A split waits for its shard for an hour. Meanwhile, other shards move, and buckets are deleted after it.
 func TestAWaitingSplitDelaysNoMoves(t *testing.T) {
+	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3)
 		controller, stop := c.founded()

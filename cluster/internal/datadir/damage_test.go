@@ -232,6 +232,7 @@ func usedOffset(rng *rand.Rand, data []byte) int {
 
 // TestSimFlippedBits flips one bit in each file of a data directory in turn, with both log stores.
 func TestSimFlippedBits(t *testing.T) {
+	testkit.SkipIfShort(t)
 	images := newImages(t)
 	sim.Run(t, 3, nil, func(t *testing.T, s *sim.Seed) {
 		for _, im := range images {
@@ -253,6 +254,7 @@ func TestSimFlippedBits(t *testing.T) {
 }
 
 func TestLostFilesAreHarmlessOrReported(t *testing.T) {
+	testkit.SkipIfShort(t)
 	for _, im := range newImages(t) {
 		for name, file := range im.files {
 			files := maps.Clone(im.files)

@@ -146,6 +146,7 @@ func (s *testStore) check(t *testing.T, ts *Tables, rng *rand.Rand) (lost int) {
 }
 
 func TestCertainRowsAreRight(t *testing.T) {
+	testkit.SkipIfShort(t)
 	const stores, tries = 10, 30
 	small := 0
 	for seed := range uint64(stores) {
