@@ -94,7 +94,7 @@ func TestGarbageToThePort(t *testing.T) {
 }
 
 // TestLargeValues writes values up to the limit, in total more than one request and one log entry
-// per shard. Not parallel: beside other clusters, a slow machine cannot replicate that much within Raft's time-outs.
+// per shard.
 func TestLargeValues(t *testing.T) {
 	virtual.Run(t, func(t *testing.T) {
 		c := startCluster(t, 3)

@@ -111,7 +111,7 @@ func TestOneNode(t *testing.T) {
 }
 
 // A resolver that does not respond, like that of a container network for a lost node, must not
-// delay the exit of a node. Not parallel: all tests share the resolver.
+// delay the exit of a node.
 func TestANodeEndsWhileNamesAreLookedUp(t *testing.T) {
 	virtual.Run(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })

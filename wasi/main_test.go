@@ -16,7 +16,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 }
 
-// startCluster runs nodes in this process, on loopback, and connects to them.
+// startCluster runs nodes in this process, and connects to them.
 func startCluster(t testing.TB, nodes int) *client.Client {
 	t.Helper()
 	c := testcluster.New(t, cluster.Open, nodes, nil)

@@ -125,7 +125,6 @@ func TestScriptsOfReaders(t *testing.T) {
 // It occupies all of the process's places for scripts, so it must not run in parallel.
 // It runs in real time, because an endless script would stop virtual time.
 func TestScriptsEnd(t *testing.T) {
-	t.Parallel()
 	s := serve(t, redis.Config{Store: newMemoryStore().store(), Timeout: forever})
 	endless := encode("eval", "redis.call('set', KEYS[1], 'x') while true do end", "1", "a")
 	var busy []*wire

@@ -41,7 +41,6 @@ func (h *hashed) ListFiltered(_ context.Context, _, cursor uint64, _ coordinator
 // first or the last pages.
 // It runs in real time, because package rapid asks for the deadline of the test.
 func TestScansAreWhole(t *testing.T) {
-	t.Parallel()
 	fake, store := &hashed{}, newSpreadStore().store()
 	store.Search = fake
 	w := dial(t, serve(t, redis.Config{Store: store}).Addr().String())
