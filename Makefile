@@ -59,7 +59,7 @@ RACE         := ./client ./cluster/internal/... ./coordinator/... ./fsm/... ./ga
 RACE_CLUSTER := StaleReads|Change|Follow|Watch|ThreeNodes|LeadershipMoves|NodeIsReplaced|BucketIsDeleted|MetricsCountWhatCallersDid|Scans
 
 .PHONY: test-race
-test-race: ## run the tests in which goroutines share data with the race detector (4 minutes; gcc)
+test-race: ## run the tests in which goroutines share data with the race detector (10 minutes; gcc)
 	@for name in $(subst |, ,$(RACE_CLUSTER)); do grep -q "^func Test$$name(" cluster/*_test.go || { echo "RACE_CLUSTER: ./cluster has no Test$$name" >&2; exit 1; }; done
 	CGO_ENABLED=1 go test -race -vet=off -timeout 30m -short -p 4 -skip '^Fuzz' $(RACE)
 	CGO_ENABLED=1 go test -race -vet=off -timeout 30m -short -parallel 5 -run '^Test($(RACE_CLUSTER))$$' ./cluster

@@ -116,7 +116,6 @@ func (a *Agent) newSettings(net memberlist.Transport, ring *memberlist.Keyring, 
 	s.Label = cluster
 	s.EnableCompression = false
 	s.UDPBufferSize = packetBytes
-	s.GossipInterval = s.GossipInterval
 	s.TCPTimeout = streamTimeout
 	s.DeadNodeReclaimTime = reclaimAfter
 	s.Delegate = delegate{a}
