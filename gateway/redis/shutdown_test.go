@@ -36,12 +36,10 @@ func shutDown(ctx context.Context, t *testing.T, s *redis.Server) (wait func()) 
 func blockedWrite(t *testing.T, commands string) (s *redis.Server, w *wire, m *memoryStore, proceed func()) {
 	m = newMemoryStore()
 	begun, blocked := make(chan struct{}), make(chan struct{})
-	block := sync.OnceFunc(func() {
-		close(begun)
-		<-blocked
-	})
+	begin := sync.OnceFunc(func() { close(begun) })
 	m.before = func([]kv.Change) error {
-		block()
+		begin()
+		<-blocked
 		return nil
 	}
 	cfg := redis.Config{Store: m.store()}

@@ -63,7 +63,8 @@ func runChild(t *testing.T) {
 	defer func() { testkit.Must(t, os.RemoveAll(dir)) }()
 	inputs := filepath.Join(dir, "inputs")
 
-	child := exec.CommandContext(t.Context(), os.Args[0], childFlags(t, inputs)...)
+	// A script takes all the processor time that it gets, and would starve the clusters that run in real time.
+	child := exec.CommandContext(t.Context(), "nice", append([]string{"-n", "10", os.Args[0]}, childFlags(t, inputs)...)...)
 	// One thread saves the processor time that idle threads would spend looking for work.
 	child.Env = append(os.Environ(), childVariable+"=1", "GOTMPDIR="+dir, "GOMAXPROCS=1", "GOGC=300")
 	child.Env = append(child.Env, "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE")) // by default, each exit takes a second

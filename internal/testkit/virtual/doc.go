@@ -12,7 +12,8 @@
 //
 //   - Connections come from Listen, Dial or http.DefaultTransport. Time stands still while a goroutine waits for a real
 //     socket or process.
-//   - It also stands still while a goroutine waits for a sync.Mutex. A lock that is held during a wait must be a wait.Mutex.
+//   - It also stands still while a goroutine waits for a sync.Mutex or a sync.Once. A lock that is held during a wait
+//     must be a wait.Mutex.
 //   - A loop must sleep or use the network, since computing takes no time.
 //   - The script cannot have subtests. Call Run within each subtest instead.
 //
