@@ -274,7 +274,7 @@ func (d *diskRecovery) describeReplicas() (replicas []space.Replica) {
 // newestReplicas returns, for each shard of these nodes, the status of the replica that has applied
 // the most.
 func (n *Node) newestReplicas(nodes map[sharding.NodeID]bool) map[sharding.Shard]coordinator.ShardStatus {
-	ctx, cancel := context.WithTimeout(n.ctx, peer.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(n.ctx, peer.CallTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	newest := make(map[sharding.Shard]coordinator.ShardStatus)

@@ -56,6 +56,10 @@ func (t network) Gone(ctx context.Context, node string) bool { return t.n.trans.
 
 func (t network) Congested() bool { return t.n.vitals.Congested() }
 
+func (t network) OnProbation(id sharding.NodeID) bool {
+	return t.n.replicas.Net.OnProbation(string(id))
+}
+
 func (t network) SetCluster(id uint64) { t.n.trans.SetCluster(id) }
 
 func (t network) Caller(state *tls.ConnectionState) (certs.Identity, error) {

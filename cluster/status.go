@@ -33,6 +33,8 @@ func (n *Node) Status() coordinator.NodeStatus {
 	s.Goroutines = runtime.NumGoroutine()
 	s.OpenFiles = openFiles()
 	s.Time = time.Now().UTC()
+	syncs := n.syncTimes()
+	s.SyncSeconds = max(syncs.Pending, syncs.Last).Seconds()
 	return s
 }
 

@@ -53,8 +53,8 @@ const (
 	maxSegmentBytes = 64 << 20
 	minSegmentBytes = 1 << 20
 
-	// stallLimit is how long a write may take before the disk counts as broken: otherwise raft
-	// would keep a leader whose disk hangs (hashicorp/raft#503).
+	// stallLimit is how long a write may take before the disk counts as broken. A restart
+	// may cure it, and ends the requests that wait for it.
 	stallLimit = 10 * time.Second
 )
 

@@ -13,8 +13,10 @@ type failStop struct {
 	fatal  func(error)
 	failed chan struct{} // closed by the first poison
 
-	mu  sync.Mutex // guards err
-	err error
+	mu    sync.Mutex // guards the fields below
+	err   error
+	began time.Time     // the start of the write in progress; zero if there is none
+	took  time.Duration // the duration of the last write
 }
 
 func newFailStop(fatal func(error)) *failStop {
@@ -30,13 +32,45 @@ func (f *failStop) guard(write func() error) error {
 	if err := f.failure(); err != nil {
 		return err
 	}
+
 	stop := f.watch()
+	f.setBegan(time.Now())
 	err := write()
+	f.setBegan(time.Time{})
 	stop()
+
 	if err != nil {
 		f.poison(err)
 	}
 	return f.failure()
+}
+
+// setBegan records the start of a write, or its end if began is zero.
+func (f *failStop) setBegan(began time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if began.IsZero() {
+		f.took = time.Since(f.began)
+	}
+	f.began = began
+}
+
+// times returns the age of the write in progress, or 0, and the duration of the last one.
+func (f *failStop) times() (pending, last time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.began.IsZero() {
+		pending = time.Since(f.began)
+	}
+	return pending, f.took
+}
+
+// SyncTimes returns the age of the oldest unfinished write of a node's log and votes, and the duration of the log's last
+// write. It does not wait for the disk.
+func SyncTimes(l *Log, v *Votes) (pending, last time.Duration) {
+	pending, last = l.fail.times()
+	voting, _ := v.fail.times()
+	return max(pending, voting), last
 }
 
 // stallSteps is the number of timers that must fire during a write before the disk counts as broken. Just one would also fire

@@ -10,7 +10,7 @@ import (
 	"github.com/manykv/manykv/internal/testhook/simhost"
 )
 
-// This file puts the journal and the kept log on Config.Simulated.
+// This file puts the journal, the kept log and the votes on Config.Simulated.
 
 // simulatedJournal delays each record by a sync. It does so for both kinds of journal.
 type simulatedJournal struct {
@@ -21,6 +21,18 @@ type simulatedJournal struct {
 func (j simulatedJournal) StoreLog(record *raft.Log) error {
 	j.disk.BeforeSync()
 	return j.journal.StoreLog(record)
+}
+
+// simulatedVotes delays each transaction by bbolt's two syncs. A process that ends meanwhile loses it.
+type simulatedVotes struct {
+	stable
+	disk simhost.Disk
+}
+
+func (v simulatedVotes) Set(values []stableValue) error {
+	v.disk.BeforeSync()
+	v.disk.BeforeSync()
+	return v.stable.Set(values)
 }
 
 // simulatedFiles lets the disk fail reads of segments, refuse the space for them, and track their syncs.

@@ -157,6 +157,27 @@ func TestEqualTermIsNotWritten(t *testing.T) {
 	}
 }
 
+func TestAHeldTermAndVoteTakeOneWrite(t *testing.T) {
+	m := newMemStable()
+	s := startVotes(m, noFatal(t)).Shard(1)
+	s.Hold()
+	testkit.Must(t, s.SetUint64([]byte(keyCurrentTerm), 5))
+	mustVote(t, s, 5, "n1")
+	if m.writes != 0 {
+		t.Errorf("got %d writes before Sync, want none", m.writes)
+	}
+
+	testkit.Must(t, errors.Join(s.Sync(), s.Sync()))
+	restarted := startVotes(m, noFatal(t)).Shard(1)
+	wantVote(t, restarted, 5, "n1")
+	if term, err := restarted.GetUint64([]byte(keyCurrentTerm)); term != 5 || m.writes != 1 {
+		t.Errorf("got term %d, %v after %d writes, want 5 after one", term, err, m.writes)
+	}
+
+	mustVote(t, s, 6, "n2")
+	wantVote(t, restarted, 6, "n2") // Sync has ended the hold
+}
+
 // Every damaged byte is an error, and none is silently overwritten.
 func TestDamagedVotes(t *testing.T) {
 	m := newMemStable()

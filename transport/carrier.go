@@ -44,7 +44,6 @@ type session interface {
 	carrier() Carrier
 	packets() PacketCounts
 	minRoundTrip() time.Duration
-	backlogged() bool
 	openStream(ctx context.Context) (stream, error)
 	acceptStream() (stream, error)
 	// end closes the session and tells the other side why. Only the first call's reason counts.

@@ -70,13 +70,3 @@ func minRoundTrip(conn net.Conn) (shortest time.Duration) {
 	})
 	return shortest
 }
-
-// awaitsNetwork reports whether the kernel holds back data for which the other side has room.
-func awaitsNetwork(conn net.Conn) (waits bool) {
-	withSocket(conn, func(fd int) {
-		if info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-			waits = info.Notsent_bytes > 0 && info.Snd_wnd > (info.Unacked+1)*info.Snd_mss
-		}
-	})
-	return waits
-}

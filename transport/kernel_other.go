@@ -21,6 +21,3 @@ func countSegments(net.Conn) PacketCounts { return PacketCounts{} }
 
 // minRoundTrip returns 0 for unknown.
 func minRoundTrip(net.Conn) time.Duration { return 0 }
-
-// awaitsNetwork returns false for unknown.
-func awaitsNetwork(net.Conn) bool { return false }

@@ -50,31 +50,6 @@ func (t *Transport) RoundTripTo(node string) time.Duration {
 	return 0
 }
 
-// Backlogs returns the number of nodes for which requests or entries are waiting for the network right now. Only TCP
-// on Linux can tell that from waiting for a processor.
-func (t *Transport) Backlogs() (nodes int) {
-	var links []*link
-	t.mu.Lock()
-	for key, l := range t.links {
-		if key.purpose == forRequests {
-			links = append(links, l)
-		}
-	}
-	t.mu.Unlock()
-	for _, l := range links {
-		if conn := l.up(); conn != nil && conn.session.backlogged() {
-			nodes++
-		}
-	}
-	return nodes
-}
-
-func (quicSession) backlogged() bool { return false }
-
-func (s *tcpSession) backlogged() bool {
-	return slices.ContainsFunc(s.allStreams(), func(stream *tcpStream) bool { return awaitsNetwork(stream.raw.Conn) })
-}
-
 func (s quicSession) minRoundTrip() time.Duration { return s.ConnectionStats().MinRTT }
 
 func (s *tcpSession) minRoundTrip() (shortest time.Duration) {

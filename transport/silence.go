@@ -64,7 +64,6 @@ func (d *dialledConn) prove(within time.Duration, reason string) {
 // watchTraffic widens a TCP connection that is busy, and closes one that is silent.
 func (d *dialledConn) watchTraffic(s *tcpSession) {
 	heard := uint64(0)
-	waited := false
 	widened := d.link.purpose != forRequests
 	streams := make(silences)
 	for range wait.Every(s.ctx, trafficTick) {
@@ -73,21 +72,18 @@ func (d *dialledConn) watchTraffic(s *tcpSession) {
 		switch {
 		case d.hasDeadStream(streams):
 			d.end(codeForgotten, "nothing comes back on one of the streams")
-		case waited && heard == before:
-			ctx, cancel := context.WithTimeout(s.ctx, idleWait-trafficTick)
-			if s.staysSilent(ctx, heard) {
-				d.end(codeForgotten, "silent while calls wait")
-			}
-			cancel()
 		case !widened && heard-before+written >= busyTraffic:
 			widened = true
 			d.t.goroutines.Go(d.widen) // safe during Close, which also waits for this goroutine
 		}
-		waited = !d.idle()
+
 		for _, r := range d.requestStreams() {
 			if !r.idle() || r.tcp().raw.wroteLast.Load() {
 				d.t.goroutines.Go(r.pingIfSilent)
 			}
+		}
+		if !d.idle() && s.staysSilent() {
+			d.end(codeForgotten, "silent while calls wait")
 		}
 	}
 }
@@ -135,7 +131,27 @@ func (s *requestStream) pingIfSilent() {
 	}
 }
 
-// staysSilent reports whether the peer neither answers a probe nor sends anything else until ctx ends.
-func (s *tcpSession) staysSilent(ctx context.Context, heard uint64) bool {
-	return !s.responds(ctx) && s.heard.Load() == heard && !noticedLate(ctx)
+// noteWrite records when the session began to wait for a reply.
+func (s *tcpSession) noteWrite() {
+	if s.unanswered.Load() == 0 {
+		s.unanswered.CompareAndSwap(0, int64(max(1, time.Since(s.began))))
+	}
+}
+
+func (s *tcpSession) noteRead() {
+	s.heard.Add(1)
+	s.unanswered.Store(0)
+}
+
+// staysSilent reports whether the peer neither answers a probe nor sends anything else within idleWait of a write. It
+// counts from the write, and not from a tick: calls wait that long for a paused leader, although it has a successor.
+func (s *tcpSession) staysSilent() bool {
+	since := s.unanswered.Load()
+	if since == 0 || !wait.For(s.ctx, trafficTick-time.Since(s.began)+time.Duration(since)) || s.unanswered.Load() != since {
+		return false
+	}
+
+	ctx, cancel := context.WithTimeout(s.ctx, idleWait-trafficTick)
+	defer cancel()
+	return !s.responds(ctx) && s.unanswered.Load() == since && !noticedLate(ctx)
 }

@@ -76,6 +76,8 @@ type tcpSession struct {
 	cancel context.CancelCauseFunc
 
 	heard          atomic.Uint64 // counts reads
+	began          time.Time
+	unanswered     atomic.Int64  // the first write since the last read, in nanoseconds after began; 0: none
 	recordsWritten atomic.Uint64 // counts full TLS records since watchTraffic last looked
 
 	mu      sync.Mutex
@@ -95,7 +97,7 @@ func (t *Transport) newTCPSession(id sessionID, state tls.ConnectionState, conn 
 	remote, _ := netip.ParseAddrPort(addr) // unknown if Config.Dial has resolved a host name
 	s := &tcpSession{
 		t: t, id: id, state: state, peer: peer, local: conn.LocalAddr(), remote: remote, target: conn.target,
-		streams: make(map[*tcpStream]struct{}),
+		streams: make(map[*tcpStream]struct{}), began: time.Now(),
 	}
 	if t.cfg.Accept {
 		s.local = t.Addr()

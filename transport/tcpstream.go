@@ -116,7 +116,7 @@ func (s *tcpStream) Read(b []byte) (int, error) {
 	}
 	n, err := s.tls.Read(b[:min(len(b), s.left)])
 	s.left -= n
-	s.session.heard.Add(1)
+	s.session.noteRead()
 	if n == 0 && err != nil {
 		return 0, s.failed(err)
 	}
@@ -138,7 +138,7 @@ func (s *tcpStream) nextChunk() error {
 	switch {
 	case kind == chunkAck && length == 0:
 		s.acknowledged.Store(true)
-		s.session.heard.Add(1)
+		s.session.noteRead()
 		return nil
 	case s.inEnded.Load() != nil && kind < chunkClose, kind < chunkData || kind > chunkLeft:
 		return badFrame("chunk of kind %d", kind)
@@ -238,6 +238,7 @@ func (s *tcpStream) chunk(kind chunkKind, body []byte) error {
 	s.first = binary.BigEndian.AppendUint32(s.first[:0], uint32(kind)<<24|uint32(len(body)))
 	n := min(len(body), firstRecord)
 	s.first = append(s.first, body[:n]...)
+	s.session.noteWrite() // first, because the reply may arrive before the write returns
 	s.raw.gather()
 	_, err := s.tls.Write(s.first)
 	if err == nil && n < len(body) {

@@ -36,7 +36,7 @@ import (
 //	20 nodes migrate older data at their start; a bucket can have one slot, and be held for its copy; the catalogue has the nodes' Redis buckets;
 //	   an atomic change can have pieces, and can require that missing keys have stayed so; gateways can claim keys;
 //	   a command can carry a receipt
-//	21 writes carry stamps; a command can clear a bucket
+//	21 writes carry stamps; a command can clear a bucket; nodes exchange beats, and say how long they held a request
 const (
 	FirstVersion  = 1
 	NewestVersion = 21
@@ -58,6 +58,8 @@ const (
 	StampsVersion = 21
 	// ClearVersion is the first version with commands of KindClear.
 	ClearVersion = 21
+	// BeatsVersion is the first version in which nodes exchange beats.
+	BeatsVersion = 21
 )
 
 // These versions only decide what old log entries did. Nothing else may depend on them.

@@ -52,6 +52,7 @@ type Cluster struct {
 	failed atomic.Bool
 
 	powerCuts atomic.Int64 // how often a node has lost power
+	faulted   wait.Flag    // raised when a fault begins or ends
 
 	freezing wait.Mutex // held during synctest.Wait, which allows only one caller
 
@@ -72,7 +73,7 @@ func newCluster(t *testing.T, cfg Config) *Cluster {
 	fmt.Println("if the run fails, its log is kept in", log.Name())
 
 	dir := t.TempDir()
-	c := &Cluster{t: t, cfg: cfg, dir: dir, log: log, net: memnet.New(link)}
+	c := &Cluster{t: t, cfg: cfg, dir: dir, log: log, net: memnet.New(link), faulted: wait.NewFlag()}
 	c.Must(pki.NewCA(testcluster.Certs(dir), testcluster.Name))
 	c.Must(pki.IssueClient(testcluster.Certs(dir), "client"))
 	return c
@@ -188,7 +189,7 @@ func (c *Cluster) Unplug(n *Node) (heal func()) {
 }
 
 func (c *Cluster) cut(what string, side []*Node, others []netip.Addr) (heal func()) {
-	c.Notef("%s begins", what)
+	c.noteFault("%s begins", what)
 	var heals []func()
 	for _, n := range side {
 		for _, other := range others {
@@ -196,7 +197,7 @@ func (c *Cluster) cut(what string, side []*Node, others []netip.Addr) (heal func
 		}
 	}
 	return sync.OnceFunc(func() {
-		c.Notef("%s ends", what)
+		c.noteFault("%s ends", what)
 		for _, heal := range heals {
 			heal()
 		}

@@ -59,12 +59,12 @@ func (d *Disk) addReadFault(f *readFault) (heal func()) {
 	if f.to < math.MaxInt64 {
 		what += fmt.Sprintf(" at offset %d", f.from)
 	}
-	d.node.c.Notef("%s fail", what)
+	d.node.c.noteFault("%s fail", what)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.readFaults[f] = struct{}{}
 	return func() {
-		d.node.c.Notef("%s work again", what)
+		d.node.c.noteFault("%s work again", what)
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		delete(d.readFaults, f)
@@ -82,7 +82,7 @@ func (d *Disk) FlipBit(files Files, rng *rand.Rand) bool {
 	d.node.c.Must(err)
 	_, err = f.WriteAt([]byte{old ^ 1<<rng.IntN(8)}, offset)
 	d.node.c.Must(errors.Join(err, f.Close()))
-	d.node.c.Notef("a bit flips on %s, in %s at offset %d", d.node, filepath.Base(path), offset)
+	d.node.c.noteFault("a bit flips on %s, in %s at offset %d", d.node, filepath.Base(path), offset)
 	return true
 }
 

@@ -31,6 +31,8 @@ type Disk struct {
 	used       int64 // the bytes of the node, when they were measured
 	measured   time.Time
 	syncTime   time.Duration
+	stallEnd   time.Time       // until when all syncs wait
+	queued     time.Duration   // how long the last request took because of the limits
 	queue      *throttle.Queue // nil: no limits
 	readFaults map[*readFault]struct{}
 	unsynced   []*unsyncedFile
@@ -64,7 +66,7 @@ func (d *Disk) moveToCopy() error {
 
 // Wipe empties the disk. No process may run.
 func (d *Disk) Wipe() {
-	d.node.c.Notef("%s gets an empty disk", d.node)
+	d.node.c.noteFault("%s gets an empty disk", d.node)
 	d.node.c.Must(os.RemoveAll(d.Dir()))
 }
 
@@ -81,7 +83,7 @@ func (d *Disk) Occupy(bytes int64) {
 	defer d.mu.Unlock()
 	d.measure()
 	d.occupied = max(min(bytes, d.size-d.used), 0)
-	d.node.c.Notef("other programs leave %s %d KiB of its disk", d.node, d.free()>>10)
+	d.node.c.noteFault("other programs leave %s %d KiB of its disk", d.node, d.free()>>10)
 }
 
 // Free returns the free space.
@@ -104,19 +106,42 @@ func (d *Disk) measure() {
 	})
 }
 
-// SlowDown sets how long each sync of the journal takes.
+// SlowDown sets how long each sync of the journal and of the votes takes.
 func (d *Disk) SlowDown(syncTime time.Duration) {
-	d.node.c.Notef("syncs on %s take %v", d.node, syncTime)
+	d.node.c.noteFault("syncs on %s take %v", d.node, syncTime)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.syncTime = syncTime
+}
+
+// Stall lets no sync of the journal or of the votes end for a while.
+func (d *Disk) Stall(length time.Duration) {
+	d.node.c.noteFault("syncs on %s stall for %v", d.node, length)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if end := time.Now().Add(length); end.After(d.stallEnd) {
+		d.stallEnd = end
+	}
+}
+
+func (d *Disk) isStalled() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return time.Now().Before(d.stallEnd) || time.Now().Before(d.stalls[Journal])
+}
+
+// syncDuration returns how long a sync takes, apart from stalls.
+func (d *Disk) syncDuration() time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.syncTime + d.queued
 }
 
 // Throttle gives the disk the limits of a cloud volume. A file's writes count when it is synced, and reads of tables
 // and of the journal count as if there were no page cache. Only the syncs of those files wait, though. Reads
 // just delay later syncs, because the store reads while it holds a sync.Mutex, so waiting would stop virtual time.
 func (d *Disk) Throttle(limits throttle.Limits) {
-	d.node.c.Notef("the disk of %s gets the limits %+v", d.node, limits)
+	d.node.c.noteFault("the disk of %s gets the limits %+v", d.node, limits)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.queue = throttle.NewQueue(limits)
@@ -151,7 +176,7 @@ func (m mount) BeforeGrow(bytes int64) error {
 
 func (m mount) BeforeSync() {
 	m.disk.mu.Lock()
-	syncTime := m.disk.syncTime
+	syncTime := m.disk.syncTime + max(0, time.Until(m.disk.stallEnd))
 	m.disk.mu.Unlock()
 	if !m.process.dead.Load() {
 		time.Sleep(syncTime)
@@ -162,12 +187,12 @@ func (m mount) BeforeSync() {
 // request counts a request against the disk's limits, and returns how long it takes.
 func (m mount) request(bytes int) time.Duration {
 	m.disk.mu.Lock()
-	queue := m.disk.queue
-	m.disk.mu.Unlock()
-	if queue == nil || m.process.dead.Load() {
+	defer m.disk.mu.Unlock()
+	if m.disk.queue == nil || m.process.dead.Load() {
 		return 0
 	}
-	return queue.Add(time.Now(), bytes)
+	m.disk.queued = m.disk.queue.Add(time.Now(), bytes)
+	return m.disk.queued
 }
 
 func (m mount) BeforeRead(path string, offset int64, bytes int) error {

@@ -16,7 +16,7 @@
 //	})
 //
 // It promises that nodes run with the timers of production, and that its checks see only what clients
-// and operators can see. A run that fails, panics or stalls keeps its log.
+// and operators can see. A Workload compares every recovery with the promised bound. A run that fails, panics or stalls keeps its log.
 //
 // It does not simulate QUIC, paused processes or skewed clocks. A disk fails
 // only the reads and the growth of tables and journal segments. A seed repeats the faults, but not the
@@ -27,7 +27,7 @@
 // durable at once, so a missing sync goes unnoticed there: the creation, renaming and removal of files,
 // bbolt's files (votes, the list of segments, a boltdb journal), the journal's watermark, and the node's
 // small files, such as its identity. Package jepsen/disk covers those. A process ends only while all
-// its goroutines wait, which they do inside a sync only after Disk.StallSyncs or Disk.Throttle.
+// its goroutines wait, which they do inside a sync only if the disk is slow, stalled or throttled.
 //
 // Scripts follow the rules of package virtual. They may call everything from several goroutines, except Cluster.NewNode.
 package nodesim

@@ -101,7 +101,7 @@ func (n *Node) launch() *process {
 	if p := n.process.Load(); p != nil {
 		return p
 	}
-	n.c.Notef("%s starts", n)
+	n.c.noteFault("%s starts", n)
 	ctx, stop := context.WithCancel(context.Background())
 	p := &process{net: n.c.net.NewProcess(n.host), stop: stop, opened: make(chan struct{}), ended: make(chan struct{})}
 	cfg, onExit := n.Config, n.OnExit
@@ -145,7 +145,7 @@ func (p *process) run(ctx context.Context, cfg cluster.Config) error {
 }
 
 func (n *Node) exited(p *process, onExit func(error)) {
-	n.c.Notef("%s exits: %v", n, p.err)
+	n.c.noteFault("%s exits: %v", n, p.err)
 	n.changing.Lock()
 	if n.process.Load() == p {
 		n.abandon(p)
@@ -165,7 +165,7 @@ func (n *Node) Stop() {
 	if p == nil {
 		return
 	}
-	n.c.Notef("%s shuts down", n)
+	n.c.noteFault("%s shuts down", n)
 	p.stop()
 	select {
 	case <-p.ended:
@@ -183,7 +183,7 @@ func (n *Node) Kill() {
 	n.changing.Lock()
 	defer n.changing.Unlock()
 	if p := n.process.Load(); p != nil {
-		n.c.Notef("%s is killed", n)
+		n.c.noteFault("%s is killed", n)
 		n.abandon(p)
 	}
 }
@@ -193,7 +193,7 @@ func (n *Node) Kill() {
 func (n *Node) CutPower(rng *rand.Rand) {
 	n.changing.Lock()
 	defer n.changing.Unlock()
-	n.c.Notef("%s loses power", n)
+	n.c.noteFault("%s loses power", n)
 	n.c.powerCuts.Add(1)
 	if p := n.process.Load(); p != nil {
 		n.abandon(p)
@@ -215,6 +215,6 @@ func (n *Node) abandon(p *process) {
 
 // SlowDown slows the node's network. The zero value ends that.
 func (n *Node) SlowDown(s memnet.Slowdown) {
-	n.c.Notef("the network of %s has the slowdown %+v", n, s)
+	n.c.noteFault("the network of %s has the slowdown %+v", n, s)
 	n.c.net.SlowDown(n.host, s)
 }

@@ -252,6 +252,13 @@ func (s *story) injectFaults(seed *sim.Seed) {
 		rng := seed.Source("replicas")
 		all.Go(func() { s.changeReplicas(rng) })
 	}
+	if !slices.Contains(revealingSeeds, seed.N) { // its own source leaves the other faults of each seed as they are
+		rng := seed.Source("delays")
+		all.Go(func() {
+			sleepUpTo(rng, faultWindow)
+			oneOf(rng, s.slowDisks, s.stallDisks, s.flap)(oneOf(rng, s.founders...), rng)
+		})
+	}
 	if seed.N%absenceEvery == 3 {
 		rng := seed.Source("absence")
 		sleepUpTo(rng, faultWindow/2)

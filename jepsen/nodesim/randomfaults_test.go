@@ -115,6 +115,37 @@ func (s *story) slowNode(n *Node, rng *rand.Rand) {
 	letPass(rng)
 }
 
+// slowDisks gives all founders slow disks, each of its own speed, and then makes one of them fail.
+func (s *story) slowDisks(n *Node, rng *rand.Rand) {
+	slowest := oneOf(rng, 50*time.Millisecond, 400*time.Millisecond, time.Second)
+	for _, each := range s.founders {
+		each.Disk.SlowDown(slowest/4 + upTo(rng, 3*slowest/4))
+		defer each.Disk.SlowDown(0)
+	}
+	sleepUpTo(rng, 3*time.Second)
+	oneOf(rng, s.crash, s.partition)(n, rng)
+	letPass(rng)
+}
+
+// stallDisks stops the syncs of some founders, for less than the time after which a node exits.
+func (s *story) stallDisks(n *Node, rng *rand.Rand) {
+	length := upTo(rng, 8*time.Second)
+	for _, each := range oneOf(rng, []*Node{n}, []*Node{n, oneOf(rng, s.founders...)}, s.founders) {
+		each.Disk.Stall(length)
+	}
+	time.Sleep(length)
+}
+
+// flap lets a node fall silent several times.
+func (s *story) flap(n *Node, rng *rand.Rand) {
+	for range 2 + rng.IntN(3) {
+		heal := s.Unplug(n)
+		sleepUpTo(rng, 5*time.Second)
+		heal()
+		sleepUpTo(rng, 5*time.Second)
+	}
+}
+
 // passingReadErrors is a failover of network storage, which may hit all nodes at once.
 func (s *story) passingReadErrors(n *Node, rng *rand.Rand) {
 	files := oneOf(rng, Tables, Tables, Journal, AllFiles)

@@ -103,7 +103,7 @@ func (d *Disk) loseUnsynced(rng *rand.Rand) error {
 			return err
 		}
 		if changed {
-			d.node.c.Notef("%s loses unsynced data of %s", d.node, f.info.Name())
+			d.node.c.noteFault("%s loses unsynced data of %s", d.node, f.info.Name())
 		}
 	}
 	d.unsynced = nil
@@ -112,7 +112,7 @@ func (d *Disk) loseUnsynced(rng *rand.Rand) error {
 
 // StallSyncs lets no sync of some files end for a while, so that a crash can interrupt them.
 func (d *Disk) StallSyncs(files Files, length time.Duration) {
-	d.node.c.Notef("syncs of *%s on %s stall for %v", files, d.node, length)
+	d.node.c.noteFault("syncs of *%s on %s stall for %v", files, d.node, length)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.stalls[files] = time.Now().Add(length)

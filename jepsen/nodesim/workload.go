@@ -32,14 +32,16 @@ const (
 	callTimeout = 4 * time.Second
 )
 
-// Workload has clients that read and write in the background, and checks what they see.
+// Workload has clients that read and write in the background, and checks what they see. It also compares the
+// recovery from each fault with the promised bound.
 type Workload struct {
 	c         *Cluster
 	bucket    *client.Bucket
 	constants map[string][]byte
 	keys      []string // the keys of constants
 	history   *check.History
-	expiry    *expiryCaller // nil without UseTTLs
+	expiry    *expiryCaller   // nil without UseTTLs
+	active    context.Context // ends with Finish
 	stop      context.CancelFunc
 	running   sync.WaitGroup
 }
@@ -49,7 +51,7 @@ func (c *Cluster) StartWorkload(seed uint64) *Workload {
 	ctx, stop := context.WithCancel(context.Background())
 	bucket, err := c.Admin.EnsureBucket(ctx, "workload", kv.BucketOptions{})
 	c.Must(err)
-	w := &Workload{c: c, bucket: bucket, constants: make(map[string][]byte), history: check.NewHistory(), stop: stop}
+	w := &Workload{c: c, bucket: bucket, constants: make(map[string][]byte), history: check.NewHistory(), active: ctx, stop: stop}
 	var pairs []kv.Pair
 	noise := rand.NewChaCha8([32]byte{})
 	for i := range constantPairs {
@@ -69,6 +71,11 @@ func (c *Cluster) StartWorkload(seed uint64) *Workload {
 	for i, n := range c.Nodes() {
 		w.running.Go(func() { w.readStale(ctx, n, rand.New(rand.NewPCG(seed, uint64(callers+i)))) })
 	}
+
+	probing, err := c.NewClient(client.Config{}).Bucket(ctx, bucket.Name())
+	c.Must(err)
+	c.Must(probing.SetMany(ctx, probePairs(probeKeys))) // so that it knows the leaders
+	w.running.Go(func() { c.checkRecoveries(ctx, probing) })
 	return w
 }
 
@@ -107,11 +114,7 @@ func (w *Workload) checkConstants(read string, keys []string, pairs []*kv.Pair) 
 func (w *Workload) Serving() error {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
-	var probes []kv.Pair
-	for i := range constantPairs {
-		probes = append(probes, kv.Pair{Key: fmt.Sprint("probe", i)})
-	}
-	if err := w.bucket.SetMany(ctx, probes); err != nil {
+	if err := w.bucket.SetMany(ctx, probePairs(constantPairs)); err != nil {
 		return err
 	}
 	pairs, err := w.bucket.GetMany(ctx, w.keys)

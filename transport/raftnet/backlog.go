@@ -17,16 +17,6 @@ import (
 // call returns, and repeats all of it after a failure. Each call leaves the link idle for up to two round trips.
 const maxCatchUpTime = 2 * time.Second
 
-// local is the Raft instance that uses a group, and its log.
-type local struct {
-	raft *raft.Raft
-	log  raft.LogStore
-}
-
-// Bind gives the group its Raft instance and that instance's log, so that followers catch up at the speed of
-// the link. The instance's state machine must come from Group.Paced.
-func (g *Group) Bind(r *raft.Raft, log raft.LogStore) { g.local.Store(&local{r, log}) }
-
 // backlog is the entries that a follower lacks, up to the end of the log when Raft made its call.
 type backlog struct {
 	*local

@@ -275,7 +275,7 @@ func withPendingAppend(t *testing.T, test func(t *testing.T, o *pendingAppend)) 
 		o.first = o.leader.raft.LastIndex() - 99
 		o.args.Term, o.args.PrevLogEntry, o.args.Entries = o.leader.raft.CurrentTerm(), o.first-1, []*raft.Log{{}}
 		testkit.Must(t, o.leader.logs.GetLog(o.first, o.args.Entries[0]))
-		o.group.Bind(o.leader.raft, o.leader.logs)
+		bind(o.group, o.leader.raft, o.leader.logs)
 		n3 := c.open(t, "n3").Group(shard)
 		defer n3.Close()
 		answerAll(n3, func(command any) (any, error) {
@@ -317,7 +317,7 @@ func TestReadingAhead(t *testing.T) {
 	})
 	t.Run("ends with the leader's term", func(t *testing.T) {
 		withPendingAppend(t, func(t *testing.T, o *pendingAppend) {
-			o.group.Bind(o.leader.raft, hookedLog{get: func(index uint64, e *raft.Log) error {
+			bind(o.group, o.leader.raft, hookedLog{get: func(index uint64, e *raft.Log) error {
 				if index == o.first+50 { // n1 leads again afterwards, but its log may have changed
 					testkit.Must(t, o.leader.raft.LeadershipTransferToServer(raft.ServerID(server("n2")), server("n2")).Error())
 					o.await("n1 leads again", func() bool {
@@ -332,7 +332,7 @@ func TestReadingAhead(t *testing.T) {
 	})
 	t.Run("sends no placeholder for a truncated entry", func(t *testing.T) {
 		withPendingAppend(t, func(t *testing.T, o *pendingAppend) {
-			o.group.Bind(o.leader.raft, hookedLog{get: func(index uint64, e *raft.Log) error {
+			bind(o.group, o.leader.raft, hookedLog{get: func(index uint64, e *raft.Log) error {
 				if index != o.first+50 {
 					return o.leader.logs.GetLog(index, e)
 				}

@@ -16,6 +16,7 @@ import (
 func (p *pair) startVoter(t *testing.T) *raft.Raft {
 	cfg, store, snapshots := raft.DefaultConfig(), raft.NewInmemStore(), raft.NewInmemSnapshotStore()
 	cfg.LocalID, cfg.LogOutput = raft.ServerID(server("n2")), io.Discard
+	p.g2.Configure(cfg)
 	var voters raft.Configuration
 	for _, node := range []string{"n1", "n2", "n3"} {
 		voters.Servers = append(voters.Servers, raft.Server{ID: raft.ServerID(server(node)), Address: server(node)})
@@ -23,7 +24,7 @@ func (p *pair) startVoter(t *testing.T) *raft.Raft {
 	testkit.Must(t, raft.BootstrapCluster(cfg, store, store, snapshots, p.g2, voters))
 	voter, err := raft.NewRaft(cfg, &raft.MockFSM{}, store, store, snapshots, p.g2)
 	testkit.Must(t, err)
-	p.g2.Bind(voter, store)
+	bind(p.g2, voter, store)
 	return voter
 }
 
@@ -37,9 +38,9 @@ func TestOnlyAFollowerRefusesVotesForItsLeader(t *testing.T) {
 		granted bool
 	}{
 		"follower":                      {prepare: func(*Group) {}, message: heartbeatIn(1)},
-		"candidate that has lost to n1": {prepare: (*Group).Campaign, message: heartbeatIn(2), silence: time.Minute, granted: true},
+		"candidate that has lost to n1": {prepare: func(g *Group) { g.Campaign(1) }, message: heartbeatIn(2), silence: time.Minute, granted: true},
 		"candidate that gets a late snapshot": {
-			prepare: func(*Group) { time.Sleep(5 * time.Second) },
+			prepare: func(*Group) { time.Sleep(2 * raftTimeout) },
 			message: &raft.InstallSnapshotRequest{
 				RPCHeader: header("n1"), Term: 1, SnapshotVersion: raft.SnapshotVersionMax, Size: 1,
 				Configuration: raft.EncodeConfiguration(raft.Configuration{}),
@@ -58,6 +59,7 @@ func TestOnlyAFollowerRefusesVotesForItsLeader(t *testing.T) {
 
 				c.prepare(p.g2)
 				synctest.Wait()
+				p.g2.hearRequest(&incoming{source: server("n1"), command: c.message})
 				_, err := p.g2.askRaft(c.message, strings.NewReader(""))
 				testkit.Must(t, err)
 				if leader, _ := voter.LeaderWithID(); leader != server("n1") {

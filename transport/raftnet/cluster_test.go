@@ -179,14 +179,12 @@ func (c *cluster) start(node string, group func(uint32) *Group) {
 			config: raft.DefaultConfig(),
 		}
 		r.config.LocalID = raft.ServerID(server(node))
-		r.config.HeartbeatTimeout = time.Second
-		r.config.ElectionTimeout = time.Second
-		r.config.LeaderLeaseTimeout = time.Second
 		r.config.CommitTimeout = commitTimeout
 		r.config.TrailingLogs = trailingLogs
 		r.config.NoLegacyTelemetry = true
 		r.config.LogOutput = io.Discard
 		g := group(shard)
+		g.Configure(r.config)
 		err := raft.BootstrapCluster(r.config, r.logs, r.logs, r.snaps, g, raft.Configuration{Servers: servers})
 		if err != nil {
 			c.t.Fatal(err)
@@ -213,9 +211,19 @@ func (c *cluster) boot(node string, r *replica, g *Group) {
 		c.t.Fatal(err)
 	}
 	if c.wrap == nil { // a wrapper counts the entries in Raft's requests
-		g.Bind(r.raft, logs)
+		bind(g, r.raft, logs)
 	}
 	r.current.Store(r.raft)
+}
+
+// durableVotes stands for a stable store that holds nothing back.
+type durableVotes struct{}
+
+func (durableVotes) Hold()       {}
+func (durableVotes) Sync() error { return nil }
+
+func bind(g *Group, r *raft.Raft, log raft.LogStore) {
+	g.Bind(r, log, durableVotes{}, func() []string { return nil })
 }
 
 // stop shuts everything down; Raft closes the groups.

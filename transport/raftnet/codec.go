@@ -29,6 +29,8 @@ const (
 	// The kinds of messages on a bulk stream. In a queue they are refused.
 	kindInstallSnapshot       kind = 11
 	kindInstallSnapshotAnswer kind = 12
+	// kindBeat has no answer. It exists from format version 21 on.
+	kindBeat kind = 13
 )
 
 func (k kind) request() bool { return k&1 == 1 }
@@ -80,6 +82,8 @@ func messageKind(msg any) kind {
 		return kindInstallSnapshotAnswer
 	case *failure:
 		return kindFailure
+	case *nodeBeat:
+		return kindBeat
 	default:
 		panic(fmt.Sprintf("raftnet: no message kind for %T", msg))
 	}
@@ -96,6 +100,8 @@ func sizeHint(msg any) int {
 		return fixed + len(m.Peers) + len(m.Configuration)
 	case *failure:
 		return fixed + len(m.text)
+	case *nodeBeat:
+		return fixed + len(m.groups)*(4+binary.MaxVarintLen64)
 	default:
 		return fixed
 	}
@@ -150,6 +156,8 @@ func appendMessage(dst []byte, msg any) []byte {
 		return appendFlag(dst, m.Success, flagSuccess)
 	case *failure:
 		return append(dst, m.text...)
+	case *nodeBeat:
+		return appendBeat(dst, m)
 	default:
 		panic(fmt.Sprintf("raftnet: no encoding for %T", msg))
 	}
@@ -195,6 +203,8 @@ func decodeMessage(k kind, body []byte) (any, error) {
 		msg = &raft.InstallSnapshotResponse{
 			RPCHeader: readHeader(r), Term: number(r), Success: flags(r, flagSuccess) != 0,
 		}
+	case kindBeat:
+		msg = readBeat(r)
 	case kindFailure:
 		if len(body) > maxFailureText {
 			return nil, fmt.Errorf("error text too long: got %d bytes, want at most %d", len(body), maxFailureText)

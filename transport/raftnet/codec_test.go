@@ -66,6 +66,13 @@ var goldenMessages = []struct {
 	},
 	{"timeout now", &raft.TimeoutNowRequest{RPCHeader: shortHeader}, "03026e31026e32"},
 	{"timeout now answer", &raft.TimeoutNowResponse{}, "000000"},
+	{
+		"beat", &nodeBeat{
+			process: 9, syncs: SyncTimes{Pending: 300 * time.Microsecond, Last: 2 * time.Microsecond}, lateness: time.Microsecond,
+			groups: []groupBeat{{shard: 1, term: 300}, {shard: 2}},
+		},
+		"0000000000000009" + "ac02" + "02" + "01" + "02" + "00000001" + "ac02" + "00000002" + "00",
+	},
 	{"failure", &failure{text: "no"}, "6e6f"},
 	{
 		"install snapshot", &raft.InstallSnapshotRequest{

@@ -5,8 +5,7 @@
 //
 // It guarantees that a group only sees the addresses in its Raft configuration. The AppendEntries
 // of one pipeline arrive in the order in which they were sent. An answer is matched to its request,
-// never to another request, group, server or run of this process, and Raft does not see answers that
-// arrive after their request's time-out. Messages that Raft limits only by the number of entries are
+// never to another request, group, server or run of this process. Messages that Raft limits only by the number of entries are
 // also limited in bytes. A follower that is behind gets entries as fast as its link carries them (backlog.go,
 // sendwindow.go), but no faster than it applies them (unapplied.go).
 // Lazy messages of all groups to one node share frames, so idle groups cost few
@@ -16,11 +15,15 @@
 // promised not to elect another leader takes part in no election until the promise ends
 // (promise.go). If the log shows entries before they are durable, Raft gets no message that relies
 // on them until they are (synced.go). A majority of the voters can elect a leader even if some of them
-// have missed configuration changes (voters.go), or have lost an election to a leader that then died (candidate.go).
+// have missed configuration changes (voters.go), or have lost an election to a leader that then died.
+//
+// The package decides when Raft stands for election, and Raft decides who wins (docs/decisions/recovery.md). Nodes exchange
+// beats (beat.go), and only their silence ends a leadership (liveness.go). The voters then take turns (poll.go). An election
+// needs one write on each disk (election.go), and no limit ends work that only waits for a disk (timeouts.go).
 //
 // Heartbeats and election requests overtake the entries that wait for a replica. The matching of answers has two
-// exceptions: a late answer to a heartbeat counts for the next one (heartbeat.go), and consecutive AppendEntries
-// that wait for a replica share one sync and one answer (inbox.go).
+// exceptions: a heartbeat succeeds without one, and consecutive AppendEntries that wait for a replica share one sync and
+// one answer (inbox.go).
 //
 // It does not guarantee delivery: a message may be lost, and Raft repeats it. It refuses messages
 // whose source does not match the sender's certificate, and messages to another server, such as the
@@ -28,9 +31,9 @@
 // limits, which Raft offers again, and does not support the heartbeat fast path (see
 // Group.SetHeartbeatHandler).
 //
-// A Net owns a sendWindow and two sendQueues per peer node, each queue with a goroutine, until ForgetNode. It lives as long as
-// the process. A Group owns one record for each follower (follower.go), its
-// requests, its inbox, the goroutine that passes requests to Raft and the streams of its snapshots, and lives as
+// A Net owns a sendWindow and two sendQueues per peer node, each queue with a goroutine, until ForgetNode. One more sends
+// its beats. It lives as long as the process. A Group owns one record for each follower (follower.go), its
+// requests, its inbox, the goroutine that passes requests to Raft, those of a poll, and the streams of its snapshots, and lives as
 // long as one raft.Raft. A pipeline (here always Raft's AppendPipeline) belongs to its Group. Closing any of them
 // ends its goroutines and waits for them. Net.mu, Group.mu and sendQueue.mu are never held together. Unsynced is
 // called with a lock of the log held, so it must not call the log.

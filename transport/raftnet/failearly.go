@@ -41,16 +41,16 @@ func (g *Group) connectionLost(node string) {
 // leader ignores an answer that arrives too late, because sequence numbers are not reused.
 func (n *Net) miss(src raft.ServerAddress, rec record) {
 	n.count.noGroup.Add(1)
-	if rec.kind != kindAppendEntries {
+	if rec.kind != kindAppendEntries && rec.kind != kindPreVote { // writes wait for the first election after a split
 		return
 	}
 	msg, err := decodeMessage(rec.kind, rec.body)
-	if args, ok := msg.(*raft.AppendEntriesRequest); err != nil || !ok || heartbeat(args) {
+	if args, ok := msg.(*raft.AppendEntriesRequest); err != nil || ok && heartbeat(args) {
 		return
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.groups[rec.shard] == nil && len(n.missed) < maxMissed {
-		n.missed[rec.shard] = incoming{source: src, kind: rec.kind, seq: rec.seq, command: &raft.AppendEntriesRequest{}}
+		n.missed[rec.shard] = incoming{source: src, kind: rec.kind, seq: rec.seq}
 	}
 }

@@ -1,7 +1,9 @@
 package raftnet
 
 import (
+	"encoding/binary"
 	"math/bits"
+	"time"
 
 	"github.com/manykv/manykv/internal/codec"
 )
@@ -42,9 +44,28 @@ func flags(d *codec.Decoder, known byte) byte {
 	return f
 }
 
-func appendFlag(dst []byte, set bool, flag byte) []byte {
+func appendFlag(dst []byte, set bool, flag byte) []byte { return append(dst, flagIf(set, flag)) }
+
+func flagIf(set bool, flag byte) byte {
 	if !set {
-		flag = 0
+		return 0
 	}
-	return append(dst, flag)
+	return flag
+}
+
+// maxDuration limits the durations in messages, so that multiples of them cannot overflow.
+const maxDuration = time.Hour
+
+// duration reads a varint of microseconds.
+func duration(d *codec.Decoder) time.Duration {
+	micros := number(d)
+	if micros > uint64(maxDuration.Microseconds()) {
+		d.Fail("a duration of %d µs, want at most %v", micros, maxDuration)
+		return 0
+	}
+	return time.Duration(micros) * time.Microsecond
+}
+
+func appendDuration(dst []byte, d time.Duration) []byte {
+	return binary.AppendUvarint(dst, uint64(min(max(d, 0), maxDuration).Microseconds()))
 }

@@ -6,14 +6,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// followerState is all that a group remembers about a server to which it sends. Group.mu guards it.
+// followerState is all that a group remembers about another server. Group.mu guards it.
 type followerState struct {
-	sentCommit   uint64          // the highest commit index that it was sent
-	beatAnswers  chan heldAnswer // holds its newest answer to a heartbeat
-	acknowledged time.Time       // the start of the last successful AppendEntries, apart from heartbeats
-	nextSnapshot time.Time       // the end of the pause after a snapshot to a slow node
-	continuedAt  uint64          // the index at which it last skipped a snapshot
-	silence      silence         // see absent.go
+	sentCommit   uint64    // the highest commit index that it was sent
+	acknowledged time.Time // the start of the last successful AppendEntries, apart from heartbeats
+	nextSnapshot time.Time // the end of the pause after a snapshot to a slow node
+	continuedAt  uint64    // the index at which it last skipped a snapshot
+
+	heard   time.Time // when its replica last showed that it runs; at first, when this record was made
+	beat    sign      // its last beat that had this group
+	polled  time.Time // when it last asked for a pre-vote
+	last    position  // the end of its log at that time
+	refused uint64    // the last term in which this replica did not get its vote
 
 	// These fields belong to Group.ledTerm.
 	matched       uint64 // the last entry that the follower has acknowledged
@@ -24,7 +28,7 @@ type followerState struct {
 func (g *Group) follower(target raft.ServerAddress) *followerState {
 	f := g.followers[target]
 	if f == nil {
-		f = &followerState{beatAnswers: make(chan heldAnswer, 1)}
+		f = &followerState{heard: time.Now()}
 		g.followers[target] = f
 	}
 	return f

@@ -73,10 +73,6 @@ func TestCallsTimeOut(t *testing.T) {
 			call func(p *pair) error
 			want time.Duration
 		}{
-			{"heartbeat", func(p *pair) error {
-				_, err := p.append(beat("n1"))
-				return err
-			}, heartbeatTimeout},
 			{"entries", func(p *pair) error {
 				_, err := p.append(entries("n1", span{count: 1, size: 1}))
 				return err
@@ -85,10 +81,6 @@ func TestCallsTimeOut(t *testing.T) {
 				_, err := p.append(entries("n1", span{prev: 1}))
 				return err
 			}, appendTimeout},
-			{"vote", func(p *pair) error {
-				_, err := p.vote()
-				return err
-			}, voteTimeout},
 			{"timeout now", func(p *pair) error {
 				return p.g1.TimeoutNow("", server("n2"), &raft.TimeoutNowRequest{RPCHeader: header("n1")}, &raft.TimeoutNowResponse{})
 			}, timeoutNowTimeout},
@@ -147,19 +139,6 @@ func (p *pair) ask(t *testing.T, timeout time.Duration) (*request, chan any) {
 	return c, reply
 }
 
-// An answer that arrived in time but is read too late, because the process was paused, does not count.
-func TestOldAnswerIsDropped(t *testing.T) {
-	inPair(t, func(t *testing.T, p *pair) {
-		answerAll(p.g2, follower("n2"))
-		c, reply := p.ask(t, heartbeatTimeout)
-		answer := <-reply
-		time.Sleep(heartbeatTimeout + 1)
-		if msg, err := c.check(answer); err == nil {
-			t.Fatalf("got %+v, want an error", msg)
-		}
-	})
-}
-
 func TestAnswerMustMatchItsCall(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		c, reply := p.ask(t, appendTimeout)
@@ -186,7 +165,7 @@ func TestAnswerMustMatchItsCall(t *testing.T) {
 			t.Errorf("got %d late answers, want 3", got)
 		}
 		p.n1.Receive(identity("n2"), frameOf(server("n2"), server("n1"), record{shard: 1, seq: c.seq}, yes))
-		if _, err := c.check(<-reply); err != nil {
+		if err := decodeAnswer(c, <-reply, new(raft.AppendEntriesResponse)); err != nil {
 			t.Errorf("the right answer: %v", err)
 		}
 	})
@@ -228,44 +207,6 @@ func TestInboxIsBounded(t *testing.T) {
 	}
 }
 
-// A leader steps down after a second without an answer, and backs off after each failed heartbeat.
-func TestLateAnswersToHeartbeatsKeepALeader(t *testing.T) {
-	for delay, wantContact := range map[time.Duration]bool{1500 * time.Millisecond: true, lateBeatTimeout + 1: false} {
-		inPair(t, func(t *testing.T, p *pair) {
-			heartbeatIn := func(term uint64) error {
-				args := beat("n1")
-				args.Term = term
-				seq := p.n1.seq.Load() + 1
-				time.AfterFunc(delay, func() {
-					p.g1.deliver(server("n2"), kindAppendEntriesAnswer, seq, &raft.AppendEntriesResponse{Success: true})
-				})
-				_, err := p.append(args)
-				time.Sleep(100 * time.Millisecond)
-				return err
-			}
-			contact, longest := time.Now().Add(delay), time.Duration(0)
-			for range 50 {
-				if heartbeatIn(1) == nil {
-					contact = time.Now()
-				}
-				longest = max(longest, time.Since(contact))
-			}
-			if got := longest < time.Second; got != wantContact {
-				t.Errorf("answers after %v: the longest time without contact is %v", delay, longest)
-			}
-			if heartbeatIn(2) == nil {
-				t.Error("an answer of an earlier term counts")
-			}
-			time.Sleep(2 * lateBeatTimeout)
-			p.g1.mu.Lock()
-			defer p.g1.mu.Unlock()
-			if len(p.g1.pending) != 0 {
-				t.Errorf("%d calls are left", len(p.g1.pending))
-			}
-		})
-	}
-}
-
 // A follower whose disk is slow has many entries waiting.
 func TestHeartbeatsAndVotesOvertakeEntries(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
@@ -279,11 +220,11 @@ func TestHeartbeatsAndVotesOvertakeEntries(t *testing.T) {
 		for range maxInFlight {
 			p.n2.Receive(identity("n1"), frameOf(server("n1"), server("n2"), record{shard: 1}, entries("n1", span{count: 1, size: 1})))
 		}
-		if _, err := p.append(beat("n1")); err != nil {
-			t.Errorf("heartbeat: %v", err)
-		}
-		if _, err := p.vote(); err != nil {
-			t.Errorf("vote: %v", err)
+		began := time.Now()
+		_, answered := p.ask(t, appendTimeout)
+		<-answered
+		if _, err := p.vote(); err != nil || time.Since(began) > 300*time.Millisecond {
+			t.Errorf("a heartbeat and a vote took %v: %v", time.Since(began), err)
 		}
 		time.Sleep(time.Minute)
 	})

@@ -1,6 +1,10 @@
 package raftnet
 
-import "github.com/hashicorp/raft"
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
 
 // Raft takes one request at a time, and syncs the entries of each. A leader cannot tell a slow disk from a
 // long link, so it may have maxInFlight requests waiting here. With a sync for each, they would time out,
@@ -14,11 +18,13 @@ type incoming struct {
 	seq     uint64
 	command any
 	size    int
+	arrived time.Time  // zero if the sender may not understand how long its request was held
+	term    uint64     // the argument of Campaign
 	merged  []incoming // later requests whose entries have been added to command; they get the same answer
 }
 
 // isUrgent reports whether a request keeps or elects a leader. Behind entries, each of which waits
-// for the disk, it would time out and cause another election.
+// for the disk, it would delay an election, and keep a follower from learning of its leader.
 func (in incoming) isUrgent() bool {
 	req, ok := in.command.(*raft.AppendEntriesRequest)
 	return electoral(in.kind) || ok && heartbeat(req)
@@ -28,6 +34,7 @@ func (in incoming) isUrgent() bool {
 func (g *Group) accept(in incoming) {
 	if g.abstains.Load() && electoral(in.kind) {
 		g.net.count.abstained.Add(1)
+		g.reply(in, raft.RPCResponse{Error: errAbstains})
 		return
 	}
 	if in.kind == kindTimeoutNow && g.net.resigned.Load() {

@@ -14,7 +14,7 @@ const (
 	// maxLag is many round trips and syncs, and about as long as an election interrupts writes.
 	maxLag = time.Second
 	// maxNearLag separates a follower on a slow link or disk from one with a backlog. It is a few times
-	// appendTimeout, the longest response time with which a follower makes progress at all.
+	// appendTimeout, the longest response time on fast disks.
 	maxNearLag = 5 * time.Second
 	// commitSamples is about how many samples a commitHistory has.
 	commitSamples = 10
@@ -94,7 +94,7 @@ func (g *Group) noteAppend(req *raft.AppendEntriesRequest, now time.Time) {
 // noteAnswer records what an answer says about a follower's log. The caller holds mu.
 func (g *Group) noteAnswer(c *request, answer any) {
 	resp, ok := answer.(*raft.AppendEntriesResponse)
-	if !ok || c.beat || c.term != g.ledTerm {
+	if !ok || c.term != g.ledTerm {
 		return
 	}
 	f := g.follower(c.target)

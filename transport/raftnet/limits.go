@@ -2,32 +2,22 @@ package raftnet
 
 import "time"
 
-// Time-outs of requests, chosen for HeartbeatTimeout = ElectionTimeout = 1 s. They start when Raft
-// makes the call: waiting in a queue for a connection counts, and later answers are dropped.
+// Time-outs of requests on fast disks; slow ones extend them (timeouts.go). They start when Raft makes the call, so
+// waiting in a queue for a connection counts.
 const (
-	// heartbeatTimeout is half of HeartbeatTimeout, so that a follower gets the next heartbeat in
-	// time if one is lost.
-	heartbeatTimeout = 500 * time.Millisecond
-	// lateBeatTimeout is how long the answer to a heartbeat still counts for a later one. Raft records
-	// the contact when it reads an answer, so an answer that lay in a buffer while this process was
-	// stopped would delay the step-down of a deposed leader.
-	lateBeatTimeout = appendTimeout
-	// appendTimeout leaves room for the fsync of a busy follower. It is longer than an election, so
-	// that a follower that went away and returned costs one delayed request: Raft's back-off after
-	// failed requests grows to 10.24 s.
+	// heartbeatLifetime is how long a heartbeat waits for a connection: about until the next one is due.
+	heartbeatLifetime = 500 * time.Millisecond
+	// appendTimeout leaves room for a busy follower, and for one that reconnects: Raft's back-off after failed requests
+	// grows to 10.24 s.
 	appendTimeout = 2 * time.Second
-	// voteTimeout is the longest election time-out: by then the candidate has begun another election
-	// and no longer reads the answer.
-	voteTimeout = 2 * time.Second
-	// timeoutNowTimeout is the election time-out, after which Raft gives up the leadership transfer
-	// that waits for the answer.
+	// timeoutNowTimeout is shorter, because a leader accepts no writes while it waits for the answer.
 	timeoutNowTimeout = time.Second
 )
 
 // Waits of a sendQueue.
 const (
 	// lazyDelay is the maximum time for which lazy messages are collected: until its next multiple.
-	// Each group sends a peer 10 of them a second; collected, those of many idle groups cost at
+	// Each group sends a peer about 5 of them a second; collected, those of many idle groups cost at
 	// most 10 packets a second and peer. It is far below every time-out.
 	lazyDelay = 100 * time.Millisecond
 	// retryDelay is the time between attempts to send to a node that cannot be reached: short

@@ -120,7 +120,7 @@ func TestMalformedFramesAreCounted(t *testing.T) {
 func TestMessagesForAbsentGroupsAreCounted(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		p.g2.Close()
-		if _, err := p.vote(); err == nil {
+		if _, err := p.append(entries("n1", span{prev: 1})); err == nil {
 			t.Error("got an answer of a closed group")
 		}
 		if got := p.n2.Stats().DroppedNoGroup; got != 1 {

@@ -1,11 +1,17 @@
 package raftnet
 
-import "github.com/manykv/manykv/transport"
+import (
+	"maps"
 
-// peer holds the queues and the window to one node.
+	"github.com/manykv/manykv/transport"
+)
+
+// peer holds the queues and the window to one node, and what this node has measured of it.
 type peer struct {
 	control, data *sendQueue
 	window        *sendWindow
+	record        beatRecord
+	transit       transitMeter
 	stop          chan struct{} // closed to end the goroutines of the queues
 }
 
@@ -50,6 +56,20 @@ func (n *Net) peer(node string) *peer {
 	n.senders.Go(func() { p.control.run(p.stop) })
 	n.senders.Go(func() { p.data.run(p.stop) })
 	return p
+}
+
+// knownPeer returns nil unless this node sends to a node.
+func (n *Net) knownPeer(node string) *peer {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	return n.peers[node]
+}
+
+// allPeers returns a copy of the peers, by node.
+func (n *Net) allPeers() map[string]*peer {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	return maps.Clone(n.peers)
 }
 
 // ForgetNode ends the queues to a node that has left the cluster, and drops their messages. A later message

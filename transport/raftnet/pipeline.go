@@ -1,7 +1,6 @@
 package raftnet
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -160,8 +159,8 @@ func (p *appendPipeline) send(part *raft.AppendEntriesRequest, fl *flight) error
 func (p *appendPipeline) advance() {
 	for len(p.flights) > 0 && p.flights[0].answer != nil {
 		fl := p.flights[0]
-		msg, err := fl.check(fl.answer)
-		if err != nil {
+		var resp raft.AppendEntriesResponse
+		if err := decodeAnswer(fl.request, fl.answer, &resp); err != nil {
 			p.fail(err)
 			return
 		}
@@ -169,10 +168,9 @@ func (p *appendPipeline) advance() {
 			p.noteResponseTime(fl)
 		}
 		p.flights, p.bytes = slices.Delete(p.flights, 0, 1), p.bytes-fl.bytes
-		resp := msg.(*raft.AppendEntriesResponse)
 		fl.grant.release(resp.Success)
 		if fl.last || !resp.Success {
-			fl.future.complete(*resp, nil)
+			fl.future.complete(resp, nil)
 			p.done <- fl.future
 		}
 		if !resp.Success {
@@ -207,10 +205,10 @@ func (p *appendPipeline) expire() {
 	defer p.group.mu.Unlock()
 	if len(p.flights) == 0 {
 		p.timer = nil
-	} else if left := appendTimeout - time.Since(p.flights[0].sent); left > 0 {
-		p.timer.Reset(left)
+	} else if left := p.flights[0].timeLeft(); left > 0 {
+		p.timer.Reset(min(left, appendTimeout))
 	} else {
-		p.fail(fmt.Errorf("raftnet: no answer from %s within %v", p.target, appendTimeout))
+		p.fail(p.flights[0].errNoAnswer())
 	}
 }
 

@@ -1,6 +1,7 @@
 package raftnet
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -18,11 +19,11 @@ import (
 // requests are delayed here, or its term was already higher when it made the promise, which is why
 // the caller of Promise checks the term afterwards.
 
-// PromiseTime is how long a promise lasts. It is shorter than the time-outs after which followers
-// stand for election, so that it does not delay elections when a leader dies.
+// PromiseTime is how long a promise lasts. It is shorter than the silence after which followers
+// stand for election, so that it does not delay elections when a leader vanishes.
 const PromiseTime = 500 * time.Millisecond
 
-// maxKept limits the requests that wait for the end of a promise: each candidate has one.
+// maxKept limits the requests that wait for the end of a promise: each candidate repeats one a few times.
 const maxKept = 64
 
 // promise is a replica's latest promise.
@@ -37,10 +38,14 @@ type promise struct {
 func (p *promise) left() time.Duration { return time.Until(p.until) }
 
 // Promise makes the replica take part in no election for PromiseTime. It returns false, and
-// promises nothing, while Raft handles an election request. The promise counts only if the
+// promises nothing, while Raft handles an election request, or if the leader is about to be given up. The promise counts only if the
 // replica's term, read afterwards, is that of the leader. Every replica begins with a promise,
 // because it may have made one before it was closed.
 func (g *Group) Promise() bool {
+	if g.headIsFading() {
+		return false
+	}
+
 	g.promise.mu.Lock()
 	defer g.promise.mu.Unlock()
 	if g.promise.electing {
@@ -60,11 +65,14 @@ func (g *Group) Promised() time.Duration {
 // mayElect reports whether Raft may get an election request now; if so, elected must follow.
 // Otherwise the request is queued again when the promise has ended.
 func (g *Group) mayElect(in incoming) bool {
+	l := g.local.Load()
+	alone := l != nil && slices.Equal(l.voters(), []raft.ServerAddress{g.net.cfg.Self}) // no other leader counts on it
+
 	p := &g.promise
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	d := p.left()
-	if d <= 0 {
+	if d <= 0 || alone {
 		p.electing = true
 		return true
 	}
@@ -90,10 +98,14 @@ func (g *Group) elected() {
 	g.promise.electing = false
 }
 
-// awaitPromise waits until no promise prevents this replica from asking for votes.
-func (g *Group) awaitPromise() error {
+// awaitPromise waits until no promise prevents this replica from asking for votes, or stop is closed.
+func (g *Group) awaitPromise(stop <-chan struct{}) error {
 	for d := g.Promised(); d > 0; d = g.Promised() {
-		if !g.sleep(d) {
+		select {
+		case <-time.After(d):
+		case <-stop:
+			return errNotNeeded
+		case <-g.stop:
 			return raft.ErrTransportShutdown
 		}
 	}
@@ -108,14 +120,4 @@ func (g *Group) sleep(d time.Duration) bool {
 	case <-g.stop:
 		return false
 	}
-}
-
-// Campaign makes the replica stand for election at once, as in a leadership transfer: without an
-// election time-out or a pre-vote. It waits until a promise has ended. The caller must have made
-// sure that the leader is gone, and that this replica is a voting follower.
-func (g *Group) Campaign() {
-	self := []byte(g.net.cfg.Self)
-	g.accept(incoming{source: g.net.cfg.Self, kind: kindTimeoutNow, command: &raft.TimeoutNowRequest{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self,
-	}})
 }

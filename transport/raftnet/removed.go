@@ -16,8 +16,7 @@ const removalTick = time.Second
 // isMember reports whether the newest configuration has a server. Before Bind, every server counts as a member.
 func (g *Group) isMember(server raft.ServerAddress) bool {
 	l := g.local.Load()
-	return l == nil ||
-		slices.ContainsFunc(l.raft.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.Address == server })
+	return l == nil || slices.ContainsFunc(l.servers(), func(s raft.Server) bool { return s.Address == server })
 }
 
 // abortIfUnwanted calls abort when the group ends or the receiver has left it, unless disarm is called before. A
@@ -48,13 +47,9 @@ func (o *offer) abortIfUnwanted(abort func()) (disarm func()) {
 
 // ForgetFormerMembers deletes each group's records of the servers that have left it.
 func (n *Net) ForgetFormerMembers() {
-	n.mu.RLock()
-	groups := slices.Collect(maps.Values(n.groups))
-	n.mu.RUnlock()
-	for _, g := range groups {
+	for _, g := range n.allGroups() {
 		g.mu.Lock() // Raft publishes its configuration without a lock
 		maps.DeleteFunc(g.followers, func(server raft.ServerAddress, _ *followerState) bool { return !g.isMember(server) })
 		g.mu.Unlock()
-		g.forgetOldBeats()
 	}
 }

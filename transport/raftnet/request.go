@@ -9,12 +9,14 @@ import (
 	"github.com/manykv/manykv/transport"
 )
 
+// heartbeatSeq is the sequence number of all heartbeats, for whose answers nothing waits.
+const heartbeatSeq = 0
+
 // dispatch holds the parameters for sending a request.
 type dispatch struct {
 	queue   transport.Queue
 	timeout time.Duration
 	lazy    bool
-	beat    bool // the request is a heartbeat
 	probe   bool // its entries are left out, so a success does not show that the follower takes any
 	// complete receives the answer. It is called at most once, with the group's mu held, and must not block.
 	complete func(c *request, answer any)
@@ -80,44 +82,60 @@ func (c *request) send(msg any) error {
 		return fmt.Errorf("raftnet: bad server address: got %q, want <node>@<%d hex digits>", c.target, storageDigits)
 	}
 	frame, head := g.net.encode(c.target, record{kind: c.kind, lazy: c.lazy, shard: g.shard, seq: c.seq}, msg)
-	g.net.send(node, c.queue, outgoing{destination: c.target, frame: frame, head: head, lazy: c.lazy, expires: c.sent.Add(c.timeout)})
+	g.net.send(node, c.queue, outgoing{destination: c.target, frame: frame, head: head, lazy: c.lazy, expires: time.Now().Add(c.timeout)})
 	return nil
 }
 
 // deliver passes an answer to its request. It ignores answers from a server, or of a kind, other than
 // the expected one.
-func (g *Group) deliver(src raft.ServerAddress, k kind, seq uint64, msg any) {
+func (g *Group) deliver(src raft.ServerAddress, rec record, msg any) {
+	now := time.Now()
+	if c := g.answer(src, rec, msg, now); c != nil && c.last != 0 && rec.timed {
+		g.net.noteTransit(src, now.Sub(c.sent)-rec.held)
+	}
+}
+
+// answer completes a request, and returns it. It returns nil if none waits.
+func (g *Group) answer(src raft.ServerAddress, rec record, msg any, now time.Time) *request {
 	g.mu.Lock()
-	c := g.pending[seq]
-	if c == nil || c.target != src || (k != c.kind.answer() && k != kindFailure) {
-		g.mu.Unlock()
+	defer g.mu.Unlock()
+	f := g.follower(src)
+	f.heard = now
+	if rec.seq == heartbeatSeq {
+		return nil
+	}
+
+	c := g.pending[rec.seq]
+	if c == nil || c.target != src || (rec.kind != c.kind.answer() && rec.kind != kindFailure) {
 		g.net.count.late.Add(1)
-		return
+		return nil
 	}
 	g.noteAnswer(c, msg)
-	delete(g.pending, seq)
-	defer g.mu.Unlock()
-	if resp, ok := msg.(*raft.AppendEntriesResponse); ok && resp.Success && !c.beat && !c.probe {
-		g.follower(src).acknowledged = c.sent
+	delete(g.pending, rec.seq)
+
+	if resp, ok := msg.(*raft.AppendEntriesResponse); ok && resp.Success && !c.probe {
+		f.acknowledged = c.sent
 	}
 	if resp, ok := msg.(*raft.AppendEntriesResponse); ok && resp.Success && g.hasUnsynced(c.last) {
 		g.held = append(g.held, heldAnswer{c, msg})
-		return
+		return c
 	}
 	c.complete(c, msg)
+	return c
 }
 
-// check returns an answer, or an error if it is a refusal or has come too late. The clock decides, not a
-// timer: after a pause of the whole process, both the timer and an old answer are ready.
-func (c *request) check(msg any) (any, error) {
-	if age := time.Since(c.sent); age > c.timeout {
-		c.group.net.count.late.Add(1)
-		return nil, fmt.Errorf("raftnet: answer from %s is %v old, want at most %v", c.target, age, c.timeout)
+// decodeAnswer copies an answer to resp, or returns an error if it is a refusal. T is the answer type of the request;
+// deliver accepts no other.
+func decodeAnswer[T any](c *request, answer any, resp *T) error {
+	if f, refused := answer.(*failure); refused {
+		return f.errorFrom(c.target)
 	}
-	if f, refused := msg.(*failure); refused {
-		return nil, f.errorFrom(c.target)
-	}
-	return msg, nil
+	*resp = *answer.(*T)
+	return nil
+}
+
+func (c *request) errNoAnswer() error {
+	return fmt.Errorf("raftnet: no answer from %s within %v", c.target, time.Since(c.sent).Round(time.Millisecond))
 }
 
 func (c *request) forget() {
@@ -126,8 +144,7 @@ func (c *request) forget() {
 	delete(c.group.pending, c.seq)
 }
 
-// do sends one request and copies its answer to resp, which stays unchanged after an error. T is the
-// answer type of msg; deliver accepts no other.
+// do sends one request and copies its answer to resp, which stays unchanged after an error.
 func do[T any](g *Group, target raft.ServerAddress, msg any, d dispatch, resp *T) error {
 	reply := make(chan any, 1)
 	d.complete = func(_ *request, answer any) { reply <- answer }
@@ -136,17 +153,24 @@ func do[T any](g *Group, target raft.ServerAddress, msg any, d dispatch, resp *T
 		return err
 	}
 	defer c.forget()
+
 	timer := time.NewTimer(d.timeout)
 	defer timer.Stop()
-	select {
-	case answer := <-reply:
-		if answer, err = c.check(answer); err == nil {
-			*resp = *answer.(*T)
+	for {
+		select {
+		case answer := <-reply:
+			return decodeAnswer(c, answer, resp)
+		case <-timer.C:
+		case <-g.stop:
+			return raft.ErrTransportShutdown
 		}
-		return err
-	case <-timer.C:
-		return fmt.Errorf("raftnet: no answer from %s within %v", target, d.timeout)
-	case <-g.stop:
-		return raft.ErrTransportShutdown
+
+		g.mu.Lock()
+		left := c.timeLeft()
+		g.mu.Unlock()
+		if left <= 0 {
+			return c.errNoAnswer()
+		}
+		timer.Reset(min(left, d.timeout))
 	}
 }

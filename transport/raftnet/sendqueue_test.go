@@ -84,8 +84,8 @@ func (r *refusing) Send(string, transport.Queue, []byte) error {
 // are sent at once with an urgent one.
 func TestLazyMessagesWait(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
-		lazy := dispatch{queue: transport.QueueControl, timeout: heartbeatTimeout, lazy: true, complete: ignore}
-		urgent := dispatch{queue: transport.QueueControl, timeout: voteTimeout, complete: ignore}
+		lazy := dispatch{queue: transport.QueueControl, timeout: heartbeatLifetime, lazy: true, complete: ignore}
+		urgent := dispatch{queue: transport.QueueControl, timeout: appendTimeout, complete: ignore}
 		sent := func(want Stats) {
 			t.Helper()
 			messages, frames := want.MessagesSent, want.FramesSent
@@ -122,7 +122,7 @@ func TestLazyMessagesLeaveTogether(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		start := func(queue transport.Queue) {
 			t.Helper()
-			if _, err := p.g1.start(server("n2"), beat("n1"), dispatch{queue: queue, timeout: heartbeatTimeout, lazy: true, complete: ignore}); err != nil {
+			if _, err := p.g1.start(server("n2"), beat("n1"), dispatch{queue: queue, timeout: heartbeatLifetime, lazy: true, complete: ignore}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -168,7 +168,7 @@ func TestBeats(t *testing.T) {
 func TestFrameHasOneDestination(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		for _, to := range []raft.ServerAddress{server("n2"), server("n2"), Address("n2", 2), server("n2")} {
-			if _, err := p.g1.start(to, beat("n1"), dispatch{timeout: heartbeatTimeout, lazy: true}); err != nil {
+			if _, err := p.g1.start(to, beat("n1"), dispatch{timeout: heartbeatLifetime, lazy: true}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -251,7 +251,7 @@ func TestIdleGroupsShareFrames(t *testing.T) {
 			})
 		}
 		leaders.Wait()
-		synctest.Wait() // a frame is counted after it is sent, which may be after its answer has arrived
+		time.Sleep(3 * lazyDelay) // for the last heartbeats and their answers
 		seconds := time.Since(start).Seconds()
 		for name, s := range map[string]Stats{"heartbeats": n1.Stats(), "answers": n2.Stats()} {
 			if s.MessagesSent != groups*beats {

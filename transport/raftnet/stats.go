@@ -21,7 +21,7 @@ type Stats struct {
 	DroppedNoGroup   uint64 // incoming: this node does not have the group (yet, or any more)
 	DroppedInboxFull uint64 // incoming: the group's Raft does not keep up
 	DroppedAbstained uint64 // incoming: elections in which a joining replica takes no part
-	DroppedLate      uint64 // incoming: answers for which no request waits, or that are older than their request's time-out
+	DroppedLate      uint64 // incoming: answers for which no request waits
 
 	SnapshotsSent         uint64 // installed by the follower
 	SnapshotBytesSent     uint64 // including failed snapshots

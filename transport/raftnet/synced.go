@@ -9,8 +9,7 @@ import "slices"
 // machine gets ahead of its log, another leader's entries are withheld until the local entries at
 // the same indexes are durable.
 
-// heldAnswer is an answer that waits until the entries of its request are durable or, if it answers a
-// heartbeat, until Group.beat takes it.
+// heldAnswer is an answer that waits until the entries of its request are durable.
 type heldAnswer struct {
 	request *request
 	msg     any

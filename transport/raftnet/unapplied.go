@@ -39,14 +39,13 @@ type queuedMessage struct {
 }
 
 // askAndCount is askRaft for a request from the inbox. It counts the entries that Raft queues for its state machine.
-func (g *Group) askAndCount(command any) (raft.RPCResponse, error) {
+func (g *Group) askAndCount(req *raft.AppendEntriesRequest) (raft.RPCResponse, error) {
 	l := g.local.Load()
-	req, appends := command.(*raft.AppendEntriesRequest)
-	if l == nil || !appends {
-		return g.askRaft(command, nil)
+	if l == nil {
+		return g.askRaft(req, nil)
 	}
 	before := l.raft.AppliedIndex() // despite its name, the last index that Raft has queued
-	resp, err := g.askRaft(command, nil)
+	resp, err := g.askRaft(req, nil)
 	g.unapplied.add(req.Entries, before, min(l.raft.AppliedIndex(), req.LeaderCommitIndex))
 	return resp, err
 }

@@ -1,7 +1,6 @@
 package raftnet
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -49,7 +48,7 @@ func (g *Group) admitCandidate(command any) {
 	if len(own.Voters) == 0 || slices.Contains(own.Voters, raft.ServerID(header.ID)) {
 		return
 	}
-	newer := cmp.Or(cmp.Compare(lastTerm, own.LastTerm), cmp.Compare(lastIndex, own.LastIndex)) > 0
+	newer := position{lastTerm, lastIndex}.compare(position{own.LastTerm, own.LastIndex}) > 0
 	if newer && lastIndex >= g.leaderCommit {
 		header.ID = []byte(own.Voters[0])
 	}

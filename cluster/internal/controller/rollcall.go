@@ -29,7 +29,7 @@ type presence struct {
 
 // absentNodes returns the members whose downtime counts now, and those of them that are in a crash loop.
 func (r *rollCall) absentNodes(ctx context.Context, m *sharding.Map, saved health.View) (absent, crashing []sharding.NodeID) {
-	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.CallTimeout)
 	defer cancel()
 	found := make([]presence, len(m.Nodes))
 	wait.Each(slices.All(m.Nodes), func(i int, node sharding.Node) {

@@ -84,7 +84,7 @@ func (p *placer) checkReceiver(ctx context.Context, m *sharding.Map, mv sharding
 	if disk, known := p.unfit[mv.Adding]; known {
 		return disk.why
 	}
-	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.CallTimeout)
 	defer cancel()
 	receiver, err := p.c.status(ctx, mv.Adding)
 	switch {

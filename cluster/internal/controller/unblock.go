@@ -86,7 +86,7 @@ func (c *Controller) replaceMove(ctx context.Context, m *sharding.Map, mv shardi
 
 // statuses asks nodes for their status, and returns the answers that arrive soon.
 func (c *Controller) statuses(ctx context.Context, ids []sharding.NodeID) []*coordinator.NodeStatus {
-	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.CallTimeout)
 	defer cancel()
 	nodes := make([]*coordinator.NodeStatus, len(ids))
 	wait.Each(slices.All(ids), func(i int, id sharding.NodeID) {

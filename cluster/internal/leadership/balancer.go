@@ -37,6 +37,8 @@ type network interface {
 	Gone(ctx context.Context, node string) bool
 	// Congested reports whether the network limits what this node can lead.
 	Congested() bool
+	// OnProbation reports whether a node has recently fallen silent.
+	OnProbation(sharding.NodeID) bool
 }
 
 type disks interface {
@@ -84,10 +86,7 @@ func (b *Balancer) self() raft.ServerID { return b.cfg.Peers.Self().Server }
 const (
 	// minLeaderAge is how long a new leader leads before its leadership may be transferred, so that
 	// a shard settles after an election.
-	minLeaderAge = 2 * peer.ElectionTimeout
-	// handOverTimeout limits the transfer of one shard: Raft ends a transfer within an election
-	// time-out.
-	handOverTimeout = 2 * peer.ElectionTimeout
+	minLeaderAge = 2 * time.Second
 	// transferPause is the pause before a failed transfer is retried: each attempt delays callers.
 	transferPause = 10 * time.Second
 	// checkPause is the pause before a server that may not lead yet is checked again. The control
@@ -161,8 +160,6 @@ func (b *Balancer) balance(ctx context.Context, m *sharding.Map, preferred map[s
 
 // transfer moves the leadership of a shard to another server, and reports whether it has succeeded.
 func (b *Balancer) transfer(ctx context.Context, r *replica.Replica, to raft.ServerID) bool {
-	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
-	defer cancel()
 	began := time.Now()
 	if err := r.HandOver(ctx, to); err != nil {
 		b.cfg.Logger.Info("leadership not transferred", "shard", r.Shard(), "to", to, "error", err)

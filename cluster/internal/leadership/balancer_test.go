@@ -90,6 +90,7 @@ type fakeNetwork struct {
 }
 
 func (fakeNetwork) Gone(context.Context, string) bool { return false }
+func (fakeNetwork) OnProbation(sharding.NodeID) bool  { return false }
 func (n fakeNetwork) Congested() bool                 { return n.congested }
 
 type emptyDisks struct{}

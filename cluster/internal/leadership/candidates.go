@@ -32,6 +32,7 @@ func (b *Balancer) candidates(m *sharding.Map, r leadingReplica, h handover) (ca
 	order := b.successors(m, r.Shard())
 	for _, id := range r.Voters() {
 		c := candidate{id: id, fitness: b.fitness(m, id, r.Shard()), slow: b.isSlow(datadir.NodeOf(id)), place: placeIn(order, id)}
+		c.onProbation = b.cfg.Network.OnProbation(datadir.NodeOf(id))
 		if id != b.self() && h.considers(c) {
 			candidates = append(candidates, c)
 		}

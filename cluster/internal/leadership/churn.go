@@ -8,7 +8,7 @@ import (
 
 // A transfer is an election, and callers wait for it. If the nodes are short of CPU time, transfers
 // time out, leave shards without a leader, and add to the load. So leaders stay where they are until
-// the node has been calm for as long as the election churn before lasted. Longer election time-outs
+// the node has been calm for as long as the election churn before lasted. Longer time-outs
 // would not help: every failover would take longer, and a larger storm would exceed them too.
 
 const (

@@ -8,6 +8,7 @@
 //     know, and which can reach them (reachable.go).
 //   - A slow or drained node keeps only the shards that no other node can lead (excluded.go).
 //   - So does a node that cannot be reached at its advertised address (misaddressed.go).
+//   - A node that has fallen silent gets its shards back only after a probation (raftnet/probation.go).
 //   - Leaders are not balanced while elections keep happening (churn.go).
 //   - A fit leader keeps a shard while it sends a snapshot of it, for up to an hour (postpone.go).
 //   - A group changes by one server at a time, and never without a majority that can commit the

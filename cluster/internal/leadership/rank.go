@@ -40,6 +40,8 @@ type candidate struct {
 	slow    bool
 	place   int // its position in the shard's succession
 
+	onProbation bool // its node has recently fallen silent, and may do so again
+
 	// The fields below are zero until the voter has been asked.
 	commit      uint64
 	voting      bool  // it has answered, and is not joining
@@ -77,7 +79,7 @@ func rankSuccessors(h handover, candidates []candidate) (ids []raft.ServerID, er
 func (h handover) considers(c candidate) bool {
 	switch h.reason {
 	case balancing:
-		return c.fitness == fit && c.id == h.preferred
+		return c.fitness == fit && c.id == h.preferred && !c.onProbation
 	case evacuating:
 		return c.fitness == fit
 	case leaving:
@@ -91,7 +93,7 @@ func (h handover) considers(c candidate) bool {
 // objection returns why a voter's answers rule it out, or nil.
 func (h handover) objection(c candidate) error {
 	switch {
-	case h.reason == stopping: // any successor saves an election timeout
+	case h.reason == stopping: // any successor saves the wait for an election
 		return nil
 	case c.halted:
 		return fmt.Errorf("the replica of %s is damaged or passive", c.id)
@@ -125,6 +127,7 @@ func (h handover) compare(x, y candidate) int {
 		falseFirst(x.misaddressed, y.misaddressed),
 		falseFirst(x.lagging != nil || x.slow, y.lagging != nil || y.slow),
 		cmp.Compare(x.fitness, y.fitness),
+		falseFirst(x.onProbation, y.onProbation),
 		falseFirst(x.warming, y.warming),
 		falseFirst(x.id != h.preferred, y.id != h.preferred),
 		h.compareLogs(x, y),

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/internal/wait"
 )
@@ -73,7 +74,7 @@ func (b *Balancer) handOver(ctx context.Context, selected func(*replica.Replica)
 	if len(led) == 0 {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+	ctx, cancel := context.WithTimeout(ctx, b.cfg.Replicas.Net.TransferTime()+peer.CallTimeout)
 	defer cancel()
 	unreachable := b.unreachableVoters(ctx, led)
 	wait.Each(slices.All(led), func(_ int, r *replica.Replica) {

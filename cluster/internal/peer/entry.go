@@ -11,7 +11,7 @@ import (
 //
 //	version u8 · shard u32 · index u64
 func (n *Nodes) Entry(ctx context.Context, node sharding.NodeID, s sharding.Shard, index uint64) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*CallTimeout)
 	defer cancel()
 	request := binary.BigEndian.AppendUint32([]byte{WireVersion}, uint32(s))
 	return n.Call(ctx, node, MethodEntry, binary.BigEndian.AppendUint64(request, index))

@@ -72,7 +72,7 @@ const (
 	// simBeat is how often a leader sends its log, and simElectionTimeout how long the others wait for
 	// that: about as many beats as in the real system.
 	simBeat            = 80 * time.Millisecond
-	simElectionTimeout = peer.ElectionTimeout
+	simElectionTimeout = peer.CallTimeout
 )
 
 func newSimGroup(s *sim.Seed, size int) *simGroup {

@@ -2,107 +2,58 @@ package replica
 
 import (
 	"context"
-	"strconv"
+	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/manykv/manykv/cluster/internal/datadir"
-	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/raftnet"
 )
 
-// A group that was just founded, or whose nodes all restarted, has no leader. Raft's followers
-// stand for election after an election time-out without a leader, in no particular order, and
-// leadership moves to the preferred node only later (package leadership). To avoid
-// that detour, this node's replica checks whether the others are running, and campaigns as soon as
-// a majority is. An existing leader is not disturbed, since Raft asks for pre-votes before votes.
+// A group that was just founded, or whose nodes all restarted, has no leader. Its voters look for one after a second
+// (raftnet/poll.go). The preferred one does so at once, so that the leadership need not move to it later. An existing
+// leader is not disturbed, since the others refuse their pre-votes.
 //
 // A shard with data also waits until the map has this node's address: see package leadership. The
 // meta group cannot wait for that, since it has to record the address.
 
 const (
-	// majorityWait limits the wait for a majority to the minimum time that the other voters wait.
-	majorityWait = peer.ElectionTimeout
+	// addressWait limits that wait to the time that the other voters wait.
+	addressWait = time.Second
+	// addressTick is the pause between two checks.
+	addressTick = 25 * time.Millisecond
 	// successionDelay is how long a voter waits for each voter before it among those that may succeed a
-	// lost leader: an election takes a round trip and two syncs.
+	// lost leader: until that one's request for votes has arrived.
 	successionDelay = 250 * time.Millisecond
-	// campaignTick is the pause between two checks.
-	campaignTick = 25 * time.Millisecond
-	// newChildTick is that pause for the child of a split, for which writes are waiting.
-	newChildTick = 2 * time.Millisecond
 )
 
-// preferredLeader returns the node that should lead a group, or "". A child that the map lacks lists its parent's leader first.
-func (s *Set) preferredLeader(g *sharding.Group) sharding.NodeID {
-	order := g.Replicas
-	if m := s.cfg.Peers.Map(); m != nil && g.Shard != sharding.Meta && m.Group(g.Shard) != nil {
-		order = m.Succession()[g.Shard]
+// succession returns the nodes in the order in which they should lead the group. A child that the map lacks lists its
+// parent's leader first.
+func (r *Replica) succession() (nodes []string) {
+	order := r.group.Replicas
+	if m := r.cfg.Peers.Map(); m != nil && m.Group(r.shard) != nil {
+		order = m.Succession()[r.shard]
 	}
-	if len(order) == 0 {
-		return ""
+	for _, id := range order {
+		nodes = append(nodes, string(id))
 	}
-	return order[0]
+	return nodes
 }
 
-func (r *Replica) isPreferredLeader() bool {
-	return r.preferred == datadir.NodeOf(r.self) && r.Can().Vote
-}
-
-// initialElectionTimeout is the election time-out until campaignIfPreferred ends.
-func (r *Replica) initialElectionTimeout() time.Duration {
-	if r.isPreferredLeader() {
-		return r.currentElectionTimeout() + majorityWait
-	}
-	return r.currentElectionTimeout()
-}
-
-// campaignIfPreferred waits until the replica has a leader, or may lead and a majority is running,
-// or majorityWait has passed. Then it shortens the election time-out, which makes Raft campaign
-// if there is no leader.
-func (r *Replica) campaignIfPreferred(ctx context.Context, group *raft.Raft, tick time.Duration) {
-	if !r.isPreferredLeader() {
+// campaignIfPreferred lets the preferred leader look for a majority as soon as callers can find it.
+func (r *Replica) campaignIfPreferred(ctx context.Context, trans *raftnet.Group) {
+	if slices.Index(r.succession(), string(datadir.NodeOf(r.self))) != 0 {
 		return
 	}
-	within, cancel := context.WithTimeout(ctx, majorityWait)
+
+	ctx, cancel := context.WithTimeout(ctx, addressWait)
 	defer cancel()
-	for within.Err() == nil && r.Leader() == "" && (!r.atAddr() || !r.majorityRuns(within)) {
-		wait.For(within, tick)
-	}
-	if ctx.Err() != nil {
-		return
-	}
-	if err := r.reload(group); err != nil {
-		r.logger.Error("could not shorten the election time-out", "error", err)
-	}
-}
-
-// majorityRuns reports whether a majority of the voters has opened its replica.
-func (r *Replica) majorityRuns(ctx context.Context) bool {
-	voters := r.Voters()
-	answers := make(chan bool, len(voters))
-	for _, id := range voters {
-		if id == r.self {
-			answers <- true
-			continue
-		}
-		r.leading.Go(func() {
-			_, err := r.cfg.Peers.Progress(ctx, id, r.shard)
-			answers <- err == nil
-		})
-	}
-	running := 0
-	for range voters {
-		if <-answers {
-			running++
-		}
-		if running > len(voters)/2 {
-			return true
+	for !r.atAddr() {
+		if r.Leader() != "" || !wait.For(ctx, addressTick) {
+			return
 		}
 	}
-	return false
+	trans.SeekLeader()
 }
 
 // CampaignInOrder stands for election when it is this replica's turn, unless another voter has done
@@ -121,12 +72,9 @@ func (r *Replica) CampaignInOrder(term uint64, place int) {
 		pause += raftnet.PromiseTime
 	}
 	r.leading.Go(func() {
-		if !wait.For(running, pause) {
-			return
-		}
-		if group.State() == raft.Follower && group.CurrentTerm() == term {
+		if wait.For(running, pause) && group.CurrentTerm() == term {
 			r.logger.Info("the leader has exited, or is slow or drained: standing for election", "term", term+1)
-			trans.Campaign()
+			trans.Campaign(term)
 		}
 	})
 }
@@ -138,18 +86,5 @@ func (r *Replica) LastEntry() (index, term uint64) {
 	if group == nil || !r.atAddr() {
 		return 0, 0
 	}
-	return lastEntry(group)
-}
-
-func lastEntry(group *raft.Raft) (index, term uint64) {
-	stats := group.Stats()
-	number := func(name string) uint64 {
-		n, _ := strconv.ParseUint(stats[name], 10, 64) // formatted by Raft
-		return n
-	}
-	index, term = number("last_log_index"), number("last_log_term")
-	if snapshot := number("last_snapshot_index"); snapshot > index {
-		return snapshot, number("last_snapshot_term")
-	}
-	return index, term
+	return raftnet.LastEntry(group)
 }

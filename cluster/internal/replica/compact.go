@@ -4,10 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/internal/wait"
 )
@@ -133,15 +130,4 @@ func (r *Replica) Snapshot(ctx context.Context) error {
 		return fmt.Errorf("shard %d: %w", r.shard, err)
 	}
 	return nil
-}
-
-// reload passes the election time-out to Raft. As at its start, Raft neither takes snapshots nor trims its log.
-func (r *Replica) reload(group *raft.Raft) error {
-	r.reloading.Lock()
-	defer r.reloading.Unlock()
-	timeout := r.currentElectionTimeout()
-	return group.ReloadConfig(raft.ReloadableConfig{
-		TrailingLogs: math.MaxUint64, SnapshotInterval: snapshotInterval, SnapshotThreshold: math.MaxUint64,
-		HeartbeatTimeout: timeout, ElectionTimeout: timeout,
-	})
 }

@@ -33,7 +33,6 @@
 // them all, and waits for proposals for at most drainTimeout. Set.Repair runs one for each damaged replica.
 //
 // Lock order: Replica.changing, during one step of a configuration change or a split; Set.locks,
-// a parent's before its child's; Set.editing or Replica.mu, for opening and closing;
-// Replica.reloading, while Raft's settings are replaced.
+// a parent's before its child's; Set.editing or Replica.mu, for opening and closing.
 // load.mu, lagWait.mu and Replica.stamping are held alone. Replica.savingEpoch precedes only wallClocks.mu.
 package replica

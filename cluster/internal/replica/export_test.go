@@ -43,7 +43,7 @@ func (r *Replica) MustCatchUp() bool                     { return r.condition().
 func (r *Replica) Snapshots() *snapshot.Store            { return r.snapshots }
 func (r *Replica) Votes() *raftlog.ShardVotes            { return r.votes }
 func (r *Replica) GuardedLog() raft.LogStore             { return guardedLog{r.logs, r} }
-func (r *Replica) Campaign()                             { r.trans.Load().Campaign() }
+func (r *Replica) Campaign()                             { r.trans.Load().Campaign(r.State().Term) }
 func (r *Replica) DamageLog(cause error)                 { r.isolate(logDamage(cause)) }
 func (r *Replica) CheckSessions() error                  { return r.checkSessions() }
 func (r *Replica) LimitSessions(bytes int)               { r.cfg.maxSessionBytes = bytes }

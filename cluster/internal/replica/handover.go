@@ -11,8 +11,8 @@ import (
 	"github.com/manykv/manykv/internal/wait"
 )
 
-// HandOver transfers leadership to a server, or to any if to is empty. It waits until that is done
-// or ctx ends.
+// HandOver transfers leadership to a server, or to any if to is empty. It waits until that is done,
+// for as long as the disks need, or until ctx ends.
 func (r *Replica) HandOver(ctx context.Context, to raft.ServerID) (err error) {
 	group := r.raft.Load()
 	if group == nil || group.State() != raft.Leader {
@@ -32,6 +32,10 @@ func (r *Replica) HandOver(ctx context.Context, to raft.ServerID) (err error) {
 	defer resume()
 	r.handovers.Add(1)
 	defer r.handovers.Add(-1)
+
+	r.trans.Load().PrepareTransfer()
+	ctx, cancel := context.WithTimeout(ctx, r.transferStuck())
+	defer cancel()
 	var future raft.Future
 	if to == "" {
 		future = group.LeadershipTransfer()
@@ -51,7 +55,7 @@ func (r *Replica) HandOver(ctx context.Context, to raft.ServerID) (err error) {
 // After a failed transfer, the server must also receive a new entry: repeated transfers to a follower that
 // receives nothing never end.
 func (r *Replica) awaitSuccessor(ctx context.Context, group *raft.Raft, term uint64, to raft.ServerID) error {
-	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.net.Patience(peer.CallTimeout))
 	defer cancel()
 	await := func(done func() bool) error {
 		for !done() {

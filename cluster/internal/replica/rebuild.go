@@ -70,7 +70,7 @@ func (s *Set) findSource(ctx context.Context, r *Replica) (source repairSource, 
 	if status.Leader == "" {
 		return repairSource{}, "an intact leader"
 	}
-	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout+commitWait)
+	ctx, cancel := context.WithTimeout(ctx, peer.CallTimeout+commitWait)
 	defer cancel()
 	// If the leader has lost its term since, this index covers all that could still be committed.
 	confirmed, err := s.cfg.Peers.ReadIndex(ctx, status.Leader, r.shard)

@@ -14,7 +14,7 @@ import (
 )
 
 // stepTimeout limits a step: a change is committed within a round trip unless there is no majority.
-const stepTimeout = 2 * peer.ElectionTimeout
+const stepTimeout = 2 * peer.CallTimeout
 
 // ErrStepping means that another step of the group's reconfiguration is in progress.
 var ErrStepping = errors.New("another step is being taken")

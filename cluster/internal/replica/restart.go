@@ -10,6 +10,10 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 )
 
+// transferStuck returns how long Raft may refuse proposals because of a transfer before the group is restarted. A
+// transfer that outlasts Raft's own limit never ends (hashicorp/raft#696).
+func (r *Replica) transferStuck() time.Duration { return r.net.TransferTime() + peer.ConfirmTimeout }
+
 // noteTransfer records since when Raft has refused proposals because of a leadership transfer.
 func (r *Replica) noteTransfer(err error) {
 	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
@@ -42,7 +46,7 @@ func (r *Replica) restartReason(ctx context.Context) string {
 // since it stays until the next proposal after a transfer. So stuck makes a proposal.
 func (r *Replica) stuck(ctx context.Context) bool {
 	since := r.transferring.Load()
-	if since == 0 || time.Since(r.started)-time.Duration(since) < transferStuck {
+	if since == 0 || time.Since(r.started)-time.Duration(since) < r.transferStuck() {
 		return false
 	}
 	group := r.raft.Load()
@@ -50,7 +54,7 @@ func (r *Replica) stuck(ctx context.Context) bool {
 		r.transferring.Store(0)
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.CallTimeout)
 	defer cancel()
 	return errors.Is(r.announce(ctx, group), raft.ErrLeadershipTransferInProgress)
 }

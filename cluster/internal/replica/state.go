@@ -157,7 +157,7 @@ func (r *Replica) Status() coordinator.ShardStatus {
 		s.Role = "leader"
 		s.ManySessions = r.manySessions()
 		s.Followers = r.followerStates(group.CurrentTerm())
-	case state == raft.Follower:
+	case state == raft.Follower, r.Leader() != "": // Raft remains a candidate for a while after it has lost
 		s.Role = "follower"
 	case state == raft.Candidate:
 		s.Role = "candidate"

@@ -12,8 +12,6 @@ func (r *Replica) stepDownIfHalted() {
 	r.startOnce(&r.steppingDown, func(ctx context.Context) {
 		r.wakeWatches()
 		if to := r.cfg.Leadership.Successor(ctx, r, r.minSuccessorCommit()); to != "" {
-			ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-			defer cancel()
 			r.noteTransfer(r.HandOver(ctx, to)) // the next call tries again
 		}
 	})

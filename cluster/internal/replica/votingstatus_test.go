@@ -56,11 +56,11 @@ func TestDroppedReplicaComesBack(t *testing.T) {
 		if got, err := r.votes.GetUint64(datadir.CurrentTerm); err != nil || got < term {
 			t.Errorf("term %d, %v: it has promised %d", got, err, term)
 		}
-		if !r.condition().joining || r.raft.Load().ReloadableConfig().ElectionTimeout != unlimitedTimeout {
+		if !r.condition().joining || r.raft.Load().ReloadableConfig().ElectionTimeout < 24*time.Hour {
 			t.Error("it is not joining")
 		}
 		stayedOut := set.Net.Stats().DroppedAbstained
-		r.trans.Load().Campaign()
+		r.trans.Load().Campaign(r.State().Term)
 		if set.Net.Stats().DroppedAbstained != stayedOut+1 {
 			t.Error("it takes part in elections")
 		}

@@ -71,7 +71,7 @@ func (s *Server) askLeader(ctx context.Context, leader sharding.NodeID, reads []
 
 // requestIndexes sends one request for several reads of the same shards.
 func (s *Server) requestIndexes(ctx context.Context, key indexKey, reads [][]sharding.Shard, _ bool) ([][]peer.ReadIndex, error) {
-	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.CallTimeout)
 	defer cancel()
 	indexes, err := s.cfg.Peers.ReadIndexes(ctx, key.leader, reads[0], key.level)
 	return slices.Repeat([][]peer.ReadIndex{indexes}, len(reads)), err

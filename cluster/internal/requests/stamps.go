@@ -22,7 +22,7 @@ const (
 	// maxRoundTrip is the longest round trip that counts as distance. A longer one is an overload.
 	maxRoundTrip = 400 * time.Millisecond
 	// wantedTimeout limits the question, during which the shard appends nothing.
-	wantedTimeout = peer.ElectionTimeout
+	wantedTimeout = peer.CallTimeout
 )
 
 // senders has what this node knows about the nodes that send stamps.

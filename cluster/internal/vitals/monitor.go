@@ -22,6 +22,7 @@ type Config struct {
 	Network    network
 	Controller controller
 	Replicas   replicas
+	Entries    entries
 	Budget     *background.Budget // learns the node's cores, and how late its timer is
 	Root       fs.FS              // the root of the file system, for the CPU quota
 	Logger     *slog.Logger
@@ -41,12 +42,16 @@ type peers interface {
 type network interface {
 	PacketsWith(node string) transport.PacketCounts
 	Stats() transport.Stats
-	Backlogs() int
 }
 
 type replicas interface {
 	// Applying returns the time that each data shard has spent on applying so far, if this node leads it.
 	Applying() map[sharding.Shard]time.Duration
+}
+
+type entries interface {
+	// TakeNetworkWait returns for how long entries have waited for this node's network since the last call.
+	TakeNetworkWait() time.Duration
 }
 
 type controller interface {
@@ -56,12 +61,10 @@ type controller interface {
 
 // Monitor measures a node. The zero value is ready to run.
 type Monitor struct {
-	lateness mean // the timer's delays since the last sample
-	disk     diskProbe
-	report   atomic.Pointer[health.Report]
-
-	ticks, backlogs atomic.Int64 // the timer's ticks since the last sample, and those that have found a backlog
-	congested       atomic.Bool
+	lateness  mean // the timer's delays since the last sample
+	disk      diskProbe
+	report    atomic.Pointer[health.Report]
+	congested atomic.Bool
 }
 
 // Congested reports whether the node's network cannot carry the entries of all the shards that it should lead.
@@ -99,7 +102,9 @@ func (m *Monitor) Run(ctx context.Context, cfg Config) {
 		bytes := padding.Next(sample, cfg.Peers.Health())
 		sample = health.Sample{Processor: lateness, Disk: m.disk.delay(), Work: now.since(before)}
 		sample.Work.MaxCores = quota.maxCores()
-		sample.Backlog = float64(m.backlogs.Swap(0)) / float64(max(1, m.ticks.Swap(0)))
+		if waited := cfg.Entries.TakeNetworkWait(); m.Report().MayBeCongested() {
+			sample.Backlog = min(1, waited.Seconds()/now.at.Sub(before.at).Seconds())
+		}
 		sample.Applying = now.applyingSince(before)
 		sample.Probes = links.probeAll(ctx, bytes)
 		before = now
@@ -136,7 +141,7 @@ func (m *Monitor) sendReports(ctx context.Context, reported wait.Flag, to contro
 // few ticks cover all phases of that period evenly.
 const timerInterval = 61800 * time.Microsecond
 
-// minLoggedPause is the shortest pause that is logged. Other nodes elect new leaders after about that long.
+// minLoggedPause is the shortest pause that is logged. Other nodes elect new leaders after about twice that long.
 const minLoggedPause = time.Second
 
 // watchTimer measures how long the process takes to react to an event. Ticks that it has missed
@@ -149,10 +154,6 @@ func (m *Monitor) watchTimer(ctx context.Context, cfg Config, quota *cpuQuota) {
 		cfg.Budget.NoteTimer(now.at.Sub(due))
 		cfg.Budget.SetCores(cores.add(now, now.at.Sub(due), quota.maxCores()))
 		due = m.noteTick(due, now.at, cfg.Logger)
-		m.ticks.Add(1)
-		if m.Report().MayBeCongested() && cfg.Network.Backlogs() > 1 { // a single one may be due to that peer
-			m.backlogs.Add(1)
-		}
 	}
 }
 

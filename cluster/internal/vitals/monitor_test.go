@@ -33,7 +33,7 @@ type fakeNode struct {
 
 	began    time.Time
 	traffic  float64                    // bytes per second
-	backlogs int                        // the peers for which entries wait
+	waiting  time.Duration              // how long entries wait for the network in each sample
 	applying map[sharding.Shard]float64 // the share of the time that each shard takes
 }
 
@@ -53,7 +53,7 @@ func (n *fakeNode) Sync() error                                    { return n.sy
 func (n *fakeNode) Health() health.View                            { return n.view }
 func (n *fakeNode) ProbeTargets() []sharding.NodeID                { return n.targets }
 func (n *fakeNode) PacketsWith(node string) transport.PacketCounts { return n.packets(node) }
-func (n *fakeNode) Backlogs() int                                  { return n.backlogs }
+func (n *fakeNode) TakeNetworkWait() time.Duration                 { return n.waiting }
 func (n *fakeNode) SendReport(_ context.Context, r *health.Report) { n.report = r }
 
 func (n *fakeNode) Call(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
@@ -69,7 +69,7 @@ func measure(t *testing.T, edit func(context.Context, *Monitor, *fakeNode)) (las
 		var m Monitor
 		edit(ctx, &m, node)
 		m.Run(ctx, Config{
-			Budget: new(background.Budget), Disk: node, Peers: node, Network: node, Controller: node, Replicas: node,
+			Budget: new(background.Budget), Disk: node, Peers: node, Network: node, Controller: node, Replicas: node, Entries: node,
 			Root: node.root, Logger: slog.New(slog.DiscardHandler),
 		})
 		last = node.report
@@ -110,18 +110,18 @@ func TestDisksAreJudgedByTheirFastestSyncs(t *testing.T) {
 
 func TestBacklogsMeanCongestion(t *testing.T) {
 	for name, c := range map[string]struct {
-		traffic  float64
-		backlogs int
-		want     bool
+		traffic float64
+		waiting time.Duration
+		want    bool
 	}{
-		"a full link":      {100e6, 2, true},
+		"a full link":      {100e6, 900 * time.Millisecond, true},
 		"a link with room": {100e6, 0, false},
-		"one slow peer":    {100e6, 1, false},
-		"a faulty link":    {1e3, 2, false},
+		"short bursts":     {100e6, 300 * time.Millisecond, false},
+		"a faulty link":    {1e3, time.Second, false},
 	} {
 		var monitor *Monitor
 		r := measure(t, func(_ context.Context, m *Monitor, n *fakeNode) {
-			monitor, n.traffic, n.backlogs = m, c.traffic, c.backlogs
+			monitor, n.traffic, n.waiting = m, c.traffic, c.waiting
 		})
 		if got := monitor.Congested(); got != c.want {
 			t.Errorf("%s: congested is %v, want %v; the report: %+v", name, got, c.want, r)

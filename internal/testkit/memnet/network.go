@@ -103,6 +103,21 @@ func (n *Network) bind(addr netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(addr.Addr(), firstFreePort+n.bound)
 }
 
+// IsCut reports whether two hosts are separated.
+func (n *Network) IsCut(a, b netip.Addr) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.isCut(between(a, b))
+}
+
+// RoundTrip returns how long a request of some bytes and its empty answer take between two hosts.
+func (n *Network) RoundTrip(a, b netip.Addr, bytes int) time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	sending, travel := n.timing(between(a, b), bytes)
+	return sending + 2*travel
+}
+
 func (n *Network) isCut(l link) bool { return n.cuts[l] > 0 }
 
 // timing returns how long a link needs to send some bytes, and how long they then travel.
