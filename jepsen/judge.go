@@ -120,7 +120,9 @@ func (r *run) judge(ctx context.Context, result *report.Run) {
 	result.Faults = r.faults
 	result.Skipped = r.nemesis.Skipped()
 	result.Growth = r.growth
-	result.Probes = r.prober.Succeeded()
+	result.Probes, result.Samples = r.prober.Records()
+	recoveries, err := result.CheckRecoveries()
+	r.check("writes resume within the bound", err, recoveries)
 	result.History = resolved
 	result.Calls = r.tally.String()
 	result.Operations = len(operations)

@@ -36,7 +36,8 @@ func TestLinearizable(t *testing.T) {
 	verdict := check.Linearizable(operations)
 	t.Logf("%d operations on %d keys in %v, checked in %v; %d faults\n%s", verdict.Operations, verdict.Keys,
 		run.took.Round(time.Millisecond), verdict.Took.Round(time.Millisecond), len(run.faults), run.tally)
-	for _, recovery := range (&report.Run{Faults: run.faults, Probes: run.prober.Succeeded()}).Recovery() {
+	probes, _ := run.prober.Records()
+	for _, recovery := range (&report.Run{Faults: run.faults, Probes: probes}).Recovery() {
 		t.Log(recovery)
 	}
 	if !slices.ContainsFunc(run.faults, func(f nemesis.Record) bool { return f.Kind == nemesis.KillAll }) {

@@ -186,7 +186,7 @@ func (r *run) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.prober = &testbed.Prober{Bucket: probing.Bucket, Now: r.history.Now}
+	r.prober = &testbed.Prober{Bucket: probing.Bucket, Now: r.history.Now, Admin: asking}
 	r.nemesis = &nemesis.Nemesis{
 		Nodes: r.cluster.Nodes, Spares: slices.Clone(r.cluster.Spares), Net: r.cluster.Net, Certificates: r.cluster.Certificates,
 		Admin: asking, Leaders: testbed.LeadersBy(asking), Replace: r.cluster.Replace, Recovered: r.prober.Await, Now: r.history.Now,

@@ -205,11 +205,10 @@ func kinds() []kind {
 	}
 }
 
-// Durations of faults. An election timeout is one second.
+// Durations of faults. A leader is replaced after 2.2 s of silence.
 const (
 	// stuckTime is how long a shard may refuse writes between two rounds before it counts as
-	// stuck. The promised 10 s are checked at the end; between rounds, nodes may have much
-	// to catch up with.
+	// stuck. Nodes may have much to catch up with. The report compares each recovery with the promised bound.
 	stuckTime = 20 * time.Second
 	// quietTime is the minimum time without faults between two rounds: shorter than an
 	// election, so that the next round may interrupt one. longestQuiet is long enough for
@@ -219,8 +218,8 @@ const (
 	latestBegin = time.Second
 	// latestInSplit replaces it in a round with a split, which takes about as long.
 	latestInSplit = 150 * time.Millisecond
-	// shortestPause and longestPause bound a pause: from well below an election
-	// timeout to several.
+	// shortestPause and longestPause bound a pause: from well below that silence
+	// to twice as long.
 	shortestPause, longestPause = 100 * time.Millisecond, 5 * time.Second
 	// shortestOutage and longestOutage bound the pause of a majority: longer than the timeouts of
 	// clients, and than the 10 s for which a node tries a command.

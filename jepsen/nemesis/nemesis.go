@@ -53,7 +53,7 @@ type Nemesis struct {
 	// they do not. If nil, the nemesis never waits for this.
 	Recovered func(ctx context.Context) error
 	// AwaitQuick, if not nil, then waits until writes are quick again, or until its context ends. Otherwise the
-	// next round could begin first, and the reported time of the recovery would include its faults.
+	// next round could begin while the cluster still works off this one.
 	AwaitQuick func(ctx context.Context)
 	// Burst makes clients store data at the documented limits, and calls stored. The clients then change and delete
 	// that data. It fails if they see a wrong result or cannot delete. It needs Recovered; if nil, no fault uses it.

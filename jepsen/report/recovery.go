@@ -4,10 +4,14 @@ package report
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
 	"time"
 
+	"github.com/manykv/manykv/jepsen/check"
 	"github.com/manykv/manykv/jepsen/nemesis"
 )
 
@@ -17,16 +21,25 @@ import (
 type Recovery struct {
 	Kind  string        `json:"kind"`
 	Times int           `json:"times"`
-	From  string        `json:"from"` // what the time is counted from
+	Never int           `json:"never,omitempty"` // how many of them never ended; the durations leave those out
+	From  string        `json:"from"`            // what the time is counted from
 	P50   time.Duration `json:"p50_ns"`
 	P99   time.Duration `json:"p99_ns"`
 	Max   time.Duration `json:"max_ns"`
 }
 
-// Recovery returns, for each kind of fault, how long it took until all shards accepted writes:
-// since the node's death, or for other faults since they were undone.
-func (r *Run) Recovery() []Recovery {
-	times := make(map[string][]time.Duration)
+// never is the end of an outage after which no write has succeeded.
+const never = math.MaxInt64
+
+// outage is the time from a fault until the end of the first write that began after it.
+type outage struct {
+	kind     string
+	round    int
+	from, to int64
+}
+
+// outages returns one for each round after which the nemesis waited.
+func (r *Run) outages() (all []outage) {
 	faults := slices.SortedStableFunc(slices.Values(r.Faults), func(a, b nemesis.Record) int {
 		return cmp.Or(cmp.Compare(a.Round, b.Round), cmp.Compare(a.End, b.End))
 	})
@@ -34,34 +47,100 @@ func (r *Run) Recovery() []Recovery {
 		if lastOfRound := i == len(faults)-1 || faults[i+1].Round != f.Round; !lastOfRound || !f.Awaited {
 			continue
 		}
+
 		before := func(other nemesis.Record) bool { return r.overlap(other, f) }
 		after := func(other nemesis.Record) bool { return r.overlap(f, other) }
 		if slices.ContainsFunc(faults[:i], before) || slices.ContainsFunc(faults[i+1:], after) {
 			f.Kind = severalFaults
 		}
-		times[f.Kind] = append(times[f.Kind], recovered(r.Probes, recoveryFrom(f)))
+		all = append(all, outage{f.Kind, f.Round, recoveryFrom(f), r.resumed(recoveryFrom(f))})
 	}
-	var out []Recovery
-	for kind, all := range times {
-		slices.Sort(all)
-		at := func(q float64) time.Duration { return all[min(len(all)-1, int(q*float64(len(all))))] }
-		from := "its end"
-		if minority(kind) {
-			from = "its beginning"
-		}
-		out = append(out, Recovery{kind, len(all), from, at(0.5), at(0.99), all[len(all)-1]})
+	return all
+}
+
+// Recovery returns, for each kind of fault, how long it took until all shards accepted writes:
+// since the node's death, or for other faults since they were undone.
+func (r *Run) Recovery() (out []Recovery) {
+	byKind := make(map[string][]outage)
+	for _, o := range r.outages() {
+		byKind[o.kind] = append(byKind[o.kind], o)
 	}
-	slices.SortFunc(out, func(a, b Recovery) int { return cmp.Compare(a.Kind, b.Kind) })
+	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
+		out = append(out, summarise(kind, byKind[kind]))
+	}
 	return out
+}
+
+func summarise(kind string, outages []outage) Recovery {
+	var times []time.Duration
+	for _, o := range outages {
+		if o.to != never {
+			times = append(times, time.Duration(o.to-o.from))
+		}
+	}
+
+	r := Recovery{Kind: kind, Times: len(outages), Never: len(outages) - len(times), From: "its end"}
+	r.P50, r.P99, r.Max = quantile(times, 0.5), quantile(times, 0.99), quantile(times, 1)
+	if minority(kind) {
+		r.From = "its beginning"
+	}
+	return r
+}
+
+// quantile sorts some durations, and returns one of them, or 0 if there are none.
+func quantile(all []time.Duration, q float64) time.Duration {
+	if len(all) == 0 {
+		return 0
+	}
+	slices.Sort(all)
+	return all[min(len(all)-1, int(q*float64(len(all))))]
+}
+
+// CheckRecoveries compares each recovery with the promised bound. If all have kept it, the text describes the closest.
+func (r *Run) CheckRecoveries() (text string, err error) {
+	outages, closest := r.outages(), -1.0
+	for _, o := range outages {
+		if o.to == never {
+			err = errors.Join(err, fmt.Errorf("round %d (%s): writes never resumed", o.round, o.kind))
+			continue
+		}
+
+		since, roundTrip, sync := r.conditions(o)
+		took, bound := time.Duration(o.to-since), check.RecoveryBound(roundTrip, sync)
+		figures := fmt.Sprintf("round %d (%s) took %v once a quorum could talk, with a bound of %v (round trip %v, sync %v)",
+			o.round, o.kind, ms(took), ms(bound), ms(roundTrip), ms(sync))
+		if took > bound {
+			err = errors.Join(err, errors.New(figures))
+		}
+		if share := took.Seconds() / bound.Seconds(); share > closest {
+			closest, text = share, "; the closest: "+figures
+		}
+	}
+	return fmt.Sprintf("%d recoveries%s", len(outages), text), err
+}
+
+// conditions returns since when a quorum could talk during an outage, and the median round trip and sync from then on.
+func (r *Run) conditions(o outage) (since int64, roundTrip, sync time.Duration) {
+	since = o.from
+	var roundTrips, syncs []time.Duration
+	for _, s := range r.Samples {
+		switch {
+		case s.End < o.from || s.Begin > o.to:
+		case s.Promised:
+			roundTrips, syncs = append(roundTrips, s.RoundTrip), append(syncs, s.Sync)
+		default:
+			since, roundTrips, syncs = min(s.End, o.to), nil, nil
+		}
+	}
+	return since, quantile(roundTrips, 0.5), quantile(syncs, 0.5)
 }
 
 // severalFaults is the kind of a recovery that cannot be attributed to one fault.
 const severalFaults = "several faults"
 
 // overlap reports whether an earlier fault may still have had an effect when the next one began.
-// The nemesis may have waited in between: it goes on after a while if writes succeed, but stay slow.
 func (r *Run) overlap(earlier, next nemesis.Record) bool {
-	return earlier.Round == next.Round || earlier.End+int64(recovered(r.Probes, earlier.End)) > next.Begin
+	return earlier.Round == next.Round || r.resumed(earlier.End) > next.Begin
 }
 
 // minority reports whether a kind of fault leaves a majority that can work without the
@@ -77,19 +156,26 @@ func recoveryFrom(f nemesis.Record) int64 {
 	return f.End
 }
 
-// recovered is the time from a moment to the end of the first probe that began after
-// it: probes are the times when one succeeded, and one takes probeTime at most.
-func recovered(probes []int64, from int64) time.Duration {
-	at, _ := slices.BinarySearch(probes, from)
-	for ; at < len(probes); at++ {
-		if at > 0 && probes[at-1] >= from || at == len(probes)-1 {
-			return time.Duration(probes[at] - from)
+// resumed returns the end of the first probe that began after a moment.
+func (r *Run) resumed(from int64) int64 {
+	for _, p := range r.Probes {
+		if p.Begin >= from {
+			return p.End
 		}
 	}
-	return 0
+	return never
+}
+
+func ms(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
+
+// Longest returns Max as text, or "never".
+func (r Recovery) Longest() string {
+	if r.Never > 0 {
+		return "never"
+	}
+	return ms(r.Max).String()
 }
 
 func (r Recovery) String() string {
-	ms := func(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
-	return fmt.Sprintf("%-32s %4d  p50 %8v  p99 %8v  max %8v  from %s", r.Kind, r.Times, ms(r.P50), ms(r.P99), ms(r.Max), r.From)
+	return fmt.Sprintf("%-32s %4d  p50 %8v  p99 %8v  max %8s  from %s", r.Kind, r.Times, ms(r.P50), ms(r.P99), r.Longest(), r.From)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/manykv/manykv/jepsen/check"
 	"github.com/manykv/manykv/jepsen/nemesis"
+	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 const second = int64(time.Second)
@@ -99,9 +100,48 @@ func TestSave(t *testing.T) {
 	}
 }
 
+// probesEnding returns probes that end at these seconds. Each begins when the one before it has ended.
+func probesEnding(seconds ...int64) (probes []testbed.Probe) {
+	var last int64
+	for _, at := range seconds {
+		probes, last = append(probes, testbed.Probe{Begin: last, End: at * second}), at*second
+	}
+	return probes
+}
+
+func TestRecoveriesAreComparedWithTheBound(t *testing.T) {
+	sample := func(at int64, promised bool, sync time.Duration) []testbed.Sample {
+		return []testbed.Sample{{Begin: at * second, End: at * second, Promised: promised, RoundTrip: time.Millisecond, Sync: sync}}
+	}
+	for name, c := range map[string]struct {
+		resumed int64 // 0: never
+		samples []testbed.Sample
+		want    string // a part of the error
+	}{
+		"in time":                {resumed: 12},
+		"late":                   {resumed: 14, samples: sample(11, true, 0), want: "took 4s once a quorum could talk, with a bound of 3.05s"},
+		"on slow disks":          {resumed: 14, samples: sample(11, true, 50*time.Millisecond)},
+		"slow before the fault":  {resumed: 14, samples: sample(9, true, time.Second), want: "took 4s"},
+		"while nodes start":      {resumed: 14, samples: sample(12, false, 0)},
+		"long after their start": {resumed: 16, samples: sample(12, false, 0), want: "took 4s"},
+		"never":                  {want: "never resumed"},
+	} {
+		r := &Run{Probes: probesEnding(8, 9), Samples: c.samples, Faults: []nemesis.Record{{Kind: nemesis.KillLeader, Begin: 10 * second, End: 12 * second, Awaited: true}}}
+		if c.resumed > 0 {
+			r.Probes = append(r.Probes, testbed.Probe{Begin: 11 * second, End: c.resumed * second})
+		}
+		if _, err := r.CheckRecoveries(); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got %v, want %q", name, err, c.want)
+		}
+		if line := r.Recovery()[0].String(); strings.Contains(line, "never") != (c.resumed == 0) {
+			t.Errorf("%s: got the line %q", name, line)
+		}
+	}
+}
+
 func TestRecovery(t *testing.T) {
 	r := &Run{
-		Probes: []int64{1 * second, 2 * second, 5 * second, 6 * second, 7 * second, 20 * second, 21 * second, 24 * second, 25 * second},
+		Probes: probesEnding(1, 2, 5, 6, 7, 20, 21, 24, 25),
 		Faults: []nemesis.Record{
 			{Kind: nemesis.KillLeader, Round: 0, Begin: 2*second + 1, End: 6 * second, Awaited: true},
 			{Kind: nemesis.Halves, Round: 1, Begin: 8 * second, End: 15 * second, Awaited: true},
@@ -117,9 +157,9 @@ func TestRecovery(t *testing.T) {
 }
 
 func TestAnOutageIsNotBlamedOnTheNextRound(t *testing.T) {
-	for want, probes := range map[string][]int64{
-		severalFaults: {29 * second, 30 * second},
-		nemesis.Loss:  {3 * second, 4 * second, 29 * second, 30 * second},
+	for want, probes := range map[string][]testbed.Probe{
+		severalFaults: probesEnding(29, 30),
+		nemesis.Loss:  probesEnding(3, 4, 29, 30),
 	} {
 		r := &Run{Probes: probes, Faults: []nemesis.Record{
 			{Kind: nemesis.KillLeader, Round: 0, Begin: second, End: 2 * second},
@@ -132,7 +172,7 @@ func TestAnOutageIsNotBlamedOnTheNextRound(t *testing.T) {
 }
 
 func TestAnOutageIsNotBlamedOnThePreviousRound(t *testing.T) {
-	r := &Run{Probes: []int64{3 * second, 30 * second}, Faults: []nemesis.Record{
+	r := &Run{Probes: probesEnding(3, 30), Faults: []nemesis.Record{
 		{Kind: nemesis.Renewal, Round: 0, Begin: second, End: 2 * second, Awaited: true},
 		{Kind: nemesis.SlowKill, Round: 1, Begin: 4 * second, End: 29 * second},
 	}}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/manykv/manykv/jepsen/check"
 	"github.com/manykv/manykv/jepsen/nemesis"
+	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 // Names of the files of a report, in the folder of a run.
@@ -36,7 +37,8 @@ type Run struct {
 	Skipped    int              `json:"faults_skipped"`   // faults that were skipped because another one held what they needed
 	Growth     *nemesis.Growth  `json:"growth,omitempty"` // nil if no fault changes the layout
 
-	Probes  []int64           `json:"-"` // the times at which a write reached all shards, sorted
+	Probes  []testbed.Probe   `json:"-"` // the writes that reached all shards, by their end
+	Samples []testbed.Sample  `json:"-"` // the state of the nodes while such writes failed or were slow
 	History []check.Operation `json:"-"` // the operations of the tasks registers and http
 	Calls   string            `json:"-"` // a table of that task's calls and their results
 	Broken  []string          `json:"-"` // its keys that are not known to be linearizable
@@ -110,7 +112,7 @@ func checksText(checks []Check) string {
 func (r *Run) Text() string {
 	var b strings.Builder
 	b.WriteString(checksText(r.Checks))
-	b.WriteString("time until every shard accepted writes within 0.5 s:\n")
+	b.WriteString("time until every shard accepted writes:\n")
 	for _, recovery := range r.Recovery() {
 		fmt.Fprintln(&b, " ", recovery)
 	}

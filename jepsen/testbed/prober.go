@@ -24,7 +24,7 @@ const (
 	// with its timeout, and a long one would hide that another node has taken over
 	// meanwhile.
 	probeTime = 500 * time.Millisecond
-	// patientProbeTime is the timeout of the second probe of Await.
+	// patientProbeTime is the timeout of the probes that keep a slow cluster from being taken for a stuck one.
 	patientProbeTime = 20 * time.Second
 	// probePause is the pause between two probes.
 	probePause = 25 * time.Millisecond
@@ -34,27 +34,55 @@ const (
 // succeeded.
 type Prober struct {
 	Bucket *client.Bucket
-	Now    func() int64 // the clock for Succeeded; only Run needs it
+	Now    func() int64   // the clock of the records; only Run needs it
+	Admin  *client.Client // if set, Run samples the nodes while probes fail
 
 	once  sync.Once // sets pairs
 	pairs []kv.Pair
 
-	mu        sync.Mutex // guards succeeded
+	mu        sync.Mutex // guards the fields below
 	succeeded []int64
+	probes    []Probe
+	samples   []Sample
 }
 
-// Run probes until ctx ends.
+// Probe is a write that has reached all shards.
+type Probe struct{ Begin, End int64 }
+
+// Run probes until ctx ends. While quick probes fail, it also starts patient ones, and samples the nodes.
 func (p *Prober) Run(ctx context.Context) {
+	var all sync.WaitGroup
+	defer all.Wait()
+	failing := wait.NewFlag()
+	if p.Admin != nil {
+		all.Go(func() { p.sampleWhile(ctx, failing) })
+	}
+
+	var lastPatient time.Time
 	for range wait.Every(ctx, probePause) {
 		if p.probe(ctx, probeTime) == nil {
 			p.mu.Lock()
 			p.succeeded = append(p.succeeded, p.Now())
 			p.mu.Unlock()
+			continue
+		}
+
+		failing.Raise()
+		if time.Since(lastPatient) >= probeTime {
+			lastPatient = time.Now()
+			all.Go(func() { _ = p.probe(ctx, patientProbeTime) }) // only a success is recorded
 		}
 	}
 }
 
-// Succeeded returns when probes succeeded, sorted.
+// Records returns all probes that have succeeded, by their end, and the samples, in order.
+func (p *Prober) Records() ([]Probe, []Sample) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.probes), slices.Clone(p.samples)
+}
+
+// Succeeded returns when the quick probes of Run succeeded, sorted.
 func (p *Prober) Succeeded() []int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -106,7 +134,18 @@ func (p *Prober) probe(ctx context.Context, within time.Duration) error {
 		_, bucket := p.Bucket.ID()
 		p.pairs = probePairs(bucket)
 	})
-	return p.Bucket.SetMany(ctx, p.pairs)
+	if p.Now == nil {
+		return p.Bucket.SetMany(ctx, p.pairs)
+	}
+
+	began := p.Now()
+	if err := p.Bucket.SetMany(ctx, p.pairs); err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.probes = append(p.probes, Probe{began, p.Now()})
+	return nil
 }
 
 // probePairs returns pairs that are spread evenly over the slots.

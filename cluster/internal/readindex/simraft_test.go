@@ -10,7 +10,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/sharding"
 )
@@ -72,7 +71,7 @@ const (
 	// simBeat is how often a leader sends its log, and simElectionTimeout how long the others wait for
 	// that: about as many beats as in the real system.
 	simBeat            = 80 * time.Millisecond
-	simElectionTimeout = peer.CallTimeout
+	simElectionTimeout = time.Second
 )
 
 func newSimGroup(s *sim.Seed, size int) *simGroup {

@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/raftnet"
 )
 
-// A replica that did not campaign by itself would not lead before an election time-out has passed.
+// A single voter waits neither for another leader, nor for the end of a promise.
 func TestAReplicaAloneLeadsAtOnce(t *testing.T) {
 	t.Parallel()
 	_, r := alone(t)
@@ -19,9 +19,9 @@ func TestAReplicaAloneLeadsAtOnce(t *testing.T) {
 		awaitLeads(t, r)
 		took = time.Since(began)
 		testkit.Must(t, r.Close())
-		if took < peer.CallTimeout {
+		if took < raftnet.PromiseTime {
 			return
 		}
 	}
-	t.Errorf("it led after %v, want less than %v", took, peer.CallTimeout)
+	t.Errorf("it led after %v, want less than %v", took, raftnet.PromiseTime)
 }

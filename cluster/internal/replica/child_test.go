@@ -22,9 +22,10 @@ func TestAChildsFirstElection(t *testing.T) {
 			}
 		}
 		c.begin()
+		const limit = 25 * time.Millisecond // a few round trips, and no wait for a beat
 		took, s := time.Since(ready), c.leader(childShard).Status()
-		if s.Leader != leader.id || s.Term != replica.FirstElection || took >= replica.CampaignTick {
-			t.Errorf("%s leads term %d after %v, want %s in term %d before %v", s.Leader, s.Term, took, leader.id, replica.FirstElection, replica.CampaignTick)
+		if s.Leader != leader.id || s.Term != replica.FirstElection || took >= limit {
+			t.Errorf("%s leads term %d after %v, want %s in term %d before %v", s.Leader, s.Term, took, leader.id, replica.FirstElection, limit)
 		}
 		for _, n := range c.all() {
 			if flushes := n.set.Config().Store.Stats().Flushes; flushes > 0 {

@@ -16,7 +16,6 @@ import (
 // What the tests on whole nodes use of a replica's internals. They cannot be in this package, which nodes import.
 
 const (
-	CampaignTick    = campaignTick
 	CommitTimeout   = commitTimeout
 	FirstElection   = firstElection
 	SuccessionDelay = successionDelay
