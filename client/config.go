@@ -79,7 +79,7 @@ type Config struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error) `toml:"-"`
 }
 
-// defaultTimeout leaves time for an election (a second or two) and the retries after it.
+// defaultTimeout leaves time for a failover (up to 3 s on fast disks) and the retries after it.
 const defaultTimeout = 10 * time.Second
 
 // defaultFile is where `manykv up` writes the configuration.

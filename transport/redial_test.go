@@ -72,11 +72,11 @@ func TestAnOverloadedProcessDoesNotBlameItsPeers(t *testing.T) {
 	s := conn.session.(*tcpSession)
 	failed, fail := context.WithCancel(t.Context())
 	fail()
-	testkit.Await(t, "a peer that fails the probe is silent", func() bool { return s.staysSilent(failed, s.heard.Load()) })
-	if s.staysSilent(overslept, s.heard.Load()) {
+	testkit.Await(t, "a peer that fails the probe is silent", func() bool { return s.failsProbe(failed, s.unanswered.Load()) })
+	if s.failsProbe(overslept, s.unanswered.Load()) {
 		t.Error("the peer is silent, although this process overslept")
 	}
-	if s.staysSilent(failed, s.heard.Load()-1) {
+	if s.failsProbe(failed, s.unanswered.Load()-1) {
 		t.Error("the peer is silent, although something arrived meanwhile")
 	}
 }

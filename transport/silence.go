@@ -153,5 +153,10 @@ func (s *tcpSession) staysSilent() bool {
 
 	ctx, cancel := context.WithTimeout(s.ctx, idleWait-trafficTick)
 	defer cancel()
+	return s.failsProbe(ctx, since)
+}
+
+// failsProbe reports whether the peer neither answers a probe nor ends a silence until ctx ends.
+func (s *tcpSession) failsProbe(ctx context.Context, since int64) bool {
 	return !s.responds(ctx) && s.unanswered.Load() == since && !noticedLate(ctx)
 }

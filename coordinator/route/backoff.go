@@ -11,7 +11,7 @@ import (
 const (
 	// FirstBackoff is the shortest pause between two rounds: longer than a round trip.
 	FirstBackoff = 5 * time.Millisecond
-	// LastBackoff is the longest, before jitter adds up to as much again: shorter than an election (1 s).
+	// LastBackoff is the longest, before jitter adds up to as much again: short compared with a failover.
 	LastBackoff = 200 * time.Millisecond
 	// maxHops is how many redirects are followed without a pause: one for a stale map, one for a
 	// moved leader. More of them indicate an election.

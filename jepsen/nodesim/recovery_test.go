@@ -90,7 +90,7 @@ func TestWritesResumeAfterTheLeaderFails(t *testing.T) {
 		{fault: "crashes", nodes: 3, syncs: []time.Duration{50 * ms}, want: 1500 * ms},
 		{fault: "crashes", nodes: 3, syncs: []time.Duration{400 * ms}, want: 8 * time.Second},
 		{fault: "crashes", nodes: 3, syncs: []time.Duration{time.Second}, want: 20 * time.Second},
-		{fault: "crashes", nodes: 5, syncs: []time.Duration{0, 400 * ms, 10 * ms}, delay: 40 * ms, want: 8 * time.Second},
+		{fault: "crashes", nodes: 5, syncs: []time.Duration{0, 400 * ms, 10 * ms}, delay: 40 * ms, want: 10 * time.Second},
 		{fault: "vanishes", nodes: 3, want: 3 * time.Second},
 		{fault: "vanishes", nodes: 5, want: 3 * time.Second},
 		{fault: "vanishes", nodes: 5, syncs: []time.Duration{400 * ms, 100 * ms}, delay: 75 * ms, want: 12 * time.Second},
@@ -116,14 +116,36 @@ func TestWritesResumeAfterTheLeaderFails(t *testing.T) {
 					time.Sleep(s.want + 2*time.Second)
 				})
 				c.Notef("no write for %v", gap)
-				if after := terms(c); gap > s.want || after[1] != before[1]+1 {
-					t.Errorf("no write for %v, and the terms went from %v to %v; want at most %v, and one election", gap, before, after, s.want)
-				}
-
 				for _, n := range c.Nodes() {
 					n.Disk.SlowDown(0)
 				}
 				load.Finish()
+
+				elections := int(terms(c)[1] - before[1])
+				for _, n := range c.Nodes() { // the winner may have had a longer log than the preferred node
+					elections -= len(n.Logged(`"leadership transferred" shard=1 `))
+				}
+				if gap > s.want || elections != 1 {
+					t.Errorf("no write for %v, and %d elections; want at most %v, and one", gap, elections, s.want)
+				}
+			})
+		})
+	}
+}
+
+// The workload checks the bound. The former leader must not take its resignation for an election that it can still win.
+func TestWritesResumeWhenAQuorumReturns(t *testing.T) {
+	for _, outage := range []time.Duration{2500 * time.Millisecond, 10 * time.Second, 70 * time.Second} {
+		t.Run(outage.String(), func(t *testing.T) {
+			testkit.Slow(t)
+			Run(t, Config{}, func(_ *testing.T, c *Cluster) {
+				load, leader := c.StartWorkload(1), c.Leader(1)
+				c.Partition(othersThan(c, leader)[0])
+				heal := c.Partition(leader)
+				time.Sleep(outage)
+				heal()
+				time.Sleep(4 * time.Second)
+				c.Must(load.Serving())
 			})
 		})
 	}

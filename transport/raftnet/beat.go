@@ -108,7 +108,7 @@ func (n *Net) sendBeats() {
 			continue
 		}
 		servers := l.servers()
-		beat := groupBeat{g.shard, g.claimedTerm(l, votersOf(servers))}
+		beat := groupBeat{g.shard, g.activeTerm(l, votersOf(servers))}
 		for _, s := range servers {
 			shared[s.Address] = append(shared[s.Address], beat)
 		}

@@ -111,8 +111,8 @@ func (p page) Persist(sink raft.SnapshotSink) error {
 func (p page) Release() {}
 
 // snapshotStore keeps the last snapshot. Like a store that writes its state while reading it, it does not
-// know the snapshot's length. The next faults times that the snapshot is opened, it cannot be read
-// to its end.
+// know the snapshot's length. The next faults times that the snapshot is read, it fails
+// before its end.
 type snapshotStore struct {
 	*raft.InmemSnapshotStore
 	faults atomic.Int32
@@ -125,10 +125,17 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	}
 	unmeasured := *meta
 	unmeasured.Size = 0
-	if s.faults.Add(-1) >= 0 {
-		r = io.NopCloser(io.MultiReader(io.LimitReader(r, meta.Size/2), failingReader{io.ErrUnexpectedEOF}))
+	return &unmeasured, io.NopCloser(io.MultiReader(io.LimitReader(r, meta.Size/2), snapshotFault{s}, r)), nil
+}
+
+// snapshotFault is an empty part of a snapshot, unless it fails.
+type snapshotFault struct{ store *snapshotStore }
+
+func (f snapshotFault) Read([]byte) (int, error) {
+	if f.store.faults.Add(-1) >= 0 {
+		return 0, io.ErrUnexpectedEOF
 	}
-	return &unmeasured, r, nil
+	return 0, io.EOF
 }
 
 // failingReader is a snapshot that cannot be read any further.

@@ -48,27 +48,27 @@ func (g *Group) MayVote() {
 // promise has ended, and does nothing if another voter has asked for its vote by then. The caller must have made sure
 // that a majority has given up the leader, and that this replica is a voter.
 func (g *Group) Campaign(term uint64) {
-	g.setIntent(intent{term + 1, time.Now()})
+	g.setPendingCampaign(pendingCampaign{term + 1, time.Now()})
 	g.accept(incoming{source: g.net.cfg.Self, kind: kindTimeoutNow, term: term, command: &raft.TimeoutNowRequest{RPCHeader: g.header()}})
 }
 
-// intent is a campaign that waits for Raft, which may still be storing entries. Beats already name its term, so that
+// pendingCampaign is a campaign that waits for Raft, which may still be storing entries. Beats already name its term, so that
 // the next voter does not take its turn meanwhile.
-type intent struct {
+type pendingCampaign struct {
 	term  uint64
 	since time.Time
 }
 
-func (g *Group) setIntent(i intent) {
+func (g *Group) setPendingCampaign(c pendingCampaign) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.intent = i
+	g.campaign = c
 }
 
-// intends reports whether a campaign for a term is waiting. It may have been dropped, so it counts only for a while.
+// awaitsCampaign reports whether a campaign for a term is waiting. It may have been dropped, so it counts only for a while.
 // The caller holds mu.
-func (g *Group) intends(term uint64) bool {
-	return g.intent.term == term && time.Since(g.intent.since) < PromiseTime+patientSyncs*g.net.cfg.Syncs().longest()
+func (g *Group) awaitsCampaign(term uint64) bool {
+	return g.campaign.term == term && time.Since(g.campaign.since) < PromiseTime+patientSyncs*g.net.cfg.Syncs().longest()
 }
 
 func (g *Group) header() raft.RPCHeader {
@@ -83,7 +83,8 @@ func (g *Group) TimeoutNow(_ raft.ServerID, target raft.ServerAddress, args *raf
 
 // RequestVote asks target for its vote, until it answers or the election is over.
 func (g *Group) RequestVote(_ raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	g.awaitSynced(args.LastLogIndex) // after a crash, the replica may stand for the same term again, with the same claim about its log
+	g.noteBallot(target, ballot{term: args.Term, open: true})
+	g.awaitSynced(args.LastLogIndex) // after a crash, the replica may stand for the same term again, and must then have that log
 
 	var answer raft.RequestVoteResponse
 	err := ask(g, target, args, &answer, nil)
@@ -91,16 +92,39 @@ func (g *Group) RequestVote(_ raft.ServerID, target raft.ServerAddress, args *ra
 		err = l.votes.Sync()
 	}
 
-	if err != nil || !answer.Granted {
-		g.mu.Lock()
-		f := g.follower(target)
-		f.refused = max(f.refused, args.Term)
-		g.mu.Unlock()
-	}
+	g.noteBallot(target, ballot{term: args.Term, granted: err == nil && answer.Granted})
 	if err == nil {
 		*resp = answer
 	}
 	return err
+}
+
+// ballot is the state of a request for a vote.
+type ballot struct {
+	term    uint64
+	open    bool // Raft still waits for the answer
+	granted bool
+}
+
+func (g *Group) noteBallot(voter raft.ServerAddress, b ballot) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if f := g.follower(voter); b.term >= f.ballot.term {
+		f.ballot = b
+	}
+}
+
+// mayWin reports whether the election of a term is under way, and the answers that are missing could complete a majority.
+// Raft's state does not tell: a former leader becomes a candidate in its old term. The caller holds mu.
+func (g *Group) mayWin(term uint64, voters []raft.ServerAddress) bool {
+	underWay := false
+	majority := g.isMajority(voters, func(v raft.ServerAddress) bool {
+		f := g.follower(v)
+		expected := f.ballot == ballot{term: term, open: true} && g.works(f)
+		underWay = underWay || expected
+		return expected || f.ballot == ballot{term: term, granted: true}
+	})
+	return underWay && majority
 }
 
 // stands reports whether Raft still waits for the answer to a request for a vote or a pre-vote.
@@ -191,8 +215,8 @@ func (g *Group) vote(l *local, in incoming) error {
 // stand makes Raft a candidate, and stores its term and vote while it asks for the others.
 func (g *Group) stand(l *local, in incoming) error {
 	term, voters := l.raft.CurrentTerm(), l.voters()
-	if in.source == g.net.cfg.Self && (term != in.term || g.follows(term+1) || g.claimedTerm(l, voters) == term) {
-		g.setIntent(intent{})
+	if in.source == g.net.cfg.Self && (term != in.term || g.follows(term+1) || g.activeTerm(l, voters) == term) {
+		g.setPendingCampaign(pendingCampaign{})
 		return nil
 	}
 	if len(voters) > 1 { // a single voter leads without any answer

@@ -13,11 +13,11 @@ type followerState struct {
 	nextSnapshot time.Time // the end of the pause after a snapshot to a slow node
 	continuedAt  uint64    // the index at which it last skipped a snapshot
 
-	heard   time.Time // when its replica last showed that it runs; at first, when this record was made
-	beat    sign      // its last beat that had this group
-	polled  time.Time // when it last asked for a pre-vote
-	last    position  // the end of its log at that time
-	refused uint64    // the last term in which this replica did not get its vote
+	heard  time.Time // when its replica last showed that it runs; at first, when this record was made
+	beat   sign      // its last beat that had this group
+	polled time.Time // when it last asked for a pre-vote
+	last   position  // the end of its log at that time
+	ballot ballot    // this replica's last request for its vote
 
 	// These fields belong to Group.ledTerm.
 	matched       uint64 // the last entry that the follower has acknowledged

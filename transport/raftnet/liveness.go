@@ -33,8 +33,8 @@ type sign struct {
 	stall time.Duration // for how long its disk has kept it from working, unlike this node's
 }
 
-// head is the server that a replica follows: a leader, or a candidate that has asked for its vote.
-type head struct {
+// followed is the server that a replica follows: a leader, or a candidate that has asked for its vote.
+type followed struct {
 	server    raft.ServerAddress // "" until there has been one
 	term      uint64
 	heard     time.Time // when it last showed that it can work in that role; zero once it has given the role up
@@ -57,9 +57,9 @@ func (g *Group) hearBeat(src raft.ServerAddress, s sign, term uint64, runs bool)
 		f.heard, f.beat = s.at, s
 	}
 
-	switch h := &g.head; {
+	switch h := &g.followed; {
 	case term != 0 && term >= g.currentTerm():
-		*h = head{server: src, term: term, heard: s.at.Add(-s.stall)}
+		*h = followed{server: src, term: term, heard: s.at.Add(-s.stall)}
 	case h.server == src:
 		h.omissions++
 		if h.omissions >= maxOmissions {
@@ -87,15 +87,15 @@ func (g *Group) hearRequest(in *incoming) {
 		term = req.Term
 	case *raft.RequestPreVoteRequest:
 		f.polled, f.last = now, position{req.LastLogTerm, req.LastLogIndex}
-		if g.head.server == in.source {
-			g.head.heard = time.Time{}
+		if g.followed.server == in.source {
+			g.followed.heard = time.Time{}
 		}
 	}
 
 	// A leader whose disk hangs still sends requests, so only its beats keep it in its role.
-	known := g.head.server == in.source && g.head.term == term
+	known := g.followed.server == in.source && g.followed.term == term
 	if term != 0 && term >= g.currentTerm() && !(known && beats) {
-		g.head = head{server: in.source, term: term, heard: now}
+		g.followed = followed{server: in.source, term: term, heard: now}
 	}
 }
 
@@ -111,14 +111,14 @@ func (g *Group) currentTerm() uint64 {
 func (g *Group) follows(term uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.head.term >= term && time.Since(g.head.heard) <= g.net.maxSilence()
+	return g.followed.term >= term && time.Since(g.followed.heard) <= g.net.maxSilence()
 }
 
-// headIsFading reports whether a promise that is made now could outlast the silence that ends a leadership.
-func (g *Group) headIsFading() bool {
+// leaderIsFading reports whether a promise that is made now could outlast the silence that ends a leadership.
+func (g *Group) leaderIsFading() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.head.server != "" && time.Since(g.head.heard) > g.net.maxSilence()-PromiseTime
+	return g.followed.server != "" && time.Since(g.followed.heard) > g.net.maxSilence()-PromiseTime
 }
 
 // leaderless reports whether the group needs an election, as far as this replica knows.
@@ -126,24 +126,23 @@ func (g *Group) leaderless(l *local) bool {
 	if l.raft.State() == raft.Leader || g.follows(l.raft.CurrentTerm()) {
 		return false
 	}
-	return g.claimedTerm(l, l.voters()) == 0
+	return g.activeTerm(l, l.voters()) == 0
 }
 
-// claimedTerm returns the term in which this replica leads a majority that it hears, or may still be elected. Otherwise
+// activeTerm returns the term in which this replica leads a majority that it hears, or may still be elected. Otherwise
 // it returns 0.
-func (g *Group) claimedTerm(l *local, voters []raft.ServerAddress) uint64 {
+func (g *Group) activeTerm(l *local, voters []raft.ServerAddress) uint64 {
 	term, state := l.raft.CurrentTerm(), l.raft.State()
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	heard := func(v raft.ServerAddress) bool { return g.hears(g.follower(v)) }
-	mayVote := func(v raft.ServerAddress) bool { return g.follower(v).refused != term && g.works(g.follower(v)) }
 	switch {
 	case state == raft.Leader && g.isMajority(voters, heard): // followers with stalled disks could not elect a better one
 		return term
-	case state == raft.Candidate && g.candidacy == term && g.isMajority(voters, mayVote):
+	case state == raft.Candidate && g.mayWin(term, voters):
 		return term
-	case g.intends(term + 1):
+	case g.awaitsCampaign(term + 1):
 		return term + 1
 	}
 	return 0
@@ -173,7 +172,7 @@ func (g *Group) checkSilence(l *local) {
 	term := l.raft.CurrentTerm()
 	switch {
 	case l.raft.State() == raft.Leader:
-		if g.claimedTerm(l, l.voters()) == 0 {
+		if g.activeTerm(l, l.voters()) == 0 {
 			g.runAlone(func() { g.resign(term) })
 		}
 	case g.leaderless(l):

@@ -157,7 +157,7 @@ func (g *Group) awaitTurn(l *local, req *raft.RequestPreVoteRequest, answers <-c
 	return false
 }
 
-// extraTurn returns a random part of a turn if this replica has lost the election of a term. Voters with different
+// extraTurn returns a random part of a turn if this replica has stood for the current term. Voters with different
 // maps may disagree about their order, and would otherwise split the vote again and again.
 func (g *Group) extraTurn(term uint64) float64 {
 	g.mu.Lock()

@@ -42,7 +42,7 @@ func (p *promise) left() time.Duration { return time.Until(p.until) }
 // replica's term, read afterwards, is that of the leader. Every replica begins with a promise,
 // because it may have made one before it was closed.
 func (g *Group) Promise() bool {
-	if g.headIsFading() {
+	if g.leaderIsFading() {
 		return false
 	}
 

@@ -13,7 +13,9 @@ const (
 	// raftTimeout is Raft's three time-outs. They end a leadership transfer, and the leadership of a process that has not
 	// run for so long. It exceeds the longest stall that causes no election by the time between two heartbeats, a fifth of it.
 	raftTimeout = 2700 * time.Millisecond
-	// unlimitedTimeout replaces it for a joining replica. Raft would elect itself if its old entries name it as the only voter.
+	// TransferTimeout is how long Raft tries to transfer a leadership.
+	TransferTimeout = raftTimeout
+	// unlimitedTimeout replaces raftTimeout for a joining replica. Raft would elect itself if its old entries name it as the only voter.
 	unlimitedTimeout = 10 * 365 * 24 * time.Hour
 	// patientSyncs is how many syncs a request may wait for: those of the requests before it, of a new term, and its own.
 	patientSyncs = 8
@@ -48,12 +50,6 @@ func (g *Group) setElectionTimeout(timeout time.Duration) {
 	}
 }
 
-// PrepareTransfer gives Raft's next leadership transfer the time that the disks need.
-func (g *Group) PrepareTransfer() { g.setElectionTimeout(g.net.TransferTime()) }
-
-// TransferTime returns how long a leadership transfer may keep a group from accepting writes.
-func (n *Net) TransferTime() time.Duration { return n.Patience(raftTimeout) }
-
 // Patience extends a limit for work on fast disks by the time that it needs on the slowest disk of this node and its peers.
 func (n *Net) Patience(limit time.Duration) time.Duration {
 	slowest := n.cfg.Syncs().Last
@@ -63,10 +59,12 @@ func (n *Net) Patience(limit time.Duration) time.Duration {
 	return limit + patientSyncs*slowest
 }
 
-// timeLeft returns how much longer a request waits for its answer. That keeps growing while a sync of either node is
-// pending. The caller holds the group's mu.
+// timeLeft returns how much longer a request waits for its answer. For entries, that keeps growing while a sync of
+// either node is pending. The caller holds the group's mu.
 func (c *request) timeLeft() time.Duration {
-	g := c.group
-	slowest := max(g.net.cfg.Syncs().longest(), g.follower(c.target).beat.sync)
-	return c.timeout + patientSyncs*slowest - time.Since(c.sent)
+	g, left := c.group, c.timeout-time.Since(c.sent)
+	if c.kind != kindAppendEntries {
+		return left
+	}
+	return left + patientSyncs*max(g.net.cfg.Syncs().longest(), g.follower(c.target).beat.sync)
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
-	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/internal/wait"
 )
@@ -21,6 +20,8 @@ const (
 	redirectPause = 100 * time.Millisecond
 	// redirectTime limits the wait for that.
 	redirectTime = time.Second
+	// handOverTimeout limits the attempts to hand over a shard on fast disks, so that a node stops in time.
+	handOverTimeout = 3 * time.Second
 )
 
 // Stop prevents this node from being chosen as a leader, and from transferring leaderships for
@@ -74,7 +75,7 @@ func (b *Balancer) handOver(ctx context.Context, selected func(*replica.Replica)
 	if len(led) == 0 {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, b.cfg.Replicas.Net.TransferTime()+peer.CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, b.cfg.Replicas.Net.Patience(handOverTimeout))
 	defer cancel()
 	unreachable := b.unreachableVoters(ctx, led)
 	wait.Each(slices.All(led), func(_ int, r *replica.Replica) {

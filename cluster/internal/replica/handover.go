@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -11,66 +12,97 @@ import (
 	"github.com/manykv/manykv/internal/wait"
 )
 
+// handoverTick is how often a handover checks its successor, while writes may be waiting.
+const handoverTick = time.Millisecond
+
 // HandOver transfers leadership to a server, or to any if to is empty. It waits until that is done,
 // for as long as the disks need, or until ctx ends.
-func (r *Replica) HandOver(ctx context.Context, to raft.ServerID) (err error) {
+//
+// Raft refuses writes while it waits for the successor's log, and its limit for that is fixed. So the successor first
+// catches up with the committed entries while writes continue, and then with the rest while they pause.
+func (r *Replica) HandOver(ctx context.Context, to raft.ServerID) error {
 	group := r.raft.Load()
 	if group == nil || group.State() != raft.Leader {
 		return nil
 	}
-	term := group.CurrentTerm()
-	if r.Can().Lead { // a halted leader has no writes to delay
-		err = r.awaitSuccessor(ctx, group, term, to)
-		if group.State() != raft.Leader { // an earlier transfer may have succeeded after all
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("wait for the successor to receive entries: %w", err)
-		}
-	}
-	resume := r.cfg.Confirmer.EndLease(ctx, r)
-	defer resume()
-	r.handovers.Add(1)
-	defer r.handovers.Add(-1)
+	h := handover{r: r, group: group, term: group.CurrentTerm(), to: to}
 
-	r.trans.Load().PrepareTransfer()
-	ctx, cancel := context.WithTimeout(ctx, r.transferStuck())
-	defer cancel()
-	var future raft.Future
-	if to == "" {
-		future = group.LeadershipTransfer()
-	} else {
-		future = group.LeadershipTransferToServer(to, raft.ServerAddress(to))
-	}
-	err = wait.Until(ctx, future.Error) // it may block forever: hashicorp/raft#696
-	if err != nil {
-		r.failedHandover.Store(term)
+	err := h.run(ctx)
+	if group.State() != raft.Leader { // an earlier transfer may have succeeded after all
+		return nil
 	}
 	return err
 }
 
-// awaitSuccessor waits until a server has all entries that are committed now. Raft would wait for them too, but it
-// refuses writes meanwhile. If to is empty, Raft chooses the voter with the longest log, which has them.
-//
-// After a failed transfer, the server must also receive a new entry: repeated transfers to a follower that
-// receives nothing never end.
-func (r *Replica) awaitSuccessor(ctx context.Context, group *raft.Raft, term uint64, to raft.ServerID) error {
-	ctx, cancel := context.WithTimeout(ctx, r.net.Patience(peer.CallTimeout))
-	defer cancel()
-	await := func(done func() bool) error {
-		for !done() {
-			if group.State() != raft.Leader || !wait.For(ctx, childTick) {
-				return cmp.Or(ctx.Err(), raft.ErrNotLeader)
-			}
-		}
-		return nil
+// handover is one call of HandOver.
+type handover struct {
+	r     *Replica
+	group *raft.Raft
+	term  uint64
+	to    raft.ServerID
+}
+
+func (h handover) run(ctx context.Context) error {
+	if err := h.awaitCommitted(ctx); err != nil {
+		return fmt.Errorf("wait for the successor to receive entries: %w", err)
 	}
-	if r.failedHandover.Load() == term {
+	resume := h.r.cfg.Confirmer.EndLease(ctx, h.r)
+	defer resume()
+
+	h.r.handovers.Add(1)
+	defer h.r.handovers.Add(-1)
+	err := h.await(ctx, func() bool { return h.successorHas(h.group.LastIndex()) })
+	if err != nil {
+		err = fmt.Errorf("transfer timeout: the successor lacks the last entries: %w", err)
+	} else {
+		err = h.transfer(ctx)
+	}
+
+	if err != nil {
+		h.r.failedHandover.Store(h.term)
+	}
+	return err
+}
+
+// awaitCommitted waits until the successor has all entries that are committed now.
+//
+// After a failed transfer, it must also receive a new entry: repeated transfers to a follower that
+// receives nothing never end, and each pauses the writes.
+func (h handover) awaitCommitted(ctx context.Context) error {
+	if h.r.failedHandover.Load() == h.term {
 		// Raft reports a failed transfer a moment before it accepts proposals again.
-		if err := await(func() bool { return r.announce(ctx, group) == nil }); err != nil {
+		announcing, cancel := context.WithTimeout(ctx, h.r.net.Patience(peer.CallTimeout))
+		defer cancel()
+		if err := h.await(announcing, func() bool { return h.r.announce(announcing, h.group) == nil }); err != nil {
 			return err
 		}
 	}
-	commit := group.CommitIndex()
-	return await(func() bool { return to == "" || r.follower(term, to).Matched >= commit })
+	commit := h.group.CommitIndex()
+	return h.await(ctx, func() bool { return h.successorHas(commit) })
+}
+
+// successorHas reports whether the successor has acknowledged an entry. Without one, Raft chooses the longest log.
+func (h handover) successorHas(index uint64) bool {
+	return h.to == "" || h.r.follower(h.term, h.to).Matched >= index
+}
+
+// await waits for a condition. A halted leader does not, since it has no writes to delay.
+func (h handover) await(ctx context.Context, done func() bool) error {
+	ctx, cancel := context.WithTimeout(ctx, h.r.net.Patience(peer.CallTimeout))
+	defer cancel()
+	for h.r.Can().Lead && !done() {
+		if h.group.State() != raft.Leader || !wait.For(ctx, handoverTick) {
+			return cmp.Or(ctx.Err(), raft.ErrNotLeader)
+		}
+	}
+	return nil
+}
+
+func (h handover) transfer(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, transferStuck) // the future may block forever: hashicorp/raft#696
+	defer cancel()
+	if h.to == "" {
+		return wait.Until(ctx, h.group.LeadershipTransfer().Error)
+	}
+	return wait.Until(ctx, h.group.LeadershipTransferToServer(h.to, raft.ServerAddress(h.to)).Error)
 }

@@ -65,7 +65,7 @@ var errPiecesUnapplied = fmt.Errorf("%w: the leader is still applying the entrie
 
 func endsChange(command []byte) bool { return codec.KindOf(command) == codec.KindChangeEnd }
 
-// Append passes commands to Raft, and stops if the replica no longer leads or Raft's queue stays
+// Append passes commands to Raft, and stops if the replica no longer leads, hands over, or Raft's queue stays
 // full. An entry is answered when it is synced on a majority and applied here. The leader's disk
 // works in parallel with the followers', but counts only once it has synced (raftlog.AsyncLog).
 func (p proposer) Append(commands [][]byte) (n int, await func(deliver func(wire.Result))) {
@@ -75,7 +75,7 @@ func (p proposer) Append(commands [][]byte) (n int, await func(deliver func(wire
 	given, round := 0, p.unapplied.begin(commands)
 	for start := time.Now(); given < len(entries); given++ {
 		left := enqueueTimeout - time.Since(start)
-		if left <= 0 || p.r.raft.Load() != p.group || !p.r.Leads() {
+		if left <= 0 || p.r.raft.Load() != p.group || !p.r.Leads() || p.r.handovers.Load() > 0 {
 			break
 		}
 		data, ok := p.judge(entries[given].data, left)

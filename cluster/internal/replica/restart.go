@@ -8,11 +8,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/transport/raftnet"
 )
 
-// transferStuck returns how long Raft may refuse proposals because of a transfer before the group is restarted. A
-// transfer that outlasts Raft's own limit never ends (hashicorp/raft#696).
-func (r *Replica) transferStuck() time.Duration { return r.net.TransferTime() + peer.ConfirmTimeout }
+// transferStuck is how long Raft may refuse proposals because of a transfer before the group is restarted. A transfer
+// that outlasts Raft's own limit never ends (hashicorp/raft#696).
+const transferStuck = raftnet.TransferTimeout + peer.ConfirmTimeout
 
 // noteTransfer records since when Raft has refused proposals because of a leadership transfer.
 func (r *Replica) noteTransfer(err error) {
@@ -46,7 +47,7 @@ func (r *Replica) restartReason(ctx context.Context) string {
 // since it stays until the next proposal after a transfer. So stuck makes a proposal.
 func (r *Replica) stuck(ctx context.Context) bool {
 	since := r.transferring.Load()
-	if since == 0 || time.Since(r.started)-time.Duration(since) < r.transferStuck() {
+	if since == 0 || time.Since(r.started)-time.Duration(since) < transferStuck {
 		return false
 	}
 	group := r.raft.Load()
