@@ -56,7 +56,7 @@ type Congestion struct {
 // Observe takes the node's next report. It returns true until the load has fallen, not just until the node is relieved.
 func (c *Congestion) Observe(r *Report) (congested bool) {
 	switch {
-	case r.Backlog >= maxBacklog:
+	case r.Backlog >= maxBacklog && r.Processor.High < contendedWait.Seconds(): // otherwise entries may be waiting for a processor
 		c.limit, c.calm = max(c.limit, r.Work.NetBytes), 0
 	case reliefFactor*r.Work.NetBytes >= c.limit:
 		c.calm = 0

@@ -31,6 +31,12 @@ func TestShardsAreSaturatedOnlyBesideIdleCores(t *testing.T) {
 	}
 }
 
+func TestLateTimersExplainABacklog(t *testing.T) {
+	if new(Congestion).Observe(&Report{Backlog: 0.9, Processor: Range{High: 0.01}, Work: Work{NetBytes: 100e6}}) {
+		t.Error("a node that is short of processor time counts as congested")
+	}
+}
+
 func TestCongestionLastsUntilTheLoadFalls(t *testing.T) {
 	var c Congestion
 	for _, phase := range []struct {
