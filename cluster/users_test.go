@@ -80,7 +80,7 @@ func TestUsers(t *testing.T) {
 		}
 		c.inForce(frees, "the first user", func(cl *client.Client) string {
 			if _, err := cl.ListBuckets(t.Context()); !errors.Is(err, kv.ErrAccessDenied) {
-				return fmt.Sprintf("somebody who is no user lists the buckets: %v", err)
+				return fmt.Sprintf("an unknown user lists the buckets: %v", err)
 			}
 			return ""
 		})
@@ -259,7 +259,7 @@ func TestEveryMethodIsChecked(t *testing.T) {
 			}
 			answer, err := n.handle(t.Context(), eve, method, requests[method])
 			if text := string(answer) + fmt.Sprint(err); requests[method] == nil || !strings.Contains(text, `the cluster has no user "eve"`) {
-				t.Errorf("method %d of somebody who is no user: %q, %v, want a refusal", method, answer, err)
+				t.Errorf("method %d of an unknown user: %q, %v, want a refusal", method, answer, err)
 			}
 		}
 		if _, err := n.handle(t.Context(), eve, wire.MethodCount, nil); err == nil || !strings.Contains(err.Error(), wire.NoSuchMethod) {

@@ -47,9 +47,14 @@ func (g *Group) MayVote() {
 // Campaign makes the replica stand for the term after the given one, as in a leadership transfer. It waits until a
 // promise has ended, and does nothing if another voter has asked for its vote by then. The caller must have made sure
 // that a majority has given up the leader, and that this replica is a voter.
-func (g *Group) Campaign(term uint64) {
+// It returns false if the campaign is already known to be needless.
+func (g *Group) Campaign(term uint64) bool {
+	if g.currentTerm() > term || g.follows(term+1) {
+		return false
+	}
 	g.setPendingCampaign(pendingCampaign{term + 1, time.Now()})
 	g.accept(incoming{source: g.net.cfg.Self, kind: kindTimeoutNow, term: term, command: &raft.TimeoutNowRequest{RPCHeader: g.header()}})
+	return true
 }
 
 // pendingCampaign is a campaign that waits for Raft, which may still be storing entries. Beats already name its term, so that

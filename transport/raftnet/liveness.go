@@ -93,8 +93,8 @@ func (g *Group) hearRequest(in *incoming) {
 	}
 
 	// A leader whose disk hangs still sends requests, so only its beats keep it in its role.
-	known := g.followed.server == in.source && g.followed.term == term
-	if term != 0 && term >= g.currentTerm() && !(known && beats) {
+	needsBeat := beats && g.followed.server == in.source && g.followed.term == term
+	if term != 0 && term >= g.currentTerm() && !needsBeat {
 		g.followed = followed{server: in.source, term: term, heard: now}
 	}
 }

@@ -73,9 +73,8 @@ func (g *Group) poll(l *local) {
 	won := g.awaitTurn(l, req, answers, needed)
 	stop() // first, because a pre-vote would tell the voters that the campaign is over
 
-	if won {
+	if won && g.Campaign(term) {
 		g.net.cfg.Logger.Info("a majority has no leader: standing for election", "shard", g.shard, "term", term+1)
-		g.Campaign(term)
 	}
 }
 

@@ -61,10 +61,9 @@ func (r *Replica) campaignIfPreferred(ctx context.Context, trans *raftnet.Group)
 func (r *Replica) CampaignInOrder(term uint64, place int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	group := r.raft.Load()
 	trans := r.trans.Load()
 	running := r.running
-	if group == nil { // closed
+	if r.raft.Load() == nil { // closed
 		return
 	}
 	pause := time.Duration(place) * successionDelay
@@ -72,9 +71,8 @@ func (r *Replica) CampaignInOrder(term uint64, place int) {
 		pause += raftnet.PromiseTime
 	}
 	r.leading.Go(func() {
-		if wait.For(running, pause) && group.CurrentTerm() == term {
+		if wait.For(running, pause) && trans.Campaign(term) {
 			r.logger.Info("the leader has exited, or is slow or drained: standing for election", "term", term+1)
-			trans.Campaign(term)
 		}
 	})
 }
