@@ -57,7 +57,7 @@ func TestDroppedReplicaComesBack(t *testing.T) {
 		if got, err := r.votes.GetUint64(datadir.CurrentTerm); err != nil || got < term {
 			t.Errorf("term %d, %v: it has promised %d", got, err, term)
 		}
-		if !r.condition().joining || r.raft.Load().ReloadableConfig().ElectionTimeout < 24*time.Hour {
+		if !r.condition().joining || r.raft.Load().ReloadableConfig().ElectionTimeout != 10*365*24*time.Hour {
 			t.Error("it is not joining")
 		}
 		stayedOut := set.Net.Stats().DroppedAbstained
