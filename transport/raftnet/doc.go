@@ -18,8 +18,8 @@
 // have missed configuration changes (voters.go), or have lost an election to a leader that then died.
 //
 // The package decides when Raft stands for election, and Raft decides who wins (docs/decisions/recovery.md). Nodes exchange
-// beats (beat.go), and only their silence ends a leadership (liveness.go). The voters then take turns (poll.go). An election
-// needs one write on each disk (election.go), and no limit ends work that only waits for a disk (timeouts.go).
+// beats (beat.go), which tell followers when their leader has failed (liveness.go). The voters then take turns (poll.go).
+// An election needs one write on each disk (election.go), and no limit ends work that only waits for a disk (timeouts.go).
 //
 // Heartbeats and election requests overtake the entries that wait for a replica. The matching of answers has two
 // exceptions: a heartbeat succeeds without one, and consecutive AppendEntries that wait for a replica share one sync and

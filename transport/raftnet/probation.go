@@ -10,8 +10,8 @@ import (
 )
 
 // A node that freezes again and again would get its leaderships back in between, and stop writes each time. So a node that
-// has fallen silent is on probation. Each of its peers decides that from the beats, because the meta group may be
-// among the casualties. A restart does not count: package health recognises crash loops.
+// has fallen silent is on probation. Each of its peers decides that from the beats, because the silent node may
+// have led the meta group. A restart does not count: package health recognises crash loops.
 
 // beatRecord is what the beats of a node have shown.
 type beatRecord struct {

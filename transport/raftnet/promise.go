@@ -38,9 +38,9 @@ type promise struct {
 func (p *promise) left() time.Duration { return time.Until(p.until) }
 
 // Promise makes the replica take part in no election for PromiseTime. It returns false, and
-// promises nothing, while Raft handles an election request, or if the leader is about to be given up. The promise counts only if the
-// replica's term, read afterwards, is that of the leader. Every replica begins with a promise,
-// because it may have made one before it was closed.
+// promises nothing, while Raft handles an election request, or if the replica is about to give up its leader.
+// The promise counts only if the replica's term, read afterwards, is that of the leader. Every replica begins
+// with a promise, because it may have made one before it was closed.
 func (g *Group) Promise() bool {
 	if g.leaderIsFading() {
 		return false
