@@ -1,11 +1,11 @@
 package cluster
 
 import (
-	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -13,25 +13,34 @@ const (
 	// sizesReuse is how many times longer sizes are reused than it took to measure them.
 	sizesReuse = 50
 	// maxSizesAge limits that time, because one measurement may have waited for a stalled disk.
-	maxSizesAge = 10 * time.Second
+	maxSizesAge = time.Minute
 	// minSearchedBytes is the size from which a shard is searched for its largest slot. Below it, one block looks large.
 	minSearchedBytes = 4 << 20
 )
 
 // shardSizes remembers the sizes of the node's replicas. A shard that has split is measured by reading
 // blocks of every bucket. That is too costly for each status, which every client with a zone requests when it connects.
+//
+// Only one measurement runs at a time. On a busy node, several would slow each other down until no status is answered.
 type shardSizes struct {
-	mu        sync.Mutex // guards the fields below
-	replicas  []sizedReplica
-	sizes     []replicaSize // the size of each replica
-	expires   time.Time
-	measuring int // the number of measurements in progress
+	measuring wait.Mutex
+	last      atomic.Pointer[measuredSizes] // written with measuring held; nil before the first measurement
+}
+
+// measuredSizes is the result of one measurement. It never changes.
+type measuredSizes struct {
+	of      map[sizedReplica]replicaSize
+	expires time.Time
 }
 
 // sizedReplica includes the slots, because the size from before a split would cause another split.
 type sizedReplica struct {
 	shard sharding.Shard
 	slots sharding.Range
+}
+
+func sizedReplicaOf(s *coordinator.ShardStatus) sizedReplica {
+	return sizedReplica{s.Shard, sharding.Range{First: s.First, Last: s.LastSlot}}
 }
 
 type replicaSize struct {
@@ -55,41 +64,55 @@ func (n *Node) measureShards(shards []sharding.Shard) []replicaSize {
 	return sizes
 }
 
-// fill sets the sizes of replicas.
+// fill sets the sizes of replicas. While they are being renewed, it waits only if a replica has no earlier size.
 func (s *shardSizes) fill(statuses []coordinator.ShardStatus, measure func([]sharding.Shard) []replicaSize) {
-	shards, replicas := make([]sharding.Shard, len(statuses)), make([]sizedReplica, len(statuses))
+	sizes := s.last.Load()
+	switch {
+	case !sizes.cover(statuses):
+		s.measuring.Lock()
+		sizes = s.renew(statuses, measure)
+		s.measuring.Unlock()
+	case s.measuring.TryLock():
+		sizes = s.renew(statuses, measure)
+		s.measuring.Unlock()
+	}
+
 	for i := range statuses {
-		status := &statuses[i]
-		shards[i] = status.Shard
-		replicas[i] = sizedReplica{status.Shard, sharding.Range{First: status.First, Last: status.LastSlot}}
-	}
-	sizes, reused := s.reuseOrBegin(replicas)
-	if !reused {
-		began := time.Now()
-		sizes = measure(shards)
-		s.finish(replicas, sizes, time.Since(began))
-	}
-	for i, size := range sizes {
+		size := sizes.of[sizedReplicaOf(&statuses[i])]
 		statuses[i].Bytes, statuses[i].LargestSlot = size.bytes, size.largest
 	}
 }
 
-// reuseOrBegin returns the last sizes if they are recent, or are being renewed. Otherwise the caller must
-// measure them and call finish.
-func (s *shardSizes) reuseOrBegin(replicas []sizedReplica) (sizes []replicaSize, reused bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if slices.Equal(replicas, s.replicas) && (s.measuring > 0 || time.Now().Before(s.expires)) {
-		return s.sizes, true
+// renew measures the replicas, unless all have recent sizes. The caller holds measuring.
+func (s *shardSizes) renew(statuses []coordinator.ShardStatus, measure func([]sharding.Shard) []replicaSize) *measuredSizes {
+	began := time.Now()
+	if last := s.last.Load(); last.cover(statuses) && began.Before(last.expires) {
+		return last
 	}
-	s.measuring++
-	return nil, false
+
+	shards := make([]sharding.Shard, len(statuses))
+	for i := range statuses {
+		shards[i] = statuses[i].Shard
+	}
+	sizes := &measuredSizes{of: make(map[sizedReplica]replicaSize, len(shards))}
+	for i, size := range measure(shards) {
+		sizes.of[sizedReplicaOf(&statuses[i])] = size
+	}
+
+	sizes.expires = time.Now().Add(min(sizesReuse*time.Since(began), maxSizesAge))
+	s.last.Store(sizes)
+	return sizes
 }
 
-func (s *shardSizes) finish(replicas []sizedReplica, sizes []replicaSize, took time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.measuring--
-	s.replicas, s.sizes = replicas, sizes
-	s.expires = time.Now().Add(min(sizesReuse*took, maxSizesAge))
+// cover reports whether all replicas have a size. m may be nil.
+func (m *measuredSizes) cover(statuses []coordinator.ShardStatus) bool {
+	if m == nil {
+		return false
+	}
+	for i := range statuses {
+		if _, ok := m.of[sizedReplicaOf(&statuses[i])]; !ok {
+			return false
+		}
+	}
+	return true
 }
