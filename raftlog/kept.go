@@ -16,7 +16,7 @@ import (
 // keptDir is the directory of the kept log, beside the journal.
 const keptDir = "kept"
 
-// indexedFiles is how many files of a shard have their offsets in memory: one for each of four followers.
+// indexedFiles is how many files of a shard have their offsets and their last read in memory: one for each of four followers.
 const indexedFiles = 4
 
 // Kept is the kept log of a node: committed entries that have left the journal, but that other
@@ -207,6 +207,7 @@ func (k *Kept) fileWith(shard uint32, index uint64) *keptFile {
 	s.indexed = append(slices.DeleteFunc(s.indexed, func(other *keptFile) bool { return other == f }), f)
 	if len(s.indexed) > indexedFiles {
 		s.indexed[0].offsets.Store(nil)
+		s.indexed[0].recent.Store(nil)
 		s.indexed = slices.Delete(s.indexed, 0, 1)
 	}
 	return f

@@ -120,6 +120,26 @@ func TestKeptEntriesAreWrittenOnceAndSurviveARestart(t *testing.T) {
 	}
 }
 
+func TestConsecutiveKeptEntriesShareOneRead(t *testing.T) {
+	for entryBytes, want := range map[int]uint64{1000: 100, 50 << 10: 2, 200 << 10: 0} {
+		k := newKeeping(t, entryBytes)
+		count := uint64(min(100, 1<<20/entryBytes))
+		k.store(1, 1, count+1, 1)
+		k.trim(0, count+1, unlimited)
+		var e raft.Log
+		testkit.Must(t, k.Shard(1).GetLogOrKept(1, &e))
+
+		testkit.Must(t, os.RemoveAll(filepath.Join(k.dir, keptDir)))
+		got := uint64(0)
+		for got < count && k.Shard(1).GetLogOrKept(got+1, &e) == nil && sameEntry(&e, entryOf(1, got+1, 1, entryBytes)) {
+			got++
+		}
+		if got != want {
+			t.Errorf("%d entries of %d bytes are in memory after one read, want %d", got, entryBytes, want)
+		}
+	}
+}
+
 func TestTheKeptLogFollowsTheSlowestMember(t *testing.T) {
 	k := newKeeping(t, 1000)
 	k.inRounds(4, 0, unlimited)

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft-wal/types"
@@ -20,7 +21,7 @@ const (
 	// keptFileBytes is the size at which a kept file ends. Its first reader scans all of it, and a
 	// terabyte should not need more files than a start can list in a moment.
 	keptFileBytes = 16 << 20
-	// keptBufferBytes is how much of a kept file is written or scanned at once.
+	// keptBufferBytes is how much of a kept file is written, scanned or read at once.
 	keptBufferBytes = 128 << 10
 )
 
@@ -32,7 +33,24 @@ type keptFile struct {
 	shard       uint32
 	first, last uint64
 	bytes       int64
-	offsets     atomic.Pointer[[]uint32] // where each frame begins and the last one ends; nil if they are not in memory
+	offsets     atomic.Pointer[[]uint32]   // where each frame begins and the last one ends; nil if they are not in memory
+	recent      atomic.Pointer[keptFrames] // the last read; nil if offsets is
+}
+
+// keptFrames has the bytes of consecutive frames. It never changes.
+type keptFrames struct {
+	first   uint64   // the index of the first entry
+	offsets []uint32 // where in the file each frame begins and the last one ends
+	bytes   []byte
+}
+
+// frame returns the bytes of an entry's frame, or nil if it is not among them. s may be nil.
+func (s *keptFrames) frame(index uint64) []byte {
+	if s == nil || index < s.first || index-s.first+1 >= uint64(len(s.offsets)) {
+		return nil
+	}
+	start, end := s.offsets[index-s.first]-s.offsets[0], s.offsets[index-s.first+1]-s.offsets[0]
+	return s.bytes[start:end:end]
 }
 
 func (f *keptFile) name() string { return fmt.Sprintf("%d-%d-%d", f.shard, f.first, f.last) }
@@ -44,28 +62,20 @@ func parseKeptName(name string) (f *keptFile, ok bool) {
 	return f, err == nil && f.name() == name && 0 < f.first && f.first <= f.last
 }
 
-// read returns the verified frame of an entry. It keeps no file open, because that would keep the
-// space of a released one.
+// read returns the verified frame of an entry.
 func (f *keptFile) read(dir string, index uint64) (frame, error) {
-	file, err := os.Open(filepath.Join(dir, f.name()))
-	if err != nil {
-		return frame{}, err
-	}
-	defer func() { _ = file.Close() }() // nothing was written
-	offsets := f.offsets.Load()
-	if offsets == nil {
-		scanned, err := scanKeptFile(file, f.last-f.first+1)
+	b := f.recent.Load().frame(index)
+	if b == nil {
+		frames, err := f.readFrames(dir, index)
 		if err != nil {
 			return frame{}, err
 		}
-		offsets = &scanned
-		f.offsets.Store(offsets)
+		if len(frames.bytes) <= keptBufferBytes { // a larger one has only this entry
+			f.recent.Store(frames)
+		}
+		b = frames.frame(index)
 	}
-	start, end := (*offsets)[index-f.first], (*offsets)[index-f.first+1]
-	b := make([]byte, end-start)
-	if _, err := file.ReadAt(b, int64(start)); err != nil {
-		return frame{}, err
-	}
+
 	entry, err := parseFrame(b)
 	if err := cmp.Or(checkFrame(b), err); err != nil {
 		return frame{}, err
@@ -74,6 +84,33 @@ func (f *keptFile) read(dir string, index uint64) (frame, error) {
 		return frame{}, fmt.Errorf("got kind %d of shard %d index %d, want entry %d", entry.kind, entry.replica.shard, entry.index, index)
 	}
 	return entry, nil
+}
+
+// readFrames reads an entry and those that follow it, which a follower needs next. With a read for each small entry, it could
+// never catch up from a volume with slow operations. No file stays open, because that would keep the space of a released one.
+func (f *keptFile) readFrames(dir string, index uint64) (*keptFrames, error) {
+	file, err := os.Open(filepath.Join(dir, f.name()))
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = file.Close() }() // nothing was written
+
+	offsets := f.offsets.Load()
+	if offsets == nil {
+		scanned, err := scanKeptFile(file, f.last-f.first+1)
+		if err != nil {
+			return nil, err
+		}
+		offsets = &scanned
+		f.offsets.Store(offsets)
+	}
+
+	rest := (*offsets)[index-f.first:]
+	fitting, _ := slices.BinarySearch(rest, rest[0]+keptBufferBytes)
+	frames := &keptFrames{first: index, offsets: rest[:max(fitting, 2)]}
+	frames.bytes = make([]byte, frames.offsets[len(frames.offsets)-1]-rest[0])
+	_, err = file.ReadAt(frames.bytes, int64(rest[0]))
+	return frames, err
 }
 
 // scanKeptFile returns the offsets of a file with so many frames. It checks only their lengths.
