@@ -128,9 +128,31 @@ func (l *Log) commitLoop() {
 		if b == nil {
 			return
 		}
+		began := time.Now()
 		l.commit(b)
-		previousCallers, until = b.callers, time.Now().Add(l.gather)
+		ended := time.Now()
+		pause := ended.Sub(began) >= slowCommit && (b.callers > 1 || l.hasQueued())
+		close(b.done)
+
+		previousCallers, until = b.callers, ended.Add(l.gather)
+		if pause {
+			time.Sleep(slowCommitPause)
+		}
 	}
+}
+
+// A follower's shard submits its next entries only after its last ones are durable. If another shard has been waiting,
+// the two would take turns, and each would need two syncs for every request. After a slow commit, a pause that lets them
+// share the next one costs little.
+const (
+	slowCommit      = 50 * time.Millisecond
+	slowCommitPause = time.Millisecond
+)
+
+func (l *Log) hasQueued() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.queue) > 0
 }
 
 // wakeYields is how often an idle committer yields after the first caller has woken it. Entries of several
@@ -182,9 +204,8 @@ func (l *Log) next(previousCallers int, until time.Time) *pendingRecord {
 	}
 }
 
-// commit makes one record durable, then makes it visible, and then wakes its callers.
+// commit makes one record durable, and then makes it visible.
 func (l *Log) commit(b *pendingRecord) {
-	defer close(b.done)
 	if b.delete != 0 {
 		b.err = l.deleteRecords(b.delete)
 		return

@@ -322,6 +322,36 @@ func TestGatherWithoutClock(t *testing.T) {
 	})
 }
 
+// Like followers, the shards store one entry after another. They begin out of step.
+func TestShardsShareSlowSyncs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const syncTime, entries = 100 * time.Millisecond, 10
+		j := newGatedJournal()
+		l := startTest(t, Config{}, j)
+		var shards sync.WaitGroup
+		for shard := range uint32(2) {
+			shards.Go(func() {
+				for index := range uint64(entries) {
+					mustStore(t, l.Shard(shard), run(shard, index+1, 1, 10))
+					time.Sleep(time.Microsecond << shard)
+				}
+			})
+			synctest.Wait()
+		}
+
+		syncs := 0
+		for time.Sleep(syncTime); j.begun.Load(); time.Sleep(syncTime) {
+			j.gate <- nil
+			syncs++
+		}
+		shards.Wait()
+		if syncs != entries+1 {
+			t.Errorf("two shards needed %d syncs for %d entries each, want %d", syncs, entries, entries+1)
+		}
+		mustClose(t, l)
+	})
+}
+
 // raft keeps pointers to what it stores, and a caller may reuse its buffers.
 func TestEntriesAreCopied(t *testing.T) {
 	l := startTest(t, Config{}, newMemJournal())
