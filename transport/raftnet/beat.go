@@ -112,15 +112,17 @@ func (n *Net) sendBeats() {
 		for _, s := range servers {
 			shared[s.Address] = append(shared[s.Address], beat)
 		}
-		g.checkSilence(l)
+		if beat.term == 0 { // otherwise the replica leads, or may still be elected
+			g.checkSilence(l)
+		}
 	}
 	delete(shared, n.cfg.Self)
-	if n.cfg.Mixed() {
-		return
-	}
 
 	beat := nodeBeat{process: n.process, syncs: n.cfg.Syncs(), lateness: n.timerLateness()}
 	for server, groups := range shared {
+		if node, _ := Node(server); n.cfg.Mixed() && !n.cfg.KnowsBeats(node) {
+			continue
+		}
 		beat.groups = groups
 		n.post(server, record{shard: beatShard}, &beat, beatInterval)
 	}
