@@ -8,7 +8,8 @@ import (
 
 // A number of entries says little about how long a follower needs for them, so a leader measures lag
 // in time: a follower lags if it lacks an entry that was committed maxLag ago. Uncommitted entries
-// don't count, so an overloaded or stalled leader does not blame the majority that it commits with.
+// don't count, so an overloaded or stalled leader does not blame the majority that it commits with. Nor does a leader
+// blame a follower for syncs that are no slower than its own.
 
 const (
 	// maxLag is many round trips and syncs, and about as long as an election interrupts writes.
@@ -16,6 +17,8 @@ const (
 	// maxNearLag separates a follower on a slow link or disk from one with a backlog. It is a few times
 	// appendTimeout, the longest response time on fast disks.
 	maxNearLag = 5 * time.Second
+	// lagSyncs is how many syncs a follower may be behind the fastest one: that of earlier entries, and its own.
+	lagSyncs = 2
 	// commitSamples is about how many samples a commitHistory has.
 	commitSamples = 10
 )
@@ -50,25 +53,33 @@ type commitSample struct {
 }
 
 // add records a commit index, and forgets the samples that due no longer needs.
-func (h *commitHistory) add(now time.Time, index uint64) {
+func (h *commitHistory) add(now time.Time, index uint64, syncs func() SyncTimes) {
 	last := h.samples[len(h.samples)-1]
 	if index <= last.index || now.Sub(last.at) < h.span/commitSamples {
 		return // Raft repeats the index, even in an idle group
 	}
+
 	h.samples = append(h.samples, commitSample{now, index})
-	for now.Sub(h.samples[1].at) >= h.span {
+	needed := h.span + lagSyncs*syncs().Last
+	for now.Sub(h.samples[1].at) >= needed {
 		h.samples = h.samples[1:]
 	}
 }
 
-// due returns the commit index of one span ago. It is unknown if the term began later.
-func (h *commitHistory) due(now time.Time) (index uint64, known bool) {
+// due returns the commit index of one span ago, or up to allowance earlier if the samples reach that far. It is unknown
+// if the term began less than a span ago.
+func (h *commitHistory) due(now time.Time, allowance time.Duration) (index uint64, known bool) {
+	if len(h.samples) == 0 || now.Sub(h.samples[0].at) < h.span {
+		return 0, false
+	}
+
+	index = h.samples[0].index
 	for _, s := range h.samples {
-		if now.Sub(s.at) >= h.span {
-			index, known = s.index, true
+		if now.Sub(s.at) >= h.span+allowance {
+			index = s.index
 		}
 	}
-	return index, known
+	return index, true
 }
 
 // noteAppend records the commit index of a request that this leader sends. The caller holds mu.
@@ -77,8 +88,8 @@ func (g *Group) noteAppend(req *raft.AppendEntriesRequest, now time.Time) {
 		return
 	}
 	if req.Term == g.ledTerm {
-		g.commits.add(now, req.LeaderCommitIndex)
-		g.oldCommits.add(now, req.LeaderCommitIndex)
+		g.commits.add(now, req.LeaderCommitIndex, g.net.cfg.Syncs)
+		g.oldCommits.add(now, req.LeaderCommitIndex, g.net.cfg.Syncs)
 		return
 	}
 	// A new leader may not know the commit index. Its first request follows the log that it has
@@ -125,12 +136,13 @@ func (g *Group) Follower(term uint64, target raft.ServerAddress) Follower {
 
 // lag compares a follower with the oldest commit index of a history. The caller holds mu.
 func (g *Group) lag(f *followerState, commits *commitHistory) Lag {
-	switch due, known := commits.due(time.Now()); {
+	allowance := lagSyncs * min(g.net.cfg.Syncs().Last, f.beat.sync)
+	switch due, known := commits.due(time.Now(), allowance); {
 	case f.needsSnapshot:
 		return NeedsSnapshot
 	case !known:
 		return LagUnknown
-	case f.matched < due || g.isSilent(f):
+	case f.matched < due || g.isSilent(f, allowance):
 		return Lags
 	}
 	return KeepsUp
@@ -139,9 +151,9 @@ func (g *Group) lag(f *followerState, commits *commitHistory) Lag {
 // isSilent reports whether a follower has stopped acknowledging requests while another has not. That
 // matters even if it has missed nothing: after failed requests, Raft waits before it sends the
 // follower entries again. The caller holds mu.
-func (g *Group) isSilent(f *followerState) bool {
+func (g *Group) isSilent(f *followerState, allowance time.Duration) bool {
 	for _, other := range g.followers {
-		if other.acknowledged.Sub(f.acknowledged) > appendTimeout {
+		if other.acknowledged.Sub(f.acknowledged) > appendTimeout+allowance {
 			return true
 		}
 	}
