@@ -19,8 +19,9 @@ func TestEveryCallIsAnswered(t *testing.T) {
 		if got, err := p.append(entries("n1", span{prev: 4, count: 3, size: 10})); err != nil || !got.Success || got.LastLog != 7 || string(got.ID) != string(server("n2")) {
 			t.Errorf("AppendEntries: got %+v, %v; want success up to 7 by n2", got, err)
 		}
-		if got, err := p.append(beat("n1")); err != nil || !got.Success {
-			t.Errorf("heartbeat: got %+v, %v; want success", got, err)
+		_, answered := p.ask(t, appendTimeout)
+		if got, ok := (<-answered).(*raft.AppendEntriesResponse); !ok || !got.Success {
+			t.Errorf("heartbeat: got %+v, want success", got)
 		}
 		if got, err := p.vote(); err != nil || !got.Granted || got.Term != 7 {
 			t.Errorf("RequestVote: got %+v, %v; want a vote in term 7", got, err)

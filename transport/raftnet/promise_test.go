@@ -43,8 +43,9 @@ func TestPromisesAreKept(t *testing.T) {
 					heard <- time.Since(began)
 				}()
 				synctest.Wait()
-				if _, err := p.append(beat("n1")); err != nil || time.Since(began) >= PromiseTime {
-					t.Errorf("the leader's heartbeat: %v after %v", err, time.Since(began))
+				_, answered := p.ask(t, appendTimeout)
+				if answer := <-answered; time.Since(began) >= PromiseTime {
+					t.Errorf("the leader's heartbeat: got %+v after %v", answer, time.Since(began))
 				}
 				if took := <-heard; took != PromiseTime {
 					t.Errorf("raft answered after %v, want %v", took, PromiseTime)
