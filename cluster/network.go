@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"time"
 
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -59,6 +60,8 @@ func (t network) Congested() bool { return t.n.vitals.Congested() }
 func (t network) OnProbation(id sharding.NodeID) bool {
 	return t.n.replicas.Net.OnProbation(string(id))
 }
+
+func (t network) Patience(limit time.Duration) time.Duration { return t.n.replicas.Net.Patience(limit) }
 
 func (t network) SetCluster(id uint64) { t.n.trans.SetCluster(id) }
 

@@ -90,6 +90,8 @@ func TestWritesResumeAfterTheLeaderFails(t *testing.T) {
 		{fault: "crashes", nodes: 3, syncs: []time.Duration{50 * ms}, want: 1500 * ms},
 		{fault: "crashes", nodes: 3, syncs: []time.Duration{400 * ms}, want: 8 * time.Second},
 		{fault: "crashes", nodes: 3, syncs: []time.Duration{time.Second}, want: 20 * time.Second},
+		{fault: "crashes", nodes: 3, syncs: []time.Duration{1500 * ms}, want: 30 * time.Second},
+		{fault: "crashes", nodes: 3, syncs: []time.Duration{2 * time.Second}, want: 40 * time.Second},
 		{fault: "crashes", nodes: 5, syncs: []time.Duration{0, 400 * ms, 10 * ms}, delay: 40 * ms, want: 10 * time.Second},
 		{fault: "vanishes", nodes: 3, want: 3 * time.Second},
 		{fault: "vanishes", nodes: 5, want: 3 * time.Second},
@@ -218,8 +220,8 @@ func TestAFlappingNodeStopsWritesOnlyOnce(t *testing.T) {
 	}
 }
 
-// Without beats, as beside nodes of the previous release, followers give up their leader as early as those do.
-func TestAClusterInTheOldFormatRecoversWithoutBeats(t *testing.T) {
+// While a cluster may have nodes of the previous release, followers give up their leader as early as those do.
+func TestAClusterInTheOldFormatGivesUpItsLeaderSooner(t *testing.T) {
 	testkit.Slow(t)
 	Run(t, Config{Prepare: func(n *Node) { n.Config.ClusterVersion = codec.OldestVersion }}, func(t *testing.T, c *Cluster) {
 		_, load := startWriter(t, c)

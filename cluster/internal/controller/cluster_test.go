@@ -218,6 +218,8 @@ func (c *testCluster) Alive(id sharding.NodeID) bool {
 	return !c.nodes[id].silent
 }
 
+func (*testCluster) Patience(limit time.Duration) time.Duration { return limit }
+
 func (c *testCluster) Connected(id sharding.NodeID) bool { return c.Alive(id) }
 func (c *testCluster) RequirePeers(int) error            { return nil }
 

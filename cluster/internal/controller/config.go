@@ -99,4 +99,5 @@ type peers interface {
 	NotLeader(sharding.Shard) peer.Reply   // names the leader, if this node's replica knows it
 	Call(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
 	CallLeader(ctx context.Context, s sharding.Shard, method byte, request []byte) (peer.Reply, error)
+	Patience(limit time.Duration) time.Duration // extends a limit for slow disks
 }

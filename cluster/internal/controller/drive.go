@@ -66,7 +66,7 @@ func (p *placer) advance(ctx context.Context, s sharding.Shard, review bool) (de
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
 	}
-	ctx, cancel := context.WithTimeout(ctx, placeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, p.c.cfg.Peers.Patience(placeTimeout))
 	defer cancel()
 	m, err := p.c.confirmedMap(ctx)
 	if err != nil { // the meta group is changing its leader, which is not worth a log line for each shard

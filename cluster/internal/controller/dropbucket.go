@@ -79,7 +79,7 @@ func (c *Controller) dropAll(ctx context.Context, dropping []catalogue.Dropping)
 
 // dropFrom drops a bucket from one shard and marks the shard as done.
 func (c *Controller) dropFrom(ctx context.Context, bucket uint64, s sharding.Shard) error {
-	ctx, cancel := context.WithTimeout(ctx, dropTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Peers.Patience(dropTimeout))
 	defer cancel()
 	if err := c.askShard(ctx, s, peer.MethodDrop, peer.AppendLeaderRequest(nil, s, bucket)); err != nil {
 		return err

@@ -65,7 +65,7 @@ func (c *Controller) prepareCatalogue(ctx context.Context, first *sharding.Map) 
 	if !c.leads() || c.cfg.Catalogue.Version() >= codec.OldestVersion {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*versionTimeout+decideTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Peers.Patience(2*versionTimeout+decideTimeout))
 	defer cancel()
 	// The catalogue is also empty or old while the log is replayed.
 	err := c.Confirmed(ctx, func() error { return nil })

@@ -57,7 +57,7 @@ func (c *Controller) ServeRedisBuckets(ctx context.Context, from sharding.NodeID
 	if _, err := c.confirmedMap(ctx); err != nil || slices.Equal(c.cfg.Catalogue.RedisBuckets()[from], names) {
 		return err // the usual case: no log entry
 	}
-	ctx, cancel := context.WithTimeout(ctx, decideTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Peers.Patience(decideTimeout))
 	defer cancel()
 	_, err := c.decide(ctx, catalogue.AppendRedisBuckets(nil, from, names))
 	return err

@@ -47,7 +47,7 @@ func (c *Controller) finishSwitches(ctx context.Context) {
 			continue
 		}
 		pending, err := c.cfg.Catalogue.PendingSwitch()
-		if err == nil && pending.Renames != nil && !hold.lasts(pending) {
+		if err == nil && pending.Renames != nil && !hold.lasts(pending, c.cfg.Peers.Patience(maxHold)) {
 			err = c.finishSwitch(ctx, pending)
 		}
 		if err != nil {
@@ -74,7 +74,7 @@ func (c *Controller) finishSwitch(ctx context.Context, w catalogue.Switch) error
 	if err := c.fenceShards(ctx, w); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, decideTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Peers.Patience(decideTimeout))
 	defer cancel()
 	if _, err := c.decide(ctx, catalogue.AppendEndSwitch(nil, w)); err != nil {
 		return err
@@ -91,7 +91,7 @@ func (c *Controller) finishSwitch(ctx context.Context, w catalogue.Switch) error
 func (c *Controller) fenceShard(ctx context.Context, s sharding.Shard, f catalogue.Fence) error {
 	request := f.Append(binary.BigEndian.AppendUint32([]byte{peer.WireVersion}, uint32(s)))
 	for {
-		attempt, cancel := context.WithTimeout(ctx, fenceTimeout)
+		attempt, cancel := context.WithTimeout(ctx, c.cfg.Peers.Patience(fenceTimeout))
 		err := c.askShard(attempt, s, peer.MethodFence, request)
 		cancel()
 		if err == nil || !wait.For(ctx, fencePause) || !c.leads() {

@@ -14,7 +14,7 @@ import (
 
 // Replacing a bucket with a copy of itself, while programs write to it (fsm/catalogue/switchhold.go).
 
-// maxHold is how long a bucket stays held, at most. Its clients wait meanwhile, so this is well below their time limits.
+// maxHold is how long a bucket stays held on fast disks. Its clients wait meanwhile, so this is well below their time limits.
 // It only bounds the outage after the holder has died: safety depends on no clock.
 const maxHold = 3 * time.Second
 
@@ -61,9 +61,9 @@ type holdTimer struct {
 }
 
 // lasts reports whether a pending switch is a hold that has time left.
-func (t *holdTimer) lasts(w catalogue.Switch) bool {
+func (t *holdTimer) lasts(w catalogue.Switch, limit time.Duration) bool {
 	if w.Held() != t.held {
 		t.held, t.since = w.Held(), time.Now()
 	}
-	return t.held != 0 && time.Since(t.since) < maxHold
+	return t.held != 0 && time.Since(t.since) < limit
 }

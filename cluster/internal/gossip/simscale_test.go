@@ -143,6 +143,8 @@ type simPeers struct {
 	meta sharding.Group
 }
 
+func (simPeers) Patience(limit time.Duration) time.Duration { return limit }
+
 func (p simPeers) Connected(id sharding.NodeID) bool {
 	_, runs := p.c.peers.Load(id)
 	return runs

@@ -115,7 +115,7 @@ func (n *Member) takeOff(ctx context.Context, m *sharding.Map, id sharding.NodeI
 	if staying(m, id, stays) < MinStaying {
 		return ErrTooFew
 	}
-	ctx, cancel := context.WithTimeout(ctx, nodeChangeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, n.cfg.Peers.Patience(nodeChangeTimeout))
 	defer cancel()
 	return n.cfg.Coordinator.RemoveNode(ctx, id)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/coordinator"
@@ -72,6 +73,8 @@ func (s fakeSelf) Serve(ctx context.Context, method byte, request []byte) ([]byt
 
 func (fakeSelf) Connected(sharding.NodeID) bool          { return true }
 func (s fakeSelf) Leader(sharding.Shard) sharding.NodeID { return s.leader }
+
+func (fakeSelf) Patience(limit time.Duration) time.Duration { return limit }
 
 func (fakeSelf) Founded() *datadir.Founding {
 	return &datadir.Founding{Nodes: []sharding.Node{{ID: "n1", Addr: "old:1"}, {ID: "n2", Addr: "old:2"}, {ID: "n3", Addr: "old:3"}}}

@@ -56,7 +56,7 @@ func (s *Set) leaveGroup(ctx context.Context, g *sharding.Group) bool {
 	if !s.mayBeVoter(g.Shard) {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.Net.Patience(stepTimeout))
 	defer cancel()
 	if r := s.Get(g.Shard); r != nil && r.leadsOthers() { // callers cannot find a leader that the map lacks
 		r.noteTransfer(r.HandOver(ctx, r.cfg.Leadership.Successor(ctx, r, r.minSuccessorCommit()))) // the next call tries again

@@ -28,7 +28,7 @@ func (r *Replica) Reconfigure(ctx context.Context, want []raft.ServerID, prepare
 		return "", ErrStepping
 	}
 	defer r.changing.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.net.Patience(stepTimeout))
 	defer cancel()
 	group := r.raft.Load()
 	if group == nil || !r.announced(group) {

@@ -35,7 +35,7 @@ func (r *Replica) Split(ctx context.Context, child sharding.Shard, first uint16)
 		return 0, "", ErrStepping
 	}
 	defer r.changing.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.net.Patience(stepTimeout))
 	defer cancel()
 	group := r.raft.Load()
 	if group == nil || !r.announced(group) {

@@ -72,7 +72,7 @@ func (s *Server) openSnapshot(ctx context.Context, q *wire.BackupRequest) (*scan
 	}
 
 	c, err := s.openScan(ctx, q.Shard, func(r Replica, d *fsm.Data) (*fsm.Scan, error) {
-		if now := r.Now(); d.Due() <= now && !awaitTime(ctx, r, now) {
+		if now := r.Now(); d.Due() <= now && !s.awaitTime(ctx, r, now) {
 			return nil, fmt.Errorf("%w: %w", kv.ErrUnavailable, fsm.ErrOverdue)
 		}
 		return d.ScanBucket(q.Bucket)

@@ -3,6 +3,7 @@ package peertest
 
 import (
 	"context"
+	"time"
 
 	"github.com/manykv/manykv/sharding"
 )
@@ -20,3 +21,6 @@ func (Network) Serve(context.Context, byte, []byte) ([]byte, error) { return nil
 
 // Connected reports that every node is connected.
 func (Network) Connected(sharding.NodeID) bool { return true }
+
+// Patience returns the limit, as on fast disks.
+func (Network) Patience(limit time.Duration) time.Duration { return limit }
