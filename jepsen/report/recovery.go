@@ -168,6 +168,14 @@ func (r *Run) resumed(from int64) int64 {
 
 func ms(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 
+// Percentile returns P50 or P99 as text, or "never" if no recovery has ended.
+func (r Recovery) Percentile(d time.Duration) string {
+	if r.Never == r.Times {
+		return "never"
+	}
+	return ms(d).String()
+}
+
 // Longest returns Max as text, or "never".
 func (r Recovery) Longest() string {
 	if r.Never > 0 {
@@ -177,5 +185,6 @@ func (r Recovery) Longest() string {
 }
 
 func (r Recovery) String() string {
-	return fmt.Sprintf("%-32s %4d  p50 %8v  p99 %8v  max %8s  from %s", r.Kind, r.Times, ms(r.P50), ms(r.P99), r.Longest(), r.From)
+	p50, p99 := r.Percentile(r.P50), r.Percentile(r.P99)
+	return fmt.Sprintf("%-32s %4d  p50 %8s  p99 %8s  max %8s  from %s", r.Kind, r.Times, p50, p99, r.Longest(), r.From)
 }
