@@ -59,6 +59,7 @@ func writeFaultGuide(t *testing.T, dir string, fixed bool, redisPort string) {
 func TestTheFaultGuideInGo(t *testing.T) {
 	testkit.Slow(t)
 	testkit.SkipIfShort(t)
+	testkit.UsesSources(t)
 	s := &site{t: t, dir: t.TempDir()}
 	in := func(name string) string { return filepath.Join(s.dir, name) }
 	runGo := func(env []string, args ...string) (code int, output string) {

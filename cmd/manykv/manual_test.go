@@ -107,6 +107,7 @@ func runGo(t *testing.T, code, dir string) string {
 // goCommand returns a command of the Go tool in the repository. It passes on -trimpath if the tests were built with
 // that flag, so that it finds their packages in the build cache.
 func goCommand(t *testing.T, verb string, args ...string) *exec.Cmd {
+	testkit.UsesSources(t)
 	info, ok := debug.ReadBuildInfo()
 	if ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-trimpath", Value: "true"}) {
 		args = append([]string{"-trimpath"}, args...)

@@ -67,6 +67,7 @@ func TestBugsAreDetected(t *testing.T) {
 // buildTests builds the tests of a package into dir, and returns the program.
 func buildTests(t *testing.T, pkg, overlay, dir string) string {
 	t.Helper()
+	testkit.UsesSources(t)
 	program := filepath.Join(dir, pkg+".test")
 	cmd := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", overlay,
 		"-o", program, "../../"+pkg)
