@@ -133,7 +133,12 @@ func TestRecoveriesAreComparedWithTheBound(t *testing.T) {
 		if _, err := r.CheckRecoveries(); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want %q", name, err, c.want)
 		}
-		if line := r.Recovery()[0].String(); (strings.Count(line, "never") == 3) != (c.resumed == 0) {
+
+		wantNever := 0
+		if c.resumed == 0 {
+			wantNever = 3 // both percentiles and the maximum
+		}
+		if line := r.Recovery()[0].String(); strings.Count(line, "never") != wantNever {
 			t.Errorf("%s: got the line %q", name, line)
 		}
 	}

@@ -44,7 +44,7 @@ func TestPromisesAreKept(t *testing.T) {
 				}()
 				synctest.Wait()
 				_, answered := p.ask(t, appendTimeout)
-				if answer := <-answered; time.Since(began) >= PromiseTime {
+				if answer, ok := (<-answered).(*raft.AppendEntriesResponse); !ok || time.Since(began) >= PromiseTime {
 					t.Errorf("the leader's heartbeat: got %+v after %v", answer, time.Since(began))
 				}
 				if took := <-heard; took != PromiseTime {
