@@ -139,7 +139,9 @@ func (q *Change) parse() (key string, out kv.Change, err error) {
 		if !(*q.TTL >= 0 && *q.TTL <= kv.MaxTTL.Seconds()) {
 			return "", out, fmt.Errorf("ttl %g, want seconds: 0 for no expiry, at most %.0f (100 years)", *q.TTL, kv.MaxTTL.Seconds())
 		}
-		out.TTL = time.Duration(*q.TTL * float64(time.Second))
+		if *q.TTL > 0 { // rounding must not turn it into 0, which means never
+			out.TTL = max(time.Duration(*q.TTL*float64(time.Second)), time.Millisecond)
+		}
 		if out.Do == kv.ChangeNothing {
 			out.Do = kv.ChangeTTL
 		}

@@ -93,6 +93,9 @@ func (b *body) keys(keepNulls bool) (list keyList, err error) {
 		if err != nil {
 			return err
 		}
+		if err := b.c.refuseVersion(e); err != nil {
+			return err
+		}
 		list.add(key)
 		return b.c.h.cfg.Limits.CheckKey(key)
 	})

@@ -112,7 +112,7 @@ func (c *request) beginAttempt(operation *operation, key string, body []byte) (e
 		// After an error, the attempt looks the bucket up itself, unless there is a response already.
 		q.Cached, _ = c.h.names.Handle(c.r.Context(), kv.Linearizable, c.bucket)
 	}
-	if operation.perKey || operation.role == kv.RoleWrite && c.onlyIfAbsent() {
+	if operation.perKey || c.mayCheckPairs(body) {
 		q.Results = min(maxElements(body), c.h.cfg.Limits.BatchKeys)
 	}
 	q.Find = func(ctx context.Context) (uint64, error) {

@@ -10,7 +10,7 @@ var asPairs = &parameter{name: "pairs", kind: reflect.Bool, says: "Read the body
 // parsedKey is an element of the response to :parse.
 type parsedKey struct {
 	Key     string `json:"key"`
-	Expired bool   `json:"expired,omitempty"` // set-many would skip the pair
+	Expired bool   `json:"expired,omitempty"` // set-many would delete the key
 }
 
 // parseBatch responds with the keys of a body in order, without its nulls. It reads and writes no pairs.
@@ -54,7 +54,7 @@ func (b *body) keysOfPairs() (keys keyList, expired []bool, err error) {
 			return keys, nil, err
 		}
 		keys.add(record.Key)
-		expired = append(expired, u.skips(&record))
+		expired = append(expired, u.hasExpired(&record.Record))
 	}
 	return keys, expired, nil
 }

@@ -21,7 +21,7 @@ type Problem struct {
 	Applied    *int      `json:"applied,omitempty" doc:"Of a batch: how many of its keys were applied. These are its first keys, except those in failed."`
 	NotApplied *int      `json:"not_applied,omitempty" doc:"Of a batch: how many of its keys were not applied, including those that were never sent to a shard."`
 	Unknown    *int      `json:"unknown,omitempty" doc:"Of a batch: how many of its keys may or may not have been applied."`
-	Expired    int       `json:"expired,omitempty" doc:"Of set-many: how many pairs were skipped because they had already expired."`
+	Expired    int       `json:"expired,omitempty" doc:"Of set-many: how many keys were deleted because their pairs had already expired."`
 	Unread     bool      `json:"unread,omitempty" doc:"Of set-many: the body was not read to its end. The remaining pairs are neither applied nor counted."`
 	Failed     []Outcome `json:"failed,omitempty" doc:"Of a batch: the keys among the first ones that were not applied, or may not have been."`
 	Results    []Result  `json:"results,omitempty" doc:"For a batch of swaps or increments that was sent: the result of each element."`
@@ -81,7 +81,7 @@ func problemOf(err error) *Problem {
 // withoutRetry returns the problem of a batch that must not be applied twice. Proxies and libraries repeat a request
 // after 503, so one that was partly applied gets 424, unless it has an Idempotency-Key.
 func (c *request) withoutRetry(p *Problem) *Problem {
-	if p.Status == http.StatusServiceUnavailable && c.attempt == nil && *p.Applied+*p.Unknown > 0 {
+	if p.Status == http.StatusServiceUnavailable && c.attempt == nil && *p.Applied+p.Expired+*p.Unknown > 0 {
 		p.Status, p.Title = http.StatusFailedDependency, http.StatusText(http.StatusFailedDependency)
 	}
 	return p

@@ -56,6 +56,8 @@ var (
 	partialAfter = &parameter{name: "partial_after", kind: reflect.Float64,
 		says: "Wait at most this many seconds for the keys, and mark those that could not be read as unread. " +
 			"A request above 10,000 keys or 64 MiB of values is read in parts, and each part may wait that long. By default, such a key fails the request."}
+	ignoreVersions = &parameter{name: "ignore_versions", kind: reflect.Bool,
+		says: "Ignore the versions of the pairs in the body, for example because they come from another bucket."}
 	ttl     = &parameter{name: "Manykv-TTL", header: true, kind: reflect.Float64, says: "The seconds until the pair expires, if it does."}
 	aged    = &parameter{name: "Manykv-Age", header: true, kind: reflect.String, says: "For stale reads: the maximum age of the data in seconds, or unknown."}
 	typed   = &parameter{name: typeHeader, header: true, kind: reflect.String, enum: []any{"hash"}, says: "Only for a hash, whose value is a RESP array of names and values."}
@@ -125,14 +127,15 @@ var table = map[string]map[string]*operation{
 	},
 	bucketPath + ":set-many": {
 		http.MethodPost: {
-			id: "setMany", summary: "Sets many keys, not atomically.", role: kv.RoleWrite, run: setMany, long: true, params: []*parameter{ttl, ifAbsent, idempotent}, body: []Pair{},
+			id: "setMany", summary: "Sets many keys, not atomically.", role: kv.RoleWrite, run: setMany, long: true,
+			params: []*parameter{ignoreVersions, ttl, ifAbsent, idempotent}, body: []Pair{},
 			answers: []answer{{status: http.StatusOK, says: "All are set.", body: Written{}}},
 		},
 	},
 	bucketPath + ":delete-many": {
 		http.MethodPost: {
 			id: "deleteMany", summary: "Deletes many keys, not atomically.", role: kv.RoleWrite, run: deleteMany, deletes: true,
-			params: []*parameter{idempotent}, long: true, body: []string{},
+			params: []*parameter{ignoreVersions, idempotent}, long: true, body: []string{},
 			answers: []answer{{status: http.StatusOK, says: "None of the keys exists any longer.", body: Written{}}},
 		},
 	},

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"net/http"
 	"slices"
 	"time"
 
@@ -23,13 +22,14 @@ type Pair struct {
 	records.Content
 	TTL float64 `json:"ttl,omitempty" doc:"The seconds until the pair expires."`
 	// Expires is an alternative to TTL.
-	Expires *time.Time `json:"expires,omitempty" doc:"When the pair expires, instead of ttl."`
+	Expires *time.Time `json:"expires,omitempty" doc:"When the pair expires, instead of ttl. If that has passed, the key is deleted."`
+	Version *uint64    `json:"version,omitempty" doc:"Set the key only if it has this version; 0: only if it does not exist. Otherwise the status is 412."`
 }
 
 // Written is the response to a batch of writes that was applied completely.
 type Written struct {
 	Applied int  `json:"applied" doc:"How many keys were written: all except expired pairs."`
-	Expired int  `json:"expired,omitempty" doc:"For set-many: how many pairs were skipped because they had already expired."`
+	Expired int  `json:"expired,omitempty" doc:"For set-many: how many keys were deleted because their pairs had already expired."`
 	Removed *int `json:"removed,omitempty" doc:"For delete-many: how many of the keys existed."`
 }
 
@@ -73,11 +73,14 @@ func setMany(c *request) error {
 		if err := u.write(batch); err != nil {
 			return u.problem(err, batch)
 		}
+		if u.whole == nil {
+			b.done()
+		}
 	}
 	if u.invalid != nil {
 		return u.problem(u.invalid, nil)
 	}
-	return c.ok(Written{Applied: u.applied, Expired: u.expired})
+	return c.ok(Written{Applied: u.written - u.expired, Expired: u.expired})
 }
 
 // maxStream limits the body of a set-many that is not held in memory: 1 TiB.
@@ -89,33 +92,36 @@ type upload struct {
 	body  *body
 	whole []byte // the body, if it is in memory; as pairs, it would take several times its share of the budget
 
-	total   int  // pairs that have been read
-	counted bool // total includes all pairs
-	pending int  // pairs that have been read and wait to be written
-	applied int
-	expired int
+	total   int   // pairs that have been read
+	counted bool  // total includes all pairs
+	written int   // pairs in the batches that were applied completely
+	expired int   // keys that have been deleted because their pairs had expired
+	checked bool  // a pair with a condition has been sent
 	invalid error // why the body was not read to its end
 }
 
+// uploaded is a pair of a set-many.
+type uploaded struct {
+	records.Record
+	version *uint64 // the version that its key must have, if any
+}
+
 // pairs yields the pairs of a body, each with an error if it exceeds a limit. Other errors end the pairs.
-func (u *upload) pairs(in io.Reader) iter.Seq2[records.Record, error] {
-	return func(yield func(records.Record, error) bool) {
+func (u *upload) pairs(in io.Reader) iter.Seq2[uploaded, error] {
+	return func(yield func(uploaded, error) bool) {
 		n := 0
 		for e, err := range records.Elements(in, false) {
 			if err != nil {
-				yield(records.Record{}, u.body.explain(err))
+				yield(uploaded{}, u.body.explain(err))
 				return
 			}
 			if e.Null {
 				continue
 			}
-			record, err := e.Pair()
+			record, err := u.parse(e)
 			if err != nil {
-				yield(records.Record{}, u.body.explain(e.Wrap(err)))
+				yield(uploaded{}, u.body.explain(e.Wrap(err)))
 				return
-			}
-			if u.c.ttl != 0 {
-				record.Expiry = time.Time{}
 			}
 			n++
 			u.total = max(u.total, n)
@@ -127,6 +133,25 @@ func (u *upload) pairs(in io.Reader) iter.Seq2[records.Record, error] {
 			}
 		}
 	}
+}
+
+// parse returns the pair of an element, with the request's options applied.
+func (u *upload) parse(e *records.Element) (pair uploaded, err error) {
+	if pair.Record, err = e.Pair(); err != nil {
+		return pair, err
+	}
+	if u.c.ttl != 0 {
+		pair.Expiry = time.Time{}
+	}
+
+	if pair.version, err = u.c.versionOf(e); err != nil || !u.c.onlyIfAbsent() {
+		return pair, err
+	}
+	if pair.version != nil && *pair.version != 0 {
+		return pair, fmt.Errorf("a pair with a version requires its key to exist, which contradicts %s: *; %s", ifAbsent.name, orIgnoreVersions)
+	}
+	pair.version = new(uint64(0))
+	return pair, nil
 }
 
 // checkAll counts the pairs of a body that is in memory, and returns the first error among them. A body that
@@ -152,51 +177,55 @@ func (u *upload) problem(err error, batch []kv.Change) *Problem {
 	for i := range batch {
 		keys[i] = batch[i].Key
 	}
-	p := batchProblem(err, u.applied, keys, u.total-u.expired, !u.counted)
+	p := batchProblem(err, u.written-u.expired, keys, u.total-u.expired, !u.counted)
 	p.Expired = u.expired
-	if u.c.onlyIfAbsent() { // a repetition would find its own keys
+	if u.checked { // a repetition would conflict with its own writes
 		return u.c.withoutRetry(p)
 	}
 	return p
 }
 
-// changes yields the pairs of a body that have not expired yet. It yields no errors: the first one ends the pairs, and
-// is left in u.invalid.
+// changes yields the changes for the pairs of a body. It yields no errors: the first one ends the pairs, and is left
+// in u.invalid.
 func (u *upload) changes(in io.Reader) iter.Seq2[kv.Change, error] {
 	return func(yield func(kv.Change, error) bool) {
-		for record, err := range u.pairs(in) {
+		for pair, err := range u.pairs(in) {
 			if err != nil {
 				u.invalid = err
 				return
 			}
-			change := record.Change()
-			change.TTL = u.c.ttl
-			if !record.Expiry.IsZero() {
-				change.TTL = max(time.Until(record.Expiry), time.Millisecond)
-			}
-			if u.skips(&record) {
-				u.expired++
-			} else {
-				u.pending++
-				if !yield(change, nil) {
-					return
-				}
-			}
-			if u.pending == 0 && u.whole == nil {
-				u.body.done()
+			if !yield(u.changeOf(&pair), nil) {
+				return
 			}
 		}
 		u.counted = true
 	}
 }
 
-// skips reports whether a pair has already expired. A TTL counts from now by this node's clock, so it must not be
+// changeOf returns the change for a pair. One that has expired deletes its key, as it would have if it had arrived earlier.
+func (u *upload) changeOf(pair *uploaded) kv.Change {
+	change := pair.Change()
+	switch {
+	case u.hasExpired(&pair.Record):
+		change = kv.Change{Key: pair.Key, Do: kv.ChangeDelete}
+	case pair.Expiry.IsZero():
+		change.TTL = u.c.ttl
+	default:
+		change.TTL = max(time.Until(pair.Expiry), time.Millisecond)
+	}
+	if pair.version != nil {
+		change.Check, change.Version = true, *pair.version
+	}
+	return change
+}
+
+// hasExpired reports whether a pair has already expired. A TTL counts from now by this node's clock, so it must not be
 // compared with another node's.
-func (u *upload) skips(record *records.Record) bool {
+func (u *upload) hasExpired(record *records.Record) bool {
 	return !record.Expiry.IsZero() && !record.Relative && !record.Expiry.After(u.now())
 }
 
-// now returns the time by which pairs count as expired. All attempts at a request must skip the same ones.
+// now returns the time by which pairs count as expired. All attempts at a request must agree on them.
 func (u *upload) now() time.Time {
 	if u.c.attempt != nil {
 		return u.c.attempt.Began()
@@ -207,24 +236,42 @@ func (u *upload) now() time.Time {
 func changeSize(c kv.Change) int64 { return int64(len(c.Key) + len(c.Value)) }
 
 // write writes a batch.
-func (u *upload) write(batch []kv.Change) error {
-	set := u.set
-	if u.c.onlyIfAbsent() {
-		set = u.setAbsent
+func (u *upload) write(batch []kv.Change) (err error) {
+	if slices.ContainsFunc(batch, func(c kv.Change) bool { return c.Check }) {
+		u.checked = true
+		err = u.writeChecked(batch)
+	} else {
+		err = u.set(batch)
 	}
-	if err := set(batch); err != nil {
-		return err
+
+	outcomes := outcomesOf(err, len(batch))
+	for i := range batch {
+		appliedAnyway := outcomes != nil && outcomes[i] == kv.OutcomeApplied
+		if batch[i].Do == kv.ChangeDelete && (err == nil || appliedAnyway) {
+			u.expired++
+		}
 	}
-	u.c.countChanges(batch, nil)
-	u.applied += len(batch)
-	u.pending = 0
+	if err == nil {
+		u.written += len(batch)
+	}
+	return err
+}
+
+// outcomesOf returns the outcomes in the error of a write of n keys; nil if it has none, because nothing was sent.
+func outcomesOf(err error, n int) []kv.Outcome {
+	if failed, ok := errors.AsType[*kv.BatchError](err); ok && len(failed.Outcomes) == n {
+		return failed.Outcomes
+	}
 	return nil
 }
 
+// set makes changes that have no conditions.
 func (u *upload) set(batch []kv.Change) error {
 	// SetManyFor is cheaper, but sets only strings, all with the same TTL.
-	mixed := slices.ContainsFunc(batch, func(c kv.Change) bool { return c.Type != kv.TypeString || c.TTL != u.c.ttl })
-	return u.c.inBucket(func(ctx context.Context, bucket uint64) error {
+	mixed := slices.ContainsFunc(batch, func(c kv.Change) bool {
+		return c.Do != kv.ChangeSet || c.Type != kv.TypeString || c.TTL != u.c.ttl
+	})
+	err := u.c.inBucket(func(ctx context.Context, bucket uint64) error {
 		if mixed {
 			return u.c.changes().ChangeMany(ctx, bucket, batch)
 		}
@@ -234,31 +281,8 @@ func (u *upload) set(batch []kv.Change) error {
 		}
 		return u.c.writes().SetManyFor(ctx, bucket, pairs, u.c.ttl)
 	})
-}
-
-// setAbsent sets the keys that do not exist. It fails if any exists, so that status 200 still means that all are set.
-func (u *upload) setAbsent(batch []kv.Change) error {
-	for i := range batch {
-		batch[i].Check = true
-	}
-	var results []kv.SwapResult
-	err := u.c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
-		results, err = u.c.updates().CompareAndSwapMany(ctx, bucket, batch)
-		return err
-	})
-	if err != nil || !slices.ContainsFunc(results, func(r kv.SwapResult) bool { return r.Err != nil }) {
-		return err
-	}
-	u.c.countChanges(batch, nil)
-	outcomes := make([]kv.Outcome, len(results))
-	for i, r := range results {
-		outcomes[i] = kv.OutcomeApplied
-		if r.Err != nil {
-			outcomes[i] = kv.OutcomeNotApplied
-		}
-	}
-	exist := newProblem(http.StatusPreconditionFailed, "conflict", "the keys in failed already exist")
-	return &kv.BatchError{Op: "set-many", Outcomes: outcomes, Err: exist}
+	u.c.countChanges(batch, err)
+	return err
 }
 
 // deleteMany deletes keys, after checking all of them.

@@ -83,7 +83,9 @@ func TestAFailureHalfwayCountsAllKeys(t *testing.T) {
 				t.Errorf("got %s, want %s and no other counts", a.body, want)
 			}
 		}
-		s.expect("POST", b+":set-many", `{"key":"old","value":"","expires":"2020-01-01T00:00:00Z"}`+pairLines(10), 504, `"applied":4,"not_applied":5,"unknown":1,"expired":1,"failed"`)
+		s.expect("POST", b+":set-many", `{"key":"old","value":"","expires":"2020-01-01T00:00:00Z"}`+pairLines(10), 504, `"applied":3,"not_applied":6,"unknown":1,"expired":1,"failed":[{"key":"k3",`)
+		s.expect("POST", b+":set-many", pairLines(4)+`{"key":"old","value":"","expires":"2020-01-01T00:00:00Z"}`+pairLines(1), 504,
+			`"applied":4,"not_applied":1,"unknown":1,"failed":[{"key":"old","outcome":"not applied"},`)
 		s.stream(b+":set-many", pairLines(10), `"applied":4,"not_applied":1,"unknown":1,"unread":true,"failed"`)
 	})
 }

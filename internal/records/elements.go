@@ -8,6 +8,7 @@ import (
 	"io"
 	"iter"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -229,6 +230,21 @@ func (e *Element) Key() (string, error) {
 	}
 	record, err := e.Pair()
 	return record.Key, err
+}
+
+// Version returns the version that get-many has added to a pair, as a number or a string; nil if there is none.
+func (e *Element) Version() (*uint64, error) {
+	for _, f := range e.object.fields {
+		if !strings.EqualFold(f.name, "version") || f.kind == 'n' {
+			continue
+		}
+		version, err := strconv.ParseUint(string(f.text), 10, 64)
+		if err != nil {
+			return nil, fmt.Errorf(`"version" is %.40s, want a version with all its digits, as a number or a string`, f.text)
+		}
+		return &version, nil
+	}
+	return nil, nil
 }
 
 // pairFields are the fields of a pair in manykv's own format.
