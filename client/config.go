@@ -62,7 +62,7 @@ type Config struct {
 	// Bulk calls, listings and Writers report each of their batches. It runs before the call returns, possibly in many
 	// goroutines at once, so it should be quick. ctx is that of the call.
 	OnCall func(ctx context.Context, call CallInfo) `toml:"-"`
-	// Logger receives a warning when a node becomes unreachable, before certificates expire, and when
+	// Logger receives a warning when a node becomes unreachable, before certificates expire, if no node is in Zone, and when
 	// EnsureBucket finds a bucket without the HashTags that it asks for. By default nothing is logged.
 	Logger *slog.Logger `toml:"-"`
 	// Certificates returns the cluster's CA, the client's certificate and its key as PEM, in place of

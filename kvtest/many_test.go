@@ -126,7 +126,7 @@ func TestHTTPBatchesApplyOnce(t *testing.T) {
 	}
 	times := func(n int, element string) string { return "[" + strings.Repeat(element+",", n-1) + element + "]" }
 	for _, call := range []struct{ verb, element, want string }{
-		{"increment-many", `{"key":"n"}`, `{"value":500}]`},
+		{"increment-many", `{"key":"n"}`, `{"value":500,"value_text":"500"}]`},
 		{"compare-and-swap-many", `{"key":"s","if_version":0,"value":"x"}`, `[{"version":`},
 	} {
 		body := times(500, call.element)
@@ -137,7 +137,7 @@ func TestHTTPBatchesApplyOnce(t *testing.T) {
 			t.Errorf("the response to %s was not stored", call.verb)
 		}
 	}
-	post("increment-many", "1", `[{"key":"s"},{"key":"zero","delta":0}]`, 200, `[{"code":"invalid"},{"value":0}]`)
+	post("increment-many", "1", `[{"key":"s"},{"key":"zero","delta":0}]`, 200, `[{"code":"invalid"},{"value":0,"value_text":"0"}]`)
 	post("increment-many", "2", `[]`, 200, `"results":[]`)
 	post("increment-many", "3", `[{"key":"n"},{}]`, 400, "without")
 	post("increment-many", "4", times(10_001, `{"key":"n"}`), 413, "at most 10000")
@@ -151,8 +151,8 @@ func TestHTTPBatchesApplyOnce(t *testing.T) {
 	post("compare-and-swap-many", "6", `[{"key":"t","if_version":0,"value":"x","ttl":-1}]`, 400, "invalid")
 	post("increment-many", "7", `[{"key":"low","delta":-9223372036854775808}]`, 200, "-9223372036854775808")
 	largest := times(10_000, `{"key":"low"}`) // its receipt is stored in pieces
-	post("increment-many", "8", largest, 200, "-9223372036854765808}]")
-	if post("increment-many", "8", largest, 200, "-9223372036854765808}]").Get("Idempotent-Replayed") == "" {
+	post("increment-many", "8", largest, 200, `-9223372036854765808,"value_text":"-9223372036854765808"}]`)
+	if post("increment-many", "8", largest, 200, `-9223372036854765808,"value_text":"-9223372036854765808"}]`).Get("Idempotent-Replayed") == "" {
 		t.Error("the largest response was not stored")
 	}
 	wantValue(t, b, "n", "500")

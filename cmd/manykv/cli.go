@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,9 +33,11 @@ type cli struct {
 	conn    connection
 	create  bool                          // create a missing bucket
 	created reload.Contents               // what a bucket that --create makes is for
-	logger  *slog.Logger                  // the connection's logger; nil: no logging
+	logger  *slog.Logger                  // the connection's logger; nil: only zoneWarning
 	client  atomic.Pointer[client.Client] // the connection; nil until a node has answered
 	dialed  atomic.Pointer[client.Config] // the connection's configuration; nil until a node has answered
+
+	zoneWarned sync.Once // a command may connect several times
 
 	forgotten string        // what forgottenBucket says about the arguments of a command that has --create
 	spaceWait time.Duration // how long bulk writes wait if disks are full
@@ -65,7 +69,7 @@ func (t *cli) dialWith(
 	if err != nil {
 		return nil, err
 	}
-	cfg.Logger = t.logger
+	cfg.Logger = cmp.Or(t.logger, slog.New(zoneWarning{t}))
 	if t.Attended {
 		start := time.Now()
 		defer t.Progress(func() string {

@@ -50,13 +50,13 @@ func TestARegionIsLost(t *testing.T) {
 	testkit.Must(t, err)
 	token, _, err := watchUntilReady(t, orders, client.WatchOptions{Prefix: "price", Present: true})
 	testkit.Must(t, err)
-	old.expectHTTP(secrets["shop"], "POST", ":increment", `{"key":"id"}`, "Idempotency-Key: first", 200, `{"value":1}`)
+	old.expectHTTP(secrets["shop"], "POST", ":increment", `{"key":"id"}`, "Idempotency-Key: first", 200, `{"value":1,"value_text":"1"}`)
 	old.expectRedis(secrets["shop"], "incr visits", ":1")
 	archived := old.awaitListed(list, store, time.Now().Add(2*time.Second))
 
 	// The backup process dies first, so that it certainly misses the last changes.
 	follower.ends(syscall.SIGKILL)
-	old.expectHTTP(secrets["shop"], "POST", ":increment", `{"key":"id"}`, "Idempotency-Key: second", 200, `{"value":2}`)
+	old.expectHTTP(secrets["shop"], "POST", ":increment", `{"key":"id"}`, "Idempotency-Key: second", 200, `{"value":2,"value_text":"2"}`)
 	old.must("", "user", "remove", "leaver")
 	secrets["newcomer"] = old.addUser("newcomer")
 	for _, node := range old.nodes {
@@ -84,7 +84,7 @@ func TestARegionIsLost(t *testing.T) {
 
 	// The counter has gone back, and a repeated request is applied again.
 	next.expectHTTP(secrets["shop"], "GET", "/keys/id", "", "", 200, "1")
-	next.expectHTTP(secrets["shop"], "POST", ":increment", `{"key":"id"}`, "Idempotency-Key: first", 200, `{"value":2}`)
+	next.expectHTTP(secrets["shop"], "POST", ":increment", `{"key":"id"}`, "Idempotency-Key: first", 200, `{"value":2,"value_text":"2"}`)
 
 	// Versions and the positions of watches are invalid.
 	if _, err := orders.CompareAndSwap(t.Context(), "price", version, []byte("11")); !errors.Is(err, kv.ErrConflict) {

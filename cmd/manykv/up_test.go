@@ -28,6 +28,12 @@ func TestFirstMistakesWithALocalCluster(t *testing.T) {
 	if got := s.must("", "node", "list"); !strings.Contains(got, "n1") || !strings.Contains(got, "rack-7") {
 		t.Errorf("got\n%s\nwant n1 in the zone rack-7", got)
 	}
+	for zone, want := range map[string]int{"rack-7": 0, "rack-8": 1} {
+		elsewhere := &site{t: t, dir: s.dir, env: []string{"MANYKV_ZONE=" + zone}}
+		if got := elsewhere.run("", "bucket", "list").stderr; strings.Count(got, "no node is in the client's zone") != want {
+			t.Errorf("in the zone %s: got %q, want %d warnings", zone, got, want)
+		}
+	}
 
 	http, redis = net.JoinHostPort(loopback, http), net.JoinHostPort(loopback, redis)
 	p, stdout, stderr := newProgram("")

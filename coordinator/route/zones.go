@@ -3,7 +3,10 @@ package route
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -22,6 +25,7 @@ const (
 type zoneCache struct {
 	last     atomic.Pointer[knownZones]
 	fetching atomic.Bool
+	warned   atomic.Bool // that no node is in the caller's zone
 }
 
 // knownZones is the result of an attempt to fetch the zones.
@@ -58,8 +62,17 @@ func (r *Router) FetchZones(ctx context.Context) {
 		b, err := r.Send(ctx, nodes[i], wire.MethodStatus, nil)
 		if err == nil && json.Unmarshal(b, &status) == nil && status.Epoch > 0 {
 			next.zones, next.epoch = status.Zones, m.Epoch
+			r.warnIfAlone(status.Zones)
 			return
 		}
+	}
+}
+
+// warnIfAlone logs once that no node is in the caller's zone. Reads still work, so a typo would only show in the bill for traffic.
+func (r *Router) warnIfAlone(zones sharding.Zones) {
+	names := slices.Compact(slices.Sorted(maps.Values(zones)))
+	if r.Logger != nil && !slices.Contains(names, r.Zone) && r.zones.warned.CompareAndSwap(false, true) {
+		r.Logger.Warn("no node is in the client's zone, so reads go to any node", "zone", r.Zone, "zones", strings.Join(names, ","))
 	}
 }
 

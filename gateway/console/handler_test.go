@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"reflect"
 	"regexp"
 	"strings"
 	"sync"
@@ -297,9 +296,8 @@ func TestADeadClusterIsShownInTime(t *testing.T) {
 	})
 }
 
-// Beyond the wrong secrets that may wait, the pages and the API tell clients to retry. Authenticated connections
-// continue.
-func TestTooManyWrongSecrets(t *testing.T) {
+// Clients may share an address, so wrong secrets from it must not keep a right one out of the pages or the API.
+func TestARightSecretIsAdmittedAmongWrongOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newConsole(t, true, oneNode())
 		ask := func(path string, port int, secret string) (*http.Response, string) {
@@ -308,8 +306,7 @@ func TestTooManyWrongSecrets(t *testing.T) {
 			r.Header.Set("Authorization", "Bearer "+secret)
 			return answer(h, r)
 		}
-		const known, fresh = 1, 2
-		ask("/", known, secret)
+		const fresh = 1
 		var guesses sync.WaitGroup
 		defer guesses.Wait()
 		for i := range 100 {
@@ -317,16 +314,12 @@ func TestTooManyWrongSecrets(t *testing.T) {
 		}
 		synctest.Wait()
 		for _, path := range []string{"/", "/v1/buckets"} {
-			right, says := ask(path, fresh, secret)
-			if right.StatusCode != http.StatusServiceUnavailable || !strings.Contains(says, "not checked") {
-				t.Errorf("%s: got %d, want 503: %s", path, right.StatusCode, says)
+			if right, says := ask(path, fresh, secret); right.StatusCode != http.StatusOK {
+				t.Errorf("%s: the right secret gets %d: %s", path, right.StatusCode, says)
 			}
-			if wrong, same := ask(path, fresh, "guess"); same != says || !reflect.DeepEqual(wrong.Header, right.Header) {
-				t.Errorf("%s: a wrong secret gets another answer: %v %s", path, wrong.Header, same)
+			if wrong, says := ask(path, fresh, "guess"); wrong.StatusCode != http.StatusUnauthorized {
+				t.Errorf("%s: a wrong secret gets %d: %s", path, wrong.StatusCode, says)
 			}
-		}
-		if got, says := ask("/", known, secret); got.StatusCode != http.StatusOK {
-			t.Errorf("an authenticated connection gets %d: %s", got.StatusCode, says)
 		}
 	})
 }

@@ -1,4 +1,4 @@
-// Package guard protects gateways from clients that demand too much: it limits memory and guesses of secrets, and
+// Package guard protects gateways from clients that demand too much: it limits memory, slows down wrong secrets, and
 // recognises clients on the same machine. All types are safe for concurrent use.
 //
 // This package is not meant for users: only what the public packages expose of it stays compatible.

@@ -77,6 +77,14 @@ func TestWithoutUsersOnlyThisMachineIsServed(t *testing.T) {
 			// A proxy on this machine forwards requests of others.
 			{from: "127.0.0.1:9", to: "127.0.0.1:80", change: header("X-Forwarded-For", "10.0.0.2"), status: 403},
 			{from: "127.0.0.1:9", to: "127.0.0.1:80", open: true, change: header("X-Forwarded-For", "10.0.0.2"), status: 404},
+			{from: "127.0.0.1:9", to: "127.0.0.1:80", change: header("X-Real-IP", "10.0.0.2"), status: 403},
+			{from: "127.0.0.1:9", to: "127.0.0.1:80", change: header("X-Forwarded-Proto", "https"), status: 403},
+			{from: "127.0.0.1:9", to: "127.0.0.1:80", change: header("X-Forwarded-Host", ""), status: 403},
+			{from: "127.0.0.1:9", to: "127.0.0.1:80", change: header("X-Original-Forwarded-For", "10.0.0.2"), status: 403},
+			{from: "127.0.0.1:9", to: "127.0.0.1:80", change: header("CF-Connecting-IP", "10.0.0.2"), status: 403},
+			{from: "127.0.0.1:9", to: "127.0.0.1:80", change: header("True-Client-IP", "10.0.0.2"), status: 403},
+			{from: "127.0.0.1:9", to: "127.0.0.1:80", change: header("X-Envoy-External-Address", "10.0.0.2"), status: 403},
+			{from: "127.0.0.1:9", to: "127.0.0.1:80", change: header("X-Request-ID", "1"), status: 404},
 			// Any site can point a name at this server.
 			{from: "127.0.0.1:9", to: "127.0.0.1:80", change: host("evil.example:80"), status: 421},
 			{from: "10.0.0.2:9", to: "10.0.0.1:80", open: true, change: host("evil.example"), status: 421},

@@ -171,7 +171,7 @@ func TestABucketThatIsRecreatedOften(t *testing.T) {
 		s, b := withBucket(t)
 		for i := range 20 {
 			for _, n := range []int{i, i / 2, i} {
-				s.expect("POST", b+":increment", fmt.Sprintf(`{"key":"n","delta":%d}`, n), 200, fmt.Sprintf("{\"value\":%d}\n", n), keyed(t, fmt.Sprint(n)))
+				s.expect("POST", b+":increment", fmt.Sprintf(`{"key":"n","delta":%d}`, n), 200, fmt.Sprintf(`{"value":%d,"value_text":"%[1]d"}`+"\n", n), keyed(t, fmt.Sprint(n)))
 				if i < 16 { // later attempts declare intents
 					loseResponse(t, fmt.Sprint(n), 0)
 				}
@@ -214,7 +214,7 @@ func TestKeyedWritesFollowABucketsNewHandle(t *testing.T) {
 		c, name, away := node.Coordinator(), t.Name(), t.Name()+"-away"
 		increment := func(key string, sum int, replayed string) {
 			t.Helper()
-			a := s.expect("POST", b+":increment", `{"key":"n"}`, 200, fmt.Sprintf("{\"value\":%d}\n", sum), keyed(t, key))
+			a := s.expect("POST", b+":increment", `{"key":"n"}`, 200, fmt.Sprintf(`{"value":%d,"value_text":"%[1]d"}`+"\n", sum), keyed(t, key))
 			if got := a.Header.Get("Idempotent-Replayed"); got != replayed {
 				t.Errorf("%s: Idempotent-Replayed is %q, want %q", key, got, replayed)
 			}
@@ -232,7 +232,7 @@ func TestKeyedWritesFollowABucketsNewHandle(t *testing.T) {
 
 		testkit.Must(t, c.CreateBucketWith(t.Context(), away, kv.BucketOptions{Spread: true}))
 		testkit.Must(t, c.ReplaceBucket(t.Context(), name, away, kv.ReplaceOptions{AllowEmpty: true}))
-		serve(t, apiOf(t)).expect("POST", b+":increment", `{"key":"n"}`, 200, "{\"value\":1}\n", keyed(t, "fourth"))
+		serve(t, apiOf(t)).expect("POST", b+":increment", `{"key":"n"}`, 200, "{\"value\":1,\"value_text\":\"1\"}\n", keyed(t, "fourth"))
 		loseResponse(t, "fourth", 0)
 		increment("fourth", 1, "true") // with an intent, because the cached handle is refused
 	})

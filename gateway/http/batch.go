@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/guard"
@@ -51,12 +50,13 @@ func readMany[T any](c *request, detail coordinator.Detail, atOnce int, element 
 	if err != nil {
 		return err
 	}
-	return c.readWhole(func() (err error) {
+	if err := c.beginPartial(); err != nil {
+		return err
+	}
+
+	read := func() error {
 		out := &list{c: c, lines: strings.Contains(c.r.Header.Get("Accept"), lines), left: keys.count}
 		defer out.release()
-		if out.partialAfter, err = c.partialWait(); err != nil {
-			return err
-		}
 		chunks := keys.chunks(min(atOnce, c.h.cfg.Limits.BatchKeys))
 		if keys.count == 0 { // the bucket must still exist
 			chunks = slices.Values([][]string{nil})
@@ -84,7 +84,13 @@ func readMany[T any](c *request, detail coordinator.Detail, atOnce int, element 
 			}
 		}
 		return out.end()
-	})
+	}
+	err = c.readWhole(read)
+	if c.partial != nil && !c.begun && isTemporary(err) { // the bucket could not be looked up
+		c.partial.failure = err
+		return read()
+	}
+	return err
 }
 
 // withoutNulls returns keys with the empty key in place of each nullKey, which the store would refuse.
@@ -103,11 +109,10 @@ func withoutNulls(keys []string) []string {
 
 // getSome reads keys, whose values are valid until use returns. It reserves memory for them, and waits while there is too little.
 // If the values are too large for one response, it splits the keys in half and retries. out may be nil.
-// Only if out is a partial read can use get an error, which lists the keys whose states mean nothing.
+// Only in a partial read can use get an error, which lists the keys whose states mean nothing.
 func (c *request) getSome(
 	keys []string, detail coordinator.Detail, out *list, use func([]string, []coordinator.KeyState, *coordinator.UnreadError) error,
 ) error {
-	partial := out != nil && out.partialAfter > 0
 	room := &memory.Reservation{Budget: c.h.sending}
 	defer room.Close()
 	var buffers coordinator.Buffers
@@ -124,13 +129,15 @@ func (c *request) getSome(
 	defer cancel()
 	err := guard.Read(wait, room, func() (size int, err error) {
 		err = c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
-			if partial { // a deadline for the whole request would leave no time for the keys after a shard that is down
-				var cancel func()
-				ctx, cancel = context.WithTimeout(ctx, out.partialAfter)
-				defer cancel()
-			}
 			buffers.Release() // an attempt with an outdated handle may have filled them
-			states, err = c.reads().States(coordinator.WithMemory(ctx, room), bucket, keys, detail, &buffers)
+			read := func(ctx context.Context, keys []string) ([]coordinator.KeyState, error) {
+				return c.reads().States(coordinator.WithMemory(ctx, room), bucket, keys, detail, &buffers)
+			}
+			if c.partial != nil {
+				states, err = c.partial.read(ctx, bucket, keys, len(keys) == out.left, read)
+			} else {
+				states, err = read(ctx, keys)
+			}
 			return err
 		})
 		for i := range states {
@@ -148,7 +155,11 @@ func (c *request) getSome(
 		return c.getSome(keys[half:], detail, out, use)
 	}
 	unread, ok := errors.AsType[*coordinator.UnreadError](err)
-	if err != nil && (!ok || !partial) {
+	switch {
+	case err == nil, c.partial != nil && ok:
+	case c.partial != nil && isTemporary(err): // there was no memory in time
+		states, unread = allUnread(len(keys), err)
+	default:
 		return err
 	}
 	for i := range states {
@@ -167,8 +178,6 @@ type list struct {
 	lines bool
 	more  bool // an element has been added
 	left  int  // how many elements have not been read yet
-
-	partialAfter time.Duration // how long each read waits for its keys; 0 if all keys must be read
 
 	withheld      [][]byte
 	withheldBytes int64 // reserved in Handler.sending

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
@@ -17,8 +18,22 @@ import (
 
 // Buckets is the response to listBuckets.
 type Buckets struct {
-	Buckets []string        `json:"buckets"`
-	Sizes   []kv.BucketSize `json:"sizes,omitzero" doc:"If requested: the sizes of these buckets, in the same order."`
+	Buckets []string     `json:"buckets"`
+	Sizes   []BucketSize `json:"sizes,omitzero" doc:"If requested: the sizes of these buckets, in the same order."`
+}
+
+// BucketSize is the size of a bucket in a list.
+type BucketSize struct {
+	kv.BucketSize
+	QuotaText string `json:"quota_text,omitempty" doc:"The quota as a decimal string, which JavaScript does not round."`
+}
+
+// quotaText returns a quota as a string; "" if there is none. Unlike real sizes, it may exceed 2^53.
+func quotaText(quota int64) string {
+	if quota == 0 {
+		return ""
+	}
+	return strconv.FormatInt(quota, 10)
 }
 
 // Bucket has the properties of a bucket.
@@ -31,6 +46,7 @@ type Bucket struct {
 	Bytes     *int64 `json:"bytes,omitempty" doc:"The size of the keys and values, counted once and before compression."`
 	Estimated *bool  `json:"estimated,omitempty" doc:"Whether keys and bytes come from a sample."`
 	Quota     int64  `json:"quota,omitempty" doc:"The size in bytes from which writes that add data are refused; missing if there is none."`
+	QuotaText string `json:"quota_text,omitempty" doc:"The quota as a decimal string, which JavaScript does not round."`
 }
 
 // bucketOptions is kv.BucketOptions as responses have it.
@@ -75,11 +91,11 @@ func (c *request) listSizes(ctx context.Context, order string) error {
 		return err
 	}
 	slices.SortStableFunc(sizes, sizeOrders[order])
-	list := Buckets{Buckets: []string{}, Sizes: []kv.BucketSize{}}
+	list := Buckets{Buckets: []string{}, Sizes: []BucketSize{}}
 	for _, size := range sizes {
 		if c.mayRead(size.Name) {
 			list.Buckets = append(list.Buckets, size.Name)
-			list.Sizes = append(list.Sizes, size)
+			list.Sizes = append(list.Sizes, BucketSize{size, quotaText(size.Quota)})
 		}
 	}
 	return c.ok(list)
@@ -106,7 +122,7 @@ func showBucket(c *request) error {
 	if size, err := c.h.cfg.Store.Buckets.BucketSize(ctx, c.bucket); err == nil {
 		b.Keys, b.Bytes = &size.Keys, &size.Bytes
 		b.Estimated = &size.Estimated
-		b.Quota = size.Quota
+		b.Quota, b.QuotaText = size.Quota, quotaText(size.Quota)
 	}
 	return c.ok(b)
 }

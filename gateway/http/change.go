@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/manykv/manykv/kv"
@@ -14,12 +15,13 @@ import (
 // Increment is the body of :increment, and one element of :increment-many.
 type Increment struct {
 	Key   *string `json:"key"`
-	Delta *int64  `json:"delta,omitempty" doc:"The number to add; default 1."`
+	Delta *int64  `json:"delta,omitempty" doc:"The number to add; default 1. In JavaScript, send one beyond 2^53 as a string."`
 }
 
 // Sum is the response to :increment.
 type Sum struct {
-	Value int64 `json:"value"`
+	Value int64  `json:"value" doc:"The sum. JavaScript rounds it beyond 2^53."`
+	Text  string `json:"value_text" doc:"The sum as a decimal string, which is always exact."`
 }
 
 func increment(c *request) error {
@@ -46,7 +48,7 @@ func increment(c *request) error {
 		return err
 	}
 	c.countKey(key, true, 0)
-	return c.ok(Sum{sum})
+	return c.ok(Sum{Value: sum, Text: strconv.FormatInt(sum, 10)})
 }
 
 // errNoKey: a JSON object lacks the field "key".
@@ -56,7 +58,7 @@ var errNoKey = errors.New(`an object without "key"`)
 type Change struct {
 	Key     *string  `json:"key"`
 	Version *uint64  `json:"if_version,omitempty" doc:"Make all changes only if the key has this version; 0: only if the key does not exist. It may also be a string of digits."`
-	Value   *string  `json:"value,omitempty" doc:"Set this value."`
+	Value   *string  `json:"value,omitempty" doc:"Set this value. A string is stored as its text, and any other value as JSON."`
 	Base64  *string  `json:"value_base64,omitempty" doc:"Set this value, given in base64."`
 	Delete  bool     `json:"delete,omitempty" doc:"Delete the key, if it exists."`
 	TTL     *float64 `json:"ttl,omitempty" doc:"Seconds until the pair expires; 0: never. Without a value, the key keeps its value."`

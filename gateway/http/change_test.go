@@ -13,8 +13,8 @@ import (
 func TestIncrement(t *testing.T) {
 	virtual.Run(t, func(t *testing.T) {
 		s, b := withBucket(t)
-		s.expect("POST", b+":increment", `{"key":""}`, 200, `{"value":1}`+"\n")
-		s.expect("POST", b+":increment", `{"key":"","delta":-9223372036854775808}`, 200, `{"value":-9223372036854775807}`+"\n")
+		s.expect("POST", b+":increment", `{"key":""}`, 200, `{"value":1,"value_text":"1"}`+"\n")
+		s.expect("POST", b+":increment", `{"key":"","delta":-9223372036854775808}`, 200, `{"value":-9223372036854775807,"value_text":"-9223372036854775807"}`+"\n")
 		s.expect("POST", b+":increment", `{"key":"","delta":-2}`, 400, `"code":"invalid"`)
 		s.expect("POST", b+":increment", `{"delta":1}`, 400, "without")
 		s.expect("POST", b+":increment", `{"key":"a","delta":1.5}`, 400, "1.5")

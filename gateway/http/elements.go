@@ -24,8 +24,30 @@ import (
 // compressed has the magic numbers of gzip and zstd. A few compressed bytes could expand to any size.
 var compressed = [][]byte{{0x1f, 0x8b}, {0x28, 0xb5, 0x2f, 0xfd}}
 
-// open starts reading a body of elements. Its first bytes decide the format. Content-Type is no help, because curl
-// always sends that of a form.
+// declaration is what Content-Type says about a body.
+type declaration int
+
+const (
+	declaredOther declaration = iota // no help, because curl sends the type of a form by default, and fetch that of text
+	declaredJSON
+	declaredJSONLines
+)
+
+// declared returns what the request declares its body to be.
+func (c *request) declared() declaration {
+	mediaType, _, _ := strings.Cut(strings.ToLower(c.r.Header.Get("Content-Type")), ";")
+	mediaType, _, _ = strings.Cut(mediaType, ",") // fetch joins the values of a header that is set twice
+	mediaType = strings.TrimSpace(mediaType)
+	switch {
+	case strings.HasSuffix(mediaType, "/json"), strings.HasSuffix(mediaType, "+json"), strings.HasSuffix(mediaType, "/x-json"):
+		return declaredJSON
+	case strings.Contains(mediaType, "json"): // x-ndjson, jsonl and others, of which none is registered
+		return declaredJSONLines
+	}
+	return declaredOther
+}
+
+// open starts reading a body of elements.
 func (b *body) open() (io.Reader, error) {
 	in := bufio.NewReader(b)
 	head, err := in.Peek(4)
@@ -40,13 +62,21 @@ func (b *body) open() (io.Reader, error) {
 	return in, nil
 }
 
-// each calls use for every element of the body, and returns the first error with the element's position.
+// each calls use for every element of the body, and returns the first error with the element's position. keyLines allows
+// a key on each line, unless that contradicts Content-Type: a list that was encoded twice, or not at all, would be one key.
 func (b *body) each(keyLines bool, use func(e *records.Element) error) error {
 	in, err := b.open()
 	if err != nil {
 		return err
 	}
-	for e, err := range records.Elements(in, keyLines) {
+	declared := b.c.declared()
+	for e, err := range records.Elements(in, keyLines && declared != declaredJSON) {
+		if err == nil && e.Unquoted && declared != declaredOther {
+			err = e.Wrap(errors.New("got a key without quotes"))
+		}
+		if err != nil && keyLines && declared != declaredOther {
+			err = fmt.Errorf(`%w; Content-Type declares JSON, so send a list such as ["a","b"], encoded once`, err)
+		}
 		if err != nil {
 			return b.explain(err)
 		}
@@ -166,18 +196,25 @@ func decode(e *records.Element, into reflect.Value, names []string) error {
 	if err != nil {
 		return err
 	}
+	nullValue := false
 	for _, f := range fields {
 		i := slices.IndexFunc(names, func(name string) bool { return strings.EqualFold(name, f.Name) })
 		if i < 0 {
 			return fmt.Errorf("unknown field %.40q, want %s", f.Name, strings.Join(names, ", "))
 		}
 		if isNull(f) {
+			nullValue = nullValue || names[i] == "value"
 			continue
 		}
 		f.Name = names[i]
 		if want := setField(into.Field(i), f); want != "" {
 			return fmt.Errorf("%q is %s, want %s", f.Name, shown(f), want)
 		}
+	}
+
+	// Without its value, such a change would only check the key or set its TTL, and succeed.
+	if q, ok := into.Addr().Interface().(*Change); ok && nullValue && q.Base64 == nil && !q.Delete {
+		return errors.New(`null is not a value: leave "value" out, or write "" for an empty one`)
 	}
 	return nil
 }

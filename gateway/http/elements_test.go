@@ -36,8 +36,8 @@ func TestAllBatchesAcceptTheSameForms(t *testing.T) {
 			post(":delete-many", `{"applied":2,"removed":2}`+"\n", `{"key":"a","value":"1"}`, `null`, `{"key":"b"}`)
 			post(":compare-and-swap-many", `{"results":[{"version":…`, `{"key":"a","if_version":0,"value":{"n": 1}}`, `{"key":"b","if_version":"0","value":0}`)
 			post(":change", `{"version":…`, `{"key":"b","value":-3,"ttl":null}`)
-			post(":increment-many", `{"results":[{"value":-2},{"value":1}]}`+"\n", `{"key":"b"}`, `{"key":"b","delta":"3"}`)
-			post(":increment", `{"value":2}`+"\n", `{"key":"b"}`)
+			post(":increment-many", `{"results":[{"value":-2,"value_text":"-2"},{"value":1,"value_text":"1"}]}`+"\n", `{"key":"b"}`, `{"key":"b","delta":"3"}`)
+			post(":increment", `{"value":2,"value_text":"2"}`+"\n", `{"key":"b"}`)
 			s.expect("POST", b+":get-many", "a\nb", 200, pairs)
 		}
 	})
@@ -81,5 +81,47 @@ func TestNullIsNotTheEmptyKey(t *testing.T) {
 		s.expect("POST", b+":delete-many", found, 200, `{"applied":1,"removed":1}`+"\n")
 		s.expect("GET", b+"/keys/?key=", "", 200, "1")
 		s.expect("POST", b+":change", "null", 200, "{}\n") // a nil slice in Go
+	})
+}
+
+func TestABodyThatIsDeclaredAsJSONIsOnlyJSON(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
+		s, b := withBucket(t)
+		s.expect("POST", b+":set-many", `[{"key":"a","value":"1"},{"key":"c","value":"2"}]`, 200, `{"applied":2}`+"\n")
+		const both = `[{"key":"a","value":"1"},` + "\n" + `{"key":"c","value":"2"}]` + "\n"
+		for _, mediaType := range []string{"application/json", "Application/JSON; charset=utf-8", "text/json", "application/vnd.api+json", "application/x-ndjson"} {
+			header := "Content-Type: " + mediaType
+			bodies := []string{"a,c", "a\nc", "a", "17", "['a', 'c']", "{a}name", "keys=a&keys=c", "\"a\"\nc"}
+			if mediaType != "application/x-ndjson" {
+				bodies = append(bodies, `"[\"a\", \"c\"]"`, `"a,c"`)
+			}
+			for _, body := range bodies {
+				for _, verb := range []string{":get-many", ":preview", ":delete-many", ":parse"} {
+					s.expect("POST", b+verb, body, 400, "Content-Type declares JSON", header)
+				}
+				for _, verb := range []string{":set-many", ":change", ":increment", ":increment-many", ":compare-and-swap-many"} {
+					s.expect("POST", b+verb, body, 400, "invalid", header)
+				}
+			}
+			s.expect("DELETE", b+"/keys/a", "a,c", 400, "must be empty, or a JSON object", header)
+			s.expect("GET", b+":count", "a,c", 400, "must be empty, or a JSON object", header)
+			s.expect("POST", b+":get-many", `["a","c"]`, 200, both, header)
+			s.expect("POST", b+":get-many", `{"key":"a"}`+"\n"+`{"key":"c"}`, 200, both, header)
+		}
+
+		s.expect("POST", b+":get-many", "\"a\"\n\"c\"\n", 200, both, "Content-Type: application/x-ndjson")
+		for _, mediaType := range []string{"application/x-www-form-urlencoded", "text/plain;charset=UTF-8"} {
+			s.expect("POST", b+":get-many", "a\nc", 200, both, "Content-Type: "+mediaType)
+		}
+	})
+}
+
+func TestNullIsNotAValue(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
+		s, b := withBucket(t)
+		s.expect("POST", b+":change", `{"key":"k","value":null,"if_version":0}`, 400, "null is not a value")
+		s.expect("POST", b+":change", `{"key":"k","value":null,"ttl":60}`, 400, "null is not a value")
+		s.expect("POST", b+":change", `{"key":"k","value":null,"value_base64":"AP8="}`, 200, `{"version":…`)
+		s.expect("POST", b+":change", `{"key":"k","value":null,"delete":true}`, 200, `{"deleted":1}`+"\n")
 	})
 }

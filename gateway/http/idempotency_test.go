@@ -21,7 +21,7 @@ func TestARepeatedWriteGetsTheFirstResponse(t *testing.T) {
 			status                        int
 			want                          string
 		}{
-			{"POST", ":increment", `{"key":"n","delta":5}`, "", 200, "{\"value\":5}\n"},
+			{"POST", ":increment", `{"key":"n","delta":5}`, "", 200, "{\"value\":5,\"value_text\":\"5\"}\n"},
 			{"PUT", "/keys/k", "first", "If-None-Match: *", 204, ""},
 			{"PUT", "/keys/k", "second", "If-None-Match: *", 412, "nothing was changed"},
 			{"PUT", "/keys/large", strings.Repeat("v", 600_000), "", 204, ""},
@@ -78,7 +78,7 @@ func TestConcurrentAttemptsAreAppliedOnce(t *testing.T) {
 			var attempts sync.WaitGroup
 			for i := range 6 {
 				attempts.Go(func() {
-					sites[i%2].expect("POST", b+":increment", `{"key":"n"}`, http.StatusOK, `{"value":`+sum+"}\n", keyed(t, sum))
+					sites[i%2].expect("POST", b+":increment", `{"key":"n"}`, http.StatusOK, `{"value":`+sum+`,"value_text":"`+sum+`"}`+"\n", keyed(t, sum))
 				})
 			}
 			attempts.Wait()

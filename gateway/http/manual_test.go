@@ -15,7 +15,8 @@ import (
 
 var example = regexp.MustCompile("(?s)\n```\n(.*?)```")
 
-// TestManual runs the examples of docs/http.md, and compares what they print with what it says.
+// TestManual runs the examples of docs/http.md, and compares what they print with what it says. Their requests and
+// responses must also match the OpenAPI document.
 func TestManual(t *testing.T) {
 	testkit.SkipIfShort(t)
 	for _, tool := range []string{"curl", "jq"} {
@@ -23,7 +24,7 @@ func TestManual(t *testing.T) {
 			t.Skipf("%s is missing", tool)
 		}
 	}
-	s := serve(t, apiOf(t))
+	s := serveValidating(t)
 	home := t.TempDir()
 	testkit.Must(t, os.WriteFile(filepath.Join(home, ".curlrc"), []byte("silent\nshow-error\nfail-with-body\nmax-time = 240\nnoproxy = *\n"), 0o600))
 	text, err := os.ReadFile("../../docs/http.md")

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"strconv"
 
 	"github.com/manykv/manykv/kv"
 )
@@ -12,7 +13,7 @@ import (
 type Swap struct {
 	Key     *string  `json:"key"`
 	Version *uint64  `json:"if_version" doc:"Set the value only if the key has this version; 0: only if the key does not exist. It may also be a string of digits."`
-	Value   *string  `json:"value,omitempty" doc:"The new value."`
+	Value   *string  `json:"value,omitempty" doc:"The new value. A string is stored as its text, and any other value as JSON."`
 	Base64  *string  `json:"value_base64,omitempty" doc:"The new value, given in base64."`
 	TTL     *float64 `json:"ttl,omitempty" doc:"The seconds until the pair expires. The header Manykv-TTL overrides it."`
 }
@@ -25,7 +26,8 @@ type Results struct {
 // Result is the result of one swap or increment.
 type Result struct {
 	Version uint64 `json:"version,omitempty" doc:"The new version after a swap."`
-	Value   *int64 `json:"value,omitempty" doc:"The sum after an increment."`
+	Value   *int64 `json:"value,omitempty" doc:"The sum after an increment. JavaScript rounds it beyond 2^53."`
+	Text    string `json:"value_text,omitempty" doc:"The sum as a decimal string, which is always exact."`
 	Code    string `json:"code,omitempty" doc:"The kind of error, if there is one: conflict for another version, invalid for a value that is not a number or would overflow. A problem's results can have other codes."`
 }
 
@@ -64,7 +66,7 @@ func incrementMany(c *request) error {
 		for i, r := range results {
 			out[i] = Result{Code: kinds[kv.CodeOf(r.Err)].code}
 			if r.Err == nil {
-				out[i].Value = &results[i].Sum
+				out[i].Value, out[i].Text = &results[i].Sum, strconv.FormatInt(r.Sum, 10)
 				c.countKey(increments[i].Key, true, 0)
 			}
 		}

@@ -32,7 +32,8 @@ func describe(version string) []byte {
 		"openapi": "3.1.0",
 		"info": object{
 			"title": "manykv", "version": version, "license": object{"name": "Apache-2.0", "identifier": "Apache-2.0"},
-			"description": "A replicated key-value store for batches. Percent-encode keys and bucket names in paths, including slashes.",
+			"description": "A replicated key-value store for batches. Percent-encode keys and bucket names in paths, including slashes. " +
+				"Integers in responses stay below 2^53, unless a field with the suffix _text repeats them as strings.",
 		},
 		"servers":    []object{{"url": "/"}},
 		"paths":      paths,
@@ -78,7 +79,7 @@ func (s schemas) operation(path string, o *operation) object {
 		described["security"] = []object{}
 	}
 	if o.body != nil {
-		described["requestBody"] = object{"required": true, "content": s.content(o.body)}
+		described["requestBody"] = object{"required": true, "content": s.requestContent(o)}
 	} else if slices.ContainsFunc(o.params, func(p *parameter) bool { return !p.header && p != named }) {
 		// As a requestBody, this would add an argument to the methods of generated clients.
 		described["description"] = "The query parameters may also be fields of a JSON object in the body."
@@ -123,7 +124,7 @@ func (s schemas) content(body any) object {
 // stream describes a response of server-sent events.
 type stream string
 
-// of returns the schema of a type.
+// of returns the schema of a type as encoding/json writes it.
 func (s schemas) of(t reflect.Type) object {
 	switch {
 	case t == reflect.TypeFor[time.Time]():
@@ -140,14 +141,16 @@ func (s schemas) of(t reflect.Type) object {
 		return object{"type": "array", "items": items}
 	case t.Kind() == reflect.Struct:
 		if _, ok := s[t.Name()]; !ok {
-			s[t.Name()] = s.structure(t)
+			s[t.Name()] = structure(t, func(f reflect.StructField) object { return s.of(f.Type) })
 		}
-		return object{"$ref": "#/components/schemas/" + t.Name()}
+		return reference(t.Name())
 	case t.Kind() == reflect.Map:
 		return object{"type": "object"}
 	}
 	return scalar(t.Kind())
 }
+
+func reference(name string) object { return object{"$ref": "#/components/schemas/" + name} }
 
 func scalar(kind reflect.Kind) object {
 	switch kind {
@@ -166,15 +169,15 @@ func scalar(kind reflect.Kind) object {
 	}
 }
 
-// structure describes the fields of a type as encoding/json writes them.
-func (s schemas) structure(t reflect.Type) object {
+// structure describes a struct, with a function for the schema of each field.
+func structure(t reflect.Type, schemaOf func(reflect.StructField) object) object {
 	fields, required := object{}, []string{}
 	for _, f := range reflect.VisibleFields(t) {
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 		if f.Anonymous || name == "" {
 			continue
 		}
-		field := s.of(f.Type)
+		field := schemaOf(f)
 		if says := f.Tag.Get("doc"); says != "" {
 			field["description"] = says
 		}

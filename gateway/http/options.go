@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -174,6 +175,9 @@ func (c *request) readBodyParameters(o *operation) error {
 // harmlessBody reports whether an unexpected body asks for nothing. Some clients send the same text with every request
 // about a key. A change to a bucket is stricter, because the text could be a list of the only keys to delete.
 func (c *request) harmlessBody(text []byte) bool {
+	if c.declared() != declaredOther && len(bytes.TrimSpace(text)) > 0 && !json.Valid(text) {
+		return false
+	}
 	if c.path == keyPath || c.r.Method == http.MethodGet || c.r.Method == http.MethodHead {
 		return !bytes.ContainsAny(text, "{[=") // neither JSON with fields nor a form
 	}

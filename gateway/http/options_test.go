@@ -51,8 +51,8 @@ func TestOrdinaryHeadersAreAccepted(t *testing.T) {
 		s.expect("GET", b+"/keys/k", "", 200, "abc", reads...)
 		s.expect("GET", b+"/keys/k", "stray text", 200, "abc")
 		s.expect("GET", b+":count", "", 200, `{"count":1}`+"\n", reads...)
-		s.expect("POST", b+":get-many", "k", 200, `[{"key":"k","value":"abc"}]`+"\n", reads...)
-		s.expect("POST", b+":delete-many", "k", 200, `{"applied":1,"removed":1}`+"\n", always...)
+		s.expect("POST", b+":get-many", `["k"]`, 200, `[{"key":"k","value":"abc"}]`+"\n", reads...)
+		s.expect("POST", b+":delete-many", `["k"]`, 200, `{"applied":1,"removed":1}`+"\n", always...)
 		for _, empty := range []string{"{}", " { }\n", "null", "[]", `""`, "\n"} {
 			s.expect("PUT", b, empty, 204, "")
 			s.expect("DELETE", b+"/keys/k", empty, 204, "", always...)

@@ -54,8 +54,7 @@ var (
 		says: "The consistency level."}
 	details      = &parameter{name: "details", kind: reflect.Bool, says: "Also return versions and remaining TTLs."}
 	partialAfter = &parameter{name: "partial_after", kind: reflect.Float64,
-		says: "Wait at most this many seconds for the keys, and mark those that could not be read as unread. " +
-			"A request above 10,000 keys or 64 MiB of values is read in parts, and each part may wait that long. By default, such a key fails the request."}
+		says: "Wait at most this many seconds in all, and mark the keys that could not be read as unread. By default, such a key fails the request."}
 	ignoreVersions = &parameter{name: "ignore_versions", kind: reflect.Bool,
 		says: "Ignore the versions of the pairs in the body, for example because they come from another bucket."}
 	ttl     = &parameter{name: "Manykv-TTL", header: true, kind: reflect.Float64, says: "The seconds until the pair expires, if it does."}

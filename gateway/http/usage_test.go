@@ -75,12 +75,12 @@ func TestSizes(t *testing.T) {
 			{Name: "TestA", Bytes: 5, Quota: 9}, {Name: "TestB", Keys: 7, Bytes: 1, Estimated: true}, {Name: "other", Keys: 1, Bytes: 8},
 		}}
 		s := serve(t, cfg)
-		s.expect("GET", "/v1/buckets?sizes=true", "", 200, `{"buckets":["TestA","TestB"],"sizes":[{"name":"TestA","keys":0,"bytes":5,"estimated":false,"quota":9},`+
+		s.expect("GET", "/v1/buckets?sizes=true", "", 200, `{"buckets":["TestA","TestB"],"sizes":[{"name":"TestA","keys":0,"bytes":5,"estimated":false,"quota":9,"quota_text":"9"},`+
 			`{"name":"TestB","keys":7,"bytes":1,"estimated":true}]}`+"\n", asTeam)
 		s.expect("GET", "/v1/buckets?sort=keys", "", 200, `{"buckets":["TestB","other","TestA"],"sizes":[{"name":"TestB"…`, asAdmin)
 		s.expect("GET", "/v1/buckets?sort=bytes", "", 200, `{"buckets":["other","TestA","TestB"],"sizes":[{"name":"other"…`, asAdmin)
 		s.expect("GET", "/v1/buckets?sort=size", "", 400, "want name, keys or bytes", asAdmin)
-		s.expect("GET", "/v1/buckets/tagged?sizes=true", "", 200, `{"name":"tagged","hash_tags":true,"keys":0,"bytes":5,"estimated":false,"quota":9}`+"\n", asAdmin)
+		s.expect("GET", "/v1/buckets/tagged?sizes=true", "", 200, `{"name":"tagged","hash_tags":true,"keys":0,"bytes":5,"estimated":false,"quota":9,"quota_text":"9"}`+"\n", asAdmin)
 
 		cfg.Store.Buckets = fixedSizes{Coordinator: node.Coordinator()}
 		serve(t, cfg).expect("GET", "/v1/buckets/tagged?sizes=true", "", 200, `{"name":"tagged","hash_tags":true}`+"\n", asAdmin)
@@ -94,7 +94,7 @@ func TestOnlyAnAdminOfAllBucketsSetsQuotas(t *testing.T) {
 		for _, wrong := range []string{"-1", "much", "1e99", "99999999TiB"} {
 			s.expect("PATCH", b+"?ordered=true&quota="+wrong, "", 400, "such as 10GiB", asAdmin)
 		}
-		for _, c := range []struct{ quota, want string }{{"1GiB", `,"quota":1073741824`}, {"0", ""}} {
+		for _, c := range []struct{ quota, want string }{{"1GiB", `,"quota":1073741824,"quota_text":"1073741824"`}, {"0", ""}} {
 			s.expect("PATCH", b+"?quota="+c.quota, "", 204, "", asAdmin)
 			testkit.Eventually(t, func() string {
 				got := s.ask("GET", b+"?sizes=true", "", asTeam).body

@@ -110,7 +110,7 @@ func (c *conn) authenticate(user, secret string) error {
 	ctx, cancel := c.context()
 	defer cancel()
 	var access Access
-	err := c.s.wrong.Check(ctx, c.raw.RemoteAddr().String(), user+" "+secret, func() (err error) {
+	err := c.s.wrong.Check(ctx, c.raw.RemoteAddr().String(), func() (err error) {
 		access, err = c.s.cfg.Authenticate(ctx, user, secret)
 		return err
 	})

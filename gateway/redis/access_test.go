@@ -110,8 +110,8 @@ func TestWrongSecrets(t *testing.T) {
 	})
 }
 
-// Beyond the wrong secrets that may wait, a client is told to retry. Authenticated connections continue.
-func TestTooManyWrongSecrets(t *testing.T) {
+// Clients may share an address, so wrong secrets from it must not keep a right one out.
+func TestARightSecretIsAdmittedAmongWrongOnes(t *testing.T) {
 	virtual.Run(t, func(t *testing.T) {
 		s := serve(t, redis.Config{Store: newMemoryStore().store(), Authenticate: func(_ context.Context, _, secret string) (redis.Access, error) {
 			if secret != "right" {
@@ -119,19 +119,16 @@ func TestTooManyWrongSecrets(t *testing.T) {
 			}
 			return allowed{}, nil
 		}, Timeout: time.Millisecond})
-		known, guesser := dial(t, s.Addr().String()), dial(t, s.Addr().String())
-		known.expect("auth a right\r\n", "+OK")
+		outdated := dial(t, s.Addr().String())
 		for _, command := range []string{"auth a wrong\r\n", "hello 3 auth a wrong\r\n"} {
-			got := "-WRONGPASS"
-			for i := 0; i < 1000 && strings.HasPrefix(got, "-WRONGPASS"); i++ {
-				guesser.send(command)
-				got = guesser.answer()
+			for range 200 {
+				outdated.send(command)
+				if got := outdated.answer(); !strings.HasPrefix(got, "-WRONGPASS") {
+					t.Fatalf("%q: got %q, want WRONGPASS", command, got)
+				}
 			}
-			if !strings.HasPrefix(got, "-TRYAGAIN") || !strings.Contains(got, "not checked") {
-				t.Errorf("%q: got %q, want TRYAGAIN", command, got)
-			}
+			dial(t, s.Addr().String()).expect("auth a right\r\nping\r\n", "+OK", "+PONG")
 		}
-		known.expect("ping\r\nauth a right\r\n", "+PONG", "+OK")
 	})
 }
 

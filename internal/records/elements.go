@@ -17,6 +17,8 @@ type Element struct {
 	Number  int  // its position, from 1
 	Null    bool // get-many prints null for a missing key
 	InArray bool
+	// Unquoted is set for a line with a plain key, which is not JSON.
+	Unquoted bool
 
 	isKey  bool
 	key    string
@@ -133,7 +135,7 @@ func (r *elementReader) lines() error {
 			e.Number--
 			continue
 		}
-		e.isKey = true
+		e.isKey, e.Unquoted = true, line[0] != '"'
 		if e.key, err = parseKey(line); err != nil {
 			return r.t.errorAt(e.object.line, "%w", err)
 		}

@@ -30,7 +30,9 @@ func (p *pair) idempotencyKeys(t *testing.T) {
 		var attempts sync.WaitGroup
 		for _, node := range c.Nodes {
 			attempts.Go(func() {
-				if got, want := keyedIncrement(t.Context(), node.API, n), fmt.Sprintf("200 {\"value\":%d}\n", n); got != want {
+				// Only responses that a new node has recorded have the sum as a string, too.
+				got := strings.Replace(keyedIncrement(t.Context(), node.API, n), fmt.Sprintf(`,"value_text":"%d"`, n), "", 1)
+				if want := fmt.Sprintf("200 {\"value\":%d}\n", n); got != want {
 					t.Errorf("increment %d through %s: got %q, want %q", n, node.API, got, want)
 				}
 			})

@@ -26,7 +26,7 @@ func TestRedisTutorial(t *testing.T) {
 		{"python", "prices.py", []string{python}, hasRedisPy, "['101', '1099', None]\nvisits: 1\n"},
 		{"javascript", "prices.mjs", []string{"node"}, func(t *testing.T) bool { return installed(t, "redis") }, "[ '101', '1099', null ]\nvisits: 1\n"},
 		{"java", "Prices.java", []string{"java"}, func(*testing.T) bool { _, err := exec.LookPath("java"); return err == nil },
-			`[{"key":"price:1","value":"101"},` + "\n" + `{"key":"price:999","value":"1099"},` + "\n" + `null]` + "\n\n" + `visits: {"value":1}` + "\n\n"},
+			`[{"key":"price:1","value":"101"},` + "\n" + `{"key":"price:999","value":"1099"},` + "\n" + `null]` + "\n\n" + `visits: {"value":1,"value_text":"1"}` + "\n\n"},
 	} {
 		t.Run(program.language, func(t *testing.T) {
 			if !program.ready(t) {
