@@ -32,11 +32,13 @@ wit = $(wildcard $(1)/wit/*.wit $(1)/wit/deps/*.wit $(1)/wit/deps/*/*.wit)
 bin/guests/jsguest.wasm: wasi/testdata/jsguest/jsguest.js $(call wit,wasi/testdata/jsguest) $(JCO)
 	$(JCO) componentize $< --wit $(<D)/wit --out $@
 
-bin/guests/visitors-js.wasm: examples/visitors-js/app.js $(call wit,examples/visitors-js) $(JCO)
-	$(JCO) componentize $< --wit $(<D)/wit --out $@
+JS_CHECKS := $(addprefix examples/visitors-js/,rolldown.config.js keyvalue.js)
 
-bin/guests/validator-js.wasm: examples/validator-js/validator.js $(call wit,examples/validator-js) $(JCO)
-	$(JCO) componentize $< --wit $(<D)/wit --out $@
+bin/guests/visitors-js.wasm: examples/visitors-js/app.js $(JS_CHECKS) $(call wit,examples/visitors-js) $(JCO)
+	$(JCO) componentize $< --bundle --bundle-config $(<D)/rolldown.config.js --wit $(<D)/wit --out $@
+
+bin/guests/validator-js.wasm: examples/validator-js/validator.js $(JS_CHECKS) $(call wit,examples/validator-js) $(JCO)
+	$(JCO) componentize $< --bundle --bundle-config $(<D)/rolldown.config.js --wit $(<D)/wit --out $@
 
 bin/guests/orders.wasm: wasi/web/testdata/orders/orders.js $(call wit,wasi/web/testdata/orders) $(JCO)
 	$(JCO) componentize $< --wit $(<D)/wit --out $@

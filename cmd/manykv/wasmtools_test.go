@@ -74,7 +74,11 @@ func projectFiles(t *testing.T, dir string) map[string][]byte {
 // `make test-guests` builds the example in JavaScript, and components for the worlds of both projects.
 func TestWasmInit(t *testing.T) {
 	for language, want := range map[string]map[string]string{
-		"js": {"app.js": "examples/visitors-js/app.js", "package.json": "examples/visitors-js/package.json", "wit/deps/http.wit": "examples/visitors-js/wit/deps/http.wit"},
+		"js": {
+			"app.js": "examples/visitors-js/app.js", "package.json": "examples/visitors-js/package.json",
+			"keyvalue.js": "examples/visitors-js/keyvalue.js", "rolldown.config.js": "examples/visitors-js/rolldown.config.js",
+			"wit/deps/http.wit": "examples/visitors-js/wit/deps/http.wit",
+		},
 		"rust": {
 			"Cargo.toml": "cmd/manykv/rustproject/Cargo.toml", "src/lib.rs": "cmd/manykv/rustproject/src/lib.rs",
 			"wit/deps/io.wit": "wasi/internal/preview2/wit/io.wit", "wit/deps/keyvalue/batch.wit": "wasi/wit/draft2/batch.wit",

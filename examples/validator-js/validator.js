@@ -2,7 +2,6 @@
 import { open } from 'wasi:keyvalue/store@0.2.0-draft2';
 
 const decoder = new TextDecoder();
-const encoder = new TextEncoder();
 
 // The host may replace the instance between two changes, so a variable can only be a cache.
 let opened;
@@ -12,7 +11,7 @@ const problems = () => (opened ??= open('problems'));
 export const watcher = {
   onSet(products, key, value) {
     const problem = check(decoder.decode(value));
-    if (problem) problems().set(key, encoder.encode(problem));
+    if (problem) problems().set(key, problem);
     else forget(key);
   },
 

@@ -7,5 +7,5 @@ import "embed"
 
 // Project has the files of the example, except the WIT that it links to.
 //
-//go:embed app.js package.json wit/world.wit wit/deps/http.wit
+//go:embed app.js keyvalue.js rolldown.config.js package.json wit/world.wit wit/deps/http.wit
 var Project embed.FS

@@ -65,6 +65,17 @@ fi
 	visit "$name in node" node "$in_node" "$guests" "$name" serve
 done
 
+# The project of `wasm init js`, built with its own command, encodes or refuses every value.
+if [[ -z $smoke ]]; then
+	"$manykv" wasm init js "$work/values" >/dev/null
+	cp "$root/wasi/testdata/jsvalues/app.js" "$work/values"
+	ln -s "$guests/node_modules" "$work/values"
+	npm --prefix "$work/values" run --silent build >/dev/null
+	start values 'http://127.0.0.1:[0-9]*' "$manykv" wasm serve "$work/values/visitors.wasm" --memory --bucket-map =values --listen 127.0.0.1:0 >"$work/url"
+	curl -sS --max-time 30 "$(<"$work/url")" | diff <(echo ok) -
+	echo "values in JavaScript: encoded or refused"
+fi
+
 # Checks that a world has all its WIT, and that its components are still valid when they are plugged.
 check_world() { # directory
 	"$jco" embed --dummy --wit "$1" -o "$work/core.wasm"

@@ -1,0 +1,1 @@
+../visitors-js/rolldown.config.js
