@@ -313,8 +313,9 @@ func TestARightSecretIsAdmittedAmongWrongOnes(t *testing.T) {
 			guesses.Go(func() { ask("/", 1000+i, "guess") })
 		}
 		synctest.Wait()
-		for _, path := range []string{"/", "/v1/buckets"} {
-			if right, says := ask(path, fresh, secret); right.StatusCode != http.StatusOK {
+		// This API has no store. It finds a wrong parameter only after it has admitted the client.
+		for path, admitted := range map[string]int{"/": http.StatusOK, "/v1/buckets?sort=none": http.StatusBadRequest} {
+			if right, says := ask(path, fresh, secret); right.StatusCode != admitted {
 				t.Errorf("%s: the right secret gets %d: %s", path, right.StatusCode, says)
 			}
 			if wrong, says := ask(path, fresh, "guess"); wrong.StatusCode != http.StatusUnauthorized {
