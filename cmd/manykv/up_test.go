@@ -30,7 +30,7 @@ func TestFirstMistakesWithALocalCluster(t *testing.T) {
 	}
 	for zone, want := range map[string]int{"rack-7": 0, "rack-8": 1} {
 		elsewhere := &site{t: t, dir: s.dir, env: []string{"MANYKV_ZONE=" + zone}}
-		if got := elsewhere.run("", "bucket", "list").stderr; strings.Count(got, "no node is in the client's zone") != want {
+		if got := elsewhere.exec("", "bucket", "list").stderr; strings.Count(got, "no node is in the client's zone") != want {
 			t.Errorf("in the zone %s: got %q, want %d warnings", zone, got, want)
 		}
 	}
