@@ -64,7 +64,7 @@ func (b *rowBatch) Rewrite(at []byte, stamp, expiry uint64, value []byte) error 
 // finishEntries finishes the entries that were interrupted by a crash. No machine may be open.
 func (w *rewriter) finishEntries(all []resident) (err error) {
 	for _, r := range all {
-		if len(r.record) > 0 && r.record[0] == layout.UnfinishedRecordFormat && w.regions.storedDamage(r.shard) == nil {
+		if layout.IsUnfinished(r.record) && w.regions.storedDamage(r.shard) == nil {
 			err = errors.Join(err, unlessDamage(w.finishStoredEntry(r.shard)))
 		}
 	}

@@ -68,6 +68,7 @@ type machine struct {
 	shard sharding.Shard
 	progress
 	time atomic.Uint64 // what Time returns
+	gaps atomic.Uint64 // the record's; published before time
 
 	area     func() *layout.Area   // returns where a data shard's pairs are; nil for the catalogue
 	damage   atomic.Pointer[error] // what Damage returns; nil while the machine is intact
@@ -126,6 +127,7 @@ func readRecord(from pebble.Reader, shard sharding.Shard) (layout.Record, error)
 // publishPosition publishes the record's time and position. It comes after all other changes of a batch, so
 // that a reader who sees the position also sees the rest.
 func (m *machine) publishPosition() {
+	m.gaps.Store(m.rec.Gaps)
 	m.time.Store(m.rec.Time)
 	m.advance(m.rec.Position)
 }
@@ -197,6 +199,9 @@ func (m *machine) fillAndCommit(st state, entries []Entry, results []Result) (n 
 		}
 		m.rec.Index = e.Index
 		m.rec.Term = e.Term
+		if e.AfterGap && e.Time > m.rec.Time {
+			m.rec.Gaps += e.Time - m.rec.Time
+		}
 		m.rec.Time = max(m.rec.Time, e.Time)
 		if len(e.Command) == 0 {
 			continue

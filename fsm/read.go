@@ -16,6 +16,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/shardmem"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -81,6 +82,9 @@ func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
 	for first := true; ; first = false {
 		if !q.expiredToo {
 			r.now = d.Time() // first: a later time could expire a pair that was extended meanwhile
+			if q.Bucket == kv.ReceiptsBucket {
+				r.lag = d.gaps.Load()
+			}
 		}
 		err := r.inMemory(func() error { return r.visitOrPin(visit) })
 		if first && !q.expiredToo { // the store's own reads, such as those of expiry, rank no bucket
@@ -105,6 +109,7 @@ type partRead struct {
 	shardmem.Lookup
 	Data      *Data
 	now       uint64 // the shard's time
+	lag       uint64 // what turns the bucket's expiries into that time; see layout.Record.Lag
 	noValues  bool
 	noCaching bool
 	gone      bool
@@ -201,6 +206,9 @@ func (r *partRead) visit(i int, row []byte, visit Visit) error {
 	var p Pair
 	if err := layout.SplitPairInto(&p, row); err != nil {
 		return fmt.Errorf("fsm: reading shard %d: %w", r.Data.shard, err)
+	}
+	if p.End != 0 {
+		p.End += r.lag
 	}
 	if layout.ExpiredBy(&p, r.now) { // SeenAt would copy the pair twice, which is measurable here
 		return visit(i, Pair{})

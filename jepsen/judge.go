@@ -46,7 +46,7 @@ func (r *run) disturbances() (all []check.Disturbance) {
 			nemesis.Pause:
 			d.Effect = check.Failover
 		case nemesis.KillMajority, nemesis.KillAll, nemesis.ClockOutage, nemesis.PowerAll, nemesis.PowerSlow, nemesis.AllJournals, nemesis.CrashAtLimits,
-			nemesis.DamagedJournals, nemesis.DamagedTables:
+			nemesis.DamagedJournals, nemesis.DamagedTables, nemesis.WrongRestart, nemesis.StepAndReboot:
 			d.Effect = check.Outage
 		default:
 			d.Effect = check.Obstruction

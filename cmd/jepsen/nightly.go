@@ -51,7 +51,10 @@ var runKinds = []runKind{
 		o.Faults = []string{nemesis.CrashPoint, nemesis.KillAll, nemesis.KillLeader, nemesis.Pause, nemesis.PauseTwo, nemesis.Rolling}
 	}},
 	{"clocks", func(o *options) {
-		o.Faults = []string{nemesis.ClockJump, nemesis.ClockOutage, nemesis.KillAll, nemesis.KillLeader, nemesis.Pause}
+		o.Faults = []string{
+			nemesis.ClockJump, nemesis.ClockOutage, nemesis.WrongRestart, nemesis.StepAndReboot, nemesis.Sleep,
+			nemesis.KillAll, nemesis.KillLeader, nemesis.Pause,
+		}
 	}},
 	{"transactions", func(o *options) { o.Tasks = []string{"transactions"} }}, // so all nodes have default settings
 	{"one leader at a time", func(o *options) {

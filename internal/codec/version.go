@@ -36,7 +36,8 @@ import (
 //	20 nodes migrate older data at their start; a bucket can have one slot, and be held for its copy; the catalogue has the nodes' Redis buckets;
 //	   an atomic change can have pieces, and can require that missing keys have stayed so; gateways can claim keys;
 //	   a command can carry a receipt
-//	21 writes carry stamps; a command can clear a bucket; nodes exchange beats, and say how long they held a request
+//	21 writes carry stamps; a command can clear a bucket; nodes exchange beats, and say how long they held a request;
+//	   sessions and receipts do not age during gaps between entries
 const (
 	FirstVersion  = 1
 	NewestVersion = 21
@@ -60,6 +61,8 @@ const (
 	ClearVersion = 21
 	// BeatsVersion is the first version in which nodes exchange beats.
 	BeatsVersion = 21
+	// GapsVersion is the first version in which the time stamp of a log entry can mark a gap.
+	GapsVersion = 21
 )
 
 // These versions only decide what old log entries did. Nothing else may depend on them.

@@ -34,10 +34,13 @@ type ticks struct {
 func (t *ticks) at(now time.Time) ticks {
 	next := *t
 	next.last = now
-	if now.Sub(t.last) > MinTimeout {
+
+	// While a machine sleeps, only its wall clock advances. A step of that clock is harmless here.
+	gap := max(now.Sub(t.last), now.Round(0).Sub(t.last.Round(0)))
+	if gap > MinTimeout {
 		next.ended = now
 		if !t.hasBacklog(t.last) {
-			next.began = t.last
+			next.began = now.Add(-gap)
 		}
 	}
 	return next

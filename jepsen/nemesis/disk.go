@@ -53,7 +53,7 @@ func (j *injection) powerCutOnSlowDisks() error {
 
 // cutPower kills nodes that the injection holds, discards unsynced data on their disks, and leaves them down for a while.
 func (j *injection) cutPower(nodes []*testbed.Node) error {
-	if err := testbed.KillNodes(nodes...); err != nil {
+	if err := errors.Join(testbed.KillNodes(nodes...), j.reboot(nodes)); err != nil {
 		return err
 	}
 	var losses []string

@@ -25,6 +25,9 @@ const (
 	CrashPoint    = "crash at a point"
 	ClockJump     = "clock jump"
 	ClockOutage   = "outage with a wrong clock"
+	WrongRestart  = "restart with all clocks wrong"
+	StepAndReboot = "reboot after all clocks were behind"
+	Sleep         = "all machines sleep"
 	CopiedDir     = "start a copied data directory"
 
 	Split      = "split a shard"
@@ -127,7 +130,8 @@ const (
 	needsPoints            // a build that can be made to die at named places
 	needsReleases          // builds of other versions
 	needsCertificates      // certificates that manykv can replace
-	needsClock             // a build whose wall clock can be set
+	needsClock             // a build whose clocks can be set
+	needsCurrent           // no released versions
 	needsFive              // at least five nodes
 	needsAdmin             // a client that changes the layout
 	needsProgram           // nodes that run manykv itself, which takes flags
@@ -153,6 +157,9 @@ func kinds() []kind {
 		{CrashPoint, needsPoints, 8, (*injection).crashPoint},
 		{ClockJump, needsClock, 3, (*injection).clockJump},
 		{ClockOutage, needsClock, 3, (*injection).clockOutage},
+		{WrongRestart, needsClock | needsCurrent, 2, (*injection).wrongRestart},
+		{StepAndReboot, needsClock | needsCurrent, 2, (*injection).stepAndReboot},
+		{Sleep, needsClock | needsCurrent, 2, (*injection).sleep},
 		{CopiedDir, needsProgram, 3, (*injection).copiedDir},
 
 		{AddNode, needsAdmin, 7, (*injection).addNode},

@@ -217,7 +217,7 @@ func (n *Nemesis) can(needs need) bool {
 		(needs&needsAdmin == 0 || n.Admin != nil) &&
 		(needs&needsProgram == 0 || n.Nodes[0].Program.Path != "") &&
 		(needs&needsBurst == 0 || n.Burst != nil) &&
-		(needs&needsHealth == 0 || n.Releases == nil) &&
+		(needs&(needsHealth|needsCurrent) == 0 || n.Releases == nil) &&
 		(needs&needsNaming == 0 || n.Kinds != nil) &&
 		(needs&needsFive == 0 || len(n.Nodes) >= five)
 }

@@ -119,6 +119,7 @@ func (c *Cluster) NewNode() *Node {
 	number := len(c.Nodes()) + 1
 	n := &Node{Name: fmt.Sprint("n", number), Addr: addrOf(number).String(), c: c, host: addrOf(number).Addr()}
 	n.Disk = newDisk(n)
+	n.clocks.reboot()
 	c.Must(pki.IssueNode(testcluster.Certs(c.dir), n.Name, nil))
 	var founders []string
 	for i := range c.cfg.Nodes {

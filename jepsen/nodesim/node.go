@@ -40,8 +40,9 @@ type Node struct {
 	// from the next start.
 	Probe func(part any)
 
-	c    *Cluster
-	host netip.Addr
+	c      *Cluster
+	host   netip.Addr
+	clocks clocks
 
 	changing wait.Mutex              // held while process is replaced
 	process  atomic.Pointer[process] // nil while none runs
@@ -106,7 +107,7 @@ func (n *Node) launch() *process {
 	p := &process{net: n.c.net.NewProcess(n.host), stop: stop, opened: make(chan struct{}), ended: make(chan struct{})}
 	cfg, onExit := n.Config, n.OnExit
 	cfg.DataDir, cfg.Logger = n.Disk.Dir(), processLog{n, p}.logger()
-	cfg.Faults = fault.NewSimulated(simhost.Host{Network: p.net, Disk: mount{n.Disk, p}, Probe: n.Probe})
+	cfg.Faults = fault.NewSimulated(simhost.Host{Network: p.net, Disk: mount{n.Disk, p}, Clocks: &n.clocks, Probe: n.Probe})
 	n.process.Store(p)
 	go func() {
 		p.err = p.run(ctx, cfg)
@@ -188,7 +189,7 @@ func (n *Node) Kill() {
 	}
 }
 
-// CutPower is Kill, after which the disk loses some or all of what is not synced. That includes the
+// CutPower is Reboot, after which the disk loses some or all of what is not synced. That includes the
 // writes of earlier processes. It can interrupt a sync only after Disk.StallSyncs or Disk.Throttle.
 func (n *Node) CutPower(rng *rand.Rand) {
 	n.changing.Lock()
@@ -198,6 +199,7 @@ func (n *Node) CutPower(rng *rand.Rand) {
 	if p := n.process.Load(); p != nil {
 		n.abandon(p)
 	}
+	n.clocks.reboot()
 	n.c.Must(n.Disk.loseUnsynced(rng))
 }
 

@@ -20,7 +20,7 @@ func TestClockSourcesCompile(t *testing.T) {
 	goroot, err := goTool(t.Context(), "env", "GOROOT")
 	testkit.Must(t, err)
 	gobuild.Default.GOROOT = goroot // unknown in tests built with -trimpath
-	for name, source := range map[string]string{"runtime": clockVariables, "program": clockSetter} {
+	for name, source := range map[string]string{"runtime": clockOwner, "program": clockSetter} {
 		fset := token.NewFileSet()
 		file, err := parser.ParseFile(fset, name, source, parser.SkipObjectResolution)
 		testkit.Must(t, err)

@@ -13,8 +13,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
-
-	"github.com/manykv/manykv/internal/host/durable"
 )
 
 // Process is one node: a child that can be killed, paused and started again.
@@ -186,16 +184,11 @@ type Node struct {
 	API     string // host:port of the HTTP API
 	Dir     string // the data directory
 	Disk    Disk   // the disk that holds Dir; nil for the machine's own, which must not fail
-	// ClockFile is the file that sets how far the wall clock is ahead, for builds that read
-	// it; otherwise "".
+	// ClockFile is the file that sets the clocks, for builds that read it (clock.go).
 	ClockFile string
 
-	log *os.File // the file with the node's output; nil outside a Cluster
-}
-
-// SetClock sets how far the node's wall clock is ahead.
-func (n *Node) SetClock(ahead time.Duration) error {
-	return durable.Replace(n.ClockFile, n.ClockFile+".next", fmt.Append(nil, ahead.Nanoseconds()), 0o644)
+	clocks clockState
+	log    *os.File // the file with the node's output; nil outside a Cluster
 }
 
 // Wipe empties the node's data directory. The node must not be running.

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -21,19 +22,23 @@ import (
 // After a crash, the store has an earlier state, and Raft applies nothing until a leader says what is
 // committed. So the node records how far it has come before anybody can see it, and returns there by itself.
 //
-// The file has a slot for the table of users, one for each shard's entry, and one for each shard's Epoch:
+// The file has a slot for the table of users, one for each shard's entry, one for each shard's Epoch by wall clocks,
+// one for the BootTime, and one for each shard's Epoch by the uptime:
 //
 //	index u64 · term u64 · crc32c of the storage ID, the slot's number and both fields u32 · zeros
 //
-// In place of an index, the slot of the users has the table's version, and that of an epoch its wall time. A slot with
+// In place of an index, the slot of the users has the table's version, and the others have a time. A slot with
 // a wrong checksum counts as empty, and an outdated one is safe. So versions that ignore the file can run in between.
+// From the BootTime on, the checksums also cover the ID of the boot, so a reboot empties those slots.
 
 const (
 	// appliedSlotBytes divides a sector, so that a power cut cannot tear a slot.
 	appliedSlotBytes = 32
 	usersSlot        = 0
 	firstEpochSlot   = 1 + sharding.ShardLimit + 1
-	appliedSlots     = firstEpochSlot + sharding.ShardLimit + 1
+	bootSlot         = firstEpochSlot + sharding.ShardLimit + 1
+	firstUptimeSlot  = bootSlot + 1
+	appliedSlots     = firstUptimeSlot + sharding.ShardLimit + 1
 	// appliedSyncPause limits what a power cut can undo. A sync for each entry would double the latency of writes.
 	appliedSyncPause = 250 * time.Millisecond
 )
@@ -44,6 +49,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // has used. The record survives the end of the process at once, and a power cut after the next sync.
 type Applied struct {
 	dir       *Dir
+	boot      uint64
 	file      *os.File
 	simulated simhost.Disk // nil for a real disk
 	unsynced  wait.Flag
@@ -59,13 +65,14 @@ type appliedSlot struct {
 	encoded     [appliedSlotBytes]byte
 }
 
-// OpenApplied reads the record, or creates it. The caller must call Run and Close.
-func (d *Dir) OpenApplied(simulated simhost.Disk) (*Applied, error) {
+// OpenApplied reads the record, or creates it. boot identifies the machine's boot, or is 0 if that is unknown. The
+// caller must call Run and Close.
+func (d *Dir) OpenApplied(boot uint64, simulated simhost.Disk) (*Applied, error) {
 	file, err := os.OpenFile(d.Path(appliedFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("record of applied entries: %w", err)
 	}
-	a := &Applied{dir: d, file: file, simulated: simulated, unsynced: wait.NewFlag(), urgent: wait.NewFlag()}
+	a := &Applied{dir: d, boot: cmp.Or(boot, RandomID()), file: file, simulated: simulated, unsynced: wait.NewFlag(), urgent: wait.NewFlag()}
 	if err := a.load(); err != nil {
 		return nil, errors.Join(fmt.Errorf("record of applied entries: %w", err), file.Close())
 	}
@@ -79,13 +86,21 @@ func (a *Applied) load() error {
 		return err
 	}
 	for number := range a.slots {
-		a.slots[number].index, a.slots[number].term = decodeSlot(contents, a.dir.Identity().Storage, number)
+		a.slots[number].index, a.slots[number].term = decodeSlot(contents, a.owner(number), number)
 	}
 	if size < len(contents) { // later writes then need no free space
 		a.dir.makeRoom(int64(len(contents)))
 		err = errors.Join(a.write(contents[size:], size), durable.Sync(a.dir.path))
 	}
 	return unlessFull(errors.Join(err, a.sync())) // a killed process may not have synced what was just read
+}
+
+// owner returns the number that a slot's checksum covers besides the slot itself.
+func (a *Applied) owner(number int) uint64 {
+	if number >= bootSlot {
+		return a.dir.Identity().Storage ^ a.boot
+	}
+	return a.dir.Identity().Storage
 }
 
 // decodeSlot returns the fields of a slot of the file, or zeros.
@@ -196,7 +211,7 @@ func (a *Applied) raise(number int, index, term uint64) (raised bool, err error)
 // set writes a slot, whose mutex the caller holds.
 func (a *Applied) set(number int, index, term uint64) error {
 	slot := &a.slots[number]
-	encodeSlot(&slot.encoded, a.dir.Identity().Storage, number, index, term)
+	encodeSlot(&slot.encoded, a.owner(number), number, index, term)
 	if err := a.write(slot.encoded[:], number*appliedSlotBytes); err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ func dirWithStorage(t *testing.T, storage uint64) *Dir {
 
 func openApplied(t *testing.T, d *Dir) *Applied {
 	t.Helper()
-	a, err := d.OpenApplied(nil)
+	a, err := d.OpenApplied(0, nil)
 	testkit.Must(t, err)
 	t.Cleanup(func() { testkit.Must(t, a.Close()) })
 	return a

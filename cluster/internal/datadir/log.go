@@ -32,24 +32,33 @@ func CheckLog(first, last, applied, term uint64, note *SnapshotNote, founding bo
 
 // EntryOf converts a log entry for state machines, without Raft's own data.
 func EntryOf(l *raft.Log) fsm.Entry {
-	e := fsm.Entry{Index: l.Index, Term: l.Term, Time: ReadStamp(l.Extensions)}
+	e := fsm.Entry{Index: l.Index, Term: l.Term, Time: ReadStamp(l.Extensions), AfterGap: len(l.Extensions) == gapStampBytes}
 	if l.Type == raft.LogCommand {
 		e.Command = l.Data
 	}
 	return e
 }
 
-// stampBytes is the length of a time stamp, the extension of a log entry: milliseconds, big endian.
-const stampBytes = 8
+// A time stamp is the extension of a log entry:
+//
+//	milliseconds u64 · from codec.GapsVersion on, the byte 1 if the entry follows a gap
+const (
+	stampBytes    = 8
+	gapStampBytes = 9
+)
 
-// Stamp returns the extension of a log entry that was proposed at the given shard time.
-func Stamp(time uint64) []byte {
-	return binary.BigEndian.AppendUint64(make([]byte, 0, stampBytes), time)
+// Stamp returns the extension of a log entry that was proposed at the given shard time. See fsm.Entry for afterGap.
+func Stamp(time uint64, afterGap bool) []byte {
+	stamp := binary.BigEndian.AppendUint64(make([]byte, 0, gapStampBytes), time)
+	if afterGap {
+		return append(stamp, 1)
+	}
+	return stamp
 }
 
 // ReadStamp reads an entry's time stamp. It returns 0 if there is none.
 func ReadStamp(extension []byte) uint64 {
-	if len(extension) != stampBytes {
+	if len(extension) != stampBytes && len(extension) != gapStampBytes {
 		return 0
 	}
 	return binary.BigEndian.Uint64(extension)

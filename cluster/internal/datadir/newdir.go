@@ -72,13 +72,13 @@ func (n *NewDir) Complete(of *sharding.Map, founder sharding.Node, version int, 
 
 // saveEpochs needs the identity, to which the checksums belong.
 func (n *NewDir) saveEpochs() error {
-	a, err := n.dir.OpenApplied(nil)
+	a, err := n.dir.OpenApplied(0, nil)
 	if err != nil {
 		return err
 	}
 	for shard, e := range n.Epochs {
 		if err == nil && e.Term > 0 {
-			err = a.NoteEpoch(sharding.Shard(shard), e)
+			err = a.NoteWallEpoch(sharding.Shard(shard), e)
 		}
 	}
 	return errors.Join(err, a.Close())

@@ -3,6 +3,7 @@ package readindex
 import (
 	"context"
 	"errors"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/host/uptime"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -63,18 +65,15 @@ func (c *Confirmer) Stats() Stats {
 // each.
 func New(self raft.ServerID, call func(context.Context, raft.ServerID, []TermCheck) ([]TermAnswer, error)) *Confirmer {
 	ctx, stop := context.WithCancel(context.Background())
-	return &Confirmer{
-		self: self, call: call, clock: suspendedClock, ctx: ctx, stop: stop,
-		peers: make(map[raft.ServerID]*peerQueue),
+	c := &Confirmer{self: self, call: call, ctx: ctx, stop: stop, peers: make(map[raft.ServerID]*peerQueue)}
+	if runtime.GOOS == "linux" { // leases are tested only there
+		c.clock = uptime.System().Now
 	}
+	return c
 }
 
-// UseVirtualTime measures leases with Go's clock, which a simulation controls. Call it before the
-// first read.
-func (c *Confirmer) UseVirtualTime() {
-	began := time.Now()
-	c.clock = func() time.Duration { return time.Since(began) }
-}
+// UseClock measures leases with the uptime of a simulated machine. Call it before the first read.
+func (c *Confirmer) UseClock(clock uptime.Clock) { c.clock = clock.Now }
 
 // Close ends the goroutines of the peers. Pending confirmations fail.
 func (c *Confirmer) Close() {

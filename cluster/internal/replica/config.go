@@ -39,12 +39,14 @@ type Config struct {
 	Peers       Peers
 	Confirmer   *readindex.Confirmer
 	Dir         directory
+	Version     func() int           // the cluster's format version
+	Uptime      func() time.Duration // the clock on which shard time runs
+	Wall        func() time.Time
 	MetaApplied func()      // called after the catalogue may have changed
 	Fatal       func(error) // stops the node after a failed write
 	Logger      *slog.Logger
 
 	reached         func(step string) // for tests: called at each step of a split; may be nil
-	wallClock       func() time.Time  // for tests; nil means time.Now
 	maxSessionBytes int               // lower in tests; 0 means the constant
 }
 

@@ -42,10 +42,11 @@ func (s stopwatch) expectLost(atMost time.Duration) {
 	}
 }
 
-// outage kills all nodes, and starts some of them after the downtime.
+// outage reboots all machines, and starts some of the nodes after the downtime.
 func (c *probedCluster) outage(meanwhile func(), returning ...*probedNode) {
 	for _, n := range c.all() {
 		n.kill()
+		n.host.Reboot()
 	}
 	time.Sleep(downtime)
 	meanwhile()
@@ -82,7 +83,7 @@ func TestTimeWithoutAQuorumCountsWithoutWallClocks(t *testing.T) {
 		watch := c.startStopwatch()
 		for _, n := range c.all() {
 			c.connect(n, false)
-			c.wrongClocks.Store(n.id, day)
+			n.host.SetClock(day)
 		}
 		time.Sleep(time.Minute)
 		for _, n := range c.all() {
@@ -98,11 +99,11 @@ func TestOneWrongClockIsOutvoted(t *testing.T) {
 		for _, errs := range [][2]time.Duration{{0, day}, {0, -day}, {day, 0}, {-day, 0}, {-day, day}, {day, day}} {
 			t.Run(fmt.Sprintf("node %d, %v before and %v after", wrong, errs[0], errs[1]), func(t *testing.T) {
 				inSim(t, func(t *testing.T, c *probedCluster) {
-					id := c.all()[wrong].id
-					c.wrongClocks.Store(id, errs[0])
+					host := c.all()[wrong].host
+					host.SetClock(errs[0])
 					time.Sleep(3 * time.Second)
 					watch := c.startStopwatch()
-					c.outage(func() { c.wrongClocks.Store(id, errs[1]) }, c.all()...)
+					c.outage(func() { host.SetClock(errs[1]) }, c.all()...)
 					watch.expectLost(maxLostTime)
 				})
 			})
@@ -117,7 +118,7 @@ func TestTwoClocksThatDisagreeExpireNothingEarly(t *testing.T) {
 				inSim(t, func(t *testing.T, c *probedCluster) {
 					time.Sleep(2 * time.Second)
 					watch := c.startStopwatch()
-					c.outage(func() { c.wrongClocks.Store(c.all()[wrong].id, ahead) }, c.all()[:2]...)
+					c.outage(func() { c.all()[wrong].host.SetClock(ahead) }, c.all()[:2]...)
 					watch.expectLost(lost)
 				})
 			})
@@ -130,10 +131,10 @@ func TestAnEpochOfAnEarlierTermIsNotUsed(t *testing.T) {
 	inSim(t, func(t *testing.T, c *probedCluster) {
 		time.Sleep(2 * time.Second)
 		nodes := c.all()
-		c.outage(func() { c.wrongClocks.Store(nodes[0].id, -day) }, nodes[:2]...)
+		c.outage(func() { nodes[0].host.SetClock(-day) }, nodes[:2]...)
 		watch := c.startStopwatch()
 		watch.expectLost(maxLostTime)
-		c.outage(func() { c.wrongClocks.Store(nodes[0].id, day) }, nodes[0], nodes[2])
+		c.outage(func() { nodes[0].host.SetClock(day) }, nodes[0], nodes[2])
 		watch.expectLost(maxLostTime)
 	})
 }
@@ -157,5 +158,95 @@ func TestAChildCountsTheDowntimeOfItsParent(t *testing.T) {
 		c.leader(childShard)
 		watch.shard = childShard
 		watch.expectLost(maxLostTime)
+	})
+}
+
+// setClocks makes all wall clocks wrong in the same way, as on one host or with one time server.
+func (c *probedCluster) setClocks(ahead time.Duration) {
+	for _, n := range c.all() {
+		n.host.SetClock(ahead)
+	}
+}
+
+// restart kills all nodes, and starts them again after the downtime, in the same boot.
+func (c *probedCluster) restart(meanwhile func()) {
+	for _, n := range c.all() {
+		n.kill()
+	}
+	time.Sleep(downtime)
+	meanwhile()
+	c.crash(c.all()...)
+}
+
+func TestRestartsNeedNoWallClock(t *testing.T) {
+	for _, errs := range [][2]time.Duration{{-day, 0}, {0, day}, {day, -day}} {
+		t.Run(fmt.Sprintf("%v before and %v after", errs[0], errs[1]), func(t *testing.T) {
+			inSim(t, func(t *testing.T, c *probedCluster) {
+				c.setClocks(errs[0])
+				time.Sleep(3 * time.Second)
+				watch := c.startStopwatch()
+				c.restart(func() { c.setClocks(errs[1]) })
+				watch.expectLost(maxLostTime)
+			})
+		})
+	}
+}
+
+func TestSleepCounts(t *testing.T) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
+		watch := c.startStopwatch()
+		c.sim.Suspend(8 * time.Hour)
+		watch.began = watch.began.Add(-8 * time.Hour)
+		watch.expectLost(maxLostTime)
+
+		time.Sleep(2 * time.Second)
+		c.outage(func() {}, c.all()...)
+		watch.expectLost(2 * maxLostTime)
+	})
+}
+
+func TestARebootIgnoresABriefStep(t *testing.T) {
+	testkit.Slow(t)
+	const stable = 3*time.Minute + 5*time.Second
+	for name, before := range map[string]func(c *probedCluster){
+		"behind in a new cluster": func(c *probedCluster) { c.setClocks(-day) },
+		"ahead after stable clocks and a restart": func(c *probedCluster) {
+			time.Sleep(stable)
+			c.setClocks(day)
+			c.crash(c.all()...)
+		},
+		"behind after a lasting correction": func(c *probedCluster) {
+			c.setClocks(day)
+			time.Sleep(3 * time.Second)
+			c.setClocks(0)
+			time.Sleep(stable)
+			c.setClocks(-day)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inSim(t, func(t *testing.T, c *probedCluster) {
+				time.Sleep(2 * time.Second)
+				before(c)
+				c.leader(parentShard)
+				time.Sleep(3 * time.Second)
+				watch := c.startStopwatch()
+				c.outage(func() { c.setClocks(0) }, c.all()...)
+				watch.expectLost(maxLostTime)
+			})
+		})
+	}
+}
+
+// The clocks are behind during the whole of a short boot. So neither outage is known, and neither may count.
+func TestABootWithClocksBehindExpiresNothingEarly(t *testing.T) {
+	inSim(t, func(t *testing.T, c *probedCluster) {
+		time.Sleep(2 * time.Second)
+		c.outage(func() { c.setClocks(-day) }, c.all()...)
+		c.leader(parentShard)
+		time.Sleep(3 * time.Second)
+
+		watch := c.startStopwatch()
+		c.outage(func() { c.setClocks(0) }, c.all()...)
+		watch.expectLost(downtime + simWaitLimit)
 	})
 }

@@ -64,9 +64,6 @@ func (r *Replica) Established() bool {
 	return group != nil && group.State() == raft.Leader && r.announced(group)
 }
 
-// SetWallClock replaces the wall clock of a node's replicas.
-func (c *Config) SetWallClock(now func() time.Time) { c.wallClock = now }
-
 // SkipTime advances a leader's clock without an entry.
 func (r *Replica) SkipTime(d time.Duration) {
 	later := *r.termClock()

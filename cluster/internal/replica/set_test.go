@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -16,7 +17,9 @@ import (
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/health"
+	"github.com/manykv/manykv/internal/host/uptime"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/raftlog"
@@ -96,7 +99,7 @@ func newSet(t *testing.T) *Set {
 	directory, err := datadir.Open(t.TempDir(), self.ID)
 	testkit.Must(t, err)
 	t.Cleanup(func() { testkit.Must(t, directory.Close()) })
-	applied, err := directory.OpenApplied(nil)
+	applied, err := directory.OpenApplied(0, nil)
 	testkit.Must(t, err)
 	t.Cleanup(func() { testkit.Must(t, applied.Close()) })
 	first := &datadir.Founding{Cluster: 1, Nodes: []sharding.Node{self}, Shards: 1, Replicas: 1}
@@ -111,6 +114,7 @@ func newSet(t *testing.T) *Set {
 		Catalogue: catalogue, Store: store, Logs: logs, Votes: votes, Applied: applied, JournalBytes: 1 << 30, Writes: &memory.Budget{MaxBytes: 1 << 20},
 		Net:   raftnet.Config{Self: raft.ServerAddress(datadir.ServerOf(self)), Sender: nobody{}, DialBulk: nobody{}.DialBulk},
 		Peers: peers, Confirmer: confirmer, Dir: founded{first}, MetaApplied: func() {},
+		Version: func() int { return codec.NewestVersion }, Uptime: uptime.Process().Now, Wall: time.Now,
 		Fatal: fatal, Logger: slog.New(slog.DiscardHandler),
 	})
 	testkit.Must(t, err)

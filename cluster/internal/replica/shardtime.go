@@ -8,12 +8,13 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/raftlog"
 )
 
-// Shard time determines the age of sessions, and when keys expire. A leader stamps each command with
-// its shard time when it appends the command to its log. Its clock is monotonic, and continues the
-// clock of the previous leader. So the time without a leader counts too.
+// Shard time determines when keys expire. A leader stamps each command with
+// its shard time when it appends the command to its log. Its clock runs on the machine's uptime, and
+// continues the clock of the previous leader. So the time without a leader counts too, as does a sleep.
 //
 // Nothing expires early, because from any command to any later one, shard time advances by at most
 // the real time between them. Within a term, one clock ensures that. A new leader starts from a reading of
@@ -21,22 +22,46 @@ import (
 // The clock of an earlier term would not do: it is ahead if a later leader could not count an outage.
 //
 // A replica has two such readings. The newest stamp is always there, but it may have been old when it arrived.
-// So replicas also ask the leaders for their clocks (clockpoll.go). Only a restart needs wall clocks (downtime.go).
+// So replicas also ask the leaders for their clocks (clockpoll.go). Only a reboot needs wall clocks (downtime.go).
+//
+// Sessions and receipts must outlast any repetition, and keeping them longer is harmless. So they age only while one
+// leader runs: its first stamp, and the first one after a sleep, mark the time since the previous entry as a gap.
 
-// driftDivisor bounds how much faster one monotonic clock may run than another: by an eighth.
-const driftDivisor = 8
+const (
+	// driftDivisor bounds how much faster one machine's uptime may run than another's: by an eighth.
+	driftDivisor = 8
+	// minGap is by how much shard time must have outrun Go's monotonic clock to count as a gap.
+	minGap = time.Second
+)
 
 // shardClock is a reading of the clock of a term, from which that clock can be continued.
 type shardClock struct {
 	term  uint64
-	base  uint64    // shard time in milliseconds
-	at    time.Time // when shard time was base, or later; only the monotonic part is used
-	final bool      // for a leader's own clock: whether setClock has run, after which the clock does not jump
+	base  uint64        // shard time in milliseconds
+	at    time.Duration // the uptime at which shard time was base, or a later one
+	final bool          // for a leader's own clock: whether setClock has run, after which the clock does not jump
 }
 
-func (c *shardClock) now() uint64 {
-	passed := time.Since(c.at)
-	return c.base + uint64(passed.Milliseconds())
+// newClock returns a clock that shows base now.
+func (r *Replica) newClock(term, base uint64) *shardClock {
+	return &shardClock{term: term, base: base, at: r.cfg.Uptime()}
+}
+
+// read returns the time that a clock shows now.
+func (r *Replica) read(c *shardClock) uint64 {
+	return c.base + uint64((r.cfg.Uptime() - c.at).Milliseconds())
+}
+
+// lastStamp describes the last stamp that a replica has made.
+type lastStamp struct {
+	term, time uint64
+	made       time.Time // only the monotonic part is used, which stands still during a sleep
+}
+
+// leavesGap reports whether the time until the next stamp is a gap.
+func (s lastStamp) leavesGap(next lastStamp) bool {
+	passed := time.Duration(next.time-s.time) * time.Millisecond
+	return next.term != s.term || passed > next.made.Sub(s.made)+minGap
 }
 
 // stampingLog is a replica's log as Raft sees it. Stamping commands here, and not when they are
@@ -85,7 +110,7 @@ func isCommand(e *raft.Log) bool { return e.Type == raft.LogCommand }
 
 // noteStamp records the time of the command that is about to end the log.
 func (r *Replica) noteStamp(e *raft.Log) {
-	before := r.stamped.Swap(&shardClock{term: e.Term, base: datadir.ReadStamp(e.Extensions), at: time.Now()})
+	before := r.stamped.Swap(r.newClock(e.Term, datadir.ReadStamp(e.Extensions)))
 	if before.term != e.Term {
 		r.saveEpoch()
 	}
@@ -109,20 +134,20 @@ func (r *Replica) noteClock(c *shardClock) {
 }
 
 // inherited returns the clock that this replica would continue as a new leader.
-func (r *Replica) inherited() shardClock {
-	c := *r.stamped.Load()
+func (r *Replica) inherited() *shardClock {
+	c := r.stamped.Load()
 	if term := r.machine.Position().Term; term > c.term { // it has installed a snapshot
-		c = shardClock{term: term, base: r.machine.Time(), at: time.Now()}
+		c = r.newClock(term, r.machine.Time())
 	}
 	polled := r.polled.Load()
 	if polled == nil || polled.term != c.term {
 		return c
 	}
-	if older := c.at.Sub(polled.at); older > 0 { // if this node's clock is fast, that must not shorten the TTLs of later commands
-		c.base = max(c.base, polled.base+uint64((older-older/driftDivisor).Milliseconds()))
-		return c
+	if older := c.at - polled.at; older > 0 { // if this node's clock is fast, that must not shorten the TTLs of later commands
+		base := polled.base + uint64((older - older/driftDivisor).Milliseconds())
+		return &shardClock{term: c.term, base: max(c.base, base), at: c.at}
 	}
-	return *polled
+	return polled
 }
 
 // termClock returns the clock of the current term; nil if this replica has not led in it. A new
@@ -141,8 +166,7 @@ func (r *Replica) termClock() *shardClock {
 		if group.State() != raft.Leader || r.epoch.Load() != nil {
 			return nil
 		}
-		previous := r.inherited()
-		r.clock.CompareAndSwap(c, &shardClock{term: term, base: max(previous.now(), r.machine.Time()), at: time.Now()})
+		r.clock.CompareAndSwap(c, r.newClock(term, max(r.read(r.inherited()), r.machine.Time())))
 	}
 }
 
@@ -152,7 +176,8 @@ func (r *Replica) setClock() {
 	r.stamping.Lock()
 	defer r.stamping.Unlock()
 	if c := r.termClock(); c != nil {
-		final := &shardClock{term: c.term, base: r.Now(), at: time.Now(), final: true}
+		final := r.newClock(c.term, r.Now())
+		final.final = true
 		r.clock.CompareAndSwap(c, final)
 		r.noteClock(final)
 	}
@@ -163,15 +188,15 @@ func (r *Replica) setClock() {
 func (r *Replica) Now() uint64 {
 	now := r.machine.Time()
 	if c := r.termClock(); c != nil {
-		return max(now, c.now())
+		return max(now, r.read(c))
 	}
 	c := r.inherited()
 	if polled := r.polled.Load(); polled != nil && polled.term > c.term { // the replica is catching up
-		c = *polled
+		c = polled
 	} else if epoch := r.epoch.Load(); epoch != nil && epoch.Term == c.term {
-		now = max(now, epoch.TimeAt(r.wall.now().earliest))
+		now = max(now, epoch.TimeAt(r.wall.now(r.wall.bootTimes())))
 	}
-	return max(now, c.now())
+	return max(now, r.read(c))
 }
 
 // Clocks reads the clock of the last term that each replica has led. A backup process dates that
@@ -179,7 +204,7 @@ func (r *Replica) Now() uint64 {
 func (s *Set) Clocks() (all []wire.TermClock) {
 	for shard, r := range s.All() {
 		if c := r.clock.Load(); c != nil && c.final {
-			all = append(all, wire.TermClock{Shard: shard, Term: c.term, Now: c.now()})
+			all = append(all, wire.TermClock{Shard: shard, Term: c.term, Now: r.read(c)})
 		}
 	}
 	return all
@@ -190,11 +215,15 @@ func (r *Replica) stamp() []byte {
 	r.stamping.Lock()
 	defer r.stamping.Unlock()
 	r.epoch.Store(nil) // the clock must not jump after a command
-	now := r.machine.Time()
+
+	next := lastStamp{time: r.machine.Time(), made: time.Now()}
 	if c := r.termClock(); c != nil {
-		now = max(now, c.now())
+		next.term, next.time = c.term, max(next.time, r.read(c))
 	}
-	return datadir.Stamp(now)
+
+	afterGap := r.lastStamp.leavesGap(next) && r.data != nil && r.cfg.Version() >= codec.GapsVersion
+	r.lastStamp = next
+	return datadir.Stamp(next.time, afterGap)
 }
 
 // Left returns the remaining TTL, in ms, of a key that expires at end, or 0 if the key does not

@@ -45,8 +45,6 @@ type probedCluster struct {
 	nodes  map[sharding.NodeID]*probedNode
 	heals  map[sharding.NodeID]func() // ends the partition of each disconnected node
 	newest *sharding.Map
-
-	wrongClocks sync.Map // by how much the wall clocks of some nodes are ahead
 }
 
 // probedNode is one process of a node.
@@ -171,12 +169,6 @@ func (c *probedCluster) connected(id sharding.NodeID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.heals[id] == nil
-}
-
-// clockError returns by how much a node's wall clock is ahead.
-func (c *probedCluster) clockError(id sharding.NodeID) time.Duration {
-	ahead, _ := c.wrongClocks.LoadOrStore(id, time.Duration(0))
-	return ahead.(time.Duration)
 }
 
 // delay adds a latency to all messages between nodes.

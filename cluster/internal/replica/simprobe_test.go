@@ -30,7 +30,6 @@ func (n *probedNode) probe(part any) {
 				n.c.reached(n, step)
 			}
 		})
-		cfg.SetWallClock(func() time.Time { return time.Now().Add(n.c.clockError(n.id)) })
 		network := raftNetwork{n, cfg.Net}
 		cfg.Net.Sender = network
 		cfg.Net.DialBulk = network.dialBulk

@@ -120,7 +120,7 @@ func (p *page) get(ctx context.Context, rd *readPart, q *wire.Request) error {
 		absences = rd.r.Data().TrackAbsences(p.read.Bucket, rd.part.Keys)
 	}
 	err := p.read.Get(ctx, rd.number, func(i int, pair fsm.Pair) error {
-		if pair.End != 0 && pair.End <= rd.expiredBy() {
+		if rd.overdue(q, &pair) {
 			if q.Level != kv.Stale {
 				return fsm.ErrOverdue
 			}
@@ -138,9 +138,9 @@ func (p *page) get(ctx context.Context, rd *readPart, q *wire.Request) error {
 		case !pair.Found():
 			p.MissingSince(pair.Gone)
 		case q.Op == wire.OpItems && q.Positions: // only nodes ask for positions, and all of them know remainders if any is stored
-			p.Item(pair.Stamp(), codec.JoinRemainder(rd.r.Left(pair.End), pair.Remainder), pair.Value)
+			p.Item(pair.Stamp(), codec.JoinRemainder(rd.left(pair.End), pair.Remainder), pair.Value)
 		case q.Op == wire.OpItems:
-			p.Item(pair.Stamp(), rd.r.Left(pair.End), pair.Value)
+			p.Item(pair.Stamp(), rd.left(pair.End), pair.Value)
 		default:
 			p.Found(pair.Stamp(), pair.Value)
 		}

@@ -229,7 +229,7 @@ func (b *builder) keepEpochs() {
 		epoch := &b.at[i].Epochs[i]
 		for _, d := range b.plan.found {
 			if e := d.node.Epochs[i]; e.Term > 0 && e.Term >= b.plan.Shards[i].Last.Term {
-				epoch.Term, epoch.Wall = b.base.Term, max(epoch.Wall, e.Wall)
+				epoch.Term, epoch.Zero = b.base.Term, max(epoch.Zero, e.Zero)
 			}
 		}
 	}

@@ -32,8 +32,11 @@ type Entry struct {
 	// Time is the leader's shard time, in ms, when it proposed the entry; 0 if the leader set none.
 	// A shard's time is the latest one in its entries, so it never goes back and does not depend on
 	// wall clocks.
-	Time    uint64
-	Command []byte
+	Time uint64
+	// AfterGap means that the time since the previous entry may include an outage or a sleep. It then counts for TTLs,
+	// but not for sessions and receipts (layout.Record.RunningTime).
+	AfterGap bool
+	Command  []byte
 	// Childless means that a split must not create the child's state in this store, for example because the
 	// child already has, or had, a replica here.
 	Childless bool

@@ -25,7 +25,7 @@ func Empty(shard sharding.Shard, a *layout.Area) *Stored {
 // Load reads the state of a shard with a record and an area. unnamed means that no row names the area's keyspace yet.
 func Load(scan layout.Scan, shard sharding.Shard, rec *layout.Record, a *layout.Area, unnamed bool) (_ *Stored, err error) {
 	stored := &Stored{area: a, unnamed: unnamed}
-	if stored.sessions, err = loadSessions(scan, shard, rec.Time, rec.Index); err != nil {
+	if stored.sessions, err = loadSessions(scan, shard, rec.RunningTime(), rec.Index); err != nil {
 		return nil, err
 	}
 	if stored.dropped, err = layout.Load(scan, shard, "dropped buckets", layout.NumberedKey(shard, layout.TagDropped), layout.DecodeNumber); err != nil {

@@ -17,7 +17,7 @@ import (
 //
 //	value  request 16 bytes · code u8 · value varint · the results of single keys
 
-// receiptTTL is the lifetime of such a pair, in ms of the shard's time.
+// receiptTTL is the lifetime of such a pair, in ms of the shard's running time.
 const receiptTTL = 60 * minute
 
 var errOtherRequest = fmt.Errorf("%w: the receipt belongs to a different request", kv.ErrInvalid)
@@ -53,12 +53,12 @@ func (st *State) performOnce(b *Batch, e *Entry, c *Call, refusal error) (Result
 	value := make([]byte, 0, len(receipt.Request)+1+binary.MaxVarintLen64+len(r.KeyResults))
 	value = append(append(value, receipt.Request[:]...), byte(kv.CodeOf(r.Err)))
 	value = append(binary.AppendUvarint(value, r.Value), r.KeyResults...)
-	expiry := st.rec.Time + receiptTTL
-	if err := SetPair(b.Rows, at, numbering.Version(kv.ReceiptsBucket, e.Index), expiry, value); err != nil {
+	if err := SetPair(b.Rows, at, numbering.Version(kv.ReceiptsBucket, e.Index), st.rec.RunningTime()+receiptTTL, value); err != nil {
 		return Result{}, err
 	}
 	// Nobody extends a receipt, so its row is filed at the expiry itself.
 	b.Expiries++
+	expiry := st.rec.Time + receiptTTL
 	return r, st.fileExpiry(b, kv.ReceiptsBucket, at[layout.PairBytes:], expiry, expiry)
 }
 

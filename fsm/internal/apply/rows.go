@@ -91,7 +91,7 @@ func (st *State) readPair(b *Batch, at []byte, needsValue bool) (layout.Pair, er
 		return layout.Pair{}, err
 	}
 	p, err := layout.SplitPair(row)
-	return layout.SeenAt(p, st.rec.Time), err
+	return layout.SeenAt(p, st.timeOf(layout.BucketOf(at))), err
 }
 
 // borrowPairKey is pairKey for a caller that is done with the key before the next call.

@@ -15,12 +15,12 @@ import (
 const (
 	minute uint64 = 60_000 // in ms
 
-	// SessionTTL is how long, in ms of shard time, a session without entries is remembered: far
+	// SessionTTL is how long, in ms of running time, a session without entries is remembered: far
 	// longer than a client repeats a call (5 minutes) or a leader may propose an old entry (10
 	// minutes).
 	SessionTTL = 60 * minute
 
-	// RetryWindow is how long, in ms of shard time, a session without entries is protected from
+	// RetryWindow is how long, in ms of running time, a session without entries is protected from
 	// being replaced by a new one. Until then, one of its entries may still be on its way, and
 	// would be applied twice if the session were forgotten.
 	RetryWindow = 10 * minute
@@ -50,7 +50,7 @@ type sessions struct {
 // Session is what a shard remembers of one client.
 type Session struct {
 	Client uint64
-	Last   uint64 // shard time of its newest entry
+	Last   uint64 // running time of its newest entry
 	Index  uint64 // index of its newest entry; orders sessions with the same time
 	Acked  uint64 // all calls up to this one have been forgotten
 	Calls  []Call // sorted by seq, all of them greater than acked

@@ -16,7 +16,7 @@ import (
 // sessions is full, the leader proposes a spill, which moves the least recently used ones to rows
 // that are only on disk. A client's next command brings its session back.
 //
-// The rows are grouped by the period of shard time in which they were spilled. So they expire with
+// The rows are grouped by the period of running time in which they were spilled. So they expire with
 // one range deletion, and need no index by age.
 
 const (
@@ -39,7 +39,7 @@ const (
 
 // spillPeriod describes the sessions that were spilled in one period.
 type spillPeriod struct {
-	number uint64 // shard time divided by RetryWindow
+	number uint64 // running time divided by RetryWindow
 	bytes  int    // the size of their keys and rows
 }
 

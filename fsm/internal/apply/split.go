@@ -102,7 +102,7 @@ func (c *Call) hasPieceIn(slots sharding.Range) bool {
 // dropped, ordered and renamed buckets; the sessions, because the child must know which entries were processed; and the
 // pieces of unfinished values and changes of its keys. The caller then reduces this shard's slots with own.
 func (st *State) childRows(b *Batch, child sharding.Shard, slots sharding.Range) error {
-	rec := layout.Record{Index: st.rec.Index, Term: 1, Time: st.rec.Time, Owns: true, Owned: slots}
+	rec := layout.Record{Index: st.rec.Index, Term: 1, Time: st.rec.Time, Gaps: st.rec.Gaps, Owns: true, Owned: slots}
 	if err := b.set(layout.Key(child, layout.TagRecord, ""), rec.Append(nil)); err != nil {
 		return err
 	}

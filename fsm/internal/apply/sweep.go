@@ -46,14 +46,15 @@ func (st *State) sweep(b *Batch, e *Entry) (Result, error) {
 // another expiry by now, that one has its own row.
 func (st *State) sweepRow(b *Batch, f *layout.ExpiryRow) error {
 	at := st.pairKey(f.Bucket, f.Key)
+	lag := st.rec.Lag(f.Bucket) // see expireRow
 	switch p, err := b.Head(at); {
-	case err != nil || !p.Found() || p.End != f.Expiry:
+	case err != nil || p.End == 0 || lag == 0 && p.End != f.Expiry:
 		return err
-	case layout.ExpiredBy(&p, st.rec.Time):
+	case layout.ExpiredBy(&p, st.timeOf(f.Bucket)):
 		b.DeletedExpiryBytes += f.Size()
 		return b.Expire(at)
 	default:
-		return st.fileExpiry(b, f.Bucket, f.Key, f.Expiry, f.Expiry)
+		return st.fileExpiry(b, f.Bucket, f.Key, p.End+lag, p.End+lag)
 	}
 }
 

@@ -76,7 +76,7 @@ func (st *State) updateOne(b *Batch, e *Entry, w *codec.Write, at, start, value 
 	if err != nil {
 		return keyresult.Result{}, err
 	}
-	old = layout.SeenAt(old, st.rec.Time)
+	old = layout.SeenAt(old, st.timeOf(w.Bucket))
 	if w.Kind.Increments() {
 		return st.addTo(b, e, w, at, old)
 	}

@@ -51,7 +51,7 @@ func (st *State) write(b *Batch, e *Entry) (Result, error) {
 	}
 
 	// Only a new command gets a call. For any other, r is its first result or a refusal.
-	c, r, err := st.sessions.deduplicate(b, &w.Origin, st.rec.Time, e.Index)
+	c, r, err := st.sessions.deduplicate(b, &w.Origin, st.rec.RunningTime(), e.Index)
 	if c == nil && r.Value != 0 && st.sessions.inherited(&w.Origin) && codec.CountsDeleted(e.Command) {
 		r.Value = 0 // the parent tells how many pairs it deleted
 	}

@@ -34,11 +34,29 @@ func TestGoldenRecord(t *testing.T) {
 	}
 }
 
+func TestGoldenRecordWithGaps(t *testing.T) {
+	r := goldenRecord
+	r.Gaps = 0x1001
+	want := "03" + goldenRecordBytes[2:] + "0000000000001001"
+	if got := r.Append(nil); hex.EncodeToString(got) != want || IsUnfinished(got) {
+		t.Errorf("the record is %x, want %s", got, want)
+	}
+
+	head := make([]byte, VersionBytes)
+	PutHead(head, 1, 0)
+	r.Unfinished = EncodeHeads(map[string][]byte{string(PairKey(1, 2, []byte("k"))): head})
+	encoded := r.Append(nil)
+	if got, err := DecodeRecord(encoded); err != nil || got != r || encoded[0] != 4 || !IsUnfinished(encoded) {
+		t.Errorf("%x is decoded as %+v (%v), want format 4 and %+v", encoded, got, err, r)
+	}
+}
+
 func FuzzDecodeRecord(f *testing.F) {
 	good := goldenRecord.Append(nil)
 	f.Add(good)
 	f.Add(good[:len(good)-1])
 	f.Add(append([]byte{RecordFormat + 1}, good[1:]...))
+	f.Add((&Record{Time: 2, Gaps: 1}).Append(nil))
 	f.Add([]byte(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := DecodeRecord(b)

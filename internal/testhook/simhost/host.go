@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/host/diskspace"
+	"github.com/manykv/manykv/internal/host/uptime"
 )
 
 // Host is the machine of one process. The zero value is the real one.
 type Host struct {
 	Network Network
 	Disk    Disk
+	Clocks  Clocks // may be nil
 	// RequestCost is the processor time of each request that the node admits. With more than 0, it can be overloaded.
 	RequestCost time.Duration
 	// Probe, if set, receives pointers to parts of the node and to their configurations, before the node
@@ -21,6 +23,32 @@ type Host struct {
 
 // Simulated reports whether the process runs in virtual time.
 func (h Host) Simulated() bool { return h.Network != nil }
+
+// Clocks are a machine's clocks other than Go's monotonic one.
+type Clocks interface {
+	Uptime() uptime.Clock
+	Wall() time.Time
+}
+
+// Uptime returns the clock that counts from the machine's boot.
+func (h Host) Uptime() uptime.Clock {
+	switch {
+	case h.Clocks != nil:
+		return h.Clocks.Uptime()
+	case h.Simulated():
+		return uptime.Process()
+	default:
+		return uptime.System()
+	}
+}
+
+// Wall reads the machine's wall clock.
+func (h Host) Wall() time.Time {
+	if h.Clocks != nil {
+		return h.Clocks.Wall()
+	}
+	return time.Now()
+}
 
 // Network replaces the sockets of a process.
 type Network interface {

@@ -1,0 +1,5 @@
+//go:build !linux && !darwin
+
+package uptime
+
+func system() Clock { return Process() }
