@@ -43,7 +43,7 @@ const (
 // Writer batches single writes, possibly of many goroutines. The last write of a key wins.
 //
 // Set and Delete queue a write and return. Flush and Close wait for the queued writes and report
-// those that failed. Without Close, pending writes are lost.
+// those that failed. Client.Close closes the Writers that are still open.
 //
 // If Set or Delete and a later Flush both return nil, the write is stored, or a later write of its
 // key is. A Writer cannot tell its callers apart, so every Flush reports a failed write until its key
@@ -98,8 +98,8 @@ func newWriteQueue() *writeQueue {
 	return &writeQueue{values: make(map[string]*[]byte), taken: make(chan struct{}), sent: make(chan struct{})}
 }
 
-// NewWriter returns a Writer, which batches single writes of many goroutines. Close it, or pending
-// writes are lost.
+// NewWriter returns a Writer, which batches single writes of many goroutines. Close it or its Client before the
+// program ends.
 func (b *Bucket) NewWriter(cfg WriterConfig) *Writer {
 	if cfg.Delay <= 0 {
 		cfg.Delay = writerDelay
@@ -109,6 +109,9 @@ func (b *Bucket) NewWriter(cfg WriterConfig) *Writer {
 	}
 	w := &Writer{b: b, cfg: cfg, wake: wait.NewFlag(), ended: make(chan struct{}), queue: newWriteQueue()}
 	w.sending, w.giveUp = context.WithCancelCause(context.Background())
+	w.mu.Lock()
+	w.closed = !b.c.register(w)
+	w.mu.Unlock()
 	go w.run()
 	return w
 }
@@ -206,7 +209,7 @@ func (w *Writer) Flush(ctx context.Context) error {
 
 // Close sends pending writes and returns the same error as Flush. If a batch times out and no node answers within
 // another 2 s, the other batches fail too, and the unsent ones are not applied. While any node answers, Close tries
-// every batch. Client.Close ends it at once.
+// every batch.
 func (w *Writer) Close() error {
 	w.mu.Lock()
 	w.closed = true
@@ -255,6 +258,7 @@ func (w *Writer) giveUpIfDown(failed error) {
 // run sends one queue at a time, so that writes of a key keep their order.
 func (w *Writer) run() {
 	defer close(w.ended)
+	defer w.b.c.unregister(w)
 	for {
 		b, wait, end := w.next()
 		switch {

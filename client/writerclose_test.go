@@ -94,3 +94,33 @@ func TestWriterCloseWritesToTheShardsThatServe(t *testing.T) {
 		}
 	})
 }
+
+func TestClientCloseFlushesItsWriters(t *testing.T) {
+	t.Parallel()
+	c := kvtest.StartCluster(t, kvtest.Config{Nodes: 1})
+	bothWays(t, func(t *testing.T, through bool) {
+		ctx, cfg := t.Context(), c.ClientConfig()
+		cfg.Through = through
+		own, name := must(client.Open(ctx, cfg)), fmt.Sprint("through-", through)
+		b, gone := must(own.EnsureBucket(ctx, name, kv.BucketOptions{})), must(own.EnsureBucket(ctx, "gone", kv.BucketOptions{}))
+		testkit.Must(t, own.DeleteBucket(ctx, "gone"))
+		for _, prefix := range []string{"a", "b"} {
+			writer := b.NewWriter(client.WriterConfig{Delay: forever})
+			for i := range 250 {
+				testkit.Must(t, writer.Set(ctx, fmt.Sprint(prefix, i), nil))
+			}
+		}
+		testkit.Must(t, gone.NewWriter(client.WriterConfig{Delay: forever}).Set(ctx, "lost", nil))
+
+		err := own.Close()
+		if failed, _ := errors.AsType[*client.WriterError](err); failed == nil || len(failed.Failed) != 1 || failed.Failed[0].Key != "lost" {
+			t.Errorf("got %v, want only the write to the deleted bucket to fail", err)
+		}
+		if got := must(c.Bucket(name).Count(ctx, "")); got != 500 {
+			t.Errorf("got %d pairs, want 500", got)
+		}
+		if err := b.NewWriter(client.WriterConfig{}).Set(ctx, "late", nil); !errors.Is(err, client.ErrClosed) {
+			t.Errorf("a writer of a closed client: got %v, want %v", err, client.ErrClosed)
+		}
+	})
+}
