@@ -10,15 +10,13 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// ErrTooFewPairs means that Reload has refused new contents that are empty, or smaller than ReloadOptions.MinPairs.
+// ErrTooFewPairs means that the new contents of a bucket are empty, or smaller than kv.ReplaceOptions.MinPairs.
+// errors.Is also matches kv.ErrInvalid.
 var ErrTooFewPairs = reload.ErrTooFew
 
 // ReloadOptions are the options of Reload. The zero value deletes the old contents, and requires 90% of their pairs.
 type ReloadOptions struct {
 	kv.ReplaceOptions
-	// MinPairs is the smallest number of new pairs, such as "5000", or a percentage of the old pairs, such as "50%".
-	// The default is "90%", and "0" skips the count.
-	MinPairs string
 }
 
 // Reload replaces all contents of a bucket, as `manykv import --replace` does. It creates a temporary bucket with the same
@@ -36,12 +34,6 @@ type ReloadOptions struct {
 //
 // It needs the role admin for name, o.KeepAs and name+".load-*", which it checks before it calls fill.
 func (c *Client) Reload(ctx context.Context, name string, o ReloadOptions, fill func(load *Bucket) error) (err error) {
-	options := reload.Options{ReplaceOptions: o.ReplaceOptions}
-	if o.MinPairs != "" {
-		if options.MinPairs, err = reload.ParseMinPairs(o.MinPairs); err != nil {
-			return fmt.Errorf("%w: MinPairs %.40q, %w", kv.ErrInvalid, o.MinPairs, err)
-		}
-	}
 	note := func(text string) {
 		c.cfg.Logger.Warn("an earlier load was not finished", "bucket", name, "detail", text)
 	}
@@ -62,7 +54,7 @@ func (c *Client) Reload(ctx context.Context, name string, o ReloadOptions, fill 
 	if err := fill(load.Bucket.Pinned()); err != nil {
 		return beforeSwitch(err)
 	}
-	_, err = load.Publish(ctx, options)
+	_, err = load.Publish(ctx, reload.Options{ReplaceOptions: o.ReplaceOptions, Patient: true})
 	switched = err == nil || errors.Is(err, kv.ErrUnknown)
 	return err
 }

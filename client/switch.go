@@ -2,7 +2,10 @@ package client
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
+	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/bucketid"
 	"github.com/manykv/manykv/kv"
@@ -12,33 +15,41 @@ import (
 // pairs. Readers see the old contents or the new, and open Buckets follow the name. Writes to the old contents do not
 // carry over. The name keeps its grants and its quota; if it does not exist yet, the other bucket is only renamed.
 //
-// It needs the role admin for all names, and every shard must be available. It refuses new contents that are empty, exceed
-// the quota, or lack an option of the old ones. After kv.ErrUnknown, the switch either has not begun or
-// finishes by itself. Any other error means that nothing has changed.
+// It needs the role admin for all names, and every shard must be available. It counts both buckets, and returns
+// [ErrTooFewPairs] if the new contents are empty or below o.MinPairs. It also refuses contents that exceed the quota, or lack an
+// option of the old ones. After kv.ErrUnknown, the switch either has not begun or finishes by itself. Any other error
+// means that nothing has changed.
 func (c *Client) ReplaceBucket(ctx context.Context, name, with string, o kv.ReplaceOptions) error {
-	ctx, cancel := c.deadline(ctx)
-	defer cancel()
-	return c.conn().store.ReplaceBucket(ctx, name, with, o)
+	_, err := c.ReplaceWith(ctx, name, with, reload.Options{ReplaceOptions: o})
+	return err
 }
 
-// ReplaceIfUnchanged is ReplaceBucket, but returns kv.ErrConflict unless name still has the contents of old, which must be
-// [Bucket.Pinned]. If old is nil, the name must be free.
+// ReplaceWith is ReplaceBucket with more options.
 //
 // It is only for [Client.Reload] and the `manykv` program.
-func (c *Client) ReplaceIfUnchanged(ctx context.Context, name string, old *Bucket, with string, o kv.ReplaceOptions) error {
-	ctx, cancel := c.deadline(ctx)
-	defer cancel()
-	var target uint64
-	if old != nil {
-		target = old.handle()
+func (c *Client) ReplaceWith(ctx context.Context, name, with string, o reload.Options) (*reload.Counts, error) {
+	cluster := reload.Cluster{Buckets: c.conn().buckets, Limit: c.deadline, Count: c.countContents}
+	counts, err := reload.Replace(ctx, cluster, name, with, o)
+	if err != nil && !errors.Is(err, ErrTooFewPairs) {
+		err = fmt.Errorf("replace bucket %q: %w", name, err)
 	}
-	return c.conn().store.ReplaceIfUnchanged(ctx, name, target, with, o)
+	return counts, err
+}
+
+// countContents counts the pairs of the bucket with a name, which must have the given handle.
+func (c *Client) countContents(ctx context.Context, name string, handle uint64) (int, error) {
+	b, err := c.Bucket(ctx, name)
+	if err != nil {
+		return 0, err
+	}
+	b.pinned = handle
+	return b.Reading(kv.Linearizable).Count(ctx, "")
 }
 
 // WarmReplacement makes the nodes cache the bucket called with, if old is being read. ReplaceBucket does that itself,
-// but only for half of its time, and ReplaceHeld has no time for it.
+// but ReplaceHeld has no time for it.
 //
-// It is only for [Client.Reload] and the `manykv` program.
+// It is only for `manykv bucket set`.
 func (c *Client) WarmReplacement(ctx context.Context, old *Bucket, with string) error {
 	return c.convert(ctx, wire.BucketWarm, old, with)
 }

@@ -36,7 +36,8 @@ type NewUser struct {
 // AddUser adds a user. It returns the generated secret, which cannot be retrieved later, or "" if
 // none was requested. The first user must have kv.RoleAdmin for kv.AllBuckets: from then on,
 // clients have only the permissions of their users. AddUser returns kv.ErrExists if the name is
-// taken, and kv.ErrUnknown if the user may or may not have been added.
+// taken, and kv.ErrUnknown if the user may or may not have been added. The first user takes rights away, as described
+// for SetUser.
 func (c *Client) AddUser(ctx context.Context, u NewUser) (secret string, err error) {
 	r := wire.UserRequest{Op: wire.UserAdd, Name: u.Name, Grants: u.Grants}
 	if u.Secret {
@@ -53,8 +54,9 @@ type UserChange struct {
 	EraseSecret bool      // remove the secret
 }
 
-// SetUser changes a user. It returns once the nodes apply the change, but waits at most a second for them.
-// Any other node that reaches the meta group applies it within a second.
+// SetUser changes a user. If the change takes rights away, it succeeds only once every node applies it, even to open
+// connections. Otherwise the change stays, and SetUser returns kv.ErrUnknown with the names of the other nodes, and any new
+// secret. Those nodes apply it within a second of reaching the rest. To check, repeat the call.
 //
 // SetUser returns the new secret if one was requested. It returns kv.ErrInvalid if the user does
 // not exist or if nobody could manage users afterwards, and kv.ErrUnknown as AddUser does.
@@ -72,8 +74,7 @@ func (c *Client) SetUser(ctx context.Context, name string, change UserChange) (s
 	return a.Secret, err
 }
 
-// RemoveUser removes a user. Within a second, the nodes refuse all requests on the user's
-// connections. Errors are as for SetUser.
+// RemoveUser removes a user. Its certificates stay invalid, even if the name is added again. Errors are as for SetUser.
 func (c *Client) RemoveUser(ctx context.Context, name string) error {
 	_, err := c.users(ctx, wire.UserRequest{Op: wire.UserRemove, Name: name})
 	return err

@@ -24,7 +24,7 @@ func (n *Node) serveClient(ctx context.Context, from certs.Identity, method byte
 	switch {
 	case method >= peer.MethodHello:
 		return nil, errOnlyNodes
-	case method == wire.MethodRelay: // the node that serves the call checks the rights
+	case method == wire.MethodRelay: // the node that serves the call checks the roles
 		return n.serve(ctx, from, method, request)
 	case method == wire.MethodMap, method == wire.MethodStatus, method == wire.MethodHealth, method >= wire.MethodCount:
 		return n.serve(ctx, from, method, request) // serve rejects methods that don't exist

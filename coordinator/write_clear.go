@@ -13,7 +13,7 @@ import (
 // remain. It returns errors.ErrUnsupported unless the bucket has one slot and the cluster's format allows it. Other
 // errors are as for SetMany.
 func (g *GatewayWriter) Clear(ctx context.Context, bucket uint64) (more bool, err error) {
-	if version := g.c.cfg.Version; bucket&sharding.OneSlot == 0 || version == nil || version() < codec.ClearVersion {
+	if bucket&sharding.OneSlot == 0 || g.c.Format() < codec.ClearVersion {
 		return false, errors.ErrUnsupported
 	}
 

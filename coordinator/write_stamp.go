@@ -75,7 +75,7 @@ func (c *Coordinator) Wanted(stamp *wire.Stamp) (wanted bool, clock time.Duratio
 // askFor sends the parts of writes to a node on behalf of a caller, which may be nil.
 func (c *Coordinator) askFor(ctx context.Context, caller hangup.Caller, key *shareKey, parts []writePart, span trace.SpanContext) (*wire.Answer, error) {
 	var stamp *wire.Stamp
-	if caller != nil && c.cfg.Version != nil && c.cfg.Version() >= codec.StampsVersion {
+	if caller != nil && c.Format() >= codec.StampsVersion {
 		stamp = c.stamps.begin(caller)
 		stamp.Node = c.cfg.Self
 		defer c.stamps.end(stamp)

@@ -102,7 +102,7 @@ func FuzzApply(f *testing.F) {
 		catalogue.AppendAddUser(nil, "ann", make([]byte, sha256.Size), kv.Grants{{Role: kv.RoleAdmin, Bucket: "*"}}),
 		catalogue.AppendAddUser(nil, "ann", nil, kv.Grants{{Role: kv.RoleRead, Bucket: "a*"}}),
 		catalogue.AppendSetUser(nil, "ann", catalogue.UserGrants, nil, nil),
-		catalogue.AppendRemoveUser(nil, "ann"),
+		catalogue.AppendRemoveUser(nil, "ann", 0),
 		addUsers[0],
 		append(codec.AppendHeader(nil, codec.KindUsersPiece), 0, 1, 'x'),
 		append(codec.AppendHeader(nil, codec.KindDelete), 0, 0, 0, 0, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1),

@@ -213,6 +213,11 @@ func (c *Catalogue) PendingSwitch() (catalogue.Switch, error) {
 	return readStore(c, catalogue.PendingSwitch)
 }
 
+// Kept is catalogue.Kept.
+func (c *Catalogue) Kept(name, source string) (uint64, error) {
+	return readSnapshot(c, func(from pebble.Reader) (uint64, error) { return catalogue.Kept(from, name, source) })
+}
+
 // CheckSwitch returns why the buckets do not allow a switch, or nil.
 func (c *Catalogue) CheckSwitch(q catalogue.SwitchRequest) error {
 	_, err := readSnapshot(c, func(from pebble.Reader) (struct{}, error) { return struct{}{}, catalogue.CheckSwitch(from, q) })

@@ -7,4 +7,7 @@ type ReplaceOptions struct {
 	KeepAs string
 	// AllowEmpty lets a bucket without pairs replace the old contents.
 	AllowEmpty bool
+	// MinPairs is the smallest number of new pairs, such as "5000", or a percentage of the old pairs, such as "50%".
+	// The default is "90%". Kept contents may also return if they still have 90% of the pairs with which they were kept.
+	MinPairs string
 }

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"io"
 	"net"
@@ -19,9 +20,10 @@ type acceptedConn struct {
 	t            *Transport
 	session      session
 	peer         certs.Identity
-	node         bool          // speaks the peer protocol
-	identified   atomic.Bool   // set once other goroutines may read peer
-	cluster      atomic.Uint64 // the dialler's cluster; 0 if it has named none
+	certificate  *x509.Certificate // the one with that identity
+	node         bool              // speaks the peer protocol
+	identified   atomic.Bool       // set once other goroutines may read peer
+	cluster      atomic.Uint64     // the dialler's cluster; 0 if it has named none
 	calls, polls allowance
 
 	mu       sync.Mutex
@@ -99,6 +101,7 @@ func (t *Transport) serveConn(s session) {
 		s.end(codeBadFrame, err.Error()) // its CA was removed since the handshake
 		return
 	}
+	a.certificate = state.PeerCertificates[0]
 	a.identified.Store(true)
 	if a.node {
 		t.recheckConnections(a)

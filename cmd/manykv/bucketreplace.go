@@ -28,7 +28,7 @@ contents that an earlier replacement of NAME has kept, which are then deleted.
 The command needs the role admin for all of these names, and every shard must be available.
 It refuses new contents that are empty, exceed the quota, or lack an option of the old ones.
 It also refuses those with less than 90% of the current pairs, unless --min-pairs sets another
-minimum, or they are contents that --keep-as has kept from NAME.
+minimum. Contents that --keep-as has kept from NAME need only 90% of the pairs that they had then.
 A failure replaces nothing, unless the error says that the outcome is unknown: a switch that
 has begun finishes by itself.
 
@@ -70,8 +70,12 @@ func addReplaceOptions(cmd *cobra.Command, o *kv.ReplaceOptions) {
 	cmd.Flags().BoolVar(&o.AllowEmpty, "allow-empty", false, "replace the bucket even if the new contents have no pairs")
 }
 
-func addMinPairs(cmd *cobra.Command, to *reload.MinPairs) {
-	cmd.Flags().Var(&parsed{kind: "number|percent", set: parseTo(to, reload.ParseMinPairs)}, "min-pairs",
+func addMinPairs(cmd *cobra.Command, to *string) {
+	check := func(text string) (string, error) {
+		_, err := reload.ParseMinPairs(text)
+		return text, err
+	}
+	cmd.Flags().Var(&parsed{kind: "number|percent", set: parseTo(to, check)}, "min-pairs",
 		"refuse new contents with fewer pairs than a number, such as 5000, or a share of the old pairs (default 90%)")
 }
 

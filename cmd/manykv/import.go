@@ -10,7 +10,6 @@ import (
 
 	"github.com/manykv/manykv/cmd/internal/address"
 	"github.com/manykv/manykv/cmd/internal/transfer"
-	"github.com/manykv/manykv/coordinator/reload"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
@@ -115,7 +114,7 @@ type importOptions struct {
 	parallel                   int
 	lasts                      ttl
 	hashTags, existing         bool
-	minPairs                   reload.MinPairs
+
 	replaceFlags
 }
 
@@ -166,7 +165,7 @@ func importCommand(t *cli) *cobra.Command {
 	f.BoolVar(&o.hashTags, "hash-tags", false, "with --create or --replace, give the new bucket hash tags; see 'manykv bucket create --help'")
 	o.add(cmd)
 	f.Lookup("allow-empty").Usage = "accept a source without pairs"
-	addMinPairs(cmd, &o.minPairs)
+	addMinPairs(cmd, &o.MinPairs)
 	f.BoolVar(&o.existing, "existing", false, "with --from, add to a bucket that has pairs, and keep those that Redis lacks")
 	f.StringVar(&o.from, "from", "", "`URL` of a Redis server, such as redis://host:6379/0, instead of SOURCE")
 	f.BoolVar(&o.verify, "verify", false, "read everything back after the import and compare it")
@@ -184,7 +183,7 @@ func importCommand(t *cli) *cobra.Command {
 // checkTarget checks the flags that say what becomes of the bucket.
 func (o *importOptions) checkTarget(create bool) error {
 	switch {
-	case o.minPairs.IsSet() && !o.replace:
+	case o.MinPairs != "" && !o.replace:
 		return exitcode.Usagef("--min-pairs needs --replace")
 	case o.hashTags && !create && !o.replace:
 		return exitcode.Usagef("--hash-tags needs --create or --replace, because only a new bucket can get hash tags")

@@ -57,7 +57,7 @@ func (r *importRun) replace(ctx context.Context, c *client.Client) error {
 
 // openLoad returns the load in a state file, or begins one.
 func (r *importRun) openLoad(ctx context.Context, c *client.Client, state transfer.StateFile) (*loads.Load, error) {
-	plan := loads.Plan{Target: r.bucket, Replace: true, ReplaceOptions: r.options.ReplaceOptions, MinPairs: r.options.minPairs, Note: r.cli.note}
+	plan := loads.Plan{Target: r.bucket, Replace: true, ReplaceOptions: r.options.ReplaceOptions, Note: r.cli.note}
 	if state.Bucket != "" {
 		b, err := c.Bucket(ctx, state.Bucket)
 		if errors.Is(err, kv.ErrNoSuchStore) {

@@ -31,6 +31,9 @@ const rolesHelp = `Roles, each of which includes the ones before it:
 bucket need not exist yet. Repeat --role and --bucket to give several roles: the first --role
 applies to the first --bucket, and so on. A single --role applies to every --bucket.`
 
+const revocationHelp = `If a node does not confirm that rights are taken away, the change stays, but the command
+fails and names that node. It applies the change as soon as it reaches the others.`
+
 // userRoles holds the flags that give roles.
 type userRoles struct{ roles, buckets []string }
 
@@ -124,9 +127,9 @@ func userSetCommand(t *cli) *cobra.Command {
 		Short: "Change a user's roles or secret",
 		Long: `Change a user. The given roles replace all roles of the user; without --role and --bucket,
 they stay unchanged. --secret creates a new secret and prints it. The old one is then refused,
-even on open connections. Changes take effect on all nodes within a second.
+even on open connections.
 
-` + rolesHelp + exitsHelp,
+` + revocationHelp + "\n\n" + rolesHelp + exitsHelp,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if change.Grants, err = r.grants(); err != nil {
 				return err
@@ -153,8 +156,10 @@ func userRemoveCommand(t *cli) *cobra.Command {
 	return t.connects(&cobra.Command{
 		Use:   "remove NAME",
 		Short: "Remove a user",
-		Long: `Remove a user. Its certificate and its secret are refused within a second, even on open
-connections. The last user with the role admin for all buckets cannot be removed.` + exitsHelp,
+		Long: `Remove a user. Its secret and its certificates are refused, even on open connections, and
+even if the name is added again. The last admin of all buckets cannot be removed.
+
+` + revocationHelp + exitsHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return changeUser(cmd.Context(), t, "remove", args[0], func(ctx context.Context, c *client.Client) error {
 				return c.RemoveUser(ctx, args[0])
@@ -176,7 +181,7 @@ func changeUser(ctx context.Context, t *cli, verb, name string, do func(context.
 		err = fmt.Errorf("%s user %q: %w", verb, name, err)
 		switch {
 		case errors.Is(err, kv.ErrUnknown):
-			return exitcode.Hint(err, fmt.Sprintf("run 'manykv user list' to see whether the change was made; 'manykv user set %s --secret' replaces a secret that was not printed", name))
+			return exitcode.Hint(err, fmt.Sprintf("'manykv user list' shows what is stored, and 'manykv status' which nodes are missing; 'manykv user set %s --secret' replaces a secret that was not printed", name))
 		case errors.Is(err, kv.ErrExists):
 			return exitcode.Hint(err, fmt.Sprintf("'manykv user set %s' changes it", name))
 		}
@@ -184,18 +189,19 @@ func changeUser(ctx context.Context, t *cli, verb, name string, do func(context.
 	})
 }
 
-// printSecret prints a new secret. It is alone on standard output, so that scripts can read it.
+// printSecret prints a new secret. It is alone on standard output, so that scripts can read it. A secret that
+// comes with an error is stored all the same.
 func printSecret(t *terminal.Terminal, name, secret string, err error) error {
-	if err != nil || secret == "" {
+	if secret == "" {
 		return err
 	}
 	if !t.AsJSON {
 		t.Err.Printf("Secret of user %s, which cannot be printed again:\n", name)
 	}
-	return t.Result(struct {
+	return errors.Join(err, t.Result(struct {
 		Name   string `json:"name"`
 		Secret string `json:"secret"`
-	}{name, secret}, "%s\n", secret)
+	}{name, secret}, "%s\n", secret))
 }
 
 func userListCommand(t *cli) *cobra.Command {

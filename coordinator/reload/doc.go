@@ -9,6 +9,6 @@
 // The cluster knows nothing of this convention. So nobody can be sure whether a load is running or abandoned. A restore
 // removes the loads of earlier restores, and other loads remove those that they have reason to (leftovers.go).
 //
-// A replacement is refused if the new contents have too few pairs, unless it is an undo or a restore (minpairs.go).
+// Every interface replaces a bucket through Replace, which refuses new contents with too few pairs (minpairs.go).
 // One function decides the options of every bucket that is filled (options.go).
 package reload

@@ -70,7 +70,9 @@ func (l *Load[B]) earlierLoads(ctx context.Context) (earlier []Name) {
 func (l *Load[B]) removeIdle(ctx context.Context, loads []Name, why string) {
 	first := make(map[string]*Count)
 	for _, u := range loads {
-		first[u.Bucket], _ = countExactly(ctx, l.client, u.Bucket) // a load without a count stays
+		if count, err := countExactly(ctx, l.client, u.Bucket); err == nil { // a load without a count stays
+			first[u.Bucket] = count
+		}
 	}
 	if len(loads) == 0 || !wait.For(ctx, idleTime) {
 		return
@@ -93,4 +95,14 @@ func (l *Load[B]) note(text string) {
 	if l.plan.Note != nil {
 		l.plan.Note(text)
 	}
+}
+
+// countExactly counts a bucket's pairs, however long that takes.
+func countExactly[B Bucket[B]](ctx context.Context, c Client[B], name string) (*Count, error) {
+	b, err := c.Bucket(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	pairs, err := b.Reading(kv.Linearizable).Count(ctx, "")
+	return &Count{Pairs: int64(pairs)}, err
 }

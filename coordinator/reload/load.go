@@ -15,14 +15,12 @@ type Client[B Bucket[B]] interface {
 	catalogue
 	Bucket(ctx context.Context, name string) (B, error)
 	EnsureBucket(ctx context.Context, name string, o kv.BucketOptions) (B, error)
-	WarmReplacement(ctx context.Context, old B, with string) error
-	ReplaceIfUnchanged(ctx context.Context, name string, old B, with string, o kv.ReplaceOptions) error
+	ReplaceWith(ctx context.Context, name, with string, o Options) (*Counts, error)
 }
 
 // Bucket is a *client.Bucket.
 type Bucket[B any] interface {
 	Name() string
-	Pinned() B
 	Reading(kv.Level) B
 	Count(ctx context.Context, prefix string) (int, error)
 }
@@ -34,7 +32,6 @@ type catalogue interface {
 	BucketSize(ctx context.Context, name string) (kv.BucketSize, error)
 	OneSlotByDefault(ctx context.Context, name string) (bool, error)
 	CheckReplace(ctx context.Context, name, with string, o kv.ReplaceOptions) error
-	ReplaceBucket(ctx context.Context, name, with string, o kv.ReplaceOptions) error
 	DeleteBucket(ctx context.Context, name string) error
 }
 
@@ -107,6 +104,9 @@ func (p Plan) check(ctx context.Context, c catalogue, load string) error {
 	if err := cmp.Or(kv.CheckBucketName(p.Target), kv.CheckBucketName(cmp.Or(p.KeepAs, p.Target))); err != nil {
 		return err
 	}
+	if _, err := MinPairsOf(p.ReplaceOptions); err != nil {
+		return err
+	}
 	if p.KeepAs == p.Target {
 		return ErrKeepAsTarget
 	}
@@ -115,7 +115,7 @@ func (p Plan) check(ctx context.Context, c catalogue, load string) error {
 
 // Publish replaces the target with the load. If that fails, the load stays.
 func (l *Load[B]) Publish(ctx context.Context, o Options) (*Counts, error) {
-	counts, err := Replace(ctx, l.client, l.plan.Target, l.Bucket.Name(), o)
+	counts, err := l.client.ReplaceWith(ctx, l.plan.Target, l.Bucket.Name(), o)
 	if errors.Is(err, kv.ErrTooLarge) && !l.plan.Restore {
 		l.removeOverQuota(ctx)
 	}

@@ -1,7 +1,6 @@
 package reload
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -14,7 +13,7 @@ import (
 
 var (
 	// ErrTooFew means that the new contents have fewer pairs than the replacement requires.
-	ErrTooFew = cause.NewClass("the new contents have too few pairs")
+	ErrTooFew = error(&cause.Class{Text: "the new contents have too few pairs", Within: kv.ErrInvalid})
 	// ErrEmpty is ErrTooFew for contents without pairs, which kv.ReplaceOptions.AllowEmpty would allow.
 	ErrEmpty error = &cause.Class{Text: "the new contents are empty", Within: ErrTooFew}
 )
@@ -64,6 +63,18 @@ func ParseMinPairs(text string) (MinPairs, error) {
 	return m, nil
 }
 
+// MinPairsOf returns the minimum in a replacement's options, or kv.ErrInvalid.
+func MinPairsOf(o kv.ReplaceOptions) (MinPairs, error) {
+	if o.MinPairs == "" {
+		return MinPairs{}, nil
+	}
+	m, err := ParseMinPairs(o.MinPairs)
+	if err != nil {
+		return MinPairs{}, fmt.Errorf("%w minimum of pairs %.40q, %w", kv.ErrInvalid, o.MinPairs, err)
+	}
+	return m, nil
+}
+
 // IsSet reports whether the user has chosen a minimum, even one of 0.
 func (m MinPairs) IsSet() bool { return m.text != "" }
 
@@ -83,43 +94,23 @@ func (m MinPairs) required(old int64) int64 {
 	return max(m.pairs, (old*m.share+wholeShare-1)/wholeShare)
 }
 
-// minimum returns the size that the contents in the bucket with need to replace those of name.
-func (o Options) minimum(ctx context.Context, c catalogue, name, with string) (MinPairs, error) {
-	if load := ParseName(with); o.MinPairs.IsSet() || load != nil && load.Restores(name) {
-		return o.MinPairs, nil
-	}
-	if undoes, err := isUndo(ctx, c, name, with); undoes || err != nil {
-		return MinPairs{}, err
-	}
-	return usualMinimum, nil
-}
-
-// isUndo reports whether the bucket called with has contents that were kept from name, or name is free. The cluster does
-// not show where a bucket comes from, but only such contents may swap with name.
-func isUndo(ctx context.Context, c catalogue, name, with string) (bool, error) {
-	err := c.CheckReplace(ctx, name, with, kv.ReplaceOptions{KeepAs: with})
-	if errors.Is(err, kv.ErrExists) || errors.Is(err, kv.ErrInvalid) { // the switch reports what is invalid
-		return false, nil
-	}
-	return err == nil, err
-}
-
-// checkSize returns ErrEmpty or a *TooFewError if the exact counts of a replacement are below a minimum.
-func (o Options) checkSize(m MinPairs, counts Counts) error {
+// checkSize returns ErrEmpty or a *TooFewError if the exact counts of a replacement are below a minimum. A
+// share refers to at most maxBasis pairs.
+func (o Options) checkSize(m MinPairs, counts Counts, maxBasis int64) error {
 	before, after, basis := int64(0), counts.After.Pairs, ""
 	if counts.Before != nil {
 		before = counts.Before.Pairs
 	}
-	if after == 0 && before > 0 && !o.MinPairs.IsSet() {
+	if after == 0 && before > 0 && o.MinPairs == "" {
 		if o.AllowEmpty {
 			return nil
 		}
 		return ErrEmpty
 	}
 	if m.share > 0 {
-		basis = fmt.Sprintf(" (%s of %d)", m.text, before)
+		basis = fmt.Sprintf(" (%s of %d)", m.text, min(before, maxBasis))
 	}
-	refusal := &TooFewError{Pairs: after, Want: m.required(before), Truncated: o.Unterminated != "" && after < before}
+	refusal := &TooFewError{Pairs: after, Want: m.required(min(before, maxBasis)), Truncated: o.Unterminated != "" && after < before}
 	switch {
 	case refusal.Truncated:
 		refusal.error = fmt.Errorf("%w: %d instead of %d, and %s has no line break, so the source may have been cut short", ErrTooFew, after, before, o.Unterminated)

@@ -36,7 +36,7 @@ func FuzzParseMinPairs(f *testing.F) {
 
 func TestWhichSizesAreRefused(t *testing.T) {
 	const cut = "line 9 of a.csv"
-	empty, half := kv.ReplaceOptions{AllowEmpty: true}, MinPairs{text: "50%", share: wholeShare / 2}
+	empty, half := kv.ReplaceOptions{AllowEmpty: true}, "50%"
 	for _, c := range []struct {
 		before, after int64
 		o             Options
@@ -52,13 +52,14 @@ func TestWhichSizesAreRefused(t *testing.T) {
 		{1000, 0, Options{}, ErrEmpty, TooFewError{}},
 		{1000, 0, Options{ReplaceOptions: empty}, nil, TooFewError{}},
 		{1000, 1, Options{ReplaceOptions: empty}, ErrTooFew, TooFewError{Pairs: 1, Want: 900}},
-		{1000, 0, Options{ReplaceOptions: empty, MinPairs: half}, ErrTooFew, TooFewError{Want: 500}},
+		{1000, 0, Options{AllowEmpty: true, MinPairs: half}, ErrTooFew, TooFewError{Want: 500}},
 		{1000, 1000, Options{Unterminated: cut}, nil, TooFewError{}},
 		{1000, 999, Options{Unterminated: cut}, ErrTooFew, TooFewError{Pairs: 999, Want: 900, Truncated: true}},
 		{1000, 999, Options{Unterminated: cut, MinPairs: half}, ErrTooFew, TooFewError{Pairs: 999, Want: 500, Truncated: true}},
 		{1000, 600, Options{Unterminated: cut}, ErrTooFew, TooFewError{Pairs: 600, Want: 900, Truncated: true}},
 	} {
-		err := c.o.checkSize(cmp.Or(c.o.MinPairs, usualMinimum), Counts{Before: &Count{Pairs: c.before}, After: &Count{Pairs: c.after}})
+		chosen, _ := MinPairsOf(c.o.ReplaceOptions)
+		err := c.o.checkSize(cmp.Or(chosen, usualMinimum), Counts{Before: &Count{Pairs: c.before}, After: &Count{Pairs: c.after}}, c.before)
 		var got TooFewError
 		if few, ok := errors.AsType[*TooFewError](err); ok {
 			got = TooFewError{Pairs: few.Pairs, Want: few.Want, Truncated: few.Truncated}

@@ -6,51 +6,42 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/coordinator/admin"
+	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 )
 
-type bucket interface{ Bucket[bucket] }
-
-// warmingClient is a cluster whose caches are ready at some time. It answers after at most 5 s.
-type warmingClient struct {
-	Client[bucket]
-	ready time.Time
-}
-
-func (c warmingClient) WarmReplacement(context.Context, bucket, string) error {
-	time.Sleep(min(time.Until(c.ready), 5*time.Second))
-	return nil
+// fakeCluster returns a cluster whose meta group is a function.
+func fakeCluster(serve func(wire.BucketRequest) (id uint64, err error)) Cluster {
+	call := func(_ context.Context, _ byte, request []byte) ([]byte, error) {
+		r, err := wire.DecodeBucketRequest(request)
+		if err != nil {
+			return nil, err
+		}
+		id, err := serve(r)
+		if err != nil {
+			return wire.BucketAnswer{Verdict: wire.Refusal(kv.CodeOf(err), err)}.Append(nil), nil
+		}
+		return wire.BucketAnswer{ID: id}.Append(nil), nil
+	}
+	return Cluster{Buckets: admin.Through(call), Limit: context.WithCancel}
 }
 
 func TestAReplacementWaitsForTheCaches(t *testing.T) {
 	for needed, want := range map[time.Duration]time.Duration{0: 0, 17 * time.Second: 17 * time.Second, time.Hour: maxWarming} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			r := &replacement[bucket]{client: warmingClient{ready: began.Add(needed)}, exists: true}
+			warming := fakeCluster(func(wire.BucketRequest) (uint64, error) { // it answers after at most 5 s
+				time.Sleep(min(time.Until(began.Add(needed)), 5*time.Second))
+				return 0, nil
+			})
+			r := &replacement{Patient: true, cluster: warming, name: "target", with: "source", target: 1}
 			r.warm(t.Context())
 			if got := time.Since(began); got != want {
 				t.Errorf("the caches need %v: it has waited for %v, want %v", needed, got, want)
 			}
 		})
 	}
-}
-
-// emptyBuckets is a cluster with the empty buckets "target" and "source".
-type emptyBuckets struct {
-	Client[bucket]
-	options map[string]kv.BucketOptions
-	kept    bool // the source has earlier contents of the target
-}
-
-func (c emptyBuckets) BucketInfo(_ context.Context, name string) (kv.BucketInfo, error) {
-	return kv.BucketInfo{BucketOptions: c.options[name]}, nil
-}
-
-func (c emptyBuckets) CheckReplace(_ context.Context, _, with string, o kv.ReplaceOptions) error {
-	if o.KeepAs == with && !c.kept {
-		return kv.ErrExists
-	}
-	return nil
 }
 
 func TestEmptyContentsHideNoMissingOption(t *testing.T) {
@@ -69,8 +60,14 @@ func TestEmptyContentsHideNoMissingOption(t *testing.T) {
 		{target: oneSlot, source: tagged, undo: true, want: true},
 		{target: ordered, source: tagged, undo: true, want: true},
 	} {
-		c := emptyBuckets{options: map[string]kv.BucketOptions{"target": test.target, "source": test.source}, kept: test.undo}
-		r := &replacement[bucket]{client: c, name: "target", with: "source"}
+		options := map[string]kv.BucketOptions{"target": test.target, "source": test.source}
+		c := fakeCluster(func(q wire.BucketRequest) (uint64, error) {
+			if q.Op == wire.BucketCheckReplace && q.KeepAs == q.Source && !test.undo {
+				return 0, kv.ErrExists
+			}
+			return wire.InfoID(kv.BucketInfo{BucketOptions: options[q.Name]}), nil
+		})
+		r := &replacement{cluster: c, name: "target", with: "source", target: 1}
 		r.Estimate = func(context.Context, string) (*Count, error) { return &Count{}, nil }
 
 		if got := r.refusedAsEmpty(t.Context()); got != test.want {

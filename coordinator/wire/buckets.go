@@ -93,7 +93,8 @@ func InfoOf(id uint64) kv.BucketInfo {
 
 // A BucketRequest goes to the leader of the meta group:
 //
-//	version u8 · op u8 · name string · id u64 · switch, to replace or rename · token u64, unless it is 0
+//	version u8 · op u8 · name string · id u64 · switch, to replace or rename · token u64, unless it is 0 ·
+//	extension 101: kept varint, unless it is 0
 //	switch  source string · keep as string · flags u8 · target u64, if it is conditional
 type BucketRequest struct {
 	Op   BucketOp
@@ -103,8 +104,10 @@ type BucketRequest struct {
 	// applied once; 0: none.
 	Token uint64
 
-	Source string // switches: the present name of the bucket that takes Name
-	kv.ReplaceOptions
+	Source            string // switches: the present name of the bucket that takes Name
+	kv.ReplaceOptions        // without MinPairs, which package reload checks before it sends the request
+	// Kept is one more than the number of pairs in the contents that KeepAs will name, or 0 if that is unknown.
+	Kept uint64
 
 	// Conditional makes a switch fail with kv.ErrConflict unless Name has the handle Target, or is free if that is 0.
 	Conditional bool
@@ -137,6 +140,9 @@ func (r BucketRequest) Options() kv.BucketOptions {
 	}
 }
 
+// keptExtension is the tag of BucketRequest.Kept.
+const keptExtension = 101
+
 // The flags of a switch.
 const (
 	switchAllowsEmpty   = 1
@@ -168,7 +174,8 @@ func DecodeBucketRequest(b []byte) (BucketRequest, error) {
 	if r.Op < BucketOpen || r.Op > BucketReplaceHeld {
 		d.Fail("bucket operation %d", r.Op)
 	}
-	return r, finishWithExtensions(d)
+	err := finishWithExtension(d, keptExtension, func(value *codec.Decoder) { r.Kept = value.Uvarint() })
+	return r, err
 }
 
 // Append appends the request's encoding.
@@ -181,8 +188,11 @@ func (r BucketRequest) Append(dst []byte) []byte {
 			dst = binary.BigEndian.AppendUint64(dst, r.Target)
 		}
 	}
-	if r.Token != 0 {
+	if r.Token != 0 || r.Kept != 0 {
 		dst = binary.BigEndian.AppendUint64(dst, r.Token)
+	}
+	if r.Kept != 0 {
+		dst = codec.AppendBytes(append(dst, keptExtension), binary.AppendUvarint(nil, r.Kept))
 	}
 	return dst
 }
@@ -194,7 +204,7 @@ func (r BucketRequest) Append(dst []byte) []byte {
 //	sizes   count varint · count × (name string · keys u64 · bytes u64 · estimated u8 · quota u64)
 type BucketAnswer struct {
 	Verdict
-	ID     uint64          // open: the bucket's handle; new client: the client's ID
+	ID     uint64          // open: the bucket's handle; new client: the client's ID; check replace: the source's Kept, if it was kept from the name
 	Origin uint64          // open, if the handle has a generation: the first handle since the name was last free
 	Names  []string        // list: the bucket names, sorted
 	Sizes  []kv.BucketSize // sizes: sorted by name

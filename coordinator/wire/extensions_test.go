@@ -28,6 +28,7 @@ func TestAdministrativeMessagesMayHaveExtensions(t *testing.T) {
 	const zeros = "0000000000000000 "
 	checkExtensions(t, BucketRequest{Op: BucketCreate, Name: "a"}, zeros, DecodeBucketRequest)
 	checkExtensions(t, BucketRequest{Op: BucketReplace, Name: "a", Source: "b", Token: 7}, "", DecodeBucketRequest)
+	checkExtensions(t, BucketRequest{Op: BucketReplace, Name: "a", Source: "b", Kept: 1001}, "", DecodeBucketRequest)
 	checkExtensions(t, BucketAnswer{ID: 1}, "00 "+zeros, DecodeBucketAnswer)
 	checkExtensions(t, BucketAnswer{ID: 1, Origin: 2}, "", DecodeBucketAnswer)
 	checkExtensions(t, BucketAnswer{Sizes: []kv.BucketSize{{Name: "a", Keys: 1}}}, "", DecodeBucketAnswer)

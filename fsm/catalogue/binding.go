@@ -74,6 +74,47 @@ func BindingOf(from pebble.Reader, name string) (Binding, error) {
 	return readBinding(from, id)
 }
 
+// A kept bucket can be emptied or refilled like any other. So its row of tagKept has wire.BucketRequest.Kept, a u64, by
+// which a later replacement tells whether it is an undo.
+
+func keptKey(id uint64) []byte { return layout.NumberedKey(sharding.Meta, tagKept, id) }
+
+// noteKept replaces that row for the target of a switch, if there is one.
+func noteKept(b *pebble.Batch, target Binding, kept uint64) error {
+	switch {
+	case target.Handle == 0:
+		return nil
+	case kept == 0:
+		return b.Delete(keptKey(target.ID()), nil)
+	default:
+		return b.Set(keptKey(target.ID()), binary.BigEndian.AppendUint64(nil, kept), nil)
+	}
+}
+
+// Kept returns the value of that row for the bucket called source, if it was kept from name. Otherwise it returns 0.
+func Kept(from pebble.Reader, name, source string) (uint64, error) {
+	b, err := BindingOf(from, source)
+	if err != nil || b.KeptFrom != name {
+		return 0, err
+	}
+	return readNumber(from, keptKey(b.ID()))
+}
+
+// readNumber reads a row with a u64. It returns 0 if the row is missing.
+func readNumber(from pebble.Reader, key []byte) (uint64, error) {
+	row, err := pebblerow.Get(from, key)
+	if err != nil || row == nil {
+		return 0, err
+	}
+
+	d := codec.NewDecoder(row)
+	number := d.U64()
+	if err := d.Finish(); err != nil {
+		return 0, fmt.Errorf("fsm: row %x of the catalogue: %w", key, err)
+	}
+	return number, nil
+}
+
 // Fence tells a data shard which handles of a bucket to accept.
 type Fence = layout.Fence
 

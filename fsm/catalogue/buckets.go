@@ -236,7 +236,7 @@ func (s *State) deleteBucket(b *pebble.Batch, body *codec.Decoder) (Result, erro
 
 // discardBucket removes the options of a bucket that has lost its name, and records that the shards must drop it.
 func (s *State) discardBucket(b *pebble.Batch, id uint64, name string) error {
-	if err := errors.Join(b.Delete(orderKey(id), nil), b.Delete(quotaKey(id), nil)); err != nil {
+	if err := errors.Join(b.Delete(orderKey(id), nil), b.Delete(quotaKey(id), nil), b.Delete(keptKey(id), nil)); err != nil {
 		return err
 	}
 	s.Buckets--

@@ -36,6 +36,8 @@ const (
 	tagBinding    byte = 24
 	tagSwitch     byte = 25
 	tagRedis      byte = 26
+	tagKept       byte = 27
+	tagRemoved    byte = 28
 )
 
 // metaKey returns the disk key of a row of the catalogue.

@@ -92,15 +92,19 @@ func checkNotSwitching(from pebble.Reader, name string) (refusal, err error) {
 // AppendBeginSwitch appends the command that records the plan for a switch. It fails with kv.ErrBusy
 // during a split or another switch, and otherwise as CheckSwitch does.
 //
-//	begin-switch  from string · to string · keep as string · source u64 · target u64 · step u8, unless it is NoHold
+//	begin-switch  from string · to string · keep as string · source u64 · target u64 ·
+//	              step u8, unless it is NoHold and ends the command · kept u64, unless it is 0
 func AppendBeginSwitch(dst []byte, q SwitchRequest) []byte {
 	dst = codec.AppendHeader(dst, codec.KindBeginSwitch)
 	for _, name := range []string{q.From, q.To, q.KeepAs} {
 		dst = codec.AppendString(dst, name)
 	}
 	dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, q.Source), q.Target)
-	if q.Step != NoHold {
+	if q.Step != NoHold || q.Kept != 0 {
 		dst = append(dst, byte(q.Step))
+	}
+	if q.Kept != 0 {
+		dst = binary.BigEndian.AppendUint64(dst, q.Kept)
 	}
 	return dst
 }
@@ -109,7 +113,9 @@ func (s *State) beginSwitch(b *pebble.Batch, body *codec.Decoder) (Result, error
 	q := SwitchRequest{From: body.String(), To: body.String(), KeepAs: body.String(), Source: body.U64(), Target: body.U64()}
 	if body.Left() > 0 && s.Version >= codec.OneSlotVersion {
 		q.Step = Step(body.U8())
-		if q.Step != BeginHold && q.Step != FinishHold {
+		if q.Step == NoHold && s.Version >= codec.KeptPairsVersion {
+			q.Kept = body.U64()
+		} else if q.Step != BeginHold && q.Step != FinishHold {
 			body.Fail("step %d of a switch", q.Step)
 		}
 	}
@@ -137,7 +143,7 @@ func (s *State) beginSwitch(b *pebble.Batch, body *codec.Decoder) (Result, error
 		return Result{}, s.beginHold(b, q.To, names.target)
 	}
 	plan := Switch{Shards: len(s.Map.Groups), Renames: names.renames(q)}
-	return Result{}, b.Set(metaKey(tagSwitch, ""), plan.append(nil), nil)
+	return Result{}, errors.Join(noteKept(b, names.target, q.Kept), b.Set(metaKey(tagSwitch, ""), plan.append(nil), nil))
 }
 
 // AppendEndSwitch appends the command that changes the names, once all shards have the fences of a switch. It does

@@ -19,6 +19,7 @@ type SwitchRequest struct {
 	// These are the handles that the leader has checked. Target is 0 if the name is free.
 	Source, Target uint64
 	Step           Step
+	Kept           uint64 // see wire.BucketRequest; 0 before codec.KeptPairsVersion
 }
 
 // IsDoneBy reports whether the source has a binding as the result of this request.

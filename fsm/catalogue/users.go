@@ -30,6 +30,9 @@ type Users struct {
 type Account struct {
 	Digest []byte // SHA-256 of the user's secret; empty if there is no secret
 	Grants kv.Grants
+	// Removed is the Unix time, in ns, at which a user of this name was last removed, or 0. Earlier certificates are invalid.
+	// It has a row of its own (tagRemoved), which outlasts the user.
+	Removed int64
 }
 
 const (
@@ -72,12 +75,19 @@ func (u *Users) List() []kv.User {
 
 // Append appends the table for another node:
 //
-//	version u64 · count varint · count × (name string · account)
+//	version u64 · count varint · count × (name string · account) ·
+//	for each account that has it: name string · removed u64
 func (u *Users) Append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, u.Version)
 	dst = binary.AppendUvarint(dst, uint64(len(u.byName)))
-	for _, name := range slices.Sorted(maps.Keys(u.byName)) {
+	names := slices.Sorted(maps.Keys(u.byName))
+	for _, name := range names {
 		dst = u.byName[name].append(codec.AppendString(dst, name))
+	}
+	for _, name := range names {
+		if removed := u.byName[name].Removed; removed != 0 {
+			dst = binary.BigEndian.AppendUint64(codec.AppendString(dst, name), uint64(removed))
+		}
 	}
 	return dst
 }
@@ -91,6 +101,15 @@ func DecodeUsers(b []byte) (*Users, error) {
 	for range n {
 		name := d.String()
 		u.byName[name] = decodeAccount(d)
+	}
+
+	for d.Err() == nil && d.Left() > 0 {
+		name, removed := d.String(), int64(d.U64())
+		if a := u.byName[name]; a != nil {
+			a.Removed = removed
+		} else {
+			d.Fail("the removal of %.64q, who is not in the table", name)
+		}
 	}
 	return u, d.Finish()
 }
@@ -125,9 +144,28 @@ func readUsers(from pebble.Reader) (*Users, error) {
 		d := codec.NewDecoder(value)
 		u.byName[name] = decodeAccount(d)
 		u.bytes += len(name) + len(value)
-		return d.Finish()
+		return cmp.Or(d.Finish(), u.byName[name].readRemoved(from, name))
 	})
 	return u, err
+}
+
+// readRemoved sets Removed in an account that is not published yet.
+func (a *Account) readRemoved(from pebble.Reader, name string) error {
+	removed, err := readNumber(from, metaKey(tagRemoved, name))
+	a.Removed = int64(removed)
+	return err
+}
+
+// LoseByRename reports whether a user has a role for one name of a bucket, but not for the next.
+func (u *Users) LoseByRename(from, to string) bool {
+	for _, a := range u.byName {
+		for _, g := range a.Grants {
+			if g.Covers(from) && !a.Grants.Allow(g.Role, to) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // AppendAddUser appends the command that adds a user. digest is the SHA-256 of the user's secret,
@@ -162,11 +200,15 @@ func AppendSetUser(dst []byte, name string, parts UserParts, digest []byte, gran
 }
 
 // AppendRemoveUser appends the command that removes a user. It fails with kv.ErrInvalid as for
-// AppendSetUser.
+// AppendSetUser. now becomes Account.Removed, and must be 0 before codec.RemovalsVersion.
 //
-//	remove-user  name string
-func AppendRemoveUser(dst []byte, name string) []byte {
-	return codec.AppendString(codec.AppendHeader(dst, codec.KindRemoveUser), name)
+//	remove-user  name string · now u64, unless it is 0
+func AppendRemoveUser(dst []byte, name string, now int64) []byte {
+	dst = codec.AppendString(codec.AppendHeader(dst, codec.KindRemoveUser), name)
+	if now == 0 {
+		return dst
+	}
+	return binary.BigEndian.AppendUint64(dst, uint64(now))
 }
 
 // changeUser applies the three commands for users.
@@ -174,7 +216,12 @@ func (s *State) changeUser(b *pebble.Batch, kind codec.Kind, body *codec.Decoder
 	name := body.String()
 	known := s.Users.byName[name]
 	var next *Account // nil removes the user
+	var removed uint64
 	switch kind {
+	case codec.KindRemoveUser:
+		if body.Left() > 0 && s.Version >= codec.RemovalsVersion {
+			removed = body.U64()
+		}
 	case codec.KindAddUser:
 		next = decodeAccount(body)
 	case codec.KindSetUser:
@@ -201,7 +248,10 @@ func (s *State) changeUser(b *pebble.Batch, kind codec.Kind, body *codec.Decoder
 	if err := users.check(); err != nil {
 		return Result{Err: err}, nil
 	}
-	return Result{}, s.setUsers(b, users, name)
+	if removed != 0 {
+		err = b.Set(metaKey(tagRemoved, name), binary.BigEndian.AppendUint64(nil, removed), nil)
+	}
+	return Result{}, cmp.Or(err, s.setUsers(b, users, name))
 }
 
 // decodeChange reads the parts that a set-user command replaces, and returns the account with these
@@ -249,7 +299,7 @@ func (u *Users) check() error {
 	return fmt.Errorf("%w: there must be a user with role admin for all buckets (%q), who can change users", kv.ErrInvalid, kv.AllBuckets)
 }
 
-// setUsers stores the accounts that have changed in the given table, and the table's version.
+// setUsers completes and stores the accounts that have changed in the given table, and the table's version.
 func (s *State) setUsers(b *pebble.Batch, users *Users, changed ...string) error {
 	for _, name := range changed {
 		s.noteUser(name)
@@ -260,7 +310,7 @@ func (s *State) setUsers(b *pebble.Batch, users *Users, changed ...string) error
 	for _, name := range changed {
 		var err error
 		if a := users.byName[name]; a != nil {
-			err = b.Set(metaKey(tagUser, name), a.append(nil), nil)
+			err = cmp.Or(a.readRemoved(b, name), b.Set(metaKey(tagUser, name), a.append(nil), nil))
 		} else {
 			err = b.Delete(metaKey(tagUser, name), nil)
 		}

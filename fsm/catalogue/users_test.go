@@ -57,7 +57,7 @@ func TestUsers(t *testing.T) {
 	}{
 		{"the first must be an admin", catalogue.AppendAddUser(nil, "ann", nil, grants("write *")), kv.ErrInvalid, ""},
 		{"the first must be an admin of all", catalogue.AppendAddUser(nil, "ann", nil, grants("admin a*", "read *")), kv.ErrInvalid, ""},
-		{"nobody to remove", catalogue.AppendRemoveUser(nil, "ann"), kv.ErrInvalid, ""},
+		{"nobody to remove", catalogue.AppendRemoveUser(nil, "ann", 0), kv.ErrInvalid, ""},
 		{"add", catalogue.AppendAddUser(nil, "ann", nil, grants("admin *")), nil, "ann=admin *"},
 		{"add it again", catalogue.AppendAddUser(nil, "ann", digest, grants("admin *")), kv.ErrExists, ""},
 		{"add one with a secret", catalogue.AppendAddUser(nil, "bob", digest, grants("read a", "write b*")), nil, "ann=admin *; bob(07)=read a,write b*"},
@@ -72,12 +72,12 @@ func TestUsers(t *testing.T) {
 		{"an unknown role", catalogue.AppendSetUser(nil, "bob", catalogue.UserGrants, nil, kv.Grants{{Role: 4, Bucket: "a"}}), kv.ErrInvalid, ""},
 		{"a star in the middle", catalogue.AppendSetUser(nil, "bob", catalogue.UserGrants, nil, grants("read a*b")), kv.ErrInvalid, ""},
 		{"a bad name", catalogue.AppendAddUser(nil, "a:b", nil, nil), kv.ErrInvalid, ""},
-		{"cut short", catalogue.AppendRemoveUser(nil, "bob")[:4], kv.ErrInvalid, ""},
-		{"remove the last admin", catalogue.AppendRemoveUser(nil, "ann"), kv.ErrInvalid, ""},
+		{"cut short", catalogue.AppendRemoveUser(nil, "bob", 0)[:4], kv.ErrInvalid, ""},
+		{"remove the last admin", catalogue.AppendRemoveUser(nil, "ann", 0), kv.ErrInvalid, ""},
 		{"take the last admin's role", catalogue.AppendSetUser(nil, "ann", catalogue.UserGrants, nil, grants("admin a")), kv.ErrInvalid, ""},
 		{"another admin", catalogue.AppendSetUser(nil, "cy", catalogue.UserGrants, nil, grants("read x", "admin *")), nil, "ann=admin *; bob=read a; cy=read x,admin *"},
-		{"remove the first", catalogue.AppendRemoveUser(nil, "ann"), nil, "bob=read a; cy=read x,admin *"},
-		{"remove it again", catalogue.AppendRemoveUser(nil, "ann"), kv.ErrInvalid, ""},
+		{"remove the first", catalogue.AppendRemoveUser(nil, "ann", 0), nil, "bob=read a; cy=read x,admin *"},
+		{"remove it again", catalogue.AppendRemoveUser(nil, "ann", 0), kv.ErrInvalid, ""},
 	} {
 		index := uint64(1 + i)
 		s := openOn(t, fs)
@@ -121,7 +121,7 @@ func TestUsersAreBounded(t *testing.T) {
 		full[fmt.Sprintf("user%d", i)] = &catalogue.Account{Grants: grants("admin *")}
 	}
 	c.Users().SetAccounts(full)
-	results := run(c, 1, catalogue.AppendAddUser(nil, "ann", nil, nil), catalogue.AppendSetUser(nil, "user7", catalogue.UserGrants, nil, nil), catalogue.AppendRemoveUser(nil, "user7"), catalogue.AppendAddUser(nil, "ann", nil, nil))
+	results := run(c, 1, catalogue.AppendAddUser(nil, "ann", nil, nil), catalogue.AppendSetUser(nil, "user7", catalogue.UserGrants, nil, nil), catalogue.AppendRemoveUser(nil, "user7", 0), catalogue.AppendAddUser(nil, "ann", nil, nil))
 	for i, want := range []error{kv.ErrTooLarge, nil, nil, nil} {
 		if err := results[i].Err; !errors.Is(err, want) {
 			t.Errorf("command %d: got %v, want %v", i, err, want)
@@ -144,7 +144,7 @@ func TestUsersHaveGoldenBytes(t *testing.T) {
 	}{
 		{"add", "0220" + "03616e6e" + digestHex + "02" + "010161" + "03012a", catalogue.AppendAddUser(nil, "ann", digest, a.Grants)},
 		{"set", "0221" + "03616e6e" + "02" + "00" + "01" + "020161", catalogue.AppendSetUser(nil, "ann", catalogue.UserGrants, nil, grants("write a"))},
-		{"remove", "0222" + "03616e6e", catalogue.AppendRemoveUser(nil, "ann")},
+		{"remove", "0222" + "03616e6e", catalogue.AppendRemoveUser(nil, "ann", 0)},
 		{"the table", "0000000000000102" + "02" + "03616e6e" + digestHex + "02" + "010161" + "03012a" + "03626f62" + "00" + "00",
 			catalogue.NewUsers(0x102, map[string]*catalogue.Account{"bob": {}, "ann": a}).Append(nil)},
 	} {

@@ -225,13 +225,13 @@ func TestKeyedWritesFollowABucketsNewHandle(t *testing.T) {
 		increment("second", 2, "")
 		testkit.Must(t, c.CreateBucketWith(t.Context(), away, kv.BucketOptions{OneSlot: true}))
 		s.expect("PUT", b+"-away/keys/n", "10", 204, "")
-		testkit.Must(t, c.ReplaceBucket(t.Context(), name, away, kv.ReplaceOptions{}))
+		testkit.Must(t, replaceDirectly(t.Context(), c, name, away, kv.ReplaceOptions{}))
 		increment("third", 11, "")
 		loseResponse(t, "first", 0)
 		increment("first", 1, "true")
 
 		testkit.Must(t, c.CreateBucketWith(t.Context(), away, kv.BucketOptions{Spread: true}))
-		testkit.Must(t, c.ReplaceBucket(t.Context(), name, away, kv.ReplaceOptions{AllowEmpty: true}))
+		testkit.Must(t, replaceDirectly(t.Context(), c, name, away, kv.ReplaceOptions{AllowEmpty: true}))
 		serve(t, apiOf(t)).expect("POST", b+":increment", `{"key":"n"}`, 200, "{\"value\":1,\"value_text\":\"1\"}\n", keyed(t, "fourth"))
 		loseResponse(t, "fourth", 0)
 		increment("fourth", 1, "true") // with an intent, because the cached handle is refused

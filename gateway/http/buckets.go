@@ -225,15 +225,23 @@ func count(c *request) error {
 	if err != nil {
 		return err
 	}
-	f.Count = true
-	n := 0
-	for walk := scan.NewWalk(list, f, 0, 0); !walk.Done(); {
-		page, err := walk.Next(c.r.Context())
-		if err != nil {
-			return err
-		}
-		n += page.Count
+	n, err := countKeys(c.r.Context(), list, f)
+	if err != nil {
+		return err
 	}
 	c.tellAge()
 	return c.ok(Count{n})
+}
+
+// countKeys counts the keys that pass a filter.
+func countKeys(ctx context.Context, list scan.ListFunc, f coordinator.Filter) (n int, _ error) {
+	f.Count = true
+	for walk := scan.NewWalk(list, f, 0, 0); !walk.Done(); {
+		page, err := walk.Next(ctx)
+		if err != nil {
+			return 0, err
+		}
+		n += page.Count
+	}
+	return n, nil
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/admin"
+	"github.com/manykv/manykv/coordinator/wire"
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/virtual"
@@ -43,10 +45,19 @@ func (s *site) load(bucket, value string) {
 	s.expect("POST", bucket+":set-many", pairs.String(), 200, "…")
 }
 
+// replaceDirectly replaces a bucket without the gateway, and without counting.
+func replaceDirectly(ctx context.Context, c *coordinator.Coordinator, name, with string, o kv.ReplaceOptions) error {
+	handle, err := c.OpenBucket(ctx, with)
+	if err != nil {
+		return err
+	}
+	return admin.Switch(ctx, c.Buckets, wire.BucketRequest{Op: wire.BucketReplace, Name: name, Source: with, ID: handle, ReplaceOptions: o})
+}
+
 // swap exchanges the two buckets of withContents without the gateway, whose cached handles become outdated.
 func swap(t *testing.T) {
 	next, kept := t.Name()+"-next", t.Name()+"-kept"
-	if err := node.Coordinator().ReplaceBucket(t.Context(), t.Name(), next, kv.ReplaceOptions{KeepAs: kept}); err != nil {
+	if err := replaceDirectly(t.Context(), node.Coordinator(), t.Name(), next, kv.ReplaceOptions{KeepAs: kept}); err != nil {
 		t.Error(err)
 	}
 	if err := node.Coordinator().RenameBucket(t.Context(), kept, next); err != nil {
@@ -76,6 +87,36 @@ func TestReplaceAndRename(t *testing.T) {
 		other.expect("POST", b+":replace?with="+name+"-next", "", 400, "empty")
 		other.expect("POST", b+":replace?allow_empty=true&with="+name+"-next", "", 204, "")
 		s.expect("GET", b+":count", "", 200, `{"count":0}…`)
+	})
+}
+
+func TestAReplacementNeedsEnoughPairs(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
+		s, b := withContents(t)
+		with := func(suffix string) string { return b + ":replace?with=" + t.Name() + suffix }
+		s.expect("POST", b+"-next:delete-many", `["a","b","c"]`, 200, "…")
+		s.expect("POST", with("-next"), "", 400, "3, want at least 6 (90% of 6); if they are complete, add min_pairs=3")
+		s.expect("POST", with("-next"), "", 400, "want at least 6", keyed(t, "first"))
+		s.expect("POST", with("-next")+"&allow_empty=true", "", 400, "want at least 6")
+		s.expect("POST", with("-next")+"&min_pairs=4", "", 400, "want at least 4")
+		s.expect("POST", with("-next")+"&min_pairs=half", "", 400, "want a whole number of pairs")
+		s.expect("POST", with("-next")+"&min_pairs=", "", 400, "min_pairs is empty")
+		s.expect("GET", b+"/keys/a", "", 200, "old")
+		s.expect("POST", with("-next")+"&min_pairs=50%25", "", 204, "")
+		s.expect("GET", b+":count", "", 200, `{"count":3}…`)
+
+		// The three pairs may return after a larger load, but not once they have shrunk.
+		for _, shrunk := range []bool{false, true} {
+			s.load(b+"-next", "larger")
+			s.expect("POST", with("-next")+"&keep_as="+t.Name()+"-kept", "", 204, "")
+			if shrunk {
+				s.expect("DELETE", b+"-kept/keys/d", "", 204, "")
+				s.expect("POST", with("-kept"), "", 400, "2, want at least 3 (90% of 3)")
+			} else {
+				s.expect("POST", with("-kept"), "", 204, "")
+			}
+		}
+		s.expect("GET", b+":count", "", 200, `{"count":6}…`)
 	})
 }
 

@@ -245,7 +245,9 @@ var table = map[string]map[string]*operation{
 			role: kv.RoleAdmin, action: "bucket replace", run: replaceBucket, switches: replacement, params: []*parameter{
 				{name: "with", required: true, kind: reflect.String, says: "The bucket that has the new contents."},
 				{name: "keep_as", kind: reflect.String, says: "A name for the old contents, which are otherwise deleted."},
-				{name: "allow_empty", kind: reflect.Bool, says: "Accept new contents without any pairs."}, idempotent,
+				{name: "allow_empty", kind: reflect.Bool, says: "Accept new contents without any pairs."},
+				{name: "min_pairs", kind: reflect.String, says: "The smallest number of new pairs, such as 5000, or a percentage of the old pairs. The default is 90%."},
+				idempotent,
 			},
 			answers: []answer{{status: http.StatusNoContent, says: "The bucket has the new contents."}},
 		},

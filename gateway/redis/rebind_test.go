@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/admin"
+	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/virtual"
@@ -46,9 +48,18 @@ func (r reloader) load(value int, others ...string) {
 	testkit.Must(r.t, r.c.NewSessions().SetManyFor(ctx, bucket, pairs, 0))
 }
 
+// replaceDirectly replaces a bucket without the gateway, and without counting.
+func replaceDirectly(ctx context.Context, c *coordinator.Coordinator, name, with string, o kv.ReplaceOptions) error {
+	handle, err := c.OpenBucket(ctx, with)
+	if err != nil {
+		return err
+	}
+	return admin.Switch(ctx, c.Buckets, wire.BucketRequest{Op: wire.BucketReplace, Name: name, Source: with, ID: handle, ReplaceOptions: o})
+}
+
 // publish may run on a goroutine of the server.
 func (r reloader) publish() {
-	if err := r.c.ReplaceBucket(r.t.Context(), "redis", "redis-2", kv.ReplaceOptions{KeepAs: "redis-1"}); err != nil {
+	if err := replaceDirectly(r.t.Context(), r.c, "redis", "redis-2", kv.ReplaceOptions{KeepAs: "redis-1"}); err != nil {
 		r.t.Error(err)
 	}
 }
@@ -235,7 +246,7 @@ func TestWatchesAndCursorsBelongToTheOldContents(t *testing.T) {
 		r.reload(2)
 		w.matches("get a;multi;set z 1;exec", `2 .OK \*-1`)
 		// The same contents return, which rules out that two buckets have the same tag by chance.
-		testkit.Must(t, r.c.ReplaceBucket(t.Context(), "redis", "redis-1", kv.ReplaceOptions{}))
+		testkit.Must(t, replaceDirectly(t.Context(), r.c, "redis", "redis-1", kv.ReplaceOptions{}))
 		if got := len(strings.Fields(w.run("scan "+cursor+" count 5000"))) - 1; cursor == "0" || got != 1506 {
 			t.Errorf("cursor %s returns %d keys, want all 1506", cursor, got)
 		}

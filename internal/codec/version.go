@@ -37,7 +37,8 @@ import (
 //	   an atomic change can have pieces, and can require that missing keys have stayed so; gateways can claim keys;
 //	   a command can carry a receipt
 //	21 writes carry stamps; a command can clear a bucket; nodes exchange beats, and say how long they held a request;
-//	   sessions and receipts do not age during gaps between entries
+//	   sessions and receipts do not age during gaps between entries; the catalogue has the sizes of kept buckets, and the
+//	   times at which users were removed
 const (
 	FirstVersion  = 1
 	NewestVersion = 21
@@ -63,6 +64,12 @@ const (
 	BeatsVersion = 21
 	// GapsVersion is the first version in which the time stamp of a log entry can mark a gap.
 	GapsVersion = 21
+	// KeptPairsVersion is the first version in which a switch records the size of the contents that it keeps.
+	KeptPairsVersion = 21
+	// RemovalsVersion is the first version in which the removal of a user has a time.
+	RemovalsVersion = 21
+	// CursorsVersion is the first version in which all nodes know the tags of every kind of cursor.
+	CursorsVersion = 21
 )
 
 // These versions only decide what old log entries did. Nothing else may depend on them.

@@ -8,6 +8,8 @@ import (
 	"crypto/x509/pkix"
 	"fmt"
 	"time"
+
+	"github.com/manykv/manykv/transport/certs"
 )
 
 const (
@@ -116,11 +118,10 @@ func IssueClient(dir, name string) error {
 	return ca.IssueClient(dir, name)
 }
 
-// newTemplate returns the template of a certificate that is valid from now on. Package x509 gives
-// it a random serial number.
+// newTemplate returns the template of a certificate that is valid from now on.
 func newTemplate(life time.Duration) *x509.Certificate {
 	now := time.Now()
-	return &x509.Certificate{NotBefore: now.Add(-backdate), NotAfter: now.Add(life), BasicConstraintsValid: true}
+	return &x509.Certificate{SerialNumber: certs.NewSerial(now), NotBefore: now.Add(-backdate), NotAfter: now.Add(life), BasicConstraintsValid: true}
 }
 
 func checkName(what, name string) error {

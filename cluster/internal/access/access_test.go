@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"slices"
@@ -87,7 +88,7 @@ func TestChangesAreFollowed(t *testing.T) {
 		g.add("ann", kv.RoleRead, "files")
 		testkit.Must(t, mayList(node, "ann"))
 		time.Sleep(usersTick / 2)
-		g.apply(catalogue.AppendRemoveUser(nil, "ann"))
+		g.apply(catalogue.AppendRemoveUser(nil, "ann", 0))
 		time.Sleep(time.Second)
 		g.cut.Store(true)
 		if err := mayList(node, "ann"); !errors.Is(err, kv.ErrAccessDenied) {
@@ -219,11 +220,11 @@ func TestCertified(t *testing.T) {
 		node, stop := g.start(newDir(false))
 		defer stop()
 		synctest.Wait()
-		conn := &tls.ConnectionState{ServerName: "client/ann"}
+		conn := &tls.ConnectionState{PeerCertificates: []*x509.Certificate{{}}, ServerName: "client/ann"}
 		ann, err := node.Certified(conn)
 		testkit.Must(t, err)
 		checkRights(t, "ann", ann, kv.RoleWrite, "files")
-		other, err := node.Certified(&tls.ConnectionState{ServerName: "node/n1"})
+		other, err := node.Certified(&tls.ConnectionState{PeerCertificates: []*x509.Certificate{{}}, ServerName: "node/n1"})
 		testkit.Must(t, err)
 		if !other.May(kv.RoleAdmin, kv.AllBuckets) || other.Needs(kv.RoleAdmin, kv.AllBuckets) != nil {
 			t.Error("a node's certificate does not allow everything")

@@ -13,12 +13,13 @@
 //     Otherwise a node that was down while the first user was added would admit everybody. The
 //     exception is a meta group without a majority, which must not stop the shards that have one.
 //   - A node never uses an older table than it has used before, even after a power cut.
-//   - A change takes effect before it is acknowledged, or within a second on a node that misses its
-//     announcement. A new user is admitted at once.
+//   - A revocation takes effect on every node before it is acknowledged. A node that misses an announcement catches up
+//     within a second of reaching the others. A new user is admitted at once.
+//   - A removed user's certificates stay invalid if the name returns.
 //   - No client reaches a shard with a bucket ID from another cluster or a lost history, even without users.
 //   - Refusing an unknown user takes as long as refusing a wrong secret.
 //
-// A node that is cut off keeps its table, so a removed user can still use that node. Refusing all clients instead would
+// A node that is cut off keeps its table, so a revocation fails and names that node. Refusing all clients instead would
 // stop every shard together with the meta group. Roles are not in certificates, where they could not be revoked.
 // Secrets are generated, because chosen passwords would need a slow hash for each connection.
 //

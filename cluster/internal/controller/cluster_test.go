@@ -275,6 +275,8 @@ func (c *testCluster) Call(_ context.Context, id sharding.NodeID, method byte, r
 	case method == peer.MethodNoteVersion:
 		node.version = int(request[1])
 		return nil, nil
+	case method == peer.MethodUsersChanged:
+		return nil, nil
 	}
 	return nil, fmt.Errorf("a call of method %d", method)
 }

@@ -2,6 +2,8 @@ package controller
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -9,7 +11,6 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/certs"
@@ -53,9 +54,11 @@ func TestUsersAreAnnouncedBeforeTheDeadline(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
 				began := time.Now()
-				testkit.Must(t, change(ctx, new(Controller).Init(cfg)))
-				if took := time.Since(began); took >= timeout || took > time.Second {
-					t.Errorf("%s took %v with a timeout of %v, want less than that, and at most a second", name, took, timeout)
+				if err := change(ctx, new(Controller).Init(cfg)); !errors.Is(err, kv.ErrUnknown) || !strings.HasSuffix(err.Error(), ": n3") {
+					t.Errorf("%s: got %v, want an error that names n3", name, err)
+				}
+				if took := time.Since(began); took >= timeout || took > revocationTimeout {
+					t.Errorf("%s took %v with a timeout of %v, want less than that, and at most %v", name, took, timeout, revocationTimeout)
 				}
 				if got := nodes.told.Load(); got != 2 {
 					t.Errorf("%s told %d nodes, want 2", name, got)

@@ -44,7 +44,7 @@ func TestTheMinimumRefersToTheReplacedContents(t *testing.T) {
 				_, err := Replace(ctx, c, name, "large", Options{})
 				return err
 			}
-			if _, err := reload.Replace(t.Context(), c, name, "small", reload.Options{Adapt: overtake}); !errors.Is(err, reload.ErrTooFew) {
+			if _, err := c.ReplaceWith(t.Context(), name, "small", reload.Options{Adapt: overtake}); !errors.Is(err, reload.ErrTooFew) {
 				t.Errorf("%s: got %v, want %v", name, err, reload.ErrTooFew)
 			}
 			wantPairs(t, c, name, 100)

@@ -15,7 +15,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// countTimeout limits an exact count, so that undoing a bad load is quick at any size. After this time, the
+// countTimeout limits an exact count, so that a replacement without a minimum is quick at any size. After this time, the
 // cluster's estimates include the end of a load.
 const countTimeout = reload.EstimateDelay
 
@@ -28,14 +28,13 @@ const unknownHint = "the switch either has not begun, or finishes by itself. "
 // Options are the options of a replacement, including those that the command checks itself.
 type Options struct {
 	kv.ReplaceOptions
-	MinPairs reload.MinPairs
 	Transfer transfer.Config // configures the copy if the new contents must be converted first
 }
 
 // forReload returns the options with which a replacement has counts for its summary, and converts new contents that need it.
 func (o Options) forReload(c *client.Client, name, with string) reload.Options {
 	return reload.Options{
-		ReplaceOptions: o.ReplaceOptions, MinPairs: o.MinPairs,
+		ReplaceOptions: o.ReplaceOptions, Patient: true,
 		Estimate: func(ctx context.Context, bucket string) (*reload.Count, error) { return countPairs(ctx, c, bucket) },
 		Adapt:    func(ctx context.Context) error { return adapt(ctx, c, o.Transfer, name, with) },
 	}
@@ -82,9 +81,9 @@ func (s *Summary) Print(w *terminal.Output) {
 	}
 }
 
-// Replace is reload.Replace with a summary. It converts new contents that need it.
+// Replace is client.Client.ReplaceBucket with a summary. It converts new contents that need it.
 func Replace(ctx context.Context, c *client.Client, name, with string, o Options) (*Summary, error) {
-	counts, err := reload.Replace(ctx, c, name, with, o.forReload(c, name, with))
+	counts, err := c.ReplaceWith(ctx, name, with, o.forReload(c, name, with))
 	return summarize(name, o.KeepAs, counts), hintReplace(err, with, o.KeepAs)
 }
 
@@ -135,8 +134,8 @@ func replaceCommand(name, with string, o Options) string {
 	if o.AllowEmpty {
 		flags = append(flags, "--allow-empty")
 	}
-	if o.MinPairs.IsSet() {
-		flags = append(flags, "--min-pairs", o.MinPairs.String())
+	if o.MinPairs != "" {
+		flags = append(flags, "--min-pairs", o.MinPairs)
 	}
 	return loadname.ReplaceCommand(name, with, flags...)
 }
