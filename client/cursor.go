@@ -13,47 +13,29 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// A cursor is the smallest hash of its page. Hashes depend on the bucket's ID, so in new contents, an old cursor
-// would skip keys. Once a bucket has been replaced, its cursors therefore end in a tag of the handle
-// instead of the hash's lowest bits. Other buckets have had no earlier contents, and their cursors have no tag.
+// A cursor is the smallest hash of its page. Hashes depend on the bucket's ID, so in other contents or another cluster, it
+// would skip keys. A cursor therefore ends in a tag of the handle instead of the hash's lowest bits.
 
-// tagMask selects the tag. One in 16 million old cursors has the right one by chance. The 26 bits between the slot
+// tagMask selects the tag. One in 16 million foreign cursors has the right one by chance. The 26 bits between the slot
 // and the tag are enough to divide billions of keys with the same hash tag into pages.
 const tagMask = 1<<24 - 1
 
 // cursorFormat describes the cursors of one handle.
-type cursorFormat struct{ handle, mask, tag uint64 }
+type cursorFormat struct{ handle, tag uint64 }
 
 func (b *Bucket) cursors() cursorFormat {
 	handle := b.handle()
-	if !b.ref.IsReplacement(handle) {
-		return cursorFormat{handle: handle}
-	}
-	return cursorFormat{handle: handle, mask: tagMask, tag: tagOf(handle)}
+	generation := max(bucketid.Generation(handle), bucketid.FirstGeneration)
+	return cursorFormat{handle: handle, tag: 1 + sharding.Hash(handle, []byte{generation})%tagMask}
 }
 
-func tagOf(handle uint64) uint64 {
-	return 1 + sharding.Hash(handle, []byte{bucketid.Generation(handle)})%tagMask
-}
-
-// hashOf returns the hash at which an accepted cursor starts. After a rename is reversed, new cursors have no tag, but
-// those from before it may have one. Read as part of a hash, it could skip the page's first key.
-func (f cursorFormat) hashOf(cursor uint64) uint64 {
-	for generation := uint8(bucketid.FirstGeneration); generation < bucketid.Generation(f.handle); generation++ {
-		if cursor&tagMask == tagOf(bucketid.Handle(f.handle, generation)) {
-			return cursor &^ tagMask
-		}
-	}
-	return cursor &^ f.mask
-}
-
-func (f cursorFormat) ofHash(hash uint64) uint64 { return hash&^f.mask | f.tag }
+func (f cursorFormat) ofHash(hash uint64) uint64 { return hash&^tagMask | f.tag }
 
 func (f cursorFormat) ofKey(key string) uint64 { return f.ofHash(sharding.HashString(f.handle, key)) }
 
 // page makes a page of the keys before the hash next. It leaves out those at which the next cursor starts.
 func (f cursorFormat) page(keys []string, next uint64) (p Page, rest []string) {
-	if f.mask == 0 || next == 0 {
+	if next == 0 {
 		return Page{Keys: keys, Next: next}, nil
 	}
 	n := len(keys)
@@ -63,9 +45,8 @@ func (f cursorFormat) page(keys []string, next uint64) (p Page, rest []string) {
 	return Page{Keys: keys[:n:n], Next: f.ofHash(next)}, keys[n:]
 }
 
-// Cursor returns the cursor with which ListKeys and Pages start at a key. Rarely, several keys have the same one. It
-// is the key's hash (see ID), unless the bucket has been replaced. To resume a listing within a page, use
-// the same Pinned bucket for the listing and for Cursor.
+// Cursor returns the cursor with which ListKeys and Pages start at a key. Rarely, several keys have the same one. To resume a
+// listing within a page, use the same Pinned bucket for the listing and for Cursor.
 //
 // Until a call has looked a Client.LazyBucket up, its hashes are unknown, so Cursor returns 0: the listing
 // starts at the beginning.
@@ -81,8 +62,8 @@ func (b *Bucket) firstHash(ctx context.Context, cursor uint64) (uint64, error) {
 	if err := b.awaitHandle(ctx); err != nil {
 		return 0, err
 	}
-	if f := b.cursors(); cursor == 0 || cursor&f.mask == f.tag {
-		return f.hashOf(cursor), nil
+	if cursor == 0 || cursor&tagMask == b.cursors().tag {
+		return cursor &^ tagMask, nil
 	}
 	// The cursor may be newer than the handle. The caller starts over if the lookup finds other contents.
 	ctx, cancel := b.c.deadline(ctx)

@@ -19,15 +19,17 @@ func pinnedBucket(handle, origin uint64) *Bucket {
 	return &Bucket{pinned: handle, ref: ref}
 }
 
-func TestCursorsAreHashesUntilTheFirstReplacement(t *testing.T) {
-	for name, b := range map[string]*Bucket{
-		"plain":    pinnedBucket(7, 7),
-		"created":  pinnedBucket(bucketid.Handle(7, 1), 7),
-		"restored": pinnedBucket(bucketid.Handle(7, 2), bucketid.Handle(7, 2)),
-		"replaced": pinnedBucket(bucketid.Handle(7, 2), 6),
-	} {
-		if got, want := b.Cursor("a") == sharding.HashString(7, "a"), name != "replaced"; got != want {
-			t.Errorf("%s: the cursor is the hash: got %v, want %v", name, got, want)
+func TestCursorsBelongToTheirContents(t *testing.T) {
+	const timed = 1 << 50
+	for _, id := range []uint64{7, timed, timed | sharding.OneSlot} {
+		first := pinnedBucket(bucketid.Handle(id, 1), id).cursors()
+		if plain := pinnedBucket(id, id).cursors(); plain.tag != first.tag {
+			t.Errorf("bucket %x has the tags %x and %x, want the same one for its plain handle", id, plain.tag, first.tag)
+		}
+		for _, other := range []uint64{bucketid.Handle(id, 2), bucketid.Handle(id+1, 1), bucketid.Handle(id+1, 2)} {
+			if pinnedBucket(other, other).cursors().tag == first.tag {
+				t.Errorf("handle %x accepts the cursors of bucket %x", other, id)
+			}
 		}
 	}
 }

@@ -115,8 +115,8 @@ func inHalves(keys []string, call func(keys []string) error) error {
 
 // Pages is Keys in pages of about 1,000 keys, always in the order of their hashes. cursor is 0 at the
 // start, or the Next of the last page to resume an interrupted listing. The index of an ordered bucket
-// helps in shards where at most 4,000 keys have the prefix. A cursor from before the bucket was
-// replaced yields ErrBucketReplaced.
+// helps in shards where at most 4,000 keys have the prefix. A cursor from other contents or
+// another cluster yields ErrBucketReplaced.
 func (b *Bucket) Pages(ctx context.Context, prefix string, cursor uint64) iter.Seq2[Page, error] {
 	return listPinned(b, func(b *Bucket) iter.Seq2[Page, error] {
 		return b.pages(ctx, prefix, cursor)

@@ -73,8 +73,7 @@ names ('../x', '/x', 'a' next to 'a/b') are reported and skipped, and the exit c
 incomplete export, run the same command again.
 
 If an export to standard output fails after several attempts, it prints a cursor. Use
---cursor to continue from there, and keep the output printed so far. Parquet must start over.
-So must the export of a bucket that was restored or recreated, where the cursor would skip keys.` + exitsHelp
+--cursor to continue from there, and keep the output printed so far. Parquet must start over.` + exitsHelp
 
 // exportOptions are the flags of export.
 type exportOptions struct {

@@ -21,7 +21,7 @@ can read this output:
 
   manykv keys files | manykv get-many files -
   manykv keys files --limit 100              the first 100, and the next cursor
-  manykv keys files --cursor 123 --limit 100
+  manykv keys files --cursor CURSOR --limit 100
 
 With --prefix, the nodes scan all keys, because keys are stored in hash order, but send
 only the matching ones. With --sorted, nothing is printed until all keys have been
@@ -31,8 +31,8 @@ The listing is not a snapshot: a key set or deleted while the command runs may o
 not be listed. Every other key is listed exactly once. Keys are printed as they arrive,
 in pages of at most 1,000. If a page fails after several attempts, if the command is
 interrupted, or if --limit ends the listing, the cursor of the next page is printed on
-standard error. A cursor is a number from 0, the beginning, to 18446744073709551615, and
-is only valid for this bucket. In a restored or recreated bucket, it skips keys: start over.
+standard error. A cursor is a number, and 0 is the beginning. A bucket that has been replaced,
+renamed, restored or recreated refuses its earlier cursors.
 
 In an ordered bucket ('manykv bucket set --ordered'), the nodes scan only the matching keys,
 and the keys are printed in byte order as they arrive. --from and --to select a range: from

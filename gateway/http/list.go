@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/scan"
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -73,16 +74,28 @@ func (c *request) foreignCursor() error {
 }
 
 // A cursor is the smallest hash of its page. Hashes depend on the bucket's ID, so in a replaced or recreated
-// bucket, the same cursor would skip keys. The cursors of newer buckets therefore end in a tag of that ID
+// bucket, the same cursor would skip keys. Cursors therefore end in a tag of that ID
 // instead of the hash's lowest bits. They cannot be longer, because the adapter for guests reads them as 64 bits.
 
-// cursorTag returns the bits that the tag of a bucket's cursors takes, and their value.
-func cursorTag(bucket uint64) (mask, tag uint64) {
-	if !numbering.IsTimed(bucket) && bucketid.Generation(bucket) <= bucketid.FirstGeneration { // counted buckets have always had cursors without a tag
-		return 0, 0
-	}
-	return math.MaxUint16, 1 + bucketid.Stable(bucket)%math.MaxUint16
+// cursorFormat describes the cursors of one handle.
+type cursorFormat struct {
+	mask, tag uint64 // the bits that the tag takes, and their value
+	suffix    string // ends the cursors of listings in key order
 }
+
+// cursorsOf returns that format. Nodes of format 20 expect some cursors without a tag or suffix.
+func cursorsOf(handle uint64, version int) (f cursorFormat) {
+	all := version >= codec.CursorsVersion || bucketid.Generation(handle) > bucketid.FirstGeneration
+	if all || numbering.IsTimed(handle) {
+		f.mask, f.tag = math.MaxUint16, 1+bucketid.Stable(handle)%math.MaxUint16
+	}
+	if all {
+		f.suffix = "." + strconv.FormatUint(bucketid.Stable(handle), 36)
+	}
+	return f
+}
+
+func (c *request) cursors() cursorFormat { return cursorsOf(c.handle, c.h.cfg.Store.Format()) }
 
 // byHash returns a page of keys, ordered by their hashes.
 func (c *request) byHash(list scan.ListFunc, prefix, cursor string, limit int) (Keys, error) {
@@ -90,14 +103,14 @@ func (c *request) byHash(list scan.ListFunc, prefix, cursor string, limit int) (
 	if err != nil {
 		return Keys{}, badCursor(cursor)
 	}
-	mask, tag := cursorTag(c.handle)
-	p := hashPage{bucket: c.handle, keys: []string{}, first: from &^ mask, next: from &^ mask}
+	f := c.cursors()
+	p := hashPage{cursors: f, bucket: c.handle, keys: []string{}, first: from &^ f.mask, next: from &^ f.mask}
 	for until := time.Now().Add(listTime); ; {
 		more, err := list(c.r.Context(), p.next, coordinator.Filter{Prefix: prefix})
 		if err != nil { // comes first, because the cached handle may be older than the cursor's
 			return Keys{}, err
 		}
-		if from != 0 && from&mask != tag {
+		if from != 0 && from&f.mask != f.tag {
 			return Keys{}, c.foreignCursor()
 		}
 		p.keys, p.next = append(p.keys, more.Keys...), more.Next
@@ -109,13 +122,14 @@ func (c *request) byHash(list scan.ListFunc, prefix, cursor string, limit int) (
 
 // hashPage has the keys with hashes from first on, and before next. next is 0 at the end of the bucket.
 type hashPage struct {
+	cursors             cursorFormat
 	bucket, first, next uint64
 	keys                []string
 }
 
 // cut shortens the page to a limit, and adds the cursor of the next one. Keys that a cursor cannot separate stay together.
 func (p *hashPage) cut(limit int) (Keys, error) {
-	mask, tag := cursorTag(p.bucket)
+	mask, tag := p.cursors.mask, p.cursors.tag
 	position := func(i int) uint64 { return sharding.HashString(p.bucket, p.keys[i]) &^ mask }
 	n, next := min(limit, len(p.keys)), p.next&^mask
 	for n < len(p.keys) && position(n) == position(n-1) {
@@ -138,15 +152,6 @@ func (p *hashPage) cut(limit int) (Keys, error) {
 // keyCursor begins the cursors of listings in key order. The first key of the next page follows, in base64. Other
 // cursors are hexadecimal numbers.
 const keyCursor = "k"
-
-// keyCursorSuffix returns the end of such cursors. Only contents that have had another name have
-// one, which is enough to tell them from their predecessors.
-func keyCursorSuffix(handle uint64) string {
-	if bucketid.Generation(handle) <= bucketid.FirstGeneration {
-		return ""
-	}
-	return "." + strconv.FormatUint(handle, 36)
-}
 
 // selected returns the keys that the query selects, and whether it has a bound, even an empty one.
 func (c *request) selected() (r kv.Range, bounded bool, err error) {
@@ -175,7 +180,7 @@ func (c *request) byKey(list scan.ListFunc, r kv.Range, cursor string, limit int
 		if !ok || err != nil || len(from) == 0 {
 			return Keys{}, badCursor(cursor)
 		}
-		if cursor != position+keyCursorSuffix(c.handle) {
+		if cursor != position+c.cursors().suffix {
 			return Keys{}, c.foreignCursor()
 		}
 		r.From = max(r.From, string(from))
@@ -188,7 +193,7 @@ func (c *request) byKey(list scan.ListFunc, r kv.Range, cursor string, limit int
 		found.Keys = append(found.Keys, keys...)
 	}
 	if len(found.Keys) > limit {
-		found.Next = keyCursor + base64.RawURLEncoding.EncodeToString([]byte(found.Keys[limit])) + keyCursorSuffix(c.handle)
+		found.Next = keyCursor + base64.RawURLEncoding.EncodeToString([]byte(found.Keys[limit])) + c.cursors().suffix
 		found.Keys = found.Keys[:limit]
 	}
 	return found, nil

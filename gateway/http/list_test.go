@@ -41,3 +41,16 @@ func TestACursorBelongsToItsBucket(t *testing.T) {
 		page(other, page(s, "").Next) // this server has cached the old ID
 	})
 }
+
+func TestACursorInKeyOrderBelongsToItsBucket(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
+		s, b := withContents(t)
+		var page httpapi.Keys
+		s.expect("PATCH", b+"?ordered=true", "", 204, "")
+		s.expect("PATCH", b+"-next?ordered=true", "", 204, "")
+		testkit.Must(t, json.Unmarshal([]byte(s.expect("GET", b+"/keys?limit=4&from=a", "", 200, "…").body), &page))
+
+		s.expect("GET", b+"/keys?cursor="+page.Next, "", 200, `{"keys":["e","f"]…`)
+		s.expect("GET", b+"-next/keys?cursor="+page.Next, "", 400, "start again without a cursor")
+	})
+}

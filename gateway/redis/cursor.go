@@ -2,7 +2,9 @@ package redis
 
 import (
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/internal/numbering"
+	"github.com/manykv/manykv/sharding"
 )
 
 // Keys are scanned in the order of their hashes, and a cursor says at which hash to resume. Many clients store cursors
@@ -35,38 +37,57 @@ func hashOf(cursor uint64) uint64 {
 	return cursor
 }
 
-// Hashes depend on the bucket's ID, so a cursor would skip keys in a bucket that has been restored or replaced since. The cursors
-// of newer buckets therefore have a tag of that ID in their spare bits, and a scan starts over at a cursor with another
-// tag. SCAN may return a key twice. One restore in cursorTags gives a bucket the same tag again.
+// Hashes depend on the bucket's ID, so a cursor would skip keys in a bucket that has been restored or replaced since. Cursors
+// therefore have a tag of that ID in their spare bits. Redis has no error for an outdated cursor, and its clients expect none, so
+// a scan starts over at a cursor with another tag. SCAN may return a key twice.
+//
+// One restore in 4,095 gives a bucket the same tag again. With one slot, the tag also takes the slot's bits, and it is one in 67 million.
 const (
-	tagShift   = 64 - cutBits
-	cursorTags = markedCursor>>tagShift - 1
+	tagShift        = 64 - cutBits
+	oneSlotTagShift = tagShift - slotBits
+	slotBits        = 14
 )
 
-func cursorMark(bucket uint64) uint64 {
-	return markedCursor | (1+bucketid.Stable(bucket)%cursorTags)<<tagShift
+// cursorFormat describes the cursors of one handle.
+type cursorFormat struct {
+	mark  uint64 // the bits of every cursor from shift on; 0 if cursors have no tag
+	shift int
+	slot  uint64 // the bits of every hash that a cursor omits at the top
 }
 
-// hasCursorTag reports whether all nodes that serve a handle know tags.
-func hasCursorTag(bucket uint64) bool {
-	return numbering.IsTimed(bucket) || bucketid.Generation(bucket) > bucketid.FirstGeneration
+// cursorsOf returns that format. Nodes of format 20 expect some cursors to have a shorter tag, or none.
+func cursorsOf(bucket uint64, version int) cursorFormat {
+	f := cursorFormat{shift: tagShift}
+	newest := version >= codec.CursorsVersion
+	if !newest && !numbering.IsTimed(bucket) && bucketid.Generation(bucket) <= bucketid.FirstGeneration {
+		return f
+	}
+	if newest && bucket&sharding.OneSlot != 0 {
+		f.shift, f.slot = oneSlotTagShift, sharding.FirstHash(sharding.SlotOf(sharding.HashString(bucket, "")))
+	}
+
+	tags := uint64(markedCursor)>>f.shift - 1
+	f.mark = markedCursor | (1+bucketid.Stable(bucket)%tags)<<f.shift
+	return f
 }
 
-// cursorIn is cursorOf for a scan of a bucket.
-func cursorIn(bucket, hash uint64) uint64 {
-	if hash == 0 || !hasCursorTag(bucket) {
+func (s *Server) cursors(bucket uint64) cursorFormat { return cursorsOf(bucket, s.cfg.Store.Format()) }
+
+// cursorAt is cursorOf for a scan of a bucket.
+func (f cursorFormat) cursorAt(hash uint64) uint64 {
+	if hash == 0 || f.mark == 0 {
 		return cursorOf(hash)
 	}
-	return cursorMark(bucket) | hash>>cutBits
+	return f.mark | (max(hash, f.slot)-f.slot)>>cutBits
 }
 
-// hashIn is hashOf for a scan of a bucket.
-func hashIn(bucket, cursor uint64) uint64 {
+// hashAt is hashOf for a scan of a bucket.
+func (f cursorFormat) hashAt(cursor uint64) uint64 {
 	switch {
-	case !hasCursorTag(bucket):
+	case f.mark == 0:
 		return hashOf(cursor)
-	case cursor>>tagShift == cursorMark(bucket)>>tagShift:
-		return cursor << cutBits
+	case cursor>>f.shift == f.mark>>f.shift:
+		return f.slot | (cursor^f.mark)<<cutBits
 	default:
 		return 0
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/codec"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -47,7 +48,8 @@ func newSpreadStore() *memoryStore {
 }
 
 func (m *memoryStore) store() redis.Store {
-	return redis.Store{Read: m, State: m, Search: m, Write: m, Change: m, Buckets: m, Changes: m, Replicas: func() int { return 3 }}
+	return redis.Store{Read: m, State: m, Search: m, Write: m, Change: m, Buckets: m, Changes: m, Replicas: func() int { return 3 },
+		Format: func() int { return codec.NewestVersion }}
 }
 
 const bucketID = sharding.HashTags | sharding.OneSlot | 1

@@ -35,12 +35,13 @@ func scanKeys(c *conn, bucket uint64, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	found, next, err := c.scanPage(bucket, hashIn(bucket, cursor), o)
+	cursors := c.s.cursors(bucket)
+	found, next, err := c.scanPage(bucket, cursors.hashAt(cursor), o)
 	if err == nil && o.Type != nil {
 		found, err = c.withType(bucket, found, values.Lower(o.Type))
 	}
 	if err == nil {
-		c.out.Value([]any{strconv.FormatUint(cursorIn(bucket, next), 10), found})
+		c.out.Value([]any{strconv.FormatUint(cursors.cursorAt(next), 10), found})
 	}
 	return err
 }
@@ -59,7 +60,8 @@ func (c *conn) scanPage(bucket, from uint64, o values.ScanOptions) (found [][]by
 	}
 	found, next, err = c.search(bucket, from, o.Pattern, o.Count)
 	// The next page begins slightly before next. Within one slot, that would often repeat a key.
-	for resume := hashIn(bucket, cursorIn(bucket, next)); len(found) > 0; found = found[:len(found)-1] {
+	cursors := c.s.cursors(bucket)
+	for resume := cursors.hashAt(cursors.cursorAt(next)); len(found) > 0; found = found[:len(found)-1] {
 		if hash := c.s.hashOfKey(bucket, found[len(found)-1]); hash < resume || hash >= next {
 			break
 		}
