@@ -52,7 +52,8 @@ contents or the new, and a failed restore changes nothing.
 
 A missing bucket gets its name only when it is complete; the command names any exceptions.
 
-Pairs that have expired since the backup was made are skipped.
+Pairs that have expired since the backup was made are not restored, and --existing deletes
+their keys.
 
 Besides --replace, only --existing changes existing buckets. Use it to continue after an
 interrupted restore: it writes all pairs again, and keeps other pairs in existing buckets.

@@ -3,6 +3,7 @@ package backup
 import (
 	"errors"
 	"io"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -136,6 +137,24 @@ func TestARestoreWarnsOfWritesThatItOmits(t *testing.T) {
 		want := written.String() + "; --latest-per-shard"
 		if MomentOf(done.Omitted) != written || !strings.Contains(notes, want) {
 			t.Errorf("got %+v and the notes %q, want a warning with %q", done, notes, want)
+		}
+	})
+}
+
+func TestAnExpiredPairDeletesItsKeyInAnExistingBucket(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
+		s, ctx := newSite(t), t.Context()
+		s.set("lasting", "old")
+		testkit.Must(t, s.bucket.Expiring(5*time.Second).Set(ctx, "session", []byte("old")))
+		r := backUp(t, s.client)
+		s.set("lasting", "new", "session", "new", "other", "new")
+		time.Sleep(6 * time.Second)
+
+		done, err := Config{}.Restore(ctx, r, s.client, RestoreOptions{Bucket: "b", Existing: true})
+		testkit.Must(t, err)
+		got, want := contentOf(t, s.client, "b"), map[string]string{"lasting": "old", "other": "new"}
+		if !maps.Equal(got, want) || done.Pairs != 1 || done.Expired != 1 {
+			t.Errorf("got %v and %+v, want %v and one expired pair", got, done, want)
 		}
 	})
 }

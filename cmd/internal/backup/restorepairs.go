@@ -73,28 +73,33 @@ func (s *restoreRun) block(r *Reader, b *Block) error {
 	return nil
 }
 
-// batch writes pairs, except expired ones.
+// batch writes pairs. An expired one deletes its key, because it must not leave the value that it replaces.
 func (s *restoreRun) batch(ctx context.Context, bucket uint64, some []Pair) error {
-	changes := make([]kv.Change, 0, len(some))
+	to := s.buckets[bucket]
+	changes, written := make([]kv.Change, 0, len(some)), int64(0)
 	for i := range some {
 		p := &some[i]
 		c, alive := p.set(string(p.Key))
-		if !alive {
-			s.expired.Add(1)
-			s.expiredKeys.record(bucket, p.Key, true)
+		if alive {
+			changes = append(changes, c)
+			written++
 			continue
 		}
-		changes = append(changes, c)
+		s.expired.Add(1)
+		s.expiredKeys.record(bucket, p.Key, true)
+		if to.existed {
+			changes = append(changes, kv.Change{Key: c.Key, Do: kv.ChangeDelete})
+		}
 	}
 	if len(changes) == 0 {
 		return nil
 	}
-	to := s.buckets[bucket]
+
 	if err := s.apply(ctx, to, changes); err != nil {
 		return err
 	}
-	s.pairs.Add(int64(len(changes)))
-	to.pairs.Add(int64(len(changes)))
+	s.pairs.Add(written)
+	to.pairs.Add(written)
 	return nil
 }
 
