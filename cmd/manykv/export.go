@@ -54,12 +54,12 @@ fails, is interrupted or is killed, FILE.part remains, and --resume continues it
   manykv export files files.ndjson --resume
 
 The command first reads FILE.part, which must contain pairs of this bucket, in order. A
-file from another bucket is rejected, even from a deleted bucket of the same name. An
+file from another bucket or cluster is rejected, even after a restore or a recovery. An
 incomplete end is truncated and written again. If FILE.part has fewer than 100 pairs, or
 without --resume, the export starts over.
 
 With --prefix, the nodes scan all keys and send only the matching pairs. To resume such an
-export, use the same prefix: FILE.part.prefix records it, and any other is rejected.
+export, use the same prefix: FILE.part.origin records it, and any other is rejected.
 
 In an ordered bucket, --from and --to export a range in byte order: from the first key up
 to, but not including, the second. The nodes scan only these keys. Such an export cannot

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
 )
@@ -70,9 +69,14 @@ func (c Config) WithDefaults() Config {
 	return c
 }
 
+// identified is a bucket that knows its IDs, like *client.Bucket.
+type identified interface {
+	ID() (cluster, bucket uint64)
+}
+
 // BucketID identifies a bucket. If a bucket is deleted and recreated under the same name, its ID is
 // different.
-func BucketID(b *client.Bucket) string {
+func BucketID(b identified) string {
 	cluster, bucket := b.ID()
 	return fmt.Sprintf("%x-%x", cluster, bucket)
 }

@@ -30,19 +30,24 @@ func (c Config) Export(ctx context.Context, from source, w io.Writer, cursor uin
 }
 
 // ExportFile writes the pairs to a file that gets its final name when it is complete. With resume,
-// it appends the missing pairs to a partial file, which must have the same Prefix. hash is the hash
+// it appends the missing pairs to a partial file, which must have the same origin. hash is the hash
 // by which the bucket is ordered. A partial file that cannot be resumed is removed.
 func (c Config) ExportFile(ctx context.Context, from source, hash func(key string) uint64, name string, resume bool) (*PairFigures, error) {
 	e := &export{Config: c.WithDefaults(), from: from}
+	begun := origin{Prefix: e.Prefix}
+	if b, ok := from.(identified); ok {
+		begun.Bucket = BucketID(b)
+	}
+
 	var part *partFile
 	var err error
 	switch {
 	case resume && !e.Output.Resumable():
 		err = errNotResumable
 	case resume:
-		part, e.cursor, err = resumePart(name, e.Prefix, hash)
+		part, e.cursor, err = resumePart(name, begun, hash)
 	default:
-		part, err = beginPart(name, e.Prefix)
+		part, err = beginPart(name, begun)
 	}
 	if err != nil {
 		return nil, err

@@ -104,10 +104,7 @@ func (r *restored) writeFile(name string, content []byte) error {
 	case err == nil && there.IsDir():
 		return errors.New("a directory of that name exists, for other keys")
 	case err == nil:
-		if err = r.sameAs(name, there, content); err == nil && there.Mode().Perm()&^privateDir != 0 {
-			_ = r.root.Chmod(name, there.Mode().Perm()&privateDir) // see makePrivate
-		}
-		return err
+		return r.sameAs(name, there, content)
 	case errors.Is(err, fs.ErrNotExist): // on Windows, it may also be ENOTDIR
 	case errors.Is(err, syscall.ENOTDIR):
 		return errors.New("a parent directory's name is taken by the file of another key")

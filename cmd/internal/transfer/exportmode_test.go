@@ -30,12 +30,12 @@ func TestExportsArePrivate(t *testing.T) {
 		_, err := Config{}.ExportDir(t.Context(), m, in(name))
 		testkit.Must(t, err)
 	}
-	part, err := beginPart(in("stopped"), "prefix")
+	part, err := beginPart(in("stopped"), origin{Prefix: "prefix"})
 	testkit.Must(t, err)
 	testkit.Must(t, part.keep())
 	for name, want := range map[string]fs.FileMode{
-		"new": 0o600, "again": 0o600, "resumed": 0o600, "stopped.part": 0o600, "stopped.part.prefix": 0o600,
-		"old": 0o755, "old/a": 0o600, "old/b": 0o700, "old/b/c": 0o700, "old/b/c/d": 0o600, "made": 0o700, "made/below": 0o700,
+		"new": 0o600, "again": 0o600, "resumed": 0o600, "stopped.part": 0o600, "stopped.part.origin": 0o600,
+		"old": 0o755, "old/a": 0o644, "old/b": 0o700, "old/b/c": 0o700, "old/b/c/d": 0o600, "made": 0o700, "made/below": 0o700,
 	} {
 		info, err := os.Stat(in(name))
 		testkit.Must(t, err)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"strings"
 
 	"github.com/manykv/manykv/internal/host/durable"
 	"github.com/manykv/manykv/internal/records"
@@ -19,14 +20,14 @@ type partFile struct {
 }
 
 // beginPart creates the partial file of an export, or truncates an existing one.
-func beginPart(final, prefix string) (*partFile, error) {
+func beginPart(final string, from origin) (*partFile, error) {
 	p, err := OpenPart(final, os.O_CREATE, privateFile)
 	if err != nil {
 		return nil, err
 	}
 	f := &partFile{Part: p}
 	f.makePrivate()
-	if err := errors.Join(f.cut(0), f.savePrefix(prefix)); err != nil {
+	if err := errors.Join(f.cut(0), f.saveOrigin(from)); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil
@@ -39,8 +40,8 @@ const fewPairs = 100
 
 // resumePart opens the partial file of an interrupted export and returns the cursor from which to
 // resume. hash is the hash by which the bucket is ordered. If the file does not match that order,
-// or was started with another prefix, it is rejected and left unchanged.
-func resumePart(final, prefix string, hash func(key string) uint64) (*partFile, uint64, error) {
+// or was started with another origin, it is rejected and left unchanged.
+func resumePart(final string, from origin, hash func(key string) uint64) (*partFile, uint64, error) {
 	p, err := OpenPart(final, 0, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, 0, fmt.Errorf("no partial export to resume; start one without --resume: %w", err)
@@ -54,9 +55,9 @@ func resumePart(final, prefix string, hash func(key string) uint64) (*partFile, 
 	case err != nil:
 	case left.pairs < fewPairs:
 		left = leftover{}
-		err = errors.Join(f.cut(0), f.savePrefix(prefix))
+		err = errors.Join(f.cut(0), f.saveOrigin(from))
 	default:
-		if err = f.checkPrefix(prefix); err == nil {
+		if err = f.checkOrigin(from); err == nil {
 			err = f.cut(left.end)
 		}
 	}
@@ -131,26 +132,36 @@ func (f *partFile) cut(end int64) error {
 	return errors.Join(f.Truncate(end), err)
 }
 
-// prefixName returns the name of the file that stores the export's prefix; it does not exist if
-// there is none. The prefix must be stored, because the pairs do not show which keys were omitted.
-func (f *partFile) prefixName() string { return f.Name() + ".prefix" }
-
-// savePrefix stores the prefix of an export that has no pairs yet.
-func (f *partFile) savePrefix(prefix string) error {
-	if prefix != "" {
-		return durable.Replace(f.prefixName(), f.prefixName()+".new", []byte(prefix), privateFile)
-	}
-	return ignoreMissing(os.Remove(f.prefixName()))
+// origin is what an export reads. It must be stored, because the pairs show neither which keys were omitted, nor that a
+// recovered cluster, whose buckets keep their order, has lost some of them.
+type origin struct {
+	Bucket string // see BucketID
+	Prefix string
 }
 
-// checkPrefix returns an error if the export was started with another prefix.
-func (f *partFile) checkPrefix(prefix string) error {
-	begun, err := os.ReadFile(f.prefixName())
+// originName returns the name of the file that stores the origin.
+func (f *partFile) originName() string { return f.Name() + ".origin" }
+
+// saveOrigin stores the origin of an export that has no pairs yet.
+func (f *partFile) saveOrigin(o origin) error {
+	return durable.Replace(f.originName(), f.originName()+".new", []byte(o.Bucket+"\n"+o.Prefix), privateFile)
+}
+
+func (f *partFile) removeOrigin() error { return ignoreMissing(os.Remove(f.originName())) }
+
+// checkOrigin returns an error if the export was started with another origin.
+func (f *partFile) checkOrigin(o origin) error {
+	saved, err := os.ReadFile(f.originName())
 	if ignoreMissing(err) != nil {
 		return err
 	}
-	if string(begun) != prefix {
-		return fmt.Errorf("%s was begun with --prefix %q, and this is --prefix %q; without --resume the export starts over", f.Name(), begun, prefix)
+
+	switch bucket, prefix, _ := strings.Cut(string(saved), "\n"); {
+	case bucket != o.Bucket:
+		return fmt.Errorf("%s does not match the bucket: it was begun with another cluster or other contents, or %s is missing; "+
+			"without --resume the export starts over", f.Name(), f.originName())
+	case prefix != o.Prefix:
+		return fmt.Errorf("%s was begun with --prefix %q, and this is --prefix %q; without --resume the export starts over", f.Name(), prefix, o.Prefix)
 	}
 	return nil
 }
@@ -171,13 +182,13 @@ func (f *partFile) keep() error {
 
 // discard closes and removes the file.
 func (f *partFile) discard() error {
-	return errors.Join(f.savePrefix(""), f.Close(), os.Remove(f.Name()))
+	return errors.Join(f.removeOrigin(), f.Close(), os.Remove(f.Name()))
 }
 
-// complete gives the file its final name and removes the prefix.
+// complete gives the file its final name and removes the origin.
 func (f *partFile) complete() error {
 	if err := f.Complete(); err != nil {
 		return err
 	}
-	return f.savePrefix("")
+	return f.removeOrigin()
 }
